@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -22,13 +23,13 @@ type pairWriters struct {
 	stop  func()          // waits for all writers to stop
 }
 
-func writePairs(t *testing.T, members []*server) *pairWriters {
+func startPairWriters(t *testing.T, members []*nodes.Server) *pairWriters {
 	t.Helper()
 	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf(members)})
-	ctx, end := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(context.Background())
 	var writing sync.WaitGroup
 	p := &pairWriters{t: t, stop: func() {
-		end()
+		cancel()
 		writing.Wait()
 		_ = client.Close()
 	}}
@@ -36,7 +37,7 @@ func writePairs(t *testing.T, members []*server) *pairWriters {
 		writing.Go(func() {
 			for n := int64(1); ctx.Err() == nil; n++ {
 				for _, prefix := range []string{"first", "second"} {
-					if !acknowledge(ctx, t, client, fmt.Sprintf("%s:%d", prefix, w), n) {
+					if !setUntilAcknowledged(ctx, t, client, fmt.Sprintf("%s:%d", prefix, w), n) {
 						return
 					}
 				}
@@ -47,15 +48,15 @@ func writePairs(t *testing.T, members []*server) *pairWriters {
 	return p
 }
 
-// more waits until each writer has written n more pairs.
-func (p *pairWriters) more(n int64) {
+// awaitPairs waits until each writer has written n more pairs.
+func (p *pairWriters) awaitPairs(n int64) {
 	p.t.Helper()
 	var before [len(p.pairs)]int64
 	for w := range before {
 		before[w] = p.pairs[w].Load()
 	}
 	for w := range before {
-		eventually(p.t, "more pairs", func() bool { return p.t.Failed() || p.pairs[w].Load() >= before[w]+n })
+		eventually(p.t, "more pairs are written", func() bool { return p.t.Failed() || p.pairs[w].Load() >= before[w]+n })
 	}
 }
 
@@ -77,53 +78,45 @@ func TestBackupOfShardsUnderLoad(t *testing.T) {
 	long.Test(t, "writes to a cluster and takes backups of it for many seconds")
 	archive := filepath.Join(t.TempDir(), "kept")
 	members := startMembers(t, 3, "--cluster-enabled", "yes", "--shards", "3", "--backup-to", archive, "--backup-log-interval", "1", "--backup-interval", "0")
-	larder := func(args ...string) string {
-		t.Helper()
-		out, err := runTool(t, nil, larderProgram, args...)
-		if err != nil {
-			t.Fatalf("larder %v: %v\n%s", args, err, out)
-		}
-		return out
-	}
-	writers := writePairs(t, members)
-	writers.more(100)
+	writers := startPairWriters(t, members)
+	writers.awaitPairs(100)
 	location := filepath.Join(t.TempDir(), "backups")
 	var before [len(writers.pairs)]int64
 	for w := range before {
 		before[w] = writers.pairs[w].Load()
 	}
-	larder("backup", "now", "--addr", members[1].addr(), "--to", location)
-	if out := larder("backup", "mark", "deploy", "--addr", members[2].addr()); !strings.Contains(out, "mark deploy: ") || !strings.Contains(out, "3 shards") {
+	mustRunLarder(t, "backup", "now", "--addr", members[1].Addr(), "--to", location)
+	if out := mustRunLarder(t, "backup", "mark", "deploy", "--addr", members[2].Addr()); !strings.Contains(out, "mark deploy: ") || !strings.Contains(out, "3 shards") {
 		t.Errorf("creating a restore point printed %q, want its name and 3 shards", out)
 	}
-	if out := larder("backup", "mark", "--addr", members[0].addr()); strings.Count(out, "deploy") != 1 {
+	if out := mustRunLarder(t, "backup", "mark", "--addr", members[0].Addr()); strings.Count(out, "deploy") != 1 {
 		t.Errorf("listing restore points printed %q, want deploy once", out)
 	}
-	if out, err := runTool(t, nil, larderProgram, "backup", "mark", "no/name", "--addr", members[0].addr()); err == nil || !strings.Contains(out, "a restore point's name must have") {
+	if out, err := runTool(larderProgram, "backup", "mark", "no/name", "--addr", members[0].Addr()); err == nil || !strings.Contains(out, "a restore point's name must have") {
 		t.Errorf("an invalid restore point name: got %v and %q, want an error about the name", err, out)
 	}
-	writers.more(10)
+	writers.awaitPairs(10)
 	writers.stop()
 	for _, m := range members {
-		m.kill()
-		if err := os.RemoveAll(m.dir); err != nil {
+		m.Kill()
+		if err := os.RemoveAll(m.Dir); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	if out := larder("backup", "check", "--read", "--from", location); !strings.Contains(out, "whole") {
-		t.Errorf("backup check printed %q, want a whole backup", out)
+	if out := mustRunLarder(t, "backup", "check", "--read", "--from", location); !strings.Contains(out, "whole") {
+		t.Errorf("backup check printed %q, want it to report an intact backup", out)
 	}
 	restored := newMember(t, nil, "--cluster-enabled", "yes")
-	if out := larder("restore", location, "--dir", restored.dir); !strings.Contains(out, "The shards agree exactly") {
+	if out := mustRunLarder(t, "restore", location, "--dir", restored.Dir); !strings.Contains(out, "The shards agree exactly") {
 		t.Errorf("restore printed %q, want the shards to agree exactly", out)
 	}
-	restored.start()
-	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf([]*server{restored})})
+	restored.Start()
+	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf([]*nodes.Server{restored})})
 	defer func() { _ = client.Close() }()
 	for w := range before {
 		if first, second := readPair(t, client, w); second > first || second < first-1 || second < before[w] {
-			t.Errorf("writer %d: the first key is %d and the second %d; %d pairs were acknowledged before the backup", w, first, second, before[w])
+			t.Errorf("writer %d: the pair is %d and %d, want the second at most one behind, and at least the acknowledged %d", w, first, second, before[w])
 		}
 	}
 }
@@ -135,44 +128,44 @@ func TestRestorePointsDuringMigration(t *testing.T) {
 	t.Parallel()
 	location := filepath.Join(t.TempDir(), "backups")
 	s := newMember(t, nil, "--cluster-enabled", "yes", "--shards", "2", "--backup-to", location, "--backup-log-interval", "1", "--backup-interval", "0")
-	s.start()
-	larderSays(t, "backup", "now", "--addr", s.addr(), "--to", location)
-	writers := writePairs(t, []*server{s})
-	writers.more(20)
+	s.Start()
+	mustRunLarder(t, "backup", "now", "--addr", s.Addr(), "--to", location)
+	writers := startPairWriters(t, []*nodes.Server{s})
+	writers.awaitPairs(20)
 	var before [2][len(writers.pairs)]int64
 	for i, move := range [][]string{{"1", "2"}, {"2", "1"}} {
 		eventually(t, "the migration starts", func() bool {
-			_, err := onCluster(t, s, "migrate-slots", "--from", move[0], "--to", move[1], "--slots", "0-8000")
+			_, err := clusterCLI(s, "migrate-slots", "--from", move[0], "--to", move[1], "--slots", "0-8000")
 			return err == nil
 		})
 		for w := range before[i] {
 			before[i][w] = writers.pairs[w].Load()
 		}
 		eventually(t, "a restore point is created", func() bool {
-			_, err := runTool(t, nil, larderProgram, "backup", "mark", fmt.Sprint("mark", i), "--addr", s.addr())
+			_, err := runTool(larderProgram, "backup", "mark", fmt.Sprint("mark", i), "--addr", s.Addr())
 			return err == nil
 		})
-		writers.more(20)
+		writers.awaitPairs(20)
 	}
 	writers.stop()
 	for i := range before {
 		restored := newMember(t, nil, "--cluster-enabled", "yes")
-		restore := []string{"restore", location, "--dir", restored.dir, "--mark", fmt.Sprint("mark", i)}
+		restore := []string{"restore", location, "--dir", restored.Dir, "--mark", fmt.Sprint("mark", i)}
 		eventually(t, "the log is archived up to the restore point", func() bool {
-			_, err := runTool(t, nil, larderProgram, append(restore, "--dry-run")...)
+			_, err := runTool(larderProgram, append(restore, "--dry-run")...)
 			return err == nil
 		})
-		if out := larderSays(t, restore...); !strings.Contains(out, "The shards agree exactly") {
+		if out := mustRunLarder(t, restore...); !strings.Contains(out, "The shards agree exactly") {
 			t.Errorf("restore printed %q, want the shards to agree exactly", out)
 		}
-		restored.start()
-		client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf([]*server{restored})})
+		restored.Start()
+		client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf([]*nodes.Server{restored})})
 		for w := range before[i] {
 			if first, second := readPair(t, client, w); second > first || second < first-1 || second < before[i][w] {
-				t.Errorf("restore point %d, writer %d: the first key is %d and the second %d; %d pairs were acknowledged before it", i, w, first, second, before[i][w])
+				t.Errorf("restore point %d, writer %d: the pair is %d and %d, want the second at most one behind, and at least the acknowledged %d", i, w, first, second, before[i][w])
 			}
 		}
 		_ = client.Close()
-		restored.kill()
+		restored.Kill()
 	}
 }

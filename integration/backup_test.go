@@ -19,23 +19,20 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/spawn"
 )
 
-// TestBackupAsWritten runs docs/backup.md.
-func TestBackupAsWritten(t *testing.T) {
+// TestBackupPage runs docs/backup.md.
+func TestBackupPage(t *testing.T) {
 	long.Test(t, "runs a whole page of the manual, including its waits")
 	spawn.Program(t, "age")
 	out := runPage(t, "backup.md")
-	if !strings.Contains(out, "\nthree apples\n") || !strings.Contains(out, "matches the last backup") {
-		t.Errorf("the point before FLUSHALL was not restored, or the backups were not compared:\n%s", out)
-	}
-	if !strings.Contains(out, "\nlater than the backup\n") {
-		t.Errorf("a write after the backup is lost:\n%s", out)
-	}
+	wantContains(t, out, "\nthree apples\n", "matches the last backup")
+	wantContains(t, out, "\nlater than the backup\n")
 	if !strings.Contains(out, "Nothing has been changed") || strings.Count(out, "\n1000\n") != 2 {
-		t.Errorf("the key is not restored on both nodes:\n%s", out)
+		t.Errorf("got the output\n%s\nwant \"Nothing has been changed\", and the restored value 1000 from both nodes", out)
 	}
 }
 
@@ -52,28 +49,28 @@ func TestBackupInObjectStore(t *testing.T) {
 	location := "s3://bucket/some/prefix?region=us-east-1&path-style=yes&endpoint=" + url.QueryEscape(store.URL)
 	larder := func(args ...string) string {
 		t.Helper()
-		out, err := runTool(t, nil, larderProgram, args...)
+		out, err := runTool(larderProgram, args...)
 		if err != nil || strings.Contains(out, "a secret") {
 			t.Fatalf("larder %v: %v\n%s", args, err, out)
 		}
 		return out
 	}
 	s := newMember(t, nil)
-	s.start()
-	tell(t, s, "greeting", "hello")
-	larder("backup", "now", "--addr", s.addr(), "--to", location)
+	s.Start()
+	mustSet(t, s, "greeting", "hello")
+	larder("backup", "now", "--addr", s.Addr(), "--to", location)
 	if out := larder("backup", "check", "--read", "--from", location); !strings.Contains(out, "whole") {
-		t.Errorf("backup check printed %q, want a whole backup", out)
+		t.Errorf("backup check printed %q, want it to report an intact backup", out)
 	}
 	restored := newMember(t, nil)
-	larder("restore", location, "--dir", restored.dir)
-	restored.start()
-	knows(t, restored, "greeting", "hello")
+	larder("restore", location, "--dir", restored.Dir)
+	restored.Start()
+	wantValue(t, restored, "greeting", "hello")
 }
 
-// acknowledge retries a write until it is acknowledged or ctx ends. Retries are needed because leaders can change on a busy machine.
-func acknowledge(ctx context.Context, t *testing.T, client redis.Cmdable, key string, n int64) bool {
-	for deadline := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
+// setUntilAcknowledged retries a write until it is acknowledged or ctx ends. Retries are needed because leaders can change on a busy machine.
+func setUntilAcknowledged(ctx context.Context, t *testing.T, client redis.Cmdable, key string, n int64) bool {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(10 * time.Millisecond) {
 		err := client.Set(context.Background(), key, n, 0).Err()
 		switch {
 		case err == nil:
@@ -98,38 +95,35 @@ func TestBackupUnderLoad(t *testing.T) {
 	ctx, stop := context.WithCancel(context.Background())
 	var writing sync.WaitGroup
 	for w := range writers {
-		client := clientOf(t, members[w%len(members)])
+		client := newClient(t, members[w%len(members)])
 		writing.Go(func() {
 			for n := int64(1); ctx.Err() == nil; n++ {
-				if !acknowledge(ctx, t, client, fmt.Sprintf("%d:%d", w, n), n) {
+				if !setUntilAcknowledged(ctx, t, client, fmt.Sprintf("%d:%d", w, n), n) {
 					return
 				}
 				acknowledged[w].Store(n)
 			}
 		})
 	}
-	eventually(t, "some writes", func() bool { return acknowledged[0].Load() > 100 })
+	eventually(t, "the first writes are acknowledged", func() bool { return acknowledged[0].Load() > 100 })
 	var before [writers]int64
 	for w := range writers {
 		before[w] = acknowledged[w].Load()
 	}
-	out, err := runTool(t, nil, larderProgram, "backup", "now", "--addr", members[1].addr(), "--to", location)
-	if err != nil {
-		t.Fatalf("%v:\n%s", err, out)
-	}
+	mustRunLarder(t, "backup", "now", "--addr", members[1].Addr(), "--to", location)
 	stop()
 	writing.Wait()
 	for _, m := range members {
-		m.kill()
-		if err := os.RemoveAll(m.dir); err != nil {
+		m.Kill()
+		if err := os.RemoveAll(m.Dir); err != nil {
 			t.Fatal(err)
 		}
 	}
 
 	first := newMember(t, nil)
 	restoreKilled(t, location, first)
-	first.start()
-	client := clientOf(t, first)
+	first.Start()
+	client := newClient(t, first)
 	for w := range writers {
 		n := int64(1)
 		for ; ; n++ {
@@ -142,58 +136,54 @@ func TestBackupUnderLoad(t *testing.T) {
 			}
 		}
 		if n <= before[w] {
-			t.Errorf("writer %d: %d writes were acknowledged before the backup, which has %d", w, before[w], n-1)
+			t.Errorf("writer %d: the backup has %d writes, want at least the acknowledged %d", w, n-1, before[w])
 		}
 		if left := client.Exists(context.Background(), fmt.Sprintf("%d:%d", w, n+1)).Val(); left > 0 {
 			t.Errorf("writer %d: write %d was restored without its predecessor", w, n+1)
 		}
 	}
 
-	restored := []*server{first}
+	restored := []*nodes.Server{first}
 	for range 2 {
 		m := newMember(t, first)
-		m.start()
+		m.Start()
 		restored = append(restored, m)
 	}
-	settle(t, first, 3)
+	awaitSettled(t, first, 3)
 	digests := map[string]bool{}
 	for _, m := range restored {
-		digests[clientOf(t, m).Do(context.Background(), "DEBUG", "DIGEST").String()] = true
+		digests[newClient(t, m).Do(context.Background(), "DEBUG", "DIGEST").String()] = true
 	}
 	if len(digests) != 1 {
-		t.Errorf("the nodes differ: %v", digests)
+		t.Errorf("the nodes have the digests %v, want only one", digests)
 	}
 }
 
 // restoreKilled kills larder restore after increasing delays, until a run completes. A server must refuse to start on a partial restore.
-func restoreKilled(t *testing.T, location string, s *server) {
+func restoreKilled(t *testing.T, location string, s *nodes.Server) {
 	t.Helper()
 	for after := 10 * time.Millisecond; ; after += after / 2 {
-		cmd := exec.Command(larderProgram, "restore", location, "--dir", s.dir)
-		var out output
-		cmd.Stdout, cmd.Stderr = &out, &out
-		if err := spawn.Start(cmd); err != nil {
-			t.Fatal(err)
-		}
-		timer := time.AfterFunc(after, func() { _ = cmd.Process.Kill() })
-		err := cmd.Wait()
-		if timer.Stop() {
-			if err != nil {
-				t.Fatalf("%v:\n%s", err, out.String())
+		p := nodes.StartProcess(t, exec.Command(larderProgram, "restore", location, "--dir", s.Dir))
+		select {
+		case <-p.Exited():
+			if err := p.Err(); err != nil {
+				t.Fatalf("larder restore: %v:\n%s", err, p.Output())
 			}
 			return
+		case <-time.After(after):
+			p.Kill()
 		}
-		if _, err := os.Stat(filepath.Join(s.dir, "node.json")); err != nil {
+		if _, err := os.Stat(filepath.Join(s.Dir, "node.json")); err != nil {
 			continue // the restore had not started
 		}
-		b, err := os.ReadFile(filepath.Join(s.dir, "node.json"))
+		b, err := os.ReadFile(filepath.Join(s.Dir, "node.json"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if !strings.Contains(string(b), "restoring") { // the restore had finished
 			return
 		}
-		if out := s.refused(); !strings.Contains(out, "run larder restore again") {
+		if out := s.WantRefusal(); !strings.Contains(out, "run larder restore again") {
 			t.Fatalf("restore killed after %v: the server printed %s, want advice to restore again", after, out)
 		}
 	}

@@ -14,16 +14,16 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// queue records the elements that were pushed to a list and popped from it.
-type queue struct {
+// queueWorkload records the elements that were pushed to a list and popped from it.
+type queueWorkload struct {
 	sync.Mutex
 	pushed  map[string]bool // true if the push was acknowledged
 	popped  map[string]int
 	unknown int // pops with an unknown outcome, each of which may have removed an element
 }
 
-// work pops elements until stop is closed.
-func (q *queue) work(c *redis.Client, stop <-chan struct{}) {
+// consume pops elements until stop is closed.
+func (q *queueWorkload) consume(c *redis.Client, stop <-chan struct{}) {
 	for {
 		select {
 		case <-stop:
@@ -46,8 +46,8 @@ func (q *queue) work(c *redis.Client, stop <-chan struct{}) {
 	}
 }
 
-// feed pushes elements until stop is closed.
-func (q *queue) feed(name string, c *redis.Client, stop <-chan struct{}) {
+// produce pushes elements until stop is closed.
+func (q *queueWorkload) produce(name string, c *redis.Client, stop <-chan struct{}) {
 	for i := 0; ; i++ {
 		select {
 		case <-stop:
@@ -63,7 +63,7 @@ func (q *queue) feed(name string, c *redis.Client, stop <-chan struct{}) {
 	}
 }
 
-func (q *queue) count() int {
+func (q *queueWorkload) poppedCount() int {
 	q.Lock()
 	defer q.Unlock()
 	return len(q.popped)
@@ -72,42 +72,42 @@ func (q *queue) count() int {
 // Workers block on all nodes while leaders are killed. No element is delivered twice, and an element may be lost only together with its
 // reply.
 func TestBlockedWorkersAcrossFailovers(t *testing.T) {
-	long.Test(t, "kills or stops leaders and waits for their successors in real time")
-	nodes := startMembers(t, 3, failover)
-	q := &queue{pushed: map[string]bool{}, popped: map[string]int{}}
-	stopProducers, stopWork := make(chan struct{}), make(chan struct{})
-	var producers, work sync.WaitGroup
-	for i, n := range nodes {
-		c := redis.NewClient(&redis.Options{Addr: n.addr(), MaxRetries: -1})
+	long.Test(t, "waits for failovers")
+	members := startMembers(t, 3, failover)
+	q := &queueWorkload{pushed: map[string]bool{}, popped: map[string]int{}}
+	stopProducers, stopConsumers := make(chan struct{}), make(chan struct{})
+	var producers, consumers sync.WaitGroup
+	for i, n := range members {
+		c := redis.NewClient(&redis.Options{Addr: n.Addr(), MaxRetries: -1})
 		t.Cleanup(func() { _ = c.Close() })
-		producers.Go(func() { q.feed(fmt.Sprint("n", i), c, stopProducers) })
+		producers.Go(func() { q.produce(fmt.Sprint("n", i), c, stopProducers) })
 		for range 4 {
-			work.Go(func() { q.work(c, stopWork) })
+			consumers.Go(func() { q.consume(c, stopConsumers) })
 		}
 	}
 	awaitProgress := func(when string) {
 		t.Helper()
-		before := q.count()
-		eventually(t, "elements are popped "+when, func() bool { return q.count() >= before+200 })
+		before := q.poppedCount()
+		eventually(t, "elements are popped "+when, func() bool { return q.poppedCount() >= before+200 })
 	}
 	awaitProgress("initially")
 	for range 2 {
-		leader, others := leaderOf(t, nodes)
-		leader.kill()
+		leader, others := awaitLeader(t, members)
+		leader.Kill()
 		awaitProgress("after the leader was killed")
-		leader.restart()
-		settle(t, others[0], 3)
+		leader.Start()
+		awaitSettled(t, others[0], 3)
 		awaitProgress("after the old leader restarted")
 	}
 	close(stopProducers)
 	producers.Wait()
-	c := clientOf(t, nodes[0])
+	c := newClient(t, members[0])
 	eventually(t, "the list is empty", func() bool {
 		n, err := c.Exists(context.Background(), "jobs").Result()
 		return err == nil && n == 0
 	})
-	close(stopWork)
-	work.Wait()
+	close(stopConsumers)
+	consumers.Wait()
 	lost := 0
 	for e, acknowledged := range q.pushed {
 		if acknowledged && q.popped[e] == 0 {

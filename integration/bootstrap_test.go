@@ -11,13 +11,14 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// newFounders configures nodes that bootstrap a cluster together. All get the same cluster-join list.
-func newFounders(t *testing.T, count int, directives ...string) (nodes []*server) {
+// newBootstrapMembers configures nodes that bootstrap a cluster together. All get the same cluster-join list.
+func newBootstrapMembers(t *testing.T, count int, directives ...string) (members []*nodes.Server) {
 	t.Helper()
-	base := freePorts(t)
+	base := nodes.LocalPortPrefix(t)
 	var ports []int
 	var addresses []string
 	for i := range count {
@@ -25,19 +26,19 @@ func newFounders(t *testing.T, count int, directives ...string) (nodes []*server
 		ports, addresses = append(ports, port), append(addresses, fmt.Sprintf("127.0.0.1:%d", port))
 	}
 	for _, port := range ports {
-		s := newLarder(t, t.TempDir(), append([]string{"--cluster-secret", clusterSecret, "--cluster-join", strings.Join(addresses, ","),
+		s := newLarder(t, t.TempDir(), append([]string{"--cluster-secret", nodes.ClusterSecret, "--cluster-join", strings.Join(addresses, ","),
 			"--cluster-expect", strconv.Itoa(count)}, directives...)...)
-		s.port = port
-		nodes = append(nodes, s)
+		s.Port = port
+		members = append(members, s)
 	}
-	return nodes
+	return members
 }
 
 // startTogether starts nodes concurrently, because they wait for each other.
-func startTogether(nodes []*server) {
+func startTogether(members []*nodes.Server) {
 	var all sync.WaitGroup
-	for _, n := range nodes {
-		all.Go(n.start)
+	for _, n := range members {
+		all.Go(n.Start)
 	}
 	all.Wait()
 }
@@ -46,23 +47,23 @@ func startTogether(nodes []*server) {
 // not bootstrap another.
 func TestBootstrapTogether(t *testing.T) {
 	t.Parallel()
-	nodes := newFounders(t, 3)
-	startTogether(nodes)
-	settle(t, nodes[0], 3)
-	tell(t, nodes[1], "k", "v")
-	id := status(t, nodes[0]).ClusterID
-	for _, n := range nodes {
-		if r := status(t, n); r.ClusterID != id || len(r.Nodes) != 3 {
-			t.Fatalf("%s is in cluster %s with %d nodes, want cluster %s with 3", n.addr(), r.ClusterID, len(r.Nodes), id)
+	members := newBootstrapMembers(t, 3)
+	startTogether(members)
+	awaitSettled(t, members[0], 3)
+	mustSet(t, members[1], "k", "v")
+	id := clusterStatus(t, members[0]).ClusterID
+	for _, n := range members {
+		if r := clusterStatus(t, n); r.ClusterID != id || len(r.Nodes) != 3 {
+			t.Fatalf("%s is in cluster %s with %d nodes, want cluster %s with 3", n.Addr(), r.ClusterID, len(r.Nodes), id)
 		}
 	}
-	lost := nodes[2]
-	lost.kill()
-	if err := os.RemoveAll(lost.dir); err != nil {
+	lost := members[2]
+	lost.Kill()
+	if err := os.RemoveAll(lost.Dir); err != nil {
 		t.Fatal(err)
 	}
-	lost.start()
-	if r := status(t, lost); r.ClusterID != id {
+	lost.Start()
+	if r := clusterStatus(t, lost); r.ClusterID != id {
 		t.Errorf("the wiped node is in cluster %s, want %s", r.ClusterID, id)
 	}
 }
@@ -71,14 +72,12 @@ func TestBootstrapTogether(t *testing.T) {
 func TestExistingSingleNodeClusterIgnoresJoin(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t)
-	s.kill()
-	later := newFounders(t, 3)[0]
-	later.dir = s.dir
-	args := later.args
-	later.args = func(port int) []string { return append(args(port), "--dir", s.dir) }
-	later.start()
-	later.awaitLog(t, "not joining the nodes in cluster-join")
-	later.awaitLog(t, s.dir)
+	s.Kill()
+	later := newBootstrapMembers(t, 3)[0]
+	later.Dir = s.Dir
+	later.Start()
+	later.AwaitOutput(t, "not joining the nodes in cluster-join")
+	later.AwaitOutput(t, s.Dir)
 }
 
 // Nodes that announce host names find each other after all of them restart with new IP addresses.
@@ -88,7 +87,7 @@ func TestHostNamesSurviveAddressChanges(t *testing.T) {
 	if out, err := exec.Command("unshare", "--mount", "true").CombinedOutput(); err != nil {
 		t.Skipf("cannot create a mount namespace for /etc/hosts: %v: %s", err, out)
 	}
-	base := freePorts(t)
+	base := nodes.LocalPortPrefix(t)
 	hosts := filepath.Join(t.TempDir(), "hosts")
 	subnet := "127.0.1." // the nodes' current subnet
 	writeHosts := func() {
@@ -101,31 +100,29 @@ func TestHostNamesSurviveAddressChanges(t *testing.T) {
 		}
 	}
 	writeHosts()
-	var nodes []*server
+	var members []*nodes.Server
 	for i := range 3 {
-		n := newLarder(t, t.TempDir())
-		baseArgs := n.args
-		n.port, _ = strconv.Atoi(base + strconv.Itoa(i+1))
-		n.program = "unshare"
-		n.args = func(port int) []string {
-			within := []string{"--mount", "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`, hosts, larderProgram}
-			return append(append(within, baseArgs(port)...), "--bind", "127.0.0.1", fmt.Sprint(subnet, i+1), "--cluster-secret", clusterSecret,
-				"--cluster-join", fmt.Sprintf("larder-1:%s1,larder-2:%s2,larder-3:%s3", base, base, base), "--cluster-expect", "3",
-				"--cluster-announce-host", fmt.Sprintf("larder-%d", i+1))
-		}
-		nodes = append(nodes, n)
+		n := newLarder(t, t.TempDir(), "--bind", "127.0.0.1", fmt.Sprint(subnet, i+1), "--cluster-secret", nodes.ClusterSecret,
+			"--cluster-join", fmt.Sprintf("larder-1:%s1,larder-2:%s2,larder-3:%s3", base, base, base), "--cluster-expect", "3",
+			"--cluster-announce-host", fmt.Sprintf("larder-%d", i+1))
+		n.Port, _ = strconv.Atoi(base + strconv.Itoa(i+1))
+		n.Wrapper = []string{"unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`, hosts}
+		members = append(members, n)
 	}
-	startTogether(nodes)
-	settle(t, nodes[0], 3)
-	tell(t, nodes[0], "k", "v")
-	for _, n := range nodes {
-		n.kill()
+	startTogether(members)
+	awaitSettled(t, members[0], 3)
+	mustSet(t, members[0], "k", "v")
+	for _, n := range members {
+		n.Kill()
 	}
 	subnet = "127.0.2."
+	for i, n := range members {
+		n.Directives = append(n.Directives, "--bind", "127.0.0.1", fmt.Sprint(subnet, i+1))
+	}
 	writeHosts()
-	startTogether(nodes)
-	settle(t, nodes[1], 3)
-	eventually(t, "the key is readable again", func() bool { return clientOf(t, nodes[1]).Get(context.Background(), "k").Val() == "v" })
+	startTogether(members)
+	awaitSettled(t, members[1], 3)
+	eventually(t, "the key is readable again", func() bool { return newClient(t, members[1]).Get(context.Background(), "k").Val() == "v" })
 }
 
 // Nodes that bootstrap with restore-from never start without the backup's data. No cluster forms while the backup is unreadable, an
@@ -135,35 +132,32 @@ func TestBootstrapFromBackup(t *testing.T) {
 	t.Parallel()
 	location := filepath.Join(t.TempDir(), "backups")
 	old := startLarder(t)
-	tell(t, old, "k", "from before")
-	larderSays(t, "backup", "now", "--addr", old.addr(), "--to", location)
-	old.kill()
+	mustSet(t, old, "k", "from before")
+	mustRunLarder(t, "backup", "now", "--addr", old.Addr(), "--to", location)
+	old.Kill()
 	parts, err := filepath.Glob(filepath.Join(location, "*", "backups", "*", "shard-1", "*.part"))
 	if err != nil || len(parts) == 0 {
 		t.Fatalf("the backup has the parts %v (%v), want at least one", parts, err)
 	}
-	nodes := newFounders(t, 3, "--restore-from", location)
+	members := newBootstrapMembers(t, 3, "--restore-from", location)
 	for _, missing := range []string{location, parts[0]} { // the restore fails at once, or halfway
 		if err := os.Rename(missing, missing+".away"); err != nil {
 			t.Fatal(err)
 		}
-		var started []*process
-		for _, n := range nodes {
-			started = append(started, startProcess(t, exec.Command(n.program, n.args(n.port)...)))
+		for _, n := range members {
+			n.Launch()
 		}
 		eventually(t, "the restore fails", func() bool {
-			for _, p := range started {
-				select {
-				case <-p.ended:
-					return strings.Contains(p.output.String(), "restore-from:")
-				default:
+			for _, p := range members {
+				if p.HasExited() {
+					return strings.Contains(p.Output(), "restore-from:")
 				}
 			}
 			return false
 		})
-		for _, p := range started {
-			p.kill()
-			if out := p.output.String(); strings.Contains(out, "Ready to accept") || strings.Contains(out, "joined the cluster") {
+		for _, p := range members {
+			p.Kill()
+			if out := p.Output(); strings.Contains(out, "Ready to accept") || strings.Contains(out, "joined the cluster") {
 				t.Errorf("a cluster formed without the backup's data:\n%s", out)
 			}
 		}
@@ -171,28 +165,28 @@ func TestBootstrapFromBackup(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	startTogether(nodes)
-	settle(t, nodes[0], 3)
-	id := status(t, nodes[0]).ClusterID
-	for _, n := range nodes {
-		if r := status(t, n); r.ClusterID != id || len(r.Nodes) != 3 {
-			t.Fatalf("%s is in cluster %s with %d nodes, want cluster %s with 3", n.addr(), r.ClusterID, len(r.Nodes), id)
+	startTogether(members)
+	awaitSettled(t, members[0], 3)
+	id := clusterStatus(t, members[0]).ClusterID
+	for _, n := range members {
+		if r := clusterStatus(t, n); r.ClusterID != id || len(r.Nodes) != 3 {
+			t.Fatalf("%s is in cluster %s with %d nodes, want cluster %s with 3", n.Addr(), r.ClusterID, len(r.Nodes), id)
 		}
-		if got := clientOf(t, n).Get(context.Background(), "k").Val(); got != "from before" {
-			t.Errorf("%s has %q, want the value from the backup", n.addr(), got)
+		if got := newClient(t, n).Get(context.Background(), "k").Val(); got != "from before" {
+			t.Errorf("%s has %q, want the value from the backup", n.Addr(), got)
 		}
 	}
-	tell(t, nodes[1], "k", "newer")
-	lost := nodes[2]
-	lost.kill()
-	if err := os.RemoveAll(lost.dir); err != nil {
+	mustSet(t, members[1], "k", "newer")
+	lost := members[2]
+	lost.Kill()
+	if err := os.RemoveAll(lost.Dir); err != nil {
 		t.Fatal(err)
 	}
-	lost.start()
-	if r := status(t, lost); r.ClusterID != id {
+	lost.Start()
+	if r := clusterStatus(t, lost); r.ClusterID != id {
 		t.Errorf("the wiped node is in cluster %s, want %s", r.ClusterID, id)
 	}
-	if got := clientOf(t, lost).Get(context.Background(), "k").Val(); got != "newer" {
+	if got := newClient(t, lost).Get(context.Background(), "k").Val(); got != "newer" {
 		t.Errorf("the wiped node has %q, want newer", got)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -15,13 +16,13 @@ import (
 	"time"
 )
 
-// authority signs certificates for tests.
-type authority struct {
+// certAuthority signs certificates for tests.
+type certAuthority struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-func newAuthority(t testing.TB) *authority {
+func newCertAuthority(t testing.TB) *certAuthority {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -38,7 +39,7 @@ func newAuthority(t testing.TB) *authority {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &authority{cert, key}
+	return &certAuthority{cert, key}
 }
 
 func writePEM(t testing.TB, path, kind string, der []byte) {
@@ -48,13 +49,13 @@ func writePEM(t testing.TB, path, kind string, der []byte) {
 	}
 }
 
-func (a *authority) write(t testing.TB, dir, name string) {
+func (a *certAuthority) write(t testing.TB, dir, name string) {
 	t.Helper()
 	writePEM(t, filepath.Join(dir, name), "CERTIFICATE", a.cert.Raw)
 }
 
 // issue writes a server and client certificate for 127.0.0.1 to path.pem, and its key to path.key.
-func (a *authority) issue(t testing.TB, path string) {
+func (a *certAuthority) issue(t testing.TB, path string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -75,4 +76,21 @@ func (a *authority) issue(t testing.TB, path string) {
 	}
 	writePEM(t, path+".pem", "CERTIFICATE", der)
 	writePEM(t, path+".key", "EC PRIVATE KEY", keyDER)
+}
+
+// newTLSFiles creates a CA and a node certificate. It returns the directives that use them, and a matching client configuration.
+func newTLSFiles(t *testing.T) (directives []string, client *tls.Config) {
+	t.Helper()
+	dir := t.TempDir()
+	ca := newCertAuthority(t)
+	ca.write(t, dir, "ca.pem")
+	ca.issue(t, filepath.Join(dir, "node"))
+	cert, err := tls.LoadX509KeyPair(filepath.Join(dir, "node.pem"), filepath.Join(dir, "node.key"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	roots := x509.NewCertPool()
+	roots.AddCert(ca.cert)
+	return []string{"--tls-cert-file", filepath.Join(dir, "node.pem"), "--tls-key-file", filepath.Join(dir, "node.key"),
+		"--tls-ca-cert-file", filepath.Join(dir, "ca.pem")}, &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{cert}}
 }

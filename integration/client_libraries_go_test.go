@@ -11,16 +11,16 @@ import (
 	"github.com/redis/rueidis"
 )
 
-func runGoRedis(t *testing.T, topology string, pipeline int, nodes []string, report func(string, any)) error {
+func runGoRedis(t *testing.T, topology string, pipeline int, addrs []string, report func(string, any)) error {
 	ctx, keys := context.Background(), libraryKeys()
 	connect := func(replicas bool) (c redis.UniversalClient) {
 		switch topology {
 		case "cluster":
-			c = redis.NewClusterClient(&redis.ClusterOptions{Addrs: nodes, ReadOnly: replicas, ReadTimeout: patience})
+			c = redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, ReadOnly: replicas, ReadTimeout: waitTimeout})
 		case "sentinel":
-			c = redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: nodes, ReplicaOnly: replicas, ReadTimeout: patience})
+			c = redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addrs, ReplicaOnly: replicas, ReadTimeout: waitTimeout})
 		default:
-			c = redis.NewClient(&redis.Options{Addr: nodes[0], ReadTimeout: patience})
+			c = redis.NewClient(&redis.Options{Addr: addrs[0], ReadTimeout: waitTimeout})
 		}
 		t.Cleanup(func() { _ = c.Close() })
 		return c
@@ -149,13 +149,13 @@ func countCached(ctx context.Context, c rueidis.Client, keys []string) (present 
 	return present, nil
 }
 
-func connectRueidis(t *testing.T, topology string, nodes []string, replicas bool) (rueidis.Client, error) {
-	o := rueidis.ClientOption{InitAddress: nodes, ConnWriteTimeout: patience}
+func connectRueidis(t *testing.T, topology string, addrs []string, replicas bool) (rueidis.Client, error) {
+	o := rueidis.ClientOption{InitAddress: addrs, ConnWriteTimeout: waitTimeout}
 	switch {
 	case topology == "sentinel":
 		o.Sentinel, o.ReplicaOnly = rueidis.SentinelOption{MasterSet: "mymaster"}, replicas
 	case topology == "one":
-		o.InitAddress = nodes[:1]
+		o.InitAddress = addrs[:1]
 	case replicas:
 		o.SendToReplicas = func(rueidis.Completed) bool { return true }
 	}
@@ -166,9 +166,9 @@ func connectRueidis(t *testing.T, topology string, nodes []string, replicas bool
 	return c, err
 }
 
-func runRueidis(t *testing.T, topology string, pipeline int, nodes []string, report func(string, any)) error {
+func runRueidis(t *testing.T, topology string, pipeline int, addrs []string, report func(string, any)) error {
 	ctx, keys := context.Background(), libraryKeys()
-	client, err := connectRueidis(t, topology, nodes, false)
+	client, err := connectRueidis(t, topology, addrs, false)
 	if err != nil {
 		return err
 	}
@@ -199,7 +199,7 @@ func runRueidis(t *testing.T, topology string, pipeline int, nodes []string, rep
 	}
 	report("pipeline", correct)
 
-	replicas, err := connectRueidis(t, topology, nodes, true)
+	replicas, err := connectRueidis(t, topology, addrs, true)
 	if err != nil {
 		return err
 	}

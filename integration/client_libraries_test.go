@@ -8,11 +8,13 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -22,7 +24,7 @@ import (
 type clientLibrary struct {
 	name    string
 	command func(t *testing.T) []string // returns the program's command line; if nil, run is called instead
-	run     func(t *testing.T, topology string, pipeline int, nodes []string, report func(step string, result any)) error
+	run     func(t *testing.T, topology string, pipeline int, addrs []string, report func(step string, result any)) error
 }
 
 var clientLibraries = []clientLibrary{
@@ -34,17 +36,17 @@ var clientLibraries = []clientLibrary{
 				return []string{python, "testdata/libraries/redis_py.py"}
 			}
 		}
-		return lacksLibrary(t, "redis-py")
+		return skipMissingLibrary(t, "redis-py")
 	}},
 	{name: "phpredis", command: func(t *testing.T) []string {
 		if exec.Command("php", "-r", "exit(extension_loaded('redis') ? 0 : 1);").Run() != nil {
-			return lacksLibrary(t, "phpredis")
+			return skipMissingLibrary(t, "phpredis")
 		}
 		return []string{"php", "testdata/libraries/phpredis.php"}
 	}},
 	{name: "redis-rb", command: func(t *testing.T) []string {
 		if exec.Command("ruby", "-e", "require 'redis'").Run() != nil {
-			return lacksLibrary(t, "redis-rb")
+			return skipMissingLibrary(t, "redis-rb")
 		}
 		return []string{"ruby", "testdata/libraries/redis_rb.rb"}
 	}},
@@ -52,8 +54,8 @@ var clientLibraries = []clientLibrary{
 	{name: "node-redis", command: func(t *testing.T) []string { return nodeProgram(t, "node_redis") }},
 }
 
-// lacksLibrary skips a test whose library is not installed; under CI=true, that is a failure.
-func lacksLibrary(t *testing.T, name string) []string {
+// skipMissingLibrary skips a test whose library is not installed; under CI=true, that is a failure.
+func skipMissingLibrary(t *testing.T, name string) []string {
 	t.Helper()
 	if os.Getenv("CI") == "true" {
 		t.Fatalf("%s is not installed: make tools installs it", name)
@@ -102,43 +104,43 @@ func TestClientLibraries(t *testing.T) {
 			t.Parallel()
 			var addrs []string
 			if c.nodes == 1 {
-				addrs = []string{startLarder(t).addr()}
+				addrs = []string{startLarder(t).Addr()}
 			} else {
-				nodes := startMembers(t, c.nodes, c.directives...)
+				members := startMembers(t, c.nodes, c.directives...)
 				if c.name == "three shards" { // each library scans only once, so the masters must be stable
-					awaitSpreadLeaders(t, nodes)
+					awaitSpreadLeaders(t, members)
 				}
-				addrs = addrsOf(nodes)
+				addrs = addrsOf(members)
 			}
-			for _, j := range clientLibraries {
-				t.Run(j.name, func(t *testing.T) { j.check(t, c.topology, pipeline, addrs) })
+			for _, lib := range clientLibraries {
+				t.Run(lib.name, func(t *testing.T) { lib.check(t, c.topology, pipeline, addrs) })
 			}
 		})
 	}
 }
 
 // check runs the library's program, and compares its output.
-func (j *clientLibrary) check(t *testing.T, topology string, pipeline int, nodes []string) {
+func (lib *clientLibrary) check(t *testing.T, topology string, pipeline int, addrs []string) {
 	want := fmt.Sprintf("scan 300\ndbsize 300\npipeline %d\nreplicas 300\nsubscribed\nmessage hello\nflushall 0\n", pipeline)
-	storeKeys(t, topology, nodes)
+	storeKeys(t, topology, addrs)
 	var text func() string
 	var ended <-chan struct{}
 	var failed func() error
-	if j.command == nil {
-		out, done, err := &output{}, make(chan struct{}), error(nil)
+	if lib.command == nil {
+		out, done, err := &lockedBuffer{}, make(chan struct{}), error(nil)
 		go func() {
 			defer close(done)
-			err = j.run(t, topology, pipeline, nodes, func(step string, result any) { fmt.Fprintln(out, strings.TrimSpace(fmt.Sprint(step, " ", result))) })
+			err = lib.run(t, topology, pipeline, addrs, func(step string, result any) { fmt.Fprintln(out, strings.TrimSpace(fmt.Sprint(step, " ", result))) })
 		}()
 		text, ended, failed = out.String, done, func() error { return err }
 	} else {
-		command := append(j.command(t), append([]string{topology, strconv.Itoa(pipeline)}, nodes...)...)
-		p := startProcess(t, exec.Command(command[0], command[1:]...))
-		text, ended, failed = p.output.String, p.ended, func() error { return p.err }
+		command := append(lib.command(t), append([]string{topology, strconv.Itoa(pipeline)}, addrs...)...)
+		p := nodes.StartProcess(t, exec.Command(command[0], command[1:]...))
+		text, ended, failed = p.Output, p.Exited(), func() error { return p.Err() }
 	}
-	publisher := redis.NewClient(&redis.Options{Addr: nodes[len(nodes)-1]})
+	publisher := redis.NewClient(&redis.Options{Addr: addrs[len(addrs)-1]})
 	defer publisher.Close()
-	for deadline := time.Now().Add(4 * patience); ; {
+	for deadline := time.Now().Add(4 * waitTimeout); ; {
 		select {
 		case <-ended:
 			if got := text(); failed() != nil || got != want {
@@ -157,11 +159,11 @@ func (j *clientLibrary) check(t *testing.T, topology string, pipeline int, nodes
 }
 
 // storeKeys stores the keys that the library must find.
-func storeKeys(t *testing.T, topology string, nodes []string) {
+func storeKeys(t *testing.T, topology string, addrs []string) {
 	t.Helper()
-	var c redis.UniversalClient = redis.NewClient(&redis.Options{Addr: nodes[0], ReadTimeout: patience})
+	var c redis.UniversalClient = redis.NewClient(&redis.Options{Addr: addrs[0], ReadTimeout: waitTimeout})
 	if topology == "cluster" {
-		c = redis.NewClusterClient(&redis.ClusterOptions{Addrs: nodes, ReadTimeout: patience})
+		c = redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, ReadTimeout: waitTimeout})
 	}
 	defer c.Close()
 	eventually(t, "the keys are stored", func() bool {
@@ -179,4 +181,22 @@ func libraryKeys() (keys []string) {
 		keys = append(keys, fmt.Sprint("key ", i))
 	}
 	return keys
+}
+
+// lockedBuffer records the output of a library that runs in the test's process.
+type lockedBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (b *lockedBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
+}
+
+func (b *lockedBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.String()
 }

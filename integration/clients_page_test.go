@@ -2,12 +2,14 @@ package integration
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -29,13 +31,13 @@ func TestClientsPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	standalonePort, clusterPort := strconv.Itoa(startLarder(t).port), strconv.Itoa(startLarder(t, "--cluster-enabled", "yes", "--shards", "2").port)
+	standalonePort, clusterPort := strconv.Itoa(startLarder(t).Port), strconv.Itoa(startLarder(t, "--cluster-enabled", "yes", "--shards", "2").Port)
 	for _, language := range []struct {
 		name, extension string
 		run             func(t *testing.T, file string) (string, error)
 	}{
 		{"go", "go", func(t *testing.T, file string) (string, error) {
-			return runFor(t, docsPatience, nil, "go", "run", file)
+			return nodes.Run(exec.Command("go", "run", file), pageTimeout)
 		}},
 		{"python", "py", runPython},
 		{"js", "js", runNode},
@@ -78,8 +80,8 @@ func TestClientsPage(t *testing.T) {
 func runPython(t *testing.T, file string) (string, error) {
 	t.Helper()
 	for _, python := range []string{"python3", "/usr/bin/python3"} {
-		if _, err := runTool(t, nil, python, "-c", "import redis"); err == nil {
-			return runTool(t, nil, python, file)
+		if _, err := runTool(python, "-c", "import redis"); err == nil {
+			return runTool(python, file)
 		}
 	}
 	t.Skip("no python3 has redis-py")
@@ -93,5 +95,5 @@ func runNode(t *testing.T, file string) (string, error) {
 	if dir == "" {
 		t.Skip("LARDER_IOREDIS is not set")
 	}
-	return runTool(t, nil, "env", "NODE_PATH="+filepath.Join(dir, "node_modules"), "node", file)
+	return runTool("env", "NODE_PATH="+filepath.Join(dir, "node_modules"), "node", file)
 }

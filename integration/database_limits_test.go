@@ -14,6 +14,7 @@ import (
 	"github.com/hibiken/asynq"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -41,20 +42,20 @@ func TestCacheBesideQueueAndSessions(t *testing.T) {
 	long.Test(t, "writes 160 MB to three nodes, and kills the leader")
 	t.Parallel()
 	const limit, valueSize, batch = 16 << 20, 1000, 50
-	nodes := startMembers(t, 3, failover, "--maxmemory", "32mb", "--maxmemory-policy", "allkeys-lru")
-	ctx, cancel := context.WithTimeout(context.Background(), 4*patience)
+	members := startMembers(t, 3, failover, "--maxmemory", "32mb", "--maxmemory-policy", "allkeys-lru")
+	ctx, cancel := context.WithTimeout(context.Background(), 4*waitTimeout)
 	defer cancel()
 	var clients [3]*redis.Client
 	for db := range clients {
-		clients[db] = redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addrsOf(nodes), DB: db,
-			DialerRetries: 1, DialTimeout: time.Second, ReadTimeout: patience})
+		clients[db] = redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addrsOf(members), DB: db,
+			DialerRetries: 1, DialTimeout: time.Second, ReadTimeout: waitTimeout})
 		clients[db].AddHook(oomDetector{t})
 		t.Cleanup(func() { _ = clients[db].Close() })
 	}
 	cache, queue, sessions := clients[0], clients[1], clients[2]
 	must := func(do func() error) {
 		t.Helper()
-		if err := persist(ctx, do); err != nil {
+		if err := retryUntilSuccess(ctx, do); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -62,17 +63,17 @@ func TestCacheBesideQueueAndSessions(t *testing.T) {
 	must(func() error { return cache.Do(ctx, "DB.CONFIG", 1, "POLICY", "noeviction").Err() })
 	must(func() error { return cache.Do(ctx, "DB.CONFIG", 2, "POLICY", "noeviction").Err() })
 
-	o := &office{t: t, client: queue, enqueuer: asynq.NewClientFromRedisClient(queue), inspector: asynq.NewInspectorFromRedisClient(queue)}
-	endWorkers := o.open()
+	app := &asynqApp{t: t, client: queue, enqueuer: asynq.NewClientFromRedisClient(queue), inspector: asynq.NewInspectorFromRedisClient(queue)}
+	stopWorkers := app.startWorkers()
 	var jobs int
 	var stop atomic.Bool
 	var producer sync.WaitGroup
 	producer.Go(func() {
 		for ; !stop.Load(); jobs++ {
 			id := fmt.Sprint("job", jobs)
-			err := o.give(ctx, id, "plain")
+			err := app.enqueue(ctx, id, "plain")
 			if err == nil {
-				err = persist(ctx, func() error { return sessions.Set(ctx, id, "session", time.Hour).Err() })
+				err = retryUntilSuccess(ctx, func() error { return sessions.Set(ctx, id, "session", time.Hour).Err() })
 			}
 			if err != nil {
 				t.Error(id, ": ", err)
@@ -85,7 +86,7 @@ func TestCacheBesideQueueAndSessions(t *testing.T) {
 
 	size := regexp.MustCompile(`dbstat_0:keys=\d+,bytes=(\d+),estimated=0`)
 	lowest, highest := 2*limit, 0
-	var killed *server
+	var killed *nodes.Server
 	for written, rounds := 0, 10*limit/valueSize/batch; written < rounds; written++ {
 		var pairs []any
 		for i := range batch {
@@ -94,10 +95,10 @@ func TestCacheBesideQueueAndSessions(t *testing.T) {
 		must(func() error { return cache.MSet(ctx, pairs...).Err() })
 		switch written {
 		case rounds / 3:
-			killed, _ = leaderOf(t, nodes)
-			killed.kill()
+			killed, _ = awaitLeader(t, members)
+			killed.Kill()
 		case rounds / 2:
-			killed.start()
+			killed.Start()
 		}
 		if written > rounds/8 && written%10 == 0 {
 			if found := size.FindStringSubmatch(cache.Info(ctx, "dbstats").Val()); found != nil {
@@ -109,10 +110,10 @@ func TestCacheBesideQueueAndSessions(t *testing.T) {
 	stopProducer()
 	t.Logf("the cache had %.3f to %.3f of its limit, beside %d jobs", float64(lowest)/limit, float64(highest)/limit, jobs)
 	if lowest < limit*85/100 || highest > limit*105/100 || highest == 0 {
-		t.Error("the cache has left the range from 0.85 to 1.05")
+		t.Errorf("the cache had %d to %d bytes, want 0.85 to 1.05 of %d", lowest, highest, limit)
 	}
 
-	endWorkers()
+	stopWorkers()
 	leased, err := queue.ZRange(ctx, "asynq:{default}:lease", 0, -1).Result() // dequeued just as the leader was killed
 	if err != nil {
 		t.Fatal(err)
@@ -120,11 +121,11 @@ func TestCacheBesideQueueAndSessions(t *testing.T) {
 	for _, id := range leased {
 		queue.ZAddXX(ctx, "asynq:{default}:lease", redis.Z{Score: 1, Member: id})
 	}
-	o.open()
+	app.startWorkers()
 	for i := range jobs {
-		o.isDone(fmt.Sprint("job", i))
+		app.awaitCompleted(fmt.Sprint("job", i))
 	}
 	if n, err := sessions.DBSize(ctx).Result(); err != nil || n != int64(jobs) {
-		t.Errorf("%d of %d sessions are left: %v", n, jobs, err)
+		t.Errorf("got %d sessions (%v), want %d", n, err, jobs)
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -62,7 +63,7 @@ func TestDebugBundleHasNoSecrets(t *testing.T) {
 	t.Parallel()
 	const marker = "xyzzy" // part of every secret
 	secrets := []string{marker + "-user", marker + "-acl"}
-	directives := []string{"--admin-port", strconv.Itoa(freePort(t)), "--user", "alice", "on", ">" + marker + "-user", "~*", "+@all",
+	directives := []string{"--admin-port", strconv.Itoa(nodes.LocalPort(t)), "--user", "alice", "on", ">" + marker + "-user", "~*", "+@all",
 		"--rename-command", "DBSIZE", marker + "-command",
 		"--backup-to", "s3://bucket/prefix?endpoint=http://127.0.0.1:1&token=" + marker} // refused before any connection is made
 	for _, d := range config.Directives() {
@@ -76,7 +77,7 @@ func TestDebugBundleHasNoSecrets(t *testing.T) {
 	}
 	s := startLarder(t, directives...)
 	connect(t, s).want(t, "+OK\r\n", "CONFIG", "SET", "requirepass", marker+"-requirepass")
-	client := redis.NewClient(&redis.Options{Addr: s.addr(), Password: marker + "-requirepass"})
+	client := redis.NewClient(&redis.Options{Addr: s.Addr(), Password: marker + "-requirepass"})
 	defer client.Close()
 	for _, command := range [][]any{{"SET", marker + "-key", marker + "-value"}, {"ACL", "SETUSER", "bob", "on", ">" + marker + "-acl"}, {marker + "-command"}} {
 		if err := client.Do(t.Context(), command...).Err(); err != nil {
@@ -84,9 +85,9 @@ func TestDebugBundleHasNoSecrets(t *testing.T) {
 		}
 	}
 	eventually(t, "the cluster status quotes backup-to", func() bool {
-		return strings.Contains(mustCluster(t, s, "status", "--json", "--token", marker+"-admin-token"), "s3://bucket")
+		return strings.Contains(mustClusterCLI(t, s, "status", "--json", "--token", marker+"-admin-token"), "s3://bucket")
 	})
-	tokenFile, err := os.ReadFile(filepath.Join(s.dir, cluster.TokenFileName))
+	tokenFile, err := os.ReadFile(filepath.Join(s.Dir, cluster.TokenFileName))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,9 +97,7 @@ func TestDebugBundleHasNoSecrets(t *testing.T) {
 	}
 
 	output := filepath.Join(t.TempDir(), "bundle.tar.gz")
-	if out, err := runTool(t, nil, larderProgram, "debug", "bundle", "--addr", s.addr(), "--token", marker+"-admin-token", "--seconds", "1", "--timeout", patience.String(), "-o", output); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	mustRunLarder(t, "debug", "bundle", "--addr", s.Addr(), "--token", marker+"-admin-token", "--seconds", "1", "--timeout", waitTimeout.String(), "-o", output)
 	files := readBundle(t, output)
 	expected := map[string]string{
 		"cluster-status.json": "s3://bucket/prefix?(hidden)", "config.txt": "\nrequirepass (hidden)\n", "cpu.pprof": "nanoseconds", "goroutines.txt": "main.main",
@@ -126,7 +125,7 @@ func TestDebugBundleHasNoSecrets(t *testing.T) {
 // read its configuration.
 func TestDebugRoutesNeedAnAdministrator(t *testing.T) {
 	t.Parallel()
-	port := strconv.Itoa(freePort(t))
+	port := strconv.Itoa(nodes.LocalPort(t))
 	admin := "127.0.0.1:" + port
 	s := startLarder(t, "--admin-port", port, "--user", "viewer", "on", ">secret", "+cluster|nodes")
 	connect(t, s).want(t, "+OK\r\n", "CONFIG", "SET", "requirepass", "secret")
@@ -160,7 +159,7 @@ func TestDebugRoutesNeedAnAdministrator(t *testing.T) {
 
 	output := filepath.Join(t.TempDir(), "bundle.tar.gz")
 	bundle := func(args ...string) (string, error) {
-		return runTool(t, nil, larderProgram, append([]string{"debug", "bundle", "--admin", admin, "--seconds", "0", "-o", output}, args...)...)
+		return runTool(larderProgram, append([]string{"debug", "bundle", "--admin", admin, "--seconds", "0", "-o", output}, args...)...)
 	}
 	if out, err := bundle("--password", "wrong"); err == nil {
 		t.Errorf("a wrong password was accepted: %s", out)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/redistest"
 )
@@ -33,89 +34,89 @@ const (
 // clockTolerance is the allowed difference between times, in the unit of the reply: milliseconds or seconds.
 const clockTolerance = 20_000
 
-// twins is a redis-server and a Larder server, with one connection to each.
-type twins struct {
-	t             testing.TB
-	ours, theirs  *wire
-	larder, redis *server
-	proto         int
-	asked         []string // the commands since the last comparison, for failure messages
-	how           []comparison
-	compared      int
-	mismatches    int
+// serverPair is a redis-server and a Larder server, with one connection to each.
+type serverPair struct {
+	t                     testing.TB
+	larderConn, redisConn *respConn
+	larder, redis         *nodes.Server
+	proto                 int
+	pending               []string // the commands since the last comparison, for failure messages
+	comparisons           []comparison
+	compared              int
+	mismatches            int
 }
 
-func newTwins(t testing.TB, directives ...string) *twins {
+func startServerPair(t testing.TB, directives ...string) *serverPair {
 	t.Helper()
-	w := &twins{t: t, proto: 2, redis: startRedis(t), larder: startLarder(t, directives...)}
-	w.ours, w.theirs = connect(t, w.larder), connect(t, w.redis)
+	w := &serverPair{t: t, proto: 2, redis: nodes.StartRedis(t), larder: startLarder(t, directives...)}
+	w.larderConn, w.redisConn = connect(t, w.larder), connect(t, w.redis)
 	return w
 }
 
-// ask queues a command for both servers. The next call to compare sends it.
-func (w *twins) ask(how comparison, args ...string) {
-	w.ours.put(args...)
-	w.theirs.put(args...)
-	w.asked = append(w.asked, quoteArgs(args))
-	w.how = append(w.how, how)
+// enqueue queues a command for both servers. The next call to compare sends it.
+func (w *serverPair) enqueue(mode comparison, args ...string) {
+	w.larderConn.enqueue(args...)
+	w.redisConn.enqueue(args...)
+	w.pending = append(w.pending, quoteArgs(args))
+	w.comparisons = append(w.comparisons, mode)
 }
 
 // compare sends the queued commands, and compares all replies.
-func (w *twins) compare() {
+func (w *serverPair) compare() {
 	w.t.Helper()
-	for _, side := range []*wire{w.ours, w.theirs} {
-		if err := side.send(); err != nil {
+	for _, side := range []*respConn{w.larderConn, w.redisConn} {
+		if err := side.flush(); err != nil {
 			w.t.Fatal(err)
 		}
 	}
-	for i, command := range w.asked {
-		theirs, err := w.theirs.reply()
+	for i, command := range w.pending {
+		want, err := w.redisConn.readReply()
 		if err != nil {
 			w.t.Fatalf("redis-server, %s: %v", command, err)
 		}
-		ours, err := w.ours.reply()
+		got, err := w.larderConn.readReply()
 		if err != nil {
-			w.t.Fatalf("larder, %s: %v; its output:\n%s", command, err, w.larder.output.String())
+			w.t.Fatalf("larder, %s: %v; its output:\n%s", command, err, w.larder.Output())
 		}
 		w.compared++
-		if w.agree(w.how[i], ours, theirs) {
+		if w.repliesMatch(w.comparisons[i], got, want) {
 			continue
 		}
-		before := strings.Join(w.asked[max(0, i-3):i], "\n    ")
-		w.t.Errorf("RESP%d %s\n  larder %s\n  redis  %s\n  before:\n    %s", w.proto, command, shorten(ours), shorten(theirs), before)
+		before := strings.Join(w.pending[max(0, i-3):i], "\n    ")
+		w.t.Errorf("RESP%d %s\n  larder %s\n  redis  %s\n  before:\n    %s", w.proto, command, shorten(got), shorten(want), before)
 		if w.mismatches++; w.mismatches == 20 {
 			w.t.Fatal("too many mismatches")
 		}
 	}
-	w.asked, w.how = w.asked[:0], w.how[:0]
+	w.pending, w.comparisons = w.pending[:0], w.comparisons[:0]
 }
 
-func (w *twins) agree(how comparison, ours, theirs string) bool {
+func (w *serverPair) repliesMatch(mode comparison, got, want string) bool {
 	switch {
-	case ours == theirs:
+	case got == want:
 		return true
-	case how == exact:
-		return shortNumbers(ours) == shortNumbers(theirs)
-	case how == strict:
+	case mode == exact:
+		return shortenFloats(got) == shortenFloats(want)
+	case mode == strict:
 		const number, syntax = "-ERR value is not an integer or out of range\r\n", "-ERR syntax error\r\n"
-		lenient := theirs == ":0\r\n" || theirs == ":-1\r\n" || strings.HasPrefix(theirs, "-WRONGTYPE") || ours == syntax && theirs == number
-		return lenient && (ours == number || ours == syntax)
-	case how == encoding:
-		return ours == bulk("listpack") && (theirs == bulk("skiplist") || theirs == bulk("quicklist") || theirs == bulk("hashtable"))
-	case how == anyOrder:
-		return inAnyOrder(w.t, ours) == inAnyOrder(w.t, theirs)
-	case how == near:
-		return nearlyEqual(ours, theirs)
+		lenient := want == ":0\r\n" || want == ":-1\r\n" || strings.HasPrefix(want, "-WRONGTYPE") || got == syntax && want == number
+		return lenient && (got == number || got == syntax)
+	case mode == encoding:
+		return got == bulk("listpack") && (want == bulk("skiplist") || want == bulk("quicklist") || want == bulk("hashtable"))
+	case mode == anyOrder:
+		return inAnyOrder(w.t, got) == inAnyOrder(w.t, want)
+	case mode == near:
+		return nearlyEqual(got, want)
 	}
 	null := func(reply string) bool { return strings.HasPrefix(reply, "$-1") || reply[0] == '_' }
-	return ours[0] == theirs[0] && null(ours) == null(theirs) && ours[0] != '-'
+	return got[0] == want[0] && null(got) == null(want) && got[0] != '-'
 }
 
 var numberReply = regexp.MustCompile(`(\$\d+\r\n|,)(-?\d[\d.]*(?:e[+-]\d+)?)\r\n`)
 
-// shortNumbers rewrites the 17-digit floats of redis-server 7.0 in the shortest form, as 7.2 prints them.
-func shortNumbers(answer string) string {
-	return numberReply.ReplaceAllStringFunc(answer, func(found string) string {
+// shortenFloats rewrites the 17-digit floats of redis-server 7.0 in the shortest form, as 7.2 prints them.
+func shortenFloats(text string) string {
+	return numberReply.ReplaceAllStringFunc(text, func(found string) string {
 		parts := numberReply.FindStringSubmatch(found)
 		f, err := strconv.ParseFloat(parts[2], 64)
 		if err != nil || strconv.FormatFloat(f, 'g', 17, 64) != parts[2] {
@@ -130,26 +131,26 @@ func shortNumbers(answer string) string {
 }
 
 // nearlyEqual reports whether both replies are integers of the same sign that differ by at most clockTolerance.
-func nearlyEqual(ours, theirs string) bool {
-	if ours[0] != ':' || theirs[0] != ':' {
+func nearlyEqual(got, want string) bool {
+	if got[0] != ':' || want[0] != ':' {
 		return false
 	}
-	a, err := strconv.ParseInt(strings.TrimSpace(ours[1:]), 10, 64)
-	b, err2 := strconv.ParseInt(strings.TrimSpace(theirs[1:]), 10, 64)
+	a, err := strconv.ParseInt(strings.TrimSpace(got[1:]), 10, 64)
+	b, err2 := strconv.ParseInt(strings.TrimSpace(want[1:]), 10, 64)
 	return err == nil && err2 == nil && (a < 0) == (b < 0) && max(a-b, b-a) <= clockTolerance
 }
 
 // do sends one command, and compares the replies.
-func (w *twins) do(args ...string) {
+func (w *serverPair) do(args ...string) {
 	w.t.Helper()
-	w.ask(comparisonOf(args), args...)
+	w.enqueue(comparisonOf(args), args...)
 	w.compare()
 }
 
-// protocol flushes both servers, and switches to the given protocol version.
-func (w *twins) protocol(version int) {
+// useProtocol flushes both servers, and switches to the given protocol version.
+func (w *serverPair) useProtocol(version int) {
 	w.t.Helper()
-	for _, side := range []*wire{w.ours, w.theirs} {
+	for _, side := range []*respConn{w.larderConn, w.redisConn} {
 		if reply := side.do(w.t, "HELLO", strconv.Itoa(version)); reply[0] == '-' {
 			w.t.Fatalf("HELLO %d: %s", version, reply)
 		}
@@ -159,11 +160,11 @@ func (w *twins) protocol(version int) {
 	w.proto = version
 }
 
-// sameData compares the digests of all data.
-func (w *twins) sameData() {
+// wantSameData compares the digests of all data.
+func (w *serverPair) wantSameData() {
 	w.t.Helper()
-	if ours, theirs := digestOf(w.t, w.ours), digestOf(w.t, w.theirs); ours != theirs {
-		w.t.Errorf("the data differ: digest %s, redis-server's %s", shorten(ours), shorten(theirs))
+	if got, want := digestOf(w.t, w.larderConn), digestOf(w.t, w.redisConn); got != want {
+		w.t.Errorf("the digest is %s, want redis-server's %s", shorten(got), shorten(want))
 	}
 }
 
@@ -194,7 +195,7 @@ func comparisonOf(args []string) comparison {
 }
 
 // Sends the command tables of engine/command and of this package to both servers.
-func TestTablesOverTheWire(t *testing.T) {
+func TestCommandTablesMatchRedis(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("../engine/command/testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -211,23 +212,23 @@ func TestTablesOverTheWire(t *testing.T) {
 			}
 			t.Run(fmt.Sprintf("%s RESP%d", filepath.Base(file), version), func(t *testing.T) {
 				t.Parallel()
-				w := newTwins(t)
-				w.protocol(version)
+				w := startServerPair(t)
+				w.useProtocol(version)
 				content, err := os.ReadFile(file)
 				if err != nil {
 					t.Fatal(err)
 				}
 				for line := range strings.Lines(string(content)) {
-					w.line(strings.TrimSpace(line))
+					w.runTableLine(strings.TrimSpace(line))
 				}
-				w.sameData()
+				w.wantSameData()
 			})
 		}
 	}
 }
 
-// line runs one line of a table. "%key k" compares k's value, TTL, encoding and digest; "%list k" replaces k with a list.
-func (w *twins) line(line string) {
+// runTableLine runs one line of a table. "%key k" compares k's value, TTL, encoding and digest; "%list k" replaces k with a list.
+func (w *serverPair) runTableLine(line string) {
 	w.t.Helper()
 	word, key, _ := strings.Cut(line, " ")
 	switch {
@@ -244,8 +245,8 @@ func (w *twins) line(line string) {
 	}
 }
 
-// fromEnvironment returns the integer in an environment variable, or fallback if the variable is not set.
-func fromEnvironment(t *testing.T, name string, fallback int) int {
+// envInt returns the integer in an environment variable, or fallback if the variable is not set.
+func envInt(t *testing.T, name string, fallback int) int {
 	t.Helper()
 	set := os.Getenv(name)
 	if set == "" {
@@ -261,36 +262,36 @@ func fromEnvironment(t *testing.T, name string, fallback int) int {
 // Runs streams of random commands, valid and invalid. LARDER_STEPS sets their length, and LARDER_SEED their seed. The streams are longer in
 // make test-all.
 func TestRandomStreams(t *testing.T) {
-	steps, seed := fromEnvironment(t, "LARDER_STEPS", long.Or(100_000, 5_000)), fromEnvironment(t, "LARDER_SEED", 1)
+	steps, seed := envInt(t, "LARDER_STEPS", long.Or(100_000, 5_000)), envInt(t, "LARDER_SEED", 1)
 	for _, version := range []int{2, 3} {
 		t.Run(fmt.Sprintf("RESP%d", version), func(t *testing.T) {
-			w := newTwins(t)
-			w.protocol(version)
-			w.stream(uint64(10*seed+version), steps, func(int) {})
+			w := startServerPair(t)
+			w.useProtocol(version)
+			w.runRandomCommands(uint64(10*seed+version), steps, func(int) {})
 		})
 	}
 }
 
 // Checkpoints, reloads and kills of Larder during a random stream must not change any reply.
-func TestRandomStreamSurvives(t *testing.T) {
+func TestRandomStreamAcrossRestarts(t *testing.T) {
 	t.Parallel()
-	w := newTwins(t, "--checkpoint-log-bytes", "1mb")
-	w.protocol(2)
+	w := startServerPair(t, "--checkpoint-log-bytes", "1mb")
+	w.useProtocol(2)
 	rng := rand.New(rand.NewPCG(5, 5))
-	w.stream(uint64(99+fromEnvironment(t, "LARDER_SEED", 1)), long.Or(20_000, 5_000), func(db int) {
+	w.runRandomCommands(uint64(99+envInt(t, "LARDER_SEED", 1)), long.Or(20_000, 5_000), func(db int) {
 		switch rng.IntN(6) {
 		case 0:
-			w.larder.kill()
-			w.larder.restart()
-			w.ours = connect(t, w.larder)
-			w.ours.want(t, "+OK\r\n", "SELECT", strconv.Itoa(db))
-			w.theirs.want(t, "+OK\r\n", "CLIENT", "SETNAME", "") // the name was lost with Larder's connection
+			w.larder.Kill()
+			w.larder.Start()
+			w.larderConn = connect(t, w.larder)
+			w.larderConn.want(t, "+OK\r\n", "SELECT", strconv.Itoa(db))
+			w.redisConn.want(t, "+OK\r\n", "CLIENT", "SETNAME", "") // the name was lost with Larder's connection
 		case 1:
-			w.ours.want(t, "+OK\r\n", "DEBUG", "RELOAD")
+			w.larderConn.want(t, "+OK\r\n", "DEBUG", "RELOAD")
 		case 2:
-			w.ours.want(t, "+OK\r\n", "DEBUG", "LOADAOF")
+			w.larderConn.want(t, "+OK\r\n", "DEBUG", "LOADAOF")
 		case 3:
-			w.ours.save(t)
+			w.larderConn.save(t)
 		}
 	})
 }
@@ -298,8 +299,8 @@ func TestRandomStreamSurvives(t *testing.T) {
 // notInScripts are the commands that scripts cannot call, or that would affect a different connection there.
 var notInScripts = []string{"SELECT", "CLIENT", "DEBUG", "OBJECT"}
 
-// stream runs random commands in pipelines of random depth. It occasionally calls disturb between two pipelines.
-func (w *twins) stream(seed uint64, steps int, disturb func(db int)) {
+// runRandomCommands runs random commands in pipelines of random depth. It occasionally calls injectFault between two pipelines.
+func (w *serverPair) runRandomCommands(seed uint64, steps int, injectFault func(db int)) {
 	w.t.Helper()
 	g := newGenerator(seed)
 	w.t.Logf("seed %d", seed)
@@ -307,41 +308,41 @@ func (w *twins) stream(seed uint64, steps int, disturb func(db int)) {
 		depth := 1 + g.rng.IntN(100)
 		for range depth {
 			args := g.command()
-			how := comparisonOf(args)
-			if how == exact && g.rng.IntN(10) == 0 && !slices.Contains(notInScripts, strings.ToUpper(args[0])) {
+			mode := comparisonOf(args)
+			if mode == exact && g.rng.IntN(10) == 0 && !slices.Contains(notInScripts, strings.ToUpper(args[0])) {
 				args = append([]string{"EVAL", "return redis.call(unpack(ARGV))", "0"}, args...)
 			}
-			w.ask(how, args...)
+			w.enqueue(mode, args...)
 		}
 		w.compare()
 		step += depth
 		if g.rng.IntN(8) == 0 {
-			disturb(g.db)
-			w.sameData()
+			injectFault(g.db)
+			w.wantSameData()
 		}
 		if g.rng.IntN(10) == 0 {
-			w.scanAll()
-			w.exchange(g.key())
+			w.compareScan()
+			w.exchangeDumps(g.key())
 		}
 	}
-	w.sameData()
+	w.wantSameData()
 	w.t.Logf("%d replies compared", w.compared)
 }
 
-// scanAll checks that Larder's SCAN returns exactly the keys of redis-server's KEYS.
-func (w *twins) scanAll() {
+// compareScan checks that Larder's SCAN returns exactly the keys of redis-server's KEYS.
+func (w *serverPair) compareScan() {
 	w.t.Helper()
-	keys := inAnyOrder(w.t, w.theirs.do(w.t, "KEYS", "*"))
+	keys := inAnyOrder(w.t, w.redisConn.do(w.t, "KEYS", "*"))
 	seen := map[string]bool{}
 	for cursor := "0"; ; {
-		parts := redistest.Parts(w.t, w.ours.do(w.t, "SCAN", cursor, "COUNT", "7"))
+		parts := redistest.Parts(w.t, w.larderConn.do(w.t, "SCAN", cursor, "COUNT", "7"))
 		for _, key := range redistest.Parts(w.t, parts[1]) {
 			if seen[key] {
 				w.t.Fatalf("SCAN returned %s twice", key)
 			}
 			seen[key] = true
 		}
-		if cursor = text(w.t, parts[0]); cursor == "0" {
+		if cursor = bulkText(w.t, parts[0]); cursor == "0" {
 			break
 		}
 	}
@@ -356,15 +357,15 @@ func (w *twins) scanAll() {
 	}
 }
 
-// exchange dumps a key on each side and restores it on the other.
-func (w *twins) exchange(key string) {
+// exchangeDumps dumps a key on each side and restores it on the other.
+func (w *serverPair) exchangeDumps(key string) {
 	w.t.Helper()
-	ours, theirs := w.ours.do(w.t, "DUMP", key), w.theirs.do(w.t, "DUMP", key)
-	if ours[0] != '$' || strings.HasPrefix(ours, "$-1") || theirs[0] != '$' {
+	got, want := w.larderConn.do(w.t, "DUMP", key), w.redisConn.do(w.t, "DUMP", key)
+	if got[0] != '$' || strings.HasPrefix(got, "$-1") || want[0] != '$' {
 		return
 	}
-	w.ours.want(w.t, "+OK\r\n", "RESTORE", "exchanged", "0", text(w.t, theirs), "REPLACE")
-	w.theirs.want(w.t, "+OK\r\n", "RESTORE", "exchanged", "0", text(w.t, ours), "REPLACE")
+	w.larderConn.want(w.t, "+OK\r\n", "RESTORE", "exchanged", "0", bulkText(w.t, want), "REPLACE")
+	w.redisConn.want(w.t, "+OK\r\n", "RESTORE", "exchanged", "0", bulkText(w.t, got), "REPLACE")
 	w.do("GET", "exchanged")
 	w.do("DEBUG", "DIGEST-VALUE", "exchanged", key)
 	w.do("DEL", "exchanged")

@@ -5,12 +5,12 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -47,7 +47,7 @@ func randomValue(size int) string {
 const keysPerBatch = 200
 
 // setBatches writes batches of keys until one is refused or limit is reached, and returns the number written.
-func setBatches(t *testing.T, conn *wire, valueSize, limit int) int {
+func setBatches(t *testing.T, conn *respConn, valueSize, limit int) int {
 	for batch := range limit {
 		args := []string{"MSET"}
 		for i := range keysPerBatch {
@@ -55,7 +55,7 @@ func setBatches(t *testing.T, conn *wire, valueSize, limit int) int {
 		}
 		if reply := conn.do(t, args...); reply != "+OK\r\n" {
 			if !strings.HasPrefix(reply, "-MISCONF") && !strings.HasPrefix(reply, "-INDETERMINATE") {
-				t.Fatalf("MSET: %q", reply)
+				t.Fatalf("MSET returned %q, want OK, MISCONF or INDETERMINATE", reply)
 			}
 			return batch
 		}
@@ -63,8 +63,8 @@ func setBatches(t *testing.T, conn *wire, valueSize, limit int) int {
 	return limit
 }
 
-// deletion returns the command that deletes a batch.
-func deletion(batch int) []string {
+// deleteCommand returns the command that deletes a batch.
+func deleteCommand(batch int) []string {
 	args := []string{"DEL"}
 	for i := range keysPerBatch {
 		args = append(args, fmt.Sprint("key:", batch, ":", i))
@@ -72,14 +72,14 @@ func deletion(batch int) []string {
 	return args
 }
 
-func deleteBatches(t *testing.T, conn *wire, count int) {
+func deleteBatches(t *testing.T, conn *respConn, count int) {
 	for batch := range count {
-		eventually(t, "DEL is accepted", func() bool { return conn.do(t, deletion(batch)...)[0] == ':' })
+		eventually(t, "DEL is accepted", func() bool { return conn.do(t, deleteCommand(batch)...)[0] == ':' })
 	}
 }
 
-// awaitService waits until the server accepts a megabyte of writes and can take a checkpoint.
-func awaitService(t *testing.T, conn *wire) {
+// awaitWritable waits until the server accepts a megabyte of writes and can take a checkpoint.
+func awaitWritable(t *testing.T, conn *respConn) {
 	eventually(t, "writes are accepted again", func() bool {
 		return conn.do(t, "SET", "new", randomValue(1<<20)) == "+OK\r\n" && conn.do(t, "SAVE") == "+OK\r\n"
 	})
@@ -104,14 +104,14 @@ func TestDeletingKeysRecoversAFullDisk(t *testing.T) {
 					conn.do(t, "SAVE")
 				}
 				if otherFiles && name == "tables" { // the tombstones of so many keys exceed the reserve of so small a disk
-					for batch := 0; batch < batches && conn.do(t, deletion(batch)...)[0] == ':'; batch++ {
+					for batch := 0; batch < batches && conn.do(t, deleteCommand(batch)...)[0] == ':'; batch++ {
 					}
 					conn.want(t, "+OK\r\n", "FLUSHALL")
-					awaitService(t, conn)
+					awaitWritable(t, conn)
 					return
 				}
 				deleteBatches(t, conn, batches*9/10)
-				awaitService(t, conn)
+				awaitWritable(t, conn)
 				conn.want(t, ":1\r\n", "EXISTS", fmt.Sprint("key:", batches-1, ":0"))
 			})
 		}
@@ -135,38 +135,26 @@ func TestDeletingASpilledKeyRecoversAFullDisk(t *testing.T) {
 	occupyDisk(t, disk, 50<<20)
 	eventually(t, "COPY is accepted", func() bool { return conn.do(t, "COPY", "list", "copy") == ":1\r\n" })
 	conn.do(t, "SAVE")
-	s.kill()
-	s.start()
+	s.Kill()
+	s.Start()
 	conn = connect(t, s)
 	conn.do(t, "SAVE")
 	conn.want(t, ":1\r\n", "DEL", "copy")
-	awaitService(t, conn)
+	awaitWritable(t, conn)
 }
 
 // startOnSmallDisks starts three nodes, of which the first leads.
-func startOnSmallDisks(t *testing.T, sizes [3]string) (nodes []*server) {
-	admin := 0
+func startOnSmallDisks(t *testing.T, sizes [3]string) (members []*nodes.Server) {
 	for _, size := range sizes {
-		admin = freePort(t)
-		directives := []string{"--maxmemory", "32mb", "--cluster-secret", "test", "--admin-token", "test", "--cluster-announce-ip", "127.0.0.1",
-			"--cluster-port", fmt.Sprint(freePort(t)), "--admin-port", fmt.Sprint(admin)}
-		if len(nodes) > 0 {
-			directives = append(directives, "--cluster-join", nodes[0].addr())
-		}
-		nodes = append(nodes, startLarderIn(t, filepath.Join(smallDisk(t, size), "data"), directives...))
+		members = append(members, newLarder(t, filepath.Join(smallDisk(t, size), "data"), "--maxmemory", "32mb"))
 	}
-	wait := exec.Command(larderProgram, "cluster", "wait", "--admin", fmt.Sprint("127.0.0.1:", admin), "--voters", "3", "--settled", "--timeout", "2m")
-	wait.Env = append(os.Environ(), "LARDER_ADMIN_TOKEN=test")
-	if out, err := wait.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	return nodes
+	return formCluster(t, members)
 }
 
 // awaitKey waits until a node's own replica has a key.
-func awaitKey(t *testing.T, s *server, key string) {
+func awaitKey(t *testing.T, s *nodes.Server, key string) {
 	conn := connect(t, s)
-	eventually(t, s.addr()+" has caught up", func() bool {
+	eventually(t, s.Addr()+" has caught up", func() bool {
 		conn.do(t, "READONLY")
 		return conn.do(t, "EXISTS", key) == ":1\r\n"
 	})
@@ -180,11 +168,11 @@ func TestDeletingKeysRecoversFullReplicas(t *testing.T) {
 		"one follower": {"96m", "96m", "40m"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			nodes := startOnSmallDisks(t, sizes)
-			conn := connect(t, nodes[0])
+			members := startOnSmallDisks(t, sizes)
+			conn := connect(t, members[0])
 			deleteBatches(t, conn, setBatches(t, conn, 2000, 1<<20)*9/10)
-			awaitService(t, conn)
-			for _, s := range nodes {
+			awaitWritable(t, conn)
+			for _, s := range members {
 				awaitKey(t, s, "new")
 			}
 		})
@@ -203,17 +191,17 @@ func TestRetainedLogFitsTheDisk(t *testing.T) {
 
 func TestSnapshotReplacesACopyThatFillsMostOfTheDisk(t *testing.T) {
 	long.Test(t, "fills three disks")
-	nodes := startOnSmallDisks(t, [3]string{"128m", "128m", "64m"})
-	conn := connect(t, nodes[0])
+	members := startOnSmallDisks(t, [3]string{"128m", "128m", "64m"})
+	conn := connect(t, members[0])
 	setBatches(t, conn, 2000, 90)
 	conn.want(t, "+OK\r\n", "SET", "old", "x")
-	awaitKey(t, nodes[2], "old")
-	nodes[2].terminate()
+	awaitKey(t, members[2], "old")
+	members[2].Terminate()
 	setBatches(t, conn, 2000, 50)
-	awaitService(t, conn)
-	nodes[2].restart()
-	awaitKey(t, nodes[2], "new")
-	nodes[2].awaitLog(t, "outdated copy")
+	awaitWritable(t, conn)
+	members[2].Start()
+	awaitKey(t, members[2], "new")
+	members[2].AwaitOutput(t, "outdated copy")
 }
 
 // Some deletions reach the log in another form than the client's command, and must be accepted in that form too.
@@ -221,14 +209,14 @@ func TestIndirectDeletionsOnAFullDisk(t *testing.T) {
 	long.Test(t, "fills a disk")
 	disk := smallDisk(t, "96m")
 	s := startLarderIn(t, filepath.Join(disk, "data"))
-	send(t, connect(t, s), `FEED.CREATE changes PREFIX key:
+	runCommands(t, connect(t, s), `FEED.CREATE changes PREFIX key:
 SET key:# value 3
 HSET doc:# a 1 3
 FT.CREATE index# PREFIX 1 doc:# SCHEMA a NUMERIC 3
 FT.SEARCH index# * TIMEOUT 0 3`)
-	s.terminate()
+	s.Terminate()
 	occupyDisk(t, disk, 0)
-	s.restart()
+	s.Start()
 	conn := connect(t, s)
 	eventually(t, "only deletions are accepted", func() bool { return strings.HasPrefix(conn.do(t, "PERSIST", "key:0"), "-MISCONF ") })
 
@@ -257,19 +245,19 @@ func TestFlushAllRecoversFromACompactionThatNeverFits(t *testing.T) {
 	conn.want(t, "+OK\r\n", "SAVE") // the first table goes to the last level, and later ones to level 0
 	setBatches(t, conn, 200, 350)   // more than the reserve, in too few checkpoints to start a compaction
 	conn.want(t, "+OK\r\n", "SAVE")
-	s.terminate()
+	s.Terminate()
 	occupyDisk(t, disk, 0)
-	s.restart()
+	s.Start()
 	conn = connect(t, s)
 	for batch := range 40 { // each checkpoint adds a sublevel to level 0, until its compaction is due
 		eventually(t, "a deletion is checkpointed", func() bool {
-			return conn.do(t, deletion(batch)...)[0] == ':' && conn.do(t, "SAVE") == "+OK\r\n"
+			return conn.do(t, deleteCommand(batch)...)[0] == ':' && conn.do(t, "SAVE") == "+OK\r\n"
 		})
 	}
-	eventually(t, "compactions keep failing", func() bool { return strings.Count(s.output.String(), "compaction failed") >= 5 })
+	eventually(t, "compactions keep failing", func() bool { return strings.Count(s.Output(), "compaction failed") >= 5 })
 
 	conn.want(t, started, "COMPACT")
-	s.awaitLog(t, "the disk has no room for a compaction")
+	s.AwaitOutput(t, "the disk has no room for a compaction")
 	conn.want(t, "+OK\r\n", "FLUSHALL")
-	awaitService(t, conn)
+	awaitWritable(t, conn)
 }

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,13 +24,13 @@ func TestFullDisk(t *testing.T) {
 		}
 		t.Logf("cannot mount a small disk (%v); using a file size limit instead", err)
 		s := newLarder(t, disk, "--checkpoint-log-bytes", "1mb")
-		boundFiles(s, 900)
-		fillUp(t, s, func() { s.program, s.args = larderProgram, newLarder(t, disk).args })
+		limitFileSize(s, 900)
+		fillDiskAndRecover(t, s, func() { s.Wrapper = nil })
 		return
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
 	s := newLarder(t, disk, "--checkpoint-log-bytes", "1mb")
-	fillUp(t, s, func() {
+	fillDiskAndRecover(t, s, func() {
 		if err := syscall.Mount("larder-test", disk, "tmpfs", syscall.MS_REMOUNT, "size=512m"); err != nil {
 			t.Fatal(err)
 		}
@@ -40,11 +41,7 @@ func TestFullDisk(t *testing.T) {
 func TestCacheOnASmallDisk(t *testing.T) {
 	long.Test(t, "fills a disk")
 	t.Parallel()
-	disk := t.TempDir()
-	if err := syscall.Mount("larder-test", disk, "tmpfs", 0, "size=64m"); err != nil {
-		t.Skipf("no small disk can be mounted: %v", err)
-	}
-	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
+	disk := smallDisk(t, "64m")
 	s := startLarderIn(t, disk, "--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru", "--appendfsync", "everysec")
 	conn := connect(t, s)
 	value := make([]byte, 10_000)
@@ -54,7 +51,7 @@ func TestCacheOnASmallDisk(t *testing.T) {
 		conn.want(t, "+OK\r\n", "SET", fmt.Sprint("key:", i), string(value))
 	}
 	if info := conn.do(t, "INFO", "stats"); strings.Contains(info, "\nevicted_keys:0\r") {
-		t.Errorf("nothing was evicted: %s", info)
+		t.Errorf("got evicted_keys:0, want evictions:\n%s", info)
 	}
 }
 
@@ -65,47 +62,38 @@ func TestFullDiskAtTheFirstStart(t *testing.T) {
 	t.Parallel()
 	const log, maxPages = 1 << 20, 200
 	for pages := 0; pages < maxPages; pages++ {
-		disk := t.TempDir()
-		if err := syscall.Mount("larder-test", disk, "tmpfs", 0, fmt.Sprintf("size=%d", log+pages*os.Getpagesize())); err != nil {
-			t.Skipf("no small disk can be mounted: %v", err)
-		}
-		t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
+		disk := smallDisk(t, strconv.Itoa(log+pages*os.Getpagesize()))
 		s := newLarder(t, disk, "--cluster-port", "-1", "--admin-port", "-1")
-		s.port = freePort(t)
-		s.process = startProcess(t, s.command())
-		sufficed := s.await(s.port) == nil
-		if sufficed {
+		s.Launch()
+		fits := s.AwaitReady() == nil
+		if fits {
 			conn := connect(t, s)
-			sufficed = conn.do(t, "SET", "first", "x") == "+OK\r\n"
+			fits = conn.do(t, "SET", "first", "x") == "+OK\r\n"
 		}
-		s.kill()
+		s.Kill()
 		if err := syscall.Mount("larder-test", disk, "tmpfs", syscall.MS_REMOUNT, "size=64m"); err != nil {
 			t.Fatal(err)
 		}
-		s.start()
+		s.Start()
 		conn := connect(t, s)
-		if sufficed {
+		if fits {
 			conn.want(t, bulk("x"), "GET", "first")
 		}
 		conn.want(t, "+OK\r\n", "SET", "next", "x")
-		s.kill()
-		if sufficed {
-			t.Logf("%d pages suffice", pages)
+		s.Kill()
+		if fits {
+			t.Logf("the server fits into %d pages", pages)
 			return
 		}
 	}
-	t.Fatalf("%d pages do not suffice", maxPages)
+	t.Fatalf("the server does not fit into %d pages", maxPages)
 }
 
 // On a full disk, a server can restart repeatedly, serves reads and rejects writes. It accepts writes again automatically once there is
 // space.
 func TestStartsOnAFullDisk(t *testing.T) {
 	t.Parallel()
-	disk := t.TempDir()
-	if err := syscall.Mount("larder-test", disk, "tmpfs", 0, "size=48m"); err != nil {
-		t.Skipf("no small disk can be mounted: %v", err)
-	}
-	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
+	disk := smallDisk(t, "48m")
 	s := startLarderIn(t, filepath.Join(disk, "data"))
 	conn := connect(t, s)
 	conn.want(t, "+OK\r\n", "SET", "kept", "value")
@@ -125,8 +113,8 @@ func TestStartsOnAFullDisk(t *testing.T) {
 		}
 	}
 	for range 6 {
-		s.terminate()
-		s.restart()
+		s.Terminate()
+		s.Start()
 		conn = connect(t, s)
 		eventually(t, "the server reports a full disk", full("1"))
 		conn.want(t, bulk("value"), "GET", "kept")

@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-func TestDiskSizeFollowsTheVolume(t *testing.T) {
+func TestDiskSizeTracksVolumeResize(t *testing.T) {
 	t.Parallel()
 	disk := smallDisk(t, "64m")
 	conn := connect(t, startLarderIn(t, filepath.Join(disk, "data")))
@@ -26,7 +26,7 @@ func TestDiskSizeFollowsTheVolume(t *testing.T) {
 	}
 }
 
-// Another file takes the free space of a cache that has no maxdisk, and stays.
+// Another file permanently takes the free space of a cache that has no maxdisk.
 func TestCacheRecoversOnAShrunkenDisk(t *testing.T) {
 	long.Test(t, "fills disks")
 	for name, c := range map[string]struct {
@@ -49,14 +49,14 @@ func TestCacheRecoversOnAShrunkenDisk(t *testing.T) {
 			setBatches(t, conn, c.valueSize, data/keysPerBatch/c.valueSize)
 			conn.want(t, "+OK\r\n", "SAVE")
 			time.Sleep(time.Second) // for the headroom to grow
-			s.terminate()
+			s.Terminate()
 			if c.loseHeadroom {
 				if err := os.RemoveAll(filepath.Join(dir, "reserve", "headroom")); err != nil {
 					t.Fatal(err)
 				}
 			}
 			occupyDisk(t, disk, c.leave)
-			s.restart()
+			s.Start()
 			conn = connect(t, s)
 
 			// Writes wait before they are refused, so they must succeed for longer than that. They also need new space.
@@ -64,7 +64,7 @@ func TestCacheRecoversOnAShrunkenDisk(t *testing.T) {
 			accepted, reply := 0, ""
 			for deadline := time.Now().Add(10 * time.Minute); accepted < 300; time.Sleep(50 * time.Millisecond) {
 				if accepted++; time.Now().After(deadline) {
-					t.Fatalf("writes still get %q", reply)
+					t.Fatalf("writes still get %q, want OK", reply)
 				}
 				if r := conn.do(t, "SET", fmt.Sprint("new:", accepted), randomValue(20_000)); r != "+OK\r\n" {
 					accepted, reply = 0, r

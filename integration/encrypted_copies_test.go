@@ -41,14 +41,14 @@ func TestArchiveAndStandbyUseRotatedKeyFiles(t *testing.T) {
 	}
 	write(public, first.Recipient().String())
 	source := startLarder(t, "--backup-to", location, "--backup-log-interval", "1", "--backup-encrypt-to", public)
-	c := clientOf(t, source)
+	c := newClient(t, source)
 	eventually(t, "the first backup is complete", func() bool {
 		return !strings.Contains(c.Info(t.Context(), "persistence").Val(), "backup_last_ok_age:-1")
 	})
 	standby := newLarder(t, t.TempDir(), "--follow-from", location)
-	standby.env = append(standby.env, "LARDER_BACKUP_IDENTITY="+private)
-	standby.start()
-	copied := clientOf(t, standby)
+	standby.Env = append(standby.Env, "LARDER_BACKUP_IDENTITY="+private)
+	standby.Start()
+	copied := newClient(t, standby)
 	replicate := func(key string) {
 		c.Set(t.Context(), key, 1, 0)
 		eventually(t, "the standby has "+key, func() bool { return copied.Exists(t.Context(), key).Val() == 1 })
@@ -70,7 +70,7 @@ func TestArchiveAndStandbyUseRotatedKeyFiles(t *testing.T) {
 	replicate("after")
 }
 
-func TestEncryptedExportIsImportedOnlyWholeAndWithItsKey(t *testing.T) {
+func TestEncryptedExportRequiresIntactFileAndKey(t *testing.T) {
 	t.Parallel()
 	key, keyFile := newAgeKey(t)
 	_, otherFile := newAgeKey(t)
@@ -79,11 +79,9 @@ func TestEncryptedExportIsImportedOnlyWholeAndWithItsKey(t *testing.T) {
 	large := strings.Repeat("secret", 50_000) // several blocks of age
 	conn.want(t, "+OK\r\n", "MSET", "small", "secret", "large", large)
 	file := filepath.Join(dir, "out.rdb.age")
-	if out, err := runTool(t, nil, larderProgram, "export", file, "--from", larder.addr(), "--encrypt-to", key.Recipient().String()); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	if out, err := runTool(t, nil, larderProgram, "export", file, "--from", larder.addr(), "--encrypt-to", key.String()); err == nil || strings.Contains(out, key.String()) {
-		t.Errorf("a private key as the recipient: %v: %s", err, out)
+	mustRunLarder(t, "export", file, "--from", larder.Addr(), "--encrypt-to", key.Recipient().String())
+	if out, err := runTool(larderProgram, "export", file, "--from", larder.Addr(), "--encrypt-to", key.String()); err == nil || strings.Contains(out, key.String()) {
+		t.Errorf("a private key as the recipient: got %v and %q, want an error that hides the key", err, out)
 	}
 	sealed, err := os.ReadFile(file)
 	if err != nil || bytes.Contains(sealed, []byte("secret")) {
@@ -101,7 +99,7 @@ func TestEncryptedExportIsImportedOnlyWholeAndWithItsKey(t *testing.T) {
 		content        []byte
 		identity, want string // want is in the error; "" means success
 	}{
-		{"whole", sealed, keyFile, ""},
+		{"intact", sealed, keyFile, ""},
 		{"armored", armored.Bytes(), keyFile, ""},
 		{"no key", sealed, "", "--identity"},
 		{"another key", sealed, otherFile, "a key that is not in"},
@@ -112,9 +110,9 @@ func TestEncryptedExportIsImportedOnlyWholeAndWithItsKey(t *testing.T) {
 		if err := os.WriteFile(file, c.content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		out, err := runTool(t, nil, larderProgram, "import", file, "--to", larder.addr(), "--identity="+c.identity)
+		out, err := runTool(larderProgram, "import", file, "--to", larder.Addr(), "--identity="+c.identity)
 		if (err == nil) != (c.want == "") || !strings.Contains(out, c.want) {
-			t.Errorf("%s: got %v: %s", c.name, err, out)
+			t.Errorf("%s: got %v and %q, want the error %q", c.name, err, out, c.want)
 		}
 		if c.want == "" {
 			conn.want(t, "*2\r\n"+bulk("secret")+bulk(large), "MGET", "small", "large")

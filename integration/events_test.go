@@ -12,27 +12,27 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// configure sets a cluster-wide directive. It retries, because the change needs a leader.
-func configure(t testing.TB, n *nodes.Node, name, value string) {
+// setClusterConfig sets a cluster-wide directive. It retries, because the change needs a leader.
+func setClusterConfig(t testing.TB, n *nodes.Node, name, value string) {
 	t.Helper()
-	c := talk(t, n)
+	c := dialNode(t, n)
 	eventually(t, name+" is set", func() bool { return c.Do("CONFIG", "SET", name, value) == "+OK\r\n" })
 }
 
 // An application enables keyspace events once on one node, as Spring Session does at startup. The setting must reach every node, and
 // survive a failover and a restart.
 func TestKeyspaceEventsSurviveFailover(t *testing.T) {
-	long.Test(t, "kills or stops leaders and waits for their successors in real time")
+	long.Test(t, "waits for failovers")
 	t.Parallel()
 	c := nodes.Start(t, nodes.Options{Binary: larderProgram, Count: 3, Failover: true})
-	old := leadingNode(t, c, nil)
+	old := awaitLeadingNode(t, c, nil)
 	var follower *nodes.Node
 	for _, n := range c.Nodes {
 		if n != old {
 			follower = n
 		}
 	}
-	configure(t, follower, "notify-keyspace-events", "Egx")
+	setClusterConfig(t, follower, "notify-keyspace-events", "Egx")
 	awaitConfig := func(value string) {
 		t.Helper()
 		eventually(t, "all nodes have "+value, func() bool {
@@ -45,7 +45,7 @@ func TestKeyspaceEventsSurviveFailover(t *testing.T) {
 		})
 	}
 	awaitConfig("gxE")
-	l := talk(t, follower)
+	l := dialNode(t, follower)
 	l.Do("PSUBSCRIBE", "__keyevent@*__:*")
 	awaitEvent := func(via *nodes.Node, key string) {
 		t.Helper()
@@ -73,8 +73,8 @@ func TestKeyspaceEventsSurviveFailover(t *testing.T) {
 	awaitEvent(old, "one")
 
 	old.Kill()
-	next := leadingNode(t, c, old)
-	w := talk(t, next)
+	next := awaitLeadingNode(t, c, old)
+	w := dialNode(t, next)
 	eventually(t, "the new leader's messages are delivered", func() bool {
 		w.Do("SET", "probe", "1")
 		w.Do("DEL", "probe")
@@ -85,6 +85,6 @@ func TestKeyspaceEventsSurviveFailover(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitConfig("gxE")
-	configure(t, old, "notify-keyspace-events", "KA")
+	setClusterConfig(t, old, "notify-keyspace-events", "KA")
 	awaitConfig("AK")
 }

@@ -7,19 +7,18 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/spawn"
 )
 
-// loadedBy starts a redis-server that has loaded the file, and connects to it.
-func loadedBy(t *testing.T, file string) *wire {
+// startRedisWithDump starts a redis-server that has loaded the file, and connects to it.
+func startRedisWithDump(t *testing.T, file string) *respConn {
 	t.Helper()
-	s := startRedis(t, "--databases", "128")
+	s := nodes.StartRedis(t, "--databases", "128")
 	conn := connect(t, s)
-	if err := os.Rename(file, filepath.Join(s.dir, "dump.rdb")); err != nil {
+	if err := os.Rename(file, filepath.Join(s.Dir, "dump.rdb")); err != nil {
 		t.Fatal(err)
 	}
 	conn.want(t, "+OK\r\n", "DEBUG", "RELOAD", "NOSAVE")
@@ -32,19 +31,19 @@ func TestExport(t *testing.T) {
 	cli := spawn.Program(t, "redis-cli")
 	larder := startLarder(t, "--databases", "128")
 	seed := newSeed(t)
-	manyKinds(t, larder, seed, long.Or(manyMembers, 5000))
+	fillAllTypes(t, larder, seed, long.Or(largeCollectionSize, 5000))
 	conn := connect(t, larder)
 	digest := digestOf(t, conn)
 	file := filepath.Join(t.TempDir(), "out.rdb")
 	for name, args := range map[string][]string{
-		"larder export":   {larderProgram, "export", file, "--from", larder.addr()},
-		"redis-cli --rdb": {cli, "-p", strings.TrimPrefix(larder.addr(), "127.0.0.1:"), "--rdb", file},
+		"larder export":   {larderProgram, "export", file, "--from", larder.Addr()},
+		"redis-cli --rdb": {cli, "-p", strings.TrimPrefix(larder.Addr(), "127.0.0.1:"), "--rdb", file},
 	} {
-		out, err := runTool(t, nil, args[0], args[1:]...)
+		out, err := runTool(args[0], args[1:]...)
 		if err != nil {
 			t.Fatalf("%s: %v: %s", name, err, out)
 		}
-		loaded := loadedBy(t, file)
+		loaded := startRedisWithDump(t, file)
 		if got := digestOf(t, loaded); got != digest {
 			t.Errorf("%s: redis-server has digest %s, want %s", name, got, digest)
 		}
@@ -55,22 +54,20 @@ func TestExport(t *testing.T) {
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() {
-		w, err := dial(larder.addr())
+		w, err := dial(larder.Addr())
 		for i := 1; err == nil && ctx.Err() == nil; i++ {
-			w.put("SET", "first", fmt.Sprint(i))
-			w.put("SET", "second", fmt.Sprint(i))
-			if err = w.send(); err == nil {
-				if _, err = w.reply(); err == nil {
-					_, err = w.reply()
+			w.enqueue("SET", "first", fmt.Sprint(i))
+			w.enqueue("SET", "second", fmt.Sprint(i))
+			if err = w.flush(); err == nil {
+				if _, err = w.readReply(); err == nil {
+					_, err = w.readReply()
 				}
 			}
 		}
 		done <- err
 	}()
-	for conn.do(t, "GET", "second") == "$-1\r\n" {
-		time.Sleep(time.Millisecond)
-	}
-	out, err := runTool(t, nil, larderProgram, "export", file, "--from", larder.addr())
+	eventually(t, "the writer has started", func() bool { return conn.do(t, "GET", "second") != "$-1\r\n" })
+	out, err := runTool(larderProgram, "export", file, "--from", larder.Addr())
 	stop()
 	if err := <-done; err != nil {
 		t.Fatal(err)
@@ -78,10 +75,10 @@ func TestExport(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	loaded := loadedBy(t, file)
+	loaded := startRedisWithDump(t, file)
 	var first, second int
 	for key, n := range map[string]*int{"first": &first, "second": &second} {
-		if _, err := fmt.Sscan(text(t, loaded.do(t, "GET", key)), n); err != nil {
+		if _, err := fmt.Sscan(bulkText(t, loaded.do(t, "GET", key)), n); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -105,17 +102,17 @@ func TestExportOfACluster(t *testing.T) {
 	c.fill(keys)
 	large := strings.Repeat("x", 3000)
 	for i := range 1000 {
-		c.mustSee(func() error { return c.client.HSet(c.ctx, "hash", i, fmt.Sprint(i, large)).Err() })
+		c.retry(func() error { return c.client.HSet(c.ctx, "hash", i, fmt.Sprint(i, large)).Err() })
 	}
 	file := filepath.Join(t.TempDir(), "out.rdb")
-	c.mustSee(func() error {
-		out, err := runTool(t, nil, larderProgram, "export", file, "--from", c.Nodes[1].Addr())
+	c.retry(func() error {
+		out, err := runTool(larderProgram, "export", file, "--from", c.Nodes[1].Addr())
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil
 	})
-	loaded := loadedBy(t, file)
+	loaded := startRedisWithDump(t, file)
 	loaded.want(t, fmt.Sprintf(":%d\r\n", keys+1), "DBSIZE")
 	loaded.want(t, ":1000\r\n", "HLEN", "hash")
 	loaded.want(t, bulk("77"), "GET", "key77")
@@ -128,7 +125,7 @@ func TestExportUsesLowestRDBVersion(t *testing.T) {
 	wantHeader := func(want string) {
 		t.Helper()
 		file := filepath.Join(t.TempDir(), "dump.rdb")
-		larderSays(t, "export", file, "--from", s.addr())
+		mustRunLarder(t, "export", file, "--from", s.Addr())
 		if b, err := os.ReadFile(file); err != nil || !strings.HasPrefix(string(b), want) {
 			t.Errorf("the file starts with %.9q, want %s (%v)", b, want, err)
 		}

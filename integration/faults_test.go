@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -19,13 +20,11 @@ func TestSecondServerOnSameDirectoryIsRefused(t *testing.T) {
 	s := startLarder(t)
 	conn := connect(t, s)
 	conn.want(t, "+OK\r\n", "SET", "k", "v")
-	out := newLarder(t, s.dir).refused()
-	if !strings.Contains(out, s.dir) {
-		t.Errorf("the error does not name the directory:\n%s", out)
-	}
+	out := newLarder(t, s.Dir).WantRefusal()
+	wantContains(t, out, s.Dir)
 	conn.want(t, bulk("v"), "GET", "k")
-	s.kill()
-	s.restart() // the second server must not have damaged anything
+	s.Kill()
+	s.Start() // the second server must not have damaged anything
 	connect(t, s).want(t, bulk("v"), "GET", "k")
 }
 
@@ -39,11 +38,11 @@ func TestFileNamedLogInDataDirectory(t *testing.T) {
 	}
 	s := startLarderIn(t, dir)
 	connect(t, s).want(t, "+OK\r\n", "SET", "k", "v")
-	s.kill()
+	s.Kill()
 	if err := os.Remove(logFile); err != nil {
 		t.Fatal(err)
 	}
-	s.restart()
+	s.Start()
 	connect(t, s).want(t, bulk("v"), "GET", "k")
 }
 
@@ -55,24 +54,20 @@ func TestUnusableDataDirectoryIsRefused(t *testing.T) {
 		if os.Geteuid() == 0 {
 			// Root can write anywhere, so run the server as an unprivileged user.
 			openParents(t, dir)
-			asNobody(t, s)
+			runAsNobody(t, s)
 		}
 		if err := os.Chmod(dir, 0o555); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = os.Chmod(dir, 0o755) })
-		if out := s.refused(); !strings.Contains(out, "permission denied") {
-			t.Errorf("the error does not mention permissions:\n%s", out)
-		}
+		wantContains(t, s.WantRefusal(), "permission denied")
 	})
 	t.Run("a file", func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "file")
 		if err := os.WriteFile(file, nil, 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if out := newLarder(t, file).refused(); !strings.Contains(out, file) {
-			t.Errorf("the error does not name the path:\n%s", out)
-		}
+		wantContains(t, newLarder(t, file).WantRefusal(), file)
 	})
 }
 
@@ -86,41 +81,34 @@ func openParents(t *testing.T, dir string) {
 	}
 }
 
-// asNobody makes the server run as an unprivileged user, with setpriv. That user may be unable to access the binary, so it is copied next
+// runAsNobody makes the server run as an unprivileged user, with setpriv. That user may be unable to access the binary, so it is copied next
 // to the data directory.
-func asNobody(t *testing.T, s *server) {
+func runAsNobody(t *testing.T, s *nodes.Server) {
 	t.Helper()
-	program, args := filepath.Join(filepath.Dir(s.dir), "larder"), s.args
-	if out, err := exec.Command("cp", s.program, program).CombinedOutput(); err != nil {
+	program := filepath.Join(filepath.Dir(s.Dir), "larder")
+	if out, err := exec.Command("cp", s.Program, program).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	s.program = "setpriv"
-	s.args = func(port int) []string {
-		return append([]string{"--reuid=65534", "--regid=65534", "--clear-groups", program}, args(port)...)
-	}
+	s.Program, s.Wrapper = program, []string{"setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"}
 }
 
-// boundFiles makes the server start with a file size limit.
-func boundFiles(s *server, kib int) { bound(s, fmt.Sprint("-f ", kib)) }
+// limitFileSize makes the server start with a file size limit.
+func limitFileSize(s *nodes.Server, kib int) { setUlimit(s, fmt.Sprint("-f ", kib)) }
 
-// bound makes the server start with one of bash's ulimits, which it cannot raise even as root.
-func bound(s *server, limit string) {
-	program, args := s.program, s.args
-	s.program = "/bin/bash"
-	s.args = func(port int) []string {
-		const script = `ulimit $0
+// setUlimit makes the server start with one of bash's ulimits, which it cannot raise even as root.
+func setUlimit(s *nodes.Server, limit string) {
+	const script = `ulimit $0
 without="setpriv --bounding-set=-sys_resource --inh-caps=-sys_resource"
 if $without true 2>/dev/null; then exec $without "$@"; fi
 exec "$@"`
-		return append([]string{"-c", script, limit, program}, args(port)...)
-	}
+	s.Wrapper = []string{"/bin/bash", "-c", script, limit}
 }
 
-// fillUp writes until the server rejects a write or exits. It then calls makeRoom, restarts the server, and checks every acknowledged
+// fillDiskAndRecover writes until the server rejects a write or exits. It then calls makeRoom, restarts the server, and checks every acknowledged
 // write.
-func fillUp(t *testing.T, s *server, makeRoom func()) {
+func fillDiskAndRecover(t *testing.T, s *nodes.Server, makeRoom func()) {
 	t.Helper()
-	s.start()
+	s.Start()
 	conn := connect(t, s)
 	random := make([]byte, 3000) // incompressible
 	rand.NewChaCha8([32]byte{}).Read(random)
@@ -131,24 +119,24 @@ func fillUp(t *testing.T, s *server, makeRoom func()) {
 		if acknowledged == 50_000 {
 			t.Fatalf("50000 writes of 3000 bytes were acknowledged on a small disk")
 		}
-		conn.put("SET", fmt.Sprint("full:", acknowledged), value)
-		err := conn.send()
+		conn.enqueue("SET", fmt.Sprint("full:", acknowledged), value)
+		err := conn.flush()
 		reply := ""
 		if err == nil {
-			reply, err = conn.reply()
+			reply, err = conn.readReply()
 		}
 		switch {
 		case err != nil:
-			outcome = "the connection ended"
+			outcome = "the connection was closed"
 		case reply != "+OK\r\n":
 			outcome = reply
 		}
 	}
 	acknowledged-- // the last write failed
 	t.Logf("after %d writes: %q", acknowledged, outcome)
-	if outcome == "the connection ended" {
-		_ = s.wait(t)
-		if out := s.output.String(); !strings.Contains(out, "no space left") && !strings.Contains(out, "too large") {
+	if outcome == "the connection was closed" {
+		_ = s.Wait(t)
+		if out := s.Output(); !strings.Contains(out, "no space left") && !strings.Contains(out, "too large") {
 			t.Errorf("the server exited without reporting the full disk:\n%s", out)
 		}
 	} else {
@@ -158,17 +146,17 @@ func fillUp(t *testing.T, s *server, makeRoom func()) {
 		if reply := conn.do(t, "GET", "full:0"); reply != bulk(value) {
 			t.Errorf("GET on a full disk returned %s, want the stored value", shorten(reply))
 		}
-		s.kill()
+		s.Kill()
 	}
-	if out := s.output.String(); strings.Contains(out, "goroutine ") {
+	if out := s.Output(); strings.Contains(out, "goroutine ") {
 		t.Errorf("the server printed a stack trace instead of an error:\n%s", out)
 	}
 	makeRoom()
-	s.restart()
+	s.Start()
 	conn = connect(t, s)
 	for i := range acknowledged {
 		if reply := conn.do(t, "GET", fmt.Sprint("full:", i)); reply != bulk(value) {
-			t.Fatalf("acknowledged write %d of %d reads as %s", i, acknowledged, shorten(reply))
+			t.Fatalf("acknowledged write %d of %d reads as %s, want %s", i, acknowledged, shorten(reply), shorten(value))
 		}
 	}
 	conn.want(t, "+OK\r\n", "SET", "again", "writable")
@@ -182,13 +170,13 @@ func TestDamagedFilesAreReported(t *testing.T) {
 	const keys = 3000
 	s := startLarder(t)
 	conn := connect(t, s)
-	fill(t, conn, keys)
+	fillKeys(t, conn, keys)
 	conn.save(t)
 	conn.want(t, "+OK\r\n", "SET", "last", "written")
-	s.terminate() // a clean shutdown confirms the end of the log, so that damage cannot be taken for a torn write
+	s.Terminate() // a clean shutdown confirms the end of the log, so that damage cannot be taken for a torn write
 
 	var files []string
-	err := filepath.WalkDir(s.dir, func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(s.Dir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() {
 			files = append(files, path)
 		}
@@ -205,7 +193,7 @@ func TestDamagedFilesAreReported(t *testing.T) {
 		if len(original) == 0 {
 			continue
 		}
-		name, err := filepath.Rel(s.dir, file)
+		name, err := filepath.Rel(s.Dir, file)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -219,7 +207,7 @@ func TestDamagedFilesAreReported(t *testing.T) {
 			}
 		}
 		for damage, content := range damages {
-			t.Run(name+" "+damage, func(t *testing.T) { startDamaged(t, s.dir, name, content, keys) })
+			t.Run(name+" "+damage, func(t *testing.T) { startDamaged(t, s.Dir, name, content, keys) })
 		}
 	}
 }
@@ -235,24 +223,21 @@ func startDamaged(t *testing.T, from, name string, content []byte, keys int) {
 		t.Fatal(err)
 	}
 	s := newLarder(t, dir)
-	port := freePort(t)
-	s.process = startProcess(t, exec.Command(s.program, s.args(port)...))
-	defer s.kill()
-	if err := s.await(port); err != nil {
+	s.Launch()
+	if err := s.AwaitReady(); err != nil {
 		wantExitNamingFile(t, s, name)
 		return
 	}
-	s.port = port
 	readDamaged(t, s, name, keys)
 }
 
 // wantExitNamingFile checks that the process failed with an error that names the file, and without a stack trace.
-func wantExitNamingFile(t *testing.T, s *server, name string) {
+func wantExitNamingFile(t *testing.T, s *nodes.Server, name string) {
 	t.Helper()
-	if err := s.wait(t); err == nil {
+	if err := s.Wait(t); err == nil {
 		t.Errorf("the server exited with code 0, want a failure")
 	}
-	out := s.output.String()
+	out := s.Output()
 	if !strings.Contains(out, filepath.Base(name)) {
 		t.Errorf("the server exited without naming %s:\n%s", name, out)
 	}
@@ -262,28 +247,28 @@ func wantExitNamingFile(t *testing.T, s *server, name string) {
 }
 
 // readDamaged reads all keys. Each read must return the correct value or an error, unless the process exits and names the file.
-func readDamaged(t *testing.T, s *server, name string, keys int) {
+func readDamaged(t *testing.T, s *nodes.Server, name string, keys int) {
 	t.Helper()
 	conn := connect(t, s)
 	reported := 0
 	for i := range keys + 1 {
 		key, value := "last", "written"
 		if i < keys {
-			key, value = filled(i)
+			key, value = filledKey(i)
 		}
-		conn.put("GET", key)
-		if err := conn.send(); err != nil {
+		conn.enqueue("GET", key)
+		if err := conn.flush(); err != nil {
 			wantExitNamingFile(t, s, name)
 			return
 		}
-		reply, err := conn.reply()
+		reply, err := conn.readReply()
 		switch {
 		case err != nil:
 			wantExitNamingFile(t, s, name)
 			return
 		case reply == bulk(value):
 		case strings.HasPrefix(reply, "-CLUSTERDOWN"):
-			t.Fatalf("the server runs without its shard, but should have exited:\n%s", s.output.String())
+			t.Fatalf("the server runs without its shard, but should have exited:\n%s", s.Output())
 		case reply[0] == '-':
 			reported++
 		default:
@@ -298,10 +283,10 @@ func readDamaged(t *testing.T, s *server, name string, keys int) {
 func TestTornTail(t *testing.T) {
 	t.Parallel()
 	for range 5 {
-		if s := tornServer(t); s != nil {
+		if s := startWithTornTail(t); s != nil {
 			conn := connect(t, s)
 			for i := range 500 {
-				key, value := filled(i)
+				key, value := filledKey(i)
 				conn.want(t, bulk(value), "GET", key)
 			}
 			conn.want(t, "$-1\r\n", "GET", "last")
@@ -311,35 +296,35 @@ func TestTornTail(t *testing.T) {
 	t.Error("the server refused to start with a torn tail in all attempts")
 }
 
-// tornServer starts a server whose last write is torn. It returns nil if the server refuses to start.
-func tornServer(t *testing.T) *server {
+// startWithTornTail starts a server whose last write is torn. It returns nil if the server refuses to start.
+func startWithTornTail(t *testing.T) *nodes.Server {
 	t.Helper()
 	s := startLarder(t)
 	conn := connect(t, s)
-	fill(t, conn, 500)
+	fillKeys(t, conn, 500)
 	conn.want(t, "+OK\r\n", "SET", "last", strings.Repeat("z", 300))
-	s.kill()
-	tail := lastLogSegment(t, s.dir)
+	s.Kill()
+	tail := lastLogSegment(t, s.Dir)
 	content, err := os.ReadFile(tail)
 	if err != nil {
 		t.Fatal(err)
 	}
-	clear(content[bytes.LastIndex(content, tornMark):][:len(tornMark)]) // a single flipped bit would count as corruption, not as a torn write
+	clear(content[bytes.LastIndex(content, tornMarker):][:len(tornMarker)]) // a single flipped bit would count as corruption, not as a torn write
 	if err := os.WriteFile(tail, content, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	s.process = startProcess(t, exec.Command(s.program, s.args(s.port)...))
-	if err := s.await(s.port); err != nil {
-		t.Logf("refused:\n%s", s.output.String())
+	s.Launch()
+	if err := s.AwaitReady(); err != nil {
+		t.Logf("refused:\n%s", s.Output())
 		return nil
 	}
 	return s
 }
 
-// tornMark occurs only in the write that is torn.
-var tornMark = []byte("zzzzzzzz")
+// tornMarker occurs only in the write that is torn.
+var tornMarker = []byte("zzzzzzzz")
 
-// lastLogSegment returns the most recently modified file that contains tornMark.
+// lastLogSegment returns the most recently modified file that contains tornMarker.
 func lastLogSegment(t *testing.T, dir string) string {
 	t.Helper()
 	var newest string
@@ -349,7 +334,7 @@ func lastLogSegment(t *testing.T, dir string) string {
 			return err
 		}
 		content, err := os.ReadFile(path)
-		if err != nil || !bytes.Contains(content, tornMark) {
+		if err != nil || !bytes.Contains(content, tornMarker) {
 			return err
 		}
 		info, err := d.Info()

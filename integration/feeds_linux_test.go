@@ -9,13 +9,14 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
 // procFile returns a file of the server's directory in /proc.
-func procFile(t testing.TB, s *server, name string) string {
+func procFile(t testing.TB, s *nodes.Server, name string) string {
 	t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", s.cmd.Process.Pid, name))
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", s.Cmd.Process.Pid, name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +42,7 @@ func TestFeedOutgrowsMemory(t *testing.T) {
 	long.Test(t, "writes and reads 400 MB")
 	const maxmemoryMB, sets, populated = 32, 10 * 32 << 10, 1_000_000
 	s := startLarder(t, "--maxmemory", fmt.Sprint(maxmemoryMB, "mb"), "--enable-debug-command", "yes")
-	c := redis.NewClient(&redis.Options{Addr: s.addr(), ReadTimeout: docsPatience, MaxRetries: -1})
+	c := redis.NewClient(&redis.Options{Addr: s.Addr(), ReadTimeout: pageTimeout, MaxRetries: -1})
 	defer c.Close()
 	must := func(args ...any) {
 		t.Helper()
@@ -61,7 +62,7 @@ func TestFeedOutgrowsMemory(t *testing.T) {
 		}
 		for _, m := range streams[0].Messages {
 			if m.Values["seq"] != strconv.Itoa(seq) || seq <= sets && m.Values["key"] != "key:"+strconv.Itoa((seq-1)%100_000) {
-				t.Fatalf("record %d is %.100v", seq, m.Values)
+				t.Fatalf("got the record %.100v, want seq %d with its key", m.Values, seq)
 			}
 			seq++
 		}
@@ -69,7 +70,7 @@ func TestFeedOutgrowsMemory(t *testing.T) {
 	var peakKB int
 	_, rest, _ := strings.Cut(procFile(t, s, "status"), "VmHWM:")
 	if _, err := fmt.Sscan(rest, &peakKB); err != nil || peakKB>>10 > maxmemoryMB*5/4+100 {
-		t.Errorf("the peak resident size is %d MB with a maxmemory of %d MB: %v", peakKB>>10, maxmemoryMB, err)
+		t.Errorf("the peak resident size is %d MB (%v), want at most %d", peakKB>>10, err, maxmemoryMB*5/4+100)
 	}
 	t.Logf("peak resident size: %d MB", peakKB>>10)
 }
@@ -81,7 +82,7 @@ func BenchmarkFeedCPU(b *testing.B) {
 		for _, feed := range [][2]string{{"plain", ""}, {"unmatched", "session:"}, {"matching", "key:"}} {
 			b.Run(fmt.Sprintf("pipeline=%d/%s", depth, feed[0]), func(b *testing.B) {
 				s := startLarder(b, "--appendfsync", "everysec")
-				c := clientOf(b, s)
+				c := newClient(b, s)
 				if feed[1] != "" {
 					if err := c.Do(b.Context(), "FEED.CREATE", "changes", "PREFIX", feed[1], "MAXLEN", 100_000).Err(); err != nil {
 						b.Fatal(err)
@@ -93,14 +94,14 @@ func BenchmarkFeedCPU(b *testing.B) {
 					b.Fatal(err)
 				}
 				b.ReportMetric(float64(cpuTicks(b, s)-before)*1e7/float64(b.N), "server-ns/op")
-				s.kill()
+				s.Kill()
 			})
 		}
 	}
 }
 
 // cpuTicks returns the user and system time of the server in hundredths of a second.
-func cpuTicks(t testing.TB, s *server) int {
+func cpuTicks(t testing.TB, s *nodes.Server) int {
 	_, rest, _ := strings.Cut(procFile(t, s, "stat"), ") ")
 	var user, system int
 	if _, err := fmt.Sscan(strings.Join(strings.Fields(rest)[11:13], " "), &user, &system); err != nil {

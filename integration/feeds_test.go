@@ -20,9 +20,9 @@ func TestFeedSurvivesFailover(t *testing.T) {
 	long.Test(t, "kills a leader")
 	t.Parallel()
 	cli := spawn.Program(t, "redis-cli")
-	leader, others := leaderOf(t, startMembers(t, 3))
+	leader, others := awaitLeader(t, startMembers(t, 3))
 	run := func(command string) string {
-		out, _ := runTool(t, nil, cli, append([]string{"-p", strconv.Itoa(others[0].port)}, strings.Fields(command)...)...)
+		out, _ := runTool(cli, append([]string{"-p", strconv.Itoa(others[0].Port)}, strings.Fields(command)...)...)
 		return strings.Join(strings.Fields(out), " ")
 	}
 	want := func(command, suffix string) {
@@ -36,7 +36,7 @@ func TestFeedSurvivesFailover(t *testing.T) {
 	want("XGROUP CREATE changes workers 0", "OK")
 	want("MSET user:1 ada user:2 grace", "OK")
 	want(read, "seq 1 event set key user:1 type string expires 0 value ada")
-	leader.kill()
+	leader.Kill()
 	eventually(t, "another node leads", func() bool { return run("GET user:1") == "ada" })
 	want("DEL user:1", "1")
 	want(read, "seq 2 event set key user:2 type string expires 0 value grace")

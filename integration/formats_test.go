@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -41,7 +42,7 @@ func TestDataOfReleases(t *testing.T) {
 			t.Parallel()
 			regenerateData(t, format, "node", writeNode)
 			dir := unpack(t, formatFile(format, "node.tar.gz"))
-			if out, err := runTool(t, nil, larderProgram, "aof", "check", dir); err != nil {
+			if out, err := runTool(larderProgram, "aof", "check", dir); err != nil {
 				t.Errorf("aof check: %v\n%s", err, out)
 			}
 			checkReleaseData(t, newLarder(t, dir), formatFile(format, "node.txt"))
@@ -59,59 +60,55 @@ func TestMembersOfReleases(t *testing.T) {
 			t.Parallel()
 			regenerateData(t, format, "member", writeMember)
 			s := newMember(t, nil, "--cluster-enabled", "yes")
-			s.dir = unpack(t, formatFile(format, "member.tar.gz"))
-			baseArgs := s.args
-			s.args = func(port int) []string { return append(baseArgs(port), "--dir", s.dir) }
-			if out, err := runTool(t, nil, larderProgram, "cluster", "recover", "--dir", s.dir, "--accept-data-loss"); err != nil {
-				t.Fatalf("larder cluster recover: %v\n%s", err, out)
-			}
+			s.Dir = unpack(t, formatFile(format, "member.tar.gz"))
+			mustRunLarder(t, "cluster", "recover", "--dir", s.Dir, "--accept-data-loss")
 			checkReleaseData(t, s, formatFile(format, "member.txt"))
-			settle(t, s, 1)
+			awaitSettled(t, s, 1)
 		})
 	}
 }
 
 // checkReleaseData starts a server on a release's data, and compares it with the listing in file: immediately, after every key has been
 // rewritten, after a kill, and after a checkpoint and a clean shutdown.
-func checkReleaseData(t *testing.T, s *server, file string) {
+func checkReleaseData(t *testing.T, s *nodes.Server, file string) {
 	t.Helper()
 	b, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	opensWith(t, s, string(b))
+	checkListingAcrossRestarts(t, s, string(b))
 }
 
-// opensWith is like checkReleaseData, but takes the listing itself.
-func opensWith(t *testing.T, s *server, want string) {
+// checkListingAcrossRestarts is like checkReleaseData, but takes the listing itself.
+func checkListingAcrossRestarts(t *testing.T, s *nodes.Server, want string) {
 	t.Helper()
-	s.start()
-	sameListing(t, "at the first start", want, formatListing(t, s))
-	rewrite(t, s)
-	sameListing(t, "after rewriting all keys", want, formatListing(t, s))
-	s.kill()
-	s.restart()
-	sameListing(t, "after a kill", want, formatListing(t, s))
+	s.Start()
+	wantSameListing(t, "at the first start", want, formatListing(t, s))
+	rewriteAllKeys(t, s)
+	wantSameListing(t, "after rewriting all keys", want, formatListing(t, s))
+	s.Kill()
+	s.Start()
+	wantSameListing(t, "after a kill", want, formatListing(t, s))
 	connect(t, s).save(t)
-	rewrite(t, s)
-	s.terminate()
-	s.restart()
-	sameListing(t, "after a checkpoint and a stop", want, formatListing(t, s))
+	rewriteAllKeys(t, s)
+	s.Terminate()
+	s.Start()
+	wantSameListing(t, "after a checkpoint and a stop", want, formatListing(t, s))
 }
 
 // formatListing lists all keys, and then each search index with the documents that match indexQuery.
-func formatListing(t testing.TB, nodes ...*server) string {
+func formatListing(t testing.TB, members ...*nodes.Server) string {
 	t.Helper()
-	text := listingOf(t, nodes...).String()
-	l := listingOf(t, nodes...) // in database 0
-	if !knowsCommand(t, l.nodes[0], "FT._LIST") {
+	text := newListing(t, members...).String()
+	l := newListing(t, members...) // in database 0
+	if !hasCommand(t, l.conns[0], "FT._LIST") {
 		return text
 	}
-	for _, name := range l.texts(l.ask("FT._LIST")) {
-		found := l.nested("FT.SEARCH", name, indexQuery, "NOCONTENT", "LIMIT", "0", "100", "TIMEOUT", "0")
+	for _, name := range l.bulkStrings(l.query("FT._LIST")) {
+		found := l.queryParsed("FT.SEARCH", name, indexQuery, "NOCONTENT", "LIMIT", "0", "100", "TIMEOUT", "0")
 		var keys []string
 		for _, key := range found.Elements[1:] {
-			keys = append(keys, plain(key))
+			keys = append(keys, formatReply(key))
 		}
 		slices.Sort(keys)
 		text += fmt.Sprintf("index %q %s\n", name, strings.Join(keys, " "))
@@ -122,12 +119,12 @@ func formatListing(t testing.TB, nodes ...*server) string {
 // indexQuery is valid for all indexes of the test data.
 const indexQuery = "@a:[1 3] | @a:[42 42] | @a:[88 +inf]"
 
-// rewrite modifies every key and reverts the change, so that data in the old format is read, written and deleted.
-func rewrite(t testing.TB, s *server) {
+// rewriteAllKeys modifies every key and reverts the change, so that data in the old format is read, written and deleted.
+func rewriteAllKeys(t testing.TB, s *nodes.Server) {
 	t.Helper()
-	l := listingOf(t, s)
-	conn := l.nodes[0]
-	l.each(func(_ int, key, kind string) {
+	l := newListing(t, s)
+	conn := l.conns[0]
+	l.forEachKey(func(_ int, key, kind string) {
 		const other = "not there yet"
 		switch kind {
 		case "string":
@@ -141,7 +138,7 @@ func rewrite(t testing.TB, s *server) {
 			conn.do(t, "LPUSH", key, other)
 			conn.want(t, bulk(other), "LPOP", key)
 		case "set":
-			member := text(t, conn.do(t, "SRANDMEMBER", key))
+			member := bulkText(t, conn.do(t, "SRANDMEMBER", key))
 			conn.want(t, ":1\r\n", "SREM", key, member)
 			conn.want(t, ":1\r\n", "SADD", key, member)
 		case "zset":
@@ -156,8 +153,8 @@ func rewrite(t testing.TB, s *server) {
 
 // slotTag returns the part of a key that determines its slot. It handles only the simple hash tags of these tests.
 func slotTag(key string) string {
-	if _, baseArgs, ok := strings.Cut(key, "{"); ok {
-		if tag, _, ok := strings.Cut(baseArgs, "}"); ok && tag != "" {
+	if _, rest, ok := strings.Cut(key, "{"); ok {
+		if tag, _, ok := strings.Cut(rest, "}"); ok && tag != "" {
 			return tag
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// nodeCommands run before the checkpoint. A line that contains # ends with a repeat count, and # is replaced with the iteration.
-const nodeCommands = `SET text "an embedded string"
+// commandsBeforeCheckpoint run before the checkpoint. A line that contains # ends with a repeat count, and # is replaced with the iteration.
+const commandsBeforeCheckpoint = `SET text "an embedded string"
 SET raw "a string that is too long to be embedded in its object, so Redis calls it raw"
 SET number -9223372036854775808
 SET empty ""
@@ -78,8 +78,8 @@ SET swapped 8
 SELECT 15
 RPUSH last a`
 
-// behindCheckpoint are the commands that run after the checkpoint, so that their effects are only in the log.
-const behindCheckpoint = `SELECT 0
+// The effects of commandsAfterCheckpoint are only in the log.
+const commandsAfterCheckpoint = `SELECT 0
 APPEND text ", longer since"
 INCR {tag}a
 RENAME {tag}b {tag}c
@@ -132,8 +132,8 @@ SELECT 5
 FLUSHDB
 SWAPDB 7 8`
 
-// send runs each line as a command, and fails the test on an error reply.
-func send(t testing.TB, conn *wire, lines string) {
+// runCommands runs each line as a command, and fails the test on an error reply.
+func runCommands(t testing.TB, conn *respConn, lines string) {
 	t.Helper()
 	for _, line := range strings.Split(lines, "\n") {
 		times := 1
@@ -145,13 +145,13 @@ func send(t testing.TB, conn *wire, lines string) {
 			line, times = line[:space], n
 		}
 		for i := range times {
-			conn.put(redistest.Words(t, strings.ReplaceAll(line, "#", strconv.Itoa(i)))...)
+			conn.enqueue(redistest.Words(t, strings.ReplaceAll(line, "#", strconv.Itoa(i)))...)
 		}
-		if err := conn.send(); err != nil {
+		if err := conn.flush(); err != nil {
 			t.Fatal(err)
 		}
 		for range times {
-			if reply, err := conn.reply(); err != nil || reply[0] == '-' {
+			if reply, err := conn.readReply(); err != nil || reply[0] == '-' {
 				t.Fatalf("%s: %s, %v", line, reply, err)
 			}
 		}
@@ -162,41 +162,30 @@ func send(t testing.TB, conn *wire, lines string) {
 func writeNode(t testing.TB, program string) (dir, listing string) {
 	t.Helper()
 	s := newLarder(t, t.TempDir(), "--cluster-port", "-1", "--admin-port", "-1")
-	s.program = program
-	s.start()
+	s.Program = program
+	s.Start()
 	conn := connect(t, s)
 	conn.want(t, "+OK\r\n", "DEBUG", "SET-ACTIVE-EXPIRE", "0") // keeps expired keys in the files
-	send(t, conn, nodeCommands)
+	runCommands(t, conn, commandsBeforeCheckpoint)
 	conn.save(t)
-	send(t, conn, behindCheckpoint)
+	runCommands(t, conn, commandsAfterCheckpoint)
 	time.Sleep(10 * time.Millisecond) // lets gone:soon expire
-	s.kill()
-	s.restart() // gives the log entries of two terms
+	s.Kill()
+	s.Start() // gives the log entries of two terms
 	conn = connect(t, s)
 	conn.want(t, "+OK\r\n", "SET", "another start", "x")
-	s.kill()
-	s.restart()
+	s.Kill()
+	s.Start()
 	listing = formatListing(t, s)
-	s.kill()
-	return s.dir, listing
+	s.Kill()
+	return s.Dir, listing
 }
 
 // writeMember writes a cluster's data with a release binary: three members, two shards, and a third shard that receives slots from both.
 func writeMember(t testing.TB, program string) (dir, listing string) {
 	t.Helper()
-	var nodes []*server
-	for i := range 3 {
-		var first *server
-		if i > 0 {
-			first = nodes[0]
-		}
-		n := newMember(t, first, "--cluster-enabled", "yes", "--shards", "2")
-		n.program = program
-		n.start()
-		nodes = append(nodes, n)
-	}
-	settle(t, nodes[0], 3)
-	c := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf(nodes), ClusterStateReloadInterval: mapAge})
+	members := formCluster(t, newMembers(t, program, 3, "--cluster-enabled", "yes", "--shards", "2"))
+	c := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf(members), ClusterStateReloadInterval: slotMapReloadInterval})
 	defer c.Close()
 	write := func(from, to int) {
 		t.Helper()
@@ -215,19 +204,19 @@ func writeMember(t testing.TB, program string) (dir, listing string) {
 		}
 	}
 	write(0, 60)
-	send(t, connect(t, nodes[0]), "FT.CREATE kept PREFIX 1 hash: SCHEMA a NUMERIC") // the third shard gets it with its slots
-	mustCluster(t, nodes[0], "add-shards", "1")
-	mustCluster(t, nodes[0], "wait", "--settled", "--timeout", patience.String())
-	mustCluster(t, nodes[0], "migrate-slots", "--from", "1", "--to", "3", "--slots", "0-2729", "--watch")
-	for _, n := range nodes {
+	runCommands(t, connect(t, members[0]), "FT.CREATE kept PREFIX 1 hash: SCHEMA a NUMERIC") // the third shard gets it with its slots
+	mustClusterCLI(t, members[0], "add-shards", "1")
+	mustClusterCLI(t, members[0], "wait", "--settled", "--timeout", waitTimeout.String())
+	mustClusterCLI(t, members[0], "migrate-slots", "--from", "1", "--to", "3", "--slots", "0-2729", "--watch")
+	for _, n := range members {
 		connect(t, n).save(t)
 	}
-	mustCluster(t, nodes[0], "migrate-slots", "--from", "2", "--to", "3", "--slots", "13654-16383", "--watch")
+	mustClusterCLI(t, members[0], "migrate-slots", "--from", "2", "--to", "3", "--slots", "13654-16383", "--watch")
 	write(60, 90)
-	settle(t, nodes[0], 3)
-	listing = formatListing(t, nodes...)
-	for _, n := range nodes {
-		n.kill()
+	awaitSettled(t, members[0], 3)
+	listing = formatListing(t, members...)
+	for _, n := range members {
+		n.Kill()
 	}
-	return nodes[2].dir, listing
+	return members[2].Dir, listing
 }

@@ -10,8 +10,8 @@ func TestFunctionsSurviveCrashes(t *testing.T) {
 	conn.want(t, bulk("lib"), "FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('add', function(k) return redis.call('INCR', k[1]) end)")
 	conn.want(t, ":1\r\n", "FCALL", "add", "1", "n")
 	crash := func() {
-		s.kill()
-		s.restart()
+		s.Kill()
+		s.Start()
 		conn = connect(t, s)
 	}
 	crash()

@@ -17,7 +17,7 @@ func newGenerator(seed uint64) *generator {
 	return &generator{rng: rand.New(rand.NewPCG(seed, 42))}
 }
 
-func (g *generator) of(words ...string) string { return words[g.rng.IntN(len(words))] }
+func (g *generator) oneOf(words ...string) string { return words[g.rng.IntN(len(words))] }
 
 // sometimes appends words to a command with probability 1/n.
 func (g *generator) sometimes(n int, args []string, words ...string) []string {
@@ -29,10 +29,10 @@ func (g *generator) sometimes(n int, args []string, words ...string) []string {
 
 func (g *generator) key() string {
 	if g.rng.IntN(50) == 0 {
-		return g.of("", "a\x00b", "{tag}1", "{tag}2", strings.Repeat("long", 100))
+		return g.oneOf("", "a\x00b", "{tag}1", "{tag}2", strings.Repeat("long", 100))
 	}
 	if g.rng.IntN(8) == 0 {
-		return g.collection(g.of("h", "l", "s", "z"))
+		return g.collection(g.oneOf("h", "l", "s", "z"))
 	}
 	return "k" + strconv.Itoa(g.rng.IntN(30))
 }
@@ -58,11 +58,11 @@ func (g *generator) value() string {
 	case 0:
 		return ""
 	case 1:
-		return g.of("0", "1", "-1", "007", "+5", " 1", "9223372036854775807", "-9223372036854775808", "9223372036854775808")
+		return g.oneOf("0", "1", "-1", "007", "+5", " 1", "9223372036854775807", "-9223372036854775808", "9223372036854775808")
 	case 2:
-		return g.of("1.5", "-0.25", "3e5", "inf", "nan", "1e400", "0x10", "1e-30", "5.0")
+		return g.oneOf("1.5", "-0.25", "3e5", "inf", "nan", "1e400", "0x10", "1e-30", "5.0")
 	case 3:
-		return strings.Repeat(g.of("ab", "x", "\x00\xff", "\r\n"), 1+g.rng.IntN(300))
+		return strings.Repeat(g.oneOf("ab", "x", "\x00\xff", "\r\n"), 1+g.rng.IntN(300))
 	case 4:
 		b := make([]byte, g.rng.IntN(70))
 		for i := range b {
@@ -80,7 +80,7 @@ func (g *generator) value() string {
 func (g *generator) number() string {
 	switch g.rng.IntN(15) {
 	case 0:
-		return g.of("x", "", "1.0", "1e3", " 7", "0x1", "9223372036854775807", "-9223372036854775808", "9223372036854775808", "-0")
+		return g.oneOf("x", "", "1.0", "1e3", " 7", "0x1", "9223372036854775807", "-9223372036854775808", "9223372036854775808", "-0")
 	case 1:
 		return strconv.Itoa(-g.rng.IntN(1000))
 	default:
@@ -90,7 +90,7 @@ func (g *generator) number() string {
 
 func (g *generator) offset() string {
 	if g.rng.IntN(40) == 0 {
-		return g.of("-1", "536870912", "4294967296", "x", "9223372036854775807")
+		return g.oneOf("-1", "536870912", "4294967296", "x", "9223372036854775807")
 	}
 	return strconv.Itoa(g.rng.IntN(200))
 }
@@ -99,7 +99,7 @@ func (g *generator) offset() string {
 func (g *generator) ttl(scale int) string {
 	switch g.rng.IntN(20) {
 	case 0:
-		return g.of("0", "-1", "-100000", "x", "9223372036854775807", "99999999999999999999", "")
+		return g.oneOf("0", "-1", "-100000", "x", "9223372036854775807", "99999999999999999999", "")
 	default:
 		// Equal TTLs are avoided, because their order would depend on the millisecond in which each command arrived.
 		return strconv.Itoa((100_000 + g.rng.IntN(10_000_000)) * scale)
@@ -111,7 +111,7 @@ func (g *generator) ttl(scale int) string {
 func (g *generator) timestamp(scale int) string {
 	switch g.rng.IntN(20) {
 	case 0:
-		return g.of("0", "-1", "x", "9223372036854775807")
+		return g.oneOf("0", "-1", "x", "9223372036854775807")
 	default:
 		return strconv.Itoa((4_000_000_000 + 1_000_000*g.rng.IntN(5)) * scale)
 	}
@@ -155,9 +155,9 @@ func (g *generator) mangle(args []string) []string {
 	case g.rng.IntN(3) == 0 && len(args) > 1:
 		return args[:len(args)-1]
 	case g.rng.IntN(2) == 0 || at >= len(args):
-		return append(args, g.of("NX", "GET", "x", "", "EX", "0"))
+		return append(args, g.oneOf("NX", "GET", "x", "", "EX", "0"))
 	default:
-		args[at] = g.of("NX", "GET", "x", "", "EX", "0", "-1")
+		args[at] = g.oneOf("NX", "GET", "x", "", "EX", "0", "-1")
 		return args
 	}
 }
@@ -184,7 +184,7 @@ func (g *generator) strings() []string {
 	case 13:
 		return append([]string{"MGET"}, g.keys()...)
 	case 14:
-		args := []string{g.of("MSET", "MSETNX")}
+		args := []string{g.oneOf("MSET", "MSETNX")}
 		for _, key := range g.keys() {
 			args = append(args, key, g.value())
 		}
@@ -218,19 +218,19 @@ func (g *generator) expiryOption(other string) []string {
 
 func (g *generator) set() []string {
 	args := append([]string{"SET", g.key(), g.value()}, g.expiryOption("KEEPTTL")...)
-	args = g.sometimes(4, args, g.of("NX", "XX", "nx"))
+	args = g.sometimes(4, args, g.oneOf("NX", "XX", "nx"))
 	args = g.sometimes(4, args, "GET")
-	return g.sometimes(50, args, g.of("NX", "EX", "KEEPTTL", "bogus"))
+	return g.sometimes(50, args, g.oneOf("NX", "EX", "KEEPTTL", "bogus"))
 }
 
 func (g *generator) numbers() []string {
 	switch g.rng.IntN(5) {
 	case 0:
-		return []string{g.of("INCR", "DECR"), g.key()}
+		return []string{g.oneOf("INCR", "DECR"), g.key()}
 	case 1, 2:
-		return []string{g.of("INCRBY", "DECRBY"), g.key(), g.number()}
+		return []string{g.oneOf("INCRBY", "DECRBY"), g.key(), g.number()}
 	case 3:
-		return []string{"INCRBYFLOAT", g.key(), g.of("1.5", "-0.1", "3", "1e10", "x", "inf", "0.000001", "-5e-3")}
+		return []string{"INCRBYFLOAT", g.key(), g.oneOf("1.5", "-0.1", "3", "1e10", "x", "inf", "0.000001", "-5e-3")}
 	default:
 		return []string{"SET", g.key(), g.number()}
 	}
@@ -245,39 +245,39 @@ func (g *generator) ranges() []string {
 	case 2:
 		return []string{"SETRANGE", g.key(), g.offset(), g.value()}
 	default:
-		return []string{g.of("GETRANGE", "SUBSTR"), g.key(), g.number(), g.of("-1", "5", "-3", "100", g.number())}
+		return []string{g.oneOf("GETRANGE", "SUBSTR"), g.key(), g.number(), g.oneOf("-1", "5", "-3", "100", g.number())}
 	}
 }
 
 func (g *generator) bits() []string {
 	switch g.rng.IntN(6) {
 	case 0, 1:
-		return []string{"SETBIT", g.key(), g.offset(), g.of("0", "1", "1", "2")}
+		return []string{"SETBIT", g.key(), g.offset(), g.oneOf("0", "1", "1", "2")}
 	case 2:
 		return []string{"GETBIT", g.key(), g.offset()}
 	case 3:
 		args := []string{"BITCOUNT", g.key()}
 		if g.rng.IntN(2) == 0 {
-			args = g.sometimes(2, append(args, g.number(), g.of("-1", g.number())), g.of("BIT", "BYTE", "bit"))
+			args = g.sometimes(2, append(args, g.number(), g.oneOf("-1", g.number())), g.oneOf("BIT", "BYTE", "bit"))
 		}
 		return args
 	case 4:
-		args := []string{"BITPOS", g.key(), g.of("0", "1")}
+		args := []string{"BITPOS", g.key(), g.oneOf("0", "1")}
 		if g.rng.IntN(2) == 0 {
 			args = append(args, g.number())
 			if g.rng.IntN(2) == 0 {
-				args = g.sometimes(2, append(args, g.of("-1", g.number())), g.of("BIT", "BYTE"))
+				args = g.sometimes(2, append(args, g.oneOf("-1", g.number())), g.oneOf("BIT", "BYTE"))
 			}
 		}
 		return args
 	default:
-		return append([]string{"BITOP", g.of("AND", "OR", "XOR", "NOT", "nor"), g.key()}, g.keys()...)
+		return append([]string{"BITOP", g.oneOf("AND", "OR", "XOR", "NOT", "nor"), g.key()}, g.keys()...)
 	}
 }
 
 func (g *generator) bitfield() []string {
-	width := func() string { return g.of("u8", "i5", "u1", "i64", "u63", "i16", "u64", "i0", "x") }
-	offset := func() string { return g.of("0", "#1", "3", "#7", "100", "-1", "#") }
+	width := func() string { return g.oneOf("u8", "i5", "u1", "i64", "u63", "i16", "u64", "i0", "x") }
+	offset := func() string { return g.oneOf("0", "#1", "3", "#7", "100", "-1", "#") }
 	args := []string{"BITFIELD", g.key()}
 	if g.rng.IntN(4) == 0 {
 		args[0] = "BITFIELD_RO"
@@ -292,7 +292,7 @@ func (g *generator) bitfield() []string {
 		case 2:
 			args = append(args, "INCRBY", width(), offset(), g.number())
 		default:
-			args = append(args, "OVERFLOW", g.of("WRAP", "SAT", "FAIL", "fail", "x"))
+			args = append(args, "OVERFLOW", g.oneOf("WRAP", "SAT", "FAIL", "fail", "x"))
 		}
 	}
 	return args
@@ -301,7 +301,7 @@ func (g *generator) bitfield() []string {
 // field returns one of so few fields that a hash keeps its insertion order, unless a long value converts it to the large encoding.
 func (g *generator) field() string {
 	if g.rng.IntN(40) == 0 {
-		return g.of("", "a\x00b", "\r\n", "7")
+		return g.oneOf("", "a\x00b", "\r\n", "7")
 	}
 	return "f" + strconv.Itoa(g.rng.IntN(60))
 }
@@ -316,7 +316,7 @@ func (g *generator) hashes() []string {
 	}
 	switch g.rng.IntN(18) {
 	case 0, 1, 2:
-		args := []string{g.of("HSET", "HSET", "HMSET"), h}
+		args := []string{g.oneOf("HSET", "HSET", "HMSET"), h}
 		for range 1 + g.rng.IntN(6) {
 			args = append(args, g.field(), g.value())
 		}
@@ -324,7 +324,7 @@ func (g *generator) hashes() []string {
 	case 3:
 		return []string{"HSETNX", h, g.field(), g.value()}
 	case 4, 5:
-		return []string{g.of("HGET", "HEXISTS", "HSTRLEN"), h, g.field()}
+		return []string{g.oneOf("HGET", "HEXISTS", "HSTRLEN"), h, g.field()}
 	case 6:
 		return fields("HMGET", h)
 	case 7, 8:
@@ -332,7 +332,7 @@ func (g *generator) hashes() []string {
 	case 9, 10:
 		return []string{"HINCRBY", h, g.field(), g.number()}
 	case 11:
-		return []string{"HINCRBYFLOAT", h, g.field(), g.of("1.5", "-0.1", "3", "1e10", "x", "inf", "0.000001", "-5e-3")}
+		return []string{"HINCRBYFLOAT", h, g.field(), g.oneOf("1.5", "-0.1", "3", "1e10", "x", "inf", "0.000001", "-5e-3")}
 	case 12:
 		return []string{"HLEN", h}
 	case 13:
@@ -341,14 +341,14 @@ func (g *generator) hashes() []string {
 	case 14:
 		return g.scan("HSCAN", h)
 	default:
-		return []string{g.of("HGETALL", "HGETALL", "HKEYS", "HVALS"), h}
+		return []string{g.oneOf("HGETALL", "HGETALL", "HKEYS", "HVALS"), h}
 	}
 }
 
 // scan returns an HSCAN, SSCAN or ZSCAN command.
 func (g *generator) scan(command, key string) []string {
-	args := g.sometimes(2, []string{command, key, g.of("0", "0", "0", "", "x", "-")}, "MATCH", g.of("*", "f1*", "[1-3]*", ""))
-	return g.sometimes(2, args, "COUNT", g.of("1", "10", "1000", "0", "x"))
+	args := g.sometimes(2, []string{command, key, g.oneOf("0", "0", "0", "", "x", "-")}, "MATCH", g.oneOf("*", "f1*", "[1-3]*", ""))
+	return g.sometimes(2, args, "COUNT", g.oneOf("1", "10", "1000", "0", "x"))
 }
 
 func (g *generator) member() string {
@@ -383,7 +383,7 @@ func (g *generator) sets() []string {
 	case 9:
 		return []string{"SCARD", s}
 	case 10:
-		return []string{"SPOP", s, g.of("0", "-1", "x", "1000000")} // other counts would leave different sets on the two servers
+		return []string{"SPOP", s, g.oneOf("0", "-1", "x", "1000000")} // other counts would leave different sets on the two servers
 	case 11:
 		return g.sometimes(2, []string{"SRANDMEMBER", s}, g.number())
 	case 12:
@@ -400,9 +400,9 @@ func (g *generator) algebra() []string {
 	}
 	switch g.rng.IntN(3) {
 	case 0:
-		args = []string{g.of("SINTER", "SUNION", "SDIFF")}
+		args = []string{g.oneOf("SINTER", "SUNION", "SDIFF")}
 	case 1:
-		args = []string{g.of("SINTERSTORE", "SUNIONSTORE", "SDIFFSTORE"), g.collection("s")}
+		args = []string{g.oneOf("SINTERSTORE", "SUNIONSTORE", "SDIFFSTORE"), g.collection("s")}
 	default:
 		args = append([]string{"SINTERCARD", strconv.Itoa(len(sources))}, sources...)
 		return g.sometimes(2, args, "LIMIT", g.number())
@@ -413,22 +413,22 @@ func (g *generator) algebra() []string {
 func (g *generator) keySpace() []string {
 	switch g.rng.IntN(10) {
 	case 0:
-		return append([]string{g.of("DEL", "UNLINK")}, g.key())
+		return append([]string{g.oneOf("DEL", "UNLINK")}, g.key())
 	case 1:
 		return append([]string{"DEL"}, g.keys()...)
 	case 2:
-		return append([]string{g.of("EXISTS", "TOUCH")}, g.keys()...)
+		return append([]string{g.oneOf("EXISTS", "TOUCH")}, g.keys()...)
 	case 3:
 		return []string{"TYPE", g.key()}
 	case 4:
-		return []string{g.of("RENAME", "RENAMENX"), g.key(), g.key()}
+		return []string{g.oneOf("RENAME", "RENAMENX"), g.key(), g.key()}
 	case 5, 6:
-		args := g.sometimes(3, []string{"COPY", g.key(), g.key()}, "DB", g.of("0", "1", "2", "15", "16", "x"))
+		args := g.sometimes(3, []string{"COPY", g.key(), g.key()}, "DB", g.oneOf("0", "1", "2", "15", "16", "x"))
 		return g.sometimes(2, args, "REPLACE")
 	case 7:
-		return []string{"MOVE", g.key(), g.of("0", "1", "2", "3", "16", "-1", "x")}
+		return []string{"MOVE", g.key(), g.oneOf("0", "1", "2", "3", "16", "-1", "x")}
 	case 8:
-		return []string{"KEYS", g.of("*", "k1*", "k?", "k[1-3]", "k[^1]", "*1", "nothing", "\\k1", "[")}
+		return []string{"KEYS", g.oneOf("*", "k1*", "k?", "k[1-3]", "k[^1]", "*1", "nothing", "\\k1", "[")}
 	default:
 		return []string{"RANDOMKEY"}
 	}
@@ -438,20 +438,20 @@ func (g *generator) expiry() []string {
 	switch g.rng.IntN(8) {
 	case 0, 1:
 		args := []string{"EXPIRE", g.key(), g.ttl(1)}
-		return g.sometimes(2, args, g.of("NX", "XX", "GT", "LT", "gt", "bogus"))
+		return g.sometimes(2, args, g.oneOf("NX", "XX", "GT", "LT", "gt", "bogus"))
 	case 2:
 		args := []string{"PEXPIRE", g.key(), g.ttl(1000)}
-		return g.sometimes(2, args, g.of("NX", "XX"))
+		return g.sometimes(2, args, g.oneOf("NX", "XX"))
 	case 3:
 		args := []string{"EXPIREAT", g.key(), g.anyTimestamp(1)}
-		return g.sometimes(2, g.sometimes(2, args, g.of("NX", "XX", "GT", "LT")), g.of("GT", "LT"))
+		return g.sometimes(2, g.sometimes(2, args, g.oneOf("NX", "XX", "GT", "LT")), g.oneOf("GT", "LT"))
 	case 4:
 		args := []string{"PEXPIREAT", g.key(), g.anyTimestamp(1000)}
-		return g.sometimes(2, args, g.of("NX", "XX", "GT", "LT"))
+		return g.sometimes(2, args, g.oneOf("NX", "XX", "GT", "LT"))
 	case 5:
 		return []string{"PERSIST", g.key()}
 	default:
-		return []string{g.of("TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"), g.key()}
+		return []string{g.oneOf("TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"), g.key()}
 	}
 }
 
@@ -460,7 +460,7 @@ func (g *generator) inspect() []string {
 	case 0, 1:
 		return []string{"OBJECT", "ENCODING", g.key()}
 	case 2:
-		return []string{"OBJECT", g.of("IDLETIME", "FREQ", "bogus"), g.key()}
+		return []string{"OBJECT", g.oneOf("IDLETIME", "FREQ", "bogus"), g.key()}
 	case 3:
 		return []string{"DBSIZE"}
 	case 4:
@@ -468,7 +468,7 @@ func (g *generator) inspect() []string {
 	case 5:
 		return []string{"DUMP", g.key()}
 	default:
-		return []string{"RESTORE", g.key(), g.of("0", "-1", "x"), g.of("", "garbage", "\x00\x01a\x0a\x00")}
+		return []string{"RESTORE", g.key(), g.oneOf("0", "-1", "x"), g.oneOf("", "garbage", "\x00\x01a\x0a\x00")}
 	}
 }
 
@@ -478,17 +478,17 @@ func (g *generator) databases() []string {
 		return []string{"FLUSHDB"}
 	case 1:
 		if g.rng.IntN(5) == 0 {
-			return []string{"FLUSHALL", g.of("SYNC", "ASYNC")}
+			return []string{"FLUSHALL", g.oneOf("SYNC", "ASYNC")}
 		}
-		return []string{"FLUSHDB", g.of("ASYNC", "SYNC", "bogus")}
+		return []string{"FLUSHDB", g.oneOf("ASYNC", "SYNC", "bogus")}
 	case 2, 3:
-		return []string{"SWAPDB", g.of("0", "1", "2", "16", "x"), g.of("0", "1", "2", "-1")}
+		return []string{"SWAPDB", g.oneOf("0", "1", "2", "16", "x"), g.oneOf("0", "1", "2", "-1")}
 	case 4, 5, 6:
-		db := g.of("0", "0", "0", "1", "2")
+		db := g.oneOf("0", "0", "0", "1", "2")
 		g.db, _ = strconv.Atoi(db)
 		return []string{"SELECT", db}
 	case 7:
-		return []string{"SELECT", g.of("16", "-1", "x", "")}
+		return []string{"SELECT", g.oneOf("16", "-1", "x", "")}
 	default:
 		return []string{"DBSIZE"}
 	}
@@ -503,10 +503,10 @@ func (g *generator) connection() []string {
 	case 2:
 		return []string{"ECHO", g.value()}
 	case 3:
-		return []string{"CLIENT", g.of("GETNAME", "bogus", "SETNAME")}
+		return []string{"CLIENT", g.oneOf("GETNAME", "bogus", "SETNAME")}
 	case 4:
-		return []string{"CLIENT", "SETNAME", g.of("name", "", "with space", "x\ny")}
+		return []string{"CLIENT", "SETNAME", g.oneOf("name", "", "with space", "x\ny")}
 	default:
-		return []string{g.of("NOSUCHCOMMAND", "GETT", "set1"), g.value()}
+		return []string{g.oneOf("NOSUCHCOMMAND", "GETT", "set1"), g.value()}
 	}
 }

@@ -11,12 +11,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
 // application is a program that works in rounds, and checks its results when its input ends.
 type application struct {
-	*process
+	*nodes.Process
 	input io.Closer
 }
 
@@ -25,20 +26,18 @@ func startApplication(t *testing.T, cmd *exec.Cmd) application {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return application{startProcess(t, cmd), input}
+	return application{nodes.StartProcess(t, cmd), input}
 }
 
 // awaitRounds waits until the application has completed a few more rounds.
 func (a application) awaitRounds(t *testing.T, when string) {
 	t.Helper()
-	goal := strings.Count(a.output.String(), "round\n") + 5
-	eventually(t, fmt.Sprintf("%s makes progress %s", a.cmd, when), func() bool {
-		select {
-		case <-a.ended:
-			t.Fatalf("%s has exited %s", a.cmd, when)
-		default:
+	goal := strings.Count(a.Output(), "round\n") + 5
+	eventually(t, fmt.Sprintf("%s makes progress %s", a.Cmd, when), func() bool {
+		if a.HasExited() {
+			t.Fatalf("%s exited %s: %v", a.Cmd, when, a.Err())
 		}
-		return strings.Count(a.output.String(), "round\n") >= goal
+		return strings.Count(a.Output(), "round\n") >= goal
 	})
 }
 
@@ -46,14 +45,14 @@ func (a application) awaitRounds(t *testing.T, when string) {
 func (a application) finish(t *testing.T) int {
 	t.Helper()
 	_ = a.input.Close() // a program that has failed is reported below
-	if err := a.wait(t); err != nil {
-		t.Fatalf("%s: %v", a.cmd, err)
+	if err := a.Wait(t); err != nil {
+		t.Fatalf("%s: %v", a.Cmd, err)
 	}
-	summary := strings.TrimSpace(strings.ReplaceAll(a.output.String(), "round\n", ""))
-	t.Logf("%s: %s", a.cmd, summary)
+	summary := strings.TrimSpace(strings.ReplaceAll(a.Output(), "round\n", ""))
+	t.Logf("%s: %s", a.Cmd, summary)
 	n, err := strconv.Atoi(strings.Fields(summary)[0])
 	if err != nil {
-		t.Fatalf("%s has printed %q, want only a summary", a.cmd, summary)
+		t.Fatalf("%s printed %q, want only a summary", a.Cmd, summary)
 	}
 	return n
 }
@@ -65,7 +64,7 @@ func pythonWithCeleryAndDjango(t *testing.T) func(args ...string) *exec.Cmd {
 			return (&jobWorkers{python: python}).command
 		}
 	}
-	lacksLibrary(t, "Celery or Django")
+	skipMissingLibrary(t, "Celery or Django")
 	return nil
 }
 
@@ -81,10 +80,10 @@ func TestApplicationsKeepRunningWhileTheClusterGrowsAndShrinks(t *testing.T) {
 	members := startMembers(t, 3)
 	first, addrs := members[0], addrsOf(members)
 
-	var workers []*process
+	var workers []*nodes.Process
 	for i, addr := range addrs[1:] {
 		url := "redis://" + addr + "/2"
-		workers = append(workers, startProcess(t, python("-m", "celery", "--app", "growth", "--broker", url, "--result-backend", url,
+		workers = append(workers, nodes.StartProcess(t, python("-m", "celery", "--app", "growth", "--broker", url, "--result-backend", url,
 			"worker", "--pool", "solo", "--hostname", fmt.Sprint("worker", i))))
 	}
 	node := exec.Command("node", append([]string{"testdata/libraries/growth_bullmq.js"}, addrs...)...)
@@ -100,27 +99,27 @@ func TestApplicationsKeepRunningWhileTheClusterGrowsAndShrinks(t *testing.T) {
 	}
 	change := func(line string) {
 		t.Helper()
-		mustCluster(t, first, strings.Fields(line)...)
-		settle(t, first, 3)
+		mustClusterCLI(t, first, strings.Fields(line)...)
+		awaitSettled(t, first, 3)
 		awaitProgress("after " + line)
 	}
 	wantSize := func(nodes, shards int) {
 		t.Helper()
-		if r := status(t, first); len(r.Nodes) != nodes || len(r.Groups)-1 != shards {
+		if r := clusterStatus(t, first); len(r.Nodes) != nodes || len(r.Groups)-1 != shards {
 			t.Fatalf("got %d nodes and %d shards, want %d and %d", len(r.Nodes), len(r.Groups)-1, nodes, shards)
 		}
 	}
 	awaitProgress("at the start")
 
-	var added []*server
+	var added []*nodes.Server
 	for range 3 {
 		n := newMember(t, first)
-		n.start()
-		change("add " + n.addr())
+		n.Start()
+		change("add " + n.Addr())
 		added = append(added, n)
 	}
-	refusedBy(t, first, "would break clients", "spread-database", "1", "--shards", "2")
-	refusedBy(t, first, "--split-transactions would split", "spread-database", "0", "--shards", "4")
+	wantClusterCLIError(t, first, "would break clients", "spread-database", "1", "--shards", "2")
+	wantClusterCLIError(t, first, "--split-transactions would split", "spread-database", "0", "--shards", "4")
 	change("move-database 1 --to new --watch")
 	change("move-database 2 --to new --watch")
 	change("spread-database 0 --shards 4 --split-transactions --watch")
@@ -130,24 +129,24 @@ func TestApplicationsKeepRunningWhileTheClusterGrowsAndShrinks(t *testing.T) {
 	change("move-database 1 --to 1 --watch")
 	change("move-database 2 --to 1 --watch")
 	for _, n := range added {
-		change("drain " + n.addr())
-		change("remove " + n.addr())
+		change("drain " + n.Addr())
+		change("remove " + n.Addr())
 	}
 	wantSize(3, 1)
 
 	bullmq.finish(t)
 	keys := django.finish(t)
-	if got := clientOf(t, first).DBSize(t.Context()).Val(); got != int64(keys) {
+	if got := newClient(t, first).DBSize(t.Context()).Val(); got != int64(keys) {
 		t.Errorf("Django's database has %d keys, want %d", got, keys)
 	}
 	jobs, runs := celery.finish(t), 0
 	for _, w := range workers {
-		output := w.output.String()
+		output := w.Output()
 		if runs += strings.Count(output, "finished <"); regexp.MustCompile(`Traceback|ERROR|CRITICAL|[Cc]onnection.* lost`).MatchString(output) {
-			t.Errorf("%s has logged an error", w.cmd)
+			t.Errorf("%s logged an error:\n%s", w.Cmd, output)
 		}
 	}
 	if runs != jobs {
-		t.Errorf("Celery has run %d jobs, want %d", runs, jobs)
+		t.Errorf("Celery ran %d jobs, want %d", runs, jobs)
 	}
 }

@@ -20,11 +20,11 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// manyMembers is large enough that a collection is imported in several parts.
-const manyMembers = 70_000
+// largeCollectionSize is large enough that a collection is imported in several parts.
+const largeCollectionSize = 70_000
 
-// manyKinds fills a server with random data, a function library, and one expiring collection of each type with the given size.
-func manyKinds(t *testing.T, s *server, seed uint64, members int) {
+// fillAllTypes fills a server with random data, a function library, and one expiring collection of each type with the given size.
+func fillAllTypes(t *testing.T, s *nodes.Server, seed uint64, members int) {
 	t.Helper()
 	conn := connect(t, s)
 	g := newGenerator(seed)
@@ -38,7 +38,7 @@ func manyKinds(t *testing.T, s *server, seed uint64, members int) {
 	conn.want(t, "+OK\r\n", "SELECT", "9")
 	conn.want(t, ":2\r\n", "ZADD", "bounds", "-inf", "least", "inf", "most")
 	conn.want(t, "+OK\r\n", "SELECT", "0")
-	fill(t, conn, 3000)
+	fillKeys(t, conn, 3000)
 	for kind, add := range map[string]string{
 		"list": "redis.call('RPUSH', KEYS[1], i, 'element of the list:' .. i * 7919 % 100003)",
 		"set":  "redis.call('SADD', KEYS[1], 'member of the set:' .. i)",
@@ -54,9 +54,9 @@ func manyKinds(t *testing.T, s *server, seed uint64, members int) {
 }
 
 // runImport runs larder import, and returns its exit code and output.
-func runImport(t *testing.T, s *server, file string, flags ...string) (code int, out string) {
+func runImport(t *testing.T, s *nodes.Server, file string, flags ...string) (code int, out string) {
 	t.Helper()
-	out, err := runTool(t, nil, larderProgram, append([]string{"import", file, "--to", s.addr()}, flags...)...)
+	out, err := runTool(larderProgram, append([]string{"import", file, "--to", s.Addr()}, flags...)...)
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
 		return exit.ExitCode(), out
@@ -70,17 +70,17 @@ func runImport(t *testing.T, s *server, file string, flags ...string) (code int,
 // Every key, value and TTL of an RDB file is imported. A damaged file changes nothing.
 func TestImport(t *testing.T) {
 	t.Parallel()
-	old := startRedis(t, "--databases", "128", "--hash-max-listpack-entries", "64")
+	old := nodes.StartRedis(t, "--databases", "128", "--hash-max-listpack-entries", "64")
 	seed := newSeed(t)
-	members := long.Or(manyMembers, 5000)
-	manyKinds(t, old, seed, members)
+	members := long.Or(largeCollectionSize, 5000)
+	fillAllTypes(t, old, seed, members)
 	from := connect(t, old)
 	from.want(t, "+OK\r\n", "XGROUP", "CREATE", "largestream", "readers", "0")
 	from.do(t, "XREADGROUP", "GROUP", "readers", "first", "COUNT", "1500", "STREAMS", "largestream", ">")
 	from.want(t, ":1\r\n", "XACK", "largestream", "readers", "7-1")
 	from.want(t, ":1\r\n", "XDEL", "largestream", fmt.Sprint(members-1, "-1"))
 	from.want(t, "+OK\r\n", "SAVE")
-	file := filepath.Join(old.dir, "dump.rdb")
+	file := filepath.Join(old.Dir, "dump.rdb")
 
 	larder := startLarder(t, "--databases", "128")
 	to := connect(t, larder)
@@ -125,7 +125,7 @@ func TestImport(t *testing.T) {
 	run(2, "adder", file)
 	to.want(t, "+OK\r\n", "FUNCTION", "FLUSH")
 	run(2, "already exist", file)
-	key, value := filled(1)
+	key, value := filledKey(1)
 	to.want(t, "+OK\r\n", "SET", key, "another")
 	to.want(t, ":1\r\n", "SADD", "largeset", "another")
 	run(3, "were kept", file, "--existing", "keep")
@@ -146,17 +146,15 @@ func TestImport(t *testing.T) {
 	to.want(t, digestOf(t, from), "DEBUG", "DIGEST")
 }
 
-// TestRedisFilesAsWritten runs docs/redis-files.md.
-func TestRedisFilesAsWritten(t *testing.T) {
+// TestRedisFilesPage runs docs/redis-files.md.
+func TestRedisFilesPage(t *testing.T) {
 	long.Test(t, "runs a whole page of the manual, including its waits")
 	out := runPage(t, "redis-files.md")
-	if !strings.Contains(out, "2 keys imported") || !strings.Contains(out, "visits\n3") || !strings.Contains(out, "3 keys exported") {
-		t.Errorf("the page's imports and export did not report the expected keys:\n%s", out)
-	}
+	wantContains(t, out, "2 keys imported", "visits\n3", "3 keys exported")
 }
 
-// TestMigrationAsWritten runs docs/migration.md: from redis-server to Larder, and back.
-func TestMigrationAsWritten(t *testing.T) {
+// TestMigrationPage runs docs/migration.md: from redis-server to Larder, and back.
+func TestMigrationPage(t *testing.T) {
 	long.Test(t, "runs a whole page of the manual, including its waits")
 	out := runPage(t, "migration.md")
 	for _, want := range []string{"has taken over", "are paused until", "master_link_status:up", "Mary"} {
@@ -169,15 +167,15 @@ func TestMigrationAsWritten(t *testing.T) {
 // The import supports passwords and TLS, and reports clearly which of them is missing.
 func TestImportWithPasswordAndTLS(t *testing.T) {
 	t.Parallel()
-	old := startRedis(t)
-	fill(t, connect(t, old), 100)
+	old := nodes.StartRedis(t)
+	fillKeys(t, connect(t, old), 100)
 	connect(t, old).want(t, "+OK\r\n", "SAVE")
-	file := filepath.Join(old.dir, "dump.rdb")
+	file := filepath.Join(old.Dir, "dump.rdb")
 	dir := t.TempDir()
-	ca := newAuthority(t)
+	ca := newCertAuthority(t)
 	ca.write(t, dir, "ca.pem")
 	ca.issue(t, filepath.Join(dir, "node"))
-	tlsPort := strconv.Itoa(freePort(t))
+	tlsPort := strconv.Itoa(nodes.LocalPort(t))
 	larder := startLarder(t, "--tls-port", tlsPort, "--tls-cert-file", filepath.Join(dir, "node.pem"),
 		"--tls-key-file", filepath.Join(dir, "node.key"), "--tls-ca-cert-file", filepath.Join(dir, "ca.pem"))
 	connect(t, larder).want(t, "+OK\r\n", "CONFIG", "SET", "requirepass", "secret")
@@ -202,20 +200,20 @@ func TestImportWithPasswordAndTLS(t *testing.T) {
 
 // Every key reaches its shard, even if a node is killed and restarted during the import.
 func TestImportAcrossFailover(t *testing.T) {
-	long.Test(t, "kills or stops leaders and waits for their successors in real time")
+	long.Test(t, "waits for failovers")
 	t.Parallel()
-	old := startRedis(t)
+	old := nodes.StartRedis(t)
 	const keys = 200_000
 	connect(t, old).want(t, "+OK\r\n", "DEBUG", "POPULATE", strconv.Itoa(keys), "key", "200")
 	connect(t, old).want(t, ":3\r\n", "RPUSH", "list", "a", "b", "c")
 	connect(t, old).want(t, "+OK\r\n", "SAVE")
 	c := startSharded(t, nodes.Options{Count: 3, Failover: true}, 4)
 	c.awaitSettled()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 5*waitTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, larderProgram, "import", filepath.Join(old.dir, "dump.rdb"), "--to", c.Nodes[0].Addr())
-	p := startProcess(t, cmd)
-	for c.size() < keys/10 {
+	cmd := exec.CommandContext(ctx, larderProgram, "import", filepath.Join(old.Dir, "dump.rdb"), "--to", c.Nodes[0].Addr())
+	p := nodes.StartProcess(t, cmd)
+	for c.countKeys() < keys/10 {
 		if ctx.Err() != nil {
 			t.Fatalf("no keys were imported")
 		}
@@ -226,15 +224,15 @@ func TestImportAcrossFailover(t *testing.T) {
 	if err := last.Start(); err != nil {
 		t.Fatal(err)
 	}
-	<-p.ended // bounded by ctx
-	if p.err != nil {
-		t.Fatal(c.WithLogs(fmt.Errorf("%w: %s", p.err, p.output.String())))
+	<-p.Exited() // bounded by ctx
+	if p.Err() != nil {
+		t.Fatal(c.WithLogs(fmt.Errorf("%w: %s", p.Err(), p.Output())))
 	}
-	if !strings.Contains(p.output.String(), fmt.Sprint(keys+1, " keys imported")) {
-		t.Errorf("the import printed %q, want %d keys imported", p.output.String(), keys+1)
+	if !strings.Contains(p.Output(), fmt.Sprint(keys+1, " keys imported")) {
+		t.Errorf("the import printed %q, want %d keys imported", p.Output(), keys+1)
 	}
-	c.mustSee(func() error {
-		if n := c.size(); n != keys+1 {
+	c.retry(func() error {
+		if n := c.countKeys(); n != keys+1 {
 			return fmt.Errorf("the cluster has %d keys, want %d", n, keys+1)
 		}
 		list, err := c.client.LRange(c.ctx, "list", 0, -1).Result()
@@ -245,8 +243,8 @@ func TestImportAcrossFailover(t *testing.T) {
 	})
 }
 
-// size returns the total number of keys on the leaders. Unreachable leaders count as empty.
-func (c *sharded) size() (n int64) {
+// countKeys returns the total number of keys on the leaders. Unreachable leaders count as empty.
+func (c *shardedCluster) countKeys() (n int64) {
 	var sum atomic.Int64
 	_ = c.client.ForEachMaster(c.ctx, func(ctx context.Context, one *redis.Client) error {
 		got, err := one.DBSize(ctx).Result()

@@ -11,13 +11,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/spawn"
 )
 
-// ofIoredis runs ioredis in a child process, as a cluster or Sentinel client. Tests must not download it, so LARDER_IOREDIS names a
-// directory whose node_modules contains it; .ci/tools creates one. Without it, only ofRules, which follows the same rules, covers its
+// startIoredis runs ioredis in a child process, as a cluster or Sentinel client. Tests must not download it, so LARDER_IOREDIS names a
+// directory whose node_modules contains it; .ci/tools creates one. Without it, only strictClient, which follows the same rules, covers its
 // handling of replies.
-func ofIoredis(t *testing.T, kind string, members []*server) []keeper {
+func startIoredis(t *testing.T, kind string, members []*nodes.Server) []kvClient {
 	t.Helper()
 	dir := os.Getenv("LARDER_IOREDIS")
 	if dir == "" {
@@ -26,11 +27,11 @@ func ofIoredis(t *testing.T, kind string, members []*server) []keeper {
 	}
 	cmd := exec.Command("node", append([]string{"testdata/ioredis.js", kind}, addrsOf(members)...)...)
 	cmd.Env = append(os.Environ(), "NODE_PATH="+filepath.Join(dir, "node_modules"))
-	return []keeper{driverKeeper("ioredis", startDriver(t, "ioredis", cmd))}
+	return []kvClient{newDriverClient("ioredis", startDriver(t, "ioredis", cmd))}
 }
 
 // startDriver starts a program that speaks the protocol of testdata/ioredis.js, and returns a function that runs a command through it.
-func startDriver(t *testing.T, name string, cmd *exec.Cmd) (ask func(words ...string) (string, error)) {
+func startDriver(t *testing.T, name string, cmd *exec.Cmd) (run func(words ...string) (string, error)) {
 	t.Helper()
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
@@ -60,7 +61,7 @@ func startDriver(t *testing.T, name string, cmd *exec.Cmd) (ask func(words ...st
 		if _, err := in.Write(append(text, '\n')); err != nil {
 			return "", err
 		}
-		watchdog := time.AfterFunc(patience, func() { _ = cmd.Process.Kill() })
+		watchdog := time.AfterFunc(waitTimeout, func() { _ = cmd.Process.Kill() })
 		defer watchdog.Stop()
 		line, err := replies.ReadBytes('\n')
 		if err != nil {
@@ -74,11 +75,11 @@ func startDriver(t *testing.T, name string, cmd *exec.Cmd) (ask func(words ...st
 	}
 }
 
-// driverKeeper returns a keeper that runs its commands with ask.
-func driverKeeper(name string, ask func(words ...string) (string, error)) keeper {
-	return keeper{
+// newDriverClient returns a kvClient that executes its commands with run.
+func newDriverClient(name string, run func(words ...string) (string, error)) kvClient {
+	return kvClient{
 		name: name,
-		set:  func(key, value string) error { _, err := ask("SET", key, value); return err },
-		get:  func(key string) (string, error) { return ask("GET", key) },
+		set:  func(key, value string) error { _, err := run("SET", key, value); return err },
+		get:  func(key string) (string, error) { return run("GET", key) },
 	}
 }

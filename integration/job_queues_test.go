@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -15,9 +16,9 @@ import (
 type jobWorkers struct {
 	t       *testing.T
 	python  string
-	nodes   []*server
+	members []*nodes.Server
 	queues  []string
-	workers []*process
+	workers []*nodes.Process
 }
 
 // TestPythonWorkersSurviveFailovers checks that Celery and RQ workers on every node keep working through a rolling restart
@@ -26,22 +27,22 @@ func TestPythonWorkersSurviveFailovers(t *testing.T) {
 	long.Test(t, "restarts every node of a cluster, and kills its leader")
 	w := startJobWorkers(t)
 	w.runJobs("at the start")
-	leader, followers := leaderOf(t, w.nodes)
-	for i, n := range append([]*server{leader}, followers...) {
-		n.terminate()
-		n.restart()
-		settle(t, n, 3)
+	leader, followers := awaitLeader(t, w.members)
+	for i, n := range append([]*nodes.Server{leader}, followers...) {
+		n.Terminate()
+		n.Start()
+		awaitSettled(t, n, 3)
 		w.runJobs(fmt.Sprint("after restart ", i+1))
 	}
-	leader, followers = leaderOf(t, w.nodes)
-	leader.kill()
-	leaderOf(t, followers)
-	leader.restart()
-	settle(t, leader, 3)
+	leader, followers = awaitLeader(t, w.members)
+	leader.Kill()
+	awaitLeader(t, followers)
+	leader.Start()
+	awaitSettled(t, leader, 3)
 	w.runJobs("after the kill")
 	for _, p := range w.workers {
-		if got := strings.Count(p.output.String(), "finished <"); got != 5 {
-			t.Errorf("%s has run %d jobs, want 5", p.cmd, got)
+		if got := strings.Count(p.Output(), "finished <"); got != 5 {
+			t.Errorf("%s ran %d jobs, want 5", p.Cmd, got)
 		}
 	}
 }
@@ -54,15 +55,15 @@ func startJobWorkers(t *testing.T) *jobWorkers {
 		}
 	}
 	if w.python == "" {
-		lacksLibrary(t, "Celery or RQ")
+		skipMissingLibrary(t, "Celery or RQ")
 	}
-	w.nodes = startMembers(t, 3, failover)
-	for i, n := range w.nodes {
-		queue, url := fmt.Sprint("queue", i), "redis://"+n.addr()
+	w.members = startMembers(t, 3, failover)
+	for i, n := range w.members {
+		queue, url := fmt.Sprint("queue", i), "redis://"+n.Addr()
 		w.queues = append(w.queues, queue)
 		w.workers = append(w.workers,
-			startProcess(t, w.command("-m", "celery", "--app", "job_queues", "--broker", url, "worker", "--pool", "solo", "--hostname", queue, "--queues", queue)),
-			startProcess(t, w.command("-c", "from rq.cli import main; main()", "worker", "--url", url, queue)))
+			nodes.StartProcess(t, w.command("-m", "celery", "--app", "job_queues", "--broker", url, "worker", "--pool", "solo", "--hostname", queue, "--queues", queue)),
+			nodes.StartProcess(t, w.command("-c", "from rq.cli import main; main()", "worker", "--url", url, queue)))
 	}
 	return w
 }
@@ -77,25 +78,23 @@ func (w *jobWorkers) command(args ...string) *exec.Cmd {
 // runJobs sends a job to every worker, and waits until all have run it and wait for the next one.
 func (w *jobWorkers) runJobs(text string) {
 	w.t.Helper()
-	if out, err := w.command(append([]string{"job_queues.py", "redis://" + w.nodes[0].addr(), text}, w.queues...)...).CombinedOutput(); err != nil {
+	if out, err := w.command(append([]string{"job_queues.py", "redis://" + w.members[0].Addr(), text}, w.queues...)...).CombinedOutput(); err != nil {
 		w.t.Fatalf("sending jobs %s: %v\n%s", text, err, out)
 	}
 	for _, p := range w.workers {
-		eventually(w.t, fmt.Sprintf("%s runs its job %s", p.cmd, text), func() bool {
-			select {
-			case <-p.ended:
-				w.t.Fatalf("%s has exited %s", p.cmd, text)
-			default:
+		eventually(w.t, fmt.Sprintf("%s runs its job %s", p.Cmd, text), func() bool {
+			if p.HasExited() {
+				w.t.Fatalf("%s exited %s: %v", p.Cmd, text, p.Err())
 			}
-			return strings.Contains(p.output.String(), "finished <"+text+">")
+			return strings.Contains(p.Output(), "finished <"+text+">")
 		})
 	}
-	for _, n := range w.nodes {
-		client := clientOf(w.t, n)
-		eventually(w.t, "the workers of "+n.addr()+" wait for jobs", func() bool {
+	for _, n := range w.members {
+		client := newClient(w.t, n)
+		eventually(w.t, "the workers of "+n.Addr()+" wait for jobs", func() bool {
 			waiting := 0
 			for line := range strings.Lines(client.ClientList(w.t.Context()).Val()) {
-				own := strings.Contains(line, " laddr="+n.addr()+" ") // the leader also lists forwarded clients
+				own := strings.Contains(line, " laddr="+n.Addr()+" ") // the leader also lists forwarded clients
 				if own && (strings.Contains(line, " cmd=blpop ") || strings.Contains(line, " cmd=brpop ")) {
 					waiting++
 				}

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -43,7 +44,7 @@ const (
 
 // killAt runs a command, and kills it just before its k-th file modification, or never if k is 0. It returns the number of attempted
 // modifications, and the command's output.
-func killAt(t *testing.T, k int, program string, args ...string) (times int, out string) {
+func killAt(t *testing.T, k int, program string, args ...string) (count int, out string) {
 	t.Helper()
 	runtime.LockOSThread() // ptrace calls must come from one thread
 	defer runtime.UnlockOSThread()
@@ -82,7 +83,7 @@ func killAt(t *testing.T, k int, program string, args ...string) (times int, out
 		case sig == systemCall:
 			var r syscall.PtraceRegs
 			if syscall.PtraceGetRegs(thread, &r) == nil && changesFiles(&r) {
-				if times++; times == k {
+				if count++; count == k {
 					_ = syscall.Kill(pid, syscall.SIGKILL)
 				}
 			}
@@ -96,7 +97,7 @@ func killAt(t *testing.T, k int, program string, args ...string) (times int, out
 	if err != nil {
 		t.Fatal(err)
 	}
-	return times, string(text)
+	return count, string(text)
 }
 
 // Kills a restore before a sample of its file modifications, or before each with LARDER_EVERY=1. A server must not start on partial data,
@@ -107,46 +108,46 @@ func TestRestoreKilledAtAnyWrite(t *testing.T) {
 	const keys = 300
 	location := t.TempDir()
 	source := startMembers(t, 1, "--cluster-enabled", "yes", "--shards", "2")[0]
-	c := clientOf(t, source)
+	c := newClient(t, source)
 	for i := range keys {
 		if err := c.Set(context.Background(), fmt.Sprint("key:", i), i, 0).Err(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	larderSays(t, "backup", "now", "--addr", source.addr(), "--to", location)
-	source.kill()
-	checkData := func(s *server) {
+	mustRunLarder(t, "backup", "now", "--addr", source.Addr(), "--to", location)
+	source.Kill()
+	checkData := func(s *nodes.Server) {
 		t.Helper()
-		c := clientOf(t, s)
+		c := newClient(t, s)
 		for i := range keys {
 			if got, err := c.Get(context.Background(), fmt.Sprint("key:", i)).Int(); got != i || err != nil {
 				t.Fatalf("key:%d is %d (%v), want %d", i, got, err, i)
 			}
 		}
-		s.kill()
+		s.Kill()
 	}
-	newTarget := func() *server { return newMember(t, nil, "--cluster-enabled", "yes") }
+	newTarget := func() *nodes.Server { return newMember(t, nil, "--cluster-enabled", "yes") }
 	s := newTarget()
-	total, out := killAt(t, 0, larderProgram, "restore", location, "--dir", s.dir)
+	total, out := killAt(t, 0, larderProgram, "restore", location, "--dir", s.Dir)
 	if total < 50 || !strings.Contains(out, "Restored in") {
 		t.Fatalf("the restore made %d file modifications, want at least 50 and success:\n%s", total, out)
 	}
-	s.start()
+	s.Start()
 	checkData(s)
-	step := max(fromEnvironment(t, "LARDER_EVERY", total/6), 1)
+	step := max(envInt(t, "LARDER_EVERY", total/6), 1)
 	for k := 1 + rand.IntN(step); k <= total; k += step {
 		s := newTarget()
-		killAt(t, k, larderProgram, "restore", location, "--dir", s.dir)
+		killAt(t, k, larderProgram, "restore", location, "--dir", s.Dir)
 		t.Log("killed before change ", k, " of ", total)
-		identity, err := os.ReadFile(filepath.Join(s.dir, "node.json"))
+		identity, err := os.ReadFile(filepath.Join(s.Dir, "node.json"))
 		finished := err == nil && !strings.Contains(string(identity), "restoring") && !strings.Contains(string(identity), "recovering")
 		if err == nil && !finished {
-			s.refused()
+			s.WantRefusal()
 		}
 		if !finished {
-			larderSays(t, "restore", location, "--dir", s.dir)
+			mustRunLarder(t, "restore", location, "--dir", s.Dir)
 		}
-		s.start()
+		s.Start()
 		checkData(s)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -22,12 +23,12 @@ import (
 
 // keyState holds the allowed values of one key. The empty string stands for a missing key.
 type keyState struct {
-	certain  string   // the last value that was acknowledged or read
-	possible []string // values sent since then, with an unknown outcome
+	acked    string   // the last value that was acknowledged or read
+	inFlight []string // values sent since then, with an unknown outcome
 }
 
 func (k *keyState) allows(value string) bool {
-	return value == k.certain || slices.Contains(k.possible, value)
+	return value == k.acked || slices.Contains(k.inFlight, value)
 }
 
 // writer writes to its own keys until the server is killed.
@@ -62,18 +63,20 @@ func (w *writer) next() (key, value string) {
 	}
 }
 
-func (w *writer) sent(key, value string) { w.keys[key].possible = append(w.keys[key].possible, value) }
-
-func (w *writer) acknowledged(key, value string) {
-	w.acked.Add(1)
-	k := w.keys[key]
-	k.certain = value
-	// Earlier writes have been applied or overwritten.
-	k.possible = k.possible[slices.Index(k.possible, value)+1:]
+func (w *writer) recordSent(key, value string) {
+	w.keys[key].inFlight = append(w.keys[key].inFlight, value)
 }
 
-// raw writes in pipelines over a plain connection.
-func (w *writer) raw(addr string) error {
+func (w *writer) recordAcknowledged(key, value string) {
+	w.acked.Add(1)
+	k := w.keys[key]
+	k.acked = value
+	// Earlier writes have been applied or overwritten.
+	k.inFlight = k.inFlight[slices.Index(k.inFlight, value)+1:]
+}
+
+// writePipelined writes in pipelines over a plain connection.
+func (w *writer) writePipelined(addr string) error {
 	conn, err := dial(addr)
 	if err != nil {
 		return err
@@ -85,36 +88,36 @@ func (w *writer) raw(addr string) error {
 		for i := range depth {
 			keys[i], values[i] = w.next()
 			if values[i] == "" {
-				conn.put("DEL", keys[i])
+				conn.enqueue("DEL", keys[i])
 			} else {
-				conn.put("SET", keys[i], values[i])
+				conn.enqueue("SET", keys[i], values[i])
 			}
-			w.sent(keys[i], values[i])
+			w.recordSent(keys[i], values[i])
 		}
-		if err := conn.send(); err != nil {
+		if err := conn.flush(); err != nil {
 			return nil // the server was killed
 		}
 		for i := range depth {
-			reply, err := conn.reply()
+			reply, err := conn.readReply()
 			if err != nil {
 				return nil
 			}
 			if reply != "+OK\r\n" && reply[0] != ':' {
-				return fmt.Errorf("%s: %q", keys[i], reply)
+				return fmt.Errorf("writing %s: got %q, want OK or an integer", keys[i], reply)
 			}
-			w.acknowledged(keys[i], values[i])
+			w.recordAcknowledged(keys[i], values[i])
 		}
 	}
 }
 
-// client writes one command at a time through go-redis.
-func (w *writer) client(addr string) error {
-	client := redis.NewClient(&redis.Options{Addr: addr, MaxRetries: -1, ReadTimeout: patience})
+// writeWithGoRedis writes one command at a time through go-redis.
+func (w *writer) writeWithGoRedis(addr string) error {
+	client := redis.NewClient(&redis.Options{Addr: addr, MaxRetries: -1, ReadTimeout: waitTimeout})
 	defer client.Close()
 	ctx := context.Background()
 	for {
 		key, value := w.next()
-		w.sent(key, value)
+		w.recordSent(key, value)
 		var err error
 		if value == "" {
 			err = client.Del(ctx, key).Err()
@@ -128,23 +131,23 @@ func (w *writer) client(addr string) error {
 		if err != nil {
 			return nil // the server was killed
 		}
-		w.acknowledged(key, value)
+		w.recordAcknowledged(key, value)
 	}
 }
 
 // check reads all keys back.
-func (w *writer) check(t *testing.T, conn *wire) {
+func (w *writer) check(t *testing.T, conn *respConn) {
 	t.Helper()
 	for key, k := range w.keys {
 		value := ""
 		if reply := conn.do(t, "GET", key); reply != "$-1\r\n" {
-			value = text(t, reply)
+			value = bulkText(t, reply)
 		}
 		if !k.allows(value) {
 			t.Errorf("%s is %s, want the acknowledged %s or one of %d unanswered writes",
-				key, shorten(value), shorten(k.certain), len(k.possible))
+				key, shorten(value), shorten(k.acked), len(k.inFlight))
 		}
-		k.certain, k.possible = value, nil
+		k.acked, k.inFlight = value, nil
 	}
 }
 
@@ -161,7 +164,7 @@ func TestKillUnderLoad(t *testing.T) {
 			rng := rand.New(rand.NewPCG(7, 7))
 			for round := range long.Or(6, 2) {
 				loadUntilKilled(t, s, writers, &acked, int64(3000+rng.IntN(9000)))
-				s.restart()
+				s.Start()
 				conn := connect(t, s)
 				for _, w := range writers {
 					w.check(t, conn)
@@ -176,39 +179,39 @@ func TestKillUnderLoad(t *testing.T) {
 }
 
 // loadUntilKilled runs the writers, and kills the server after count more writes have been acknowledged.
-func loadUntilKilled(t *testing.T, s *server, writers []*writer, acked *atomic.Int64, count int64) {
+func loadUntilKilled(t *testing.T, s *nodes.Server, writers []*writer, acked *atomic.Int64, count int64) {
 	t.Helper()
 	target := acked.Load() + count
 	var group sync.WaitGroup
 	failed := make(chan error, len(writers))
 	for i, w := range writers {
-		write := w.raw
+		write := w.writePipelined
 		if i%2 == 1 {
-			write = w.client
+			write = w.writeWithGoRedis
 		}
 		group.Go(func() {
-			if err := write(s.addr()); err != nil {
+			if err := write(s.Addr()); err != nil {
 				failed <- err
 			}
 		})
 	}
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	var err error
 	for acked.Load() < target && err == nil {
 		select {
 		case err = <-failed:
-		case <-s.ended:
-			err = fmt.Errorf("the server exited unexpectedly: %v", s.err)
+		case <-s.Exited():
+			err = fmt.Errorf("the server exited unexpectedly: %v", s.Err())
 		case <-time.After(time.Millisecond):
 			if time.Now().After(deadline) {
-				err = fmt.Errorf("only %d of %d writes acknowledged in %v", acked.Load(), target, patience)
+				err = fmt.Errorf("only %d of %d writes acknowledged in %v", acked.Load(), target, waitTimeout)
 			}
 		}
 	}
-	s.kill()
+	s.Kill()
 	group.Wait()
 	if err != nil {
-		t.Fatalf("%v; the server's output:\n%s", err, s.output.String())
+		t.Fatalf("%v; the server's output:\n%s", err, s.Output())
 	}
 	close(failed)
 	for err := range failed {
@@ -217,7 +220,7 @@ func loadUntilKilled(t *testing.T, s *server, writers []*writer, acked *atomic.I
 }
 
 // An acknowledged increment is applied exactly once, and an unacknowledged one at most once.
-func TestKillKeepsCounters(t *testing.T) {
+func TestCountersSurviveKills(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t, "--checkpoint-log-bytes", "1mb")
 	var lowest int64
@@ -225,26 +228,26 @@ func TestKillKeepsCounters(t *testing.T) {
 		conn := connect(t, s)
 		const sent = 2000
 		for range sent {
-			conn.put("INCR", "counter")
+			conn.enqueue("INCR", "counter")
 		}
-		if err := conn.send(); err != nil {
+		if err := conn.flush(); err != nil {
 			t.Fatal(err)
 		}
 		before := lowest
 		for range sent / 2 { // the remaining replies are unread at the kill
-			if _, err := conn.reply(); err != nil {
+			if _, err := conn.readReply(); err != nil {
 				t.Fatal(err)
 			}
 			lowest++
 		}
-		s.kill()
-		s.restart()
+		s.Kill()
+		s.Start()
 		var now int64
-		if _, err := fmt.Sscanf(text(t, connect(t, s).do(t, "GET", "counter")), "%d", &now); err != nil {
+		if _, err := fmt.Sscanf(bulkText(t, connect(t, s).do(t, "GET", "counter")), "%d", &now); err != nil {
 			t.Fatal(err)
 		}
 		if now < lowest || now > before+sent {
-			t.Fatalf("the counter is %d; it must be between %d and %d", now, lowest, before+sent)
+			t.Fatalf("the counter is %d, want %d to %d", now, lowest, before+sent)
 		}
 		lowest = now
 	}

@@ -11,20 +11,20 @@ import (
 
 // More clients connect than the file descriptor limit allows. The accepted clients and the store must keep working, and the other clients
 // must get an error.
-func TestFewOpenFiles(t *testing.T) {
+func TestLowFileDescriptorLimit(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t, t.TempDir(), "--cluster-port", "-1", "--admin-port", "-1")
-	bound(s, "-n 256")
-	s.start()
-	s.awaitLog(t, "Current maximum open files is 256. maxclients has been reduced to 100 to compensate for low ulimit.")
-	var served []*wire
+	setUlimit(s, "-n 256")
+	s.Start()
+	s.AwaitOutput(t, "Current maximum open files is 256. maxclients has been reduced to 100 to compensate for low ulimit.")
+	var served []*respConn
 	for i := range 100 {
 		c := connect(t, s)
 		c.want(t, "+OK\r\n", "SET", fmt.Sprint("key:", i), strings.Repeat("x", 10_000))
 		served = append(served, c)
 	}
 	for range 150 {
-		if reply, err := connect(t, s).reply(); reply != "-ERR max number of clients reached\r\n" {
+		if reply, err := connect(t, s).readReply(); reply != "-ERR max number of clients reached\r\n" {
 			t.Fatalf("an excess client got %q, %v, want the maxclients error", reply, err)
 		}
 	}
@@ -39,12 +39,12 @@ func TestFewOpenFiles(t *testing.T) {
 }
 
 // Loads more data than the process's memory limit, in small values and some large ones.
-func TestLittleMemory(t *testing.T) {
+func TestDataExceedsProcessMemoryLimit(t *testing.T) {
 	long.Test(t, "fills a server until the system refuses memory")
 	t.Parallel()
 	s := newLarder(t, t.TempDir(), "--appendfsync", "everysec")
-	bound(s, "-d 400000") // threads reserve some of this without using it
-	s.start()
+	setUlimit(s, "-d 400000") // threads reserve some of this without using it
+	s.Start()
 	conn := connect(t, s)
 	random := rand.NewChaCha8([32]byte{})
 	small, large := make([]byte, 1000), make([]byte, 1<<20)
@@ -53,14 +53,14 @@ func TestLittleMemory(t *testing.T) {
 	const rounds, perRound = 1000, 100
 	for i := range rounds { // 100 MB of small values, and 50 MB of large ones
 		for j := range perRound {
-			conn.put("SET", fmt.Sprint("key:", i*perRound+j), string(small))
+			conn.enqueue("SET", fmt.Sprint("key:", i*perRound+j), string(small))
 		}
-		if err := conn.send(); err != nil {
+		if err := conn.flush(); err != nil {
 			t.Fatal(err)
 		}
 		for range perRound {
-			if reply, err := conn.reply(); reply != "+OK\r\n" {
-				t.Fatalf("round %d: %q, %v", i, reply, err)
+			if reply, err := conn.readReply(); reply != "+OK\r\n" {
+				t.Fatalf("round %d: SET returned %q, %v; want OK", i, reply, err)
 			}
 		}
 		if i%20 == 0 {
@@ -80,8 +80,6 @@ func TestLittleMemory(t *testing.T) {
 func TestLowAddressSpaceLimitIsRefused(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t, t.TempDir())
-	bound(s, "-v 8000000")
-	if out := s.refused(); !strings.Contains(out, "this process may use 8000000 kB of address space (ulimit -v), but Larder needs 68719476736 kB") {
-		t.Errorf("the error does not explain the address space limit:\n%s", out)
-	}
+	setUlimit(s, "-v 8000000")
+	wantContains(t, s.WantRefusal(), "this process may use 8000000 kB of address space (ulimit -v), but Larder needs 68719476736 kB")
 }

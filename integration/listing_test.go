@@ -14,27 +14,27 @@ import (
 // listing reads all data of a server, or of the nodes of a sharded cluster. Each key is read from its leader.
 type listing struct {
 	t     testing.TB
-	nodes []*wire
+	conns []*respConn
 	addrs []string
 }
 
-func listingOf(t testing.TB, nodes ...*server) *listing {
+func newListing(t testing.TB, members ...*nodes.Server) *listing {
 	t.Helper()
 	l := &listing{t: t}
-	for _, n := range nodes {
-		l.nodes, l.addrs = append(l.nodes, connect(t, n)), append(l.addrs, n.addr())
+	for _, n := range members {
+		l.conns, l.addrs = append(l.conns, connect(t, n)), append(l.addrs, n.Addr())
 	}
 	return l
 }
 
-// ask returns the reply of the node that has the command's key.
-func (l *listing) ask(args ...string) string {
+// query returns the reply of the node that has the command's key.
+func (l *listing) query(args ...string) string {
 	l.t.Helper()
-	reply := l.nodes[0].do(l.t, args...)
+	reply := l.conns[0].do(l.t, args...)
 	if moved, ok := strings.CutPrefix(reply, "-MOVED "); ok {
 		_, addr, _ := strings.Cut(strings.TrimSpace(moved), " ")
 		if i := slices.Index(l.addrs, addr); i >= 0 {
-			reply = l.nodes[i].do(l.t, args...)
+			reply = l.conns[i].do(l.t, args...)
 		}
 	}
 	if reply[0] == '-' {
@@ -43,22 +43,22 @@ func (l *listing) ask(args ...string) string {
 	return reply
 }
 
-// each visits the keys of all databases in order. The key's database is selected during the visit.
-func (l *listing) each(visit func(db int, key, kind string)) {
+// forEachKey visits the keys of all databases in order. The key's database is selected during the visit.
+func (l *listing) forEachKey(visit func(db int, key, kind string)) {
 	l.t.Helper()
 	for db := range 16 {
-		if len(l.nodes) == 1 && l.nodes[0].do(l.t, "SELECT", strconv.Itoa(db)) != "+OK\r\n" {
+		if len(l.conns) == 1 && l.conns[0].do(l.t, "SELECT", strconv.Itoa(db)) != "+OK\r\n" {
 			break // a cluster has only one database
 		}
 		var keys []string
-		for _, n := range l.nodes {
-			keys = append(keys, l.texts(n.do(l.t, "KEYS", "*"))...)
+		for _, n := range l.conns {
+			keys = append(keys, l.bulkStrings(n.do(l.t, "KEYS", "*"))...)
 		}
 		slices.Sort(keys)
 		for _, key := range slices.Compact(keys) {
-			visit(db, key, strings.Trim(l.ask("TYPE", key), "+\r\n"))
+			visit(db, key, strings.Trim(l.query("TYPE", key), "+\r\n"))
 		}
-		if len(l.nodes) > 1 {
+		if len(l.conns) > 1 {
 			break
 		}
 	}
@@ -69,14 +69,14 @@ func (l *listing) each(visit func(db int, key, kind string)) {
 func (l *listing) String() string {
 	l.t.Helper()
 	var b strings.Builder
-	l.each(func(db int, key, kind string) {
-		expiry := strings.Trim(l.ask("PEXPIRETIME", key), ":\r\n")
-		fmt.Fprintf(&b, "%d %q %s %s %s\n", db, key, kind, expiry, brief(l.contents(key, kind)))
+	l.forEachKey(func(db int, key, kind string) {
+		expiry := strings.Trim(l.query("PEXPIRETIME", key), ":\r\n")
+		fmt.Fprintf(&b, "%d %q %s %s %s\n", db, key, kind, expiry, abbreviate(l.contents(key, kind)))
 	})
-	if libraries := l.ask("FUNCTION", "LIST"); libraries != "*0\r\n" {
+	if libraries := l.query("FUNCTION", "LIST"); libraries != "*0\r\n" {
 		fmt.Fprintf(&b, "functions %q\n", libraries)
 	}
-	if users := l.texts(l.ask("ACL", "LIST")); len(users) > 1 {
+	if users := l.bulkStrings(l.query("ACL", "LIST")); len(users) > 1 {
 		fmt.Fprintf(&b, "users %q\n", users)
 	}
 	return b.String()
@@ -87,27 +87,27 @@ func (l *listing) contents(key, kind string) (elements []string) {
 	l.t.Helper()
 	switch kind {
 	case "string":
-		return []string{strconv.Quote(text(l.t, l.ask("GET", key)))}
+		return []string{strconv.Quote(bulkText(l.t, l.query("GET", key)))}
 	case "hash":
-		elements = pairs(l.texts(l.ask("HGETALL", key)))
-		for i, field := range l.texts(l.ask("HKEYS", key)) {
+		elements = formatPairs(l.bulkStrings(l.query("HGETALL", key)))
+		for i, field := range l.bulkStrings(l.query("HKEYS", key)) {
 			if i == maxListedDeadlines {
 				break
 			}
-			if expiry := l.ask("HPEXPIRETIME", key, "FIELDS", "1", field); expiry != "*1\r\n:-1\r\n" {
+			if expiry := l.query("HPEXPIRETIME", key, "FIELDS", "1", field); expiry != "*1\r\n:-1\r\n" {
 				elements = append(elements, strconv.Quote(field)+" ends "+strings.Trim(expiry[4:], ":\r\n"))
 			}
 		}
 	case "stream":
 		return l.stream(key)
 	case "set":
-		for _, member := range l.texts(l.ask("SMEMBERS", key)) {
+		for _, member := range l.bulkStrings(l.query("SMEMBERS", key)) {
 			elements = append(elements, strconv.Quote(member))
 		}
 	case "zset":
-		return pairs(l.texts(l.ask("ZRANGE", key, "0", "-1", "WITHSCORES")))
+		return formatPairs(l.bulkStrings(l.query("ZRANGE", key, "0", "-1", "WITHSCORES")))
 	case "list":
-		for _, element := range l.texts(l.ask("LRANGE", key, "0", "-1")) {
+		for _, element := range l.bulkStrings(l.query("LRANGE", key, "0", "-1")) {
 			elements = append(elements, strconv.Quote(element))
 		}
 		return elements
@@ -116,7 +116,7 @@ func (l *listing) contents(key, kind string) (elements []string) {
 			l.t.Fatalf("%q has the type %s, which listings do not support", key, kind)
 		}
 		for _, read := range moduleReads[kind] {
-			elements = append(elements, strconv.Quote(l.ask(slices.Insert(strings.Fields(read), 1, key)...)))
+			elements = append(elements, strconv.Quote(l.query(slices.Insert(strings.Fields(read), 1, key)...)))
 		}
 	}
 	slices.Sort(elements)
@@ -139,29 +139,29 @@ const maxListedDeadlines = 20
 // stream lists a stream's entries, counters, groups, consumers and pending entries. It ignores fields that later releases may add.
 func (l *listing) stream(key string) (elements []string) {
 	l.t.Helper()
-	entries := l.nested("XRANGE", key, "-", "+")
+	entries := l.queryParsed("XRANGE", key, "-", "+")
 	for _, e := range entries.Elements {
-		elements = append(elements, plain(e))
+		elements = append(elements, formatReply(e))
 	}
-	info := fieldsOf(l.nested("XINFO", "STREAM", key, "FULL", "COUNT", "0"))
+	info := fieldsOf(l.queryParsed("XINFO", "STREAM", key, "FULL", "COUNT", "0"))
 	for _, name := range []string{"length", "last-generated-id", "max-deleted-entry-id", "entries-added", "recorded-first-entry-id"} {
-		elements = append(elements, name+"="+plain(info[name]))
+		elements = append(elements, name+"="+formatReply(info[name]))
 	}
 	for _, g := range info["groups"].Elements {
 		group := fieldsOf(g)
 		for _, name := range []string{"name", "last-delivered-id", "entries-read", "pel-count", "pending"} {
-			elements = append(elements, name+"="+plain(group[name]))
+			elements = append(elements, name+"="+formatReply(group[name]))
 		}
 		for _, c := range group["consumers"].Elements {
 			consumer := fieldsOf(c)
-			elements = append(elements, "consumer="+plain(consumer["name"])+plain(consumer["pel-count"])+plain(consumer["pending"]))
+			elements = append(elements, "consumer="+formatReply(consumer["name"])+formatReply(consumer["pel-count"])+formatReply(consumer["pending"]))
 		}
 	}
 	return elements
 }
 
-// nested is like ask, but parses nested arrays.
-func (l *listing) nested(args ...string) nodes.Reply {
+// queryParsed is like query, but parses nested arrays.
+func (l *listing) queryParsed(args ...string) nodes.Reply {
 	l.t.Helper()
 	for _, addr := range l.addrs {
 		conn, err := net.Dial("tcp", addr)
@@ -169,7 +169,7 @@ func (l *listing) nested(args ...string) nodes.Reply {
 			l.t.Fatal(err)
 		}
 		c := nodes.NewConn(conn)
-		replies, err := c.Do(patience, args)
+		replies, err := c.Do(waitTimeout, args)
 		_ = c.Close()
 		if err != nil {
 			l.t.Fatal(err)
@@ -191,20 +191,20 @@ func fieldsOf(r nodes.Reply) map[string]nodes.Reply {
 	return fields
 }
 
-// plain formats a reply as text.
-func plain(r nodes.Reply) string {
+// formatReply formats a reply as text.
+func formatReply(r nodes.Reply) string {
 	if len(r.Elements) == 0 {
 		return strconv.Quote(r.Text)
 	}
 	parts := make([]string, len(r.Elements))
 	for i, e := range r.Elements {
-		parts[i] = plain(e)
+		parts[i] = formatReply(e)
 	}
 	return "[" + strings.Join(parts, " ") + "]"
 }
 
-// texts returns the strings of an aggregate reply.
-func (l *listing) texts(reply string) (all []string) {
+// bulkStrings returns the strings of an aggregate reply.
+func (l *listing) bulkStrings(reply string) (all []string) {
 	l.t.Helper()
 	if reply[0] != '*' {
 		l.t.Fatalf("got %s, want an array", shorten(reply))
@@ -221,14 +221,14 @@ func (l *listing) texts(reply string) (all []string) {
 	return all
 }
 
-func pairs(texts []string) (all []string) {
+func formatPairs(texts []string) (all []string) {
 	for i := 0; i+1 < len(texts); i += 2 {
 		all = append(all, strconv.Quote(texts[i])+"="+strconv.Quote(texts[i+1]))
 	}
 	return all
 }
 
-func brief(elements []string) string {
+func abbreviate(elements []string) string {
 	all := strings.Join(elements, " ")
 	if len(all) <= 200 {
 		return all
@@ -236,8 +236,8 @@ func brief(elements []string) string {
 	return fmt.Sprintf("%d elements, sha256 %x", len(elements), sha256.Sum256([]byte(all)))
 }
 
-// sameListing reports the first lines that differ between two listings.
-func sameListing(t testing.TB, when, want, got string) {
+// wantSameListing reports the first lines that differ between two listings.
+func wantSameListing(t testing.TB, when, want, got string) {
 	t.Helper()
 	if want == got {
 		return

@@ -17,6 +17,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -28,27 +29,24 @@ const (
 
 // manualCluster is the cluster of docs/clients.md: three nodes and, with one shard, their extra ports and a load balancer.
 type manualCluster struct {
-	nodes    []*server
+	members  []*nodes.Server
 	balancer string // the load balancer's address
 }
 
 func startManualCluster(t *testing.T, sharded bool) *manualCluster {
 	t.Helper()
-	c, base := &manualCluster{}, freePorts(t)
-	var first *server
+	c, base := &manualCluster{}, nodes.LocalPortPrefix(t)
 	for i := 1; i <= 3; i++ {
 		port, _ := strconv.Atoi(fmt.Sprint(base, i))
 		directives := []string{failover, "--sentinel-port", strconv.Itoa(port + sentinelPortOffset), "--primary-port", strconv.Itoa(port + primaryPortOffset)}
 		if sharded {
 			directives = []string{failover, "--cluster-enabled", "yes", "--shards", "3"}
 		}
-		n := newMember(t, first, directives...)
-		n.port = port
-		n.start()
-		c.nodes = append(c.nodes, n)
-		first = c.nodes[0]
+		n := newLarder(t, t.TempDir(), directives...)
+		n.Port = port
+		c.members = append(c.members, n)
 	}
-	settle(t, first, 3)
+	formCluster(t, c.members)
 	if !sharded {
 		c.balancer = startBalancer(t, c.addrs(primaryPortOffset))
 	}
@@ -57,8 +55,8 @@ func startManualCluster(t *testing.T, sharded bool) *manualCluster {
 
 // addrs returns the addresses of all nodes, at an offset from their client ports.
 func (c *manualCluster) addrs(offset int) (list []string) {
-	for _, n := range c.nodes {
-		list = append(list, fmt.Sprint("127.0.0.1:", n.port+offset))
+	for _, n := range c.members {
+		list = append(list, fmt.Sprint("127.0.0.1:", n.Port+offset))
 	}
 	return list
 }
@@ -110,8 +108,8 @@ func (c *manualCluster) manualCode(t *testing.T, language, text string) string {
 		t.Fatal(err)
 	}
 	ports := []string{"127.0.0.1:6380", c.balancer}
-	for i, n := range c.nodes {
-		ports = append(ports, fmt.Sprint(27001+i), fmt.Sprint(n.port+sentinelPortOffset), fmt.Sprint(7001+i), fmt.Sprint(n.port))
+	for i, n := range c.members {
+		ports = append(ports, fmt.Sprint(27001+i), fmt.Sprint(n.Port+sentinelPortOffset), fmt.Sprint(7001+i), fmt.Sprint(n.Port))
 	}
 	for _, block := range strings.Split(string(page), "```"+language+"\n")[1:] {
 		if code, _, _ := strings.Cut(block, "```"); strings.Contains(code, text) {
@@ -178,14 +176,14 @@ func (m manualClient) command(t *testing.T, c *manualCluster) *exec.Cmd {
 // serverError matches an error reply. The messages for other failures differ between libraries.
 var serverError = regexp.MustCompile(`^[A-Z]{3,} `)
 
-// TestManualsClientsThroughFailovers runs the Node, PHP and Ruby code of docs/clients.md through a scan and two failovers.
-func TestManualsClientsThroughFailovers(t *testing.T) {
-	long.Test(t, "kills leaders and waits for their successors in real time")
+// TestDocumentedClientsThroughFailovers runs the Node, PHP and Ruby code of docs/clients.md through a scan and two failovers.
+func TestDocumentedClientsThroughFailovers(t *testing.T) {
+	long.Test(t, "waits for failovers")
 	const fields = 3000
 	for _, sharded := range []bool{false, true} {
 		t.Run(fmt.Sprint("sharded=", sharded), func(t *testing.T) {
 			c := startManualCluster(t, sharded)
-			filler := redis.NewUniversalClient(&redis.UniversalOptions{Addrs: addrsOf(c.nodes)[:1], IsClusterMode: sharded})
+			filler := redis.NewUniversalClient(&redis.UniversalOptions{Addrs: addrsOf(c.members)[:1], IsClusterMode: sharded})
 			defer filler.Close()
 			eventually(t, "the hash is stored", func() bool {
 				return filler.Eval(t.Context(), "for i = 1, ARGV[1] do redis.call('HSET', KEYS[1], i, i) end return 1", []string{"hash"}, fields).Err() == nil
@@ -195,12 +193,12 @@ func TestManualsClientsThroughFailovers(t *testing.T) {
 					continue
 				}
 				t.Run(m.name, func(t *testing.T) {
-					ask := startDriver(t, m.name, m.command(t, c))
-					if got, err := ask("HSCAN", "hash"); got != strconv.Itoa(fields) {
+					run := startDriver(t, m.name, m.command(t, c))
+					if got, err := run("HSCAN", "hash"); got != strconv.Itoa(fields) {
 						t.Errorf("the scan returns %s fields (%v), want %d", got, err, fields)
 					}
-					throughFailovers(t, c.nodes, driverKeeper(m.name, func(words ...string) (string, error) {
-						value, err := ask(words...)
+					runThroughFailovers(t, c.members, newDriverClient(m.name, func(words ...string) (string, error) {
+						value, err := run(words...)
 						if err != nil && !serverError.MatchString(err.Error()) {
 							err = errors.New("connection closed: " + err.Error())
 						}

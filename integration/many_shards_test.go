@@ -11,31 +11,31 @@ import (
 )
 
 // TestManyShards spreads the leaders of 64 shards over three nodes, and checks that all shards and acknowledged writes survive
-// the loss of a node. It uses the long heartbeat timeout: with the default, 195 replicas saturate a CPU that other tests share,
+// the loss of a node. It uses the long election timeout: with the default, 195 replicas saturate a CPU that other tests share,
 // and keep deposing their leaders.
 func TestManyShards(t *testing.T) {
-	long.Test(t, "kills or stops leaders and waits for their successors in real time")
+	long.Test(t, "waits for failovers")
 	const shards, keys = 64, 200
-	nodes := startMembers(t, 3, "--cluster-enabled", "yes", "--shards", strconv.Itoa(shards))
-	r := status(t, nodes[0])
+	members := startMembers(t, 3, "--cluster-enabled", "yes", "--shards", strconv.Itoa(shards))
+	r := clusterStatus(t, members[0])
 	if len(r.Groups) != shards+1 {
 		t.Fatalf("the cluster has %d groups, want %d", len(r.Groups), shards+1)
 	}
 	eventually(t, "each node leads its share", func() bool {
-		for _, n := range status(t, nodes[0]).Nodes {
+		for _, n := range clusterStatus(t, members[0]).Nodes {
 			if n.Leads < shards/4 || n.Replicas != shards {
 				return false
 			}
 		}
 		return true
 	})
-	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf(nodes), ClusterStateReloadInterval: mapAge})
+	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf(members), ClusterStateReloadInterval: slotMapReloadInterval})
 	defer client.Close()
 	ctx := context.Background()
 	for i := range keys {
 		eventually(t, "a write is accepted", func() bool { return client.Set(ctx, "key"+strconv.Itoa(i), i, 0).Err() == nil })
 	}
-	nodes[1].kill()
+	members[1].Kill()
 	for i := range keys {
 		key := "key" + strconv.Itoa(i)
 		eventually(t, key+" is served", func() bool {
@@ -46,6 +46,6 @@ func TestManyShards(t *testing.T) {
 			return err == nil && client.Set(ctx, key, i, 0).Err() == nil
 		})
 	}
-	nodes[1].restart()
-	settle(t, nodes[0], 3)
+	members[1].Start()
+	awaitSettled(t, members[0], 3)
 }

@@ -7,13 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
 // residentMB returns the server's resident memory.
-func residentMB(t testing.TB, s *server) (mb int) {
+func residentMB(t testing.TB, s *nodes.Server) (mb int) {
 	t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.cmd.Process.Pid))
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.Cmd.Process.Pid))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +43,7 @@ func TestMemoryIsReturnedAfterDeletion(t *testing.T) {
 			t.Logf("%d MB, %d MB with data, %d MB after %v", before, loaded, mb, time.Since(start).Round(time.Second))
 			return
 		}
-		if time.Since(start) > patience {
+		if time.Since(start) > waitTimeout {
 			t.Fatalf("%d MB were resident at the start, and %d MB without keys; want at most 100 MB more", before, residentMB(t, s))
 		}
 	}

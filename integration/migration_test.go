@@ -19,17 +19,17 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// ended reports whether no migration is in progress.
-func ended(r *cluster.Report) bool { return len(r.Migrations) == 0 }
+// noMigrations reports whether no migration is in progress.
+func noMigrations(r *cluster.Report) bool { return len(r.Migrations) == 0 }
 
-// movedKeys is the number of unchanging keys in the migration tests.
-const movedKeys = 4000
+// staticKeys is the number of unchanging keys in the migration tests.
+const staticKeys = 4000
 
-// tallies is a workload of operations that must run exactly once: increments of shared counters, and transfers between accounts under
+// exactlyOnceWorkload is a workload of operations that must run exactly once: increments of shared counters, and transfers between accounts under
 // WATCH. It tolerates only redirections.
-type tallies struct {
-	c       *sharded
-	added   [16]atomic.Int64
+type exactlyOnceWorkload struct {
+	c       *shardedCluster
+	acked   [16]atomic.Int64
 	unknown [16]atomic.Int64 // increments with an unknown outcome
 	failed  []error          // guarded by mu
 	mu      sync.Mutex
@@ -41,19 +41,19 @@ type tallies struct {
 
 const initialBalance = 1000 // of each account
 
-func (c *sharded) startTallies(clients int) *tallies {
-	x := &tallies{c: c}
+func (c *shardedCluster) startExactlyOnceWorkload(clients int) *exactlyOnceWorkload {
+	x := &exactlyOnceWorkload{c: c}
 	x.ctx, x.stop = context.WithCancel(context.Background())
-	for i := range x.added {
-		for _, of := range []string{"from", "to"} {
-			c.mustSee(func() error { return c.client.Set(c.ctx, account(i, of), initialBalance, 0).Err() })
+	for i := range x.acked {
+		for _, side := range []string{"from", "to"} {
+			c.retry(func() error { return c.client.Set(c.ctx, accountKey(i, side), initialBalance, 0).Err() })
 		}
 	}
 	for n := range clients {
 		rng := rand.New(rand.NewPCG(uint64(n), 2))
 		x.running.Go(func() {
 			for x.ctx.Err() == nil {
-				if err := x.once(rng.IntN(len(x.added))); err != nil {
+				if err := x.step(rng.IntN(len(x.acked))); err != nil {
 					x.mu.Lock()
 					x.failed = append(x.failed, err)
 					x.mu.Unlock()
@@ -65,16 +65,16 @@ func (c *sharded) startTallies(clients int) *tallies {
 	return x
 }
 
-func counterOf(i int) string          { return "counter" + strconv.Itoa(i) }
-func account(i int, of string) string { return "{account" + strconv.Itoa(i) + "}" + of }
+func counterKey(i int) string              { return "counter" + strconv.Itoa(i) }
+func accountKey(i int, side string) string { return "{account" + strconv.Itoa(i) + "}" + side }
 
-func (x *tallies) once(i int) error {
-	if err := x.c.client.Incr(x.c.ctx, counterOf(i)).Err(); err != nil {
+func (x *exactlyOnceWorkload) step(i int) error {
+	if err := x.c.client.Incr(x.c.ctx, counterKey(i)).Err(); err != nil {
 		x.unknown[i].Add(1)
 		return fmt.Errorf("INCR: %w", err)
 	}
-	x.added[i].Add(1)
-	from, to := account(i, "from"), account(i, "to")
+	x.acked[i].Add(1)
+	from, to := accountKey(i, "from"), accountKey(i, "to")
 	err := x.c.client.Watch(x.c.ctx, func(tx *redis.Tx) error {
 		a, err := tx.Get(x.c.ctx, from).Int()
 		if err != nil {
@@ -103,35 +103,35 @@ func (x *tallies) once(i int) error {
 	return nil
 }
 
-// check stops the workload and verifies its data. It returns the number of keys that the workload created.
-func (x *tallies) check() int {
+// verify stops the workload and verifies its data. It returns the number of keys that the workload created.
+func (x *exactlyOnceWorkload) verify() int {
 	x.stop()
 	x.running.Wait()
 	t, transfers, keys, total := x.c.t, 0, 0, int64(0)
 	t.Helper()
-	if len(x.failed) > 0 && x.c.terms() == x.c.began {
+	if len(x.failed) > 0 && x.c.sumOfTerms() == x.c.initialTerms {
 		t.Errorf("operations failed although no leader changed: %v", x.failed)
 	}
-	for i := range x.added {
-		acked, to := x.added[i].Load(), 0
+	for i := range x.acked {
+		acked, to := x.acked[i].Load(), 0
 		total += acked
 		keys += 2
-		x.c.mustSee(func() error {
-			n, err := x.c.client.Get(x.c.ctx, counterOf(i)).Int64()
+		x.c.retry(func() error {
+			n, err := x.c.client.Get(x.c.ctx, counterKey(i)).Int64()
 			if errors.Is(err, redis.Nil) && acked == 0 {
 				return nil
 			}
 			if err == nil && (n < acked || n > acked+x.unknown[i].Load()) {
-				err = fmt.Errorf("%s is %d, want %d plus up to %d more", counterOf(i), n, acked, x.unknown[i].Load())
+				err = fmt.Errorf("%s is %d, want %d plus up to %d more", counterKey(i), n, acked, x.unknown[i].Load())
 			}
 			return err
 		})
-		if x.c.client.Exists(x.c.ctx, counterOf(i)).Val() == 1 {
+		if x.c.client.Exists(x.c.ctx, counterKey(i)).Val() == 1 {
 			keys++
 		}
-		x.c.mustSee(func() error {
-			a, err := x.c.client.Get(x.c.ctx, account(i, "from")).Int()
-			b, err2 := x.c.client.Get(x.c.ctx, account(i, "to")).Int()
+		x.c.retry(func() error {
+			a, err := x.c.client.Get(x.c.ctx, accountKey(i, "from")).Int()
+			b, err2 := x.c.client.Get(x.c.ctx, accountKey(i, "to")).Int()
 			if err = errors.Join(err, err2); err == nil && a+b != 2*initialBalance {
 				err = fmt.Errorf("the accounts %d have %d and %d, want a sum of 2000", i, a, b)
 			}
@@ -162,20 +162,20 @@ func ownerOf(r *cluster.Report, slot uint16) uint32 {
 
 // migrateThen starts a migration between shards 1 and 2, and runs a subcommand on it while it is in progress. If the migration finishes
 // first, migrateThen tries again in the opposite direction.
-func (c *sharded) migrateThen(subcommand string) cluster.Migration {
+func (c *shardedCluster) migrateThen(subcommand string) cluster.Migration {
 	c.t.Helper()
 	var err error
 	for range 50 {
-		r := c.await("no migration is in progress", ended)
+		r := c.awaitStatus("no migration is in progress", noMigrations)
 		m := cluster.Migration{From: 1, To: 2}
 		if ownerOf(&r, migratedSlots.From) == 2 {
 			m.From, m.To = 2, 1
 		}
-		out := c.mustOrder("migrate-slots", "--from", fmt.Sprint(m.From), "--to", fmt.Sprint(m.To), "--slots", fmt.Sprintf("%d-%d", migratedSlots.From, migratedSlots.To))
+		out := c.mustClusterCLI("migrate-slots", "--from", fmt.Sprint(m.From), "--to", fmt.Sprint(m.To), "--slots", fmt.Sprintf("%d-%d", migratedSlots.From, migratedSlots.To))
 		if _, err = fmt.Sscanf(out, "migration %d", &m.ID); err != nil {
 			c.t.Fatalf("migrate-slots printed %q, want a migration ID: %v", out, err)
 		}
-		if _, err = c.RunCLI(takesOrders, "cluster", subcommand, "--migration", fmt.Sprint(m.ID), "--addr", c.Nodes[0].Addr()); err == nil {
+		if _, err = c.RunCLI(waitTimeout, "cluster", subcommand, "--migration", fmt.Sprint(m.ID), "--addr", c.Nodes[0].Addr()); err == nil {
 			return m
 		}
 	}
@@ -188,31 +188,31 @@ func TestMigrationUnderLoad(t *testing.T) {
 	long.Test(t, "moves slots or replicas of a cluster under load for many seconds")
 	t.Parallel()
 	c := startSharded(t, nodes.Options{Count: 3}, 2)
-	c.mustOrder("add-shards", "1")
-	c.await("the third shard has three voters", func(r *cluster.Report) bool { return r.Settled && r.Groups[3].Voters == 3 })
-	c.fill(movedKeys)
-	c.load(8)
-	tallies := c.startTallies(4)
+	c.mustClusterCLI("add-shards", "1")
+	c.awaitStatus("the third shard has three voters", func(r *cluster.Report) bool { return r.Settled && r.Groups[3].Voters == 3 })
+	c.fill(staticKeys)
+	c.startWriters(8)
+	workload := c.startExactlyOnceWorkload(4)
 	for _, move := range [][3]string{{"1", "2", "0-8191"}, {"2", "3", "4000-12000"}, {"3", "1", "5000-5000,6000-7000"}, {"2", "1", "0-3999"}} {
-		c.mustOrder("migrate-slots", "--from", move[0], "--to", move[1], "--slots", move[2])
-		c.await("the migration has ended", ended)
+		c.mustClusterCLI("migrate-slots", "--from", move[0], "--to", move[1], "--slots", move[2])
+		c.awaitStatus("the migration has ended", noMigrations)
 	}
 	paused := c.migrateThen("pause")
-	r := c.await("the migration is paused", func(r *cluster.Report) bool { return len(r.Migrations) == 1 && !r.Migrations[0].Driven })
+	r := c.awaitStatus("the migration is paused", func(r *cluster.Report) bool { return len(r.Migrations) == 1 && !r.Migrations[0].Driven })
 	if m := r.Migrations[0]; m.ID != paused.ID || !m.Paused || m.State != cluster.MigrationCopying {
 		t.Errorf("migration %d is %+v, want it paused while copying", paused.ID, m)
 	}
-	c.mustOrder("resume", "--migration", fmt.Sprint(paused.ID))
-	r = c.await("the migration has ended", ended)
+	c.mustClusterCLI("resume", "--migration", fmt.Sprint(paused.ID))
+	r = c.awaitStatus("the migration has ended", noMigrations)
 	if got := ownerOf(&r, migratedSlots.From); got != paused.To {
-		t.Errorf("after a resumed migration from shard %d to %d, shard %d owns the slots", paused.From, paused.To, got)
+		t.Errorf("after a resumed migration, shard %d owns the slots, want %d", got, paused.To)
 	}
 	canceled := c.migrateThen("cancel")
-	r = c.await("the migration is cancelled", ended)
+	r = c.awaitStatus("the migration is cancelled", noMigrations)
 	if got := ownerOf(&r, migratedSlots.From); got != canceled.From {
-		t.Errorf("after a cancelled migration from shard %d to %d, shard %d owns the slots", canceled.From, canceled.To, got)
+		t.Errorf("after a cancelled migration, shard %d owns the slots, want %d", got, canceled.From)
 	}
-	c.check(movedKeys, tallies.check(), false)
+	c.verify(staticKeys, workload.verify(), false)
 }
 
 // Random nodes are killed at random points of migrations. No data may be lost.
@@ -220,11 +220,11 @@ func TestMigrationSurvivesKills(t *testing.T) {
 	long.Test(t, "kills processes at random for many seconds")
 	t.Parallel()
 	c := startSharded(t, nodes.Options{Count: 3, Failover: true}, 2)
-	c.fill(movedKeys)
-	c.load(8)
+	c.fill(staticKeys)
+	c.startWriters(8)
 	from, to := "1", "2"
 	for end := time.Now().Add(15 * time.Second); time.Now().Before(end); from, to = to, from {
-		c.mustOrder("migrate-slots", "--from", from, "--to", to, "--slots", "1000-7000")
+		c.mustClusterCLI("migrate-slots", "--from", from, "--to", to, "--slots", "1000-7000")
 		time.Sleep(time.Duration(c.rng.IntN(150)) * time.Millisecond) // reaches a random step of the migration
 		victim := c.Nodes[c.rng.IntN(len(c.Nodes))]
 		victim.Kill()
@@ -232,8 +232,8 @@ func TestMigrationSurvivesKills(t *testing.T) {
 		if err := victim.Start(); err != nil {
 			t.Fatal(err)
 		}
-		c.await("the migration has ended", ended)
+		c.awaitStatus("the migration has ended", noMigrations)
 	}
 	c.awaitSettled()
-	c.check(movedKeys, 0, true)
+	c.verify(staticKeys, 0, true)
 }

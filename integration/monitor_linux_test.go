@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/larder-db/larder/integration/nodes"
 )
 
 // The server increases the timer slack of some threads, but not of its main thread. It keeps its PID, name and arguments.
@@ -17,58 +19,58 @@ func TestMonitorThreadHasHigherTimerSlack(t *testing.T) {
 	t.Parallel()
 	const relaxed = 1_000_000
 	s, inherited := newLarder(t, t.TempDir()), 0
-	s.around = func(start func() error) (err error) {
+	s.Within = func(start func() error) (err error) {
 		if inherited, err = unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err != nil {
 			return err
 		}
 		return start()
 	}
-	s.start()
+	s.Start()
 	first, others := timerSlacks(t, s)
 	if others[relaxed] == 0 || others[inherited] <= others[relaxed] || first != inherited {
 		t.Errorf("the main thread's slack is %d ns, and the other threads' counts by slack are %v; want only a minority relaxed", first, others)
 	}
 	readProc := func(file string) string {
-		out, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", s.cmd.Process.Pid, file))
+		out, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", s.Cmd.Process.Pid, file))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return strings.TrimSpace(string(out))
 	}
-	if got, want := readProc("comm"), filepath.Base(s.program); got != want {
+	if got, want := readProc("comm"), filepath.Base(s.Program); got != want {
 		t.Errorf("the process name is %s, want %s", got, want)
 	}
-	if got, want := readProc("cmdline"), strings.Join(s.cmd.Args, "\x00")+"\x00"; got != want {
+	if got, want := readProc("cmdline"), strings.Join(s.Cmd.Args, "\x00")+"\x00"; got != want {
 		t.Errorf("the arguments are %q, want %q", got, want)
 	}
-	s.kill()
-	s.restart()
+	s.Kill()
+	s.Start()
 	if _, others = timerSlacks(t, s); others[relaxed] == 0 {
 		t.Errorf("after a restart, the threads' counts by slack are %v, want a relaxed thread", others)
 	}
 }
 
 // A server that is started with a high timer slack keeps it on all threads.
-func TestChosenTimerSlackIsKept(t *testing.T) {
+func TestInheritedTimerSlackIsKept(t *testing.T) {
 	t.Parallel()
-	const chosen = 3_000_000
+	const initial = 3_000_000
 	s := newLarder(t, t.TempDir())
-	s.around = func(start func() error) error {
-		if err := unix.Prctl(unix.PR_SET_TIMERSLACK, chosen, 0, 0, 0); err != nil {
+	s.Within = func(start func() error) error {
+		if err := unix.Prctl(unix.PR_SET_TIMERSLACK, initial, 0, 0, 0); err != nil {
 			return err
 		}
 		return errors.Join(start(), unix.Prctl(unix.PR_SET_TIMERSLACK, 0, 0, 0, 0)) // 0 restores the default
 	}
-	s.start()
-	if first, others := timerSlacks(t, s); first != chosen || len(others) != 1 || others[chosen] == 0 {
-		t.Errorf("the main thread's slack is %d ns, and the other threads' counts by slack are %v; want %d for all", first, others, chosen)
+	s.Start()
+	if first, others := timerSlacks(t, s); first != initial || len(others) != 1 || others[initial] == 0 {
+		t.Errorf("the main thread's slack is %d ns, and the other threads' counts by slack are %v; want %d for all", first, others, initial)
 	}
 }
 
 // timerSlacks returns the timer slack of the server's main thread in nanoseconds, and the number of other threads with each slack.
-func timerSlacks(t *testing.T, s *server) (first int, others map[int]int) {
+func timerSlacks(t *testing.T, s *nodes.Server) (first int, others map[int]int) {
 	t.Helper()
-	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", s.cmd.Process.Pid))
+	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", s.Cmd.Process.Pid))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +90,7 @@ func timerSlacks(t *testing.T, s *server) (first int, others map[int]int) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if thread.Name() == strconv.Itoa(s.cmd.Process.Pid) {
+		if thread.Name() == strconv.Itoa(s.Cmd.Process.Pid) {
 			first = slack
 		} else {
 			others[slack]++

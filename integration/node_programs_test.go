@@ -9,13 +9,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
 // Runs Node.js applications against three nodes while the leader is killed. Each script in testdata has its own checks. LARDER_IOREDIS
 // names the directory with their libraries.
 func TestNodePrograms(t *testing.T) {
-	long.Test(t, "kills or stops leaders and waits for their successors in real time")
+	long.Test(t, "waits for failovers")
 	modules := filepath.Join(os.Getenv("LARDER_IOREDIS"), "node_modules")
 	for _, program := range []struct{ name, kind string }{
 		{"bullmq", "sentinel"},
@@ -40,25 +41,23 @@ func TestNodePrograms(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p := startProcess(t, cmd)
+			p := nodes.StartProcess(t, cmd)
 			eventually(t, "the program asks for the leader to be killed", func() bool {
-				select {
-				case <-p.ended:
-					t.Fatalf("the program exited early: %v", p.err)
-				default:
+				if p.HasExited() {
+					t.Fatalf("the program exited early: %v", p.Err())
 				}
-				return strings.Contains(p.output.String(), "kill the leader\n")
+				return strings.Contains(p.Output(), "kill the leader\n")
 			})
-			leader, others := leaderOf(t, members)
-			leader.kill()
-			leaderOf(t, others)
+			leader, others := awaitLeader(t, members)
+			leader.Kill()
+			awaitLeader(t, others)
 			if _, err := io.WriteString(in, "killed\n"); err != nil {
 				t.Fatal(err)
 			}
-			if err := p.wait(t); err != nil {
+			if err := p.Wait(t); err != nil {
 				t.Error(err)
 			}
-			t.Log(p.output.String())
+			t.Log(p.Output())
 		})
 	}
 }
@@ -73,13 +72,13 @@ func TestBullMQDrainsAFullDatabase(t *testing.T) {
 		t.Run(completedJobs, func(t *testing.T) {
 			t.Parallel()
 			server := startLarder(t, "--db-config", "0", "maxbytes", "256kb", "policy", "noeviction")
-			cmd := exec.Command("node", "testdata/bullmq_full.js", strconv.Itoa(server.port), completedJobs)
+			cmd := exec.Command("node", "testdata/bullmq_full.js", strconv.Itoa(server.Port), completedJobs)
 			cmd.Env = append(os.Environ(), "NODE_PATH="+modules)
-			p := startProcess(t, cmd)
-			if err := p.wait(t); err != nil {
+			p := nodes.StartProcess(t, cmd)
+			if err := p.Wait(t); err != nil {
 				t.Error(err)
 			}
-			t.Log(p.output.String())
+			t.Log(p.Output())
 		})
 	}
 }

@@ -3,28 +3,25 @@ package integration
 import (
 	"bytes"
 	"context"
-	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/spawn"
 )
 
-// docsPatience is the timeout for the commands of one manual page.
-const docsPatience = 10 * time.Minute
+// pageTimeout is the timeout for the commands of one manual page.
+const pageTimeout = 10 * time.Minute
 
-// TestOperationsAsWritten runs docs/operations.md.
-func TestOperationsAsWritten(t *testing.T) {
+// TestOperationsPage runs docs/operations.md.
+func TestOperationsPage(t *testing.T) {
 	long.Test(t, "runs a whole page of the manual, including its waits")
 	out := runPage(t, "operations.md")
 	for _, want := range []string{"again", "MAY LOSE ACKNOWLEDGED WRITES", "nothing has been changed"} {
@@ -37,8 +34,8 @@ func TestOperationsAsWritten(t *testing.T) {
 	}
 }
 
-// TestGrowthAsWritten runs docs/growth.md.
-func TestGrowthAsWritten(t *testing.T) {
+// TestGrowthPage runs docs/growth.md.
+func TestGrowthPage(t *testing.T) {
 	long.Test(t, "runs a whole page of the manual, including its waits")
 	if out, want := runPage(t, "growth.md"), regexp.MustCompile(`\n0 +spread +1, 2, 3, 4\n1 +whole +2\n2 +whole +3\n`); !want.MatchString(out) {
 		t.Errorf("the output does not match %q:\n%s", want, out)
@@ -67,10 +64,10 @@ func runPage(t *testing.T, name string) string {
 		}
 		script += code + "\n"
 	}
-	script = strings.ReplaceAll(script, "700", freePorts(t))
-	script = strings.ReplaceAll(script, "--settled\n", "--settled --timeout "+docsPatience.String()+"\n") // the default of 30 seconds can be too short on a busy machine
+	script = strings.ReplaceAll(script, "700", nodes.LocalPortPrefix(t))
+	script = strings.ReplaceAll(script, "--settled\n", "--settled --timeout "+pageTimeout.String()+"\n") // the default of 30 seconds can be too short on a busy machine
 	dir := t.TempDir()
-	ctx, cancel := context.WithTimeout(context.Background(), docsPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), pageTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, bash, "-c", script)
 	cmd.Dir = dir
@@ -94,32 +91,4 @@ func runPage(t *testing.T, name string) string {
 		}
 	}
 	return string(out)
-}
-
-// reservedPortRanges holds the results of freePorts, because their users may not be listening yet.
-var reservedPortRanges sync.Map
-
-// freePorts returns the common prefix of ten consecutive free ports, whose cluster and admin ports are also free. nodes.FreePort never
-// returns any of them.
-func freePorts(t *testing.T) string {
-	t.Helper()
-	for range 100 {
-		base, free := 300+200*rand.IntN(3)+rand.IntN(100), true
-		if _, taken := reservedPortRanges.LoadOrStore(base, true); taken {
-			continue
-		}
-		for i := 1; i < 10 && free; i++ {
-			for _, offset := range []int{0, 1000, 10000} {
-				l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", base*10+i+offset))
-				if free = free && err == nil; err == nil {
-					_ = l.Close()
-				}
-			}
-		}
-		if free {
-			return fmt.Sprint(base)
-		}
-	}
-	t.Fatal("found no ten consecutive free ports")
-	return ""
 }

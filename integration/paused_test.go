@@ -14,15 +14,15 @@ import (
 // Freezes a leader with SIGSTOP during writes, until another node has taken over. On resuming, the old leader has requests in its sockets
 // and briefly believes that it still leads. It must serve no stale read, and no acknowledged write may be lost.
 func TestPausedLeader(t *testing.T) {
-	long.Test(t, "kills or stops leaders and waits for their successors in real time")
+	long.Test(t, "waits for failovers")
 	t.Parallel()
 	c := nodes.Start(t, nodes.Options{Binary: larderProgram, Count: 3, Failover: true})
 	for round := range 3 {
-		old := leadingNode(t, c, nil)
+		old := awaitLeadingNode(t, c, nil)
 		key := "round" + strconv.Itoa(round)
-		command(t, old, "SET", key, "before")
+		retryCommand(t, old, "SET", key, "before")
 
-		written, writes := make(chan outcomes, 1), make(chan struct{})
+		written, writes := make(chan writeResults, 1), make(chan struct{})
 		go func() { written <- writeUntilRefused(old, key+"list", writes) }()
 		<-writes // some writes are acknowledged, and another may be in flight
 		reader, err := old.Dial(time.Minute)
@@ -30,7 +30,7 @@ func TestPausedLeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		old.Pause()
-		next := leadingNode(t, c, old)
+		next := awaitLeadingNode(t, c, old)
 		eventually(t, "the new leader accepts a write", func() bool { _, err := next.TryCommand("SET", key, "after"); return err == nil })
 
 		read := make(chan string, 1)
@@ -44,16 +44,16 @@ func TestPausedLeader(t *testing.T) {
 		}()
 		old.Resume()
 		if got := <-read; got == "before" {
-			t.Errorf("round %d: the old leader returned a stale value after a newer write was acknowledged", round)
+			t.Errorf("round %d: the old leader returned the stale value %q, want \"after\" or an error", round, got)
 		}
 		_ = reader.Close()
 		w := <-written
 		for _, n := range w.accepted {
-			if reply := command(t, leadingNode(t, c, nil), "SISMEMBER", key+"list", strconv.Itoa(n)); reply.Text != "1" {
+			if reply := retryCommand(t, awaitLeadingNode(t, c, nil), "SISMEMBER", key+"list", strconv.Itoa(n)); reply.Text != "1" {
 				t.Errorf("round %d: the acknowledged write %d is lost", round, n)
 			}
 		}
-		if w.refused >= 0 && command(t, leadingNode(t, c, nil), "SISMEMBER", key+"list", strconv.Itoa(w.refused)).Text != "0" {
+		if w.refused >= 0 && retryCommand(t, awaitLeadingNode(t, c, nil), "SISMEMBER", key+"list", strconv.Itoa(w.refused)).Text != "0" {
 			t.Errorf("round %d: the rejected write %d was applied", round, w.refused)
 		}
 		eventually(t, "the old leader returns the new value", func() bool { reply, err := old.TryCommand("GET", key); return err == nil && reply.Text == "after" })
@@ -66,15 +66,15 @@ func TestPausedLeader(t *testing.T) {
 	}
 }
 
-// outcomes records the replies that a writer got.
-type outcomes struct {
+// writeResults records the replies that a writer got.
+type writeResults struct {
 	accepted []int
 	refused  int // the write that was definitely rejected, or -1
 }
 
 // writeUntilRefused adds numbers to a set over one connection until a write fails. It closes started after 100 writes.
-func writeUntilRefused(n *nodes.Node, key string, started chan<- struct{}) outcomes {
-	o := outcomes{refused: -1}
+func writeUntilRefused(n *nodes.Node, key string, started chan<- struct{}) writeResults {
+	o := writeResults{refused: -1}
 	signalStarted := sync.OnceFunc(func() { close(started) })
 	defer signalStarted()
 	conn, err := n.Dial(time.Minute)
@@ -102,7 +102,7 @@ func writeUntilRefused(n *nodes.Node, key string, started chan<- struct{}) outco
 	return o
 }
 
-func command(t testing.TB, n *nodes.Node, args ...string) (reply nodes.Reply) {
+func retryCommand(t testing.TB, n *nodes.Node, args ...string) (reply nodes.Reply) {
 	t.Helper()
 	eventually(t, "the command succeeds", func() bool {
 		var err error
@@ -112,8 +112,8 @@ func command(t testing.TB, n *nodes.Node, args ...string) (reply nodes.Reply) {
 	return reply
 }
 
-// leadingNode waits for a leader other than exclude, and returns it.
-func leadingNode(t testing.TB, c *nodes.Cluster, exclude *nodes.Node) (leader *nodes.Node) {
+// awaitLeadingNode waits for a leader other than exclude, and returns it.
+func awaitLeadingNode(t testing.TB, c *nodes.Cluster, exclude *nodes.Node) (leader *nodes.Node) {
 	t.Helper()
 	eventually(t, "there is a leader", func() bool {
 		for _, n := range c.Nodes {

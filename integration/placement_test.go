@@ -5,18 +5,18 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// connIn returns a single connection to a database.
-func connIn(t *testing.T, n *server, db int) *redis.Conn {
+// connectToDB returns a single connection to a database.
+func connectToDB(t *testing.T, n *nodes.Server, db int) *redis.Conn {
 	t.Helper()
-	conn := clientOf(t, n).Conn()
+	conn := newClient(t, n).Conn()
 	if err := conn.Select(t.Context(), db).Err(); err != nil {
 		t.Fatal(err)
 	}
@@ -39,19 +39,14 @@ func doLines(t *testing.T, conn *redis.Conn, lines ...string) {
 
 // checkWhile runs a larder cluster command with --check, and sends traffic until that ends. It returns the rows of the findings
 // without their counts and reasons.
-func checkWhile(t *testing.T, n *server, line string, traffic func()) (rows map[string]bool, err error) {
-	p := startProcess(t, exec.Command(larderProgram, append(strings.Fields("cluster "+line), "--check", "--check-time", "2s", "--addr", n.addr())...))
+func checkWhile(t *testing.T, n *nodes.Server, line string, traffic func()) (rows map[string]bool, err error) {
+	p := nodes.StartProcess(t, exec.Command(larderProgram, append(strings.Fields("cluster "+line), "--check", "--check-time", "2s", "--addr", n.Addr())...))
 	eventually(t, "the check ends", func() bool {
 		traffic()
-		select {
-		case <-p.ended:
-			return true
-		default:
-			return false
-		}
+		return p.HasExited()
 	})
 	rows = map[string]bool{}
-	for line := range strings.Lines(p.output.String()) {
+	for line := range strings.Lines(p.Output()) {
 		var cells []string
 		for cell := range strings.SplitSeq(line, "  ") {
 			if cell = strings.TrimSpace(cell); cell != "" {
@@ -62,15 +57,15 @@ func checkWhile(t *testing.T, n *server, line string, traffic func()) (rows map[
 			rows[strings.Join([]string{cells[0], cells[1], cells[2], cells[4]}, "|")] = true
 		}
 	}
-	return rows, p.err
+	return rows, p.Err()
 }
 
 func TestCheckReportsTheRequestsThatAChangeWouldBreak(t *testing.T) {
 	long.Test(t, "watches the traffic for seconds")
 	t.Parallel()
 	members := startMembers(t, 3)
-	leader, followers := leaderOf(t, members)
-	harmless, breaking, other := connIn(t, leader, 1), connIn(t, followers[0], 1), connIn(t, followers[0], 2)
+	leader, followers := awaitLeader(t, members)
+	harmless, breaking, other := connectToDB(t, leader, 1), connectToDB(t, followers[0], 1), connectToDB(t, followers[0], 2)
 	doLines(t, breaking, "ACL SETUSER app on >secret ~* +@all", "AUTH app secret", "FEED.CREATE changes PREFIX none:")
 	sendHarmless := func() {
 		doLines(t, harmless, "MGET a b", "SUNION {s}1 {s}2", "MULTI", "INCR {n}1", "INCR {n}2", "EXEC", "EVAL return(redis.call('GET','{n}2')) 1 {n}1", "DBSIZE")
@@ -95,7 +90,7 @@ func TestCheckReportsTheRequestsThatAChangeWouldBreak(t *testing.T) {
 		rows, err := checkWhile(t, followers[1], c.line, sendAll)
 		for _, row := range c.want {
 			if !rows[row] {
-				t.Errorf("%s does not report %s", c.line, row)
+				t.Errorf("%s: got the findings %v, want %s among them", c.line, rows, row)
 			}
 			delete(rows, row)
 		}
@@ -103,74 +98,67 @@ func TestCheckReportsTheRequestsThatAChangeWouldBreak(t *testing.T) {
 			t.Errorf("%s: got the further findings %v and the error %v, want none and a failure", c.line, rows, err)
 		}
 	}
-	refusedBy(t, leader, "of user app in database 1 (uses databases 1 and", "move-database", "1", "--to", "new", "--check-time", "1ms")
-	if shards := len(status(t, leader).Groups) - 1; shards != 1 {
-		t.Fatalf("checks and a refused move have left %d shards", shards)
+	wantClusterCLIError(t, leader, "of user app in database 1 (uses databases 1 and", "move-database", "1", "--to", "new", "--check-time", "1ms")
+	if shards := len(clusterStatus(t, leader).Groups) - 1; shards != 1 {
+		t.Fatalf("got %d shards after checks and a refused move, want 1", shards)
 	}
 
 	if rows, err := checkWhile(t, leader, "move-database 1 --to new", sendHarmless); len(rows) > 0 || err != nil {
-		t.Errorf("a check of harmless traffic: got %v, %v", rows, err)
+		t.Errorf("a check of harmless traffic: got %v, %v; want no findings", rows, err)
 	}
-	mustCluster(t, leader, "move-database", "1", "--to", "new", "--check-time", "1ms", "--watch")
-	refusedBy(t, leader, "one stream per shard", "spread-database", "1", "--shards", "2", "--check-time", "1ms")
-	mustCluster(t, leader, "spread-database", "1", "--shards", "2", "--force", "--watch")
+	mustClusterCLI(t, leader, "move-database", "1", "--to", "new", "--check-time", "1ms", "--watch")
+	wantClusterCLIError(t, leader, "one stream per shard", "spread-database", "1", "--shards", "2", "--check-time", "1ms")
+	mustClusterCLI(t, leader, "spread-database", "1", "--shards", "2", "--force", "--watch")
 }
 
 func TestExportAndImportWithSeveralShardsAndPlainClients(t *testing.T) {
 	long.Test(t, "moves and spreads databases in a cluster")
 	t.Parallel()
 	members := startMembers(t, 3)
-	mustCluster(t, members[0], "replicas", "1")
-	settle(t, members[0], 1)
-	mustCluster(t, members[0], "move-database", "1", "--to", "new", "--force", "--watch")
-	mustCluster(t, members[0], "spread-database", "0", "--shards", "3", "--force", "--watch")
-	settle(t, members[0], 1)
+	mustClusterCLI(t, members[0], "replicas", "1")
+	awaitSettled(t, members[0], 1)
+	mustClusterCLI(t, members[0], "move-database", "1", "--to", "new", "--force", "--watch")
+	mustClusterCLI(t, members[0], "spread-database", "0", "--shards", "3", "--force", "--watch")
+	awaitSettled(t, members[0], 1)
 	const keys = 50
-	fill := func(n *server) {
+	fill := func(n *nodes.Server) {
 		for db := range 3 {
-			conn := connIn(t, n, db)
+			conn := connectToDB(t, n, db)
 			for i := range keys {
 				doLines(t, conn, fmt.Sprintf("HSET doc:%d n %d", i, db))
 			}
 		}
 	}
-	verify := func(n *server, when string) {
+	verify := func(n *nodes.Server, when string) {
 		t.Helper()
 		for db := range 3 {
-			conn := connIn(t, n, db)
+			conn := connectToDB(t, n, db)
 			if size, value := conn.DBSize(t.Context()).Val(), conn.HGet(t.Context(), "doc:7", "n").Val(); size != keys || value != fmt.Sprint(db) {
 				t.Errorf("%s, database %d has %d keys and the value %q, want %d and %d", when, db, size, value, keys, db)
 			}
 		}
 	}
-	run := func(args ...string) {
-		t.Helper()
-		if out, err := runTool(t, nil, larderProgram, args...); err != nil {
-			t.Fatalf("larder %s: %v\n%s", strings.Join(args, " "), err, out)
-		}
-	}
 	fill(members[1])
-	doLines(t, connIn(t, members[1], 0), "FT.CREATE idx SCHEMA n NUMERIC")
+	doLines(t, connectToDB(t, members[1], 0), "FT.CREATE idx SCHEMA n NUMERIC")
 	file := filepath.Join(t.TempDir(), "dump.rdb")
-	run("export", file, "--from", members[2].addr())
-	doLines(t, connIn(t, members[1], 0), "FLUSHALL")
-	run("import", file, "--to", members[1].addr())
+	mustRunLarder(t, "export", file, "--from", members[2].Addr())
+	doLines(t, connectToDB(t, members[1], 0), "FLUSHALL")
+	mustRunLarder(t, "import", file, "--to", members[1].Addr())
 	verify(members[0], "after the import of the exported file")
-	doLines(t, connIn(t, members[2], 0), "FT.SEARCH idx *", "FLUSHALL")
+	doLines(t, connectToDB(t, members[2], 0), "FT.SEARCH idx *", "FLUSHALL")
 
-	source := startRedis(t)
+	source := nodes.StartRedis(t)
 	fill(source)
-	out, err := runTool(t, nil, larderProgram, "import", "redis://"+source.addr(), "--to", members[1].addr(), "--by", "psync")
+	out, err := runTool(larderProgram, "import", "redis://"+source.Addr(), "--to", members[1].Addr(), "--by", "psync")
 	if err == nil || !strings.Contains(out, "--by scan") || !strings.Contains(out, "nothing has been changed") {
 		t.Errorf("an import by psync: got %v and %q, want a refusal with the remedy", err, out)
 	}
-	scan := startProcess(t, exec.Command(larderProgram, "import", "redis://"+source.addr(), "--to", members[1].addr(), "--by", "scan"))
-	last := connIn(t, members[0], 2)
+	scan := nodes.StartProcess(t, exec.Command(larderProgram, "import", "redis://"+source.Addr(), "--to", members[1].Addr(), "--by", "scan"))
+	last := connectToDB(t, members[0], 2)
 	eventually(t, "the scan has copied all keys", func() bool { return last.DBSize(t.Context()).Val() == keys })
-	scan.awaitLog(t, "following")
-	_ = scan.cmd.Process.Signal(syscall.SIGINT) // wait reports a process that has exited
-	if err := scan.wait(t); err != nil {
-		t.Fatal(err)
+	scan.AwaitOutput(t, "following")
+	if code := scan.Interrupt(t); code != 0 {
+		t.Fatalf("the import exited with code %d, want 0: %s", code, scan.Output())
 	}
 	verify(members[0], "after an import by scan")
 }

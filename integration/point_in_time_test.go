@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -18,27 +19,27 @@ import (
 //
 // With LARDER_KILLS=20, it writes 10 000 numbers, the location is unreachable for a minute, and 50 points in time are restored.
 func TestPointInTimeRestoreAcrossFailovers(t *testing.T) {
-	long.Test(t, "kills or stops leaders and waits for their successors in real time")
+	long.Test(t, "waits for failovers")
 	t.Parallel()
 	const writesPerRound, keys = 500, 300
-	kills := fromEnvironment(t, "LARDER_KILLS", 4)
-	random := rand.New(rand.NewPCG(uint64(fromEnvironment(t, "LARDER_SEED", 1)), 17))
-	location := newComingAndGoing(t)
+	kills := envInt(t, "LARDER_KILLS", 4)
+	random := rand.New(rand.NewPCG(uint64(envInt(t, "LARDER_SEED", 1)), 17))
+	location := newUnreliableDir(t)
 	members := startMembers(t, 3, failover, "--backup-to", location.path, "--backup-log-interval", "1")
-	larderSays(t, "backup", "now", "--addr", members[0].addr(), "--to", location.path)
+	mustRunLarder(t, "backup", "now", "--addr", members[0].Addr(), "--to", location.path)
 	type write struct{ start, ended time.Time }
 	writes := []write{{}} // by number
-	var returned <-chan struct{}
+	var reachable <-chan struct{}
 	for round := range kills + 1 {
 		if round == kills/2 {
-			returned = location.leave(time.Duration(kills) * 3 * time.Second)
+			reachable = location.interruptFor(time.Duration(kills) * 3 * time.Second)
 		}
-		leader, others := leaderOf(t, members)
-		client, killed, killIndex := clientOf(t, others[0]), make(chan struct{}), random.IntN(writesPerRound)
+		leader, others := awaitLeader(t, members)
+		client, killed, killIndex := newClient(t, others[0]), make(chan struct{}), random.IntN(writesPerRound)
 		for i := range writesPerRound {
 			if i == killIndex && round < kills {
 				go func() {
-					leader.kill()
+					leader.Kill()
 					close(killed)
 				}()
 			}
@@ -52,23 +53,23 @@ func TestPointInTimeRestoreAcrossFailovers(t *testing.T) {
 		}
 		if round < kills {
 			<-killed
-			leader.restart()
-			settle(t, others[0], 3)
+			leader.Start()
+			awaitSettled(t, others[0], 3)
 		}
 	}
-	<-returned
+	<-reachable
 	eventually(t, "the whole log is archived", func() bool {
-		leader, _ := leaderOf(t, members)
-		out := asked(t, leader, "INFO", "persistence")
+		leader, _ := awaitLeader(t, members)
+		out := replyText(t, leader, "INFO", "persistence")
 		return strings.Contains(out, "backup_log_behind_seconds:0\r\n") && strings.Contains(out, "backup_log_last_error:\r\n")
 	})
 	for range kills * 5 / 2 {
 		first := writes[1].ended
 		restoreTime := first.Add(time.Duration(random.Int64N(int64(writes[len(writes)-1].ended.Sub(first))))).Add(time.Millisecond)
 		s := newMember(t, nil)
-		larderSays(t, "restore", location.path, "--dir", s.dir, "--at", restoreTime.UTC().Format("2006-01-02 15:04:05.000"))
-		s.start()
-		c := clientOf(t, s)
+		mustRunLarder(t, "restore", location.path, "--dir", s.Dir, "--at", restoreTime.UTC().Format("2006-01-02 15:04:05.000"))
+		s.Start()
+		c := newClient(t, s)
 		got, err := c.Get(context.Background(), "n").Int()
 		if err != nil {
 			t.Fatal(err)
@@ -98,58 +99,49 @@ func TestPointInTimeRestoreAcrossFailovers(t *testing.T) {
 		if size := c.DBSize(context.Background()).Val(); size != int64(len(want)) {
 			t.Errorf("there are %d keys, want %d", size, len(want))
 		}
-		s.kill()
+		s.Kill()
 	}
 }
 
-// larderSays runs a larder command that must succeed, and returns its output.
-func larderSays(t *testing.T, args ...string) string {
-	t.Helper()
-	out, err := runTool(t, nil, larderProgram, args...)
-	if err != nil {
-		t.Fatalf("larder %v: %v\n%s", args, err, out)
-	}
-	return out
-}
-
-// comingAndGoing is a directory that can be made unreachable. Nothing can be created at its path then.
-type comingAndGoing struct {
+// unreliableDir is a directory that can be made unreachable. Nothing can be created at its path then.
+type unreliableDir struct {
 	t    *testing.T
 	path string
 }
 
-func newComingAndGoing(t *testing.T) *comingAndGoing {
+func newUnreliableDir(t *testing.T) *unreliableDir {
 	t.Helper()
-	p := &comingAndGoing{t, filepath.Join(t.TempDir(), "backups")}
-	if err := os.Mkdir(p.path+".there", 0o755); err != nil {
+	p := &unreliableDir{t, filepath.Join(t.TempDir(), "backups")}
+	if err := os.Mkdir(p.path+".dir", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(p.path+".away", nil, 0o600); err != nil {
+	if err := os.WriteFile(p.path+".file", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p.is(".there")
+	p.setReachable(true)
 	return p
 }
 
-// is atomically points the path at the target with the given suffix.
-func (p *comingAndGoing) is(suffix string) {
-	if err := os.Symlink(p.path+suffix, p.path+".next"); err != nil {
-		p.t.Error(err)
+// setReachable atomically points the path at the directory, or at a plain file.
+func (p *unreliableDir) setReachable(reachable bool) {
+	target := p.path + ".file"
+	if reachable {
+		target = p.path + ".dir"
 	}
-	if err := os.Rename(p.path+".next", p.path); err != nil {
+	if err := errors.Join(os.Symlink(target, p.path+".next"), os.Rename(p.path+".next", p.path)); err != nil {
 		p.t.Error(err)
 	}
 }
 
-// leave makes the directory unreachable for d. The returned channel is closed when it is reachable again.
-func (p *comingAndGoing) leave(d time.Duration) <-chan struct{} {
-	returned := make(chan struct{})
-	p.is(".away")
+// interruptFor makes the directory unreachable for d. The returned channel is closed when it is reachable again.
+func (p *unreliableDir) interruptFor(d time.Duration) <-chan struct{} {
+	reachable := make(chan struct{})
+	p.setReachable(false)
 	time.AfterFunc(d, func() {
-		p.is(".there")
-		close(returned)
+		p.setReachable(true)
+		close(reachable)
 	})
-	return returned
+	return reachable
 }
 
 // A restore point restores the data as of its creation. The error for an unknown restore point contains its name.
@@ -157,29 +149,29 @@ func TestRestoreToRestorePoint(t *testing.T) {
 	t.Parallel()
 	location := filepath.Join(t.TempDir(), "backups")
 	s := newMember(t, nil, "--backup-to", location, "--backup-log-interval", "1")
-	s.start()
-	larderSays(t, "backup", "now", "--addr", s.addr(), "--to", location)
-	tell(t, s, "release", "old")
-	if out := larderSays(t, "backup", "mark", "before-deploy", "--addr", s.addr()); !strings.Contains(out, "mark before-deploy: ") {
+	s.Start()
+	mustRunLarder(t, "backup", "now", "--addr", s.Addr(), "--to", location)
+	mustSet(t, s, "release", "old")
+	if out := mustRunLarder(t, "backup", "mark", "before-deploy", "--addr", s.Addr()); !strings.Contains(out, "mark before-deploy: ") {
 		t.Errorf("backup mark printed %q, want the restore point's name", out)
 	}
-	tell(t, s, "release", "new")
-	tell(t, s, "later", "x")
+	mustSet(t, s, "release", "new")
+	mustSet(t, s, "later", "x")
 	restored := newMember(t, nil)
-	restore := []string{"restore", location, "--dir", restored.dir, "--mark"}
-	if out, err := runTool(t, nil, larderProgram, append(restore, "before-lunch")...); err == nil || !strings.Contains(out, `"before-lunch": there is no such restore point`) {
+	restore := []string{"restore", location, "--dir", restored.Dir, "--mark"}
+	if out, err := runTool(larderProgram, append(restore, "before-lunch")...); err == nil || !strings.Contains(out, `"before-lunch": there is no such restore point`) {
 		t.Errorf("an unknown restore point: got %v and %s, want an error with its name", err, out)
 	}
 	eventually(t, "the log is archived up to the restore point", func() bool {
-		_, err := runTool(t, nil, larderProgram, append(restore, "before-deploy", "--dry-run")...)
+		_, err := runTool(larderProgram, append(restore, "before-deploy", "--dry-run")...)
 		return err == nil
 	})
-	if out := larderSays(t, append(restore, "before-deploy")...); !strings.Contains(out, "before-deploy") {
+	if out := mustRunLarder(t, append(restore, "before-deploy")...); !strings.Contains(out, "before-deploy") {
 		t.Errorf("restore printed %q, want the restore point's name", out)
 	}
-	restored.start()
-	knows(t, restored, "release", "old")
-	if n := clientOf(t, restored).DBSize(context.Background()).Val(); n != 1 {
+	restored.Start()
+	wantValue(t, restored, "release", "old")
+	if n := newClient(t, restored).DBSize(context.Background()).Val(); n != 1 {
 		t.Errorf("there are %d keys, want 1", n)
 	}
 }

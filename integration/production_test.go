@@ -13,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/spawn"
 )
@@ -24,14 +25,14 @@ type productionPage struct {
 	base     string // the common prefix of the ports
 	text     string
 	commands []string // the blocks of steps 3, 5 and 6
-	nodes    []*server
+	members  []*nodes.Process
 }
 
 func newProductionPage(t *testing.T, dir string) *productionPage {
 	t.Helper()
 	spawn.Program(t, "openssl")
 	spawn.Program(t, "redis-cli")
-	p := &productionPage{t: t, dir: dir, base: freePorts(t)}
+	p := &productionPage{t: t, dir: dir, base: nodes.LocalPortPrefix(t)}
 	p.text = p.readPage("production.md")
 	if p.commands = p.blocks("sh"); len(p.commands) != 3 || len(p.blocks("conf")) != 1 {
 		t.Fatalf("the page has %d sh blocks and %d conf blocks, want 3 and 1", len(p.commands), len(p.blocks("conf")))
@@ -87,8 +88,8 @@ func (p *productionPage) start(more string) {
 		}
 		address := fmt.Sprint("127.0.0.", i)
 		dir := t.TempDir()
-		p.nodes = append(p.nodes, &server{t: t, process: startProcess(t, exec.Command(larderProgram, "server", etc+"/larder.conf", "--dir", dir,
-			"--port", p.base+"1", "--bind", address, "--admin-bind", address)), dir: dir})
+		p.members = append(p.members, nodes.StartProcess(t, exec.Command(larderProgram, "server", etc+"/larder.conf", "--dir", dir,
+			"--port", p.base+"1", "--bind", address, "--admin-bind", address)))
 	}
 	member := " --addr " + p.addr()
 	out := p.run(strings.NewReplacer("cluster wait", "cluster wait"+member, "cluster status", "cluster status"+member).Replace(p.commands[1]))
@@ -113,14 +114,14 @@ func (p *productionPage) asShop(commands ...string) (out string) {
 }
 
 func (p *productionPage) kill() {
-	for _, n := range p.nodes {
-		n.kill()
+	for _, n := range p.members {
+		n.Kill()
 	}
 }
 
-// TestProductionAsWritten takes certificates, configuration and commands from docs/production.md, starts the three nodes, and kills
+// TestProductionPage takes certificates, configuration and commands from docs/production.md, starts the three nodes, and kills
 // their leader under the application's client. They have loopback addresses and free ports; the backups go to a directory.
-func TestProductionAsWritten(t *testing.T) {
+func TestProductionPage(t *testing.T) {
 	long.Test(t, "starts a cluster with production timeouts")
 	p := newProductionPage(t, t.TempDir())
 	p.run(p.commands[0])
@@ -139,15 +140,15 @@ func TestProductionAsWritten(t *testing.T) {
 	if role, err := shop.Do(t.Context(), "ROLE").Slice(); err != nil || role[0] != "master" {
 		t.Errorf("ROLE returned %v, %v, want master", role, err)
 	}
-	all := atWork(t, ofGoRedis(t, "shop", shop))
-	all.more("initially")
+	workers := startClientWorkers(t, adaptGoRedis(t, "shop", shop))
+	workers.awaitWrites("initially")
 	master, err := sentinel.GetMasterAddrByName(t.Context(), "mymaster").Result()
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.nodes[master[0][len(master[0])-1]-'1'].kill() // the first drill of step 9
-	all.more("after the leader was killed")
-	all.check(isFailover)
+	p.members[master[0][len(master[0])-1]-'1'].Kill() // the first drill of step 9
+	workers.awaitWrites("after the leader was killed")
+	workers.verify(isFailoverError)
 	p.kill()
 }
 
@@ -162,7 +163,7 @@ func (p *productionPage) connectShop() (*redis.SentinelClient, *redis.Client) {
 	secure.RootCAs.AppendCertsFromPEM(ca)
 	const user, password = "shop", "another-long-password"
 	var addrs []string
-	for i := range p.nodes {
+	for i := range p.members {
 		addrs = append(addrs, fmt.Sprintf("127.0.0.%d:%s4", i+1, p.base))
 	}
 	sentinel := redis.NewSentinelClient(&redis.Options{Addr: addrs[0], Username: user, Password: password, TLSConfig: secure})
@@ -171,9 +172,9 @@ func (p *productionPage) connectShop() (*redis.SentinelClient, *redis.Client) {
 		Username: user, Password: password, SentinelUsername: user, SentinelPassword: password})
 }
 
-// TestDisasterRecoveryAsWritten follows docs/production.md and then docs/standby.md. The application's user is created after the first backup, and the standby
+// TestProductionAndStandbyPages follows docs/production.md and then docs/standby.md. The application's user is created after the first backup, and the standby
 // is set up last. When the first region is lost, that user works on the promoted standby, with the same permissions.
-func TestDisasterRecoveryAsWritten(t *testing.T) {
+func TestProductionAndStandbyPages(t *testing.T) {
 	long.Test(t, "starts two clusters with production timeouts")
 	first := newProductionPage(t, t.TempDir())
 	first.run(first.commands[0])
@@ -185,11 +186,11 @@ func TestDisasterRecoveryAsWritten(t *testing.T) {
 	first.asShop("SET shop:1 apple")
 
 	second := newProductionPage(t, first.dir)
-	section := regionPage{t, second.readPage("standby.md")}
+	section := standbyPage{t, second.readPage("standby.md")}
 	second.start(section.block("follow-from"))
-	section.catchUpAt(second.addr())
+	section.awaitCatchUpAt(second.addr())
 	first.kill()
-	section.printed("the cluster accepts writes", section.run("larder cluster promote", "promote", "promote --addr "+second.addr()))
+	section.wantOutput("the cluster accepts writes", section.run("larder cluster promote", "promote", "promote --addr "+second.addr()))
 	if out := second.asShop("GET shop:1", "SET shop:2 pear", "SET other 1"); !strings.HasPrefix(out, "apple\nOK\nNOPERM") {
 		t.Errorf("the application's user got\n%s\nwant apple, OK and NOPERM", out)
 	}

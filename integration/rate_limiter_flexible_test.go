@@ -13,7 +13,7 @@ func TestRateLimiterFlexible(t *testing.T) {
 		t.Skip("LARDER_IOREDIS does not name a directory with ioredis and rate-limiter-flexible")
 	}
 	t.Setenv("NODE_PATH", modules)
-	if out, err := runTool(t, nil, "node", "testdata/rate_limiter_flexible.js", startLarder(t).addr()); err != nil || out != "done\n" {
-		t.Errorf("the program exited with %v and printed:\n%s", err, out)
+	if out, err := runTool("node", "testdata/rate_limiter_flexible.js", startLarder(t).Addr()); err != nil || out != "done\n" {
+		t.Errorf("the program exited with %v and printed %q, want done", err, out)
 	}
 }

@@ -19,9 +19,9 @@ import (
 func TestReadOnlyOnClusterReplica(t *testing.T) {
 	t.Parallel()
 	c := startSharded(t, nodes.Options{Count: 3}, 1)
-	leader := leadingNode(t, c.Cluster, nil)
+	leader := awaitLeadingNode(t, c.Cluster, nil)
 	at := slices.IndexFunc(c.Nodes, func(n *nodes.Node) bool { return n != leader })
-	master, replica := talk(t, leader), talk(t, c.Nodes[at])
+	master, replica := dialNode(t, leader), dialNode(t, c.Nodes[at])
 	for i := range 100 {
 		master.Must(fmt.Sprint("SET key:", i, " v"), "+OK\r\n")
 	}
@@ -64,7 +64,7 @@ func TestReadOnlyOnClusterReplica(t *testing.T) {
 	replica.Must("GET last", "+QUEUED\r\n")
 	replica.Must("PING", "+QUEUED\r\n")
 	replica.Must("HGETALL {last}none", "+QUEUED\r\n")
-	replica.Must("INCR last", movedTo(t, talk(t, c.Nodes[at]), "last"))
+	replica.Must("INCR last", movedTo(t, dialNode(t, c.Nodes[at]), "last"))
 	replica.Must("EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n")
 	replica.Must("MULTI", "+OK\r\n")
 	replica.Must("PTTL last", "+QUEUED\r\n")
@@ -90,7 +90,7 @@ func TestReadOnlyOnClusterReplica(t *testing.T) {
 	}
 
 	for _, n := range c.Nodes { // the client may read from any node
-		other := talk(t, n)
+		other := dialNode(t, n)
 		other.Must("READONLY", "+OK\r\n")
 		eventually(t, "every replica has the key", func() bool { return other.Do("GET", "last") == servertest.Bulk("v") })
 	}

@@ -16,37 +16,35 @@ import (
 func TestRecoverRecreatesShardThatHasMovedAway(t *testing.T) {
 	t.Parallel()
 	survivor := newMember(t, nil, "--replicas", "1")
-	survivor.start()
-	tell(t, survivor, "k", "old")
-	store := filepath.Join(survivor.dir, node.ShardFolder(1))
+	survivor.Start()
+	mustSet(t, survivor, "k", "old")
+	store := filepath.Join(survivor.Dir, node.ShardFolder(1))
 	if _, err := os.Stat(store); err != nil {
 		t.Fatal(err)
 	}
 	lost := newMember(t, survivor, "--replicas", "1")
-	lost.start()
-	settle(t, survivor, 1)
-	mustCluster(t, survivor, "move-shard", "--shard", "1", "--from", survivor.addr(), "--to", lost.addr())
+	lost.Start()
+	awaitSettled(t, survivor, 1)
+	mustClusterCLI(t, survivor, "move-shard", "--shard", "1", "--from", survivor.Addr(), "--to", lost.Addr())
 	eventually(t, "the replica is deleted", func() bool {
 		_, err := os.Stat(store)
 		return errors.Is(err, fs.ErrNotExist)
 	})
-	lost.kill()
-	survivor.kill()
+	lost.Kill()
+	survivor.Kill()
 
-	args := []string{"cluster", "recover", "--dir", survivor.dir, "--accept-data-loss"}
-	if out, err := runTool(t, nil, larderProgram, args...); err == nil || !strings.Contains(out, "pass --drop-missing-shards") {
-		t.Fatalf("recover without --drop-missing-shards: %v\n%s", err, out)
+	args := []string{"cluster", "recover", "--dir", survivor.Dir, "--accept-data-loss"}
+	if out, err := runTool(larderProgram, args...); err == nil || !strings.Contains(out, "pass --drop-missing-shards") {
+		t.Fatalf("recover: got %v and %q, want an error that asks for --drop-missing-shards", err, out)
 	}
-	if out, err := runTool(t, nil, larderProgram, append(args, "--drop-missing-shards")...); err != nil {
-		t.Fatalf("recover: %v\n%s", err, out)
-	}
-	survivor.restart()
-	settle(t, survivor, 1)
-	if n, err := clientOf(t, survivor).DBSize(t.Context()).Result(); n != 0 || err != nil {
+	mustRunLarder(t, append(args, "--drop-missing-shards")...)
+	survivor.Start()
+	awaitSettled(t, survivor, 1)
+	if n, err := newClient(t, survivor).DBSize(t.Context()).Result(); n != 0 || err != nil {
 		t.Fatalf("DBSIZE = %d, %v; want 0", n, err)
 	}
-	tell(t, survivor, "k", "new")
-	survivor.kill()
-	survivor.restart()
-	knows(t, survivor, "k", "new")
+	mustSet(t, survivor, "k", "new")
+	survivor.Kill()
+	survivor.Start()
+	wantValue(t, survivor, "k", "new")
 }

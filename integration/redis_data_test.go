@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -16,27 +16,25 @@ func TestImportRedisDataDirectory(t *testing.T) {
 	for name, appendOnly := range map[string]string{"dump.rdb": "no", "appendonlydir": "yes"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			old := startRedis(t, "--appendonly", appendOnly, "--databases", "128")
+			old := nodes.StartRedis(t, "--appendonly", appendOnly, "--databases", "128")
 			from := connect(t, old)
-			fill(t, from, 3000)
+			fillKeys(t, from, 3000)
 			if appendOnly == "yes" { // puts some of the data in the base file, and the rest in the incremental log
 				from.want(t, "+Background append only file rewriting started\r\n", "BGREWRITEAOF")
-				for !strings.Contains(from.do(t, "INFO", "persistence"), "aof_rewrite_in_progress:0") {
-					time.Sleep(time.Millisecond)
-				}
+				eventually(t, "the rewrite ends", func() bool { return strings.Contains(from.do(t, "INFO", "persistence"), "aof_rewrite_in_progress:0") })
 			}
 			seed := newSeed(t)
-			manyKinds(t, old, seed, long.Or(manyMembers, 5000))
+			fillAllTypes(t, old, seed, long.Or(largeCollectionSize, 5000))
 			// When the log is replayed, this key's TTL may have passed before the second INCR.
 			from.want(t, ":1\r\n", "INCR", "counter")
-			from.put("PEXPIRE", "counter", "5000") // one pipeline, so that a slow disk cannot delay the commands in between
-			from.put("INCR", "counter")
-			from.put("PERSIST", "counter")
-			if err := from.send(); err != nil {
+			from.enqueue("PEXPIRE", "counter", "5000") // one pipeline, so that a slow disk cannot delay the commands in between
+			from.enqueue("INCR", "counter")
+			from.enqueue("PERSIST", "counter")
+			if err := from.flush(); err != nil {
 				t.Fatal(err)
 			}
 			for _, want := range []string{":1\r\n", ":2\r\n", ":1\r\n"} {
-				if got, err := from.reply(); err != nil || got != want {
+				if got, err := from.readReply(); err != nil || got != want {
 					t.Fatalf("the counter: %q, %v; want %q", got, err, want)
 				}
 			}
@@ -50,15 +48,15 @@ func TestImportRedisDataDirectory(t *testing.T) {
 				from.want(t, "+OK\r\n", "DEBUG", "LOADAOF")
 			}
 			digest := digestOf(t, from)
-			old.terminate()
+			old.Terminate()
 
-			larder := startLarderIn(t, old.dir)
-			larder.awaitLog(t, "ignoring a redis-server data file")
-			larder.awaitLog(t, "name="+name)
-			larder.terminate()
+			larder := startLarderIn(t, old.Dir)
+			larder.AwaitOutput(t, "ignoring a redis-server data file")
+			larder.AwaitOutput(t, "name="+name)
+			larder.Terminate()
 
 			larder = startLarder(t, "--databases", "128")
-			if code, out := runImport(t, larder, filepath.Join(old.dir, name)); code != 0 {
+			if code, out := runImport(t, larder, filepath.Join(old.Dir, name)); code != 0 {
 				t.Fatalf("the import exited with code %d, want 0: %s", code, out)
 			}
 			to := connect(t, larder)
@@ -71,7 +69,7 @@ func TestImportRedisDataDirectory(t *testing.T) {
 			singleFile := filepath.Join(t.TempDir(), "appendonly.aof")
 			var all []byte
 			for _, pattern := range []string{"*.base.rdb", "*.incr.aof"} {
-				found, err := filepath.Glob(filepath.Join(old.dir, name, pattern))
+				found, err := filepath.Glob(filepath.Join(old.Dir, name, pattern))
 				if err != nil || len(found) != 1 {
 					t.Fatalf("%s matches %v (%v), want one file", pattern, found, err)
 				}

@@ -9,14 +9,16 @@ import (
 
 	"github.com/go-redis/redis_rate/v10"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/larder-db/larder/integration/nodes"
 )
 
 // rateLimit refills so slowly that no capacity returns during a test.
 var rateLimit = redis_rate.Limit{Rate: 1, Period: time.Hour, Burst: 100}
 
-func newRateLimiter(t *testing.T, s *server) *redis_rate.Limiter {
+func newRateLimiter(t *testing.T, s *nodes.Server) *redis_rate.Limiter {
 	t.Helper()
-	client := redis.NewClient(&redis.Options{Addr: s.addr(), MaxRetries: -1, ReadTimeout: patience})
+	client := redis.NewClient(&redis.Options{Addr: s.Addr(), MaxRetries: -1, ReadTimeout: waitTimeout})
 	t.Cleanup(func() { _ = client.Close() })
 	return redis_rate.NewLimiter(client)
 }

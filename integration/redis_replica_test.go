@@ -7,34 +7,35 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
 // redisReplica is a Larder server that receives random writes, and a redis-server that replicates it.
 type redisReplica struct {
 	t        *testing.T
-	from, to *wire
-	changes  *changes
+	from, to *respConn
+	workload *writeWorkload
 	consumer int
 }
 
-func newRedisReplica(t *testing.T, larder, redis *server, seed uint64) *redisReplica {
+func newRedisReplica(t *testing.T, larder, redis *nodes.Server, seed uint64) *redisReplica {
 	f := &redisReplica{t: t, from: connect(t, larder), to: connect(t, redis)}
-	f.changes = &changes{t: t, conn: connect(t, larder), any: connect(t, larder), g: newGenerator(seed)}
+	f.workload = &writeWorkload{t: t, conn: connect(t, larder), anyDBConn: connect(t, larder), g: newGenerator(seed)}
 	return f
 }
 
-// begin makes the redis-server a replica of larder.
-func (f *redisReplica) begin(larder *server) {
+// startReplication makes the redis-server a replica of larder.
+func (f *redisReplica) startReplication(larder *nodes.Server) {
 	f.t.Helper()
-	f.to.want(f.t, "+OK\r\n", "REPLICAOF", "127.0.0.1", strconv.Itoa(larder.port))
+	f.to.want(f.t, "+OK\r\n", "REPLICAOF", "127.0.0.1", strconv.Itoa(larder.Port))
 }
 
-// do runs random writes, and writes that are easy to replicate incorrectly.
-func (f *redisReplica) do(rounds int) {
+// write runs random writes, and writes that are easy to replicate incorrectly.
+func (f *redisReplica) write(rounds int) {
 	f.t.Helper()
 	for range rounds {
-		f.changes.do(5)
+		f.workload.run(5)
 		f.consumer++
 		consumer := fmt.Sprint("consumer", f.consumer%3)
 		for _, args := range [][]string{
@@ -46,7 +47,7 @@ func (f *redisReplica) do(rounds int) {
 			{"EVAL", "redis.call('SET', KEYS[1], redis.call('TIME')[2]) return redis.call('SPOP', KEYS[2])", "2", "time", "drawn"},
 			{"HSET", "timed", "a", consumer, "b", "1", "c", "2"},
 			{"HPEXPIRE", "timed", strconv.Itoa(f.consumer % 50), "FIELDS", "2", "a", "b"},
-			{"HSETNX", "timed", "a", "anew"},
+			{"HSETNX", "timed", "a", "again"},
 			{"SET", "short", "1", "PX", strconv.Itoa(1 + f.consumer%30)},
 			{"SET", "short", "2", "NX"},
 		} {
@@ -58,9 +59,9 @@ func (f *redisReplica) do(rounds int) {
 // awaitSameData waits until both servers have the same data.
 func (f *redisReplica) awaitSameData() {
 	f.t.Helper()
-	for end := time.Now().Add(patience); digestOf(f.t, f.to) != digestOf(f.t, f.from); time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); digestOf(f.t, f.to) != digestOf(f.t, f.from); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
-			tellDifferences(f.t, f.from, f.to)
+			reportDifferences(f.t, f.from, f.to)
 		}
 	}
 	for _, query := range [][]string{{"XINFO", "GROUPS", "events"}, {"XPENDING", "events", "readers"}, {"FUNCTION", "LIST", "WITHCODE"}} {
@@ -68,96 +69,87 @@ func (f *redisReplica) awaitSameData() {
 	}
 }
 
-// info returns a field of INFO replication.
-func info(t *testing.T, w *wire, field string) string {
+// replicationInfo returns a field of INFO replication.
+func replicationInfo(t *testing.T, w *respConn, field string) string {
 	t.Helper()
 	_, value, _ := strings.Cut(w.do(t, "INFO", "replication"), "\r\n"+field+":")
 	value, _, _ = strings.Cut(value, "\r\n")
 	return value
 }
 
-func await(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !cond(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
 // A redis-server replica stays identical to Larder under random writes and repeated disconnections.
 func TestRedisReplicaFollowsLarder(t *testing.T) {
 	long.Test(t, "waits for redis-server's reconnection delay")
 	t.Parallel()
-	larder, redis := startLarder(t), startRedis(t)
+	larder, redis := startLarder(t), nodes.StartRedis(t)
 	seed := newSeed(t)
-	manyKinds(t, larder, seed, long.Or(manyMembers, 5000))
+	fillAllTypes(t, larder, seed, long.Or(largeCollectionSize, 5000))
 	f := newRedisReplica(t, larder, redis, seed+1)
 	f.from.want(t, "+OK\r\n", "XGROUP", "CREATE", "events", "readers", "0", "MKSTREAM")
-	f.do(50)
-	f.begin(larder)
-	await(t, "the link is up", func() bool {
-		f.do(2)
-		return info(t, f.to, "master_link_status") == "up"
+	f.write(50)
+	f.startReplication(larder)
+	eventually(t, "the link is up", func() bool {
+		f.write(2)
+		return replicationInfo(t, f.to, "master_link_status") == "up"
 	})
 	for range 3 {
-		f.do(50)
+		f.write(50)
 		f.awaitSameData()
 		f.to.do(t, "CLIENT", "KILL", "TYPE", "master")
 	}
 	f.from.want(t, "+OK\r\n", "FUNCTION", "FLUSH")
 	f.from.want(t, "+OK\r\n", "SWAPDB", "0", "3")
-	f.do(20)
+	f.write(20)
 	f.awaitSameData()
-	if out := larder.output.String(); strings.Count(out, "a Redis replica has connected") != 1 {
+	if out := larder.Output(); strings.Count(out, "a Redis replica has connected") != 1 {
 		t.Errorf("a reconnection caused a full resynchronization: %s", out)
 	}
 	f.from.want(t, "+OK\r\n", "FLUSHALL")
 	f.from.want(t, "+OK\r\n", "XGROUP", "CREATE", "events", "readers", "0", "MKSTREAM")
-	f.do(20)
+	f.write(20)
 	f.awaitSameData()
 
-	larder.kill()
-	larder.restart()
+	larder.Kill()
+	larder.Start()
 	f.from = connect(t, larder)
-	f.changes.conn, f.changes.any = connect(t, larder), connect(t, larder)
-	f.do(20)
-	await(t, "the replica has reconnected", func() bool { return info(t, f.to, "master_link_status") == "up" })
-	f.do(20)
+	f.workload.conn, f.workload.anyDBConn = connect(t, larder), connect(t, larder)
+	f.write(20)
+	eventually(t, "the replica has reconnected", func() bool { return replicationInfo(t, f.to, "master_link_status") == "up" })
+	f.write(20)
 	f.awaitSameData()
 	f.to.want(t, "+OK\r\n", "REPLICAOF", "NO", "ONE")
 	f.to.want(t, "+OK\r\n", "SET", "back", "home")
-	if out := redis.output.String(); strings.Contains(out, "CRITICAL") {
+	if out := redis.Output(); strings.Contains(out, "CRITICAL") {
 		t.Errorf("redis-server could not apply a replicated command: %s", out)
 	}
 }
 
 // INFO, ROLE and CLIENT LIST show a Redis replica as Redis does.
-func TestRedisReplicasAreShown(t *testing.T) {
+func TestRedisReplicasAreListed(t *testing.T) {
 	t.Parallel()
-	larder, redis := startLarder(t), startRedis(t)
+	larder, redis := startLarder(t), nodes.StartRedis(t)
 	from, to := connect(t, larder), connect(t, redis)
 	from.want(t, "+OK\r\n", "SET", "k", "v")
-	to.want(t, "+OK\r\n", "REPLICAOF", "127.0.0.1", strconv.Itoa(larder.port))
-	await(t, "the replica is online", func() bool { return strings.Contains(info(t, from, "slave0"), "state=online") })
+	to.want(t, "+OK\r\n", "REPLICAOF", "127.0.0.1", strconv.Itoa(larder.Port))
+	eventually(t, "the replica is online", func() bool { return strings.Contains(replicationInfo(t, from, "slave0"), "state=online") })
 	from.want(t, "+OK\r\n", "SET", "k", "w")
-	await(t, "the replica has caught up", func() bool {
-		offset := info(t, from, "master_repl_offset")
-		return info(t, from, "slave0") == fmt.Sprintf("ip=127.0.0.1,port=%d,state=online,offset=%s,lag=0", redis.port, offset) &&
-			info(t, to, "slave_repl_offset") == offset
+	eventually(t, "the replica has caught up", func() bool {
+		offset := replicationInfo(t, from, "master_repl_offset")
+		return replicationInfo(t, from, "slave0") == fmt.Sprintf("ip=127.0.0.1,port=%d,state=online,offset=%s,lag=0", redis.Port, offset) &&
+			replicationInfo(t, to, "slave_repl_offset") == offset
 	})
-	if id := info(t, from, "master_replid"); id != info(t, to, "master_replid") || info(t, from, "connected_slaves") != "1" {
+	if id := replicationInfo(t, from, "master_replid"); id != replicationInfo(t, to, "master_replid") || replicationInfo(t, from, "connected_slaves") != "1" {
 		t.Errorf("INFO replication is %s, want one replica with the same replication ID", from.do(t, "INFO", "replication"))
 	}
-	if role := from.do(t, "ROLE"); !strings.Contains(role, "*3\r\n"+bulk("127.0.0.1")+bulk(strconv.Itoa(redis.port))) {
+	if role := from.do(t, "ROLE"); !strings.Contains(role, "*3\r\n"+bulk("127.0.0.1")+bulk(strconv.Itoa(redis.Port))) {
 		t.Errorf("ROLE returned %q, want it to list the replica", role)
 	}
 	if list := from.do(t, "CLIENT", "LIST"); !strings.Contains(list, " flags=S ") {
 		t.Errorf("CLIENT LIST returned %s, want a client with the flag S", list)
 	}
 	from.want(t, ":0\r\n", "WAIT", "0", "10") // counts only Larder's own replicas
-	redis.kill()
-	await(t, "the replica is disconnected", func() bool { return info(t, from, "connected_slaves") == "0" })
+	redis.Kill()
+	eventually(t, "the replica is disconnected", func() bool { return replicationInfo(t, from, "connected_slaves") == "0" })
 }
 
 // A replica that does not read is disconnected, and does not block writes.
@@ -166,17 +158,17 @@ func TestStalledRedisReplicaIsDisconnected(t *testing.T) {
 	larder := startLarder(t, "--client-output-buffer-limit", "replica 4mb 0 0")
 	from, stalled := connect(t, larder), connect(t, larder)
 	stalled.want(t, "+OK\r\n", "REPLCONF", "listening-port", "1", "capa", "eof")
-	stalled.put("PSYNC", "?", "-1")
-	if err := stalled.send(); err != nil {
+	stalled.enqueue("PSYNC", "?", "-1")
+	if err := stalled.flush(); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the full synchronization has started", func() bool { return info(t, from, "connected_slaves") == "1" })
+	eventually(t, "the full synchronization has started", func() bool { return replicationInfo(t, from, "connected_slaves") == "1" })
 	value := strings.Repeat("v", 1<<20)
 	for i := range 8 {
 		from.want(t, "+OK\r\n", "SET", fmt.Sprint(i), value)
 	}
-	await(t, "the replica is disconnected", func() bool { return info(t, from, "connected_slaves") == "0" })
-	larder.awaitLog(t, "too far behind")
+	eventually(t, "the replica is disconnected", func() bool { return replicationInfo(t, from, "connected_slaves") == "0" })
+	larder.AwaitOutput(t, "too far behind")
 }
 
 // larder import can follow another Larder server, like a redis-server.
@@ -185,9 +177,9 @@ func TestImportFromLarder(t *testing.T) {
 	old, larder := startLarder(t), startLarder(t)
 	from, to := connect(t, old), connect(t, larder)
 	from.want(t, "$3\r\n1-1\r\n", "XADD", "stream", "1-1", "f", "v")
-	p := startFollow(t, old, larder)
-	p.awaitSaid(t, "following", func() { time.Sleep(10 * time.Millisecond) })
+	p := startLiveImport(t, old, larder)
+	p.AwaitOutput(t, "following")
 	from.want(t, ":1\r\n", "INCR", "counter")
-	await(t, "both servers have the same digest", func() bool { return digestOf(t, to) == digestOf(t, from) })
+	eventually(t, "both servers have the same digest", func() bool { return digestOf(t, to) == digestOf(t, from) })
 	to.want(t, bulk("1"), "GET", "counter")
 }

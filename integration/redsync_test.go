@@ -13,6 +13,7 @@ import (
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -22,30 +23,30 @@ type locker struct {
 	client *redis.Client
 }
 
-func newLocker(t *testing.T, nodes []*server) locker {
+func newLocker(t *testing.T, members []*nodes.Server) locker {
 	t.Helper()
-	client := sentinelClientOf(t, nodes)
+	client := sentinelClientOf(t, members)
 	return locker{redsync.New(goredis.NewPool(client)), client}
 }
 
 // sentinelClientOf returns a client that follows the leader. Its long read timeout ensures that no write of a previous lock holder is still
 // in flight when the next holder writes.
-func sentinelClientOf(t *testing.T, nodes []*server) *redis.Client {
+func sentinelClientOf(t *testing.T, members []*nodes.Server) *redis.Client {
 	t.Helper()
-	client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addrsOf(nodes),
-		DialerRetries: 1, DialTimeout: time.Second, ReadTimeout: patience})
+	client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addrsOf(members),
+		DialerRetries: 1, DialTimeout: time.Second, ReadTimeout: waitTimeout})
 	t.Cleanup(func() { _ = client.Close() })
 	return client
 }
 
 // lock returns a mutex whose expiry and retries outlast any step of a test.
 func (l locker) lock(name string) *redsync.Mutex {
-	return l.NewMutex(name, redsync.WithExpiry(2*patience), redsync.WithTries(1<<30), redsync.WithRetryDelay(2*time.Millisecond))
+	return l.NewMutex(name, redsync.WithExpiry(2*waitTimeout), redsync.WithTries(1<<30), redsync.WithRetryDelay(2*time.Millisecond))
 }
 
-// release unlocks m. After a broken connection, the library retries the unlock, and may then find the lock already released.
-func release(ctx context.Context, m *redsync.Mutex) error {
-	return persist(ctx, func() error {
+// unlock unlocks m. After a broken connection, the library retries the unlock, and may then find the lock already released.
+func unlock(ctx context.Context, m *redsync.Mutex) error {
+	return retryUntilSuccess(ctx, func() error {
 		if ok, err := m.UnlockContext(ctx); !ok && !errors.Is(err, redsync.ErrLockAlreadyExpired) {
 			return err
 		}
@@ -53,8 +54,8 @@ func release(ctx context.Context, m *redsync.Mutex) error {
 	})
 }
 
-// persist retries do until it succeeds or ctx ends.
-func persist(ctx context.Context, do func() error) error {
+// retryUntilSuccess retries do until it succeeds or ctx ends.
+func retryUntilSuccess(ctx context.Context, do func() error) error {
 	for {
 		err := do()
 		if err == nil || ctx.Err() != nil {
@@ -64,14 +65,14 @@ func persist(ctx context.Context, do func() error) error {
 	}
 }
 
-// addOne increments the counter with GET and SET, so that only the lock prevents lost updates.
-func (l locker) addOne(ctx context.Context) error {
+// increment increments the counter with GET and SET, so that only the lock prevents lost updates.
+func (l locker) increment(ctx context.Context) error {
 	m := l.lock("lock")
 	if err := m.LockContext(ctx); err != nil {
 		return err
 	}
 	var n int
-	if err := persist(ctx, func() (err error) {
+	if err := retryUntilSuccess(ctx, func() (err error) {
 		if n, err = l.client.Get(ctx, "counter").Int(); errors.Is(err, redis.Nil) {
 			return nil
 		}
@@ -79,21 +80,21 @@ func (l locker) addOne(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	if err := persist(ctx, func() error { return l.client.Set(ctx, "counter", n+1, 0).Err() }); err != nil {
+	if err := retryUntilSuccess(ctx, func() error { return l.client.Set(ctx, "counter", n+1, 0).Err() }); err != nil {
 		return err
 	}
-	return release(ctx, m)
+	return unlock(ctx, m)
 }
 
 // Workers increment a counter under a lock while leaders are killed, and no increment may be lost. A lock from before the failovers must
 // stay with its holder, who can extend and release it.
 func TestRedsyncThroughFailovers(t *testing.T) {
-	long.Test(t, "kills or stops leaders and waits for their successors in real time")
+	long.Test(t, "waits for failovers")
 	t.Parallel()
-	nodes := startMembers(t, 3, failover)
-	ctx, cancel := context.WithTimeout(context.Background(), 10*patience)
+	members := startMembers(t, 3, failover)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*waitTimeout)
 	defer cancel()
-	holder, other := newLocker(t, nodes), newLocker(t, nodes)
+	holder, other := newLocker(t, members), newLocker(t, members)
 	held := holder.lock("held")
 	if err := held.LockContext(ctx); err != nil {
 		t.Fatal(err)
@@ -103,7 +104,7 @@ func TestRedsyncThroughFailovers(t *testing.T) {
 	var working sync.WaitGroup
 	stop := make(chan struct{})
 	for range 4 {
-		worker := newLocker(t, nodes)
+		worker := newLocker(t, members)
 		working.Go(func() {
 			for {
 				select {
@@ -111,7 +112,7 @@ func TestRedsyncThroughFailovers(t *testing.T) {
 					return
 				default:
 				}
-				if err := worker.addOne(ctx); err != nil {
+				if err := worker.increment(ctx); err != nil {
 					t.Errorf("a worker failed: %v", err)
 					return
 				}
@@ -129,19 +130,19 @@ func TestRedsyncThroughFailovers(t *testing.T) {
 
 	awaitProgress("initially")
 	for range 2 {
-		leader, others := leaderOf(t, nodes)
-		leader.kill()
+		leader, others := awaitLeader(t, members)
+		leader.Kill()
 		awaitProgress("after the leader was killed")
 		wantLockHeld(t, other, "held")
 		eventually(t, "the holder extends its lock", func() bool { ok, _ := held.ExtendContext(ctx); return ok })
-		leader.restart()
-		settle(t, others[0], 3)
+		leader.Start()
+		awaitSettled(t, others[0], 3)
 	}
 	end()
-	same(t, strconv.FormatInt(counted.Load(), 10))(holder.client.Get(ctx, "counter").Result())
+	wantResult(t, strconv.FormatInt(counted.Load(), 10))(holder.client.Get(ctx, "counter").Result())
 	t.Log("counted to ", counted.Load())
 
-	if err := release(ctx, held); err != nil {
+	if err := unlock(ctx, held); err != nil {
 		t.Error("the holder cannot release its lock: ", err)
 	}
 	if err := other.lock("held").LockContext(ctx); err != nil {
@@ -165,8 +166,8 @@ func wantLockHeld(t *testing.T, l locker, name string) {
 // A client whose lock has expired gets errors, and cannot affect the lock's next holder.
 func TestRedsyncLostLocks(t *testing.T) {
 	t.Parallel()
-	nodes := []*server{startLarder(t)}
-	first, second := newLocker(t, nodes), newLocker(t, nodes)
+	members := []*nodes.Server{startLarder(t)}
+	first, second := newLocker(t, members), newLocker(t, members)
 	lost := first.NewMutex("lock", redsync.WithExpiry(200*time.Millisecond), redsync.WithTimeoutFactor(1000))
 	eventually(t, "the lock is acquired before it expires", func() bool { return lost.Lock() == nil })
 	eventually(t, "the lock expires", func() bool {
@@ -191,6 +192,6 @@ func TestRedsyncLostLocks(t *testing.T) {
 	if ok, err := lost.Unlock(); ok || !errors.As(err, &taken) {
 		t.Errorf("Unlock of another client's lock returned %v, %v, want ErrTaken", ok, err)
 	}
-	same(t, true)(next.Extend())
-	same(t, true)(next.Unlock())
+	wantResult(t, true)(next.Extend())
+	wantResult(t, true)(next.Unlock())
 }

@@ -12,7 +12,7 @@ import (
 // releasesWithBackups maps versions to their commits. 0.1.0 had no backups, and TestDataOfReleases covers its data.
 var releasesWithBackups = map[string]string{"0.2.0": "0156cee", "0.3.0": "1cb021de", "0.4.0": "416502cf", "0.5.0": "2e226dab", "0.6.0": "d12c8775", "0.7.0": "16cf45dc"}
 
-// moduleCommands and laterModuleCommands add the types of moduleReads to nodeCommands and behindCheckpoint.
+// moduleCommands and laterModuleCommands add the types of moduleReads to commandsBeforeCheckpoint and commandsAfterCheckpoint.
 const (
 	moduleCommands = `SELECT 0
 JSON.SET json $ "{\"a\":1.5,\"list\":[],\"gone\":null}"
@@ -37,17 +37,17 @@ TOPK.INCRBY top later:# 2#00 40
 TDIGEST.ADD digest -#.25 700`
 )
 
-// knowsCommand reports whether the server has a command.
-func knowsCommand(t testing.TB, conn *wire, name string) bool {
+// hasCommand reports whether the server has a command.
+func hasCommand(t testing.TB, conn *respConn, name string) bool {
 	t.Helper()
 	return strings.Contains(strings.ToUpper(conn.do(t, "COMMAND", "INFO", name)), name)
 }
 
-// sendKnown is like send, but omits the commands that the server does not have.
-func sendKnown(t *testing.T, conn *wire, lines string) {
+// runSupportedCommands is like runCommands, but omits the commands that the server does not have.
+func runSupportedCommands(t *testing.T, conn *respConn, lines string) {
 	t.Helper()
-	known := slices.DeleteFunc(strings.Split(lines, "\n"), func(line string) bool { return !knowsCommand(t, conn, strings.Fields(line)[0]) })
-	send(t, conn, strings.Join(known, "\n"))
+	known := slices.DeleteFunc(strings.Split(lines, "\n"), func(line string) bool { return !hasCommand(t, conn, strings.Fields(line)[0]) })
+	runCommands(t, conn, strings.Join(known, "\n"))
 }
 
 // TestDataAndBackupsOfReleases lets each release write a checkpoint and a backup, and a log after both. The data directory,
@@ -58,38 +58,32 @@ func TestDataAndBackupsOfReleases(t *testing.T) {
 		t.Run(version, func(t *testing.T) {
 			location := filepath.Join(t.TempDir(), "backups")
 			old := newMember(t, nil, "--backup-to", location, "--backup-log-interval", "1", "--backup-interval", "0")
-			old.program = releasedProgram(t, commit)
-			old.start()
-			runOld := func(args ...string) {
-				t.Helper()
-				if out, err := runTool(t, nil, old.program, args...); err != nil {
-					t.Fatalf("larder %s: %v\n%s", strings.Join(args, " "), err, out)
-				}
-			}
+			old.Program = releasedProgram(t, commit)
+			old.Start()
 			conn := connect(t, old)
-			sendKnown(t, conn, nodeCommands+"\n"+moduleCommands)
+			runSupportedCommands(t, conn, commandsBeforeCheckpoint+"\n"+moduleCommands)
 			conn.save(t)
-			runOld("backup", "now", "--addr", old.addr(), "--to", location)
-			sendKnown(t, conn, behindCheckpoint+"\n"+laterModuleCommands)
-			runOld("backup", "mark", "end", "--addr", old.addr())
+			mustRun(t, old.Program, "backup", "now", "--addr", old.Addr(), "--to", location)
+			runSupportedCommands(t, conn, commandsAfterCheckpoint+"\n"+laterModuleCommands)
+			mustRun(t, old.Program, "backup", "mark", "end", "--addr", old.Addr())
 
 			restored := newMember(t, nil)
-			restore := []string{"restore", location, "--dir", restored.dir, "--mark", "end"}
+			restore := []string{"restore", location, "--dir", restored.Dir, "--mark", "end"}
 			eventually(t, "the log is archived up to the restore point", func() bool {
-				_, err := runTool(t, nil, old.program, append(restore, "--dry-run")...)
+				_, err := runTool(old.Program, append(restore, "--dry-run")...)
 				return err == nil
 			})
 			want := formatListing(t, old)
-			old.kill()
+			old.Kill()
 			if version != "0.2.0" && !strings.Contains(want, "TDIS-TYPE") {
 				t.Fatalf("the release has not stored all types:\n%s", want)
 			}
 
 			t.Log("restoring the backup")
-			larderSays(t, restore...)
-			opensWith(t, restored, want)
+			mustRunLarder(t, restore...)
+			checkListingAcrossRestarts(t, restored, want)
 			t.Log("opening the data directory")
-			opensWith(t, newLarder(t, old.dir), want)
+			checkListingAcrossRestarts(t, newLarder(t, old.Dir), want)
 		})
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/damage"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -19,7 +20,7 @@ import (
 const releaseWithoutPatches = "2e226dab"
 
 // infoNumber returns a numeric field of INFO.
-func infoNumber(t *testing.T, conn *wire, field string) int {
+func infoNumber(t *testing.T, conn *respConn, field string) int {
 	_, rest, _ := strings.Cut(conn.do(t, "INFO", "everything"), "\n"+field+":")
 	text, _, _ := strings.Cut(rest, "\r\n")
 	n, err := strconv.Atoi(text)
@@ -31,19 +32,12 @@ func infoNumber(t *testing.T, conn *wire, field string) int {
 
 // startFullCache starts three nodes whose disks have no room for a second store, and writes until they evict. The first
 // leads.
-func startFullCache(t *testing.T, program string) (members []*server) {
-	for i := range 3 {
-		var first *server
-		if i > 0 {
-			first = members[0]
-		}
-		dir := filepath.Join(smallDisk(t, "120m"), "data")
-		m := newMember(t, first, "--dir", dir, "--maxmemory", "32mb", "--maxdisk", "96mb", "--maxmemory-policy", "allkeys-lru")
-		m.dir, m.program = dir, program
-		m.start()
-		members = append(members, m)
+func startFullCache(t *testing.T, program string) []*nodes.Server {
+	members := newMembers(t, program, 3, "--maxmemory", "32mb", "--maxdisk", "96mb", "--maxmemory-policy", "allkeys-lru")
+	for _, m := range members {
+		m.Dir = filepath.Join(smallDisk(t, "120m"), "data")
 	}
-	settle(t, members[0], 3)
+	formCluster(t, members)
 	conn := connect(t, members[0])
 	for i := 0; infoNumber(t, conn, "evicted_keys") == 0; i++ {
 		conn.want(t, "+OK\r\n", "SET", fmt.Sprint("key:", i), randomValue(50_000))
@@ -79,14 +73,14 @@ func TestFullCacheIsRepaired(t *testing.T) {
 		}
 	}
 	for _, c := range []struct {
-		name       string
-		damage     func(t *testing.T, dir string)
-		oldSources bool
-		whole      bool
+		name        string
+		damage      func(t *testing.T, dir string)
+		oldSources  bool
+		copiesStore bool
 	}{
 		{name: "a value file", damage: flipLargest("*.val")},
-		{name: "a store that cannot be opened", damage: removeManifests, whole: true},
-		{name: "sources of an earlier release", damage: flipLargest("*.val"), oldSources: true, whole: true},
+		{name: "a store that cannot be opened", damage: removeManifests, copiesStore: true},
+		{name: "sources of an earlier release", damage: flipLargest("*.val"), oldSources: true, copiesStore: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			program := larderProgram
@@ -95,20 +89,20 @@ func TestFullCacheIsRepaired(t *testing.T) {
 			}
 			members := startFullCache(t, program)
 			damaged := members[2]
-			damaged.terminate()
-			c.damage(t, filepath.Join(damaged.dir, "shard-1"))
-			damaged.program = larderProgram
-			damaged.restart()
+			damaged.Terminate()
+			c.damage(t, filepath.Join(damaged.Dir, "shard-1"))
+			damaged.Program = larderProgram
+			damaged.Start()
 			conn := connect(t, damaged)
 			eventually(t, "the replica is repaired", func() bool {
 				conn.do(t, "DEBUG", "DIGEST") // reads all records
 				return infoNumber(t, conn, "larder_repairs") > 0 && infoNumber(t, conn, "larder_damaged_replicas") == 0
 			})
 			transferred, size := infoNumber(t, conn, "larder_repair_bytes"), infoNumber(t, conn, "store_live_bytes")
-			if c.whole {
-				damaged.awaitLog(t, "deleting the damaged store")
+			if c.copiesStore {
+				damaged.AwaitOutput(t, "deleting the damaged store")
 			} else if transferred > size/20 {
-				t.Errorf("%d bytes were transferred for a store of %d", transferred, size)
+				t.Errorf("%d bytes were transferred, want at most 5%% of the store's %d", transferred, size)
 			}
 			leader := connect(t, members[0])
 			eventually(t, "the replicas are equal", func() bool {

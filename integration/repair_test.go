@@ -20,8 +20,8 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// noise returns incompressible text that depends only on the seed.
-func noise(seed, size int) string {
+// incompressibleText returns incompressible text that depends only on the seed.
+func incompressibleText(seed, size int) string {
 	b, rng := make([]byte, size), rand.New(rand.NewPCG(uint64(seed), 2))
 	for i := range b {
 		b[i] = byte(rng.Uint32())
@@ -29,7 +29,7 @@ func noise(seed, size int) string {
 	return string(b)
 }
 
-func flipIn(t *testing.T, dir string, values ...string) {
+func flipBitsInValues(t *testing.T, dir string, values ...string) {
 	t.Helper()
 	for _, value := range values {
 		if err := damage.Text(vfs.Default, damage.StoreFiles(vfs.Default, dir), value); err != nil {
@@ -38,18 +38,14 @@ func flipIn(t *testing.T, dir string, values ...string) {
 	}
 }
 
-// repair runs larder repair, and checks its result and that its output has all the texts.
-func repair(t *testing.T, s *server, succeeds bool, flags string, texts ...string) {
+// runRepair runs larder repair, and checks its result and that its output has all the texts.
+func runRepair(t *testing.T, s *nodes.Server, succeeds bool, flags string, texts ...string) {
 	t.Helper()
-	out, err := runTool(t, nil, larderProgram, append([]string{"repair", "--dir", s.dir}, strings.Fields(flags)...)...)
+	out, err := runTool(larderProgram, append([]string{"repair", "--dir", s.Dir}, strings.Fields(flags)...)...)
 	if (err == nil) != succeeds {
-		t.Fatalf("larder repair %s: %v\n%s", flags, err, out)
+		t.Fatalf("larder repair %s returned %v, want success=%t:\n%s", flags, err, succeeds, out)
 	}
-	for _, text := range texts {
-		if !strings.Contains(out, text) {
-			t.Errorf("larder repair %s does not print %q:\n%s", flags, text, out)
-		}
-	}
+	wantContains(t, out, texts...)
 }
 
 func TestDamagePage(t *testing.T) {
@@ -65,31 +61,29 @@ func TestRepairDropsLostAndDependentKeys(t *testing.T) {
 	s := startLarder(t)
 	conn := connect(t, s)
 	for i, key := range []string{"appended", "copied", "replaced", "intact"} {
-		conn.want(t, "+OK\r\n", "SET", key, noise(i, 400), "EX", "10000")
+		conn.want(t, "+OK\r\n", "SET", key, incompressibleText(i, 400), "EX", "10000")
 	}
 	for i := range 400 {
-		conn.want(t, ":1\r\n", "HSET", "large", strconv.Itoa(i), noise(100+i, 400))
+		conn.want(t, ":1\r\n", "HSET", "large", strconv.Itoa(i), incompressibleText(100+i, 400))
 	}
-	conn.want(t, ":1\r\n", "COPY", "large", "twin")
-	conn.want(t, ":1\r\n", "HDEL", "twin", "200")
+	conn.want(t, ":1\r\n", "COPY", "large", "clone")
+	conn.want(t, ":1\r\n", "HDEL", "clone", "200")
 	conn.save(t)
 	conn.want(t, ":401\r\n", "APPEND", "appended", "+")
 	conn.want(t, ":1\r\n", "COPY", "copied", "copy")
 	conn.want(t, "+OK\r\n", "SET", "replaced", "new")
-	s.kill()
-	flipIn(t, s.dir, noise(0, 400), noise(1, 400), noise(2, 400), noise(300, 400))
-	if out := s.refused(); !strings.Contains(out, "larder repair") || !strings.Contains(out, ".val") {
-		t.Errorf("the server names no file or no remedy:\n%s", out)
-	}
-	repair(t, s, false, "", `key "appended"`, `key "copied"`, `key "large"`, "--drop-lost")
-	repair(t, s, true, "--drop-lost", `dropped: database 0, key "copy"`)
-	repair(t, s, true, "", "shard 1: intact")
-	s.start()
+	s.Kill()
+	flipBitsInValues(t, s.Dir, incompressibleText(0, 400), incompressibleText(1, 400), incompressibleText(2, 400), incompressibleText(300, 400))
+	wantContains(t, s.WantRefusal(), "larder repair", ".val")
+	runRepair(t, s, false, "", `key "appended"`, `key "copied"`, `key "large"`, "--drop-lost")
+	runRepair(t, s, true, "--drop-lost", `dropped: database 0, key "copy"`)
+	runRepair(t, s, true, "", "shard 1: intact")
+	s.Start()
 	conn = connect(t, s)
 	conn.want(t, ":0\r\n", "EXISTS", "appended", "copied", "copy", "large")
 	conn.want(t, bulk("new"), "GET", "replaced")
-	conn.want(t, bulk(noise(3, 400)), "GET", "intact")
-	conn.want(t, bulk(noise(499, 400)), "HGET", "twin", "399")
+	conn.want(t, bulk(incompressibleText(3, 400)), "GET", "intact")
+	conn.want(t, bulk(incompressibleText(499, 400)), "HGET", "clone", "399")
 	if info := conn.do(t, "INFO", "keyspace"); !strings.Contains(info, "keys=3,expires=1,") {
 		t.Errorf("INFO keyspace is %s, want keys=3,expires=1", info)
 	}
@@ -103,28 +97,28 @@ func TestRepairOfTables(t *testing.T) {
 		s, backups := startLarder(t), t.TempDir()
 		conn := connect(t, s)
 		for i := range keys {
-			conn.want(t, "+OK\r\n", "SET", strconv.Itoa(i), noise(i, 40))
+			conn.want(t, "+OK\r\n", "SET", strconv.Itoa(i), incompressibleText(i, 40))
 		}
-		larderSays(t, "backup", "now", "--addr", s.addr(), "--to", backups)
-		s.terminate()
-		flipIn(t, s.dir, noise(7, 40))
+		mustRunLarder(t, "backup", "now", "--addr", s.Addr(), "--to", backups)
+		s.Terminate()
+		flipBitsInValues(t, s.Dir, incompressibleText(7, 40))
 		if restored {
-			repair(t, s, true, "--from "+backups, "unknown keys in slots", "no write is lost")
+			runRepair(t, s, true, "--from "+backups, "unknown keys in slots", "no write is lost")
 		} else {
-			repair(t, s, true, "--drop-lost", "unknown keys in slots")
+			runRepair(t, s, true, "--drop-lost", "unknown keys in slots")
 		}
-		s.start()
+		s.Start()
 		conn = connect(t, s)
 		left := 0
 		for i := range keys {
-			if reply := conn.do(t, "GET", strconv.Itoa(i)); reply == bulk(noise(i, 40)) {
+			if reply := conn.do(t, "GET", strconv.Itoa(i)); reply == bulk(incompressibleText(i, 40)) {
 				left++
 			} else if restored || reply != "$-1\r\n" {
 				t.Fatalf("key %d is %q, want its original value", i, reply)
 			}
 		}
 		if left < keys-200 {
-			t.Errorf("%d of %d keys are left after the loss of one block", left, keys)
+			t.Errorf("%d keys are left after the loss of one block, want at least %d", left, keys-200)
 		}
 		conn.want(t, fmt.Sprintf(":%d\r\n", left), "DBSIZE")
 	}
@@ -135,39 +129,37 @@ func TestRepairFromBackups(t *testing.T) {
 	t.Parallel()
 	s, backups := startLarder(t), t.TempDir()
 	conn := connect(t, s)
-	conn.want(t, "+OK\r\n", "SET", "key", noise(1, 400))
-	larderSays(t, "backup", "now", "--addr", s.addr(), "--to", backups)
+	conn.want(t, "+OK\r\n", "SET", "key", incompressibleText(1, 400))
+	mustRunLarder(t, "backup", "now", "--addr", s.Addr(), "--to", backups)
 	conn.want(t, "+OK\r\n", "SET", "logged", "after the backup")
-	s.kill()
-	for _, path := range damage.Files(vfs.Default, filepath.Join(s.dir, "shard-1"), "MANIFEST-*", "*.manifest.copy") {
+	s.Kill()
+	for _, path := range damage.Files(vfs.Default, filepath.Join(s.Dir, "shard-1"), "MANIFEST-*", "*.manifest.copy") {
 		if err := os.Truncate(path, 10); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if printed := s.refused(); !strings.Contains(printed, "larder repair") {
-		t.Errorf("the server names no remedy:\n%s", printed)
-	}
-	repair(t, s, false, "--drop-lost", "larder restore")
-	repair(t, s, true, "--from "+backups, "no write is lost")
-	s.start()
+	wantContains(t, s.WantRefusal(), "larder repair")
+	runRepair(t, s, false, "--drop-lost", "larder restore")
+	runRepair(t, s, true, "--from "+backups, "no write is lost")
+	s.Start()
 	conn = connect(t, s)
 	conn.want(t, bulk("after the backup"), "GET", "logged")
 
-	conn.want(t, "+OK\r\n", "SET", "key", noise(2, 400)) // no log is archived
+	conn.want(t, "+OK\r\n", "SET", "key", incompressibleText(2, 400)) // no log is archived
 	conn.save(t)
-	s.terminate()
-	flipIn(t, s.dir, noise(2, 400))
-	s.start()
-	for _, args := range [][]string{{"backup", "now", "--addr", s.addr(), "--to", t.TempDir()}, {"export", filepath.Join(t.TempDir(), "dump.rdb"), "--from", s.addr()}} {
-		if out, err := runTool(t, nil, larderProgram, args...); err == nil || !strings.Contains(out, ".val") {
-			t.Errorf("larder %s names no file: %v\n%s", args[0], err, out)
+	s.Terminate()
+	flipBitsInValues(t, s.Dir, incompressibleText(2, 400))
+	s.Start()
+	for _, args := range [][]string{{"backup", "now", "--addr", s.Addr(), "--to", t.TempDir()}, {"export", filepath.Join(t.TempDir(), "dump.rdb"), "--from", s.Addr()}} {
+		if out, err := runTool(larderProgram, args...); err == nil || !strings.Contains(out, ".val") {
+			t.Errorf("got %v and %q, want an error with %q", err, out, ".val")
 		}
 	}
-	s.terminate()
-	repair(t, s, false, "--from "+backups, "--accept-older")
-	repair(t, s, true, "--accept-older --from "+backups)
-	s.start()
-	connect(t, s).want(t, bulk(noise(1, 400)), "GET", "key")
+	s.Terminate()
+	runRepair(t, s, false, "--from "+backups, "--accept-older")
+	runRepair(t, s, true, "--accept-older --from "+backups)
+	s.Start()
+	connect(t, s).want(t, bulk(incompressibleText(1, 400)), "GET", "key")
 }
 
 // infoOfNode returns a field of a node's INFO.
@@ -184,43 +176,35 @@ func TestFlippedBitsOnTheLeaderUnderLoad(t *testing.T) {
 	const keys, size, clients = 600, 40_000, 4 // several times maxmemory
 	c := nodes.Start(t, nodes.Options{Binary: larderProgram, Count: 3, Metrics: true, Directives: []string{"--maxmemory", "9mb"}})
 	for i := range keys {
-		if _, err := c.Nodes[0].Command("SET", strconv.Itoa(i), noise(i, size)); err != nil {
+		if _, err := c.Nodes[0].Command("SET", strconv.Itoa(i), incompressibleText(i, size)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	var seen clientView
+	var stats loadStats
 	var load sync.WaitGroup
 	defer load.Wait()
-	defer seen.stop.Store(true)
+	defer stats.stop.Store(true)
 	for client := range clients {
 		load.Go(func() {
-			readAndCount(t, c.Nodes[client%len(c.Nodes)], "count:"+strconv.Itoa(client), keys, size, &seen)
+			readAndCount(t, c.Nodes[client%len(c.Nodes)], "count:"+strconv.Itoa(client), keys, size, &stats)
 		})
 	}
 	alerts := &alertRecorder{t: t, cluster: c, alert: "LarderReplicaIsDamaged", series: map[string]map[int]string{}}
-	awaitService := func() {
-		enough := seen.served.Load() + 200
-		awaitCondition(t, c, "clients are served", func() bool { alerts.scrapeIfDue(); return seen.served.Load() > enough || t.Failed() })
+	awaitProgress := func() {
+		enough := stats.served.Load() + 200
+		awaitCondition(t, c, "clients are served", func() bool { alerts.scrapeIfDue(); return stats.served.Load() > enough || t.Failed() })
 	}
-	awaitService()
+	awaitProgress()
 	alerts.expect(0)
 	var damaged []string
 	for round := range 3 {
-		var leader *nodes.Node
-		awaitCondition(t, c, "a node leads", func() bool {
-			for _, leader = range c.Nodes {
-				if leader.IsLeader() {
-					return true
-				}
-			}
-			return false
-		})
+		leader := awaitLeadingNode(t, c, nil)
 		repairs := infoOfNode(leader, "larder_repairs")
 		if _, err := leader.Command("SAVE"); err != nil {
 			t.Fatal(err)
 		}
 		for i := round; i < keys; i += keys / 5 {
-			flipIn(t, leader.Dir, noise(i, size)[:64])
+			flipBitsInValues(t, leader.Dir, incompressibleText(i, size)[:64])
 		}
 		if round == 2 {
 			if out, err := c.RunCLI(time.Minute, "backup", "now", "--addr", leader.Addr(), "--to", t.TempDir()); err != nil {
@@ -236,14 +220,14 @@ func TestFlippedBitsOnTheLeaderUnderLoad(t *testing.T) {
 			damaged = append(damaged, leader.Name())
 		}
 		alerts.expect(0, damaged...)
-		awaitService()
+		awaitProgress()
 	}
 	if err := c.AwaitIntact(3 * time.Minute); err != nil { // `larder cluster scrub` compares the digests under load
 		t.Fatal(c.WithLogs(err))
 	}
-	seen.stop.Store(true)
+	stats.stop.Store(true)
 	load.Wait()
-	t.Logf("%d pipelines were served, and %d met a failover", seen.served.Load(), seen.failed.Load())
+	t.Logf("%d pipelines were served, and %d failed in a failover", stats.served.Load(), stats.failed.Load())
 	alerts.expect(16 * time.Minute)
 	t.Run("alert", alerts.check)
 	if _, err := c.AwaitSameData(); err != nil || c.ExitError() != nil {
@@ -260,22 +244,22 @@ func awaitCondition(t *testing.T, c *nodes.Cluster, what string, cond func() boo
 	}
 }
 
-// clientView is shared by the clients of a test.
-type clientView struct {
+// loadStats is shared by the clients of a test.
+type loadStats struct {
 	stop           atomic.Bool
 	served, failed atomic.Int64 // pipelines
 }
 
 // readAndCount reads random keys and increments a counter through a node until it is stopped. It accepts only the right
 // replies, and the errors of a failover. Its connection must stay open.
-func readAndCount(t *testing.T, n *nodes.Node, counter string, keys, size int, seen *clientView) {
+func readAndCount(t *testing.T, n *nodes.Node, counter string, keys, size int, stats *loadStats) {
 	conn, err := n.Dial(time.Minute)
 	if err != nil {
 		t.Error(err)
 		return
 	}
 	defer conn.Close()
-	for acknowledged, unknown := 0, 0; !seen.stop.Load(); {
+	for acknowledged, unknown := 0, 0; !stats.stop.Load(); {
 		key := rand.IntN(keys)
 		replies, err := conn.Do(time.Minute, []string{"GET", strconv.Itoa(key)}, []string{"INCR", counter})
 		if err != nil {
@@ -284,21 +268,21 @@ func readAndCount(t *testing.T, n *nodes.Node, counter string, keys, size int, s
 		}
 		for _, r := range replies {
 			if code, _, _ := strings.Cut(r.Text, " "); r.IsError() && code != "TRYAGAIN" && code != "INDETERMINATE" && code != "CLUSTERDOWN" {
-				t.Errorf("%s: %s", n.Name(), r.Text)
+				t.Errorf("%s returned %s, want no error other than those of a failover", n.Name(), r.Text)
 			}
 		}
 		if slices.ContainsFunc(replies, nodes.Reply.IsError) {
-			seen.failed.Add(1)
+			stats.failed.Add(1)
 		} else {
-			seen.served.Add(1)
+			stats.served.Add(1)
 		}
-		if !replies[0].IsError() && replies[0].Text != noise(key, size) {
-			t.Errorf("key %d has a wrong value", key)
+		if !replies[0].IsError() && replies[0].Text != incompressibleText(key, size) {
+			t.Errorf("key %d is %s, want %s", key, shorten(replies[0].Text), shorten(incompressibleText(key, size)))
 		}
 		if count, _ := strconv.Atoi(replies[1].Text); replies[1].IsError() {
 			unknown++
 		} else if count <= acknowledged || count > acknowledged+unknown+1 {
-			t.Errorf("%s is %d after %d and %d unknown increments", counter, count, acknowledged, unknown)
+			t.Errorf("%s is %d, want %d to %d", counter, count, acknowledged+1, acknowledged+unknown+1)
 			return
 		} else {
 			acknowledged, unknown = count, 0

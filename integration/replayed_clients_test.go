@@ -28,7 +28,7 @@ type rawConn struct {
 
 // dialRaw connects and sends a handshake as one pipeline. It returns all replies, which may be errors, as one text.
 func dialRaw(addr string, handshake ...string) (c *rawConn, replies string, err error) {
-	conn, err := net.DialTimeout("tcp", addr, patience)
+	conn, err := net.DialTimeout("tcp", addr, waitTimeout)
 	if err != nil {
 		return nil, "", err
 	}
@@ -36,7 +36,7 @@ func dialRaw(addr string, handshake ...string) (c *rawConn, replies string, err 
 	_, err = c.Write([]byte(redistest.Pipeline(strings.Join(handshake, "\n"))))
 	for i := 0; i < len(handshake) && err == nil; i++ {
 		var reply string
-		reply, err = c.read(patience)
+		reply, err = c.read(waitTimeout)
 		replies += reply
 	}
 	if err != nil {
@@ -61,7 +61,7 @@ func (c *rawConn) do(args ...string) ([]string, error) {
 	if _, err := c.Write([]byte(redistest.Encode(args...))); err != nil {
 		return nil, err
 	}
-	reply, err := c.read(patience)
+	reply, err := c.read(waitTimeout)
 	if err == nil && reply[0] == '-' {
 		err = errors.New(strings.TrimSpace(reply[1:]))
 	}
@@ -78,15 +78,15 @@ func stringsOf(reply string) (list []string) {
 	return list
 }
 
-// reconnecting returns a keeper that calls connect at first, and after each error.
-func reconnecting(t *testing.T, name string, connect func() (*rawConn, error)) keeper {
+// newReconnectingClient returns a kvClient that calls connect at first, and after each error.
+func newReconnectingClient(t *testing.T, name string, connect func() (*rawConn, error)) kvClient {
 	var c *rawConn
 	t.Cleanup(func() {
 		if c != nil {
 			_ = c.Close()
 		}
 	})
-	return driverKeeper(name, func(words ...string) (_ string, err error) {
+	return newDriverClient(name, func(words ...string) (_ string, err error) {
 		if c == nil {
 			if c, err = connect(); err != nil {
 				time.Sleep(10 * time.Millisecond)
@@ -110,7 +110,7 @@ func dotnetConnect(addr string) (*rawConn, error) {
 	case err != nil:
 		return nil, err
 	case !strings.Contains(replies, "\nredis_mode:standalone\r") || !strings.HasSuffix(replies, redistest.Bulk("tracer")):
-		err = fmt.Errorf("%w: the handshake gets %q", errWrong, replies)
+		err = fmt.Errorf("%w: the handshake returned %q", errWrongReply, replies)
 	case !strings.Contains(replies, "\nrole:master\r"):
 		err = errNotMaster
 	default:
@@ -129,7 +129,7 @@ func dotnetDiscover(sentinel string) (master string, err error) {
 	}
 	defer c.Close()
 	if !strings.Contains(replies, "\nredis_mode:sentinel\r") || !strings.HasSuffix(replies, "+PONG\r\n") {
-		return "", fmt.Errorf("%w: the Sentinel's handshake gets %q", errWrong, replies)
+		return "", fmt.Errorf("%w: the Sentinel's handshake returned %q", errWrongReply, replies)
 	}
 	for _, query := range []string{"SENTINELS", "REPLICAS"} {
 		if _, err := c.do("SENTINEL", query, "mymaster"); err != nil {
@@ -140,9 +140,9 @@ func dotnetDiscover(sentinel string) (master string, err error) {
 	return strings.Join(address, ":"), err
 }
 
-func dotnetWithSentinels(t *testing.T, sentinels []string) keeper {
+func dotnetWithSentinels(t *testing.T, sentinels []string) kvClient {
 	next := 0
-	return reconnecting(t, "dotnet-sentinel", func() (*rawConn, error) {
+	return newReconnectingClient(t, "dotnet-sentinel", func() (*rawConn, error) {
 		next++
 		master, err := dotnetDiscover(sentinels[next%len(sentinels)])
 		if err != nil {
@@ -179,7 +179,7 @@ func jedisListen(ctx context.Context, sentinel string, master *atomic.Value) {
 	}
 }
 
-func jedisWithSentinels(t *testing.T, sentinels []string) keeper {
+func jedisWithSentinels(t *testing.T, sentinels []string) kvClient {
 	var master atomic.Value
 	var listeners sync.WaitGroup
 	t.Cleanup(listeners.Wait)
@@ -195,14 +195,14 @@ func jedisWithSentinels(t *testing.T, sentinels []string) keeper {
 		})
 	}
 	eventually(t, "a Sentinel names the master", func() bool { return master.Load() != nil })
-	return reconnecting(t, "jedis", func() (*rawConn, error) {
+	return newReconnectingClient(t, "jedis", func() (*rawConn, error) {
 		c, _, err := dialRaw(fmt.Sprint(master.Load()), jedisHandshake...)
 		return c, err
 	})
 }
 
 func TestDotnetAndJedisCommandsThroughFailovers(t *testing.T) {
-	long.Test(t, "kills leaders and waits for their successors in real time")
+	long.Test(t, "waits for failovers")
 	c := startManualCluster(t, false)
 	for _, addr := range c.addrs(primaryPortOffset) {
 		conn, err := dotnetConnect(addr)
@@ -211,6 +211,6 @@ func TestDotnetAndJedisCommandsThroughFailovers(t *testing.T) {
 		}
 		_ = conn.Close()
 	}
-	throughFailovers(t, c.nodes, dotnetWithSentinels(t, c.addrs(sentinelPortOffset)), jedisWithSentinels(t, c.addrs(sentinelPortOffset)),
-		reconnecting(t, "dotnet-balanced", func() (*rawConn, error) { return dotnetConnect(c.balancer) }))
+	runThroughFailovers(t, c.members, dotnetWithSentinels(t, c.addrs(sentinelPortOffset)), jedisWithSentinels(t, c.addrs(sentinelPortOffset)),
+		newReconnectingClient(t, "dotnet-balanced", func() (*rawConn, error) { return dotnetConnect(c.balancer) }))
 }

@@ -29,8 +29,8 @@ func TestReplicaMoveSurvivesKills(t *testing.T) {
 	long.Test(t, "kills processes at random for many seconds")
 	t.Parallel()
 	c := startSharded(t, nodes.Options{Count: 4, Failover: true, Replicas: 3, Directives: []string{"--replace-after", "60"}}, 2)
-	c.fill(movedKeys)
-	c.load(8)
+	c.fill(staticKeys)
+	c.startWriters(8)
 	r := c.awaitSettled()
 	var all []cluster.NodeID
 	for _, n := range r.Nodes {
@@ -40,7 +40,7 @@ func TestReplicaMoveSurvivesKills(t *testing.T) {
 		held := replicasOf(&r)[1]
 		spare := slices.DeleteFunc(slices.Clone(all), func(id cluster.NodeID) bool { return slices.Contains(held, id) })[0]
 		from := held[c.rng.IntN(len(held))]
-		c.mustOrder("move-shard", "--shard", "1", "--from", string(from), "--to", string(spare))
+		c.mustClusterCLI("move-shard", "--shard", "1", "--from", string(from), "--to", string(spare))
 		time.Sleep(time.Duration(c.rng.IntN(300)) * time.Millisecond) // reaches a random step of the move
 		victim := c.Nodes[c.rng.IntN(len(c.Nodes))]
 		victim.Kill()
@@ -50,10 +50,10 @@ func TestReplicaMoveSurvivesKills(t *testing.T) {
 		}
 		r = c.awaitSettled()
 		if now := replicasOf(&r)[1]; slices.Contains(now, from) || !slices.Contains(now, spare) {
-			t.Errorf("after a move from %s to %s, the replicas are on %v", from, spare, now)
+			t.Errorf("the replicas are on %v, want %s in place of %s", now, spare, from)
 		}
 	}
-	c.check(movedKeys, 0, true)
+	c.verify(staticKeys, 0, true)
 }
 
 // When a fourth node joins, about a quarter of the replicas move, all of them to the new node.
@@ -62,13 +62,13 @@ func TestFourthNodeReceivesReplicas(t *testing.T) {
 	t.Parallel()
 	const shards = 16
 	c := startSharded(t, nodes.Options{Count: 3, SpareNodes: 1}, shards)
-	c.fill(movedKeys)
-	c.load(4)
+	c.fill(staticKeys)
+	c.startWriters(4)
 	r := c.awaitSettled()
 	before := replicasOf(&r)
 	c.Join(t)
-	c.await("the fourth node has joined", func(r *cluster.Report) bool { return len(r.Nodes) == 4 })
-	r = c.await("the replicas have moved", func(r *cluster.Report) bool { return r.Settled && r.Nodes[3].Replicas > 0 })
+	c.awaitStatus("the fourth node has joined", func(r *cluster.Report) bool { return len(r.Nodes) == 4 })
+	r = c.awaitStatus("the replicas have moved", func(r *cluster.Report) bool { return r.Settled && r.Nodes[3].Replicas > 0 })
 	moved := 0
 	for shard, now := range replicasOf(&r) {
 		removed, added := 0, 0
@@ -81,7 +81,7 @@ func TestFourthNodeReceivesReplicas(t *testing.T) {
 			if !slices.Contains(before[shard], id) {
 				added++
 				if id != r.Nodes[3].ID {
-					t.Errorf("a replica of shard %d moved to an old node", shard)
+					t.Errorf("a replica of shard %d moved to %s, want the new node %s", shard, id, r.Nodes[3].ID)
 				}
 			}
 		}
@@ -93,5 +93,5 @@ func TestFourthNodeReceivesReplicas(t *testing.T) {
 	if moved == 0 || moved > 3*shards/2 { // the planner's unit tests check the exact number
 		t.Errorf("%d of %d replicas moved, want about a quarter", moved, 3*shards)
 	}
-	c.check(movedKeys, 0, false)
+	c.verify(staticKeys, 0, false)
 }

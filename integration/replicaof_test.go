@@ -4,19 +4,20 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
 // With REPLICAOF, the server follows a redis-server, resumes after a kill, and takes over on REPLICAOF NO ONE.
 func TestReplicaOf(t *testing.T) {
 	t.Parallel()
-	old := startRedis(t, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
+	old := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
 	from := connect(t, old)
 	from.want(t, "+OK\r\n", "CONFIG", "SET", "requirepass", "secret")
 	from.want(t, "+OK\r\n", "DEBUG", "POPULATE", "20000", "key", "100")
 	larder := startLarder(t)
 	to := connect(t, larder)
-	host, port, _ := strings.Cut(old.addr(), ":")
+	host, port, _ := strings.Cut(old.Addr(), ":")
 
 	var got string
 	eventually(t, "REPLICAOF is refused", func() bool { // it returns OK if the outcome is still unknown after a few seconds
@@ -32,7 +33,7 @@ func TestReplicaOf(t *testing.T) {
 	if got := to.do(t, "REPLICAOF", host, "1"); !strings.HasPrefix(got, "-ERR this server is replicating ") {
 		t.Errorf("REPLICAOF with a second source returned %q, want an error", got)
 	}
-	awaitWord(t, from, to, "first")
+	awaitMarker(t, from, to, "first")
 	info := to.do(t, "INFO", "replication")
 	for _, want := range []string{"role:slave", "master_host:" + host, "master_port:" + port, "master_link_status:up", "master_sync_in_progress:0"} {
 		if !strings.Contains(info, "\r\n"+want+"\r\n") {
@@ -43,34 +44,34 @@ func TestReplicaOf(t *testing.T) {
 		t.Errorf("a client's write returned %q, want READONLY", got)
 	}
 
-	larder.kill()
+	larder.Kill()
 	from.want(t, ":1\r\n", "INCR", "counter")
-	larder.start()
+	larder.Start()
 	to = connect(t, larder)
 	to.want(t, "+OK\r\n", "CONFIG", "SET", "masterauth", "secret")
-	awaitWord(t, from, to, "second")
+	awaitMarker(t, from, to, "second")
 	to.want(t, bulk("1"), "GET", "counter")
 
 	to.want(t, "+OK\r\n", "REPLICAOF", "NO", "ONE")
 	to.want(t, "+OK\r\n", "SET", "mine", "1")
 	to.want(t, ":1\r\n", "DEL", "mine")
 	to.want(t, "*2\r\n"+bulk("import-mode")+bulk("no"), "CONFIG", "GET", "import-mode")
-	awaitSame(t, from, to)
+	awaitSameDigest(t, from, to)
 }
 
 // The server can take over from a dead source, even after it has itself been restarted.
 func TestReplicaOfNoOneWithDeadSource(t *testing.T) {
 	t.Parallel()
-	old := startRedis(t, "--repl-diskless-sync-delay", "0")
+	old := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0")
 	from := connect(t, old)
 	larder := startLarder(t)
 	to := connect(t, larder)
-	host, port, _ := strings.Cut(old.addr(), ":")
+	host, port, _ := strings.Cut(old.Addr(), ":")
 	to.want(t, "+OK\r\n", "REPLICAOF", host, port)
-	awaitWord(t, from, to, "last")
-	old.kill()
-	larder.kill()
-	larder.start()
+	awaitMarker(t, from, to, "last")
+	old.Kill()
+	larder.Kill()
+	larder.Start()
 	to = connect(t, larder)
 	if got := to.do(t, "SET", "mine", "1"); !strings.HasPrefix(got, "-READONLY") {
 		t.Errorf("a client's write returned %q, want READONLY", got)
@@ -82,18 +83,18 @@ func TestReplicaOfNoOneWithDeadSource(t *testing.T) {
 }
 
 // startRetrying returns a connection to a server whose REPLICAOF job waits to retry a dead source.
-func startRetrying(t *testing.T) *wire {
+func startRetrying(t *testing.T) *respConn {
 	t.Helper()
-	old := startRedis(t, "--repl-diskless-sync-delay", "0")
+	old := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0")
 	larder := startLarder(t)
 	to := connect(t, larder)
-	host, port, _ := strings.Cut(old.addr(), ":")
+	host, port, _ := strings.Cut(old.Addr(), ":")
 	to.want(t, "+OK\r\n", "REPLICAOF", host, port)
-	awaitWord(t, connect(t, old), to, "last")
-	old.kill()
-	larder.kill()
-	larder.start()
-	larder.awaitLog(t, "replication from the source failed")
+	awaitMarker(t, connect(t, old), to, "last")
+	old.Kill()
+	larder.Kill()
+	larder.Start()
+	larder.AwaitOutput(t, "replication from the source failed")
 	return connect(t, larder)
 }
 
@@ -113,10 +114,10 @@ func TestFlushAllAbandonsReplicaOfBetweenRetries(t *testing.T) {
 // A new REPLICAOF replaces an abandoned one, even if the old job has not yet noticed the FLUSHALL.
 func TestReplicaOfReplacesAbandonedImport(t *testing.T) {
 	t.Parallel()
-	other := startRedis(t, "--repl-diskless-sync-delay", "0")
-	host, port, _ := strings.Cut(other.addr(), ":")
+	other := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0")
+	host, port, _ := strings.Cut(other.Addr(), ":")
 	to := startRetrying(t)
 	to.want(t, "+OK\r\n", "FLUSHALL")
 	to.want(t, "+OK\r\n", "REPLICAOF", host, port)
-	awaitWord(t, connect(t, other), to, "next")
+	awaitMarker(t, connect(t, other), to, "next")
 }

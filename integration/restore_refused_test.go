@@ -21,10 +21,10 @@ func TestInvalidRestoresAreRefused(t *testing.T) {
 	long.Test(t, "starts several processes for each refusal")
 	location := filepath.Join(t.TempDir(), "location")
 	s := newMember(t, nil)
-	s.start()
-	tell(t, s, "greeting", "hello")
-	larderSays(t, "backup", "now", "--addr", s.addr(), "--to", location)
-	s.kill()
+	s.Start()
+	mustSet(t, s, "greeting", "hello")
+	mustRunLarder(t, "backup", "now", "--addr", s.Addr(), "--to", location)
+	s.Kill()
 	parts, err := filepath.Glob(filepath.Join(location, "*", "backups", "*", "shard-1", "*.part"))
 	if err != nil || len(parts) != 1 {
 		t.Fatalf("the backup has the parts %v (%v), want exactly one", parts, err)
@@ -86,20 +86,20 @@ func TestInvalidRestoresAreRefused(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			restored := newMember(t, nil, "--restore-from", c.location)
 			if c.dir != "" {
-				restored.dir = c.dir
+				restored.Dir = c.dir
 			}
-			out, err := runTool(t, nil, larderProgram, "restore", c.location, "--dir", restored.dir)
+			out, err := runTool(larderProgram, "restore", c.location, "--dir", restored.Dir)
 			for _, want := range c.want {
 				if err == nil || !strings.Contains(out, want) || strings.Contains(out, "a secret") {
 					t.Errorf("restore returned %v, want an error with %q and without the secret: %s", err, want, out)
 				}
 			}
-			left, err := os.ReadDir(restored.dir)
+			left, err := os.ReadDir(restored.Dir)
 			if err != nil || c.dir == "" && len(left) > 0 || c.dir != "" && len(left) != 1 {
 				t.Errorf("the directory contains %v (%v), want it unchanged", left, err)
 			}
 			if c.dir == "" {
-				if printed := restored.refused(); !strings.Contains(printed, c.want[0]) {
+				if printed := restored.WantRefusal(); !strings.Contains(printed, c.want[0]) {
 					t.Errorf("the server's error does not contain %q: %s", c.want[0], printed)
 				}
 			}

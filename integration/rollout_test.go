@@ -5,6 +5,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -15,22 +16,22 @@ func TestDiskLostDuringUpgrade(t *testing.T) {
 	for upgraded := range 2 {
 		t.Run(fmt.Sprint(upgraded, " nodes upgraded"), func(t *testing.T) {
 			members := startReleasedCluster(t, releasedCommit)
-			if err := clientOf(t, members[0]).Set(t.Context(), "k", "v", 0).Err(); err != nil {
+			if err := newClient(t, members[0]).Set(t.Context(), "k", "v", 0).Err(); err != nil {
 				t.Fatal(err)
 			}
-			for done, m := range []*server{members[2], members[1], members[0]} {
-				m.terminate()
+			for done, m := range []*nodes.Server{members[2], members[1], members[0]} {
+				m.Terminate()
 				if done == upgraded {
-					if err := os.RemoveAll(m.dir); err != nil {
+					if err := os.RemoveAll(m.Dir); err != nil {
 						t.Fatal(err)
 					}
 				}
-				m.program = larderProgram
-				m.restart()
-				settle(t, m, 3)
-				awaitLevels(t, m, done+1)
+				m.Program = larderProgram
+				m.Start()
+				awaitSettled(t, m, 3)
+				awaitUpgraded(t, m, done+1)
 			}
-			if got := asked(t, members[2-upgraded], "GET", "k"); got != "v" {
+			if got := replyText(t, members[2-upgraded], "GET", "k"); got != "v" {
 				t.Errorf("GET k = %q, want v", got)
 			}
 		})
@@ -41,17 +42,14 @@ func TestDiskLostDuringUpgrade(t *testing.T) {
 func TestClusterSecretRotation(t *testing.T) {
 	long.Test(t, "restarts every node of a cluster twice")
 	members := startMembers(t, 3)
-	for _, previous := range []string{clusterSecret, ""} {
+	for _, previous := range []string{nodes.ClusterSecret, ""} {
 		for _, m := range members {
-			m.terminate()
-			args := m.args
-			m.args = func(port int) []string {
-				return append(args(port), "--cluster-secret", "renewed", "--cluster-secret-previous", previous)
-			}
-			m.restart()
-			settle(t, m, 3)
-			for i, through := range members {
-				if err := clientOf(t, through).Incr(t.Context(), "n").Err(); err != nil {
+			m.Terminate()
+			m.Directives = append(m.Directives, "--cluster-secret", "renewed", "--cluster-secret-previous", previous)
+			m.Start()
+			awaitSettled(t, m, 3)
+			for i, via := range members {
+				if err := newClient(t, via).Incr(t.Context(), "n").Err(); err != nil {
 					t.Errorf("a write through node %d: %v", i, err)
 				}
 			}

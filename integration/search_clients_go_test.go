@@ -17,7 +17,7 @@ func TestGoRedisSearch(t *testing.T) {
 	for _, protocol := range []int{2, 3} {
 		t.Run(fmt.Sprint("RESP", protocol), func(t *testing.T) {
 			t.Parallel()
-			client := redis.NewClient(&redis.Options{Addr: startLarder(t).addr(), Protocol: protocol})
+			client := redis.NewClient(&redis.Options{Addr: startLarder(t).Addr(), Protocol: protocol})
 			defer client.Close()
 			checkGoRedisSearch(t, client)
 		})
@@ -25,7 +25,7 @@ func TestGoRedisSearch(t *testing.T) {
 	t.Run("cluster", func(t *testing.T) {
 		t.Parallel()
 		s := startLarder(t, "--cluster-enabled", "yes", "--shards", "3")
-		client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{s.addr()}})
+		client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{s.Addr()}})
 		defer client.Close()
 		checkGoRedisSearch(t, client)
 	})
@@ -34,7 +34,7 @@ func TestGoRedisSearch(t *testing.T) {
 // TestLegacyDropIndex sends the commands with which redis-py 4 drops an index.
 func TestLegacyDropIndex(t *testing.T) {
 	t.Parallel()
-	client := redis.NewClient(&redis.Options{Addr: startLarder(t).addr()})
+	client := redis.NewClient(&redis.Options{Addr: startLarder(t).Addr()})
 	defer client.Close()
 	for option, want := range map[string]int64{"KEEPDOCS": 1, "": 0} {
 		createGoRedisProducts(t, client)
@@ -96,7 +96,7 @@ func checkGoRedisChanges(t *testing.T, client redis.UniversalClient) {
 		t.Errorf("FT.HYBRID = %+v, %v; want %s", result, err, want)
 	}
 	if plan, err := client.FTExplain(ctx, "shop", "@color:{red}").Result(); err != nil || plan != "TAG:@color {\n  red\n}\n" {
-		t.Errorf("FT.EXPLAIN = %q, %v", plan, err)
+		t.Errorf("FT.EXPLAIN = %q, %v; want the plan of a tag query", plan, err)
 	}
 	if options, err := client.FTConfigGet(ctx, "MINPREFIX").Result(); err != nil || options["MINPREFIX"] != "2" {
 		t.Errorf("FT.CONFIG GET = %v, %v; want MINPREFIX 2", options, err)

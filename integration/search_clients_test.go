@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -31,9 +32,9 @@ func TestRedisVLInCluster(t *testing.T) {
 	runRedisVL(t, python, "cluster", startMembers(t, 3, "--cluster-enabled", "yes", "--shards", "3")[0])
 }
 
-func runRedisVL(t *testing.T, python, mode string, s *server) {
+func runRedisVL(t *testing.T, python, mode string, s *nodes.Server) {
 	t.Helper()
-	if out, err := runTool(t, nil, python, "testdata/search/redisvl_suite.py", mode, s.addr()); err != nil {
+	if out, err := runTool(python, "testdata/search/redisvl_suite.py", mode, s.Addr()); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
@@ -44,7 +45,7 @@ func TestRedisOM(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(modules, "redis-om")); err != nil {
 		t.Skip("Redis OM is not installed: set LARDER_IOREDIS to a directory whose node_modules has it")
 	}
-	if out, err := runTool(t, nil, "env", "NODE_PATH="+modules, "node", "testdata/search/redis_om.js", startLarder(t).addr()); err != nil {
+	if out, err := runTool("env", "NODE_PATH="+modules, "node", "testdata/search/redis_om.js", startLarder(t).Addr()); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -47,7 +48,7 @@ func fillNumbered(t *testing.T, c redis.Cmdable, first, end int) {
 	})
 }
 
-// addNumbered writes and counts more documents. After appendNumbered, that settles the outcome of its last write.
+// addNumbered writes and counts more documents. After appendNumbered, that determines the outcome of its last write.
 func addNumbered(t *testing.T, c redis.Cmdable, count *atomic.Int64, more int) {
 	t.Helper()
 	first := int(count.Load())
@@ -57,7 +58,7 @@ func addNumbered(t *testing.T, c redis.Cmdable, count *atomic.Int64, more int) {
 
 // searchClientOf returns a RESP2 client that does not retry.
 func searchClientOf(t *testing.T, addr string) *redis.Client {
-	c := redis.NewClient(&redis.Options{Addr: addr, Protocol: 2, MaxRetries: -1, ReadTimeout: patience})
+	c := redis.NewClient(&redis.Options{Addr: addr, Protocol: 2, MaxRetries: -1, ReadTimeout: waitTimeout})
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }
@@ -99,12 +100,12 @@ func searchNumbered(t *testing.T, c *redis.Client, acknowledged int) (count int,
 	}
 	for n, key := range keys {
 		if n < acknowledged && key != numberedKey(n) || n > 0 && key == keys[n-1] {
-			t.Errorf("%s: result %d of %d is %s", c.Options().Addr, n, len(keys), key)
+			t.Errorf("%s: result %d of %d is %s, want %s", c.Options().Addr, n, len(keys), key, numberedKey(n))
 			break
 		}
 	}
 	if total != len(keys) || total < acknowledged {
-		t.Errorf("%s: got %d results and a total of %d, after %d writes", c.Options().Addr, len(keys), total, acknowledged)
+		t.Errorf("%s: got %d results and a total of %d, want equal numbers of at least %d", c.Options().Addr, len(keys), total, acknowledged)
 	}
 	return total, nil
 }
@@ -176,18 +177,18 @@ func searchContinuously(t *testing.T, addrs []string, count *atomic.Int64) (stop
 	return stop
 }
 
-func awaitMore(t *testing.T, count *atomic.Int64, more int64) {
+func awaitDocuments(t *testing.T, count *atomic.Int64, more int64) {
 	t.Helper()
 	target := count.Load() + more
 	eventually(t, "more documents are written", func() bool { return count.Load() >= target })
 }
 
 // wantNoRebuild fails the test if a server's current process has discarded its indexes.
-func wantNoRebuild(t *testing.T, s *server) {
+func wantNoRebuild(t *testing.T, s *nodes.Server) {
 	t.Helper()
-	for line := range strings.Lines(s.output.String()) {
+	for line := range strings.Lines(s.Output()) {
 		if strings.Contains(line, "search indexes") {
-			t.Errorf("%s logged: %s", s.addr(), line)
+			t.Errorf("%s logged %q, want no rebuild of its indexes", s.Addr(), line)
 		}
 	}
 }
@@ -195,7 +196,7 @@ func wantNoRebuild(t *testing.T, s *server) {
 func TestSearchAfterKill(t *testing.T) {
 	long.Test(t, "kills a server under load")
 	s := startLarder(t, "--checkpoint-log-bytes", "1mb")
-	c := searchClientOf(t, s.addr())
+	c := searchClientOf(t, s.Addr())
 	mustCreateNumbered(t, c)
 	var count atomic.Int64
 	for round := range 5 {
@@ -204,41 +205,41 @@ func TestSearchAfterKill(t *testing.T) {
 		if round == 1 {
 			connect(t, s).save(t)
 		}
-		awaitMore(t, &count, 100)
-		s.kill()
+		awaitDocuments(t, &count, 100)
+		s.Kill()
 		stop()
-		s.restart()
-		stored := int(searchClientOf(t, s.addr()).DBSize(t.Context()).Val())
+		s.Start()
+		stored := int(searchClientOf(t, s.Addr()).DBSize(t.Context()).Val())
 		if acknowledged := int(count.Load()); stored < acknowledged {
-			t.Fatalf("got %d keys after %d were acknowledged", stored, acknowledged)
+			t.Fatalf("got %d keys, want at least the acknowledged %d", stored, acknowledged)
 		}
-		wantNumbered(t, s.addr(), stored)
+		wantNumbered(t, s.Addr(), stored)
 		wantNoRebuild(t, s)
 	}
 }
 
 func TestSearchThroughFailovers(t *testing.T) {
-	long.Test(t, "kills leaders and waits for their successors")
+	long.Test(t, "waits for failovers")
 	members := startMembers(t, 3, failover)
-	_, followers := leaderOf(t, members)
-	mustCreateNumbered(t, searchClientOf(t, followers[0].addr()))
+	_, followers := awaitLeader(t, members)
+	mustCreateNumbered(t, searchClientOf(t, followers[0].Addr()))
 	var count atomic.Int64
 	stopSearching := searchContinuously(t, addrsOf(members), &count)
 	for range 3 {
-		leader, followers := leaderOf(t, members)
-		stop := appendNumbered(t, clientOf(t, followers[0]), &count)
-		awaitMore(t, &count, 50)
-		leader.kill()
-		awaitMore(t, &count, 50)
-		leader.restart()
-		settle(t, followers[0], 3)
+		leader, followers := awaitLeader(t, members)
+		stop := appendNumbered(t, newClient(t, followers[0]), &count)
+		awaitDocuments(t, &count, 50)
+		leader.Kill()
+		awaitDocuments(t, &count, 50)
+		leader.Start()
+		awaitSettled(t, followers[0], 3)
 		stop()
 	}
 	stopSearching()
-	addNumbered(t, clientOf(t, members[0]), &count, 1)
+	addNumbered(t, newClient(t, members[0]), &count, 1)
 	for _, m := range members {
 		transferLeadership(t, members, m)
-		wantNumbered(t, m.addr(), int(count.Load()))
+		wantNumbered(t, m.Addr(), int(count.Load()))
 		wantNoRebuild(t, m)
 	}
 }
@@ -248,17 +249,17 @@ func TestSearchThroughFailovers(t *testing.T) {
 func TestSearchAfterSnapshot(t *testing.T) {
 	long.Test(t, "restarts a replica after the leader has truncated its log")
 	members := startMembers(t, 3, "--maxdisk", "128mb") // limits the retained log
-	leader, followers := leaderOf(t, members)
-	c, behind := searchClientOf(t, leader.addr()), followers[0]
+	leader, followers := awaitLeader(t, members)
+	c, behind := searchClientOf(t, leader.Addr()), followers[0]
 	mustCreateNumbered(t, c)
 	fillNumbered(t, c, 0, 500)
-	asked(t, leader, "HSET", "doc:deleted", "n", -1, "word", "numbered")
-	asked(t, leader, "FT.CREATE", "dropped", "SCHEMA", "n", "NUMERIC")
-	asked(t, leader, "WAIT", 2, 0)
-	behind.terminate()
-	asked(t, leader, "DEL", "doc:deleted")
-	asked(t, leader, "FT.DROPINDEX", "dropped")
-	asked(t, leader, "FT.CREATE", "added", "PREFIX", 1, "doc:999", "SCHEMA", "n", "NUMERIC")
+	replyText(t, leader, "HSET", "doc:deleted", "n", -1, "word", "numbered")
+	replyText(t, leader, "FT.CREATE", "dropped", "SCHEMA", "n", "NUMERIC")
+	replyText(t, leader, "WAIT", 2, 0)
+	behind.Terminate()
+	replyText(t, leader, "DEL", "doc:deleted")
+	replyText(t, leader, "FT.DROPINDEX", "dropped")
+	replyText(t, leader, "FT.CREATE", "added", "PREFIX", 1, "doc:999", "SCHEMA", "n", "NUMERIC")
 	fillNumbered(t, c, 500, 1000)
 	filler, w := make([]byte, 1<<20), connect(t, leader)
 	rand.Read(filler) // the log would compress a regular value
@@ -266,20 +267,20 @@ func TestSearchAfterSnapshot(t *testing.T) {
 		w.want(t, "+OK\r\n", "SET", "filler", string(filler))
 	}
 	w.save(t)
-	behind.restart()
+	behind.Start()
 	for round := range 2 {
-		settle(t, leader, 3)
+		awaitSettled(t, leader, 3)
 		transferLeadership(t, members, behind)
-		wantNumbered(t, behind.addr(), 1000)
+		wantNumbered(t, behind.Addr(), 1000)
 		wantNoRebuild(t, behind)
 		connect(t, behind).want(t, "*2\r\n"+bulk("added")+bulk("numbered"), "FT._LIST")
 		connect(t, behind).want(t, "*2\r\n:1\r\n"+bulk("doc:999"), "FT.SEARCH", "added", "*", "NOCONTENT")
 		if round == 0 {
-			if log := behind.output.String(); !strings.Contains(log, "a snapshot has been installed") {
+			if log := behind.Output(); !strings.Contains(log, "a snapshot has been installed") {
 				t.Fatalf("the replica has not installed a snapshot:\n%s", log)
 			}
-			behind.terminate()
-			behind.restart()
+			behind.Terminate()
+			behind.Start()
 		}
 	}
 }
@@ -288,32 +289,32 @@ func TestSearchAfterRestore(t *testing.T) {
 	long.Test(t, "waits for backups and for the archived log")
 	location := t.TempDir()
 	s := newMember(t, nil, "--backup-to", location, "--backup-log-interval", "1")
-	s.start()
-	c := searchClientOf(t, s.addr())
+	s.Start()
+	c := searchClientOf(t, s.Addr())
 	mustCreateNumbered(t, c)
 	fillNumbered(t, c, 0, 300)
-	larderSays(t, "backup", "now", "--addr", s.addr(), "--to", location)
-	restore := func(options ...string) *server {
+	mustRunLarder(t, "backup", "now", "--addr", s.Addr(), "--to", location)
+	restore := func(options ...string) *nodes.Server {
 		restored := newMember(t, nil)
-		larderSays(t, append([]string{"restore", location, "--dir", restored.dir}, options...)...)
-		restored.start()
+		mustRunLarder(t, append([]string{"restore", location, "--dir", restored.Dir}, options...)...)
+		restored.Start()
 		return restored
 	}
-	wantNumbered(t, restore().addr(), 300)
+	wantNumbered(t, restore().Addr(), 300)
 
 	fillNumbered(t, c, 300, 400)
-	asked(t, s, "FT.CREATE", "added", "SCHEMA", "n", "NUMERIC")
+	replyText(t, s, "FT.CREATE", "added", "SCHEMA", "n", "NUMERIC")
 	time.Sleep(5 * time.Millisecond) // entries have timestamps in milliseconds
 	point := time.Now().UTC().Format("2006-01-02 15:04:05.000")
 	time.Sleep(5 * time.Millisecond)
-	asked(t, s, "FT.DROPINDEX", "numbered", "DD")
-	larderSays(t, "backup", "mark", "end", "--addr", s.addr())
+	replyText(t, s, "FT.DROPINDEX", "numbered", "DD")
+	mustRunLarder(t, "backup", "mark", "end", "--addr", s.Addr())
 	eventually(t, "the log is archived", func() bool {
-		_, err := runTool(t, nil, larderProgram, "restore", location, "--dir", t.TempDir(), "--mark", "end", "--dry-run")
+		_, err := runTool(larderProgram, "restore", location, "--dir", t.TempDir(), "--mark", "end", "--dry-run")
 		return err == nil
 	})
 	restored := restore("--at", point)
-	wantNumbered(t, restored.addr(), 400)
+	wantNumbered(t, restored.Addr(), 400)
 	connect(t, restored).want(t, "*1\r\n:400\r\n", "FT.SEARCH", "added", "*", "LIMIT", "0", "0")
 }
 
@@ -321,20 +322,20 @@ func TestSearchOnStandby(t *testing.T) {
 	long.Test(t, "waits for backups and for the archived log")
 	location := t.TempDir()
 	source := newMember(t, nil, "--backup-to", location, "--backup-log-interval", "1")
-	source.start()
-	c := searchClientOf(t, source.addr())
+	source.Start()
+	c := searchClientOf(t, source.Addr())
 	mustCreateNumbered(t, c)
 	fillNumbered(t, c, 0, 300)
-	larderSays(t, "backup", "now", "--addr", source.addr(), "--to", location)
+	mustRunLarder(t, "backup", "now", "--addr", source.Addr(), "--to", location)
 	standby := newMember(t, nil, "--follow-from", location)
-	standby.start()
+	standby.Start()
 	awaitKeys := func(count int) {
-		s := searchClientOf(t, standby.addr())
+		s := searchClientOf(t, standby.Addr())
 		eventually(t, "the standby catches up", func() bool { return s.DBSize(t.Context()).Val() == int64(count) })
-		wantNumbered(t, standby.addr(), count)
+		wantNumbered(t, standby.Addr(), count)
 	}
 	awaitKeys(300)
-	asked(t, source, "FT.CREATE", "added", "SCHEMA", "n", "NUMERIC")
+	replyText(t, source, "FT.CREATE", "added", "SCHEMA", "n", "NUMERIC")
 	fillNumbered(t, c, 300, 400)
 	awaitKeys(400)
 	w := connect(t, standby)
@@ -344,10 +345,10 @@ func TestSearchOnStandby(t *testing.T) {
 			t.Errorf("%s = %q, want READONLY", command, got)
 		}
 	}
-	source.kill()
-	mustCluster(t, standby, "promote")
-	fillNumbered(t, clientOf(t, standby), 400, 500)
-	wantNumbered(t, standby.addr(), 500)
+	source.Kill()
+	mustClusterCLI(t, standby, "promote")
+	fillNumbered(t, newClient(t, standby), 400, 500)
+	wantNumbered(t, standby.Addr(), 500)
 	connect(t, standby).want(t, "+OK\r\n", "FT.CREATE", "other", "SCHEMA", "n", "NUMERIC")
 	wantNoRebuild(t, standby)
 }

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/spawn"
 )
@@ -21,10 +23,10 @@ func TestSearchPage(t *testing.T) {
 	t.Parallel()
 	t.Run("redis-cli", func(t *testing.T) {
 		t.Parallel()
-		cli := spawn.Program(t, "redis-cli") + " --no-raw -p " + strconv.Itoa(startLarder(t).port)
+		cli := spawn.Program(t, "redis-cli") + " --no-raw -p " + strconv.Itoa(startLarder(t).Port)
 		for _, step := range strings.Split(strings.Join(pageBlocks(t, "search.md", "console", 3), ""), "$ redis-cli")[1:] {
 			args, want, _ := strings.Cut(step, "\n")
-			if got, err := runTool(t, nil, "sh", "-c", cli+args); err != nil || got != want {
+			if got, err := runTool("sh", "-c", cli+args); err != nil || got != want {
 				t.Errorf("redis-cli%s: %v; got:\n%swant:\n%s", args, err, got, want)
 			}
 		}
@@ -61,7 +63,7 @@ func pageBlocks(t *testing.T, name, language string, count int) []string {
 func runPageExamples(t *testing.T, page, language, fileName, program string, args ...string) {
 	t.Helper()
 	blocks := pageBlocks(t, page, language, 3)
-	start := strings.ReplaceAll(blocks[0], "6379", strconv.Itoa(startLarder(t).port))
+	start := strings.ReplaceAll(blocks[0], "6379", strconv.Itoa(startLarder(t).Port))
 	for _, example := range blocks[1:] {
 		file := filepath.Join(t.TempDir(), fileName)
 		if err := os.WriteFile(file, []byte(start+example), 0o600); err != nil {
@@ -71,7 +73,7 @@ func runPageExamples(t *testing.T, page, language, fileName, program string, arg
 		for _, match := range printedLine.FindAllStringSubmatch(example, -1) {
 			want = append(want, strings.Fields(match[1])...)
 		}
-		got, err := runFor(t, docsPatience, nil, program, append(args, file)...)
+		got, err := nodes.Run(exec.Command(program, append(args, file)...), pageTimeout)
 		if err != nil || !slices.Equal(strings.Fields(got), want) {
 			t.Errorf("%v; got %q, want the words %q, from:\n%s", err, got, want, example)
 		}

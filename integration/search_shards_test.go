@@ -10,17 +10,18 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
 // startNumberedShards starts three nodes in cluster mode, with the index "numbered" and count documents.
-func startNumberedShards(t *testing.T, count int, directives ...string) ([]*server, *redis.ClusterClient) {
+func startNumberedShards(t *testing.T, count int, directives ...string) ([]*nodes.Server, *redis.ClusterClient) {
 	t.Helper()
 	members := startMembers(t, 3, append([]string{"--cluster-enabled", "yes", "--shards", "3"}, directives...)...)
 	awaitSpreadLeaders(t, members)
 	c := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf(members), ClusterStateReloadInterval: time.Second})
 	t.Cleanup(func() { _ = c.Close() })
-	mustCreateNumbered(t, searchClientOf(t, members[1].addr()))
+	mustCreateNumbered(t, searchClientOf(t, members[1].Addr()))
 	fillNumbered(t, c, 0, count)
 	return members, c
 }
@@ -31,33 +32,33 @@ func TestSearchDuringMigrations(t *testing.T) {
 	var count atomic.Int64
 	members, c := startNumberedShards(t, int(count.Add(1500)))
 	stopSearching := searchContinuously(t, addrsOf(members), &count)
-	mustCluster(t, members[0], "add-shards", "1")
-	settle(t, members[0], 3)
+	mustClusterCLI(t, members[0], "add-shards", "1")
+	awaitSettled(t, members[0], 3)
 	wantExists := func() {
 		t.Helper()
-		if err := clientOf(t, members[2]).Do(t.Context(), createNumbered...).Err(); err == nil || err.Error() != "Index already exists" {
+		if err := newClient(t, members[2]).Do(t.Context(), createNumbered...).Err(); err == nil || err.Error() != "Index already exists" {
 			t.Errorf("FT.CREATE of an existing index: got %v, want Index already exists", err)
 		}
 	}
 	wantExists()
-	mustCluster(t, members[0], "add-shards", "1") // shard 5 gets the definition only through the migration
-	settle(t, members[0], 3)
+	mustClusterCLI(t, members[0], "add-shards", "1") // shard 5 gets the definition only through the migration
+	awaitSettled(t, members[0], 3)
 	stopWriting := appendNumbered(t, c, &count)
 	for _, move := range [][3]string{{"1", "2", "0-2000"}, {"2", "5", "1000-2000,6000-9000"}, {"5", "1", "1000-2000"}, {"5", "4", "6000-9000"}} {
-		mustCluster(t, members[0], "migrate-slots", "--from", move[0], "--to", move[1], "--slots", move[2])
+		mustClusterCLI(t, members[0], "migrate-slots", "--from", move[0], "--to", move[1], "--slots", move[2])
 		eventually(t, "the migration ends", func() bool {
-			r := status(t, members[0])
-			return ended(&r)
+			r := clusterStatus(t, members[0])
+			return noMigrations(&r)
 		})
-		awaitMore(t, &count, 20)
+		awaitDocuments(t, &count, 20)
 	}
 	stopWriting()
 	if errs := stopSearching(); len(errs) > 0 {
-		t.Errorf("%d searches have failed, the first with: %v", len(errs), errs[0])
+		t.Errorf("%d searches failed, want none; the first error is: %v", len(errs), errs[0])
 	}
 	addNumbered(t, c, &count, 1)
 	for _, m := range members {
-		wantNumbered(t, m.addr(), int(count.Load()))
+		wantNumbered(t, m.Addr(), int(count.Load()))
 		wantNoRebuild(t, m)
 	}
 	wantExists()
@@ -73,23 +74,21 @@ func TestSearchDuringMigrations(t *testing.T) {
 
 // TestSearchWithLostShards loses one node, which the others replace, and then a second one.
 func TestSearchWithLostShards(t *testing.T) {
-	long.Test(t, "kills leaders and waits for their successors")
+	long.Test(t, "waits for failovers")
 	var count atomic.Int64
 	members, c := startNumberedShards(t, int(count.Add(600)), failover, "--search-timeout", "1000")
 	stopSearching := searchContinuously(t, addrsOf(members), &count)
 	stopWriting := appendNumbered(t, c, &count)
-	awaitMore(t, &count, 30)
-	members[2].kill()
-	awaitMore(t, &count, 30)
+	awaitDocuments(t, &count, 30)
+	members[2].Kill()
+	awaitDocuments(t, &count, 30)
 	stopWriting()
 	addNumbered(t, c, &count, 1)
-	wantNumbered(t, members[0].addr(), int(count.Load()))
+	wantNumbered(t, members[0].Addr(), int(count.Load()))
 
 	// A stopped process keeps its connections open.
-	if err := members[1].cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
-	survivor := searchClientOf(t, members[0].addr())
+	members[1].Signal(t, syscall.SIGSTOP)
+	survivor := searchClientOf(t, members[0].Addr())
 	wantFailure := func() {
 		t.Helper()
 		eventually(t, "a search fails", func() bool {
@@ -101,14 +100,14 @@ func TestSearchWithLostShards(t *testing.T) {
 		})
 	}
 	wantFailure()
-	members[1].kill()
+	members[1].Kill()
 	wantFailure()
-	members[1].restart()
-	members[2].restart()
-	settle(t, members[0], 3)
+	members[1].Start()
+	members[2].Start()
+	awaitSettled(t, members[0], 3)
 	stopSearching()
 	for _, m := range members {
-		wantNumbered(t, m.addr(), int(count.Load()))
+		wantNumbered(t, m.Addr(), int(count.Load()))
 		wantNoRebuild(t, m)
 	}
 }

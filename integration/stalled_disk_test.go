@@ -13,28 +13,28 @@ import (
 // The log's disk stalls under a leader whose process and network are healthy. The leader steps down, and another node takes writes. Writes
 // that the old leader had accepted get INDETERMINATE, and later commands go to the new leader.
 func TestLeaderDiskStall(t *testing.T) {
-	long.Test(t, "kills or stops leaders and waits for their successors in real time")
+	long.Test(t, "waits for failovers")
 	t.Run("forwarding", func(t *testing.T) {
 		t.Parallel()
 		old, next, conn := stallLeader(t)
 		for _, key := range []string{"there", "here"} {
-			reply := command(t, next, "SET", key, "certain")
+			reply := retryCommand(t, next, "SET", key, "committed")
 			if key == "here" {
-				reply = command(t, old, "SET", key, "certain")
+				reply = retryCommand(t, old, "SET", key, "committed")
 			}
 			if reply.Text != "OK" {
 				t.Errorf("SET %s returned %+v, want OK", key, reply)
 			}
 		}
 		replies, err := conn.Do(time.Minute, []string{"MGET", "there", "here"})
-		if err != nil || len(replies[0].Elements) != 2 || replies[0].Elements[0].Text != "certain" || replies[0].Elements[1].Text != "certain" {
+		if err != nil || len(replies[0].Elements) != 2 || replies[0].Elements[0].Text != "committed" || replies[0].Elements[1].Text != "committed" {
 			t.Errorf("MGET after INDETERMINATE on the same connection returned %+v, %v, want both values", replies, err)
 		}
 	})
 	t.Run("redirecting", func(t *testing.T) {
 		t.Parallel()
 		_, next, conn := stallLeader(t, "--cluster-enabled", "yes")
-		if reply := command(t, next, "SET", "there", "certain"); reply.Text != "OK" {
+		if reply := retryCommand(t, next, "SET", "there", "committed"); reply.Text != "OK" {
 			t.Errorf("SET on the new leader returned %+v, want OK", reply)
 		}
 		for _, args := range [][]string{{"SET", "k", "v"}, {"GET", "there"}} {
@@ -58,12 +58,12 @@ func stallLeader(t *testing.T, directives ...string) (old, next *nodes.Node, con
 	t.Helper()
 	c := nodes.Start(t, nodes.Options{Binary: larderProgram, Count: 3, Failover: true, Directives: directives})
 	for {
-		old = leadingNode(t, c, nil)
+		old = awaitLeadingNode(t, c, nil)
 		var err error
 		if conn, err = old.Dial(time.Minute); err != nil {
 			t.Fatal(err)
 		}
-		replies, err := conn.Do(time.Minute, []string{"DEBUG", "LARDER-DISK", "60000"}, []string{"SET", "doubtful", "x"})
+		replies, err := conn.Do(time.Minute, []string{"DEBUG", "LARDER-DISK", "60000"}, []string{"SET", "uncertain", "x"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -79,7 +79,7 @@ func stallLeader(t *testing.T, directives ...string) (old, next *nodes.Node, con
 		}
 		t.Logf("retrying, because the node was no longer the leader: %s", replies[1].Text)
 	}
-	next = leadingNode(t, c, old)
+	next = awaitLeadingNode(t, c, old)
 	if out, err := os.ReadFile(old.LogPath); err != nil || !strings.Contains(string(out), "the disk is unresponsive") {
 		t.Errorf("the log does not report the unresponsive disk (%v):\n%s", err, out)
 	}

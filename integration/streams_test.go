@@ -31,8 +31,8 @@ func TestStreamsSurviveKills(t *testing.T) {
 		if round%2 == 0 {
 			conn.save(t)
 		}
-		s.kill()
-		s.restart()
+		s.Kill()
+		s.Start()
 		conn = connect(t, s)
 		if after := streamInfo(); after != before {
 			t.Fatalf("round %d: the stream changed across a kill:\nbefore: %.2000s\nafter: %.2000s", round, before, after)
@@ -55,7 +55,7 @@ func TestStreamsSurviveKills(t *testing.T) {
 		}
 	}
 	if acknowledged != delivered {
-		t.Errorf("%d entries were delivered, %d acknowledged", delivered, acknowledged)
+		t.Errorf("%d entries were acknowledged, want all %d that were delivered", acknowledged, delivered)
 	}
 	conn.want(t, "*4\r\n:0\r\n$-1\r\n$-1\r\n*-1\r\n", "XPENDING", "jobs", "workers")
 }

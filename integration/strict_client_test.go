@@ -17,7 +17,7 @@ import (
 // slot map from CLUSTER SLOTS on the first node that answers, and splits errors at spaces. It follows MOVED immediately and reloads the
 // map, and follows ASK with ASKING. It waits 100 ms after TRYAGAIN, CLUSTERDOWN or a closed connection, and gives up after 16 attempts.
 type strictClient struct {
-	known []string // the addresses of all known nodes
+	addrs []string // the addresses of all known nodes
 	slots [keyspace.SlotCount]string
 	conns map[string]*nodes.Conn
 }
@@ -28,23 +28,23 @@ const (
 	strictTimeout    = 10 * time.Second
 )
 
-func ofRules(t *testing.T, members []*server) keeper {
+func newStrictClient(t *testing.T, members []*nodes.Server) kvClient {
 	t.Helper()
-	r := &strictClient{known: addrsOf(members), conns: map[string]*nodes.Conn{}}
+	r := &strictClient{addrs: addrsOf(members), conns: map[string]*nodes.Conn{}}
 	t.Cleanup(func() {
 		for _, c := range r.conns {
 			_ = c.Close()
 		}
 	})
-	return keeper{
-		name: "rules",
+	return kvClient{
+		name: "strict",
 		set:  func(key, value string) error { _, err := r.do(key, "SET", key, value); return err },
 		get:  func(key string) (string, error) { return r.do(key, "GET", key) },
 	}
 }
 
-// on sends commands to one node. It closes the connection on an error.
-func (r *strictClient) on(addr string, commands ...[]string) ([]nodes.Reply, error) {
+// sendTo sends commands to one node. It closes the connection on an error.
+func (r *strictClient) sendTo(addr string, commands ...[]string) ([]nodes.Reply, error) {
 	c := r.conns[addr]
 	if c == nil {
 		var err error
@@ -56,7 +56,7 @@ func (r *strictClient) on(addr string, commands ...[]string) ([]nodes.Reply, err
 		for _, ready := range [][2]string{{"INFO", "loading:0\r\n"}, {"CLUSTER INFO", "cluster_state:"}} {
 			replies, err := c.Do(strictTimeout, strings.Fields(ready[0]))
 			if err == nil && !strings.Contains(replies[0].Text, ready[1]) {
-				err = fmt.Errorf("%w: %s returned %q", errWrong, ready[0], replies[0].Text)
+				err = fmt.Errorf("%w: %s returned %q", errWrongReply, ready[0], replies[0].Text)
 			}
 			if err != nil {
 				r.disconnect(addr)
@@ -79,8 +79,8 @@ func (r *strictClient) disconnect(addr string) {
 // refresh reloads the slot map from the first node that answers.
 func (r *strictClient) refresh() error {
 	var errs error
-	for _, addr := range r.known {
-		replies, err := r.on(addr, []string{"CLUSTER", "SLOTS"})
+	for _, addr := range r.addrs {
+		replies, err := r.sendTo(addr, []string{"CLUSTER", "SLOTS"})
 		if err == nil && replies[0].IsError() {
 			err = errors.New(replies[0].Text)
 		}
@@ -100,7 +100,7 @@ func (r *strictClient) refresh() error {
 
 // addSlotRange records one item of CLUSTER SLOTS: the first slot, the last slot, and the nodes, leader first.
 func (r *strictClient) addSlotRange(item nodes.Reply) error {
-	errMalformed := fmt.Errorf("%w: CLUSTER SLOTS has %+v", errWrong, item)
+	errMalformed := fmt.Errorf("%w: CLUSTER SLOTS has %+v", errWrongReply, item)
 	if len(item.Elements) < 3 || len(item.Elements[2].Elements) < 2 {
 		return errMalformed
 	}
@@ -137,7 +137,7 @@ func (r *strictClient) do(key string, args ...string) (string, error) {
 			at, commands, asking = asking, [][]string{{"ASKING"}, args}, ""
 		}
 		if at == "" {
-			if err = r.refresh(); errors.Is(err, errWrong) {
+			if err = r.refresh(); errors.Is(err, errWrongReply) {
 				return "", err
 			}
 			if err != nil {
@@ -146,12 +146,12 @@ func (r *strictClient) do(key string, args ...string) (string, error) {
 			continue
 		}
 		var replies []nodes.Reply
-		if replies, err = r.on(at, commands...); err != nil {
-			if errors.Is(err, errWrong) {
+		if replies, err = r.sendTo(at, commands...); err != nil {
+			if errors.Is(err, errWrongReply) {
 				return "", err
 			}
 			time.Sleep(strictRetryDelay)
-			if e := r.refresh(); errors.Is(e, errWrong) {
+			if e := r.refresh(); errors.Is(e, errWrongReply) {
 				return "", e
 			}
 			continue
@@ -165,9 +165,9 @@ func (r *strictClient) do(key string, args ...string) (string, error) {
 		switch words[0] {
 		case "MOVED":
 			if len(words) != 3 || words[1] != strconv.Itoa(int(slot)) {
-				return "", fmt.Errorf("%w: %s", errWrong, reply.Text)
+				return "", fmt.Errorf("%w: %s", errWrongReply, reply.Text)
 			}
-			if e := r.refresh(); errors.Is(e, errWrong) {
+			if e := r.refresh(); errors.Is(e, errWrongReply) {
 				return "", e
 			}
 			r.slots[slot] = words[2]

@@ -13,14 +13,14 @@ import (
 
 // go-redis cluster subscribers keep receiving messages after a node is killed. TestNodePrograms checks the same for ioredis.
 func TestSubscriptionsAcrossFailover(t *testing.T) {
-	long.Test(t, "kills or stops leaders and waits for their successors in real time")
+	long.Test(t, "waits for failovers")
 	t.Parallel()
-	nodes := startMembers(t, 3, failover, "--cluster-enabled", "yes", "--shards", "3")
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	members := startMembers(t, 3, failover, "--cluster-enabled", "yes", "--shards", "3")
+	ctx, cancel := context.WithTimeout(context.Background(), 2*waitTimeout)
 	defer cancel()
 	// go-redis does not resubscribe to shard channels after a leadership transfer, and a new cluster starts with some transfers.
-	awaitSpreadLeaders(t, nodes)
-	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf(nodes), ClusterStateReloadInterval: mapAge})
+	awaitSpreadLeaders(t, members)
+	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrsOf(members), ClusterStateReloadInterval: slotMapReloadInterval})
 	defer client.Close()
 
 	shards := []string{"a", "b", "c"} // one channel per shard
@@ -59,7 +59,7 @@ func TestSubscriptionsAcrossFailover(t *testing.T) {
 		})
 	}
 	awaitDelivery("initially")
-	leader, _ := leaderOf(t, nodes)
-	leader.kill()
+	leader, _ := awaitLeader(t, members)
+	leader.Kill()
 	awaitDelivery("after the leader was killed")
 }

@@ -2,40 +2,23 @@ package integration
 
 import (
 	"bytes"
-	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/redistest"
 	"github.com/larder-db/larder/internal/test/spawn"
 )
-
-// runTool runs a program to completion, and returns its combined output.
-func runTool(t testing.TB, stdin []byte, program string, args ...string) (string, error) {
-	t.Helper()
-	return runFor(t, 4*patience, stdin, program, args...) // backups run at low priority, and some commands have long timeouts of their own
-}
-
-func runFor(t testing.TB, timeout time.Duration, stdin []byte, program string, args ...string) (string, error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Stdin = bytes.NewReader(stdin)
-	out, err := cmd.CombinedOutput()
-	return string(out), err
-}
 
 func TestRedisCLI(t *testing.T) {
 	t.Parallel()
 	cli := spawn.Program(t, "redis-cli")
 	s := startLarder(t)
-	port := strconv.Itoa(s.port)
+	port := strconv.Itoa(s.Port)
 	for _, c := range []struct {
 		args []string
 		want string
@@ -48,20 +31,20 @@ func TestRedisCLI(t *testing.T) {
 		{[]string{"--scan", "--pattern", "gr*"}, "greeting\n"},
 		{[]string{"EVALX"}, "ERR unknown command 'EVALX', with args beginning with: \n\n"},
 	} {
-		out, err := runTool(t, nil, cli, append([]string{"-p", port}, c.args...)...)
+		out, err := runTool(cli, append([]string{"-p", port}, c.args...)...)
 		if out != c.want {
 			t.Errorf("redis-cli %v: got %q, %v; want %q", c.args, out, err, c.want)
 		}
 	}
-	if out, err := runTool(t, nil, cli, "-p", port, "help", "set"); err != nil || !strings.Contains(out, "key value [NX|XX|IFEQ ifeq-value|IFNE ifne-value|IFDEQ ifdeq-digest|IFDNE ifdne-digest] [GET] [EX seconds|") {
-		t.Errorf("redis-cli help set: %v, %q", err, out)
+	if out, err := runTool(cli, "-p", port, "help", "set"); err != nil || !strings.Contains(out, "key value [NX|XX|IFEQ ifeq-value|IFNE ifne-value|IFDEQ ifdeq-digest|IFDNE ifdne-digest] [GET] [EX seconds|") {
+		t.Errorf("redis-cli help set: got %v and %q, want the syntax of SET", err, out)
 	}
-	if out, err := runTool(t, []byte("SET a 1\nINCR a\nGET a\n"), cli, "-p", port); out != "OK\n2\n2\n" {
-		t.Errorf("redis-cli reading commands: %q, %v", out, err)
+	if out, err := runToolWithInput([]byte("SET a 1\nINCR a\nGET a\n"), cli, "-p", port); out != "OK\n2\n2\n" {
+		t.Errorf("redis-cli with commands on its input: got %q, %v; want OK, 2 and 2", out, err)
 	}
 	for _, args := range [][]string{{"INFO"}, {"CONFIG", "GET", "*"}, {"CLIENT", "LIST"}, {"COMMAND", "DOCS"}, {"-r", "3", "PING"}, {"--bigkeys"}, {"--memkeys"}} {
-		if out, err := runTool(t, nil, cli, append([]string{"-p", port}, args...)...); err != nil || strings.HasPrefix(out, "ERR") || out == "" {
-			t.Errorf("redis-cli %v: %v, %q", args, err, shorten(out))
+		if out, err := runTool(cli, append([]string{"-p", port}, args...)...); err != nil || strings.HasPrefix(out, "ERR") || out == "" {
+			t.Errorf("redis-cli %v: got %v and %s, want a reply without an error", args, err, shorten(out))
 		}
 	}
 }
@@ -69,9 +52,9 @@ func TestRedisCLI(t *testing.T) {
 func TestRedisBenchmark(t *testing.T) {
 	program := spawn.Program(t, "redis-benchmark")
 	s := startLarder(t)
-	out, err := runTool(t, nil, program, "-p", strconv.Itoa(s.port), "-t", "set,get,incr,mset", "-n", "10000", "-P", "16", "-r", "1000", "-q")
+	out, err := runTool(program, "-p", strconv.Itoa(s.Port), "-t", "set,get,incr,mset", "-n", "10000", "-P", "16", "-r", "1000", "-q")
 	if err != nil || !strings.Contains(out, "requests per second") || strings.Contains(out, "rror") {
-		t.Errorf("redis-benchmark: %v\n%s", err, out)
+		t.Errorf("redis-benchmark: got %v and %q, want rates without errors", err, out)
 	}
 	t.Log(strings.ReplaceAll(out, "\r", "\n"))
 	connect(t, s).want(t, "+PONG\r\n", "PING")
@@ -83,8 +66,8 @@ func TestLogTools(t *testing.T) {
 	cli := spawn.Program(t, "redis-cli")
 	s := startLarder(t)
 	conn := connect(t, s)
-	fill(t, conn, 1500)
-	for _, line := range strings.Split(`SET lasting x EX 100000
+	fillKeys(t, conn, 1500)
+	for _, line := range strings.Split(`SET expiring x EX 100000
 SET gone x PXAT 1
 INCRBYFLOAT number 10.5
 APPEND string "a\x00b\r\n"
@@ -106,7 +89,7 @@ GET within
 SET gone x PX 1
 EXEC
 GETDEL nothing
-GETEX lasting PERSIST
+GETEX expiring PERSIST
 HSET hash a 1 b 2
 HINCRBYFLOAT hash a 0.1
 EXPIRE hash 1000
@@ -123,65 +106,62 @@ ZRANGESTORE ranged scores 0 -1
 SORT integers ALPHA STORE sorted
 COPY hash hash2 DB 3
 RENAME other another
-SADD chance a b c
-SPOP chance
-DEL chance`, "\n") {
+SADD random a b c
+SPOP random
+DEL random`, "\n") {
 		if reply := conn.do(t, redistest.Words(t, line)...); reply[0] == '-' {
 			t.Errorf("%s: %s", line, reply)
 		}
 	}
-	for tries := 0; conn.do(t, "EXISTS", "gone") != ":0\r\n"; tries++ { // EXISTS also deletes the expired key, which the digest would otherwise include
-		if time.Sleep(time.Millisecond); tries == 10_000 {
-			t.Fatal("a key with a TTL of 1 ms did not expire")
-		}
-	}
+	// EXISTS also deletes the expired key, which the digest would otherwise include.
+	eventually(t, "a key with a TTL of 1 ms expires", func() bool { return conn.do(t, "EXISTS", "gone") == ":0\r\n" })
 	digest := digestOf(t, conn)
-	s.kill()
+	s.Kill()
 
-	if out, err := runTool(t, nil, larderProgram, "aof", "check", s.dir); err != nil {
+	if out, err := runTool(larderProgram, "aof", "check", s.Dir); err != nil {
 		t.Errorf("aof check: %v\n%s", err, out)
 	}
-	out, err := runTool(t, nil, larderProgram, "aof", "cat", s.dir)
-	if err != nil || !strings.Contains(out, "lasting") || !strings.Contains(out, "BITFIELD") {
-		t.Errorf("aof cat: %v\n%s", err, shorten(out))
+	out, err := runTool(larderProgram, "aof", "cat", s.Dir)
+	if err != nil || !strings.Contains(out, "expiring") || !strings.Contains(out, "BITFIELD") {
+		t.Errorf("aof cat: got %v and %s, want the logged commands", err, shorten(out))
 	}
 	var warning strings.Builder
-	exporting := exec.Command(larderProgram, "aof", "export", s.dir)
+	exporting := exec.Command(larderProgram, "aof", "export", s.Dir)
 	exporting.Stderr = &warning
 	export, err := exporting.Output()
 	if err != nil || !strings.Contains(warning.String(), "1 SPOP") {
-		t.Fatalf("aof export: %v\n%s", err, warning.String())
+		t.Fatalf("aof export: got %v and %q, want a warning about 1 SPOP", err, warning.String())
 	}
-	peer := startRedis(t)
-	out, err = runTool(t, export, cli, "-p", strconv.Itoa(peer.port), "--pipe")
+	peer := nodes.StartRedis(t)
+	out, err = runToolWithInput(export, cli, "-p", strconv.Itoa(peer.Port), "--pipe")
 	if err != nil || !strings.Contains(out, "errors: 0") {
-		t.Errorf("redis-cli --pipe: %v\n%s", err, out)
+		t.Errorf("redis-cli --pipe: got %v and %q, want errors: 0", err, out)
 	}
-	theirs := connect(t, peer)
-	theirs.want(t, "$-1\r\n", "GET", "gone") // redis-server's digest includes an expired key until it is accessed
-	theirs.want(t, digest, "DEBUG", "DIGEST")
-	s.restart()
+	redisConn := connect(t, peer)
+	redisConn.want(t, "$-1\r\n", "GET", "gone") // redis-server's digest includes an expired key until it is accessed
+	redisConn.want(t, digest, "DEBUG", "DIGEST")
+	s.Start()
 	connect(t, s).want(t, digest, "DEBUG", "DIGEST")
 }
 
 // aof check reports a flipped bit in a cleanly closed log, with the file's name.
-func TestLogCheckNamesDamage(t *testing.T) {
+func TestLogCheckReportsDamagedFile(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t)
 	conn := connect(t, s)
 	conn.want(t, "+OK\r\n", "SET", "torn", strings.Repeat("z", 300))
-	fill(t, conn, 300)
-	s.terminate()
-	file := lastLogSegment(t, filepath.Join(s.dir, logDir))
+	fillKeys(t, conn, 300)
+	s.Terminate()
+	file := lastLogSegment(t, filepath.Join(s.Dir, logDir))
 	content, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	content[bytes.LastIndex(content, tornMark)] ^= 1
+	content[bytes.LastIndex(content, tornMarker)] ^= 1
 	if err := os.WriteFile(file, content, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	out, err := runTool(t, nil, larderProgram, "aof", "check", s.dir)
+	out, err := runTool(larderProgram, "aof", "check", s.Dir)
 	if err == nil || !strings.Contains(out, filepath.Base(file)) {
 		t.Errorf("aof check returned %v, want an error that names %s:\n%s", err, filepath.Base(file), out)
 	}

@@ -8,19 +8,20 @@ import (
 
 	"github.com/redis/rueidis"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
 // Clients on every node cache their reads while another client writes and the leader is killed and restarted. Each client must soon see
 // every new value, although it never refetches a cached one without an invalidation.
 func TestClientSideCachesAreInvalidatedAcrossFailover(t *testing.T) {
-	long.Test(t, "kills or stops leaders and waits for their successors in real time")
+	long.Test(t, "waits for failovers")
 	t.Parallel()
-	nodes := startMembers(t, 3, failover)
+	members := startMembers(t, 3, failover)
 	ctx := context.Background()
 	var readers []rueidis.Client
-	for _, n := range nodes {
-		c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: addrsOf([]*server{n}), ForceSingleClient: true})
+	for _, n := range members {
+		c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: addrsOf([]*nodes.Server{n}), ForceSingleClient: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -28,21 +29,21 @@ func TestClientSideCachesAreInvalidatedAcrossFailover(t *testing.T) {
 		readers = append(readers, c)
 	}
 	cacheHits := 0
-	round := func(n int, down *server) {
+	round := func(n int, down *nodes.Server) {
 		t.Helper()
 		key, value := "k"+strconv.Itoa(n%3), strconv.Itoa(n)
-		for i, at := range nodes {
+		for i, at := range members {
 			if at != down {
-				w := clientOf(t, nodes[(i+n)%3])
-				if nodes[(i+n)%3] == down {
-					w = clientOf(t, at)
+				w := newClient(t, members[(i+n)%3])
+				if members[(i+n)%3] == down {
+					w = newClient(t, at)
 				}
 				eventually(t, "the value is written", func() bool { return w.Set(ctx, key, value, 0).Err() == nil })
 				break
 			}
 		}
 		for i, c := range readers {
-			if nodes[i] == down {
+			if members[i] == down {
 				continue
 			}
 			get := func() rueidis.RedisResult { return c.DoCache(ctx, c.B().Get().Key(key).Cache(), time.Hour) }
@@ -61,12 +62,12 @@ func TestClientSideCachesAreInvalidatedAcrossFailover(t *testing.T) {
 	if cacheHits < 60 {
 		t.Errorf("%d of 90 reads were cache hits, want at least 60", cacheHits)
 	}
-	leader, _ := leaderOf(t, nodes)
-	leader.kill()
+	leader, _ := awaitLeader(t, members)
+	leader.Kill()
 	for n := range 20 {
 		round(100+n, leader)
 	}
-	leader.start()
+	leader.Start()
 	for n := range 10 {
 		round(200+n, nil)
 	}

@@ -14,7 +14,7 @@ import (
 
 // After kill -9, an acknowledged transaction is present, an unacknowledged one is applied completely or not at all, and increments under
 // WATCH are applied once.
-func TestKillKeepsTransactionsWhole(t *testing.T) {
+func TestTransactionsAreAtomicAcrossKills(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"always", "everysec"} {
 		t.Run(policy, func(t *testing.T) {
@@ -25,59 +25,59 @@ func TestKillKeepsTransactionsWhole(t *testing.T) {
 			rng := rand.New(rand.NewPCG(3, 4))
 			for range long.Or(4, 1) {
 				var acked [pairs]atomic.Int64
-				var guarded, sent, total atomic.Int64
+				var watched, sent, total atomic.Int64
 				failed := make(chan error, pairs+counters)
 				var group sync.WaitGroup
 				for i := range pairs {
 					group.Go(func() {
-						if err := incrementPairs(s.addr(), i, &acked[i], &total); err != nil {
+						if err := incrementPairs(s.Addr(), i, &acked[i], &total); err != nil {
 							failed <- err
 						}
 					})
 				}
 				for range counters {
 					group.Go(func() {
-						if err := addGuarded(s.addr(), &guarded, &sent, &total); err != nil {
+						if err := incrementWithWatch(s.Addr(), &watched, &sent, &total); err != nil {
 							failed <- err
 						}
 					})
 				}
 				killAfter := int64(1000 + rng.IntN(3000))
-				for end := time.Now().Add(patience); total.Load() < killAfter && len(failed) == 0 && time.Now().Before(end); {
+				for end := time.Now().Add(waitTimeout); total.Load() < killAfter && len(failed) == 0 && time.Now().Before(end); {
 					time.Sleep(time.Millisecond)
 				}
-				s.kill()
+				s.Kill()
 				group.Wait()
 				close(failed)
 				for err := range failed {
-					t.Fatalf("%v; the server's output:\n%s", err, s.output.String())
+					t.Fatalf("%v; the server's output:\n%s", err, s.Output())
 				}
-				s.restart()
+				s.Start()
 				conn := connect(t, s)
 				for i := range pairs {
-					a, b := counter(t, conn, 0, fmt.Sprint("a", i)), counter(t, conn, 3, fmt.Sprint("b", i))
+					a, b := readCounterInDB(t, conn, 0, fmt.Sprint("a", i)), readCounterInDB(t, conn, 3, fmt.Sprint("b", i))
 					if lowest[i] += acked[i].Load(); a != b || a < lowest[i] {
 						t.Errorf("pair %d is %d and %d, want equal values of at least the acknowledged %d", i, a, b, lowest[i])
 					}
 					lowest[i] = a
 				}
-				added += guarded.Load()
-				unknown += sent.Load() - guarded.Load()
-				if sum := counter(t, conn, 0, "sum"); sum < added || sum > added+unknown {
+				added += watched.Load()
+				unknown += sent.Load() - watched.Load()
+				if sum := readCounterInDB(t, conn, 0, "sum"); sum < added || sum > added+unknown {
 					t.Errorf("the sum is %d, want %d acknowledged increments plus up to %d unknown ones", sum, added, unknown)
 				}
 			}
-			t.Logf("%d guarded additions, pairs %v", added, lowest)
+			t.Logf("%d increments under WATCH, pairs %v", added, lowest)
 		})
 	}
 }
 
-// counter returns the integer in a key of the given database, or 0 if the key does not exist.
-func counter(t *testing.T, conn *wire, db int, key string) (n int64) {
+// readCounterInDB returns the integer in a key of the given database, or 0 if the key does not exist.
+func readCounterInDB(t *testing.T, conn *respConn, db int, key string) (n int64) {
 	t.Helper()
 	conn.want(t, "+OK\r\n", "SELECT", fmt.Sprint(db))
 	if reply := conn.do(t, "GET", key); reply != "$-1\r\n" {
-		if _, err := fmt.Sscan(text(t, reply), &n); err != nil {
+		if _, err := fmt.Sscan(bulkText(t, reply), &n); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -94,25 +94,25 @@ func incrementPairs(addr string, i int, acked, total *atomic.Int64) error {
 	const depth = 8
 	for {
 		for range depth {
-			conn.put("MULTI")
-			conn.put("INCR", fmt.Sprint("a", i))
-			conn.put("SELECT", "3")
-			conn.put("INCR", fmt.Sprint("b", i))
-			conn.put("SELECT", "0")
-			conn.put("EXEC")
+			conn.enqueue("MULTI")
+			conn.enqueue("INCR", fmt.Sprint("a", i))
+			conn.enqueue("SELECT", "3")
+			conn.enqueue("INCR", fmt.Sprint("b", i))
+			conn.enqueue("SELECT", "0")
+			conn.enqueue("EXEC")
 		}
-		if err := conn.send(); err != nil {
+		if err := conn.flush(); err != nil {
 			return nil // the server was killed
 		}
 		for range depth {
 			var reply string
 			for range 6 {
-				if reply, err = conn.reply(); err != nil {
+				if reply, err = conn.readReply(); err != nil {
 					return nil
 				}
 			}
 			if !strings.HasPrefix(reply, "*4\r\n:") {
-				return fmt.Errorf("EXEC: %q", reply)
+				return fmt.Errorf("EXEC returned the unexpected reply %q", reply)
 			}
 			acked.Add(1)
 			total.Add(1)
@@ -120,23 +120,23 @@ func incrementPairs(addr string, i int, acked, total *atomic.Int64) error {
 	}
 }
 
-// addGuarded increments sum with WATCH, GET and EXEC, until the server is killed.
-func addGuarded(addr string, acked, sent, total *atomic.Int64) error {
+// incrementWithWatch increments sum with WATCH, GET and EXEC, until the server is killed.
+func incrementWithWatch(addr string, acked, sent, total *atomic.Int64) error {
 	conn, err := dial(addr)
 	if err != nil {
 		return err
 	}
 	defer conn.conn.Close()
 	for {
-		conn.put("WATCH", "sum")
-		conn.put("GET", "sum")
-		if conn.send() != nil {
+		conn.enqueue("WATCH", "sum")
+		conn.enqueue("GET", "sum")
+		if conn.flush() != nil {
 			return nil
 		}
-		if _, err := conn.reply(); err != nil {
+		if _, err := conn.readReply(); err != nil {
 			return nil
 		}
-		reply, err := conn.reply()
+		reply, err := conn.readReply()
 		if err != nil {
 			return nil
 		}
@@ -146,15 +146,15 @@ func addGuarded(addr string, acked, sent, total *atomic.Int64) error {
 				return fmt.Errorf("GET: %q", reply)
 			}
 		}
-		conn.put("MULTI")
-		conn.put("SET", "sum", fmt.Sprint(n+1))
-		conn.put("EXEC")
+		conn.enqueue("MULTI")
+		conn.enqueue("SET", "sum", fmt.Sprint(n+1))
+		conn.enqueue("EXEC")
 		sent.Add(1)
-		if conn.send() != nil {
+		if conn.flush() != nil {
 			return nil
 		}
 		for range 3 {
-			if reply, err = conn.reply(); err != nil {
+			if reply, err = conn.readReply(); err != nil {
 				return nil
 			}
 		}
@@ -165,7 +165,7 @@ func addGuarded(addr string, acked, sent, total *atomic.Int64) error {
 		case "*-1\r\n":
 			sent.Add(-1)
 		default:
-			return fmt.Errorf("EXEC: %q", reply)
+			return fmt.Errorf("EXEC returned the unexpected reply %q", reply)
 		}
 	}
 }

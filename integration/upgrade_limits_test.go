@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -33,11 +34,11 @@ CACHE.FILL @absent:# 0 3600000 20`)
 }
 
 // countedBytes waits until a node has counted database 0, and returns its size.
-func countedBytes(t *testing.T, s *server) (bytes int) {
+func countedBytes(t *testing.T, s *nodes.Server) (bytes int) {
 	t.Helper()
 	size := regexp.MustCompile(`dbstat_0:keys=\d+,bytes=(\d+),estimated=0`)
 	eventually(t, "database 0 is counted", func() bool {
-		found := size.FindStringSubmatch(asked(t, s, "INFO", "dbstats"))
+		found := size.FindStringSubmatch(replyText(t, s, "INFO", "dbstats"))
 		if found != nil {
 			bytes, _ = strconv.Atoi(found[1]) // the pattern admits only digits
 		}
@@ -46,9 +47,9 @@ func countedBytes(t *testing.T, s *server) (bytes int) {
 	return bytes
 }
 
-func databaseSettings(t *testing.T, s *server) string {
+func databaseSettings(t *testing.T, s *nodes.Server) string {
 	t.Helper()
-	return asked(t, s, "DB.CONFIG", 0) + ", " + asked(t, s, "DB.CONFIG", 1)
+	return replyText(t, s, "DB.CONFIG", 0) + ", " + replyText(t, s, "DB.CONFIG", 1)
 }
 
 // The data directory and a backup of 0.5.0 have limits, locks, a feed, wrongly stored sizes, and a log with evictions.
@@ -56,61 +57,55 @@ func TestLimitsLocksAndFeedsOfReleases(t *testing.T) {
 	long.Test(t, "builds an earlier release")
 	location := filepath.Join(t.TempDir(), "backups")
 	old := newMember(t, nil, append([]string{"--backup-to", location, "--backup-log-interval", "1", "--backup-interval", "0"}, outdatedDirective...)...)
-	old.program = releasedProgram(t, releasesWithBackups[firstReleaseWithLimits])
-	old.start()
-	runOld := func(args ...string) {
-		t.Helper()
-		if out, err := runTool(t, nil, old.program, args...); err != nil {
-			t.Fatalf("larder %s: %v\n%s", strings.Join(args, " "), err, out)
-		}
-	}
+	old.Program = releasedProgram(t, releasesWithBackups[firstReleaseWithLimits])
+	old.Start()
 	conn := connect(t, old)
-	send(t, conn, "DB.CONFIG 0 MAXBYTES 100mb\nDB.CONFIG 1 MAXBYTES 1mb POLICY noeviction\nFEED.CREATE changes PREFIX a:key: PREFIX b:key: MAXLEN 100\n"+limitedData("a:"))
+	runCommands(t, conn, "DB.CONFIG 0 MAXBYTES 100mb\nDB.CONFIG 1 MAXBYTES 1mb POLICY noeviction\nFEED.CREATE changes PREFIX a:key: PREFIX b:key: MAXLEN 100\n"+limitedData("a:"))
 	conn.save(t)
-	runOld("backup", "now", "--addr", old.addr(), "--to", location)
+	mustRun(t, old.Program, "backup", "now", "--addr", old.Addr(), "--to", location)
 	// 0.5.0 evicts locks, and so must the replay of its log.
-	send(t, conn, limitedData("b:")+"\nSELECT 2\nCACHE.LOCK lock:# "+strings.Repeat("o", 1000)+" 3600000 200\nDB.CONFIG 2 MAXBYTES 64kb POLICY allkeys-lru")
+	runCommands(t, conn, limitedData("b:")+"\nSELECT 2\nCACHE.LOCK lock:# "+strings.Repeat("o", 1000)+" 3600000 200\nDB.CONFIG 2 MAXBYTES 64kb POLICY allkeys-lru")
 	eventually(t, "locks are evicted", func() bool {
-		return regexp.MustCompile(`dbstat_2:keys=\d\d,`).MatchString(asked(t, old, "INFO", "dbstats"))
+		return regexp.MustCompile(`dbstat_2:keys=\d\d,`).MatchString(replyText(t, old, "INFO", "dbstats"))
 	})
-	send(t, conn, "DB.CONFIG 2 MAXBYTES 0 POLICY default\nSELECT 0")
-	runOld("backup", "mark", "end", "--addr", old.addr())
+	runCommands(t, conn, "DB.CONFIG 2 MAXBYTES 0 POLICY default\nSELECT 0")
+	mustRun(t, old.Program, "backup", "mark", "end", "--addr", old.Addr())
 	restored := newMember(t, nil, outdatedDirective...)
-	restore := []string{"restore", location, "--dir", restored.dir, "--mark", "end"}
+	restore := []string{"restore", location, "--dir", restored.Dir, "--mark", "end"}
 	eventually(t, "the log is archived up to the restore point", func() bool {
-		_, err := runTool(t, nil, old.program, append(restore, "--dry-run")...)
+		_, err := runTool(old.Program, append(restore, "--dry-run")...)
 		return err == nil
 	})
 	want, settings := formatListing(t, old), databaseSettings(t, old)
-	records := asked(t, old, "XRANGE", "changes", "-", "+")
-	old.kill()
-	checkData := func(when string, s *server) {
+	records := replyText(t, old, "XRANGE", "changes", "-", "+")
+	old.Kill()
+	checkData := func(when string, s *nodes.Server) {
 		t.Helper()
 		want, got := want, formatListing(t, s)
 		if s == restored { // a restore appends a reset record to the feed
-			last := asked(t, s, "XREVRANGE", "changes", "+", "-", "COUNT", 1)
-			if all := asked(t, s, "XRANGE", "changes", "-", "+"); all != records+" "+last || !strings.Contains(last, "reset") {
+			last := replyText(t, s, "XREVRANGE", "changes", "+", "-", "COUNT", 1)
+			if all := replyText(t, s, "XRANGE", "changes", "-", "+"); all != records+" "+last || !strings.Contains(last, "reset") {
 				t.Errorf("%s: the feed has %s, want %s and a reset record", when, all, records)
 			}
 			feed := regexp.MustCompile(`(?m)^0 "changes" .*$`)
 			want, got = feed.ReplaceAllString(want, ""), feed.ReplaceAllString(got, "")
 		}
-		sameListing(t, when, want, got)
+		wantSameListing(t, when, want, got)
 	}
 
-	larderSays(t, restore...)
-	for _, s := range []*server{restored, newLarder(t, old.dir, outdatedDirective...)} {
-		s.start()
+	mustRunLarder(t, restore...)
+	for _, s := range []*nodes.Server{restored, newLarder(t, old.Dir, outdatedDirective...)} {
+		s.Start()
 		if got := databaseSettings(t, s); got != settings {
 			t.Errorf("the settings are %s, want %s", got, settings)
 		}
-		send(t, connect(t, s), "DB.CONFIG 0 MAXBYTES 4mb") // above the real size, and below the stored one
+		runCommands(t, connect(t, s), "DB.CONFIG 0 MAXBYTES 4mb") // above the real size, and below the stored one
 		if bytes := countedBytes(t, s); bytes < 2<<20 || bytes > 7<<19 {
 			t.Errorf("database 0 has %d bytes, want about 3 MB", bytes)
 		}
 		checkData("at the first start", s)
-		s.terminate()
-		s.restart()
+		s.Terminate()
+		s.Start()
 		countedBytes(t, s)
 		checkData("after a restart", s)
 	}
@@ -122,23 +117,23 @@ func TestRollingUpgradeKeepsLimits(t *testing.T) {
 	long.Test(t, "builds an earlier release and restarts every node of a cluster")
 	members := startReleasedCluster(t, releasesWithBackups[firstReleaseWithLimits], outdatedDirective...)
 	kilobyte := strings.Repeat("v", 1000)
-	eventually(t, "the directive applies", func() bool { return strings.Contains(asked(t, members[0], "DB.CONFIG", 0), "65536") })
-	send(t, connect(t, members[0]), "DB.CONFIG 0 MAXBYTES 1mb\nDB.CONFIG 2 MAXBYTES 100kb POLICY allkeys-lru\nSET key:# "+kilobyte+" 800")
+	eventually(t, "the directive applies", func() bool { return strings.Contains(replyText(t, members[0], "DB.CONFIG", 0), "65536") })
+	runCommands(t, connect(t, members[0]), "DB.CONFIG 0 MAXBYTES 1mb\nDB.CONFIG 2 MAXBYTES 100kb POLICY allkeys-lru\nSET key:# "+kilobyte+" 800")
 	for i, m := range members {
-		m.terminate()
-		m.program = larderProgram
-		m.restart()
-		settle(t, m, 3)
-		awaitLevels(t, m, i+1)
+		m.Terminate()
+		m.Program = larderProgram
+		m.Start()
+		awaitSettled(t, m, 3)
+		awaitUpgraded(t, m, i+1)
 		for j, leader := range members {
 			transferLeadership(t, members, leader)
 			conn := connect(t, leader)
-			send(t, conn, fmt.Sprintf("DB.CONFIG 1 MAXBYTES %dmb\nSELECT 2\nSET %d:%d:# %s 200", 1+3*i+j, i, j, kilobyte))
+			runCommands(t, conn, fmt.Sprintf("DB.CONFIG 1 MAXBYTES %dmb\nSELECT 2\nSET %d:%d:# %s 200", 1+3*i+j, i, j, kilobyte))
 			eventually(t, "database 2 is within its limit", func() bool {
-				return regexp.MustCompile(`dbstat_2:keys=[89]\d,`).MatchString(asked(t, leader, "INFO", "dbstats"))
+				return regexp.MustCompile(`dbstat_2:keys=[89]\d,`).MatchString(replyText(t, leader, "INFO", "dbstats"))
 			})
-			if keys, settings := asked(t, leader, "DBSIZE"), asked(t, leader, "DB.CONFIG", 0); keys != "800" || !strings.Contains(settings, "1048576") {
-				t.Fatalf("with %d upgraded nodes, database 0 has %s keys and the settings %s", i+1, keys, settings)
+			if keys, settings := replyText(t, leader, "DBSIZE"), replyText(t, leader, "DB.CONFIG", 0); keys != "800" || !strings.Contains(settings, "1048576") {
+				t.Fatalf("with %d upgraded nodes, database 0 has %s keys and the settings %s, want 800 keys and a limit of 1048576", i+1, keys, settings)
 			}
 		}
 	}
@@ -148,11 +143,11 @@ func TestDatabaseConfigErrorNamesRequiredVersion(t *testing.T) {
 	long.Test(t, "builds an earlier release")
 	members := startReleasedCluster(t, releasesWithBackups["0.4.0"])
 	upgraded := members[2]
-	upgraded.terminate()
-	upgraded.program = larderProgram
-	upgraded.restart()
-	settle(t, upgraded, 3)
-	if got := asked(t, upgraded, "DB.CONFIG", 0, "MAXBYTES", "1mb"); !strings.Contains(got, "need version "+firstReleaseWithLimits) {
+	upgraded.Terminate()
+	upgraded.Program = larderProgram
+	upgraded.Start()
+	awaitSettled(t, upgraded, 3)
+	if got := replyText(t, upgraded, "DB.CONFIG", 0, "MAXBYTES", "1mb"); !strings.Contains(got, "need version "+firstReleaseWithLimits) {
 		t.Errorf("DB.CONFIG returned %q, want an error that names version %s", got, firstReleaseWithLimits)
 	}
 }

@@ -3,7 +3,6 @@ package integration
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -19,8 +18,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/node"
 )
@@ -45,21 +44,9 @@ func releasedProgram(t *testing.T, commit string) string {
 }
 
 // startReleasedCluster starts three nodes of a release.
-func startReleasedCluster(t *testing.T, commit string, directives ...string) (members []*server) {
+func startReleasedCluster(t *testing.T, commit string, directives ...string) []*nodes.Server {
 	t.Helper()
-	released := releasedProgram(t, commit)
-	for i := range 3 {
-		var first *server
-		if i > 0 {
-			first = members[0]
-		}
-		m := newMember(t, first, directives...)
-		m.program = released
-		m.start()
-		members = append(members, m)
-	}
-	settle(t, members[0], 3)
-	return members
+	return formCluster(t, newMembers(t, releasedProgram(t, commit), 3, directives...))
 }
 
 // upgradeWriter sends numbered transactions through one node, and records which of them were acknowledged.
@@ -137,7 +124,7 @@ func TestRollingUpgrade(t *testing.T) {
 	defer stop()
 	var writers []*upgradeWriter
 	for i, m := range members {
-		w := &upgradeWriter{prefix: fmt.Sprintf("writer%d:", i), client: clientOf(t, m)}
+		w := &upgradeWriter{prefix: fmt.Sprintf("writer%d:", i), client: newClient(t, m)}
 		writers = append(writers, w)
 		running.Go(func() { w.run(ctx) })
 	}
@@ -151,12 +138,12 @@ func TestRollingUpgrade(t *testing.T) {
 
 	awaitWrites()
 	for i, m := range members {
-		m.terminate()
-		m.program = larderProgram
-		m.restart()
-		settle(t, m, 3)
-		awaitLevels(t, m, i+1)
-		if err := clientOf(t, m).Do(ctx, "ACL", "SETUSER", "bound", "db=1").Err(); err != nil {
+		m.Terminate()
+		m.Program = larderProgram
+		m.Start()
+		awaitSettled(t, m, 3)
+		awaitUpgraded(t, m, i+1)
+		if err := newClient(t, m).Do(ctx, "ACL", "SETUSER", "bound", "db=1").Err(); err != nil {
 			t.Errorf("binding a user after the upgrade of %d nodes: %v", i+1, err)
 		}
 		for _, leader := range members {
@@ -164,7 +151,7 @@ func TestRollingUpgrade(t *testing.T) {
 			awaitWrites()
 		}
 	}
-	mustCreateNumbered(t, clientOf(t, members[0]))
+	mustCreateNumbered(t, newClient(t, members[0]))
 	stop()
 	running.Wait()
 
@@ -172,13 +159,13 @@ func TestRollingUpgrade(t *testing.T) {
 	for _, leader := range members {
 		transferLeadership(t, members, leader)
 		for _, w := range writers {
-			w.verify(t, clientOf(t, leader))
+			w.verify(t, newClient(t, leader))
 		}
 	}
 	eventually(t, "all replicas have the same digest", func() bool {
 		var digests []string
 		for _, m := range members {
-			digests = append(digests, asked(t, m, "DEBUG", "LARDER-DIGESTS"))
+			digests = append(digests, replyText(t, m, "DEBUG", "LARDER-DIGESTS"))
 		}
 		return len(slices.Compact(digests)) == 1
 	})
@@ -187,23 +174,14 @@ func TestRollingUpgrade(t *testing.T) {
 // TestRollingUpgradeCopiesReplicas moves a shard's only replica between nodes of both versions, which copy it as files.
 func TestRollingUpgradeCopiesReplicas(t *testing.T) {
 	long.Test(t, "builds the last release, and copies a store four times")
-	var members []*server
-	for i := range 3 {
-		var first *server
-		if i > 0 {
-			first = members[0]
-		}
-		m := newMember(t, first, "--replicas", "1")
-		m.program = releasedProgram(t, releasedCommit)
-		m.start()
-		members = append(members, m)
-	}
+	members := newMembers(t, releasedProgram(t, releasedCommit), 3, "--replicas", "1")
+	nodes.FormCluster(members)
 	for i, m := range members[1:] {
-		settle(t, members[0], 1)
-		m.terminate()
-		m.program = larderProgram
-		m.restart()
-		awaitLevels(t, m, i+1)
+		awaitSettled(t, members[0], 1)
+		m.Terminate()
+		m.Program = larderProgram
+		m.Start()
+		awaitUpgraded(t, m, i+1)
 	}
 	from := members[0]
 	values, w := make([]string, 160), connect(t, from)
@@ -215,39 +193,36 @@ func TestRollingUpgradeCopiesReplicas(t *testing.T) {
 	}
 	w.save(t) // truncates the log
 
-	for _, to := range []*server{members[1], members[2], members[1], members[0]} {
-		logged := len(to.output.String())
-		mustCluster(t, members[1], "move-shard", "--shard", "1", "--from", from.addr(), "--to", to.addr())
-		settle(t, members[1], 1)
+	for _, to := range []*nodes.Server{members[1], members[2], members[1], members[0]} {
+		logged := len(to.Output())
+		mustClusterCLI(t, members[1], "move-shard", "--shard", "1", "--from", from.Addr(), "--to", to.Addr())
+		awaitSettled(t, members[1], 1)
 		eventually(t, "a snapshot is installed", func() bool {
-			return strings.Contains(to.output.String()[logged:], `a snapshot has been installed" shard=1`)
+			return strings.Contains(to.Output()[logged:], `a snapshot has been installed" shard=1`)
 		})
-		if !strings.Contains(to.output.String()[logged:], "as=files") {
-			t.Fatalf("%s has received no files from %s", to.addr(), from.addr())
+		if !strings.Contains(to.Output()[logged:], "as=files") {
+			t.Fatalf("%s installed a snapshot from %s as a stream, want files:\n%s", to.Addr(), from.Addr(), to.Output()[logged:])
 		}
-		c := clientOf(t, to)
+		c := newClient(t, to)
 		for i, want := range values {
 			if got, err := c.Get(t.Context(), strconv.Itoa(i)).Result(); err != nil || got != want {
-				t.Fatalf("GET %d on %s returns another value of %d bytes, %v", i, to.addr(), len(got), err)
+				t.Fatalf("GET %d on %s = %s, %v; want %s", i, to.Addr(), shorten(got), err, shorten(want))
 			}
 		}
 		eventually(t, "the previous replica is deleted", func() bool {
-			_, err := os.Stat(filepath.Join(from.dir, node.ShardFolder(1)))
+			_, err := os.Stat(filepath.Join(from.Dir, node.ShardFolder(1)))
 			return errors.Is(err, os.ErrNotExist)
 		})
 		from = to
 	}
 }
 
-// awaitLevels waits until the cluster status shows the given number of upgraded nodes, and the release on all others. It
-// tells them apart by their feature levels, because the version changes only when a release is made.
-func awaitLevels(t *testing.T, through *server, upgraded int) {
+// awaitUpgraded waits until the cluster status shows the given number of upgraded nodes, and the release on all others. It
+// distinguishes them by their feature levels, because the version changes only when a release is made.
+func awaitUpgraded(t *testing.T, via *nodes.Server, upgraded int) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%d nodes report feature level %d", upgraded, engine.FeatureLevel), func() bool {
-		var report cluster.Report
-		if err := json.Unmarshal([]byte(mustCluster(t, through, "status", "--json")), &report); err != nil {
-			t.Fatal(err)
-		}
+		report := clusterStatus(t, via)
 		var current, released int
 		for _, n := range report.Nodes {
 			if n.FeatureLevel == engine.FeatureLevel && n.Release == node.Version {
@@ -261,20 +236,20 @@ func awaitLevels(t *testing.T, through *server, upgraded int) {
 }
 
 // transferLeadership makes target the leader of the cluster's only shard.
-func transferLeadership(t *testing.T, members []*server, target *server) {
+func transferLeadership(t *testing.T, members []*nodes.Server, target *nodes.Server) {
 	t.Helper()
-	clients := map[*server]*redis.Client{}
+	clients := map[*nodes.Server]*redis.Client{}
 	for _, m := range members {
-		clients[m] = clientOf(t, m)
+		clients[m] = newClient(t, m)
 	}
-	leads := func(m *server) bool {
+	leads := func(m *nodes.Server) bool {
 		role, err := clients[m].Do(t.Context(), "ROLE").Slice()
 		return err == nil && role[0] == "master"
 	}
-	eventually(t, target.addr()+" leads", func() bool {
+	eventually(t, target.Addr()+" leads", func() bool {
 		for _, m := range members {
 			if m != target && leads(m) {
-				_ = clients[m].Do(t.Context(), "FAILOVER", "TO", "127.0.0.1", target.port).Err() // retried until it has an effect
+				_ = clients[m].Do(t.Context(), "FAILOVER", "TO", "127.0.0.1", target.Port).Err() // retried until it has an effect
 				return false
 			}
 		}

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/larder-db/larder/engine"
@@ -54,26 +53,22 @@ func TestIncompatibleReleases(t *testing.T) {
 	t.Parallel()
 	newer := newerRelease(t)
 	first := newMember(t, nil)
-	older := first.program
-	first.start()
-	first.terminate()
-	first.program = newer
-	first.restart()
-	if err := clientOf(t, first).Set(context.Background(), "k", "v", 0).Err(); err != nil {
+	older := first.Program
+	first.Start()
+	first.Terminate()
+	first.Program = newer
+	first.Start()
+	if err := newClient(t, first).Set(context.Background(), "k", "v", 0).Err(); err != nil {
 		t.Fatal(err)
 	}
 	behind := newMember(t, first)
-	if out := behind.refused(); !strings.Contains(out, fmt.Sprintf("has feature level %d, but the cluster already uses level %d", engine.FeatureLevel, engine.FeatureLevel+1)) {
-		t.Errorf("an older node that tried to join did not report the feature levels:\n%s", out)
-	}
-	first.kill()
-	first.program = older
-	if out := first.refused(); !strings.Contains(out, "install that release") {
-		t.Errorf("an older release that opened a newer log did not name the remedy:\n%s", out)
-	}
-	first.program = newer
-	first.restart()
-	if v, err := clientOf(t, first).Get(context.Background(), "k").Result(); v != "v" {
+	wantContains(t, behind.WantRefusal(), fmt.Sprintf("has feature level %d, but the cluster already uses level %d", engine.FeatureLevel, engine.FeatureLevel+1))
+	first.Kill()
+	first.Program = older
+	wantContains(t, first.WantRefusal(), "install that release")
+	first.Program = newer
+	first.Start()
+	if v, err := newClient(t, first).Get(context.Background(), "k").Result(); v != "v" {
 		t.Errorf("GET k = %q, %v, want v", v, err)
 	}
 }

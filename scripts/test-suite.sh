@@ -153,7 +153,7 @@ race-unit)
 race-processes)
   require_race_detector
   use_race_server
-  LARDER_STEPS=10000 go_test -count=1 -timeout 45m -run 'KillUnderLoad|Random|ClientLibrary|Stops' ./integration
+  LARDER_STEPS=10000 go_test -count=1 -timeout 45m -run 'KillUnderLoad|Random|ClientLibrary|ShutdownKeeps' ./integration
   ;;
 race-history)
   require_race_detector

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -14,91 +13,45 @@ import (
 
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/internal/test/spawn"
 )
 
 // timeout bounds every wait. One command may take a minute on a busy machine.
 const timeout = 5 * time.Minute
 
-// server is a larder process on the loopback interface.
+// larderProgram is the path of the binary under test.
+var larderProgram string
+
+func TestMain(m *testing.M) { os.Exit(nodes.Main(m, &larderProgram)) }
+
+// server is a larder process whose memory use the tests measure.
 type server struct {
-	t       *testing.T
-	args    []string // the whole command line
-	program string
-	dir     string
-	port    int
-	log     string
-	cmd     *exec.Cmd
+	*nodes.Server
+	t *testing.T // the test that owns the process, which outlives its subtests
 }
 
-func freePort(t *testing.T) int {
-	t.Helper()
-	port, err := nodes.FreePort("127.0.0.1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return port
+// newServer configures a server with "maxmemory 64mb", whose data segment is limited to dataLimit as by "ulimit -d".
+func newServer(t *testing.T, dataLimit string, directives ...string) *server {
+	s := nodes.NewServer(t, larderProgram, t.TempDir(), append([]string{"--maxmemory", "64mb"}, directives...)...)
+	s.Wrapper, s.StartTimeout = []string{"/bin/sh", "-c", `ulimit -d "$0" && exec "$@"`, dataLimit}, timeout
+	return &server{s, t}
 }
 
-// startServer starts a server with "maxmemory 64mb", whose data segment is limited to dataLimit as by "ulimit -d".
+// startServer starts the result of newServer.
 func startServer(t *testing.T, dataLimit string, directives ...string) *server {
 	t.Helper()
-	program, err := nodes.Build(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	s := &server{t: t, program: program, dir: dir, port: freePort(t), log: filepath.Join(t.TempDir(), "log")}
-	s.args = append([]string{"/bin/sh", "-c", `ulimit -d "$0" && exec "$@"`, dataLimit, program, "server", "--dir", dir, "--bind", "127.0.0.1",
-		"--port", strconv.Itoa(s.port), "--maxmemory", "64mb", "--enable-debug-command", "yes"}, directives...)
-	t.Cleanup(func() {
-		s.kill()
-		if text, _ := os.ReadFile(s.log); t.Failed() {
-			log, _, _ := strings.Cut(string(text), "\ngoroutine ") // without the stacks of a crash
-			t.Logf("the end of the log of the server on port %d:\n%s", s.port, log[max(len(log)-4000, 0):])
-		}
-	})
-	s.start()
+	s := newServer(t, dataLimit, directives...)
+	s.Start()
 	return s
-}
-
-func (s *server) start() {
-	s.t.Helper()
-	log, err := os.OpenFile(s.log, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	defer log.Close()
-	s.cmd = exec.Command(s.args[0], s.args[1:]...)
-	s.cmd.Stdout, s.cmd.Stderr, s.cmd.Env = log, log, nodes.StableLeaderEnv()
-	if err := spawn.Start(s.cmd); err != nil {
-		s.t.Fatal(err)
-	}
-}
-
-// runTool runs a subcommand of the program against the server.
-func (s *server) runTool(t *testing.T, args ...string) {
-	t.Helper()
-	if out, err := exec.Command(s.program, append(args, "--addr", "127.0.0.1:"+strconv.Itoa(s.port))...).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %v: %s", args, err, out)
-	}
-}
-
-func (s *server) kill() {
-	if s.cmd != nil && s.cmd.ProcessState == nil {
-		_ = s.cmd.Process.Kill() // it may have ended by itself
-		_ = s.cmd.Wait()
-	}
 }
 
 // peakMB returns the peak of the resident size since the last call or the start.
 func (s *server) peakMB(t *testing.T) (mb int) {
 	t.Helper()
-	proc := fmt.Sprintf("/proc/%d/", s.cmd.Process.Pid)
+	proc := fmt.Sprintf("/proc/%d/", s.Cmd.Process.Pid)
 	text, err := os.ReadFile(proc + "status")
 	_, rest, _ := strings.Cut(string(text), "VmHWM:")
 	if _, scanErr := fmt.Sscan(rest, &mb); err != nil || scanErr != nil {
-		t.Fatalf("the server on port %d has ended: %v, %v", s.port, err, scanErr)
+		t.Fatalf("the server on port %d has exited: %v, %v", s.Port, err, scanErr)
 	}
 	if err := os.WriteFile(proc+"clear_refs", []byte("5"), 0); err != nil {
 		t.Fatal(err)
@@ -112,28 +65,24 @@ type client struct {
 	in   *bufio.Reader
 }
 
-// connect waits until the server answers a read.
+// connect waits until the server answers a read, and returns a client.
 func (s *server) connect(t *testing.T) *client {
 	t.Helper()
-	for begun := time.Now(); ; time.Sleep(50 * time.Millisecond) {
-		conn, err := net.DialTimeout("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)), timeout)
-		if err == nil {
-			c := &client{conn, bufio.NewReaderSize(conn, 1<<16)}
-			var r summarized
-			if r, err = c.try([]string{"DBSIZE"}); err == nil && r.err == "" {
-				s.t.Cleanup(func() { conn.Close() })
-				return c
-			}
-			conn.Close()
-		}
-		if status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.cmd.Process.Pid)); time.Since(begun) > timeout || strings.Contains(string(status), "zombie") {
-			t.Fatalf("the server on port %d does not answer: %v", s.port, err)
-		}
+	if err := s.AwaitReady(); err != nil {
+		t.Fatal(err)
 	}
+	conn, err := net.DialTimeout("tcp", s.Addr(), timeout)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.t.Cleanup(func() { conn.Close() })
+	c := &client{conn, bufio.NewReaderSize(conn, 1<<16)}
+	c.await(t, "EXISTS absent", "0")
+	return c
 }
 
-// summarized describes the replies of a pipeline.
-type summarized struct {
+// replySummary describes the replies of a pipeline.
+type replySummary struct {
 	last string // the last line that is not a length
 	err  string // the first error
 	size int    // of all strings, in bytes
@@ -149,7 +98,7 @@ func (c *client) send(commands ...[]string) error {
 	return err
 }
 
-func (c *client) try(commands ...[]string) (r summarized, err error) {
+func (c *client) try(commands ...[]string) (r replySummary, err error) {
 	if err := c.send(commands...); err != nil {
 		return r, err
 	}
@@ -220,7 +169,7 @@ func (c *client) fill(t *testing.T, key string) {
 
 // unnamedFiles counts the server's open files that have no name.
 func (s *server) unnamedFiles() (n int) {
-	links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", s.cmd.Process.Pid))
+	links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", s.Cmd.Process.Pid))
 	for _, link := range links {
 		if target, _ := os.Readlink(link); strings.HasSuffix(target, "(deleted)") {
 			n++

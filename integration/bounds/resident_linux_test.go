@@ -15,6 +15,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -28,7 +29,7 @@ func (s *server) checkPeak(t *testing.T) {
 	mb := s.peakMB(t)
 	t.Logf("peak resident size: %d MB", mb)
 	if mb > maxResidentMB {
-		t.Errorf("the server on port %d had %d MB resident, want at most %d", s.port, mb, maxResidentMB)
+		t.Errorf("the server on port %d had %d MB resident, want at most %d", s.Port, mb, maxResidentMB)
 	}
 }
 
@@ -68,9 +69,9 @@ func (d *largeData) createTemplate(t *testing.T, keys []string) string {
 	}
 	d.client.do(t, "SAVE")
 	d.checkPeak(t)
-	d.kill()
+	d.Kill()
 	template := d.server.t.TempDir()
-	cloneDir(t, d.dir, template)
+	cloneDir(t, d.Dir, template)
 	return template
 }
 
@@ -89,12 +90,12 @@ func (d *largeData) eachBallast(t *testing.T, command func(key string, i int) []
 
 func (d *largeData) restartOn(t *testing.T, template string) {
 	t.Helper()
-	d.kill()
-	if err := os.RemoveAll(d.dir); err != nil {
+	d.Kill()
+	if err := os.RemoveAll(d.Dir); err != nil {
 		t.Fatal(err)
 	}
-	cloneDir(t, template, d.dir)
-	d.start()
+	cloneDir(t, template, d.Dir)
+	d.Start()
 	d.client = d.connect(t)
 }
 
@@ -155,17 +156,18 @@ const dataLimit = "600000"
 // startCluster starts three voters under dataLimit. The first one is the leader.
 func startCluster(t *testing.T) (servers []*server, clients []*client) {
 	t.Helper()
-	for i := range 3 {
-		directives := []string{"--appendfsync", "everysec", "--cluster-secret", "test", "--cluster-port", strconv.Itoa(freePort(t)), "--admin-port", strconv.Itoa(freePort(t))}
-		if i > 0 {
-			directives = append(directives, "--cluster-join", "127.0.0.1:"+strconv.Itoa(servers[0].port))
-		}
-		servers = append(servers, startServer(t, dataLimit, directives...))
+	var members []*nodes.Server
+	for range 3 {
+		s := newServer(t, dataLimit, "--appendfsync", "everysec")
+		servers, members = append(servers, s), append(members, s.Server)
+	}
+	nodes.FormCluster(members)
+	if err := (nodes.CLI{Program: larderProgram}).AwaitVoters(timeout, members[0].Addr(), 3); err != nil {
+		t.Fatal(err)
 	}
 	for _, s := range servers {
 		clients = append(clients, s.connect(t))
 	}
-	servers[0].runTool(t, "cluster", "wait", "--voters", "3", "--timeout", timeout.String())
 	return servers, clients
 }
 
@@ -197,10 +199,10 @@ func TestClusterSurvivesLargeCommands(t *testing.T) {
 	}
 	servers[0].awaitTemporaryFile(t)
 	for _, s := range servers {
-		s.kill()
+		s.Kill()
 	}
 	for _, s := range servers {
-		s.start()
+		s.Launch()
 	}
 	for _, s := range servers {
 		if got, want := s.connect(t).do(t, "LLEN sorted"), strconv.Itoa(largeSize/elementSize); got != want {
@@ -214,16 +216,11 @@ func TestClusterSurvivesLargeCommands(t *testing.T) {
 func TestFollowerCatchesUpWithLargeEntries(t *testing.T) {
 	long.Test(t, "writes hundreds of megabytes")
 	servers, clients := startCluster(t)
-	signal := func(s *server, sig syscall.Signal) {
-		if err := s.cmd.Process.Signal(sig); err != nil {
-			t.Fatal(err)
-		}
-	}
-	signal(servers[2], syscall.SIGSTOP)
+	servers[2].Signal(t, syscall.SIGSTOP)
 	clients[0].fill(t, "many")
-	signal(servers[2], syscall.SIGCONT)
+	servers[2].Signal(t, syscall.SIGCONT)
 	servers[1].checkPeak(t)
-	servers[1].kill()
+	servers[1].Kill()
 	clients[0].await(t, "SET needs-the-follower 1", "OK")
 	servers[0].checkPeak(t)
 	servers[2].checkPeak(t)
@@ -234,12 +231,14 @@ func TestStandbyAppliesLargeCommands(t *testing.T) {
 	long.Test(t, "writes hundreds of megabytes")
 	location := t.TempDir()
 	start := func(directives ...string) *server {
-		return startServer(t, dataLimit, append(directives, "--appendfsync", "everysec", "--cluster-port", "-1", "--admin-port", strconv.Itoa(freePort(t)))...)
+		return startServer(t, dataLimit, append(directives, "--appendfsync", "everysec", "--cluster-port", "-1", "--admin-port", strconv.Itoa(nodes.LocalPort(t)))...)
 	}
 	source := start("--backup-to", location, "--backup-log-interval", "1")
 	c := source.connect(t)
 	c.do(t, "SET first 1")
-	source.runTool(t, "backup", "now")
+	if _, err := (nodes.CLI{Program: larderProgram}).Run(timeout, "backup", "now", "--addr", source.Addr()); err != nil {
+		t.Fatal(err)
+	}
 	standby := start("--follow-from", location)
 	follower := standby.connect(t)
 	follower.await(t, "EXISTS first", "1")

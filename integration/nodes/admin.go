@@ -1,40 +1,24 @@
 package nodes
 
 import (
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/larder-db/larder/cluster"
 )
 
-// RunCLI runs the larder binary outside the nodes' namespaces and returns its combined output. The process is killed after the
-// timeout.
+func (c *Cluster) cli() CLI { return CLI{Program: c.options.Binary, AdminToken: adminToken} }
+
+// RunCLI is CLI.Run with the cluster's binary and admin token.
 func (c *Cluster) RunCLI(timeout time.Duration, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, c.options.Binary, args...)
-	cmd.Env = append(os.Environ(), "LARDER_ADMIN_TOKEN="+secret)
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("larder %s: %w: %s", strings.Join(args, " "), err, out)
-	}
-	return string(out), err
+	return c.cli().Run(timeout, args...)
 }
 
 // Status returns the cluster's status as reported by one node.
-func (c *Cluster) Status(timeout time.Duration, via *Node) (r cluster.Report, err error) {
-	text, err := c.RunCLI(timeout, "cluster", "status", "--json", "--addr", via.Addr())
-	if err != nil {
-		return r, err
-	}
-	return r, json.Unmarshal([]byte(text), &r)
+func (c *Cluster) Status(timeout time.Duration, via *Node) (cluster.Report, error) {
+	return c.cli().Status(timeout, via.Addr())
 }
 
 // AwaitHealthy waits until every node responds, every group has its full number of voters, and no voter is unreachable or damaged.
@@ -43,7 +27,7 @@ func (c *Cluster) AwaitHealthy() error {
 	if err := c.awaitCluster(); err != nil || len(c.Nodes) == 1 {
 		return err
 	}
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(Timeout); ; time.Sleep(50 * time.Millisecond) {
 		r, err := c.Status(commandTimeout, c.Nodes[0])
 		if err == nil {
 			if err = CheckReplicas(&r); err == nil {
@@ -82,16 +66,14 @@ func (c *Cluster) AwaitSettled() error {
 // awaitCluster waits until every node responds, and then runs larder cluster wait with the given flags.
 func (c *Cluster) awaitCluster(flags ...string) error {
 	for _, n := range c.Nodes {
-		if err := c.awaitNode(n); err != nil {
+		if err := n.awaitReady(); err != nil {
 			return err
 		}
 	}
 	if len(c.Nodes) == 1 {
 		return nil
 	}
-	_, err := c.RunCLI(2*waitTimeout, append([]string{"cluster", "wait", "--addr", c.Nodes[0].Addr(), "--voters",
-		strconv.Itoa(voters(c.options.Replicas)), "--timeout", waitTimeout.String()}, flags...)...)
-	return err
+	return c.cli().AwaitVoters(Timeout, c.Nodes[0].Addr(), voters(c.options.Replicas), flags...)
 }
 
 // resumeAll resumes all paused moves and migrations.

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"testing"
 
 	"github.com/larder-db/larder/lock"
 )
@@ -28,4 +29,21 @@ func Build(dir string) (string, error) {
 		return "", fmt.Errorf("building larder: %w\n%s", err, out)
 	}
 	return program, nil
+}
+
+// Main is the body of a TestMain. It stores the result of Build in program, runs the tests, and returns their exit code.
+func Main(m *testing.M, program *string) int {
+	dir, err := os.MkdirTemp("", "larder-build-")
+	if err == nil {
+		defer os.RemoveAll(dir)
+		err = os.Chmod(dir, 0o755) // a test that gives up its privileges must still be able to run the binary
+	}
+	if err == nil {
+		*program, err = Build(dir)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	return m.Run()
 }

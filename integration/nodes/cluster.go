@@ -1,9 +1,3 @@
-// Package nodes runs clusters of real larder processes for tests, and injects faults: it kills and pauses processes, cuts
-// and degrades network links, fills and wipes disks, and makes reads fail. Where permitted, each node has its own network
-// namespace.
-//
-// Every process is killed by its PID when the test ends, and also dies with the test binary. Namespaces and network
-// devices are not persistent, so they disappear with the test binary too.
 package nodes
 
 import (
@@ -18,10 +12,8 @@ import (
 	"time"
 )
 
-// Timeouts for waits on a process, for Node.Command and for Node.TryCommand. The first two are generous, because test machines can
-// be slow and no test depends on how long a wait takes.
+// Timeouts of Node.Command and Node.TryCommand.
 const (
-	waitTimeout    = 60 * time.Second
 	commandTimeout = 30 * time.Second
 	tryTimeout     = 300 * time.Millisecond
 )
@@ -36,24 +28,9 @@ type Options struct {
 	Dir        string   // for data and logs; the default is a temporary directory
 	DiskSize   int64    // bytes in each node's private disk; if 0 or if mounting fails, nodes use plain directories
 	Seed       uint64   // for frame loss and jitter
-	Failover   bool     // use production failover timeouts instead of StableLeaderEnv
+	Failover   bool     // see Server.Failover
 	Metrics    bool     // the nodes serve metrics at Node.MetricsAddr
 	Damage     bool     // faults may damage files, and make reads fail; every read is then slower
-}
-
-// StableLeaderEnv returns an environment in which servers keep their leader even if a busy machine stalls it for seconds.
-// Replacing a crashed leader then takes 5 to 10 s, so failover tests should not use it.
-func StableLeaderEnv() []string { return append(os.Environ(), stableLeader) }
-
-const stableLeader = "LARDER_CONF_ELECTION_TIMEOUT=5000"
-
-// ForEarlierRelease translates an environment for releases up to 0.7.0, which reject election-timeout.
-func ForEarlierRelease(env []string) []string {
-	env = slices.Clone(env)
-	if i := slices.Index(env, stableLeader); i >= 0 {
-		env[i] = "LARDER_TEST_HEARTBEAT=5s"
-	}
-	return env
 }
 
 // Cluster is a set of nodes and the network between them.
@@ -71,8 +48,8 @@ type Cluster struct {
 	network *network
 }
 
-// secret is the cluster secret and admin token of every test cluster.
-const secret = "histories"
+// adminToken is the admin token of every Cluster. Its nodes listen on addresses for which the server requires one.
+const adminToken = "only-for-tests"
 
 // Start starts a cluster and waits until it is healthy. The cluster is shut down when the test ends.
 func Start(t testing.TB, o Options) *Cluster {
@@ -86,20 +63,17 @@ func Start(t testing.TB, o Options) *Cluster {
 	}
 	t.Cleanup(c.close)
 	c.setUpNetwork(t)
-	for i := range o.Count {
-		if err := c.addNode(t, i); err != nil {
-			t.Fatal(err)
-		}
+	var servers []*Server
+	for range o.Count {
+		servers = append(servers, c.addNode(t).server)
 	}
-	for i, n := range c.Nodes {
-		if err := n.Start(); err != nil {
-			t.Fatal(err)
-		}
-		if i == 0 { // the others join it
-			if err := c.awaitNode(n); err != nil {
-				t.Fatal(c.WithLogs(err))
-			}
-		}
+	if o.Count == 1 {
+		servers[0].Start()
+	} else {
+		FormCluster(servers)
+	}
+	for _, n := range c.Nodes {
+		n.supervise()
 	}
 	if err := c.AwaitHealthy(); err != nil {
 		t.Fatal(c.WithLogs(err))
@@ -110,16 +84,10 @@ func Start(t testing.TB, o Options) *Cluster {
 // Join starts one of the Options.SpareNodes and waits until it responds.
 func (c *Cluster) Join(t testing.TB) *Node {
 	t.Helper()
-	if err := c.addNode(t, len(c.Nodes)); err != nil {
-		t.Fatal(err)
-	}
-	n := c.Nodes[len(c.Nodes)-1]
-	if err := n.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.awaitNode(n); err != nil {
-		t.Fatal(c.WithLogs(err))
-	}
+	n := c.addNode(t)
+	n.server.JoinVia(c.Nodes[0].server)
+	n.server.Start()
+	n.supervise()
 	return n
 }
 
@@ -137,28 +105,39 @@ func (c *Cluster) setUpNetwork(t testing.TB) {
 }
 
 // addNode prepares a node's address, directory and disk, without starting it.
-func (c *Cluster) addNode(t testing.TB, index int) error {
-	n := &Node{Index: index, cluster: c, port: 6379, peerPort: 16379, metricsPort: 9121}
+func (c *Cluster) addNode(t testing.TB) *Node {
+	t.Helper()
+	n := &Node{Index: len(c.Nodes), cluster: c, metricsPort: 9121}
 	n.Dir = filepath.Join(c.Dir, n.Name())
 	n.LogPath = filepath.Join(c.Dir, n.Name()+".log")
+	s := NewServer(t, c.options.Binary, n.Dir)
+	n.server, s.LogPath, s.Failover = s, n.LogPath, c.options.Failover
+	t.Cleanup(func() { n.detachRun() }) // runs before the server's cleanup kills the process
+
+	var ns *namespace // nil for the test's own
 	if c.network != nil {
-		n.namespace, n.ip = c.network.namespaces[index], c.network.ip(index)
-	} else if err := n.useLoopback(); err != nil {
-		return err
+		ns, s.Host = c.network.namespaces[n.Index], c.network.ip(n.Index)
+		s.Port, s.ClusterPort, s.AdminPort = 6379, 16379, 7379
+	} else {
+		s.Host = loopbackHost(n.Index)
+		n.metricsPort = mustFreePort(t, s.Host)
 	}
 	if c.options.Damage {
 		var err error
-		if n.readFilter, err = newReadFilter(n.namespace); err != nil {
+		if n.readFilter, err = newReadFilter(ns); err != nil {
 			t.Logf("READ ERRORS ARE NOT TESTED: %v", err)
 		} else {
-			n.namespace = n.readFilter.namespace
+			ns = n.readFilter.namespace
 		}
 	}
-	if index > 0 {
-		n.mu.joinVia = c.Nodes[0]
+	if ns != nil {
+		s.Within = ns.run
 	}
+	s.Directives = c.directives(n)
+	c.Nodes = append(c.Nodes, n)
+
 	if err := os.MkdirAll(n.Dir, 0o755); err != nil {
-		return err
+		t.Fatal(err)
 	}
 	if c.options.DiskSize > 0 {
 		if err := mount(n.Dir, c.options.DiskSize); err != nil {
@@ -166,64 +145,32 @@ func (c *Cluster) addNode(t testing.TB, index int) error {
 			c.options.DiskSize = 0
 		}
 	}
-	c.Nodes = append(c.Nodes, n)
-	return nil
+	return n
 }
 
-// useLoopback assigns the node a loopback address and free ports. It prefers an address other than 127.0.0.1, where outgoing
-// connections cannot take a port while the node is down.
-func (n *Node) useLoopback() (err error) {
-	for _, n.ip = range []string{fmt.Sprintf("127.0.0.%d", n.Index+2), "127.0.0.1"} {
-		if n.port, err = FreePort(n.ip); err == nil {
-			n.peerPort, err = FreePort(n.ip)
-		}
-		if err == nil && n.cluster.options.Metrics {
-			n.metricsPort, err = FreePort(n.ip)
-		}
-		if err == nil {
-			return nil
-		}
+// loopbackHost returns a node's loopback address. It prefers one other than 127.0.0.1, where outgoing connections cannot take a port
+// while the node is down.
+func loopbackHost(index int) string {
+	host := fmt.Sprintf("127.0.0.%d", index+2)
+	if _, err := FreePort(host); err != nil {
+		return "127.0.0.1"
 	}
-	return err
+	return host
 }
 
 // HasPrivateDisks reports whether each node has its own file system, which Node.FillDisk needs.
 func (c *Cluster) HasPrivateDisks() bool { return c.options.DiskSize > 0 }
 
-// serverArgs returns a node's command line. A node that is not yet a member joins through joinVia, or bootstraps the cluster if
-// that is nil.
-func (c *Cluster) serverArgs(n *Node, joinVia *Node) []string {
-	args := []string{"server", "--port", strconv.Itoa(n.port), "--bind", n.ip, "--protected-mode", "no", "--dir", n.Dir,
-		"--save", "", "--enable-debug-command", "yes", "--log-segment-size", "1mb", "--checkpoint-log-bytes", "4mb"}
+// directives returns a node's Server.Directives.
+func (c *Cluster) directives(n *Node) []string {
+	args := WithTestDefaults("--protected-mode", "no", "--checkpoint-log-bytes", "4mb")
 	if c.options.Count > 1 {
-		args = append(args, "--cluster-port", strconv.Itoa(n.peerPort), "--cluster-secret", secret,
-			"--replicas", strconv.Itoa(c.options.Replicas), "--replace-after", "5",
-			"--admin-bind", n.ip, "--admin-token", secret)
+		args = append(args, "--replicas", strconv.Itoa(c.options.Replicas), "--replace-after", "5", "--admin-bind", n.server.Host, "--admin-token", adminToken)
 	}
 	if c.options.Metrics {
 		args = append(args, "--metrics-port", strconv.Itoa(n.metricsPort))
 	}
-	if joinVia != nil {
-		args = append(args, "--cluster-join", joinVia.Addr())
-	}
 	return append(args, c.options.Directives...)
-}
-
-// awaitNode waits until the node responds to PING.
-func (c *Cluster) awaitNode(n *Node) error {
-	for deadline := time.Now().Add(waitTimeout); ; {
-		_, err := n.Command("PING")
-		if err == nil {
-			return nil
-		}
-		if exitErr := n.ExitError(); exitErr != nil {
-			return exitErr
-		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("%s does not answer: %w", n.Name(), err)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
 }
 
 // Heal restores all links, resumes or restarts all nodes, frees and unblocks their disks, and resets their clocks.
@@ -240,7 +187,7 @@ func (c *Cluster) Heal() error {
 		err = errors.Join(err, n.Start())
 	}
 	for _, n := range c.Nodes {
-		if e := c.awaitNode(n); e != nil {
+		if e := n.awaitReady(); e != nil {
 			err = errors.Join(err, e)
 			continue
 		}
@@ -266,7 +213,7 @@ func (c *Cluster) ExitError() error {
 // AwaitSameData waits until all replicas of each shard have the same digest, and returns the digests. No client may write
 // concurrently. After a timeout, the error lists the shards that differ.
 func (c *Cluster) AwaitSameData() (string, error) {
-	for deadline := time.Now().Add(waitTimeout); ; {
+	for deadline := time.Now().Add(Timeout); ; {
 		byShard, err := c.digests()
 		if err == nil {
 			err = compareDigests(byShard)
@@ -314,18 +261,14 @@ const logTailBytes = 4000
 func (c *Cluster) WithLogs(err error) error {
 	var b strings.Builder
 	for _, n := range c.Nodes {
-		output, readErr := os.ReadFile(n.LogPath)
-		if readErr != nil {
-			continue
-		}
-		fmt.Fprintf(&b, "\nlog of %s:\n%s", n.Name(), output[max(0, len(output)-logTailBytes):])
+		fmt.Fprintf(&b, "\nlog of %s:\n%s", n.Name(), readTail(n.LogPath, logTailBytes))
 	}
 	return fmt.Errorf("%w%s", err, b.String())
 }
 
+// close releases the disks and the network, after the servers' cleanups have killed their processes.
 func (c *Cluster) close() {
 	for _, n := range c.Nodes {
-		n.Kill()
 		if n.readFilter != nil {
 			n.readFilter.close()
 		}

@@ -1,7 +1,6 @@
 package nodes
 
 import (
-	"fmt"
 	"os"
 	"testing"
 	"time"
@@ -9,21 +8,7 @@ import (
 
 var larderBinary string
 
-func TestMain(m *testing.M) { os.Exit(run(m)) }
-
-func run(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "larder-nodes-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	if larderBinary, err = Build(dir); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	return m.Run()
-}
+func TestMain(m *testing.M) { os.Exit(Main(m, &larderBinary)) }
 
 // must fails the test at the first non-nil error.
 func must(t *testing.T, errs ...error) {
@@ -41,7 +26,7 @@ func TestNodeKeepsDataUntilWiped(t *testing.T) {
 	command := func(want string, args ...string) {
 		t.Helper()
 		reply, err := n.Command(args...)
-		for end := time.Now().Add(waitTimeout); err != nil && time.Now().Before(end); time.Sleep(time.Millisecond) {
+		for end := time.Now().Add(Timeout); err != nil && time.Now().Before(end); time.Sleep(time.Millisecond) {
 			reply, err = n.Command(args...) // the process may exit some time after its disk was full
 		}
 		if err != nil || reply.Text != want {
@@ -72,13 +57,13 @@ func TestNodeKeepsDataUntilWiped(t *testing.T) {
 
 func TestUnexpectedExitIsReported(t *testing.T) {
 	c := Start(t, Options{Binary: larderBinary, Count: 1})
-	conn, err := c.Nodes[0].Dial(waitTimeout)
+	conn, err := c.Nodes[0].Dial(Timeout)
 	must(t, err)
 	defer conn.Close()
-	if _, err := conn.Do(waitTimeout, []string{"SHUTDOWN"}); err == nil {
+	if _, err := conn.Do(Timeout, []string{"SHUTDOWN"}); err == nil {
 		t.Error("SHUTDOWN got a reply, want a closed connection")
 	}
-	for deadline := time.Now().Add(waitTimeout); c.ExitError() == nil; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(Timeout); c.ExitError() == nil; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("ExitError is nil after the process exited")
 		}

@@ -3,7 +3,6 @@ package nodes
 import (
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -18,12 +17,6 @@ var unreadableLog = regexp.MustCompile(`^.*(which has to be applied, cannot be r
 func ExitedOnUnreadableLog(output string) bool {
 	at := strings.LastIndex(output, "exiting after a fatal error")
 	return at >= 0 && unreadableLog.MatchString(output[at:])
-}
-
-// exitedOnUnreadableLog is ExitedOnUnreadableLog for the output of one process.
-func (n *Node) exitedOnUnreadableLog(p *process) bool {
-	output, err := os.ReadFile(n.LogPath)
-	return err == nil && n.cluster.DamageEnabled() && ExitedOnUnreadableLog(string(output[min(p.outputStart, int64(len(output))):]))
 }
 
 // DamageEnabled reports whether the cluster was started with Options.Damage.

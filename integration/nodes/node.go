@@ -6,16 +6,12 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
-
-	"github.com/larder-db/larder/internal/test/spawn"
-	"github.com/larder-db/larder/lock"
 )
 
 // Node is one server of a cluster: a data directory, and the process that currently runs on it, if any. Its methods are safe for
@@ -25,11 +21,8 @@ type Node struct {
 	Dir     string // the data directory
 	LogPath string // the output of all its processes
 
-	cluster   *Cluster
-	namespace *namespace // nil for the test's own namespace
-	ip        string
-	port      int
-	peerPort  int
+	cluster *Cluster
+	server  *Server // protected by mu, except for its address, which is constant after the first start
 
 	metricsPort int
 	readFilter  *readFilter // nil if reads cannot fail
@@ -37,31 +30,25 @@ type Node struct {
 
 	mu struct {
 		sync.Mutex
-		process  *process // nil while none runs
-		joinVia  *Node    // nil for the node that bootstraps the cluster
-		paused   bool
+		run      *supervisedRun // nil while no process runs
 		diskFull bool
 		exitErr  error
 	}
 }
 
-// process is one run of the server.
-type process struct {
-	cmd    *exec.Cmd
-	exited chan struct{}
-	err    error // from Wait; valid once exited is closed
-
-	outputStart int64 // offset in the file at Node.LogPath
-
-	// Reasons for which the process may exit without being stopped. Protected by Node.mu.
+// supervisedRun is a node's process, with the reasons for which it may exit without being stopped. Node.mu protects those.
+type supervisedRun struct {
+	*Process
 	sawFullDisk, leaving bool
 }
 
 // Addr returns the node's client address.
-func (n *Node) Addr() string { return net.JoinHostPort(n.ip, strconv.Itoa(n.port)) }
+func (n *Node) Addr() string { return n.server.Addr() }
 
 // MetricsAddr returns the node's metrics address. It needs Options.Metrics.
-func (n *Node) MetricsAddr() string { return net.JoinHostPort(n.ip, strconv.Itoa(n.metricsPort)) }
+func (n *Node) MetricsAddr() string {
+	return net.JoinHostPort(n.server.Host, strconv.Itoa(n.metricsPort))
+}
 
 // Name returns the node's name in logs: n1, n2 and so on.
 func (n *Node) Name() string { return "n" + strconv.Itoa(n.Index+1) }
@@ -77,69 +64,55 @@ func (n *Node) Start() error {
 }
 
 func (n *Node) startLocked() error {
-	if n.mu.process != nil {
-		select {
-		case <-n.mu.process.exited:
-		default:
-			return nil
-		}
+	if n.mu.run != nil {
+		return nil
 	}
-	output, err := os.OpenFile(n.LogPath, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
-	if err != nil {
-		return err
+	err := n.server.launch()
+	if err == nil {
+		n.superviseLocked()
 	}
-	defer output.Close()
-	outputStart, err := output.Seek(0, io.SeekEnd)
-	if err != nil {
-		return err
-	}
-	cmd := exec.Command(n.cluster.options.Binary, n.cluster.serverArgs(n, n.mu.joinVia)...)
-	cmd.Stdout, cmd.Stderr = output, output
-	if !n.cluster.options.Failover {
-		cmd.Env = StableLeaderEnv()
-	}
-	var within func(start func() error) error
-	if n.namespace != nil {
-		within = n.namespace.run
-	}
-	if err := spawn.StartWithin(cmd, within); err != nil {
-		return err
-	}
-	p := &process{cmd: cmd, exited: make(chan struct{}), sawFullDisk: n.mu.diskFull, outputStart: outputStart}
-	n.mu.process, n.mu.paused = p, false
-	go n.watch(p)
-	return nil
+	return err
 }
+
+// supervise begins to watch the server's latest process.
+func (n *Node) supervise() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.superviseLocked()
+}
+
+func (n *Node) superviseLocked() {
+	n.mu.run = &supervisedRun{Process: n.server.Process, sawFullDisk: n.mu.diskFull}
+	go n.watch(n.mu.run)
+}
+
+// awaitReady waits until the node answers PING, or has exited unexpectedly.
+func (n *Node) awaitReady() error { return awaitPing(n.Addr(), Timeout, n.ExitError) }
 
 // watch waits for the process to exit, and records an unexpected exit for ExitError. An exit is expected if the node is leaving
 // the cluster, its log is unreadable, or its disk has been full. In the last two cases the node is restarted, once it has disk
-// space. A lock order violation is always an error.
-func (n *Node) watch(p *process) {
-	p.err = p.cmd.Wait()
+// space.
+func (n *Node) watch(r *supervisedRun) {
+	<-r.Exited()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.mu.exitErr == nil && p.cmd.ProcessState.ExitCode() == lock.ExitStatus {
-		n.mu.exitErr = fmt.Errorf("%s violated the lock order: see %s", n.Name(), n.LogPath)
+	if n.mu.run != r {
+		return
 	}
-	if n.mu.process == p {
-		n.mu.process = nil
-		exitErr := fmt.Errorf("%s exited unexpectedly: %v", n.Name(), p.err)
-		switch {
-		case p.leaving:
-			exitErr = nil
-		case n.exitedOnUnreadableLog(p):
-			exitErr = n.startLocked()
-		case p.sawFullDisk:
-			exitErr = nil
-			if !n.mu.diskFull {
-				exitErr = n.startLocked()
-			}
-		}
-		if n.mu.exitErr == nil {
-			n.mu.exitErr = exitErr
-		}
+	n.mu.run = nil
+	var err error
+	switch {
+	case r.leaving:
+	case n.cluster.DamageEnabled() && ExitedOnUnreadableLog(r.Output()):
+		err = n.startLocked()
+	case !r.sawFullDisk:
+		err = fmt.Errorf("%s exited unexpectedly: %v", n.Name(), r.Cmd.ProcessState)
+	case !n.mu.diskFull:
+		err = n.startLocked()
 	}
-	close(p.exited)
+	if n.mu.exitErr == nil {
+		n.mu.exitErr = err
+	}
 }
 
 // ExitError returns an error if one of the node's processes has exited unexpectedly.
@@ -149,69 +122,59 @@ func (n *Node) ExitError() error {
 	return n.mu.exitErr
 }
 
-// detachProcess returns the running process, or nil, and makes its exit expected. The caller must terminate it.
-func (n *Node) detachProcess() *process {
+// detachRun returns the running process, or nil, and makes its exit expected. The caller must terminate it.
+func (n *Node) detachRun() *supervisedRun {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	p := n.mu.process
-	n.mu.process, n.mu.paused = nil, false
-	return p
+	r := n.mu.run
+	n.mu.run = nil
+	return r
 }
 
 // Kill sends SIGKILL and waits for the process to exit.
 func (n *Node) Kill() {
-	if p := n.detachProcess(); p != nil {
-		_ = p.cmd.Process.Kill() // it may already have exited
-		<-p.exited
+	if r := n.detachRun(); r != nil {
+		r.Kill()
 	}
 }
 
 // Stop sends SIGTERM and waits for the process to exit. It returns an error if the exit is not clean, or if the process has to be
 // killed after a timeout.
 func (n *Node) Stop() error {
-	n.Resume()
-	p := n.detachProcess()
-	if p == nil {
+	r := n.detachRun()
+	if r == nil {
 		return nil
 	}
-	_ = p.cmd.Process.Signal(syscall.SIGTERM) // it may already have exited
-	select {
-	case <-p.exited:
-		if status, ok := p.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() && status.Signal() == syscall.SIGTERM {
-			return nil // the process had not yet installed its signal handler
-		}
-		if p.err != nil {
-			return fmt.Errorf("%s did not shut down cleanly: %w", n.Name(), p.err)
-		}
-		return nil
-	case <-time.After(waitTimeout):
-		_ = p.cmd.Process.Kill()
-		<-p.exited
-		return fmt.Errorf("%s did not exit after SIGTERM", n.Name())
+	err := r.stop(syscall.SIGTERM, Timeout)
+	if status, ok := r.Cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() && status.Signal() == syscall.SIGTERM {
+		return nil // the process had not yet installed its signal handler
 	}
+	if err != nil {
+		return fmt.Errorf("%s did not shut down cleanly: %w", n.Name(), err)
+	}
+	return nil
 }
 
 // SetLeaving sets whether the node is being removed from the cluster, in which case its current process may exit.
 func (n *Node) SetLeaving(leaving bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.mu.process != nil {
-		n.mu.process.leaving = leaving
+	if n.mu.run != nil {
+		n.mu.run.leaving = leaving
 	}
 }
 
 // Pause suspends the process until Resume.
-func (n *Node) Pause() { n.signal(syscall.SIGSTOP, true) }
+func (n *Node) Pause() { n.signal(syscall.SIGSTOP) }
 
 // Resume continues a paused process.
-func (n *Node) Resume() { n.signal(syscall.SIGCONT, false) }
+func (n *Node) Resume() { n.signal(syscall.SIGCONT) }
 
-func (n *Node) signal(s syscall.Signal, paused bool) {
+func (n *Node) signal(s syscall.Signal) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if p := n.mu.process; p != nil && n.mu.paused != paused {
-		_ = p.cmd.Process.Signal(s) // it may already have exited
-		n.mu.paused = paused
+	if r := n.mu.run; r != nil {
+		_ = r.Cmd.Process.Signal(s) // it may already have exited
 	}
 }
 
@@ -227,8 +190,8 @@ func (n *Node) Wipe() error {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.mu.joinVia == nil && len(n.cluster.Nodes) > 1 {
-		n.mu.joinVia = n.cluster.Nodes[1]
+	if n.server.seed == nil && len(n.cluster.Nodes) > 1 {
+		n.server.JoinVia(n.cluster.Nodes[1].server)
 	}
 	return err
 }
@@ -237,7 +200,7 @@ func (n *Node) Wipe() error {
 func (n *Node) JoinVia(member *Node) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.mu.joinVia = member
+	n.server.JoinVia(member.server)
 }
 
 // Command sends one command on a new connection. An error reply is also returned as an error.
@@ -278,8 +241,8 @@ func (n *Node) FillDisk() error {
 	}
 	n.mu.Lock()
 	n.mu.diskFull = true
-	if n.mu.process != nil {
-		n.mu.process.sawFullDisk = true
+	if n.mu.run != nil {
+		n.mu.run.sawFullDisk = true
 	}
 	n.mu.Unlock()
 	f, err := os.Create(n.ballastPath())

@@ -7,6 +7,7 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"testing"
 )
 
 // A port that is unused now may belong to a server that is about to restart. So each port is handed out once, and concurrent test
@@ -73,4 +74,47 @@ func refillPorts() (err error) {
 	}
 	ports.available = append(ports.available, ports.all...)
 	return nil
+}
+
+func mustFreePort(t testing.TB, ip string) int {
+	t.Helper()
+	port, err := FreePort(ip)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return port
+}
+
+// LocalPort is FreePort for 127.0.0.1. It fails the test on an error.
+func LocalPort(t testing.TB) int {
+	t.Helper()
+	return mustFreePort(t, "127.0.0.1")
+}
+
+// reservedPortRanges holds the results of LocalPortPrefix, because their users may not be listening yet.
+var reservedPortRanges sync.Map
+
+// LocalPortPrefix returns the common prefix of ten consecutive free ports, whose cluster and admin ports are also free. FreePort never
+// returns any of them.
+func LocalPortPrefix(t testing.TB) string {
+	t.Helper()
+	for range 100 {
+		base, free := 300+200*rand.IntN(3)+rand.IntN(100), true
+		if _, taken := reservedPortRanges.LoadOrStore(base, true); taken {
+			continue
+		}
+		for i := 1; i < 10 && free; i++ {
+			for _, offset := range []int{0, 1000, 10000} {
+				l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", base*10+i+offset))
+				if free = free && err == nil; err == nil {
+					_ = l.Close()
+				}
+			}
+		}
+		if free {
+			return fmt.Sprint(base)
+		}
+	}
+	t.Fatal("found no ten consecutive free ports")
+	return ""
 }

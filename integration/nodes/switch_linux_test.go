@@ -49,7 +49,7 @@ func (s *endpoint) send(to *endpoint, text string) {
 
 func (s *endpoint) receive() string {
 	s.t.Helper()
-	if err := s.SetReadDeadline(time.Now().Add(waitTimeout)); err != nil {
+	if err := s.SetReadDeadline(time.Now().Add(Timeout)); err != nil {
 		s.t.Fatal(err)
 	}
 	b := make([]byte, 100)

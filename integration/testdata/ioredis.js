@@ -1,15 +1,15 @@
-// Drives ioredis for the tests: "cluster" or "sentinel", then addresses. It reads a command a line, a JSON array of its
-// words, and answers a line for each: {"value": …} or {"error": "…"}.
+// Drives ioredis for the tests: its arguments are "cluster" or "sentinel", and addresses. Each input line is a command
+// as a JSON array, and each output line is its result: {"value": …} or {"error": "…"}.
 "use strict";
 const { Cluster, Redis } = require("ioredis");
 
 const [kind, ...addresses] = process.argv.slice(2);
-const at = addresses.map((address) => {
+const nodes = addresses.map((address) => {
   const [host, port] = address.split(":");
   return { host, port: Number(port) };
 });
-const client = kind === "cluster" ? new Cluster(at) : new Redis({ sentinels: at, name: "mymaster" });
-client.on("error", () => {}); // each command is told
+const client = kind === "cluster" ? new Cluster(nodes) : new Redis({ sentinels: nodes, name: "mymaster" });
+client.on("error", () => {}); // commands report their own errors
 
 const lines = require("readline").createInterface({ input: process.stdin });
 lines.on("line", async (line) => {

@@ -1,5 +1,5 @@
-// What the programs share that applications for node are tried by. Their arguments are the kind of client, "cluster" or
-// "sentinel", and the addresses of nodes.
+// Helpers for the programs of TestNodePrograms. Their arguments are the kind of client, "cluster" or "sentinel", and
+// the addresses of the nodes.
 "use strict";
 const { Cluster, Redis } = require("ioredis");
 
@@ -11,23 +11,23 @@ const nodes = addresses.map((address) => {
 exports.kind = kind;
 exports.nodes = nodes;
 
-// redis makes a client of ioredis that finds its way through failovers, and repeats what it has no answer to.
+// redis returns an ioredis client that follows failovers, and resends unanswered commands.
 exports.redis = (options) => {
-  const each = { connectTimeout: 1000, maxRetriesPerRequest: null };
+  const nodeOptions = { connectTimeout: 1000, maxRetriesPerRequest: null };
   const client =
     kind === "cluster"
-      ? new Cluster(nodes, { redisOptions: each, ...options })
-      : new Redis({ sentinels: nodes, name: "mymaster", ...each, ...options });
-  return tell(client);
+      ? new Cluster(nodes, { redisOptions: nodeOptions, ...options })
+      : new Redis({ sentinels: nodes, name: "mymaster", ...nodeOptions, ...options });
+  return logErrors(client);
 };
 
-// tell has whatever emits errors write them down.
-const tell = (emitter) => emitter.on("error", (e) => console.error(e.message));
-exports.tell = tell;
+// logErrors logs the error events of an emitter, and returns it.
+const logErrors = (emitter) => emitter.on("error", (e) => console.error(e.message));
+exports.logErrors = logErrors;
 
 const lines = require("node:readline").createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
-// failover has the test kill the leader, and returns when another node leads.
+// failover asks the test to kill the leader, and returns when another node leads.
 exports.failover = async () => {
   console.log("kill the leader");
   await lines.next();
@@ -35,26 +35,26 @@ exports.failover = async () => {
 
 const pause = () => new Promise((resolve) => setTimeout(resolve, 10));
 
-// until waits for something, for as long as the test has patience or for some milliseconds.
-exports.until = async (is, most = Infinity) => {
-  for (const begun = Date.now(); !(await is()); await pause()) {
-    if (Date.now() > begun + most) throw new Error(`never: ${is}`);
+// until polls a condition. Without timeoutMs, the test's own timeout applies.
+exports.until = async (condition, timeoutMs = Infinity) => {
+  for (const start = Date.now(); !(await condition()); await pause()) {
+    if (Date.now() > start + timeoutMs) throw new Error(`timed out waiting for ${condition}`);
   }
 };
 
-// persist does something until it works. It has to be something that may be done twice.
-exports.persist = async (something) => {
+// retry calls an idempotent operation until it succeeds.
+exports.retry = async (operation) => {
   for (;;) {
     try {
-      return await something();
+      return await operation();
     } catch (e) {
-      console.error("again, after", e.message);
+      console.error("retrying after", e.message);
       await pause();
     }
   }
 };
 
-// run ends the process when the program has done its job, or with what went wrong.
+// run calls main and exits, with code 1 if it throws.
 exports.run = (main) =>
   main().then(
     () => process.exit(0),

@@ -1,4 +1,4 @@
-// Has rate-limiter-flexible do its job with the server at the given address, and checks the results. It says "done" at the end.
+// Tests rate-limiter-flexible against the server at the given address, and prints "done" on success.
 "use strict";
 const assert = require("node:assert/strict");
 const Redis = require("ioredis");
@@ -6,15 +6,15 @@ const { RateLimiterRedis, RateLimiterRes } = require("rate-limiter-flexible");
 
 const [host, port] = process.argv[2].split(":");
 const clients = Array.from({ length: 5 }, () => new Redis({ host, port: Number(port) }));
-const hour = 3600; // nothing comes back while this runs
+const hour = 3600; // no points are restored during the test
 
 const limiter = (options, client = clients[0]) =>
   new RateLimiterRedis({ storeClient: client, points: 20, duration: hour, ...options });
 
-// refusal returns what a request was refused with. Anything but a refusal is an error.
+// refusal returns the result of a request that the limiter must reject.
 async function refusal(request) {
   const result = await request.then(
-    () => assert.fail("a request was let through"),
+    () => assert.fail("the request was allowed, want a rejection"),
     (reason) => reason,
   );
   if (!(result instanceof RateLimiterRes)) throw result;
@@ -24,7 +24,7 @@ async function refusal(request) {
 const within = (result, seconds) =>
   assert.ok(result.msBeforeNext > 0 && result.msBeforeNext <= seconds * 1000, `wait for ${result.msBeforeNext} ms`);
 
-// Several clients at once get exactly the points that there are, and each point once.
+// Concurrent clients consume exactly the available points, each of them once.
 async function consume() {
   const limiters = clients.map((client) => limiter({ keyPrefix: "consume" }, client));
   const requests = Array.from({ length: 60 }, (_, i) => limiters[i % limiters.length].consume("user"));
@@ -39,28 +39,28 @@ async function consume() {
   assert.equal((await limiters[0].get("user")).consumedPoints, 60);
 }
 
-// A key is blocked by hand, or when it goes too far, and others are not.
+// A key is blocked explicitly, or when it exceeds its limit. Other keys are unaffected.
 async function block() {
-  const byHand = limiter({ keyPrefix: "block" });
-  await byHand.consume("user");
-  await byHand.block("user", 2 * hour);
-  const refused = await refusal(byHand.consume("user"));
+  const explicit = limiter({ keyPrefix: "block" });
+  await explicit.consume("user");
+  await explicit.block("user", 2 * hour);
+  const refused = await refusal(explicit.consume("user"));
   assert.ok(refused.msBeforeNext > hour * 1000);
   within(refused, 2 * hour);
-  assert.equal((await byHand.consume("other")).remainingPoints, 19);
-  assert.equal(await byHand.delete("user"), true);
-  assert.equal((await byHand.consume("user")).remainingPoints, 19);
+  assert.equal((await explicit.consume("other")).remainingPoints, 19);
+  assert.equal(await explicit.delete("user"), true);
+  assert.equal((await explicit.consume("user")).remainingPoints, 19);
 
-  const byItself = limiter({ keyPrefix: "guard", points: 3, blockDuration: 5 * hour });
-  await byItself.consume("user", 3);
-  within(await byItself.get("user"), hour);
-  await refusal(byItself.consume("user"));
-  const blocked = await byItself.get("user");
+  const automatic = limiter({ keyPrefix: "guard", points: 3, blockDuration: 5 * hour });
+  await automatic.consume("user", 3);
+  within(await automatic.get("user"), hour);
+  await refusal(automatic.consume("user"));
+  const blocked = await automatic.get("user");
   assert.ok(blocked.msBeforeNext > hour * 1000);
   within(blocked, 5 * hour);
 }
 
-// A penalty takes points, a reward gives them back.
+// A penalty consumes points, and a reward restores them.
 async function penalty() {
   const points = limiter({ keyPrefix: "penalty" });
   assert.equal(await points.get("user"), null);

@@ -1,4 +1,4 @@
-// Has two servers of socket.io reach each other's clients while the leader is killed, by channels and by a stream.
+// Checks that two Socket.IO servers reach each other's clients across a failover, with the pub/sub and streams adapters.
 "use strict";
 const assert = require("node:assert/strict");
 const http = require("node:http");
@@ -6,9 +6,9 @@ const { Server } = require("socket.io");
 const { io: connect } = require("socket.io-client");
 const channels = require("@socket.io/redis-adapter");
 const streams = require("@socket.io/redis-streams-adapter");
-const { failover, persist, redis, run, tell, until } = require("./program.js");
+const { failover, retry, redis, run, logErrors, until } = require("./program.js");
 
-const patience = 10000; // then a message counts as lost, as those may be that are sent while nobody leads
+const timeoutMs = 10000; // after this, a message counts as lost, which is allowed while there is no leader
 
 // Site is two servers with two clients each, of which one is in the room red and one in the room blue.
 class Site {
@@ -16,7 +16,7 @@ class Site {
     this.name = name;
     this.servers = [adapter(), adapter()].map((adapter) => new Server({ adapter, transports: ["websocket"] }));
     this.clients = [];
-    this.heard = []; // of each client
+    this.received = []; // the messages of each client
   }
 
   async open() {
@@ -32,31 +32,31 @@ class Site {
       await new Promise((resolve) => listener.listen(0, "127.0.0.1", resolve));
       for (const room of ["red", "blue"]) {
         const client = connect(`http://127.0.0.1:${listener.address().port}`, { transports: ["websocket"], auth: { room } });
-        const heard = [];
-        client.on("news", (text) => heard.push(text));
+        const received = [];
+        client.on("news", (text) => received.push(text));
         client.on("poll", (answer) => answer(`${i} ${room}`));
         this.clients.push(client);
-        this.heard.push(heard);
+        this.received.push(received);
       }
     }
   }
 
-  // works has each server reach the clients that it means, and no others.
-  async works(when) {
-    // The servers are subscribed when they hear of each other.
+  // check verifies that each server reaches exactly the clients that it addresses.
+  async check(when) {
+    // Wait until both servers have subscribed.
     for (const server of this.servers) {
       await until(async () => {
         server.emit("news", "are you there?");
-        return this.heard.every((heard) => heard.length > 0) && (await server.of("/").adapter.serverCount()) === 2;
+        return this.received.every((received) => received.length > 0) && (await server.of("/").adapter.serverCount()) === 2;
       });
-      this.heard.forEach((heard) => heard.splice(0));
+      this.received.forEach((received) => received.splice(0));
     }
 
     const expected = this.clients.map(() => []);
     const sent = async (text, ...to) => {
       to.forEach((i) => expected[i].push(`${when}: ${text}`));
-      const has = (heard, at) => expected[at].every((text) => heard.includes(text));
-      await until(() => this.heard.every(has), patience);
+      const has = (received, at) => expected[at].every((text) => received.includes(text));
+      await until(() => this.received.every(has), timeoutMs);
     };
     for (const [i, server] of this.servers.entries()) {
       server.emit("news", `${when}: all ${i}`);
@@ -69,28 +69,28 @@ class Site {
       const sockets = await server.fetchSockets();
       assert.deepEqual(sockets.map((s) => s.data.room).sort(), ["blue", "blue", "red", "red"]);
       assert.equal((await server.in("red").fetchSockets()).length, 2);
-      const answers = await server.timeout(patience).emitWithAck("poll");
+      const answers = await server.timeout(timeoutMs).emitWithAck("poll");
       assert.deepEqual(answers.sort(), ["0 blue", "0 red", "1 blue", "1 red"]);
       assert.deepEqual(await server.serverSideEmitWithAck("question"), [`server ${1 - i}`]);
     }
     this.clients[3].emit("say", `${when}: hello`);
     await sent("hello", 0, 1, 2);
-    const heard = this.heard.map((texts) => texts.filter((text) => text !== "are you there?"));
-    assert.deepEqual(heard, expected, this.name);
+    const received = this.received.map((texts) => texts.filter((text) => text !== "are you there?"));
+    assert.deepEqual(received, expected, this.name);
   }
 }
 
 run(async () => {
   const client = redis();
   const sites = [
-    new Site("channels", () => channels.createAdapter(client, tell(client.duplicate()), { requestsTimeout: patience })),
+    new Site("channels", () => channels.createAdapter(client, logErrors(client.duplicate()), { requestsTimeout: timeoutMs })),
     new Site("streams", () => streams.createAdapter(client, { channelPrefix: "streams" })),
   ];
   for (const site of sites) await site.open();
-  const work = (when) => Promise.all(sites.map((site) => persist(() => site.works(when))));
-  await work("at first");
+  const checkAll = (when) => Promise.all(sites.map((site) => retry(() => site.check(when))));
+  await checkAll("at first");
 
-  // What goes through the stream meanwhile comes late, or twice, but comes, unless the server was told that it may not have.
+  // During the failover, the stream may delay or duplicate messages, but loses only those whose XADD failed.
   let refused = 0;
   const { xadd } = client;
   client.xadd = (...args) =>
@@ -98,7 +98,7 @@ run(async () => {
       refused++;
       throw e;
     });
-  const [, { servers, heard }] = sites;
+  const [, { servers, received }] = sites;
   let sent = 0;
   const timer = setInterval(() => servers[0].emit("news", sent++), 5);
   await until(() => sent > 100);
@@ -106,8 +106,8 @@ run(async () => {
   const before = sent;
   await until(() => sent > before + 100);
   clearInterval(timer);
-  await until(() => heard.every((texts) => new Set(texts.filter(Number.isInteger)).size + refused >= sent));
+  await until(() => received.every((texts) => new Set(texts.filter(Number.isInteger)).size + refused >= sent));
 
-  await work("afterwards");
+  await checkAll("afterwards");
   console.log("done:", sent);
 });

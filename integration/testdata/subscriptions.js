@@ -1,37 +1,37 @@
-// Has ioredis subscribe in each way while the leader is killed: who has subscribed once, hears what is published later.
+// Checks that every kind of ioredis subscription keeps receiving messages after the leader is killed.
 "use strict";
-const { failover, persist, redis, run, until } = require("./program.js");
+const { failover, retry, redis, run, until } = require("./program.js");
 
 run(async () => {
   const publisher = redis();
-  const shards = ["a", "b", "c"]; // a channel of each of three shards
-  const heard = {}; // the last message of each subscription
-  const subscribe = async (way, channel) => {
+  const shards = ["a", "b", "c"]; // one channel per shard
+  const received = {}; // the last message of each subscription
+  const subscribe = async (command, channel) => {
     const subscriber = redis({ shardedSubscribers: true });
-    const hear = (text) => (heard[`${way} ${channel}`] = Number(text));
-    hear(-1);
-    subscriber.on("message", (channel, text) => hear(text));
-    subscriber.on("pmessage", (pattern, channel, text) => hear(text));
-    subscriber.on("smessage", (channel, text) => hear(text));
-    await subscriber[way](channel);
+    const record = (text) => (received[`${command} ${channel}`] = Number(text));
+    record(-1);
+    subscriber.on("message", (channel, text) => record(text));
+    subscriber.on("pmessage", (pattern, channel, text) => record(text));
+    subscriber.on("smessage", (channel, text) => record(text));
+    await subscriber[command](channel);
   };
   await subscribe("subscribe", "news");
   await subscribe("psubscribe", "n?ws");
   for (const channel of shards) await subscribe("ssubscribe", channel);
 
-  // Messages that come in a failover may be lost, so there are more.
-  let said = 0;
-  const works = () => {
-    const first = said;
+  // Messages may be lost during a failover, so keep publishing.
+  let published = 0;
+  const awaitDelivery = () => {
+    const first = published;
     return until(async () => {
-      said++;
-      await persist(() => publisher.publish("news", said));
-      for (const channel of shards) await persist(() => publisher.spublish(channel, said));
-      return Object.values(heard).every((last) => last > first);
+      published++;
+      await retry(() => publisher.publish("news", published));
+      for (const channel of shards) await retry(() => publisher.spublish(channel, published));
+      return Object.values(received).every((last) => last > first);
     });
   };
-  await works();
+  await awaitDelivery();
   await failover();
-  await works();
-  console.log("done:", said);
+  await awaitDelivery();
+  console.log("done:", published);
 });

@@ -1,4 +1,4 @@
-// Drives node-redis for TestManualsClientsThroughFailovers, with the protocol of ../ioredis.js. The test inserts the manual's code.
+// Drives node-redis for TestDocumentedClientsThroughFailovers, with the protocol of ../ioredis.js. The test inserts the manual's code.
 "use strict";
 const { createClient, createSentinel } = require(process.argv[2]);
 console.log = console.error; // the library logs to standard output, which carries the answers

@@ -1,5 +1,5 @@
 <?php
-// Drives phpredis for TestManualsClientsThroughFailovers, with the protocol of ../ioredis.js. The test inserts the manual's code.
+// Drives phpredis for TestDocumentedClientsThroughFailovers, with the protocol of ../ioredis.js. The test inserts the manual's code.
 
 // MANUAL
 

@@ -1,4 +1,4 @@
-# Drives redis-rb for TestManualsClientsThroughFailovers, with the protocol of ../ioredis.js. The test inserts the manual's code.
+# Drives redis-rb for TestDocumentedClientsThroughFailovers, with the protocol of ../ioredis.js. The test inserts the manual's code.
 require "json"
 require "redis"
 

@@ -1,4 +1,4 @@
-// What ioredis makes of a topology: see TestClientLibraries.
+// Runs the steps of TestClientLibraries with ioredis.
 "use strict";
 const { Cluster, Redis } = require("ioredis");
 
@@ -18,7 +18,7 @@ const sum = (list) => list.reduce((a, b) => a + b, 0);
 
 async function main() {
   const client = connect("master");
-  await client.get(keys[0]); // before that, a cluster's nodes are not known
+  await client.get(keys[0]); // discovers the cluster's nodes
   const masters = () => (topology === "cluster" ? client.nodes("master") : [client]);
   const size = async () => sum(await Promise.all(masters().map((node) => node.dbsize())));
 
@@ -27,7 +27,7 @@ async function main() {
   console.log("scan", found);
   console.log("dbsize", await size());
 
-  // A pipeline of a cluster is for the keys of one node.
+  // In a cluster, all keys of a pipeline must be on one node.
   const count = Number(pipeline);
   const batch = client.pipeline();
   for (let i = 0; i < count; i++) batch.get(topology === "cluster" ? keys[0] : keys[i % keys.length]);

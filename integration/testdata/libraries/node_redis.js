@@ -1,4 +1,4 @@
-// What the library redis for node makes of a topology: see TestClientLibraries.
+// Runs the steps of TestClientLibraries with node-redis.
 "use strict";
 const { createClient, createCluster, createSentinel } = require("redis");
 
@@ -9,7 +9,7 @@ const nodes = addresses.map((address) => {
 });
 const keys = Array.from({ length: 300 }, (_, i) => `key ${i}`);
 
-// A command has as long as it takes: the default is five seconds, and a machine may be busy.
+// Disable the default timeout of five seconds, which a busy machine can exceed.
 const commandOptions = { timeout: undefined };
 const connect = (useReplicas) => {
   let client;
@@ -23,7 +23,7 @@ const sum = (list) => list.reduce((a, b) => a + b, 0);
 
 async function main() {
   const client = await connect(false);
-  // A client of a cluster leaves commands without keys to the program, which asks each master; one of Sentinel has no scanIterator.
+  // With a cluster client, the application sends keyless commands to each master. A Sentinel client has no scanIterator.
   const masters = topology === "cluster" ? await Promise.all(client.masters.map((node) => client.nodeClient(node))) : [client];
   const size = async () => sum(await Promise.all(masters.map((node) => node.dbSize())));
 
@@ -39,7 +39,7 @@ async function main() {
   console.log("scan", found);
   console.log("dbsize", await size());
 
-  // Commands that are called in one turn are sent together.
+  // Commands from one tick of the event loop are pipelined.
   const replies = await Promise.all(Array.from({ length: Number(pipeline) }, (_, i) => client.get(keys[i % keys.length])));
   console.log("pipeline", replies.filter((value) => value === "v").length);
 

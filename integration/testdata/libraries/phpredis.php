@@ -1,5 +1,5 @@
 <?php
-// What phpredis makes of a topology: see TestClientLibraries. It has no pipelines for a cluster.
+// Runs the steps of TestClientLibraries with phpredis. Its cluster client has no pipelines.
 [, $topology, $pipeline] = $argv;
 $nodes = array_slice($argv, 3);
 $keys = array_map(fn($i) => "key $i", range(0, 299));

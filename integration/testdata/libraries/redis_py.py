@@ -1,4 +1,4 @@
-# What redis-py makes of a topology: see TestClientLibraries.
+# Runs the steps of TestClientLibraries with redis-py.
 import sys
 
 import redis
@@ -7,7 +7,7 @@ from redis.sentinel import Sentinel
 topology, pipeline, keys = sys.argv[1], int(sys.argv[2]), [f"key {i}" for i in range(300)]
 nodes = [address.rsplit(":", 1) for address in sys.argv[3:]]
 
-masters = {}  # where commands without keys go; a cluster's DBSIZE asks one node unless told otherwise
+masters = {}  # the targets of keyless commands; by default, a cluster client sends DBSIZE to one node
 if topology == "cluster":
     from redis.cluster import ClusterNode, RedisCluster
 
@@ -24,30 +24,30 @@ else:
     client = replicas = redis.Redis(*nodes[0], decode_responses=True)
 
 
-def say(*words):
+def report(*words):
     print(*words, flush=True)
 
 
-say("scan", len(list(client.scan_iter(count=50))))
-say("dbsize", client.dbsize(**masters))
+report("scan", len(list(client.scan_iter(count=50))))
+report("dbsize", client.dbsize(**masters))
 
 batch = client.pipeline(transaction=False)
 for i in range(pipeline):
     batch.get(keys[i % len(keys)])
-say("pipeline", batch.execute().count("v"))
+report("pipeline", batch.execute().count("v"))
 
 found = 0
 while found < len(keys):
     found = sum(replicas.get(key) == "v" for key in keys)
-say("replicas", found)
+report("replicas", found)
 
 listener = client.pubsub()
 listener.subscribe("news")
-say("subscribed")
+report("subscribed")
 for message in listener.listen():
     if message["type"] == "message":
-        say("message", message["data"])
+        report("message", message["data"])
         break
 
 client.flushall()
-say("flushall", client.dbsize(**masters))
+report("flushall", client.dbsize(**masters))

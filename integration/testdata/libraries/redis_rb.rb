@@ -1,4 +1,4 @@
-# What redis-rb makes of a topology: see TestClientLibraries.
+# Runs the steps of TestClientLibraries with redis-rb.
 require "redis"
 
 $stdout.sync = true
@@ -21,7 +21,7 @@ client = connect.call(false)
 puts "scan #{client.scan_each(count: 50).to_a.size}"
 puts "dbsize #{client.dbsize}"
 
-replies = client.pipelined do |batch| # in a cluster, all keys have to be of one slot
+replies = client.pipelined do |batch| # in a cluster, all keys must be in one slot
   pipeline.to_i.times { |i| batch.get(topology == "cluster" ? keys.first : keys[i % keys.size]) }
 end
 puts "pipeline #{replies.count("v")}"
@@ -31,11 +31,11 @@ found = keys.count { |key| replicas.get(key) == "v" } until found == keys.size
 puts "replicas #{found}"
 
 puts "subscribed"
-listener, heard = connect.call(false), false
+listener, received = connect.call(false), false
 listener.subscribe("news") do |on|
   on.message do |_, text|
-    next if heard # the test publishes repeatedly, so more may be on their way
-    heard = true
+    next if received # the test publishes repeatedly, so more may be in flight
+    received = true
     puts "message #{text}"
     listener.unsubscribe
   end

@@ -11,28 +11,29 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// wire is a connection that returns replies as raw bytes.
-type wire struct {
+// respConn is a connection that returns replies as raw bytes.
+type respConn struct {
 	conn net.Conn
 	in   *bufio.Reader
 	out  []byte
 }
 
-func dial(addr string) (*wire, error) {
-	conn, err := net.DialTimeout("tcp", addr, patience)
+func dial(addr string) (*respConn, error) {
+	conn, err := net.DialTimeout("tcp", addr, waitTimeout)
 	if err != nil {
 		return nil, err
 	}
-	return &wire{conn: conn, in: bufio.NewReader(conn)}, nil
+	return &respConn{conn: conn, in: bufio.NewReader(conn)}, nil
 }
 
 // connect dials a server, and closes the connection when the test ends.
-func connect(t testing.TB, s *server) *wire {
+func connect(t testing.TB, s *nodes.Server) *respConn {
 	t.Helper()
-	w, err := dial(s.addr())
+	w, err := dial(s.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,13 +41,13 @@ func connect(t testing.TB, s *server) *wire {
 	return w
 }
 
-// put buffers a command until the next call to send.
-func (w *wire) put(args ...string) {
+// enqueue buffers a command until the next call to flush.
+func (w *respConn) enqueue(args ...string) {
 	w.out = append(w.out, redistest.Encode(args...)...)
 }
 
-func (w *wire) send() error {
-	if err := w.conn.SetDeadline(time.Now().Add(patience)); err != nil {
+func (w *respConn) flush() error {
+	if err := w.conn.SetDeadline(time.Now().Add(waitTimeout)); err != nil {
 		return err
 	}
 	_, err := w.conn.Write(w.out)
@@ -54,24 +55,24 @@ func (w *wire) send() error {
 	return err
 }
 
-// reply reads one whole reply.
-func (w *wire) reply() (string, error) {
+// readReply reads one whole reply.
+func (w *respConn) readReply() (string, error) {
 	var b bytes.Buffer
 	err := redistest.ReadReply(w.in, &b)
 	return b.String(), err
 }
 
 // try sends one command and returns the bytes of its reply.
-func (w *wire) try(args ...string) (string, error) {
-	w.put(args...)
-	if err := w.send(); err != nil {
+func (w *respConn) try(args ...string) (string, error) {
+	w.enqueue(args...)
+	if err := w.flush(); err != nil {
 		return "", err
 	}
-	return w.reply()
+	return w.readReply()
 }
 
 // do is like try, but fails the test on a connection error.
-func (w *wire) do(t testing.TB, args ...string) string {
+func (w *respConn) do(t testing.TB, args ...string) string {
 	t.Helper()
 	reply, err := w.try(args...)
 	if err != nil {
@@ -81,7 +82,7 @@ func (w *wire) do(t testing.TB, args ...string) string {
 }
 
 // want fails the test unless the reply is as given.
-func (w *wire) want(t testing.TB, reply string, args ...string) {
+func (w *respConn) want(t testing.TB, reply string, args ...string) {
 	t.Helper()
 	if got := w.do(t, args...); got != reply {
 		t.Errorf("%s: got %s, want %s", quoteArgs(args), shorten(got), shorten(reply))
@@ -89,21 +90,21 @@ func (w *wire) want(t testing.TB, reply string, args ...string) {
 }
 
 // save takes a checkpoint. It retries while an automatic checkpoint is running, or a membership change has not been applied yet.
-func (w *wire) save(t testing.TB) {
+func (w *respConn) save(t testing.TB) {
 	t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); ; time.Sleep(time.Millisecond) {
 		reply := w.do(t, "SAVE")
 		if reply == "+OK\r\n" {
 			return
 		}
 		if !strings.Contains(reply, "already in progress") && !strings.Contains(reply, "has to catch up first") || time.Now().After(end) {
-			t.Fatalf("SAVE: %s", shorten(reply))
+			t.Fatalf("SAVE returned %s, want OK", shorten(reply))
 		}
 	}
 }
 
 // digestOf returns the reply to DEBUG DIGEST, which must not be an error.
-func digestOf(t testing.TB, w *wire) string {
+func digestOf(t testing.TB, w *respConn) string {
 	t.Helper()
 	reply := w.do(t, "DEBUG", "DIGEST")
 	if reply[0] == '-' {
@@ -137,8 +138,8 @@ func inAnyOrder(t testing.TB, reply string) string {
 	return head + "\r\n" + strings.Join(parts, "")
 }
 
-// text returns the contents of a bulk string reply.
-func text(t testing.TB, reply string) string {
+// bulkText returns the contents of a bulk string reply.
+func bulkText(t testing.TB, reply string) string {
 	t.Helper()
 	_, body, ok := strings.Cut(reply, "\r\n")
 	if !ok || reply[0] != '$' || len(body) < 2 {

@@ -7,11 +7,11 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/redistest"
 )
@@ -19,8 +19,8 @@ import (
 // redisCluster is a Redis Cluster. Its first servers are the masters.
 type redisCluster struct {
 	t        *testing.T
-	servers  []*server
-	conns    []*wire
+	servers  []*nodes.Server
+	conns    []*respConn
 	busPorts []string
 }
 
@@ -43,10 +43,10 @@ var fastFailover = []string{"--cluster-node-timeout", "3000"}
 
 // join starts another server.
 func (c *redisCluster) join(directives ...string) {
-	bus := strconv.Itoa(freePort(c.t))
+	bus := strconv.Itoa(nodes.LocalPort(c.t))
 	args := []string{"--cluster-enabled", "yes", "--cluster-port", bus, "--cluster-node-timeout", "60000", "--repl-diskless-sync-delay", "0",
 		"--repl-backlog-size", "64mb"}
-	s := startRedis(c.t, append(args, directives...)...)
+	s := nodes.StartRedis(c.t, append(args, directives...)...)
 	c.servers, c.conns, c.busPorts = append(c.servers, s), append(c.conns, connect(c.t, s)), append(c.busPorts, bus)
 }
 
@@ -54,7 +54,7 @@ func (c *redisCluster) join(directives ...string) {
 func (c *redisCluster) meet() {
 	c.t.Helper()
 	for i, s := range c.servers[1:] {
-		c.conns[0].want(c.t, "+OK\r\n", "CLUSTER", "MEET", "127.0.0.1", strconv.Itoa(s.port), c.busPorts[i+1])
+		c.conns[0].want(c.t, "+OK\r\n", "CLUSTER", "MEET", "127.0.0.1", strconv.Itoa(s.Port), c.busPorts[i+1])
 	}
 	for _, m := range c.conns {
 		eventually(c.t, "the cluster is up", func() bool {
@@ -86,7 +86,7 @@ type counterWorkload struct {
 
 const counters = 300
 
-func (c *counterWorkload) change(n int) {
+func (c *counterWorkload) run(n int) {
 	c.t.Helper()
 	name := func(kind string) string { return fmt.Sprint(kind, c.rng.IntN(counters)) }
 	for range n {
@@ -119,14 +119,14 @@ func (c *counterWorkload) change(n int) {
 }
 
 // checkCopiedTo fails the test unless the target has exactly the cluster's data.
-func (c *redisCluster) checkCopiedTo(to *wire) {
+func (c *redisCluster) checkCopiedTo(to *respConn) {
 	c.t.Helper()
 	all := 0
 	for _, m := range c.conns {
 		m.want(c.t, "+OK\r\n", "CLIENT", "UNPAUSE") // keys do not expire during a pause
 		eventually(c.t, "the expired keys are removed", func() bool { return countExpires(m.do(c.t, "INFO", "keyspace")) == 0 })
 		for _, key := range redistest.Parts(c.t, m.do(c.t, "KEYS", "*")) {
-			key = text(c.t, key)
+			key = bulkText(c.t, key)
 			all++
 			if a, b := m.do(c.t, "DEBUG", "DIGEST-VALUE", key), to.do(c.t, "DEBUG", "DIGEST-VALUE", key); a != b {
 				c.t.Errorf("%q has digest %s, want %s", key, shorten(b), shorten(a))
@@ -145,7 +145,7 @@ func countExpires(info string) (n int) {
 
 // While a Redis Cluster receives writes, the importer, the target and their connections are killed at random. In the end the target must
 // have the data of all masters, with exact counters.
-func TestFollowCluster(t *testing.T) {
+func TestLiveImportFromCluster(t *testing.T) {
 	long.Test(t, "kills processes at random for many seconds")
 	t.Parallel()
 	for name, directives := range map[string][]string{"standalone": nil, "a cluster": {"--cluster-enabled", "yes", "--shards", "2"}} {
@@ -153,39 +153,39 @@ func TestFollowCluster(t *testing.T) {
 			t.Parallel()
 			seed := newSeed(t)
 			c := &counterWorkload{startRedisCluster(t, 3), rand.New(rand.NewPCG(seed, 5)), 3}
-			c.change(500)
+			c.run(500)
 			larder := startLarder(t, append(directives, "--checkpoint-log-bytes", "1mb")...)
-			p := &importing{t: t, from: c.servers[1], to: larder}
-			p.again()
-			p.goThrough(c.rng, 12, c.change)
-			p.takeOver()
+			p := &liveImport{t: t, from: c.servers[1], to: larder}
+			p.launch()
+			p.injectFaults(c.rng, 12, c.run)
+			p.cutOver()
 			c.checkCopiedTo(connect(t, larder))
 		})
 	}
 }
 
-// takeOver ends the import with larder import finish, which pauses writes on the source.
-func (i *importing) takeOver() {
+// cutOver ends the import with larder import finish, which pauses writes on the source.
+func (i *liveImport) cutOver() {
 	t := i.t
 	t.Helper()
-	for end := time.Now().Add(patience); !strings.Contains(i.output.String(), "following"); time.Sleep(10 * time.Millisecond) {
-		if i.keep(); time.Now().After(end) {
-			t.Fatalf("the import did not start following: %s", i.output.String())
+	for end := time.Now().Add(waitTimeout); !strings.Contains(i.Output(), "following"); time.Sleep(10 * time.Millisecond) {
+		if i.relaunchIfExited(); time.Now().After(end) {
+			t.Fatalf("the import did not start following: %s", i.Output())
 		}
 	}
 	var out []byte
 	var err error
 	eventually(t, "the import finishes", func() bool {
-		finish := exec.Command(larderProgram, "import", "finish", "--pause-source", "--to", i.to.addr())
-		finish.Env = append(os.Environ(), "LARDER_FROM=redis://"+i.from.addr())
+		finish := exec.Command(larderProgram, "import", "finish", "--pause-source", "--to", i.to.Addr())
+		finish.Env = append(os.Environ(), "LARDER_FROM=redis://"+i.from.Addr())
 		out, err = finish.CombinedOutput()
 		return err == nil || !strings.Contains(string(out), "did not catch up within") // after this timeout, the import continues unchanged
 	})
 	if err != nil || !strings.Contains(string(out), "are paused until") {
-		t.Fatalf("import finish: %v: %s; the import printed %s", err, out, i.output.String())
+		t.Fatalf("import finish: got %v and %q, want a paused source; the import printed %s", err, out, i.Output())
 	}
-	if err := i.wait(t); err != nil {
-		t.Fatalf("%v: %s", err, i.output.String())
+	if err := i.Wait(t); err != nil {
+		t.Fatalf("%v: %s", err, i.Output())
 	}
 	to := connect(t, i.to)
 	to.want(t, "*2\r\n"+bulk("import-mode")+bulk("no"), "CONFIG", "GET", "import-mode")
@@ -194,34 +194,34 @@ func (i *importing) takeOver() {
 }
 
 // The master whose address the import was given is killed. The import continues from the promoted replica.
-func TestFollowClusterAcrossSourceFailover(t *testing.T) {
+func TestLiveImportAcrossSourceFailover(t *testing.T) {
 	long.Test(t, "waits for a Redis Cluster to fail over")
 	t.Parallel()
 	seed := newSeed(t)
 	c := &counterWorkload{startRedisCluster(t, 3, fastFailover...), rand.New(rand.NewPCG(seed, 6)), 3}
 	c.join(fastFailover...)
 	c.meet()
-	c.conns[3].want(t, "+OK\r\n", "CLUSTER", "REPLICATE", text(t, c.conns[0].do(t, "CLUSTER", "MYID")))
-	awaitRole(t, c.conns[3], "master_link_status:up")
+	c.conns[3].want(t, "+OK\r\n", "CLUSTER", "REPLICATE", bulkText(t, c.conns[0].do(t, "CLUSTER", "MYID")))
+	awaitReplicationInfo(t, c.conns[3], "master_link_status:up")
 	c.conns[3].want(t, "+OK\r\n", "READWRITE")
-	c.change(300)
+	c.run(300)
 	larder := startLarder(t)
-	p := &importing{t: t, from: c.servers[0], to: larder}
-	p.again()
-	p.awaitSaid(t, "following", func() { c.do("INCR", "counter:1") }) // a FLUSHALL would abort the copy
-	c.change(300)
+	p := &liveImport{t: t, from: c.servers[0], to: larder}
+	p.launch()
+	p.AwaitOutputWhile(t, "following", func() { c.do("INCR", "counter:1") }) // a FLUSHALL would abort the copy
+	c.run(300)
 	if got := c.conns[0].do(t, "WAIT", "1", "0"); got != ":1\r\n" && got != ":2\r\n" { // the importer also counts as a replica
 		t.Fatalf("WAIT returned %q, want 1 or 2", got)
 	}
-	c.servers[0].kill()
-	awaitRole(t, c.conns[3], "role:master")
+	c.servers[0].Kill()
+	awaitReplicationInfo(t, c.conns[3], "role:master")
 	c.servers, c.conns = append(c.servers[1:3], c.servers[3]), append(c.conns[1:3], c.conns[3])
 	for _, m := range c.conns {
 		eventually(t, "the cluster is up", func() bool { return strings.Contains(m.do(t, "CLUSTER", "INFO"), "cluster_state:ok") })
 	}
-	c.change(300)
+	c.run(300)
 	p.from = c.servers[0]
-	p.takeOver()
+	p.cutOver()
 	if p.runs != 1 {
 		t.Errorf("the import ran %d times, want once", p.runs)
 	}
@@ -230,7 +230,7 @@ func TestFollowClusterAcrossSourceFailover(t *testing.T) {
 
 // If slots migrate in the source, the target's correct contents are unknown. The import must fail with an explanation, and refuse to
 // resume.
-func TestFollowClusterAbortsOnSlotMigration(t *testing.T) {
+func TestLiveImportAbortsOnSlotMigration(t *testing.T) {
 	long.Test(t, "waits for a Redis Cluster to move slots")
 	t.Parallel()
 	t.Run("between two masters", func(t *testing.T) {
@@ -249,26 +249,26 @@ func TestFollowClusterAbortsOnSlotMigration(t *testing.T) {
 }
 
 // checkMigrationAbortsImport starts an import from the seed server, and then migrates a slot away from one of two masters.
-func (c *redisCluster) checkMigrationAbortsImport(from int, seed *server) {
+func (c *redisCluster) checkMigrationAbortsImport(from int, seed *nodes.Server) {
 	t := c.t
 	t.Helper()
 	slot := keyspace.Slot([]byte("key"))
 	c.conns[from].want(t, "+OK\r\n", "SET", "key", "1")
 	larder := startLarder(t)
-	p := startFollow(t, seed, larder)
-	p.awaitSaid(t, "following", func() { time.Sleep(10 * time.Millisecond) })
-	ids := []string{text(t, c.conns[0].do(t, "CLUSTER", "MYID")), text(t, c.conns[1].do(t, "CLUSTER", "MYID"))}
+	p := startLiveImport(t, seed, larder)
+	p.AwaitOutput(t, "following")
+	ids := []string{bulkText(t, c.conns[0].do(t, "CLUSTER", "MYID")), bulkText(t, c.conns[1].do(t, "CLUSTER", "MYID"))}
 	n, to := strconv.Itoa(int(slot)), 1-from
 	c.conns[to].want(t, "+OK\r\n", "CLUSTER", "SETSLOT", n, "IMPORTING", ids[from])
 	c.conns[from].want(t, "+OK\r\n", "CLUSTER", "SETSLOT", n, "MIGRATING", ids[to])
-	c.conns[from].want(t, "+OK\r\n", "MIGRATE", "127.0.0.1", strconv.Itoa(c.servers[to].port), "key", "0", "5000")
+	c.conns[from].want(t, "+OK\r\n", "MIGRATE", "127.0.0.1", strconv.Itoa(c.servers[to].Port), "key", "0", "5000")
 	for _, i := range []int{to, from} {
 		c.conns[i].want(t, "+OK\r\n", "CLUSTER", "SETSLOT", n, "NODE", ids[to])
 	}
-	if err := p.wait(t); err == nil || !strings.Contains(p.output.String(), "slots of the source have moved") || !strings.Contains(p.output.String(), "start over") {
-		t.Fatalf("the import exited with %v, want an error about moved slots: %s", err, p.output.String())
+	if err := p.Wait(t); err == nil || !strings.Contains(p.Output(), "slots of the source have moved") || !strings.Contains(p.Output(), "start over") {
+		t.Fatalf("the import exited with %v, want an error about moved slots: %s", err, p.Output())
 	}
-	if code, out := runImport(t, larder, "redis://"+seed.addr()); code != 2 || !strings.Contains(out, "slots of the source have moved") {
+	if code, out := runImport(t, larder, "redis://"+seed.Addr()); code != 2 || !strings.Contains(out, "slots of the source have moved") {
 		t.Fatalf("resuming the import exited with code %d, want 2 and an error about moved slots: %s", code, out)
 	}
 	other := connect(t, larder)
@@ -276,50 +276,47 @@ func (c *redisCluster) checkMigrationAbortsImport(from int, seed *server) {
 		t.Errorf("SET from another client returned %q, want READONLY", reply)
 	}
 	other.want(t, "+OK\r\n", "FLUSHALL")
-	p = startFollow(t, seed, larder)
-	p.awaitSaid(t, "following", func() { time.Sleep(10 * time.Millisecond) })
-	if err := p.cmd.Process.Signal(syscall.SIGINT); err != nil {
-		t.Fatal(err)
-	}
-	if err := p.wait(t); err != nil {
-		t.Fatalf("%v: %s", err, p.output.String())
+	p = startLiveImport(t, seed, larder)
+	p.AwaitOutput(t, "following")
+	if code := p.Interrupt(t); code != 0 {
+		t.Fatalf("the import exited with code %d, want 0: %s", code, p.Output())
 	}
 	other.want(t, bulk("1"), "GET", "key")
 }
 
 // After a planned failover, the import is connected to the former master, which is now a replica. It can still be finished, even if the
 // last thing that it received was a PING.
-func TestFollowClusterAfterPlannedFailover(t *testing.T) {
+func TestLiveImportAfterPlannedFailover(t *testing.T) {
 	long.Test(t, "waits for a Redis Cluster to fail over")
 	t.Parallel()
 	const pingPeriod = "--repl-ping-replica-period"
 	c := startRedisCluster(t, 2, pingPeriod, "1")
 	c.join(pingPeriod, "1")
 	c.meet()
-	id := text(t, c.conns[0].do(t, "CLUSTER", "MYID"))
+	id := bulkText(t, c.conns[0].do(t, "CLUSTER", "MYID"))
 	c.conns[2].want(t, "+OK\r\n", "CLUSTER", "REPLICATE", id)
-	awaitRole(t, c.conns[2], "master_link_status:up")
+	awaitReplicationInfo(t, c.conns[2], "master_link_status:up")
 	for _, m := range c.conns[:2] { // otherwise the replica gets no vote, and does not retry for minutes
 		eventually(t, "the masters know their replica", func() bool { return strings.Contains(m.do(t, "CLUSTER", "NODES"), " slave "+id) })
 	}
 	larder := startLarder(t)
-	p := &importing{t: t, from: c.servers[1], to: larder}
-	p.again()
-	p.awaitSaid(t, "following", func() { c.do("INCR", "counter") })
+	p := &liveImport{t: t, from: c.servers[1], to: larder}
+	p.launch()
+	p.AwaitOutputWhile(t, "following", func() { c.do("INCR", "counter") })
 	eventually(t, "the replica takes over", func() bool { // redis-server abandons a manual failover after five seconds
 		c.conns[2].want(t, "+OK\r\n", "CLUSTER", "FAILOVER")
 		for end := time.Now().Add(6 * time.Second); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
-			if info(t, c.conns[2], "role") == "master" {
+			if replicationInfo(t, c.conns[2], "role") == "master" {
 				return true
 			}
 		}
 		return false
 	})
-	awaitRole(t, c.conns[0], "master_link_status:up")
+	awaitReplicationInfo(t, c.conns[0], "master_link_status:up")
 	eventually(t, "the import has reconnected", func() bool {
 		return strings.Contains(c.conns[0].do(t, "INFO", "replication")+c.conns[2].do(t, "INFO", "replication"), ",port=0,state=online")
 	})
-	c.conns = []*wire{c.conns[2], c.conns[1]}
+	c.conns = []*respConn{c.conns[2], c.conns[1]}
 	for i := range 100 {
 		c.do("SET", strconv.Itoa(i), "1")
 	}
@@ -330,6 +327,6 @@ func TestFollowClusterAfterPlannedFailover(t *testing.T) {
 	}
 	written := offset()
 	eventually(t, "the master sends a PING", func() bool { return offset() != written })
-	p.takeOver()
+	p.cutOver()
 	c.checkCopiedTo(connect(t, larder))
 }

@@ -12,17 +12,18 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// regionPage is docs/standby.md, with directories in place of its buckets.
-type regionPage struct {
+// standbyPage is docs/standby.md, with directories in place of its buckets.
+type standbyPage struct {
 	t    *testing.T
 	text string
 }
 
 // block returns the code block that starts with prefix.
-func (p regionPage) block(prefix string) string {
+func (p standbyPage) block(prefix string) string {
 	p.t.Helper()
 	m := regexp.MustCompile("(?s)```\n(" + regexp.QuoteMeta(prefix) + ".*?)```").FindStringSubmatch(p.text)
 	if m == nil {
@@ -32,7 +33,7 @@ func (p regionPage) block(prefix string) string {
 }
 
 // run runs a block of commands, with replacements.
-func (p regionPage) run(prefix string, replacements ...string) string {
+func (p standbyPage) run(prefix string, replacements ...string) string {
 	p.t.Helper()
 	cmd := exec.Command("bash", "-euo", "pipefail", "-c", strings.NewReplacer(replacements...).Replace(p.block(prefix)))
 	cmd.Dir, cmd.Env = p.t.TempDir(), append(os.Environ(), "PATH="+filepath.Dir(larderProgram)+string(os.PathListSeparator)+os.Getenv("PATH"))
@@ -43,56 +44,56 @@ func (p regionPage) run(prefix string, replacements ...string) string {
 	return string(out)
 }
 
-// printed checks that out matches the page's block that starts with prefix, except for IDs and times. It returns the timestamp in out.
-func (p regionPage) printed(prefix, out string) string {
+// wantOutput checks that out matches the page's block that starts with prefix, except for IDs and times. It returns the timestamp in out.
+func (p standbyPage) wantOutput(prefix, out string) string {
 	p.t.Helper()
 	pattern := regexp.QuoteMeta(p.block(prefix))
 	pattern = regexp.MustCompile(`2026-\S+ \S+`).ReplaceAllLiteralString(pattern, `(\S+ \S+)`)
 	m := regexp.MustCompile(strings.NewReplacer("63a8f1ee", `\w{8}`, "4s ago", `\S+ ago`, "entry 5120", `entry \d+`).Replace(pattern)).FindStringSubmatch(out)
 	if m == nil {
-		p.t.Fatalf("the page shows\n%sbut the command printed\n%s", p.block(prefix), out)
+		p.t.Fatalf("the command printed\n%swant the page's\n%s", out, p.block(prefix))
 	}
 	return m[1]
 }
 
-// catchUp waits until larder cluster status on a standby shows a timestamp later than the call.
-func (p regionPage) catchUp(n *server) {
+// awaitCatchUp waits until larder cluster status on a standby shows a timestamp later than the call.
+func (p standbyPage) awaitCatchUp(n *nodes.Server) {
 	p.t.Helper()
-	p.catchUpAt(n.addr())
+	p.awaitCatchUpAt(n.Addr())
 }
 
-func (p regionPage) catchUpAt(addr string) {
+func (p standbyPage) awaitCatchUpAt(addr string) {
 	p.t.Helper()
 	now := time.Now()
 	eventually(p.t, "the standby catches up", func() bool {
 		out := p.run("larder cluster status", "status", "status --addr "+addr)
-		if !strings.Contains(out, "standby of") { // no shard has a leader at the moment
+		if !strings.Contains(out, "standby of") { // no shard has a leader yet
 			return false
 		}
-		timestamp, err := backup.ParseMoment(p.printed("standby of", out))
+		timestamp, err := backup.ParseMoment(p.wantOutput("standby of", out))
 		return err == nil && timestamp.After(now)
 	})
 }
 
 // Uses the configuration and commands of docs/standby.md. A standby takes over from a killed cluster, recovers a key that it missed, and is
 // then followed by the old region.
-func TestSecondRegionAsWritten(t *testing.T) {
+func TestStandbyPage(t *testing.T) {
 	long.Test(t, "starts three clusters, and waits for their backups and restore points")
 	text, err := os.ReadFile(filepath.Join("..", "docs", "standby.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	first, second := t.TempDir(), t.TempDir()
-	p := regionPage{t, strings.NewReplacer("s3://bucket/larder?region=eu-central-1", first, "s3://other-bucket/larder?region=eu-west-1", second).Replace(string(text))}
-	bootstrap := func(directives ...string) []*server {
-		nodes := newFounders(t, 3, append(directives, "--backup-log-interval", "1")...)
-		startTogether(nodes)
-		settle(t, nodes[0], 3)
-		return nodes
+	p := standbyPage{t, strings.NewReplacer("s3://bucket/larder?region=eu-central-1", first, "s3://other-bucket/larder?region=eu-west-1", second).Replace(string(text))}
+	bootstrap := func(directives ...string) []*nodes.Server {
+		members := newBootstrapMembers(t, 3, append(directives, "--backup-log-interval", "1")...)
+		startTogether(members)
+		awaitSettled(t, members[0], 3)
+		return members
 	}
-	awaitBackup := func(n *server, since time.Time) {
+	awaitBackup := func(n *nodes.Server, since time.Time) {
 		eventually(t, "a backup is complete", func() bool {
-			b := status(t, n).Backups
+			b := clusterStatus(t, n).Backups
 			return b != nil && b.LastOK >= since.UnixMilli()
 		})
 	}
@@ -104,24 +105,24 @@ func TestSecondRegionAsWritten(t *testing.T) {
 		directives = append(directives, strings.Fields("--"+line)...)
 	}
 	standby := bootstrap(directives...)
-	tell(t, old[0], "kept", "1")
-	p.catchUp(standby[0])
+	mustSet(t, old[0], "kept", "1")
+	p.awaitCatchUp(standby[0])
 
 	// Stop archiving the log, so that no complete restore point contains the next write.
 	for _, n := range old {
-		if err := clientOf(t, n).ConfigSet(t.Context(), "backup-log-interval", "0").Err(); err != nil {
+		if err := newClient(t, n).ConfigSet(t.Context(), "backup-log-interval", "0").Err(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "a write is accepted", func() bool { return clientOf(t, old[0]).HSet(t.Context(), "cart:17", "apples", 3).Err() == nil })
+	eventually(t, "a write is accepted", func() bool { return newClient(t, old[0]).HSet(t.Context(), "cart:17", "apples", 3).Err() == nil })
 	for _, n := range old {
-		n.kill()
+		n.Kill()
 	}
 	start = time.Now()
-	timestamp := p.printed("the cluster accepts writes", p.run("larder cluster promote", "promote", "promote --addr "+standby[0].addr()))
-	knows(t, standby[0], "kept", "1")
-	knows(t, standby[0], "cart:17", "")
-	tell(t, standby[0], "after", "1")
+	timestamp := p.wantOutput("the cluster accepts writes", p.run("larder cluster promote", "promote", "promote --addr "+standby[0].Addr()))
+	wantValue(t, standby[0], "kept", "1")
+	wantValue(t, standby[0], "cart:17", "")
+	mustSet(t, standby[0], "after", "1")
 
 	startTogether(old)
 	var listed string
@@ -129,18 +130,18 @@ func TestSecondRegionAsWritten(t *testing.T) {
 		listed = p.run("larder backup diff", "2026-12-23 08:36:59.893", timestamp)
 		return !strings.HasPrefix(listed, "the stored log has no writes")
 	})
-	if p.printed("2026-", listed); strings.Count(listed, "\n") != 2 {
+	if p.wantOutput("2026-", listed); strings.Count(listed, "\n") != 2 {
 		t.Errorf("the diff is\n%s\nwant two lines", listed)
 	}
-	p.run("larder export", "10.0.0.1:6379", old[0].addr(), "127.0.0.1:6379", standby[0].addr())
+	p.run("larder export", "10.0.0.1:6379", old[0].Addr(), "127.0.0.1:6379", standby[0].Addr())
 
 	for _, n := range old {
-		n.kill()
+		n.Kill()
 	}
 	awaitBackup(standby[0], start)
 	back := bootstrap("--follow-from", second)
-	p.catchUp(back[0])
-	keys, err := clientOf(t, back[0]).Keys(t.Context(), "*").Result()
+	p.awaitCatchUp(back[0])
+	keys, err := newClient(t, back[0]).Keys(t.Context(), "*").Result()
 	if slices.Sort(keys); fmt.Sprint(keys) != "[after cart:17 kept]" {
 		t.Errorf("the old region has the keys %v (%v), want [after cart:17 kept]", keys, err)
 	}

@@ -12,27 +12,27 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// talk connects a client that returns raw replies.
-func talk(t testing.TB, n *nodes.Node) *servertest.Client {
+// dialNode connects a client that returns raw replies.
+func dialNode(t testing.TB, n *nodes.Node) *servertest.Client {
 	t.Helper()
-	conn, err := net.DialTimeout("tcp", n.Addr(), patience)
+	conn, err := net.DialTimeout("tcp", n.Addr(), waitTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return servertest.NewClient(t, conn)
 }
 
-// listeners returns one client per node that is subscribed to the channel news and the pattern n?.
-func listeners(t testing.TB, c *nodes.Cluster) (list []*servertest.Client) {
+// subscribeOnAllNodes returns one client per node that is subscribed to the channel news and the pattern n?.
+func subscribeOnAllNodes(t testing.TB, c *nodes.Cluster) (list []*servertest.Client) {
 	t.Helper()
 	for _, n := range c.Nodes {
-		l := talk(t, n)
+		l := dialNode(t, n)
 		l.Do("SUBSCRIBE", "news")
 		l.Do("PSUBSCRIBE", "n?")
 		list = append(list, l)
 	}
 	for i, n := range c.Nodes {
-		p := talk(t, n)
+		p := dialNode(t, n)
 		for _, l := range list {
 			eventually(t, "messages are delivered between all nodes", func() bool { // the links between nodes may not be up yet
 				p.Do("PUBLISH", "n0", "early")
@@ -54,15 +54,15 @@ func listeners(t testing.TB, c *nodes.Cluster) (list []*servertest.Client) {
 
 // Messages published on any of three nodes reach the subscribers of all nodes, also after a failover. A client misses no message after its
 // subscription has been confirmed.
-func TestMessagesReachAllNodes(t *testing.T) {
-	long.Test(t, "kills or stops leaders and waits for their successors in real time")
+func TestPubSubReachesAllNodes(t *testing.T) {
+	long.Test(t, "waits for failovers")
 	t.Parallel()
 	c := nodes.Start(t, nodes.Options{Binary: larderProgram, Count: 3})
-	list := listeners(t, c)
+	list := subscribeOnAllNodes(t, c)
 	for round := range 2 {
 		var want []string
 		for i, n := range c.Nodes {
-			p := talk(t, n)
+			p := dialNode(t, n)
 			text := fmt.Sprint("from", i)
 			p.Must("PUBLISH news "+text, ":3\r\n")
 			p.Must("PUBSUB NUMSUB news", "*2\r\n"+servertest.Bulk("news")+":3\r\n")
@@ -86,37 +86,37 @@ func TestMessagesReachAllNodes(t *testing.T) {
 				}
 			}
 		}
-		fresh := talk(t, c.Nodes[round])
+		fresh := dialNode(t, c.Nodes[round])
 		fresh.Do("SUBSCRIBE", fmt.Sprint("fresh", round))
-		eventually(t, "the new subscriber is counted", func() bool { return talk(t, c.Nodes[2]).Do("PUBLISH", fmt.Sprint("fresh", round), "x") == ":1\r\n" })
+		eventually(t, "the new subscriber is counted", func() bool { return dialNode(t, c.Nodes[2]).Do("PUBLISH", fmt.Sprint("fresh", round), "x") == ":1\r\n" })
 		if got := servertest.Elements(fresh.Reply()); got[2] != "x" {
 			t.Errorf("received %q, want the message x", got)
 		}
 	}
 
-	old := leadingNode(t, c, nil)
+	old := awaitLeadingNode(t, c, nil)
 	old.Kill()
-	next := leadingNode(t, c, old)
-	p := talk(t, next)
+	next := awaitLeadingNode(t, c, old)
+	p := dialNode(t, next)
 	eventually(t, "the others are subscribed to the next leader", func() bool { return p.Do("PUBLISH", "news", "after") == ":2\r\n" })
 	for i, l := range list {
 		if c.Nodes[i] == old {
 			continue
 		}
-		for strings.Join(servertest.Elements(l.Reply()), " ") != "message news after" {
-			t.Errorf("node %d received an unexpected message", i)
+		if got, want := strings.Join(servertest.Elements(l.Reply()), " "), "message news after"; got != want {
+			t.Errorf("node %d received %q, want %q", i, got, want)
 		}
 	}
 }
 
 // In cluster mode, a message reaches the subscribers of all nodes, but PUBLISH counts only the local ones. A shard channel belongs to its
 // slot's leader, and subscribers are unsubscribed when the leader changes.
-func TestMessagesInACluster(t *testing.T) {
+func TestPubSubInClusterMode(t *testing.T) {
 	t.Parallel()
 	c := startSharded(t, nodes.Options{Count: 3}, 1)
-	list := listeners(t, c.Cluster)
+	list := subscribeOnAllNodes(t, c.Cluster)
 	for i, n := range c.Nodes {
-		talk(t, n).Must(fmt.Sprint("PUBLISH news from", i), ":1\r\n")
+		dialNode(t, n).Must(fmt.Sprint("PUBLISH news from", i), ":1\r\n")
 		for at, l := range list {
 			if got := servertest.Elements(l.Reply()); got[2] != fmt.Sprint("from", i) {
 				t.Fatalf("node %d received %q, want the message from node %d", at, got, i)
@@ -128,7 +128,7 @@ func TestMessagesInACluster(t *testing.T) {
 	var l *servertest.Client
 	eventually(t, "a node accepts SSUBSCRIBE", func() bool {
 		for _, n := range c.Nodes {
-			l = talk(t, n)
+			l = dialNode(t, n)
 			if reply := l.Do("SSUBSCRIBE", "orders"); strings.HasPrefix(reply, "*3") {
 				at = n
 				return true
@@ -138,7 +138,7 @@ func TestMessagesInACluster(t *testing.T) {
 		}
 		return false
 	})
-	talk(t, at).Must("SPUBLISH orders 1", ":1\r\n")
+	dialNode(t, at).Must("SPUBLISH orders 1", ":1\r\n")
 	if got := servertest.Elements(l.Reply()); got[0] != "smessage" || got[2] != "1" {
 		t.Errorf("received %q, want the smessage 1", got)
 	}
@@ -153,7 +153,7 @@ func TestMessagesInACluster(t *testing.T) {
 		_, _ = next.TryCommand("CLUSTER", "FAILOVER") // may fail until the node has caught up
 		return false
 	})
-	if err := l.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := l.SetReadDeadline(time.Now().Add(waitTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	got := l.Reply()

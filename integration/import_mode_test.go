@@ -10,7 +10,7 @@ import (
 // import-mode is set on one node, and an importer writes through a follower whose leader may not know the mode yet. All replicas must stay
 // identical, also across a failover. When the mode is turned off, the expired keys are removed.
 func TestImportModeAppliesToAllNodes(t *testing.T) {
-	long.Test(t, "kills or stops leaders and waits for their successors in real time")
+	long.Test(t, "waits for failovers")
 	t.Parallel()
 	c := nodes.Start(t, nodes.Options{Binary: larderProgram, Count: 3})
 	checkReplicas := func() {
@@ -30,21 +30,21 @@ func TestImportModeAppliesToAllNodes(t *testing.T) {
 			return true
 		})
 	}
-	old := leadingNode(t, c, nil)
+	old := awaitLeadingNode(t, c, nil)
 	var follower *nodes.Node
 	for _, n := range c.Nodes {
 		if n != old {
 			follower = n
 		}
 	}
-	source := talk(t, follower)
-	configure(t, follower, "import-mode", "yes")
+	source := dialNode(t, follower)
+	setClusterConfig(t, follower, "import-mode", "yes")
 	source.Must("CLIENT IMPORT-SOURCE ON", "+OK\r\n")
 	source.Must("SET n 1 PX 1", "+OK\r\n")
 	source.Must("SET gone 1 PX 1", "+OK\r\n")
 	source.Must("RPUSH list a b c", ":3\r\n")
 	source.Must("PEXPIREAT list 1", ":1\r\n")
-	other := talk(t, old)
+	other := dialNode(t, old)
 	eventually(t, "the key has expired for other clients", func() bool { return other.Do("GET", "n") == "$-1\r\n" })
 	source.Must("INCR n", ":2\r\n")
 	other.Must("SET gone 2 NX", "+OK\r\n")
@@ -56,8 +56,8 @@ func TestImportModeAppliesToAllNodes(t *testing.T) {
 	checkReplicas()
 
 	old.Kill()
-	next := leadingNode(t, c, old)
-	source = talk(t, next)
+	next := awaitLeadingNode(t, c, old)
+	source = dialNode(t, next)
 	eventually(t, "the new leader accepts writes", func() bool { return source.Do("SET", "probe", "1") == "+OK\r\n" })
 	source.Must("CLIENT IMPORT-SOURCE ON", "+OK\r\n")
 	source.Must("INCR n", ":3\r\n")
@@ -69,7 +69,7 @@ func TestImportModeAppliesToAllNodes(t *testing.T) {
 	checkReplicas()
 	source.Must("DBSIZE", ":4\r\n")
 
-	configure(t, old, "import-mode", "no")
+	setClusterConfig(t, old, "import-mode", "no")
 	eventually(t, "the expired keys are removed", func() bool { return source.Do("DBSIZE") == ":2\r\n" })
 	source.Must("GET n", "$-1\r\n")
 	checkReplicas()

@@ -5,36 +5,38 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/larder-db/larder/integration/nodes"
 )
 
 // larder import finish cuts over while a client writes. The target must have every write that the source acknowledged, and the source must
 // accept no more.
 func TestImportFinish(t *testing.T) {
 	t.Parallel()
-	old := startRedis(t, "--repl-diskless-sync-delay", "0")
+	old := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0")
 	from := connect(t, old)
 	larder := startLarder(t)
 	to := connect(t, larder)
 	finish := func(flags ...string) (string, error) {
-		out, err := exec.Command(larderProgram, append([]string{"import", "finish", "--to", larder.addr()}, flags...)...).CombinedOutput()
+		out, err := exec.Command(larderProgram, append([]string{"import", "finish", "--to", larder.Addr()}, flags...)...).CombinedOutput()
 		return string(out), err
 	}
 	if out, err := finish(); err == nil || !strings.Contains(out, "no import from a running server is in progress") {
 		t.Errorf("import finish without an import: got %v and %s, want an error", err, out)
 	}
-	p := startFollow(t, old, larder)
-	p.awaitSaid(t, "following", func() { from.do(t, "INCR", "counter") })
+	p := startLiveImport(t, old, larder)
+	p.AwaitOutputWhile(t, "following", func() { from.do(t, "INCR", "counter") })
 
 	writer, counted, ended := connect(t, old), make(chan string, 1), make(chan struct{})
 	go func() {
 		last := ""
 		defer func() { counted <- last }()
 		for {
-			writer.put("INCR", "counter")
-			if writer.send() != nil {
+			writer.enqueue("INCR", "counter")
+			if writer.flush() != nil {
 				return
 			}
-			reply, err := writer.reply()
+			reply, err := writer.readReply()
 			if err != nil {
 				return
 			}
@@ -54,16 +56,16 @@ func TestImportFinish(t *testing.T) {
 		return err == nil || !strings.Contains(out, "did not catch up within") // after this timeout, the import continues unchanged
 	})
 	if err != nil || !strings.Contains(out, "has taken over") || !strings.Contains(out, "are paused until") {
-		t.Fatalf("import finish: %v: %s; the import printed %s", err, out, p.output.String())
+		t.Fatalf("import finish: got %v and %q, want a cutover with a paused source; the import printed %s", err, out, p.Output())
 	}
-	if err := p.wait(t); err != nil {
-		t.Fatalf("the import exited with %v: %s", err, p.output.String())
+	if err := p.Wait(t); err != nil {
+		t.Fatalf("the import exited with %v: %s", err, p.Output())
 	}
-	old.kill() // releases the writer, which the pause has blocked
+	old.Kill() // releases the writer, which the pause has blocked
 	close(ended)
 	last := <-counted
 	if got := to.do(t, "INCRBY", "counter", "0"); got != last {
-		t.Errorf("the source's counter is %q, but the target's is %q", last, got)
+		t.Errorf("the target's counter is %q, want the source's %q", got, last)
 	}
 	to.want(t, "+OK\r\n", "SET", "mine", "1")
 }

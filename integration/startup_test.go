@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
@@ -20,21 +21,16 @@ import (
 func TestUnwritablePIDFile(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t, "--pidfile", "none/larder.pid")
-	s.awaitLog(t, "cannot write the pid file")
+	s.AwaitOutput(t, "cannot write the pid file")
 }
 
 // Tools such as Testcontainers wait for the ready line, with a capital R, and users look for the console's address.
 func TestLogHasTheAddresses(t *testing.T) {
 	t.Parallel()
-	s := newLarder(t, t.TempDir())
-	baseArgs, admin := s.args, 0
-	s.args = func(port int) []string {
-		admin = freePort(t)
-		return append(baseArgs(port), "--admin-port", strconv.Itoa(admin))
-	}
-	s.start()
-	for _, want := range []string{`msg="Ready to accept connections"`, "* Ready to accept connections", s.addr(), "serving the web console", fmt.Sprintf("http://127.0.0.1:%d/", admin)} {
-		eventually(t, "the log has "+want, func() bool { return strings.Contains(s.output.String(), want) })
+	s := newMember(t, nil)
+	s.Start()
+	for _, want := range []string{`msg="Ready to accept connections"`, "* Ready to accept connections", s.Addr(), "serving the web console", fmt.Sprintf("http://127.0.0.1:%d/", s.AdminPort)} {
+		eventually(t, "the log has "+want, func() bool { return strings.Contains(s.Output(), want) })
 	}
 }
 
@@ -42,60 +38,56 @@ func TestLogHasTheAddresses(t *testing.T) {
 func TestSIGHUPDoesNotStopServer(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t)
-	if err := s.cmd.Process.Signal(syscall.SIGHUP); err != nil {
-		t.Fatal(err)
-	}
+	s.Signal(t, syscall.SIGHUP)
 	connect(t, s).want(t, "+PONG\r\n", "PING") // a fatal signal would take effect before this reply
-	s.terminate()
+	s.Terminate()
 }
 
 // The server keeps running after the reader of its output has gone away.
 func TestClosedOutputPipe(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t, t.TempDir(), "--loglevel", "debug")
-	s.port = freePort(t)
 	out, in, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	_ = out.Close()
-	cmd := exec.Command("sh", append([]string{"-c", `exec "$0" "$@" >&3 2>&3`, s.program}, s.args(s.port)...)...)
+	s.Wrapper = []string{"sh", "-c", `exec "$0" "$@" >&3 2>&3`}
+	cmd := s.Command()
 	cmd.ExtraFiles = []*os.File{in}
-	s.process = startProcess(t, cmd)
+	s.Process = nodes.StartProcess(t, cmd)
 	_ = in.Close()
-	if err := s.await(s.port); err != nil {
+	if err := s.AwaitReady(); err != nil {
 		t.Fatal(err)
 	}
 	conn := connect(t, s)
 	conn.want(t, "+OK\r\n", "SET", "a", "b")
 	conn.save(t)
-	s.terminate()
+	s.Terminate()
 }
 
 // After the log file is renamed, new lines and crash reports go to a new file.
 func TestLogFileIsRenamed(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t, "--logfile", "server.log")
-	file := filepath.Join(s.dir, "server.log")
+	file := filepath.Join(s.Dir, "server.log")
 	rename := func(to string) {
 		t.Helper()
-		if err := os.Rename(file, filepath.Join(s.dir, to)); err != nil {
+		if err := os.Rename(file, filepath.Join(s.Dir, to)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	rename("1.log")
-	s.terminate()
+	s.Terminate()
 	if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), "stopped") {
 		t.Errorf("the new log file has no shutdown line (%v): %s", err, text)
 	}
-	s.restart()
+	s.Start()
 	rename("2.log")
 	eventually(t, "there is a new log file", func() bool { _, err := os.Stat(file); return err == nil })
 	connect(t, s).want(t, "+OK\r\n", "DEBUG", "LOG", "here") // crash reports follow once a line has been written to the new file
-	if err := s.cmd.Process.Signal(syscall.SIGQUIT); err != nil {
-		t.Fatal(err)
-	}
-	_ = s.wait(t) // exits with a crash code
+	s.Signal(t, syscall.SIGQUIT)
+	_ = s.Wait(t) // exits with a crash code
 	if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), "goroutine ") {
 		t.Errorf("the new log file has no stack trace (%v): %s", err, text)
 	}
@@ -106,15 +98,15 @@ func TestPathsAreRelativeToDir(t *testing.T) {
 	t.Parallel()
 	s := startLarder(t, "--logfile", "server.log", "--unixsocket", "larder.sock", "--pidfile", "larder.pid")
 	for _, name := range []string{"server.log", "larder.sock", "larder.pid"} {
-		if _, err := os.Stat(filepath.Join(s.dir, name)); err != nil {
+		if _, err := os.Stat(filepath.Join(s.Dir, name)); err != nil {
 			t.Error(err)
 		}
 	}
-	if pid, err := os.ReadFile(filepath.Join(s.dir, "larder.pid")); string(pid) != fmt.Sprintln(s.cmd.Process.Pid) {
-		t.Errorf("the pid file contains %q (%v), want %d", pid, err, s.cmd.Process.Pid)
+	if pid, err := os.ReadFile(filepath.Join(s.Dir, "larder.pid")); string(pid) != fmt.Sprintln(s.Cmd.Process.Pid) {
+		t.Errorf("the pid file contains %q (%v), want %d", pid, err, s.Cmd.Process.Pid)
 	}
-	s.terminate()
-	if _, err := os.Stat(filepath.Join(s.dir, "larder.pid")); !os.IsNotExist(err) {
+	s.Terminate()
+	if _, err := os.Stat(filepath.Join(s.Dir, "larder.pid")); !os.IsNotExist(err) {
 		t.Errorf("the pid file still exists after shutdown: %v", err)
 	}
 }
@@ -123,11 +115,10 @@ func TestPathsAreRelativeToDir(t *testing.T) {
 func TestTerminateDuringStartup(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t, t.TempDir(), "--pidfile", "larder.pid")
-	s.port = freePort(t)
-	s.process = startProcess(t, s.command())
-	eventually(t, "the startup has begun", func() bool { return strings.Contains(s.output.String(), "starting larder") })
-	s.terminate()
-	if _, err := os.Stat(filepath.Join(s.dir, "larder.pid")); !os.IsNotExist(err) {
+	s.Launch()
+	eventually(t, "the startup has begun", func() bool { return strings.Contains(s.Output(), "starting larder") })
+	s.Terminate()
+	if _, err := os.Stat(filepath.Join(s.Dir, "larder.pid")); !os.IsNotExist(err) {
 		t.Errorf("the pid file still exists after shutdown: %v", err)
 	}
 }
@@ -136,19 +127,18 @@ func TestTerminateDuringStartup(t *testing.T) {
 func TestEmptyBind(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t, t.TempDir(), "--bind", "", "--unixsocket", "larder.sock")
-	s.port = freePort(t)
-	s.process = startProcess(t, s.command())
+	s.Launch()
 	eventually(t, "the server listens on its socket", func() bool {
-		conn, err := net.Dial("unix", filepath.Join(s.dir, "larder.sock"))
+		conn, err := net.Dial("unix", filepath.Join(s.Dir, "larder.sock"))
 		if err == nil {
 			_ = conn.Close()
 		}
 		return err == nil
 	})
-	if err := redistest.Ping("tcp", s.addr()); err == nil {
+	if err := redistest.Ping("tcp", s.Addr()); err == nil {
 		t.Error("the server listens on a TCP port")
 	}
-	newLarder(t, t.TempDir(), "--bind", "").refused()
+	newLarder(t, t.TempDir(), "--bind", "").WantRefusal()
 }
 
 // A systemd unit of type notify is notified of each stage of the server's life cycle.
@@ -160,7 +150,7 @@ func TestSystemdNotifications(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer manager.Close()
-	if err := manager.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := manager.SetReadDeadline(time.Now().Add(waitTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	awaitNotification := func(want string) {
@@ -175,23 +165,19 @@ func TestSystemdNotifications(t *testing.T) {
 		}
 	}
 	s := newLarder(t, t.TempDir(), "--supervised", "systemd", "--daemonize", "yes") // daemonize has no effect under systemd
-	s.port = freePort(t)
-	cmd := s.command()
-	cmd.Env = append(os.Environ(), "NOTIFY_SOCKET="+socket, "WATCHDOG_USEC=300000")
-	s.process = startProcess(t, cmd)
+	s.Env = []string{"NOTIFY_SOCKET=" + socket, "WATCHDOG_USEC=300000"}
+	s.Launch()
 	awaitNotification("EXTEND_TIMEOUT_USEC=30000000")
 	awaitNotification("READY=1")
-	if err := redistest.Ping("tcp", s.addr()); err != nil {
+	if err := redistest.Ping("tcp", s.Addr()); err != nil {
 		t.Errorf("PING after READY=1: %v", err)
 	}
-	if info := connect(t, s).do(t, "INFO", "server"); !strings.Contains(info, "\r\nprocess_supervised:systemd\r\n") {
-		t.Errorf("INFO does not show process_supervised:systemd: %s", info)
-	}
+	wantContains(t, connect(t, s).do(t, "INFO", "server"), "\r\nprocess_supervised:systemd\r\n")
 	awaitNotification("WATCHDOG=1")
 	awaitNotification("WATCHDOG=1")
-	go func() { _ = s.cmd.Process.Signal(syscall.SIGTERM) }()
+	s.Signal(t, syscall.SIGTERM)
 	awaitNotification("STOPPING=1")
-	if err := s.wait(t); err != nil {
+	if err := s.Wait(t); err != nil {
 		t.Error(err)
 	}
 }
@@ -200,12 +186,10 @@ func TestSystemdNotifications(t *testing.T) {
 func TestDaemonize(t *testing.T) {
 	t.Parallel()
 	s := newLarder(t, t.TempDir(), "--daemonize", "yes", "--pidfile", "larder.pid")
-	s.port = freePort(t)
-	s.process = startProcess(t, s.command())
-	if err := s.wait(t); err != nil {
-		t.Fatalf("%v: %s", err, s.output.String())
+	if out, err := nodes.Run(s.Command(), waitTimeout); err != nil { // also fails if the background server keeps the output open
+		t.Fatalf("%v: %s", err, out)
 	}
-	text, err := os.ReadFile(filepath.Join(s.dir, "larder.pid"))
+	text, err := os.ReadFile(filepath.Join(s.Dir, "larder.pid"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -214,25 +198,24 @@ func TestDaemonize(t *testing.T) {
 		t.Fatalf("the pid file contains %d (%v), want a process ID", pid, err)
 	}
 	defer func() { _ = syscall.Kill(pid, syscall.SIGKILL) }()
-	if err := redistest.Ping("tcp", s.addr()); err != nil {
+	if err := redistest.Ping("tcp", s.Addr()); err != nil {
 		t.Errorf("PING after the command returned: %v", err)
 	}
 
-	second := newLarder(t, s.dir, "--daemonize", "yes", "--pidfile", "larder.pid")
-	second.port = freePort(t)
-	second.process = startProcess(t, second.command())
-	if err := second.wait(t); err == nil || !strings.Contains(second.output.String(), "before it was ready") {
-		t.Errorf("a second server exited with %v, want a startup failure: %s", err, second.output.String())
+	second := newLarder(t, s.Dir, "--daemonize", "yes", "--pidfile", "larder.pid")
+	second.Launch()
+	if err := second.Wait(t); err == nil || !strings.Contains(second.Output(), "before it was ready") {
+		t.Errorf("a second server exited with %v, want a startup failure: %s", err, second.Output())
 	}
-	if now, err := os.ReadFile(filepath.Join(s.dir, "larder.pid")); err != nil || string(now) != string(text) {
+	if now, err := os.ReadFile(filepath.Join(s.Dir, "larder.pid")); err != nil || string(now) != string(text) {
 		t.Errorf("the pid file contains %q (%v), want the first server's %q", now, err, text)
 	}
 	conn := connect(t, s)
-	conn.put("SHUTDOWN")
-	if err := conn.send(); err != nil {
+	conn.enqueue("SHUTDOWN")
+	if err := conn.flush(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the server has shut down", func() bool { _, err := os.Stat(filepath.Join(s.dir, "larder.pid")); return os.IsNotExist(err) })
+	eventually(t, "the server has shut down", func() bool { _, err := os.Stat(filepath.Join(s.Dir, "larder.pid")); return os.IsNotExist(err) })
 }
 
 // The server disables transparent huge pages, unless disable-thp is no.
@@ -240,7 +223,7 @@ func TestHugePages(t *testing.T) {
 	t.Parallel()
 	for value, want := range map[string]string{"yes": "0", "no": "1"} {
 		s := startLarder(t, "--disable-thp", value)
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.cmd.Process.Pid))
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.Cmd.Process.Pid))
 		if err != nil || !strings.Contains(string(status), "THP_enabled:") {
 			t.Skip("the kernel does not report THP_enabled")
 		}
@@ -257,9 +240,9 @@ func TestIgnoredDirectivesAreLogged(t *testing.T) {
 	conn := connect(t, s)
 	conn.want(t, "+OK\r\n", "CONFIG", "SET", "activedefrag", "yes", "hz", "20")
 	for _, want := range []string{"command line: dynamic-hz: no effect", "command line: busy-reply-threshold: no effect", "CONFIG SET: activedefrag: no effect"} {
-		eventually(t, want, func() bool { return strings.Contains(s.output.String(), want) })
+		eventually(t, want, func() bool { return strings.Contains(s.Output(), want) })
 	}
-	if out := s.output.String(); strings.Contains(out, ": hz: ") {
+	if out := s.Output(); strings.Contains(out, ": hz: ") {
 		t.Errorf("hz is logged as ignored, although it has an effect: %s", out)
 	}
 }
@@ -280,8 +263,8 @@ func TestSystemdUnitIsValid(t *testing.T) {
 	if err := os.WriteFile(file, []byte(installed), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	verify := startProcess(t, exec.Command(verifier, "verify", "--man=no", file))
-	if err := verify.wait(t); err != nil || strings.Contains(verify.output.String(), "larder.service") {
-		t.Errorf("%v: %s", err, verify.output.String())
+	verify := nodes.StartProcess(t, exec.Command(verifier, "verify", "--man=no", file))
+	if err := verify.Wait(t); err != nil || strings.Contains(verify.Output(), "larder.service") {
+		t.Errorf("%v: %s", err, verify.Output())
 	}
 }

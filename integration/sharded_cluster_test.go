@@ -18,34 +18,28 @@ import (
 	"github.com/larder-db/larder/integration/nodes"
 )
 
-// Timeouts that are reached only if something is wrong.
-const (
-	takesOrders   = patience
-	settleTimeout = patience
-)
+// errWrongReply marks a reply that no fault can excuse, such as a value other than the one just written.
+var errWrongReply = errors.New("wrong reply")
 
-// errWrong means that a writer did not read back the value that it wrote.
-var errWrong = errors.New("wrong value")
-
-// sharded is a cluster in cluster mode, together with its background writers.
-type sharded struct {
+// shardedCluster is a cluster in cluster mode, together with its background writers.
+type shardedCluster struct {
 	*nodes.Cluster
 	t      testing.TB
 	client *redis.ClusterClient
 	ctx    context.Context
 	rng    *rand.Rand
 
-	writers sync.WaitGroup
-	stop    context.CancelFunc
-	began   uint64       // the sum of all terms when the load started
-	pause   atomic.Int64 // the longest time between two replies to one writer, in nanoseconds
-	written []*written
+	writers       sync.WaitGroup
+	cancelWriters context.CancelFunc
+	initialTerms  uint64       // the sum of all terms when the load started
+	maxPause      atomic.Int64 // the longest time between two replies to one writer, in nanoseconds
+	writerStates  []*writerState
 }
 
-func startSharded(t testing.TB, o nodes.Options, shards int) *sharded {
+func startSharded(t testing.TB, o nodes.Options, shards int) *shardedCluster {
 	o.Binary = larderProgram
 	o.Directives = append(o.Directives, "--cluster-enabled", "yes", "--shards", strconv.Itoa(shards))
-	c := &sharded{Cluster: nodes.Start(t, o), t: t, ctx: context.Background()}
+	c := &shardedCluster{Cluster: nodes.Start(t, o), t: t, ctx: context.Background()}
 	seed := newSeed(t)
 	c.rng = rand.New(rand.NewPCG(seed, 1))
 	var addrs []string
@@ -57,13 +51,13 @@ func startSharded(t testing.TB, o nodes.Options, shards int) *sharded {
 	return c
 }
 
-// order runs a larder cluster command, and retries on all nodes until it succeeds.
-func (c *sharded) order(args ...string) (string, error) {
+// clusterCLI runs a larder cluster command, and retries on all nodes until it succeeds.
+func (c *shardedCluster) clusterCLI(args ...string) (string, error) {
 	var errs error
-	for deadline := time.Now().Add(takesOrders); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
 		errs = nil
 		for _, n := range c.Nodes {
-			out, err := c.RunCLI(takesOrders, append(append([]string{"cluster"}, args...), "--addr", n.Addr())...)
+			out, err := c.RunCLI(waitTimeout, append(append([]string{"cluster"}, args...), "--addr", n.Addr())...)
 			if err == nil {
 				return out, nil
 			}
@@ -73,27 +67,27 @@ func (c *sharded) order(args ...string) (string, error) {
 	return "", errs
 }
 
-func (c *sharded) mustOrder(args ...string) string {
+func (c *shardedCluster) mustClusterCLI(args ...string) string {
 	c.t.Helper()
-	out, err := c.order(args...)
+	out, err := c.clusterCLI(args...)
 	if err != nil {
 		c.t.Fatal(c.WithLogs(err))
 	}
 	return out
 }
 
-func (c *sharded) status() (r cluster.Report) {
+func (c *shardedCluster) status() (r cluster.Report) {
 	c.t.Helper()
-	if err := json.Unmarshal([]byte(c.mustOrder("status", "--json")), &r); err != nil {
+	if err := json.Unmarshal([]byte(c.mustClusterCLI("status", "--json")), &r); err != nil {
 		c.t.Fatal(err)
 	}
 	return r
 }
 
-// await waits until the cluster's status satisfies wanted.
-func (c *sharded) await(what string, wanted func(*cluster.Report) bool) cluster.Report {
+// awaitStatus waits until the cluster's status satisfies wanted.
+func (c *shardedCluster) awaitStatus(what string, wanted func(*cluster.Report) bool) cluster.Report {
 	c.t.Helper()
-	for deadline := time.Now().Add(settleTimeout); ; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
 		r := c.status()
 		if wanted(&r) {
 			return r
@@ -104,26 +98,26 @@ func (c *sharded) await(what string, wanted func(*cluster.Report) bool) cluster.
 	}
 }
 
-func (c *sharded) awaitSettled() cluster.Report {
+func (c *shardedCluster) awaitSettled() cluster.Report {
 	c.t.Helper()
-	return c.await("the cluster has settled", func(r *cluster.Report) bool { return r.Settled })
+	return c.awaitStatus("the cluster has settled", func(r *cluster.Report) bool { return r.Settled })
 }
 
-// written tracks one writer's data: a counter, and a set of all values that the counter has had.
-type written struct {
-	key       string
-	sent, was int // the last value sent, and the last value acknowledged
-	errors    []error
+// writerState tracks one writer's data: a counter, and a set of all values that the counter has had.
+type writerState struct {
+	key         string
+	sent, acked int // the last value sent, and the last value acknowledged
+	errors      []error
 }
 
-// load starts writers, which run until quiet is called. They record their errors for check.
-func (c *sharded) load(writers int) {
-	c.began = c.terms()
+// startWriters starts writers, which run until stopWriters is called. They record their errors for verify.
+func (c *shardedCluster) startWriters(writers int) {
+	c.initialTerms = c.sumOfTerms()
 	ctx, stop := context.WithCancel(context.Background())
-	c.stop = stop
+	c.cancelWriters = stop
 	for i := range writers {
-		w := &written{key: "{writer" + strconv.Itoa(i) + "}"}
-		c.written = append(c.written, w)
+		w := &writerState{key: "{writer" + strconv.Itoa(i) + "}"}
+		c.writerStates = append(c.writerStates, w)
 		c.writers.Go(func() {
 			for last := time.Now(); ctx.Err() == nil; {
 				w.sent++
@@ -134,17 +128,17 @@ func (c *sharded) load(writers int) {
 					time.Sleep(5 * time.Millisecond)
 					continue
 				}
-				w.was = w.sent
-				c.pause.Store(max(c.pause.Load(), int64(now.Sub(last))))
+				w.acked = w.sent
+				c.maxPause.Store(max(c.maxPause.Load(), int64(now.Sub(last))))
 				last = now
 			}
 		})
 	}
-	c.t.Cleanup(c.quiet)
+	c.t.Cleanup(c.stopWriters)
 }
 
 // write performs one idempotent round of writes.
-func (c *sharded) write(w *written) error {
+func (c *shardedCluster) write(w *writerState) error {
 	n := strconv.Itoa(w.sent)
 	switch w.sent % 4 {
 	case 0:
@@ -170,24 +164,24 @@ func (c *sharded) write(w *written) error {
 	if err == nil {
 		var got int
 		if got, err = c.client.Get(c.ctx, w.key).Int(); err == nil && got != w.sent {
-			err = fmt.Errorf("%w: read %d, want %d", errWrong, got, w.sent)
+			err = fmt.Errorf("%w: read %d, want %d", errWrongReply, got, w.sent)
 		}
 	}
 	return err
 }
 
-// quiet stops the writers.
-func (c *sharded) quiet() {
-	c.stop()
+// stopWriters stops the writers.
+func (c *shardedCluster) stopWriters() {
+	c.cancelWriters()
 	c.writers.Wait()
 }
 
 // fill writes keys that are never modified. Half of them have a TTL of one hour.
-func (c *sharded) fill(keys int) {
+func (c *shardedCluster) fill(keys int) {
 	c.t.Helper()
 	c.awaitSettled()
 	for from := 0; from < keys; from += 500 {
-		c.mustSee(func() error { // leaders may still be moving
+		c.retry(func() error { // leaders may still be moving
 			_, err := c.client.Pipelined(c.ctx, func(p redis.Pipeliner) error {
 				for i := from; i < min(keys, from+500); i++ {
 					p.Set(c.ctx, "key"+strconv.Itoa(i), i, time.Duration(i%2)*time.Hour)
@@ -199,8 +193,8 @@ func (c *sharded) fill(keys int) {
 	}
 }
 
-// terms returns the sum of all groups' terms. It grows whenever a leader changes, which a busy machine can also cause.
-func (c *sharded) terms() (sum uint64) {
+// sumOfTerms returns the sum of all groups' terms. It grows whenever a leader changes, which a busy machine can also cause.
+func (c *shardedCluster) sumOfTerms() (sum uint64) {
 	r := c.awaitSettled()
 	for _, g := range r.Groups {
 		sum += g.Term
@@ -208,10 +202,10 @@ func (c *sharded) terms() (sum uint64) {
 	return sum
 }
 
-// mustSee retries check until it succeeds, because the client may not know a new leader yet. Retrying cannot hide lost data.
-func (c *sharded) mustSee(check func() error) {
+// retry calls check until it succeeds, because the client may not know a new leader yet. Retrying cannot hide lost data.
+func (c *shardedCluster) retry(check func() error) {
 	c.t.Helper()
-	for deadline := time.Now().Add(takesOrders); ; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(100 * time.Millisecond) {
 		err := check()
 		if err == nil {
 			return
@@ -222,50 +216,50 @@ func (c *sharded) mustSee(check func() error) {
 	}
 }
 
-// check stops the writers, and verifies that every key exists exactly once with its value and TTL. others is the number of additional keys
+// verify stops the writers, and verifies that every key exists exactly once with its value and TTL. others is the number of additional keys
 // that the test has written.
-func (c *sharded) check(keys, others int, faults bool) {
+func (c *shardedCluster) verify(keys, others int, faults bool) {
 	c.t.Helper()
-	c.quiet()
-	if !faults && c.terms() != c.began {
+	c.stopWriters()
+	if !faults && c.sumOfTerms() != c.initialTerms {
 		c.t.Log("leaders changed during the test, so client errors are tolerated")
 		faults = true
 	}
 	total := int64(keys + others)
 	failed := 0
-	for _, w := range c.written {
+	for _, w := range c.writerStates {
 		total += 2
 		failed += len(w.errors)
 		for _, err := range w.errors {
-			if !faults || errors.Is(err, errWrong) {
+			if !faults || errors.Is(err, errWrongReply) {
 				c.t.Error(err)
 			}
 		}
-		c.mustSee(func() error {
+		c.retry(func() error {
 			got, err := c.client.Get(c.ctx, w.key).Int()
-			if err == nil && (got < w.was || got > w.sent) {
-				err = fmt.Errorf("%s is %d, want %d to %d", w.key, got, w.was, w.sent)
+			if err == nil && (got < w.acked || got > w.sent) {
+				err = fmt.Errorf("%s is %d, want %d to %d", w.key, got, w.acked, w.sent)
 			}
 			return err
 		})
-		c.mustSee(func() error {
+		c.retry(func() error {
 			size, err := c.client.SCard(c.ctx, w.key+"set").Result()
 			if err == nil && (size > int64(w.sent) || size < int64(w.sent-len(w.errors))) {
-				err = fmt.Errorf("%sset has %d members after %d writes", w.key, size, w.sent)
+				err = fmt.Errorf("%sset has %d members, want %d to %d", w.key, size, w.sent-len(w.errors), w.sent)
 			}
 			return err
 		})
 	}
 	for i := range keys {
 		key := "key" + strconv.Itoa(i)
-		c.mustSee(func() error {
+		c.retry(func() error {
 			got, err := c.client.Get(c.ctx, key).Int()
 			if err == nil && got != i {
 				err = fmt.Errorf("%s is %d, want %d", key, got, i)
 			}
 			return err
 		})
-		c.mustSee(func() error {
+		c.retry(func() error {
 			ttl, err := c.client.TTL(c.ctx, key).Result()
 			if err == nil && ttl > 50*time.Minute != (i%2 == 1) {
 				err = fmt.Errorf("%s has TTL %v, want a TTL of over 50 minutes for odd keys only", key, ttl)
@@ -273,7 +267,7 @@ func (c *sharded) check(keys, others int, faults bool) {
 			return err
 		})
 	}
-	c.mustSee(func() error {
+	c.retry(func() error {
 		c.client.ReloadState(c.ctx) // refreshes the slot map
 		n, err := c.client.DBSize(c.ctx).Result()
 		if err == nil && n != total {
@@ -287,5 +281,5 @@ func (c *sharded) check(keys, others int, faults bool) {
 	if err := c.ExitError(); err != nil {
 		c.t.Error(c.WithLogs(err))
 	}
-	c.t.Log("the longest pause of a writer:", time.Duration(c.pause.Load()), "errors:", failed)
+	c.t.Log("the longest pause of a writer:", time.Duration(c.maxPause.Load()), "errors:", failed)
 }

@@ -9,17 +9,16 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// startService starts a proxy that imitates a managed service in front of a redis-server. It replaces the given commands with scripts,
+// startManagedServiceProxy starts a proxy that imitates a managed service in front of a redis-server. It replaces the given commands with scripts,
 // which get the command's arguments. Replies stay in order, even in pipelines.
-func startService(t *testing.T, s *server, scripts map[string]string) *server {
+func startManagedServiceProxy(t *testing.T, s *nodes.Server, scripts map[string]string) *nodes.Server {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -32,10 +31,10 @@ func startService(t *testing.T, s *server, scripts map[string]string) *server {
 			if err != nil {
 				return
 			}
-			go proxyCommands(client, s.addr(), scripts)
+			go proxyCommands(client, s.Addr(), scripts)
 		}
 	}()
-	return &server{t: t, port: l.Addr().(*net.TCPAddr).Port}
+	return &nodes.Server{Host: "127.0.0.1", Port: l.Addr().(*net.TCPAddr).Port}
 }
 
 // proxyCommands forwards a client's commands to a server, and substitutes the scripts.
@@ -72,36 +71,13 @@ func proxyCommands(client net.Conn, addr string, scripts map[string]string) {
 	}
 }
 
-// refusalScripts returns scripts that reject the commands with the error text words, in which %s stands for the command.
-func refusalScripts(words string, commands ...string) map[string]string {
+// refusalScripts returns scripts that reject the commands with the error text format, in which %s stands for the command.
+func refusalScripts(format string, commands ...string) map[string]string {
 	scripts := map[string]string{}
 	for _, c := range commands {
-		scripts[c] = fmt.Sprintf("return redis.error_reply(%q)", strings.ReplaceAll(words, "%s", c))
+		scripts[c] = fmt.Sprintf("return redis.error_reply(%q)", strings.ReplaceAll(format, "%s", c))
 	}
 	return scripts
-}
-
-// interrupt stops an import with SIGINT, and returns its exit code.
-func (p *process) interrupt(t *testing.T) int {
-	t.Helper()
-	if err := p.cmd.Process.Signal(syscall.SIGINT); err != nil {
-		t.Fatal(err)
-	}
-	_ = p.wait(t)
-	return p.cmd.ProcessState.ExitCode()
-}
-
-// awaitSameDigest waits until both servers have removed their expired keys and have the same digest.
-func awaitSameDigest(t *testing.T, from, to *wire) {
-	t.Helper()
-	for end := time.Now().Add(patience); digestOf(t, to) != digestOf(t, from); time.Sleep(100 * time.Millisecond) {
-		for i := range briefKeys { // redis-server's digest includes expired keys until they are accessed
-			from.do(t, "EXISTS", fmt.Sprint("brief:", i))
-		}
-		if time.Now().After(end) {
-			tellDifferences(t, from, to)
-		}
-	}
 }
 
 // A redis-server without PSYNC is imported by scanning, under random writes, while both kinds of connections to it are killed. In the end
@@ -109,9 +85,9 @@ func awaitSameDigest(t *testing.T, from, to *wire) {
 func TestImportByScan(t *testing.T) {
 	long.Test(t, "copies a redis-server whose connections are lost at random")
 	t.Parallel()
-	old := startRedis(t, "--rename-command", "PSYNC", "", "--notify-keyspace-events", "Ex")
+	old := nodes.StartRedis(t, "--rename-command", "PSYNC", "", "--notify-keyspace-events", "Ex")
 	seed := newSeed(t)
-	manyKinds(t, old, seed, long.Or(manyMembers, 5000))
+	fillAllTypes(t, old, seed, long.Or(largeCollectionSize, 5000))
 	from := connect(t, old)
 	from.want(t, "+OK\r\n", "DEBUG", "POPULATE", "10000", "key", "100")
 	from.want(t, "+OK\r\n", "XGROUP", "CREATE", "largestream", "readers", "0")
@@ -119,13 +95,13 @@ func TestImportByScan(t *testing.T) {
 	larder := startLarder(t)
 	to := connect(t, larder)
 
-	c := &changes{t: t, conn: connect(t, old), any: connect(t, old), g: newGenerator(seed + 1)}
-	ownID := c.any.do(t, "CLIENT", "ID")
-	c.do(500)
-	p := startFollow(t, old, larder)
-	p.awaitSaid(t, "following", func() { c.do(10) })
+	c := &writeWorkload{t: t, conn: connect(t, old), anyDBConn: connect(t, old), g: newGenerator(seed + 1)}
+	ownID := c.anyDBConn.do(t, "CLIENT", "ID")
+	c.run(500)
+	p := startLiveImport(t, old, larder)
+	p.AwaitOutputWhile(t, "following", func() { c.run(10) })
 	for range 4 {
-		c.do(300)
+		c.run(300)
 		from.do(t, "CLIENT", "KILL", "TYPE", "pubsub")
 		for line := range strings.SplitSeq(from.do(t, "CLIENT", "LIST", "TYPE", "normal"), "\n") {
 			id, _, _ := strings.Cut(strings.TrimPrefix(line, "id="), " ")
@@ -134,20 +110,15 @@ func TestImportByScan(t *testing.T) {
 			}
 		}
 	}
-	from.want(t, "+OK\r\n", "SET", "last", "word")
-	for end := time.Now().Add(patience); to.do(t, "GET", "last") != bulk("word"); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("the last change did not reach the target")
-		}
-	}
-	c.do(100)
+	awaitMarker(t, from, to, "marker")
+	c.run(100)
 	from.want(t, "+OK\r\n", "SWAPDB", "0", "1")
 	from.want(t, "+OK\r\n", "SWAPDB", "0", "1")
 	from.want(t, "+OK\r\n", "SELECT", "9")
 	from.want(t, "+OK\r\n", "FLUSHDB")
 	from.want(t, "+OK\r\n", "SELECT", "0")
-	if code := p.interrupt(t); code != 0 || !strings.Contains(p.output.String(), "does not allow replication") {
-		t.Fatalf("the import exited with code %d, want 0 and a note about replication: %s", code, p.output.String())
+	if code := p.Interrupt(t); code != 0 || !strings.Contains(p.Output(), "does not allow replication") {
+		t.Fatalf("the import exited with code %d, want 0 and a note about replication: %s", code, p.Output())
 	}
 	awaitSameDigest(t, from, to)
 	to.want(t, from.do(t, "GET", "counter"), "GET", "counter")
@@ -161,10 +132,10 @@ func TestImportByScan(t *testing.T) {
 func TestImportByScanFromManagedServices(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		words   string
-		refuses []string
-		events  string
-		want    string
+		errorFormat string
+		refuses     []string
+		events      string
+		want        string
 	}{
 		"ElastiCache": {"ERR unknown command '%s', with args beginning with: ", []string{"PSYNC", "SYNC", "REPLCONF", "CONFIG", "DEBUG"}, "AKE", "service's settings"},
 		"Azure":       {"ERR Command disallowed", []string{"PSYNC", "REPLCONF", "CONFIG", "PEXPIRETIME", "FUNCTION", "CLUSTER"}, "", "service's settings"},
@@ -176,18 +147,18 @@ func TestImportByScanFromManagedServices(t *testing.T) {
 				long.Test(t, "imports from a third kind of service")
 			}
 			t.Parallel()
-			old := startRedis(t, "--notify-keyspace-events", c.events)
+			old := nodes.StartRedis(t, "--notify-keyspace-events", c.events)
 			seed := newSeed(t)
-			manyKinds(t, old, seed, long.Or(manyMembers, 5000))
+			fillAllTypes(t, old, seed, long.Or(largeCollectionSize, 5000))
 			connect(t, old).do(t, "EVAL", "for _, k in ipairs(redis.call('KEYS', 'fill:*')) do redis.call('DEL', k) end", "0")
-			service := startService(t, old, refusalScripts(c.words, c.refuses...))
+			service := startManagedServiceProxy(t, old, refusalScripts(c.errorFormat, c.refuses...))
 			larder := startLarder(t)
-			all := &changes{t: t, conn: connect(t, old), any: connect(t, old), g: newGenerator(seed + 1)}
-			p := startFollow(t, service, larder)
-			p.awaitSaid(t, "following", func() { all.do(10) })
-			all.do(100)
-			if code := p.interrupt(t); code != 0 || !strings.Contains(p.output.String(), c.want) {
-				t.Fatalf("the import exited with code %d, want 0 and %q: %s", code, c.want, p.output.String())
+			all := &writeWorkload{t: t, conn: connect(t, old), anyDBConn: connect(t, old), g: newGenerator(seed + 1)}
+			p := startLiveImport(t, service, larder)
+			p.AwaitOutputWhile(t, "following", func() { all.run(10) })
+			all.run(100)
+			if code := p.Interrupt(t); code != 0 || !strings.Contains(p.Output(), c.want) {
+				t.Fatalf("the import exited with code %d, want 0 and %q: %s", code, c.want, p.Output())
 			}
 			awaitSameDigest(t, connect(t, old), connect(t, larder))
 		})
@@ -197,14 +168,14 @@ func TestImportByScanFromManagedServices(t *testing.T) {
 // Data that cannot be imported by scanning is reported before anything is changed, or is skipped and counted.
 func TestImportByScanReportsUnsupportedData(t *testing.T) {
 	t.Parallel()
-	old := startRedis(t)
+	old := nodes.StartRedis(t)
 	from := connect(t, old)
 	from.want(t, "+OK\r\n", "SET", "doc", "{}")
 	from.want(t, ":1\r\n", "RPUSH", "list", "a")
 	scripts := refusalScripts("ERR unknown command '%s'", "PSYNC", "DUMP")
 	scripts["SELECT"] = "if ARGV[1] == '0' then return redis.status_reply('OK') end return redis.error_reply('ERR DB index is out of range')"
 	scripts["TYPE"] = "if ARGV[1] == 'doc' then return redis.status_reply('TSDB-TYPE') end return redis.call('TYPE', ARGV[1])"
-	service := startService(t, old, scripts)
+	service := startManagedServiceProxy(t, old, scripts)
 	larder := startLarder(t)
 	full := startLarder(t)
 	other := connect(t, full)
@@ -212,7 +183,7 @@ func TestImportByScanReportsUnsupportedData(t *testing.T) {
 	other.want(t, "+OK\r\n", "SELECT", "1")
 	other.want(t, "+OK\r\n", "SET", "key", "value")
 	for _, c := range []struct {
-		to    *server
+		to    *nodes.Server
 		code  int
 		want  string
 		flags []string
@@ -222,16 +193,16 @@ func TestImportByScanReportsUnsupportedData(t *testing.T) {
 		{full, 2, "already has keys", []string{"--by", "scan"}},
 		{larder, 1, "TSDB-TYPE", nil},
 	} {
-		code, out := runImport(t, c.to, "redis://"+service.addr(), c.flags...)
+		code, out := runImport(t, c.to, "redis://"+service.Addr(), c.flags...)
 		if code != c.code || !strings.Contains(out, c.want) || code == 2 && !strings.Contains(out, "nothing has been changed") {
 			t.Errorf("import %v exited with code %d, want %d and %q:\n%s", c.flags, code, c.code, c.want, out)
 		}
 	}
-	p := startFollow(t, service, full, "--existing", "replace", "--skip-unsupported")
-	p.awaitSaid(t, "following", func() { time.Sleep(10 * time.Millisecond) })
-	if code := p.interrupt(t); code != 3 || !strings.Contains(p.output.String(), `1 × "TSDB-TYPE", the first is "doc"`) ||
-		!strings.Contains(p.output.String(), "2 keys exist only on the target") {
-		t.Errorf("the import exited with code %d, want 3 and counts of the skipped and extra keys: %s", code, p.output.String())
+	p := startLiveImport(t, service, full, "--existing", "replace", "--skip-unsupported")
+	p.AwaitOutput(t, "following")
+	if code := p.Interrupt(t); code != 3 || !strings.Contains(p.Output(), `1 × "TSDB-TYPE", the first is "doc"`) ||
+		!strings.Contains(p.Output(), "2 keys exist only on the target") {
+		t.Errorf("the import exited with code %d, want 3 and counts of the skipped and extra keys: %s", code, p.Output())
 	}
 	connect(t, full).want(t, "*1\r\n"+bulk("a"), "LRANGE", "list", "0", "-1")
 	connect(t, full).want(t, bulk("value"), "GET", "key")
@@ -241,17 +212,17 @@ func TestImportByScanReportsUnsupportedData(t *testing.T) {
 // A target that restarts receives the changes that it missed.
 func TestImportByScanAcrossTargetRestart(t *testing.T) {
 	t.Parallel()
-	old := startRedis(t)
+	old := nodes.StartRedis(t)
 	from := connect(t, old)
 	from.want(t, ":1\r\n", "INCR", "counter")
 	larder := startLarder(t)
-	p := startProcess(t, exec.Command(larderProgram, "import", "redis://"+old.addr(), "--to", larder.addr(), "--by", "scan"))
-	p.awaitSaid(t, "following", func() { time.Sleep(10 * time.Millisecond) })
-	larder.kill()
+	p := nodes.StartProcess(t, exec.Command(larderProgram, "import", "redis://"+old.Addr(), "--to", larder.Addr(), "--by", "scan"))
+	p.AwaitOutput(t, "following")
+	larder.Kill()
 	from.want(t, ":2\r\n", "INCR", "counter")
-	larder.restart()
-	if code := p.interrupt(t); code != 0 {
-		t.Errorf("the import exited with code %d, want 0: %s", code, p.output.String())
+	larder.Start()
+	if code := p.Interrupt(t); code != 0 {
+		t.Errorf("the import exited with code %d, want 0: %s", code, p.Output())
 	}
 	connect(t, larder).want(t, bulk("2"), "GET", "counter")
 }
@@ -259,27 +230,23 @@ func TestImportByScanAcrossTargetRestart(t *testing.T) {
 // All masters of a Redis Cluster are scanned into a Larder cluster.
 func TestImportByScanFromCluster(t *testing.T) {
 	t.Parallel()
-	var masters []*wire
-	var old *server
+	var masters []*respConn
+	var old *nodes.Server
 	for _, slots := range [][]string{{"0", "8000"}, {"8001", "16383"}} {
-		bus := strconv.Itoa(freePort(t))
-		s := startRedis(t, "--cluster-enabled", "yes", "--cluster-port", bus)
+		bus := strconv.Itoa(nodes.LocalPort(t))
+		s := nodes.StartRedis(t, "--cluster-enabled", "yes", "--cluster-port", bus)
 		m := connect(t, s)
 		m.want(t, "+OK\r\n", "CLUSTER", "ADDSLOTSRANGE", slots[0], slots[1])
 		if old != nil {
-			masters[0].want(t, "+OK\r\n", "CLUSTER", "MEET", "127.0.0.1", strconv.Itoa(s.port), bus)
+			masters[0].want(t, "+OK\r\n", "CLUSTER", "MEET", "127.0.0.1", strconv.Itoa(s.Port), bus)
 		}
 		masters, old = append(masters, m), s
 	}
 	for _, m := range masters {
-		for end := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
-			if info := m.do(t, "CLUSTER", "INFO"); strings.Contains(info, "cluster_state:ok") && strings.Contains(info, "slots_assigned:16384") {
-				break
-			}
-			if time.Now().After(end) {
-				t.Fatal("the Redis Cluster did not come up")
-			}
-		}
+		eventually(t, "the Redis Cluster is up", func() bool {
+			info := m.do(t, "CLUSTER", "INFO")
+			return strings.Contains(info, "cluster_state:ok") && strings.Contains(info, "slots_assigned:16384")
+		})
 	}
 	set := func(value string, from, to int) {
 		for i := from; i < to; i++ {
@@ -291,17 +258,17 @@ func TestImportByScanFromCluster(t *testing.T) {
 	}
 	set("first", 0, 300)
 	larder := startLarder(t, "--cluster-enabled", "yes")
-	p := startFollow(t, old, larder, "--by", "scan")
-	p.awaitSaid(t, "following", func() { time.Sleep(10 * time.Millisecond) })
+	p := startLiveImport(t, old, larder, "--by", "scan")
+	p.AwaitOutput(t, "following")
 	masters[0].want(t, "+OK\r\n", "FLUSHALL")
 	set("second", 200, 400)
-	if code := p.interrupt(t); code != 0 {
-		t.Fatalf("the import exited with code %d, want 0: %s", code, p.output.String())
+	if code := p.Interrupt(t); code != 0 {
+		t.Fatalf("the import exited with code %d, want 0: %s", code, p.Output())
 	}
 	to, all := connect(t, larder), 0
 	for _, m := range masters {
 		for _, key := range redistest.Parts(t, m.do(t, "KEYS", "*")) {
-			key = text(t, key)
+			key = bulkText(t, key)
 			to.want(t, m.do(t, "GET", key), "GET", key)
 			all++
 		}

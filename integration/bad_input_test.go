@@ -6,13 +6,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/larder-db/larder/integration/nodes"
 )
 
 // Sends invalid or truncated requests, and half-closes the connection. Larder must send the same bytes as redis-server, close the
 // connection at the same point, and keep serving.
 func TestBadInput(t *testing.T) {
 	t.Parallel()
-	larder, redis := startLarder(t), startRedis(t)
+	larder, redis := startLarder(t), nodes.StartRedis(t)
 	for _, input := range []string{
 		"", "\r\n", "\n\n\n", "PING\n", "PING\r\nPING\r\n", "  PING  \r\n",
 		"*1\r\n$4\r\nPING\r\n*1\r\n$4\r\nPI", "*1\r\n", "*0\r\n*1\r\n$4\r\nPING\r\n", "*-1\r\nPING\r\n",
@@ -25,9 +27,9 @@ func TestBadInput(t *testing.T) {
 		"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n",
 		"SET k v\r\nGET k\r\n*x\r\nGET k\r\n", "QUIT\r\nPING\r\n", "*1\r\n$0\r\n\r\nPING\r\n",
 	} {
-		ours, theirs := rawReplies(t, larder, input), rawReplies(t, redis, input)
-		if ours != theirs {
-			t.Errorf("%s\n  larder %s\n  redis  %s", shorten(input), shorten(ours), shorten(theirs))
+		got, want := rawReplies(t, larder, input), rawReplies(t, redis, input)
+		if got != want {
+			t.Errorf("%s\n  larder %s\n  redis  %s", shorten(input), shorten(got), shorten(want))
 		}
 	}
 	// An argument must end with CR LF. Redis skips any two bytes.
@@ -60,14 +62,14 @@ func TestHTTPRequestIsRejected(t *testing.T) {
 }
 
 // rawReplies sends input, and returns everything that the server sends until it closes the connection.
-func rawReplies(t *testing.T, s *server, input string) string {
+func rawReplies(t *testing.T, s *nodes.Server, input string) string {
 	t.Helper()
-	w, err := dial(s.addr())
+	w, err := dial(s.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer w.conn.Close()
-	if err := w.conn.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := w.conn.SetDeadline(time.Now().Add(waitTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.WriteString(w.conn, input); err != nil {

@@ -4,103 +4,98 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// importing is an import that is restarted whenever its process exits.
-type importing struct {
+// liveImport is an import that is restarted whenever its process exits.
+type liveImport struct {
 	t        *testing.T
-	from, to *server
-	*process
+	from, to *nodes.Server
+	*nodes.Process
 	runs int
 }
 
-// again starts the import's process, for the first time or after it has exited.
-func (i *importing) again() {
+// launch starts the import's process, for the first time or after it has exited.
+func (i *liveImport) launch() {
 	i.t.Helper()
-	if i.process != nil {
+	if i.Process != nil {
 		i.checkResumable()
 	}
-	i.process = startFollow(i.t, i.from, i.to)
+	i.Process = startLiveImport(i.t, i.from, i.to)
 	i.runs++
 }
 
 // checkResumable fails the test if the import has reported that it cannot resume.
-func (i *importing) checkResumable() {
+func (i *liveImport) checkResumable() {
 	i.t.Helper()
 	for _, fatal := range []string{"must start over", "state on the target has changed", "rejected a command", "goroutine "} {
-		if out := i.output.String(); strings.Contains(out, fatal) {
+		if out := i.Output(); strings.Contains(out, fatal) {
 			i.t.Fatalf("the import failed permanently after %d runs: %s", i.runs, out)
 		}
 	}
 }
 
-// keep restarts the import if its process has exited.
-func (i *importing) keep() {
+// relaunchIfExited restarts the import if its process has exited.
+func (i *liveImport) relaunchIfExited() {
 	i.t.Helper()
-	select {
-	case <-i.ended:
-		i.again()
-	default:
+	if i.HasExited() {
+		i.launch()
 	}
 }
 
-// goThrough kills the importer, the target and their connections at random, while do writes to the source.
-func (i *importing) goThrough(rng *rand.Rand, rounds int, do func(commands int)) {
+// injectFaults kills the importer, the target and their connections at random, while write sends commands to the source.
+func (i *liveImport) injectFaults(rng *rand.Rand, rounds int, write func(commands int)) {
 	t := i.t
 	t.Helper()
 	from, followed := connect(t, i.from), 0
 	for range rounds {
-		do(rng.IntN(200))
+		write(rng.IntN(200))
 		if rng.IntN(3) > 0 { // otherwise the kill may hit the initial copy
-			for end := time.Now().Add(patience); !strings.Contains(i.output.String(), "following"); do(5) {
-				if i.keep(); time.Now().After(end) {
-					t.Fatalf("the import did not start following: %s", i.output.String())
+			for end := time.Now().Add(waitTimeout); !strings.Contains(i.Output(), "following"); write(5) {
+				if i.relaunchIfExited(); time.Now().After(end) {
+					t.Fatalf("the import did not start following: %s", i.Output())
 				}
 			}
 			followed++
-			do(rng.IntN(100))
+			write(rng.IntN(100))
 		}
 		switch rng.IntN(5) {
 		case 0, 1:
-			i.kill()
-			i.again()
+			i.Kill()
+			i.launch()
 		case 2:
 			to := i.to
-			to.kill()
-			do(rng.IntN(50))
-			to.restart()
+			to.Kill()
+			write(rng.IntN(50))
+			to.Start()
 		case 3:
 			from.do(t, "CLIENT", "KILL", "TYPE", "replica")
 		case 4:
 			connect(t, i.to).do(t, "CLIENT", "KILL", "TYPE", "normal")
 		}
-		i.keep()
+		i.relaunchIfExited()
 	}
 	t.Logf("the import ran %d times, and reached the following state in %d rounds", i.runs, followed)
 }
 
 // finish waits until the last change has reached the target, and stops the import.
-func (i *importing) finish() {
+func (i *liveImport) finish() {
 	t := i.t
 	t.Helper()
-	connect(t, i.from).want(t, "+OK\r\n", "SET", "last", "word")
+	connect(t, i.from).want(t, "+OK\r\n", "SET", "last", "marker")
 	to := connect(t, i.to)
-	for end := time.Now().Add(patience); to.do(t, "GET", "last") != bulk("word"); time.Sleep(10 * time.Millisecond) {
-		if i.keep(); time.Now().After(end) {
-			t.Fatalf("the last change did not reach the target: %s", i.output.String())
+	for end := time.Now().Add(waitTimeout); to.do(t, "GET", "last") != bulk("marker"); time.Sleep(10 * time.Millisecond) {
+		if i.relaunchIfExited(); time.Now().After(end) {
+			t.Fatalf("the last change did not reach the target: %s", i.Output())
 		}
 	}
-	if err := i.cmd.Process.Signal(syscall.SIGINT); err != nil {
-		t.Fatal(err)
-	}
-	if err := i.wait(t); err != nil {
-		t.Fatalf("%v: %s", err, i.output.String())
+	if code := i.Interrupt(t); code != 0 {
+		t.Fatalf("the import exited with code %d, want 0: %s", code, i.Output())
 	}
 	to.want(t, "*2\r\n"+bulk("import-mode")+bulk("no"), "CONFIG", "GET", "import-mode")
 	to.want(t, "$-1\r\n", "IMPORT.GET", keyspace.ProgressName(0))
@@ -108,30 +103,30 @@ func (i *importing) finish() {
 
 // While a redis-server receives writes, the importer, the target and their connections are killed at random. In the end both servers must
 // have the same data, with exact counters.
-func TestFollowSurvivesKills(t *testing.T) {
+func TestLiveImportSurvivesKills(t *testing.T) {
 	long.Test(t, "kills processes at random for many seconds")
 	t.Parallel()
-	old := startRedis(t, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
+	old := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
 	seed := newSeed(t)
 	from := connect(t, old)
 	from.want(t, "+OK\r\n", "DEBUG", "POPULATE", "20000", "key", "100")
 	larder := startLarder(t, "--checkpoint-log-bytes", "1mb")
-	c := &changes{t: t, conn: connect(t, old), any: connect(t, old), g: newGenerator(seed)}
-	c.do(300)
-	p := &importing{t: t, from: old, to: larder}
-	p.again()
-	p.goThrough(rand.New(rand.NewPCG(seed, 3)), 24, c.do)
+	c := &writeWorkload{t: t, conn: connect(t, old), anyDBConn: connect(t, old), g: newGenerator(seed)}
+	c.run(300)
+	p := &liveImport{t: t, from: old, to: larder}
+	p.launch()
+	p.injectFaults(rand.New(rand.NewPCG(seed, 3)), 24, c.run)
 	p.finish()
 	to := connect(t, larder)
 	to.want(t, from.do(t, "GET", "counter"), "GET", "counter")
-	awaitSame(t, from, to)
+	awaitSameDigest(t, from, to)
 }
 
-// Like TestFollowSurvivesKills, for a target with several shards. The importer must split commands that span slots.
-func TestFollowIntoShards(t *testing.T) {
+// Like TestLiveImportSurvivesKills, for a target with several shards. The importer must split commands that span slots.
+func TestLiveImportIntoShards(t *testing.T) {
 	long.Test(t, "kills processes at random for many seconds")
 	t.Parallel()
-	old := startRedis(t, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
+	old := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
 	seed := newSeed(t)
 	rng := rand.New(rand.NewPCG(seed, 4))
 	from := connect(t, old)
@@ -164,14 +159,14 @@ func TestFollowIntoShards(t *testing.T) {
 		}
 	}
 	change(1000)
-	p := &importing{t: t, from: old, to: larder}
-	p.again()
+	p := &liveImport{t: t, from: old, to: larder}
+	p.launch()
 	moves := 0
-	p.goThrough(rng, 16, func(n int) {
+	p.injectFaults(rng, 16, func(n int) {
 		if change(n); n > 50 { // migrate slots; this fails if the target is down or another migration is in progress
 			to := []string{"1", "2", "3", "4"}[rng.IntN(4)]
 			slots := fmt.Sprintf("%d-%d", moves*400, moves*400+399)
-			_, err := runTool(t, nil, larderProgram, "cluster", "migrate-slots", "--from", "1", "--to", to, "--slots", slots, "--addr", larder.addr())
+			_, err := runTool(larderProgram, "cluster", "migrate-slots", "--from", "1", "--to", to, "--slots", slots, "--addr", larder.Addr())
 			if err == nil {
 				moves++
 			}
@@ -197,20 +192,20 @@ func TestUnfinishedImportSurvivesRestart(t *testing.T) {
 	c := connect(t, larder)
 	c.want(t, "+OK\r\n", "CONFIG", "SET", "import-mode", "yes")
 	c.want(t, "+OK\r\n", "CLIENT", "IMPORT-SOURCE", "ON")
-	c.want(t, "+OK\r\n", "IMPORT.SET", name, "half of it")
+	c.want(t, "+OK\r\n", "IMPORT.SET", name, "progress")
 	c.want(t, "+OK\r\n", "SET", "brief", "1", "PX", "1")
 	for _, saved := range []bool{false, true} {
 		if saved {
 			c.save(t)
 		}
-		larder.kill()
-		larder.restart()
+		larder.Kill()
+		larder.Start()
 		c = connect(t, larder)
 		c.want(t, "*2\r\n"+bulk("import-mode")+bulk("no"), "CONFIG", "GET", "import-mode")
 		time.Sleep(100 * time.Millisecond) // long enough for many active expiry cycles
 		c.want(t, "$-1\r\n", "GET", "brief")
 		c.want(t, ":1\r\n", "DBSIZE")
-		c.want(t, bulk("half of it"), "IMPORT.GET", name)
+		c.want(t, bulk("progress"), "IMPORT.GET", name)
 	}
 	c.want(t, "+OK\r\n", "CONFIG", "SET", "import-mode", "no")
 	eventually(t, "the expired key is removed", func() bool { return c.do(t, "DBSIZE") == ":0\r\n" })

@@ -428,10 +428,12 @@ func (v *Victims) sampleStored(db, n int) (list []storedRecord, err error) {
 		at.Slot, _ = sp.SlotAt(int64(v.random() % uint64(keys)))
 	}
 	v.ks.mu.RUnlock()
-	if list, err = new(runReader).readForEviction(v.ks, db, at, n); err != nil || len(list) == n || !v.sawSpared() {
-		return list, err
+	if list, err = new(runReader).readForEviction(v.ks, db, at, n); err == nil && len(list) < n && v.sawSpared() {
+		// The few keys that are not spared may be the first ones, which runs rarely cover.
+		var first []storedRecord
+		first, err = new(runReader).readForEviction(v.ks, db, store.Position{Namespace: sp.Number}, n-len(list))
+		list = append(list, first...)
 	}
-	// The few keys that are not spared may be the first ones, which runs rarely cover.
-	first, err := new(runReader).readForEviction(v.ks, db, store.Position{Namespace: sp.Number}, n-len(list))
-	return append(list, first...), err
+	v.ks.addNodeBytes(list)
+	return list, err
 }

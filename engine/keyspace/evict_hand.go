@@ -212,7 +212,9 @@ func (h *Hand) step(c *Choice, want int64, maxKeys int) error {
 			break
 		}
 		if p.shouldEvict(r.score) && v.markChosen(Key{db, r.key}) {
-			c.Keys, c.Bytes = append(c.Keys, Key{db, bytes.Clone(r.key)}), c.Bytes+r.bytes
+			victim := []storedRecord{r.storedRecord}
+			v.ks.addNodeBytes(victim) // only for victims, because each root takes a read
+			c.Keys, c.Bytes = append(c.Keys, Key{db, bytes.Clone(r.key)}), c.Bytes+victim[0].bytes
 			chosen = append(chosen, r)
 		}
 	}
@@ -289,7 +291,7 @@ func (h *Hand) appendScored(out []scoredRecord, db int, list []storedRecord) []s
 				continue
 			}
 			r.expire, r.bytes = it.Expire, front.EntryBytes(len(r.key), len(it.Value), it.Expire)+nodeBytes(it)
-			r.limiter = isLimiter(&it)
+			r.limiter, r.partial = isLimiter(&it), false
 		} else if sp.Complete(l.Slot) {
 			continue
 		}

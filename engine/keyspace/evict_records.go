@@ -18,6 +18,7 @@ type storedRecord struct {
 	bytes     int64 // the memory that it would occupy in the front
 	limiter   bool  // it is a rate limiter, as far as its head shows
 	protected bool  // see readForEviction
+	partial   bool  // bytes lacks the nodes of a large collection, whose root is in a value file; see addNodeBytes
 }
 
 // runReader reads runs of stored keys. Each read invalidates the result of the previous one.
@@ -29,8 +30,7 @@ type runReader struct {
 // maxReaderBuffer is the capacity up to which a runReader keeps its buffer.
 const maxReaderBuffer = 256 << 10
 
-// read returns up to maxKeys keys of a namespace, starting at from. The only values that it reads from value files are
-// the roots of large collections.
+// read returns up to maxKeys keys of a namespace, starting at from. It reads no value file.
 func (r *runReader) read(ks *Keyspace, from store.Position, maxKeys int) (_ []storedRecord, err error) {
 	if r.list, r.buffer = slices.Grow(r.list[:0], maxKeys), r.buffer[:0]; cap(r.buffer) > maxReaderBuffer {
 		r.buffer = nil
@@ -41,12 +41,16 @@ func (r *runReader) read(ks *Keyspace, from store.Position, maxKeys int) (_ []st
 		if it, valueSize, err = decodeHead(head); err != nil {
 			return false
 		}
-		size := front.EntryBytes(len(key), valueSize, it.Expire)
-		if it.Enc == value.Large {
-			size += ks.storedNodeBytes(p, key, head)
+		record := storedRecord{key: r.clone(key), position: p, expire: it.Expire, limiter: isLimiter(&it)}
+		record.bytes = front.EntryBytes(len(key), valueSize, it.Expire)
+		if it.Enc == value.Large && head.Complete() {
+			record.bytes += storedNodeBytes(head.Bytes)
+		} else {
+			record.partial = it.Enc == value.Large
 		}
-		head.Bytes = r.clone(head.Bytes[:min(len(head.Bytes), maxKeptHead)])
-		r.list = append(r.list, storedRecord{key: r.clone(key), head: head, position: p, expire: it.Expire, bytes: size, limiter: isLimiter(&it)})
+		record.head = head
+		record.head.Bytes = r.clone(head.Bytes[:min(len(head.Bytes), maxKeptHead)])
+		r.list = append(r.list, record)
 		return len(r.list) < maxKeys
 	})
 	return r.list, cmp.Or(scanErr, err)
@@ -57,12 +61,26 @@ func (r *runReader) clone(b []byte) []byte {
 	return slices.Clip(r.buffer[len(r.buffer)-len(b):])
 }
 
-// storedNodeBytes returns the size of the nodes of a stored large collection, or 0 if its root cannot be read.
-func (ks *Keyspace) storedNodeBytes(p store.Position, key []byte, head store.Head) int64 {
-	record := head.Bytes
-	if !head.Complete() {
-		record, _, _ = ks.store.Get(p, key, nil) // without a record, decoding fails
+// addNodeBytes completes the sizes of the partial records, with one batch of reads. A root that cannot be read counts as
+// an empty collection.
+func (ks *Keyspace) addNodeBytes(records []storedRecord) {
+	var lookups []store.Lookup
+	var partial []*storedRecord
+	for i := range records {
+		if r := &records[i]; r.partial {
+			lookups, partial, r.partial = append(lookups, store.Lookup{Position: r.position, Key: r.key}), append(partial, r), false
+		}
 	}
+	if len(lookups) > 0 {
+		_ = ks.store.GetBatch(lookups, func(i int, root []byte) error { // the eviction of the key reports the damage
+			partial[i].bytes += storedNodeBytes(root)
+			return nil
+		})
+	}
+}
+
+// storedNodeBytes returns the size of the nodes of a large collection, given its store record, or 0 if that is malformed.
+func storedNodeBytes(record []byte) int64 {
 	it, err := decodeRecord(record)
 	if err != nil {
 		return 0

@@ -27,20 +27,26 @@ import (
 // a record if no checkpoint has marked entries clean in the meantime: a changed entry cannot have been evicted then.
 //
 // If all data fits into memory, a fill loads the key's whole slot, which is one contiguous range of a few pages. The
-// slot is then complete: a key without an entry in the front is known to be absent.
+// slot is then complete: a key without an entry in the front is known to be absent. But the values of a slot may be in
+// many files, and are read one after the other while a client or Apply waits. So a fill gives up on a slot that is too
+// large or too slow, and fills then load single keys for a while.
 
 // SlotFill is the maximum number of stored keys in a slot that is loaded whole.
 const SlotFill = 2048
 
 const (
 	maxSlotFillBytes = 4 << 20 // maximum size of a slot that is loaded whole
-	maxFillAttempts  = 8
+	maxSlotFillTime  = 10 * time.Millisecond
+	// slotFillBackoff is the pause of slot fills after one has given up, as a multiple of the time that it has wasted.
+	slotFillBackoff = 50
+	maxFillAttempts = 8
 )
 
 // shouldFillSlot reports whether a miss should load the whole slot, given its number of stored keys. If the data does
 // not fit into memory, the slot's other keys would only evict hotter ones.
 func (ks *Keyspace) shouldFillSlot(stored uint32) bool {
-	return stored <= SlotFill && !ks.memory.exceedsBudget.Load() && !ks.memory.slotFillsPaused.Load() && ks.HasRoom()
+	return stored <= SlotFill && !ks.memory.exceedsBudget.Load() && !ks.memory.slotFillsPaused.Load() && ks.HasRoom() &&
+		int64(ks.fills.now()) >= ks.fills.slotsResumeAt.Load()
 }
 
 // PauseSlotFills sets whether a miss loads only its key, even if all data fits into memory. That is faster for a short
@@ -118,12 +124,14 @@ func (ks *Keyspace) fetchChunk(keys []Key, urgent bool, timer diskTimer) error {
 		if cold == 0 || try > 0 && cold > previous/2+1 { // done, or the keys evict each other
 			break
 		}
+		if previous = cold; slices.ContainsFunc(set.entries, func(e coldEntry) bool { return e.wholeSlot }) {
+			previous *= 2 // a fill that gives up on its slot loads only one key
+		}
 		began := ks.fills.now()
 		err := ks.fetchAndWait(&set, urgent)
 		if timer.observe(began); err != nil {
 			return err
 		}
-		previous = cold
 	}
 	return nil
 }
@@ -232,7 +240,7 @@ func (ks *Keyspace) withEpoch(sp *front.Space, slot uint16, epoch uint32, fn fun
 	return true, fn()
 }
 
-var errSlotTooBig = errors.New("the slot is too big to be loaded whole")
+var errSlotTooCostly = errors.New("the slot is too large or too slow to be loaded whole")
 
 // loadedSlot buffers the keys and store records of a slot, back to back.
 type loadedSlot struct {
@@ -263,7 +271,7 @@ func (x *loadedSlot) release() {
 	}
 }
 
-// fetchSlot fills all keys of a slot. If the slot is too large or has a corrupt record, it fills only the given key.
+// fetchSlot fills all keys of a slot. If the slot is too costly or has a corrupt record, it fills only the given key.
 // The slot stays cold if its epoch changes during every attempt.
 func (ks *Keyspace) fetchSlot(sp *front.Space, slot uint16, key []byte) error {
 	x := loadedPool.Get().(*loadedSlot)
@@ -275,13 +283,16 @@ func (ks *Keyspace) fetchSlot(sp *front.Space, slot uint16, key []byte) error {
 		x.bytes, x.keys = x.bytes[:0], x.keys[:0]
 		begun := ks.fills.now()
 		complete, err := ks.store.LoadSlot(sp.Number, slot, SlotFill, func(hash uint64, key, record []byte) error {
-			if len(x.bytes)+len(key)+len(record) > maxSlotFillBytes {
-				return errSlotTooBig
+			if len(x.bytes)+len(key)+len(record) > maxSlotFillBytes || len(x.keys) > 0 && ks.fills.now()-begun > maxSlotFillTime {
+				return errSlotTooCostly
 			}
 			x.add(hash, key, record)
 			return nil
 		})
-		ks.fills.observe(1, len(x.bytes), ks.fills.now()-begun)
+		elapsed := ks.fills.now() - begun
+		if ks.fills.observe(1, len(x.bytes), elapsed); errors.Is(err, errSlotTooCostly) {
+			ks.fills.slotsResumeAt.Store(int64(begun + slotFillBackoff*min(elapsed, 10*maxSlotFillTime)))
+		}
 		if err != nil || !complete { // too large or corrupt; the key itself may be readable
 			return ks.fetchKey(sp, key)
 		}

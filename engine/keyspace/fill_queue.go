@@ -70,6 +70,7 @@ type fillScheduler struct {
 	directIO      atomic.Bool  // Store.UsesDirectIO at the last request
 	lastWasSlow   atomic.Bool  // the last batch took at least slowRead
 	requests      atomic.Int64 // fills requested, including duplicates
+	slotsResumeAt atomic.Int64 // until this time by clock, no fill loads a whole slot
 
 	batches sync.WaitGroup // queued and running batches
 	workers sync.WaitGroup

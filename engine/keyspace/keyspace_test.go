@@ -34,6 +34,8 @@ type testKeyspace struct {
 	store *store.Store
 	now   int64
 	index uint64
+
+	minValueSize int // see store.Options
 }
 
 func open(t testing.TB, fs vfs.FS) *testKeyspace {
@@ -46,7 +48,7 @@ func open(t testing.TB, fs vfs.FS) *testKeyspace {
 func (h *testKeyspace) open() {
 	h.t.Helper()
 	var err error
-	h.store, err = store.Open(store.Options{FS: h.fs, Dir: "db", Cache: h.cache, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
+	h.store, err = store.Open(store.Options{FS: h.fs, Dir: "db", Cache: h.cache, MinValueSize: h.minValueSize, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
 	if err != nil {
 		h.t.Fatal(err)
 	}

@@ -31,7 +31,8 @@ type slewedClock struct {
 	// skipped, if set, is added to the results. The state does not include it.
 	skipped func() time.Duration
 
-	lowered atomic.Uint64 // how often this clock has lowered the node's
+	lowered   atomic.Uint64 // how often this clock has lowered the node's
+	loweredBy atomic.Int64  // by how much, unless that was undone; a time.Duration
 
 	// These change under state.mu.
 	seenResets, seenSets atomic.Uint64 // the values of resets and NodeClock.sets on which the state is based
@@ -60,11 +61,13 @@ func (c *NodeClock) Adjust(d time.Duration) {
 	c.state.now += int64(d)
 }
 
-// lower sets the clock back to a time in Unix nanoseconds, unless it is earlier.
-func (c *NodeClock) lower(to int64) {
+// lower sets the clock back to a time in Unix nanoseconds, unless it is earlier. It returns the difference.
+func (c *NodeClock) lower(to int64) (by int64) {
 	c.state.mu.Lock()
 	defer c.state.mu.Unlock()
-	c.state.now = min(c.state.now, to)
+	by = max(c.state.now-to, 0)
+	c.state.now -= by
+	return by
 }
 
 // Set is like Adjust, but the clocks of all replicas start over. It is for a node that has started with a wrong time.
@@ -159,8 +162,13 @@ func (c *slewedClock) advance(withNode bool) reading {
 		case resets != c.seenResets.Load() && floor < c.lastFloor && start-floor > max((c.lastFloor-floor)/2, int64(maxQuickGap)):
 			// This node's wall clock still has the abandoned time, which must not return if the replica becomes the leader.
 			s.mu.Unlock()
-			c.node.lower(floor)
+			c.loweredBy.Add(c.node.lower(floor))
 			c.lowered.Add(1)
+			continue
+		case resets != c.seenResets.Load() && c.loweredBy.Load() > 0 && floor-start > c.loweredBy.Load()/2:
+			// The shard has returned to the abandoned time, so the wall clock was right. A restart may replay both resets.
+			s.mu.Unlock()
+			c.node.Adjust(time.Duration(c.loweredBy.Swap(0)))
 			continue
 		case resets != c.seenResets.Load() && floor < c.lastFloor:
 			s.advanceLocked(t, wall, 0)

@@ -119,6 +119,27 @@ func TestAbandonedTimeDoesNotReturn(t *testing.T) {
 	}
 }
 
+// TestReplayOfAMistakenResetKeepsTheTime checks that the time since a reset to the past and its correction is not lost
+// when a restart replays both.
+func TestReplayOfAMistakenResetKeepsTheTime(t *testing.T) {
+	resetAt := time.UnixMilli(1_000_000_000)
+	at := resetAt.Add(time.Minute)
+	c := newSlewedClock(func() time.Time { return at }, nil, new(NodeClock))
+	applied, resets := resetAt.UnixMilli(), uint64(0)
+	c.applied, c.resets = func() int64 { return applied }, func() uint64 { return resets }
+	for _, to := range []time.Time{resetAt.Add(-2 * time.Hour), resetAt.Add(time.Second)} {
+		c.tick()
+		applied = to.UnixMilli()
+		resets++
+	}
+	if got := c.read().millis; got != at.UnixMilli() {
+		t.Errorf("the shard's clock is %d ms behind, want 0", at.UnixMilli()-got)
+	}
+	if got := c.node.Read(at, at); !got.Equal(at) {
+		t.Errorf("the node's clock is %v behind, want 0", at.Sub(got))
+	}
+}
+
 // TestWallClockJumpRightAfterOpenIsSlewed checks that a jump before the first reading is not taken as the initial time.
 func TestWallClockJumpRightAfterOpenIsSlewed(t *testing.T) {
 	n := newNode(t, "a")

@@ -2,16 +2,21 @@
 //
 // A replica's condition is a Set of flags, which is empty if nothing is wrong. The table in this file lists what each flag
 // forbids; a set forbids whatever any of its flags does. Other packages only raise flags and ask the methods of Set: package
-// raftfsm for Raft's messages, and package cluster for transfers, membership changes, probes, hooks and the status.
+// raftfsm for Raft's messages, and package cluster for transfers, membership changes, probes, the pre-stop hook and the status.
 //
-// A replica with no flag may do everything, within these rules of the protocol, which no flag changes:
+// The answers are the methods MayVote, MayCampaign, MayLead with MayServe, MustHandOver, MayReplace and Available. They apply
+// within these rules of the protocol, which no flag changes:
 //
 //   - Only the voters of a group vote and campaign. Learners and read replicas do neither, but may be available.
-//   - A voter campaigns when it has had no leader for the election timeout, which package patience may extend. It wins
-//     only if its log is at least as recent as those of a majority.
-//   - With lease reads, a voter delays its vote until its promise to the previous leader has ended.
+//   - A voter campaigns when it has had no leader for the election timeout, which grows after the process has been paused
+//     (package patience). It wins only if its log is at least as recent as those of a majority. A sole voter does not wait:
+//     it elects itself whenever it MayServe, and never hands over or steps aside.
+//   - With lease reads, a voter promises its leader not to vote for the length of the lease, and delays its vote until then.
 //   - A leader serves once it has applied the entries of earlier terms, and steps down when it loses contact with a
-//     majority. While it serves, it passes the readiness probe whatever its flags.
+//     majority. While it serves, it passes the readiness probe whatever its flags, until its server stops.
+//   - A leader transfers its role, to a voter that is caught up and MayReplace it, if it MustHandOver or is Resigning. If no
+//     transfer succeeds it keeps leading, with two exceptions that step down: one that may not serve, and one with BadLinks
+//     whose other voters can elect a leader among themselves.
 package condition
 
 import (
@@ -25,39 +30,43 @@ import (
 // Set is the condition of a replica, or the part of it that all replicas of a node share.
 type Set uint32
 
-// Flags that the replica raises (package raftfsm).
+// Flags that a replica raises for itself.
 const (
-	Suspect       Set = 1 << iota // it may have lost entries that it acknowledged before they were synced
-	Abstaining                    // it has lost durable entries, so its configuration may be outdated too
-	Repairing                     // its store or log has damage, which may not affect it yet
-	Damaged                       // records are unreadable, or a damaged entry could not be fetched
-	Halted                        // it applies no entries until the damage is repaired
-	AwaitingEntry                 // it needs a damaged entry, which may be a configuration
-	Backlogged                    // it learns of commits in steps, because it has many entries to apply
-	Behind                        // it has not applied the recent commits
-	Leaderless                    // it knows no leader
-	CutOff                        // it hears from its leader, but cannot send it requests
+	Suspect    Set = 1 << iota // it may have lost entries that it acknowledged before they were synced
+	Abstaining                 // it has lost durable entries, so its configuration may be outdated too
 
-	// Flags that the node raises for all its replicas (package health).
-	SteppingAside // the disk is stalled, and those of the other voters are not
-	Resigning     // the node is giving its leaderships away
-	Stopping
-	StalledDisk
-	Starting
-	BadLinks // most links to the other voters are bad, and the links between those are not
-	Starved  // disk operations seem slow, because the process gets too little CPU time
-	SlowDisk
+	// Damage raises Repairing, and further flags by its effect.
+	Repairing     // the store or the log has damage, which no command may have needed yet
+	Damaged       // records are unreadable, or a damaged entry could not be fetched from another replica
+	Halted        // an entry needs damaged data, so none is applied until the repair
+	AwaitingEntry // Raft needs a damaged entry to start; that entry may have changed the voters
+
+	Backlogged // it has so many entries to apply that commits are passed to Raft in steps
+	Behind     // applying a commit has taken 10 s, or the leader was silent; ends when one takes under 1 s
+	Leaderless // it knows no leader
+	CutOff     // it hears from its leader, but cannot send it requests
+
+	// Flags that describe the node, and so all its replicas. server/internal/health/DESIGN.md has the thresholds.
+	SteppingAside  // the disk is stalled, and those of the other voters are not
+	Resigning      // the node is giving its leaderships away: it is Stopping, or its disk or links are worse than its peers'
+	Stopping       // the server is shutting down; it is also Resigning
+	StalledDisk    // one disk operation has not returned for seconds
+	Starting       // the server does not accept clients yet
+	BadLinks       // most links to the other voters are bad, and the links between those are not
+	Starved        // disk operations seem slow, because the process gets too little CPU time
+	SlowDisk       // disk operations complete, but take several times as long as on the other voters
 	UncheckedClock // the node has not compared its clock with a peer's since it started
 	WrongClock     // the machine's clock disagrees with most peers, so the node uses their time
-	Indexing
-	Recovering // one of the node's other flags has ended only recently
+	Indexing       // a search index is being built
+	Recovering     // one of the node's other flags has ended only recently
 
-	// Flags that an observer raises (package cluster).
-	Unresponsive // the node has not answered the observer
-	Failed       // as Unresponsive, or clients see the node flagged as failed
-	Joining      // the replica does not have its place in the configuration yet
+	// Flags that follow from the cluster's metadata, or that another node adds when it asks for the replica's condition.
+	// The replica's own readiness probe sees only Joining.
+	Unresponsive // the node has not answered a request for its status
+	Failed       // as a successor, the node is unfit for a reason that has no flag here, such as not answering
+	Joining      // the replica is still being added to its group
 	Stuck        // according to the leader, it acknowledges no entries
-	Lagging      // it lacks more than MaxLag entries
+	Lagging      // it lacks more than MaxLag entries; before a promotion, unapplied ones count too
 )
 
 // MaxLag is how many entries a replica may lack without Lagging.
@@ -68,7 +77,7 @@ type right uint8
 
 const (
 	vote           right = 1 << iota // answer a request for a vote
-	voteInMajority                   // have a vote that counts although not all voters agree
+	voteInMajority                   // be a voter or the candidate in an election that is not unanimous
 	campaign                         // ask for votes
 	takeOver                         // accept a transfer of leadership
 	lead                             // send entries and heartbeats, once elected
@@ -87,7 +96,7 @@ type rule struct {
 	// if that is set. It must be electable in the end, because it may have the longest log.
 	yield    time.Duration
 	maxYield time.Duration
-	// unfit is set if the flag counts when a leader chooses its successor.
+	// unfit is set if the flag makes the node a worse successor; see MayReplace. Flags that forbid takeOver need not set it.
 	unfit bool
 }
 
@@ -113,7 +122,7 @@ var rules = [...]rule{
 	{flag: Backlogged, name: "backlogged", reason: "has a backlog of entries to apply", forbids: takeOver, yield: 10, maxYield: 5 * time.Second},
 	{flag: Starting, name: "starting", reason: "does not accept clients yet", unfit: true},
 	{flag: Failed, name: "failed", reason: "is flagged as failed, or does not answer", unfit: true},
-	{flag: BadLinks, name: "bad-links", reason: "has bad links to the other voters", yield: 16, unfit: true}, // its old requests may arrive for seconds
+	{flag: BadLinks, name: "bad-links", reason: "has bad links to the other voters", yield: 16, unfit: true}, // after a step-down, its delayed messages may arrive for seconds
 	{flag: Starved, name: "starved", reason: "lacks CPU time", unfit: true},
 	{flag: SlowDisk, name: "slow-disk", reason: "has a slow disk", unfit: true},
 	{flag: WrongClock, name: "wrong-clock", reason: "has a clock that differs from most nodes", unfit: true},
@@ -152,7 +161,8 @@ func (s Set) allows(to right) bool { return s == 0 || s.obstacle(to) == nil }
 // MayVote reports whether the replica answers requests for its vote.
 func (s Set) MayVote() bool { return s.allows(vote) }
 
-// MayVoteInMajority reports whether the replica's vote counts as usual. If not, it counts only in a unanimous election.
+// MayVoteInMajority reports whether the replica takes part in elections as usual. If not, its vote, and any vote for it,
+// counts only in a unanimous election.
 func (s Set) MayVoteInMajority() bool { return s.allows(voteInMajority) }
 
 // MayCampaign reports whether the replica may ask for votes, after it has been without a leader for the given time.
@@ -180,8 +190,8 @@ func (s Set) MayServe() bool { return s.allows(serve) }
 func (s Set) MustHandOver() bool { return !s.allows(keepLeading) }
 
 // Available reports whether the replica can stand in for a lost one, and serve clients through its leader. Only such replicas
-// pass the readiness probe as followers, get a vote, let other nodes stop, and count towards the failures that a shard
-// tolerates.
+// pass the readiness probe as followers, are promoted to voters, let other nodes stop, and count towards the failures that a
+// shard tolerates.
 func (s Set) Available() bool { return s.allows(available) }
 
 // Reason returns why the replica is not Available, as the predicate of a sentence, or "".
@@ -220,7 +230,8 @@ func (s Set) CompareFitness(other Set) int {
 // optional is true for a transfer that only serves balance, which needs a node that has been fit for some time.
 //
 // Any other transfer may also go to an unfit node, if the leader is worse: a stopping leader does better to hand over to a slow
-// disk than to leave an election. All replicas build a new index at the same time, so that prevents no such transfer.
+// disk than to leave an election. Worse means earlier in rules. A node that is only Recovering takes over from any leader. All
+// replicas build a new index at the same time, so that prevents no such transfer.
 func (s Set) MayReplace(leader Set, optional bool) bool {
 	switch {
 	case optional:

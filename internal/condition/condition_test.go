@@ -75,11 +75,12 @@ func TestDesignPageHasTheTable(t *testing.T) {
 	table := "| flag | votes | campaigns | accepts a transfer | as leader | available | fit to lead |\n|---|---|---|---|---|---|---|\n"
 	for _, r := range rules {
 		s := r.flag
+		delay := fmt.Sprintf("after %d timeouts", r.yield) + either(r.maxYield > 0, fmt.Sprintf(", or %g s", r.maxYield.Seconds()), "")
 		table += fmt.Sprintf("| `%s` | %s | %s | %s | %s | %s | %s |\n", s,
 			either(s.MayVote(), either(s.MayVoteInMajority(), "yes", "if unanimous"), "no"),
-			either(s.MayCampaign(time.Hour, timeout), either(r.yield == 0, "yes", fmt.Sprintf("after %d timeouts", r.yield)), "no"),
+			either(s.MayCampaign(time.Hour, timeout), either(r.yield == 0, "yes", delay), "no"),
 			either(s.CheckTakeOver() == nil, "yes", "no"),
-			either(s.MayLead(), either(s.MayServe(), "serves", "replicates")+either(s.MustHandOver(), ", hands over", ""), "is silent"),
+			either(s.MayLead(), either(s.MayServe(), "serves", "replicates")+either(s.MustHandOver() || s == Resigning, ", hands over", ""), "is silent"),
 			either(s.Available(), "yes", "no"), either(s.Fitness() == 0, "yes", "no"))
 	}
 	page, err := os.ReadFile("../../raftfsm/DESIGN.md")

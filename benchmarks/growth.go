@@ -116,8 +116,9 @@ func (c *cluster) directGroups() (groups []clientGroup, err error) {
 	return groups, err
 }
 
-// runGroups sends SET or GET from growthClients connections without pipelining, and returns the number of replies.
-func (b *bench) runGroups(groups []clientGroup, command string) (replies float64, err error) {
+// runGroups sends SET or GET from growthClients connections without pipelining, and returns the number of replies. The requests
+// arrive at random times with the given total rate per second. With a rate of 0, each follows the previous reply at once.
+func (b *bench) runGroups(groups []clientGroup, command string, rate float64) (replies float64, err error) {
 	var count atomic.Int64
 	var running sync.WaitGroup
 	errs, value := make([]error, len(groups)), string(make([]byte, valueBytes))
@@ -131,7 +132,11 @@ func (b *bench) runGroups(groups []clientGroup, command string) (replies float64
 				return
 			}
 			errs[i] = conns.all(func(_ int, c *respConn) (err error) {
-				for err == nil && time.Now().Before(deadline) {
+				for due := time.Now(); err == nil && time.Now().Before(deadline); {
+					if rate > 0 {
+						due = due.Add(time.Duration(rand.ExpFloat64() * growthClients / rate * float64(time.Second)))
+						time.Sleep(time.Until(due))
+					}
 					args := []string{command, string(keyOf(g.keys[rand.IntN(len(g.keys))]))}
 					if command == "SET" {
 						args = append(args, value)
@@ -200,8 +205,8 @@ func (b *bench) plainClientRates() error {
 			if err != nil {
 				return err
 			}
-			direct, directErr := b.runGroups(groups, command)
-			forwarded, err := b.runGroups(plain.plainGroups(), command)
+			direct, directErr := b.runGroups(groups, command, 0)
+			forwarded, err := b.runGroups(plain.plainGroups(), command, 0)
 			if err = errors.Join(err, directErr); err != nil {
 				return err
 			}
@@ -213,7 +218,9 @@ func (b *bench) plainClientRates() error {
 	return nil
 }
 
-// busiestNodeCPU compares the CPU time per SET of the busiest node, with plain clients on all nodes.
+// busiestNodeCPU compares the CPU time per SET of the busiest node, with plain clients on all nodes. The cost of a write
+// depends on the size of its batch, and so on the rate. Both clusters therefore get the same rates, and then as many
+// requests as they can answer.
 func (b *bench) busiestNodeCPU() error {
 	small, err := b.startBalanced(voters, 1)
 	if err != nil {
@@ -225,20 +232,26 @@ func (b *bench) busiestNodeCPU() error {
 		return err
 	}
 	defer large.destroy()
-	var ratios []float64
-	for range b.rounds {
-		before, smallErr := small.busiestCPUPerSet()
-		after, err := large.busiestCPUPerSet()
-		if err = errors.Join(err, smallErr); err != nil {
-			return err
+	for _, rate := range []float64{2000, 5000, 0} {
+		var ratios []float64
+		for range b.rounds {
+			before, smallErr := small.busiestCPUPerSet(rate)
+			after, err := large.busiestCPUPerSet(rate)
+			if err = errors.Join(err, smallErr); err != nil {
+				return err
+			}
+			ratios = append(ratios, after/before)
 		}
-		ratios = append(ratios, after/before)
+		load := "unthrottled"
+		if rate > 0 {
+			load = number(rate) + " per second"
+		}
+		b.report.valueOfRounds("CPU time of the busiest node per SET, "+load+": two shards on six nodes over one on three", "", ratios, nil, maxBusiestNodeCPU)
 	}
-	b.report.valueOfRounds("CPU time of the busiest node per SET: two shards on six nodes over one on three", "", ratios, nil, maxBusiestNodeCPU)
 	return nil
 }
 
-func (c *cluster) busiestCPUPerSet() (seconds float64, err error) {
+func (c *cluster) busiestCPUPerSet(rate float64) (seconds float64, err error) {
 	used := make([]time.Duration, len(c.nodes))
 	sample := func() {
 		for i, s := range c.nodes {
@@ -247,7 +260,7 @@ func (c *cluster) busiestCPUPerSet() (seconds float64, err error) {
 		}
 	}
 	sample()
-	sets, runErr := c.b.runGroups(c.plainGroups(), "SET")
+	sets, runErr := c.b.runGroups(c.plainGroups(), "SET", rate)
 	sample()
 	return slices.Max(used).Seconds() / sets, errors.Join(err, runErr)
 }

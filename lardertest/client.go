@@ -83,7 +83,7 @@ func (c *Cluster) do(words []string) (reply any, err error) {
 func isTemporary(err error) bool {
 	refusal, _ := errors.AsType[errorReply](err)
 	code, _, _ := strings.Cut(string(refusal), " ")
-	return code == "CLUSTERDOWN" || code == "TRYAGAIN" || strings.HasPrefix(string(refusal), "ERR slots of this node have just moved")
+	return code == "CLUSTERDOWN" || code == "TRYAGAIN"
 }
 
 func formatArgs(args []any) ([]string, error) {

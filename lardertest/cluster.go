@@ -128,11 +128,6 @@ func (c *Cluster) start(nodes int) (err error) {
 	})
 	if err == nil && nodes > 1 {
 		c.awaitBalance()
-		for _, n := range c.nodes {
-			if server := n.process.Load().Server; server.InClusterMode() {
-				server.ForgetFormerSlots()
-			}
-		}
 	}
 	return err
 }

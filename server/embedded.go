@@ -77,8 +77,6 @@ func (srv embeddedServer) HasPlaced(version uint64) bool {
 
 func (srv embeddedServer) Password() string { return srv.host.Config.Load().RequirePass }
 
-func (srv embeddedServer) ForgetFormerSlots() { srv.host.ForgetFormerSlots() }
-
 // IsBalanced runs the planner, because the metadata's leader may not have chosen the final preferred leaders yet.
 func (srv embeddedServer) IsBalanced() bool {
 	n := srv.host.Node

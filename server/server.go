@@ -231,7 +231,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 		srv.running.Go(func() { srv.SpareProcessors(background) })
 	}
 	if topology := srv.host.Topology; srv.host.Node.Clustered {
-		srv.running.Go(func() { srv.host.TrackServedSlots(background, topology) })
+		srv.running.Go(func() { srv.host.TrackLeading(background) })
 	} else {
 		srv.running.Go(func() { srv.pollTopology(background, topology) })
 	}

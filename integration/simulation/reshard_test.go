@@ -220,7 +220,7 @@ func TestRemovedShardLeavesItsLogInTheArchive(t *testing.T) {
 	})
 }
 
-func TestFlushFailsOnceAfterANodeHasLostSomeShards(t *testing.T) {
+func TestFlushCoversTheShardsOfACurrentMaster(t *testing.T) {
 	long.Test(t, "simulates changes of leaders")
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 3, 2)
@@ -233,28 +233,27 @@ func TestFlushFailsOnceAfterANodeHasLostSomeShards(t *testing.T) {
 			r.await("the leader has changed", func() bool { return r.status().Groups[shard].Leader == status.Nodes[i].ID })
 			time.Sleep(time.Second)
 		}
-		flush := func(want string) {
+		expect := func(node int, want string, command ...string) {
 			t.Helper()
-			reply, err := r.Members[0].Command("FLUSHALL")
+			reply, err := r.Members[node].Command(command...)
 			if got := fmt.Sprint(reply.Text, err); !strings.Contains(got, want) {
-				t.Fatalf("FLUSHALL returned %q, want %q", got, want)
+				t.Fatalf("%v on node %d returned %q, want %q", command, node, got, want)
 			}
 		}
 		lead(1, 0)
 		lead(2, 0)
+		r.expect("OK", "SET", "b", "in shard 1")
+		r.expect("OK", "SET", "a", "in shard 2")
 		lead(2, 1)
-		flush("OK") // the lost shard was empty
+		expect(0, "OK", "FLUSHALL")
+		expect(0, "OK", "SET", "b", "new", "NX")
+		expect(1, "in shard 2", "GET", "a")
+		expect(1, "OK", "FLUSHALL")
+		expect(1, "OK", "SET", "a", "new", "NX")
 
-		lead(2, 0)
-		r.expect("OK", "SET", "a", "1") // in shard 2
-		lead(2, 1)
-		flush("get the list of masters again")
-		flush("OK")
-
-		lead(2, 0)
-		lead(2, 1)
-		time.Sleep(time.Minute)
-		flush("OK")
+		lead(1, 1)
+		expect(0, "READONLY", "FLUSHALL")
+		expect(1, "new", "GET", "b")
 	})
 }
 

@@ -98,8 +98,6 @@ type Server interface {
 	Password() string
 	// IsBalanced reports whether the node leads the shards that it should, so that no transfer of leadership is due.
 	IsBalanced() bool
-	// ForgetFormerSlots keeps earlier changes of leaders from failing the next flush. No client may know of those leaders.
-	ForgetFormerSlots()
 	// CheckFormed returns an error until a cluster of so many nodes has placed all replicas, and those of this node could
 	// take part in a failover.
 	CheckFormed(nodes int) error

@@ -35,10 +35,10 @@ type fanOutRun struct {
 	empty    bool          // this node has no shards
 	// the log positions of the writes, for WAIT
 	wrote      []logPosition
-	flushed    []*node.Shard // the shards that have applied the write
-	leaderLost bool          // the last read failed because this node no longer leads the shard
+	unflushed  *slotSet // the slots that a flush has yet to cover
+	leaderLost bool     // the last read failed because this node no longer leads the shard
 
-	scope       *scanScope  // the slots that a scan must cover; nil for other commands
+	scope       *slotSet    // the slots that a scan must cover; nil for other commands
 	scanFailure string      // why advanceCursor could not cover the scope
 	formerlyLed *node.Shard // the follower replica that advanceCursor has chosen for slots of the scope
 }
@@ -533,16 +533,12 @@ func appendBulk(dst, s []byte) []byte {
 // meantime, keys may have escaped from a pending shard to a finished one, so it repeats the command. Once any shard has
 // applied the command, a failure is reported as INDETERMINATE.
 func (f *fanOutRun) writeAllShards(args [][]byte, w *resp.Writer) {
-	pending := f.shards() // as selectShards has seen them
+	f.unflushed = listedSlots(f.shards()) // as selectShards has seen them
 	if f.awaitsLeader() {
 		w.Error(NoLeader.Error())
 		return
 	}
 	if f.rejectIfUnwritable(w) {
-		return
-	}
-	if !f.empty && f.host.served.takeLoss(f.host.Topology.Map()) {
-		w.Error(flushInterrupted)
 		return
 	}
 	args = append([][]byte{f.name}, args[1:]...)
@@ -552,14 +548,13 @@ func (f *fanOutRun) writeAllShards(args [][]byte, w *resp.Writer) {
 		if !f.writeShards(before, args, &done, w) {
 			return
 		}
-		pending = slices.DeleteFunc(pending, func(sh *node.Shard) bool { return slices.Contains(f.flushed, sh) })
 		if before.equal(f.snapshotShards()) {
 			switch {
-			case done && (len(pending) > 0 || f.host.served.takeLoss(f.host.Topology.Map())): // slots may have left before their turn
+			case done && *f.unflushed != (slotSet{}): // slots have left the node before their turn
 				w.Buf = w.Buf[:0]
 				writeEncodedError(w, IndeterminateReply)
 			case done:
-			case f.empty && f.host.served.ledRecently(node.Monotonic()):
+			case f.empty && f.host.ledRecently():
 				w.Error(command.ReadOnlyReplica)
 			case f.empty:
 				w.Simple(reply.OK)
@@ -591,11 +586,13 @@ func (f *fanOutRun) rejectIfUnwritable(w *resp.Writer) bool {
 func (f *fanOutRun) writeShards(h shardSnapshot, args [][]byte, done *bool, w *resp.Writer) bool {
 	ok := true
 	h.each(func(sh *node.Shard) bool {
+		slots := sh.Engine.Keys().Slots()
 		answer, err := f.writeShard(sh, args)
 		ok = err == nil && answer.Writer.Errors() == 0
 		switch {
 		case ok:
-			f.wrote, f.flushed = append(f.wrote, writtenTo(sh)), append(f.flushed, sh)
+			f.noteFlushed(slots, sh.Engine.Keys().Slots())
+			f.wrote = append(f.wrote, writtenTo(sh))
 			w.Buf, *done = append(w.Buf[:0], answer.Writer.Buf...), true
 		case *done:
 			w.Buf = w.Buf[:0]

@@ -15,14 +15,14 @@ import (
 // A cursor has no spare bits, so the node remembers the scopes of the cursors that it has returned. An unknown cursor,
 // such as one from before a restart, gets the slots of all local replicas. Its iteration may then return keys of other masters too.
 
-// scanScope is an immutable set of slots.
-type scanScope [cluster.Slots / 64]uint64
+// slotSet is an immutable set of slots.
+type slotSet [cluster.Slots / 64]uint64
 
-func (s *scanScope) has(slot int) bool { return s != nil && s[slot/64]>>(slot%64)&1 != 0 }
+func (s *slotSet) has(slot int) bool { return s != nil && s[slot/64]>>(slot%64)&1 != 0 }
 
-// newScanScope returns the set of the slots for which in returns true.
-func newScanScope(in func(slot int) bool) *scanScope {
-	s := new(scanScope)
+// newSlotSet returns the set of the slots for which in returns true.
+func newSlotSet(in func(slot int) bool) *slotSet {
+	s := new(slotSet)
 	for slot := range cluster.Slots {
 		if in(slot) {
 			s[slot/64] |= 1 << (slot % 64)
@@ -42,14 +42,14 @@ type scanScopes struct {
 	mu struct {
 		lock.Leaf
 		current, previous map[uint64]issuedCursor
-		distinct          map[scanScope]*scanScope // those of the current generation
+		distinct          map[slotSet]*slotSet // those of the current generation
 	}
 }
 
 // issuedCursor describes the iterations that have received a cursor. Iterations with different scopes may receive the same
 // one. They then share the union of the scopes, unless the earlier ones have continued or are older than scanCursorShare.
 type issuedCursor struct {
-	scope   *scanScope
+	scope   *slotSet
 	waiting int           // iterations that have not continued yet
 	at      time.Duration // uptime
 }
@@ -63,7 +63,7 @@ func (s *scanScopes) findLocked(cursor uint64) issuedCursor {
 
 // resume returns the scope of the iteration that continues at a cursor, or nil if the cursor is unknown. The cursor stays
 // known, because the client may repeat its request.
-func (s *scanScopes) resume(cursor uint64) *scanScope {
+func (s *scanScopes) resume(cursor uint64) *slotSet {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.findLocked(cursor)
@@ -75,13 +75,13 @@ func (s *scanScopes) resume(cursor uint64) *scanScope {
 }
 
 // issue records that an iteration with the given scope receives a cursor.
-func (s *scanScopes) issue(cursor uint64, scope *scanScope, now time.Duration) {
+func (s *scanScopes) issue(cursor uint64, scope *slotSet, now time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	next := issuedCursor{scope: scope, waiting: 1, at: now}
 	if c := s.findLocked(cursor); c.waiting > 0 && now-c.at < scanCursorShare {
 		if next.waiting += c.waiting; *c.scope != *scope {
-			next.scope, next.at = newScanScope(func(slot int) bool { return scope.has(slot) || c.scope.has(slot) }), c.at
+			next.scope, next.at = newSlotSet(func(slot int) bool { return scope.has(slot) || c.scope.has(slot) }), c.at
 		}
 	}
 	s.storeLocked(cursor, next)
@@ -89,7 +89,7 @@ func (s *scanScopes) issue(cursor uint64, scope *scanScope, now time.Duration) {
 
 func (s *scanScopes) storeLocked(cursor uint64, c issuedCursor) {
 	if s.mu.current == nil || len(s.mu.current) >= maxScanCursors || len(s.mu.distinct) >= maxScanScopes {
-		s.mu.previous, s.mu.current, s.mu.distinct = s.mu.current, map[uint64]issuedCursor{}, map[scanScope]*scanScope{}
+		s.mu.previous, s.mu.current, s.mu.distinct = s.mu.current, map[uint64]issuedCursor{}, map[slotSet]*slotSet{}
 	}
 	if same := s.mu.distinct[*c.scope]; same != nil {
 		c.scope = same
@@ -108,7 +108,7 @@ func (f *fanOutRun) setScanScope(cursor uint64) (why string) {
 	r := f.routing
 	if cursor != 0 {
 		if f.scope = f.host.scanScopes.resume(cursor); f.scope == nil {
-			f.scope = newScanScope(func(slot int) bool { return r.Owners[r.Slots[slot]].Local != nil })
+			f.scope = newSlotSet(func(slot int) bool { return r.Owners[r.Slots[slot]].Local != nil })
 		}
 		return ""
 	}
@@ -119,7 +119,7 @@ func (f *fanOutRun) setScanScope(cursor uint64) (why string) {
 	for i, o := range r.Owners {
 		covered[i] = o.Local != nil && f.covers(o.Local)
 	}
-	f.scope = newScanScope(func(slot int) bool {
+	f.scope = newSlotSet(func(slot int) bool {
 		return covered[r.Slots[slot]] && isListed(r.Owners[r.Slots[slot]].Local.Engine.SlotState(uint16(slot))) || r.Taken(slot) != nil
 	})
 	return ""

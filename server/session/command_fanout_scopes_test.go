@@ -25,7 +25,7 @@ func TestScanFailsIfItCannotCoverALostShard(t *testing.T) {
 
 func TestIterationsThatShareACursor(t *testing.T) {
 	var scopes scanScopes
-	low, high := newScanScope(func(slot int) bool { return slot < 100 }), newScanScope(func(slot int) bool { return slot > 200 })
+	low, high := newSlotSet(func(slot int) bool { return slot < 100 }), newSlotSet(func(slot int) bool { return slot > 200 })
 	scopes.issue(1, low, 0)
 	scopes.issue(1, high, 0)
 	for range 3 { // the last call repeats a request

@@ -72,6 +72,22 @@ func TestKeysAreListedOnceDuringMigration(t *testing.T) {
 	}
 }
 
+// A slot leaves the node while the flush waits for its shard. Its keys may survive on another node.
+func TestFlushAllFailsIfASlotLeavesBeforeItsTurn(t *testing.T) {
+	t.Parallel()
+	x := startTwoShards(t)
+	c, flusher := x.dial(), x.dial()
+	c.Must("SET b 1", "+OK\r\n") // in the first shard
+	c.Must("SET d 1", "+OK\r\n") // in the second shard
+	x.step(x.shards[1], command.SlotsFreeze, "a")
+	flusher.Send(servertest.Line("FLUSHALL"))
+	servertest.Eventually(t, "the first shard is empty", func() bool { return c.Do("GET", "b") == "$-1\r\n" })
+	x.step(x.shards[1], command.SlotsDisown, "a")
+	flusher.Want(string(IndeterminateReply))
+	c.Must("GET d", "$-1\r\n")
+	c.Must("FLUSHALL", "+OK\r\n")
+}
+
 // Slots migrate from a shard that has not been flushed yet to one that has.
 func TestFlushAllDuringMigration(t *testing.T) {
 	t.Parallel()

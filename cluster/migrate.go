@@ -49,7 +49,7 @@ type MigratorOptions struct {
 	Entry  int // bytes of records per entry, a few ms of apply time; default 512 KiB
 	Few    int // the slots are frozen once at most this many records remain; default 512
 	Little int // and they have at most this many bytes; default 512 KiB
-	// ReadAhead reads the next entry while one is in flight. Document and the target's log are then used concurrently.
+	// ReadAhead reads the next records while the previous ones are sent. Document and the target's log are then used concurrently.
 	ReadAhead bool
 	// Pace is called between bounded steps of work while no slot is frozen, and may sleep. It may be nil.
 	Pace   func()
@@ -143,7 +143,7 @@ type migrationRun struct {
 	target          ShardLog
 	importSeq       uint64       // sequence number of the last import command
 	pendingRemovals int64        // collections that the target has yet to remove
-	inFlight        *importEntry // or nil
+	inFlight        *importBatch // or nil
 
 	frozen bool // clients are blocked, and failing the attempt would unblock them
 }
@@ -229,7 +229,7 @@ func (r *migrationRun) copyRecords(ctx context.Context) (x *keyspace.SlotExport,
 		return nil, errors.New("a migration of databases needs MigratorOptions.ExportIn")
 	}
 	defer func() {
-		if err = cmp.Or(err, r.awaitEntry()); err != nil {
+		if err = cmp.Or(err, r.awaitBatch()); err != nil {
 			x.Close()
 		}
 	}()
@@ -487,7 +487,7 @@ func (r *migrationRun) sendParts(ctx context.Context, parts [][]byte, trailing .
 	if err := r.startParts(ctx, parts, trailing...); err != nil {
 		return err
 	}
-	return r.awaitEntry()
+	return r.awaitBatch()
 }
 
 // frozenEntryFactor enlarges entries while the slots are frozen, when finishing quickly matters more than interleaving
@@ -502,9 +502,14 @@ func (r *migrationRun) startParts(ctx context.Context, parts [][]byte, trailing 
 	if r.frozen {
 		limit *= frozenEntryFactor
 	}
+	if len(parts) == 0 && len(trailing) == 0 {
+		return nil
+	}
+	b := &importBatch{}
 	for len(parts) > 0 || len(trailing) > 0 {
-		e := &importEntry{}
-		for len(parts) > 0 && (e.bytes == 0 || e.bytes+len(parts[0]) <= limit) {
+		var e importEntry
+		// A short last part is not worth an entry, and a sync, of its own.
+		for len(parts) > 0 && (e.bytes == 0 || e.bytes+len(parts[0]) <= limit || len(parts) == 1 && e.bytes+len(parts[0]) <= limit+limit/8) {
 			r.importSeq++
 			h := keyspace.ImportHead{Migration: r.m.ID, Attempt: r.m.Attempt, Entry: r.importSeq, Seed: r.migrator.opts.Seed()}
 			e.commands = append(e.commands, command.ImportArgs(h, parts[0]))
@@ -513,11 +518,9 @@ func (r *migrationRun) startParts(ctx context.Context, parts [][]byte, trailing 
 		if len(parts) == 0 {
 			e.commands, trailing = append(e.commands, trailing...), nil
 		}
-		if err := r.startEntry(ctx, e); err != nil {
-			return err
-		}
+		b.entries, b.bytes = append(b.entries, e), b.bytes+e.bytes
 	}
-	return nil
+	return r.startBatch(ctx, b)
 }
 
 // maxProposals is how often commands are proposed before an error is final. Retries are safe: every step is idempotent,

@@ -5,51 +5,64 @@ import (
 	"fmt"
 )
 
-// While the target commits and applies an entry, the source reads the next one. Only one entry is in flight, because the
-// target rejects an import that overtakes its predecessor, after having logged it.
+// While the target commits and applies the entries of one read, the source makes the next read. Only one entry is in flight,
+// because the target rejects an import that overtakes its predecessor, after having logged it.
 
-// importEntry is an entry of import commands on its way to the target.
+// importEntry is an entry of import commands.
 type importEntry struct {
 	commands [][][]byte
 	imports  int // the first commands; any others are steps
 	bytes    int // of the records
-
-	done    chan struct{} // closed once replies and err are set
-	replies []LogReply
-	err     error
 }
 
-// startEntry proposes an entry to the target, once the previous one has been applied.
-func (r *migrationRun) startEntry(ctx context.Context, e *importEntry) error {
-	if err := r.awaitEntry(); err != nil {
+// importBatch is a sequence of entries on its way to the target.
+type importBatch struct {
+	entries []importEntry
+	bytes   int // of all records
+
+	done            chan struct{} // closed once the following fields are final
+	pendingRemovals int64
+	err             error
+}
+
+// startBatch begins to propose a batch to the target, once the previous one has been applied.
+func (r *migrationRun) startBatch(ctx context.Context, b *importBatch) error {
+	if err := r.awaitBatch(); err != nil {
 		return err
 	}
-	e.done, r.inFlight = make(chan struct{}), e
-	send := func() {
-		defer close(e.done)
-		e.replies, e.err = r.propose(ctx, r.target, e.commands...)
+	b.done, b.pendingRemovals, r.inFlight = make(chan struct{}), r.pendingRemovals, b
+	if !r.migrator.opts.ReadAhead || b.bytes > 4*r.migrator.opts.Entry { // hold only one oversized batch at a time
+		r.sendBatch(ctx, b)
+		return r.awaitBatch()
 	}
-	if !r.migrator.opts.ReadAhead || e.bytes > 4*r.migrator.opts.Entry { // hold only one oversized record at a time
-		send()
-		return r.awaitEntry()
-	}
-	go send() // awaitEntry waits for it
+	go r.sendBatch(ctx, b) // awaitBatch waits for it
 	return nil
 }
 
-// awaitEntry waits for the entry in flight, if there is one, and updates pendingRemovals from its replies.
-func (r *migrationRun) awaitEntry() error {
-	e := r.inFlight
-	if e == nil {
+// sendBatch proposes a batch's entries one after the other, until one fails.
+func (r *migrationRun) sendBatch(ctx context.Context, b *importBatch) {
+	defer close(b.done)
+	for _, e := range b.entries {
+		var replies []LogReply
+		if replies, b.err = r.propose(ctx, r.target, e.commands...); b.err != nil {
+			return
+		}
+		if e.imports > 0 {
+			b.pendingRemovals = replies[e.imports-1].firstNumber()
+		}
+		r.migrator.sent.Add(int64(e.bytes))
+	}
+}
+
+// awaitBatch waits for the batch in flight, if there is one, and updates pendingRemovals from its replies.
+func (r *migrationRun) awaitBatch() error {
+	b := r.inFlight
+	if b == nil {
 		return nil
 	}
-	<-e.done
-	if r.inFlight = nil; e.err != nil {
-		return fmt.Errorf("send records: %w", e.err)
+	<-b.done
+	if r.inFlight, r.pendingRemovals = nil, b.pendingRemovals; b.err != nil {
+		return fmt.Errorf("send records: %w", b.err)
 	}
-	if e.imports > 0 {
-		r.pendingRemovals = e.replies[e.imports-1].firstNumber()
-	}
-	r.migrator.sent.Add(int64(e.bytes))
 	return nil
 }

@@ -15,12 +15,14 @@ import (
 type slowLog struct {
 	shard       *fixtureShard
 	inFlight    atomic.Int32
+	proposed    atomic.Int32
 	importsLeft int // before all further ones fail
 }
 
 var errTargetGone = errors.New("the target is gone")
 
 func (l *slowLog) Propose(_ context.Context, commands [][][]byte) ([]LogReply, error) {
+	l.proposed.Add(1)
 	l.inFlight.Add(1)
 	defer l.inFlight.Add(-1)
 	time.Sleep(time.Millisecond)
@@ -53,6 +55,28 @@ func TestMigrationReadsWhileAnEntryIsInFlight(t *testing.T) {
 		target.importsLeft = 1000
 		if err := run(); err != nil || overlaps == 0 {
 			t.Fatalf("the migration returned %v, and %d reads have overlapped with an entry", err, overlaps)
+		}
+		m.check()
+	})
+}
+
+// A read of cold keys fills several entries. None of them may wait for the driver, which is making the next read.
+func TestMigrationSendsAllEntriesOfAReadDuringTheNextOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMigrationFixture(t)
+		target, maxEntries := &slowLog{shard: m.shards[1], importsLeft: 10_000}, 0
+		err := NewMigrator(MigratorOptions{
+			Document: m, Source: m.shards[0], Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
+			Target: func(uint32) ShardLog { return target }, Part: 20, Entry: 60, Few: 4, ReadAhead: true,
+			Pace: func() {
+				synctest.Wait()
+				before := target.proposed.Load()
+				time.Sleep(time.Second)
+				maxEntries = max(maxEntries, int(target.proposed.Load()-before))
+			},
+		}).Run(t.Context(), m.d.Migrations[0].ID)
+		if err != nil || maxEntries == 0 {
+			t.Fatalf("the migration returned %v, and began %d entries during a read, want some", err, maxEntries)
 		}
 		m.check()
 	})

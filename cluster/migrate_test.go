@@ -49,10 +49,12 @@ type migrationFixture struct {
 
 	requests int // made by migrators so far
 	failAt   int
-	fault    failure
-	fired    bool
-	delayed  func() // applies the delayed request
-	canceled bool
+	// skipsCopy leaves the requests of the copy uncounted. Their number varies with the order in which changes are sent.
+	skipsCopy bool
+	fault     failure
+	fired     bool
+	delayed   func() // applies the delayed request
+	canceled  bool
 }
 
 // fixtureShard is one shard's engine. It implements ShardLog.
@@ -134,6 +136,12 @@ func (m *migrationFixture) handleRequest(ctx context.Context, canDelay bool, do 
 	m.writeOnce()
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
+	}
+	if m.skipsCopy && m.d.Migrations[0].State == MigrationCopying {
+		if do(); m.d.Migrations[0].State == MigrationCopying {
+			return nil
+		}
+		do = func() {} // the request that commits is the first to count
 	}
 	m.requests++
 	delayed := m.delayed
@@ -381,15 +389,13 @@ func TestRecoveryEndsMigrations(t *testing.T) {
 		seen := map[MigrationState]int{}
 		for at := 1; ; at++ {
 			m := newMigrationFixture(t)
-			m.failAt, m.fault = at, crashAfter
+			m.failAt, m.fault, m.skipsCopy = at, crashAfter, true
 			_ = m.runMigrator()
 			if len(m.d.Migrations) == 0 {
 				break
 			}
 			state := m.d.Migrations[0].State
-			if state == MigrationCopying {
-				continue
-			}
+			m.skipsCopy = false
 			seen[state]++
 			lost := 2 - held // index of the lost shard
 			m.d = mustApply(t, m.d, Recover{ClusterID: strings.Repeat("a", 40), Self: id(1), Held: []uint32{uint32(held)}})

@@ -51,7 +51,7 @@ func (mgr *Manager) observeLog() governor.Log {
 // Returned errors have already been logged.
 func (mgr *Manager) truncateLog(shrink, dropRetained bool) (err error) {
 	mgr.Shards.EachGroup(func(sh *Shard) {
-		if durable, _, _, _, ok := sh.Engine.Durable(); ok && durable >= sh.Engine.AppliedIndex() {
+		if sh.isCheckpointed() {
 			return
 		}
 		if e := sh.replica.FreshCheckpoint(); !errors.Is(e, raftfsm.ErrBehind) {
@@ -88,15 +88,21 @@ func (mgr *Manager) PinningShards() []uint64 {
 	keep, _ := mgr.RetainLimits()
 	kept = min(kept, largest+keep) // however many shards retain entries
 	pinned := mgr.AOF.Pinned(mgr.Space(v).PinnedLog(v.CheckpointLogBytes) + kept)
-	if len(mgr.Shards.All()) > len(mgr.Shards.Local()) {
-		// The meta group is nearly always quiet, and its checkpoints are cheap. If it pinned as many segments as a shard may, more would
-		// be retired at once than the log reuses, and their successors would have to be created again.
-		id := uint64(cluster.MetaGroup)
-		if !slices.Contains(pinned, id) && slices.Contains(mgr.AOF.Pinned(max(mgr.CheckpointLogBytes(v), 2*mgr.SegmentSize(v))+kept), id) {
+	// Segments that are retired many at a time exceed the log's spares, and their successors must be filled with zeros. So
+	// groups that can release them cheaply do that early.
+	early := mgr.AOF.Pinned(max(mgr.CheckpointLogBytes(v), 2*mgr.SegmentSize(v)) + kept)
+	for _, sh := range mgr.Shards.All() {
+		if id := uint64(sh.ID); slices.Contains(early, id) && !slices.Contains(pinned, id) && (sh.ID == cluster.MetaGroup || sh.isCheckpointed()) {
 			pinned = append(pinned, id)
 		}
 	}
 	return pinned
+}
+
+// isCheckpointed reports whether the shard's last checkpoint contains all entries that it has applied.
+func (sh *Shard) isCheckpointed() bool {
+	durable, _, _, _, ok := sh.Engine.Durable()
+	return ok && durable >= sh.Engine.AppliedIndex()
 }
 
 // UnpinSegments releases the old log segments that a quiet shard keeps on disk. It is called after a checkpoint. If too

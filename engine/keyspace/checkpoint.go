@@ -166,6 +166,7 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 		c.ks.checkpointProgress.addStep(len(batch.list), aside)
 		c.pause()
 	}
+	out.NoteNewKeys(c.state.keys - c.ks.storedKeys.Load())
 	return out.Commit(m)
 }
 

@@ -100,6 +100,7 @@ func (ks *Keyspace) ExportSlotsIn(databases DatabaseSet, ranges []SlotRange) *Sl
 		x.slots[slot] = true
 	}
 	x.tx.Begin(ks, Detached, 0, 0, 0)
+	x.tx.valueCache = new(store.ValueCache)
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	for id := range ks.mu.dead {

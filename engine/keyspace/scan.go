@@ -190,7 +190,7 @@ func (tx *Tx) readRange(space func() *front.Space, slot uint16, hash uint64, fro
 		return nil, to, err
 	}
 	defer v.Close()
-	m := merger{dropped: ks.mu.drops.all, front: list, to: to}
+	m := merger{dropped: ks.mu.drops.all, front: list, to: to, values: tx.valueCache}
 	unlock()
 	return m.mergeRange(v, from, mergeLimit, values)
 }
@@ -263,9 +263,10 @@ type merger struct {
 	dropped   droppedRanges // the store's records in them are obsolete
 	expected  int           // the capacity with which merge begins its result
 	copies    copyBuffer
-	front     []scannedEntry // the unmerged rest of the front's range
-	to        front.Position // the end of the range
-	at        front.Position // all entries before this position have been returned
+	values    *store.ValueCache // or nil
+	front     []scannedEntry    // the unmerged rest of the front's range
+	to        front.Position    // the end of the range
+	at        front.Position    // all entries before this position have been returned
 }
 
 // maxMergeBytes limits the size of the entries that one call of merge returns. The last entry may exceed it.
@@ -336,7 +337,11 @@ func (m *merger) merge(limit int, values bool) (out []scannedEntry, err error) {
 func (m *merger) copyStored(values bool) (s scannedEntry, err error) {
 	head, err := m.it.Head()
 	record := head.Bytes
-	if err == nil && values && !head.Complete() {
+	switch {
+	case err != nil || !values || head.Complete():
+	case m.values != nil:
+		record, err = m.values.Value(m.it)
+	default:
 		record, err = m.it.Value()
 	}
 	if err != nil {

@@ -64,6 +64,8 @@ type Tx struct {
 	importer      bool // see SetImporter
 	seesImporting bool // see SeeImporting
 
+	valueCache *store.ValueCache // for readRange; only a SlotExport has one
+
 	cold bool
 	due  bool
 	err  error

@@ -17,6 +17,7 @@ var errCheckpointClosed = errors.New("store: the checkpoint is closed")
 type Checkpoint struct {
 	change
 	changed      int64 // estimated number of keys that it sets or deletes
+	newKeys      int64 // see NoteNewKeys
 	due          []dueRecord
 	deletions    deletionCounts // nil unless the store is crowded
 	changedBytes int64          // of the keys and values that it sets, and of the keys that it deletes
@@ -201,6 +202,10 @@ func (c *Checkpoint) Delete(p Position, key []byte) error {
 	return c.recordError(c.tables.remove(c.stored))
 }
 
+// NoteNewKeys reports that at least n of the keys that the checkpoint sets have no record yet. They leave no garbage, so
+// the collector need not look for it. It may be called at any time before Commit.
+func (c *Checkpoint) NoteNewKeys(n int64) { c.newKeys = max(n, 0) }
+
 // beginRecord validates the checkpoint's state and the position of the next record, and counts the record as a change.
 func (c *Checkpoint) beginRecord(p Position) error {
 	switch {
@@ -285,7 +290,7 @@ func (c *Checkpoint) commit(m Meta) error {
 	s.space.noteCheckpoint(c.deletions, c.changedBytes, c.tables.bytes+valueBytes)
 	s.chargeCollector(valueBytes)
 	s.collector.noteCommit(&c.changes)
-	s.noteChanges(c.changed)
+	s.noteChanges(max(c.changed-c.newKeys, 0))
 	return s.publishMeta(m)
 }
 

@@ -69,6 +69,63 @@ func TestExportContinuesAfterFailedReadAhead(t *testing.T) {
 	}
 }
 
+func TestValueCacheReadsAheadAcrossIterators(t *testing.T) {
+	const files, keys, step = 10, 1000, 7
+	var reads atomic.Int64
+	v := interleavedView(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, valueFileExtension) {
+			reads.Add(1)
+		}
+		return nil
+	})), files, keys)
+	reads.Store(0)
+	var cache ValueCache
+	for i := uint64(0); i < keys; {
+		it, err := v.Iter(InNamespace(0).From(Position{Hash: i}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for end := min(i+step, keys); i < end; i++ {
+			if !it.Next() {
+				t.Fatalf("the iterator ended before key %d: %v", i, it.Close())
+			}
+			if got, err := cache.Value(it); err != nil || string(got) != strings.Repeat(fmt.Sprint(i), 80) {
+				t.Fatalf("key %d: got %q and error %v", i, got, err)
+			}
+		}
+		if err := it.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := reads.Load(); got == 0 || got > 3*files {
+		t.Errorf("got %d reads of %d value files, want 1 to 3 for each", got, files)
+	}
+}
+
+func TestNewKeysCauseNoSurveyOfAllFiles(t *testing.T) {
+	const files, keys = 3 * minSurveyFiles, 10
+	s := openWith(t, Options{FS: vfs.NewMem(), Dir: "shard", Logger: quiet(), MinValueSize: 80, HoldCompactions: true})
+	defer closeStore(t, s)
+	surveys := func(index, first uint64, newKeys int64) int64 {
+		s.collector.surveyCredit.Store(0)
+		checkpoint(t, s, index, func(c *Checkpoint) {
+			for i := first; i < first+keys; i++ {
+				set(t, c, Position{Hash: i}, fmt.Sprint("k", i), strings.Repeat(fmt.Sprint(i), 800), 0)
+			}
+			c.NoteNewKeys(newKeys)
+		})
+		return s.collector.surveyCredit.Load()
+	}
+	for i := range uint64(files) {
+		if got := surveys(i+1, i*keys, keys); got > minSurveyFiles+1 {
+			t.Fatalf("new keys caused a survey of %d files, want at most %d", got, minSurveyFiles+1)
+		}
+	}
+	if got := surveys(files+1, 0, 0); got <= minSurveyFiles+1 {
+		t.Errorf("overwrites caused a survey of %d files, want more than %d", got, minSurveyFiles+1)
+	}
+}
+
 func TestValueReadAheadStaysWithinItsMemory(t *testing.T) {
 	v := interleavedView(t, vfs.NewMem(), 10, 1000)
 	for _, limit := range []uint64{1, 500, 4 << 10, maxReadAheadBytes} {

@@ -25,6 +25,24 @@ type valueWindow struct {
 	failedUpTo uint64 // the end of the last read that failed; records before it are read one by one
 }
 
+// ValueCache speeds up a long walk over values that uses one iterator after another. It holds up to 4 MiB, and pins no file.
+// The zero value is empty. It is not safe for concurrent use.
+type ValueCache struct{ values *valueReadAhead }
+
+// Value is like it.Value, but reads value files in large units. The result is valid until the next call, or that of it.Next.
+func (c *ValueCache) Value(it *Iter) (value []byte, err error) {
+	defer it.store.recovered("read", &err)
+	raw, err := it.rawValue()
+	if err != nil {
+		return nil, err
+	}
+	if c.values == nil {
+		c.values = newValueReadAhead(it.files, maxReadAheadBytes)
+	}
+	c.values.files = it.files // value files are immutable, so their windows stay valid
+	return c.values.resolve(it.it.Key(), raw)
+}
+
 func newValueReadAhead(files *fileSet, maxBytes uint64) *valueReadAhead {
 	return &valueReadAhead{files: files, windows: map[*valueFile]*valueWindow{}, maxBytes: maxBytes}
 }

@@ -60,9 +60,9 @@ func TestCacheOnASmallDisk(t *testing.T) {
 func TestFullDiskAtTheFirstStart(t *testing.T) {
 	long.Test(t, "starts a process for each disk size")
 	t.Parallel()
-	const log, maxPages = 1 << 20, 200
-	for pages := 0; pages < maxPages; pages++ {
-		disk := smallDisk(t, strconv.Itoa(log+pages*os.Getpagesize()))
+	const maxPages = 500
+	for pages := 1; pages < maxPages; pages++ {
+		disk := smallDisk(t, strconv.Itoa(pages*os.Getpagesize()))
 		s := newLarder(t, disk, "--cluster-port", "-1", "--admin-port", "-1")
 		s.Launch()
 		fits := s.AwaitReady() == nil

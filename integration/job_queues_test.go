@@ -62,7 +62,8 @@ func startJobWorkers(t *testing.T) *jobWorkers {
 		queue, url := fmt.Sprint("queue", i), "redis://"+n.Addr()
 		w.queues = append(w.queues, queue)
 		w.workers = append(w.workers,
-			nodes.StartProcess(t, w.command("-m", "celery", "--app", "job_queues", "--broker", url, "worker", "--pool", "solo", "--hostname", queue, "--queues", queue)),
+			nodes.StartProcess(t, w.command("-m", "celery", "--app", "job_queues", "--broker", url, "worker", "--pool", "solo", "--hostname", queue, "--queues", queue,
+				"--without-heartbeat", "--without-gossip", "--without-mingle")), // see docs/clients.md
 			nodes.StartProcess(t, w.command("-c", "from rq.cli import main; main()", "worker", "--url", url, queue)))
 	}
 	return w

@@ -64,13 +64,9 @@ func TestSearchDuringMigrations(t *testing.T) {
 	wantExists()
 
 	// Clients send FLUSHALL to the leaders of slots, so a shard without slots may keep its definitions.
-	eventually(t, "all masters are flushed", func() bool {
-		err := c.ForEachMaster(t.Context(), func(ctx context.Context, m *redis.Client) error { return m.FlushAll(ctx).Err() })
-		if err != nil && !strings.Contains(err.Error(), "have just moved") { // a node that has lost slots fails one flush
-			t.Fatalf("FLUSHALL returned %v, want OK or a request to flush again", err)
-		}
-		return err == nil
-	})
+	if err := c.ForEachMaster(t.Context(), func(ctx context.Context, m *redis.Client) error { return m.FlushAll(ctx).Err() }); err != nil {
+		t.Fatal(err)
+	}
 	w := connect(t, members[0])
 	w.want(t, "*0\r\n", "FT._LIST")
 	w.want(t, "+OK\r\n", "FT.CREATE", "numbered", "SCHEMA", "other", "TAG")

@@ -24,6 +24,12 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} of the replicas of shard {{ $labels.shard }} are unresponsive. Another failure may stop its writes. Run larder cluster status."}
+      # A node whose replicas have been replaced may still run, and have clients that it cannot serve.
+      - alert: LarderNodeIsUnreachable
+        expr: max by (cluster) (larder_failed_nodes) > 0 unless max by (cluster) (larder_shard_silent_replicas) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The cluster cannot reach {{ $value }} of its nodes, so their clients may fail. Run larder cluster status, and repair or remove them."}
       - alert: LarderLinkIsBad
         expr: larder_bad_links > 0
         for: 1m

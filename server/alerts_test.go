@@ -170,6 +170,7 @@ func provokeAlerts(t *testing.T) []alertCase {
 		{alert: "LarderDiskIsNearlyFull", scrapes: []string{full}},
 		{alert: "LarderLinkIsBad", scrapes: []string{scrape(alone, "larder_bad_links:0", "larder_bad_links:1")}},
 		{alert: "LarderReplicaIsStuck", scrapes: []string{scrape(alone, "larder_stuck_replicas:0", "larder_stuck_replicas:1")}},
+		{alert: "LarderNodeIsUnreachable", scrapes: []string{scrape(alone, "larder_failed_nodes:0", "larder_failed_nodes:1")}},
 		{alert: "LarderLacksCPU", scrapes: []string{scrape(alone, "larder_cpu_starved:0", "larder_cpu_starved:1")}},
 		{alert: "LarderShardClockIsOff", scrapes: []string{scrape(alone, "larder_shard_clock_offset_ms:0", "larder_shard_clock_offset_ms:-7200000")}},
 		{alert: "LarderNodeClockIsOff", scrapes: []string{scrape(alone, "larder_node_clock_disagrees:0", "larder_node_clock_disagrees:1")}},

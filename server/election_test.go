@@ -108,14 +108,13 @@ func TestWatchWaitsForANewLeader(t *testing.T) {
 	}
 }
 
-// TestFanOutSkipsShardAfterLostLeadership checks that DBSIZE, KEYS and SCAN skip a shard whose leadership the node loses
+// TestFanOutSkipsShardAfterLostLeadership checks that DBSIZE and KEYS skip a shard whose leadership the node loses
 // while they wait for it.
 func TestFanOutSkipsShardAfterLostLeadership(t *testing.T) {
 	long.Test(t, "needs leaders to stay with a short heartbeat")
 	for _, question := range []struct{ command, want string }{
 		{"DBSIZE", ":0\r\n"},
 		{"KEYS *", "*0\r\n"},
-		{"SCAN 0", "*2\r\n$1\r\n0\r\n*0\r\n"},
 	} {
 		x := startElected(t)
 		c := x.list[x.at].dial()
@@ -125,4 +124,17 @@ func TestFanOutSkipsShardAfterLostLeadership(t *testing.T) {
 		c.Want(question.want)
 		x.release()
 	}
+}
+
+// TestScanKeepsShardAfterLostLeadership checks that an iteration covers a shard whose leadership the node loses while the
+// first call waits for it.
+func TestScanKeepsShardAfterLostLeadership(t *testing.T) {
+	long.Test(t, "needs leaders to stay with a short heartbeat")
+	x := startElected(t)
+	c := x.list[x.at].dial()
+	c.Send(servertest.Line("SCAN 0 COUNT 1000"))
+	x.list[x.at].waitsFor("work", 1)
+	x.transfer(x.before)
+	x.release()
+	c.Want("*2\r\n$1\r\n0\r\n*1\r\n$1\r\na\r\n")
 }

@@ -18,7 +18,7 @@ const (
 )
 
 // alertingFields matches the fields of INFO that make a rule of deploy/alerts.yml fire when they last.
-var alertingFields = regexp.MustCompile(`(?m)^larder_(bad_links|stuck_replicas|cpu_starved|disk_slow|disk_stalled|disk_full|writes_held|damaged_replicas):[1-9]|,silent_replicas=[1-9]`)
+var alertingFields = regexp.MustCompile(`(?m)^larder_(bad_links|stuck_replicas|failed_nodes|cpu_starved|disk_slow|disk_stalled|disk_full|writes_held|damaged_replicas):[1-9]|,silent_replicas=[1-9]`)
 
 var shardLines = regexp.MustCompile(`(?m)^shard\d+:state=`)
 

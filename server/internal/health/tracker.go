@@ -304,7 +304,7 @@ func (t *Tracker) Info() string {
 	state := t.diskState(h)
 	return fmt.Sprintf("larder_disk_health:%s\r\nlarder_disk_slow:%d\r\nlarder_disk_stalled:%d\r\n"+
 		"larder_disk_latency_usec:%d\r\nlarder_disk_oldest_usec:%d\r\nlarder_fitness:%s\r\n"+
-		"larder_bad_links:%d\r\nlarder_stuck_replicas:%d\r\nlarder_cpu_starved:%d\r\nlarder_election_timeout_msec:%d\r\n",
+		"larder_bad_links:%d\r\nlarder_stuck_replicas:%d\r\nlarder_failed_nodes:%d\r\nlarder_cpu_starved:%d\r\nlarder_election_timeout_msec:%d\r\n",
 		state, flag[state == governor.DiskSlow], flag[state == governor.DiskStalled], h.Latency.Microseconds(), h.Oldest.Microseconds(), t.fitness(cluster.AllGroups),
-		network.BadLinks, network.stuck, flag[t.Patience.Starved()], (t.electionTimeout + t.Patience.Extension()).Milliseconds())
+		network.BadLinks, network.stuck, len(t.node.Unresponsive()), flag[t.Patience.Starved()], (t.electionTimeout + t.Patience.Extension()).Milliseconds())
 }

@@ -132,7 +132,7 @@ func TestScanKeepsShardAfterLostLeadership(t *testing.T) {
 	long.Test(t, "needs leaders to stay with a short heartbeat")
 	x := startElected(t)
 	c := x.list[x.at].dial()
-	c.Send(servertest.Line("SCAN 0 COUNT 1000"))
+	c.Send(servertest.Line("SCAN 0 MATCH a COUNT 1000"))
 	x.list[x.at].waitsFor("work", 1)
 	x.transfer(x.before)
 	x.release()

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/integration/history"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/server/session"
@@ -182,11 +183,14 @@ func (c *client) keys(pattern string) (keys map[string]bool, err error) {
 // terms returns the Raft term of each group, or 0 for a group without a leader.
 func (c *Cluster) terms() ([]uint64, error) { return c.Members[0].terms() }
 
-// terms is Cluster.terms as the node sees them.
+// terms is Cluster.terms as the node sees them. It omits a new, empty shard whose only voter does not answer, because no
+// other node can take that over.
 func (n *Node) terms() (terms []uint64, err error) {
 	status, err := n.status()
 	for _, g := range status.Groups {
-		terms = append(terms, g.Term)
+		if g.Term > 0 || g.Voters > 1 || len(g.Slots) > 0 || g.Group == cluster.MetaGroup {
+			terms = append(terms, g.Term)
+		}
 	}
 	return terms, err
 }

@@ -303,6 +303,19 @@ func TestBackupFailsIfSlotsMigrate(t *testing.T) {
 	}
 }
 
+// A new shard owns all slots until it is born.
+func TestBackupWaitsUntilANewShardIsBorn(t *testing.T) {
+	const unbornCalls = 3
+	from := newSource(t)
+	from.change = func(calls int, d *cluster.Document) { d.Shards[1].Born = calls >= unbornCalls }
+	if _, err := backup.Take(t.Context(), from, &buckettest.Memory{}, options()); err != nil {
+		t.Fatal(err)
+	}
+	if from.callsAtSnapshot <= unbornCalls {
+		t.Errorf("the snapshot was requested after %d reads of the metadata, want more than %d", from.callsAtSnapshot, unbornCalls)
+	}
+}
+
 // The release that the nodes run must be able to restore a backup that a newer program has taken.
 func TestBackupRecordsTheFeatureLevelOfTheNodes(t *testing.T) {
 	for _, levels := range [][2]int{{3, 3}, {3, 4}} { // before and after the snapshots

@@ -31,6 +31,8 @@ type fakeSource struct {
 	entryGap  int64  // milliseconds between entries
 	calls     int
 	change    func(calls int, d *cluster.Document) // if set, modifies the result of Document
+
+	callsAtSnapshot int // calls, at the last request for a snapshot
 }
 
 func (s *fakeSource) Document(context.Context) (cluster.Document, error) {
@@ -43,6 +45,7 @@ func (s *fakeSource) Document(context.Context) (cluster.Document, error) {
 }
 
 func (s *fakeSource) Snapshot(_ context.Context, shard uint32) (io.ReadCloser, error) {
+	s.callsAtSnapshot = s.calls
 	return io.NopCloser(bytes.NewReader(s.streams[shard])), nil
 }
 
@@ -100,7 +103,8 @@ func newSourceWithShards(t *testing.T, shards int) *fakeSource {
 		t.Fatal(err)
 	}
 	s := &fakeSource{document: d, streams: map[uint32][]byte{}, batchSize: 2, entryGap: 1}
-	for _, shard := range d.Shards {
+	for i, shard := range d.Shards {
+		d.Shards[i].Born = true
 		s.streams[shard.ID] = makeSnapshot(t, d.ClusterID, shard.ID)
 	}
 	return s

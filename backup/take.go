@@ -190,6 +190,11 @@ func (t *backupJob) run(ctx context.Context) (err error) {
 	}
 	m.Shards = make([]Shard, len(before.Shards))
 	for i, s := range before.Shards {
+		if !s.Born && len(before.Shards) > 1 {
+			if err := t.awaitBirth(ctx, s.ID); err != nil {
+				return fmt.Errorf("shard %d: %w", s.ID, err)
+			}
+		}
 		taken, err := t.backUpShard(ctx, s)
 		if err != nil {
 			return fmt.Errorf("shard %d: %w", s.ID, err)
@@ -235,6 +240,24 @@ func (t *backupJob) run(ctx context.Context) (err error) {
 		}
 	}
 	return t.place.bucket.put(ctx, m.dir()+"/"+manifestName, text)
+}
+
+// awaitBirth waits until a new shard has been created. Before that it owns all slots, so its snapshot could not be restored
+// beside those of the other shards.
+func (t *backupJob) awaitBirth(ctx context.Context, shard uint32) error {
+	return t.retryRequest(ctx, func() error {
+		d, err := fetchMetadata(ctx, t.source)
+		if err != nil {
+			return err
+		}
+		switch s := d.Shard(shard); {
+		case s == nil:
+			return ErrMoving
+		case !s.Born:
+			return errors.New("the shard is still being created: see larder cluster status")
+		}
+		return nil
+	})
 }
 
 // retryRequest calls do, a request to the cluster, and retries it for some minutes, so that a node's restart does not

@@ -144,7 +144,13 @@ func (l *lived) keep(shard uint32, log []backup.Entry, from, to uint64) {
 	}
 }
 
-func (l *lived) Document(context.Context) (cluster.Document, error) { return l.document.Clone(), nil }
+func (l *lived) Document(context.Context) (cluster.Document, error) {
+	d := l.document.Clone()
+	for i := range d.Shards {
+		d.Shards[i].Born = true
+	}
+	return d, nil
+}
 
 func (l *lived) Snapshot(_ context.Context, shard uint32) (io.ReadCloser, error) {
 	s := l.shards[shard]

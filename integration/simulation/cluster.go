@@ -95,6 +95,7 @@ type process struct {
 	done chan struct{}
 
 	savesAtStop atomic.Bool // its shutdown takes a checkpoint
+	hasExited   atomic.Bool
 	outOfSpace  atomic.Bool // it has exited with outOfSpaceExit
 	metDamage   atomic.Bool // it has exited because its log is unreadable, or a write during DEBUG RELOAD needs damaged data
 
@@ -249,8 +250,11 @@ func (p *process) late(at node.Point) {
 	p.node.late(at)
 }
 
-// exit is called where a real server would exit its process.
+// exit is called where a real server would exit its process. The simulated one runs on, so only the first call counts.
 func (p *process) exit(status int) {
+	if p.hasExited.Swap(true) {
+		return
+	}
 	p.host.Kill()
 	output := p.node.output.String()
 	output = output[max(strings.LastIndex(output, "exiting after a fatal error"), 0):]

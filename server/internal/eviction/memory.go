@@ -67,6 +67,7 @@ func (sh *Shard) BeyondLow() bool {
 type memoryBalance struct {
 	exceeded bool  // a shard is above its low watermark
 	spare    int64 // by how much the shards together are below their eviction targets
+	belowLow int64 // by how much they are below their low watermarks, which are higher
 	drifted  bool  // a shard has grown or shrunk considerably since it got its share
 }
 
@@ -76,6 +77,7 @@ func (ev *Evictor) memoryBalance() (b memoryBalance) {
 			drift := used - sh.usedAtDivision.Load()
 			b.exceeded = b.exceeded || sh.exceeds(*m, m.Low)
 			b.spare += m.EvictionTarget() - used
+			b.belowLow += m.Low - used
 			b.drifted = b.drifted || max(drift, -drift) > (m.Bound-m.Low)/4
 		}
 	}
@@ -83,11 +85,11 @@ func (ev *Evictor) memoryBalance() (b memoryBalance) {
 }
 
 // isFull reports whether the node has reached the size at which it evicts keys.
-func (b memoryBalance) isFull() bool { return b.exceeded && b.spare <= 0 }
+func (b memoryBalance) isFull() bool { return b.exceeded && b.spare <= 0 && !b.isStale() }
 
 // isStale reports whether a shard has outgrown its share while others have room, as when it receives a snapshot or slots.
 // The memory must then be divided again before a key is evicted.
-func (b memoryBalance) isStale() bool { return b.exceeded && b.spare > 0 && b.drifted }
+func (b memoryBalance) isStale() bool { return b.exceeded && b.belowLow > 0 && b.drifted }
 
 // EvictForMemory starts eviction jobs for shards above their low watermark, until ctx ends. Each poll also updates
 // ExceededTime.

@@ -94,16 +94,19 @@ func migrateLongestRange(via *Node, rng *rand.Rand) error {
 }
 
 // fillNearLimit makes the clients keep so many bulk keys that a node with all shards is nearly full, and waits until nothing is
-// evicted or refused any more.
+// evicted or refused for a whole changeWindow. The first window does not count, because the clients are still adding keys.
 func (r *Run) fillNearLimit() error {
 	keep := nearMaxDiskKeys
 	if r.Features["no-overflow"] {
 		keep = nearMaxMemoryKeys
+	} else if r.Features["search"] { // the index needs disk space too
+		keep--
 	}
 	r.cache.keptBulkKeys.Store(&keep)
-	for range 5 {
+	time.Sleep(changeWindow)
+	for range 2 {
 		evicted, refused := r.source.evictedKeys(), r.cache.refusedWrites.Load()
-		time.Sleep(time.Duration(bulkKeys.perBlock) * cacheInterval)
+		time.Sleep(changeWindow)
 		if maps.Equal(evicted, r.source.evictedKeys()) && refused == r.cache.refusedWrites.Load() {
 			return nil
 		}

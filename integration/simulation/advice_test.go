@@ -35,7 +35,7 @@ func (r *region) expectResumedService(advice string) {
 	first := r.Members[0]
 	r.eventuallyOn(first, "SET", "after", "the outage")
 	r.expect("value", "GET", "key")
-	r.await("the status says: "+advice, func() bool {
+	r.await("the status contains: "+advice, func() bool {
 		status, err := first.status()
 		return err == nil && strings.Contains(status.Outlook(), advice)
 	})
@@ -101,7 +101,7 @@ func TestOnlyASingleNodeIsWarnedThatItDoesNotJoin(t *testing.T) {
 			r.start()
 		}
 		if got := r.countLogLines(warning) - 1; got > 0 {
-			t.Errorf("members of a cluster of three nodes are told %d times that they are alone", got)
+			t.Errorf("members of a cluster of three nodes logged %d warnings that they are alone, want 0", got)
 		}
 	})
 }

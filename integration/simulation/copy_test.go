@@ -31,7 +31,7 @@ func (r *region) interruptCopy(leader, follower *Node, step string, write int) {
 	}
 }
 
-// expectCopied checks that a wiped node has got all data, and that no node has files of the copy left.
+// expectCopied checks that a wiped node has received all data, and that no node has files of the copy left.
 func (r *region) expectCopied(n *Node) {
 	r.t.Helper()
 	r.await("the write is accepted", func() bool { _, err := r.do("SET", "after", "the copy"); return err == nil })

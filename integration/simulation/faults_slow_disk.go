@@ -81,8 +81,8 @@ func degradeOneDisk(c *Cluster, s history.Step, rng *rand.Rand) (string, func())
 	return description, noUndo
 }
 
-// checkOneSlowDisk returns an error unless, with one slow disk, all nodes soon answer as fast as usual and leadership comes
-// to rest.
+// checkOneSlowDisk returns an error unless, with one slow disk, all nodes soon answer as fast as usual and leadership
+// stabilizes.
 func (c *Cluster) checkOneSlowDisk(victim *Node, slow *slowness) error {
 	victim.makeKeysCold()
 	defer slow.apply([]*Node{victim}, hang)()
@@ -96,7 +96,7 @@ func (c *Cluster) checkOneSlowDisk(victim *Node, slow *slowness) error {
 	return errors.Join(slowClients, restless)
 }
 
-// degradeAllDisks slows down or stalls all disks for a long time. No server may exit, and leadership must come to rest
+// degradeAllDisks slows down or stalls all disks for a long time. No server may exit, and leadership must stabilize
 // as long as elections are possible.
 func degradeAllDisks(c *Cluster, _ history.Step, rng *rand.Rand) (string, func()) {
 	delay := pick(rng, 30*time.Millisecond, 60*time.Millisecond, hang)
@@ -164,5 +164,5 @@ func (n *Node) awaitRest() error {
 		seen = append(seen, terms)
 		time.Sleep(progressWindow)
 	}
-	return fmt.Errorf("leadership does not come to rest: the groups' terms are %v", seen)
+	return fmt.Errorf("leadership does not stabilize: the groups' terms are %v", seen)
 }

@@ -75,7 +75,7 @@ func (n *Node) tryWrites() error {
 // checkOutageIsReported returns an error if the node's status mentions no problem, or if no alert would fire.
 func (n *Node) checkOutageIsReported() error {
 	if status, err := n.status(); err == nil && strings.HasPrefix(status.Outlook(), "Any ") {
-		return fmt.Errorf("the status says %q", status.Outlook())
+		return fmt.Errorf("the status reports %q", status.Outlook())
 	}
 	var info string
 	for _, other := range n.cluster.Members {

@@ -244,7 +244,7 @@ func (r *Run) newCluster(name string, nodes int, directives ...string) *Cluster 
 	return c
 }
 
-// saveFailure writes what is needed to understand a failed run.
+// saveFailure writes the diagnostics of a failed run.
 func (r *Run) saveFailure(verdict *history.Verdict, steps []history.Step, failure error) error {
 	if err := history.Save(r.FailureDir, r.history, verdict); err != nil {
 		return err

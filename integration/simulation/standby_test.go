@@ -138,7 +138,7 @@ func TestRegionIsLost(t *testing.T) {
 				lost++
 			}
 			if !kept[w.key] && w.answered != 0 && w.answered < p.Moment || kept[w.key] && w.sent > p.Moment {
-				t.Errorf("%+v, promoted at %d, exists: %t", w, p.Moment, kept[w.key])
+				t.Errorf("write %+v, promotion at %d: exists = %t; want every write acknowledged before that time, and none sent after it", w, p.Moment, kept[w.key])
 			}
 		}
 		if lost == 0 || len(kept) == 0 {

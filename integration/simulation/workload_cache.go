@@ -33,7 +33,7 @@ const (
 	absent = 0 // the version of a key that does not exist
 )
 
-// cachedKey is what a client knows of a key.
+// cachedKey is a client's model of a key.
 type cachedKey struct {
 	name string
 	kind *keyKind

@@ -11,12 +11,11 @@ import (
 )
 
 // TestManyShards spreads the leaders of 64 shards over three nodes, and checks that all shards and acknowledged writes survive
-// the loss of a node. It uses the long election timeout: with the default, 195 replicas saturate a CPU that other tests share,
-// and keep deposing their leaders.
+// the loss of a node. It uses the default election timeout.
 func TestManyShards(t *testing.T) {
 	long.Test(t, "waits for failovers")
 	const shards, keys = 64, 200
-	members := startMembers(t, 3, "--cluster-enabled", "yes", "--shards", strconv.Itoa(shards))
+	members := startMembers(t, 3, failover, "--cluster-enabled", "yes", "--shards", strconv.Itoa(shards))
 	r := clusterStatus(t, members[0])
 	if len(r.Groups) != shards+1 {
 		t.Fatalf("the cluster has %d groups, want %d", len(r.Groups), shards+1)

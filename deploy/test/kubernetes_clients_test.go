@@ -19,7 +19,7 @@ import (
 const (
 	replyTimeout  = 15 * time.Second
 	writeInterval = 20 * time.Millisecond
-	// maxPause is shorter than any failover with baseValues, and far longer than a leadership transfer.
+	// maxPause is far longer than a leadership transfer, also on a busy machine.
 	maxPause = 4 * time.Second
 )
 
@@ -143,9 +143,10 @@ func (r *release) underLoad(change func()) []*writer {
 	return writers
 }
 
-// unnoticed is underLoad for a change that must cause neither errors nor a long pause.
+// unnoticed is underLoad for a change that must cause no error, long pause or failover.
 func (r *release) unnoticed(change func()) {
 	r.t.Helper()
+	start := time.Now()
 	for i, w := range r.underLoad(change) {
 		if len(w.errors) > 0 || w.longestPause > maxPause {
 			r.t.Errorf("writer %d: got the errors %v and a pause of %v, want no error and at most %v", i, w.errors, w.longestPause, maxPause)
@@ -153,5 +154,8 @@ func (r *release) unnoticed(change func()) {
 		if got := r.countKeys(r.service(), w.unanswered); got > 0 {
 			r.t.Errorf("writer %d: %d writes were executed, but their connections were closed without a reply", i, got)
 		}
+	}
+	if got := r.failoversSince(start); len(got) > 0 {
+		r.t.Errorf("got the failovers %q, want only transfers of leadership", got)
 	}
 }

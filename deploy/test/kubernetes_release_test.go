@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"helm.sh/helm/v3/pkg/chartutil"
 	corev1 "k8s.io/api/core/v1"
@@ -31,13 +32,11 @@ type release struct {
 	written  []string    // keys whose writes were acknowledged
 }
 
-// baseValues apply to all releases. The CPU request lets several of them fit on a small machine. Leaders keep their
-// role for five seconds, so that a busy machine causes no failover, and a leader that stops without a transfer causes a long pause.
+// baseValues apply to all releases. The CPU request lets several of them fit on a small machine.
 const baseValues = `
 image: {repository: registry.test/larder, tag: current}
 auth: {existingSecret: larder-password}
-resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 512Mi}}
-extraEnv: [{name: LARDER_CONF_ELECTION_TIMEOUT, value: "5000"}]`
+resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 512Mi}}`
 
 // newRelease prepares a release, without installing it.
 func newRelease(t *testing.T) *release {
@@ -211,6 +210,23 @@ func (r *release) countKeys(address string, keys []string) (total int) {
 		total += n
 	}
 	return total
+}
+
+// failoversSince returns the details of the elections that have replaced an unresponsive leader since the given time.
+func (r *release) failoversSince(start time.Time) (details []string) {
+	r.t.Helper()
+	const list = `wget -q -O - --header "Authorization: Bearer $(cut -d " " -f 3 /data/admin.token)" http://127.0.0.1:7379/v1/events`
+	var events []struct {
+		Time          int64
+		Kind, Details string
+	}
+	r.check(json.Unmarshal([]byte(r.sh("kubectl exec larder-0 -c larder -- sh -c '"+list+"'")), &events))
+	for _, e := range events {
+		if e.Kind == "failover" && e.Time >= start.UnixMilli() {
+			details = append(details, e.Details)
+		}
+	}
+	return details
 }
 
 // checkNoRestarts fails the test if a container of the current pods has exited.

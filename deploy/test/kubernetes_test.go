@@ -18,21 +18,38 @@ import (
 	"time"
 )
 
+// insideVariable is set for the process that runs inside the cluster's namespaces.
+const insideVariable = "LARDER_TEST_IN_KUBERNETES"
+
+// The upgrade scenarios start with the chart and the server of these versions.
 const (
-	// earlierCommit is release 0.6.0, whose chart and server the upgrade scenarios start with.
-	earlierCommit = "d12c8775"
-	// earlierVariable is set inside the cluster. It holds the path of that server, or "" if the Git history lacks the commit.
-	earlierVariable = "LARDER_TEST_EARLIER_PROGRAM"
+	lastVersion         = "0.7.0"
+	sharedConfigVersion = "0.6.0" // the last one in which the pods of all revisions read the same configuration file
 )
+
+var releaseCommits = map[string]string{lastVersion: "16cf45dc", sharedConfigVersion: "d12c8775"}
+
+// releasedProgram returns the path of a release's server, or "" if the Git history lacks the release. Only the first call builds it.
+func releasedProgram(t *testing.T, version string) string {
+	t.Helper()
+	path, err := exec.Command("../../scripts/build-released.sh", releaseCommits[version]).Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() != 3 {
+		t.Fatalf("cannot build %s: %v\n%s", version, err, exit.Stderr)
+	}
+	return strings.TrimSpace(string(path))
+}
 
 // TestKubernetes runs the chart on a real Kubernetes (kubernetes/cluster.sh). Each scenario has its own release.
 func TestKubernetes(t *testing.T) {
-	earlier, inside := os.LookupEnv(earlierVariable)
-	if !inside {
+	if os.Getenv(insideVariable) == "" {
 		runInKubernetes(t)
 		return
 	}
-	for tag, binary := range map[string]string{"current": program, "0.6.0": earlier} {
+	images := map[string]string{"current": program}
+	for version := range releaseCommits {
+		images[version] = releasedProgram(t, version)
+	}
+	for tag, binary := range images {
 		if binary == "" {
 			continue
 		}
@@ -42,7 +59,7 @@ func TestKubernetes(t *testing.T) {
 	}
 	for name, scenario := range map[string]func(*release){
 		"installation": installation, "small-pod": smallPod, "rollout": rollout, "degraded-rollout": degradedRollout,
-		"mistyped-directive": mistypedDirective, "upgrade": upgradeFromEarlier, "lost-volume": lostVolumeDuringUpgrade,
+		"mistyped-directive": mistypedDirective, "upgrade": upgradeFromLast, "old-chart": upgradeFromSharedConfig, "lost-volume": lostVolumeDuringUpgrade,
 		"scaling": scaling, "no-split": scalingDoesNotSplit, "tls": changeTLS,
 		"rotate-password": rotatePassword, "rotate-cluster-secret": rotateClusterSecret, "users": declaredUsers,
 		"lost-quorum": lostQuorum, "restore": restore,
@@ -62,14 +79,13 @@ func runInKubernetes(t *testing.T) {
 	if os.Getenv("LARDER_SKIP_KUBERNETES") == "1" {
 		t.Skip("LARDER_SKIP_KUBERNETES is set")
 	}
-	earlier, err := exec.Command("../../scripts/build-released.sh", earlierCommit).Output()
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() != 3 {
-		t.Fatalf("cannot build %s: %v\n%s", earlierCommit, err, exit.Stderr)
+	for version := range releaseCommits {
+		releasedProgram(t, version) // modules cannot be downloaded inside the cluster
 	}
 	_, scenarios, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
 	args := []string{os.Args[0], "-test.v", "-test.run=^TestKubernetes$/" + scenarios, "-test.parallel=" + flag.Lookup("test.parallel").Value.String()}
 	cluster := exec.Command("kubernetes/cluster.sh", args...)
-	cluster.Env = append(os.Environ(), earlierVariable+"="+strings.TrimSpace(string(earlier)), "LARDER_PROGRAM="+program)
+	cluster.Env = append(os.Environ(), insideVariable+"=1", "LARDER_PROGRAM="+program)
 	var stderr strings.Builder
 	cluster.Stdout, cluster.Stderr = t.Output(), &stderr
 	cluster.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
@@ -97,18 +113,17 @@ func (r *release) install(values string) {
 }
 
 // currentImage undoes the values of installEarlier.
-const currentImage = `{image: {tag: current}, extraEnv: [{name: LARDER_CONF_ELECTION_TIMEOUT, value: "5000"}]}`
+const currentImage = `{image: {tag: current}}`
 
-// installEarlier installs the chart and the server of 0.6.0.
-func (r *release) installEarlier() {
+// installEarlier installs the chart and the server of an earlier release.
+func (r *release) installEarlier(version string) {
 	r.t.Helper()
-	if os.Getenv(earlierVariable) == "" {
-		skipUnlessRequired(r.t, "the Git history lacks "+earlierCommit)
+	if releasedProgram(r.t, version) == "" {
+		skipUnlessRequired(r.t, "the Git history lacks release "+version)
 	}
-	r.set(`image: {tag: "0.6.0"}`)
-	r.set(`extraEnv: [{name: LARDER_TEST_HEARTBEAT, value: 5s}]`) // that release rejects election-timeout
+	r.set(fmt.Sprintf("image: {tag: %q}", version))
 	r.sh(`mkdir earlier
-		git -C deploy/.. archive ` + earlierCommit + ` deploy | tar -x -C earlier
+		git -C deploy/.. archive ` + releaseCommits[version] + ` deploy | tar -x -C earlier
 		helm install larder earlier/deploy/chart -f values.yaml`)
 	r.await(3)
 }
@@ -203,10 +218,16 @@ func mistypedDirective(r *release) {
 	r.await(3)
 }
 
-// upgradeFromEarlier first changes only the chart, as a values file with an image tag does. Pods of 0.6.0 do not drain, so clients may
+func upgradeFromLast(r *release) {
+	r.installEarlier(lastVersion)
+	r.unnoticed(func() { r.install(currentImage) })
+	r.checkNoRestarts()
+}
+
+// upgradeFromSharedConfig first changes only the chart, as a values file with an image tag does. Pods of 0.6.0 do not drain, so clients may
 // see errors.
-func upgradeFromEarlier(r *release) {
-	r.installEarlier()
+func upgradeFromSharedConfig(r *release) {
+	r.installEarlier(sharedConfigVersion)
 	conf := r.get("configmap/larder", `.data.larder\.conf`)
 	r.underLoad(func() {
 		r.upgrade("config: maxmemory-policy allkeys-lru")
@@ -219,9 +240,9 @@ func upgradeFromEarlier(r *release) {
 	r.checkNoRestarts()
 }
 
-// lostVolumeDuringUpgrade halts the rollout after each pod, and replaces a volume: first under 0.6.0, and then under this release.
+// lostVolumeDuringUpgrade halts the rollout after each pod, and replaces a volume: first under the last release, and then under this one.
 func lostVolumeDuringUpgrade(r *release) {
-	r.installEarlier()
+	r.installEarlier(lastVersion)
 	partition := func(n int) {
 		r.sh(fmt.Sprintf("kubectl patch statefulset larder -p 'spec: {updateStrategy: {rollingUpdate: {partition: %d}}}'", n))
 	}

@@ -17,11 +17,18 @@ import (
 // Each test in this file targets a failure that has been found in similar systems. The tests that run fault plans rely on the
 // checkers, which TestCheckersDetectFlaws tests.
 
-// startThreeNodes marks the test as parallel and starts a three-node cluster with production failover timeouts.
+// startCluster starts a cluster with the default election timeout. Every test in this package uses it.
+func startCluster(t *testing.T, o nodes.Options) *nodes.Cluster {
+	t.Helper()
+	o.Binary, o.Failover = larderBinary(), true
+	return nodes.Start(t, o)
+}
+
+// startThreeNodes marks the test as parallel and starts a three-node cluster.
 func startThreeNodes(t *testing.T, directives ...string) *nodes.Cluster {
 	t.Helper()
 	t.Parallel()
-	return nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: 3, Failover: true, Directives: directives, Seed: 1})
+	return startCluster(t, nodes.Options{Count: 3, Directives: directives, Seed: 1})
 }
 
 // runSteps runs a workload under the steps and checks it. A step without a start time begins a second after the previous ones end.
@@ -189,7 +196,7 @@ func TestCrashesAroundCheckpoints(t *testing.T) {
 	for _, count := range []int{1, 3} {
 		t.Run(strconv.Itoa(count)+"-nodes", func(t *testing.T) {
 			t.Parallel()
-			c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: count, Failover: true, Seed: 1, Directives: []string{"--checkpoint-log-bytes", "1mb"}})
+			c := startCluster(t, nodes.Options{Count: count, Seed: 1, Directives: []string{"--checkpoint-log-bytes", "1mb"}})
 			runSteps(t, c, crash, crash, crash, crash)
 		})
 	}
@@ -283,7 +290,7 @@ func TestRepliesBelongToTheirCommands(t *testing.T) {
 	for _, count := range []int{1, 3} {
 		t.Run(strconv.Itoa(count)+"-nodes", func(t *testing.T) {
 			t.Parallel()
-			c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: count, Failover: true, Seed: 1})
+			c := startCluster(t, nodes.Options{Count: count, Seed: 1})
 			stop := make(chan struct{})
 			var clients sync.WaitGroup
 			for i := range 6 {
@@ -347,7 +354,7 @@ func TestOverlappingExecs(t *testing.T) {
 	for _, count := range []int{1, 3} {
 		t.Run(strconv.Itoa(count)+"-nodes", func(t *testing.T) {
 			t.Parallel()
-			c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: count, Seed: 1})
+			c := startCluster(t, nodes.Options{Count: count, Seed: 1})
 			const rivals = 4
 			var conns [rivals]*nodes.Conn
 			for i := range conns {

@@ -168,9 +168,9 @@ func removeNode(c *nodes.Cluster, s Step) (string, func() error, error) {
 // startShardedCluster starts four nodes with testShards shards, and enough data that moves take noticeable time.
 func startShardedCluster(t *testing.T, o nodes.Options) *nodes.Cluster {
 	t.Helper()
-	o.Binary, o.Count, o.Replicas = larderBinary(), 4, 3
+	o.Count, o.Replicas = 4, 3
 	o.Directives = []string{"--cluster-enabled", "yes", "--shards", strconv.Itoa(testShards)}
-	c := nodes.Start(t, o)
+	c := startCluster(t, o)
 	must(t, c.AwaitSettled())
 	for _, n := range c.Nodes { // each writes the keys of the shards that it leads
 		retryCommand(t, n, "DEBUG", "POPULATE", "40000", "ballast", "1000")
@@ -193,7 +193,7 @@ func faultsWithMoves(c *nodes.Cluster) []Fault {
 func TestHistoryWithMoves(t *testing.T) {
 	long.Test(t, "moves slots or replicas of a cluster under load for many seconds")
 	t.Parallel()
-	c := startShardedCluster(t, nodes.Options{Seed: 1, DiskSize: diskSize, Failover: true, Damage: true})
+	c := startShardedCluster(t, nodes.Options{Seed: 1, DiskSize: diskSize, Damage: true})
 	runAndCheck(t, &Run{Cluster: c, Seed: envUint(t, "LARDER_HISTORY_SEED", 1), Duration: shortRun, Faults: faultsWithMoves(c), Clients: 8}, historyDir("moves"))
 }
 

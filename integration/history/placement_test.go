@@ -28,7 +28,7 @@ func placementFaults() []Fault {
 func TestHistoryWithPlacements(t *testing.T) {
 	long.Test(t, "moves a database under load and faults for many seconds")
 	t.Parallel()
-	c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: 4, Replicas: 3, Seed: 1, DiskSize: diskSize, Failover: true})
+	c := startCluster(t, nodes.Options{Count: 4, Replicas: 3, Seed: 1, DiskSize: diskSize})
 	must(t, c.AwaitSettled())
 	seed, faults := envUint(t, "LARDER_HISTORY_SEED", 1), append(AvailableFaults(c), placementFaults()...)
 	// A random plan might have no step that finds a healthy cluster.
@@ -50,7 +50,7 @@ func TestHistoryWithPlacements(t *testing.T) {
 // keys may abort.
 func TestPlacementsCauseNoErrors(t *testing.T) {
 	long.Test(t, "moves a database under load for many seconds")
-	c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: 4, Replicas: 3, Seed: 1})
+	c := startCluster(t, nodes.Options{Count: 4, Replicas: 3, Seed: 1})
 	must(t, c.AwaitSettled())
 	tour := BackgroundFault("tour", 1, func(c *nodes.Cluster, s Step) error {
 		for _, line := range []string{"move-database 0 --to new", "spread-database 0 --shards 3", "move-database 0 --to 1"} {

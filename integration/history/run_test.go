@@ -130,7 +130,7 @@ func historyDir(name string) string {
 const shortRun = 30 * time.Second
 
 func TestHistoryOfOneNode(t *testing.T) {
-	c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: 1, DiskSize: diskSize, Seed: 1})
+	c := startCluster(t, nodes.Options{Count: 1, DiskSize: diskSize, Seed: 1})
 	runAndCheck(t, &Run{Cluster: c, Seed: envUint(t, "LARDER_HISTORY_SEED", 1), Duration: long.Or(shortRun/3, 2*time.Second), Faults: AvailableFaults(c), Clients: 8}, historyDir("one-node"))
 }
 
@@ -152,7 +152,7 @@ func TestCheckersDetectIndependentServers(t *testing.T) {
 	long.Test(t, "runs three more servers to test the checks, as the fakes do")
 	var all independentServers
 	for range 3 {
-		all = append(all, nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: 1}))
+		all = append(all, startCluster(t, nodes.Options{Count: 1}))
 	}
 	_, v := checkSystem(t, all)
 	if len(v.Violations) == 0 {
@@ -161,7 +161,7 @@ func TestCheckersDetectIndependentServers(t *testing.T) {
 }
 
 func TestHistoryOfThreeNodes(t *testing.T) {
-	c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: 3, Failover: true, DiskSize: diskSize, Seed: 1, Damage: long.All()})
+	c := startCluster(t, nodes.Options{Count: 3, DiskSize: diskSize, Seed: 1, Damage: long.All()})
 	length := long.Or(shortRun, 5*time.Second)
 	runAndCheck(t, &Run{Cluster: c, Seed: envUint(t, "LARDER_HISTORY_SEED", 1), Duration: length, Faults: AvailableFaults(c), Clients: 8}, historyDir("three-nodes"))
 }
@@ -170,7 +170,7 @@ func TestHistoryOfThreeNodes(t *testing.T) {
 func TestEveryFault(t *testing.T) {
 	long.Test(t, "takes a second or more for each fault")
 	t.Parallel()
-	c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: 3, Failover: true, DiskSize: diskSize, Seed: 1, Damage: true, Directives: []string{"--disk-direct-reads", "yes"}})
+	c := startCluster(t, nodes.Options{Count: 3, DiskSize: diskSize, Seed: 1, Damage: true, Directives: []string{"--disk-direct-reads", "yes"}})
 	faults := AvailableFaults(c)
 	checkFaultsDocumented(t, c, faults)
 	var steps []Step
@@ -233,13 +233,13 @@ func TestLongHistory(t *testing.T) {
 	seed := envUint(t, "LARDER_HISTORY_SEED", uint64(time.Now().Unix()))
 	for _, setting := range [][2]string{{"one-shard", "no"}, {"lease-reads", "yes"}} {
 		t.Run(setting[0], func(t *testing.T) {
-			c := nodes.Start(t, nodes.Options{Binary: larderBinary(), Count: 3, Failover: true, DiskSize: 4 * diskSize, Seed: seed, Damage: true,
+			c := startCluster(t, nodes.Options{Count: 3, DiskSize: 4 * diskSize, Seed: seed, Damage: true,
 				Directives: []string{"--lease-reads", setting[1]}})
 			runRounds(t, c, AvailableFaults(c), seed, length/4)
 		})
 	}
 	t.Run("moves", func(t *testing.T) {
-		c := startShardedCluster(t, nodes.Options{Seed: seed, DiskSize: 4 * diskSize, Failover: true, Damage: true})
+		c := startShardedCluster(t, nodes.Options{Seed: seed, DiskSize: 4 * diskSize, Damage: true})
 		runRounds(t, c, faultsWithMoves(c), seed, length/2)
 	})
 }

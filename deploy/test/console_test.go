@@ -71,7 +71,7 @@ func TestTheSlowestCommandIsOnTop(t *testing.T) {
 func TestTheOverviewWarnsOfSlowCommands(t *testing.T) {
 	s := start(t, "--slowlog-log-slower-than", "0", "--enable-debug-command", "yes")
 	b := open(t, s, "overview", 1200)
-	b.sees("No problems detected.")
+	b.sees("All nodes and shards are working.")
 	slow := []string{"DEBUG", "SLEEP", "0.6"}
 	s.do(slow, []string{"SET", "a", "1"}, slow)
 	b = open(t, s, "overview", 1200)

@@ -24,8 +24,8 @@ func TestOverviewShowsAFailover(t *testing.T) {
 	b.sees("Any one node may be lost")
 	b.sees("Commands that it forwards count on the leader.")
 	b.sees("The loss of one machine can stop the meta group and shard 1")
-	if n := b.count("No problems detected"); n != 0 {
-		t.Error("the overview detects no problems, and warns of one")
+	if n := b.count("All nodes and shards are working"); n != 0 {
+		t.Error("the overview shows its all-clear beside an alarm")
 	}
 	if err := leader.process.Process.Kill(); err != nil {
 		t.Fatal(err)

@@ -106,7 +106,7 @@ export function Overview() {
     ${source && html`<p role="status"><b>This is a standby of cluster <code>${source.slice(0, 8)}</code>. It does not accept writes.</b>${" "}
       <a href="#cluster">Show replication lag</a></p>`}
     ${wrong.length > 0 && html`<ul class="alarms" role="alert">${wrong.map(w => html`<li>${w}</li>`)}</ul>`}
-    ${known && !wrong.length && html`<p class="well" role="status">No problems detected.</p>`}
+    ${known && !wrong.length && html`<p class="well" role="status">All nodes and shards are working.</p>`}
     ${status.value?.tolerance && html`<p role="status">${status.value.tolerance}</p>`}
     ${figures.error && html`<p class="quiet">Some metrics are unavailable: ${reason(figures.error)}.</p>`}
     ${status.error && html`<p class="quiet">The cluster's status is unavailable: ${reason(status.error)}.</p>`}

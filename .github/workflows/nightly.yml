@@ -39,6 +39,20 @@ jobs:
           path: bin/_artifacts
           if-no-files-found: ignore
 
+  # A module that imports lardertest builds it with the newest versions that any of its dependencies need.
+  latest-dependencies:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: stable
+      - run: go get -u -t ./lardertest
+      - run: go test ./lardertest
+
   simulate:
     runs-on: ubuntu-24.04
     timeout-minutes: 180

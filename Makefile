@@ -6,7 +6,7 @@
 #   make release     build archives for Linux and macOS, Debian packages and checksums in bin/release
 #   make lint        run gofmt, go vet, staticcheck and the style tests
 #   make test        before each push: lint, and test every package once, without the long tests
-#   make test-all    before a release: run every test in full length, with and without the race detector
+#   make test-all    before a release: run every test in full length, and again with the race detector
 #   make bench       run the benchmarks beside Redis and Valkey (options: BENCH="-quick")
 #   make fuzz T=60s  run every fuzz target in turn, each for that long
 #   make jepsen T=30m SEED=7   inject faults into real processes for that long, and check the clients' histories

@@ -96,7 +96,7 @@ func TestTwinsMoveSlots(t *testing.T) {
 	for _, seed := range long.Or([]uint64{0, 1, 2}, []uint64{1}) {
 		w := newTwins(t, seed+100, []int{800, 60, 2000}[seed])
 		w.trip = &roundTrip{}
-		for i := range long.Or(100, 12) / race.Factor {
+		for i := range max(long.Or(100, 12)/race.Factor, 6) {
 			for range w.g.r.IntN(60) {
 				w.apply()
 			}

@@ -146,7 +146,11 @@ deploy)
   fi
   ;;
 race-unit)
+  # The detector needs each concurrent path, and gains little from more inputs to the same path. So all tests run, but the
+  # randomized and exhaustive ones in their short form. The unit suite runs their full form, on the disk.
   require_race_detector
+  use_memory_tmpdir
+  export LARDER_TEST_SIZE=${LARDER_TEST_SIZE:-short}
   packages=$(concurrent_packages)
   go_test -race -timeout 90m $packages
   ;;

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// All reports whether every test runs, in full length: make test-all sets LARDER_TEST_ALL=1.
+// All reports whether every test runs: make test-all sets LARDER_TEST_ALL=1.
 func All() bool { return os.Getenv("LARDER_TEST_ALL") == "1" }
 
 // Test is the first step of a test that only make test-all runs. The reason completes the sentence "It …".
@@ -17,9 +17,10 @@ func Test(t testing.TB, reason string) {
 	}
 }
 
-// Or returns full for make test-all, and short for make test.
+// Or returns full for make test-all, and short for make test. It also returns short with LARDER_TEST_SIZE=short, which
+// make test-all sets when it repeats the unit tests under the race detector.
 func Or[T any](full, short T) T {
-	if All() {
+	if All() && os.Getenv("LARDER_TEST_SIZE") != "short" {
 		return full
 	}
 	return short

@@ -34,8 +34,8 @@ func (*invalidateCmd) Help() string {
 	return `A template starts with a literal prefix. {name} is the value of a column, and {{ and }} are literal braces.
 All keys with that prefix are deleted at the first start, and whenever changes may have been missed.
 
-Together with CACHE.FETCH and CACHE.FILL, no outdated value stays in the cache. For availability, run a second
-follower with the same options: it takes over the slot when the first one fails.
+Together with CACHE.FETCH and CACHE.FILL, no outdated value stays in the cache; the manual lists the exceptions.
+For availability, run a second process with the same options: it takes over the slot when the first one fails.
 
 Exit codes: 0 stopped by a signal; 2 an option or a setting of PostgreSQL is wrong, and the message says how to
 fix it. Other errors are retried. A later problem with one table only degrades its rules, which the log reports.`

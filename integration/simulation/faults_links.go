@@ -68,7 +68,7 @@ func degradeOneNodesLinks(c *Cluster, s history.Step, rng *rand.Rand) (string, f
 	defer f.apply(c, victim.index, c.others(victim))()
 	time.Sleep(reactionBound)
 	healthy := slices.DeleteFunc(slices.Clone(c.Members), func(n *Node) bool { return n == victim })
-	if err := errors.Join(checkLatency(healthy), healthy[0].awaitRest()); err != nil {
+	if err := errors.Join(checkLatency(healthy), healthy[0].awaitStableLeaders()); err != nil {
 		c.fail(fmt.Errorf("%s: %w", description, err))
 	}
 	return description, noUndo

@@ -91,9 +91,9 @@ func (c *Cluster) checkOneSlowDisk(victim *Node, slow *slowness) error {
 	var slowClients error
 	var probes sync.WaitGroup
 	probes.Go(func() { slowClients = checkLatency(c.Members) })
-	restless := witness.awaitRest()
+	unstableLeaders := witness.awaitStableLeaders()
 	probes.Wait()
-	return errors.Join(slowClients, restless)
+	return errors.Join(slowClients, unstableLeaders)
 }
 
 // degradeAllDisks slows down or stalls all disks for a long time. No server may exit, and leadership must stabilize
@@ -106,7 +106,7 @@ func degradeAllDisks(c *Cluster, _ history.Step, rng *rand.Rand) (string, func()
 	defer slow.apply(c.Members, hang)()
 	time.Sleep(reactionBound)
 	if delay != hang {
-		if err := c.Members[0].awaitRest(); err != nil {
+		if err := c.Members[0].awaitStableLeaders(); err != nil {
 			c.fail(fmt.Errorf("%s: %w", description, err))
 		}
 	}
@@ -153,8 +153,8 @@ func (n *Node) medianWrite(key string, duration time.Duration) (median time.Dura
 	return times[len(times)/2], lastErr
 }
 
-// awaitRest returns an error unless the node soon sees a progressWindow in which all groups keep their leaders.
-func (n *Node) awaitRest() error {
+// awaitStableLeaders returns an error unless the node soon sees a progressWindow in which all groups keep their leaders.
+func (n *Node) awaitStableLeaders() error {
 	var seen [][]uint64
 	for range maxRestWindows + 1 {
 		terms, err := n.terms()

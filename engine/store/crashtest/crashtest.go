@@ -40,8 +40,12 @@ func Watch[S any](disk *vfs.MemFS, state func() S) (vfs.FS, *Crashes[S]) {
 	return errorfs.Wrap(LockedLinks{disk, &c.mu.Mutex}, errorfs.InjectorFunc(c.recordCrashes)), c
 }
 
-// All returns the recorded crashes.
-func (c *Crashes[S]) All() []Crash[S] { return c.mu.all }
+// All returns the crashes recorded so far.
+func (c *Crashes[S]) All() []Crash[S] {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.all
+}
 
 func (c *Crashes[S]) recordCrashes(op errorfs.Op) error {
 	if op.Kind.ReadOrWrite() != errorfs.OpIsWrite {

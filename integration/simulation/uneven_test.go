@@ -119,6 +119,9 @@ func TestLeaderRespectsLimitOfCrowdedFollower(t *testing.T) {
 				if got := r.fill("new:", limit/8, shard); got != limit/8 {
 					r.t.Errorf("shard %d has accepted %d of %d bytes", shard, got, limit/8)
 				}
+				// A ceiling counts the feed as it was up to two seconds ago. At this rate and limit, the feed grows by more than
+				// the room for keys in that time, so only a key that follows a pause is certain to stay.
+				r.fill("last:", bulkKeys.valueBytes, shard)
 				r.expectBytes(shard, bulkKeys.valueBytes)
 			}
 		})

@@ -51,13 +51,19 @@ func open(t *testing.T, s *server, view string, width int64) *tab {
 	ctx, leave := chromedp.NewContext(all)
 	b := &tab{t, ctx}
 	var mu sync.Mutex
-	var complaints []string
+	var complaints, failedRequests []string
 	if err := chromedp.Listen(ctx, func(event any) {
 		said := ""
 		switch e := event.(type) {
-		case *log.EventEntryAdded: // what the server refuses is no complaint of the browser's
+		case *log.EventEntryAdded:
+			if e.Entry.Source == log.EntrySourceNetwork { // some tests expect errors from the server
+				mu.Lock()
+				defer mu.Unlock()
+				failedRequests = append(failedRequests, e.Entry.Text+" "+e.Entry.URL)
+				return
+			}
 			// A test may focus a field before the frame in which the browser would apply autofocus.
-			if e.Entry.Source != log.EntrySourceNetwork && !strings.HasPrefix(e.Entry.Text, "Autofocus processing was blocked") {
+			if !strings.HasPrefix(e.Entry.Text, "Autofocus processing was blocked") {
 				said = fmt.Sprintf("%s: %s %s", e.Entry.Source, e.Entry.Text, e.Entry.URL)
 			}
 		case *runtime.EventExceptionThrown:
@@ -81,6 +87,9 @@ func open(t *testing.T, s *server, view string, width int64) *tab {
 		end()
 		mu.Lock()
 		defer mu.Unlock()
+		if t.Failed() {
+			t.Logf("failed requests: %q", failedRequests)
+		}
 		for _, said := range complaints {
 			t.Errorf("the browser says: %s", said)
 		}

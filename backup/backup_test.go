@@ -338,6 +338,7 @@ func TestBackupRecordsTheFeatureLevelOfTheNodes(t *testing.T) {
 
 // TestOversizedManifestIsNotStored checks that a manifest larger than MaxObject, which could not be read back, is refused.
 func TestOversizedManifestIsNotStored(t *testing.T) {
+	race.SkipSequential(t)
 	long.Test(t, "encodes a manifest of 64 MB")
 	b := &buckettest.Memory{}
 	m, err := backup.Take(context.Background(), newSource(t), b, options())

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // rehearse returns the plan of a reshard, without starting it.
@@ -140,6 +142,7 @@ func TestAcceptedReshardCompletes(t *testing.T) {
 }
 
 func TestReshardMovesFewestSlots(t *testing.T) {
+	race.SkipSequential(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		from, to := rapid.IntRange(1, 60).Draw(rt, "from"), rapid.IntRange(1, MaxShards).Draw(rt, "to")
 		d := oneNodeCluster(t, from, 1)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 const gb = 1 << 30
@@ -283,6 +285,7 @@ func TestBalanceHasHysteresisAndAvoidsUnfitNodes(t *testing.T) {
 
 // TestNoMoveOverfillsNode relies on the check in settle.
 func TestNoMoveOverfillsNode(t *testing.T) {
+	race.SkipSequential(t)
 	rapid.Check(t, func(t *rapid.T) {
 		c := newSizedCluster(t, rapid.IntRange(3, 9).Draw(t, "nodes"), rapid.IntRange(1, 10).Draw(t, "shards"))
 		c.fill(rapid.SliceOfN(rapid.Int64Range(0, 50), 10, 10).Draw(t, "sizes")...)

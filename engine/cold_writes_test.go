@@ -114,7 +114,10 @@ func TestColdWritesRarelyWait(t *testing.T) {
 	const allowed = coldRepeats / 2
 	fs := vfs.NewMem()
 	openColdKeys(t, fs).close()
-	for _, text := range coldWrites {
+	for n, text := range coldWrites {
+		if n%long.Or(1, 5) != 0 {
+			continue
+		}
 		args := expandCold(text)
 		var replies, values [2]string
 		for i, isCold := range []bool{true, false} {

@@ -251,16 +251,22 @@ func readDamaged(t *testing.T, s *nodes.Server, name string, keys int) {
 	t.Helper()
 	conn := connect(t, s)
 	reported := 0
+	written := func(i int) (key, value string) {
+		if i == keys {
+			return "last", "written"
+		}
+		return filledKey(i)
+	}
 	for i := range keys + 1 {
-		key, value := "last", "written"
-		if i < keys {
-			key, value = filledKey(i)
-		}
+		key, _ := written(i)
 		conn.enqueue("GET", key)
-		if err := conn.flush(); err != nil {
-			wantExitNamingFile(t, s, name)
-			return
-		}
+	}
+	if err := conn.flush(); err != nil {
+		wantExitNamingFile(t, s, name)
+		return
+	}
+	for i := range keys + 1 {
+		key, value := written(i)
 		reply, err := conn.readReply()
 		switch {
 		case err != nil:

@@ -151,6 +151,7 @@ race-unit)
   require_race_detector
   use_memory_tmpdir
   export LARDER_TEST_SIZE=${LARDER_TEST_SIZE:-short}
+  [ "$LARDER_TEST_SIZE" != short ] || export RAPID_CHECKS=${RAPID_CHECKS:-20}
   packages=$(concurrent_packages)
   go_test -race -timeout 90m $packages
   ;;

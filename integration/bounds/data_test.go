@@ -82,7 +82,10 @@ func fill(key string, size int) iter.Seq[[]string] {
 	}
 	return func(yield func([]string) bool) {
 		do := func(command ...string) { yield(command) } // the callers never stop early
-		touchAll := func(args func(int) []string, command string) { batches(0, size/2000, args, command, key)(yield) }
+		// touchAll writes to each piece of 16 KiB about eight times, given the number of pieces that one item changes.
+		touchAll := func(piecesPerItem int, args func(int) []string, command string) {
+			batches(0, size/2000/piecesPerItem, args, command, key)(yield)
+		}
 		switch key {
 		case "string":
 			for i := range size >> 19 {
@@ -106,19 +109,19 @@ func fill(key string, size int) iter.Seq[[]string] {
 			do("JSON.SET", key, "$", `{"n":1,"s":"text","b":true,"rows":[`+rows+`0]}`)
 		case "bloom":
 			do("BF.RESERVE", key, "0.001", itoa(size/2))
-			touchAll(item, "BF.MADD")
+			touchAll(10, item, "BF.MADD")
 		case "cuckoo":
 			do("CF.RESERVE", key, itoa(size*5/8))
 			batches(0, size/2000, item, "CF.INSERT", key, "ITEMS")(yield)
 		case "cms":
 			do("CMS.INITBYDIM", key, itoa(size/16), "4")
-			touchAll(func(i int) []string { return []string{itoa(i), "1"} }, "CMS.INCRBY")
+			touchAll(4, func(i int) []string { return []string{itoa(i), "1"} }, "CMS.INCRBY")
 		case "topk":
 			do("TOPK.RESERVE", key, "50", itoa(size/32), "4", "0.9")
-			touchAll(item, "TOPK.ADD")
+			touchAll(4, item, "TOPK.ADD")
 		case "tdigest":
 			do("TDIGEST.CREATE", key, "COMPRESSION", itoa(min(size/100, maxCompression)))
-			touchAll(item, "TDIGEST.ADD")
+			touchAll(1, item, "TDIGEST.ADD")
 		}
 	}
 }

@@ -166,3 +166,14 @@ func shorten(s string) string {
 	}
 	return strconv.Quote(s)
 }
+
+// infoNumber returns a numeric field of INFO.
+func infoNumber(t *testing.T, conn *respConn, field string) int {
+	_, rest, _ := strings.Cut(conn.do(t, "INFO", "everything"), "\n"+field+":")
+	text, _, _ := strings.Cut(rest, "\r\n")
+	n, err := strconv.Atoi(text)
+	if err != nil {
+		t.Fatalf("INFO %s: %v", field, err)
+	}
+	return n
+}

@@ -282,6 +282,11 @@ func readDamaged(t *testing.T, s *nodes.Server, name string, keys int) {
 		}
 	}
 	t.Logf("%d keys were correct, and %d returned errors", keys+1-reported, reported)
+	if reported > 0 {
+		if reads := infoNumber(t, conn, "cold_reads"); reads > 10*keys {
+			t.Errorf("a pipeline of %d keys caused %d reads from the disk, want at most ten for each", keys, reads)
+		}
+	}
 }
 
 // A server whose last log record is torn starts without that record. An idle log confirms its last record within a second, after which it

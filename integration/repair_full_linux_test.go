@@ -5,8 +5,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -18,17 +16,6 @@ import (
 
 // releaseWithoutPatches is 0.5.0, which sends only whole stores.
 const releaseWithoutPatches = "2e226dab"
-
-// infoNumber returns a numeric field of INFO.
-func infoNumber(t *testing.T, conn *respConn, field string) int {
-	_, rest, _ := strings.Cut(conn.do(t, "INFO", "everything"), "\n"+field+":")
-	text, _, _ := strings.Cut(rest, "\r\n")
-	n, err := strconv.Atoi(text)
-	if err != nil {
-		t.Fatalf("INFO %s: %v", field, err)
-	}
-	return n
-}
 
 // startFullCache starts three nodes whose disks have no room for a second store, and writes until they evict. The first
 // leads.

@@ -45,6 +45,9 @@ type coldState struct {
 	waiting *atomic.Int32 // counts the sessions that still wait for the same fetch; nil until it starts
 	timedID uint64        // the last wait for which cold-read-timeout has been started
 	refused bool          // a wait has timed out, so the remaining reads of cold keys are refused at once
+	// withoutLookAhead is the number of further waits during which the session does not look ahead. Unreadable keys stay cold,
+	// so each command of a pipeline would otherwise fetch all the later ones again.
+	withoutLookAhead int
 }
 
 // awaitCold blocks the session until the cold keys or tree nodes of a read are loaded. It returns false, without
@@ -98,6 +101,10 @@ func (s *session) failTooCold(r *request) step {
 // stops at a server command, which may change the database or the parsing of later input.
 func (s *session) lookAhead() {
 	if s.waits.kind != forColdKeys {
+		return
+	}
+	if s.cold.withoutLookAhead > 0 {
+		s.cold.withoutLookAhead--
 		return
 	}
 	own, _ := s.waits.state.(*loopShard)
@@ -170,7 +177,17 @@ func (ls *loopShard) startFetch(keys *keyspace.ColdSet, waits []wait, bulk bool)
 		}
 	}
 	o := keyspace.FetchOptions{Bulk: bulk, Abandoned: func() bool { return waiting.Load() == 0 }}
-	ls.shard.Engine.Keys().StartFetchWith(keys, o, func(error) { ls.loop.transport.Post(func() { endAll(waits) }) })
+	fetched := keys.Len()
+	ls.shard.Engine.Keys().StartFetchWith(keys, o, func(err error) {
+		ls.loop.transport.Post(func() {
+			for _, w := range waits {
+				if err != nil && !w.ended() {
+					w.session.cold.withoutLookAhead = max(w.session.cold.withoutLookAhead, fetched)
+				}
+				w.end()
+			}
+		})
+	})
 }
 
 // abandonFetch withdraws the session from the fetch that it waits for, if any.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -79,6 +80,9 @@ func TestPipelinesDoNotAllocate(t *testing.T) {
 		maxAllocs      float64
 	}{{"SET k v", "+OK\r\n", 50}, {"GET k", servertest.Bulk("v"), 5}} {
 		request, replies := []byte(strings.Repeat(servertest.Line(test.command), commands)), make([]byte, commands*len(test.reply))
+		if race.Enabled { // every attempt can then last long enough to include the server's periodic work
+			test.maxAllocs += commands / 10
+		}
 		minAllocs := math.Inf(1) // the counts include background work, of which a busy machine adds more
 		for attempt := 0; attempt < 300 && minAllocs > test.maxAllocs; attempt++ {
 			minAllocs = min(minAllocs, testing.AllocsPerRun(1, func() {

@@ -397,7 +397,7 @@ func TestReplicatedCacheStaysFull(t *testing.T) {
 	nodes := startThree(t, "shards 3", fmt.Sprint("maxdisk ", maxdisk), "maxmemory-policy allkeys-lru", "appendfsync everysec")
 	w := newClusterWriter(t, nodes)
 	minLive, largest := int64(maxdisk), int64(0)
-	for i := range 3 * maxdisk / size {
+	for i := range long.Or(3*maxdisk, maxdisk*5/4) / size {
 		w.set(fmt.Sprint("k:", i), size)
 		if i > maxdisk/size && i%100 == 0 {
 			minLive = min(minLive, nodes[0].host.Node.Memory().Total*size)

@@ -20,7 +20,7 @@ func TestFollowersCheckpointUnderLoad(t *testing.T) {
 	for _, ts := range nodes {
 		clients = append(clients, ts.dial())
 	}
-	for batch := range 800 {
+	for batch := range long.Or(800, 200) {
 		args := []string{"MSET"}
 		for i := range 500 {
 			args = append(args, fmt.Sprintf("{%d}%d", batch, i), strings.Repeat("v", 150))

@@ -130,7 +130,11 @@ func TestTroubleOfOneShardDisturbsNoOtherClients(t *testing.T) {
 		})
 	}
 	for _, ts := range list {
-		ts.onLoop(func() { ts.host.Forwarding.Patience = servertest.Timeout })
+		// The test holds writes on the former leader until all nodes know the new one, which can outlast the default timeouts.
+		ts.onLoop(func() {
+			f := ts.host.Forwarding
+			f.Patience, f.Drain, f.Leaderless = servertest.Timeout, servertest.Timeout, servertest.Timeout
+		})
 		servertest.Eventually(t, "the new shard has three voters", func() bool { sh := ts.host.Node.Shard(troubled); return sh != nil && voters(sh) == 3 })
 	}
 	lead(leader, healthy)

@@ -22,7 +22,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// tab is the console in a window of its own. It fails the test if the browser has a complaint, such as something that the policy forbids.
+// tab is the console in its own browser window. Browser errors, such as violations of the content security policy, fail the test.
 type tab struct {
 	t   *testing.T
 	ctx context.Context
@@ -46,14 +46,14 @@ func open(t *testing.T, s *server, view string, width int64) *tab {
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.DisableGPU,
 		chromedp.UserDataDir(t.TempDir()), chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
-		chromedp.WSURLReadTimeout(patience))
+		chromedp.WSURLReadTimeout(waitTimeout))
 	all, end := chromedp.NewExecAllocator(context.WithoutCancel(t.Context()), options...)
-	ctx, leave := chromedp.NewContext(all)
+	ctx, closeTab := chromedp.NewContext(all)
 	b := &tab{t, ctx}
 	var mu sync.Mutex
-	var complaints, failedRequests []string
+	var browserErrors, failedRequests []string
 	if err := chromedp.Listen(ctx, func(event any) {
-		said := ""
+		message := ""
 		switch e := event.(type) {
 		case *log.EventEntryAdded:
 			if e.Entry.Source == log.EntrySourceNetwork { // some tests expect errors from the server
@@ -64,17 +64,17 @@ func open(t *testing.T, s *server, view string, width int64) *tab {
 			}
 			// A test may focus a field before the frame in which the browser would apply autofocus.
 			if !strings.HasPrefix(e.Entry.Text, "Autofocus processing was blocked") {
-				said = fmt.Sprintf("%s: %s %s", e.Entry.Source, e.Entry.Text, e.Entry.URL)
+				message = fmt.Sprintf("%s: %s %s", e.Entry.Source, e.Entry.Text, e.Entry.URL)
 			}
 		case *runtime.EventExceptionThrown:
-			said = fmt.Sprintf("%s %v", e.ExceptionDetails.Text, e.ExceptionDetails.Exception)
+			message = fmt.Sprintf("%s %v", e.ExceptionDetails.Text, e.ExceptionDetails.Exception)
 		case *runtime.EventConsoleAPICalled:
-			said = fmt.Sprintf("console.%s: %v", e.Type, e.Args)
+			message = fmt.Sprintf("console.%s: %v", e.Type, e.Args)
 		}
-		if said != "" {
+		if message != "" {
 			mu.Lock()
 			defer mu.Unlock()
-			complaints = append(complaints, said)
+			browserErrors = append(browserErrors, message)
 		}
 	}); err != nil {
 		t.Fatal(err)
@@ -83,26 +83,26 @@ func open(t *testing.T, s *server, view string, width int64) *tab {
 		if t.Failed() {
 			b.picture("failed")
 		}
-		leave()
+		closeTab()
 		end()
 		mu.Lock()
 		defer mu.Unlock()
 		if t.Failed() {
 			t.Logf("failed requests: %q", failedRequests)
 		}
-		for _, said := range complaints {
-			t.Errorf("the browser says: %s", said)
+		for _, message := range browserErrors {
+			t.Errorf("browser error: %s", message)
 		}
 	})
 	b.do(chromedp.EmulateViewport(width, 800), chromedp.Navigate("http://127.0.0.1:"+s.admin+"/#"+view))
 	return b
 }
 
-// act does something in a tab, within a time.
+// act runs an action in the tab, with a timeout.
 func act[T any](b *tab, action chromedp.Action[T]) T {
 	b.t.Helper()
-	ctx, enough := context.WithTimeout(b.ctx, patience)
-	defer enough()
+	ctx, cancel := context.WithTimeout(b.ctx, waitTimeout)
+	defer cancel()
 	value, err := chromedp.Run(ctx, action)
 	if err != nil {
 		b.t.Fatal(err)
@@ -115,13 +115,13 @@ func (b *tab) do(actions ...chromedp.Action[chromedp.Void]) {
 	act(b, chromedp.Steps(actions...))
 }
 
-// ask returns what a JavaScript expression is, or what it promises.
+// ask returns the value of a JavaScript expression. It awaits a promise.
 func ask[T any](b *tab, expression string) T {
 	b.t.Helper()
 	return act(b, chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise))
 }
 
-// js runs JavaScript for what it does.
+// js runs a JavaScript statement.
 func (b *tab) js(statement string) {
 	b.t.Helper()
 	act(b, chromedp.Evaluate[chromedp.Void](statement))
@@ -130,14 +130,14 @@ func (b *tab) js(statement string) {
 // until waits for an expression to be true.
 func (b *tab) until(expression string) {
 	b.t.Helper()
-	for end := time.Now().Add(patience); !ask[bool](b, "!!("+expression+")"); time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); !ask[bool](b, "!!("+expression+")"); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
-			b.t.Fatalf("%s is not so; the page says:\n%s", expression, ask[string](b, "document.body.innerText"))
+			b.t.Fatalf("%s is still false; page text:\n%s", expression, ask[string](b, "document.body.innerText"))
 		}
 	}
 }
 
-// sees waits for a text on the page. Blanks that do not break are like others.
+// sees waits for a text on the page. Non-breaking spaces match ordinary ones.
 func (b *tab) sees(text string) {
 	b.t.Helper()
 	b.until(`document.body.innerText.replace(/[\u00a0\u202f]/g, " ").includes(` + quoted(text) + `)`)
@@ -146,42 +146,41 @@ func (b *tab) sees(text string) {
 func quoted(text string) string {
 	b, err := json.Marshal(text)
 	if err != nil {
-		panic(err) // no string has this
+		panic(err) // every string can be encoded
 	}
 	return string(b)
 }
 
-// find has the browser find an element and do something with it. The page may draw it anew meanwhile, and then chromedp would wait for the old
-// one for ever.
+// find runs an action on an element, with retries. If the page replaces the element, chromedp keeps waiting for the old one.
 func (b *tab) find(action chromedp.Action[chromedp.Void]) {
 	b.t.Helper()
-	for end := time.Now().Add(patience); ; {
-		ctx, enough := context.WithTimeout(b.ctx, patience/12)
+	for end := time.Now().Add(waitTimeout); ; {
+		ctx, cancel := context.WithTimeout(b.ctx, waitTimeout/12)
 		_, err := chromedp.Run(ctx, action)
-		enough()
+		cancel()
 		if err == nil {
 			return
 		}
 		if time.Now().After(end) {
-			b.t.Fatalf("%v; the page says:\n%s", err, ask[string](b, "document.body.innerText"))
+			b.t.Fatalf("%v; page text:\n%s", err, ask[string](b, "document.body.innerText"))
 		}
 	}
 }
 
-// press clicks on the button, link or box that is called so.
+// press clicks the button, link or checkbox with the given name.
 func (b *tab) press(name string) {
 	b.t.Helper()
-	const called = "[normalize-space(translate(., '\u00a0\u202f', '  '))=%[1]s]" // blanks that do not break are like others
+	const called = "[normalize-space(translate(., '\u00a0\u202f', '  '))=%[1]s]" // non-breaking spaces match ordinary ones
 	b.find(chromedp.Click(fmt.Sprintf("//button"+called+" | //a"+called+" | //label"+called+"/input", quoted(name)), chromedp.NodeVisible))
 }
 
-// click clicks on the first element that a selector of CSS finds.
+// click clicks the first element that matches a CSS selector.
 func (b *tab) click(selector string) {
 	b.t.Helper()
 	b.find(chromedp.Click(chromedp.CSS(selector), chromedp.NodeVisible))
 }
 
-// fill types into the field whose label begins so, in place of what is there.
+// fill replaces the text of the field whose label has the given prefix.
 func (b *tab) fill(label, text string) {
 	b.t.Helper()
 	field := fmt.Sprintf(`//label[starts-with(normalize-space(), %s)]//*[self::input or self::textarea]`, quoted(label))
@@ -190,7 +189,7 @@ func (b *tab) fill(label, text string) {
 	b.do(chromedp.KeyEvent(kb.Backspace), chromedp.KeyEvent(text))
 }
 
-// walk presses a key until an expression is true of what has the focus.
+// walk presses a key until an expression is true for the focused element e.
 func (b *tab) walk(key, expression string) {
 	b.t.Helper()
 	for range 200 {
@@ -213,14 +212,14 @@ func (b *tab) dark(on bool) {
 	})
 }
 
-// picture stores what is to be seen in the folder of LARDER_PICTURES, if there is one.
+// picture saves a screenshot in the directory LARDER_PICTURES, if that is set.
 func (b *tab) picture(name string) {
-	folder := os.Getenv("LARDER_PICTURES")
-	if folder == "" {
+	dir := os.Getenv("LARDER_PICTURES")
+	if dir == "" {
 		return
 	}
 	image := act(b, chromedp.FullScreenshot(100))
-	if err := os.WriteFile(filepath.Join(folder, strings.ReplaceAll(b.t.Name()+"-"+name, "/", "-")+".png"), image, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, strings.ReplaceAll(b.t.Name()+"-"+name, "/", "-")+".png"), image, 0o600); err != nil {
 		b.t.Error(err)
 	}
 }

@@ -28,7 +28,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// manifests are what a release consists of.
+// manifests holds the objects of a Helm release.
 type manifests struct {
 	nodes     appsv1.StatefulSet
 	followers appsv1.Deployment
@@ -113,7 +113,7 @@ func render(t *testing.T, values string) (m manifests) {
 	return m
 }
 
-// within says whether all labels of a selector are there.
+// within reports whether the labels match the selector.
 func within(selector, labels map[string]string) bool {
 	for k, v := range selector {
 		if labels[k] != v {
@@ -150,11 +150,11 @@ func TestChart(t *testing.T) {
 		t.Errorf("the cluster's secret is %q", secret)
 	}
 	if limit := pods.Spec.Containers[0].Resources.Limits.Memory(); limit.IsZero() {
-		t.Error("without a memory limit, maxmemory goes by the machine's memory")
+		t.Error("without a memory limit, maxmemory is derived from the machine's memory")
 	}
 }
 
-// TestChartResources: the memory limit that pods have by default is not mixed with resources that are given.
+// TestChartResources checks that the default memory limit is not merged into the user's resources.
 func TestChartResources(t *testing.T) {
 	for values, want := range map[string]string{
 		"":                                       " 2Gi",
@@ -329,7 +329,6 @@ func TestChartWithAllValues(t *testing.T) {
 	}
 }
 
-// variable is where an environment variable of a container comes from; nil: from no Secret.
 func TestChartMountsTheClientCertificate(t *testing.T) {
 	m := render(t, "tls: {existingSecret: public, clientSecret: private, cluster: true}")
 	spec := m.nodes.Spec.Template.Spec
@@ -344,6 +343,7 @@ func TestChartMountsTheClientCertificate(t *testing.T) {
 	}
 }
 
+// variable returns the Secret key from which an environment variable is read, or nil.
 func variable(c corev1.Container, name string) *corev1.SecretKeySelector {
 	for _, v := range c.Env {
 		if v.Name == name && v.ValueFrom != nil {
@@ -353,7 +353,6 @@ func variable(c corev1.Container, name string) *corev1.SecretKeySelector {
 	return nil
 }
 
-// TestChartRefusesUnknownValues: a value with a typing error would do nothing.
 func TestChartInvalidationFollowers(t *testing.T) {
 	if name := render(t, "").followers.Name; name != "" {
 		t.Errorf("the default values give the Deployment %s, want none", name)
@@ -378,6 +377,7 @@ invalidate: {existingSecret: postgres, db: 2, delete: ["users=user:{{{id}}}", "p
 	}
 }
 
+// TestChartRefusesUnknownValues checks the schema, without which a misspelled value would be ignored.
 func TestChartRefusesUnknownValues(t *testing.T) {
 	chart, err := loader.Load("../chart")
 	if err != nil {
@@ -390,12 +390,12 @@ func TestChartRefusesUnknownValues(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := chartutil.ToRenderValues(chart, given, chartutil.ReleaseOptions{Name: "larder", Namespace: "caches"}, nil); err == nil {
-			t.Errorf("%s is taken", values)
+			t.Errorf("%s is accepted, want an error", values)
 		}
 	}
 }
 
-// TestPodServes starts what a pod would, on other ports: it becomes ready, and knows its secrets.
+// TestPodServes runs a pod's command on other ports, and checks that the server becomes ready and uses its secrets.
 func TestPodServes(t *testing.T) {
 	m := render(t, "{replicas: 1, auth: {existingSecret: passwords}}")
 	c := m.nodes.Spec.Template.Spec.Containers[0]
@@ -435,7 +435,7 @@ func TestPodServes(t *testing.T) {
 		}
 	}()
 	ready := "http://127.0.0.1:" + port["metrics"] + c.ReadinessProbe.HTTPGet.Path
-	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
 		r, err := http.Get(ready)
 		if err == nil {
 			_ = r.Body.Close()

@@ -37,7 +37,8 @@ func largeStatus() map[string]any {
 		"standby":  []object{{"shard": 1, "source": id(7), "moment": time.Now().Add(-time.Minute).UnixMilli()}}}
 }
 
-// TestLargeClusterIsShownInPortions: troubles come first, the rest can be found, and the overview counts what it cannot list.
+// TestLargeClusterIsShownInPortions checks that problems are listed first, that the other rows can be found, and that the overview counts
+// the problems that it omits.
 func TestLargeClusterIsShownInPortions(t *testing.T) {
 	status, err := json.Marshal(largeStatus())
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestComposePublishesNothingWithoutAPassword: Compose itself refuses to start if a variable is not set that is written with :? behind its name.
+// TestComposePublishesNothingWithoutAPassword checks that passwords use the syntax ${NAME:?}, with which Compose requires the variable.
 func TestComposePublishesNothingWithoutAPassword(t *testing.T) {
 	text, err := os.ReadFile("../compose.yml")
 	if err != nil {

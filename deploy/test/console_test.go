@@ -25,7 +25,7 @@ func sessions(n int) [][]string {
 	return commands
 }
 
-// TestSessionsAreDeletedByTheirPattern: the count comes first, has to be typed, and only what fits goes.
+// TestSessionsAreDeletedByTheirPattern checks that the user must type the number of matches, and that only matching keys are deleted.
 func TestSessionsAreDeletedByTheirPattern(t *testing.T) {
 	s := start(t)
 	s.do(sessions(12345)...)
@@ -38,19 +38,19 @@ func TestSessionsAreDeletedByTheirPattern(t *testing.T) {
 	b.press("Switch them on")
 	b.fill("Type 12345 to delete them", "1234")
 	if ask[bool](b, `[...document.querySelectorAll(".sweep button")].some(b => b.textContent.startsWith("Delete") && !b.disabled)`) {
-		t.Error("another number will do")
+		t.Error("a wrong count enables the Delete button")
 	}
 	b.do(chromedp.KeyEvent("5"))
 	b.press("Delete 12 345 keys")
 	b.sees("12 345 keys deleted.")
 	if got := s.do([]string{"DBSIZE"}); got != ":3\r\n" {
-		t.Errorf("then there are %q keys", got)
+		t.Errorf("DBSIZE = %q, want 3", got)
 	}
 	b.sees("No matching keys.")
 	b.picture("done")
 }
 
-// TestTheSlowestCommandIsOnTop compares the first line of the table with the server's log, which nothing is added to any more.
+// TestTheSlowestCommandIsOnTop compares the table's first row with the slow log, after logging has been disabled.
 func TestTheSlowestCommandIsOnTop(t *testing.T) {
 	s := start(t, "--slowlog-log-slower-than", "0")
 	s.do([]string{"SET", "a", "1"}, []string{"EVAL", "local n = 0 for i = 1, 3000000 do n = n + i end return n", "0"}, []string{"GET", "a"},
@@ -77,12 +77,12 @@ func TestTheOverviewWarnsOfSlowCommands(t *testing.T) {
 	b = open(t, s, "overview", 1200)
 	b.sees("DEBUG was slow 2 times in the last 10 min: it took up to ")
 	if ask[bool](b, `document.querySelector(".alarms").textContent.includes("SET")`) {
-		t.Error("a quick command is there, too")
+		t.Error("the warning names a fast command")
 	}
 	b.picture("warned")
 }
 
-// TestSlowCommandsAreAddedUp compares the sums with the server's log, which nothing is added to any more.
+// TestSlowCommandsAreAddedUp compares the sums with the slow log, after logging has been disabled.
 func TestSlowCommandsAreAddedUp(t *testing.T) {
 	s := start(t, "--slowlog-log-slower-than", "0")
 	slow := []string{"EVAL", "local n = 0 for i = 1, 3000000 do n = n + i end return n", "0"}
@@ -101,8 +101,7 @@ func TestSlowCommandsAreAddedUp(t *testing.T) {
 	}
 }
 
-// TestHotKeysAreCountedOnceAskedFor: with the default settings none are, and the page has a button for it. Then a key is read all the time,
-// until the page lists it.
+// TestHotKeysAreCountedOnceAskedFor enables the counting of hot keys from the page, and reads a key until the page lists it.
 func TestHotKeysAreCountedOnceAskedFor(t *testing.T) {
 	s := start(t)
 	b := open(t, s, "commands", 1200)
@@ -112,7 +111,7 @@ func TestHotKeysAreCountedOnceAskedFor(t *testing.T) {
 	b.sees("Hot keys are counted until the nodes restart.")
 	reads := slices.Repeat([][]string{{"GET", "price:1"}}, 1000)
 	const listed = `!!document.querySelector("[aria-label='Hot keys']")?.textContent.includes("price:1")`
-	for end := time.Now().Add(patience); !ask[bool](b, listed); {
+	for end := time.Now().Add(waitTimeout); !ask[bool](b, listed); {
 		if time.Now().After(end) {
 			t.Fatal(ask[string](b, "document.body.innerText"))
 		}
@@ -121,7 +120,7 @@ func TestHotKeysAreCountedOnceAskedFor(t *testing.T) {
 	b.picture("listed")
 }
 
-// TestMemoryByPrefix: a small database is measured whole, and of a larger one the page says that it has measured a sample.
+// TestMemoryByPrefix checks that a small database is measured completely, and that a larger one's result is labeled as a sample.
 func TestMemoryByPrefix(t *testing.T) {
 	s := start(t)
 	long := strings.Repeat("x", 5000)
@@ -172,7 +171,7 @@ func TestMemoryByPrefixCountsLargeKeys(t *testing.T) {
 	b.picture("large")
 }
 
-// TestClientsAreSortedAndTheirNamesAreText: the list has each client's fields, a click on a head sorts it, and a name with markup is only shown.
+// TestClientsAreSortedAndTheirNamesAreText checks the clients' fields, sorting by a column, and the escaping of markup in names.
 func TestClientsAreSortedAndTheirNamesAreText(t *testing.T) {
 	s := start(t)
 	markup := `<img/src=x/onerror="document.title='broken'">`
@@ -212,7 +211,7 @@ func TestClientsAreSortedAndTheirNamesAreText(t *testing.T) {
 	}
 }
 
-// TestValuesAreEditedWithoutDamage: what looks like markup is text, and bytes that are none stay as they are.
+// TestValuesAreEditedWithoutDamage checks that the editor shows markup as text, and preserves invalid UTF-8.
 func TestValuesAreEditedWithoutDamage(t *testing.T) {
 	markup := `say "hi", <script>document.title = "broken"</script> <img src=x onerror="document.title='broken'"> \n 'ü'`
 	for name, value := range map[string]string{
@@ -237,7 +236,7 @@ func TestValuesAreEditedWithoutDamage(t *testing.T) {
 				t.Errorf("%q has become %q", value, got)
 			}
 			if got := s.do([]string{"TTL", key}); got == ":-1\r\n" {
-				t.Error("its time to live is lost")
+				t.Error("the edit removed the TTL")
 			}
 			if title := ask[string](b, "document.title"); title != "Keys · Larder" {
 				t.Errorf("the title is %q", title)
@@ -247,7 +246,7 @@ func TestValuesAreEditedWithoutDamage(t *testing.T) {
 	}
 }
 
-// TestElementsAreChanged goes through the types whose elements can be changed one by one.
+// TestElementsAreChanged edits single elements of each collection type.
 func TestElementsAreChanged(t *testing.T) {
 	s := start(t)
 	s.do([]string{"HSET", "k:hash", "field", "old"}, []string{"HPEXPIRE", "k:hash", "9999999", "FIELDS", "1", "field"},
@@ -286,7 +285,7 @@ func TestElementsAreChanged(t *testing.T) {
 	b.press("Yes")
 	b.sees("The list was changed by another client")
 	if got := s.do([]string{"LLEN", "k:list"}); got != ":5\r\n" {
-		t.Errorf("another element is gone: there are %q", got)
+		t.Errorf("LLEN = %q after the refused deletion, want 5", got)
 	}
 	visit("k:zset")
 	b.until(`document.querySelector(".members td")?.textContent === "1.5"`)
@@ -319,7 +318,7 @@ func TestElementsAreChanged(t *testing.T) {
 	}
 }
 
-// TestUsersKeepTheirRights: the form neither leaves somebody without a password unasked, nor loses rules that it cannot show.
+// TestUsersKeepTheirRights checks that the form neither locks a user out, nor drops rules that it cannot display.
 func TestUsersKeepTheirRights(t *testing.T) {
 	s := start(t)
 	s.do([]string{"ACL", "SETUSER", "accent", "on", ">x", "~à:*", "+get"}, []string{"ACL", "SETUSER", "binary", "on", ">x", "~\xff*", "+get"})
@@ -420,7 +419,7 @@ func TestCommandLineShowsWhatRedisCliShows(t *testing.T) {
 	}
 }
 
-// TestLoginAndRestart: a password is asked for, and a server that was away is there again without a hand.
+// TestLoginAndRestart checks the login form, and that the console reconnects automatically after a restart.
 func TestLoginAndRestart(t *testing.T) {
 	s := start(t, "--user", "default on >secret ~* &* +@all", "--user", "reader on >open ~app:* +@read -@dangerous")
 	b := open(t, s, "keys", 1200)
@@ -461,7 +460,7 @@ func TestLoginAndRestart(t *testing.T) {
 	b.sees("This database is empty.")
 }
 
-// TestViewsFit looks at every view in a wide window, a phone's and in the dark: nothing is cut off, and the page never has to be moved sideways.
+// TestViewsFit checks that no view scrolls horizontally, in a wide window or on a phone. It also renders each view in dark mode.
 func TestViewsFit(t *testing.T) {
 	s := start(t, "--slowlog-log-slower-than", "0", "--backup-to", t.TempDir())
 	s.do(sessions(500)...)
@@ -500,7 +499,7 @@ func TestViewsFit(t *testing.T) {
 	}
 }
 
-// TestEscapesLeadBack has the page's own functions write bytes and read them again.
+// TestEscapesLeadBack checks that random bytes survive a round trip through the console's escaping and quoting.
 func TestEscapesLeadBack(t *testing.T) {
 	b := open(t, start(t), "overview", 1200)
 	b.sees("Commands per second")
@@ -522,7 +521,7 @@ func TestEscapesLeadBack(t *testing.T) {
 	}
 }
 
-// TestTheHourIsDrawn gives the page an hour of figures, with a gap, since a server that has just started has none.
+// TestTheHourIsDrawn injects an hour of metrics with a gap, because a new server has no history.
 func TestTheHourIsDrawn(t *testing.T) {
 	b := open(t, start(t), "locks", 1200)
 	b.sees("No locks are held.")
@@ -542,7 +541,7 @@ func TestTheHourIsDrawn(t *testing.T) {
 	b.until(`[...document.querySelectorAll(".chart canvas")].every(c => c.getContext("2d").getImageData(0, 0, c.width, c.height).data.some(v => v))`)
 	got := ask[string](b, `document.querySelector(".chart [role=img]").ariaLabel`)
 	if !strings.HasPrefix(got, "Commands per second: now ") || strings.Contains(got, "–") {
-		t.Errorf("who does not see the chart hears %q", got)
+		t.Errorf("the chart's ARIA label is %q, want its name and current value", got)
 	}
 	b.picture("wide")
 	b.dark(true)
@@ -598,7 +597,7 @@ func TestKeysOfAllNodes(t *testing.T) {
 	checkSearchAcrossNodes(b, first, second)
 }
 
-// TestKeysAtAFollower: a node that does not lead the only shard shows the keys of the one that does.
+// TestKeysAtAFollower checks that a follower's console lists the leader's keys.
 func TestKeysAtAFollower(t *testing.T) {
 	common := []string{"--cluster-enabled", "yes", "--cluster-secret", "of-the-test"}
 	first := start(t, append(common, "--shards", "1", "--cluster-port", freePort(t))...)
@@ -608,7 +607,7 @@ func TestKeysAtAFollower(t *testing.T) {
 	b.until(`document.querySelector("[role=treeitem]")?.textContent === "greeting"`)
 }
 
-// TestDocumentsAreShownAndChanged: a JSON document has lines and indents, and what is no JSON is refused in the server's words.
+// TestDocumentsAreShownAndChanged checks that a JSON document is indented, and that invalid JSON shows the server's error.
 func TestDocumentsAreShownAndChanged(t *testing.T) {
 	s := start(t)
 	s.do([]string{"JSON.SET", "doc", "$", `{"name":"Ada","langs":["en"]}`})

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// TestTheShellMakesWayForTheServer: a Compose file may start the server by sh -c. The image's shell hands its process over to the last command, so that
-// the server gets the signal to stop, but not with a newline behind the text. The entrypoint leaves that out.
+// TestTheShellMakesWayForTheServer checks that a server started by sh -c replaces the shell, and so receives signals. A trailing newline
+// prevents that in the image's shell, so the entrypoint removes it.
 func TestTheShellMakesWayForTheServer(t *testing.T) {
 	bin := t.TempDir()
 	if err := os.WriteFile(filepath.Join(bin, "sh"), []byte("#!/bin/sh\nprintf '%s|' \"$@\"\n"), 0o755); err != nil {
@@ -34,8 +34,8 @@ func TestTheShellMakesWayForTheServer(t *testing.T) {
 	}
 }
 
-// TestImageServesAsRedisDoes does by hand what the Dockerfile says, with the command of a Compose file for Redis and a folder that Docker has made as
-// root.
+// TestImageServesAsRedisDoes performs the Dockerfile's steps without Docker. It uses the command of a Compose file for Redis, and a data
+// directory that root owns.
 func TestImageServesAsRedisDoes(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("a container's first process is root's")
@@ -89,7 +89,7 @@ func TestImageServesAsRedisDoes(t *testing.T) {
 	}()
 	client := func(args ...string) string {
 		cli := exec.Command(filepath.Join(root, "redis-cli"), append([]string{"-p", port, "--no-auth-warning"}, args...)...)
-		out, _ := cli.CombinedOutput() // what it says is judged
+		out, _ := cli.CombinedOutput() // callers check the output
 		return string(out)
 	}
 	eventually(t, "the server answers its own redis-cli", func() bool { return client("-a", "a secret", "ping") == "PONG\n" })

@@ -71,7 +71,7 @@ func (r *release) check(err error) {
 
 // try runs a shell script, and returns its output. After a failure, that includes the standard error.
 func (r *release) try(script string) (string, error) {
-	cmd := exec.Command("timeout", fmt.Sprint(3*patience.Seconds()), "bash", "-euo", "pipefail", "-c", script)
+	cmd := exec.Command("timeout", fmt.Sprint(3*waitTimeout.Seconds()), "bash", "-euo", "pipefail", "-c", script)
 	var stderr strings.Builder
 	cmd.Dir, cmd.Env, cmd.Stderr = r.dir, r.env, &stderr
 	out, err := cmd.Output()
@@ -172,8 +172,8 @@ func (r *release) detachVolume(pod string) (attach func()) {
 func (r *release) await(n int) {
 	r.t.Helper()
 	r.sh(fmt.Sprintf(`kubectl rollout status statefulset larder
-		kubectl wait statefulset larder --for 'jsonpath={.status.replicas}=%d' --timeout %s`, n, patience))
-	r.until(fmt.Sprintf("kubectl exec larder-0 -c larder -- /larder cluster wait --settled --voters %d --timeout %s", min(n, 3), patience))
+		kubectl wait statefulset larder --for 'jsonpath={.status.replicas}=%d' --timeout %s`, n, waitTimeout))
+	r.until(fmt.Sprintf("kubectl exec larder-0 -c larder -- /larder cluster wait --settled --voters %d --timeout %s", min(n, 3), waitTimeout))
 	eventually(r.t, fmt.Sprintf("the cluster has %d nodes, and a replication factor of 3", n), func() bool {
 		var status struct {
 			Replicas int `json:"replication_factor"`

@@ -18,11 +18,11 @@ import (
 	"time"
 )
 
-// program is Larder: LARDER_PROGRAM, or one that is built from this folder's repository.
+// program is the server's binary: LARDER_PROGRAM, or a build of this checkout.
 var program = os.Getenv("LARDER_PROGRAM")
 
-// patience is the timeout of every wait. No test asserts on how long a step took.
-const patience = 2 * time.Minute
+// waitTimeout is the timeout of every wait. No test asserts on how long a step took.
+const waitTimeout = 2 * time.Minute
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
@@ -46,21 +46,21 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// given are the ports that freePort has returned.
-var given = map[int]bool{}
+// usedPorts are the ports that freePort has returned.
+var usedPorts = map[int]bool{}
 
-// freePort finds a port that nobody listens on, another one each time. Connections that go out are given higher ones, so that none takes it while
+// freePort returns a different unused port on each call. It lies below the ephemeral ports, so no outgoing connection takes it while
 // its server is down. Every other thousand is left to the default admin ports, port + 1000.
 func freePort(t *testing.T) string {
 	t.Helper()
 	for range 100 {
 		port := 10_000 + 2000*rand.IntN(10) + rand.IntN(1000)
-		if given[port] {
+		if usedPorts[port] {
 			continue
 		}
-		given[port] = true
+		usedPorts[port] = true
 		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port)); err == nil {
-			_ = l.Close() // it was only to see
+			_ = l.Close()
 			return strconv.Itoa(port)
 		}
 	}
@@ -68,17 +68,17 @@ func freePort(t *testing.T) string {
 	return ""
 }
 
-// eventually waits until something is so.
-func eventually(t *testing.T, what string, so func() bool) {
+// eventually polls until condition returns true.
+func eventually(t *testing.T, description string, condition func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !so(); time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); !condition(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
+			t.Fatalf("timed out waiting until %s", description)
 		}
 	}
 }
 
-// say sends commands and returns what is answered until the server closes.
+// say sends inline commands, and returns their raw replies.
 func say(t *testing.T, port, commands string) string {
 	t.Helper()
 	c, err := net.Dial("tcp", "127.0.0.1:"+port)

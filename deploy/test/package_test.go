@@ -36,7 +36,7 @@ func TestDebianPackage(t *testing.T) {
 		t.Skip("it installs a package on this machine: only with CI=true")
 	}
 	if _, err := exec.LookPath("dpkg-deb"); err != nil {
-		t.Skip("this is no Debian")
+		t.Skip("the test needs Debian")
 	}
 	for _, path := range []string{installedConf, installedData} {
 		if _, err := os.Stat(path); err == nil {
@@ -73,12 +73,12 @@ func TestDebianPackage(t *testing.T) {
 
 	asRoot(t, "dpkg", "--remove", "larder")
 	if _, err := os.Stat("/usr/bin/larder"); err == nil {
-		t.Error("the program is there still")
+		t.Error("the binary was not removed")
 	}
 	asRoot(t, "test", "-f", installedConf)
 	asRoot(t, "dpkg", "--purge", "larder")
 	if _, err := os.Stat(installedConf); err == nil {
-		t.Error("the configuration is there still")
+		t.Error("the configuration was not purged")
 	}
 	asRoot(t, "test", "-d", installedData+"/log")
 }
@@ -157,7 +157,7 @@ func startInstalled(t *testing.T, port string) (stop func()) {
 			}
 		}
 	}
-	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
 		c, err := net.Dial("tcp", "127.0.0.1:"+port)
 		if err == nil {
 			_ = c.Close()

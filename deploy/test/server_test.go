@@ -37,7 +37,7 @@ func (s *server) start() {
 	if err := s.process.Start(); err != nil {
 		s.t.Fatal(err)
 	}
-	end := time.Now().Add(patience)
+	end := time.Now().Add(waitTimeout)
 	for _, port := range []string{s.admin, s.port} {
 		for {
 			c, err := net.Dial("tcp", "127.0.0.1:"+port)
@@ -58,7 +58,7 @@ func (s *server) stop() {
 	_ = s.process.Wait()
 }
 
-// do sends commands, and returns all that is answered as it stands on the wire.
+// do sends commands, and returns their raw replies.
 func (s *server) do(commands ...[]string) string {
 	s.t.Helper()
 	c, err := net.Dial("tcp", "127.0.0.1:"+s.port)
@@ -91,13 +91,13 @@ func (s *server) connect(commands ...[]string) {
 		if _, err := io.WriteString(c, wire(args)); err != nil {
 			s.t.Fatal(err)
 		}
-		if said, err := in.ReadString('\n'); err != nil || said[0] == '-' {
-			s.t.Fatalf("%q: %q, %v", args, said, err)
+		if reply, err := in.ReadString('\n'); err != nil || reply[0] == '-' {
+			s.t.Fatalf("%q: %q, %v", args, reply, err)
 		}
 	}
 }
 
-// wire is a command as clients send it.
+// wire encodes a command in RESP.
 func wire(args []string) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "*%d\r\n", len(args))
@@ -107,7 +107,7 @@ func wire(args []string) string {
 	return text.String()
 }
 
-// value is what GET answers.
+// value returns the value of a string key.
 func (s *server) value(key string) string {
 	s.t.Helper()
 	_, value, _ := strings.Cut(s.do([]string{"GET", key}), "\r\n")

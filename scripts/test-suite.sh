@@ -12,6 +12,10 @@ set -euo pipefail
 
 module=github.com/larder-db/larder
 
+if [ -z "${LARDER_IOREDIS:-}" ] && [ -d bin/node ]; then
+  export LARDER_IOREDIS=$PWD/bin/node
+fi
+
 # run prints a command and runs it.
 run() {
   echo "$*"
@@ -23,12 +27,7 @@ go_test() { run "$GO" test -vet=off "$@"; }
 
 # integration_test runs tests that start servers. Go's test cache does not notice a changed server binary, so it is bypassed.
 # Failed tests leave the goroutine dumps of their servers in bin/_artifacts.
-integration_test() {
-  if [ -z "${LARDER_IOREDIS:-}" ] && [ -d bin/node ]; then
-    export LARDER_IOREDIS=$PWD/bin/node
-  fi
-  go_test -tags lockorder -count=1 -artifacts -outputdir "$PWD/bin" "$@"
-}
+integration_test() { go_test -tags lockorder -count=1 -artifacts -outputdir "$PWD/bin" "$@"; }
 
 # unit_packages lists all packages except the integration tests and the root package, whose tests are part of the lint.
 # The order is reversed so that the slow packages under server start early.

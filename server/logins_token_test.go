@@ -313,6 +313,7 @@ func TestGoRedisLogsInWithoutPasswords(t *testing.T) {
 // TestNodeRedisLogsInWithoutPasswords checks that node-redis logs in with a client certificate or a JWT, and keeps working after the
 // first token expires.
 func TestNodeRedisLogsInWithoutPasswords(t *testing.T) {
+	long.Test(t, "runs Node.js")
 	modules := filepath.Join(os.Getenv("LARDER_IOREDIS"), "node_modules")
 	if _, err := os.Stat(filepath.Join(modules, "redis")); err != nil {
 		t.Skip("LARDER_IOREDIS does not name a directory with node-redis")

@@ -46,13 +46,14 @@ var ErrCheckpointing = errors.New("a checkpoint is in progress")
 var ErrInterrupted = errors.New("the checkpoint was interrupted")
 
 // BeginCheckpoint starts a new dirty epoch and returns a checkpoint of all changes made so far. It must be called
-// between log entries, and takes microseconds. It returns ErrCheckpointing if another checkpoint is in progress.
+// between log entries, and takes microseconds unless it waits for Reload. It returns ErrCheckpointing if another
+// checkpoint is in progress.
 func (ks *Keyspace) BeginCheckpoint() (*Checkpoint, error) {
+	ks.mu.Lock()
+	defer ks.mu.Unlock()
 	if !ks.checkpointing.CompareAndSwap(false, true) {
 		return nil, ErrCheckpointing
 	}
-	ks.mu.Lock()
-	defer ks.mu.Unlock()
 	ks.checkpointProgress.begin(ks.front.Stats().DirtyKeys)
 	c := &Checkpoint{ks: ks, walk: ks.front.BeginCheckpoint(), state: ks.captureStateLocked(), droppedSpaces: ks.mu.droppedSpaces, trimBound: ks.due.progress().trim}
 	c.stored, c.earliestDeadline = ks.measureStoredLocked(), math.MaxInt64

@@ -393,12 +393,12 @@ const checkReserve = 64 << 20
 // resetState calls before, rebuilds the state from the store, and calls after, all under the exclusive lock. It fails
 // without changes if a checkpoint or a view is in progress, or if before fails.
 func (ks *Keyspace) resetState(before, after func() error) error {
+	ks.mu.Lock()
+	defer ks.mu.Unlock()
 	if !ks.checkpointing.CompareAndSwap(false, true) {
 		return ErrCheckpointing
 	}
-	defer ks.checkpointing.Store(false)
-	ks.mu.Lock()
-	defer ks.mu.Unlock()
+	defer ks.checkpointing.Store(false) // before the unlock, for which BeginCheckpoint may be waiting
 	if ks.front.Walked() {
 		return ErrViewed
 	}

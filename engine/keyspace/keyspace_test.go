@@ -251,6 +251,33 @@ func reload(h *testKeyspace) {
 	}
 }
 
+// A checkpoint that fails makes the server refuse writes, so it must wait for a reload instead.
+func TestCheckpointWaitsForReload(t *testing.T) {
+	h := open(t, vfs.NewMem())
+	defer h.close()
+	for range 100 { // the scheduler decides whether the two calls overlap
+		calling, begun := make(chan struct{}), make(chan error, 1)
+		err := h.Reload(func() error {
+			go func() {
+				close(calling)
+				c, err := h.BeginCheckpoint()
+				if err == nil {
+					c.Cancel()
+				}
+				begun <- err
+			}()
+			<-calling
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := <-begun; err != nil {
+			t.Fatalf("BeginCheckpoint during Reload returned %v, want nil", err)
+		}
+	}
+}
+
 func TestReloadIsRefusedDuringCheckpoint(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()

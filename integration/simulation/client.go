@@ -188,11 +188,16 @@ func (c *Cluster) terms() ([]uint64, error) { return c.Members[0].terms() }
 func (n *Node) terms() (terms []uint64, err error) {
 	status, err := n.status()
 	for _, g := range status.Groups {
-		if g.Term > 0 || g.Voters > 1 || len(g.Slots) > 0 || g.Group == cluster.MetaGroup {
+		if g.Term > 0 || !isNewShard(g) {
 			terms = append(terms, g.Term)
 		}
 	}
 	return terms, err
+}
+
+// isNewShard reports whether a group is an empty shard in which only its first replica votes.
+func isNewShard(g cluster.GroupReport) bool {
+	return g.Group != cluster.MetaGroup && g.Voters <= 1 && len(g.Slots) == 0
 }
 
 // dump returns the DUMP payloads of the matching keys that have no TTL.

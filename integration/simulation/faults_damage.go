@@ -32,6 +32,11 @@ func damageOneNode(name string) clusterFault {
 		if c.damaged == nil {
 			return skipped + " " + name + ": other damage is not repaired yet", noUndo
 		}
+		if c.reshards { // a node that has lost the only log of a shard refuses to start
+			if status, _ := c.adminNode(s).status(); slices.ContainsFunc(status.Groups, isNewShard) {
+				return skipped + " " + name + ": a new shard has only one voter", noUndo
+			}
+		}
 		description, undo, _ := d.Damage(machine{c.damaged}, rng) // no method of machine fails
 		return description, func() {
 			_ = undo()

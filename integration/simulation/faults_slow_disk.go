@@ -69,6 +69,8 @@ const (
 	maxRestWindows = 3
 	// normalLatency is above the delays of healthy machines, and below those of degradeOneDisk.
 	normalLatency = 180 * time.Millisecond
+	// throttledLatency is above the delays of a full node on the slowest healthy disk, which throttles its writes.
+	throttledLatency = time.Second
 )
 
 // degradeOneDisk slows down or stalls one disk for a long time, and checks that the cluster gets around it.
@@ -118,14 +120,22 @@ func (n *Node) makeKeysCold() {
 	_, _ = n.Command("DEBUG", "RELOAD") // it may be rejected
 }
 
-// checkLatency returns an error unless the median write through each node takes less than normalLatency.
+// maxHealthyLatency returns a bound for the median write of the cluster without faults.
+func (c *Cluster) maxHealthyLatency() time.Duration {
+	if c.hasNodeLimit && c.latency.maxSync == slices.Max(maxSyncTimes) {
+		return throttledLatency
+	}
+	return normalLatency
+}
+
+// checkLatency returns an error unless the median write through each node takes less than maxHealthyLatency.
 func checkLatency(through []*Node) error {
 	errs := make([]error, len(through))
 	var clients sync.WaitGroup
 	for i, n := range through {
 		clients.Go(func() {
 			for _, key := range []string{"{a}absent", "{b}absent"} { // in both halves of the slots
-				if median, err := n.medianWrite(key, progressWindow/2); median >= normalLatency {
+				if median, err := n.medianWrite(key, progressWindow/2); median >= n.cluster.maxHealthyLatency() {
 					errs[i] = fmt.Errorf("after %v, the median write of %s through %s takes %v; last error: %v", reactionBound, key, n.name(), median, err)
 				}
 			}

@@ -54,7 +54,9 @@ func (r *region) wantLockLasts() {
 	r.mustDo("CACHE.LOCK", "lock", "owner", "12000")
 	time.Sleep(11900 * time.Millisecond)
 	r.expect("1", "EXISTS", "lock")
-	time.Sleep(time.Second)
+	// A clock that is ahead loses 0.6 s of these 12. If leadership moves, it also loses the time that the new leader took to
+	// apply the entry and to tick its clock.
+	time.Sleep(1500 * time.Millisecond)
 	r.expect("0", "EXISTS", "lock")
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
+	"github.com/larder-db/larder/cluster/internal/adminauth"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -109,7 +110,7 @@ func Admin(o AdminOptions) (http.Handler, error) {
 	if o.Debug != nil {
 		mux.Handle(debugPrefix, o.Debug)
 	}
-	return a.guard(mux), nil
+	return adminauth.Guard(&a.Access, isSensitivePath, mux), nil
 }
 
 // admin implements the operations of the admin API.

@@ -12,6 +12,8 @@ import (
 	"net/url"
 	"strings"
 	"sync/atomic"
+
+	"github.com/larder-db/larder/cluster/internal/adminauth"
 )
 
 // AdminClient is a client of the admin API. If it has no Token, User or Password and a node on the same machine demands
@@ -25,7 +27,17 @@ type AdminClient struct {
 	User, Password string
 	HTTP           *http.Client // defaults to http.DefaultClient
 
-	local atomic.Pointer[localToken] // cached content of the TokenFile
+	local atomic.Pointer[adminauth.LocalToken] // cached content of the TokenFile
+}
+
+// LocalAdminClient returns a client for the admin API of the server that runs on the data directory dir. It returns nil
+// if the directory has no readable TokenFile.
+func LocalAdminClient(dir string) *AdminClient {
+	t := adminauth.TokenIn(dir)
+	if t == nil {
+		return nil
+	}
+	return &AdminClient{Address: t.Address, Token: t.Token}
 }
 
 // Call sends a request with body encoded as JSON, and decodes the response into out. Either may be nil. If the API
@@ -49,6 +61,16 @@ func (c *AdminClient) Call(ctx context.Context, method, path string, body, out a
 	return nil
 }
 
+// Get sends a GET request and returns the body of a successful response, which the caller must close. It is for routes that
+// do not return JSON.
+func (c *AdminClient) Get(ctx context.Context, path string) (io.ReadCloser, error) {
+	response, err := c.send(ctx, http.MethodGet, path, nil)
+	if err != nil {
+		return nil, err
+	}
+	return response.Body, nil
+}
+
 // send sends a request, retrying once with the local token if the node points to a TokenFile. It returns only
 // successful responses, whose body the caller closes.
 func (c *AdminClient) send(ctx context.Context, method, path string, body any) (*http.Response, error) {
@@ -64,8 +86,8 @@ func (c *AdminClient) send(ctx context.Context, method, path string, body any) (
 	if err != nil {
 		return nil, err
 	}
-	if file := answer.Header.Get(tokenFileHeader); file != "" && !c.Secure && c.Token == "" && c.User == "" && c.Password == "" {
-		if t := loadToken(file, c.Address); t != nil && (shown == nil || *t != *shown) { // a restart changes the token
+	if file := answer.Header.Get(adminauth.TokenFileHeader); file != "" && !c.Secure && c.Token == "" && c.User == "" && c.Password == "" {
+		if t := adminauth.LoadToken(file, c.Address); t != nil && (shown == nil || *t != *shown) { // a restart changes the token
 			_ = answer.Body.Close() // discard the refusal
 			c.local.Store(t)
 			if answer, err = c.sendOnce(ctx, method, path, text, t); err != nil {
@@ -85,13 +107,13 @@ func (c *AdminClient) send(ctx context.Context, method, path string, body any) (
 }
 
 // sendOnce sends a single HTTP request. If local is not nil, it supplies the address and the token.
-func (c *AdminClient) sendOnce(ctx context.Context, method, path string, body []byte, local *localToken) (*http.Response, error) {
+func (c *AdminClient) sendOnce(ctx context.Context, method, path string, body []byte, local *adminauth.LocalToken) (*http.Response, error) {
 	scheme, address := "http://", c.Address
 	if c.Secure {
 		scheme = "https://"
 	}
 	if local != nil {
-		address = local.address
+		address = local.Address
 	}
 	r, err := http.NewRequestWithContext(ctx, method, scheme+address+path, bytes.NewReader(body))
 	if err != nil {
@@ -105,7 +127,7 @@ func (c *AdminClient) sendOnce(ctx context.Context, method, path string, body []
 	case c.Token != "":
 		r.Header.Set("Authorization", "Bearer "+c.Token)
 	case local != nil:
-		r.Header.Set("Authorization", "Bearer "+local.token)
+		r.Header.Set("Authorization", "Bearer "+local.Token)
 	}
 	client := c.HTTP
 	if client == nil {

@@ -48,7 +48,7 @@
 //
 // The admin API for operators:
 //
-//	admin*.go                 its routes, its access control and its client
+//	admin*.go                 its routes and its client; internal/adminauth has its access control
 //	report*.go, progress.go   the status report, and estimates of progress
 //	outlook*.go, links.go     the sentences of the status: problems, bad links, and the effect of another failure
 //

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -146,12 +145,6 @@ func (forwardedSnapshot) WhenOver(func()) (stop func()) { return func() {} }
 
 // Close implements Snapshot.
 func (p forwardedSnapshot) Close() error { return p.body.Close() }
-
-// exposesAllData reports whether an admin API path returns a shard's data, or the users with their password hashes.
-// Such requests need more than the permission to view the cluster.
-func exposesAllData(path string) bool {
-	return path == "/v1/document" || strings.HasSuffix(path, "/snapshot") || strings.HasSuffix(path, "/log")
-}
 
 type snapshotPath struct {
 	Shard uint32 `path:"shard"`

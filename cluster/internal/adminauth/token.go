@@ -1,4 +1,4 @@
-package cluster
+package adminauth
 
 import (
 	"errors"
@@ -51,35 +51,35 @@ func WriteTokenFile(dir, address, token string) (*TokenFile, error) {
 // Remove deletes the file.
 func (f *TokenFile) Remove() error { return os.Remove(f.path) }
 
-// localToken is the content of a TokenFile.
-type localToken struct{ address, token string }
+// LocalToken is the content of a TokenFile.
+type LocalToken struct{ Address, Token string }
 
-// loadToken reads the token file at path, which the API at the address called has pointed to. It returns nil if the
+// LoadToken reads the token file at path, which the API at the address called has pointed to. It returns nil if the
 // file cannot be read or belongs to another API.
-func loadToken(path, called string) *localToken {
+func LoadToken(path, called string) *LocalToken {
 	t := readToken(path)
 	if t == nil {
 		return nil
 	}
-	address, ok := sameListener(t.address, called)
+	address, ok := sameListener(t.Address, called)
 	if !ok {
 		return nil
 	}
-	return &localToken{address, t.token}
+	return &LocalToken{address, t.Token}
 }
 
-// LocalAdminClient returns a client for the admin API of the server that runs on the data directory dir. It returns nil
-// if the directory has no readable TokenFile.
-func LocalAdminClient(dir string) *AdminClient {
+// TokenIn returns the token of the server that runs on a data directory, with an address to dial. It returns nil if the
+// directory has no readable TokenFile.
+func TokenIn(dir string) *LocalToken {
 	t := readToken(filepath.Join(dir, TokenFileName))
-	if t == nil {
-		return nil
+	if t != nil {
+		t.Address = dialAddress(t.Address)
 	}
-	return &AdminClient{Address: dialAddress(t.address), Token: t.token}
+	return t
 }
 
 // readToken returns the content of the token file at path, or nil if it cannot be read.
-func readToken(path string) *localToken {
+func readToken(path string) *LocalToken {
 	if info, err := os.Stat(path); filepath.Base(path) != TokenFileName || err != nil || !info.Mode().IsRegular() {
 		return nil
 	}
@@ -93,7 +93,7 @@ func readToken(path string) *localToken {
 	if err != nil || len(words) != 3 || words[0] != tokenFileMagic {
 		return nil
 	}
-	return &localToken{words[1], words[2]}
+	return &LocalToken{words[1], words[2]}
 }
 
 // sameListener reports whether called refers to this machine and to the port of the listen address listens. If so, it

@@ -9,12 +9,13 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/rdb"
+	"github.com/larder-db/larder/internal/unicode15"
 )
 
 const (
 	errFeedStream = "ERR the key is the stream of a feed, which can only be read, acknowledged and trimmed; FEED.DROP deletes it"
 	errFeedSwap   = "ERR a database with a feed cannot be swapped; run FEED.DROP first"
-	errFeedFull   = "FEEDFULL the feed %q has reached its %s with unacknowledged records; retry when its consumers have caught up"
+	errFeedFull   = "FEEDFULL the feed %s has reached its %s with unacknowledged records; retry when its consumers have caught up"
 )
 
 // runWithFeeds is Run for a shard with feeds. It refuses the writes that a feed does not allow, and appends the records
@@ -116,7 +117,7 @@ func keyFeedRefusal(tx *keyspace.Tx, db int, key []byte, guardStreams bool) stri
 	if tx.Level() < levelAtomicRefusals { // scripts can read the text
 		limit = "MAXLEN"
 	}
-	errMsg := fmt.Sprintf(errFeedFull, name, limit)
+	errMsg := fmt.Sprintf(errFeedFull, unicode15.Quote(name), limit)
 	if atomic {
 		tx.Admission().Refusal = errMsg
 	}

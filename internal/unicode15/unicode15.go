@@ -5,8 +5,10 @@ package unicode15
 import (
 	"slices"
 	"sort"
+	"strconv"
 	"sync"
 	"unicode"
+	"unicode/utf8"
 )
 
 // Set is a set of runes: the sorted bounds of its half-open ranges.
@@ -39,6 +41,22 @@ func ToLower(r rune) rune {
 
 // ToUpper maps r to upper case.
 func ToUpper(r rune) rune { return upper.apply(r) }
+
+// Quote is strconv.Quote, which escapes the runes that its version of Unicode lacks.
+func Quote(s string) string {
+	out := []byte{'"'}
+	for s != "" {
+		r, size := utf8.DecodeRuneInString(s)
+		if size > 1 && printable.Contains(r) {
+			out = append(out, s[:size]...)
+		} else {
+			quoted := strconv.QuoteToASCII(s[:size])
+			out = append(out, quoted[1:len(quoted)-1]...)
+		}
+		s = s[size:]
+	}
+	return string(append(out, '"'))
+}
 
 // foldPairs returns all pairs of different runes that are equal under simple case folding, sorted by the first.
 var foldPairs = sync.OnceValue(func() (pairs [][2]rune) {

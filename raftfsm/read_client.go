@@ -20,7 +20,8 @@ const (
 	readTickInterval = 40 * time.Millisecond
 	// readerIdleTimeout is how long a follower keeps doing so after its last read.
 	readerIdleTimeout = 5 * time.Second
-	// The delay between attempts to open a link doubles from minRedialDelay to maxRedialDelay.
+	// The delay between attempts to open a link doubles from minRedialDelay to maxRedialDelay. Each is shortened at
+	// random by up to half, because the links of all shards to a node fail together.
 	minRedialDelay, maxRedialDelay = 50 * time.Millisecond, 2 * time.Second
 )
 
@@ -175,7 +176,7 @@ func (c *readClient) startFollowing(leader *observedLeader) (stop func()) {
 				}
 			}
 			select {
-			case <-time.After(delay):
+			case <-time.After(delay - time.Duration(c.group.opts.Random()%uint64(delay/2))):
 			case <-ctx.Done():
 			}
 		}

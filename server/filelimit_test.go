@@ -17,9 +17,9 @@ func TestFileDescriptorBudget(t *testing.T) {
 	}{
 		{"alone", fileUsage{limit: 1024, tables: 48, stores: 2}, 868},
 		{"all clients are connected", fileUsage{limit: 1024, tables: 48, stores: 2, sockets: 869}, -1},
-		{"one of three nodes", fileUsage{limit: 1024, tables: 48, stores: 2, peers: 2}, 852},
+		{"one of three nodes", fileUsage{limit: 1024, tables: 48, stores: 2, peers: 2}, 848},
 		{"many event loops", fileUsage{limit: 1024, loops: 64, tables: 48, stores: 2}, 682},
-		{"many shards", fileUsage{limit: 1024, tables: 48, stores: 33, peers: 2}, 170},
+		{"many shards", fileUsage{limit: 1024, tables: 48, stores: 33, peers: 2}, 104},
 	} {
 		if got := c.use.available(); got != c.room {
 			t.Errorf("%s: room for %d, want %d", c.what, got, c.room)

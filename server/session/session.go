@@ -124,7 +124,7 @@ func (s *session) reset() {
 	s.unsubscribeAll()
 	s.untrack()
 	s.endMonitor()
-	s.db, s.resp3, s.readOnly = 0, false, false
+	s.db, s.resp3, s.readOnly, s.needsNewProof = 0, false, false, true
 	s.client.Name, s.fieldsets = "", nil
 	s.client.replyOff, s.client.silent, s.client.skipNext = false, false, false
 	s.client.NoEvict, s.client.NoTouch, s.client.ImportSource, s.client.Debugs = false, false, false, false

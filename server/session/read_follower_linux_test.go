@@ -1,0 +1,117 @@
+package session
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/server/servertest"
+)
+
+// followerFixture is a follower with one session, which reads linearizably, and a client of its leader.
+type followerFixture struct {
+	follower       *testServer
+	reader, writer *servertest.Client
+}
+
+// startFollower starts two nodes. They share a cluster port on different addresses, because they have no client ports through which
+// they could find each other.
+func startFollower(t *testing.T) followerFixture {
+	port := servertest.FreePort(t)
+	common := fmt.Sprintf("port %d\ncluster-port %d\nadmin-port -1\ncluster-secret s\ncluster-enabled yes\nshards 1\nio-threads 1\n"+
+		"leader-balancing no\nfollower-leases yes\nlinearizable-replica-reads yes", port, servertest.FreePort(t))
+	leader := start(t, common, "bind 127.0.0.1")
+	follower := start(t, common, "bind 127.0.0.2", "cluster-announce-ip 127.0.0.2", "cluster-expect 2", fmt.Sprint("cluster-join 127.0.0.1:", port))
+	f := followerFixture{follower, follower.dial(), leader.dial()}
+	f.writer.Must("SET k v", "+OK\r\n")
+	f.reader.Do("GET", "k") // creates the session
+	return f
+}
+
+// whileAdmitted calls test on the follower's loop, right after a lease has admitted the request GET k.
+func (f followerFixture) whileAdmitted(t *testing.T, test func(s *session, r *request, ls *loopShard)) {
+	t.Helper()
+	onLoop(f.follower, func(s *session) { s.readOnly = true })
+	servertest.Eventually(t, "the follower admits a read", func() (admitted bool) {
+		if f.reader.Do("GET", "k") != servertest.Bulk("v") {
+			return false
+		}
+		onLoop(f.follower, func(s *session) {
+			defer s.loop.endRead()
+			ls := s.loop.shardState(s.host.Node.Local()[0])
+			r := &request{call: call{caller: s.caller(), session: s, entry: s.host.Table.Find([]byte("GET")), silent: true}, args: servertest.Args("GET", "k"), onFollower: true}
+			s.arrivedAt, s.needsNewProof = ls.shard.Group.Uptime(), false
+			ls.evidence = reads.Evidence{FollowerLeaseAt: s.arrivedAt} // a busy machine may keep a real lease from being granted
+			s.loop.endRead()
+			if admitted = s.admitRead(r, ls) == proceed; admitted {
+				test(s, r, ls)
+			}
+		})
+		return admitted
+	})
+}
+
+func TestFollowerReadsSeeTheAdmittedState(t *testing.T) {
+	t.Parallel()
+	f := startFollower(t)
+
+	// An entry that is applied in between could make the reply depend on other keys.
+	t.Run("the admission holds the read lock", func(t *testing.T) {
+		f.whileAdmitted(t, func(s *session, _ *request, ls *loopShard) {
+			if s.loop.reading != ls {
+				t.Error("entries can be applied between the admission and the read")
+			}
+		})
+	})
+
+	t.Run("a worker needs an admission for all keys", func(t *testing.T) {
+		f.whileAdmitted(t, func(s *session, r *request, ls *loopShard) {
+			s.loop.beginRead(ls) // the follower stores the entry, but cannot apply it
+			f.writer.Send(servertest.Line("SET other v"))
+			for end := time.Now().Add(servertest.Timeout); time.Now().Before(end); time.Sleep(time.Millisecond) {
+				if ls.shard.Group.AdmitRead(new(s.arrivedAt), new(ls.evidence), &reads.Keys{All: true}) != reads.Leased {
+					break
+				}
+			}
+			if s.readOnWorker(r, ls) == inFlight {
+				t.Error("the read went to a worker while an entry was not applied")
+			}
+		})
+		f.writer.Want("+OK\r\n")
+	})
+
+	t.Run("a worker's reply is dropped if the state was replaced", func(t *testing.T) {
+		f.whileAdmitted(t, func(s *session, r *request, ls *loopShard) {
+			j := s.newWorkerRead(r, ls, r.entry.Row, r.args, engine.ReadOptions{})
+			if err := s.host.Node.Reload(); err != nil { // resets the state, as a repair does
+				t.Error(err)
+			}
+			j.run()
+			if j.complete(); r.finished || !r.needsLeader {
+				t.Errorf("finished = %v and needsLeader = %v, want false and true", r.finished, r.needsLeader)
+			}
+			s.pendingCommands = nil
+		})
+	})
+
+	// The earlier commands of the pipeline may have made a write, or seen one in another shard, that is newer than the evidence.
+	for name, command := range map[string]func(*session){
+		"SELECT": func(s *session) { Client{s}.Select([]byte("0")) },
+		"RESET":  (*session).reset,
+		"a call": func(s *session) { s.issue(new(request)); s.finished++ },
+		"a wait": func(s *session) { s.req.onFollower = false; s.block(forBatchRoom, nil); s.unblock() },
+	} {
+		t.Run("new evidence after "+name, func(t *testing.T) {
+			f.whileAdmitted(t, func(s *session, r *request, ls *loopShard) {
+				s.arrivedAt -= time.Nanosecond // any new reading of the clock differs
+				arrived := s.arrivedAt
+				command(s)
+				if s.admitRead(r, ls) == proceed && s.arrivedAt == arrived {
+					t.Error("the read was admitted by the evidence for the start of its pipeline")
+				}
+			})
+		})
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -78,6 +79,9 @@ func (m *Member) electFounder(ctx context.Context, v *config.Values) (founds boo
 		case member != "":
 			m.bootstrap.finish()
 			return false, nil
+		case len(met) == 0 && len(m.bootstrap.unanswered) == 0 && hidesPeers(v): // the only address is this node's
+			return false, fmt.Errorf("cluster-expect cannot find the other nodes: it looks for all of them at cluster-port %d, which on their host is this node's. "+
+				"Leave cluster-port unset, or start one node without cluster-join and join the others without cluster-expect", v.Cluster.Port)
 		case len(met) != metCount:
 			metCount = len(met)
 			m.log.Info("discovered nodes for the bootstrap", "nodes", metCount+1, "expected", v.Cluster.Expect)
@@ -104,6 +108,20 @@ func (m *Member) electFounder(ctx context.Context, v *config.Values) (founds boo
 			return false, fmt.Errorf("found only %d of %d expected nodes: %w", metCount+1, v.Cluster.Expect, ctx.Err())
 		}
 	}
+}
+
+// hidesPeers reports whether cluster-port maps all of several addresses in cluster-join to one, although other nodes are expected.
+// Host names do not count, because they may resolve to more nodes later.
+func hidesPeers(v *config.Values) bool {
+	hosts, ports := map[netip.Addr]bool{}, map[uint16]bool{}
+	for _, address := range joinAddresses(v) {
+		a, err := netip.ParseAddrPort(address)
+		if err != nil {
+			return false
+		}
+		hosts[a.Addr()], ports[a.Port()] = true, true
+	}
+	return v.Cluster.Expect > 1 && v.Cluster.Port > 0 && len(hosts) == 1 && len(ports) > 1
 }
 
 // warnOfSlowBootstrap logs why the cluster does not exist yet. found is the number of nodes that have met, including

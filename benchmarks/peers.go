@@ -141,7 +141,7 @@ func (o *peerOptions) workloads() []peerWorkload {
 	return all
 }
 
-// baselineName stands for -peers-baseline in the report.
+// baselineName stands for -peers-baseline and -steady-baseline in the report.
 const baselineName = "baseline"
 
 // contender is one of the servers that are compared.

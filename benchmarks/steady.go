@@ -61,7 +61,7 @@ var steadyWorkloads = []steadyWorkload{
 	{name: "soak", title: "full cache on three nodes, with a failover and a backup", traffic: cacheOf(50, 250, false), evicts: true, run: (*steadySession).soak},
 }
 
-var steadyServers = []string{"larder", "kvrocks", "memcached"}
+var steadyServers = []string{"larder", baselineName, "kvrocks", "memcached"}
 
 // steadyOptions are the flags of the steady benchmark.
 type steadyOptions struct {
@@ -72,6 +72,7 @@ type steadyOptions struct {
 	duration, soak     time.Duration
 	ttl, idleTimeout   time.Duration
 	directives         string
+	baseline           string
 	plots              string
 	rounds             int
 }
@@ -85,6 +86,7 @@ func (o *steadyOptions) register() {
 	}
 	flag.StringVar(&o.workloads, "steady-workloads", strings.Join(names, ","), "steady: comma-separated workloads; there is also soak")
 	flag.StringVar(&o.servers, "steady-servers", strings.Join(steadyServers, ","), "steady: comma-separated servers")
+	flag.StringVar(&o.baseline, "steady-baseline", "", "steady: another Larder binary to compare with, such as the last release; not for soak")
 	flag.Float64Var(&o.rate, "steady-rate", 20_000, "steady: requests per second")
 	flag.IntVar(&o.memoryMB, "steady-memory", 16, "steady: memory of each server in MiB; the data is eight times as large")
 	flag.IntVar(&o.connections, "steady-connections", 32, "steady: number of connections")
@@ -144,7 +146,9 @@ func (b *bench) steady() error {
 		if !slices.Contains(strings.Split(o.workloads, ","), w.name) {
 			continue
 		}
-		servers := slices.DeleteFunc(append([]string{"larder"}, w.peers...), func(name string) bool { return programs[name] == "" })
+		servers := slices.DeleteFunc(append([]string{"larder", baselineName}, w.peers...), func(name string) bool {
+			return programs[name] == "" || name == baselineName && w.name == "soak"
+		})
 		rounds, run := o.rounds, w.run
 		if w.name == "soak" {
 			rounds = 1
@@ -171,9 +175,11 @@ func (b *bench) steady() error {
 func (b *bench) steadyPrograms() (map[string]string, error) {
 	programs := map[string]string{}
 	for name := range strings.SplitSeq(b.steadyOptions.servers, ",") {
-		program := map[string]string{"larder": b.larder, "kvrocks": cmp.Or(b.diskOptions.kvrocks, "kvrocks"), "memcached": "memcached"}[name]
+		program := map[string]string{"larder": b.larder, baselineName: b.steadyOptions.baseline,
+			"kvrocks": cmp.Or(b.diskOptions.kvrocks, "kvrocks"), "memcached": "memcached"}[name]
 		path, err := exec.LookPath(program)
 		switch {
+		case program == "":
 		case err == nil:
 			programs[name] = path
 		case program == name || program == "none":
@@ -211,7 +217,7 @@ func (s *steadySession) startServer() (err error) {
 	case "memcached":
 		s.server, err = s.startMemcached()
 	default:
-		s.server, err = s.startLarder(append([]string{"--admin-port", "-1"}, s.larderDirectives()...)...)
+		s.server, err = s.start(s.serverName, append([]string{s.program, "server", "--admin-port", "-1"}, s.larderDirectives()...))
 	}
 	return err
 }

@@ -32,14 +32,14 @@ func (s *steadySession) jsonDiskUse() error {
 	if err != nil {
 		return err
 	}
-	if err := s.runCommand(s.server, '+', map[string]string{"larder": "SAVE", "kvrocks": "COMPACT"}[s.serverName]); err != nil {
+	if err := s.runCommand(s.server, '+', map[string]string{"larder": "SAVE", baselineName: "SAVE", "kvrocks": "COMPACT"}[s.serverName]); err != nil {
 		return err
 	}
 	if err := s.awaitAllIdleFor(30*time.Second, s.server); err != nil {
 		return err
 	}
 	data, _ := directoryUse(s.server.dir)
-	if s.serverName == "larder" { // without the file that reserves disk space
+	if s.serverName != "kvrocks" { // without the file that reserves disk space
 		data -= empty
 	}
 	s.add(jsonRow, float64(data)/float64(keys), goal{})

@@ -89,6 +89,8 @@ func (r *steadyReport) addRatios() {
 			switch {
 			case t.Name == "json":
 				g = atMost(1.25, 1)
+			case t.Name == "cache" && row.Name == "reads, p99, ms":
+				suffix, base, g = ", over the baseline's", row.Samples[baselineName], atMost(0.5, 0.15)
 			case t.Name == "tenfold" && (row.Name == pauseRow || row.Name == cpuRow):
 				suffix, base, g = ", over that of the cache workload", r.samples("cache", row.Name, "larder"), atMost(1.5, 1.1)
 			default:

@@ -7,12 +7,14 @@ import (
 	"os"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"unsafe"
 )
 
 // goroutineLocks records the locks that one goroutine holds. Only that goroutine accesses it, but a later goroutine with the same
 // identity inherits it. The race detector does not know that the earlier goroutine has exited, so the methods are marked go:norace.
 type goroutineLocks struct {
+	id       uintptr   // the result of identify
 	newest   *heldLock // list of the held locks, most recently acquired first
 	freeList *heldLock // entries for reuse, so that locking does not allocate, as in the unchecked build
 }
@@ -22,20 +24,31 @@ type heldLock struct {
 	next   *heldLock
 	lock   unsafe.Pointer
 	class  *class     // nil for a leaf
-	caller [1]uintptr // where the lock was acquired; 0 after Simulate, because recording it slows simulations noticeably
+	caller [1]uintptr // where the lock was acquired, or 0
 }
 
 // locksByGoroutine maps the result of identify to a *goroutineLocks. The runtime reuses the descriptors of goroutines that have
 // exited, so the map never has more entries than the peak number of goroutines.
 var locksByGoroutine sync.Map
 
+// firstLocks has the first record for each hash of an identity. It saves most lookups in locksByGoroutine.
+var firstLocks [1 << 16]atomic.Pointer[goroutineLocks]
+
+// skipsCallers is set in simulations, which would spend much of their time on recording heldLock.caller.
+var skipsCallers bool
+
 // currentLocks returns the record of the calling goroutine, and creates it on first use.
 func currentLocks() *goroutineLocks {
 	id := identify()
+	first := &firstLocks[uint64(id)*0x9e3779b97f4a7c15>>48]
+	if h := first.Load(); h != nil && h.id == id {
+		return h
+	}
 	if h, ok := locksByGoroutine.Load(id); ok {
 		return h.(*goroutineLocks)
 	}
-	h := &goroutineLocks{}
+	h := &goroutineLocks{id: id}
+	first.CompareAndSwap(nil, h)
 	locksByGoroutine.Store(id, h)
 	return h
 }
@@ -74,7 +87,7 @@ func (h *goroutineLocks) recordAcquire(lock unsafe.Pointer, c *class) {
 	}
 	h.freeList = entry.next
 	entry.next, entry.lock, entry.class = h.newest, lock, c
-	if entry.caller[0] = 0; !simulated {
+	if entry.caller[0] = 0; !skipsCallers {
 		runtime.Callers(3, entry.caller[:])
 	}
 	h.newest = entry

@@ -12,6 +12,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -121,14 +122,6 @@ func TestTroubleOfOneShardDisturbsNoOtherClients(t *testing.T) {
 		t.Fatal("the test needs b on the healthy shard, and a on the other")
 	}
 	leader, follower := list[0], list[1]
-	lead := func(ts *testServer, shard uint32) {
-		self := ts.host.Node.Member.ID.Node
-		changePlacement(t, list, cluster.PreferLeader{Shard: shard, Node: cluster.NodeID(self)})
-		servertest.Eventually(t, "the preferred node leads", func() bool {
-			return ts.host.Node.Shard(shard).Group.CanRead() &&
-				!slices.ContainsFunc(list, func(x *testServer) bool { return x.host.Node.Routing.Load().OwnerByID(shard).LeaderID() != self })
-		})
-	}
 	for _, ts := range list {
 		// The test holds writes on the former leader until all nodes know the new one, which can outlast the default timeouts.
 		ts.onLoop(func() {
@@ -137,8 +130,8 @@ func TestTroubleOfOneShardDisturbsNoOtherClients(t *testing.T) {
 		})
 		servertest.Eventually(t, "the new shard has three voters", func() bool { sh := ts.host.Node.Shard(troubled); return sh != nil && voters(sh) == 3 })
 	}
-	lead(leader, healthy)
-	lead(leader, troubled)
+	preferLeader(t, list, leader, healthy)
+	preferLeader(t, list, leader, troubled)
 	dial := func(ts *testServer, db int) *servertest.Client {
 		c := ts.dial()
 		c.Must(fmt.Sprint("SELECT ", db), "+OK\r\n")
@@ -158,7 +151,7 @@ func TestTroubleOfOneShardDisturbsNoOtherClients(t *testing.T) {
 		}},
 		{"changing its leader", func() func() {
 			resume := stallWrites(t, leader.host.Node.Shard(troubled))
-			return func() { lead(list[2], troubled); resume() }
+			return func() { preferLeader(t, list, list[2], troubled); resume() }
 		}},
 	} {
 		t.Log("the shard is", trouble.name)
@@ -203,4 +196,51 @@ func TestTroubleOfOneShardDisturbsNoOtherClients(t *testing.T) {
 		wantReplies(watching, "+OK\r\n", queuedReply, "*1\r\n:1\r\n")
 		blocked.Want(servertest.Encode("jobs", "first"))
 	}
+}
+
+// preferLeader makes ts the leader of a shard, and waits until all nodes know that.
+func preferLeader(t *testing.T, list []*testServer, ts *testServer, shard uint32) {
+	self := ts.host.Node.Member.ID.Node
+	servertest.Eventually(t, "the shard has three voters", func() bool { sh := ts.host.Node.Shard(shard); return sh != nil && voters(sh) == 3 })
+	changePlacement(t, list, cluster.PreferLeader{Shard: shard, Node: cluster.NodeID(self)})
+	servertest.Eventually(t, "the preferred node leads", func() bool {
+		return ts.host.Node.Shard(shard).Group.CanRead() &&
+			!slices.ContainsFunc(list, func(x *testServer) bool { return x.host.Node.Routing.Load().OwnerByID(shard).LeaderID() != self })
+	})
+}
+
+// TestPauseOutlastsAChangeOfLeaders makes a node that led nothing the master during a pause.
+func TestPauseOutlastsAChangeOfLeaders(t *testing.T) {
+	long.Test(t, "moves a database and leaders of three nodes")
+	t.Parallel()
+	list := startThree(t, "cluster-enabled no")
+	changePlacement(t, list, moveOf(1, 0))
+	preferLeader(t, list, list[0], 1)
+	preferLeader(t, list, list[0], 2)
+	operator, writer := list[0].dial(), list[1].dial()
+	operator.Must("CLIENT PAUSE 1000000 WRITE", "+OK\r\n")
+	preferLeader(t, list, list[1], 1)
+	writer.Send(servertest.Line("SET a 1"))
+	list[1].waitsFor("pause", 1)
+	operator.Must("CLIENT UNPAUSE", "+OK\r\n")
+	writer.Want("+OK\r\n")
+	list[2].dial().Must("INCR a", ":2\r\n")
+}
+
+// TestScriptIsFetchedDespiteASilentShard pauses the leader of a shard that the script does not need.
+func TestScriptIsFetchedDespiteASilentShard(t *testing.T) {
+	long.Test(t, "spreads a database and moves leaders of three nodes")
+	t.Parallel()
+	list := startThree(t, "cluster-enabled no")
+	changePlacement(t, list, spreadOf(0, 2, false))
+	preferLeader(t, list, list[0], list[0].ownerOf(0, "b").Shard)
+	preferLeader(t, list, list[1], list[0].ownerOf(0, "a").Shard)
+	list[0].dial().Do("EVAL", "return 2", "1", "b")
+	list[1].host.Pause(node.PausedAll, time.Hour)
+	c := list[2].dial()
+	c.Must("EVALSHA 7f923f79fe76194c868d7e1d0820de36700eb649 1 b", ":2\r\n")
+	wantContains(t, c.Do("EVALSHA", strings.Repeat("0", 40), "1", "b"), "NOSCRIPT")
+	list[1].host.Unpause()
+	c.Must("ECHO x", servertest.Bulk("x"))
+	c.Must("SET a 1", "+OK\r\n") // the late replies precede this one, and are discarded
 }

@@ -17,11 +17,11 @@ import (
 func (p *Process) cacheRows() []session.Row {
 	return []session.Row{
 		{Command: command.Command{Name: "CACHE.LIST", Arity: -2, Flags: command.Admin | command.NoScript | command.Tells, Group: "cache", Since: "0.2.0",
-			Summary: "Lists held locks, values being built, or rate limits that are refusing requests."}, Run: p.cacheList, AtLeader: true},
+			Summary: "Lists held locks, values being built, or rate limits that are refusing requests."}, Run: p.cacheList},
 		{Command: command.Command{Name: "CACHE.PURGE", Arity: -3, Flags: command.Write | command.NoScript | command.NoMulti, Traits: command.FreesSpace,
 			Group: "cache", Since: "0.6.0", Summary: "Deletes the keys with a prefix, and their leases, stale values and negative entries, with a cursor.",
 			Syntax: "cursor prefix [COUNT count] [CLUSTER]", Complexity: "O(N)", Extra: "keyspace",
-			Tips: []string{"nondeterministic_output", "request_policy:special", "response_policy:special"}}, Run: cachePurge, AtLeader: true},
+			Tips: []string{"nondeterministic_output", "request_policy:special", "response_policy:special"}}, Run: cachePurge},
 	}
 }
 

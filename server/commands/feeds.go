@@ -54,7 +54,7 @@ func (p *Process) feedRows() []session.Row {
 func (p *Process) feedRow(h search.Handler, c command.Command) session.Row {
 	c.Group, c.Since, c.Flags = "stream", cmp.Or(c.Since, "0.5.0"), c.Flags|command.NoScript
 	return session.Row{
-		Command: c, AtLeader: true, Alone: true,
+		Command: c, Alone: true,
 		Denied: func(client session.Client) string {
 			return client.Host().Node.RefuseUnsupported(command.Lookup([]byte(command.CreateFeed)), c.Name)
 		},

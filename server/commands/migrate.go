@@ -25,7 +25,7 @@ func (p *Process) migrateRows() []session.Row {
 			},
 			Summary: "Moves or copies keys to another server.", Tips: []string{"nondeterministic_output"},
 		},
-		Run: p.migrate, KeysOf: migrateKeys, Secret: migrateSecret, AtLeader: true, Alone: true,
+		Run: p.migrate, KeysOf: migrateKeys, Secret: migrateSecret, Alone: true,
 	}}
 }
 

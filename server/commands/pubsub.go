@@ -42,10 +42,10 @@ var pubsubRows = []session.Row{
 	},
 }
 
-// pubsubRow returns a descriptor in the "pubsub" group. Commands that query subscriptions run on the leader.
+// pubsubRow returns a descriptor in the "pubsub" group.
 func pubsubRow(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer)) session.Row {
 	row := clientRow(name, arity, flags, since, summary, run)
-	row.Group, row.AtLeader = "pubsub", flags == pubsubQueryFlags
+	row.Group = "pubsub"
 	return row
 }
 
@@ -62,7 +62,7 @@ func publishRow(name, since, summary string, kind pubsub.Kind) session.Row {
 		defer c.Confirming()() // a message to the publisher itself follows the reply
 		w.Int(int64(c.Publish(kind, args[1], args[2])))
 	})
-	row.Publishes, row.AtLeader = true, true
+	row.Publishes = true
 	return row
 }
 

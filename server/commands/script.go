@@ -22,10 +22,10 @@ var scriptRows = []session.Row{{
 	},
 }}
 
-// scriptRow returns the descriptor of a SCRIPT or FUNCTION subcommand. All except HELP and DEBUG run on the leader.
+// scriptRow returns the descriptor of a SCRIPT or FUNCTION subcommand.
 func scriptRow(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Row {
 	row := clientRow(name, arity, flags, since, summary, run, tips...)
-	row.Group, row.AtLeader = "scripting", name != "HELP" && name != "DEBUG"
+	row.Group = "scripting"
 	return row
 }
 

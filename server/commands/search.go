@@ -150,7 +150,7 @@ func (p *Process) searchRow(h search.Handler, c command.Command) session.Row {
 	if c.Has(command.RunsQuery) {
 		start = session.Client.Search
 	}
-	return session.Row{Command: c, AtLeader: true, AccessesData: documentAccess[c.Name], Run: func(c session.Client, args [][]byte, _ *resp.Writer) {
+	return session.Row{Command: c, AccessesData: documentAccess[c.Name], Run: func(c session.Client, args [][]byte, _ *resp.Writer) {
 		caller := search.Caller{User: c.UserName(), Limits: c.Limits(), DB: c.DB(), Importer: c.IsImporter(), Arrived: time.Now(), Gone: c.Gone()}
 		start(c, args, func(args [][]byte, w *resp.Writer) { p.search.Run(h, caller, args, w) })
 	}}

@@ -2,6 +2,7 @@ package commands
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -38,6 +39,21 @@ func TestUsagesAreOfCommands(t *testing.T) {
 	for name := range usages {
 		if table.ByFullName([]byte(name)) == nil {
 			t.Errorf("there is no %s", name)
+		}
+	}
+}
+
+// TestCommandsOnDataHaveAScope finds server commands that are missing from the table of package route.
+func TestCommandsOnDataHaveAScope(t *testing.T) {
+	t.Parallel()
+	table := session.NewTable(func(string) (string, bool) { return "", false }, func() command.Thresholds { return command.Thresholds{} }, NewProcess(nil).Families()...)
+	for _, name := range table.Names {
+		e := table.ByFullName([]byte(name))
+		if e == nil || e.Container() || e.Row.Name == "HELP" || e.Row.Name == "DEBUG" || strings.HasSuffix(name, "subscribe") {
+			continue
+		}
+		if slices.Contains([]string{"search", "stream", "cache", "scripting", "pubsub"}, e.Row.Group) && !e.AtLeader() {
+			t.Errorf("%s runs on the client's node, want a scope with a shard", name)
 		}
 	}
 }

@@ -13,10 +13,10 @@ import (
 var waitRows = []session.Row{
 	{Command: command.Command{Name: "WAIT", Arity: 3, Flags: command.NoScript, Traits: command.WaitsForReplicas, Group: "generic", Since: "3.0.0", Extra: "connection",
 		Summary: "Waits until this connection's writes have reached a number of replicas, and returns how many have them.", Tips: []string{"request_policy:all_shards", "response_policy:agg_min"}},
-		Run: waitReplicas, AtLeader: true},
+		Run: waitReplicas},
 	{Command: command.Command{Name: "WAITAOF", Arity: 4, Flags: command.NoScript, Traits: command.WaitsForReplicas, Group: "generic", Since: "7.2.0", Extra: "connection",
 		Summary: "Waits until this connection's writes are synced to disk locally and on a number of replicas, and returns both counts.", Tips: []string{"request_policy:all_shards", "response_policy:agg_min"}},
-		Run: waitAOF, AtLeader: true},
+		Run: waitAOF},
 }
 
 // parseWaitDeadline converts the timeout of WAIT or WAITAOF into a deadline, which is zero for no timeout. If the

@@ -193,7 +193,8 @@ func (x *keyWait) writeLockHolder(w *resp.Writer) {
 		if err == nil && outcome == engine.Answered {
 			return
 		}
-		dropReply(w)
+		w.Reset()
+		w.ResetErrors()
 	}
 	writeUnknownLockHolder(w)
 }

@@ -45,115 +45,101 @@ type PurgeStep struct {
 
 // purgeRun is one execution of CACHE.PURGE.
 type purgeRun struct {
-	fanOutRun
 	PurgeStep
-	secure bool // the client uses TLS
+	caller
+	host   *Host
+	secure bool          // the client uses TLS
+	wrote  []logPosition // for WAIT
 }
 
 // Purge runs one step of CACHE.PURGE on a worker, and replies with the next cursor and the number of deleted keys.
 func (c Client) Purge(args [][]byte, step PurgeStep) {
 	s := c.s
-	p := &purgeRun{
-		fanOutRun: fanOutRun{host: s.host, routing: s.host.Node.Routing.Load(), row: command.Lookup([]byte("DEL")), caller: s.caller()},
-		PurgeStep: step, secure: s.conn.Secure(),
-	}
+	p := &purgeRun{PurgeStep: step, caller: s.caller(), host: s.host, secure: s.conn.Secure()}
 	p.Prefix = bytes.Clone(step.Prefix)
-	s.replyFromPool(s.host.Workers.proposals, nil, args, func(_ [][]byte, w *resp.Writer) { p.run(w) }, &p.wrote)
+	s.replyFromPool(s.host.Workers.proposals, nil, args, func(_ [][]byte, w *resp.Writer) {
+		if reply := p.run(); reply[0] == '-' {
+			gather.WriteError(w, reply)
+		} else {
+			w.Raw(reply)
+		}
+	}, &p.wrote)
 }
 
-// run executes the step. While the cursor's slot is migrating, it retries for Host.retryTimeout.
-func (p *purgeRun) run(w *resp.Writer) {
+// run executes the step and returns the encoded reply. While the cursor's slot is migrating, it retries for Host.retryTimeout.
+func (p *purgeRun) run() (reply []byte) {
 	for until := time.Now().Add(p.host.retryTimeout); time.Now().Before(until); time.Sleep(minPollInterval) {
-		sh, remote, why := p.locate()
-		switch {
-		case remote != 0:
-			if reply, done := p.host.PurgeOn(remote, p.db, p.importer, p.PurgeStep); done {
-				if reply[0] == '-' {
-					gather.WriteError(w, reply)
-				} else {
-					w.Buf = append(w.Buf, reply...)
-				}
-				return
-			}
+		shard, why := p.locate()
+		switch sh := p.host.Node.Shard(shard); {
 		case why != "":
-			w.Error(why)
-			return
-		case sh == nil:
-			writePurgeReply(w, 0, 0)
-			return
-		case sh.Use():
-			done := p.purgeRange(sh, w)
-			if sh.Unuse(); done {
-				return
-			}
+			return encodeError(why)
+		case shard == node.Nobody:
+			return purgeReply(0, 0)
+		case (sh == nil || !sh.Leads()) && p.host.PurgeOn != nil && p.host.Node.Routing.Load().Sharded():
+			reply, _ = p.host.PurgeOn(shard, p.db, p.importer, p.PurgeStep)
+		case sh != nil && sh.Use():
+			reply = p.purgeRange(sh)
+			sh.Unuse()
+		}
+		if reply != nil {
+			return reply
 		}
 	}
-	w.Error(TryAgain.Error())
+	return encodeError(TryAgain.Error())
 }
 
-// locate returns the local shard for the cursor, which it may advance, or the ID of a shard that another node leads, or an error
-// text. All are zero if no slots are left.
-func (p *purgeRun) locate() (sh *node.Shard, remote uint32, why string) {
-	p.routing = p.host.Node.Routing.Load()
-	slot := gather.CursorSlot(p.Cursor)
-	switch r := p.routing; {
+// locate returns the shard for the cursor, which it may advance, or an error text. Both are zero if no slots are left.
+func (p *purgeRun) locate() (shard uint32, why string) {
+	switch m, slot := (master{host: p.host}), gather.CursorSlot(p.Cursor); {
 	case slot >= cluster.Slots:
-		return nil, 0, ""
 	case !p.host.Node.Clustered:
-		o := r.OwnerIn(p.db, slot)
-		if o.Local != nil && (o.Local.Leads() || r.Sole != nil) {
-			return o.Local, 0, ""
+		if shard = p.host.Node.Routing.Load().OwnerIn(p.db, slot).Shard; shard == node.Nobody {
+			why = NoLeader.Error()
 		}
-		if o.Shard == node.Nobody || p.host.PurgeOn == nil {
-			return nil, 0, NoLeader.Error()
-		}
-		return nil, o.Shard, ""
 	case p.AllNodes:
-		if sh = p.shardForSlot(slot); sh == nil {
-			why = redirection(r, slot, p.secure).Error()
+		m.refresh()
+		if shard = m.shardOf(slot); shard == node.Nobody {
+			why = redirection(m.routing, slot, p.secure).Error()
 		}
-		return sh, 0, why
+	default:
+		why = m.selectShards(false, false)
+		p.Cursor, shard = (&gather.Scan{ShardOf: m.shardOf}).Seek(p.Cursor)
 	}
-	if why = p.selectShards(false); why != "" {
-		return nil, 0, why
-	}
-	return p.advanceCursor(&p.Cursor), 0, ""
+	return shard, why
 }
 
 // PurgeShard runs a step of CACHE.PURGE for another node, on a shard that the caller keeps open, and returns the encoded reply.
 // It returns false, without any effect, if the shard does not own the cursor's slot.
 func (h *Host) PurgeShard(sh *node.Shard, db int, importer bool, step PurgeStep) (reply []byte, done bool) {
-	p := &purgeRun{fanOutRun: fanOutRun{host: h, row: command.Lookup([]byte("DEL")), caller: caller{db: db, importer: importer}}, PurgeStep: step}
-	var w resp.Writer
-	done = p.purgeRange(sh, &w)
-	return w.Buf, done
+	reply = (&purgeRun{PurgeStep: step, caller: caller{db: db, importer: importer}, host: h}).purgeRange(sh)
+	return reply, reply != nil
 }
 
-// purgeRange runs the step on sh and writes the reply. It returns false, without any effect, if a migration interferes.
+// purgeRange runs the step on sh and returns the encoded reply. It returns nil, without any effect, if a migration interferes.
 // A frozen slot may already take fills in another shard, so the range has only slots that sh owns.
-func (p *purgeRun) purgeRange(sh *node.Shard, w *resp.Writer) (done bool) {
-	if why := WriteRefusal(sh, p.row, p.importer); why != "" {
-		w.Error(why)
-		return true
+func (p *purgeRun) purgeRange(sh *node.Shard) []byte {
+	del := command.Lookup([]byte("DEL"))
+	if why := WriteRefusal(sh, del, p.importer); why != "" {
+		return encodeError(why)
 	}
-	table := sh.Engine.Keys().SlotsOf(p.db)
-	first := gather.CursorSlot(p.Cursor)
-	end := gather.RangeFrom(first, false, func(slot int) bool { return table.State(uint16(slot)) == keyspace.Owned }).End
+	table, first := sh.Engine.Keys().SlotsOf(p.db), gather.CursorSlot(p.Cursor)
+	end := first
+	for end < cluster.Slots && table.State(uint16(end)) == keyspace.Owned {
+		end++
+	}
 	if end == first {
-		return false
+		return nil
 	}
 	leased := sh.Leases.KeysWithPrefix(p.db, p.Prefix)
 	if err := sh.ProposeAndWait(context.Background(), &engine.Batch{}); err != nil {
-		w.Error(NoLeader.Error())
-		return true
+		return noLeaderReply
 	}
 	keys, next, err := p.collectKeys(sh, end)
 	if err != nil {
-		w.Error(p.host.readFailure("CACHE.PURGE", fmt.Errorf("shard %d: %w", sh.ID, err)))
-		return true
+		return encodeError(p.host.readFailure("CACHE.PURGE", fmt.Errorf("shard %d: %w", sh.ID, err)))
 	}
 	if sh.Engine.Keys().SlotsOf(p.db) != table {
-		return false
+		return nil
 	}
 	if next != 0 {
 		end = min(end, gather.CursorSlot(next)+1)
@@ -163,10 +149,7 @@ func (p *purgeRun) purgeRange(sh *node.Shard, w *resp.Writer) (done bool) {
 		return slot < first || slot >= end
 	})
 	slices.SortFunc(keys, bytes.Compare)
-	if deleted, ok := p.deleteKeys(sh, slices.CompactFunc(keys, bytes.Equal), w); ok {
-		writePurgeReply(w, next, deleted)
-	}
-	return true
+	return p.deleteKeys(sh, del, slices.CompactFunc(keys, bytes.Equal), next)
 }
 
 // collectKeys returns the matching keys and notes from the cursor on, and the cursor up to which the list is complete.
@@ -202,30 +185,24 @@ func (p *purgeRun) collectKeys(sh *node.Shard, end int) (keys [][]byte, next uin
 	return keys, next, err
 }
 
-// deleteKeys logs DEL commands for the keys, and returns how many existed. On failure it writes the error to w.
-func (p *purgeRun) deleteKeys(sh *node.Shard, keys [][]byte, w *resp.Writer) (deleted int64, ok bool) {
+// deleteKeys logs DEL commands for the keys, and returns the encoded reply of the step.
+func (p *purgeRun) deleteKeys(sh *node.Shard, del *command.Command, keys [][]byte, next uint64) []byte {
+	deleted := int64(0)
 	for len(keys) > 0 {
-		args, size := [][]byte{[]byte(p.row.Name)}, 0
+		args, size := [][]byte{[]byte(del.Name)}, 0
 		for len(keys) > 0 && len(args) <= maxPurgeDeletions && size < maxPurgeBytes {
 			args, size, keys = append(args, keys[0]), size+len(keys[0]), keys[1:]
 		}
-		answer, err := p.writeShard(sh, args)
-		switch {
-		case err != nil:
-			gather.WriteError(w, ErrorReply(err))
-			return deleted, false
-		case answer.Writer.Errors() > 0:
-			gather.WriteError(w, answer.Writer.Buf)
-			return deleted, false
+		reply := p.host.writeOnWorker(sh, &p.caller, del, args, &p.wrote)
+		if reply[0] == '-' {
+			return reply
 		}
-		deleted += gather.Integer(answer.Writer.Buf)
-		p.wrote = append(p.wrote[:0], writtenTo(sh))
+		deleted += gather.Integer(reply)
 	}
-	return deleted, true
+	return purgeReply(next, deleted)
 }
 
-func writePurgeReply(w *resp.Writer, next uint64, deleted int64) {
-	w.Array(2)
-	w.BulkString(strconv.FormatUint(next, 10))
-	w.Int(deleted)
+func purgeReply(next uint64, deleted int64) []byte {
+	cursor := strconv.FormatUint(next, 10)
+	return fmt.Appendf(nil, "*2\r\n$%d\r\n%s\r\n:%d\r\n", len(cursor), cursor, deleted)
 }

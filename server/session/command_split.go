@@ -1,9 +1,6 @@
 package session
 
 import (
-	"slices"
-
-	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/gather"
 	"github.com/larder-db/larder/server/internal/route"
 	"github.com/larder-db/larder/server/node"
@@ -13,94 +10,92 @@ import (
 // Without cluster mode, each part of a split call is a forwarded call, even if this node leads its shard. It therefore waits for
 // leaders, is resent and follows its keys like any other. A part whose keys have parted is split again.
 
-// split is a call whose parts are in flight.
+// split carries the parts of a call over the session's upstreams.
 type split struct {
 	gather.Split
-	call     *forwardedCall
-	waiting  int  // parts without a reply
-	outdated bool // the parts no longer cover what they should, so the call must be split again
+	call    *forwardedCall
+	routing *node.Routing
+	waiting int // parts without a reply
+	held    int // its share of session.heldBytes
 }
 
 // part is a part of a split that has been sent.
 type part struct {
 	*gather.Part
 	partHeader
-	split *split
+	split *split // nil for a hidden call
 }
 
 // split sends the parts of a call. calls are the parsed request, without MULTI and EXEC.
 func (s *session) split(c *forwardedCall, rt *node.Routing, p *route.Plan, calls []route.Call) {
-	x := &split{Split: gather.Split{Calls: calls, Transaction: c.isExec(), Writes: c.Write}, call: c}
+	x := &split{Split: gather.Split{Calls: calls, Transaction: c.isExec(), Writes: c.Write}, call: c, routing: rt}
 	if p.Keyless {
-		for _, o := range x.owners(rt, p.Databases) {
-			x.Address(o.Shard)
-		}
+		x.Shards = x.shards
+		x.Scan = gather.Scan{ShardOf: func(slot int) uint32 { return rt.OwnerIn(c.db, slot).Shard }, Short: s.host.Node.ShortCursors()}
 	} else {
 		x.Divide(routingTable{rt})
 	}
-	x.send(rt, false)
+	x.advance()
 }
 
-// owners returns the shards for a command without keys, some of them twice.
-func (x *split) owners(rt *node.Routing, databases keyspace.DatabaseSet) []*node.Owner {
-	switch c, s := x.Calls[0], x.call.session; {
-	case c.Scope == route.Cursor:
-		cursor, _, _ := gather.CursorOf(c) // any shard reports an invalid one
-		first := min(gather.CursorSlot(cursor), keyspace.SlotCount-1)
-		o := rt.OwnerIn(c.DB, first)
-		x.Range = gather.RangeFrom(first, s.host.Node.ShortCursors(), func(slot int) bool { return rt.OwnerIn(c.DB, slot) == o })
-		return []*node.Owner{o}
-	case c.Scope == route.Leaders: // the master's own reply comes first
-		return slices.Insert(rt.OwnersOf(databases), 0, rt.OwnerIn(0, 0))
-	case c.Scope == route.Used:
-		databases = databases.Union(s.wroteIn)
-	case x.call.hidden: // see fetchScript
-		return rt.OwnersOf(keyspace.DatabasesOf(c.DB))
-	}
-	return rt.OwnersOf(databases)
-}
-
-// send sends the late parts or the others, as far as they have not been sent, and reports whether there were any.
-func (x *split) send(rt *node.Routing, late bool) bool {
-	var list []*forwardedCall
-	for _, p := range x.Parts {
-		if p.Late == late && p.Commands != nil {
-			list = append(list, x.newCall(rt, p))
-		}
-	}
-	x.waiting = len(list)
-	for _, c := range list {
-		c.session.upstreamTo(c.part.Shard).submit(c)
-	}
-	return len(list) > 0
-}
-
-// sendLateParts sends the late parts if the others allow that, and reports whether there were any. A command for all shards is late
-// for those without slots: they get the older libraries with their first slots, so they cannot tell whether it must fail.
-func (x *split) sendLateParts() bool {
-	if !x.Transaction && (x.Calls[0].Scope != route.Shards || x.call.hidden) {
-		return false
-	}
-	if succeeded, failed := x.Outcomes(); x.outdated || !succeeded || failed && x.Transaction {
-		return false
-	}
-	rt := x.call.session.host.Node.Routing.Load()
-	for _, o := range rt.Owners[node.Nobody+1:] {
-		if !x.Transaction && rt.View.Shard(o.Shard).Born {
-			for _, p := range x.Address(o.Shard) {
-				p.Late = true
+// shards implements gather.Split.Shards.
+func (x *split) shards(late bool) (ids []uint32) {
+	s, databases := x.call.session, x.Calls[0].Covers()
+	switch {
+	case late:
+		for _, sh := range s.host.Node.Routing.Load().View.Document.Shards {
+			if sh.Born {
+				ids = append(ids, sh.ID)
 			}
 		}
+		return ids
+	case x.Calls[0].Scope == route.Nodes:
+		if name := x.Calls[0].Name; name != "client|list" {
+			s.host.pausedNodes.Store(name == "client|pause")
+		}
+		return s.pinUpstreams()
+	case x.Calls[0].Scope == route.Used:
+		databases = databases.Union(s.wroteIn)
 	}
-	return x.send(rt, true)
+	for _, o := range x.routing.OwnersOf(databases) {
+		ids = append(ids, o.Shard)
+	}
+	return ids
+}
+
+// advance sends the next round of parts. After the last one, it answers the call or splits it again.
+func (x *split) advance() {
+	c, s, round := x.call, x.call.session, x.Next()
+	if x.waiting = len(round); x.waiting > 0 {
+		for _, p := range round {
+			s.upstreamTo(p.Shard).submit(x.newCall(p))
+		}
+		return
+	}
+	defer x.Release()
+	s.heldBytes -= x.held
+	if succeeded, failed := x.Outcomes(); !x.Outdated && (succeeded || failed) {
+		w := s.host.newWriter(c.resp3)
+		defer w.Reset()
+		x.Merge(w)
+		s.host.endReply(w)
+		s.finishForwarded(c, outcomeOf(w.Output()))
+		return
+	}
+	c.maybeApplied = c.maybeApplied || x.MayHaveApplied()
+	if c.seq+1 == s.issued && len(x.Parts) > 0 {
+		s.dispatch(c, s.host.Node.Routing.Load())
+	} else { // it would follow later calls, or has found no shard
+		s.finishForwarded(c, outcomeOf(encoded(encodeError(TryAgain.Error()))))
+	}
 }
 
 // newCall returns the call for a part. It has the sequence number of the whole.
-func (x *split) newCall(rt *node.Routing, share *gather.Part) *forwardedCall {
+func (x *split) newCall(share *gather.Part) *forwardedCall {
 	whole, s, p := x.call, x.call.session, &part{Part: share, split: x}
-	if first := x.Calls[0]; !x.Transaction && first.Scope != route.ByKeys {
+	if first := x.Calls[0]; x.Shards != nil {
 		if p.forShard, p.covers = true, first.Scope <= route.AllData; p.covers {
-			p.digest = rt.SlotsDigest(p.Shard, first.Covers())
+			p.digest = x.routing.SlotsDigest(p.Shard, first.Covers())
 		}
 	}
 	c := s.loop.newForwardedCall()
@@ -122,7 +117,7 @@ func (x *split) resend(c *forwardedCall, rt *node.Routing) {
 	switch gone := rt.OwnerByID(p.Shard) == nil; {
 	case gone && c.Write && !p.covers: // its functions no longer matter, and the other shards must not repeat the write
 	case gone || p.covers && (!rt.Sharded() || rt.SlotsDigest(p.Shard, x.Calls[0].Covers()) != p.digest):
-		x.outdated, x.call.maybeApplied = true, x.call.maybeApplied || c.maybeApplied
+		x.Outdated, x.call.maybeApplied = true, x.call.maybeApplied || c.maybeApplied
 	default:
 		s.upstreamTo(p.Shard).enqueue(c)
 		return
@@ -130,36 +125,13 @@ func (x *split) resend(c *forwardedCall, rt *node.Routing) {
 	s.finishForwarded(c, outcome{})
 }
 
-// collect stores the reply of a part. After the last one, it answers the call or splits it again.
+// collect stores the reply of a part.
 func (x *split) collect(p *part, reply resp.Reply) {
-	c, s := x.call, x.call.session
-	if gather.HasPrefix(reply, "-"+unblockedByRoleChange) { // the next leader continues a WAIT
-		x.outdated = true
+	x.Outdated = x.Outdated || gather.HasPrefix(reply, "-"+unblockedByRoleChange) // the next leader continues a WAIT
+	p.Reply = reply.Clone()
+	x.held += reply.Len()
+	x.call.session.heldBytes += reply.Len()
+	if x.waiting--; x.waiting == 0 {
+		x.advance()
 	}
-	if !p.Late || !gather.HasPrefix(reply, "-ERR Library") { // the shard's import may have brought the change
-		p.Reply = reply.Clone()
-		s.heldBytes += reply.Len()
-	}
-	if x.waiting--; x.waiting > 0 || x.sendLateParts() {
-		return
-	}
-	defer x.Release()
-	size := 0
-	for _, p := range x.Parts {
-		size += p.Reply.Len()
-	}
-	if s.heldBytes -= size; x.outdated || size == 0 {
-		c.maybeApplied = c.maybeApplied || x.MayHaveApplied()
-		if c.seq+1 == s.issued {
-			s.dispatch(c, s.host.Node.Routing.Load())
-		} else { // it would follow later calls
-			s.finishForwarded(c, outcomeOf(encoded(encodeError(TryAgain.Error()))))
-		}
-		return
-	}
-	w := s.host.newWriter(c.resp3)
-	defer w.Reset()
-	x.Merge(w)
-	s.host.endReply(w)
-	s.finishForwarded(c, outcomeOf(w.Output()))
 }

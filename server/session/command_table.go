@@ -48,7 +48,7 @@ type Row struct {
 	AccessesData func(args [][]byte) bool
 	// InMulti runs the command immediately inside MULTI instead of queueing it.
 	InMulti bool
-	// AtLeader makes a follower forward the command to the leader.
+	// AtLeader makes a follower forward the command to the leader. Larder's own commands have a scope in package route instead.
 	AtLeader bool
 	// Anywhere overrides AtLeader if the cluster has several shards: the command then runs on the client's node. Other commands
 	// run on the shard of their KeysOf, or else on the one that has slot 0 of the database.
@@ -283,7 +283,7 @@ func (t *Table) loggedArgs(e *Entry, args [][]byte) [][]byte {
 }
 
 // AtLeader reports whether the command must run on the leader.
-func (e *Entry) AtLeader() bool { return e.Own == nil || e.Own.AtLeader }
+func (e *Entry) AtLeader() bool { return e.Own == nil || e.Own.AtLeader || e.route.Scope.OnShards() }
 
 // OnlyTells reports whether the command is free of side effects with these arguments: it changes neither keys, nor
 // server state, nor what other clients may do.

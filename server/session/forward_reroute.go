@@ -3,6 +3,7 @@ package session
 import (
 	"bytes"
 	"slices"
+	"time"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/internal/dispatch"
@@ -78,7 +79,7 @@ func (c *forwardedCall) commands() (list [][][]byte) {
 // isOutdated reports whether the upstream's calls may belong to other shards by now, and none of them is at the leader.
 func (u *upstream) isOutdated(rt *node.Routing) bool {
 	gone := rt.OwnerByID(u.shard) == nil
-	return u.Movable() && slices.ContainsFunc(u.Calls, func(c *forwardedCall) bool {
+	return u.pinned == "" && u.Movable() && slices.ContainsFunc(u.Calls, func(c *forwardedCall) bool {
 		return c.Status == dispatch.Unsent && (gone || !c.hidden && c.generation != rt.Generation())
 	})
 }
@@ -111,32 +112,42 @@ func (s *session) afterReroute() {
 	}
 }
 
-// passOnRefusedCalls forwards the calls that local shards have refused, or returns them to the forwarding node. It does nothing
+// refusedCalls is a polledWait that routes the calls again which local shards have refused.
+type refusedCalls struct{ *session }
+
+// poll forwards the calls in order, returns them to the forwarding node, or in cluster mode adds them to batches. It does nothing
 // while other calls are in batches, because those may be refused too, or may have overtaken them.
-func (s *session) passOnRefusedCalls() {
-	if s.closed || s.localCalls() > len(s.refusedCalls) {
-		return
+func (s refusedCalls) poll(now time.Time) (done bool) {
+	if len(s.refusedCalls) > 0 && s.localCalls() > len(s.refusedCalls) {
+		return false
 	}
-	list := s.refusedCalls
+	list, rt := s.refusedCalls, s.host.Node.Routing.Load()
 	s.refusedCalls = nil
-	if s.origin != nil {
-		s.origin.returnedCalls = true
-		for _, c := range list {
+	for i, c := range list {
+		switch {
+		case s.closed:
+		case s.forwards():
+			s.sendCall(&c.call, c.encode(), rt, nil)
+			s.afterReroute()
+		case s.host.Forwarding != nil:
+			s.origin.returnedCalls = true
 			s.finishUnapplied(c.call, s.movedReply())
+		case !s.rebatch(c, rt, now):
+			s.refusedCalls = append(s.refusedCalls, list[i:]...)
+			return false
 		}
-		return
 	}
-	rt := s.host.Node.Routing.Load()
-	for _, refused := range list {
-		var c *forwardedCall
-		if refused.exec != nil {
-			c = s.newForwardedExec(refused.exec)
-		} else {
-			args := command.Unlogged(refused.args)
-			c = s.newForwardedCommand(s.host.Table.FindOld(args[0]), args)
-			c.Write = hasSideEffects(refused.entry)
-		}
-		s.sendCall(&refused.call, c, rt, nil)
+	s.resumeCommands()
+	return true
+}
+
+// encode returns the call in the form in which it is forwarded.
+func (c *refusedCall) encode() *forwardedCall {
+	if c.exec != nil {
+		return c.session.newForwardedExec(c.exec)
 	}
-	s.afterReroute()
+	args := command.Unlogged(c.args)
+	forwarded := c.session.newForwardedCommand(c.session.host.Table.FindOld(args[0]), args)
+	forwarded.Write = hasSideEffects(c.entry)
+	return forwarded
 }

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -19,6 +20,7 @@ import (
 type upstream struct {
 	session *session
 	shard   uint32
+	pinned  string // the node that takes the place of the leader, or ""; see pinUpstreams
 
 	link             *uplink // the current connection, or nil
 	node             string  // the node that was dialed last
@@ -119,7 +121,7 @@ func (u *upstream) isOpen() bool { return u.session.upstreams.to(u.shard) == u }
 
 // leader returns the node that leads the upstream's shard, or "".
 func (u *upstream) leader() string {
-	return u.session.host.leaderOf(u.session.host.Node.Routing.Load(), u.shard)
+	return cmp.Or(u.pinned, u.session.host.leaderOf(u.session.host.Node.Routing.Load(), u.shard))
 }
 
 // watches reports whether the leader's session watches keys, or has a WATCH pending. u may be nil.

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"math"
 	"slices"
 
 	"github.com/larder-db/larder/server/node"
@@ -30,11 +31,30 @@ func (s *session) upstreamTo(shard uint32) *upstream {
 	return u
 }
 
+// pinUpstreams gives the session, which has no other unfinished call, an upstream to each node that is responsive or leads a shard,
+// beginning with this one. It returns their IDs, which no shard has, so pollUpstreams closes them once they are idle.
+func (s *session) pinUpstreams() (ids []uint32) {
+	nodes, m := []string{s.host.Forwarding.self}, s.host.Topology.Map()
+	for _, n := range m.Nodes {
+		if n.ID != nodes[0] && (!n.Down || slices.ContainsFunc(m.Shards, func(sh node.ClusterShard) bool { return sh.Led && sh.Leader == n.ID })) {
+			nodes = append(nodes, n.ID)
+		}
+	}
+	for i, id := range nodes {
+		u := s.upstreamTo(math.MaxUint32 - uint32(i))
+		if ids = append(ids, u.shard); u.pinned != id {
+			u.close()
+			u.pinned = id
+		}
+	}
+	return ids
+}
+
 // closeUpstream closes an upstream and removes it from the session. It may be called during an iteration over the upstreams.
 func (s *session) closeUpstream(u *upstream) {
 	u.close()
 	for _, c := range u.Take() { // they remain only if the client is gone
-		for p := c.part; p != nil; p = p.split.call.part {
+		for p := c.part; p != nil && p.split != nil; p = p.split.call.part {
 			p.split.Release()
 		}
 	}

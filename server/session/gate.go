@@ -52,7 +52,7 @@ func (s *session) admit(r *request, e *Entry, args [][]byte) step {
 	if s.multi != nil && s.multi.checkedUser != r.user && r.isExec() {
 		s.recheckQueuedPermissions()
 	}
-	if s.host.isPausing() && s.isPaused(e, args) && !(r.part != nil && e.route.Scope == route.Leaders) { // a node may get several parts of a pause
+	if s.host.isPausing() && s.isPaused(e, args) && !(r.part != nil && e.route.Scope == route.Nodes) { // the master has admitted it
 		return s.obey(r, verdict{wait: forPause})
 	}
 	if s.host.Node.Internal().HoldsCommands() && (e.AtLeader() || r.isExec()) {

@@ -63,7 +63,7 @@ func TestRetriedCallsPassTheGate(t *testing.T) {
 	x.host.Pause(node.PausedWrites, time.Hour)
 	x.step(sh, command.SlotsThaw, "b")
 	onLoop(x.testServer, func(s *session) {
-		if s.retryRefusedCalls(time.Now()); len(s.refusedCalls) != 1 {
+		if (refusedCalls{s}).poll(time.Now()); len(s.refusedCalls) != 1 {
 			t.Error("the call was retried during the pause")
 		}
 	})

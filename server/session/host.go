@@ -72,6 +72,7 @@ type Host struct {
 	expireEntry  *Entry
 
 	uplinkSockets    atomic.Int64 // see ForwardingSockets
+	pausedNodes      atomic.Bool  // this node has sent CLIENT PAUSE to all nodes, and no CLIENT UNPAUSE since
 	offLoopWrites    atomic.Int64 // see admitOffLoop
 	slowScriptsUntil atomic.Int64 // node.Monotonic until which scripts count as slow (loop_latency.go)
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -63,25 +62,12 @@ func (l *Loop) unsubscribeMovedChannels() {
 	}
 	r := l.host.Node.Routing.Load()
 	for _, name := range l.subscribers.Names(pubsub.ShardChannel) {
-		if slot := keyspace.Slot([]byte(name)); isServedElsewhere(r, int(slot)) {
-			replica := r.Owners[r.Slots[slot]].Local != nil
+		slot := int(keyspace.Slot([]byte(name)))
+		if sh := replicaOfSlot(r, slot); (sh == nil || !sh.Leads()) && isMoved(redirection(r, slot, true)) {
 			l.subscribers.Expel(name, func(who pubsub.Subscriber) bool {
 				c, ok := who.(subscriber)
-				return ok && replica && c.readOnly
+				return ok && sh != nil && c.readOnly
 			})
 		}
 	}
-}
-
-// isServedElsewhere reports whether another node is known to serve the slot.
-func isServedElsewhere(r *node.Routing, slot int) bool {
-	if r.Slots[slot] == node.Nobody || r.Taken(slot) != nil {
-		return false
-	}
-	o := &r.Owners[r.Slots[slot]]
-	if o.Shard == node.Nobody || o.Local != nil && o.Local.Leads() {
-		return false
-	}
-	at := r.LeaderOf(o)
-	return at.By(false) != "" || at.By(true) != ""
 }

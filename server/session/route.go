@@ -87,7 +87,7 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 		u = s.upstreamTo(o.Shard)
 	case route.Split:
 		if s.inCluster() {
-			return s.fanOut(r)
+			return s.splitLocally(r)
 		}
 	case route.Local:
 		if st := s.enterShard(&p, r, rt, sh, state.Leads); st != proceed || s.inCluster() {

@@ -48,7 +48,7 @@ func describeRoute(e *Entry) route.Command {
 	}
 	c := route.Describe(e.Name, e.Row, scope)
 	if own := e.Own; own != nil {
-		c.Server, c.Indexes, c.Publishes, c.KeysOf, c.Channels = true, own.AtLeader && databaseScopeOf(e) == firstDatabase, own.Publishes, own.KeysOf, own.Channels
+		c.Server, c.Publishes, c.KeysOf, c.Channels = true, own.Publishes, own.KeysOf, own.Channels
 	}
 	return c
 }
@@ -74,19 +74,13 @@ func (s *session) staysHere(r *request, rt *node.Routing) bool {
 		return false
 	case r.isExec() || e.Row.Name == watchName:
 		return s.watchLost // EXEC aborts in any case
-	case e.route.Scope == route.Leaders:
-		return !s.forwards() || !rt.Sharded() || !s.leads(rt, rt.OwnerIn(0, 0).Local) || len(rt.Led()) == len(rt.Owners)-1 ||
-			slices.ContainsFunc(rt.View.Document.Nodes, pausesOncePerPart)
+	case e.route.Scope == route.Nodes:
+		isMaster := s.leads(rt, rt.OwnerIn(0, 0).Local) || e.Name == "client|unpause" && s.host.pausedNodes.Load()
+		return !s.forwards() || !rt.Sharded() || !isMaster || len(rt.View.Document.Nodes) == 1
 	case e.Name == "script|load":
 		return s.origin != nil && r.part == nil // sent ahead of an EVALSHA; see upstream.loadScripts
 	}
 	return r.entry.Own.Anywhere && rt.Sharded()
-}
-
-// pausesOncePerPart reports whether a node runs a release before 0.9.0, where the second part of a CLIENT PAUSE would wait for
-// the end of the first, and pause the node again.
-func pausesOncePerPart(n cluster.Node) bool {
-	return n.State != cluster.NodeGone && n.SupportedLevel() < 9
 }
 
 // plan plans a command, or the transaction of an EXEC.

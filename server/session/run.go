@@ -26,7 +26,7 @@ func (s *session) run(r *request) step {
 	if s.tracking != nil {
 		s.trackCommand(r)
 	}
-	if s.multi == nil && (e.route.Scope != route.Node || e.route.Channels != nil && s.inCluster()) {
+	if s.multi == nil && (e.route.Scope >= route.OneSlot || e.route.Channels != nil && s.inCluster()) {
 		if st := s.route(r); st != proceed {
 			return st
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -127,6 +128,38 @@ func (h *Host) proposeOnWorker(sh *node.Shard, c *caller, row *command.Command, 
 	defer h.releaseOffLoop()
 	return proposeEntry(h.admitOffLoop(sh, c, row, args), sh, c.db, row, to, args)
 }
+
+// writeOnWorker is proposeOnWorker with retries. It returns the encoded reply, and adds the log position to wrote.
+// It waits for the end of a pause, and for a frozen slot until Host.retryTimeout has passed.
+func (h *Host) writeOnWorker(sh *node.Shard, c *caller, row *command.Command, args [][]byte, wrote *[]logPosition) []byte {
+	for until := time.Now().Add(h.retryTimeout); ; time.Sleep(minPollInterval) {
+		w := &resp.Writer{RESP3: c.resp3}
+		switch err := h.proposeOnWorker(sh, c, row, args, SingleReply{w}); err.(type) {
+		case nil:
+			*wrote = append(*wrote, writtenTo(sh))
+			return w.Buf
+		case DenialText:
+			return encodeError(err.Error())
+		case engine.Refusal:
+			if time.Now().After(until) {
+				return encodeError(TryAgain.Error())
+			}
+		default:
+			if err != ErrMustWait {
+				return ErrorReply(err)
+			} else if h.Workers.Ending() || sh.Ctx.Err() != nil {
+				return noLeaderReply
+			}
+		}
+	}
+}
+
+// SingleReply implements engine.Replies for a batch with one call, whose reply goes to Writer.
+type SingleReply struct{ Writer *resp.Writer }
+
+func (r SingleReply) Begin(int) reply.Writer { return r.Writer }
+
+func (r SingleReply) End(int) {}
 
 // proposeEntry proposes calls if the gate's verdict admits them, and waits for the result.
 func proposeEntry(v verdict, sh *node.Shard, db int, row *command.Command, to engine.Replies, calls ...[][]byte) error {

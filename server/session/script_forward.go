@@ -1,8 +1,11 @@
 package session
 
 import (
+	"time"
+
 	"github.com/tidwall/redcon"
 
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/script"
 )
 
@@ -95,8 +98,13 @@ func (x *Scripts) markLoaded(hashes []string, era int64) {
 	}
 }
 
+// scriptFetchTimeout limits how long a shard that does not answer delays a script that no other one has.
+const scriptFetchTimeout = time.Second
+
+var forScript = &waitKind{name: "work", running: true, poll: func(_ *session, until any, now time.Time) bool { return now.After(until.(time.Time)) }}
+
 // fetchScript asks the leaders of a spread database for a script that this node lacks, because its EVAL has reached only one of
-// them. It reports whether the request, which names the script by its hash, must be retried.
+// them. The first that has it ends the wait. It reports whether the request, which names the script by its hash, must be retried.
 func (s *session) fetchScript(r *request) bool {
 	h, rt := s.host, s.host.Node.Routing.Load()
 	if !s.forwards() || rt.IsWhole(s.nextDB()) || r.fetchedScript || h.Scripts.Knows(r.args[1]) {
@@ -107,15 +115,22 @@ func (s *session) fetchScript(r *request) bool {
 	}
 	r.fetchedScript = true
 	s.loop.endRead()
-	w, args := s.block(forWork, nil), [][]byte{[]byte("SCRIPT"), []byte("SHOW"), r.args[1]}
-	c := &forwardedCall{request: appendCommand(nil, args), hidden: true, onReply: func(reply []byte) {
-		if _, source := redcon.ReadNextRESP(reply); source.Type == redcon.Bulk {
+	owners := rt.OwnersOf(keyspace.DatabasesOf(s.nextDB()))
+	w, waiting := s.block(forScript, time.Now().Add(scriptFetchTimeout)), len(owners)
+	onReply := func(reply []byte) {
+		_, source := redcon.ReadNextRESP(reply)
+		if source.Type == redcon.Bulk && !w.ended() {
 			new(forwardedScripts).addSource(s, source.Data)
 		}
-		s.loop.transport.Post(func() { w.answer(func() {}) })
-	}}
-	c.call = call{caller: r.caller, session: s, entry: h.Table.Sub(h.Table.FindOld(args[0]), args[1]), seq: s.issued}
-	c.db = s.nextDB()
-	s.dispatch(c, rt)
+		if waiting--; waiting == 0 || source.Type == redcon.Bulk {
+			s.loop.transport.Post(w.end)
+		}
+	}
+	for _, o := range owners {
+		s.upstreamTo(o.Shard).enqueue(&forwardedCall{
+			call: call{caller: r.caller}, request: appendCommand(nil, [][]byte{[]byte("SCRIPT"), []byte("SHOW"), r.args[1]}),
+			part: &part{partHeader: partHeader{forShard: true}}, generation: rt.Generation(), hidden: true, onReply: onReply,
+		})
+	}
 	return true
 }

@@ -25,7 +25,7 @@ var transactionRows = []Row{
 		Summary: "Abandons a transaction and its queued commands."}, Run: sessionHandler(discardCommand), Anytime: true, InMulti: true},
 	{Command: command.Command{Name: watchName, Arity: -2, Flags: transactionFlags, Group: "transactions", Since: "2.2.0",
 		Keys:    []command.KeySpec{{First: 1, Last: -1, Step: 1, Use: command.RO}},
-		Summary: "Watches keys, so that the next EXEC aborts if any of them is modified."}, Run: sessionHandler(watchKeys), KeysOf: func(args [][]byte) [][]byte { return args[1:] }, InMulti: true, AtLeader: true},
+		Summary: "Watches keys, so that the next EXEC aborts if any of them is modified."}, Run: sessionHandler(watchKeys), KeysOf: func(args [][]byte) [][]byte { return args[1:] }, InMulti: true},
 	{Command: command.Command{Name: "UNWATCH", Arity: 1, Flags: transactionFlags, Group: "transactions", Since: "2.2.0",
 		Summary: "Stops watching all keys."}, Run: sessionHandler(unwatchCommand), Anytime: true},
 }

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -17,10 +18,9 @@ import (
 //	before   A command checks that the shard owns its slot. If not, the session blocks until that changes and then routes
 //	         the command again, possibly to another node.
 //	after    A call that was in flight when the slot was frozen is refused by Apply. It keeps its position among the
-//	         session's calls and is retried in the same way.
+//	         session's calls and is routed again (forward_reroute.go).
 //
-// If the wait times out, the reply is TRYAGAIN, and the command has had no effect. Without cluster mode, a refused call is
-// forwarded instead (forward_reroute.go).
+// If the wait times out, the reply is TRYAGAIN, and the command has had no effect.
 
 // defaultRetryTimeout is how long commands wait for a migrating slot or for a leader before they fail.
 const defaultRetryTimeout = 2 * time.Second
@@ -94,22 +94,6 @@ func (s *session) mayWaitLonger(r *request) bool {
 	return now.Before(r.slotDeadline)
 }
 
-// refusedCalls is a polledWait that retries a session's refused calls.
-type refusedCalls struct{ *session }
-
-func (c refusedCalls) poll(now time.Time) (done bool) {
-	if c.host.Forwarding != nil {
-		c.passOnRefusedCalls()
-	} else {
-		c.retryRefusedCalls(now)
-	}
-	if len(c.refusedCalls) > 0 {
-		return false
-	}
-	c.resumeCommands()
-	return true
-}
-
 // handleRefusal schedules a retry of the refused call i. It answers the call instead if it is a transaction with
 // watched keys or a later call on the slot has overtaken it.
 func (b *batch) handleRefusal(i int, r engine.Refusal) {
@@ -127,12 +111,7 @@ func (b *batch) handleRefusal(i int, r engine.Refusal) {
 		c.fail(TryAgain) // a later call on the slot has already completed
 		return
 	}
-	at, _ := slices.BinarySearchFunc(s.refusedCalls, n.seq, func(c *refusedCall, number uint64) int {
-		if c.seq < number {
-			return -1
-		}
-		return 1
-	})
+	at, _ := slices.BinarySearchFunc(s.refusedCalls, n.seq, func(c *refusedCall, seq uint64) int { return cmp.Compare(c.seq, seq) })
 	if s.refusedCalls = slices.Insert(s.refusedCalls, at, c); len(s.refusedCalls) == 1 {
 		s.loop.addPolled(refusedCalls{s})
 	}
@@ -160,29 +139,10 @@ func (c *refusedCall) fail(why error) {
 	c.session.finishUnapplied(c.call, encodeError(why.Error()))
 }
 
-// retryRefusedCalls retries the session's refused calls in order, until one must wait. It does nothing while other
-// calls are in flight, because those may already have overtaken them.
-func (s *session) retryRefusedCalls(now time.Time) {
-	if int(s.unfinished()) > len(s.refusedCalls)+s.early.count {
-		return
-	}
-	list := s.refusedCalls
-	s.refusedCalls = nil
-	for i, c := range list {
-		if s.closed {
-			return
-		}
-		if !s.retryCall(c, now) {
-			s.refusedCalls = append(s.refusedCalls, list[i:]...)
-			return
-		}
-	}
-}
-
-// retryCall passes a refused call through the gate and adds it to a batch again, or fails it. It returns false if the call must
+// rebatch passes a refused call through the gate and adds it to a batch again, or fails it. It returns false if the call must
 // keep waiting.
-func (s *session) retryCall(c *refusedCall, now time.Time) bool {
-	ls, why := s.localShard(s.host.Node.Routing.Load(), int(c.awaited), c.local)
+func (s *session) rebatch(c *refusedCall, rt *node.Routing, now time.Time) bool {
+	ls, why := s.localShard(rt, int(c.awaited), c.local)
 	if why == nil {
 		if _, lacks := ls.lacksSlot(c.db, int(c.awaited)); lacks {
 			why = TryAgain

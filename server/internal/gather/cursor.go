@@ -1,7 +1,6 @@
 package gather
 
 import (
-	"bytes"
 	"strconv"
 	"strings"
 
@@ -22,55 +21,90 @@ func CursorOf(c route.Call) (cursor uint64, at int, ok bool) {
 	return cursor, at, err == nil
 }
 
-// Range is the run of slots that one step of an iteration reads from one shard.
-type Range struct {
-	First, End int  // End is excluded
-	Short      bool // clients get the cursors of keyspace.ShortCursor
+// Scan is the state of a command with a cursor. Each of its steps reads consecutive slots of one shard.
+type Scan struct {
+	// ShardOf returns the shard from which to read a slot, or 0 if the iteration omits it. It must not change during a run.
+	ShardOf func(slot int) uint32
+	Short   bool   // clients get the cursors of keyspace.ShortCursor
+	Steps   int    // if it is above 1, further steps up to this number follow one that finds no key
+	Cursor  uint64 // the one that Merge has replied with
+
+	first int // the slot at which the step begins; keyspace.SlotCount if none is left
 }
 
-// RangeFrom returns the longest range from a slot in which has is true of all slots.
-func RangeFrom(slot int, short bool, has func(slot int) bool) Range {
-	r := Range{slot, slot, short}
-	for r.End < keyspace.SlotCount && has(r.End) {
-		r.End++
+// Seek advances a cursor past the omitted slots, and returns it with its shard. Both are 0 after the last slot.
+func (s *Scan) Seek(cursor uint64) (_ uint64, shard uint32) {
+	for slot := CursorSlot(cursor); slot < keyspace.SlotCount; slot++ {
+		if shard = s.ShardOf(slot); shard != 0 {
+			return cursor, shard
+		}
+		cursor = keyspace.SlotCursor(slot + 1)
 	}
-	return r
+	return 0, 0
 }
 
-// Cut writes a shard's reply to a scan, without the slots after the range. skip, which may be nil, advances the next cursor
-// past slots that the scan omits. Cut returns that cursor and the number of keys.
-func (r Range) Cut(reply resp.Reply, skip func(next uint64) uint64, w *resp.Writer) (next uint64, n int) {
+// addScanStep adds the first step of a scan, or replaces one that has found no key.
+func (x *Split) addScanStep() {
+	cursor, at, valid := CursorOf(x.Calls[0])
+	if len(x.Parts) > 0 {
+		if x.rounds >= x.Scan.Steps {
+			return
+		}
+		next, n, ok := x.Scan.cut(x.Parts[0].Reply, func([]byte) {})
+		if cursor = next; next == 0 || n > 0 || !ok {
+			return
+		}
+		x.Release()
+	}
+	cursor, shard := x.Scan.Seek(cursor)
+	if x.Scan.first = CursorSlot(cursor); shard == 0 { // any shard validates the arguments
+		shards := x.Shards(false)
+		x.Scan.first = keyspace.SlotCount
+		x.address(shards[:min(len(shards), 1)]...)
+		return
+	}
+	if valid || x.rounds > 0 {
+		x.Calls[0].Args[at] = strconv.AppendUint(nil, cursor, 10)
+	}
+	x.address(shard)
+}
+
+// cut copies the keys in the reply to a step, without those of slots that belong to later steps. It returns the next cursor and
+// the number of keys, and reports whether the reply could be read.
+func (s *Scan) cut(page resp.Reply, to func(key []byte)) (next uint64, n int, ok bool) {
+	_, elements := arrayOf(page)
+	digits, rest := arrayOf(elements)
+	if s.first == keyspace.SlotCount || digits < 0 {
+		return 0, 0, s.first == keyspace.SlotCount
+	}
+	next, _ = strconv.ParseUint(string(rest.Prefix(digits)), 10, 64) // a handler wrote it, so it is valid
+	end, last := s.first, keyspace.SlotCount-1
+	if next != 0 {
+		last = min(CursorSlot(next), last)
+	}
+	for shard := s.ShardOf(end); end <= last && s.ShardOf(end) == shard; {
+		end++
+	}
+	if end <= last {
+		next, _ = s.Seek(keyspace.SlotCursor(end))
+	}
+	n, ok = copyKeys(to, rest.Slice(digits+len(lineEnd), rest.Len()), func(slot uint16) bool { return int(slot) >= end })
+	return next, n, ok
+}
+
+func mergeScan(x *Split, _ int, list []answer, w *resp.Writer) {
 	keys := w.NewSection()
 	defer keys.Reset()
-	elements := elementsOf(reply)
-	ok := len(elements) == 2
-	if ok {
-		n, ok = copyKeys(keys, elements[1], func(slot uint16) bool { return int(slot) >= r.End })
-	}
+	next, n, ok := x.Scan.cut(append(list, answer{})[0].Reply, keys.Bulk) // a node without shards has no answer
 	if !ok {
 		w.Error(Unreadable)
-		return 0, 0
+		return
 	}
-	_, digits := arrayOf(elements[0])
-	next, _ = strconv.ParseUint(string(bytes.TrimSpace(digits.Prefix(MaxHeaderLine))), 10, 64) // a handler wrote it, so it is valid
-	if next == 0 || CursorSlot(next) >= r.End {
-		next = keyspace.SlotCursor(r.End)
-	}
-	if next != 0 && skip != nil {
-		next = skip(next)
-	}
-	next = r.WriteHead(w, next, n)
-	keys.Flush()
-	return next, n
-}
-
-// WriteHead writes the beginning of a scan's reply with n keys, and returns the cursor as the client gets it.
-func (r Range) WriteHead(w *resp.Writer, next uint64, n int) uint64 {
-	if r.Short {
-		next = keyspace.ShortCursor(next)
+	if x.Scan.Cursor = next; x.Scan.Short {
+		x.Scan.Cursor = keyspace.ShortCursor(next)
 	}
 	w.Array(2)
-	w.BulkString(strconv.FormatUint(next, 10))
+	w.BulkString(strconv.FormatUint(x.Scan.Cursor, 10))
 	w.Array(n)
-	return next
+	keys.Flush()
 }

@@ -1,12 +1,13 @@
-// Package gather divides a command or a transaction into parts for several shards, and merges their replies. It does no I/O:
-// the caller runs the parts, on its own shards in cluster mode, and otherwise on their leaders. Package route decides which
-// requests are split.
+// Package gather runs a request on several shards: it divides the request into parts, issues them in rounds, checks that they cover
+// their slots, and merges their replies. It does no I/O. The caller carries each part to its shard: over the client's upstreams,
+// to a local replica in cluster mode, or as a request of package search. Package route decides which requests are split.
 package gather
 
 import (
 	"slices"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/server/internal/route"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -49,14 +50,22 @@ var rules = map[string]rule{
 	"client|list": {merge: mergeClients, ignored: unavailable},
 }
 
-// Split is a request that runs in parts.
+// Split is a request that runs in parts. The caller sets Shards or calls Divide, runs the rounds of Next, and calls Merge.
 type Split struct {
 	Calls       []route.Call // the command, or those of the transaction
 	Transaction bool
-	Writes      bool  // it has side effects
-	Range       Range // of a command with the scope route.Cursor
-	Parts       []*Part
+	Writes      bool // it has side effects
 
+	// Shards returns the shards that a command without keys covers now. If late is set, it includes those without slots.
+	Shards func(late bool) []uint32
+	Scan   Scan // for the scope route.Cursor
+	// Uncovered has the slots that the parts have yet to report. It is nil if they prove their coverage in another way.
+	Uncovered *index.Slots
+	// Outdated is set, also by the caller, if slots have moved under the parts. The request must then start over.
+	Outdated bool
+
+	Parts    []*Part
+	rounds   int
 	keyParts [][]*Part // for each call, the part of each key
 }
 
@@ -65,15 +74,16 @@ type Part struct {
 	Shard    uint32
 	Commands [][][]byte
 	Indexes  []int // of those commands in Split.Calls
-	Late     bool  // it may run only after the other parts have succeeded
+	round    int   // the one in which it runs, from 0
 
 	// The caller sets the remaining fields.
-	Reply resp.Reply // owned by the part; empty if it has not run
+	Reply resp.Reply   // owned by the part; empty if it has not run
+	Slots *index.Slots // those that it has covered
 	// Duplicates has the number of keys in each slot that the shard still lists, although another part covers it.
 	Duplicates map[uint16]int64
 }
 
-// Divide adds one part for each shard that has keys of the calls. Messages get a late part, so that a subscriber that receives
+// Divide adds one part for each shard that has keys of the calls. Messages get a second round, so that a subscriber that receives
 // them sees the transaction's writes.
 func (x *Split) Divide(t route.Table) {
 	x.keyParts = make([][]*Part, len(x.Calls))
@@ -94,10 +104,13 @@ func (x *Split) Divide(t route.Table) {
 
 // extend adds arguments of a call to the part of a shard.
 func (x *Split) extend(shard uint32, call int, args [][]byte) {
-	c := x.Calls[call]
-	at := slices.IndexFunc(x.Parts, func(p *Part) bool { return p.Shard == shard && p.Late == c.Publishes })
+	c, round := x.Calls[call], 0
+	if c.Publishes {
+		round = 1
+	}
+	at := slices.IndexFunc(x.Parts, func(p *Part) bool { return p.Shard == shard && p.round == round })
 	if at < 0 {
-		at, x.Parts = len(x.Parts), append(x.Parts, &Part{Shard: shard, Late: c.Publishes})
+		at, x.Parts = len(x.Parts), append(x.Parts, &Part{Shard: shard, round: round})
 	}
 	p := x.Parts[at]
 	if len(p.Indexes) == 0 || p.Indexes[len(p.Indexes)-1] != call {
@@ -107,22 +120,9 @@ func (x *Split) extend(shard uint32, call int, args [][]byte) {
 	x.keyParts[call] = append(x.keyParts[call], p)
 }
 
-// Address adds the parts of a command without keys for a shard, unless they exist, and returns the new ones.
-func (x *Split) Address(shard uint32) []*Part {
-	if slices.ContainsFunc(x.Parts, func(p *Part) bool { return p.Shard == shard }) {
-		return nil
-	}
-	known := len(x.Parts)
-	if rules[x.Calls[0].Name].weighted {
-		x.Parts = append(x.Parts, &Part{Shard: shard, Commands: [][][]byte{{[]byte("DBSIZE")}}})
-	}
-	x.Parts = append(x.Parts, &Part{Shard: shard, Commands: [][][]byte{x.Calls[0].Args}})
-	return x.Parts[known:]
-}
-
 // Outcomes reports whether any part has succeeded, and whether any has failed.
 func (x *Split) Outcomes() (succeeded, failed bool) {
-	for _, a := range x.answers() {
+	for a := range x.answers {
 		succeeded, failed = succeeded || !a.failed(), failed || a.failed()
 	}
 	return succeeded, failed
@@ -130,7 +130,7 @@ func (x *Split) Outcomes() (succeeded, failed bool) {
 
 // MayHaveApplied reports whether a part may have had an effect.
 func (x *Split) MayHaveApplied() bool {
-	return x.Writes && slices.ContainsFunc(x.answers(), answer.mayHaveApplied)
+	return x.Writes && slices.ContainsFunc(slices.Collect(x.answers), answer.mayHaveApplied)
 }
 
 // Release removes the parts, and frees their replies.
@@ -151,22 +151,23 @@ func (a answer) failed() bool { return HasPrefix(a.Reply, "-") }
 
 func (a answer) mayHaveApplied() bool { return !a.failed() || HasPrefix(a.Reply, "-"+Indeterminate) }
 
-func (x *Split) answers() (list []answer) {
+// answers yields the replies that count.
+func (x *Split) answers(yield func(answer) bool) {
 	for _, p := range x.Parts {
-		if p.Reply.Len() > 0 {
-			list = append(list, answer{p.Reply, p})
+		imported := p.round > 0 && HasPrefix(p.Reply, "-ERR Library") // the change has come with the shard's first slots
+		if p.Reply.Len() > 0 && !imported && !yield(answer{p.Reply, p}) {
+			return
 		}
 	}
-	return list
 }
 
-// Merge writes the reply to the request. Only DBSIZE, KEYS and RANDOMKEY have one without any part.
+// Merge writes the reply to the request. Only reads of a whole database have one without any part.
 func (x *Split) Merge(w *resp.Writer) {
 	if !x.Transaction {
-		x.mergeCall(0, x.answers(), w)
+		x.mergeCall(0, slices.Collect(x.answers), w)
 		return
 	}
-	if x.writeFailure(x.answers(), w) {
+	if x.writeFailure(slices.Collect(x.answers), w) {
 		return
 	}
 	byCall := make([][]answer, len(x.Calls))

@@ -2,6 +2,7 @@ package gather
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"testing"
 
@@ -21,7 +22,7 @@ func merged(line string, replies ...string) string {
 	}
 	for i, reply := range replies {
 		if i == len(x.Parts) {
-			x.Address(uint32(i))
+			x.address(uint32(i))
 		}
 		x.Parts[i].Reply.Bytes = []byte(strings.ReplaceAll(reply+",", ",", "\r\n"))
 	}
@@ -62,7 +63,10 @@ func TestMessagesFollowTheWritesOfATransaction(t *testing.T) {
 		{Command: &route.Command{Row: &command.Command{}, Server: true, Publishes: true}, Args: bytes.Fields([]byte("publish c m"))},
 		{Command: &route.Command{Row: command.Lookup([]byte("incr"))}, Args: [][]byte{[]byte("incr"), nil}}, // in slot 0 too
 	}}
-	if x.Divide(route.Apart); len(x.Parts) != 2 || !x.Parts[0].Late || x.Parts[1].Late {
-		t.Errorf("got %d parts, of which the first is %+v; want a late one and another", len(x.Parts), x.Parts[0])
+	x.Divide(route.Apart)
+	for _, want := range []int{1, 0} {
+		if round := x.Next(); len(round) != 1 || !slices.Equal(round[0].Indexes, []int{want}) {
+			t.Fatalf("got the round %v, want one part with command %d", round, want)
+		}
 	}
 }

@@ -78,7 +78,7 @@ func mergeKeys(_ *Split, _ int, list []answer, w *resp.Writer) {
 		if len(a.part.Duplicates) == 0 {
 			n, bodies[i] = arrayOf(a.Reply)
 		} else {
-			n, ok = copyKeys(others, a.Reply, func(slot uint16) bool { return a.part.Duplicates[slot] > 0 })
+			n, ok = copyKeys(others.Bulk, a.Reply, func(slot uint16) bool { return a.part.Duplicates[slot] > 0 })
 		}
 		if total += n; n < 0 || !ok {
 			w.Error(Unreadable)
@@ -109,8 +109,6 @@ func mergeRandom(_ *Split, _ int, list []answer, w *resp.Writer) {
 		w.Append(chosen.Reply)
 	}
 }
-
-func mergeScan(x *Split, _ int, list []answer, w *resp.Writer) { x.Range.Cut(list[0].Reply, nil, w) }
 
 // mergeClients merges the lines of CLIENT LIST. An address is listed as the first node that knows it describes it.
 func mergeClients(_ *Split, _ int, list []answer, w *resp.Writer) {

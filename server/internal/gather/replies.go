@@ -5,7 +5,6 @@ import (
 	"strconv"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -78,7 +77,7 @@ func EachElement(r resp.Reply, visit func(from, to int)) {
 }
 
 // copyKeys copies an array of keys, except those in the slots that it omits, and returns their number.
-func copyKeys(to reply.Section, array resp.Reply, omits func(slot uint16) bool) (n int, ok bool) {
+func copyKeys(to func(key []byte), array resp.Reply, omits func(slot uint16) bool) (n int, ok bool) {
 	n, elements := arrayOf(array)
 	var pending []byte // starts at an element boundary; the last element may be incomplete
 	err := elements.Each(func(data []byte) {
@@ -91,7 +90,7 @@ func copyKeys(to reply.Section, array resp.Reply, omits func(slot uint16) bool) 
 			if key := rest[:size]; omits(keyspace.Slot(key)) {
 				n--
 			} else {
-				to.Bulk(key)
+				to(key)
 			}
 			pending = rest[size+len(lineEnd):]
 		}

@@ -47,7 +47,6 @@ type Command struct {
 	Scope Scope
 
 	Server    bool // it is not in the engine's table; the following apply only then
-	Indexes   bool // it uses the database of the search indexes, whichever is selected
 	Publishes bool
 	// KeysOf and Channels return its keys and its shard channels. They may be nil.
 	KeysOf, Channels func(args [][]byte) [][]byte

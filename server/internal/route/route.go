@@ -1,10 +1,16 @@
-// Package route decides where commands run. It does no I/O, and this file has its rules:
+// Package route decides where commands run. It does no I/O, and this file has all its rules. To place a command:
 //
-//	scopes   the shards that a command concerns
-//	Router   applies a Table to a command or a transaction; its Plan is one shard, a split or a refusal
-//	Decide   applies the State of the node and the client to a Plan, and returns the Action
+//  1. Find its Scope in the table scopes. A command that is not listed has the scope OneSlot if it is a data command, and
+//     otherwise Node. Data commands are those of the engine: the commands on keys (GET, BLPOP, XREAD, CACHE.FETCH, OBJECT,
+//     MEMORY USAGE), SWAPDB, EVAL, FCALL, and FUNCTION except KILL, STATS and HELP. All others are server commands.
+//  2. The Scope names its shards or nodes. Router applies it to a Table, and the Plan is one shard, a split or a refusal.
+//     Commands after MULTI are queued on the client's node, and Router.Transaction plans their EXEC.
+//  3. A command on a shard runs on that shard's leader, except for the reads that State.Replica describes. Decide chooses
+//     the way there: the client's node forwards the command, or in cluster mode replies with MOVED.
 //
-// A cluster with one shard has a table in which all databases are whole. Cluster mode is a policy of the Router.
+// Without cluster mode, a database is whole on one shard, or spread over several by the hash slots of its keys. Its first shard
+// is the one with slot 0. The master, which Sentinel clients connect to, is the leader of the first shard of database 0.
+//
 // The check before a move or a spread asks the same Router, with the table Apart.
 package route
 
@@ -16,38 +22,76 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// Scope specifies the nodes or shards that a command concerns. A command on a shard runs on that shard's leader.
+// Scope specifies the nodes or shards that a command concerns.
 type Scope uint8
 
-// A data command is one that the engine runs; all others are server commands. Those that need a leader have the scope OneSlot:
-// WATCH, MIGRATE, PUBLISH, and the FT and FEED commands, which ask further shards themselves. Package session adds which reads
-// a follower answers (read_replica.go), and the few cases in which a server command stays on its node (staysHere).
-//
-// In cluster mode, a data command with the scope Database or a later one covers the shards that the client's node leads, and
-// a server command without keys runs on that node.
+// Package gather runs the commands with ByKeys or a later scope in parts, and merges their replies.
 const (
-	Node     Scope = iota // the client's node; the default for server commands. MONITOR subscribes to other nodes from there
-	OneSlot               // the shard of its keys, or of slot 0 without any; the default for all other commands
-	ByKeys                // each shard that has some of its keys
-	Database              // all shards of the selected database
-	Cursor                // the shard of the selected database at its cursor
-	AllData               // all shards that have slots
-	Shards                // all shards, including those that have no slots yet
-	Used                  // the shards of the selected database, and of those that the client has written to
-	Leaders               // on the master, which leads slot 0 of database 0, the leaders of all shards; on other nodes as Node
+	// Node is the client's node: PING, SELECT, CONFIG, ACL, CLUSTER, SLOWLOG, CLIENT KILL, SUBSCRIBE and the like. Subscribers get
+	// the messages that are published on any node. With several shards and without cluster mode, MONITOR also shows the clients
+	// of other nodes, and INFO keyspace counts the keys of all shards.
+	Node Scope = iota
+	// ChannelNode is Node. In cluster mode: the shard of its channels' slot.
+	ChannelNode
+	// OneSlot is the shard of its keys, or without any the first shard of the selected database. In cluster mode and in a spread
+	// database, keys in several slots are refused. In cluster mode without keys: one of the shards that the client's node leads.
+	OneSlot
+	// FirstShard is the first shard of the selected database. In cluster mode: the client's node.
+	FirstShard
+	// ChannelShard is FirstShard. In cluster mode: the shard of its channel's slot.
+	ChannelShard
+	// Coordinator is FirstShard, whose leader then asks the leaders of further shards. In cluster mode, the client's node does so.
+	Coordinator
+	// Indexes is Coordinator for database 0, whichever is selected. The master coordinates, or in cluster mode the client's node.
+	Indexes
+	// ByKeys is each shard that has some of its keys. In cluster mode: OneSlot.
+	ByKeys
+	// Database is all shards of the selected database. In cluster mode: those that the client's node leads. A node that leads
+	// none refuses it, except that it answers the reads of a READONLY client from the shards of the node that it follows.
+	Database
+	// Cursor is the one shard of Database that has the slot at its cursor.
+	Cursor
+	// AllData is all shards that have slots of any database. In cluster mode: as Database.
+	AllData
+	// Shards is all shards, even those without slots. In cluster mode: as Database for data commands, and otherwise Node.
+	Shards
+	// Used is the shards of the selected database, and of those that the client has written to. In cluster mode: Node.
+	Used
+	// Nodes is all nodes that are not down, if there are several shards and the client's node is the master. CLIENT UNPAUSE also
+	// reaches them from a former master that has paused them. Otherwise, and in cluster mode: Node.
+	Nodes
 )
 
-// scopes has the commands that do not have their default scope. Package gather merges their replies.
+// scopes has all commands that do not have their default scope. "client|list" is CLIENT LIST.
 var scopes = map[Scope][]string{
+	ChannelNode: {"ssubscribe", "sunsubscribe"},
+	OneSlot:     {"watch", "migrate"},
+	FirstShard: {"publish", "pubsub|channels", "pubsub|numpat", "pubsub|numsub", "pubsub|shardchannels", "pubsub|shardnumsub",
+		"function|stats"},
+	ChannelShard: {"spublish"},
+	Coordinator: {
+		"feed.info", "feed.list", // read all shards of the database
+		"feed.create", "feed.alter", "feed.drop", // change all shards
+		"cache.purge", // covers the shard that Cursor would
+		"cache.list",  // covers the shards that AllData would
+	},
+	Indexes: {
+		"ft.search", "ft.aggregate", "ft.hybrid", "ft.tagvals", "ft.info", "ft._list", "ft.explain", "ft.explaincli", // read all shards of database 0
+		"ft.create", "ft.alter", "ft.drop", "ft.dropindex", "ft.aliasadd", "ft.aliasupdate", "ft.aliasdel", // change all shards
+		"ft.cursor|read", "ft.cursor|del", // the coordinator holds the cursor
+	},
 	ByKeys:   {"mget", "mset", "del", "unlink", "exists", "touch"},
 	Database: {"dbsize", "keys", "randomkey", "flushdb"},
 	Cursor:   {"scan", "bless|scan"},
 	AllData:  {"flushall"},
 	Shards: {"function|delete", "function|flush", "function|kill", "function|load", "function|restore",
 		"script|flush", "script|kill", "script|load", "script|show"},
-	Used:    {"script|exists", "wait", "waitaof"},
-	Leaders: {"client|list", "client|pause", "client|unpause"},
+	Used:  {"script|exists", "wait", "waitaof"},
+	Nodes: {"client|list", "client|pause", "client|unpause"},
 }
+
+// OnShards reports whether a command needs the leader of a shard without cluster mode.
+func (s Scope) OnShards() bool { return s >= OneSlot && s != Nodes }
 
 // simpleCommands are those of a cluster.SimpleTransaction.
 var simpleCommands = []string{"set", "setex", "psetex", "mset", "expire", "pexpire", "del", "unlink"}
@@ -93,7 +137,8 @@ func (r Router) Command(p *Plan, c Call) {
 }
 
 // Transaction plans a transaction that begins in db. p is as for Command. It runs on one shard, unless its database splits
-// transactions, it watches no keys, and each of its commands has one slot or the scope ByKeys.
+// transactions, it watches no keys, and each of its commands has one slot or the scope ByKeys. Server commands that need no shard
+// run on the client's node alone, after the others.
 func (r Router) Transaction(p *Plan, db int, calls []Call, watches bool) {
 	if r.Cluster {
 		for _, c := range calls {
@@ -107,7 +152,7 @@ func (r Router) Transaction(p *Plan, db int, calls []Call, watches bool) {
 		if r.refuseGlobal(p, c) {
 			return
 		}
-		if !c.Server || c.Indexes {
+		if !c.Server || c.Scope == Indexes {
 			r.add(p, c)
 		}
 	}
@@ -128,7 +173,7 @@ func (r Router) Transaction(p *Plan, db int, calls []Call, watches bool) {
 // bindsTransaction reports whether a command keeps its transaction from being split.
 func (r Router) bindsTransaction(c Call) bool {
 	if c.Server { // SELECT and HELLO affect the commands after them
-		return c.Row.Has(command.SelectsDatabase) || c.Name == "hello" || c.Scope != Node && !c.Publishes
+		return c.Row.Has(command.SelectsDatabase) || c.Name == "hello" || c.Scope >= OneSlot && !c.Publishes
 	}
 	var own Plan
 	r.addKeys(&own, c)
@@ -163,7 +208,7 @@ func (r Router) refuseGlobal(p *Plan, c Call) bool {
 
 // add adds the data that a command uses to the plan's Footprint.
 func (r Router) add(p *Plan, c Call) {
-	if c.Indexes {
+	if c.Scope == Indexes {
 		c.DB = keyspace.IndexedDB
 	}
 	p.Writes = p.Writes || c.Row.Flags&command.Write != 0
@@ -275,8 +320,12 @@ const (
 // State is the relation of a node and a client to the shard of a plan.
 type State struct {
 	Leads    bool // this node leads the shard, and can serve the request
-	Replica  bool // it does not lead, but its replica may answer the request
 	Forwards bool // it may forward the request: it is the client's node, and cluster mode is off
+	// Replica is set if the node does not lead, but has a replica that may answer a data command or a transaction that only reads
+	// and is not split. That holds for any such read if the client accepts stale data (READONLY, read-replica-local-reads).
+	// Otherwise it holds by default for linearizable reads of named keys, such as GET, except blocking ones, TOUCH and those
+	// after WATCH. In cluster mode it always needs READONLY. docs/reads.md lists when a replica leaves a read to the leader.
+	Replica bool
 
 	Unfinished bool // the client has unfinished calls
 	Batched    bool // some of them may be in the shard's batches, or for a split in any

@@ -35,7 +35,7 @@ func (s *Service) changeAll(req request) (result int64, err error) {
 			return partialWrite(result > 0, err)
 		case r.ownsNoSlots():
 			emptyShards = append(emptyShards, shard)
-		case !decided:
+		case !decided, req.Op == opCreate && result == 0:
 			result, decided, req.Replace = r.Count, true, true
 		case r.Count < 0:
 			return fmt.Errorf("shard %d has another definition of that name, or lacks the index; run FT.DROPINDEX, and create the index again", shard)
@@ -50,7 +50,14 @@ func (s *Service) changeAll(req request) (result int64, err error) {
 	// A migration to a shard without slots may be in progress. If the shard refuses, it gets the definitions from there.
 	req.SkipEmpty = false
 	for _, shard := range emptyShards {
-		if _, err := s.writeShard(shard, req); err != nil {
+		r, err := s.writeShard(shard, req)
+		if drop := req; err == nil && r.Count < 0 && req.Op == opCreate { // it has an outdated index of that name
+			drop.Op = opDrop
+			if _, err = s.writeShard(shard, drop); err == nil {
+				_, err = s.writeShard(shard, req)
+			}
+		}
+		if err != nil {
 			return 0, partialWrite(result > 0, err)
 		}
 	}
@@ -107,7 +114,7 @@ func (s *Service) setAlias(c Caller, req request, index []byte, w *resp.Writer) 
 	if req.Index == "" || len(req.Index) > schema.MaxNameBytes {
 		return fmt.Errorf("an alias must have 1 to %d bytes", schema.MaxNameBytes)
 	}
-	list, err := s.gather(c, request{Op: opList})
+	list, err := s.inspect(c, request{Op: opList})
 	if err != nil {
 		return err
 	}

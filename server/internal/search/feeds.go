@@ -46,7 +46,7 @@ func (s *Service) CreateFeed(c Caller, d *keyspace.FeedDefinition, adopt []strin
 	req := c.request(opCreateFeed, "feed.create", nil)
 	req.Spec = d.Encode()
 	if s.RefuseUnsupported(command.AdoptFeed, "") == "" {
-		list, err := s.gather(c, request{Op: opFeedStreamEnds, DB: d.DB, Spec: req.Spec, Streams: adopt})
+		list, err := s.inspect(c, request{Op: opFeedStreamEnds, DB: d.DB, Spec: req.Spec, Streams: adopt})
 		if err != nil {
 			return err
 		}
@@ -150,7 +150,7 @@ type Feed struct {
 
 // Feeds returns the feeds of the caller's database, sorted by name.
 func (s *Service) Feeds(c Caller) ([]Feed, error) {
-	list, err := s.gather(c, request{Op: opListFeeds, DB: c.DB})
+	list, err := s.inspect(c, request{Op: opListFeeds, DB: c.DB})
 	if err != nil {
 		return nil, err
 	}

@@ -1,7 +1,6 @@
 package search
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
@@ -35,53 +34,13 @@ func (s *Service) Create(c Caller, args [][]byte, w *resp.Writer) error {
 	}
 	req := c.request(opCreate, "ft.create", args[1])
 	req.Spec = schema.Encode(args[1:])
-	req.SkipEmpty = true
-	created := false
-	var emptyShards []uint32
-	err := s.eachShard(func(shard uint32) error {
-		r, err := s.writeShard(shard, req)
-		switch {
-		case err != nil:
-			return partialWrite(created, err)
-		case r.ownsNoSlots():
-			emptyShards = append(emptyShards, shard)
-		case r.Count < 0 && created:
-			return errors.New("some shards have another index of that name; run FT.DROPINDEX, and create the index again")
-		case r.Count < 0:
-			return errIndexExists
-		}
-		created = created || r.Count > 0
-		return nil
-	})
-	if err != nil {
+	if result, err := s.changeAll(req); err != nil {
 		return err
-	}
-	for _, shard := range emptyShards {
-		if err := s.createOnEmptyShard(shard, req); err != nil {
-			return partialWrite(created, err)
-		}
-	}
-	if !created {
+	} else if result <= 0 {
 		return errIndexExists
 	}
 	w.Simple(reply.OK)
 	return nil
-}
-
-// createOnEmptyShard gives a shard without slots the definition that all others have, because a migration to it may
-// be in progress. It replaces an outdated definition.
-func (s *Service) createOnEmptyShard(shard uint32, create request) error {
-	create.SkipEmpty = false
-	r, err := s.writeShard(shard, create)
-	if err != nil || r.Count >= 0 {
-		return err
-	}
-	drop := create
-	drop.Op = opDrop
-	if _, err = s.writeShard(shard, drop); err == nil {
-		_, err = s.writeShard(shard, create)
-	}
-	return err
 }
 
 // DropIndex implements FT.DROPINDEX.
@@ -105,7 +64,7 @@ func (s *Service) Drop(c Caller, args [][]byte, w *resp.Writer) error {
 
 // dropIndex deletes an index. It deletes the documents first, so that a failed command can be repeated.
 func (s *Service) dropIndex(c Caller, command string, name []byte, withDocuments bool, w *resp.Writer) error {
-	list, err := s.gather(c, request{Op: opList})
+	list, err := s.inspect(c, request{Op: opList})
 	if err != nil {
 		return err
 	}
@@ -117,22 +76,13 @@ func (s *Service) dropIndex(c Caller, command string, name []byte, withDocuments
 		}
 	}
 	req.Op = opDrop
-	dropped := false
-	err = s.eachShard(func(shard uint32) error {
-		r, err := s.writeShard(shard, req)
-		if err != nil {
-			return partialWrite(dropped, err)
-		}
-		dropped = dropped || r.Count > 0 && !r.ownsNoSlots()
-		return nil
-	})
-	if err == nil && !dropped {
-		err = errNoIndexToDrop
+	if result, err := s.changeAll(req); err != nil {
+		return err
+	} else if result == 0 {
+		return errNoIndexToDrop
 	}
-	if err == nil {
-		w.Simple(reply.OK)
-	}
-	return err
+	w.Simple(reply.OK)
+	return nil
 }
 
 // indexToDrop returns the index for which a name stands, given the responses to opList. After a drop that has failed
@@ -173,7 +123,7 @@ func (s *Service) deleteAllDocuments(req request) error {
 
 // List implements FT._LIST. It lists the indexes that all shards have.
 func (s *Service) List(c Caller, _ [][]byte, w *resp.Writer) error {
-	list, err := s.gather(c, request{Op: opList})
+	list, err := s.inspect(c, request{Op: opList})
 	if err != nil {
 		return err
 	}

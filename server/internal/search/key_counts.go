@@ -71,7 +71,7 @@ func (x *silentShards) add(shard uint32) {
 
 // CountKeys adds up the keys of all shards. It omits those that have neither a local replica nor a leader that answers.
 func (s *Service) CountKeys() KeyCounts {
-	ids, _, _ := s.shardIDs(anyDatabase) // without the metadata, no shard is known
+	ids, _ := s.shardIDs(anyDatabase)
 	list := make([]KeyCounts, len(ids))
 	concurrently(len(ids), func(i int) { list[i] = s.countKeysOf(ids[i]) })
 	sum := KeyCounts{}

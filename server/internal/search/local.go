@@ -20,6 +20,7 @@ import (
 	"github.com/larder-db/larder/internal/search/schema"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/gather"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
@@ -182,11 +183,7 @@ func (c *slotCache) of(sh *node.Shard, db int) *index.Slots {
 	if cached := c.byShard[shardDatabase{sh.ID, db}]; cached.table == table {
 		return cached.slots
 	}
-	slots := new(index.Slots)
-	for slot := range keyspace.SlotCount {
-		state := table.State(uint16(slot))
-		slots.Set(slot, slot+1, state == keyspace.Owned || state == keyspace.Frozen)
-	}
+	slots := gather.Listed(table)
 	if c.byShard == nil {
 		c.byShard = map[shardDatabase]cachedSlots{}
 	}

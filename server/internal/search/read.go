@@ -76,11 +76,15 @@ func (list parts) statistics() *index.Statistics {
 	return sum
 }
 
-// inspect is read with retries, for a request without pages.
+// inspect is scatter with retries, for a request without pages. It is read if the request concerns an index.
 func (s *Service) inspect(c Caller, req request) (list parts, err error) {
-	deadline := c.Arrived.Add(max(s.timeout(), maxRetryTime))
+	deadline, build := c.Arrived.Add(max(s.timeout(), maxRetryTime)), func(int) request { return req }
 	err = s.retry(deadline, func() (err error) {
-		list, err = s.read(deadline, func(int) request { return req })
+		if req.Op == opInfo || req.Op == opDefinition {
+			list, err = s.read(deadline, build)
+		} else {
+			list, err = s.scatter(req.DB, deadline, build)
+		}
 		return err
 	})
 	return list, err

@@ -1,8 +1,8 @@
 package search
 
 import (
+	"cmp"
 	"errors"
-	"math/bits"
 	"slices"
 	"time"
 
@@ -11,6 +11,8 @@ import (
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/internal/search/replica"
+	"github.com/larder-db/larder/server/internal/gather"
+	"github.com/larder-db/larder/server/internal/route"
 )
 
 const (
@@ -42,28 +44,57 @@ func (s *Service) retry(deadline time.Time, attempt func() error) error {
 // anyDatabase makes shardIDs return all shards.
 const anyDatabase = -1
 
-// shardIDs returns the shards that may have keys of a database in ascending order, and the number of its slots that are assigned
-// to them.
-func (s *Service) shardIDs(db int) (ids []uint32, slots int, err error) {
+var allSlots = index.SlotRange(0, keyspace.SlotCount)
+
+// shardIDs returns the shards that may have keys of a database in ascending order, and its slots that are assigned to them. It
+// returns no shard until the node has the metadata.
+func (s *Service) shardIDs(db int) (ids []uint32, slots *index.Slots) {
 	if sole := s.host.Node.Routing.Load().Sole; sole != nil {
-		return []uint32{sole.ID}, keyspace.SlotCount, nil
+		return []uint32{sole.ID}, allSlots
 	}
 	v := s.host.Node.Member.View()
-	if v == nil || len(v.Document.Shards) == 0 {
-		return nil, 0, errNoLeader
+	if v == nil {
+		return nil, nil
 	}
+	var assigned []cluster.Range
 	for i := range v.Document.Shards {
 		shard := &v.Document.Shards[i]
-		owned := cluster.CountSlots(v.Document.SlotsIn(max(db, 0), shard))
+		owned := v.Document.SlotsIn(max(db, 0), shard)
 		migrates := func(m cluster.Migration) bool {
 			return (m.To == shard.ID || m.From == shard.ID) && m.Databases.OrAll().Has(db)
 		}
-		if owned > 0 || db == anyDatabase || s.host.Node.Clustered || slices.ContainsFunc(v.Document.Migrations, migrates) {
-			ids, slots = append(ids, shard.ID), slots+owned
+		if len(owned) > 0 || db == anyDatabase || s.host.Node.Clustered || slices.ContainsFunc(v.Document.Migrations, migrates) {
+			ids, assigned = append(ids, shard.ID), append(assigned, owned...)
 		}
 	}
-	slices.Sort(ids)
-	return ids, slots, nil
+	if slices.Sort(ids); cluster.CountSlots(assigned) == keyspace.SlotCount {
+		return ids, allSlots
+	}
+	slots = new(index.Slots)
+	for _, r := range assigned {
+		slots.Set(int(r.From), int(r.To)+1, true)
+	}
+	return ids, slots
+}
+
+// split passes the rounds of a request to run: a read of a database, or for anyDatabase a write to all shards.
+func (s *Service) split(db int, run func(round []*gather.Part) error) error {
+	x := gather.Split{Calls: []route.Call{{Command: &route.Command{Scope: route.Database}}}}
+	if db == anyDatabase {
+		x.Calls[0].Scope, x.Writes = route.Shards, true
+	}
+	x.Shards = func(bool) (ids []uint32) {
+		ids, x.Uncovered = s.shardIDs(db)
+		return ids
+	}
+	switch err := x.Run(run); {
+	case len(x.Parts) == 0:
+		return errNoLeader
+	case x.Outdated:
+		return errSlotsMoved
+	default:
+		return err
+	}
 }
 
 // call sends a request to the leader of a shard; see execute.
@@ -127,26 +158,21 @@ func (list parts) lackIndex() bool {
 
 // scatter sends a read to the shards of a database, and returns the results of those that have slots. Together they cover
 // each slot once. build returns the request, given the number of shards. The caller must close the result.
-func (s *Service) scatter(db int, deadline time.Time, build func(shards int) request) (parts, error) {
-	ids, assigned, err := s.shardIDs(db)
-	if err != nil {
-		return nil, err
-	}
-	req := build(len(ids))
-	req.DB = db
-	list, errs := make(parts, len(ids)), make([]error, len(ids))
-	concurrently(len(ids), func(i int) {
-		list[i].shard = ids[i]
-		list[i].response, list[i].rest, errs[i] = s.call(ids[i], req, deadline)
-	})
-	for _, e := range errs {
-		if e != nil && (err == nil || mayRetry(err)) {
-			err = e
+func (s *Service) scatter(db int, deadline time.Time, build func(shards int) request) (list parts, err error) {
+	err = s.split(db, func(round []*gather.Part) error {
+		req, errs := build(len(round)), make([]error, len(round))
+		req.DB, list = db, make(parts, len(round))
+		concurrently(len(round), func(i int) {
+			p := &list[i]
+			if p.response, p.rest, errs[i] = s.call(round[i].Shard, req, deadline); errs[i] == nil {
+				p.shard, round[i].Slots = round[i].Shard, cmp.Or(p.Slots, allSlots)
+			}
+		})
+		if final := slices.IndexFunc(errs, func(err error) bool { return err != nil && !mayRetry(err) }); final >= 0 {
+			return errs[final]
 		}
-	}
-	if err == nil && !list.cover(assigned) {
-		err = errSlotsMoved
-	}
+		return cmp.Or(errs...)
+	})
 	if err != nil {
 		list.close()
 		return nil, err
@@ -160,60 +186,21 @@ func (s *Service) scatter(db int, deadline time.Time, build func(shards int) req
 	}), nil
 }
 
-// cover reports whether the parts have at least n slots, and none twice. During a migration, the shards may have
-// answered before and after a step.
-func (list parts) cover(n int) bool {
-	var seen index.Slots
-	for _, p := range list {
-		if p.Slots == nil && len(list) == 1 {
-			return true
-		}
-		for i := range seen {
-			word := ^uint64(0)
-			if p.Slots != nil {
-				word = p.Slots[i]
-			}
-			if seen[i]&word != 0 {
-				return false
-			}
-			seen[i] |= word
-			n -= bits.OnesCount64(word)
-		}
-	}
-	return n <= 0
-}
-
-// gather is scatter with retries, for a request without pages.
-func (s *Service) gather(c Caller, req request) (list parts, err error) {
-	deadline := c.Arrived.Add(max(s.timeout(), maxRetryTime))
-	err = s.retry(deadline, func() (err error) {
-		list, err = s.scatter(req.DB, deadline, func(int) request { return req })
-		return err
-	})
-	return list, err
-}
-
 // eachShard calls do for one shard after the other, including those that appear in the meantime. The fixed order lets
 // the first shard decide between concurrent commands.
 func (s *Service) eachShard(do func(shard uint32) error) error {
-	done := map[uint32]bool{}
-	for {
-		var ids []uint32
-		err := s.retry(time.Now().Add(maxRetryTime), func() (err error) {
-			ids, _, err = s.shardIDs(anyDatabase)
-			return err
-		})
-		ids = slices.DeleteFunc(ids, func(id uint32) bool { return done[id] })
-		if err != nil || len(ids) == 0 {
-			return err
-		}
-		for _, id := range ids {
-			if err := do(id); err != nil {
-				return err
-			}
-			done[id] = true
-		}
+	err := s.retry(time.Now().Add(maxRetryTime), func() error { // waits for the metadata
+		return s.split(anyDatabase, func([]*gather.Part) error { return nil })
+	})
+	if err != nil {
+		return err
 	}
+	return s.split(anyDatabase, func(round []*gather.Part) (err error) {
+		for i := 0; i < len(round) && err == nil; i++ {
+			err = do(round[i].Shard)
+		}
+		return err
+	})
 }
 
 // writeShard sends a write to one shard, and retries it while it has had no effect. It waits for the end of a CLIENT PAUSE on the

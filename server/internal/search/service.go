@@ -5,7 +5,7 @@
 //	request.go      the messages between a coordinator and a shard
 //	local.go        executing a request on a local shard
 //	remote.go       sending requests to other nodes, and serving theirs
-//	scatter.go      sending a request to all shards
+//	scatter.go      carrying the parts of package gather to the shards
 //	read.go         making the shards agree on an alias and on the statistics of words
 //	alter.go        FT.ALTER and FT.ALIAS*
 //	inspect.go      FT.TAGVALS and FT.EXPLAIN

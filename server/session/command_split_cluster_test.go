@@ -44,6 +44,10 @@ func TestKeysAreListedOnceDuringMigration(t *testing.T) {
 			t.Errorf("%s: KEYS returned %q and SCAN %q, want %q", when, keys, scanned, want)
 		}
 	}
+	scan := &localSplit{master: master{host: x.host}}
+	if why := scan.begin(x.host.Table.Find([]byte("SCAN")).callIn(0, servertest.Args("SCAN", "0", "COUNT", "1000")), false); why != "" {
+		t.Fatal(why)
+	}
 	old := x.host.Node.Routing.Load()
 	slot := keyspace.Slot([]byte("b"))
 	next := *old
@@ -64,9 +68,8 @@ func TestKeysAreListedOnceDuringMigration(t *testing.T) {
 	x.step(source, command.SlotsDisown, "b")
 	checkKeys("disowned by the source")
 
-	f := &fanOutRun{host: x.host, routing: old, row: command.Lookup([]byte("SCAN"))} // uses the routing from before the migration
 	w := &resp.Writer{}
-	f.scan(x.host.Table.Find([]byte("SCAN")).callIn(0, servertest.Args("SCAN", "0", "COUNT", "1000")), w)
+	scan.answer(w)
 	if !strings.Contains(string(w.Buf), servertest.Bulk("b")) {
 		t.Errorf("a SCAN that began before the migration returned %q, want it to include b", w.Buf)
 	}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/server/internal/gather"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -25,19 +26,19 @@ func TestScanFailsIfItCannotCoverALostShard(t *testing.T) {
 
 func TestIterationsThatShareACursor(t *testing.T) {
 	var scopes scanScopes
-	low, high := newSlotSet(func(slot int) bool { return slot < 100 }), newSlotSet(func(slot int) bool { return slot > 200 })
+	low, high := gather.SlotsWhere(func(slot int) bool { return slot < 100 }), gather.SlotsWhere(func(slot int) bool { return slot > 200 })
 	scopes.issue(1, low, 0)
 	scopes.issue(1, high, 0)
 	for range 3 { // the last call repeats a request
-		if s := scopes.resume(1); !s.has(0) || !s.has(300) || s.has(150) {
+		if s := scopes.resume(1); !s.Has(0) || !s.Has(300) || s.Has(150) {
 			t.Fatal("two waiting iterations do not get the union of their scopes")
 		}
 	}
-	if scopes.issue(1, high, 0); scopes.resume(1).has(0) {
+	if scopes.issue(1, high, 0); scopes.resume(1).Has(0) {
 		t.Error("an iteration inherits the scope of one that has continued")
 	}
 	scopes.issue(2, low, 0)
-	if scopes.issue(2, high, scanCursorShare); scopes.resume(2).has(0) {
+	if scopes.issue(2, high, scanCursorShare); scopes.resume(2).Has(0) {
 		t.Error("an iteration inherits the scope of one that was abandoned")
 	}
 	for cursor := range uint64(2 * maxScanCursors) {

@@ -1,0 +1,159 @@
+package session
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/server/internal/gather"
+	"github.com/larder-db/larder/server/internal/route"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// In cluster mode nothing is forwarded, so a worker carries the parts of a split command to the local replicas, one at a time.
+//
+// A flush covers the slots that the node serves when the command begins, and fails if one of them leaves before its turn.
+// It also fails on a node that has just ceased to be a master, because the client's list of masters is then outdated.
+
+// localSplit carries the parts of a command to the shards of a master.
+type localSplit struct {
+	gather.Split
+	master
+	caller
+	flushes bool
+	resumed bool          // it continues a scan
+	wrote   []logPosition // for WAIT
+}
+
+// maxLocalAttempts limits how often a command starts over because slots have moved. A migration takes only a few steps.
+const maxLocalAttempts = 8
+
+// maxScanSteps limits the reads of one SCAN that finds no key.
+const maxScanSteps = 64
+
+// splitLocally starts the worker for a request.
+func (s *session) splitLocally(r *request) step {
+	s.loop.endRead()
+	x, e, readOnly := &localSplit{master: master{host: s.host}, caller: r.caller}, r.entry, s.readOnly
+	s.replyFromPool(s.host.Workers.general, nil, r.args, func(args [][]byte, w *resp.Writer) {
+		if why := x.begin(e.callIn(x.db, append([][]byte{x.host.Table.logName(e)}, args[1:]...)), readOnly); why != "" {
+			w.Error(why)
+		} else {
+			x.answer(w)
+		}
+	}, &x.wrote)
+	return inFlight
+}
+
+// begin determines the slots that a command must cover. It returns an error text if the node or any shard refuses it now, or "".
+func (x *localSplit) begin(c route.Call, readOnly bool) (why string) {
+	x.Split = gather.Split{Calls: []route.Call{c}, Writes: !c.Row.IsRead(), Shards: x.shards}
+	x.Scan = gather.Scan{ShardOf: x.shardOf, Short: x.host.Node.ShortCursors(), Steps: maxScanSteps}
+	x.flushes, why = x.Writes && c.Scope != route.Shards, x.selectShards(!x.Writes, readOnly)
+	if c.Scope == route.Cursor && why == "" {
+		cursor, _, _ := gather.CursorOf(c) // the shard reports an invalid one
+		x.scope, x.resumed = x.scanScope(cursor), cursor != 0
+	}
+	if why == "" && (x.flushes || x.scope != nil && !x.resumed) && x.awaitsLeader() {
+		return NoLeader.Error()
+	}
+	for _, sh := range x.replicas {
+		if sh.covered && x.Writes && why == "" && sh.Use() {
+			why = WriteRefusal(sh.Shard, c.Row, x.importer)
+			sh.Unuse()
+		}
+		if sh.covered && x.flushes {
+			x.Uncovered = x.Uncovered.Union(gather.Listed(sh.table))
+		}
+	}
+	return why
+}
+
+// answer runs the command until no slots move under it, and writes the reply.
+func (x *localSplit) answer(w *resp.Writer) {
+	defer x.Release()
+	err := x.Run(x.runRound)
+	applied := x.MayHaveApplied()
+	for i := 1; i < maxLocalAttempts && x.Outdated && err == nil; i++ {
+		x.refresh()
+		err = x.Run(x.runRound)
+		applied = applied || x.MayHaveApplied()
+	}
+	switch {
+	case applied && (x.Outdated || err != nil || x.Uncovered != nil):
+		w.Error(gather.Indeterminate)
+	case x.Outdated && x.scope != nil:
+		w.Error(TryAgain.Error())
+	case len(x.Parts) > 0, !x.Writes:
+		if x.Merge(w); x.Scan.Cursor != 0 {
+			x.host.scanScopes.issue(x.Scan.Cursor, x.scope, node.Monotonic())
+		}
+	case !x.flushes || !x.empty:
+		w.Error(NoLeader.Error())
+	case x.host.ledRecently():
+		w.Error(command.ReadOnlyReplica)
+	default:
+		w.Simple(reply.OK)
+	}
+}
+
+var errFlushFailed = errors.New("a shard has not been flushed")
+
+// runRound runs parts, and checks that their shards have kept their slots. A flush ends at its first failure. A change of
+// functions reaches each shard once in any case, so that shards with different libraries converge.
+func (x *localSplit) runRound(round []*gather.Part) error {
+	for _, p := range round {
+		sh, stable := x.replica(p.Shard), false
+		switch {
+		case p.Shard == lostShard:
+			p.Reply, stable = encoded(encodeError(scanInterrupted)), true
+		case sh.Use():
+			p.Reply, p.Duplicates = x.runPart(sh, p.Commands[0]), x.duplicates(sh)
+			stable = sh.Engine.Keys().Slots() == sh.table && !(gather.HasPrefix(p.Reply, "-") && x.observe(sh.Shard) != sh)
+			sh.Unuse()
+		default:
+			p.Reply = encoded(noLeaderReply)
+		}
+		switch {
+		case x.flushes && gather.HasPrefix(p.Reply, "-"):
+			return errFlushFailed
+		case x.flushes && stable:
+			p.Slots = gather.Listed(sh.table)
+		case !stable && x.Calls[0].Scope != route.Shards:
+			x.Outdated = true
+		}
+	}
+	return nil
+}
+
+// runPart runs a command on a replica that the caller keeps open. The caller releases the reply. A scan needs no leader for the
+// slots of its scope, because a replica with its data has every key that has existed since the iteration began.
+func (x *localSplit) runPart(sh localReplica, args [][]byte) resp.Reply {
+	if x.Writes {
+		return encoded(x.host.writeOnWorker(sh.Shard, &x.caller, x.Calls[0].Row, args, &x.wrote))
+	}
+	past := x.followed != nil || !sh.covered || !sh.WaitProven()
+	if past && sh.covered && x.followed == nil && !x.resumed || !sh.covered && !hasItsData(sh.Shard) {
+		return encoded(noLeaderReply)
+	}
+	w, row := x.host.newWriter(x.resp3), command.Lookup(args[0]).Resolve(args)
+	defer w.Reset()
+	switch _, err := sh.Internal().Read(x.engineCall(row, args), engine.ReadOptions{Past: past}, w); {
+	case err == node.ErrShardGone:
+		x.Outdated = true
+		return encoded(noLeaderReply)
+	case err != nil:
+		return encoded(encodeError(x.host.readFailure(row.Name, fmt.Errorf("shard %d: %w", sh.ID, err))))
+	}
+	x.host.endReply(w)
+	return w.Output().Clone()
+}
+
+// hasItsData reports whether a replica is neither being filled nor being repaired. A voter needs no leader for that.
+func hasItsData(sh *node.Shard) bool {
+	s := sh.Group.Stats()
+	return sh.Unready() == "" || sh.Group.Votes() && !s.Behind && !s.Damage.Damaged
+}

@@ -1,0 +1,171 @@
+package session
+
+import (
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/search/index"
+	"github.com/larder-db/larder/server/internal/gather"
+	"github.com/larder-db/larder/server/node"
+)
+
+// master is the set of shards that a command without keys covers in cluster mode: as on a node of Redis Cluster, those that
+// this node leads, or on a replica those of its master.
+type master struct {
+	host     *Host
+	followed []uint32     // the shards of this node's master, or nil
+	empty    bool         // this node has no shards, and acts as a master without slots
+	scope    *index.Slots // the slots that a scan must cover, even if this node has lost them
+
+	routing  *node.Routing
+	replicas []localReplica // one for each of routing.Owners, all as of one point in time
+}
+
+// localReplica is the state of a shard on this node. It is zero if the node has no replica.
+type localReplica struct {
+	*node.Shard
+	table   *keyspace.SlotTable
+	covered bool
+}
+
+func (x localReplica) lists(slot int) bool { return x.Shard != nil && gather.Lists(x.table, slot) }
+
+// askMaster is the error for a read without keys on a node that leads no shard, unless the connection is READONLY.
+const askMaster = "CLUSTERDOWN this node is a replica and its data may be stale: connect to a master, or send READONLY first"
+
+// selectShards decides which shards a command covers. It returns an error text if the command cannot run, or "".
+func (m *master) selectShards(reads, readOnly bool) (why string) {
+	if m.refresh(); len(m.shards(false)) > 0 {
+		return ""
+	}
+	topology := m.host.Topology.Map()
+	switch own, leads := topology.Own(); {
+	case own == nil:
+		m.empty = true
+	case leads:
+		return NoLeader.Error()
+	case reads && readOnly:
+		for _, sh := range topology.Shards {
+			if sh.Leader == own.Leader {
+				m.followed = append(m.followed, sh.ID)
+			}
+		}
+		if m.refresh(); len(m.shards(false)) == 0 { // they are being opened or closed
+			return NoLeader.Error()
+		}
+	case topology.LeaderOf(own) == "":
+		return NoLeader.Error()
+	case reads:
+		return askMaster
+	default:
+		return command.ReadOnlyReplica
+	}
+	return ""
+}
+
+// refresh reads the state of the replicas until two passes agree. A single pass could miss a slot that moves between them.
+func (m *master) refresh() {
+	for agree := false; !agree; {
+		m.routing = m.host.Node.Routing.Load()
+		list := make([]localReplica, len(m.routing.Owners))
+		for i, o := range m.routing.Owners {
+			if o.Local != nil {
+				list[i] = m.observe(o.Local)
+			}
+		}
+		agree, m.replicas = slices.Equal(list, m.replicas), list
+	}
+}
+
+func (m *master) observe(sh *node.Shard) localReplica {
+	return localReplica{sh, sh.Engine.Keys().Slots(), m.followed == nil && sh.Leads() || slices.Contains(m.followed, sh.ID)}
+}
+
+// replica returns the state of a shard as of the last refresh.
+func (m *master) replica(shard uint32) localReplica {
+	return m.replicas[max(slices.IndexFunc(m.routing.Owners, func(o node.Owner) bool { return o.Shard == shard }), node.Nobody)]
+}
+
+// shards implements gather.Split.Shards.
+func (m *master) shards(late bool) (ids []uint32) {
+	if late {
+		m.refresh()
+	}
+	for _, x := range m.replicas {
+		if x.covered {
+			ids = append(ids, x.ID)
+		}
+	}
+	return ids
+}
+
+// lostShard stands for the shard of a slot that is in a scan's scope, but in no local replica.
+const lostShard = math.MaxUint32
+
+// shardOf implements gather.Scan.ShardOf. The target of a migration may own a slot before the routing shows that.
+func (m *master) shardOf(slot int) uint32 {
+	x := m.replicas[m.routing.Slots[slot]]
+	for _, t := range m.routing.Importers {
+		if slices.ContainsFunc(t.Slots, func(r cluster.Range) bool { return int(r.From) <= slot && slot <= int(r.To) }) {
+			if target := m.replica(t.Shard.ID); target.lists(slot) && (target.covered || !x.lists(slot)) {
+				x = target
+			}
+		}
+	}
+	switch {
+	case x.lists(slot) && (x.covered || m.scope.Has(slot)):
+		return x.ID
+	case m.scope.Has(slot):
+		return lostShard
+	}
+	return 0
+}
+
+// duplicates returns the number of keys in each slot that is frozen in x, and that another covered shard already owns.
+func (m *master) duplicates(x localReplica) map[uint16]int64 {
+	if !x.table.Any(keyspace.Frozen) {
+		return nil
+	}
+	slots := map[uint16]int64{}
+	for slot := range uint16(keyspace.SlotCount) {
+		owns := func(y localReplica) bool { return y.covered && y.table.State(slot) == keyspace.Owned }
+		if x.table.State(slot) == keyspace.Frozen && slices.ContainsFunc(m.replicas, owns) {
+			slots[slot] = x.Engine.CountKeysInSlot(0, slot)
+		}
+	}
+	return slots
+}
+
+// awaitsLeader reports whether clients are told that this node is the master of a shard that it has just ceased to lead.
+func (m *master) awaitsLeader() bool {
+	r := m.routing
+	return r.Self != node.Reach{} && slices.ContainsFunc(r.Owners, func(o node.Owner) bool {
+		return o.Local != nil && !o.Local.Leads() && o.Leader == r.Self && r.LeaderOf(&o) == node.Reach{}
+	})
+}
+
+const (
+	// formerMasterTime is how long clients may still take a node for a master after it has lost its shards.
+	formerMasterTime    = time.Minute
+	leadingPollInterval = 250 * time.Millisecond
+)
+
+// TrackLeading records when the node has last led a shard, until ctx ends.
+func (h *Host) TrackLeading(ctx context.Context) {
+	for range node.Every(ctx, leadingPollInterval, nil) {
+		if len(h.Node.Routing.Load().Led()) > 0 {
+			h.lastLed.Store(max(int64(node.Monotonic()), 1))
+		}
+	}
+}
+
+// ledRecently reports whether the node has led a shard within formerMasterTime.
+func (h *Host) ledRecently() bool {
+	at := time.Duration(h.lastLed.Load())
+	return at != 0 && node.Monotonic()-at < formerMasterTime
+}

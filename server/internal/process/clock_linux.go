@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -12,12 +13,12 @@ import (
 // LeaseClock returns a reader of CLOCK_BOOTTIME. Unlike Go's monotonic clock, it keeps running while the machine
 // is suspended.
 func LeaseClock() (func() time.Duration, error) {
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, new(unix.Timespec)); err != nil {
+	if err := readClock(unix.CLOCK_BOOTTIME, new(unix.Timespec)); err != nil {
 		return nil, fmt.Errorf("read CLOCK_BOOTTIME: %w", err)
 	}
 	return func() time.Duration {
 		var t unix.Timespec
-		if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
+		if err := readClock(unix.CLOCK_BOOTTIME, &t); err != nil {
 			panic(fmt.Errorf("read CLOCK_BOOTTIME: %w", err)) // no value is safe for both leases and promises
 		}
 		return time.Duration(t.Nano())
@@ -38,8 +39,17 @@ func Boot() (id string, uptime time.Duration) {
 func Suspended() time.Duration {
 	var boot, monotonic unix.Timespec
 	// In this order, a delay between the calls does not look like a suspension.
-	if unix.ClockGettime(unix.CLOCK_BOOTTIME, &boot) != nil || unix.ClockGettime(unix.CLOCK_MONOTONIC, &monotonic) != nil {
+	if readClock(unix.CLOCK_BOOTTIME, &boot) != nil || readClock(unix.CLOCK_MONOTONIC, &monotonic) != nil {
 		return 0
 	}
 	return time.Duration(boot.Nano() - monotonic.Nano())
+}
+
+// readClock is unix.ClockGettime without a notification of Go's scheduler, which would wake the runtime's monitor for each
+// read under a lease.
+func readClock(id uintptr, t *unix.Timespec) error {
+	if _, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, id, uintptr(unsafe.Pointer(t)), 0); errno != 0 {
+		return errno
+	}
+	return nil
 }

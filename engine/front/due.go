@@ -10,7 +10,37 @@ import "sync/atomic"
 func (f *Front) noteDeadline(seg int32, expire int64) {
 	if s := &f.segments[seg]; expire != 0 && (s.due == 0 || expire < s.due) {
 		s.due = expire
+		page := &f.spaces[s.space].due[s.slot/pageSlots]
+		*page = earlier(*page, expire)
 	}
+}
+
+// earlier returns the earlier of two deadlines, where 0 means none.
+func earlier(a, b int64) int64 {
+	if a == 0 || b != 0 && b < a {
+		return b
+	}
+	return a
+}
+
+// pageIsDue reports whether a page may have a dirty key whose deadline is before now. It renews a bound that has passed, and
+// subtracts the segments that this visits from budget.
+func (f *Front) pageIsDue(sp *Space, page int, now int64, budget *int) bool {
+	if sp.pages[page] == nil || sp.due[page] == 0 || now <= sp.due[page] {
+		return false
+	}
+	var first int64
+	for i := range sp.pages[page] {
+		for _, si := range sp.list(&sp.pages[page][i]) {
+			if seg := &f.segments[si]; seg.table != 0 && seg.due != 0 && now > seg.due {
+				return true
+			}
+			*budget--
+			first = earlier(first, f.segments[si].due)
+		}
+	}
+	sp.due[page] = first
+	return false
 }
 
 // Expires records a field deadline that the caller wrote into the bytes that Grow returned for the entry at l.
@@ -28,7 +58,7 @@ const (
 func (f *Front) Due(sp *Space, from int, now int64, maxCount int, emit func(slot uint16, key []byte) (taken bool)) (next int) {
 	taken := 0
 	for next = from; next < Slots && maxCount > 0; next++ {
-		if next%pageSlots == 0 && sp.pages[next/pageSlots] == nil {
+		if next%pageSlots == 0 && !f.pageIsDue(sp, next/pageSlots, now, &maxCount) {
 			next += pageSlots - 1
 			maxCount--
 			continue

@@ -106,6 +106,7 @@ type Space struct {
 type pageTable struct {
 	pages [Slots / pageSlots]*[pageSlots]slot
 	sums  [Slots / pageSlots]int64 // live keys per page
+	due   [Slots / pageSlots]int64 // lower bound of segment.due in each page; 0 if no segment has one
 
 	filters [Slots / pageSlots]pageFilter
 }

@@ -135,3 +135,33 @@ func TestSurveyTrimsTheIndex(t *testing.T) {
 		t.Errorf("the index has %d records, want none", got)
 	}
 }
+
+func TestExpirySkipsPagesWithoutDueKeys(t *testing.T) {
+	const first, later = 1 << 50, 1 << 51
+	h := open(t, vfs.NewMem())
+	defer h.close()
+	put := func(n int, expire int64) {
+		h.write(func(tx *Tx) {
+			for i := range n {
+				tx.Put(0, fmt.Append(nil, "k", i), Entry{Kind: value.String, Value: []byte("v"), Expire: expire})
+			}
+		})
+	}
+	pass := func() (keys []Key, steps int) {
+		for more := true; more; steps++ {
+			keys, more = h.findDueResident(0, first+1, keys)
+		}
+		return keys, steps
+	}
+	put(20_000, first)
+	put(20_000, later)
+	pass() // renews the bounds of the segments
+	pass() // and those of the pages
+	if keys, steps := pass(); len(keys) != 0 || steps != 1 {
+		t.Errorf("found %d keys in %d steps, want none in one step", len(keys), steps)
+	}
+	put(100, first)
+	if keys, _ := pass(); len(keys) != 100 {
+		t.Errorf("found %d keys, want the 100 with an earlier deadline", len(keys))
+	}
+}

@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -17,10 +18,12 @@ type followerPipeline struct {
 	pausing   atomic.Bool // Raft's replication goroutine is in pauseIfSpare
 
 	// sendSlot is a semaphore that is held while a request is sent. It guards the fields below.
-	sendSlot  chan struct{}
-	next      raft.AppendEntriesRequest // without entries; continues after the last entry sent. Term is 0 at first.
-	lastEarly uint64                    // the last index that sendEarly has sent
-	earlyErr  error                     // the error of sendEarly, which ends the pipeline
+	sendSlot   chan struct{}
+	next       raft.AppendEntriesRequest // without entries; continues after the last entry sent. Term is 0 at first.
+	lastEarly  uint64                    // the last index that sendEarly has sent
+	lastCommit uint64                    // the commit index of Raft's last request
+	repeatAt   time.Duration             // see isRedundant
+	earlyErr   error                     // the error of sendEarly, which ends the pipeline
 }
 
 // newFollowerPipeline wraps a pipeline and registers it until Close.
@@ -31,7 +34,7 @@ func newFollowerPipeline(inner *observedPipeline, t *instanceTransport) *followe
 }
 
 // AppendEntries sends a request and returns when the next one may be sent. The future, which Raft does not use, is nil
-// if the entries were sent early.
+// if the request was not sent.
 func (p *followerPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	q.LeaderCommitIndex = p.transport.group.announceable(p.transport.instance, q.LeaderCommitIndex)
 	f, err := p.sendUnlessEarly(q, a)
@@ -42,11 +45,11 @@ func (p *followerPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.A
 	return f, err
 }
 
-// sendUnlessEarly sends a request unless sendEarly has sent all of its entries.
+// sendUnlessEarly sends a request unless sendEarly has sent all of its entries, or it is redundant.
 func (p *followerPipeline) sendUnlessEarly(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	p.sendSlot <- struct{}{} // sendEarly does not wait while it holds the slot
 	defer func() { <-p.sendSlot }()
-	if p.earlyErr != nil || len(q.Entries) > 0 && lastIndexOf(q) <= p.lastEarly {
+	if p.earlyErr != nil || len(q.Entries) > 0 && lastIndexOf(q) <= p.lastEarly || p.isRedundant(q) {
 		return nil, p.earlyErr
 	}
 	f, err := p.observedPipeline.AppendEntries(q, a)
@@ -56,6 +59,17 @@ func (p *followerPipeline) sendUnlessEarly(q *raft.AppendEntriesRequest, a *raft
 		p.continueAfter(q)
 	}
 	return f, err
+}
+
+// isRedundant reports whether q only repeats a recent message that all entries are committed. Otherwise it records q as sent.
+// A short Timeouts.Commit thus costs an idle group no more messages than the default. The caller holds sendSlot.
+func (p *followerPipeline) isRedundant(q *raft.AppendEntriesRequest) bool {
+	now := p.confirmer.now()
+	if len(q.Entries) == 0 && q.PrevLogEntry == p.lastCommit && now < p.repeatAt {
+		return true
+	}
+	p.lastCommit, p.repeatAt = q.LeaderCommitIndex, now+min(defaultCommit, p.transport.group.opts.Timeouts.Heartbeat/2)
+	return false
 }
 
 // continueAfter sets next to the request that follows q. The caller holds sendSlot.

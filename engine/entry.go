@@ -163,6 +163,7 @@ func NextCommand(b []byte, args [][]byte) (db int, _ [][]byte, rest []byte, err 
 		return 0, args, nil, fmt.Errorf("%w: a command without a name", ErrEntry)
 	}
 	first := len(args)
+	args = slices.Grow(args, min(int(argc), len(b)))
 	for ; argc > 0; argc-- {
 		var n uint64
 		n, b, err = uvarint(b, uint64(len(b)), "argument length")

@@ -47,16 +47,20 @@ func (s *ColdSet) Cut(n int) ColdSet {
 	return rest
 }
 
-// coldSetKeys is the number of keys for which a ColdSet allocates space at a time.
-const coldSetKeys = 16
+// A ColdSet allocates space for firstColdKeys, which suffice without pipelining, and then for coldSetKeys at a time.
+const firstColdKeys, coldSetKeys = 2, 16
 
 // addColdLocked adds a copy of the key at l to a set. The caller holds the shared lock.
 func (ks *Keyspace) addColdLocked(set *ColdSet, l *front.Loc) {
+	room := coldSetKeys
 	if set.entries == nil {
-		set.entries = make([]coldEntry, 0, coldSetKeys)
+		room = firstColdKeys
+	}
+	if len(set.entries) == cap(set.entries) {
+		set.entries = slices.Grow(set.entries, room)
 	}
 	if cap(set.keys)-len(set.keys) < len(l.Key) {
-		set.keys = make([]byte, 0, max(len(l.Key), min(len(l.Key), 256)*coldSetKeys))
+		set.keys = make([]byte, 0, max(len(l.Key), min(len(l.Key), 256)*room))
 	}
 	from := len(set.keys)
 	set.keys = append(set.keys, l.Key...)

@@ -25,7 +25,7 @@ func (tx *Tx) stubOf(db int, key []byte) (l front.Loc, s stub, ok bool) {
 	}
 	if s, ok = ks.findStubLocked(&l); !ok && tx.mayWait() {
 		defer tx.noteWait(ks.fills.now())
-		if err := ks.loadHeadLocked(&l); err != nil {
+		if err := ks.loadHeadLocked(new(l)); err != nil { // with a copy, l stays on the stack
 			return l, s, false // the usual lookup reports it
 		}
 		s, ok = ks.findStubLocked(&l)

@@ -182,9 +182,61 @@ func (r *Run) chooseRestoreTime() (at time.Time, err error) {
 	return at, nil
 }
 
+// readArchive returns the contents of the backup location.
+func (r *Run) readArchive() (*backup.History, error) {
+	location, err := r.openBackupLocation()
+	if err != nil {
+		return nil, err
+	}
+	return location.History(context.Background(), "", "")
+}
+
+// plansPerSpan is the number of times in each restorable interval that verifyArchive checks.
+const plansPerSpan = 50
+
+// verifyArchive cuts the power of the backup location. It then plans restores to times that larder backup list shows as restorable,
+// which is much cheaper than restoring them.
+func (r *Run) verifyArchive() error {
+	if !r.Features["archive"] {
+		return nil
+	}
+	server := mounted.Load()
+	server.reboot(server.disk.Load(), 0, 0)
+	h, err := r.readArchive()
+	if err != nil {
+		return err
+	}
+	if len(h.Spans()) == 0 {
+		return errors.New("no time is restorable")
+	}
+	if r.Features.hasAny("clock", "wrong-start", "reset-clock", "clock-offset", "ordinary-day") { // a date may then be ambiguous
+		return nil
+	}
+	for _, span := range h.Spans() {
+		for at := span.From; at <= span.To; at += (span.To-span.From)/plansPerSpan + 1 {
+			plan, err := h.Plan(context.Background(), backup.Target{At: time.UnixMilli(at)})
+			if err != nil {
+				return err
+			}
+			if err := plan.Fault(); err != nil {
+				return err
+			}
+			for _, s := range plan.Shards {
+				if s.EndsBefore != 0 {
+					return fmt.Errorf("a restore to %s ends at %s in shard %d, before migration %d", backup.Moment(at), backup.Moment(s.Clock), s.State.ID, s.EndsBefore)
+				}
+			}
+		}
+	}
+	return nil
+}
+
 // verifyCopies stops the source and restores it. All copies must have the verified data and settings, and keep them.
 func (r *Run) verifyCopies(restoreAt time.Time) error {
 	r.source.close()
+	if err := r.verifyArchive(); err != nil {
+		return fmt.Errorf("the archive after a power failure: %w", err)
+	}
 	if r.standby != nil {
 		if err := r.verifyCopy(r.standby); err != nil {
 			return fmt.Errorf("promoted standby: %w", err)

@@ -1,8 +1,10 @@
 package simulation
 
 import (
+	"bytes"
 	"io/fs"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -32,6 +34,7 @@ type disk struct {
 	inUse        atomic.Bool  // a server has started, and is not stopping
 	outages      atomic.Int32 // all operations fail while it is positive
 	failNextSync atomic.Bool
+	failNextVote atomic.Bool
 	syncFailed   atomic.Bool
 	latency      *latencies
 	slow         atomic.Pointer[slowness] // the latest; may be nil
@@ -56,6 +59,16 @@ func (d *disk) syncError() error {
 		return syscall.EIO
 	}
 	return nil
+}
+
+// failsVote reports whether the caller's sync of the votes fails. Only that of a vote can: a simulated server runs on after its exit,
+// and Raft would panic after a failed write of a term.
+func (d *disk) failsVote() bool {
+	if d.failNextVote.Load() && bytes.Contains(debug.Stack(), []byte("raftfsm.fatalStable.Set(")) && d.failNextVote.Swap(false) {
+		d.syncFailed.Store(true)
+		return true
+	}
+	return false
 }
 
 // injectError returns the error with which an operation fails, or nil.

@@ -110,9 +110,8 @@ func syncRealFile(path string) error {
 
 // sync makes a file or the directory's entries durable. As with delayed allocation, a full disk fails the sync of a file that has grown.
 func (r *realFiles) sync(path string) error {
-	// A server exits if it cannot store a term. A simulated one would run on, and Raft would panic. A crash has the same effect.
-	mayFail := filepath.Base(path) != votesFile
-	if r.disk.injectError(errorfs.Op{Kind: errorfs.OpFileSync, Path: path}) != nil || mayFail && r.disk.syncError() != nil {
+	mayFail := filepath.Base(path) != votesFile // see failsVote
+	if r.disk.injectError(errorfs.Op{Kind: errorfs.OpFileSync, Path: path}) != nil || mayFail && r.disk.syncError() != nil || r.disk.failsVote() {
 		return syscall.EIO
 	}
 	r.mu.Lock()

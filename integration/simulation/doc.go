@@ -13,6 +13,7 @@
 //	workload_*.go   clients and their checks
 //	settings.go     limits and policies, and the evictions that they justify
 //	outages.go      the check that the status and the alerts show lasting failures
+//	durability.go   the checks for missing syncs
 //	copies.go       standbys and restores
 //	faults*.go      faults and administrative operations
 //	cluster.go      simulated machines and their servers

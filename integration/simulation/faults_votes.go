@@ -51,6 +51,28 @@ func crashDuringElection(c *Cluster, s history.Step, rng *rand.Rand) (string, fu
 	return description, noUndo
 }
 
+// failedVote restarts a leader, and makes the sync of another node's vote fail. That node must exit, and is restarted.
+func failedVote(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
+	order := c.leaderFirst(s.Nodes)
+	leader, voter := c.Members[order[0]], c.Members[order[1]]
+	description := fmt.Sprintf("failed vote of %s after a kill of %s", voter.name(), leader.name())
+	voter.disk.failNextVote.Store(true)
+	leader.Kill()
+	leader.Start()
+	for deadline := time.Now().Add(3 * time.Second); voter.disk.failNextVote.Load() && time.Now().Before(deadline); {
+		time.Sleep(pollInterval)
+	}
+	if voter.disk.failNextVote.Swap(false) {
+		return skipped + " " + description, noUndo
+	}
+	if time.Sleep(pollInterval); !voter.process.hasExited.Load() {
+		c.fail(fmt.Errorf("no exit has followed the %s", description))
+	}
+	voter.crash(pick(rng, 0, 50, 100), rng.Uint64())
+	voter.Start()
+	return description, noUndo
+}
+
 // crashDuringJoin wipes a node, and cuts its power while it creates its new identity and joins.
 func crashDuringJoin(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	description, awaitReturn := wipe(c, s, rng)

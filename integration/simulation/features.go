@@ -35,6 +35,8 @@ type feature struct {
 	early bool
 	// targetsLeader marks a fault that hits the leader half of the time, instead of a random node.
 	targetsLeader bool
+	// damages marks a fault after which nodes may report damage.
+	damages bool
 }
 
 // features lists all features in the order in which they are drawn and set up. Those with only a name are read by
@@ -118,12 +120,12 @@ var features = []feature{
 	{name: "clock", percent: 20, weight: 1, inject: inSource(skewClock)},
 	{name: "wrong-start", percent: 20, replicated: true, weight: 1, exclusive: true, inject: inSource(startWithWrongClock)},
 	{name: "reset-clock", percent: 30, weight: 1, exclusive: true, inject: inSource(stepAllClocks)},
-	{name: "suspend", percent: 25, replicated: true, weight: 3, targetsLeader: true, inject: inSource(suspend)},
+	{name: "suspend", percent: 60, replicated: true, weight: 3, targetsLeader: true, inject: inSource(suspend)},
 	{name: "hand-over", percent: 25, replicated: true, weight: 2, inject: inSource(handOver)},
 	{name: "torn", percent: 20, replicated: true, weight: 1, targetsLeader: true, inject: inSource(interruptHandOver)},
 	{name: "wipe", percent: 20, replicated: true, weight: 1, exclusive: true, inject: inSource(wipe)},
 	{name: "upgrade", percent: 15, replicated: true, exclusive: true, inject: inSource(upgradeAndWipe)},
-	{name: "copy-files", percent: 20, replicated: true, weight: 1, exclusive: true, inject: inSource(disturbFileCopy)},
+	{name: "copy-files", percent: 20, replicated: true, weight: 1, exclusive: true, damages: true, inject: inSource(disturbFileCopy)},
 	{name: "remove", percent: 30, needs: []string{"shards"}, weight: 1, exclusive: true, inject: inSource(remove)},
 	{name: "standby-crash", percent: 60, needs: []string{"standby"}, weight: 3, inject: inStandby(kill, powerFailure, outage, restart)},
 
@@ -131,7 +133,7 @@ var features = []feature{
 	{name: "isolate", percent: 30, replicated: true, weight: 4, targetsLeader: true, inject: inSource(isolate)},
 	{name: "one-way", percent: 30, replicated: true, weight: 4, targetsLeader: true, inject: inSource(oneWay)},
 	{name: "bridge", percent: 25, replicated: true, weight: 2, inject: inSource(bridge)},
-	{name: "late", percent: 25, replicated: true, weight: 2, targetsLeader: true, inject: inSource(delayInbound)},
+	{name: "late", percent: 40, replicated: true, weight: 2, targetsLeader: true, inject: inSource(delayInbound)},
 	{name: "slow", percent: 20, replicated: true, weight: 2, inject: inSource(slowLinks)},
 	{name: "reset-links", percent: 30, replicated: true, weight: 4, targetsLeader: true, inject: inSource(resetLinks)},
 	{name: "bad-links", percent: 30, replicated: true, weight: 3, targetsLeader: true, inject: inSource(badLinks)},
@@ -140,27 +142,28 @@ var features = []feature{
 	{name: "clients", percent: 20, weight: 1, inject: inSource(clientLinks)},
 
 	// Faults of disks.
-	{name: "failed-sync", percent: 20, weight: 1, inject: inSource(failedSync)},
+	{name: "failed-sync", percent: 35, weight: 2, inject: inSource(failedSync)},
 	{name: "resize-volume", percent: 20, weight: 2, targetsLeader: true, inject: inSource(resizeVolume)},
 	{name: "full-disk", percent: 20, weight: 1, inject: inSource(fullDisk)},
 	{name: "stall-disk", percent: 20, weight: 2, targetsLeader: true, inject: inSource(stallDisk)},
 	{name: "slow-disks", percent: 30, weight: 3, targetsLeader: true, inject: inSource(slowDisks)},
 	{name: "degraded-disk", percent: 20, replicated: true, exclusive: true, early: true, targetsLeader: true, inject: inSource(degradeOneDisk)},
 	{name: "degraded-disks", percent: 12, exclusive: true, inject: inSource(degradeAllDisks)},
-	{name: "damage-store", percent: 20, replicated: true, weight: 3, targetsLeader: true, inject: inSource(damageOneNode("damage-store"))},
-	{name: "damage-index", percent: 30, needs: []string{"search"}, replicated: true, weight: 2, targetsLeader: true, inject: inSource(damageOneNode("damage-index"))},
-	{name: "damage-log", percent: 20, replicated: true, weight: 2, targetsLeader: true, inject: inSource(damageOneNode("damage-log"))},
-	{name: "read-errors", percent: 20, replicated: true, weight: 2, targetsLeader: true, inject: inSource(damageOneNode("read-errors"))},
-	{name: "damage-two-stores", percent: 20, replicated: true, weight: 1, exclusive: true, inject: inSource(damageTwoStores)},
-	{name: "damage-values", percent: 25, replicated: true, weight: 2, inject: storedValues.inSource},
-	{name: "damage-old-entries", percent: 25, replicated: true, weight: 2, inject: checkpointedEntries.inSource},
-	{name: "damage-new-entries", percent: 25, replicated: true, weight: 2, inject: recentEntries.inSource},
-	{name: "standby-damage", percent: 60, needs: []string{"standby"}, weight: 3, inject: damageStandby},
+	{name: "damage-store", percent: 20, replicated: true, weight: 3, targetsLeader: true, damages: true, inject: inSource(damageOneNode("damage-store"))},
+	{name: "damage-index", percent: 30, needs: []string{"search"}, replicated: true, weight: 2, targetsLeader: true, damages: true, inject: inSource(damageOneNode("damage-index"))},
+	{name: "damage-log", percent: 20, replicated: true, weight: 2, targetsLeader: true, damages: true, inject: inSource(damageOneNode("damage-log"))},
+	{name: "read-errors", percent: 20, replicated: true, weight: 2, targetsLeader: true, damages: true, inject: inSource(damageOneNode("read-errors"))},
+	{name: "damage-two-stores", percent: 20, replicated: true, weight: 1, exclusive: true, damages: true, inject: inSource(damageTwoStores)},
+	{name: "damage-values", percent: 25, replicated: true, weight: 2, damages: true, inject: storedValues.inSource},
+	{name: "damage-old-entries", percent: 25, replicated: true, weight: 2, damages: true, inject: checkpointedEntries.inSource},
+	{name: "damage-new-entries", percent: 25, replicated: true, weight: 2, damages: true, inject: recentEntries.inSource},
+	{name: "standby-damage", percent: 60, needs: []string{"standby"}, weight: 3, damages: true, inject: damageStandby},
 
 	// Faults of votes, identities and the backup location.
 	{name: "election-power", percent: 30, replicated: true, weight: 4, inject: inSource(crashDuringElection)},
+	{name: "failed-vote", percent: 15, replicated: true, weight: 2, inject: inSource(failedVote)},
 	{name: "join-power", percent: 15, replicated: true, weight: 1, exclusive: true, inject: inSource(crashDuringJoin)},
-	{name: "damage-vital-file", percent: 15, weight: 1, exclusive: true, inject: inSource(damageVitalFile)},
+	{name: "damage-vital-file", percent: 15, weight: 1, exclusive: true, damages: true, inject: inSource(damageVitalFile)},
 	{name: "location-faults", percent: 50, needs: []string{"archive"}, weight: 3, inject: disturbLocation},
 	{name: "location-power", percent: 50, needs: []string{"archive"}, weight: 2, inject: crashLocation},
 
@@ -168,6 +171,7 @@ var features = []feature{
 	{name: "ledger", percent: 95, needs: []string{"shards"}, workload: newLedger, exclusive: true, inject: borrowShard},
 
 	{name: "clock-offset", percent: 35},
+	{name: "blackout", percent: 50},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.

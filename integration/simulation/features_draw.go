@@ -54,21 +54,25 @@ func (s FeatureSet) addWithNeeds(names ...string) {
 // Large ones find what takes many features together.
 type seedSize struct {
 	share int // of all seeds, in percent
-	// The chances in the table are scaled by these percentages: for the faults that need no other feature, and for all the rest.
-	faults, others               int
+	// The chances in the table are scaled by these percentages: for cheapFeatures, for the faults that need no other feature,
+	// and for all the rest.
+	cheap, faults, others        int
 	costly                       int           // scales those of costlyFeatures and of exclusive faults again, which take long
 	focuses                      bool          // see focus
 	minDuration, copyObservation time.Duration // see Run
 }
 
 var seedSizes = []seedSize{
-	{share: 93, faults: 22, others: 35, costly: 35, minDuration: 6 * time.Second, copyObservation: 2 * time.Second},
-	{share: 6, faults: 35, others: 60, costly: 100, focuses: true, minDuration: 12 * time.Second, copyObservation: 15 * time.Second},
-	{share: 1, faults: 100, others: 100, costly: 100, focuses: true, minDuration: 15 * time.Second, copyObservation: time.Minute},
+	{share: 93, cheap: 70, faults: 22, others: 35, costly: 35, minDuration: 6 * time.Second, copyObservation: 2 * time.Second},
+	{share: 6, cheap: 80, faults: 35, others: 60, costly: 100, focuses: true, minDuration: 12 * time.Second, copyObservation: 15 * time.Second},
+	{share: 1, cheap: 100, faults: 100, others: 100, costly: 100, focuses: true, minDuration: 15 * time.Second, copyObservation: time.Minute},
 }
 
 // costlyFeatures add nodes or much data. Each about doubles the CPU time of a small seed.
 var costlyFeatures = []string{"five-voters", "read-replica", "standby", "maxdisk", "no-overflow", "huge-collection", "cold-scripts"}
+
+// cheapFeatures add checks at little cost, and excuse no failure.
+var cheapFeatures = []string{"replica-reads", "expiry", "field-ttls", "scripts", "grace", "locks", "rate-limits", "blackout"}
 
 func sizeOf(seed uint64) seedSize {
 	i := 0
@@ -81,7 +85,9 @@ func sizeOf(seed uint64) seedSize {
 // draws reports whether a seed of this size has a feature, if its other features allow that.
 func (s seedSize) draws(seed uint64, f feature) bool {
 	scale := s.others
-	if f.inject != nil && f.needs == nil {
+	if slices.Contains(cheapFeatures, f.name) {
+		scale = s.cheap
+	} else if f.inject != nil && f.needs == nil {
 		scale = s.faults
 	}
 	if f.exclusive || slices.Contains(costlyFeatures, f.name) {

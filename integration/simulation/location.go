@@ -53,9 +53,14 @@ func crashLocation(_ *Run, _ history.Step, rng *rand.Rand) (string, func()) {
 	d := server.disk.Load()
 	d.outages.Add(1)
 	return fmt.Sprintf("power failure of the backup location, which keeps %d%% of its unsynced data", kept), func() {
-		server.bootedAt.Store(time.Now().UnixNano())
-		server.disk.CompareAndSwap(d, d.afterCrash(kept, rng.Uint64())) // unless an overlapping failure has ended first
+		server.reboot(d, kept, rng.Uint64())
 	}
+}
+
+// reboot ends a power failure of the disk d, unless an overlapping one has ended first.
+func (s *fileServer) reboot(d *disk, kept int, seed uint64) {
+	s.bootedAt.Store(time.Now().UnixNano())
+	s.disk.CompareAndSwap(d, d.afterCrash(kept, seed))
 }
 
 // hostFS replaces vfs.Default. It adds the mounted file server to the real file system, for the methods that backup.Folder uses.

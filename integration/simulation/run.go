@@ -100,7 +100,7 @@ func (r *Run) runInBubble(t *testing.T, steps []history.Step) (err error) {
 	}
 	w := &watchdog{plan: r.describe(steps)}
 	defer w.ended.Store(true)
-	w.watchRealTime()
+	w.watchRealTime(0)
 	defer func() {
 		// If a store fails while it opens on a full disk, a process exits. Here its goroutines remain.
 		if p := recover(); p != nil && !(r.storeFailed() && strings.Contains(fmt.Sprint(p), "blocked goroutines remain")) {
@@ -186,7 +186,9 @@ func (r *Run) run(steps []history.Step) error {
 		func() (err error) { restoreAt, err = r.chooseRestoreTime(); return err },
 		r.checkLiveness,
 		func() error { return awaitSameData(r.source.Members) },
+		r.checkBlackout,
 		func() error { return r.verifyCopies(restoreAt) },
+		r.checkNoDamage,
 	} {
 		if err := check(); err != nil || r.source.runHasFailed() {
 			return err

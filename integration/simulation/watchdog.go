@@ -14,6 +14,8 @@ const (
 	// maxStandstill is how long a simulated second may take in real time. Time stands still while a goroutine spins or waits for
 	// something outside the simulation. With the ordinary runtime, that includes a library's lock whose holder sleeps.
 	maxStandstill = 5 * time.Minute
+	// A standstill is measured by counting checks, so that a suspension of the process counts as one interval.
+	watchdogInterval = 30 * time.Second
 )
 
 // watchdog ends the process with the stacks of all goroutines if a run is stuck.
@@ -24,17 +26,19 @@ type watchdog struct {
 }
 
 // watchRealTime is called outside the bubble. It starts no goroutine, which would race with the bubble for the first use of
-// whatever the standard library initializes lazily.
-func (w *watchdog) watchRealTime() {
+// whatever the standard library initializes lazily. standstill is how long simulated time has already stood still.
+func (w *watchdog) watchRealTime(standstill time.Duration) {
 	last := w.seconds.Load()
-	time.AfterFunc(maxStandstill, func() {
+	time.AfterFunc(watchdogInterval, func() {
 		if w.ended.Load() {
 			return
 		}
-		if w.seconds.Load() == last {
+		if w.seconds.Load() != last {
+			standstill = 0
+		} else if standstill += watchdogInterval; standstill >= maxStandstill {
 			w.abort(fmt.Sprint("simulated time has stood still for ", maxStandstill))
 		}
-		w.watchRealTime()
+		w.watchRealTime(standstill)
 	})
 }
 

@@ -94,6 +94,7 @@ func randomScratchWrite(rng *rand.Rand) []string {
 		[]string{"INCR", a},
 		[]string{"MSET", a, value, b, value + "0"},
 		[]string{"RENAME", a, b},
+		[]string{"SET", a, value, "PX", "1"},
 		[]string{"EVAL", "redis.call('INCR', KEYS[1]) redis.call('INCR', KEYS[2]) redis.call('INCR', KEYS[1])", "2", a, b},
 	)
 }

@@ -175,11 +175,7 @@ func (l *ledger) verifyValues(c *Cluster, from, until time.Time) error {
 // verifyRestores restores some of the noted times that larder backup list shows as restorable. The source has stopped.
 func (l *ledger) verifyRestores() error {
 	ctx, r := context.Background(), l.owner
-	location, err := r.openBackupLocation()
-	if err != nil {
-		return err
-	}
-	h, err := location.History(ctx, "", "")
+	h, err := r.readArchive()
 	if err != nil {
 		return err
 	}
@@ -197,7 +193,7 @@ func (l *ledger) verifyRestores() error {
 		}
 		from := at
 		for _, s := range plan.Shards {
-			if s.EndsBefore != 0 && s.Clock < from.UnixMilli() { // a removed shard had not archived a handover
+			if s.EndsBefore != 0 && s.Clock < from.UnixMilli() { // verifyArchive allows that only if the shards' clocks may differ
 				from = time.UnixMilli(s.Clock)
 			}
 		}
@@ -241,6 +237,11 @@ func borrowShard(r *Run, s history.Step, rng *rand.Rand) (string, func()) {
 		return via.migrateAndWait(from, added, slots)
 	})
 	time.Sleep(time.Duration(rng.IntN(4000)) * time.Millisecond)
+	if r.Features["archive"] && rng.IntN(3) > 0 { // the removal must then wait for the archive
+		d := mounted.Load().disk.Load()
+		d.outages.Add(1)
+		time.AfterFunc(2*s.Duration, func() { d.outages.Add(-1) })
+	}
 	err = errors.Join(err, eventually("the added shard cannot be removed", func() error {
 		status, err := via.awaitMigrations(func(cluster.GroupReport) bool { return true })
 		i := slices.IndexFunc(status.Groups, func(g cluster.GroupReport) bool { return g.Group == added })

@@ -18,7 +18,7 @@ const (
 	readsPause = 30 * time.Millisecond
 )
 
-// replicaReads increments a counter, and reads it on every node. No read may return less than any client had seen when the
+// replicaReads increments and reads a counter on every node. No read may return less than any client had seen when the
 // read was sent. Readers stay with their nodes, also with those that are cut off, and read again whenever the counter grows.
 type replicaReads struct {
 	owner *Run
@@ -38,16 +38,23 @@ func (w *replicaReads) run(stop <-chan struct{}) {
 	defer clients.Wait()
 	for node := range w.owner.source.Members {
 		clients.Go(func() { w.read(node, newRand(w.owner.Seed, fmt.Sprint("reader ", node)), stop) })
+		clients.Go(func() { w.write(node, newRand(w.owner.Seed, fmt.Sprint("writer ", node)), stop) })
 	}
-	writer, rng := w.owner.source.newClient(w.owner.durableDB(readsDB)), newRand(w.owner.Seed, "counter")
+}
+
+// write increments the counter through one node. A single writer would still wait for a deposed leader while that serves stale reads.
+func (w *replicaReads) write(node int, rng *rand.Rand, stop <-chan struct{}) {
+	writer := w.owner.source.newClient(w.owner.durableDB(readsDB))
 	defer writer.close()
-	every(2*readsPause, stop, func() {
+	every(readsPause, stop, func() {
+		time.Sleep(randomDuration(rng, 6*readsPause*time.Duration(len(writer.Members))))
+		writer.node = node
 		floor, _ := w.current()
 		write := pick(rng, []string{"INCR", readsCounter}, []string{"EVAL", "return redis.call('INCR', KEYS[1])", "1", readsCounter})
 		replies, errs := writer.pipeline([]string{"GET", readsCounter}, write, []string{"GET", readsCounter})
 		for i, err := range errs {
 			if err == nil {
-				floor = w.check(replies[i], floor, fmt.Sprintf("command %d of the writer's pipeline", i+1))
+				floor = w.check(replies[i], floor, fmt.Sprintf("command %d of a pipeline on n%d", i+1, node+1))
 			}
 		}
 	})

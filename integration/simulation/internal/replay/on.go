@@ -31,6 +31,9 @@ func Start(o Options) error {
 	if err != nil {
 		return err
 	}
+	if os.Getenv("NOHUGE") == "" {
+		useHugePages()
+	}
 	runtime.Replay.Shuffle = uint64(o.ShuffleOneIn)
 	if o.Trace {
 		runtime.Replay.Trace = make([]runtime.ReplayTurn, maxTracedTurns)
@@ -60,6 +63,12 @@ func Start(o Options) error {
 		return err
 	}
 	return nil
+}
+
+// useHugePages asks for huge pages in the part of the heap that is allocated next. That saves page faults and TLB misses.
+func useHugePages() {
+	_ = syscall.Madvise(make([]byte, 512<<20), syscall.MADV_HUGEPAGE) // the kernel may lack them
+	runtime.GC()
 }
 
 // ScheduleHash returns a hash of all turns: their goroutines, their times, and the random numbers drawn.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"runtime"
 
+	"github.com/larder-db/larder/internal/cpus"
 	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/node"
 )
@@ -22,7 +22,7 @@ func (srv *Server) raiseFileLimit(wanted int64) (limit int64, err error) {
 func (srv *Server) fitMaxClients() error {
 	v := srv.host.Config.Load()
 	reserved := func(limit int64) int64 {
-		return node.LoneFiles + node.LeastTables + governor.LoopFiles(governor.EventLoops(v.IOThreads, runtime.GOMAXPROCS(0), v.MemoryBudget(), limit))
+		return node.LoneFiles + node.LeastTables + governor.LoopFiles(governor.EventLoops(v.IOThreads, cpus.Count(), v.MemoryBudget(), limit))
 	}
 	wanted := v.MaxClients
 	limit, err := srv.raiseFileLimit(wanted + reserved(math.MaxInt64) + node.MostTables - node.LeastTables)

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/larder-db/larder/internal/cpus"
 	"github.com/larder-db/larder/server/commands"
 	"github.com/larder-db/larder/server/node"
 )
@@ -19,6 +20,9 @@ import (
 // leads no shard keeps the limit: it delays clients only as one of several voters, and would otherwise take CPU time
 // from other programs. All CPUs are also used while log syncs are slow, because these delay reads in the same way, and for
 // a while after a long script, which occupies one P.
+//
+// Any node gets a spare P (package cpus) while it does background work. One that uses all of its CPUs gets another while the log
+// syncs for much of the time. Under a CPU quota, they never raise GOMAXPROCS above its initial value.
 const (
 	cpuSampleInterval = 100 * time.Millisecond
 	busyUtilization   = 0.95 // utilization of the reduced CPU count above which it is too low
@@ -27,6 +31,9 @@ const (
 	quietSamples      = 20   // consecutive quiet samples before the limit is applied
 
 	longScriptPolls = 50 // polls of scripts between two samples from which they count as long: a few milliseconds
+
+	busySlices       = 20   // slices of background work in a sample that call for a spare P
+	busySyncFraction = 0.25 // fraction of a sample in syncs that does so
 
 	slowSyncThreshold   = 500 * time.Microsecond
 	maxSlowSyncFraction = 0.1 // fraction of time in slow syncs above which all CPUs are used
@@ -39,6 +46,9 @@ type cpuLimiter struct {
 	limited                bool
 	streak                 int     // consecutive samples in favor of a change
 	slowSyncFraction       float64 // moving average of the fraction of time spent in slow syncs
+
+	hasQuota     bool   // the machine has more CPUs than the process may use
+	spareSamples [2]int // for how many samples background work and the log keep their spare Ps
 }
 
 func newCPULimiter(totalCPUs int) *cpuLimiter {
@@ -78,14 +88,37 @@ func (t *cpuLimiter) recordUsage(mayLimit bool, used float64) int {
 	return t.totalCPUs
 }
 
+// recordFileWork records the slices of background work and the fraction of time in log syncs during the last interval. It returns
+// the number of spare Ps, and is called after each call of recordUsage.
+func (t *cpuLimiter) recordFileWork(slices uint64, syncFraction float64) (spare int) {
+	for i, busy := range []bool{slices >= busySlices, syncFraction >= busySyncFraction && !t.limited} {
+		if busy {
+			t.spareSamples[i] = quietSamples
+		}
+		if t.spareSamples[i] > 0 {
+			t.spareSamples[i]--
+			spare++
+		}
+	}
+	switch {
+	case !t.hasQuota:
+		return spare
+	case t.limited:
+		return min(spare, t.totalCPUs-t.reducedCPUs)
+	}
+	return 0
+}
+
 // SpareProcessors adjusts GOMAXPROCS to the load until ctx is done. It is meant for a process that runs only this
 // server. After the first adjustment, the Go runtime no longer tracks changes of a container's CPU limit. It must
 // return before the server stops, which Options.SpareProcessors ensures.
 func (srv *Server) SpareProcessors(ctx context.Context) {
-	t := newCPULimiter(runtime.GOMAXPROCS(0))
+	t := newCPULimiter(cpus.Count())
+	t.hasQuota = t.totalCPUs < runtime.NumCPU()
 	spread := srv.host.Config.Load().IOThreads == 0
 	current, prevCPU, prevStats := t.totalCPUs, cpuTime(), srv.host.Node.AOF.Stats()
 	prevTime, prevPolls := time.Now(), srv.scriptPolls()
+	currentSpare, prevSlices := 0, srv.host.Node.Internal().BackgroundSlices()
 	for range node.Every(ctx, cpuSampleInterval, nil) {
 		replicated := srv.host.Node.Replicated.Load()
 		if spread {
@@ -98,17 +131,16 @@ func (srv *Server) SpareProcessors(ctx context.Context) {
 		polls := srv.scriptPolls()
 		longScripts := polls > prevPolls+longScriptPolls
 		prevPolls = polls
-		if !replicated && current == t.totalCPUs {
-			continue
-		}
 		cpu, now, stats := cpuTime(), time.Now(), srv.host.Node.AOF.Stats()
 		interval := now.Sub(prevTime)
 		slow := t.recordSyncs(stats.Syncs-prevStats.Syncs, stats.SyncTime-prevStats.SyncTime, interval)
 		target := t.recordUsage(replicated && !slow && !longScripts && !srv.host.Node.MovesAsLeader(), (cpu-prevCPU)/interval.Seconds())
-		prevCPU, prevTime, prevStats = cpu, now, stats
-		if target != current {
-			current = target
-			runtime.GOMAXPROCS(current)
+		slices := srv.host.Node.Internal().BackgroundSlices()
+		spare := t.recordFileWork(slices-prevSlices, (stats.SyncTime-prevStats.SyncTime).Seconds()/interval.Seconds())
+		prevCPU, prevTime, prevStats, prevSlices = cpu, now, stats, slices
+		if target != current || spare != currentSpare {
+			current, currentSpare = target, spare
+			cpus.Set(current, spare)
 		}
 	}
 }

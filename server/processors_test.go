@@ -95,3 +95,32 @@ func TestMovesAsLeader(t *testing.T) {
 		t.Error("MovesAsLeader is true on a node that leads no shard")
 	}
 }
+
+func TestSparePsFollowFileWorkAndRespectQuotas(t *testing.T) {
+	for _, c := range []struct {
+		limited, quota bool
+		slices         uint64
+		syncs          float64
+		want           int
+	}{
+		{slices: busySlices - 1, syncs: 0.1, want: 0},
+		{slices: busySlices, want: 1},
+		{slices: busySlices, syncs: 0.7, want: 2},
+		{limited: true, syncs: 0.7, want: 0},
+		{quota: true, slices: busySlices, syncs: 0.7, want: 0},
+		{quota: true, limited: true, slices: busySlices, want: 1},
+	} {
+		x := newCPULimiter(2)
+		x.limited, x.hasQuota = c.limited, c.quota
+		got := x.recordFileWork(c.slices, c.syncs)
+		for i := range quietSamples {
+			if got != c.want {
+				t.Fatalf("%+v: got %d spare Ps after %d quiet samples", c, got, i)
+			}
+			got = x.recordFileWork(0, 0)
+		}
+		if got != 0 {
+			t.Errorf("%+v: %d spare Ps remain", c, got)
+		}
+	}
+}

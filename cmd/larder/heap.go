@@ -62,6 +62,9 @@ func (m runtimeMemory) minLimit() int64 {
 // minGarbageCap keeps a small maxmemory from making collections frequent.
 const minGarbageCap = 16 << 20
 
+// minHeapTarget keeps a small maxmemory from causing several collections per second. Each takes the CPUs for some 20 ms.
+const minHeapTarget = 50 << 20
+
 // heapTarget returns the soft limit. It is the runtime's share of the resident size limit, unless that leaves so little
 // room for garbage that the collector would run continuously.
 //
@@ -71,7 +74,7 @@ const minGarbageCap = 16 << 20
 func heapTarget(maxmemory int64, m runtimeMemory) int64 {
 	inUse := m.live + m.metadata
 	garbage := min(inUse/2, max(maxmemory/4, minGarbageCap))
-	return max(maxmemory/8+26<<20, inUse+garbage, m.minLimit())
+	return max(maxmemory/8+26<<20, minHeapTarget, inUse+garbage, m.minLimit())
 }
 
 func readRuntimeMemory() runtimeMemory {

@@ -387,7 +387,7 @@ func (v *Victims) coldShare() float64 {
 // them. Under the TTL policy it offers them to the pool instead.
 func (v *Victims) chooseFromColdRun(keys []Key, want int64, limit int) (_ []Key, left int64, err error) {
 	db := v.advanceDB()
-	list, err := v.sampleStored(db, coldRunLength)
+	list, err := v.sampleStored(new(runReader), db, coldRunLength)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -420,7 +420,7 @@ func (v *Victims) advanceDB() int {
 }
 
 // sampleStored reads up to n consecutive keys of a database from a random position in the store.
-func (v *Victims) sampleStored(db, n int) (list []storedRecord, err error) {
+func (v *Victims) sampleStored(r *runReader, db, n int) (list []storedRecord, err error) {
 	v.ks.mu.RLock()
 	sp := v.ks.mu.dbs[db]
 	at := store.Position{Namespace: sp.Number, Hash: v.random() >> (64 - cursorHashBits)}
@@ -428,7 +428,7 @@ func (v *Victims) sampleStored(db, n int) (list []storedRecord, err error) {
 		at.Slot, _ = sp.SlotAt(int64(v.random() % uint64(keys)))
 	}
 	v.ks.mu.RUnlock()
-	if list, err = new(runReader).readForEviction(v.ks, db, at, n); err == nil && len(list) < n && v.sawSpared() {
+	if list, err = r.readForEviction(v.ks, db, at, n); err == nil && len(list) < n && v.sawSpared() {
 		// The few keys that are not spared may be the first ones, which runs rarely cover.
 		var first []storedRecord
 		first, err = new(runReader).readForEviction(v.ks, db, store.Position{Namespace: sp.Number}, n-len(list))

@@ -37,7 +37,7 @@ type evictionPlan struct {
 	// rate limiters are not spared, because there were no other keys
 	takesLimiters bool
 	// the sampled keys that may be chosen, in the order of databases and positions
-	targets []scoredRecord
+	targets []sampledKey
 	// the average size of a sampled key, in bytes
 	keyBytes float64
 
@@ -73,8 +73,19 @@ type scoredRecord struct {
 	score uint64
 }
 
+// sampledKey is the part of a scoredRecord that a plan needs.
+type sampledKey struct {
+	db       int
+	position store.Position
+	bytes    int64
+	score    uint64
+}
+
 // NewHand returns a Hand at the start of each database.
 func (v *Victims) NewHand() *Hand { return &Hand{victims: v} }
+
+// SetPace makes Next call pace every few dozen microseconds, without holding a lock.
+func (h *Hand) SetPace(pace func()) { h.reader.pace = pace }
 
 // Choice is a batch of keys to evict.
 type Choice struct {
@@ -129,16 +140,19 @@ func (h *Hand) Next(rule EvictionRule, share float64, want int64, maxKeys int) (
 func (h *Hand) makePlan(rule EvictionRule, share float64, takesLimiters bool) error {
 	v := h.victims
 	v.takesLimiters = takesLimiters
-	var sample []scoredRecord
+	sample := make([]sampledKey, 0, sampleRuns*coldRunLength)
 	for range sampleRuns {
 		db := v.randomDB()
-		list, err := v.sampleStored(db, coldRunLength)
+		list, err := v.sampleStored(&h.reader, db, coldRunLength)
 		if err != nil {
 			return err
 		}
-		sample = h.appendScored(sample, db, list)
+		h.scored = h.appendScored(h.scored[:0], db, list)
+		for _, r := range h.scored {
+			sample = append(sample, sampledKey{db, r.position, r.bytes, r.score})
+		}
 	}
-	slices.SortFunc(sample, func(a, b scoredRecord) int { return cmp.Compare(b.score, a.score) })
+	slices.SortFunc(sample, func(a, b sampledKey) int { return cmp.Compare(b.score, a.score) })
 	p := evictionPlan{rule: rule, share: share, takesLimiters: takesLimiters, madeAt: v.ks.usage.clock.Load(), tieCredit: 0.5}
 	var want float64
 	for _, r := range sample {
@@ -158,15 +172,12 @@ func (h *Hand) makePlan(rule EvictionRule, share float64, takesLimiters bool) er
 		want -= size
 	}
 	p.targets = slices.Clone(sample[:chosen])
-	for i := range p.targets {
-		p.targets[i].key, p.targets[i].head = nil, store.Head{} // so that the plan does not retain the keys of the sample
-	}
 	slices.SortFunc(p.targets, compareTargets)
 	h.plan = p
 	return nil
 }
 
-func compareTargets(a, b scoredRecord) int {
+func compareTargets(a, b sampledKey) int {
 	return cmp.Or(cmp.Compare(a.db, b.db), cmp.Compare(a.position.Slot, b.position.Slot), cmp.Compare(a.position.Hash, b.position.Hash))
 }
 
@@ -174,9 +185,9 @@ func compareTargets(a, b scoredRecord) int {
 // first one. The database has one.
 func (h *Hand) nextTarget(db int) store.Position {
 	targets := h.plan.targets
-	i, _ := slices.BinarySearchFunc(targets, scoredRecord{storedRecord: storedRecord{position: h.cursors[db]}, db: db}, compareTargets)
+	i, _ := slices.BinarySearchFunc(targets, sampledKey{db: db, position: h.cursors[db]}, compareTargets)
 	if i == len(targets) || targets[i].db != db {
-		i, _ = slices.BinarySearchFunc(targets, scoredRecord{db: db}, compareTargets)
+		i, _ = slices.BinarySearchFunc(targets, sampledKey{db: db}, compareTargets)
 	}
 	return targets[i].position
 }
@@ -212,9 +223,12 @@ func (h *Hand) step(c *Choice, want int64, maxKeys int) error {
 			break
 		}
 		if p.shouldEvict(r.score) && v.markChosen(Key{db, r.key}) {
-			victim := []storedRecord{r.storedRecord}
-			v.ks.addNodeBytes(victim) // only for victims, because each root takes a read
-			c.Keys, c.Bytes = append(c.Keys, Key{db, bytes.Clone(r.key)}), c.Bytes+victim[0].bytes
+			if r.partial {
+				victim := []storedRecord{r.storedRecord}
+				v.ks.addNodeBytes(victim) // only for victims, because each root takes a read
+				r.bytes = victim[0].bytes
+			}
+			c.Keys, c.Bytes = append(c.Keys, Key{db, bytes.Clone(r.key)}), c.Bytes+r.bytes
 			chosen = append(chosen, r)
 		}
 	}

@@ -242,3 +242,24 @@ func TestGrowthReturnsToZero(t *testing.T) {
 		t.Errorf("%d of %d bytes are left", left, grown)
 	}
 }
+
+func TestHandPacesWithoutTheLock(t *testing.T) {
+	h := open(t, vfs.NewMem())
+	defer h.close()
+	h.write(func(tx *Tx) {
+		for i := range 4000 {
+			tx.Put(0, fmt.Append(nil, "k", i), Entry{Kind: value.String, Value: []byte("v")})
+		}
+	})
+	h.checkpoint()
+	h.evictAll()
+	hand, calls := newVictims(h).NewHand(), 0
+	hand.SetPace(func() {
+		calls++
+		h.write(func(*Tx) {}) // would deadlock under the lock
+	})
+	c, err := hand.Next(EvictionRule{Prefer: LeastRecent, Samples: 5}, 0.1, 1<<20, 500)
+	if want := sampleRuns + hand.plan.scanned/recordsPerPace; err != nil || len(c.Keys) == 0 || calls < want {
+		t.Errorf("got %d keys, error %v and %d calls of pace, want at least %d calls", len(c.Keys), err, calls, want)
+	}
+}

@@ -25,10 +25,14 @@ type storedRecord struct {
 type runReader struct {
 	list   []storedRecord
 	buffer []byte // keys and heads
+	pace   func() // see Hand.SetPace; may be nil
 }
 
-// maxReaderBuffer is the capacity up to which a runReader keeps its buffer.
-const maxReaderBuffer = 256 << 10
+const (
+	// maxReaderBuffer is the capacity up to which a runReader keeps its buffer.
+	maxReaderBuffer = 256 << 10
+	recordsPerPace  = 32
+)
 
 // read returns up to maxKeys keys of a namespace, starting at from. It reads no value file.
 func (r *runReader) read(ks *Keyspace, from store.Position, maxKeys int) (_ []storedRecord, err error) {
@@ -50,7 +54,9 @@ func (r *runReader) read(ks *Keyspace, from store.Position, maxKeys int) (_ []st
 		}
 		record.head = head
 		record.head.Bytes = r.clone(head.Bytes[:min(len(head.Bytes), maxKeptHead)])
-		r.list = append(r.list, record)
+		if r.list = append(r.list, record); r.pace != nil && len(r.list)%recordsPerPace == 1 {
+			r.pace()
+		}
 		return len(r.list) < maxKeys
 	})
 	return r.list, cmp.Or(scanErr, err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/internal/cpus"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -193,9 +194,9 @@ func (f *fillScheduler) workerLimit() int {
 		limit = min(limit, n)
 	}
 	if f.directIO.Load() {
-		limit = min(limit, int64(max(2*runtime.GOMAXPROCS(0), minDirectReads/f.batchKeys())))
+		limit = min(limit, int64(max(2*cpus.Count(), minDirectReads/f.batchKeys())))
 	} else if f.keyLatency.Load() < int64(minDiskLatency) {
-		limit = min(limit, int64(max(runtime.GOMAXPROCS(0), minFillWorkers)))
+		limit = min(limit, int64(max(cpus.Count(), minFillWorkers)))
 	}
 	return int(limit)
 }

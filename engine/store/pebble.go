@@ -3,13 +3,14 @@ package store
 import (
 	"errors"
 	"math"
-	"runtime"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
+
+	"github.com/larder-db/larder/internal/cpus"
 )
 
 const (
@@ -33,7 +34,7 @@ const (
 )
 
 // maxCompactions is the number of compactions that a store runs at a time when it is far behind.
-func maxCompactions() int { return min(max(runtime.GOMAXPROCS(0)/2, 1), maxConcurrentCompactions) }
+func maxCompactions() int { return min(max(cpus.Count()/2, 1), maxConcurrentCompactions) }
 
 // maxConcurrentCompactions bounds the files that the compactions of one store have open for writing.
 const maxConcurrentCompactions = 4

@@ -1,10 +1,10 @@
 package node
 
 import (
-	"runtime"
 	"sync/atomic"
 	"time"
 
+	"github.com/larder-db/larder/internal/cpus"
 	"github.com/larder-db/larder/server/internal/diskpace"
 	"github.com/larder-db/larder/server/internal/governor"
 )
@@ -17,6 +17,8 @@ import (
 type workPacer struct {
 	responses [16]responseCounts // by event loop
 	entries   atomic.Uint64      // log entries applied
+	slices    atomic.Uint64      // slices of work that tasks have ended
+	upkeep    atomic.Int64       // see governor.ClientLoad.Upkeep
 	sample    atomic.Pointer[shareSample]
 	budget    atomic.Pointer[governor.CPUBudget]
 	urgency   urgency
@@ -33,6 +35,7 @@ type shareSample struct {
 	at          time.Duration
 	responses   governor.Latencies
 	entriesSeen uint64
+	upkeep      time.Duration
 }
 
 // NoteResponse records the time that an event loop has taken to answer a request. Responses that background work
@@ -41,20 +44,23 @@ func (n internalNode) NoteResponse(loop int, took time.Duration) {
 	n.pacer.responses[loop%len(n.pacer.responses)][governor.LatencyBucket(took)].Add(1)
 }
 
+// BackgroundSlices returns the number of slices that background tasks have worked, most of them for under a millisecond.
+func (n internalNode) BackgroundSlices() uint64 { return n.pacer.slices.Load() }
+
 // share returns the current share, which it first updates if that is due.
 func (p *workPacer) share(now time.Duration, moving bool) governor.CPUShare {
 	last := p.sample.Load()
 	if last != nil && now-last.at < governor.CPUShareInterval {
 		return last.share
 	}
-	next := &shareSample{share: governor.IdleCPUShare(), at: now, entriesSeen: p.entries.Load()}
+	next := &shareSample{share: governor.IdleCPUShare(), at: now, entriesSeen: p.entries.Load(), upkeep: time.Duration(p.upkeep.Load())}
 	for loop := range p.responses {
 		for i := range next.responses {
 			next.responses[i] += p.responses[loop][i].Load()
 		}
 	}
 	if last != nil {
-		load := governor.ClientLoad{Elapsed: now - last.at, Entries: next.entriesSeen - last.entriesSeen, Moving: moving}
+		load := governor.ClientLoad{Elapsed: now - last.at, Entries: next.entriesSeen - last.entriesSeen, Upkeep: next.upkeep - last.upkeep, Moving: moving}
 		load.Responses, load.Tail = next.responses.Since(&last.responses)
 		next.share = last.share.Next(load)
 	}
@@ -64,12 +70,12 @@ func (p *workPacer) share(now time.Duration, moving bool) governor.CPUShare {
 
 // charge charges work to the budget, and returns how long the task must sleep, or 0.
 func (p *workPacer) charge(share governor.CPUShare, priority governor.Priority, now, work time.Duration) time.Duration {
-	for cpus := runtime.GOMAXPROCS(0); ; {
+	for {
 		old, budget := p.budget.Load(), new(governor.CPUBudget)
 		if old != nil {
 			*budget = *old
 		}
-		if sleep := budget.Charge(share, priority, now, work, cpus); p.budget.CompareAndSwap(old, budget) {
+		if sleep := budget.Charge(share, priority, now, work, cpus.Count()); p.budget.CompareAndSwap(old, budget) {
 			return sleep
 		}
 	}
@@ -78,19 +84,37 @@ func (p *workPacer) charge(share governor.CPUShare, priority governor.Priority, 
 // newPace returns a pacing function for one background task. The task calls it at least once per millisecond of work.
 // It yields to clients, and sleeps as needed to stay within the share.
 func (n *Node) newPace(priority governor.Priority) func() {
-	return n.newPaceWith(priority, func() bool { return false }, Monotonic, n.pauseTask)
+	return n.newPaceWith(priority, func() governor.Urgency { return governor.Routine }, Monotonic, n.pauseTask)
 }
 
 // newUrgentPace is like newPace, for work that writes depend on: it frees memory or disk space, or catches up on
 // compactions. It does not sleep while writes are waiting for such work, or are about to.
 func (n *Node) newUrgentPace() func() {
-	return n.newPaceWith(governor.Upkeep, n.upkeepIsUrgent, Monotonic, n.pauseTask)
+	return n.newPaceWith(governor.Upkeep, func() governor.Urgency { return urgentIf(n.upkeepIsUrgent()) }, Monotonic, n.pauseTask)
+}
+
+// newMemoryPace is like newUrgentPace, for work that frees the shard's memory.
+func (sh *Shard) newMemoryPace() func() {
+	n := sh.Node
+	return n.newPaceWith(governor.Upkeep, func() governor.Urgency {
+		if sh.throttle.shortOfMemory.Load() {
+			return governor.Critical
+		}
+		return urgentIf(sh.needsMemory.Load() || n.upkeepIsUrgent())
+	}, Monotonic, n.pauseTask)
+}
+
+func urgentIf(urgent bool) governor.Urgency {
+	if urgent {
+		return governor.Urgent
+	}
+	return governor.Routine
 }
 
 // newIdleAwarePace is like newPace, for work that benefits clients later. It does not sleep while no client is being
 // served.
 func (n *Node) newIdleAwarePace() func() {
-	return n.newPaceWith(governor.Warming, func() bool { return n.Serving().Idle() }, Monotonic, n.pauseTask)
+	return n.newPaceWith(governor.Warming, func() governor.Urgency { return urgentIf(n.Serving().Idle()) }, Monotonic, n.pauseTask)
 }
 
 // hasSpareCPUs reports whether one background task may use several CPUs now.
@@ -105,8 +129,8 @@ func (n *Node) pauseTask(d time.Duration) {
 	}
 }
 
-// newPaceWith is newPace with the given clock and pause function, for a task that only yields while exempt returns true.
-func (n *Node) newPaceWith(priority governor.Priority, exempt func() bool, uptime func() time.Duration, pause func(time.Duration)) func() {
+// newPaceWith is newPace with the given urgency, clock and pause function.
+func (n *Node) newPaceWith(priority governor.Priority, urgency func() governor.Urgency, uptime func() time.Duration, pause func(time.Duration)) func() {
 	var lastWake atomic.Int64 // uptime at the end of the last pause
 	var overrun atomic.Int64  // how much longer than intended that pause took
 	return func() {
@@ -115,13 +139,16 @@ func (n *Node) newPaceWith(priority governor.Priority, exempt func() bool, uptim
 		if work < governor.MinWorkSlice {
 			return
 		}
-		share, isExempt := n.pacer.share(now, n.Moving.Load()), exempt()
-		if work < share.Slice(time.Duration(overrun.Load()), isExempt) {
+		share, u := n.pacer.share(now, n.Moving.Load()), urgency()
+		if work < share.Slice(time.Duration(overrun.Load()), u) {
 			return
 		}
 		var sleep time.Duration
-		if !isExempt && !share.Unlimited() {
+		if u == governor.Routine && !share.Unlimited() {
 			sleep = n.pacer.charge(share, priority, now, work)
+		}
+		if n.pacer.slices.Add(1); priority == governor.Upkeep {
+			n.pacer.upkeep.Add(int64(governor.ChargedWork(work)))
 		}
 		pause(sleep)
 		woken := uptime()
@@ -133,6 +160,6 @@ func (n *Node) newPaceWith(priority governor.Priority, exempt func() bool, uptim
 // entryApplied is the shard's raftfsm.Options.OnApplied.
 func (sh *Shard) entryApplied() {
 	sh.Node.pacer.entries.Add(1)
-	sh.Node.activity.Note()
+	sh.noteMemoryChange()
 	sh.Waiters.Serve()
 }

@@ -14,7 +14,7 @@ func TestBackgroundWorkSleepsOnlyForClients(t *testing.T) {
 	n := new(Node)
 	var now, slept time.Duration
 	urgent := false
-	pace := n.newPaceWith(governor.Backup, func() bool { return urgent }, func() time.Duration { return now }, func(d time.Duration) {
+	pace := n.newPaceWith(governor.Backup, func() governor.Urgency { return urgentIf(urgent) }, func() time.Duration { return now }, func(d time.Duration) {
 		now, slept = now+d, slept+d
 	})
 	var lastSleep time.Duration // uptime

@@ -16,6 +16,7 @@ import (
 const (
 	// how often the node checks the fronts' memory while they change
 	MemoryLook       = 10 * time.Millisecond
+	minMemoryChange  = 64 << 10              // a smaller change can wait for the next slow poll
 	segmentFillDelay = 25 * time.Millisecond // between steps of zero-filling the log's next segment
 
 	maxApplyYield  = 50 * time.Millisecond // see yieldToCheckpoint
@@ -33,7 +34,7 @@ func (n *Node) manageMemory(ctx context.Context) {
 	second := time.NewTimer(tick.Delay(time.Second))
 	begun := time.Now()
 	defer second.Stop()
-	for lastUsed := int64(0); ; {
+	for {
 		due, resumed := poller.Next(period)
 		select {
 		case <-ctx.Done():
@@ -51,23 +52,30 @@ func (n *Node) manageMemory(ctx context.Context) {
 		case <-due:
 		case <-resumed:
 		}
-		lagging, stalled, used := false, false, int64(0)
+		stalled := false
 		n.Each(func(sh *Shard) {
 			sh.manageMemory()
-			lagging = lagging || sh.checkpointLags()
+			sh.needsMemory.Store(sh.checkpointLags() || sh.Engine.Keys().Pressure() == keyspace.Hard || sh.upkeepLags())
 			stalled = stalled || sh.stalled.Load() || sh.heldForMemory.Load()
-			used += sh.Engine.Keys().Used()
+			sh.noteMemoryChange() // cold reads and the upkeep change the front without an entry
 		})
-		if stalled || used != lastUsed { // cold reads and the upkeep change the fronts without an entry
+		if stalled {
 			n.activity.Note()
 		}
-		lastUsed = used
-		n.pacer.urgency.set(urgentCheckpoint, lagging)
 		if system := n.Member.metaShard.Load(); system != nil && system.Use() {
 			system.manageMemory()
 			system.Unuse()
 		}
 		n.releaseEndedHolds() // the fronts' pressure and the limits of memory are observed only here
+	}
+}
+
+// noteMemoryChange makes the loops that watch the memory poll at their full rate, if the front has changed by minMemoryChange.
+func (sh *Shard) noteMemoryChange() {
+	used := sh.Engine.Keys().Used()
+	if change := used - sh.notedMemory.Load(); max(change, -change) >= minMemoryChange {
+		sh.notedMemory.Store(used)
+		sh.Node.activity.Note()
 	}
 }
 
@@ -78,7 +86,7 @@ func (sh *Shard) manageMemory() {
 	n, keys := sh.Node, sh.Engine.Keys()
 	if !sh.Runs(jobMemory) && keys.Upkeep() {
 		sh.startJob(jobMemory, func(ctx context.Context) {
-			pace := sh.memoryPace(n.newUrgentPace())
+			pace := sh.newMemoryPace()
 			for more := true; more && ctx.Err() == nil; more = keys.Upkeep() {
 				pace()
 			}
@@ -140,10 +148,9 @@ func (sh *Shard) buildFilters(ctx context.Context) {
 type urgency struct{ causes atomic.Uint32 }
 
 const (
-	urgentBacklog    = 1 << iota // memory is short, compactions lag, or the log would take long to replay
-	urgentCheckpoint             // see Shard.checkpointLags
-	urgentThrottle               // the writes of some shard have a rate limit
-	urgentStop                   // the node is stopping
+	urgentBacklog  = 1 << iota // compactions lag, or the log would take long to replay
+	urgentThrottle             // the writes of some shard have a rate limit
+	urgentStop                 // the node is stopping
 )
 
 func (u *urgency) set(cause uint32, applies bool) {

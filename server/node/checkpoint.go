@@ -50,7 +50,7 @@ func (n *Node) scheduleCheckpoints(ctx context.Context) {
 				continue
 			}
 			sh.sublevels.Store(int64(sh.Engine.Store().Sublevels()))
-			hurry = hurry || sh.Engine.Keys().Pressure() != keyspace.Easy || sh.sublevels.Load() >= governor.ThrottleSublevels || sh.checkpointIsUrgent()
+			hurry = hurry || sh.sublevels.Load() >= governor.ThrottleSublevels || sh.checkpointIsUrgent()
 			if !sh.Runs(jobCheckpoint) && sh.checkpointDue(time.Now(), slices.Contains(pinned, uint64(sh.ID))) {
 				sh.startJob(jobCheckpoint, func(context.Context) {
 					// runCheckpoint logs the error and records it for LASTSAVE and INFO.

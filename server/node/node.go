@@ -89,7 +89,7 @@ type Node struct {
 	sessions sessionLink
 	events   events
 
-	activity tick.Activity    // entries are applied, the fronts change, or writes are stalled
+	activity tick.Activity    // the fronts change, or writes are stalled
 	tasks    background.Group // the background loops, and the jobs of all shards
 	pacer    workPacer
 	checkNow chan struct{} // wakes scheduleCheckpoints

@@ -2,8 +2,8 @@ package node
 
 import (
 	"math"
-	"runtime"
 
+	"github.com/larder-db/larder/internal/cpus"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/process"
@@ -57,5 +57,5 @@ func TableFiles(limit, maxclients int64) int64 {
 // eventLoopCount returns the number of event loops for the process's current limits.
 func eventLoopCount(v *config.Values) int {
 	limit, _ := FileLimit(0)
-	return governor.EventLoops(v.IOThreads, runtime.GOMAXPROCS(0), v.MemoryBudget(), limit)
+	return governor.EventLoops(v.IOThreads, cpus.Count(), v.MemoryBudget(), limit)
 }

@@ -88,9 +88,11 @@ type Shard struct {
 
 	compactionsHeld atomic.Bool // compactions are held until the backlog is applied (applyBacklog)
 	Checkpoints     checkpoints
-	lastCheck       lastCheck   // used only by scheduleCheckpoints
-	stalled         atomic.Bool // a writer waits for the end of a hold; see releaseEndedHolds
-	heldForMemory   atomic.Bool // writes wait until a checkpoint frees memory
+	lastCheck       lastCheck    // used only by scheduleCheckpoints
+	stalled         atomic.Bool  // a writer waits for the end of a hold; see releaseEndedHolds
+	heldForMemory   atomic.Bool  // writes wait until a checkpoint frees memory
+	needsMemory     atomic.Bool  // the front is well over its budget, or its checkpoint lags
+	notedMemory     atomic.Int64 // see noteMemoryChange
 	throttle        writeThrottle
 	draining        draining
 	expiry          expiryBacklog
@@ -236,10 +238,9 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 // engineOptions returns the options of the shard's engine.
 func (sh *Shard) engineOptions(o ShardOptions) engine.Options {
 	n := sh.Node
-	pace := n.newUrgentPace() // shared by the engine and the store, because a checkpoint calls both in turn
-	checkpointPace := sh.memoryPace(pace)
+	checkpointPace := sh.newMemoryPace() // shared by the engine and the store, because a checkpoint calls both in turn
 	return engine.Options{
-		Store:     n.storeOptions(o, pace, checkpointPace),
+		Store:     n.storeOptions(o, n.newUrgentPace(), checkpointPace),
 		Random:    o.Seed,
 		Budget:    LeastFront,
 		Reserve:   n.addressSpace(o),

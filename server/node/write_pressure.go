@@ -1,7 +1,6 @@
 package node
 
 import (
-	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
@@ -15,13 +14,7 @@ type WritePressure = governor.Pressure
 // Shares of dirty entries in the front's budget.
 const (
 	hurryDirtyShare = 0.45 // a checkpoint lags, and no longer sleeps
-	rushDirtyShare  = 0.6  // it also yields less often; see memoryPace
-)
-
-// A task that frees scarce memory works rushFactor times as long as its last pause took, up to maxRushSlice.
-const (
-	rushFactor   = 8
-	maxRushSlice = 10 * time.Millisecond
+	rushDirtyShare  = 0.6  // it also yields less often; see newMemoryPace
 )
 
 // throttleExpiryLag is the delay of expiry from which keys with a TTL may not be added faster than they are deleted.
@@ -71,26 +64,6 @@ func (sh *Shard) upkeepLags() bool {
 	keys := sh.Engine.Keys()
 	budget := keys.Stats().Budget
 	return sh.Runs(jobMemory) && keys.Used() > budget+budget/16
-}
-
-// memoryPace wraps the pacing function of a task that frees the front's memory. On busy CPUs, a pause takes several
-// times as long as a slice of work, so the writers would outrun the task and then stall at the hard limit.
-func (sh *Shard) memoryPace(pace func()) func() {
-	return rushWhile(sh.throttle.shortOfMemory.Load, Monotonic, pace)
-}
-
-// rushWhile wraps a pacing function, so that it takes only a small part of a task's time while rush returns true.
-func rushWhile(rush func() bool, uptime func() time.Duration, pace func()) func() {
-	var sliceEnd atomic.Int64
-	return func() {
-		if !rush() {
-			pace()
-		} else if before := uptime(); before >= time.Duration(sliceEnd.Load()) {
-			pace()
-			now := uptime()
-			sliceEnd.Store(int64(now + min(rushFactor*(now-before), maxRushSlice)))
-		}
-	}
 }
 
 // WritePressure returns the highest pressure on any shard whose writes are being throttled.

@@ -1,10 +1,11 @@
 package session
 
 import (
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/larder-db/larder/internal/cpus"
 )
 
 // Workers runs jobs that may wait for the disk or take long, off the event loops. Each channel is the semaphore of one
@@ -40,7 +41,7 @@ const maxLongScripts = 8
 func NewWorkers() *Workers {
 	return &Workers{general: make(chan struct{}, maxWorkers), proposals: make(chan struct{}, maxWorkers), feeds: make(chan struct{}, maxFeeds),
 		replicaStreams: make(chan struct{}, maxReplicaStreams), longScripts: make(chan struct{}, maxLongScripts), largeScript: make(chan struct{}, 1),
-		searches: make(chan struct{}, maxWorkers), logins: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)), stopped: make(chan struct{})}
+		searches: make(chan struct{}, maxWorkers), logins: make(chan struct{}, max(cpus.Count()/2, 1)), stopped: make(chan struct{})}
 }
 
 func (w *Workers) noteDiskWait(d time.Duration) { w.diskWaits.Add(int64(d)) }

@@ -1,13 +1,13 @@
 package transport
 
 import (
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/larder-db/larder/internal/cpus"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/internal/governor"
 )
@@ -112,7 +112,7 @@ func (g *handshakeGate) now() time.Duration { return time.Since(g.began) }
 
 // run hands out permits until the server stops.
 func (g *handshakeGate) run() {
-	g.share, g.processCPU = governor.NewQueueShare(runtime.GOMAXPROCS(0)), processCPUTime()
+	g.share, g.processCPU = governor.NewQueueShare(cpus.Count()), processCPUTime()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -172,7 +172,7 @@ func (g *handshakeGate) observe(now time.Duration) {
 	}
 	if elapsed := now - g.observedAt; elapsed >= governor.QueueShareInterval {
 		cpu := processCPUTime()
-		g.share.Observe(governor.QueueLoad{Elapsed: elapsed, ProcessCPU: cpu - g.processCPU, OtherDelay: g.loopDelay, CPUs: runtime.GOMAXPROCS(0)})
+		g.share.Observe(governor.QueueLoad{Elapsed: elapsed, ProcessCPU: cpu - g.processCPU, OtherDelay: g.loopDelay, CPUs: cpus.Count()})
 		g.observedAt, g.processCPU, g.loopDelay = now, cpu, 0
 	}
 }

@@ -18,8 +18,13 @@ import (
 // A full cache evicts keys continuously (keyspace.Hand). The governor decides how many bytes, from the projected size of the
 // live data (diskspace.Estimate).
 
-// evictBackoff is the delay after no key could be evicted.
-const evictBackoff = time.Second
+const (
+	// evictBackoff is the delay after no key could be evicted.
+	evictBackoff = time.Second
+	// Reads wait while a batch is applied, so a debt above smallBatchBytes is paid in parts.
+	smallBatchBytes = 16 << 10
+	partsOfDebt     = 4
+)
 
 // diskEviction is the state of a shard's eviction from the disk.
 type diskEviction struct {
@@ -110,8 +115,10 @@ func (sh *Shard) evictFromDisk(ctx context.Context, p *Policy) (more bool) {
 		return false
 	}
 	share := governor.VictimShare(e.estimate.LiveTables, e.estimate.LiveValues)
+	want := int64(e.debt/e.estimate.DiskPerByte()) + 1
+	want = min(want, max(want/partsOfDebt, smallBatchBytes))
 	choice, timed, err := sh.chooseForNode(&e.choosers, p, func(c *chooser, rule keyspace.EvictionRule) (keyspace.Choice, error) {
-		return c.hand.Next(rule, share, int64(e.debt/e.estimate.DiskPerByte())+1, MaxBatchKeys)
+		return c.hand.Next(rule, share, want, MaxBatchKeys)
 	})
 	if err != nil && ctx.Err() == nil {
 		ev.Log.Error("keys to evict could not be read from the store; eviction continues with other keys", "shard", sh.ID, "error", err)

@@ -31,7 +31,9 @@ func (s *chooserSet) of(sh *Shard, db int) *chooser {
 		if db != allDatabases {
 			v.RestrictTo(db)
 		}
-		s.byDatabase[db] = &chooser{v, v.NewHand()}
+		hand := v.NewHand()
+		hand.SetPace(sh.ev.node.NewUrgentPace())
+		s.byDatabase[db] = &chooser{v, hand}
 	}
 	return s.byDatabase[db]
 }

@@ -9,6 +9,9 @@ import (
 // unlimited. It shrinks quickly while responses are slower than their baseline (baseline.go), and grows gradually while they
 // are not. Work is charged to its own priority and to all lower ones, so a priority gets what the higher ones leave of the
 // share, but at least its floor.
+//
+// Upkeep never ends, so a loaded node gains nothing from doing it in bursts. It gets a little more than it has recently used
+// instead. That allowance grows exponentially while it is used up, so upkeep keeps pace with its cause.
 
 // Priority ranks background work, from the highest to the lowest.
 type Priority int
@@ -21,6 +24,16 @@ const (
 	Backup                     // backups, exports and requested scrubs
 	Warming                    // loading keys that no client has asked for
 	Priorities                 // the number of priorities
+)
+
+// Urgency is the degree to which writes depend on a task at present.
+type Urgency int
+
+// The levels of urgency.
+const (
+	Routine  Urgency = iota // the task stays within the share
+	Urgent                  // writes wait for it, or soon would, so it only yields
+	Critical                // it frees scarce memory, so it also yields less often; writers would otherwise outrun it and stall
 )
 
 // cpuFloors are the fractions of the CPUs that each priority gets however slow the responses are. Upkeep has the most,
@@ -46,6 +59,10 @@ const (
 	initialCPUShare = 0.1
 	staleCPUShare   = time.Second
 
+	minUpkeepShare = 0.125
+	upkeepHeadroom = 1.5
+	upkeepMemory   = 2 * time.Second // time constant of the moving average
+
 	idleWorkSlice  = time.Millisecond // a yield wakes another thread, which is wasted without clients
 	maxWorkSlice   = 10 * time.Millisecond
 	slowPause      = 5 * time.Millisecond // a pause that overruns by this much means that all CPUs are busy
@@ -60,6 +77,7 @@ type ClientLoad struct {
 	Responses uint64
 	Tail      time.Duration // 99th percentile of the response times
 	Entries   uint64        // log entries applied, which is all that a follower sees of its leader's clients
+	Upkeep    time.Duration // the sum of ChargedWork for that priority, also while it was urgent
 	Moving    bool          // slots or replicas are moving between nodes
 }
 
@@ -68,6 +86,8 @@ type CPUShare struct {
 	fraction float64 // 1 means unlimited
 	idle     bool    // unlimited, and the last interval had no clients; the entries of a move do not count
 	moving   bool
+	loaded   bool     // the last interval had at least loadedRate
+	upkeep   float64  // moving average of the CPUs that upkeep has used
 	baseline baseline // of ClientLoad.Tail
 }
 
@@ -77,7 +97,8 @@ func IdleCPUShare() CPUShare { return CPUShare{fraction: 1, idle: true} }
 // Next returns the share after an interval.
 func (s CPUShare) Next(load ClientLoad) CPUShare {
 	fraction, intervals, ceiling := s.fraction, float64(load.Elapsed)/float64(CPUShareInterval), 1.0
-	if float64(max(load.Responses, load.Entries)) >= loadedRate*load.Elapsed.Seconds() {
+	s.upkeep += (float64(load.Upkeep)/float64(max(load.Elapsed, 1)) - s.upkeep) * min(float64(load.Elapsed)/float64(upkeepMemory), 1)
+	if s.loaded = float64(max(load.Responses, load.Entries)) >= loadedRate*load.Elapsed.Seconds(); s.loaded {
 		// The intervals in which no task has updated the share do not show that the clients tolerate it.
 		if ceiling = loadedCPUShare; fraction > ceiling || load.Elapsed > staleCPUShare {
 			fraction, intervals = initialCPUShare, 0
@@ -111,15 +132,16 @@ func (s CPUShare) MigrationSleep(step time.Duration) time.Duration {
 }
 
 // Slice returns how long a task works before it pauses again. overrun is how much longer than intended its last pause
-// took. While all CPUs are busy, even a yield takes 10 ms or more, so a fixed slice would starve the task. Urgent work is
-// work that writes are waiting for.
-func (s CPUShare) Slice(overrun time.Duration, urgent bool) time.Duration {
+// took. While all CPUs are busy, even a yield takes 10 ms or more, so a fixed slice would starve the task.
+func (s CPUShare) Slice(overrun time.Duration, u Urgency) time.Duration {
 	var slice time.Duration
 	switch {
+	case u == Critical:
+		slice = max(8*overrun, idleWorkSlice)
 	case s.idle:
 		slice = max(4*overrun, idleWorkSlice)
 	case overrun < slowPause:
-	case urgent:
+	case u == Urgent:
 		slice = overrun / 2
 	default:
 		slice = overrun / 6
@@ -132,23 +154,28 @@ type CPUBudget struct {
 	shareUntil, floorUntil [Priorities]time.Duration
 }
 
+// ChargedWork returns the part of a slice that counts as work.
+func ChargedWork(slice time.Duration) time.Duration { return min(slice, maxChargedWork) }
+
 // Charge adds a slice of work that has ended at now to the budget, and returns how long the task must sleep, or 0. A
 // machine with one CPU counts as having two, since the floors would otherwise be too low.
 func (b *CPUBudget) Charge(s CPUShare, p Priority, now, work time.Duration, cpus int) time.Duration {
-	work = min(work, maxChargedWork)
+	work, cpus = ChargedWork(work), max(cpus, 2)
 	extend := func(until *time.Duration, fraction float64) {
-		cost := time.Duration(float64(work) / (fraction * float64(max(cpus, 2))))
+		cost := time.Duration(float64(work) / (fraction * float64(cpus)))
 		*until = min(max(*until, now-work)+cost, now+maxCPUSleep)
 	}
 	for lower := p; lower < Priorities; lower++ {
 		extend(&b.shareUntil[lower], s.fraction)
 	}
-	floor := cpuFloors[p]
+	floor, shareUntil := cpuFloors[p], b.shareUntil[p]
 	if p == Upkeep && s.moving { // a move makes all replicas checkpoint and compact at the same time
 		floor = movingUpkeepFloor
+	} else if p == Upkeep && s.loaded {
+		floor, shareUntil = max(minUpkeepShare, upkeepHeadroom*s.upkeep/float64(cpus)), math.MaxInt64
 	}
 	extend(&b.floorUntil[p], floor)
-	if sleep := min(b.shareUntil[p], b.floorUntil[p]) - now; sleep >= minCPUSleep {
+	if sleep := min(shareUntil, b.floorUntil[p]) - now; sleep >= minCPUSleep {
 		return sleep
 	}
 	return 0

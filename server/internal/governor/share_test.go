@@ -159,18 +159,45 @@ func TestBusyCPUsDoNotStarveBackgroundWork(t *testing.T) {
 	loaded := CPUShare{fraction: minCPUShare}
 	for _, c := range []struct {
 		share         CPUShare
-		urgent        bool
+		urgency       Urgency
 		overrun, want time.Duration
 	}{
-		{IdleCPUShare(), false, 20 * time.Microsecond, idleWorkSlice},
-		{IdleCPUShare(), false, 2 * ms, 8 * ms},
-		{loaded, true, 2 * ms, MinWorkSlice},
-		{loaded, true, 12 * ms, 6 * ms},
-		{loaded, false, 12 * ms, 2 * ms},
-		{loaded, false, time.Minute, maxWorkSlice},
+		{IdleCPUShare(), Routine, 20 * time.Microsecond, idleWorkSlice},
+		{IdleCPUShare(), Routine, 2 * ms, 8 * ms},
+		{loaded, Urgent, 2 * ms, MinWorkSlice},
+		{loaded, Urgent, 12 * ms, 6 * ms},
+		{loaded, Routine, 12 * ms, 2 * ms},
+		{loaded, Critical, ms, 8 * ms},
+		{loaded, Critical, time.Second, maxWorkSlice},
+		{loaded, Routine, time.Minute, maxWorkSlice},
 	} {
-		if got := c.share.Slice(c.overrun, c.urgent); got != c.want {
-			t.Errorf("%+v, urgent %t, pauses overrun by %v: got slices of %v, want %v", c.share, c.urgent, c.overrun, got, c.want)
+		if got := c.share.Slice(c.overrun, c.urgency); got != c.want {
+			t.Errorf("%+v, urgency %d, pauses overrun by %v: got slices of %v, want %v", c.share, c.urgency, c.overrun, got, c.want)
+		}
+	}
+}
+
+// Work arrives in one burst per second. A loaded node must spread each burst, and still keep up with any amount.
+func TestUpkeepIsSmoothAndKeepsPace(t *testing.T) {
+	for _, burst := range []time.Duration{50 * time.Millisecond, 300 * time.Millisecond, 900 * time.Millisecond} {
+		var budget CPUBudget
+		var now, done, peak time.Duration
+		share := IdleCPUShare()
+		for now < time.Minute {
+			start, before := now, done
+			for now < start+CPUShareInterval {
+				if now += MinWorkSlice; done < (start/time.Second+1)*burst {
+					done += MinWorkSlice
+					now += budget.Charge(share, Upkeep, now, MinWorkSlice, 2)
+				}
+			}
+			share = share.Next(ClientLoad{Elapsed: now - start, Responses: 1000, Tail: time.Millisecond, Upkeep: done - before})
+			if now > 50*time.Second {
+				peak = max(peak, (done-before)*time.Second/(now-start))
+			}
+		}
+		if backlog := 60*burst - done; backlog > burst || peak > max(2*burst, 300*time.Millisecond) {
+			t.Errorf("%v of work per second: the backlog is %v, and the peak rate %v per second", burst, backlog, peak)
 		}
 	}
 }

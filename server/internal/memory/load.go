@@ -2,11 +2,11 @@ package memory
 
 import (
 	"context"
-	"runtime"
 	"sync"
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/cpus"
 	"github.com/larder-db/larder/server/internal/background"
 )
 
@@ -37,7 +37,7 @@ const maxLoaders = 4
 // each goroutine's pacing function.
 func (sh *Shard) LoadWhile(ctx context.Context, newPace func() func(), more func() bool) {
 	var loaders sync.WaitGroup
-	stride := min(runtime.GOMAXPROCS(0), maxLoaders)
+	stride := min(cpus.Count(), maxLoaders)
 	for i := range stride {
 		loaders.Go(func() { sh.loadSlots(ctx, i, stride, newPace(), more) })
 	}

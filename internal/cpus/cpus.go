@@ -1,0 +1,28 @@
+// Package cpus separates the number of CPUs that the process uses from GOMAXPROCS.
+//
+// A goroutine that is blocked on a file keeps its P until the runtime's monitor retakes it, which takes up to 20 ms. The server
+// therefore adds spare Ps while it writes files. Those must not increase the concurrency of any work.
+package cpus
+
+import (
+	"runtime"
+	"sync/atomic"
+)
+
+var count atomic.Int64 // 0 while there are no spare Ps
+
+// Count returns the number of CPUs that the process uses.
+func Count() int {
+	if n := count.Load(); n > 0 {
+		return int(n)
+	}
+	return runtime.GOMAXPROCS(0)
+}
+
+// Set makes the process use n CPUs, with the given number of spare Ps. Calls must not be concurrent.
+func Set(n, spare int) {
+	count.Store(int64(n))
+	if runtime.GOMAXPROCS(n + spare); spare == 0 {
+		count.Store(0)
+	}
+}

@@ -39,7 +39,8 @@ type files struct {
 	fatal   func(message string) // does not return
 	failure func() error         // returns the error that forbids further writes, or nil
 
-	checkpointYield func() // replaces yield for the tables of a checkpoint
+	// These replace yield for the tables of a checkpoint and of a garbage collection.
+	checkpointYield, collectionYield func()
 
 	written          atomic.Int64 // bytes, since Open
 	stepBytes        atomic.Int64 // see Store.SetCrowded
@@ -159,8 +160,10 @@ func (f *files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 	}
 	yield := f.yield
 	switch {
-	case strings.HasSuffix(name, ".log"):
+	case strings.HasSuffix(name, ".log"), category == manifestCategory:
 		yield = nil
+	case f.PathBase(f.PathDir(name)) == collectFolder:
+		yield = f.collectionYield
 	case f.PathBase(f.PathDir(name)) == ingestDirName:
 		yield = f.checkpointYield
 	}
@@ -216,7 +219,7 @@ type writtenFile struct {
 	vfs.File
 	files      *files
 	compaction bool   // a compaction writes it
-	yield      func() // nil for the empty write-ahead log, which Pebble writes while it holds its mutex
+	yield      func() // nil for the MANIFEST and the empty write-ahead log, which Pebble writes while it holds locks
 }
 
 func (f writtenFile) Write(p []byte) (int, error) {

@@ -96,7 +96,7 @@ func Open(o Options) (_ *Store, err error) {
 	s.collector.ctx, s.collector.cancel = context.WithCancel(context.Background())
 	s.ingestDir, s.stagingDir = o.FS.PathJoin(o.Dir, ingestDirName), o.FS.PathJoin(o.Dir, stagingDirName)
 	s.fs = newFiles(&o, s.fatal, s.failure)
-	s.compactions.yield = o.Yield
+	s.compactions.yield, s.fs.collectionYield = o.Yield, s.yieldInCollection
 	cache := o.Cache
 	if cache == nil {
 		s.ownCache = NewCache(DefaultCacheSize, DefaultTables)

@@ -133,6 +133,7 @@ func (n *Node) pauseTask(d time.Duration) {
 func (n *Node) newPaceWith(priority governor.Priority, urgency func() governor.Urgency, uptime func() time.Duration, pause func(time.Duration)) func() {
 	var lastWake atomic.Int64 // uptime at the end of the last pause
 	var overrun atomic.Int64  // how much longer than intended that pause took
+	lastWake.Store(int64(uptime()))
 	return func() {
 		now := uptime()
 		work := now - time.Duration(lastWake.Load())

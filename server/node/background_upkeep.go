@@ -55,7 +55,6 @@ func (n *Node) manageMemory(ctx context.Context) {
 		stalled := false
 		n.Each(func(sh *Shard) {
 			sh.manageMemory()
-			sh.needsMemory.Store(sh.checkpointLags() || sh.Engine.Keys().Pressure() == keyspace.Hard || sh.upkeepLags())
 			stalled = stalled || sh.stalled.Load() || sh.heldForMemory.Load()
 			sh.noteMemoryChange() // cold reads and the upkeep change the front without an entry
 		})
@@ -114,6 +113,7 @@ func (sh *Shard) manageMemory() {
 		hold = s.DirtyBytes > governor.MinCheckpointBytes(s.Budget)
 	}
 	sh.heldForMemory.Store(hold)
+	sh.needsMemory.Store(sh.checkpointLags() || p == keyspace.Hard || sh.upkeepLags())
 }
 
 // yieldToCheckpoint delays an entry of another node, by at most maxApplyYield, while the front is far over its budget and

@@ -31,10 +31,9 @@ func (s *chooserSet) of(sh *Shard, db int) *chooser {
 		if db != allDatabases {
 			v.RestrictTo(db)
 		}
-		hand := v.NewHand()
-		hand.SetPace(sh.ev.node.NewUrgentPace())
-		s.byDatabase[db] = &chooser{v, hand}
+		s.byDatabase[db] = &chooser{v, v.NewHand()}
 	}
+	s.byDatabase[db].hand.SetPace(sh.ev.node.NewUrgentPace()) // an older one would count the time since the last batch as work
 	return s.byDatabase[db]
 }
 

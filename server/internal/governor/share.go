@@ -37,7 +37,8 @@ const (
 )
 
 // cpuFloors are the fractions of the CPUs that each priority gets however slow the responses are. Upkeep has the most,
-// because delaying it only delays writes later. A copy costs its receiver more than its sender, whose pace both follow.
+// because delaying it only delays writes later; Charge lowers that on a loaded node.
+// A copy costs its receiver more than its sender, whose pace both follow.
 var cpuFloors = [Priorities]float64{Upkeep: 0.4, Archiving: 0.15, Redundancy: 0.05, Backup: 0.05, Warming: 0.05}
 
 const (

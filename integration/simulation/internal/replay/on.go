@@ -31,9 +31,7 @@ func Start(o Options) error {
 	if err != nil {
 		return err
 	}
-	if os.Getenv("NOHUGE") == "" {
-		useHugePages()
-	}
+	useHugePages()
 	runtime.Replay.Shuffle = uint64(o.ShuffleOneIn)
 	if o.Trace {
 		runtime.Replay.Trace = make([]runtime.ReplayTurn, maxTracedTurns)

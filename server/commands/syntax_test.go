@@ -49,7 +49,7 @@ func TestCommandsOnDataHaveAScope(t *testing.T) {
 	table := session.NewTable(func(string) (string, bool) { return "", false }, func() command.Thresholds { return command.Thresholds{} }, NewProcess(nil).Families()...)
 	for _, name := range table.Names {
 		e := table.ByFullName([]byte(name))
-		if e == nil || e.Container() || e.Row.Name == "HELP" || e.Row.Name == "DEBUG" || strings.HasSuffix(name, "subscribe") {
+		if e == nil || e.Container() || e.Row.Name == "HELP" || e.Row.Name == "DEBUG" || strings.HasSuffix(name, "subscribe") || strings.HasPrefix(name, "ft.config") {
 			continue
 		}
 		if slices.Contains([]string{"search", "stream", "cache", "scripting", "pubsub"}, e.Row.Group) && !e.AtLeader() {

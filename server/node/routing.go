@@ -137,11 +137,7 @@ func ViewRouting(v *cluster.View, local []*Shard, self cluster.NodeID) *Routing 
 	for i := range v.Document.Shards {
 		s := &v.Document.Shards[i]
 		r.Owners = append(r.Owners, newOwner(v, s, local, self))
-		for _, span := range s.Slots {
-			for slot := int(span.From); slot <= int(span.To) && slot < cluster.Slots; slot++ {
-				r.Slots[slot] = uint16(len(r.Owners) - 1)
-			}
-		}
+		r.assign(&r.Slots, s.ID, s.Slots)
 	}
 	for _, m := range v.Document.Migrations {
 		for _, sh := range local {
@@ -270,11 +266,8 @@ func followerUnreadyReason(s *raftfsm.Stats, self string, mustVote bool) string 
 // ServesLocalReads reports whether this node serves reads locally without READONLY: read-replica-local-reads is on, and
 // the node is a read replica of the only shard. A new replica forwards reads until it has received the shard's data.
 func (n *Node) ServesLocalReads() bool {
-	if !n.config.Load().Cluster.LocalReads {
-		return false
-	}
 	r := n.Routing.Load()
-	return r.Sole != nil && r.Sole.Engine.AppliedIndex() > 0 && r.Sole.isReadReplica(r.View)
+	return r != nil && r.Sole != nil && r.Sole.Internal().ServesLocalReads()
 }
 
 // ServesLocalReads is Node.ServesLocalReads for one of several shards.

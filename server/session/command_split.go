@@ -50,9 +50,6 @@ func (x *split) shards(late bool) (ids []uint32) {
 		}
 		return ids
 	case x.Calls[0].Scope == route.Nodes:
-		if name := x.Calls[0].Name; name != "client|list" {
-			s.host.pausedNodes.Store(name == "client|pause")
-		}
 		return s.pinUpstreams()
 	case x.Calls[0].Scope == route.Used:
 		databases = databases.Union(s.wroteIn)
@@ -75,6 +72,9 @@ func (x *split) advance() {
 	defer x.Release()
 	s.heldBytes -= x.held
 	if succeeded, failed := x.Outcomes(); !x.Outdated && (succeeded || failed) {
+		if name := x.Calls[0].Name; name == "client|pause" && succeeded || name == "client|unpause" && !failed {
+			s.host.pausedNodes.Store(name == "client|pause")
+		}
 		w := s.host.newWriter(c.resp3)
 		defer w.Reset()
 		x.Merge(w)

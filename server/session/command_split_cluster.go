@@ -3,6 +3,7 @@ package session
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
@@ -102,29 +103,35 @@ func (x *localSplit) answer(w *resp.Writer) {
 
 var errFlushFailed = errors.New("a shard has not been flushed")
 
-// runRound runs parts, and checks that their shards have kept their slots. A flush ends at its first failure. A change of
-// functions reaches each shard once in any case, so that shards with different libraries converge.
+// runRound runs parts, and then checks that the node has neither gained nor lost slots. A flush ends at its first failure. A change
+// of functions reaches each shard once in any case, so that shards with different libraries converge.
 func (x *localSplit) runRound(round []*gather.Part) error {
 	for _, p := range round {
-		sh, stable := x.replica(p.Shard), false
+		sh, after := x.replica(p.Shard), localReplica{}
 		switch {
 		case p.Shard == lostShard:
-			p.Reply, stable = encoded(encodeError(scanInterrupted)), true
+			p.Reply = encoded(encodeError(scanInterrupted))
 		case sh.Use():
-			p.Reply, p.Duplicates = x.runPart(sh, p.Commands[0]), x.duplicates(sh)
-			stable = sh.Engine.Keys().Slots() == sh.table && !(gather.HasPrefix(p.Reply, "-") && x.observe(sh.Shard) != sh)
+			if p.Reply = x.runPart(sh, p.Commands[0]); !x.Writes && x.scope == nil {
+				p.Duplicates = x.duplicates(sh)
+			}
+			after = x.observe(sh.Shard)
 			sh.Unuse()
 		default:
 			p.Reply = encoded(noLeaderReply)
 		}
-		switch {
-		case x.flushes && gather.HasPrefix(p.Reply, "-"):
+		switch failed := gather.HasPrefix(p.Reply, "-"); {
+		case x.flushes && failed:
 			return errFlushFailed
-		case x.flushes && stable:
-			p.Slots = gather.Listed(sh.table)
-		case !stable && x.Calls[0].Scope != route.Shards:
+		case x.flushes:
+			p.Slots = gather.SlotsWhere(func(slot int) bool { return sh.lists(slot) && after.lists(slot) })
+		case x.Calls[0].Scope != route.Shards && (after.table != sh.table || failed && after != sh):
 			x.Outdated = true
 		}
+	}
+	if before := x.replicas; x.scope == nil && x.Calls[0].Scope != route.Shards {
+		x.refresh()
+		x.Outdated = x.Outdated || slices.ContainsFunc(x.replicas, func(r localReplica) bool { return r.covered && !slices.Contains(before, r) })
 	}
 	return nil
 }

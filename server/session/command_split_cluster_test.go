@@ -114,3 +114,23 @@ func TestFlushAllDuringMigration(t *testing.T) {
 		t.Errorf("FLUSHALL returned %q, want OK or an indeterminate result", got)
 	}
 }
+
+// A slot arrives in a shard after that has been flushed. The client may flush the slot's former master only later.
+func TestFlushAllRepeatsIfASlotArrives(t *testing.T) {
+	t.Parallel()
+	x := startTwoShards(t)
+	flush := &localSplit{master: master{host: x.host}}
+	if why := flush.begin(x.host.Table.Find([]byte("FLUSHALL")).callIn(0, servertest.Args("FLUSHALL")), false); why != "" {
+		t.Fatal(why)
+	}
+	round := flush.Next()
+	if err := flush.runRound(round[:1]); err != nil || flush.Outdated {
+		t.Fatalf("the first shard: got %v and Outdated %v, want neither", err, flush.Outdated)
+	}
+	x.step(x.shards[0], command.SlotsBeginImport, "a")
+	x.step(x.shards[0], command.SlotsSeal, "a")
+	x.step(x.shards[0], command.SlotsOwn, "a")
+	if err := flush.runRound(round[1:]); err != nil || !flush.Outdated {
+		t.Errorf("the second shard: got %v and Outdated %v, want the flush to start over", err, flush.Outdated)
+	}
+}

@@ -183,7 +183,7 @@ func (s *session) watchesElsewhere(u *upstream) bool {
 	return s.watcher != nil && s.watcher.Shard != s.home.shard || slices.ContainsFunc(s.upstreams, func(v *upstream) bool { return v != u && v.watches() })
 }
 
-// forRoute is the kind of wait of a request that was routed to the same replica that has just failed to serve it.
+// forRoute is the kind of wait of a request that has found no leader. It is routed again at the next poll.
 var forRoute = &waitKind{name: "slot", poll: func(*session, any, time.Time) bool { return true }}
 
 // leaveToLeader routes a request again, because its home turns out not to lead, and cannot answer it as a replica. It never
@@ -210,7 +210,9 @@ func (s *session) redirect(r *request, why error) step {
 		return s.refuseForwarded(r)
 	case s.inCluster() && r.isExec() && s.watcher != nil && s.watcher.Spoilt(false):
 		return s.abortExec(r)
-	case s.awaitLeader(r.slot, why):
+	case s.shouldAwaitLeader(r.slot, why):
+		s.loop.endRead()
+		s.block(forRoute, nil)
 		return retry
 	case isMoved(why):
 		s.loop.leaderFound(s.host.Node.Routing.Load().OwnerIn(0, r.slot).Shard)

@@ -33,37 +33,10 @@ func (l *Loop) leaderFound(shard uint32) {
 	}
 }
 
-// shouldAwaitLeader reports whether a command on slot whose routing failed with why should wait for a leader. If a
-// leader has appeared since the routing, the wait ends at the first poll.
+// shouldAwaitLeader reports whether a command on slot whose routing failed with why should wait for a leader.
 func (s *session) shouldAwaitLeader(slot int, why error) bool {
 	if slot == noSlot || why != NoLeader || !s.inCluster() {
 		return false
 	}
-	r := s.host.Node.Routing.Load()
-	return s.loop.shouldAwaitLeader(r.Owners[r.Slots[slot]].Shard, time.Now())
-}
-
-// awaitLeader blocks the session if shouldAwaitLeader is true, and reports whether it did.
-func (s *session) awaitLeader(slot int, why error) bool {
-	if !s.shouldAwaitLeader(slot, why) {
-		return false
-	}
-	s.loop.endRead()
-	s.block(forSlot, &slotWait{slot: uint16(slot)})
-	return true
-}
-
-// lacksLeader reports whether the session must keep waiting for a leader of the slot's shard.
-func (s *session) lacksLeader(slot uint16, now time.Time) bool {
-	r := s.host.Node.Routing.Load()
-	shard := r.Owners[r.Slots[slot]].Shard
-	_, why := s.localShard(r, int(slot), false)
-	switch why {
-	case NoLeader:
-		return s.loop.shouldAwaitLeader(shard, now)
-	case nil: // this node counts as the leader only once it has served a command
-	default:
-		s.loop.leaderFound(shard)
-	}
-	return false
+	return s.loop.shouldAwaitLeader(s.host.Node.Routing.Load().OwnerIn(0, slot).Shard, time.Now())
 }

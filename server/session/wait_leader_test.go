@@ -126,7 +126,7 @@ func TestLeaderAppearsBeforeWaitBegins(t *testing.T) {
 		waits := 0
 		for _, n := range Ask(x.host, func(l *Loop) (waits int) {
 			for _, s := range l.sessions {
-				if s.awaitLeader(3300, NoLeader) {
+				if s.shouldAwaitLeader(3300, NoLeader) {
 					waits++
 				}
 			}

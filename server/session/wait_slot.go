@@ -25,10 +25,9 @@ import (
 // defaultRetryTimeout is how long commands wait for a migrating slot or for a leader before they fail.
 const defaultRetryTimeout = 2 * time.Second
 
-// slotWait is the state of a session that waits for a change in a slot's ownership, or for the slot's shard to get a
-// leader.
+// slotWait is the state of a session that waits for a change in a slot's ownership.
 type slotWait struct {
-	shard *node.Shard // nil when waiting for a leader; then only slot is set
+	shard *node.Shard
 	db    int
 	slot  uint16
 	state keyspace.SlotState // when the wait began
@@ -40,11 +39,8 @@ var forSlot = &waitKind{name: "slot", poll: pollSlotWait}
 
 // pollSlotWait implements waitKind.poll. It reports whether the slot's state, owner or leader has changed, or the wait
 // has timed out.
-func pollSlotWait(s *session, state any, now time.Time) bool {
+func pollSlotWait(_ *session, state any, now time.Time) bool {
 	w, _ := state.(*slotWait)
-	if w.shard == nil {
-		return !s.lacksLeader(w.slot, now)
-	}
 	r := w.shard.Node.Routing.Load()
 	return w.shard.Engine.SlotStateIn(w.db, w.slot) != w.state || r.OwnerIn(w.db, int(w.slot)).Shard != w.shard.ID ||
 		w.shard.Leads() != w.leads || w.shard.Ctx.Err() != nil || !now.Before(w.until)

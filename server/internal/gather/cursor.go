@@ -47,7 +47,7 @@ func (s *Scan) Seek(cursor uint64) (_ uint64, shard uint32) {
 func (x *Split) addScanStep() {
 	cursor, at, valid := CursorOf(x.Calls[0])
 	if len(x.Parts) > 0 {
-		if x.rounds >= x.Scan.Steps {
+		if x.rounds >= x.Scan.Steps || x.Parts[0].Reply.Len() > 3*MaxHeaderLine { // a longer page has keys
 			return
 		}
 		next, n, ok := x.Scan.cut(x.Parts[0].Reply, func([]byte) {})

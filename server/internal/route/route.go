@@ -2,7 +2,7 @@
 //
 //  1. Find its Scope in the table scopes. A command that is not listed has the scope OneSlot if it is a data command, and
 //     otherwise Node. Data commands are those of the engine: the commands on keys (GET, BLPOP, XREAD, CACHE.FETCH, OBJECT,
-//     MEMORY USAGE), SWAPDB, EVAL, FCALL, and FUNCTION except KILL, STATS and HELP. All others are server commands.
+//     MEMORY USAGE) and databases (SCAN, FLUSHALL), EVAL, FCALL, and FUNCTION except KILL, STATS and HELP. Others are server commands.
 //  2. The Scope names its shards or nodes. Router applies it to a Table, and the Plan is one shard, a split or a refusal.
 //     Commands after MULTI are queued on the client's node, and Router.Transaction plans their EXEC.
 //  3. A command on a shard runs on that shard's leader, except for the reads that State.Replica describes. Decide chooses
@@ -11,7 +11,7 @@
 // Without cluster mode, a database is whole on one shard, or spread over several by the hash slots of its keys. Its first shard
 // is the one with slot 0. The master, which Sentinel clients connect to, is the leader of the first shard of database 0.
 //
-// The check before a move or a spread asks the same Router, with the table Apart.
+// The --check of a move or a spread asks the same Router, with a table in which each slot has its own shard.
 package route
 
 import (
@@ -27,14 +27,14 @@ type Scope uint8
 
 // Package gather runs the commands with ByKeys or a later scope in parts, and merges their replies.
 const (
-	// Node is the client's node: PING, SELECT, CONFIG, ACL, CLUSTER, SLOWLOG, CLIENT KILL, SUBSCRIBE and the like. Subscribers get
+	// Node is the client's node: PING, CONFIG, DB.CONFIG, ACL, CLUSTER, SLOWLOG, CLIENT KILL, SUBSCRIBE and the like. Subscribers get
 	// the messages that are published on any node. With several shards and without cluster mode, MONITOR also shows the clients
 	// of other nodes, and INFO keyspace counts the keys of all shards.
 	Node Scope = iota
 	// ChannelNode is Node. In cluster mode: the shard of its channels' slot.
 	ChannelNode
 	// OneSlot is the shard of its keys, or without any the first shard of the selected database. In cluster mode and in a spread
-	// database, keys in several slots are refused. In cluster mode without keys: one of the shards that the client's node leads.
+	// database, keys in several slots are refused. In cluster mode without keys: any shard that the client's node leads, or a refusal.
 	OneSlot
 	// FirstShard is the first shard of the selected database. In cluster mode: the client's node.
 	FirstShard
@@ -55,7 +55,7 @@ const (
 	AllData
 	// Shards is all shards, even those without slots. In cluster mode: as Database for data commands, and otherwise Node.
 	Shards
-	// Used is the shards of the selected database, and of those that the client has written to. In cluster mode: Node.
+	// Used is the shards of the selected database, and of the databases that the client has written to. In cluster mode: Node.
 	Used
 	// Nodes is all nodes that are not down, if there are several shards and the client's node is the master. CLIENT UNPAUSE also
 	// reaches them from a former master that has paused them. Otherwise, and in cluster mode: Node.
@@ -71,13 +71,13 @@ var scopes = map[Scope][]string{
 	ChannelShard: {"spublish"},
 	Coordinator: {
 		"feed.info", "feed.list", // read all shards of the database
-		"feed.create", "feed.alter", "feed.drop", // change all shards
+		"feed.create", "feed.alter", "feed.drop", // change all shards of the cluster
 		"cache.purge", // covers the shard that Cursor would
 		"cache.list",  // covers the shards that AllData would
 	},
 	Indexes: {
 		"ft.search", "ft.aggregate", "ft.hybrid", "ft.tagvals", "ft.info", "ft._list", "ft.explain", "ft.explaincli", // read all shards of database 0
-		"ft.create", "ft.alter", "ft.drop", "ft.dropindex", "ft.aliasadd", "ft.aliasupdate", "ft.aliasdel", // change all shards
+		"ft.create", "ft.alter", "ft.drop", "ft.dropindex", "ft.aliasadd", "ft.aliasupdate", "ft.aliasdel", // change all shards of the cluster
 		"ft.cursor|read", "ft.cursor|del", // the coordinator holds the cursor
 	},
 	ByKeys:   {"mget", "mset", "del", "unlink", "exists", "touch"},
@@ -136,9 +136,9 @@ func (r Router) Command(p *Plan, c Call) {
 	}
 }
 
-// Transaction plans a transaction that begins in db. p is as for Command. It runs on one shard, unless its database splits
-// transactions, it watches no keys, and each of its commands has one slot or the scope ByKeys. Server commands that need no shard
-// run on the client's node alone, after the others.
+// Transaction plans a transaction that begins in db. p is as for Command. It is placed like one command with the scope OneSlot, but
+// is split if its database has --split-transactions, it watches no keys, and each of its commands has one slot or the scope ByKeys.
+// Server commands that need no shard run on the client's node alone, after the others.
 func (r Router) Transaction(p *Plan, db int, calls []Call, watches bool) {
 	if r.Cluster {
 		for _, c := range calls {
@@ -323,7 +323,7 @@ type State struct {
 	Forwards bool // it may forward the request: it is the client's node, and cluster mode is off
 	// Replica is set if the node does not lead, but has a replica that may answer a data command or a transaction that only reads
 	// and is not split. That holds for any such read if the client accepts stale data (READONLY, read-replica-local-reads).
-	// Otherwise it holds by default for linearizable reads of named keys, such as GET, except blocking ones, TOUCH and those
+	// Otherwise it holds with follower-reads, the default, for linearizable reads of named keys, such as GET, except blocking ones, TOUCH and those
 	// after WATCH. In cluster mode it always needs READONLY. docs/reads.md lists when a replica leaves a read to the leader.
 	Replica bool
 

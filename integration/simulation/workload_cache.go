@@ -184,21 +184,22 @@ func (c *cache) runBlock(block int, stop <-chan struct{}) {
 	})
 }
 
-// keepBulkKeys brings one bulk key of a block in line with keptBulkKeys, and reports whether that is set. It writes only the keys
-// that are missing, because overwrites create garbage.
+// keepBulkKeys brings two bulk keys of a block in line with keptBulkKeys, and reports whether that is set. It writes only the keys
+// that are missing, because overwrites create garbage. An evicted key returns early in a changeWindow, so the cache has stopped growing
+// after one without evictions.
 func (c *cache) keepBulkKeys(client *client, bulk []*cachedKey, turn int) bool {
 	keep := c.keptBulkKeys.Load()
 	if keep == nil {
 		return false
 	}
-	k := bulk[turn%len(bulk)]
-	if k.surplus = turn%len(bulk) >= *keep; !k.surplus {
-		if reply, err := client.do(k.kind.read(k.name)...); err == nil && !reply.Nil {
-			return true
-		}
+	kept, surplus := bulk[turn%*keep], bulk[*keep+turn%(len(bulk)-*keep)]
+	batch := []*cachedKey{surplus}
+	if reply, err := client.do("EXISTS", kept.name); err != nil || reply.Text == "0" {
+		batch = append(batch, kept)
 	}
-	c.rewrite(client, []*cachedKey{k}, nil)
-	k.surplus = false
+	surplus.surplus = true
+	c.rewrite(client, batch, nil)
+	surplus.surplus = false
 	return true
 }
 

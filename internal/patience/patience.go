@@ -20,6 +20,10 @@ const (
 	// The process is starved from when it has lost starvedShare of its recent time, until that share has halved.
 	starvedShare  = 0.2
 	shareHalfLife = 3 * time.Second
+	// Neither interval divides the 100 ms in which the kernel hands out CPU quotas.
+	shortInterval, longInterval = 37 * time.Millisecond, 87 * time.Millisecond
+	// calmShare is the share of lost time below which longInterval suffices.
+	calmShare = 0.001
 )
 
 // Meter is the measurement of one process. One goroutine calls Tick and Stop; the other methods may be called concurrently,
@@ -70,6 +74,15 @@ func (m *Meter) Tick(sleep time.Duration) {
 
 	s.at, s.due, s.paused = now, now+sleep+m.timeout/slackDivisor, s.paused+pause
 	m.state.Store(&s)
+}
+
+// Interval returns the sleep for the next Tick. A pause is measured only from the end of that sleep, so it is short after recent
+// pauses. Otherwise it is longer, which saves an idle process wake-ups.
+func (m *Meter) Interval() time.Duration {
+	if s := m.state.Load(); s.share > calmShare || m.now() > s.due || longInterval > m.timeout/4 {
+		return shortInterval
+	}
+	return longInterval
 }
 
 // Stop records that no further Tick is due.

@@ -69,3 +69,27 @@ func TestSimultaneousElectionsCountOnce(t *testing.T) {
 		t.Errorf("the extension is %v, want about %v", got, timeout)
 	}
 }
+
+// TestIntervalNoticesAQuota lets the process run for only the first quarter of every 100 ms, beginning at each phase.
+func TestIntervalNoticesAQuota(t *testing.T) {
+	const period = 100 * time.Millisecond
+	for phase := time.Duration(0); phase < period; phase += time.Millisecond {
+		now := phase
+		m := New(400*time.Millisecond, func() time.Duration { return now })
+		run := func(d, quota time.Duration) {
+			for end := now + d; now < end; {
+				sleep := m.Interval()
+				m.Tick(sleep)
+				if now += sleep; now%period > quota {
+					now += period - now%period
+				}
+			}
+		}
+		if run(3*time.Second, period/4); !m.Starved() || m.Interval() != shortInterval {
+			t.Fatalf("phase %v, with the quota: got starved %v and the interval %v, want true and %v", phase, m.Starved(), m.Interval(), shortInterval)
+		}
+		if run(time.Minute, period); m.Interval() != longInterval {
+			t.Fatalf("phase %v, after the quota: got the interval %v, want %v", phase, m.Interval(), longInterval)
+		}
+	}
+}

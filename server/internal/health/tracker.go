@@ -41,8 +41,6 @@ type Node interface {
 
 const (
 	observeInterval = 100 * time.Millisecond
-	// pauseSampleInterval does not divide the 100 ms in which the kernel hands out CPU quotas. It applies to nodes with peers.
-	pauseSampleInterval = 37 * time.Millisecond
 	// restartHoldDown is how long a restarted node serves clients before shards return to it.
 	restartHoldDown = 5 * time.Second
 )
@@ -150,7 +148,7 @@ func (t *Tracker) measurePauses(ctx context.Context) {
 	background.Repeat(ctx, func() time.Duration {
 		sleep := observeInterval
 		if len(t.network.Load().links) > 0 {
-			sleep = pauseSampleInterval
+			sleep = t.Patience.Interval()
 		}
 		t.Patience.Tick(sleep)
 		return sleep

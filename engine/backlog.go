@@ -344,7 +344,6 @@ func (b *backlog) apply(chunk []deferredCommand) error {
 		if _, err := b.decode(&u, b.entries[c.entry].commands[c.at:]); err != nil {
 			return err
 		}
-		u.cmd = command.Lookup(u.args[0])
 		b.enqueue(u)
 	}
 	b.tx.Approach()

@@ -287,7 +287,7 @@ func (e *Engine) replay(rest []byte) (err error) {
 			if rest, err = e.decode(&c, rest); err != nil {
 				return err
 			}
-			if c.cmd = command.Lookup(c.args[0]); c.cmd == nil {
+			if c.cmd == nil {
 				return fmt.Errorf("%w: it holds the unknown command %q", ErrFeatureLevel, c.args[0])
 			}
 			e.enqueue(c)
@@ -304,11 +304,17 @@ func (e *Engine) replay(rest []byte) (err error) {
 }
 
 // decode decodes the first command of b into c, and returns the remaining bytes. The arguments are appended to e.args.
+// If c.cmd is nil, it looks the command up.
 func (e *runner) decode(c *queuedCommand, b []byte) (rest []byte, err error) {
 	from := len(e.args)
-	c.importer = isImporterCommand(b)
-	c.db, e.args, rest, err = NextCommand(b, e.args)
-	c.args = e.args[from:len(e.args):len(e.args)]
+	c.db, e.args, rest, err = splitCommand(b, e.args)
+	c.db, c.importer, c.args = c.db&^importerDB, c.db&importerDB != 0, e.args[from:len(e.args):len(e.args)]
+	if err == nil && c.cmd == nil {
+		if c.cmd = command.Lookup(c.args[0]); c.cmd == nil {
+			command.Unrename(c.args)
+			c.cmd = command.Lookup(c.args[0])
+		}
+	}
 	return rest, err
 }
 

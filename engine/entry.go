@@ -151,23 +151,32 @@ func DecodeHeader(entry []byte) (h Header, commands []byte, err error) {
 // NextCommand decodes the first command of b, and returns the remaining bytes. The arguments are appended to args and alias b.
 // A renamed container command gets its original name back (command.Unrename), which does not alias b.
 func NextCommand(b []byte, args [][]byte) (db int, _ [][]byte, rest []byte, err error) {
-	d, b, err := uvarint(b, math.MaxInt32, "database")
-	if err != nil {
-		return 0, args, nil, err
+	first := len(args)
+	if db, args, rest, err = splitCommand(b, args); err == nil {
+		command.Unrename(args[first:])
 	}
-	argc, b, err := uvarint(b, MaxArgs, "argument count")
-	if err != nil {
+	return db &^ importerDB, args, rest, err
+}
+
+// splitCommand is NextCommand, but leaves the name as it was logged, and importerDB in db.
+func splitCommand(b []byte, args [][]byte) (db int, _ [][]byte, rest []byte, err error) {
+	var d, argc uint64
+	if len(b) > 1 && b[0]|b[1] <= maxOneByteUvarint {
+		d, argc, b = uint64(b[0]), uint64(b[1]), b[2:]
+	} else if d, b, err = uvarint(b, math.MaxInt32, "database"); err != nil {
+		return 0, args, nil, err
+	} else if argc, b, err = uvarint(b, MaxArgs, "argument count"); err != nil {
 		return 0, args, nil, err
 	}
 	if argc == 0 {
 		return 0, args, nil, fmt.Errorf("%w: a command without a name", ErrEntry)
 	}
-	first := len(args)
 	args = slices.Grow(args, min(int(argc), len(b)))
 	for ; argc > 0; argc-- {
 		var n uint64
-		n, b, err = uvarint(b, uint64(len(b)), "argument length")
-		if err != nil {
+		if len(b) > 0 && b[0] <= maxOneByteUvarint {
+			n, b = uint64(b[0]), b[1:]
+		} else if n, b, err = uvarint(b, uint64(len(b)), "argument length"); err != nil {
 			return 0, args, nil, err
 		}
 		if n > uint64(len(b)) {
@@ -176,9 +185,10 @@ func NextCommand(b []byte, args [][]byte) (db int, _ [][]byte, rest []byte, err 
 		args = append(args, b[:n:n])
 		b = b[n:]
 	}
-	command.Unrename(args[first:])
-	return int(d) &^ importerDB, args, b, nil
+	return int(d), args, b, nil
 }
+
+const maxOneByteUvarint = 0x7f
 
 // isImporterCommand reports whether the first command of b was sent by an importer.
 func isImporterCommand(b []byte) bool {

@@ -464,12 +464,12 @@ func (tx *Tx) Put(db int, key []byte, e Entry) {
 	tx.beforeReplace(db, key)
 	tx.traceWrite(db, key, true)
 	tx.skipValue(db, key)
-	l, _, live := tx.find(db, key)
+	l, old, live := tx.find(db, key)
 	tx.Touched(db, key)
-	if live {
-		tx.ks.abandonNodesLocked(&l)
-	} else {
+	if !live {
 		tx.notifyCreated(db, key)
+	} else if old.Enc == value.Large {
+		tx.ks.abandonNodesLocked(&l)
 	}
 	tx.ks.mu.maxKind = max(tx.ks.mu.maxKind, e.Kind)
 	if e.Kind.IsWhole() && e.Enc != value.Large && len(e.Value) > collection.LargeString {
@@ -491,9 +491,11 @@ func (tx *Tx) Put(db int, key []byte, e Entry) {
 // updateNoteAfterPut clears the note of a key that has just been stored. If keepProtection is set, the key's eviction
 // protection is preserved.
 func (tx *Tx) updateNoteAfterPut(db int, l *front.Loc, keepProtection bool) {
-	if keepProtection {
+	switch {
+	case tx.ks.trace == nil && tx.ks.mu.dbs[notesDB(db)].SlotLen(l.Slot) == 0: // most slots have no note
+	case keepProtection:
 		tx.resetNote(db, l)
-	} else {
+	default:
 		tx.deleteNoteOf(db, l)
 	}
 }

@@ -333,11 +333,16 @@ func (o RemoveShard) Apply(d Document) (Document, error) {
 		}
 	}
 	d = d.Clone()
-	for m := d.activeMove(o.Shard); m != nil; m = d.activeMove(o.Shard) {
+	d.dropShard(o.Shard)
+	return d, nil
+}
+
+// dropShard removes a shard and its moves from a clone.
+func (d *Document) dropShard(id uint32) {
+	for m := d.activeMove(id); m != nil; m = d.activeMove(id) {
 		d.endMove(m.ID)
 	}
-	d.Shards = slices.DeleteFunc(d.Shards, func(s Shard) bool { return s.ID == o.Shard })
-	return d, nil
+	d.Shards = slices.DeleteFunc(d.Shards, func(s Shard) bool { return s.ID == id })
 }
 
 // SetBorn records that the founder has bootstrapped the shard's Raft group.

@@ -48,6 +48,9 @@ func (d Document) stepReshard(in reshardInputs) (next Document, wait string) {
 	if moved, total := d.reshardProgress(); moved == total || r.Canceled {
 		return d.endReshard(in)
 	}
+	if d.newShardIsLost(in.sizes) {
+		return d.abandonNewShard(), ""
+	}
 	if in.backupPending {
 		return d, "waits for a backup"
 	}
@@ -147,13 +150,36 @@ func (d Document) endReshard(in reshardInputs) (next Document, wait string) {
 		if !r.Canceled && in.sizes.awaitsArchive(&s) {
 			return d, fmt.Sprintf("waits until shard %d has a leader that has archived its log", s.ID)
 		}
-		next.Shards = slices.DeleteFunc(next.Shards, func(o Shard) bool { return o.ID == s.ID })
-		for m := next.activeMove(s.ID); m != nil; m = next.activeMove(s.ID) {
-			next.endMove(m.ID)
-		}
+		next.dropShard(s.ID)
 	}
 	next.Reshard = nil
 	return next, ""
+}
+
+// newShardIsLost reports whether the shard that the reshard has added last is still empty, has no leader, and has lost its
+// founder, which was its only voter at first.
+func (d *Document) newShardIsLost(sizes *sizeTable) bool {
+	s := d.Shard(d.LastShard)
+	if s == nil || s.ID < d.Reshard.FirstNew || !d.DatabasesOn(s).IsZero() || sizes.shards[s.ID].Leads {
+		return false
+	}
+	founder := d.Node(s.Founder)
+	return founder != nil && founder.State == NodeGone
+}
+
+// abandonNewShard removes that shard, and gives its transfers to the next one. Another founder for the same ID would create a
+// second Raft group if the first founder returned.
+func (d Document) abandonNewShard() Document {
+	d = d.Clone()
+	d.dropShard(d.LastShard)
+	return d.withReshard(func(r *Reshard) {
+		r.Transfers, r.Nodes = slices.Clone(r.Transfers), nil
+		for i := range r.Transfers {
+			if r.Transfers[i].To >= d.LastShard {
+				r.Transfers[i].To++
+			}
+		}
+	})
 }
 
 // withNewShard returns a copy of d with another shard, which has no slots.

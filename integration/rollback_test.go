@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
 )
 
 // awaitLevel waits until each node reports a feature level for the cluster.
@@ -125,6 +126,23 @@ func testRollback(t *testing.T, count int) {
 	}
 	verify(first)
 	awaitSameDigests(t, members)
+}
+
+// The last release announces itself only if its entry differs in the first metadata that it loads.
+func TestRollbackIsAnnounced(t *testing.T) {
+	long.Test(t, "builds the last release")
+	released := releasedProgram(t, releasedCommit)
+	members := formCluster(t, newMembers(t, released, 3))
+	m := members[2]
+	for _, program := range []string{larderProgram, released} {
+		m.Terminate()
+		m.Program = program
+		m.Start()
+		awaitSettled(t, m, 3)
+		eventually(t, "the status has the node's release", func() bool {
+			return strings.Contains(mustClusterCLI(t, m, "status"), " "+node.Version) == (program == larderProgram)
+		})
+	}
 }
 
 // The last release starts with a file that CONFIG REWRITE has written before the finalization, whichever directives it has.

@@ -25,8 +25,10 @@ func (n *Node) origin() string {
 }
 
 // CheckpointMeta implements membership.Node.
-func (h memberHost) CheckpointMeta() {
-	if err := h.node.Member.metaShard.Load().freshCheckpoint(); err != nil {
-		h.node.log.Debug("no checkpoint of the meta group after the finalization", "error", err)
+func (h memberHost) CheckpointMeta() bool {
+	err := h.node.Member.metaShard.Load().freshCheckpoint()
+	if err != nil {
+		h.node.log.Debug("no checkpoint of the meta group after a step of the upgrade", "error", err)
 	}
+	return err == nil
 }

@@ -123,7 +123,7 @@ func (m *Member) selfAsFounder() cluster.Node {
 
 // watchUpgrade tracks the upgrade until it is finalized or ctx ends. On the meta group's leader, it finalizes when that is due.
 func (m *Member) watchUpgrade(ctx context.Context) {
-	meta := m.Meta.Load()
+	meta, checkpointed := m.Meta.Load(), false
 	for v := range meta.Views(ctx, upgradePollInterval) {
 		m.observeUpgrade(v)
 		self := m.Self()
@@ -135,6 +135,8 @@ func (m *Member) watchUpgrade(ctx context.Context) {
 				return
 			}
 		case v.Level < engine.FeatureLevel:
+			// After a rollback, the previous release announces itself only if its entry differs in the first metadata that it loads.
+			checkpointed = checkpointed || m.node.CheckpointMeta()
 			if meta.Leads() {
 				if err := meta.FinalizeIfDue(background.Shortly(ctx, 10*time.Second), m.UpgradeWindow()); err != nil {
 					m.log.Debug("cannot finalize the upgrade; retrying", "error", err)

@@ -48,8 +48,8 @@ type Node interface {
 	Shards() []*Shard
 	// SyncLog syncs the log.
 	SyncLog() error
-	// CheckpointMeta takes a checkpoint of the meta group, and logs a failure.
-	CheckpointMeta()
+	// CheckpointMeta takes a checkpoint of the meta group, and reports whether it has succeeded. It logs a failure.
+	CheckpointMeta() bool
 	// NewMigrationPace returns a function that a migration calls frequently to stay within the node's CPU budget.
 	NewMigrationPace() func()
 	// SetBackupStatus receives the backup status of the meta group's leader.

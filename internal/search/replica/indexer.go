@@ -157,6 +157,9 @@ func (x *indexer) step(flush *flushRequest) (again time.Duration) {
 
 // round brings the indexes up to date with the queue.
 func (x *indexer) round(flush *flushRequest) error {
+	if err := x.ctx.Err(); err != nil { // an interrupted round has dropped its changes, which this one would record as complete
+		return err
+	}
 	begun := time.Now()
 	x.lastProgress.Store(int64(begun.Sub(x.opened)))
 	x.keys.RLock()

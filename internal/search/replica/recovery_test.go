@@ -41,6 +41,24 @@ func TestRestartsNeedNoRebuild(t *testing.T) {
 	})
 }
 
+// Close interrupts a round, and the indexer's select may still choose further work.
+func TestRoundAfterCloseRecordsNoProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newBuiltShard(t)
+		w.replica.Close()
+		x := &indexer{Replica: w.replica}
+		x.openExisting()
+		w.do("HSET", "h:1", "price", "7")
+		w.do("DEL", "h:2", "h:3")
+		x.step(nil)
+		x.step(&flushRequest{ctx: t.Context(), done: make(chan error, 1)})
+		x.close()
+		w.restart()
+		w.checkAll(1)
+		w.wantRebuilds(0)
+	})
+}
+
 func TestIndexesThatDoNotFitTheLogAreRebuilt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newBuiltShard(t)

@@ -44,7 +44,7 @@ func (g *Group) restart(ctx context.Context, between func(old *instance) *applyP
 
 // isRestarting reports whether Raft is stopped although the group is open.
 func (g *Group) isRestarting() bool {
-	return g.raft().State() == raft.Shutdown && g.context.Err() == nil
+	return g.running.Load().stopped.Load() && g.context.Err() == nil
 }
 
 // A leader adopts a configuration change as soon as it proposes it. If the log rejects the entry, for example because

@@ -26,6 +26,7 @@ type instance struct {
 	ready       chan struct{}   // closed once Group.running points to this instance
 	context     context.Context // cancelled when the instance is about to stop
 	cancel      context.CancelFunc
+	stopped     atomic.Bool // Raft's state does not show that: a message that it is still handling makes it a follower again
 }
 
 // startInstance reconciles the log with the store and starts a Raft instance on them. The previous instance must have
@@ -125,6 +126,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 func (i *instance) stop() raft.Future {
 	i.cancel()
 	i.checkpoints.close()
+	i.stopped.Store(true)
 	return i.raft.Shutdown()
 }
 

@@ -399,16 +399,3 @@ func (l *Log) release(out []freedEntries) {
 		l.work.Signal()
 	}
 }
-
-// bytesBefore returns the total file size of the segments from oldest up to but excluding the current one, and the
-// number of the current segment.
-func (l *Log) bytesBefore(oldest uint32) (bytes int64, current uint32) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, s := range l.mu.segments[:len(l.mu.segments)-1] {
-		if s.seq >= oldest {
-			bytes += s.onDisk()
-		}
-	}
-	return bytes, l.currentLocked().seq
-}

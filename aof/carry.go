@@ -4,12 +4,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/hashicorp/raft"
 )
 
 const (
-	// Entries are carried only if the segments that they pin are at least carryFactor times their size.
+	// Entries are carried only if the segments that they pin are at least carryFactor times their size, or must be erased.
 	carryFactor = 4
 	// maxCarry is the maximum number of bytes carried at once; a single entry may be larger. The copies go into a
 	// single write, so that they share a segment, and that write blocks the writers of all shards.
@@ -69,7 +70,7 @@ func (s *ShardLog) entriesToCarry() (first uint64, n int, current uint32) {
 	if oldest == nil {
 		return 0, 0, 0
 	}
-	pinned, current := s.log.bytesBefore(oldest.seq)
+	budget, current := s.log.carryBudget(oldest.seq)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if len(s.mu.entries.damaged) > 0 {
@@ -78,11 +79,27 @@ func (s *ShardLog) entriesToCarry() (first uint64, n int, current uint32) {
 	locations, bytes := &s.mu.entries.locations, int64(0)
 	for ; n < locations.n && locations.at(n).segment != current; n++ {
 		bytes += locations.at(n).size()
-		if bytes > pinned/carryFactor || bytes > maxCarry && n > 0 {
+		if bytes > budget || bytes > maxCarry && n > 0 {
 			return 0, 0, current
 		}
 	}
 	return s.mu.entries.firstIndex(), n, current
+}
+
+// carryBudget returns how many bytes are worth copying to release the segments from oldest on, and the number of the
+// current segment.
+func (l *Log) carryBudget(oldest uint32) (bytes int64, current uint32) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if oldest <= l.mu.erasedThrough {
+		return math.MaxInt64, l.currentLocked().seq
+	}
+	for _, s := range l.mu.segments[:len(l.mu.segments)-1] {
+		if s.seq >= oldest {
+			bytes += s.onDisk()
+		}
+	}
+	return bytes / carryFactor, l.currentLocked().seq
 }
 
 // carryTo copies the n entries starting at first to segment current. It returns errRotated if that segment is no

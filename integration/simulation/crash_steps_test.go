@@ -46,12 +46,18 @@ func isStep(op errorfs.Op) bool {
 	return false
 }
 
+// maxProcedureSteps ends the test of a procedure that gets longer with each repetition.
+const maxProcedureSteps = 400
+
 // crashAtEachStep repeats a procedure with a crash before its first step, its second and so on, until it ends without one.
 // The crashes keep all, none and half of the unsynced data in turn.
 func (r *region) crashAtEachStep(p procedure) {
 	r.t.Helper()
 	var last int
 	for step, crashed := 1, true; crashed; step += 1 + p.skips {
+		if step > maxProcedureSteps {
+			r.t.Fatalf("the procedure has more than %d steps", maxProcedureSteps)
+		}
 		r.increment(&last, r.Members...)
 		p.victim.output.reset()
 		if crashed = p.runUntilCrash(r, step); crashed {
@@ -232,6 +238,7 @@ func TestCrashAtEachStepOfAnInstallation(t *testing.T) {
 					r.eventuallyOn(r.Members[0], "DEL", "large")
 					check(t, awaitSameData(r.Members[:2]))
 					r.compact()
+					time.Sleep(3 * time.Second) // a request that is still dialing holds entries that the log has dropped
 					arm()
 				},
 				isDone: func() bool { return r.isRestored(victim) },

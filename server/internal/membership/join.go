@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/config"
@@ -245,9 +246,9 @@ func (m *Member) announce(ctx context.Context) bool {
 				m.log.Error("the cluster refuses this node's addresses or release; retrying", "error", err)
 			}
 		}
-		select {
-		case <-time.After(joinRetryDelay):
-		case <-ctx.Done():
+		isCurrent := func(v *cluster.View) bool { return v.Node(self.ID) != nil && *v.Node(self.ID) == self }
+		if _, err := meta.Wait(background.Shortly(ctx, joinRetryDelay), isCurrent); errors.Is(err, raftfsm.ErrClosed) {
+			return false
 		}
 	}
 	return false

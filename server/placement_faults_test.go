@@ -227,6 +227,35 @@ func TestPauseOutlastsAChangeOfLeaders(t *testing.T) {
 	list[2].dial().Must("INCR a", ":2\r\n")
 }
 
+// A script for 0.8.0 pauses each node itself.
+func TestNodesCanBePausedAfterTheMaster(t *testing.T) {
+	long.Test(t, "moves a database and leaders of three nodes")
+	t.Parallel()
+	list := startThree(t, "cluster-enabled no")
+	changePlacement(t, list, moveOf(1, 0))
+	preferLeader(t, list, list[0], 1)
+	for _, ts := range list {
+		defer ts.host.Unpause()
+		ts.dial().Must("CLIENT PAUSE 1000000", "+OK\r\n")
+	}
+}
+
+func TestKillEndsAllSessionsOfAForwardedClient(t *testing.T) {
+	long.Test(t, "moves a database and leaders of three nodes")
+	t.Parallel()
+	list := startThree(t, "cluster-enabled no")
+	changePlacement(t, list, moveOf(1, 0))
+	preferLeader(t, list, list[0], 1)
+	preferLeader(t, list, list[0], 2)
+	operator, worker := list[0].dial(), dialPort(t, int(list[1].host.Config.Load().Port))
+	_, addr, _ := strings.Cut(worker.Do("CLIENT", "INFO"), " addr=")
+	runPipeline(t, worker, "SELECT 1; SET a 1; SELECT 0")
+	worker.Send(servertest.Line("BLPOP jobs 0"))
+	servertest.Eventually(t, "the worker waits", func() bool { return infoOf(operator, "blocked_clients") == 1 })
+	operator.Must("CLIENT KILL ADDR "+strings.Fields(addr)[0], ":1\r\n")
+	servertest.Eventually(t, "the worker is gone", func() bool { return infoOf(operator, "blocked_clients") == 0 })
+}
+
 // TestScriptIsFetchedDespiteASilentShard pauses the leader of a shard that the script does not need.
 func TestScriptIsFetchedDespiteASilentShard(t *testing.T) {
 	long.Test(t, "spreads a database and moves leaders of three nodes")

@@ -380,14 +380,8 @@ func clientKill(c session.Client, args [][]byte, w *resp.Writer) {
 }
 
 // kill closes the loop's matching clients, except asking, and returns their number.
-func (k *killFilter) kill(l *session.Loop, asking session.Client) (killed int64) {
-	for c := range l.Clients() {
-		if c != asking && k.matches(c) {
-			c.Close()
-			killed++
-		}
-	}
-	return killed
+func (k *killFilter) kill(l *session.Loop, asking session.Client) int64 {
+	return l.CloseClients(func(c session.Client) bool { return c != asking && k.matches(c) })
 }
 
 // parse sets the filter from option-value pairs. If they are invalid, it writes an error and returns false.

@@ -220,6 +220,28 @@ func (l *Loop) Clients() iter.Seq[Client] {
 	}
 }
 
+// CloseClients closes the loop's matching clients, including all sessions of forwarded ones, and returns their number. It must run
+// on the loop.
+func (l *Loop) CloseClients(matches func(Client) bool) (count int64) {
+	forwarded := map[string]bool{} // by address
+	for c := range l.Clients() {
+		if !matches(c) {
+			continue
+		}
+		if o := c.s.origin; o != nil && gather.IdentifiesClient(o.addr) {
+			forwarded[o.addr] = true
+		}
+		c.Close()
+		count++
+	}
+	for _, s := range l.sessions {
+		if o := s.origin; o != nil && forwarded[o.addr] {
+			s.conn.Close()
+		}
+	}
+	return count
+}
+
 // IsLocal reports whether a is a loopback address or a non-TCP address, such as a Unix socket.
 func IsLocal(a net.Addr) bool {
 	t, ok := a.(*net.TCPAddr)

@@ -111,7 +111,7 @@ func (x *localSplit) runRound(round []*gather.Part) error {
 		switch {
 		case p.Shard == lostShard:
 			p.Reply = encoded(encodeError(scanInterrupted))
-		case sh.Use():
+		case p.Shard != fillingShard && sh.Use():
 			if p.Reply = x.runPart(sh, p.Commands[0]); !x.Writes && x.scope == nil {
 				p.Duplicates = x.duplicates(sh)
 			}

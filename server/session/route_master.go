@@ -104,8 +104,11 @@ func (m *master) shards(late bool) (ids []uint32) {
 	return ids
 }
 
-// lostShard stands for the shard of a slot that is in a scan's scope, but in no local replica.
-const lostShard = math.MaxUint32
+// These stand for the shard of a slot that is in a scan's scope, but in no local replica.
+const (
+	lostShard    = math.MaxUint32 // the scan must restart
+	fillingShard = lostShard - 1  // the local replica is being filled, so the client can retry with its cursor
+)
 
 // shardOf implements gather.Scan.ShardOf. The target of a migration may own a slot before the routing shows that.
 func (m *master) shardOf(slot int) uint32 {
@@ -120,6 +123,8 @@ func (m *master) shardOf(slot int) uint32 {
 	switch {
 	case x.lists(slot) && (x.covered || m.scope.Has(slot)):
 		return x.ID
+	case m.scope.Has(slot) && x.Shard != nil && !x.covered && !hasItsData(x.Shard):
+		return fillingShard
 	case m.scope.Has(slot):
 		return lostShard
 	}

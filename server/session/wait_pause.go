@@ -48,7 +48,8 @@ func (s *session) isPaused(e *Entry, args [][]byte) bool {
 	case s.replicaGone != nil:
 		return false
 	case pause.HoldsAll():
-		return true
+		// With several shards, the master pauses all nodes. A script that pauses them one by one must not wait for that to end.
+		return e.Name != "client|pause" || s.inCluster() || !s.host.Node.Routing.Load().Sharded()
 	case e.Row.Name == execName && s.multi != nil && !s.multi.failed:
 		return slices.ContainsFunc(s.multi.queue, func(q queuedCommand) bool { return s.isPaused(q.entry, q.args) })
 	}

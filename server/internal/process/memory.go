@@ -23,6 +23,7 @@ const (
 	minIdlePolls     = 3        // consecutive idle polls before memory is returned
 	idleAllocDivisor = 64       // a poll is idle if less than 1/idleAllocDivisor of the mapped memory was allocated
 	minMappedBytes   = 64 << 20 // below this many mapped bytes, a collection is not worthwhile
+	repeatPolls      = 20       // polls until the collections are repeated, because a stalled request may have kept its buffers
 )
 
 // idleMemory decides when to return unused heap memory to the OS.
@@ -30,11 +31,12 @@ type idleMemory struct {
 	allocated int64 // cumulative bytes allocated, at the last poll
 	returned  int64 // cumulative bytes allocated when memory was last returned
 	idlePolls int   // consecutive idle polls
+	repeatIn  int   // idle polls until the repetition, or 0
 }
 
 // due records a poll and reports whether memory should be returned now. mapped is the runtime's current memory and
-// allocated its cumulative allocations, in bytes. due returns true at most once per mapped/2 bytes allocated, so that a
-// large live heap is collected no more often than on a busy server.
+// allocated its cumulative allocations, in bytes. due returns true at most twice per mapped/2 bytes allocated, so that a
+// large live heap is collected about as often as on a busy server.
 func (m *idleMemory) due(mapped, allocated int64) bool {
 	if allocated-m.allocated < mapped/idleAllocDivisor {
 		m.idlePolls++
@@ -42,11 +44,16 @@ func (m *idleMemory) due(mapped, allocated int64) bool {
 		m.idlePolls = 0
 	}
 	m.allocated = allocated
-	if m.idlePolls < minIdlePolls || mapped < minMappedBytes || allocated-m.returned < mapped/2 {
-		return false
+	switch {
+	case m.idlePolls < minIdlePolls || mapped < minMappedBytes:
+	case allocated-m.returned >= mapped/2:
+		m.returned, m.repeatIn = allocated, repeatPolls
+		return true
+	case m.repeatIn > 0:
+		m.repeatIn--
+		return m.repeatIn == 0
 	}
-	m.returned = allocated
-	return true
+	return false
 }
 
 // ReturnIdleMemory returns unused Go heap memory to the OS whenever the server becomes idle, until ctx ends.

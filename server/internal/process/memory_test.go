@@ -24,9 +24,10 @@ func TestIdleMemoryIsReturnedOnce(t *testing.T) {
 	}{
 		{"busy", 1000 * mb, 200 * mb, 20, 0},
 		{"briefly idle", 1000 * mb, mb, minIdlePolls - 1, 0},
-		{"idle", 1000 * mb, mb, 60, 1},
+		{"idle", 1000 * mb, mb, repeatPolls, 1},
+		{"still idle", 1000 * mb, mb, 60, 1},
 		{"busy again", 1000 * mb, 600 * mb, 1, 0},
-		{"idle again", 1000 * mb, 0, 60, 1},
+		{"idle again", 1000 * mb, 0, 60, 2},
 		{"busy with a small heap", minMappedBytes / 2, minMappedBytes, 1, 0},
 		{"idle with a small heap", minMappedBytes / 2, 0, 60, 0},
 	} {

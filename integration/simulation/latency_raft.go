@@ -3,6 +3,7 @@ package simulation
 import (
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	metrics "github.com/hashicorp/go-metrics/compat"
@@ -21,9 +22,12 @@ const (
 	raftDelayOneIn = 10
 )
 
+// raftDelaysOff suspends the delays, for tests that measure shorter latencies.
+var raftDelaysOff atomic.Bool
+
 // AddSampleWithLabels implements metrics.MetricSink.
 func (*raftDelays) AddSampleWithLabels(key []string, _ float32, _ []metrics.Label) {
-	if slices.Contains(raftSteps, key[len(key)-1]) && rand.IntN(raftDelayOneIn) == 0 {
+	if slices.Contains(raftSteps, key[len(key)-1]) && rand.IntN(raftDelayOneIn) == 0 && !raftDelaysOff.Load() {
 		time.Sleep(rand.N(maxRaftDelay))
 	}
 }

@@ -78,6 +78,7 @@ func TestFollowerAnswersReads(t *testing.T) {
 }
 
 func TestReadsTakeAtMostOneRoundTrip(t *testing.T) {
+	disableRaftDelays(t)
 	inBothReadModes(t, func(t *testing.T, leases, _ string) {
 		const delay = 10 * time.Millisecond
 		r, leader, follower := startReaders(t, "--follower-leases", leases)
@@ -198,6 +199,7 @@ func measureHitRatio(t *testing.T, via *Node) float64 {
 }
 
 func TestSlowFollowerSlowsNoClientForLong(t *testing.T) {
+	disableRaftDelays(t)
 	inBothReadModes(t, func(t *testing.T, leases, _ string) {
 		_, leader, follower := startReaders(t, "--follower-leases", leases)
 		write, read := leader.session(t), follower.session(t)

@@ -33,6 +33,11 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+func disableRaftDelays(t *testing.T) {
+	raftDelaysOff.Store(true)
+	t.Cleanup(func() { raftDelaysOff.Store(false) })
+}
+
 // firstSeed returns LARDER_SIMULATION_SEED, or a new seed.
 func firstSeed(t *testing.T) uint64 {
 	t.Helper()

@@ -163,7 +163,10 @@ func (s *Store) loadMeta(files *[]*valueFile) error {
 	meta, ok, err := s.readMeta(s.db, files)
 	if errors.Is(err, ErrCorrupt) {
 		s.ensureTablesIntact(func(t *pebble.SSTableInfo) bool { return t.Largest.UserKey[0] >= kindMeta })
-		meta, ok, err = s.readMeta(s.db, files)
+		// Pebble's statistics collector may have begun to open a table before the restore. The next read then shares its error.
+		if meta, ok, err = s.readMeta(s.db, files); errors.Is(err, ErrCorrupt) {
+			meta, ok, err = s.readMeta(s.db, files)
+		}
 	}
 	if err != nil {
 		return err

@@ -174,7 +174,8 @@ race-unit)
 race-processes)
   require_race_detector
   use_race_server
-  LARDER_STEPS=10000 go_test -count=1 -timeout 45m -run 'KillUnderLoad|Random|ClientLibrary|ShutdownKeeps' ./integration
+  # Only the server has the detector, so the tests share the build of the other suites.
+  CGO_ENABLED=0 LARDER_STEPS=10000 integration_test -timeout 45m -run 'KillUnderLoad|Random|ClientLibrary|ShutdownKeeps' ./integration
   ;;
 race-history)
   require_race_detector

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 
 	"github.com/hashicorp/raft"
 )
@@ -91,15 +90,16 @@ func (s *ShardLog) entriesToCarry() (first uint64, n int, current uint32) {
 func (l *Log) carryBudget(oldest uint32) (bytes int64, current uint32) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if oldest <= l.mu.erasedThrough {
-		return math.MaxInt64, l.currentLocked().seq
-	}
 	for _, s := range l.mu.segments[:len(l.mu.segments)-1] {
 		if s.seq >= oldest {
 			bytes += s.onDisk()
 		}
 	}
-	return bytes / carryFactor, l.currentLocked().seq
+	bytes /= carryFactor
+	if oldest <= l.mu.erasedThrough {
+		bytes = max(bytes, maxCarry)
+	}
+	return bytes, l.currentLocked().seq
 }
 
 // carryTo copies the n entries starting at first to segment current. It returns errRotated if that segment is no

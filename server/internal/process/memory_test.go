@@ -3,7 +3,7 @@ package process
 import "testing"
 
 // Memory is returned once after each busy period, when the allocation rate has dropped.
-func TestIdleMemoryIsReturnedOnce(t *testing.T) {
+func TestIdleMemoryIsReturnedTwice(t *testing.T) {
 	t.Parallel()
 	const mb = 1 << 20
 	var m idleMemory

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -236,8 +238,43 @@ func TestNodesCanBePausedAfterTheMaster(t *testing.T) {
 	preferLeader(t, list, list[0], 1)
 	for _, ts := range list {
 		defer ts.host.Unpause()
-		ts.dial().Must("CLIENT PAUSE 1000000", "+OK\r\n")
+		c := ts.dial()
+		wantContains(t, c.Do("HELLO", "3"), "version")
+		for _, line := range []string{"AUTH default any", "CLIENT SETINFO LIB-NAME go", "CLIENT SETNAME script", "SELECT 1", "CLIENT PAUSE 1000000"} {
+			c.Must(line, "+OK\r\n")
+		}
 	}
+}
+
+// Loopback clients of different machines can have the same address.
+func TestKillSparesAClientOfAnotherNodeWithTheSameAddress(t *testing.T) {
+	long.Test(t, "starts three nodes")
+	t.Parallel()
+	list := startThree(t, "cluster-enabled no")
+	preferLeader(t, list, list[0], 1)
+	dialer := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
+		return c.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1) })
+	}}
+	dialer.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}
+	operator := list[0].dial()
+	var worker *servertest.Client
+	var victim string
+	for i, ts := range list[1:] {
+		conn, err := dialer.Dial("tcp", fmt.Sprint("127.0.0.1:", ts.host.Config.Load().Port))
+		if err != nil {
+			t.Fatal(err)
+		}
+		dialer.LocalAddr, worker = conn.LocalAddr(), servertest.NewClient(t, conn)
+		worker.Send(servertest.Line(fmt.Sprintf("BLPOP jobs%d 0", i)))
+		servertest.Eventually(t, "the worker waits", func() bool { return int(infoOf(operator, "blocked_clients")) == i+1 })
+		if i == 0 {
+			before, _, _ := strings.Cut(operator.Do("CLIENT", "LIST"), " addr="+conn.LocalAddr().String())
+			victim = before[strings.LastIndex(before, "=")+1:]
+		}
+	}
+	operator.Must("CLIENT KILL ID "+victim, ":1\r\n")
+	operator.Must("RPUSH jobs1 job", ":1\r\n")
+	worker.Want("*2\r\n$5\r\njobs1\r\n$3\r\njob\r\n")
 }
 
 func TestKillEndsAllSessionsOfAForwardedClient(t *testing.T) {

@@ -204,15 +204,15 @@ func (l *Loop) Has(id uint64) bool { return l.sessions[id] != nil }
 // yields a forwarded client once, even if it has a session for each of several shards. It must run on the loop.
 func (l *Loop) Clients() iter.Seq[Client] {
 	return func(yield func(Client) bool) {
-		lastShard := map[string]uint32{} // by address; a client's sessions share a link, and therefore a loop
+		lastShard := map[remoteID]uint32{}
 		for _, s := range l.sessions {
-			if o := s.origin; o != nil && o.counted && o.shard > lastShard[o.addr] {
-				lastShard[o.addr] = o.shard
+			if o := s.origin; o != nil && o.counted && o.shard > lastShard[s.remoteID()] {
+				lastShard[s.remoteID()] = o.shard
 			}
 		}
 		for _, s := range l.sessions {
 			o := s.origin
-			surplus := o != nil && o.shard != 0 && (!o.counted || o.shard != lastShard[o.addr] && gather.IdentifiesClient(o.addr))
+			surplus := o != nil && o.shard != 0 && (!o.counted || o.shard != lastShard[s.remoteID()] && gather.IdentifiesClient(o.addr))
 			if !s.subscribed.Node && !surplus && !yield(Client{s}) {
 				return
 			}
@@ -223,19 +223,19 @@ func (l *Loop) Clients() iter.Seq[Client] {
 // CloseClients closes the loop's matching clients, including all sessions of forwarded ones, and returns their number. It must run
 // on the loop.
 func (l *Loop) CloseClients(matches func(Client) bool) (count int64) {
-	forwarded := map[string]bool{} // by address
+	forwarded := map[remoteID]bool{}
 	for c := range l.Clients() {
 		if !matches(c) {
 			continue
 		}
 		if o := c.s.origin; o != nil && gather.IdentifiesClient(o.addr) {
-			forwarded[o.addr] = true
+			forwarded[c.s.remoteID()] = true
 		}
 		c.Close()
 		count++
 	}
 	for _, s := range l.sessions {
-		if o := s.origin; o != nil && forwarded[o.addr] {
+		if s.origin != nil && forwarded[s.remoteID()] {
 			s.conn.Close()
 		}
 	}

@@ -28,6 +28,16 @@ type remoteClient struct {
 	coverage      *coverage   // of the running part, or nil
 }
 
+// remoteID identifies the client of another node. Its sessions share a link, and therefore a loop. The address alone is not
+// enough, because loopback clients of different machines can have the same one.
+type remoteID struct {
+	link net.Addr // the link's channels share this value
+	addr string
+}
+
+// remoteID returns the ID of a forwarded session's client.
+func (s *session) remoteID() remoteID { return remoteID{s.conn.RemoteAddr(), s.origin.addr} }
+
 // notLeaderReply tells the forwarding node that a command was definitely not run because this node is not the leader.
 // No command's reply starts like it.
 const notLeaderReply = "!9\r\nNOTLEADER\r\n"

@@ -41,6 +41,10 @@ func (l *Loop) resumePaused() {
 // isPausing reports whether a CLIENT PAUSE is in effect. Either mode holds back a logged transaction.
 func (h *Host) isPausing() bool { return h.Node.Pause.Holds(command.Exec()) }
 
+// neededToPause lists the commands with which a client connects to a node and pauses it. With several shards, the master pauses
+// all nodes, and a script that pauses them one by one must not wait for that to end.
+var neededToPause = []string{"hello", "auth", "select", "client|setinfo", "client|setname", "client|pause"}
+
 // isPaused reports whether CLIENT PAUSE holds back a command of the client. As in Redis, replicas are never paused.
 func (s *session) isPaused(e *Entry, args [][]byte) bool {
 	pause := &s.host.Node.Pause
@@ -48,8 +52,7 @@ func (s *session) isPaused(e *Entry, args [][]byte) bool {
 	case s.replicaGone != nil:
 		return false
 	case pause.HoldsAll():
-		// With several shards, the master pauses all nodes. A script that pauses them one by one must not wait for that to end.
-		return e.Name != "client|pause" || s.inCluster() || !s.host.Node.Routing.Load().Sharded()
+		return !slices.Contains(neededToPause, e.Name) || s.inCluster() || !s.host.Node.Routing.Load().Sharded()
 	case e.Row.Name == execName && s.multi != nil && !s.multi.failed:
 		return slices.ContainsFunc(s.multi.queue, func(q queuedCommand) bool { return s.isPaused(q.entry, q.args) })
 	}

@@ -48,7 +48,12 @@ func (b *bench) startCluster(n, voters int, directives ...string) (*cluster, err
 
 // startDelayedCluster is like startCluster, but delays all messages between the nodes.
 func (b *bench) startDelayedCluster(delay time.Duration, n, voters int, directives ...string) (*cluster, error) {
-	c := &cluster{b: b, delay: delay, directives: append([]string{"--appendfsync", "always", "--cluster-secret", "benchmarks"}, directives...)}
+	return formCluster(&cluster{b: b, delay: delay, directives: directives}, n, voters)
+}
+
+// formCluster is like startCluster for a cluster that has its settings, but no nodes yet.
+func formCluster(c *cluster, n, voters int) (*cluster, error) {
+	c.directives = append([]string{"--appendfsync", "always", "--cluster-secret", "benchmarks"}, c.directives...)
 	for range n {
 		if _, err := c.addNode(); err != nil {
 			c.destroy()

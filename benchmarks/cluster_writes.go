@@ -36,12 +36,21 @@ func (b *bench) replicatedWrites() error {
 		return err
 	}
 	primaries := []func() (*server, error){c.leader, func() (*server, error) { return redis[0], nil }}
+	servers := slices.Concat(c.nodes, redis)
+	if b.writesBaseline != "" {
+		baseline, err := formCluster(&cluster{b: b, program: b.writesBaseline}, voters, voters)
+		if err != nil {
+			return err
+		}
+		defer baseline.destroy()
+		primaries, servers = append(primaries, baseline.leader), append(servers, baseline.nodes...)
+	}
 	for _, l := range replicatedLoads {
-		var samples [2][]sample           // Larder's and Redis's
+		var samples [3][]sample           // Larder's, Redis's and the baseline's
 		for round := range b.rounds + 1 { // the first round is a warm-up
-			for turn := range 2 {
-				side := (round + turn) % 2
-				one, err := b.runReplicatedLoad(l, primaries[side], slices.Concat(c.nodes, redis))
+			for turn := range primaries {
+				side := (round + turn) % len(primaries)
+				one, err := b.runReplicatedLoad(l, primaries[side], servers)
 				if err != nil {
 					return fmt.Errorf("%w; %s", err, c.logs())
 				}
@@ -50,12 +59,19 @@ func (b *bench) replicatedWrites() error {
 				}
 			}
 		}
-		name, ours, theirs := "SET on three nodes, "+l.name, samples[0], samples[1]
-		b.report.ratioOfRounds(name, "/s", column(ours, sample.perSecond), column(theirs, sample.perSecond), l.minRatio, false)
-		b.report.valueOfRounds("p50 of "+name, "ms", column(ours, sample.p50Millis), column(theirs, sample.p50Millis), 0)
-		b.report.valueOfRounds("p99 of "+name, "ms", column(ours, sample.p99Millis), column(theirs, sample.p99Millis), 0)
+		b.reportReplicatedLoad("SET on three nodes, "+l.name, samples[0], samples[1], l.minRatio)
+		if b.writesBaseline != "" {
+			b.reportReplicatedLoad("the baseline's SET on three nodes, "+l.name, samples[2], samples[1], 0)
+			b.report.atLeastOfRounds("rate over the baseline's, "+l.name, ratios(column(samples[0], sample.perSecond), column(samples[2], sample.perSecond)), 0)
+		}
 	}
 	return nil
+}
+
+func (b *bench) reportReplicatedLoad(name string, ours, theirs []sample, minRatio float64) {
+	b.report.ratioOfRounds(name, "/s", column(ours, sample.perSecond), column(theirs, sample.perSecond), minRatio, false)
+	b.report.valueOfRounds("p50 of "+name, "ms", column(ours, sample.p50Millis), column(theirs, sample.p50Millis), 0)
+	b.report.valueOfRounds("p99 of "+name, "ms", column(ours, sample.p99Millis), column(theirs, sample.p99Millis), 0)
 }
 
 // runReplicatedLoad waits until all servers are idle, and then runs the load on the server that primary returns.

@@ -64,6 +64,7 @@ type bench struct {
 	slowDiskOptions slowDiskOptions
 	netDiskOptions  netDiskOptions
 	reshardOptions  reshardOptions
+	writesBaseline  string // path of a second binary, or ""
 }
 
 // sizes are the data sizes and durations of the benchmarks.
@@ -164,6 +165,7 @@ func run() error {
 	dataDir := flag.String("dir", "", "directory for the data, on the disk to measure; default: the system's temporary directory")
 	limit := flag.Duration("limit", 0, "time limit of the whole run; default 50m, or 4h with -only bulk, disk, scale, search or steady")
 	program := flag.String("larder", "", "larder's binary; default: built from the sources here")
+	writesBaseline := flag.String("writes-baseline", "", "writes: another Larder binary to compare with, such as the last release")
 	var disk diskOptions
 	disk.register()
 	var peers peerOptions
@@ -202,7 +204,7 @@ func run() error {
 	ctx, cancel = context.WithTimeout(ctx, cmp.Or(*limit, 50*time.Minute))
 	defer cancel()
 
-	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
+	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, writesBaseline: *writesBaseline, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
 	b.coresOptions, b.bulkOptions, b.scaleOptions, b.fleetOptions, b.zonesOptions = cores, bulk, scale, fleet, zones
 	b.slowDiskOptions, b.netDiskOptions, b.reshardOptions = slowDisk.complete(*quick), netDisk.complete(*quick), reshard.complete(*quick)
 	if *quick {

@@ -257,7 +257,8 @@ func (b *bench) awaitAllIdleFor(timeout time.Duration, servers ...*server) error
 		if err != nil {
 			return err
 		}
-		if quiet++; after-before > 20*time.Millisecond {
+		// An idle member of a cluster still sends heartbeats, so the limit grows with the number of servers.
+		if quiet++; after-before > time.Duration(max(len(servers), 2))*10*time.Millisecond {
 			quiet = 0
 		}
 	}

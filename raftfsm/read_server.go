@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// commitNoticeDelay is how long a follower may lack the commit index if none of its reads depends on it.
+	// commitNoticeDelay is how long after the last commit a follower is sent its index, if none of its reads depends on it.
 	commitNoticeDelay = 10 * time.Millisecond
 	// maxQueuedUsage limits the followers' usage reports that wait to be applied. Further ones are dropped.
 	maxQueuedUsage = 8
@@ -32,10 +32,9 @@ type readServer struct {
 
 	mu struct {
 		lock.Mutex[readServerLock]
-		followers   []*linkedFollower // at most one for each replica
-		noticeArmed bool
-		grants      reads.Grants
-		progress    chan struct{} // if not nil, it is closed when a lease is returned or entries are acknowledged
+		followers []*linkedFollower // at most one for each replica
+		grants    reads.Grants
+		progress  chan struct{} // if not nil, it is closed when a lease is returned or entries are acknowledged
 	}
 }
 
@@ -223,13 +222,13 @@ func (s *readServer) reply(i *instance, f *linkedFollower, id uint64, withLease 
 	f.send(m)
 }
 
-// announceCommit sends the commit index to the followers whose reads may depend on it, or to all. The others get it after
-// commitNoticeDelay.
+// announceCommit sends the commit index to the followers whose reads may depend on it, or to all. The others get it with the
+// next entries, or after commitNoticeDelay.
 func (s *readServer) announceCommit(toAll bool) {
 	g := s.group
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.noticeArmed = s.mu.noticeArmed && !toAll; len(s.mu.followers) == 0 {
+	if len(s.mu.followers) == 0 {
 		return
 	}
 	i, now := g.running.Load(), g.Uptime()
@@ -241,8 +240,7 @@ func (s *readServer) announceCommit(toAll bool) {
 		case toAll || f.commit < f.readIndex || now < f.leasedUntil:
 			f.commit = commit
 			f.send(reads.Message{Kind: reads.Commit, Commit: commit})
-		case !s.mu.noticeArmed:
-			s.mu.noticeArmed = true
+		default:
 			s.notice.Reset(commitNoticeDelay)
 		}
 	}

@@ -25,6 +25,7 @@ type readPort struct {
 	deaf     atomic.Bool // and those from its leader
 	needsAll atomic.Bool
 	writes   atomic.Int64 // by the replica as a follower
+	received atomic.Int64 // writes by its leader
 }
 
 func (p *readPort) Accept() (net.Conn, error) {
@@ -75,7 +76,7 @@ func readingVoters(t *testing.T, leases bool, change ...func(*node)) (_ *network
 			other, _ := ports.Load(id)
 			here, there := net.Pipe()
 			select {
-			case other.(*readPort).conns <- lossyConn{there, &own.deaf, new(atomic.Int64)}:
+			case other.(*readPort).conns <- lossyConn{there, &own.deaf, &own.received}:
 				return lossyConn{here, &own.mute, &own.writes}, nil
 			case <-ctx.Done():
 				return nil, ctx.Err()
@@ -149,6 +150,22 @@ func TestFollowersWithoutReadersLearnOfCommitsSoon(t *testing.T) {
 			if got, writes := f.engine.commands(), f.readPort().writes.Load(); len(got) != 1 || writes != 1 {
 				t.Errorf("%s has applied %q and sent %d messages, want the write and only its hello", f.opts.ID, got, writes)
 			}
+		}
+	})
+}
+
+func TestSteadyWritesNeedNoCommitNotices(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, leader, followers := readingVoters(t, false)
+		f := followers[0]
+		f.readPort().received.Store(0)
+		const writes = 20
+		for range writes {
+			leader.mustCommit("x")
+			time.Sleep(commitNoticeDelay - time.Millisecond)
+		}
+		if applied, notices := len(f.engine.commands()), f.readPort().received.Load(); applied < writes-1 || notices != 0 {
+			t.Errorf("the follower has applied %d of %d writes after %d notices, want all but the last without any", applied, writes, notices)
 		}
 	})
 }

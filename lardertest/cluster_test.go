@@ -69,8 +69,8 @@ func TestClusterModeServesAllShardsThroughAFailover(t *testing.T) {
 	}
 }
 
+// The test is not parallel, because nodes that wait for a CPU hold elections, which unbalance the leaders.
 func TestNewClusterIsBalancedAndDoCoversAllShards(t *testing.T) {
-	t.Parallel()
 	const keys = 30
 	c := lardertest.StartCluster(t, 3, "cluster-enabled yes", "shards 3", lardertest.TLS)
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), TLSConfig: c.TLSConfig(), ReadTimeout: time.Minute})

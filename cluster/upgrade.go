@@ -19,16 +19,16 @@ import (
 // the previous release can read all data, and may rejoin. The finalization raises the levels of all nodes in one step.
 
 // RollbackLevel is the feature level of the previous release, at which a cluster stays until its upgrade is finalized.
-const RollbackLevel = 8
+const RollbackLevel = 9
 
 // rollbackRelease is the release that has RollbackLevel.
-const rollbackRelease = "0.8.0"
+const rollbackRelease = "0.9.0"
 
 // releaseLevels has the first release of each level that a node may support without announcing it, newest first.
 var releaseLevels = []struct {
 	release [3]int
 	level   int
-}{{[3]int{0, 9, 0}, 9}}
+}{{[3]int{0, 10, 0}, 10}, {[3]int{0, 9, 0}, 9}}
 
 // SupportedLevel returns the highest feature level of the node's release, which exceeds FeatureLevel until an upgrade is
 // finalized. Until then it is only a hint, because the node may have returned to the previous release.

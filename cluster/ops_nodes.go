@@ -69,7 +69,7 @@ func (o Join) checkCompatible(d *Document) error {
 	}
 	if oldest := d.oldestNode(); oldest != nil && o.Node.FeatureLevel < oldest.FeatureLevel {
 		return refuse("the node's release %q has feature level %d, but the cluster already uses level %d: install release %q or a later one",
-			o.Node.Release, o.Node.FeatureLevel, oldest.FeatureLevel, oldest.Release)
+			o.Node.Release, o.Node.SupportedLevel(), oldest.FeatureLevel, oldest.Release)
 	}
 	return nil
 }

@@ -15,14 +15,19 @@ import (
 	"github.com/larder-db/larder/internal/arch"
 )
 
-// Every new format depends on the cluster's feature level. An upgraded node announces its release, but only RollbackLevel, so
-// the previous release can read all data, and may rejoin. The finalization raises the levels of all nodes in one step.
+// Every new format depends on the cluster's feature level. An upgraded node announces its release, but keeps the cluster's level,
+// so the previous release can read all data, and may rejoin. The finalization raises the levels of all nodes in one step.
 
-// RollbackLevel is the feature level of the previous release, at which a cluster stays until its upgrade is finalized.
-const RollbackLevel = 9
+const (
+	// RollbackLevel is the feature level of the previous release. A cluster stays at or below it until its upgrade is finalized.
+	RollbackLevel = 9
+	// LastAutomaticLevel is the highest feature level that a cluster reaches by the upgrade of its nodes alone, that of 0.8.0.
+	// Each later level needs a finalization.
+	LastAutomaticLevel = 8
+)
 
-// rollbackRelease is the release that has RollbackLevel.
-const rollbackRelease = "0.9.0"
+// rollbackReleases maps the level of a cluster that is not finalized to the releases to which its nodes can return.
+var rollbackReleases = map[int]string{8: "0.8.0 or 0.9.0", 9: "0.9.0"}
 
 // releaseLevels has the first release of each level that a node may support without announcing it, newest first.
 var releaseLevels = []struct {
@@ -65,7 +70,7 @@ func (d *Document) RequireLevel(level int, feature string) error {
 	switch {
 	case d.Level() >= level:
 		return nil
-	case level <= RollbackLevel:
+	case level <= LastAutomaticLevel:
 		return refuse("%s needs feature level %d: upgrade all nodes first", feature, level)
 	}
 	return refuse("%s needs feature level %d: upgrade all nodes, and then run larder cluster finalize", feature, level)
@@ -138,8 +143,8 @@ func (m *Meta) surveyUpgrade(ctx context.Context, v *View, own UpgradeWindow) *U
 // newUpgradeReport returns the status of an upgrade from level to target. The window of an unresponsive node is nil.
 func newUpgradeReport(level, target int, nodes []Node, windows []*UpgradeWindow) *UpgradeReport {
 	r := &UpgradeReport{Level: level, Summary: "The upgrade is not finalized"}
-	if level == RollbackLevel {
-		r.Summary += ", so nodes can return to " + rollbackRelease
+	if releases, ok := rollbackReleases[level]; ok {
+		r.Summary += ", so nodes can return to " + releases
 	}
 	var remaining time.Duration
 	automatic := true

@@ -11,18 +11,18 @@ import (
 
 func nodeOfRelease(i int, release string) Node {
 	n := makeNode(i, "")
-	n.Release, n.FeatureLevel = release, RollbackLevel
+	n.Release, n.FeatureLevel = release, LastAutomaticLevel
 	return n
 }
 
 func TestSupportedLevel(t *testing.T) {
-	for release, want := range map[string]int{"": 8, "0.8.0": 8, "0.8.12": 8, "0.9.0": 9, "0.10.0": 9, "1.0.0": 9, "next": 8} {
+	for release, want := range map[string]int{"": 8, "0.8.0": 8, "0.8.12": 8, "0.9.0": 9, "0.9.11": 9, "0.10.0": 10, "0.11.0": 10, "1.0.0": 10, "next": 8} {
 		if got := nodeOfRelease(1, release).SupportedLevel(); got != want {
 			t.Errorf("release %q supports level %d, want %d", release, got, want)
 		}
 	}
-	if releaseLevels[0].level != engine.FeatureLevel || RollbackLevel != engine.FeatureLevel-1 {
-		t.Errorf("releaseLevels and RollbackLevel do not match feature level %d", engine.FeatureLevel)
+	if releaseLevels[0].level != engine.FeatureLevel || RollbackLevel != engine.FeatureLevel-1 || rollbackReleases[RollbackLevel] == "" {
+		t.Errorf("releaseLevels, RollbackLevel and rollbackReleases do not match feature level %d", engine.FeatureLevel)
 	}
 }
 
@@ -38,6 +38,8 @@ func TestOnlyTheFinalizationRaisesTheLevel(t *testing.T) {
 		level   int
 	}{
 		{join(2, "0.9.0"), false, 8},
+		{join(2, "0.10.0"), false, 8},
+		{join(1, "0.10.0"), false, 8}, // skipping a release raises nothing
 		{join(2, "0.8.0"), false, 8},
 		{finalize{9, "arm64"}, true, 8},
 		{join(2, "0.9.0"), false, 8},
@@ -47,13 +49,24 @@ func TestOnlyTheFinalizationRaisesTheLevel(t *testing.T) {
 		{join(3, "0.9.0"), false, 9},
 		{join(2, "0.8.0"), true, 9},
 		{join(4, "0.8.0"), true, 9},
+		{join(2, "0.10.0"), false, 9},
+		{finalize{10, "arm64"}, true, 9},
+		{join(3, "0.10.0"), false, 9},
+		{join(3, "0.9.0"), false, 9},
+		{join(3, "0.10.0"), false, 9},
+		{finalize{10, "arm64"}, false, 10},
+		{join(4, "0.10.0"), false, 10},
+		{join(3, "0.9.0"), true, 10},
 	} {
 		d, err = step.op.Apply(d)
-		if errors.Is(err, ErrRefused) != step.refused || d.Level() != step.level || d.FinalizedOn != map[int]string{9: "amd64"}[step.level] {
+		if errors.Is(err, ErrRefused) != step.refused || d.Level() != step.level || d.FinalizedOn != map[int]string{9: "amd64", 10: "amd64"}[step.level] {
 			t.Fatalf("step %d: got level %d, finalized on %q, error %v; want %+v", i, d.Level(), d.FinalizedOn, err, step)
 		}
-		if err := d.RequireLevel(9, "it"); (err != nil && strings.Contains(err.Error(), "larder cluster finalize")) != (step.level == 8) {
-			t.Errorf("step %d: RequireLevel returned %v at level %d", i, err, step.level)
+		for _, needed := range []int{9, 10} {
+			err := d.RequireLevel(needed, "it")
+			if refused := err != nil && strings.Contains(err.Error(), "larder cluster finalize"); refused != (step.level < needed) {
+				t.Errorf("step %d: RequireLevel(%d) returned %v at level %d", i, needed, err, step.level)
+			}
 		}
 	}
 }

@@ -14,6 +14,9 @@ import (
 	"github.com/larder-db/larder/integration/nodes"
 )
 
+// lastUnportableRelease is the last release whose log gives other results on another CPU architecture.
+const lastUnportableRelease = "0.8.0"
+
 // platformProgram returns a binary of scripts/build-platforms.sh.
 func platformProgram(t *testing.T, name string) string {
 	t.Helper()
@@ -69,7 +72,7 @@ func testReplayByAnotherBuild(t *testing.T, writer, reader string) {
 	location := filepath.Join(t.TempDir(), "backups")
 	s := newMember(t, nil, "--maxmemory", "256mb", "--backup-to", location, "--backup-log-interval", "1", "--backup-interval", "0")
 	s.StartTimeout = 5 * time.Minute // under emulation
-	for _, s.Program = range []string{releasedProgram(t, releasedCommit), writer} {
+	for _, s.Program = range []string{releasedProgram(t, releasesWithBackups[lastUnportableRelease]), writer} {
 		s.Start()
 		s.Terminate()
 	}
@@ -97,10 +100,10 @@ func testReplayByAnotherBuild(t *testing.T, writer, reader string) {
 }
 
 // TestPlatformsRollingMove moves an upgraded cluster to arm64 one node at a time. One node arrives without data, and so applies
-// the entries of the last release.
+// the entries of lastUnportableRelease.
 func TestPlatformsRollingMove(t *testing.T) {
 	arm64 := platformProgram(t, "arm64")
-	members := startReleasedCluster(t, releasedCommit, "--maxmemory", "256mb")
+	members := startReleasedCluster(t, releasesWithBackups[lastUnportableRelease], "--maxmemory", "256mb")
 	runCommands(t, connect(t, members[0]), platformCommands("released:"))
 	for i, m := range members {
 		m.Kill() // without a checkpoint, the log stays complete

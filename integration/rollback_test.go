@@ -41,17 +41,31 @@ func restoreLatest(t *testing.T, program, location, mark string, via *nodes.Serv
 	return restored
 }
 
-// TestRollback takes a cluster from the last release to this one, back, and forward again, while clients write through every
-// node. Each phase has checkpoints, a kill, and a backup that the last release restores.
+// rollbackTarget is a release to which nodes can return.
+type rollbackTarget struct {
+	version string
+	level   int    // of a cluster that it has created
+	refusal string // part of its message when it finds finalized data
+}
+
+var rollbackTargets = []rollbackTarget{
+	{"0.8.0", cluster.LastAutomaticLevel, "run the release that wrote it"},
+	{"0.9.0", cluster.RollbackLevel, "install that release again"},
+}
+
+// TestRollback takes a cluster from an earlier release to this one, back, and forward again, while clients write through every
+// node. Each phase has checkpoints, a kill, and a backup that the earlier release restores.
 func TestRollback(t *testing.T) {
-	long.Test(t, "builds the last release, and restarts every node several times")
-	for _, count := range []int{1, 3} {
-		t.Run(fmt.Sprint(count, " nodes"), func(t *testing.T) { testRollback(t, count) })
+	long.Test(t, "builds earlier releases, and restarts every node several times")
+	for _, target := range rollbackTargets {
+		for _, count := range []int{1, 3} {
+			t.Run(fmt.Sprintf("%s with %d nodes", target.version, count), func(t *testing.T) { testRollback(t, target, count) })
+		}
 	}
 }
 
-func testRollback(t *testing.T, count int) {
-	released, location := releasedProgram(t, releasedCommit), filepath.Join(t.TempDir(), "backups")
+func testRollback(t *testing.T, target rollbackTarget, count int) {
+	released, location := releasedProgram(t, releasesWithBackups[target.version]), filepath.Join(t.TempDir(), "backups")
 	members := formCluster(t, newMembers(t, released, count, "--election-timeout", "2000", "--checkpoint-log-bytes", "1mb",
 		"--backup-to", location, "--backup-log-interval", "1", "--backup-interval", "0"))
 	first := members[0]
@@ -82,7 +96,7 @@ func testRollback(t *testing.T, count int) {
 		}
 		if program == larderProgram {
 			awaitUpgraded(t, first, count)
-			awaitLevel(t, cluster.RollbackLevel, members...)
+			awaitLevel(t, target.level, members...)
 			wantContains(t, mustClusterCLI(t, first, "status"), "The upgrade is not finalized", "It will be finalized in 2")
 		}
 		if phase == 0 {
@@ -114,12 +128,12 @@ func testRollback(t *testing.T, count int) {
 	mustRunLarder(t, "backup", "now", "--addr", first.Addr())
 	behind := newMember(t, first)
 	behind.Program = released
-	wantContains(t, behind.WantRefusal(), fmt.Sprintf("has feature level %d, but the cluster already uses level %d", cluster.RollbackLevel, engine.FeatureLevel))
+	wantContains(t, behind.WantRefusal(), fmt.Sprintf("has feature level %d, but the cluster already uses level %d", target.level, engine.FeatureLevel))
 	eventually(t, "the finalization is logged", func() bool { return strings.Contains(first.Output(), "the upgrade is finalized") })
 	for _, stop := range []func(){func() { first.Kill() }, first.Terminate} {
 		stop()
 		first.Program = released
-		wantContains(t, first.WantRefusal(), "run the release that wrote it")
+		wantContains(t, first.WantRefusal(), target.refusal)
 		first.Program = larderProgram
 		first.Start()
 		awaitSettled(t, first, count)
@@ -145,9 +159,9 @@ func TestRollbackIsAnnounced(t *testing.T) {
 	}
 }
 
-// The last release starts with a file that CONFIG REWRITE has written before the finalization, whichever directives it has.
+// Earlier releases start with a file that CONFIG REWRITE has written before the finalization, whichever directives it has.
 func TestRollbackAfterConfigRewrite(t *testing.T) {
-	long.Test(t, "builds the last release")
+	long.Test(t, "builds earlier releases")
 	file := filepath.Join(t.TempDir(), "larder.conf")
 	var text strings.Builder
 	for _, d := range config.Directives() {
@@ -170,7 +184,9 @@ func TestRollbackAfterConfigRewrite(t *testing.T) {
 	if err := c.Rewrite(); err != nil {
 		t.Fatal(err)
 	}
-	mustRun(t, releasedProgram(t, releasedCommit), "config", "check", file)
+	for _, target := range rollbackTargets {
+		mustRun(t, releasedProgram(t, releasesWithBackups[target.version]), "config", "check", file)
+	}
 }
 
 // An upgrade is finalized once finalize-after has passed on all nodes, and they all answer.

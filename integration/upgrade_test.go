@@ -24,8 +24,8 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// releasedCommit is the last release, 0.8.0.
-const releasedCommit = "062e92ce"
+// releasedCommit is the last release, 0.9.0.
+const releasedCommit = "e8007651"
 
 // releasedProgram returns the server binary of a release. It skips the test if the Git history lacks its commit.
 func releasedProgram(t *testing.T, commit string) string {
@@ -268,7 +268,7 @@ func awaitUpgraded(t *testing.T, via *nodes.Server, upgraded int) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%d nodes report release %s", upgraded, node.Version), func() bool {
 		return upgraded == len(slices.DeleteFunc(clusterStatus(t, via).Nodes, func(n cluster.NodeReport) bool {
-			return n.Release != node.Version || n.FeatureLevel < cluster.RollbackLevel
+			return n.Release != node.Version || n.FeatureLevel < cluster.LastAutomaticLevel
 		}))
 	})
 }

@@ -56,6 +56,8 @@ type Cluster struct {
 	hasNodeLimit  bool // the servers run with maxdisk, or with overflow no
 	slotAlignment int  // migrations move multiples of so many slots
 
+	previousLevel int32 // the feature level at which an upgrade begins, or 0 without one
+
 	damaged        *Node       // the only node whose files may be damaged, or nil
 	severalDamaged atomic.Bool // any node's files may be damaged, but each record has an intact copy
 

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/integration/history"
 )
 
@@ -69,11 +69,23 @@ func (c *Cluster) stepClocks(d time.Duration) {
 	}
 }
 
+// mayHaveUncorrectedClocks reports whether the cluster may be at a feature level at which shards do not follow steps of the clocks.
+func (c *Cluster) mayHaveUncorrectedClocks() bool {
+	r, err := c.Members[0].status()
+	if err != nil {
+		return true
+	}
+	if r.Upgrade != nil {
+		return r.Upgrade.Level <= cluster.LastAutomaticLevel
+	}
+	return c.Members[0].featureLevel.Load() == cluster.LastAutomaticLevel
+}
+
 // stepAllClocks makes the clocks of all nodes wrong, and then corrects them.
 func stepAllClocks(c *Cluster, _ history.Step, rng *rand.Rand) (string, func()) {
 	wrong := pick(rng, 5*time.Second, time.Minute, 2*time.Hour, year) * pick[time.Duration](rng, 1, -1)
-	if r, err := c.Members[0].status(); err != nil || r.Upgrade != nil || c.Members[0].featureLevel.Load() == engine.FeatureLevel-1 {
-		wrong = max(wrong.Abs(), time.Minute) // before the finalization shards do not follow, and a step back would slow them
+	if c.mayHaveUncorrectedClocks() {
+		wrong = max(wrong.Abs(), time.Minute) // the shards do not follow, and a step back would slow them
 		c.setClockErrors(wrong)
 	} else {
 		c.stepClocks(wrong)

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/integration/history"
 )
@@ -34,17 +35,22 @@ func drainAndStop(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	return fmt.Sprintf("drain and stop %s with a delay of %d s", names, delay), func() { each(chosen, (*Node).Start) }
 }
 
-// startAtPreviousLevel makes the nodes announce the feature level of the previous release, until upgradeAndWipe.
-func (c *Cluster) startAtPreviousLevel() {
+// startAtPreviousLevel makes the nodes announce the feature level of an earlier release, until upgradeAndWipe. One seed in three
+// skips a release.
+func (c *Cluster) startAtPreviousLevel(seed uint64) {
+	c.previousLevel = cluster.RollbackLevel
+	if seed%3 == 0 {
+		c.previousLevel = cluster.LastAutomaticLevel
+	}
 	for _, n := range c.Members {
-		n.featureLevel.Store(engine.FeatureLevel - 1)
+		n.featureLevel.Store(c.previousLevel)
 	}
 }
 
 // upgradeAndWipe upgrades the nodes in turn. On the way, while their feature levels differ, a node loses its disk and returns
 // with either release. Some nodes may then go back and forward again, and the upgrade is usually finalized.
 func upgradeAndWipe(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
-	if c.Members[0].featureLevel.Load() != engine.FeatureLevel-1 {
+	if c.previousLevel == 0 || c.Members[0].featureLevel.Load() != c.previousLevel {
 		return skipped + " upgrade", noUndo
 	}
 	restart := func(list []int, level int32) {
@@ -61,7 +67,7 @@ func upgradeAndWipe(c *Cluster, s history.Step, rng *rand.Rand) (string, func())
 	early := 1 + rng.IntN(len(s.Nodes)-1)
 	upgrade(s.Nodes[:early])
 	at := rng.IntN(len(s.Nodes))
-	lost, level := s, engine.FeatureLevel-rng.Int32N(2)
+	lost, level := s, pick(rng, engine.FeatureLevel, c.previousLevel)
 	lost.Nodes = []int{s.Nodes[at], s.Nodes[(at+1)%len(s.Nodes)]}
 	c.Members[lost.Nodes[0]].featureLevel.Store(level)
 	description, awaitReturn := wipe(c, lost, rng)
@@ -70,7 +76,7 @@ func upgradeAndWipe(c *Cluster, s history.Step, rng *rand.Rand) (string, func())
 		upgrade(lost.Nodes[:1])
 	}
 	if rng.IntN(2) == 0 {
-		restart(s.Nodes[:early], engine.FeatureLevel-1)
+		restart(s.Nodes[:early], c.previousLevel)
 		upgrade(s.Nodes[:early])
 	}
 	if rng.IntN(4) > 0 {

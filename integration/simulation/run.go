@@ -273,7 +273,7 @@ func (r *Run) newCluster(name string, nodes int, directives ...string) *Cluster 
 	c.reshards = r.Features.hasAny("databases", "reshard", "ledger", "move-near-maxdisk", "move-near-maxmemory")
 	directives = slices.Concat(r.configureReads(c), directives)
 	if r.Features["upgrade"] && name == "source" {
-		c.startAtPreviousLevel()
+		c.startAtPreviousLevel(r.Seed)
 	}
 	for _, n := range c.Members {
 		n.extraArgs = slices.Concat(r.settings.directives(), directives)

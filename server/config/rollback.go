@@ -2,34 +2,52 @@ package config
 
 import (
 	"errors"
-	"slices"
 	"strings"
 	"time"
 )
 
 // A release does not start with a directive that it does not know. While an upgrade can be undone, Rewrite therefore writes
-// newDirectives after newDirectivePrefix, which makes them comments for the previous release.
-const newDirectivePrefix = "#since-0.9.0 "
+// newDirectives after the prefix of their release, which makes them comments for earlier releases.
+const (
+	since09  = "#since-0.9.0 "
+	since010 = "#since-0.10.0 "
+)
 
-// newDirectives lists the directives that the previous release lacks.
-var newDirectives = []string{"cluster-accept-copy", "finalize-after", "follower-leases", "follower-reads", "linearizable-replica-reads"}
+// newDirectives has the prefix of each directive that 0.8.0, the oldest release to which a node can return, lacks.
+var newDirectives = map[string]string{
+	"cluster-accept-copy":        since09,
+	"finalize-after":             since09,
+	"follower-leases":            since09,
+	"follower-reads":             since09,
+	"linearizable-replica-reads": since09,
 
-// AllowRollback sets whether the previous release must be able to read the lines that Rewrite writes.
-func (c *Config) AllowRollback(allow bool) { c.allowsRollback.Store(allow) }
-
-// trimLine returns a line of a file without surrounding space and without newDirectivePrefix.
-func trimLine(line string) string {
-	return strings.TrimPrefix(strings.Trim(line, " \t\r\n"), newDirectivePrefix)
+	"link-compression": since010,
+	"unknown-outcome":  since010,
 }
 
-// markNewDirectives adds newDirectivePrefix to the lines of newDirectives, or removes it if marked is false.
+// AllowRollback sets whether earlier releases must be able to read the lines that Rewrite writes.
+func (c *Config) AllowRollback(allow bool) { c.allowsRollback.Store(allow) }
+
+// trimLine returns a line of a file without surrounding space and without the prefix of a release.
+func trimLine(line string) string {
+	line = strings.Trim(line, " \t\r\n")
+	if rest, ok := strings.CutPrefix(line, since010); ok {
+		return rest
+	}
+	return strings.TrimPrefix(line, since09)
+}
+
+// markNewDirectives adds the prefixes to the lines of newDirectives, or removes them if marked is false.
 func markNewDirectives(text string, marked bool) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
-		if d := directiveOfLine(line, ""); d != nil && slices.Contains(newDirectives, d.Name) {
-			if lines[i] = trimLine(line); marked {
-				lines[i] = newDirectivePrefix + lines[i]
-			}
+		d := directiveOfLine(line, "")
+		if d == nil || newDirectives[d.Name] == "" {
+			continue
+		}
+		lines[i] = trimLine(line)
+		if marked {
+			lines[i] = newDirectives[d.Name] + lines[i]
 		}
 	}
 	return strings.Join(lines, "\n")

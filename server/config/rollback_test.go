@@ -12,7 +12,7 @@ func TestRewriteHidesNewDirectivesUntilTheFinalization(t *testing.T) {
 		t.Fatal(err)
 	}
 	previous := "86400"
-	for _, step := range []struct{ value, prefix string }{{"never", newDirectivePrefix}, {"5", newDirectivePrefix}, {"5", ""}} {
+	for _, step := range []struct{ value, prefix string }{{"never", since09}, {"5", since09}, {"5", ""}} {
 		c, _, err := Load(Options{Args: []string{file}, Memory: 1 << 30})
 		if err != nil {
 			t.Fatal(err)
@@ -31,6 +31,22 @@ func TestRewriteHidesNewDirectivesUntilTheFinalization(t *testing.T) {
 		want := "port 7000\n" + rewriteSignature + "\n" + step.prefix + "finalize-after " + step.value + "\n"
 		if got, err := os.ReadFile(file); string(got) != want {
 			t.Errorf("got %q, %v; want %q", got, err, want)
+		}
+	}
+}
+
+func TestLinesOfLaterReleasesAreComments(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "larder.conf")
+	for release, want := range map[string]string{"0.9.0": "5", "0.10.0": "5", "0.100.0": "86400", "1.0.0": "86400"} {
+		if err := os.WriteFile(file, []byte("#since-"+release+" finalize-after 5\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		c, _, err := Load(Options{Args: []string{file}, Memory: 1 << 30})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := c.Load().Text("finalize-after"); got != want {
+			t.Errorf("with the prefix of %s: loaded %q, want %q", release, got, want)
 		}
 	}
 }

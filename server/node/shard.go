@@ -263,7 +263,7 @@ func (n *Node) storeOptions(o ShardOptions, pace, checkpointPace func()) store.O
 		TableSize: space.Table(store.DefaultTableSize), BaseLevelSize: space.BaseLevel(v.MaxMemory.Bytes, o.shardCount),
 	}
 	if o.isMeta { // every node opens this store first
-		s.Finalized = n.isFinalized
+		s.Finalized = n.wasEverFinalized
 	}
 	if n.options.SmallFiles {
 		s.MinValueSize, s.ValueFileSize = 2, 64<<10
@@ -459,7 +459,7 @@ func (n *Node) RefuseUnsupported(row *command.Command, name string) string {
 	if n.allNodesSupport(row) {
 		return ""
 	}
-	if row.Level() > cluster.RollbackLevel {
+	if row.Level() > cluster.LastAutomaticLevel {
 		return "ERR " + name + " needs a finalized upgrade: upgrade all nodes to this release, and then run larder cluster finalize"
 	}
 	return "ERR not all nodes of the cluster support " + name + " yet: upgrade them to this release first"

@@ -13,8 +13,11 @@ func (n internalNode) ClusterLevel() int {
 	return n.Member.core.ClusterLevel()
 }
 
-// isFinalized reports whether the cluster is known to have left the previous release for good.
-func (n *Node) isFinalized() bool { return n.Internal().ClusterLevel() > cluster.RollbackLevel }
+// wasEverFinalized reports whether the cluster is known to have left 0.8.0 for good. Later releases learn of a finalization from
+// datadir.UpgradeState.
+func (n *Node) wasEverFinalized() bool {
+	return n.Internal().ClusterLevel() > cluster.LastAutomaticLevel
+}
 
 // origin returns engine.Options.Origin.
 func (n *Node) origin() string {

@@ -116,7 +116,7 @@ func (r *repairJob) replayWithoutLost(ctx context.Context, group uint32, s *keys
 	index, term, _, _, _ := e.Durable()
 	// The ID of a reset record must exceed those of the records that a damaged log has lost.
 	// The upgrade may not be finalized.
-	if err := e.Apply(index+1, term, b.Seal(engine.Header{Level: cluster.RollbackLevel, Clock: time.Now().UnixMilli(), Offset: e.Keys().ClockOffset(), OddResets: e.Keys().ClockResets()%2 == 1}), nil); err != nil {
+	if err := e.Apply(index+1, term, b.Seal(engine.Header{Level: cluster.LastAutomaticLevel, Clock: time.Now().UnixMilli(), Offset: e.Keys().ClockOffset(), OddResets: e.Keys().ClockResets()%2 == 1}), nil); err != nil {
 		return err
 	}
 	r.say("%s: repaired; take a new backup", groupName(group))

@@ -111,7 +111,7 @@ func (m *Member) announcedRelease() (release string, level int) {
 	if v := m.View(); v != nil {
 		level = min(v.Level, m.FeatureLevel)
 	}
-	return m.release, max(level, cluster.RollbackLevel)
+	return m.release, max(level, cluster.LastAutomaticLevel)
 }
 
 // selfAsFounder is Self for a new cluster, which starts at the newest level.

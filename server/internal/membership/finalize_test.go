@@ -2,6 +2,7 @@ package membership
 
 import (
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,14 +21,14 @@ func TestUpgradeTrackerCountsOnlyTimeWithAllNodesUpgraded(t *testing.T) {
 		restart       bool
 		hours         time.Duration
 	}{
-		{"mixed", "0.8.0", 1, false, 0},
-		{"upgraded", "0.9.0", 2, false, 0},
-		{"an hour later", "0.9.0", 2, false, 1},
-		{"replay of old metadata", "0.8.0", 1, true, 1},
-		{"after the downtime", "0.9.0", 2, false, 1},
-		{"running again", "0.9.0", 3, false, 2},
-		{"rollback", "0.8.0", 4, false, 0},
-		{"upgraded again", "0.9.0", 5, false, 0},
+		{"mixed", "0.9.0", 1, false, 0},
+		{"upgraded", "0.10.0", 2, false, 0},
+		{"an hour later", "0.10.0", 2, false, 1},
+		{"replay of old metadata", "0.9.0", 1, true, 1},
+		{"after the downtime", "0.10.0", 2, false, 1},
+		{"running again", "0.10.0", 3, false, 2},
+		{"rollback", "0.9.0", 4, false, 0},
+		{"upgraded again", "0.10.0", 5, false, 0},
 	} {
 		if saved := u.state(); step.restart {
 			u = new(upgradeTracker)
@@ -60,6 +61,18 @@ func TestDataDirectoryOfAnotherBuild(t *testing.T) {
 		err := m.LoadUpgradeState()
 		if (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) || err == nil && m.Origin() != state.Origin {
 			t.Errorf("%+v: got origin %q and error %v, want the refusal %q", state, m.Origin(), err, refusal)
+		}
+	}
+}
+
+func TestUpgradedNodeAnnouncesTheLevelOfItsCluster(t *testing.T) {
+	for clusterLevel, want := range map[int]int{0: 8, 7: 8, 8: 8, 9: 9, 10: 10} {
+		m := &Member{Shared: Shared{Meta: new(atomic.Pointer[cluster.Meta])}, FeatureLevel: engine.FeatureLevel}
+		if clusterLevel > 0 {
+			m.joinView.Store(&cluster.View{Level: clusterLevel})
+		}
+		if _, got := m.announcedRelease(); got != want {
+			t.Errorf("in a cluster of level %d: got level %d, want %d", clusterLevel, got, want)
 		}
 	}
 }

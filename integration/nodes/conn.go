@@ -13,12 +13,12 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-// Reply is a RESP2 reply.
+// Reply is a RESP2 reply, or a map, push or null of RESP3.
 type Reply struct {
-	Kind     byte   // '+', '-', ':', '$' or '*'
+	Kind     byte   // '+', '-', ':', '$', '*', '%', '>' or '_'
 	Text     string // of '+', '-', ':' and '$'
 	Nil      bool
-	Elements []Reply // of '*'
+	Elements []Reply // of '*' and '>'; of '%', the keys and values in turn
 }
 
 // IsError reports whether the reply is an error.
@@ -48,14 +48,7 @@ func (c *Conn) Close() error { return c.conn.Close() }
 // Do sends the commands as one pipeline and reads a reply for each. On an error it returns the replies that have arrived. The
 // other commands may or may not have been executed, and the connection must not be reused.
 func (c *Conn) Do(timeout time.Duration, commands ...[]string) ([]Reply, error) {
-	if err := c.conn.SetDeadline(time.Now().Add(timeout)); err != nil {
-		return nil, err
-	}
-	var out strings.Builder
-	for _, args := range commands {
-		out.WriteString(redistest.Encode(args...))
-	}
-	if _, err := io.WriteString(c.conn, out.String()); err != nil {
+	if err := c.Send(timeout, commands...); err != nil {
 		return nil, err
 	}
 	var replies []Reply
@@ -69,7 +62,20 @@ func (c *Conn) Do(timeout time.Duration, commands ...[]string) ([]Reply, error) 
 	return replies, nil
 }
 
-// Receive reads a further reply, such as a published message, within the timeout of the last Do.
+// Send sends the commands as one pipeline, and leaves their replies to Receive.
+func (c *Conn) Send(timeout time.Duration, commands ...[]string) error {
+	if err := c.conn.SetDeadline(time.Now().Add(timeout)); err != nil {
+		return err
+	}
+	var out strings.Builder
+	for _, args := range commands {
+		out.WriteString(redistest.Encode(args...))
+	}
+	_, err := io.WriteString(c.conn, out.String())
+	return err
+}
+
+// Receive reads a further reply, such as a published message, within the timeout of the last Do or Send.
 func (c *Conn) Receive() (Reply, error) { return readReply(c.in, 0) }
 
 // Limits on the length of a string or array, and on the nesting of arrays.
@@ -92,7 +98,9 @@ func readReply(in *bufio.Reader, depth int) (Reply, error) {
 	switch r.Kind {
 	case '+', '-', ':':
 		return r, nil
-	case '$', '*':
+	case '_':
+		return Reply{Kind: '_', Nil: true}, nil
+	case '$', '*', '%', '>':
 	default:
 		return Reply{}, fmt.Errorf("%w: %q", errMalformedReply, line)
 	}
@@ -111,6 +119,9 @@ func readReply(in *bufio.Reader, depth int) (Reply, error) {
 		}
 		r.Text = string(text[:n])
 		return r, nil
+	}
+	if r.Kind == '%' {
+		n *= 2
 	}
 	for range n {
 		e, err := readReply(in, depth+1)

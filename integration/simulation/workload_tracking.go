@@ -16,12 +16,13 @@ const (
 	trackingInterval = 300 * time.Millisecond
 )
 
-// tracking has a client with a local cache on every node, and one writer. An invalidation that is lost leaves a stale value
+// tracking has two clients with a local cache on every node, and one writer. An invalidation that is lost leaves a stale value
 // in a cache, because the client does not read the key again.
 type tracking struct {
 	owner  *Run
 	db     int
 	caches []*localCache
+	shared []*sharedCache
 }
 
 // localCache keeps the values that it has read until they are invalidated, or one of its connections fails.
@@ -39,6 +40,7 @@ func trackedKey(i int) string { return "tracked:" + strconv.Itoa(i%trackedKeys) 
 func (t *tracking) setup() error {
 	for node := range t.owner.source.Members {
 		t.caches = append(t.caches, &localCache{database: database{t.owner.source, t.db}, node: node, values: map[string]string{}})
+		t.shared = append(t.shared, newSharedCache(database{t.owner.source, t.db}, node, t.owner.Seed))
 	}
 	return t.owner.protect(t.db)
 }
@@ -48,6 +50,9 @@ func (t *tracking) run(stop <-chan struct{}) {
 	defer clients.Wait()
 	for _, c := range t.caches {
 		clients.Go(func() { every(trackingInterval, stop, func() { _ = c.refresh() }) }) // faults make it fail
+	}
+	for _, c := range t.shared {
+		clients.Go(func() { every(trackingInterval, stop, func() { _ = c.round() }) })
 	}
 	writer, writes := t.owner.source.newClient(t.db), 0
 	defer writer.close()
@@ -150,6 +155,9 @@ func (t *tracking) verify() error {
 			return nil
 		}))
 		c.disconnect()
+	}
+	for _, c := range t.shared {
+		errs = append(errs, c.verify(reader))
 	}
 	return errors.Join(errs...)
 }

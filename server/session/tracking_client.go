@@ -26,6 +26,8 @@ type trackingState struct {
 	caching        bool   // CLIENT CACHING applies to the next command
 	redirectBroken bool   // the REDIRECT target has disconnected
 	shard          uint32 // for another node, the shard whose changes it gets; 0 for all
+
+	lastStale *staleKeys // of the latest command; nil if that changes no cached key
 }
 
 // Tracking returns the client's tracking options, whether CLIENT CACHING applies to its next command, and whether its
@@ -111,6 +113,7 @@ func (t *trackingState) tracks(caching bool) bool {
 func (s *session) trackCommand(r *request) {
 	s.scriptReads, r.stale = nil, nil
 	t, caching := s.tracking, r.caching
+	defer func() { t.lastStale = r.stale }()
 	s.noteOwnWrite(r, r.entry, r.args)
 	if !r.isExec() && t.tracks(caching) {
 		s.trackKeys(r.entry, r.args)

@@ -56,10 +56,16 @@ func (t *Tracking) findKey(key []byte, client uint64, remove bool) bool {
 	return at >= 0
 }
 
+// isLatestCommand reports whether the session has begun no command after an unfinished write. The count of issued calls does not
+// tell, because a read that this node answers at once is not a call.
+func (s *session) isLatestCommand(write *call) bool {
+	return s.tracking != nil && s.tracking.lastStale == write.stale && write.seq+1 == s.issued
+}
+
 // invalidateOwnWrite queues the invalidations that directly follow the reply to an unfinished call.
 func (s *session) invalidateOwnWrite(c *call) {
 	keys := slices.Compact(slices.Sorted(slices.Values(c.stale.keys)))
-	if c.seq+1 == s.issued { // no later call has read the keys, so one invalidation of each is enough
+	if s.isLatestCommand(c) { // no later command has read the keys, so one invalidation of each is enough
 		s.loop.sendInvalidations()
 		queued := map[string]bool{}
 		for _, h := range s.held {

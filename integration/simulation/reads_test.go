@@ -77,6 +77,22 @@ func TestFollowerAnswersReads(t *testing.T) {
 	})
 }
 
+func TestScriptThatRanOnAFollowerIsKnownAfterAFlush(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		_, leader, follower := startReaders(t)
+		admin, client := leader.session(t), follower.session(t)
+		const source = "return(redis.call('GET',KEYS[1]))"
+		client("SET k v")
+		hash := client("SCRIPT LOAD " + source)
+		for range 3 {
+			admin("SCRIPT FLUSH")
+			wantText(t, "EVAL_RO", client("EVAL_RO "+source+" 1 k"), "v")
+			wantText(t, "EVALSHA in a write", client("MULTI", "SET k v", "EVALSHA "+hash+" 1 k", "EXEC"), "OK v")
+			wantText(t, "EVALSHA on a new connection", follower.session(t)("EVALSHA "+hash+" 1 k"), "v")
+		}
+	})
+}
+
 func TestReadsTakeAtMostOneRoundTrip(t *testing.T) {
 	disableRaftDelays(t)
 	inBothReadModes(t, func(t *testing.T, leases, _ string) {

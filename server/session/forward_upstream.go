@@ -40,11 +40,11 @@ type upstream struct {
 	partial        bool // a part of the first call's reply has been sent to the client
 	readPaused     bool // the link's reader waits because the client reads slowly
 
-	state         caller          // as last sent to the leader's session; zero if that is unknown
-	namedShard    uint32          // introduction.shard, as last sent
-	era           int64           // the Scripts.era of this link
-	loadedScripts map[string]bool // hashes of the scripts that loadScripts sent on this link
-	watchesKeys   bool            // the leader's session watches keys
+	state         caller           // as last sent to the leader's session; zero if that is unknown
+	namedShard    uint32           // introduction.shard, as last sent
+	era           int64            // the Scripts.era of this link
+	loadedScripts map[string]int64 // by hash, the localRuns at which loadScripts last sent a script on this link
+	watchesKeys   bool             // the leader's session watches keys
 }
 
 // forwardedCall is a command, or a whole transaction, that is forwarded to the leader.

@@ -63,12 +63,14 @@ func (s *session) runsOnFollower(e *Entry, args [][]byte) bool {
 	case row.ByFunction() || s.inCluster():
 		return true
 	}
-	p := s.program(e.Row, args)
-	if p == nil {
+	scripts, p := &s.host.Scripts, s.program(e.Row, args)
+	if p == nil || scripts.peek(p.Hash).era <= scripts.era.Load() {
 		return false
 	}
-	_, era := s.host.Scripts.sourceAndEra(p.Hash)
-	return era > s.host.Scripts.era.Load()
+	if e.Row.HasSource() {
+		scripts.noteLocalRun(p.Hash)
+	}
+	return true
 }
 
 // noteForwarded records that a call goes to a leader.

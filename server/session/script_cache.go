@@ -27,6 +27,7 @@ type Scripts struct {
 type cachedScript struct {
 	hash, source string
 	era          int64 // the latest era whose leader has the script, or 0; see script_forward.go
+	localRuns    int64 // how often a client has sent the source, and this node has run it as a follower
 }
 
 const (

@@ -18,6 +18,9 @@ import (
 //
 // Leaders are identified by an era: a counter (Scripts.era) that this node increments whenever the leader changes or a
 // link to it is lost. With several shards there are several leaders, so each link loads the scripts that it needs.
+//
+// A follower does not learn of a SCRIPT FLUSH on its leader. Yet a client that has just sent a script's source relies on its hash,
+// also if the follower has answered. Each link therefore loads such a script again before it next sends the hash.
 
 // forwardedScripts lists the hashes of the scripts that a forwarded call involves.
 type forwardedScripts struct {
@@ -57,30 +60,47 @@ func (x *forwardedScripts) addSource(s *session, source []byte) {
 // has it or it is not cached locally. The replies are discarded.
 func (u *upstream) loadScripts(c *forwardedCall) {
 	for _, hash := range c.scripts.byHash {
-		source, era := u.session.host.Scripts.sourceAndEra(hash)
-		if source == "" || era >= u.era && u.namedShard == 0 || u.loadedScripts[hash] {
+		known := u.session.host.Scripts.peek(hash)
+		if known.source == "" || u.leaderHas(known) {
 			continue
 		}
 		if u.loadedScripts == nil || len(u.loadedScripts) >= maxLoadedScripts {
-			u.loadedScripts = map[string]bool{}
+			u.loadedScripts = map[string]int64{}
 		}
-		u.loadedScripts[hash] = true
-		u.sendCommand([]byte("SCRIPT"), []byte("LOAD"), []byte(source))
+		u.loadedScripts[hash] = known.localRuns
+		u.sendCommand([]byte("SCRIPT"), []byte("LOAD"), []byte(known.source))
 		c.skippedReplies++
 		c.scripts.loaded = append(c.scripts.loaded, hash)
 	}
 }
 
-// sourceAndEra returns the source of a cached script and the latest era whose leader has it. source is "" if the script
-// is not cached.
-func (x *Scripts) sourceAndEra(hash string) (source string, era int64) {
+// leaderHas reports whether the link's leader has received a script since a client last sent its source.
+func (u *upstream) leaderHas(known cachedScript) bool {
+	if loadedAt, ok := u.loadedScripts[known.hash]; ok {
+		return loadedAt == known.localRuns
+	}
+	return known.localRuns == 0 && known.era >= u.era && u.namedShard == 0
+}
+
+// peek returns a copy of a cached script without marking it as used, or the zero value.
+func (x *Scripts) peek(hash string) cachedScript {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if e := x.mu.byHash[hash]; e != nil {
 		known, _ := e.Value.(*cachedScript)
-		return known.source, known.era
+		return *known
 	}
-	return "", 0
+	return cachedScript{}
+}
+
+// noteLocalRun records that this node runs a script as a follower, so that its leader does not receive the source.
+func (x *Scripts) noteLocalRun(hash string) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if e := x.mu.byHash[hash]; e != nil {
+		known, _ := e.Value.(*cachedScript)
+		known.localRuns++
+	}
 }
 
 // markLoaded records that the leader of the given era has these scripts.

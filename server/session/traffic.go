@@ -56,14 +56,21 @@ func (s *session) observeTraffic(w *traffic.Watch, r *request) {
 	case execName, "DISCARD", "UNWATCH", "RESET":
 		s.trafficKeys = nil
 	case "SYNC", "PSYNC":
-		if file := s.client.File; file.Alone && file.Shard == 0 {
-			w.Count(cluster.TrafficClass{Dependency: cluster.RDBBackup, Command: e.Row.Name, User: s.userName()})
-		}
+		s.observeFileTransfer(w, e.Row.Name)
 	}
 	r.probe = &trafficProbe{watch: w, user: s.userName(), entry: e, db: p.DB, declared: p.Footprint}
 	if s.origin == nil && (e.AtLeader() || r.isExec()) {
 		w.CountRequest(r.db)
 		r.probe.count(&p, w.Count)
+	}
+}
+
+// observeFileTransfer counts a SYNC or PSYNC that asks for one RDB file of all shards. A SYNC without options does so too.
+func (s *session) observeFileTransfer(w *traffic.Watch, name string) {
+	file := s.client.File
+	bare := name == "SYNC" && file == FileWishes{}
+	if bare || file.Alone && file.Shard == 0 {
+		w.Count(cluster.TrafficClass{Dependency: cluster.RDBBackup, Command: name, User: s.userName()})
 	}
 }
 

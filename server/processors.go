@@ -2,9 +2,11 @@ package server
 
 import (
 	"context"
+	"os"
 	"runtime"
 	"time"
 
+	"github.com/larder-db/larder/internal/cgroup"
 	"github.com/larder-db/larder/internal/cpus"
 	"github.com/larder-db/larder/server/commands"
 	"github.com/larder-db/larder/server/node"
@@ -114,7 +116,8 @@ func (t *cpuLimiter) recordFileWork(slices uint64, syncFraction float64) (spare 
 // return before the server stops, which Options.SpareProcessors ensures.
 func (srv *Server) SpareProcessors(ctx context.Context) {
 	t := newCPULimiter(cpus.Count())
-	t.hasQuota = t.totalCPUs < runtime.NumCPU()
+	// GOMAXPROCS alone does not show a quota, because the runtime rounds it up, to at least two.
+	t.hasQuota = min(float64(t.totalCPUs), cgroup.CPUQuota(os.DirFS("/"))) < float64(runtime.NumCPU())
 	spread := srv.host.Config.Load().IOThreads == 0
 	current, prevCPU, prevStats := t.totalCPUs, cpuTime(), srv.host.Node.AOF.Stats()
 	prevTime, prevPolls := time.Now(), srv.scriptPolls()

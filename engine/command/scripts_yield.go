@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/cpus"
 )
 
 // A script inside Apply cannot be killed, because every replica must stop at the same step. Its entry may instead give
@@ -50,6 +51,9 @@ func (o *scriptContext) takeAllowance(tx *keyspace.Tx) {
 func (r *scriptRunner) pollInApply() error {
 	progress := r.tx.LongScripts()
 	progress.Polls.Add(1)
+	if r.progress == nil { // the script has turned out to be long
+		cpus.WakeMonitor()
+	}
 	now := keyspace.LongScript{Function: r.isFunction, MayYield: r.allowance > 0 && !r.wrote && !r.published}
 	if r.progress == nil || *r.progress != now {
 		r.progress = new(now)

@@ -7,6 +7,7 @@ package cpus
 import (
 	"runtime"
 	"sync/atomic"
+	"syscall"
 )
 
 var count atomic.Int64 // 0 while there are no spare Ps
@@ -25,4 +26,10 @@ func Set(n, spare int) {
 	if runtime.GOMAXPROCS(n + spare); spare == 0 {
 		count.Store(0)
 	}
+}
+
+// WakeMonitor must precede work that may occupy a P for long. Only the runtime's monitor preempts such work, and polls the network
+// while all Ps are busy. It sleeps in an idle process until the next timer or ordinary system call, and the event loops make none.
+func WakeMonitor() {
+	_ = syscall.Close(-1) // an ordinary system call without an effect
 }

@@ -8,6 +8,8 @@ import (
 	"path"
 	"strconv"
 	"strings"
+
+	"github.com/larder-db/larder/internal/cgroup"
 )
 
 var errUnknownMemory = errors.New("cannot determine this machine's memory size")
@@ -105,40 +107,15 @@ func totalMemory(root fs.FS) (int64, error) {
 }
 
 // limitFiles lists the cgroup files that may hold a memory limit for this process.
-func limitFiles(root fs.FS) []string {
-	groups, err := fs.ReadFile(root, "proc/self/cgroup")
-	if err != nil {
-		return nil
+func limitFiles(root fs.FS) (files []string) {
+	v1, v2 := cgroup.Dirs(root, "memory")
+	for _, dir := range v1 {
+		files = append(files, path.Join(dir, "memory.limit_in_bytes"))
 	}
-	var files []string
-	for line := range strings.Lines(string(groups)) {
-		// hierarchy:controllers:path, where v2 has hierarchy 0 and no controllers.
-		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(parts) != 3 {
-			continue
-		}
-		switch {
-		case parts[0] == "0" && parts[1] == "":
-			for _, name := range []string{"memory.max", "memory.high"} { // above memory.high the kernel throttles the process
-				files = append(files, ancestorPaths("sys/fs/cgroup", parts[2], name)...)
-				files = append(files, ancestorPaths("sys/fs/cgroup/unified", parts[2], name)...)
-			}
-		case strings.Contains(","+parts[1]+",", ",memory,"):
-			files = append(files, ancestorPaths("sys/fs/cgroup/memory", parts[2], "memory.limit_in_bytes")...)
-		}
+	for _, dir := range v2 { // above memory.high the kernel throttles the process
+		files = append(files, path.Join(dir, "memory.max"), path.Join(dir, "memory.high"))
 	}
 	return files
-}
-
-// ancestorPaths returns the path of name in the group's directory and in each ancestor up to base.
-func ancestorPaths(base, group, name string) []string {
-	var files []string
-	for group = path.Clean("/" + group); ; group = path.Dir(group) {
-		files = append(files, path.Join(base, group, name))
-		if group == "/" {
-			return files
-		}
-	}
 }
 
 // readLimit reads a limit from a file. "max", 0 and numbers beyond int64 mean no limit.

@@ -63,6 +63,7 @@ func (w *Workers) runInPool(pool chan struct{}, cancel <-chan struct{}, job func
 			return
 		}
 		defer func() { <-pool }()
+		cpus.WakeMonitor()
 		job()
 	})
 }

@@ -1,0 +1,72 @@
+// Package cgroup finds the limits that Linux control groups, v1 or v2, put on this process. Each root is the root of the file
+// system, normally os.DirFS("/").
+package cgroup
+
+import (
+	"io/fs"
+	"math"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Dirs returns the directories that may hold a limit of a controller: those of the process's groups and of their ancestors. A
+// container may hide the named group and expose its limits at the top of the hierarchy, so some of them may not exist.
+func Dirs(root fs.FS, controller string) (v1, v2 []string) {
+	groups, err := fs.ReadFile(root, "proc/self/cgroup")
+	if err != nil {
+		return nil, nil
+	}
+	for line := range strings.Lines(string(groups)) {
+		// hierarchy:controllers:path, where v2 has hierarchy 0 and no controllers.
+		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
+		switch {
+		case len(parts) != 3:
+		case parts[0] == "0" && parts[1] == "":
+			v2 = append(v2, ancestors("sys/fs/cgroup", parts[2])...)
+			v2 = append(v2, ancestors("sys/fs/cgroup/unified", parts[2])...)
+		case slices.Contains(strings.Split(parts[1], ","), controller):
+			v1 = append(v1, ancestors("sys/fs/cgroup/"+controller, parts[2])...)
+		}
+	}
+	return v1, v2
+}
+
+// ancestors returns the group's directory, and each of its ancestors up to base.
+func ancestors(base, group string) (dirs []string) {
+	for group = path.Clean("/" + group); ; group = path.Dir(group) {
+		dirs = append(dirs, path.Join(base, group))
+		if group == "/" {
+			return dirs
+		}
+	}
+}
+
+// CPUQuota returns the number of CPUs that the process may use on average, or +Inf without a quota.
+func CPUQuota(root fs.FS) float64 {
+	read := func(dir, name string) string {
+		text, _ := fs.ReadFile(root, path.Join(dir, name)) // a missing file sets no quota
+		return string(text)
+	}
+	quota := math.Inf(1)
+	v1, v2 := Dirs(root, "cpu")
+	for _, dir := range v1 {
+		quota = min(quota, parseQuota(read(dir, "cpu.cfs_quota_us"), read(dir, "cpu.cfs_period_us")))
+	}
+	for _, dir := range v2 {
+		allowed, period, _ := strings.Cut(read(dir, "cpu.max"), " ")
+		quota = min(quota, parseQuota(allowed, period))
+	}
+	return quota
+}
+
+// parseQuota returns the CPU time that is allowed per period as a number of CPUs. "max" and -1 mean no quota.
+func parseQuota(allowed, period string) float64 {
+	a, errAllowed := strconv.ParseUint(strings.TrimSpace(allowed), 10, 64)
+	p, errPeriod := strconv.ParseUint(strings.TrimSpace(period), 10, 64)
+	if errAllowed != nil || errPeriod != nil || a == 0 || p == 0 {
+		return math.Inf(1)
+	}
+	return float64(a) / float64(p)
+}

@@ -24,6 +24,20 @@ type workPacer struct {
 	urgency   urgency
 	yielder   *netYielder
 	disk      diskpace.Pacer
+
+	requestedCheckpoints atomic.Int32 // callers that wait for checkpoints of all shards
+	awaitedUntil         atomic.Int64 // the uptime until which governor.ClientLoad.Awaited is set
+}
+
+// awaitedHold is how long work counts as awaited after its last slice. It bridges the work's waits for the disk or the network.
+const awaitedHold = time.Second
+
+// isAwaited reports whether an operator waits for the work of a priority.
+func (n *Node) isAwaited(priority governor.Priority) bool {
+	if priority == governor.Upkeep {
+		return n.pacer.requestedCheckpoints.Load() > 0 || n.Compacting()
+	}
+	return priority == governor.Backup
 }
 
 // responseCounts is a governor.Latencies that an event loop updates.
@@ -61,6 +75,7 @@ func (p *workPacer) share(now time.Duration, moving bool) governor.CPUShare {
 	}
 	if last != nil {
 		load := governor.ClientLoad{Elapsed: now - last.at, Entries: next.entriesSeen - last.entriesSeen, Upkeep: next.upkeep - last.upkeep, Moving: moving}
+		load.Awaited = now < time.Duration(p.awaitedUntil.Load())
 		load.Responses, load.Tail = next.responses.Since(&last.responses)
 		next.share = last.share.Next(load)
 	}
@@ -139,6 +154,9 @@ func (n *Node) newPaceWith(priority governor.Priority, urgency func() governor.U
 		work := now - time.Duration(lastWake.Load())
 		if work < governor.MinWorkSlice {
 			return
+		}
+		if n.isAwaited(priority) {
+			n.pacer.awaitedUntil.Store(int64(now + awaitedHold))
 		}
 		share, u := n.pacer.share(now, n.Moving.Load()), urgency()
 		if work < share.Slice(time.Duration(overrun.Load()), u) {

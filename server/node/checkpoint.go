@@ -197,6 +197,8 @@ func (sh *Shard) beginAndRunCheckpoint(kind checkpointKind) error {
 
 // Checkpoint checkpoints every shard and waits for the results.
 func (n *Node) Checkpoint() (err error) {
+	n.pacer.requestedCheckpoints.Add(1)
+	defer n.pacer.requestedCheckpoints.Add(-1)
 	n.Each(func(sh *Shard) { err = errors.Join(err, sh.checkpoint()) })
 	return err
 }
@@ -216,6 +218,8 @@ func (n *Node) StartCheckpoint() (run func() error, err error) {
 		}
 	}
 	return func() (err error) {
+		n.pacer.requestedCheckpoints.Add(1)
+		defer n.pacer.requestedCheckpoints.Add(-1)
 		for _, sh := range local {
 			if !sh.Use() {
 				sh.Checkpoints.abandon()

@@ -12,6 +12,9 @@ import (
 //
 // Upkeep never ends, so a loaded node gains nothing from doing it in bursts. It gets a little more than it has recently used
 // instead. That allowance grows exponentially while it is used up, so upkeep keeps pace with its cause.
+//
+// Work that an operator waits for does end. While there is any, the clients' delay steers upkeep too, and only a heavy load caps
+// the share.
 
 // Priority ranks background work, from the highest to the lowest.
 type Priority int
@@ -54,6 +57,7 @@ const (
 	// A node with loadedRate requests or log entries per second limits the share to loadedCPUShare. Response times do not
 	// show how long a request has waited in its socket, or how much a follower delays its leader.
 	loadedRate     = 400
+	heavyRate      = 5000 // replaces loadedRate for requests while work is awaited
 	loadedCPUShare = 0.4
 	// The share restarts from initialCPUShare when such a load begins, and after staleCPUShare without an update. Up to
 	// that share, slow responses raise the baseline.
@@ -80,6 +84,16 @@ type ClientLoad struct {
 	Entries   uint64        // log entries applied, which is all that a follower sees of its leader's clients
 	Upkeep    time.Duration // the sum of ChargedWork for that priority, also while it was urgent
 	Moving    bool          // slots or replicas are moving between nodes
+	Awaited   bool          // an operator waits for background work
+}
+
+// isHigh reports whether the load may suffer delays that the response times do not show.
+func (l ClientLoad) isHigh() bool {
+	responses, entries, seconds := float64(l.Responses), float64(l.Entries), l.Elapsed.Seconds()
+	if l.Awaited { // entries without a response are the writes of other nodes' clients
+		return responses >= heavyRate*seconds || entries-responses >= loadedRate*seconds
+	}
+	return max(responses, entries) >= loadedRate*seconds
 }
 
 // CPUShare is the share of the CPUs that background work may use. Start with [IdleCPUShare].
@@ -87,7 +101,7 @@ type CPUShare struct {
 	fraction float64 // 1 means unlimited
 	idle     bool    // unlimited, and the last interval had no clients; the entries of a move do not count
 	moving   bool
-	loaded   bool     // the last interval had at least loadedRate
+	smooth   bool     // upkeep gets its allowance instead of the share
 	upkeep   float64  // moving average of the CPUs that upkeep has used
 	baseline baseline // of ClientLoad.Tail
 }
@@ -99,7 +113,8 @@ func IdleCPUShare() CPUShare { return CPUShare{fraction: 1, idle: true} }
 func (s CPUShare) Next(load ClientLoad) CPUShare {
 	fraction, intervals, ceiling := s.fraction, float64(load.Elapsed)/float64(CPUShareInterval), 1.0
 	s.upkeep += (float64(load.Upkeep)/float64(max(load.Elapsed, 1)) - s.upkeep) * min(float64(load.Elapsed)/float64(upkeepMemory), 1)
-	if s.loaded = float64(max(load.Responses, load.Entries)) >= loadedRate*load.Elapsed.Seconds(); s.loaded {
+	s.smooth = load.isHigh() && !load.Awaited
+	if load.isHigh() {
 		// The intervals in which no task has updated the share do not show that the clients tolerate it.
 		if ceiling = loadedCPUShare; fraction > ceiling || load.Elapsed > staleCPUShare {
 			fraction, intervals = initialCPUShare, 0
@@ -172,7 +187,7 @@ func (b *CPUBudget) Charge(s CPUShare, p Priority, now, work time.Duration, cpus
 	floor, shareUntil := cpuFloors[p], b.shareUntil[p]
 	if p == Upkeep && s.moving { // a move makes all replicas checkpoint and compact at the same time
 		floor = movingUpkeepFloor
-	} else if p == Upkeep && s.loaded {
+	} else if p == Upkeep && s.smooth {
 		floor, shareUntil = max(minUpkeepShare, upkeepHeadroom*s.upkeep/float64(cpus)), math.MaxInt64
 	}
 	extend(&b.floorUntil[p], floor)

@@ -25,6 +25,11 @@ func TestCPUShareFollowsTheClientsDelay(t *testing.T) {
 		"a monitor":       {ClientLoad{Responses: 1}, 1},
 		"fast responses":  {ClientLoad{Responses: 1000, Tail: 3 * time.Millisecond}, loadedCPUShare},
 		"a busy follower": {ClientLoad{Entries: 100}, loadedCPUShare},
+
+		"a light load":                {ClientLoad{Responses: 50, Entries: 50}, loadedCPUShare},
+		"awaited, with a light load":  {ClientLoad{Responses: 50, Entries: 50, Awaited: true}, 1},
+		"awaited, with a heavy load":  {ClientLoad{Responses: 1000, Awaited: true}, loadedCPUShare},
+		"awaited, on a busy follower": {ClientLoad{Entries: 100, Awaited: true}, loadedCPUShare},
 	} {
 		for _, from := range []CPUShare{IdleCPUShare(), {fraction: minCPUShare}} {
 			if got := shareAfter(from, c.load); got.fraction != c.want || got.idle != (c.load == ClientLoad{}) {
@@ -198,6 +203,28 @@ func TestUpkeepIsSmoothAndKeepsPace(t *testing.T) {
 		}
 		if backlog := 60*burst - done; backlog > burst || peak > max(2*burst, 300*time.Millisecond) {
 			t.Errorf("%v of work per second: the backlog is %v, and the peak rate %v per second", burst, backlog, peak)
+		}
+	}
+}
+
+func TestClientsDelaySteersAwaitedUpkeep(t *testing.T) {
+	for name, c := range map[string]struct {
+		load      ClientLoad
+		low, high float64 // bounds of the CPUs that four tasks use in their first second, of eight
+	}{
+		"routine":                    {ClientLoad{Responses: 1000}, 8 * minUpkeepShare, 2},
+		"awaited":                    {ClientLoad{Responses: 1000, Awaited: true}, 3, 3.4},
+		"awaited, with a light load": {ClientLoad{Responses: 50, Awaited: true}, 3.9, 4.1},
+	} {
+		var budget CPUBudget
+		share, used := shareAfter(IdleCPUShare(), c.load), 0.0
+		for resumes := make([]time.Duration, 4); slices.Min(resumes) < time.Second; used += MinWorkSlice.Seconds() {
+			task := slices.Index(resumes, slices.Min(resumes))
+			now := resumes[task] + MinWorkSlice
+			resumes[task] = now + budget.Charge(share, Upkeep, now, MinWorkSlice, 8)
+		}
+		if used < 0.95*c.low || used > c.high {
+			t.Errorf("%s: upkeep used %.2f CPUs, want %.2f to %.2f", name, used, c.low, c.high)
 		}
 	}
 }

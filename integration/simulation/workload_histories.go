@@ -64,7 +64,11 @@ func (h *histories) verify() (err error) {
 	if err := h.clients.ReadAll(recoveryTimeout); err != nil {
 		return err
 	}
-	if err := h.clients.AwaitIndexes(h.owner.source.replicas(), recoveryTimeout); err != nil {
+	copies := h.owner.source.replicas()
+	if h.owner.Features["read-replica"] { // it has indexes too
+		copies++
+	}
+	if err := h.clients.AwaitIndexes(copies, recoveryTimeout); err != nil {
 		return err
 	}
 	if h.owner.Features.hasAny("restore", "standby") {

@@ -106,6 +106,8 @@ type UpgradeWindow struct {
 	Level int `json:"level"` // the highest that the process supports
 	// Remaining is the part of the node's finalize-after that has not passed yet. It is negative for "never".
 	Remaining time.Duration `json:"remaining"`
+	// Elapsed is how long all nodes have had the node's release, by its count. It is zero in 0.9.0.
+	Elapsed time.Duration `json:"elapsed,omitempty"`
 }
 
 // UpgradeReport is the status of an upgrade that has not been finalized.

@@ -80,9 +80,9 @@ func TestUpgradeReport(t *testing.T) {
 	}{
 		{nil, "does not answer", -1},
 		{&UpgradeWindow{}, "runs an earlier release", -1}, // which the metadata does not show yet
-		{&UpgradeWindow{9, -1}, "To finalize it", -1},
-		{&UpgradeWindow{9, time.Millisecond}, "in 1s", 1},
-		{&UpgradeWindow{9, 0}, "in 0s", 0},
+		{&UpgradeWindow{Level: 9, Remaining: -1}, "To finalize it", -1},
+		{&UpgradeWindow{Level: 9, Remaining: time.Millisecond}, "in 1s", 1},
+		{&UpgradeWindow{Level: 9}, "in 0s", 0},
 	} {
 		r := newUpgradeReport(8, 9, nodes, []*UpgradeWindow{c.other, {Level: 9}})
 		seconds := int64(-1)

@@ -141,6 +141,11 @@ groups:
         expr: larder_scrub_late == 1
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has not verified its files for three times scrub-interval. Check larder cluster status."}
+      - alert: LarderUpgradeIsPending
+        expr: max by (cluster) (larder_cluster_upgrade_pending) == 1
+        for: 3d
+        labels: {severity: warning}
+        annotations: {summary: "An upgrade has not been finalized for three days, so some features are unavailable. larder cluster status shows the cause."}
       - alert: LarderBackupIsOld
         expr: larder_backup_late == 1
         labels: {severity: warning}

@@ -50,6 +50,7 @@ type alertCase struct {
 	scrapes []string
 	// later maps the prefix of a series to its values over time. All other series keep their scraped value.
 	later map[string]string
+	waits bool // the alert fires only after days, so it must be pending
 }
 
 var sample = regexp.MustCompile(`(?m)^((?:larder_|redis_rdb_)\w+)(?:\{(.*)\})? (\S+)$`)
@@ -78,7 +79,11 @@ func (a *alertCase) test(to *strings.Builder) {
 		to.WriteString("  promql_expr_test:\n  - {expr: 'ALERTS{alertstate=\"firing\"}', eval_time: 60m, exp_samples: []}\n")
 		return
 	}
-	fmt.Fprintf(to, "  promql_expr_test:\n  - {expr: 'clamp_max(count(ALERTS{alertname=\"%s\",alertstate=\"firing\"}), 1)', eval_time: 60m, exp_samples: [{labels: '{}', value: 1}]}\n", a.alert)
+	state := "firing"
+	if a.waits {
+		state = "pending"
+	}
+	fmt.Fprintf(to, "  promql_expr_test:\n  - {expr: 'clamp_max(count(ALERTS{alertname=\"%s\",alertstate=\"%s\"}), 1)', eval_time: 60m, exp_samples: [{labels: '{}', value: 1}]}\n", a.alert, state)
 }
 
 // TestAlerts checks that each alert in deploy/alerts.yml fires on the metrics of servers in the matching state, and that none fires for
@@ -180,6 +185,7 @@ func provokeAlerts(t *testing.T) []alertCase {
 		{alert: "LarderWritesAreHeld", scrapes: []string{scrape(alone, "larder_writes_held:0", "larder_writes_held:1")}},
 		{alert: "LarderReplicaIsDamaged", scrapes: []string{scrape(alone, "larder_damaged_replicas:0", "larder_damaged_replicas:1")}},
 		{alert: "LarderCheckpointFailed", scrapes: []string{scrape(alone, "rdb_last_bgsave_status:ok", "rdb_last_bgsave_status:err")}},
+		{alert: "LarderUpgradeIsPending", scrapes: []string{scrape(alone, "upgrade_pending:0", "upgrade_pending:1")}, waits: true},
 		{alert: "LarderBackupIsOld", scrapes: []string{unsaved}},
 		{alert: "LarderBackupFails", scrapes: []string{unsaved}},
 		{alert: "LarderLogIsNotArchived", scrapes: []string{unsaved}, later: map[string]string{"larder_backup_log_behind_seconds": "1+60x120"}},

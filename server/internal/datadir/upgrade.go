@@ -17,9 +17,10 @@ const upgradeFile = IdentityFile + "-upgrade"
 type UpgradeState struct {
 	Origin string `json:"origin"` // see package arch
 	Level  int    `json:"level"`  // the highest feature level that the cluster is known to have
-	// Upgraded is how long the node has run while all nodes had its release, as of the metadata of Version.
+	// Upgraded is how long the cluster has run while all nodes had this node's release, as of the metadata of Version.
 	Upgraded time.Duration `json:"upgraded,omitempty"`
 	Version  uint64        `json:"version,omitempty"`
+	Target   int           `json:"target,omitempty"` // the feature level of that release; 0.9.0 omits it
 }
 
 // LoadUpgradeState returns the state in a data directory, or the zero value if it is missing or damaged.

@@ -30,6 +30,9 @@ func (m *Member) LoadUpgradeState() error {
 			s.Origin, arch.Native)
 	}
 	m.upgrade.saved = s
+	if s.Target != engine.FeatureLevel { // the count of another release's upgrade
+		s.Upgraded = 0
+	}
 	m.upgrade.reset(s)
 	m.config.AllowRollback(s.Level < engine.FeatureLevel)
 	return nil

@@ -3,6 +3,8 @@ package membership
 import (
 	"context"
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/cluster"
@@ -14,12 +16,14 @@ import (
 
 // Each node measures for how long all nodes have had its release, and the meta group's leader finalizes the upgrade once
 // finalize-after has passed on all of them. The nodes add up their running time, because a wrong wall clock or a long outage must
-// not close the window for rollbacks.
+// not close the window for rollbacks. A new node continues the count of the others, so that replacements do not keep it open.
 
 const (
 	upgradePollInterval = time.Second
 	// upgradeSaveInterval is how much of the measured time a restart can lose.
 	upgradeSaveInterval = time.Minute
+	// inheritTimeout is how long a new node waits for the counts of the others.
+	inheritTimeout = time.Second
 )
 
 // upgradeTracker keeps a node's datadir.UpgradeState current.
@@ -47,6 +51,13 @@ func (u *upgradeTracker) reset(s datadir.UpgradeState) {
 	u.mu.state = s
 }
 
+// inherit raises the count to that of another node.
+func (u *upgradeTracker) inherit(elapsed time.Duration) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.mu.state.Upgraded = max(u.mu.state.Upgraded, elapsed)
+}
+
 // observe updates the state from the metadata, and returns it.
 func (u *upgradeTracker) observe(d *cluster.Document, now time.Time) datadir.UpgradeState {
 	u.mu.Lock()
@@ -55,7 +66,7 @@ func (u *upgradeTracker) observe(d *cluster.Document, now time.Time) datadir.Upg
 	if d.Version < s.Version { // the meta group is replaying its log
 		return *s
 	}
-	s.Version, s.Level = d.Version, max(s.Level, d.Level())
+	s.Version, s.Level, s.Target = d.Version, max(s.Level, d.Level()), engine.FeatureLevel
 	if d.FinalizedOn != "" {
 		s.Origin = d.FinalizedOn
 	}
@@ -96,11 +107,36 @@ func (m *Member) ClusterLevel() int {
 
 // UpgradeWindow returns this node's position on the finalization.
 func (m *Member) UpgradeWindow() cluster.UpgradeWindow {
-	w := cluster.UpgradeWindow{Level: m.FeatureLevel, Remaining: m.config.Load().Cluster.FinalizeAfter}
+	w := cluster.UpgradeWindow{Level: m.FeatureLevel, Remaining: m.config.Load().Cluster.FinalizeAfter, Elapsed: m.upgrade.state().Upgraded}
 	if w.Remaining > 0 {
-		w.Remaining = max(w.Remaining-m.upgrade.state().Upgraded, 0)
+		w.Remaining = max(w.Remaining-w.Elapsed, 0)
 	}
 	return w
+}
+
+// inheritCount raises this node's count to the highest of the other nodes. It reports whether they have all answered.
+func (m *Member) inheritCount(ctx context.Context, d *cluster.Document) bool {
+	if d.NodeToUpgrade() != nil { // no count has begun
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, inheritTimeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	var incomplete atomic.Bool
+	for _, n := range d.Nodes {
+		if n.State == cluster.NodeGone || n.ID == cluster.NodeID(m.ID.Node) {
+			continue
+		}
+		calls.Go(func() {
+			if p, err := m.Client.Ping(ctx, n.Peer); err != nil || p.Node != n.ID {
+				incomplete.Store(true)
+			} else if p.Upgrade.Level == m.FeatureLevel {
+				m.upgrade.inherit(p.Upgrade.Elapsed)
+			}
+		})
+	}
+	calls.Wait()
+	return !incomplete.Load()
 }
 
 // announcedRelease returns the release and the feature level for this node's entry in the metadata.
@@ -123,7 +159,7 @@ func (m *Member) selfAsFounder() cluster.Node {
 
 // watchUpgrade tracks the upgrade until it is finalized or ctx ends. On the meta group's leader, it finalizes when that is due.
 func (m *Member) watchUpgrade(ctx context.Context) {
-	meta, checkpointed := m.Meta.Load(), false
+	meta, checkpointed, hasCount := m.Meta.Load(), false, !m.isNew
 	for v := range meta.Views(ctx, upgradePollInterval) {
 		m.observeUpgrade(v)
 		self := m.Self()
@@ -137,6 +173,7 @@ func (m *Member) watchUpgrade(ctx context.Context) {
 		case v.Level < engine.FeatureLevel:
 			// After a rollback, the previous release announces itself only if its entry differs in the first metadata that it loads.
 			checkpointed = checkpointed || m.node.CheckpointMeta()
+			hasCount = hasCount || m.inheritCount(ctx, v.Document)
 			if meta.Leads() {
 				if err := meta.FinalizeIfDue(background.Shortly(ctx, 10*time.Second), m.UpgradeWindow()); err != nil {
 					m.log.Debug("cannot finalize the upgrade; retrying", "error", err)

@@ -76,3 +76,23 @@ func TestUpgradedNodeAnnouncesTheLevelOfItsCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestCountOfAnotherUpgradeIsDiscarded(t *testing.T) {
+	dir := t.TempDir()
+	c, _, err := config.Load(config.Options{Args: []string{"--dir", dir}, Memory: 1 << 30})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for target, want := range map[int]time.Duration{0: 24 * time.Hour, engine.FeatureLevel: time.Hour} {
+		if err := (datadir.UpgradeState{Level: 8, Upgraded: 23 * time.Hour, Target: target}).Save(dir); err != nil {
+			t.Fatal(err)
+		}
+		m := &Member{config: c}
+		if err := m.LoadUpgradeState(); err != nil {
+			t.Fatal(err)
+		}
+		if got := m.UpgradeWindow().Remaining; got != want {
+			t.Errorf("with a count for level %d: %v remain, want %v", target, got, want)
+		}
+	}
+}

@@ -5,11 +5,12 @@
 //	batch     proposing, tracking, applying and completing batches
 //	direct    committing batches without Raft, in a group with one member
 //	log       Raft's view of the log, and log retention
-//	leader    leadership confirmation for reads, leadership transfer, timeouts, and the followers' progress
+//	leader    leadership confirmation for reads, leadership transfer and timeouts
+//	follower  the leader's side of replication: what each follower is sent, and when its acknowledgement counts
 //	lease     read leases, an optional substitute for the confirmation
 //	read      reads on followers: read indexes and leases, by the rules of package reads
 //	vote      persistent terms and votes, and voting after possible log loss
-//	net       messages between replicas
+//	net       connections, checks of incoming messages, and Larder's additions to Raft's messages
 //	snapshot  checkpoints, and sending them to followers as snapshots
 //	repair    replacing damaged records and log entries with those of other replicas
 //
@@ -37,23 +38,24 @@
 //   - A checkpoint records exactly the index, term and configuration that Raft passed to SnapshotStore.Create. The log
 //     is synced up to that index before the checkpoint is committed.
 //
-// The sentry (net_sentry.go) sits between Raft and its transport, which is a Loopback or a Network. Reads wait for a
-// leadership confirmation (leader_proof.go), which is derived from the traffic that the sentry observes.
+// Raft's transport is a Loopback or a Network. Incoming messages pass the sentry (net_sentry.go), and outgoing entries and
+// heartbeats pass a follower (follower.go). Reads wait for a leadership confirmation (leader_proof.go), which is derived
+// from the followers' acknowledgements.
 //
 // A group runs these goroutines in addition to those of Raft and its transport:
 //
-//	leader.go          watchLeadership; commitBarrier, for each term as leader; electSelfNow
-//	leader_proof.go    probe, for each voter that is being probed
-//	leader_timeout.go  stepDown
-//	batch_reaper.go    runReaper, awaitFutures
-//	repair.go          runRepairs, runHandovers
-//	repair_log.go      runLogRepairs
-//	direct.go          run and its workers, for each session
-//	read_client.go     run; one for the current leader
-//	read_server.go     run and its two workers; serve, for each link
-//	read_link.go       a reader and a writer, for each link
-//	net_sentry.go      receiveLoop; one for each vote response that must be marked suspect
-//	net_pipeline.go    relayResponses, for each pipeline
+//	leader.go             watchLeadership; commitBarrier, for each term as leader; electSelfNow
+//	leader_proof.go       probe, for each voter that is being probed
+//	leader_timeout.go     stepDown
+//	batch_reaper.go       runReaper, awaitFutures
+//	repair.go             runRepairs, runHandovers
+//	repair_log.go         runLogRepairs
+//	direct.go             run and its workers, for each session
+//	read_client.go        run; one for the current leader
+//	read_server.go        run and its two workers; serve, for each link
+//	read_link.go          a reader and a writer, for each link
+//	net_sentry.go         receiveLoop; one for each vote response that must be marked suspect
+//	follower_pipeline.go  relayResponses, for each pipeline
 //
 // Close waits for all of them, and for the goroutines that receive snapshots and keep the sources of repairs open.
 package raftfsm

@@ -15,9 +15,12 @@ import (
 // Group is this node's replica of one shard. It is safe for concurrent use.
 type Group struct {
 	opts          Options
+	health        nodeHealth
+	budget        nodeBudget
+	owner         groupOwner
 	running       atomic.Pointer[instance] // the current Raft instance; never nil once Open has returned
 	leaderChanges chan bool                // Raft's NotifyCh; any value makes watchLeadership check again
-	pins          logPins
+	pins          checkpointPins
 	archive       atomic.Pointer[archivePin]
 	copyBegun     atomic.Int64 // uptime when the latest snapshot or repair began to arrive
 	backupPins    backupPins
@@ -29,6 +32,7 @@ type Group struct {
 	proposeMu     lock.Mutex[proposeLock] // held while a batch is registered and queued in the gate
 	sentry        *sentry
 	stable        raft.StableStore // Options.Stable with the wrappers that Raft uses
+	followers     *followerSet
 	confirmer     *confirmer
 	lease         *leaseHolder // nil without Options.LeaseReads
 	readClient    *readClient  // nil without Options.Reads
@@ -54,7 +58,6 @@ type Group struct {
 	cancel       context.CancelFunc
 	receiveSlot  receiveSlot
 	files        fileCopyState
-	reachability reachability
 	exports      exportCanceler
 	restartMu    lock.Mutex[restartLock] // held while the running instance is replaced, and by Close
 	tasks        sync.WaitGroup          // goroutines that receive snapshots, transfer leadership, restart Raft or prefetch the log
@@ -104,8 +107,12 @@ func Open(o Options) (*Group, error) {
 	g.damage.wakeRepair, g.damage.wakeHandover = make(chan struct{}, 1), make(chan struct{}, 1)
 	g.gate.submit, g.gate.now = g.submitToRaft, o.Uptime
 	g.context, g.cancel = context.WithCancel(context.Background())
+	host := callbacks{&g.opts}
+	g.health, g.budget, g.owner = host, host, host
+	g.sentry = newSentry(o.Transport, g, g.health)
+	g.followers = newFollowerSet(g)
 	g.confirmer = newConfirmer(g)
-	g.sentry = newSentry(o.Transport, g.confirmer)
+	g.followers.confirmer = g.confirmer
 	g.stable = fencedStable{fatalStable{timedStable{o.Stable, o.Disk}, o.Fatal}, &g.sentry.fence}
 	g.lossGuard = newLossGuard(g, &g.sentry.fence)
 	storedPromise, err := g.setUpLeases()

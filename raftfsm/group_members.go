@@ -3,7 +3,6 @@ package raftfsm
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -38,7 +37,7 @@ func (f *fsm) recordConfiguration(l *raft.Log) {
 
 // LoggedServers returns the members in the last configuration of the log. Unlike Configuration, it is current at startup.
 func (g *Group) LoggedServers() []raft.Server {
-	return g.raft().GetConfiguration().Configuration().Servers
+	return g.latestConfiguration().Servers
 }
 
 // Configuration returns the latest committed configuration known to this replica and its index, which is 0 if there is
@@ -133,6 +132,7 @@ func (g *Group) changeConfiguration(action string, id raft.ServerID, change func
 		err = g.withoutLeases(func() error {
 			return g.withoutDirect(func() error { return g.awaitFuture(change(g.raft())) })
 		})
+		g.followers.dropRemoved()
 		g.inFlight.endBarrier()
 	}
 	if err == nil {
@@ -146,14 +146,3 @@ func (g *Group) changeConfiguration(action string, id raft.ServerID, change func
 	}
 	return fmt.Errorf("shard %d: %s %s: %w", g.opts.Group, action, id, err)
 }
-
-// Follower is the leader's view of another replica.
-type Follower struct {
-	raft.Server
-	Match  uint64        // last index that it acknowledged; as durable as appendfsync makes it
-	Silent time.Duration // age of the latest message that it acknowledged
-	Stuck  time.Duration // for how long it has been silent, or has lacked entries without acknowledging any
-}
-
-// Followers returns the other replicas, or nil if this replica does not lead.
-func (g *Group) Followers() []Follower { return g.confirmer.followers() }

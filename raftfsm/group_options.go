@@ -190,8 +190,8 @@ const barrierSlots = 8
 // election. Raft's default of one second would make clients wait for seconds. Several other timeouts are derived from
 // it.
 //
-// Raft sends heartbeats, which need no disk access, every tenth to fifth of this timeout. The sentry skips them for a
-// fifth of it after another acknowledged message (net_sentry.go). A follower therefore gets a message at least every
+// Raft sends heartbeats, which need no disk access, every tenth to fifth of this timeout. They are skipped for a
+// fifth of it after another acknowledged message (follower.go). A follower therefore gets a message at least every
 // 160 ms, and a busy machine can add 240 ms of delay before a healthy leader is deposed.
 //
 // The lease has its maximum value, the heartbeat timeout. Reads do not rely on this lease,

@@ -36,7 +36,7 @@ func (g *Group) restart(ctx context.Context, between func(old *instance) *applyP
 	pacer := between(old)
 	if err := g.startInstance(old.fsm.applyFailed, pacer); err != nil {
 		err = fmt.Errorf("shard %d: restart Raft: %w", g.opts.Group, err)
-		g.opts.Fatal(err)
+		g.owner.fatal(err)
 		return err
 	}
 	return nil

@@ -147,13 +147,13 @@ func (g *Group) watchLeadership(changes <-chan bool) {
 			retry = nil
 		case <-g.stop:
 			if serving {
-				g.opts.OnLeadership(false)
+				g.owner.leadershipChanged(false)
 			}
 			return
 		}
 		if now := g.CanRead(); now != serving {
 			serving = now
-			g.opts.OnLeadership(now)
+			g.owner.leadershipChanged(now)
 		}
 		g.notifyServingChanged()
 		if lost && !electing {

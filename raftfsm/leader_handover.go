@@ -61,10 +61,8 @@ func (g *Group) transferToFittest(candidates []Follower) (err error) {
 	for _, f := range candidates {
 		ids, addresses[f.ID] = append(ids, f.ID), f.Address
 	}
-	if rank := g.opts.RankSuccessors; rank != nil && len(ids) > 0 {
-		if ids, err = rank(g.context, ids, g.electionCondition().MustHandOver()); err != nil {
-			return fmt.Errorf("shard %d: transfer leadership: %w", g.opts.Group, unfitError{err})
-		}
+	if ids, err = g.health.rankSuccessors(g.context, ids, g.electionCondition().MustHandOver()); err != nil {
+		return fmt.Errorf("shard %d: transfer leadership: %w", g.opts.Group, unfitError{err})
 	}
 	err = fmt.Errorf("shard %d: transfer leadership: %w", g.opts.Group, ErrNotReady)
 	for _, id := range ids {
@@ -106,7 +104,7 @@ func (g *Group) checkEligible(f *Follower) error {
 	switch {
 	case f.Suffrage != raft.Voter:
 		return ErrNoVote
-	case g.pins.isRecovering(f.ID):
+	case g.followers.get(f.ID).progress().isRecovering():
 		return ErrNotReady
 	}
 	return nil
@@ -170,7 +168,7 @@ func (g *Group) awaitCaughtUp(id raft.ServerID) error {
 			return false, err
 		}
 		term, _ := g.leadingTerm()
-		if !g.confirmer.ackedSince(id, term, since) {
+		if g.followers.get(id).progressIn(term).lastAckedSend < since {
 			g.confirmer.sendHeartbeat(f.Server, term)
 			return false, nil
 		}
@@ -182,18 +180,16 @@ func (g *Group) awaitCaughtUp(id raft.ServerID) error {
 // this replica's term as leader ends. The RPC is added to the wait group and may outlive the call.
 func (g *Group) triggerElection(id raft.ServerID, address raft.ServerAddress, pendingRPC *sync.WaitGroup) error {
 	term, _ := g.leadingTerm()
-	if hold := g.opts.HoldCommands; hold != nil {
-		ctx, cancel := context.WithTimeout(g.context, g.opts.Timeouts.Election)
-		release := hold(ctx)
-		cancel()
-		defer release()
-	}
+	ctx, cancel := context.WithTimeout(g.context, g.opts.Timeouts.Election)
+	release := g.owner.holdCommands(ctx)
+	cancel()
+	defer release()
 	g.gate.beginTransfer()
 	defer func() {
 		g.gate.endTransfer()
 		wakeUp(g.wakeReaper)
 	}()
-	resigning := g.opts.Resigning()
+	resigning := g.health.isResigning()
 	for round := 0; resigning && round < resignPatience; round++ {
 		if g.pollUntil(ErrNotReady, func() (bool, error) { return g.gate.isDrained() || g.State() != raft.Leader, nil }) == nil {
 			break
@@ -207,10 +203,7 @@ func (g *Group) triggerElection(id raft.ServerID, address raft.ServerAddress, pe
 		return err
 	}
 	answer := make(chan error, 1)
-	pendingRPC.Go(func() {
-		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(g.opts.ID)}
-		answer <- g.sentry.TimeoutNow(id, address, &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
-	})
+	pendingRPC.Go(func() { answer <- g.sendTimeoutNow(id, address) })
 	return g.pollUntil(errNotElected, func() (bool, error) {
 		if now, leads := g.leadingTerm(); !leads || now != term {
 			return true, nil
@@ -225,6 +218,26 @@ func (g *Group) triggerElection(id raft.ServerID, address raft.ServerAddress, pe
 			return false, nil
 		}
 	})
+}
+
+// sendTimeoutNow makes a follower campaign, if it gets the request in the current term. All read leases end first (L5). It
+// fails if this replica does not lead.
+func (g *Group) sendTimeoutNow(id raft.ServerID, to raft.ServerAddress) error {
+	term, leads := g.leadingTerm()
+	if !leads {
+		return ErrNotLeader
+	}
+	g.lease.revoke(term)
+	if !g.readServer.recallGrants() {
+		return ErrClosed
+	}
+	q := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(g.opts.ID)}}
+	return g.opts.Transport.TimeoutNow(id, to, withSenderTerm(q, term), new(raft.TimeoutNowResponse))
+}
+
+// TimeoutNow completes raft.Transport. Raft calls it only for its own LeadershipTransfer, which is not used.
+func (t *instanceTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, _ *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse) error {
+	return t.group.sendTimeoutNow(id, to)
 }
 
 // pollUntil polls cond until it returns true or an error. After one election timeout it returns timeoutErr.

@@ -39,28 +39,21 @@ type confirmer struct {
 	leadingTerm func() (term uint64, ok bool)
 	// servingTerm is Group.servingTerm.
 	servingTerm func() (term uint64, ok bool)
-	// configuration returns the latest configuration, committed or not.
-	configuration func() raft.Configuration
-	// send sends one heartbeat and waits for the response.
-	send func(to raft.Server, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error
+	followers   *followerSet
 	// retryDelay is how long a voter is not probed after a failed probe.
 	retryDelay time.Duration
-	// readServer, if set, has links that carry cheaper probes than heartbeats.
-	readServer *readServer
 
 	term          atomic.Uint64 // the term of mu.heartbeat, for a check without the lock
 	soleVoterTerm atomic.Uint64 // the term in which this replica is known to be the only voter, or 0
 	mu            struct {
 		lock.Mutex[confirmerLock]
-		term         uint64                     // the term to which heartbeat and contacts belong
-		heartbeat    *raft.AppendEntriesRequest // template for probes; nil until Raft sends a message in this term
-		contacts     map[raft.ServerID]*voterContact
-		voters       []raft.Server // excluding this replica
-		selfVotes    bool          // this replica is a voter
-		votersValid  bool          // voters and selfVotes are up to date
-		sampledIndex uint64        // the last index of the log at the latest sampleProgress
-		waiters      []waiter
-		closed       bool
+		term        uint64                     // the term to which heartbeat belongs
+		heartbeat   *raft.AppendEntriesRequest // template for probes; nil until Raft sends a message in this term
+		voters      []otherVoter               // excluding this replica
+		selfVotes   bool                       // this replica is a voter
+		votersValid bool                       // voters and selfVotes are up to date
+		waiters     []waiter
+		closed      bool
 	}
 	goroutines sync.WaitGroup
 }
@@ -72,28 +65,23 @@ func newConfirmer(g *Group) *confirmer {
 		leadingTerm: g.leadingTerm,
 		servingTerm: g.servingTerm,
 		retryDelay:  probeRetryDelay,
-		configuration: func() raft.Configuration {
-			return g.raft().GetConfiguration().Configuration() // does not block: the future is already resolved
-		},
-		send: func(to raft.Server, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
-			return g.lease.send(g.opts.Transport, to.ID, to.Address, q, a)
-		},
+		followers:   g.followers,
 	}
 }
 
-// voterContact records the leader's exchanges with one replica during one term.
-type voterContact struct {
-	lastAckedSend time.Duration // send time of the latest acknowledged message; initially unconfirmed
-	lastEchoed    time.Duration // likewise for probes on the read link, which Raft does not see
-	probing       bool          // a probe is in flight
-	probeAgain    bool          // another probe must follow the one in flight
-	probeSentAt   time.Duration // send time of the probe in flight
-	retryAt       time.Duration // no probe is sent before this time
-	matchIndex    uint64        // last acknowledged index; as durable as appendfsync makes it
+// otherVoter is a voter other than this replica.
+type otherVoter struct {
+	raft.Server
+	follower *follower
+}
 
-	shortOfSpace bool   // see leader_space.go
-	responses    uint64 // including rejections
-	progress     followerProgress
+// probeState is the state of the heartbeats that the confirmer sends to one follower during one term.
+type probeState struct {
+	term     uint64
+	inFlight bool
+	again    bool          // another probe must follow the one in flight
+	sentAt   time.Duration // of the probe in flight
+	retryAt  time.Duration // no probe is sent before this time
 }
 
 // waiter is a pending call of Prove. It completes once leadership is confirmed up to the time after.
@@ -104,7 +92,6 @@ type waiter struct {
 }
 
 const (
-	unconfirmed = time.Duration(math.MinInt64)
 	// maxWaiters limits the pending calls of Prove. Each event loop has only a few.
 	maxWaiters = 10_000
 	// probeRetryDelay keeps an unreachable voter from being dialed for every read. Raft's own heartbeats continue.
@@ -134,35 +121,20 @@ func (p *confirmer) beginTermLocked(term uint64) {
 	}
 	p.mu.term = term
 	p.mu.heartbeat = nil
-	p.mu.contacts = make(map[raft.ServerID]*voterContact)
 	p.invalidateVotersLocked()
 }
 
-// contactLocked returns the record for a replica, and creates it if necessary.
-func (p *confirmer) contactLocked(id raft.ServerID) *voterContact {
-	c := p.mu.contacts[id]
-	if c == nil {
-		c = &voterContact{lastAckedSend: unconfirmed, lastEchoed: unconfirmed}
-		p.mu.contacts[id] = c
+// probeStateLocked returns the state of a follower's probes in the current term.
+func (p *confirmer) probeStateLocked(f *follower) *probeState {
+	if f.probe == nil || f.probe.term != p.mu.term {
+		f.probe = &probeState{term: p.mu.term}
 	}
-	return c
+	return f.probe
 }
 
-// noteResponse records the response to a message sent at the given time in the current term, and completes the waiters
-// that it satisfies. A rejection only counts as a sign of life.
-func (p *confirmer) noteResponse(id raft.ServerID, sent time.Duration, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) {
+// noteAck completes the waiters that a follower's new acknowledgement satisfies. Raft has not seen it yet.
+func (p *confirmer) noteAck() {
 	p.mu.Lock()
-	if a.Term != q.Term || q.Term != p.mu.term {
-		p.mu.Unlock()
-		return
-	}
-	c := p.contactLocked(id)
-	if c.responses++; !a.Success {
-		p.mu.Unlock()
-		return
-	}
-	c.lastAckedSend, c.shortOfSpace = max(c.lastAckedSend, sent), a.NoRetryBackoff
-	c.matchIndex = max(c.matchIndex, q.PrevLogEntry+uint64(len(q.Entries)))
 	p.invalidateVotersLocked()
 	ready := p.takeConfirmedLocked()
 	p.mu.Unlock()
@@ -171,23 +143,10 @@ func (p *confirmer) noteResponse(id raft.ServerID, sent time.Duration, q *raft.A
 
 // noteEcho records that a replica was still in the given term when it got a probe that was sent at the given time.
 func (p *confirmer) noteEcho(id raft.ServerID, term uint64, sent time.Duration) {
-	p.mu.Lock()
-	if term == p.mu.term {
-		c := p.contactLocked(id)
-		c.lastEchoed = max(c.lastEchoed, sent)
+	if term == p.term.Load() { // the term is the sender's claim
+		p.followers.get(id).updateInTerm(term, func(p *progress) { p.lastEchoed = max(p.lastEchoed, sent) })
 	}
-	p.mu.Unlock()
 	p.completeConfirmed()
-}
-
-// matchIndex returns the last index that a replica has acknowledged in the given term, or 0.
-func (p *confirmer) matchIndex(id raft.ServerID, term uint64) uint64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if c := p.mu.contacts[id]; c != nil && p.mu.term == term {
-		return c.matchIndex
-	}
-	return 0
 }
 
 // hasWaiters reports whether a call of Prove is pending.
@@ -195,14 +154,6 @@ func (p *confirmer) hasWaiters() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.mu.waiters) > 0
-}
-
-// ackedSince reports whether a replica has acknowledged a message sent in the given term at or after since.
-func (p *confirmer) ackedSince(id raft.ServerID, term uint64, since time.Duration) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	c := p.mu.contacts[id]
-	return c != nil && p.mu.term == term && c.lastAckedSend >= since
 }
 
 // completeConfirmed completes the waiters for which leadership is confirmed.
@@ -262,11 +213,8 @@ func (p *confirmer) confirmedUntilLocked(term uint64) time.Duration {
 		sent = append(sent, math.MaxInt64)
 	}
 	for _, v := range p.mu.voters {
-		at := unconfirmed
-		if c := p.mu.contacts[v.ID]; c != nil {
-			at = max(c.lastAckedSend, c.lastEchoed)
-		}
-		sent = append(sent, at)
+		progress := v.follower.progressIn(term)
+		sent = append(sent, max(progress.lastAckedSend, progress.lastEchoed))
 	}
 	if len(sent) == 0 {
 		return unconfirmed
@@ -275,43 +223,19 @@ func (p *confirmer) confirmedUntilLocked(term uint64) time.Duration {
 	return sent[(len(sent)-1)/2]
 }
 
-// followers returns the state of every other replica in the configuration, or nil if this replica does not lead.
-func (p *confirmer) followers() (list []Follower) {
-	term, ok := p.leadingTerm()
-	if !ok {
-		return nil
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, s := range p.configuration().Servers {
-		if s.ID == p.self {
-			continue
-		}
-		f := Follower{Server: s, Silent: math.MaxInt64}
-		if c := p.mu.contacts[s.ID]; c != nil && p.mu.term == term {
-			f.Match, f.Stuck = c.matchIndex, c.progress.stuck
-			if c.lastAckedSend != unconfirmed {
-				f.Silent = p.now() - c.lastAckedSend
-			}
-		}
-		list = append(list, f)
-	}
-	return list
-}
-
 // refreshVotersLocked reloads the cached voters from the configuration if they were invalidated.
 func (p *confirmer) refreshVotersLocked() {
 	if p.mu.votersValid {
 		return
 	}
 	p.mu.selfVotes, p.mu.voters = false, p.mu.voters[:0]
-	for _, s := range p.configuration().Servers {
+	for _, s := range p.followers.leader.latestConfiguration().Servers {
 		switch {
 		case s.Suffrage != raft.Voter:
 		case s.ID == p.self:
 			p.mu.selfVotes = true
 		default:
-			p.mu.voters = append(p.mu.voters, s)
+			p.mu.voters = append(p.mu.voters, otherVoter{s, p.followers.get(s.ID)})
 		}
 	}
 	p.mu.votersValid = true
@@ -384,12 +308,12 @@ func (p *confirmer) probeVotersLocked(term uint64, all bool) {
 		}
 	}
 	now := p.now()
-	slices.SortStableFunc(p.mu.voters, func(a, b raft.Server) int {
-		return cmp.Compare(p.contactLocked(a.ID).retryAt, p.contactLocked(b.ID).retryAt)
+	slices.SortStableFunc(p.mu.voters, func(a, b otherVoter) int {
+		return cmp.Compare(p.probeStateLocked(a.follower).retryAt, p.probeStateLocked(b.follower).retryAt)
 	})
 	expected := 0
 	for _, v := range p.mu.voters {
-		if !all && p.readServer.probe(v.ID, term, now) {
+		if !all && p.followers.readServer.probe(v.ID, term, now) {
 			if expected++; expected == need {
 				return
 			}
@@ -399,19 +323,25 @@ func (p *confirmer) probeVotersLocked(term uint64, all bool) {
 		if need == 0 {
 			return
 		}
-		c := p.contactLocked(v.ID)
+		state := p.probeStateLocked(v.follower)
 		switch {
-		case c.probing:
-			if c.probeAgain = true; c.probeSentAt > now-slowProbeThreshold { // an older probe may never be answered
+		case state.inFlight:
+			state.again = true
+			if state.sentAt > now-slowProbeThreshold { // an older probe may never be answered
 				need--
 			}
-		case now >= c.retryAt:
-			c.probing, c.probeSentAt = true, now
+		case now >= state.retryAt:
+			p.startProbeLocked(v.follower, v.Address)
 			need--
-			q := p.mu.heartbeat
-			p.goroutines.Go(func() { p.probe(v, c, q) })
 		}
 	}
+}
+
+// startProbeLocked sends a heartbeat to a follower in the background.
+func (p *confirmer) startProbeLocked(f *follower, to raft.ServerAddress) {
+	state, q := p.probeStateLocked(f), p.mu.heartbeat
+	state.inFlight, state.sentAt = true, p.now()
+	p.goroutines.Go(func() { p.probe(f, to, state, q) })
 }
 
 // sendHeartbeat probes one replica, unless a probe is in flight or one failed recently.
@@ -421,10 +351,9 @@ func (p *confirmer) sendHeartbeat(to raft.Server, term uint64) {
 	if p.mu.closed || p.mu.heartbeat == nil || p.mu.term != term {
 		return
 	}
-	if c, now := p.contactLocked(to.ID), p.now(); !c.probing && now >= c.retryAt {
-		c.probing, c.probeSentAt = true, now
-		q := p.mu.heartbeat
-		p.goroutines.Go(func() { p.probe(to, c, q) })
+	f := p.followers.get(to.ID)
+	if state := p.probeStateLocked(f); !state.inFlight && p.now() >= state.retryAt {
+		p.startProbeLocked(f, to.Address)
 	}
 }
 
@@ -448,15 +377,10 @@ func (p *confirmer) probeAllOlderThan(age time.Duration) {
 }
 
 // probe sends a heartbeat to one replica, and repeats it for as long as further probes are requested.
-func (p *confirmer) probe(to raft.Server, c *voterContact, q *raft.AppendEntriesRequest) {
+func (p *confirmer) probe(f *follower, to raft.ServerAddress, state *probeState, q *raft.AppendEntriesRequest) {
 	for {
-		sent := p.now()
-		var a raft.AppendEntriesResponse
-		err := p.send(to, q, &a)
-		if err == nil {
-			p.noteResponse(to.ID, sent, q, &a)
-		}
-		if !p.finishProbe(c, q.Term, err) {
+		err := f.roundTrip(pathProbe, to, q, new(raft.AppendEntriesResponse))
+		if !p.finishProbe(state, err) {
 			return
 		}
 	}
@@ -464,17 +388,17 @@ func (p *confirmer) probe(to raft.Server, c *voterContact, q *raft.AppendEntries
 
 // finishProbe records the end of a probe and reports whether to send another. After an error it backs off from this
 // replica and probes all other voters.
-func (p *confirmer) finishProbe(c *voterContact, term uint64, err error) bool {
+func (p *confirmer) finishProbe(state *probeState, err error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil {
-		c.retryAt = p.now() + p.retryDelay
-		p.probeVotersLocked(term, true)
+		state.retryAt = p.now() + p.retryDelay
+		p.probeVotersLocked(state.term, true)
 	}
-	again := c.probeAgain && err == nil && p.mu.term == term && !p.mu.closed && len(p.mu.waiters) > 0
-	c.probeAgain = false
-	if c.probing = again; again {
-		c.probeSentAt = p.now()
+	again := state.again && err == nil && p.mu.term == state.term && !p.mu.closed && len(p.mu.waiters) > 0
+	state.again, state.inFlight = false, again
+	if again {
+		state.sentAt = p.now()
 	}
 	return again
 }

@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// testConfirmer is a confirmer without Raft. The test controls its clock, its leadership and the responses to its
+// testConfirmer is a confirmer and its followers, without Raft. The test controls its clock, its leadership and the responses to its
 // probes.
 type testConfirmer struct {
 	*confirmer
@@ -22,6 +23,9 @@ type testConfirmer struct {
 	mu     sync.Mutex
 	config raft.Configuration
 	probes chan pendingProbe
+
+	stalled bool
+	applied uint64
 }
 
 // pendingProbe is a heartbeat that waits for the test's response.
@@ -32,7 +36,7 @@ type pendingProbe struct {
 }
 
 func newTestConfirmer(t *testing.T, servers ...raft.Server) *testConfirmer {
-	c := &testConfirmer{t: t, probes: make(chan pendingProbe, 16)}
+	c := &testConfirmer{t: t, probes: make(chan pendingProbe, 16), applied: math.MaxUint64}
 	c.confirmer = &confirmer{
 		self: "self",
 		now:  func() time.Duration { return time.Duration(c.clock.Load()) },
@@ -44,19 +48,9 @@ func newTestConfirmer(t *testing.T, servers ...raft.Server) *testConfirmer {
 			term := c.term.Load()
 			return term, term != 0 && c.ready.Load()
 		},
-		configuration: func() raft.Configuration {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			return c.config.Clone()
-		},
-		send: func(to raft.Server, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
-			w := pendingProbe{to.ID, q, make(chan error)}
-			c.probes <- w
-			*a = raft.AppendEntriesResponse{Term: q.Term, Success: true}
-			return <-w.answer
-		},
 		retryDelay: 50,
 	}
+	c.followers = &followerSet{self: "self", now: c.now, leader: c, confirmer: c.confirmer, transport: appenderFunc(c.awaitAnswer)}
 	c.configure(servers...)
 	c.ready.Store(true)
 	c.term.Store(3)
@@ -77,6 +71,25 @@ func newTestConfirmer(t *testing.T, servers ...raft.Server) *testConfirmer {
 	return c
 }
 
+// awaitAnswer passes a probe to the test, and waits for its result.
+func (c *testConfirmer) awaitAnswer(to raft.ServerID, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
+	w := pendingProbe{to, q, make(chan error)}
+	c.probes <- w
+	*a = raft.AppendEntriesResponse{Term: q.Term, Success: true}
+	return <-w.answer
+}
+
+func (c *testConfirmer) storedIndex() uint64               { return 0 }
+func (c *testConfirmer) stepsAside() bool                  { return c.stalled }
+func (c *testConfirmer) announceable(commit uint64) uint64 { return min(commit, c.applied) }
+func (c *testConfirmer) owesRollback(uint64) bool          { return false }
+
+func (c *testConfirmer) latestConfiguration() raft.Configuration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.config.Clone()
+}
+
 func (c *testConfirmer) configure(servers ...raft.Server) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -93,9 +106,23 @@ func (c *testConfirmer) at(now int64) *testConfirmer {
 
 // exchange records a request of the given term, sent at the given time, and its successful response.
 func (c *testConfirmer) exchange(id raft.ServerID, sent time.Duration, term uint64) {
-	q := &raft.AppendEntriesRequest{Term: term}
+	c.respond(id, sent, &raft.AppendEntriesRequest{Term: term}, &raft.AppendEntriesResponse{Term: term, Success: true})
+}
+
+// ackIndex records that a follower has acknowledged the entries up to index in term 3.
+func (c *testConfirmer) ackIndex(id raft.ServerID, index, commit uint64) {
+	c.respond(id, 0, &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: index, LeaderCommitIndex: commit}, &raft.AppendEntriesResponse{Term: 3, Success: true})
+}
+
+// respond records a request that was sent at the given time, and its response.
+func (c *testConfirmer) respond(id raft.ServerID, sent time.Duration, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) {
 	c.noteSend(q)
-	c.noteResponse(id, sent, q, &raft.AppendEntriesResponse{Term: term, Success: true})
+	must(c.t, c.followers.get(id).acknowledged(&exchange{request: q, sentAt: sent, leaseSentAt: sent}, a, nil, nil))
+}
+
+// pipelineTo returns a pipeline to a follower that never pauses.
+func (c *testConfirmer) pipelineTo(id raft.ServerID, inner raft.AppendPipeline) *pipeline {
+	return newPipeline(c.followers.get(id), inner, nil, func(*pipeline, *raft.AppendEntriesRequest) {})
 }
 
 // proofResult receives the result of a leadership confirmation.
@@ -177,9 +204,8 @@ func TestOnlySuccessfulResponsesOfCurrentTermConfirmLeadership(t *testing.T) {
 		t.Fatal(got)
 	}
 	q := &raft.AppendEntriesRequest{Term: 3}
-	c.noteSend(q)
-	c.noteResponse("a", 60, q, &raft.AppendEntriesResponse{Term: 3})
-	c.noteResponse("a", 60, q, &raft.AppendEntriesResponse{Term: 4, Success: true})
+	c.respond("a", 60, q, &raft.AppendEntriesResponse{Term: 3})
+	c.respond("a", 60, q, &raft.AppendEntriesResponse{Term: 4, Success: true})
 	if got := c.confirmedUntil(); got != unconfirmed {
 		t.Fatal(got)
 	}
@@ -401,10 +427,11 @@ func (r *fakePipeline) Close() error                       { r.closed.Store(true
 func TestPipelinedResponsesConfirmTheirSendTime(t *testing.T) {
 	c := newTestConfirmer(t, voter("self"), voter("a"))
 	inner := &fakePipeline{answers: make(chan raft.AppendFuture)}
-	p := newObservedPipeline(inner, c.confirmer, func() bool { return false }, "a", nil)
+	p := c.pipelineTo("a", inner)
 	var futures []raft.AppendFuture
 	for i := range 4 {
-		f, err := p.at(c, int64(10*i)).AppendEntries(&raft.AppendEntriesRequest{Term: 3}, &raft.AppendEntriesResponse{Term: 3, Success: i != 2})
+		c.at(int64(10 * i))
+		f, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 3}, &raft.AppendEntriesResponse{Term: 3, Success: i != 2})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -423,15 +450,13 @@ func TestPipelinedResponsesConfirmTheirSendTime(t *testing.T) {
 			t.Fatalf("after answer %d: %v", i, got)
 		}
 	}
+	if failed.a.Success {
+		t.Error("Raft would count a response that has an error")
+	}
 	if err := p.Close(); err != nil || !inner.closed.Load() {
 		t.Fatal(err)
 	}
 	if err := p.Close(); err != nil {
 		t.Fatal(err)
 	}
-}
-
-func (n *observedPipeline) at(c *testConfirmer, now int64) *observedPipeline {
-	c.at(now)
-	return n
 }

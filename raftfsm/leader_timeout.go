@@ -72,14 +72,16 @@ func (g *Group) StepDown() {
 	}
 }
 
-// checkQuorum samples the followers' progress, and makes a leader step down if it has lost its quorum or StepDown was called.
+// checkQuorum ends the followers that have left the group, and samples the progress of the others. It makes a leader step down
+// if it has lost its quorum or StepDown was called.
 func (g *Group) checkQuorum() {
+	g.followers.dropRemoved() // another leader may have removed them
 	term, ok := g.electedTerm()
 	if !ok {
 		return
 	}
 	p, reason := g.opts.Patience, "stepping down, so that another voter is elected"
-	if !g.confirmer.sampleProgress(term, g.LastIndex(), p.Running(), g.opts.Timeouts.Lease+p.Extension()) {
+	if !g.followers.sampleProgress(term, g.LastIndex(), p.Running(), g.opts.Timeouts.Lease+p.Extension()) {
 		reason = "failed to contact quorum of nodes, stepping down"
 	} else if g.elections.stepDownTerm.Load() != term {
 		return

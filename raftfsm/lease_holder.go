@@ -31,18 +31,16 @@ const leaseMarginPercent = reads.MarginPercent
 //   - for the rest of the term once TimeoutNow has been sent. That message releases the voters from their promises,
 //     and may arrive at any later time, even if the call has failed.
 //
-// All methods except holds may be called on a nil leaseHolder, and then maintain no lease.
+// The promises are part of each follower's progress. revoke and suspend may be called on a nil leaseHolder.
 type leaseHolder struct {
-	self          raft.ServerID
-	now           func() time.Duration // Options.LeaseClock
-	maxPromise    time.Duration        // longer promises are shortened to this
-	configuration func() raft.Configuration
+	now        func() time.Duration // Options.LeaseClock
+	maxPromise time.Duration        // longer promises are shortened to this
+	followers  *followerSet
 
 	current atomic.Pointer[lease] // nil if there is none; written under mu
 	mu      struct {
-		lock.Leaf
-		term           uint64 // the term to which promises belongs
-		promises       map[raft.ServerID]receivedPromise
+		lock.Mutex[leaseLock]
+		term           uint64 // the latest in which a heartbeat was acknowledged
 		revokedTerm    uint64 // there is no lease in terms up to this one
 		pendingChanges int    // configuration changes in progress
 	}
@@ -53,9 +51,6 @@ type lease struct {
 	term      uint64
 	expiresAt time.Duration
 }
-
-// receivedPromise is a replica's promise, in terms of the leader's lease clock.
-type receivedPromise struct{ sentAt, expiresAt time.Duration }
 
 // HoldsLease reports whether CanRead is true and no other leader can have been elected yet, so that every read that
 // arrived before the call may be served from the current state. It is always false without Options.LeaseReads. It takes
@@ -77,37 +72,16 @@ func (h *leaseHolder) holds(term uint64) bool {
 	return l != nil && l.term == term && h.now() < l.expiresAt
 }
 
-// send sends a request and, if it is an acknowledged heartbeat, records the promise in the response.
-func (h *leaseHolder) send(via raft.Transport, id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest,
-	a *raft.AppendEntriesResponse) error {
-	if h == nil || !isHeartbeat(q) {
-		return via.AppendEntries(id, to, q, a)
-	}
-	sentAt := h.now()
-	err := via.AppendEntries(id, to, q, a)
-	if err == nil && a.Success && a.Term == q.Term {
-		h.recordPromise(id, q.Term, sentAt, decodePromise(a.Addr))
-	}
-	return err
+// usablePart returns the time for which the leader relies on a promise of the given duration.
+func (h *leaseHolder) usablePart(promise time.Duration) time.Duration {
+	return min(promise, h.maxPromise) / 100 * (100 - leaseMarginPercent)
 }
 
-// recordPromise records the response to a heartbeat that was sent at sentAt. A duration of 0 means that the replica
-// made no promise.
-func (h *leaseHolder) recordPromise(id raft.ServerID, term uint64, sentAt, duration time.Duration) {
+// renew recomputes the lease after a follower's response to a heartbeat of the given term was recorded.
+func (h *leaseHolder) renew(term uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if term < h.mu.term {
-		return
-	}
-	if term > h.mu.term {
-		h.mu.term, h.mu.promises = term, make(map[raft.ServerID]receivedPromise)
-	}
-	if duration <= 0 {
-		delete(h.mu.promises, id)
-	} else if old, ok := h.mu.promises[id]; !ok || sentAt >= old.sentAt {
-		usable := min(duration, h.maxPromise) / 100 * (100 - leaseMarginPercent)
-		h.mu.promises[id] = receivedPromise{sentAt: sentAt, expiresAt: sentAt + usable}
-	}
+	h.mu.term = max(h.mu.term, term)
 	h.current.Store(h.computeLocked())
 }
 
@@ -117,35 +91,25 @@ func (h *leaseHolder) computeLocked() *lease {
 		return nil
 	}
 	var expiries []time.Duration
-	for _, s := range h.configuration().Servers {
-		p, promised := h.mu.promises[s.ID]
-		switch {
-		case s.Suffrage != raft.Voter:
-		case s.ID == h.self:
+	for _, s := range h.followers.leader.latestConfiguration().Servers {
+		if s.Suffrage != raft.Voter {
+			continue
+		}
+		if s.ID == h.followers.self {
 			expiries = append(expiries, math.MaxInt64)
-		case promised:
-			expiries = append(expiries, p.expiresAt)
-		default:
+			continue
+		}
+		promise := h.followers.get(s.ID).progressIn(h.mu.term).promise
+		if !promise.given {
 			return nil
 		}
+		expiries = append(expiries, promise.expiresAt)
 	}
 	if len(expiries) < 2 { // a sole voter needs no lease
 		return nil
 	}
 	slices.Sort(expiries)
 	return &lease{term: h.mu.term, expiresAt: expiries[(len(expiries)-1)/2]}
-}
-
-// needsHeartbeat reports whether a replica's promise is older than maxAge, so that a heartbeat must not be skipped.
-func (h *leaseHolder) needsHeartbeat(id raft.ServerID, term uint64, maxAge time.Duration) bool {
-	if h == nil {
-		return false
-	}
-	now := h.now()
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	p, ok := h.mu.promises[id]
-	return !ok || h.mu.term != term || now-p.sentAt > maxAge
 }
 
 // revoke gives up the lease for the rest of the given term.

@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"bytes"
-	"encoding/binary"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -41,23 +40,6 @@ type promiseKeeper struct {
 // keyPromise names the duration in nanoseconds of the longest promise that may be outstanding.
 var keyPromise = []byte("LeasePromise")
 
-// promisePrefix marks a response's RPCHeader.Addr that holds a promise. The duration follows in nanoseconds, as a
-// big-endian 64-bit integer. Raft does not read that field.
-var promisePrefix = []byte{0, 'l'}
-
-func encodePromise(d time.Duration) []byte {
-	return binary.BigEndian.AppendUint64(bytes.Clone(promisePrefix), uint64(d))
-}
-
-// decodePromise returns the duration of the promise in b, or 0 if there is none.
-func decodePromise(b []byte) time.Duration {
-	b, ok := bytes.CutPrefix(b, promisePrefix)
-	if !ok || len(b) != 8 {
-		return 0
-	}
-	return max(time.Duration(binary.BigEndian.Uint64(b)), 0)
-}
-
 // setUpLeases creates the promiseKeeper and the leaseHolder if they are needed, and returns the stored promise
 // duration. It must be called before the sentry starts.
 func (g *Group) setUpLeases() (stored time.Duration, err error) {
@@ -70,7 +52,7 @@ func (g *Group) setUpLeases() (stored time.Duration, err error) {
 	k := &promiseKeeper{now: o.LeaseClock, stop: g.closing}
 	if o.LeaseReads {
 		k.duration = o.Timeouts.Heartbeat
-		g.lease = &leaseHolder{self: o.ID, now: o.LeaseClock, maxPromise: k.duration, configuration: g.confirmer.configuration}
+		g.lease = &leaseHolder{now: o.LeaseClock, maxPromise: k.duration, followers: g.followers}
 	}
 	if k.duration > stored {
 		if err := g.stable.SetUint64(keyPromise, uint64(k.duration)); err != nil {
@@ -83,7 +65,7 @@ func (g *Group) setUpLeases() (stored time.Duration, err error) {
 	}
 	k.mu.promisedTerm, k.mu.expiresAt = term, k.now()+max(stored, k.duration)
 	g.stable = promisedStable{g.stable, k}
-	g.sentry.promises, g.sentry.lease = k, g.lease
+	g.sentry.promises, g.followers.lease = k, g.lease
 	return stored, nil
 }
 
@@ -118,15 +100,7 @@ func (k *promiseKeeper) extend(term uint64, expiresAt time.Duration) {
 }
 
 // attach returns a copy of a heartbeat's response that states the promise. Other values are returned unchanged.
-func (k *promiseKeeper) attach(response any) any {
-	a, ok := response.(*raft.AppendEntriesResponse)
-	if !ok || a == nil {
-		return response
-	}
-	m := *a
-	m.Addr = encodePromise(k.duration)
-	return &m
-}
+func (k *promiseKeeper) attach(response any) any { return withPromise(response, k.duration) }
 
 // release notes that the leader of term has given up its lease. Earlier leases ended before that leader was elected.
 // k may be nil.
@@ -150,18 +124,15 @@ func (k *promiseKeeper) discard() {
 	k.mu.expiresAt = now
 }
 
-// withRelease returns q, or a copy that carries the released term if the election follows a leadership transfer. The
-// term replaces the Candidate field, which Raft ignores when the header has an address. k may be nil.
+// withRelease returns q, or a copy that carries the released term if the election follows a leadership transfer. k may
+// be nil.
 func (k *promiseKeeper) withRelease(q *raft.RequestVoteRequest) *raft.RequestVoteRequest {
 	if k == nil || !q.LeadershipTransfer || len(q.Addr) == 0 {
 		return q
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	m := *q
-	//lint:ignore SA1019 The unused field carries the released term.
-	m.Candidate = encodeTerm(k.mu.releasedTerm)
-	return &m
+	return withReleasedTerm(q, k.mu.releasedTerm)
 }
 
 // awaitExpiry blocks until this replica may vote in term. If that term or a later one already has a leader, all

@@ -37,14 +37,16 @@ func checkLeaseThroughout(t *testing.T, n *node, want bool) {
 	}
 }
 
-// testHolder returns the leaseHolder of "a" in a group of the given voters, and its clock.
-func testHolder(voters ...raft.ServerID) (*leaseHolder, *time.Duration, *raft.Configuration) {
-	now, config := new(time.Duration), new(raft.Configuration)
-	for _, id := range voters {
-		config.Servers = append(config.Servers, raft.Server{ID: id})
-	}
-	return &leaseHolder{self: "a", maxPromise: testPromise, now: func() time.Duration { return *now },
-		configuration: func() raft.Configuration { return *config }}, now, config
+// testHolder returns the leaseHolder of a leader with the given other members.
+func testHolder(t *testing.T, others ...raft.Server) (*leaseHolder, *testConfirmer) {
+	c := newTestConfirmer(t, append(others, voter("self"))...)
+	c.followers.lease = &leaseHolder{now: c.now, maxPromise: testPromise, followers: c.followers}
+	return c.followers.lease, c
+}
+
+// promised returns the response to a heartbeat with a promise of the given duration.
+func promised(term uint64, d time.Duration) *raft.AppendEntriesResponse {
+	return withPromise(&raft.AppendEntriesResponse{Term: term, Success: true}, d).(*raft.AppendEntriesResponse)
 }
 
 func TestLeaseExpiryFollowsQuorumOfPromises(t *testing.T) {
@@ -71,38 +73,30 @@ func TestLeaseExpiryFollowsQuorumOfPromises(t *testing.T) {
 		{"an earlier term", append(all[:3:3], promise{"e", 1, 0, testPromise}), 0},
 		{"a later term", append(all[:4:4], promise{"e", 3, 0, testPromise}), 0},
 	} {
-		h, now, config := testHolder("a", "b", "c", "d", "e")
-		config.Servers = append(config.Servers, raft.Server{ID: "n", Suffrage: raft.Nonvoter})
+		h, leader := testHolder(t, voter("b"), voter("c"), voter("d"), voter("e"), nonvoter("n"))
 		for _, p := range c.promises {
-			h.recordPromise(p.from, p.term, p.sentAt, p.duration)
+			leader.respond(p.from, p.sentAt, &raft.AppendEntriesRequest{Term: p.term}, promised(p.term, p.duration))
 		}
-		if *now = c.want - 1; h.holds(2) != (c.want != 0) || h.holds(3) {
+		leader.at(int64(c.want - 1))
+		if h.holds(2) != (c.want != 0) || h.holds(3) {
 			t.Errorf("%s: the lease is %+v, want one until %v", c.name, h.current.Load(), c.want)
 		}
-		if *now = c.want; h.holds(2) {
+		leader.at(int64(c.want))
+		if h.holds(2) {
 			t.Errorf("%s: the lease is %+v, want none from %v", c.name, h.current.Load(), c.want)
 		}
 	}
 }
 
-// slowVoter acknowledges heartbeats with a promise after a second.
-type slowVoter struct {
-	raft.Transport
-	now *time.Duration
-}
-
-func (v slowVoter) AppendEntries(_ raft.ServerID, _ raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
-	*v.now += time.Second
-	*a = raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{Addr: encodePromise(testPromise)}, Term: q.Term, Success: true}
-	return nil
-}
-
 func TestLeaseStartsAtTheSendTime(t *testing.T) {
-	h, now, _ := testHolder("a", "b")
-	if err := h.send(slowVoter{now: now}, "b", "b", &raft.AppendEntriesRequest{Term: 2}, new(raft.AppendEntriesResponse)); err != nil {
-		t.Fatal(err)
-	}
-	if got, want := h.current.Load(), (lease{2, testLease}); got == nil || *got != want {
+	h, leader := testHolder(t, voter("b"))
+	slow := leader.at(5).transportOver(func(_ raft.ServerID, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
+		leader.at(int64(time.Second))
+		*a = *promised(q.Term, testPromise)
+		return nil
+	})
+	must(t, slow.AppendEntries("b", "b", &raft.AppendEntriesRequest{Term: 2}, new(raft.AppendEntriesResponse)))
+	if got, want := h.current.Load(), (lease{2, 5 + testLease}); got == nil || *got != want {
 		t.Errorf("the lease is %+v, want %+v", got, want)
 	}
 }
@@ -281,7 +275,7 @@ func (v *loneVoter) heartbeat(term uint64) {
 	answer := make(chan raft.RPCResponse, 1)
 	v.transport.handle(raft.RPC{Command: q, RespChan: answer})
 	for _, a := range []*raft.AppendEntriesResponse{&queued, (<-answer).Response.(*raft.AppendEntriesResponse)} {
-		if got := decodePromise(a.Addr); !a.Success || got != v.group.opts.Timeouts.Heartbeat {
+		if got := promiseOf(a); !a.Success || got != v.group.opts.Timeouts.Heartbeat {
 			v.t.Fatalf("success: %t, promise %v, want %v", a.Success, got, v.group.opts.Timeouts.Heartbeat)
 		}
 	}
@@ -306,8 +300,8 @@ func TestVoteWaitsForThePromise(t *testing.T) {
 		want      time.Duration
 	}{
 		"no release":                 {[]byte("c"), testPromise},
-		"release of an earlier term": {encodeTerm(4), testPromise},
-		"release":                    {encodeTerm(5), 0},
+		"release of an earlier term": {encodeNumber(termPrefix, 4), testPromise},
+		"release":                    {encodeNumber(termPrefix, 5), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

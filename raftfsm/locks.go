@@ -12,8 +12,9 @@ type (
 	confirmerLock  struct{} // confirmer.mu
 	readServerLock struct{} // readServer.mu
 	readClientLock struct{} // readClient.mu
+	leaseLock      struct{} // leaseHolder.mu
 	fenceLock      struct{} // termFence.mu
 	stableLock     struct{} // groupStable.mu
 )
 
-var _ = lock.Order(restartLock{}, applyLock{}, checkpointLock{}, holdsLock{}, proposeLock{}, gateLock{}, confirmerLock{}, readServerLock{}, readClientLock{}, fenceLock{}, stableLock{})
+var _ = lock.Order(restartLock{}, applyLock{}, checkpointLock{}, holdsLock{}, proposeLock{}, gateLock{}, confirmerLock{}, readServerLock{}, readClientLock{}, leaseLock{}, fenceLock{}, stableLock{})

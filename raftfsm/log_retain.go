@@ -2,9 +2,7 @@ package raftfsm
 
 import (
 	"fmt"
-	"maps"
 	"math"
-	"slices"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -24,24 +22,18 @@ import (
 // A follower that installs a snapshot thus finds the entries after it, however many checkpoints the leader has taken
 // since.
 
-// logPins tracks the log positions needed by followers that receive a snapshot or catch up after one.
-type logPins struct {
-	numCatchingUp atomic.Int32 // len(mu.catchingUp), for checks without the lock
-	active        atomic.Bool  // a checkpoint is open or a follower is catching up
-	mu            struct {
+// checkpointPins tracks the checkpoints that are being sent. The pins of followers that catch up are part of their progress.
+type checkpointPins struct {
+	count atomic.Int32 // len(mu.indexes), for checks without the lock
+	mu    struct {
 		lock.Leaf
-		checkpoints map[*openCheckpoint]uint64 // the index of each checkpoint that is being sent
-		catchingUp  map[raft.ServerID]uint64   // the last acknowledged index of followers that installed a snapshot
-		receiving   map[raft.ServerID]bool     // followers that are being sent a snapshot
+		indexes map[*openCheckpoint]uint64
 	}
 }
 
-// maxCaughtUpLag is how many entries a follower may lack and still count as caught up: about one message's worth.
-const maxCaughtUpLag = 64
-
 // pinCheckpoint calls pin and retains the log from the index that it returns, until unpinCheckpoint. The whole log is
 // retained while pin runs.
-func (p *logPins) pinCheckpoint(x *openCheckpoint, pin func() (uint64, error)) error {
+func (p *checkpointPins) pinCheckpoint(x *openCheckpoint, pin func() (uint64, error)) error {
 	p.setCheckpointIndex(x, 0)
 	index, err := pin()
 	if err != nil {
@@ -53,112 +45,29 @@ func (p *logPins) pinCheckpoint(x *openCheckpoint, pin func() (uint64, error)) e
 }
 
 // setCheckpointIndex retains the log from index on behalf of x.
-func (p *logPins) setCheckpointIndex(x *openCheckpoint, index uint64) {
+func (p *checkpointPins) setCheckpointIndex(x *openCheckpoint, index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.checkpoints == nil {
-		p.mu.checkpoints = make(map[*openCheckpoint]uint64)
+	if p.mu.indexes == nil {
+		p.mu.indexes = make(map[*openCheckpoint]uint64)
 	}
-	p.mu.checkpoints[x] = index
-	p.updateCountsLocked()
-}
-
-// updateCountsLocked updates the fields that are read without the lock.
-func (p *logPins) updateCountsLocked() {
-	p.numCatchingUp.Store(int32(len(p.mu.catchingUp)))
-	p.active.Store(len(p.mu.checkpoints)+len(p.mu.catchingUp) > 0)
+	p.mu.indexes[x] = index
+	p.count.Store(int32(len(p.mu.indexes)))
 }
 
 // unpinCheckpoint releases the log that was retained for x.
-func (p *logPins) unpinCheckpoint(x *openCheckpoint) {
+func (p *checkpointPins) unpinCheckpoint(x *openCheckpoint) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.mu.checkpoints, x)
-	p.updateCountsLocked()
-}
-
-// pinFollower retains the log from index for a follower that has installed a snapshot, until it has caught up.
-func (p *logPins) pinFollower(id raft.ServerID, index uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.mu.catchingUp == nil {
-		p.mu.catchingUp = make(map[raft.ServerID]uint64)
-	}
-	p.mu.catchingUp[id] = index
-	p.updateCountsLocked()
-}
-
-// isPinnedFor reports whether the log is retained for the follower to catch up after a snapshot.
-func (p *logPins) isPinnedFor(id raft.ServerID) bool {
-	if p.numCatchingUp.Load() == 0 {
-		return false
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	_, ok := p.mu.catchingUp[id]
-	return ok
-}
-
-// beginSend marks a follower as receiving a snapshot until the returned function is called.
-func (p *logPins) beginSend(id raft.ServerID) (end func()) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.mu.receiving == nil {
-		p.mu.receiving = make(map[raft.ServerID]bool)
-	}
-	p.mu.receiving[id] = true
-	return func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		delete(p.mu.receiving, id)
-	}
-}
-
-// isRecovering reports whether a follower is receiving a snapshot or catching up after one.
-func (p *logPins) isRecovering(id raft.ServerID) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	_, behind := p.mu.catchingUp[id]
-	return behind || p.mu.receiving[id]
-}
-
-// advanceFollower moves a follower's pin, if it has one, to the acknowledged index. It removes the pin once the
-// follower is within maxCaughtUpLag of the commit index.
-func (p *logPins) advanceFollower(id raft.ServerID, index, committed uint64) {
-	if p.numCatchingUp.Load() == 0 {
-		return
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if _, ok := p.mu.catchingUp[id]; !ok {
-		return
-	}
-	if p.mu.catchingUp[id] = index; index+maxCaughtUpLag >= committed {
-		delete(p.mu.catchingUp, id)
-		p.updateCountsLocked()
-	}
-}
-
-// unpinFollowers removes the pins of the followers that are catching up, except those of the given servers.
-func (p *logPins) unpinFollowers(keep ...raft.Server) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	maps.DeleteFunc(p.mu.catchingUp, func(id raft.ServerID, _ uint64) bool {
-		return !slices.ContainsFunc(keep, func(s raft.Server) bool { return s.ID == id })
-	})
-	p.updateCountsLocked()
+	delete(p.mu.indexes, x)
+	p.count.Store(int32(len(p.mu.indexes)))
 }
 
 // lowest returns the lowest pinned index. ok is false if nothing is pinned.
-func (p *logPins) lowest() (index uint64, ok bool) {
+func (p *checkpointPins) lowest() (index uint64, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, at := range p.mu.checkpoints {
-		if !ok || at < index {
-			index, ok = at, true
-		}
-	}
-	for _, at := range p.mu.catchingUp {
+	for _, at := range p.mu.indexes {
 		if !ok || at < index {
 			index, ok = at, true
 		}
@@ -166,30 +75,46 @@ func (p *logPins) lowest() (index uint64, ok bool) {
 	return index, ok
 }
 
-// retention returns the current values of Options.KeepBytes and Options.PinBytes.
-func (g *Group) retention() (keepBytes, pinBytes int64) {
-	if g.opts.RetainLimits == nil {
-		return g.opts.KeepBytes, g.opts.PinBytes
+// pinLog retains the log from index for a follower that has installed a snapshot, until it has caught up. 0 ends the pin.
+func (f *follower) pinLog(index uint64) {
+	f.update(func(p *progress) { p.pinnedIndex = index })
+}
+
+// lowestPin returns the lowest index that a checkpoint in transfer or a follower has pinned. ok is false if there is none.
+func (g *Group) lowestPin() (index uint64, ok bool) {
+	if g.pins.count.Load() > 0 { // a transfer pins the log for its follower before it releases the checkpoint
+		index, ok = g.pins.lowest()
 	}
-	keepBytes, pinBytes = g.opts.RetainLimits()
-	return min(keepBytes, g.opts.KeepBytes), min(pinBytes, g.opts.PinBytes)
+	for _, f := range g.followers.list() {
+		if at := f.progress().pinnedIndex; at != 0 && (!ok || at < index) {
+			index, ok = at, true
+		}
+	}
+	return index, ok
+}
+
+// isLogPinned reports whether any replica is receiving a snapshot or catching up after one.
+func (g *Group) isLogPinned() bool {
+	_, pinned := g.lowestPin()
+	return pinned
 }
 
 // firstRetainedIndex returns the first entry to keep when the log is truncated below the checkpoint at index. At most
 // maxKeep bytes are kept for lagging followers that have no pin. It also drops the pins of replicas that are no longer
 // its followers.
 func (g *Group) firstRetainedIndex(index uint64, maxKeep int64) uint64 {
-	keepBytes, pinBytes := g.retention()
+	keepBytes, pinBytes := g.budget.retention()
+	g.followers.dropRemoved()
 	if g.raft().State() != raft.Leader {
-		g.pins.unpinFollowers()
-	} else if f := g.raft().GetConfiguration(); f.Error() == nil { // does not block
-		g.pins.unpinFollowers(f.Configuration().Servers...)
+		for _, f := range g.followers.list() {
+			f.pinLog(0)
+		}
 	}
 	keep := index
 	if !g.isOnlyMember() {
 		keep = min(keep, g.opts.Log.Behind(index, min(keepBytes, maxKeep)))
 	}
-	if pinned, ok := g.pins.lowest(); ok && pinned < keep {
+	if pinned, ok := g.lowestPin(); ok && pinned < keep {
 		bound := g.opts.Log.Behind(index, pinBytes)
 		if pinned < bound {
 			g.opts.Logger.Warn("a follower is catching up too slowly; truncating log entries that it still needs", "shard", g.opts.Group,
@@ -258,8 +183,8 @@ func (g *Group) LogSinceCheckpoint() int64 { return max(0, g.opts.Log.Bytes()-g.
 // LogKept returns how many bytes of log below the last checkpoint may currently be retained for other members, the
 // archive or a backup. It is a limit, not the actual size.
 func (g *Group) LogKept() (bytes int64) {
-	keepBytes, pinBytes := g.retention()
-	if _, pinned := g.pins.lowest(); pinned {
+	keepBytes, pinBytes := g.budget.retention()
+	if g.isLogPinned() {
 		bytes = max(pinBytes, keepBytes)
 	} else if !g.isOnlyMember() {
 		bytes = keepBytes

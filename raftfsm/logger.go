@@ -60,7 +60,7 @@ func (r *raftLogger) emit(l hclog.Level, msg string, args []any) {
 		l = hclog.Debug
 	}
 	for _, a := range args {
-		if err, ok := a.(error); ok && isHarmless(err) {
+		if err, ok := a.(error); ok && (isHarmless(err) || needsSnapshot(msg, err)) {
 			l = hclog.Debug
 		}
 	}
@@ -74,6 +74,12 @@ func (r *raftLogger) emit(l hclog.Level, msg string, args []any) {
 var routineWarnings = map[string]bool{
 	"failed to get previous log":                 true,
 	"appendEntries rejected, sending older logs": true,
+}
+
+// needsSnapshot reports whether a message is about an entry that the log no longer has, so that a follower is sent a
+// snapshot. That is how most replicas join.
+func needsSnapshot(msg string, err error) bool {
+	return msg == "failed to get log" && errors.Is(err, raft.ErrLogNotFound)
 }
 
 // isHarmless reports whether an error occurs in normal operation, such as a checkpoint with nothing to do, a replica

@@ -29,6 +29,7 @@ func TestRaftLoggerSuppressesRepeatedAndExpectedErrors(t *testing.T) {
 		r.Error("failed to decode incoming command", "error", &net.OpError{Op: "read", Err: net.ErrClosed})
 		r.Error("failed to flush response", "error", &net.OpError{Op: "write", Err: net.ErrClosed})
 		r.Warn("failed to get previous log", "previous-index", 16, "last-index", 0, "error", raft.ErrLogNotFound)
+		r.Error("failed to get log", "index", 1, "error", raft.ErrLogNotFound)
 		r.Info("entering follower state")
 	}
 	if lines := strings.Count(logged.String(), "\n"); lines != 3 {

@@ -286,7 +286,7 @@ func BenchmarkProposeOverSockets(b *testing.B) {
 	}
 }
 
-// TestResponsesDoNotAliasLocalAddress checks that EncodePeer and synthesized responses share no memory with the
+// TestResponsesDoNotAliasLocalAddress checks that the result of EncodePeer shares no memory with the
 // replica's address. Raft decodes responses in place, which would change the address, misattribute a vote and allow two
 // leaders in a term.
 func TestResponsesDoNotAliasLocalAddress(t *testing.T) {
@@ -296,33 +296,5 @@ func TestResponsesDoNotAliasLocalAddress(t *testing.T) {
 	encoded[7] = '9'
 	if got := string(n.EncodePeer("a", "10.0.0.1:7000")); got != "10.0.0.1:7000" {
 		t.Errorf("the address has become %s", got)
-	}
-	p := &confirmer{}
-	p.mu.term, p.mu.contacts = 5, map[raft.ServerID]*voterContact{"b": {lastAckedSend: time.Hour}}
-	p.now = func() time.Duration { return time.Hour }
-	s := newSentry(newHookTransport("a"), p)
-	s.skipWindow = time.Second
-	q := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte("a"), Addr: []byte("10.0.0.1:7000")}, Term: 5}
-	var a raft.AppendEntriesResponse
-	if err := s.AppendEntries("b", "b", q, &a); err != nil || !a.Success {
-		t.Fatal(err, a)
-	}
-	if len(a.ID)+len(a.Addr) > 0 {
-		t.Errorf("the response contains %q and %q from the request", a.ID, a.Addr)
-	}
-}
-
-// TestHeartbeatSkippingIsBounded checks that a busy follower still gets some heartbeats. A replica that may have lost
-// entries needs them to resume voting.
-func TestHeartbeatSkippingIsBounded(t *testing.T) {
-	var l skippedHeartbeats
-	sent := 0
-	for range 100 {
-		if !l.trySkip("b") {
-			sent++
-		}
-	}
-	if sent != 100/(maxSkippedHeartbeats+1) {
-		t.Errorf("%d of 100 were sent", sent)
 	}
 }

@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"context"
 	"net"
 	"slices"
 	"testing"
@@ -115,17 +114,12 @@ func TestRejectedPartIsReportedToRaft(t *testing.T) {
 // TestTransportReportsPartialDeliveryToRaft checks that instanceTransport splits a large request and, if a later part
 // fails, shortens the request to the delivered entries.
 func TestTransportReportsPartialDeliveryToRaft(t *testing.T) {
-	n := newNode(t, "a").open().ready()
-	defer n.close()
 	f := newFakeFollower(t)
 	f.answer = failsAt(2)
-	i := &instance{ready: make(chan struct{})}
-	i.context, i.cancel = context.WithCancel(context.Background())
-	defer i.cancel()
-	close(i.ready)
-	l := &instanceTransport{sentry: newSentry(fakeFollowerTransport{n.opts.Transport, f}, n.group.confirmer), group: n.group, instance: i}
-	l.sentry.start(n.group)
-	defer func() { _ = l.sentry.close() }()
+	l := newTestConfirmer(t, voter("self"), voter("b")).transportOver(func(_ raft.ServerID, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (err error) {
+		a.Success, err = f.receive(q)
+		return err
+	})
 	q := appendRequest(halfPart, halfPart, halfPart, halfPart, halfPart, halfPart)
 	if err := l.AppendEntries("b", "b", q, &raft.AppendEntriesResponse{}); err != nil {
 		t.Fatal(err)
@@ -133,17 +127,6 @@ func TestTransportReportsPartialDeliveryToRaft(t *testing.T) {
 	if len(q.Entries) != 4 || !slices.Equal(f.counts, []int{2, 2, 2}) {
 		t.Fatal(len(q.Entries), f.counts)
 	}
-}
-
-// fakeFollowerTransport delivers all requests to one fakeFollower.
-type fakeFollowerTransport struct {
-	Transport
-	follower *fakeFollower
-}
-
-func (h fakeFollowerTransport) AppendEntries(_ raft.ServerID, _ raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (err error) {
-	a.Success, err = h.follower.receive(q)
-	return err
 }
 
 // fakeFollowerPipeline is a pipeline to a fakeFollower. The test decides when responses are delivered.
@@ -166,7 +149,7 @@ func (r *fakeFollowerPipeline) AppendEntries(q *raft.AppendEntriesRequest, a *ra
 func TestPipelineSplitsLargeRequests(t *testing.T) {
 	c := newTestConfirmer(t, voter("self"), voter("a"))
 	inner := &fakeFollowerPipeline{fakePipeline: fakePipeline{answers: make(chan raft.AppendFuture)}, follower: newFakeFollower(t)}
-	p := newObservedPipeline(inner, c.confirmer, func() bool { return false }, "a", nil)
+	p := c.pipelineTo("a", inner)
 	defer func() { _ = p.Close() }()
 	q := appendRequest(halfPart, halfPart, halfPart, halfPart, 1)
 	if _, err := p.AppendEntries(q, &raft.AppendEntriesResponse{}); err != nil || len(q.Entries) != 5 {

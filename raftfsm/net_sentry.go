@@ -1,8 +1,6 @@
 package raftfsm
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -14,11 +12,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/internal/condition"
-	"github.com/larder-db/larder/lock"
 )
 
-// sentry wraps Raft's transport in both directions. It reports outgoing messages and their responses to the confirmer
-// (leader_proof.go), and applies checks to incoming messages that hashicorp/raft lacks:
+// sentry is the part of Raft's transport that receives messages and requests votes; follower.go has the part that sends
+// entries. It applies checks to incoming messages that hashicorp/raft lacks:
 //
 //   - TimeoutNow makes a replica campaign without a pre-vote, and makes others vote although they have a leader. The
 //     request therefore carries the sender's term, and is rejected in any other term.
@@ -37,42 +34,34 @@ import (
 //   - A halted replica learns of no commits (repair.go).
 //   - With lease reads, the response to a heartbeat carries a promise not to vote (lease_promise.go).
 //
-// The sentry skips a heartbeat if the follower has just acknowledged another message, which removes most of the cost of
-// idle shards. While the disk is stalled, it sends neither entries nor heartbeats (leader_disk.go).
-//
 // The sentry outlives Raft restarts, so it must not have a Close method, which Raft would call.
 type sentry struct {
-	inner     Transport
-	confirmer *confirmer
-	fence     termFence
-	inbox     chan raft.RPC
+	inner  Transport
+	host   sentryHost
+	health nodeHealth
+	fence  termFence
+	inbox  chan raft.RPC
 
-	lossGuard     *lossGuard                     // nil before start
-	condition     func() condition.Set           // Group.electionCondition
-	stepsAside    func() bool                    // Group.stepsAside
-	mayCampaign   func() bool                    // Group.mayCampaign
-	onLeader      func(term uint64)              // Group.noteLeader
-	onVoteRequest func(*raft.RequestVoteRequest) // Group.noteVoteRequest
-	damage        *damageState
-	promises      *promiseKeeper // nil unless lease reads are on, or were in the previous run
-	lease         *leaseHolder   // nil without lease reads
-	readClient    *readClient    // nil without Options.Reads
-	readServer    *readServer    // likewise
-	newCommit     chan struct{}  // a commit index has arrived on the read link
-	// Timeouts.Beat
-	skipWindow time.Duration
-	lastIndex  func() uint64 // returns the last index of this replica's log
-	pipelines  pipelineSet
-	skipped    skippedHeartbeats
+	lossGuard  *lossGuard // nil before start
+	damage     *damageState
+	promises   *promiseKeeper // nil unless lease reads are on, or were in the previous run
+	readClient *readClient    // nil without Options.Reads
+	newCommit  chan struct{}  // a commit index has arrived on the read link
 	ballots    ballots
 	backlog    backlog
 	lastLeader atomic.Pointer[observedLeader]
 
-	shortOfSpace  func() bool                            // Options.ShortOfSpace; see leader_space.go
-	beforeEntries func(*raft.AppendEntriesRequest) error // may keep Raft from seeing a leader's message
-
 	stop       chan struct{}
 	goroutines sync.WaitGroup
+}
+
+// sentryHost is what the sentry needs of its group.
+type sentryHost interface {
+	electionCondition() condition.Set
+	mayCampaign() bool
+	noteLeader(term uint64)
+	noteVoteRequest(*raft.RequestVoteRequest)
+	checkLeaderMessage(*raft.AppendEntriesRequest) error
 }
 
 var (
@@ -99,44 +88,26 @@ type observedLeader struct {
 // received.
 func (s *sentry) start(g *Group) {
 	s.lossGuard, s.damage = g.lossGuard, &g.damage
-	s.condition, s.stepsAside, s.mayCampaign = g.electionCondition, g.stepsAside, g.mayCampaign
-	s.onLeader, s.onVoteRequest = g.noteLeader, g.noteVoteRequest
-	s.shortOfSpace = g.opts.ShortOfSpace
-	s.beforeEntries = func(m *raft.AppendEntriesRequest) error {
-		if err := g.checkLeaderLog(m); err != nil {
-			return err
-		}
-		return g.abstainIfReturning(m.Entries)
-	}
-	s.lastIndex = func() uint64 {
-		index, _ := g.lossGuard.lastIndex()
-		return index
-	}
 	s.ballots.otherVoters = func() (n int) {
-		for _, server := range g.confirmer.configuration().Servers {
+		for _, server := range g.latestConfiguration().Servers {
 			if server.Suffrage == raft.Voter && server.ID != g.opts.ID {
 				n++
 			}
 		}
 		return n
 	}
-	s.skipWindow = g.opts.Timeouts.Beat
 	s.backlog.opts, s.backlog.uptime, s.backlog.running = &g.opts, g.opts.Uptime, g.running.Load
 	s.ballots.timeout, s.ballots.stop = g.opts.Timeouts.Election, s.stop
 	s.ballots.onUnanimous = func() {
 		g.opts.Logger.Error("voters of this shard have lost power together and may have lost the most recently acknowledged writes; "+
-			"all voters are present, so the one with the longest log is elected", "shard", g.opts.Group, "log-ends-at", s.lastIndex())
+			"all voters are present, so the one with the longest log is elected", "shard", g.opts.Group, "log-ends-at", g.storedIndex())
 	}
 	s.goroutines.Go(s.receiveLoop)
 }
 
 // newSentry returns a sentry that is ready for start.
-func newSentry(inner Transport, p *confirmer) *sentry {
-	s := &sentry{inner: inner, confirmer: p, inbox: make(chan raft.RPC), newCommit: make(chan struct{}, 1), stop: make(chan struct{})}
-	s.condition = func() condition.Set { return 0 }
-	s.stepsAside, s.mayCampaign = func() bool { return false }, func() bool { return true }
-	s.onLeader, s.onVoteRequest = func(uint64) {}, func(*raft.RequestVoteRequest) {}
-	s.beforeEntries = func(*raft.AppendEntriesRequest) error { return nil }
+func newSentry(inner Transport, host sentryHost, health nodeHealth) *sentry {
+	s := &sentry{inner: inner, host: host, health: health, inbox: make(chan raft.RPC), newCommit: make(chan struct{}, 1), stop: make(chan struct{})}
 	s.backlog = backlog{opts: &Options{}, running: func() *instance { return nil }, uptime: func() time.Duration { return 0 }}
 	return s
 }
@@ -247,7 +218,7 @@ func (s *sentry) checkIncoming(command any) error {
 			m.LeaderCommitIndex = last
 		}
 		s.observeLeader(m)
-		if err := s.beforeEntries(m); err != nil {
+		if err := s.host.checkLeaderMessage(m); err != nil {
 			return err
 		}
 		if s.damage.isHalted() {
@@ -256,34 +227,41 @@ func (s *sentry) checkIncoming(command any) error {
 		}
 		s.backlog.limitCommitIndex(m)
 	case *raft.RequestPreVoteRequest:
-		if !s.condition().MayVote() {
+		if !s.host.electionCondition().MayVote() {
 			return errAbstains
 		}
 	case *raft.RequestVoteRequest:
-		if !s.condition().MayVote() {
+		if !s.host.electionCondition().MayVote() {
 			return errAbstains
 		}
-		s.onVoteRequest(m)
-		//lint:ignore SA1019 The unused field carries the released term.
-		if term, ok := decodeTerm(m.Candidate); ok {
+		s.host.noteVoteRequest(m)
+		if term, ok := releasedTermOf(m); ok {
 			s.promises.release(term)
 		}
 	case *raft.TimeoutNowRequest:
-		term, ok := decodeTerm(m.Addr)
+		term, ok := senderTermOf(m)
 		if current := s.fence.term.Load(); !ok || term != current {
 			return fmt.Errorf("%w: it is from term %d, this is term %d", errStale, term, current)
 		}
 		s.promises.release(term)
-		return s.condition().CheckTakeOver()
+		return s.host.electionCondition().CheckTakeOver()
 	}
 	return nil
+}
+
+// checkLeaderMessage returns an error if Raft must not see a leader's message.
+func (g *Group) checkLeaderMessage(m *raft.AppendEntriesRequest) error {
+	if err := g.checkLeaderLog(m); err != nil {
+		return err
+	}
+	return g.abstainIfReturning(m.Entries)
 }
 
 // observeLeader passes a leader's message to the lossGuard, which strips the progress prefix from its address, and
 // remembers the sender if its term is new.
 func (s *sentry) observeLeader(m *raft.AppendEntriesRequest) {
 	s.lossGuard.observeLeader(m)
-	s.onLeader(m.Term)
+	s.host.noteLeader(m.Term)
 	if known := s.lastLeader.Load(); known == nil || known.term < m.Term {
 		s.lastLeader.Store(&observedLeader{m.Term, raft.ServerID(m.ID), s.inner.DecodePeer(m.Addr)})
 		s.readClient.leaderMayHaveChanged()
@@ -298,10 +276,10 @@ func (s *sentry) markIfSuspect(rpc raft.RPC) raft.RPC {
 	default:
 		return rpc
 	}
-	if s.condition().MayVoteInMajority() {
+	if s.host.electionCondition().MayVoteInMajority() {
 		return rpc
 	}
-	return s.rewriteResponse(rpc, markSuspect)
+	return s.rewriteResponse(rpc, withSuspicion)
 }
 
 // promiseIfHeartbeat returns rpc, arranging for its response to carry a promise if it is a heartbeat and this replica
@@ -350,7 +328,7 @@ func (s *sentry) SetHeartbeatHandler(handle func(raft.RPC)) {
 // handleHeartbeat calls Raft's fast path, which responds before it returns or not at all, and adds a promise to the
 // response if this replica makes promises, and a report if it is short of disk space.
 func (s *sentry) handleHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
-	promised, short := s.promises.promise(rpc.Command, s.fence.term.Load()), s.shortOfSpace != nil && s.shortOfSpace()
+	promised, short := s.promises.promise(rpc.Command, s.fence.term.Load()), s.health.isShortOfSpace()
 	if !promised && !short {
 		handle(rpc)
 		return
@@ -363,7 +341,7 @@ func (s *sentry) handleHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
 			a.Response = s.promises.attach(a.Response)
 		}
 		if short {
-			a.Response = markShortOfSpace(a.Response)
+			a.Response = withSpaceShortage(a.Response)
 		}
 		rpc.Respond(a.Response, a.Error)
 	default:
@@ -389,104 +367,6 @@ func (s *sentry) callRaft(command any) error {
 	}
 }
 
-// TimeoutNow sends the request with this leader's term in the address field. It fails if this replica does not lead.
-// All read leases end first.
-func (s *sentry) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *raft.TimeoutNowRequest, a *raft.TimeoutNowResponse) error {
-	term, leads := s.confirmer.leadingTerm()
-	if !leads {
-		return ErrNotLeader
-	}
-	if s.lease.revoke(term); !s.readServer.recallGrants() {
-		return ErrClosed
-	}
-	m := *q
-	m.Addr = encodeTerm(term)
-	return s.inner.TimeoutNow(id, to, &m, a)
-}
-
-// termPrefix distinguishes an encoded term from a real address in RPCHeader.Addr.
-var termPrefix = []byte{0, 't'}
-
-// encodeTerm returns termPrefix followed by term as a big-endian 64-bit integer.
-func encodeTerm(term uint64) []byte {
-	return binary.BigEndian.AppendUint64(bytes.Clone(termPrefix), term)
-}
-
-// decodeTerm is the inverse of encodeTerm. It returns false if b is not an encoded term.
-func decodeTerm(b []byte) (uint64, bool) {
-	b, ok := bytes.CutPrefix(b, termPrefix)
-	if !ok || len(b) != 8 {
-		return 0, false
-	}
-	return binary.BigEndian.Uint64(b), true
-}
-
-// skippedHeartbeats counts skipped heartbeats per follower. Some must be sent even to a follower that is always busy,
-// because only heartbeats carry leaderProgress (vote_memory.go).
-type skippedHeartbeats struct {
-	mu     lock.Leaf
-	counts map[raft.ServerID]int
-}
-
-const maxSkippedHeartbeats = 3
-
-// trySkip reports whether another heartbeat to the follower may be skipped, and counts it. After maxSkippedHeartbeats
-// it returns false once and resets the count.
-func (l *skippedHeartbeats) trySkip(id raft.ServerID) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.counts[id] == maxSkippedHeartbeats {
-		delete(l.counts, id)
-		return false
-	}
-	if l.counts == nil {
-		l.counts = make(map[raft.ServerID]int)
-	}
-	l.counts[id]++
-	return true
-}
-
-// AppendEntries sends entries or a heartbeat, waits for the response and reports it to the confirmer. A heartbeat is
-// either extended with leaderProgress, or skipped and answered locally. The call fails while the disk is stalled.
-func (s *sentry) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest,
-	a *raft.AppendEntriesResponse) error {
-	if s.stepsAside() {
-		return errStalled
-	}
-	s.confirmer.noteSend(q)
-	if isHeartbeat(q) {
-		if s.confirmer.ackedSince(id, q.Term, s.confirmer.now()-s.skipWindow) && !s.lease.needsHeartbeat(id, q.Term, s.skipWindow) &&
-			s.skipped.trySkip(id) {
-			// Do not share the request's header: Raft reuses both values, and would decode the next response into its
-			// bytes.
-			*a = raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: q.ProtocolVersion}, Term: q.Term, Success: true}
-			return nil
-		}
-		if !s.lossGuard.owesRollback(q.Term) { // otherwise the followers must stay suspect
-			m := *q
-			m.Addr = leaderProgress{max(s.lastIndex(), s.pipelines.lastEarlyIndex(q.Term)), s.confirmer.matchIndex(id, q.Term)}.prependTo(q.Addr)
-			q = &m
-		}
-	}
-	sent := s.confirmer.now()
-	err := s.lease.send(s.inner, id, to, q, a)
-	if err == nil {
-		if s.confirmer.noteResponse(id, sent, q, a); a.Success && !s.readServer.awaitHolders(id, q, sent, s.stop) {
-			return errStopped
-		}
-	}
-	return err
-}
-
-// openPipeline opens a pipeline whose responses are reported to the confirmer.
-func (s *sentry) openPipeline(id raft.ServerID, to raft.ServerAddress, load entryLoader) (*observedPipeline, error) {
-	inner, err := s.inner.AppendEntriesPipeline(id, to)
-	if err != nil {
-		return nil, err
-	}
-	return newObservedPipeline(inner, s.confirmer, s.stepsAside, id, load), nil
-}
-
 // Consumer returns the channel from which Raft reads checked messages.
 func (s *sentry) Consumer() <-chan raft.RPC { return s.inbox }
 
@@ -496,40 +376,21 @@ func (s *sentry) LocalAddr() raft.ServerAddress { return s.inner.LocalAddr() }
 // RequestVote requests a vote. If the voter or this replica may have lost entries, the vote is granted only in a
 // unanimous election.
 func (s *sentry) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
-	s.onVoteRequest(q)
+	s.host.noteVoteRequest(q)
 	b := s.ballots.join(&s.ballots.mu.votes, q.Term, id)
 	return s.collectVote(b, &a.RPCHeader, &a.Granted, func() error { return s.inner.RequestVote(id, to, s.promises.withRelease(q), a) })
-}
-
-// collectVote calls send, which fills in header and granted, and records the vote in the ballot. It clears granted if
-// the vote does not count.
-func (s *sentry) collectVote(b *ballot, header *raft.RPCHeader, granted *bool, send func() error) error {
-	suspect := !s.condition().MayVoteInMajority()
-	err := send()
-	if isSuspect(*header) {
-		s.ballots.countSuspect(b)
-	}
-	suspect = suspect || !s.condition().MayVoteInMajority() || isSuspect(*header)
-	*granted = s.ballots.recordVote(b, err == nil && *granted, suspect)
-	return err
 }
 
 // RequestPreVote is like RequestVote for a pre-vote; Raft uses pre-votes only if the transport has this method. While
 // this replica should yield to others, it reports a refusal without sending anything.
 func (s *sentry) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest,
 	a *raft.RequestPreVoteResponse) error {
-	if !s.mayCampaign() {
+	if !s.host.mayCampaign() {
 		a.RPCHeader, a.Term = q.RPCHeader, q.Term // not granted
 		return nil
 	}
 	b := s.ballots.join(&s.ballots.mu.preVotes, q.Term, id)
 	return s.collectVote(b, &a.RPCHeader, &a.Granted, func() error { return s.inner.RequestPreVote(id, to, q, a) })
-}
-
-// InstallSnapshot sends a snapshot.
-func (s *sentry) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, q *raft.InstallSnapshotRequest,
-	a *raft.InstallSnapshotResponse, data io.Reader) error {
-	return s.inner.InstallSnapshot(id, to, q, a, data)
 }
 
 // EncodePeer encodes an address with the underlying transport.
@@ -539,59 +400,3 @@ func (s *sentry) EncodePeer(id raft.ServerID, a raft.ServerAddress) []byte {
 
 // DecodePeer is the inverse of EncodePeer.
 func (s *sentry) DecodePeer(b []byte) raft.ServerAddress { return s.inner.DecodePeer(b) }
-
-// termFence holds the term that is on stable storage, which can briefly be ahead of Raft's in-memory term.
-type termFence struct {
-	mu   lock.Mutex[fenceLock] // held while the term changes, and while a heartbeat is handled on the fast path
-	term atomic.Uint64
-}
-
-// runInTerm calls do if term is the current term, and keeps the term from changing during the call. It reports whether
-// it called do.
-func (f *termFence) runInTerm(term uint64, do func()) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.term.Load() != term {
-		return false
-	}
-	do()
-	return true
-}
-
-// fencedStable is a stable store that keeps a termFence in sync with the stored term.
-type fencedStable struct {
-	raft.StableStore
-	fence *termFence
-}
-
-// GetUint64 reads a number. Reading the current term, which each Raft instance does at startup, also updates the fence.
-func (s fencedStable) GetUint64(key []byte) (uint64, error) {
-	v, err := s.StableStore.GetUint64(key)
-	if bytes.Equal(key, keyCurrentTerm) {
-		s.fence.mu.Lock()
-		defer s.fence.mu.Unlock()
-		s.fence.term.Store(v)
-	}
-	return v, err
-}
-
-// SetUint64 writes a number. The current term is written under the fence's lock and may not decrease. An unchanged term
-// returns before locking, because the call may come from a heartbeat that holds the lock.
-func (s fencedStable) SetUint64(key []byte, v uint64) error {
-	if !bytes.Equal(key, keyCurrentTerm) {
-		return s.StableStore.SetUint64(key, v)
-	}
-	if v == s.fence.term.Load() {
-		return nil
-	}
-	s.fence.mu.Lock()
-	defer s.fence.mu.Unlock()
-	if current := s.fence.term.Load(); v < current {
-		return fmt.Errorf("the term would decrease from %d to %d", current, v)
-	}
-	if err := s.StableStore.SetUint64(key, v); err != nil {
-		return err
-	}
-	s.fence.term.Store(v)
-	return nil
-}

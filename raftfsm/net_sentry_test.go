@@ -4,9 +4,12 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/internal/condition"
 )
 
 // hookTransport is an in-memory transport whose requests a test can intercept or drop.
@@ -87,10 +90,19 @@ func (p *hookTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *r
 	return p.InmemTransport.TimeoutNow(id, to, q, a)
 }
 
+// healthyHost is a sentryHost that has no objections.
+type healthyHost struct{}
+
+func (healthyHost) electionCondition() condition.Set                    { return 0 }
+func (healthyHost) mayCampaign() bool                                   { return true }
+func (healthyHost) noteLeader(uint64)                                   {}
+func (healthyHost) noteVoteRequest(*raft.RequestVoteRequest)            {}
+func (healthyHost) checkLeaderMessage(*raft.AppendEntriesRequest) error { return nil }
+
 // newTestSentry returns a sentry in term 5 without Raft. The test consumes its incoming requests.
 func newTestSentry(t *testing.T) (*sentry, *hookTransport) {
 	p := newHookTransport("a")
-	s := newSentry(p, &confirmer{})
+	s := newSentry(p, healthyHost{}, callbacks{&Options{}})
 	s.lossGuard = &lossGuard{fence: &s.fence, lastIndex: func() (uint64, bool) { return 0, false }}
 	s.goroutines.Go(s.receiveLoop)
 	t.Cleanup(func() {
@@ -148,14 +160,14 @@ func TestIncomingQueueIsBoundedInCount(t *testing.T) {
 
 func TestTimeoutNowRequiresCurrentTerm(t *testing.T) {
 	s, p := newTestSentry(t)
-	for _, addr := range [][]byte{encodeTerm(4), encodeTerm(6), nil, []byte("127.0.0.1:7000"), encodeTerm(5)[:9],
-		append(encodeTerm(5), 0)} {
+	for _, addr := range [][]byte{encodeNumber(termPrefix, 4), encodeNumber(termPrefix, 6), nil, []byte("127.0.0.1:7000"), encodeNumber(termPrefix, 5)[:9],
+		append(encodeNumber(termPrefix, 5), 0)} {
 		q := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{Addr: addr}}
 		if err := <-sendRPC(t, p, q); !errors.Is(err, errStale) {
 			t.Errorf("%q: %v", addr, err)
 		}
 	}
-	done := sendRPC(t, p, &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{Addr: encodeTerm(5)}})
+	done := sendRPC(t, p, &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{Addr: encodeNumber(termPrefix, 5)}})
 	rpc := <-s.Consumer()
 	rpc.Respond(&raft.TimeoutNowResponse{}, nil)
 	if err := <-done; err != nil {
@@ -165,22 +177,22 @@ func TestTimeoutNowRequiresCurrentTerm(t *testing.T) {
 
 // TestOnlyLeaderSendsTimeoutNow also checks that the request carries the leader's term.
 func TestOnlyLeaderSendsTimeoutNow(t *testing.T) {
-	p := newHookTransport("a")
-	var sent *raft.TimeoutNowRequest
-	p.timeoutNow = func(q *raft.TimeoutNowRequest) { sent = q }
-	leads := false
-	s := newSentry(p, &confirmer{leadingTerm: func() (uint64, bool) { return 9, leads }})
-	defer func() { _ = s.close() }()
-	if err := s.TimeoutNow("b", "b", &raft.TimeoutNowRequest{}, nil); !errors.Is(err, ErrNotLeader) || sent != nil {
-		t.Fatal(err, sent)
-	}
-	leads = true
-	if err := s.TimeoutNow("b", "b", &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ID: []byte("a")}}, nil); err == nil {
-		t.Fatal("TimeoutNow to an unconnected peer succeeded")
-	}
-	if term, ok := decodeTerm(sent.Addr); !ok || term != 9 || string(sent.ID) != "a" {
-		t.Fatalf("%+v", sent)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		g := newHookedGroup(t, quietTimeouts)
+		a, p := g.nodes["a"], g.transports["a"]
+		var sent *raft.TimeoutNowRequest
+		p.set(func() { p.timeoutNow = func(q *raft.TimeoutNowRequest) { sent = q } })
+		if err := a.group.sendTimeoutNow("b", "b"); !errors.Is(err, ErrNotLeader) || sent != nil {
+			t.Fatal(err, sent)
+		}
+		g.electA()
+		if err := a.group.sendTimeoutNow("absent", "absent"); err == nil {
+			t.Fatal("TimeoutNow to an unconnected peer succeeded")
+		}
+		if term, ok := senderTermOf(sent); !ok || term != a.group.Term() || string(sent.ID) != "a" {
+			t.Fatalf("%+v", sent)
+		}
+	})
 }
 
 func TestCommitIndexIsCappedAtLastEntryOfRequest(t *testing.T) {

@@ -65,7 +65,7 @@ func (g *Group) setUpReads() {
 		return
 	}
 	g.readClient, g.readServer = newReadClient(g), newReadServer(g)
-	g.sentry.readClient, g.sentry.readServer, g.confirmer.readServer = g.readClient, g.readServer, g.readServer
+	g.sentry.readClient, g.followers.readServer = g.readClient, g.readServer
 }
 
 // followerLeaseLength returns the length of a follower's lease, or 0 without such leases. It bounds the pause of writes
@@ -105,11 +105,11 @@ func (g *Group) summarize(i *instance, logs ...*raft.Log) {
 
 // announceable returns the part of a commit index that followers may learn (Q3). A leader that has stopped applying entries
 // never serves in its term again, and withholds nothing.
-func (g *Group) announceable(i *instance, commit uint64) uint64 {
+func (g *Group) announceable(commit uint64) uint64 {
 	if g.opts.Reads == nil || g.damage.isHalted() {
 		return commit
 	}
-	return i.summary.Announceable(commit, g.opts.Engine.AppliedIndex())
+	return g.running.Load().summary.Announceable(commit, g.opts.Engine.AppliedIndex())
 }
 
 // notifyReaders is called after entries were applied.

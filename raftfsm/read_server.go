@@ -175,7 +175,7 @@ func (s *readServer) handleRequest(f *linkedFollower, m reads.Message) {
 	g := s.group
 	i := g.running.Load()
 	l := reads.Leader{Changing: s.changes.Load() > 0, HoldsLease: g.HoldsLease()}
-	for _, server := range g.confirmer.configuration().Servers {
+	for _, server := range g.latestConfiguration().Servers {
 		if server.Suffrage == raft.Voter {
 			l.Voters++
 		}
@@ -208,7 +208,7 @@ func (s *readServer) reply(i *instance, f *linkedFollower, id uint64, withLease 
 	m := reads.Message{Kind: reads.Reply, ID: id, Index: i.raft.CommitIndex(), Clock: g.Now() - g.clock.skippedMillis()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m.Commit = g.announceable(i, m.Index) // under the lock, so that announceCommit sends any remainder
+	m.Commit = min(m.Index, s.commitIndex()) // under the lock, so that announceCommit sends any remainder
 	if withLease {
 		m.Lease, m.Floor = s.grantLocked(f)
 	}
@@ -222,6 +222,9 @@ func (s *readServer) reply(i *instance, f *linkedFollower, id uint64, withLease 
 	f.send(m)
 }
 
+// commitIndex returns the commit index that may be sent on a link.
+func (s *readServer) commitIndex() uint64 { return s.group.announceable(s.group.raft().CommitIndex()) }
+
 // announceCommit sends the commit index to the followers whose reads may depend on it, or to all. The others get it with the
 // next entries, or after commitNoticeDelay.
 func (s *readServer) announceCommit(toAll bool) {
@@ -231,8 +234,7 @@ func (s *readServer) announceCommit(toAll bool) {
 	if len(s.mu.followers) == 0 {
 		return
 	}
-	i, now := g.running.Load(), g.Uptime()
-	commit := g.announceable(i, i.raft.CommitIndex())
+	commit, now := s.commitIndex(), g.Uptime()
 	term, leads := g.electedTerm()
 	for _, f := range s.mu.followers {
 		switch {

@@ -170,7 +170,7 @@ func (g *Group) onApplyFailure(i *instance, index uint64, pending bool, err erro
 		return
 	}
 	if g.opts.Repair == nil || !isDamage(err) {
-		g.opts.Fatal(err)
+		g.owner.fatal(err)
 		return
 	}
 	g.damage.failed.Store(&failedEntry{index: index, pending: pending && index > i.store.lastAtOpen, err: err})

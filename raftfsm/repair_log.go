@@ -100,7 +100,7 @@ func (g *Group) waitForEntry() {
 // because it may be outdated.
 func (g *Group) hasOnlyLog() bool {
 	m := StoredMembership(g.opts.Stable)
-	return g.isOnlyMember() && (m == Alone || m == Unrecorded && len(g.raft().GetConfiguration().Configuration().Servers) == 1)
+	return g.isOnlyMember() && (m == Alone || m == Unrecorded && len(g.latestConfiguration().Servers) == 1)
 }
 
 // updateLogDamage counts and logs a change between having damaged entries and having none, and reports whether there are any.
@@ -212,7 +212,7 @@ func (g *Group) repairLog(failures int, overdue bool) error {
 // failAlone ends a group's only member, which needs damaged data.
 func (g *Group) failAlone(cause error) {
 	err := fmt.Errorf("%w; %w", cause, ErrNeedsRepair)
-	g.opts.Fatal(err)
+	g.owner.fatal(err)
 	g.damage.fatal.Store(&err)
 	g.notifyServingChanged()
 }

@@ -34,7 +34,7 @@ func (g *Group) repairPeers() (peers []raft.Server) {
 	}
 	address, leader := g.raft().LeaderWithID()
 	add(raft.Server{ID: leader, Address: address})
-	add(g.raft().GetConfiguration().Configuration().Servers...)
+	add(g.latestConfiguration().Servers...)
 	if replicas := g.opts.Repair.Replicas; replicas != nil {
 		add(replicas()...)
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -65,14 +64,11 @@ type fileCopyState struct {
 	receiveRecords atomic.Bool  // the replica asks for records, until it gets some
 	received       atomic.Bool  // OnReceived has been called
 	discarded      atomic.Bool  // the store's directory is known to have no received files
-	delivered      sync.Map     // by raft.ServerID, the offer of the files that a follower may not have opened yet
 }
 
 func (g *Group) fileLabel(term uint64) string {
 	return fmt.Sprintf("shard %d of cluster %s in term %d", g.opts.Group, g.opts.Files.Cluster, term)
 }
-
-func (g *Group) isShortOfSpace() bool { return g.opts.ShortOfSpace != nil && g.opts.ShortOfSpace() }
 
 // pinFiles returns the files to send after a replySend, or nil if records are sent. Records make the follower discard the
 // files that it has, so a shortage of space soon after an attempt with files is an error instead.
@@ -81,7 +77,7 @@ func (g *Group) pinFiles(ctx context.Context, v offerReply, term uint64) (*store
 	if o == nil || v.reason != store.TransferMagic || g.files.sendRecords.Swap(false) || g.IsDamaged() || o.Store.Metrics().LiveBytes < o.MinBytes {
 		return nil, nil
 	}
-	if g.isShortOfSpace() || o.Room() <= 0 {
+	if g.health.isShortOfSpace() || o.Room() <= 0 {
 		if int64(g.opts.Uptime()) < g.files.keepFilesUntil.Load() {
 			return nil, errShortOfSpace
 		}
@@ -104,7 +100,7 @@ type spaceGuard struct {
 
 // Write implements io.Writer.
 func (w spaceGuard) Write(b []byte) (int, error) {
-	if w.group.isShortOfSpace() || w.group.opts.Files.Room() < w.minRoom {
+	if w.group.health.isShortOfSpace() || w.group.opts.Files.Room() < w.minRoom {
 		return 0, errShortOfSpace
 	}
 	return w.Writer.Write(b)
@@ -128,12 +124,12 @@ func (g *Group) sendFiles(conn io.Reader, w io.Writer, t *store.Transfer, id raf
 	if err != nil {
 		return err
 	}
-	_, pinBytes := g.retention()
+	_, pinBytes := g.budget.retention()
 	if durable, _, _, _, _ := g.opts.Engine.Durable(); g.opts.Log.Behind(durable, pinBytes/2) > o.index || !g.logContinuesFrom(o.index) {
 		return errors.New("the log has grown too much since these files; the next attempt sends those that have changed")
 	}
-	g.pins.pinFollower(id, o.index)
-	g.files.delivered.Store(id, o)
+	g.followers.get(id).pinLog(o.index)
+	g.setDeliveredOffer(id, o.term, &o)
 	g.opts.Logger.Info("the store's files have been sent", "shard", g.opts.Group, "index", o.index, "bytes", sent)
 	return t.Finish(w)
 }
@@ -147,12 +143,20 @@ func (g *Group) logContinuesFrom(index uint64) bool {
 
 // deliveredOffer returns the offer of the files that a follower has got in this term, if the log continues from them.
 func (g *Group) deliveredOffer(id raft.ServerID, term uint64) (o offer, ok bool) {
-	found, _ := g.files.delivered.Load(id)
-	if o, ok = found.(offer); ok && (o.term != term || !g.logContinuesFrom(o.index)) {
-		g.files.delivered.Delete(id)
+	delivered := g.followers.get(id).progressIn(term).deliveredFiles
+	if delivered == nil {
 		return o, false
 	}
-	return o, ok
+	if !g.logContinuesFrom(delivered.index) {
+		g.setDeliveredOffer(id, term, nil)
+		return o, false
+	}
+	return *delivered, true
+}
+
+// setDeliveredOffer records the offer of the files that a follower has got in a term. nil forgets it.
+func (g *Group) setDeliveredOffer(id raft.ServerID, term uint64, o *offer) {
+	g.followers.get(id).updateInTerm(term, func(p *progress) { p.deliveredFiles = o })
 }
 
 // awaitReopening repeats the offer of delivered files until the follower has opened them, or ctx ends. It then changes the
@@ -168,7 +172,8 @@ func (g *Group) awaitReopening(ctx context.Context, id raft.ServerID, to raft.Se
 		if err != nil || v.kind == replyFailed {
 			continue
 		}
-		if g.files.delivered.Delete(id); v.kind == replySend {
+		g.setDeliveredOffer(id, o.term, nil)
+		if v.kind == replySend {
 			return v, errors.New("the follower could not use the files")
 		}
 		x.meta.Index = o.index

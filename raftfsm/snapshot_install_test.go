@@ -474,40 +474,43 @@ func testStalledSnapshotSenderTimesOut(t *testing.T) {
 // TestLogPinsTrackFollowersAndCheckpoints checks that the log is pinned at the lowest index needed by an open
 // checkpoint or a follower, until that follower has caught up.
 func TestLogPinsTrackFollowersAndCheckpoints(t *testing.T) {
-	var p logPins
-	p.pinFollower("b", 10)
-	p.pinFollower("c", 20)
-	if at, ok := p.lowest(); !ok || at != 10 || !p.isPinnedFor("b") || p.isPinnedFor("d") {
+	c := newTestConfirmer(t, voter("self"), voter("b"), voter("c"), voter("d"))
+	g := &Group{followers: c.followers}
+	p := &g.pins
+	g.followers.get("b").pinLog(10)
+	g.followers.get("c").pinLog(20)
+	if at, ok := g.lowestPin(); !ok || at != 10 {
 		t.Fatal(at, ok)
 	}
-	p.advanceFollower("b", 500, 500+maxCaughtUpLag+1)
-	p.advanceFollower("d", 1, 1)
-	if at, _ := p.lowest(); at != 20 {
+	c.ackIndex("b", 500, 500+maxCaughtUpLag+1)
+	c.ackIndex("d", 1, 1)
+	if at, _ := g.lowestPin(); at != 20 {
 		t.Fatal(at)
 	}
-	p.advanceFollower("c", 900, 900+maxCaughtUpLag)
-	if at, ok := p.lowest(); !ok || at != 500 || p.isPinnedFor("c") {
+	c.ackIndex("c", 900, 900+maxCaughtUpLag)
+	if at, ok := g.lowestPin(); !ok || at != 500 {
 		t.Fatal(at, ok)
 	}
 	x := &openCheckpoint{}
 	err := p.pinCheckpoint(x, func() (uint64, error) {
-		if at, ok := p.lowest(); !ok || at != 0 {
+		if at, ok := g.lowestPin(); !ok || at != 0 {
 			t.Fatal("the log is not fully pinned while a checkpoint is being opened: ", at)
 		}
 		return 300, nil
 	})
-	if at, _ := p.lowest(); err != nil || at != 300 {
+	if at, _ := g.lowestPin(); err != nil || at != 300 {
 		t.Fatal(at, err)
 	}
 	p.unpinCheckpoint(x)
-	p.unpinFollowers()
-	if at, ok := p.lowest(); ok || p.isPinnedFor("b") {
+	c.configure(voter("self"))
+	g.followers.dropRemoved()
+	if at, ok := g.lowestPin(); ok {
 		t.Fatal(at)
 	}
 	if err := p.pinCheckpoint(x, func() (uint64, error) { return 0, errUnreachable }); err == nil {
 		t.Fatal("pinCheckpoint ignored the error")
 	}
-	if at, ok := p.lowest(); ok {
+	if at, ok := g.lowestPin(); ok {
 		t.Fatal(at)
 	}
 }
@@ -543,7 +546,7 @@ func testLogRetentionFollowsByteLimits(t *testing.T) {
 	if err := leader.group.AddNonvoter("absent", "absent", 0); err != nil {
 		t.Fatal(err)
 	}
-	leader.group.pins.pinFollower("absent", 1)
+	leader.group.followers.get("absent").pinLog(1)
 	for i := range 50 {
 		commit(t, []*node{leader}, fmt.Sprintf("%0100d", i))
 	}

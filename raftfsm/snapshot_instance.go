@@ -51,11 +51,9 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	store.pacer = pacer
 	store.damage = &g.damage
 	i := &instance{store: store, checkpoints: &checkpointGate{}, ready: make(chan struct{})}
-	if o.DiskFull != nil {
-		store.followerDiskFull = func() bool {
-			running := g.running.Load()
-			return o.DiskFull() && running != nil && running.raft.State() != raft.Leader
-		}
+	store.followerDiskFull = func() bool {
+		running := g.running.Load()
+		return g.health.isDiskFull() && running != nil && running.raft.State() != raft.Leader
 	}
 	store.onStored = g.gate.noteStored
 	store.appendLogs = func(logs []*raft.Log) error { return g.appendAndSend(i, logs) }
@@ -154,6 +152,17 @@ func (i *instance) awaitReady() error {
 // raft returns the current Raft instance. It may have been shut down, in which case its methods report that.
 func (g *Group) raft() *raft.Raft { return g.running.Load().raft }
 
+// latestConfiguration returns the latest configuration, committed or not. It does not block: the future is already resolved.
+func (g *Group) latestConfiguration() raft.Configuration {
+	return g.raft().GetConfiguration().Configuration()
+}
+
+// storedIndex returns the last index that Raft has stored, or 0 before Raft has started.
+func (g *Group) storedIndex() uint64 {
+	index, _ := g.lossGuard.lastIndex()
+	return index
+}
+
 // checkpointGate tracks an instance's checkpoint in progress, so that stopping the instance can interrupt it and
 // prevent new ones.
 type checkpointGate struct {
@@ -194,8 +203,8 @@ func (c *checkpointGate) isClosed() bool {
 	return c.closed
 }
 
-// instanceTransport is the transport of one Raft instance. It wraps the group's sentry, sends snapshots with Larder's
-// own protocol (snapshot_send.go), and tracks the progress of followers that catch up after one.
+// instanceTransport is the transport of one Raft instance. It receives through the group's sentry, and sends entries
+// through its followers (follower_request.go, follower_pipeline.go). Snapshots have their own protocol (snapshot_send.go).
 type instanceTransport struct {
 	*sentry
 	group    *Group
@@ -228,54 +237,6 @@ func (t *instanceTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddre
 	return t.sentry.RequestPreVote(id, to, q, a)
 }
 
-// errNotStored replaces the rejection of a follower whose log matches, but which cannot store the entries, as on a full
-// disk. After an error, Raft repeats the request. After a rejection it steps back, possibly to entries that the follower
-// has truncated. If it reaches the first entry, it sends that forever, and never a snapshot.
-var errNotStored = errors.New("the follower could not store the entries")
-
-// AppendEntries sends a request, in parts if it is large, and advances the follower's log pin. If a request other than
-// a heartbeat fails, it delays the error until the follower is reachable again (net_reach.go). It may also delay after
-// sending to a learner (net_gather.go).
-func (t *instanceTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest,
-	a *raft.AppendEntriesResponse) error {
-	<-t.instance.ready
-	q.LeaderCommitIndex = t.group.announceable(t.instance, q.LeaderCommitIndex)
-	answered := t.group.reachability.nextResponse(id)
-	since := t.confirmer.now()
-	err := sendParts(q, a, t.store.load, func() bool { return t.instance.context.Err() == nil && t.confirmer.now()-since < maxPartsDuration },
-		func(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
-			return t.sentry.AppendEntries(id, to, q, a)
-		})
-	if err == nil {
-		t.group.reachability.noteResponse(id)
-	} else if q.PrevLogEntry > 0 || len(q.Entries) > 0 { // not a heartbeat
-		t.instance.awaitReachable(answered)
-	}
-	if err == nil && a.Success && q.PrevLogEntry+uint64(len(q.Entries)) > 0 {
-		t.group.pins.advanceFollower(id, q.PrevLogEntry+uint64(len(q.Entries)), q.LeaderCommitIndex)
-	}
-	if err == nil {
-		t.delayLearner(id, q)
-	}
-	if err == nil && !a.Success && !a.NoRetryBackoff && a.Term == q.Term && len(q.Entries) > 0 {
-		return errNotStored
-	}
-	return err
-}
-
-// AppendEntriesPipeline opens a pipeline, unless the log is pinned for the follower. Only AppendEntries advances the
-// pin: observing pipelined responses would take an extra goroutine for the pipeline's lifetime.
-func (t *instanceTransport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
-	if t.group.pins.isPinnedFor(id) {
-		return nil, raft.ErrPipelineReplicationNotSupported
-	}
-	p, err := t.sentry.openPipeline(id, to, t.store.load)
-	if err != nil {
-		return nil, err
-	}
-	return newFollowerPipeline(p, t), nil
-}
-
 // InstallSnapshot sends the follower the checkpoint that snapshotStore.Open returned.
 func (t *instanceTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, q *raft.InstallSnapshotRequest,
 	a *raft.InstallSnapshotResponse, opened io.Reader) error {
@@ -283,5 +244,6 @@ func (t *instanceTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddr
 	if !ok {
 		return fmt.Errorf("a %T is not a checkpoint of this shard", opened)
 	}
+	<-t.instance.ready
 	return t.group.sendSnapshot(t.instance, id, to, q, a, x)
 }

@@ -70,19 +70,19 @@ func (p *applyPacer) step() {
 
 // newSendPacer returns a pacer for sending the snapshot at index.
 func (g *Group) newSendPacer(index uint64) *sendPacer {
-	return &sendPacer{pace: g.opts.NewCopyPace(), hasSpareCPUs: g.opts.HasSpareCPUs, checkUrgent: func() bool { return g.isCatchUpUrgent(index) }}
+	return &sendPacer{pace: g.budget.newCopyPace(), hasSpareCPUs: g.budget.hasSpareCPUs, checkUrgent: func() bool { return g.isCatchUpUrgent(index) }}
 }
 
 // isCatchUpUrgent reports whether the log after index exceeds a quarter of Options.PinBytes, so that a follower at
 // index risks losing entries that it needs.
 func (g *Group) isCatchUpUrgent(index uint64) bool {
 	last, err := g.opts.Log.LastIndex()
-	_, pinBytes := g.retention()
+	_, pinBytes := g.budget.retention()
 	return err != nil || g.opts.Log.Behind(last, pinBytes/urgentDivisor) > index
 }
 
 // newApplyPacer returns a pacer for the entries applied after a snapshot install.
 func (g *Group) newApplyPacer() *applyPacer {
-	return &applyPacer{pace: g.opts.NewCopyPace(), now: g.opts.Uptime, deadline: g.opts.Uptime() + maxApplyThrottle,
+	return &applyPacer{pace: g.budget.newCopyPace(), now: g.opts.Uptime, deadline: g.opts.Uptime() + maxApplyThrottle,
 		isLeader: func() bool { _, leads := g.leadingTerm(); return leads }}
 }

@@ -23,7 +23,7 @@ type SnapshotDialer func(ctx context.Context, id raft.ServerID, address raft.Ser
 type openCheckpoint struct {
 	pinned PinnedCheckpoint
 	meta   *raft.SnapshotMeta // shared with Raft, which reads it again after InstallSnapshot returns
-	pins   *logPins
+	pins   *checkpointPins
 }
 
 // Open pins the last checkpoint and the log after it. It ignores the requested ID.
@@ -73,7 +73,9 @@ func (g *Group) sendSnapshot(i *instance, id raft.ServerID, to raft.ServerAddres
 		g.tasks.Go(func() { _ = g.Checkpoint() }) // Raft retries
 		return errors.New("the last checkpoint has the follower as its only voter; taking a new one")
 	}
-	defer g.pins.beginSend(id)()
+	f := g.followers.get(id)
+	f.update(func(p *progress) { p.snapshotsInFlight++ })
+	defer f.update(func(p *progress) { p.snapshotsInFlight-- })
 	ctx, cancel := context.WithCancelCause(i.context)
 	defer cancel(nil)
 	watch := newStallWatch(g.opts.Timeouts.Stall, cancel)
@@ -150,7 +152,7 @@ func (g *Group) handleOfferReply(v offerReply, q *raft.InstallSnapshotRequest, a
 			x.meta.Index = v.index
 		}
 		a.Success = a.Term == q.Term
-		g.pins.pinFollower(id, x.meta.Index)
+		g.followers.get(id).pinLog(x.meta.Index)
 		return nil
 	case replyStaleTerm:
 		if v.term > q.Term {

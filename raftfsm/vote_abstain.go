@@ -154,7 +154,7 @@ func (g *Group) restoreTimeouts(r *raft.Raft) {
 
 // storeMembership records the latest configuration's Membership, unless the replica may not know that configuration.
 func (g *Group) storeMembership() {
-	servers := g.raft().GetConfiguration().Configuration().Servers
+	servers := g.latestConfiguration().Servers
 	if len(servers) == 0 || g.abstention.isActive() || g.damage.awaitsEntry() {
 		return
 	}

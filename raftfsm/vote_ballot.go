@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"bytes"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -14,27 +13,6 @@ import (
 // candidate. In a unanimous election no voter's log is ahead of the candidate's, so no surviving entry is lost. After a
 // power loss that hits the whole group, the longest log therefore wins once all voters are back. A majority of ordinary
 // votes does not wait for the other voters.
-
-// suspectMarker, in the Addr field of a vote response, indicates that the voter may have lost entries.
-var suspectMarker = []byte{0, 'd'}
-
-func isSuspect(h raft.RPCHeader) bool { return bytes.Equal(h.Addr, suspectMarker) }
-
-// markSuspect returns a copy of a vote or pre-vote response that carries suspectMarker. Other values are returned
-// unchanged.
-func markSuspect(response any) any {
-	switch a := response.(type) {
-	case *raft.RequestVoteResponse:
-		m := *a
-		m.Addr = suspectMarker
-		return &m
-	case *raft.RequestPreVoteResponse:
-		m := *a
-		m.Addr = suspectMarker
-		return &m
-	}
-	return response
-}
 
 // ballots tracks a candidate's current round of pre-votes and its current round of votes.
 type ballots struct {
@@ -138,4 +116,17 @@ func (b *ballots) suspectsIn(term uint64) int {
 		return r.suspects
 	}
 	return 0
+}
+
+// collectVote calls send, which fills in header and granted, and records the vote in the ballot. It clears granted if
+// the vote does not count.
+func (s *sentry) collectVote(b *ballot, header *raft.RPCHeader, granted *bool, send func() error) error {
+	suspect := !s.host.electionCondition().MayVoteInMajority()
+	err := send()
+	if isSuspect(*header) {
+		s.ballots.countSuspect(b)
+	}
+	suspect = suspect || !s.host.electionCondition().MayVoteInMajority() || isSuspect(*header)
+	*granted = s.ballots.recordVote(b, err == nil && *granted, suspect)
+	return err
 }

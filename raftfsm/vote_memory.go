@@ -1,8 +1,6 @@
 package raftfsm
 
 import (
-	"bytes"
-	"encoding/binary"
 	"fmt"
 	"sync/atomic"
 
@@ -31,8 +29,6 @@ type lossGuard struct {
 	lastIndex   func() (index uint64, ok bool) // of this replica's log; ok is false before Raft has started
 	persist     func(suspect bool) error       // writes the suspect flag to the stable store
 	warn        func(msg string, args ...any)
-	// owesRollback is Group.owesRollback.
-	owesRollback func(term uint64) bool
 
 	startupReason string // why the replica was suspect at startup, or ""
 	suspect       atomic.Bool
@@ -50,43 +46,14 @@ type lossGuard struct {
 
 var keySuspect = []byte("MayHaveForgotten")
 
-// leaderProgress is extra data in a leader's heartbeat: the last index of the leader's log, and the last index that
-// this follower has acknowledged in the current term.
-type leaderProgress struct{ lastIndex, matchIndex uint64 }
-
-// progressPrefix marks an RPCHeader.Addr that starts with an encoded leaderProgress.
-var progressPrefix = []byte{0, 'p'}
-
-// prependTo returns progressPrefix, both indexes as big-endian 64-bit integers, and then address.
-func (p leaderProgress) prependTo(address []byte) []byte {
-	b := binary.BigEndian.AppendUint64(bytes.Clone(progressPrefix), p.lastIndex)
-	b = binary.BigEndian.AppendUint64(b, p.matchIndex)
-	return append(b, address...)
-}
-
-// decodeProgress is the inverse of prependTo. ok is false if b does not start with an encoded leaderProgress.
-func decodeProgress(b []byte) (p leaderProgress, address []byte, ok bool) {
-	b, ok = bytes.CutPrefix(b, progressPrefix)
-	if !ok || len(b) < 16 {
-		return p, nil, false
-	}
-	return leaderProgress{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}, b[16:], true
-}
-
-// isHeartbeat reports whether q is one of Raft's heartbeats.
-func isHeartbeat(q *raft.AppendEntriesRequest) bool {
-	return len(q.Entries) == 0 && q.PrevLogEntry == 0 && q.LeaderCommitIndex == 0
-}
-
 // observeLeader strips the leaderProgress, if any, from the address in a leader's message. It uses the progress to
 // detect lost entries and to set the catch-up target, and clears the suspicion if the target is reached.
 func (r *lossGuard) observeLeader(m *raft.AppendEntriesRequest) {
-	p, address, ok := decodeProgress(m.Addr)
+	p, ok := cutProgress(m)
 	if !ok {
 		r.clearIfCaughtUp()
 		return
 	}
-	m.Addr = address
 	if m.Term < r.fence.term.Load() {
 		return
 	}
@@ -173,7 +140,7 @@ func (g *Group) MayHaveForgotten() bool { return g.lossGuard.suspect.Load() }
 
 func newLossGuard(g *Group, fence *termFence) *lossGuard {
 	return &lossGuard{
-		fence: fence, owesRollback: g.owesRollback,
+		fence: fence,
 		commitIndex: func() uint64 {
 			if i := g.running.Load(); i != nil {
 				return i.raft.CommitIndex()

@@ -34,8 +34,8 @@ func newTestLossGuard(term, last uint64) *testLossGuard {
 }
 
 func (r *testLossGuard) heartbeat(from string, term, last, acknowledged uint64) *raft.AppendEntriesRequest {
-	m := &raft.AppendEntriesRequest{Term: term,
-		RPCHeader: raft.RPCHeader{ID: []byte(from), Addr: leaderProgress{last, acknowledged}.prependTo([]byte("address"))}}
+	m := &raft.AppendEntriesRequest{Term: term, RPCHeader: raft.RPCHeader{ID: []byte(from), Addr: []byte("address")}}
+	m = withProgress(m, leaderProgress{last, acknowledged})
 	r.observeLeader(m)
 	return m
 }
@@ -259,7 +259,7 @@ func testSuspicionSurvivesRestart(t *testing.T) {
 	if !a.group.MayHaveForgotten() {
 		t.Fatal("MayHaveForgotten is false after a second restart")
 	}
-	if err := a.group.sentry.checkIncoming(&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{Addr: encodeTerm(a.group.raft().CurrentTerm())}}); err == nil || !strings.Contains(err.Error(), "may have lost entries") {
+	if err := a.group.sentry.checkIncoming(&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{Addr: encodeNumber(termPrefix, a.group.raft().CurrentTerm())}}); err == nil || !strings.Contains(err.Error(), "may have lost entries") {
 		t.Fatal(err)
 	}
 	l.net.heal()

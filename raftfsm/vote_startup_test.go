@@ -14,7 +14,7 @@ import (
 func TestVoteRequestsWaitUntilInstanceIsReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int32
-		s := newSentry(newHookTransport("a"), &confirmer{})
+		s := newSentry(newHookTransport("a"), healthyHost{}, nil)
 		s.lossGuard = &lossGuard{}
 		s.ballots.otherVoters = func() int {
 			asked.Add(1)

@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -70,47 +69,35 @@ func (p *confirmer) isOnQuorumWithoutLocked(id raft.ServerID, index uint64) (onQ
 	for _, v := range p.mu.voters {
 		if v.ID == id {
 			votes = true
-		} else if p.contactLocked(v.ID).matchIndex >= index {
+		} else if v.follower.progressIn(p.mu.term).matchIndex >= index {
 			copies++
 		}
 	}
 	return copies > voters/2, votes
 }
 
-// followerStanding holds the role of a follower's last acknowledgement.
-type followerStanding struct {
-	role atomic.Uint32
-	wake chan struct{} // makes a pause check whether it should end
-}
-
-func (s *followerStanding) get() commitRole { return commitRole(s.role.Load()) }
-
-func (s *followerStanding) set(r commitRole) {
-	if commitRole(s.role.Swap(uint32(r))) == roleSpare && r != roleSpare {
-		wakeUp(s.wake)
-	}
-}
-
 // shouldPause reports whether the follower is spare and may be paused. Distant followers are not: their rounds are
 // pipelined, and the order of their acknowledgements changes too often. Neither are followers that answer reads.
-func (p *followerPipeline) shouldPause() bool {
-	t := p.transport
-	return p.standing.get() == roleSpare && !t.group.Pipelines() && p.confirmer.now() >= time.Duration(t.pipelines.noPauseUntil.Load()) &&
-		!t.group.readServer.hasReaders(p.to)
+func (g *Group) shouldPause(f *follower) bool {
+	if f.progress().role != roleSpare || g.Pipelines() {
+		return false
+	}
+	expedited := g.Uptime() < time.Duration(g.followers.noPauseUntil.Load())
+	return !expedited && !g.readServer.hasReaders(f.id)
 }
 
 // pauseIfSpare lets entries accumulate after q was sent to a spare voter.
-func (p *followerPipeline) pauseIfSpare(q *raft.AppendEntriesRequest) {
-	if n := len(q.Entries); n == 0 || n >= fullBatchEntries || !p.shouldPause() || totalEntryBytes(q.Entries) >= fullBatchBytes {
+func (g *Group) pauseIfSpare(p *pipeline, q *raft.AppendEntriesRequest) {
+	if n := len(q.Entries); n == 0 || n >= fullBatchEntries || !g.shouldPause(p.follower) || totalEntryBytes(q.Entries) >= fullBatchBytes {
 		return
 	}
 	p.pausing.Store(true)
 	defer p.pausing.Store(false)
 	timer := time.NewTimer(spareBatchDelay)
 	defer timer.Stop()
-	for p.shouldPause() {
+	for g.shouldPause(p.follower) {
 		select {
-		case <-p.standing.wake:
+		case <-p.wake:
 		case <-timer.C:
 			return
 		}
@@ -120,9 +107,10 @@ func (p *followerPipeline) pauseIfSpare(q *raft.AppendEntriesRequest) {
 // Expedite makes the leader send entries to all voters without delay for the next second. It is meant for clients that
 // wait for more replicas than a quorum.
 func (g *Group) Expedite() {
-	s := &g.sentry.pipelines
-	s.noPauseUntil.Store(int64(g.opts.Uptime() + expediteDuration))
-	for _, p := range s.list() {
-		wakeUp(p.standing.wake)
+	g.followers.noPauseUntil.Store(int64(g.opts.Uptime() + expediteDuration))
+	for _, f := range g.followers.list() {
+		if p := f.progress().pipeline; p != nil {
+			wakeUp(p.wake)
+		}
 	}
 }

@@ -32,10 +32,9 @@ func TestRoleInCommitDependsOnQuorum(t *testing.T) {
 		{"third of five", five, []raft.ServerID{"b", "c"}, "a", roleSpare},
 	} {
 		c := newTestConfirmer(t, test.servers...)
-		q := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 10}
-		c.noteSend(q)
+		c.noteSend(&raft.AppendEntriesRequest{Term: 3})
 		for _, id := range test.earlier {
-			c.noteResponse(id, 0, q, &raft.AppendEntriesResponse{Term: 3, Success: true})
+			c.ackIndex(id, 10, 0)
 		}
 		if got := c.roleInCommit(test.id, 3, 10); got != test.want {
 			t.Errorf("%s: got role %d, want %d", test.name, got, test.want)

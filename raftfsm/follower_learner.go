@@ -18,11 +18,14 @@ const learnerBatchDelay = 3 * time.Millisecond
 
 // shouldDelay reports whether to let entries accumulate after sending q to the given replica.
 func (t *instanceTransport) shouldDelay(id raft.ServerID, q *raft.AppendEntriesRequest) bool {
-	sent := len(q.Entries)
-	if sent == 0 || !t.group.pins.active.Load() || sent >= maxCaughtUpLag && t.group.isCatchUpUrgent(q.PrevLogEntry) || t.group.readServer.hasReaders(id) {
+	g, sent := t.group, len(q.Entries)
+	if sent == 0 || !g.isLogPinned() || g.readServer.hasReaders(id) {
 		return false
 	}
-	return slices.ContainsFunc(t.group.confirmer.configuration().Servers, func(s raft.Server) bool {
+	if sent >= maxCaughtUpLag && g.isCatchUpUrgent(q.PrevLogEntry) {
+		return false
+	}
+	return slices.ContainsFunc(g.latestConfiguration().Servers, func(s raft.Server) bool {
 		return s.ID == id && s.Suffrage != raft.Voter
 	})
 }

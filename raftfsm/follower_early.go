@@ -33,17 +33,20 @@ type notifyingLog interface {
 // appendAndSend appends entries to the log for Raft's main goroutine, and sends them early if possible.
 func (g *Group) appendAndSend(i *instance, logs []*raft.Log) error {
 	log, ok := g.opts.Log.(notifyingLog)
-	pipelines := g.sentry.pipelines.list()
-	if !ok || len(pipelines) == 0 || g.running.Load() != i || !maySendEarly(i.raft, logs) {
+	if !ok || g.running.Load() != i || !maySendEarly(i.raft, logs) {
+		return g.opts.Log.StoreLogs(logs)
+	}
+	pipelines := g.followers.earlyPipelines()
+	if len(pipelines) == 0 {
 		return g.opts.Log.StoreLogs(logs)
 	}
 	stored := make(chan struct{})
 	defer close(stored)
 	return log.StoreLogsNotifying(logs, func() {
-		g.sentry.pipelines.noteEarly(logs[len(logs)-1])
+		g.followers.noteEarly(logs[len(logs)-1])
 		entries := cloneEntries(logs) // the proposer reuses the data, and an in-process transport does not copy it
 		for _, p := range pipelines {
-			p.sendEarly(entries, g.announceable(i, i.raft.CommitIndex()), stored)
+			p.sendEarly(entries, i.raft.CommitIndex(), stored)
 		}
 	})
 }
@@ -63,37 +66,49 @@ func cloneEntries(logs []*raft.Log) []*raft.Log {
 	return entries
 }
 
-// sendEarly sends entries if the follower is a voter that has acknowledged all earlier ones, and is not being paused.
-// It never waits. stored is closed once the leader has stored the entries.
-func (p *followerPipeline) sendEarly(entries []*raft.Log, commitIndex uint64, stored <-chan struct{}) {
+// earlyPipelines returns the pipelines of the followers that take early entries.
+func (s *followerSet) earlyPipelines() (pipelines []*pipeline) {
+	for _, f := range s.list() {
+		if p := f.progress(); p.takesEarlyEntries() {
+			pipelines = append(pipelines, p.pipeline)
+		}
+	}
+	return pipelines
+}
+
+// isIdle reports whether the pipeline works, has answers to all its requests, and is not being paused.
+func (p *pipeline) isIdle() bool {
+	return p.unanswered.Load() == 0 && !p.failed.Load() && !p.pausing.Load()
+}
+
+// sendEarly sends entries if the pipeline is idle and has sent all earlier ones. It never waits. stored is closed once the
+// leader has stored the entries.
+func (p *pipeline) sendEarly(entries []*raft.Log, commitIndex uint64, stored <-chan struct{}) {
 	select {
 	case p.sendSlot <- struct{}{}:
 		defer func() { <-p.sendSlot }()
 	default:
 		return
 	}
-	if p.unanswered.Load() > 0 || p.failed.Load() || p.pausing.Load() || p.standing.get() == roleNone ||
-		p.next.Term != entries[0].Term || p.next.PrevLogEntry+1 != entries[0].Index {
+	areNext := p.next.Term == entries[0].Term && p.next.PrevLogEntry+1 == entries[0].Index
+	if !areNext || !p.isIdle() {
 		return
 	}
 	q := new(p.next)
 	q.Entries, q.LeaderCommitIndex = entries, commitIndex
-	p.continueAfter(q)
 	p.lastEarly = lastIndexOf(q)
-	if _, p.earlyErr = p.send(q, new(raft.AppendEntriesResponse), stored); p.earlyErr != nil {
-		p.failed.Store(true)
-	}
+	_, p.earlyErr = p.send(exchange{path: pathEarly, request: q, leaderStored: stored}, new(raft.AppendEntriesResponse))
 }
 
 // noteEarly records that entries up to last are about to be sent early.
-func (s *pipelineSet) noteEarly(last *raft.Log) {
+func (s *followerSet) noteEarly(last *raft.Log) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.earlyIndex, s.mu.earlyTerm = last.Index, last.Term
 }
 
 // lastEarlyIndex returns the last index that may have been sent early in the given term, or 0.
-func (s *pipelineSet) lastEarlyIndex(term uint64) uint64 {
+func (s *followerSet) lastEarlyIndex(term uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.earlyTerm != term {

@@ -36,13 +36,9 @@ func TestLearnerReplicationIsDelayedDuringCatchUp(t *testing.T) {
 	want(false, "b", 0) // a heartbeat
 	want(false, "a", 1) // a voter
 	want(false, "c", 1)
-	n.group.pins.pinFollower("c", 1)
+	n.group.followers.get("b").pinLog(1)
 	n.group.pins.unpinCheckpoint(x)
 	want(true, "b", 1)
-	n.group.pins.advanceFollower("c", 100, 100)
-	want(false, "b", 1)
-	n.group.pins.pinFollower("c", 1)
-	want(true, "b", 1)
-	n.group.pins.unpinFollowers()
+	n.group.followers.get("b").pinLog(0)
 	want(false, "b", 1)
 }

@@ -33,7 +33,7 @@ func (w *pipelinedTransport) AppendEntriesPipeline(id raft.ServerID, to raft.Ser
 }
 
 func (w *pipelinedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
-	if p, _, ok := decodeProgress(q.Addr); ok {
+	if p, ok := cutProgress(new(*q)); ok {
 		w.progress.Store(&p)
 	}
 	return w.faultyTransport.AppendEntries(id, to, q, a)

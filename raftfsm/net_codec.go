@@ -1,0 +1,141 @@
+package raftfsm
+
+import (
+	"bytes"
+	"encoding/binary"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Larder adds six meanings to fields of Raft's messages. Raft does not read these fields, or sees them only after the sentry
+// has restored them. This file has all code that writes or reads them. The formats are released, and cannot change.
+// Integers are big-endian and have 64 bits. No address starts with a zero byte.
+//
+//	message                    field           value                                  meaning
+//	heartbeat                  Addr            0 'p' lastIndex matchIndex address     vote_memory.go
+//	its response               Addr            0 'l' nanoseconds                      lease_promise.go
+//	any AppendEntriesResponse  NoRetryBackoff  true, together with Success            leader_space.go
+//	TimeoutNowRequest          Addr            0 't' the sender's term                net_sentry.go
+//	RequestVoteRequest         Candidate       0 't' the term whose lease has ended   lease_promise.go
+//	response to a (pre-)vote   Addr            0 'd'                                  vote_ballot.go
+//
+// The functions that add a meaning return a copy, because Raft reuses and shares its messages.
+
+var (
+	progressPrefix = []byte{0, 'p'}
+	promisePrefix  = []byte{0, 'l'}
+	termPrefix     = []byte{0, 't'}
+	suspectMarker  = []byte{0, 'd'}
+)
+
+// encodeNumber returns prefix followed by n.
+func encodeNumber(prefix []byte, n uint64) []byte {
+	return binary.BigEndian.AppendUint64(bytes.Clone(prefix), n)
+}
+
+// decodeNumber is the inverse of encodeNumber.
+func decodeNumber(prefix, b []byte) (n uint64, ok bool) {
+	b, ok = bytes.CutPrefix(b, prefix)
+	if !ok || len(b) != 8 {
+		return 0, false
+	}
+	return binary.BigEndian.Uint64(b), true
+}
+
+// leaderProgress is the last index of the leader's log, and the last index that the recipient has acknowledged in the
+// current term.
+type leaderProgress struct{ lastIndex, matchIndex uint64 }
+
+// withProgress returns a heartbeat that carries p.
+func withProgress(q *raft.AppendEntriesRequest, p leaderProgress) *raft.AppendEntriesRequest {
+	m := *q
+	m.Addr = encodeNumber(progressPrefix, p.lastIndex)
+	m.Addr = binary.BigEndian.AppendUint64(m.Addr, p.matchIndex)
+	m.Addr = append(m.Addr, q.Addr...)
+	return &m
+}
+
+// cutProgress removes the leaderProgress from a request and returns it. ok is false if there is none.
+func cutProgress(m *raft.AppendEntriesRequest) (p leaderProgress, ok bool) {
+	b, ok := bytes.CutPrefix(m.Addr, progressPrefix)
+	if !ok || len(b) < 16 {
+		return p, false
+	}
+	m.Addr = b[16:]
+	return leaderProgress{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}, true
+}
+
+// withPromise returns a heartbeat's response that states a promise of the given duration. Other values are returned unchanged.
+func withPromise(response any, d time.Duration) any {
+	a, ok := response.(*raft.AppendEntriesResponse)
+	if !ok || a == nil {
+		return response
+	}
+	m := *a
+	m.Addr = encodeNumber(promisePrefix, uint64(d))
+	return &m
+}
+
+// promiseOf returns the duration of the promise in a heartbeat's response, or 0 if there is none.
+func promiseOf(a *raft.AppendEntriesResponse) time.Duration {
+	n, _ := decodeNumber(promisePrefix, a.Addr)
+	return max(time.Duration(n), 0)
+}
+
+// withSpaceShortage returns a successful response to AppendEntries that reports a shortage of disk space. Other values are
+// returned unchanged.
+func withSpaceShortage(response any) any {
+	a, ok := response.(*raft.AppendEntriesResponse)
+	if !ok || !a.Success {
+		return response
+	}
+	m := *a
+	m.NoRetryBackoff = true
+	return &m
+}
+
+func reportsSpaceShortage(a *raft.AppendEntriesResponse) bool { return a.Success && a.NoRetryBackoff }
+
+// withSenderTerm returns a TimeoutNow that is valid only in the given term.
+func withSenderTerm(q *raft.TimeoutNowRequest, term uint64) *raft.TimeoutNowRequest {
+	m := *q
+	m.Addr = encodeNumber(termPrefix, term)
+	return &m
+}
+
+func senderTermOf(m *raft.TimeoutNowRequest) (term uint64, ok bool) {
+	return decodeNumber(termPrefix, m.Addr)
+}
+
+// withReleasedTerm returns a vote request which states that the leader of term has given up its lease. Raft ignores the
+// Candidate field if the header has an address.
+func withReleasedTerm(q *raft.RequestVoteRequest, term uint64) *raft.RequestVoteRequest {
+	m := *q
+	//lint:ignore SA1019 The unused field carries the released term.
+	m.Candidate = encodeNumber(termPrefix, term)
+	return &m
+}
+
+func releasedTermOf(m *raft.RequestVoteRequest) (term uint64, ok bool) {
+	//lint:ignore SA1019 The unused field carries the released term.
+	return decodeNumber(termPrefix, m.Candidate)
+}
+
+// withSuspicion returns a response to a vote or pre-vote which states that the voter may have lost entries. Other values
+// are returned unchanged.
+func withSuspicion(response any) any {
+	switch a := response.(type) {
+	case *raft.RequestVoteResponse:
+		m := *a
+		m.Addr = suspectMarker
+		return &m
+	case *raft.RequestPreVoteResponse:
+		m := *a
+		m.Addr = suspectMarker
+		return &m
+	}
+	return response
+}
+
+func isSuspect(h raft.RPCHeader) bool { return bytes.Equal(h.Addr, suspectMarker) }

@@ -1,5 +1,5 @@
 // Memory usage by category, by key prefix and by key.
-import {info, Refused} from "./api.js"
+import {info, one, Refused} from "./api.js"
 import {Big} from "./big.js"
 import {html} from "./dom.js"
 import {count, micros, size} from "./figures.js"
@@ -7,28 +7,36 @@ import {onEach} from "./nodes.js"
 import {Fault, Table, Waiting, useLoad} from "./parts.js"
 import {Prefixes} from "./prefixes.js"
 
-// parts sums the memory metrics of all nodes.
+// partsOf returns the bytes of each use of a node's memory, given its INFO.
+function partsOf(fields) {
+  const [used, data, live, cache, clients] = ["used_memory", "larder_front_data", "larder_front_live", "larder_cache", "mem_clients_normal"].map(name => Number(fields[name]))
+  return {
+    "Keys and values": live,
+    "Reusable space from deleted and changed values": data - live,
+    "Disk cache": cache,
+    "Client buffers": clients,
+    "Runtime, indexes and scripts": Math.max(used - data - cache - clients, 0),
+  }
+}
+
+// parts returns the memory of this node, which the Overview shows too, and that of each responsive node.
 async function parts() {
   const replies = await onEach(false, "INFO", "memory")
   const refused = replies.find(r => r.reply instanceof Refused)
   if (refused) throw refused.reply
-  const sum = name => replies.reduce((all, r) => all + Number(info(r.reply)[name]), 0)
-  const [used, data, live, cache, clients] = ["used_memory", "larder_front_data", "larder_front_live", "larder_cache", "mem_clients_normal"].map(sum)
-  return [
-    {name: "Keys and values", bytes: live},
-    {name: "Reusable space from deleted and changed values", bytes: data - live},
-    {name: "Disk cache", bytes: cache},
-    {name: "Client buffers", bytes: clients},
-    {name: "Runtime, indexes and scripts", bytes: Math.max(used - data - cache - clients, 0)},
-  ].sort((a, b) => b.bytes - a.bytes)
+  return {own: partsOf(info(await one("INFO", "memory"))), all: replies.map(r => partsOf(info(r.reply)))}
 }
 
 function Parts() {
   const {value, error} = useLoad(parts, [], 10000)
   if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
-  const all = value.reduce((sum, p) => sum + p.bytes, 0)
-  return html`<${Table} caption="Memory breakdown" heads=${["Memory ", "Share ", "Used by"]}
-    rows=${value.map(p => [html`<b>${size(p.bytes)}</b>`, `${(100 * p.bytes / all).toFixed(1)}\u00a0%`, p.name])} />`
+  const {own, all} = value, several = all.length > 1
+  const names = Object.keys(own).sort((a, b) => own[b] - own[a])
+  const sum = (nodes, uses) => nodes.flatMap(node => uses.map(use => node[use])).reduce((a, b) => a + b, 0)
+  const row = (label, uses) => [html`<b>${size(sum([own], uses))}</b>`, `${(100 * sum([own], uses) / sum([own], names)).toFixed(1)}\u00a0%`,
+    ...several ? [size(sum(all, uses))] : [], label]
+  return html`<${Table} caption="Memory breakdown" heads=${["This node ", "Share ", ...several ? [`Sum of ${all.length} nodes `] : [], "Used by"]}
+    rows=${[...names.map(name => row(name, [name])), row("Total", names)]} />`
 }
 
 // diskTier combines the nodes' metrics of reads from disk and of their stores.
@@ -41,7 +49,7 @@ async function diskTier() {
   const sum = name => values(name).reduce((all, v) => all + v, 0)
   const percent = share => `${(100 * share).toFixed(1)}\u00a0%`
   const [accesses, reads, stored, garbage] = ["key_accesses", "cold_reads", "store_checkpointed_bytes", "store_garbage_bytes"].map(sum)
-  return [
+  const rows = [
     [accesses ? percent(Math.max(1 - reads / accesses, 0)) : "–", "Key accesses served from memory"],
     [reads ? micros(sum("cold_read_usec") / reads) : "–", "Mean latency of reads from disk"],
     [reads ? micros(Math.max(...values("cold_read_p99_usec"))) : "–", "p99 latency of reads from disk, on the slowest node"],
@@ -49,12 +57,14 @@ async function diskTier() {
     [size(sum("store_live_bytes")), "Live data on disk"],
     [size(garbage), "Garbage on disk"],
   ]
+  return {rows, nodeCount: nodes.length}
 }
 
 function DiskTier() {
   const {value, error} = useLoad(diskTier, [], 10000)
   if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
-  return html`<${Table} caption="Memory and disk" heads=${["Value ", "Metric"]} rows=${value.map(([v, name]) => [html`<b>${v}</b>`, name])} />`
+  return html`<${Table} caption="Memory and disk" heads=${[value.nodeCount > 1 ? `All ${value.nodeCount} nodes ` : "This node ", "Metric"]}
+    rows=${value.rows.map(([v, name]) => [html`<b>${v}</b>`, name])} />`
 }
 
 // databases returns a table row for each line of each node's INFO dbstats.

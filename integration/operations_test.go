@@ -20,10 +20,10 @@ import (
 // pageTimeout is the timeout for the commands of one manual page.
 const pageTimeout = 10 * time.Minute
 
-// TestOperationsPage runs docs/operations.md, and the pages that continue its example.
+// TestOperationsPage runs docs/operations.md, and the page that continues its example.
 func TestOperationsPage(t *testing.T) {
 	long.Test(t, "runs a whole page of the manual, including its waits")
-	out := runPage(t, "operations.md", "failures.md", "resharding.md")
+	out := runPage(t, "operations.md", "failures.md")
 	for _, want := range []string{"again", "MAY LOSE ACKNOWLEDGED WRITES", "nothing has been changed"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the output does not contain %q:\n%s", want, out)

@@ -48,7 +48,7 @@ func (p *productionPage) readPage(name string) string {
 		p.t.Fatal(err)
 	}
 	return strings.NewReplacer(
-		"10.0.0.", "127.0.0.", "16379", "1"+p.base+"1", "6379", p.base+"1", "26380", p.base+"4", "6380", p.base+"2", "9121", p.base+"3",
+		"10.0.0.", "127.0.0.", "16379", "1"+p.base+"1", "6379", p.base+"1", "26380", p.base+"4", "6390", p.base+"2", "9121", p.base+"3",
 		"s3://bucket/larder?region=eu-central-1", filepath.Join(p.dir, "backups"), "s3://other-bucket/larder?region=eu-west-1", filepath.Join(p.dir, "other"),
 	).Replace(string(page))
 }
@@ -82,7 +82,8 @@ func (p *productionPage) start(more string) {
 	for i := 1; i <= 3; i++ {
 		etc := t.TempDir()
 		p.run(fmt.Sprintf("cp ca.crt %s; cp node-%d.crt %[1]s/node.crt; cp node-%[2]d.key %[1]s/node.key", etc, i))
-		conf := strings.NewReplacer("announce-ip 127.0.0.1", fmt.Sprint("announce-ip 127.0.0.", i), "/etc/larder", etc, "/var/lib/larder", etc).Replace(p.blocks("conf")[0])
+		conf := strings.NewReplacer("announce-ip 127.0.0.1", fmt.Sprint("announce-ip 127.0.0.", i), "/etc/larder", etc, "/var/log/larder", etc,
+			"zone-1", fmt.Sprint("zone-", i)).Replace(p.blocks("conf")[0])
 		if err := os.WriteFile(etc+"/larder.conf", []byte(conf+more), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -131,6 +132,14 @@ func TestProductionPage(t *testing.T) {
 		t.Errorf("the application's user got\n%s\nwant apple and two NOPERM errors", out)
 	}
 
+	for i := range p.members {
+		cli := fmt.Sprintf("redis-cli -h 127.0.0.%d -p %s2 --tls --cacert ca.crt ", i+1, p.base)
+		wantContains(t, p.run(cli+"INFO server"), fmt.Sprintf("availability_zone:zone-%d", i+1))
+		eventually(t, fmt.Sprintf("node %d answers reads from its own data", i+1), func() bool {
+			return regexp.MustCompile(`(?s)^apple\n.*larder_reads_index:[1-9]`).MatchString(p.run(cli + "GET shop:1; " + cli + "INFO stats"))
+		})
+	}
+
 	sentinel, shop := p.connectShop()
 	switches := sentinel.Subscribe(t.Context(), "+switch-master")
 	defer switches.Close()
@@ -152,7 +161,7 @@ func TestProductionPage(t *testing.T) {
 	p.kill()
 }
 
-// connectShop follows step 7. It returns a connection to one Sentinel, and the application's client.
+// connectShop follows step 7 for a Sentinel client. It returns a connection to one Sentinel, and the application's client.
 func (p *productionPage) connectShop() (*redis.SentinelClient, *redis.Client) {
 	p.t.Helper()
 	ca, err := os.ReadFile(filepath.Join(p.dir, "ca.crt"))

@@ -299,7 +299,7 @@ func (n *Node) attachShard(sh *Shard, o *ShardOptions, last, opening uint64) {
 		sh.Engine.PutOff(last, opening)
 	}
 	sh.Watches = waiting.NewWatches(sh.Ctx, sh.Engine.Keys(), sh.Group)
-	sh.Waiters.SetGroup(sh.Group)
+	sh.Waiters.SetGroup(waitersHost{sh.Group, &sh.core})
 	if sh.incoming = o.incoming; sh.incoming != nil {
 		sh.serving.Go(func() { sh.Group.ServeSnapshots(sh.incoming) })
 	}
@@ -317,6 +317,15 @@ func (n *Node) attachShard(sh *Shard, o *ShardOptions, last, opening uint64) {
 	n.evictor.Shards.Add(sh.eviction)
 	n.updateShards(func(list []*Shard) []*Shard { return append(list, sh) })
 }
+
+// waitersHost is the waiting.Proposer of a shard.
+type waitersHost struct {
+	*raftfsm.Group
+	shard *local.Shard
+}
+
+func (h waitersHost) Use() bool { return h.shard.Use() }
+func (h waitersHost) Unuse()    { h.shard.Unuse() }
 
 // raftTimeouts returns the timeouts of a shard's Raft group, or of the meta group.
 func (n *Node) raftTimeouts(isMeta bool) raftfsm.Timeouts {

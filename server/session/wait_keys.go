@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/gather"
+	"github.com/larder-db/larder/server/internal/liveness"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/waiting"
@@ -35,6 +36,7 @@ type keyWait struct {
 	term    uint64 // the leadership term in which the wait began
 	until   time.Time
 	wait    wait
+	link    *liveness.Monitor // of a forwarded client's node, or nil
 
 	reply         resp.Writer
 	deferredReply func(s *session, state any, w *resp.Writer) // writes the reply if the claim in flight yields nothing
@@ -56,6 +58,7 @@ func (s *session) newKeyWait(r *request, sh *node.Shard, term uint64) *keyWait {
 		x = &keyWait{}
 	}
 	*x = keyWait{session: s, caller: r.caller, entry: r.entry, shard: sh, term: term, args: x.args[:0], bytes: x.bytes[:0], reply: resp.Writer{Buf: x.reply.Buf[:0], RESP3: s.resp3, Spool: s.host.Spool}}
+	x.link = s.conn.Liveness()
 	n := 0
 	for _, a := range args {
 		n += len(a)
@@ -272,6 +275,9 @@ func (x *keyWait) HasHungUp() bool {
 	}
 	return true
 }
+
+// Link lets the waiters check that the node of a forwarded client is running.
+func (x *keyWait) Link() *liveness.Monitor { return x.link }
 
 // recheckKeyWait serves a client that was passed over, if it still waits.
 func (s *session) recheckKeyWait() {

@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/gather"
+	"github.com/larder-db/larder/server/internal/liveness"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/waiting"
@@ -173,6 +174,11 @@ func (x *keyWait) readStreams(to *streamReply) error {
 	}
 	if x.stream.foundNothing && x.HasHungUp() { // the entries would stay pending for a disconnected client
 		to.Waits(nil)
+		return nil
+	}
+	if x.link.Await() == liveness.Silent {
+		to.Waits(nil)
+		sh.Waiters.Recheck(x.DB, x.Wanted.Keys) // wakes another consumer, and this one when its node responds
 		return nil
 	}
 	to.wrote = true

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 
+	"github.com/larder-db/larder/server/internal/liveness"
 	"github.com/larder-db/larder/server/internal/mux"
 )
 
@@ -101,6 +102,14 @@ func (s *Server) Sockets() int { return int(s.openConns.Load()-s.channelConns.Lo
 func (c *Conn) Multiplexed() bool {
 	_, ok := c.link.(*channel)
 	return ok
+}
+
+// Liveness returns the monitor of the node at the other end of a multiplexed connection, and otherwise nil.
+func (c *Conn) Liveness() *liveness.Monitor {
+	if k, ok := c.link.(*channel); ok {
+		return k.ch.Liveness()
+	}
+	return nil
 }
 
 // channel is the link of a connection that a shared link carries. It implements mux.Receiver.

@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/liveness"
 )
 
 // Waiters tracks the clients that are blocked on a shard's keys by commands such as BLPOP. Only the leader tracks them,
@@ -43,6 +44,7 @@ type Waiters struct {
 	lockWaiters   atomic.Int64 // number of waiters for locks
 	anyReady      atomic.Bool  // mu.readyQueues may be non-empty
 	importSkipped atomic.Bool  // a waiter was not served because an import was running
+	anyNewWatches atomic.Bool  // mu.newWatches may be non-empty
 
 	mu struct {
 		lock.Leaf
@@ -50,6 +52,7 @@ type Waiters struct {
 		queues      [keyspace.Databases]map[string]*queue
 		readyQueues []*queue // in the order in which they became ready
 		serving     bool     // Serve's entry is being built or is in flight
+		newWatches  []linkWatch
 	}
 
 	// State of the entry in flight, owned by the goroutine that set mu.serving until the proposal completes.
@@ -117,6 +120,7 @@ type queue struct {
 	deletionWaiters int  // number of waiters with Reads or Wanted.Gone
 	lockWaiters     int  // number of waiters with Wanted.Gone
 	groupReaders    int  // number of waiters with a Group
+	links           queueLinks
 }
 
 // queueNode links a waiter into the queue of one of its keys.
@@ -194,6 +198,9 @@ func (r *Waiters) enqueue(w *Waiter, holdings []keyspace.Holding) Entered {
 		}
 		if w.Wanted.Met(holdings[i].Kind) && !w.Reads { // every such key, because another client may empty the first; readers check the keys themselves
 			w.satisfiedOnAdd = true
+			if link := w.link(); link.State() == liveness.Responsive {
+				q.confirmLocked(link)
+			}
 			r.markReadyLocked(q)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/liveness"
 )
 
 // Ride is a claim whose pop is in the same log entry as the write that adds the element. The pop directly follows the
@@ -31,6 +32,7 @@ func (r *Waiters) Feed(f command.Feeding, add func(ride *Ride, row *command.Comm
 		r.importSkipped.Store(true)
 		return
 	}
+	defer r.startWatches() // the probes travel while the write is committed
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	q := r.mu.queues[f.DB][string(f.Key)]
@@ -48,6 +50,14 @@ func (r *Waiters) Feed(f command.Feeding, add func(ride *Ride, row *command.Comm
 			return
 		}
 		if w.hasHungUp() || w.Wanted.Least > 1 { // the number of elements is known only after the write is applied
+			skipped++
+			continue
+		}
+		switch r.checkLinkLocked(q, w) {
+		case liveness.Unknown:
+			r.probeFromLocked(p, f.Most)
+			return
+		case liveness.Silent:
 			skipped++
 			continue
 		}
@@ -80,11 +90,11 @@ func (x *Ride) Settle(refused bool, err error) {
 	x.waiters.resolveClaim(&x.claim, refused, err)
 }
 
-// Leaves reports whether the client has disconnected or timed out since it was claimed. If so, it settles the Ride, and
-// the caller must remove the pop from the entry.
+// Leaves reports whether the client has disconnected or timed out since it was claimed, or its node has become quiet. If
+// so, it settles the Ride, and the caller must remove the pop from the entry.
 func (x *Ride) Leaves() bool {
 	x.waiters.mu.Lock()
-	leaves := x.waiter.leaveRequested || x.waiter.hasHungUp()
+	leaves := x.waiter.leaveRequested || x.waiter.hasHungUp() || x.waiter.link().State() != liveness.Responsive
 	x.waiters.mu.Unlock()
 	if leaves {
 		x.Settle(false, raftfsm.ErrNotLeader)

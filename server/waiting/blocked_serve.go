@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/liveness"
 )
 
 // claim is a pop that is proposed on behalf of a waiter.
@@ -84,6 +85,7 @@ func (r *Waiters) claimReady() bool {
 			readers = r.claimWaiters(q, keyspace.Holding{Len: 1}, false, readers)
 		}
 	}
+	r.startWatches()
 	for _, w := range readers {
 		w.Client.Ended(Ending{})
 	}
@@ -96,6 +98,12 @@ func (r *Waiters) claimReady() bool {
 func (r *Waiters) claimWaiters(q *queue, h keyspace.Holding, inspected bool, readers []*Waiter) []*Waiter {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	held := false
+	defer func() {
+		if !held {
+			q.links.confirmed = nil
+		}
+	}()
 	if inspected && h.Kind == value.None && q.deletionWaiters == 0 { // the common case after a pop has emptied the key
 		return readers
 	}
@@ -117,6 +125,7 @@ func (r *Waiters) claimWaiters(q *queue, h keyspace.Holding, inspected bool, rea
 			}
 		case w.Reads && wokenGroups[w.Group] && h.Kind == value.Stream:
 		case w.Group != "" && w.hasHungUp():
+		case w.Group != "" && r.checkLinkLocked(q, w) == liveness.Silent: // otherwise the reader awaits the probe itself
 		case w.Reads:
 			if w.claimed = true; w.Group != "" {
 				if wokenGroups == nil {
@@ -136,9 +145,16 @@ func (r *Waiters) claimWaiters(q *queue, h keyspace.Holding, inspected bool, rea
 		case w.hasHungUp():
 		case inspected && available < w.Wanted.Least: // there may be enough for the next waiter
 		default:
-			w.claimed, w.speculative, p.recheck = true, false, true
-			r.claims = append(r.claims, claim{waiter: w, queue: q, keyInspected: inspected})
-			available -= w.Wanted.Most
+			switch r.checkLinkLocked(q, w) {
+			case liveness.Unknown:
+				r.probeFromLocked(p, available)
+				held = true
+				return readers
+			case liveness.Responsive:
+				w.claimed, w.speculative, p.recheck = true, false, true
+				r.claims = append(r.claims, claim{waiter: w, queue: q, keyInspected: inspected})
+				available -= w.Wanted.Most
+			}
 		}
 	}
 	return readers

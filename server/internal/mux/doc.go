@@ -14,7 +14,7 @@
 //	hangUp     the sender will end the channel, but still has data for it
 //	end        the sender has no more data, and continues to receive
 //	close      the sender has no more data, and has forgotten the channel
-//	ping       a heartbeat
+//	ping       a heartbeat, or a probe or its echo (probe.go)
 //
 // Invariants:
 //

@@ -6,6 +6,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/larder-db/larder/server/internal/liveness"
 	"github.com/larder-db/larder/server/internal/spool"
 )
 
@@ -44,6 +45,7 @@ type Link struct {
 	channels map[uint32]*Channel
 	lastID   uint32
 	closed   bool
+	peer     *liveness.Monitor
 
 	decoder    decoder
 	spareInput []byte
@@ -60,6 +62,7 @@ type Link struct {
 func Start(conn net.Conn, opts Options) *Link {
 	k := &Link{opts: opts, channels: map[uint32]*Channel{}}
 	k.flushFn = k.flush
+	k.monitorPeer()
 	processInput, resumeCongested := k.processInput, k.resumeCongested
 	k.wire = newWire(conn, func() { opts.Post(processInput) }, func() { opts.Post(resumeCongested) })
 	opts.Go(func() { k.wire.readLoop(max(opts.CheckInterval, minCheckInterval)) })
@@ -69,6 +72,9 @@ func Start(conn net.Conn, opts Options) *Link {
 
 // Open begins a channel. The link must not be closed.
 func (k *Link) Open(r Receiver) *Channel {
+	if k.lastID == 0 {
+		k.sendPing(pingEcho)
+	}
 	for k.lastID++; k.channels[k.lastID] != nil; { // the IDs have wrapped around
 		k.lastID++
 	}
@@ -103,6 +109,7 @@ func (k *Link) end(err error) {
 	for _, c := range k.channels {
 		c.fail(err)
 	}
+	k.peer.Close()
 }
 
 func (k *Link) addChannel(id uint32) *Channel {
@@ -114,6 +121,10 @@ func (k *Link) addChannel(id uint32) *Channel {
 // processInput handles the frames that the reader has received.
 func (k *Link) processInput() {
 	input, err := k.wire.takeInput(k.spareInput)
+	if len(input) > 0 {
+		k.peer.NoteInput()
+		defer k.peer.Notify()
+	}
 	if violation := k.handleFrames(input); violation != nil {
 		err = violation
 	}
@@ -140,6 +151,8 @@ func (k *Link) handleFrames(input []byte) error {
 func (k *Link) handleFrame(h header, payload []byte) error {
 	c := k.channels[h.channel]
 	switch {
+	case h.kind == framePing:
+		k.handlePing(h.channel)
 	case h.kind == frameOpen && (c != nil || k.opts.Accept == nil):
 		return fmt.Errorf("%w: channel %d cannot be opened", ErrProtocol, h.channel)
 	case h.kind == frameOpen && len(k.channels) >= maxChannels:

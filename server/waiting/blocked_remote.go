@@ -1,0 +1,124 @@
+package waiting
+
+import (
+	"slices"
+
+	"github.com/larder-db/larder/server/internal/liveness"
+)
+
+// An element, a stream entry or a lock that is taken for the client of a frozen node is lost. A waiter of another node is
+// therefore served only while its link is liveness.Responsive:
+//
+//   - If the state is Unknown, the link is probed, and the key's later waiters are held back until the outcome. Passing the
+//     waiter over at once would starve it, because the link of an idle worker is nearly always quiet.
+//   - If it is Silent, later waiters go first. The key is examined again at the next sign of life.
+
+// remoteClient is a Client that may be connected to another node.
+type remoteClient interface {
+	// Link returns the monitor of the link to that node, or nil.
+	Link() *liveness.Monitor
+}
+
+// queueLinks is a queue's knowledge of the links of its waiters.
+type queueLinks struct {
+	watched []*liveness.Monitor // a change of their state marks the queue ready
+	// confirmed links have been Responsive since the queue became ready. They count as such until Serve has examined it, which
+	// may take longer than a sign of life is valid.
+	confirmed []*liveness.Monitor
+}
+
+// linkWatch is a call of Monitor.Watch that must wait until Waiters.mu is released.
+type linkWatch struct {
+	queue *queue
+	link  *liveness.Monitor
+	seen  liveness.State
+}
+
+// closableProposer is a Proposer that must be kept open while a goroutine of a link serves waiters.
+type closableProposer interface {
+	// Use returns false if the shard is closing.
+	Use() bool
+	Unuse()
+}
+
+// link returns the monitor of the waiter's link, or nil if its client is connected to this node.
+func (w *Waiter) link() *liveness.Monitor {
+	if c, ok := w.Client.(remoteClient); ok {
+		return c.Link()
+	}
+	return nil
+}
+
+// checkLinkLocked returns the state of a waiter's link. Unless that is Responsive, it watches the link for q, and the caller
+// must call startWatches after unlocking.
+func (r *Waiters) checkLinkLocked(q *queue, w *Waiter) liveness.State {
+	link := w.link()
+	state := link.State()
+	if state == liveness.Responsive || state == liveness.Unknown && slices.Contains(q.links.confirmed, link) {
+		return liveness.Responsive
+	}
+	if !slices.Contains(q.links.watched, link) {
+		q.links.watched = append(q.links.watched, link)
+		r.mu.newWatches = append(r.mu.newWatches, linkWatch{q, link, state})
+		r.anyNewWatches.Store(true)
+	}
+	return state
+}
+
+// probeFromLocked checks the links of up to count waiters, beginning at p, so that their probes overlap.
+func (r *Waiters) probeFromLocked(p *queueNode, count int64) {
+	for n := min(count, maxRidesPerWrite); p != nil && n > 0; n-- {
+		r.checkLinkLocked(p.queue, p.waiter)
+		p = p.next
+	}
+}
+
+// confirmLocked records that a link is Responsive now. link may be nil.
+func (q *queue) confirmLocked(link *liveness.Monitor) {
+	if link != nil && !slices.Contains(q.links.confirmed, link) {
+		q.links.confirmed = append(q.links.confirmed, link)
+	}
+}
+
+// startWatches starts the watches that checkLinkLocked has requested. A call of Serve must follow, as it does after each entry.
+func (r *Waiters) startWatches() {
+	if !r.anyNewWatches.Load() {
+		return
+	}
+	r.mu.Lock()
+	list := r.mu.newWatches
+	r.mu.newWatches = nil
+	r.anyNewWatches.Store(false)
+	r.mu.Unlock()
+	for _, x := range list {
+		if s := x.link.Watch(x.seen, func(s liveness.State) { r.serveAfterProbe(x, s) }); s != x.seen {
+			r.linkChanged(x, s)
+		}
+	}
+}
+
+// serveAfterProbe examines a queue again when the state of a link has changed.
+func (r *Waiters) serveAfterProbe(x linkWatch, s liveness.State) {
+	if shard, ok := r.group.(closableProposer); ok {
+		if !shard.Use() {
+			return
+		}
+		defer shard.Unuse()
+	}
+	r.linkChanged(x, s)
+	r.Serve()
+}
+
+// linkChanged ends a watch, and marks its queue ready.
+func (r *Waiters) linkChanged(x linkWatch, s liveness.State) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	q := x.queue
+	q.links.watched = slices.DeleteFunc(q.links.watched, func(m *liveness.Monitor) bool { return m == x.link })
+	if s == liveness.Responsive {
+		q.confirmLocked(x.link)
+	}
+	if q.first != nil {
+		r.markReadyLocked(q)
+	}
+}

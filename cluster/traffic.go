@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/larder-db/larder/internal/dependency"
 )
 
 // While a watch lasts, each node counts the requests that depend on the placement of databases. It does not know the planned
@@ -18,37 +20,26 @@ import (
 const pathTraffic = "/v1/traffic"
 
 // Dependency is the way in which a request depends on the placement of databases.
-type Dependency string
+type Dependency = dependency.Kind
 
-// These need a database to be whole.
+// The kinds of dependencies, which package dependency describes.
 const (
-	SplitCommand         Dependency = "split-command"         // MGET, MSET or the like, across slots
-	SimpleTransaction    Dependency = "simple-transaction"    // a transaction across slots that only sets, expires or deletes keys
-	DivisibleTransaction Dependency = "divisible-transaction" // any other that can be split
-	CaughtScriptCall     Dependency = "caught-script-call"    // a script catches the error that a call would get
-	CrossSlotCommand     Dependency = "cross-slot-command"
-	CrossSlotExec        Dependency = "cross-slot-transaction" // includes the watched keys
-	UndeclaredKeys       Dependency = "undeclared-keys"        // a script uses a key outside the slot of its declared keys
-	KeyPatterns          Dependency = "key-patterns"           // BY and GET of SORT
-	NestedWholeCommand   Dependency = "whole-database"         // KEYS, FLUSHDB or the like, in a transaction or script
-	ChangeFeed           Dependency = "feed"
+	SplitCommand         Dependency = dependency.SplitCommand
+	SimpleTransaction    Dependency = dependency.SimpleTransaction
+	DivisibleTransaction Dependency = dependency.DivisibleTransaction
+	CaughtScriptCall     Dependency = dependency.CaughtScriptCall
+	CrossSlotCommand     Dependency = dependency.CrossSlotCommand
+	CrossSlotExec        Dependency = dependency.CrossSlotExec
+	UndeclaredKeys       Dependency = dependency.UndeclaredKeys
+	KeyPatterns          Dependency = dependency.KeyPatterns
+	NestedWholeCommand   Dependency = dependency.NestedWholeCommand
+	ChangeFeed           Dependency = dependency.ChangeFeed
+	CrossDatabase        Dependency = dependency.CrossDatabase
+	NestedGlobalCommand  Dependency = dependency.NestedGlobalCommand
+	RedisReplica         Dependency = dependency.RedisReplica
+	RDBBackup            Dependency = dependency.RDBBackup
+	RunningImport        Dependency = dependency.RunningImport
 )
-
-// CrossDatabase needs two databases to be whole on the same shard.
-const CrossDatabase Dependency = "cross-database"
-
-// These need a cluster with one shard.
-const (
-	NestedGlobalCommand Dependency = "all-databases" // FLUSHALL or a change of functions, in a transaction or script
-	RedisReplica        Dependency = "redis-replica"
-	RDBBackup           Dependency = "rdb-backup"
-	RunningImport       Dependency = "import"
-)
-
-// NeedsOneShard reports whether a second shard breaks the dependency, whichever databases it holds.
-func (k Dependency) NeedsOneShard() bool {
-	return k == NestedGlobalCommand || k == RedisReplica || k == RDBBackup || k == RunningImport
-}
 
 // TrafficClass identifies the requests that share a counter.
 type TrafficClass struct {

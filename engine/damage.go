@@ -94,7 +94,7 @@ func (e *Engine) rewind(swap func() error) error {
 
 // Clear is Repair with the state of a new shard, which has no checkpoint.
 func (e *Engine) Clear(ctx context.Context) error {
-	blank, err := Open(Options{Store: store.Options{FS: vfs.NewMem(), Dir: "blank"}, Random: e.options.Random, Reserve: blankReserve})
+	blank, err := Open(Options{Store: store.Options{FS: vfs.NewMem(), Dir: "blank"}, Random: optionsOf(e).Random, Reserve: blankReserve})
 	if err != nil {
 		return err
 	}
@@ -153,7 +153,7 @@ func (e *Engine) Fork(ctx context.Context) (*Fork, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := e.options
+	o := optionsOf(e)
 	o.Store.Dir, o.Store.HoldCompactions, o.Store.Fatal, o.Store.Damaged, o.Store.Yield = dir, true, nil, func(error) {}, nil
 	o.Budget, o.Reserve, o.ScriptLog, o.Pace, o.Store.CheckpointYield = forkBudget, min(o.Reserve, forkReserve), nil, nil, nil
 	clone, err := Open(o)
@@ -165,7 +165,8 @@ func (e *Engine) Fork(ctx context.Context) (*Fork, error) {
 
 // Close closes the fork and removes its files.
 func (f *Fork) Close() error {
-	return errors.Join(f.Engine.Close(), f.options.Store.FS.RemoveAll(f.options.Store.Dir))
+	o := optionsOf(f.Engine).Store
+	return errors.Join(f.Engine.Close(), o.FS.RemoveAll(o.Dir))
 }
 
 // fetchAhead is Keyspace.Fetch for keys whose values may turn out not to be needed, so it ignores damage.

@@ -60,7 +60,7 @@ type Engine struct {
 	pace  func()
 	fatal func(error)
 
-	options     Options     // for Fork
+	options     any         // see optionsOf
 	broken      atomic.Bool // an entry has been partially applied
 	entryFailed atomic.Bool // a new entry has accessed a damaged record
 
@@ -111,6 +111,10 @@ func Open(o Options) (*Engine, error) {
 	e.applied.Store(index)
 	return e, nil
 }
+
+// optionsOf returns the options that e was opened with. A field or method of that type would expose Pebble's types through
+// store.Cache: see package kv.
+func optionsOf(e *Engine) Options { return e.options.(Options) }
 
 // Close closes the store and frees the engine's memory. No other call may be in progress or follow.
 func (e *Engine) Close() error {

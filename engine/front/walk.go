@@ -33,7 +33,7 @@ type Walk struct {
 	counts [][]uint32 // checkpoint: live keys per slot of each space
 	cursor Position   // all earlier positions have been read
 	at     int        // index into spaces
-	kept   *btree.BTreeG[kept]
+	kept   keptTree
 	held   int64 // bytes of blocks in kept
 	done   bool
 	refs   []found
@@ -53,6 +53,21 @@ type kept struct {
 	ref Ref
 }
 
+// keptTree is a *btree.BTreeG[kept]. With a field of that type, every package that can reach a Walk would compile the tree's
+// methods again.
+type keptTree interface {
+	Get(kept) (kept, bool)
+	Set(kept) (replaced kept, ok bool)
+	Len() int
+	Ascend(from kept, visit func(kept) bool)
+	Scan(visit func(kept) bool)
+}
+
+// newKeptTree is not inlined, for the same reason.
+//
+//go:noinline
+func newKeptTree() keptTree { return btree.NewBTreeGOptions(keptLess, btree.Options{NoLocks: true}) }
+
 func keptLess(a, b kept) bool {
 	if c := a.pos.compare(b.pos); c != 0 {
 		return c < 0
@@ -69,7 +84,7 @@ type Record struct {
 }
 
 func (f *Front) newWalk(old Tag, spaces []*Space) *Walk {
-	w := &Walk{f: f, old: old, spaces: spaces, kept: btree.NewBTreeGOptions(keptLess, btree.Options{NoLocks: true})}
+	w := &Walk{f: f, old: old, spaces: spaces, kept: newKeptTree()}
 	if len(spaces) > 0 {
 		w.cursor = Position{Space: spaces[0].Number}
 	}
@@ -193,7 +208,7 @@ func (w *Walk) emitRange(sp *Space, si int32, end Position, budget *int, emit fu
 			}
 		}
 	}
-	if w.kept != nil {
+	if w.kept != nil && w.kept.Len() > 0 {
 		w.refs, end = w.appendKept(w.refs, end)
 	}
 	less := func(a, b found) int {

@@ -1,15 +1,20 @@
 package store
 
-import "github.com/cockroachdb/pebble/v2"
+import (
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/larder-db/larder/internal/kv"
+)
 
 // SetSize makes the block cache hold at most the given number of bytes. It cannot grow beyond the size that it was made with. Calls
 // must not be concurrent.
-func (c *Cache) SetSize(bytes int64) {
-	c.size.Store(min(bytes, c.blocks.MaxSize()))
+func (c *sharedCache) SetSize(bytes int64) {
+	blocks, _ := kv.UnwrapCaches(c.pebble)
+	c.size.Store(min(bytes, blocks.MaxSize()))
 	if c.releaseUnused != nil {
 		(*c.releaseUnused)() // first, because two reservations together would empty the cache
 	}
-	c.releaseUnused = new(c.blocks.Reserve(int(max(c.blocks.MaxSize()-bytes, 0))))
+	c.releaseUnused = new(blocks.Reserve(int(max(blocks.MaxSize()-bytes, 0))))
 }
 
 // CacheMetrics describes the block cache.
@@ -19,10 +24,11 @@ type CacheMetrics struct {
 }
 
 // Metrics returns the metrics of the block cache.
-func (c *Cache) Metrics() CacheMetrics {
-	m := c.blocks.Metrics()
+func (c *sharedCache) Metrics() CacheMetrics {
+	blocks, _ := kv.UnwrapCaches(c.pebble)
+	m := blocks.Metrics()
 	return CacheMetrics{m.Size, m.Hits, m.Misses}
 }
 
 // Pebble returns the caches of blocks and of open tables, for other Pebble databases of the node to share.
-func (c *Cache) Pebble() (*pebble.Cache, *pebble.FileCache) { return c.blocks, c.tables }
+func (c *Cache) Pebble() (*pebble.Cache, *pebble.FileCache) { return kv.UnwrapCaches(c.pebble) }

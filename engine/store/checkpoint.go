@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-
-	"github.com/cockroachdb/pebble/v2/bloom"
 )
 
 var errCheckpointClosed = errors.New("store: the checkpoint is closed")
@@ -78,7 +76,7 @@ func (s *Store) NewCheckpoint() (*Checkpoint, error) {
 	}
 	c := &Checkpoint{change: s.newChange(s.ingestDir), deletions: s.prepareCheckpoint()}
 	c.changes.tracked, c.tables.limitOf = c.values.base >= s.minUnlockedPass(), s.space.tableLimit
-	c.values.yield, c.tables.options.FilterPolicy = s.options.CheckpointYield, bloom.FilterPolicy(checkpointFilterBits)
+	c.values.yield, c.tables.filterBits = s.options.CheckpointYield, checkpointFilterBits
 	s.locations.beginChange()
 	if err := s.fs.MkdirAll(s.ingestDir, 0o755); err != nil {
 		c.end()

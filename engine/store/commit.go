@@ -19,7 +19,7 @@ type change struct {
 func (s *Store) newChange(dir string) change {
 	return change{
 		store:  s,
-		tables: tables{fs: s.fs, dir: dir, size: uint64(s.options.TableSize), options: s.writerOptions},
+		tables: tables{fs: s.fs, dir: dir, size: uint64(s.options.TableSize), newWriter: s.newTableWriter, filterBits: filterBits},
 		values: valueWriter{store: s, yield: s.options.Yield, base: s.values.current.Load().bytes},
 	}
 }

@@ -15,6 +15,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/larder-db/larder/internal/kv"
 )
 
 // cloneDirName holds the clones of the store. Open removes it.
@@ -66,13 +68,13 @@ func (s *Store) tolerate(err error) error {
 
 // openPebble opens the tables. It restores those that are missing or truncated. If that fails, and damage is tolerated,
 // only reads of those fail.
-func (s *Store) openPebble(settings *pebble.Options) error {
-	var db *pebble.DB
-	open := func() (err error) { db, err = pebble.Open(s.options.Dir, settings); return err }
+func openPebble(s *Store, options *pebble.Options) error {
+	var db kv.DB
+	open := func() (err error) { db, err = kv.Open(s.options.Dir, options); return err }
 	err := s.await("open", open)
 	var damage error
 	if errors.Is(err, ErrCorrupt) {
-		settings.DisableConsistencyCheck = true
+		options.DisableConsistencyCheck = true
 		damage = err
 		if err = s.createMissingTables(damage); err == nil {
 			err = s.await("open", open)

@@ -268,7 +268,7 @@ func (r *blockReader) decode(h block.Handle, maxSize uint64) ([]byte, error) {
 // loadIndex reads the index of a table, with the given optional parts, and records the sizes of all parts.
 func (s *Store) loadIndex(t *directTable, r *blockReader, parts indexParts) (*tableIndex, error) {
 	x := &tableIndex{parts: dataIndexPart | filterPart}
-	layout, err := s.readLayout(t, x)
+	layout, err := readLayout(s, t, x)
 	if err != nil {
 		return nil, err
 	}
@@ -328,7 +328,7 @@ func (s *Store) addDataBlocks(b *blockIndexBuilder, t *directTable, r *blockRead
 }
 
 // readLayout returns the places of a table's blocks, and adds its range deletions to x.
-func (s *Store) readLayout(t *directTable, x *tableIndex) (layout *sstable.Layout, err error) {
+func readLayout(s *Store, t *directTable, x *tableIndex) (layout *sstable.Layout, err error) {
 	ctx := context.Background()
 	file, err := s.options.FS.Open(t.file.path)
 	if err != nil {

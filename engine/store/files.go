@@ -59,7 +59,7 @@ type files struct {
 	}
 }
 
-func newFiles(o *Options, fatal func(string), failure func() error) *files {
+func newFiles(o *settings, fatal func(string), failure func() error) *files {
 	f := &files{FS: o.FS, dir: o.Dir, copyAll: o.CopyAll, fatal: fatal, failure: failure, yield: o.Yield, checkpointYield: o.CheckpointYield}
 	f.manifest.busy = make(chan struct{}, 1)
 	f.mu.copySizes, f.mu.descriptors = map[string]int64{}, map[string][]*handle{}
@@ -170,7 +170,7 @@ func (f *files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 	return writtenFile{file, f, category == compactionCategory, yield}, nil
 }
 
-// Open opens a file. Only compactions open files for sequential reads (see Store.pebbleOptions), so such files read ahead, yield
+// Open opens a file. Only compactions open files for sequential reads (see pebbleOptions), so such files read ahead, yield
 // the CPU and can be aborted.
 func (f *files) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if strings.HasPrefix(f.PathBase(name), "OPTIONS-") || strings.HasSuffix(name, ".log") {

@@ -21,7 +21,7 @@ func (c *lookupCounters) add(n LookupCounts) {
 }
 
 // LookupCounts returns the counts since the cache was created.
-func (c *Cache) LookupCounts() LookupCounts {
+func (c *sharedCache) LookupCounts() LookupCounts {
 	n := &c.lookups
 	return LookupCounts{n.direct.Load(), n.reads.Load(), n.extraReads.Load(), n.inPebble.Load()}
 }

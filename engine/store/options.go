@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/internal/diskwatch"
+	"github.com/larder-db/larder/internal/kv"
 )
 
 // Defaults of Options.
@@ -70,6 +71,45 @@ type Options struct {
 	CheckpointYield func()
 }
 
+// settings is what a Store keeps of its Options: all but the Cache, which would expose Pebble's types. See package kv.
+type settings struct {
+	FS              vfs.FS
+	Disk            *diskwatch.Monitor
+	Dir             string
+	Logger          *slog.Logger
+	Fatal           func(error)
+	Damaged         func(error)
+	TableSize       int64
+	BaseLevelSize   int64
+	MinValueSize    int
+	ValueFileSize   int64
+	CopyAll         bool
+	Finalized       func() bool
+	MaxSublevels    int
+	Yield           func()
+	CheckpointYield func()
+}
+
+func newSettings(o Options) settings {
+	return settings{
+		FS:              o.FS,
+		Disk:            o.Disk,
+		Dir:             o.Dir,
+		Logger:          o.Logger,
+		Fatal:           o.Fatal,
+		Damaged:         o.Damaged,
+		TableSize:       o.TableSize,
+		BaseLevelSize:   o.BaseLevelSize,
+		MinValueSize:    o.MinValueSize,
+		ValueFileSize:   o.ValueFileSize,
+		CopyAll:         o.CopyAll,
+		Finalized:       o.Finalized,
+		MaxSublevels:    o.MaxSublevels,
+		Yield:           o.Yield,
+		CheckpointYield: o.CheckpointYield,
+	}
+}
+
 // EnsureDefaults sets unset options to their defaults.
 func (o *Options) EnsureDefaults() {
 	if o.FS == nil {
@@ -127,9 +167,11 @@ func (o *Options) Validate() error {
 
 // Cache holds the blocks and open files that the stores of a node share. The blocks are on the Go heap in builds without cgo,
 // such as releases (CacheOnHeap).
-type Cache struct {
-	blocks  *pebble.Cache
-	tables  *pebble.FileCache
+type Cache struct{ sharedCache }
+
+// sharedCache is a Cache without the method Pebble, whose results a Store must not expose: see package kv.
+type sharedCache struct {
+	pebble  kv.Caches
 	values  *handleCache
 	modes   *readModes
 	size    atomic.Int64 // capacity of the block cache, in bytes
@@ -157,19 +199,19 @@ func NewCache(bytes int64, tables ...int) *Cache {
 	if len(tables) > 0 {
 		open = tables[0]
 	}
-	c := &Cache{
+	c := &Cache{sharedCache{
 		shards: blockCacheShards(bytes),
-		blocks: pebble.NewCache(bytes),
-		tables: pebble.NewFileCache(tableShards, max(open-open/2, tableShards)),
+		pebble: kv.WrapCaches(pebble.NewCache(bytes), pebble.NewFileCache(tableShards, max(open-open/2, tableShards))),
 		values: newHandleCache(max(open/2, 1)),
 		modes:  new(readModes),
-	}
+	}}
 	c.size.Store(bytes)
 	return c
 }
 
 // Close releases the caller's reference to the cache.
-func (c *Cache) Close() {
-	c.tables.Unref()
-	c.blocks.Unref()
+func (c *sharedCache) Close() {
+	blocks, tables := kv.UnwrapCaches(c.pebble)
+	tables.Unref()
+	blocks.Unref()
 }

@@ -288,7 +288,7 @@ func (p *patch) pace() error {
 func (p *patch) keepInPiece(stored, raw []byte) error {
 	size, prefix := p.tables.bytes, stored[:split(stored)]
 	if p.tables.writer != nil {
-		size += int64(p.tables.writer.Raw().EstimatedSize())
+		size += int64(p.tables.writer.EstimatedSize())
 	}
 	if size >= p.pieceSize && bytes.Compare(prefix, p.tables.last) > 0 {
 		p.span.to = bytes.Clone(prefix)
@@ -332,8 +332,7 @@ func (s *Store) ingestReplacement(r *Replacement, paths []string) error {
 		return s.ingest(paths)
 	}
 	return s.await("replace", func() error {
-		_, err := s.db.IngestAndExcise(context.Background(), paths, nil, nil, pebble.KeyRange{Start: r.span.from, End: r.span.to})
-		return err
+		return s.db.Replace(context.Background(), paths, pebble.KeyRange{Start: r.span.from, End: r.span.to})
 	})
 }
 

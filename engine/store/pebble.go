@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 
 	"github.com/larder-db/larder/internal/cpus"
+	"github.com/larder-db/larder/internal/kv"
 )
 
 const (
@@ -43,10 +44,11 @@ const maxConcurrentCompactions = 4
 var compression = sstable.SnappyCompression
 
 // pebbleOptions returns Pebble's options, tuned for a database that is written only by ingestion.
-func (s *Store) pebbleOptions(cache *Cache) *pebble.Options {
+func pebbleOptions(s *Store, cache *sharedCache) *pebble.Options {
+	blocks, tables := kv.UnwrapCaches(cache.pebble)
 	o := &pebble.Options{
 		FS:                          s.fs,
-		Cache:                       cache.blocks,
+		Cache:                       blocks,
 		Comparer:                    comparer,
 		Logger:                      pebbleLogger{s},
 		EventListener:               s.eventListener(),
@@ -54,7 +56,7 @@ func (s *Store) pebbleOptions(cache *Cache) *pebble.Options {
 		DisableWAL:                  true,
 		MemTableSize:                16 << 10, // never written to, but Pebble subtracts it from the block cache
 		MemTableStopWritesThreshold: 2,
-		FileCache:                   cache.tables,
+		FileCache:                   tables,
 		L0CompactionThreshold:       2 * l0Sublevels,
 		L0StopWritesThreshold:       math.MaxInt32, // never stall; callers check Busy instead
 		LBaseMaxBytes:               s.options.BaseLevelSize,

@@ -129,7 +129,7 @@ func (s *Store) UsesDirectIO() bool {
 }
 
 // SetReadModes sets how the stores read tables and value files. The default is ReadAuto.
-func (c *Cache) SetReadModes(tables, values ReadMode) {
+func (c *sharedCache) SetReadModes(tables, values ReadMode) {
 	c.modes.kinds[tableKind].configured.Store(uint32(tables))
 	c.modes.kinds[valueKind].configured.Store(uint32(values))
 }
@@ -137,7 +137,7 @@ func (c *Cache) SetReadModes(tables, values ReadMode) {
 // SetWarmUp declares how many bytes of tables and of value files are expected to fit into the page cache, or 0 if they are
 // not. ReadAuto then keeps reading them through the page cache, so that it warms up at full speed. The measurement overrules
 // the expectation once the misses have loaded half of these bytes, and the share of hits is still low.
-func (c *Cache) SetWarmUp(tableBytes, valueBytes int64) {
+func (c *sharedCache) SetWarmUp(tableBytes, valueBytes int64) {
 	for kind, bytes := range [fileKinds]int64{tableKind: tableBytes, valueKind: valueBytes} {
 		var misses int64
 		if bytes > 0 {
@@ -160,7 +160,7 @@ type FileReadMetrics struct {
 }
 
 // ReadMetrics returns the current read modes, and the measurements that they follow.
-func (c *Cache) ReadMetrics() ReadMetrics {
+func (c *sharedCache) ReadMetrics() ReadMetrics {
 	describe := func(kind fileKind) FileReadMetrics {
 		k := &c.modes.kinds[kind]
 		k.mu.Lock()

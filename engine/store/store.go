@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
 
+	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -28,12 +28,12 @@ const floorMarker = "checkpoint"
 // Store is the on-disk state of one shard. Its methods are safe for concurrent use, except for Close, which must be the last
 // call. Only one checkpoint can be open at a time.
 type Store struct {
-	options                  Options
+	options                  settings
 	fs                       *files
-	db                       *pebble.DB
-	cache                    *Cache
-	ownCache                 *Cache
-	writerOptions            sstable.WriterOptions
+	db                       kv.DB
+	cache                    *sharedCache
+	ownCache                 *sharedCache
+	newTableWriter           newTableWriter
 	ingestDir                string
 	stagedKeys, expectedKeys atomic.Int64 // see Staged
 	stagingDir               string
@@ -90,19 +90,18 @@ func Open(o Options) (_ *Store, err error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Store{options: o, failing: make(chan struct{}), commitLock: make(chan struct{}, 1)}
+	s := &Store{options: newSettings(o), failing: make(chan struct{}), commitLock: make(chan struct{}, 1)}
 	s.trackSuspects()
 	s.collector.passLock = make(chan struct{}, 1)
 	s.collector.ctx, s.collector.cancel = context.WithCancel(context.Background())
 	s.ingestDir, s.stagingDir = o.FS.PathJoin(o.Dir, ingestDirName), o.FS.PathJoin(o.Dir, stagingDirName)
-	s.fs = newFiles(&o, s.fatal, s.failure)
+	s.fs = newFiles(&s.options, s.fatal, s.failure)
 	s.compactions.yield, s.fs.collectionYield = o.Yield, s.yieldInCollection
-	cache := o.Cache
-	if cache == nil {
-		s.ownCache = NewCache(DefaultCacheSize, DefaultTables)
-		cache = s.ownCache
+	if o.Cache == nil {
+		o.Cache = NewCache(DefaultCacheSize, DefaultTables)
+		s.ownCache = &o.Cache.sharedCache
 	}
-	s.cache, s.values.handles = cache, cache.values
+	s.cache, s.values.handles = &o.Cache.sharedCache, o.Cache.values
 	s.tablesChanged.Store(true)
 	defer func() {
 		if err != nil {
@@ -113,13 +112,11 @@ func Open(o Options) (_ *Store, err error) {
 	if err := s.restoreManifest(); err != nil {
 		return nil, s.explain("open", err)
 	}
-	settings := s.pebbleOptions(cache)
-	if err := s.openPebble(settings); err != nil {
+	options := pebbleOptions(s, s.cache)
+	if err := openPebble(s, options); err != nil {
 		return nil, err
 	}
-	settings.EnsureDefaults()
-	s.writerOptions = settings.MakeWriterOptions(0, formatVersion.MaxTableFormat())
-	s.writerOptions.DisableValueBlocks = true
+	s.newTableWriter = tableWriters(options)
 	var files []*valueFile
 	if err := s.loadMeta(&files); err != nil {
 		return nil, err
@@ -146,7 +143,7 @@ func Open(o Options) (_ *Store, err error) {
 		return nil, fmt.Errorf("store: open: %w", err)
 	}
 	s.collector.surveyCredit.Store(int64(len(files)))
-	if !s.options.HoldCompactions {
+	if !o.HoldCompactions {
 		s.AllowCompactions()
 	}
 	return s, nil
@@ -210,7 +207,7 @@ func (s *Store) abandon() {
 
 // readMeta reads the meta record from r; ok is false if there is none. Unless files is nil, it stores the record's list of value
 // files in *files.
-func (s *Store) readMeta(r pebble.Reader, files *[]*valueFile) (m Meta, ok bool, err error) {
+func (s *Store) readMeta(r kv.Reader, files *[]*valueFile) (m Meta, ok bool, err error) {
 	b, closer, err := r.Get(metaKey)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return Meta{}, false, nil

@@ -36,7 +36,7 @@ func readTableLayout(f *uncached.File) (t tableLayout, err error) {
 			err = fmt.Errorf("malformed table: %v", r)
 		}
 	}()
-	reader, err := f.Table(tableReaderOptions())
+	reader, err := uncached.OpenTable(f, tableReaderOptions())
 	if err != nil {
 		return t, err
 	}

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -12,20 +14,51 @@ import (
 // bytesPerSync is the interval at which a table is flushed while it is written, so that its final sync is short.
 const bytesPerSync = 512 << 10
 
+// tableWriter is the part of *sstable.Writer that the store uses. Package kv explains why it is an interface.
+type tableWriter interface {
+	Set(key, value []byte) error
+	Delete(key []byte) error
+	DeleteRange(start, end []byte) error
+	EstimatedSize() uint64
+	Close() error
+}
+
+type pebbleTableWriter struct{ *sstable.Writer }
+
+// EstimatedSize implements tableWriter.
+func (w pebbleTableWriter) EstimatedSize() uint64 { return w.Raw().EstimatedSize() }
+
+// newTableWriter starts a table in f, with a Bloom filter of the given number of bits per key.
+type newTableWriter func(f vfs.File, filterBits int) tableWriter
+
+// tableWriters returns the constructor of writers whose tables a database with the given options can ingest.
+func tableWriters(db *pebble.Options) newTableWriter {
+	db.EnsureDefaults()
+	base := db.MakeWriterOptions(0, formatVersion.MaxTableFormat())
+	base.DisableValueBlocks = true
+	return func(f vfs.File, filterBits int) tableWriter {
+		o := base
+		o.FilterPolicy = bloom.FilterPolicy(filterBits)
+		return pebbleTableWriter{sstable.NewWriter(objstorageprovider.NewFileWritable(f), o)}
+	}
+}
+
 // tables writes a sorted run of records, split into tables of about size bytes. Each table is synced when it is closed, because
 // an ingestion syncs only the version edit, not the tables' contents.
 type tables struct {
-	fs      vfs.FS
-	dir     string
-	size    uint64
-	options sstable.WriterOptions
-	drops   drops
+	fs    vfs.FS
+	dir   string
+	size  uint64
+	drops drops
+
+	newWriter  newTableWriter
+	filterBits int // per key
 	// limitOf returns the stored key before which a table with the given first key ends, or nil. It is optional.
 	limitOf func(start []byte) []byte
 
 	bytes  int64 // approximate size of the closed tables
 	paths  []string
-	writer *sstable.Writer
+	writer tableWriter
 	limit  []byte // of the open table
 	last   []byte // the stored key that was written last
 
@@ -78,7 +111,7 @@ func (t *tables) advance(stored []byte) error {
 	}
 	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: bytesPerSync})
 	t.paths = append(t.paths, path)
-	t.writer = sstable.NewWriter(objstorageprovider.NewFileWritable(f), t.options)
+	t.writer = t.newWriter(f, t.filterBits)
 	return nil
 }
 
@@ -88,14 +121,14 @@ func (t *tables) isFull() bool {
 		return false
 	}
 	t.unmeasured = 0
-	return t.writer.Raw().EstimatedSize() >= t.size
+	return t.writer.EstimatedSize() >= t.size
 }
 
 // closeTable writes all range deletions below bound to the open table, and closes the table.
 func (t *tables) closeTable(bound []byte) error {
 	w := t.writer
 	t.writer = nil
-	t.bytes += int64(w.Raw().EstimatedSize())
+	t.bytes += int64(w.EstimatedSize())
 	err := t.drops.takeBelow(bound, w.DeleteRange)
 	if closeErr := w.Close(); err == nil {
 		err = closeErr

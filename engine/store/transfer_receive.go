@@ -10,10 +10,10 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/internal/fsutil"
+	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/internal/uncached"
 )
 
@@ -277,10 +277,10 @@ func (s *Store) inspect(dir string, l *listing) (err error) {
 	other.options.Dir, other.options.Damaged, other.options.Fatal = dir, nil, func(error) {}
 	other.fs = newFiles(&other.options, other.fatal, other.failure)
 	defer other.recovered("inspect", &err)
-	settings := other.pebbleOptions(s.cache)
-	settings.ReadOnly = true
-	var db *pebble.DB
-	if err := other.await("inspect", func() (err error) { db, err = pebble.Open(dir, settings); return err }); err != nil {
+	options := pebbleOptions(other, s.cache)
+	options.ReadOnly = true
+	var db kv.DB
+	if err := other.await("inspect", func() (err error) { db, err = kv.Open(dir, options); return err }); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, other.await("close", db.Close)) }()

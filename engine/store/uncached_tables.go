@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -34,7 +35,7 @@ type runCursor struct {
 	blocks       block.BufferPool
 
 	file   *uncached.File
-	reader *sstable.Reader
+	reader io.Closer // the *sstable.Reader
 	iter   sstable.Iterator
 	newest pebble.SeqNum // of the open table
 
@@ -234,10 +235,12 @@ func (c *runCursor) openTable(info *pebble.SSTableInfo) (err error) {
 	if c.file, err = open(o.FS, uncached.TablePath(o.FS, o.Dir, uint64(info.FileNum)), c.pace); err != nil {
 		return err
 	}
-	if c.reader, err = c.file.Table(tableReaderOptions()); err != nil {
+	reader, err := uncached.OpenTable(c.file, tableReaderOptions())
+	if err != nil {
 		return err
 	}
-	if c.reader.Attributes.Has(sstable.AttributeValueBlocks) || c.reader.Attributes.Has(sstable.AttributeBlobValues) {
+	c.reader = reader
+	if reader.Attributes.Has(sstable.AttributeValueBlocks) || reader.Attributes.Has(sstable.AttributeBlobValues) {
 		return errNotMergeable
 	}
 	var sequence sstable.SyntheticSeqNum // the entries of an ingested table get theirs from the MANIFEST
@@ -245,7 +248,7 @@ func (c *runCursor) openTable(info *pebble.SSTableInfo) (err error) {
 		sequence = sstable.SyntheticSeqNum(info.LargestSeqNum)
 	}
 	c.blocks.Init(4) // two levels of the index, and a data block before and after decompression
-	iter, err := c.reader.NewPointIter(ctx, sstable.IterOptions{
+	iter, err := reader.NewPointIter(ctx, sstable.IterOptions{
 		Transforms: sstable.IterTransforms{SyntheticSeqNum: sequence}, FilterBlockSizeLimit: sstable.NeverUseFilterBlock,
 		Env: sstable.ReadEnv{Block: block.ReadEnv{BufferPool: &c.blocks}},
 	})
@@ -253,7 +256,7 @@ func (c *runCursor) openTable(info *pebble.SSTableInfo) (err error) {
 		return err
 	}
 	c.iter = iter
-	spans, err := c.reader.NewRawRangeDelIter(ctx, sstable.FragmentIterTransforms{SyntheticSeqNum: sequence}, sstable.NoReadEnv)
+	spans, err := reader.NewRawRangeDelIter(ctx, sstable.FragmentIterTransforms{SyntheticSeqNum: sequence}, sstable.NoReadEnv)
 	if err != nil || spans == nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -125,7 +126,7 @@ func (s *Store) publishSet(set *fileSet) {
 
 // reader is a Pebble iterator, and the value files that its pointers can refer to.
 type reader struct {
-	it         *pebble.Iterator
+	it         kv.Iterator
 	files      *fileSet
 	unfiltered bool // seek does not consult Bloom filters
 }

@@ -5,6 +5,8 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/larder-db/larder/internal/kv"
 )
 
 // View is a point-in-time view of the store, in which later checkpoints are invisible. It is a plain Pebble snapshot, so
@@ -12,7 +14,7 @@ import (
 // the store. Its protection against excises is not needed, because a Replacement waits for all views.
 type View struct {
 	store    *Store
-	snapshot *pebble.Snapshot
+	snapshot kv.Reader
 	files    *fileSet // the value files that the snapshot points to
 	meta     Meta
 	hasMeta  bool

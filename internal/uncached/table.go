@@ -97,7 +97,7 @@ func VerifyTable(f *File, options sstable.ReaderOptions) (err error) {
 	}()
 	filter := bloom.FilterPolicy(1) // without a policy of that name, the reader ignores the filter block
 	options.Filters = map[string]sstable.FilterPolicy{filter.Name(): filter}
-	r, err := f.Table(options)
+	r, err := OpenTable(f, options)
 	if err != nil {
 		return err
 	}
@@ -144,8 +144,8 @@ func TablePath(fs vfs.FS, dir string, number uint64) string {
 	return fs.PathJoin(dir, fmt.Sprintf("%06d.sst", number))
 }
 
-// Table returns a reader of the file as a table. Closing the reader leaves the file open.
-func (f *File) Table(options sstable.ReaderOptions) (*sstable.Reader, error) {
+// OpenTable returns a reader of the file as a table. Closing the reader leaves the file open.
+func OpenTable(f *File, options sstable.ReaderOptions) (*sstable.Reader, error) {
 	return sstable.NewReader(context.Background(), readable{f}, options)
 }
 

@@ -156,7 +156,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 			sh.stop()
 		}
 	}()
-	sh.Engine, err = sh.openEngine(sh.engineOptions(o))
+	sh.Engine, err = openEngine(sh, engineOptions(sh, o))
 	if err != nil {
 		return nil, err
 	}
@@ -236,11 +236,11 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 }
 
 // engineOptions returns the options of the shard's engine.
-func (sh *Shard) engineOptions(o ShardOptions) engine.Options {
+func engineOptions(sh *Shard, o ShardOptions) engine.Options {
 	n := sh.Node
 	checkpointPace := sh.newMemoryPace() // shared by the engine and the store, because a checkpoint calls both in turn
 	return engine.Options{
-		Store:     n.storeOptions(o, n.newUrgentPace(), checkpointPace),
+		Store:     storeOptions(n, o, n.newUrgentPace(), checkpointPace),
 		Random:    o.Seed,
 		Budget:    LeastFront,
 		Reserve:   n.addressSpace(o),
@@ -254,11 +254,11 @@ func (sh *Shard) engineOptions(o ShardOptions) engine.Options {
 }
 
 // storeOptions returns the options of a shard's store.
-func (n *Node) storeOptions(o ShardOptions, pace, checkpointPace func()) store.Options {
+func storeOptions(n *Node, o ShardOptions, pace, checkpointPace func()) store.Options {
 	v := n.config.Load()
 	space := n.space.Space(v)
 	s := store.Options{
-		FS: n.storeFiles(), Disk: n.services.health.Disk, Dir: filepath.Join(v.Dir, o.dirName), Cache: n.memory.Cache, Logger: n.log, Fatal: n.Fatal,
+		FS: n.storeFiles(), Disk: n.services.health.Disk, Dir: filepath.Join(v.Dir, o.dirName), Cache: memory.StoreCache(n.memory), Logger: n.log, Fatal: n.Fatal,
 		HoldCompactions: true, CopyAll: o.isMeta, Yield: pace, CheckpointYield: checkpointPace,
 		TableSize: space.Table(store.DefaultTableSize), BaseLevelSize: space.BaseLevel(v.MaxMemory.Bytes, o.shardCount),
 	}

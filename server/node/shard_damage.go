@@ -134,7 +134,7 @@ func (n *Node) DamageFigures() (f DamageFigures) {
 }
 
 // openEngine opens the shard's engine, on an empty store if its own is too damaged to open and other replicas exist.
-func (sh *Shard) openEngine(o engine.Options) (*engine.Engine, error) {
+func openEngine(sh *Shard, o engine.Options) (*engine.Engine, error) {
 	o.Store.Damaged = sh.ReportDamage
-	return sh.Node.dir().OpenEngine(sh.ID, sh.Node.data.stable.Group(sh.ID), o)
+	return datadir.OpenEngine(sh.Node.dir(), sh.ID, sh.Node.data.stable.Group(sh.ID), o)
 }

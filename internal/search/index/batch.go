@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/internal/search/vector"
 )
 
@@ -22,8 +23,8 @@ type Batch struct {
 	dropped  []*Index
 	removals int64 // of documents
 
-	writes       *pebble.Batch
-	vectorWrites *pebble.Batch          // indexed, which postings do not need; nil until a vector changes
+	writes       kv.Batch
+	vectorWrites kv.Batch               // indexed, which postings do not need; nil until a vector changes
 	chunks       map[string][]chunkEdit // by the key of the chunk
 	chunkEdits   int
 	key, value   []byte // buffers

@@ -9,6 +9,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2"
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/internal/search/schema"
 	"github.com/larder-db/larder/internal/search/vector"
 )
@@ -90,7 +91,7 @@ func (x *Index) decodeCounters(value []byte) error {
 }
 
 // openIndex reads the state of an index from r. An index without records is empty.
-func openIndex(r pebble.Reader, number uint32, name, spec string, cache *vector.Cache) (*Index, error) {
+func openIndex(r kv.Reader, number uint32, name, spec string, cache *vector.Cache) (*Index, error) {
 	def, err := schema.Decode([]byte(spec))
 	if err != nil {
 		return nil, err
@@ -117,7 +118,7 @@ func openIndex(r pebble.Reader, number uint32, name, spec string, cache *vector.
 
 // openVectors opens the vector indexes of the fields that x.vectors lacks. A document's vectors occupy consecutive
 // layers, so the first empty layer is the last.
-func (x *Index) openVectors(r pebble.Reader, cache *vector.Cache) error {
+func (x *Index) openVectors(r kv.Reader, cache *vector.Cache) error {
 	for _, f := range x.Def.Fields[len(x.vectors):] {
 		var layers []*vector.Index
 		for f.Type == schema.Vector {
@@ -136,7 +137,7 @@ func (x *Index) openVectors(r pebble.Reader, cache *vector.Cache) error {
 }
 
 // findFirstExpiry raises firstExpiry to the earliest expiry time. Queries then skip the tombstones of expired documents.
-func (x *Index) findFirstExpiry(r pebble.Reader) error {
+func (x *Index) findFirstExpiry(r kv.Reader) error {
 	it, err := r.NewIter(&pebble.IterOptions{
 		LowerBound: appendKey(nil, x.number, expiryList(x.firstExpiry, keyExpiry)),
 		UpperBound: appendKey(nil, x.number, []byte{kindExpiry + 1}),
@@ -152,7 +153,7 @@ func (x *Index) findFirstExpiry(r pebble.Reader) error {
 }
 
 // get calls visit with the value of key, if there is one. The value is valid during the call.
-func get(r pebble.Reader, key []byte, visit func(value []byte) error) error {
+func get(r kv.Reader, key []byte, visit func(value []byte) error) error {
 	value, closer, err := r.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil
@@ -164,7 +165,7 @@ func get(r pebble.Reader, key []byte, visit func(value []byte) error) error {
 }
 
 // each calls visit for all keys with the prefix.
-func each(r pebble.Reader, prefix []byte, visit func(key, value []byte) error) error {
+func each(r kv.Reader, prefix []byte, visit func(key, value []byte) error) error {
 	it, err := r.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: successor(prefix)})
 	if err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/internal/search/budget"
 	"github.com/larder-db/larder/internal/search/query"
 	"github.com/larder-db/larder/internal/search/schema"
@@ -42,7 +43,7 @@ type Searcher struct {
 
 	index    *Index
 	view     *View
-	snapshot *pebble.Snapshot // nil if the searcher examines a single document
+	snapshot kv.Reader // nil if the searcher examines a single document
 	budget   *budget.Budget
 	cursor   cursor // opened on first use; only one scan runs at a time
 

@@ -20,6 +20,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/internal/fsutil"
+	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/internal/search/vector"
 	"github.com/larder-db/larder/lock"
 )
@@ -33,9 +34,8 @@ var errUnwritable = errors.New("its tables cannot be written; the disk may be fu
 type Options struct {
 	FS  vfs.FS
 	Dir string
-	// Blocks and Tables are the node's caches. Memtables take their memory from Blocks. Both may be nil.
-	Blocks          *pebble.Cache
-	Tables          *pebble.FileCache
+	// Caches are those of the node, and are optional. Memtables take their memory from the block cache.
+	Caches          kv.Caches
 	Vectors         *vector.Cache
 	MemTableSize    uint64
 	RecordCacheSize uint64 // MemTableSize by default
@@ -61,7 +61,7 @@ type Progress struct {
 // Store is the database of one replica. Begin, Flush, Throttle, Maintain and Close must not be called concurrently.
 type Store struct {
 	options    Options
-	db         *pebble.DB
+	db         kv.DB
 	progress   Progress
 	nextNumber uint32
 	upgradable bool // see NeedsUpgrade
@@ -106,7 +106,7 @@ const (
 func Open(o Options) (_ *Store, err error) {
 	s := &Store{options: o, nextNumber: 1, closing: make(chan struct{}), failed: make(chan struct{})}
 	s.records, s.mu.views = newRecordCache(cmp.Or(o.RecordCacheSize, o.MemTableSize)), map[*View]struct{}{}
-	if s.db, err = pebble.Open(o.Dir, s.pebbleOptions()); err != nil {
+	if s.db, err = kv.Open(o.Dir, pebbleOptions(s)); err != nil {
 		return nil, err
 	}
 	var indexes []*Index
@@ -124,12 +124,13 @@ func Open(o Options) (_ *Store, err error) {
 	return s, nil
 }
 
-func (s *Store) pebbleOptions() *pebble.Options {
+func pebbleOptions(s *Store) *pebble.Options {
+	blocks, tables := kv.UnwrapCaches(s.options.Caches)
 	log := s.options.Logger.With("directory", s.options.Dir)
 	o := &pebble.Options{
 		FS:                 files{s.options.FS, s},
-		Cache:              s.options.Blocks,
-		FileCache:          s.options.Tables,
+		Cache:              blocks,
+		FileCache:          tables,
 		Logger:             pebbleLogger{s, log},
 		FormatMajorVersion: pebble.FormatValueSeparation,
 		Merger:             vector.Merger,

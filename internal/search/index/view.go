@@ -4,13 +4,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/cockroachdb/pebble/v2"
+	"github.com/larder-db/larder/internal/kv"
 )
 
 // View is the state of a Store after one Batch. It may be kept for long, but is read only between Enter and Leave.
 type View struct {
 	store    *Store
-	snapshot *pebble.Snapshot
+	snapshot kv.Reader
 	indexes  []*Index // sorted by name
 	sequence uint64   // counts the views of the store
 	refs     int      // guarded by store.mu

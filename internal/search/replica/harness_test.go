@@ -25,6 +25,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/store/crashtest"
+	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/internal/search/budget"
 	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/internal/search/schema"
@@ -124,7 +125,7 @@ func (s *shard) openWithoutReplay(disk *vfs.MemFS) {
 	s.replica = Open(Options{
 		Engine: s.engine,
 		Store: index.Options{
-			FS: fs, Dir: searchDir, Blocks: s.blocks, Vectors: vector.NewCache(), MemTableSize: 256 << 10,
+			FS: fs, Dir: searchDir, Caches: kv.WrapCaches(s.blocks, nil), Vectors: vector.NewCache(), MemTableSize: 256 << 10,
 			Logger: slog.New(slog.NewTextHandler(&s.rebuilds, nil)), Yield: func() {},
 		},
 		LastIndex: uint64(len(s.log)),

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/internal/search/budget"
 )
 
@@ -18,14 +19,14 @@ const testPrefix = "v\xff"
 type view struct {
 	t       testing.TB
 	index   *Index
-	reader  pebble.Reader
+	reader  kv.Reader
 	vectors map[uint32][]float32
 }
 
 // A fixture is an index in a DB in memory.
 type fixture struct {
 	view
-	db     *pebble.DB
+	db     kv.DB
 	cache  *Cache
 	writer *Writer // nil outside of write
 }
@@ -42,7 +43,7 @@ func must(t testing.TB, err error) {
 }
 
 func newFixture(t testing.TB, spec Spec) *fixture {
-	db, err := pebble.Open("", &pebble.Options{FormatMajorVersion: pebble.FormatValueSeparation, FS: vfs.NewMem(), DisableWAL: true, Merger: Merger, Logger: silentLogger{pebble.DefaultLogger}})
+	db, err := kv.Open("", &pebble.Options{FormatMajorVersion: pebble.FormatValueSeparation, FS: vfs.NewMem(), DisableWAL: true, Merger: Merger, Logger: silentLogger{pebble.DefaultLogger}})
 	must(t, err)
 	t.Cleanup(func() { must(t, db.Close()) })
 	f := &fixture{view: view{t: t, reader: db, vectors: map[uint32][]float32{}}, db: db, cache: NewCache()}

@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/larder-db/larder/internal/kv"
 )
 
 // ErrCorrupt is wrapped by the errors for records that are missing or malformed.
@@ -53,7 +55,7 @@ func appendOrigin(dst []byte, origin []float32) []byte {
 }
 
 // readDirectory fills an empty index.
-func (x *Index) readDirectory(r pebble.Reader) error {
+func (x *Index) readDirectory(r kv.Reader) error {
 	it, err := r.NewIter(&pebble.IterOptions{LowerBound: x.plainKey(directoryKeys), UpperBound: x.plainKey(directoryEnd)})
 	if err != nil {
 		return err
@@ -145,7 +147,7 @@ func (t *trailer) valid() bool {
 func validLength(x float64) bool { return x >= 0 && x < 1e100 }
 
 // readLocation returns the partition that holds a vector.
-func readLocation(r pebble.Reader, key []byte) (partitionID uint32, found bool, err error) {
+func readLocation(r kv.Reader, key []byte) (partitionID uint32, found bool, err error) {
 	value, closer, err := r.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return 0, false, nil

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/cockroachdb/pebble/v2"
+	"github.com/larder-db/larder/internal/kv"
 )
 
 const (
@@ -68,7 +68,7 @@ func (s *slotSet) add(slot int)      { s[slot>>6] |= 1 << (slot & 63) }
 func (s *slotSet) len() int          { return bits.OnesCount64(s[0]) + bits.OnesCount64(s[1]) }
 
 // Open loads the directory that is stored under prefix. If there is none, the index is empty.
-func Open(r pebble.Reader, prefix []byte, spec Spec, cache *Cache) (*Index, error) {
+func Open(r kv.Reader, prefix []byte, spec Spec, cache *Cache) (*Index, error) {
 	if spec.Dim < 1 || spec.Dim > MaxDim || int(spec.Type) >= len(TypeNames) || int(spec.Metric) >= len(MetricNames) {
 		return nil, fmt.Errorf("invalid vector field %+v", spec)
 	}

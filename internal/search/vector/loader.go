@@ -6,6 +6,8 @@ import (
 	"io"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/larder-db/larder/internal/kv"
 )
 
 // A loader reads partitions through the cache, one at a time. It must be released after use.
@@ -16,7 +18,7 @@ type loader struct {
 }
 
 // load returns the rows of p, dead or live, and their IDs. They are read-only, and valid until the next call or release.
-func (l *loader) load(r pebble.Reader, p *partition) (matrix, []uint32, error) {
+func (l *loader) load(r kv.Reader, p *partition) (matrix, []uint32, error) {
 	l.release()
 	owner := p.cached.owner
 	size := int(p.slots) * owner.stride()

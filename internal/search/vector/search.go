@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/RoaringBitmap/roaring/v2"
-	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/internal/search/budget"
 )
 
@@ -64,7 +64,7 @@ func CompareNeighbors(a, b Neighbor) int {
 type search struct {
 	Request
 	index    *Index
-	reader   pebble.Reader
+	reader   kv.Reader
 	budget   *budget.Budget
 	reserved int // bytes taken from budget
 	searchBuffers
@@ -95,7 +95,7 @@ var searchPool = sync.Pool{New: func() any { return new(search) }}
 
 // Search returns neighbors by ascending exact distance, then by ID. r must be in the state that corresponds to x. A KNN
 // search returns fewer than K neighbors only if no more are allowed. The result stays accounted for in b.
-func (x *Index) Search(r pebble.Reader, req Request, b *budget.Budget) ([]Neighbor, error) {
+func (x *Index) Search(r kv.Reader, req Request, b *budget.Budget) ([]Neighbor, error) {
 	if err := x.spec.check(req.Vector); err != nil {
 		return nil, err
 	}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/RoaringBitmap/roaring/v2"
-	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/internal/search/budget"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
@@ -203,7 +203,7 @@ func TestCorruptRecords(t *testing.T) {
 }
 
 // exercise opens, searches and modifies the index in b.
-func exercise(b *pebble.Batch, spec Spec) error {
+func exercise(b kv.Batch, spec Spec) error {
 	x, err := Open(b, []byte(testPrefix), spec, NewCache())
 	if err != nil {
 		return err

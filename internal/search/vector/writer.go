@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/cockroachdb/pebble/v2"
+	"github.com/larder-db/larder/internal/kv"
 )
 
 // A partition that deletes leave with fewer than minLiveRows is dissolved.
@@ -26,7 +26,7 @@ var errStaleWriter = errors.New("the vector index has a newer version")
 type Writer struct {
 	base  *Index
 	next  *Index // nil until the first change
-	batch *pebble.Batch
+	batch kv.Batch
 	*writeBuffers
 
 	ownsCenters bool // next.centers is not shared with base
@@ -50,7 +50,7 @@ var writeBufferPool = sync.Pool{New: func() any { return new(writeBuffers) }}
 
 // Writer returns a Writer that adds its changes to b, an indexed batch on a DB whose state corresponds to x. x must be the
 // latest version, and only one Writer may be in use at a time.
-func (x *Index) Writer(b *pebble.Batch) *Writer { return &Writer{base: x, batch: b} }
+func (x *Index) Writer(b kv.Batch) *Writer { return &Writer{base: x, batch: b} }
 
 // begin creates the next version, unless it exists.
 func (w *Writer) begin() error {

@@ -45,7 +45,7 @@ func (d Dir) exists(path string) bool {
 
 // takeBackStore undoes setAside if the repair has not completed. The cause may have been temporary, and the store may
 // be the last copy.
-func (d Dir) takeBackStore(o engine.Options) error {
+func takeBackStore(d Dir, o engine.Options) error {
 	dir, name := filepath.Split(o.Store.Dir)
 	aside := filepath.Join(dir, damagedPrefix+name)
 	if !d.exists(aside) {
@@ -129,8 +129,8 @@ func (d Dir) RemoveSetAside(name string) {
 
 // OpenEngine opens a group's engine, on an empty store if its own is too damaged to open and other replicas exist. It
 // then calls o.Store.Damaged. stable is the group's part of raft.db.
-func (d Dir) OpenEngine(group uint32, stable raft.StableStore, o engine.Options) (*engine.Engine, error) {
-	if err := d.takeBackStore(o); err != nil {
+func OpenEngine(d Dir, group uint32, stable raft.StableStore, o engine.Options) (*engine.Engine, error) {
+	if err := takeBackStore(d, o); err != nil {
 		return nil, err
 	}
 	e, err := engine.Open(o)

@@ -58,6 +58,23 @@ func (mgr *Manager) frontBudget(p *eviction.Policy) int64 {
 	return p.Budget
 }
 
+// BlockCache is a *store.Cache without the method that exposes Pebble's types: see package kv.
+type BlockCache interface {
+	SetSize(bytes int64)
+	SetReadModes(tables, values store.ReadMode)
+	SetWarmUp(tableBytes, valueBytes int64)
+	Metrics() store.CacheMetrics
+	ReadMetrics() store.ReadMetrics
+	LookupCounts() store.LookupCounts
+	Close()
+}
+
+// StoreCache returns the block cache for store.Options, or nil if it is not open.
+func StoreCache(mgr *Manager) *store.Cache {
+	cache, _ := mgr.Cache.(*store.Cache)
+	return cache
+}
+
 // OpenCache creates the block cache, with capacity to grow. tables limits the open files.
 func (mgr *Manager) OpenCache(maxmemory, tables int64) {
 	front, cache := governor.Budgets(maxmemory, mgr.Config.Memory())

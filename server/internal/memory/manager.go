@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"sync/atomic"
 
-	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/search/budget"
 	"github.com/larder-db/larder/internal/search/vector"
 	"github.com/larder-db/larder/server/config"
@@ -37,7 +36,7 @@ type Manager struct {
 	Log         *slog.Logger
 
 	Shards local.Set[*Shard]
-	Cache  *store.Cache // the block cache of all stores
+	Cache  BlockCache // the block cache of all stores
 
 	vectors     *vector.Cache
 	cacheShare  cacheShare

@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/internal/search/replica"
 )
@@ -31,8 +32,8 @@ func (mgr *Manager) SearchOptions(shards int, small bool) index.Options {
 	if small {
 		memTable, records = minSearchMemTable, minRecordCache
 	}
-	blocks, tables := mgr.Cache.Pebble()
-	return index.Options{Blocks: blocks, Tables: tables, Vectors: mgr.vectors, MemTableSize: uint64(memTable), RecordCacheSize: uint64(max(records, minRecordCache))}
+	caches := kv.WrapCaches(StoreCache(mgr).Pebble())
+	return index.Options{Caches: caches, Vectors: mgr.vectors, MemTableSize: uint64(memTable), RecordCacheSize: uint64(max(records, minRecordCache))}
 }
 
 // SearchUsage describes the search indexes of a node.

@@ -17,9 +17,9 @@ package route
 import (
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/dependency"
 )
 
 // Scope specifies the nodes or shards that a command concerns.
@@ -93,7 +93,7 @@ var scopes = map[Scope][]string{
 // OnShards reports whether a command needs the leader of a shard without cluster mode.
 func (s Scope) OnShards() bool { return s >= OneSlot && s != Nodes }
 
-// simpleCommands are those of a cluster.SimpleTransaction.
+// simpleCommands are those of a dependency.SimpleTransaction.
 var simpleCommands = []string{"set", "setex", "psetex", "mset", "expire", "pexpire", "del", "unlink"}
 
 // Router plans requests under one table.
@@ -121,9 +121,9 @@ func (r Router) Command(p *Plan, c Call) {
 		return
 	}
 	r.add(p, c)
-	acrossSlots := cluster.CrossSlotCommand
+	acrossSlots := dependency.CrossSlotCommand
 	if c.Scope == ByKeys {
-		acrossSlots = cluster.SplitCommand
+		acrossSlots = dependency.SplitCommand
 	}
 	switch r.resolve(p, c.DB, acrossSlots); {
 	case !p.Spread:
@@ -156,14 +156,14 @@ func (r Router) Transaction(p *Plan, db int, calls []Call, watches bool) {
 			r.add(p, c)
 		}
 	}
-	acrossSlots := cluster.CrossSlotExec
+	acrossSlots := dependency.CrossSlotExec
 	switch {
 	case watches || !p.crossSlot:
 	case slices.ContainsFunc(calls, r.bindsTransaction):
 	case slices.ContainsFunc(calls, func(c Call) bool { return !slices.Contains(simpleCommands, c.Name) }):
-		acrossSlots = cluster.DivisibleTransaction
+		acrossSlots = dependency.DivisibleTransaction
 	default:
-		acrossSlots = cluster.SimpleTransaction
+		acrossSlots = dependency.SimpleTransaction
 	}
 	if r.resolve(p, db, acrossSlots); watches && p.Spread {
 		p.Lane = Alone
@@ -193,7 +193,7 @@ func (r Router) ScriptCall(p *Plan, c Call) {
 		r.add(p, c)
 	}
 	p.crossSlot = p.crossSlot && !declared.crossSlot || p.hasKeys && !declared.hasKeys
-	r.resolve(p, c.DB, cluster.UndeclaredKeys)
+	r.resolve(p, c.DB, dependency.UndeclaredKeys)
 }
 
 // refuseGlobal refuses a transaction or a script if c is a data command for all shards, and reports whether it did.
@@ -201,7 +201,7 @@ func (r Router) refuseGlobal(p *Plan, c Call) bool {
 	if c.Server || c.Scope < AllData || !r.Table.Sharded() {
 		return false
 	}
-	p.Needs, p.Culprit, p.DB, p.Slot = cluster.NestedGlobalCommand, c.Command, c.DB, NoSlot
+	p.Needs, p.Culprit, p.DB, p.Slot = dependency.NestedGlobalCommand, c.Command, c.DB, NoSlot
 	p.Refusal = "ERR a transaction runs on one shard, but this one has a command for all shards: send that command outside MULTI"
 	return true
 }
@@ -224,9 +224,9 @@ func (r Router) add(p *Plan, c Call) {
 	case r.Table.IsWhole(c.DB):
 		return
 	case c.Row.StaysInDatabase():
-		p.Needs, p.Culprit = cluster.NestedWholeCommand, c.Command
+		p.Needs, p.Culprit = dependency.NestedWholeCommand, c.Command
 	case !c.namesDatabases && command.DeniedInCluster(c.Row, c.Args) != "":
-		p.Needs, p.Culprit = cluster.KeyPatterns, c.Command
+		p.Needs, p.Culprit = dependency.KeyPatterns, c.Command
 	}
 	r.addKeys(p, c)
 }
@@ -270,7 +270,7 @@ func (r Router) resolveSlot(p *Plan) {
 
 // resolve completes a plan without cluster mode. acrossSlots classifies the request if its keys are in several slots. Unless it
 // may be split, it is then refused even if one shard has them all, so that a later migration breaks nothing that has worked.
-func (r Router) resolve(p *Plan, db int, acrossSlots cluster.Dependency) {
+func (r Router) resolve(p *Plan, db int, acrossSlots dependency.Kind) {
 	t := r.Table
 	if p.Databases.IsZero() {
 		p.Databases = keyspace.DatabasesOf(db)
@@ -286,7 +286,7 @@ func (r Router) resolve(p *Plan, db int, acrossSlots cluster.Dependency) {
 		p.Lane = Alone // the databases may move separately
 		for other := range p.Databases.All() {
 			if other != db && (p.Spread || !t.IsWhole(other) || t.ShardOf(other, 0) != t.ShardOf(db, 0)) {
-				p.Needs, p.Refusal = cluster.CrossDatabase, command.CrossShard(min(db, other), max(db, other))
+				p.Needs, p.Refusal = dependency.CrossDatabase, command.CrossShard(min(db, other), max(db, other))
 				break
 			}
 		}

@@ -52,7 +52,7 @@ var layers = []layer{
 	{dir: "server/internal/standby", imports: []string{"server/internal/background", "server/certs", "server/config", "backup", "cluster", "raftfsm/peer", "engine"}},
 	{dir: "server/internal/gather", imports: []string{"server/internal/route", "internal/search", "server/resp", "engine"}},
 	{dir: "server/internal/dispatch"},
-	{dir: "server/internal/route", imports: []string{"cluster", "engine"}},
+	{dir: "server/internal/route", imports: []string{"engine"}},
 	{dir: "server/internal/traffic", imports: []string{"cluster", "engine"}},
 	{dir: "server/internal/events", imports: []string{"server/internal/background", "cluster"}},
 	{dir: "server/internal/admin", imports: []string{"server/config", "cluster", "raftfsm/peer"}},
@@ -109,7 +109,7 @@ func shardComponent(imports ...string) []string {
 }
 
 // leafPackages lists the small packages that every layer may import.
-var leafPackages = []string{"lock", "internal/agekeys", "internal/aio", "internal/arch", "internal/backoff", "internal/cgroup", "internal/condition", "internal/cpus", "internal/diskwatch", "internal/embedded", "internal/fsutil", "internal/nonblock", "internal/patience", "internal/reads", "internal/redact", "internal/replyio", "internal/textfile", "internal/tick", "internal/uncached", "internal/unicode15"}
+var leafPackages = []string{"lock", "internal/agekeys", "internal/aio", "internal/arch", "internal/backoff", "internal/cgroup", "internal/condition", "internal/cpus", "internal/dependency", "internal/diskwatch", "internal/embedded", "internal/fsutil", "internal/kv", "internal/nonblock", "internal/patience", "internal/reads", "internal/redact", "internal/replyio", "internal/textfile", "internal/tick", "internal/uncached", "internal/unicode15"}
 
 // testSupport lists the packages that every test may import. They import no production code.
 var testSupport = []string{"internal/test/damage", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors", "internal/test/writeback"}

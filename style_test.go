@@ -37,12 +37,12 @@ var layers = []layer{
 	{dir: "server/internal/search", imports: []string{"server/session", "server/internal/gather", "server/internal/route", "server/node", "server/resp", "internal/search", "cluster", "raftfsm", "engine"}},
 	{dir: "server/console", imports: []string{"server/acl", "server/session", "server/node", "server/waiting", "server/transport", "cluster", "engine/command"}},
 	{dir: "server/audit"},
-	{dir: "server/session", imports: []string{"server/acl", "server/audit", "server/certs", "server/internal/tokens", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/internal/background", "server/internal/datadir", "server/internal/governor", "server/internal/liveness", "server/internal/mux", "server/internal/spool", "server/internal/traffic", "server/internal/route", "server/internal/gather", "server/internal/dispatch", "internal/search", "server/transport", "server/resp", "server/servertest", "cluster", "raftfsm", "engine"}},
+	{dir: "server/session", imports: []string{"server/acl", "server/audit", "server/certs", "server/internal/tokens", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/internal/background", "server/internal/datadir", "server/internal/governor", "server/internal/liveness", "server/internal/mux", "server/internal/spool", "server/internal/traffic", "server/internal/route", "server/internal/gather", "server/internal/dispatch", "server/internal/ledger", "server/internal/local", "internal/search", "server/transport", "server/resp", "server/servertest", "cluster", "raftfsm", "engine"}},
 	{dir: "server/pubsub", imports: []string{"server/resp", "engine/value"}},
 	{dir: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // used only by tests
 	{dir: "server/hotkeys", imports: []string{"engine"}},
 	{dir: "server/waiting", imports: []string{"server/internal/liveness", "raftfsm", "engine"}},
-	{dir: "server/node", imports: []string{"server/internal/admin", "server/internal/clock", "server/internal/events", "server/internal/health", "server/internal/dbconfig", "server/internal/diskpace", "server/internal/diskspace", "server/internal/eviction", "server/internal/memory", "server/internal/faults", "server/internal/local", "server/internal/process", "server/internal/warmup", "internal/search", "server/internal/governor", "server/internal/datadir", "server/internal/membership", "server/internal/scrub", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/node", imports: []string{"server/internal/admin", "server/internal/clock", "server/internal/events", "server/internal/health", "server/internal/dbconfig", "server/internal/diskpace", "server/internal/diskspace", "server/internal/eviction", "server/internal/memory", "server/internal/faults", "server/internal/ledger", "server/internal/local", "server/internal/process", "server/internal/warmup", "internal/search", "server/internal/governor", "server/internal/datadir", "server/internal/membership", "server/internal/scrub", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/recovery", imports: []string{"server/node", "server/internal/datadir", "server/internal/standby", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/internal/datadir", imports: []string{"server/config", "backup", "cluster", "raftfsm", "aof", "engine"}},
 	{dir: "server/internal/membership", imports: []string{"server/internal/background", "server/internal/datadir", "server/internal/local", "server/certs", "server/config", "cluster", "raftfsm", "engine"}},
@@ -52,6 +52,7 @@ var layers = []layer{
 	{dir: "server/internal/standby", imports: []string{"server/internal/background", "server/certs", "server/config", "backup", "cluster", "raftfsm/peer", "engine"}},
 	{dir: "server/internal/gather", imports: []string{"server/internal/route", "internal/search", "server/resp", "engine"}},
 	{dir: "server/internal/dispatch"},
+	{dir: "server/internal/ledger", imports: []string{"server/internal/spool", "server/resp", "engine"}},
 	{dir: "server/internal/route", imports: []string{"engine"}},
 	{dir: "server/internal/traffic", imports: []string{"cluster", "engine"}},
 	{dir: "server/internal/events", imports: []string{"server/internal/background", "cluster"}},
@@ -109,7 +110,7 @@ func shardComponent(imports ...string) []string {
 }
 
 // leafPackages lists the small packages that every layer may import.
-var leafPackages = []string{"lock", "internal/agekeys", "internal/aio", "internal/arch", "internal/backoff", "internal/cgroup", "internal/condition", "internal/cpus", "internal/dependency", "internal/diskwatch", "internal/embedded", "internal/fsutil", "internal/kv", "internal/nonblock", "internal/patience", "internal/reads", "internal/redact", "internal/replyio", "internal/textfile", "internal/tick", "internal/uncached", "internal/unicode15"}
+var leafPackages = []string{"lock", "internal/agekeys", "internal/aio", "internal/arch", "internal/backoff", "internal/calltag", "internal/cgroup", "internal/condition", "internal/cpus", "internal/dependency", "internal/diskwatch", "internal/embedded", "internal/fsutil", "internal/kv", "internal/nonblock", "internal/patience", "internal/reads", "internal/redact", "internal/replyio", "internal/textfile", "internal/tick", "internal/uncached", "internal/unicode15"}
 
 // testSupport lists the packages that every test may import. They import no production code.
 var testSupport = []string{"internal/test/damage", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors", "internal/test/writeback"}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/calltag"
 )
 
 // Replies receives the replies of a batch in call order, on the goroutine that calls Apply.
@@ -43,6 +44,8 @@ type Batch struct {
 	flat [][]byte   // backing storage of the writes' argument lists in all
 
 	refused map[int]Refusal // by call index; nil if no call was refused
+
+	batchTags
 }
 
 // Refused reports whether the i-th call was refused, and why. The result is valid once the batch has been applied.
@@ -90,6 +93,7 @@ func (b *Batch) Omit(omit func(i int) bool) {
 	kept, rest := b.calls[:0], b.entry[min(entryHeader, len(b.entry)):]
 	b.entry = b.entry[:len(b.entry)-len(rest)]
 	var args [][]byte
+	logged := 0 // kept writes
 	for i, c := range b.calls {
 		var command []byte
 		if !c.Local {
@@ -97,26 +101,33 @@ func (b *Batch) Omit(omit func(i int) bool) {
 			_, args, rest, _ = NextCommand(rest, args[:0]) // cannot fail: the batch encoded it
 			command = command[:len(command)-len(rest)]
 		}
-		if !omit(i) {
+		switch {
+		case !omit(i):
 			kept = append(kept, c)
 			b.entry = append(b.entry, command...) // compacts in place; the destination is never after the source
-		} else if !c.Local {
-			b.writes--
+			if !c.Local {
+				logged++
+			}
+		case !c.Local:
+			b.omitTag(logged)
 		}
 	}
+	b.writes = logged
 	clear(b.calls[len(kept):])
 	b.calls = kept
 }
 
-// EachWrite calls fn for each logged command. The arguments alias the entry, and fn may modify them in place if the entry has not
-// been proposed yet.
+// EachWrite calls fn for each logged or withdrawn command. The arguments alias the entry, and fn may modify them in place if the
+// entry has not been proposed yet.
 func (b *Batch) EachWrite(fn func(cmd *command.Command, db int, args [][]byte)) {
 	rest := b.entry[min(entryHeader, len(b.entry)):]
 	var args [][]byte
-	for _, c := range b.calls {
+	for i, c := range b.calls {
 		if !c.Local {
 			_, args, rest, _ = NextCommand(rest, args[:0]) // cannot fail: the batch encoded it
 			fn(c.Row, c.DB, args)
+		} else if b.withdrawn[i] {
+			fn(c.Row, c.DB, c.Args)
 		}
 	}
 }
@@ -178,8 +189,8 @@ func (b *Batch) Writes() int { return b.writes }
 // Size returns the current size of the entry plus the arguments of the local reads, in bytes.
 func (b *Batch) Size() int { return len(b.entry) + len(b.bytes) }
 
-// EntrySize returns the current size of the entry, in bytes.
-func (b *Batch) EntrySize() int { return len(b.entry) }
+// EntrySize returns the current size of the entry in bytes, with an upper bound for its tags.
+func (b *Batch) EntrySize() int { return len(b.entry) + b.tagBytes }
 
 // WriteBound returns an upper bound on the size of an entry with one write, given the number and the total size of its arguments.
 func WriteBound(args, bytes int) int {
@@ -195,14 +206,18 @@ func (b *Batch) Seal(h Header) []byte {
 	if h.Level == 0 {
 		h.Level = FeatureLevel
 	}
+	extended := h.Level >= calltag.Level && !b.extension.IsEmpty()
 	h.Level |= b.level
 	putHeader(b.entry, h)
-	if h.hasOffset() {
-		entry := appendOffset(b.entry, h)
-		b.entry = entry[:len(b.entry)] // a recalled batch may get more commands
-		return entry
+	entry := b.entry
+	if extended {
+		entry = appendExtension(entry, &b.extension)
 	}
-	return b.entry
+	if h.hasOffset() {
+		entry = appendOffset(entry, h)
+	}
+	b.entry = entry[:len(b.entry)] // a recalled batch may get more commands
+	return entry
 }
 
 // Reset empties the batch for reuse. It releases buffers that are larger than keep bytes.
@@ -213,6 +228,7 @@ func (b *Batch) Reset(keep int) {
 	clear(b.flat)
 	b.calls, b.args, b.all, b.flat, b.writes = b.calls[:0], b.args[:0], b.all[:0], b.flat[:0], 0
 	b.entry, b.bytes, b.refused, b.level = b.entry[:0], b.bytes[:0], nil, 0
+	b.batchTags.reset()
 	if cap(b.entry) > keep {
 		b.entry = nil
 	}

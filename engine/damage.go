@@ -43,7 +43,7 @@ func (e *Engine) prepare(stamp int64, commands []byte, b *Batch) error {
 	if err == nil || !errors.Is(err, store.ErrCorrupt) || e.backlogFailed() {
 		return err
 	}
-	if b == nil {
+	if b == nil || b.shadow {
 		return nil
 	}
 	if err = e.warmFor(stamp, commands, nil); err != nil {

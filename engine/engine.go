@@ -348,7 +348,10 @@ func (e *Engine) runBatch(rest []byte, b *Batch) (err error) {
 		for j := range e.next {
 			e.refusal = nil
 			e.running.call.Store(int32(i))
-			if err = e.runCommand(&e.next[j], b.Replies.Begin(i)); err != nil {
+			if w := b.Replies.Begin(i); b.withdrawn != nil && b.withdrawn[i] {
+				e.refusal = &Refusal{DB: e.next[j].db}
+				w.Error(withdrawnError)
+			} else if err = e.runCommand(&e.next[j], w); err != nil {
 				err = e.failRead(b, i, err)
 			}
 			if e.refusal != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/calltag"
 )
 
 // Layout of an entry, which is the payload of one Raft log record. Integers are little-endian.
@@ -17,12 +18,15 @@ import (
 //	                  or followedLevel if it has another cluster's entries; plus oddResetsLevel and offsetLevel
 //	clock   8 bytes   the proposer's clock, Unix milliseconds
 //	seed    8 bytes   seed of the commands' random numbers
-//	origin 24 bytes   its proposer: node (8), loop (4), shard (4) and batch (8)
+//	origin 24 bytes   its proposer: node (8), loop (4), shard (4) and batch (8); from level 10, the shard's highest bit is extensionFlag
 //	then, until the end, one record per command:
 //	db      uvarint   selected database; plus importerDB if the command treats no key as expired (keyspace.Tx.SetImporter)
 //	argc    uvarint   number of arguments, the command's name included
 //	args              each: length as uvarint, bytes
-//	and with offsetLevel, after the commands:
+//	and with extensionFlag, after the commands:
+//	fields            the extension, which changes no data (internal/calltag)
+//	length  4 bytes   of the fields
+//	and with offsetLevel, at the end:
 //	offset  8 bytes   Header.Offset
 //	change  8 bytes   Header.Correction
 const (
@@ -42,6 +46,11 @@ const (
 	// offsetLevel marks an entry with Header.Offset or Header.Correction. They follow the commands, which are encoded first.
 	offsetLevel = 0x10
 	offsetSize  = 8 + 8
+
+	// extensionFlag, in the byte at extensionFlagAt, marks an entry with an extension.
+	extensionFlag       = 0x80
+	extensionFlagAt     = 32
+	extensionLengthSize = 4
 
 	// importerDB leaves room for 8192 databases, and makes the number one byte longer.
 	importerDB = 1 << 13
@@ -122,13 +131,19 @@ func putHeader(b []byte, h Header) {
 
 // DecodeHeader decodes an entry's header, and returns the encoded commands that follow it.
 func DecodeHeader(entry []byte) (h Header, commands []byte, err error) {
+	h, commands, _, err = splitEntry(entry)
+	return h, commands, err
+}
+
+// splitEntry is DecodeHeader, and also returns the encoded extension.
+func splitEntry(entry []byte) (h Header, commands, extension []byte, err error) {
 	if len(entry) < entryHeader {
-		return h, nil, fmt.Errorf("%w: %d bytes, the header alone has %d", ErrEntry, len(entry), entryHeader)
+		return h, nil, nil, fmt.Errorf("%w: %d bytes, the header alone has %d", ErrEntry, len(entry), entryHeader)
 	}
 	h.Level, h.followed = entry[0]&^(importerLevel|followedLevel|oddResetsLevel|offsetLevel), isFollowed(entry)
 	h.OddResets = entry[0]&oddResetsLevel != 0
 	if h.Level == 0 || h.Level > FeatureLevel {
-		return h, nil, fmt.Errorf("%w: level %d, this build knows %d", ErrFeatureLevel, h.Level, FeatureLevel)
+		return h, nil, nil, fmt.Errorf("%w: level %d, this build knows %d", ErrFeatureLevel, h.Level, FeatureLevel)
 	}
 	h.Clock = int64(binary.LittleEndian.Uint64(entry[1:]))
 	h.Seed = binary.LittleEndian.Uint64(entry[9:])
@@ -141,11 +156,20 @@ func DecodeHeader(entry []byte) (h Header, commands []byte, err error) {
 	end := len(entry)
 	if entry[0]&offsetLevel != 0 {
 		if end -= offsetSize; end < entryHeader {
-			return h, nil, fmt.Errorf("%w: the clock's offset is missing", ErrEntry)
+			return h, nil, nil, fmt.Errorf("%w: the clock's offset is missing", ErrEntry)
 		}
 		h.Offset, h.Correction = int64(binary.LittleEndian.Uint64(entry[end:])), int64(binary.LittleEndian.Uint64(entry[end+8:]))
 	}
-	return h, entry[entryHeader:end], nil
+	if h.Level < calltag.Level || entry[extensionFlagAt]&extensionFlag == 0 {
+		return h, entry[entryHeader:end], nil, nil
+	}
+	h.Origin.Group &^= extensionFlag << 24
+	end -= extensionLengthSize
+	start := end - int(binary.LittleEndian.Uint32(entry[end:]))
+	if start < entryHeader {
+		return h, nil, nil, fmt.Errorf("%w: the extension is longer than the entry", ErrEntry)
+	}
+	return h, entry[entryHeader:start], entry[start:end], nil
 }
 
 // NextCommand decodes the first command of b, and returns the remaining bytes. The arguments are appended to args and alias b.

@@ -253,9 +253,9 @@ func (f *fsm) apply(l *raft.Log, number uint64) {
 		return
 	}
 	p, touches, own := f.inFlight.take(number)
-	var err error
+	batch, err := batchOf(p, l.Term)
 	if !f.applyFailed {
-		if err = f.engine.Apply(l.Index, l.Term, l.Data, batchOf(p)); err != nil {
+		if err := f.engine.Apply(l.Index, l.Term, l.Data, batch); err != nil {
 			f.applyFailed = true
 			f.onFailure(l.Index, own, applyError(f.group, l, err))
 		}
@@ -264,6 +264,7 @@ func (f *fsm) apply(l *raft.Log, number uint64) {
 		err = fmt.Errorf("%w: this replica has stopped applying entries", ErrIndeterminate)
 	} else {
 		f.appliedIndex = l.Index
+		f.inFlight.noteAppliedTerm(l.Term)
 	}
 	if own {
 		f.onFinished(touches)
@@ -275,12 +276,16 @@ func (f *fsm) apply(l *raft.Log, number uint64) {
 	f.afterEntry()
 }
 
-// batchOf returns the batch of p, or nil if p is nil.
-func batchOf(p *Proposal) *engine.Batch {
-	if p == nil {
-		return nil
+// batchOf returns the batch of p, or nil if p is nil. It returns ErrNotLeader if p is bound to another term than that of its
+// entry, which then has no commands.
+func batchOf(p *Proposal, term uint64) (*engine.Batch, error) {
+	switch {
+	case p == nil:
+		return nil, nil
+	case p.Term != 0 && p.Term != term:
+		return nil, ErrNotLeader
 	}
-	return p.Batch
+	return p.Batch, nil
 }
 
 // applyError wraps an error from Engine.Apply with the entry's position and, if there is one, the remedy.

@@ -46,7 +46,8 @@ type gate struct {
 type sealedBatch struct {
 	number    uint64
 	entry     []byte
-	jumpQueue bool // goes to the front of the queue
+	term      uint64 // Proposal.Term
+	jumpQueue bool   // goes to the front of the queue
 }
 
 // enqueue queues a batch and starts a round if possible. inline is Proposal.Inline.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -20,6 +21,11 @@ type inFlight struct {
 	// maximum number of registered proposals
 	limit int
 	empty chan struct{} // closed once the registry is closed and nothing is in flight
+
+	// See batch_term.go.
+	appliedTerm  atomic.Uint64 // of the latest applied entry
+	endedLedgers endedLedgers
+	wakeReaper   chan struct{} // Group.wakeReaper
 
 	mu struct {
 		lock.Leaf
@@ -39,7 +45,9 @@ type pendingProposal struct {
 	proposal   *Proposal        // nil once expire has returned it
 	footprint  engine.Footprint // as added to the keyFilter
 	future     raft.ApplyFuture // nil until raft.Apply has returned
-	proposedAt time.Duration    // in the monotonic time of slewedClock
+	proposedAt time.Duration    // in Group.runningTime; for an orphan, when it became one
+	term       uint64           // Proposal.Term, while the log can settle the outcome; otherwise 0
+	orphaned   bool             // Raft has dropped it with the leadership
 	watched    bool             // the future was sent to awaitFutures
 }
 
@@ -56,7 +64,7 @@ type watchedFuture struct {
 }
 
 func newInFlight(limit int) *inFlight {
-	f := &inFlight{limit: limit, empty: make(chan struct{})}
+	f := &inFlight{limit: limit, empty: make(chan struct{}), wakeReaper: make(chan struct{}, 1)}
 	f.mu.byNumber = make(map[uint64]pendingProposal, limit)
 	return f
 }
@@ -76,7 +84,7 @@ func (f *inFlight) add(p *Proposal, footprint engine.Footprint, proposedAt time.
 		return 0, ErrBusy
 	}
 	f.mu.lastNumber++
-	f.mu.byNumber[f.mu.lastNumber] = pendingProposal{proposal: p, footprint: footprint, proposedAt: proposedAt}
+	f.mu.byNumber[f.mu.lastNumber] = pendingProposal{proposal: p, footprint: footprint, proposedAt: proposedAt, term: p.Term}
 	return f.mu.lastNumber, nil
 }
 
@@ -200,6 +208,7 @@ func (f *inFlight) close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.closed = true
+	f.unbindLocked()
 	f.signalIfEmptyLocked()
 }
 
@@ -210,6 +219,7 @@ func (f *inFlight) pause() (idle <-chan struct{}) {
 	defer f.mu.Unlock()
 	c := make(chan struct{})
 	f.mu.paused, f.mu.idle = true, c
+	f.unbindLocked()
 	f.signalIfEmptyLocked()
 	return c
 }

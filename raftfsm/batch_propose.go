@@ -1,6 +1,8 @@
 package raftfsm
 
 import (
+	"time"
+
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine"
@@ -23,6 +25,9 @@ type Proposal struct {
 	// after Propose has returned, without holding a lock; otherwise another goroutine takes over. commit stores and
 	// applies the batch, and may block.
 	Inline func(commit func())
+	// Term, if not 0, is the only term in which the batch may take effect. If this replica loses the leadership, Done then
+	// waits until the log has settled the outcome (batch_term.go). Propose sets it for a batch with tags.
+	Term uint64
 
 	number    uint64 // key in the inFlight registry; 0 if the proposal was refused
 	jumpQueue bool   // goes to the front of the gate's queue
@@ -56,13 +61,8 @@ func (g *Group) ProposeJudged(p *Proposal, judge func(term uint64)) {
 func (g *Group) propose(p *Proposal, f engine.Footprint) {
 	now := g.clock.read()
 	h := g.clock.stamp(now, g.CanRead)
-	number, err := uint64(0), ErrNotLeader
-	switch {
-	case p.Batch.EntrySize()+h.Size()-(engine.Header{}).Size() > g.opts.MaxEntry: // Raft would step down if the log rejected the entry
-		err = ErrTooLarge
-	case g.State() == raft.Leader:
-		number, err = g.inFlight.add(p, f, now.since)
-	}
+	h.Level = g.opts.Level()
+	number, err := g.register(p, f, h, now.since)
 	if err != nil {
 		p.number = 0 // a stale number from another Group could make Recall match the wrong batch
 		if !g.inFlight.refuse(p, err) {
@@ -72,11 +72,25 @@ func (g *Group) propose(p *Proposal, f engine.Footprint) {
 		return
 	}
 	g.filter.add(f)
-	h.Level, h.Seed = g.opts.Level(), g.opts.Random()
+	h.Seed = g.opts.Random()
 	h.Origin = engine.Origin{Node: g.opts.Opening, Loop: p.Loop, Group: g.opts.Group, Batch: number}
 	entry := p.Batch.Seal(h)
 	p.number = number
-	g.gate.enqueue(sealedBatch{number, entry, p.jumpQueue}, p.Inline) // from here on p may already be done and reused
+	g.gate.enqueue(sealedBatch{number: number, entry: entry, term: p.Term, jumpQueue: p.jumpQueue}, p.Inline) // from here on p may already be done and reused
+}
+
+// register checks a proposal whose entry will have the header h, and adds it to the registry.
+func (g *Group) register(p *Proposal, f engine.Footprint, h engine.Header, now time.Duration) (number uint64, err error) {
+	if p.Batch.EntrySize()+h.Size()-(engine.Header{}).Size() > g.opts.MaxEntry { // Raft would step down if the log rejected the entry
+		return 0, ErrTooLarge
+	}
+	if g.State() != raft.Leader {
+		return 0, ErrNotLeader
+	}
+	if err := g.bindToTerm(p, h.Level); err != nil {
+		return 0, err
+	}
+	return g.inFlight.add(p, f, g.runningTime(now))
 }
 
 // Recall withdraws a proposal that is still queued for the next round. On success Done is not called, and the caller
@@ -84,7 +98,7 @@ func (g *Group) propose(p *Proposal, f engine.Footprint) {
 // entry in the next. Recall returns false if the proposal was already submitted to Raft or completed. Only the proposer
 // may call it, and only before Done.
 func (g *Group) Recall(p *Proposal) bool {
-	if !g.gate.recall(p.number) {
+	if p.Batch.HasWithdrawn() || !g.gate.recall(p.number) {
 		return false
 	}
 	taken, f, ok := g.inFlight.take(p.number)
@@ -96,7 +110,7 @@ func (g *Group) Recall(p *Proposal) bool {
 
 // submitToRaft passes a batch from the gate to Raft and records its future. No other function gives Raft a batch.
 func (g *Group) submitToRaft(s sealedBatch) {
-	future := g.raft().Apply(s.entry, 0)
+	future := g.raft().ApplyLog(s.raftLog(), 0)
 	g.inFlight.setFuture(s.number, future)
 }
 

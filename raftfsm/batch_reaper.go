@@ -50,7 +50,8 @@ func (g *Group) reapOnce(stalled bool) {
 	for _, r := range g.inFlight.takeRefused() {
 		r.proposal.Done(r.proposal, r.err)
 	}
-	now := g.clock.tick()
+	now := g.runningTime(g.clock.tick())
+	g.reapOrphans(now)
 	stuck := now - g.opts.Timeouts.Stuck
 	if g.raft().State() != raft.Leader {
 		stuck = math.MaxInt64
@@ -79,6 +80,10 @@ func (g *Group) awaitFutures() {
 			err := g.awaitFuture(q.future)
 			if err != nil {
 				g.gate.reset()
+			}
+			if g.inFlight.orphan(q.number, err, g.runningTime(g.clock.read().since)) {
+				wakeUp(g.wakeReaper)
+				continue
 			}
 			p, f, ok := g.inFlight.take(q.number)
 			if ok {

@@ -183,7 +183,7 @@ func (d *directSession) storeRound() ([]*raft.Log, error) {
 	logs := make([]*raft.Log, len(d.round))
 	for n, s := range d.round {
 		index++
-		logs[n] = &raft.Log{Index: index, Term: d.term, Type: raft.LogCommand, Data: s.entry, AppendedAt: now}
+		logs[n] = &raft.Log{Index: index, Term: d.term, Type: raft.LogCommand, Data: entryInTerm(s.entry, s.term, d.term), AppendedAt: now}
 	}
 	if err := d.instance.store.storeDirect(logs); err != nil {
 		return nil, err

@@ -90,7 +90,6 @@ func Open(o Options) (*Group, error) {
 		inFlight:      newInFlight(o.MaxInFlight),
 		clock:         newSlewedClock(o.Clock, o.WallShift, o.NodeClock),
 		futures:       make(chan watchedFuture, o.MaxInFlight),
-		wakeReaper:    make(chan struct{}, 1),
 		transferSlot:  make(chan struct{}, 1),
 		closing:       make(chan struct{}),
 		stop:          make(chan struct{}),
@@ -103,6 +102,7 @@ func Open(o Options) (*Group, error) {
 	if o.ClockCorrections != nil {
 		g.clock.useOffsets(o.ClockCorrections, g.readLogTail())
 	}
+	g.wakeReaper = g.inFlight.wakeReaper
 	g.serving.changed = make(chan struct{})
 	g.damage.wakeRepair, g.damage.wakeHandover = make(chan struct{}, 1), make(chan struct{}, 1)
 	g.gate.submit, g.gate.now = g.submitToRaft, o.Uptime

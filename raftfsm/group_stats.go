@@ -84,6 +84,9 @@ func (g *Group) Applying() (calls uint64, active bool) {
 // Term returns the latest term that this replica has seen.
 func (g *Group) Term() uint64 { return g.raft().CurrentTerm() }
 
+// LastContact returns Stats.Heard.
+func (g *Group) LastContact() time.Time { return g.raft().LastContact() }
+
 // LastIndex returns the index of the last entry in this replica's log.
 func (g *Group) LastIndex() uint64 {
 	i := g.running.Load()

@@ -77,6 +77,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if slices.ContainsFunc(logs, isReport) { // the entries are in the log already
 		return s.checkReports(logs)
 	}
+	enforceBoundTerms(logs)
 	bytes, configuration, commands := 0, false, 0
 	for _, l := range logs {
 		bytes += len(l.Data)

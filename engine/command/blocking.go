@@ -283,6 +283,14 @@ func (x *Wanted) Answer(key []byte, w reply.Writer) *Answer {
 	return &Answer{Writer: w, key: key, form: x.spec.form}
 }
 
+// Form identifies how Answer converts a reply. Its values are logged.
+func (x *Wanted) Form() uint8 { return uint8(x.spec.form) }
+
+// AnswerIn is Wanted.Answer for a replica that knows only the form.
+func AnswerIn(form uint8, key []byte, w reply.Writer) *Answer {
+	return &Answer{Writer: w, key: key, form: replyForm(form)}
+}
+
 // Bulk implements reply.Writer.
 func (a *Answer) Bulk(b []byte) {
 	switch a.form {

@@ -56,7 +56,7 @@ func newScriptRunner(tx *keyspace.Tx, o scriptContext, f script.Flags, readOnly 
 	if f&script.AllowOOM != 0 {
 		o.ScriptOptions &^= NoRoom
 	}
-	r := &scriptRunner{tx: tx, db: tx.DB(), firstDB: tx.DB(), mode: tx.Mode(), limits: o.limits, budget: o.budget, slot: -1, hasClient: w != reply.Discard}
+	r := &scriptRunner{tx: tx, db: tx.DB(), firstDB: tx.DB(), mode: tx.Mode(), limits: o.limits, budget: o.budget, slot: -1, hasClient: hasClient(w)}
 	r.options, r.generation = o.split()
 	r.generation = min(r.generation, newestGeneration(tx.Level()))
 	r.out, r.allowance, r.audience = w, o.allowance, o.audience
@@ -480,6 +480,13 @@ func (r *scriptRunner) publish(shard bool, args [][]byte, to reply.Writer) {
 type logLine struct {
 	level   int
 	message string
+}
+
+// hasClient reports whether w writes the reply on the node that runs the client's command. Other replicas discard the reply, or
+// keep it in a writer with the method Shadows.
+func hasClient(w reply.Writer) bool {
+	_, shadows := w.(interface{ Shadows() })
+	return w != reply.Discard && !shadows
 }
 
 // Log implements script.Host.

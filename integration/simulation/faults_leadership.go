@@ -22,6 +22,42 @@ func handOver(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	return fmt.Sprintf("hand over to %s, killed before: %t", n.name(), killed), noUndo
 }
 
+// leaderOtherThan returns the node that leads the first shard of database 0 and has followers, or nil. It ignores former, which
+// may be nil.
+func (c *Cluster) leaderOtherThan(former *Node) *Node {
+	for _, n := range c.Members {
+		if n != former && n.up && n.IsLeader() && n.info("connected_slaves") != "0" {
+			return n
+		}
+	}
+	return nil
+}
+
+// failLeaderAlone kills or freezes the leader of a healthy cluster. Until the fault is undone, the clients of the other nodes must
+// learn the outcome of every call.
+func failLeaderAlone(r *Run, _ history.Step, rng *rand.Rand) (string, func()) {
+	c := r.source
+	if err := c.AwaitHealthy(); err != nil {
+		return skipped + ": " + err.Error(), noUndo
+	}
+	n := c.leaderOtherThan(nil)
+	if n == nil {
+		return skipped + ": no node leads", noUndo
+	}
+	r.soleFailure.Store(n)
+	description, undo := "kill only the leader "+n.name(), n.Start
+	if rng.IntN(2) == 0 {
+		n.Kill()
+	} else {
+		description = "isolate only the leader " + n.name()
+		undo = c.setLinks(LinkState{Cut: true}, c.links(n.index, c.others(n), true, true)...)
+	}
+	return description, func() {
+		r.soleFailure.Store(nil)
+		undo()
+	}
+}
+
 // transferLeadership asks the leader to hand over to the node. The request may be rejected.
 func (c *Cluster) transferLeadership(n *Node) {
 	for _, other := range c.Members {

@@ -172,6 +172,7 @@ var features = []feature{
 
 	{name: "clock-offset", percent: 35},
 	{name: "blackout", percent: 50},
+	{name: "lone-failover", percent: 70, needs: []string{"forwarding"}, weight: 2, exclusive: true, inject: failLeaderAlone},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.
@@ -181,6 +182,8 @@ var otherLimits = []string{"db-limit", "feeds"}
 var conflicts = func() [][]string {
 	// The server rules these out. In cluster mode it has one database and redirects; without overflow, all keys are in memory.
 	sets := [][]string{{"shards", "databases"}, {"shards", "forwarding"}, {"no-overflow", "huge-collection"}, {"no-overflow", "cold-scripts"}}
+	// An outcome may be unknown before the finalization, and in a new shard without followers.
+	sets = append(sets, []string{"lone-failover", "upgrade"}, []string{"lone-failover", "databases"})
 	sets = append(sets, []string{"degraded-disk", "degraded-links"}) // only one can be early; slow-disks and bad-links combine freely
 	// In cluster mode there is only one database, so these workloads would lose keys to the cache's limit. The cache's own
 	// checks cover limits in cluster mode, and the feature databases has these workloads with limits and several shards.

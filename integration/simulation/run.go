@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,6 +39,7 @@ type Run struct {
 	feed            *feed   // nil without that feature
 	ledger          *ledger // nil without that feature
 	workloads       []workload
+	soleFailure     atomic.Pointer[Node] // the only node that fails now, if failLeaderAlone is active
 
 	mu        sync.Mutex
 	exercised FeatureSet

@@ -1,12 +1,15 @@
 package simulation
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/larder-db/larder/integration/history"
+	"github.com/larder-db/larder/integration/nodes"
 )
 
 const (
@@ -64,13 +67,29 @@ func (f *forwarding) run(stop <-chan struct{}) {
 	clients.Wait()
 }
 
+// pipeline sends writes. It records an anomaly if an outcome is unknown although only another node has failed.
+func (f *forwarding) pipeline(c *client, commands ...[]string) ([]nodes.Reply, []error) {
+	node, failed := c.node, f.owner.soleFailure.Load()
+	_, reused := c.conns[node] // an earlier fault may have closed such a connection
+	replies, errs := c.pipeline(commands...)
+	if failed == nil || failed.index == node || f.owner.soleFailure.Load() != failed {
+		return replies, errs
+	}
+	for i, err := range errs {
+		if hasCode(err, "INDETERMINATE") || !reused && errors.Is(err, io.EOF) {
+			f.owner.history.AddAnomaly("%q through node %d has an unknown outcome while only %s fails: %v", commands[i], node+1, failed.name(), err)
+		}
+	}
+	return replies, errs
+}
+
 func (f *forwarding) push(c *client, node int) {
 	p := f.producers[node]
 	var commands [][]string
 	for i := range forwardingPipeline {
 		commands = append(commands, []string{"RPUSH", pushedTokens, p.token(len(p.outcomes) + i)})
 	}
-	_, errs := c.pipeline(commands...)
+	_, errs := f.pipeline(c, commands...)
 	for i, err := range errs {
 		p.outcomes = append(p.outcomes, f.owner.outcomeOf(commands[i], err))
 	}
@@ -80,7 +99,7 @@ func (f *forwarding) push(c *client, node int) {
 func (f *forwarding) move(c *client, node int) {
 	command := []string{"BLMOVE", pushedTokens, movedTokens, "LEFT", "RIGHT", "1"}
 	for range 2 * forwardingPipeline {
-		replies, errs := c.pipeline(command)
+		replies, errs := f.pipeline(c, command)
 		if hasCode(errs[0], "UNBLOCKED", "INDETERMINATE") {
 			f.owner.history.AddAnomaly("a blocked client of node %d got %q", node+1, errs[0])
 		}
@@ -99,7 +118,7 @@ func (f *forwarding) count(c *client, node int) {
 	}
 	time.Sleep(forwardingInterval / 4)
 	length := replies[2].Text
-	replies, errs = c.pipeline([]string{"MULTI"}, []string{"RPUSH", countedValues, length}, []string{"EXEC"})
+	replies, errs = f.pipeline(c, []string{"MULTI"}, []string{"RPUSH", countedValues, length}, []string{"EXEC"})
 	if errs[2] == nil && len(replies[2].Elements) == 1 && !replies[2].Elements[0].IsError() {
 		f.counts[node] = append(f.counts[node], length)
 	}

@@ -59,6 +59,11 @@ func infoStats(f *infoSnapshot, b *infoText) {
 	b.int("tracking_total_prefixes", prefixes)
 	b.int("unexpected_error_replies", 0)
 	b.int("total_error_replies", int64(failures))
+	recovered, resent, unknown := srv.SettledCalls()
+	b.int("larder_recovered_calls", recovered)
+	b.int("larder_resent_calls", resent)
+	b.int("larder_unknown_outcomes", unknown)
+	b.int("larder_kept_reply_bytes", srv.Node.Internal().Ledgers().KeptBytes())
 	b.int("dump_payload_sanitizations", int64(f.commandCalls("restore"))) // every payload is sanitized
 	b.int("total_reads_processed", int64(net.Reads))
 	b.int("total_writes_processed", int64(net.Writes))

@@ -38,7 +38,7 @@ func clientOf(t *testing.T, server *redistest.Server) *redis.Client {
 // larderDiffers are the shared directives whose value differs on purpose, or by the way redis-server was started.
 var larderDiffers = []string{"appendfsync", "appendonly", "bind", "dir", "io-threads", "maxmemory", "port", "save", "unixsocket"}
 
-var larderOnly = []string{"sentinel-port", "tls-sentinel-port", "primary-port", "tls-primary-port", "election-timeout", "lease-reads", "follower-leases", "follower-reads", "linearizable-replica-reads", "read-replica-node", "read-replica-local-reads",
+var larderOnly = []string{"sentinel-port", "tls-sentinel-port", "primary-port", "tls-primary-port", "election-timeout", "lease-reads", "follower-leases", "follower-reads", "unknown-outcome", "linearizable-replica-reads", "read-replica-node", "read-replica-local-reads",
 	"admin-trust-loopback", "announce-redis-version", "script-max-memory", "script-max-steps", "search-default-dialect", "search-query-memory", "search-timeout",
 	"leader-balancing", "evict-for-replicas", "shutdown-delay", "aclfile-watch", "requirepass-previous", "cluster-secret-previous",
 	"cluster-rejoin", "cluster-accept-copy", "tls-cluster-optional", "scrub-interval", "db-config",

@@ -214,6 +214,8 @@ var clusterTable = []Directive{
 		setting: bindField(yesNo{}, func(v *Values) *bool { return &v.Cluster.FollowerLeases })},
 	{Name: "follower-reads", Flags: Mutable, Default: "yes", About: "Let this node answer linearizable reads from its own replicas. With no, it forwards them to the leaders.",
 		setting: bindField(yesNo{}, func(v *Values) *bool { return &v.Cluster.FollowerReads })},
+	{Name: "unknown-outcome", Flags: Mutable, Default: "error", About: "How a client learns that the outcome of its write is unknown: error replies INDETERMINATE, and close closes the connection, as a failure of Redis would.",
+		setting: bindField(unknownOutcomeKind, func(v *Values) *bool { return &v.Cluster.CloseOnUnknownOutcome })},
 	{Name: "linearizable-replica-reads", Flags: Mutable, Default: "no", About: "Make the reads of READONLY connections linearizable, like all others. In cluster mode, a replica that cannot answer such a read replies with MOVED.",
 		setting: bindField(yesNo{}, func(v *Values) *bool { return &v.Cluster.LinearizableReads })},
 	{Name: "sentinel-master-name", Flags: Mutable, Default: "mymaster", About: "Master name under which Sentinel clients look up the leader. Only with cluster-enabled no.",

@@ -158,40 +158,41 @@ type TLS struct {
 
 // Cluster holds the cluster and replication directives.
 type Cluster struct {
-	Enabled            bool
-	Join               string // comma-separated client addresses of members; "" bootstraps a cluster
-	Expect             int    // number of nodes that bootstrap together; 0 if Join names an existing cluster
-	Port               int    // 0: Values.Port + 10000; -1: none
-	Secret             string
-	PreviousSecret     string
-	TLS                bool
-	TLSOptional        bool
-	Rejoin             bool
-	AcceptCopy         string
-	Zone               string
-	AvailabilityZone   string // for clients; "" means Zone
-	AnnounceIP         string // "" means detected automatically
-	AnnouncePort       int    // 0: Values.Port
-	AnnounceBusPort    int    // 0: Port
-	Shards             int    // of a new cluster
-	Replicas           int    // of a new cluster
-	ReadReplicas       int    // of a new cluster
-	ReadReplicaNode    bool
-	LocalReads         bool
-	ElectionTimeout    time.Duration
-	LeaseReads         bool
-	FollowerLeases     bool
-	FollowerReads      bool
-	LinearizableReads  bool
-	LeaderBalancing    bool
-	EvictForReplicas   bool
-	FinalizeAfter      time.Duration // negative for never
-	ReplaceAfter       time.Duration
-	AdminPort          int // 0: Values.Port + 1000; -1: none
-	AdminBind          string
-	AdminToken         string
-	AdminTrustLoopback bool
-	SentinelMasterName string
+	Enabled               bool
+	Join                  string // comma-separated client addresses of members; "" bootstraps a cluster
+	Expect                int    // number of nodes that bootstrap together; 0 if Join names an existing cluster
+	Port                  int    // 0: Values.Port + 10000; -1: none
+	Secret                string
+	PreviousSecret        string
+	TLS                   bool
+	TLSOptional           bool
+	Rejoin                bool
+	AcceptCopy            string
+	Zone                  string
+	AvailabilityZone      string // for clients; "" means Zone
+	AnnounceIP            string // "" means detected automatically
+	AnnouncePort          int    // 0: Values.Port
+	AnnounceBusPort       int    // 0: Port
+	Shards                int    // of a new cluster
+	Replicas              int    // of a new cluster
+	ReadReplicas          int    // of a new cluster
+	ReadReplicaNode       bool
+	LocalReads            bool
+	ElectionTimeout       time.Duration
+	LeaseReads            bool
+	FollowerLeases        bool
+	FollowerReads         bool
+	CloseOnUnknownOutcome bool // unknown-outcome
+	LinearizableReads     bool
+	LeaderBalancing       bool
+	EvictForReplicas      bool
+	FinalizeAfter         time.Duration // negative for never
+	ReplaceAfter          time.Duration
+	AdminPort             int // 0: Values.Port + 1000; -1: none
+	AdminBind             string
+	AdminToken            string
+	AdminTrustLoopback    bool
+	SentinelMasterName    string
 }
 
 // Text returns a directive's value as CONFIG GET shows it.
@@ -330,9 +331,10 @@ var (
 	facilityKind = choice[int]{
 		{"user", 1}, {"local0", 16}, {"local1", 17}, {"local2", 18}, {"local3", 19}, {"local4", 20}, {"local5", 21}, {"local6", 22}, {"local7", 23},
 	}
-	directReadsKind = choice[DirectReads]{{"auto", DirectReadsAuto}, {"no", DirectReadsNo}, {"yes", DirectReadsYes}}
-	tlsAuthKind     = choice[TLSAuth]{{"no", TLSAuthNo}, {"yes", TLSAuthYes}, {"optional", TLSAuthOptional}}
-	tlsUserKind     = choice[TLSUserField]{{"CN", TLSUserCN}, {"URI", TLSUserURI}, {"off", TLSUserOff}}
+	unknownOutcomeKind = choice[bool]{{"error", false}, {"close", true}}
+	directReadsKind    = choice[DirectReads]{{"auto", DirectReadsAuto}, {"no", DirectReadsNo}, {"yes", DirectReadsYes}}
+	tlsAuthKind        = choice[TLSAuth]{{"no", TLSAuthNo}, {"yes", TLSAuthYes}, {"optional", TLSAuthOptional}}
+	tlsUserKind        = choice[TLSUserField]{{"CN", TLSUserCN}, {"URI", TLSUserURI}, {"off", TLSUserOff}}
 )
 
 func (f Fsync) String() string     { return fsyncKind.show(f) }

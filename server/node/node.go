@@ -31,6 +31,7 @@ import (
 	"github.com/larder-db/larder/server/internal/faults"
 	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/health"
+	"github.com/larder-db/larder/server/internal/ledger"
 	"github.com/larder-db/larder/server/internal/memory"
 	"github.com/larder-db/larder/server/internal/process"
 	"github.com/larder-db/larder/server/internal/scrub"
@@ -51,6 +52,8 @@ type Node struct {
 	Shards      atomic.Pointer[[]*Shard] // open shards except the meta group, sorted by ID; copy-on-write
 	Routing     atomic.Pointer[Routing]
 	Opening     lock.Mutex[openingLock] // held while a shard opens or closes
+
+	ledgers ledger.Node
 
 	Member       *Member
 	Certificates certs.Settings

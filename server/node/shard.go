@@ -27,6 +27,7 @@ import (
 	"github.com/larder-db/larder/server/internal/eviction"
 	"github.com/larder-db/larder/server/internal/faults"
 	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/ledger"
 	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/internal/membership"
 	"github.com/larder-db/larder/server/internal/memory"
@@ -59,8 +60,10 @@ type Shard struct {
 	Lanes   []atomic.Bool // by event loop: whether a transaction may be waiting there; see Sessions.Wake
 	Writer  atomic.Uint64 // ID of the local client whose command is being applied, for client tracking; otherwise 0
 
+	ledgers  *ledger.Book // nil for the meta group
 	damage   shardDamage
 	readHost readHost
+	attached atomic.Bool    // attachLedgers has run, so other goroutines may use Group
 	incoming net.Listener   // accepts incoming snapshots; may be nil
 	serving  sync.WaitGroup // goroutines that serve snapshots and log slow entries
 
@@ -171,6 +174,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	}
 	if !o.isMeta {
 		sh.openSearch(filepath.Join(n.config.Load().Dir, o.dirName), last, o.shardCount)
+		sh.ledgers = n.ledgers.NewBook(sh.Engine)
 		n.memory.Divide(sh.memory) // the replay needs a memory budget
 	}
 	sh.serving.Go(func() { logSlowEntries(sh.Ctx, n.log, uint32(sh.ID), sh.Engine.Running) }) // before the replay begins
@@ -215,6 +219,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		Random:        n.Random,
 		Level:         n.featureLevel,
 		Fatal:         n.Fatal,
+		OnLeadership:  sh.announceTerm,
 		OnLanded:      sh.wakeSessions,
 		OnApplied:     sh.entryApplied,
 		HoldCommands:  sh.holdCommands,
@@ -299,7 +304,7 @@ func (n *Node) attachShard(sh *Shard, o *ShardOptions, last, opening uint64) {
 		sh.Engine.PutOff(last, opening)
 	}
 	sh.Watches = waiting.NewWatches(sh.Ctx, sh.Engine.Keys(), sh.Group)
-	sh.Waiters.SetGroup(waitersHost{sh.Group, &sh.core})
+	sh.Waiters.SetGroup(waitersHost{sh})
 	if sh.incoming = o.incoming; sh.incoming != nil {
 		sh.serving.Go(func() { sh.Group.ServeSnapshots(sh.incoming) })
 	}
@@ -307,6 +312,7 @@ func (n *Node) attachShard(sh *Shard, o *ShardOptions, last, opening uint64) {
 		n.space.Shards.Add(sh.space)
 		return
 	}
+	sh.attachLedgers()
 	sh.warmup = warmup.New(warmupHost{n}, &sh.core, n.config.Load().Dir, n.log)
 	sh.openArchive() // before the first checkpoint, which would truncate the log
 	sh.restoreDraining(last)
@@ -319,10 +325,11 @@ func (n *Node) attachShard(sh *Shard, o *ShardOptions, last, opening uint64) {
 }
 
 // waitersHost is the waiting.Proposer of a shard.
-type waitersHost struct {
-	*raftfsm.Group
-	shard *local.Shard
-}
+type waitersHost struct{ shard *Shard }
+
+func (h waitersHost) Now() int64 { return h.shard.Group.Now() }
+
+func (h waitersHost) Propose(p *raftfsm.Proposal) { h.shard.Internal().ProposeForClients(p) }
 
 func (h waitersHost) Use() bool { return h.shard.Use() }
 func (h waitersHost) Unuse()    { h.shard.Unuse() }
@@ -418,6 +425,9 @@ func (n *Node) CloseShard(ctx context.Context, sh *Shard) error {
 	}
 	err := sh.Group.Close(ctx)
 	sh.serving.Wait()
+	if sh.ledgers != nil {
+		sh.ledgers.Close()
+	}
 	err = errors.Join(err, sh.closeEngine())
 	n.memory.Divide()
 	return err

@@ -66,7 +66,7 @@ func (e indexedEngine) Apply(index, term uint64, entry []byte, b *engine.Batch) 
 	if b == nil {
 		e.shard.yieldToCheckpoint()
 	}
-	if err := e.shard.Engine.Apply(index, term, entry, b); err != nil {
+	if err := e.shard.ledgers.Apply(index, term, entry, b); err != nil {
 		return err
 	}
 	e.shard.scrub.CaptureIfMarker(index, entry)

@@ -20,6 +20,7 @@ type Hub struct {
 	relay *Relay // nil unless StartRelay was called
 
 	hasSubscribers atomic.Bool // whether any channel or pattern has a subscriber
+	hasNames       atomic.Bool // likewise, including shard channels
 
 	namesWithClients [numKinds]atomic.Int64 // number of names that have at least one client; written under mu
 
@@ -30,6 +31,7 @@ type Hub struct {
 		usedBytes int // memory used by subscriptions
 		mailboxes [][]message
 		encoder
+		recentLogged, recentBare recentIDs
 	}
 }
 
@@ -74,26 +76,28 @@ func loopBit(loop int) uint64 { return 1 << (loop % 64) }
 // Publish sends a message to all subscribers of a channel or shard channel, and returns their number. It may be called
 // from any goroutine, and retains neither channel nor text.
 func (h *Hub) Publish(kind Kind, channel, text []byte) (receivers int) {
-	return h.publish(kind, channel, text, nil, false)
+	return h.publish(message{kind: kind}, channel, text, nil)
 }
 
 // PublishHere sends a Sentinel event to this node's clients only. Clients that use TLS receive secure instead of text.
 func (h *Hub) PublishHere(channel, text, secure []byte) {
-	h.publish(Channel, channel, text, secure, true)
+	h.publish(message{kind: Channel, localOnly: true, sentinel: true}, channel, text, secure)
 }
 
 // PublishOwn sends a message to this node's clients only. It is not relayed to other nodes.
-func (h *Hub) PublishOwn(channel, text []byte) { h.publish(Channel, channel, text, text, false) }
+func (h *Hub) PublishOwn(channel, text []byte) {
+	h.publish(message{kind: Channel, localOnly: true}, channel, text, nil)
+}
 
 // Anybody reports whether any channel or pattern has a subscriber. It ignores shard channels.
 func (h *Hub) Anybody() bool { return h.hasSubscribers.Load() }
 
 // publishRelayed delivers a message from another node to the local subscribers of name, which is either the channel or
 // a pattern that matches it.
-func (h *Hub) publishRelayed(kind Kind, name, channel, text []byte) {
+func (h *Hub) publishRelayed(id uint64, kind Kind, name, channel, text []byte) {
 	h.mu.Lock()
 	var wakeMask uint64
-	if counts, ok := h.mu.names[kind][string(name)]; ok && counts.localClients > 0 {
+	if counts, ok := h.mu.names[kind][string(name)]; ok && counts.localClients > 0 && h.isFirstLocked(id, kind, counts.name) {
 		m := message{kind: kind, channel: counts.name, toChannel: true, localOnly: true, body: h.mu.encode(channel, text)}
 		if kind == Pattern {
 			m.kind, m.toChannel, m.patterns = Channel, false, []string{counts.name}
@@ -105,10 +109,10 @@ func (h *Hub) publishRelayed(kind Kind, name, channel, text []byte) {
 }
 
 // publish queues a message for the subscribers of the channel and of all matching patterns, and returns the number of
-// those clients. If tlsText is not nil, TLS clients receive it instead of text, and other nodes receive nothing.
-// sentinel marks a Sentinel event.
-func (h *Hub) publish(kind Kind, channel, text, tlsText []byte, sentinel bool) (receivers int) {
+// those clients. m has the message's kind, ID and flags. If tlsText is not nil, TLS clients receive it instead of text.
+func (h *Hub) publish(m message, channel, text, tlsText []byte) (receivers int) {
 	var wakeMask uint64
+	kind := m.kind
 	h.mu.Lock()
 	counts, direct := h.mu.names[kind][string(channel)]
 	var patterns []string
@@ -122,9 +126,12 @@ func (h *Hub) publish(kind Kind, channel, text, tlsText []byte, sentinel bool) (
 		}
 	}
 	if counts.localClients+counts.nodes > 0 {
-		m := message{kind: kind, channel: counts.name, toChannel: direct, patterns: patterns, body: h.mu.encode(channel, text)}
+		m.channel, m.toChannel, m.patterns, m.body = counts.name, direct, patterns, h.mu.encode(channel, text)
 		if tlsText != nil {
-			m.tlsBody, m.localOnly, m.sentinel = h.mu.encode(channel, tlsText), true, sentinel
+			m.tlsBody = h.mu.encode(channel, tlsText)
+		}
+		if m.id != 0 {
+			h.markRepeatLocked(&m)
 		}
 		wakeMask = h.enqueueLocked(&m, counts.loopMask)
 	}
@@ -242,6 +249,7 @@ func (h *Hub) updateCountsLocked(kind Kind, a subscriberCounts, w contribution, 
 	}
 	h.mu.census[kind] = census{sized: max(h.mu.census[kind].sized, len(h.mu.names[kind]))}
 	h.hasSubscribers.Store(len(h.mu.names[Channel])+len(h.mu.names[Pattern]) > 0)
+	h.hasNames.Store(h.hasSubscribers.Load() || len(h.mu.names[ShardChannel]) > 0)
 }
 
 // notifyRelay makes the relay send the name's new client count to its sources, if w is a local client's subscription.

@@ -213,7 +213,7 @@ func (x *Index) deliver(m *message) {
 func (x *Index) deliverTo(kind Kind, name string, h *pushHeaders, m *message) {
 	list, reserved := x.names[kind][name], m.reservedChannel()
 	for i := len(list) - 1; i >= 0; i-- {
-		if m.localOnly && list[i].Node || list[i].SentinelOnly && !m.sentinel {
+		if m.localOnly && list[i].Node || m.nodesOnly && !list[i].Node || list[i].SentinelOnly && !m.sentinel {
 			continue
 		}
 		who, body := list[i].Who, m.body
@@ -225,7 +225,11 @@ func (x *Index) deliverTo(kind Kind, name string, h *pushHeaders, m *message) {
 		if m.tlsBody != nil && who.Secure() {
 			body = m.tlsBody
 		}
-		who.Deliver(h.forSubscriber(who), body)
+		head := h.forSubscriber(who)
+		if m.id != 0 && list[i].Node {
+			head = append(appendIDPush(nil, m.id), head...)
+		}
+		who.Deliver(head, body)
 	}
 }
 

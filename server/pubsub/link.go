@@ -3,6 +3,7 @@ package pubsub
 import (
 	"bufio"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -44,6 +45,7 @@ type link struct {
 	ackedChanges uint64             // number of subscription changes that the source has acknowledged
 	replied      bool               // the source has replied on the current connection
 	unresponsive bool               // the source did not reply to the last attempt, so waiters ignore it
+	failedAt     time.Time          // when the latest connection or attempt ended; zero if none has
 }
 
 // sentBatch describes commands that were sent in one write.
@@ -75,7 +77,7 @@ func (l *link) run() {
 		}
 		r.mu.Lock()
 		l.unresponsive, l.replied, l.ackedChanges = !l.replied, false, 0
-		l.connected, l.unsent = false, map[topic]struct{}{}
+		l.connected, l.unsent, l.failedAt = false, map[topic]struct{}{}, time.Now()
 		r.mu.Unlock()
 		if l.ctx.Err() == nil {
 			r.opts.Log.Debug("no pub/sub connection to a node; retrying", "node", l.node, "error", err)
@@ -202,21 +204,26 @@ func appendHear(b []byte, s topic, clients int, reportCount bool) []byte {
 // which applies backpressure to the source.
 func (l *link) readLoop(in *bufio.Reader) error {
 	h := l.relay.hub
+	var nextID uint64
 	for {
 		elements, err := readPush(in)
 		if err != nil {
 			return err
 		}
+		id := nextID
+		nextID = 0
 		switch {
 		case elements == nil:
 			l.handleReply()
+		case string(elements[0]) == idPush && len(elements[1]) == 8:
+			nextID = binary.LittleEndian.Uint64(elements[1])
 		case len(elements) == 3 && string(elements[0]) == "message":
-			h.publishRelayed(Channel, elements[1], elements[1], elements[2])
+			h.publishRelayed(id, Channel, elements[1], elements[1], elements[2])
 		case len(elements) == 3 && string(elements[0]) == "smessage":
-			h.publishRelayed(ShardChannel, elements[1], elements[1], elements[2])
+			h.publishRelayed(id, ShardChannel, elements[1], elements[1], elements[2])
 		case len(elements) == 3 && string(elements[0]) == "sunsubscribe": // a node of an earlier release sends no messages for this channel
 		case len(elements) == 4 && string(elements[0]) == "pmessage":
-			h.publishRelayed(Pattern, elements[1], elements[2], elements[3])
+			h.publishRelayed(id, Pattern, elements[1], elements[2], elements[3])
 		default:
 			return fmt.Errorf("%w: %.40q", errUnexpectedReply, elements[0])
 		}

@@ -11,7 +11,8 @@
 //   - Publish counts every client that is subscribed at the time of the call. Each of them receives the message, unless
 //     it disconnects first.
 //   - A loop delivers its pending messages before it adds or removes a subscription. A client therefore never receives
-//     a message from before its SUBSCRIBE, and never misses one from before its UNSUBSCRIBE.
+//     a message from before its SUBSCRIBE, and never misses one from before its UNSUBSCRIBE. A message that is published
+//     again after a failover (once.go) counts as new on a node that has not delivered it.
 //   - A message is encoded once, for all loops and both protocol versions.
 package pubsub
 
@@ -54,6 +55,8 @@ type message struct {
 	localOnly bool   // not relayed to other nodes
 	tlsBody   []byte // if not nil, replaces body for TLS clients
 	sentinel  bool   // the message is a Sentinel event
+	id        uint64 // 0 for none; see once.go
+	nodesOnly bool   // this node's clients have had it already
 }
 
 // encoder encodes message bodies. Short bodies share a buffer, which stays allocated until the last of them has been

@@ -149,7 +149,7 @@ func TestOtherNodesCount(t *testing.T) {
 	publish(t, h, Channel, "news", "hi", 8)
 	publish(t, h, Channel, "else", "hi", 0)
 	h.PublishHere([]byte("news"), []byte("local"), []byte("local"))
-	h.publishRelayed(Channel, []byte("news"), []byte("news"), []byte("passed"))
+	h.publishRelayed(0, Channel, []byte("news"), []byte("news"), []byte("passed"))
 	x.Hear()
 	c.want(t, "*3 $7 message $4 news $2 hi ", "*3 $7 message $4 news $5 local ", "*3 $7 message $4 news $6 passed ")
 	n.want(t, "*3 $7 message $4 news $2 hi ", "*4 $8 pmessage $1 * $4 news $2 hi ", "*4 $8 pmessage $1 * $4 else $2 hi ")

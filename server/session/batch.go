@@ -167,10 +167,11 @@ func (b *batch) runsAgain(i int) bool {
 
 // failCall finishes call i of a failed batch with an error, or retries it at the next leader.
 func (b *batch) failCall(i int) {
-	c, reply := b.pending[i].call, ErrorReply(b.err)
+	c := b.pending[i].call
+	reply := c.errorReply(b.err)
 	if errors.Is(b.err, raftfsm.ErrNotLeader) { // the call was definitely not applied
 		why := c.session.notLeaderError(c.slot)
-		if c.session.origin == nil && c.session.shouldAwaitLeader(c.slot, why) || b.loop.host.Node.Routing.Load().Sharded() {
+		if c.session.forwards() || c.session.origin == nil && c.session.shouldAwaitLeader(c.slot, why) || b.loop.host.Node.Routing.Load().Sharded() {
 			b.handleRefusal(i, engine.Refusal{Slot: uint16(c.slot)})
 			return
 		}
@@ -217,6 +218,7 @@ func (b *batch) addWrite(p *permit, w *write) {
 		b.voidsLeases = leases.VoidBy(w.row, w.db, w.args, places) || b.voidsLeases
 	}
 	b.commands.Add(w.engineCall(w.row, nil), w.args)
+	b.tagWrite(w)
 	b.pending = append(b.pending, pendingReply{call: *w.call})
 	if w.row.Grows == command.GrowsByScript {
 		b.scriptGrowths = append(b.scriptGrowths, scriptGrowth{script: hashOf(w.program)})
@@ -249,6 +251,7 @@ func (b *batch) addRides(row *command.Command, db int, args [][]byte) {
 				return false
 			}
 			b.commands.AddWrite(row, list[i].DB, args)
+			ride.Tag(&b.commands)
 			b.pending = append(b.pending, pendingReply{call: call{session: b.loop.discard}, ride: ride})
 			b.hasRides = true
 			if f, ok := ride.Feeds(); ok {

@@ -127,7 +127,7 @@ func (c Client) Subscriptions() (*pubsub.Subscriptions, *pubsub.Index) {
 // Publish sends a message to a channel or shard channel and returns the number of receivers. If the client is itself a
 // subscriber, it gets the message immediately, or after its reply while Confirming is in effect.
 func (c Client) Publish(kind pubsub.Kind, channel, text []byte) (receivers int) {
-	receivers = c.s.host.Messages.Publish(kind, channel, text)
+	receivers = c.s.host.Messages.Once().Publish(c.s.publishedID, kind, channel, text)
 	c.s.deliverPublished()
 	return receivers
 }

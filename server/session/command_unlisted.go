@@ -19,6 +19,8 @@ func (s *session) runUnlisted(r *request) step {
 		s.serveChanges(args, w)
 	case s.origin != nil && string(name) == OriginCommand:
 		s.acceptIntroduction(args, w)
+	case s.origin != nil && string(name) == ledgerCommand:
+		s.serveLedger(args, w)
 	case s.origin != nil && !s.origin.introduced:
 		s.markRefused(r)
 		s.conn.Close()

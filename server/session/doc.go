@@ -37,7 +37,7 @@
 //	worker_*                work that must not run on an event loop
 //	transaction*            MULTI, EXEC and WATCH
 //	script_*                the script cache; where scripts run
-//	forward*                forwarding commands to the leaders of shards, over shared links
+//	forward*                forwarding commands to the leaders of shards, over shared links; settling them after a failure
 //	acl_*                   users, logins, permission checks, the audit log
 //	cache_*                 leases, locks and rate limits of the CACHE commands
 //	pubsub_*, tracking*     messages, keyspace notifications, client-side caching

@@ -109,7 +109,11 @@ func (s *session) finish(c *call, o *outcome) {
 	}
 	s.record(c, o, reply.Len())
 	if c.exec != nil {
+		c.exec.nextMessageID = c.messageID
 		reply = c.exec.complete(reply)
+	}
+	if c.stream != nil {
+		s.noteReply(c, o, reply)
 	}
 	if c.silent {
 		reply = resp.Reply{}
@@ -137,6 +141,9 @@ func (s *session) record(c *call, o *outcome, replyBytes int) {
 		o.notes.errorCode = ""
 	}
 	s.recordLookups(c.db, &o.result)
+	if o.notes != nil {
+		s.publishMessages(o.notes.messages, c.messageID)
+	}
 	if e == nil {
 		return
 	}
@@ -169,22 +176,29 @@ func (s *session) recordLookups(db int, x *result) {
 	}
 }
 
-// publishNotes counts a command's error, and publishes its keymiss events, its scripts' messages and their ACL denials.
+// publishNotes counts a command's error, and publishes its keymiss events and its scripts' ACL denials.
 func (s *session) publishNotes(n *notes) {
 	s.host.Errors.count(n.errorCode)
 	for _, m := range n.missed {
 		s.host.Happened(m.DB, m.Key, keyspace.Missed)
 	}
-	for _, m := range n.messages {
+	if !s.closed { // ACL LOG needs the client's description
+		for _, d := range n.denied {
+			s.recordDenial(rights.Denial(d.Denial), "lua", d.Object, s.userName())
+		}
+	}
+}
+
+// publishMessages publishes the messages of a command's scripts. id is that of the first one, or 0 if they have none.
+func (s *session) publishMessages(messages []resp.Message, id uint64) {
+	for _, m := range messages {
 		kind := pubsub.Channel
 		if m.Shard {
 			kind = pubsub.ShardChannel
 		}
-		s.host.Messages.Publish(kind, m.Channel, m.Text)
-	}
-	if !s.closed { // ACL LOG needs the client's description
-		for _, d := range n.denied {
-			s.recordDenial(rights.Denial(d.Denial), "lua", d.Object, s.userName())
+		s.host.Messages.Once().Publish(id, kind, m.Channel, m.Text)
+		if id != 0 {
+			id++
 		}
 	}
 }

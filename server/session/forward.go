@@ -19,7 +19,8 @@ import (
 //
 //   - The client gets its replies in command order. A forwarded call counts among the session's unfinished calls, like
 //     a call in a batch.
-//   - Package dispatch decides which calls are resent: only reads, and those refused with NOTLEADER, which no command can reply.
+//   - Package dispatch decides which calls are resent: reads, those refused with NOTLEADER, which no command can reply, and those
+//     that have had no effect according to their ledger (forward_settle.go).
 //   - A forwarded command is never forwarded again: a node that is not the leader refuses it. After its first refusal,
 //     the receiving session refuses all commands, so that the calls are resent in order.
 //   - A blocked call follows the leader with its remaining timeout (forward_blocked.go).
@@ -48,8 +49,8 @@ type Forwarding struct {
 	self string
 	log  *slog.Logger
 
-	Patience   time.Duration // how long a call may wait to be sent
-	Drain      time.Duration // how long a former leader may take to answer the calls that it received
+	Patience   time.Duration // how long a call may wait to be sent, or for its ledger
+	Drain      time.Duration // how long a former leader may take to answer the calls that no ledger has settled
 	Leaderless time.Duration // replaces Drain while no leader is known
 
 	ctx        context.Context
@@ -100,7 +101,8 @@ func (s *session) forward(r *request, rt *node.Routing, u *upstream) step {
 // newForwardedCommand encodes a command for the leader.
 func (s *session) newForwardedCommand(e *Entry, args [][]byte) *forwardedCall {
 	c := s.loop.newForwardedCall()
-	c.Write, c.watch = hasSideEffects(e), e.Row.Name == watchName
+	c.Write, c.watch, c.effect = hasSideEffects(e), e.Row.Name == watchName, effectOf(e)
+	c.publishes = c.effect == messageEffect
 	c.request = appendCommand(c.request, s.host.Table.withOriginalName(e, args))
 	c.scripts.record(s, e, args)
 	return c
@@ -128,7 +130,7 @@ func (s *session) forwardExec(r *request, rt *node.Routing, u *upstream) step {
 // newForwardedExec encodes a transaction for the leader. Server commands that the leader need not answer run locally after the
 // other replies have arrived. SELECT and HELLO run on both nodes, since they affect the commands after them.
 func (s *session) newForwardedExec(x *execution) *forwardedCall {
-	c := &forwardedCall{request: appendCommand(nil, [][]byte{[]byte("MULTI")})}
+	c := &forwardedCall{request: appendCommand(nil, [][]byte{[]byte("MULTI")}), effect: readEffect}
 	sharded := s.host.Node.Routing.Load().Sharded()
 	for i := range x.steps {
 		step := &x.steps[i]
@@ -139,6 +141,8 @@ func (s *session) newForwardedExec(x *execution) *forwardedCall {
 			continue
 		}
 		c.request = appendCommand(c.request, s.host.Table.withOriginalName(step.entry, step.args))
+		c.effect = c.effect.with(step.entry)
+		c.publishes = c.publishes || effectOf(step.entry) == messageEffect
 		c.scripts.record(s, step.entry, step.args)
 		c.parts = append(c.parts, i)
 	}
@@ -153,6 +157,7 @@ func (s *session) sendCall(issued *call, c *forwardedCall, rt *node.Routing, u *
 	if c.call = *issued; c.exec != nil && !c.exec.serverSteps {
 		c.exec = nil // the leader's reply is complete
 	}
+	c.messageID = 0 // a refused local call has published nothing
 	s.remoteCalls++
 	s.noteForwarded(issued, c.Write)
 	if u == nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/ledger"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -21,11 +22,14 @@ type remoteClient struct {
 	limits     string // restrictions on the client's scripts
 	refused    bool   // a command was refused, so all later ones are too, which keeps their order on resending
 
-	shard         uint32      // see introduction.shard
-	counted       bool        // it has sent a command that is not a part
-	returnedCalls bool        // calls have got movedReply
-	part          *partHeader // describes the next command or transaction, or nil
-	coverage      *coverage   // of the running part, or nil
+	shard    uint32      // see introduction.shard
+	counted  bool        // it has sent a command that is not a part
+	part     *partHeader // describes the next command or transaction, or nil
+	coverage *coverage   // of the running part, or nil
+
+	stream        *remoteStream  // of the next command, or nil
+	nextMessageID uint64         // for the next command or transaction, or 0
+	witnessed     *ledger.Ledger // the ledger for which the session exists, or nil
 }
 
 // remoteID identifies the client of another node. Its sessions share a link, and therefore a loop. The address alone is not

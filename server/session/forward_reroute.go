@@ -52,13 +52,18 @@ func (s *session) dispatch(c *forwardedCall, rt *node.Routing) *upstream {
 func (s *session) commandsOf(c *forwardedCall) []route.Call {
 	var list []queuedCommand
 	for _, args := range c.commands() {
-		e := s.host.Table.FindOld(args[0])
-		if e.Container() && len(args) > 1 {
-			e = s.host.Table.Sub(e, args[1])
-		}
-		list = append(list, queuedCommand{entry: e, args: args})
+		list = append(list, queuedCommand{entry: s.host.Table.findWithSub(args), args: args})
 	}
 	return s.callsOf(c.db, list)
+}
+
+// findWithSub returns the command or subcommand of a request that this node has encoded.
+func (t *Table) findWithSub(args [][]byte) *Entry {
+	e := t.FindOld(args[0])
+	if e.Container() && len(args) > 1 {
+		return t.Sub(e, args[1])
+	}
+	return e
 }
 
 // commands returns a copy of the arguments of each command in the call's request, which this node has encoded.
@@ -130,7 +135,6 @@ func (s refusedCalls) poll(now time.Time) (done bool) {
 			s.sendCall(&c.call, c.encode(), rt, nil)
 			s.afterReroute()
 		case s.host.Forwarding != nil:
-			s.origin.returnedCalls = true
 			s.finishUnapplied(c.call, s.movedReply())
 		case !s.rebatch(c, rt, now):
 			s.refusedCalls = append(s.refusedCalls, list[i:]...)

@@ -27,6 +27,7 @@ type upstream struct {
 	connected        bool
 	halfClosed       bool          // the link was half-closed
 	unblockReply     []byte        // the reply for a blocked call that unblock has cancelled, or nil
+	lostUnblockReply []byte        // unblockReply of the link whose calls are being settled
 	silentSince      time.Time     // since when the leader has been unresponsive after the client's half-close, or zero
 	wrongLeaderSince time.Time     // since when node is known not to be the leader, or zero
 	lastDial         time.Time     // when the last link was opened
@@ -38,6 +39,7 @@ type upstream struct {
 	pendingWatches int  // number of WATCH calls in calls
 	bytes          int  // total size of the requests in calls
 	partial        bool // a part of the first call's reply has been sent to the client
+	partialBytes   int  // the size of that part
 	readPaused     bool // the link's reader waits because the client reads slowly
 
 	state         caller           // as last sent to the leader's session; zero if that is unknown
@@ -45,6 +47,8 @@ type upstream struct {
 	era           int64            // the Scripts.era of this link
 	loadedScripts map[string]int64 // by hash, the localRuns at which loadScripts last sent a script on this link
 	watchesKeys   bool             // the leader's session watches keys
+
+	traceState
 }
 
 // forwardedCall is a command, or a whole transaction, that is forwarded to the leader.
@@ -66,6 +70,10 @@ type forwardedCall struct {
 	generation   uint64 // of the routing under which it was placed
 	part         *part  // set if it is a part of another call
 	maybeApplied bool   // it is being repeated, although it may have had an effect
+
+	effect    effect
+	publishes bool   // it has a PUBLISH or SPUBLISH
+	tracedSeq uint64 // its position in the upstream's stream, or 0
 }
 
 // Calls are reused, up to maxFreeCalls per loop, with request buffers of up to maxFreeRequest bytes.
@@ -102,7 +110,10 @@ var (
 	IndeterminateReply = encodeError(gather.Indeterminate)
 )
 
-var errAnotherLeads = errors.New("another node is the leader")
+var (
+	errAnotherLeads   = errors.New("another node is the leader")
+	errOutcomeUnknown = errors.New("the leader does not know the outcome of a call")
+)
 
 // maxForwardedBytes limits the size of a session's unanswered requests. Beyond it, further commands wait.
 const maxForwardedBytes = 1 << 20
@@ -166,6 +177,7 @@ func (u *upstream) advanceAll() {
 	if u.link == nil && u.hasUnsent() {
 		u.dialLeader()
 	}
+	u.updateTrace()
 	now := u.session.loop.transport.Now()
 	for _, c := range u.Calls {
 		u.advanceCall(c, now)
@@ -175,7 +187,7 @@ func (u *upstream) advanceAll() {
 
 // advanceCall sends an unsent call if the link is ready, or fails it if it has waited too long.
 func (u *upstream) advanceCall(c *forwardedCall, now time.Time) {
-	ready := u.connected && !u.Refused && !u.halfClosed && u.wrongLeaderSince.IsZero()
+	ready := u.connected && !u.Refused && !u.halfClosed && u.wrongLeaderSince.IsZero() && !u.awaitsTrace
 	if c.Advance(now, u.session.host.Forwarding.Patience, ready, c.wait.outlasts(now)) {
 		if why := u.recheckPermissions(c); why != "" {
 			c.decide(encodeError(why))
@@ -212,7 +224,7 @@ func (u *upstream) hasUnsent() bool {
 func (u *upstream) dialLeader() {
 	now := u.session.loop.transport.Now()
 	node := u.leader()
-	if node == "" || node == u.node && now.Sub(u.lastDial) < u.redialDelay {
+	if u.settling || node == "" || node == u.node && now.Sub(u.lastDial) < u.redialDelay {
 		return
 	}
 	if node != u.node {
@@ -253,6 +265,7 @@ func (u *upstream) uplinkLost(err error) {
 
 // send sends a call, preceded by the client state and the scripts that the leader's session lacks.
 func (u *upstream) send(c *forwardedCall) {
+	streamReplies := u.nameStream()
 	if c.skippedReplies = 0; c.isExec() { // the replies to MULTI and to the queued commands
 		c.skippedReplies = 1 + len(c.parts)
 	}
@@ -273,6 +286,10 @@ func (u *upstream) send(c *forwardedCall) {
 		u.sendCommand([]byte(readsCommand), []byte("BEGIN"))
 		c.skippedReplies++
 	}
+	if c.messageID != 0 {
+		u.link.send(ledgerRequest(ledgerMessage, formatUint(c.messageID)))
+		c.skippedReplies++
+	}
 	if c.part != nil {
 		u.sendCommand(c.part.encode()...)
 		c.skippedReplies++
@@ -280,6 +297,8 @@ func (u *upstream) send(c *forwardedCall) {
 		u.sendCommand([]byte(partCommand))
 		c.skippedReplies++
 	}
+	u.traceCall(c)
+	c.skippedReplies += streamReplies
 	u.link.send(c.request)
 	if c.exec != nil {
 		u.state = caller{} // the transaction may change the state of the leader's session
@@ -378,10 +397,14 @@ func (u *upstream) handleReplyPart(b []byte, last bool) {
 			u.noteRefusal(c, true)
 			return
 		case notLeaderReply:
+			u.noteStaleTracer()
 			u.noteRefusal(c, false)
 			return
 		case leftReply:
 			u.handleLeftReply(at)
+			return
+		case unknownReply:
+			u.linkLost(errOutcomeUnknown)
 			return
 		}
 		if c.wait != nil && u.handleWaitReply(at, reply) {
@@ -398,12 +421,15 @@ func (u *upstream) handleReplyPart(b []byte, last bool) {
 	u.Overtake(at, u.answerLocally)
 	isTail := u.partial
 	u.partial = !last
+	if u.partialBytes += len(b); last {
+		u.partialBytes = 0
+	}
 	if c.watch && last && string(reply.Prefix(1)) == "+" {
 		u.watchesKeys = true
 	}
 	switch {
 	case !last:
-		if !c.silent && !c.hidden {
+		if !c.silent && !c.hidden && !u.session.repliesEnded {
 			u.session.conn.Write(b)
 			u.session.checkOutput()
 		}
@@ -417,7 +443,7 @@ func (u *upstream) handleReplyPart(b []byte, last bool) {
 // noteRefusal records that the leader's session has not run a call, and will run no further ones.
 func (u *upstream) noteRefusal(c *forwardedCall, moved bool) {
 	u.Refuse(c, moved)
-	c.reply = nil
+	c.reply, c.tracedSeq = nil, 0
 	if c.RefusedSince.IsZero() && (c.generation != 0 || moved) {
 		c.RefusedSince = u.session.loop.transport.Now()
 	}
@@ -459,6 +485,7 @@ func (u *upstream) answerLocally(c *forwardedCall) { u.answer(c, c.decidedOutcom
 // answer completes a call that has left the queue, and sends its reply, or the rest of it, to the client.
 func (u *upstream) answer(c *forwardedCall, o outcome) {
 	u.bytes -= len(c.request)
+	u.confirm(c)
 	u.startWaitClock()
 	if c.watch {
 		u.pendingWatches--
@@ -523,8 +550,7 @@ func (c *forwardedCall) locateParts(reply resp.Reply) bool {
 // reconnect replaces the link after a refusal, once all sent calls are answered or refused.
 func (u *upstream) reconnect() { u.linkLost(errAnotherLeads) }
 
-// linkLost closes the link, and lets the queue decide its calls. The client's connection is closed if it has received a partial
-// reply, or if a blocking pop has an unknown outcome.
+// linkLost closes the link, and decides its calls, at once or when their ledger has closed.
 func (u *upstream) linkLost(err error) {
 	s := u.session
 	if u.connected && !errors.Is(err, errAnotherLeads) {
@@ -536,21 +562,19 @@ func (u *upstream) linkLost(err error) {
 	// the leader's session was blocked and closed as expected
 	closedWhileBlocked := u.halfClosed && u.unblockReply == nil && u.mayBlock() && !errors.Is(err, errAnotherLeads)
 	s.host.Scripts.era.Add(1) // the node may have restarted and lost its scripts
-	u.close()
 	if closedWhileBlocked {
+		u.close()
 		s.conn.CloseAfterFlush()
 		return
 	}
-	if u.partial { // nothing can follow a partial reply
-		s.conn.Close()
-		return
+	settles := u.beginSettling()
+	if u.mayBlock() {
+		u.lostUnblockReply = u.unblockReply
 	}
-	u.Lose(false)
-	if at := slices.IndexFunc(u.Calls, func(c *forwardedCall) bool { return c.Status == dispatch.Indeterminate && c.wait.pops() }); at >= 0 {
-		u.abandonAt(at)
-		return
+	u.closeLink()
+	if !settles {
+		u.decideLostCalls()
 	}
-	u.advanceAll()
 }
 
 // nullReply returns the encoded null array: the reply of an aborted EXEC, and the timeout reply of most blocking
@@ -562,8 +586,14 @@ func (c *caller) nullReply() []byte {
 	return []byte("*-1\r\n")
 }
 
-// close closes the link. Keys that were watched through it count as modified.
+// close closes the link and its stream.
 func (u *upstream) close() {
+	u.closeLink()
+	u.leaveTrace()
+}
+
+// closeLink closes the link. Keys that were watched through it count as modified.
+func (u *upstream) closeLink() {
 	if u.link != nil {
 		u.link.close()
 		u.link = nil
@@ -573,7 +603,7 @@ func (u *upstream) close() {
 		u.Calls[at].reply = nil
 	}
 	u.connected, u.Refused, u.halfClosed, u.readPaused, u.unblockReply = false, false, false, false, nil
-	u.state, u.wrongLeaderSince, u.silentSince = caller{}, time.Time{}, time.Time{}
+	u.state, u.wrongLeaderSince, u.silentSince, u.namedStream = caller{}, time.Time{}, time.Time{}, nil
 	if u.watchesKeys {
 		u.watchesKeys = false
 		u.session.watchLost = true
@@ -586,13 +616,14 @@ func (u *upstream) needsPoll(leader string) bool {
 		return len(u.Calls) > 0
 	}
 	return !u.connected || u.node != leader || !u.wrongLeaderSince.IsZero() || u.Refused || u.halfClosed || u.readPaused ||
-		len(u.Calls) > 0 && u.session.hungUp
+		len(u.Calls) > 0 && u.session.hungUp || u.traceIsOutdated()
 }
 
 // poll drops a link to a node that is no longer the leader, passes on a client's half-close, and retries failed
 // connections. It is called on each tick and on leadership changes.
 func (u *upstream) poll() {
 	f, now := u.session.host.Forwarding, u.session.loop.transport.Now()
+	u.pollTrace(now)
 	if leader := u.leader(); u.link != nil {
 		switch {
 		case leader == u.node:

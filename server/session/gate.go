@@ -85,6 +85,9 @@ func (s *session) admit(r *request, e *Entry, args [][]byte) step {
 func (s *session) locate(r *request) (*loopShard, step) {
 	ls := s.loop.shardState(s.home.shard)
 	r.slot = s.home.slot
+	if r.isStaleIn(ls.shard) {
+		return nil, s.refuseForwarded(r)
+	}
 	if refusal, lacks := ls.lacksSlot(r.db, r.slot); lacks {
 		return nil, s.awaitSlot(r, ls.shard, refusal)
 	}

@@ -71,6 +71,7 @@ type Host struct {
 	expireRow    *command.Command
 	expireEntry  *Entry
 
+	settledCalls     settledCalls
 	uplinkSockets    atomic.Int64 // see ForwardingSockets
 	pausedNodes      atomic.Bool  // this node has sent CLIENT PAUSE to all nodes, and no CLIENT UNPAUSE since
 	offLoopWrites    atomic.Int64 // see admitOffLoop
@@ -103,13 +104,14 @@ func (h *Host) SyncsAlways() bool { return h.syncAlways.Load() }
 func (h *Host) Open(net *transport.Server) {
 	h.Net = net
 	h.Messages = h.newHub(len(net.Loops()))
+	h.serveLedgers()
 	h.Tracking = newTracking(h, len(net.Loops()))
 	for i, tl := range net.Loops() {
 		l := &Loop{
 			host: h, transport: tl, id: i,
 			sessions:       map[uint64]*session{},
 			discard:        &session{host: h, inputState: inputState{closed: true}},
-			loopForwarding: loopForwarding{forwarded: map[*upstream]struct{}{}, links: map[string]*nodeLink{}},
+			loopForwarding: loopForwarding{forwarded: map[*upstream]struct{}{}, links: map[string]*nodeLink{}, currentTracers: map[uint32]*tracer{}},
 		}
 		l.parsed, l.growthByScript, l.leaderless = make([]parsedCommand, 0, keyspace.Window), map[string]int64{}, map[uint32]leaderlessPeriod{}
 		l.stats, l.hotKeys = make([]CommandStat, len(h.Table.Names)), hotkeys.NewCounter(&h.HotKeys, tl.Now)

@@ -51,10 +51,12 @@ type loopBatches struct {
 
 // loopForwarding is a loop's state for forwarding commands to the leader.
 type loopForwarding struct {
-	forwarded map[*upstream]struct{} // of the sessions that forward
-	links     map[string]*nodeLink   // by node
-	freeCalls []*forwardedCall
-	replyEnds []int // scratch space for resp.ReplyScanner
+	forwarded      map[*upstream]struct{} // of the sessions that forward
+	links          map[string]*nodeLink   // by node
+	tracers        []*tracer
+	currentTracers map[uint32]*tracer // by shard: the one for new calls
+	freeCalls      []*forwardedCall
+	replyEnds      []int // scratch space for resp.ReplyScanner
 }
 
 // loopCommand is a loop's scratch state for the current command.
@@ -233,6 +235,7 @@ func (l *Loop) tick() {
 	l.releaseIdleBuffers()
 	l.expireLogins()
 	l.maintainLinks()
+	l.maintainTracers()
 	l.pollUpstreams()
 	l.pollChangeRelay()
 	for s, remote := range l.monitors {

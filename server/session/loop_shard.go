@@ -26,6 +26,7 @@ type loopShard struct {
 	open           *batch
 	lastProposed   *batch // the most recently proposed batch, until it completes
 	inFlight       int    // batches proposed and not yet completed
+	term           uint64 // raftfsm.Proposal.Term of the batches; see bindTerm
 	reservedGrowth int64  // bytes that the writes with permits may add to memory
 	growthStalled  bool   // admitGrowth has refused a command since the last batch completed
 	stalled        []wait // sessions that wait for room in a batch
@@ -82,6 +83,7 @@ func (ls *loopShard) openBatch(bytes int) *batch {
 		ls.inFlight--
 	}
 	if ls.open == nil {
+		ls.bindTerm()
 		ls.open = ls.loop.acquireBatch(ls)
 	}
 	return ls.open
@@ -130,7 +132,7 @@ func (ls *loopShard) mustHold(b *batch) bool {
 
 // propose submits a batch to the shard's Raft group.
 func (ls *loopShard) propose(b *batch) {
-	ls.lastProposed = b
+	ls.lastProposed, b.proposal.Term = b, ls.term
 	ls.inFlight++
 	ls.shard.Spend(b.commands.Writes(), b.commands.EntrySize())
 	if ls.mayCommitInline(b) {

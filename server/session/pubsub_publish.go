@@ -41,9 +41,10 @@ func (h *heldReply) size() int {
 // runHeld runs a held command and sends its reply. The client may have disconnected.
 func (s *session) runHeld(r *request) {
 	w, begun := s.writer(), node.Monotonic()
-	if s.origin != nil && s.origin.returnedCalls { // it must follow the calls that are sent again
+	if s.origin != nil && s.origin.refused { // it must follow the calls that are sent again
 		w.Raw(s.movedReply())
 	} else {
+		s.publishedID = r.messageID
 		r.entry.Own.Run(Client{s}, r.args, w)
 	}
 	s.respond(r, w, node.Monotonic()-begun)
@@ -76,6 +77,7 @@ func (s *session) dropHeldReplies() {
 func (x *execution) publishRemaining() {
 	for _, step := range x.steps[x.nextStep:] {
 		if own := step.entry.Own; own != nil && own.Publishes && !step.forwarded {
+			x.session.publishedID = x.takeMessageIDs(1)
 			own.Run(Client{x.session}, step.args, x.session.writer())
 		}
 	}

@@ -217,5 +217,5 @@ const minUncopiedReply = 16 << 10
 // the client's output limit.
 func (s *session) maySendNow(reply resp.Reply) bool {
 	limit := s.outputLimit(s.host.Config.Load()).Hard
-	return s.unfinished() == 0 && reply.Spooled == nil && (limit == 0 || int64(len(reply.Bytes)) <= limit)
+	return s.unfinished() == 0 && !s.repliesEnded && reply.Spooled == nil && (limit == 0 || int64(len(reply.Bytes)) <= limit)
 }

@@ -61,6 +61,9 @@ const lostRepliesPerWarning = 100
 
 // send appends a reply to the connection's output.
 func (s *session) send(reply resp.Reply) {
+	if s.repliesEnded || s.closesInPlaceOf(reply) {
+		return
+	}
 	if reply.Spooled != nil {
 		s.conn.WriteSpooled(reply.Spooled)
 	}

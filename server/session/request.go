@@ -34,19 +34,22 @@ func (c *caller) engineCall(row *command.Command, args [][]byte) engine.Call {
 // continue with its next request.
 type call struct {
 	caller
-	session  *session
-	entry    *Entry        // the command or subcommand; nil if the name is unknown
-	exec     *execution    // the transaction that it executes, or nil
-	reads    *scriptReads  // tracks the keys that its scripts read in a batch, or nil
-	probe    *trafficProbe // examines the calls of its scripts, or nil
-	stale    *staleKeys    // see tracking_own.go; may be nil
-	seq      uint64        // position among the session's calls, if delivery is inSequence
-	slot     int           // hash slot of its keys, or noSlot
-	delivery delivery
-	status   status
-	silent   bool // the reply is suppressed by CLIENT REPLY
-	finished bool
-	isPart   bool // the session of its client counts it; see partCommand
+	session   *session
+	entry     *Entry        // the command or subcommand; nil if the name is unknown
+	exec      *execution    // the transaction that it executes, or nil
+	reads     *scriptReads  // tracks the keys that its scripts read in a batch, or nil
+	probe     *trafficProbe // examines the calls of its scripts, or nil
+	stale     *staleKeys    // see tracking_own.go; may be nil
+	stream    *remoteStream // the stream of a forwarded call that a ledger traces, or nil
+	streamSeq uint64        // position in stream
+	messageID uint64        // of the first message that it publishes, or 0; see forward_tags.go
+	seq       uint64        // position among the session's calls, if delivery is inSequence
+	slot      int           // hash slot of its keys, or noSlot
+	delivery  delivery
+	status    status
+	silent    bool // the reply is suppressed by CLIENT REPLY
+	finished  bool
+	isPart    bool // the session of its client counts it; see partCommand
 }
 
 // delivery determines the position of a reply in the client's output.

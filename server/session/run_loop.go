@@ -53,6 +53,7 @@ func (s *session) runHandler(r *request) step {
 	s.loop.endRead()
 	args, w := r.args, s.writer()
 	r.args, r.begun, s.client.silent = nil, node.Monotonic(), r.silent
+	s.publishedID = r.messageID
 	r.entry.Own.Run(Client{s}, args, w)
 	r.silent = s.client.silent && !r.entry.Own.Confirms
 	if s.waits.kind != nil {

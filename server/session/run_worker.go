@@ -1,13 +1,14 @@
 package session
 
 import (
-	"context"
 	"errors"
 	"time"
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -120,13 +121,14 @@ var ErrMustWait = errors.New("the write must wait")
 // ErrMustWait or a DenialText. With an engine.Refusal, only those in slots that the shard owns were applied.
 func (h *Host) ProposeWrites(sh *node.Shard, db int, importer bool, row *command.Command, to engine.Replies, calls ...[][]byte) error {
 	defer h.releaseOffLoop()
-	return proposeEntry(h.admitOffLoop(sh, &caller{db: db, importer: importer}, row, nil), sh, db, row, to, calls...)
+	return proposeEntry(h.admitOffLoop(sh, &caller{db: db, importer: importer}, row, nil), sh, db, row, to, nil, calls...)
 }
 
-// proposeOnWorker is ProposeWrites for a client's data command, to which all limits apply.
-func (h *Host) proposeOnWorker(sh *node.Shard, c *caller, row *command.Command, args [][]byte, to engine.Replies) error {
+// proposeOnWorker is ProposeWrites for a client's data command, to which all limits apply. tag, which may be nil, describes the
+// command in its batch.
+func (h *Host) proposeOnWorker(sh *node.Shard, c *caller, row *command.Command, args [][]byte, to engine.Replies, tag func(*engine.Batch)) error {
 	defer h.releaseOffLoop()
-	return proposeEntry(h.admitOffLoop(sh, c, row, args), sh, c.db, row, to, args)
+	return proposeEntry(h.admitOffLoop(sh, c, row, args), sh, c.db, row, to, tag, args)
 }
 
 // writeOnWorker is proposeOnWorker with retries. It returns the encoded reply, and adds the log position to wrote.
@@ -134,7 +136,7 @@ func (h *Host) proposeOnWorker(sh *node.Shard, c *caller, row *command.Command, 
 func (h *Host) writeOnWorker(sh *node.Shard, c *caller, row *command.Command, args [][]byte, wrote *[]logPosition) []byte {
 	for until := time.Now().Add(h.retryTimeout); ; time.Sleep(minPollInterval) {
 		w := &resp.Writer{RESP3: c.resp3}
-		switch err := h.proposeOnWorker(sh, c, row, args, SingleReply{w}); err.(type) {
+		switch err := h.proposeOnWorker(sh, c, row, args, SingleReply{w}, nil); err.(type) {
 		case nil:
 			*wrote = append(*wrote, writtenTo(sh))
 			return w.Buf
@@ -162,7 +164,7 @@ func (r SingleReply) Begin(int) reply.Writer { return r.Writer }
 func (r SingleReply) End(int) {}
 
 // proposeEntry proposes calls if the gate's verdict admits them, and waits for the result.
-func proposeEntry(v verdict, sh *node.Shard, db int, row *command.Command, to engine.Replies, calls ...[][]byte) error {
+func proposeEntry(v verdict, sh *node.Shard, db int, row *command.Command, to engine.Replies, tag func(*engine.Batch), calls ...[][]byte) error {
 	if v.refusal != "" {
 		return DenialText(v.refusal)
 	} else if v.wait != nil {
@@ -171,13 +173,18 @@ func proposeEntry(v verdict, sh *node.Shard, db int, row *command.Command, to en
 	b, voids := &engine.Batch{Replies: to}, false
 	for _, args := range calls {
 		b.AddWrite(row, db, args)
+		if tag != nil {
+			tag(b)
+		}
 		places, _ := row.KeyPositions(args, nil) // with invalid arguments the write changes nothing
 		voids = sh.Leases.VoidBy(row, db, args, places) || voids
 	}
 	if voids {
 		defer sh.Leases.WakeVoided()
 	}
-	if err := sh.ProposeAndWait(context.Background(), b); err != nil {
+	done := make(chan error, 1)
+	sh.Internal().ProposeForClients(&raftfsm.Proposal{Batch: b, Loop: local.BackgroundLoop, Done: func(_ *raftfsm.Proposal, err error) { done <- err }})
+	if err := <-done; err != nil {
 		return err
 	}
 	for i := range calls {

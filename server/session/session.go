@@ -199,6 +199,7 @@ func (s *session) Closed(c *transport.Conn, err error) {
 	s.untrack()
 	s.endMonitor()
 	s.endStream()
+	s.releaseWitnessedLedger()
 	for _, u := range s.upstreams {
 		s.closeUpstream(u)
 	}

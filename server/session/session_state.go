@@ -70,6 +70,7 @@ type transactionState struct {
 type messageState struct {
 	subscribed        pubsub.Subscriptions
 	confirming        bool     // see Client.Confirming
+	publishedID       uint64   // the ID for the message of the running server command, or 0
 	delayed           [][]byte // push messages to send after the reply that is being assembled
 	delayedBytes      int
 	isMonitor         bool
@@ -83,4 +84,5 @@ type outputState struct {
 	lastReply          time.Time // time of the last reply that was not immediate
 	overSoftLimitSince time.Time // since when the output has exceeded the soft limit, or zero
 	unread             unreadState
+	repliesEnded       bool // the connection closes in place of an unknown outcome, and of all later replies
 }

@@ -25,8 +25,11 @@ func (s *session) start(r *request) step {
 			s.rewrite(r)
 		}
 	}
-	if s.origin != nil && s.origin.part != nil {
-		s.takePart(r)
+	if s.origin != nil {
+		s.numberForwarded(r)
+		if s.origin.part != nil {
+			s.takePart(r)
+		}
 	}
 	if r.user.Quota != (acl.Quota{}) {
 		return s.enforceQuota(r)

@@ -172,6 +172,8 @@ type execution struct {
 	hasFills    bool   // it stores values under a cache lease
 	monitorArgs []byte // the arguments of EXEC for MONITOR; nil without monitors
 
+	nextMessageID uint64 // see takeMessageIDs
+
 	usesLane  bool // it was queued in a lane
 	permit    permit
 	attempts  int  // how often entries in flight have delayed it
@@ -397,6 +399,9 @@ func (x *execution) complete(reply resp.Reply) resp.Reply {
 	for i := range x.steps {
 		if q := &x.steps[i]; q.isData {
 			c, o := call{caller: caller{db: q.db}, entry: q.entry}, outcome{result: q.result, args: q.args}
+			if o.notes != nil {
+				c.messageID = x.takeMessageIDs(len(o.notes.messages))
+			}
 			s.loop.stats[q.entry.ID].Calls++
 			s.record(&c, &o, max(q.to-q.from, 0))
 		}
@@ -445,6 +450,9 @@ func (s *session) runServerSteps() {
 	r := s.nextRequest()
 	*r = request{args: step.args, started: true, announced: true} // it has passed the gate as a part of EXEC
 	r.call = call{caller: s.caller(), session: s, entry: step.entry, silent: x.silent || s.client.replyOff}
+	if step.entry.Own.Publishes {
+		r.messageID = x.takeMessageIDs(1)
+	}
 	s.runHandler(r)
 }
 

@@ -41,7 +41,9 @@ func (ls *loopShard) sealLane() {
 		return
 	}
 	a.recheck = false
+	ls.bindTerm()
 	b := ls.loop.acquireBatch(ls)
+	b.proposal.Term = ls.term
 	var ended []*execution
 	watches := ls.shard.Watches
 	proposed := ls.shard.Group.ProposeAdmitted(&b.proposal, func(admission *raftfsm.Admission) bool {

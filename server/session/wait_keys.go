@@ -8,8 +8,8 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/calltag"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/gather"
 	"github.com/larder-db/larder/server/internal/liveness"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
@@ -37,6 +37,7 @@ type keyWait struct {
 	until   time.Time
 	wait    wait
 	link    *liveness.Monitor // of a forwarded client's node, or nil
+	tag     calltag.Tag       // for its pops, if a ledger traces the call
 
 	reply         resp.Writer
 	deferredReply func(s *session, state any, w *resp.Writer) // writes the reply if the claim in flight yields nothing
@@ -68,6 +69,9 @@ func (s *session) newKeyWait(r *request, sh *node.Shard, term uint64) *keyWait {
 		at := len(x.bytes)
 		x.bytes = append(x.bytes, a...)
 		x.args = append(x.args, x.bytes[at:len(x.bytes):len(x.bytes)])
+	}
+	if r.stream != nil {
+		x.tag = r.traceTag()
 	}
 	r.args, r.ownsArgs, r.begun = x.args, true, node.Monotonic()
 	return x
@@ -310,7 +314,7 @@ func (x *keyWait) handleEnd(how waiting.Ending) {
 		s.conn.CloseAfterFlush()
 	case how.Err != nil && !x.mayRunAgain(how.Err):
 		x.reply.Reset()
-		x.wait.reply(func(_ *session, _ any, w *resp.Writer) { gather.WriteError(w, ErrorReply(how.Err)) })
+		x.wait.reply(func(_ *session, _ any, w *resp.Writer) { s.req.writeProposalError(w, how.Err) })
 	case how.Taken:
 		s.recycleKeyWait(x) // the commands after the reply may reuse it
 		x.wait.answer(func() { s.respond(&s.req, &x.reply, node.Monotonic()-s.req.begun, writtenTo(x.shard)) })

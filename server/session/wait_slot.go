@@ -95,14 +95,15 @@ func (s *session) mayWaitLonger(r *request) bool {
 func (b *batch) handleRefusal(i int, r engine.Refusal) {
 	n, logged := b.pending[i].call, b.commands.Calls()[i]
 	s := n.session
-	if s.closed || n.exec != nil && n.exec.watcher != nil { // a watched key may belong to another shard by now
+	watched := n.exec != nil && n.exec.watcher != nil // a watched key may belong to another shard by now
+	if s.origin != nil && !s.inCluster() && !watched {
+		s.origin.refused = true
+	}
+	if s.closed || watched {
 		s.finishUnapplied(n, n.nullReply())
 		return
 	}
 	c := &refusedCall{call: n, row: logged.Row, args: resp.CloneArgs(b.argsOf(i)), local: logged.Local, awaited: r.Slot, until: time.Now().Add(s.host.retryTimeout)}
-	if s.origin != nil && !s.inCluster() {
-		s.origin.refused = true
-	}
 	if s.inCluster() && s.early.hasLaterReply(n.seq, int(r.Slot)) {
 		c.fail(TryAgain) // a later call on the slot has already completed
 		return

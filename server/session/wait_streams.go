@@ -182,7 +182,7 @@ func (x *keyWait) readStreams(to *streamReply) error {
 		return nil
 	}
 	to.wrote = true
-	if err := x.session.host.proposeOnWorker(sh, &x.caller, row, x.args, to); err != nil {
+	if err := x.session.host.proposeOnWorker(sh, &x.caller, row, x.args, to, x.TagPop); err != nil {
 		return err
 	}
 	if to.waits && !x.Wanted.Claims {
@@ -248,7 +248,7 @@ func (x *keyWait) afterStreamRead(found *streamReply, err error) {
 		case again:
 			x.runAgain()
 		case err != nil && found.wrote:
-			s.respondAfterWait(func(w *resp.Writer) { gather.WriteError(w, ErrorReply(err)) })
+			s.respondAfterWait(func(w *resp.Writer) { s.req.writeProposalError(w, err) })
 		case err != nil:
 			x.failUnreadable(err)
 		case found.wrote:

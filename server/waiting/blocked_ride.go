@@ -3,6 +3,7 @@ package waiting
 import (
 	"errors"
 
+	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -77,6 +78,9 @@ func (x *Ride) Feeds() (f command.Feeding, ok bool) {
 	f.Guess = true // its client may leave before the entry is proposed
 	return f, ok
 }
+
+// Tag lets the client describe the pop, which is the last write of b.
+func (x *Ride) Tag(b *engine.Batch) { x.tagPop(b) }
 
 // Reply returns the writer for the pop's reply. It is called by the applying goroutine.
 func (x *Ride) Reply() reply.Writer { return x.beginReply() }

@@ -187,9 +187,17 @@ func (r *Waiters) propose() {
 		c := &r.claims[i]
 		row, args := c.waiter.Wanted.Pop([]byte(c.queue.key))
 		b.AddWrite(row, c.waiter.DB, args)
+		c.tagPop(b)
 	}
 	r.proposal.Batch = b
 	r.group.Propose(&r.proposal)
+}
+
+// tagPop lets the claim's client describe its pop, which is the last write of b, if the client has a method for that.
+func (c *claim) tagPop(b *engine.Batch) {
+	if client, ok := c.waiter.Client.(interface{ TagPop(*engine.Batch) }); ok {
+		client.TagPop(b)
+	}
 }
 
 // Begin implements engine.Replies.

@@ -4,7 +4,7 @@
 //
 // Invariants:
 //
-//   - A write that may have been applied is never sent again.
+//   - A write that may have been applied is never sent again. The log can show that it was not (Finding).
 //   - A call is not sent again if a later write may have been applied, unless the leader has reported that they share no keys.
 //   - Sent calls precede unsent ones, and after a refusal nothing is sent until the link is replaced.
 package dispatch
@@ -31,9 +31,20 @@ const (
 	Unsettled     // shards have refused it for too long
 )
 
+// Finding is the log's evidence about a sent call whose link is gone. The queue's owner sets it before Lose.
+type Finding uint8
+
+const (
+	Unknown    Finding = iota
+	NoEffect           // the call has had no effect, and will have none
+	Ran                // the call has run, and is Decided
+	Repeatable         // the call has its effect once, however often and late it is sent
+)
+
 // State is embedded in the calls of a Queue.
 type State struct {
 	Status  Status
+	Finding Finding
 	Write   bool // it has side effects
 	Watched bool // it is a transaction with watched keys
 	moved   bool // see Refuse
@@ -52,7 +63,7 @@ func (s *State) Advance(now time.Time, timeout time.Duration, ready, patient boo
 	case !s.RefusedSince.IsZero() && now.Sub(s.RefusedSince) > timeout && !patient:
 		s.Status = Unsettled
 	case ready:
-		s.Status, s.until, s.moved = Sent, time.Time{}, false
+		s.Status, s.Finding, s.until, s.moved = Sent, Unknown, time.Time{}, false
 		return true
 	case s.until.IsZero():
 		s.until = now.Add(timeout)
@@ -138,7 +149,10 @@ func (q *Queue[C]) Lose(unapplied bool) {
 	for _, c := range slices.Backward(q.Calls) {
 		switch s := c.state(); {
 		case s.Status >= Decided:
-		case s.Status == Sent && s.Write && !unapplied:
+			mayResend = mayResend && s.Finding != Ran
+		case s.Finding == Repeatable:
+			s.Status = Unsent
+		case s.Status == Sent && s.Write && !unapplied && s.Finding != NoEffect:
 			s.Status, mayResend = Indeterminate, false
 		case s.Status != Unsent && !mayResend && !s.moved:
 			s.Status = Overtaken

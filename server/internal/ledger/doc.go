@@ -1,0 +1,22 @@
+// Package ledger lets the log settle the forwarded calls whose replies are lost with a leader or a link, so that each runs
+// exactly once.
+//
+// An event loop that forwards calls opens a ledger at a witness: a replica of the shard that does not lead. That is the loop's
+// own node if it has a replica. Each client's channel to the leader is a stream of the ledger. The leader tags each call that it
+// logs with its ledger, stream and sequence number (internal/calltag), and replies as usual. When the witness applies a call
+// whose reply the client's node has not confirmed yet, it produces the reply too, and keeps it.
+//
+//	E1  Every logged call of a stream has a tag.
+//	E2  A call is valid only in the ledger's term. The leader checks that against the entry's own term (raftfsm/batch_term.go).
+//	E3  The ledger closes when the witness applies an entry of a later term. A new leader logs one at once.
+//	E4  The ledger also closes when the witness applies its end, which the client's node requests if a link breaks. The leader
+//	    logs no call of the ledger after that entry.
+//
+// No call of a closed ledger can take effect any more. An unconfirmed call without a kept reply has therefore had none, and is
+// sent again. A ledger is lost instead if its witness skips entries or closes, and then knows no outcome.
+//
+// A call that is not logged cannot be sent again once a later write of its client has taken effect. The witness runs such a read
+// directly before that write (Stream.AddRead), and the leader logs other such replies with the write (calltag.Tag.Earlier).
+//
+// Replicas also keep the messages of logged calls for a second, and a new leader publishes them again (messages.go).
+package ledger

@@ -1,0 +1,237 @@
+package ledger
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/tidwall/redcon"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/calltag"
+)
+
+// witness is a follower's book. It implements Hub.
+type witness struct {
+	*Book
+	t           *testing.T
+	role        Role
+	missed      bool
+	republished []string
+}
+
+func (w *witness) HasSubscribers() bool               { return true }
+func (w *witness) MayReceive(calltag.Message) bool    { return true }
+func (w *witness) MissedSince(string, time.Time) bool { return w.missed }
+
+func (w *witness) Republish(id uint64, m calltag.Message, onlyHere bool) {
+	w.republished = append(w.republished, fmt.Sprintf("%d %s %t", id, m.Text, onlyHere))
+}
+
+func newWitness(t *testing.T) *witness {
+	e, err := engine.Open(engine.Options{
+		Store:  store.Options{FS: vfs.NewMem(), Dir: "store"},
+		Random: func() uint64 { return 1 }, Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := &Node{}
+	w := &witness{Book: n.NewBook(e), t: t, role: Role{Term: 1}}
+	n.Serve(Host{Hub: w})
+	w.SetRole(func() Role { return w.role })
+	t.Cleanup(func() {
+		if err := e.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return w
+}
+
+func words(line string) [][]byte { return bytes.Fields([]byte(line)) }
+
+func (w *witness) apply(term uint64, b *engine.Batch) {
+	w.t.Helper()
+	if err := w.Apply(w.engine.AppliedIndex()+1, term, b.Seal(engine.Header{Clock: 1}), nil); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// log applies an entry of term 1 with one command.
+func (w *witness) log(tag calltag.Tag, args [][]byte) {
+	w.t.Helper()
+	b := &engine.Batch{}
+	b.AddWrite(command.Lookup(args[0]), 0, args)
+	b.Tag(tag)
+	w.apply(1, b)
+}
+
+func (w *witness) end(id, term uint64) {
+	b := &engine.Batch{}
+	b.Extension().EndedLedger = id
+	w.apply(term, b)
+}
+
+func tagOf(s *Stream, seq uint64) calltag.Tag {
+	return calltag.Tag{ID: calltag.ID{Ledger: s.ledger.ID, Stream: s.ID, Seq: seq}}
+}
+
+func request(lines ...string) (b []byte) {
+	for _, line := range lines {
+		b = redcon.AppendArray(b, len(words(line)))
+		for _, word := range words(line) {
+			b = redcon.AppendBulk(b, word)
+		}
+	}
+	return b
+}
+
+// wantOutcomes checks the outcomes of a stream's calls from 1 on. "" stands for no effect, and "?" for an unknown outcome.
+func wantOutcomes(t *testing.T, s *Stream, want ...string) {
+	t.Helper()
+	var got []string
+	for seq := range uint64(len(want)) {
+		reply, known := s.Outcome(seq + 1)
+		if !known {
+			reply = []byte("?")
+		}
+		got = append(got, string(reply))
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got the outcomes %q, want %q", got, want)
+	}
+}
+
+func TestOnlyTheLogClosesALedger(t *testing.T) {
+	for name, c := range map[string]struct {
+		event func(w *witness)
+		want  State
+	}{
+		"an entry of the term":       {func(w *witness) { w.apply(2, &engine.Batch{}) }, Open},
+		"an entry of a later term":   {func(w *witness) { w.apply(3, &engine.Batch{}) }, Closed},
+		"its end":                    {func(w *witness) { w.end(7, 2) }, Closed},
+		"its end in an earlier term": {func(w *witness) { w.end(7, 1) }, Open},
+		"the end of another":         {func(w *witness) { w.end(8, 2) }, Open},
+		"the replica closes":         {func(w *witness) { w.Close() }, Lost},
+		"skipped entries": {func(w *witness) {
+			if err := w.engine.Apply(5, 2, new(engine.Batch).Seal(engine.Header{}), nil); err != nil {
+				t.Fatal(err)
+			}
+			w.apply(3, &engine.Batch{})
+		}, Lost},
+	} {
+		w, ends := newWitness(t), 0
+		l := w.Open(7, 2, func() { ends++ })
+		s := l.NewStream()
+		c.event(w)
+		_, known := s.Outcome(1)
+		if got := l.State(); got != c.want || known != (got == Closed) || (ends == 1) != (got != Open) {
+			t.Errorf("%s: state %d, known: %t, %d callbacks; want state %d", name, got, known, ends, c.want)
+		}
+	}
+}
+
+func TestWitnessKeepsUnconfirmedReplies(t *testing.T) {
+	for _, remote := range []bool{false, true} {
+		w := newWitness(t)
+		witnessed := w.Open(7, 1, func() {})
+		l := witnessed
+		if remote {
+			l = w.node.NewMirror(7, 1)
+		}
+		update := func() {
+			if remote {
+				if err := witnessed.ApplyUpdate(l.Update()); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		s, closed := l.NewStream(), l.NewStream()
+		w.log(tagOf(s, 1), words("SET k 1"))
+		w.log(tagOf(closed, 1), words("SET other 1"))
+		s.Confirm(1)
+		closed.Close()
+		s.AddRead(Read{Seq: 2, Request: request("GET k")})
+		s.AddRead(Read{Seq: 3, Request: request("MULTI", "GET k", "EXISTS k", "EXEC")})
+		update()
+
+		pop := tagOf(s, 4)
+		wanted, _ := command.Lookup([]byte("BLPOP")).Wants(words("BLPOP jobs 0"), reply.Discard)
+		pop.Blocked, pop.Form = true, wanted.Form()
+		w.log(pop, words("LPOP jobs")) // it finds nothing
+		push := tagOf(s, 6)
+		push.Earlier = calltag.AppendReply(nil, 5, []byte("-OOM\r\n"))
+		w.log(push, words("RPUSH jobs a"))
+		pop.Seq = 7
+		w.log(pop, words("LPOP jobs"))
+		null := tagOf(s, 8)
+		null.RESP3 = true
+		w.log(null, words("LPOP jobs"))
+
+		w.end(7, 1)
+		if remote {
+			outcomes, _ := witnessed.Outcomes()
+			l.CloseWith(outcomes)
+		}
+		wantOutcomes(t, s, "", "$1\r\n1\r\n", "*2\r\n$1\r\n1\r\n:1\r\n", "", "-OOM\r\n", ":1\r\n", "*2\r\n$4\r\njobs\r\n$1\r\na\r\n", "_\r\n", "")
+		if len(witnessed.mu.streams) != 1 {
+			t.Errorf("the witness has %d streams, want 1", len(witnessed.mu.streams))
+		}
+		l.Release()
+		witnessed.Release()
+		if kept := w.node.KeptBytes(); kept != 0 {
+			t.Errorf("%d bytes are kept after the release", kept)
+		}
+	}
+}
+
+func TestKeptRepliesAreBounded(t *testing.T) {
+	w := newWitness(t)
+	s := w.Open(7, 1, func() {}).NewStream()
+	value := strings.Repeat("x", maxKeptBytes*2/3)
+	w.log(calltag.Tag{}, words("SET k "+value))
+	w.log(tagOf(s, 1), words("GETSET k "+value))
+	w.log(tagOf(s, 2), words("GETSET k small"))
+	w.log(tagOf(s, 3), words("GETDEL k"))
+	if kept := w.node.KeptBytes(); kept > maxKeptBytes || kept < int64(len(value)) {
+		t.Errorf("%d bytes are kept, want one large reply", kept)
+	}
+	w.end(7, 1)
+	s.Confirm(1)
+	wantOutcomes(t, s, "?", "?", "$5\r\nsmall\r\n", "")
+}
+
+func TestKeptMessages(t *testing.T) {
+	later := time.Now().Add(time.Hour)
+	for name, c := range map[string]struct {
+		role   Role // at a poll before the next term
+		missed bool
+		want   []string
+	}{
+		"the leader fails":              {Role{Term: 1}, false, []string{"5 sent false"}},
+		"the leader outlives them":      {Role{Term: 1, Heard: later}, false, nil},
+		"only its successor is heard":   {Role{Term: 2, Heard: later}, false, []string{"5 sent false"}},
+		"the relay has lost the leader": {Role{Term: 1, Heard: later}, true, []string{"5 sent true"}},
+	} {
+		w := newWitness(t)
+		for guard, text := range map[command.Guard]string{{}: "sent", {Term: 9}: "aborted"} {
+			tag := calltag.Tag{MessageID: 5, Messages: []calltag.Message{{Channel: []byte("c"), Text: []byte(text)}}}
+			w.log(tag, command.AppendNested(command.BeginExec(guard, 1), 0, words("SET k 1")))
+		}
+		w.role, w.missed = c.role, c.missed
+		w.ExpireMessages()
+		w.role = Role{Term: 2, Leads: true}
+		w.apply(2, &engine.Batch{})
+		if !slices.Equal(w.republished, c.want) || w.node.KeptBytes() != 0 {
+			t.Errorf("%s: got %q with %d kept bytes, want %q", name, w.republished, w.node.KeptBytes(), c.want)
+		}
+	}
+}

@@ -1,0 +1,280 @@
+package ledger
+
+import (
+	"bytes"
+
+	"github.com/tidwall/redcon"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/calltag"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// shadow collects the replies and messages of an entry that another replica has proposed. It implements engine.Replies.
+type shadow struct {
+	book   *Book
+	reader *engine.Reader
+	batch  *engine.Batch
+
+	calls    []shadowCall // the calls of batch that have a writer, in order
+	next     int          // index into calls of the one that is running or runs next
+	out      shadowWriter
+	answer   *command.Answer // of the running call, if it serves a blocked client
+	replies  int             // total size of the replies in calls
+	messages []keptMessage
+}
+
+// shadowWriter is the writer of a reply whose client is on another replica.
+type shadowWriter struct{ resp.Writer }
+
+// Shadows keeps scripts from logging their messages on this node too.
+func (*shadowWriter) Shadows() {}
+
+// shadowCall is a logged command whose reply or messages are needed, or a read that precedes one.
+type shadowCall struct {
+	index  int          // in the batch
+	tag    *calltag.Tag // of the command, or of the one that the read precedes
+	stream *Stream      // nil if only the messages are needed
+	reads  []Read       // to run before the command
+	read   *Read        // set for a read
+	key    []byte       // from which a blocked client is served
+
+	tookEffect bool
+	reply      []byte // nil if it could not be kept
+}
+
+// begin returns the batch with which an entry must be applied, or nil if nothing is needed of it.
+func (s *shadow) begin(host *Host, entry []byte, tags []calltag.Tag) *engine.Batch {
+	wanted := s.wantedCalls(host, tags)
+	if len(wanted) == 0 {
+		return nil
+	}
+	s.out.Spool = host.Spool
+	logged := 0
+	s.batch = engine.Shadow(entry, s, func(b *engine.Batch, row *command.Command, args [][]byte) {
+		if len(wanted) > 0 && wanted[0].tag.Command == logged {
+			s.addCall(b, wanted[0], row, args)
+			wanted = wanted[1:]
+		}
+		logged++
+	})
+	return s.batch
+}
+
+// wantedCalls returns the tagged commands that are unconfirmed, or whose messages may have subscribers.
+func (s *shadow) wantedCalls(host *Host, tags []calltag.Tag) (wanted []shadowCall) {
+	var l *Ledger
+	for i := range tags {
+		c := shadowCall{tag: &tags[i]}
+		if i == 0 || c.tag.Ledger != tags[i-1].Ledger {
+			l = s.book.find(c.tag.Ledger)
+		}
+		if l != nil {
+			c.stream, c.reads = l.takeCall(c.tag.Stream, c.tag.Seq)
+		}
+		if c.stream != nil || c.tag.MessageID != 0 && host.Hub.HasSubscribers() {
+			wanted = append(wanted, c)
+		}
+	}
+	return wanted
+}
+
+// addCall adds the reads that precede a command to the batch, and records the command, which is the batch's next call.
+func (s *shadow) addCall(b *engine.Batch, c shadowCall, row *command.Command, args [][]byte) {
+	for i := range c.reads {
+		r := &c.reads[i]
+		if row, args := parseRead(r); row != nil && !s.isLong(row, r.DB, args) {
+			s.calls = append(s.calls, shadowCall{index: len(b.Calls()), tag: c.tag, stream: c.stream, read: r})
+			b.AddRead(row, r.DB, args)
+		}
+	}
+	if c.tag.Blocked {
+		if at, err := row.Resolve(args).KeyPositions(args, nil); err == nil && len(at) > 0 {
+			c.key = args[at[0]]
+		}
+	}
+	c.index = len(b.Calls())
+	s.calls = append(s.calls, c)
+}
+
+// isLong reports whether a read may take too long for Apply.
+func (s *shadow) isLong(row *command.Command, db int, args [][]byte) bool {
+	return row.Flags&command.Fast == 0 && s.reader.Bulky(row, db, args)
+}
+
+// IsRepeatable reports whether a witness can run a command as a Read.
+func IsRepeatable(row *command.Command) bool {
+	return row.Do != nil && row.Flags&(command.Write|command.MayReplicate|command.LongRead|command.RunsScript|command.Blocking) == 0
+}
+
+// parseRead returns a read in the form in which a batch runs it. row is nil if it has a command that is not repeatable.
+func parseRead(r *Read) (row *command.Command, args [][]byte) {
+	var commands [][][]byte
+	for rest := r.Request; len(rest) > 0; {
+		complete, args, _, next, err := redcon.ReadNextCommand(rest, nil)
+		if !complete || err != nil || len(args) == 0 {
+			return nil, nil
+		}
+		commands, rest = append(commands, args), next
+	}
+	switch len(commands) {
+	case 0:
+		return nil, nil
+	case 1:
+		return repeatableRow(commands[0]), commands[0]
+	}
+	commands = commands[1 : len(commands)-1] // MULTI and EXEC
+	args = command.BeginExec(command.Guard{}, len(commands))
+	for _, nested := range commands {
+		if repeatableRow(nested) == nil {
+			return nil, nil
+		}
+		args = command.AppendNested(args, r.DB, nested)
+	}
+	return command.Exec(), args
+}
+
+func repeatableRow(args [][]byte) *command.Command {
+	row := command.Lookup(args[0])
+	if row == nil {
+		return nil
+	}
+	if row = row.Resolve(args); !row.ArityOK(len(args)) || !IsRepeatable(row) {
+		return nil
+	}
+	return row
+}
+
+// current returns the batch's call i, or nil if nothing is needed of it.
+func (s *shadow) current(i int) *shadowCall {
+	if s.next < len(s.calls) && s.calls[s.next].index == i {
+		return &s.calls[s.next]
+	}
+	return nil
+}
+
+// Begin implements engine.Replies.
+func (s *shadow) Begin(i int) reply.Writer {
+	c := s.current(i)
+	switch {
+	case c == nil:
+		return reply.Discard
+	case c.read != nil:
+		s.out.RESP3 = c.read.RESP3
+		return &s.out
+	}
+	s.out.RESP3 = c.tag.RESP3
+	if c.tag.Blocked && c.tag.Form != 0 {
+		s.answer = command.AnswerIn(c.tag.Form, c.key, &s.out)
+		return s.answer
+	}
+	return &s.out
+}
+
+// ReadFailed implements engine.ReadFailures. A read that meets damage gets no reply.
+func (s *shadow) ReadFailed(int, error) bool {
+	s.out.Reset()
+	return true
+}
+
+// End implements engine.Replies.
+func (s *shadow) End(i int) {
+	c := s.current(i)
+	if c == nil {
+		return
+	}
+	complete := s.out.EndReply() == nil
+	_, refused := s.batch.Refused(i)
+	c.tookEffect = !refused && !s.out.TakeYielded() && !(c.read == nil && c.tag.Blocked && s.foundNothing())
+	if size := s.out.Len(); c.tookEffect && c.stream != nil && complete && s.replies+size <= maxKeptBytes {
+		if reply := s.out.Output().Prefix(size); len(reply) == size && size > 0 {
+			c.reply = bytes.Clone(reply)
+			s.replies += size
+		}
+	}
+	if c.tookEffect && c.read == nil && c.tag.MessageID != 0 {
+		s.collectMessages(c.tag, !complete || s.isArray())
+	}
+	s.out.Reset()
+	s.out.DropNotes()
+	s.answer = nil
+	s.next++
+}
+
+// foundNothing reports whether the running command has left its blocked client waiting. After an error it has taken nothing
+// either, and the client gets the error when it sends the command again.
+func (s *shadow) foundNothing() bool {
+	return s.answer != nil && s.answer.Nothing || s.isNull() || s.out.Errors() > 0
+}
+
+func (s *shadow) isNull() bool {
+	switch string(s.out.Output().Prefix(len("*-1\r\n"))) {
+	case "*-1\r\n", "$-1\r\n", "_\r\n":
+		return true
+	}
+	return false
+}
+
+func (s *shadow) isArray() bool { return string(s.out.Output().Prefix(1)) == "*" && !s.isNull() }
+
+// collectMessages records the messages of the running command, in the order in which the leader publishes them. Those in the
+// tag count only if the transaction has run.
+func (s *shadow) collectMessages(t *calltag.Tag, ran bool) {
+	id := t.MessageID
+	for _, m := range s.out.TakeMessages() {
+		s.messages = append(s.messages, keptMessage{id: id, Message: calltag.Message(m)})
+		id++
+	}
+	if !ran {
+		return
+	}
+	for _, m := range t.Messages {
+		m.Channel, m.Text = bytes.Clone(m.Channel), bytes.Clone(m.Text)
+		s.messages = append(s.messages, keptMessage{id: id, Message: m})
+		id++
+	}
+}
+
+// commit passes the results of an entry that has been applied to the streams and the book.
+func (s *shadow) commit(entry []byte) {
+	firstRead := 0
+	for i := range s.calls {
+		c := &s.calls[i]
+		if c.read != nil {
+			continue
+		}
+		if c.tookEffect && c.stream != nil {
+			c.commit(s.calls[firstRead:i])
+		} else if c.stream != nil {
+			c.stream.restoreReads(c.reads)
+		}
+		firstRead = i + 1
+	}
+	if len(s.messages) > 0 {
+		h, _, _ := engine.DecodeHeader(entry) // it has been applied
+		s.book.messages.add(s.messages, h.Clock)
+	}
+}
+
+// commit keeps the reply of a command that has taken effect, and those of the earlier calls that can no longer be sent again.
+func (c *shadowCall) commit(reads []shadowCall) {
+	for seq, reply, rest := calltag.NextReply(c.tag.Earlier); seq != 0; seq, reply, rest = calltag.NextReply(rest) {
+		c.stream.keep(seq, bytes.Clone(reply))
+	}
+	for _, r := range reads {
+		if r.reply != nil {
+			c.stream.keep(r.read.Seq, r.reply)
+		}
+	}
+	c.stream.keep(c.tag.Seq, c.reply)
+}
+
+func (s *shadow) reset() {
+	s.out.Reset()
+	s.out.DropNotes()
+	clear(s.calls)
+	s.calls, s.next, s.replies = s.calls[:0], 0, 0
+	s.batch, s.answer, s.messages = nil, nil, nil
+}

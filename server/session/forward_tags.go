@@ -1,0 +1,227 @@
+package session
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/calltag"
+	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/gather"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// The leader tags the calls that it logs (internal/calltag): those of a ledger's stream, and those that may publish messages.
+
+// remoteStream is the leader's state for the stream of a forwarded session. Only its loop changes it.
+type remoteStream struct {
+	ledger, term, id uint64
+	lastSeq          uint64 // of the latest command
+
+	earlier   []byte    // for calltag.Tag.Earlier of the next logged call
+	earlierAt time.Time // of the last reply in earlier
+}
+
+// The replies for calltag.Tag.Earlier are limited in total size and in age. A call whose reply is dropped gets an error if
+// its reply is lost and a later write has taken effect.
+const (
+	maxEarlierBytes = 512
+	maxEarlierAge   = time.Second
+)
+
+// unknownReply tells the forwarding node that the leader does not know the outcome of a traced call. No command's reply starts
+// like it.
+const unknownReply = "!7\r\nUNKNOWN\r\n"
+
+// beginStream makes the session's further commands calls of a stream, or of none if ledger is 0.
+func (o *remoteClient) beginStream(ledger, term, id uint64) {
+	if o.stream = nil; ledger != 0 {
+		o.stream = &remoteStream{ledger: ledger, term: term, id: id}
+	}
+}
+
+// numberForwarded gives a forwarded request its position in the stream, and its message ID.
+func (s *session) numberForwarded(r *request) {
+	o := s.origin
+	if st := o.stream; st != nil {
+		st.lastSeq++
+		r.stream, r.streamSeq = st, st.lastSeq
+	}
+	if r.entry == nil || !r.isExec() && (s.multi != nil || r.entry.Row.Name == "MULTI") {
+		return
+	}
+	r.messageID, o.nextMessageID = o.nextMessageID, 0
+	bare := r.entry.Own != nil && r.entry.Own.Publishes
+	if r.messageID == 0 && r.stream != nil && (bare || r.isExec()) {
+		r.messageID = r.traceID().MessageID(bare)
+	}
+}
+
+// traceID returns the ID of a call that has a stream.
+func (c *call) traceID() calltag.ID {
+	return calltag.ID{Ledger: c.stream.ledger, Stream: c.stream.id, Seq: c.streamSeq}
+}
+
+// isStaleIn reports whether a call belongs to a ledger whose calls the shard no longer logs.
+func (c *call) isStaleIn(sh *node.Shard) bool {
+	return c.stream != nil && !sh.Group.AcceptsLedger(c.stream.ledger, c.stream.term)
+}
+
+// errorReply is ErrorReply for the call's proposal. After unknownReply, the session refuses all further commands.
+func (c *call) errorReply(err error) []byte {
+	if c.stream != nil && errors.Is(err, raftfsm.ErrIndeterminate) {
+		c.session.origin.refused = true
+		return []byte(unknownReply)
+	}
+	return ErrorReply(err)
+}
+
+// writeProposalError writes errorReply.
+func (c *call) writeProposalError(w *resp.Writer, err error) {
+	if reply := c.errorReply(err); string(reply) == unknownReply {
+		w.Raw(reply)
+	} else {
+		gather.WriteError(w, reply)
+	}
+}
+
+// noteReply keeps the reply of a traced call for the next logged one, if the witness could not produce it.
+func (s *session) noteReply(c *call, o *outcome, reply resp.Reply) {
+	st, now := c.stream, s.loop.transport.Now()
+	if len(o.wrote) > 0 {
+		if c.entry.Row.Flags&command.Blocking != 0 { // its tag has had a copy
+			st.earlier = st.earlier[:0]
+		}
+		return
+	}
+	if reply.Len() == 0 || reply.Len() > maxEarlierBytes/2 || !c.hasUnrepeatableReply(o) {
+		return
+	}
+	text := reply.Prefix(reply.Len())
+	if len(text) == 0 || text[0] == notLeaderReply[0] {
+		return
+	}
+	st.earlier = calltag.AppendReply(st.earlierReplies(now), c.streamSeq, text)
+	st.earlierAt = now
+	for len(st.earlier) > maxEarlierBytes {
+		_, _, rest := calltag.NextReply(st.earlier)
+		st.earlier = st.earlier[:copy(st.earlier, rest)]
+	}
+}
+
+// hasUnrepeatableReply reports whether the client's node could neither infer nor repeat the outcome of a call that was not logged.
+func (c *call) hasUnrepeatableReply(o *outcome) bool {
+	switch e := c.entry; {
+	case e == nil || c.status == queued:
+		return false
+	case e.Own != nil:
+		return c.isExec() || !e.Own.InMulti && !e.Own.Publishes
+	case e.Row.Flags&command.Blocking != 0: // otherwise it has timed out
+		return o.failed()
+	}
+	return effectOf(c.entry) != readEffect
+}
+
+// earlierReplies returns earlier, unless the forwarding node should have received the replies long ago.
+func (st *remoteStream) earlierReplies(now time.Time) []byte {
+	if len(st.earlier) > 0 && now.Sub(st.earlierAt) > maxEarlierAge {
+		st.earlier = st.earlier[:0]
+	}
+	return st.earlier
+}
+
+// traceTag returns the tag of a call that has a stream.
+func (c *call) traceTag() calltag.Tag {
+	t := calltag.Tag{ID: c.traceID(), Term: c.stream.term, RESP3: c.resp3}
+	if earlier := c.stream.earlierReplies(c.session.loop.transport.Now()); len(earlier) > 0 {
+		t.Earlier = slices.Clone(earlier)
+	}
+	return t
+}
+
+// tagWrite tags the write that has just been added to the batch, if it needs that.
+func (b *batch) tagWrite(w *write) {
+	var t calltag.Tag
+	if w.stream != nil {
+		t = w.traceTag()
+		w.stream.earlier = w.stream.earlier[:0]
+	}
+	if w.mayPublishIn(b.owner) {
+		if w.messageID == 0 {
+			w.messageID = calltag.NewMessageID(b.loop.host.Node.Random(), false)
+		}
+		t.MessageID, t.Messages = w.messageID, w.exec.messages()
+	}
+	if t.Ledger != 0 || t.MessageID != 0 {
+		b.commands.Tag(t)
+	}
+}
+
+// mayPublishIn reports whether a write may publish messages that must outlast this leader.
+func (w *write) mayPublishIn(ls *loopShard) bool {
+	switch {
+	case ls.term == 0:
+		return false
+	case w.exec != nil:
+		return slices.ContainsFunc(w.exec.steps, func(q execStep) bool {
+			if q.isData {
+				return q.entry.Row.Flags&command.RunsScript != 0 && mayUsePubSub(ls.shard, q.entry.Row, q.args, q.program)
+			}
+			return q.entry.Own.Publishes
+		})
+	case w.row.Flags&command.RunsScript == 0:
+		return false
+	}
+	return mayUsePubSub(ls.shard, w.entry.Row, command.Unlogged(w.args), w.program)
+}
+
+// messages returns the messages of a transaction's PUBLISH commands. x may be nil.
+func (x *execution) messages() (list []calltag.Message) {
+	if x == nil {
+		return nil
+	}
+	for i := range x.steps {
+		if q := &x.steps[i]; !q.isData && q.entry.Own.Publishes {
+			list = append(list, calltag.Message{Shard: publishedKind(q.entry) == pubsub.ShardChannel, Channel: q.args[1], Text: q.args[2]})
+		}
+	}
+	return list
+}
+
+// takeMessageIDs returns the first of the IDs for the transaction's next n messages, or 0 if they have none.
+func (x *execution) takeMessageIDs(n int) (first uint64) {
+	if first = x.nextMessageID; first != 0 {
+		x.nextMessageID += uint64(n)
+	}
+	return first
+}
+
+// publishedKind returns the kind of channel to which PUBLISH or SPUBLISH publishes.
+func publishedKind(e *Entry) pubsub.Kind {
+	if e.Own.Channels != nil {
+		return pubsub.ShardChannel
+	}
+	return pubsub.Channel
+}
+
+// TagPop describes the command that serves a blocked client, which is the last write of b. Any goroutine may call it.
+func (x *keyWait) TagPop(b *engine.Batch) {
+	if t := x.tag; t.Ledger != 0 {
+		if t.Blocked = true; !x.Reads {
+			t.Form = x.Wanted.Form()
+		}
+		b.Tag(t)
+	}
+}
+
+// bindTerm chooses the term for a batch that is about to be opened. While batches are in flight, it keeps theirs: if the
+// leadership has changed, they may fail, and a later call must not overtake them.
+func (ls *loopShard) bindTerm() {
+	if ls.term == 0 || ls.inFlight == 0 && ls.open == nil {
+		ls.term = ls.shard.Internal().ProposalTerm()
+	}
+}

@@ -1,0 +1,225 @@
+package session
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/tidwall/redcon"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/server/internal/gather"
+	"github.com/larder-db/larder/server/internal/ledger"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// ledgerCommand is the command with which nodes use ledgers. The first two forms go to a witness, on an uplink that lasts as
+// long as the ledger, and the others to the leader:
+//
+//	LARDER.LEDGER OPEN shard id leader    replies with the term; once the ledger has ended, its outcomes follow, or a null if it is lost
+//	LARDER.LEDGER UPDATE update           has no reply
+//	LARDER.LEDGER END shard id            proposes the end of the ledger
+//	LARDER.LEDGER STREAM id term stream   makes the session's further commands calls of that stream, or of none for the ID 0
+//	LARDER.LEDGER MESSAGE id              gives the next command or transaction the message ID of its first attempt
+const ledgerCommand = "LARDER.LEDGER"
+
+const (
+	ledgerOpen    = "OPEN"
+	ledgerUpdate  = "UPDATE"
+	ledgerEnd     = "END"
+	ledgerStream  = "STREAM"
+	ledgerMessage = "MESSAGE"
+)
+
+// ledgerRequest returns an encoded ledgerCommand.
+func ledgerRequest(action string, args ...[]byte) []byte {
+	return appendCommand(nil, append([][]byte{[]byte(ledgerCommand), []byte(action)}, args...))
+}
+
+// A witness that does not answer is given up after a timeout, which grows with each attempt from the first value to the second.
+const (
+	minWitnessTimeout = 100 * time.Millisecond
+	maxWitnessTimeout = 3 * time.Second
+)
+
+// remoteWitness connects the tracer of a node without a usable replica to a follower. It implements uplinkUser.
+type remoteWitness struct {
+	tracer *tracer
+	link   *uplink // nil between attempts, and once the ledger has ended
+	id     uint64  // of the ledger
+	input  []byte  // an incomplete reply
+
+	hasCandidates bool
+	first         int // index of the candidate for the first attempt
+	attempts      int
+	dialedAt      time.Time
+}
+
+// candidates returns the other nodes that vote in the shard, except its leader.
+func (w *remoteWitness) candidates() []cluster.NodeID {
+	t := w.tracer
+	v := t.loop.host.Node.Routing.Load().View
+	if v == nil || v.Shard(t.shard) == nil {
+		return nil
+	}
+	s := v.Shard(t.shard)
+	return slices.DeleteFunc(slices.Clone(s.Replicas[:v.Document.VotersIn(s)]), func(id cluster.NodeID) bool {
+		return string(id) == t.leader || string(id) == t.loop.host.Forwarding.self
+	})
+}
+
+// dial asks the next candidate to open a ledger.
+func (w *remoteWitness) dial() {
+	l, nodes := w.tracer.loop, w.candidates()
+	w.close()
+	w.dialedAt, w.hasCandidates = l.transport.Now(), len(nodes) > 0
+	if !w.hasCandidates {
+		return
+	}
+	if w.attempts == 0 {
+		w.first = rand.N(len(nodes))
+	}
+	w.id = l.host.Node.Random() | 1
+	w.link = l.openUplink(string(nodes[(w.first+w.attempts)%len(nodes)]), w)
+	w.attempts++
+}
+
+func (w *remoteWitness) close() {
+	if w.link != nil {
+		w.link.close()
+	}
+	w.link, w.input = nil, nil
+}
+
+// tick confirms the replies that have arrived, or repeats the attempt to open the ledger.
+func (w *remoteWitness) tick(now time.Time) {
+	if w.tracer.ledger != nil {
+		w.flush()
+	} else if now.Sub(w.dialedAt) >= min(minWitnessTimeout*time.Duration(w.attempts), maxWitnessTimeout) {
+		w.dial()
+	}
+}
+
+// flush sends the changes of the mirror to the witness.
+func (w *remoteWitness) flush() {
+	if update := w.tracer.ledger.Update(); update != nil && w.link != nil {
+		w.link.send(ledgerRequest(ledgerUpdate, update))
+	}
+}
+
+func (w *remoteWitness) uplinkConnected() {
+	t := w.tracer
+	w.link.send(ledgerRequest(ledgerOpen, formatUint(uint64(t.shard)), formatUint(w.id), []byte(t.leader)))
+}
+
+func (w *remoteWitness) uplinkReceived(b []byte, ends []int) {
+	link, start := w.link, 0
+	for _, end := range ends {
+		reply := append(w.input, b[start:end]...)
+		w.input, start = nil, end
+		if w.handleReply(reply); w.link != link {
+			return
+		}
+	}
+	w.input = append(w.input, b[start:]...)
+	link.resumeReading()
+}
+
+func (w *remoteWitness) handleReply(reply []byte) {
+	t := w.tracer
+	_, value := redcon.ReadNextRESP(reply)
+	switch {
+	case t.ledger == nil && value.Type == redcon.Integer:
+		t.ledger = t.loop.host.Node.Internal().Ledgers().NewMirror(w.id, uint64(gather.Integer(reply)))
+		t.loop.pollUpstreams()
+	case t.ledger != nil && value.Type == redcon.Bulk && value.Data != nil:
+		w.close()
+		t.ledger.CloseWith(value.Data)
+		t.noteState()
+	default:
+		w.uplinkLost(nil)
+	}
+}
+
+func (w *remoteWitness) uplinkLost(error) {
+	w.close()
+	switch t := w.tracer; {
+	case t.ledger != nil:
+		t.ledger.Lose()
+		t.noteState()
+	case w.attempts < len(w.candidates()):
+		w.dial()
+	}
+}
+
+// serveLedger runs ledgerCommand. It disconnects a peer that sends a malformed one.
+func (s *session) serveLedger(args [][]byte, w *resp.Writer) {
+	valid := true
+	number := func(i int) uint64 {
+		n, err := strconv.ParseUint(string(args[i]), 10, 64)
+		valid = valid && err == nil
+		return n
+	}
+	is := func(action string, count int) bool { return len(args) == 2+count && string(args[1]) == action }
+	switch o := s.origin; {
+	case is(ledgerStream, 3):
+		o.beginStream(number(2), number(3), number(4))
+		w.Simple(reply.OK)
+	case is(ledgerMessage, 1):
+		o.nextMessageID = number(2)
+		w.Simple(reply.OK)
+	case is(ledgerUpdate, 1):
+		valid = o.witnessed != nil && o.witnessed.ApplyUpdate(args[2]) == nil
+	case is(ledgerOpen, 3) && o.witnessed == nil:
+		s.openWitnessedLedger(uint32(number(2)), number(3), string(args[4]), w)
+	case is(ledgerEnd, 2):
+		s.loop.endRead()
+		if sh, id := s.host.localReplica(uint32(number(2))), number(3); sh != nil && valid {
+			sh.Internal().EndLedger(id)
+		}
+		w.Simple(reply.OK)
+	default:
+		valid = false
+	}
+	if !valid {
+		s.conn.Close()
+	}
+}
+
+// openWitnessedLedger makes this node the witness of another node's ledger, until the session closes.
+func (s *session) openWitnessedLedger(shard uint32, id uint64, leader string, w *resp.Writer) {
+	s.subscribed.Node = true // it is no client
+	s.origin.witnessed = s.loop.openLedger(s.host.localReplica(shard), id, leader, s.sendOutcomes)
+	if s.origin.witnessed == nil {
+		w.Error(fmt.Sprintf("ERR this node does not follow that leader of shard %d", shard))
+		return
+	}
+	w.Int(int64(s.origin.witnessed.Term))
+}
+
+// sendOutcomes reports the end of the witnessed ledger to its node.
+func (s *session) sendOutcomes() {
+	if s.closed {
+		return
+	}
+	if outcomes, closed := s.origin.witnessed.Outcomes(); closed {
+		s.conn.Write(redcon.AppendBulk(nil, outcomes))
+	} else {
+		s.conn.Write(redcon.AppendNull(nil))
+	}
+}
+
+// releaseWitnessedLedger releases the ledger of a session that has closed, if it has one.
+func (s *session) releaseWitnessedLedger() {
+	if s.origin != nil && s.origin.witnessed != nil {
+		s.origin.witnessed.Release()
+	}
+}
+
+// serveLedgers connects the node's ledgers to the spool and the hub.
+func (h *Host) serveLedgers() {
+	h.Node.Internal().Ledgers().Serve(ledger.Host{Spool: h.Spool, Hub: h.Messages.Once()})
+}

@@ -141,6 +141,8 @@ func (b *batch) answerSessions() {
 		case b.err != nil:
 			b.failCall(i)
 		case o.failed() && b.runsAgain(i):
+		case calls[i].Local && len(s.refusedCalls) > 0 && n.isStaleIn(b.owner.shard): // it must not overtake a withdrawn write
+			b.handleRefusal(i, engine.Refusal{})
 		default:
 			if n.seq+1 == s.holdUntil && !(o.failed() && o.notes.yielded) {
 				l.rateScript(s.script.probed, true)
@@ -307,7 +309,7 @@ func (b *batch) settleRides() {
 
 // full reports whether the batch has reached its loop's share of maxBatchBytes or maxBatchCalls.
 func (b *batch) full() bool {
-	return b.commands.Size() >= b.loop.share.batchBytes || len(b.pending) >= b.loop.share.batchCalls
+	return max(b.commands.Size(), b.commands.EntrySize()) >= b.loop.share.batchBytes || len(b.pending) >= b.loop.share.batchCalls
 }
 
 // hasRoomFor reports whether the log entry can grow by the given number of bytes.

@@ -101,7 +101,7 @@ func (x *split) newCall(share *gather.Part) *forwardedCall {
 	c := s.loop.newForwardedCall()
 	c.call, c.part, c.Write, c.generation, c.RefusedSince = whole.call, p, whole.Write, whole.generation, whole.RefusedSince
 	if !p.covers || !c.Write { // otherwise only the leader knows whether the slots have stayed in place
-		c.effect, c.publishes = whole.effect, whole.publishes
+		c.effect, c.publishes, c.writesKeys = whole.effect, whole.publishes, whole.writesKeys
 	}
 	if c.exec = nil; x.Transaction {
 		c.request, c.parts, c.scripts.byHash = appendCommand(c.request, [][]byte{[]byte("MULTI")}), p.Indexes, whole.scripts.byHash

@@ -135,6 +135,7 @@ func (s *session) newForwardedExec(x *execution) *forwardedCall {
 	for i := range x.steps {
 		step := &x.steps[i]
 		c.Write = c.Write || hasSideEffects(step.entry)
+		c.writesKeys = c.writesKeys || step.isData && step.entry.Row.Flags&command.Write != 0
 		moves := step.entry.Row.Has(command.SelectsDatabase) || step.entry.Row.Name == "HELLO" && len(step.args) == 2
 		step.forwarded = !step.isData && step.entry.AtLeader() && !(sharded && step.entry.Own.Anywhere)
 		if !step.isData && !step.forwarded && !moves {

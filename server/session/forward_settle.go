@@ -134,8 +134,9 @@ func (u *upstream) nameStream() int {
 	if u.namedStream == u.stream {
 		return 0
 	}
+	u.namedStream = u.stream
 	var id, term, stream uint64
-	if u.namedStream = u.stream; u.stream != nil {
+	if u.stream != nil {
 		id, term, stream = u.tracer.ledger.ID, u.tracer.ledger.Term, u.stream.ID
 	}
 	u.link.send(ledgerRequest(ledgerStream, formatUint(id), formatUint(term), formatUint(stream)))
@@ -144,7 +145,8 @@ func (u *upstream) nameStream() int {
 
 // traceCall numbers a call that is about to be sent, together with the commands that precede it in the stream.
 func (u *upstream) traceCall(c *forwardedCall) {
-	if c.tracedSeq = 0; u.stream == nil {
+	c.tracedSeq = 0
+	if u.stream == nil {
 		return
 	}
 	u.lastSeq += uint64(c.skippedReplies) + 1
@@ -152,7 +154,7 @@ func (u *upstream) traceCall(c *forwardedCall) {
 	if c.publishes && c.messageID == 0 {
 		c.messageID = calltag.ID{Ledger: u.tracer.ledger.ID, Stream: u.stream.ID, Seq: c.tracedSeq}.MessageID(c.effect == messageEffect)
 	}
-	if c.effect == readEffect && !c.importer {
+	if c.effect == readEffect && !c.importer && !c.Watched {
 		u.unwitnessedReads = append(u.unwitnessedReads, c)
 	} else if c.Write && c.effect == loggedEffect {
 		u.passReadsToWitness()
@@ -252,14 +254,19 @@ func (u *upstream) recordFindings() {
 		}
 		switch kept, known := u.outcomeOf(c); {
 		case c.effect == messageEffect && c.messageID != 0:
-			c.Finding = dispatch.Repeatable
+			c.Finding, c.maybeApplied = dispatch.Repeatable, true
 		case c.effect == opaqueEffect && c.Write, !known:
 		case kept != nil:
 			c.decide(u.session.completeKeptReply(c, kept))
 			c.Finding = dispatch.Ran
 			counts.Recovered.Add(1)
+		case c.publishes && !c.writesKeys: // it may have published outside the log
+			if !c.Watched {
+				c.Finding, c.maybeApplied = dispatch.NoEffect, true
+			}
 		default:
-			if c.Finding = dispatch.NoEffect; c.Write {
+			c.Finding = dispatch.NoEffect
+			if c.Write {
 				counts.Resent.Add(1)
 			}
 		}

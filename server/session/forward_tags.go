@@ -1,6 +1,7 @@
 package session
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"time"
@@ -39,7 +40,8 @@ const unknownReply = "!7\r\nUNKNOWN\r\n"
 
 // beginStream makes the session's further commands calls of a stream, or of none if ledger is 0.
 func (o *remoteClient) beginStream(ledger, term, id uint64) {
-	if o.stream = nil; ledger != 0 {
+	o.stream = nil
+	if ledger != 0 {
 		o.stream = &remoteStream{ledger: ledger, term: term, id: id}
 	}
 }
@@ -92,17 +94,19 @@ func (c *call) writeProposalError(w *resp.Writer, err error) {
 // noteReply keeps the reply of a traced call for the next logged one, if the witness could not produce it.
 func (s *session) noteReply(c *call, o *outcome, reply resp.Reply) {
 	st, now := c.stream, s.loop.transport.Now()
-	if len(o.wrote) > 0 {
-		if c.entry.Row.Flags&command.Blocking != 0 { // its tag has had a copy
-			st.earlier = st.earlier[:0]
+	logged := len(o.wrote) > 0
+	if logged && c.entry.Row.Flags&command.Blocking != 0 {
+		if o.failed() { // the witness keeps no error of a pop
+			logged = false
+		} else {
+			st.earlier = st.earlier[:0] // its tag has had a copy
 		}
-		return
 	}
-	if reply.Len() == 0 || reply.Len() > maxEarlierBytes/2 || !c.hasUnrepeatableReply(o) {
+	if logged || reply.Len() > maxEarlierBytes/2 {
 		return
 	}
 	text := reply.Prefix(reply.Len())
-	if len(text) == 0 || text[0] == notLeaderReply[0] {
+	if len(text) == 0 || text[0] == notLeaderReply[0] || !c.hasUnrepeatableReply(text) {
 		return
 	}
 	st.earlier = calltag.AppendReply(st.earlierReplies(now), c.streamSeq, text)
@@ -114,14 +118,14 @@ func (s *session) noteReply(c *call, o *outcome, reply resp.Reply) {
 }
 
 // hasUnrepeatableReply reports whether the client's node could neither infer nor repeat the outcome of a call that was not logged.
-func (c *call) hasUnrepeatableReply(o *outcome) bool {
+func (c *call) hasUnrepeatableReply(reply []byte) bool {
 	switch e := c.entry; {
 	case e == nil || c.status == queued:
 		return false
 	case e.Own != nil:
 		return c.isExec() || !e.Own.InMulti && !e.Own.Publishes
-	case e.Row.Flags&command.Blocking != 0: // otherwise it has timed out
-		return o.failed()
+	case e.Row.Flags&command.Blocking != 0: // idle workers get null replies all the time
+		return !bytes.Equal(reply, c.nullReply())
 	}
 	return effectOf(c.entry) != readEffect
 }
@@ -194,7 +198,8 @@ func (x *execution) messages() (list []calltag.Message) {
 
 // takeMessageIDs returns the first of the IDs for the transaction's next n messages, or 0 if they have none.
 func (x *execution) takeMessageIDs(n int) (first uint64) {
-	if first = x.nextMessageID; first != 0 {
+	first = x.nextMessageID
+	if first != 0 {
 		x.nextMessageID += uint64(n)
 	}
 	return first
@@ -211,7 +216,8 @@ func publishedKind(e *Entry) pubsub.Kind {
 // TagPop describes the command that serves a blocked client, which is the last write of b. Any goroutine may call it.
 func (x *keyWait) TagPop(b *engine.Batch) {
 	if t := x.tag; t.Ledger != 0 {
-		if t.Blocked = true; !x.Reads {
+		t.Blocked = true
+		if !x.Reads {
 			t.Form = x.Wanted.Form()
 		}
 		b.Tag(t)

@@ -71,9 +71,10 @@ type forwardedCall struct {
 	part         *part  // set if it is a part of another call
 	maybeApplied bool   // it is being repeated, although it may have had an effect
 
-	effect    effect
-	publishes bool   // it has a PUBLISH or SPUBLISH
-	tracedSeq uint64 // its position in the upstream's stream, or 0
+	effect     effect
+	publishes  bool   // it has a PUBLISH or SPUBLISH
+	writesKeys bool   // it is a transaction with a data command that may write, and so is logged
+	tracedSeq  uint64 // its position in the upstream's stream, or 0
 }
 
 // Calls are reused, up to maxFreeCalls per loop, with request buffers of up to maxFreeRequest bytes.
@@ -632,7 +633,10 @@ func (u *upstream) poll() {
 			u.wrongLeaderSince = now
 		}
 		timeout := f.Drain
-		if leader == "" {
+		switch {
+		case u.node == f.self: // its batches wait for the log, and have a timeout of their own
+			timeout = 2 * f.Patience
+		case leader == "":
 			timeout = f.Leaderless
 		}
 		if !u.wrongLeaderSince.IsZero() && (leader != "" && !u.awaitsReply() || now.Sub(u.wrongLeaderSince) > timeout) {

@@ -54,6 +54,7 @@ type Stream struct {
 	replies     []keptReply // by sequence number
 	reads       []Read      // by sequence number
 	lostThrough uint64      // replies up to this call may have been dropped
+	lastApplied uint64      // the latest call that has taken effect; it is too late for the reads before it
 }
 
 type keptReply struct {
@@ -142,6 +143,7 @@ func (l *Ledger) takeCall(stream, seq uint64) (*Stream, []Read) {
 		return nil, nil
 	}
 	s.trimLocked()
+	s.dropReadsLocked(s.lastApplied)
 	n := 0
 	for n < len(s.reads) && s.reads[n].Seq < seq {
 		n++
@@ -204,6 +206,14 @@ func (s *Stream) restoreReads(reads []Read) {
 	s.reads = slices.Concat(reads, s.reads)
 	slices.SortFunc(s.reads, func(a, b Read) int { return cmp.Compare(a.Seq, b.Seq) })
 	s.trimLocked()
+}
+
+// keepApplied is keep for a call that has taken effect.
+func (s *Stream) keepApplied(seq uint64, reply []byte) {
+	s.ledger.mu.Lock()
+	defer s.ledger.mu.Unlock()
+	s.lastApplied = seq
+	s.keepLocked(seq, reply)
 }
 
 // keep stores a reply, which it retains, or records its loss if it is nil or does not fit.

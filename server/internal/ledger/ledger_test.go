@@ -167,13 +167,11 @@ func TestWitnessKeepsUnconfirmedReplies(t *testing.T) {
 		wanted, _ := command.Lookup([]byte("BLPOP")).Wants(words("BLPOP jobs 0"), reply.Discard)
 		pop.Blocked, pop.Form = true, wanted.Form()
 		w.log(pop, words("LPOP jobs")) // it finds nothing
-		push := tagOf(s, 6)
-		push.Earlier = calltag.AppendReply(nil, 5, []byte("-OOM\r\n"))
-		w.log(push, words("RPUSH jobs a"))
-		pop.Seq = 7
+		w.log(tagOf(s, 5), words("RPUSH jobs a"))
+		pop.Seq = 6
 		w.log(pop, words("LPOP jobs"))
 		null := tagOf(s, 8)
-		null.RESP3 = true
+		null.RESP3, null.Earlier = true, calltag.AppendReply(nil, 7, []byte("-OOM\r\n"))
 		w.log(null, words("LPOP jobs"))
 
 		w.end(7, 1)
@@ -181,7 +179,7 @@ func TestWitnessKeepsUnconfirmedReplies(t *testing.T) {
 			outcomes, _ := witnessed.Outcomes()
 			l.CloseWith(outcomes)
 		}
-		wantOutcomes(t, s, "", "$1\r\n1\r\n", "*2\r\n$1\r\n1\r\n:1\r\n", "", "-OOM\r\n", ":1\r\n", "*2\r\n$4\r\njobs\r\n$1\r\na\r\n", "_\r\n", "")
+		wantOutcomes(t, s, "", "$1\r\n1\r\n", "*2\r\n$1\r\n1\r\n:1\r\n", "", ":1\r\n", "*2\r\n$4\r\njobs\r\n$1\r\na\r\n", "-OOM\r\n", "_\r\n", "")
 		if len(witnessed.mu.streams) != 1 {
 			t.Errorf("the witness has %d streams, want 1", len(witnessed.mu.streams))
 		}
@@ -191,6 +189,25 @@ func TestWitnessKeepsUnconfirmedReplies(t *testing.T) {
 			t.Errorf("%d bytes are kept after the release", kept)
 		}
 	}
+}
+
+// A read gets no reply if that would be newer than the reply to a later call.
+func TestReadsNeverRunLate(t *testing.T) {
+	w := newWitness(t)
+	l := w.Open(7, 1, func() {})
+	late, beforeScript := l.NewStream(), l.NewStream()
+	w.log(tagOf(late, 2), words("DEL k"))
+	late.AddRead(Read{Seq: 1, Request: request("GET k")})
+	w.log(tagOf(late, 3), words("DEL j"))
+
+	beforeScript.AddRead(Read{Seq: 1, Request: request("GET k")})
+	write := tagOf(beforeScript, 3)
+	write.Earlier = calltag.AppendReply(nil, 2, []byte(":0\r\n"))
+	w.log(write, words("DEL j"))
+
+	w.end(7, 1)
+	wantOutcomes(t, late, "", ":0\r\n", ":0\r\n")
+	wantOutcomes(t, beforeScript, "", ":0\r\n", ":0\r\n")
 }
 
 func TestKeptRepliesAreBounded(t *testing.T) {

@@ -260,15 +260,17 @@ func (s *shadow) commit(entry []byte) {
 
 // commit keeps the reply of a command that has taken effect, and those of the earlier calls that can no longer be sent again.
 func (c *shadowCall) commit(reads []shadowCall) {
+	lastEarlier := uint64(0)
 	for seq, reply, rest := calltag.NextReply(c.tag.Earlier); seq != 0; seq, reply, rest = calltag.NextReply(rest) {
 		c.stream.keep(seq, bytes.Clone(reply))
+		lastEarlier = max(lastEarlier, seq)
 	}
 	for _, r := range reads {
-		if r.reply != nil {
+		if r.reply != nil && r.read.Seq > lastEarlier { // otherwise it could be newer than the reply after it
 			c.stream.keep(r.read.Seq, r.reply)
 		}
 	}
-	c.stream.keep(c.tag.Seq, c.reply)
+	c.stream.keepApplied(c.tag.Seq, c.reply)
 }
 
 func (s *shadow) reset() {

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
@@ -209,4 +210,24 @@ func TestRollingUpgradeFinalizesAutomatically(t *testing.T) {
 	if r := clusterStatus(t, members[0]); r.Upgrade != nil {
 		t.Errorf("the status has the upgrade %+v after the finalization", r.Upgrade)
 	}
+}
+
+func TestNewNodeContinuesTheCountdown(t *testing.T) {
+	long.Test(t, "builds the last release")
+	first := formCluster(t, newMembers(t, releasedProgram(t, releasedCommit), 1))[0]
+	first.Terminate()
+	first.Program = larderProgram
+	first.Start()
+	lowestCount := func() time.Duration {
+		if u := clusterStatus(t, first).Upgrade; u != nil && u.SecondsLeft != nil {
+			return 24*time.Hour - time.Duration(*u.SecondsLeft)*time.Second
+		}
+		return 0
+	}
+	eventually(t, "the countdown has begun", func() bool { return lowestCount() >= 3*time.Second })
+
+	started := time.Now()
+	newMember(t, first).Start()
+	awaitUpgraded(t, first, 2)
+	eventually(t, "the new node has counted more than its own age", func() bool { return lowestCount() > time.Since(started) })
 }

@@ -11,6 +11,7 @@ import (
 func TestReadDuringOwnSplitWriteStaysTracked(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 3, 1)
+		r.reshards = true
 		r.start()
 		spread := cluster.SpreadDatabasesRequest{PlacementRequest: cluster.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}, Shards: 3}
 		r.call(http.MethodPost, "/v1/placement/spread", spread, nil)

@@ -67,7 +67,7 @@ func (w *remoteWitness) candidates() []cluster.NodeID {
 	}
 	s := v.Shard(t.shard)
 	return slices.DeleteFunc(slices.Clone(s.Replicas[:v.Document.VotersIn(s)]), func(id cluster.NodeID) bool {
-		return string(id) == t.leader || string(id) == t.loop.host.Forwarding.self
+		return string(id) == t.leader || string(id) == t.loop.host.Node.Member.ID.Node
 	})
 }
 

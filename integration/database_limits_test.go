@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -11,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hibiken/asynq"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/larder-db/larder/integration/nodes"
@@ -35,6 +35,50 @@ func (d oomDetector) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 		}
 		return err
 	}
+}
+
+// jobQueue is a reliable queue of lists. A job stays in the list "active" until its result is in the hash "results". All steps
+// can be repeated after an error.
+type jobQueue struct {
+	t      *testing.T
+	ctx    context.Context
+	client *redis.Client
+}
+
+func (q jobQueue) enqueue(id string) error {
+	return retryUntilSuccess(q.ctx, func() error { return q.client.LPush(q.ctx, "waiting", id).Err() })
+}
+
+// processNext completes the active job, or else waits briefly for another to become active.
+func (q jobQueue) processNext() error {
+	id, err := q.client.LIndex(q.ctx, "active", 0).Result()
+	if errors.Is(err, redis.Nil) {
+		return q.client.BLMove(q.ctx, "waiting", "active", "RIGHT", "LEFT", time.Second).Err()
+	}
+	if err != nil {
+		return err
+	}
+	if err := q.client.HSet(q.ctx, "results", id, "done: "+id).Err(); err != nil {
+		return err
+	}
+	return q.client.LRem(q.ctx, "active", 1, id).Err()
+}
+
+// startWorker processes jobs until stop is called.
+func (q jobQueue) startWorker() (stop func()) {
+	running, cancel := context.WithCancel(q.ctx)
+	var worker sync.WaitGroup
+	worker.Go(func() {
+		for running.Err() == nil {
+			_ = retryUntilSuccess(running, q.processNext) // fails only once it is stopped
+		}
+	})
+	return func() { cancel(); worker.Wait() }
+}
+
+func (q jobQueue) awaitResult(id string) {
+	q.t.Helper()
+	eventually(q.t, "the job "+id+" is done", func() bool { return q.client.HGet(q.ctx, "results", id).Val() == "done: "+id })
 }
 
 // A cache receives ten times its limit beside a job queue and sessions, through a failover and a restart.
@@ -63,15 +107,16 @@ func TestCacheBesideQueueAndSessions(t *testing.T) {
 	must(func() error { return cache.Do(ctx, "DB.CONFIG", 1, "POLICY", "noeviction").Err() })
 	must(func() error { return cache.Do(ctx, "DB.CONFIG", 2, "POLICY", "noeviction").Err() })
 
-	app := &asynqApp{t: t, client: queue, enqueuer: asynq.NewClientFromRedisClient(queue), inspector: asynq.NewInspectorFromRedisClient(queue)}
-	stopWorkers := app.startWorkers()
+	work := jobQueue{t, ctx, queue}
+	stopWorker := work.startWorker()
+	defer stopWorker()
 	var jobs int
 	var stop atomic.Bool
 	var producer sync.WaitGroup
 	producer.Go(func() {
 		for ; !stop.Load(); jobs++ {
 			id := fmt.Sprint("job", jobs)
-			err := app.enqueue(ctx, id, "plain")
+			err := work.enqueue(id)
 			if err == nil {
 				err = retryUntilSuccess(ctx, func() error { return sessions.Set(ctx, id, "session", time.Hour).Err() })
 			}
@@ -113,17 +158,8 @@ func TestCacheBesideQueueAndSessions(t *testing.T) {
 		t.Errorf("the cache had %d to %d bytes, want 0.85 to 1.05 of %d", lowest, highest, limit)
 	}
 
-	stopWorkers()
-	leased, err := queue.ZRange(ctx, "asynq:{default}:lease", 0, -1).Result() // dequeued just as the leader was killed
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, id := range leased {
-		queue.ZAddXX(ctx, "asynq:{default}:lease", redis.Z{Score: 1, Member: id})
-	}
-	app.startWorkers()
 	for i := range jobs {
-		app.awaitCompleted(fmt.Sprint("job", i))
+		work.awaitResult(fmt.Sprint("job", i))
 	}
 	if n, err := sessions.DBSize(ctx).Result(); err != nil || n != int64(jobs) {
 		t.Errorf("got %d sessions (%v), want %d", n, err, jobs)

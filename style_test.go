@@ -72,6 +72,7 @@ var layers = []layer{
 	{dir: "server/internal/background"},
 	{dir: "server/internal/governor", imports: []string{"engine/command"}},
 	{dir: "server/acl", imports: []string{"engine/rights"}},
+	{dir: "server/certs/selfsigned", imports: []string{"internal/test/testcert"}}, // used only by tests
 	{dir: "server/certs", imports: []string{"server/config"}, within: true},
 	{dir: "server/config", imports: []string{"server/escapes"}},
 	{dir: "server/internal/spool"},
@@ -99,7 +100,7 @@ var layers = []layer{
 	{dir: "engine/reply"},
 	{dir: "engine", imports: []string{"engine/command", "engine/keyspace", "engine/front", "engine/store", "engine/value", "engine/reply"}},
 	{dir: "integration", imports: []string{"aof", "backup", "cluster", "engine", "server", "internal/test"}, within: true},
-	{dir: "benchmarks", imports: []string{"internal/test/pagecache", "internal/test/postgres", "internal/test/vectors"}, within: true},
+	{dir: "benchmarks", imports: []string{"internal/test/pagecache", "internal/test/postgres", "internal/test/testcert", "internal/test/vectors"}, within: true},
 	{dir: "internal/search", imports: []string{"engine"}, within: true},
 	{dir: "internal/test", within: true},
 }
@@ -113,7 +114,7 @@ func shardComponent(imports ...string) []string {
 var leafPackages = []string{"lock", "internal/agekeys", "internal/aio", "internal/arch", "internal/backoff", "internal/calltag", "internal/cgroup", "internal/condition", "internal/cpus", "internal/dependency", "internal/diskwatch", "internal/embedded", "internal/fsutil", "internal/kv", "internal/nonblock", "internal/patience", "internal/reads", "internal/redact", "internal/replyio", "internal/textfile", "internal/tick", "internal/uncached", "internal/unicode15"}
 
 // testSupport lists the packages that every test may import. They import no production code.
-var testSupport = []string{"internal/test/damage", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors", "internal/test/writeback"}
+var testSupport = []string{"internal/test/testcert", "internal/test/damage", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors", "internal/test/writeback"}
 
 // deterministicDirs must have their clocks and random sources injected, so that a replay repeats the original run.
 var deterministicDirs = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup", "server/internal/governor"}

@@ -35,20 +35,13 @@ type cluster struct {
 	program    string   // the binary of new nodes, unless it is the benchmark's
 	directives []string // passed to every node
 	nodes      []*server
-	delay      time.Duration // added to each message between nodes
-	relays     []*relay
 
 	firstParent string // if set, the directory in which the first node keeps its data
 }
 
 // startCluster starts n nodes in sequence, and waits until every group has the given number of voters.
 func (b *bench) startCluster(n, voters int, directives ...string) (*cluster, error) {
-	return b.startDelayedCluster(0, n, voters, directives...)
-}
-
-// startDelayedCluster is like startCluster, but delays all messages between the nodes.
-func (b *bench) startDelayedCluster(delay time.Duration, n, voters int, directives ...string) (*cluster, error) {
-	return formCluster(&cluster{b: b, delay: delay, directives: directives}, n, voters)
+	return formCluster(&cluster{b: b, directives: directives}, n, voters)
 }
 
 // formCluster is like startCluster for a cluster that has its settings, but no nodes yet.
@@ -85,14 +78,6 @@ func (c *cluster) addNode() (*server, error) {
 	s.args = append([]string{cmp.Or(c.program, c.b.larder), "server", "--bind", "127.0.0.1", "--dir", dir, "--loglevel", "warning",
 		"--port", strconv.Itoa(ports[0]), "--cluster-port", strconv.Itoa(ports[1]), "--admin-port", strconv.Itoa(ports[2])},
 		c.directives...)
-	if c.delay > 0 {
-		r, err := startRelay(c.b.ctx, ports[1], c.delay)
-		if err != nil {
-			return nil, err
-		}
-		c.relays = append(c.relays, r)
-		s.args = append(s.args, "--cluster-announce-ip", "127.0.0.1", "--cluster-announce-bus-port", strconv.Itoa(r.port()))
-	}
 	if len(c.nodes) > 0 {
 		s.args = append(s.args, "--cluster-join", c.nodes[0].addr())
 	}
@@ -107,9 +92,6 @@ func (c *cluster) addNode() (*server, error) {
 func (c *cluster) destroy() {
 	for _, s := range c.nodes {
 		s.destroy()
-	}
-	for _, r := range c.relays {
-		r.close()
 	}
 }
 
@@ -309,15 +291,6 @@ func (s clusterStatus) clientOf(id string) string {
 	for _, n := range s.Nodes {
 		if n.ID == id {
 			return n.Client
-		}
-	}
-	return ""
-}
-
-func (s clusterStatus) nodeAt(addr string) string {
-	for _, n := range s.Nodes {
-		if n.Client == addr {
-			return n.ID
 		}
 	}
 	return ""

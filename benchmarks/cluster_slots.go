@@ -39,27 +39,6 @@ func containsSlot(ranges []slotRange, slot int) bool {
 	return false
 }
 
-// splitInHalf splits ranges into two halves with equal numbers of slots.
-func splitInHalf(ranges []slotRange) (first, rest []slotRange) {
-	left := 0
-	for _, r := range ranges {
-		left += r.To - r.From + 1
-	}
-	left /= 2
-	for _, r := range ranges {
-		size := r.To - r.From + 1
-		if take := min(size, left); take > 0 {
-			first = append(first, slotRange{r.From, r.From + take - 1})
-			r.From += take
-			left -= take
-		}
-		if r.From <= r.To {
-			rest = append(rest, r)
-		}
-	}
-	return first, rest
-}
-
 // slotText formats ranges as in "0-99,200-299".
 func slotText(ranges []slotRange) string {
 	texts := make([]string, len(ranges))
@@ -82,9 +61,4 @@ func keysIn(ranges []slotRange, n int, key func(int) []byte) []int {
 		}
 	}
 	return numbers
-}
-
-// selectKeys returns a key function that maps i to key(numbers[i]).
-func selectKeys(numbers []int, key func(int) []byte) func(int) []byte {
-	return func(i int) []byte { return key(numbers[i]) }
 }

@@ -69,16 +69,16 @@ func TestLatenciesCountFromScheduledTime(t *testing.T) {
 	}
 }
 
-func TestKeySlotsMatchRedisAndSplitEvenly(t *testing.T) {
+func TestKeySlotsMatchRedis(t *testing.T) {
 	// The slots are those of redis-server's CLUSTER KEYSLOT. The first is the check value of CRC16/XMODEM.
 	for key, want := range map[string]int{"123456789": 0x31c3, "foo": 12182, "bar": 5061, "": 0} {
 		if got := slotOf([]byte(key)); got != want {
 			t.Errorf("slot of %q: %d, want %d", key, got, want)
 		}
 	}
-	first, rest := splitInHalf([]slotRange{{0, 9}, {100, 129}})
-	if slotText(first) != "0-9,100-109" || slotText(rest) != "110-129" {
-		t.Errorf("halves are %s and %s", slotText(first), slotText(rest))
+	first := []slotRange{{0, 9}, {100, 109}}
+	if got := slotText(first); got != "0-9,100-109" {
+		t.Errorf("got the slots %s, want 0-9,100-109", got)
 	}
 	for _, i := range keysIn(first, 50, keyOf) {
 		if !containsSlot(first, slotOf(keyOf(i))) {
@@ -94,7 +94,7 @@ func TestClusterStatusIsParsed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if sh := status.Shards[0]; status.clientOf(sh.Leader) != "127.0.0.1:7002" || status.nodeAt("127.0.0.1:7001") != "aa" ||
+	if sh := status.Shards[0]; status.clientOf(sh.Leader) != "127.0.0.1:7002" ||
 		len(status.Migrations) != 1 || sh.Slots[0].To != 16383 || len(sh.Replicas) != 2 {
 		t.Errorf("got %+v", status)
 	}

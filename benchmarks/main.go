@@ -5,7 +5,7 @@
 //
 // The part "peers" compares in-memory throughput with Redis 8.8 and Valkey 9.1 (peers.go), and "disk" compares with Kvrocks (disk.go).
 // Both generate their own load (workload.go). The other parts compare with the installed redis-server, mostly through
-// redis-benchmark. Those from "writes" to "scrub" run several Larder processes (cluster.go).
+// redis-benchmark. Those from "writes" to "transfer" run several Larder processes (cluster.go).
 // The part "search" measures FT.SEARCH beside hnswlib (search.go), and "steady" a full cache at a fixed request rate (steady.go).
 // The part "invalidation" measures larder invalidate beside PostgreSQL (invalidation.go).
 // The part "bulk" measures backups and new replicas (bulk.go), and "scale" one large node (scale.go).
@@ -69,28 +69,23 @@ type bench struct {
 
 // sizes are the data sizes and durations of the benchmarks.
 type sizes struct {
-	keys         int           // for benchmarks that fill a server with strings
-	seconds      time.Duration // approximate length of a throughput measurement
-	manyKeys     int           // for memory per key and restart time
-	mix          time.Duration // length of the longer measurements
-	members      int           // in the collections that are read and combined
-	manyMembers  int           // for memory per member
-	observation  time.Duration // for observing background work
-	evictionMax  int64         // Larder's maxmemory
-	evictionGets int           // GETs per key held
-	kills        int           // leader kills
-	workers      int           // idle clients blocked in BRPOP
-	warmupMax    int64         // maxmemory of the restarted cache
-	warmupUse    time.Duration // length of the load before the restart
+	keys        int           // for benchmarks that fill a server with strings
+	seconds     time.Duration // approximate length of a throughput measurement
+	manyKeys    int           // for memory per key and restart time
+	mix         time.Duration // length of the longer measurements
+	manyMembers int           // for memory per member
+	observation time.Duration // for observing background work
+	kills       int           // leader kills
+	workers     int           // idle clients
 }
 
 var fullSizes = sizes{keys: 1_000_000, seconds: 4 * time.Second, manyKeys: 3_000_000, mix: 10 * time.Second,
-	members: 1_000_000, manyMembers: 3_000_000, observation: time.Minute,
-	evictionMax: 64 << 20, evictionGets: 40, kills: 30, workers: 10_000, warmupMax: 32 << 20, warmupUse: 40 * time.Second}
+	manyMembers: 3_000_000, observation: time.Minute,
+	kills: 30, workers: 10_000}
 
 var quickSizes = sizes{keys: 100_000, seconds: time.Second, manyKeys: 300_000, mix: 3 * time.Second,
-	members: 100_000, manyMembers: 300_000, observation: 5 * time.Second,
-	evictionMax: 24 << 20, evictionGets: 30, kills: 5, workers: 1000, warmupMax: 16 << 20, warmupUse: 8 * time.Second}
+	manyMembers: 300_000, observation: 5 * time.Second,
+	kills: 5, workers: 1000}
 
 // measurement is a benchmark that -only can select.
 type measurement struct {
@@ -102,22 +97,12 @@ var measurements = []measurement{
 	{"peers", (*bench).peers},
 	{"cores", (*bench).cores},
 	{"memory", (*bench).memoryAndRestart},
-	{"collections", (*bench).collections},
 	{"members", (*bench).members},
-	{"types", (*bench).types},
-	{"eviction", (*bench).eviction},
-	{"warmup", (*bench).warmup},
-	{"users", (*bench).users},
-	{"messages", (*bench).messages},
 	{"standby", (*bench).standby},
 	{"writes", (*bench).replicatedWrites},
-	{"lease", (*bench).leaseReads},
-	{"distance", (*bench).distance},
 	{"failover", (*bench).failover},
 	{"rollout", (*bench).rollout},
 	{"transfer", (*bench).readsAfterTransfer},
-	{"migration", (*bench).migration},
-	{"scrub", (*bench).scrub},
 	{"invalidation", (*bench).invalidation},
 	{"search", (*bench).search},
 	{"bulk", (*bench).bulk},
@@ -133,7 +118,8 @@ var measurements = []measurement{
 }
 
 // replacements maps the name of each removed benchmark to the benchmark that answers its question.
-var replacements = map[string]string{"tenfold": "scale", "smoothness": "steady", "backup": "bulk", "replication": "writes", "catchup": "bulk"}
+var replacements = map[string]string{"tenfold": "scale", "smoothness": "steady", "backup": "bulk", "replication": "writes", "catchup": "bulk",
+	"collections": "peers", "eviction": "steady", "warmup": "transfer", "lease": "zones", "distance": "zones", "migration": "reshard"}
 
 // longMeasurements take long or need special setup, and run only if -only names them.
 var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "reshard", "growth", "disk", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones"}

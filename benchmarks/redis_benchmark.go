@@ -29,8 +29,6 @@ func (s sample) p99Millis() float64 { return s.p99 }
 // pair is the two servers that are compared.
 type pair struct{ larder, redis *server }
 
-func medianOf(samples []sample, of func(sample) float64) float64 { return median(column(samples, of)) }
-
 // redisBenchmarkWith runs redis-benchmark with these arguments.
 func (b *bench) redisBenchmarkWith(s *server, args ...string) (sample, error) {
 	ctx, cancel := context.WithTimeout(b.ctx, 3*time.Minute)

@@ -255,7 +255,7 @@ func (b *bench) readsAfterTransfer() error {
 			samples = append(samples, hitRatio)
 			return elapsed < period
 		})
-		samples = samples[max(len(samples)-int(time.Second/warmupStep), 0):]
+		samples = samples[max(len(samples)-int(time.Second/hitRatioStep), 0):]
 		for _, ratio := range samples {
 			percent += 100 * ratio / float64(len(samples))
 		}

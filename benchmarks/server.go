@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -274,4 +276,54 @@ func totalCPUTime(servers []*server) (total time.Duration, err error) {
 		total += t
 	}
 	return total, nil
+}
+
+// stop shuts the server down with SIGTERM.
+func (s *server) stop() error {
+	if err := s.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		return err
+	}
+	select {
+	case <-s.exited:
+		return nil
+	case <-time.After(time.Minute):
+		return fmt.Errorf("%s does not stop", s.name)
+	}
+}
+
+// info returns an integer field of INFO.
+func (s *server) info(name string) (int, error) {
+	text, err := s.query("INFO")
+	if err != nil {
+		return 0, err
+	}
+	for l := range strings.Lines(text) {
+		if value, ok := strings.CutPrefix(strings.TrimSpace(l), name+":"); ok {
+			return strconv.Atoi(value)
+		}
+	}
+	return 0, fmt.Errorf("%s: INFO has no %s", s.name, name)
+}
+
+// keys returns the result of DBSIZE.
+func (s *server) keys() (int, error) {
+	text, err := s.query("DBSIZE")
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(strings.TrimSpace(strings.TrimPrefix(text, ":")))
+}
+
+// query returns the raw reply to a command without arguments.
+func (s *server) query(command string) (string, error) {
+	conn, err := net.Dial("tcp", s.addr())
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	if _, err := conn.Write(appendCommand(nil, []byte(command))); err != nil {
+		return "", err
+	}
+	reply, err := readReply(bufio.NewReader(conn), nil)
+	return string(reply), err
 }

@@ -2,7 +2,6 @@ package server
 
 import (
 	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -19,6 +18,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/test/issuer"
+	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/server/certs/selfsigned"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/servertest"
@@ -121,12 +121,8 @@ func (s *loginServer) certificate(commonNames []string, uris ...string) *tls.Con
 	}
 	encoded, _ := asn1.Marshal(alternatives)
 	template.ExtraExtensions = []pkix.Extension{{Id: asn1.ObjectIdentifier{2, 5, 29, 17}, Value: encoded}}
-	public, private, _ := ed25519.GenerateKey(nil)
-	der, err := x509.CreateCertificate(rand.Reader, template, s.ca.Pair.Leaf, public, s.ca.Pair.PrivateKey)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	return s.ca.Trust(s.t, tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private})
+	_, key, _ := ed25519.GenerateKey(nil)
+	return s.ca.Trust(s.t, testcert.MustIssue(s.t, template, &s.ca.Pair, key))
 }
 
 func (s *loginServer) dialWith(c *tls.Config) *servertest.Client {

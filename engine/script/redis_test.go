@@ -1,12 +1,10 @@
 package script
 
 import (
-	"bufio"
 	"bytes"
 	"crypto/sha1"
 	"encoding/hex"
 	"fmt"
-	"io"
 	"os"
 	"strconv"
 	"strings"
@@ -54,7 +52,8 @@ func (r *redis) Call(args [][]byte, to reply.Writer) {
 	case strings.HasPrefix(response, "-ERR wrong number of arguments"):
 		to.Error("ERR Wrong number of args calling Redis command from script")
 	default:
-		copyReply(bufio.NewReader(strings.NewReader(response)), to)
+		decoded, _ := redistest.Decode(response)
+		copyReply(decoded, to)
 	}
 }
 
@@ -64,53 +63,42 @@ func (r *redis) Allows(args [][]byte) (allowed, exists bool) {
 	return true, strings.HasPrefix(r.Do("COMMAND", "INFO", string(args[0])), "*1\r\n*1")
 }
 
-// copyReply parses a reply, and writes it to to.
-func copyReply(in *bufio.Reader, to reply.Writer) {
-	line, _ := in.ReadString('\n') // the reply is complete
-	text := strings.TrimSpace(line[1:])
-	n, _ := strconv.Atoi(text)
-	switch line[0] {
-	case '+':
-		to.Simple(text)
-	case '-':
-		to.Error(text)
-	case ':':
-		to.Int(int64(n))
-	case '$':
-		if n < 0 {
-			to.Null()
-			return
-		}
-		b := make([]byte, n+2)
-		_, _ = io.ReadFull(in, b)
-		to.Bulk(b[:n])
-	case '*':
-		if n < 0 {
-			to.NullArray()
-			return
-		}
-		to.Array(n)
-	case '%':
-		to.Map(n)
-		n *= 2
-	case '~':
-		to.Set(n)
-	case '_':
+// copyReply writes r to to.
+func copyReply(r redistest.Reply, to reply.Writer) {
+	switch {
+	case r.Nil && r.Kind == '*':
+		to.NullArray()
+		return
+	case r.Nil:
 		to.Null()
+		return
+	}
+	switch r.Kind {
+	case '+':
+		to.Simple(strings.TrimSpace(r.Text))
+	case '-':
+		to.Error(strings.TrimSpace(r.Text))
+	case ':':
+		n, _ := strconv.ParseInt(r.Text, 10, 64) // redis-server writes valid numbers
+		to.Int(n)
+	case '$':
+		to.Bulk([]byte(r.Text))
+	case '*':
+		to.Array(len(r.Elements))
+	case '%':
+		to.Map(len(r.Elements) / 2)
+	case '~':
+		to.Set(len(r.Elements))
 	case '#':
-		to.Bool(text == "t")
+		to.Bool(r.Text == "t")
 	case ',':
-		f, _ := strconv.ParseFloat(text, 64) // redis-server writes valid numbers
+		f, _ := strconv.ParseFloat(r.Text, 64)
 		to.Double(f)
 	case '=':
-		b := make([]byte, n+2)
-		_, _ = io.ReadFull(in, b)
-		to.Verbatim(string(b[:3]), string(b[4:n]))
+		to.Verbatim(r.Text[:3], r.Text[4:])
 	}
-	if strings.IndexByte("*%~", line[0]) >= 0 {
-		for range n {
-			copyReply(in, to)
-		}
+	for _, e := range r.Elements {
+		copyReply(e, to)
 	}
 }
 

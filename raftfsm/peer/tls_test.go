@@ -1,9 +1,6 @@
 package peer
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -12,40 +9,18 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/larder-db/larder/internal/test/testcert"
 )
 
 // authority signs certificates of nodes.
-type authority struct {
-	certificate *x509.Certificate
-	key         *ecdsa.PrivateKey
-}
+type authority struct{ tls.Certificate }
 
 func newAuthority(t *testing.T) *authority {
 	t.Helper()
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "authority"},
 		NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}
-	a := &authority{}
-	der, key := sign(t, template, nil)
-	a.certificate, _ = x509.ParseCertificate(der)
-	a.key = key
-	return a
-}
-
-func sign(t *testing.T, template *x509.Certificate, by *authority) ([]byte, *ecdsa.PrivateKey) {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	parent, signer := template, key
-	if by != nil {
-		parent, signer = by.certificate, by.key
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, parent, &key.PublicKey, signer)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return der, key
+	return &authority{testcert.MustIssue(t, template, nil, nil)}
 }
 
 // config returns the TLS configuration of a node that trusts a and has a certificate from signer.
@@ -54,10 +29,8 @@ func (a *authority) config(t *testing.T, signer *authority) *tls.Config {
 	template := &x509.Certificate{SerialNumber: big.NewInt(2), NotAfter: time.Now().Add(time.Hour),
 		DNSNames:    []string{"node.invalid"},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
-	der, key := sign(t, template, signer)
-	roots := x509.NewCertPool()
-	roots.AddCert(a.certificate)
-	return &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}}
+	own := testcert.MustIssue(t, template, &signer.Certificate, nil)
+	return &tls.Config{RootCAs: testcert.Pool(a.Certificate), Certificates: []tls.Certificate{own}}
 }
 
 func always(c *tls.Config) func() *tls.Config { return func() *tls.Config { return c } }

@@ -19,6 +19,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -58,18 +59,11 @@ func (issuer issued) issue(t *testing.T, r request) issued {
 	start := time.Now().Add(r.starts)
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: r.name}, DNSNames: []string{"node"},
 		NotBefore: start, NotAfter: start.Add(r.lifetime), IsCA: r.isCA, BasicConstraintsValid: true, ExtKeyUsage: r.usage}
-	if issuer.cert == nil {
-		issuer = issued{template, key}
+	var parent *tls.Certificate
+	if issuer.cert != nil {
+		parent = &tls.Certificate{Leaf: issuer.cert, PrivateKey: issuer.key}
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, issuer.cert, &key.PublicKey, issuer.key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return issued{cert, key}
+	return issued{testcert.MustIssue(t, template, parent, key).Leaf, key}
 }
 
 func newRoot(t *testing.T, name string) issued {

@@ -4,9 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -24,6 +21,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -239,26 +237,12 @@ func newHouse(t *testing.T, kind string, change ...func(h *house, o *Options)) *
 // certificates makes a server's certificate and a client that trusts it.
 func certificates(t *testing.T) (server, client *tls.Config) {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour),
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	pool := x509.NewCertPool()
-	pool.AddCert(cert)
-	return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}},
-		&tls.Config{RootCAs: pool}
+	cert := testcert.MustIssue(t, template, nil, nil)
+	return &tls.Config{Certificates: []tls.Certificate{cert}}, &tls.Config{RootCAs: testcert.Pool(cert)}
 }
 
 // openFiles counts this process's file descriptors, where the system tells.

@@ -15,7 +15,7 @@ type Peer struct {
 	version  string // part of the output of --version
 }
 
-// The peers. make tools installs them in bin if micromamba is there, and make test sets their variables.
+// The peers. make tools installs them in bin if micromamba is there, and Make sets their variables.
 var (
 	Redis8 = Peer{"Redis 8.8", "LARDER_REDIS8", "v=8.8."}
 	Valkey = Peer{"Valkey 9.1", "LARDER_VALKEY", "v=9.1."}

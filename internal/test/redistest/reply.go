@@ -84,6 +84,58 @@ func Parts(t testing.TB, reply string) []string {
 	return parts
 }
 
+// Reply is a decoded RESP2 or RESP3 reply.
+type Reply struct {
+	Kind     byte   // the first byte of its encoding
+	Text     string // of all kinds but aggregates and nulls
+	Nil      bool
+	Elements []Reply // of an aggregate; of a map, the keys and values in turn
+}
+
+// IsError reports whether the reply is an error.
+func (r Reply) IsError() bool { return r.Kind == '-' }
+
+// Read reads and decodes one reply.
+func Read(in *bufio.Reader) (Reply, error) {
+	var raw bytes.Buffer
+	if err := ReadReply(in, &raw); err != nil {
+		return Reply{}, err
+	}
+	r, _ := Decode(raw.String())
+	return r, nil
+}
+
+// Decode decodes the first reply of raw, which must be complete and well-formed, as those of ReadReply are.
+func Decode(raw string) (r Reply, rest string) {
+	head, rest, _ := strings.Cut(raw, "\r\n")
+	r.Kind = head[0]
+	if !strings.ContainsRune("$=*~>%|", rune(r.Kind)) {
+		r.Text, r.Nil = head[1:], r.Kind == '_'
+		return r, rest
+	}
+	n, _ := strconv.Atoi(head[1:])
+	switch {
+	case n < 0:
+		r.Nil = true
+	case r.Kind == '$' || r.Kind == '=':
+		r.Text, rest = rest[:n], rest[n+len("\r\n"):]
+	case r.Kind == '%' || r.Kind == '|':
+		r.Elements, rest = decodeSeveral(rest, 2*n)
+	default:
+		r.Elements, rest = decodeSeveral(rest, n)
+	}
+	return r, rest
+}
+
+func decodeSeveral(raw string, n int) (replies []Reply, rest string) {
+	for range n {
+		var r Reply
+		r, raw = Decode(raw)
+		replies = append(replies, r)
+	}
+	return replies, raw
+}
+
 // Elements returns the bulk strings in a reply, at any depth.
 func Elements(reply string) (list []string) {
 	for reply != "" {
@@ -96,27 +148,34 @@ func Elements(reply string) (list []string) {
 	return list
 }
 
-// Parse decodes a RESP2 reply into a string, an int, nil, or a []any of those.
+// Parse decodes a reply into a string, an int, nil, or a []any of those.
 func Parse(t testing.TB, reply string) any {
 	t.Helper()
-	switch head, rest, _ := strings.Cut(reply, "\r\n"); {
-	case head[0] == ':':
-		n, err := strconv.Atoi(head[1:])
-		if err != nil || rest != "" {
-			t.Fatalf("bad reply %.600q", reply)
+	r, rest := Decode(reply)
+	if rest != "" {
+		t.Fatalf("bad reply %.600q", reply)
+	}
+	return r.value(t)
+}
+
+func (r Reply) value(t testing.TB) any {
+	t.Helper()
+	switch {
+	case r.Kind == ':':
+		n, err := strconv.Atoi(r.Text)
+		if err != nil {
+			t.Fatalf("bad integer %.600q", r.Text)
 		}
 		return n
-	case head == "$-1":
-		return nil
-	case head[0] == '$':
-		return strings.TrimSuffix(rest, "\r\n")
-	case head[0] == '*':
+	case strings.ContainsRune("*~%>", rune(r.Kind)):
 		list := []any{}
-		for _, part := range Parts(t, reply) {
-			list = append(list, Parse(t, part))
+		for _, e := range r.Elements {
+			list = append(list, e.value(t))
 		}
 		return list
+	case r.Kind == '$' && r.Nil:
+		return nil
 	default:
-		return head[1:]
+		return r.Text
 	}
 }

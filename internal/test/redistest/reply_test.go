@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -27,6 +28,20 @@ func TestRepliesAreSplitAndParsed(t *testing.T) {
 	for _, wrong := range []string{"", "OK\r\n", "+OK\n", "+OK", "$3\r\nab\r\n", "$1\r\nabc", "$x\r\n", "$-2\r\n", "*2\r\n:1\r\n", "*1\r\n?\r\n"} {
 		if err := ReadReply(bufio.NewReader(strings.NewReader(wrong)), new(bytes.Buffer)); err == nil {
 			t.Errorf("the malformed reply %q was accepted", wrong)
+		}
+	}
+}
+
+func TestDecode(t *testing.T) {
+	for raw, want := range map[string]Reply{
+		"+OK\r\n":                      {Kind: '+', Text: "OK"},
+		"_\r\n":                        {Kind: '_', Nil: true},
+		"*-1\r\n":                      {Kind: '*', Nil: true},
+		"$4\r\na\r\nb\r\n":             {Kind: '$', Text: "a\r\nb"},
+		"%1\r\n$0\r\n\r\n~1\r\n:7\r\n": {Kind: '%', Elements: []Reply{{Kind: '$'}, {Kind: '~', Elements: []Reply{{Kind: ':', Text: "7"}}}}},
+	} {
+		if got, rest := Decode(raw + "+next\r\n"); !reflect.DeepEqual(got, want) || rest != "+next\r\n" {
+			t.Errorf("%q: got %+v before %q, want %+v", raw, got, rest, want)
 		}
 	}
 }

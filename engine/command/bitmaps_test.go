@@ -9,8 +9,6 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-func TestBitmapsTable(t *testing.T) { newOracle(t).Table("bitmaps.txt") }
-
 // Covers every pair of offsets around the ends of short bitmaps, in bytes and in bits.
 func TestBitRanges(t *testing.T) {
 	o := newOracle(t)

@@ -40,8 +40,12 @@ func (o *oracle) listen(redis *redistest.Client) {
 			o.t.Fatalf("%s: %q", line, reply)
 		}
 	}
-	e.emitted = map[string]bool{}
-	o.space.keys.Listen(^(keyspace.ClassOverwritten | keyspace.ClassTypeChanged), e)
+	o.listenToOurs()
+}
+
+func (o *oracle) listenToOurs() {
+	o.events.emitted = map[string]bool{}
+	o.space.keys.Listen(^(keyspace.ClassOverwritten | keyspace.ClassTypeChanged), &o.events)
 }
 
 // Happened implements keyspace.Listener.

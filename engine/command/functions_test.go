@@ -2,10 +2,6 @@ package command
 
 import "testing"
 
-func TestFunctionsMatchRedis(t *testing.T) {
-	newOracle(t).Table("functions.txt")
-}
-
 // library returns the source of a library with one function.
 func library(name, function string) string {
 	return "#!lua name=" + name + "\nredis.register_function('" + function + "', function() return '" + name + "' end)"

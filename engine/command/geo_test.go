@@ -8,8 +8,6 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-func TestGeoAgainstRedis(t *testing.T) { newOracle(t).Table("geo.txt") }
-
 // Searches around random points, especially near the poles and the date line. The results, their order and their distances must match
 // redis-server's.
 func TestGeoSearchesAgainstRedis(t *testing.T) {

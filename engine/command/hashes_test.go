@@ -15,8 +15,6 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-func TestHashesTable(t *testing.T) { newOracle(t).Table("hashes.txt") }
-
 // doPairs is like Do for HGETALL and similar commands, whose pairs may be in any order.
 func (o *oracle) doPairs(args ...string) {
 	o.t.Helper()

@@ -8,8 +8,6 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-func TestHyperLogLogAgainstRedis(t *testing.T) { newOracle(t).Table("hyperloglog.txt") }
-
 // After random adds and merges, the stored string is identical to redis-server's.
 func TestHyperLogLogBytesMatchRedis(t *testing.T) {
 	o := newOracle(t)

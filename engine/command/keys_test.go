@@ -11,12 +11,6 @@ import (
 	"github.com/larder-db/larder/engine/value"
 )
 
-func TestKeysTable(t *testing.T) { newOracle(t).Table("keys.txt") }
-
-func TestKeysOfAllKindsTable(t *testing.T) { newOracle(t).Table("keys_kinds.txt") }
-
-func TestExpireTable(t *testing.T) { newOracle(t).Table("expire.txt") }
-
 // MOVE, COPY and SWAPDB preserve values and TTLs in the other database.
 func TestMovedKeysKeepTheirTTL(t *testing.T) {
 	o := newOracle(t)

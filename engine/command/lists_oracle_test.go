@@ -9,8 +9,6 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-func TestListsAgainstRedis(t *testing.T) { newOracle(t).Table("lists.txt") }
-
 // listStream generates random commands on a few lists: l… are small, m… have elements of all sizes, and b… grow to thousands.
 type listStream struct {
 	rng     *rand.Rand

@@ -8,7 +8,7 @@ package command
 //	o.Line(`SET k "a\x00b"`)    // the same for a line with redis-cli's quoting
 //	o.Lines("SET k v\nGET k")   // many lines; # begins a comment line; "%list k" is PutList, "%key k" CompareKey,
 //	                            // "%newer …" Newer, "%old …" Old
-//	o.Table("strings.txt")      // the lines of testdata/strings.txt, in both protocols
+//	o.Table("strings.txt")      // the lines of testdata/strings.txt, in both protocols; tables_test.go runs all tables
 //	o.RESP(3)                   // both sides speak RESP3 from here on
 //	o.Select(1)                 // both sides use database 1 from here on
 //	o.PutList("k")              // k holds a list on both sides: for WRONGTYPE
@@ -56,6 +56,9 @@ type oracle struct {
 	events eventOracle
 	clock  int64 // Unix milliseconds; if 0, began or the real time is used
 	began  int64 // without a redis-server, the clock is frozen at this time
+
+	recording *record // if set, it receives the replies of redis-server
+	replay    *record // if set, it takes the place of redis-server
 }
 
 func (o *oracle) now() int64 {
@@ -181,7 +184,7 @@ func (o *oracle) Table(file string) {
 // Flush empties both sides.
 func (o *oracle) Flush() {
 	o.Theirs("FLUSHALL")
-	o.space.write(time.Now().UnixMilli(), 0, func(tx *keyspace.Tx) {
+	o.space.write(o.now(), 0, func(tx *keyspace.Tx) {
 		for db := range tx.Databases() {
 			tx.Flush(db)
 		}
@@ -226,7 +229,7 @@ func (o *oracle) Select(db int) {
 func (o *oracle) PutList(key string) {
 	o.Theirs("DEL", key)
 	o.Theirs("RPUSH", key, "x")
-	o.space.write(time.Now().UnixMilli(), o.db, func(tx *keyspace.Tx) {
+	o.space.write(o.now(), o.db, func(tx *keyspace.Tx) {
 		tx.Delete(o.db, []byte(key))
 		tx.List(o.db, []byte(key)).Insert(0, []byte("x"))
 	})
@@ -237,7 +240,7 @@ func (o *oracle) CompareKey(key string) {
 	o.t.Helper()
 	var found bool
 	var e keyspace.Entry
-	now := time.Now().UnixMilli()
+	now := o.now()
 	o.space.write(now, o.db, func(tx *keyspace.Tx) {
 		if e, found = tx.Peek(o.db, []byte(key)); found {
 			e.Value = bytes.Clone(tx.Whole(o.db, []byte(key), e))
@@ -270,7 +273,7 @@ func (o *oracle) CompareKey(key string) {
 func (o *oracle) CompareDigest(key string) {
 	o.t.Helper()
 	var ours Digest
-	o.space.write(time.Now().UnixMilli(), o.db, func(tx *keyspace.Tx) {
+	o.space.write(o.now(), o.db, func(tx *keyspace.Tx) {
 		ours = Digest{}
 		if e, ok := tx.Peek(o.db, []byte(key)); ok {
 			ours = DigestValue(tx, o.db, []byte(key), e)
@@ -337,6 +340,11 @@ func (o *oracle) Ours(args ...string) string {
 // Theirs runs a command on redis-server alone and returns the bytes of the reply.
 func (o *oracle) Theirs(args ...string) string {
 	o.t.Helper()
+	if o.replay != nil {
+		e := o.replay.next(o.t, args)
+		o.events.theirs = e.events
+		return e.reply
+	}
 	command := redistest.Encode(args...)
 	if o.events.fenced() {
 		command += fence
@@ -347,6 +355,9 @@ func (o *oracle) Theirs(args ...string) string {
 		o.t.Fatalf("from redis-server, %s: %v", quoteArgs(args), err)
 	}
 	o.readFence()
+	if o.recording != nil {
+		o.recording.add(args, out.String(), o.events.theirs)
+	}
 	return out.String()
 }
 

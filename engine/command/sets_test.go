@@ -13,8 +13,6 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-func TestSetsTable(t *testing.T) { newOracle(t).Table("sets.txt") }
-
 // compareSet compares a set's encoding and members. The members are ordered only in an intset.
 func (o *oracle) compareSet(key string) {
 	o.t.Helper()

@@ -8,10 +8,6 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-func TestSortAgainstRedis(t *testing.T) { newOracle(t).Table("sort.txt") }
-
-func TestSortOfAllKindsAgainstRedis(t *testing.T) { newOracle(t).Table("sort_kinds.txt") }
-
 // Sorts random lists with random options. It avoids equal keys under BY with ALPHA, because their order with LIMIT depends on Redis's
 // sorting algorithm.
 func TestRandomSortsAgainstRedis(t *testing.T) {

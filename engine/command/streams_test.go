@@ -11,10 +11,6 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-func TestStreamsAgainstRedis(t *testing.T) { newOracle(t).Table("streams.txt") }
-
-func TestStreamGroupsAgainstRedis(t *testing.T) { newOracle(t).Table("streams_groups.txt") }
-
 func TestDocumentedStreams(t *testing.T) { testDocumented(t, "streams.txt") }
 
 // streamSteps generates random commands on a few streams and groups. It uses explicit IDs, because the two sides' clocks differ.

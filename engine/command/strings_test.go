@@ -13,8 +13,6 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-func TestStringsTable(t *testing.T) { newOracle(t).Table("strings.txt") }
-
 // Covers every sequence of up to three options, on a missing key, a string with a TTL, and a list.
 func TestSetOptions(t *testing.T) {
 	o := newOracle(t)

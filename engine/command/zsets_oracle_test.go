@@ -12,8 +12,6 @@ import (
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
-func TestZSetsAgainstRedis(t *testing.T) { newOracle(t).Table("zsets.txt") }
-
 // TestRandomZSetsAgainstRedis runs a long random stream, over sorted sets on both sides of the sizes at which Redis
 // changes its layout, with many equal scores and infinities among them.
 func TestRandomZSetsAgainstRedis(t *testing.T) {

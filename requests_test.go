@@ -1,22 +1,14 @@
 package larder
 
 import (
-	"bytes"
-	"encoding/json"
 	"go/ast"
-	"go/importer"
 	"go/parser"
 	"go/token"
 	"go/types"
-	"io"
 	"maps"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
-
-	"github.com/larder-db/larder/lock"
 )
 
 // TestRequestRulesHaveOnePlace keeps executors from growing their own bookkeeping; see server/session/DESIGN.md.
@@ -112,26 +104,10 @@ func pointee(t types.Type) types.Type {
 // eachFunctionAboveEngine type-checks the package engine and the packages that depend on it, without their tests, and calls visit
 // for each function. Their imports are read from the build cache.
 func eachFunctionAboveEngine(t *testing.T, visit func(*token.FileSet, *types.Info, *ast.FuncDecl)) {
-	list := exec.Command("go", "list", "-deps", "-export", "-json=ImportPath,Dir,GoFiles,Deps,Export")
-	if lock.Checked { // as in the other packages' tests, which have filled the cache
-		list.Args = append(list.Args, "-tags=lockorder")
-	}
-	list.Args, list.Stderr = append(list.Args, "./cmd/larder", "./lardertest"), os.Stderr
-	output, err := list.Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	fset, exports := token.NewFileSet(), map[string]string{}
-	config := types.Config{Importer: importer.ForCompiler(fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })}
-	for packages := json.NewDecoder(bytes.NewReader(output)); packages.More(); { // each follows its dependencies
-		var p struct {
-			ImportPath, Dir, Export string
-			GoFiles, Deps           []string
-		}
-		if err := packages.Decode(&p); err != nil {
-			t.Fatal(err)
-		}
-		exports[p.ImportPath] = p.Export
+	fset := token.NewFileSet()
+	packages, compiled := compiledPackages(t, fset)
+	config := types.Config{Importer: compiled}
+	for _, p := range packages {
 		if !slices.Contains(append(p.Deps, p.ImportPath), module+"/engine") {
 			continue
 		}

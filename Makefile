@@ -4,8 +4,10 @@
 #   make build       build bin/larder
 #   make package     build bin/larder_VERSION_ARCH.deb, for Debian and Ubuntu
 #   make release     build archives for Linux and macOS, Debian packages and checksums in bin/release
+#   make test        run all unit tests, and test the Go client and a few real servers; needs only Go
+#   make tools       install the programs that further tests need, with apt-get, npm and micromamba
+#   make check       before each push, after make test: lint, and run the other tests except the long ones
 #   make lint        run gofmt, go vet, staticcheck and the style tests
-#   make test        before each push: test every package once, without the long tests, and lint
 #   make test-all    before a release: run every test in full length, and again with the race detector
 #   make bench       run the benchmarks beside Redis and Valkey (options: BENCH="-quick")
 #   make fuzz T=60s  run every fuzz target in turn, each for that long
@@ -14,36 +16,39 @@
 
 export GO ?= go
 # With -trimpath, builds contain no local paths, so all clones share Go's build cache.
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+# Information for debuggers takes a fifth of the compiler's time, so only DEBUG=1 adds it. Stack traces and profiles do not need it.
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath $(if $(DEBUG),,-gcflags=all=-dwarf=false -ldflags=-w)
 T     ?= 60s
 BENCH ?=
 SEED  ?=
 
 # The stages of test-all, in order.
-STAGES = tools lint vet-macos test-unit test-client test-deploy test-race-unit test-race-client test-race-processes test-race-history \
+STAGES = lint vet-macos test-unit test-client test-deploy test-race-unit test-race-client test-race-processes test-race-history \
 	test-integration test-bounds
 
-# Redis 8.8, Valkey 9.1 and RedisVL are optional. .ci/tools installs them if micromamba is available; otherwise their tests are skipped.
+# Redis 8.8, Valkey 9.1 and RedisVL are optional. make tools installs them if micromamba is available; otherwise their tests are skipped.
 export LARDER_REDIS8 ?= $(CURDIR)/bin/redis8/bin/redis-server
 export LARDER_VALKEY ?= $(CURDIR)/bin/valkey/bin/valkey-server
 export LARDER_REDISVL ?= $(CURDIR)/bin/redisvl/bin/python
-# The same goes for Kubernetes, PostgreSQL 18 and older versions of node-redis, which only test-all needs.
+# The same goes for Kubernetes, PostgreSQL 18 and older versions of node-redis, which only test-all needs, and make tools-all installs.
 export LARDER_KUBERNETES ?= $(CURDIR)/bin/kubernetes/bin
 export LARDER_POSTGRES_BIN ?= $(CURDIR)/bin/postgresql/bin
 export LARDER_NODE_REDIS ?= $(CURDIR)/bin/node-redis
 
 # Each of these targets runs one suite of scripts/test-suite.sh. SERVER_SUITES share one build of the server.
-SERVER_SUITES = test-packages test-processes test-simulation test-integration test-bounds test-upgrade test-platforms test-client test-race-client test-deploy
-SUITES = $(SERVER_SUITES) test-storage test-unit test-history test-race-unit test-race-processes test-race-history
+SERVER_SUITES = test-packages test-smoke test-processes test-simulation test-integration test-bounds test-upgrade test-platforms test-client test-race-client test-deploy
+SUITES = $(SERVER_SUITES) test-storage test-replies test-unit test-history test-race-packages test-race-unit test-race-processes test-race-history
 
 # Releases are built without cgo, so tests run that configuration too. scripts/test-suite.sh turns cgo on for the race detector.
-build build-test-server lint test test-all test-client-and-history jepsen simulate $(SUITES): export CGO_ENABLED = 0
+build build-test-server build-test-report lint test check test-all test-client-and-history jepsen simulate $(SUITES): export CGO_ENABLED = 0
 
 # Compilers, linters and tests collect garbage half as often as by default, as the server does.
-test test-all lint simulate: export GOGC ?= 200
+test check test-all lint simulate: export GOGC ?= 200
+# A build alone can afford more memory.
+build: export GOGC ?= 400
 
-.PHONY: help run build package release tools lint vet-macos test test-all test-race test-client-and-history build-test-server $(SUITES) \
-	bench fuzz jepsen simulate clean
+.PHONY: help run build package release tools tools-all lint vet-macos test check test-all test-race test-client-and-history \
+	build-test-server build-test-report $(SUITES) bench fuzz jepsen simulate clean
 
 help:
 	@sed -n 's/^#  \( make\)/ \1/p' Makefile
@@ -63,9 +68,12 @@ package:
 release:
 	deploy/release.sh
 
-# Installs the programs and libraries that tests use, unless they are present.
+# These install the programs and libraries that tests use, unless they are present. No other target installs anything.
 tools:
 	@.ci/tools
+
+tools-all:
+	@LARDER_TEST_ALL=1 .ci/tools
 
 lint:
 	@scripts/lint.sh
@@ -73,19 +81,28 @@ lint:
 vet-macos:
 	GOOS=darwin GOARCH=arm64 CGO_ENABLED=0 $(GO) vet ./...
 
-# $(call stage,TITLE,ARGUMENTS) announces a stage of make test, and runs Make with the arguments.
+# $(call stage,TITLE,ARGUMENTS) announces a stage of make test or make check, and runs Make with the arguments.
 stage = +@echo "=== $(1), after $$(($$(date +%s) - $(STARTED))) s"; $(MAKE) --no-print-directory $(2)
 
-# Downloads and tests of real processes spend much of their time waiting, so they run beside other work.
-# The lint follows the unit tests, and reuses the packages that they have compiled.
-test: STARTED := $(shell date +%s)
+# $(call finish,SUITES) lists the tests that these suites have skipped.
+finish = @echo "=== summary"; bin/testreport summary $(1:%=bin/results/%.json); echo "make $@ passed in $$(($$(date +%s) - $(STARTED))) s"
+
+test check: STARTED := $(shell date +%s)
+
+# All stages share one build. Tests of real processes spend much of their time waiting, so they run beside each other.
 test:
-	$(call stage,1/5: unit tests of the storage; installing missing tools; building the server,-j2 test-storage tools build-test-server)
-	$(call stage,2/5: all unit tests,test-packages)
-	$(call stage,3/5: lint,lint)
-	$(call stage,4/5: server processes; the Go client; simulations,-j3 test-processes test-client-and-history test-simulation)
-	$(call stage,5/5: deployment,test-deploy)
-	@echo "make test passed in $$(($$(date +%s) - $(STARTED))) s"
+	$(call stage,1/3: building the server; the first build takes a few minutes,build-test-server)
+	$(call stage,2/3: all unit tests,test-packages)
+	$(call stage,3/3: the Go client; real servers through crashes and a failover and a restore,-j2 test-client test-smoke)
+	$(call finish,packages client smoke)
+
+# The lint reuses the packages that make test has compiled.
+check:
+	$(call stage,1/4: lint,lint)
+	$(call stage,2/4: the recorded replies of Redis; concurrent packages with the race detector,test-replies test-race-packages)
+	$(call stage,3/4: server processes; histories; simulations,-j3 test-processes test-history test-simulation)
+	$(call stage,4/4: deployment,test-deploy)
+	$(call finish,replies race-packages processes history deploy)
 
 test-all: export LARDER_TEST_ALL = 1
 test-all:
@@ -96,7 +113,7 @@ test-race: test-race-unit test-race-client test-race-processes test-race-history
 test-client-and-history: test-client
 	@scripts/test-suite.sh history
 
-$(SUITES):
+$(SUITES): build-test-report
 	@scripts/test-suite.sh $(@:test-%=%)
 
 # Without LARDER_PROGRAM, each test package would build its own server.
@@ -104,7 +121,10 @@ $(SERVER_SUITES): export LARDER_PROGRAM = $(CURDIR)/bin/lockorder/larder
 $(SERVER_SUITES): build-test-server
 
 build-test-server:
-	$(GO) build -tags lockorder -ldflags=-w -o bin/lockorder/ ./cmd/larder
+	GOGC=400 $(GO) build -buildvcs=false -tags lockorder -o bin/lockorder/ ./cmd/larder
+
+build-test-report:
+	@$(GO) build -buildvcs=false -o bin/ ./internal/test/testreport
 
 bench:
 	$(GO) run ./benchmarks $(BENCH)

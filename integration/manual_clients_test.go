@@ -160,7 +160,7 @@ func (m manualClient) command(t *testing.T, c *manualCluster) *exec.Cmd {
 		cmd.Env = append(os.Environ(), "NODE_PATH="+modules)
 	}
 	if check.Run() != nil {
-		t.Skipf("%s is not installed: make test-all installs it, and sets LARDER_NODE_REDIS for node-redis", m.name)
+		t.Skipf("%s is not installed: make tools-all installs it, and make test-all sets LARDER_NODE_REDIS for node-redis", m.name)
 	}
 	template, err := os.ReadFile(filepath.Join("testdata", "failover", driver))
 	if err != nil {

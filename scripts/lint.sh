@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs gofmt, go vet, staticcheck and the tests of the root package, which check style, documents and the Go API.
 # It lints the lockorder build, which the tests use too, so that each package is compiled once.
-# "scripts/test-suite.sh deploy" lints deploy/test.
+# "scripts/test-suite.sh deploy" lints deploy/test, in make test-all.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"

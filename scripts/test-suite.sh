@@ -11,6 +11,9 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 
 module=github.com/larder-db/larder
+suite=${1:-}
+bin=$PWD/bin
+mkdir -p "$bin/results"
 
 if [ -z "${LARDER_IOREDIS:-}" ] && [ -d bin/node ]; then
   export LARDER_IOREDIS=$PWD/bin/node
@@ -22,12 +25,28 @@ run() {
   "$@"
 }
 
-# go_test skips vet, which scripts/lint.sh runs.
-go_test() { run "$GO" test -vet=off "$@"; }
+# go_test skips vet, which scripts/lint.sh runs. If record_results was called, it writes the results to that file.
+results=
+go_test() {
+  if [ -z "$results" ]; then
+    run "$GO" test -vet=off "$@"
+  else
+    "$GO" test -vet=off -json "$@" | "$bin/testreport" record "$results"
+  fi
+}
+
+# record_results makes go_test keep the suite's results, from which make test and make check list the skipped tests.
+record_results() {
+  results=$bin/results/$suite.json
+  echo '[]' >"$results"
+}
+
+# allow_missing_programs makes tests skip instead of fail if a program is missing, in CI too. make test needs only Go.
+allow_missing_programs() { [ "${LARDER_TEST_ALL:-}" = 1 ] || unset CI; }
 
 # integration_test runs tests that start servers. Go's test cache does not notice a changed server binary, so it is bypassed.
 # Failed tests leave the goroutine dumps of their servers in bin/_artifacts.
-integration_test() { go_test -tags lockorder -count=1 -artifacts -outputdir "$PWD/bin" "$@"; }
+integration_test() { go_test -tags lockorder -count=1 -artifacts -outputdir "$bin" "$@"; }
 
 # use_quick_settings keeps files in memory, and makes property tests draw fewer cases, and always the same.
 use_quick_settings() {
@@ -40,7 +59,7 @@ use_quick_settings() {
 # quick_test runs unit tests for make test. Its suites use the same flags, so that Go's test cache runs each package once.
 quick_test() { go_test -tags lockorder -p 4 -parallel 16 -timeout 20m "$@"; }
 
-# unit_packages lists all packages except the integration tests and the root package, whose tests are part of the lint.
+# unit_packages lists all packages except the integration tests and the root package, which checks style and documents.
 # The order is reversed so that the slow packages under server start early.
 unit_packages() {
   "$GO" list ./... | grep -vE "^$module(/integration(/.*)?)?\$" | sort -r
@@ -57,15 +76,9 @@ concurrent_packages() {
   done
 }
 
-# go_race runs a go subcommand with the race detector if that is available, and without it otherwise.
-go_race() {
-  if has_c_compiler; then
-    CGO_ENABLED=1 run "$GO" "$1" -race "${@:2}"
-  else
-    echo "no C compiler: running without the race detector" >&2
-    run "$GO" "$@"
-  fi
-}
+# With cgo, Pebble would compile zstd in C, which takes minutes. The tag pebblegozstd selects the Go library, which releases use.
+race=(-race -tags pebblegozstd)
+race_lockorder=(-race -tags "lockorder,pebblegozstd")
 
 # require_race_detector skips the suite if there is no C compiler. In CI the suite runs anyway, and fails.
 require_race_detector() {
@@ -78,45 +91,60 @@ require_race_detector() {
 
 # use_race_server builds the server with the race detector, and makes tests start that binary.
 use_race_server() {
-  run "$GO" build -race -o bin/race/ ./cmd/larder
+  run "$GO" build "${race[@]}" -o bin/race/ ./cmd/larder
   export LARDER_PROGRAM=$PWD/bin/race/larder
 }
 
-# deploy_digest prints a hash of the names and contents of the files that the slow tests of deploy/test cover.
-deploy_digest() {
-  local files
-  files=$(git ls-files --cached --others --exclude-standard -- deploy server/console Dockerfile .dockerignore ':!deploy/test/passed.sum' |
-    LC_ALL=C sort) || return
-  { echo "$files" && git hash-object --stdin-paths <<<"$files"; } | git hash-object --stdin
-}
-
 # shellcheck disable=SC2086 # Lists of import paths are split into words on purpose.
-case ${1:-} in
+case $suite in
 storage)
-  # These need only Go and compile first, so a new machine shows results while the tools are installed.
   use_quick_settings
   quick_test ./engine/front ./aof
   ;;
 packages)
-  # Each package runs once, the concurrent ones with the race detector. The packages named below are too slow for that, or
-  # gain little from it, and are left to race-unit. The history suite still runs their code in a server with the race
-  # detector. Many tests mostly wait, so the parallelism exceeds the number of CPUs.
+  # The slowest package starts first. Many tests mostly wait, so the parallelism exceeds the number of CPUs.
+  record_results
+  allow_missing_programs
+  use_quick_settings
+  others=$(unit_packages | grep -vxF "$module/server")
+  quick_test "$module/server" $others "$module"
+  ;;
+smoke)
+  # These tests of the processes suite need only Go.
+  record_results
+  integration_test -timeout 15m -parallel 4 ./integration \
+    -run '^Test(ClientLibrary|KillUnderLoad|CountersSurviveKills|FailoverKeepsAcknowledgedWrites|RestoreToRestorePoint|BackupInObjectStore)$'
+  ;;
+replies)
+  record_results
+  quick_test -count=1 -run '^TestTablesMatch' ./engine/command
+  ;;
+race-packages)
+  # The packages named below are too slow for the race detector, or gain little from it, and are left to race-unit. The history
+  # suite still runs their code in a server with the race detector.
+  record_results
+  require_race_detector
   use_quick_settings
   unraced='server(/certs|/config|/recovery)?|aof|cluster|backup|lardertest|snapshot|engine(/.*)?|internal/search/(vector|replica)|benchmarks|cmd/.*|internal/test/.*'
   raced=$(concurrent_packages | grep -vxE "$module/($unraced)")
-  others=$(unit_packages | grep -vxF -e "$raced" -e "$module/server")
-  quick_test "$module/server" $others
-  go_race test -vet=off -tags lockorder -p 4 -timeout 20m $raced
+  go_test "${race_lockorder[@]}" -p 4 -timeout 20m $raced
   ;;
 unit)
   packages=$(unit_packages)
   go_test -tags lockorder -timeout 60m $packages
   ;;
 processes)
+  record_results
   integration_test -timeout 25m -parallel 4 ./integration ./integration/invalidation ./integration/nodes
   ;;
 history)
-  go_race build -tags lockorder -ldflags=-w -o bin/race-lockorder/ ./cmd/larder
+  record_results
+  if has_c_compiler; then
+    CGO_ENABLED=1 run "$GO" build "${race_lockorder[@]}" -o bin/race-lockorder/ ./cmd/larder
+  else
+    echo "no C compiler: running without the race detector" >&2
+    run "$GO" build -tags lockorder -o bin/race-lockorder/ ./cmd/larder
+  fi
   export LARDER_PROGRAM=$PWD/bin/race-lockorder/larder
   integration_test -timeout 25m ./integration/history
   ;;
@@ -139,27 +167,20 @@ platforms)
   LARDER_PLATFORMS=$PWD/bin/platforms integration_test -timeout 45m -v -run '^TestPlatforms' ./integration
   ;;
 client)
+  record_results
+  allow_missing_programs
   cd client
   go_test -count=1 -timeout 15m ./...
   ;;
 deploy)
-  digest=$(deploy_digest) || digest= # outside a Git checkout, everything runs
-  # The digest omits the Go code, so it excuses no test in make test-all, or in the workflow of a release.
-  if [ "${LARDER_TEST_ALL:-}" != 1 ] && [ "${LARDER_TEST_RELEASE:-}" != 1 ] && [ -n "$digest" ] && grep -qsxF "$digest" deploy/test/passed.sum; then
-    echo "deploy, server/console and Dockerfile match deploy/test/passed.sum: running only the quick tests of deploy/test"
-    cd deploy/test
-    go_test -tags quick -count=1 -timeout 15m ./...
-  else
+  # Linting this module means analyzing Helm and Kubernetes, so make check leaves it out, with most browser tests.
+  record_results
+  if [ "${LARDER_TEST_ALL:-}" = 1 ] || [ "${LARDER_TEST_RELEASE:-}" = 1 ]; then
     staticcheck=$("$GO" tool -n staticcheck)
-    cd deploy/test
-    run "$GO" vet ./...
-    run "$staticcheck" ./...
-    go_test -count=1 -timeout 60m ./...
-    if [ "${CI:-}" = true ] && [ -n "$digest" ]; then # otherwise the browser and package tests may have been skipped
-      echo "$digest" >passed.sum
-      echo "commit deploy/test/passed.sum, so that make test skips the slow tests until these files change"
-    fi
+    (cd deploy/test && run "$GO" vet ./... && run "$staticcheck" ./...)
   fi
+  cd deploy/test
+  go_test -count=1 -timeout 60m ./...
   ;;
 race-unit)
   # The detector needs each concurrent path, and gains little from more inputs to the same path. So all tests run, but the
@@ -169,7 +190,7 @@ race-unit)
   export LARDER_TEST_SIZE=${LARDER_TEST_SIZE:-short}
   [ "$LARDER_TEST_SIZE" != short ] || export RAPID_CHECKS=${RAPID_CHECKS:-20}
   packages=$(concurrent_packages)
-  go_test -race -timeout 90m $packages
+  go_test "${race[@]}" -timeout 90m $packages
   ;;
 race-processes)
   require_race_detector
@@ -180,7 +201,7 @@ race-processes)
 race-history)
   require_race_detector
   use_race_server
-  go_test -race -count=1 -timeout 45m -run HistoryOf ./integration/history
+  go_test "${race[@]}" -count=1 -timeout 45m -run HistoryOf ./integration/history
   ;;
 race-client)
   require_race_detector
@@ -188,7 +209,7 @@ race-client)
   go_test -race -count=1 -timeout 30m ./...
   ;;
 *)
-  echo "$0: unknown suite '${1:-}'" >&2
+  echo "$0: unknown suite '$suite'" >&2
   exit 2
   ;;
 esac

@@ -28,7 +28,7 @@ jobs:
         with:
           init-shell: none
           micromamba-binary-path: /usr/local/bin/micromamba
-      - run: make test-all
+      - run: make tools-all test-all
         env:
           LARDER_REQUIRE_TOOLS: "1" # Fail rather than skip the tests with Redis 8.8, Valkey, RedisVL, Node.js and Kubernetes.
           LARDER_SKIP_KUBERNETES: "1" # Its scenarios need cgroup v1, and this runner has v2.

@@ -1,5 +1,3 @@
-//go:build !quick
-
 package test
 
 import (
@@ -26,6 +24,15 @@ import (
 type tab struct {
 	t   *testing.T
 	ctx context.Context
+}
+
+// longBrowserTest skips a test in make check, which only opens every view, logs in and edits values. The workflow of a release
+// runs all tests.
+func longBrowserTest(t *testing.T) {
+	t.Helper()
+	if os.Getenv("LARDER_TEST_ALL") != "1" && os.Getenv("LARDER_TEST_RELEASE") != "1" {
+		t.Skip("only make test-all runs this test: it drives a browser")
+	}
 }
 
 // open shows a view of a server's console.

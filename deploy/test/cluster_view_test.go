@@ -1,5 +1,3 @@
-//go:build !quick
-
 package test
 
 import (
@@ -40,6 +38,7 @@ func largeStatus() map[string]any {
 // TestLargeClusterIsShownInPortions checks that problems are listed first, that the other rows can be found, and that the overview counts
 // the problems that it omits.
 func TestLargeClusterIsShownInPortions(t *testing.T) {
+	longBrowserTest(t)
 	status, err := json.Marshal(largeStatus())
 	if err != nil {
 		t.Fatal(err)
@@ -73,6 +72,7 @@ func TestLargeClusterIsShownInPortions(t *testing.T) {
 
 // TestDatabasesOnSeveralShards opens the console of a node without cluster mode that lacks a replica of some shards.
 func TestDatabasesOnSeveralShards(t *testing.T) {
+	longBrowserTest(t)
 	first := start(t, "--cluster-secret", "of-the-test", "--replicas", "1", "--cluster-port", freePort(t))
 	second := start(t, "--cluster-secret", "of-the-test", "--cluster-port", freePort(t), "--cluster-join", "127.0.0.1:"+first.port)
 	change := func(args ...string) {

@@ -1,5 +1,3 @@
-//go:build !quick
-
 package test
 
 import (
@@ -27,6 +25,7 @@ func sessions(n int) [][]string {
 
 // TestSessionsAreDeletedByTheirPattern checks that the user must type the number of matches, and that only matching keys are deleted.
 func TestSessionsAreDeletedByTheirPattern(t *testing.T) {
+	longBrowserTest(t)
 	s := start(t)
 	s.do(sessions(12345)...)
 	b := open(t, s, "keys", 1200)
@@ -52,6 +51,7 @@ func TestSessionsAreDeletedByTheirPattern(t *testing.T) {
 
 // TestTheSlowestCommandIsOnTop compares the table's first row with the slow log, after logging has been disabled.
 func TestTheSlowestCommandIsOnTop(t *testing.T) {
+	longBrowserTest(t)
 	s := start(t, "--slowlog-log-slower-than", "0")
 	s.do([]string{"SET", "a", "1"}, []string{"EVAL", "local n = 0 for i = 1, 3000000 do n = n + i end return n", "0"}, []string{"GET", "a"},
 		[]string{"CONFIG", "SET", "slowlog-log-slower-than", "-1"})
@@ -69,6 +69,7 @@ func TestTheSlowestCommandIsOnTop(t *testing.T) {
 
 // TestTheOverviewWarnsOfSlowCommands checks that the overview names a slow command with its count, and omits quick ones.
 func TestTheOverviewWarnsOfSlowCommands(t *testing.T) {
+	longBrowserTest(t)
 	s := start(t, "--slowlog-log-slower-than", "0", "--enable-debug-command", "yes")
 	b := open(t, s, "overview", 1200)
 	b.sees("All nodes and shards are working.")
@@ -84,6 +85,7 @@ func TestTheOverviewWarnsOfSlowCommands(t *testing.T) {
 
 // TestSlowCommandsAreAddedUp compares the sums with the slow log, after logging has been disabled.
 func TestSlowCommandsAreAddedUp(t *testing.T) {
+	longBrowserTest(t)
 	s := start(t, "--slowlog-log-slower-than", "0")
 	slow := []string{"EVAL", "local n = 0 for i = 1, 3000000 do n = n + i end return n", "0"}
 	s.do(slow, []string{"SET", "a", "1"}, slow, []string{"SET", "a", "1"}, slow, []string{"CONFIG", "SET", "slowlog-log-slower-than", "-1"})
@@ -103,6 +105,7 @@ func TestSlowCommandsAreAddedUp(t *testing.T) {
 
 // TestHotKeysAreCountedOnceAskedFor enables the counting of hot keys from the page, and reads a key until the page lists it.
 func TestHotKeysAreCountedOnceAskedFor(t *testing.T) {
+	longBrowserTest(t)
 	s := start(t)
 	b := open(t, s, "commands", 1200)
 	b.sees("Hot keys are not counted. CONFIG SET hotkeys-top-k 16 makes")
@@ -122,6 +125,7 @@ func TestHotKeysAreCountedOnceAskedFor(t *testing.T) {
 
 // TestMemoryByPrefix checks that a small database is measured completely, and that a larger one's result is labeled as a sample.
 func TestMemoryByPrefix(t *testing.T) {
+	longBrowserTest(t)
 	s := start(t)
 	long := strings.Repeat("x", 5000)
 	s.do([]string{"SET", "<b>page</b>:1", long}, []string{"SET", "<b>page</b>:2:a", long}, []string{"SET", "account:1", "Ada"}, []string{"SET", "counter", "1"})
@@ -149,6 +153,7 @@ func TestMemoryByPrefix(t *testing.T) {
 
 // TestMemoryByPrefixCountsLargeKeys: one list holds half of this database's memory, and as much again is in another database.
 func TestMemoryByPrefixCountsLargeKeys(t *testing.T) {
+	longBrowserTest(t)
 	s := start(t)
 	element := strings.Repeat("x", 1000)
 	var commands [][]string
@@ -173,6 +178,7 @@ func TestMemoryByPrefixCountsLargeKeys(t *testing.T) {
 
 // TestClientsAreSortedAndTheirNamesAreText checks the clients' fields, sorting by a column, and the escaping of markup in names.
 func TestClientsAreSortedAndTheirNamesAreText(t *testing.T) {
+	longBrowserTest(t)
 	s := start(t)
 	markup := `<img/src=x/onerror="document.title='broken'">`
 	s.do([]string{"ACL", "SETUSER", "<b>bold</b>", "on", "nopass", "~*", "+@all"})
@@ -248,6 +254,7 @@ func TestValuesAreEditedWithoutDamage(t *testing.T) {
 
 // TestElementsAreChanged edits single elements of each collection type.
 func TestElementsAreChanged(t *testing.T) {
+	longBrowserTest(t)
 	s := start(t)
 	s.do([]string{"HSET", "k:hash", "field", "old"}, []string{"HPEXPIRE", "k:hash", "9999999", "FIELDS", "1", "field"},
 		[]string{"RPUSH", "k:list", "old", "same", "same"},
@@ -320,6 +327,7 @@ func TestElementsAreChanged(t *testing.T) {
 
 // TestUsersKeepTheirRights checks that the form neither locks a user out, nor drops rules that it cannot display.
 func TestUsersKeepTheirRights(t *testing.T) {
+	longBrowserTest(t)
 	s := start(t)
 	s.do([]string{"ACL", "SETUSER", "accent", "on", ">x", "~à:*", "+get"}, []string{"ACL", "SETUSER", "binary", "on", ">x", "~\xff*", "+get"})
 	b := open(t, s, "users", 1200)
@@ -350,6 +358,7 @@ func TestUsersKeepTheirRights(t *testing.T) {
 
 // TestKeyboardAlone opens a key in a folder, and changes it, without a pointer.
 func TestKeyboardAlone(t *testing.T) {
+	longBrowserTest(t)
 	s := start(t)
 	s.do(sessions(20)...)
 	b := open(t, s, "overview", 1200)
@@ -382,6 +391,7 @@ func TestKeyboardAlone(t *testing.T) {
 
 // TestCommandLineShowsWhatRedisCliShows compares with redis-cli.
 func TestCommandLineShowsWhatRedisCliShows(t *testing.T) {
+	longBrowserTest(t)
 	if _, err := exec.LookPath("redis-cli"); err != nil {
 		t.Skip("there is no redis-cli")
 	}
@@ -501,6 +511,7 @@ func TestViewsFit(t *testing.T) {
 
 // TestEscapesLeadBack checks that random bytes survive a round trip through the console's escaping and quoting.
 func TestEscapesLeadBack(t *testing.T) {
+	longBrowserTest(t)
 	b := open(t, start(t), "overview", 1200)
 	b.sees("Commands per second")
 	wrong := ask[string](b, `import("/console/bytes.js").then(m => {
@@ -523,6 +534,7 @@ func TestEscapesLeadBack(t *testing.T) {
 
 // TestTheHourIsDrawn injects an hour of metrics with a gap, because a new server has no history.
 func TestTheHourIsDrawn(t *testing.T) {
+	longBrowserTest(t)
 	b := open(t, start(t), "locks", 1200)
 	b.sees("No locks are held.")
 	b.js(`{
@@ -553,6 +565,7 @@ func TestTheHourIsDrawn(t *testing.T) {
 
 // TestKeysOfAllNodes counts and deletes keys at a node that leads none of the shards.
 func TestKeysOfAllNodes(t *testing.T) {
+	longBrowserTest(t)
 	common := []string{"--cluster-enabled", "yes", "--cluster-secret", "of-the-test", "--shards", "2"}
 	first := start(t, append(common, "--cluster-port", freePort(t))...)
 	second := start(t, "--cluster-enabled", "yes", "--cluster-secret", "of-the-test", "--cluster-port", freePort(t), "--cluster-join",
@@ -599,6 +612,7 @@ func TestKeysOfAllNodes(t *testing.T) {
 
 // TestKeysAtAFollower checks that a follower's console lists the leader's keys.
 func TestKeysAtAFollower(t *testing.T) {
+	longBrowserTest(t)
 	common := []string{"--cluster-enabled", "yes", "--cluster-secret", "of-the-test"}
 	first := start(t, append(common, "--shards", "1", "--cluster-port", freePort(t))...)
 	first.do([]string{"SET", "greeting", "hello"})
@@ -609,6 +623,7 @@ func TestKeysAtAFollower(t *testing.T) {
 
 // TestDocumentsAreShownAndChanged checks that a JSON document is indented, and that invalid JSON shows the server's error.
 func TestDocumentsAreShownAndChanged(t *testing.T) {
+	longBrowserTest(t)
 	s := start(t)
 	s.do([]string{"JSON.SET", "doc", "$", `{"name":"Ada","langs":["en"]}`})
 	b := open(t, s, "keys/0/doc", 1200)
@@ -632,6 +647,7 @@ func TestDocumentsAreShownAndChanged(t *testing.T) {
 }
 
 func TestUsersShowTheirUsage(t *testing.T) {
+	longBrowserTest(t)
 	s := start(t)
 	s.do([]string{"ACL", "SETUSER", "jobs:<b>", "on", ">x", "+ping", "max-connections=77"})
 	s.connect([]string{"AUTH", "jobs:<b>", "x"})

@@ -1,10 +1,9 @@
-//go:build !quick
-
 package test
 
 import "testing"
 
 func TestFeedsView(t *testing.T) {
+	longBrowserTest(t)
 	s := start(t)
 	b := open(t, s, "feeds", 1200)
 	b.sees("Database 0 has no change feeds.")

@@ -1,5 +1,3 @@
-//go:build !quick
-
 package test
 
 import (
@@ -10,6 +8,7 @@ import (
 )
 
 func TestOverviewShowsAFailover(t *testing.T) {
+	longBrowserTest(t)
 	join := func(more ...string) *server {
 		return start(t, append(more, "--cluster-secret", "test", "--cluster-port", freePort(t), "--loglevel", "warning")...)
 	}
@@ -46,6 +45,7 @@ func (b *tab) count(text string) int {
 }
 
 func TestOverviewWarnsOfLimits(t *testing.T) {
+	longBrowserTest(t)
 	cert, key := filepath.Join(t.TempDir(), "tls.crt"), filepath.Join(t.TempDir(), "tls.key")
 	openssl := exec.Command("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=larder", "-keyout", key, "-out", cert)
 	if out, err := openssl.CombinedOutput(); err != nil {

@@ -1,4 +1,4 @@
-//go:build linux && !quick
+//go:build linux
 
 package test
 

@@ -1,7 +1,5 @@
 // Package test checks the Debian package, the Helm chart and the container image, and drives the console in a browser.
 // It is a separate module because the server needs none of its large dependencies.
-//
-// The build tag quick leaves out the tests that need a browser or build the Debian package.
 package test
 
 import (

@@ -1,5 +1,3 @@
-//go:build !quick
-
 package test
 
 import (
@@ -79,6 +77,7 @@ func addProducts(s *server) {
 
 // TestSearchView runs in one browser, because starting one takes longer than all of the steps.
 func TestSearchView(t *testing.T) {
+	longBrowserTest(t)
 	s := start(t, "--user", "reader on >secret ~product:1* +ft.search")
 	b := open(t, s, "search", 1200)
 	b.sees("There are no search indexes.")

@@ -32,7 +32,7 @@ const (
 )
 
 // TestCommandsStayWithinTheBudget runs each case on values of at least eight times the front's budget. The reply and the result must be those of an
-// engine without a budget. make test runs every 15th case.
+// engine without a budget. make check runs every 15th case.
 func TestCommandsStayWithinTheBudget(t *testing.T) {
 	dir := t.TempDir()
 	createData(t, dir)

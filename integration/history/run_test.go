@@ -126,7 +126,7 @@ func historyDir(name string) string {
 	return filepath.Join(dir, name)
 }
 
-// shortRun is the duration of a history in the long tests. make test uses shorter ones.
+// shortRun is the duration of a history in the long tests. make check uses shorter ones.
 const shortRun = 30 * time.Second
 
 func TestHistoryOfOneNode(t *testing.T) {

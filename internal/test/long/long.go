@@ -1,4 +1,4 @@
-// Package long excludes slow tests, and those that depend on real time, from make test.
+// Package long excludes slow tests, and those that depend on real time, from make test and make check.
 package long
 
 import (

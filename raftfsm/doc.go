@@ -6,6 +6,7 @@
 //	direct    committing batches without Raft, in a group with one member
 //	log       Raft's view of the log, and log retention
 //	leader    leadership confirmation for reads, leadership transfer and timeouts
+//	election  noticing the loss of a leader, and electing its successor without delay
 //	follower  the leader's side of replication: what each follower is sent, and when its acknowledgement counts
 //	lease     read leases, an optional substitute for the confirmation
 //	read      reads on followers: read indexes and leases, by the rules of package reads
@@ -47,6 +48,7 @@
 //	leader.go             watchLeadership; commitBarrier, for each term as leader; electSelfNow
 //	leader_proof.go       probe, for each voter that is being probed
 //	leader_timeout.go     stepDown
+//	election_watch.go     watchLeader
 //	batch_reaper.go       runReaper, awaitFutures
 //	repair.go             runRepairs, runHandovers
 //	repair_log.go         runLogRepairs
@@ -54,7 +56,7 @@
 //	read_client.go        run; one for the current leader
 //	read_server.go        run and its two workers; serve, for each link
 //	read_link.go          a reader and a writer, for each link
-//	net_sentry.go         receiveLoop; one for each vote response that must be marked suspect
+//	net_sentry.go         receiveLoop; one for each response that is amended
 //	follower_pipeline.go  relayResponses, for each pipeline
 //
 // Close waits for all of them, and for the goroutines that receive snapshots and keep the sources of repairs open.

@@ -46,6 +46,8 @@ type Group struct {
 
 	rolledBack atomic.Bool // checkLeaderEntry has called Fatal
 	elections  electionTimes
+	watch      leaderWatch
+	campaign   campaign
 
 	// barrierTerm is the latest term in which this replica, as leader, has applied a Barrier; 0 before the first.
 	barrierTerm  atomic.Uint64
@@ -121,6 +123,7 @@ func Open(o Options) (*Group, error) {
 	}
 	g.watchLog()
 	g.setUpReads()
+	g.setUpWatch()
 	g.sentry.start(g)
 	if err == nil && o.TakeOver {
 		err = takeOver(&g.opts)
@@ -133,6 +136,7 @@ func Open(o Options) (*Group, error) {
 		return nil, fmt.Errorf("shard %d: %w", o.Group, err)
 	}
 	g.goroutines.Go(func() { g.watchLeadership(g.leaderChanges) })
+	g.goroutines.Go(g.watchLeader)
 	g.goroutines.Go(g.runReaper)
 	g.goroutines.Go(g.awaitFutures)
 	if o.Reads != nil {

@@ -186,9 +186,9 @@ type Options struct {
 // earlier term that is still queued.
 const barrierSlots = 8
 
-// defaultHeartbeat dominates the failover time, because a follower waits one to two times this long before it starts an
-// election. Raft's default of one second would make clients wait for seconds. Several other timeouts are derived from
-// it.
+// defaultHeartbeat dominates the time to replace a silent leader, because a follower waits at least this long before it
+// starts an election. Raft's default of one second would make clients wait for seconds. Several other timeouts are
+// derived from it.
 //
 // Raft sends heartbeats, which need no disk access, every tenth to fifth of this timeout. They are skipped for a
 // fifth of it after another acknowledged message (follower.go). A follower therefore gets a message at least every

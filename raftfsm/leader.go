@@ -131,7 +131,7 @@ func (g *Group) watchLeadership(changes <-chan bool) {
 			g.readClient.leaderMayHaveChanged()
 			lost = lost || !leads
 			if leads {
-				g.logElection()
+				g.logElection(g.endLoss())
 			}
 		case <-electionDone:
 			electing = false
@@ -171,14 +171,14 @@ func (g *Group) watchLeadership(changes <-chan bool) {
 }
 
 // logElection logs that this replica has won an election among several voters. It was a failover if the previous leader
-// had been silent for long enough to start one.
-func (g *Group) logElection() {
+// was declared lost, or had been silent for long enough to start one.
+func (g *Group) logElection(lost bool) {
 	if g.IsSoleVoter() {
 		return
 	}
 	r := g.raft()
 	heard := r.LastContact()
-	if silent := g.opts.Clock().Sub(heard); !heard.IsZero() && silent >= g.opts.Timeouts.Heartbeat {
+	if silent := g.opts.Clock().Sub(heard); !heard.IsZero() && (lost || silent >= g.opts.Timeouts.Heartbeat) {
 		g.opts.Logger.Info("this node has replaced an unresponsive leader", "event", "failover", "shard", g.opts.Group, "term", r.CurrentTerm(),
 			"silent_for", silent.Round(time.Millisecond))
 		return

@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"reflect"
 	"sync/atomic"
 	"time"
 
@@ -15,7 +14,9 @@ import (
 //     heartbeat makes it a follower again, in the same term.
 //   - Raft's check of the leader's contact to a quorum is disabled. The reaper calls checkQuorum instead.
 //
-// Neither affects safety: reads rely on confirmations or on promises, which have their own clock.
+// A follower that has evidence of its leader's loss campaigns before that timer fires (election_watch.go).
+//
+// None of this affects safety: reads rely on confirmations or on promises, which have their own clock.
 
 // electionTimes holds the times, by Patience.Running, from which mayCampaign counts.
 type electionTimes struct {
@@ -32,8 +33,12 @@ func (g *Group) mayCampaign() bool {
 	p, timeout := g.opts.Patience, g.opts.Timeouts.Heartbeat
 	now, extension := p.Running(), p.Extension()
 	leaderless := now - time.Duration(g.elections.lastLeader.Load()) - extension
-	return leaderless >= timeout && now-time.Duration(g.elections.lastElection.Load()) >= extension &&
-		g.electionCondition().MayCampaign(leaderless, timeout)
+	isDue := leaderless >= timeout
+	mayInterrupt := now-time.Duration(g.elections.lastElection.Load()) >= extension
+	if loss := g.watch.loss.Load(); loss != nil {
+		isDue, mayInterrupt = true, mayInterrupt || !loss.contested.Load()
+	}
+	return isDue && mayInterrupt && g.electionCondition().MayCampaign(leaderless, timeout)
 }
 
 // restartTimeout restarts the election timeout.
@@ -44,16 +49,26 @@ func (g *Group) restartTimeout() { g.elections.lastLeader.Store(int64(g.opts.Pat
 
 // noteLeader records the arrival of a message from the leader of a term.
 func (g *Group) noteLeader(term uint64) {
-	if term >= g.sentry.fence.term.Load() {
-		g.restartTimeout()
-	} else if g.elections.failoverTerm.CompareAndSwap(term+1, 0) {
-		g.opts.Patience.NoteNeedlessElection()
+	now := g.opts.Patience.Running()
+	g.checkFalseAlarm(term, now)
+	if term < g.sentry.fence.term.Load() {
+		if g.elections.failoverTerm.CompareAndSwap(term+1, 0) {
+			g.opts.Patience.NoteNeedlessElection()
+		}
+		return
 	}
+	previous := time.Duration(g.elections.lastLeader.Swap(int64(now)))
+	g.checkLateness(term, now, now-previous)
+	g.endLoss()
 }
 
 // noteVoteRequest records a request for a vote that this replica has sent or received.
 func (g *Group) noteVoteRequest(q *raft.RequestVoteRequest) {
 	g.elections.lastElection.Store(int64(g.opts.Patience.Running()))
+	if loss := g.watch.loss.Load(); loss != nil {
+		loss.contested.Store(true)
+		g.updateTimers(g.running.Load())
+	}
 	if q.LeadershipTransfer {
 		return
 	}
@@ -97,27 +112,4 @@ func (g *Group) stepDown(term uint64, reason string) {
 	newRaftLogger(g.opts.Logger.With("shard", g.opts.Group)).Warn(reason, "term", term)
 	g.restartTimeout()
 	_ = g.sentry.callRaft(&raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term}) // it fails if the group closes
-}
-
-// setLease sets the LeaderLeaseTimeout of a running instance. Raft reads it for each check, but neither lets it exceed the
-// heartbeat timeout nor reloads it, so the configuration is replaced by reflection.
-func setLease(r *raft.Raft, lease time.Duration) {
-	field := reflect.ValueOf(r).Elem().FieldByName("conf")
-	if !field.IsValid() || field.Type() != reflect.TypeFor[atomic.Value]() {
-		return // Raft then keeps its own check; TestPausedProcessesKeepTheirLeader fails
-	}
-	stored := (*atomic.Value)(field.Addr().UnsafePointer())
-	if c, ok := stored.Load().(raft.Config); ok {
-		c.LeaderLeaseTimeout = lease
-		stored.Store(c)
-	}
-}
-
-// setTimeouts changes the timeouts of a running instance. Calls for one instance must not overlap.
-func (g *Group) setTimeouts(r *raft.Raft, heartbeat, election time.Duration) {
-	setLease(r, g.opts.Timeouts.Lease) // so that the configuration is valid
-	c := r.ReloadableConfig()
-	c.HeartbeatTimeout, c.ElectionTimeout = heartbeat, election
-	_ = r.ReloadConfig(c) // Open has validated the timeouts
-	setLease(r, never)
 }

@@ -15,7 +15,7 @@ import (
 //
 // The promise is enforced where Raft persists a vote (promisedStable), which every vote passes. Raft has entered the
 // new term by then, and acknowledges no more heartbeats of the old one, so no promise can overtake the vote. The vote
-// is delayed rather than refused. An ordinary election is not delayed at all, because it begins after the same timeout.
+// is delayed rather than refused. An ordinary election is not delayed there, because it begins only after the promises.
 //
 // A promise outlives the process: its duration is in the stable store, and a replica that starts assumes that it has
 // just made one, even if the option is now off.
@@ -135,17 +135,26 @@ func (k *promiseKeeper) withRelease(q *raft.RequestVoteRequest) *raft.RequestVot
 	return withReleasedTerm(q, k.mu.releasedTerm)
 }
 
-// awaitExpiry blocks until this replica may vote in term. If that term or a later one already has a leader, all
-// earlier leases have ended.
-func (k *promiseKeeper) awaitExpiry(term uint64) error {
-	k.mu.Lock()
-	released := k.mu.releasedTerm != 0 && k.mu.releasedTerm >= k.mu.promisedTerm
-	binding, expiresAt := k.mu.leaderTerm < term && !released, k.mu.expiresAt
-	k.mu.Unlock()
-	if !binding {
-		return nil
+// remaining returns the time until this replica may vote in term. If that term or a later one already has a leader, all
+// earlier leases have ended. k may be nil.
+func (k *promiseKeeper) remaining(term uint64) time.Duration {
+	if k == nil {
+		return 0
 	}
-	return k.sleepUntil(expiresAt)
+	now := k.now()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	released := k.mu.releasedTerm != 0 && k.mu.releasedTerm >= k.mu.promisedTerm
+	if released || k.mu.leaderTerm >= term {
+		return 0
+	}
+	return max(k.mu.expiresAt-now, 0)
+}
+
+// awaitExpiry blocks until this replica may vote in term.
+func (k *promiseKeeper) awaitExpiry(term uint64) error {
+	left := k.remaining(term)
+	return k.sleepUntil(k.now() + left)
 }
 
 // sleepUntil blocks until the lease clock reaches deadline. It returns errStopped if the group closes first.

@@ -531,3 +531,57 @@ func TestRaftKeepsTheAddressOfExtensions(t *testing.T) {
 		}
 	})
 }
+
+// shortenHeartbeatTimeout gives the replica the shortest timeout that Raft accepts.
+func (r *bareRaft) shortenHeartbeatTimeout() {
+	setLease(r.Raft, minRaftTimeout)
+	c := r.ReloadableConfig()
+	c.HeartbeatTimeout = minRaftTimeout
+	must(r.t, r.ReloadConfig(c))
+	synctest.Wait()
+}
+
+func TestRaftGrantsPreVotesOnceAShorterTimeoutHasExpired(t *testing.T) {
+	testBareRaft(t, func(t *testing.T, r *bareRaft) {
+		r.onPreVote = func(*raft.RequestPreVoteRequest) bool { return false }
+		r.start(voter("b"), voter("c"))
+		grants := func() bool {
+			response := <-r.receive(&raft.RequestPreVoteRequest{RPCHeader: peerHeader("c"), Term: 2, LastLogTerm: 2})
+			return response.Response.(*raft.RequestPreVoteResponse).Granted
+		}
+		r.accepts(raft.AppendEntriesRequest{})
+		time.Sleep(minRaftTimeout)
+		if grants() {
+			t.Error("a follower that knows its leader has granted a pre-vote")
+		}
+		r.shortenHeartbeatTimeout()
+		if granted := grants(); !granted || r.State() != raft.Candidate || r.CurrentTerm() != 1 {
+			t.Errorf("granted: %t, by a %v in term %d; want true, by a candidate in term 1", granted, r.State(), r.CurrentTerm())
+		}
+	})
+}
+
+func TestRaftWaitsForThePreVotesOfARound(t *testing.T) {
+	testBareRaft(t, func(t *testing.T, r *bareRaft) {
+		requests, release := make(chan *raft.RequestPreVoteRequest, 16), make(chan struct{})
+		r.onPreVote = func(q *raft.RequestPreVoteRequest) bool {
+			requests <- q
+			<-release
+			return true
+		}
+		r.start(voter("b"), voter("c"))
+		first := <-requests
+		if <-requests != first {
+			t.Error("the voters of one round got different requests")
+		}
+		time.Sleep(2 * time.Second)
+		if len(requests) == 0 || <-requests == first {
+			t.Error("no round with a new request has begun within two timeouts")
+		}
+		close(release)
+		synctest.Wait()
+		if state := r.State(); state != raft.Leader {
+			t.Errorf("after its delayed pre-votes the replica is a %v, want a leader", state)
+		}
+	})
+}

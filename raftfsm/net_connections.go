@@ -2,13 +2,16 @@ package raftfsm
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"maps"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -45,7 +48,10 @@ type Network struct {
 	stream  *streamLayer
 }
 
-var _ Transport = (*Network)(nil)
+var (
+	_ Transport   = (*Network)(nil)
+	_ peerMonitor = (*Network)(nil)
+)
 
 // pooledConns is the number of idle connections kept per replica: one for Raft's heartbeats and one for leadership
 // probes. A pipeline has its own connection.
@@ -148,6 +154,32 @@ func (n *Network) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, q *ra
 	return n.NetworkTransport.InstallSnapshot(id, n.addressOf(id, at), q, a, data)
 }
 
+func (n *Network) notifyDisconnects(wake func()) {
+	n.stream.mu.Lock()
+	defer n.stream.mu.Unlock()
+	n.stream.mu.onDisconnect = wake
+}
+
+func (n *Network) isConnected(id raft.ServerID) bool {
+	n.stream.mu.Lock()
+	defer n.stream.mu.Unlock()
+	return n.stream.isConnectedLocked(id)
+}
+
+func (n *Network) probe(ctx context.Context, id raft.ServerID, at raft.ServerAddress) probeResult {
+	c, err := dialReplica(ctx, n.stream.endpoint, n.addressOf(id, at), n.stream.service)
+	switch {
+	case err == nil:
+		_ = c.Close()
+		return probeAnswered
+	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, peer.ErrUnknownService), errors.Is(err, peer.ErrOtherNode):
+		return probeRefused
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
+		return probeUnanswered
+	}
+	return probeFailed
+}
+
 // streamLayer implements raft.StreamLayer on one group's service of the endpoint. It tracks every connection that the
 // transport has not closed yet.
 type streamLayer struct {
@@ -161,9 +193,19 @@ type streamLayer struct {
 
 	mu struct {
 		lock.Leaf
-		closed bool
-		conns  map[*streamConn]struct{}
+		closed       bool
+		conns        map[*streamConn]struct{}
+		onDisconnect func() // see peerMonitor; may be nil
 	}
+}
+
+func (s *streamLayer) isConnectedLocked(id raft.ServerID) bool {
+	for c := range s.mu.conns {
+		if c.dialer == id {
+			return true
+		}
+	}
+	return false
 }
 
 // Accept returns the next connection.
@@ -172,7 +214,7 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.track(c)
+	return s.track(c, raft.ServerID(c.(*peer.Conn).RemoteNode()))
 }
 
 // Dial connects to the same group of another node.
@@ -183,7 +225,7 @@ func (s *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Co
 	if err != nil {
 		return nil, err
 	}
-	return s.track(&pacedConn{Conn: c})
+	return s.track(&pacedConn{Conn: c}, "")
 }
 
 // dialReplica connects to the replica named by an address in the form of PlaceAddress. It fails if another node
@@ -200,8 +242,8 @@ func (s *streamLayer) Close() error {
 }
 
 // track registers and wraps a new connection. After closeConns it closes the connection and fails.
-func (s *streamLayer) track(c net.Conn) (net.Conn, error) {
-	k := &streamConn{Conn: c, stream: s}
+func (s *streamLayer) track(c net.Conn, dialer raft.ServerID) (net.Conn, error) {
+	k := &streamConn{Conn: c, stream: s, dialer: dialer}
 	s.mu.Lock()
 	closed := s.mu.closed
 	if !closed {
@@ -214,6 +256,18 @@ func (s *streamLayer) track(c net.Conn) (net.Conn, error) {
 		return nil, raft.ErrTransportShutdown
 	}
 	return k, nil
+}
+
+// untrack unregisters a closed connection.
+func (s *streamLayer) untrack(c *streamConn) {
+	defer s.openConns.Done()
+	s.mu.Lock()
+	delete(s.mu.conns, c)
+	wasLast, notify := c.dialer != "" && !s.isConnectedLocked(c.dialer), s.mu.onDisconnect
+	s.mu.Unlock()
+	if wasLast && notify != nil {
+		notify()
+	}
 }
 
 // closeConns closes all underlying connections and waits until the transport has closed its wrappers too.
@@ -231,17 +285,13 @@ func (s *streamLayer) closeConns() {
 type streamConn struct {
 	net.Conn
 	stream *streamLayer
+	dialer raft.ServerID // the replica that has opened the connection; "" if this one has
 	once   sync.Once
 }
 
 // Close closes the connection and unregisters it.
 func (c *streamConn) Close() error {
 	err := c.Conn.Close()
-	c.once.Do(func() {
-		c.stream.mu.Lock()
-		delete(c.stream.mu.conns, c)
-		c.stream.mu.Unlock()
-		c.stream.openConns.Done()
-	})
+	c.once.Do(func() { c.stream.untrack(c) })
 	return err
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/larder-db/larder/internal/condition"
 )
 
-// sentry is the part of Raft's transport that receives messages and requests votes; follower.go has the part that sends
-// entries. It applies checks to incoming messages that hashicorp/raft lacks:
+// sentry is the part of Raft's transport that receives messages; follower.go and election_campaign.go have the parts that
+// send them. It applies checks that hashicorp/raft lacks:
 //
 //   - TimeoutNow makes a replica campaign without a pre-vote, and makes others vote although they have a leader. The
 //     request therefore carries the sender's term, and is rejected in any other term.
@@ -29,6 +29,7 @@ import (
 //     its whole log, whose tail may come from an earlier leader.
 //   - The replica's condition decides whether it votes, campaigns and accepts TimeoutNow (group_condition.go). Votes that
 //     count only in a unanimous election are marked suspect (vote_ballot.go).
+//   - After the loss of a leader, a better candidate refuses the pre-vote of a worse one (election_campaign.go).
 //   - A replica with many entries to apply learns of commits in steps, so that Raft can still vote and store entries
 //     (log_backlog.go).
 //   - A halted replica learns of no commits (repair.go).
@@ -58,8 +59,10 @@ type sentry struct {
 // sentryHost is what the sentry needs of its group.
 type sentryHost interface {
 	electionCondition() condition.Set
-	mayCampaign() bool
+	hasLostLeader() bool
 	noteLeader(term uint64)
+	noteNewLeader()
+	reviewPreVote(q *raft.RequestPreVoteRequest, granted bool) bool
 	noteVoteRequest(*raft.RequestVoteRequest)
 	checkLeaderMessage(*raft.AppendEntriesRequest) error
 }
@@ -154,13 +157,19 @@ func (s *sentry) receiveLoop() {
 				continue
 			}
 			bytes += n
-			waiting, sizes = append(waiting, s.markIfShortOfSpace(s.markIfSuspect(s.promiseIfHeartbeat(rpc)))), append(sizes, n)
+			waiting, sizes = append(waiting, s.amendResponse(rpc)), append(sizes, n)
 		case <-pollTimer.C:
 			timerArmed = false
+			if s.host.hasLostLeader() { // Raft would take a step for a sign of life
+				continue
+			}
 			if m := s.backlog.poll(len(waiting)); m != nil {
 				waiting, sizes = append(waiting, raft.RPC{Command: m, RespChan: make(chan raft.RPCResponse, 1)}), append(sizes, 0)
 			}
 		case <-newCommit:
+			if s.host.hasLostLeader() { // the message would count as a sign of life
+				continue
+			}
 			if m := s.readClient.commitMessage(); m != nil && s.checkIncoming(m) == nil {
 				waiting, sizes = append(waiting, raft.RPC{Command: m, RespChan: make(chan raft.RPCResponse, 1)}), append(sizes, 0)
 			}
@@ -265,7 +274,30 @@ func (s *sentry) observeLeader(m *raft.AppendEntriesRequest) {
 	if known := s.lastLeader.Load(); known == nil || known.term < m.Term {
 		s.lastLeader.Store(&observedLeader{m.Term, raft.ServerID(m.ID), s.inner.DecodePeer(m.Addr)})
 		s.readClient.leaderMayHaveChanged()
+		s.host.noteNewLeader()
 	}
+}
+
+// amendResponse returns rpc, arranging for Raft's response to get Larder's additions.
+func (s *sentry) amendResponse(rpc raft.RPC) raft.RPC {
+	rpc = s.promiseIfHeartbeat(rpc)
+	rpc = s.markIfSuspect(rpc)
+	rpc = s.markIfShortOfSpace(rpc)
+	return s.reviewIfPreVote(rpc)
+}
+
+// reviewIfPreVote returns rpc, arranging for its response to pass Group.reviewPreVote if it is a pre-vote request.
+func (s *sentry) reviewIfPreVote(rpc raft.RPC) raft.RPC {
+	q, ok := rpc.Command.(*raft.RequestPreVoteRequest)
+	if !ok {
+		return rpc
+	}
+	return s.rewriteResponse(rpc, func(response any) any {
+		if a, ok := response.(*raft.RequestPreVoteResponse); ok {
+			a.Granted = s.host.reviewPreVote(q, a.Granted)
+		}
+		return response
+	})
 }
 
 // markIfSuspect returns rpc, arranging for its response to be marked suspect if it is a vote or pre-vote request and
@@ -372,26 +404,6 @@ func (s *sentry) Consumer() <-chan raft.RPC { return s.inbox }
 
 // LocalAddr returns this replica's address.
 func (s *sentry) LocalAddr() raft.ServerAddress { return s.inner.LocalAddr() }
-
-// RequestVote requests a vote. If the voter or this replica may have lost entries, the vote is granted only in a
-// unanimous election.
-func (s *sentry) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
-	s.host.noteVoteRequest(q)
-	b := s.ballots.join(&s.ballots.mu.votes, q.Term, id)
-	return s.collectVote(b, &a.RPCHeader, &a.Granted, func() error { return s.inner.RequestVote(id, to, s.promises.withRelease(q), a) })
-}
-
-// RequestPreVote is like RequestVote for a pre-vote; Raft uses pre-votes only if the transport has this method. While
-// this replica should yield to others, it reports a refusal without sending anything.
-func (s *sentry) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest,
-	a *raft.RequestPreVoteResponse) error {
-	if !s.host.mayCampaign() {
-		a.RPCHeader, a.Term = q.RPCHeader, q.Term // not granted
-		return nil
-	}
-	b := s.ballots.join(&s.ballots.mu.preVotes, q.Term, id)
-	return s.collectVote(b, &a.RPCHeader, &a.Granted, func() error { return s.inner.RequestPreVote(id, to, q, a) })
-}
 
 // EncodePeer encodes an address with the underlying transport.
 func (s *sentry) EncodePeer(id raft.ServerID, a raft.ServerAddress) []byte {

@@ -94,10 +94,13 @@ func (p *hookTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *r
 type healthyHost struct{}
 
 func (healthyHost) electionCondition() condition.Set                    { return 0 }
-func (healthyHost) mayCampaign() bool                                   { return true }
+func (healthyHost) hasLostLeader() bool                                 { return false }
+func (healthyHost) noteNewLeader()                                      {}
 func (healthyHost) noteLeader(uint64)                                   {}
 func (healthyHost) noteVoteRequest(*raft.RequestVoteRequest)            {}
 func (healthyHost) checkLeaderMessage(*raft.AppendEntriesRequest) error { return nil }
+
+func (healthyHost) reviewPreVote(_ *raft.RequestPreVoteRequest, granted bool) bool { return granted }
 
 // newTestSentry returns a sentry in term 5 without Raft. The test consumes its incoming requests.
 func newTestSentry(t *testing.T) (*sentry, *hookTransport) {

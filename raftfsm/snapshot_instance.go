@@ -23,6 +23,7 @@ type instance struct {
 	summary     reads.Log                     // of the entries in store; empty without Options.Reads
 	direct      atomic.Pointer[directSession] // the latest session of direct commits, which may have ended
 	checkpoints *checkpointGate
+	timers      raftTimers
 	ready       chan struct{}   // closed once Group.running points to this instance
 	context     context.Context // cancelled when the instance is about to stop
 	cancel      context.CancelFunc
@@ -90,6 +91,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	config.NotifyCh = g.leaderChanges
 	if g.abstention.isActive() || waiting {
 		config.HeartbeatTimeout, config.ElectionTimeout = never, never
+		i.timers.stopped = true
 	}
 	if err := bootstrap(o, config, store, snapshots); err != nil {
 		i.cancel()
@@ -108,7 +110,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	setLease(i.raft, never) // checkQuorum replaces it
 	// A follower forgets its leader, and so votes, only after its timeout. Others' votes are not requested (mayCampaign).
 	if waiting && !g.abstention.isActive() && !isSoleVoter(i.raft.GetConfiguration().Configuration(), o.ID) {
-		g.restoreTimeouts(i.raft)
+		g.setTimersStopped(i, false)
 	}
 	g.running.Store(i)
 	if waited && !waiting {
@@ -217,24 +219,6 @@ type instanceTransport struct {
 func (t *instanceTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.store.readAhead.running.Store(true)
 	t.sentry.SetHeartbeatHandler(handle)
-}
-
-// RequestVote waits until the instance is current and then requests a vote. The wait is needed because counting votes
-// depends on the instance's configuration.
-func (t *instanceTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
-	if err := t.instance.awaitReady(); err != nil {
-		return err
-	}
-	return t.sentry.RequestVote(id, to, q, a)
-}
-
-// RequestPreVote is like RequestVote for a pre-vote.
-func (t *instanceTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest,
-	a *raft.RequestPreVoteResponse) error {
-	if err := t.instance.awaitReady(); err != nil {
-		return err
-	}
-	return t.sentry.RequestPreVote(id, to, q, a)
 }
 
 // InstallSnapshot sends the follower the checkpoint that snapshotStore.Open returned.

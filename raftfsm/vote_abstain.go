@@ -122,7 +122,7 @@ func (g *Group) abstainIfReturning(entries []*raft.Log) error {
 		return err
 	}
 	g.abstention.reason.Store(logDeleted)
-	g.setTimeouts(g.raft(), never, never)
+	g.setTimersStopped(g.running.Load(), true)
 	wakeUp(g.damage.wakeRepair) // the suspicion may have ended in the meantime
 	return nil
 }
@@ -138,18 +138,13 @@ func (g *Group) endAbstention() {
 		return // the process is stopping
 	}
 	reason := g.abstention.reason.Swap(0)
-	g.restoreTimeouts(g.raft())
+	g.setTimersStopped(g.running.Load(), false)
 	if reason == logDamaged {
 		g.damage.repairs.Add(1)
 		g.opts.Logger.Info("the replica has fetched its log from the leader", "shard", g.opts.Group)
 		g.notifyDamage(g.damage.isDamaged())
 	}
 	wakeUp(g.damage.wakeRepair)
-}
-
-// restoreTimeouts restarts the election timer with the configured timeouts.
-func (g *Group) restoreTimeouts(r *raft.Raft) {
-	g.setTimeouts(r, g.opts.Timeouts.Heartbeat, g.opts.Timeouts.Election)
 }
 
 // storeMembership records the latest configuration's Membership, unless the replica may not know that configuration.

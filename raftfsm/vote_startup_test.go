@@ -14,14 +14,15 @@ import (
 func TestVoteRequestsWaitUntilInstanceIsReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int32
+		n := newNode(t, "a").open().ready()
+		defer n.close()
 		s := newSentry(newHookTransport("a"), healthyHost{}, nil)
-		s.lossGuard = &lossGuard{}
 		s.ballots.otherVoters = func() int {
 			asked.Add(1)
 			return 1
 		}
-		i := &instance{ready: make(chan struct{}), context: t.Context()}
-		l := &instanceTransport{sentry: s, instance: i}
+		i := &instance{raft: n.group.raft(), ready: make(chan struct{}), context: t.Context()}
+		l := &instanceTransport{sentry: s, group: n.group, instance: i}
 		go func() { _ = l.RequestVote("b", "b", &raft.RequestVoteRequest{}, &raft.RequestVoteResponse{}) }()
 		go func() { _ = l.RequestPreVote("b", "b", &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{}) }()
 		synctest.Wait()

@@ -61,14 +61,23 @@ func slowLinks(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 }
 
 // resetLinks resets a node's connections to the others. Delays make it likely that commands are in flight on them.
+// Half of the time new connections are then refused, so that the node seems dead.
 func resetLinks(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	n, delay := c.Members[s.Nodes[0]], time.Duration(1+rng.IntN(50))*time.Millisecond
 	undo := c.setLinks(LinkState{Delay: delay}, c.links(s.Nodes[0], s.Nodes[1:], true, true)...)
 	time.Sleep(4 * delay)
-	for _, other := range s.Nodes[1:] {
+	state := LinkState{Delay: delay, Rejected: rng.IntN(2) == 0}
+	c.resetLinksOf(n, s.Nodes[1:], state)
+	return fmt.Sprintf("reset of the connections of %s, with a delay of %v; refusing new ones: %t", n.name(), delay, state.Rejected), undo
+}
+
+// resetLinksOf gives the links between a node and others a state until undo is called, and resets their connections.
+func (c *Cluster) resetLinksOf(n *Node, others []int, state LinkState) (undo func()) {
+	undo = c.setLinks(state, c.links(n.index, others, true, true)...)
+	for _, other := range others {
 		c.Net.resetConnections(n.ip, c.Members[other].ip)
 	}
-	return fmt.Sprintf("reset of the connections of %s, with a delay of %v", n.name(), delay), undo
+	return undo
 }
 
 // clientLinks cuts or delays the link between the clients and a node, in one direction.

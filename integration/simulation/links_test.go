@@ -1,8 +1,6 @@
 package simulation
 
 import (
-	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -188,28 +186,4 @@ func TestRestartsDoNotCountAsBadLinks(t *testing.T) {
 			t.Errorf("nodes have blamed their own links %d times", count)
 		}
 	})
-}
-
-func TestFailoverFollowsTheElectionTimeout(t *testing.T) {
-	for _, timeout := range long.Or([]time.Duration{400 * time.Millisecond, 3 * time.Second}, []time.Duration{3 * time.Second}) {
-		simulate(t, func(t *testing.T) {
-			r := newRegion(t, 3, 1, "--election-timeout", strconv.FormatInt(timeout.Milliseconds(), 10), "--replace-after", "0")
-			r.start()
-			for range long.Or(6, 2) { // the loss of a leader does not lengthen the timeout
-				leader := r.leader()
-				leader.Kill()
-				killed := time.Now()
-				r.await("another node leads", func() bool { return slices.ContainsFunc(r.Members, (*Node).IsLeader) })
-				if took := time.Since(killed); took < timeout/2 {
-					t.Errorf("with a timeout of %v, the failover has taken %v", timeout, took)
-				}
-				r.start()
-			}
-			for _, n := range r.Members {
-				if got := n.info("larder_election_timeout_msec"); got != strconv.FormatInt(timeout.Milliseconds(), 10) {
-					t.Errorf("the election timeout of %s is %s ms, want %v", n.name(), got, timeout)
-				}
-			}
-		})
-	}
 }

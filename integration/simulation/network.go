@@ -25,6 +25,7 @@ type LinkState struct {
 	MaxPacket  int     // if not 0, a larger write is held like data on a cut link, along with all that follows it
 	Rate       int     // if not 0, the bytes per second of each connection
 	Firewalled bool    // only connections that the destination has opened work
+	Rejected   bool    // new connections are refused
 }
 
 const (
@@ -206,7 +207,7 @@ func (h *Host) dial(to, address string) (net.Conn, error) {
 		return nil, nil
 	}
 	l := n.listeners[address]
-	if l == nil {
+	if l == nil || n.linkStates[[2]string{h.ip, to}].Rejected {
 		return nil, opError("dial", address, syscall.ECONNREFUSED)
 	}
 	n.lastPort = 32768 + (n.lastPort+1)%32768

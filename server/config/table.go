@@ -206,7 +206,7 @@ var clusterTable = []Directive{
 		setting: bindField(yesNo{}, func(v *Values) *bool { return &v.Cluster.ReadReplicaNode })},
 	{Name: "read-replica-local-reads", Flags: Mutable, Default: "no", About: "Let a read replica answer reads from its own, possibly stale data without READONLY, as Sentinel clients require. Only with cluster-enabled no.",
 		setting: bindField(yesNo{}, func(v *Values) *bool { return &v.Cluster.LocalReads })},
-	{Name: "election-timeout", Default: "400", About: "Milliseconds, 50 to 60000, for which a follower waits for its leader before it starts an election. A failover takes two to three times as long. Use the same value on all nodes, and at most double or halve it in one rolling restart.",
+	{Name: "election-timeout", Default: "400", About: "Milliseconds, 50 to 60000, for which a follower waits for a silent leader before it starts an election. The end of the leader's process is noticed at once. Use the same value on all nodes, and at most double or halve it in one rolling restart.",
 		setting: bindField(number[time.Duration]{50, 60_000, time.Millisecond}, func(v *Values) *time.Duration { return &v.Cluster.ElectionTimeout })},
 	{Name: "lease-reads", Default: "no", About: "Let a leader answer reads under a lease, without a round trip to its followers. Reads stay linearizable only while the nodes' clock rates differ by at most 10%. Set it on all nodes. Linux only.",
 		setting: bindField(yesNo{}, func(v *Values) *bool { return &v.Cluster.LeaseReads })},

@@ -23,8 +23,8 @@ func (d nodeSessions) AwaitBatches(ctx context.Context, sh *node.Shard) error {
 }
 
 // linkPollPeriod is how long a session polls for a link to the leader every few milliseconds. It covers a leadership
-// transfer. After a failure of the leader, the polls of each tick suffice.
-const linkPollPeriod = 250 * time.Millisecond
+// transfer, and an election that waits for the leases of a dead leader. Later, the polls of each tick suffice.
+const linkPollPeriod = 500 * time.Millisecond
 
 // linkPoll is a polledWait that lets an upstream with unsent calls find the next leader without delay.
 type linkPoll struct {

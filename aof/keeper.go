@@ -52,7 +52,7 @@ func (l *Log) runKeeper() {
 		case l.shouldPrepareLocked():
 			l.mu.keeping = true
 			seq := l.currentLocked().seq + 1
-			l.mu.prepareErr = l.prepareLocked(seq, l.segmentSize.Load())
+			l.mu.prepareErr = l.prepareLocked(seq, l.nextSizeLocked())
 			if l.mu.prepareErr != nil && !l.mu.closing && !warned {
 				l.opts.Logger.Warn("cannot preallocate the next log segment; writes will be rejected once the current one is full. "+
 					"Free up disk space; retrying every second", "dir", l.opts.Dir, "error", l.mu.prepareErr)
@@ -68,6 +68,13 @@ func (l *Log) runKeeper() {
 }
 
 func (l *Log) shouldPrepareLocked() bool { return l.mu.next == nil && l.mu.prepareErr == nil }
+
+// nextSizeLocked returns the size to which the next segment is filled. It grows with the bytes that the log has taken since it was opened
+// or shrunk, so that the zeros stay in proportion to them.
+func (l *Log) nextSizeLocked() int64 {
+	used := l.mu.written - l.mu.shrunkAt
+	return min(max(2*used/firstFill*firstFill, firstFill), l.segmentSize.Load())
+}
 
 // prepareLocked prepares segment seq, from a spare file if there is one, and stores it in l.mu.next. It releases the
 // lock during I/O.

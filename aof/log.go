@@ -78,6 +78,7 @@ type Log struct {
 		erase         bool   // Erase was called, and eraseLocked has not succeeded since
 		erasedThrough uint32 // the last segment whose file must not be reused
 		lean          bool   // no spare files are kept: no segment has filled up since Shrink
+		shrunkAt      int64  // written at the last Shrink, or 0
 
 		writes, syncs   uint64
 		lastSync        time.Duration

@@ -670,11 +670,13 @@ func TestMuchUnsyncedDataIsSyncedEarly(t *testing.T) {
 			synctest.Wait()
 			return l.Stats().Syncs
 		}
-		before := syncsAfter(1, 2) // the first segment is short, and ends with a sync
-		if got := syncsAfter(3, 3); got != before {
+		synctest.Wait()
+		l.mu.shrunkAt = -opts.SegmentSize // later segments have the full size
+		before := syncsAfter(1, 3)        // the first two segments are short, and end with a sync
+		if got := syncsAfter(4, 4); got != before {
 			t.Errorf("%d syncs with little unsynced data, want 0", got-before)
 		}
-		if got := syncsAfter(4, 6); got != before+1 {
+		if got := syncsAfter(5, 7); got != before+1 {
 			t.Errorf("%d syncs after earlySyncBytes, want 1", got-before)
 		}
 	})

@@ -51,8 +51,8 @@ type Options struct {
 	Dir string
 	// Policy is the initial sync policy; see SetPolicy.
 	Policy SyncPolicy
-	// SegmentSize is the size of a segment in bytes, from 16 KiB to 1 GiB. The default is 64 MiB. A segment that is
-	// needed before it is fully preallocated is used at the size that it has reached.
+	// SegmentSize is the size of a segment in bytes, from 16 KiB to 1 GiB. The default is 64 MiB. The first segments
+	// after Open and Shrink are smaller. A segment that is needed before it is fully preallocated is used at the size that it has reached.
 	SegmentSize int64
 	// Random generates segment incarnations. The default is the system's random source.
 	Random func() uint64

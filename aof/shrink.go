@@ -46,7 +46,7 @@ func (l *Log) shrinkLocked() {
 	size := l.segmentSize.Load()
 	small := min(firstFill, size)
 	turn := l.currentLocked().onDisk() > small
-	l.mu.lean = true
+	l.mu.lean, l.mu.shrunkAt = true, l.mu.written
 	if l.mu.erase {
 		if err := l.eraseLocked(small); err != nil {
 			l.opts.Logger.Warn("cannot continue the log in a new file", "dir", l.opts.Dir, "error", err)

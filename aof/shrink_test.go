@@ -120,3 +120,36 @@ func TestCrashDuringShrinkKeepsAcknowledgedEntries(t *testing.T) {
 		must(t, l.Close())
 	}
 }
+
+// TestSegmentsGrowWithTheWrites checks that a new or shrunk log fills only about as much space as it has used.
+func TestSegmentsGrowWithTheWrites(t *testing.T) {
+	fs := vfs.NewMem()
+	opts, _ := testOptions(fs)
+	opts.SegmentSize, opts.Policy = 16*firstFill, No
+	l := mustOpen(t, opts)
+	const entrySize = 100 << 10
+	index := uint64(0)
+	write := func(bytes int64) {
+		for range bytes / entrySize {
+			index++
+			must(t, l.Shard(1).StoreLog(longEntry(index, entrySize)))
+			l.waitForKeeper()
+		}
+	}
+	for range 2 {
+		before := directorySize(t, fs)
+		write(firstFill * 5 / 4)
+		if grown := directorySize(t, fs) - before; grown > 3*firstFill {
+			t.Errorf("a burst of %d bytes has made the files grow by %d", firstFill*5/4, grown)
+		}
+		write(opts.SegmentSize)
+		if got := l.mu.next.size; got != opts.SegmentSize {
+			t.Errorf("the next segment has %d bytes after many writes, want %d", got, opts.SegmentSize)
+		}
+		l.Shrink()
+		must(t, l.Shard(1).CutBelow(index))
+		l.WaitRetired()
+		l.waitForKeeper()
+	}
+	must(t, l.Close())
+}

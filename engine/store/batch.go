@@ -58,6 +58,7 @@ type batchRequest struct {
 	buffered  bool // use no direct I/O
 	onValue   func(i int, value []byte) error
 	onHead    func(i int, key []byte, head Head) error
+	onRaw     func(i int, raw []byte) error // gets the inline value or the pointer
 }
 
 // batch is the state of one request. Each lookup takes the first of three ways that can decide it: the location cache
@@ -228,14 +229,27 @@ func (b *batch) completeRead(r fileRead, data []byte, err error) error {
 	case err != nil:
 		return err
 	}
-	value, err := b.store.decodeRecord(r.at, data, b.target(r.lookup), b.buffers)
-	switch {
-	case err == nil:
-		return b.onValue(r.lookup, value)
-	case r.at.valueSize == unknownSize && errors.Is(err, errOtherKey): // a collision in the location cache
+	return b.deliverRecord(r, data)
+}
+
+// deliverRecord passes the value in a record to the callback, and adds the record to the location cache.
+func (b *batch) deliverRecord(r fileRead, record []byte) error {
+	at, cached := r.at, r.at.valueSize == unknownSize
+	value, err := b.store.decodePayload(at, record, b.target(r.lookup), b.buffers)
+	if cached && errors.Is(err, errOtherKey) { // a collision in the location cache
 		return b.miss(r.lookup)
+	} else if err != nil {
+		return err
 	}
-	return err
+	b.buffers.head = r.head
+	at.head = b.buffers.head[:len(at.head)]
+	if b.view == nil && !cached && !at.hasOtherHead(value) {
+		b.store.locations.noteRead(b.lookups[r.lookup].Position, at.pointer, b.changes)
+	}
+	if value, err = at.applyHead(value, b.buffers); err != nil {
+		return err
+	}
+	return b.onValue(r.lookup, value)
 }
 
 // searchIndexBlock continues a lookup in the index block that has been read for it.
@@ -274,6 +288,9 @@ func (b *batch) searchBlock(r fileRead, data []byte) error {
 
 // deliver passes a record to the callback, or starts the read of its value. raw is an inline value or a pointer.
 func (b *batch) deliver(i int, stored, raw []byte) error {
+	if b.onRaw != nil {
+		return b.onRaw(i, raw)
+	}
 	if b.onHead != nil {
 		head, err := b.files.headOf(raw)
 		if err != nil {
@@ -288,10 +305,9 @@ func (b *batch) deliver(i int, stored, raw []byte) error {
 	if err != nil {
 		return err
 	}
-	if b.view == nil {
-		b.store.locations.noteRead(b.lookups[i].Position, at.pointer, b.changes)
-	}
-	return b.startRead(fileRead{lookup: i, kind: valueKind, at: at})
+	r := fileRead{lookup: i, kind: valueKind, at: at}
+	copy(r.head[:], at.head)
+	return b.startRead(r)
 }
 
 // seekInPebble completes all remaining lookups.

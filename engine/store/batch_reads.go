@@ -23,7 +23,8 @@ type fileRead struct {
 	lookup int
 	at     location // for a block, only the file, the offset and recordSize are set
 	kind   fileKind
-	cursor blockCursor // only for a block
+	head   [MaxHeadSize]byte // a copy of at.head, whose memory is reused before the read completes
+	cursor blockCursor       // only for a block
 }
 
 // batchReads has the incomplete reads of a batch.

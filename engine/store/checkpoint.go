@@ -10,8 +10,8 @@ import (
 
 var errCheckpointClosed = errors.New("store: the checkpoint is closed")
 
-// Checkpoint builds the tables of one atomic update of the store. Call the Drop methods first, then Set and Delete in (position,
-// key) order, then Commit or Abort. After any error, the checkpoint can only be aborted. It is not safe for concurrent use.
+// Checkpoint builds the tables of one atomic update of the store. Call the Drop methods first, then Set, SetHead and Delete in
+// (position, key) order, then Commit or Abort. After any error, the checkpoint can only be aborted. It is not safe for concurrent use.
 type Checkpoint struct {
 	change
 	changed      int64 // estimated number of keys that it sets or deletes
@@ -23,6 +23,7 @@ type Checkpoint struct {
 	trimTo       int64
 	started      bool // records have been written, so drops are no longer allowed
 	closed       bool
+	locked       bool // it holds the commit lock
 	err          error
 	stored       []byte // buffer for the stored key
 
@@ -272,10 +273,9 @@ func (c *Checkpoint) commit(m Meta) error {
 	if err := c.finishValues(); err != nil {
 		return err
 	}
-	if err := s.lockCommits(context.Background(), true); err != nil {
+	if err := c.lock(); err != nil {
 		return err
 	}
-	defer s.unlockCommits()
 	kept, valueBytes := s.values.current.Load().files, c.values.written
 	if err := c.finishTables(m, kept); err != nil {
 		return err
@@ -290,6 +290,16 @@ func (c *Checkpoint) commit(m Meta) error {
 	s.collector.noteCommit(&c.changes)
 	s.noteChanges(max(c.changed-c.newKeys, 0))
 	return s.publishMeta(m)
+}
+
+// lock takes the commit lock until the checkpoint ends, unless it has it already.
+func (c *Checkpoint) lock() error {
+	if c.locked {
+		return nil
+	}
+	err := c.store.lockCommits(context.Background(), true)
+	c.locked = err == nil
+	return err
 }
 
 // minDueTable is the number of index records from which a checkpoint gives them a table of their own. New deadlines are
@@ -342,6 +352,9 @@ func (c *Checkpoint) Abort() error {
 func (c *Checkpoint) end() {
 	c.closed = true
 	c.due = nil
+	if c.locked {
+		c.store.unlockCommits()
+	}
 	c.store.locations.endChange()
 	_ = c.store.withHandles(func(h *openHandles) error { h.checkpoint = false; return nil })
 	c.store.wakeCollector() // also after a failure: the disk may be full

@@ -189,23 +189,23 @@ func (p *pass) writeValidMoves() (err error) {
 		if !p.watch.mayHaveChanged(stored) {
 			return p.tables.set(stored, raw)
 		}
-		switch valid, err := r.pointsInto(stored, p.watch.victims); {
+		switch head, valid, err := r.pointsInto(stored, p.watch.victims); {
 		case err != nil:
 			return err
-		case valid:
-			return p.tables.set(stored, raw)
+		case valid: // a checkpoint may have replaced the head
+			return p.setPointerWithHead(stored, raw, head.Bytes)
 		}
 		return p.noteSuperseded(raw)
 	})
 }
 
-// pointsInto reports whether the value of a stored key is in one of the files.
-func (r reader) pointsInto(stored []byte, files []*valueFile) (bool, error) {
+// pointsInto reports whether the value of a stored key is in one of the files, and returns its head if so.
+func (r reader) pointsInto(stored []byte, files []*valueFile) (head Head, ok bool, err error) {
 	if found, err := r.seek(stored); !found {
-		return false, err
+		return head, false, err
 	}
-	head, err := r.head()
-	return slices.ContainsFunc(files, func(f *valueFile) bool { return f.number == head.File }), err
+	head, err = r.head()
+	return head, slices.ContainsFunc(files, func(f *valueFile) bool { return f.number == head.File }), err
 }
 
 // noteSuperseded counts a copy as garbage of its new file. Sampling could miss it, and CollectGarbage would then leave a deleted value

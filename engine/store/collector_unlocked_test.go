@@ -45,6 +45,14 @@ func TestCommitsDuringAnUnlockedPass(t *testing.T) {
 				set(t, c, l.Position, string(l.Key), "inline", 0)
 			})
 		}, true},
+		"writes and new heads": {func(t *testing.T, s *Store) {
+			overwrite(t, s)
+			checkpoint(t, s, 3, func(c *Checkpoint) {
+				for i := 3; i < keys; i += 7 {
+					setHead(t, c, numberedKey(i), longHead)
+				}
+			})
+		}, true},
 		"another pass": {func(t *testing.T, s *Store) { overwrite(t, s); collectAll(t, s) }, false},
 		"interrupt":    {func(_ *testing.T, s *Store) { s.InterruptCollection() }, false},
 	} {

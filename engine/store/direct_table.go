@@ -41,17 +41,14 @@ type directTable struct {
 // tableIndex is the immutable part of a table that is in memory (direct_memory.go).
 type tableIndex struct {
 	indexBlocks *blockIndex
-	deletions   []Range
+	deletions   deletedRanges
 
 	parts      indexParts
 	dataBlocks *blockIndex // nil without dataIndexPart
 	filter     []byte      // the table's Bloom filter; nil without filterPart, or if the table has none
 }
 
-const (
-	maxDirectRanges = 64  // range deletions in a table; further ones are joined with the last
-	tableOverhead   = 512 // bytes of a directTable and its tableIndex, with their keys and path
-)
+const tableOverhead = 512 // bytes of a directTable and its tableIndex, with their keys and path
 
 var errNotDirect = errors.New("the table is not suited to direct lookups")
 
@@ -72,7 +69,7 @@ func (x *tableIndex) bytes() int64 {
 	if x == nil {
 		return 0
 	}
-	return tableOverhead + x.indexBlocks.bytes() + x.dataBlocks.bytes() + int64(cap(x.filter))
+	return tableOverhead + x.indexBlocks.bytes() + x.deletions.bytes() + x.dataBlocks.bytes() + int64(cap(x.filter))
 }
 
 // only returns the index without the optional parts that are not in keep. x may be nil.
@@ -140,10 +137,8 @@ func (s *Store) findBlock(t *directTable, r *blockReader, target []byte) (c bloc
 	if x == nil {
 		return c, undecided
 	}
-	for _, d := range x.deletions {
-		if bytes.Compare(d.from, target) <= 0 && bytes.Compare(target, d.to) < 0 {
-			return c, undecided
-		}
+	if x.deletions.contains(target) {
+		return c, undecided
 	}
 	if x.filter != nil && !bloom.FilterPolicy(filterBits).MayContain(pebble.TableFilter, x.filter, target[:split(target)]) {
 		return c, absent
@@ -356,11 +351,7 @@ func readLayout(s *Store, t *directTable, x *tableIndex) (layout *sstable.Layout
 	defer iter.Close()
 	span, err := iter.First()
 	for ; span != nil && err == nil; span, err = iter.Next() {
-		if len(x.deletions) < maxDirectRanges {
-			x.deletions = append(x.deletions, Range{from: bytes.Clone(span.Start)})
-		}
-		last := &x.deletions[len(x.deletions)-1]
-		last.to = append(last.to[:0], span.End...)
+		x.deletions.add(span.Start, span.End)
 	}
 	return layout, err
 }

@@ -16,7 +16,7 @@ import (
 //   - A reader adds an entry only if no checkpoint or replacement was open at any time during its lookup.
 //   - Garbage collection moves an entry only if the entry still names the record that is copied.
 //
-// Nodes of large collections are not cached: their ranges are dropped too often.
+// Nodes of large collections are not cached: their ranges are dropped too often. Nor is a record whose head the pointer replaces.
 
 const (
 	// LocationSize is the memory that the location cache needs for each key, in bytes.

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -25,12 +24,13 @@ type Meta struct {
 //	state: the rest
 //
 // A store without value files has version 1, and one without dictionaries version 2. Releases refuse the versions that they do not know.
-// Version 4 is only a prefix to a record of another version (Options.Finalized).
+// Versions 4 (Options.Finalized) and 5 (checkpoint_heads.go) are only a prefix to a record of a lower version.
 const (
-	metaVersion             = 1
-	metaVersionValueFiles   = 2
-	metaVersionDictionaries = 3
-	metaVersionFinalized    = 4
+	metaVersion              = 1
+	metaVersionValueFiles    = 2
+	metaVersionDictionaries  = 3
+	metaVersionFinalized     = 4
+	metaVersionReplacedHeads = 5
 )
 
 func appendMeta(b []byte, m Meta, files ...*valueFile) []byte {
@@ -58,18 +58,23 @@ func appendMeta(b []byte, m Meta, files ...*valueFile) []byte {
 	return append(b, m.State...)
 }
 
-// trimFinalized returns a meta record without the prefix of version 4.
-func trimFinalized(b []byte) []byte { return bytes.TrimPrefix(b, []byte{metaVersionFinalized}) }
+// trimVersionPrefix returns a meta record without the prefix of version 4 or 5.
+func trimVersionPrefix(b []byte) []byte {
+	if len(b) > 0 && (b[0] == metaVersionFinalized || b[0] == metaVersionReplacedHeads) {
+		return b[1:]
+	}
+	return b
+}
 
 // splitMeta checks the version of a meta record, and returns its list of value files and the fields after the list.
 func splitMeta(b []byte) (list, fields []byte, err error) {
-	switch b = trimFinalized(b); {
+	switch b = trimVersionPrefix(b); {
 	case len(b) == 0:
 		return nil, nil, fmt.Errorf("%w: the meta record is empty", ErrCorrupt)
 	case b[0] == metaVersion:
 		return nil, b[1:], nil
 	case b[0] != metaVersionValueFiles && b[0] != metaVersionDictionaries:
-		return nil, nil, fmt.Errorf("store: meta record of version %d, this build knows %d: run the release that wrote it", b[0], metaVersionFinalized)
+		return nil, nil, fmt.Errorf("store: meta record of version %d, this build knows %d: run the release that wrote it", b[0], metaVersionReplacedHeads)
 	}
 	var length uint64
 	b, ok := readUvarints(b[1:], &length)
@@ -85,7 +90,7 @@ func decodeValueFiles(b []byte) (files []*valueFile, err error) {
 	for len(list) > 0 {
 		f, ok := new(valueFile), false
 		list, ok = readUvarints(list, &f.number, &f.dataSize, &f.footerSize, &f.records)
-		if ok && trimFinalized(b)[0] == metaVersionDictionaries {
+		if ok && trimVersionPrefix(b)[0] == metaVersionDictionaries {
 			list, ok = readUvarints(list, &f.dictionarySize)
 		}
 		if !ok || f.dataSize == 0 || len(files) > 0 && f.number <= files[len(files)-1].number {

@@ -59,6 +59,8 @@ type Store struct {
 	tablesChanged  atomic.Bool // since filters was measured
 	expectHits     atomic.Bool // see SetExpectHits
 
+	hasReplacedHeads atomic.Bool // a pointer may have another head than its record; never cleared
+
 	checkpointedBytes atomic.Int64 // total size of the keys and values that checkpoints have set
 
 	mu struct {
@@ -218,6 +220,7 @@ func (s *Store) readMeta(r kv.Reader, files *[]*valueFile) (m Meta, ok bool, err
 	defer closer.Close()
 	if m, err = decodeMeta(b); err == nil && files != nil {
 		*files, err = decodeValueFiles(b)
+		s.hasReplacedHeads.Store(b[0] == metaVersionReplacedHeads)
 	}
 	if err != nil {
 		return Meta{}, false, fmt.Errorf("store: %s: %w", s.options.Dir, err)

@@ -22,6 +22,8 @@ import (
 //
 //	pointer  0xff, file number, record offset, record length, value length, the head of the value
 //
+// The head in the pointer replaces that in the record, and the value length includes it (checkpoint_heads.go).
+//
 // A value that begins with 0xff always goes to a value file, so the first byte distinguishes pointers from inline values. No release
 // has stored such a value inline.
 const pointerTag = 0xff
@@ -82,6 +84,15 @@ func headOf(value []byte) []byte {
 		size = MaxHeadSize
 	}
 	return value[:min(size, len(value))]
+}
+
+// withHead returns value with another head, in the memory of buffer, which may be that of value.
+func withHead(buffer, head, value []byte) []byte {
+	body := value[len(headOf(value)):]
+	buffer = resize(buffer, uint64(len(head)+len(body)))
+	copy(buffer[len(head):], body)
+	copy(buffer, head)
+	return buffer
 }
 
 // pointer locates a value in a value file.

@@ -22,8 +22,9 @@ const maxPooledBuffer = 128 << 10
 type readBuffers struct {
 	stored  []byte // the key of a lookup
 	record  []byte
-	value   []byte // decompressed
-	symbols []byte // the output of a Huffman decoder
+	value   []byte            // decompressed
+	symbols []byte            // the output of a Huffman decoder
+	head    [MaxHeadSize]byte // of the pointer whose read is being completed
 }
 
 var readBufferPool = sync.Pool{New: func() any { return new(readBuffers) }}
@@ -189,7 +190,33 @@ func (s *Store) openRecord(f *valueFile, offset uint64, record []byte, b *readBu
 }
 
 // decodeRecord verifies the record of a stored key, and returns its value, which aliases record or b.
-func (s *Store) decodeRecord(at location, record, stored []byte, b *readBuffers) (value []byte, err error) {
+func (s *Store) decodeRecord(at location, record, stored []byte, b *readBuffers) ([]byte, error) {
+	value, err := s.decodePayload(at, record, stored, b)
+	if err != nil {
+		return nil, err
+	}
+	return at.applyHead(value, b)
+}
+
+// hasOtherHead reports whether the pointer replaces the head of the value in its record.
+func (at *location) hasOtherHead(value []byte) bool {
+	return at.valueSize != unknownSize && !bytes.Equal(at.head, headOf(value))
+}
+
+// applyHead gives the value of a record the pointer's head, and verifies its length.
+func (at *location) applyHead(value []byte, b *readBuffers) ([]byte, error) {
+	if at.hasOtherHead(value) {
+		b.value = withHead(b.value, at.head, value)
+		value = b.value
+	}
+	if at.valueSize != unknownSize && uint64(len(value)) != at.valueSize {
+		return nil, at.valueFile.corrupt(at.offset, errRecord)
+	}
+	return value, nil
+}
+
+// decodePayload is decodeRecord for the value as it was written.
+func (s *Store) decodePayload(at location, record, stored []byte, b *readBuffers) (value []byte, err error) {
 	key, value, codec, err := s.openRecord(at.valueFile, at.offset, record, b)
 	if err != nil {
 		return nil, err
@@ -205,9 +232,6 @@ func (s *Store) decodeRecord(at location, record, stored []byte, b *readBuffers)
 			return nil, at.valueFile.corrupt(at.offset, err)
 		}
 		value = b.value
-	}
-	if at.valueSize != unknownSize && uint64(len(value)) != at.valueSize {
-		return nil, at.valueFile.corrupt(at.offset, errRecord)
 	}
 	return value, nil
 }

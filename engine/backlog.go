@@ -10,7 +10,6 @@ import (
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/engine/value/collection"
 )
 
 // At startup, a replica reads the entries that follow its last checkpoint, and serves clients as soon as it has read them, even
@@ -107,7 +106,7 @@ func isDeferrable(args [][]byte) bool {
 	case cmd.Keys[0].Last < 0: // all arguments are keys
 		return len(args) == 2
 	}
-	return !slices.ContainsFunc(args[1:], func(a []byte) bool { return len(a) > collection.LargeString })
+	return !slices.ContainsFunc(args[1:], func(a []byte) bool { return len(a) > keyspace.MaxWholeString })
 }
 
 // tryDefer adds an entry to the backlog and advances the applied index, if all its commands are deferrable and the backlog has

@@ -469,7 +469,7 @@ func (e *Engine) warmFor(stamp int64, commands []byte, b *Batch) error {
 	if e.keys.AllWarm() {
 		return nil
 	}
-	e.needs.ofEntry(commands, e.keys.Feeds())
+	e.needs.ofEntry(commands, e.keys, b != nil)
 	if b != nil {
 		for i := range b.calls {
 			if c := &b.calls[i]; c.Local && c.DB < keyspace.Databases {
@@ -502,7 +502,7 @@ func (e *Engine) Warm(entry []byte, step func()) {
 	if err != nil {
 		return
 	}
-	e.needs.ofEntry(commands, e.keys.Feeds())
+	e.needs.ofEntry(commands, e.keys, false)
 	for i := range e.needs.values {
 		if e.keys.WarmForLog(e.needs.values[i:i+1]) != nil {
 			return
@@ -524,7 +524,7 @@ func (e *Engine) Prefetch(entry []byte) {
 	}
 	if _, commands, err := DecodeHeader(entry); err == nil {
 		var n needs
-		n.ofEntry(commands, e.keys.Feeds())
+		n.ofEntry(commands, e.keys, false)
 		e.keys.PrefetchForLog(n.values)
 		e.keys.PrefetchHeads(n.heads)
 	}

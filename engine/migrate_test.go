@@ -121,8 +121,14 @@ func (m *migrationTest) command() []string {
 	kinds := []string{"hash", "set", "zset", "list", "long", "other"}
 	any := key(kinds[m.r.IntN(len(kinds))])
 	switch n := m.r.IntN(100); {
-	case n < 25:
+	case n < 13:
 		return []string{"SET", some(), m.number(1 << 30)}
+	case n < 18:
+		return []string{"SET", some(), strings.Repeat(m.number(1<<30), 150)}
+	case n < 23:
+		return []string{"PEXPIRE", some(), m.number(300_000)}
+	case n < 25:
+		return []string{"PERSIST", some()}
 	case n < 30:
 		return []string{"SET", some(), m.number(1 << 30), "PX", m.number(3000)}
 	case n < 34:

@@ -13,15 +13,18 @@ type needs struct {
 	heads  []keyspace.Key // of blind commands
 	finder keyFinder
 
-	hasPatterns bool // a command finds further keys by a pattern
+	hasPatterns   bool // a command finds further keys by a pattern
+	setsTTLsAlone bool // see keyspace.Keyspace.SetsTTLsAlone
+	hasReplies    bool // this replica answers the commands
 }
 
 func (n *needs) reset() { n.values, n.heads, n.hasPatterns = n.values[:0], n.heads[:0], false }
 
 // ofEntry replaces the keys with those of an entry's commands. It fetches the values that feeds record as old ones.
-func (n *needs) ofEntry(commands []byte, feeds *keyspace.FeedSet) {
+func (n *needs) ofEntry(commands []byte, ks *keyspace.Keyspace, hasReplies bool) {
 	n.reset()
-	if feeds != nil {
+	n.setsTTLsAlone, n.hasReplies = ks.SetsTTLsAlone(), hasReplies
+	if feeds := ks.Feeds(); feeds != nil {
 		defer n.promoteOldValues(feeds)
 	}
 	for d := &n.finder; len(commands) > 0; {
@@ -56,7 +59,7 @@ func (n *needs) add(cmd *command.Command, db int, args [][]byte) {
 			}
 			return nil
 		})
-	case cmd.Blind(args):
+	case cmd.Blind(args), n.setsTTLsAlone && cmd.SetsOnlyTTL(n.hasReplies):
 		n.heads = n.finder.add(n.heads, cmd, db, args)
 	default:
 		n.values, n.hasPatterns = n.finder.add(n.values, cmd, db, args), n.hasPatterns || cmd.HasKeyPatterns()

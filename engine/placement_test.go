@@ -113,7 +113,7 @@ func TestDisplacedCollectionsMatchCopiedOnes(t *testing.T) {
 		if r.IntN(8) == 0 {
 			words = largeValue(r.IntN(4), key())
 		}
-		if got, want := s.atLevel(0, clock, db, words...), model.atLevel(3, clock, db, words...); got != want {
+		if got, want := s.atLevel(9, clock, db, words...), model.atLevel(3, clock, db, words...); got != want {
 			t.Fatalf("step %d: %.40q = %.60q, want %.60q", i, words[:2], got, want)
 		}
 		if got, want := s.Keys().Stats().Nodes, model.Keys().Stats().Nodes; got != want {

@@ -33,7 +33,7 @@ func (e *Engine) WarmTogether(entries [][]byte) (warmed int) {
 	if warmed < 2 {
 		return 1
 	}
-	e.needs.ofEntry(commands, e.keys.Feeds())
+	e.needs.ofEntry(commands, e.keys, false)
 	if e.keys.Fetch(e.needs.values) == nil { // unlike Apply, this leaves the backlog alone
 		_ = e.runTrials(stamp, commands)
 	}

@@ -32,6 +32,7 @@ type generator struct {
 	portable bool // generate only commands that Redis has
 	short    bool // most entries have only commands that replay may defer
 	latest   bool // generate only commands that Redis 7 lacks
+	large    bool // generate only small changes and reads of large values
 	drawn    int  // the number of commands generated so far
 }
 
@@ -196,6 +197,9 @@ func (g *generator) later(i int) (draw func(key string) []string, kind string) {
 func (g *generator) command() []string {
 	if g.latest {
 		return g.latestTypes()
+	}
+	if g.large {
+		return g.largeValues()
 	}
 	if g.r.IntN(3) == 0 {
 		return g.collection()

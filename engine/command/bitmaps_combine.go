@@ -55,7 +55,10 @@ func bitOp(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 		n := t.size()
 		sources, size, total = append(sources, bitSource{key, n}), max(size, n), total+n
-		if t.long == nil && (size <= collection.LargeString || mustLoadWhole(tx)) {
+		if size <= collection.LargeString || mustLoadWhole(tx) {
+			if t.long != nil {
+				t.whole = t.long.Part(0, n)
+			}
 			fold.Add(t.whole) // consume it now: the next lookup may delete an expired key
 		}
 		tx.Recycle()

@@ -9,6 +9,10 @@ import (
 // values of cold keys are then not prefetched. This is only a hint: a handler that does need a value loads it.
 func (c *Command) Blind(args [][]byte) bool { return c.blind != nil && c.blind(args) }
 
+// SetsOnlyTTL reports whether the command is like a Blind one where TTLs can change without their values
+// (keyspace.Keyspace.SetsTTLsAlone). hasReply is false on a replica that discards the reply.
+func (c *Command) SetsOnlyTTL(hasReply bool) bool { return c.Has(setsTTL) && !(c.Gets && hasReply) }
+
 // Overwrites reports whether the command's effect is independent of the earlier state of its keys. The caller has
 // checked the arity.
 func (c *Command) Overwrites(args [][]byte) bool { return c.overwrites != nil && c.overwrites(args) }

@@ -12,13 +12,13 @@ import (
 var expireCommands = []Command{
 	{
 		Name: "EXPIRE", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: expire,
-		Traits: Deferrable | ignoresStreams, record: byDeadline, elements: noElements,
+		Traits: Deferrable | ignoresStreams | setsTTL, record: byDeadline, elements: noElements,
 		Group: "generic", Since: "1.0.0", Summary: "Sets the TTL of a key in seconds.",
 		Syntax: "key seconds [condition{NX|XX|GT|LT}@7.0.0]", Complexity: "O(1)",
 	},
 	{
 		Name: "EXPIREAT", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: expireAt,
-		Traits: Deferrable | ignoresStreams, record: byDeadline, elements: noElements,
+		Traits: Deferrable | ignoresStreams | setsTTL, record: byDeadline, elements: noElements,
 		Group: "generic", Since: "1.2.0", Summary: "Makes a key expire at a Unix timestamp in seconds.",
 		Syntax: "key unix-time-seconds [condition{NX|XX|GT|LT}@7.0.0]", Complexity: "O(1)",
 	},
@@ -29,19 +29,19 @@ var expireCommands = []Command{
 	},
 	{
 		Name: "PERSIST", Arity: 2, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: persist, Event: "persist",
-		Traits: Deferrable, record: byDeadline, elements: noElements,
+		Traits: Deferrable | setsTTL, record: byDeadline, elements: noElements,
 		Group: "generic", Since: "2.2.0", Summary: "Removes the TTL of a key.",
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
 		Name: "PEXPIRE", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: pExpire,
-		Traits: Deferrable | ignoresStreams, record: byDeadline, elements: noElements,
+		Traits: Deferrable | ignoresStreams | setsTTL, record: byDeadline, elements: noElements,
 		Group: "generic", Since: "2.6.0", Summary: "Sets the TTL of a key in milliseconds.",
 		Syntax: "key milliseconds [condition{NX|XX|GT|LT}@7.0.0]", Complexity: "O(1)",
 	},
 	{
 		Name: "PEXPIREAT", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Update), Do: pExpireAt,
-		Traits: Deferrable | ignoresStreams, record: byDeadline, elements: noElements,
+		Traits: Deferrable | ignoresStreams | setsTTL, record: byDeadline, elements: noElements,
 		Group: "generic", Since: "2.6.0", Summary: "Makes a key expire at a Unix timestamp in milliseconds.",
 		Syntax: "key unix-time-milliseconds [condition{NX|XX|GT|LT}@7.0.0]", Complexity: "O(1)",
 	},
@@ -96,7 +96,7 @@ func setKeyExpiry(tx *keyspace.Tx, args [][]byte, w reply.Writer, unit expiryUni
 	if !ok {
 		return
 	}
-	e, found := tx.Get(tx.DB(), args[1])
+	e, found := tx.GetHead(tx.DB(), args[1])
 	if !found || !condition.allows(e.Expire, at) {
 		w.Int(0)
 		return
@@ -188,7 +188,7 @@ func (c expireCondition) allows(present, next int64) bool {
 }
 
 func persist(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	e, found := tx.Get(tx.DB(), args[1])
+	e, found := tx.GetHead(tx.DB(), args[1])
 	if !found || e.Expire == 0 {
 		w.Int(0)
 		return

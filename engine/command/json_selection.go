@@ -7,7 +7,6 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/engine/value/document"
 )
 
@@ -30,6 +29,7 @@ type jsonSelection struct {
 	path     *document.Path
 	values   *document.Tree // doc, or the results of a projection
 	offsets  []int          // offsets of the selected values in values
+	isEdited bool           // the command changes a part of the document
 }
 
 var rootPath = []byte{'.'}
@@ -187,7 +187,7 @@ func (s *jsonSelection) edit(offsets []int, op document.Operation) *document.Tre
 // prepare readies an edited document for store. If the document is small enough to be stored in one piece, prepare
 // copies it, so that it no longer refers to the stored one. On failure it writes the error and returns false.
 func (s *jsonSelection) prepare(doc *document.Tree) (_ *document.Tree, ok bool) {
-	if doc.CanCommit() && doc.Size() <= collection.LargeString {
+	if doc.CanCommit() && doc.Size() <= s.tx.MaxUnsplit() {
 		doc = document.New(doc.Bytes(), s.budget)
 	}
 	return doc, s.budget.Legacy || s.check(s.budget.Err())
@@ -199,6 +199,9 @@ func (s *jsonSelection) store(doc *document.Tree) {
 	s.budget.Unlimit()
 	if !doc.CanCommit() {
 		tx.Put(tx.DB(), s.key, keyspace.Entry{Kind: value.JSON, Value: doc.Bytes(), Expire: s.expire})
+		if s.isEdited {
+			tx.SplitLater(tx.DB(), s.key, doc.Size())
+		}
 		return
 	}
 	tx.Rewrite(tx.DB(), s.key)

@@ -7,7 +7,6 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/engine/value/document"
 )
 
@@ -105,6 +104,7 @@ func (s *jsonSelection) set(node []byte, onlyNew, onlyOld bool) (doc *document.T
 // editOrError is like edit, but returns the error instead of writing it.
 func (s *jsonSelection) editOrError(offsets []int, op document.Operation) (doc *document.Tree, errMsg string) {
 	defer s.charge(s.budget.Work)
+	s.isEdited = true
 	doc, err := s.doc.Edit(offsets, op)
 	if err != nil {
 		return nil, "ERR " + err.Error()
@@ -234,7 +234,7 @@ func storePending(documents []*pendingDocument) {
 			d.lookUp()
 			edited.Rebase(d.doc)
 		}
-		if edited.CanCommit() && edited.Size() <= collection.LargeString {
+		if edited.CanCommit() && edited.Size() <= d.tx.MaxUnsplit() {
 			edited = document.New(edited.Bytes(), d.budget)
 		}
 		d.store(edited)

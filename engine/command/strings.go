@@ -37,7 +37,7 @@ var stringCommands = []Command{
 		Syntax: "key", Complexity: "O(1)",
 	},
 	{
-		Name: "GETEX", Arity: -2, Flags: Write | Fast, Do: getEx, Gets: true, record: byDeadline,
+		Name: "GETEX", Arity: -2, Flags: Write | Fast, Do: getEx, Traits: setsTTL, Gets: true, record: byDeadline,
 		Keys: []KeySpec{{
 			First: 1, Last: 1, Step: 1, Use: RW | Access | Update, Notes: "RW and UPDATE because it changes the TTL",
 		}},
@@ -186,6 +186,9 @@ func putString(tx *keyspace.Tx, key, val []byte, expire int64, timed bool) {
 		}
 	} else {
 		tx.Put(tx.DB(), key, keyspace.Entry{Kind: value.String, Value: val, Expire: expire})
+		if len(val) > keyspace.MaxWholeString {
+			tx.SplitLater(tx.DB(), key, len(val))
+		}
 	}
 	tx.Tell(tx.DB(), key, eventSet)
 	if timed {
@@ -315,7 +318,14 @@ func getEx(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error(reply.Syntax)
 		return
 	}
-	e, found, ok := lookupForReply(tx, args[1], w)
+	var e keyspace.Entry
+	var found bool
+	if w == reply.Discard { // only the reply needs the value
+		e, found = tx.GetHead(tx.DB(), args[1])
+		ok = !found || e.Kind == value.String
+	} else {
+		e, found, ok = lookupForReply(tx, args[1], w)
+	}
 	if !ok {
 		return
 	}

@@ -51,12 +51,16 @@ func replyEntryString(tx *keyspace.Tx, key []byte, e keyspace.Entry, w reply.Wri
 	}
 }
 
-// replyPieces streams the byte range [from, to) of a long string. On an event loop or in a trial run it gives up
-// instead, so that a worker runs the command.
+// replyPieces streams the byte range [from, to) of a long string. An event loop serves a range that might as well be
+// in one piece. With a longer range, and in a trial run, it gives up, so that a worker runs the command.
 func replyPieces(tx *keyspace.Tx, s *collection.String, from, to int, w reply.Writer) {
-	if mode := tx.Mode(); mode == keyspace.Reading || mode == keyspace.Trying {
+	switch mode := tx.Mode(); {
+	case mode == keyspace.Trying, mode == keyspace.Reading && to-from > collection.LargeString:
 		tx.GiveUp()
-		return
+	case mode == keyspace.Reading && w == reply.Discard: // the read only looks for cold pieces
+		for range s.Range(from, to) {
+		}
+	default:
+		reply.BulkParts(w, to-from, s.Range(from, to))
 	}
-	reply.BulkParts(w, to-from, s.Range(from, to))
 }

@@ -264,7 +264,10 @@ func TestHotStringsDoNotAllocate(t *testing.T) {
 		args := splitBytes(line)
 		row := Lookup(args[0])
 		s.write(1, 0, func(tx *keyspace.Tx) {
-			if n := testing.AllocsPerRun(100, func() { row.Run(tx, args, reply.Discard) }); n > 0 {
+			if n := testing.AllocsPerRun(100, func() {
+				tx.Again(keyspace.Writing, 0)
+				row.Run(tx, args, reply.Discard)
+			}); n > 0 {
 				t.Errorf("%s allocates %v times", line, n)
 			}
 		})

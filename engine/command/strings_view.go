@@ -48,14 +48,17 @@ func (t *stringView) size() int {
 // part returns the byte range [from, to), truncated to the value's length. The result is valid until the next call on
 // the transaction.
 func (t *stringView) part(from, to int) []byte {
-	to = min(to, t.size())
+	size := t.size()
+	to = min(to, size)
 	if from >= to {
 		return nil
 	}
-	if t.long != nil {
-		return t.long.AppendTo(make([]byte, 0, to-from), from, to)
+	if t.long == nil || size <= collection.LargeString { // longer values are charged by their pieces
+		t.tx.StriveMore(to - from)
 	}
-	t.tx.StriveMore(to - from)
+	if t.long != nil {
+		return t.long.Part(from, to)
+	}
 	return t.whole[from:to]
 }
 
@@ -82,6 +85,7 @@ func (t *stringView) write(offset int, part []byte) {
 	t.tx.StriveToWrite(len(part) + n - len(t.whole))
 	t.whole = t.tx.Grow(t.tx.DB(), t.key, n, value.Raw)
 	copy(t.whole[offset:], part)
+	t.tx.SplitLater(t.tx.DB(), t.key, n)
 }
 
 // create stores an empty value at the key.

@@ -35,6 +35,7 @@ const (
 	producesStream   // writes a stream as its producer, which the stream of a feed does not allow
 	coversKeyspace   // reads or deletes all keys of a database, so in cluster mode it must cover all shards of the node
 	ignoresStreams   // never reads the entries of a stream, although its group may; see feedTraits
+	setsTTL          // changes at most the TTL of its key, or deletes it
 )
 
 // Has reports whether the command has any of the traits.

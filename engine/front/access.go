@@ -10,6 +10,7 @@ import (
 type Loc struct {
 	Space *Space
 	Slot  uint16
+	head  bool // the entry is a head; declared here, where it takes no space
 	Hash  uint64
 	Key   []byte
 
@@ -38,16 +39,17 @@ func (f *Front) Find(sp *Space, slotNo uint16, hash uint64, key []byte) Loc {
 	if i := f.find(seg, hash, key); i >= 0 {
 		l.cell = int32(i)
 		l.ref = cellRef(f.cells(seg)[i])
+		l.head = isHead(f.arena.meta(l.ref))
 	}
 	return l
 }
 
-// Known reports whether the front has an entry for the key, live or tombstone.
-func (l *Loc) Known() bool { return l.cell >= 0 }
+// Known reports whether the front has an entry for the key, live or tombstone. A head does not count.
+func (l *Loc) Known() bool { return l.cell >= 0 && !l.head }
 
 // Final reports whether the key, if it has no entry, is known to be absent from the store too.
 func (l *Loc) Final() bool {
-	return l.slot == nil || l.slot.complete || l.Space.filterExcludes(l.Slot, l.Hash)
+	return !l.head && (l.slot == nil || l.slot.complete || l.Space.filterExcludes(l.Slot, l.Hash))
 }
 
 // Item returns the contents of the entry at l.
@@ -99,12 +101,43 @@ func (f *Front) Recency(l *Loc) uint32 { return atomic.LoadUint32(f.arena.recenc
 // Put sets the key's contents and marks the entry dirty. it.Value may alias the entry's own bytes. If the key has no
 // entry, the caller must have verified that it is absent from the store.
 func (f *Front) Put(l *Loc, it Item, clock uint32) error {
+	delta := Unstored
+	if l.cell >= 0 {
+		delta = f.deltaAfterChange(f.arena.meta(l.ref))
+	}
+	return f.put(l, it, delta, clock)
+}
+
+// deltaAfterChange returns the Delta of an entry with meta word m, after its value has been changed or deleted.
+func (f *Front) deltaAfterChange(m uint32) Delta {
+	knownAbsent := tagOf(m) == Clean && blockType(m) == blockTombstone
+	if knownAbsent || tagOf(m) == f.cur && deltaOf(m) == Unstored {
+		return Unstored
+	}
+	return AnyDelta
+}
+
+// SetExpire changes the expiry time of the live entry at l. If onlyTTL is set and the store has the value, the entry gets the
+// Delta OnlyTTL.
+func (f *Front) SetExpire(l *Loc, at int64, onlyTTL bool) error {
+	m := f.arena.meta(l.ref)
+	delta := f.deltaAfterChange(m)
+	if onlyTTL && (tagOf(m) == Clean || deltaOf(m) == OnlyTTL) {
+		delta = OnlyTTL
+	}
+	it := f.arena.item(l.ref)
+	it.Expire = at
+	return f.put(l, it, delta, f.Recency(l))
+}
+
+// put is Put with a given Delta.
+func (f *Front) put(l *Loc, it Item, delta Delta, clock uint32) error {
 	f.noteChange(l)
 	if l.slot == nil {
 		l.slot = l.Space.slotFor(l.Slot)
 	}
 	if l.cell < 0 {
-		return f.add(l, it, f.cur, clock)
+		return f.add(l, it, f.cur, delta, clock)
 	}
 	old, due := f.arena.meta(l.ref), it.Due()
 	l.countLive(blockType(old) == blockEntry, old&expireBit != 0, -1)
@@ -118,7 +151,7 @@ func (f *Front) Put(l *Loc, it Item, clock uint32) error {
 	f.supersede(l, old, due)
 	if !f.neededByWalk(l, old) && blockSize(size) == blockSize(n) && long == (old&longBit != 0) && (it.Expire != 0) == (old&expireBit != 0) {
 		f.setTag(l.ref, old, size, Clean)
-		f.arena.write(l.ref, l.Key, it, len(it.Value), f.cur, clock)
+		f.arena.write(l.ref, l.Key, it, len(it.Value), f.cur, delta, clock)
 		f.count(n, f.cur, 1)
 		f.markDirty(l.seg, l.Hash)
 		f.noteDeadline(l.seg, due)
@@ -128,7 +161,7 @@ func (f *Front) Put(l *Loc, it Item, clock uint32) error {
 	if err != nil {
 		return err
 	}
-	f.arena.write(r, l.Key, it, len(it.Value), f.cur, clock)
+	f.arena.write(r, l.Key, it, len(it.Value), f.cur, delta, clock)
 	f.swap(l, old, size, r, n)
 	f.noteDeadline(l.seg, due)
 	return nil
@@ -152,14 +185,14 @@ func (f *Front) setCell(l *Loc, r Ref) {
 }
 
 // add inserts an entry for a key that has none.
-func (f *Front) add(l *Loc, it Item, tag Tag, clock uint32) error {
+func (f *Front) add(l *Loc, it Item, tag Tag, delta Delta, clock uint32) error {
 	f.saveAbsence(l, tag)
 	n, long := blockBytes(len(l.Key), len(it.Value), it.Expire)
 	r, err := f.arena.alloc(n)
 	if err != nil {
 		return err
 	}
-	f.arena.write(r, l.Key, it, len(it.Value), tag, clock)
+	f.arena.write(r, l.Key, it, len(it.Value), tag, delta, clock)
 	if l.seg < 0 {
 		l.seg = f.firstSegment(l.Space, l.Slot, l.Hash)
 	}
@@ -259,15 +292,19 @@ func (f *Front) Reserve(sp *Space, slotNo uint16, n int) error {
 }
 
 // Fill caches the result of a store lookup for a key without an entry: a clean entry, or a clean tombstone if the key
-// is absent. The caller must have verified that the result is not stale (see Space.Epoch).
+// is absent. The caller must have verified that the result is not stale (see Space.Epoch). If the key has a head, the
+// entry gets the head's expiry time, and is dirty.
 func (f *Front) Fill(l *Loc, it Item, clock uint32) error {
+	if l.head {
+		return f.fillHead(l, it)
+	}
 	if l.slot == nil {
 		l.slot = l.Space.slotFor(l.Slot)
 	}
 	if it.Tombstone {
 		f.noteWastedLookup(l)
 	}
-	return f.add(l, it, Clean, clock)
+	return f.add(l, it, Clean, AnyDelta, clock)
 }
 
 // Remove deletes a live key. It leaves a dirty tombstone if the store may have the key, and otherwise drops the
@@ -290,7 +327,7 @@ func (f *Front) Remove(l *Loc, clock uint32) error {
 // reports its size with NoteRemoved.
 func (f *Front) RemoveStored(l *Loc, clock uint32) error {
 	f.noteChange(l)
-	if err := f.add(l, Item{Tombstone: true}, f.cur, clock); err != nil {
+	if err := f.add(l, Item{Tombstone: true}, f.cur, AnyDelta, clock); err != nil {
 		return err
 	}
 	l.countLive(true, false, -1)
@@ -336,7 +373,7 @@ func (f *Front) Grow(l *Loc, n int, enc value.Encoding, clock uint32) ([]byte, e
 	it.Value = nil
 	if inPlace {
 		f.setTag(l.ref, old, size, Clean)
-		f.arena.write(l.ref, l.Key, it, n, f.cur, clock)
+		f.arena.write(l.ref, l.Key, it, n, f.cur, f.deltaAfterChange(old), clock)
 		f.count(need, f.cur, 1)
 		f.markDirty(l.seg, l.Hash)
 	} else {
@@ -344,7 +381,7 @@ func (f *Front) Grow(l *Loc, n int, enc value.Encoding, clock uint32) ([]byte, e
 		if err != nil {
 			return nil, err
 		}
-		f.arena.write(r, l.Key, it, n, f.cur, clock)
+		f.arena.write(r, l.Key, it, n, f.cur, f.deltaAfterChange(old), clock)
 		copy(f.arena.item(r).Value, v)
 		f.swap(l, old, size, r, need)
 	}
@@ -359,6 +396,10 @@ func (f *Front) Grow(l *Loc, n int, enc value.Encoding, clock uint32) ([]byte, e
 // makeDirty gives the entry at l, whose meta word is m, the current dirty tag, and sets its recency word. No walk may
 // need the entry.
 func (f *Front) makeDirty(l *Loc, m uint32, clock uint32) {
+	if delta := f.deltaAfterChange(m); delta != deltaOf(m) {
+		m = withDelta(m, delta)
+		f.arena.setMeta(l.ref, m)
+	}
 	if tagOf(m) != f.cur {
 		f.setTag(l.ref, m, f.arena.blockLen(l.ref), f.cur)
 		f.markDirty(l.seg, l.Hash)
@@ -379,6 +420,9 @@ func (f *Front) count(bytes int, t Tag, sign int64) {
 func (f *Front) setTag(r Ref, m uint32, size int, t Tag) {
 	f.count(size, tagOf(m), -1)
 	f.count(size, t, 1)
+	if t == Clean {
+		m = withDelta(m, AnyDelta)
+	}
 	f.arena.setMeta(r, withTag(m, t))
 }
 

@@ -17,7 +17,7 @@ func (f *Front) FindTogether(keys []Loc) (sum uint64) {
 	n := 0
 	for i := range keys {
 		k := &keys[i]
-		k.seg, k.cell, k.ref = -1, -1, 0
+		k.seg, k.cell, k.ref, k.head = -1, -1, 0, false
 		if k.slot = k.Space.slot(k.Slot); k.slot != nil {
 			sum += uint64(k.slot.seg)
 		}
@@ -56,8 +56,12 @@ func (f *Front) FindTogether(keys []Loc) (sum uint64) {
 		}
 	}
 	for i := range keys {
-		if k := &keys[i]; k.cell >= 0 && string(f.arena.key(k.ref)) != string(k.Key) { // fingerprint collision
+		switch k := &keys[i]; {
+		case k.cell < 0:
+		case string(f.arena.key(k.ref)) != string(k.Key): // fingerprint collision
 			*k = f.Find(k.Space, k.Slot, k.Hash, k.Key)
+		default:
+			k.head = isHead(f.arena.meta(k.ref))
 		}
 	}
 	return sum

@@ -143,7 +143,7 @@ func (f *Front) locate(r Ref) (l Loc, found bool) {
 		if sp == nil || sp.nodes && !isNodeKey(key) {
 			continue
 		}
-		if l = f.Find(sp, f.slotOf(sp, key), f.hash(sp, key), key); l.ref == r && l.Known() {
+		if l = f.Find(sp, f.slotOf(sp, key), f.hash(sp, key), key); l.ref == r && l.cell >= 0 {
 			return l, true
 		}
 	}

@@ -8,13 +8,14 @@ import "github.com/larder-db/larder/engine/value"
 
 // ForgetCold subtracts a stored key without an entry from the counts. it needs no value; size is the value's length.
 func (f *Front) ForgetCold(l *Loc, it Item, size int) {
+	if l.head {
+		it = f.Item(l)
+	}
 	l.countLive(true, it.Expire != 0, -1)
 	l.countFields(value.HasDeadlines(it.Kind, it.Enc, size), false)
 	f.grow(l.Space, -DataBytes(len(l.Key), size, it.Expire))
 	l.Space.filters[l.Slot/pageSlots].changes++
-	if it.Expire != 0 && int64(len(f.superseded)) < f.maxSuperseded() {
-		f.superseded = append(f.superseded, Deadline{it.Expire, l.Hash, l.Space.Number, l.Slot})
-	}
+	f.noteSuperseded(l, it.Expire)
 }
 
 // DropEntries removes the entries of a slot of keys whose hashes are below end, and subtracts the live ones from the

@@ -92,7 +92,7 @@ func (f *Front) dueIn(seg *segment, now int64, emit func(slot uint16, key []byte
 		r := cellRef(c)
 		m := f.arena.meta(r)
 		expire := f.arena.due(r, m)
-		if expire == 0 || blockType(m) != blockEntry || tagOf(m) == Clean {
+		if expire == 0 || tagOf(m) == Clean {
 			continue
 		}
 		if first == 0 || expire < first {

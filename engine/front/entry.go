@@ -16,13 +16,15 @@ import (
 //	expire  8 bytes  only with the expire bit: Unix milliseconds
 //	key, value       back to back
 //
-// Bits of meta: 0–3 block type (zero: free), 4–7 value kind, 8–9 dirty tag, 10–11 encoding, 12 expire, 13 long.
+// Bits of meta: 0–1 block type (zero: free), 2–3 Delta, 4–7 value kind, 8–9 dirty tag, 10–11 encoding, 12 expire, 13 long.
 // Without the long bit, 14–21 are the key length and 22–31 the value length.
 const (
 	blockEntry     = 1 // a live key
 	blockTombstone = 2 // an absent key: deleted since the last checkpoint if dirty, known not to be in the store if clean
 	blockTable     = 3 // a segment's table, see segment.go
 
+	deltaShift = 2
+	deltaMask  = 3 << deltaShift
 	kindShift  = 4
 	tagShift   = 8
 	tagMask    = 3 << tagShift
@@ -46,11 +48,23 @@ type Tag uint8
 // Clean is the tag of an entry that equals its stored form; the dirty tags are 1 and 2.
 const Clean Tag = 0
 
+// Delta describes how a dirty entry differs from the store, so that a checkpoint can write less. It holds whether or not a
+// running checkpoint succeeds.
+type Delta uint8
+
+// The values of Delta. A clean entry has AnyDelta.
+const (
+	AnyDelta Delta = iota
+	Unstored       // the store has no record of the key, so its deletion need not be written
+	OnlyTTL        // the store has the key's value
+)
+
 // Item is the contents of an entry. In an Item that the front returns, Value aliases the arena.
 type Item struct {
 	Kind      value.Kind
 	Enc       value.Encoding
 	Tombstone bool
+	ColdSize  uint32 // not 0 for a head (head.go): the length of the value, which only the store has
 	Expire    int64
 	Value     []byte
 }
@@ -105,7 +119,9 @@ func (a *arena) recency(r Ref) *uint32   { return (*uint32)(unsafe.Add(a.ptr(r),
 func tagOf(m uint32) Tag                 { return Tag(m >> tagShift & 3) }
 func kindOf(m uint32) value.Kind         { return value.Kind(m >> kindShift & 15) }
 func encOf(m uint32) value.Encoding      { return value.Encoding(m >> encShift & 3) }
-func blockType(m uint32) uint32          { return m & 15 }
+func blockType(m uint32) uint32          { return m & 3 }
+func deltaOf(m uint32) Delta             { return Delta(m >> deltaShift & 3) }
+func withDelta(m uint32, d Delta) uint32 { return m&^deltaMask | uint32(d)<<deltaShift }
 func withTag(m uint32, t Tag) uint32     { return m&^tagMask | uint32(t)<<tagShift }
 func (a *arena) at(r Ref, off, n int) []byte {
 	return unsafe.Slice((*byte)(unsafe.Add(a.ptr(r), off)), n)
@@ -164,6 +180,9 @@ func (a *arena) timedFields(r Ref, m uint32) bool {
 func (a *arena) item(r Ref) Item {
 	m := a.meta(r)
 	at, k, v := a.layout(r, m)
+	if isHead(m) {
+		return Item{Kind: kindOf(m), Enc: encOf(m), Expire: a.expire(r, m), ColdSize: binary.LittleEndian.Uint32(a.at(r, at+k, v))}
+	}
 	return Item{
 		Kind:      kindOf(m),
 		Enc:       encOf(m),
@@ -181,12 +200,12 @@ func (a *arena) blockLen(r Ref) int {
 
 // write encodes an entry with a value of n bytes into block r. If it.Value is nil, the value bytes are left
 // unchanged.
-func (a *arena) write(r Ref, key []byte, it Item, n int, tag Tag, recency uint32) {
+func (a *arena) write(r Ref, key []byte, it Item, n int, tag Tag, delta Delta, recency uint32) {
 	m := uint32(blockEntry)
 	if it.Tombstone {
 		m = blockTombstone
 	}
-	m |= uint32(it.Kind)<<kindShift | uint32(tag)<<tagShift | uint32(it.Enc)<<encShift
+	m |= uint32(it.Kind)<<kindShift | uint32(tag)<<tagShift | uint32(delta)<<deltaShift | uint32(it.Enc)<<encShift
 	off := entryHeader
 	if len(key) > shortKey || n > shortValue {
 		m |= longBit

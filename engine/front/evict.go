@@ -167,7 +167,7 @@ func (f *Front) PrefetchBlocks(v *Victims, n int) {
 // DropVictims is the second half of Evict: it drops those entries of v that are still clean and have not been used since
 // they were chosen, and returns the bytes freed.
 func (f *Front) DropVictims(v *Victims, rank func(use uint32) uint32) (freed int64) {
-	before := f.arena.live
+	before := f.Live()
 	for i := range v.list {
 		l, ok := f.locateVictim(&v.list[i])
 		if !ok {
@@ -184,10 +184,10 @@ func (f *Front) DropVictims(v *Victims, rank func(use uint32) uint32) (freed int
 			f.ages.add(&l)
 			f.history.add(&l, use, rank)
 		}
-		f.dropEntry(&l)
+		f.evictEntry(&l)
 	}
 	v.Reset()
-	return before - f.arena.live
+	return before - f.Live()
 }
 
 // locateVictim returns the location, without key and hash, of the entry that the victim's cell refers to now. ok is false
@@ -346,8 +346,7 @@ func (f *Front) freeSegment(si int32) {
 		}
 		f.arena.release(seg.table)
 	}
-	*seg = segment{}
-	f.unused = append(f.unused, si)
+	f.releaseSegment(si)
 }
 
 // Clear drops every namespace and immediately frees those that no view needs. Later calls to Free release the rest.

@@ -4,6 +4,7 @@
 // Invariants (numbered as in docs/architecture.md):
 //
 //	E1  an entry in the front, live or tombstone, is authoritative for its key; without one, the store is
+//	    (a head is authoritative only for the expiry time; see head.go)
 //	E2  a clean entry equals its stored form and may be dropped at any time
 //	E3  a dirty entry is dropped only after a checkpoint that contains it
 //
@@ -49,6 +50,7 @@ type Front struct {
 	opts          Options
 	segments      []segment
 	unused        []int32 // free indexes in segments
+	nodeSegments  int64   // those in use that belong to node namespaces
 	spaces        []*Space
 	vacant        int // number of nil elements in spaces
 	walks         []*Walk
@@ -120,6 +122,7 @@ type slot struct {
 	stored   uint32 // keys in the store
 	epoch    uint32 // incremented whenever an entry leaves the front, so that fills in flight retry
 	complete bool   // every stored key of the slot has an entry, so a miss needs no store lookup
+	emptied  uint16 // segments of nodes that eviction has emptied since they were last removed
 }
 
 // New returns an empty front.
@@ -471,7 +474,19 @@ func (sp *Space) hashBits() uint8 {
 	return keyHashBits
 }
 
+// releaseSegment makes the index of a segment available again.
+func (f *Front) releaseSegment(si int32) {
+	if f.spaces[f.segments[si].space].nodes {
+		f.nodeSegments--
+	}
+	f.segments[si] = segment{}
+	f.unused = append(f.unused, si)
+}
+
 func (f *Front) newSegment(s segment) int32 {
+	if f.spaces[s.space].nodes {
+		f.nodeSegments++
+	}
 	if n := len(f.unused); n > 0 {
 		i := f.unused[n-1]
 		f.unused = f.unused[:n-1]

@@ -45,7 +45,7 @@ func (f *Front) Hot(sp *Space, slotNo uint16, from uint64, limit uint32, rank fu
 // shared lock.
 func (f *Front) At(sp *Space, slotNo uint16, hash uint64) Loc {
 	l := f.Find(sp, slotNo, hash, nil)
-	if l.Known() || l.seg < 0 || f.segments[l.seg].table == 0 {
+	if l.cell >= 0 || l.seg < 0 || f.segments[l.seg].table == 0 {
 		return l
 	}
 	seg := &f.segments[l.seg]
@@ -54,6 +54,7 @@ func (f *Front) At(sp *Space, slotNo uint16, hash uint64) Loc {
 		r := cellRef(cells[i])
 		if cellFP(cells[i]) == fp && f.hash(sp, f.arena.key(r)) == hash {
 			l.cell, l.ref, l.Key = int32(i), r, f.arena.key(r)
+			l.head = isHead(f.arena.meta(r))
 			break
 		}
 	}

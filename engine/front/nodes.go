@@ -3,6 +3,9 @@ package front
 import (
 	"cmp"
 	"encoding/binary"
+	"iter"
+	"math"
+	"slices"
 
 	"github.com/larder-db/larder/engine/value"
 )
@@ -68,20 +71,41 @@ func (f *Front) FreeNodes(sp *Space, slotNo uint16, collection uint64, maxCount 
 
 // ResidentNodeBytes returns the total length of a collection's live nodes that have entries.
 func (f *Front) ResidentNodeBytes(sp *Space, slotNo uint16, collection uint64) (size int64) {
-	s := sp.slot(slotNo)
-	for from, to := collection<<value.NodeBits, (collection+1)<<value.NodeBits; s != nil && from < to; {
-		si, next := f.segmentAt(sp, s, from)
-		if si < 0 {
-			from = cmp.Or(next, to)
-			continue
-		}
-		seg := &f.segments[si]
-		for _, r := range f.refs(seg) {
-			size += int64(len(f.arena.item(r).Value))
-		}
-		from = seg.lo + 1<<seg.bits
+	for r := range f.nodeRefs(sp, slotNo, collection) {
+		size += int64(len(f.arena.item(r).Value))
 	}
 	return size
+}
+
+// HasRemovedNodes reports whether the store may still have nodes that were removed from a collection.
+func (f *Front) HasRemovedNodes(sp *Space, slotNo uint16, collection uint64) bool {
+	for r := range f.nodeRefs(sp, slotNo, collection) {
+		if m := f.arena.meta(r); blockType(m) == blockTombstone && tagOf(m) != Clean {
+			return true
+		}
+	}
+	return false
+}
+
+// nodeRefs iterates over the entries of a collection.
+func (f *Front) nodeRefs(sp *Space, slotNo uint16, collection uint64) iter.Seq[Ref] {
+	return func(yield func(Ref) bool) {
+		s := sp.slot(slotNo)
+		for from, to := collection<<value.NodeBits, (collection+1)<<value.NodeBits; s != nil && from < to; {
+			si, next := f.segmentAt(sp, s, from)
+			if si < 0 {
+				from = cmp.Or(next, to)
+				continue
+			}
+			seg := &f.segments[si]
+			for _, r := range f.refs(seg) {
+				if !yield(r) {
+					return
+				}
+			}
+			from = seg.lo + 1<<seg.bits
+		}
+	}
 }
 
 // emptySegment drops up to maxCount entries of a segment and returns the number dropped.
@@ -118,6 +142,37 @@ func (f *Front) removeSegment(sp *Space, s *slot, si int32) {
 			}
 		}
 	}
-	f.segments[si] = segment{}
-	f.unused = append(f.unused, si)
+	f.releaseSegment(si)
+}
+
+// nodeSegmentBytes is the Go heap that a segment takes, with its index in a slot's list and the slices' spare capacity. Every
+// collection with a resident node has a segment, so it counts for those of nodes.
+const nodeSegmentBytes = 64
+
+// evictEntry drops the clean entry at l. Once a quarter of the slot's collections have left the front, it removes their segments,
+// which would otherwise take memory in proportion to the data on disk.
+func (f *Front) evictEntry(l *Loc) {
+	f.dropEntry(l)
+	sp, s := l.Space, l.slot
+	if !sp.nodes || f.segments[l.seg].n > 0 {
+		return
+	}
+	s.emptied++
+	if int(s.emptied) < min(len(sp.list(s))/4, math.MaxUint16) {
+		return
+	}
+	s.emptied = 0
+	released := func(si int32) bool {
+		seg := &f.segments[si]
+		unused := seg.table == 0 && seg.bits == value.NodeBits // firstSegment could not replace a part of a collection's range
+		if unused {
+			f.releaseSegment(si)
+		}
+		return unused
+	}
+	if s.seg < -1 {
+		sp.multi[-s.seg-2] = slices.DeleteFunc(sp.list(s), released)
+	} else if released(s.seg) {
+		s.seg = -1
+	}
 }

@@ -127,8 +127,8 @@ func (f *Front) Returning() int64 {
 	return n
 }
 
-// Live returns the total size of the allocated blocks in bytes.
-func (f *Front) Live() int64 { return f.arena.live }
+// Live returns the total size of the allocated blocks, and of the segments of nodes, in bytes.
+func (f *Front) Live() int64 { return f.arena.live + f.nodeSegments*nodeSegmentBytes }
 
 // Doomed reports whether any dropped namespace has yet to be freed.
 func (f *Front) Doomed() bool { return len(f.droppedSpaces) > 0 }

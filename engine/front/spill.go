@@ -304,6 +304,6 @@ func (f *Front) drainBlock(r Ref, size int, maxResident int64) {
 			f.markCold(&l)
 			f.ages.add(&l)
 		}
-		f.dropEntry(&l)
+		f.evictEntry(&l)
 	}
 }

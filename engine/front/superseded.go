@@ -25,11 +25,14 @@ func (f *Front) supersede(l *Loc, m uint32, next int64) {
 	if tagOf(m) == f.cur { // no checkpoint has this version
 		return
 	}
-	at := f.arena.due(l.ref, m)
-	if at == 0 || at == next {
-		return
+	if at := f.arena.due(l.ref, m); at != next {
+		f.noteSuperseded(l, at)
 	}
-	if int64(len(f.superseded)) < f.maxSuperseded() {
+}
+
+// noteSuperseded makes the next checkpoint delete the index record of the key at l for the deadline at, unless that is 0.
+func (f *Front) noteSuperseded(l *Loc, at int64) {
+	if at != 0 && int64(len(f.superseded)) < f.maxSuperseded() {
 		f.superseded = append(f.superseded, Deadline{at, l.Hash, l.Space.Number, l.Slot})
 	}
 }
@@ -56,7 +59,7 @@ func (f *Front) FindHash(sp *Space, slot uint16, hash uint64) Loc {
 					continue
 				}
 				if r := cellRef(cells[i]); f.hash(sp, f.arena.key(r)) == hash {
-					return Loc{Space: sp, Slot: slot, Hash: hash, Key: f.arena.key(r), slot: s, seg: si, cell: int32(i), ref: r}
+					return Loc{Space: sp, Slot: slot, Hash: hash, Key: f.arena.key(r), slot: s, seg: si, cell: int32(i), ref: r, head: isHead(f.arena.meta(r))}
 				}
 			}
 		}

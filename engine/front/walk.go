@@ -80,7 +80,8 @@ type Record struct {
 	Position
 	Key []byte
 	Item
-	Use uint32 // its recency word
+	Use   uint32 // its recency word
+	Delta Delta
 }
 
 func (f *Front) newWalk(old Tag, spaces []*Space) *Walk {
@@ -234,7 +235,7 @@ func (w *Walk) emitRange(sp *Space, si int32, end Position, budget *int, emit fu
 			return n, Position{sp.Number, w.cursor.Slot, r.hash}
 		}
 		it := f.arena.item(r.ref)
-		emit(Record{Position{sp.Number, w.cursor.Slot, r.hash}, r.key, it, atomic.LoadUint32(f.arena.recency(r.ref))})
+		emit(Record{Position{sp.Number, w.cursor.Slot, r.hash}, r.key, it, atomic.LoadUint32(f.arena.recency(r.ref)), deltaOf(f.arena.meta(r.ref))})
 		*budget -= len(r.key) + len(it.Value)
 		n++
 	}
@@ -264,8 +265,8 @@ func (w *Walk) appendKept(refs []found, end Position) ([]found, Position) {
 }
 
 // Lookup returns an entry as it was when the walk began. The walk must not have been advanced with Step. If known is
-// false, the caller must consult its snapshot of the store. Lookup needs the shared lock, and the item aliases the
-// arena.
+// false, the caller must consult its snapshot of the store, as it must for the value of a head. Lookup needs the
+// shared lock, and the item aliases the arena.
 func (w *Walk) Lookup(sp *Space, slotNo uint16, hash uint64, key []byte) (it Item, known bool) {
 	if k, ok := w.kept.Get(kept{pos: Position{sp.Number, slotNo, hash}, key: key}); ok {
 		if k.ref == 0 {
@@ -274,7 +275,7 @@ func (w *Walk) Lookup(sp *Space, slotNo uint16, hash uint64, key []byte) (it Ite
 		return w.f.arena.item(k.ref), true
 	}
 	l := w.f.Find(sp, slotNo, hash, key)
-	if !l.Known() {
+	if l.cell < 0 {
 		return it, false
 	}
 	return w.f.Item(&l), true

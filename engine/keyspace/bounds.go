@@ -162,6 +162,9 @@ func (tx *Tx) Scratch() scratch.Space {
 
 // EndCommand closes the temporary files of a command whose handler has returned, and counts its changes.
 func (tx *Tx) EndCommand() {
+	if tx.toSplit != nil {
+		tx.splitChanged()
+	}
 	tx.endChanges()
 	if tx.scratch != nil {
 		tx.scratch.Close()

@@ -1,6 +1,7 @@
 package keyspace
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"math"
@@ -27,6 +28,7 @@ type Checkpoint struct {
 	trimBound        int64
 	earliestDeadline int64 // of the records that the checkpoint adds to that index
 	stored           StoredData
+	isRetry          bool // the previous checkpoint has failed, possibly on a full disk
 	ended            bool
 	failed           bool   // Commit has failed without an interruption
 	Pace             func() // if not nil, called between bounded steps of work to throttle the checkpoint
@@ -59,6 +61,7 @@ func (ks *Keyspace) BeginCheckpoint() (*Checkpoint, error) {
 	c.stored, c.earliestDeadline = ks.measureStoredLocked(), math.MaxInt64
 	c.droppedCollections, c.deadCollections = ks.mu.toDrop, maps.Clone(ks.mu.dead)
 	ks.mu.droppedSpaces, ks.mu.toDrop = nil, nil
+	ks.mu.lastStoredCollection, c.isRetry = ks.mu.lastCollection, ks.mu.commitFailed
 	c.drops, ks.mu.drops = ks.mu.drops, rangeDrops{all: ks.mu.drops.all}
 	c.emptiedSpaces = ks.emptiedSpacesLocked()
 	return c, nil
@@ -133,9 +136,7 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 	for _, r := range c.drops.pending {
 		out.DropBetween(r.from, r.to)
 	}
-	for _, d := range c.droppedCollections {
-		out.DropRun(d.space.Number, d.slot, d.number<<value.NodeBits, (d.number+1)<<value.NodeBits)
-	}
+	deletions := dropCollections(out, c.droppedCollections, c.isRetry)
 	if c.trimBound > 0 {
 		out.TrimDue(c.trimBound)
 	}
@@ -156,7 +157,7 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 		if err != nil {
 			return err
 		}
-		if err := batch.write(out); err != nil {
+		if err := batch.write(out, deletions); err != nil {
 			return err
 		}
 		for i := range batch.list {
@@ -166,6 +167,9 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 		}
 		c.ks.checkpointProgress.addStep(len(batch.list), aside)
 		c.pause()
+	}
+	if err := deletions.writeBefore(out, store.Position{Namespace: math.MaxUint32}); err != nil {
+		return err
 	}
 	out.NoteNewKeys(c.state.keys - c.ks.storedKeys.Load())
 	return out.Commit(m)
@@ -227,14 +231,18 @@ type copiedRecord struct {
 	keyStart, end int // offsets in buf; the encoded record follows the key
 	keyLen        int
 	tombstone     bool
+	onlyTTL       bool // the store has the value
+	isHead        bool // the record lacks the value
 	expire        int64
 }
 
+func (r *recordBatch) keyOf(x *copiedRecord) []byte { return r.buf[x.keyStart : x.keyStart+x.keyLen] }
+
 func (r *recordBatch) reset() { r.list, r.buf = r.list[:0], r.buf[:0] }
 
-// add appends a copy of x, unless x is a node of a deleted collection or a tombstone in an emptied namespace.
+// add appends a copy of x, unless x is a node of a deleted collection or a tombstone that the store does not need.
 func (r *recordBatch) add(x front.Record) {
-	if x.Tombstone && slices.Contains(r.emptied, x.Space) {
+	if x.Tombstone && (x.Delta == front.Unstored || slices.Contains(r.emptied, x.Space)) {
 		return
 	}
 	if x.Space&store.Nodes != 0 && len(r.dead) > 0 {
@@ -250,23 +258,64 @@ func (r *recordBatch) add(x front.Record) {
 	r.list = append(r.list, copiedRecord{
 		position: store.Position{Namespace: x.Space, Slot: x.Slot, Hash: x.Hash},
 		keyStart: at, keyLen: len(x.Key), end: len(r.buf),
-		tombstone: x.Tombstone, expire: x.Due(),
+		tombstone: x.Tombstone, onlyTTL: x.Delta == front.OnlyTTL, isHead: x.ColdSize > 0, expire: x.Due(),
 	})
 }
 
-// write passes the batch's records and deletions to a store checkpoint.
-func (r *recordBatch) write(out *store.Checkpoint) error {
-	for _, x := range r.list {
-		key, record := r.buf[x.keyStart:x.keyStart+x.keyLen], r.buf[x.keyStart+x.keyLen:x.end]
-		var err error
-		if x.tombstone {
-			err = out.Delete(x.position, key)
-		} else {
-			err = out.Set(x.position, key, record, x.expire)
+// write passes the batch's records and deletions to a store checkpoint, merged with the deletions of nodes.
+func (r *recordBatch) write(out *store.Checkpoint, deletions *nodeDeletions) error {
+	values, err := r.findValues(out)
+	if err != nil {
+		return err
+	}
+	for i := range r.list {
+		x := &r.list[i]
+		if err := deletions.writeBefore(out, x.position); err != nil {
+			return err
 		}
-		if err != nil {
+		var stored store.StoredValue
+		if x.onlyTTL {
+			stored, values = values[0], values[1:]
+		}
+		if err := r.writeRecord(out, x, stored); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// findValues returns the stored values of the records of which only the TTL has changed. One that cannot be read is not found.
+func (r *recordBatch) findValues(out *store.Checkpoint) ([]store.StoredValue, error) {
+	var lookups []store.Lookup
+	var isHead []bool
+	for i := range r.list {
+		if x := &r.list[i]; x.onlyTTL {
+			lookups, isHead = append(lookups, store.Lookup{Position: x.position, Key: r.keyOf(x)}), append(isHead, x.isHead)
+		}
+	}
+	if len(lookups) == 0 {
+		return nil, nil
+	}
+	values, _ := out.FindValues(lookups) // only a head depends on its lookup, and another key may have caused the error
+	for i := range values {
+		if isHead[i] && !values[i].Found() {
+			again, err := out.FindValues(lookups[i : i+1])
+			if !again[0].Found() {
+				return nil, cmp.Or(err, errValueMissing)
+			}
+			values[i] = again[0]
+		}
+	}
+	return values, nil
+}
+
+func (r *recordBatch) writeRecord(out *store.Checkpoint, x *copiedRecord, stored store.StoredValue) error {
+	key, record := r.keyOf(x), r.buf[x.keyStart+x.keyLen:x.end]
+	switch {
+	case x.tombstone:
+		return out.Delete(x.position, key)
+	case stored.Found():
+		return out.SetHead(x.position, key, stored, recordHead(record), x.expire)
+	}
+	return out.Set(x.position, key, record, x.expire)
 }

@@ -103,19 +103,25 @@ func (tx *Tx) lengthen(db int, key []byte, keepsProtection bool) *collection.Str
 }
 
 // Whole returns the complete bytes of the string e at key, joining its pieces if necessary. A transaction that must not
-// block does not join pieces: it returns nil and becomes Cold, so that the command is retried on a worker.
+// block joins only resident pieces of up to collection.LargeString bytes. Otherwise it returns nil and becomes Cold.
 func (tx *Tx) Whole(db int, key []byte, e Entry) []byte {
 	if !e.Long() {
 		return e.Value
 	}
-	if !tx.mayWait() {
-		tx.cold = true
-		return nil
-	}
 	s := tx.LongString(db, key)
 	n := s.Len()
-	tx.StriveMore(n * effortOfJoining)
-	return s.AppendTo(make([]byte, 0, n), 0, n)
+	if n > collection.LargeString {
+		tx.cold = tx.cold || !tx.mayWait()
+		tx.StriveMore(n * effortOfJoining)
+	}
+	if tx.cold {
+		return nil
+	}
+	whole := s.AppendTo(make([]byte, 0, n), 0, n)
+	if tx.cold {
+		return nil
+	}
+	return whole
 }
 
 // Long reports whether the value is a string, document, filter or sketch that is stored in pieces. If so, Value holds
@@ -191,6 +197,8 @@ type collectionHome struct {
 	// exists is set once the key has been found or created. Later lookups then ignore field TTLs, so that a hash does
 	// not disappear while it is being modified.
 	exists bool
+	// isSplit is set for a value whose pieces cost no effort by their length; see split.go.
+	isSplit bool
 }
 
 // find looks up the collection's key and records its slot.
@@ -228,6 +236,7 @@ func (h *collectionHome) Root() ([]byte, value.Encoding) {
 	h.exists = true
 	if enc == value.Large {
 		h.number = collection.Number(b)
+		h.isSplit = h.kind.IsWhole() && h.tx.level >= splitLevel && splitLength(b) > 0
 		if ks := h.tx.ks; h.tx.mode != Detached {
 			h.placement = ks.mu.placements.lookup(ks.mu.dbs[h.db], h.slot, h.key)
 		}
@@ -463,7 +472,10 @@ func (h *collectionHome) Node(id uint32) []byte {
 	if l.Known() {
 		h.tx.ks.front.Touch(l, h.tx.freshUse())
 	}
-	h.tx.effort += effortOfNode + len(node)
+	h.tx.effort += effortOfNode
+	if !h.isSplit {
+		h.tx.effort += len(node)
+	}
 	return node
 }
 

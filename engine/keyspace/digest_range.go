@@ -77,6 +77,22 @@ type residentSum struct {
 	key       []byte
 	sum       uint64
 	tombstone bool
+	isHead    bool // the sum needs the stored value
+	expire    int64
+}
+
+// sumStored sets the sum from the record at the iterator, and returns the record's size.
+func (s *residentSum) sumStored(it *store.UncachedIter) (size int, err error) {
+	record, err := it.Value()
+	if err != nil {
+		return 0, err
+	}
+	item, err := decodeRecord(record)
+	if s.isHead {
+		item.Expire = s.expire
+	}
+	s.sum = recordSum(it.Key(), item)
+	return len(record), err
 }
 
 func recordSum(key []byte, it front.Item) uint64 {
@@ -100,7 +116,7 @@ func (ks *Keyspace) CaptureRange(from DigestPosition) (c *RangeCapture, err erro
 	}
 	c.end = ks.front.Range(sp, from.Slot, from.Hash, digestResidentEntries, func(r front.Record) {
 		position := store.Position{Namespace: r.Space, Slot: r.Slot, Hash: r.Hash}
-		c.resident = append(c.resident, residentSum{position, bytes.Clone(r.Key), recordSum(r.Key, r.Item), r.Tombstone})
+		c.resident = append(c.resident, residentSum{position, bytes.Clone(r.Key), recordSum(r.Key, r.Item), r.Tombstone, r.ColdSize > 0, r.Expire})
 	})
 	if !ks.completeBetween(sp, front.Position{Space: sp.Number, Slot: from.Slot, Hash: from.Hash}, c.end) {
 		c.view, err = ks.store.View()
@@ -177,17 +193,14 @@ func (c *RangeCapture) Digest() (d RangeDigest, err error) {
 			d.End = DigestPosition{c.from.Space, next.position.Slot, next.position.Hash}
 			break
 		}
-		if last = next.position; order > 0 {
-			record, err := it.Value()
+		if last = next.position; order > 0 || order == 0 && next.isHead {
+			n, err := next.sumStored(it)
 			if err != nil {
 				return d, err
 			}
-			item, err := decodeRecord(record)
-			if err != nil {
-				return d, err
-			}
-			next.sum, size = recordSum(it.Key(), item), size+len(record)
-		} else {
+			size += n
+		}
+		if order <= 0 {
 			resident = resident[1:]
 		}
 		if !next.tombstone {

@@ -277,7 +277,7 @@ func (v *Victims) stillEligibleLocked(x victim) bool {
 		return false
 	}
 	l := f.Find(v.ks.mu.dbs[x.DB], Slot(x.Key.Key), v.ks.hash(x.Key.Key), x.Key.Key)
-	if !l.Known() {
+	if !l.Known() && !l.HasHead() {
 		return !l.Final()
 	}
 	it := f.Item(&l)
@@ -399,6 +399,9 @@ func (v *Victims) chooseFromColdRun(keys []Key, want int64, limit int) (_ []Key,
 			break
 		}
 		l := v.ks.front.Find(sp, Slot(r.key), v.ks.hash(r.key), r.key)
+		if l.HasHead() {
+			r.expire = v.ks.front.Item(&l).Expire
+		}
 		switch {
 		case l.Known() || l.Final() || v.rule.Timed && r.expire == 0 || !v.ownsKey(db, r.key):
 		case v.isProtectedLocked(db, r.key, r.protected) || v.spares(r.limiter):

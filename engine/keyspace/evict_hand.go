@@ -306,6 +306,8 @@ func (h *Hand) appendScored(out []scoredRecord, db int, list []storedRecord) []s
 			}
 			r.expire, r.bytes = it.Expire, front.EntryBytes(len(r.key), len(it.Value), it.Expire)+nodeBytes(it)
 			r.limiter, r.partial = isLimiter(&it), false
+		} else if l.HasHead() {
+			r.expire = f.Item(&l).Expire
 		} else if sp.Complete(l.Slot) {
 			continue
 		}
@@ -337,7 +339,7 @@ func (h *Hand) rankLocked(l *front.Loc) uint32 {
 	const aboveIdleTimes = 1 << 24
 	u, f := &h.victims.ks.usage, h.victims.ks.front
 	var use uint32
-	known := l.Known()
+	known := l.Known() || l.HasHead()
 	if known {
 		use = f.Recency(l)
 	} else {

@@ -240,7 +240,7 @@ func (s *indexSearch) examineResident(candidates []dueCandidate) (cold []*dueCan
 			continue
 		}
 		c.space = ks.mu.dbs[c.db]
-		if l := ks.front.FindHash(c.space, c.Slot, c.Hash); l.Known() {
+		if l := ks.front.FindHash(c.space, c.Slot, c.Hash); l.Known() || l.HasHead() {
 			s.decideResidentLocked(c, &l)
 		} else if !l.Final() {
 			c.epoch = c.space.Epoch(c.Slot)
@@ -295,7 +295,7 @@ func (s *indexSearch) examineCold(cold []*dueCandidate) error {
 			continue
 		}
 		l := ks.front.Find(m.space, m.Slot, m.Hash, m.key)
-		if l.Known() {
+		if l.Known() || l.HasHead() {
 			s.decideResidentLocked(m.dueCandidate, &l)
 			continue
 		}

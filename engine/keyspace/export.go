@@ -461,6 +461,9 @@ func (x *SlotExport) readChanged(nodes bool, list []changedRecord, read []reread
 		l := ks.front.Find(sp, c.slot, c.hash, c.key)
 		if r.known = l.Known() || l.Final(); !l.Known() {
 			cold = cold || !r.known
+			if r.isHead = l.HasHead(); r.isHead {
+				r.entry.Expire = ks.front.Item(&l).Expire
+			}
 			continue
 		}
 		it := ks.front.Item(&l)
@@ -480,6 +483,9 @@ func readStored(v *store.View, r *scannedEntry) error {
 		return err
 	}
 	it, err := decodeRecord(record)
+	if r.isHead {
+		it.Expire = r.entry.Expire
+	}
 	r.entry, r.absent = entryOf(it), false
 	return err
 }

@@ -356,6 +356,14 @@ func appendRecord(b []byte, it front.Item) []byte {
 	return append(b, it.Value...)
 }
 
+// recordHead returns a store record without its value.
+func recordHead(record []byte) []byte {
+	if record[0]&expireFlag != 0 {
+		return record[:store.MaxHeadSize]
+	}
+	return record[:1]
+}
+
 // decodeRecord parses a store record. The item's Value aliases b.
 func decodeRecord(b []byte) (it front.Item, err error) {
 	if len(b) < 1 || b[0]&expireFlag != 0 && len(b) < 9 {

@@ -105,7 +105,8 @@ func (w *fullView) readEntry(db int, key []byte) (Entry, error) {
 	if err != nil || it.Tombstone {
 		return Entry{}, err
 	}
-	if known {
+	isHead := it.ColdSize > 0
+	if known && !isHead {
 		return entryOf(it), nil
 	}
 	position := store.Position{Namespace: sp.Number, Slot: slot, Hash: hash}
@@ -116,8 +117,12 @@ func (w *fullView) readEntry(db int, key []byte) (Entry, error) {
 	if err != nil || !found {
 		return Entry{}, err
 	}
-	if it, err = decodeRecord(record); err != nil {
+	stored, err := decodeRecord(record)
+	if err != nil {
 		return Entry{}, err
 	}
-	return entryOf(it), nil
+	if isHead {
+		stored.Expire = it.Expire
+	}
+	return entryOf(stored), nil
 }

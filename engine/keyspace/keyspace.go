@@ -24,6 +24,8 @@
 //	detach.go      reads on workers, over snapshots
 //	fill*.go       loading cold keys into the front, in batches
 //	stubs.go       type, TTL and size of cold keys, without their values
+//	ttl.go         changes of TTLs that leave the value alone
+//	split.go       storing values in pieces after a partial write
 //	probe.go       trial runs that find the cold nodes of a write
 //	checkpoint.go  writing the front's changes to the store
 //	scan.go        iterating over keys in position order
@@ -44,7 +46,7 @@
 //	export.go      copying slots to another shard
 //	import.go      receiving slots from another shard
 //	libraries.go   function libraries
-//	scripts.go     scripts that the log refers to by hash
+//	scripts*.go    scripts that the log refers to by hash
 //	indexes.go     definitions of search indexes, and notifications for their contents
 //	feeds*.go      change feeds
 //	database_*.go  sizes, limits and eviction policies of databases
@@ -157,11 +159,12 @@ type Keyspace struct {
 		changes       int64  // see Changes
 		settleSteps   uint64 // number of steps in which checkpoints have marked entries clean (fill.go)
 
-		lastCollection   uint64                    // number of the most recently created large collection
-		dead             map[collectionID]struct{} // deleted collections with nodes left in the front or store
-		toDrop           []deadCollection          // those that the next checkpoint removes from the store
-		toFree           []deadCollection          // those that remain to be freed in the front
-		freedCollections int64                     // count of those that have been freed
+		lastCollection       uint64                    // number of the most recently created large collection
+		lastStoredCollection uint64                    // lastCollection when the latest checkpoint began; the store has no higher one
+		dead                 map[collectionID]struct{} // deleted collections with nodes left in the front or store
+		toDrop               []deadCollection          // those that the next checkpoint removes from the store
+		toFree               []deadCollection          // those that remain to be freed in the front
+		freedCollections     int64                     // count of those that have been freed
 
 		placements placements // collections that RENAME and MOVE have displaced
 
@@ -209,6 +212,7 @@ type Keyspace struct {
 	memory             memoryState
 	fills              fillScheduler
 	stubs              stubTable
+	texts              textPlanner
 	hub                hub
 	copiers            sync.Pool // of *keyCopier
 	due                dueScan
@@ -219,6 +223,7 @@ type Keyspace struct {
 	watched            watchedSizes
 
 	checkpointing atomic.Bool
+	setsTTLsAlone atomic.Bool // see SetsTTLsAlone
 }
 
 // Open returns a keyspace with an empty front on top of o.Store. It initializes an empty store with a first checkpoint.
@@ -269,6 +274,7 @@ func (ks *Keyspace) rebuild(m store.Meta, ok bool) error {
 		if err := ks.decodeState(m.State); err != nil {
 			return err
 		}
+		ks.mu.lastStoredCollection = ks.mu.lastCollection
 		ks.publishStored(m.Index, ks.measureStoredLocked())
 		return errors.Join(ks.loadProgress(), ks.loadFollowed())
 	}
@@ -276,7 +282,7 @@ func (ks *Keyspace) rebuild(m store.Meta, ok bool) error {
 	ks.following.Store(nil)
 	ks.setShownProgress(nil)
 	ks.mu.nextSpace, ks.mu.lastCollection, ks.mu.hasStreams, ks.mu.lastToken = 0, 0, false, 0
-	ks.mu.maxKind, ks.mu.tokenShift = value.None, 0
+	ks.mu.maxKind, ks.mu.tokenShift, ks.mu.lastStoredCollection = value.None, 0, 0
 	ks.clockResets.Store(0)
 	ks.clockOffset.Store(0)
 	ks.slots.Store(nil)

@@ -20,11 +20,16 @@ import "github.com/larder-db/larder/internal/arch"
 //	7   feeds count an estimated size before their limits apply (feeds_streams.go)
 //	8   the cluster metadata may have the fields of 0.8.0; slots are emptied by ranges (emptying_ranges.go); clocks may be reset (clock.go)
 //	9   the formats of 0.9.0; results do not depend on the CPU architecture (internal/arch)
-//	10  the formats of 0.10.0
+//	10  the formats of 0.10.0; partial writes split values (split.go)
 const NewestLevel = 10
 
 // SetLevel sets the feature level of the entry being applied, until the next Begin.
-func (tx *Tx) SetLevel(level uint8) { tx.level = level }
+func (tx *Tx) SetLevel(level uint8) {
+	tx.level = level
+	if alone := level >= headsLevel; alone != tx.ks.SetsTTLsAlone() {
+		tx.ks.setsTTLsAlone.Store(alone)
+	}
+}
 
 // Level returns the feature level of the entry being applied, or NewestLevel outside Apply.
 func (tx *Tx) Level() uint8 { return tx.level }

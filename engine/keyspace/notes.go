@@ -258,6 +258,9 @@ func (tx *Tx) expireKey(db int, l *front.Loc, it *front.Item, expiredAt int64) {
 func (tx *Tx) Lapse(db int, key []byte) bool {
 	tx.beforeWrite()
 	tx.beforeReplace(db, key)
+	if tx.ks.mu.dbs[notesDB(db)].SlotLen(Slot(key)) == 0 { // only a grace period needs the value
+		tx.skipValue(db, key)
+	}
 	l, it, live := tx.find(db, key)
 	if !live {
 		return false

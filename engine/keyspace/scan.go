@@ -39,6 +39,7 @@ type scannedEntry struct {
 	entry    Entry
 	// a tombstone, or a key in a hidden slot
 	absent bool
+	isHead bool   // the value is in the store
 	use    uint32 // recency word; 0 for a cold key
 }
 
@@ -219,6 +220,7 @@ func scannedOf(r front.Record, values bool, copies *copyBuffer) scannedEntry {
 		key:      copies.clone(r.Key),
 		entry:    Entry{Kind: r.Kind, Enc: r.Enc, Expire: r.Expire},
 		absent:   r.Tombstone,
+		isHead:   r.ColdSize > 0,
 		use:      r.Use,
 	}
 	if values {
@@ -320,10 +322,17 @@ func (m *merger) merge(limit int, values bool) (out []scannedEntry, err error) {
 			m.at = front.Position{Space: s.position.Namespace, Slot: s.position.Slot, Hash: s.position.Hash}
 			return out, nil
 		}
+		switch {
+		case c > 0:
+			s, err = m.copyStored(values)
+		case s.isHead && values:
+			s.entry.Value, err = m.valueOfHead(c == 0)
+		}
+		if err != nil {
+			return nil, err
+		}
 		if c <= 0 {
 			m.front = m.front[1:]
-		} else if s, err = m.copyStored(values); err != nil {
-			return nil, err
 		}
 		if c >= 0 {
 			m.advance()
@@ -331,6 +340,15 @@ func (m *merger) merge(limit int, values bool) (out []scannedEntry, err error) {
 		size += len(s.key) + len(s.entry.Value)
 		out = append(out, s)
 	}
+}
+
+// valueOfHead returns a copy of the value for a head in the front. found reports whether the iterator is at the same key.
+func (m *merger) valueOfHead(found bool) ([]byte, error) {
+	if !found {
+		return nil, errValueMissing
+	}
+	s, err := m.copyStored(true)
+	return s.entry.Value, err
 }
 
 // copyStored returns a copy of the store record at the iterator, with its value if values is set.

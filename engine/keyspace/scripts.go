@@ -1,6 +1,7 @@
 package keyspace
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,7 +10,7 @@ import (
 
 // Like clients, the log refers to long scripts by their hashes. When a log entry contains a script's source, the script
 // is kept in the replicated state, so later entries need only its hash. Once a script has been evicted from the state,
-// its source goes through the log again.
+// its source goes through the log again. The permissions of a script's user are kept in the same way, under a hash of another length.
 
 // KeptScript is a script whose source is part of the replicated state.
 type KeptScript struct {
@@ -90,6 +91,10 @@ func (x *keptScripts) with(s *KeptScript) *keptScripts {
 	}
 	return y
 }
+
+var noScripts keptScripts
+
+func (x *keptScripts) orEmpty() *keptScripts { return cmp.Or(x, &noScripts) }
 
 func (x *keptScripts) drop(s *KeptScript) {
 	if s != nil {

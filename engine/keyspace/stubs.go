@@ -90,6 +90,10 @@ func (ks *Keyspace) addStubLocked(l *front.Loc, s stub) {
 
 // findStubLocked returns the stub of the cold key at l, if there is a valid one. The caller holds the shared lock.
 func (ks *Keyspace) findStubLocked(l *front.Loc) (s stub, ok bool) {
+	if l.HasHead() {
+		it := ks.front.Item(l)
+		return stub{expire: it.Expire, size: int(it.ColdSize), kind: it.Kind, enc: it.Enc}, true
+	}
 	if s, ok = ks.stubs.current[storePosition(l)]; !ok {
 		s, ok = ks.stubs.previous[storePosition(l)]
 	}
@@ -106,7 +110,8 @@ func (ks *Keyspace) CollectColdHeads(set *ColdSet, keys []Key) {
 	kept := set.entries[:from]
 	for _, e := range set.entries[from:] {
 		if slices.Contains(ks.mu.dbs[:Databases], e.space) { // notes are loaded whole
-			if _, ok := ks.findStubLocked(&front.Loc{Space: e.space, Slot: e.slot, Hash: e.hash, Key: e.key}); ok {
+			l := ks.front.Find(e.space, e.slot, e.hash, e.key)
+			if _, ok := ks.findStubLocked(&l); ok {
 				continue
 			}
 			e.headOnly, e.wholeSlot = true, false

@@ -102,6 +102,7 @@ type Tx struct {
 	scratch     *scratch.Owner
 	lastFound   lastFound
 	lookahead   *lookahead
+	toSplit     []Key // see SplitLater
 
 	notify  notifyState
 	feeds   *feedTracker // nil unless the transaction began as Writing in a shard with feeds
@@ -391,7 +392,7 @@ func entryOf(it front.Item) Entry {
 // key. A cold or expired key is handled according to the transaction's Mode.
 func (tx *Tx) Get(db int, key []byte) (Entry, bool) {
 	e, ok := tx.get(db, key)
-	tx.effort += len(e.Value)
+	tx.effort += tx.effortOfValue(&e)
 	return e, ok
 }
 
@@ -443,8 +444,9 @@ func (tx *Tx) Peek(db int, key []byte) (Entry, bool) {
 	if !live {
 		return Entry{}, false
 	}
-	tx.effort += len(it.Value)
-	return entryOf(it), true
+	e := entryOf(it)
+	tx.effort += tx.effortOfValue(&e)
+	return e, true
 }
 
 // remove deletes the key at l with its nodes and its note. The caller notifies observers.
@@ -519,26 +521,6 @@ func (tx *Tx) Grow(db int, key []byte, n int, enc value.Encoding) []byte {
 	}
 	tx.Touched(db, key)
 	return b
-}
-
-// SetExpire sets the expiry time of a key in Unix milliseconds, or removes its TTL if at is 0. It reports whether the
-// key exists.
-func (tx *Tx) SetExpire(db int, key []byte, at int64) bool {
-	tx.beforeWrite()
-	tx.beforeChange(db, key)
-	l, it, live := tx.find(db, key)
-	if !live {
-		return false
-	}
-	tx.Touched(db, key)
-	if it.Expire == at {
-		return true
-	}
-	it.Expire = at
-	if err := tx.ks.front.Put(&l, it, tx.ks.front.Recency(&l)); err != nil {
-		tx.fail(err)
-	}
-	return true
 }
 
 // Delete removes a key and its note, and reports whether the key existed.

@@ -160,6 +160,19 @@ func Nodes(b []byte) (collection uint64, nodes uint32, size int64) {
 	return r.collection, r.nodes, r.size
 }
 
+// NodeIDLimit returns a bound above the IDs of a large collection's nodes, given its entry. For a tree, it also exceeds the IDs of
+// removed nodes.
+func NodeIDLimit(kind value.Kind, b []byte) uint32 {
+	switch r := readRoot(b); {
+	case kind.IsWhole():
+		return uint32((r.count + pieceSize - 1) / pieceSize)
+	case r.wrapped:
+		return 1 << value.NodeBits
+	default:
+		return r.next
+	}
+}
+
 // SizeIsEstimate reports whether the size that Nodes returns for the entry of a large collection may be wrong.
 func SizeIsEstimate(b []byte) bool { return readRoot(b).estimated }
 

@@ -1,6 +1,9 @@
 package collection
 
-import "iter"
+import (
+	"iter"
+	"slices"
+)
 
 // String is a string that is too long for its key's entry. It is stored in pieces of equal length, and each piece is a
 // node whose ID is its index. A piece that was never written has no node and reads as zeros, as do bytes beyond the end
@@ -8,6 +11,7 @@ import "iter"
 type String struct {
 	core
 	peeked [maxPeeked]byte
+	short  [16]byte // see Part
 }
 
 // A Peeker is a Home that can read a few bytes of a node more cheaply than the whole node.
@@ -28,7 +32,7 @@ func (s *String) peek(id uint32, at, n int) []byte {
 }
 
 const (
-	// LargeString is the length in bytes beyond which a string is stored in pieces.
+	// LargeString is the length in bytes beyond which a string is always stored in pieces.
 	LargeString = 1 << 20
 	// pieceSize leaves room in a block of 16 KiB for an entry's header, the key and the level.
 	pieceSize = 16<<10 - 64
@@ -37,6 +41,9 @@ const (
 )
 
 var zeros [pieceSize]byte
+
+// StringLen returns the length of a String, given the entry of its key.
+func StringLen(entry []byte) int { return readRoot(entry).count }
 
 // Open binds the string to its home, whose key must hold a long string or not exist.
 func (s *String) Open(home Home) { s.home = home }
@@ -170,6 +177,11 @@ func (s *String) AppendTo(b []byte, from, to int) []byte {
 		b = append(b, part...)
 	}
 	return b
+}
+
+// Part returns a copy of the bytes in [from, to), which is valid until the next call. A few bytes need no allocation.
+func (s *String) Part(from, to int) []byte {
+	return s.AppendTo(slices.Grow(s.short[:0], to-from), from, to)
 }
 
 // Piece returns the piece that contains offset at, and the offset of its first byte. The piece may lack trailing zeros,

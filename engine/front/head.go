@@ -1,0 +1,60 @@
+package front
+
+import (
+	"encoding/binary"
+	"errors"
+)
+
+// A head records a new expiry time of a cold key, without its value. The key stays cold: Loc.Known is false, so lookups and fills
+// proceed as if there were no entry, and Fill merges the head with the stored value. Walks emit a head as an Item with a ColdSize.
+//
+// A head is always dirty, and is dropped after its checkpoint. Like a tombstone, it adds nothing to the counts of keys and bytes. Its
+// block is therefore that of a tombstone, with the Delta OnlyTTL, and the length of the value in 4 bytes.
+
+var errValueMissing = errors.New("front: the store lacks a key whose TTL has changed")
+
+func isHead(m uint32) bool { return blockType(m) == blockTombstone && deltaOf(m) == OnlyTTL }
+
+// HasHead reports whether the key is cold, and has another expiry time than its record in the store. Front.Item returns the head.
+func (l *Loc) HasHead() bool { return l.head }
+
+// SetColdExpire changes the expiry time of the cold key at l. current describes the key before the change, with a ColdSize. It must have
+// no deadlines of fields.
+func (f *Front) SetColdExpire(l *Loc, current Item, at int64, clock uint32) error {
+	if !l.head {
+		f.noteSuperseded(l, current.Expire)
+	}
+	var size [4]byte
+	binary.LittleEndian.PutUint32(size[:], current.ColdSize)
+	block := Item{Kind: current.Kind, Enc: current.Enc, Tombstone: true, Expire: at, Value: size[:]}
+	if err := f.put(l, block, OnlyTTL, clock); err != nil {
+		return err
+	}
+	l.countLive(true, current.Expire != 0, -1)
+	l.countLive(true, at != 0, 1)
+	n := int(current.ColdSize)
+	f.grow(l.Space, DataBytes(len(l.Key), n, at)-DataBytes(len(l.Key), n, current.Expire))
+	return nil
+}
+
+// fillHead replaces the head at l by an entry with the stored value. That entry belongs to the next checkpoint, even if a running one has
+// the head.
+func (f *Front) fillHead(l *Loc, stored Item) error {
+	if stored.Tombstone {
+		return errValueMissing
+	}
+	old, size := f.arena.meta(l.ref), f.arena.blockLen(l.ref)
+	stored.Expire = f.arena.expire(l.ref, old)
+	n, _ := blockBytes(len(l.Key), len(stored.Value), stored.Expire)
+	r, err := f.arena.alloc(n)
+	if err != nil {
+		return err
+	}
+	f.arena.write(r, l.Key, stored, len(stored.Value), f.cur, OnlyTTL, f.Recency(l))
+	f.supersede(l, old, 0)
+	f.countTombstone(true, size, -1)
+	f.swap(l, old, size, r, n)
+	f.noteDeadline(l.seg, stored.Expire)
+	l.head = false
+	return nil
+}

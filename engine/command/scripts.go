@@ -15,7 +15,7 @@ import (
 // logged, and stored in the entry (see ScriptOptions).
 //
 // A node that knows the script of an EVALSHA logs it as EVAL (see LoggedScript). To avoid logging a long source
-// repeatedly, the replicated state retains it (see keyspace.Tx.KeepScript).
+// repeatedly, the replicated state retains it (see scripts_hashes.go).
 var scriptCommands = []Command{
 	{
 		Name: "EVAL", Arity: -3, Flags: Write | scriptFlags, Grows: GrowsByScript, Keys: scriptKeys, Do: scriptHandler(eval).plain, Traits: takesSource,

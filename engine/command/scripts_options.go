@@ -155,7 +155,10 @@ func (h scriptHandler) withOptions(tx *keyspace.Tx, args [][]byte, w reply.Write
 // withLimits handles a command with options and permissions, such as LARDER.LIMITED.EVAL.
 func (h scriptHandler) withLimits(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	o := parseScriptContext(tx, args[1])
-	o.limits = rights.ReadLimits(args[2])
+	if o.limits = loggedLimits(tx, args[2]); o.limits == nil {
+		w.Error(errLimitsEvicted)
+		return
+	}
 	h(tx, args[2:], o, w)
 }
 

@@ -2,6 +2,7 @@ package rights
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"hash/maphash"
 	"slices"
 	"strings"
@@ -23,6 +24,7 @@ import (
 // A line has db= or resetdbs only if all nodes have feature level 5, because earlier releases would ignore those rules too.
 type Limits struct {
 	text      string
+	hash      string
 	user      string
 	selectors []selectorLimits
 	originals map[string]string // original command names by new name; "" if the name was renamed away
@@ -46,6 +48,12 @@ func Named(limits, user string) string {
 
 // User returns the user's name, or "" if the limits do not include it.
 func (l *Limits) User() string { return l.user }
+
+// limitsHashSize is the length in bytes of the hash by which log entries refer to limits. It must not change.
+const limitsHashSize = 16
+
+// Encoded returns the text from which the limits were read, and its hash.
+func (l *Limits) Encoded() (text, hash string) { return l.text, l.hash }
 
 // WithRenames adds space-separated rules from Renamed to encoded limits.
 func WithRenames(limits, rules string) string {
@@ -149,7 +157,8 @@ func ReadLimits(text []byte) *Limits {
 	if l := slot.Load(); l != nil && l.text == string(text) {
 		return l
 	}
-	l := &Limits{text: string(text)}
+	sum := sha256.Sum256(text)
+	l := &Limits{text: string(text), hash: string(sum[:limitsHashSize])}
 	for line := range strings.SplitSeq(l.text, "\n") {
 		l.selectors = append(l.selectors, parseSelectorLimits(line))
 		for rule := range strings.SplitSeq(line, " ") {

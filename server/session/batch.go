@@ -47,9 +47,10 @@ type batch struct {
 type pendingReply struct {
 	call
 	result
-	end         int           // offset in batch.out at which the reply ends
-	growthIndex int32         // 1-based index into batch.scriptGrowths, or 0
-	ride        *waiting.Ride // the blocked client that the call serves, or nil
+	end         int                   // offset in batch.out at which the reply ends
+	growthIndex int32                 // 1-based index into batch.scriptGrowths, or 0
+	ride        *waiting.Ride         // the blocked client that the call serves, or nil
+	abbreviated command.Abbreviations // the arguments that the entry has in another form
 }
 
 // A batch that reaches either of the first two limits is sealed before the end of the event loop iteration. If it
@@ -108,7 +109,7 @@ func (b *batch) argsOf(i int) [][]byte {
 	if b.args == nil {
 		b.args = b.commands.AllArgs()
 	}
-	return b.args[i]
+	return b.pending[i].abbreviated.Restore(b.args[i])
 }
 
 // answerSessions finishes the calls of a completed batch, except those that are retried.
@@ -219,9 +220,10 @@ func (b *batch) addWrite(p *permit, w *write) {
 		places, _ := b.loop.keyIndexes.Lookup(w.row.Resolve(w.args), w.args)
 		b.voidsLeases = leases.VoidBy(w.row, w.db, w.args, places) || b.voidsLeases
 	}
-	b.commands.Add(w.engineCall(w.row, nil), w.args)
+	args, abbreviated := b.owner.abbreviate(w)
+	b.commands.Add(w.engineCall(w.row, nil), args)
 	b.tagWrite(w)
-	b.pending = append(b.pending, pendingReply{call: *w.call})
+	b.pending = append(b.pending, pendingReply{call: *w.call, abbreviated: abbreviated})
 	if w.row.Grows == command.GrowsByScript {
 		b.scriptGrowths = append(b.scriptGrowths, scriptGrowth{script: hashOf(w.program)})
 		b.pending[len(b.pending)-1].growthIndex = int32(len(b.scriptGrowths))

@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/node"
 )
 
 // Scripts is the script cache for EVALSHA: the sources that this node has received through EVAL or SCRIPT LOAD, with
@@ -137,8 +138,8 @@ func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args
 }
 
 // hashOptions returns how an EVALSHA is logged: ByHash if the shard's replicated state already holds the script, Keeps
-// if the entry should store it there, and otherwise 0. Transactions always log the source, because the state may have
-// dropped the script by the time of EXEC.
+// if the entry should store it there, and otherwise 0. If the state drops the script first, the client gets NOSCRIPT. Other
+// calls cannot accept that, and are left to abbreviate.
 func (s *session) hashOptions(ls *loopShard, row *command.Command, p *script.Program) command.ScriptOptions {
 	switch {
 	case !row.BySHA() || p == nil || !command.MayKeep(p):
@@ -147,4 +148,13 @@ func (s *session) hashOptions(ls *loopShard, row *command.Command, p *script.Pro
 		return command.ByHash
 	}
 	return command.Keeps
+}
+
+// abbreviate returns the arguments of a write for its entry, in which hashes replace the long constants of scripts.
+func (ls *loopShard) abbreviate(w *write) ([][]byte, command.Abbreviations) {
+	if w.row.Flags&command.RunsScript == 0 && w.row != command.Exec() {
+		return w.args, nil
+	}
+	a := command.Abbreviator{Keys: ls.shard.Engine.Keys(), Now: node.Monotonic(), Limits: ls.loop.host.Node.Internal().Supports(command.HashedLimitsLevel)}
+	return a.Abbreviate(w.row, w.args)
 }

@@ -173,6 +173,7 @@ var features = []feature{
 	{name: "clock-offset", percent: 35},
 	{name: "blackout", percent: 50},
 	{name: "lone-failover", percent: 70, needs: []string{"forwarding"}, weight: 2, exclusive: true, inject: failLeaderAlone},
+	{name: "link-compression", percent: 40, replicated: true},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.

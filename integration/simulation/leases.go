@@ -124,6 +124,7 @@ func (r *Run) configureReads(c *Cluster) (directives []string) {
 	}
 	for _, d := range [][3]string{
 		{"follower-leases", "--follower-leases", "yes"}, {"replica-reads", "--linearizable-replica-reads", "yes"}, {"read-replica", "--read-replicas", "1"},
+		{"link-compression", "--link-compression", "yes"},
 	} {
 		if r.Features[d[0]] {
 			directives = append(directives, d[1:]...)

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"io"
 	"net"
 	"sync"
 	"syscall"
@@ -14,9 +15,16 @@ type Conn struct {
 	node     string
 	cluster  string
 	version  uint16
-	counted  bool // its bytes count toward Endpoint.Traffic
+	reader   io.Reader
+	writer   io.Writer // a *frameWriter if the connection is compressed
 	once     sync.Once
 }
+
+// Read reads from the connection.
+func (c *Conn) Read(b []byte) (n int, err error) { return c.reader.Read(b) }
+
+// Write writes to the connection. After an error, the connection can only be closed.
+func (c *Conn) Write(b []byte) (n int, err error) { return c.writer.Write(b) }
 
 // RemoteNode returns the ID of the node at the other end.
 func (c *Conn) RemoteNode() string { return c.node }
@@ -45,6 +53,9 @@ func (c *Conn) Close() error {
 	var err error
 	c.once.Do(func() {
 		c.endpoint.untrackConn(c.raw)
+		if w, ok := c.writer.(*frameWriter); ok {
+			c.endpoint.encoders.forget(w)
+		}
 		err = c.Conn.Close()
 	})
 	return err

@@ -128,8 +128,17 @@ func checkAcceptor(self, peer statement) error {
 }
 
 func (e *Endpoint) newConn(raw, c net.Conn, self, peer statement, s Service) *Conn {
-	return &Conn{Conn: c, raw: raw, endpoint: e, node: peer.node, cluster: peer.cluster,
-		version: min(self.maxVersion, peer.maxVersion), counted: s.isReplication()}
+	wire := c
+	if s.isReplication() {
+		wire = countedConn{c, &e.traffic}
+	}
+	conn := &Conn{Conn: c, raw: raw, endpoint: e, node: peer.node, cluster: peer.cluster,
+		version: min(self.maxVersion, peer.maxVersion), reader: wire, writer: wire}
+	_, hasTLS := c.(*tls.Conn)
+	if s.isCompressible() && self.compression.allows(peer.compression, hasTLS) && peer.compression.allows(self.compression, hasTLS) {
+		conn.reader, conn.writer = newFrameReader(wire), newFrameWriter(wire, &e.encoders)
+	}
+	return conn
 }
 
 var errNoTLS = errors.New("the peer closed the connection during the TLS handshake (check that tls-cluster is the same on both nodes)")

@@ -26,6 +26,8 @@ type Endpoint struct {
 	goroutines     sync.WaitGroup
 	logLimiter     Quiet
 	traffic        traffic
+	encoders       encoderPool
+	compression    compressionOffer
 	// minVersion and maxVersion are the protocol versions that the endpoint offers. Tests override them.
 	minVersion, maxVersion uint16
 
@@ -49,6 +51,7 @@ func Listen(o Options) (*Endpoint, error) {
 		opts:           o,
 		network:        o.network(),
 		handshakeSlots: make(chan struct{}, 2*o.MaxHandshakes),
+		compression:    o.compressionOffer(),
 		minVersion:     minProtocolVersion,
 		maxVersion:     maxProtocolVersion,
 	}
@@ -305,7 +308,7 @@ func (e *Endpoint) acceptHandshake(raw net.Conn) (*Conn, Service, error) {
 
 // localStatement returns this node's versions and current IDs.
 func (e *Endpoint) localStatement() (statement, error) {
-	s := statement{minVersion: e.minVersion, maxVersion: e.maxVersion, cluster: e.opts.ClusterID(), node: e.opts.NodeID()}
+	s := statement{minVersion: e.minVersion, maxVersion: e.maxVersion, cluster: e.opts.ClusterID(), node: e.opts.NodeID(), compression: e.compression}
 	if len(s.cluster) > maxIDLength || len(s.node) > maxIDLength {
 		return s, fmt.Errorf("the ID of this node or of its cluster is longer than %d bytes", maxIDLength)
 	}

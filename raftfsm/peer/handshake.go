@@ -42,6 +42,7 @@ type statement struct {
 	service                Service
 	verdict                verdict
 	cluster, node          string
+	compression            compressionOffer
 }
 
 var errMalformed = errors.New("malformed handshake")
@@ -50,11 +51,11 @@ func (s *statement) encodeDialer() []byte {
 	b := s.encodeVersions()
 	b = append(b, s.service.Kind)
 	b = binary.BigEndian.AppendUint32(b, s.service.Group)
-	return s.appendIDs(b)
+	return s.appendIdentity(b)
 }
 
 func (s *statement) encodeAcceptor() []byte {
-	return s.appendIDs(append(s.encodeVersions(), byte(s.verdict)))
+	return s.appendIdentity(append(s.encodeVersions(), byte(s.verdict)))
 }
 
 func (s *statement) encodeVersions() []byte {
@@ -62,11 +63,11 @@ func (s *statement) encodeVersions() []byte {
 	return binary.BigEndian.AppendUint16(b, s.maxVersion)
 }
 
-func (s *statement) appendIDs(b []byte) []byte {
+func (s *statement) appendIdentity(b []byte) []byte {
 	for _, id := range []string{s.cluster, s.node} {
 		b = append(append(b, byte(len(id))), id...)
 	}
-	return b
+	return s.compression.append(b)
 }
 
 func decodeDialer(b []byte) (s statement, err error) {
@@ -75,7 +76,7 @@ func decodeDialer(b []byte) (s statement, err error) {
 	}
 	s.decodeVersions(b)
 	s.service = Service{Kind: b[4], Group: binary.BigEndian.Uint32(b[5:])}
-	return s, s.decodeIDs(b[9:])
+	return s, s.decodeIdentity(b[9:])
 }
 
 func decodeAcceptor(b []byte) (s statement, err error) {
@@ -84,14 +85,14 @@ func decodeAcceptor(b []byte) (s statement, err error) {
 	}
 	s.decodeVersions(b)
 	s.verdict = verdict(b[4])
-	return s, s.decodeIDs(b[5:])
+	return s, s.decodeIdentity(b[5:])
 }
 
 func (s *statement) decodeVersions(b []byte) {
 	s.minVersion, s.maxVersion = binary.BigEndian.Uint16(b), binary.BigEndian.Uint16(b[2:])
 }
 
-func (s *statement) decodeIDs(b []byte) error {
+func (s *statement) decodeIdentity(b []byte) error {
 	for _, id := range []*string{&s.cluster, &s.node} {
 		if len(b) == 0 || len(b) < 1+int(b[0]) {
 			return errMalformed
@@ -99,6 +100,7 @@ func (s *statement) decodeIDs(b []byte) error {
 		end := 1 + int(b[0])
 		*id, b = string(b[1:end]), b[end:]
 	}
+	s.compression = decodeCompressionOffer(b)
 	return nil
 }
 

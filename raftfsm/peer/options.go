@@ -31,6 +31,10 @@ type Options struct {
 	// the connection during the TLS handshake. It requires Secret.
 	TLSOptional bool
 
+	// Compression selects the connections to compress. Zone is this node's zone, or "" if it has none.
+	Compression Compression
+	Zone        string
+
 	// NodeID returns this node's ID, of at most 255 bytes.
 	NodeID func() string
 	// ClusterID returns the cluster's ID, of at most 255 bytes, or "" until the node has joined a cluster.

@@ -1,10 +1,13 @@
 package peer
 
-import "sync/atomic"
+import (
+	"net"
+	"sync/atomic"
+)
 
 // Traffic holds an endpoint's statistics.
 type Traffic struct {
-	In, Out     int64 // bytes of Raft messages and snapshots, excluding TLS overhead
+	In, Out     int64 // bytes of Raft messages and snapshots, after compression, excluding TLS overhead
 	Snapshots   int64 // snapshot connections that this node has dialed
 	Connections int   // currently open connections of any kind
 }
@@ -30,20 +33,20 @@ func (e *Endpoint) ResetTraffic() {
 // isReplication reports whether the service carries Raft messages or snapshots.
 func (s Service) isReplication() bool { return s.Kind == Raft || s.Kind == Snapshot }
 
-// Read reads from the connection and counts replication bytes.
-func (c *Conn) Read(b []byte) (n int, err error) {
+// countedConn counts the bytes that pass a connection.
+type countedConn struct {
+	net.Conn
+	traffic *traffic
+}
+
+func (c countedConn) Read(b []byte) (n int, err error) {
 	n, err = c.Conn.Read(b)
-	if c.counted {
-		c.endpoint.traffic.in.Add(int64(n))
-	}
+	c.traffic.in.Add(int64(n))
 	return n, err
 }
 
-// Write writes to the connection and counts replication bytes.
-func (c *Conn) Write(b []byte) (n int, err error) {
+func (c countedConn) Write(b []byte) (n int, err error) {
 	n, err = c.Conn.Write(b)
-	if c.counted {
-		c.endpoint.traffic.out.Add(int64(n))
-	}
+	c.traffic.out.Add(int64(n))
 	return n, err
 }

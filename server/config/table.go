@@ -190,6 +190,8 @@ var clusterTable = []Directive{
 		setting: bindField(anyText{}, func(v *Values) *string { return &v.Cluster.Zone })},
 	{Name: "availability-zone", Flags: Mutable, Default: `""`, About: "Zone that HELLO and INFO report, so that clients can read from a nearby node; empty means cluster-zone. It does not affect the placement of replicas.",
 		setting: bindField(anyText{}, func(v *Values) *string { return &v.Cluster.AvailabilityZone })},
+	{Name: "link-compression", Default: "auto", About: "Compress the traffic between nodes: yes, no, or auto, which does so only between different zones and without tls-cluster. A link is compressed if both of its nodes agree.",
+		setting: bindField(linkCompressionKind, func(v *Values) *LinkCompression { return &v.Cluster.LinkCompression })},
 	{Name: "cluster-announce-ip", Aliases: []string{"cluster-announce-host"}, Default: `""`, About: "IP address or hostname at which clients and other nodes reach this node; empty detects it automatically. Also available as cluster-announce-host.",
 		setting: bindField(anyText{checkHost}, func(v *Values) *string { return &v.Cluster.AnnounceIP })},
 	{Name: "cluster-announce-port", Default: "0", About: "Client port that this node announces; 0 means the value of port.",

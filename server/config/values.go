@@ -182,6 +182,7 @@ type Cluster struct {
 	LeaseReads            bool
 	FollowerLeases        bool
 	FollowerReads         bool
+	LinkCompression       LinkCompression
 	CloseOnUnknownOutcome bool // unknown-outcome
 	LinearizableReads     bool
 	LeaderBalancing       bool
@@ -276,6 +277,15 @@ const (
 	DirectReadsYes
 )
 
+// LinkCompression is link-compression.
+type LinkCompression int
+
+const (
+	LinkCompressionAuto LinkCompression = iota
+	LinkCompressionNo
+	LinkCompressionYes
+)
+
 // LogFormat is log-format.
 type LogFormat int
 
@@ -331,10 +341,11 @@ var (
 	facilityKind = choice[int]{
 		{"user", 1}, {"local0", 16}, {"local1", 17}, {"local2", 18}, {"local3", 19}, {"local4", 20}, {"local5", 21}, {"local6", 22}, {"local7", 23},
 	}
-	unknownOutcomeKind = choice[bool]{{"error", false}, {"close", true}}
-	directReadsKind    = choice[DirectReads]{{"auto", DirectReadsAuto}, {"no", DirectReadsNo}, {"yes", DirectReadsYes}}
-	tlsAuthKind        = choice[TLSAuth]{{"no", TLSAuthNo}, {"yes", TLSAuthYes}, {"optional", TLSAuthOptional}}
-	tlsUserKind        = choice[TLSUserField]{{"CN", TLSUserCN}, {"URI", TLSUserURI}, {"off", TLSUserOff}}
+	unknownOutcomeKind  = choice[bool]{{"error", false}, {"close", true}}
+	directReadsKind     = choice[DirectReads]{{"auto", DirectReadsAuto}, {"no", DirectReadsNo}, {"yes", DirectReadsYes}}
+	linkCompressionKind = choice[LinkCompression]{{"auto", LinkCompressionAuto}, {"no", LinkCompressionNo}, {"yes", LinkCompressionYes}}
+	tlsAuthKind         = choice[TLSAuth]{{"no", TLSAuthNo}, {"yes", TLSAuthYes}, {"optional", TLSAuthOptional}}
+	tlsUserKind         = choice[TLSUserField]{{"CN", TLSUserCN}, {"URI", TLSUserURI}, {"off", TLSUserOff}}
 )
 
 func (f Fsync) String() string     { return fsyncKind.show(f) }

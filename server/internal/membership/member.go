@@ -145,6 +145,10 @@ func (m *Member) directNetwork() peer.Network {
 	return new(peer.System)
 }
 
+var linkCompression = map[config.LinkCompression]peer.Compression{
+	config.LinkCompressionAuto: peer.CompressAuto, config.LinkCompressionNo: peer.CompressNever, config.LinkCompressionYes: peer.CompressAlways,
+}
+
 // Listen opens the cluster port, if there is one, and creates the control client.
 func (m *Member) Listen(v *config.Values, certificates *certs.Settings) error {
 	if len(m.At.PeerBind) > 0 {
@@ -156,6 +160,7 @@ func (m *Member) Listen(v *config.Values, certificates *certs.Settings) error {
 		var err error
 		m.Endpoint, err = peer.Listen(peer.Options{
 			Bind: hosts, Port: port, Secret: v.Cluster.Secret, PreviousSecret: v.Cluster.PreviousSecret, TLS: secure, TLSOptional: v.Cluster.TLSOptional,
+			Compression: linkCompression[v.Cluster.LinkCompression], Zone: v.Cluster.Zone,
 			NodeID:    func() string { return m.ID.Node },
 			ClusterID: func() string { return *m.clusterID.Load() },
 			Logger:    m.log,

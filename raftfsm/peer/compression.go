@@ -1,0 +1,85 @@
+package peer
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+)
+
+// Compression specifies which connections an endpoint is willing to compress. A connection is compressed if both ends are.
+type Compression uint8
+
+// The values of Compression.
+const (
+	// CompressAuto compresses connections without TLS between different zones. The lengths of compressed messages reveal
+	// something about their contents, which TLS does not hide.
+	CompressAuto Compression = iota
+	CompressAlways
+	CompressNever
+)
+
+// compressionOffer is the part of a statement from which both ends derive the same decision. Earlier releases send none.
+type compressionOffer struct {
+	present bool
+	mode    Compression
+	zone    uint64 // a hash of the name, or 0 for none
+}
+
+const compressionOfferSize = 1 + 8
+
+func (o *Options) compressionOffer() compressionOffer {
+	offer := compressionOffer{present: true, mode: o.Compression}
+	if o.Zone != "" {
+		sum := sha256.Sum256([]byte(o.Zone))
+		offer.zone = binary.BigEndian.Uint64(sum[:]) | 1
+	}
+	return offer
+}
+
+func (o compressionOffer) append(b []byte) []byte {
+	if !o.present {
+		return b
+	}
+	return binary.BigEndian.AppendUint64(append(b, byte(o.mode)), o.zone)
+}
+
+func decodeCompressionOffer(b []byte) compressionOffer {
+	if len(b) < compressionOfferSize {
+		return compressionOffer{}
+	}
+	return compressionOffer{present: true, mode: Compression(b[0]), zone: binary.BigEndian.Uint64(b[1:])}
+}
+
+// allows reports whether this end agrees to compress a connection to the other.
+func (o compressionOffer) allows(other compressionOffer, hasTLS bool) bool {
+	crossesZones := o.zone != 0 && other.zone != 0 && o.zone != other.zone
+	return o.present && (o.mode == CompressAlways || o.mode == CompressAuto && crossesZones && !hasTLS)
+}
+
+// isCompressible reports whether the connections of a service may be compressed. Snapshots are compressed already, the messages
+// of Reads are smaller than their packets' headers, and Forward has too many connections. The list is part of the protocol.
+func (s Service) isCompressible() bool {
+	return s.Kind == Raft || s.Kind == Link || s.Kind == Search || s.Kind == Control
+}
+
+// A compressed connection carries frames in both directions. Integers are uvarints.
+//
+//	header   the length of the data times 4, plus the kind
+//	length   of the payload, unless the frame is plain
+//	payload  the data, or the next blocks of a Zstandard stream
+//
+// Plain frames are not part of the stream.
+const (
+	framePlain     = 0
+	frameContinues = 1 // the current stream
+	frameBegins    = 2 // a new stream
+	frameEnds      = 3 // plain; the current stream will not continue, so its decoder can be reused
+
+	frameKindBits = 2
+)
+
+const (
+	maxFrameData    = 64 << 10
+	maxFramePayload = maxFrameData + 1<<10
+	// windowSize is how far back a stream may refer. It determines the memory of both ends.
+	windowSize = 128 << 10
+)

@@ -42,7 +42,7 @@ var layers = []layer{
 	{dir: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // used only by tests
 	{dir: "server/hotkeys", imports: []string{"engine"}},
 	{dir: "server/waiting", imports: []string{"server/internal/liveness", "raftfsm", "engine"}},
-	{dir: "server/node", imports: []string{"server/internal/admin", "server/internal/clock", "server/internal/events", "server/internal/health", "server/internal/dbconfig", "server/internal/diskpace", "server/internal/diskspace", "server/internal/eviction", "server/internal/memory", "server/internal/faults", "server/internal/ledger", "server/internal/local", "server/internal/process", "server/internal/warmup", "internal/search", "server/internal/governor", "server/internal/datadir", "server/internal/membership", "server/internal/scrub", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/node", imports: []string{"server/internal/admin", "server/internal/clock", "server/internal/events", "server/internal/health", "server/internal/dbconfig", "server/internal/diskpace", "server/internal/diskspace", "server/internal/eviction", "server/internal/memory", "server/internal/faults", "server/internal/ledger", "server/internal/local", "server/internal/process", "server/internal/redelivery", "server/internal/warmup", "internal/search", "server/internal/governor", "server/internal/datadir", "server/internal/membership", "server/internal/scrub", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/recovery", imports: []string{"server/node", "server/internal/datadir", "server/internal/standby", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/internal/datadir", imports: []string{"server/config", "backup", "cluster", "raftfsm", "aof", "engine"}},
 	{dir: "server/internal/membership", imports: []string{"server/internal/background", "server/internal/datadir", "server/internal/local", "server/certs", "server/config", "cluster", "raftfsm", "engine"}},
@@ -64,6 +64,7 @@ var layers = []layer{
 	{dir: "server/internal/diskpace", imports: []string{"server/internal/governor", "server/internal/background", "server/internal/process", "engine/store"}},
 	{dir: "server/internal/reserve", imports: []string{"server/internal/governor", "server/internal/datadir", "aof", "engine/store"}},
 	{dir: "server/internal/dbconfig", imports: shardComponent()},
+	{dir: "server/internal/redelivery", imports: shardComponent()},
 	{dir: "server/internal/health", imports: shardComponent()},
 	{dir: "server/internal/warmup", imports: shardComponent()},
 	{dir: "server/internal/local", imports: []string{"server/internal/background", "internal/search/replica", "cluster", "raftfsm", "aof", "engine"}},

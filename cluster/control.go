@@ -162,6 +162,8 @@ type ControlOptions struct {
 	Machine string
 	// MergeEvents records another node's events, and returns those that this node knows.
 	MergeEvents func(theirs []Event) []Event
+	// Deliveries answers the leader of a shard with unconfirmed pops.
+	Deliveries func(DeliveryQuery) (DeliveryReport, error)
 	// Drives returns the status of the migrations that this node drives, by ID.
 	Drives func() map[uint64]Drive
 	// Silent returns the unresponsive nodes, if this node leads the meta group.
@@ -226,6 +228,7 @@ func Control(o ControlOptions) http.Handler {
 		"POST " + pathDigest:   c.handleDigest,
 
 		"POST " + pathLog + "{shard}": c.handlePropose,
+		"POST " + pathDeliveries:      c.handleDeliveries,
 
 		"DELETE " + pathLogLeases + "{name}": c.handleEndLogLease,
 

@@ -7,13 +7,15 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// DatabaseConfig holds the size limit and the eviction policy of a database.
+// DatabaseConfig holds the settings of a database.
 type DatabaseConfig struct {
 	DB int `json:"db"`
 	// MaxBytes limits the size of the database in all shards together; 0 means no limit.
 	MaxBytes int64 `json:"max_bytes,omitempty"`
 	// Policy is a value of maxmemory-policy, or "" for that of each node.
 	Policy string `json:"policy,omitempty"`
+	// Redeliver keeps popped elements until their delivery is confirmed.
+	Redeliver bool `json:"redeliver,omitempty"`
 }
 
 // isDefault reports whether c has no effect. The metadata omits such entries.
@@ -21,6 +23,14 @@ func (c DatabaseConfig) isDefault() bool { return c == DatabaseConfig{DB: c.DB} 
 
 // databaseConfigLevel is the feature level of the first release that supports Document.Databases.
 const databaseConfigLevel = 5
+
+// redeliveryLevel is the feature level of DatabaseConfig.Redeliver.
+const redeliveryLevel = 10
+
+// CheckRedeliverySupport returns a refusal if the cluster's feature level lacks DatabaseConfig.Redeliver.
+func (d *Document) CheckRedeliverySupport() error {
+	return d.RequireLevel(redeliveryLevel, "REDELIVER")
+}
 
 // maxPolicyLength limits DatabaseConfig.Policy. The server interprets the name.
 const maxPolicyLength = 32
@@ -72,6 +82,11 @@ func (d Document) WithDatabases(list []DatabaseConfig) (Document, error) {
 	if err := d.CheckDatabaseSupport(); err != nil {
 		return d, err
 	}
+	if slices.ContainsFunc(list, func(c DatabaseConfig) bool { return c.Redeliver }) {
+		if err := d.CheckRedeliverySupport(); err != nil {
+			return d, err
+		}
+	}
 	next := d
 	next.Databases = append([]DatabaseConfig(nil), list...)
 	var f problems
@@ -86,9 +101,10 @@ func (d *Document) isStandby() bool { return d.Source != "" && d.Promoted == nil
 
 // ConfigureDatabase changes the settings of a database. A nil field keeps its value. It is refused on a standby.
 type ConfigureDatabase struct {
-	DB       int     `json:"db"`
-	MaxBytes *int64  `json:"max_bytes,omitempty"`
-	Policy   *string `json:"policy,omitempty"`
+	DB        int     `json:"db"`
+	MaxBytes  *int64  `json:"max_bytes,omitempty"`
+	Policy    *string `json:"policy,omitempty"`
+	Redeliver *bool   `json:"redeliver,omitempty"`
 }
 
 // Apply implements Op.
@@ -102,6 +118,9 @@ func (o ConfigureDatabase) Apply(d Document) (Document, error) {
 	}
 	if o.Policy != nil {
 		c.Policy = *o.Policy
+	}
+	if o.Redeliver != nil {
+		c.Redeliver = *o.Redeliver
 	}
 	if c != d.databaseSetting(o.DB) {
 		c.Revision++

@@ -45,16 +45,16 @@ func (d *Document) DatabaseSettings() []keyspace.DatabaseSetting {
 
 func (d *Document) databaseSetting(db int) keyspace.DatabaseSetting {
 	c, _ := FindDatabase(d.Databases, db)
-	s := keyspace.DatabaseSetting{DB: db, MaxBytes: c.MaxBytes, Policy: c.Policy}
+	s := keyspace.DatabaseSetting{DB: db, MaxBytes: c.MaxBytes, Policy: c.Policy, Redeliver: c.Redeliver}
 	if r := find(d.DatabaseRevisions, func(r *DatabaseRevision) bool { return r.DB == db }); r != nil {
 		s.Revision, s.Directive = r.Revision, r.Directive
 	}
 	return s
 }
 
-// ConfigOf returns the limit and the policy in s.
+// ConfigOf returns s without its history.
 func ConfigOf(s keyspace.DatabaseSetting) DatabaseConfig {
-	return DatabaseConfig{DB: s.DB, MaxBytes: s.MaxBytes, Policy: s.Policy}
+	return DatabaseConfig{DB: s.DB, MaxBytes: s.MaxBytes, Policy: s.Policy, Redeliver: s.Redeliver}
 }
 
 // withDatabaseSetting returns d with s as the settings of its database.
@@ -125,7 +125,13 @@ func (o OfferDirectives) digests() map[int]uint32 {
 func directiveDigest(directive string) uint32 { return uint32(xxh3.HashString(directive)) }
 
 // directive returns the form in which DatabaseRevision records a directive.
-func (c DatabaseConfig) directive() string { return fmt.Sprintf("%d %s", c.MaxBytes, c.Policy) }
+func (c DatabaseConfig) directive() string {
+	text := fmt.Sprintf("%d %s", c.MaxBytes, c.Policy)
+	if c.Redeliver {
+		text += " redeliver"
+	}
+	return text
+}
 
 // IsNew reports whether the operation would change d.
 func (o OfferDirectives) IsNew(d *Document) bool {
@@ -161,7 +167,8 @@ func (o OfferDirectives) Apply(d Document) (_ Document, err error) {
 		// Earlier releases kept no record, so DB.CONFIG may have replaced this very directive.
 		inherited := !known && s.Revision == 0 && !ConfigOf(s).isDefault()
 		if s.Directive != c.directive() && !inherited && !o.Seeded && !d.isStandby() {
-			s.Revision, s.MaxBytes, s.Policy = s.Revision+1, c.MaxBytes, c.Policy
+			s.Revision++
+			s.MaxBytes, s.Policy, s.Redeliver = c.MaxBytes, c.Policy, c.Redeliver
 		}
 		s.Directive = c.directive()
 		if d, err = d.withDatabaseSetting(s); err != nil {

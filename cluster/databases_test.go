@@ -30,15 +30,15 @@ func TestDatabaseOpsUpdateSettings(t *testing.T) {
 		want    []DatabaseConfig
 		refused bool
 	}{
-		"one option":         {d: alone, op: ConfigureDatabase{DB: 1, MaxBytes: &size}, want: []DatabaseConfig{{1, 7, "allkeys-lru"}}},
-		"another database":   {d: alone, op: ConfigureDatabase{DB: 0, MaxBytes: &size}, want: []DatabaseConfig{{0, 7, ""}, cache}},
+		"one option":         {d: alone, op: ConfigureDatabase{DB: 1, MaxBytes: &size}, want: []DatabaseConfig{{DB: 1, MaxBytes: 7, Policy: "allkeys-lru"}}},
+		"another database":   {d: alone, op: ConfigureDatabase{DB: 0, MaxBytes: &size}, want: []DatabaseConfig{{DB: 0, MaxBytes: 7, Policy: ""}, cache}},
 		"defaults":           {d: alone, op: ConfigureDatabase{DB: 1, MaxBytes: new(int64), Policy: new(string)}},
 		"negative limit":     {d: alone, op: ConfigureDatabase{DB: 1, MaxBytes: &negative}, refused: true},
 		"unknown database":   {d: alone, op: ConfigureDatabase{DB: 128, MaxBytes: &size}, refused: true},
 		"during an upgrade":  {d: mixed, op: ConfigureDatabase{DB: 1, MaxBytes: &size}, refused: true},
 		"on a standby":       {d: standby, op: ConfigureDatabase{DB: 1, MaxBytes: &size}, refused: true},
-		"seed a single node": {d: alone, op: seed, want: []DatabaseConfig{{0, 6, ""}, cache}},
-		"seed a cluster":     {d: several, op: seed, want: []DatabaseConfig{{0, 6, ""}, cache}},
+		"seed a single node": {d: alone, op: seed, want: []DatabaseConfig{{DB: 0, MaxBytes: 6, Policy: ""}, cache}},
+		"seed a cluster":     {d: several, op: seed, want: []DatabaseConfig{{DB: 0, MaxBytes: 6, Policy: ""}, cache}},
 		"seed a standby":     {d: standby, op: seed, want: []DatabaseConfig{cache}},
 		"follow":             {d: standby, op: FollowDatabases{}},
 		"follow no source":   {d: alone, op: FollowDatabases{}, refused: true},

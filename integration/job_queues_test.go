@@ -63,7 +63,7 @@ func startJobWorkers(t *testing.T) *jobWorkers {
 		w.queues = append(w.queues, queue)
 		w.workers = append(w.workers,
 			nodes.StartProcess(t, w.command("-m", "celery", "--app", "job_queues", "--broker", url, "worker", "--pool", "solo", "--hostname", queue, "--queues", queue,
-				"--without-heartbeat", "--without-gossip", "--without-mingle")), // see docs/clients.md
+				"--without-heartbeat", "--without-gossip", "--without-mingle")), // see docs/queues.md
 			nodes.StartProcess(t, w.command("-c", "from rq.cli import main; main()", "worker", "--url", url, queue)))
 	}
 	return w

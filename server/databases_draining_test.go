@@ -132,3 +132,62 @@ func TestFullCacheKeepsLocks(t *testing.T) {
 		}
 	}
 }
+
+// fillQueue fills database 0 with the list jobs.
+func fillQueue(t *testing.T, c *servertest.Client) {
+	t.Helper()
+	c.Must("DB.CONFIG 0 MAXBYTES 64kb POLICY noeviction", "+OK\r\n")
+	c.Must("RPUSH jobs"+strings.Repeat(" "+strings.Repeat("j", 1000), 100), ":100\r\n")
+	servertest.Eventually(t, "the database is full", func() bool { return databaseStat(c, 0, "full") == 1 })
+}
+
+// wantHeadroomToEnd checks that a client which may write to a full database cannot grow it without bound.
+func wantHeadroomToEnd(t *testing.T, c *servertest.Client) {
+	t.Helper()
+	for i := 0; !strings.HasPrefix(c.Do("SET", fmt.Sprint("result:", i), strings.Repeat("r", 1000)), "-OOM"); i++ {
+		if i == 150 {
+			t.Fatal("the database keeps growing")
+		}
+	}
+}
+
+// TestFullQueueAdmitsBookkeepingOnceAJobIsTaken uses separate connections for the pop and for the other writes, as Celery and RQ do.
+func TestFullQueueAdmitsBookkeepingOnceAJobIsTaken(t *testing.T) {
+	t.Parallel()
+	ts, full := start(t), "-"+command.DatabaseFull(0)+"\r\n"
+	c, popper := ts.dial(), ts.dial()
+	fillQueue(t, c)
+	popper.Must("BRPOP empty 0.001", "*-1\r\n")
+	c.Must("HSET unacked tag job", full)
+	popper.Do("BRPOP", "jobs", "0")
+	c.Send(servertest.Pipeline("MULTI\nZADD unacked_index 1 tag\nHSET unacked tag job\nEXEC"))
+	wantInOrder(c, "+OK\r\n", "+QUEUED\r\n", "+QUEUED\r\n", "*2\r\n:1\r\n:1\r\n")
+	c.Must("LPUSH jobs more", full)
+	c.Send(servertest.Pipeline("MULTI\nHSET job:7 status queued\nRPUSH jobs 7\nEXEC"))
+	wantInOrder(c, "+OK\r\n", "+QUEUED\r\n", full, "-EXECABORT Transaction discarded because of previous errors.\r\n")
+	wantHeadroomToEnd(t, c)
+}
+
+// TestWorkerUserHasTheHeadroom checks all kinds of writes before the first pop, directly and through another node.
+func TestWorkerUserHasTheHeadroom(t *testing.T) {
+	t.Parallel()
+	leader, follower := startPair(t)
+	producer := leader.dial()
+	fillQueue(t, producer)
+	var worker *servertest.Client
+	for _, ts := range []*testServer{leader, follower} {
+		worker = ts.dial()
+		worker.Must("ACL SETUSER jobs on nopass ~* +@all worker", "+OK\r\n")
+		worker.Must("AUTH jobs any", "+OK\r\n")
+		for _, line := range []string{"HSET worker:1 state idle", "LPUSH jobs retried", "EVAL return(redis.call('SET','stalled','1')) 0", "MULTI", "SADD workers 1", "EXEC"} {
+			if got := worker.Do(strings.Fields(line)...); strings.Contains(got, "-") {
+				t.Errorf("%s: %s", line, got)
+			}
+		}
+	}
+	producer.Must("SET other 1", "-"+command.DatabaseFull(0)+"\r\n")
+	worker.Must("ACL SETUSER jobs noworker", "+OK\r\n")
+	worker.Must("SET other 1", "-"+command.DatabaseFull(0)+"\r\n")
+	worker.Must("ACL SETUSER jobs worker", "+OK\r\n")
+	wantHeadroomToEnd(t, worker)
+}

@@ -106,6 +106,8 @@ type Wanted struct {
 	Claims bool          // XREADGROUP has the CLAIM option
 	Idle   time.Duration // the minimum idle time for CLAIM
 
+	Ticket keyspace.Ticket // if set, the pop keeps its elements; see redelivery.go
+
 	popArgs [][]byte // the arguments that follow the key in the command that Pop returns
 	spec    *blockingSpec
 }
@@ -133,7 +135,7 @@ func (x *Wanted) Pop(key []byte) (cmd *Command, args [][]byte) {
 		args = append(args, []byte("1"))
 	}
 	args = append(args, key)
-	return Lookup(args[0]), append(args, x.popArgs...)
+	return WithTicket(Lookup(args[0]), append(args, x.popArgs...), x.Ticket)
 }
 
 // Moves reports whether the popped elements are pushed to another key.

@@ -254,11 +254,13 @@ func popElements(tx *keyspace.Tx, args [][]byte, w reply.Writer, e listEnd, comm
 	case counted:
 		tx.CountChanges(int(min(limit, int64(l.Len()))))
 		e.popAndReply(l, limit, w)
+		tx.NoteDequeued()
 	case l.Len() == 0:
 		w.Null()
 	default:
 		w.Bulk(e.peek(l))
 		e.drop(l, 1)
+		tx.NoteDequeued()
 	}
 }
 

@@ -56,6 +56,7 @@ func moveElement(tx *keyspace.Tx, source, destination []byte, from, to listEnd, 
 	left := s.Len() - 1
 	from.drop(s, 1)
 	to.push(d, v)
+	tx.NoteDequeued()
 	emitMoveEvents(tx, source, destination, from, to, left == 0)
 	w.Bulk(v)
 }
@@ -91,6 +92,7 @@ func lMPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			w.Bulk(key)
 			tx.CountChanges(int(min(limit, int64(l.Len()))))
 			e.popAndReply(l, limit, w)
+			tx.NoteDequeued()
 			tx.TellChange(key, e.popEvent())
 		}
 		return

@@ -53,8 +53,8 @@ func (c *Command) hasExtendedForm() bool { return c.extended != nil || c.databas
 // command runs.
 func (c *Command) NamesDatabases() bool { return c.Has(SelectsDatabase) || c.hasExtendedForm() }
 
-// Beyond reports whether c is the logged form of a client command: one with extended arguments, or a script with
-// options.
+// Beyond reports whether c is the logged form of a client command: one with extended arguments, a script with
+// options, or a pop with a ticket.
 func (c *Command) Beyond() bool { return c.Has(isLoggedForm) }
 
 // loggedForm returns a copy of a client command's descriptor, with prefix before its name. The copy has the same effects.
@@ -149,7 +149,7 @@ func (c *Command) initLegacyRejection() {
 	}
 }
 
-// Unlogged reverses Logged, LoggedScript and Leased: it returns the command as a client would send it.
+// Unlogged reverses Logged, LoggedScript, Leased and WithTicket: it returns the command as a client would send it.
 func Unlogged(args [][]byte) [][]byte {
 	if isWord(args[0], fillCommand.Name) {
 		return unleasedFill(args)
@@ -157,6 +157,9 @@ func Unlogged(args [][]byte) [][]byte {
 	if cmd := Lookup(args[0]); cmd != nil && cmd.Beyond() {
 		if cmd.Flags&RunsScript != 0 {
 			return unloggedScript(args)
+		}
+		if cmd.Has(hasTicket) {
+			args = args[:len(args)-1]
 		}
 		return append([][]byte{args[0][len(internalPrefix):]}, args[1:]...)
 	}

@@ -52,6 +52,7 @@ func commandFamilies() [][]Command {
 		sortCommands,
 		blockingCommands,
 		listMoveCommands,
+		redeliveryCommands,
 		setCommands,
 		setCountCommands,
 		setExpireCommands,
@@ -88,6 +89,7 @@ func init() {
 		commandTable = append(commandTable, f...)
 	}
 	commandTable = append(commandTable, extendedCommands(commandTable)...)
+	commandTable = append(commandTable, ticketedCommands(commandTable)...)
 	commandTable = append(commandTable, loggedScriptCommands(commandTable)...)
 	for i := range commandTable {
 		commandTable[i].initEvents()

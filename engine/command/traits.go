@@ -27,6 +27,7 @@ const (
 	takesSHA         // args[1] is the hash of a script
 	takesFunction    // args[1] is the name of a function
 	isLoggedForm     // the LARDER.<name> form of a client command; see loggedForm
+	hasTicket        // a logged form whose last argument is a keyspace.Ticket
 	dependsOnNode    // its reply differs between replicas, so scripts cannot call it
 	usesAllDatabases // needs permission for every database
 	readsPatterns    // reads the keys that its BY and GET patterns yield

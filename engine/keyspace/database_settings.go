@@ -14,6 +14,8 @@ import (
 // The encoding consists of uvarints, and of texts that are prefixed with their length:
 //
 //	1 if the default policy evicts, else 0; number of databases; for each: number, revision, limit, policy, directive
+//
+// If any database has redelivery, the number and the list of such databases follow.
 
 // DatabaseSetting is one revision of the settings of a database.
 type DatabaseSetting struct {
@@ -22,6 +24,7 @@ type DatabaseSetting struct {
 	MaxBytes  int64  `json:"max_bytes,omitempty"` // in all shards together; 0 for no limit
 	Policy    string `json:"policy,omitempty"`    // a value of maxmemory-policy, or "" for the default
 	Directive string `json:"directive,omitempty"` // the last db-config directive for the database, in the server's notation
+	Redeliver bool   `json:"redeliver,omitempty"` // popped elements are kept until their delivery is confirmed
 }
 
 // DatabaseSettings has the settings of all databases that have ever had any. It is immutable.
@@ -62,6 +65,44 @@ func (s DatabaseSettings) Version() (sum uint64) {
 
 // Encode returns the form in which the settings are logged and stored.
 func (s DatabaseSettings) Encode() []byte {
+	if s.redelivering().IsZero() {
+		return s.encodeLimits()
+	}
+	return s.appendRedelivering(s.encodeLimits())
+}
+
+// redelivering returns the databases with redelivery.
+func (s DatabaseSettings) redelivering() (set DatabaseSet) {
+	for _, d := range s.List {
+		if d.Redeliver {
+			set = set.Union(DatabasesOf(d.DB))
+		}
+	}
+	return set
+}
+
+func (s DatabaseSettings) appendRedelivering(b []byte) []byte {
+	set := s.redelivering()
+	b = appendNumbers(b, uint64(set.Len()))
+	for db := range set.All() {
+		b = appendNumbers(b, uint64(db))
+	}
+	return b
+}
+
+// redelivering decodes the output of appendRedelivering into s.
+func (r *stateReader) redelivering(s *DatabaseSettings) {
+	for n := r.uvarint(); n > 0 && r.ok; n-- {
+		i, found := findSetting(s.List, int(r.uvarint()))
+		r.ok = r.ok && found
+		if r.ok {
+			s.List[i].Redeliver = true
+		}
+	}
+}
+
+// encodeLimits encodes all settings except redelivery.
+func (s DatabaseSettings) encodeLimits() []byte {
 	evicts := uint64(0)
 	if s.DefaultEvicts {
 		evicts = 1
@@ -77,6 +118,9 @@ func (s DatabaseSettings) Encode() []byte {
 func DecodeDatabaseSettings(b []byte) (DatabaseSettings, error) {
 	r := stateReader{b: b, ok: true}
 	s := r.databaseSettings()
+	if len(r.b) > 0 {
+		r.redelivering(&s)
+	}
 	if !r.ok || len(r.b) > 0 {
 		return s, errors.New("malformed settings of databases")
 	}
@@ -94,8 +138,11 @@ func (r *stateReader) databaseSettings() DatabaseSettings {
 }
 
 // decodeDatabaseSettings decodes the settings section of an encoded state.
-func (ks *Keyspace) decodeDatabaseSettings(r *stateReader) error {
+func (ks *Keyspace) decodeDatabaseSettings(r *stateReader, version byte) error {
 	s := r.databaseSettings()
+	if version >= stateWithRedelivery {
+		r.redelivering(&s)
+	}
 	if !r.ok {
 		return fmt.Errorf("%w: bad settings of databases", ErrState)
 	}

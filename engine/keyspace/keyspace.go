@@ -35,6 +35,7 @@
 //	filter.go      building the filters that answer for absent keys
 //	fields.go      expiry of hash fields and set members
 //	notes.go       notes: cache, lock and eviction metadata of keys
+//	unconfirmed.go popped elements whose delivery has not been confirmed
 //	progress.go    progress of an import from a running server
 //	recency.go     access tracking for LRU and LFU
 //	memory.go      memory accounting; loading all data
@@ -221,6 +222,8 @@ type Keyspace struct {
 	storedKeys         atomic.Int64
 	stored             atomic.Pointer[StoredData]
 	watched            watchedSizes
+	unconfirmed        unconfirmedIndex
+	dequeuedAt         [Databases]atomic.Int64
 
 	checkpointing atomic.Bool
 	setsTTLsAlone atomic.Bool // see SetsTTLsAlone
@@ -269,6 +272,7 @@ func (ks *Keyspace) rebuild(m store.Meta, ok bool) error {
 	ks.mu.dead, ks.mu.indexes, ks.mu.drops = map[collectionID]struct{}{}, nil, rangeDrops{}
 	ks.feeds.Store(nil)
 	ks.settings.Store(nil)
+	ks.unconfirmed.removeIf(func(Unconfirmed) bool { return true })
 	ks.mu.migrations, ks.mu.lastForgotten, ks.mu.emptyingCursor = nil, 0, emptyingCursor{}
 	if ok {
 		if err := ks.decodeState(m.State); err != nil {
@@ -481,8 +485,11 @@ var ErrViewed = errors.New("a long-running read is in progress")
 //	14  the clock has been reset, or slots have come from a shard whose clock has
 //	15  databases have migrated separately
 //	16  the clock has an offset
+//	18  a database has redelivery, or popped elements are unconfirmed
 const (
-	stateVersion            = 16
+	stateVersion            = stateWithRedelivery
+	stateWithRedelivery     = 18
+	stateWithOffset         = 16
 	stateWithoutOffset      = 15
 	stateWithOneSlotTable   = 14
 	stateWithoutResets      = 13
@@ -521,6 +528,8 @@ type checkpointState struct {
 	feeds          *FeedSet
 	settings       DatabaseSettings
 
+	unconfirmedSlots []uint64
+
 	slots         *Ownership
 	migrations    []migration
 	lastForgotten uint64
@@ -538,6 +547,7 @@ func (ks *Keyspace) captureStateLocked() checkpointState {
 	t.hasStreams, t.maxKind, t.lastToken, t.placements = ks.mu.hasStreams, ks.mu.maxKind, ks.mu.lastToken, ks.mu.placements
 	t.clockResets, t.clockOffset, t.tokenShift = ks.ClockResets(), ks.ClockOffset(), ks.mu.tokenShift
 	t.indexes, t.feeds, t.settings = ks.mu.indexes, ks.Feeds(), ks.DatabaseSettings()
+	t.unconfirmedSlots = ks.unconfirmed.slots()
 	for db, sp := range t.dbs {
 		t.keysWithTTL[db], t.keysWithFieldTTLs[db] = sp.Timed(), sp.TimedFields()
 		t.totalWithFieldTTLs += t.keysWithFieldTTLs[db]
@@ -556,8 +566,10 @@ func (ks *Keyspace) captureStateLocked() checkpointState {
 func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byte {
 	b := []byte{stateWithFirstDatabases}
 	switch {
+	case t.usesRedelivery():
+		b[0] = stateWithRedelivery
 	case t.clockOffset != 0:
-		b[0] = stateVersion
+		b[0] = stateWithOffset
 	case t.slots.ByDatabase():
 		b[0] = stateWithoutOffset
 	case t.clockResets > 0 || t.tokenShift > 0:
@@ -637,7 +649,10 @@ func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byt
 		b = t.feeds.append(b)
 	}
 	if b[0] > stateWithoutSettings {
-		b = append(b, t.settings.Encode()...)
+		b = append(b, t.settings.encodeLimits()...)
+	}
+	if b[0] >= stateWithRedelivery {
+		b = t.appendRedelivery(b)
 	}
 	return b
 }
@@ -804,7 +819,10 @@ func (ks *Keyspace) decodeSections(r *stateReader, version byte) (err error) {
 		err = ks.decodeFeeds(r)
 	}
 	if version > stateWithoutSettings && err == nil {
-		err = ks.decodeDatabaseSettings(r)
+		err = ks.decodeDatabaseSettings(r, version)
+	}
+	if version >= stateWithRedelivery && err == nil {
+		err = ks.decodeUnconfirmed(r)
 	}
 	return err
 }

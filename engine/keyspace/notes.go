@@ -18,7 +18,7 @@ import (
 //	stale   instead of a key: its last value, and until when that may be served
 //	absent  instead of a key: until when the key is known to have no value
 //
-// Imports use another kind of note, which belongs to no key (progress.go).
+// Imports use another kind of note, which belongs to no key (progress.go). So does redelivery (unconfirmed.go).
 //
 // Any note may also protect its key from eviction, and a note may exist for that purpose alone (see Keep).
 //
@@ -178,7 +178,11 @@ func (tx *Tx) Keep(db int, key []byte, kept bool) bool {
 
 // ScanNotes is like Scan, but visits the keys that have notes.
 func (tx *Tx) ScanNotes(db int, cursor uint64, count int, visit func(key []byte)) (next uint64) {
-	return tx.Scan(notesDB(db), cursor, count, func(key []byte, _ Entry) { visit(key) })
+	return tx.Scan(notesDB(db), cursor, count, func(key []byte, _ Entry) {
+		if !isUnconfirmedNote(key) {
+			visit(key)
+		}
+	})
 }
 
 // removeNote removes a note, given its location as returned by findNote.

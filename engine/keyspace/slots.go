@@ -220,6 +220,7 @@ func (tx *Tx) StepSlotsIn(named DatabaseSet, step SlotStep, id, attempt uint64, 
 	}
 	before := tx.ks.Ownership()
 	tx.ks.setOwnership(next)
+	tx.ks.unconfirmed.dropForeign(next)
 	tx.stepFeeds(databases, step, id, ranges, before)
 	tx.ks.mu.emptyingCursor = emptyingCursor{}
 	return nil

@@ -40,7 +40,7 @@ func (r *Run) spreadableDatabases() []int {
 // moveDatabase is the operation that puts a database, or sometimes several, on a random or a new shard.
 func moveDatabase(r *Run, s history.Step, rng *rand.Rand) error {
 	used := r.spreadableDatabases()
-	for name, db := range map[string]int{"queues": queueDB, "huge-collection": hugeDB, "forwarding": forwardingDB, "cold-scripts": coldDB} {
+	for name, db := range map[string]int{"queues": queueDB, "huge-collection": hugeDB, "forwarding": forwardingDB, "cold-scripts": coldDB, "redelivery": redeliveryDB} {
 		if r.Features[name] {
 			used = append(used, db, db)
 		}

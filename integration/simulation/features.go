@@ -174,6 +174,7 @@ var features = []feature{
 	{name: "blackout", percent: 50},
 	{name: "lone-failover", percent: 70, needs: []string{"forwarding"}, weight: 2, exclusive: true, inject: failLeaderAlone},
 	{name: "link-compression", percent: 40, replicated: true},
+	{name: "redelivery", percent: 60, workload: newRedelivery},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.
@@ -185,6 +186,8 @@ var conflicts = func() [][]string {
 	sets := [][]string{{"shards", "databases"}, {"shards", "forwarding"}, {"no-overflow", "huge-collection"}, {"no-overflow", "cold-scripts"}}
 	// An outcome may be unknown before the finalization, and in a new shard without followers.
 	sets = append(sets, []string{"lone-failover", "upgrade"}, []string{"lone-failover", "databases"})
+	// Redelivery needs a database of its own, and a finalized cluster.
+	sets = append(sets, []string{"redelivery", "shards"}, []string{"redelivery", "upgrade"})
 	sets = append(sets, []string{"degraded-disk", "degraded-links"}) // only one can be early; slow-disks and bad-links combine freely
 	// In cluster mode there is only one database, so these workloads would lose keys to the cache's limit. The cache's own
 	// checks cover limits in cluster mode, and the feature databases has these workloads with limits and several shards.

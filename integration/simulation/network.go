@@ -291,6 +291,7 @@ type stream struct {
 	changed       sync.Cond // signals every change that a reader or a writer may be waiting for
 	segments      []segment // written and not yet read
 	bytes         int
+	discarded     int       // bytes that the reader had not read when it closed
 	sentUntil     time.Time // when a link with a Rate will have sent the segments
 	writerClosed  bool
 	readerClosed  bool
@@ -434,7 +435,7 @@ func (c *conn) Unacknowledged() int {
 	if c.closed {
 		return 0
 	}
-	return c.out.bytes
+	return c.out.bytes + c.out.discarded
 }
 
 func (c *conn) opError(op string, err error) error {
@@ -459,7 +460,7 @@ func (c *conn) closeLocked(err error) {
 	if err != nil && c.out.err == nil {
 		c.out.err, c.in.err = err, err
 	}
-	c.in.segments, c.in.bytes = nil, 0
+	c.in.segments, c.in.bytes, c.in.discarded = nil, 0, c.in.discarded+c.in.bytes
 	delete(c.host.network.conns, c)
 	c.in.changed.Broadcast()
 	c.out.changed.Broadcast()

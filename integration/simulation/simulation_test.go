@@ -77,7 +77,7 @@ func TestFixedSeeds(t *testing.T) {
 	for seed, features := range []string{
 		"histories lease-reads db-limit feeds queues search scripts cold-scripts expiry field-ttls grace power isolate damage-values forwarding reset-links",
 		"shards db-directive search collections locks rate-limits restore migrate db-config-outage",
-		"move-database spread-database database-ledger forwarding tracking feeds db-limit restore kill",
+		"move-database spread-database database-ledger forwarding redelivery tracking feeds db-limit restore kill",
 	} {
 		runSeed(t, &Run{Seed: uint64(seed), MinDuration: 6 * time.Second, CopyObservation: 2 * time.Second}, "only "+features)
 	}

@@ -56,8 +56,14 @@ func (q Quota) rules() (list []string) {
 // tenantLevel is the feature level of the first release with database rules and quotas.
 const tenantLevel = 5
 
+// workerLevel is the feature level of the flag worker.
+const workerLevel = 10
+
 // Level returns the feature level that all nodes need to enforce the user's rules.
 func (u *User) Level() int {
+	if u.worker {
+		return workerLevel
+	}
 	if u.Rights.Bound() || u.Quota != (Quota{}) {
 		return tenantLevel
 	}

@@ -51,6 +51,7 @@ type User struct {
 	Quota Quota
 
 	enabled, noPass bool
+	worker          bool
 	sanitize        sanitizeFlag
 	passwords       []string // SHA-256 hashes in hexadecimal
 	previous        string   // the one among them that a rotation will remove, or ""; see rotation.go
@@ -141,6 +142,12 @@ func (r Rules) apply(u *User, rule string) error {
 	case "resetpass":
 		u.noPass, u.passwords, u.previous = false, nil, ""
 		return nil
+	case "worker":
+		u.worker = true
+		return nil
+	case "noworker":
+		u.worker = false
+		return nil
 	case "sanitize-payload":
 		u.sanitize = sanitizeOn
 		return nil
@@ -215,6 +222,9 @@ func (u *User) Open() bool { return u.enabled && u.noPass }
 // IsOn reports whether the user is enabled.
 func (u *User) IsOn() bool { return u.enabled }
 
+// IsWorker reports whether the user has the flag worker, with which it may write beyond a limit to drain a queue.
+func (u *User) IsWorker() bool { return u.worker }
+
 // AnyPassword reports whether the user has the nopass flag. A disabled user still cannot authenticate.
 func (u *User) AnyPassword() bool { return u.noPass }
 
@@ -238,6 +248,9 @@ func (u *User) Flags() []string {
 	}
 	if u.noPass {
 		flags = append(flags, "nopass")
+	}
+	if u.worker {
+		flags = append(flags, "worker")
 	}
 	switch u.sanitize {
 	case sanitizeSkip:

@@ -16,10 +16,10 @@ import (
 
 var databaseRows = []session.Row{
 	{Command: command.Command{Name: "DB.CONFIG", Arity: -2, Flags: adminFlags | command.NoMulti, Group: "server", Since: "0.5.0",
-		Summary: "Returns or changes the size limit and the eviction policy of a database."}, Run: dbConfig},
+		Summary: "Returns or changes the size limit, the eviction policy and the redelivery of a database."}, Run: dbConfig},
 }
 
-// dbConfig implements DB.CONFIG index [MAXBYTES size] [POLICY name].
+// dbConfig implements DB.CONFIG index [MAXBYTES size] [POLICY name] [REDELIVER yes|no].
 func dbConfig(c session.Client, args [][]byte, w *resp.Writer) {
 	h := c.Host()
 	index, ok := value.ParseInt(args[1])
@@ -32,11 +32,19 @@ func dbConfig(c session.Client, args [][]byte, w *resp.Writer) {
 		return
 	case len(args) == 2:
 		d, _ := cluster.FindDatabase(h.Node.Databases(), int(index))
-		w.Map(2)
+		if d.Redeliver {
+			w.Map(3)
+		} else {
+			w.Map(2)
+		}
 		w.BulkString("maxbytes")
 		w.Int(d.MaxBytes)
 		w.BulkString("policy")
 		w.BulkString(cmp.Or(d.Policy, config.DefaultPolicyName))
+		if d.Redeliver {
+			w.BulkString("redeliver")
+			w.BulkString("yes")
+		}
 		return
 	}
 	var options []string

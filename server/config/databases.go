@@ -10,15 +10,17 @@ import (
 
 // DatabaseSettings holds the options of db-config and DB.CONFIG. A nil field was not given.
 type DatabaseSettings struct {
-	MaxBytes *int64  // 0 for no limit
-	Policy   *string // the name of a Policy, or "" for the node's maxmemory-policy
+	MaxBytes  *int64  // 0 for no limit
+	Policy    *string // the name of a Policy, or "" for the node's maxmemory-policy
+	Redeliver *bool
 }
 
 // Database is one db-config directive.
 type Database struct {
-	DB       int
-	MaxBytes int64
-	Policy   string
+	DB        int
+	MaxBytes  int64
+	Policy    string
+	Redeliver bool
 }
 
 const (
@@ -36,18 +38,20 @@ func ParsePolicy(name string) (Policy, bool) {
 	return p, err == nil
 }
 
-// ParseDatabaseSettings parses pairs of an option, MAXBYTES or POLICY, and its value.
+// ParseDatabaseSettings parses pairs of an option, MAXBYTES, POLICY or REDELIVER, and its value.
 func ParseDatabaseSettings(args []string) (s DatabaseSettings, err error) {
 	for pair := range slices.Chunk(args, 2) {
 		switch option := strings.ToUpper(pair[0]); {
-		case option != "MAXBYTES" && option != "POLICY":
-			return s, fmt.Errorf("unknown option %.50q: use MAXBYTES or POLICY", pair[0])
+		case option != "MAXBYTES" && option != "POLICY" && option != "REDELIVER":
+			return s, fmt.Errorf("unknown option %.50q: use MAXBYTES, POLICY or REDELIVER", pair[0])
 		case len(pair) < 2:
 			return s, fmt.Errorf("%s needs a value", option)
 		case option == "MAXBYTES" && s.MaxBytes == nil:
 			s.MaxBytes, err = parseDatabaseBytes(pair[1])
 		case option == "POLICY" && s.Policy == nil:
 			s.Policy, err = parseDatabasePolicy(pair[1])
+		case option == "REDELIVER" && s.Redeliver == nil:
+			s.Redeliver, err = parseRedeliver(pair[1])
 		default:
 			return s, fmt.Errorf("%s is given twice", option)
 		}
@@ -78,6 +82,14 @@ func parseDatabasePolicy(s string) (*string, error) {
 	return &name, nil
 }
 
+func parseRedeliver(s string) (*bool, error) {
+	on := strings.EqualFold(s, "yes")
+	if !on && !strings.EqualFold(s, "no") {
+		return nil, errors.New("REDELIVER must be yes or no")
+	}
+	return &on, nil
+}
+
 // databaseList is the kind of db-config. A later line for the same database replaces an earlier one.
 type databaseList struct{}
 
@@ -89,7 +101,7 @@ func (databaseList) parse(old []Database, in input) ([]Database, error) {
 		args = strings.Fields(args[0])
 	}
 	if len(args) < 2 {
-		return nil, errors.New("expected a database number, followed by MAXBYTES size, POLICY name, or both")
+		return nil, errors.New("expected a database number, followed by any of MAXBYTES size, POLICY name and REDELIVER yes")
 	}
 	db, err := strconv.Atoi(args[0])
 	if err != nil || db < 0 || db >= maxDatabases {
@@ -99,7 +111,7 @@ func (databaseList) parse(old []Database, in input) ([]Database, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := Database{DB: db}
+	d := Database{DB: db, Redeliver: s.Redeliver != nil && *s.Redeliver}
 	if s.MaxBytes != nil {
 		d.MaxBytes = *s.MaxBytes
 	}
@@ -117,6 +129,9 @@ func (databaseList) file(v []Database) []string {
 		lines[i] = fmt.Sprintf("%d maxbytes %s", d.DB, formatMemory(d.MaxBytes))
 		if d.Policy != "" {
 			lines[i] += " policy " + d.Policy
+		}
+		if d.Redeliver {
+			lines[i] += " redeliver yes"
 		}
 	}
 	return lines

@@ -147,7 +147,7 @@ var dataTable = []Directive{
 		setting: bindField(memory{0, math.MaxInt64}, func(v *Values) *int64 { return &v.MaxDisk })},
 	{Name: "maxmemory-policy", Flags: Mutable, Default: "noeviction", About: "Which keys to evict when data reaches its limit: maxdisk with overflow yes, or maxmemory with overflow no.",
 		setting: bindField(policyKind, func(v *Values) *Policy { return &v.MaxMemoryPolicy })},
-	{Name: "db-config", Flags: FileOnly, About: "Size limit and eviction policy of a database, with the arguments of DB.CONFIG. It applies at startup if it is new or has changed. May be repeated.",
+	{Name: "db-config", Flags: FileOnly, About: "Size limit, eviction policy and redelivery of a database, with the arguments of DB.CONFIG. It applies at startup if it is new or has changed. May be repeated.",
 		setting: bindField[[]Database](databaseList{}, func(v *Values) *[]Database { return &v.DatabaseConfigs })},
 	{Name: "maxmemory-samples", Flags: Mutable, Default: "5", About: "Number of keys that are sampled to choose one for eviction.",
 		setting: bindField(number[int]{1, maxInt, 1}, func(v *Values) *int { return &v.MaxMemorySamples })},

@@ -32,7 +32,7 @@ func (n *Node) ExceededTime() (total, current time.Duration) { return n.evictor.
 // ResetEvictions resets the eviction statistics.
 func (n *Node) ResetEvictions() { n.evictor.ResetStats() }
 
-// Databases returns the databases that have a limit or a policy, as far as this node knows.
+// Databases returns the databases that have settings, as far as this node knows.
 func (n *Node) Databases() []cluster.DatabaseConfig { return n.databases.Databases() }
 
 // DatabaseUsage returns the usage of all databases.

@@ -24,6 +24,7 @@ import (
 	eventlog "github.com/larder-db/larder/server/internal/events"
 	"github.com/larder-db/larder/server/internal/membership"
 	"github.com/larder-db/larder/server/internal/process"
+	"github.com/larder-db/larder/server/internal/redelivery"
 )
 
 // Member is this node's membership in its cluster. To the membership.Member, it adds the node's replica of the meta
@@ -83,6 +84,7 @@ func (n *Node) openMember(ctx context.Context) error {
 	}
 	m.Endpoint = m.core.Endpoint
 	n.services.events.Connect(eventlog.Peers{Self: cluster.NodeID(m.ID.Node), View: m.View, Exchange: m.core.Client.ExchangeEvents})
+	n.deliveries.outbox = redelivery.NewOutbox(cluster.NodeID(m.ID.Node), n.Random())
 	m.serveControl()
 	if raftfsm.StoredMembership(n.data.stable.Group(cluster.MetaGroup)) > raftfsm.Alone {
 		if err := m.core.CheckNotCopy(ctx); err != nil {
@@ -120,6 +122,7 @@ func (m *Member) serveControl() {
 	o.Replicas, o.Snapshots, o.Markable, o.OneShard = m.replicas, m.openSnapshot, m.markable, !n.Clustered
 	o.Backups, o.Standby, o.Scrubber, o.Usage = n.services.backups, n.services.standby, n.services.scrubber, n.evictor.ReportUsage
 	o.Health, o.Probed, o.Sizes = n.services.health.Report, n.services.health.NoteProbe, m.reportSizes
+	o.Deliveries = n.deliveries.outbox.Answer
 	o.Clocks, o.Traffic = n.services.clock, n.reportTraffic
 	o.Machine, o.MergeEvents = process.Machine(), n.services.events.Merge
 	m.control = &http.Server{Handler: cluster.Control(o), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}

@@ -92,6 +92,8 @@ type Node struct {
 	sessions sessionLink
 	events   events
 
+	deliveries deliveries
+
 	activity tick.Activity    // the fronts change, or writes are stalled
 	tasks    background.Group // the background loops, and the jobs of all shards
 	pacer    workPacer
@@ -196,7 +198,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 		n.freeMemory() // garbage from the replay
 	}
 	n.tasks.Start(
-		n.scheduleCheckpoints, n.admitWrites, n.expireKeys, n.removeDamagedFiles, n.paceDisk,
+		n.scheduleCheckpoints, n.admitWrites, n.expireKeys, n.resolveDeliveries, n.removeDamagedFiles, n.paceDisk,
 		n.manageMemory, n.memory.AdaptCache, n.returnIdleMemory, n.memory.KeepAllInMemory, n.saveHotListsPeriodically,
 		n.space.WatchUsage, n.space.WatchFreeSpace, n.space.FreeGarbage, n.space.ServeCompactions,
 		n.evictor.EvictForMemory, n.evictor.EvictForDisk, n.evictor.RenewCeilings, n.evictor.LimitDatabases, n.evictor.MeasureShards, n.databases.Sync,

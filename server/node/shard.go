@@ -454,6 +454,7 @@ const (
 	jobLock
 	jobBacklog
 	jobFilter
+	jobDeliveries
 	jobKinds
 )
 

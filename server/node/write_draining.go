@@ -9,7 +9,8 @@ import (
 
 // At the limit of a database and at maxdisk, a worker must still be able to empty its queue, so commands with the trait
 // command.Drains are admitted. They add a little data, and a script that starts with one can add any amount. They are
-// therefore refused too if the data outgrows the size at which the draining began.
+// therefore refused too if the data outgrows the size at which the draining began. Sessions give the trait to the
+// other writes of workers (server/session/database_draining.go).
 
 // drainStart is the smallest size at which draining has been requested since a limit was reached, or 0.
 type drainStart struct {

@@ -79,6 +79,8 @@ type Entry struct {
 	rewritable bool
 	// quickRead marks a read that the loop normally answers immediately.
 	quickRead bool
+	// takesTicket marks a pop whose elements a database with redelivery keeps.
+	takesTicket bool
 	// pairsEntry is set for HIMPORT SET, and is the command that replaces it; see client_fieldsets.go.
 	pairsEntry *Entry
 	// ruleCommand is the command as ACL rules refer to it.
@@ -124,6 +126,7 @@ func NewTable(renames func(name string) (string, bool), thresholds func() comman
 		t.byRow[e.Row] = e
 		e.namesDatabases = e.Row.NamesDatabases()
 		e.rewritable = e.namesDatabases || e.Row.Builds || name == "himport|set"
+		e.takesTicket = e.Row.TakesTicket()
 		e.route = describeRoute(e)
 		e.channels = channelArgsByCommand[e.Row.Name]
 		e.access, e.oneKey = e.Row.OneKey()

@@ -28,6 +28,8 @@ func (s *session) runUnlisted(r *request) step {
 		return s.serveReads(r)
 	case s.origin != nil && string(name) == partCommand:
 		return s.acceptPart(r)
+	case s.origin != nil && string(name) == ticketCommand:
+		return s.acceptTicket(r)
 	case isHTTPRequest(name): // as in Redis, no further input runs
 		s.host.Log.Warn("closing a connection that sent an HTTP request to the Redis port: this may be a cross-protocol attack through a browser", "addr", addrOf(s.conn.RemoteAddr()))
 		s.conn.Close()

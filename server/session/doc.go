@@ -34,6 +34,7 @@
 //	reply_*                 reply order, large replies, output limits
 //	wait*                   blocking; wait.go explains how to add a kind of wait
 //	drain                   closing connections between commands when the server stops
+//	redelivery              tickets for pops, and whether their replies have reached the client
 //	worker_*                work that must not run on an event loop
 //	transaction*            MULTI, EXEC and WATCH
 //	script_*                the script cache; where scripts run

@@ -31,7 +31,9 @@ type drainPhase struct {
 // Drain closes the connections of clients between commands, and then those on which other nodes forward commands. It
 // returns when all are closed, or with an error when ctx ends. No new clients may be accepted.
 func (h *Host) Drain(ctx context.Context, idleGrace time.Duration) error {
-	if err := h.closeSessions(ctx, (*session).isDirect, idleGrace); err != nil || h.Forwarding == nil {
+	err := h.closeSessions(ctx, (*session).isDirect, idleGrace)
+	h.Node.Internal().Outbox().AwaitConfirmed(ctx)
+	if err != nil || h.Forwarding == nil {
 		return err
 	}
 	if !h.Forwarding.Leads() {

@@ -126,6 +126,9 @@ func (s *session) finish(c *call, o *outcome) {
 	case atOnce:
 		s.send(reply)
 	}
+	if c.ticket != nil {
+		s.trackReply(c, o)
+	}
 }
 
 // record adds a command that has ended, alone or in a transaction, to the statistics, the slow log, the latency monitor and

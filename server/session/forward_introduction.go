@@ -24,6 +24,7 @@ type introduction struct {
 	user       string // ACL user name; empty for the default user
 	limits     string // restrictions on scripts, in the format of rights.ReadLimits; empty if none
 	importer   bool   // see session.isImporter
+	worker     bool   // see session.isWorker
 	shard      uint32 // the shard that must run the commands; 0 if the node knows of only one
 }
 
@@ -41,11 +42,14 @@ func (t *Table) Introduce(u *acl.User, addr, name string, db int) [][]byte {
 func (x *introduction) encode() [][]byte {
 	values := [][]byte{[]byte(x.addr), []byte(x.name), strconv.AppendInt(nil, int64(x.db), 10), encodeFlag(x.resp3), encodeFlag(x.noTouch)}
 	words := [][]byte{[]byte(OriginCommand)}
-	if x.user == "" && x.limits == "" && !x.importer && x.shard == 0 {
+	if x.user == "" && x.limits == "" && !x.importer && !x.worker && x.shard == 0 {
 		return append(words, values...)
 	}
 	for i, name := range introductionFields {
 		words = append(words, []byte(name), values[i])
+	}
+	if x.worker {
+		words = append(words, []byte("worker"), encodeFlag(true))
 	}
 	if x.shard != 0 {
 		words = append(words, []byte("shard"), strconv.AppendUint(nil, uint64(x.shard), 10))
@@ -106,6 +110,8 @@ func (x *introduction) setField(name, value string) bool {
 		x.user = value
 	case "limits":
 		x.limits = value
+	case "worker":
+		x.worker = value == "1"
 	case "importer":
 		x.importer = value == "1"
 	}

@@ -20,12 +20,14 @@ type remoteClient struct {
 	introduced bool
 	user       string // ACL user name; empty for the default user
 	limits     string // restrictions on the client's scripts
+	worker     bool   // see session.isWorker
 	refused    bool   // a command was refused, so all later ones are too, which keeps their order on resending
 
 	shard    uint32      // see introduction.shard
 	counted  bool        // it has sent a command that is not a part
 	part     *partHeader // describes the next command or transaction, or nil
 	coverage *coverage   // of the running part, or nil
+	ticket   *popTicket  // of the next pop, or nil
 
 	stream        *remoteStream  // of the next command, or nil
 	nextMessageID uint64         // for the next command or transaction, or 0
@@ -102,6 +104,7 @@ func (s *session) acceptIntroduction(args [][]byte, w *resp.Writer) {
 	}
 	o := s.origin
 	o.addr, o.introduced, o.user, o.limits, o.shard = x.addr, true, x.user, x.limits, x.shard
+	o.worker = x.worker
 	s.client.Name, s.client.NoTouch, s.client.ImportSource = x.name, x.noTouch, x.importer
 	s.db, s.resp3, s.soleRouting = x.db, x.resp3, nil
 	w.Simple(reply.OK)

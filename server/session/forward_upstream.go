@@ -283,6 +283,9 @@ func (u *upstream) send(c *forwardedCall) {
 		c.skippedReplies++
 	}
 	u.loadScripts(c)
+	if c.ticket != nil {
+		u.sendTicket(c)
+	}
 	if c.reportsReads {
 		u.sendCommand([]byte(readsCommand), []byte("BEGIN"))
 		c.skippedReplies++
@@ -308,7 +311,7 @@ func (u *upstream) send(c *forwardedCall) {
 
 // introduce returns the OriginCommand that describes the client in state st.
 func (s *session) introduce(st caller, shard uint32) [][]byte {
-	x := introduction{addr: s.clientAddr(), name: s.client.Name, db: st.db, resp3: st.resp3, noTouch: st.noTouch, limits: s.host.Table.ScriptLimits(st.user), importer: st.importer, shard: shard}
+	x := introduction{addr: s.clientAddr(), name: s.client.Name, db: st.db, resp3: st.resp3, noTouch: st.noTouch, limits: s.host.Table.ScriptLimits(st.user), importer: st.importer, worker: st.worker, shard: shard}
 	if st.user.Name != acl.DefaultName {
 		x.user = st.user.Name
 	}

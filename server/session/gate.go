@@ -185,6 +185,9 @@ func checkWrite(sh *node.Shard, c *caller, row *command.Command, args [][]byte) 
 			v.refusal = command.DatabaseFull(db)
 		}
 	}
+	if v.refusal != "" && mayUseHeadroom(sh, c, row) {
+		return checkWrite(sh, c, asDraining(row), args)
+	}
 	return v
 }
 

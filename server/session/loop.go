@@ -108,6 +108,7 @@ type loopOutput struct {
 	deferred        []*session // sessions that used up their output quota of this iteration
 	resumeSessions  func()     // resumeDeferred; allocated once
 	throttled       []*session // sessions with more unread output than their share
+	expectingAcks   []*session // see redelivery.go
 }
 
 // loopMonitors is a loop's state for MONITOR.

@@ -18,11 +18,12 @@ type caller struct {
 	db                       int
 	user                     *acl.User
 	resp3, noTouch, importer bool
+	worker                   bool // see database_draining.go
 }
 
 // caller returns the client's current state.
 func (s *session) caller() caller {
-	return caller{s.db, s.account.User(), s.resp3, s.client.NoTouch, s.isImporter()}
+	return caller{s.db, s.account.User(), s.resp3, s.client.NoTouch, s.isImporter(), s.isWorker()}
 }
 
 // engineCall returns the engine's description of a command of the caller.
@@ -40,6 +41,7 @@ type call struct {
 	reads     *scriptReads  // tracks the keys that its scripts read in a batch, or nil
 	probe     *trafficProbe // examines the calls of its scripts, or nil
 	stale     *staleKeys    // see tracking_own.go; may be nil
+	ticket    *popTicket    // see redelivery.go; may be nil
 	stream    *remoteStream // the stream of a forwarded call that a ledger traces, or nil
 	streamSeq uint64        // position in stream
 	messageID uint64        // of the first message that it publishes, or 0; see forward_tags.go

@@ -10,6 +10,9 @@ func (s *session) write(r *request) step {
 		return st
 	}
 	w := write{call: &r.call, row: e.Row, args: s.host.Table.loggedArgs(e, r.args), program: r.program}
+	if r.ticket != nil {
+		w.row, w.args = command.WithTicket(w.row, w.args, r.ticket.Ticket)
+	}
 	if w.row.Fills {
 		w.row, w.args, w.fills = w.row.Leased(w.args)
 	}

@@ -121,7 +121,7 @@ func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args
 		return row, args
 	}
 	o := hashOptions | ls.shard.ScriptOptionsIn(db)
-	o |= ls.shard.Internal().DrainOption(db, o)
+	o = s.scriptHeadroom(o | ls.shard.Internal().DrainOption(db, o))
 	if s.inCluster() {
 		o |= command.InCluster
 		if s.host.Node.Internal().Supports(command.ScriptNodeStateLevel) && s.servesOtherShards(ls.shard) {

@@ -184,6 +184,7 @@ func (s *session) Closed(c *transport.Conn, err error) {
 		s.runningExec.reply.Release()
 	}
 	s.pendingCommands, s.runningExec, s.refusedCalls = nil, nil, nil
+	s.closeTickets()
 	s.dropHeldReplies()
 	s.abandonKeyWait()
 	s.releaseLeases()
@@ -219,6 +220,9 @@ func (s *session) resumeCommands() {
 		return
 	}
 	s.resuming = true
+	if s.tickets.anyHeld {
+		s.locateHeldReplies()
+	}
 	s.deliverDelayed()
 	for _, u := range s.upstreams {
 		u.resumeReading()

@@ -85,4 +85,5 @@ type outputState struct {
 	overSoftLimitSince time.Time // since when the output has exceeded the soft limit, or zero
 	unread             unreadState
 	repliesEnded       bool // the connection closes in place of an unknown outcome, and of all later replies
+	tickets            ticketQueue
 }

@@ -31,6 +31,9 @@ func (s *session) start(r *request) step {
 			s.takePart(r)
 		}
 	}
+	if r.entry != nil && r.entry.takesTicket && s.assignTicket(r) == finished {
+		return finished
+	}
 	if r.user.Quota != (acl.Quota{}) {
 		return s.enforceQuota(r)
 	}

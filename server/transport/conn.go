@@ -32,6 +32,7 @@ type Conn struct {
 
 	out      output
 	lastRead time.Time
+	acks     *ackState // nil until ExpectAck is called
 
 	peerHungUp atomic.Bool   // a hang-up of which the kernel knows nothing: that of a channel, or a TLS alert
 	records    atomic.Uint32 // see HasUndecryptedInput
@@ -345,6 +346,7 @@ func (c *Conn) closeForServer() {
 
 // destroy closes the link, frees the buffers and calls Handler.Closed.
 func (c *Conn) destroy() {
+	c.Acknowledged() // for the handler, while the socket is open
 	c.closing, c.closed = true, true
 	c.link.close()
 	c.out.drop()

@@ -52,7 +52,8 @@ const lingerPollInterval = 5 * time.Millisecond
 
 // mayClose reports whether a connection that has flushed its output may be closed now. If not, it schedules another check.
 func (c *Conn) mayClose() bool {
-	if !c.lingers || finishSending(c) {
+	sent := !c.lingers || finishSending(c)
+	if sent && !c.awaitsAck() {
 		return true
 	}
 	if !c.lingerPolled {

@@ -8,6 +8,13 @@ func unreadInKernel(fd int) int {
 	return int(n)
 }
 
+// unacknowledgedInKernel returns the number of bytes written to a socket that the peer has not acknowledged. For a Unix socket,
+// it is the memory of the bytes that the peer has not read.
+func unacknowledgedInKernel(fd int) uint64 {
+	n, _ := unix.IoctlGetUint32(fd, unix.SIOCOUTQ) // 0 on failure
+	return uint64(n)
+}
+
 // holdLastSegment keeps a plain TCP socket from sending a partial segment before finishSending.
 func holdLastSegment(c *Conn) {
 	if s, ok := c.link.(*socket); ok {

@@ -54,11 +54,11 @@ func (svc *Service) databaseSettings(d *cluster.Document) (list []keyspace.Datab
 	return keyspace.MergeSettings(list, d.DatabaseSettings())
 }
 
-// Databases returns the databases that have a limit or a policy, as far as this node knows.
+// Databases returns the databases that have settings, as far as this node knows.
 func (svc *Service) Databases() (list []cluster.DatabaseConfig) {
 	if d := svc.Node.Document(); d != nil {
 		for _, s := range svc.databaseSettings(d) {
-			if s.MaxBytes > 0 || s.Policy != "" {
+			if s.MaxBytes > 0 || s.Policy != "" || s.Redeliver {
 				list = append(list, cluster.ConfigOf(s))
 			}
 		}

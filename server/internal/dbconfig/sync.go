@@ -46,7 +46,10 @@ func (s *upgradeState) isConfirmed(d *cluster.Document, now time.Duration) bool 
 // directivesOp returns the operation that offers this node's db-config directives.
 func (svc *Service) directivesOp() cluster.OfferDirectives {
 	o := cluster.OfferDirectives{Node: cluster.NodeID(svc.Node.ID()), Seeded: svc.upgrade.seeded.Load()}
+	document := svc.Node.Document()
+	canRedeliver := document != nil && document.CheckRedeliverySupport() == nil
 	for _, d := range svc.Config.Load().DatabaseConfigs {
+		d.Redeliver = d.Redeliver && canRedeliver // the directive counts as changed at the finalization
 		o.Directives = append(o.Directives, cluster.DatabaseConfig(d))
 	}
 	return o
@@ -219,12 +222,15 @@ func (svc *Service) logInAllShards(ctx context.Context, d *cluster.Document) err
 // earlier settings. ctx should end after Timeout.
 func (svc *Service) Configure(ctx context.Context, db int, s config.DatabaseSettings) error {
 	meta := svc.Node.Meta()
-	v, err := meta.Latest(ctx) // a deposed leader would accept a change that has no effect on its own copy
+	v, err := meta.Latest(ctx)            // a deposed leader would accept a change that has no effect on its own copy
+	if err == nil && s.Redeliver != nil { // an earlier release could not decode the operation
+		err = v.Document.CheckRedeliverySupport()
+	}
 	if err == nil {
 		err = svc.syncOnce(ctx) // or the directives or the shards' settings could later undo the change
 	}
 	if err == nil {
-		v, err = meta.Do(ctx, cluster.ConfigureDatabase{DB: db, MaxBytes: s.MaxBytes, Policy: s.Policy})
+		v, err = meta.Do(ctx, cluster.ConfigureDatabase{DB: db, MaxBytes: s.MaxBytes, Policy: s.Policy, Redeliver: s.Redeliver})
 	}
 	if err == nil {
 		err = svc.logInAllShards(ctx, v.Document)

@@ -57,6 +57,12 @@ func (ev *Evictor) SetPolicy(v *config.Values) {
 	ev.Wake()
 }
 
+// Redelivers reports whether a database has the setting REDELIVER.
+func (p *Policy) Redelivers(db int) bool {
+	c, _ := cluster.FindDatabase(p.databases, db)
+	return c.Redeliver
+}
+
 // RanksColdKeysBy reports whether cold keys are evicted by the given preference. Their recency or frequency must then be
 // remembered when they leave memory.
 func (p *Policy) RanksColdKeysBy(prefer keyspace.Preference) bool {

@@ -1,0 +1,38 @@
+package cluster
+
+import (
+	"context"
+	"net/http"
+)
+
+const pathDeliveries = "/v1/deliveries"
+
+// DeliveryQuery asks a node whether its clients have received the replies to their pops.
+type DeliveryQuery struct {
+	Node    uint64   `json:"node"`             // keyspace.Ticket.Node
+	Tickets []uint64 `json:"tickets"`          // keyspace.Ticket.Number
+	Forget  []uint64 `json:"forget,omitempty"` // delivered tickets that the shard no longer has
+}
+
+// DeliveryReport answers a DeliveryQuery. The tickets that it does not list will never be delivered.
+type DeliveryReport struct {
+	Delivered []uint64 `json:"delivered,omitempty"`
+	Pending   []uint64 `json:"pending,omitempty"`
+}
+
+// Deliveries sends a query to the node at an address.
+func (c *Client) Deliveries(ctx context.Context, address string, q DeliveryQuery) (report DeliveryReport, err error) {
+	err = c.call(ctx, http.MethodPost, address, pathDeliveries, false, q, &report)
+	return report, err
+}
+
+func (c control) handleDeliveries(r *http.Request) (any, error) {
+	q, err := decodeBody[DeliveryQuery](r)
+	if err != nil {
+		return nil, err
+	}
+	if c.Deliveries == nil {
+		return nil, refuse("this node serves no clients")
+	}
+	return c.Deliveries(q)
+}

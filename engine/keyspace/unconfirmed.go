@@ -1,0 +1,255 @@
+package keyspace
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/engine/value"
+)
+
+// In a database with redelivery, popped elements stay in the state until their delivery is confirmed. They are stored as notes
+// (notes.go) in the slot of their key, so sizes, checkpoints, migrations and flushes include them. Such a note is named
+//
+//	unconfirmedPrefix  {hash tag of the slot}  receipt  key
+//
+// and its value is the byte unconfirmedKind, followed by data that package command defines.
+//
+// An index in memory lists these notes, because the leader polls them, and a database may have millions of others. Apply
+// maintains the index but never reads it. It may list notes that no longer exist. A checkpoint records the slots that it
+// mentions, from which it is rebuilt.
+
+const (
+	unconfirmedPrefix = "\x00larder:popped"
+	unconfirmedKind   = byte(ImportedSoFar) + 1
+)
+
+// Ticket identifies one pop of a client. The client's node issues it.
+type Ticket struct {
+	Node   uint64 // a hash of that node's ID
+	Number uint64 // never 0
+}
+
+// ticketSize is the length of an encoded Ticket.
+const ticketSize = 16
+
+// Append appends the encoded ticket to b.
+func (t Ticket) Append(b []byte) []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, t.Node), t.Number)
+}
+
+// ParseTicket decodes the output of Append.
+func ParseTicket(b []byte) (t Ticket, ok bool) {
+	if len(b) != ticketSize {
+		return t, false
+	}
+	return Ticket{Node: binary.BigEndian.Uint64(b), Number: binary.BigEndian.Uint64(b[8:])}, true
+}
+
+// Receipt identifies one note of a key. It consists of the time of the pop, its ticket, and the number of the note among
+// those of the pop. Receipts therefore sort in the order in which their elements were popped.
+type Receipt [8 + ticketSize + 4]byte
+
+// NewReceipt returns the receipt for a part of a pop that runs now.
+func (tx *Tx) NewReceipt(t Ticket, part uint32) (r Receipt) {
+	b := binary.BigEndian.AppendUint64(r[:0], uint64(tx.now))
+	binary.BigEndian.AppendUint32(t.Append(b), part)
+	return r
+}
+
+// Ticket returns the ticket of the pop.
+func (r Receipt) Ticket() Ticket {
+	t, _ := ParseTicket(r[8 : 8+ticketSize])
+	return t
+}
+
+// Unconfirmed describes a note with popped elements.
+type Unconfirmed struct {
+	DB      int
+	Key     string
+	Receipt Receipt
+}
+
+// unconfirmedIndex lists the notes with popped elements.
+type unconfirmedIndex struct {
+	notes map[Unconfirmed]struct{} // guarded by Keyspace.mu
+	count atomic.Int64
+}
+
+func (x *unconfirmedIndex) add(u Unconfirmed) {
+	if x.notes == nil {
+		x.notes = map[Unconfirmed]struct{}{}
+	}
+	x.notes[u] = struct{}{}
+	x.count.Store(int64(len(x.notes)))
+}
+
+// addNote adds a note of db if it holds popped elements.
+func (x *unconfirmedIndex) addNote(db int, name []byte) {
+	tagged, found := bytes.CutPrefix(name, []byte(unconfirmedPrefix))
+	if !found {
+		return
+	}
+	_, rest, _ := bytes.Cut(tagged, []byte("}"))
+	if n := len(Receipt{}); len(rest) >= n {
+		x.add(Unconfirmed{DB: db, Key: string(rest[n:]), Receipt: Receipt(rest)})
+	}
+}
+
+func (x *unconfirmedIndex) remove(u Unconfirmed) {
+	delete(x.notes, u)
+	x.publish()
+}
+
+func (x *unconfirmedIndex) removeIf(gone func(Unconfirmed) bool) {
+	maps.DeleteFunc(x.notes, func(u Unconfirmed, _ struct{}) bool { return gone(u) })
+	x.publish()
+}
+
+// publish updates the count after removals. It also releases an empty map, which would keep its largest size.
+func (x *unconfirmedIndex) publish() {
+	if len(x.notes) == 0 {
+		x.notes = nil
+	}
+	x.count.Store(int64(len(x.notes)))
+}
+
+func (x *unconfirmedIndex) flush(db int) {
+	x.removeIf(func(u Unconfirmed) bool { return u.DB == db })
+}
+
+func (x *unconfirmedIndex) swap(a, b int) {
+	old := x.notes
+	x.notes = nil
+	for u := range old {
+		switch u.DB {
+		case a:
+			u.DB = b
+		case b:
+			u.DB = a
+		}
+		x.add(u)
+	}
+}
+
+// dropForeign removes the notes in slots that the shard has given up.
+func (x *unconfirmedIndex) dropForeign(o *Ownership) {
+	x.removeIf(func(u Unconfirmed) bool { return o.Of(u.DB).State(u.slot()) == Foreign })
+}
+
+func (u *Unconfirmed) slot() uint16 { return Slot([]byte(u.Key)) }
+
+// noteName returns the name under which the note is stored.
+func (u *Unconfirmed) noteName() []byte {
+	progress := ProgressName(u.slot())
+	tag := progress[strings.IndexByte(progress, '{'):]
+	return slices.Concat([]byte(unconfirmedPrefix), []byte(tag), u.Receipt[:], []byte(u.Key))
+}
+
+// isUnconfirmedNote reports whether a note's name is that of popped elements, and so not that of a key.
+func isUnconfirmedNote(name []byte) bool { return bytes.HasPrefix(name, []byte(unconfirmedPrefix)) }
+
+// PutUnconfirmed stores a note with popped elements.
+func (tx *Tx) PutUnconfirmed(u Unconfirmed, data []byte) {
+	tx.beforeWrite()
+	l := tx.keyLoc(u.noteName())
+	at := tx.ks.front.Find(tx.ks.mu.dbs[notesDB(u.DB)], l.Slot, l.Hash, l.Key)
+	note := front.Item{Kind: value.String, Value: append([]byte{unconfirmedKind}, data...)}
+	tx.putRaw(at, note, tx.freshUse())
+	tx.ks.trackKeyChange(notesDB(u.DB), l.Key)
+	tx.ks.unconfirmed.add(u)
+}
+
+// UnconfirmedData returns a copy of the data of a note, and reports whether that exists.
+func (tx *Tx) UnconfirmedData(u Unconfirmed) (data []byte, found bool) {
+	_, it, found := tx.findNote(u.DB, new(tx.keyLoc(u.noteName())))
+	if !found || len(it.Value) == 0 || it.Value[0] != unconfirmedKind {
+		return nil, false
+	}
+	return bytes.Clone(it.Value[1:]), true
+}
+
+// DeleteUnconfirmed removes a note with popped elements, and reports whether it existed.
+func (tx *Tx) DeleteUnconfirmed(u Unconfirmed) bool {
+	at, _, exists := tx.findNote(u.DB, new(tx.keyLoc(u.noteName())))
+	tx.beforeWrite()
+	if exists {
+		tx.removeNote(u.DB, &at)
+	}
+	tx.ks.unconfirmed.remove(u)
+	return exists
+}
+
+// UnconfirmedCount returns the number of notes with popped elements. It needs no lock.
+func (ks *Keyspace) UnconfirmedCount() int64 { return ks.unconfirmed.count.Load() }
+
+// ListUnconfirmed returns the notes with popped elements in owned slots, sorted by database, key and receipt. If there are more
+// than limit, it returns an arbitrary selection.
+func (ks *Keyspace) ListUnconfirmed(limit int) (list []Unconfirmed) {
+	ks.RLock()
+	o := ks.Ownership()
+	for u := range ks.unconfirmed.notes {
+		if len(list) == limit {
+			break
+		}
+		list = append(list, u)
+	}
+	ks.RUnlock()
+	list = slices.DeleteFunc(list, func(u Unconfirmed) bool { return o.Of(u.DB).State(u.slot()) != Owned })
+	slices.SortFunc(list, func(a, b Unconfirmed) int {
+		return cmp.Or(cmp.Compare(a.DB, b.DB), cmp.Compare(a.Key, b.Key), bytes.Compare(a.Receipt[:], b.Receipt[:]))
+	})
+	return list
+}
+
+// slots returns the slots that the index mentions, each as database × SlotCount + slot, in ascending order.
+func (x *unconfirmedIndex) slots() []uint64 {
+	slots := map[uint64]struct{}{}
+	for u := range x.notes {
+		slots[uint64(u.DB)*SlotCount+uint64(u.slot())] = struct{}{}
+	}
+	return slices.Sorted(maps.Keys(slots))
+}
+
+// usesRedelivery reports whether the state needs the section of appendRedelivery.
+func (t *checkpointState) usesRedelivery() bool {
+	return len(t.unconfirmedSlots) > 0 || !t.settings.redelivering().IsZero()
+}
+
+// appendRedelivery encodes the databases with redelivery, and the number and the list of the slots with popped elements.
+func (t *checkpointState) appendRedelivery(b []byte) []byte {
+	b = t.settings.appendRedelivering(b)
+	b = appendNumbers(b, uint64(len(t.unconfirmedSlots)))
+	return appendNumbers(b, t.unconfirmedSlots...)
+}
+
+// decodeUnconfirmed decodes the slots of appendRedelivery, and rebuilds the index from the store.
+func (ks *Keyspace) decodeUnconfirmed(r *stateReader) error {
+	for n := r.uvarint(); n > 0 && r.ok; n-- {
+		at := r.uvarint()
+		db, slot := int(at/SlotCount), uint16(at%SlotCount)
+		r.ok = r.ok && at < Databases*SlotCount
+		if !r.ok || ks.store == nil { // without a store, the state is only being checked
+			continue
+		}
+		notes := store.InSlot(ks.mu.dbs[notesDB(db)].Number, slot)
+		err := ks.store.ScanHeads(notes, func(_ store.Position, name []byte, _ store.Head) bool {
+			ks.unconfirmed.addNote(db, name)
+			return true
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if !r.ok {
+		return fmt.Errorf("%w: bad slots of popped elements", ErrState)
+	}
+	return nil
+}

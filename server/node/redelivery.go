@@ -1,0 +1,97 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/internal/background"
+	"github.com/larder-db/larder/server/internal/redelivery"
+)
+
+// This file connects the node to package redelivery.
+
+// unconfirmedPollInterval is how often the node checks whether a shard needs a redelivery.Resolver.
+const unconfirmedPollInterval = 100 * time.Millisecond
+
+// deliveries is the node's state for redelivery.
+type deliveries struct {
+	outbox   *redelivery.Outbox
+	returned atomic.Int64 // elements
+}
+
+// Redelivers reports whether the pops of this node's clients in a database need tickets.
+func (n internalNode) Redelivers(db int) bool { return n.evictor.Policy().Redelivers(db) }
+
+// Outbox returns the record of the tickets that this process has issued.
+func (n internalNode) Outbox() *redelivery.Outbox { return n.deliveries.outbox }
+
+// Redelivered is the number of elements that this node has returned to their keys.
+func (n internalNode) Redelivered() *atomic.Int64 { return &n.deliveries.returned }
+
+// UnconfirmedPops returns the number of unconfirmed pops in the node's shards. A large pop counts once for each 64 KB.
+func (n internalNode) UnconfirmedPops() (count int64) {
+	for _, sh := range n.Local() {
+		count += sh.Engine.Keys().UnconfirmedCount()
+	}
+	return count
+}
+
+// resolveDeliveries runs a resolver for each shard that this node leads and that has unconfirmed pops, until ctx ends.
+func (n *Node) resolveDeliveries(ctx context.Context) {
+	for range background.Every(ctx, unconfirmedPollInterval, nil) {
+		n.Each(func(sh *Shard) {
+			host := resolverHost{sh}
+			if sh.Engine.Keys().UnconfirmedCount() > 0 && host.MayResolve() {
+				r := &redelivery.Resolver{Shard: host, Ask: n.askForDeliveries, Returned: host.noteReturned}
+				sh.startJob(jobDeliveries, r.Run)
+			}
+		})
+	}
+}
+
+var errUnknownIssuer = errors.New("the node of the tickets is not in the cluster")
+
+// askForDeliveries implements redelivery.Resolver.Ask.
+func (n *Node) askForDeliveries(ctx context.Context, q cluster.DeliveryQuery) (cluster.DeliveryReport, error) {
+	if outbox := n.deliveries.outbox; outbox.Issued(q.Node) {
+		return outbox.Answer(q)
+	}
+	m := n.Member
+	if v := m.View(); v != nil && m.Endpoint != nil {
+		for _, other := range v.Document.Nodes {
+			if redelivery.NodeHash(other.ID) == q.Node {
+				return m.core.Client.Deliveries(ctx, m.core.PeerAddress(other.ID), q)
+			}
+		}
+	}
+	return cluster.DeliveryReport{}, errUnknownIssuer
+}
+
+// resolverHost implements redelivery.Shard, which documents its methods.
+type resolverHost struct{ shard *Shard }
+
+func (h resolverHost) MayResolve() bool {
+	return h.shard.core.AdmitsBackgroundWrites() && !h.shard.Engine.Keys().Importing()
+}
+
+func (h resolverHost) ListUnconfirmed(limit int) []keyspace.Unconfirmed {
+	return h.shard.Engine.Keys().ListUnconfirmed(limit)
+}
+
+func (h resolverHost) Propose(ctx context.Context, b *engine.Batch) error {
+	return h.shard.core.ProposeInBackground(ctx, b)
+}
+
+// noteReturned implements redelivery.Resolver.Returned.
+func (h resolverHost) noteReturned(elements int64, silent bool) {
+	n := h.shard.Node
+	n.deliveries.returned.Add(elements)
+	if silent {
+		n.log.Info("returned popped elements to their keys, because the node of their clients does not answer", "shard", h.shard.ID, "elements", elements)
+	}
+}

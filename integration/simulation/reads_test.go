@@ -3,12 +3,15 @@ package simulation
 import (
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -93,6 +96,32 @@ func TestScriptThatRanOnAFollowerIsKnownAfterAFlush(t *testing.T) {
 	})
 }
 
+func TestPipelineOverSeveralShardsTakesOneRoundTrip(t *testing.T) {
+	disableRaftDelays(t)
+	simulate(t, func(t *testing.T) {
+		const delay, shards = 20 * time.Millisecond, 4
+		r, _, follower := startReaders(t)
+		spread := cluster.SpreadDatabasesRequest{PlacementRequest: cluster.PlacementRequest{Databases: keyspace.DatabasesOf(0), Force: true}, Shards: shards}
+		r.call(http.MethodPost, "/v1/placement/spread", spread, nil)
+		r.await("the database is spread", func() bool { return r.info("placement_shards") == strconv.Itoa(shards) && r.status().Reshard == nil })
+		time.Sleep(2 * time.Second) // the leaders are balanced
+		r.expect("OK", "SET", "last", "v")
+		var pipeline []string
+		for i := range 40 {
+			pipeline = append(pipeline, fmt.Sprint("GET key", i))
+		}
+		read := follower.session(t)
+		defer r.setLinks(LinkState{Delay: delay}, r.links(follower.index, r.others(follower), true, true)...)()
+		for range 3 {
+			time.Sleep(time.Second)
+			start := time.Now()
+			if got := read(append(pipeline, "GET last")...); got != "v" || time.Since(start) > 3*delay {
+				t.Errorf("the pipeline returned %q after %v, want v within %v", got, time.Since(start), 3*delay)
+			}
+		}
+	})
+}
+
 func TestReadsTakeAtMostOneRoundTrip(t *testing.T) {
 	disableRaftDelays(t)
 	inBothReadModes(t, func(t *testing.T, leases, _ string) {
@@ -109,7 +138,7 @@ func TestReadsTakeAtMostOneRoundTrip(t *testing.T) {
 			go func() { done <- other("GET k") }() // its request is in flight when the next read arrives
 			time.Sleep(delay / 4)
 			start := time.Now()
-			if got := read("GET k", "GET k", "MULTI", "GET k", "EXEC", "GET k"); got != "v" || n == follower && time.Since(start) > limit {
+			if got := read("GET k", "GET k", "MULTI", "GET k", "EXEC", "SELECT 1", "GET k", "SELECT 0", "GET k"); got != "v" || n == follower && time.Since(start) > limit {
 				t.Errorf("a pipeline on %s returned %q after %v, want v within %v", n.name(), got, time.Since(start), limit)
 			}
 			<-done

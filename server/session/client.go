@@ -65,7 +65,7 @@ func (c Client) DB() int { return c.s.db }
 func (c Client) Select(arg []byte) (errText string) {
 	n, errText := c.s.parseDBIndex(arg)
 	if errText == "" {
-		c.s.db, c.s.needsNewProof = n, true
+		c.s.selectDatabase(c.s.host.Node.Routing.Load(), n)
 	}
 	return errText
 }

@@ -39,8 +39,10 @@ type loopShard struct {
 	awaitingEntry []wait // sessions that wait for the end of a long log entry
 
 	evidence             reads.Evidence
-	awaitingConfirmation []wait // sessions whose confirmation has not been requested yet
-	confirmingBatch      *batch // a read-only batch that waits for a confirmation, or nil
+	awaitingConfirmation []wait        // sessions whose confirmation has not been requested yet
+	wantsProof           bool          // request a confirmation even without such a session
+	latestProof          *proofRequest // nil once it has ended
+	confirmingBatch      *batch        // a read-only batch that waits for a confirmation, or nil
 
 	checkedTerm  uint64              // the leadership term at the last checkKeyWaits, or termUnchecked
 	checkedSlots *keyspace.Ownership // the slot tables at that time

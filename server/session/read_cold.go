@@ -100,31 +100,20 @@ func (s *session) failTooCold(r *request) step {
 	return s.fail(r, diskOverloaded)
 }
 
-// lookAhead collects the cold keys of later reads in the pipeline while the first queued command waits for a fetch. It
+// collectColdAhead collects the cold keys of later reads in the pipeline while the first queued command waits for a fetch. It
 // stops at a server command, which may change the database or the parsing of later input.
-func (s *session) lookAhead() {
-	if s.waits.kind != forColdKeys {
-		return
-	}
+func (s *session) collectColdAhead() {
 	if s.cold.withoutLookAhead > 0 {
 		s.cold.withoutLookAhead--
 		return
 	}
 	own, _ := s.waits.state.(*loopShard)
-	keys, bytes := own.shard.Engine.Keys().FetchWindow()-1, 0
-	for i := 0; i < len(s.pendingCommands) && keys > 0 && s.multi == nil; i++ {
-		e, args := s.pendingCommands[i].entry, s.pendingCommands[i].args
-		if e == nil || e.Own != nil || e.Container() {
+	keys := own.shard.Engine.Keys().FetchWindow() - 1
+	for _, r := range s.upcomingCommands() {
+		if keys <= 0 {
 			break
 		}
-		if i > 0 {
-			keys -= max(s.collectAhead(e, args), 1)
-		}
-		if bytes += entrySize(args); i == len(s.pendingCommands)-1 && bytes < maxLookAheadBytes {
-			if next, ok, _ := s.conn.Parser.Next(&s.limits); ok { // the parser returns an error again later
-				s.postpone(s.findCommand(next[0]), next)
-			}
-		}
+		keys -= max(s.collectAhead(r.entry, r.args), 1)
 	}
 	s.loop.endRead()
 	if last := len(own.awaitingCold) - 1; last >= 0 && own.awaitingCold[last].session == s && own.cold.Len()-s.cold.from > keyspace.SmallFetch {

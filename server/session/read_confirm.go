@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/node"
 )
 
 // A leader may answer a read from its local state only if it was still the leader when the read arrived, or later.
@@ -32,6 +33,11 @@ func (s *session) obeyVerdict(r *request, ls *loopShard, v reads.Verdict) step {
 	switch r.verdict = v; v {
 	case reads.Wait:
 		s.loop.needsConfirmation = true
+		if p := ls.latestProof; p != nil && s.arrivedAt <= p.requestedAt { // see requestProofsAhead
+			s.loop.endRead()
+			p.waits = append(p.waits, s.block(forConfirmation, nil))
+			return retry
+		}
 		return s.awaitConfirmation(ls)
 	case reads.Refused:
 		return s.leaveToLeader(r)
@@ -64,23 +70,64 @@ func (s *session) awaitConfirmation(ls *loopShard) step {
 	return retry
 }
 
+// proofRequest is a request for a proof that is in flight.
+type proofRequest struct {
+	requestedAt time.Duration
+	waits       []wait
+}
+
+// maxProofLookAhead limits the commands that requestProofsAhead examines.
+const maxProofLookAhead = 128
+
+// requestProofsAhead requests the proofs for the reads behind one that waits for its own, if they are in other shards. The
+// pipeline then waits for one round trip instead of one for each shard.
+func (s *session) requestProofsAhead() {
+	if !s.forwards() || s.host.Node.Routing.Load().IsWhole(s.db) {
+		return
+	}
+	s.arrivedAt = min(s.arrivedAt, node.Monotonic())
+	for i, r := range s.upcomingCommands() {
+		if i > maxProofLookAhead || !r.entry.quickRead || !r.entry.Row.ArityOK(len(r.args)) {
+			return
+		}
+		s.loop.keyIndexes.Invalidate()
+		if ls, _, why := s.inspect(r.entry.Row, r.args); why == nil && !ls.wantsProof {
+			ls.wantsProof = ls.lacksProof(s.arrivedAt)
+		}
+	}
+}
+
+// lacksProof reports whether a read that has arrived by the given time would have to wait for a new proof.
+func (ls *loopShard) lacksProof(arrived time.Duration) bool {
+	if p := ls.latestProof; p != nil && arrived <= p.requestedAt {
+		return false
+	}
+	if ls.shard.Leads() {
+		return ls.shard.Group.AdmitRead(&arrived, &ls.evidence, nil) == reads.Wait
+	}
+	return ls.loop.host.Config.Load().Cluster.FollowerReads && ls.shard.Group.AdmitRead(&arrived, &ls.evidence, &reads.Keys{}) == reads.Wait
+}
+
 // requestConfirmation requests one proof for all sessions that wait for one, and resumes them when it
 // ends.
 func (ls *loopShard) requestConfirmation() {
-	if len(ls.awaitingConfirmation) == 0 {
+	if len(ls.awaitingConfirmation) == 0 && !ls.wantsProof {
 		return
 	}
-	now, list := ls.shard.Group.Uptime(), ls.awaitingConfirmation
-	ls.awaitingConfirmation = nil
-	for _, w := range list {
-		w.session.arrivedAt = min(w.session.arrivedAt, now)
+	request := &proofRequest{requestedAt: ls.shard.Group.Uptime(), waits: ls.awaitingConfirmation}
+	ls.awaitingConfirmation, ls.wantsProof, ls.latestProof = nil, false, request
+	for _, w := range request.waits {
+		w.session.arrivedAt = min(w.session.arrivedAt, request.requestedAt)
 	}
 	ls.shard.Group.ProveReads(func(p reads.Proof, ok bool) {
 		ls.loop.transport.Post(func() {
 			if ok {
 				ls.evidence.Add(p)
 			}
-			for _, w := range list {
+			if ls.latestProof == request {
+				ls.latestProof = nil
+			}
+			for _, w := range request.waits {
 				if r := &w.session.req; !ok && !w.ended() && r.onFollower {
 					r.needsLeader = true
 				}

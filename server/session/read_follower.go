@@ -16,7 +16,7 @@ import (
 
 // followerState orders a session's reads on followers after its other commands.
 type followerState struct {
-	// needsNewProof is set if the session has issued a call, waited or changed its database since its last read on a
+	// needsNewProof is set if the session has issued a call, waited or selected another shard since its last read on a
 	// follower. Earlier proofs and lease checks may then precede its own write, or one that it has seen in another shard.
 	needsNewProof bool
 	// inputForwarded is set if a command of the latest input has gone to a leader.
@@ -71,6 +71,12 @@ func (s *session) runsOnFollower(e *Entry, args [][]byte) bool {
 		scripts.noteLocalRun(p.Hash)
 	}
 	return true
+}
+
+// selectDatabase switches to a database. The session's proofs remain valid if that is in the same shard.
+func (s *session) selectDatabase(rt *node.Routing, db int) {
+	sameShard := db == s.db || rt.IsWhole(db) && rt.IsWhole(s.db) && rt.OwnerIn(db, 0).Shard == rt.OwnerIn(s.db, 0).Shard
+	s.db, s.needsNewProof = db, s.needsNewProof || !sameShard
 }
 
 // noteForwarded records that a call goes to a leader.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -98,7 +99,10 @@ func TestFollowerReadsSeeTheAdmittedState(t *testing.T) {
 
 	// The earlier commands of the pipeline may have made a write, or seen one in another shard, that is newer than the evidence.
 	for name, command := range map[string]func(*session){
-		"SELECT": func(s *session) { Client{s}.Select([]byte("0")) },
+		"SELECT of another shard": func(s *session) {
+			s.selectDatabase(&node.Routing{Owners: make([]node.Owner, 3)}, 1)
+			s.db = 0
+		},
 		"RESET":  (*session).reset,
 		"a call": func(s *session) { s.issue(new(request)); s.finished++ },
 		"a wait": func(s *session) { s.req.onFollower = false; s.block(forBatchRoom, nil); s.unblock() },

@@ -23,12 +23,18 @@ type modelLeader struct {
 	rand   *rand.Rand
 	runs   []int // how often each command was executed, by its number
 	order  []int
-	active int // the number of connections so far
+	active int // the number of leaders that have failed
 }
 
 // serve handles one forwarding connection.
 func (m *modelLeader) serve(conn net.Conn) {
 	defer conn.Close()
+	resign := sync.OnceFunc(func() { // the next leader is another node, which is tried without delay
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.active++
+	})
+	defer resign()
 	in := bufio.NewReader(conn)
 	c := &leaderConn{Client: &servertest.Client{Conn: conn, In: in}}
 	refused := false
@@ -44,6 +50,7 @@ func (m *modelLeader) serve(conn net.Conn) {
 		switch {
 		case words[0] == introducing:
 		case refused || dice < 8:
+			resign()
 			answer, refused = notLeader, true
 		case dice < 12: // disconnect before executing the command
 			return
@@ -87,9 +94,6 @@ func TestForwardingNeverRepeats(t *testing.T) {
 				return fmt.Sprint(m.active)
 			}, Dial: func(context.Context, string) (net.Conn, error) {
 				here, there := net.Pipe()
-				m.mu.Lock()
-				m.active++ // the next leader is another node, which is tried without delay
-				m.mu.Unlock()
 				joined.Go(func() { m.serve(there) })
 				return here, nil
 			}})

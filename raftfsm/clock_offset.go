@@ -26,6 +26,12 @@ type ClockCorrections interface {
 	Confirmed(after time.Time) bool
 }
 
+// setbackRecorder is a ClockCorrections that knows more about earlier steps of the wall clock than the offset shows.
+type setbackRecorder interface {
+	// Setbacks returns by how much the wall clock was behind its earlier settings before the machine's last reboot.
+	Setbacks() []time.Duration
+}
+
 type noCorrections struct{}
 
 func (noCorrections) Offset() int64            { return 0 }
@@ -36,8 +42,8 @@ func (noCorrections) Confirmed(time.Time) bool { return false }
 const (
 	// Offsets that differ by at most offsetJitter milliseconds measure the same step.
 	offsetJitter = 100
-	// minDoubtedOffset is explained at plausibleStart.
-	minDoubtedOffset = 24 * time.Hour
+	// The repair of a clock may be less than its backward step by a quarter, and by at most maxSetbackMargin.
+	maxSetbackMargin = 12 * time.Hour
 	// maxTailScan limits the search for the last command in the log.
 	maxTailScan = 1024
 )
@@ -47,6 +53,7 @@ type offsetState struct {
 	host     ClockCorrections
 	tail     atomic.Pointer[logTail] // nil once it is replayed
 	proposed int64                   // the offset of the last correction; guarded by Group.proposeMu
+	setbacks []time.Duration         // the result of setbackRecorder.Setbacks
 
 	// These change under slewState.mu.
 	seen      atomic.Int64              // the offset on which the state is based
@@ -83,6 +90,9 @@ func (g *Group) readLogTail() *logTail {
 func (c *slewedClock) useOffsets(host ClockCorrections, tail *logTail) {
 	o, s := &c.offsets, &c.state
 	o.host = host
+	if recorder, ok := host.(setbackRecorder); ok {
+		o.setbacks = recorder.Setbacks()
+	}
 	o.tail.Store(tail)
 	offset := o.current()
 	o.seen.Store(offset)
@@ -114,16 +124,22 @@ func (o *offsetState) confirmedCatchUp() *time.Time {
 }
 
 // plausibleStart returns the date at which to start, given the node's time and the date of the last entry in Unix nanoseconds.
-// If dates were set back by minDoubtedOffset or more, and the node's time makes up for all of that, then the wall clock was wrong
-// and has been repaired. Counting the difference as downtime would expire all keys.
+// If dates were set back, and the node's time makes up for most of that, then the wall clock may have been wrong and repaired since.
+// Counting the difference as downtime would expire keys early, so it is left out even though it may be real.
 func (o *offsetState) plausibleStart(start, lastDate, offset int64) int64 {
 	if tail := o.tail.Load(); tail != nil {
 		lastDate = max(lastDate, tail.Clock*int64(time.Millisecond))
 	}
-	if back := time.Duration(-offset) * time.Millisecond; back >= minDoubtedOffset && time.Duration(start-lastDate) >= back-minDoubtedOffset/2 {
-		return start - int64(back)
+	if lastDate <= 0 { // the replica is empty
+		return start
 	}
-	return start
+	gap, repair := time.Duration(start-lastDate), time.Duration(0)
+	for _, back := range append([]time.Duration{time.Duration(-offset) * time.Millisecond}, o.setbacks...) {
+		if back > maxQuickGap && gap >= back-min(back/4, maxSetbackMargin) {
+			repair = max(repair, min(back, gap))
+		}
+	}
+	return start - int64(repair)
 }
 
 // followOffsetLocked bases the state on a new offset, at a reading of the source. The caller applies the floor.

@@ -79,7 +79,7 @@ func TestCorrectionKeepsTheSteadyTime(t *testing.T) {
 		late.tick()
 		late.confirmed = true
 		late.wantSteady(t, "a replica that has missed the step", time.Minute)
-		if step < -minDoubtedOffset {
+		if step < 0 {
 			openClockReplica(time.Minute, 0, tail).wantSteady(t, "after a reboot has undone the step", time.Minute)
 		}
 
@@ -99,5 +99,28 @@ func TestSuspensionCountsAsElapsedTime(t *testing.T) {
 	r.wantSteady(t, "after a suspension and a step", 2*time.Hour)
 	if h := r.propose(); h.Correction != time.Minute.Milliseconds() {
 		t.Errorf("got %+v, want a correction of a minute", h)
+	}
+}
+
+func TestPlausibleStart(t *testing.T) {
+	const hour = time.Hour
+	for _, c := range []struct {
+		name              string
+		offset, gap, want time.Duration // gap and want are relative to the last entry
+		setbacks          []time.Duration
+	}{
+		{name: "downtime", gap: 3 * hour, want: 3 * hour},
+		{name: "downtime after a step forward", offset: 2 * hour, gap: 3 * hour, want: 3 * hour},
+		{name: "short downtime after a step back", offset: -2 * hour, gap: hour, want: hour},
+		{name: "a repair of seconds", offset: -10 * time.Second, gap: 15 * time.Second, want: 5 * time.Second},
+		{name: "a repair of hours", offset: -2 * hour, gap: 3 * hour, want: hour},
+		{name: "most of a repair", offset: -2 * hour, gap: 2*hour - time.Minute},
+		{name: "a repair in a shard that is newer than the step", gap: 3 * hour, want: hour, setbacks: []time.Duration{2 * hour}},
+		{name: "a repair of the last of two steps", offset: -102 * hour, gap: 3 * hour, want: hour, setbacks: []time.Duration{102 * hour, 2 * hour}},
+	} {
+		o, last := offsetState{setbacks: c.setbacks}, clockTestStart.UnixNano()
+		if got := time.Duration(o.plausibleStart(last+int64(c.gap), last, c.offset.Milliseconds()) - last); got != c.want {
+			t.Errorf("%s: the clock starts %v after the last entry, want %v", c.name, got, c.want)
+		}
 	}
 }

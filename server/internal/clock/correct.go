@@ -35,6 +35,8 @@ func (c corrections) Enabled() bool {
 
 func (c corrections) IsStandby() bool { return c.keys.Following() != nil }
 
+func (c corrections) Setbacks() []time.Duration { return c.monitor.boot.setbacks }
+
 func (c corrections) Confirmed(after time.Time) bool {
 	if c.monitor.isConfirmed(after) {
 		return true

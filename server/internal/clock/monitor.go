@@ -68,7 +68,7 @@ type Monitor struct {
 	// splitSince is when the unchecked node first found no majority. Only Check uses it.
 	splitSince time.Time
 
-	// Only Resume and Run use the rest.
+	// Only Resume and Run change the rest.
 	boot bootRecord
 	led  map[uint32]shardWatch
 }

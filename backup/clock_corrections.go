@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"path"
 	"slices"
 	"strings"
@@ -13,7 +12,7 @@ import (
 )
 
 // Corrections of a shard's clock divide its log into eras. Dates increase within an era, but may repeat in another. Each
-// correction is therefore stored as an object, from whose name a restore chooses the era of its target:
+// correction is therefore stored as an object, and a restore builds its timeline from their names (timeline.go):
 //
 //	<cluster>/corrections/<shard>_<index>_<steady time>_<old offset>_<new offset>
 
@@ -81,45 +80,80 @@ func (p *Place) pruneCorrections(ctx context.Context, clusterID string, need *lo
 	return err
 }
 
+// never is later than any time. Sums of a few such values do not overflow.
+const never = 1 << 60
+
 // era is a part of a log with one offset.
 type era struct {
 	first, end uint64 // like Cut.EraFirst and Cut.EraEnd
-	from, to   int64  // steady times
-	offset     int64
+	offset     int64  // engine.Header.Offset
+	from, to   int64  // steady times or, in a timeline, cluster times; -never and never at the ends of the log
+	shift      int64  // by how much dates are ahead of those times
 }
 
-// erasOf returns the eras that corrections delimit. There is at least one.
+// erasOf returns the eras that corrections delimit, in the shard's steady time. There is at least one.
 func erasOf(list []correction) []era {
-	eras := []era{{from: math.MinInt64, to: math.MaxInt64}}
+	eras := []era{{from: -never, to: never}}
 	if len(list) > 0 {
-		eras[0].offset = list[0].oldOffset
+		eras[0].offset, eras[0].shift = list[0].oldOffset, list[0].oldOffset
 	}
 	for _, c := range list {
 		if last := &eras[len(eras)-1]; c.newOffset != last.offset {
 			last.end, last.to = c.index, c.steady
-			eras = append(eras, era{first: c.index, from: c.steady, to: math.MaxInt64, offset: c.newOffset})
+			eras = append(eras, era{first: c.index, offset: c.newOffset, from: c.steady, to: never, shift: c.newOffset})
 		}
 	}
 	return eras
 }
 
-// cutAtDate returns the cut for a date in Unix milliseconds. Later offsets are more credible than earlier ones: a date that
-// occurred twice means the second time, and the eras between two with the same offset count as mistakes. A date that a step has
-// skipped means the time of the step. offset is the credible one at the cut.
-func cutAtDate(list []correction, date int64) (cut Cut, offset int64) {
-	eras := erasOf(list)
-	for i := len(eras) - 1; ; { // the first era ends the loop
-		steady := date - eras[i].offset
-		same := slices.IndexFunc(eras, func(e era) bool { return max(e.offset-eras[i].offset, eras[i].offset-e.offset) <= maxClockSkew })
-		if steady < eras[same].from {
-			i = same - 1
-			continue
-		}
-		for steady < eras[i].from {
-			i--
-		}
-		return Cut{Until: max(steady+eras[i].offset, 1), EraFirst: eras[i].first, EraEnd: eras[i].end}, date - steady
+// eraIndex returns the index of the era that has an entry.
+func eraIndex(eras []era, index uint64) int {
+	return slices.IndexFunc(eras, func(e era) bool { return e.end == 0 || index < e.end })
+}
+
+// move adds to the era's times, and keeps its dates.
+func (e *era) move(by int64) {
+	e.shift -= by
+	if e.from != -never {
+		e.from += by
 	}
+	if e.to != never {
+		e.to += by
+	}
+}
+
+// describe names the era's entries.
+func (e era) describe() string {
+	switch {
+	case e.end == 0:
+		return fmt.Sprintf("from entry %d on", max(e.first, 1))
+	case e.first == 0:
+		return fmt.Sprintf("before entry %d", e.end)
+	}
+	return fmt.Sprintf("entries %d to %d", e.first, e.end-1)
+}
+
+// dateRange is an interval of dates in Unix milliseconds, including both ends.
+type dateRange struct{ from, to int64 }
+
+// overlaps reports whether the range has a date from since to until.
+func (r dateRange) overlaps(since, until int64) bool { return r.from <= until && since <= r.to }
+
+// extend makes the range include the dates.
+func (r *dateRange) extend(dates ...int64) {
+	r.from, r.to = min(r.from, slices.Min(dates)), max(r.to, slices.Max(dates))
+}
+
+// extendOver makes the range include the dates on both sides of the corrections in the entries after one index, up to another. It
+// reports whether there are any.
+func (r *dateRange) extendOver(list []correction, after, last uint64) (found bool) {
+	for _, c := range list {
+		if after < c.index && c.index <= last {
+			r.extend(c.steady+c.oldOffset, c.steady+c.newOffset)
+			found = true
+		}
+	}
+	return found
 }
 
 // isBefore reports whether the cut, which has a time, is before the entry with an index and a date.

@@ -9,80 +9,14 @@ import (
 	"time"
 )
 
-// The dates of backups and log entries come from the clocks of nodes, which may have been wrong. Positions in the log cannot be,
-// so they decide the order, and a date counts only if it is plausible.
+// Corrections do not explain every wrong date. Releases before 0.9.0 logged none, a clock that jumps ahead while the cluster is down
+// needs none, and a backup may be dated by another machine. This file finds dates that the log's order or another clock contradicts.
 
 // dateTolerance is by how much a date may contradict the order of the log, or another clock.
 const dateTolerance = 2 * time.Minute
 
-// sortByPosition reorders one cluster's backups, which are sorted by date, by their positions in the logs of the shards that all of
-// them have. Backups without a manifest keep their indexes in the list.
-func sortByPosition(list []*Backup) {
-	readable := slices.DeleteFunc(slices.Clone(list), func(b *Backup) bool { return b.Manifest == nil })
-	count := map[uint32]int{}
-	for _, b := range readable {
-		for _, s := range b.Manifest.Shards {
-			count[s.ID]++
-		}
-	}
-	position := func(b *Backup) (sum Position) {
-		for _, s := range b.Manifest.Shards {
-			if count[s.ID] == len(readable) {
-				sum.Term, sum.Index = sum.Term+s.Term, sum.Index+s.Index
-			}
-		}
-		return sum
-	}
-	slices.SortStableFunc(readable, func(a, b *Backup) int {
-		return cmp.Or(comparePositions(position(a), position(b)), cmp.Compare(a.Manifest.Document.Version, b.Manifest.Document.Version))
-	})
-	next := 0
-	for i, b := range list {
-		if b.Manifest != nil {
-			list[i] = readable[next]
-			next++
-		}
-	}
-}
-
 // IsDatedAfter reports whether the backup claims to have begun well after now, so that its clock or the caller's is wrong.
 func (b *Backup) IsDatedAfter(now time.Time) bool { return b.startTime().Sub(now) > dateTolerance }
-
-// retentionDates returns the time from which each intact backup counts as old, in Unix milliseconds. A backup is never older than
-// the ones before it. One that is dated in the future is left out, and is kept for as long as its successor is no base.
-func retentionDates(backups []*Backup, now time.Time) map[*Backup]int64 {
-	dates, latest := map[*Backup]int64{}, int64(0)
-	for _, b := range backups {
-		if !b.Whole() || b.IsDatedAfter(now) {
-			continue
-		}
-		date := b.usableFrom()
-		if time.UnixMilli(date).Sub(now) > dateTolerance { // a shard's clock was ahead
-			date = b.Manifest.Ended
-		}
-		latest = max(latest, date)
-		dates[b] = latest
-	}
-	return dates
-}
-
-// horizon returns the start of the retention period in Unix milliseconds, and how much time it has left out because of MaxGap.
-func (o *PruneOptions) horizon(backups []*Backup) (horizon int64, skipped time.Duration) {
-	dates, at, left := retentionDates(backups, o.Now), o.Now.UnixMilli(), o.Keep.Milliseconds()
-	for _, b := range slices.Backward(backups) {
-		date, ok := dates[b]
-		if !ok || o.MaxGap <= 0 || date >= at {
-			continue
-		}
-		counted := min(at-date, o.MaxGap.Milliseconds())
-		if counted > left {
-			break
-		}
-		skipped += time.Duration(at-date-counted) * time.Millisecond
-		at, left = date, left-counted
-	}
-	return at - left, skipped
-}
 
 // earliestStoreTime is before the first release. An earlier time of an object was lost in a copy.
 var earliestStoreTime = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -95,16 +29,19 @@ func isPostdated(clock int64, o Object) bool {
 // errWrongClock means that the timestamps of log entries do not tell whether those precede the target.
 var errWrongClock = errors.New("the shard's clock was wrong")
 
-// checkDates returns an error if the log after a snapshot, cut at t.At by its timestamps, may not be the state of that time.
+// checkDates returns an error if the log after a snapshot, cut by its timestamps, may not be the state of the target's time.
 func (h *History) checkDates(base *Shard, r *run, t Target, cut Cut) error {
 	at, trusted := t.At.UnixMilli(), base.Clock
+	if cut.EraFirst != 0 || t.At.After(t.Now) { // the cluster's clock need not agree with the caller's
+		t.Now = time.Time{}
+	}
 	for _, e := range h.clockErrors[base.ID] {
 		if e.Last > base.Index && e.From <= at && at < e.To {
 			return fmt.Errorf("%w: it differed from the wall clock by %v in entries %d to %d; specify a time before %s or after %s, an index or a restore point",
-				errWrongClock, (time.Duration(e.Offset) * time.Millisecond).Round(time.Second), e.First, e.Last, Moment(e.From), Moment(e.To))
+				errWrongClock, millis(e.Offset).Round(time.Second), e.First, e.Last, Moment(e.From), Moment(e.To))
 		}
 	}
-	if cut.Until != at { // a later correction has shown by how much the dates were wrong
+	if cut.Until != at || t.Choice != 0 { // a correction or the user has settled which clock counts
 		return nil
 	}
 	for i, c := range r.log {
@@ -147,8 +84,8 @@ func (h *History) contradiction(c *Stretch, later []Stretch, now time.Time, eraE
 	return ""
 }
 
-// plausibleUntil returns the time after which the log of one of a backup's shards has dates that later entries or the bucket
-// contradict. It is 0 if the backup has such a date itself. limited is false if there are none.
+// plausibleUntil returns the cluster time after which the log of one of a backup's shards has dates that later entries or the bucket
+// contradict. It is -never if the backup has such a date itself. limited is false if there are none.
 func (h *History) plausibleUntil(b *Backup) (until int64, limited bool) {
 	until = math.MaxInt64
 	for i := range b.Manifest.Shards {
@@ -164,14 +101,14 @@ func (h *History) plausibleUntil(b *Backup) (until int64, limited bool) {
 			}
 			isWrong := c.postdated || c.Clock-dateTolerance.Milliseconds() > earliest
 			if nextIsWrong && !isWrong {
-				until = min(until, c.Clock)
+				until = min(until, h.timeline.clusterTime(base.ID, c.Last, c.Clock))
 			}
 			earliest, nextIsWrong = min(earliest, c.Clock), isWrong
 		}
 		if base.Clock-dateTolerance.Milliseconds() > earliest {
-			return 0, true
+			return -never, true
 		} else if nextIsWrong {
-			until = min(until, base.Clock)
+			until = min(until, h.timeline.clusterTime(base.ID, base.Index, base.Clock))
 		}
 	}
 	return until, until != math.MaxInt64

@@ -70,8 +70,8 @@ const maxChanges = 1_000_000
 var ErrManyChanges = errors.New("more than a million keys differ: select some of them with --match")
 
 // Diff returns the writes in the stored log after the given time. If a complete restore point or a backup's restore
-// point has exactly that time, its positions determine which entries are later; otherwise their timestamps do. match is
-// a glob pattern for keys, or nil for all keys.
+// point has exactly that time, its positions determine which entries are later; otherwise their timestamps do. An ambiguous
+// time means its first choice, so that no write is left out. match is a glob pattern for keys, or nil for all keys.
 func (h *History) Diff(ctx context.Context, after time.Time, match []byte) (*Diff, error) {
 	mark, err := h.place.Complete(ctx, h.Cluster, after, after)
 	if err != nil {
@@ -80,27 +80,25 @@ func (h *History) Diff(ctx context.Context, after time.Time, match []byte) (*Dif
 	if mark == nil {
 		mark = h.markOfBackup(after)
 	}
-	from := map[uint32]Position{}
+	from, at := map[uint32]Position{}, instant{}
 	if mark != nil {
 		from = mark.Shards
-	} else if b := h.newestBackup(func(s *Shard) bool { return s.Clock <= after.UnixMilli() }); b != nil {
-		for _, s := range b.Manifest.Shards {
-			from[s.ID] = Position{Index: s.Index}
-		}
+	} else if from, at, err = h.startOfDiff(ctx, after); err != nil {
+		return nil, err
 	}
 	logs, err := h.place.allLogs(ctx, h.Cluster, from)
 	if err != nil {
 		return nil, err
 	}
 	d := differ{match: match, changes: map[Changed]Change{}}
-	if mark == nil {
-		d.since = after.UnixMilli() + 1
-	}
 	var ends []LogEnd
 	for _, shard := range slices.Sorted(maps.Keys(logs)) {
 		runs, _ := buildRuns(logs[shard])
 		if n := len(runs); n > 0 {
 			ends = append(ends, LogEnd{shard, runs[n-1].last.Index, runs[n-1].endClock})
+		}
+		if mark == nil {
+			d.since = h.timeline.cutAt(shard, at)
 		}
 		if err := d.addShard(ctx, h.place, shard, runs, mark); err != nil {
 			return nil, fmt.Errorf("shard %d: %w", shard, err)
@@ -110,6 +108,18 @@ func (h *History) Diff(ctx context.Context, after time.Time, match []byte) (*Dif
 		return cmp.Or(cmp.Compare(a.Clock, b.Clock), cmp.Compare(a.DB, b.DB), cmp.Compare(a.Key, b.Key), cmp.Compare(a.Scope, b.Scope))
 	})
 	return &Diff{Changes: changes, Gaps: d.gaps, Ends: ends}, nil
+}
+
+// startOfDiff resolves a date, and returns the positions of the newest backup before it, if there is one.
+func (h *History) startOfDiff(ctx context.Context, after time.Time) (from map[uint32]Position, at instant, err error) {
+	q, err := h.lookUp(ctx, Target{At: after, Choice: 1})
+	if err != nil {
+		return nil, at, err
+	}
+	if b := h.newestBackup(func(s *Shard) bool { return !h.timeline.cutAt(s.ID, *q.at).isBefore(s.Index, s.Clock) }); b != nil {
+		from = b.Manifest.snapshots().Shards
+	}
+	return from, *q.at, nil
 }
 
 // markOfBackup returns the restore point of the backup whose Manifest.Marked equals at, or nil. A standby is at such a
@@ -145,12 +155,12 @@ func (p *Place) allLogs(ctx context.Context, clusterID string, from map[uint32]P
 // differ accumulates the changes and gaps of a Diff.
 type differ struct {
 	match   []byte // glob pattern; nil matches all keys
-	since   int64  // entries with an earlier timestamp are ignored
+	since   Cut    // of the current shard; if it has a time, the entries that it includes are ignored
 	changes map[Changed]Change
 	gaps    []Gap
 }
 
-// addShard records the changes and gaps in a shard's log after mark, or from d.since on if mark is nil.
+// addShard records the changes and gaps in a shard's log after mark, or after d.since if mark is nil.
 func (d *differ) addShard(ctx context.Context, p *Place, shard uint32, runs []run, mark *Mark) error {
 	read, known := uint64(0), mark != nil // entries up to index read are already handled
 	if known {
@@ -159,21 +169,19 @@ func (d *differ) addShard(ctx context.Context, p *Place, shard uint32, runs []ru
 		}
 	}
 	for _, r := range runs {
-		if r.last.Index <= read || r.endClock < d.since {
+		if r.last.Index <= read || !d.isLater(r.last.Index, r.endClock) {
 			read, known = max(read, r.last.Index), true
 			continue
 		}
 		// Before the first run, entries are missing only if the run begins after d.since.
-		if r.first.Index > read && (known || r.log[0].Clock >= d.since) {
+		if r.first.Index > read && (known || d.isLater(r.log[0].Last, r.log[0].Clock)) {
 			d.gaps = append(d.gaps, Gap{shard, read + 1, r.first.Index})
 		}
-		log := chunksWithin(r.log, d.since, r.endClock)
-		if len(log) > 0 {
-			read = max(read, log[0].First-1)
-		}
+		log := r.log[slices.IndexFunc(r.log, func(s Stretch) bool { return d.isLater(s.Last, s.Clock) }):]
+		read = max(read, log[0].First-1)
 		for e, err := range p.Entries(ctx, log, read, 0) {
 			if err == nil {
-				err = d.addEntry(e.Data)
+				err = d.addEntry(e)
 			}
 			if err != nil {
 				return err
@@ -184,13 +192,18 @@ func (d *differ) addShard(ctx context.Context, p *Place, shard uint32, runs []ru
 	return nil
 }
 
+// isLater reports whether the entry with an index and a date is after d.since.
+func (d *differ) isLater(index uint64, date int64) bool {
+	return d.since.Until == 0 || d.since.isBefore(index, date)
+}
+
 // addEntry records the changes made by the commands of one entry, including those inside transactions.
-func (d *differ) addEntry(entry []byte) error {
-	if entry == nil {
+func (d *differ) addEntry(e Entry) error {
+	if e.Data == nil {
 		return nil
 	}
-	h, rest, err := engine.DecodeHeader(entry)
-	for err == nil && len(rest) > 0 && h.Clock >= d.since {
+	h, rest, err := engine.DecodeHeader(e.Data)
+	for err == nil && len(rest) > 0 && d.isLater(e.Index, h.Clock) {
 		var db int
 		var args [][]byte
 		if db, args, rest, err = engine.NextCommand(rest, nil); err != nil {

@@ -14,7 +14,7 @@ func TestDiffListsIndexes(t *testing.T) {
 		b.AddWrite(command.Lookup(args[0]), 0, args)
 	}
 	d := differ{changes: map[Changed]Change{}}
-	if err := d.addEntry(b.Seal(engine.Header{Level: engine.FeatureLevel, Clock: 5})); err != nil {
+	if err := d.addEntry(Entry{Data: b.Seal(engine.Header{Level: engine.FeatureLevel, Clock: 5})}); err != nil {
 		t.Fatal(err)
 	}
 	created, dropped := Changed{Scope: Index, Key: "a"}, Changed{Scope: Index, Key: "b"}

@@ -11,7 +11,7 @@
 //	<cluster>/backups/<name>/shard-<n>/<chunk>.log  with several shards: the log from the snapshot to a restore point
 //	<cluster>/backups/<name>/manifest.json          {"sha256": checksum of the manifest's text, "manifest": a Manifest}
 //	<cluster>/log/shard-<n>/<chunk>.log             a chunk of the shard's archived log (stretch.go)
-//	<cluster>/marks/<time>-<name>.json              a named restore point (marks.go)
+//	<cluster>/marks/<time>-<name>.json              a named restore point, with the ACL users (marks.go, users.go)
 //	<cluster>/standby/<time>.json                   a complete restore point, with the ACL users (standby.go, users.go)
 //	<cluster>/clock/<description>                   entries that were stamped while a clock was wrong (clock_errors.go)
 //	<cluster>/corrections/<description>             corrections of a shard's clock (clock_corrections.go)
@@ -31,18 +31,22 @@
 //	follow.go             fetching the logs that bring a backup's shards to one restore point
 //	stretch.go            log chunks (Stretch)
 //	marks.go              restore points (Mark)
-//	history.go, plan.go   which states can be restored, and how
+//	order.go              the order of backups and restore points
+//	history.go, spans.go  which states can be restored
+//	timeline.go           the time of the whole cluster, across steps of its clock; see also timeline_origin.go
+//	resolve.go            the meaning of a target's date
+//	plan.go, plan_cuts.go how to restore a target; plan_points.go finds the restore points before it
 //	topology.go           shards that were added or removed after a backup
 //	handover.go           cuts that leave each migrating slot with one owner
 //	standby.go            complete restore points; follower.go finds the newest one that a standby can reach
 //	listing.go            bounded listings
 //	search.go             reading the archived log across holes
 //	entries.go            reading consecutive log chunks
-//	dates.go              the order of backups, and which dates are plausible
+//	dates.go              wrong dates that no correction explains
 //	moment.go             formatting and parsing points in time
 //	seal.go               encryption
 //	place.go, check.go    opening a location, and listing and verifying its backups
 //	pace.go, patient.go   rate limits and timeouts for buckets
 //	retry.go, steady.go   retries
-//	prune.go              retention
+//	prune.go              retention; prune_dates.go determines the age of backups
 package backup

@@ -33,6 +33,9 @@ type Follower struct {
 		tails map[uint32]*Tail
 		marks map[int64]*Mark // by time
 	}
+	// passed has the times of restore points that searches have found not to be ahead of the standby.
+	passed map[int64]bool
+	after  int64 // Search.After of the last search
 }
 
 // tail returns the shard's Tail, and creates it if necessary.
@@ -91,6 +94,10 @@ type Search struct {
 	Reached map[uint32]Position
 	// LastShard is the highest shard number that the standby knows. Shards with higher numbers need their logs from the beginning.
 	LastShard uint32
+	// AcrossSteps also searches for restore points that follow Reached, but are dated before After because the clock was set back.
+	AcrossSteps bool
+	// ReachedAll is true if Reached has all shards of the current restore point, and not only those in Positions.
+	ReachedAll bool
 }
 
 // Found is the result of a Search. Times are Unix milliseconds, and 0 if there is no such restore point.
@@ -99,28 +106,147 @@ type Found struct {
 	Newest    int64 // the newest restore point that was listed
 	Missing   error // why Newest is not reachable; nil if it is
 	More      bool  // there may be reachable restore points after Newest
+	// IsEarlier is true if Reachable is dated before Search.After.
+	IsEarlier bool
 }
 
 // Search finds the newest complete restore point up to which the logs are stored without a gap.
 func (f *Follower) Search(ctx context.Context, s Search) (found Found, err error) {
-	times, err := f.Place.completeTimes(ctx, f.Cluster, s.After+1, s.Until, maxMarksPerSearch)
-	if err != nil || len(times) == 0 {
+	if f.passed == nil {
+		f.passed = map[int64]bool{}
+	}
+	if f.after != s.After {
+		f.after = s.After
+		maps.DeleteFunc(f.passed, func(at int64, _ bool) bool { return at <= s.After })
+	}
+	found, err = f.searchBetween(ctx, s, s.After+1, s.Until)
+	if err != nil || !s.AcrossSteps || found.More || found.Missing != nil {
 		return found, err
 	}
-	found.Newest = times[len(times)-1]
-	truncated := len(times) == maxMarksPerSearch
+	if found.Reachable != 0 {
+		m, err := f.Mark(ctx, found.Reachable)
+		if err != nil {
+			return Found{}, err
+		}
+		s.After, s.Reached, s.ReachedAll = m.Time, m.Shards, true
+		s.LastShard = max(s.LastShard, slices.Max(m.shardIDs()))
+	}
+	earlier, err := f.searchEarlier(ctx, s)
+	if err != nil {
+		return Found{}, err
+	}
+	if found.Reachable != 0 {
+		found.More = earlier.Newest != 0
+		return found, nil
+	}
+	earlier.IsEarlier, earlier.More = earlier.Reachable != 0, earlier.Reachable != 0
+	return earlier, nil
+}
+
+// searchEarlier searches for a restore point that follows s.Reached but is dated before s.After. The names of the log chunks after
+// s.Reached show whether there can be one, and its date.
+func (f *Follower) searchEarlier(ctx context.Context, s Search) (Found, error) {
+	if len(s.Reached) == 0 {
+		return Found{}, nil
+	}
+	shards, err := f.Place.loggedShards(ctx, f.Cluster)
+	if err != nil {
+		return Found{}, err
+	}
+	since := s.After
+	for _, shard := range shards {
+		at, known := s.Reached[shard]
+		if !known && shard <= s.LastShard {
+			continue
+		}
+		log, err := f.Place.logAround(ctx, f.Cluster, shard, at.Index, func(l *Stretch) bool { return l.Last > at.Index && l.Clock > s.Until })
+		if err != nil {
+			return Found{}, err
+		}
+		for _, l := range log {
+			if l.Last > at.Index {
+				since = min(since, l.Clock)
+			}
+		}
+	}
+	if since == s.After {
+		return Found{}, nil
+	}
+	return f.searchBetween(ctx, s, since-dateTolerance.Milliseconds(), min(s.After-1, s.Until))
+}
+
+// isAhead reports whether a standby may advance to the restore point. An idle source stores the same positions again, with later dates.
+func (s *Search) isAhead(m *Mark) bool {
+	return !m.precedes(s.Reached) && !s.hasOnlyRemovedShards(m) && (m.Time > s.After || s.hasEntriesAfter(m))
+}
+
+// hasOnlyRemovedShards reports whether the restore point is so old that the standby has none of its shards.
+func (s *Search) hasOnlyRemovedShards(m *Mark) bool {
+	for shard := range m.Shards {
+		if _, known := s.Reached[shard]; known || shard > s.LastShard {
+			return false
+		}
+	}
+	return s.ReachedAll
+}
+
+// hasEntriesAfter reports whether the restore point includes an entry that s.Reached does not.
+func (s *Search) hasEntriesAfter(m *Mark) bool {
+	for shard, at := range m.Shards {
+		if reached, known := s.Reached[shard]; at.Index > reached.Index && (known || shard > s.LastShard) {
+			return true
+		}
+	}
+	return false
+}
+
+// listCandidates returns the times of up to maxMarksPerSearch restore points from since to until, without those in f.passed.
+func (f *Follower) listCandidates(ctx context.Context, since, until int64) (times []int64, err error) {
+	err = f.Place.scanComplete(ctx, f.Cluster, since, until, func(at int64) bool {
+		if !f.passed[at] {
+			times = append(times, at)
+		}
+		return len(times) < maxMarksPerSearch
+	})
+	return times, err
+}
+
+// searchBetween implements Search for the restore points that are dated from since to until.
+func (f *Follower) searchBetween(ctx context.Context, s Search, since, until int64) (found Found, err error) {
+	for {
+		times, err := f.listCandidates(ctx, since, until)
+		if err != nil || len(times) == 0 {
+			return Found{}, err
+		}
+		last, truncated := times[len(times)-1], len(times) == maxMarksPerSearch
+		if found, err = f.searchAmong(ctx, s, times); err != nil || found.Newest != 0 || !truncated {
+			found.More = truncated && found.Reachable != 0 && !isLogMissing(found.Missing)
+			return found, err
+		}
+		since = last + 1
+	}
+}
+
+// searchAmong implements Search for the restore points with the given times. It modifies the list.
+func (f *Follower) searchAmong(ctx context.Context, s Search, times []int64) (found Found, err error) {
 	var logs *storedLogs
 	// Try the newest restore point first, then use binary search: logs that reach one also reach all earlier ones.
-	for i := len(times) - 1; len(times) > 0; i = len(times) / 2 {
+	for len(times) > 0 {
+		i := len(times) / 2
+		if found.Newest == 0 {
+			i = len(times) - 1
+		}
 		m, err := f.Mark(ctx, times[i])
+		if err == nil && !s.isAhead(m) {
+			f.pass(m)
+			times = slices.Delete(times, i, i+1)
+			continue
+		}
+		found.Newest = max(found.Newest, times[i])
 		if errors.Is(err, ErrNotFound) || errors.Is(err, ErrDamaged) {
 			if times[i] == found.Newest {
 				found.Missing = err
 			}
-			times = slices.Delete(times, i, i+1)
-			continue
-		}
-		if err == nil && m.precedes(s.Reached) {
 			times = slices.Delete(times, i, i+1)
 			continue
 		}
@@ -135,23 +261,19 @@ func (f *Follower) Search(ctx context.Context, s Search) (found Found, err error
 			found.Reachable, times = m.Time, times[i+1:]
 		case isLogMissing(err):
 			found.Missing, times = err, times[:i]
-			truncated = false
 		default:
 			return Found{}, err
 		}
 	}
-	found.More = truncated && found.Reachable != 0
 	return found, nil
 }
 
-// precedes reports whether the restore point is before one of the positions.
-func (m *Mark) precedes(positions map[uint32]Position) bool {
-	for shard, at := range m.Shards {
-		if p := positions[shard]; at.Index < p.Index && at.Term <= p.Term {
-			return true
-		}
-	}
-	return false
+// pass removes a restore point that is not ahead from the cache, and keeps later searches from reading it again.
+func (f *Follower) pass(m *Mark) {
+	f.passed[m.Time] = true
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.mu.marks, m.Time)
 }
 
 // isLogMissing reports whether err means that the stored log does not lead to a position, as opposed to a failure of
@@ -238,19 +360,14 @@ const maxBackupDuration = 24 * time.Hour
 // apply a backup, so a promotion at m would lose those writes. If hasGap is set, any entry beyond m counts regardless
 // of its timestamp, since the log may continue from the backup.
 func (f *Follower) CheckBackups(ctx context.Context, m Mark, until int64, hasGap bool) error {
-	dir := backupDir(f.Cluster, "") + "/"
-	nameAt := func(t time.Time) string { return dir + t.UTC().Format(nameLayout) }
-	first, atMark, end := nameAt(time.UnixMilli(m.Time).Add(-maxBackupDuration)), nameAt(time.UnixMilli(m.Time)), nameAt(time.UnixMilli(until).Add(time.Second))
-	objects, err := f.Place.bucket.listSizesAfter(ctx, dir, first)
+	corrections, err := f.Place.listCorrections(ctx, f.Cluster)
 	if err != nil {
-		return fmt.Errorf("%s cannot be listed: %w", f.Place.bucket.Describe(), err)
+		return err
 	}
-	for name := range objects { // of the backups that began before m, only the last can have ended after it
-		if name < atMark && path.Base(name) == manifestName {
-			first = max(first, path.Dir(name))
-		}
+	objects, err := f.listBackupsAround(ctx, m.Time, until, len(corrections) > 0)
+	if err != nil {
+		return err
 	}
-	maps.DeleteFunc(objects, func(name string, _ int64) bool { return name < first || name > end })
 	backups, err := f.Place.backupsOf(ctx, objects)
 	if err != nil {
 		return err
@@ -263,10 +380,35 @@ func (f *Follower) CheckBackups(ctx context.Context, m Mark, until int64, hasGap
 			continue
 		}
 		for _, s := range Alone(b).Shards {
-			if at, known := m.Shards[s.State.ID]; known && max(s.State.Index, s.Cut.Index) > at.Index && (hasGap || s.Clock > m.Time) {
+			at, known := m.Shards[s.State.ID]
+			last, eras := max(s.State.Index, s.Cut.Index), erasOf(corrections[s.State.ID])
+			hasWrites := hasGap || eraIndex(eras, last) != eraIndex(eras, at.Index) || s.Clock > m.Time
+			if known && last > at.Index && hasWrites {
 				return fmt.Errorf("backup %s: %w", b.Name, ErrLaterBackup)
 			}
 		}
 	}
 	return nil
+}
+
+// listBackupsAround returns the sizes of the objects of the backups that may have ended between two dates. If the clock has stepped,
+// those are all backups.
+func (f *Follower) listBackupsAround(ctx context.Context, since, until int64, hasStepped bool) (map[string]int64, error) {
+	if hasStepped {
+		return f.Place.backupObjects(ctx, f.Cluster)
+	}
+	dir := backupDir(f.Cluster, "") + "/"
+	nameAt := func(ms int64) string { return dir + time.UnixMilli(min(ms, maxMarkTime)).UTC().Format(nameLayout) }
+	first, atMark, end := nameAt(since-maxBackupDuration.Milliseconds()), nameAt(since), nameAt(min(until, maxMarkTime)+1000)
+	objects, err := f.Place.bucket.listSizesAfter(ctx, dir, first)
+	if err != nil {
+		return nil, fmt.Errorf("%s cannot be listed: %w", f.Place.bucket.Describe(), err)
+	}
+	for name := range objects { // of the backups that began before since, only the last can have ended after it
+		if name < atMark && path.Base(name) == manifestName {
+			first = max(first, path.Dir(name))
+		}
+	}
+	maps.DeleteFunc(objects, func(name string, _ int64) bool { return name < first || name > end })
+	return objects, nil
 }

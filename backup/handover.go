@@ -134,7 +134,7 @@ func (p *Plan) alignHandovers(ctx context.Context, a *anchor) (err error) {
 		}
 		steps[i] = slices.DeleteFunc(steps[i], func(s slotStep) bool { return s.before.index >= before.index })
 		s := &p.Shards[i]
-		s.Cut, s.Newest, s.EndsBefore = Cut{Index: before.index}, false, migration
+		s.Cut, s.intactIndex, s.Newest, s.EndsBefore = Cut{Index: before.index}, 0, false, migration
 		s.trimLog()
 		s.Clock, p.Exact = before.clock, false
 	}
@@ -149,13 +149,16 @@ func (p *Plan) alignHandovers(ctx context.Context, a *anchor) (err error) {
 	return nil
 }
 
+// isLogFault reports whether an error is about the content of the stored log, and not a failure of the bucket.
+func isLogFault(err error) bool { return errors.Is(err, ErrDamaged) || errors.Is(err, ErrMixedLog) }
+
 // Fault returns the damage that planning has found in the log, at which a restore would fail, or nil.
 func (p *Plan) Fault() error { return p.logFault }
 
 // Incomplete returns an error if the plan ends early because part of a log is missing, although the cluster has stored it.
 func (p *Plan) Incomplete() error {
 	for _, s := range p.Shards {
-		if s.EndsBefore != 0 && p.anchor.missed != 0 {
+		if s.EndsBefore != 0 && p.anchor.missed {
 			return fmt.Errorf("shard %d can be restored only up to %s, because the other side of migration %d is missing from the stored log",
 				s.State.ID, Moment(s.Clock), s.EndsBefore)
 		}
@@ -169,7 +172,7 @@ func (h *History) checkHandovers(ctx context.Context, p *Plan, t Target) error {
 	if p.anchor.Shards == nil || t.Index > 0 && len(h.shardsFrom(p.Backup.Manifest)) == 1 {
 		return nil
 	}
-	if err := p.alignHandovers(ctx, &p.anchor); errors.Is(err, ErrDamaged) || errors.Is(err, ErrMixedLog) {
+	if err := p.alignHandovers(ctx, &p.anchor); isLogFault(err) {
 		p.logFault = err // the logs of the other shards may still be of use, as to a repair
 		return nil
 	} else if err != nil {

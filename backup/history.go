@@ -29,9 +29,11 @@ type History struct {
 	place   *Place
 
 	overlaps    [][2]Stretch            // chunks that share entries
-	clockErrors map[uint32][]ClockError // by shard; listed for a restore to a point in time
-	corrections map[uint32][]correction // likewise, and for Spans
-	partial     bool                    // only part of the log has been listed, or none
+	clockErrors map[uint32][]ClockError // by shard
+	corrections map[uint32][]correction // by shard
+	timeline    timeline                // of the listed logs
+	points      pointCache
+	partial     bool // only part of the log has been listed, or none
 }
 
 // Aside is a log chunk that is excluded from the history, with the reason.
@@ -43,7 +45,8 @@ type Aside struct {
 // run is a contiguous part of a shard's log. It may consist of only a backup's snapshot.
 type run struct {
 	first, last          Position // first is the entry before the first chunk
-	startClock, endClock int64    // the shard's clock at the earliest snapshot (0 if none) and at the end
+	startClock, endClock int64    // the shard's clock at the first snapshot (0 if none) and at the end
+	startIndex           uint64   // of that snapshot
 	log                  []Stretch
 	numBackups           int // number of backups whose snapshots fall within the run
 	// the run is a snapshot on a side branch
@@ -57,15 +60,16 @@ func (p *Place) History(ctx context.Context, clusterID, backup string) (*History
 	if err != nil {
 		return nil, err
 	}
-	return h, h.listAll(ctx)
+	return h, h.listLog(ctx, nil, nil)
 }
 
-// listAll lists the whole log and its corrections.
-func (h *History) listAll(ctx context.Context) (err error) {
+// listClocks lists the corrections and the recorded errors of the shards' clocks.
+func (h *History) listClocks(ctx context.Context) (err error) {
 	if h.corrections, err = h.place.listCorrections(ctx, h.Cluster); err != nil {
 		return err
 	}
-	return h.listLog(ctx, nil, nil)
+	h.clockErrors, err = h.place.listClockErrors(ctx, h.Cluster)
+	return err
 }
 
 // Catalog is like History but does not list the log. Plan, Diff and ListSince list the parts that they need. Spans,
@@ -97,7 +101,7 @@ func (p *Place) Histories(ctx context.Context, clusterID string) (list []*Histor
 		return nil, err
 	}
 	for _, h := range list {
-		if err := h.listAll(ctx); err != nil {
+		if err := h.listLog(ctx, nil, nil); err != nil {
 			return nil, err
 		}
 	}
@@ -120,7 +124,7 @@ func (p *Place) Catalogs(ctx context.Context, clusterID string) (list []*History
 
 // catalogOf returns a History with the given cluster's backups from all, and no log.
 func (p *Place) catalogOf(clusterID string, all []*Backup) *History {
-	h := &History{Cluster: clusterID, place: p, partial: true}
+	h := &History{Cluster: clusterID, place: p, points: pointCache{place: p, cluster: clusterID}, partial: true}
 	for _, b := range all {
 		if b.Cluster == clusterID {
 			h.Backups = append(h.Backups, b)
@@ -129,13 +133,20 @@ func (p *Place) catalogOf(clusterID string, all []*Backup) *History {
 	return h
 }
 
-// ListSince lists the log of a Catalog from the newest intact backup at or before since, or all of it if there is no
-// such backup.
+// ListSince lists the log of a Catalog from the newest intact backup before which no entry is dated after since, or all of it if
+// there is no such backup.
 func (h *History) ListSince(ctx context.Context, since time.Time) error {
 	if !h.partial {
 		return nil
 	}
-	return h.listLog(ctx, h.newestBackup(func(s *Shard) bool { return s.Clock <= since.UnixMilli() }), nil)
+	if err := h.listClocks(ctx); err != nil {
+		return err
+	}
+	return h.listLog(ctx, h.newestBackup(func(s *Shard) bool {
+		dates := dateRange{s.Clock, s.Clock}
+		dates.extendOver(h.corrections[s.ID], 0, s.Index)
+		return dates.to <= since.UnixMilli()
+	}), nil)
 }
 
 // ListFrom lists the log of a Catalog from the named backup on, as Resume requires.
@@ -157,8 +168,8 @@ func (h *History) newestBackup(fits func(*Shard) bool) *Backup {
 	return nil
 }
 
-// listLog lists each shard's log from the base backup up to the first chunk that isLast accepts, and rebuilds the runs.
-// A nil base starts at the beginning, and a nil isLast continues to the end.
+// listLog lists each shard's log from the base backup up to the first chunk that isLast accepts, and rebuilds the runs
+// and the timeline. A nil base starts at the beginning, and a nil isLast continues to the end.
 func (h *History) listLog(ctx context.Context, base *Backup, isLast func(*Stretch) bool) error {
 	states, logs := map[uint32][]Shard{}, map[uint32][]Stretch{}
 	for _, b := range h.Backups {
@@ -193,7 +204,10 @@ func (h *History) listLog(ctx context.Context, base *Backup, isLast func(*Stretc
 	}
 	slices.SortFunc(h.Aside, func(a, b Aside) int { return strings.Compare(a.Name(), b.Name()) })
 	h.partial = base != nil
-	return nil
+	if err := h.listClocks(ctx); err != nil { // afterwards, because a correction is stored before its chunk
+		return err
+	}
+	return h.buildTimeline(ctx)
 }
 
 // segment is the unit from which runs are built: one chunk of whole entries, or all pieces of one large entry.
@@ -230,11 +244,6 @@ func joinPieces(log []Stretch) (list []segment, aside []Aside) {
 		}
 	}
 	return list, aside
-}
-
-// comparePositions orders positions by term, then by index.
-func comparePositions(p, q Position) int {
-	return cmp.Or(cmp.Compare(p.Term, q.Term), cmp.Compare(p.Index, q.Index))
 }
 
 func (s *Stretch) lastPosition() Position { return Position{Index: s.Last, Term: s.Term} }
@@ -305,12 +314,17 @@ func (r *run) termAt(index uint64) (term uint64, ok bool) {
 	if index == r.first.Index {
 		return r.first.Term, true
 	}
-	// Where chunks overlap, the later one takes precedence.
-	i := sort.Search(len(r.log), func(i int) bool { return r.log[i].First > index }) - 1
+	i := r.chunkOf(index)
 	if i < 0 || index > r.last.Index {
 		return 0, false
 	}
 	return r.log[i].Term, true
+}
+
+// chunkOf returns the index in r.log of the last chunk that begins at or before an entry, or -1. Where chunks overlap, the later one
+// takes precedence.
+func (r *run) chunkOf(index uint64) int {
+	return sort.Search(len(r.log), func(i int) bool { return r.log[i].First > index }) - 1
 }
 
 // contains reports whether the run has an entry with the given index and term.
@@ -331,11 +345,11 @@ func attachSnapshots(runs []run, states []Shard) []run {
 			i = len(runs) - 1
 		}
 		r := &runs[i]
-		if r.numBackups == 0 || s.Clock < r.startClock {
-			r.startClock = s.Clock
+		if r.numBackups == 0 || s.Index < r.startIndex {
+			r.startClock, r.startIndex = s.Clock, s.Index
 		}
 		r.numBackups++
-		if at == r.last || s.Clock-r.endClock <= dateTolerance.Milliseconds() { // otherwise the clock was reset after the snapshot
+		if at == r.last {
 			r.endClock = max(r.endClock, s.Clock)
 		}
 	}
@@ -352,59 +366,6 @@ func (h *History) runOf(s *Shard) (r *run, newest bool) {
 		}
 	}
 	return nil, false
-}
-
-// Span is a time interval in which a cluster can be restored to any point.
-type Span struct {
-	From, To int64  // Unix milliseconds
-	Backup   string // the oldest backup in the span
-	// Newest is true if no later data is stored. The span is then limited by the end of the archive, not by a hole.
-	Newest bool
-}
-
-// Spans returns the restorable intervals, oldest first, with overlapping ones merged. A backup without a log yields a
-// single point.
-func (h *History) Spans() (list []Span) {
-	for _, b := range h.Backups {
-		if !b.Whole() {
-			continue
-		}
-		s := h.spanOf(b, h.shardsFrom(b.Manifest))
-		if until, limited := h.plausibleUntil(b); limited && until < s.From {
-			continue
-		} else if limited && until < s.To {
-			s.To, s.Newest = until, false
-		}
-		if n := len(list); n > 0 && list[n-1].From <= s.To && s.From <= list[n-1].To {
-			list[n-1].To, list[n-1].Newest = max(list[n-1].To, s.To), list[n-1].Newest || s.Newest
-			continue
-		}
-		list = append(list, s)
-	}
-	return list
-}
-
-// spanOf returns the interval that can be restored from a backup: from the latest of its shards' snapshots to the
-// earliest hole in the logs of the given shards, or else to the end of those logs.
-func (h *History) spanOf(b *Backup, shards []uint32) Span {
-	s := Span{Backup: b.Name, Newest: true}
-	var end, hole int64
-	for _, shard := range shards {
-		state := b.Manifest.startOf(shard)
-		r, newest := h.runOf(state)
-		if r == nil { // the shard was added later, and only a later backup has it
-			continue
-		}
-		s.From, end = max(s.From, state.Clock), max(end, r.endClock)
-		if !newest && (hole == 0 || r.endClock < hole) {
-			s.Newest, hole = false, r.endClock
-		}
-	}
-	if s.To = end; !s.Newest {
-		s.To = hole
-	}
-	s.To = max(s.To, s.From)
-	return s
 }
 
 // Needs returns, for each shard, the lowest index that a backup must have for the shard's newest stored entry to be

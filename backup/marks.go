@@ -32,6 +32,8 @@ type Mark struct {
 	splitTransactions cluster.DatabaseSet
 	// SplitAllTransactions is the field of cluster.Document. It is stored with the users.
 	SplitAllTransactions cluster.DatabaseSet `json:"-"`
+	// Version is the cluster.Document.Version of the users, and is stored with them. It is 0 before release 0.10.0.
+	Version uint64 `json:"-"`
 }
 
 // Position identifies an entry of a shard's log.
@@ -97,7 +99,7 @@ func (m Mark) encode() (text []byte, err error) {
 	if text, err = json.Marshal(m); err != nil || !m.HasUsers() {
 		return text, err
 	}
-	trailer, err := json.Marshal(markTrailer{m.users, m.databases, m.splitTransactions, m.SplitAllTransactions})
+	trailer, err := json.Marshal(markTrailer{m.users, m.databases, m.splitTransactions, m.SplitAllTransactions, m.Version})
 	return slices.Concat(text, []byte("\n"), trailer), err
 }
 
@@ -125,7 +127,7 @@ func decodeMark(text []byte) (*Mark, error) {
 			return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
 		m.users, m.databases, m.splitTransactions = trailer.Users, trailer.Databases, trailer.SplitTransactions
-		m.SplitAllTransactions = trailer.SplitAllTransactions
+		m.SplitAllTransactions, m.Version = trailer.SplitAllTransactions, trailer.Version
 	}
 	if sum, err := m.checksum(); err != nil || sum != m.SHA256 {
 		return nil, fmt.Errorf("%w: its SHA-256 does not match", ErrDamaged)
@@ -145,10 +147,13 @@ func (p *Place) PutMark(ctx context.Context, clusterID string, m *Mark) error {
 	if !clusterIDPattern.MatchString(clusterID) {
 		return fmt.Errorf("%.50q is not a cluster ID", clusterID)
 	}
-	return p.bucket.put(ctx, path.Join(clusterID, marksDir, m.ID()+markSuffix), text)
+	return p.bucket.put(ctx, markName(clusterID, m.ID()), text)
 }
 
-// Marks returns a cluster's named restore points, oldest first. If some cannot be read, it returns the others along
+// markName returns the object name of the named restore point with an ID.
+func markName(clusterID, id string) string { return path.Join(clusterID, marksDir, id+markSuffix) }
+
+// Marks returns a cluster's named restore points in the order of the log. If some cannot be read, it returns the others along
 // with an error that names the unreadable ones.
 func (p *Place) Marks(ctx context.Context, clusterID string) (marks []Mark, err error) {
 	dir := path.Join(clusterID, marksDir) + "/"
@@ -176,7 +181,7 @@ func (p *Place) Marks(ctx context.Context, clusterID string) (marks []Mark, err 
 			faults = append(faults, fmt.Errorf("%s: %w", name, err))
 		}
 	}
-	slices.SortFunc(marks, func(a, b Mark) int { return cmp.Or(cmp.Compare(a.Time, b.Time), strings.Compare(a.Name, b.Name)) })
+	slices.SortFunc(marks, func(a, b Mark) int { return cmp.Or(compareMarks(&a, &b), strings.Compare(a.Name, b.Name)) })
 	return marks, errors.Join(faults...)
 }
 

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -24,4 +25,17 @@ func ParseMoment(text string) (time.Time, error) {
 		}
 	}
 	return time.Time{}, fmt.Errorf("%.100q is not a valid time: write 2026-12-18 03:40:00 for UTC, or 2026-12-18T05:40:00+02:00", text)
+}
+
+// ParseTime sets At and Choice from a time as ParseMoment accepts it, which may be followed by "#" and the number of a choice.
+func (t *Target) ParseTime(text string) (err error) {
+	date, number, hasChoice := strings.Cut(text, "#")
+	t.Choice = 0
+	if hasChoice {
+		if t.Choice, err = strconv.Atoi(number); err != nil || t.Choice < 1 {
+			return fmt.Errorf("%.100q is not a valid time: # must be followed by the number of a choice, such as 1", text)
+		}
+	}
+	t.At, err = ParseMoment(date)
+	return err
 }

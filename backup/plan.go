@@ -14,6 +14,7 @@ import (
 type Target struct {
 	Backup string    // alone, this backup's state; with At, Index or Mark, the backup to start from
 	At     time.Time // the last point in time to include
+	Choice int       // which meaning of At, counted from 1, if it is ambiguous; see AmbiguousError
 	Index  uint64    // the last entry to include; only for a cluster with one shard
 	Mark   string    // the name or ID of a restore point
 	// KeepTTL gives keys the same remaining TTL after the restore as they had in the restored state. Now is the time at
@@ -36,6 +37,9 @@ func (t Target) String() string {
 	case t.Backup != "":
 		text = "the backup alone"
 	}
+	if t.Choice != 0 {
+		text += fmt.Sprintf("#%d", t.Choice)
+	}
 	if t.Backup != "" {
 		text += ", from backup " + t.Backup
 	}
@@ -56,7 +60,6 @@ type Plan struct {
 	anchor      anchor // has no shards if the target is a restore point or a backup
 	logFault    error  // see Fault
 	listedToCut bool   // the listing of the log stopped at the cut
-	markTime    int64  // time of the target's restore point
 }
 
 // Goal is the part of a plan that is persisted, so that an interrupted restore resumes with the same result.
@@ -67,9 +70,11 @@ type Goal struct {
 	Fixed bool `json:"fixed,omitempty"`
 	// Later is the number of milliseconds by which expiry times are postponed.
 	Later int64 `json:"later,omitempty"`
-	// UsersAt is the time whose ACL users are restored, in Unix milliseconds. With 0 they are the backup's.
-	UsersAt int64 `json:"users_at,omitempty"`
-	// Offsets has the right offsets of the shards whose clocks were wrong at the target, as a later correction has shown.
+	// UsersAt is the time in the name of the complete restore point whose ACL users are restored, in Unix milliseconds. UsersMark is
+	// the ID of a named restore point that takes precedence. Without either, the users are the backup's.
+	UsersAt   int64  `json:"users_at,omitempty"`
+	UsersMark string `json:"users_mark,omitempty"`
+	// Offsets has the right offsets of the shards, if the cluster's clock seems to have been wrong at the target.
 	Offsets map[uint32]int64 `json:"offsets,omitempty"`
 }
 
@@ -87,6 +92,7 @@ type ShardPlan struct {
 	// EndsBefore is the ID of a migration if the cut was moved back to before its handover, and otherwise 0.
 	EndsBefore   uint64
 	untrimmedLog []Stretch // the listed chunks after the snapshot, including those beyond the cut
+	intactIndex  uint64    // if damage has kept the cut from getting an index: the last entry before that
 }
 
 // Cut specifies where log replay ends for one shard. The zero value includes no entries.
@@ -105,23 +111,23 @@ var (
 	ErrBranch   = errors.New("the cluster lost these entries and replaced them with others")
 )
 
+// request is a target whose restore point or date has been looked up.
+type request struct {
+	Target
+	mark *Mark    // nil unless Target.Mark is set
+	at   *instant // nil unless Target.At is set
+}
+
 // Plan determines how to restore the target. It reads no snapshot, and of the log only the part after the last
-// restore point. The error wraps ErrNoMoment if the stored data does not reach the target, and ErrLocked if the private key for
-// the backup is missing.
+// restore point. The error wraps ErrNoMoment if the stored data does not reach the target, an AmbiguousError if its date has several
+// meanings, and ErrLocked if the private key for the backup is missing.
 func (h *History) Plan(ctx context.Context, t Target) (*Plan, error) {
-	if !t.Now.IsZero() && t.At.After(t.Now) {
-		return nil, fmt.Errorf("%s: %w: it is in the future", t, ErrNoMoment)
+	h.points.listed = dateRange{}
+	q, err := h.lookUp(ctx, t)
+	if err != nil {
+		return nil, err
 	}
-	if !t.At.IsZero() {
-		var err error
-		if h.clockErrors, err = h.place.listClockErrors(ctx, h.Cluster); err != nil {
-			return nil, err
-		}
-		if h.corrections, err = h.place.listCorrections(ctx, h.Cluster); err != nil {
-			return nil, err
-		}
-	}
-	p, err := h.findPlan(ctx, t)
+	p, err := h.findPlan(ctx, q)
 	if err == nil {
 		err = p.checkKeys()
 	}
@@ -131,46 +137,84 @@ func (h *History) Plan(ctx context.Context, t Target) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.Goal = Goal{Target: t.String(), Cuts: map[uint32]Cut{}, UsersAt: p.usersAt(t)}
+	p.Goal = Goal{Target: t.String(), Cuts: map[uint32]Cut{}}
 	for _, s := range p.Shards {
 		p.Goal.Cuts[s.State.ID] = s.Cut
-		if cut, offset := cutAtDate(h.corrections[s.State.ID], t.At.UnixMilli()); !t.At.IsZero() && cut.Until != t.At.UnixMilli() {
-			if p.Goal.Offsets == nil {
-				p.Goal.Offsets = map[uint32]int64{}
-			}
-			p.Goal.Offsets[s.State.ID] = offset
-		}
 	}
-	if t.KeepTTL {
-		since := t.At.UnixMilli()
-		if t.At.IsZero() {
-			since = p.Clock()
-		}
-		p.Goal.Later = max(0, t.Now.UnixMilli()-since)
+	h.planTimes(p, q)
+	if err := h.planUsers(ctx, p, q); err != nil {
+		return nil, err
 	}
 	return p, nil
+}
+
+// lookUp reads the target's restore point, or resolves its date.
+func (h *History) lookUp(ctx context.Context, t Target) (q request, err error) {
+	q.Target = t
+	if t.Mark != "" {
+		q.mark, err = h.place.Mark(ctx, h.Cluster, t.Mark)
+	}
+	if err != nil || t.At.IsZero() {
+		return q, err
+	}
+	if h.partial {
+		if err = h.listClocks(ctx); err == nil && len(h.corrections) > 0 {
+			err = h.listLog(ctx, nil, nil)
+		}
+		if err != nil {
+			return q, err
+		}
+	}
+	at, err := h.resolve(t)
+	if err != nil {
+		return q, fmt.Errorf("%s: %w", t, err)
+	}
+	q.at = &at
+	return q, nil
+}
+
+// CheckMark returns an error unless an intact backup and the stored log lead to a restore point. It needs no private key.
+func (h *History) CheckMark(ctx context.Context, m *Mark) error {
+	_, err := h.findPlan(ctx, request{Target: Target{Mark: m.Name}, mark: m})
+	return err
+}
+
+// lastInstant returns the instant of the plan's latest cut.
+func (h *History) lastInstant(p *Plan) instant {
+	last := instant{time: -never}
+	for _, s := range p.Shards {
+		if at := h.timeline.instantOf(s.State.ID, max(s.lastIndex(), s.State.Index), s.Clock); at.time > last.time {
+			last = at
+		}
+	}
+	return last
+}
+
+// planTimes sets Goal.Offsets and Goal.Later, which determine how much of their TTLs the restored keys have left.
+func (h *History) planTimes(p *Plan, q request) {
+	at := h.lastInstant(p)
+	rightDate := at.date
+	if q.at != nil {
+		at, rightDate = *q.at, q.At.UnixMilli()
+	}
+	if rightDate == at.date && !q.Now.IsZero() {
+		rightDate += h.timeline.setback(at, q.Now.UnixMilli())
+	}
+	if rightDate != at.date {
+		p.Goal.Offsets = map[uint32]int64{}
+		for _, s := range p.Shards {
+			e := h.timeline.eraAt(s.State.ID, max(s.lastIndex(), s.State.Index))
+			p.Goal.Offsets[s.State.ID] = e.offset + rightDate - (at.time + e.shift)
+		}
+	}
+	if q.KeepTTL {
+		p.Goal.Later = max(0, q.Now.UnixMilli()-rightDate)
+	}
 }
 
 // isBackupAlone reports whether the target is the state of a backup, without the log after it.
 func (t Target) isBackupAlone() bool {
 	return t.Backup != "" && t.At.IsZero() && t.Index == 0 && t.Mark == ""
-}
-
-// usersAt returns the value of Goal.UsersAt for the target.
-func (p *Plan) usersAt(t Target) int64 {
-	switch {
-	case t.isBackupAlone():
-		return 0
-	case !t.At.IsZero():
-		return t.At.UnixMilli()
-	case t.Mark != "":
-		return p.markTime
-	case t.Index > 0 || slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return !s.Newest }):
-		return p.Clock()
-	case !t.Now.IsZero(): // restore points that a wrong clock has dated in the future are not the newest
-		return max(t.Now.UnixMilli(), p.Clock(), p.Backup.Manifest.Ended) + dateTolerance.Milliseconds()
-	}
-	return maxMarkTime // users may have changed after the last write
 }
 
 // Resume rebuilds the plan of an interrupted restore from its backup's name and its goal. The backup may have expired
@@ -189,7 +233,7 @@ func (h *History) Resume(backup string, g Goal) (*Plan, error) {
 	for _, shard := range shards {
 		s, r, err := h.newShardPlan(b.Manifest, shard)
 		s.Cut = g.Cuts[shard]
-		if err == nil && s.Cut.Until > 0 { // part of the log may have been deleted since the restore began
+		if err == nil && s.Cut.Until > 0 { // the goal of an earlier release, or of a damaged log
 			err = s.cutAtTime(s.Cut, r)
 		}
 		if err != nil {
@@ -218,24 +262,23 @@ func (p *Plan) Clock() (ms int64) {
 	return ms
 }
 
+// unsuitableError is the reason why one backup does not lead to a target. Another one may.
+type unsuitableError struct{ error }
+
+func (e unsuitableError) Unwrap() error { return e.error }
+
+func isUnsuitable(err error) bool {
+	_, is := errors.AsType[unsuitableError](err)
+	return is
+}
+
 // findPlan returns a plan that starts from the newest intact backup from which the target can be reached.
-func (h *History) findPlan(ctx context.Context, t Target) (*Plan, error) {
-	var mark *Mark
-	if t.Mark != "" {
-		var err error
-		if mark, err = h.place.Mark(ctx, h.Cluster, t.Mark); err != nil {
-			return nil, err
-		}
-	}
-	if t.isBackupAlone() {
-		b, err := h.findBackup(t.Backup, (*Backup).Whole)
-		if err != nil {
-			return nil, err
-		}
-		return Alone(b), nil
+func (h *History) findPlan(ctx context.Context, q request) (*Plan, error) {
+	if q.isBackupAlone() {
+		return h.planAlone(ctx, q)
 	}
 	if h.partial {
-		if p, err := h.planFromNewest(ctx, t, mark); p != nil || err != nil {
+		if p, err := h.planFromNewest(ctx, q); !isUnsuitable(err) {
 			return p, err
 		}
 		if err := h.listLog(ctx, nil, nil); err != nil { // to try the other backups, and to report the alternatives
@@ -244,23 +287,19 @@ func (h *History) findPlan(ctx context.Context, t Target) (*Plan, error) {
 	}
 	var why error // the error of the newest backup that precedes the target
 	for _, b := range slices.Backward(h.Backups) {
-		if !b.Whole() || t.Backup != "" && b.Name != t.Backup {
+		if !b.Whole() || q.Backup != "" && b.Name != q.Backup {
 			continue
 		}
-		a, err := h.anchorFor(ctx, b, t, mark)
-		if err != nil {
-			return nil, err
-		}
-		p, err := h.planFrom(b, t, mark, a)
-		if err == nil {
-			return p, nil
+		p, err := h.planFrom(ctx, b, q)
+		if !isUnsuitable(err) {
+			return p, err
 		}
 		if why == nil || errors.Is(why, errBeforeBackup) {
 			why = err
 		}
 	}
-	if t.Backup != "" {
-		if _, err := h.findBackup(t.Backup, (*Backup).Whole); err != nil {
+	if q.Backup != "" {
+		if _, err := h.findBackup(q.Backup, (*Backup).Whole); err != nil {
 			return nil, err
 		}
 	}
@@ -269,44 +308,53 @@ func (h *History) findPlan(ctx context.Context, t Target) (*Plan, error) {
 		return nil, fmt.Errorf("%s: %w: no backup is complete, so a copy from elsewhere is needed; backup %s: %w", h.place.bucket.Describe(), ErrNoBackup, last.Name, last.Fault)
 	}
 	if errors.Is(why, errWrongClock) { // the spans would have the wrong dates
-		return nil, fmt.Errorf("%s: %w: %w", t, ErrNoMoment, why)
+		return nil, fmt.Errorf("%s: %w: %w", q.Target, ErrNoMoment, why)
 	}
-	return nil, fmt.Errorf("%s: %w: %w%s", t, ErrNoMoment, why, h.restorableHint())
+	return nil, fmt.Errorf("%s: %w: %w%s", q.Target, ErrNoMoment, why, h.restorableHint())
 }
 
-// planFromNewest plans with the newest backup before the target, and lists only the log between the two. It returns no plan if that backup does
-// not lead to the target.
-func (h *History) planFromNewest(ctx context.Context, t Target, mark *Mark) (*Plan, error) {
+// planAlone returns the plan for a backup without the log after it.
+func (h *History) planAlone(ctx context.Context, q request) (*Plan, error) {
+	b, err := h.findBackup(q.Backup, (*Backup).Whole)
+	if err == nil && h.partial && !q.Now.IsZero() { // planTimes needs the timeline
+		if err = h.listClocks(ctx); err == nil && len(h.corrections) > 0 {
+			err = h.listLog(ctx, b, nil)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return Alone(b), nil
+}
+
+// planFromNewest plans with the newest backup before the target, and lists only the log between the two.
+func (h *History) planFromNewest(ctx context.Context, q request) (*Plan, error) {
 	precedes := func(*Shard) bool { return true }
 	var isLast func(*Stretch) bool
 	switch {
-	case !t.At.IsZero():
-		precedes = func(s *Shard) bool { return !h.cutAt(s.ID, t.At).isBefore(s.Index, s.Clock) }
-		isLast = func(s *Stretch) bool { return h.cutAt(s.Shard, t.At).isBefore(s.Last, s.Clock-maxClockSkew) }
-	case t.Index > 0:
-		precedes = func(s *Shard) bool { return s.Index <= t.Index }
-		isLast = func(s *Stretch) bool { return s.Last > t.Index }
-	case mark != nil:
-		precedes = func(s *Shard) bool { at, ok := mark.Shards[s.ID]; return !ok || s.Index <= at.Index }
-		isLast = func(s *Stretch) bool { return s.Last > mark.Shards[s.Shard].Index }
+	case q.at != nil: // no clock was corrected, or lookUp would have listed the whole log
+		precedes = func(s *Shard) bool { return s.Clock <= q.at.date }
+		isLast = func(s *Stretch) bool { return s.Clock-maxClockSkew > q.at.date }
+	case q.Index > 0:
+		precedes = func(s *Shard) bool { return s.Index <= q.Index }
+		isLast = func(s *Stretch) bool { return s.Last > q.Index }
+	case q.mark != nil:
+		precedes = func(s *Shard) bool { at, ok := q.mark.Shards[s.ID]; return !ok || s.Index <= at.Index }
+		isLast = func(s *Stretch) bool { return s.Last > q.mark.Shards[s.Shard].Index }
 	}
 	b := h.newestBackup(precedes)
-	if t.Backup != "" {
-		b, _ = h.findBackup(t.Backup, (*Backup).Whole) // the caller reports a missing or damaged backup
+	if q.Backup != "" {
+		b, _ = h.findBackup(q.Backup, (*Backup).Whole) // the caller reports a missing or damaged backup
 	}
 	if b == nil {
-		return nil, nil
+		return nil, unsuitableError{errBeforeBackup}
 	}
 	if err := h.listLog(ctx, b, isLast); err != nil {
 		return nil, err
 	}
-	a, err := h.anchorFor(ctx, b, t, mark)
+	p, err := h.planFrom(ctx, b, q)
 	if err != nil {
 		return nil, err
-	}
-	p, err := h.planFrom(b, t, mark, a)
-	if err != nil {
-		return nil, nil
 	}
 	p.listedToCut = isLast != nil
 	return p, nil
@@ -345,7 +393,7 @@ func Alone(b *Backup) *Plan {
 		one := ShardPlan{State: s, Clock: s.Clock, Cut: Cut{Index: s.Mark.Index}}
 		one.Log, _ = b.Manifest.logOf(s) // validated with the manifest
 		if n := len(one.Log); n > 0 {
-			one.Clock = max(one.Clock, one.Log[n-1].Clock)
+			one.Clock = one.Log[n-1].Clock
 		}
 		one.untrimmedLog = one.Log
 		p.Shards = append(p.Shards, one)
@@ -353,72 +401,6 @@ func Alone(b *Backup) *Plan {
 	}
 	p.Exact = b.Manifest.Marked != 0
 	return p
-}
-
-// errBeforeBackup means that the target precedes a backup's snapshot.
-var errBeforeBackup = errors.New("it is earlier than the first backup")
-
-// anchorFor returns the anchor of a restore from backup b. mark is the target's restore point, which needs none, or nil.
-func (h *History) anchorFor(ctx context.Context, b *Backup, t Target, mark *Mark) (anchor, error) {
-	switch {
-	case mark != nil:
-		return anchor{}, nil
-	case t.Index > 0:
-		return h.findAnchor(ctx, b.Manifest, 0)
-	case !t.At.IsZero(): // a cut by a leader's clock must not precede the anchor
-		return h.findAnchor(ctx, b.Manifest, t.At.UnixMilli()-maxClockSkew)
-	case !t.Now.IsZero(): // see usersAt
-		return h.findAnchor(ctx, b.Manifest, max(t.Now.UnixMilli(), b.Manifest.Ended)+dateTolerance.Milliseconds())
-	}
-	return h.findAnchor(ctx, b.Manifest, maxMarkTime)
-}
-
-// planFrom returns the plan that reaches the target from backup b. mark is the target's restore point, or nil. a is the
-// result of anchorFor.
-func (h *History) planFrom(b *Backup, t Target, mark *Mark, a anchor) (*Plan, error) {
-	p := &Plan{Backup: b, place: b.place, anchor: a}
-	var shards []uint32
-	switch {
-	case t.Index > 0 && len(b.Manifest.Shards) > 1:
-		return nil, fmt.Errorf("each of the %d shards has its own log indexes: specify a time or a restore point", len(b.Manifest.Shards))
-	case t.Index > 0:
-		shards = a.shardIDs()
-	case mark == nil:
-		shards = h.shardsAfter(b.Manifest, &a)
-	case !mark.follows(b.Manifest):
-		return nil, errBeforeBackup
-	default:
-		shards, p.markTime = mark.shardIDs(), mark.Time
-	}
-	limit := h.spanOf(b, shards) // without an explicit target, all shards stop at the earliest hole
-	for _, shard := range shards {
-		s, r, err := h.newShardPlan(b.Manifest, shard)
-		switch {
-		case err != nil:
-			return nil, err
-		case r.sideBranch && t.Backup == "":
-			return nil, fmt.Errorf("backup %s, shard %d: %w", b.Name, shard, ErrBranch)
-		case !t.At.IsZero():
-			if err = s.cutAtTime(h.cutAt(shard, t.At), r); err == nil {
-				err = h.checkDates(s.State, r, t, s.Cut)
-			}
-		case t.Index > 0:
-			err = s.cutAtEntry(Position{Index: t.Index}, r)
-		case mark != nil:
-			err = s.cutAtEntry(mark.Shards[shard], r)
-		case !limit.Newest && r.endClock > limit.To && limit.To < a.Time+maxClockSkew && a.Shards[shard].Index > 0:
-			err = s.cutAtEntry(a.Shards[shard], r) // a cut by the clock could precede the anchor
-		case !limit.Newest && r.endClock > limit.To:
-			s.Cut, s.Newest, s.Clock = Cut{Until: limit.To}, false, limit.To
-		}
-		if err != nil {
-			return nil, fmt.Errorf("shard %d: %w", shard, err)
-		}
-		s.trimLog()
-		p.Shards = append(p.Shards, s)
-	}
-	p.Exact = mark != nil || b.Manifest.Marked != 0 && !slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return s.Cut.Index != s.State.Mark.Index })
-	return p, nil
 }
 
 // ErrUnproven means that the newest backup cannot be rebuilt from an earlier one for comparison.
@@ -436,94 +418,13 @@ func (h *History) Proof() (last *Backup, p *Plan, err error) {
 	if before == nil {
 		return nil, nil, fmt.Errorf("%w: two complete backups and the log between them are required", ErrUnproven)
 	}
-	m := &Mark{Name: "of backup " + last.Name, Shards: map[uint32]Position{}}
-	for _, s := range last.Manifest.Shards {
-		m.Shards[s.ID] = Position{Index: s.Index, Term: s.Term}
-	}
-	if p, err = h.planFrom(before, Target{Backup: before.Name}, m, anchor{}); err == nil {
+	if p, err = h.planToMark(before, request{Target: Target{Backup: before.Name}, mark: last.Manifest.snapshots()}); err == nil {
 		err = p.checkKeys()
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: from backup %s to %s: %w", ErrUnproven, before.Name, last.Name, err)
 	}
 	return last, p, nil
-}
-
-// cutAt returns the cut of a shard's log at a time.
-func (h *History) cutAt(shard uint32, at time.Time) Cut {
-	cut, _ := cutAtDate(h.corrections[shard], at.UnixMilli())
-	return cut
-}
-
-// cutAtTime sets the cut to one that has a time. It fails if the time precedes the snapshot or lies beyond a
-// hole after run r.
-func (s *ShardPlan) cutAtTime(cut Cut, r *run) error {
-	switch {
-	case cut.isBefore(s.State.Index, s.State.Clock):
-		return errBeforeBackup
-	case !cut.isBefore(r.last.Index, r.endClock+1) && !s.Newest:
-		return fmt.Errorf("the log has a gap after entry %d, written at %s", r.last.Index, Moment(r.endClock))
-	}
-	if s.Cut, s.Clock = cut, r.endClock; cut.isBefore(r.last.Index, r.endClock) {
-		s.Newest, s.Clock = false, cut.Until
-	}
-	return nil
-}
-
-// cutAtEntry sets the cut to an entry of run r at or after the snapshot, and fails if there is no such entry. A term of
-// 0 matches any term.
-func (s *ShardPlan) cutAtEntry(at Position, r *run) error {
-	term, ok := r.termAt(at.Index)
-	switch {
-	case s.State.Index > at.Index:
-		return errBeforeBackup
-	case !ok && s.Newest:
-		return fmt.Errorf("the log ends at entry %d, written at %s", r.last.Index, Moment(r.endClock))
-	case !ok:
-		return fmt.Errorf("the log has a gap after entry %d, written at %s", r.last.Index, Moment(r.endClock))
-	case at.Term != 0 && at.Term != term:
-		return fmt.Errorf("entry %d of term %d: %w", at.Index, at.Term, ErrBranch)
-	}
-	s.Cut, s.Newest = Cut{Index: at.Index}, s.Newest && at.Index == r.last.Index
-	return nil
-}
-
-// maxClockSkew is the clock difference between leaders, in milliseconds, that is tolerated when chunks are selected by
-// the time in their names. A leader names a chunk without writes after its own clock. Selecting extra chunks is
-// harmless, because readers stop at the cut.
-const maxClockSkew = 2000
-
-// trimLog drops the chunks that end before the snapshot or begin after the cut. It saves the list without the latter
-// restriction in untrimmedLog.
-func (s *ShardPlan) trimLog() {
-	from := 0
-	for i, l := range s.Log {
-		if l.Piece < 2 && l.First <= s.State.Index+1 { // where chunks overlap, the later one takes precedence
-			from = i
-		}
-	}
-	if len(s.Log) == 0 || s.Log[len(s.Log)-1].Last <= s.State.Index {
-		s.Log = nil
-		return
-	}
-	s.Log = s.Log[from:]
-	if s.untrimmedLog = s.Log; s.Cut == (Cut{}) {
-		s.Log = nil
-	}
-	late := false
-	for i, l := range s.Log {
-		if l.Piece < 2 && (late || s.Cut.Index > 0 && l.First > s.Cut.Index) {
-			s.Log = s.Log[:i]
-			break
-		}
-		// A chunk's clock is unreliable if the next chunk supersedes its last entries. In backups of early releases, it
-		// is also unreliable for a chunk that precedes a change of term.
-		replaced := i+1 < len(s.Log) && (s.Log[i+1].First <= l.Last || l.Backup != "" && s.Log[i+1].Term != l.Term)
-		late = s.Cut.Until > 0 && s.Cut.isBefore(l.Last, l.Clock-maxClockSkew) && !replaced
-	}
-	if s.Cut.Index > 0 && len(s.Log) > 0 {
-		s.Clock = max(s.State.Clock, s.Log[len(s.Log)-1].Clock)
-	}
 }
 
 // Size returns the number of bytes that the restore reads, including the log.

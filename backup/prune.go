@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"time"
 )
@@ -18,7 +17,7 @@ import (
 //   - each named restore point, the newest backup before it and the log between them;
 //   - in any case, the newest intact backup.
 //
-// The order of backups is that of the log, and implausible dates do not make a backup old (dates.go).
+// The order of backups is that of the log, and a wrong clock does not make a backup old (prune_dates.go).
 //
 // If a backup or restore point cannot be read, or needs a newer release, its dependencies are unknown and nothing is
 // deleted.
@@ -79,47 +78,40 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 	if err != nil {
 		return done, err
 	}
-	horizon, skipped := o.horizon(backups)
+	corrections, err := p.listCorrections(ctx, o.Cluster)
+	if err != nil {
+		return done, err
+	}
+	r := o.retention(backups, corrections)
 	logs := map[uint32][]Stretch{}
 	for _, shard := range shards {
-		if logs[shard], err = p.logRange(ctx, o.Cluster, shard, 0, prunableUntil(o, backups, shard)); err != nil {
+		if logs[shard], err = p.logRange(ctx, o.Cluster, shard, 0, prunableUntil(r, backups, shard)); err != nil {
 			return done, err
 		}
 	}
-	c := selectForPruning(o, backups, marks, logs)
+	c := selectForPruning(o, r, backups, marks, logs)
 	if c.leftovers, err = p.filterInactive(ctx, o.Now, c.leftovers); err != nil {
 		return done, err
 	}
 	if done, err = p.deleteSelected(ctx, o, c); err == nil && !o.DryRun {
-		err = p.PruneComplete(ctx, o.Cluster, o.Now, time.UnixMilli(horizon))
+		err = p.PruneComplete(ctx, o.Cluster, o.Now, time.UnixMilli(r.firstDate(c.base, corrections)))
 		err = errors.Join(err, p.pruneClockErrors(ctx, o.Cluster, backups))
 	}
-	done.Skipped = skipped
+	done.Skipped = r.skipped
 	return done, err
 }
 
 // prunableUntil returns the isLast predicate that ends the listing of a shard's log. Nothing can be deleted after the
 // newest intact backup before the horizon or, if there is none, after the oldest intact backup. If no intact backup
 // contains the shard, its whole log is listed.
-func prunableUntil(o PruneOptions, backups []*Backup, shard uint32) func(*Stretch) bool {
+func prunableUntil(r retention, backups []*Backup, shard uint32) func(*Stretch) bool {
 	var index uint64
-	isOld := o.oldBackups(backups)
 	for _, b := range backups {
-		if b.Whole() && b.Manifest.shard(shard) != nil && (index == 0 || isOld[b]) {
+		if b.Whole() && b.Manifest.shard(shard) != nil && (index == 0 || r.isOld(b)) {
 			index = max(index, b.Manifest.shard(shard).Index)
 		}
 	}
 	return func(s *Stretch) bool { return index > 0 && s.First > index }
-}
-
-// oldBackups returns the set of intact backups that were completed before the horizon.
-func (o *PruneOptions) oldBackups(backups []*Backup) map[*Backup]bool {
-	horizon, _ := o.horizon(backups)
-	isOld := map[*Backup]bool{}
-	for b, date := range retentionDates(backups, o.Now) {
-		isOld[b] = date <= horizon
-	}
-	return isOld
 }
 
 // filterInactive returns the leftovers that are safe to delete: expired backups, and unfinished ones in which no object
@@ -161,7 +153,7 @@ func (p *Place) deleteSelected(ctx context.Context, o PruneOptions, c pruneSelec
 		return p.bucket.remove(ctx, names...)
 	}
 	for _, m := range c.marks {
-		if err := del(path.Join(o.Cluster, marksDir, m.ID()+markSuffix)); err != nil {
+		if err := del(markName(o.Cluster, m.ID())); err != nil {
 			return done, err
 		}
 		done.Marks = append(done.Marks, m.ID())
@@ -219,6 +211,7 @@ const deleteBatchSize = 1000
 
 // pruneSelection lists the items that are no longer needed.
 type pruneSelection struct {
+	base      *Backup   // nil if no backup is old
 	toExpire  []*Backup // backups to expire
 	leftovers []*Backup // expired or unfinished backups to delete entirely
 	marks     []Mark
@@ -227,19 +220,19 @@ type pruneSelection struct {
 
 // selectForPruning applies the retention rules at the top of this file. backups are the cluster's backups, oldest
 // first.
-func selectForPruning(o PruneOptions, backups []*Backup, marks []Mark, logs map[uint32][]Stretch) (c pruneSelection) {
-	horizon, _ := o.horizon(backups)
-	isOld, needed := o.oldBackups(backups), map[*Backup]bool{}
+func selectForPruning(o PruneOptions, r retention, backups []*Backup, marks []Mark, logs map[uint32][]Stretch) (c pruneSelection) {
+	needed := map[*Backup]bool{}
 	var base, last *Backup
 	for _, b := range backups {
 		if !b.Whole() {
 			continue
 		}
 		last = b
-		if isOld[b] && !b.isOnSideBranch(logs) {
+		if r.isOld(b) && !b.isOnSideBranch(logs) {
 			base = b
 		}
 	}
+	c.base = base
 	after := false // true from the base on, or throughout if there is no base
 	for _, b := range backups {
 		after = after || base == nil || b == base
@@ -247,7 +240,7 @@ func selectForPruning(o PruneOptions, backups []*Backup, marks []Mark, logs map[
 	}
 	need := logNeeds{}
 	for _, m := range marks {
-		if o.Marks && m.Time < horizon {
+		if o.Marks && r.isOldMark(&m, base) {
 			c.marks = append(c.marks, m)
 			continue
 		}
@@ -290,16 +283,6 @@ func selectForPruning(o PruneOptions, backups []*Backup, marks []Mark, logs map[
 		}
 	}
 	return c
-}
-
-// usableFrom returns the earliest time, in Unix milliseconds, for which the backup counts as a base: the later of its
-// end time and its shards' clocks.
-func (b *Backup) usableFrom() int64 {
-	until := b.Manifest.Ended
-	for _, s := range b.Manifest.Shards {
-		until = max(until, s.Clock)
-	}
-	return until
 }
 
 // nameLayout is the format of the start time at the beginning of a backup's name.

@@ -22,7 +22,7 @@ func (h *History) Log(ctx context.Context, since, until int64) iter.Seq2[FoundEn
 				if r.sideBranch {
 					continue
 				}
-				log := chunksWithin(r.log, since, until)
+				log := chunksWithin(r.log, h.corrections[shard], since, until)
 				if len(log) == 0 {
 					continue
 				}
@@ -36,18 +36,30 @@ func (h *History) Log(ctx context.Context, since, until int64) iter.Seq2[FoundEn
 	}
 }
 
-// chunksWithin drops the chunks that end before since or begin after until. log must be from one run, in which clocks
-// never decrease.
-func chunksWithin(log []Stretch, since, until int64) []Stretch {
-	for len(log) > 0 && log[0].Clock < since {
-		log = log[1:]
-	}
+// chunksWithin returns the chunks of a run from the first to the last that may have entries dated from since to until. corrections
+// are those of the shard.
+func chunksWithin(log []Stretch, corrections []correction, since, until int64) []Stretch {
+	first, end := 0, 0
 	for i := range log {
-		if i > 0 && log[i-1].Clock > until {
-			return log[:i]
+		if !datesOfChunk(log, i, corrections).overlaps(since, until) {
+			continue
 		}
+		if end == 0 {
+			first = i
+		}
+		end = i + 1
 	}
-	return log
+	return log[first:end]
+}
+
+// datesOfChunk returns a range that includes the dates of the entries in log[i]. log is from one run.
+func datesOfChunk(log []Stretch, i int, corrections []correction) dateRange {
+	dates := dateRange{-never, log[i].Clock}
+	if i > 0 {
+		dates.from = min(log[i-1].Clock, log[i].Clock)
+	}
+	dates.extendOver(corrections, log[i].First-1, log[i].Last)
+	return dates
 }
 
 // Shards returns the number of shards that appear in the cluster's backups or were added after one. The log must have been listed.

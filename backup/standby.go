@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"math"
 	"path"
 	"slices"
@@ -73,24 +74,29 @@ func (p *Place) readComplete(ctx context.Context, clusterID string, at int64) (*
 // completeTimes returns the times of the first limit complete restore points from since to until, inclusive, in Unix
 // milliseconds.
 func (p *Place) completeTimes(ctx context.Context, clusterID string, since, until int64, limit int) (times []int64, err error) {
-	first, last := completeName(clusterID, time.UnixMilli(max(since, 0))), completeName(clusterID, time.UnixMilli(max(until, since, 0)))
-	// The common prefix keeps the store from sending a full page of later restore points.
-	err = p.bucket.scan(ctx, commonPrefix(first, last), first, func(o Object) bool {
-		at, err := time.Parse(clockLayout+markSuffix, path.Base(o.Name))
-		if err != nil {
-			return true
-		}
-		if at.UnixMilli() > until {
-			return false
-		}
-		times = append(times, at.UnixMilli())
+	err = p.scanComplete(ctx, clusterID, since, until, func(at int64) bool {
+		times = append(times, at)
 		return len(times) < limit
 	})
 	return times, err
 }
 
+// scanComplete visits the times of the complete restore points from since to until, inclusive, until visit returns false.
+func (p *Place) scanComplete(ctx context.Context, clusterID string, since, until int64, visit func(at int64) bool) error {
+	until = min(until, maxMarkTime)
+	first, last := completeName(clusterID, time.UnixMilli(max(since, 0))), completeName(clusterID, time.UnixMilli(max(until, since, 0)))
+	// The common prefix keeps the store from sending a full page of later restore points.
+	return p.bucket.scan(ctx, commonPrefix(first, last), first, func(o Object) bool {
+		at, err := time.Parse(clockLayout+markSuffix, path.Base(o.Name))
+		if err != nil {
+			return true
+		}
+		return at.UnixMilli() <= until && visit(at.UnixMilli())
+	})
+}
+
 // PruneComplete deletes complete restore points that are more than a day old: all that precede before, and all but the
-// first of each minute among the rest. before may be zero.
+// first of each minute among the rest. A minute that the clock has shown twice counts as two. before may be zero.
 func (p *Place) PruneComplete(ctx context.Context, clusterID string, now, before time.Time) error {
 	return p.PruneCompleteSince(ctx, clusterID, time.Time{}, now, before)
 }
@@ -107,11 +113,11 @@ func (p *Place) PruneCompleteSince(ctx context.Context, clusterID string, lastRu
 	if err != nil {
 		return err
 	}
-	for i := 1; i < len(old); i++ {
-		if minute := time.Minute.Milliseconds(); old[i]/minute == old[i-1]/minute {
-			expired = append(expired, old[i])
-		}
+	surplus, err := p.surplusPoints(ctx, clusterID, old)
+	if err != nil {
+		return err
 	}
+	expired = append(expired, surplus...)
 	for batch := range slices.Chunk(expired, deleteBatchSize) {
 		names := make([]string, len(batch))
 		for i, at := range batch {
@@ -122,6 +128,43 @@ func (p *Place) PruneCompleteSince(ctx context.Context, clusterID string, lastRu
 		}
 	}
 	return nil
+}
+
+// surplusPoints returns the times, out of a sorted list, of the complete restore points that are not the first of their minute and era.
+func (p *Place) surplusPoints(ctx context.Context, clusterID string, times []int64) (surplus []int64, err error) {
+	if len(times) < 2 {
+		return nil, nil
+	}
+	corrections, err := p.listCorrections(ctx, clusterID)
+	if err != nil {
+		return nil, err
+	}
+	all := slices.Concat(slices.Collect(maps.Values(corrections))...)
+	repeated := slices.DeleteFunc(slices.Clone(times), func(at int64) bool {
+		return !slices.ContainsFunc(all, func(c correction) bool { return c.steady+c.newOffset <= at && at <= c.steady+c.oldOffset })
+	})
+	points := pointCache{place: p, cluster: clusterID}
+	if err := points.readAll(ctx, repeated); err != nil {
+		return nil, err
+	}
+	type slot struct {
+		minute      int64
+		corrections int // that precede the restore point
+	}
+	taken := map[slot]bool{}
+	for _, at := range times {
+		s := slot{minute: at / time.Minute.Milliseconds()}
+		for _, c := range all {
+			if point := points.byTime[at]; point != nil && c.index <= point.Shards[c.shard].Index {
+				s.corrections++
+			}
+		}
+		if taken[s] {
+			surplus = append(surplus, at)
+		}
+		taken[s] = true
+	}
+	return surplus, nil
 }
 
 // Reasons why a shard's log cannot be read from a position. Only ErrLogBranch is permanent, because a replicated bucket

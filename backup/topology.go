@@ -2,10 +2,8 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"path"
 	"slices"
 	"strconv"
@@ -55,16 +53,6 @@ func (s *Shard) HasSnapshot() bool { return s.Index > 0 }
 // shardIDs returns the restore point's shards in ascending order.
 func (m *Mark) shardIDs() []uint32 { return slices.Sorted(maps.Keys(m.Shards)) }
 
-// follows reports whether the restore point is at or after all snapshots of a backup.
-func (m *Mark) follows(b *Manifest) bool {
-	for shard, at := range m.Shards {
-		if b.hasRemoved(shard) || b.startOf(shard).Index > at.Index {
-			return false
-		}
-	}
-	return true
-}
-
 // loggedShards returns the shards that have an archived log.
 func (p *Place) loggedShards(ctx context.Context, clusterID string) (shards []uint32, err error) {
 	dirs, err := p.bucket.directories(ctx, path.Join(clusterID, logDir)+"/", "shard-")
@@ -109,65 +97,90 @@ func (h *History) backupWithout(shard uint32) *Backup {
 // anchor is a state of the cluster in which each slot has one owner, and which a plan passes on the way to its target.
 type anchor struct {
 	Mark
-	// missed is the time of a later restore point before the target that the stored logs do not reach, or 0.
-	missed int64
+	// isComplete is true for a complete restore point, and false for the backup's own state.
+	isComplete bool
+	// missed is true if the stored logs do not reach a later restore point before the target.
+	missed bool
 }
 
-// findAnchor returns the anchor for a restore from a backup up to a time, in Unix milliseconds. It is the backup itself
-// if no complete restore point qualifies. Restore points that the logs do not reach are skipped in growing steps.
-func (h *History) findAnchor(ctx context.Context, b *Manifest, until int64) (anchor, error) {
-	a := anchor{Mark: Mark{Shards: map[uint32]Position{}}}
-	for _, s := range b.Shards {
-		a.Shards[s.ID] = Position{Index: s.Index, Term: s.Term}
-		if b.Marked != 0 && b.Marked <= until {
+// backupAnchor returns the backup's restore point if the plan's cuts include it, and otherwise its snapshots.
+func (p *Plan) backupAnchor() anchor {
+	m := p.Backup.Manifest
+	a := anchor{Mark: *m.snapshots()}
+	if m.Marked != 0 && !slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return s.lastIndex() < s.State.Mark.Index }) {
+		for _, s := range m.Shards {
 			a.Shards[s.ID] = s.Mark
 		}
 	}
-	if until < b.Ended {
-		return a, nil
-	}
-	times, err := h.place.completeTimes(ctx, h.Cluster, b.Ended, until, math.MaxInt)
+	return a
+}
+
+// findAnchor returns the last complete restore point that the plan's cuts include, or else its backupAnchor. Restore points that
+// the logs do not reach are skipped in growing steps. until is the date of the cuts.
+func (h *History) findAnchor(ctx context.Context, p *Plan, until int64) (anchor, error) {
+	a := p.backupAnchor()
+	times, err := h.pointsUpTo(ctx, p, until)
 	if err != nil {
 		return a, err
 	}
-	for i, skip := len(times)-1, 1; i >= 0; i, skip = i-skip, 2*skip {
-		m, err := h.place.readComplete(ctx, h.Cluster, times[i])
-		switch {
-		case errors.Is(err, ErrNotFound) || errors.Is(err, ErrDamaged):
-		case err != nil:
+	for i, skip := len(times)-1, 1; i >= 0; i -= skip {
+		point, err := h.points.read(ctx, times[i])
+		if err != nil {
 			return a, err
-		case !m.follows(b):
-		case h.reaches(b, m):
-			a.Mark = *m
+		}
+		switch h.locate(p, &point.Mark) {
+		case included:
+			a.Mark, a.isComplete = point.Mark, true
 			return a, nil
-		default:
-			a.missed = max(a.missed, m.Time)
+		case unreached:
+			if a.missed {
+				skip *= 2
+			}
+			a.missed = true
 		}
 	}
 	return a, nil
 }
 
-// reaches reports whether the listed logs lead from a backup to a restore point.
-func (h *History) reaches(b *Manifest, m *Mark) bool {
-	for shard, at := range m.Shards {
-		if r, _ := h.runOf(b.startOf(shard)); r == nil || !r.contains(at) {
-			return false
-		}
+// anchorTime returns the cluster time at which the anchor's shards were listed, as far as the names of log chunks confirm it.
+func (h *History) anchorTime(a *anchor) int64 {
+	latest := int64(-never)
+	if !a.isComplete {
+		return latest
 	}
-	return true
+	for shard, at := range a.Shards {
+		time := h.timeline.clusterTime(shard, at.Index, a.Time)
+		r, _ := h.runOf(&Shard{ID: shard, Index: at.Index, Term: at.Term})
+		if i := r.chunkOf(at.Index); i >= 0 {
+			time = min(time, h.timeline.clusterTime(shard, r.log[i].Last, r.log[i].Clock))
+			if i > 0 && r.log[i-1].Last < at.Index {
+				time = max(time, h.timeline.clusterTime(shard, r.log[i-1].Last, r.log[i-1].Clock))
+			}
+		}
+		latest = max(latest, time)
+	}
+	return latest
 }
 
 // shardsAfter returns the anchor's shards, and those that were added later and whose logs are stored from the beginning.
 func (h *History) shardsAfter(b *Manifest, a *anchor) []uint32 {
 	shards := a.shardIDs()
-	last := max(b.lastShard(), shards[len(shards)-1])
+	last, listedAt := max(b.lastShard(), shards[len(shards)-1]), h.anchorTime(a)
 	for _, shard := range h.shardsFrom(b) {
-		// A log that ends before the anchor belongs to a shard that was added and removed again.
-		if r, _ := h.runOf(&Shard{ID: shard}); shard > last && r != nil && len(r.log) > 0 && r.endClock > a.Time {
+		r, _ := h.runOf(&Shard{ID: shard})
+		if shard <= last || r == nil || len(r.log) == 0 {
+			continue
+		}
+		if h.endOf(shard, r).time > listedAt { // otherwise the shard was added and removed again
 			shards = append(shards, shard)
 		}
 	}
 	return shards
+}
+
+// endOf returns the instant of the last entry of a shard's run.
+func (h *History) endOf(shard uint32, r *run) instant {
+	return h.timeline.instantOf(shard, r.last.Index, r.endClock)
 }
 
 // newShardPlan returns the plan of a shard's whole stored log after a backup, and the run that holds this log.

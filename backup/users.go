@@ -13,7 +13,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// markTrailer carries the ACL users, which are cluster metadata and so appear in no shard's log. Each complete restore
+// markTrailer carries the ACL users, which are cluster metadata and so appear in no shard's log. Each restore
 // point has all users in a second JSON value after its own:
 //
 //	{"users": base64 of the gzip of (uvarint length, line) for each user; encrypted like the log}
@@ -26,21 +26,28 @@ type markTrailer struct {
 	// These are the fields of cluster.Document.
 	SplitTransactions    cluster.DatabaseSet `json:"split_transactions,omitzero"`
 	SplitAllTransactions cluster.DatabaseSet `json:"split_all_transactions,omitzero"`
+	Version              uint64              `json:"version,omitempty"`
 }
 
 // maxUserBytes limits the decompressed size of a restore point's users. It exceeds the limit in the cluster metadata.
 const maxUserBytes = 4 << 20
 
 // PutCompleteWithUsers stores a complete restore point together with the cluster's users, each as a cluster.User.Line.
-func (p *Place) PutCompleteWithUsers(ctx context.Context, clusterID string, m Mark, users [][]byte) (err error) {
+func (p *Place) PutCompleteWithUsers(ctx context.Context, clusterID string, m Mark, users [][]byte) error {
+	if err := p.SetUsers(&m, users); err != nil {
+		return err
+	}
+	return p.PutComplete(ctx, clusterID, m)
+}
+
+// SetUsers compresses and encrypts the users that are stored with a restore point, each a cluster.User.Line.
+func (p *Place) SetUsers(m *Mark, users [][]byte) (err error) {
 	var raw []byte
 	for _, line := range users {
 		raw = append(binary.AppendUvarint(raw, uint64(len(line))), line...)
 	}
-	if m.users, err = p.keys.pack(raw); err != nil {
-		return err
-	}
-	return p.PutComplete(ctx, clusterID, m)
+	m.users, err = p.keys.pack(raw)
+	return err
 }
 
 // pack compresses and encrypts a list of users.
@@ -127,15 +134,20 @@ func (p *Plan) SplitAllTransactions(ctx context.Context) (databases cluster.Data
 	return databases, m != nil, err
 }
 
-// markWithMetadata returns the last complete restore point between the backup and the restored point in time, or nil if
-// there is none with a markTrailer.
-func (p *Plan) markWithMetadata(ctx context.Context) (*Mark, error) {
-	since := p.Backup.Manifest.Ended
-	if p.Goal.UsersAt <= since {
-		return nil, nil
+// markWithMetadata returns the restore point whose users the goal names, or nil if the backup's are to be used.
+func (p *Plan) markWithMetadata(ctx context.Context) (m *Mark, err error) {
+	b := p.Backup.Manifest
+	switch {
+	case p.Goal.UsersMark != "":
+		m, err = p.place.readMark(ctx, markName(p.Backup.Cluster, p.Goal.UsersMark))
+	case p.Goal.UsersAt != 0:
+		m, err = p.place.readComplete(ctx, p.Backup.Cluster, min(p.Goal.UsersAt, maxMarkTime))
 	}
-	m, err := p.place.Complete(ctx, p.Backup.Cluster, time.UnixMilli(since), time.UnixMilli(p.Goal.UsersAt))
-	if err != nil || m == nil || !m.HasUsers() {
+	if errors.Is(err, ErrNotFound) { // it was pruned since, or a release before 0.10.0 has stored the target's time in the goal
+		since := min(b.Ended, p.Goal.UsersAt-dateTolerance.Milliseconds())
+		m, err = p.place.Complete(ctx, p.Backup.Cluster, time.UnixMilli(since), time.UnixMilli(p.Goal.UsersAt))
+	}
+	if err != nil || m == nil || !m.HasUsers() || !m.follows(b) || !m.supersedes(b) {
 		return nil, err
 	}
 	return m, nil

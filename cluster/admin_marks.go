@@ -17,7 +17,7 @@ type NamedCut struct {
 type Marks interface {
 	// Takes returns an error if a restore point with this name cannot be stored.
 	Takes(ctx context.Context, name string) error
-	// Keep stores a restore point.
+	// Keep stores a restore point. It returns when the restore point can be restored.
 	Keep(ctx context.Context, m NamedCut) error
 	// List returns the stored restore points, oldest first. It fails only if none could be read.
 	List(ctx context.Context) ([]NamedCut, error)

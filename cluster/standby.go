@@ -44,6 +44,8 @@ type StandbyShard struct {
 	Looking bool  `json:"looking,omitempty" doc:"No search for a newer restore point has succeeded since the promotion began"`
 	Failing bool  `json:"failing,omitempty" doc:"The last attempt to catch up for the promotion has failed"`
 
+	NextIsEarlier bool `json:"next_is_earlier,omitempty" doc:"That restore point follows the current one, but the source's clock was set back in between"`
+
 	Unreachable string `json:"unreachable,omitempty" doc:"The newest restore point, and the part of the log that is missing before it"`
 	UsersError  string `json:"users_error,omitempty" doc:"Why ACL users do not follow the source"`
 
@@ -223,7 +225,7 @@ func (d *Document) promoteOp(shards map[uint32]StandbyShard) (o Promote, unready
 func (d *Document) isCaughtUp(shards map[uint32]StandbyShard) bool {
 	return slices.ContainsFunc(d.Shards, func(s Shard) bool {
 		at, known := shards[s.ID]
-		return known && !at.Ended && !at.Looking && at.Next <= d.Mark.Moment()
+		return known && !at.Ended && !at.Looking && !at.NextIsEarlier && at.Next <= d.Mark.Moment()
 	})
 }
 

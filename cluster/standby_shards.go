@@ -51,7 +51,8 @@ var (
 )
 
 // FollowMark is the Op that sets the next restore point for the shards of a standby cluster, and adds the shards that
-// are new in it. It is refused after a promotion, and unless Before is the time of the current restore point.
+// are new in it. It is refused after a promotion, and unless Before is the time of the current restore point. From
+// StandbyStepLevel on, the new restore point may have an earlier date if it is later in the logs.
 type FollowMark struct{ StandbyMark }
 
 // Apply implements Op.
@@ -59,7 +60,7 @@ func (o FollowMark) Apply(d Document) (_ Document, err error) {
 	switch {
 	case d.Source == "" || d.Promoted != nil:
 		return d, errNoStandby
-	case d.Mark.Moment() != o.Before || o.Time <= o.Before || len(o.Shards) == 0:
+	case d.Mark.Moment() != o.Before || len(o.Shards) == 0 || !o.follows(&d):
 		return d, errOtherMark
 	}
 	source, known := d.Source, d.LastShard
@@ -73,6 +74,25 @@ func (o FollowMark) Apply(d Document) (_ Document, err error) {
 	}
 	d.Source, d.Mark = source, &o.StandbyMark
 	return d, nil
+}
+
+// StandbyStepLevel is the feature level from which a standby follows its source through any step of the source's clock.
+const StandbyStepLevel = 10
+
+// follows reports whether the restore point is later than the current one of d.
+func (o FollowMark) follows(d *Document) bool {
+	if d.Level() < StandbyStepLevel || d.Mark == nil {
+		return o.Time > o.Before
+	}
+	isAhead := len(d.Mark.Shards) == 0 || slices.Max(slices.Collect(maps.Keys(o.Shards))) > d.LastShard
+	for shard, current := range d.Mark.Shards {
+		at, known := o.Shards[shard]
+		if known && at.Index < current.Index && at.Term <= current.Term {
+			return false
+		}
+		isAhead = isAhead || at.Index > current.Index
+	}
+	return o.Time > o.Before || o.Time < o.Before && isAhead
 }
 
 // whyNotAtMark returns the reason why some shard is not at the current restore point, or "" if all are. shards holds
@@ -95,11 +115,12 @@ func (d *Document) whyNotAtMark(shards map[uint32]StandbyShard) string {
 // NextMark returns the timestamp of the restore point that should become current now, or 0 if there is none. shards
 // holds the leaders' reports.
 func (d *Document) NextMark(shards map[uint32]StandbyShard) int64 {
-	next := int64(math.MaxInt64)
+	next, isEarlier := int64(math.MaxInt64), true
 	for _, s := range d.Shards {
-		next = min(next, shards[s.ID].Next)
+		next, isEarlier = min(next, shards[s.ID].Next), isEarlier && shards[s.ID].NextIsEarlier
 	}
-	if d.Promoted != nil || next <= d.Mark.Moment() || d.whyNotAtMark(shards) != "" || d.FollowShards(shards) != nil {
+	isNew := next > d.Mark.Moment() || isEarlier
+	if d.Promoted != nil || !isNew || d.whyNotAtMark(shards) != "" || d.FollowShards(shards) != nil {
 		return 0
 	}
 	return next

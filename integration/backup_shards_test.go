@@ -86,6 +86,10 @@ func TestBackupOfShardsUnderLoad(t *testing.T) {
 		before[w] = writers.pairs[w].Load()
 	}
 	mustRunLarder(t, "backup", "now", "--addr", members[1].Addr(), "--to", location)
+	if out, err := runTool(larderProgram, "backup", "mark", "early", "--addr", members[0].Addr()); err == nil || !strings.Contains(out, "no backup leads to it") {
+		t.Errorf("a restore point without a backup at backup-to: got %v and %q, want an error about the backup", err, out)
+	}
+	mustRunLarder(t, "backup", "now", "--addr", members[1].Addr())
 	if out := mustRunLarder(t, "backup", "mark", "deploy", "--addr", members[2].Addr()); !strings.Contains(out, "mark deploy: ") || !strings.Contains(out, "3 shards") {
 		t.Errorf("creating a restore point printed %q, want its name and 3 shards", out)
 	}

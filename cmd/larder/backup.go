@@ -268,9 +268,15 @@ func (c *backupStatusCmd) Run() error {
 	if err != nil {
 		return err
 	}
+	newest := map[string]*backup.Backup{} // by cluster, in the order of its log
+	for _, b := range found {
+		if b.Whole() {
+			newest[b.Cluster] = b
+		}
+	}
 	var last *backup.Backup
 	for _, b := range found {
-		if b.Whole() && (last == nil || b.Manifest.Begun > last.Manifest.Begun) {
+		if newest[b.Cluster] == b && (last == nil || b.Manifest.Begun > last.Manifest.Begun) {
 			last = b
 		}
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"os"
@@ -12,12 +13,14 @@ import (
 
 type backupMarkCmd struct {
 	adminTarget
-	Name string `arg:"" optional:"" help:"Name of the restore point: letters, digits, dots, underscores and hyphens. Without a name, the existing restore points are listed."`
+	Name    string        `arg:"" optional:"" help:"Name of the restore point: letters, digits, dots, underscores and hyphens. Without a name, the existing restore points are listed."`
+	Timeout time.Duration `help:"How long to wait until the log is archived up to the restore point." default:"30m"`
 }
 
 // Help is shown below the options.
 func (*backupMarkCmd) Help() string {
-	return "A restore point (mark) is consistent across all shards. Restore it with larder restore --mark NAME. It is stored in the cluster's backup-to, next to the log."
+	return "A restore point (mark) is consistent across all shards. Restore it with larder restore --mark NAME. It is stored in the cluster's backup-to, next to the log. " +
+		"The command succeeds once the restore point can be restored."
 }
 
 func (c *backupMarkCmd) Run() error {
@@ -33,8 +36,17 @@ func (c *backupMarkCmd) Run() error {
 		}
 		return t.Flush()
 	}
+	client, err := c.client()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
+	defer cancel()
 	var m cluster.NamedCut
-	if err := c.call(http.MethodPost, "/v1/marks", cluster.MakeMark{Name: c.Name}, &m); err != nil {
+	if err := client.Call(ctx, http.MethodPost, "/v1/marks", cluster.MakeMark{Name: c.Name}, &m); err != nil {
+		if ctx.Err() != nil {
+			return fmt.Errorf("the restore point was not confirmed within %v: larder backup status shows how far the log is archived", c.Timeout)
+		}
 		return err
 	}
 	fmt.Printf("mark %s: %s, %d shards\n", m.Name, markTime(&m), len(m.Shards))

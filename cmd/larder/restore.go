@@ -15,7 +15,7 @@ import (
 
 // restoreTarget holds the flags that select the state to restore.
 type restoreTarget struct {
-	At      string `help:"Restore to this point in time: 2026-12-18 03:40:00 (UTC), or RFC 3339 with a time zone." aliases:"timestamp" xor:"target" placeholder:"TIME"`
+	At      string `help:"Restore to this point in time: 2026-12-18 03:40:00 (UTC), or RFC 3339 with a time zone. If a step of the clock makes it ambiguous, the error lists the choices." aliases:"timestamp" xor:"target" placeholder:"TIME"`
 	Index   uint64 `help:"Restore up to this log index. Only for a single shard." xor:"target" placeholder:"N"`
 	Mark    string `help:"Restore to a restore point created by larder backup mark." xor:"target" placeholder:"NAME"`
 	Backup  string `help:"Restore this backup. With --at, --index or --mark, use it as the starting point." placeholder:"NAME"`
@@ -27,8 +27,7 @@ func (t *restoreTarget) target() (backup.Target, error) {
 	if t.At == "" {
 		return target, nil
 	}
-	var err error
-	target.At, err = backup.ParseMoment(t.At)
+	err := target.ParseTime(t.At)
 	return target, err
 }
 

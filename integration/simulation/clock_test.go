@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"bytes"
 	"math/rand/v2"
 	"net/http"
 	"strconv"
@@ -104,6 +105,17 @@ func TestWrongClockOfAMinorityIsNotImposed(t *testing.T) {
 	}
 }
 
+func readHistory(t *testing.T, location string) *backup.History {
+	t.Helper()
+	bucket, err := backup.At(location, rand.Uint64)
+	check(t, err)
+	place, err := backup.Open(t.Context(), bucket)
+	check(t, err)
+	h, err := place.History(t.Context(), "", "")
+	check(t, err)
+	return h
+}
+
 // A cluster whose clocks were all a year ahead recovers as soon as they are right.
 func TestRecoveryAfterAStartAYearAhead(t *testing.T) {
 	for _, size := range [][2]int{{1, 1}, {3, 2}} {
@@ -121,13 +133,7 @@ func TestRecoveryAfterAStartAYearAhead(t *testing.T) {
 				return n
 			}
 			restore := func(at time.Time) error {
-				bucket, err := backup.At(location, rand.Uint64)
-				check(t, err)
-				place, err := backup.Open(t.Context(), bucket)
-				check(t, err)
-				h, err := place.Catalog(t.Context(), "", "")
-				check(t, err)
-				_, err = h.Plan(t.Context(), backup.Target{At: at, Now: time.Now()})
+				_, _, err := planTrueTime(readHistory(t, location), backup.Target{At: at, Now: time.Now()})
 				return err
 			}
 			r.start()
@@ -240,12 +246,72 @@ func TestRestoresAndStandbysFollowClockSteps(t *testing.T) {
 			standby.expect("between", "GET", "phase")
 			standby.wantTTL("session", time.Until(expiry))
 			for i, at := range times {
-				restored := newRegion(t, 1, 1, "--restore-from", location, "--restore-at", at.UTC().Format(time.RFC3339Nano))
+				_, restoreAt, err := planTrueTime(readHistory(t, location), backup.Target{At: at})
+				check(t, err)
+				restored := newRegion(t, 1, 1, "--restore-from", location, "--restore-at", restoreAt)
 				restored.start()
 				restored.expect(strconv.Itoa(i), "GET", "phase")
-				restored.wantTTL("session", time.Until(expiry))
+				// The step back for good is in doubt, so the restore may extend the TTL by it.
+				seconds, _ := strconv.Atoi(restored.mustDo("TTL", "session").Text)
+				if extra := time.Duration(seconds)*time.Second - time.Until(expiry); extra < -5*time.Second || extra > max(wrong, 0)+5*time.Second {
+					t.Errorf("after a restore to phase %d, the TTL is off by %v", i, extra)
+				}
 				restored.kill()
 			}
 		})
 	}
+}
+
+// The source's clock steps for good, twice. The standby follows, and its promotion includes the writes after the second step.
+func TestStandbyFollowsALastingClockStep(t *testing.T) {
+	for _, step := range []time.Duration{-2 * time.Hour, 2 * time.Hour} {
+		simulate(t, func(t *testing.T) {
+			location := t.TempDir()
+			source := newRegion(t, 1, 2, "--backup-to", location, "--backup-log-interval", "1")
+			source.start()
+			source.awaitBackup(time.Time{})
+			standby := newRegion(t, 1, 2, "--follow-from", location)
+			standby.start()
+			standby.catchUp()
+			write := func(value string) {
+				source.expect("OK", "SET", "a", value)
+				source.expect("OK", "SET", "b", value)
+				time.Sleep(4 * time.Second)
+			}
+			source.setClockErrors(step)
+			write("after the step")
+			standby.await("the standby follows the step", func() bool {
+				reply, err := standby.do("GET", "b")
+				return err == nil && reply.Text == "after the step"
+			})
+			source.setClockErrors(step - time.Hour)
+			write("last")
+			source.kill()
+			standby.promote(false)
+			standby.expect("last", "GET", "a")
+			standby.expect("last", "GET", "b")
+		})
+	}
+}
+
+// A named restore point is confirmed only once it can be restored, with the users of its time.
+func TestRestorePointWaitsForItsLog(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		location := t.TempDir()
+		source := newRegion(t, 1, 1, "--backup-to", location, "--backup-log-interval", "600", "--backup-bandwidth", "64kb")
+		source.start()
+		source.awaitBackup(time.Time{})
+		noise := make([]byte, 300<<10)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(noise) // cannot fail
+		source.expect("OK", "SET", "page", string(noise))
+		source.expect("OK", "ACL", "SETUSER", "latest", "on")
+		source.call(http.MethodPost, "/v1/marks", cluster.MakeMark{Name: "deploy"}, nil)
+		source.kill()
+		plan, err := readHistory(t, location).Plan(t.Context(), backup.Target{Mark: "deploy"})
+		check(t, err)
+		users, _, err := plan.Users(t.Context())
+		if err != nil || !bytes.Contains(bytes.Join(users, nil), []byte("latest")) {
+			t.Errorf("got the users %q, %v; want the one that was added last", users, err)
+		}
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -80,9 +81,36 @@ func (r *Run) planRestore(at time.Time) error {
 	}
 	catalog, err := location.Catalog(ctx, "", "")
 	if err == nil {
-		_, err = catalog.Plan(ctx, backup.Target{At: at, Now: at})
+		_, _, err = planTrueTime(catalog, backup.Target{At: at, Now: at})
 	}
 	return err
+}
+
+// planTrueTime plans a restore to a time that a correct clock has shown, and returns its value for restore-at. If steps of the
+// cluster's clock make the time ambiguous, it takes the last choice that is not known to be a mistake.
+func planTrueTime(h *backup.History, target backup.Target) (plan *backup.Plan, restoreAt string, err error) {
+	restoreAt = target.At.UTC().Format(time.RFC3339Nano)
+	plan, err = h.Plan(context.Background(), target)
+	if ambiguous, is := errors.AsType[*backup.AmbiguousError](err); is {
+		for i, c := range ambiguous.Choices {
+			if !c.Mistaken {
+				target.Choice = i + 1
+			}
+		}
+		restoreAt += "#" + strconv.Itoa(target.Choice)
+		plan, err = h.Plan(context.Background(), target)
+	}
+	return plan, restoreAt, err
+}
+
+// restoreTrueTime returns the value of restore-at for a time that a correct clock has shown.
+func (r *Run) restoreTrueTime(at time.Time) (string, error) {
+	h, err := r.readArchive()
+	if err != nil {
+		return "", err
+	}
+	_, restoreAt, err := planTrueTime(h, backup.Target{At: at})
+	return restoreAt, err
 }
 
 // newCopy creates a cluster with the source's configuration. A copy of several shards has fewer nodes for the same data,
@@ -243,9 +271,12 @@ func (r *Run) verifyCopies(restoreAt time.Time) error {
 		}
 	}
 	if r.Features["restore"] {
-		restored := r.newCopy("restored", 1, "--restore-from", r.backupLocation(), "--restore-at", restoreAt.UTC().Format(time.RFC3339Nano))
-		err := restored.start()
-		if err == nil {
+		at, err := r.restoreTrueTime(restoreAt)
+		if err != nil {
+			return err
+		}
+		restored := r.newCopy("restored", 1, "--restore-from", r.backupLocation(), "--restore-at", at)
+		if err = restored.start(); err == nil {
 			err = r.verifyCopy(restored)
 		}
 		if err != nil {

@@ -1,7 +1,6 @@
 package simulation
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -174,7 +173,7 @@ func (l *ledger) verifyValues(c *Cluster, from, until time.Time) error {
 
 // verifyRestores restores some of the noted times that larder backup list shows as restorable. The source has stopped.
 func (l *ledger) verifyRestores() error {
-	ctx, r := context.Background(), l.owner
+	r := l.owner
 	h, err := r.readArchive()
 	if err != nil {
 		return err
@@ -187,7 +186,7 @@ func (l *ledger) verifyRestores() error {
 		return !slices.ContainsFunc(h.Spans(), func(s backup.Span) bool { return s.From <= at.UnixMilli() && at.UnixMilli() <= s.To })
 	})
 	for i, at := range times[:min(len(times), ledgerRestores)] {
-		plan, err := h.Plan(ctx, backup.Target{At: at})
+		plan, restoreAt, err := planTrueTime(h, backup.Target{At: at})
 		if err != nil {
 			return err
 		}
@@ -197,7 +196,7 @@ func (l *ledger) verifyRestores() error {
 				from = time.UnixMilli(s.Clock)
 			}
 		}
-		c := r.newCopy("restored-"+strconv.Itoa(i), 1, "--restore-from", r.backupLocation(), "--restore-at", at.UTC().Format(time.RFC3339Nano))
+		c := r.newCopy("restored-"+strconv.Itoa(i), 1, "--restore-from", r.backupLocation(), "--restore-at", restoreAt)
 		if err = c.start(); err == nil {
 			err = l.verifyValues(c, from.Add(-margin), at.Add(margin))
 		}

@@ -92,8 +92,8 @@ func (h serviceHost) LeadsMeta() bool {
 	return meta != nil && meta.Leads()
 }
 
-func (h serviceHost) LatestUsers(ctx context.Context) (*cluster.Users, error) {
-	return h.node.Member.LatestUsers(ctx)
+func (h serviceHost) LatestView(ctx context.Context) (*cluster.View, error) {
+	return h.Meta().Latest(ctx)
 }
 
 func (h serviceHost) Statuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus {

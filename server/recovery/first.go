@@ -113,8 +113,7 @@ func findInitialPlan(ctx context.Context, c *config.Config, network peer.Network
 	at, clusterID := standby.SplitLocation(v.Backup.Founding())
 	target := backup.Target{Now: time.Now()}
 	if v.Backup.RestoreAt != "" {
-		var err error
-		if target.At, err = backup.ParseMoment(v.Backup.RestoreAt); err != nil {
+		if err := target.ParseTime(v.Backup.RestoreAt); err != nil {
 			return nil, fmt.Errorf("restore-at: %w", err)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/server/internal/background"
 )
@@ -93,31 +94,47 @@ func (s *Service) createRestorePoint(ctx context.Context, last *backup.Mark) (*b
 		return nil, err
 	}
 	point := &backup.Mark{Time: s.node.Now().UnixMilli(), Shards: last.Shards}
-	idle := s.isIdleSince(ctx, last)
+	// Only dates order restore points with equal positions, so a clock that was set back needs new ones.
+	idle := point.Time > last.Time && s.isIdleSince(ctx, last)
 	if !idle {
 		source := s.node.Source()
 		cut, err := source.Cut(ctx)
 		if err != nil {
 			return nil, err
 		}
-		point = &backup.Mark{Time: cut.Time, Shards: map[uint32]backup.Position{}}
-		for shard, at := range cut.Shards {
-			point.Shards[shard] = backup.Position(at)
-		}
+		point = markOf(cut)
 	}
-	users, err := s.node.LatestUsers(ctx) // read after the timestamp is taken, so that no earlier change is missing
+	mark := *point
+	err = s.addMetadata(ctx, place, &mark)
 	if err == nil && !idle {
-		err = s.waitArchived(ctx, point)
+		err = s.waitArchived(ctx, point, nil)
 	}
 	if err != nil {
 		return nil, err
 	}
-	mark := *point
-	latest := s.node.View().Document // at least as recent as the users
-	mark.SetDatabases(latest.Databases)
-	mark.SetSplitTransactions(latest.SplitTransactions)
-	mark.SplitAllTransactions = latest.SplitAllTransactions
-	return point, place.PutCompleteWithUsers(ctx, s.node.ClusterID(), mark, users.Lines())
+	return point, place.PutComplete(ctx, s.node.ClusterID(), mark)
+}
+
+// markOf returns the restore point of a cut, without a name.
+func markOf(cut cluster.Cut) *backup.Mark {
+	m := &backup.Mark{Time: cut.Time, Shards: map[uint32]backup.Position{}}
+	for shard, at := range cut.Shards {
+		m.Shards[shard] = backup.Position(at)
+	}
+	return m
+}
+
+// addMetadata adds the users and the settings of databases to a restore point, including all changes from before the call.
+func (s *Service) addMetadata(ctx context.Context, place *backup.Place, m *backup.Mark) error {
+	v, err := s.node.LatestView(ctx)
+	if err != nil {
+		return err
+	}
+	d := v.Document
+	m.SetDatabases(d.Databases)
+	m.SetSplitTransactions(d.SplitTransactions)
+	m.SplitAllTransactions, m.Version = d.SplitAllTransactions, d.Version
+	return place.SetUsers(m, d.Users.Lines())
 }
 
 // pruneRestorePoints thins out old complete restore points. They expire together with the backups. lastRun is the start
@@ -146,15 +163,22 @@ func (s *Service) isIdleSince(ctx context.Context, last *backup.Mark) bool {
 	return true
 }
 
-// waitArchived waits until the logs of all shards are archived up to the restore point.
-func (s *Service) waitArchived(ctx context.Context, mark *backup.Mark) error {
+// waitArchived waits until the logs of all shards are archived up to the restore point. If giveUp is not nil, each poll calls it
+// with the status of each log that is behind, which is zero if the shard's leader has not answered, and an error ends the wait.
+func (s *Service) waitArchived(ctx context.Context, mark *backup.Mark, giveUp func(shard uint32, l cluster.ArchivedLog) error) error {
 	for range background.Every(ctx, archivedPollInterval, nil) {
 		logs, stored := s.collectArchivedLogs(ctx), 0
 		for shard, at := range mark.Shards {
-			if l, known := logs[shard]; known && l.Index >= at.Index {
+			v := s.node.View()
+			switch {
+			case logs[shard].Index >= at.Index:
 				stored++
-			} else if v := s.node.View(); v != nil && shard <= v.Document.LastShard && v.Shard(shard) == nil {
+			case v != nil && shard <= v.Document.LastShard && v.Shard(shard) == nil:
 				return fmt.Errorf("shard %d has been removed", shard)
+			case giveUp != nil:
+				if err := giveUp(shard, logs[shard]); err != nil {
+					return err
+				}
 			}
 		}
 		if stored == len(mark.Shards) {

@@ -3,9 +3,12 @@ package backups
 import (
 	"context"
 	"errors"
+	"fmt"
+	"time"
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/internal/background"
 )
 
 // restorePointService implements cluster.Marks. It stores named restore points at backup-to.
@@ -47,7 +50,7 @@ func (s restorePointService) openForRestorePoint(ctx context.Context) (*backup.P
 	return place, err
 }
 
-// Keep implements cluster.Marks.
+// Keep implements cluster.Marks. It stores the restore point last, once a backup and the archived log lead to it.
 func (s restorePointService) Keep(ctx context.Context, m cluster.NamedCut) error {
 	ctx, done, err := s.beginLocationRequest(ctx)
 	if err != nil {
@@ -58,11 +61,74 @@ func (s restorePointService) Keep(ctx context.Context, m cluster.NamedCut) error
 	if err != nil {
 		return err
 	}
-	mark := &backup.Mark{Name: m.Name, Time: m.Time, Shards: map[uint32]backup.Position{}}
-	for shard, at := range m.Shards {
-		mark.Shards[shard] = backup.Position(at)
+	mark := markOf(m.Cut)
+	mark.Name = m.Name
+	if err := s.addMetadata(ctx, place, mark); err != nil {
+		return err
+	}
+	if err := s.waitArchived(ctx, mark, uploadWatch{}.check); err != nil {
+		return fmt.Errorf("the restore point was not stored, because the log is not archived up to it: %w", err)
+	}
+	if err := s.waitRestorable(ctx, place, mark); err != nil {
+		return fmt.Errorf("the restore point was not stored, because no backup leads to it; run larder backup now, and repeat the command: %w", err)
 	}
 	return place.PutMark(ctx, s.node.ClusterID(), mark)
+}
+
+// waitRestorable returns an error unless a backup and the archived log lead to a restore point. It waits for a backup that is in
+// progress, which may be that one.
+func (s restorePointService) waitRestorable(ctx context.Context, place *backup.Place, mark *backup.Mark) error {
+	running := s.runningBackup()
+	err := s.checkRestorable(ctx, place, mark)
+	if err == nil || running == "" {
+		return err
+	}
+	for range background.Every(ctx, archivedPollInterval, nil) {
+		if s.runningBackup() != running {
+			return s.checkRestorable(ctx, place, mark)
+		}
+	}
+	return err
+}
+
+// runningBackup returns the name of the cluster's backup in progress, or "".
+func (s restorePointService) runningBackup() string {
+	if status := s.Status(); status != nil && status.Running != nil {
+		return status.Running.Name
+	}
+	return ""
+}
+
+func (s restorePointService) checkRestorable(ctx context.Context, place *backup.Place, mark *backup.Mark) error {
+	h, err := place.Catalog(ctx, s.node.ClusterID(), "")
+	if err != nil {
+		return err
+	}
+	return h.CheckMark(ctx, mark)
+}
+
+// uploadFailureTimeout is how long a named restore point waits for a log whose uploads fail, or whose shard has no leader that
+// archives it. Slow uploads have their own timeouts.
+const uploadFailureTimeout = 20 * time.Second
+
+// uploadWatch has, by shard, the time since which the uploads of its log have been failing.
+type uploadWatch map[uint32]time.Time
+
+// check returns an error once a shard's uploads have failed for uploadFailureTimeout.
+func (w uploadWatch) check(shard uint32, l cluster.ArchivedLog) error {
+	problem := l.Error
+	if l.Shard == 0 {
+		problem = "it has no reachable leader with a backup-to and a backup-log-interval"
+	}
+	switch since, isFailing := w[shard]; {
+	case problem == "":
+		delete(w, shard)
+	case !isFailing:
+		w[shard] = time.Now()
+	case time.Since(since) >= uploadFailureTimeout:
+		return fmt.Errorf("shard %d: %s", shard, problem)
+	}
+	return nil
 }
 
 // List implements cluster.Marks. If only some restore points are unreadable, it logs that and returns the others.

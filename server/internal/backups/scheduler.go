@@ -90,6 +90,7 @@ type schedulerState struct {
 	request     *backupRequest // pending request for an immediate backup, or nil
 	queued      string         // name of the backup that was requested during the running one, or ""
 	unfinished  string         // name of the newest started or queued backup, until one completes that covers it
+	lastBefore  string         // lastName when that one was started; a clock that was set back makes it look newer
 	retryAt     time.Time      // no scheduled round starts before this time
 	postponed   bool           // the last round has met a migration
 	failures    int            // consecutive failed rounds
@@ -315,7 +316,7 @@ func (b *scheduler) backUpAndPrune(ctx context.Context, v *config.Backup) error 
 				s.gaps.setBackup(found.Manifest)
 			}
 		}
-		if s.lastName >= s.unfinished { // names start with their time
+		if s.lastName == s.unfinished || s.lastName > s.unfinished && s.lastName != s.lastBefore { // names start with their time
 			s.unfinished = s.queued
 		}
 		isNew, s.misdated = misdated != s.misdated, misdated
@@ -383,7 +384,7 @@ func (b *scheduler) takeBackup(ctx context.Context, v *config.Backup, to backup.
 			previous := ""
 			b.update(ctx, func(s *schedulerState) {
 				s.progress = &cluster.BackupProgress{Name: name, Begun: start.UnixMilli(), Shards: shards}
-				previous, s.unfinished, s.queued = s.unfinished, name, ""
+				previous, s.unfinished, s.queued, s.lastBefore = s.unfinished, name, "", s.lastName
 				s.answerRequest(name, nil)
 			})
 			if previous == "" || previous == name {

@@ -30,8 +30,8 @@ type Node interface {
 	View() *cluster.View
 	// LeadsMeta reports whether the node leads the meta group.
 	LeadsMeta() bool
-	// LatestUsers returns the ACL users, including all changes committed before the call.
-	LatestUsers(ctx context.Context) (*cluster.Users, error)
+	// LatestView returns the cluster metadata, including all changes committed before the call.
+	LatestView(ctx context.Context) (*cluster.View, error)
 	// Statuses returns the statuses of the other nodes in v that answer in time.
 	Statuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus
 	// Source returns the access to the cluster's shards and metadata that backups read from.

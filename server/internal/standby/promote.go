@@ -36,9 +36,11 @@ func (s *Service) Shards() (list []cluster.StandbyShard) {
 // describeSearch adds the results of the last round to a shard's report.
 func (s *Service) describeSearch(shard *cluster.StandbyShard, hold uint64) {
 	shard.Error = s.lastError()
+	current := s.node.View().Document.Mark.Moment()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	shard.Next, shard.Unreachable, shard.UsersError = s.mu.nextMarks[shard.Shard], s.mu.unreachable, s.mu.usersProblem
+	shard.NextIsEarlier = shard.Next != 0 && s.mu.earlierThan != 0 && s.mu.earlierThan == current
 	shard.Looking = hold != 0 && s.mu.checked[shard.Shard] != hold
 	shard.Failing = hold != 0 && shard.Error != "" && (s.mu.holdFailed || s.overdueRequests.Load() > 0)
 }

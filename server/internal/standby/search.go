@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"time"
 
 	"github.com/larder-db/larder/backup"
@@ -16,6 +17,10 @@ import (
 // bucket receives objects in any order.
 const gapGrace = 30 * time.Second
 
+// stepSearchDelay is how long a standby stays at a restore point before it checks whether the source's clock was set back, and between
+// such checks. Each lists the logs of all shards.
+const stepSearchDelay = 15 * time.Second
+
 // errLogLate wraps the reason why restore points have been unreachable for gapGrace.
 var errLogLate = errors.New("the standby waits for objects that follow-from does not have")
 
@@ -23,13 +28,21 @@ var errLogLate = errors.New("the standby waits for objects that follow-from does
 // shards are archived. During a promotion hold it also verifies that the bucket has no later writes. It returns an
 // error if the source has stalled or its log has a lasting gap.
 func (s *Service) searchRestorePoint(ctx context.Context, follower *backup.Follower, current *cluster.StandbyMark, hold uint64) error {
-	until := time.Now().Add(-s.config.Load().Backup.FollowDelay)
+	delay := s.config.Load().Backup.FollowDelay
+	until := time.Now().Add(-delay)
 	search := backup.Search{After: current.Time, Until: until.UnixMilli(), Positions: s.ledPositions(), LastShard: s.node.View().Document.LastShard}
 	reached := backup.Mark{Time: current.Time, Shards: maps.Clone(search.Positions)} // the first restore point lists no shards
 	for shard, at := range current.Shards {
 		reached.Shards[shard] = backup.Position(at)
 	}
-	search.Reached = reached.Shards
+	search.Reached, search.ReachedAll = reached.Shards, len(current.Shards) > 0
+	idleFor, hasAdvanced := s.timeAtMark(current.Time, s.node.Uptime())
+	if s.node.View().Document.Level() >= cluster.StandbyStepLevel {
+		search.AcrossSteps = hold != 0 || idleFor >= stepSearchDelay && s.startStepSearch(current.Time, s.node.Uptime())
+		if delay == 0 { // the source's clock may be ahead
+			search.Until = math.MaxInt64
+		}
+	}
 	found, err := follower.Search(ctx, search)
 	if err != nil {
 		return err
@@ -50,15 +63,43 @@ func (s *Service) searchRestorePoint(ctx context.Context, follower *backup.Follo
 		}
 		s.recordChecked(search.Positions, hold)
 	}
-	switch newest := max(found.Newest, current.Time); {
+	newest := max(found.Newest, current.Time)
+	// The dates alone would mislead if the source's clock has stepped, and the uptime alone while follow-delay has not passed.
+	age := until.Sub(time.UnixMilli(newest))
+	isStalled := age > sourceTimeout && (!hasAdvanced || idleFor > sourceTimeout) || delay == 0 && idleFor > sourceTimeout
+	switch {
 	case found.Reachable == 0 && errors.Is(found.Missing, backup.ErrLogBranch):
 		return fmt.Errorf("%w: %w: %w", errLogLate, found.Missing, errStandbyDiverged)
 	case stalledFor >= gapGrace:
 		return fmt.Errorf("%w: %w; if the bucket is a replica they may still arrive, and otherwise a new standby is needed", errLogLate, found.Missing)
-	case found.Missing == nil && !found.More && until.Sub(time.UnixMilli(newest)) > sourceTimeout:
+	case found.Missing == nil && found.Reachable == 0 && isStalled:
 		return fmt.Errorf("%w since %s: it is down, has no backup-log-interval, or was restored as a new cluster", errNoRestorePoints, backup.Moment(newest))
 	}
 	return nil
+}
+
+// timeAtMark returns for how long, at the uptime now, the metadata's restore point has been the one with the given time, and
+// whether this node has seen an earlier one.
+func (s *Service) timeAtMark(markTime int64, now time.Duration) (_ time.Duration, hasAdvanced bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.markTime != markTime {
+		s.mu.hasAdvanced = s.mu.markTime != 0
+		s.mu.markTime, s.mu.markSince = markTime, now
+	}
+	return now - s.mu.markSince, s.mu.hasAdvanced
+}
+
+// startStepSearch reports whether a search from the restore point with the given time should be across steps, and if so records the
+// uptime now. A successful one is repeated until the standby has advanced.
+func (s *Service) startStepSearch(markTime int64, now time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.earlierThan != markTime && now-s.mu.lastStepSearch < stepSearchDelay {
+		return false
+	}
+	s.mu.lastStepSearch = now
+	return true
 }
 
 // checkNothingLater returns an error unless it is certain that the bucket has no restorable writes after the restore
@@ -104,7 +145,10 @@ func (s *Service) recordSearch(search backup.Search, found backup.Found, now tim
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.nextMarks, s.mu.unreachable = map[uint32]int64{}, ""
+	s.mu.nextMarks, s.mu.earlierThan, s.mu.unreachable = map[uint32]int64{}, 0, ""
+	if found.IsEarlier {
+		s.mu.earlierThan = search.After
+	}
 	for shard := range search.Positions {
 		s.mu.nextMarks[shard] = found.Reachable
 	}

@@ -99,9 +99,15 @@ type Service struct {
 		checked    map[uint32]uint64 // by shard: the last hold during which a search succeeded
 
 		nextMarks    map[uint32]int64 // cluster.StandbyShard.Next by shard
+		earlierThan  int64            // if they are dated before the restore point from which the search began, its time; otherwise 0
 		unreachable  string           // cluster.StandbyShard.Unreachable
 		usersProblem string           // cluster.StandbyShard.UsersError
 		stalledSince time.Duration    // uptime since which restore points exist but none is reachable; otherwise 0
+
+		markTime       int64         // of the metadata's restore point at the last search
+		markSince      time.Duration // uptime at which a search first saw it
+		hasAdvanced    bool          // a search has seen another one before
+		lastStepSearch time.Duration // see startStepSearch
 	}
 }
 

@@ -48,11 +48,15 @@ func (s *Service) caughtUpTo(sh Shard, at *keyspace.Followed) int64 {
 		return moment
 	}
 	m := v.Document.Mark
-	if to, known := m.Shards[sh.ID()]; known && to.Index <= at.Index {
+	to, known := m.Shards[sh.ID()]
+	if known && to.Index <= at.Index {
 		return max(moment, m.Time)
 	}
 	if sh.Leads() {
-		return max(moment, m.Before)
+		moment = max(moment, m.Before)
+	}
+	if known { // the source's clock may have been set back
+		moment = min(moment, m.Time-1)
 	}
 	return moment
 }

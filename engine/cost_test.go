@@ -290,6 +290,20 @@ func TestPartialWritesStoreFewPieces(t *testing.T) {
 	}
 }
 
+func TestFirstPartialWriteOfALongStringStoresOnePiece(t *testing.T) {
+	value := randomText(1, 1_000_000)
+	for _, set := range [][]string{{"SET", "k", value}, {"SET", "k", value, "EX", "1000"}, {"MSET", "k", value}} {
+		e, _ := openCountingValueReads(t)
+		e.do(set...)
+		e.commit()
+		e.chill()
+		e.do("SETBIT", "k", "4000000", "1")
+		if got := e.checkpointBytes(); got > 24<<10 {
+			t.Errorf("after %s with %d arguments, the store has written %d bytes", set[0], len(set)-1, got)
+		}
+	}
+}
+
 // TestSplitValuesGiveTheSameReplies compares level 10 with level 9, at which the values stay in one piece.
 func TestSplitValuesGiveTheSameReplies(t *testing.T) {
 	reads := []string{

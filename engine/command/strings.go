@@ -216,8 +216,7 @@ func set(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		setWithOptions(tx, args, w)
 		return
 	}
-	tx.Put(tx.DB(), args[1], keyspace.Entry{Kind: value.String, Value: args[2]})
-	tx.Tell(tx.DB(), args[1], eventSet)
+	putString(tx, args[1], args[2], 0, false)
 	w.Simple(reply.OK)
 }
 

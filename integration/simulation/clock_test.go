@@ -88,8 +88,12 @@ func TestWrongClockOfAMinorityIsNotImposed(t *testing.T) {
 				r.start()
 				r.await("the node reports its clock", func() bool { return n.info("larder_node_clock_disagrees") == "1" })
 				r.await("the node leads", func() bool {
-					if leader := r.leader(); leader != n {
+					if leader := r.leader(); leader != n { // only n can win, because the third node's log is shorter
+						third := r.Members[3-leader.index-n.index]
+						third.Kill()
+						r.expect("OK", "SET", "other", "v")
 						leader.Kill()
+						third.Start()
 						time.Sleep(2 * time.Second)
 						r.start()
 					}

@@ -325,6 +325,7 @@ func TestUnknownOutcome(t *testing.T) {
 		_, err := follower.Command("CONFIG", "SET", "unknown-outcome", "close")
 		check(t, err)
 		var clients sync.WaitGroup
+		cut := make(chan struct{})
 		for n, want := range map[*Node]string{leader: "[PONG INDETERMINATE PONG] <nil>", follower: "[PONG] EOF"} {
 			conn, err := r.Dial(n.index)
 			check(t, err)
@@ -332,7 +333,7 @@ func TestUnknownOutcome(t *testing.T) {
 			check(t, err)
 			clients.Go(func() {
 				defer conn.Close()
-				time.Sleep(time.Second)
+				<-cut
 				replies, err := conn.Do(busyTimeout, []string{"PING"}, []string{"INCR", "k"}, []string{"PING"})
 				var codes []string
 				for _, text := range appendTexts(nil, replies...) {
@@ -343,8 +344,9 @@ func TestUnknownOutcome(t *testing.T) {
 				}
 			})
 		}
-		time.Sleep(time.Second - time.Millisecond)
+		time.Sleep(time.Second)
 		undo := r.setLinks(LinkState{Cut: true}, append(r.links(leader.index, r.others(leader), true, true), r.links(follower.index, r.others(follower), true, true)...)...)
+		close(cut)
 		clients.Wait()
 		undo()
 		check(t, r.AwaitHealthy())

@@ -164,8 +164,8 @@ func (ks *Keyspace) AnyCold(keys []Key) bool { return ks.anyLarge(keys, true) }
 // AnyLarge reports whether any of the keys holds a large collection. Cold keys are not checked.
 func (ks *Keyspace) AnyLarge(keys []Key) bool { return ks.anyLarge(keys, false) }
 
-// Bytes returns the total size of the values of the resident keys. For a large collection or string, only the root
-// counts.
+// Bytes returns the total size of the values of the resident keys. For a large collection, or a string above
+// collection.LargeString bytes, only the root counts.
 func (ks *Keyspace) Bytes(keys []Key) (n int) {
 	ks.mu.rLockDuringEntry()
 	defer ks.mu.RUnlock()
@@ -173,7 +173,10 @@ func (ks *Keyspace) Bytes(keys []Key) (n int) {
 		sp := ks.mu.dbs[k.DB]
 		slot, hash := ks.front.Place(sp, k.Key)
 		if l := ks.front.Find(sp, slot, hash, k.Key); l.Known() {
-			n += len(ks.front.Item(&l).Value)
+			e := entryOf(ks.front.Item(&l))
+			if n += len(e.Value); e.Long() {
+				n += splitLength(e.Value)
+			}
 		}
 	}
 	return n

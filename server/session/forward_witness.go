@@ -1,7 +1,6 @@
 package session
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -19,7 +18,7 @@ import (
 // ledgerCommand is the command with which nodes use ledgers. The first two forms go to a witness, on an uplink that lasts as
 // long as the ledger, and the others to the leader:
 //
-//	LARDER.LEDGER OPEN shard id leader    replies with the term; once the ledger has ended, its outcomes follow, or a null if it is lost
+//	LARDER.LEDGER OPEN shard id leader    replies with the term, and later with the outcomes; a null means that it is refused or lost
 //	LARDER.LEDGER UPDATE update           has no reply
 //	LARDER.LEDGER END shard id            proposes the end of the ledger
 //	LARDER.LEDGER STREAM id term stream   makes the session's further commands calls of that stream, or of none for the ID 0
@@ -194,7 +193,7 @@ func (s *session) openWitnessedLedger(shard uint32, id uint64, leader string, w 
 	s.subscribed.Node = true // it is no client
 	s.origin.witnessed = s.loop.openLedger(s.host.localReplica(shard), id, leader, s.sendOutcomes)
 	if s.origin.witnessed == nil {
-		w.Error(fmt.Sprintf("ERR this node does not follow that leader of shard %d", shard))
+		w.Null() // an error would count as one of a client
 		return
 	}
 	w.Int(int64(s.origin.witnessed.Term))

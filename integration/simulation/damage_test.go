@@ -295,7 +295,7 @@ func TestSingleNodeServesItsIntactKeys(t *testing.T) {
 			r.flip(n, i)
 		}
 		// Neither write is known to need damaged data. The script has changed a key by the time it meets the damage.
-		r.expectError("INDETERMINATE", "EXPIRE", damageKey(0), "1000")
+		r.expectError("INDETERMINATE", "APPEND", damageKey(0), "+")
 		r.expectError("INDETERMINATE", "EVAL", "redis.call('SET', 'half', 'done'); redis.call('APPEND', 'k1', '+')", "0")
 		for range 2 {
 			r.expect("0", "EXISTS", "half")

@@ -44,7 +44,7 @@ type tracer struct {
 // tracerFor returns the tracer for new calls to a shard's leader.
 func (l *Loop) tracerFor(shard uint32, leader string) *tracer {
 	t := l.currentTracers[shard]
-	if t != nil && t.leader == leader && (t.replica == nil || t.replica.Group.Term() == t.ledger.Term) {
+	if t != nil && t.leader == leader && (t.replica == nil || canWitness(t.replica) && t.replica.Group.Term() == t.ledger.Term) {
 		return t
 	}
 	now := l.transport.Now()
@@ -80,7 +80,7 @@ func (h *Host) localReplica(shard uint32) *node.Shard {
 // openLedger opens a ledger at sh, which may be nil, for calls to the given leader. It returns nil unless sh follows that
 // leader and applies its entries. onEnd runs on the loop.
 func (l *Loop) openLedger(sh *node.Shard, id uint64, leader string, onEnd func()) *ledger.Ledger {
-	if sh == nil || sh.Leads() || sh.Group.IsDamaged() {
+	if sh == nil || sh.Leads() || !canWitness(sh) {
 		return nil
 	}
 	term := sh.Group.Term()
@@ -88,6 +88,11 @@ func (l *Loop) openLedger(sh *node.Shard, id uint64, leader string, onEnd func()
 		return nil
 	}
 	return sh.Internal().Ledgers().Open(id, term, func() { l.transport.Post(onEnd) })
+}
+
+// canWitness reports whether a replica can follow the log. With a stalled disk it knows the leader, but cannot store its term.
+func canWitness(sh *node.Shard) bool {
+	return !sh.Group.IsDamaged() && !sh.Node.Internal().Health().StepsAside()
 }
 
 // isCurrent reports whether new calls use the tracer.

@@ -80,7 +80,8 @@ func (h *History) Diff(ctx context.Context, after time.Time, match []byte) (*Dif
 	if mark == nil {
 		mark = h.markOfBackup(after)
 	}
-	from, at := map[uint32]Position{}, instant{}
+	var from map[uint32]Position
+	var at instant
 	if mark != nil {
 		from = mark.Shards
 	} else if from, at, err = h.startOfDiff(ctx, after); err != nil {

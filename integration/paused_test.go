@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"context"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,7 +24,8 @@ func TestPausedLeader(t *testing.T) {
 		retryCommand(t, old, "SET", key, "before")
 
 		written, writes := make(chan writeResults, 1), make(chan struct{})
-		go func() { written <- writeUntilRefused(old, key+"list", writes) }()
+		writing, stopWriting := context.WithCancel(t.Context())
+		go func() { written <- writeUntilRefused(writing, old, key+"list", writes) }()
 		<-writes // some writes are acknowledged, and another may be in flight
 		reader, err := old.Dial(time.Minute)
 		if err != nil {
@@ -47,6 +49,7 @@ func TestPausedLeader(t *testing.T) {
 			t.Errorf("round %d: the old leader returned the stale value %q, want \"after\" or an error", round, got)
 		}
 		_ = reader.Close()
+		stopWriting() // the write in flight still gets its reply
 		w := <-written
 		for _, n := range w.accepted {
 			if reply := retryCommand(t, awaitLeadingNode(t, c, nil), "SISMEMBER", key+"list", strconv.Itoa(n)); reply.Text != "1" {
@@ -72,8 +75,8 @@ type writeResults struct {
 	refused  int // the write that was definitely rejected, or -1
 }
 
-// writeUntilRefused adds numbers to a set over one connection until a write fails. It closes started after 100 writes.
-func writeUntilRefused(n *nodes.Node, key string, started chan<- struct{}) writeResults {
+// writeUntilRefused adds numbers to a set over one connection until a write fails or ctx ends. It closes started after 100 writes.
+func writeUntilRefused(ctx context.Context, n *nodes.Node, key string, started chan<- struct{}) writeResults {
 	o := writeResults{refused: -1}
 	signalStarted := sync.OnceFunc(func() { close(started) })
 	defer signalStarted()
@@ -82,8 +85,7 @@ func writeUntilRefused(n *nodes.Node, key string, started chan<- struct{}) write
 		return o
 	}
 	defer conn.Close()
-	end := time.Now().Add(20 * time.Second)
-	for i := 0; time.Now().Before(end); i++ {
+	for i := 0; ctx.Err() == nil; i++ {
 		if i == 100 {
 			signalStarted()
 		}

@@ -34,8 +34,8 @@ var locksByGoroutine sync.Map
 // firstLocks has the first record for each hash of an identity. It saves most lookups in locksByGoroutine.
 var firstLocks [1 << 16]atomic.Pointer[goroutineLocks]
 
-// skipsCallers is set in simulations, which would spend much of their time on recording heldLock.caller.
-var skipsCallers bool
+// recordsCallers is off by default, because recording heldLock.caller takes a tenth of the tests' CPU time.
+var recordsCallers = os.Getenv("LARDER_LOCK_CALLERS") == "1"
 
 // currentLocks returns the record of the calling goroutine, and creates it on first use.
 func currentLocks() *goroutineLocks {
@@ -70,6 +70,8 @@ func (h *goroutineLocks) checkAcquire(c *class) {
 			if held.caller[0] != 0 {
 				f, _ := runtime.CallersFrames(held.caller[:]).Next()
 				report += fmt.Sprintf("The goroutine acquired the held lock at\n\t%s\n\t\t%s:%d\n", f.Function, f.File, f.Line)
+			} else {
+				report += "Set LARDER_LOCK_CALLERS=1 to see where the held lock was acquired.\n"
 			}
 			fail(report)
 		}
@@ -87,7 +89,7 @@ func (h *goroutineLocks) recordAcquire(lock unsafe.Pointer, c *class) {
 	}
 	h.freeList = entry.next
 	entry.next, entry.lock, entry.class = h.newest, lock, c
-	if entry.caller[0] = 0; !skipsCallers {
+	if recordsCallers {
 		runtime.Callers(3, entry.caller[:])
 	}
 	h.newest = entry

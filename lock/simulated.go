@@ -12,7 +12,7 @@ var simulated bool
 // the holder of a contended mutex slept.
 //
 // Call it in TestMain, before any lock is acquired. It affects all locks except Shared.
-func Simulate() { simulated, skipsCallers = true, true }
+func Simulate() { simulated = true }
 
 // mutex is a sync.Mutex, or a ticketLock after Simulate.
 type mutex struct {

@@ -53,8 +53,7 @@ func (c *Channel) Write(p []byte) (n int) {
 			k.awaitSocket(c)
 			break
 		}
-		k.sendHeader(header{kind: frameData, value: size, channel: c.id})
-		k.out = append(k.out, p[n:n+size]...)
+		k.sendData(c.id, p[n:n+size])
 		n, c.credit, c.hasTurn = n+size, c.credit-size, false
 	}
 	return n

@@ -53,6 +53,7 @@ type Link struct {
 	scratch    []byte // for reading held input from the spool
 
 	out            []byte // the frames of this iteration
+	lastFrame      int    // the offset of the last one, if there are any
 	flushScheduled bool
 	flushFn        func()     // flush; allocated once
 	congested      []*Channel // wait for the socket, in order
@@ -178,11 +179,32 @@ func (k *Link) sendHeader(h header) {
 	if k.closed {
 		return
 	}
+	k.lastFrame = len(k.out)
 	k.out = appendHeader(k.out, h)
 	if !k.flushScheduled {
 		k.flushScheduled = true
 		k.opts.AtTurnEnd(k.flushFn)
 	}
+}
+
+// sendData queues data of at most maxPayload bytes. It extends the last frame if possible, so that the peer gets the commands of
+// a pipeline together.
+func (k *Link) sendData(channel uint32, data []byte) {
+	if k.closed {
+		return
+	}
+	h := header{kind: frameData, value: len(data), channel: channel}
+	var last header
+	if len(k.out) > 0 {
+		last, _ = parseHeader(k.out[k.lastFrame:]) // sendHeader has written it
+	}
+	if last.kind == frameData && last.channel == channel && last.value+h.value <= maxPayload {
+		h.value += last.value
+		appendHeader(k.out[:k.lastFrame], h)
+	} else {
+		k.sendHeader(h)
+	}
+	k.out = append(k.out, data...)
 }
 
 // flush passes the frames of this iteration to the writer.

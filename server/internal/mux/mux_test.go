@@ -101,6 +101,7 @@ func startLink(t *testing.T) (dialer, acceptor *testEnd) {
 type testStream struct {
 	channel          *Channel
 	received, unsent []byte
+	receives         int
 	paused           bool
 	hungUp, eof      bool
 	err              error
@@ -121,6 +122,7 @@ func (s *testStream) Receive(p []byte) int {
 		return 0
 	}
 	s.received = append(s.received, p...)
+	s.receives++
 	return len(p)
 }
 
@@ -345,6 +347,38 @@ func FuzzFrames(f *testing.F) {
 		pieces, piecesFailed := parse(int(pieceSize) + 1)
 		if wholeFailed != piecesFailed || !wholeFailed && !bytes.Equal(whole, pieces) {
 			t.Errorf("in pieces: %q, failed %t; as a whole: %q, failed %t", pieces, piecesFailed, whole, wholeFailed)
+		}
+	})
+}
+
+func TestWritesOfOneTurnArriveTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dialer, acceptor := startLink(t)
+		near := dialer.open()
+		dialer.run(func() {
+			near.send([]byte("GET"))
+			near.send([]byte("SET"))
+		})
+		if far := acceptor.accepted[0]; string(far.received) != "GETSET" || far.receives != 1 {
+			t.Errorf("received %q in %d parts, want GETSET in one", far.received, far.receives)
+		}
+	})
+}
+
+// While a link fails its channels one by one, their receivers may write to the others.
+func TestWritesToAnEndedLinkAreDiscarded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dialer, _ := startLink(t)
+		first, second := dialer.open(), dialer.open()
+		dialer.run(func() {
+			first.send(make([]byte, 1000))
+			second.send([]byte("a"))
+			dialer.link.Close()
+			dialer.link.sendData(second.channel.id, []byte("b"))
+			dialer.link.sendData(second.channel.id, []byte("c"))
+		})
+		if len(dialer.link.out) > 0 {
+			t.Errorf("a closed link has queued %q", dialer.link.out)
 		}
 	})
 }

@@ -59,8 +59,7 @@ const (
 	Due
 	// NotOwned means that the shard does not own the slot of one of the keys. No reply was written. Reader.Refusal returns the slot.
 	NotOwned
-	// Changes means that the command is a script that tried to write, and must go through the log. The caller must discard the
-	// reply.
+	// Changes means that the command has tried to change data, and must go through the log. The caller must discard the reply.
 	Changes
 )
 
@@ -89,6 +88,14 @@ func (r *Reader) Do(cmd *command.Command, db int, args [][]byte, w reply.Writer)
 // DoPast is like Do for a replica, which cannot delete expired keys. It treats them as absent, and never returns Due.
 func (r *Reader) DoPast(cmd *command.Command, db int, args [][]byte, w reply.Writer) (Outcome, error) {
 	return r.do(cmd, db, args, true, w)
+}
+
+// Try is Do for a write, a script or a transaction. If the outcome is Answered, the command changes nothing, and the reply is the
+// one that a log entry would produce.
+func (r *Reader) Try(cmd *command.Command, db int, args [][]byte, w reply.Writer) (Outcome, error) {
+	r.tx.SetTriesWrites(true)
+	defer r.tx.SetTriesWrites(false)
+	return r.do(cmd, db, args, false, w)
 }
 
 func (r *Reader) do(cmd *command.Command, db int, args [][]byte, past bool, w reply.Writer) (Outcome, error) {

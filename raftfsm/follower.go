@@ -31,7 +31,8 @@ import (
 //  4. For a commit only when every holder of a lease has the entries, or its lease has ended (rule L1).
 //
 // Two other connections lead to a follower. Its read link carries commit indexes, which obey the same limit
-// (readServer.commitIndex). A snapshot has only applied entries, and its acknowledgement commits none (snapshot_send.go).
+// (readServer.commitIndex), and releases, with which the follower applies entries before the leader (read_release.go).
+// A snapshot has only applied entries, and its acknowledgement commits none (snapshot_send.go).
 type follower struct {
 	id  raft.ServerID
 	set *followerSet

@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -83,17 +82,22 @@ func openTestLog(t *testing.T, fs vfs.FS) *aof.Log {
 	return l
 }
 
-// diskVoters starts three voters with open pipelines and the given sync times. The leader is the first.
-func diskVoters(t *testing.T, syncTimes ...time.Duration) (net *network, voters []*diskVoter) {
-	byNode := map[*node]*diskVoter{}
-	net, leader, others := threeVoters(t, func(n *node) {
+// withDisk returns a change that makes a node a diskVoter, which it adds to byNode.
+func withDisk(t *testing.T, byNode map[*node]*diskVoter) func(*node) {
+	return func(n *node) {
 		v := &diskVoter{node: n, fs: vfs.NewCrashableMem(), transport: &pipelinedTransport{faultyTransport: n.opts.Transport.(*faultyTransport)}}
 		v.aof = openTestLog(t, errorfs.Wrap(v.fs, errorfs.InjectorFunc(v.inject)))
 		t.Cleanup(func() { _ = v.aof.Close() })
 		n.opts.Log, n.opts.Sync, n.opts.Transport = v.aof.Shard(7), v.aof.Sync, v.transport
 		n.opts.Timeouts = Timeouts{}
 		byNode[n] = v
-	})
+	}
+}
+
+// diskVoters starts three voters with open pipelines and the given sync times. The leader is the first.
+func diskVoters(t *testing.T, syncTimes ...time.Duration) (net *network, voters []*diskVoter) {
+	byNode := map[*node]*diskVoter{}
+	net, leader, others := threeVoters(t, withDisk(t, byNode))
 	time.Sleep(time.Second)
 	for i, n := range append([]*node{leader}, others...) {
 		voters = append(voters, byNode[n])
@@ -120,7 +124,7 @@ func (v *diskVoter) hasSynced(t *testing.T, command string) bool {
 	defer l.Close()
 	var e raft.Log
 	for index, _ := l.Shard(7).LastIndex(); l.Shard(7).GetLog(index, &e) == nil; index-- {
-		if bytes.HasSuffix(e.Data, []byte(command)) {
+		if endsWithCommand(e.Data, command) {
 			return true
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -24,6 +25,9 @@ var ErrUnproven = errors.New("the shard's leader cannot reach a quorum")
 // message was sent. If a quorum has acknowledged messages sent at time t or later, every write acknowledged before t
 // was committed by this leader or its predecessors. A read that arrived by t may then be served from this replica's
 // state.
+//
+// A follower may have acknowledged a write that this replica has released and not yet applied. The confirmed time therefore does
+// not pass readServer.horizon (rule W2 of package reads).
 //
 // Raft's VerifyLeader is not sufficient: it also counts responses from learners, and responses to messages sent before
 // the call.
@@ -87,6 +91,7 @@ type probeState struct {
 // waiter is a pending call of Prove. It completes once leadership is confirmed up to the time after.
 type waiter struct {
 	after     time.Duration
+	forBegun  bool // it is a call of AwaitReleased
 	createdAt time.Duration
 	done      func(error)
 }
@@ -173,9 +178,33 @@ func (p *confirmer) takeConfirmedLocked() []waiter {
 	if !ok {
 		return nil
 	}
-	proven := p.confirmedUntilLocked(term)
-	return p.takeWaitersLocked(func(w waiter) bool { return w.after <= proven })
+	return p.takeWaitersLocked(p.progressLocked(term).satisfies)
 }
+
+// confirmation is the state on which waiters depend.
+type confirmation struct {
+	quorumAt time.Duration // the result of quorumTimeLocked
+	horizon  reads.Horizon
+}
+
+func (c confirmation) until() time.Duration { return min(c.quorumAt, c.horizon.Applied) }
+
+func (c confirmation) satisfies(w waiter) bool {
+	if w.forBegun {
+		return w.after <= c.horizon.Begun
+	}
+	return w.after <= c.until()
+}
+
+func (p *confirmer) progressLocked(term uint64) confirmation {
+	c := confirmation{p.quorumTimeLocked(term), p.followers.readServer.horizon(term)}
+	if term == p.mu.term && p.isSoleVoterLocked() && !p.followers.readServer.awaitsReleased() {
+		p.soleVoterTerm.Store(term)
+	}
+	return c
+}
+
+func (p *confirmer) isSoleVoterLocked() bool { return p.mu.selfVotes && len(p.mu.voters) == 0 }
 
 // takeWaitersLocked removes and returns the waiters that match.
 func (p *confirmer) takeWaitersLocked(match func(waiter) bool) (taken []waiter) {
@@ -196,15 +225,15 @@ func completeWaiters(waiters []waiter, err error) {
 	}
 }
 
-// confirmedUntilLocked returns the latest time t such that a quorum has acknowledged messages sent in the given term at
+// quorumTimeLocked returns the latest time t such that a quorum has acknowledged messages sent in the given term at
 // or after t, or unconfirmed if there is no such time.
-func (p *confirmer) confirmedUntilLocked(term uint64) time.Duration {
+func (p *confirmer) quorumTimeLocked(term uint64) time.Duration {
 	if term < p.mu.term {
 		return unconfirmed
 	}
 	p.beginTermLocked(term)
 	p.refreshVotersLocked()
-	if p.mu.selfVotes && len(p.mu.voters) == 0 {
+	if p.isSoleVoterLocked() {
 		return p.now()
 	}
 	var room [9]time.Duration
@@ -239,9 +268,6 @@ func (p *confirmer) refreshVotersLocked() {
 		}
 	}
 	p.mu.votersValid = true
-	if p.mu.selfVotes && len(p.mu.voters) == 0 {
-		p.soleVoterTerm.Store(p.mu.term)
-	}
 }
 
 // invalidateVotersLocked marks the cached voters as stale.
@@ -258,22 +284,27 @@ func (p *confirmer) confirmedUntil() time.Duration {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.confirmedUntilLocked(term)
+	return p.progressLocked(term).until()
 }
 
 // confirm implements Group.Prove.
 func (p *confirmer) confirm(after time.Duration, done func(error)) {
+	p.await(waiter{after: after, done: done})
+}
+
+// await completes w now or later.
+func (p *confirmer) await(w waiter) {
 	p.mu.Lock()
-	err, known := p.confirmLocked(after, done)
+	err, known := p.confirmLocked(w)
 	p.mu.Unlock()
 	if known {
-		done(err)
+		w.done(err)
 	}
 }
 
-// confirmLocked returns the result of a confirmation if it is already known. Otherwise it registers done as a waiter,
+// confirmLocked returns the result of a confirmation if it is already known. Otherwise it registers the waiter,
 // sends probes and returns false.
-func (p *confirmer) confirmLocked(after time.Duration, done func(error)) (err error, known bool) {
+func (p *confirmer) confirmLocked(w waiter) (err error, known bool) {
 	if p.mu.closed {
 		return ErrClosed, true
 	}
@@ -282,13 +313,14 @@ func (p *confirmer) confirmLocked(after time.Duration, done func(error)) (err er
 	if !ok {
 		return ErrNotLeader, true
 	}
-	if t, ok := p.servingTerm(); ok && p.confirmedUntilLocked(t) >= after {
+	if t, ok := p.servingTerm(); ok && p.progressLocked(t).satisfies(w) {
 		return nil, true
 	}
 	if len(p.mu.waiters) >= maxWaiters {
 		return ErrBusy, true
 	}
-	p.mu.waiters = append(p.mu.waiters, waiter{after: after, createdAt: p.now(), done: done})
+	w.createdAt = p.now()
+	p.mu.waiters = append(p.mu.waiters, w)
 	p.probeVotersLocked(term, false)
 	return nil, false
 }
@@ -311,13 +343,8 @@ func (p *confirmer) probeVotersLocked(term uint64, all bool) {
 	slices.SortStableFunc(p.mu.voters, func(a, b otherVoter) int {
 		return cmp.Compare(p.probeStateLocked(a.follower).retryAt, p.probeStateLocked(b.follower).retryAt)
 	})
-	expected := 0
-	for _, v := range p.mu.voters {
-		if !all && p.followers.readServer.probe(v.ID, term, now) {
-			if expected++; expected == need {
-				return
-			}
-		}
+	if !all && p.probeLinksLocked(term, need, now) {
+		return
 	}
 	for _, v := range p.mu.voters {
 		if need == 0 {
@@ -335,6 +362,21 @@ func (p *confirmer) probeVotersLocked(term uint64, all bool) {
 			need--
 		}
 	}
+}
+
+// probeLinksLocked probes voters on their read links, and reports whether the needed number of echoes can be expected. While
+// released entries are unapplied it probes all, because their echoes may end the wait for those.
+func (p *confirmer) probeLinksLocked(term uint64, need int, now time.Duration) bool {
+	links := p.followers.readServer
+	for _, v := range p.mu.voters {
+		if need <= 0 && !links.awaitsReleased() {
+			break
+		}
+		if links.probe(v.ID, term, now) {
+			need--
+		}
+	}
+	return need <= 0
 }
 
 // startProbeLocked sends a heartbeat to a follower in the background.

@@ -6,12 +6,15 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/engine"
 )
 
 var errUnreachable = errors.New("the network is down")
@@ -205,14 +208,19 @@ func proposeThenIsolate(t *testing.T, deliver bool) (net *network, leader *node,
 	}
 }
 
+// endsWithCommand reports whether the last argument in an entry ends with the given text.
+func endsWithCommand(entry []byte, command string) bool {
+	_, commands, _ := engine.DecodeHeader(entry) // it returns no commands for other entries
+	return strings.HasSuffix(string(commands), command)
+}
+
 // logContains reports whether the node's log holds an entry with the command.
 func (n *node) logContains(command string) bool {
 	first, _ := n.log.FirstIndex()
 	last, _ := n.log.LastIndex()
 	for i := first; i <= last; i++ {
 		var l raft.Log
-		if n.log.GetLog(i, &l) == nil && l.Type == raft.LogCommand &&
-			slices.Equal(l.Data[len(l.Data)-len(command):], []byte(command)) {
+		if n.log.GetLog(i, &l) == nil && l.Type == raft.LogCommand && endsWithCommand(l.Data, command) {
 			return true
 		}
 	}

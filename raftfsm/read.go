@@ -81,6 +81,10 @@ func (g *Group) followerLeaseLength() time.Duration {
 // between the applied index and the checkpoint are not commands.
 func (g *Group) attachSummary(i *instance) {
 	i.fsm.afterBatch, i.store.summarize = g.notifyReaders, func(logs ...*raft.Log) { g.summarize(i, logs...) }
+	i.fsm.afterEntry = func() {
+		g.readClient.noteApplied()
+		g.opts.OnApplied()
+	}
 	durable, term, _, _, _ := g.opts.Engine.Durable()
 	for index := g.opts.Engine.AppliedIndex() + 1; index <= durable; index++ {
 		g.summarize(i, &raft.Log{Index: index, Term: term, Type: raft.LogBarrier})
@@ -88,17 +92,20 @@ func (g *Group) attachSummary(i *instance) {
 }
 
 // summarize adds entries of the instance's log to its summary. Their keys are decoded only while a lease may be in use.
+// A leader also releases the entries, which it has just stored.
 func (g *Group) summarize(i *instance, logs ...*raft.Log) {
 	running := g.running.Load() == i
 	exact, applied := running && g.readClient.needsKeys(), g.opts.Engine.AppliedIndex()
 	for _, l := range logs {
 		e := reads.Entry{Position: reads.Position{Index: l.Index, Term: l.Term}, IsCommand: l.Type == raft.LogCommand, StartsTerm: l.Type == raft.LogNoop}
 		if e.Keys.All = true; e.IsCommand && exact {
-			e.Keys = reads.Keys(engine.EntryFootprint(l.Data))
+			f := engine.EntryFootprint(l.Data)
+			e.Keys = reads.Keys{Cells: f.Cells, All: f.All}
 		}
 		i.summary.Append(e, applied)
 	}
 	if running {
+		g.readServer.release(logs)
 		g.readClient.advance()
 	}
 }
@@ -114,6 +121,7 @@ func (g *Group) announceable(commit uint64) uint64 {
 
 // notifyReaders is called after entries were applied.
 func (g *Group) notifyReaders() {
+	g.readServer.forgetApplied()
 	g.readServer.announceCommit(false)
 	g.readClient.advance()
 }

@@ -37,6 +37,9 @@ type readClient struct {
 	clockOffset atomic.Int64 // reads.Follower.ClockOffset
 	clockUntil  atomic.Int64 // the uptime until which clockOffset is used
 
+	resubscribeAt  atomic.Int64  // the uptime from which RequestReleases sends another message
+	highestApplied atomic.Uint64 // unlike the applied index, it does not fall when a damaged replica returns to its checkpoint
+
 	mu struct {
 		lock.Mutex[readClientLock]
 		link     *readLink // nil while there is none
@@ -73,8 +76,11 @@ func (c *readClient) admit(arrived *time.Duration, e *reads.Evidence, keys reads
 	case i.context.Err() != nil: // the store may be replaced
 		return reads.Refused
 	case *arrived <= e.Indexed.At && i.summary.Reached(e.Indexed.Index, g.opts.Engine.AppliedIndex()):
+		if keys.Write && !e.Indexed.CoversWrites {
+			return reads.Refused
+		}
 		return reads.Indexed
-	case *arrived <= e.FollowerLeaseAt && unaffected():
+	case !keys.Write && *arrived <= e.FollowerLeaseAt && unaffected():
 		return reads.Leased
 	case !g.electionCondition().MayReadAsFollower():
 		return reads.Refused
@@ -83,6 +89,9 @@ func (c *readClient) admit(arrived *time.Duration, e *reads.Evidence, keys reads
 	c.mu.Lock()
 	c.mu.lastRead = now.Uptime
 	leased, mayAsk := c.mu.state.HoldsLease(now.Lease, &i.summary), c.mu.state.MayAsk(now.Uptime)
+	if keys.Write {
+		leased, mayAsk = false, c.mu.state.MayAskForWrites(now.Uptime)
+	}
 	c.mu.Unlock()
 	if leased {
 		if *arrived, e.FollowerLeaseAt = min(*arrived, now.Uptime), now.Uptime; unaffected() {
@@ -193,6 +202,7 @@ func (c *readClient) maintain(ctx context.Context, link *readLink, term uint64) 
 	c.mu.Lock()
 	c.mu.link, c.mu.state = link, reads.Follower{Term: term, LeaseLength: c.leaseLength}
 	c.linked.Store(true)
+	c.resubscribeAt.Store(0)
 	c.mu.Unlock()
 	var running sync.WaitGroup
 	running.Go(func() { link.run(func(m reads.Message) { c.handle(link, term, m) }) })
@@ -271,7 +281,10 @@ func (c *readClient) tick(link *readLink) (active bool) {
 func (c *readClient) handle(link *readLink, term uint64, m reads.Message) {
 	switch m.Kind {
 	case reads.Probe:
-		link.send(reads.Message{Kind: reads.Echo, ID: m.ID, Term: c.term()})
+		p := c.progress()
+		link.send(reads.Message{Kind: reads.Echo, ID: m.ID, Term: c.term(), Index: p.Applied, Commit: p.Begun})
+	case reads.Release:
+		c.handleRelease(reads.Position{Index: m.Commit, Term: term})
 	case reads.Recall:
 		c.mu.Lock()
 		c.returnLeaseLocked()
@@ -310,7 +323,7 @@ func (c *readClient) advance() {
 	deliverResults(results)
 }
 
-// commitMessage returns the message with which the leader would have sent the commit index that has arrived on the link.
+// commitMessage returns the message with which the leader would have sent the commit index that follows from the link.
 // It returns nil if Raft knows that index, or is being given commits in steps.
 func (c *readClient) commitMessage() *raft.AppendEntriesRequest {
 	s, i := c.group.sentry, c.group.running.Load()

@@ -30,10 +30,14 @@ type readServer struct {
 	lastID  atomic.Uint64 // of links
 	changes atomic.Int32  // configuration changes in progress
 
+	subscribedUntil atomic.Int64 // the uptime until which a follower wants releases
+	hasReleased     atomic.Bool  // mu.releases has unapplied entries; written under mu
+
 	mu struct {
 		lock.Mutex[readServerLock]
 		followers []*linkedFollower // at most one for each replica
 		grants    reads.Grants
+		releases  reads.Releases
 		progress  chan struct{} // if not nil, it is closed when a lease is returned or entries are acknowledged
 	}
 }
@@ -46,7 +50,7 @@ type linkedFollower struct {
 	term   uint64
 
 	// These fields are guarded by readServer.mu.
-	readersUntil time.Duration // uptime until which the follower counts as having readers
+	readersUntil time.Duration // uptime until which the follower counts as having readers or writers
 	leasedUntil  time.Duration // the approximate uptime at which its lease ends
 	readIndex    uint64        // the highest that it was sent
 	commit       uint64        // the highest that it was sent
@@ -153,6 +157,8 @@ func (s *readServer) handle(f *linkedFollower, m reads.Message) {
 		s.mu.grants.Return(f.linkID)
 		s.notifyProgressLocked()
 		s.mu.Unlock()
+	case reads.Subscribe:
+		s.subscribe(f)
 	case reads.Usage:
 		select {
 		case s.usage <- m.Data:
@@ -161,6 +167,7 @@ func (s *readServer) handle(f *linkedFollower, m reads.Message) {
 	case reads.Echo:
 		s.mu.Lock()
 		f.probes, f.silentSince = max(f.probes-1, 0), s.group.Uptime()
+		s.mu.releases.NoteEcho(f.linkID, time.Duration(m.ID), reads.Progress{Applied: m.Index, Begun: m.Commit})
 		s.mu.Unlock()
 		if m.Term == f.term {
 			s.group.confirmer.noteEcho(f.id, f.term, time.Duration(m.ID))
@@ -170,20 +177,31 @@ func (s *readServer) handle(f *linkedFollower, m reads.Message) {
 	}
 }
 
+// leaderState returns the replica's present state. sender is the follower whose message it handles, or "".
+func (s *readServer) leaderState(sender raft.ServerID) reads.Leader {
+	g := s.group
+	l := reads.Leader{Changing: s.changes.Load() > 0, UsesLeases: g.lease != nil, HoldsLease: g.HoldsLease()}
+	for _, server := range g.latestConfiguration().Servers {
+		votes := server.Suffrage == raft.Voter
+		if votes {
+			l.Voters++
+		}
+		switch server.ID {
+		case g.opts.ID:
+			l.Votes = votes
+		case sender:
+			l.SenderKnown, l.SenderVotes = true, votes
+		}
+	}
+	l.Term, l.Serving = g.servingTerm()
+	return l
+}
+
 // handleRequest answers a request for a read index, at once or after a confirmation.
 func (s *readServer) handleRequest(f *linkedFollower, m reads.Message) {
 	g := s.group
 	i := g.running.Load()
-	l := reads.Leader{Changing: s.changes.Load() > 0, HoldsLease: g.HoldsLease()}
-	for _, server := range g.latestConfiguration().Servers {
-		if server.Suffrage == raft.Voter {
-			l.Voters++
-		}
-		if server.ID == f.id {
-			l.SenderKnown, l.SenderVotes = true, server.Suffrage == raft.Voter
-		}
-	}
-	l.Term, l.Serving = g.servingTerm()
+	l := s.leaderState(f.id)
 	l.Serving = l.Serving && l.Term == f.term && g.running.Load() == i && !g.opts.Reads.Host.NeedsAllReads()
 	refusal := reads.Message{Kind: reads.Reply, ID: m.ID}
 	switch l.Decide(m) {
@@ -205,9 +223,13 @@ func (s *readServer) handleRequest(f *linkedFollower, m reads.Message) {
 // reply sends a read index, and possibly a lease. It sends a refusal if the link's term has ended.
 func (s *readServer) reply(i *instance, f *linkedFollower, id uint64, withLease bool) {
 	g := s.group
-	m := reads.Message{Kind: reads.Reply, ID: id, Index: i.raft.CommitIndex(), Clock: g.Now() - g.clock.skippedMillis()}
+	m := reads.Message{Kind: reads.Reply, ID: id, Clock: g.Now() - g.clock.skippedMillis()}
+	if !g.opts.Reads.Host.NeedsAllWrites() { // before the index, which then includes the fills of the cache leases that have ended
+		m.Flags = reads.CoversWrites
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	m.Index = max(i.raft.CommitIndex(), s.mu.releases.Last(f.term))
 	m.Commit = min(m.Index, s.commitIndex()) // under the lock, so that announceCommit sends any remainder
 	if withLease {
 		m.Lease, m.Floor = s.grantLocked(f)
@@ -248,7 +270,7 @@ func (s *readServer) announceCommit(toAll bool) {
 	}
 }
 
-// hasReaders reports whether a follower answers reads, so that it needs its entries without delay. s may be nil.
+// hasReaders reports whether a follower answers reads or writes, so that it needs its entries without delay. s may be nil.
 func (s *readServer) hasReaders(id raft.ServerID) bool {
 	if s == nil {
 		return false

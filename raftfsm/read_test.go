@@ -21,11 +21,12 @@ import (
 type readPort struct {
 	conns    chan net.Conn
 	closed   chan struct{}
-	mute     atomic.Bool // the replica's messages to its leader are lost
-	deaf     atomic.Bool // and those from its leader
-	needsAll atomic.Bool
+	mute     atomic.Bool  // the replica's messages to its leader are lost
+	deaf     atomic.Bool  // and those from its leader
 	writes   atomic.Int64 // by the replica as a follower
 	received atomic.Int64 // writes by its leader
+
+	needsAll, needsWrites atomic.Bool
 }
 
 func (p *readPort) Accept() (net.Conn, error) {
@@ -37,12 +38,13 @@ func (p *readPort) Accept() (net.Conn, error) {
 	}
 }
 
-func (p *readPort) Close() error        { close(p.closed); return nil }
-func (p *readPort) Addr() net.Addr      { return nil }
-func (p *readPort) NeedsAllReads() bool { return p.needsAll.Load() }
-func (p *readPort) CollectUsage(bool)   {}
-func (p *readPort) TakeUsage() []byte   { return nil }
-func (p *readPort) ApplyUsage([]byte)   {}
+func (p *readPort) Close() error         { close(p.closed); return nil }
+func (p *readPort) Addr() net.Addr       { return nil }
+func (p *readPort) NeedsAllReads() bool  { return p.needsAll.Load() }
+func (p *readPort) NeedsAllWrites() bool { return p.needsWrites.Load() }
+func (p *readPort) CollectUsage(bool)    {}
+func (p *readPort) TakeUsage() []byte    { return nil }
+func (p *readPort) ApplyUsage([]byte)    {}
 
 // lossyConn discards its output while lost is set.
 type lossyConn struct {
@@ -93,8 +95,10 @@ func (n *node) admitRead() reads.Verdict {
 }
 
 // followerRead returns the final verdict for a read on a follower.
-func (n *node) followerRead() reads.Verdict {
-	if v := n.admitRead(); v != reads.Wait {
+func (n *node) followerRead() reads.Verdict { return n.readKeys(reads.Keys{All: true}) }
+
+func (n *node) readKeys(keys reads.Keys) reads.Verdict {
+	if v := n.group.AdmitRead(new(reads.JustArrived), new(reads.Evidence), &keys); v != reads.Wait {
 		return v
 	}
 	var e reads.Evidence
@@ -106,7 +110,7 @@ func (n *node) followerRead() reads.Verdict {
 	if !<-done {
 		return reads.Refused
 	}
-	return n.group.AdmitRead(&arrived, &e, &reads.Keys{All: true})
+	return n.group.AdmitRead(&arrived, &e, &keys)
 }
 
 func (n *node) acquireLease() {

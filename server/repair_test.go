@@ -290,7 +290,7 @@ func TestRepairTracesWritesThatDependOnLostKeys(t *testing.T) {
 		{[][]string{eval("redis.call('SET', KEYS[1], #redis.call('KEYS', ARGV[1]))", "1", "@a", "@l*")}, "lost a", true},
 		{[][]string{eval("redis.call('SET', KEYS[1], redis.call('GET', KEYS[2]))", "2", "@a", "@b")}, "lost", false},
 		{[][]string{{"FCALL", "copy", "0", "@lost", "@a"}}, "lost a", true},
-		{[][]string{{"MSETNX", "@lost", "1", "@new", "1"}}, "lost new", false},
+		{[][]string{{"MULTI"}, {"MSETNX", "@lost", "1", "@new", "1"}, {"SET", "@logged", "1"}, {"EXEC"}}, "lost new", false},
 		{[][]string{{"SORT", "@list", "BY", "nosort", "GET", "@l*", "STORE", "@a"}}, "lost a", false},
 		{[][]string{{"COPY", "@lost", "@a", "DB", "1", "REPLACE"}}, "lost 1:a", false},
 		{[][]string{{"MOVE", "@lost", "1"}}, "lost 1:lost", false},

@@ -287,7 +287,7 @@ func (c *matrixCell) must(command string) {
 
 func (c *matrixCell) step(verb, text string) {
 	switch verb {
-	case "own", "rejects", "refuses", "want", "on", "except":
+	case "own", "rejects", "refuses", "unchanged", "want", "on", "except":
 	case "do":
 		c.must(text)
 	case "undo":
@@ -397,6 +397,9 @@ func (c *matrixCell) provePath() {
 		takes = cmp.Or(c.path.one("refused"), takes)
 	}
 	for _, want := range strings.Fields(takes) {
+		if want == "log" && c.rule.has("unchanged") && slices.Contains(events, "loop") {
+			continue
+		}
 		if name, absent := strings.CutPrefix(want, "!"); slices.Contains(events, name) == absent {
 			c.t.Errorf("the events %q do not match %q", events, want)
 		}

@@ -144,7 +144,7 @@ type Command struct {
 	Keys   []KeySpec
 	Do     Handler
 	Gets   bool // a write whose key lookups count as hits and misses, like those of a read
-	Tried  bool // a write that is often a no-op; it runs as a read first, and is logged only if it calls deferToLog
+	Tried  bool // a write that often turns its client away without a change; it can run as a plain read, and calls deferToLog
 
 	Builds bool // a read that may grant its client a lease to compute a value (cache.go)
 	Fills  bool // a write that may use such a lease
@@ -237,7 +237,11 @@ func (c *Command) Answer(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if c.reportsMisses {
 		tx.TellMisses(true)
 	}
-	c.Do(tx, args, w)
+	if c.isTriedIn(tx) {
+		c.runUntilChange(tx, args, func() { c.Do(tx, args, w) })
+	} else {
+		c.Do(tx, args, w)
+	}
 	tx.EndCommand()
 	c.reportLookups(tx, w)
 }

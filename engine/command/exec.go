@@ -183,7 +183,7 @@ func runExec(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		tx.Again(mode, c.DB)
 		tx.SetNested()
 		c.Row.runNested(tx, c.Args, w, false)
-		if tx.Err() != nil || tx.Cold() || tx.Due() && outerMode != keyspace.Detached { // in detached mode, expired keys count as missing
+		if tx.Err() != nil || tx.Cold() || tx.WouldChange() || tx.Due() && outerMode != keyspace.Detached { // in detached mode, expired keys count as missing
 			return // the partial reply is discarded
 		}
 	}

@@ -33,7 +33,11 @@ func (c *Command) runNested(tx *keyspace.Tx, args [][]byte, w reply.Writer, drai
 	a := tx.Admission()
 	earlier := a.Refusal
 	a.Refusal = ""
-	c.Run(tx, args, w)
+	if c.isTriedIn(tx) {
+		c.runUntilChange(tx, args, func() { c.Run(tx, args, w) })
+	} else {
+		c.Run(tx, args, w)
+	}
 	wrote := c.Flags&(Write|RunsScript) == Write && a.Refusal == "" && (!draining || !c.Has(Drains) || tx.Modified())
 	a.Wrote, a.Refusal = a.Wrote || wrote, cmp.Or(earlier, a.Refusal)
 }
@@ -69,6 +73,10 @@ func (r *scriptRunner) spaceRefusal(cmd *Command, args [][]byte) (errMsg string)
 func (r *scriptRunner) renewsLock(cmd *Command, args [][]byte) bool {
 	if locks := cmd.TakesLock() || cmd == Lookup([]byte("SET")) && len(args) >= 5; !locks || !r.tx.OwnsIn(r.db, args[1]) {
 		return false
+	}
+	if r.tx.TriesWrites() {
+		r.tx.SetWouldChange()
+		r.abortToRerun()
 	}
 	if r.mode != keyspace.Writing {
 		return true

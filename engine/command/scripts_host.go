@@ -183,13 +183,7 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 		return
 	}
 	if cmd.Flags&Write != 0 {
-		if r.mode == keyspace.Reading || r.mode == keyspace.Detached {
-			r.tx.SetWouldChange()
-			r.abortToRerun()
-		}
-		r.chargeWrite(size)
-		r.wrote = true
-		r.state.Hold()
+		r.beginWrite(size)
 	}
 	if r.mode == keyspace.Reading && cmd.Flags&LongRead != 0 {
 		r.tx.GiveUp()
@@ -201,12 +195,27 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 	cmd.runNested(r.tx, args, to, r.options&MayDrain != 0)
 	r.inCommand = false
 	cmd.reportLookups(r.tx, r.out)
-	if r.mode == keyspace.Reading && (r.tx.Cold() || r.tx.Due()) {
+	if r.mode == keyspace.Reading && (r.tx.Cold() || r.tx.Due() || r.tx.WouldChange()) {
 		r.abortToRerun()
 	}
 	r.state.Spend(r.tx.Effort()/bytesPerStep, 0)
 	if r.progress != nil && r.state.Steps()-r.admittedAt >= admitSteps {
 		r.admitReaders()
+	}
+}
+
+// beginWrite is called before a write command, whose arguments have the given size. Outside the log, it aborts the script unless
+// the transaction tries writes.
+func (r *scriptRunner) beginWrite(size int) {
+	isLogged := r.mode != keyspace.Reading && r.mode != keyspace.Detached
+	if !isLogged && !r.tx.TriesWrites() {
+		r.tx.SetWouldChange()
+		r.abortToRerun()
+	}
+	r.chargeWrite(size)
+	r.wrote = true
+	if isLogged {
+		r.state.Hold()
 	}
 }
 

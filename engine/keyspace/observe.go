@@ -92,7 +92,12 @@ func (tx *Tx) SetUnheard() { tx.notify, tx.feeds = notifyState{}, nil }
 
 // StoresLater records that the command stores data that releases before data format 8 cannot read. It raises the
 // version of the stored state, so that those releases refuse to open it.
-func (tx *Tx) StoresLater() { tx.ks.mu.maxKind = max(tx.ks.mu.maxKind, value.JSON) }
+func (tx *Tx) StoresLater() {
+	if tx.ks.mu.maxKind < value.JSON {
+		tx.beforeWrite()
+		tx.ks.mu.maxKind = value.JSON
+	}
+}
 
 // Regroups declares that the command changes only the consumer groups or other metadata of a stream, which WATCH does
 // not count. gone indicates that it removes a group.

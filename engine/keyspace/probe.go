@@ -20,10 +20,23 @@ const maxTrialNodes = 16 * maxReadingNodes
 // trialEnd is the panic value that ends a trial, at its first write or when it reaches a limit.
 type trialEnd struct{}
 
-// beforeWrite must be called before every change to the state. It ends a trial, and does nothing in other modes.
+// beforeWrite must be called before every change to the state. It ends a trial or a call of UntilChange.
 func (tx *Tx) beforeWrite() {
-	if tx.mode == Trying {
+	if tx.mode == Trying || tx.triesWrites {
 		panic(trialEnd{}) // recovered in untilTrialEnd
+	}
+}
+
+// SetTriesWrites sets whether a Reading transaction runs writes, each of them through UntilChange.
+func (tx *Tx) SetTriesWrites(on bool) { tx.triesWrites = on }
+
+// TriesWrites returns the setting of SetTriesWrites.
+func (tx *Tx) TriesWrites() bool { return tx.triesWrites }
+
+// UntilChange calls run in a transaction that tries writes. It ends run before its first change, and then sets WouldChange.
+func (tx *Tx) UntilChange(run func()) {
+	if !tx.untilTrialEnd(run) {
+		tx.wouldChange = true
 	}
 }
 

@@ -95,6 +95,7 @@ type Tx struct {
 	changes       changeCount
 
 	wouldChange bool
+	triesWrites bool            // see SetTriesWrites
 	pools       collectionPools // collection handles, for reuse
 	nodeCache   *nodeCache
 	bypassCache *bypassCache
@@ -191,8 +192,8 @@ func (tx *Tx) Again(mode Mode, db int) {
 // Cold reports whether the command needed cold data, or gave up. If so, its reply must be discarded.
 func (tx *Tx) Cold() bool { return tx.cold }
 
-// WouldChange reports whether a script has attempted a write outside the log. If so, its reply must be discarded, and
-// the script must go through the log.
+// WouldChange reports whether a command has attempted a change outside the log. If so, its reply must be discarded, and
+// the command must go through the log.
 func (tx *Tx) WouldChange() bool { return tx.wouldChange }
 
 // SetWouldChange makes WouldChange return true for the current command.

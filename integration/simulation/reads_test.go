@@ -61,7 +61,7 @@ func TestFollowerAnswersReads(t *testing.T) {
 			{"MULTI; EXISTS gone3; EXEC", "0", "forwarded"},
 			{"CACHE.FETCH missing LEASE 0", "missing 0 0", "forwarded"},
 			{"TOUCH k", "1", "forwarded"},
-			{"GET n; INCR n; GET n", "1", local + " forwarded"},
+			{"GET n; INCR n; GET n", "1", map[string]string{"index": "forwarded", "lease": "lease forwarded"}[local]},
 			{"WATCH n", "OK", ""},
 			{"GET n", "1", "forwarded"},
 			{"MULTI; INCR n; EXEC", "2", ""},

@@ -18,6 +18,8 @@ const (
 	lateApply, maxApplyWait = 10 * time.Millisecond, 30 * time.Millisecond
 	// refusalPause is how long reads are forwarded without a request after the leader has refused one.
 	refusalPause = 100 * time.Millisecond
+	// writeRefusalPause is how long writes are forwarded without a request after a reply that has not covered them.
+	writeRefusalPause = time.Second
 	// maxLearnerRoundTrip is the distance beyond which a learner asks for no lease, because writes would wait for it.
 	maxLearnerRoundTrip = 5 * time.Millisecond
 )
@@ -34,6 +36,7 @@ type Follower struct {
 	requests     []request // in the order of their IDs
 	minRoundTrip time.Duration
 	refusedUntil time.Duration
+	writesFrom   time.Duration // no request is sent for writes before this time
 	penalty      penalty
 	chargedAt    time.Duration // requests that were answered before this time have met a delay that is charged already
 
@@ -53,6 +56,8 @@ type request struct {
 	answered   bool
 	answeredAt time.Duration
 	index      uint64
+
+	coversWrites bool
 }
 
 // Result is the outcome of a request. The caller passes Proof and OK to Done.
@@ -65,6 +70,11 @@ type Result struct {
 // MayAsk reports whether a request is likely to be faster than forwarding.
 func (f *Follower) MayAsk(uptime time.Duration) bool {
 	return len(f.requests) < maxRequests && uptime >= f.refusedUntil && !f.penalty.isSuspended(uptime)
+}
+
+// MayAskForWrites is MayAsk for a write that changes nothing.
+func (f *Follower) MayAskForWrites(uptime time.Duration) bool {
+	return f.MayAsk(uptime) && uptime >= f.writesFrom
 }
 
 // NeedsRenewal reports whether the next request would ask for a lease. votes is set on a voter.
@@ -98,6 +108,10 @@ func (f *Follower) Receive(m Message, now Time) {
 	if r.answered, r.answeredAt, r.index = true, now.Uptime, m.Index; m.Index == 0 {
 		f.refusedUntil = now.Uptime + refusalPause
 		return
+	}
+	r.coversWrites, f.writesFrom = m.Flags&CoversWrites != 0, 0
+	if !r.coversWrites {
+		f.writesFrom = now.Uptime + writeRefusalPause
 	}
 	if took := max(now.Uptime-r.sentAt.Uptime, 1); f.minRoundTrip == 0 || took < f.minRoundTrip {
 		f.minRoundTrip = took
@@ -147,7 +161,7 @@ func (f *Follower) Finish(results []Result, uptime time.Duration, log *Log, appl
 			f.chargedAt = r.answeredAt
 			f.penalty.note(uptime, 0)
 		}
-		results = append(results, Result{r.done, Proof{r.sentAt.Uptime, r.index}, reached && r.index != 0})
+		results = append(results, Result{r.done, Proof{r.sentAt.Uptime, r.index, r.coversWrites}, reached && r.index != 0})
 		return true
 	})
 	return results

@@ -20,6 +20,8 @@ type Options struct {
 type Host interface {
 	// NeedsAllReads reports whether followers must forward their reads to this node while it leads. It must not block.
 	NeedsAllReads() bool
+	// NeedsAllWrites is NeedsAllReads for writes that change nothing.
+	NeedsAllWrites() bool
 	// CollectUsage starts or stops recording the keys that are read. It must not block.
 	CollectUsage(on bool)
 	// TakeUsage returns a report of at most MaxData bytes on the reads since the last call, or nil. It must not block.

@@ -33,6 +33,7 @@ type Log struct {
 		last      Position
 		termStart uint64
 		announced Position // the commit index, and the term of the leader that has sent it
+		released  Position // likewise for the index that it has released
 		gaps      []gap    // in order; those that the state machine has passed are dropped
 	}
 }
@@ -115,8 +116,20 @@ func (l *Log) Announceable(commit, applied uint64) uint64 {
 func (l *Log) NoteCommit(p Position) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if old := l.mu.announced; p.Term > old.Term || p.Term == old.Term && p.Index > old.Index {
-		l.mu.announced = p
+	l.mu.announced.raise(p)
+}
+
+// NoteRelease records the index that the leader of a term has released.
+func (l *Log) NoteRelease(p Position) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.released.raise(p)
+}
+
+// raise sets p to a later position.
+func (p *Position) raise(to Position) {
+	if to.Term > p.Term || to.Term == p.Term && to.Index > p.Index {
+		*p = to
 	}
 }
 
@@ -127,18 +140,21 @@ func (l *Log) isAnnounced(index uint64) bool {
 	return l.mu.announced.Index >= index
 }
 
-// Committed returns the index up to which NoteCommit shows this log to be committed, or 0, and the log's last entry.
+// Committed returns the index up to which NoteCommit and NoteRelease show this log to be committed, or 0, and the log's last
+// entry. The result holds only if the replica is still in the term of that entry afterwards: a released entry that a later leader
+// has delivered is not committed yet.
 func (l *Log) Committed() (index uint64, last Position) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.committedLocked(), l.mu.last
+	return max(l.storedPartLocked(l.mu.announced), l.storedPartLocked(l.mu.released)), l.mu.last
 }
 
-func (l *Log) committedLocked() uint64 {
-	if l.mu.last.Term != l.mu.announced.Term { // the log may differ from that leader's
+// storedPartLocked returns the index up to which this log is known to have the entries up to a leader's position.
+func (l *Log) storedPartLocked(p Position) uint64 {
+	if l.mu.last.Term != p.Term { // the log may differ from that leader's
 		return 0
 	}
-	return min(l.mu.announced.Index, l.mu.last.Index)
+	return min(p.Index, l.mu.last.Index)
 }
 
 // Has reports whether the log equals that of the leader of p.Term up to p.Index.
@@ -155,7 +171,7 @@ func (l *Log) Reached(index, applied uint64) bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return index <= min(l.skipGapLocked(applied), l.committedLocked())
+	return index <= min(l.skipGapLocked(applied), l.storedPartLocked(l.mu.announced))
 }
 
 // Affects reports whether an entry that is not applied yet may change one of the keys (L2).

@@ -18,13 +18,17 @@ const (
 	Request Kind = 2 // ID, Term, Flags
 	Return  Kind = 3 // the follower has dropped its lease, and ignores the grants for all earlier requests
 	Usage   Kind = 4 // Data reports the keys that were read
-	Echo    Kind = 5 // the ID of a Probe, and the follower's Term
+	Echo    Kind = 5 // the ID of a Probe, the follower's Term, and its Progress: Applied in Index, and Begun in Commit
+
+	Subscribe Kind = 10 // asks for Releases
 
 	// From the leader:
-	Reply  Kind = 6 // ID, Index, Commit, Clock, and for a grant Lease and Floor; Index is 0 in a refusal
+	Reply  Kind = 6 // ID, Flags, Index, Commit, Clock, and for a grant Lease and Floor; Index is 0 in a refusal
 	Commit Kind = 7 // Commit
 	Recall Kind = 8 // asks for a Return
 	Probe  Kind = 9 // ID; asks for an Echo
+
+	Release Kind = 11 // the leader has stored its log up to Commit
 )
 
 // Flags of a Request.
@@ -32,6 +36,9 @@ const (
 	Vouches    = 1 << iota // the sender's vote counts in an ordinary election
 	WantsLease             // the sender asks for a lease, or for its renewal
 )
+
+// CoversWrites is the flag of a Reply that sets Proof.CoversWrites.
+const CoversWrites = 1
 
 // Message is a message on the link between a follower and its leader. It is encoded as one uvarint for each number, in
 // the order of the fields, followed by the length of Data as a uvarint, and Data.

@@ -6,8 +6,18 @@
 //	Q1  A request carries its sender's term, read after the reads arrived. If that is the leader's term, and the two
 //	    replicas form a quorum, the leader answers at once. Otherwise it first confirms its leadership. (Leader.Decide)
 //	Q2  The leader has applied an entry of its own term. (Leader.Decide)
-//	Q3  Followers learn of a commit only after the leader has applied it. The leader could otherwise return an older
-//	    value than a follower has returned. (Log.Announceable)
+//	Q3  Followers learn of a commit only after the leader has applied or released it. The leader could otherwise return
+//	    an older value than a follower has returned. (Log.Announceable)
+//
+// A follower whose clients write learns of commits by itself, if it forms a quorum with the leader.
+//
+//	W1  The leader releases an entry once it has stored it. A follower applies a released entry once it has stored it in the
+//	    same term. (Log.Committed)
+//	W2  A read index includes the released entries. The leader's own reads wait for them too, unless the followers' echoes show
+//	    that no client has seen them. (Releases)
+//	W3  Nothing is released with more than three voters, or while the configuration changes. (Leader.MayRelease) A suspect
+//	    follower ignores releases.
+//	W4  Nothing is released with leases, whose holders answer reads without asking. (Leader.MayRelease)
 //
 // A follower that holds a lease needs no message.
 //
@@ -51,12 +61,16 @@ const JustArrived = time.Duration(math.MaxInt64)
 type Keys struct {
 	Cells []uint16 // hashes of the keys
 	All   bool
+	// Write is set for a write that changes nothing. It needs a Proof with CoversWrites, even under a lease.
+	Write bool
 }
 
 // Proof permits a replica to answer the reads that had arrived by the uptime At.
 type Proof struct {
 	At    time.Duration
 	Index uint64 // the read index; 0 if the replica has confirmed its own leadership
+	// CoversWrites is set if the follower may also answer writes that change nothing.
+	CoversWrites bool
 }
 
 // Evidence caches the proofs and lease checks of one caller, so that the reads of a pipeline share them. Times are
@@ -77,11 +91,13 @@ func (e *Evidence) Add(p Proof) {
 	}
 }
 
-// Leader is the state of a replica at the time when it handles a request.
+// Leader is the state of a replica at the time when it handles a request, or has stored entries.
 type Leader struct {
 	Term        uint64
 	Serving     bool // it leads in Term, and has applied an entry of Term
+	UsesLeases  bool
 	HoldsLease  bool
+	Votes       bool // it is a voter in the latest configuration
 	Voters      int  // in the latest configuration, including the leader
 	Changing    bool // a change of the configuration is in progress
 	SenderKnown bool // the sender is in the latest configuration
@@ -99,4 +115,10 @@ func (l Leader) Decide(request Message) Verdict {
 		return Confirmed
 	}
 	return Wait
+}
+
+// MayRelease reports whether the leader may release the entries of its term to the other voters (W3, W4).
+func (l Leader) MayRelease() bool {
+	formsQuorum := l.Votes && l.Voters <= 3 && !l.Changing
+	return l.Serving && formsQuorum && !l.UsesLeases
 }

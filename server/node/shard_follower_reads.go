@@ -55,6 +55,24 @@ func (h *readHost) NeedsAllReads() bool {
 	return ok && s.NeedsAllReads()
 }
 
+// NeedsAllWrites reports whether a write might be held back or refused, or might void the lease of a CACHE.FETCH.
+func (h *readHost) NeedsAllWrites() bool {
+	sh := h.shard
+	return !sh.attached.Load() || sh.Leases.Any() || sh.Node.Pause.isActive() || sh.refusalCause() != "" || sh.hasFullDatabase()
+}
+
+func (sh *Shard) hasFullDatabase() bool {
+	if !sh.HasDatabaseLimits() {
+		return false
+	}
+	for db := range keyspace.Databases {
+		if sh.IsDatabaseFull(db) {
+			return true
+		}
+	}
+	return false
+}
+
 func (h *readHost) CollectUsage(on bool) { h.keys.Collect(on) }
 
 func (h *readHost) TakeUsage() []byte {

@@ -48,14 +48,19 @@ func (sh *Shard) Refuse(row *command.Command) string {
 
 // RefusalCause names the limit at which some shard of the node would refuse a SET, or returns "".
 func (n internalNode) RefusalCause() string {
-	w := governor.Write{Command: command.Lookup([]byte("set"))}
 	for _, sh := range n.Local() {
-		d, s := sh.observe()
-		if why := d.Refuse(&s, w); why != "" {
+		if why := sh.refusalCause(); why != "" {
 			return string(why)
 		}
 	}
 	return ""
+}
+
+var setCommand = command.Lookup([]byte("set"))
+
+func (sh *Shard) refusalCause() governor.Reason {
+	d, s := sh.observe()
+	return d.Refuse(&s, governor.Write{Command: setCommand})
 }
 
 // ScriptOptions returns the flags that tell a script which writes the shard currently refuses.

@@ -28,6 +28,7 @@ package resp
 
 import (
 	"bytes"
+	"iter"
 	"math"
 )
 
@@ -216,6 +217,26 @@ func (p *Parser) Next(lim *Limits) (args [][]byte, ok bool, err error) {
 		}
 	}
 	return nil, false, nil
+}
+
+// Peek yields the commands that Next will return, up to the first one that is incomplete, malformed or inline. It stores the
+// arguments of each in room, if they fit.
+func (p *Parser) Peek(lim *Limits, room [][]byte) iter.Seq[[][]byte] {
+	return func(yield func([][]byte) bool) {
+		if p.err != nil || p.remainingArgs > 0 {
+			return
+		}
+		q := Parser{cur: p.cur, r: p.r, w: p.w}
+		for q.r < q.w && q.cur.b[q.r] == '*' {
+			q.argv = room[:0]
+			if ok, err := q.parseMultibulkHeader(lim); !ok || err != nil {
+				return
+			}
+			if ok, err := q.parseBulks(lim); !ok || err != nil || len(q.argv) > 0 && !yield(q.argv) {
+				return
+			}
+		}
+	}
 }
 
 // pendingSize returns the memory in bytes that the incomplete command uses.

@@ -86,8 +86,9 @@ func (s *session) runGroup(run []parsedCommand) bool {
 			r := s.nextRequest()
 			*r = request{}
 			r.entry, r.args, s.loop.current = c.entry, c.args, c
+			s.loop.following = rest[1:]
 			st := s.attempt()
-			s.loop.current = nil // the parser will reuse the memory of its arguments
+			s.loop.current, s.loop.following = nil, nil // the parser will reuse the memory of its arguments
 			c.routing, c.home.shard = nil, nil
 			if rest = rest[1:]; st != retry {
 				continue

@@ -31,6 +31,7 @@
 //	route*                  acting on the decisions of package route
 //	batch*                  the commands of one event loop iteration as one log entry
 //	read*                   reads: leadership confirmation, cold keys, long log entries, reads on replicas
+//	write_unchanged         writes that change nothing, and run as reads
 //	reply_*                 reply order, large replies, output limits
 //	wait*                   blocking; wait.go explains how to add a kind of wait
 //	drain                   closing connections between commands when the server stops

@@ -186,6 +186,9 @@ func (l *Loop) pollUpstreams() {
 			leader = l.host.leaderOf(rt, u.shard)
 			leaders[u.shard] = leader
 		}
+		if u.tracer != nil && u.mayBlock() {
+			u.tracer.requestReleases()
+		}
 		if u.Len() == 0 && rt.OwnerByID(u.shard) == nil {
 			u.session.closeUpstream(u)
 		} else if u.needsPoll(leader) {

@@ -112,6 +112,7 @@ func (u *upstream) updateTrace() {
 		return
 	}
 	u.tracer, u.stream, u.lastSeq = t, t.ledger.NewStream(), 0
+	u.stream.Owner = u
 	t.streams++
 }
 
@@ -158,6 +159,7 @@ func (u *upstream) traceCall(c *forwardedCall) {
 		u.unwitnessedReads = append(u.unwitnessedReads, c)
 	} else if c.Write && c.effect == loggedEffect {
 		u.passReadsToWitness()
+		u.tracer.requestReleases()
 	}
 }
 

@@ -117,6 +117,11 @@ func (s *session) noteReply(c *call, o *outcome, reply resp.Reply) {
 	}
 }
 
+// keepsUnloggedReply reports whether noteReply would keep a write's reply. If not, only the log can preserve it through a failure.
+func (c *call) keepsUnloggedReply(reply resp.Reply) bool {
+	return reply.Len() <= maxEarlierBytes/2 && c.hasUnrepeatableReply(reply.Prefix(reply.Len()))
+}
+
 // hasUnrepeatableReply reports whether the client's node could neither infer nor repeat the outcome of a call that was not logged.
 func (c *call) hasUnrepeatableReply(reply []byte) bool {
 	switch e := c.entry; {

@@ -64,6 +64,8 @@ func (t *tracer) openLocally() bool {
 	t.ledger = t.loop.openLedger(sh, t.loop.host.Node.Random()|1, t.leader, t.noteState)
 	if t.ledger != nil {
 		t.replica = sh
+		answer := t.answerEarly
+		t.ledger.NotifyReplies(func() { t.loop.transport.Post(answer) })
 	}
 	return t.ledger != nil
 }

@@ -38,6 +38,7 @@ type upstream struct {
 	unordered      bool // calls may not be in the order of their sequence numbers
 	pendingWatches int  // number of WATCH calls in calls
 	bytes          int  // total size of the requests in calls
+	lateReplies    int  // replies to discard, because their calls were answered early
 	partial        bool // a part of the first call's reply has been sent to the client
 	partialBytes   int  // the size of that part
 	readPaused     bool // the link's reader waits because the client reads slowly
@@ -367,6 +368,12 @@ func (u *upstream) awaitsReply() bool { return u.NextSent() >= 0 }
 // handleReplyPart processes a part of the next reply; last marks its final part. Ordinary replies are streamed to the
 // client, and the others are accumulated first.
 func (u *upstream) handleReplyPart(b []byte, last bool) {
+	if u.lateReplies > 0 {
+		if last {
+			u.lateReplies--
+		}
+		return
+	}
 	at := u.NextSent()
 	if at < 0 {
 		u.linkLost(errors.New("unexpected reply from the leader"))
@@ -419,9 +426,7 @@ func (u *upstream) handleReplyPart(b []byte, last bool) {
 		u.noteRefusal(c, false)
 		return
 	}
-	if u.namedShard == 0 {
-		u.session.host.Scripts.markLoaded(c.scripts.loaded, u.era)
-	}
+	u.markScriptsLoaded(c)
 	u.Overtake(at, u.answerLocally)
 	isTail := u.partial
 	u.partial = !last
@@ -608,6 +613,7 @@ func (u *upstream) closeLink() {
 	}
 	u.connected, u.Refused, u.halfClosed, u.readPaused, u.unblockReply = false, false, false, false, nil
 	u.state, u.wrongLeaderSince, u.silentSince, u.namedStream = caller{}, time.Time{}, time.Time{}, nil
+	u.lateReplies = 0
 	if u.watchesKeys {
 		u.watchesKeys = false
 		u.session.watchLost = true

@@ -110,7 +110,11 @@ func (s *session) admitRead(r *request, ls *loopShard) step {
 
 // confirmLeader checks that this node was the shard's leader when the request arrived, or later; see read_confirm.go.
 func (s *session) confirmLeader(r *request, ls *loopShard) step {
-	return s.obeyVerdict(r, ls, ls.shard.Group.AdmitRead(&s.arrivedAt, &ls.evidence, nil))
+	st := s.obeyVerdict(r, ls, ls.shard.Group.AdmitRead(&s.arrivedAt, &ls.evidence, nil))
+	if st == proceed && s.origin != nil {
+		return s.awaitReleased(ls.shard)
+	}
+	return st
 }
 
 // locateAtLeader is locate and confirmLeader for a command that must follow the session's unfinished calls.
@@ -127,7 +131,16 @@ func (s *session) locateAtLeader(r *request) (*loopShard, step) {
 
 // admitBlocking passes a command that may wait for keys through the gate. It returns the shard and its leader's term.
 func (s *session) admitBlocking(r *request) (ls *loopShard, term uint64, st step) {
-	if ls, st = s.locateAtLeader(r); st == proceed && r.entry.Row.Flags&command.Write != 0 {
+	if s.unfinished() > 0 {
+		return nil, 0, retry
+	}
+	if ls, st = s.locate(r); st != proceed {
+		return nil, 0, st
+	}
+	if r.unconfirmed = s.expectsElement(r, ls); !r.unconfirmed {
+		st = s.confirmLeader(r, ls)
+	}
+	if st == proceed && r.entry.Row.Flags&command.Write != 0 {
 		st = s.obey(r, ls.checkCall(&r.call, r.args))
 	}
 	if st != proceed {

@@ -47,6 +47,8 @@ type loopBatches struct {
 	growthByScript map[string]int64 // recent memory growth in bytes by script hash; "" for all functions
 
 	quickScripts map[scriptName]bool // whether a script has written or ended within probeAllowance
+
+	changeStreaks changeStreaks
 }
 
 // loopForwarding is a loop's state for forwarding commands to the leader.
@@ -66,6 +68,8 @@ type loopCommand struct {
 	inspected   route.Command   // see session.inspect
 	parsed      []parsedCommand // buffer for the commands that a session parses together
 	current     *parsedCommand  // the element of parsed that is running, or nil
+	following   []parsedCommand // the elements of parsed behind current
+	peekedArgs  [16][]byte      // scratch space for peekCommands
 	keyCells    [16]uint16      // scratch space for admitOnFollower
 	aclCall     rights.Call     // scratch space for permission checks
 	scriptCalls scriptCalls     // commands called by scripts that run on the loop

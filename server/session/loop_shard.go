@@ -154,7 +154,8 @@ func (ls *loopShard) answerReads(b *batch) bool {
 	defer ls.loop.endRead()
 	b.onLoop = true
 	defer func() { b.onLoop = false }()
-	if ls.shard.Engine.Keys().InLongEntry() && b.hasForwardedCalls() { // see conflictsWithEntry
+	followerMayBeAhead := ls.shard.Engine.Keys().InLongEntry() || !ls.shard.Group.AheadOfFollowers(ls.evidence.ConfirmedAt)
+	if followerMayBeAhead && b.hasForwardedCalls() { // see conflictsWithEntry
 		return false
 	}
 	for i, c := range b.commands.Calls() {

@@ -49,6 +49,9 @@ func (s *session) read(r *request) step {
 		return s.readBehindCalls(r, ls)
 	}
 	s.batchedReadBytes = 0
+	if !r.onFollower && ls.shard.Leads() && s.joinsLaterWrite(r, ls) {
+		return s.addReadToBatch(r, ls, row, r.args)
+	}
 	if st = s.admitRead(r, ls); st != proceed {
 		return st
 	}
@@ -116,33 +119,6 @@ func (ls *loopShard) isLongRead(r *request) bool {
 // shard keeps them (as during an import), and after maxExpiryRounds.
 func (r *request) skipsExpired(sh *node.Shard) bool {
 	return !r.onFollower && (!sh.Leads() || sh.KeepsDue() || r.expiryRounds >= maxExpiryRounds)
-}
-
-// tryAsRead runs a write that often changes nothing, such as a rate limit check, as a read first. It goes to the log
-// only if it would change data or cannot be answered immediately, so a flood of refused requests causes no syncs.
-func (s *session) tryAsRead(r *request) step {
-	row := r.entry.Row
-	ls, st := s.locate(r)
-	if st != proceed {
-		return st
-	}
-	if s.loop.beginRead(ls); s.conflictsWithEntry(ls, row, r.args) {
-		return s.write(r)
-	}
-	w, outcome, st := s.readOnLoop(r, ls, row, r.args)
-	if st != proceed {
-		return st
-	}
-	if outcome != engine.Answered {
-		return s.write(r)
-	}
-	if st = s.confirmLeader(r, ls); st != proceed { // unlike a logged write, this reply needs a leadership confirmation
-		return st
-	}
-	if isLimitRefusal(row, r.args, w.Buf) {
-		s.loop.refusals.record(r.db, r.args[1], s.loop.lastLap)
-	}
-	return s.respond(r, w, s.loop.lap())
 }
 
 // readAfterExpiry proposes the deletion of the command's expired keys and hash fields, and adds the read to the same

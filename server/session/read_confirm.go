@@ -70,6 +70,20 @@ func (s *session) awaitConfirmation(ls *loopShard) step {
 	return retry
 }
 
+// awaitReleased blocks the session until the leader sh has applied the entries that its followers had begun to apply when the
+// request arrived. It is for commands that observe the shard without a confirmation, and for forwarded reads; see conflictsWithEntry.
+func (s *session) awaitReleased(sh *node.Shard) step {
+	g := sh.Group
+	if g.AheadOfFollowers(s.arrivedAt) || !g.CanRead() {
+		return proceed
+	}
+	s.loop.endRead()
+	s.arrivedAt = min(s.arrivedAt, g.Uptime())
+	w := s.block(forConfirmation, nil)
+	g.AwaitReleased(s.arrivedAt, func(error) { s.loop.transport.Post(w.end) }) // after a failure, the retry finds the shard's new state
+	return retry
+}
+
 // proofRequest is a request for a proof that is in flight.
 type proofRequest struct {
 	requestedAt time.Duration

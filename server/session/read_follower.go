@@ -32,16 +32,21 @@ func (s *session) followerMayAnswer(r *request, sh *node.Shard) bool {
 		return false
 	case s.watcher != nil, s.watchLost, s.upstreams.watch():
 		return false
+	case r.mayWrite():
+		return s.followerMayTry(r, sh) && !s.joinsLaterWrite(r, s.loop.shardState(sh))
 	case !r.isExec():
 		if !s.runsOnFollower(r.entry, r.args) {
 			return false
 		}
-	case s.multi.hasServer, s.multi.flags&(command.Write|command.LongRead|command.Blocking) != 0,
+	case s.multi.hasServer, s.multi.flags&(command.LongRead|command.Blocking) != 0,
 		slices.ContainsFunc(s.multi.queue, func(q queuedCommand) bool { return !s.runsOnFollower(q.entry, q.args) }):
 		return false
 	}
-	if s.unfinished() == 0 || !s.forwards() {
+	if !s.forwards() {
 		return true
+	}
+	if s.unfinished() == 0 {
+		return !s.joinsLaterWrite(r, s.loop.shardState(sh))
 	}
 	// The read would have to wait for the unfinished calls, so following them to the leader is faster. A busy connection
 	// must return to this node at some point, however, so new input waits for forwarded reads.
@@ -50,8 +55,7 @@ func (s *session) followerMayAnswer(r *request, sh *node.Shard) bool {
 		sh.Group.AdmitRead(&arrived, &s.loop.shardState(sh).evidence, &reads.Keys{}) != reads.Refused
 }
 
-// runsOnFollower reports whether a follower can answer a command. A script first runs once at the leader, whose cache the
-// clients of other nodes rely on.
+// runsOnFollower reports whether a follower can answer a command.
 func (s *session) runsOnFollower(e *Entry, args [][]byte) bool {
 	switch row := e.Row; {
 	case e.Own != nil:
@@ -60,7 +64,14 @@ func (s *session) runsOnFollower(e *Entry, args [][]byte) bool {
 		return row.RunsOnFollower(args)
 	case !row.IsRead() && !s.isReadOnlyScript(row, args):
 		return false
-	case row.ByFunction() || s.inCluster():
+	}
+	return s.leaderKnowsScript(e, args)
+}
+
+// leaderKnowsScript reports whether a follower may run a script or function. A script first runs once at the leader, whose cache
+// the clients of other nodes rely on.
+func (s *session) leaderKnowsScript(e *Entry, args [][]byte) bool {
+	if e.Row.ByFunction() || s.inCluster() {
 		return true
 	}
 	scripts, p := &s.host.Scripts, s.program(e.Row, args)
@@ -95,6 +106,7 @@ func (s *session) admitOnFollower(r *request, ls *loopShard) step {
 	}
 	s.loop.beginRead(ls) // the verdict must be about the state that the read sees
 	keys := reads.Keys{Cells: s.loop.keyCells[:0], All: r.needsWorker || !ls.shard.Group.LeaseReads()}
+	keys.Write = r.guess == changesNothing
 	if r.isExec() {
 		for _, q := range s.multi.queue {
 			s.addReadKeys(&keys, ls, q.entry.Row, q.args)

@@ -89,6 +89,8 @@ type request struct {
 	ownsArgs           bool
 	caching            bool          // CLIENT CACHING applies to it
 	onFollower         bool          // the attempt is a linearizable read on a follower
+	unconfirmed        bool          // see expectsElement
+	triesWrite         bool          // readOnLoop runs it as a write that may change nothing
 	verdict            reads.Verdict // by which the attempt has passed admitRead
 	retries
 }
@@ -97,6 +99,7 @@ type request struct {
 type retries struct {
 	slotDeadline  time.Time // for all slot waits together
 	scriptRoute   scriptRoute
+	guess         guess // see write_unchanged.go
 	stepsToWrite  int64 // steps that the script took on a worker before it attempted a write
 	coldRounds    uint8 // waits for cold keys
 	expiryRounds  uint8 // deletions of the expired key of a CACHE.FETCH

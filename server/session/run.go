@@ -48,15 +48,13 @@ func (s *session) run(r *request) step {
 		}
 	}
 	switch {
-	case row.Tried && s.unfinished() == 0:
-		return s.tryAsRead(r)
 	case row.Fills:
 		if token, givesUp := command.GivesUp(r.args); givesUp {
 			return s.releaseLease(r, token)
 		}
 		return s.write(r)
 	case row.Flags&command.Write != 0:
-		return s.write(r)
+		return s.writeUnlessUnchanged(r)
 	}
 	return s.read(r)
 }

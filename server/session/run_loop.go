@@ -26,6 +26,10 @@ func (s *session) runServerCommand(r *request) step {
 		if st := s.awaitInspection(r, own.KeysOf(r.args)); st != proceed {
 			return st
 		}
+	case r.entry.Row.Has(command.WaitsForReplicas) && s.home.shard != nil:
+		if s.awaitReleased(s.home.shard) == retry {
+			return retry
+		}
 	}
 	return s.runHandler(r)
 }
@@ -41,6 +45,9 @@ func (s *session) awaitInspection(r *request, keys [][]byte) step {
 	case st != proceed:
 		return st
 	case ls.shard.Group.CanRead():
+		if st = s.awaitReleased(ls.shard); st != proceed {
+			return st
+		}
 		return s.awaitLongEntry(r, ls)
 	case ls.shard.Leads():
 		return s.awaitConfirmation(ls)
@@ -72,8 +79,10 @@ func (s *session) readOnLoop(r *request, ls *loopShard, row *command.Command, ar
 	c := r.engineCall(row, args)
 	s.loop.scriptCalls.reads, s.loop.scriptCalls.probe = s.scriptReads, r.probe
 	w = s.writer()
-	outcome, err := ls.read(&c, false, r.beginReply(w))
-	if outcome == engine.Due && r.skipsExpired(ls.shard) {
+	var err error
+	if r.triesWrite {
+		outcome, err = ls.try(&c, r.beginReply(w))
+	} else if outcome, err = ls.read(&c, false, r.beginReply(w)); outcome == engine.Due && r.skipsExpired(ls.shard) {
 		outcome, err = ls.read(&c, true, r.beginReply(s.writer()))
 	}
 	switch {
@@ -97,4 +106,11 @@ func (ls *loopShard) read(c *engine.Call, past bool, w reply.Writer) (engine.Out
 		return ls.reader.DoPast(c.Row, c.DB, c.Args, w)
 	}
 	return ls.reader.Do(c.Row, c.DB, c.Args, w)
+}
+
+// try is read for a write that may change nothing.
+func (ls *loopShard) try(c *engine.Call, w reply.Writer) (engine.Outcome, error) {
+	ls.reader.SetNoTouch(c.NoTouch)
+	ls.reader.SetImporter(c.Importer)
+	return ls.reader.Try(c.Row, c.DB, c.Args, w)
 }

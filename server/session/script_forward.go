@@ -74,6 +74,13 @@ func (u *upstream) loadScripts(c *forwardedCall) {
 	}
 }
 
+// markScriptsLoaded records the scripts that the leader has received with a call that it has run.
+func (u *upstream) markScriptsLoaded(c *forwardedCall) {
+	if u.namedShard == 0 {
+		u.session.host.Scripts.markLoaded(c.scripts.loaded, u.era)
+	}
+}
+
 // leaderHas reports whether the link's leader has received a script since a client last sent its source.
 func (u *upstream) leaderHas(known cachedScript) bool {
 	if loadedAt, ok := u.loadedScripts[known.hash]; ok {

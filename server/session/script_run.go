@@ -13,11 +13,12 @@ import (
 // A script runs in one of three places:
 //
 //	the loop   Read-only scripts: the EVAL_RO family, scripts with the no-writes flag, and scripts that have not written
-//	           so far. The last kind restarts in the log when it attempts a write.
+//	           so far. The last kind restarts when it attempts a write.
+//	           Other scripts run there up to their first change (write_unchanged.go).
 //	a worker   Scripts from the loop that take too long or need the disk. They read a point-in-time view while other
 //	           clients are served, can be stopped by SCRIPT KILL, and also restart in the log on a write. After a
 //	           million steps they restart in a separate pool, which leaves the ordinary workers to reads.
-//	the log    All other scripts. One that runs long before its first write moves to a worker
+//	the log    Scripts that change data. One that runs long before its first write moves to a worker
 //	           (script_yield.go).
 
 // runScript runs a script or function on the loop, on a worker or through the log.
@@ -32,11 +33,9 @@ func (s *session) runScript(r *request) step {
 	if r.writes && p != nil {
 		p.Ran(true)
 	}
-	if r.writes || !r.yielded && !row.IsRead() && (s.unfinished() > 0 || p == nil || !p.Reads()) {
-		if r.onFollower { // the function has just been replaced
-			return s.leaveToLeader(r)
-		}
-		return s.write(r)
+	expectsWrite := s.unfinished() > 0 || r.onFollower || p == nil || !p.Reads()
+	if r.writes || !r.yielded && !row.IsRead() && expectsWrite {
+		return s.writeUnlessUnchanged(r)
 	}
 	ls, st := s.locate(r)
 	if st != proceed {

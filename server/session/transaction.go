@@ -279,6 +279,9 @@ func execCommand(s *session, r *request) step {
 		return retry
 	}
 	s.loop.endRead()
+	if s.watcher != nil && !m.hasData && s.awaitReleased(s.watcher.Shard) == retry { // it passes no lane
+		return retry
+	}
 	switch {
 	case s.watcher != nil && s.watcher.Spoilt(!m.hasData):
 		return s.abortExec(r)
@@ -288,7 +291,11 @@ func execCommand(s *session, r *request) step {
 		w := s.writer()
 		r.beginReply(w).Array(0) // runServerSteps replaces the reply if there are any commands
 		return s.respond(r, w, untimed)
-	case m.flags&command.Write == 0 && ls.shard.Engine.Keys().Following() != nil, r.onFollower, s.mayExecOnReplica(ls.shard) && !ls.shard.Leads():
+	case m.flags&command.Write != 0:
+		if st := s.tryAsRead(r, ls); st != proceed {
+			return st
+		}
+	case ls.shard.Engine.Keys().Following() != nil, r.onFollower, s.mayExecOnReplica(ls.shard) && !ls.shard.Leads():
 		return s.execOutsideLog(r, ls)
 	}
 	return s.execInBatch(r, ls)

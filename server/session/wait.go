@@ -42,6 +42,9 @@ type waitKind struct {
 	// timeout writes the reply when the deadline passes. If it is nil, the wait has no deadline and ignores CLIENT
 	// UNBLOCK.
 	timeout func(s *session, state any, w *resp.Writer)
+	// intercepts, if set, is called when the deadline passes. If it returns true, it has removed the deadline, and the wait does
+	// not time out.
+	intercepts func(s *session, state any) bool
 	// tryCancel, if set, is called before the wait is cancelled. It returns false if a result may be in flight. It must
 	// then keep write and call it if no result arrives, or close the client if write is nil.
 	tryCancel func(s *session, state any, write func(s *session, state any, w *resp.Writer)) bool
@@ -262,7 +265,9 @@ func (l *Loop) endExpiredWaits() {
 			return
 		}
 		s := l.deadlines[0].session
-		s.cancelWait(s.waits.kind.timeout)
+		if k := s.waits.kind; k.intercepts == nil || !k.intercepts(s, s.waits.state) {
+			s.cancelWait(k.timeout)
+		}
 	}
 	l.setAlarm()
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/internal/calltag"
@@ -94,6 +95,8 @@ const termUnchecked = math.MaxUint64
 
 var forKeys = &waitKind{name: "keys", blocked: true, timeout: writeKeysTimeout, tryCancel: tryCancelKeyWait}
 
+func init() { forKeys.intercepts = rerunUnconfirmed } // it refers to forKeys
+
 // writeKeysTimeout writes the timeout reply of a command that blocks on keys.
 func writeKeysTimeout(_ *session, state any, w *resp.Writer) {
 	if x, ok := state.(*keyWait); ok && x.Wanted.Gone {
@@ -159,6 +162,29 @@ func (s *session) awaitKeys(r *request) step {
 	return inFlight
 }
 
+// expectsElement reports whether a blocking pop may begin without a leadership confirmation, because it will probably find an
+// element. The log then vouches for its reply. For any other reply, it runs again with a confirmation.
+func (s *session) expectsElement(r *request, ls *loopShard) bool {
+	row := r.entry.Row
+	if r.announced || row.Tried || !row.Waits(r.args) || !ls.shard.Group.CanRead() || !s.needsProof(r, ls) {
+		return false
+	}
+	defer s.loop.endRead()
+	return s.dryRun(ls, r.entry, r.args, nil) == engine.Changes
+}
+
+// rerunUnconfirmed implements waitKind.intercepts for clients that are blocked on keys.
+func rerunUnconfirmed(s *session, state any) bool {
+	if !s.req.unconfirmed {
+		return false
+	}
+	s.clearDeadline()
+	if x, _ := state.(*keyWait); x.shard.Waiters.Leave(&x.Waiter) {
+		x.handleEnd(waiting.Ending{Moved: true})
+	}
+	return true
+}
+
 // register checks the keys and adds the client to their waiters, on a worker if a key is cold or a long log entry
 // is being applied.
 func (x *keyWait) register() {
@@ -216,6 +242,8 @@ func (x *keyWait) afterRegistered(how waiting.Entered, err error) {
 		x.runAgain()
 	case err != nil:
 		x.failUnreadable(err)
+	case s.req.unconfirmed:
+		x.runAgain()
 	default:
 		s.fail(&s.req, reply.WrongType)
 	}

@@ -2,6 +2,7 @@ package waiting
 
 import (
 	"container/list"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -346,6 +347,23 @@ func (r *Leases) VoidBy(row *command.Command, db int, args [][]byte, keyPosition
 		}
 	}
 	return waits
+}
+
+// MayBeVoidedBy reports whether VoidBy may void a lease.
+func (r *Leases) MayBeVoidedBy(row *command.Command, args [][]byte) (voids bool) {
+	if !r.Any() {
+		return false
+	}
+	row = row.Resolve(args)
+	if row == command.Exec() {
+		_ = command.EachNested(args, func(c command.Nested) error { // Apply reports the error
+			voids = voids || c.Row != nil && c.Row != row && c.Row.Flags&command.Write != 0 && r.MayBeVoidedBy(c.Row, c.Args)
+			return nil
+		})
+		return voids
+	}
+	isLeased := func(i int) bool { return r.filterCounter(args[i]).Load() > 0 }
+	return row.Flags&command.TouchesAll != 0 || slices.ContainsFunc(keyPositionsOf(row, args), isLeased)
 }
 
 // keyPositionsOf returns the argument indexes of a write's keys. It ignores invalid arguments, with which the write

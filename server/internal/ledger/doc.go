@@ -15,6 +15,9 @@
 // No call of a closed ledger can take effect any more. An unconfirmed call without a kept reply has therefore had none, and is
 // sent again. A ledger is lost instead if its witness skips entries or closes, and then knows no outcome.
 //
+// A witness often applies a call before the leader's reply arrives (rule W1 of package reads). The client's node may then use the kept
+// reply at once (early.go).
+//
 // A call that is not logged cannot be sent again once a later write of its client has taken effect. The witness runs such a read
 // directly before that write (Stream.AddRead), and the leader logs other such replies with the write (calltag.Tag.Earlier).
 //

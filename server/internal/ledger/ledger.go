@@ -39,12 +39,15 @@ type Ledger struct {
 		streams    map[uint64]*Stream
 		lastStream uint64    // a stream up to this one that is not in streams has closed
 		changed    []*Stream // of a mirror: the streams for the next Update
+		onReplies  func()    // see NotifyReplies
+		answered   []*Stream // the streams for the next TakeAnswered
 	}
 }
 
 // Stream is a client's channel to the leader.
 type Stream struct {
 	ID     uint64
+	Owner  any // for the caller of NewStream
 	ledger *Ledger
 
 	confirmed atomic.Uint64 // the client's node has the replies up to this call
@@ -55,6 +58,8 @@ type Stream struct {
 	reads       []Read      // by sequence number
 	lostThrough uint64      // replies up to this call may have been dropped
 	lastApplied uint64      // the latest call that has taken effect; it is too late for the reads before it
+	isAnswered  bool        // the stream is in the ledger's answered list
+	lastMessage uint64      // the latest call whose messages the leader may not have published yet
 }
 
 type keptReply struct {
@@ -209,11 +214,19 @@ func (s *Stream) restoreReads(reads []Read) {
 }
 
 // keepApplied is keep for a call that has taken effect.
-func (s *Stream) keepApplied(seq uint64, reply []byte) {
-	s.ledger.mu.Lock()
-	defer s.ledger.mu.Unlock()
+func (s *Stream) keepApplied(seq uint64, reply []byte, publishes bool) {
+	l := s.ledger
+	l.mu.Lock()
 	s.lastApplied = seq
+	if publishes {
+		s.lastMessage = seq
+	}
 	s.keepLocked(seq, reply)
+	notify := l.noteAnsweredLocked(s)
+	l.mu.Unlock()
+	if notify != nil {
+		notify()
+	}
 }
 
 // keep stores a reply, which it retains, or records its loss if it is nil or does not fit.

@@ -42,6 +42,7 @@ type shadowCall struct {
 	key    []byte       // from which a blocked client is served
 
 	tookEffect bool
+	publishes  bool
 	reply      []byte // nil if it could not be kept
 }
 
@@ -195,7 +196,9 @@ func (s *shadow) End(i int) {
 		}
 	}
 	if c.tookEffect && c.read == nil && c.tag.MessageID != 0 {
+		before := len(s.messages)
 		s.collectMessages(c.tag, !complete || s.isArray())
+		c.publishes = len(s.messages) > before
 	}
 	s.out.Reset()
 	s.out.DropNotes()
@@ -270,7 +273,7 @@ func (c *shadowCall) commit(reads []shadowCall) {
 			c.stream.keep(r.read.Seq, r.reply)
 		}
 	}
-	c.stream.keepApplied(c.tag.Seq, c.reply)
+	c.stream.keepApplied(c.tag.Seq, c.reply, c.publishes)
 }
 
 func (s *shadow) reset() {

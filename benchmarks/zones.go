@@ -47,6 +47,9 @@ var zoneParts = []zonePart{
 	{name: "queue", title: "a tenth of the requests are a job queue's scripts", measure: (*zoneDeployment).measureLoad,
 		load: zoneLoad{rate: zoneRate, writes: zoneWrites, scripts: 0.1}},
 	{name: "writes", title: "50 % writes", measure: (*zoneDeployment).measureLoad, load: zoneLoad{rate: zoneRate, writes: 0.5}},
+	{name: "only-writes", title: "SETs of 200 bytes at twice the rate", measure: (*zoneDeployment).measureLoad,
+		load: zoneLoad{rate: 2 * zoneRate, writes: 1, valueBytes: 200}},
+	{name: "steps", title: "round trips from a follower's zone, with zones 10 ms apart", measure: (*zoneDeployment).measureSteps},
 	{name: "distant", title: "zones 10 ms apart, at a fifth of the rate", measure: (*zoneDeployment).measureDistant,
 		load: zoneLoad{rate: zoneRate / 5, writes: zoneWrites}, omit: []string{zoneValkey, zoneLeases}},
 	{name: "kill", title: "a follower is killed while it serves reads", measure: (*zoneDeployment).measureKill,
@@ -229,7 +232,9 @@ func (d *zoneDeployment) measureLoad(load zoneLoad) (zoneSample, error) {
 		return nil, err
 	}
 	sample[zoneRequests] = requests / d.zonesOptions.duration.Seconds()
-	sample[zoneGetP50], sample[zoneGetP99] = percentile(l.gets, 50), percentile(l.gets, 99)
+	if len(l.gets) > 0 {
+		sample[zoneGetP50], sample[zoneGetP99] = percentile(l.gets, 50), percentile(l.gets, 99)
+	}
 	if len(l.sets) > 0 {
 		sample[zoneSetP50], sample[zoneSetP99] = percentile(l.sets, 50), percentile(l.sets, 99)
 	}
@@ -237,7 +242,7 @@ func (d *zoneDeployment) measureLoad(load zoneLoad) (zoneSample, error) {
 	if err != nil {
 		return nil, err
 	}
-	if reported {
+	if reported && len(l.gets) > 0 {
 		sample[zoneLocal] = (local - localBefore) / float64(len(l.gets))
 	}
 	sample[zoneStale], err = staleReads(clients.in(d.leader)[0].writer, clients.in(d.follower())[0].reader)

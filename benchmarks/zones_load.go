@@ -30,6 +30,7 @@ type zoneLoad struct {
 	route           zoneRoute
 	rate            float64 // requests per second
 	writes, scripts float64 // fractions of the requests
+	valueBytes      int     // 0 means zoneValueBytes
 }
 
 // queueScript adds a job, and completes the oldest one. Like the scripts of job queues, it computes the names of keys.
@@ -114,7 +115,7 @@ func (clients zoneClients) run(ctx context.Context, load zoneLoad, length time.D
 func (c *zoneClient) run(load zoneLoad, meanIntervalNanos float64, end time.Time) {
 	c.latencies = zoneLatencies{}
 	rng := rand.New(rand.NewPCG(rand.Uint64(), 0))
-	value := make([]byte, zoneValueBytes)
+	value := make([]byte, cmp.Or(load.valueBytes, zoneValueBytes))
 	var request []byte
 	for due := time.Now(); c.err == nil && time.Now().Before(end); {
 		if due = due.Add(time.Duration(rng.ExpFloat64() * meanIntervalNanos)); due.After(end) {

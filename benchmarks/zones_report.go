@@ -27,8 +27,8 @@ const (
 	zonePause      = "pause of writes, ms"
 )
 
-var zoneMetrics = []string{zoneRequests, zoneGetP50, zoneGetP99, zoneSetP50, zoneSetP99, zoneRoundTrips, zoneLocal, zoneStale,
-	zoneCPU, zoneBusiest, zoneSwitches, zoneSyscalls, zonePackets, zoneBytes, zonePause}
+var zoneMetrics = append([]string{zoneRequests, zoneGetP50, zoneGetP99, zoneSetP50, zoneSetP99, zoneRoundTrips, zoneLocal, zoneStale,
+	zoneCPU, zoneBusiest, zoneSwitches, zoneSyscalls, zonePackets, zoneBytes, zonePause}, zoneStepNames()...)
 
 // zoneSample holds the metrics of one measurement.
 type zoneSample map[string]float64
@@ -53,7 +53,7 @@ var zoneTargets = []struct {
 	{"own", zoneLeases, zoneGetP50, zoneValkey, target{AtMost: 2}},
 	{"own", zoneLeases, zoneLocal, "", target{AtLeast: 0.9}},
 	{"own", zoneLeases, zoneBytes, "", target{AtMost: 400}},
-	{"own", zoneLeases, zoneSetP50, zoneDefault, target{AtMost: 1.3}},
+	{"own", zoneLeases, zoneSetP50, zoneDefault, target{AtMost: 2}}, // two round trips instead of one
 	{"kill", zoneLeases, zonePause, "", target{AtMost: 500}},
 	{"reads", zoneLeases, zoneBusiest, "", target{AtMost: 0.45}},
 	{"idle", zoneDefault, zoneSwitches, "", target{AtMost: 300}},
@@ -61,6 +61,15 @@ var zoneTargets = []struct {
 	{"leader", zoneDefault, zoneSetP50, zoneValkey, target{AtMost: 2.3}},
 	{"own", zoneLeases, zoneCPU, zoneValkey, target{AtMost: 2}},
 	{"own", zoneLeases, zoneGetP99, zoneValkey, target{AtMost: 3}},
+	{"steps", zoneDefault, stepSet, "", target{AtMost: 1.3}},
+	{"steps", zoneDefault, stepTake, "", target{AtMost: 1.3}},
+	{"steps", zoneDefault, stepPoll, "", target{AtMost: 1.2}},
+	{"steps", zoneDefault, stepEmptyPop, "", target{AtMost: 1.2}},
+	{"steps", zoneDefault, stepLock, "", target{AtMost: 5}},
+	{"steps", zoneDefault, stepSession, "", target{AtMost: 1.3}},
+	{"steps", zoneDefault, stepDelivery, "", target{AtMost: 2.4}},
+	{"only-writes", zoneDefault, zoneSetP50, zoneValkey, target{AtMost: 2.2}},
+	{"only-writes", zoneDefault, zoneSetP99, zoneValkey, target{AtMost: 5}},
 }
 
 // zonesReport holds the samples of all rounds, by part and server.

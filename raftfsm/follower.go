@@ -167,7 +167,7 @@ func (f *follower) recordResponse(x *exchange, a *raft.AppendEntriesResponse) {
 	if renewsLease {
 		s.lease.renew(q.Term)
 	}
-	s.confirmer.noteAck()
+	s.confirmer.reloadVoters()
 }
 
 // progress returns a copy of the follower's progress in the latest term in which this replica has led.

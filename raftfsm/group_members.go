@@ -133,6 +133,7 @@ func (g *Group) changeConfiguration(action string, id raft.ServerID, change func
 			return g.withoutDirect(func() error { return g.awaitFuture(change(g.raft())) })
 		})
 		g.followers.dropRemoved()
+		g.confirmer.reloadVoters()
 		g.inFlight.endBarrier()
 	}
 	if err == nil {

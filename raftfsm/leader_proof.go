@@ -137,8 +137,9 @@ func (p *confirmer) probeStateLocked(f *follower) *probeState {
 	return f.probe
 }
 
-// noteAck completes the waiters that a follower's new acknowledgement satisfies. Raft has not seen it yet.
-func (p *confirmer) noteAck() {
+// reloadVoters completes the waiters that the latest configuration and acknowledgements satisfy. It is called for each
+// acknowledgement before Raft sees it, and after each change of the configuration, which no acknowledgement may follow.
+func (p *confirmer) reloadVoters() {
 	p.mu.Lock()
 	p.invalidateVotersLocked()
 	ready := p.takeConfirmedLocked()

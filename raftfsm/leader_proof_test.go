@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -459,4 +460,22 @@ func TestPipelinedResponsesConfirmTheirSendTime(t *testing.T) {
 	if err := p.Close(); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// The removal of the last other voter commits without any acknowledgement.
+func TestLastVoterConfirmsItsLeadershipAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net, leader, others := threeVoters(t, stableLeader)
+		for _, n := range others {
+			net.isolate(raft.ServerAddress(n.opts.ID))
+			synctest.Wait()
+			leader.group.Proven() // it caches the voters
+			if err := leader.group.RemoveServer(n.opts.ID, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if took := timeWait(t, leader.proveNow); took > 0 || !leader.group.ServesAlone() {
+			t.Errorf("the confirmation took %v, and ServesAlone is %t; want no time and true", took, leader.group.ServesAlone())
+		}
+	})
 }

@@ -11,8 +11,8 @@ import (
 // A read that precedes a write of its pipeline runs in that write's log entry, whose commit takes the place of a proof. The
 // pipeline then takes one round trip. The write may yet be refused, but then the batch gets a proof like any other without writes.
 
-// maxWriteLookAhead limits the commands that joinsLaterWrite examines.
-const maxWriteLookAhead = 32
+// joinsLaterWrite examines up to maxWriteLookAhead commands, or minWriteLookAhead for a client that only reads.
+const minWriteLookAhead, maxWriteLookAhead = 2, 32
 
 // joinsLaterWrite reports whether a read, or a write that changes nothing, should go to the log with a later write, because it
 // would otherwise wait for a proof first.
@@ -34,9 +34,14 @@ func (s *session) joinsLaterWrite(r *request, ls *loopShard) bool {
 // precedesLoggedWrite reports whether a write that needs the log follows r, with only commands in between that can share its entry.
 func (s *session) precedesLoggedWrite(r *request, ls *loopShard) bool {
 	defer s.loop.keyIndexes.Invalidate()
-	examined := 0
+	left := maxWriteLookAhead
+	if s.onlyReads {
+		left = minWriteLookAhead
+	}
+	s.onlyReads = true
 	for e, args := range s.peekCommands() {
-		if examined++; examined > maxWriteLookAhead || !s.isDataCommandBeside(r, e, args) {
+		left--
+		if left < 0 || !s.isDataCommandBeside(r, e, args) {
 			return false
 		}
 		switch {

@@ -181,7 +181,7 @@ func (r *request) dropArgs() { r.args, r.sent, r.program, r.exec = nil, nil, nil
 func (s *session) issue(r *request) *call {
 	r.delivery, r.seq, r.reads = inSequence, s.issued, s.scriptReads
 	s.issued++
-	s.needsNewProof = true
+	s.needsNewProof, s.onlyReads = true, false
 	return &r.call
 }
 

@@ -31,8 +31,11 @@ const (
 )
 
 const (
-	// After maxChangeStreak dry runs in a row have found changes, only one in that many calls of the command gets another.
-	maxChangeStreak = 16
+	// After maxChangeStreak dry runs in a row have found changes, only one in dryRunInterval calls of the command gets another,
+	// or one in addingDryRunInterval if the command only adds data.
+	maxChangeStreak      = 16
+	dryRunInterval       = 16
+	addingDryRunInterval = 128
 	// maxTriedBytes limits the size of a call that is tried as a read.
 	maxTriedBytes = 64 << 10
 )
@@ -57,6 +60,19 @@ func (r *request) mayWrite() bool {
 		return r.session.multi.flags&command.Write != 0
 	}
 	return r.entry.Row.Flags&command.Write != 0 && !r.session.isReadOnlyScript(r.entry.Row, r.args)
+}
+
+// skipsDryRun reports whether a call goes to the log without a dry run, because the earlier ones have. It counts such calls.
+func skipsDryRun(streak *uint8, row *command.Command) bool {
+	if *streak < maxChangeStreak || row.Tried {
+		return false
+	}
+	interval := uint8(dryRunInterval)
+	if row.Flags&command.DenyOOM != 0 && !row.Has(command.Drains) {
+		interval = addingDryRunInterval
+	}
+	*streak++
+	return *streak < maxChangeStreak+interval
 }
 
 // expectsNoChange reports whether a write should be tried as a read in ls.
@@ -104,10 +120,8 @@ func (s *session) guessCommand(ls *loopShard, e *Entry, args [][]byte, p *script
 		p = s.program(e.Row, args)
 	}
 	streak := s.loop.changeStreaks.of(e, args, p)
-	if *streak >= maxChangeStreak && !e.Row.Tried {
-		if *streak++; *streak < 2*maxChangeStreak {
-			return false
-		}
+	if skipsDryRun(streak, e.Row) {
+		return false
 	}
 	if s.dryRun(ls, e, args, p) != engine.Answered || ls.shard.Leases.MayBeVoidedBy(e.Row, args) {
 		*streak = min(*streak+1, maxChangeStreak)

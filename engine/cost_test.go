@@ -210,6 +210,53 @@ func TestNewTTLsWaitForTheirLevel(t *testing.T) {
 	}
 }
 
+// A checkpoint needs a new log entry, so data that reads left dirty could never be evicted.
+func TestReadsDuringCheckpointLeaveNothingDirty(t *testing.T) {
+	for name, later := range map[string][][]string{
+		"read":          {{"GET", "#"}},
+		"read and set":  {{"GET", "#"}, {"SET", "#", "new"}},
+		"read and TTL":  {{"GET", "#"}, {"EXPIRE", "#", "5"}},
+		"only replaced": {{"SET", "#", "new"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fs := vfs.NewCrashableMem()
+			e := openTest(t, fs)
+			defer e.close()
+			e.setSessions()
+			e.chill()
+			for i := range sessions {
+				e.want(":1", "EXPIRE", fmt.Sprint("session", i), "900")
+			}
+			index := e.index
+			c, err := e.BeginCheckpoint()
+			if err != nil {
+				t.Fatal(err)
+			}
+			for i := range sessions {
+				for _, args := range later {
+					e.do(append([]string{args[0], fmt.Sprint("session", i)}, args[2:]...)...)
+				}
+			}
+			if err := c.Commit(index, 1, nil, 0); err != nil {
+				t.Fatal(err)
+			}
+			if name == "read" {
+				if dirty := e.Keys().Stats().DirtyBytes; dirty != 0 {
+					t.Errorf("%d bytes are dirty after the checkpoint", dirty)
+				}
+				e.commit() // must keep the deadlines in the expiry index
+			}
+
+			restarted := openTest(t, fs.CrashClone(vfs.CrashCloneCfg{}))
+			defer restarted.close()
+			restarted.wantSessions(":900")
+			if due, err := restarted.Keys().Due(e.clock+901_000, 1000, 1<<20); len(due) != sessions || err != nil {
+				t.Errorf("%d keys are due at their new time, want %d (%v)", len(due), sessions, err)
+			}
+		})
+	}
+}
+
 func TestNewTTLsSurvive(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	e := openTest(t, fs)

@@ -37,23 +37,34 @@ func (f *Front) SetColdExpire(l *Loc, current Item, at int64, clock uint32) erro
 	return nil
 }
 
-// fillHead replaces the head at l by an entry with the stored value. That entry belongs to the next checkpoint, even if a running one has
-// the head.
+// fillHead replaces the head at l by an entry with the stored value. That is the same version of the key, so it stays in the head's
+// checkpoint. Otherwise reads could leave dirty entries that no log entry follows, and that no checkpoint would ever clean.
+//
+// A value of another length is the placeholder of a write. It belongs to the next checkpoint, and a running one keeps the head.
 func (f *Front) fillHead(l *Loc, stored Item) error {
 	if stored.Tombstone {
 		return errValueMissing
 	}
-	old, size := f.arena.meta(l.ref), f.arena.blockLen(l.ref)
-	stored.Expire = f.arena.expire(l.ref, old)
+	old, size, head := f.arena.meta(l.ref), f.arena.blockLen(l.ref), f.arena.item(l.ref)
+	stored.Expire = head.Expire
 	n, _ := blockBytes(len(l.Key), len(stored.Value), stored.Expire)
 	r, err := f.arena.alloc(n)
 	if err != nil {
 		return err
 	}
-	f.arena.write(r, l.Key, stored, len(stored.Value), f.cur, OnlyTTL, f.Recency(l))
-	f.supersede(l, old, 0)
 	f.countTombstone(true, size, -1)
-	f.swap(l, old, size, r, n)
+	if len(stored.Value) == int(head.ColdSize) {
+		tag := tagOf(old)
+		f.arena.write(r, l.Key, stored, len(stored.Value), tag, OnlyTTL, f.Recency(l))
+		f.count(size, tag, -1)
+		f.count(n, tag, 1)
+		f.releaseOrSave(l, withTag(old, f.cur), true) // only views need the head
+		f.setCell(l, r)
+	} else {
+		f.arena.write(r, l.Key, stored, len(stored.Value), f.cur, OnlyTTL, f.Recency(l))
+		f.supersede(l, old, 0)
+		f.swap(l, old, size, r, n)
+	}
 	f.noteDeadline(l.seg, stored.Expire)
 	l.head = false
 	return nil

@@ -11,28 +11,31 @@ import (
 // follower is a leader's record of one other replica. It lasts as long as that replica is a member of the group.
 //
 // Every AppendEntries request passes outgoing before it is sent, and its response passes acknowledged before Raft sees
-// it. The rules of replication are applied in these two methods, and nowhere else. The callers only choose the path and
-// the time.
+// it. Only these two methods apply the rules for such requests. The callers choose the path and the time.
 //
 // What is sent (outgoing):
 //
-//  1. Nothing, while the leader steps aside for its disk (leader_disk.go).
-//  2. No commit index beyond the entries that the leader has applied (rule Q3 of package reads).
+//  1. No request, while the leader steps aside for its disk (leader_disk.go).
+//  2. No commit index beyond the entries that the leader has applied, if followers may read them (rule Q3 of package reads).
 //  3. No request that tells the follower nothing new: a heartbeat soon after another acknowledged message, or a repeated
-//     commit index.
+//     commit index. This rule only saves messages. Raft sees such a request succeed, but no read or lease counts it.
 //  4. With each of Raft's heartbeats, the leader's last index and the follower's acknowledged index, from which the
-//     follower detects lost entries (vote_memory.go). They are omitted while the leader owes a rollback report.
+//     follower detects lost entries (vote_memory.go). They are omitted while the leader has yet to report that its own
+//     disk was rolled back (vote_rollback.go).
 //
 // When an acknowledgement counts (acknowledged):
 //
 //  1. Not before the leader has stored the entries itself (follower_early.go).
-//  2. Only in the term of its request.
-//  3. For the leader's reads at once, as of the time at which the request was sent (leader_proof.go, lease_holder.go).
+//  2. Only in the term of its request. Raft also sees a response with another term, and steps down if it is higher.
+//  3. For the leader's reads at once, as of the time at which the request was sent, if the follower is a voter
+//     (leader_proof.go). The leader's lease is renewed only by heartbeats, whose responses promise not to vote
+//     (lease_holder.go).
 //  4. For a commit only when every holder of a lease has the entries, or its lease has ended (rule L1).
 //
-// Two other connections lead to a follower. Its read link carries commit indexes, which obey the same limit
-// (readServer.commitIndex), and releases, with which the follower applies entries before the leader (read_release.go).
-// A snapshot has only applied entries, and its acknowledgement commits none (snapshot_send.go).
+// Two other connections lead to a follower, and neither can commit an entry. Its read link carries commit indexes,
+// which obey the same limit (readServer.commitIndex), and releases, with which the follower applies entries before the
+// leader (read_release.go). The follower's echoes and requests on that link also confirm the leadership for reads
+// (read_server.go). A snapshot covers only entries that are already committed (snapshot_send.go).
 type follower struct {
 	id  raft.ServerID
 	set *followerSet

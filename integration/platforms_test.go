@@ -72,7 +72,7 @@ func testReplayByAnotherBuild(t *testing.T, writer, reader string) {
 	location := filepath.Join(t.TempDir(), "backups")
 	s := newMember(t, nil, "--maxmemory", "256mb", "--backup-to", location, "--backup-log-interval", "1", "--backup-interval", "0")
 	s.StartTimeout = 5 * time.Minute // under emulation
-	for _, s.Program = range []string{releasedProgram(t, releasesWithBackups[lastUnportableRelease]), writer} {
+	for _, s.Program = range []string{nodes.BuildRelease(t, releasesWithBackups[lastUnportableRelease]), writer} {
 		s.Start()
 		s.Terminate()
 	}

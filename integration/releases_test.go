@@ -6,11 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
 // releasesWithBackups maps versions to their commits. 0.1.0 had no backups, and TestDataOfReleases covers its data.
-var releasesWithBackups = map[string]string{"0.2.0": "0156cee", "0.3.0": "1cb021de", "0.4.0": "416502cf", "0.5.0": "2e226dab", "0.6.0": "d12c8775", "0.7.0": "16cf45dc", "0.8.0": "062e92ce", "0.9.0": releasedCommit}
+var releasesWithBackups = map[string]string{"0.2.0": "0156cee", "0.3.0": "1cb021de", "0.4.0": "416502cf", "0.5.0": "2e226dab", "0.6.0": "d12c8775", "0.7.0": "16cf45dc", "0.8.0": "062e92ce", "0.9.0": nodes.LastRelease}
 
 // moduleCommands and laterModuleCommands add the types of moduleReads to commandsBeforeCheckpoint and commandsAfterCheckpoint.
 const (
@@ -58,7 +59,7 @@ func TestDataAndBackupsOfReleases(t *testing.T) {
 		t.Run(version, func(t *testing.T) {
 			location := filepath.Join(t.TempDir(), "backups")
 			old := newMember(t, nil, "--backup-to", location, "--backup-log-interval", "1", "--backup-interval", "0")
-			old.Program = releasedProgram(t, commit)
+			old.Program = nodes.BuildRelease(t, commit)
 			old.Start()
 			conn := connect(t, old)
 			runSupportedCommands(t, conn, commandsBeforeCheckpoint+"\n"+moduleCommands)

@@ -72,7 +72,7 @@ func TestFullCacheIsRepaired(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			program := larderProgram
 			if c.oldSources {
-				program = releasedProgram(t, releaseWithoutPatches)
+				program = nodes.BuildRelease(t, releaseWithoutPatches)
 			}
 			members := startFullCache(t, program)
 			damaged := members[2]

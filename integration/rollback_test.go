@@ -66,7 +66,7 @@ func TestRollback(t *testing.T) {
 }
 
 func testRollback(t *testing.T, target rollbackTarget, count int) {
-	released, location := releasedProgram(t, releasesWithBackups[target.version]), filepath.Join(t.TempDir(), "backups")
+	released, location := nodes.BuildRelease(t, releasesWithBackups[target.version]), filepath.Join(t.TempDir(), "backups")
 	members := formCluster(t, newMembers(t, released, count, "--election-timeout", "2000", "--checkpoint-log-bytes", "1mb",
 		"--backup-to", location, "--backup-log-interval", "1", "--backup-interval", "0"))
 	first := members[0]
@@ -146,7 +146,7 @@ func testRollback(t *testing.T, target rollbackTarget, count int) {
 // The last release announces itself only if its entry differs in the first metadata that it loads.
 func TestRollbackIsAnnounced(t *testing.T) {
 	long.Test(t, "builds the last release")
-	released := releasedProgram(t, releasedCommit)
+	released := nodes.BuildRelease(t, nodes.LastRelease)
 	members := formCluster(t, newMembers(t, released, 3))
 	m := members[2]
 	for _, program := range []string{larderProgram, released} {
@@ -186,14 +186,14 @@ func TestRollbackAfterConfigRewrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, target := range rollbackTargets {
-		mustRun(t, releasedProgram(t, releasesWithBackups[target.version]), "config", "check", file)
+		mustRun(t, nodes.BuildRelease(t, releasesWithBackups[target.version]), "config", "check", file)
 	}
 }
 
 // An upgrade is finalized once finalize-after has passed on all nodes, and they all answer.
 func TestRollingUpgradeFinalizesAutomatically(t *testing.T) {
 	long.Test(t, "builds the last release")
-	members := startReleasedCluster(t, releasedCommit, "--election-timeout", "2000")
+	members := startReleasedCluster(t, nodes.LastRelease, "--election-timeout", "2000")
 	for i, m := range members {
 		m.Terminate()
 		m.Program, m.Directives = larderProgram, append(m.Directives, "--finalize-after", []string{"never", "0", "1"}[i])
@@ -214,7 +214,7 @@ func TestRollingUpgradeFinalizesAutomatically(t *testing.T) {
 
 func TestNewNodeContinuesTheCountdown(t *testing.T) {
 	long.Test(t, "builds the last release")
-	first := formCluster(t, newMembers(t, releasedProgram(t, releasedCommit), 1))[0]
+	first := formCluster(t, newMembers(t, nodes.BuildRelease(t, nodes.LastRelease), 1))[0]
 	first.Terminate()
 	first.Program = larderProgram
 	first.Start()

@@ -15,7 +15,7 @@ func TestDiskLostDuringUpgrade(t *testing.T) {
 	long.Test(t, "builds the last release and restarts every node of a cluster")
 	for upgraded := range 2 {
 		t.Run(fmt.Sprint(upgraded, " nodes upgraded"), func(t *testing.T) {
-			members := startReleasedCluster(t, releasedCommit)
+			members := startReleasedCluster(t, nodes.LastRelease)
 			if err := newClient(t, members[0]).Set(t.Context(), "k", "v", 0).Err(); err != nil {
 				t.Fatal(err)
 			}

@@ -57,7 +57,7 @@ func TestLimitsLocksAndFeedsOfReleases(t *testing.T) {
 	long.Test(t, "builds an earlier release")
 	location := filepath.Join(t.TempDir(), "backups")
 	old := newMember(t, nil, append([]string{"--backup-to", location, "--backup-log-interval", "1", "--backup-interval", "0"}, outdatedDirective...)...)
-	old.Program = releasedProgram(t, releasesWithBackups[firstReleaseWithLimits])
+	old.Program = nodes.BuildRelease(t, releasesWithBackups[firstReleaseWithLimits])
 	old.Start()
 	conn := connect(t, old)
 	runCommands(t, conn, "DB.CONFIG 0 MAXBYTES 100mb\nDB.CONFIG 1 MAXBYTES 1mb POLICY noeviction\nFEED.CREATE changes PREFIX a:key: PREFIX b:key: MAXLEN 100\n"+limitedData("a:"))

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -24,29 +23,10 @@ import (
 	"github.com/larder-db/larder/server/node"
 )
 
-// releasedCommit is the last release, 0.9.0.
-const releasedCommit = "e8007651"
-
-// releasedProgram returns the server binary of a release. It skips the test if the Git history lacks its commit.
-func releasedProgram(t *testing.T, commit string) string {
-	t.Helper()
-	var stderr strings.Builder
-	build := exec.Command("../scripts/build-released.sh", commit)
-	build.Stderr = &stderr
-	out, err := build.Output()
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 3 {
-		t.Skip(stderr.String())
-	}
-	if err != nil {
-		t.Fatalf("build %s: %v\n%s", commit, err, stderr.String())
-	}
-	return strings.TrimSpace(string(out))
-}
-
 // startReleasedCluster starts three nodes of a release.
 func startReleasedCluster(t *testing.T, commit string, directives ...string) []*nodes.Server {
 	t.Helper()
-	return formCluster(t, newMembers(t, releasedProgram(t, commit), 3, directives...))
+	return formCluster(t, newMembers(t, nodes.BuildRelease(t, commit), 3, directives...))
 }
 
 // upgradeWriter sends numbered transactions through one node, and records which of them were acknowledged.
@@ -154,7 +134,7 @@ func (l *upgradeLoad) verify(via *nodes.Server) {
 // every node. In each mixed state every node leads once, so both versions replicate to and forward to each other.
 func TestRollingUpgrade(t *testing.T) {
 	long.Test(t, "builds the last release and restarts every node of a cluster")
-	members := startReleasedCluster(t, releasedCommit, "--checkpoint-log-bytes", "1mb")
+	members := startReleasedCluster(t, nodes.LastRelease, "--checkpoint-log-bytes", "1mb")
 
 	load := startUpgradeLoad(t, "writer", members)
 	load.await()
@@ -220,7 +200,7 @@ func awaitSameDigests(t *testing.T, members []*nodes.Server) {
 // TestRollingUpgradeCopiesReplicas moves a shard's only replica between nodes of both versions, which copy it as files.
 func TestRollingUpgradeCopiesReplicas(t *testing.T) {
 	long.Test(t, "builds the last release, and copies a store four times")
-	members := newMembers(t, releasedProgram(t, releasedCommit), 3, "--replicas", "1")
+	members := newMembers(t, nodes.BuildRelease(t, nodes.LastRelease), 3, "--replicas", "1")
 	nodes.FormCluster(members)
 	for i, m := range members[1:] {
 		awaitSettled(t, members[0], 1)

@@ -182,6 +182,22 @@ func TestHistoryOfFollowerReads(t *testing.T) {
 	}
 }
 
+// TestHistoryOfMixedReleases runs in the middle of a rolling upgrade, so that the faults move the leadership between releases.
+func TestHistoryOfMixedReleases(t *testing.T) {
+	long.Test(t, "builds the last release, and runs three more histories")
+	for name, o := range map[string]nodes.Options{
+		"one-old":        {OldNodes: 1},
+		"two-old":        {OldNodes: 2},
+		"one-old-leases": {OldNodes: 1, Directives: []string{"--follower-leases", "yes"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o.Count, o.DiskSize, o.Seed = 3, diskSize, 1
+			c := startCluster(t, o)
+			runAndCheck(t, &Run{Cluster: c, Seed: envUint(t, "LARDER_HISTORY_SEED", 1), Duration: shortRun, Faults: AvailableFaults(c), Clients: 8}, historyDir(name))
+		})
+	}
+}
+
 // TestEveryFault injects each fault once, usually overlapping another, because a short random plan may omit some.
 func TestEveryFault(t *testing.T) {
 	long.Test(t, "takes a second or more for each fault")

@@ -1,10 +1,12 @@
 package nodes
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/larder-db/larder/lock"
@@ -46,4 +48,27 @@ func Main(m *testing.M, program *string) int {
 		return 1
 	}
 	return m.Run()
+}
+
+// LastRelease is the commit of the last release, 0.9.0.
+const LastRelease = "e8007651"
+
+// BuildRelease returns the server binary of a release. It skips the test if the Git history lacks its commit.
+func BuildRelease(t testing.TB, commit string) string {
+	t.Helper()
+	root, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/larder-db/larder").Output()
+	if err != nil {
+		t.Fatalf("find the module's directory: %v", err)
+	}
+	var stderr strings.Builder
+	build := exec.Command(filepath.Join(strings.TrimSpace(string(root)), "scripts", "build-released.sh"), commit)
+	build.Stderr = &stderr
+	out, err := build.Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 3 {
+		t.Skip(stderr.String())
+	}
+	if err != nil {
+		t.Fatalf("build %s: %v\n%s", commit, err, stderr.String())
+	}
+	return strings.TrimSpace(string(out))
 }

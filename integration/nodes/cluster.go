@@ -21,6 +21,7 @@ const (
 // Options configures a cluster.
 type Options struct {
 	Binary     string   // the path of the larder binary
+	OldNodes   int      // this many of the first nodes run LastRelease instead of Binary
 	Count      int      // the number of nodes; a single node gets no cluster directives
 	SpareNodes int      // how many nodes Join may add
 	Replicas   int      // per shard; 0 means one on every node
@@ -110,7 +111,11 @@ func (c *Cluster) addNode(t testing.TB) *Node {
 	n := &Node{Index: len(c.Nodes), cluster: c, metricsPort: 9121}
 	n.Dir = filepath.Join(c.Dir, n.Name())
 	n.LogPath = filepath.Join(c.Dir, n.Name()+".log")
-	s := NewServer(t, c.options.Binary, n.Dir)
+	program := c.options.Binary
+	if n.Index < c.options.OldNodes {
+		program = BuildRelease(t, LastRelease)
+	}
+	s := NewServer(t, program, n.Dir)
 	n.server, s.LogPath, s.Failover = s, n.LogPath, c.options.Failover
 	t.Cleanup(func() { n.detachRun() }) // runs before the server's cleanup kills the process
 

@@ -15,10 +15,15 @@ import (
 	"github.com/larder-db/larder/backup/buckettest"
 )
 
-// countingBucket counts the names that callers take from listings.
+// countingBucket counts the names that callers take from listings, and the objects that they read.
 type countingBucket struct {
 	backup.Bucket
-	names atomic.Int64
+	names, reads atomic.Int64
+}
+
+func (b *countingBucket) Get(ctx context.Context, name string) ([]byte, error) {
+	b.reads.Add(1)
+	return b.Bucket.Get(ctx, name)
 }
 
 func (b *countingBucket) List(ctx context.Context, prefix, after string) iter.Seq2[backup.Object, error] {

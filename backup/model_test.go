@@ -171,11 +171,13 @@ func (c *modelCluster) storeMark() {
 	c.marks[m.Name] = c.state(c.users)
 }
 
-func (c *modelCluster) takeBackup() {
+func (c *modelCluster) takeBackup() { c.endBackup(c.beginBackup()) }
+
+func (c *modelCluster) beginBackup() *backup.Manifest {
 	cut := c.cut()
 	m := &backup.Manifest{
 		Format: 1, Release: "test", FeatureLevel: 1, Name: backup.NewName(time.UnixMilli(cut.Time), c.random.Uint64()),
-		Begun: cut.Time, Ended: cut.Time, Document: c.document,
+		Begun: cut.Time,
 	}
 	for _, id := range c.liveShards() {
 		at := cut.Shards[id]
@@ -185,6 +187,11 @@ func (c *modelCluster) takeBackup() {
 		}
 		m.Shards = append(m.Shards, s)
 	}
+	return m
+}
+
+func (c *modelCluster) endBackup(m *backup.Manifest) {
+	m.Ended, m.Document = c.date(), c.document
 	c.must(backup.PutBackup(c.t.Context(), c.bucket, m))
 	c.backups[m.Name], c.pointUsers = c.users, c.users
 }

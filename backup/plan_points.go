@@ -17,6 +17,12 @@ type point struct {
 	isDamaged bool
 }
 
+// predates reports whether the restore point is before a backup by both position and date. That ends a backward search of
+// pointsUpTo, whose list has either order.
+func (p *point) predates(b *Manifest) bool {
+	return len(p.Shards) > 0 && !p.follows(b) && p.Time < b.Begun-dateTolerance.Milliseconds()
+}
+
 // pointCache reads each complete restore point of a cluster once.
 type pointCache struct {
 	place   *Place
@@ -209,6 +215,9 @@ func (h *History) planUsers(ctx context.Context, p *Plan, q request) error {
 		point, err := h.points.read(ctx, at)
 		if err != nil {
 			return err
+		}
+		if point.predates(p.Backup.Manifest) {
+			break
 		}
 		// An idle cluster stores the same positions again, and its users may change in between.
 		where := h.locate(p, &point.Mark)

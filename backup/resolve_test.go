@@ -204,3 +204,36 @@ func TestResumeOfAGoalWithTimes(t *testing.T) {
 		t.Errorf("got the last write %d and the users %q, %v; want %+v", got, users, err, want)
 	}
 }
+
+func TestRestorePointDuringABackupKeepsItsUsers(t *testing.T) {
+	c := newModelCluster(t, 1)
+	c.live(2)
+	running := c.beginBackup()
+	c.storeMark()
+	c.live(1)
+	c.changeUsers()
+	c.endBackup(running)
+	for name, want := range c.marks {
+		c.check(backup.Target{Mark: name}, want)
+	}
+}
+
+// The snapshot of an idle shard is dated long before its backup, so the dates exclude no restore point.
+func TestPlanDoesNotReadTheRestorePointsBeforeItsBackup(t *testing.T) {
+	c := newModelCluster(t, 1)
+	c.spread()
+	longAgo := c.date()
+	c.live(100)
+	m := c.beginBackup()
+	m.Shards[0].Clock = longAgo
+	c.endBackup(m)
+
+	bucket := &countingBucket{Bucket: c.bucket}
+	place, err := backup.OpenWithoutBackoff(t.Context(), bucket)
+	c.must(err)
+	c.place = place
+	c.check(backup.Target{}, c.state(c.users))
+	if reads := bucket.reads.Load(); reads > 20 {
+		t.Errorf("the plan has read %d objects", reads)
+	}
+}

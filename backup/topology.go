@@ -125,7 +125,7 @@ func (h *History) findAnchor(ctx context.Context, p *Plan, until int64) (anchor,
 	}
 	for i, skip := len(times)-1, 1; i >= 0; i -= skip {
 		point, err := h.points.read(ctx, times[i])
-		if err != nil {
+		if err != nil || point.predates(p.Backup.Manifest) {
 			return a, err
 		}
 		switch h.locate(p, &point.Mark) {

@@ -147,8 +147,12 @@ func (p *Plan) markWithMetadata(ctx context.Context) (m *Mark, err error) {
 		since := min(b.Ended, p.Goal.UsersAt-dateTolerance.Milliseconds())
 		m, err = p.place.Complete(ctx, p.Backup.Cluster, time.UnixMilli(since), time.UnixMilli(p.Goal.UsersAt))
 	}
-	if err != nil || m == nil || !m.HasUsers() || !m.follows(b) || !m.supersedes(b) {
+	if err != nil || m == nil || !m.HasUsers() || !m.follows(b) {
 		return nil, err
+	}
+	// The backup has the users of its end, so it is too recent for a named restore point that was made while it ran.
+	if p.Goal.UsersMark == "" && !m.supersedes(b) {
+		return nil, nil
 	}
 	return m, nil
 }

@@ -103,3 +103,22 @@ func TestOnlyPlainPopsKeepElements(t *testing.T) {
 	}
 	c.Must("DB.CONFIG 0 REDELIVER maybe", "-ERR REDELIVER must be yes or no\r\n")
 }
+
+// A forwarded reply arrives in frames. The last one may look like the reply of a pop that has found nothing.
+func TestEndOfALongElementIsNoEmptyReply(t *testing.T) {
+	t.Parallel()
+	list := startThree(t, "cluster-enabled no", "follower-leases yes") // with leases, all replies come from the leader
+	producer := list[0].dial()
+	producer.Must("DB.CONFIG 0 REDELIVER yes", "+OK\r\n")
+	for _, ts := range list {
+		servertest.Eventually(t, "the node issues tickets", func() bool { return ts.host.Node.Internal().Redelivers(0) })
+		worker := ts.dial()
+		for size := 64<<10 - 12; size < 64<<10-4; size++ {
+			job := strings.Repeat("j", size) + "_"
+			producer.Do("RPUSH", "jobs", job)
+			worker.Must("LPOP jobs", fmt.Sprintf("$%d\r\n%s\r\n", len(job), job))
+		}
+		awaitUnconfirmed(t, worker, func(pops float64) bool { return pops == 0 })
+		producer.Must("LLEN jobs", ":0\r\n")
+	}
+}

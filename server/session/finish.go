@@ -71,8 +71,9 @@ func (c *call) endReply(w *resp.Writer, took time.Duration) result {
 // outcome is all that an executor passes to finish.
 type outcome struct {
 	result
-	reply resp.Reply
-	wrote []logPosition // for WAIT
+	reply  resp.Reply
+	wrote  []logPosition // for WAIT
+	isTail bool          // the client has already been sent the part of the reply before reply
 	// The arguments are args, or those of the call at index in batch. Without any, the slow log and the hot keys omit the command.
 	args  [][]byte
 	batch *batch

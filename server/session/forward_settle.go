@@ -311,7 +311,7 @@ func (u *upstream) completePartialReply() bool {
 	}
 	tail := kept[u.partialBytes:]
 	u.partial, u.partialBytes = false, 0
-	u.answer(u.Pop(), outcome{result: result{took: untimed}, reply: encoded(tail)})
+	u.answer(u.Pop(), outcome{result: result{took: untimed}, reply: encoded(tail), isTail: true})
 	return true
 }
 

@@ -443,7 +443,7 @@ func (u *upstream) handleReplyPart(b []byte, last bool) {
 			u.session.checkOutput()
 		}
 	case isTail:
-		u.answer(u.Pop(), outcome{result: result{took: untimed}, reply: reply})
+		u.answer(u.Pop(), outcome{result: result{took: untimed}, reply: reply, isTail: true})
 	default:
 		u.answer(u.Pop(), outcomeOf(reply))
 	}

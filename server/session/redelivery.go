@@ -95,6 +95,10 @@ func (s *session) acceptTicket(r *request) step {
 // emptyReplies lists the replies of pops that have found nothing.
 var emptyReplies = []string{"$-1\r\n", "*-1\r\n", "_\r\n", "*0\r\n"}
 
+func (o *outcome) isEmptyReply() bool {
+	return !o.isTail && o.reply.Spooled == nil && slices.Contains(emptyReplies, string(o.reply.Bytes))
+}
+
 // trackReply is called when a call with a ticket has passed its reply on.
 func (s *session) trackReply(c *call, o *outcome) {
 	if s.origin != nil || s.closed {
@@ -102,7 +106,7 @@ func (s *session) trackReply(c *call, o *outcome) {
 	}
 	t := c.ticket
 	switch {
-	case o.failed() || o.reply.Spooled == nil && slices.Contains(emptyReplies, string(o.reply.Bytes)):
+	case o.failed() || o.isEmptyReply():
 		s.cancelTicket(t)
 	case c.delivery == inSequence:
 		t.state, t.after = awaitsTurn, c.seq+1

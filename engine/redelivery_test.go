@@ -22,7 +22,7 @@ func (s *shard) popWithTicket(db int, line string) string {
 // resolveAll applies the command that resolve returns for each unconfirmed note, newest first.
 func (s *shard) resolveAll(resolve func(string, []keyspace.Receipt) [][]byte) {
 	s.t.Helper()
-	for _, u := range slices.Backward(s.Keys().ListUnconfirmed(1000)) {
+	for _, u := range slices.Backward(s.Keys().ListUnconfirmed()) {
 		s.at(s.clock, u.DB, resolve(u.Key, []keyspace.Receipt{u.Receipt}))
 	}
 	if n := s.Keys().Stats().Notes + s.Keys().UnconfirmedCount(); n != 0 {
@@ -139,7 +139,7 @@ func TestRedeliveryToAChangedKey(t *testing.T) {
 	s.popWithTicket(0, "LPOP list")
 	s.popWithTicket(0, "ZPOPMIN zset")
 	s.popWithTicket(0, "LPOP timed")
-	repeated := s.Keys().ListUnconfirmed(10)[1]
+	repeated := s.Keys().ListUnconfirmed()[1]
 	s.run(0, "SET list v")
 	s.run(0, "ZADD zset 7 a")
 	s.run(0, "RPUSH timed b")
@@ -159,7 +159,7 @@ func TestUnconfirmedElementsMigrate(t *testing.T) {
 	source, target := m.source, m.target
 	source.run(1, "RPUSH jobs a b")
 	source.popWithTicket(1, "LPOP jobs")
-	popped := source.Keys().ListUnconfirmed(1)[0]
+	popped := source.Keys().ListUnconfirmed()[0]
 
 	m.must(target.slots(command.SlotsBeginImport, 1, 1, m.ranges))
 	m.must(source.slots(command.SlotsFreeze, 1, 1, m.ranges))

@@ -190,17 +190,12 @@ func (tx *Tx) DeleteUnconfirmed(u Unconfirmed) bool {
 // UnconfirmedCount returns the number of notes with popped elements. It needs no lock.
 func (ks *Keyspace) UnconfirmedCount() int64 { return ks.unconfirmed.count.Load() }
 
-// ListUnconfirmed returns the notes with popped elements in owned slots, sorted by database, key and receipt. If there are more
-// than limit, it returns an arbitrary selection.
-func (ks *Keyspace) ListUnconfirmed(limit int) (list []Unconfirmed) {
+// ListUnconfirmed returns the notes with popped elements in owned slots, sorted by database, key and receipt.
+func (ks *Keyspace) ListUnconfirmed() []Unconfirmed {
+	list := make([]Unconfirmed, 0, ks.UnconfirmedCount())
 	ks.RLock()
 	o := ks.Ownership()
-	for u := range ks.unconfirmed.notes {
-		if len(list) == limit {
-			break
-		}
-		list = append(list, u)
-	}
+	list = slices.AppendSeq(list, maps.Keys(ks.unconfirmed.notes))
 	ks.RUnlock()
 	list = slices.DeleteFunc(list, func(u Unconfirmed) bool { return o.Of(u.DB).State(u.slot()) != Owned })
 	slices.SortFunc(list, func(a, b Unconfirmed) int {

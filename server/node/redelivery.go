@@ -79,8 +79,8 @@ func (h resolverHost) MayResolve() bool {
 	return h.shard.core.AdmitsBackgroundWrites() && !h.shard.Engine.Keys().Importing()
 }
 
-func (h resolverHost) ListUnconfirmed(limit int) []keyspace.Unconfirmed {
-	return h.shard.Engine.Keys().ListUnconfirmed(limit)
+func (h resolverHost) ListUnconfirmed() []keyspace.Unconfirmed {
+	return h.shard.Engine.Keys().ListUnconfirmed()
 }
 
 func (h resolverHost) Propose(ctx context.Context, b *engine.Batch) error {

@@ -30,7 +30,7 @@ const (
 	// A leader normally tells the outbox when it may forget a delivered ticket. Otherwise the ticket is forgotten after one to
 	// two generations, each of which ends after generationAge or generationSize tickets.
 	generationAge  = 10 * time.Minute
-	generationSize = 1 << 18
+	generationSize = 1 << 20
 	// maxStopDelay is how long after the last delivery a stopping node waits for confirmations.
 	maxStopDelay = time.Second
 )
@@ -44,7 +44,8 @@ type ticketSet map[uint64]struct{}
 
 // Outbox records the outcomes of the tickets that one process has issued. Any goroutine may call its methods.
 type Outbox struct {
-	node uint64
+	node           uint64
+	generationSize int
 
 	mu struct {
 		lock.Leaf
@@ -60,7 +61,7 @@ type Outbox struct {
 
 // NewOutbox returns an empty outbox. random keeps its tickets apart from those of the node's earlier processes.
 func NewOutbox(node cluster.NodeID, random uint64) *Outbox {
-	o := &Outbox{node: NodeHash(node)}
+	o := &Outbox{node: NodeHash(node), generationSize: generationSize}
 	o.mu.lastNumber = random >> 1
 	o.mu.pending, o.mu.delivered = ticketSet{}, ticketSet{}
 	return o
@@ -90,7 +91,7 @@ func (o *Outbox) Deliver(t keyspace.Ticket) {
 	now := time.Now()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.mu.delivered) >= generationSize || now.Sub(o.mu.generationStart) >= generationAge {
+	if len(o.mu.delivered) >= o.generationSize || now.Sub(o.mu.generationStart) >= generationAge {
 		o.mu.deliveredBefore, o.mu.delivered = o.mu.delivered, ticketSet{}
 		o.mu.generationStart = now
 	}

@@ -2,6 +2,7 @@ package redelivery
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -29,8 +30,12 @@ const (
 	silenceTimeout = 5 * time.Second
 	minFailures    = 3
 
-	maxNotesPerRound   = 16384
-	maxReturnsPerRound = 1024 // notes
+	// A round covers all notes of a node, so that it keeps pace with the pops and returns elements in order. These limit its
+	// queries and entries.
+	maxNotesPerEntry   = 16384
+	maxReturnsPerEntry = 1024 // notes
+	// notesPerPoll bounds the cost of listing: each such number of notes delays the next listing by a pollInterval.
+	notesPerPoll = 32768
 )
 
 // Shard is what a Resolver needs of a replica.
@@ -38,7 +43,7 @@ type Shard interface {
 	// MayResolve reports whether the replica leads, and may write on its own initiative.
 	MayResolve() bool
 	// ListUnconfirmed is keyspace.Keyspace.ListUnconfirmed.
-	ListUnconfirmed(limit int) []keyspace.Unconfirmed
+	ListUnconfirmed() []keyspace.Unconfirmed
 	// Propose logs a batch, and waits until it is applied.
 	Propose(ctx context.Context, b *engine.Batch) error
 }
@@ -70,11 +75,16 @@ func (r *Resolver) Run(ctx context.Context) {
 	defer rounds.Wait()
 	issuers, lastWork, first := map[uint64]*issuer{}, time.Now(), make(chan struct{}, 1)
 	first <- struct{}{}
+	pollsToSkip := 0
 	for range background.Every(ctx, pollInterval, first) {
 		if !r.Shard.MayResolve() {
 			return
 		}
-		r.startRounds(ctx, issuers, &rounds)
+		if pollsToSkip > 0 {
+			pollsToSkip--
+			continue
+		}
+		pollsToSkip = r.startRounds(ctx, issuers, &rounds) / notesPerPoll
 		if len(issuers) > 0 {
 			lastWork = time.Now()
 		} else if time.Since(lastWork) >= idleTimeout {
@@ -83,14 +93,13 @@ func (r *Resolver) Run(ctx context.Context) {
 	}
 }
 
-// startRounds starts a round for each node that needs one, and removes the issuers without work.
-func (r *Resolver) startRounds(ctx context.Context, issuers map[uint64]*issuer, rounds *sync.WaitGroup) {
+// startRounds starts a round for each node that needs one, and removes the issuers without work. It returns the number of notes.
+func (r *Resolver) startRounds(ctx context.Context, issuers map[uint64]*issuer, rounds *sync.WaitGroup) int {
 	busy := map[uint64]bool{}
 	for node, x := range issuers {
 		busy[node] = x.busy.Load() // before the listing, which must not precede the node's last entry
 	}
-	list := r.Shard.ListUnconfirmed(maxNotesPerRound)
-	complete := len(list) < maxNotesPerRound
+	list := r.Shard.ListUnconfirmed()
 	byNode := map[uint64][]keyspace.Unconfirmed{}
 	for _, u := range list {
 		node := u.Receipt.Ticket().Node
@@ -109,17 +118,17 @@ func (r *Resolver) startRounds(ctx context.Context, issuers map[uint64]*issuer, 
 			x.busy.Store(true)
 			rounds.Go(func() {
 				defer x.busy.Store(false)
-				if !r.resolve(ctx, x, notes, complete) {
+				if !r.resolve(ctx, x, notes) {
 					x.retryAt = time.Now().Add(retryDelay)
 				}
 			})
 		}
 	}
+	return len(list)
 }
 
-// resolve is one round for the notes of one node. complete reports that they are all of its notes. It returns false if the
-// next round should be delayed.
-func (r *Resolver) resolve(ctx context.Context, x *issuer, notes []keyspace.Unconfirmed, complete bool) bool {
+// resolve is one round for all notes of one node. It returns false if the next round should be delayed.
+func (r *Resolver) resolve(ctx context.Context, x *issuer, notes []keyspace.Unconfirmed) bool {
 	report, answered := r.ask(ctx, x, notes)
 	if !answered && (ctx.Err() != nil || !x.isSilent()) {
 		return false
@@ -130,32 +139,71 @@ func (r *Resolver) resolve(ctx context.Context, x *issuer, notes []keyspace.Unco
 		switch number := u.Receipt.Ticket().Number; {
 		case isDelivered.has(number):
 			delivered = append(delivered, u)
-		case !isPending.has(number) && len(lost) < maxReturnsPerRound:
+		case !isPending.has(number):
 			lost = append(lost, u)
 		}
 	}
-	deleted, err := r.propose(ctx, command.ConfirmArgs, delivered)
+	deleted, err := r.confirm(ctx, delivered)
 	if err != nil {
 		return false
 	}
-	// Otherwise a ticket may still have notes, here or in the shard to which its slot is migrating.
-	if complete && deleted == int64(len(delivered)) {
+	// Otherwise a ticket may still have notes in the shard to which its slot is migrating.
+	if deleted == int64(len(delivered)) {
 		x.confirmed = report.Delivered
 	}
-	returned, err := r.propose(ctx, command.RedeliverArgs, lost)
-	if returned > 0 {
+	for part := range slices.Chunk(lost, maxReturnsPerEntry) {
+		if !r.Shard.MayResolve() {
+			return false
+		}
+		returned, err := r.propose(ctx, command.RedeliverArgs, part)
+		if err != nil || returned == 0 {
+			return false
+		}
 		r.Returned(returned, !answered)
 	}
-	return err == nil && (len(lost) == 0 || returned > 0)
+	return true
 }
 
-// ask queries a node about the tickets of its notes, and reports whether it has answered.
-func (r *Resolver) ask(ctx context.Context, x *issuer, notes []keyspace.Unconfirmed) (cluster.DeliveryReport, bool) {
-	q := cluster.DeliveryQuery{Node: x.node, Forget: x.confirmed}
-	x.confirmed = nil
-	for _, u := range notes {
-		q.Tickets = append(q.Tickets, u.Receipt.Ticket().Number)
+// confirm deletes notes, and returns how many of them existed. It proposes all of its entries at once, because each would
+// otherwise wait behind the pops that have arrived since the previous one.
+func (r *Resolver) confirm(ctx context.Context, notes []keyspace.Unconfirmed) (int64, error) {
+	parts := slices.Collect(slices.Chunk(notes, maxNotesPerEntry))
+	faults := make([]error, len(parts))
+	var deleted atomic.Int64
+	var proposals sync.WaitGroup
+	for i, part := range parts {
+		proposals.Go(func() {
+			var n int64
+			n, faults[i] = r.propose(ctx, command.ConfirmArgs, part)
+			deleted.Add(n)
+		})
 	}
+	proposals.Wait()
+	return deleted.Load(), errors.Join(faults...)
+}
+
+// ask queries a node about the tickets of its notes, oldest first, and reports whether it has answered.
+func (r *Resolver) ask(ctx context.Context, x *issuer, notes []keyspace.Unconfirmed) (all cluster.DeliveryReport, answered bool) {
+	forget := x.confirmed
+	x.confirmed = nil
+	for len(notes) > 0 || len(forget) > 0 {
+		q := cluster.DeliveryQuery{Node: x.node, Forget: forget[:min(len(forget), maxNotesPerEntry)]}
+		for _, u := range notes[:min(len(notes), maxNotesPerEntry)] {
+			q.Tickets = append(q.Tickets, u.Receipt.Ticket().Number)
+		}
+		notes, forget = notes[len(q.Tickets):], forget[len(q.Forget):]
+		report, ok := r.query(ctx, x, q)
+		if !ok {
+			return cluster.DeliveryReport{}, false
+		}
+		all.Pending = append(all.Pending, report.Pending...)
+		all.Delivered = append(all.Delivered, report.Delivered...)
+	}
+	return all, true
+}
+
+// query sends one query, and counts its failure against the node.
+func (r *Resolver) query(ctx context.Context, x *issuer, q cluster.DeliveryQuery) (report cluster.DeliveryReport, answered bool) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if x.failures == 0 {
@@ -184,9 +232,6 @@ func setOf(numbers []uint64) ticketSet {
 
 // propose logs one command for each run of notes with the same key, and returns the sum of the replies.
 func (r *Resolver) propose(ctx context.Context, encode func(string, []keyspace.Receipt) [][]byte, notes []keyspace.Unconfirmed) (int64, error) {
-	if len(notes) == 0 {
-		return 0, nil
-	}
 	var sum local.RemovedKeyCounter
 	b := &engine.Batch{Replies: &sum}
 	for len(notes) > 0 {

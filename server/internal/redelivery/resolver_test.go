@@ -21,6 +21,9 @@ type fakeShard struct {
 	returned []keyspace.Ticket
 	frozen   bool // commands have no effect
 	nodes    map[uint64]*Outbox
+
+	latency        time.Duration // of Propose
+	largestCommand int           // in receipts
 }
 
 func startResolver(t *testing.T, outboxes ...*Outbox) *fakeShard {
@@ -65,25 +68,36 @@ func (s *fakeShard) pop(o *Outbox) keyspace.Ticket {
 
 func (s *fakeShard) MayResolve() bool { return true }
 
-func (s *fakeShard) ListUnconfirmed(int) (list []keyspace.Unconfirmed) {
+func (s *fakeShard) ListUnconfirmed() (list []keyspace.Unconfirmed) {
 	s.locked(func() { list = slices.Clone(s.notes) })
 	return list
 }
 
 func (s *fakeShard) Propose(_ context.Context, b *engine.Batch) error {
+	var latency time.Duration
+	s.locked(func() { latency = s.latency })
+	time.Sleep(latency)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, args := range b.AllArgs() {
-		before := len(s.notes)
+		s.largestCommand = max(s.largestCommand, len(args[2:]))
+		exists := map[keyspace.Receipt]bool{}
 		for _, arg := range args[2:] {
-			at := slices.IndexFunc(s.notes, func(u keyspace.Unconfirmed) bool { return u.Receipt == keyspace.Receipt(arg) })
-			if at < 0 || s.frozen {
-				continue
+			exists[keyspace.Receipt(arg)] = false
+		}
+		before := len(s.notes)
+		s.notes = slices.DeleteFunc(s.notes, func(u keyspace.Unconfirmed) bool {
+			_, isNamed := exists[u.Receipt]
+			if !isNamed || s.frozen {
+				return false
 			}
-			if string(args[0]) == "LARDER.REDELIVER" {
-				s.returned = append(s.returned, s.notes[at].Receipt.Ticket())
+			exists[u.Receipt] = true
+			return true
+		})
+		for _, arg := range args[2:] {
+			if receipt := keyspace.Receipt(arg); exists[receipt] && string(args[0]) == "LARDER.REDELIVER" {
+				s.returned = append(s.returned, receipt.Ticket())
 			}
-			s.notes = slices.Delete(s.notes, at, at+1)
 		}
 		b.Replies.Begin(i).Int(int64(before - len(s.notes)))
 	}
@@ -153,12 +167,50 @@ func TestTicketOutlivesAConfirmationWithoutEffect(t *testing.T) {
 	})
 }
 
+// Each entry waits behind the pops that are already queued for the log, however few notes it confirms.
+func TestConfirmationsKeepPaceWithPops(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const window = 2 * maxNotesPerEntry
+		o := NewOutbox("a", 0)
+		s := startResolver(t, o)
+		s.locked(func() { s.latency = time.Second })
+		for range 4 {
+			for range window {
+				o.Deliver(s.pop(o))
+			}
+			time.Sleep(time.Second)
+		}
+		s.wantAfter(t, 2*time.Second, 0)
+		if !o.allConfirmedLocked() || s.largestCommand > maxNotesPerEntry {
+			t.Errorf("the outbox still has %d tickets, and a command has confirmed %d", len(o.mu.delivered), s.largestCommand)
+		}
+	})
+}
+
+func TestManyElementsReturnInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := NewOutbox("a", 0)
+		s := startResolver(t, o)
+		var tickets []keyspace.Ticket
+		for range maxNotesPerEntry + 1000 {
+			tickets = append(tickets, s.pop(o))
+		}
+		s.wantAfter(t, time.Second, len(tickets))
+		slices.Reverse(tickets)
+		for _, ticket := range tickets {
+			o.Cancel(ticket)
+		}
+		s.wantAfter(t, time.Second, 0, tickets...)
+	})
+}
+
 func TestOutboxIsBounded(t *testing.T) {
 	o := NewOutbox("a", 0)
-	for range 2*generationSize + 10 {
+	o.generationSize = 1000
+	for range 2*o.generationSize + 10 {
 		o.Deliver(o.Issue())
 	}
-	if n := len(o.mu.delivered) + len(o.mu.deliveredBefore); n > 2*generationSize || n < generationSize {
-		t.Errorf("the outbox has %d tickets, want one to two generations of %d", n, generationSize)
+	if n := len(o.mu.delivered) + len(o.mu.deliveredBefore); n > 2*o.generationSize || n < o.generationSize {
+		t.Errorf("the outbox has %d tickets, want one to two generations of %d", n, o.generationSize)
 	}
 }

@@ -91,7 +91,7 @@ func TestWrongClockOfAMinorityIsNotImposed(t *testing.T) {
 					if leader := r.leader(); leader != n { // only n can win, because the third node's log is shorter
 						third := r.Members[3-leader.index-n.index]
 						third.Kill()
-						r.expect("OK", "SET", "other", "v")
+						r.eventuallyOn(n, "SET", "other", "v")
 						leader.Kill()
 						third.Start()
 						time.Sleep(2 * time.Second)

@@ -14,6 +14,9 @@ func (r *region) timeNextWrite(follower *Node) time.Duration {
 	began := time.Now()
 	r.await("a write is acknowledged", func() bool {
 		_, err := follower.Command("SET", "k", "v")
+		if err != nil {
+			r.t.Logf("SET on %s after %v: %v", follower.name(), time.Since(began), err)
+		}
 		return err == nil
 	})
 	return time.Since(began)
@@ -37,6 +40,7 @@ func TestWritesResumeSoonAfterAKill(t *testing.T) {
 					t.Errorf("with follower-leases %s, the next write took %v, want at most %v", c.leases, took, c.limit)
 				}
 				r.start()
+				time.Sleep(time.Second) // the restarted node cannot miss a leader that has not reached it yet
 			}
 			if count := r.countLogLines("has replaced an unresponsive leader"); count < 2 {
 				t.Errorf("%d failovers were logged, want at least 2", count)
@@ -66,6 +70,7 @@ func TestFailoverAfterSilenceFollowsTheElectionTimeout(t *testing.T) {
 				}
 				reconnect()
 				r.start()
+				time.Sleep(timeout)
 			}
 			for _, n := range r.Members {
 				if got := n.info("larder_election_timeout_msec"); got != milliseconds {

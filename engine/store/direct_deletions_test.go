@@ -9,7 +9,8 @@ import (
 // Releases up to 0.9.0 have left a range deletion for each deleted collection.
 func TestLookupsBetweenRangeDeletionsStayDirect(t *testing.T) {
 	const collections = 1000
-	s := open(t, vfs.NewMem())
+	// A compaction would remove the range deletions, and replace tables during the lookups.
+	s := openWith(t, Options{FS: vfs.NewMem(), Dir: "shard", TableSize: 4 << 10, HoldCompactions: true})
 	defer closeStore(t, s)
 	s.SetIndexLimit(1 << 20)
 	node := func(i int) Position { return Position{Nodes, uint16(i / 4), uint64(i) << 27} }

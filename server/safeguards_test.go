@@ -42,7 +42,7 @@ func TestWritesDoNotWaitForMemoryIfNoDataFits(t *testing.T) {
 func TestWritesOutlastAReaderOfFlushedData(t *testing.T) {
 	long.Test(t, "waits ten seconds for memory")
 	c := flushDuringRead(t, "allkeys-lru", "2mb", func(c *servertest.Client) {
-		c.Must("DEL k", ":0\r\n")
+		c.Must("FUNCTION FLUSH", "+OK\r\n") // is logged and so waits, unlike the DEL of a missing key
 		if got := c.Do("SET", "k", "v"); !strings.HasPrefix(got, "-OOM") {
 			t.Errorf("SET returned %q while the flushed data exceeds maxmemory, want OOM", got)
 		}

@@ -53,8 +53,8 @@ type Group struct {
 	barrierTerm  atomic.Uint64
 	futures      chan watchedFuture // from runReaper to awaitFutures
 	wakeReaper   chan struct{}
-	closing      chan struct{} // closed when Close begins
-	stop         chan struct{} // closed once Raft has stopped
+	closing      <-chan struct{} // context.Done()
+	stop         chan struct{}   // closed once Raft has stopped
 	goroutines   sync.WaitGroup
 	context      context.Context // cancelled when Close begins
 	cancel       context.CancelFunc
@@ -93,7 +93,6 @@ func Open(o Options) (*Group, error) {
 		clock:         newSlewedClock(o.Clock, o.WallShift, o.NodeClock),
 		futures:       make(chan watchedFuture, o.MaxInFlight),
 		transferSlot:  make(chan struct{}, 1),
-		closing:       make(chan struct{}),
 		stop:          make(chan struct{}),
 	}
 	g.clock.skipped, g.clock.applied = o.SkippedTime, o.Engine.Clock
@@ -109,6 +108,7 @@ func Open(o Options) (*Group, error) {
 	g.damage.wakeRepair, g.damage.wakeHandover = make(chan struct{}, 1), make(chan struct{}, 1)
 	g.gate.submit, g.gate.now = g.submitToRaft, o.Uptime
 	g.context, g.cancel = context.WithCancel(context.Background())
+	g.closing = g.context.Done()
 	host := callbacks{&g.opts}
 	g.health, g.budget, g.owner = host, host, host
 	g.sentry = newSentry(o.Transport, g, g.health)
@@ -204,7 +204,6 @@ func (g *Group) Close(ctx context.Context) error {
 
 // close implements Close, and runs only once.
 func (g *Group) close(ctx context.Context) error {
-	close(g.closing)
 	g.cancel()
 	defer g.tasks.Wait()
 	g.restartMu.Lock() // wait for a snapshot install to finish or abort

@@ -154,6 +154,7 @@ func TestReadsTakeAtMostOneRoundTrip(t *testing.T) {
 }
 
 func TestReadOnlyReadsCanBeLinearizable(t *testing.T) {
+	disableRaftDelays(t) // a replica that lags by 30 ms replies with MOVED
 	simulate(t, func(t *testing.T) {
 		r, leader, follower := startReaders(t, "--cluster-enabled", "yes", "--linearizable-replica-reads", "yes")
 		write, read := leader.session(t), follower.session(t)

@@ -98,8 +98,9 @@ func TestReplayLoadsEntriesBeyondTheReadAhead(t *testing.T) {
 
 	stalled := n.group.opts
 	stalled.Engine = openFakeEngine(&fakeDisk{})
-	if size := totalEntryBytes(readRequest(t, runningLogStore(t, &stalled)).Entries); size > 6<<20 {
-		t.Errorf("Raft queues %d bytes for an FSM that makes no progress, want at most %d", size, 6<<20)
+	const maxQueued = 2 << 20 // a quarter of the limit, and the entry that exceeds it
+	if size := totalEntryBytes(readRequest(t, runningLogStore(t, &stalled)).Entries); size > maxQueued {
+		t.Errorf("Raft queues %d bytes for an FSM that makes no progress, want at most %d", size, maxQueued)
 	}
 }
 

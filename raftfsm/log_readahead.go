@@ -36,13 +36,10 @@ const (
 	maxIdlePolls          = 5 // polls without progress before the reader continues: the FSM may need the batch being read
 )
 
-// isFull reports whether the entries that were read but not applied leave no room for the entry at index. Outside a
-// replay the FSM is rarely more than a few entries behind, so the limit is lower.
-func (r *readAhead) isFull(index, applied uint64) bool {
-	if index > r.lastAtOpen {
-		return r.dropApplied(applied) > r.limit/4
-	}
-	return r.dropApplied(applied) > r.limit
+// isFull reports whether the entries that were read but not applied leave no room for a large one. Large entries get only a
+// quarter of the limit: all of them can be in one batch, which Raft keeps in memory until its last entry is applied.
+func (r *readAhead) isFull(applied uint64) bool {
+	return r.dropApplied(applied) > r.limit/4
 }
 
 // add accounts for an entry that was read. During a replay it blocks while the entries up to this one exceed the limit

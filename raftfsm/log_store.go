@@ -163,7 +163,7 @@ func (s *logStore) getLog(index uint64, l *raft.Log) error {
 	var err error
 	switch applied := s.engine.AppliedIndex(); {
 	case s.cache.get(index, l):
-	case index <= applied || s.damage.isHalted() || s.readAhead.isFull(index, applied):
+	case index <= applied || s.damage.isHalted() || s.readAhead.isFull(applied):
 		err = s.readOrPlaceholder(index, l)
 	case !s.prefetcher.get(index, l):
 		err = s.Log.GetLog(index, l)

@@ -277,6 +277,14 @@ func (c *modelCluster) state(users string) modelState {
 	return state
 }
 
+// pause lets a random time pass, and records its middle as a target.
+func (c *modelCluster) pause() {
+	half := 1 + c.random.Int64N([]int64{500, 10_000, 100_000}[c.random.IntN(3)])
+	c.now += half
+	c.states = append(c.states, c.state(c.pointUsers))
+	c.now += half
+}
+
 // run performs random operations, and then archives everything.
 func (c *modelCluster) run(operations int, withSteps bool) {
 	for range operations {
@@ -300,10 +308,7 @@ func (c *modelCluster) run(operations int, withSteps bool) {
 		default:
 			c.archive(c.anyShard())
 		}
-		pause := 1 + c.random.Int64N([]int64{500, 10_000, 100_000}[c.random.IntN(3)])
-		c.now += pause
-		c.states = append(c.states, c.state(c.pointUsers))
-		c.now += pause
+		c.pause()
 	}
 	if c.random.IntN(2) == 0 {
 		c.storePoint()
@@ -432,5 +437,31 @@ func TestStandbyReachesTheEndOfTheModel(t *testing.T) {
 				t.Fatalf("seed %d: the standby stops at %d %v, want %d %v", seed, current.Time, current.Shards, c.lastPoint.Time, c.lastPoint.Shards)
 			}
 		}
+	}
+}
+
+// TestRestoresOfAnIdleClusterMatchTheModel restores to every time of histories in which only the users and the clock change. Most
+// restore points then have equal positions.
+func TestRestoresOfAnIdleClusterMatchTheModel(t *testing.T) {
+	for seed := range uint64(long.Or(200, 12)) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			c := newModelCluster(t, seed)
+			if seed%2 == 0 {
+				c.spread()
+			}
+			for range 20 {
+				if c.random.IntN(6) == 0 {
+					c.randomStep()
+				} else {
+					c.changeUsers()
+					c.storePoint()
+				}
+				c.pause()
+			}
+			c.storePoint()
+			for _, want := range c.states {
+				c.check(backup.Target{At: time.UnixMilli(want.date)}, want)
+			}
+		})
 	}
 }

@@ -237,3 +237,21 @@ func TestPlanDoesNotReadTheRestorePointsBeforeItsBackup(t *testing.T) {
 		t.Errorf("the plan has read %d objects", reads)
 	}
 }
+
+// Restore points are created at aligned ticks, so a step back by whole seconds repeats their times to the millisecond.
+func TestRestorePointsWithRepeatedTimes(t *testing.T) {
+	c := newModelCluster(t, 1)
+	for range 3 {
+		c.step(-2 * time.Minute)
+		for range 2 {
+			c.now = c.now/time.Minute.Milliseconds()*time.Minute.Milliseconds() + time.Minute.Milliseconds()
+			c.changeUsers()
+			c.storePoint()
+			c.now += 10_000
+			c.states = append(c.states, c.state(c.users))
+		}
+	}
+	for _, want := range c.states {
+		c.check(backup.Target{At: time.UnixMilli(want.date)}, want)
+	}
+}

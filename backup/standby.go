@@ -30,18 +30,27 @@ func completeName(clusterID string, at time.Time) string {
 	return path.Join(clusterID, standbyDir, at.UTC().Format(clockLayout))
 }
 
-// PutComplete stores a complete restore point of a cluster.
+// maxCompleteAttempts is the number of consecutive milliseconds that PutComplete tries.
+const maxCompleteAttempts = 16
+
+// PutComplete stores a complete restore point of a cluster. After the clock was set back, an earlier restore point may have the same
+// time. The new one then takes the next free millisecond.
 func (p *Place) PutComplete(ctx context.Context, clusterID string, m Mark) error {
-	m.Name = completeMarkName
-	text, err := m.encode()
-	if err != nil {
-		return err
-	}
 	if !clusterIDPattern.MatchString(clusterID) {
 		return fmt.Errorf("%.50q is not a cluster ID", clusterID)
 	}
-	name := completeName(clusterID, time.UnixMilli(m.Time)) + markSuffix
-	return p.bucket.put(ctx, name, text)
+	m.Name = completeMarkName
+	for attempt := 1; ; attempt++ {
+		text, err := m.encode()
+		if err != nil {
+			return err
+		}
+		err = p.bucket.put(ctx, completeName(clusterID, time.UnixMilli(m.Time))+markSuffix, text)
+		if !errors.Is(err, ErrExists) || attempt == maxCompleteAttempts {
+			return err
+		}
+		m.Time++
+	}
 }
 
 // Complete returns the newest complete restore point from since to until, inclusive, or nil if there is none.

@@ -190,6 +190,39 @@ func TestRollbackAfterConfigRewrite(t *testing.T) {
 	}
 }
 
+// A single node replaces its stored users with those of its aclfile at each start. The last release must be able to read them.
+func TestRollbackAfterNewRuleInACLFile(t *testing.T) {
+	long.Test(t, "builds the last release")
+	file := filepath.Join(t.TempDir(), "users.acl")
+	writeUser := func(rules string) {
+		if err := os.WriteFile(file, []byte("user jobs "+rules+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	writeUser("on")
+	released := nodes.BuildRelease(t, nodes.LastRelease)
+	m := formCluster(t, newMembers(t, released, 1, "--aclfile", file))[0]
+	m.Terminate()
+
+	writeUser("on worker")
+	m.Program = larderProgram
+	wantContains(t, m.WantRefusal(), "user 'jobs'", "larder cluster finalize", "remove the rule")
+
+	writeUser("on")
+	m.Program = released
+	m.Start()
+	m.Terminate()
+	m.Program = larderProgram
+	m.Start()
+	awaitUpgraded(t, m, 1)
+	mustClusterCLI(t, m, "finalize")
+	m.Kill()
+
+	writeUser("on worker")
+	m.Start()
+	wantContains(t, replyText(t, m, "ACL", "GETUSER", "jobs"), "worker")
+}
+
 // An upgrade is finalized once finalize-after has passed on all nodes, and they all answer.
 func TestRollingUpgradeFinalizesAutomatically(t *testing.T) {
 	long.Test(t, "builds the last release")

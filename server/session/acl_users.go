@@ -111,9 +111,9 @@ func (h *Host) SeedUsers(ctx context.Context) error {
 		}
 	}
 	stored := h.Node.Member.Users()
-	h.Accounts.applyUsers(stored)    // so that a file that opens the default user is reported
-	if err == nil && stored == nil { // otherwise the cluster keeps its users, or has only this node
-		err = checkUserLevels(h.Node.Member.View(), h.Node.Member.ID.Node, users)
+	h.Accounts.applyUsers(stored) // so that a file that opens the default user is reported
+	if err == nil {
+		err = h.checkInitialUsers(users, stored)
 	}
 	// A faulty file reaches all nodes at once, and must not keep them from restarting. WatchACLFile reports it.
 	keepsStored := v.ACLFileWatch && stored != nil && (err != nil || len(users) == 0)
@@ -143,6 +143,19 @@ func (h *Host) SeedUsers(ctx context.Context) error {
 		h.warnOfIgnoredUsers(users, hasFiles)
 	}
 	h.warnOfIgnoredPassword(v)
+	return nil
+}
+
+// checkInitialUsers returns an error if the cluster would adopt users whose rules its feature level does not allow.
+func (h *Host) checkInitialUsers(users []*acl.User, stored *cluster.Users) error {
+	v := h.Node.Member.View()
+	isAlone := v != nil && len(v.Document.Nodes) == 1
+	if stored != nil && !isAlone { // the cluster keeps its users
+		return nil
+	}
+	if err := checkUserLevels(v, h.Node.Member.ID.Node, users); err != nil {
+		return fmt.Errorf("%w; until then, remove the rule from this node's files", err)
+	}
 	return nil
 }
 

@@ -251,3 +251,14 @@ func TestErrorCodesInInfo(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 }
+
+func TestDatasetExcludesSpilledEntries(t *testing.T) {
+	ts := start(t, "maxmemory 16mb")
+	c := ts.dial()
+	c.Do("SET", "value", strings.Repeat("v", 1<<20))
+	// The copies stay spilled until the checkpoint that they cause has ended.
+	c.Do("EVAL", "for i = 1, 64 do redis.call('COPY', 'value', i) end", "0")
+	if dataset := infoNumber(t, c, "memory", "used_memory_dataset"); dataset > 32<<20 {
+		t.Errorf("used_memory_dataset is %v, want at most twice maxmemory", dataset)
+	}
+}

@@ -329,7 +329,7 @@ func infoMemory(f *infoSnapshot, b *infoText) {
 	m := &f.memory
 	fromSystem := m.Front + m.Cache + m.Runtime
 	// Only the fronts fragment. The rest of the RSS is the program and the Go heap, which do not grow with the data.
-	fragmented := min(max(m.Front-(m.Keys.Live-m.Keys.Spilled), 0), m.RSS-1)
+	fragmented := min(max(m.Front-m.Dataset, 0), m.RSS-1)
 	b.size("used_memory", m.Used)
 	b.size("used_memory_rss", m.RSS)
 	b.size("used_memory_peak", m.Peak)

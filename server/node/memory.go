@@ -72,8 +72,8 @@ type MemoryFigures struct {
 	Used    int64           // fronts, block cache, heap, and off-heap replies that clients have not read
 	Peak    int64           // highest value of Used in any call of Memory
 	RSS     int64           // the whole process
-	Dataset int64           // keys and values in the fronts
-	Data    int64           // Dataset plus fragmentation, minus the memory that the next checkpoint frees
+	Dataset int64           // keys and values in the fronts, except those spilled to files
+	Data    int64           // all keys and values in the fronts plus fragmentation, minus the memory that the next checkpoint frees
 	Total   int64           // number of live keys
 	Saving  keyspace.Saving // checkpoint progress of all shards
 	Startup int64           // size of the Go heap after the data was opened
@@ -96,7 +96,7 @@ func (n *Node) Memory() MemoryFigures {
 	if store.CacheOnHeap {
 		m.Heap, m.Runtime = max(m.Heap-m.Cache, 0), max(m.Runtime-m.Cache, 0)
 	}
-	m.Front, m.Dataset = m.Keys.Resident, m.Keys.Live
+	m.Front, m.Dataset = m.Keys.Resident, m.Keys.Live-m.Keys.Spilled
 	m.Used = m.Front + m.Cache + m.Heap + n.Serving().Mapped()
 	m.Peak = n.memory.NotePeak(m.Used)
 	if m.RSS = process.ResidentSize(); m.RSS == 0 {

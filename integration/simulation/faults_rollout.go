@@ -35,13 +35,11 @@ func drainAndStop(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	return fmt.Sprintf("drain and stop %s with a delay of %d s", names, delay), func() { each(chosen, (*Node).Start) }
 }
 
-// startAtPreviousLevel makes the nodes announce the feature level of an earlier release, until upgradeAndWipe. One seed in three
-// skips a release.
+// startAtPreviousLevel makes the nodes announce the feature level of an earlier release, until upgradeAndWipe. Half of the seeds
+// skip one or two releases.
 func (c *Cluster) startAtPreviousLevel(seed uint64) {
-	c.previousLevel = cluster.RollbackLevel
-	if seed%3 == 0 {
-		c.previousLevel = cluster.LastAutomaticLevel
-	}
+	levels := []int32{cluster.LastAutomaticLevel, cluster.RollbackLevel - 1, cluster.RollbackLevel, cluster.RollbackLevel}
+	c.previousLevel = levels[seed%uint64(len(levels))]
 	for _, n := range c.Members {
 		n.featureLevel.Store(c.previousLevel)
 	}

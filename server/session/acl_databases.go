@@ -129,7 +129,7 @@ func checkUserLevels(v *cluster.View, self string, users []*acl.User) error {
 	if v == nil {
 		return nil
 	}
-	if i := slices.IndexFunc(users, func(u *acl.User) bool { return u.Level() > cluster.RollbackLevel }); i >= 0 {
+	if i := slices.IndexFunc(users, func(u *acl.User) bool { return u.Level() > cluster.LastAutomaticLevel }); i >= 0 {
 		return v.Document.RequireLevel(users[i].Level(), fmt.Sprintf("a rule of user '%s'", users[i].Name))
 	}
 	for _, n := range v.Document.Nodes {

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/redis/go-redis/v9"
 )
 
@@ -292,9 +293,7 @@ func TestBrokenCollectionsAreRefused(t *testing.T) {
 
 // The total decompressed size of a value's nodes is limited.
 func TestUnpackingIsBounded(t *testing.T) {
-	if testing.Short() {
-		t.Skip("unpacks a gigabyte")
-	}
+	long.Costly(t, "unpacks a gigabyte")
 	node := appendString(nil, make([]byte, 64<<20))
 	b := appendLength([]byte{typeListListpacks}, 17)
 	for range 17 {

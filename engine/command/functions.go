@@ -125,6 +125,7 @@ func callFunction(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool
 	proto := script.LibraryOf(library.Source).Proto
 	traceScript(tx, proto, rest)
 	err := r.state.RunFunction(proto, f.Name, keys, rest, r.selectLimits(), w)
+	r.requireLogAfterChance(nil, rest, err)
 	if r.finish(err) {
 		w.Error(r.stoppedError(err, f.Name))
 	}

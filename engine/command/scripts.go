@@ -112,9 +112,10 @@ func runScript(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool, w
 	}
 	traceScript(tx, p.Proto, rest)
 	err := r.state.Run(p.Proto, p.Hash, keys, rest, r.selectLimits(), w)
-	if r.mode == keyspace.Writing && r.hasClient {
-		p.Ran(r.wrote || r.published)
+	if wrote := r.wrote || r.published; r.mode == keyspace.Writing && (r.hasClient || wrote) {
+		p.Ran(wrote)
 	}
+	r.requireLogAfterChance(p, rest, err)
 	if r.finish(err) {
 		w.Error(r.stoppedError(err, p.Hash))
 	}

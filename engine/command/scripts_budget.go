@@ -90,7 +90,7 @@ func (r *scriptRunner) selectLimits() script.Limits {
 	if tx.Level() >= 2 {
 		l.Measured, l.Seed = true, int32(tx.Rand())
 	}
-	r.reclaims = l.Reclaims
+	r.reclaims, r.chance.nextRandom = l.Reclaims, tx.PeekRand(0)
 	return l
 }
 

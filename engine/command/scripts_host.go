@@ -39,7 +39,8 @@ type scriptRunner struct {
 	reclaims   bool          // see script.Limits
 	written    int           // total size of the arguments of write commands, in bytes
 	aborted    bool          // the script was aborted because it must run elsewhere
-	trial      *ScriptTrial  // set if the script continues past its writes, which change nothing
+	chance     chance
+	trial      *ScriptTrial // set if the script continues past its writes, which change nothing
 
 	// See scripts_yield.go.
 	out        reply.Writer // receives the script's reply
@@ -394,6 +395,7 @@ func (r *scriptRunner) runBuiltin(name string, args [][]byte, to reply.Writer) {
 			to.Simple(reply.OK)
 		}
 	default:
+		r.chance.readClock = r.chance.readClock || name == "TIME"
 		replyStateless(name, args, r.tx.Date(r.tx.Now()), to)
 	}
 }

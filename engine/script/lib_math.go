@@ -116,7 +116,11 @@ func (r *random) next() int {
 	return int(*r >> 17)
 }
 
+// DrewRandom reports whether the last run has called math.random.
+func (s *State) DrewRandom() bool { return s.drewRandom }
+
 func mathRandom(c call) int {
+	c.state.drewRandom = true
 	r := float64(c.state.random.next()%randomMax) / randomMax
 	switch c.n {
 	case 0:

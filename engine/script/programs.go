@@ -23,6 +23,7 @@ type Program struct {
 	size              int // estimated memory, in bytes
 	mentionsPubSub    bool
 	runsUntilReadOnly atomic.Int32
+	hasWritten        atomic.Bool
 }
 
 // readOnlyStreak is the number of consecutive runs without a write after which the next run is expected not to write.
@@ -33,6 +34,7 @@ func (p *Program) Ran(changed bool) {
 	if changed {
 		if p.runsUntilReadOnly.Load() != readOnlyStreak {
 			p.runsUntilReadOnly.Store(readOnlyStreak)
+			p.hasWritten.Store(true)
 		}
 	} else if n := p.runsUntilReadOnly.Load(); n > 0 {
 		p.runsUntilReadOnly.CompareAndSwap(n, n-1)
@@ -41,6 +43,9 @@ func (p *Program) Ran(changed bool) {
 
 // Reads reports whether the script is likely to be read-only: it has never written, or not in its recent runs.
 func (p *Program) Reads() bool { return p.runsUntilReadOnly.Load() == 0 }
+
+// HasWritten reports whether any run of the program is known to have modified data.
+func (p *Program) HasWritten() bool { return p.hasWritten.Load() }
 
 // MentionsPubSub reports whether the source contains PUBLISH or PUBSUB, in any case.
 func (p *Program) MentionsPubSub() bool { return p.mentionsPubSub }

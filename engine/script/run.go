@@ -93,6 +93,7 @@ func (s *State) begin(limits Limits) {
 	s.beginMemory(limits)
 	s.json, s.result, s.main.maxPaidFrames = defaultJSON, Value{}, initialFrames
 	s.serial, s.random, s.resp3, s.nested = firstSerial, newRandom(limits.Seed), false, 0
+	s.drewRandom = false
 }
 
 // end discards the state of the finished run. None of the script's values is reachable afterwards, because all tables

@@ -29,6 +29,7 @@ type State struct {
 	pairsIterator  *function // the function that pairs returns
 	ipairsIterator *function // the function that ipairs returns
 	random         random
+	drewRandom     bool
 	host           Host
 	json           jsonOptions
 	resp3          bool // redis.setresp(3) was called

@@ -191,7 +191,7 @@ func (b *backlog) Holds(keys []keyspace.Key) bool {
 // SettleAll implements keyspace.Backlog.
 func (b *backlog) SettleAll() {
 	if err := b.settleAll(); err != nil {
-		b.engine.fatal(err)
+		b.engine.fatal(fmt.Errorf("%s: %w", optionsOf(b.engine).Store.Dir, err))
 	}
 }
 

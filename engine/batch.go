@@ -26,6 +26,10 @@ type Call struct {
 
 	Importer bool // the command treats no key as expired (keyspace.Tx.SetImporter)
 	NoTouch  bool // its reads leave the recency of their keys unchanged; not logged, because recency is local to a replica
+
+	// Seed, unless it is 0, seeds the random numbers of the call's reads. It is not logged. All runs of a request must have the same
+	// seed, or the choices whose runs are discarded, such as those of cold elements, would be too rare.
+	Seed uint64
 }
 
 // Batch collects commands into one log entry. Writes are encoded directly into the entry, which is their only copy. Local reads,

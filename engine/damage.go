@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/panics"
 )
 
 // ErrNotStarted is wrapped by an error of Apply that has left the state unchanged.
@@ -18,15 +19,16 @@ var ErrNotStarted = errors.New("no command of the entry has run")
 // ErrBroken is returned by reads after an entry has been applied in part, until Repair or Rollback.
 var ErrBroken = fmt.Errorf("%w: an entry could not be applied", store.ErrCorrupt)
 
-// ReadFailures is an optional interface of Replies. Without it, a read in a batch that meets damage fails the entry.
+// ReadFailures is an optional interface of Replies. Without it, a read in a batch that meets damage or panics fails the entry.
 type ReadFailures interface {
 	// ReadFailed replaces the reply of call i, which has begun and not ended, with an error. It reports whether it could.
 	ReadFailed(i int, err error) bool
 }
 
-// failRead answers a read of a batch that has met damage, and returns nil if the entry can continue.
+// failRead answers a read of a batch that has met damage or panicked, and returns nil if the entry can continue.
 func (e *Engine) failRead(b *Batch, i int, err error) error {
-	if to, ok := b.Replies.(ReadFailures); ok && b.calls[i].Local && errors.Is(err, store.ErrCorrupt) && to.ReadFailed(i, err) {
+	affectsOnlyRead := b.calls[i].Local && (errors.Is(err, store.ErrCorrupt) || errors.Is(err, panics.Err))
+	if to, ok := b.Replies.(ReadFailures); ok && affectsOnlyRead && to.ReadFailed(i, err) {
 		e.tx.ClearErr()
 		return nil
 	}

@@ -7,6 +7,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -19,6 +20,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/panics"
 )
 
 // Options configures an Engine.
@@ -100,7 +102,7 @@ func Open(o Options) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	ks, err := keyspace.Open(keyspace.Options{Store: s, Random: o.Random, Budget: o.Budget, Reserve: o.Reserve, SpillDir: o.SpillDir, ScriptLog: o.ScriptLog, Clock: o.Clock, Origin: o.Origin})
+	ks, err := keyspace.Open(keyspace.Options{Store: s, Random: o.Random, Budget: o.Budget, Reserve: o.Reserve, SpillDir: o.SpillDir, ScriptLog: o.ScriptLog, Clock: o.Clock, Origin: o.Origin, Logger: o.Logger})
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
@@ -280,6 +282,7 @@ type queuedCommand struct {
 	mode keyspace.Mode
 
 	importer, noTouch bool
+	readSeed          uint64 // see Call.Seed
 }
 
 // replay executes the commands of an entry without a batch, and discards the replies.
@@ -335,7 +338,7 @@ func (e *Engine) runBatch(rest []byte, b *Batch) (err error) {
 	for i := 0; i < len(b.calls); {
 		e.next, e.args = e.next[:0], e.args[:0]
 		for _, c := range b.calls[i:min(i+keyspace.Window, len(b.calls))] {
-			u := queuedCommand{cmd: c.Row, db: c.DB, args: c.Args, mode: keyspace.Riding, importer: c.Importer, noTouch: c.NoTouch}
+			u := queuedCommand{cmd: c.Row, db: c.DB, args: c.Args, mode: keyspace.Riding, importer: c.Importer, noTouch: c.NoTouch, readSeed: c.Seed}
 			if !c.Local {
 				u.mode = keyspace.Writing
 				if rest, err = e.decode(&u, rest); err != nil {
@@ -389,6 +392,9 @@ func (e *runner) runCommand(c *queuedCommand, w reply.Writer) error {
 	e.tx.Again(c.mode, c.db)
 	e.tx.SetImporter(c.importer)
 	e.tx.SetNoTouch(c.noTouch)
+	if c.readSeed != 0 {
+		e.tx.SeedReads(c.readSeed)
+	}
 	if r, ok := e.finder.refused(e.keys.Ownership(), cmd, c.db, c.args); ok {
 		refusal := r // r itself stays off the heap
 		e.refusal = &refusal
@@ -399,7 +405,10 @@ func (e *runner) runCommand(c *queuedCommand, w reply.Writer) error {
 		w.Error(command.NumbersUsedUp)
 	} else {
 		waits := e.tx.DiskWaits()
-		if cmd.Run(&e.tx, c.args, w); e.tx.DiskWaits() > waits {
+		if !e.tx.Guard(func() { cmd.Run(&e.tx, c.args, w) }) {
+			return e.explainFailure(c)
+		}
+		if e.tx.DiskWaits() > waits {
 			e.coldScripts.noteWait(queuedCommand{cmd: cmd, db: c.db, args: c.args})
 		}
 	}
@@ -408,6 +417,20 @@ func (e *runner) runCommand(c *queuedCommand, w reply.Writer) error {
 	}
 	e.done.commands.Add(int64(commands + e.tx.Worked()))
 	return e.tx.Err()
+}
+
+// explainFailure returns the error of a command that has been unwound. If a logged command has panicked, the error has the remedy.
+func (e *runner) explainFailure(c *queuedCommand) error {
+	err := e.tx.Err()
+	if c.mode != keyspace.Writing || !errors.Is(err, panics.Err) {
+		return err
+	}
+	var running RunningEntry
+	running.describe(c.db, command.Unlogged(c.args))
+	date := time.UnixMilli(e.tx.Date(e.tx.Now())).UTC().Format("2006-01-02 15:04:05.000")
+	return fmt.Errorf("the command %s, on key %q of database %d, logged at %s UTC: %w; this is a bug, which recurs whenever the entry is applied: "+
+		"install a release that fixes it, or restore a backup to the state before this entry (see \"A write that panics\" in docs/troubleshooting.md)",
+		cmp.Or(running.Command, c.cmd.Name), running.Key, running.DB, date, err)
 }
 
 // addsData reports whether a command, or any command of a transaction, may add data (command.DenyOOM).

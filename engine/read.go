@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -43,6 +44,13 @@ func (r *Reader) Approach() { r.tx.Approach() }
 
 // SetNoTouch sets whether subsequent reads leave the access statistics of their keys unchanged.
 func (r *Reader) SetNoTouch(on bool) { r.tx.SetNoTouch(on) }
+
+// SetSeed applies Call.Seed to the next read.
+func (r *Reader) SetSeed(seed uint64) {
+	if seed != 0 {
+		r.tx.SeedReads(seed)
+	}
+}
 
 // SetImporter sets whether subsequent reads come from an importer, for which no key is Due.
 func (r *Reader) SetImporter(on bool) { r.tx.SetImporter(on) }
@@ -111,7 +119,7 @@ func (r *Reader) do(cmd *command.Command, db int, args [][]byte, past bool, w re
 	if r.engine.Behind() && r.behind(cmd, db, args) || r.engine.broken.Load() {
 		return Cold, nil
 	}
-	cmd.Answer(&r.tx, args, w)
+	r.tx.Guard(func() { cmd.Answer(&r.tx, args, w) })
 	switch {
 	case r.tx.Err() != nil:
 		return Answered, r.tx.Err()
@@ -199,9 +207,9 @@ func (r *Reader) End() { r.engine.keys.RUnlock() }
 
 // ReadOptions are the parameters of Engine.Read.
 type ReadOptions struct {
-	Now  int64 // the time against which deadlines are checked, in Unix milliseconds
-	Seed uint64
-	Past bool // expired keys count as absent, as on a replica, which cannot delete them
+	Now  int64  // the time against which deadlines are checked, in Unix milliseconds
+	Seed uint64 // applies if the call has none
+	Past bool   // expired keys count as absent, as on a replica, which cannot delete them
 	// Whole shows the command all keys at one point in time, and implies Past. It always applies to scripts.
 	Whole bool
 	Stop  func() error // if set, it is polled periodically, and aborts a script by returning an error
@@ -216,7 +224,7 @@ func (e *Engine) Read(c Call, o ReadOptions, w reply.Writer) (outcome Outcome, e
 	cmd, finder := c.Row.Resolve(c.Args), &keyFinder{}
 	view := keyspace.DetachOptions{
 		Whole: o.Whole || command.RunsScripts(cmd, c.Args), Past: o.Past, ListsKeys: cmd.Flags&command.LongRead != 0 && len(cmd.Keys) == 0,
-		DB: c.DB, Now: o.Now, Seed: o.Seed, Importer: c.Importer, NoTouch: c.NoTouch, Stop: o.Stop, OnDiskWait: o.OnDiskWait,
+		DB: c.DB, Now: o.Now, Seed: cmp.Or(c.Seed, o.Seed), Importer: c.Importer, NoTouch: c.NoTouch, Stop: o.Stop, OnDiskWait: o.OnDiskWait,
 	}
 	if !view.Whole {
 		view.Keys = finder.add(nil, cmd, c.DB, c.Args)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/panics"
 )
 
 // transactionCommands has LARDER.EXEC, which carries all commands of a MULTI block as one logged command, so that other
@@ -182,10 +183,36 @@ func runExec(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 		tx.Again(mode, c.DB)
 		tx.SetNested()
-		c.Row.runNested(tx, c.Args, w, false)
+		if mode == keyspace.Riding {
+			runRidingRead(tx, &c, w)
+		} else {
+			c.Row.runNested(tx, c.Args, w, false)
+		}
 		if tx.Err() != nil || tx.Cold() || tx.WouldChange() || tx.Due() && outerMode != keyspace.Detached { // in detached mode, expired keys count as missing
 			return // the partial reply is discarded
 		}
+	}
+}
+
+// truncatable is implemented by a reply.Writer that can remove the end of its output.
+type truncatable interface {
+	Len() int
+	Truncate(n int)
+}
+
+// runRidingRead runs a read of a transaction inside Apply. If the read panics, it fails alone, because other replicas skip it and
+// apply the remaining writes.
+func runRidingRead(tx *keyspace.Tx, c *Nested, w reply.Writer) {
+	out, canTruncate := w.(truncatable)
+	start := 0
+	if canTruncate {
+		start = out.Len()
+	}
+	completed := tx.Guard(func() { c.Row.runNested(tx, c.Args, w, false) })
+	if !completed && canTruncate && errors.Is(tx.Err(), panics.Err) {
+		tx.ClearErr()
+		out.Truncate(start)
+		w.Error(panics.Reply)
 	}
 }
 

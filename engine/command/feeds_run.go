@@ -36,6 +36,7 @@ func (c *Command) runWithFeeds(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	r := recordingOf(tx)
 	if r != nil {
+		defer r.restoreDepth(r.depth)
 		r.depth++ // the records are atomic with the command's own effects
 	}
 	changes := keyspace.FeedCommand{Event: c.feed.fallback, Formats: feedFormats, Partial: c.elements != nil}

@@ -124,9 +124,6 @@ func (s *jsonSelection) open(e keyspace.Entry) (ok bool) {
 		return s.check(s.budget.Err())
 	}
 	doc := s.tx.Whole(s.tx.DB(), s.key, e)
-	if doc == nil { // the transaction cannot wait for the store, and its reply is discarded
-		return false
-	}
 	s.doc = document.Open(doc, s.budget)
 	return s.check(document.Check(doc))
 }

@@ -123,10 +123,9 @@ func (r *Recording) run(c *Command, tx *keyspace.Tx, args [][]byte, w reply.Writ
 		mode, r.incrementOK = byCounts, r.incrementOK[:0]
 		w = incrementCapture{w, r}
 	}
+	defer r.restoreDepth(r.depth)
 	r.depth++
-	depth := r.depth
 	c.Do(tx, args, w)
-	r.depth = depth // a script's abort unwinds the read that it interrupts, which then never reaches endCommand
 	if now := tx.Libraries(); now != libraries {
 		r.recordLibraries(now)
 	}
@@ -136,6 +135,9 @@ func (r *Recording) run(c *Command, tx *keyspace.Tx, args [][]byte, w reply.Writ
 	r.changed, r.names, r.popped = r.changed[:0], r.names[:0], r.popped[:0]
 	r.endCommand()
 }
+
+// restoreDepth is deferred by each level of nesting, because a command that is unwound never reaches endCommand.
+func (r *Recording) restoreDepth(depth int) { r.depth = depth }
 
 // endCommand leaves one level of nesting. The effects of the outermost command are complete then.
 func (r *Recording) endCommand() {

@@ -50,6 +50,13 @@ func (r *Recording) recordValues() { r.drainChanged(r.recordValue) }
 // is gone. Field and member TTLs follow as separate commands.
 func (r *Recording) recordValue(db int, key []byte) {
 	tx, e, exists := r.readKey(db, key)
+	var err error
+	tx.Guard(func() { err = r.recordEntry(tx, db, key, e, exists) })
+	r.endRead(err)
+}
+
+// recordEntry implements recordValue for the results of readKey.
+func (r *Recording) recordEntry(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry, exists bool) error {
 	switch {
 	case !exists:
 		r.effect(db, unlinkName, key)
@@ -63,8 +70,7 @@ func (r *Recording) recordValue(db int, key []byte) {
 		o.Timed = nil
 		var err error
 		if r.payload, err = rdb.AppendOldDump(r.payload[:0], o); err != nil {
-			r.endRead(err)
-			return
+			return err
 		}
 		r.effect(db, []byte("RESTORE"), key, decimal(r.reader.Date(e.Expire)), r.payload, []byte("REPLACE"), []byte("ABSTTL"))
 		if cap(r.payload) > maxRetainedPayload {
@@ -76,7 +82,7 @@ func (r *Recording) recordValue(db int, key []byte) {
 			}
 		}
 	}
-	r.endRead(nil)
+	return nil
 }
 
 // maxResentFilterBytes is the size up to which a filter or sketch is sent whole after each change.

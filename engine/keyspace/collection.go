@@ -103,7 +103,8 @@ func (tx *Tx) lengthen(db int, key []byte, keepsProtection bool) *collection.Str
 }
 
 // Whole returns the complete bytes of the string e at key, joining its pieces if necessary. A transaction that must not
-// block joins only resident pieces of up to collection.LargeString bytes. Otherwise it returns nil and becomes Cold.
+// block joins only resident pieces of up to collection.LargeString bytes, and otherwise becomes Cold. If it is Cold or has
+// failed, Whole ends the command, so a handler never sees a part of a value. Outside Guard it returns nil instead.
 func (tx *Tx) Whole(db int, key []byte, e Entry) []byte {
 	if !e.Long() {
 		return e.Value
@@ -114,11 +115,11 @@ func (tx *Tx) Whole(db int, key []byte, e Entry) []byte {
 		tx.cold = tx.cold || !tx.mayWait()
 		tx.StriveMore(n * effortOfJoining)
 	}
-	if tx.cold {
+	if tx.endIfIncomplete() {
 		return nil
 	}
 	whole := s.AppendTo(make([]byte, 0, n), 0, n)
-	if tx.cold {
+	if tx.endIfIncomplete() {
 		return nil
 	}
 	return whole
@@ -460,7 +461,7 @@ func (h *collectionHome) Node(id uint32) []byte {
 		return nil
 	}
 	if h.tx.nodesRead > maxTrialNodes && h.tx.mode == Trying {
-		panic(trialEnd{}) // recovered in runTrial
+		panic(commandEnd{})
 	}
 	l, node, live := h.readNode(id)
 	if !live {

@@ -52,7 +52,7 @@ func (ks *Keyspace) DetachWith(o DetachOptions, run func(tx *Tx)) (due bool, err
 		return due, err
 	}
 	tx.declaredCopies = len(tx.copies)
-	run(tx)
+	tx.Guard(func() { run(tx) })
 	return tx.due && !past, tx.err
 }
 

@@ -134,8 +134,10 @@ func (t *feedTracker) readWhole(v *recordValue, c *change, e Entry, names *value
 			v.text = document.AppendText(v.text, doc)
 		}
 	default:
-		text, err := t.command.Formats.Dump(v.text, r, c.db, c.key, e)
-		if err != nil { // the value has no payload
+		var text []byte
+		var err error
+		completed := r.Guard(func() { text, err = t.command.Formats.Dump(v.text, r, c.db, c.key, e) })
+		if !completed || err != nil { // the reader has failed, or the value has no payload
 			v.size = tooLarge
 			return
 		}

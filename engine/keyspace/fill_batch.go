@@ -119,11 +119,10 @@ func (ks *Keyspace) CollectCold(set *ColdSet, keys []Key) {
 // CollectMisses runs a read only to add the cold nodes that it needs to a set. The read does not count as an access of
 // any key. The transaction must be Reading.
 func (tx *Tx) CollectMisses(set *ColdSet, run func()) {
-	noTouch := tx.noTouch
+	noTouch, err := tx.noTouch, tx.err
 	tx.collected, tx.noTouch = set, true
-	run()
-	tx.EndCommand()
-	tx.collected, tx.noTouch = nil, noTouch
+	tx.untilTrialEnd(run)
+	tx.collected, tx.noTouch, tx.err = nil, noTouch, err // the read itself reports an error
 }
 
 // fillBuffers are a worker's buffers for one batch.

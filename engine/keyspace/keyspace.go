@@ -78,9 +78,11 @@
 package keyspace
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -129,6 +131,9 @@ type Options struct {
 
 	// Origin is the CPU architecture whose results the entries up to feature level 8 have. The default is that of this build.
 	Origin string
+
+	// Logger receives the stacks of commands that panic. The default is slog.Default.
+	Logger *slog.Logger
 }
 
 // Keyspace is the state of one shard. Its methods are safe for concurrent use unless documented otherwise.
@@ -140,7 +145,8 @@ type Keyspace struct {
 	spillDir string
 
 	scriptLog func(level int, message string) // may be nil
-	origin    string                          // Options.Origin
+	logger    *slog.Logger
+	origin    string // Options.Origin
 
 	shortCursors func() bool // see SetShortCursors; may be nil
 	longScripts  LongScripts
@@ -234,7 +240,7 @@ func Open(o Options) (*Keyspace, error) {
 	if o.Workers == 0 {
 		o.Workers = DefaultFillWorkers
 	}
-	ks := &Keyspace{store: o.Store, scriptLog: o.ScriptLog, origin: o.Origin, spillDir: o.SpillDir}
+	ks := &Keyspace{store: o.Store, scriptLog: o.ScriptLog, logger: cmp.Or(o.Logger, slog.Default()), origin: o.Origin, spillDir: o.SpillDir}
 	ks.fills.init(o.Workers, o.Clock)
 	ks.mu.clock = o.Clock
 	m, ok := o.Store.Meta()

@@ -17,13 +17,10 @@ import (
 // maxTrialNodes is the number of nodes that a trial may visit.
 const maxTrialNodes = 16 * maxReadingNodes
 
-// trialEnd is the panic value that ends a trial, at its first write or when it reaches a limit.
-type trialEnd struct{}
-
 // beforeWrite must be called before every change to the state. It ends a trial or a call of UntilChange.
 func (tx *Tx) beforeWrite() {
 	if tx.mode == Trying || tx.triesWrites {
-		panic(trialEnd{}) // recovered in untilTrialEnd
+		panic(commandEnd{})
 	}
 }
 
@@ -34,11 +31,7 @@ func (tx *Tx) SetTriesWrites(on bool) { tx.triesWrites = on }
 func (tx *Tx) TriesWrites() bool { return tx.triesWrites }
 
 // UntilChange calls run in a transaction that tries writes. It ends run before its first change, and then sets WouldChange.
-func (tx *Tx) UntilChange(run func()) {
-	if !tx.untilTrialEnd(run) {
-		tx.wouldChange = true
-	}
-}
+func (tx *Tx) UntilChange(run func()) { tx.untilTrialEnd(run) }
 
 // recordMiss marks a transaction that must not block as Cold, and records the key or node for fetching. It ends a trial
 // that has reached maxFillsPerCall misses.
@@ -49,7 +42,7 @@ func (tx *Tx) recordMiss(m miss) {
 	}
 	if tx.mode == Trying {
 		if tx.trialMisses = append(tx.trialMisses, miss{m.space, bytes.Clone(m.key), m.announced}); len(tx.trialMisses) >= maxFillsPerCall {
-			panic(trialEnd{}) // recovered in untilTrialEnd
+			panic(commandEnd{})
 		}
 	}
 }
@@ -116,22 +109,14 @@ func (tx *Tx) TryKeys(keys []Key, probe func()) {
 		tx.untilTrialEnd(probe)
 	}
 	if len(tx.trialMisses) >= maxFillsPerCall {
-		panic(trialEnd{}) // recovered in untilTrialEnd
+		panic(commandEnd{})
 	}
 }
 
 // untilTrialEnd calls run, and returns when that does or ends the trial.
 func (tx *Tx) untilTrialEnd(run func()) (completed bool) {
 	defer tx.EndCommand()
-	defer func() {
-		if x := recover(); x != nil {
-			if _, over := x.(trialEnd); !over {
-				panic(x)
-			}
-		}
-	}()
-	run()
-	return true
+	return tx.Guard(run)
 }
 
 // WarmFor alternates trials and fetches for a single command, up to maxFillAttempts times. It is not an error if data is still

@@ -32,7 +32,7 @@ func (ks *Keyspace) CopyKey(key []byte, now int64, touch bool, run func(tx *Tx))
 		ks.mu.shardLock.RLock()
 		c.tx.Begin(ks, Reading, IndexedDB, now, uint64(now))
 		c.tx.noTouch, c.tx.collected = !touch, &c.cold
-		run(&c.tx)
+		c.tx.Guard(func() { run(&c.tx) })
 		c.tx.EndCommand()
 		if c.tx.cold && c.cold.Len() == 0 {
 			ks.addIfColdLocked(&c.cold, miss{space: ks.mu.dbs[IndexedDB], key: key})
@@ -58,6 +58,6 @@ func (ks *Keyspace) ReadKey(key []byte, now int64, touch bool, run func(tx *Tx))
 		return err
 	}
 	tx.declaredCopies = len(tx.copies)
-	run(tx)
+	tx.Guard(func() { run(tx) })
 	return tx.err
 }

@@ -568,7 +568,9 @@ func (ks *Keyspace) each(first int, begin func(), visit func(tx *Tx, db int, key
 			db := byNumber[s.position.Namespace]
 			at := placed.lookup(dbs[db], s.position.Slot, s.key)
 			tx := ks.newSingleKeyTx(db, Key{db, s.key}, s.entry, nodes[at.nodes], at.slot)
-			if err := visit(tx, db, s.key, s.entry); err != nil {
+			var err error
+			tx.Guard(func() { err = visit(tx, db, s.key, s.entry) })
+			if err != nil {
 				return err
 			}
 			if tx.err != nil {

@@ -70,6 +70,8 @@ type Tx struct {
 	due  bool
 	err  error
 
+	guarded bool // see Guard
+
 	fieldsNow, fieldsLogClock int64 // the time for checking field TTLs, and the log's clock (fields.go)
 	fieldsRemoved             int   // expired fields removed by the current log entry
 	ignoreFieldTTLs           bool  // a key exists even if all its fields have expired
@@ -291,7 +293,16 @@ func (tx *Tx) Rand() uint64 {
 	return splitmix(*state)
 }
 
-// PeekRand returns the number that Rand will return after the given number of other calls, for a Writing transaction.
+// SeedReads sets the seed of the numbers that reads draw from now on. It affects no logged write.
+func (tx *Tx) SeedReads(seed uint64) {
+	if tx.mode == Writing || tx.mode == Riding {
+		tx.ridingRandState = seed
+	} else {
+		tx.randState = seed
+	}
+}
+
+// PeekRand returns the number that Rand will return after the given number of other calls, unless the mode is Riding.
 func (tx *Tx) PeekRand(skipped int) uint64 {
 	return splitmix(tx.randState + uint64(skipped+1)*randIncrement)
 }

@@ -358,7 +358,7 @@ func (sh *Shard) applyBacklog(ctx context.Context) {
 	for more := true; more && ctx.Err() == nil; {
 		var err error
 		if more, err = sh.Engine.SettleSome(); err != nil {
-			sh.Node.Fatal(err)
+			sh.Node.Fatal(fmt.Errorf("shard %d: %w", sh.ID, err))
 			return
 		}
 	}

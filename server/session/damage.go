@@ -33,7 +33,7 @@ func (b *batch) ReadFailed(i int, err error) bool {
 	}
 	b.out.Truncate(start)
 	b.out.DropNotes()
-	if b.owner.shard.Group.IsSoleVoter() {
+	if b.owner.shard.Group.IsSoleVoter() || !errors.Is(err, store.ErrCorrupt) {
 		b.out.Error(b.loop.host.readFailure(p.entry.Name, err))
 	} else {
 		b.out.Error(unreadableHere)

@@ -6,6 +6,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/panics"
 	"github.com/larder-db/larder/server/internal/gather"
 	"github.com/larder-db/larder/server/node"
 )
@@ -20,6 +21,9 @@ const tooManyChanges = "ERR too many keys were changed while the command was rea
 func (h *Host) readFailure(command string, err error) string {
 	if errors.Is(err, keyspace.ErrViewLimit) {
 		return tooManyChanges
+	}
+	if errors.Is(err, panics.Err) {
+		return panics.Reply
 	}
 	h.Log.Error("read failed: stored data is unreadable", "command", command, "error", err)
 	return Unreadable

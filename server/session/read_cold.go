@@ -57,6 +57,7 @@ type coldState struct {
 func (s *session) awaitCold(r *request, ls *loopShard) bool {
 	before := ls.cold.Len()
 	s.loop.beginRead(ls)
+	ls.reader.SetSeed(r.seed)
 	ls.reader.CollectCold(&ls.cold, r.entry.Row, r.db, r.args)
 	return s.awaitCollected(r, ls, before)
 }
@@ -69,6 +70,7 @@ func (s *session) awaitColdTransaction(r *request, ls *loopShard) bool {
 	before := ls.cold.Len()
 	s.loop.beginRead(ls)
 	defer s.loop.endRead()
+	ls.reader.SetSeed(r.seed)
 	for i := range r.exec.steps {
 		if q := &r.exec.steps[i]; q.isData {
 			ls.reader.CollectCold(&ls.cold, q.entry.Row, q.db, q.args)

@@ -46,12 +46,20 @@ type call struct {
 	streamSeq uint64        // position in stream
 	messageID uint64        // of the first message that it publishes, or 0; see forward_tags.go
 	seq       uint64        // position among the session's calls, if delivery is inSequence
+	seed      uint64        // see engine.Call.Seed
 	slot      int           // hash slot of its keys, or noSlot
 	delivery  delivery
 	status    status
 	silent    bool // the reply is suppressed by CLIENT REPLY
 	finished  bool
 	isPart    bool // the session of its client counts it; see partCommand
+}
+
+// engineCall is caller.engineCall with the request's seed.
+func (c *call) engineCall(row *command.Command, args [][]byte) engine.Call {
+	seeded := c.caller.engineCall(row, args)
+	seeded.Seed = c.seed
+	return seeded
 }
 
 // delivery determines the position of a reply in the client's output.

@@ -1,11 +1,13 @@
 package session
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/panics"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -86,6 +88,9 @@ func (s *session) readOnLoop(r *request, ls *loopShard, row *command.Command, ar
 		outcome, err = ls.read(&c, true, r.beginReply(s.writer()))
 	}
 	switch {
+	case errors.Is(err, panics.Err):
+		s.loop.endRead()
+		st = s.fail(r, panics.Reply)
 	case err != nil: // unless the cause is damage on disk, state that Apply produced is unreadable, which ends the process
 		s.loop.endRead()
 		s.host.Node.FailUnlessDamaged(fmt.Errorf("the data cannot be read: %w", err))
@@ -102,6 +107,7 @@ func (s *session) readOnLoop(r *request, ls *loopShard, row *command.Command, ar
 func (ls *loopShard) read(c *engine.Call, past bool, w reply.Writer) (engine.Outcome, error) {
 	ls.reader.SetNoTouch(c.NoTouch)
 	ls.reader.SetImporter(c.Importer)
+	ls.reader.SetSeed(c.Seed)
 	if past {
 		return ls.reader.DoPast(c.Row, c.DB, c.Args, w)
 	}
@@ -112,5 +118,6 @@ func (ls *loopShard) read(c *engine.Call, past bool, w reply.Writer) (engine.Out
 func (ls *loopShard) try(c *engine.Call, w reply.Writer) (engine.Outcome, error) {
 	ls.reader.SetNoTouch(c.NoTouch)
 	ls.reader.SetImporter(c.Importer)
+	ls.reader.SetSeed(c.Seed)
 	return ls.reader.Try(c.Row, c.DB, c.Args, w)
 }

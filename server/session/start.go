@@ -15,6 +15,7 @@ import (
 // start resolves the subcommand, rewrites the arguments, and applies CLIENT REPLY, CLIENT CACHING and the user's quota.
 func (s *session) start(r *request) step {
 	r.started, r.session, r.slot = true, s, noSlot
+	r.seed = s.host.Node.Random()
 	r.silent, s.client.skipNext = s.client.replyOff || s.client.skipNext, false
 	r.caching = s.tracking != nil && s.tracking.caching
 	if e := r.entry; e != nil {

@@ -108,6 +108,9 @@ func TestUnconfirmedElementsSurviveRestarts(t *testing.T) {
 	s.wantReply(3, "DBSIZE", ":1")
 	s.commit()
 	s.chill()
+	if err := s.Keys().FetchUnconfirmed(s.Keys().UnconfirmedIndex().All(func(int, uint16) bool { return true })); err != nil {
+		t.Error(err)
+	}
 	s.resolveAll(command.RedeliverArgs)
 	s.crash(r)
 	s.wantReply(3, "LRANGE {tag}jobs 0 -1", "*3 $a $b $c")

@@ -85,6 +85,37 @@ func TestRestartDoesNotRenewTheRoomForDraining(t *testing.T) {
 	}
 }
 
+// TestFailoverDoesNotRenewTheRoomForDraining lets a script double a full database, and checks that the next leader refuses it.
+func TestFailoverDoesNotRenewTheRoomForDraining(t *testing.T) {
+	t.Parallel()
+	const growing = "redis.call('RPOPLPUSH', 'jobs', 'jobs') return redis.call('LPUSH', 'jobs', ARGV[1])"
+	list, job := startThree(t, "cluster-enabled no"), strings.Repeat("j", 1000)
+	old := list[leaderIndex(t, list)]
+	c := old.dial()
+	c.Must("DB.CONFIG 0 MAXBYTES 64kb POLICY noeviction", "+OK\r\n")
+	c.Must("RPUSH jobs"+strings.Repeat(" "+job, 100), ":100\r\n")
+	for i, ts := range list {
+		admin := ts.dial()
+		servertest.Eventually(t, "the database is full", func() bool { return databaseStat(admin, 0, "full") == 1 })
+		admin.Must("DB.CONFIG 1 MAXBYTES "+fmt.Sprint(i+1, "mb"), "+OK\r\n") // returns after a poll of the limits
+	}
+	grow := func() (added int) {
+		for added < 150 && strings.HasPrefix(c.Do("EVAL", growing, "0", job), ":") {
+			added++
+		}
+		return added
+	}
+	if added := grow(); added < 50 || added == 150 {
+		t.Fatalf("the script added %d jobs, want about 100", added)
+	}
+	c.Must("FAILOVER", "+OK\r\n")
+	servertest.Eventually(t, "the leader has changed", func() bool { return list[leaderIndex(t, list)] != old })
+	servertest.Eventually(t, "the new leader answers", func() bool { return strings.HasPrefix(c.Do("LLEN", "jobs"), ":") })
+	if added := grow(); added > 5 {
+		t.Errorf("after the failover, the script added %d jobs", added)
+	}
+}
+
 // TestFullDatabaseRenewsLocksAndRunsFunctionsThatMoveData checks that a full database lets holders renew locks and lets functions move
 // list elements, but rejects new locks and new elements.
 func TestFullDatabaseRenewsLocksAndRunsFunctionsThatMoveData(t *testing.T) {

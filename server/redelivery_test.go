@@ -122,3 +122,22 @@ func TestEndOfALongElementIsNoEmptyReply(t *testing.T) {
 		producer.Must("LLEN jobs", ":0\r\n")
 	}
 }
+
+func TestResetBeforeTheAcknowledgementIsCounted(t *testing.T) {
+	t.Parallel()
+	ts, dial := startRedelivering(t)
+	c := ts.dial()
+	const jobs = 300
+	c.Must("RPUSH jobs"+strings.Repeat(" "+strings.Repeat("j", 1000), jobs), fmt.Sprintf(":%d\r\n", jobs))
+	worker, conn := dial()
+	if err := conn.SetReadBuffer(4096); err != nil {
+		t.Fatal(err)
+	}
+	worker.Send(strings.Repeat("LPOP jobs\r\n", jobs))
+	servertest.Eventually(t, "all jobs are taken", func() bool { return c.Do("LLEN", "jobs") == ":0\r\n" })
+	_ = conn.Close() // the unread replies cause a reset
+	awaitUnconfirmed(t, c, func(pops float64) bool { return pops == 0 })
+	if n := infoNumber(t, c, "stats", "larder_reset_pops"); n == 0 || n > jobs {
+		t.Errorf("%v pops are counted, want most of %d", n, jobs)
+	}
+}

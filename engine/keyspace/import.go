@@ -107,7 +107,7 @@ func (tx *Tx) importRecord(m *migration, s *slotRecord) {
 			if n.Kind == ImportedSoFar {
 				tx.ks.importCount.Add(1)
 			}
-			tx.ks.unconfirmed.addNote(s.db-Databases, s.key)
+			tx.ks.indexNote(s.db-Databases, s.key)
 		}
 		now := tx.ks.usage.clock.Load()
 		tx.putRaw(f.Find(sp, s.slot, tx.ks.hash(s.key), s.key), s.item, front.WithFrequency(now-s.idle, s.uses))

@@ -95,6 +95,7 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
+	"github.com/larder-db/larder/internal/popindex"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -228,7 +229,7 @@ type Keyspace struct {
 	storedKeys         atomic.Int64
 	stored             atomic.Pointer[StoredData]
 	watched            watchedSizes
-	unconfirmed        unconfirmedIndex
+	unconfirmed        popindex.Index
 	dequeuedAt         [Databases]atomic.Int64
 
 	checkpointing atomic.Bool
@@ -278,7 +279,7 @@ func (ks *Keyspace) rebuild(m store.Meta, ok bool) error {
 	ks.mu.dead, ks.mu.indexes, ks.mu.drops = map[collectionID]struct{}{}, nil, rangeDrops{}
 	ks.feeds.Store(nil)
 	ks.settings.Store(nil)
-	ks.unconfirmed.removeIf(func(Unconfirmed) bool { return true })
+	ks.unconfirmed.RemoveIf(func(int, uint16) bool { return true })
 	ks.mu.migrations, ks.mu.lastForgotten, ks.mu.emptyingCursor = nil, 0, emptyingCursor{}
 	if ok {
 		if err := ks.decodeState(m.State); err != nil {
@@ -553,7 +554,7 @@ func (ks *Keyspace) captureStateLocked() checkpointState {
 	t.hasStreams, t.maxKind, t.lastToken, t.placements = ks.mu.hasStreams, ks.mu.maxKind, ks.mu.lastToken, ks.mu.placements
 	t.clockResets, t.clockOffset, t.tokenShift = ks.ClockResets(), ks.ClockOffset(), ks.mu.tokenShift
 	t.indexes, t.feeds, t.settings = ks.mu.indexes, ks.Feeds(), ks.DatabaseSettings()
-	t.unconfirmedSlots = ks.unconfirmed.slots()
+	t.unconfirmedSlots = ks.unconfirmedSlots()
 	for db, sp := range t.dbs {
 		t.keysWithTTL[db], t.keysWithFieldTTLs[db] = sp.Timed(), sp.TimedFields()
 		t.totalWithFieldTTLs += t.keysWithFieldTTLs[db]

@@ -220,7 +220,7 @@ func (tx *Tx) StepSlotsIn(named DatabaseSet, step SlotStep, id, attempt uint64, 
 	}
 	before := tx.ks.Ownership()
 	tx.ks.setOwnership(next)
-	tx.ks.unconfirmed.dropForeign(next)
+	tx.ks.unconfirmed.RemoveIf(func(db int, slot uint16) bool { return next.Of(db).State(slot) == Foreign })
 	tx.stepFeeds(databases, step, id, ranges, before)
 	tx.ks.mu.emptyingCursor = emptyingCursor{}
 	return nil

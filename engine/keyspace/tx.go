@@ -594,7 +594,7 @@ func (tx *Tx) Flush(db int) int64 {
 		tx.ks.replaceSpace(db)
 	}
 	tx.ks.replaceSpace(notesDB(db))
-	tx.ks.unconfirmed.flush(db)
+	tx.ks.unconfirmed.RemoveIf(func(other int, _ uint16) bool { return other == db })
 	return n
 }
 
@@ -619,7 +619,7 @@ func (tx *Tx) Swap(a, b int) {
 		l.AllChanged(tx.index)
 	}
 	tx.ks.front.NoteAllChanged()
-	tx.ks.unconfirmed.swap(a, b)
+	tx.ks.unconfirmed.Swap(a, b)
 	dbs := &tx.ks.mu.dbs
 	dbs[a], dbs[b] = dbs[b], dbs[a]
 	if a, b = notesDB(a), notesDB(b); dbs[a].Len()+dbs[b].Len() > 0 {

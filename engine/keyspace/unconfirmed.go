@@ -8,11 +8,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/popindex"
 )
 
 // In a database with redelivery, popped elements stay in the state until their delivery is confirmed. They are stored as notes
@@ -22,7 +22,7 @@ import (
 //
 // and its value is the byte unconfirmedKind, followed by data that package command defines.
 //
-// An index in memory lists these notes, because the leader polls them, and a database may have millions of others. Apply
+// An index in memory (package popindex) lists these notes, because the leader polls them, and a database may have millions of others. Apply
 // maintains the index but never reads it. It may list notes that no longer exist. A checkpoint records the slots that it
 // mentions, from which it is rebuilt.
 
@@ -77,71 +77,24 @@ type Unconfirmed struct {
 	Receipt Receipt
 }
 
-// unconfirmedIndex lists the notes with popped elements.
-type unconfirmedIndex struct {
-	notes map[Unconfirmed]struct{} // guarded by Keyspace.mu
-	count atomic.Int64
+func (u *Unconfirmed) indexed() popindex.Note {
+	return popindex.Note{DB: u.DB, Key: u.Key, Receipt: u.Receipt}
 }
 
-func (x *unconfirmedIndex) add(u Unconfirmed) {
-	if x.notes == nil {
-		x.notes = map[Unconfirmed]struct{}{}
-	}
-	x.notes[u] = struct{}{}
-	x.count.Store(int64(len(x.notes)))
+func unconfirmedOf(n popindex.Note) Unconfirmed {
+	return Unconfirmed{DB: n.DB, Key: n.Key, Receipt: n.Receipt}
 }
 
-// addNote adds a note of db if it holds popped elements.
-func (x *unconfirmedIndex) addNote(db int, name []byte) {
+// indexNote adds a note of db to the index if it holds popped elements.
+func (ks *Keyspace) indexNote(db int, name []byte) {
 	tagged, found := bytes.CutPrefix(name, []byte(unconfirmedPrefix))
 	if !found {
 		return
 	}
 	_, rest, _ := bytes.Cut(tagged, []byte("}"))
 	if n := len(Receipt{}); len(rest) >= n {
-		x.add(Unconfirmed{DB: db, Key: string(rest[n:]), Receipt: Receipt(rest)})
+		ks.unconfirmed.Add(popindex.Note{DB: db, Key: string(rest[n:]), Receipt: Receipt(rest)}, Slot(rest[n:]))
 	}
-}
-
-func (x *unconfirmedIndex) remove(u Unconfirmed) {
-	delete(x.notes, u)
-	x.publish()
-}
-
-func (x *unconfirmedIndex) removeIf(gone func(Unconfirmed) bool) {
-	maps.DeleteFunc(x.notes, func(u Unconfirmed, _ struct{}) bool { return gone(u) })
-	x.publish()
-}
-
-// publish updates the count after removals. It also releases an empty map, which would keep its largest size.
-func (x *unconfirmedIndex) publish() {
-	if len(x.notes) == 0 {
-		x.notes = nil
-	}
-	x.count.Store(int64(len(x.notes)))
-}
-
-func (x *unconfirmedIndex) flush(db int) {
-	x.removeIf(func(u Unconfirmed) bool { return u.DB == db })
-}
-
-func (x *unconfirmedIndex) swap(a, b int) {
-	old := x.notes
-	x.notes = nil
-	for u := range old {
-		switch u.DB {
-		case a:
-			u.DB = b
-		case b:
-			u.DB = a
-		}
-		x.add(u)
-	}
-}
-
-// dropForeign removes the notes in slots that the shard has given up.
-func (x *unconfirmedIndex) dropForeign(o *Ownership) {
-	x.removeIf(func(u Unconfirmed) bool { return o.Of(u.DB).State(u.slot()) == Foreign })
 }
 
 func (u *Unconfirmed) slot() uint16 { return Slot([]byte(u.Key)) }
@@ -164,7 +117,7 @@ func (tx *Tx) PutUnconfirmed(u Unconfirmed, data []byte) {
 	note := front.Item{Kind: value.String, Value: append([]byte{unconfirmedKind}, data...)}
 	tx.putRaw(at, note, tx.freshUse())
 	tx.ks.trackKeyChange(notesDB(u.DB), l.Key)
-	tx.ks.unconfirmed.add(u)
+	tx.ks.unconfirmed.Add(u.indexed(), l.Slot)
 }
 
 // UnconfirmedData returns a copy of the data of a note, and reports whether that exists.
@@ -183,33 +136,50 @@ func (tx *Tx) DeleteUnconfirmed(u Unconfirmed) bool {
 	if exists {
 		tx.removeNote(u.DB, &at)
 	}
-	tx.ks.unconfirmed.remove(u)
+	tx.ks.unconfirmed.Remove(u.indexed())
 	return exists
 }
 
 // UnconfirmedCount returns the number of notes with popped elements. It needs no lock.
-func (ks *Keyspace) UnconfirmedCount() int64 { return ks.unconfirmed.count.Load() }
+func (ks *Keyspace) UnconfirmedCount() int64 { return ks.unconfirmed.Len() }
+
+// UnconfirmedIndex returns the index of the notes with popped elements. The caller may only list and park them.
+func (ks *Keyspace) UnconfirmedIndex() *popindex.Index { return &ks.unconfirmed }
+
+// FetchUnconfirmed is Fetch for notes with popped elements.
+func (ks *Keyspace) FetchUnconfirmed(notes []popindex.Note) error {
+	if ks.front.AllComplete() {
+		return nil
+	}
+	list := make([]miss, len(notes))
+	for i, n := range notes {
+		u := unconfirmedOf(n)
+		list[i].key = u.noteName()
+	}
+	ks.RLock()
+	for i, n := range notes {
+		list[i].space = ks.mu.dbs[notesDB(n.DB)]
+	}
+	ks.RUnlock()
+	return ks.fetchMisses(list)
+}
 
 // ListUnconfirmed returns the notes with popped elements in owned slots, sorted by database, key and receipt.
-func (ks *Keyspace) ListUnconfirmed() []Unconfirmed {
-	list := make([]Unconfirmed, 0, ks.UnconfirmedCount())
-	ks.RLock()
+func (ks *Keyspace) ListUnconfirmed() (list []Unconfirmed) {
 	o := ks.Ownership()
-	list = slices.AppendSeq(list, maps.Keys(ks.unconfirmed.notes))
-	ks.RUnlock()
-	list = slices.DeleteFunc(list, func(u Unconfirmed) bool { return o.Of(u.DB).State(u.slot()) != Owned })
+	for _, n := range ks.unconfirmed.All(func(db int, slot uint16) bool { return o.Of(db).State(slot) == Owned }) {
+		list = append(list, unconfirmedOf(n))
+	}
 	slices.SortFunc(list, func(a, b Unconfirmed) int {
 		return cmp.Or(cmp.Compare(a.DB, b.DB), cmp.Compare(a.Key, b.Key), bytes.Compare(a.Receipt[:], b.Receipt[:]))
 	})
 	return list
 }
 
-// slots returns the slots that the index mentions, each as database × SlotCount + slot, in ascending order.
-func (x *unconfirmedIndex) slots() []uint64 {
+// unconfirmedSlots returns the slots that the index mentions, each as database × SlotCount + slot, in ascending order.
+func (ks *Keyspace) unconfirmedSlots() []uint64 {
 	slots := map[uint64]struct{}{}
-	for u := range x.notes {
-		slots[uint64(u.DB)*SlotCount+uint64(u.slot())] = struct{}{}
-	}
+	ks.unconfirmed.EachSlot(func(db int, slot uint16) { slots[uint64(db)*SlotCount+uint64(slot)] = struct{}{} })
 	return slices.Sorted(maps.Keys(slots))
 }
 
@@ -236,7 +206,7 @@ func (ks *Keyspace) decodeUnconfirmed(r *stateReader) error {
 		}
 		notes := store.InSlot(ks.mu.dbs[notesDB(db)].Number, slot)
 		err := ks.store.ScanHeads(notes, func(_ store.Position, name []byte, _ store.Head) bool {
-			ks.unconfirmed.addNote(db, name)
+			ks.indexNote(db, name)
 			return true
 		})
 		if err != nil {

@@ -125,6 +125,7 @@ func (p *Process) resetStats(h *session.Host) {
 	h.Scripts.Evicted.Store(0)
 	h.Node.Expired.Store(0)
 	h.Node.Internal().Redelivered().Store(0)
+	h.Node.Internal().Outbox().ResetPops.Store(0)
 	h.Node.ExpiredIn.Reset()
 	for _, sh := range h.Node.Local() {
 		sh.Engine.Keys().ExpiredFieldCount(true)

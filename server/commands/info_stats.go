@@ -117,6 +117,7 @@ func infoExpiryAndEviction(f *infoSnapshot, b *infoText) {
 	b.int("larder_placement_refusals", f.host.PlacementRefusals())
 	b.int("larder_lost_replies", f.host.LostReplies.Load())
 	b.int("larder_redelivered_elements", n.Internal().Redelivered().Load())
+	b.int("larder_reset_pops", n.Internal().Outbox().ResetPops.Load())
 	b.int("larder_unconfirmed_pops", n.Internal().UnconfirmedPops())
 	b.int("evicted_scripts", f.host.Scripts.Evicted.Load())
 	b.int("total_eviction_exceeded_time", total.Milliseconds())

@@ -149,6 +149,7 @@ var larderNames = map[string]metric{
 	"larder_damage_found":         counter("damage_found_total").withHelp("How often a replica on this node has been found damaged."),
 	"larder_repair_bytes":         counter("repair_bytes_total").withHelp("Bytes exchanged with other nodes to repair the stores on this node."),
 	"larder_redelivered_elements": counter("redelivered_elements_total").withHelp("Popped elements that this node has returned to their keys, because they may not have reached a client."),
+	"larder_reset_pops":           counter("reset_pops_total").withHelp("Pops whose elements have returned because the client reset its connection after the reply was sent."),
 	"larder_unconfirmed_pops":     gauge("unconfirmed_pops").withHelp("Pops whose elements are kept until their delivery is confirmed."),
 	"larder_repairs":              counter("repairs_total").withHelp("Completed repairs of replicas on this node."),
 	"larder_writes_held":          gauge("writes_held").withHelp("Whether writes are waiting for memory, disk space, a checkpoint or search indexes."),

@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/popindex"
 	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/redelivery"
 )
@@ -79,8 +80,19 @@ func (h resolverHost) MayResolve() bool {
 	return h.shard.core.AdmitsBackgroundWrites() && !h.shard.Engine.Keys().Importing()
 }
 
-func (h resolverHost) ListUnconfirmed() []keyspace.Unconfirmed {
-	return h.shard.Engine.Keys().ListUnconfirmed()
+// deliveryChangesLevel is the feature level of cluster.DeliveryQuery.Since.
+const deliveryChangesLevel = 11
+
+func (h resolverHost) MayPark() bool { return h.shard.Node.featureLevel() >= deliveryChangesLevel }
+
+func (h resolverHost) Index() *popindex.Index { return h.shard.Engine.Keys().UnconfirmedIndex() }
+
+func (h resolverHost) Owns(db int, slot uint16) bool {
+	return h.shard.Engine.Keys().SlotsOf(db).State(slot) == keyspace.Owned
+}
+
+func (h resolverHost) Fetch(notes []popindex.Note) {
+	_ = h.shard.Engine.Keys().FetchUnconfirmed(notes) // Apply reports the errors
 }
 
 func (h resolverHost) Propose(ctx context.Context, b *engine.Batch) error {

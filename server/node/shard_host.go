@@ -9,7 +9,7 @@ func (s shardHost) Checkpoint() error      { return s.checkpoint() }
 func (s shardHost) FreshCheckpoint() error { return s.freshCheckpoint() }
 func (s shardHost) CheckpointsFail() bool  { return s.Checkpoints.Failing.Load() }
 func (s shardHost) CompactionsHeld() bool  { return s.compactionsHeld.Load() }
-func (s shardHost) LimitsUpdated()         { s.forgetEndedDraining() }
+func (s shardHost) LimitsUpdated()         { s.observeDraining() }
 
 func (s shardHost) Evictable() (evicts bool, total, kept int64) { return s.eviction.Evictable() }
 

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
@@ -12,7 +13,7 @@ import (
 // therefore refused too if the data outgrows the size at which the draining began. Sessions give the trait to the
 // other writes of workers (server/session/database_draining.go).
 
-// drainStart is the smallest size at which draining has been requested since a limit was reached, or 0.
+// drainStart is the smallest size that has been observed since a limit was reached, or 0.
 type drainStart struct {
 	bytes atomic.Int64
 	// restored is set from a restart until it is known whether the limit is still reached. Until then it only seems not to be.
@@ -43,25 +44,55 @@ type draining struct {
 	record    drainRecord
 }
 
-// forgetEndedDraining resets the starts for limits that are no longer reached. Writes do that too, but a follower gets
-// none, and they skip the check of a database without a limit.
-func (sh *Shard) forgetEndedDraining() {
+// observeDraining records the starts for the limits that are reached, and resets the others. A follower does so too, so that it
+// does not take the grown size for the start when it becomes the leader.
+func (sh *Shard) observeDraining() {
 	defer sh.saveDraining()
 	sh.verifyRestoredDraining()
+	keys := sh.Engine.Keys()
 	for db := range sh.draining.databases {
-		if start := &sh.draining.databases[db]; start.bytes.Load() != 0 && !sh.IsDatabaseFull(db) {
+		start, limit := &sh.draining.databases[db], sh.eviction.DatabaseLimit(db)
+		if size := keys.WatchedBytes(db); limit > 0 && size > limit {
+			start.at(size)
+		} else if start.bytes.Load() != 0 && sh.isWithinLimit(db) {
 			start.reset()
 		}
 	}
-	if d, s := sh.observe(); !d.OutOfDisk(&s) {
+	switch d, s := sh.observe(); {
+	case d.OutOfDisk(&s) && !sh.Leads():
+		sh.draining.disk.at(d.Charged)
+	case !d.OutOfDisk(&s):
 		sh.draining.disk.reset()
+	}
+}
+
+// isWithinLimit reports whether a database is known not to exceed a limit. Its size is unknown for a while after a restart or a
+// snapshot.
+func (sh *Shard) isWithinLimit(db int) bool {
+	keys := sh.Engine.Keys()
+	if keys.DatabaseLimit(db).Whole == 0 {
+		return true
+	}
+	size := keys.DatabaseSize(db)
+	return size.Accuracy == front.Counted && size.Bytes <= sh.eviction.DatabaseLimit(db)
+}
+
+// endDatabaseDraining is called by a write that the limit of a database admits. It resets the start without waiting for
+// observeDraining. A new leader also admits writes above the limit until it has found nothing to evict.
+func (sh *Shard) endDatabaseDraining(db int) {
+	start := &sh.draining.databases[db]
+	if start.bytes.Load() == 0 {
+		return
+	}
+	if size := sh.Engine.Keys().WatchedBytes(db); size > 0 && size <= sh.eviction.DatabaseLimit(db) {
+		start.reset()
 	}
 }
 
 // DatabaseRefuses reports whether the limit of a database refuses a command that may add data to it.
 func (sh internalShard) DatabaseRefuses(db int, row *command.Command) bool {
 	if !sh.IsDatabaseFull(db) {
-		sh.draining.databases[db].reset()
+		sh.endDatabaseDraining(db)
 		return false
 	}
 	return !row.Has(command.Drains) || !sh.mayDrainDatabase(db)
@@ -81,7 +112,7 @@ func (sh *Shard) mayDrainDisk() bool {
 // DrainOption returns command.MayDrain if the limits in o, the result of ScriptOptionsIn, still admit draining.
 func (sh internalShard) DrainOption(db int, o command.ScriptOptions) command.ScriptOptions {
 	if o&command.NoRoom == 0 {
-		sh.draining.databases[db].reset()
+		sh.endDatabaseDraining(db)
 		sh.draining.disk.reset()
 		return 0
 	}

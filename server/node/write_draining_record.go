@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"time"
 
-	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
@@ -20,7 +19,7 @@ const (
 	diskMeasureTime = time.Minute
 )
 
-// drainRecord is the state of the record. Only forgetEndedDraining uses it once the shard has opened.
+// drainRecord is the state of the record. Only observeDraining uses it once the shard has opened.
 type drainRecord struct {
 	saved     [keyspace.Databases + 1]int64
 	savedAt   time.Time
@@ -54,7 +53,7 @@ func (sh *Shard) restoreDraining(lastIndex uint64) {
 
 // verifyRestoredDraining lets the restored starts be reset, as soon as the sizes that they bound are known.
 func (sh *Shard) verifyRestoredDraining() {
-	d, keys := &sh.draining, sh.Engine.Keys()
+	d := &sh.draining
 	if sh.Engine.AppliedIndex() < d.record.lastIndex || sh.Engine.Behind() {
 		return
 	}
@@ -62,8 +61,7 @@ func (sh *Shard) verifyRestoredDraining() {
 		if !d.databases[db].restored.Load() {
 			continue
 		}
-		limit, size := keys.DatabaseLimit(db).Whole, keys.DatabaseSize(db)
-		if limit == 0 || size.Accuracy == front.Counted && size.Bytes <= sh.eviction.DatabaseLimit(db) || sh.IsDatabaseFull(db) {
+		if sh.isWithinLimit(db) || sh.IsDatabaseFull(db) {
 			d.databases[db].restored.Store(false)
 		}
 	}

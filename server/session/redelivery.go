@@ -1,8 +1,10 @@
 package session
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
@@ -28,8 +30,9 @@ var tooManyTickets = fmt.Sprintf("ERR the client has not read the replies to %d 
 type popTicket struct {
 	keyspace.Ticket
 	state ticketState
-	after uint64 // the reply is in the output once session.finished has reached this value
-	end   uint64 // an offset in the output at or after the end of the reply
+	// In awaitsTurn, the reply is in the output once session.finished has reached until. In awaitsAck, until is an offset in
+	// the output at or after the end of the reply.
+	until uint64
 }
 
 type ticketState uint8
@@ -109,9 +112,9 @@ func (s *session) trackReply(c *call, o *outcome) {
 	case o.failed() || o.isEmptyReply():
 		s.cancelTicket(t)
 	case c.delivery == inSequence:
-		t.state, t.after = awaitsTurn, c.seq+1
+		t.state, t.until = awaitsTurn, c.seq+1
 	default:
-		t.state, t.after = awaitsTurn, s.issued
+		t.state, t.until = awaitsTurn, s.issued
 	}
 	s.locateReply(t)
 	if t.state == cancelled && len(s.tickets.open) == 1 { // as for each timeout of an idle worker
@@ -132,8 +135,8 @@ func (s *session) locateReply(t *popTicket) {
 	case t.state != awaitsTurn:
 	case s.repliesEnded: // the reply may have been dropped
 		s.cancelTicket(t)
-	case s.finished >= t.after:
-		t.state, t.end = awaitsAck, s.conn.ExpectAck()
+	case s.finished >= t.until:
+		t.state, t.until = awaitsAck, s.conn.ExpectAck()
 	default:
 		s.tickets.anyHeld = true
 	}
@@ -158,7 +161,7 @@ func (q *ticketQueue) drop(n int) {
 func (s *session) settleTickets() (more bool) {
 	outbox, acknowledged, settled := s.host.Node.Internal().Outbox(), s.conn.Acknowledged(), 0
 	for _, t := range s.tickets.open {
-		if t.state == awaitsAck && t.end <= acknowledged {
+		if t.state == awaitsAck && t.until <= acknowledged {
 			outbox.Deliver(t.Ticket)
 		} else if t.state != cancelled {
 			break
@@ -170,15 +173,33 @@ func (s *session) settleTickets() (more bool) {
 }
 
 // closeTickets settles the tickets of a closed connection. The elements of unacknowledged ones return to their keys.
-func (s *session) closeTickets() {
+func (s *session) closeTickets(cause error) {
 	if len(s.tickets.open) == 0 {
 		return
 	}
 	s.settleTickets()
-	for _, t := range s.tickets.open {
-		s.cancelTicket(t)
+	_, written := s.conn.Traffic()
+	tickets, writtenReplies := make([]keyspace.Ticket, len(s.tickets.open)), 0
+	for i, t := range s.tickets.open {
+		if t.state == awaitsAck && t.until <= written {
+			writtenReplies++
+		}
+		tickets[i], t.state = t.Ticket, cancelled
 	}
 	s.tickets.open = nil
+	s.host.Node.Internal().Outbox().Cancel(tickets...)
+	if writtenReplies > 0 && (errors.Is(cause, syscall.ECONNRESET) || errors.Is(cause, syscall.EPIPE)) {
+		s.reportReset(writtenReplies)
+	}
+}
+
+// reportReset reports pops that may have been read although they return. A kernel delays its acknowledgements, and sends none
+// with a reset.
+func (s *session) reportReset(pops int) {
+	if s.host.Node.Internal().Outbox().NoteReset(pops, s.loop.transport.Now()) {
+		s.host.Log.Warn("a client has reset its connection before it acknowledged popped elements, so they return to their keys; if it has read them, it should keep its connection or send PING before closing",
+			"addr", s.clientAddr(), "name", s.client.Name, "user", s.userName(), "library", s.client.LibName, "pops", pops)
+	}
 }
 
 // expectAcks makes the loop poll a session until its replies are acknowledged. The kernel sends no event for that.

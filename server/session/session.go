@@ -184,7 +184,7 @@ func (s *session) Closed(c *transport.Conn, err error) {
 		s.runningExec.reply.Release()
 	}
 	s.pendingCommands, s.runningExec, s.refusedCalls = nil, nil, nil
-	s.closeTickets()
+	s.closeTickets(err)
 	s.dropHeldReplies()
 	s.abandonKeyWait()
 	s.releaseLeases()

@@ -264,6 +264,7 @@ func (c *Conn) handleInput(n int) {
 // recordRead records a read of n bytes.
 func (c *Conn) recordRead(n int) {
 	c.lastRead = c.loop.now
+	c.inferAck()
 	c.received += uint64(n)
 	c.loop.traffic.In += uint64(n)
 	c.loop.traffic.Reads++
@@ -273,6 +274,9 @@ func (c *Conn) recordRead(n int) {
 func (c *Conn) handleEOF() {
 	if c.sawEOF || c.Closing() {
 		return
+	}
+	if c.acks != nil && c.acks.inferred && c.local.Network() == "unix" { // a peer that had not read its input would have caused an error
+		c.inferAck()
 	}
 	c.sawEOF = true
 	c.markDirty()
@@ -312,6 +316,7 @@ func (c *Conn) finishTurn() {
 	wrote := c.out.size() > 0
 	drained := false
 	if !c.closing {
+		c.markAnswerable()
 		var err error
 		if drained, err = c.link.flush(c); err != nil {
 			c.fail(err)

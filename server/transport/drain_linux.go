@@ -1,6 +1,10 @@
 package transport
 
-import "golang.org/x/sys/unix"
+import (
+	"time"
+
+	"golang.org/x/sys/unix"
+)
 
 // unreadInKernel returns the number of bytes that a socket has received and not returned yet.
 func unreadInKernel(fd int) int {
@@ -10,9 +14,40 @@ func unreadInKernel(fd int) int {
 
 // unacknowledgedInKernel returns the number of bytes written to a socket that the peer has not acknowledged. For a Unix socket,
 // it is the memory of the bytes that the peer has not read.
-func unacknowledgedInKernel(fd int) uint64 {
-	n, _ := unix.IoctlGetUint32(fd, unix.SIOCOUTQ) // 0 on failure
-	return uint64(n)
+func unacknowledgedInKernel(fd int) (bytes uint64, ok bool) {
+	n, err := unix.IoctlGetUint32(fd, unix.SIOCOUTQ)
+	return uint64(n), err == nil
+}
+
+// kernelHidesAcks reports whether unacknowledgedInKernel fails or always returns 0, as it does under gVisor.
+func kernelHidesAcks() bool {
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return true
+	}
+	defer unix.Close(pair[0])
+	defer unix.Close(pair[1])
+	_, _ = unix.Write(pair[0], []byte{0}) // after a failure, the queue is empty
+	n, ok := unacknowledgedInKernel(pair[0])
+	return !ok || n == 0
+}
+
+// isUnresponsive reports whether the peer of a TCP socket has sent nothing for the given time, and ignores repeated segments.
+// A live peer whose window is full answers the probes of its window.
+func isUnresponsive(fd int, silence time.Duration) bool {
+	const minIgnored = 2 // one may be in flight
+	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+	if err != nil || time.Duration(info.Last_ack_recv)*time.Millisecond < silence {
+		return false
+	}
+	ignoresData := info.Retransmits >= minIgnored && info.Last_data_sent < info.Last_ack_recv
+	return ignoresData || info.Probes >= minIgnored
+}
+
+// hasFailed reports whether an open socket has been reset.
+func hasFailed(fd int) bool {
+	code, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ERROR)
+	return err != nil || code != 0
 }
 
 // holdLastSegment keeps a plain TCP socket from sending a partial segment before finishSending.

@@ -2,9 +2,17 @@
 
 package transport
 
+import "time"
+
 func unreadInKernel(int) int { return 0 }
 
-func unacknowledgedInKernel(int) uint64 { return 0 }
+func unacknowledgedInKernel(int) (bytes uint64, ok bool) { return 0, true }
+
+func kernelHidesAcks() bool { return false }
+
+func isUnresponsive(int, time.Duration) bool { return false }
+
+func hasFailed(int) bool { return false }
 
 func holdLastSegment(*Conn) {}
 

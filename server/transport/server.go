@@ -31,6 +31,7 @@ var listenConfig = func() (c net.ListenConfig) {
 type Server struct {
 	opts         Options
 	loops        []*Loop
+	infersAcks   bool         // see ackState.inferred
 	keepAlive    atomic.Int64 // time.Duration
 	lastID       atomic.Uint64
 	sharedLinks  atomic.Int64  // see Links
@@ -78,6 +79,7 @@ func New(opts Options) (*Server, error) {
 	s := &Server{opts: opts, idle: make(chan struct{}, 1), stop: make(chan struct{}), stopAccepting: make(chan struct{}), netpollWake: make(chan struct{}, 1)}
 	s.watchdog.wake = make(chan struct{}, 1)
 	s.gate = newHandshakeGate(s)
+	s.infersAcks = kernelHidesAcks()
 	s.outputMemory.spool = opts.Spool
 	s.SetKeepAlive(opts.KeepAlive)
 	s.lastID.Store(opts.IDBase)

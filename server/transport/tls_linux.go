@@ -147,10 +147,13 @@ func (s *tlsSocket) Read(p []byte) (int, error) {
 	}
 }
 
-// Write implements io.Writer for s.tls, which cannot resume a partial write. The caller of s.tls calls writeSealed afterwards.
+// Write implements io.Writer for s.tls, which passes one record and cannot resume a partial write. The caller of s.tls calls writeSealed afterwards.
 func (s *tlsSocket) Write(p []byte) (int, error) {
 	if len(s.unwritten) > maxUnwritten {
 		return 0, errUnreadRecords
+	}
+	if a := s.c.acks; a.isWaiting() && !a.inferred {
+		a.records.add(len(p))
 	}
 	s.scratch.sealed = append(s.scratch.sealed, p...)
 	return len(p), nil
@@ -244,6 +247,9 @@ func (s *tlsSocket) tryWrite([]byte) int { return 0 }
 
 // unsent implements link.
 func (s *tlsSocket) unsent() int { return s.plainSize }
+
+// unwrittenCiphertext returns the number of encrypted bytes that the socket has not taken.
+func (s *tlsSocket) unwrittenCiphertext() int { return len(s.unwritten) }
 
 // close implements link. It sends the closing alert if the socket has room.
 func (s *tlsSocket) close() {

@@ -12,11 +12,15 @@
 //
 // The leader asks, rather than the client's node confirming, because only the state knows which pops have taken effect and
 // which shard has their elements now. Lost messages, failovers and migrations then need no retries of their own.
+//
+// If many tickets stay pending, the leader parks their notes (package popindex), and asks only which tickets have changed. The
+// node keeps a short journal of those. A leader that has missed a part of it asks about all tickets again.
 package redelivery
 
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -33,6 +37,10 @@ const (
 	generationSize = 1 << 20
 	// maxStopDelay is how long after the last delivery a stopping node waits for confirmations.
 	maxStopDelay = time.Second
+	// resetWarningInterval is the minimum time between two warnings about connections that were reset.
+	resetWarningInterval = time.Minute
+	// openTicketBytes is the estimated memory that a session needs for a pending ticket.
+	openTicketBytes = 42
 )
 
 var errOtherNode = errors.New("the tickets belong to another node")
@@ -40,22 +48,26 @@ var errOtherNode = errors.New("the tickets belong to another node")
 // NodeHash returns the keyspace.Ticket.Node of a node.
 func NodeHash(id cluster.NodeID) uint64 { return xxh3.HashString(string(id)) }
 
-type ticketSet map[uint64]struct{}
-
 // Outbox records the outcomes of the tickets that one process has issued. Any goroutine may call its methods.
 type Outbox struct {
 	node           uint64
 	generationSize int
 
+	// ResetPops counts the pops that were cancelled because their client reset its connection after the reply was written.
+	ResetPops atomic.Int64
+
 	mu struct {
 		lock.Leaf
-		lastNumber      uint64
-		pending         ticketSet
-		delivered       ticketSet
-		deliveredBefore ticketSet // the previous generation
-		generationStart time.Time
-		lastDelivery    time.Time
-		emptied         chan struct{} // closed when no delivered ticket is left; nil unless AwaitConfirmed waits
+		lastNumber       uint64
+		pending          ticketSet
+		watched          ticketSet // pending tickets whose outcome goes to the journal
+		journal          journal
+		delivered        ticketSet
+		deliveredBefore  ticketSet // the previous generation
+		generationStart  time.Time
+		lastDelivery     time.Time
+		lastResetWarning time.Time
+		emptied          chan struct{} // closed when no delivered ticket is left; nil unless AwaitConfirmed waits
 	}
 }
 
@@ -63,7 +75,7 @@ type Outbox struct {
 func NewOutbox(node cluster.NodeID, random uint64) *Outbox {
 	o := &Outbox{node: NodeHash(node), generationSize: generationSize}
 	o.mu.lastNumber = random >> 1
-	o.mu.pending, o.mu.delivered = ticketSet{}, ticketSet{}
+	o.mu.journal.start = random>>1 + unknownPosition + 1
 	return o
 }
 
@@ -75,15 +87,45 @@ func (o *Outbox) Issue() keyspace.Ticket {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.mu.lastNumber++
-	o.mu.pending[o.mu.lastNumber] = struct{}{}
+	o.mu.pending.add(o.mu.lastNumber)
 	return keyspace.Ticket{Node: o.node, Number: o.mu.lastNumber}
 }
 
-// Cancel records that the client will get no elements for a ticket.
-func (o *Outbox) Cancel(t keyspace.Ticket) {
+// Cancel records that the client will get no elements for some tickets. No query sees only a part of them cancelled.
+func (o *Outbox) Cancel(tickets ...keyspace.Ticket) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	delete(o.mu.pending, t.Number)
+	for _, t := range tickets {
+		o.settleLocked(t.Number, true)
+	}
+}
+
+// settleLocked ends the pending state of a ticket.
+func (o *Outbox) settleLocked(number uint64, cancelled bool) {
+	o.mu.pending.remove(number)
+	if o.mu.watched.remove(number) {
+		o.mu.journal.add(number, cancelled)
+	}
+}
+
+// NoteReset adds to ResetPops, and reports whether a warning is due.
+func (o *Outbox) NoteReset(pops int, now time.Time) (warn bool) {
+	o.ResetPops.Add(int64(pops))
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if now.Sub(o.mu.lastResetWarning) < resetWarningInterval {
+		return false
+	}
+	o.mu.lastResetWarning = now
+	return true
+}
+
+// Bytes returns the estimated memory of the tickets, here and in their sessions.
+func (o *Outbox) Bytes() int64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	sets := o.mu.pending.bytes() + o.mu.watched.bytes() + o.mu.delivered.bytes() + o.mu.deliveredBefore.bytes()
+	return sets + int64(o.mu.pending.count)*openTicketBytes + int64(cap(o.mu.journal.numbers))*8
 }
 
 // Deliver records that the client has received the elements of a ticket.
@@ -91,12 +133,12 @@ func (o *Outbox) Deliver(t keyspace.Ticket) {
 	now := time.Now()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.mu.delivered) >= o.generationSize || now.Sub(o.mu.generationStart) >= generationAge {
+	if o.mu.delivered.count >= o.generationSize || now.Sub(o.mu.generationStart) >= generationAge {
 		o.mu.deliveredBefore, o.mu.delivered = o.mu.delivered, ticketSet{}
 		o.mu.generationStart = now
 	}
-	delete(o.mu.pending, t.Number)
-	o.mu.delivered[t.Number] = struct{}{}
+	o.settleLocked(t.Number, false)
+	o.mu.delivered.add(t.Number)
 	o.mu.lastDelivery = now
 }
 
@@ -111,13 +153,19 @@ func (o *Outbox) Answer(q cluster.DeliveryQuery) (report cluster.DeliveryReport,
 		switch {
 		case o.mu.pending.has(number):
 			report.Pending = append(report.Pending, number)
+			if q.Since != 0 {
+				o.mu.watched.add(number)
+			}
 		case o.mu.delivered.has(number), o.mu.deliveredBefore.has(number):
 			report.Delivered = append(report.Delivered, number)
 		}
 	}
 	for _, number := range q.Forget {
-		delete(o.mu.delivered, number)
-		delete(o.mu.deliveredBefore, number)
+		o.mu.delivered.remove(number)
+		o.mu.deliveredBefore.remove(number)
+	}
+	if q.Since != 0 {
+		report.Changes = o.mu.journal.changesSince(q.Since)
 	}
 	if o.mu.emptied != nil && o.allConfirmedLocked() {
 		close(o.mu.emptied)
@@ -126,12 +174,9 @@ func (o *Outbox) Answer(q cluster.DeliveryQuery) (report cluster.DeliveryReport,
 	return report, nil
 }
 
-func (s ticketSet) has(number uint64) bool {
-	_, found := s[number]
-	return found
+func (o *Outbox) allConfirmedLocked() bool {
+	return o.mu.delivered.count+o.mu.deliveredBefore.count == 0
 }
-
-func (o *Outbox) allConfirmedLocked() bool { return len(o.mu.delivered)+len(o.mu.deliveredBefore) == 0 }
 
 // AwaitConfirmed waits briefly until the leaders have confirmed all deliveries, so that a planned stop repeats none.
 func (o *Outbox) AwaitConfirmed(ctx context.Context) {

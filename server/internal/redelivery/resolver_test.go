@@ -3,8 +3,10 @@ package redelivery
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,18 +14,22 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/popindex"
 )
 
 // fakeShard has one note for each pop, and the nodes of the clients.
 type fakeShard struct {
 	mu       sync.Mutex
-	notes    []keyspace.Unconfirmed
+	notes    popindex.Index
 	returned []keyspace.Ticket
 	frozen   bool // commands have no effect
 	nodes    map[uint64]*Outbox
 
 	latency        time.Duration // of Propose
 	largestCommand int           // in receipts
+	askedTickets   int
+	onQuery        func(q cluster.DeliveryQuery) // called before the answer; may be nil
+	mixedVersions  atomic.Bool
 }
 
 func startResolver(t *testing.T, outboxes ...*Outbox) *fakeShard {
@@ -50,7 +56,16 @@ func (s *fakeShard) locked(do func()) {
 
 func (s *fakeShard) ask(ctx context.Context, q cluster.DeliveryQuery) (cluster.DeliveryReport, error) {
 	var o *Outbox
-	s.locked(func() { o = s.nodes[q.Node] })
+	s.locked(func() {
+		o = s.nodes[q.Node]
+		s.askedTickets += len(q.Tickets)
+		if s.onQuery != nil {
+			s.onQuery(q)
+		}
+	})
+	if q.Since != 0 && s.mixedVersions.Load() {
+		return cluster.DeliveryReport{}, errors.New("unknown field")
+	}
 	if o == nil {
 		<-ctx.Done()
 		return cluster.DeliveryReport{}, errors.New("no answer")
@@ -60,18 +75,22 @@ func (s *fakeShard) ask(ctx context.Context, q cluster.DeliveryQuery) (cluster.D
 
 func (s *fakeShard) pop(o *Outbox) keyspace.Ticket {
 	ticket := o.Issue()
-	s.locked(func() {
-		s.notes = append(s.notes, keyspace.Unconfirmed{Key: "jobs", Receipt: new(keyspace.Tx).NewReceipt(ticket, 0)})
-	})
+	s.locked(func() { s.notes.Add(popindex.Note{Key: "jobs", Receipt: new(keyspace.Tx).NewReceipt(ticket, 0)}, 0) })
 	return ticket
 }
 
-func (s *fakeShard) MayResolve() bool { return true }
-
-func (s *fakeShard) ListUnconfirmed() (list []keyspace.Unconfirmed) {
-	s.locked(func() { list = slices.Clone(s.notes) })
-	return list
+func (s *fakeShard) popMany(o *Outbox, count int) (tickets []keyspace.Ticket) {
+	for range count {
+		tickets = append(tickets, s.pop(o))
+	}
+	return tickets
 }
+
+func (s *fakeShard) MayResolve() bool       { return true }
+func (s *fakeShard) MayPark() bool          { return !s.mixedVersions.Load() }
+func (s *fakeShard) Index() *popindex.Index { return &s.notes }
+func (s *fakeShard) Owns(int, uint16) bool  { return true }
+func (s *fakeShard) Fetch([]popindex.Note)  {}
 
 func (s *fakeShard) Propose(_ context.Context, b *engine.Batch) error {
 	var latency time.Duration
@@ -81,25 +100,21 @@ func (s *fakeShard) Propose(_ context.Context, b *engine.Batch) error {
 	defer s.mu.Unlock()
 	for i, args := range b.AllArgs() {
 		s.largestCommand = max(s.largestCommand, len(args[2:]))
-		exists := map[keyspace.Receipt]bool{}
+		removed := int64(0)
 		for _, arg := range args[2:] {
-			exists[keyspace.Receipt(arg)] = false
-		}
-		before := len(s.notes)
-		s.notes = slices.DeleteFunc(s.notes, func(u keyspace.Unconfirmed) bool {
-			_, isNamed := exists[u.Receipt]
-			if !isNamed || s.frozen {
-				return false
+			before := s.notes.Len()
+			if !s.frozen {
+				s.notes.Remove(popindex.Note{Key: string(args[1]), Receipt: keyspace.Receipt(arg)})
 			}
-			exists[u.Receipt] = true
-			return true
-		})
-		for _, arg := range args[2:] {
-			if receipt := keyspace.Receipt(arg); exists[receipt] && string(args[0]) == "LARDER.REDELIVER" {
-				s.returned = append(s.returned, receipt.Ticket())
+			if s.notes.Len() == before {
+				continue
+			}
+			removed++
+			if string(args[0]) == "LARDER.REDELIVER" {
+				s.returned = append(s.returned, keyspace.Receipt(arg).Ticket())
 			}
 		}
-		b.Replies.Begin(i).Int(int64(before - len(s.notes)))
+		b.Replies.Begin(i).Int(removed)
 	}
 	return nil
 }
@@ -110,8 +125,8 @@ func (s *fakeShard) wantAfter(t *testing.T, d time.Duration, notes int, returned
 	time.Sleep(d)
 	synctest.Wait()
 	s.locked(func() {
-		if len(s.notes) != notes || !slices.Equal(s.returned, returned) {
-			t.Errorf("got %d notes and the returns %v, want %d and %v", len(s.notes), s.returned, notes, returned)
+		if s.notes.Len() != int64(notes) || !slices.Equal(s.returned, returned) {
+			t.Errorf("got %d notes and the returns %.300s, want %d and %.300s", s.notes.Len(), fmt.Sprint(s.returned), notes, fmt.Sprint(returned))
 		}
 	})
 }
@@ -182,7 +197,7 @@ func TestConfirmationsKeepPaceWithPops(t *testing.T) {
 		}
 		s.wantAfter(t, 2*time.Second, 0)
 		if !o.allConfirmedLocked() || s.largestCommand > maxNotesPerEntry {
-			t.Errorf("the outbox still has %d tickets, and a command has confirmed %d", len(o.mu.delivered), s.largestCommand)
+			t.Errorf("the outbox still has %d tickets, and a command has confirmed %d", o.mu.delivered.count, s.largestCommand)
 		}
 	})
 }
@@ -191,10 +206,7 @@ func TestManyElementsReturnInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := NewOutbox("a", 0)
 		s := startResolver(t, o)
-		var tickets []keyspace.Ticket
-		for range maxNotesPerEntry + 1000 {
-			tickets = append(tickets, s.pop(o))
-		}
+		tickets := s.popMany(o, maxNotesPerEntry+1000)
 		s.wantAfter(t, time.Second, len(tickets))
 		slices.Reverse(tickets)
 		for _, ticket := range tickets {
@@ -210,7 +222,73 @@ func TestOutboxIsBounded(t *testing.T) {
 	for range 2*o.generationSize + 10 {
 		o.Deliver(o.Issue())
 	}
-	if n := len(o.mu.delivered) + len(o.mu.deliveredBefore); n > 2*o.generationSize || n < o.generationSize {
+	if n := o.mu.delivered.count + o.mu.deliveredBefore.count; n > 2*o.generationSize || n < o.generationSize {
 		t.Errorf("the outbox has %d tickets, want one to two generations of %d", n, o.generationSize)
 	}
+}
+
+// The leader asks about a hung ticket once, and again when it has changed.
+func TestHungPopsAreNotPolled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := NewOutbox("a", 0)
+		s := startResolver(t, o)
+		tickets := s.popMany(o, 1000)
+		s.wantAfter(t, 10*time.Second, 1000)
+		o.Deliver(tickets[10])
+		o.Cancel(tickets[500])
+		s.wantAfter(t, 100*time.Millisecond, 998, tickets[500])
+		s.locked(func() {
+			if s.askedTickets > 1000+minParked {
+				t.Errorf("the leader has asked about %d tickets, want about 1002", s.askedTickets)
+			}
+		})
+	})
+}
+
+func TestParkedPopsReturnWithoutTheirNode(t *testing.T) {
+	for name, next := range map[string]*Outbox{"restarted": NewOutbox("a", 1<<40), "silent": nil} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o := NewOutbox("a", 0)
+				s := startResolver(t, o)
+				tickets := s.popMany(o, 2*minParked)
+				s.wantAfter(t, time.Second, len(tickets))
+				s.locked(func() { s.nodes[o.node] = next })
+				slices.Reverse(tickets)
+				s.wantAfter(t, 7*time.Second, 0, tickets...)
+			})
+		})
+	}
+}
+
+// The connection closes after the newer notes have been parked, and before the query for the older ones.
+func TestCancellationWithinARoundKeepsTheOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := NewOutbox("a", 0)
+		s := startResolver(t, o)
+		synctest.Wait()
+		tickets := s.popMany(o, maxNotesPerEntry+10)
+		s.locked(func() {
+			s.onQuery = func(q cluster.DeliveryQuery) {
+				if len(q.Tickets) == 10 {
+					o.Cancel(tickets...)
+				}
+			}
+		})
+		want := slices.Clone(tickets)
+		slices.Reverse(want)
+		s.wantAfter(t, time.Second, 0, want...)
+	})
+}
+
+func TestEarlierReleasesAreNotAskedForChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := NewOutbox("a", 0)
+		s := startResolver(t, o)
+		s.mixedVersions.Store(true)
+		tickets := s.popMany(o, 2*minParked)
+		s.wantAfter(t, 10*time.Second, len(tickets))
+		o.Cancel(tickets[3])
+		s.wantAfter(t, 100*time.Millisecond, len(tickets)-1, tickets[3])
+	})
 }

@@ -1,0 +1,89 @@
+package redelivery
+
+import (
+	"math/bits"
+	"slices"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/tables"
+)
+
+// ticketSet is a set of ticket numbers. They are issued in sequence, so it stores them as bitmaps. The zero value is empty.
+type ticketSet struct {
+	words map[uint64]uint64 // by number/64; none is 0
+	peak  tables.Peak
+	count int
+}
+
+// wordBytes is the estimated memory of an entry of ticketSet.words.
+const wordBytes = 28
+
+func (s *ticketSet) bytes() int64 { return int64(len(s.words)) * wordBytes }
+
+func (s *ticketSet) has(number uint64) bool { return s.words[number/64]&(1<<(number%64)) != 0 }
+
+func (s *ticketSet) add(number uint64) {
+	if s.words == nil {
+		s.words = map[uint64]uint64{}
+	}
+	s.replaceWord(number/64, s.words[number/64]|1<<(number%64))
+}
+
+// remove reports whether the number was in the set.
+func (s *ticketSet) remove(number uint64) bool {
+	found := s.has(number)
+	if found {
+		s.replaceWord(number/64, s.words[number/64]&^(1<<(number%64)))
+	}
+	return found
+}
+
+func (s *ticketSet) replaceWord(at, word uint64) {
+	s.count += bits.OnesCount64(word) - bits.OnesCount64(s.words[at])
+	if word == 0 {
+		tables.Delete(&s.words, &s.peak, at)
+	} else {
+		s.words[at] = word
+	}
+}
+
+func setOf(numbers []uint64) (set ticketSet) {
+	for _, number := range numbers {
+		set.add(number)
+	}
+	return set
+}
+
+// maxChanges limits the tickets that a report lists as changed. A leader that has missed more asks about all tickets again.
+const maxChanges = 16384
+
+// journal lists the latest tickets that have been delivered or cancelled after a leader saw them pending. Each has a position.
+type journal struct {
+	start         uint64 // the position of numbers[0]
+	numbers       []uint64
+	afterLastLoss uint64 // the position that follows the last cancelled ticket
+}
+
+// unknownPosition precedes the positions of all journals.
+const unknownPosition = 1
+
+func (j *journal) end() uint64 { return j.start + uint64(len(j.numbers)) }
+
+func (j *journal) add(number uint64, cancelled bool) {
+	if len(j.numbers) == 2*maxChanges {
+		j.start += maxChanges
+		j.numbers = slices.Delete(j.numbers, 0, maxChanges)
+	}
+	j.numbers = append(j.numbers, number)
+	if cancelled {
+		j.afterLastLoss = j.end()
+	}
+}
+
+// changesSince returns the changes from a position on.
+func (j *journal) changesSince(position uint64) *cluster.DeliveryChanges {
+	if position < j.start || position > j.end() || j.end()-position > maxChanges {
+		return &cluster.DeliveryChanges{Next: j.end(), Unknown: true, Cancelled: true}
+	}
+	return &cluster.DeliveryChanges{Next: j.end(), Tickets: slices.Clone(j.numbers[position-j.start:]), Cancelled: j.afterLastLoss > position}
+}

@@ -15,7 +15,8 @@ import (
 //   - the base, which is the newest intact backup completed before the horizon, and all later backups, intact or not;
 //   - the log after the base;
 //   - each named restore point, the newest backup before it and the log between them;
-//   - in any case, the newest intact backup.
+//   - in any case, the newest intact backup;
+//   - the complete restore points within all log that is kept, because only they have the users of their time.
 //
 // The order of backups is that of the log, and a wrong clock does not make a backup old (prune_dates.go).
 //
@@ -94,7 +95,7 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 		return done, err
 	}
 	if done, err = p.deleteSelected(ctx, o, c); err == nil && !o.DryRun {
-		err = p.PruneComplete(ctx, o.Cluster, o.Now, time.UnixMilli(r.firstDate(c.base, corrections)))
+		err = p.pruneComplete(ctx, o.Cluster, time.Time{}, o.Now, r.firstDate(c.base, corrections), c.keptDates)
 		err = errors.Join(err, p.pruneClockErrors(ctx, o.Cluster, backups))
 	}
 	done.Skipped = r.skipped
@@ -216,6 +217,12 @@ type pruneSelection struct {
 	leftovers []*Backup // expired or unfinished backups to delete entirely
 	marks     []Mark
 	log       []Stretch
+	keptDates []dateRange // of the log that is kept
+}
+
+// keepDates records that the log from a backup up to a date is kept.
+func (c *pruneSelection) keepDates(from *Manifest, until int64) {
+	c.keptDates = append(c.keptDates, dateRange{min(from.Begun, until) - dateTolerance.Milliseconds(), until})
 }
 
 // selectForPruning applies the retention rules at the top of this file. backups are the cluster's backups, oldest
@@ -247,6 +254,7 @@ func selectForPruning(o PruneOptions, r retention, backups []*Backup, marks []Ma
 		if b := m.baseBackup(backups, logs); b != nil {
 			needed[b] = true
 			need.keepBetween(b.Manifest, &m)
+			c.keepDates(b.Manifest, m.Time)
 		}
 	}
 	var oldest *Manifest
@@ -270,9 +278,11 @@ func selectForPruning(o PruneOptions, r retention, backups []*Backup, marks []Ma
 				oldest = b.Manifest
 			}
 			need.keepAfter(b.Manifest)
+			c.keepDates(b.Manifest, never)
 		}
 	}
 	if oldest == nil {
+		c.keptDates = []dateRange{{0, never}}
 		return c // without a backup there is no way to tell which chunks are needed
 	}
 	for _, shard := range slices.Sorted(maps.Keys(logs)) {

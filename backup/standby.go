@@ -17,7 +17,8 @@ import (
 // stored up to it, so all shards can reach it even if the source is lost.
 //
 // Complete restore points are stored separately from those that users name, and are identified by their time alone.
-// Those older than a day are thinned to one per minute.
+// Those older than a day are thinned to the last of each minute. That one has the users for all the time until the next,
+// which may never come.
 
 const (
 	standbyDir       = "standby"
@@ -105,24 +106,37 @@ func (p *Place) scanComplete(ctx context.Context, clusterID string, since, until
 }
 
 // PruneComplete deletes complete restore points that are more than a day old: all that precede before, and all but the
-// first of each minute among the rest. A minute that the clock has shown twice counts as two. before may be zero.
+// last of each minute among the rest. A minute that the clock has shown twice counts as two. before may be zero.
 func (p *Place) PruneComplete(ctx context.Context, clusterID string, now, before time.Time) error {
 	return p.PruneCompleteSince(ctx, clusterID, time.Time{}, now, before)
 }
 
 // PruneCompleteSince is like PruneComplete, but skips the range that a successful run at lastRun has already thinned.
 func (p *Place) PruneCompleteSince(ctx context.Context, clusterID string, lastRun, now, before time.Time) error {
+	return p.pruneComplete(ctx, clusterID, lastRun, now, before.UnixMilli(), nil)
+}
+
+// pruneComplete implements PruneCompleteSince. Restore points in the kept ranges are only thinned, even if they precede before.
+func (p *Place) pruneComplete(ctx context.Context, clusterID string, lastRun, now time.Time, before int64, kept []dateRange) error {
 	young := now.Add(-thinMarksAfter).UnixMilli()
-	expiry := min(max(before.UnixMilli(), 0), young)
-	expired, err := p.completeTimes(ctx, clusterID, 0, expiry-1, math.MaxInt)
+	expiry := min(max(before, 0), young)
+	early, err := p.completeTimes(ctx, clusterID, 0, expiry-1, math.MaxInt)
 	if err != nil {
 		return err
+	}
+	var expired, spared []int64
+	for _, at := range early {
+		if slices.ContainsFunc(kept, func(r dateRange) bool { return r.overlaps(at, at) }) {
+			spared = append(spared, at)
+		} else {
+			expired = append(expired, at)
+		}
 	}
 	old, err := p.completeTimes(ctx, clusterID, max(expiry, lastRun.Add(-thinMarksAfter).Truncate(time.Minute).UnixMilli()), young-1, math.MaxInt)
 	if err != nil {
 		return err
 	}
-	surplus, err := p.surplusPoints(ctx, clusterID, old)
+	surplus, err := p.surplusPoints(ctx, clusterID, append(spared, old...))
 	if err != nil {
 		return err
 	}
@@ -139,7 +153,7 @@ func (p *Place) PruneCompleteSince(ctx context.Context, clusterID string, lastRu
 	return nil
 }
 
-// surplusPoints returns the times, out of a sorted list, of the complete restore points that are not the first of their minute and era.
+// surplusPoints returns the times, out of a sorted list, of the complete restore points that are not the last of their minute and era.
 func (p *Place) surplusPoints(ctx context.Context, clusterID string, times []int64) (surplus []int64, err error) {
 	if len(times) < 2 {
 		return nil, nil
@@ -161,7 +175,7 @@ func (p *Place) surplusPoints(ctx context.Context, clusterID string, times []int
 		corrections int // that precede the restore point
 	}
 	taken := map[slot]bool{}
-	for _, at := range times {
+	for _, at := range slices.Backward(times) {
 		s := slot{minute: at / time.Minute.Milliseconds()}
 		for _, c := range all {
 			if point := points.byTime[at]; point != nil && c.index <= point.Shards[c.shard].Index {

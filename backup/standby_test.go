@@ -63,8 +63,8 @@ func TestTailFollowsGrowingLog(t *testing.T) {
 	}
 }
 
-// TestStandbyRestorePointsAreFoundAndThinned checks the lookup of the newest restore point before a time, and that pruning keeps one
-// per minute after a day and none after the retention period.
+// TestStandbyRestorePointsAreFoundAndThinned checks the lookup of the newest restore point before a time, and that pruning keeps the
+// last of each minute after a day.
 func TestStandbyRestorePointsAreFoundAndThinned(t *testing.T) {
 	ctx := context.Background()
 	p := newArchiveFixture(t)
@@ -97,11 +97,49 @@ func TestStandbyRestorePointsAreFoundAndThinned(t *testing.T) {
 		t.Errorf("within a day, the restore point at second 40 has entry %d, want 3", got)
 	}
 	prune(2*day, 7*day)
-	if got, next := find(59), find(60); got != 1 || next != 4 {
-		t.Errorf("after a day, the restore points at seconds 59 and 60 have entries %d and %d, want 1 and 4", got, next)
+	for second, want := range map[int]uint64{39: 0, 99: 3, 139: 6, 1000: 8} {
+		if got := find(second); got != want {
+			t.Errorf("after a day, the restore point at second %d has entry %d, want %d", second, got, want)
+		}
 	}
-	prune(8*day, day)
-	if got := find(1000); got != 0 {
-		t.Errorf("after the retention period, there is a restore point with entry %d", got)
+}
+
+// A restore takes the users from the last restore point before its target, so each log that is kept needs its restore points.
+func TestPruneKeepsTheUsersOfEveryLog(t *testing.T) {
+	ctx := t.Context()
+	c := newModelCluster(t, 1)
+	deleteUser := func() time.Time {
+		c.now += time.Hour.Milliseconds()
+		c.storePoint()
+		c.changeUsers() // within the same minute
+		c.storePoint()
+		return time.UnixMilli(c.date())
+	}
+	c.takeBackup()
+	unneeded := deleteUser()
+	c.now += day.Milliseconds()
+	c.takeBackup()
+	beforeMark := deleteUser()
+	c.storeMark()
+	c.now += day.Milliseconds()
+	c.takeBackup()
+	last := deleteUser()
+
+	for _, later := range []time.Duration{10 * day, 12 * day} { // the first run only expires a backup
+		_, err := c.place.Prune(ctx, backup.PruneOptions{Cluster: c.document.ClusterID, Now: last.Add(later), Keep: day})
+		c.must(err)
+	}
+	for at, want := range map[time.Time]bool{unneeded: false, beforeMark: true, last: true} {
+		m, err := c.place.Complete(ctx, c.document.ClusterID, at, at)
+		if err != nil || (m != nil) != want {
+			t.Errorf("the restore point at %v is %v, %v; want it kept: %t", at, m, err, want)
+		}
+	}
+	h, err := c.place.History(ctx, "", "")
+	c.must(err)
+	plan, err := h.Plan(ctx, backup.Target{})
+	c.must(err)
+	if users, _, err := plan.Users(ctx); err != nil || len(users) != 1 || string(users[0]) != c.users {
+		t.Errorf("a restore has the users %q, %v; want %q", users, err, c.users)
 	}
 }

@@ -36,6 +36,31 @@ func (h *History) Log(ctx context.Context, since, until int64) iter.Seq2[FoundEn
 	}
 }
 
+// EntriesBefore yields the listed entries of a shard up to about an index, for a search that prefers near ones. It reads a growing number of
+// chunks at a time, each group in order. It skips the rest of a group after an error.
+func (h *History) EntriesBefore(ctx context.Context, shard uint32, index uint64) iter.Seq[Entry] {
+	return func(yield func(Entry) bool) {
+		for _, r := range slices.Backward(h.shards[shard]) {
+			end := len(r.log)
+			for end > 0 && r.log[end-1].First > index {
+				end--
+			}
+			for size := 1; end > 0; size *= 2 {
+				group := r.log[max(end-size, 0):end]
+				for e, err := range h.place.Entries(ctx, group, group[0].First-1, 0) {
+					if err != nil {
+						break
+					}
+					if !yield(e) {
+						return
+					}
+				}
+				end -= len(group)
+			}
+		}
+	}
+}
+
 // chunksWithin returns the chunks of a run from the first to the last that may have entries dated from since to until. corrections
 // are those of the shard.
 func chunksWithin(log []Stretch, corrections []correction, since, until int64) []Stretch {

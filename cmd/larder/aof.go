@@ -12,7 +12,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof"
-	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/node"
 )
@@ -47,12 +46,13 @@ func (c *checkCmd) Run() error { return aof.Check(vfs.Default, c.path(), os.Stdo
 type catCmd struct{ dirArg }
 
 func (c *catCmd) Run() error {
-	return withBufferedStdout(func(w io.Writer) error { return aof.Cat(vfs.Default, c.path(), w, describeEntry) })
+	d := &logDecoder{origins: localOrigins(c.path())}
+	return withBufferedStdout(func(w io.Writer) error { return aof.Cat(vfs.Default, c.path(), w, d.describeEntry) })
 }
 
 // describeEntry formats the timestamp and commands of a log entry.
-func describeEntry(_ uint64, l *raft.Log) (string, error) {
-	h, rest, err := engine.DecodeHeader(l.Data)
+func (d *logDecoder) describeEntry(_ uint64, l *raft.Log) (string, error) {
+	h, commands, err := d.decode(l.Data)
 	if err != nil {
 		return "", err
 	}
@@ -61,14 +61,9 @@ func describeEntry(_ uint64, l *raft.Log) (string, error) {
 	if h.Correction != 0 {
 		fmt.Fprintf(&b, ", corrected by %+d ms", h.Correction)
 	}
-	for len(rest) > 0 {
-		var db int
-		var args [][]byte
-		if db, args, rest, err = engine.NextCommand(rest, nil); err != nil {
-			return "", err
-		}
-		if !describeExec(&b, args) {
-			describeCommand(&b, "\n\t", db, args)
+	for _, c := range commands {
+		if !describeExec(&b, c.args) {
+			describeCommand(&b, "\n\t", c.db, c.args)
 		}
 	}
 	return b.String(), nil
@@ -102,7 +97,7 @@ type exportCmd struct{ dirArg }
 
 func (c *exportCmd) Run() error {
 	return withBufferedStdout(func(w io.Writer) error {
-		x := exporter{w: w, selected: -1}
+		x := exporter{w: w, decoder: logDecoder{origins: localOrigins(c.path())}, selected: -1}
 		err := aof.Records(vfs.Default, c.path(), func(_ uint64, l *raft.Log) error {
 			if l.Type != raft.LogCommand {
 				return nil
@@ -111,6 +106,9 @@ func (c *exportCmd) Run() error {
 		})
 		if x.inexact > 0 {
 			fmt.Fprintf(os.Stderr, "larder: %d SPOP commands may remove different members when replayed: the log does not record which ones they removed\n", x.inexact)
+		}
+		if n := x.decoder.unresolved; n > 0 {
+			fmt.Fprintf(os.Stderr, "larder: %d EVALSHA commands need SCRIPT LOAD first: their sources are in the data directory's stores, which were not found beside the log\n", n)
 		}
 		if x.newer > 0 {
 			fmt.Fprintf(os.Stderr, "larder: %d commands need a newer Redis: conditions on digests need 8.4, and INCREX BYFLOAT with bounds needs 8.8\n", x.newer)

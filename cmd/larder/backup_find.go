@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/value"
 )
@@ -37,8 +36,9 @@ var destructive = []string{"FLUSHALL", "FLUSHDB", "SWAPDB"}
 
 // finder searches log entries for commands.
 type finder struct {
-	names []string // in upper case
-	match []byte   // glob pattern; nil matches any key
+	names   []string // in upper case
+	match   []byte   // glob pattern; nil matches any key
+	decoder logDecoder
 }
 
 func (c *backupFindCmd) finder() *finder {
@@ -94,6 +94,7 @@ func (c *backupFindCmd) Run() error {
 			if err != nil {
 				return fmt.Errorf("cluster %.8s, shard %d: %w", h.Cluster, e.Shard, err)
 			}
+			f.decoder.origins = archivedOrigins(ctx, h, &e)
 			lines, clock, err := f.searchEntry(e.Data)
 			if err != nil {
 				return fmt.Errorf("cluster %.8s, shard %d, entry %d: %w", h.Cluster, e.Shard, e.Index, err)
@@ -106,6 +107,9 @@ func (c *backupFindCmd) Run() error {
 			}
 			printMatches(os.Stdout, h, &e, clock, lines, c.From)
 		}
+	}
+	if n := f.decoder.unresolved; n > 0 {
+		fmt.Fprintf(os.Stderr, "larder: %d calls of scripts were not searched, because neither the log nor a readable backup has their text\n", n)
 	}
 	if found == 0 {
 		return fmt.Errorf("the log at %s has no %s; the latest writes may not be archived yet: larder aof cat reads a node's local log", c.From, strings.Join(f.names, ", "))
@@ -131,22 +135,17 @@ func (f *finder) searchEntry(entry []byte) (lines []string, clock int64, err err
 	if entry == nil {
 		return nil, 0, nil
 	}
-	h, rest, err := engine.DecodeHeader(entry)
-	for err == nil && len(rest) > 0 {
-		var db int
-		var args [][]byte
-		if db, args, rest, err = engine.NextCommand(rest, nil); err != nil {
-			break
-		}
+	h, commands, err := f.decoder.decode(entry)
+	for _, c := range commands {
 		exec := command.Exec()
-		if string(args[0]) != exec.Name || !exec.ArityOK(len(args)) {
-			lines = f.add(lines, db, args)
+		if string(c.args[0]) != exec.Name || !exec.ArityOK(len(c.args)) {
+			lines = f.add(lines, c.db, c.args)
 			continue
 		}
-		err = command.EachNested(args, func(c command.Nested) error {
+		err = errors.Join(err, command.EachNested(c.args, func(c command.Nested) error {
 			lines = f.add(lines, c.DB, c.Args)
 			return nil
-		})
+		}))
 	}
 	return lines, h.Clock, err
 }

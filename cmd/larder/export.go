@@ -15,6 +15,7 @@ import (
 // same data.
 type exporter struct {
 	w         io.Writer
+	decoder   logDecoder
 	selected  int   // the selected database; -1 before the first SELECT
 	now       int64 // the latest entry timestamp so far
 	oddResets bool  // of the latest entry
@@ -27,7 +28,7 @@ type exporter struct {
 
 // writeEntry writes the commands of a log entry.
 func (x *exporter) writeEntry(l *raft.Log) error {
-	h, rest, err := engine.DecodeHeader(l.Data)
+	h, logged, err := x.decoder.decode(l.Data)
 	if err != nil {
 		return err
 	}
@@ -35,14 +36,9 @@ func (x *exporter) writeEntry(l *raft.Log) error {
 		x.now, x.oddResets = 0, h.OddResets
 	}
 	x.now = h.DateAfter(x.now)
-	for len(rest) > 0 {
-		var db int
-		var args [][]byte
-		if db, args, rest, err = engine.NextCommand(rest, nil); err != nil {
-			return err
-		}
-		commands := h.Portable(db, args, x.now, l.Term)
-		if change, err := x.indexChange(args); err != nil {
+	for _, c := range logged {
+		commands := h.Portable(c.db, c.args, x.now, l.Term)
+		if change, err := x.indexChange(c.args); err != nil {
 			return err
 		} else if change != nil {
 			commands = append(commands, engine.PortableCommand{DB: keyspace.IndexedDB, Args: change})

@@ -17,6 +17,7 @@ type StateSummary struct {
 	Keys    map[int]int64 // key counts of the non-empty databases, excluding importing and foreign slots
 	Indexes []IndexDefinition
 	slots   *Ownership
+	scripts *keptScripts
 }
 
 // State returns the state of a slot of database 0.
@@ -28,6 +29,9 @@ func (s *StateSummary) Ownership() *Ownership { return s.slots }
 // OnTheMove reports whether any slot is being migrated from or to the shard.
 func (s *StateSummary) OnTheMove() bool { return s.slots.Any(Frozen) || s.slots.Any(Importing) }
 
+// Script returns the script that log entries after the state may name by this hash, or nil.
+func (s *StateSummary) Script(hash string) *KeptScript { return s.scripts.orEmpty().byHash[hash] }
+
 // SummarizeState decodes an encoded state. It fails in the same cases as CheckState.
 func SummarizeState(state []byte) (s StateSummary, err error) {
 	ks := &Keyspace{}
@@ -38,7 +42,7 @@ func SummarizeState(state []byte) (s StateSummary, err error) {
 	if err := ks.decodeState(state); err != nil {
 		return s, err
 	}
-	s = StateSummary{Version: int(state[0]), Seed: ks.mu.seed, Clock: ks.Clock() + ks.ClockOffset(), Keys: map[int]int64{}, Indexes: ks.mu.indexes, slots: ks.Ownership()}
+	s = StateSummary{Version: int(state[0]), Seed: ks.mu.seed, Clock: ks.Clock() + ks.ClockOffset(), Keys: map[int]int64{}, Indexes: ks.mu.indexes, slots: ks.Ownership(), scripts: ks.scripts.Load()}
 	for db := range Databases {
 		if n := ks.visibleLen(db); n > 0 {
 			s.Keys[db] = n

@@ -14,11 +14,11 @@ import (
 // WritePart writes a valid stream of the records whose stored keys are greater than after, or of all records if after
 // is empty. If it finds corruption in the store, it ends the stream there and returns that error as damage.
 func (p *Pinned) WritePart(to io.Writer, after []byte) (damage, err error) {
-	w, err := NewWriter(to, p.header)
+	w, err := p.newWriter(to, versionPlain)
 	if err != nil {
 		return nil, err
 	}
-	if err = p.view.RecordsAfter(after, w.Add); errors.Is(err, store.ErrCorrupt) {
+	if err = p.view.StampedRecords(after, w.add); errors.Is(err, store.ErrCorrupt) {
 		damage = err
 	} else if err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func (a *Assembly) Add(from io.Reader) error {
 		if err != nil {
 			return err
 		}
-		if a.err = a.replacement.Add(key, value); a.err != nil {
+		if a.err = a.replacement.AddStamped(key, value, r.stamp); a.err != nil {
 			return a.err
 		}
 		a.lastKey = append(a.lastKey[:0], key...)

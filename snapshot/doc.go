@@ -8,7 +8,7 @@
 // Layout; integers are little-endian unless they are uvarints:
 //
 //	magic     8 bytes   "LARDSNAP"
-//	version   1 byte    1, or 2: keys are compact
+//	version   1 byte    1, or 2: keys are compact; 3 and 4: the same, with stamps
 //	frames:
 //	  kind    1 byte    1 header, 2 records, 3 trailer; bit 7: the payload continues in the next frame
 //	  raw     4 bytes   uncompressed payload length, at most 1 MiB
@@ -18,16 +18,20 @@
 //
 //	header    cluster: length, bytes; shard; seed (8 bytes); index; term; configuration index;
 //	          configuration: length, bytes; state: the rest
-//	records   key: length, bytes; value: length, bytes; and so on, in the store's order
+//	records   key: length, bytes; value: length, bytes; and so on, in the store's order;
+//	          with stamps, then a uvarint for each of the records, and the length of those (4 bytes)
 //	trailer   records, bytes of keys and values; digest (16 bytes)
 //
 // A stream has one header, any number of record frames, and one trailer. A record spans frames only if it is larger than
-// a frame. The digest is the 128-bit xxh3 of the record frames' payloads. Keys and values use the layout of engine/store,
-// which never changes. The state belongs to the keyspace and has its own version. A writer that finds damage in its store
+// a frame. The digest is the 128-bit xxh3 of the record frames' payloads, without the stamps. Keys and values use the layout of
+// engine/store, which never changes. The state belongs to the keyspace and has its own version. A writer that finds damage in its store
 // ends the stream with a frame of kind 4, which holds the error message, instead of the trailer.
 //
 // Where compression saves little, most zstd frames hold their payload uncompressed (frame_writer.go).
 //
 // Followers receive version 1, which earlier releases can read. Backups use version 2, which saves 11 bytes per key by
 // omitting the key's position. The reader recomputes it from the header's seed and the key (store.AppendCompact).
+//
+// Stamps pass on the order in which values were last written, for eviction (store.Head.Stamp). They differ between replicas. A stream has
+// them only if its store has stamps of its own, and so only after the upgrade is finalized.
 package snapshot

@@ -22,6 +22,9 @@ const (
 	// Versions of the stream.
 	versionPlain   = 1
 	versionCompact = 2
+	// stampsOffset is added to the version if the records have stamps.
+	stampsOffset = 2
+	maxVersion   = versionCompact + stampsOffset
 
 	kindHeader    = 1
 	kindRecords   = 2
@@ -36,6 +39,12 @@ const (
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+func isCompact(version byte) bool {
+	return version == versionCompact || version == versionCompact+stampsOffset
+}
+
+func hasStamps(version byte) bool { return version > versionCompact }
 
 // frameChecksum returns a frame's checksum. It covers the frame's number, so reordered or missing frames are detected.
 func frameChecksum(number uint64, header, compressed []byte) uint32 {
@@ -69,8 +78,8 @@ func newFrameReader(r io.Reader, to io.Writer) (*frameReader, error) {
 		return nil, fmt.Errorf("%w: it is not in the snapshot format", ErrCorrupt)
 	}
 	version := preamble[len(magic)]
-	if version != versionPlain && version != versionCompact {
-		return nil, fmt.Errorf("the snapshot has format version %d, but this release supports only %d and %d: use the release that wrote it", version, versionPlain, versionCompact)
+	if version < versionPlain || version > maxVersion {
+		return nil, fmt.Errorf("the snapshot has format version %d, but this release supports only %d to %d: use the release that wrote it", version, versionPlain, maxVersion)
 	}
 	if to != nil {
 		if _, err := to.Write(preamble[:]); err != nil {

@@ -53,7 +53,7 @@ func newFrameWriter(w io.Writer, version byte) (*frameWriter, error) {
 	if _, err := w.Write(append([]byte(magic), version)); err != nil {
 		return nil, err
 	}
-	return &frameWriter{w: w, isBackup: version == versionCompact}, nil
+	return &frameWriter{w: w, isBackup: isCompact(version)}, nil
 }
 
 // write writes a payload of the given kind, split into as many frames as needed.

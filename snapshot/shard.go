@@ -41,21 +41,28 @@ func (p *Pinned) Header() Header { return p.header }
 
 // Write writes the whole snapshot. If to has a method HasSpareCPUs() bool, several frames are compressed concurrently while
 // that returns true.
-func (p *Pinned) Write(to io.Writer) (Totals, error) { return p.write(to, NewWriter) }
+func (p *Pinned) Write(to io.Writer) (Totals, error) { return p.write(to, versionPlain) }
 
-// WriteCompact writes the whole snapshot in the compact format (version 2).
-func (p *Pinned) WriteCompact(to io.Writer) (Totals, error) { return p.write(to, NewCompactWriter) }
+// WriteCompact writes the whole snapshot in the compact format.
+func (p *Pinned) WriteCompact(to io.Writer) (Totals, error) { return p.write(to, versionCompact) }
 
-// write writes the snapshot with the Writer that open returns. If the store is damaged, the stream ends with a damage
-// frame.
-func (p *Pinned) write(to io.Writer, open func(io.Writer, Header) (*Writer, error)) (Totals, error) {
-	w, err := open(to, p.header)
+// newWriter begins a stream of the given version, or of its form with stamps if the store has those.
+func (p *Pinned) newWriter(to io.Writer, version byte) (*Writer, error) {
+	if p.view.HasStamps() {
+		version += stampsOffset
+	}
+	return newWriter(to, p.header, version)
+}
+
+// write writes the snapshot. If the store is damaged, the stream ends with a damage frame.
+func (p *Pinned) write(to io.Writer, version byte) (Totals, error) {
+	w, err := p.newWriter(to, version)
 	if err != nil {
 		return Totals{}, err
 	}
 	w.frames.cpus, _ = to.(cpuReporter)
 	defer w.frames.abandon()
-	if err := p.view.Records(w.Add); err != nil {
+	if err := p.view.StampedRecords(nil, w.add); err != nil {
 		if errors.Is(err, store.ErrCorrupt) {
 			_ = w.frames.write(kindDamage, []byte(err.Error())) // the reader fails either way
 		}
@@ -116,7 +123,7 @@ func Stage(e *engine.Engine, cluster string, shard uint32, from io.Reader) (_ *S
 		if err != nil {
 			return nil, err
 		}
-		if err := replacement.Add(key, value); err != nil {
+		if err := replacement.AddStamped(key, value, r.stamp); err != nil {
 			return nil, err
 		}
 	}

@@ -21,6 +21,8 @@ type Writer struct {
 	positionOf store.Place // nil unless the snapshot is compact
 	key        []byte
 	raw        []byte
+	hasStamps  bool
+	stamps     []byte // of the records in raw
 	totals     Totals
 	digest     *xxh3.Hasher
 }
@@ -40,15 +42,21 @@ func newWriter(w io.Writer, h Header, version byte) (*Writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	x := &Writer{frames: frames, digest: xxh3.New()}
-	if version == versionCompact {
+	x := &Writer{frames: frames, hasStamps: hasStamps(version), digest: xxh3.New()}
+	if isCompact(version) {
 		x.positionOf = keyspace.Places(h.Seed)
 	}
 	return x, frames.write(kindHeader, header)
 }
 
 // Add writes a record, copying key and value. Keys must be added in ascending order.
-func (w *Writer) Add(key, value []byte) error {
+func (w *Writer) Add(key, value []byte) error { return w.add(key, value, 0) }
+
+// stampsLengthSize is the size of the field that ends a payload with stamps.
+const stampsLengthSize = 4
+
+// add is Add with the value's stamp, which only some versions keep.
+func (w *Writer) add(key, value []byte, stamp uint64) error {
 	size := len(key) + len(value)
 	if size > MaxRecord {
 		return fmt.Errorf("snapshot: a record is too large: %d bytes", size)
@@ -60,7 +68,11 @@ func (w *Writer) Add(key, value []byte) error {
 		}
 		key = w.key
 	}
-	if len(w.raw) > 0 && len(w.raw)+size+2*binary.MaxVarintLen64 > targetPayloadSize {
+	payloadSize := len(w.raw) + size + 2*binary.MaxVarintLen64
+	if w.hasStamps {
+		payloadSize += len(w.stamps) + binary.MaxVarintLen64 + stampsLengthSize
+	}
+	if len(w.raw) > 0 && payloadSize > targetPayloadSize {
 		if err := w.flush(); err != nil {
 			return err
 		}
@@ -69,6 +81,9 @@ func (w *Writer) Add(key, value []byte) error {
 	w.raw = append(w.raw, key...)
 	w.raw = binary.AppendUvarint(w.raw, uint64(len(value)))
 	w.raw = append(w.raw, value...)
+	if w.hasStamps {
+		w.stamps = binary.AppendUvarint(w.stamps, stamp)
+	}
 	w.totals.Records++
 	w.totals.Bytes += uint64(size)
 	return nil
@@ -77,6 +92,10 @@ func (w *Writer) Add(key, value []byte) error {
 // flush writes the buffered records as one payload, and adds them to the digest.
 func (w *Writer) flush() error {
 	_, _ = w.digest.Write(w.raw) // it never fails
+	if w.hasStamps {
+		w.raw = binary.LittleEndian.AppendUint32(append(w.raw, w.stamps...), uint32(len(w.stamps)))
+		w.stamps = w.stamps[:0]
+	}
 	err := w.frames.write(kindRecords, w.raw)
 	if w.raw = w.raw[:0]; cap(w.raw) > 2*targetPayloadSize {
 		w.raw = nil
@@ -102,6 +121,8 @@ type Reader struct {
 	positionOf store.Place // nil unless the snapshot is compact
 	key        []byte      // last expanded key of a compact snapshot
 	unread     parser      // unread records of the current payload
+	stamps     parser      // their stamps
+	stamp      uint64      // of the last record; 0 if it has none
 	joined     []byte      // payload that spans several frames
 	totals     Totals
 	digest     *xxh3.Hasher
@@ -132,7 +153,7 @@ func newReader(r io.Reader, to io.Writer) (*Reader, error) {
 		frames.close()
 		return nil, err
 	}
-	if frames.version == versionCompact {
+	if isCompact(frames.version) {
 		x.positionOf = keyspace.Places(x.header.Seed)
 	}
 	return x, nil
@@ -192,11 +213,17 @@ func (r *Reader) readRecord() (key, value []byte, err error) {
 		case kind != kindRecords || len(raw) == 0:
 			return nil, nil, fmt.Errorf("%w: unexpected frame of kind %d with %d bytes", ErrCorrupt, kind, len(raw))
 		}
+		if hasStamps(r.frames.version) {
+			raw, r.stamps = splitStamps(raw)
+		}
 		_, _ = r.digest.Write(raw) // it never fails
 		r.unread = parser{b: raw}
 	}
 	key, value = r.unread.bytes(), r.unread.bytes()
-	if r.unread.malformed {
+	if hasStamps(r.frames.version) {
+		r.stamp = r.stamps.uvarint()
+	}
+	if r.unread.malformed || r.stamps.malformed {
 		return nil, nil, fmt.Errorf("%w: a record cannot be read", ErrCorrupt)
 	}
 	if r.positionOf != nil {
@@ -208,6 +235,16 @@ func (r *Reader) readRecord() (key, value []byte, err error) {
 	r.totals.Records++
 	r.totals.Bytes += uint64(len(key) + len(value))
 	return key, value, nil
+}
+
+// splitStamps divides a payload into its records and their stamps.
+func splitStamps(raw []byte) (records []byte, stamps parser) {
+	end := len(raw) - stampsLengthSize
+	if end < 0 || uint64(binary.LittleEndian.Uint32(raw[end:])) > uint64(end) {
+		return nil, parser{malformed: true}
+	}
+	start := end - int(binary.LittleEndian.Uint32(raw[end:]))
+	return raw[:start], parser{b: raw[start:end]}
 }
 
 // verifyTrailer verifies the trailer against the records read, and returns io.EOF if they match.

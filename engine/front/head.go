@@ -9,24 +9,36 @@ import (
 // proceed as if there were no entry, and Fill merges the head with the stored value. Walks emit a head as an Item with a ColdSize.
 //
 // A head is always dirty, and is dropped after its checkpoint. Like a tombstone, it adds nothing to the counts of keys and bytes. Its
-// block is therefore that of a tombstone, with the Delta OnlyTTL, and the length of the value in 4 bytes.
+// block is therefore that of a tombstone, with the Delta OnlyTTL, the length of the value in 4 bytes, and a hint of where the store has the value.
 
 var errValueMissing = errors.New("front: the store lacks a key whose TTL has changed")
 
 func isHead(m uint32) bool { return blockType(m) == blockTombstone && deltaOf(m) == OnlyTTL }
 
+// hint returns the hint of the entry at r, or nil if that is no head.
+func (a *arena) hint(r Ref) []byte {
+	m := a.meta(r)
+	if !isHead(m) {
+		return nil
+	}
+	at, k, v := a.layout(r, m)
+	return a.at(r, at+k, v)[4:]
+}
+
 // HasHead reports whether the key is cold, and has another expiry time than its record in the store. Front.Item returns the head.
 func (l *Loc) HasHead() bool { return l.head }
 
 // SetColdExpire changes the expiry time of the cold key at l. current describes the key before the change, with a ColdSize. It must have
-// no deadlines of fields.
+// no deadlines of fields. Its Value becomes the head's Record.Hint, unless the key has a head already.
 func (f *Front) SetColdExpire(l *Loc, current Item, at int64, clock uint32) error {
-	if !l.head {
+	hint := current.Value
+	if l.head {
+		hint = f.arena.hint(l.ref)
+	} else {
 		f.noteSuperseded(l, current.Expire)
 	}
-	var size [4]byte
-	binary.LittleEndian.PutUint32(size[:], current.ColdSize)
-	block := Item{Kind: current.Kind, Enc: current.Enc, Tombstone: true, Expire: at, Value: size[:]}
+	contents := append(binary.LittleEndian.AppendUint32(make([]byte, 0, 16), current.ColdSize), hint...)
+	block := Item{Kind: current.Kind, Enc: current.Enc, Tombstone: true, Expire: at, Value: contents}
 	if err := f.put(l, block, OnlyTTL, clock); err != nil {
 		return err
 	}

@@ -82,6 +82,7 @@ type Record struct {
 	Item
 	Use   uint32 // its recency word
 	Delta Delta
+	Hint  []byte // of a head; see SetColdExpire
 }
 
 func (f *Front) newWalk(old Tag, spaces []*Space) *Walk {
@@ -235,7 +236,7 @@ func (w *Walk) emitRange(sp *Space, si int32, end Position, budget *int, emit fu
 			return n, Position{sp.Number, w.cursor.Slot, r.hash}
 		}
 		it := f.arena.item(r.ref)
-		emit(Record{Position{sp.Number, w.cursor.Slot, r.hash}, r.key, it, atomic.LoadUint32(f.arena.recency(r.ref)), deltaOf(f.arena.meta(r.ref))})
+		emit(Record{Position{sp.Number, w.cursor.Slot, r.hash}, r.key, it, atomic.LoadUint32(f.arena.recency(r.ref)), deltaOf(f.arena.meta(r.ref)), f.arena.hint(r.ref)})
 		*budget -= len(r.key) + len(it.Value)
 		n++
 	}

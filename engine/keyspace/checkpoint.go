@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"maps"
 	"math"
@@ -126,6 +127,9 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 			err = errors.Join(err, out.Abort())
 		}
 	}()
+	if c.ks.usage.stampsHeads.Load() {
+		out.StampHeads()
+	}
 	for _, ns := range c.droppedSpaces {
 		out.DropNamespace(ns)
 		out.DropNamespace(ns | store.Nodes)
@@ -231,8 +235,9 @@ type copiedRecord struct {
 	keyStart, end int // offsets in buf; the encoded record follows the key
 	keyLen        int
 	tombstone     bool
-	onlyTTL       bool // the store has the value
-	isHead        bool // the record lacks the value
+	onlyTTL       bool   // the store has the value
+	isHead        bool   // the record lacks the value
+	file          uint64 // of a head's value
 	expire        int64
 }
 
@@ -255,10 +260,11 @@ func (r *recordBatch) add(x front.Record) {
 	if !x.Tombstone {
 		r.buf = appendRecord(r.buf, x.Item)
 	}
+	file, _ := binary.Uvarint(x.Hint) // 0 without a hint
 	r.list = append(r.list, copiedRecord{
 		position: store.Position{Namespace: x.Space, Slot: x.Slot, Hash: x.Hash},
 		keyStart: at, keyLen: len(x.Key), end: len(r.buf),
-		tombstone: x.Tombstone, onlyTTL: x.Delta == front.OnlyTTL, isHead: x.ColdSize > 0, expire: x.Due(),
+		tombstone: x.Tombstone, onlyTTL: x.Delta == front.OnlyTTL, isHead: x.ColdSize > 0, file: file, expire: x.Due(),
 	})
 }
 
@@ -284,21 +290,25 @@ func (r *recordBatch) write(out *store.Checkpoint, deletions *nodeDeletions) err
 	return nil
 }
 
-// findValues returns the stored values of the records of which only the TTL has changed. One that cannot be read is not found.
+// findValues returns the stored values of the records of which only the TTL has changed. It fails if that of a head is not found.
 func (r *recordBatch) findValues(out *store.Checkpoint) ([]store.StoredValue, error) {
 	var lookups []store.Lookup
-	var isHead []bool
+	var records []*copiedRecord
 	for i := range r.list {
 		if x := &r.list[i]; x.onlyTTL {
-			lookups, isHead = append(lookups, store.Lookup{Position: x.position, Key: r.keyOf(x)}), append(isHead, x.isHead)
+			lookups, records = append(lookups, store.Lookup{Position: x.position, Key: r.keyOf(x)}), append(records, x)
 		}
 	}
 	if len(lookups) == 0 {
 		return nil, nil
 	}
-	values, _ := out.FindValues(lookups) // only a head depends on its lookup, and another key may have caused the error
-	for i := range values {
-		if isHead[i] && !values[i].Found() {
+	values, err := out.FindValues(lookups) // only a head depends on its lookup, and another key may have caused the error
+	isDamaged := errors.Is(err, store.ErrCorrupt)
+	for i, x := range records {
+		if x.isHead && !values[i].Found() && isDamaged { // before a second lookup, because one that meets damage is slow
+			values[i] = out.FindValueInFile(lookups[i], x.file)
+		}
+		if x.isHead && !values[i].Found() {
 			again, err := out.FindValues(lookups[i : i+1])
 			if !again[0].Found() {
 				return nil, cmp.Or(err, errValueMissing)

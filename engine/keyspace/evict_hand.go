@@ -16,7 +16,7 @@ import (
 // steps are neighbors, so one small compaction frees their space.
 //
 // A key's recency comes from its entry in the front, or from the front's record of the keys that have left it. Keys that
-// are in neither are evicted first, in the order in which their value files were written.
+// are in neither are evicted first, in the order in which they were last stored, with a new value or TTL (store.Head.Stamp).
 //
 // A Hand shares state with the Victims that created it, and is not safe for concurrent use.
 type Hand struct {
@@ -26,8 +26,8 @@ type Hand struct {
 	plan      evictionPlan
 	reader    runReader
 	scored    []scoredRecord
-	// the value file of the most recent record that had one
-	lastFile uint64
+	// the stamp of the most recent record that had one
+	lastStamp uint64
 }
 
 // evictionPlan is the result of a sample.
@@ -311,8 +311,8 @@ func (h *Hand) appendScored(out []scoredRecord, db int, list []storedRecord) []s
 		} else if sp.Complete(l.Slot) {
 			continue
 		}
-		// An inline value has no file. It borrows that of its neighbor in hash order, which is effectively a random key.
-		h.lastFile = cmp.Or(r.head.File, h.lastFile)
+		// An inline value has no stamp. It borrows that of its neighbor in hash order, which is effectively a random key.
+		h.lastStamp = cmp.Or(r.head.Stamp, h.lastStamp)
 		score := uint64(keepScore)
 		if (!v.rule.Timed || r.expire != 0) && v.ownsKey(db, r.key) && !v.isProtectedLocked(db, r.key, r.protected) && !v.spares(r.limiter) {
 			score = h.scoreLocked(&l, r.expire)
@@ -322,8 +322,8 @@ func (h *Hand) appendScored(out []scoredRecord, db int, list []storedRecord) []s
 	return out
 }
 
-// scoreLocked rates a key that may be evicted: first by the rule, and under LRU and LFU then by the age of its value
-// file. The result is above keepScore.
+// scoreLocked rates a key that may be evicted: first by the rule, and under LRU and LFU then by its stamp.
+// The result is above keepScore.
 func (h *Hand) scoreLocked(l *front.Loc, expire int64) uint64 {
 	switch h.victims.rule.Prefer {
 	case AnyKey:
@@ -331,7 +331,7 @@ func (h *Hand) scoreLocked(l *front.Loc, expire int64) uint64 {
 	case SoonestDue:
 		return math.MaxUint64 - uint64(expire)
 	}
-	return uint64(h.rankLocked(l))<<32 | (math.MaxUint32 - min(h.lastFile, math.MaxUint32-1))
+	return uint64(h.rankLocked(l))<<32 | (math.MaxUint32 - min(h.lastStamp, math.MaxUint32-1))
 }
 
 // rankLocked rates a key by its recency or frequency. Higher ranks are evicted first.

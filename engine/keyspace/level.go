@@ -30,6 +30,9 @@ func (tx *Tx) SetLevel(level uint8) {
 	if alone := level >= headsLevel; alone != tx.ks.SetsTTLsAlone() {
 		tx.ks.setsTTLsAlone.Store(alone)
 	}
+	if stamps := &tx.ks.usage.stampsHeads; level >= stampsLevel && !stamps.Load() {
+		stamps.Store(true)
+	}
 }
 
 // Level returns the feature level of the entry being applied, or NewestLevel outside Apply.

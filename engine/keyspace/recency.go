@@ -15,8 +15,9 @@ type usageTracker struct {
 	factor  atomic.Uint32
 	decay   atomic.Uint32 // minutes
 
-	hasHistory atomic.Bool // SetHistoryLimit has turned the front's history on
-	hasAges    atomic.Bool // likewise for SetAgesLimit
+	hasHistory  atomic.Bool // SetHistoryLimit has turned the front's history on
+	hasAges     atomic.Bool // likewise for SetAgesLimit
+	stampsHeads atomic.Bool // an entry of stampsLevel has been applied
 
 	counts usageCounts
 }

@@ -22,7 +22,8 @@ import (
 type stub struct {
 	key    []byte
 	expire int64
-	size   int // of the value
+	size   int    // of the value
+	file   uint64 // store.Head.File; 0 in the stub of a head
 	epoch  uint32
 	kind   value.Kind
 	enc    value.Encoding
@@ -40,7 +41,7 @@ func stubOf(head store.Head) (s stub, ok bool) {
 	if err != nil || head.Complete() {
 		return s, false
 	}
-	s = stub{expire: it.Expire, size: head.Size - (len(head.Bytes) - len(it.Value)), kind: it.Kind, enc: it.Enc}
+	s = stub{expire: it.Expire, size: head.Size - (len(head.Bytes) - len(it.Value)), file: head.File, kind: it.Kind, enc: it.Enc}
 	return s, s.enc != value.Large && !value.HasDeadlines(s.kind, s.enc, s.size)
 }
 
@@ -176,14 +177,14 @@ func (ks *Keyspace) fillHeads(b *fillBuffers) error {
 		return !r.headOnly
 	})
 	ks.prepareReads(b)
-	sizes := make([]int, len(b.reads))
+	heads := make([]store.Head, len(b.reads)) // their bytes are in b.records
 	begun := ks.fills.now()
 	if err := ks.store.GetHeadBatch(b.lookups, func(i int, head store.Head) error {
 		if len(b.records) >= maxBatchBytes { // large inline values, written by an earlier release
 			head.Bytes = nil
 		}
 		r := &b.reads[i]
-		r.found, r.from, sizes[i] = true, len(b.records), head.Size
+		r.found, r.from, heads[i] = true, len(b.records), store.Head{Size: head.Size, File: head.File}
 		b.records = append(b.records, head.Bytes...)
 		r.to = len(b.records)
 		return nil
@@ -191,13 +192,13 @@ func (ks *Keyspace) fillHeads(b *fillBuffers) error {
 		return err
 	}
 	ks.fills.observeLatency(len(b.reads), ks.fills.now()-begun)
-	err := ks.insertHeads(b, sizes)
+	err := ks.insertHeads(b, heads)
 	b.reads = append(b.reads, others...)
 	return err
 }
 
 // insertHeads is insertRecords for heads. A read stays pending if its whole record must be loaded.
-func (ks *Keyspace) insertHeads(b *fillBuffers, sizes []int) (err error) {
+func (ks *Keyspace) insertHeads(b *fillBuffers, heads []store.Head) (err error) {
 	ks.mu.lockDuringEntry()
 	defer ks.publishAndUnlock()
 	remaining := b.reads[:0]
@@ -209,9 +210,9 @@ func (ks *Keyspace) insertHeads(b *fillBuffers, sizes []int) (err error) {
 		if l.Known() {
 			continue
 		}
-		var head store.Head
+		head := heads[i]
 		if r.found {
-			head = store.Head{Bytes: b.records[r.from:r.to], Size: sizes[i]}
+			head.Bytes = b.records[r.from:r.to]
 		}
 		if s, ok := stubOf(head); ok {
 			ks.addStubLocked(&l, s)

@@ -1,6 +1,7 @@
 package keyspace
 
 import (
+	"encoding/binary"
 	"fmt"
 
 	"github.com/larder-db/larder/engine/front"
@@ -8,13 +9,16 @@ import (
 
 // A change of a TTL neither reads nor rewrites a value that is in a value file. A cold key gets a head in the front
 // (front/head.go), and a resident one is marked as front.OnlyTTL. The checkpoint then replaces only the head of the stored
-// record.
+// record. If the key's table has been damaged in the meantime, it finds the value by the number of its file, which is the head's hint.
 //
 // Fills merge a head with the stored value. All other code that reads a cold key from the store must take the TTL from the
 // head, if there is one.
 
 // headsLevel is the feature level from which the store may have heads that differ from their records. It changes no result.
 const headsLevel = 10
+
+// stampsLevel is the feature level from which the store records when a TTL was changed, for eviction. It changes no result.
+const stampsLevel = 11
 
 // minSparedValue is the length of a resident value from which rewriting it costs more than looking up its pointer.
 const minSparedValue = 1 << 10
@@ -55,6 +59,9 @@ func (tx *Tx) setColdExpire(db int, key []byte, at int64) bool {
 	if !ok || tx.expired(&s) {
 		return false
 	}
+	if s.file == 0 && !l.HasHead() { // a long value that an early release has stored in a table
+		return false
+	}
 	tx.Touched(db, key)
 	f, use := tx.ks.front, tx.ks.filledUse(&l)
 	if !tx.noTouch {
@@ -64,7 +71,8 @@ func (tx *Tx) setColdExpire(db int, key []byte, at int64) bool {
 	if s.expire == at {
 		return true
 	}
-	current := front.Item{Kind: s.kind, Enc: s.enc, Expire: s.expire, ColdSize: uint32(s.size)}
+	hint := binary.AppendUvarint(make([]byte, 0, binary.MaxVarintLen64), s.file)
+	current := front.Item{Kind: s.kind, Enc: s.enc, Expire: s.expire, ColdSize: uint32(s.size), Value: hint}
 	if err := f.SetColdExpire(&l, current, at, use); err != nil {
 		tx.fail(err)
 	}

@@ -26,6 +26,8 @@ type Checkpoint struct {
 	locked       bool // it holds the commit lock
 	err          error
 	stored       []byte // buffer for the stored key
+	stampsHeads  bool   // see StampHeads
+	stamp        uint64 // of the pointers with new heads; 0 until the first
 
 	droppedSlots *slotSet // of keys, not of nodes; nil if there are none
 	changes      changedKeys
@@ -179,7 +181,7 @@ func (c *Checkpoint) Set(p Position, key, value []byte, expire int64) error {
 	c.stored = appendRecordKey(c.stored[:0], p, key)
 	c.changedBytes += int64(len(key) + len(value))
 	c.store.checkpointedBytes.Add(int64(len(key) + len(value)))
-	raw, err := c.values.add(c.stored, value)
+	raw, err := c.values.add(c.stored, value, 0)
 	if err != nil {
 		return c.recordError(err)
 	}

@@ -1,6 +1,9 @@
 package store
 
-import "bytes"
+import (
+	"bytes"
+	"slices"
+)
 
 // A checkpoint can replace the head of a value without reading or writing the rest. It stores the key's pointer again, with the new
 // head, and every read applies the pointer's head to the record. Earlier releases would return the record's head instead, so the meta
@@ -30,6 +33,57 @@ func (c *Checkpoint) FindValues(lookups []Lookup) ([]StoredValue, error) {
 	}})
 }
 
+// FindValueInFile is FindValues for a key that the tables cannot be read for. It searches the value files instead. file is Head.File
+// from any time since the key's value was last written.
+func (c *Checkpoint) FindValueInFile(l Lookup, file uint64) StoredValue {
+	if c.closed || c.recordError(c.lock()) != nil {
+		return StoredValue{}
+	}
+	s, b := c.store, newReadBuffers()
+	defer b.recycle()
+	stored := appendRecordKey(nil, l.Position, l.Key)
+	only := Range{stored, append(slices.Clip(stored), 0)}
+	for _, number := range s.successorsOf(file) {
+		if f := s.values.current.Load().find(number); f != nil {
+			if _, raw := s.searchValueFile(f, only, b)(); raw != nil {
+				return StoredValue{raw}
+			}
+		}
+	}
+	return StoredValue{}
+}
+
+// movedFiles records that a pass of the garbage collector has copied the live records of some files to others.
+type movedFiles struct{ from, to []uint64 }
+
+// maxMovedFiles is the number of passes that a store remembers.
+const maxMovedFiles = 1024
+
+func fileNumbers(files []*valueFile) (numbers []uint64) {
+	for _, f := range files {
+		numbers = append(numbers, f.number)
+	}
+	return numbers
+}
+
+// noteMovedFiles remembers a pass that has been committed. The caller holds the commit lock.
+func (s *Store) noteMovedFiles(from, to []uint64) {
+	v := &s.values
+	v.moved = append(v.moved[max(len(v.moved)+1-maxMovedFiles, 0):], movedFiles{from, to})
+}
+
+// successorsOf returns a file's number, and those of all files to which its records may have moved. These have no older record of a key
+// that was live in the file, because their passes began after that was written. The caller holds the commit lock.
+func (s *Store) successorsOf(file uint64) []uint64 {
+	numbers := []uint64{file}
+	for _, m := range s.values.moved {
+		if slices.ContainsFunc(m.from, func(n uint64) bool { return slices.Contains(numbers, n) }) {
+			numbers = append(numbers, m.to...)
+		}
+	}
+	return numbers
+}
+
 // SetHead is Set for the value that FindValues has found for the key, with another head (see LongHead).
 func (c *Checkpoint) SetHead(p Position, key []byte, v StoredValue, head []byte, expire int64) error {
 	if !isPointer(v.raw) {
@@ -47,17 +101,17 @@ func (c *Checkpoint) SetHead(p Position, key []byte, v StoredValue, head []byte,
 	c.store.checkpointedBytes.Add(int64(len(key) + len(head)))
 	c.store.locations.noteWrite(p, nil)
 	c.store.hasReplacedHeads.Store(true)
-	return c.recordError(c.setPointerWithHead(c.stored, v.raw, head))
+	return c.recordError(c.setPointerWithHead(c.stored, v.raw, head, c.headStamp()))
 }
 
-// setPointerWithHead adds the pointer raw to the tables, with another head.
-func (c *change) setPointerWithHead(stored, raw, head []byte) error {
+// setPointerWithHead adds the pointer raw to the tables, with another head and stamp.
+func (c *change) setPointerWithHead(stored, raw, head []byte, stamp uint64) error {
 	p, err := decodePointer(raw)
 	if err != nil {
 		return err
 	}
 	p.valueSize = p.valueSize - uint64(len(p.head)) + uint64(len(head))
-	p.head = head
+	p.head, p.stamp = head, stamp
 	c.values.pointer = appendPointer(c.values.pointer[:0], p)
 	return c.tables.set(stored, c.values.pointer)
 }

@@ -109,3 +109,33 @@ func TestFoundValuesDoNotMove(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// The pointer that a search of the value files finds is the key's current one, wherever its value has moved.
+func TestFindValueInFile(t *testing.T) {
+	const keys = 50
+	s := openWith(t, smallOptions(vfs.NewMem()))
+	defer closeStore(t, s)
+	setValues(t, s, 1, keys, similarValue)
+	setValues(t, s, 2, keys, similarValue)
+	var lookups []Lookup
+	for i := range keys {
+		lookups = append(lookups, numberedKey(i))
+	}
+	files := make([]uint64, keys)
+	if err := s.GetHeadBatch(lookups, func(i int, head Head) error { files[i] = head.File; return nil }); err != nil {
+		t.Fatal(err)
+	}
+	for pass := range 3 {
+		checkpoint(t, s, uint64(3+pass), func(c *Checkpoint) {
+			want, err := c.FindValues(lookups)
+			for i, l := range lookups {
+				if got := c.FindValueInFile(l, files[i]); err != nil || !got.Found() || !bytes.Equal(got.raw, want[i].raw) {
+					t.Fatalf("after %d passes, key %d has the pointer %x, want %x (%v)", pass, i, got.raw, want[i].raw, err)
+				}
+			}
+		})
+		if _, err := s.runPassLocked(s.values.current.Load().files); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

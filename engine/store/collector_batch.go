@@ -126,5 +126,5 @@ func (p *pass) copyBuffered(x *scannedRecord) (raw []byte, err error) {
 	if err != nil {
 		return nil, asVictimDamage(err, x.file)
 	}
-	return w.encodeRecord(x.stored, value, accepted)
+	return w.encodeRecord(x.stored, value, x.pointer.effectiveStamp(), accepted)
 }

@@ -105,10 +105,11 @@ func (p *pass) commit(victims []*valueFile) (freed int64, err error) {
 	if err := p.finishTables(m, kept); err != nil {
 		return 0, err
 	}
-	copied := p.values.written
+	copied, copies := p.values.written, fileNumbers(p.values.files)
 	if err := p.apply(kept, s.ingest); err != nil {
 		return 0, err
 	}
+	s.noteMovedFiles(fileNumbers(victims), copies)
 	s.collector.passes.Add(1)
 	s.collector.copiedBytes.Add(copied)
 	freed = totalSize(victims) - copied

@@ -193,7 +193,7 @@ func (p *pass) writeValidMoves() (err error) {
 		case err != nil:
 			return err
 		case valid: // a checkpoint may have replaced the head
-			return p.setPointerWithHead(stored, raw, head.Bytes)
+			return p.setPointerWithHead(stored, raw, head.Bytes, p.store.stampOfCopy(head.Stamp))
 		}
 		return p.noteSuperseded(raw)
 	})

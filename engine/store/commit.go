@@ -36,7 +36,9 @@ func (c *change) finishValues() error {
 // finishTables writes the meta record and makes the tables durable. The record lists the change's value files, and those in kept.
 func (c *change) finishTables(m Meta, kept []*valueFile) error {
 	var prefix []byte
-	if c.store.hasReplacedHeads.Load() {
+	if c.store.hasStamps.Load() {
+		prefix = appendUvarints([]byte{metaVersionStamps}, c.store.values.lastNumber.Load())
+	} else if c.store.hasReplacedHeads.Load() {
 		prefix = []byte{metaVersionReplacedHeads}
 	} else if finalized := c.store.options.Finalized; finalized != nil && finalized() {
 		prefix = []byte{metaVersionFinalized}

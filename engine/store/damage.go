@@ -109,13 +109,7 @@ func (s *Store) createMissingTables(damage error) error {
 
 // RecordsAfter is Records for the stored keys above after. If after is empty, it begins with the first record.
 func (v *View) RecordsAfter(after []byte, fn func(stored, value []byte) error) error {
-	if len(after) == 0 {
-		return v.Records(fn)
-	}
-	if after[0] < kindKeys || after[0] >= kindMeta {
-		return errKey
-	}
-	return v.export(Range{from: append(after[:len(after):len(after)], 0), to: metaKey}, fn)
+	return v.StampedRecords(after, func(stored, value []byte, _ uint64) error { return fn(stored, value) })
 }
 
 // AllowOlder lets the replacement have a lower index than the store. The caller must still have the log in between.

@@ -10,6 +10,11 @@ import (
 // leaves the block cache to clients. If the tables cannot be merged directly, or after any error in them, it continues
 // through Pebble, which reports damage. An error from fn is returned unwrapped.
 func (v *View) export(bounds Range, fn func(stored, value []byte) error) error {
+	return v.exportStamped(bounds, func(stored, value []byte, _ uint64) error { return fn(stored, value) })
+}
+
+// exportStamped is export with the stamp of each value.
+func (v *View) exportStamped(bounds Range, fn func(stored, value []byte, stamp uint64) error) error {
 	var values *valueReadAhead
 	return v.sweep(bounds, func(files *fileSet, stored, raw []byte) error {
 		if values == nil {
@@ -19,7 +24,11 @@ func (v *View) export(bounds Range, fn func(stored, value []byte) error) error {
 		if err != nil {
 			return err
 		}
-		return fn(stored, value)
+		var at pointer
+		if isPointer(raw) {
+			at, _ = decodePointer(raw) // resolve has checked it
+		}
+		return fn(stored, value, at.effectiveStamp())
 	})
 }
 

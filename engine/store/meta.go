@@ -24,13 +24,15 @@ type Meta struct {
 //	state: the rest
 //
 // A store without value files has version 1, and one without dictionaries version 2. Releases refuse the versions that they do not know.
-// Versions 4 (Options.Finalized) and 5 (checkpoint_heads.go) are only a prefix to a record of a lower version.
+// Versions 4 (Options.Finalized), 5 (checkpoint_heads.go) and 6 (stamps.go) are only a prefix to a record of version 1 to 3. Each implies
+// the lower ones. The prefix of version 6 also has the last number of a file or a stamp.
 const (
 	metaVersion              = 1
 	metaVersionValueFiles    = 2
 	metaVersionDictionaries  = 3
 	metaVersionFinalized     = 4
 	metaVersionReplacedHeads = 5
+	metaVersionStamps        = 6
 )
 
 func appendMeta(b []byte, m Meta, files ...*valueFile) []byte {
@@ -58,23 +60,27 @@ func appendMeta(b []byte, m Meta, files ...*valueFile) []byte {
 	return append(b, m.State...)
 }
 
-// trimVersionPrefix returns a meta record without the prefix of version 4 or 5.
-func trimVersionPrefix(b []byte) []byte {
-	if len(b) > 0 && (b[0] == metaVersionFinalized || b[0] == metaVersionReplacedHeads) {
-		return b[1:]
+// splitVersionPrefix returns a meta record without the prefix of version 4 to 6, and the number in the prefix of version 6.
+func splitVersionPrefix(b []byte) (rest []byte, lastNumber uint64) {
+	switch {
+	case len(b) == 0:
+	case b[0] == metaVersionFinalized || b[0] == metaVersionReplacedHeads:
+		b = b[1:]
+	case b[0] == metaVersionStamps:
+		b, _ = readUvarints(b[1:], &lastNumber) // after an error, the record is empty
 	}
-	return b
+	return b, lastNumber
 }
 
 // splitMeta checks the version of a meta record, and returns its list of value files and the fields after the list.
 func splitMeta(b []byte) (list, fields []byte, err error) {
-	switch b = trimVersionPrefix(b); {
+	switch b, _ = splitVersionPrefix(b); {
 	case len(b) == 0:
 		return nil, nil, fmt.Errorf("%w: the meta record is empty", ErrCorrupt)
 	case b[0] == metaVersion:
 		return nil, b[1:], nil
 	case b[0] != metaVersionValueFiles && b[0] != metaVersionDictionaries:
-		return nil, nil, fmt.Errorf("store: meta record of version %d, this build knows %d: run the release that wrote it", b[0], metaVersionReplacedHeads)
+		return nil, nil, fmt.Errorf("store: meta record of version %d, this build knows %d: run the release that wrote it", b[0], metaVersionStamps)
 	}
 	var length uint64
 	b, ok := readUvarints(b[1:], &length)
@@ -87,10 +93,11 @@ func splitMeta(b []byte) (list, fields []byte, err error) {
 // decodeValueFiles returns the value files that a meta record lists.
 func decodeValueFiles(b []byte) (files []*valueFile, err error) {
 	list, _, err := splitMeta(b)
+	b, _ = splitVersionPrefix(b)
 	for len(list) > 0 {
 		f, ok := new(valueFile), false
 		list, ok = readUvarints(list, &f.number, &f.dataSize, &f.footerSize, &f.records)
-		if ok && trimVersionPrefix(b)[0] == metaVersionDictionaries {
+		if ok && b[0] == metaVersionDictionaries {
 			list, ok = readUvarints(list, &f.dictionarySize)
 		}
 		if !ok || f.dataSize == 0 || len(files) > 0 && f.number <= files[len(files)-1].number {

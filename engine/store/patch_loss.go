@@ -78,7 +78,7 @@ func (p *patch) recoverLoss(loss Range) (err error) {
 	}})
 	if len(p.base.files) <= maxSearchedFiles {
 		for _, f := range p.base.files {
-			insert(&guess{advance: p.searchValueFile(f, loss)})
+			insert(&guess{advance: s.searchValueFile(f, loss, &p.buffers)})
 		}
 	}
 	c := p.newComparison(loss.from, true)
@@ -128,9 +128,8 @@ func (p *patch) openIntactTables(m *tableMerger, bounds Range) error {
 	return nil
 }
 
-// searchValueFile returns a guess's advance function for the records of a value file that are in a range.
-func (p *patch) searchValueFile(f *valueFile, keys Range) func() (stored, raw []byte) {
-	s := p.store
+// searchValueFile returns a function that yields the readable records of a value file in a range, as keys and pointers, and then nil.
+func (s *Store) searchValueFile(f *valueFile, keys Range, b *readBuffers) func() (stored, raw []byte) {
 	sc := &valueScanner{store: s, file: f}
 	samples, _ := s.readSamples(f) // without them, the scan begins with the first record
 	for _, x := range samples {
@@ -148,7 +147,7 @@ func (p *patch) searchValueFile(f *valueFile, keys Range) func() (stored, raw []
 			if bytes.Compare(sc.key(), keys.from) < 0 {
 				continue
 			}
-			if value, err := s.readValue(at, sc.key(), &p.buffers); err == nil {
+			if value, err := s.readValue(at, sc.key(), b); err == nil {
 				at.valueSize, at.head = uint64(len(value)), headOf(value)
 				encoded = appendPointer(encoded[:0], at.pointer)
 				return sc.key(), encoded

@@ -54,7 +54,10 @@ func (s *Store) NewReplacement() (*Replacement, error) {
 
 // Add adds the next record, in the form that View.Records produces. Stored keys must be strictly ascending. The key and the value
 // are copied.
-func (r *Replacement) Add(stored, value []byte) error {
+func (r *Replacement) Add(stored, value []byte) error { return r.add(stored, value, 0) }
+
+// add implements Add and AddStamped.
+func (r *Replacement) add(stored, value []byte, stamp uint64) error {
 	if r.closed || r.finished {
 		return errors.New("store: record added to a finished replacement")
 	}
@@ -64,7 +67,7 @@ func (r *Replacement) Add(stored, value []byte) error {
 	if IsKeyRecord(stored) {
 		r.store.stagedKeys.Add(1)
 	}
-	raw, err := r.values.add(stored, value)
+	raw, err := r.values.add(stored, value, stamp)
 	if err != nil {
 		return err
 	}

@@ -60,6 +60,7 @@ type Store struct {
 	expectHits     atomic.Bool // see SetExpectHits
 
 	hasReplacedHeads atomic.Bool // a pointer may have another head than its record; never cleared
+	hasStamps        atomic.Bool // a pointer may also have a stamp; never cleared
 
 	checkpointedBytes atomic.Int64 // total size of the keys and values that checkpoints have set
 
@@ -221,6 +222,9 @@ func (s *Store) readMeta(r kv.Reader, files *[]*valueFile) (m Meta, ok bool, err
 	if m, err = decodeMeta(b); err == nil && files != nil {
 		*files, err = decodeValueFiles(b)
 		s.hasReplacedHeads.Store(b[0] == metaVersionReplacedHeads)
+		s.hasStamps.Store(b[0] == metaVersionStamps)
+		_, lastNumber := splitVersionPrefix(b)
+		s.values.raiseLastNumber(lastNumber)
 	}
 	if err != nil {
 		return Meta{}, false, fmt.Errorf("store: %s: %w", s.options.Dir, err)

@@ -78,7 +78,8 @@ func (set *fileSet) release() {
 // valueFiles tracks the value files of a store.
 type valueFiles struct {
 	current    atomic.Pointer[fileSet] // holds one reference
-	lastNumber atomic.Uint64
+	lastNumber atomic.Uint64           // of a file or a stamp
+	moved      []movedFiles            // oldest first; guarded by the commit lock
 	handles    *handleCache
 
 	diskBytes    atomic.Int64 // of all files that have been in a set and are not removed yet
@@ -190,7 +191,7 @@ func (s *Store) openValueFiles(files []*valueFile) (orphans []string, err error)
 		if err := s.tolerate(err); err != nil {
 			return nil, err
 		}
-		s.values.lastNumber.Store(f.number) // the number of a missing file must not be used again
+		s.values.raiseLastNumber(f.number) // the number of a missing file must not be used again
 	}
 	names, err := fs.List(dir)
 	if err != nil {
@@ -201,7 +202,7 @@ func (s *Store) openValueFiles(files []*valueFile) (orphans []string, err error)
 		if !ok {
 			continue
 		}
-		s.values.lastNumber.Store(max(number, s.values.lastNumber.Load()))
+		s.values.raiseLastNumber(number)
 		if s.values.current.Load().find(number) == nil {
 			orphans = append(orphans, fs.PathJoin(dir, name))
 		}

@@ -22,6 +22,8 @@ import (
 //
 //	pointer  0xff, file number, record offset, record length, value length, the head of the value
 //
+// In a pointer with a stamp (stamps.go), 0x00 and the stamp precede the file number, which is never 0.
+//
 // The head in the pointer replaces that in the record, and the value length includes it (checkpoint_heads.go).
 //
 // A value that begins with 0xff always goes to a value file, so the first byte distinguishes pointers from inline values. No release
@@ -101,19 +103,28 @@ type pointer struct {
 	offset     uint64
 	recordSize uint64
 	valueSize  uint64
+	stamp      uint64 // 0 if it is the number of the file
 	head       []byte
 }
 
 func isPointer(raw []byte) bool { return len(raw) > 0 && raw[0] == pointerTag }
 
 func appendPointer(b []byte, p pointer) []byte {
-	b = appendUvarints(append(b, pointerTag), p.file, p.offset, p.recordSize, p.valueSize)
+	b = append(b, pointerTag)
+	if p.stamp != 0 {
+		b = appendUvarints(b, 0, p.stamp)
+	}
+	b = appendUvarints(b, p.file, p.offset, p.recordSize, p.valueSize)
 	return append(b, p.head...)
 }
 
 // decodePointer returns a pointer whose head aliases raw.
 func decodePointer(raw []byte) (p pointer, err error) {
-	head, ok := readUvarints(raw[1:], &p.file, &p.offset, &p.recordSize, &p.valueSize)
+	fields := raw[1:]
+	if len(fields) > 0 && fields[0] == 0 {
+		fields, _ = readUvarints(fields[1:], &p.stamp) // after an error, no fields are left
+	}
+	head, ok := readUvarints(fields, &p.file, &p.offset, &p.recordSize, &p.valueSize)
 	if !ok || len(head) > MaxHeadSize || uint64(len(head)) > p.valueSize {
 		return pointer{}, errPointer
 	}

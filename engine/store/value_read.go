@@ -104,7 +104,8 @@ func (r reader) value(b *readBuffers) ([]byte, error) {
 type Head struct {
 	Bytes []byte // the start of the value: at least its head (see LongHead), and all of it if the value is inline
 	Size  int    // of the whole value
-	File  uint64 // the number of the value file, which rises with the time of writing; 0 if the value is inline
+	File  uint64 // the number of the value file; 0 if the value is inline
+	Stamp uint64 // rises with the time of the last write of the value or its head (stamps.go); 0 if the value is inline
 }
 
 // Complete reports whether Bytes is the whole value.
@@ -125,7 +126,7 @@ func (set *fileSet) headOf(raw []byte) (Head, error) {
 		return Head{Bytes: raw, Size: len(raw)}, nil
 	}
 	at, err := set.locate(raw)
-	return Head{at.head, int(at.valueSize), at.file}, err
+	return Head{at.head, int(at.valueSize), at.file, at.effectiveStamp()}, err
 }
 
 // readValue reads the value of a stored key from its file.

@@ -57,18 +57,18 @@ func (s *Store) separates(stored, value []byte) bool {
 }
 
 // add returns the bytes that the tables store for a value: the value itself, or a pointer that is valid until the next call.
-func (w *valueWriter) add(stored, value []byte) ([]byte, error) {
+func (w *valueWriter) add(stored, value []byte, stamp uint64) ([]byte, error) {
 	if !w.store.separates(stored, value) {
 		return value, nil
 	}
 	if err := w.prepareFile(); err != nil {
 		return nil, err
 	}
-	return w.encodeRecord(stored, value, w.dictionary.accepts(uint64(len(stored)+len(value))))
+	return w.encodeRecord(stored, value, stamp, w.dictionary.accepts(uint64(len(stored)+len(value))))
 }
 
 // encodeRecord writes a record to the open file, and returns its pointer. accepted is the result of dictionaryEncoder.accepts.
-func (w *valueWriter) encodeRecord(stored, value []byte, accepted bool) ([]byte, error) {
+func (w *valueWriter) encodeRecord(stored, value []byte, stamp uint64, accepted bool) ([]byte, error) {
 	var codec byte
 	var payload []byte
 	encoded := false
@@ -81,7 +81,7 @@ func (w *valueWriter) encodeRecord(stored, value []byte, accepted bool) ([]byte,
 		}
 	}
 	w.start = appendRecordStart(w.start[:0], codec, stored, payload)
-	p := pointer{recordSize: uint64(len(w.start) + len(payload)), valueSize: uint64(len(value)), head: headOf(value)}
+	p := pointer{recordSize: uint64(len(w.start) + len(payload)), valueSize: uint64(len(value)), head: headOf(value), stamp: stamp}
 	raw, err := w.appendRecord(stored, p), w.write(w.start)
 	if err == nil {
 		err = w.write(payload)
@@ -119,6 +119,7 @@ func (w *valueWriter) prepareFile() error {
 // writes the record's bytes.
 func (w *valueWriter) appendRecord(stored []byte, p pointer) []byte {
 	f := w.last()
+	p.stamp = w.store.stampOfCopy(p.effectiveStamp()) // 0 for a new value, which has no file yet
 	p.file, p.offset = f.number, f.dataSize
 	w.sampler.add(stored, p.offset, p.recordSize)
 	f.dataSize += p.recordSize

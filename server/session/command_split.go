@@ -1,6 +1,7 @@
 package session
 
 import (
+	"github.com/larder-db/larder/server/internal/dispatch"
 	"github.com/larder-db/larder/server/internal/gather"
 	"github.com/larder-db/larder/server/internal/route"
 	"github.com/larder-db/larder/server/node"
@@ -22,7 +23,7 @@ type split struct {
 // part is a part of a split that has been sent.
 type part struct {
 	*gather.Part
-	partHeader
+	dispatch.PartHeader
 	split *split // nil for a hidden call
 }
 
@@ -82,7 +83,7 @@ func (x *split) advance() {
 		s.finishForwarded(c, outcomeOf(w.Output()))
 		return
 	}
-	c.maybeApplied = c.maybeApplied || x.MayHaveApplied()
+	c.MaybeApplied = c.MaybeApplied || x.MayHaveApplied()
 	if c.seq+1 == s.issued && len(x.Parts) > 0 {
 		s.dispatch(c, s.host.Node.Routing.Load())
 	} else { // it would follow later calls, or has found no shard
@@ -94,21 +95,22 @@ func (x *split) advance() {
 func (x *split) newCall(share *gather.Part) *forwardedCall {
 	whole, s, p := x.call, x.call.session, &part{Part: share, split: x}
 	if first := x.Calls[0]; x.Shards != nil {
-		if p.forShard, p.covers = true, first.Scope <= route.AllData; p.covers {
-			p.digest = x.routing.SlotsDigest(p.Shard, first.Covers())
+		if p.ForShard, p.Covers = true, first.Scope <= route.AllData; p.Covers {
+			p.Digest = x.routing.SlotsDigest(p.Shard, first.Covers())
 		}
 	}
 	c := s.loop.newForwardedCall()
-	c.call, c.part, c.Write, c.generation, c.RefusedSince = whole.call, p, whole.Write, whole.generation, whole.RefusedSince
-	if !p.covers || !c.Write { // otherwise only the leader knows whether the slots have stayed in place
-		c.effect, c.publishes, c.writesKeys = whole.effect, whole.publishes, whole.writesKeys
+	c.call, c.part, c.generation = whole.call, p, whole.generation
+	c.Write, c.MessageID, c.RefusedSince = whole.Write, whole.MessageID, whole.RefusedSince
+	if !p.Covers || !c.Write { // otherwise only the leader knows whether the slots have stayed in place
+		c.Effect, c.Publishes, c.WritesKeys = whole.Effect, whole.Publishes, whole.WritesKeys
 	}
 	if c.exec = nil; x.Transaction {
-		c.request, c.parts, c.scripts.byHash = appendCommand(c.request, [][]byte{[]byte("MULTI")}), p.Indexes, whole.scripts.byHash
+		c.Request, c.parts, c.scripts.byHash = appendCommand(c.Request, [][]byte{[]byte("MULTI")}), p.Indexes, whole.scripts.byHash
 		p.Commands = append(p.Commands, [][]byte{[]byte(execName)})
 	}
 	for _, args := range p.Commands {
-		c.request = appendCommand(c.request, args)
+		c.Request = appendCommand(c.Request, args)
 	}
 	p.Commands = nil
 	return c
@@ -118,9 +120,9 @@ func (x *split) newCall(share *gather.Part) *forwardedCall {
 func (x *split) resend(c *forwardedCall, rt *node.Routing) {
 	s, p := c.session, c.part
 	switch gone := rt.OwnerByID(p.Shard) == nil; {
-	case gone && c.Write && !p.covers: // its functions no longer matter, and the other shards must not repeat the write
-	case gone || p.covers && (!rt.Sharded() || rt.SlotsDigest(p.Shard, x.Calls[0].Covers()) != p.digest):
-		x.Outdated, x.call.maybeApplied = true, x.call.maybeApplied || c.maybeApplied
+	case gone && c.Write && !p.Covers: // its functions no longer matter, and the other shards must not repeat the write
+	case gone || p.Covers && (!rt.Sharded() || rt.SlotsDigest(p.Shard, x.Calls[0].Covers()) != p.Digest):
+		x.Outdated, x.call.MaybeApplied = true, x.call.MaybeApplied || c.MaybeApplied
 	default:
 		s.upstreamTo(p.Shard).enqueue(c)
 		return

@@ -3,6 +3,7 @@ package session
 import (
 	"fmt"
 
+	"github.com/larder-db/larder/server/internal/dispatch"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
@@ -19,16 +20,16 @@ func (s *session) runUnlisted(r *request) step {
 		s.serveChanges(args, w)
 	case s.origin != nil && string(name) == OriginCommand:
 		s.acceptIntroduction(args, w)
-	case s.origin != nil && string(name) == ledgerCommand:
+	case s.origin != nil && string(name) == dispatch.LedgerCommand:
 		s.serveLedger(args, w)
 	case s.origin != nil && !s.origin.introduced:
 		s.markRefused(r)
 		s.conn.Close()
-	case s.origin != nil && string(name) == readsCommand:
+	case s.origin != nil && string(name) == dispatch.ReadsCommand:
 		return s.serveReads(r)
-	case s.origin != nil && string(name) == partCommand:
+	case s.origin != nil && string(name) == dispatch.PartCommand:
 		return s.acceptPart(r)
-	case s.origin != nil && string(name) == ticketCommand:
+	case s.origin != nil && string(name) == dispatch.TicketCommand:
 		return s.acceptTicket(r)
 	case isHTTPRequest(name): // as in Redis, no further input runs
 		s.host.Log.Warn("closing a connection that sent an HTTP request to the Redis port: this may be a cross-protocol attack through a browser", "addr", addrOf(s.conn.RemoteAddr()))

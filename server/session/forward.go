@@ -8,28 +8,22 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/internal/dispatch"
 	"github.com/larder-db/larder/server/internal/route"
 	"github.com/larder-db/larder/server/node"
 )
 
 // Without cluster mode (cluster-enabled no), a follower forwards its clients' commands to the leader. Each session has
-// its own uplink for each shard (forward_upstream.go, forward_link.go), which the leader serves with an ordinary session
-// (forward_origin.go). route.go chooses among them.
+// an upstream for each shard (forward_upstream.go), whose uplink (forward_link.go) the leader serves with an ordinary session
+// (forward_origin.go). route.go chooses among them, and package dispatch decides what happens to each call from then on.
 // Invariants:
 //
 //   - The client gets its replies in command order. A forwarded call counts among the session's unfinished calls, like
 //     a call in a batch.
-//   - Package dispatch decides which calls are resent: reads, those refused with NOTLEADER, which no command can reply, and those
-//     that have had no effect according to their ledger (forward_settle.go).
 //   - A forwarded command is never forwarded again: a node that is not the leader refuses it. After its first refusal,
 //     the receiving session refuses all commands, so that the calls are resent in order.
-//   - A blocked call follows the leader with its remaining timeout (forward_blocked.go).
-//   - A call that cannot be sent waits for a limited time and then gets CLUSTERDOWN.
 //   - A transaction is queued locally until EXEC and sent as a whole. Keys are watched at the leader. They count as
 //     modified if the connection is lost, as do keys that were watched locally before another node became the leader.
-//   - If the client has half-closed its connection and the leader does not reply, the link is half-closed too. The
-//     leader's session closes if it is blocked, as it would for a direct client, and this node then closes the client's
-//     connection.
 //   - When this node becomes the leader, a session stops forwarding as soon as all its calls are answered.
 
 // Forwarding holds the settings and callbacks with which a node's sessions reach the leader.
@@ -63,8 +57,6 @@ const (
 	defaultForwardTimeout    = 5 * time.Second
 	defaultDrainTimeout      = 500 * time.Millisecond
 	defaultLeaderlessTimeout = 3 * time.Second
-	// how long the leader may be unresponsive before a client's half-close is passed on
-	halfCloseDelay = 200 * time.Millisecond
 )
 
 // NewForwarding returns a Forwarding with default timeouts for the node self. The caller sets the callbacks.
@@ -101,9 +93,9 @@ func (s *session) forward(r *request, rt *node.Routing, u *upstream) step {
 // newForwardedCommand encodes a command for the leader.
 func (s *session) newForwardedCommand(e *Entry, args [][]byte) *forwardedCall {
 	c := s.loop.newForwardedCall()
-	c.Write, c.watch, c.effect = hasSideEffects(e), e.Row.Name == watchName, effectOf(e)
-	c.publishes = c.effect == messageEffect
-	c.request = appendCommand(c.request, s.host.Table.withOriginalName(e, args))
+	c.Write, c.Watch, c.Effect = hasSideEffects(e), e.Row.Name == watchName, effectOf(e)
+	c.Publishes = c.Effect == dispatch.Message
+	c.Request = appendCommand(c.Request, s.host.Table.withOriginalName(e, args))
 	c.scripts.record(s, e, args)
 	return c
 }
@@ -116,9 +108,7 @@ func (s *session) forwardExec(r *request, rt *node.Routing, u *upstream) step {
 	}
 	r.exec = s.newExecution(r, nil)
 	c := s.newForwardedExec(r.exec)
-	if c.Watched = watched; watched {
-		u.watchesKeys = false
-	}
+	c.Watched = watched
 	if m.hasServer {
 		s.block(forWork, nil)
 	}
@@ -130,24 +120,24 @@ func (s *session) forwardExec(r *request, rt *node.Routing, u *upstream) step {
 // newForwardedExec encodes a transaction for the leader. Server commands that the leader need not answer run locally after the
 // other replies have arrived. SELECT and HELLO run on both nodes, since they affect the commands after them.
 func (s *session) newForwardedExec(x *execution) *forwardedCall {
-	c := &forwardedCall{request: appendCommand(nil, [][]byte{[]byte("MULTI")}), effect: readEffect}
+	c := &forwardedCall{Call: dispatch.Call{Request: appendCommand(nil, [][]byte{[]byte("MULTI")}), Effect: dispatch.Read}}
 	sharded := s.host.Node.Routing.Load().Sharded()
 	for i := range x.steps {
 		step := &x.steps[i]
 		c.Write = c.Write || hasSideEffects(step.entry)
-		c.writesKeys = c.writesKeys || step.isData && step.entry.Row.Flags&command.Write != 0
+		c.WritesKeys = c.WritesKeys || step.isData && step.entry.Row.Flags&command.Write != 0
 		moves := step.entry.Row.Has(command.SelectsDatabase) || step.entry.Row.Name == "HELLO" && len(step.args) == 2
 		step.forwarded = !step.isData && step.entry.AtLeader() && !(sharded && step.entry.Own.Anywhere)
 		if !step.isData && !step.forwarded && !moves {
 			continue
 		}
-		c.request = appendCommand(c.request, s.host.Table.withOriginalName(step.entry, step.args))
-		c.effect = c.effect.with(step.entry)
-		c.publishes = c.publishes || effectOf(step.entry) == messageEffect
+		c.Request = appendCommand(c.Request, s.host.Table.withOriginalName(step.entry, step.args))
+		c.Effect = effectWith(c.Effect, step.entry)
+		c.Publishes = c.Publishes || effectOf(step.entry) == dispatch.Message
 		c.scripts.record(s, step.entry, step.args)
 		c.parts = append(c.parts, i)
 	}
-	c.request = appendCommand(c.request, [][]byte{[]byte(execName)})
+	c.Request = appendCommand(c.Request, [][]byte{[]byte(execName)})
 	return c
 }
 
@@ -158,7 +148,6 @@ func (s *session) sendCall(issued *call, c *forwardedCall, rt *node.Routing, u *
 	if c.call = *issued; c.exec != nil && !c.exec.serverSteps {
 		c.exec = nil // the leader's reply is complete
 	}
-	c.messageID = 0 // a refused local call has published nothing
 	s.remoteCalls++
 	s.noteForwarded(issued, c.Write)
 	if u == nil {
@@ -186,8 +175,8 @@ func (l *Loop) pollUpstreams() {
 			leader = l.host.leaderOf(rt, u.shard)
 			leaders[u.shard] = leader
 		}
-		if u.tracer != nil && u.mayBlock() {
-			u.tracer.requestReleases()
+		if u.MayBlock() {
+			tracerOf(u.Ledger()).requestReleases()
 		}
 		if u.Len() == 0 && rt.OwnerByID(u.shard) == nil {
 			u.session.closeUpstream(u)

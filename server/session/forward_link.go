@@ -45,7 +45,7 @@ const (
 
 // openUplink starts connecting to a new session on node.
 func (l *Loop) openUplink(node string, user uplinkUser) *uplink {
-	k, n := &uplink{loop: l, user: user}, l.linkTo(node)
+	k, n := &uplink{loop: l, node: node, user: user}, l.linkTo(node)
 	if n.waiting = append(n.waiting, k); len(n.waiting) == 1 {
 		l.transport.Post(n.serveWaiting)
 	}
@@ -89,7 +89,7 @@ func (n *nodeLink) serveWaiting() {
 		case n.link != nil:
 			k.openChannel(n.link)
 		case sockets:
-			k.dialSocket(n.node)
+			k.dialSocket()
 		default:
 			k.lose(n.err)
 		}

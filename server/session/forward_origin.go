@@ -1,13 +1,12 @@
 package session
 
 import (
-	"bytes"
 	"errors"
-	"fmt"
 	"net"
 
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/dispatch"
 	"github.com/larder-db/larder/server/internal/ledger"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -45,43 +44,18 @@ type remoteID struct {
 func (s *session) remoteID() remoteID { return remoteID{s.conn.RemoteAddr(), s.origin.addr} }
 
 // notLeaderReply tells the forwarding node that a command was definitely not run because this node is not the leader.
-// No command's reply starts like it.
-const notLeaderReply = "!9\r\nNOTLEADER\r\n"
+const notLeaderReply = dispatch.NotLeaderReply
 
-// movedReplyText is like notLeaderReply, but also tells that no later call on the same keys has run. The call can therefore be
-// resent even if calls on other keys have succeeded after it.
-const movedReplyText = "!5\r\nMOVED\r\n"
-
-// movedReply returns movedReplyText, or notLeaderReply for a node of a release before 0.8.0.
+// movedReply returns dispatch.MovedReply, or notLeaderReply for a node of a release before 0.8.0.
 func (s *session) movedReply() []byte {
 	if s.conn.Multiplexed() {
-		return []byte(movedReplyText)
+		return []byte(dispatch.MovedReply)
 	}
 	return []byte(notLeaderReply)
 }
 
-// leftReply tells the forwarding node that a blocked session is closing because the link was half-closed. The blocked
-// command had no effect, and later commands were not run. No command's reply starts like it.
-const leftReply = "!4\r\nLEFT\r\n"
-
-// waitingReplyTag begins the text of a notice that precedes the reply of a blocked XREAD. The stream IDs after which the
-// client waits follow, separated by spaces. Only nodes that use shared links get the notice.
-const waitingReplyTag = "WAITING "
-
 // sendWaitingReply reports the resolved IDs of a blocked XREAD to the forwarding node. The session has no unfinished calls.
-func (s *session) sendWaitingReply(ids [][]byte) {
-	text := waitingReplyTag + string(bytes.Join(ids, []byte(" ")))
-	s.conn.Write(fmt.Appendf(nil, "!%d\r\n%s\r\n", len(text), text))
-}
-
-// parseWaitingReply returns the IDs in a whole reply, and reports whether it is such a notice.
-func parseWaitingReply(reply []byte) (ids [][]byte, ok bool) {
-	_, text, _ := bytes.Cut(reply, []byte("\r\n"))
-	if text, ok = bytes.CutPrefix(text, []byte(waitingReplyTag)); !ok || reply[0] != '!' {
-		return nil, false
-	}
-	return bytes.Fields(text), true
-}
+func (s *session) sendWaitingReply(ids [][]byte) { s.conn.Write(dispatch.WaitingNotice(ids)) }
 
 // resumesWaits reports whether a command that is blocked on keys may run again after a change of leader. A node that uses
 // no shared link would resend it with its full timeout, and with an unresolved $ in XREAD.
@@ -90,7 +64,7 @@ func (s *session) resumesWaits() bool { return s.origin == nil || s.conn.Multipl
 // closeBlocked closes a blocked session whose client has half-closed the connection.
 func (s *session) closeBlocked() {
 	if s.origin != nil {
-		s.conn.Write([]byte(leftReply))
+		s.conn.Write([]byte(dispatch.LeftReply))
 	}
 	s.conn.CloseAfterFlush()
 }

@@ -5,41 +5,18 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/server/internal/dispatch"
 	"github.com/larder-db/larder/server/node"
 )
 
-// partCommand precedes a part of a split command or transaction, or a call that a node forwards to itself. The leader
-// neither counts it nor shows it to monitors:
-//
-//	LARDER.PART                 the part has some of the keys
-//	LARDER.PART SHARD           the part is for this shard, whichever slots it owns
-//	LARDER.PART SHARD digest    the part covers the shard's slots, which must have this node.Routing.SlotsDigest
-//
-// The digests of all parts come from one slot map, so the parts cover each slot exactly once, or one of them is refused.
-const partCommand = "LARDER.PART"
+// partHeader describes a part of a split command or transaction.
+type partHeader = dispatch.PartHeader
 
-// partHeader holds the arguments of partCommand.
-type partHeader struct {
-	forShard, covers bool
-	digest           uint64
-}
-
-func (h *partHeader) encode() [][]byte {
-	args := [][]byte{[]byte(partCommand)}
-	if h.forShard {
-		args = append(args, []byte("SHARD"))
-	}
-	if h.covers {
-		args = append(args, strconv.AppendUint(nil, h.digest, 10))
-	}
-	return args
-}
-
-// acceptPart runs partCommand.
+// acceptPart runs dispatch.PartCommand.
 func (s *session) acceptPart(r *request) step {
-	h := &partHeader{forShard: len(r.args) > 1, covers: len(r.args) > 2}
-	if h.covers {
-		h.digest, _ = strconv.ParseUint(string(r.args[2]), 10, 64) // a malformed digest matches no slots
+	h := &partHeader{ForShard: len(r.args) > 1, Covers: len(r.args) > 2}
+	if h.Covers {
+		h.Digest, _ = strconv.ParseUint(string(r.args[2]), 10, 64) // a malformed digest matches no slots
 	}
 	s.origin.part = h
 	w := s.writer()
@@ -71,7 +48,7 @@ func (x *coverage) holds() bool {
 
 // beginCoverage reports whether sh has the slots that a part must cover.
 func (s *session) beginCoverage(r *request, sh *node.Shard) bool {
-	x := &coverage{entry: r.entry, shard: sh, databases: r.entry.callIn(r.db, r.args).Covers(), digest: r.part.digest}
+	x := &coverage{entry: r.entry, shard: sh, databases: r.entry.callIn(r.db, r.args).Covers(), digest: r.part.Digest}
 	if !x.holds() {
 		return false
 	}

@@ -2,7 +2,6 @@ package session
 
 import (
 	"bytes"
-	"slices"
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
@@ -19,7 +18,7 @@ import (
 // Calls that must keep their order need the same rt: under a newer one, a call would overtake those that still go to the old shard.
 func (s *session) dispatch(c *forwardedCall, rt *node.Routing) *upstream {
 	c.generation = rt.Generation()
-	if c.part != nil && c.part.forShard {
+	if c.part != nil && c.part.ForShard {
 		c.part.split.resend(c, rt)
 		return nil
 	}
@@ -68,7 +67,7 @@ func (t *Table) findWithSub(args [][]byte) *Entry {
 
 // commands returns a copy of the arguments of each command in the call's request, which this node has encoded.
 func (c *forwardedCall) commands() (list [][][]byte) {
-	for rest := bytes.Clone(c.request); len(rest) > 0; {
+	for rest := bytes.Clone(c.Request); len(rest) > 0; {
 		var n int
 		n, rest = gather.ParseHeader(rest)
 		args := make([][]byte, n)
@@ -81,24 +80,15 @@ func (c *forwardedCall) commands() (list [][][]byte) {
 	return list
 }
 
-// isOutdated reports whether the upstream's calls may belong to other shards by now, and none of them is at the leader.
-func (u *upstream) isOutdated(rt *node.Routing) bool {
-	gone := rt.OwnerByID(u.shard) == nil
-	return u.pinned == "" && u.Movable() && slices.ContainsFunc(u.Calls, func(c *forwardedCall) bool {
-		return c.Status == dispatch.Unsent && (gone || !c.hidden && c.generation != rt.Generation())
-	})
-}
-
-// reroute dispatches the upstream's calls again, in order. A hidden call follows the one before it.
-func (u *upstream) reroute(rt *node.Routing) {
-	s, calls := u.session, u.Take()
-	u.pendingWatches, u.bytes = 0, 0
+// reroute dispatches the calls of an upstream again, in order. A hidden call follows the one before it.
+func (s *session) reroute(calls []*dispatch.Call) {
+	rt := s.host.Node.Routing.Load()
 	var last *upstream
-	for _, c := range calls {
-		switch {
+	for _, call := range calls {
+		switch c := callOf(call); {
 		case c.Status >= dispatch.Decided:
-			s.finishForwarded(c, c.decidedOutcome())
-		case !c.hidden:
+			s.finishForwarded(c, s.decidedOutcome(c))
+		case !c.Hidden:
 			last = s.dispatch(c, rt)
 		case last != nil:
 			last.enqueue(c)

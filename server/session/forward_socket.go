@@ -42,14 +42,14 @@ const (
 // ForwardingSockets returns the number of connections that sessions have to nodes of earlier releases.
 func (h *Host) ForwardingSockets() int { return int(h.uplinkSockets.Load()) }
 
-// dialSocket starts connecting the uplink to node in the background.
-func (k *uplink) dialSocket(node string) {
+// dialSocket starts connecting the uplink to its node in the background.
+func (k *uplink) dialSocket() {
 	f := k.loop.host.Forwarding
 	ctx, cancel := context.WithCancel(f.ctx)
 	c := &socketCarrier{uplink: k, resume: make(chan struct{}, 1), stop: cancel}
 	c.mu.wake.L, k.carrier = &c.mu, c
 	dial := f.Dial
-	f.goroutines.Go(func() { c.run(ctx, f, dial, node) })
+	f.goroutines.Go(func() { c.run(ctx, f, dial, k.node) })
 }
 
 func (c *socketCarrier) post(fn func()) bool { return c.uplink.loop.transport.Post(fn) }

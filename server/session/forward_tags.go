@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/calltag"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/dispatch"
 	"github.com/larder-db/larder/server/internal/gather"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
@@ -33,10 +34,6 @@ const (
 	maxEarlierBytes = 512
 	maxEarlierAge   = time.Second
 )
-
-// unknownReply tells the forwarding node that the leader does not know the outcome of a traced call. No command's reply starts
-// like it.
-const unknownReply = "!7\r\nUNKNOWN\r\n"
 
 // beginStream makes the session's further commands calls of a stream, or of none if ledger is 0.
 func (o *remoteClient) beginStream(ledger, term, id uint64) {
@@ -73,18 +70,18 @@ func (c *call) isStaleIn(sh *node.Shard) bool {
 	return c.stream != nil && !sh.Group.AcceptsLedger(c.stream.ledger, c.stream.term)
 }
 
-// errorReply is ErrorReply for the call's proposal. After unknownReply, the session refuses all further commands.
+// errorReply is ErrorReply for the call's proposal. After dispatch.UnknownReply, the session refuses all further commands.
 func (c *call) errorReply(err error) []byte {
 	if c.stream != nil && errors.Is(err, raftfsm.ErrIndeterminate) {
 		c.session.origin.refused = true
-		return []byte(unknownReply)
+		return []byte(dispatch.UnknownReply)
 	}
 	return ErrorReply(err)
 }
 
 // writeProposalError writes errorReply.
 func (c *call) writeProposalError(w *resp.Writer, err error) {
-	if reply := c.errorReply(err); string(reply) == unknownReply {
+	if reply := c.errorReply(err); string(reply) == dispatch.UnknownReply {
 		w.Raw(reply)
 	} else {
 		gather.WriteError(w, reply)
@@ -132,7 +129,7 @@ func (c *call) hasUnrepeatableReply(reply []byte) bool {
 	case e.Row.Flags&command.Blocking != 0: // idle workers get null replies all the time
 		return !bytes.Equal(reply, c.nullReply())
 	}
-	return effectOf(c.entry) != readEffect
+	return effectOf(c.entry) != dispatch.Read
 }
 
 // earlierReplies returns earlier, unless the forwarding node should have received the replies long ago.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/calltag"
+	"github.com/larder-db/larder/server/internal/dispatch"
 	"github.com/larder-db/larder/server/internal/ledger"
 	"github.com/larder-db/larder/server/node"
 )
@@ -70,6 +71,23 @@ func (t *tracer) openLocally() bool {
 	return t.ledger != nil
 }
 
+// requestReleases makes a local witness apply the next entries as early as possible (raftfsm/read_release.go). t may be nil.
+func (t *tracer) requestReleases() {
+	if t != nil && t.replica != nil {
+		t.replica.Group.RequestReleases()
+	}
+}
+
+// answerEarly answers the calls that a local witness has just applied.
+func (t *tracer) answerEarly() {
+	for _, stream := range t.ledger.TakeAnswered() {
+		if u, _ := stream.Owner.(*upstream); u != nil {
+			u.step(dispatch.Event{Kind: dispatch.Witnessed})
+			u.session.resumeCommands()
+		}
+	}
+}
+
 // localReplica returns this node's replica of a shard, or nil. Only event loops may use it.
 func (h *Host) localReplica(shard uint32) *node.Shard {
 	list := h.Node.Local()
@@ -104,6 +122,13 @@ func (t *tracer) isCurrent() bool { return t.loop.currentTracers[t.shard] == t }
 func (t *tracer) retire() {
 	if t.isCurrent() {
 		delete(t.loop.currentTracers, t.shard)
+	}
+}
+
+// retireIfStale replaces a ledger whose calls the leader refuses, in case its witness has missed a new term. t may be nil.
+func (t *tracer) retireIfStale() {
+	if t != nil && t.remote != nil && t.loop.transport.Now().Sub(t.createdAt) > time.Second {
+		t.retire()
 	}
 }
 

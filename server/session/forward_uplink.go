@@ -11,6 +11,7 @@ import (
 type uplink struct {
 	carrier // nil while it waits for a shared link
 	loop    *Loop
+	node    string
 	user    uplinkUser
 	scanner resp.ReplyScanner
 	closed  bool

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/larder-db/larder/server/internal/dispatch"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -25,6 +26,7 @@ func (s *session) upstreamTo(shard uint32) *upstream {
 	u := s.upstreams.to(shard)
 	if u == nil {
 		u = &upstream{session: s, shard: shard}
+		u.Stream = dispatch.NewStream(streamHost{u})
 		s.upstreams = append(s.upstreams, u)
 		s.loop.forwarded[u] = struct{}{}
 	}
@@ -54,7 +56,7 @@ func (s *session) pinUpstreams() (ids []uint32) {
 func (s *session) closeUpstream(u *upstream) {
 	u.close()
 	for _, c := range u.Take() { // they remain only if the client is gone
-		for p := c.part; p != nil && p.split != nil; p = p.split.call.part {
+		for p := callOf(c).part; p != nil && p.split != nil; p = p.split.call.part {
 			p.split.Release()
 		}
 	}
@@ -77,7 +79,7 @@ func (h *Host) leaderOf(rt *node.Routing, shard uint32) string {
 func (list upstreams) full() bool {
 	bytes := 0
 	for _, u := range list {
-		bytes += u.bytes
+		bytes += u.Bytes()
 	}
 	return bytes > maxForwardedBytes
 }
@@ -88,7 +90,7 @@ func (list upstreams) watch() bool { return slices.ContainsFunc(list, (*upstream
 // blocked returns the upstream with a call that is blocked at the leader or waits for one, or nil.
 func (list upstreams) blocked() *upstream {
 	for _, u := range list {
-		if u.blockedCall() != nil || u.unsentWait() != nil {
+		if u.Unblockable() != nil {
 			return u
 		}
 	}

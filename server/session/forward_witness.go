@@ -10,32 +10,27 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/server/internal/dispatch"
 	"github.com/larder-db/larder/server/internal/gather"
 	"github.com/larder-db/larder/server/internal/ledger"
 	"github.com/larder-db/larder/server/resp"
 )
 
-// ledgerCommand is the command with which nodes use ledgers. The first two forms go to a witness, on an uplink that lasts as
-// long as the ledger, and the others to the leader:
+// Besides its forms in a preamble, dispatch.LedgerCommand has these. The first two go to a witness, on an uplink that lasts as
+// long as the ledger, and the third to the leader:
 //
 //	LARDER.LEDGER OPEN shard id leader    replies with the term, and later with the outcomes; a null means that it is refused or lost
 //	LARDER.LEDGER UPDATE update           has no reply
 //	LARDER.LEDGER END shard id            proposes the end of the ledger
-//	LARDER.LEDGER STREAM id term stream   makes the session's further commands calls of that stream, or of none for the ID 0
-//	LARDER.LEDGER MESSAGE id              gives the next command or transaction the message ID of its first attempt
-const ledgerCommand = "LARDER.LEDGER"
-
 const (
-	ledgerOpen    = "OPEN"
-	ledgerUpdate  = "UPDATE"
-	ledgerEnd     = "END"
-	ledgerStream  = "STREAM"
-	ledgerMessage = "MESSAGE"
+	ledgerOpen   = "OPEN"
+	ledgerUpdate = "UPDATE"
+	ledgerEnd    = "END"
 )
 
-// ledgerRequest returns an encoded ledgerCommand.
+// ledgerRequest returns an encoded dispatch.LedgerCommand.
 func ledgerRequest(action string, args ...[]byte) []byte {
-	return appendCommand(nil, append([][]byte{[]byte(ledgerCommand), []byte(action)}, args...))
+	return appendCommand(nil, append([][]byte{[]byte(dispatch.LedgerCommand), []byte(action)}, args...))
 }
 
 // A witness that does not answer is given up after a timeout, which grows with each attempt from the first value to the second.
@@ -154,7 +149,7 @@ func (w *remoteWitness) uplinkLost(error) {
 	}
 }
 
-// serveLedger runs ledgerCommand. It disconnects a peer that sends a malformed one.
+// serveLedger runs dispatch.LedgerCommand. It disconnects a peer that sends a malformed one.
 func (s *session) serveLedger(args [][]byte, w *resp.Writer) {
 	valid := true
 	number := func(i int) uint64 {
@@ -164,10 +159,10 @@ func (s *session) serveLedger(args [][]byte, w *resp.Writer) {
 	}
 	is := func(action string, count int) bool { return len(args) == 2+count && string(args[1]) == action }
 	switch o := s.origin; {
-	case is(ledgerStream, 3):
+	case is(dispatch.LedgerStream, 3):
 		o.beginStream(number(2), number(3), number(4))
 		w.Simple(reply.OK)
-	case is(ledgerMessage, 1):
+	case is(dispatch.LedgerMessage, 1):
 		o.nextMessageID = number(2)
 		w.Simple(reply.OK)
 	case is(ledgerUpdate, 1):

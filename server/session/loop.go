@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/hotkeys"
+	"github.com/larder-db/larder/server/internal/dispatch"
 	"github.com/larder-db/larder/server/internal/route"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
@@ -58,7 +59,8 @@ type loopForwarding struct {
 	tracers        []*tracer
 	currentTracers map[uint32]*tracer // by shard: the one for new calls
 	freeCalls      []*forwardedCall
-	replyEnds      []int // scratch space for resp.ReplyScanner
+	spareActions   []dispatch.Action // empty; upstream.step borrows it
+	replyEnds      []int             // scratch space for resp.ReplyScanner
 }
 
 // loopCommand is a loop's scratch state for the current command.

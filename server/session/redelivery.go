@@ -13,9 +13,7 @@ import (
 
 // In a database with REDELIVER, the client's node gives each pop a ticket, and records whether the reply has reached the client
 // (package redelivery). It needs to see only the reply, wherever that was produced. A forwarded pop is preceded by
-//
-//	LARDER.TICKET ticket
-const ticketCommand = "LARDER.TICKET"
+// dispatch.TicketCommand.
 
 const (
 	// maxOpenTickets limits the pops of one connection whose replies are not acknowledged yet.
@@ -77,13 +75,7 @@ func (s *session) assignTicket(r *request) step {
 	return proceed
 }
 
-// sendTicket sends the ticket of a call that is about to be forwarded.
-func (u *upstream) sendTicket(c *forwardedCall) {
-	u.sendCommand([]byte(ticketCommand), c.ticket.Append(nil))
-	c.skippedReplies++
-}
-
-// acceptTicket runs ticketCommand. It disconnects a peer that sends a malformed one.
+// acceptTicket runs dispatch.TicketCommand. It disconnects a peer that sends a malformed one.
 func (s *session) acceptTicket(r *request) step {
 	w := s.writer()
 	if ticket, ok := keyspace.ParseTicket(r.args[len(r.args)-1]); ok {

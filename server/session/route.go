@@ -117,7 +117,7 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 // request cannot run there as it is. One of the two nodes then has outdated metadata, and the other one tries again.
 func (s *session) adoptPlan(p *route.Plan, r *request, rt *node.Routing, planned *node.Owner) *node.Owner {
 	switch named := s.origin.shard != 0; {
-	case r.part != nil && r.part.forShard:
+	case r.part != nil && r.part.ForShard:
 		*p = route.Plan{Slot: noSlot, Lane: route.Alone}
 	case p.Keyless, named && p.Refusal != "", !named && p.Split:
 		return nil
@@ -157,7 +157,7 @@ func (s *session) enterShard(p *route.Plan, r *request, rt *node.Routing, sh *no
 		return proceed
 	}
 	if s.origin != nil && s.isPlaced() {
-		if r.part != nil && r.part.covers && !s.beginCoverage(r, sh) {
+		if r.part != nil && r.part.Covers && !s.beginCoverage(r, sh) {
 			return s.refuseForwarded(r)
 		}
 		if lacked := lackedSlot(p, sh); lacked != nil {
@@ -165,7 +165,7 @@ func (s *session) enterShard(p *route.Plan, r *request, rt *node.Routing, sh *no
 		}
 	}
 	// Parts will use an upstream to this node again.
-	if u := s.upstreams.to(sh.ID); leads && u != nil && u.Len() == 0 && (rt.Sole != nil || u.node != s.host.Forwarding.self) {
+	if u := s.upstreams.to(sh.ID); leads && u != nil && u.Len() == 0 && (rt.Sole != nil || u.Node() != s.host.Forwarding.self) {
 		s.closeUpstream(u)
 	}
 	if s.home = (home{sh, p.Slot}); rt.Sharded() {

@@ -78,7 +78,7 @@ func (s *session) staysHere(r *request, rt *node.Routing) bool {
 		isMaster := s.leads(rt, rt.OwnerIn(0, 0).Local) || e.Name == "client|unpause" && s.host.pausedNodes.Load()
 		return !s.forwards() || !rt.Sharded() || !isMaster || len(rt.View.Document.Nodes) == 1
 	case e.Name == "script|load":
-		return s.origin != nil && r.part == nil // sent ahead of an EVALSHA; see upstream.loadScripts
+		return s.origin != nil && r.part == nil // sent ahead of an EVALSHA; see upstream.scriptsToLoad
 	}
 	return r.entry.Own.Anywhere && rt.Sharded()
 }
@@ -131,7 +131,7 @@ func (s *session) survey(p *route.Plan, r *request, rt *node.Routing, o *node.Ow
 	if x.Batched = s.localShards>>(o.Shard%64)&1 != 0; x.Leads {
 		if u := s.upstreams.to(o.Shard); u != nil {
 			x.Upstream = s.remoteCalls > 0 && u.Len() > 0
-			x.Watching = u.watches() && u.node == s.host.Forwarding.self
+			x.Watching = u.watches() && u.Node() == s.host.Forwarding.self
 		}
 	}
 	return sh, x

@@ -56,37 +56,37 @@ func (x *forwardedScripts) addSource(s *session, source []byte) {
 	}
 }
 
-// loadScripts sends a SCRIPT LOAD ahead of c for each script that c runs by hash, unless the current leader already
-// has it or it is not cached locally. The replies are discarded.
-func (u *upstream) loadScripts(c *forwardedCall) {
+// scriptsToLoad returns the sources that must be sent ahead of c: of each script that c runs by hash, unless the current leader
+// already has it or it is not cached locally.
+func (u *upstream) scriptsToLoad(c *forwardedCall) (sources []string) {
 	for _, hash := range c.scripts.byHash {
 		known := u.session.host.Scripts.peek(hash)
 		if known.source == "" || u.leaderHas(known) {
 			continue
 		}
-		if u.loadedScripts == nil || len(u.loadedScripts) >= maxLoadedScripts {
-			u.loadedScripts = map[string]int64{}
+		if u.remote.loadedScripts == nil || len(u.remote.loadedScripts) >= maxLoadedScripts {
+			u.remote.loadedScripts = map[string]int64{}
 		}
-		u.loadedScripts[hash] = known.localRuns
-		u.sendCommand([]byte("SCRIPT"), []byte("LOAD"), []byte(known.source))
-		c.skippedReplies++
+		u.remote.loadedScripts[hash] = known.localRuns
+		sources = append(sources, known.source)
 		c.scripts.loaded = append(c.scripts.loaded, hash)
 	}
+	return sources
 }
 
 // markScriptsLoaded records the scripts that the leader has received with a call that it has run.
 func (u *upstream) markScriptsLoaded(c *forwardedCall) {
-	if u.namedShard == 0 {
-		u.session.host.Scripts.markLoaded(c.scripts.loaded, u.era)
+	if u.remote.namedShard == 0 {
+		u.session.host.Scripts.markLoaded(c.scripts.loaded, u.remote.era)
 	}
 }
 
 // leaderHas reports whether the link's leader has received a script since a client last sent its source.
 func (u *upstream) leaderHas(known cachedScript) bool {
-	if loadedAt, ok := u.loadedScripts[known.hash]; ok {
+	if loadedAt, ok := u.remote.loadedScripts[known.hash]; ok {
 		return loadedAt == known.localRuns
 	}
-	return known.localRuns == 0 && known.era >= u.era && u.namedShard == 0
+	return known.localRuns == 0 && known.era >= u.remote.era && u.remote.namedShard == 0
 }
 
 // peek returns a copy of a cached script without marking it as used, or the zero value.
@@ -154,10 +154,9 @@ func (s *session) fetchScript(r *request) bool {
 		}
 	}
 	for _, o := range owners {
-		s.upstreamTo(o.Shard).enqueue(&forwardedCall{
-			call: call{caller: r.caller}, request: appendCommand(nil, [][]byte{[]byte("SCRIPT"), []byte("SHOW"), r.args[1]}),
-			part: &part{partHeader: partHeader{forShard: true}}, generation: rt.Generation(), hidden: true, onReply: onReply,
-		})
+		c := newHiddenCall(r.caller, "SCRIPT", "SHOW", string(r.args[1]))
+		c.part, c.generation, c.onReply = &part{PartHeader: partHeader{ForShard: true}}, rt.Generation(), onReply
+		s.upstreamTo(o.Shard).enqueue(c)
 	}
 	return true
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/internal/dispatch"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -19,12 +20,8 @@ import (
 //
 //   - On a loop and in Apply, the shard is locked. A key is tracked right after the read, before it can change.
 //   - On a worker, the script reads an older view. A key that may have changed since the view was taken is invalidated at once.
-//   - A follower tracks the declared keys in advance. It sends readsCommand before and after the script, and the leader replies with the
+//   - A follower tracks the declared keys in advance. It sends dispatch.ReadsCommand around the script, and the leader replies with the
 //     keys that were read. These may have changed in the meantime too. Older leaders reply with an error, and only declared keys are tracked.
-
-// readsCommand is sent by followers: "LARDER.READS BEGIN" starts collecting, and "LARDER.READS END" returns the keys, or null if they
-// are not all known.
-const readsCommand = "LARDER.READS"
 
 // maxReportedReads limits the keys that a leader collects for one call, in bytes. Beyond it, the client's whole cache
 // is invalidated.
@@ -139,13 +136,12 @@ func (u *upstream) submit(c *forwardedCall) {
 		return
 	}
 	readTime := node.Monotonic() - repeatDelay // this node may have applied a change before the leader
-	u.enqueue(&forwardedCall{
-		call: call{caller: state}, request: appendCommand(nil, [][]byte{[]byte(readsCommand), []byte("END")}), hidden: true,
-		onReply: func(answer []byte) { u.session.trackReported(reads, answer, readTime) },
-	})
+	report := newHiddenCall(state, dispatch.ReadsCommand, "END")
+	report.onReply = func(answer []byte) { u.session.trackReported(reads, answer, readTime) }
+	u.enqueue(report)
 }
 
-// trackReported tracks the keys in the leader's reply to readsCommand. If the list is incomplete, it flushes the
+// trackReported tracks the keys in the leader's reply to dispatch.ReadsCommand. If the list is incomplete, it flushes the
 // client's cache.
 func (s *session) trackReported(reads *scriptReads, answer []byte, readTime time.Duration) {
 	_, list := redcon.ReadNextRESP(answer)
@@ -163,7 +159,7 @@ func (s *session) trackReported(reads *scriptReads, answer []byte, readTime time
 	}
 }
 
-// serveReads runs readsCommand at the leader.
+// serveReads runs dispatch.ReadsCommand at the leader.
 func (s *session) serveReads(r *request) step {
 	begins := len(r.args) == 2 && string(r.args[1]) == "BEGIN"
 	if !begins && s.unfinished() > 0 {

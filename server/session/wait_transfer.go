@@ -44,9 +44,12 @@ func (p *linkPoll) start(u *upstream, now time.Time) {
 	}
 }
 
+// restart allows another linkPollPeriod, because a link has connected.
+func (p *linkPoll) restart() { p.until = time.Time{} }
+
 func (p *linkPoll) poll(now time.Time) (done bool) {
 	u := p.upstream
-	if p.active = u.isOpen() && u.hasUnsent() && now.Before(p.until); p.active {
+	if p.active = u.isOpen() && u.HasUnsent() && now.Before(p.until); p.active {
 		u.poll()
 	}
 	return !p.active

@@ -1,0 +1,95 @@
+package dispatch
+
+import "time"
+
+// Call is a command, or a whole transaction, that is forwarded to the leader. Its owner describes it before Submit.
+type Call struct {
+	Owner   any
+	Request []byte // the encoded commands
+	Leading int    // the commands in Request before EXEC, whose replies are discarded; 0 unless it is a transaction
+	Wait    *Wait  // set if it may wait for keys or for a cache value
+	Effect  Effect
+	Blocks  Blocking
+
+	Write         bool // it has side effects
+	WritesKeys    bool // it is a transaction with a data command that may write, and so is logged
+	Publishes     bool // it has a PUBLISH or SPUBLISH
+	Watch         bool // it is WATCH
+	Watched       bool // it is a transaction with watched keys
+	HasLocalSteps bool // it is a transaction of which some steps run on the client's node
+	Hidden        bool // it is an internal call, whose reply the client does not get
+	Imports       bool // its client sees expired keys
+	Sharded       bool // its shard was chosen among several
+	CoversSlots   bool // it is a part for all slots of a shard, which the leader checks again after it has run
+
+	// The stream maintains the remaining fields. A part of a call inherits MessageID and RefusedSince.
+
+	Status       Status
+	Finding      Finding
+	MaybeApplied bool      // it is being repeated, although it may have had an effect
+	moved        bool      // it was refused with Moved
+	Reply        []byte    // set if Status is Decided; it is the witness's reply if Finding is Ran
+	Seq          uint64    // its position in the ledger's stream, or 0
+	MessageID    uint64    // of the first message that it publishes, or 0
+	RefusedSince time.Time // when one of several shards first refused it, or zero
+
+	skip     int       // replies to discard before its own
+	size     int       // its share of Stream.Bytes
+	deadline time.Time // for a link; zero if the call is not waiting yet
+}
+
+// Status is the state of a call.
+type Status uint8
+
+// From Decided on, the call's outcome is final, and it leaves the stream once the earlier calls have.
+const (
+	Unsent  Status = iota // not sent yet, or to be sent again
+	Sent                  // awaits the leader's reply
+	Refused               // the leader definitely did not run it
+
+	Decided       // Call.Reply is its reply
+	TimedOut      // a blocked call whose wait has ended without a result
+	Indeterminate // a write that may have been applied
+	Overtaken     // it had no effect, and would now run after a later call
+	Aborted       // a transaction whose keys were watched through a link that is gone
+	Leaderless    // it has found no link in time
+	Unsettled     // shards have refused it for too long
+)
+
+// Finding is the log's evidence about a sent call.
+type Finding uint8
+
+const (
+	Unknown    Finding = iota
+	NoEffect           // the call has had no effect, and will have none
+	Ran                // the call has run, and is Decided
+	Repeatable         // the call has its effect once, however often and late it is sent
+)
+
+// Effect tells how a call can take effect, and therefore what its ledger knows about it.
+type Effect uint8
+
+const (
+	Opaque  Effect = iota // a write may take effect without a tag, as FT.CREATE and MIGRATE do
+	Logged                // it takes effect only through a tagged command, or by publishing messages with IDs
+	Read                  // a witness can run it
+	Message               // it publishes one message
+)
+
+// Blocking tells why the leader may withhold a call's reply.
+type Blocking uint8
+
+const (
+	Never       Blocking = iota
+	ForData              // as BLPOP does; Unblock can cancel it
+	ForReplicas          // WAIT and WAITAOF
+)
+
+func (c *Call) decide(reply []byte) { c.Status, c.Reply = Decided, reply }
+
+func (c *Call) isTransaction() bool { return c.Leading > 0 }
+
+// isTracedWrite reports whether the call has been sent, and its ledger will show whether it has had an effect.
+func (c *Call) isTracedWrite() bool {
+	return c.Status == Sent && c.Write && c.Effect == Logged && c.Seq != 0
+}

@@ -1,0 +1,183 @@
+package dispatch
+
+import "time"
+
+// input is the state of a reply that arrives in several parts. Those are either all relayed or all collected.
+type input struct {
+	relayed   int    // bytes that the client has been sent
+	collected bool   // the owner has collected parts
+	first     byte   // of the reply
+	head      []byte // as much of the collected parts as Classify needs
+}
+
+func (in *input) isEmpty() bool { return in.relayed == 0 && !in.collected }
+
+// keepHead adds a part to head. Only a notice is kept whole, and the request limits its size.
+func (in *input) keepHead(part []byte) {
+	switch in.first {
+	case '!':
+		in.head = append(in.head, part...)
+	case '-':
+		in.head = append(in.head, part[:min(len(part), classifiedBytes-len(in.head))]...)
+	}
+}
+
+// receive handles a part of the leader's next reply.
+func (s *Stream) receive(part []byte, last bool) {
+	s.link.silentSince = time.Time{}
+	switch c := s.nextSent(); {
+	case s.link.lateReplies > 0:
+		if last {
+			s.link.lateReplies--
+		}
+	case c == nil:
+		s.lose(errUnexpectedReply)
+	case c.skip > 0:
+		if last {
+			c.skip--
+		}
+	case last:
+		s.receiveLast(c, part)
+	default:
+		s.receivePart(c, part)
+	}
+	if s.state.Refuses() && !s.awaitsReply() {
+		s.lose(ErrAnotherLeads)
+	}
+}
+
+// receivePart relays or collects a part of a call's reply, other than the last one.
+func (s *Stream) receivePart(c *Call, part []byte) {
+	in := &s.input
+	if in.isEmpty() {
+		in.first = part[0]
+		in.collected = mayBeSpecial(in.first) || !s.host.MayRelay(c)
+	}
+	if in.collected {
+		in.keepHead(part)
+		s.emit(Action{Kind: Collect, Data: part})
+		return
+	}
+	s.overtake(c, s.answerLocally)
+	in.relayed += len(part)
+	s.emit(Action{Kind: Relay, Call: c, Data: part})
+}
+
+// receiveLast handles the whole reply to a call, or its last part.
+func (s *Stream) receiveLast(c *Call, part []byte) {
+	in, head, first := s.input, part, part[0]
+	if !in.isEmpty() {
+		in.keepHead(part)
+		head, first, s.input = in.head, in.first, input{}
+	}
+	kind := Answer
+	if in.relayed > 0 {
+		kind = AnswerRest
+	} else if s.intercept(c, head) {
+		if in.collected {
+			s.emit(Action{Kind: Discard})
+		}
+		return
+	}
+	s.overtake(c, s.answerLocally)
+	if c.Watch && first == '+' {
+		s.link.watchesKeys = true
+	}
+	s.answer(kind, s.pop(), part)
+}
+
+// intercept handles a reply that the client must not get, and reports whether it is one.
+func (s *Stream) intercept(c *Call, reply []byte) bool {
+	switch class := Classify(reply); {
+	case class == NotLeader:
+		s.emit(Action{Kind: SuspectLedger, Ledger: s.trace.ledger})
+		s.refuse(c, false)
+	case class == Moved:
+		s.refuse(c, true)
+	case class == Left:
+		s.handleLeft(c)
+	case class == UnknownOutcome:
+		s.lose(errOutcomeUnknown)
+	case class == Waiting && c.Wait != nil:
+		c.Wait.RelativeIDs = false
+		s.emit(Action{Kind: ResolveIDs, Call: c, Data: reply})
+	case class == RoleChanged && c.Wait != nil && !c.Wait.RelativeIDs:
+		s.refuse(c, false)
+	case class == UnknownError && c.Wait.pops():
+		s.abandonAt(c)
+	case c.Hidden && s.state.Refuses(): // it has changed no keys, so it is resent with the refused calls
+		s.refuse(c, false)
+	default:
+		return false
+	}
+	return true
+}
+
+// refuse records that the leader's session has not run a call, and will run no further ones. moved is set for MovedReply.
+func (s *Stream) refuse(c *Call, moved bool) {
+	c.Status, c.moved, c.Seq = Refused, moved, 0
+	if c.RefusedSince.IsZero() && (c.Sharded || moved) {
+		c.RefusedSince = s.now
+	}
+	if c.Write && c.CoversSlots { // the slots may have moved while it ran
+		c.MaybeApplied = true
+	}
+	if s.state.isHalfClosed() {
+		s.enter(RefusingHalfClosed)
+	} else {
+		s.enter(Refusing)
+	}
+}
+
+// answerEarly answers the oldest calls, as far as the witness has their replies. A follower that forms a quorum with its leader
+// applies an entry half a round trip before the leader does. The leader's replies are then discarded.
+//
+// Reads need the reply of the write behind them too. The leader may have run them on an older state than the witness, so a client
+// must get all of their replies from one replica.
+func (s *Stream) answerEarly() {
+	if !s.mayAnswerEarly() {
+		return
+	}
+	replies, count := make([][]byte, 0, 8), 0
+	for _, c := range s.calls {
+		if !c.takesEarlyReply() {
+			break
+		}
+		reply := s.trace.ledger.EarlyReply(c.Seq)
+		if reply == nil {
+			break
+		}
+		replies = append(replies, reply)
+		if c.Effect != Read {
+			count = len(replies)
+		}
+	}
+	for _, reply := range replies[:count] {
+		c := s.pop()
+		s.link.lateReplies += c.skip + 1
+		c.decide(reply)
+		c.Finding = Ran
+		s.answer(AnswerEarly, c, nil)
+	}
+}
+
+// mayAnswerEarly reports whether the link is working normally, and no part of the first call's reply has arrived. Invalidations
+// are ordered by the leader's replies, so clients that track keys wait for those.
+func (s *Stream) mayAnswerEarly() bool {
+	if s.trace.ledger == nil || !s.state.isIntact() || !s.input.isEmpty() {
+		return false
+	}
+	client := s.host.Client()
+	return !client.ReadsSlowly && !client.TracksKeys
+}
+
+// takesEarlyReply reports whether the log has all effects of a sent call, and its whole reply.
+func (c *Call) takesEarlyReply() bool {
+	switch {
+	case c.Status != Sent, c.Seq == 0, c.Hidden, c.Publishes, c.CoversSlots:
+		return false
+	case c.Wait != nil && c.Wait.RelativeIDs: // a notice may precede the leader's reply
+		return false
+	}
+	return c.Effect == Read || c.Effect == Logged && !c.HasLocalSteps
+}

@@ -16,6 +16,8 @@
 //	cache_operations.go  operations on locks, cached values and rate limits
 //	queues.go            operations, models and invariants of queues and streams
 //	documents.go         large indexed hashes, for runs with damage
+//	shared.go            clients with many requests in flight on one connection
+//	shared_requests.go   their keys and requests
 //
 // Checks:
 //
@@ -26,6 +28,7 @@
 //	locks.go             the model and invariants of locks
 //	cached_values.go     the model and invariants of cached values
 //	rate_limits.go       the invariants of rate limits
+//	shared_order.go      the order of the shared connections' requests and messages, across keys
 //	stability.go         the periods with one leader and no faults
 //
 // Faults:

@@ -38,7 +38,7 @@ func TestHistoryWithPlacements(t *testing.T) {
 		s.At += head
 		steps = append(steps, s)
 	}
-	h := runAndCheck(t, &Run{Cluster: c, Seed: seed, Duration: head + shortRun, Faults: faults, Steps: steps, Clients: 8}, historyDir("placements"))
+	h := runAndCheck(t, &Run{Cluster: c, SeveralShards: true, Seed: seed, Duration: head + shortRun, Faults: faults, Steps: steps, Clients: 8}, historyDir("placements"))
 	for _, o := range h.Ops() {
 		if strings.HasPrefix(o.Error, "MOVED") {
 			t.Fatalf("a plain client was redirected: %s", truncate(o.String()))
@@ -63,7 +63,7 @@ func TestPlacementsCauseNoErrors(t *testing.T) {
 	})
 	steps := []Step{{At: time.Second, Duration: time.Second, Fault: tour.Name, Nodes: []int{0, 1, 2, 3}}}
 	before := countLostLeaders(t, c)
-	h := runAndCheck(t, &Run{Cluster: c, Seed: 1, Duration: 2 * time.Second, Faults: []Fault{tour}, Steps: steps, Clients: 8}, historyDir(t.Name()))
+	h := runAndCheck(t, &Run{Cluster: c, SeveralShards: true, Seed: 1, Duration: 2 * time.Second, Faults: []Fault{tour}, Steps: steps, Clients: 8}, historyDir(t.Name()))
 	if e := h.Events()[0]; e.Description != tour.Name {
 		t.Errorf("refused: %s", e.Description)
 	}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/larder-db/larder/integration/nodes"
@@ -25,12 +26,15 @@ type Run struct {
 	Prefix   string // of key names
 	Log      func(format string, args ...any)
 	OnStart  func(*History) // if not nil, receives the history before the clients start
+	// SeveralShards must be set if the cluster has or may get more than one shard.
+	SeveralShards bool
 }
 
 const (
 	// clientTimeout is how long a client waits for a reply: longer than a failover, shorter than most faults.
 	clientTimeout = 3 * time.Second
 	clientPause   = 2 * time.Millisecond
+	burstInterval = 100 * time.Millisecond // of the shared connections
 	// recoveryTimeout limits each wait for a healed cluster to serve clients and to return all keys.
 	recoveryTimeout = 60 * time.Second
 	// minOpsAfterRecovery is how many operations must succeed after healing. It is high enough to include every kind.
@@ -55,8 +59,8 @@ func (s clusterSystem) NodeIndex(addr string) int {
 }
 
 // Execute runs the workload and the plan, heals the cluster, and checks the history. The error reports a run that could not be
-// completed, or a failure outside the history: a cluster that does not recover, an unexpected process exit, or replicas that
-// differ.
+// completed, or a failure outside the history: a cluster that does not recover, an unexpected process exit, replicas that
+// differ, or requests of shared connections that are out of order.
 func (r *Run) Execute() (*History, *Verdict, error) {
 	w := &Workload{System: clusterSystem{r.Cluster}, Clients: r.Clients, Readers: len(r.Cluster.Nodes), Seed: r.Seed, Prefix: r.Prefix,
 		Timeout: clientTimeout, Pause: clientPause, Documents: r.Cluster.DamageEnabled()}
@@ -64,26 +68,30 @@ func (r *Run) Execute() (*History, *Verdict, error) {
 	setupErr := w.Setup(recoveryTimeout)
 	h := New()
 	w.History = h
+	shared := &SharedConnections{System: w.System, History: h, Seed: r.Seed, Prefix: r.Prefix + "shared:", Timeout: clientTimeout,
+		Interval: burstInterval, OneShard: !r.SeveralShards}
+	if setupErr == nil {
+		setupErr = shared.Setup(recoveryTimeout)
+	}
 	if r.OnStart != nil {
 		r.OnStart(h)
 	}
 	if setupErr != nil {
 		return h, h.Check(), setupErr
 	}
-	stop, stopped := make(chan struct{}), make(chan struct{})
-	go func() {
-		w.Run(stop)
-		close(stopped)
-	}()
+	stop := make(chan struct{})
+	var clients sync.WaitGroup
+	clients.Go(func() { w.Run(stop) })
+	clients.Go(func() { shared.Run(stop) })
 	err := r.executePlan(h)
 	if err == nil {
 		err = r.awaitRecovery(w)
 		time.Sleep(stableRunTime)
 	}
 	close(stop)
-	<-stopped
+	clients.Wait()
 	if err == nil {
-		err = w.ReadAll(recoveryTimeout)
+		err = errors.Join(w.ReadAll(recoveryTimeout), shared.ReadAll(recoveryTimeout))
 	}
 	if err == nil {
 		err = r.Cluster.AwaitSettled()
@@ -94,7 +102,7 @@ func (r *Run) Execute() (*History, *Verdict, error) {
 	if err == nil {
 		err = w.AwaitIndexes(min(len(r.Cluster.Nodes), 3), recoveryTimeout)
 	}
-	return h, h.Check(), errors.Join(err, r.Cluster.ExitError())
+	return h, h.Check(), errors.Join(err, shared.Check(), r.Cluster.ExitError())
 }
 
 // awaitRecovery heals the cluster and waits until it serves clients again.

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -280,10 +281,11 @@ func TestLongHistory(t *testing.T) {
 func runRounds(t *testing.T, c *nodes.Cluster, faults []Fault, seed uint64, duration time.Duration) {
 	t.Helper()
 	end := time.Now().Add(duration)
+	migrates := slices.ContainsFunc(faults, func(f Fault) bool { return f.Name == "migrate" })
 	for round := uint64(0); time.Now().Before(end) && !t.Failed(); round++ {
 		name := fmt.Sprintf("seed-%d", seed+round)
 		runAndCheck(t, &Run{Cluster: c, Seed: seed + round, Duration: min(time.Minute, time.Until(end)), Faults: faults, Clients: 10,
-			Prefix: name + "-"}, historyDir(filepath.Join(filepath.Base(t.Name()), name)))
+			Prefix: name + "-", SeveralShards: migrates}, historyDir(filepath.Join(filepath.Base(t.Name()), name)))
 	}
 }
 

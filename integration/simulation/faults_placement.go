@@ -31,6 +31,9 @@ func (r *Run) spreadableDatabases() []int {
 	if r.Features["replica-reads"] {
 		list = append(list, readsDB)
 	}
+	if r.Features["shared-connections"] {
+		list = append(list, sharedDB)
+	}
 	if r.Features["histories"] {
 		list = append(list, 0)
 	}

@@ -67,6 +67,7 @@ var features = []feature{
 	{name: "queues", percent: 45, workload: newQueue},
 	{name: "forwarding", percent: 60, replicated: true, workload: newForwarding},
 	{name: "tracking", percent: 50, replicated: true, workload: newTracking},
+	{name: "shared-connections", percent: 70, workload: newSharedConnections},
 	{name: "database-ledger", percent: 70, needs: []string{"databases"}, workload: newLedger},
 	{name: "huge-collection", percent: 30, workload: newHugeCollection},
 	{name: "cold-scripts", percent: 30, workload: newColdScripts},
@@ -184,6 +185,7 @@ var otherLimits = []string{"db-limit", "feeds"}
 var conflicts = func() [][]string {
 	// The server rules these out. In cluster mode it has one database and redirects; without overflow, all keys are in memory.
 	sets := [][]string{{"shards", "databases"}, {"shards", "forwarding"}, {"no-overflow", "huge-collection"}, {"no-overflow", "cold-scripts"}}
+	sets = append(sets, []string{"no-overflow", "shared-connections"})
 	// An outcome may be unknown before the finalization, and in a new shard without followers.
 	sets = append(sets, []string{"lone-failover", "upgrade"}, []string{"lone-failover", "databases"})
 	// Redelivery needs a database of its own, and a finalized cluster.
@@ -191,7 +193,7 @@ var conflicts = func() [][]string {
 	sets = append(sets, []string{"degraded-disk", "degraded-links"}) // only one can be early; slow-disks and bad-links combine freely
 	// In cluster mode there is only one database, so these workloads would lose keys to the cache's limit. The cache's own
 	// checks cover limits in cluster mode, and the feature databases has these workloads with limits and several shards.
-	for _, durable := range []string{"histories", "replica-reads", "queues", "huge-collection", "ledger", "cold-scripts", "tracking"} {
+	for _, durable := range []string{"histories", "replica-reads", "queues", "huge-collection", "ledger", "cold-scripts", "tracking", "shared-connections"} {
 		for _, limit := range []string{"db-limit", "maxdisk", "no-overflow"} {
 			sets = append(sets, []string{"shards", durable, limit})
 		}

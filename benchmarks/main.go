@@ -14,8 +14,8 @@
 // These, "transfer" (rollout.go) and "disk" run only if -only names them.
 //
 // The part "slowdisk" measures a throttled device and slow syncs (slowdisk.go), "netdisk" cold keys on a disk with latency (netdisk.go),
-// "fleet" thousands of TLS clients under CPU quotas (fleet.go), and "zones" an ordinary load in three zones (zones.go).
-// They need root, and also run only if -only names them.
+// "fleet" thousands of TLS clients under CPU quotas (fleet.go), "zones" an ordinary load in three zones (zones.go), and "shared" an
+// application with one connection there (shared.go). They need root, and also run only if -only names them.
 //
 // The part "cores" measures one shard on 1, 2, 4 … CPUs, and its reads beside a slow script (cores.go).
 //
@@ -60,6 +60,7 @@ type bench struct {
 	searchOptions searchOptions
 	steadyOptions steadyOptions
 	zonesOptions  zonesOptions
+	sharedOptions sharedOptions
 
 	slowDiskOptions slowDiskOptions
 	netDiskOptions  netDiskOptions
@@ -115,6 +116,7 @@ var measurements = []measurement{
 	{"steady", (*bench).steady},
 	{"fleet", (*bench).fleet},
 	{"zones", (*bench).zones},
+	{"shared", (*bench).shared},
 }
 
 // replacements maps the name of each removed benchmark to the benchmark that answers its question.
@@ -122,7 +124,7 @@ var replacements = map[string]string{"tenfold": "scale", "smoothness": "steady",
 	"collections": "peers", "eviction": "steady", "warmup": "transfer", "lease": "zones", "distance": "zones", "migration": "reshard"}
 
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "reshard", "growth", "disk", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones"}
+var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "reshard", "growth", "disk", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "shared"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
@@ -144,7 +146,7 @@ func run() error {
 	for _, m := range measurements {
 		names = append(names, m.name)
 	}
-	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 12 for peers, 3 for bulk, disk, fleet, netdisk, scale, slowdisk, steady and zones, or 1 with -quick")
+	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 12 for peers, 3 for bulk, disk, fleet, netdisk, scale, shared, slowdisk, steady and zones, or 1 with -quick")
 	quick := flag.Bool("quick", false, "run one round with small sizes, as a smoke test")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file to write the results to, as JSON")
@@ -176,8 +178,10 @@ func run() error {
 	fleet.register()
 	var zones zonesOptions
 	zones.register()
+	var shared sharedOptions
+	shared.register()
 	flag.Parse()
-	if err := errors.Join(fleet.complete(*quick, *rounds), scale.complete(*quick), bulk.complete(*quick, *rounds), steady.complete(*quick, *rounds),
+	if err := errors.Join(shared.complete(*quick), fleet.complete(*quick, *rounds), scale.complete(*quick), bulk.complete(*quick, *rounds), steady.complete(*quick, *rounds),
 		search.complete(*quick), peers.complete(*quick, *rounds), cores.complete(*quick), disk.complete(*quick, *rounds), zones.complete(*quick)); err != nil {
 		return err
 	}
@@ -191,7 +195,7 @@ func run() error {
 	defer cancel()
 
 	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, writesBaseline: *writesBaseline, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
-	b.coresOptions, b.bulkOptions, b.scaleOptions, b.fleetOptions, b.zonesOptions = cores, bulk, scale, fleet, zones
+	b.coresOptions, b.bulkOptions, b.scaleOptions, b.fleetOptions, b.zonesOptions, b.sharedOptions = cores, bulk, scale, fleet, zones, shared
 	b.slowDiskOptions, b.netDiskOptions, b.reshardOptions = slowDisk.complete(*quick), netDisk.complete(*quick), reshard.complete(*quick)
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
@@ -199,7 +203,7 @@ func run() error {
 	if *rounds > 0 {
 		b.rounds = *rounds
 	}
-	if slices.Contains([]string{"bulk", "disk", "fleet", "netdisk", "scale", "slowdisk", "steady", "zones"}, *only) {
+	if slices.Contains([]string{"bulk", "disk", "fleet", "netdisk", "scale", "shared", "slowdisk", "steady", "zones"}, *only) {
 		b.rounds = disk.rounds
 	}
 	chosen, err := choose(*only)

@@ -22,6 +22,7 @@ type report struct {
 	Search *searchReport `json:"search,omitempty"`
 	Steady *steadyReport `json:"steady,omitempty"`
 	Zones  zonesReport   `json:"zones,omitempty"`
+	Shared sharedReport  `json:"shared,omitempty"`
 
 	NetDisk *netDiskReport `json:"netdisk,omitempty"`
 }
@@ -165,6 +166,10 @@ func (r *report) print(w io.Writer) {
 	if r.Zones != nil {
 		fmt.Fprintln(w)
 		r.Zones.print(w)
+	}
+	if r.Shared != nil {
+		fmt.Fprintln(w)
+		r.Shared.print(w)
 	}
 	for _, note := range r.Notes {
 		fmt.Fprintf(w, "\n%s\n", note)

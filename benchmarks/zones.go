@@ -99,13 +99,13 @@ func (o *zonesOptions) complete(quick bool) error {
 type zonesRun struct {
 	*bench
 	network           zoneNetwork
-	valkey            string // path of the binary
+	valkey, baseline  string // paths of the binaries
 	syscallTracepoint uint64 // 0 if system calls cannot be counted
 }
 
 // zones runs the zones benchmark.
 func (b *bench) zones() (err error) {
-	r := &zonesRun{bench: b}
+	r := &zonesRun{bench: b, baseline: b.zonesOptions.baseline}
 	servers := strings.Split(b.zonesOptions.servers, ",")
 	if r.valkey, err = b.findValkey(); err != nil && slices.Contains(servers, zoneValkey) {
 		return fmt.Errorf("set -valkey, or omit it from -zones-servers: %w", err)

@@ -108,8 +108,8 @@ func (d *zoneDeployment) commandLine(z *zone) []string {
 	return append(map[string][]string{
 		zoneDefault:        {d.larder, "server"},
 		zoneLeases:         {d.larder, "server", "--follower-leases", "yes"},
-		zoneBaseline:       {d.zonesOptions.baseline, "server"},
-		zoneBaselineLeases: {d.zonesOptions.baseline, "server", "--lease-reads", "yes"},
+		zoneBaseline:       {d.baseline, "server"},
+		zoneBaselineLeases: {d.baseline, "server", "--lease-reads", "yes"},
 	}[d.name], "--cluster-secret", "benchmarks", "--cluster-zone", fmt.Sprint("zone-", z.number),
 		"--cluster-expect", strconv.Itoa(zoneCount), "--cluster-join", strings.Join(seeds, ","),
 		// A new node prepares a segment of the default size for up to half a minute, which would count as the cost of requests.
@@ -165,6 +165,14 @@ func (d *zoneDeployment) awaitReplicas() error {
 
 // follower returns a node other than the leader.
 func (d *zoneDeployment) follower() *zoneNode { return d.nodes[d.leader.zone.number%zoneCount] }
+
+// nodeFor returns the node that a client in the zone of home uses.
+func (d *zoneDeployment) nodeFor(home *zoneNode) *zoneNode {
+	if d.name == zoneValkey {
+		return d.leader
+	}
+	return home
+}
 
 // dial connects a client in the zone of from to a node. The connection lasts for one measurement.
 func (d *zoneDeployment) dial(from, to *zoneNode) (*respConn, error) {

@@ -124,11 +124,7 @@ func (d *zoneDeployment) measureSteps(zoneLoad) (zoneSample, error) {
 		if home == d.leader {
 			continue
 		}
-		node := home
-		if d.name == zoneValkey {
-			node = d.leader
-		}
-		conn, err := d.dial(home, node)
+		conn, err := d.dial(home, d.nodeFor(home))
 		if err != nil {
 			return nil, err
 		}

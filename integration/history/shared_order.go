@@ -129,7 +129,7 @@ func checkMessages(requests []*request, receipts []receipt, faults []Event) (arr
 		case r.outcome != OK:
 		case previous == nil || previous.position < r.position:
 			latest[route] = r
-		case !mayBeRecovered(r, m, faults):
+		case !mayBeOvertaken(r, m, faults):
 			return nil, fmt.Errorf("a subscriber on %s got the message of\n%v\nbefore that of\n%v", nodeName(m.node), previous, r)
 		}
 		seen[delivery] = true
@@ -147,11 +147,11 @@ const (
 	minElectionDelay = 400 * time.Millisecond
 )
 
-// mayBeRecovered reports whether a node may have missed a message and taken it from the log, after later messages.
-func mayBeRecovered(r *request, m receipt, faults []Event) bool {
-	isLogged := slices.ContainsFunc(r.steps, func(s step) bool { return s.increments != "" })
+// mayBeOvertaken reports whether later messages may have arrived first. A node takes a message that it has missed from the log,
+// and a former leader can pass a message on after its successor has published others.
+func mayBeOvertaken(r *request, m receipt, faults []Event) bool {
 	followsFault := slices.ContainsFunc(faults, func(e Event) bool { return e.From <= m.at && m.at <= e.To+recoveryWindow })
-	return isLogged && (followsFault || m.at-r.sentAt >= minElectionDelay)
+	return followsFault || m.at-r.sentAt >= minElectionDelay
 }
 
 // checkWriteCounts checks that no key has a higher version than the number of its writes that may have been executed.

@@ -86,7 +86,7 @@ func TestOrderOfSharedConnections(t *testing.T) {
 		{"messages in order, one of them lost", "1 @m; 1 @n; 1 @o; 2 @p; 9 <p; 9 <m; 9 <o; 8 <m", ""},
 		{"messages out of order", "1 a=1 @m; 1 @n; 9 <n; 9 <m", "before that of"},
 		{"logged message is recovered", "fault; 1 a=1 @m; 1 @n; 9 <n; 9 <m", ""},
-		{"plain message is late after a fault", "fault; 1 @m; 1 a=1 @n; 9 <n; 9 <m", "before that of"},
+		{"message overtakes a write after a fault", "fault; 1 a=1; 1 @m; 9 <m; 2 a:0", cycle},
 		{"message arrives twice", "1 @m; 9 <m; 9 <m", "twice"},
 		{"message of a failed request", "1 @m !; 9 <m", "failed"},
 		{"invented message", "9 <m", "no client"},

@@ -90,7 +90,7 @@ func (list upstreams) watch() bool { return slices.ContainsFunc(list, (*upstream
 // blocked returns the upstream with a call that is blocked at the leader or waits for one, or nil.
 func (list upstreams) blocked() *upstream {
 	for _, u := range list {
-		if u.Unblockable() != nil {
+		if u.Blocked() != nil || u.Unblockable() != nil {
 			return u
 		}
 	}

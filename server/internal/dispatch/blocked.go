@@ -1,7 +1,6 @@
 package dispatch
 
 import (
-	"cmp"
 	"time"
 )
 
@@ -66,31 +65,45 @@ func (s *Stream) unsentWait() *Call {
 }
 
 // Unblockable returns the call that Unblock would cancel, or nil.
-func (s *Stream) Unblockable() *Call { return cmp.Or(s.unsentWait(), s.Blocked()) }
+func (s *Stream) Unblockable() *Call {
+	if c := s.Blocked(); c != nil && c.Wait != nil { // XREAD without BLOCK can only be paused
+		return c
+	}
+	return s.unsentWait()
+}
 
-// unblock cancels a blocked call. If that is at the leader, it gets the reply only if the leader's session is indeed blocked.
+// unblock cancels a blocked call. If that is at the leader, it gets the reply only once it is known to have had no effect. The
+// leader may answer it instead, and leave a later call.
 func (s *Stream) unblock(reply []byte) {
 	switch c := s.Unblockable(); {
 	case c == nil:
 	case c.Status == Unsent:
 		c.decide(reply)
 	default:
-		s.link.unblockReply = reply
+		c.unblockReply, s.link.unblocks = reply, true
 		s.halfClose()
 	}
 }
 
-// handleLeft handles LeftReply. After Unblock, it answers the call and resends the later ones. Otherwise the client had
+// decideUnblocked answers the call that Unblock has cancelled, if its link has ended without running it.
+func (s *Stream) decideUnblocked() {
+	for _, c := range s.calls {
+		if c.unblockReply != nil && (c.Status == Unsent || c.Status == Overtaken) {
+			c.decide(c.unblockReply)
+		}
+	}
+}
+
+// handleLeft handles LeftReply. After Unblock, it resends the unanswered calls, except the cancelled one. Otherwise the client had
 // half-closed its connection, which is now closed.
-func (s *Stream) handleLeft(c *Call) {
-	reply := s.link.unblockReply
-	if reply == nil {
+func (s *Stream) handleLeft() {
+	if !s.link.unblocks {
 		s.abandon(CloseClient)
 		return
 	}
 	s.close(nil)
-	c.decide(reply)
 	s.requeue(true)
+	s.decideUnblocked()
 	s.dialer.dialAt = time.Time{} // the node is reachable, so redial immediately
 	s.advanceAll()
 }

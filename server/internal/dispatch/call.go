@@ -33,9 +33,10 @@ type Call struct {
 	MessageID    uint64    // of the first message that it publishes, or 0
 	RefusedSince time.Time // when one of several shards first refused it, or zero
 
-	skip     int       // replies to discard before its own
-	size     int       // its share of Stream.Bytes
-	deadline time.Time // for a link; zero if the call is not waiting yet
+	unblockReply []byte    // set if Unblock is cancelling it
+	skip         int       // replies to discard before its own
+	size         int       // its share of Stream.Bytes
+	deadline     time.Time // for a link; zero if the call is not waiting yet
 }
 
 // Status is the state of a call.

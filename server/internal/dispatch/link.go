@@ -64,7 +64,7 @@ type link struct {
 	lateReplies  int       // replies to discard, because their calls were answered early
 	deposedSince time.Time // since when the node is known not to be the leader, or zero
 	silentSince  time.Time // since when the leader has been unresponsive after the client's half-close, or zero
-	unblockReply []byte    // the reply for a blocked call that Unblock has cancelled, or nil
+	unblocks     bool      // Unblock has half-closed it
 	watchesKeys  bool      // the leader's session watches keys
 }
 

@@ -95,7 +95,7 @@ func (s *Stream) intercept(c *Call, reply []byte) bool {
 	case class == Moved:
 		s.refuse(c, true)
 	case class == Left:
-		s.handleLeft(c)
+		s.handleLeft()
 	case class == UnknownOutcome:
 		s.lose(errOutcomeUnknown)
 	case class == Waiting && c.Wait != nil:

@@ -150,6 +150,8 @@ func newScenarioCall(text string) *Call {
 		c.Effect, c.Publishes = Message, true
 	case "BLPOP":
 		c.Blocks, c.Wait = ForData, &Wait{Takes: true}
+	case "XREADGROUP":
+		c.Blocks = ForData
 	case "XREAD":
 		c.Effect, c.Write, c.Blocks, c.Wait = Read, false, ForData, &Wait{RelativeIDs: true}
 	case "MULTI":

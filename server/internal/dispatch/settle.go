@@ -129,18 +129,12 @@ func (t *trace) dropReads(n int) {
 
 // lose closes the link, and decides its calls, at once or when their ledger has closed.
 func (s *Stream) lose(cause error) {
-	unblockReply, deposedSince := s.link.unblockReply, s.link.deposedSince
-	if c := s.First(); unblockReply != nil && c != nil && c.Status == Refused { // the leader has changed during Unblock
-		c.decide(unblockReply)
-	}
-	if s.state.isHalfClosed() && unblockReply == nil && s.MayBlock() && !errors.Is(cause, ErrAnotherLeads) {
+	if s.state.isHalfClosed() && !s.link.unblocks && s.MayBlock() && !errors.Is(cause, ErrAnotherLeads) {
 		s.close(cause) // the leader's session was blocked, and has closed as expected
 		s.abandon(CloseClient)
 		return
 	}
-	if s.MayBlock() {
-		s.lostUnblockReply = unblockReply
-	}
+	deposedSince := s.link.deposedSince
 	s.closeLink(cause)
 	t := &s.trace
 	if t.ledger == nil || t.ledger.State() != LedgerOpen || !slices.ContainsFunc(s.calls, (*Call).isTracedWrite) {
@@ -214,10 +208,7 @@ func (s *Stream) decideLostCalls() {
 			return
 		}
 	}
-	if c := s.unsentWait(); c != nil && s.lostUnblockReply != nil {
-		c.decide(s.lostUnblockReply)
-	}
-	s.lostUnblockReply = nil
+	s.decideUnblocked()
 	s.propagateHangUp()
 	s.advanceAll()
 }

@@ -15,8 +15,6 @@ type Stream struct {
 	input  input
 	trace  trace
 
-	lostUnblockReply []byte // link.unblockReply of the link whose calls are being settled
-
 	// These are valid during a step.
 	now     time.Time
 	actions []Action

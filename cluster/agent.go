@@ -36,6 +36,8 @@ type AgentOptions struct {
 	EvictForReplicas func() bool
 	// BackupPending, if set, reports whether a backup is running, or waits for a gap between migrations.
 	BackupPending func() bool
+	// Elected, if set, receives a value when this node begins to lead a group. The metadata then records that at once.
+	Elected <-chan struct{}
 	// Clock returns the wall clock time with a monotonic reading.
 	Clock func() time.Time
 	// Tick is the interval at which the agent polls when the metadata does not change.
@@ -256,7 +258,7 @@ func (l *liveness) silence(d *Document, self NodeID, now time.Time) Silence {
 
 // membershipLoop starts manageGroup for each group that this node leads and that may need a change.
 func (a *Agent) membershipLoop() {
-	for v := range a.opts.Meta.Views(a.ctx, a.opts.Tick) {
+	for v := range a.opts.Meta.ViewsOrWake(a.ctx, a.opts.Tick, a.opts.Elected) {
 		for group, r := range a.opts.Replicas() {
 			if !r.CanRead() || !a.mayNeedWork(v, group, r) || !a.tryLockGroup(group) {
 				continue
@@ -489,7 +491,7 @@ func (a *Agent) reportGroupState(v *View, group uint32, r Replica) *View {
 	}
 	var err error
 	if term := r.Stats().Term; s.Term < term && r.CanRead() {
-		if v, err = a.opts.Meta.Do(ctx, SetLeader{group, a.opts.Self, term}); err != nil {
+		if v, err = a.opts.Meta.doIdempotent(ctx, SetLeader{group, a.opts.Self, term}); err != nil {
 			a.logError("record the leader", err)
 			return nil
 		}

@@ -347,6 +347,31 @@ func (m *Meta) Begin(ctx context.Context, o Op) (v *View, id uint64, err error) 
 	}
 }
 
+// doIdempotent is Do for an Op that may be applied twice. It gives up on a leader that has been replaced, because a silent one would
+// hold the request until ctx ends.
+func (m *Meta) doIdempotent(ctx context.Context, o Op) (v *View, err error) {
+	for {
+		attempt, cancel := context.WithCancel(ctx)
+		var watcher sync.WaitGroup
+		_, leader := m.opts.Group.Leader()
+		watcher.Go(func() {
+			defer cancel()
+			for range m.Views(attempt, leaderRetryDelay) {
+				if _, now := m.opts.Group.Leader(); now != leader {
+					return
+				}
+			}
+		})
+		v, err = m.Do(attempt, o)
+		replaced := attempt.Err() != nil && ctx.Err() == nil
+		cancel()
+		watcher.Wait()
+		if err == nil || !replaced {
+			return v, err
+		}
+	}
+}
+
 // Latest returns a view that includes all changes committed before the call. Use it instead of View before deleting a
 // replica or bootstrapping a group, because View can be far behind after a start.
 func (m *Meta) Latest(ctx context.Context) (*View, error) { return m.Do(ctx, Look{}) }

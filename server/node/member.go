@@ -55,11 +55,12 @@ type Member struct {
 	exports        atomic.Int32 // number of snapshots open for export
 
 	wakeReplicas     chan struct{} // wakes reconcileReplicas
+	elected          chan struct{} // see cluster.AgentOptions.Elected
 	cannotMoveStores atomic.Bool   // a received store could not be put in place, so replicas ask for records
 }
 
 func newMember(n *Node) *Member {
-	m := &Member{node: n, wakeReplicas: make(chan struct{}, 1)}
+	m := &Member{node: n, wakeReplicas: make(chan struct{}, 1), elected: make(chan struct{}, 1)}
 	m.core = membership.New(memberHost{n}, membership.Shared{ID: &m.ID, At: &m.At, Meta: &m.Meta}, n.config, n.log, n.options.Network, Version)
 	m.core.FeatureLevel = cmp.Or(n.options.FeatureLevel, m.core.FeatureLevel)
 	return m
@@ -214,7 +215,7 @@ func (m *Member) start() (err error) {
 		Balance:      func() bool { return m.node.config.Load().Cluster.LeaderBalancing },
 		Successor:    m.node.services.health.Successor,
 		Sizes:        m.reportSizes, EvictForReplicas: m.evictsForReplicas, BackupPending: m.node.services.backups.Pending,
-		Clock: time.Now, Logger: m.node.log,
+		Elected: m.elected, Clock: time.Now, Logger: m.node.log,
 	})
 	if err != nil {
 		return err

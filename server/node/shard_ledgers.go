@@ -6,6 +6,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/calltag"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/background"
 	"github.com/larder-db/larder/server/internal/ledger"
 	"github.com/larder-db/larder/server/internal/local"
 )
@@ -28,6 +29,9 @@ func (sh *Shard) attachLedgers() {
 // announceTerm is raftfsm.Options.OnLeadership. A new leader logs an empty entry, because Raft's own first entry does not
 // reach the state machine. Applying it settles the calls of earlier terms.
 func (sh *Shard) announceTerm(leads bool) {
+	if m := sh.Node.Member; leads && m != nil { // nodes without a replica find the leader in the metadata
+		background.Signal(m.elected)
+	}
 	if !leads || !sh.attached.Load() || !sh.Node.Internal().Supports(calltag.Level) {
 		return
 	}

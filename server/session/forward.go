@@ -40,8 +40,9 @@ type Forwarding struct {
 	// Deprecated: see Pair.
 	Adopt func(conn net.Conn)
 
-	self string
-	log  *slog.Logger
+	self    string
+	log     *slog.Logger
+	reports leaderReports
 
 	Patience   time.Duration // how long a call may wait to be sent, or for its ledger
 	Drain      time.Duration // how long a former leader may take to answer the calls that no ledger has settled

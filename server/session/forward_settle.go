@@ -89,7 +89,7 @@ func (u *upstream) traceIsOutdated() bool {
 		return !t.isCurrent()
 	}
 	t := u.session.loop.currentTracers[u.shard]
-	return streamHost{u}.Traces() && (t == nil || t.ledger != nil)
+	return streamHost{u}.Traces() && (t == nil || t.ledger != nil || t.delaysCalls())
 }
 
 // Traces is false for a link to this node, which cannot fail, and whose batches settle themselves.

@@ -15,7 +15,8 @@ import (
 // forward_settle.go, a witness on another node in forward_witness.go, and the leader's part in forward_tags.go.
 
 const (
-	// maxTraceDelay is how long calls wait for a witness on another node. After that, they are sent without a ledger.
+	// maxTraceDelay is how long calls wait for a witness on another node. After that, they are sent without a ledger,
+	// unless a witness has contradicted their leader.
 	maxTraceDelay = 300 * time.Millisecond
 	// traceIdleTimeout is how long a ledger without streams stays open.
 	traceIdleTimeout = time.Minute
@@ -134,7 +135,7 @@ func (t *tracer) retireIfStale() {
 
 // delaysCalls reports whether calls wait for the ledger to open.
 func (t *tracer) delaysCalls() bool {
-	return t.ledger == nil && t.remote.hasCandidates && t.loop.transport.Now().Sub(t.createdAt) < maxTraceDelay
+	return t.ledger == nil && t.remote.isAwaited(t.loop.transport.Now())
 }
 
 // noteState lets the upstreams settle their calls after the ledger has closed or is lost.

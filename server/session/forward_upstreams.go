@@ -64,17 +64,6 @@ func (s *session) closeUpstream(u *upstream) {
 	s.upstreams = slices.DeleteFunc(slices.Clone(s.upstreams), func(v *upstream) bool { return v == u })
 }
 
-// leaderOf returns the node that leads a shard, or "" if none is known or the shard is gone.
-func (h *Host) leaderOf(rt *node.Routing, shard uint32) string {
-	switch o := rt.OwnerByID(shard); {
-	case o == nil:
-		return ""
-	case rt.Sharded():
-		return o.LeaderID()
-	}
-	return h.Forwarding.Leader()
-}
-
 // full reports whether the unanswered requests exceed maxForwardedBytes.
 func (list upstreams) full() bool {
 	bytes := 0

@@ -20,6 +20,7 @@ import (
 // long as the ledger, and the third to the leader:
 //
 //	LARDER.LEDGER OPEN shard id leader    replies with the term, and later with the outcomes; a null means that it is refused or lost
+//	                                      A voter that follows another leader, or none, refuses with an array of its term and that leader.
 //	LARDER.LEDGER UPDATE update           has no reply
 //	LARDER.LEDGER END shard id            proposes the end of the ledger
 const (
@@ -39,6 +40,10 @@ const (
 	maxWitnessTimeout = 3 * time.Second
 )
 
+// contradictionLifetime is how long calls wait after a witness has last contradicted their leader. It covers an attempt with an
+// unresponsive witness.
+const contradictionLifetime = 2 * maxWitnessTimeout
+
 // remoteWitness connects the tracer of a node without a usable replica to a follower. It implements uplinkUser.
 type remoteWitness struct {
 	tracer *tracer
@@ -46,10 +51,22 @@ type remoteWitness struct {
 	id     uint64  // of the ledger
 	input  []byte  // an incomplete reply
 
-	hasCandidates bool
-	first         int // index of the candidate for the first attempt
-	attempts      int
-	dialedAt      time.Time
+	hasCandidates  bool
+	first          int // index of the candidate for the first attempt
+	attempts       int
+	timeouts       int // attempts that have got no answer
+	dialedAt       time.Time
+	contradictedAt time.Time // when a witness last followed another leader, or none
+}
+
+// isContradicted reports whether the tracer's leader has probably failed. A call without a ledger would have an unknown outcome.
+func (w *remoteWitness) isContradicted(now time.Time) bool {
+	return now.Sub(w.contradictedAt) < contradictionLifetime
+}
+
+// isAwaited reports whether calls wait for the witness to open the ledger.
+func (w *remoteWitness) isAwaited(now time.Time) bool {
+	return w.hasCandidates && (now.Sub(w.tracer.createdAt) < maxTraceDelay || w.isContradicted(now))
 }
 
 // candidates returns the other nodes that vote in the shard, except its leader.
@@ -75,6 +92,10 @@ func (w *remoteWitness) dial() {
 	}
 	if w.attempts == 0 {
 		w.first = rand.N(len(nodes))
+		former := l.host.Forwarding.reports.find(l.host.Node.Routing.Load(), w.tracer.shard).former
+		if string(nodes[w.first]) == former { // it has probably failed
+			w.first++
+		}
 	}
 	w.id = l.host.Node.Random() | 1
 	w.link = l.openUplink(string(nodes[(w.first+w.attempts)%len(nodes)]), w)
@@ -90,9 +111,18 @@ func (w *remoteWitness) close() {
 
 // tick confirms the replies that have arrived, or repeats the attempt to open the ledger.
 func (w *remoteWitness) tick(now time.Time) {
-	if w.tracer.ledger != nil {
+	waited := func(steps int) bool {
+		return now.Sub(w.dialedAt) >= min(minWitnessTimeout*time.Duration(steps), maxWitnessTimeout)
+	}
+	switch {
+	case w.tracer.ledger != nil:
 		w.flush()
-	} else if now.Sub(w.dialedAt) >= min(minWitnessTimeout*time.Duration(w.attempts), maxWitnessTimeout) {
+	case w.link != nil:
+		if waited(1 + w.timeouts) {
+			w.timeouts++
+			w.dial()
+		}
+	case w.isContradicted(now), waited(w.attempts): // in the first case, calls wait for the end of an election
 		w.dial()
 	}
 }
@@ -133,6 +163,14 @@ func (w *remoteWitness) handleReply(reply []byte) {
 		w.close()
 		t.ledger.CloseWith(value.Data)
 		t.noteState()
+	case t.ledger == nil && value.Type == redcon.Array && value.Count == 2:
+		n, term := redcon.ReadNextRESP(value.Data)
+		_, leader := redcon.ReadNextRESP(value.Data[n:])
+		w.uplinkLost(nil)
+		if t.loop.host.noteOtherLeader(t.shard, t.leader, string(leader.Data), uint64(gather.Integer(term.Raw))) {
+			w.contradictedAt = t.loop.transport.Now()
+			t.loop.pollUpstreams()
+		}
 	default:
 		w.uplinkLost(nil)
 	}
@@ -186,12 +224,22 @@ func (s *session) serveLedger(args [][]byte, w *resp.Writer) {
 // openWitnessedLedger makes this node the witness of another node's ledger, until the session closes.
 func (s *session) openWitnessedLedger(shard uint32, id uint64, leader string, w *resp.Writer) {
 	s.subscribed.Node = true // it is no client
-	s.origin.witnessed = s.loop.openLedger(s.host.localReplica(shard), id, leader, s.sendOutcomes)
-	if s.origin.witnessed == nil {
-		w.Null() // an error would count as one of a client
+	sh := s.host.localReplica(shard)
+	s.origin.witnessed = s.loop.openLedger(sh, id, leader, s.sendOutcomes)
+	if s.origin.witnessed != nil {
+		w.Int(int64(s.origin.witnessed.Term))
 		return
 	}
-	w.Int(int64(s.origin.witnessed.Term))
+	if sh != nil && canWitness(sh) && sh.Group.Votes() {
+		term := sh.Group.Term() // before the leader, so that a later term is never paired with an earlier leader
+		if _, known := sh.Group.Leader(); string(known) != leader {
+			w.Array(2)
+			w.Int(int64(term))
+			w.BulkString(string(known))
+			return
+		}
+	}
+	w.Null() // an error would count as one of a client
 }
 
 // sendOutcomes reports the end of the witnessed ledger to its node.

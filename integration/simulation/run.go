@@ -252,7 +252,7 @@ func (r *Run) nodeCount() int {
 	switch {
 	case r.Features["single-node"]:
 		return 1
-	case r.isSharded(), r.Features["read-replica"]:
+	case r.isSharded(), r.Features.hasAny("read-replica", "no-replica"):
 		return r.voterCount() + 1
 	}
 	return r.voterCount()

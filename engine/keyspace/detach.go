@@ -36,7 +36,7 @@ type DetachOptions struct {
 func (ks *Keyspace) DetachWith(o DetachOptions, run func(tx *Tx)) (due bool, err error) {
 	tx := &Tx{}
 	tx.Begin(ks, Detached, o.DB, Moment(o.Now, o.Importer), o.Seed)
-	tx.noTouch, tx.stop, tx.diskTimer = o.NoTouch, o.Stop, diskTimer{&ks.fills, o.OnDiskWait}
+	tx.noTouch, tx.stop, tx.diskTimer = true, o.Stop, diskTimer{&ks.fills, o.OnDiskWait} // copying the keys is no access
 	defer func() { err = errors.Join(err, tx.closeViews()) }()
 	past, small := o.Past || o.Whole, false
 	if o.Whole {
@@ -51,7 +51,7 @@ func (ks *Keyspace) DetachWith(o DetachOptions, run func(tx *Tx)) (due bool, err
 	if err != nil || due && !past {
 		return due, err
 	}
-	tx.declaredCopies = len(tx.copies)
+	tx.declaredCopies, tx.noTouch = len(tx.copies), o.NoTouch
 	tx.Guard(func() { run(tx) })
 	return tx.due && !past, tx.err
 }

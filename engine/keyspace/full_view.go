@@ -113,6 +113,7 @@ func (w *fullView) readEntry(db int, key []byte) (Entry, error) {
 	if w.dropped.contains(position) {
 		return Entry{}, nil
 	}
+	defer ks.fills.recordLoads(sp, 1, ks.fills.now())
 	record, found, err := w.store.Get(position, key, nil)
 	if err != nil || !found {
 		return Entry{}, err

@@ -217,7 +217,7 @@ func (tx *Tx) keyLoc(key []byte) front.Loc {
 // Note returns the note of a key, or the zero Note if there is none or it has expired.
 func (tx *Tx) Note(db int, key []byte) Note {
 	if tx.mode == Detached {
-		e, _ := tx.detachedEntry(notesDB(db), key)
+		e := tx.findCopy(notesDB(db), key).entry
 		return decodeNote(&front.Item{Value: e.Value, Expire: e.Expire})
 	}
 	l := tx.keyLoc(key)

@@ -67,16 +67,6 @@ func (tx *Tx) touch(l *front.Loc) {
 	tx.countedHash = l.Hash
 }
 
-// touchResident is touch for a detached transaction. It ignores a cold key.
-func (tx *Tx) touchResident(db int, key []byte) {
-	ks := tx.ks
-	ks.mu.RLock()
-	defer ks.mu.RUnlock()
-	if l := ks.front.Find(ks.mu.dbs[db], Slot(key), ks.hash(key), key); l.Known() && !ks.front.Item(&l).Tombstone {
-		tx.touch(&l)
-	}
-}
-
 // nextUse returns the recency word of the key at l after an access, given its current word.
 func (tx *Tx) nextUse(l *front.Loc, use uint32) uint32 {
 	u := &tx.ks.usage
@@ -189,16 +179,17 @@ func (tx *Tx) LFUPolicy() bool { return tx.ks.usage.lfu.Load() }
 // Recency returns a key's idle time in milliseconds and its logarithmic LFU counter (0–255). ok is false if the key
 // does not exist.
 func (tx *Tx) Recency(db int, key []byte) (idle int64, freq uint8, ok bool) {
+	var use uint32
 	if tx.mode == Detached {
-		_, ok := tx.detachedEntry(db, key)
-		return 0, front.NewFrequency, ok // the key has just been loaded
+		use, ok = tx.detachedRecency(db, key)
+	} else if l, _, live := tx.find(db, key); live {
+		use, ok = tx.ks.front.Recency(&l), true
 	}
-	l, _, live := tx.find(db, key)
-	if !live {
+	if !ok {
 		return 0, 0, false
 	}
 	u := &tx.ks.usage
-	now, use := u.clock.Load(), tx.ks.front.Recency(&l)
+	now := u.clock.Load()
 	return int64(front.Idle(use, now)) * 1000, u.lfuParams().Frequency(use, now), true
 }
 

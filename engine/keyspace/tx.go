@@ -424,11 +424,7 @@ func (tx *Tx) get(db int, key []byte) (e Entry, ok bool) {
 		return e, true
 	}
 	if tx.mode == Detached {
-		copies := len(tx.copies)
-		if e, ok = tx.detachedEntry(db, key); ok && tx.fullView != nil && len(tx.copies) > copies && !tx.noTouch {
-			tx.touchResident(db, key) // without a view, copyKeys has done so
-		}
-		return e, ok
+		return tx.getDetached(db, key)
 	}
 	l, it, live := tx.find(db, key)
 	if tx.lookups.count(l.Hash, live) {

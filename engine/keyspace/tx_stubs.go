@@ -24,7 +24,9 @@ func (tx *Tx) stubOf(db int, key []byte) (l front.Loc, s stub, ok bool) {
 		return l, s, false
 	}
 	if s, ok = ks.findStubLocked(&l); !ok && tx.mayWait() {
-		defer tx.noteWait(ks.fills.now())
+		began := ks.fills.now()
+		defer ks.fills.recordLoads(sp, 1, began)
+		defer tx.noteWait(began)
 		if err := ks.loadHeadLocked(new(l)); err != nil { // with a copy, l stays on the stack
 			return l, s, false // the usual lookup reports it
 		}

@@ -10,11 +10,26 @@ import (
 	"os"
 	"os/exec"
 	"path"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/larder-db/larder/lock"
 )
+
+// TestModulesAgreeOnVersions keeps the tests from compiling a library twice.
+func TestModulesAgreeOnVersions(t *testing.T) {
+	requirement := regexp.MustCompile(`(?m)^(?:\t|require )(\S+) (v\S+)`)
+	versions := map[string]string{}
+	for _, match := range requirement.FindAllStringSubmatch(document(t, "go.mod"), -1) {
+		versions[match[1]] = match[2]
+	}
+	for _, match := range requirement.FindAllStringSubmatch(document(t, "client/go.mod"), -1) {
+		if want, ok := versions[match[1]]; ok && match[2] != want {
+			t.Errorf("client/go.mod requires %s %s, want %s as in go.mod", match[1], match[2], want)
+		}
+	}
+}
 
 // TestGenericTypesAreHidden keeps the build short. Package kv explains the cost, and how to avoid it.
 func TestGenericTypesAreHidden(t *testing.T) {

@@ -19,10 +19,10 @@ type event struct {
 	Elapsed                       float64
 }
 
-// result is the outcome of a test or subtest.
+// result is the outcome of a test or subtest, or the CPU time of a package's test binary.
 type result struct {
 	Package, Test string
-	Action        string // pass, fail or skip
+	Action        string // pass, fail, skip or cpu
 	Seconds       float64
 	Reason        string `json:",omitempty"` // of a skip
 }
@@ -66,6 +66,10 @@ func (r *recorder) handle(e event) {
 	case "build-output":
 		r.print(e.Output)
 	case "output":
+		if seconds, ok := parseCPULine(e.Output); ok {
+			r.results = append(r.results, result{Package: e.Package, Action: "cpu", Seconds: seconds})
+			return
+		}
 		if r.pending[e.Package] == nil {
 			r.pending[e.Package] = map[string][]string{}
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 )
@@ -47,6 +48,37 @@ tests and subtests: 1 passed, 1 failed, 3 skipped
      1 skipped, such as a.TestRedis: no redis-server
 slowest: b.TestFails 9 s, a.TestPasses 7 s, a.TestRedis 0 s
 `
+	if got := out.String(); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestCPUTimesAreReported(t *testing.T) {
+	var measured strings.Builder
+	if err := measure([]string{"sh", "-c", "echo FAIL; exit 1"}, &measured); err == nil {
+		t.Error("measure hides the failure of its command")
+	}
+	output, line, _ := strings.Cut(measured.String(), "\n")
+	if _, ok := parseCPULine(line); !ok || output != "FAIL" {
+		t.Errorf("got %q, want the command's output and a CPU time", measured.String())
+	}
+
+	var in, out strings.Builder
+	for _, e := range []event{
+		{Action: "output", Package: module + "/a", Output: "testreport: 1.200000 CPU seconds\n"},
+		{Action: "output", Package: module + "/b/c", Output: "testreport: 30.400000 CPU seconds\n"},
+		{Action: "pass", Package: module + "/a", Test: "TestWaits", Elapsed: 60},
+	} {
+		if err := json.NewEncoder(&in).Encode(e); err != nil {
+			t.Fatal(err)
+		}
+	}
+	results, err := record(strings.NewReader(in.String()), &out)
+	if err != nil {
+		t.Fatal(err)
+	}
+	summarize(&out, results)
+	const want = "tests and subtests: 1 passed, 0 failed, 0 skipped\nCPU time of the tests: 32 s; most in b/c 30 s, a 1 s\n"
 	if got := out.String(); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}

@@ -16,6 +16,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 const module = "github.com/larder-db/larder"
@@ -134,9 +136,15 @@ type source struct {
 	isTest bool
 }
 
+// parsedSources caches the result of sources. The tests run in sequence, and do not change it.
+var parsedSources []source
+
 // sources returns every Go file of the module, parsed.
 func sources(t *testing.T) []source {
 	t.Helper()
+	if parsedSources != nil {
+		return parsedSources
+	}
 	var all []source
 	for _, name := range filesOf(t, ".go") {
 		text, err := os.ReadFile(name)
@@ -153,6 +161,7 @@ func sources(t *testing.T) []source {
 	if len(all) < 50 {
 		t.Fatalf("found only %d Go files: the tests run in the wrong directory", len(all))
 	}
+	parsedSources = all
 	return all
 }
 
@@ -375,6 +384,7 @@ func TestThingsToDoHaveAnIssue(t *testing.T) {
 }
 
 func TestSourcesAreFormatted(t *testing.T) {
+	long.Costly(t, "formats every file")
 	for _, s := range sources(t) {
 		formatted, err := format.Source(s.text)
 		if err != nil {

@@ -198,7 +198,7 @@ func TestCrashAtEveryOperationKeepsAcknowledgedEntries(t *testing.T) {
 		t.Fatal("the workload retires no segment")
 	}
 	must(t, l.Close())
-	for i := 0; i < len(crashes); i += long.Or(race.Factor, 31) {
+	for i := 0; i < len(crashes); i += long.Shrink(long.Or(race.Factor, 31), 127) {
 		s := crashes[i]
 		if !t.Run(s.name, func(t *testing.T) { verifyRecovery(t, s.fs, s.allowed) }) {
 			return

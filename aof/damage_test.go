@@ -79,7 +79,7 @@ func TestFlippedByteNeverLosesSyncedEntriesSilently(t *testing.T) {
 				if offset > segmentHeaderContent && offset < segmentHeaderSize && offset%512 != 0 || offset > int(tail)+3000 && offset%512 != 0 {
 					continue // test only a sample of the bytes that are never read
 				}
-				if race.Enabled && offset%16 != 4 || !long.All() && offset%7 != 4 {
+				if race.Enabled && offset%16 != 4 || !long.All() && offset%long.Shrink(7, 37) != 4 {
 					continue
 				}
 				data[offset] ^= 0x40

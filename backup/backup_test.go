@@ -74,7 +74,7 @@ func faultAtEveryOperation(t *testing.T, encryptTo []string) {
 	from := newSource(t)
 	for _, fault := range []buckettest.Fault{buckettest.Fails, buckettest.Late, buckettest.Half} {
 		for _, faultCount := range []int{1, 1 << 30} {
-			for n := long.Or(0, int(fault)); ; n += long.Or(1, 3) * race.Factor {
+			for n := long.Or(0, int(fault)); ; n += long.Shrink(long.Or(1, 3), 11) * race.Factor {
 				fired := false
 				b := &buckettest.Memory{Fault: func(at int, _ string) buckettest.Fault {
 					if at < n || at >= n+faultCount {
@@ -132,7 +132,7 @@ func TestBackupToDirectorySurvivesCrash(t *testing.T) {
 func TestBackupIsAtomicUnderFileErrors(t *testing.T) {
 	from := newSource(t)
 	for _, permanent := range []bool{false, true} {
-		for n := 0; ; n += long.Or(1, 3) * race.Factor {
+		for n := 0; ; n += long.Shrink(long.Or(1, 3), 13) * race.Factor {
 			disk := vfs.NewMem()
 			fs, failed := crashtest.FailAt(disk, n)
 			if permanent {

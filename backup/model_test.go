@@ -379,7 +379,7 @@ func (c *modelCluster) check(target backup.Target, want modelState) (isRefused b
 // TestRestoresMatchTheModel restores random histories to their ends, to all restore points, and to random times.
 func TestRestoresMatchTheModel(t *testing.T) {
 	accepted, refused := 0, 0
-	for seed := range uint64(long.Or(600, 24)) {
+	for seed := range uint64(long.Shrink(long.Or(600, 24), 8)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			c, withSteps := newModelCluster(t, seed), seed%4 != 0
 			c.run(60, withSteps)
@@ -412,7 +412,7 @@ func TestRestoresMatchTheModel(t *testing.T) {
 
 // TestStandbyReachesTheEndOfTheModel follows random histories from their beginnings, in the steps that a promotion takes.
 func TestStandbyReachesTheEndOfTheModel(t *testing.T) {
-	for seed := range uint64(long.Or(200, 20)) {
+	for seed := range uint64(long.Shrink(long.Or(200, 20), 6)) {
 		c := newModelCluster(t, seed)
 		c.storePoint()
 		follower, current := &backup.Follower{Place: c.place, Cluster: c.document.ClusterID}, c.lastPoint

@@ -93,7 +93,7 @@ func TestBackupIsAtomicUnderS3Faults(t *testing.T) {
 	from := newSource(t)
 	for _, fault := range []buckettest.Fault{buckettest.Fails, buckettest.Late, buckettest.Half} {
 		for _, faultCount := range []int{1, 1 << 30} {
-			for n := long.Or(0, int(fault)); ; n += long.Or(1, 5) * race.Factor {
+			for n := long.Or(0, int(fault)); ; n += long.Shrink(long.Or(1, 5), 17) * race.Factor {
 				s, location := startStore(t)
 				var fired atomic.Bool
 				fails := func(at int) buckettest.Fault {

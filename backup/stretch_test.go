@@ -11,10 +11,12 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestArchivedLogRoundTrips stores entries of various sizes, and reads them back from the listed chunks.
 func TestArchivedLogRoundTrips(t *testing.T) {
+	long.Costly(t, "stores entries that exceed a log chunk")
 	ctx := context.Background()
 	b := &buckettest.Memory{}
 	place, err := backup.Create(ctx, b, nil)

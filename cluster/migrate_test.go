@@ -296,7 +296,7 @@ func TestMigrationSurvivesFailures(t *testing.T) {
 				if at > 20 && at < baseline.requests-25 && at%(7*race.Factor) != 0 {
 					continue
 				}
-				if !long.All() && (at+int(fault))%3 != 0 { // each step still meets several kinds of failure
+				if !long.All() && (at+int(fault))%long.Shrink(3, 13) != 0 { // each step still meets several kinds of failure
 					continue
 				}
 				fired := false

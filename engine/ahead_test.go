@@ -50,7 +50,7 @@ func (w *twins) readReplies(r *Reader, run []Call, out *script) (replies []strin
 // gives the same replies as one that does not, while keys change, expire and migrate. Some announced reads never arrive,
 // or their argument buffers are reused.
 func TestLookaheadDoesNotChangeReplies(t *testing.T) {
-	for seed := range uint64(2) {
+	for seed := range long.Shrink[uint64](2, 1) {
 		w := newTwins(t, seed+200, []int{3000, 800}[seed])
 		if seed > 0 {
 			w.trip = &roundTrip{}

@@ -15,7 +15,7 @@ func TestDeferredReplayIsInvisible(t *testing.T) {
 	for seed := range long.Or[uint64](4, 2) {
 		w := newTwins(t, seed, []int{3000, 60, 800, 10}[seed])
 		w.g.short = true
-		for i := range max(long.Or(24, 10)/race.Factor, 2) {
+		for i := range long.Shrink(max(long.Or(24, 10)/race.Factor, 2), 2) {
 			for range w.g.r.IntN(150) {
 				w.apply()
 			}

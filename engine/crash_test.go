@@ -201,7 +201,7 @@ func TestCrashAtEveryWrite(t *testing.T) {
 		t.Fatalf("checkpoint at %d of %d, %d crashes", now.committed, len(w.log), len(all))
 	}
 	t.Logf("%d crashes", len(all))
-	for i := 0; i < len(all); i += long.Or(1, 13) * race.Factor { // the stride visits every variant of a crash in turn
+	for i := 0; i < len(all); i += long.Shrink(long.Or(1, 13), 97) * race.Factor { // the stride visits every variant of a crash in turn
 		w.recover(t, all[i].FS, all[i].Before.committed, all[i].After.begun, all[i].What)
 	}
 }
@@ -210,7 +210,7 @@ func TestCrashAtEveryWrite(t *testing.T) {
 // changes of a failed checkpoint must be in the next one (invariants E3 and E4).
 func TestErrorAtEveryOperation(t *testing.T) {
 	w := newWorkload(t)
-	for n := 0; ; n += long.Or(1, 13) * race.Factor {
+	for n := 0; ; n += long.Shrink(long.Or(1, 13), 53) * race.Factor {
 		disk := vfs.NewCrashableMem()
 		fs, failed := crashtest.FailAt(disk, n)
 		w.mu.Lock()

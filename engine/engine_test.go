@@ -16,6 +16,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -271,6 +272,7 @@ func TestClockNeverGoesBackwards(t *testing.T) {
 // TestLargeStringsGrowInPlace checks that many small APPENDs and SETRANGEs on a 64 MB string neither copy it nor allocate its unwritten
 // zeros, and that a write to the cold string leaves its other bytes intact.
 func TestLargeStringsGrowInPlace(t *testing.T) {
+	long.Costly(t, "writes a string of 64 MB")
 	fs := vfs.NewMem()
 	e := openTest(t, fs)
 	const size = 64 << 20 / race.Factor

@@ -10,13 +10,15 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestEvictionSparesLocksAndTakesRateLimitersLast checks that under every policy, eviction chooses ordinary keys first, then rate
 // limiters, and never locks, whether the keys are in memory or cold.
 func TestEvictionSparesLocksAndTakesRateLimitersLast(t *testing.T) {
 	const pages, limiters, locks = 20, 300, 300
-	for _, prefer := range []keyspace.Preference{keyspace.LeastRecent, keyspace.LeastFrequent, keyspace.AnyKey, keyspace.SoonestDue} {
+	preferences := []keyspace.Preference{keyspace.LeastRecent, keyspace.LeastFrequent, keyspace.AnyKey, keyspace.SoonestDue}
+	for _, prefer := range long.Shrink(preferences, preferences[:1]) {
 		for _, location := range []string{"resident", "cold", "cold with a hand", "only pages resident"} {
 			t.Run(fmt.Sprint(prefer, " ", location), func(t *testing.T) {
 				e := openTest(t, vfs.NewMem())

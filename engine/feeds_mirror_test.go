@@ -250,7 +250,7 @@ func mirroredFeed(db int) []string {
 // TestFeedMirrorsRandomCommands applies random commands, scripts and transactions to two engines, one of which is also checkpointed,
 // evicted from and crashed. Both must have the same feed records, and a consumer must be able to rebuild the database from them.
 func TestFeedMirrorsRandomCommands(t *testing.T) {
-	for _, seed := range long.Or([]uint64{0, 1, 2, 3, 4, 5, 6, 7}, []uint64{1, 2, 3}) {
+	for _, seed := range long.Shrink(long.Or([]uint64{0, 1, 2, 3, 4, 5, 6, 7}, []uint64{1, 2, 3}), []uint64{1}) {
 		w := newTwins(t, seed, []int{60, 400}[seed%2])
 		w.g.latest, w.g.short = seed%4 == 2, seed%4 == 3
 		mirrors := []*mirror{newMirror(t, 0), newMirror(t, 1)}

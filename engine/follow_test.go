@@ -29,7 +29,7 @@ func TestStandbyMatchesSource(t *testing.T) {
 		}
 		at := &keyspace.Followed{Cluster: "source"}
 		apply(Follow(0, nil, at))
-		for range long.Or(400, 100) / race.Factor {
+		for range long.Shrink(long.Or(400, 100), 20) / race.Factor {
 			var entries []Foreign
 			for range r.IntN(10) {
 				w.apply()

@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -298,7 +299,7 @@ func TestReadersNeverSeePartOfAnEntry(t *testing.T) {
 			}
 		})
 	}
-	for version := 1; version <= 240/race.Factor && !t.Failed(); version++ {
+	for version := 1; version <= long.Shrink(240, 50)/race.Factor && !t.Failed(); version++ {
 		group, text := version*7%groups, fmt.Sprint(version, padding)
 		if version%2 == 0 {
 			e.want("_", "EVAL", "for i = 2, #ARGV do redis.call('SET', ARGV[i], ARGV[1]) for j = 1, 15000 do end end", "0", text, keyOf(group, 0), keyOf(group, 1), keyOf(group, 2))

@@ -33,7 +33,7 @@ func TestDatabasesMigrateSeparately(t *testing.T) {
 				m.target.crash(m.r)
 				m.check()
 			}
-			m.load(long.Or(4000, 1000) / race.Factor)
+			m.load(long.Shrink(long.Or(4000, 1000), 200) / race.Factor)
 			migrate(1, 1, allSlots, func(db int, _ uint16) bool { return db == 1 })
 			migrate(2, 0, someSlots, func(db int, slot uint16) bool { return db == 1 || db == 0 && isSome(db, slot) })
 			m.source, m.target = m.target, m.source

@@ -435,7 +435,7 @@ func TestSlotsMove(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := newMigrationTest(t, seed)
 			m.flushes = seed%2 == 1
-			m.load(4000 / race.Factor)
+			m.load(long.Shrink(4000, 800) / race.Factor)
 			m.migrate(1)
 			m.load(200)
 			m.check()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -22,7 +23,7 @@ func TestCacheNotesAreInvisible(t *testing.T) {
 	for seed := range uint64(4) {
 		g := &generator{r: rand.New(rand.NewPCG(seed, 5)), clock: 1_000_000, keys: 40, portable: true}
 		cached, plain := openTest(t, vfs.NewMem()), openTest(t, vfs.NewMem())
-		for i := range 6000 / race.Factor {
+		for i := range long.Shrink(6000, 1500) / race.Factor {
 			db, args := g.r.IntN(2), g.command()
 			same := args
 			if g.r.IntN(3) == 0 {

@@ -96,7 +96,7 @@ func TestDisplacedCollectionsMatchCopiedOnes(t *testing.T) {
 	key := func() string { return string(rune('a' + r.IntN(3))) }
 	number := func(n int) string { return fmt.Sprint(r.IntN(n)) }
 	displaced := 0
-	for i := range long.Or(3000/race.Factor, 240) {
+	for i := range long.Shrink(long.Or(3000/race.Factor, 240), 80) {
 		db, clock := r.IntN(2), int64(1+i)
 		choices := [][]string{
 			{"RENAME", key(), key()}, {"RENAME", key(), key()}, {"RENAMENX", key(), key()}, {"MOVE", key(), number(2)}, {"MOVE", key(), number(2)},

@@ -131,7 +131,7 @@ func TestRecordingIsExact(t *testing.T) {
 	for seed := range uint64(6) {
 		x := newCopying(t)
 		g := &generator{r: rand.New(rand.NewPCG(seed, 77)), clock: 1_000_000, keys: 60, scripts: true, long: seed == 3, latest: seed > 3}
-		for i := range long.Or(max(700/race.Factor, 100), 100) {
+		for i := range long.Shrink(long.Or(max(700/race.Factor, 100), 100), 25) {
 			_, entry := g.batch()
 			h, _, err := DecodeHeader(entry)
 			if err != nil {

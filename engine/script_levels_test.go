@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // doAt is like do, for an entry with the given feature level and random seed.
@@ -74,6 +75,7 @@ func TestScriptsPayForElements(t *testing.T) {
 // TestPatternsAreBounded checks that KEYS and the SCAN commands leave expensive pattern matching to a worker instead of the event loop,
 // and fail if the pattern takes too long.
 func TestPatternsAreBounded(t *testing.T) {
+	long.Costly(t, "matches patterns up to the limit of their work")
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	for _, c := range strings.Fields("a b c") {
@@ -143,6 +145,7 @@ func TestScriptBudgetDoesNotLimitLaterReads(t *testing.T) {
 // TestScriptBudgetTravelsWithTheEntry checks that from feature level 4 on, a script runs under the step and memory limits stored in its
 // entry, and may call WAIT. Entries of level 3 keep the fixed limits.
 func TestScriptBudgetTravelsWithTheEntry(t *testing.T) {
+	long.Costly(t, "runs a script beyond the default budget")
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	logged := func(source string, steps int64) []string {

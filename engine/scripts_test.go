@@ -7,11 +7,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/larder-db/larder/engine/command"
 	lua "github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestScriptsPayForTheirCalls checks that the work of the commands that a script calls counts against its budget, so that no loop of
 // calls can block the shard.
 func TestScriptsPayForTheirCalls(t *testing.T) {
+	long.Costly(t, "spends the default budgets of scripts")
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	e.want("+OK", "SET", "large", strings.Repeat("v", 1<<20))

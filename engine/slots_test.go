@@ -96,7 +96,7 @@ func TestTwinsMoveSlots(t *testing.T) {
 	for _, seed := range long.Or([]uint64{0, 1, 2}, []uint64{1}) {
 		w := newTwins(t, seed+100, []int{800, 60, 2000}[seed])
 		w.trip = &roundTrip{}
-		for i := range max(long.Or(100, 12)/race.Factor, 6) {
+		for i := range long.Shrink(max(long.Or(100, 12)/race.Factor, 6), 4) {
 			for range w.g.r.IntN(60) {
 				w.apply()
 			}
@@ -318,7 +318,7 @@ func FuzzImport(f *testing.F) {
 func TestSlotsAreCopiedWhileInUse(t *testing.T) {
 	m := newMigrationTest(t, 7)
 	source, target := m.source, m.target
-	m.load(3000 / race.Factor)
+	m.load(long.Shrink(3000, 600) / race.Factor)
 	m.must(target.slots(command.SlotsBeginImport, 1, 1, m.ranges))
 	x := source.SlotExport(m.ranges)
 	defer x.Close()
@@ -412,7 +412,7 @@ func (m *migrationTest) trip(id uint64, from, to *shard) {
 // without losing data or running out of internal collection numbers.
 func TestRepeatedMigrationsDoNotExhaustCollectionNumbers(t *testing.T) {
 	m := newMigrationTest(t, 1)
-	m.load(1500 / race.Factor)
+	m.load(long.Shrink(1500, 200) / race.Factor)
 	want := digest(t, m.source.Engine)
 	from, to := m.source, m.target
 	kept := digest(t, to.Engine)

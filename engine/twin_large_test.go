@@ -53,7 +53,7 @@ func TestTwinsWithLargeValues(t *testing.T) {
 	for seed := range uint64(2) {
 		w := newTwins(t, seed, []int{150, 15}[seed])
 		w.g.large = true
-		for i := range long.Or(200, 12) {
+		for i := range long.Shrink(long.Or(200, 12), 3) {
 			for range 1 + w.g.r.IntN(40) {
 				w.apply()
 			}

@@ -701,7 +701,7 @@ func (w *twins) expire() {
 func TestTwins(t *testing.T) {
 	for seed := range uint64(3) {
 		w := newTwins(t, seed, []int{3000, 60, 800}[seed])
-		for i := range max(long.Or(120, 18)/race.Factor, 6) {
+		for i := range long.Shrink(max(long.Or(120, 18)/race.Factor, 6), 4) {
 			for range w.g.r.IntN(40) {
 				w.apply()
 			}

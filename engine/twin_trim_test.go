@@ -37,7 +37,7 @@ func (g *generator) addOrTrim(list, stream, zset string) []string {
 func TestTwinsTrimLongCollections(t *testing.T) {
 	w := newTwins(t, 4, 60)
 	w.g.long = true
-	for i := range long.Or(24, 12) {
+	for i := range long.Shrink(long.Or(24, 12), 3) {
 		for range w.g.r.IntN(12) {
 			w.apply()
 		}

@@ -43,7 +43,7 @@ func TestTriedWritesMatchLoggedOnes(t *testing.T) {
 		w := newTwins(t, uint64(seed), []int{8, 100, 8}[seed])
 		w.g.latest = seed > 0
 		answered := map[string]bool{}
-		for i := range long.Or(100_000, 4_000) {
+		for i := range long.Shrink(long.Or(100_000, 4_000), 1_500) {
 			args, db := byteArgs(w.g.command()...), w.g.db()
 			row := command.Lookup(args[0]).Resolve(args)
 			if row == command.Exec() { // a session tries no transaction with watched keys

@@ -220,7 +220,7 @@ func TestParallelServersAreIndependentAndLeakNothing(t *testing.T) {
 		return fmt.Sprintf("%d descriptors of %d, %d temporary files, GOMAXPROCS %d", len(descriptors), files.Cur, len(left), runtime.GOMAXPROCS(0))
 	}
 	before, goroutines := state(), goleak.IgnoreCurrent()
-	servers := long.Or(100, 20)
+	servers := long.Shrink(long.Or(100, 20), 5)
 	if race.Enabled { // the detector's cost per operation grows with the number of goroutines
 		servers = 20
 	}

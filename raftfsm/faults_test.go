@@ -20,6 +20,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/lock"
 )
@@ -138,6 +139,7 @@ func (u *faultyReplica) restart(c *faultSource) {
 // and restarts replicas. Afterwards all replicas must have the same state, including every acknowledged write.
 func TestRandomFaultsLoseNoAcknowledgedWrite(t *testing.T) {
 	if !lock.Checked { // restarts sleep while they hold Group.swap
+		long.Costly(t, "depends on real time in a build without lock checks")
 		randomFaults(t)
 		return
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/store/crashtest"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -64,7 +65,7 @@ func TestCrashDuringFirstStartIsRecoverable(t *testing.T) {
 	if len(all) < 100 {
 		t.Fatalf("only %d crashes", len(all))
 	}
-	for i := 0; i < len(all); i += race.Factor {
+	for i := 0; i < len(all); i += long.Shrink(1, 11) * race.Factor {
 		c := all[i]
 		left := NewMemoryStable()
 		left.mu.records = c.Before.stable

@@ -5,12 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestBlessedKeysAreNotEvicted checks that keys protected by BLESS survive eviction. If only protected keys remain, writes are refused
 // until some protection is cleared.
 func TestBlessedKeysAreNotEvicted(t *testing.T) {
+	long.Costly(t, "fills the memory several times")
 	t.Parallel()
 	ts := start(t, policy("allkeys-lru")...)
 	c := ts.dial()

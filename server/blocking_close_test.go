@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/certs/selfsigned"
 	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/transport"
@@ -76,7 +77,7 @@ func TestClosedWorkersTakeNoJobs(t *testing.T) {
 			leader = start(t, ports.directives...)
 		}
 		producer := leader.dial()
-		for _, w := range jobWaits {
+		for _, w := range long.Shrink(jobWaits, jobWaits[:1]) {
 			for name, closeWorker := range closings {
 				producer.Do("DEL", "jobs")
 				producer.Do(strings.Fields(w.prepare)...)

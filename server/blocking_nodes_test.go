@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -67,6 +68,7 @@ func testClientUnblockThroughFollower(t *testing.T, shared bool) {
 
 // TestBlockingKeysAreLimited checks that BLPOP and XREAD may block on at most 65,536 keys.
 func TestBlockingKeysAreLimited(t *testing.T) {
+	long.Costly(t, "blocks on 65 536 keys")
 	t.Parallel()
 	c := start(t).dial()
 	const maxKeys = 1 << 16

@@ -15,12 +15,14 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/value/rdb"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestSyncSendsConsistentRDBToSlowReader checks that SYNC streams a complete point-in-time RDB file that is larger than the output
 // buffer limit, without blocking writes, also after another reader has disconnected.
 func TestSyncSendsConsistentRDBToSlowReader(t *testing.T) {
+	long.Costly(t, "needs a snapshot that exceeds the buffers of sockets")
 	t.Parallel()
 	ts := start(t, "enable-debug-command yes", "client-output-buffer-limit normal 4mb 2mb 1")
 	c := ts.dial()

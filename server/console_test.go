@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/certs/selfsigned"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
@@ -318,6 +319,7 @@ func TestConsoleBehindAToken(t *testing.T) {
 // TestConsoleLimits checks that the console rejects oversized and malformed requests, limits the size of replies, and evicts the oldest
 // logins when there are too many.
 func TestConsoleLimits(t *testing.T) {
+	long.Costly(t, "sends requests and replies at their limits of size")
 	t.Parallel()
 	ts, b := startWithConsole(t)
 	b.logIn("default", "")

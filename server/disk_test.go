@@ -119,6 +119,7 @@ func TestLargeCacheStaysFull(t *testing.T) {
 // TestMaxDiskWithoutEviction checks that without eviction, writes are refused only when data fills most of maxdisk. INFO and script
 // errors name the cause, queues can still be drained, and deletions make room again.
 func TestMaxDiskWithoutEviction(t *testing.T) {
+	long.Costly(t, "fills maxdisk several times")
 	t.Parallel()
 	const maxdisk = 24 << 20
 	const keys = maxdisk / diskValue
@@ -175,6 +176,7 @@ func TestLoweredMaxDiskShrinksTheLog(t *testing.T) {
 // TestOpenViewDoesNotEmptyTheCache checks that a cache at maxdisk does not evict most of its data while an open view, like that of a
 // backup, keeps evicted keys on disk.
 func TestOpenViewDoesNotEmptyTheCache(t *testing.T) {
+	long.Costly(t, "fills maxdisk twice")
 	t.Parallel()
 	const maxdisk = 16 << 20
 	const keys = maxdisk / diskValue

@@ -151,6 +151,7 @@ func TestStopClosesConnectionsBetweenCommands(t *testing.T) {
 
 // A client that never stops sending gets a reply to every write that was applied.
 func TestStopEndsAnEndlessPipeline(t *testing.T) {
+	long.Costly(t, "sends commands at full speed until the server stops")
 	t.Parallel()
 	dir := "dir " + t.TempDir()
 	ts := start(t, dir, fmt.Sprint("port ", servertest.FreePort(t)), "admin-port -1", "shutdown-timeout 90", "appendfsync no")

@@ -154,7 +154,8 @@ func TestAllKeysPolicies(t *testing.T) {
 			ts := start(t, policy(name, "enable-debug-command yes", "lfu-log-factor 0")...) // with a factor of 0, every access counts
 			c := ts.dial()
 			ts.age(0)
-			const hot, rounds, each = 1000, 8, 4000
+			const hot, each = 1000, 4000
+			rounds := long.Shrink(8, 3)
 			fill(c, "hot", 0, hot)
 			for range 5 {
 				countPresent(c, "hot", 0, hot)
@@ -216,6 +217,7 @@ func touchAll(c *servertest.Client, prefix string, from, to int) {
 // TestVolatilePolicies checks that the volatile policies never evict a key without a TTL, choose among the others by the policy, and
 // refuse writes when only keys without a TTL remain.
 func TestVolatilePolicies(t *testing.T) {
+	long.Costly(t, "fills the memory several times")
 	for _, name := range long.Or([]string{"volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"}, []string{"volatile-ttl"}) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/session"
 )
@@ -78,7 +79,7 @@ func (m *modelLeader) serve(conn net.Conn) {
 func TestForwardingNeverRepeats(t *testing.T) {
 	t.Parallel()
 	const commands = 400
-	for seed := range uint64(12) {
+	for seed := range long.Shrink[uint64](12, 3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			m := &modelLeader{rand: rand.New(rand.NewPCG(seed, 1)), runs: make([]int, commands)}

@@ -7,12 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/certs/selfsigned"
 	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestConnectionsReduceTheFrontsBudget checks that connections are charged to maxmemory while they are open.
 func TestConnectionsReduceTheFrontsBudget(t *testing.T) {
+	long.Costly(t, "needs 400 TLS connections")
 	t.Parallel()
 	const count = 400
 	id, port := selfsigned.New(t, "server"), servertest.FreePort(t)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -99,6 +100,7 @@ func TestLargeRepliesAreSpooled(t *testing.T) {
 // TestLargeRepliesOfUnknownLength checks that spooled replies whose length is not known in advance, such as those of KEYS, SSCAN, SPOP
 // and DUMP, arrive complete.
 func TestLargeRepliesOfUnknownLength(t *testing.T) {
+	long.Costly(t, "reads replies of many megabytes")
 	t.Parallel()
 	for _, mode := range []string{"cluster-enabled no", "cluster-enabled yes"} {
 		ts := start(t, smallSpool, mode, "port "+strconv.Itoa(servertest.FreePort(t)))

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -32,6 +33,7 @@ func stallWrites(t *testing.T, sh *node.Shard) (resume func()) {
 
 // TestLargeRepliesOfSplitCommands checks that the parts of a reply are spooled and freed, and obey the limits of other replies.
 func TestLargeRepliesOfSplitCommands(t *testing.T) {
+	long.Costly(t, "reads replies of many megabytes")
 	ts := start(t, smallSpool)
 	changePlacement(t, []*testServer{ts}, spreadOf(0, 2, false))
 	c := ts.dial()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -134,7 +135,7 @@ func readBack(leader *testServer, clients, round int) bool {
 				}
 				return true
 			}
-			for n := range 100 {
+			for n := range readBackWrites() {
 				now, next := servertest.Bulk(fmt.Sprint(n)), servertest.Bulk(fmt.Sprint(n+1))
 				if !answers(servertest.Line(fmt.Sprintf("SET %s %d", key, n)), "+OK\r\n") || !answers(servertest.Line("GET "+key), now) ||
 					!answers(servertest.Line("GET "+key)+servertest.Line("GET a")+servertest.Line("PING")+servertest.Line("INCR "+key)+servertest.Line("GET "+key),
@@ -187,7 +188,7 @@ func TestLeaderReadsSeeAcknowledgedWrites(t *testing.T) {
 		wrong := ""
 		for _, ts := range list {
 			if ts != leader {
-				wrong += askReplica(ts, last, servertest.Bulk("100"))
+				wrong += askReplica(ts, last, servertest.Bulk(fmt.Sprint(readBackWrites())))
 			}
 		}
 		if wrong == "" {
@@ -203,3 +204,6 @@ func TestLeaderReadsSeeAcknowledgedWrites(t *testing.T) {
 		t.Errorf("DBSIZE: %q", got)
 	}
 }
+
+// readBackWrites is the number of rounds of each client of readBack, and the final value of its key.
+func readBackWrites() int { return long.Shrink(100, 15) }

@@ -17,6 +17,7 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/engine/store/crashtest"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/recovery"
@@ -150,7 +151,7 @@ func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
 	counting := buckettest.Of(objects)
 	planRestore(t, counting, filepath.Join(t.TempDir(), "data"))
 	lookups := counting.Count() // operations that find the backup
-	for n := lookups; ; n++ {
+	for n := lookups; ; n += long.Shrink(1, 5) {
 		failed, crashed := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "data")
 		fired := false
 		b := buckettest.Of(objects)

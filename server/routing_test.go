@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -266,6 +267,7 @@ func TestOtherNodesSlotsAreRedirected(t *testing.T) {
 // TestShardsCloseUnderLoad checks that every command gets a valid reply, success or error, while a shard is closed under
 // concurrent writes.
 func TestShardsCloseUnderLoad(t *testing.T) {
+	long.Costly(t, "needs 128 000 commands to outlast the closing")
 	t.Parallel()
 	ts := startSplit(t)
 	r := ts.host.Node.Routing.Load()

@@ -26,7 +26,7 @@ func TestRepliesComeInOrder(t *testing.T) {
 			m := newModel(t, rand.New(rand.NewPCG(1, 2)))
 			c := ts.dial()
 			c.Do("FLUSHALL")
-			for range 12 {
+			for range long.Shrink(12, 3) {
 				m.makeDue(c)
 				ts.makeCold()
 				commands, want := m.pipeline(400)
@@ -354,7 +354,7 @@ func TestHugeValues(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
 	c := ts.dial()
-	value := strings.Repeat("0123456789abcdef", long.Or(4<<20, 1<<20))
+	value := strings.Repeat("0123456789abcdef", long.Shrink(long.Or(4<<20, 1<<20), 1<<17))
 	go func() { // the reader notices if it fails
 		_, _ = io.WriteString(c.Conn, servertest.Encode("SET", "huge", value)+servertest.Line("GET huge")+servertest.Line("STRLEN huge")+servertest.Line("GET huge")+servertest.Line("PING"))
 	}()

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -95,6 +96,7 @@ func TestPipelineOfLargeResults(t *testing.T) {
 
 // TestOldClusterMetadataIsFreed checks that the meta group frees the memory of replaced versions of the cluster metadata.
 func TestOldClusterMetadataIsFreed(t *testing.T) {
+	long.Costly(t, "writes 60 versions of large metadata")
 	t.Parallel()
 	ts := start(t)
 	c := ts.dial()

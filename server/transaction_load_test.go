@@ -107,7 +107,8 @@ func TestWatchedCountersAreExact(t *testing.T) {
 func TestTransfersKeepTheTotal(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 4", "appendfsync everysec")
-	const accounts, start, moves = 8, 1000, 400
+	const accounts, start = 8, 1000
+	moves := long.Shrink(400, 50)
 	setup := ts.dial()
 	for i := range accounts {
 		setup.Must(fmt.Sprintf("SELECT %d", i%2), "+OK\r\n")

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/certs/selfsigned"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -14,6 +15,7 @@ import (
 // TestPipelineBeforeReading checks that a client can send far more than all socket buffers hold before it reads the first reply, as many
 // libraries do: directly, over TLS and through a follower.
 func TestPipelineBeforeReading(t *testing.T) {
+	long.Costly(t, "needs pipelines that exceed the buffers of sockets")
 	t.Parallel()
 	ca, port := selfsigned.New(t, "larder"), servertest.FreePort(t)
 	ts := start(t, fmt.Sprintf("tls-port %d", port), "tls-auth-clients no", "tls-cert-file "+ca.CertFile, "tls-key-file "+ca.KeyFile)
@@ -85,6 +87,7 @@ func TestUnreadRepliesAreBounded(t *testing.T) {
 // TestUnreadMessagesAreBounded checks that a subscriber or monitor that does not read is disconnected at maxmemory-clients, even if
 // client-output-buffer-limit is off.
 func TestUnreadMessagesAreBounded(t *testing.T) {
+	long.Costly(t, "publishes many megabytes")
 	t.Parallel()
 	ts := start(t, "client-output-buffer-limit pubsub 0 0 0", "maxmemory-clients 8mb")
 	for _, begin := range []string{"SUBSCRIBE news", "MONITOR"} {

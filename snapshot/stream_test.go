@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -206,7 +207,7 @@ func TestDamagedStreamsAreTold(t *testing.T) {
 	for i := range 60 {
 		records = append(records, record{fmt.Sprintf("key%09d", i), random(i)})
 	}
-	damage(t, records, 1)
+	damage(t, records, long.Shrink(1, 11))
 	damage(t, append(records, record{"long", random(2*maxPayloadSize + 7)}), maxPayloadSize/64+1)
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/value/rdb"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 var collectionKinds = []string{"list", "set", "hash", "zset"}
@@ -81,6 +82,7 @@ func (o *oracle) bulk(reply string) string {
 
 // Collections of all kinds and sizes round-trip from redis-server to our side and back.
 func TestDumpsRoundTripThroughRedis(t *testing.T) {
+	long.Costly(t, "exchanges collections of every size with Redis")
 	o := newOracle(t)
 	for _, kind := range collectionKinds {
 		for _, n := range []int{1, 2, 127, 128, 129, 512, 513, 4000} {
@@ -191,7 +193,7 @@ func TestEncodingsByThreshold(t *testing.T) {
 		set("hash-max-listpack-value", 10)
 		set("zset-max-listpack-value", 10)
 		for _, kind := range collectionKinds {
-			for _, n := range []int{1, 2, 5, 6, 150, 300, 700, 1100} {
+			for _, n := range long.Shrink([]int{1, 2, 5, 6, 150, 300, 700, 1100}, []int{1, 5, 6, 300}) {
 				for form := range 4 {
 					o.Fill("k", kind, n, form)
 					w := &respWriter{proto: 2}

@@ -198,7 +198,7 @@ func TestEventsOfTransactions(t *testing.T) {
 		o.exec(lines...)
 	}
 	r := rand.New(rand.NewPCG(11, 12))
-	for i := range long.Or(1500, 400) {
+	for i := range long.Shrink(long.Or(1500, 400), 100) {
 		if i%100 == 0 {
 			o.Flush()
 		}

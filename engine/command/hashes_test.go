@@ -100,7 +100,7 @@ func TestHashBounds(t *testing.T) {
 func TestHashesRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(7, 8))
-	for i := range long.Or(6_000, 1_000) {
+	for i := range long.Shrink(long.Or(6_000, 1_000), 250) {
 		if i%50 == 0 {
 			o.RESP(2 + r.IntN(2))
 		}
@@ -284,7 +284,7 @@ func (o *oracle) scanAll(r *rand.Rand, command, k string) {
 // probability below one in a million, and the seeds are fixed.
 func TestRandomElementsAreUniform(t *testing.T) {
 	o := newOracle(t)
-	for _, n := range []int{10, long.Or(300, 150)} {
+	for _, n := range long.Shrink([]int{10, long.Or(300, 150)}, []int{10}) {
 		for i := range n {
 			o.Ours("HSET", "h", strconv.Itoa(i), "v")
 			o.Ours("SADD", "s", "m"+strconv.Itoa(i))
@@ -324,6 +324,7 @@ func TestRandomElementsAreUniform(t *testing.T) {
 
 // HRANDFIELD draws uniformly from the unexpired fields. It examines all expired fields only if almost no others are left.
 func TestHRandFieldSkipsExpiredFields(t *testing.T) {
+	long.Costly(t, "needs many draws for its statistics")
 	const fields, rounds = 3000, 2000
 	for _, remaining := range []int{1, 40, fields / 2} {
 		s := newSpace(t)
@@ -374,6 +375,7 @@ func TestHRandFieldSkipsExpiredFields(t *testing.T) {
 
 // A negative count allows repetition, so only maxRandomCount limits the reply.
 func TestRepeatsAreBounded(t *testing.T) {
+	long.Costly(t, "draws the largest permitted number of elements")
 	o := newOracle(t)
 	o.Lines("HSET h f v\nSADD s m")
 	for _, args := range [][]string{{"HRANDFIELD", "h"}, {"SRANDMEMBER", "s"}} {

@@ -3,10 +3,13 @@ package command
 import (
 	"strings"
 	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // Commands that would block the log for seconds return an error.
 func TestSlowJSONIsRefused(t *testing.T) {
+	long.Costly(t, "runs paths up to the limit of their work")
 	o := newStandaloneOracle(t, 2)
 	array := func(elements string, n int) string { return "[" + strings.Repeat(elements+",", n-1) + elements + "]" }
 	for _, c := range []struct {

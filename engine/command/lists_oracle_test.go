@@ -126,7 +126,7 @@ func (g *listStream) command() []string {
 // Runs a long random stream on both sides. All lists are periodically compared, and made cold.
 func TestRandomListsAgainstRedis(t *testing.T) {
 	o := newOracle(t)
-	steps := long.Or(20_000, 1_500)
+	steps := long.Shrink(long.Or(20_000, 1_500), 300)
 	for seed := range uint64(3) {
 		g := &listStream{rng: rand.New(rand.NewPCG(seed, 7)), lengths: map[string]int{}}
 		o.Flush()

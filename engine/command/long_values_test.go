@@ -10,6 +10,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/value/collection"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // longDocument is a JSON text whose tree has about size bytes, nearly all of them in $.rows.
@@ -53,7 +54,7 @@ func TestLongDocumentsInPlace(t *testing.T) {
 	joined, inPlace := newStandaloneOracle(t, 2), newStandaloneOracle(t, 2)
 	joined.space.level = 3
 	r := rand.New(rand.NewPCG(1, 1))
-	for i := range 200 {
+	for i := range long.Shrink(200, 40) {
 		args := strings.Fields(lines[r.IntN(len(lines))])
 		switch {
 		case i%100 == 0:
@@ -149,7 +150,7 @@ func TestLongBitmapsAgainstRedis(t *testing.T) {
 	edge := func() int { return (60+r.IntN(8))*collection.PieceSize + r.IntN(5) - 2 }
 	key := func() string { return []string{"a", "b", "c", "short", "none"}[r.IntN(5)] }
 	o.Do("SET", "short", "\x0f\xf0")
-	for i := range 200 {
+	for i := range long.Shrink(200, 50) {
 		switch target := []string{"a", "b", "c"}[r.IntN(3)]; r.IntN(8) {
 		case 0, 1:
 			o.Do("SETRANGE", target, strconv.Itoa(edge()), strings.Repeat("\xfe", 1+r.IntN(20_000)))

@@ -60,7 +60,7 @@ func TestSetBounds(t *testing.T) {
 func TestEncodingAfterSPop(t *testing.T) {
 	o := newOracle(t)
 	for _, form := range []string{"%d", "m%d"} {
-		for _, n := range long.Or([]int{6, 12, 100, 513, 700, 1200}, []int{6, 100, 513}) {
+		for _, n := range long.Shrink(long.Or([]int{6, 12, 100, 513, 700, 1200}, []int{6, 100, 513}), []int{6, 100}) {
 			for _, keep := range []int{0, 1, 2, n / 7, n / 6, n/6 + 1, n / 2, n - 1, n} {
 				o.Do("DEL", "s")
 				for i := range n {
@@ -148,7 +148,7 @@ func without(a, b []string) (rest []string) {
 func TestSetsRandom(t *testing.T) {
 	o := newOracle(t)
 	r := rand.New(rand.NewPCG(9, 10))
-	for i := range long.Or(6000, 1000) {
+	for i := range long.Shrink(long.Or(6000, 1000), 250) {
 		if i%50 == 0 {
 			o.RESP(2 + r.IntN(2))
 		}

@@ -21,7 +21,7 @@ func TestRandomSortsAgainstRedis(t *testing.T) {
 		}
 		o.Do("SET", "t_"+n, strconv.Itoa(rng.IntN(10))+"-"+n)
 	}
-	for round := range long.Or(300, 60) {
+	for round := range long.Shrink(long.Or(300, 60), 12) {
 		o.RESP(2 + round%2)
 		list := []string{"RPUSH", "l"}
 		for range rng.IntN(1 << rng.IntN(11)) {

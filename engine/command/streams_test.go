@@ -110,7 +110,7 @@ func TestRandomStreamsAgainstRedis(t *testing.T) {
 		o := newOracle(t)
 		o.space.level = 1 // as in Redis 7.0
 		g := &streamSteps{rng: rand.New(rand.NewPCG(seed, 14)), last: 1000}
-		for i := range long.Or(12_000, 1_200) {
+		for i := range long.Shrink(long.Or(12_000, 1_200), 400) {
 			if o.Do(g.command()...); t.Failed() {
 				t.Fatalf("step %d of seed %d", i, seed)
 			}

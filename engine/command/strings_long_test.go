@@ -17,7 +17,7 @@ func TestLongStringsAgainstRedis(t *testing.T) {
 	near := func() int { return collection.LargeString - 3000 + r.IntN(40000) }
 	part := func() string { return strings.Repeat(string(rune('a'+r.IntN(26))), r.IntN(20000)) }
 	keys := []string{"a", "{a}b", "c"}
-	for i := range long.Or(250, 100) {
+	for i := range long.Shrink(long.Or(250, 100), 25) {
 		key, other := keys[r.IntN(3)], keys[r.IntN(3)]
 		at := strconv.Itoa(near())
 		switch r.IntN(19) {

@@ -14,7 +14,7 @@ import (
 func TestForRedis7(t *testing.T) {
 	o, r := newOracle(t), rand.New(rand.NewPCG(8, 8))
 	now, sent := int64(2_000_000_000_000), 0
-	steps := long.Or(4000, 1000)
+	steps := long.Shrink(long.Or(4000, 1000), 300)
 	for i := range steps {
 		args := randomLaterString(r)
 		if row := Lookup([]byte(args[0])); row.Name == "SET" && !row.RefusedAsLogged(rawArgs(args)) {

@@ -33,7 +33,7 @@ func TestSetOptions(t *testing.T) {
 		last = next
 	}
 	for i, options := range sequences {
-		if len(options) > 20 && i%long.Or(4, 17) != 0 { // a sample of the long sequences
+		if len(options) > 20 && i%long.Shrink(long.Or(4, 17), 101) != 0 { // a sample of the long sequences
 			continue
 		}
 		o.RESP(2 + i%2)

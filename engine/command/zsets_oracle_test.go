@@ -15,7 +15,7 @@ import (
 // TestRandomZSetsAgainstRedis runs a long random stream, over sorted sets on both sides of the sizes at which Redis
 // changes its layout, with many equal scores and infinities among them.
 func TestRandomZSetsAgainstRedis(t *testing.T) {
-	steps := long.Or(12_000, 1_500)
+	steps := long.Shrink(long.Or(12_000, 1_500), 400)
 	for _, version := range []int{2, 3} {
 		t.Run(fmt.Sprintf("RESP%d", version), func(t *testing.T) {
 			o := newOracle(t)

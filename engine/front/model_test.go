@@ -534,7 +534,7 @@ func (f rapidTB) Fatalf(form string, a ...any) { f.rt.Fatalf(form, a...) }
 
 // Like TestFrontMatchesModel, but in long runs with enough keys to split segments.
 func TestFrontMatchesModelInLongRuns(t *testing.T) {
-	for seed := range long.Or[uint64](4, 2) {
+	for seed := range long.Shrink(long.Or[uint64](4, 2), 1) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		m := newModel(t, r.IntN, []int{20, 400, 3000, 6000}[seed], []func([]byte) uint64{strongHash, weakHash, strongHash, strongHash}[seed])
 		for i := range long.Or(40000, 20000) / raceFactor {

@@ -5,6 +5,8 @@ import (
 	"os"
 	"syscall"
 	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 func usePrivateMapping(t *testing.T) {
@@ -16,6 +18,7 @@ func usePrivateMapping(t *testing.T) {
 }
 
 func TestPrivatelyMappedSpill(t *testing.T) {
+	long.Costly(t, "repeats two large tests with another kind of mapping")
 	usePrivateMapping(t)
 	t.Run("model", TestSpillingFrontMatchesModel)
 	t.Run("limit", TestDirtyEntriesBeyondTheLimitLeaveMemory)

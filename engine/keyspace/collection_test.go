@@ -302,7 +302,7 @@ func (w *modelKeyspace) upkeep() {
 }
 
 func TestCollectionsMatchModel(t *testing.T) {
-	steps := long.Or(700, 350) / raceFactor
+	steps := long.Shrink(long.Or(700, 350), 100) / raceFactor
 	for seed := range uint64(long.Or(4, 1)) {
 		w := &modelKeyspace{testKeyspace: open(t, vfs.NewMem()), r: rand.New(rand.NewPCG(seed, 77))}
 		w.model = cloneModel(w.model)

@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // An unwritten piece of a long string is missing in a view too, even after an earlier lookup has left a tombstone for it.
@@ -85,6 +86,7 @@ func TestDamagedNeighbour(t *testing.T) {
 
 // A trial run stops early if the command misses many nodes, or reads much before its first change.
 func TestTrialsAreBounded(t *testing.T) {
+	long.Costly(t, "builds a list of 600 000 elements")
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	const n = 600_000

@@ -10,6 +10,7 @@ import (
 
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // sweep deletes the keys that a sweep chooses, and returns their numbers.
@@ -159,6 +160,7 @@ func (h *testKeyspace) evictByHand(hand *Hand, rule EvictionRule, n int) (evicte
 
 // A full cache of small values evicts its oldest keys, in one narrow range at a time, and keeps the keys that are read.
 func TestHandEvictsOldKeysFromOneRange(t *testing.T) {
+	long.Costly(t, "needs 24 000 keys for its statistics")
 	const capacity, batch, hot = 12_000, 500, 100
 	h := open(t, vfs.NewMem())
 	defer h.close()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // chosen chooses and deletes victims until it has n, and returns their names in order.
@@ -205,7 +206,7 @@ func TestRareKeysWithTTLAreFound(t *testing.T) {
 
 // With every preference, each key can eventually be evicted exactly once, whether it is resident or cold.
 func TestAllKeysCanBeEvicted(t *testing.T) {
-	const n = 2000
+	n := long.Shrink(2000, 400)
 	for _, p := range []Preference{LeastRecent, LeastFrequent, AnyKey, SoonestDue} {
 		h := open(t, vfs.NewMem())
 		h.populate(n, func(i int) int64 { return int64(1_000_000 + i%7) })

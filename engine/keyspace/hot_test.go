@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 func proceed() bool { return true }
@@ -328,6 +329,7 @@ func TestHotRecordsOfReplacedStateAreNotInserted(t *testing.T) {
 
 // After all data has been loaded, UseHot restores the ranking of the list's hottest entries.
 func TestUseHotRestoresRanking(t *testing.T) {
+	long.Costly(t, "loads 20 000 keys four times")
 	h := open(t, vfs.NewMem())
 	defer func() { h.close() }()
 	const n, hot = 20_000, 1000

@@ -449,7 +449,7 @@ func TestDueDuringCheckpoints(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for range 300 {
+		for range long.Shrink(300, 50) {
 			h.checkpoint()
 		}
 		if err := h.Reload(func() error { return nil }); err != nil {
@@ -519,7 +519,7 @@ func TestScanReturnsEachKeyOnce(t *testing.T) {
 	for _, tag := range []string{"", "{one slot}"} {
 		h := open(t, vfs.NewMem())
 		r := rand.New(rand.NewPCG(5, 5))
-		const n = 3000 / raceFactor
+		n := long.Shrink(3000, 600) / raceFactor
 		for i := range n {
 			h.set(fmt.Sprint(tag, "stays", i), "v", 0)
 			h.set(fmt.Sprint(tag, "comes and goes", i), "v", 0)

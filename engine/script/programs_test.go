@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // result records an integer reply.
@@ -56,6 +57,7 @@ func TestTinyProgramsAreBounded(t *testing.T) {
 
 // Compares a program's estimated size with its actual memory use.
 func TestSizesOfPrograms(t *testing.T) {
+	long.Costly(t, "compiles many programs to measure their memory")
 	for _, source := range []string{"return 1", unlock, strings.Repeat("f()", 1000), strings.Repeat("local a = {b = 1} a.c = a.b + 2 ", 100)} {
 		all := make([]*Program, 500)
 		var before, after runtime.MemStats

@@ -170,7 +170,7 @@ func programs() int {
 	if n, err := strconv.Atoi(os.Getenv("LARDER_PROGRAMS")); err == nil {
 		return n
 	}
-	return long.Or(3000, 800) / race.Factor
+	return long.Shrink(long.Or(3000, 800), 200) / race.Factor
 }
 
 // Runs every program of testdata here and in redis-server. Each line is a program; a line that starts with a space continues the previous
@@ -240,7 +240,7 @@ func TestLibraryFunctionsWithArbitraryArguments(t *testing.T) {
 	r := startRedis(t)
 	s := NewState(r)
 	for _, name := range strings.Fields(functions) {
-		for count := range long.Or(4, 3) {
+		for count := range long.Shrink(long.Or(4, 3), 2) {
 			args := []string{name, strconv.Itoa(count)}
 			t.Log(name, count)
 			want := strings.Split(r.Do("EVAL", program, "0", args[0], args[1]), "\r\n")

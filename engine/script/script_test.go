@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 func mustCompile(t testing.TB, source string) *Proto {
@@ -64,7 +65,7 @@ func TestRepliesAreWhole(t *testing.T) {
 		t.Fatal(err)
 	}
 	steps, bytes := s.Steps(), s.allocated()
-	for short := range 400 {
+	for short := range long.Shrink(400, 40) {
 		for _, budget := range []Budget{{steps - short, bytes}, {steps, bytes - short}} {
 			var w wire
 			err := s.Run(p, "label", nil, nil, Limits{Budget: budget}, &w)
@@ -126,6 +127,7 @@ func TestScriptsLeaveNoState(t *testing.T) {
 
 // Compiles and runs programs that would overflow the stack without limits.
 func TestExtremesAreRefused(t *testing.T) {
+	long.Costly(t, "compiles the largest programs")
 	const many = 200_000
 	s := NewState(stubHost{[]byte("x")})
 	repeat := func(before, middle, after string) string {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // costly are endless programs that do as much work per step as possible.
@@ -163,6 +164,7 @@ local t={} while true do t[#t+1]=struct.pack('bbb',1,2,3) end
 
 // A program's allocations are proportional to the budget that it has used.
 func TestBudgetsBoundMemory(t *testing.T) {
+	long.Costly(t, "spends a whole budget on each script")
 	const perByte, perStep = 4, 128
 	s := NewState(stubHost{[]byte("x")})
 	for _, source := range append(hoarders, costly...) {

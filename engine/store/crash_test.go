@@ -256,7 +256,7 @@ func TestCrashEverywhere(t *testing.T) {
 		t.Fatalf("only %d crashes", len(all))
 	}
 	t.Logf("%d crashes", len(all))
-	for i := 0; i < len(all); i += long.Or(1, 3) * race.Factor {
+	for i := 0; i < len(all); i += long.Shrink(long.Or(1, 3), 23) * race.Factor {
 		w.recover(t, all[i].FS, all[i].Before.committed, all[i].After.begun, all[i].What)
 	}
 }
@@ -301,7 +301,7 @@ func TestFailedSyncThenRestartThenPowerFailure(t *testing.T) {
 // E4: an error at every file operation in turn, reads included; then the machine crashes.
 func TestErrorEverywhere(t *testing.T) {
 	states := reference(t).states
-	for n := 0; ; n += long.Or(1, 11) * race.Factor {
+	for n := 0; ; n += long.Shrink(long.Or(1, 11), 53) * race.Factor {
 		disk := vfs.NewCrashableMem()
 		fs, failed := crashtest.FailAt(disk, n)
 		w := &workload{states: states}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // directFixture is a store that uses direct lookups, and a model of its records.
@@ -112,7 +113,8 @@ func (f *directFixture) verify() {
 }
 
 func TestDirectLookupsAgreeWithTheModel(t *testing.T) {
-	const keys, rounds = 3000, 14
+	const keys = 3000
+	rounds := long.Shrink(14, 5)
 	f := newDirectFixture(t, Options{FS: vfs.NewMem(), Dir: "db", TableSize: 32 << 10}, keys)
 	random := rand.New(rand.NewPCG(3, 4))
 	for round := range rounds {
@@ -144,7 +146,7 @@ func TestDirectLookupsAgreeWithTheModel(t *testing.T) {
 			f.verify()
 		}
 	}
-	if hits := f.store.direct.hits.Load(); hits < 6*keys*rounds/4 {
+	if hits := f.store.direct.hits.Load(); int(hits) < 6*keys*rounds/4 {
 		t.Errorf("only %d of %d lookups were direct", hits, 6*keys*rounds)
 	}
 	if f.store.SetIndexLimit(1<<30) == 0 || f.store.SetIndexLimit(0) != 0 {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 func numberedLookups(n int) (lookups []Lookup) {
@@ -103,11 +104,11 @@ func TestCachedLocationsAreNeverOutdated(t *testing.T) {
 	s.SetLocationLimit(locationParts * bucketSize) // too small for all keys, so readers keep adding entries
 	lookups := numberedLookups(600)
 	writeVersion(t, s, lookups, 1)
-	const versions = 40
+	versions := long.Shrink(40, 8)
 	var committed atomic.Int64
 	var readers sync.WaitGroup
 	defer readers.Wait()
-	defer committed.Store(versions)
+	defer committed.Store(int64(versions))
 	for range 2 {
 		readers.Go(func() {
 			for want := 0; want < versions && !t.Failed(); {

@@ -117,7 +117,12 @@ func TestLossIsProportionalToTheDamage(t *testing.T) {
 	files := fileBytes(t, fs)
 	tables := damage.Files(fs, "shard", "*.sst")
 	held := map[string]int{tables[0]: layeredKeys, tables[1]: layeredKeys/10 + layeredKeys/40, "shard/000001.val": layeredKeys / 20}
+	cases := 0
 	check := func(what string, files map[string][]byte, maxLost int) {
+		cases++
+		if cases%long.Shrink(1, 7) != 0 {
+			return
+		}
 		t.Run(what, func(t *testing.T) {
 			s := openWith(t, layeredOptions(memFSWith(t, files)))
 			defer closeStore(t, s)

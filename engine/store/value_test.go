@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -165,6 +166,7 @@ func TestMetaVersionFollowsValueFiles(t *testing.T) {
 
 // Overwriting the data three times stays within the bounds on bytes written and on disk use.
 func TestAmplification(t *testing.T) {
+	long.Costly(t, "rewrites the store three times")
 	const keys, size, rounds = 4000, 1000, 30
 	o := Options{FS: vfs.NewMem(), Dir: "shard", Logger: quiet(), ValueFileSize: 128 << 10}
 	s := openWith(t, o)

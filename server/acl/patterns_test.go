@@ -5,10 +5,12 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestPatternsAreBounded: a long pattern and a long name would take hours to compare. The verdict ends, and denies.
 func TestPatternsAreBounded(t *testing.T) {
+	long.Costly(t, "matches patterns up to the limit of their work")
 	list := commands()
 	get, rules := list[0], Rules{Commands: rights.NewTable(list)}
 	u, err := rules.Apply(rules.New("u"), []string{"on", "+@all", "~*" + strings.Repeat("a", 30_000) + "b", "~*aab", "&*" + strings.Repeat("a", 30_000) + "b"})

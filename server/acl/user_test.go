@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 func commands() []*rights.Command {
@@ -84,6 +85,7 @@ func TestUnknownRulesTakeRights(t *testing.T) {
 
 // TestUsersAreBounded: nobody's rules grow beyond what a log entry should carry.
 func TestUsersAreBounded(t *testing.T) {
+	long.Costly(t, "adds rules up to their limit")
 	rules := Rules{Commands: rights.NewTable(commands())}
 	for name, rule := range map[string]func(i int) string{
 		"keys":      func(i int) string { return fmt.Sprint("~", i) },

@@ -50,6 +50,7 @@ func logged(t *testing.T, bucket backup.Bucket) *lived {
 // TestRestoreGoesOnInItsLog interrupts a restore at every operation of the bucket, by a bucket that is away from then on and by a
 // crash. Another run ends it.
 func TestRestoreGoesOnInItsLog(t *testing.T) {
+	long.Costly(t, "repeats a restore for each of many interruptions")
 	b := &buckettest.Memory{}
 	l := logged(t, b)
 	objects, want := b.Objects(), digestOf(t, l.shards[1].Engine)
@@ -249,7 +250,7 @@ func TestCrashInALog(t *testing.T) {
 	if len(all) < 20 {
 		t.Errorf("only %d crashes", len(all))
 	}
-	for i := 0; i < len(all); i += max(3, long.Or(race.Factor, 13)) { // a sample of the operations, and of what was not synced
+	for i := 0; i < len(all); i += max(3, long.Shrink(long.Or(race.Factor, 13), 41)) { // a sample of the operations, and of what was not synced
 		c := all[i]
 		if got := fill(c.FS); got != f.want {
 			t.Fatalf("%s: the digest is %s instead of %s", c.What, got, f.want)

@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // feed gives data to the parser in pieces whose sizes cut returns, and collects all commands.
@@ -157,7 +159,7 @@ func command(args ...[]byte) []byte {
 func TestRandomCommandsInRandomPieces(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	sizes := []int{0, 1, 3, 20, 300, 5000, 16 << 10, 40 << 10, 70 << 10, 300 << 10, 2 << 20}
-	for range 60 {
+	for range long.Shrink(60, 10) {
 		var data []byte
 		var want []string
 		for range 1 + rnd.IntN(20) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -194,7 +195,7 @@ func checkSet(t *testing.T, s *Set, model map[string]bool) {
 func TestIntersect(t *testing.T) {
 	race.SkipSequential(t)
 	r := rand.New(rand.NewPCG(1, 1))
-	for range 60 {
+	for range long.Shrink(60, 15) {
 		var sets []*Set
 		counts := map[string]int{}
 		k := 1 + r.IntN(4)

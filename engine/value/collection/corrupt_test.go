@@ -52,7 +52,7 @@ func corruptNodes(m *memHome, r *rand.Rand) {
 // Nodes that pass CheckNode but misdescribe their children cause no panic and no endless loop.
 func TestInconsistentNodes(t *testing.T) {
 	race.SkipSequential(t)
-	for seed := range long.Or[uint64](150, 36) {
+	for seed := range long.Shrink(long.Or[uint64](150, 36), 12) {
 		r := rand.New(rand.NewPCG(seed, 5))
 		m := newMemHome(t)
 		home := corruptHome{m}
@@ -118,7 +118,7 @@ func useZSet(z *ZSet, r *rand.Rand, m []byte) {
 // Like TestInconsistentNodes, for streams with consumer groups.
 func TestInconsistentStreamNodes(t *testing.T) {
 	race.SkipSequential(t)
-	for seed := range long.Or[uint64](60, 15) {
+	for seed := range long.Shrink(long.Or[uint64](60, 15), 5) {
 		r := rand.New(rand.NewPCG(seed, 6))
 		m := newMemHome(t)
 		home := corruptHome{m}

@@ -43,7 +43,7 @@ func (h expiringHash) expire(now int64, expired map[string]bool) {
 // Expired fields are invisible, whether or not they have been removed yet.
 func TestFieldDeadlinesMatchModel(t *testing.T) {
 	race.SkipSequential(t)
-	for seed := range long.Or[uint64](6, 3) {
+	for seed := range long.Shrink(long.Or[uint64](6, 3), 1) {
 		r := rand.New(rand.NewPCG(seed, 9))
 		m := newMemHome(t)
 		var h Hash

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -46,7 +47,7 @@ func TestDescentMatchesSearch(t *testing.T) {
 		if leaf, _ := descend(m, kind, []byte("small")); leaf != nil {
 			t.Errorf("%v: the descent found a leaf in a small collection", kind)
 		}
-		const n = 20_000 / race.Factor
+		n := long.Shrink(20_000, 5_000) / race.Factor
 		for i := range n {
 			add(fmt.Append(nil, "member", i))
 		}
@@ -119,7 +120,7 @@ func TestPathDoesNotChangeSearch(t *testing.T) {
 // With nodes that pass CheckNode but are mutually inconsistent, a descent stops early or returns an offset within a node.
 func TestDescentWithInconsistentNodes(t *testing.T) {
 	race.SkipSequential(t)
-	for seed := range uint64(20) {
+	for seed := range long.Shrink[uint64](20, 6) {
 		m := newMemHome(t)
 		var s Set
 		s.Open(m)

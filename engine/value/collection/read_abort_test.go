@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 )
 
@@ -110,7 +111,7 @@ func TestLongCommonPrefixesKeepTreeShallow(t *testing.T) {
 	var z ZSet
 	z.Open(m)
 	prefix := bytes.Repeat([]byte("x"), 1500)
-	const n = 5000
+	n := long.Shrink(5000, 1000)
 	for i := range n {
 		z.Set(fmt.Appendf(prefix[:1500:1500], "%08d", i), 0)
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 func parsed(t *testing.T, text string) []byte {
@@ -305,6 +307,7 @@ func FuzzParse(f *testing.F) {
 
 // TestLimits: what a few bytes ask for ends soon, whatever it would come to.
 func TestLimits(t *testing.T) {
+	long.Costly(t, "reaches the limits of size and work")
 	doc := parsed(t, "["+strings.Repeat("0,", 100_000)+"0]")
 	path, err := ParsePath([]byte("$[*]"))
 	if err != nil {

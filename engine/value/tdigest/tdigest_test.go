@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/value/bloom"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 func ones(values []float64) []Node {
@@ -20,6 +21,7 @@ func ones(values []float64) []Node {
 
 // TestPrecision compares estimates with a million values, which come in any order.
 func TestPrecision(t *testing.T) {
+	long.Costly(t, "adds a million values of each distribution")
 	r := rand.New(rand.NewPCG(1, 2))
 	for name, draw := range map[string]func() float64{
 		"even": r.Float64, "normal": r.NormFloat64, "exponential": r.ExpFloat64, "same": func() float64 { return 7 },

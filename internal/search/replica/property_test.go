@@ -121,7 +121,7 @@ func TestQueriesAgreeWithScan(t *testing.T) {
 			w := workload{newShard(t, seed), 30}
 			w.populate()
 			w.createAll()
-			for range long.Or(25, 8) {
+			for range long.Shrink(long.Or(25, 8), 3) {
 				work := func() {
 					for range 3 {
 						w.write(w.random.IntN(30))
@@ -167,7 +167,7 @@ func TestCrashAtEveryFileOperation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := workload{newShard(t, 2), 10}
 		var images []*vfs.MemFS
-		operations, stride := 0, long.Or(race.Factor, 12)
+		operations, stride := 0, long.Shrink(long.Or(race.Factor, 12), 41)
 		w.setFault(func(op errorfs.Op) error {
 			w.linkMu.Lock()
 			defer w.linkMu.Unlock()

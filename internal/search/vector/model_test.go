@@ -125,7 +125,7 @@ func (m *model) run() {
 
 func TestModel(t *testing.T) {
 	race.SkipSequential(t)
-	for seed := range long.Or(36, 12) {
+	for seed := range long.Shrink(long.Or(36, 12), 3) {
 		distribution := distributions[seed%4]
 		spec := Spec{Metric: Metric(seed % 3), Dim: []int{3, 17, 1, 2, 40}[seed%5]}
 		t.Run(fmt.Sprintf("%s/%s/%d", distribution.name, MetricNames[spec.Metric], spec.Dim), func(t *testing.T) {

@@ -4,9 +4,9 @@
 #   make build       build bin/larder
 #   make package     build bin/larder_VERSION_ARCH.deb, for Debian and Ubuntu
 #   make release     build archives for Linux and macOS, Debian packages and checksums in bin/release
-#   make test        run all unit tests, and test the Go client and a few real servers; needs only Go
+#   make test        run the unit tests at a small size, and test the Go client and a few real servers; needs only Go
 #   make tools       install the programs that further tests need, with apt-get, npm and micromamba
-#   make check       before each push, after make test: lint, and run the other tests except the long ones
+#   make check       before each push, after make test: lint, and run all tests except the long ones, with lock checks
 #   make lint        run gofmt, go vet, staticcheck and the style tests
 #   make test-all    before a release: run every test in full length, and again with the race detector
 #   make bench       run the benchmarks beside Redis and Valkey (options: BENCH="-quick")
@@ -35,12 +35,15 @@ export LARDER_KUBERNETES ?= $(CURDIR)/bin/kubernetes/bin
 export LARDER_POSTGRES_BIN ?= $(CURDIR)/bin/postgresql/bin
 export LARDER_NODE_REDIS ?= $(CURDIR)/bin/node-redis
 
-# Each of these targets runs one suite of scripts/test-suite.sh. SERVER_SUITES share one build of the server.
-SERVER_SUITES = test-packages test-smoke test-processes test-simulation test-integration test-bounds test-upgrade test-platforms test-client test-race-client test-deploy
-SUITES = $(SERVER_SUITES) test-storage test-replies test-unit test-history test-race-packages test-race-unit test-race-processes test-race-history
+# Each of these targets runs one suite of scripts/test-suite.sh. PLAIN_SUITES start a server that is built like that of make run,
+# and SERVER_SUITES one with lock checks.
+PLAIN_SUITES = test-smoke test-short-client
+SERVER_SUITES = test-processes test-simulation test-integration test-bounds test-upgrade test-platforms test-client test-race-client test-deploy
+SUITES = $(PLAIN_SUITES) $(SERVER_SUITES) test-packages test-lockorder test-storage test-replies test-unit test-history \
+	test-race-packages test-race-unit test-race-processes test-race-history
 
 # Releases are built without cgo, so tests run that configuration too. scripts/test-suite.sh turns cgo on for the race detector.
-build build-test-server build-test-report lint test check test-all test-client-and-history jepsen simulate $(SUITES): export CGO_ENABLED = 0
+build build-plain-server build-test-server build-test-report lint test check test-all test-client-and-history jepsen simulate $(SUITES): export CGO_ENABLED = 0
 
 # Compilers, linters and tests collect garbage half as often as by default, as the server does.
 test check test-all lint simulate: export GOGC ?= 200
@@ -48,7 +51,7 @@ test check test-all lint simulate: export GOGC ?= 200
 build: export GOGC ?= 400
 
 .PHONY: help run build package release tools tools-all lint vet-macos test check test-all test-race test-client-and-history \
-	build-test-server build-test-report $(SUITES) bench fuzz jepsen simulate clean
+	build-plain-server build-test-server build-test-report $(SUITES) bench fuzz jepsen simulate clean
 
 help:
 	@sed -n 's/^#  \( make\)/ \1/p' Makefile
@@ -87,22 +90,28 @@ stage = +@echo "=== $(1), after $$(($$(date +%s) - $(STARTED))) s"; $(MAKE) --no
 # $(call finish,SUITES) lists the tests that these suites have skipped.
 finish = @echo "=== summary"; bin/testreport summary $(1:%=bin/results/%.json); echo "make $@ passed in $$(($$(date +%s) - $(STARTED))) s"
 
+WITHOUT_REDIS = no redis-server: the comparisons of commands, scripts, RESP, RDB and directives with Redis are skipped; \
+	its recorded replies in engine/command/testdata/replies stand in for the commands on keys
+
 test check: STARTED := $(shell date +%s)
 
-# All stages share one build. Tests of real processes spend much of their time waiting, so they run beside each other.
+# All stages reuse the packages that make run has compiled. Tests of real processes spend much of their time waiting, so they run
+# beside each other.
 test:
-	$(call stage,1/3: building the server; the first build takes a few minutes,build-test-server)
-	$(call stage,2/3: all unit tests,test-packages)
-	$(call stage,3/3: the Go client; real servers through crashes and a failover and a restore,-j2 test-client test-smoke)
-	$(call finish,packages client smoke)
+	$(call stage,1/3: building the server; without an earlier build it takes a few minutes,build-plain-server)
+	$(call stage,2/3: unit tests,test-packages)
+	$(call stage,3/3: the Go client; real servers through crashes and a failover and a restore,-j2 test-short-client test-smoke)
+	@command -v redis-server >/dev/null || echo "$(WITHOUT_REDIS)"
+	$(call finish,packages short-client smoke)
 
-# The lint reuses the packages that make test has compiled.
+# All stages share the build with lock checks, except those with the race detector.
 check:
-	$(call stage,1/4: lint,lint)
-	$(call stage,2/4: the recorded replies of Redis; concurrent packages with the race detector,test-replies test-race-packages)
-	$(call stage,3/4: server processes; histories; simulations,-j3 test-processes test-history test-simulation)
-	$(call stage,4/4: deployment,test-deploy)
-	$(call finish,replies race-packages processes history deploy)
+	$(call stage,1/5: lint,lint)
+	$(call stage,2/5: unit tests and the Go client at their usual size and with lock checks,test-lockorder test-client)
+	$(call stage,3/5: the recorded replies of Redis; concurrent packages with the race detector,test-replies test-race-packages)
+	$(call stage,4/5: server processes; histories; simulations,-j3 test-processes test-history test-simulation)
+	$(call stage,5/5: deployment,test-deploy)
+	$(call finish,lockorder client replies race-packages processes history deploy)
 
 test-all: export LARDER_TEST_ALL = 1
 test-all:
@@ -119,6 +128,11 @@ $(SUITES): build-test-report
 # Without LARDER_PROGRAM, each test package would build its own server.
 $(SERVER_SUITES): export LARDER_PROGRAM = $(CURDIR)/bin/lockorder/larder
 $(SERVER_SUITES): build-test-server
+$(PLAIN_SUITES): export LARDER_PROGRAM = $(CURDIR)/bin/plain/larder
+$(PLAIN_SUITES): build-plain-server
+
+build-plain-server:
+	GOGC=400 $(GO) build -buildvcs=false -o bin/plain/ ./cmd/larder
 
 build-test-server:
 	GOGC=400 $(GO) build -buildvcs=false -tags lockorder -o bin/lockorder/ ./cmd/larder
@@ -150,7 +164,7 @@ histories: test-client-and-history
 installed: test-deploy
 integration: test-integration test-bounds
 modules: test-client
-once: test-packages
+once: test-lockorder
 portable: vet-macos
 processes: test-processes
 race: test-race

@@ -3,8 +3,9 @@
 #
 # Runs one test suite. Use it through the Makefile's test-* targets, which build the server and set the environment.
 #
-# Most suites use the lockorder build, whose mutexes check their order (see lock/lock.go). The race-* suites use the
-# production build. Only builds with the race detector use cgo: releases do not, which changes where Pebble allocates memory.
+# Most suites use the lockorder build, whose mutexes check their order (see lock/lock.go). Those of make test and most race-*
+# suites use the production build.
+# Only builds with the race detector use cgo: releases do not, which changes where Pebble allocates memory.
 # Timeouts apply to each package. They only exist to end a hung test, so they are generous.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
@@ -25,14 +26,20 @@ run() {
   "$@"
 }
 
-# go_test skips vet, which scripts/lint.sh runs. If record_results was called, it writes the results to that file.
+# go_test skips vet, which scripts/lint.sh runs, and lets the compiler collect garbage less often than the tests.
+# If record_results was called, it adds the results to that file. With MEASURE=1 they include the CPU time of each test binary.
+# That is optional because -exec disables Go's test cache.
 results=
 go_test() {
+  local flags=(-vet=off -toolexec 'env GOGC=400')
   if [ -z "$results" ]; then
-    run "$GO" test -vet=off "$@"
-  else
-    "$GO" test -vet=off -json "$@" | "$bin/testreport" record "$results"
+    run "$GO" test "${flags[@]}" "$@"
+    return
   fi
+  if [ "${MEASURE:-}" = 1 ]; then
+    flags+=(-exec "'$bin/testreport' measure")
+  fi
+  "$GO" test "${flags[@]}" -json "$@" | "$bin/testreport" record "$results"
 }
 
 # record_results makes go_test keep the suite's results, from which make test and make check list the skipped tests.
@@ -44,9 +51,12 @@ record_results() {
 # allow_missing_programs makes tests skip instead of fail if a program is missing, in CI too. make test needs only Go.
 allow_missing_programs() { [ "${LARDER_TEST_ALL:-}" = 1 ] || unset CI; }
 
-# integration_test runs tests that start servers. Go's test cache does not notice a changed server binary, so it is bypassed.
+# process_test runs tests that start servers. Go's test cache does not notice a changed server binary, so it is bypassed.
 # Failed tests leave the goroutine dumps of their servers in bin/_artifacts.
-integration_test() { go_test -tags lockorder -count=1 -artifacts -outputdir "$bin" "$@"; }
+process_test() { go_test -count=1 -artifacts -outputdir "$bin" "$@"; }
+
+# integration_test is process_test with lock checks.
+integration_test() { process_test -tags lockorder "$@"; }
 
 # use_quick_settings keeps files in memory, and makes property tests draw fewer cases, and always the same.
 use_quick_settings() {
@@ -56,13 +66,14 @@ use_quick_settings() {
   fi
 }
 
-# quick_test runs unit tests for make test. Its suites use the same flags, so that Go's test cache runs each package once.
-quick_test() { go_test -tags lockorder -p 4 -parallel 16 -timeout 20m "$@"; }
+# quick_test runs unit tests for make test and make check. Many of them mostly wait, so the parallelism exceeds the number of CPUs.
+quick_test() { go_test -p 4 -parallel 16 -timeout 20m "$@"; }
 
 # unit_packages lists all packages except the integration tests and the root package, which checks style and documents.
-# The order is reversed so that the slow packages under server start early.
+# The slowest package is first, and the order of the others is reversed so that the slow packages under server start early.
 unit_packages() {
-  "$GO" list ./... | grep -vE "^$module(/integration(/.*)?)?\$" | sort -r
+  echo "$module/server"
+  "$GO" list ./... | grep -vE "^$module(/server|/integration(/.*)?)?\$" | sort -r
 }
 
 # concurrent_packages lists the unit packages that use locks or atomics and that start goroutines, in code or in tests.
@@ -99,25 +110,33 @@ use_race_server() {
 case $suite in
 storage)
   use_quick_settings
-  quick_test ./engine/front ./aof
+  quick_test -tags lockorder ./engine/front ./aof
   ;;
 packages)
-  # The slowest package starts first. Many tests mostly wait, so the parallelism exceeds the number of CPUs.
   record_results
   allow_missing_programs
   use_quick_settings
-  others=$(unit_packages | grep -vxF "$module/server")
-  quick_test "$module/server" $others "$module"
+  packages=$(unit_packages)
+  quick_test -short $packages "$module"
+  quick_test -short -tags lockorder ./lock # has no tests without the tag
+  ;;
+lockorder)
+  # scripts/lint.sh tests the root package.
+  record_results
+  allow_missing_programs
+  use_quick_settings
+  packages=$(unit_packages)
+  quick_test -tags lockorder $packages
   ;;
 smoke)
   # These tests of the processes suite need only Go.
   record_results
-  integration_test -timeout 15m -parallel 4 ./integration \
+  process_test -short -timeout 15m -parallel 4 ./integration \
     -run '^Test(ClientLibrary|KillUnderLoad|CountersSurviveKills|FailoverKeepsAcknowledgedWrites|RestoreToRestorePoint|BackupInObjectStore)$'
   ;;
 replies)
   record_results
-  quick_test -count=1 -run '^TestTablesMatch' ./engine/command
+  quick_test -tags lockorder -count=1 -run '^TestTablesMatch' ./engine/command
   ;;
 race-packages)
   # The packages named below are too slow for the race detector, or gain little from it, and are left to race-unit. The history
@@ -165,6 +184,12 @@ upgrade)
 platforms)
   run scripts/build-platforms.sh
   LARDER_PLATFORMS=$PWD/bin/platforms integration_test -timeout 45m -v -run '^TestPlatforms' ./integration
+  ;;
+short-client)
+  record_results
+  allow_missing_programs
+  cd client
+  go_test -short -count=1 -timeout 15m ./...
   ;;
 client)
   record_results

@@ -10,6 +10,9 @@ import (
 // Outside the log, a script's run is discarded if it writes, and is final otherwise. The log then runs it with other random numbers,
 // at a later time. A write that depends on those would have to be chosen twice, and most would be lost. So a script that may write
 // goes to the log whenever it has drawn a number or read the clock, whatever it has done with them.
+//
+// Other scripts keep their seed from run to run, but only on one node. A follower therefore runs scripts in a transaction that tries
+// writes, in which any draw sets WouldChange, and so leaves the script to the leader.
 
 // chance records whether a run has used values that differ from run to run.
 type chance struct {
@@ -20,14 +23,19 @@ type chance struct {
 // requireLogAfterChance is called at the end of a run, which err has stopped unless it is nil. p is nil for a function.
 func (r *scriptRunner) requireLogAfterChance(p *script.Program, argv [][]byte, err error) {
 	mayBeFinal := r.mode == keyspace.Reading || r.mode == keyspace.Detached && err == nil
-	if !mayBeFinal || r.readOnly || r.tx.WouldChange() {
+	if !mayBeFinal || r.tx.WouldChange() {
 		return
 	}
-	usedChance := r.chance.readClock || r.state.DrewRandom() || r.tx.PeekRand(0) != r.chance.nextRandom
-	if usedChance && (p == nil || mayWrite(p, argv)) {
-		r.tx.SetWouldChange()
-		r.aborted = true
+	drew := r.state.DrewRandom() || r.tx.PeekRand(0) != r.chance.nextRandom
+	switch {
+	case drew && r.tx.TriesWrites():
+	case r.readOnly || !drew && !r.chance.readClock:
+		return
+	case p != nil && !mayWrite(p, argv):
+		return
 	}
+	r.tx.SetWouldChange()
+	r.aborted = true
 }
 
 // mayWrite reports whether a script has written before, or whether one of its strings or arguments names a command that needs

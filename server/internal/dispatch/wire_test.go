@@ -1,0 +1,16 @@
+package dispatch
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestAppendCommandEncodesEveryLength(t *testing.T) {
+	for n := range 1100 {
+		arg := strings.Repeat("x", n)
+		if got, want := string(AppendCommand(nil, []string{arg})), fmt.Sprintf("*1\r\n$%d\r\n%s\r\n", n, arg); got != want {
+			t.Fatalf("got %q, want %q", got, want)
+		}
+	}
+}

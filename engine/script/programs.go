@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -53,10 +54,11 @@ func (p *Program) MentionsPubSub() bool { return p.mentionsPubSub }
 // programCache is an LRU cache of compiled programs. A hit or a miss affects only speed, never a result.
 type programCache struct {
 	lock.Shared
-	bySource map[string]*list.Element
-	byHash   map[string]*list.Element // for scripts
-	lru      list.List                // of *Program, most recently used first
-	bytes    int
+	bySource             map[string]*list.Element
+	byHash               map[string]*list.Element // for scripts
+	lru                  list.List                // of *Program, most recently used first
+	memory               tables.Meter
+	sourcePeak, hashPeak tables.Peak
 }
 
 const (
@@ -64,6 +66,8 @@ const (
 	maxCacheBytes = 64 << 20
 	// programOverhead is a program's memory apart from its source and code: its entries in the maps and the list.
 	programOverhead = 512
+	// maxEvictions limits the programs that are evicted at a time.
+	maxEvictions = 8192
 )
 
 var compiledScripts, compiledLibraries programCache
@@ -120,16 +124,37 @@ func (c *programCache) getOrCompile(source []byte, compile func(source string) *
 	}
 	e = c.lru.PushFront(p)
 	c.bySource[p.source], c.byHash[p.Hash] = e, e
-	c.bytes += p.size
-	for c.bytes > maxCacheBytes && c.lru.Len() > 1 {
-		old, _ := c.lru.Remove(c.lru.Back()).(*Program)
-		delete(c.bySource, old.source)
-		if c.byHash[old.Hash] != nil && c.byHash[old.Hash].Value == old {
-			delete(c.byHash, old.Hash)
-		}
-		c.bytes -= old.size
-	}
+	c.memory.Add(p.size)
+	c.evictLocked(maxEvictions)
 	return p
+}
+
+// evictLocked evicts up to count of the least recently used programs while the cache is too large. The newest one stays.
+func (c *programCache) evictLocked(count int) {
+	for ; count > 0 && c.lru.Len() > 1 && (c.memory.Bytes() > maxCacheBytes || c.memory.IsOver()); count-- {
+		old, _ := c.lru.Remove(c.lru.Back()).(*Program)
+		tables.Delete(&c.bySource, &c.sourcePeak, old.source)
+		if c.byHash[old.Hash] != nil && c.byHash[old.Hash].Value == old {
+			tables.Delete(&c.byHash, &c.hashPeak, old.Hash)
+		}
+		c.memory.Add(-old.size)
+	}
+}
+
+// CacheTables describes the memory of the process's compiled scripts and libraries.
+func CacheTables() []tables.Table {
+	return []tables.Table{compiledScripts.table(), compiledLibraries.table()}
+}
+
+func (c *programCache) table() tables.Table {
+	return tables.Table{Kind: tables.CompiledScripts, Bytes: c.memory.Bytes(), SetLimit: c.limitMemory}
+}
+
+func (c *programCache) limitMemory(bytes int64) {
+	c.memory.SetLimit(bytes)
+	c.Lock()
+	defer c.Unlock()
+	c.evictLocked(maxEvictions)
 }
 
 // Hash returns the hexadecimal SHA-1 of source, which identifies a script in EVALSHA.

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/test/heapsize"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -50,8 +51,8 @@ func TestTinyProgramsAreBounded(t *testing.T) {
 	}
 	compiledScripts.Lock()
 	defer compiledScripts.Unlock()
-	if n := compiledScripts.lru.Len(); n >= many-100 || n != len(compiledScripts.bySource) || compiledScripts.bytes > maxCacheBytes {
-		t.Errorf("the cache has %d programs of %d bytes, with %d indexed by source; want it within its limit and fully indexed", n, compiledScripts.bytes, len(compiledScripts.bySource))
+	if n := compiledScripts.lru.Len(); n >= many-100 || n != len(compiledScripts.bySource) || compiledScripts.memory.Bytes() > maxCacheBytes {
+		t.Errorf("the cache has %d programs of %d bytes, with %d indexed by source; want it within its limit and fully indexed", n, compiledScripts.memory.Bytes(), len(compiledScripts.bySource))
 	}
 }
 
@@ -72,5 +73,17 @@ func TestSizesOfPrograms(t *testing.T) {
 		if estimated := all[0].size; estimated < actual || estimated > 3*actual+programOverhead {
 			t.Errorf("%.40q uses %d bytes, but its estimate is %d", source, actual, estimated)
 		}
+	}
+}
+
+func TestCacheMemoryMatchesTheHeap(t *testing.T) {
+	var c programCache
+	heapsize.Check(t, c.memory.Bytes, func() {
+		for i := range 5000 {
+			c.getOrCompile(fmt.Appendf(nil, "return redis.call('GET', 'user:%d')", i), compileScript)
+		}
+	}, func() { c.table().SetLimit(100 << 10) })
+	if c.memory.IsOver() || c.lru.Len() < 10 {
+		t.Errorf("the cache has %d programs of %d bytes, want about 100 KB", c.lru.Len(), c.memory.Bytes())
 	}
 }

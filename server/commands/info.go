@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
@@ -376,8 +377,21 @@ func infoMemory(f *infoSnapshot, b *infoText) {
 	b.int("larder_front_dirty", m.Keys.DirtyBytes)
 	b.int("larder_cache", m.Cache)
 	b.int("larder_cache_budget", f.host.Node.CacheSize())
+	infoTables(f, b)
 	b.int("larder_go_heap", m.Heap)
 	b.int("larder_go_runtime", m.Runtime)
+}
+
+// infoTables writes the memory of the tables that clients can grow.
+func infoTables(f *infoSnapshot, b *infoText) {
+	u := f.host.Node.Internal().TableUsage()
+	var kinds []string
+	for kind := range tables.NumKinds {
+		kinds = append(kinds, fmt.Sprintf("%s=%d", kind, u.ByKind[kind]))
+	}
+	b.int("larder_client_tables", u.Total)
+	b.text("larder_client_tables_by_kind", strings.Join(kinds, ","))
+	b.int("larder_client_table_limit", u.Limit)
 }
 
 // infoScripts writes the memory and counts of cached scripts and functions.

@@ -191,6 +191,13 @@ func (s *scrape) field(section, field, value string) {
 			}
 		}
 		return
+	case field == "larder_client_tables_by_kind":
+		for kind, n := range parts(value) {
+			if n, ok := number(n); ok {
+				s.send("larder_client_table_bytes", "Estimated memory of the tables that clients can grow, by kind.", prometheus.GaugeValue, n, []label{{"kind", kind}})
+			}
+		}
+		return
 	case field == "larder_waiting_clients":
 		for what, n := range parts(value) {
 			if n, ok := number(n); ok {

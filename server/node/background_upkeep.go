@@ -23,6 +23,9 @@ const (
 	applyYieldStep = time.Millisecond
 )
 
+// tablePollInterval is the minimum time between two checks of the tables that clients can grow.
+const tablePollInterval = 50 * time.Millisecond
+
 // manageMemory runs Shard.manageMemory on all shards until ctx ends, and releases the writes that no longer have to
 // wait. Once a second it also advances the recency clock, divides the memory budget again, and checks for a full disk
 // and for hidden databases.
@@ -33,6 +36,7 @@ func (n *Node) manageMemory(ctx context.Context) {
 	}
 	second := time.NewTimer(tick.Delay(time.Second))
 	begun := time.Now()
+	var tablesDue time.Time
 	defer second.Stop()
 	for {
 		due, resumed := poller.Next(period)
@@ -51,6 +55,10 @@ func (n *Node) manageMemory(ctx context.Context) {
 			n.NoteDatabases()
 		case <-due:
 		case <-resumed:
+		}
+		if now := time.Now(); now.After(tablesDue) {
+			tablesDue = now.Add(tablePollInterval)
+			n.memory.FollowTables()
 		}
 		stalled := false
 		n.Each(func(sh *Shard) {

@@ -6,7 +6,9 @@ import (
 	"runtime/metrics"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/memory"
 	"github.com/larder-db/larder/server/internal/process"
@@ -61,6 +63,23 @@ func (h memoryHost) ConnectionMemory() int64 {
 	}
 	return 0
 }
+
+func (h memoryHost) Tables() []tables.Table {
+	list := []tables.Table{{Kind: tables.UnconfirmedPops, Bytes: h.unconfirmedBytes()}}
+	for _, sh := range h.Local() {
+		list = append(list, sh.Leases.Table(), sh.Watches.Table(), sh.Waiters.Table())
+	}
+	if s, ok := h.Serving().(interface{ Tables() []tables.Table }); ok {
+		list = append(list, s.Tables()...)
+	}
+	if !h.options.OneOfMany { // the nodes of a process share the compiled scripts
+		list = append(list, script.CacheTables()...)
+	}
+	return list
+}
+
+// TableUsage describes the tables that clients can grow.
+func (n internalNode) TableUsage() memory.TableUsage { return n.memory.TableUsage() }
 
 // MemoryFigures is a breakdown of the node's memory usage. Sizes are in bytes.
 type MemoryFigures struct {

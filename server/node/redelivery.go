@@ -42,6 +42,17 @@ func (n internalNode) UnconfirmedPops() (count int64) {
 	return count
 }
 
+// unconfirmedBytes returns the memory of the tickets and of the shards' indexes. The elements are part of the data.
+func (n *Node) unconfirmedBytes() (bytes int64) {
+	for _, sh := range n.Local() {
+		bytes += sh.Engine.Keys().UnconfirmedIndex().Bytes()
+	}
+	if outbox := n.deliveries.outbox; outbox != nil {
+		bytes += outbox.Bytes()
+	}
+	return bytes
+}
+
 // resolveDeliveries runs a resolver for each shard that this node leads and that has unconfirmed pops, until ctx ends.
 func (n *Node) resolveDeliveries(ctx context.Context) {
 	for range background.Every(ctx, unconfirmedPollInterval, nil) {

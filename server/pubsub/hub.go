@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -26,10 +27,12 @@ type Hub struct {
 
 	mu struct {
 		lock.Leaf
-		names     [numKinds]map[string]subscriberCounts
-		census    [numKinds]census
-		usedBytes int // memory used by subscriptions
-		mailboxes [][]message
+		names         [numKinds]map[string]subscriberCounts
+		census        [numKinds][]Tally     // caches the results of Census; nil after a change
+		peaks         [numKinds]tables.Peak // of names
+		subscriptions int
+		usedBytes     int // as counted for maxBytes
+		mailboxes     [][]message
 		encoder
 		recentLogged, recentBare recentIDs
 	}
@@ -68,6 +71,23 @@ func NewHub(loops, limit int, wake func(loop int)) *Hub {
 		h.mu.names[l] = map[string]subscriberCounts{}
 	}
 	return h
+}
+
+// The estimated memory of a name in the maps of the hub and of a loop, and of a subscription without its name, in bytes.
+const (
+	nameBytes         = 160
+	subscriptionBytes = 72
+)
+
+// Table describes the memory of the subscriptions.
+func (h *Hub) Table() tables.Table {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	bytes := h.mu.usedBytes + h.mu.subscriptions*(subscriptionBytes-subscriptionOverhead)
+	for _, names := range h.mu.names {
+		bytes += len(names) * nameBytes
+	}
+	return tables.Table{Kind: tables.Subscriptions, Bytes: int64(bytes)}
 }
 
 // loopBit returns a loop's bit in a mask of loops. Loops whose numbers differ by a multiple of 64 share a bit.
@@ -207,6 +227,7 @@ func (h *Hub) addSubscription(kind Kind, name string, w contribution, loop int, 
 		return false
 	}
 	h.mu.usedBytes += size
+	h.mu.subscriptions++
 	if a.name = name; first {
 		a.loopMask |= loopBit(loop)
 	}
@@ -221,6 +242,7 @@ func (h *Hub) removeSubscription(kind Kind, name string, w contribution, loop in
 	h.mu.Lock()
 	a := h.mu.names[kind][name]
 	h.mu.usedBytes -= subscriptionOverhead + len(name)
+	h.mu.subscriptions--
 	if last && len(h.mu.mailboxes) <= 64 { // with more loops, another one may share the bit
 		a.loopMask &^= loopBit(loop)
 	}
@@ -243,11 +265,11 @@ func (h *Hub) updateCountsLocked(kind Kind, a subscriberCounts, w contribution, 
 	a.add(w, sign)
 	h.namesWithClients[kind].Add(int64(min(a.clients(), 1) - hadClients))
 	if a.localClients+a.nodes == 0 {
-		delete(h.mu.names[kind], a.name)
+		tables.Delete(&h.mu.names[kind], &h.mu.peaks[kind], a.name)
 	} else {
 		h.mu.names[kind][a.name] = a
 	}
-	h.mu.census[kind] = census{sized: max(h.mu.census[kind].sized, len(h.mu.names[kind]))}
+	h.mu.census[kind] = nil
 	h.hasSubscribers.Store(len(h.mu.names[Channel])+len(h.mu.names[Pattern]) > 0)
 	h.hasNames.Store(h.hasSubscribers.Load() || len(h.mu.names[ShardChannel]) > 0)
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/tidwall/redcon"
+
+	"github.com/larder-db/larder/internal/tables"
 )
 
 // Index holds the subscriptions of one event loop. Only that loop's goroutine may use it.
@@ -13,7 +15,8 @@ type Index struct {
 	hub   *Hub
 	loop  int
 	names [numKinds]map[string][]*Subscriptions
-	spare []message // empty slice that is swapped with the loop's mailbox
+	peaks [numKinds]tables.Peak // of names
+	spare []message             // empty slice that is swapped with the loop's mailbox
 }
 
 // Index creates the index of a loop. It must be called at most once per loop.
@@ -30,7 +33,8 @@ type Subscriptions struct {
 	Who     Subscriber
 	Node    bool // the client is another node, which relays messages to its own clients
 	names   [numKinds]map[string]subscription
-	lastSeq uint32 // sequence number of the latest subscription
+	peaks   [numKinds]tables.Peak // of names
+	lastSeq uint32                // sequence number of the latest subscription
 
 	// SentinelOnly limits the client to the Sentinel events of Hub.PublishHere.
 	SentinelOnly bool
@@ -133,8 +137,9 @@ func (x *Index) remove(subs *Subscriptions, kind Kind, name string) {
 		moved.names[kind][name] = movedSub
 	}
 	list[last] = nil
-	if delete(subs.names[kind], name); last == 0 {
-		delete(x.names[kind], name)
+	tables.Delete(&subs.names[kind], &subs.peaks[kind], name)
+	if last == 0 {
+		tables.Delete(&x.names[kind], &x.peaks[kind], name)
 	} else {
 		x.names[kind][name] = list[:last]
 	}

@@ -115,7 +115,7 @@ func (s subscriber) Hides(channel []byte) bool {
 }
 
 // hides reports whether a change of a key in db must be concealed from the client.
-func (c trackingClient) hides(db int, key []byte) bool {
+func (c *trackingClient) hides(db int, key []byte) bool {
 	if c.account == nil {
 		return false
 	}

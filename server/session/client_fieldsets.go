@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -17,9 +18,14 @@ const maxFieldsetBytes = 1 << 20
 // fieldOverhead is the memory of a field beyond its bytes.
 const fieldOverhead = 24
 
+// fieldsetEntryBytes is the memory of a fieldset beyond its size.
+const fieldsetEntryBytes = 56
+
 type fieldsets struct {
 	byName map[string][][]byte
-	size   int
+	peak   tables.Peak
+	size   int // as counted for maxFieldsetBytes
+	bytes  int // in Host.fieldsetMemory
 }
 
 func sizeOfFieldset(name string, fields [][]byte) int {
@@ -48,6 +54,7 @@ func (c Client) Prepare(name []byte, fields [][]byte) string {
 		return "ERR the fieldsets of this connection would take more than 1 MB: see HIMPORT DISCARD"
 	}
 	s.fieldsets.byName[string(name)], s.fieldsets.size = resp.CloneArgs(fields), size
+	s.measureFieldsets()
 	return ""
 }
 
@@ -58,7 +65,8 @@ func (c Client) DiscardFieldset(name []byte) bool {
 		return false
 	}
 	f.size -= sizeOfFieldset(string(name), f.byName[string(name)])
-	delete(f.byName, string(name))
+	tables.Delete(&f.byName, &f.peak, string(name))
+	c.s.measureFieldsets()
 	return true
 }
 
@@ -68,8 +76,23 @@ func (c Client) DiscardFieldsets() int {
 		return 0
 	}
 	n := len(c.s.fieldsets.byName)
-	c.s.fieldsets = nil
+	c.s.dropFieldsets()
 	return n
+}
+
+// measureFieldsets updates the session's part of Host.fieldsetMemory.
+func (s *session) measureFieldsets() {
+	f := s.fieldsets
+	bytes := f.size + len(f.byName)*fieldsetEntryBytes
+	s.host.fieldsetMemory.Add(bytes - f.bytes)
+	f.bytes = bytes
+}
+
+func (s *session) dropFieldsets() {
+	if s.fieldsets != nil {
+		s.host.fieldsetMemory.Add(-s.fieldsets.bytes)
+		s.fieldsets = nil
+	}
 }
 
 // expandFieldset returns the HIMPORT PAIRS that is equivalent to a HIMPORT SET, or an error text.

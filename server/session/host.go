@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/embedded"
+	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/hotkeys"
 	"github.com/larder-db/larder/server/internal/spool"
@@ -58,18 +59,19 @@ type Host struct {
 	LostReplies  atomic.Int64  // replies replaced by an error because the spool was full
 	ReadPatience time.Duration // how long a throttled client may read nothing; set before clients connect
 
-	audit        *Audit // nil if auditing is off; set before clients connect
-	traffic      traffic.Recorder
-	scanScopes   scanScopes
-	lastLed      atomic.Int64  // see node.Monotonic; 0 if the node has never led a shard
-	retryTimeout time.Duration // how long commands wait for a slot or a leader before they fail
-	relay        *pubsub.Relay // receives messages from other nodes; may be nil
-	loops        []*Loop
-	monitors     monitors
-	events       atomic.Uint32 // notify-keyspace-events
-	syncAlways   atomic.Bool   // appendfsync always
-	expireRow    *command.Command
-	expireEntry  *Entry
+	audit          *Audit // nil if auditing is off; set before clients connect
+	traffic        traffic.Recorder
+	scanScopes     scanScopes
+	fieldsetMemory tables.Meter
+	lastLed        atomic.Int64  // see node.Monotonic; 0 if the node has never led a shard
+	retryTimeout   time.Duration // how long commands wait for a slot or a leader before they fail
+	relay          *pubsub.Relay // receives messages from other nodes; may be nil
+	loops          []*Loop
+	monitors       monitors
+	events         atomic.Uint32 // notify-keyspace-events
+	syncAlways     atomic.Bool   // appendfsync always
+	expireRow      *command.Command
+	expireEntry    *Entry
 
 	settledCalls     settledCalls
 	uplinkSockets    atomic.Int64 // see ForwardingSockets

@@ -3,6 +3,7 @@ package session
 import (
 	"sync"
 
+	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -45,6 +46,19 @@ func (d nodeSessions) Unread() int64 {
 func (d nodeSessions) ConnectionMemory() int64 {
 	net := d[0].host.Net
 	return int64(net.Connections())*int64(sessionBytes+sessionOverhead) + net.LinkMemory()
+}
+
+// Tables returns the sessions' tables that clients can grow, for the node's budget.
+func (d nodeSessions) Tables() []tables.Table {
+	h := d[0].host
+	return []tables.Table{
+		{Kind: tables.TrackedKeys, Bytes: h.Tracking.keyMemory.Bytes(), SetLimit: h.Tracking.limitMemory},
+		{Kind: tables.TrackedPrefixes, Bytes: h.Tracking.broadcast.memory.Bytes()},
+		{Kind: tables.EvalScripts, Bytes: h.Scripts.memory[evaluated].Bytes(), SetLimit: h.Scripts.limitMemory},
+		{Kind: tables.LoadedScripts, Bytes: h.Scripts.memory[loaded].Bytes()},
+		{Kind: tables.Fieldsets, Bytes: h.fieldsetMemory.Bytes()},
+		h.Messages.Table(),
+	}
 }
 
 // Mapped implements node.Sessions. It returns the memory that the transport has mapped outside the Go heap.

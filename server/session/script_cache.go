@@ -6,60 +6,135 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/node"
 )
 
 // Scripts is the script cache for EVALSHA: the sources that this node has received through EVAL or SCRIPT LOAD, with
 // LRU eviction. As in Redis, it is local to the node and not persistent, and clients resend unknown scripts. The log
-// never depends on it.
+// never depends on it. If memory is short, only the sources from EVAL are shed, because their clients have not asked to keep them.
 type Scripts struct {
-	Evicted atomic.Int64 // scripts evicted because of maxScriptCacheBytes
+	Evicted atomic.Int64 // scripts evicted because of maxScriptCacheBytes or maxmemory
 
-	era atomic.Int64 // incremented whenever the next link may reach a leader with an empty cache
-	mu  struct {
+	era    atomic.Int64    // incremented whenever the next link may reach a leader with an empty cache
+	memory [2]tables.Meter // by scriptOrigin
+	mu     struct {
 		lock.Leaf
 		byHash map[string]*list.Element
-		recent list.List // of *cachedScript, most recently used first
-		bytes  int
+		peak   tables.Peak
+		recent [2]list.List // by scriptOrigin; of *cachedScript, most recently used first
+		uses   uint64
+		bytes  int // as counted for maxScriptCacheBytes
 	}
 }
 
+// scriptOrigin is how a script has entered the cache.
+type scriptOrigin uint8
+
+const (
+	evaluated scriptOrigin = iota // only by EVAL
+	loaded                        // by SCRIPT LOAD
+)
+
 type cachedScript struct {
 	hash, source string
-	era          int64 // the latest era whose leader has the script, or 0; see script_forward.go
-	localRuns    int64 // how often a client has sent the source, and this node has run it as a follower
+	origin       scriptOrigin
+	lastUse      uint64 // the value of Scripts.mu.uses
+	era          int64  // the latest era whose leader has the script, or 0; see script_forward.go
+	localRuns    int64  // how often a client has sent the source, and this node has run it as a follower
 }
 
 const (
 	// maxScriptCacheBytes limits the cache. Beyond it, the least recently used scripts are evicted.
 	maxScriptCacheBytes = 64 << 20
-	// cachedScriptOverhead is the memory of a script beyond its source: the hash, and the map and list entries.
+	// cachedScriptOverhead is what a script counts towards that limit beyond its source.
 	cachedScriptOverhead = 384
+	// cachedScriptBytes is the memory of a script beyond its source: the hash, and the map and list entries.
+	cachedScriptBytes = 200
+	// maxShedScripts limits the scripts that are shed at a time.
+	maxShedScripts = 8192
 )
 
 func (k *cachedScript) size() int { return cachedScriptOverhead + len(k.source) }
 
-// Load adds a script to the cache, or marks it as recently used.
-func (x *Scripts) Load(p *script.Program) {
+func (k *cachedScript) heapBytes() int { return cachedScriptBytes + tables.TextBytes(len(k.source)) }
+
+// Load adds a script to the cache as SCRIPT LOAD does, or marks it as recently used.
+func (x *Scripts) Load(p *script.Program) { x.add(p.Hash, p.Source(), loaded) }
+
+// add adds a script to the cache, or marks it as recently used.
+func (x *Scripts) add(hash, source string, origin scriptOrigin) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if e := x.mu.byHash[p.Hash]; e != nil {
-		x.mu.recent.MoveToFront(e)
-		return
+	known := x.mu.byHash[hash]
+	if known == nil {
+		x.insertLocked(&cachedScript{hash: hash, source: source, origin: origin})
+	} else if k := x.touchLocked(known); origin == loaded && k.origin != loaded {
+		x.removeLocked(k)
+		k.origin = loaded
+		x.insertLocked(k)
 	}
+	for x.mu.bytes > maxScriptCacheBytes && len(x.mu.byHash) > 1 {
+		oldest := x.oldestLocked(evaluated)
+		if other := x.oldestLocked(loaded); oldest == nil || other != nil && other.lastUse < oldest.lastUse {
+			oldest = other
+		}
+		x.removeLocked(oldest)
+		x.Evicted.Add(1)
+	}
+	x.shedLocked()
+}
+
+func (x *Scripts) insertLocked(k *cachedScript) {
 	if x.mu.byHash == nil {
 		x.mu.byHash = map[string]*list.Element{}
 	}
-	known := &cachedScript{hash: p.Hash, source: p.Source()}
-	x.mu.byHash[known.hash] = x.mu.recent.PushFront(known)
-	x.mu.bytes += known.size()
-	for x.mu.bytes > maxScriptCacheBytes && x.mu.recent.Len() > 1 {
-		old, _ := x.mu.recent.Remove(x.mu.recent.Back()).(*cachedScript)
-		delete(x.mu.byHash, old.hash)
-		x.mu.bytes -= old.size()
+	e := x.mu.recent[k.origin].PushFront(k)
+	x.mu.byHash[k.hash] = e
+	x.touchLocked(e)
+	x.mu.bytes += k.size()
+	x.memory[k.origin].Add(k.heapBytes())
+}
+
+func (x *Scripts) removeLocked(k *cachedScript) {
+	x.mu.recent[k.origin].Remove(x.mu.byHash[k.hash])
+	tables.Delete(&x.mu.byHash, &x.mu.peak, k.hash)
+	x.mu.bytes -= k.size()
+	x.memory[k.origin].Add(-k.heapBytes())
+}
+
+// touchLocked marks a script as recently used, and returns it.
+func (x *Scripts) touchLocked(e *list.Element) *cachedScript {
+	k, _ := e.Value.(*cachedScript)
+	x.mu.uses++
+	k.lastUse = x.mu.uses
+	x.mu.recent[k.origin].MoveToFront(e)
+	return k
+}
+
+// oldestLocked returns the least recently used script of an origin, or nil.
+func (x *Scripts) oldestLocked(origin scriptOrigin) (k *cachedScript) {
+	if e := x.mu.recent[origin].Back(); e != nil {
+		k, _ = e.Value.(*cachedScript)
+	}
+	return k
+}
+
+// shedLocked evicts sources of EVAL while they exceed their limit of memory. The newest one stays.
+func (x *Scripts) shedLocked() {
+	for n := 0; n < maxShedScripts && x.memory[evaluated].IsOver() && x.mu.recent[evaluated].Len() > 1; n++ {
+		x.removeLocked(x.oldestLocked(evaluated))
 		x.Evicted.Add(1)
 	}
+}
+
+// limitMemory implements tables.Table.SetLimit for the sources of EVAL.
+func (x *Scripts) limitMemory(bytes int64) {
+	x.memory[evaluated].SetLimit(bytes)
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.shedLocked()
 }
 
 // Program returns the compiled script for a SHA-1 hash in either case, or nil if it is not cached.
@@ -92,9 +167,7 @@ func (x *Scripts) find(hash []byte) *cachedScript {
 	if e == nil {
 		return nil
 	}
-	x.mu.recent.MoveToFront(e)
-	known, _ := e.Value.(*cachedScript)
-	return known
+	return x.touchLocked(e)
 }
 
 // Flush empties the cache.
@@ -102,7 +175,10 @@ func (x *Scripts) Flush() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.mu.byHash = nil
-	x.mu.recent.Init()
+	for origin := range x.mu.recent {
+		x.mu.recent[origin].Init()
+		x.memory[origin].Add(-int(x.memory[origin].Bytes()))
+	}
 	x.mu.bytes = 0
 }
 
@@ -110,7 +186,7 @@ func (x *Scripts) Flush() {
 func (x *Scripts) Figures() (count, bytes int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.mu.recent.Len(), x.mu.bytes
+	return len(x.mu.byHash), x.mu.bytes
 }
 
 // loggedScript rewrites a script command into its form in the log: with the source in place of the hash, and with this

@@ -40,18 +40,18 @@ func (x *forwardedScripts) record(s *session, e *Entry, args [][]byte) {
 			x.byHash = append(x.byHash, known.hash)
 		}
 	case e.Own == nil && e.Row.HasSource() && len(args) > 1:
-		x.addSource(s, args[1])
+		x.addSource(s, args[1], evaluated)
 	case e.Name == "script|load":
-		x.addSource(s, args[2])
+		x.addSource(s, args[2], loaded)
 	case e.Name == "script|flush":
 		s.host.Scripts.Flush()
 	}
 }
 
 // addSource adds a script to the local cache and to x.loaded. It ignores a script that does not compile.
-func (x *forwardedScripts) addSource(s *session, source []byte) {
+func (x *forwardedScripts) addSource(s *session, source []byte, origin scriptOrigin) {
 	if p := script.ProgramOf(source); p.Wrong == "" {
-		s.host.Scripts.Load(p)
+		s.host.Scripts.add(p.Hash, p.Source(), origin)
 		x.loaded = append(x.loaded, p.Hash)
 	}
 }
@@ -147,7 +147,7 @@ func (s *session) fetchScript(r *request) bool {
 	onReply := func(reply []byte) {
 		_, source := redcon.ReadNextRESP(reply)
 		if source.Type == redcon.Bulk && !w.ended() {
-			new(forwardedScripts).addSource(s, source.Data)
+			new(forwardedScripts).addSource(s, source.Data, evaluated)
 		}
 		if waiting--; waiting == 0 || source.Type == redcon.Bulk {
 			s.loop.transport.Post(w.end)

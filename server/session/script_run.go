@@ -97,7 +97,7 @@ func (s *session) program(row *command.Command, args [][]byte) *script.Program {
 	case row.HasSource():
 		p := script.ProgramOf(args[1])
 		if p.Wrong == "" {
-			s.host.Scripts.Load(p)
+			s.host.Scripts.add(p.Hash, p.Source(), evaluated)
 		}
 		return p
 	}

@@ -125,7 +125,8 @@ func (s *session) reset() {
 	s.untrack()
 	s.endMonitor()
 	s.db, s.resp3, s.readOnly, s.needsNewProof = 0, false, false, true
-	s.client.Name, s.fieldsets = "", nil
+	s.client.Name = ""
+	s.dropFieldsets()
 	s.client.replyOff, s.client.silent, s.client.skipNext = false, false, false
 	s.client.NoEvict, s.client.NoTouch, s.client.ImportSource, s.client.Debugs = false, false, false, false
 	if s.origin == nil {
@@ -198,6 +199,7 @@ func (s *session) Closed(c *transport.Conn, err error) {
 	}
 	s.unsubscribeAll()
 	s.untrack()
+	s.dropFieldsets()
 	s.endMonitor()
 	s.endStream()
 	s.releaseWitnessedLedger()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/node"
 )
@@ -16,8 +17,7 @@ import (
 // followers alike; a node without a replica hears of them from the leader (tracking_relay.go). An invalidation follows the
 // replies to the client's earlier commands, so a client never receives an old value after its invalidation.
 //
-// Apply and all loops access the keys, so they are split into stripes with one lock each. Invalidations are queued for
-// the client's loop.
+// The tables are in tracking_keys.go and tracking_prefixes.go. Invalidations are queued for the client's loop.
 
 // Tracking records which clients cache which keys.
 type Tracking struct {
@@ -27,11 +27,10 @@ type Tracking struct {
 	keys  atomic.Int64 // keys in all stripes
 	items atomic.Int64 // pairs of a key and a client
 
-	broadcast atomic.Pointer[prefixTable] // BCAST subscriptions; nil if there are none
-	stripes   [trackingStripes]struct {
-		lock.Leaf
-		keys map[string][]trackingClient
-	}
+	broadcast   prefixTable
+	stripes     [trackingStripes]trackingStripe
+	keyMemory   tables.Meter  // of the stripes
+	lastShed    atomic.Uint32 // the stripe from which limitMemory has last evicted keys
 	changeTimes changeTimes
 
 	queues     []invalidationQueue // indexed by loop ID
@@ -51,24 +50,6 @@ type Tracking struct {
 		lock.Mutex[trackingLock]
 		count int // the value that Tracking.count mirrors
 	}
-}
-
-const trackingStripes = 64
-
-// trackingClient identifies a client that tracks a key or a prefix.
-type trackingClient struct {
-	id                uint64
-	account           *Account // the user at the time of the registration
-	loop              int32
-	noLoop            bool // NOLOOP: the client is not notified of its own changes
-	keepAfterOwnWrite bool // a read may follow a pending write of its own, so that write does not end the tracking
-}
-
-// prefixTable maps BCAST prefixes to their clients. It is immutable once published.
-type prefixTable struct {
-	clients map[string][]trackingClient
-	// the distinct lengths of the prefixes, ascending
-	lengths []int
 }
 
 // invalidationQueue holds the invalidations that one loop has yet to send.
@@ -92,17 +73,14 @@ type invalidation struct {
 func newTracking(h *Host, loops int) *Tracking {
 	t := &Tracking{host: h, queues: make([]invalidationQueue, loops)}
 	for i := range t.stripes {
-		t.stripes[i].keys = map[string][]trackingClient{}
+		t.stripes[i].keys = map[string]clientList{}
 	}
 	return t
 }
 
 // Figures returns the number of tracking clients, tracked keys, pairs of a key and a client, and BCAST prefixes.
 func (t *Tracking) Figures() (clients, keys, items, broad int64) {
-	if p := t.broadcast.Load(); p != nil {
-		broad = int64(len(p.clients))
-	}
-	return t.count.Load(), t.keys.Load(), t.items.Load(), broad
+	return t.count.Load(), t.keys.Load(), t.items.Load(), t.broadcast.count.Load()
 }
 
 // addClient counts a client that turns tracking on. The first one installs the shard observers.
@@ -127,133 +105,30 @@ func (t *Tracking) removeClient() {
 	t.count.Store(int64(t.mu.count))
 }
 
-// clear forgets all tracked keys without notifying their clients. BCAST subscriptions remain.
-func (t *Tracking) clear() {
-	for i := range t.stripes {
-		s := &t.stripes[i]
-		s.Lock()
-		for _, list := range s.keys {
-			t.items.Add(-int64(len(list)))
-		}
-		t.keys.Add(-int64(len(s.keys)))
-		clear(s.keys)
-		s.Unlock()
-	}
-}
-
-// stripeIndex returns the stripe of a key, by its FNV-1a hash.
-func (t *Tracking) stripeIndex(key []byte) int {
-	h := uint32(2166136261)
-	for _, c := range key {
-		h = (h ^ uint32(c)) * 16777619
-	}
-	return int(h % trackingStripes)
-}
-
-// trackKey registers c for the next change of key. Beyond tracking-table-max-keys, it evicts other keys and invalidates
-// them.
-func (t *Tracking) trackKey(key []byte, c trackingClient) {
-	maxKeys := t.host.Config.Load().TrackingTableMaxKeys
-	s := &t.stripes[t.stripeIndex(key)]
-	s.Lock()
-	list, known := s.keys[string(key)]
-	if i := slices.IndexFunc(list, func(x trackingClient) bool { return x.id == c.id }); i >= 0 {
-		c.keepAfterOwnWrite = c.keepAfterOwnWrite || list[i].keepAfterOwnWrite
-		list[i] = c
-		s.Unlock()
-		return
-	}
-	var evicted []invalidation
-	var loops []int32
-	evict := func(key string, to []trackingClient) {
-		for _, c := range to {
-			evicted, loops = append(evicted, invalidation{id: c.id, key: key}), append(loops, c.loop)
-		}
-	}
-	if int64(len(list)) > 2*t.count.Load()+16 { // most of these clients have disconnected
-		evict(string(key), list)
-		t.items.Add(-int64(len(list)))
-		list = nil
-	}
-	s.keys[string(key)] = append(list, c)
-	t.items.Add(1)
-	if !known {
-		t.keys.Add(1)
-	}
-	if !known && maxKeys > 0 {
-		n := 0
-		for other, to := range s.keys {
-			if t.keys.Load() <= maxKeys || n == maxEvictionsPerKey {
-				break
-			}
-			if other != string(key) {
-				t.removeLocked(s.keys, other, to)
-				evict(other, to)
-				n++
-			}
-		}
-	}
-	s.Unlock()
-	for i, x := range evicted {
-		t.enqueue(int(loops[i]), x)
-	}
-}
-
-// maxEvictionsPerKey limits the keys evicted for one new key. It matters after the table's limit was lowered.
-const maxEvictionsPerKey = 10
-
-// removeLocked deletes key, whose clients are list, from a stripe's keys and updates the counts. The caller holds the
-// stripe's lock.
-func (t *Tracking) removeLocked(keys map[string][]trackingClient, key string, list []trackingClient) {
-	delete(keys, key)
-	t.keys.Add(-1)
-	t.items.Add(-int64(len(list)))
-}
-
 // invalidateKey queues invalidations for the clients that track a changed key, and reports whether there were any. by
 // is the ID of the client that changed it, or 0 if that client is not connected to this node. As in Redis, a key
 // is tracked in all databases, except those that the client's user may not access. shard is as in invalidation.
 func (t *Tracking) invalidateKey(shard uint32, db int, key []byte, by uint64) (notified bool) {
 	t.changeTimes.record(key)
-	s := &t.stripes[t.stripeIndex(key)]
-	s.Lock()
-	list, known := s.keys[string(key)]
-	if known {
-		t.removeLocked(s.keys, string(key), list)
-	}
-	var kept []trackingClient
-	list = slices.DeleteFunc(list, func(c trackingClient) bool {
-		hidden := c.hides(db, key)
-		if hidden || c.id == by && c.noLoop && c.keepAfterOwnWrite {
-			kept = append(kept, c)
-		}
-		return hidden
-	})
-	if len(kept) > 0 {
-		s.keys[string(key)] = kept
-		t.keys.Add(1)
-		t.items.Add(int64(len(kept)))
-	}
-	s.Unlock()
+	list := t.takeClients(db, key, by)
 	for _, c := range list {
 		if !c.noLoop || c.id != by {
 			t.enqueue(int(c.loop), invalidation{id: c.id, key: string(key), own: c.id == by})
 		}
 	}
 	notified = len(list) > 0
-	p := t.broadcast.Load()
-	if p == nil {
+	if t.broadcast.count.Load() == 0 {
 		return notified
 	}
-	for _, n := range p.lengths {
-		if n > len(key) {
-			break
+	var buf [8]prefixMatch
+	name := ""
+	for _, m := range t.broadcast.appendMatches(buf[:0], key) {
+		if name == "" {
+			name = string(key)
 		}
-		for _, c := range p.clients[string(key[:n])] {
-			if !c.noLoop || c.id != by {
-				t.enqueue(int(c.loop), invalidation{id: c.id, key: string(key), prefix: string(key[:n]), broadcast: true, db: db, shard: shard, own: c.id == by})
-				notified = true
-			}
+		if c := m.client; !c.noLoop || c.id != by {
+			t.enqueue(int(c.loop), invalidation{id: c.id, key: name, prefix: name[:m.length], broadcast: true, db: db, shard: shard, own: c.id == by})
+			notified = true
 		}
 	}
 	return notified
@@ -369,31 +244,6 @@ func (t *Tracking) enqueue(loop int, x invalidation) {
 		l := t.host.loops[loop]
 		l.transport.Post(l.invalidate)
 	}
-}
-
-// updatePrefixes calls edit on a copy of the BCAST subscriptions and publishes the result.
-func (t *Tracking) updatePrefixes(edit func(clients map[string][]trackingClient)) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	clients := map[string][]trackingClient{}
-	if old := t.broadcast.Load(); old != nil {
-		for prefix, list := range old.clients {
-			clients[prefix] = slices.Clone(list)
-		}
-	}
-	edit(clients)
-	if len(clients) == 0 {
-		t.broadcast.Store(nil)
-		return
-	}
-	p := &prefixTable{clients: clients}
-	for prefix := range clients {
-		if !slices.Contains(p.lengths, len(prefix)) {
-			p.lengths = append(p.lengths, len(prefix))
-		}
-	}
-	slices.Sort(p.lengths)
-	t.broadcast.Store(p)
 }
 
 // shardTracker is the keyspace.Observer that reports a shard's changes to Tracking. Only the applying goroutine calls

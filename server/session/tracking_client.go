@@ -28,6 +28,8 @@ type trackingState struct {
 	shard          uint32 // for another node, the shard whose changes it gets; 0 for all
 
 	lastStale *staleKeys // of the latest command; nil if that changes no cached key
+
+	registration, keptRegistration *trackingClient // see session.trackingClient; may be nil
 }
 
 // Tracking returns the client's tracking options, whether CLIENT CACHING applies to its next command, and whether its
@@ -58,12 +60,7 @@ func (c Client) Track(o TrackingOptions) {
 	o.Prefixes = slices.Compact(o.Prefixes)
 	s.tracking = &trackingState{TrackingOptions: o} // another loop may still read the old state
 	if len(added) > 0 {
-		me := s.trackingClient()
-		table.updatePrefixes(func(clients map[string][]trackingClient) {
-			for _, p := range o.Prefixes {
-				clients[p] = append(slices.DeleteFunc(clients[p], func(x trackingClient) bool { return x.id == me.id }), me)
-			}
-		})
+		table.broadcast.add(o.Prefixes, s.trackingClient(false))
 	}
 }
 
@@ -78,8 +75,17 @@ func OverlappingPrefix(prefix string, others []string) (string, bool) {
 	return findOverlap(prefix, others)
 }
 
-func (s *session) trackingClient() trackingClient {
-	return trackingClient{id: s.conn.ID(), account: s.account, loop: int32(s.loop.id), noLoop: s.tracking.NoLoop}
+// trackingClient returns the client's current registration, with the given trackingClient.keepAfterOwnWrite.
+func (s *session) trackingClient(keepAfterOwnWrite bool) *trackingClient {
+	t := s.tracking
+	known := &t.registration
+	if keepAfterOwnWrite {
+		known = &t.keptRegistration
+	}
+	if *known == nil || (*known).account != s.account {
+		*known = &trackingClient{id: s.conn.ID(), account: s.account, loop: int32(s.loop.id), noLoop: t.NoLoop, keepAfterOwnWrite: keepAfterOwnWrite}
+	}
+	return *known
 }
 
 // untrack turns tracking off, if it is on, and ends the client's BCAST subscriptions.
@@ -87,16 +93,7 @@ func (s *session) untrack() {
 	if s.tracking == nil {
 		return
 	}
-	if me := s.trackingClient(); len(s.tracking.Prefixes) > 0 {
-		s.host.Tracking.updatePrefixes(func(clients map[string][]trackingClient) {
-			for _, p := range s.tracking.Prefixes {
-				clients[p] = slices.DeleteFunc(clients[p], func(x trackingClient) bool { return x.id == me.id })
-				if len(clients[p]) == 0 {
-					delete(clients, p)
-				}
-			}
-		})
-	}
+	s.host.Tracking.broadcast.remove(s.tracking.Prefixes, s.conn.ID())
 	s.tracking, s.scriptReads = nil, nil
 	if s.host.Tracking.removeClient(); s.origin != nil {
 		s.host.Tracking.nodes.Add(-1)
@@ -147,8 +144,7 @@ func (s *session) trackKeys(e *Entry, args [][]byte) {
 	if !whole {
 		return
 	}
-	me := s.trackingClient()
-	me.keepAfterOwnWrite = s.unfinished() > 0 || s.multi != nil // a write of its own may be applied before the read
+	me := s.trackingClient(s.unfinished() > 0 || s.multi != nil) // a write of its own may be applied before the read
 	for _, i := range places {
 		s.host.Tracking.trackKey(args[i], me)
 	}

@@ -38,24 +38,6 @@ func (s *session) noteOwnWrite(r *request, e *Entry, args [][]byte) {
 	}
 }
 
-// findKey reports whether a client tracks a key. If remove is set, it ends that without an invalidation.
-func (t *Tracking) findKey(key []byte, client uint64, remove bool) bool {
-	s := &t.stripes[t.stripeIndex(key)]
-	s.Lock()
-	defer s.Unlock()
-	list := s.keys[string(key)]
-	at := slices.IndexFunc(list, func(c trackingClient) bool { return c.id == client })
-	switch {
-	case at < 0 || !remove:
-	case len(list) == 1:
-		t.removeLocked(s.keys, string(key), list)
-	default:
-		s.keys[string(key)] = slices.Delete(list, at, at+1)
-		t.items.Add(-1)
-	}
-	return at >= 0
-}
-
 // isLatestCommand reports whether the session has begun no command after an unfinished write. The count of issued calls does not
 // tell, because a read that this node answers at once is not a call.
 func (s *session) isLatestCommand(write *call) bool {

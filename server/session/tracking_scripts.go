@@ -29,9 +29,9 @@ const maxReportedReads = 1 << 20
 
 // scriptReads receives the keys that the scripts of one call read. It is used by whichever goroutine runs them.
 type scriptReads struct {
-	client   trackingClient // the local client; unused if collects is set
-	declared []string       // keys that a follower has tracked in advance
-	collects bool           // collect the keys for a follower instead of tracking them
+	client   *trackingClient // the local client; unused if collects is set
+	declared []string        // keys that a follower has tracked in advance
+	collects bool            // collect the keys for a follower instead of tracking them
 
 	mu struct {
 		lock.Leaf
@@ -104,7 +104,7 @@ func (c *changeTimes) record(key []byte) {
 
 // trackAfterRead tracks a key that was read as of readTime or later. If the key may have changed since then, it is
 // invalidated immediately.
-func (t *Tracking) trackAfterRead(key []byte, c trackingClient, readTime time.Duration) {
+func (t *Tracking) trackAfterRead(key []byte, c *trackingClient, readTime time.Duration) {
 	t.trackKey(key, c)
 	if changed := t.changeTimes.cell(key).Load(); changed != 0 && changed >= int64(readTime) {
 		t.enqueue(int(c.loop), invalidation{id: c.id, key: string(key)})
@@ -115,8 +115,7 @@ func (t *Tracking) trackAfterRead(key []byte, c trackingClient, readTime time.Du
 // tracked in advance.
 func (s *session) trackScript(e *Entry, args [][]byte) {
 	if s.scriptReads == nil {
-		s.scriptReads = &scriptReads{client: s.trackingClient()}
-		s.scriptReads.client.keepAfterOwnWrite = true // the script may write a key before it reads it
+		s.scriptReads = &scriptReads{client: s.trackingClient(true)} // the script may write a key before it reads it
 	}
 	if len(s.upstreams) == 0 && (!s.forwards() || s.host.Forwarding.Leads()) {
 		return

@@ -29,13 +29,13 @@ func TestTrackingTableShrinksToLoweredLimit(t *testing.T) {
 	ts := start(t, "io-threads 1")
 	table := ts.host.Tracking
 	for i := range 5000 {
-		table.trackKey([]byte(strconv.Itoa(i)), trackingClient{id: 1})
+		table.trackKey([]byte(strconv.Itoa(i)), &trackingClient{id: 1})
 	}
 	if err := ts.host.Config.Set([]config.Pair{{Name: "tracking-table-max-keys", Value: "1000"}}, true); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 1000 {
-		table.trackKey([]byte("new"+strconv.Itoa(i)), trackingClient{id: 1})
+		table.trackKey([]byte("new"+strconv.Itoa(i)), &trackingClient{id: 1})
 	}
 	if _, keys, _, _ := table.Figures(); keys > 1100 {
 		t.Errorf("the table has %d keys, want at most 1100", keys)

@@ -2,11 +2,13 @@ package waiting
 
 import (
 	"sync/atomic"
+	"unsafe"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/liveness"
@@ -46,12 +48,15 @@ type Waiters struct {
 	importSkipped atomic.Bool  // a waiter was not served because an import was running
 	anyNewWatches atomic.Bool  // mu.newWatches may be non-empty
 
+	memory tables.Meter
+
 	mu struct {
 		lock.Leaf
 		observed    bool // registered as an observer of the keyspace
 		queues      [keyspace.Databases]map[string]*queue
-		readyQueues []*queue // in the order in which they became ready
-		serving     bool     // Serve's entry is being built or is in flight
+		peaks       [keyspace.Databases]tables.Peak // of queues
+		readyQueues []*queue                        // in the order in which they became ready
+		serving     bool                            // Serve's entry is being built or is in flight
 		newWatches  []linkWatch
 	}
 
@@ -131,6 +136,21 @@ type queueNode struct {
 	recheck    bool // the key was examined while the waiter was claimed, and must be examined again if the claim fails
 }
 
+// bytes estimates the memory of the queue without its nodes.
+func (q *queue) bytes() int {
+	return int(unsafe.Sizeof(*q)) + tables.SlotBytes(24) + tables.TextBytes(len(q.key))
+}
+
+// nodeBytes estimates the memory of one of the queue's nodes, with the key in its client's arguments.
+func (q *queue) nodeBytes() int {
+	return int(unsafe.Sizeof(queueNode{})+unsafe.Sizeof([]byte{})) + len(q.key)
+}
+
+// Table describes the memory of the keys that clients wait for.
+func (r *Waiters) Table() tables.Table {
+	return tables.Table{Kind: tables.BlockedKeys, Bytes: r.memory.Bytes()}
+}
+
 // Entered is the result of Waiters.Add.
 type Entered uint8
 
@@ -186,6 +206,7 @@ func (r *Waiters) enqueue(w *Waiter, holdings []keyspace.Holding) Entered {
 			q.last.next = &w.queueNodes[i]
 		}
 		q.last = &w.queueNodes[i]
+		r.memory.Add(q.nodeBytes())
 		if w.wakesOnDeletion() {
 			q.deletionWaiters++
 		}
@@ -218,6 +239,7 @@ func (r *Waiters) queueForLocked(db int, key []byte) *queue {
 	if q == nil {
 		q = &queue{db: db, key: string(key)}
 		queues[q.key] = q
+		r.memory.Add(q.bytes())
 	}
 	return q
 }
@@ -305,8 +327,10 @@ func (r *Waiters) removeLocked(w *Waiter) {
 			p.next.prev = p.prev
 		}
 		if q.first == nil {
-			delete(r.mu.queues[q.db], q.key)
+			tables.Delete(&r.mu.queues[q.db], &r.mu.peaks[q.db], q.key)
+			r.memory.Add(-q.bytes())
 		}
+		r.memory.Add(-q.nodeBytes())
 	}
 	w.queueNodes = nil
 	r.count.Add(-1)

@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -29,7 +30,7 @@ import (
 //   - A waiting client executes its command again when the key changes, or when the lease ends or is voided. The first
 //     client to do so gets the next lease.
 //
-// A lease ends when its holder disconnects or the leader's term ends. Once it has expired, another client may take it
+// A lease ends when its holder disconnects, the leader's term ends or memory is short. Once it has expired, another client may take it
 // over. If none does, it stays valid for one more lease duration.
 //
 // The keyspace's lock is acquired before mu, which is a leaf.
@@ -41,15 +42,18 @@ type Leases struct {
 	filter atomic.Pointer[[leaseFilterSize]atomic.Int32] // counts the builds by key hash, so that most writes need not lock mu
 	term   atomic.Uint64                                 // the term in which the current leases were granted
 
+	memory tables.Meter // see leases_memory.go
+
 	// Counts since startup: leases granted, fills refused, and clients that had to wait.
 	Given, Refused, Waited atomic.Int64
 
 	mu struct {
 		lock.Leaf
-		observed bool // registered as an observer of the keyspace
-		builds   map[buildKey]*build
-		owners   map[any]map[*build]struct{}
-		voided   []*build // builds with waiters that writes in flight have voided
+		observed   bool // registered as an observer of the keyspace
+		builds     map[buildKey]*build
+		buildsPeak tables.Peak
+		owners     map[any]*build // the first of each holder's builds
+		voided     []*build       // builds with waiters that writes in flight have voided
 	}
 }
 
@@ -70,6 +74,7 @@ type build struct {
 	term       uint64
 	seenExpiry int64
 	owner      any
+	prev, next *build // the other builds of the holder
 	grantedAt  time.Duration
 	duration   time.Duration
 	expiresAt  time.Duration
@@ -140,16 +145,14 @@ func (r *Leases) Ask(req Request) (token uint64, left time.Duration, waits bool)
 		return 0, 0, false
 	}
 	if b == nil {
+		r.shedLocked(maxShedPerLease)
 		b = r.addLocked(k)
 	} else {
 		r.removeFromOwnerLocked(b)
 	}
 	b.token, b.term, b.seenExpiry, b.owner = r.random()>>11|1, req.Term, req.Seen, req.Owner // 53 bits are exact in a float64, and so in every client language
 	b.grantedAt, b.duration, b.expiresAt, b.voided, b.filling, b.expired = now, req.Lease, now+req.Lease, false, false, false
-	if r.mu.owners[req.Owner] == nil {
-		r.mu.owners[req.Owner] = map[*build]struct{}{}
-	}
-	r.mu.owners[req.Owner][b] = struct{}{}
+	r.addToOwnerLocked(b)
 	b.timer.Reset(req.Lease)
 	r.Given.Add(1)
 	return b.token, req.Lease, false
@@ -159,7 +162,7 @@ func (r *Leases) Ask(req Request) (token uint64, left time.Duration, waits bool)
 func (r *Leases) addLocked(k buildKey) *build {
 	if !r.mu.observed { // permanently, as in Waiters
 		r.mu.observed = true
-		r.mu.builds, r.mu.owners = map[buildKey]*build{}, map[any]map[*build]struct{}{}
+		r.mu.builds, r.mu.owners = map[buildKey]*build{}, map[any]*build{}
 		r.filter.Store(new([leaseFilterSize]atomic.Int32))
 		r.keys.Observe(r)
 	}
@@ -167,6 +170,7 @@ func (r *Leases) addLocked(k buildKey) *build {
 	b.timer = time.AfterFunc(time.Hour, func() { r.onTimer(b) })
 	r.mu.builds[k] = b
 	r.count.Add(1)
+	r.memory.Add(b.bytes())
 	r.filterCounter([]byte(k.key)).Add(1)
 	return b
 }
@@ -176,12 +180,29 @@ func (r *Leases) filterCounter(key []byte) *atomic.Int32 {
 	return &r.filter.Load()[engine.CellOf(key)%leaseFilterSize]
 }
 
-// removeFromOwnerLocked removes a build from its holder's set of builds.
+// addToOwnerLocked adds a build to its holder's list.
+func (r *Leases) addToOwnerLocked(b *build) {
+	b.next = r.mu.owners[b.owner]
+	if b.next != nil {
+		b.next.prev = b
+	}
+	r.mu.owners[b.owner] = b
+}
+
+// removeFromOwnerLocked removes a build from its holder's list.
 func (r *Leases) removeFromOwnerLocked(b *build) {
-	owned := r.mu.owners[b.owner]
-	if delete(owned, b); len(owned) == 0 {
+	switch {
+	case b.prev != nil:
+		b.prev.next = b.next
+	case b.next != nil:
+		r.mu.owners[b.owner] = b.next
+	default:
 		delete(r.mu.owners, b.owner)
 	}
+	if b.next != nil {
+		b.next.prev = b.prev
+	}
+	b.prev, b.next = nil, nil
 }
 
 // endLocked removes a build and wakes its waiters. If the fill is in flight, it only wakes the waiters, and Settled
@@ -194,10 +215,11 @@ func (r *Leases) endLocked(b *build) {
 		b.wakeWaiters()
 		return
 	}
-	delete(r.mu.builds, b.buildKey)
+	tables.Delete(&r.mu.builds, &r.mu.buildsPeak, b.buildKey)
 	r.removeFromOwnerLocked(b)
 	b.timer.Stop()
 	r.count.Add(-1)
+	r.memory.Add(-b.bytes())
 	r.filterCounter([]byte(b.key)).Add(-1)
 	b.wakeWaiters()
 }
@@ -275,8 +297,10 @@ func (r *Leases) Leave(w *BuildWaiter) (left time.Duration) {
 func (r *Leases) EndOwner(owner any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for b := range r.mu.owners[owner] {
+	for b := r.mu.owners[owner]; b != nil; {
+		next := b.next
 		r.endLocked(b)
+		b = next
 	}
 }
 

@@ -2,10 +2,12 @@ package waiting
 
 import (
 	"context"
+	"iter"
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -19,11 +21,13 @@ type Watches struct {
 	ctx   context.Context // canceled when the shard closes
 
 	Holding atomic.Int64 // number of transactions that block all other writes
+	memory  tables.Meter
 
 	mu struct {
 		lock.Leaf
-		stopObserving func() // unregisters the keyspace observer; valid while there are watchers
-		byKey         [keyspace.Databases]map[string]map[*Watcher]*Watch
+		stopObserving func()                                // unregisters the keyspace observer; valid while there are watchers
+		byKey         [keyspace.Databases]map[string]*Watch // the first of each key's watches
+		peaks         [keyspace.Databases]tables.Peak       // of byKey
 		watcherCount  int
 		watchCount    int
 	}
@@ -57,9 +61,11 @@ type Watcher struct {
 
 // Watch is one client's watch on one key.
 type Watch struct {
-	db    int
-	Key   string
-	Stale bool // the key had already expired when it was watched, so its removal is not a change
+	Key        string
+	watcher    *Watcher
+	prev, next *Watch // the other watches of the key
+	db         int32
+	Stale      bool // the key had already expired when it was watched, so its removal is not a change
 
 	// hadExpiredFields is set if fields of the hash had already expired when it was watched. They are removed in
 	// several steps, none of which counts as a change. Watcher.Deadline covers fields that expire later.
@@ -84,27 +90,88 @@ func (r *Watches) Add(w *Watcher, keys []keyspace.Key, states []keyspace.KeyStat
 		}
 	}
 	for i, k := range keys {
-		byKey := r.mu.byKey[k.DB]
-		if byKey == nil {
-			byKey = map[string]map[*Watcher]*Watch{}
-			r.mu.byKey[k.DB] = byKey
-		}
-		watchers := byKey[string(k.Key)]
-		if watchers[w] != nil {
+		first := r.mu.byKey[k.DB][string(k.Key)]
+		if w.isAmong(first) {
 			continue
 		}
-		x := &Watch{db: k.DB, Key: string(k.Key)}
-		if watchers == nil {
-			watchers = map[*Watcher]*Watch{}
-			byKey[x.Key] = watchers
-		}
-		watchers[w] = x
+		x := r.linkLocked(w, k, first)
 		r.mu.watchCount++
 		w.List = append(w.List, x)
 		w.Cells = append(w.Cells, engine.CellOf(k.Key))
 		x.Stale, x.hadExpiredFields = states[i].Due, states[i].EndedFields
 		if next := states[i].Next; next != 0 && (w.Deadline == 0 || next < w.Deadline) {
 			w.Deadline = next
+		}
+	}
+}
+
+// isAmong reports whether w has one of the watches that begin with first. It takes time for the shorter of the two lists.
+func (w *Watcher) isAmong(first *Watch) bool {
+	x := first
+	for _, own := range w.List {
+		if x == nil {
+			break
+		}
+		if x.watcher == w || own.db == first.db && own.Key == first.Key {
+			return true
+		}
+		x = x.next
+	}
+	return false
+}
+
+// watchBytes is the estimated memory of a Watch, with its entries in Watcher.List and Watcher.Cells.
+const watchBytes = 60
+
+// watchedKeyBytes estimates the memory that the watches of a key share.
+func watchedKeyBytes(key string) int { return tables.SlotBytes(24) + tables.TextBytes(len(key)) }
+
+// Table describes the memory of the watches.
+func (r *Watches) Table() tables.Table {
+	return tables.Table{Kind: tables.WatchedKeys, Bytes: r.memory.Bytes()}
+}
+
+// linkLocked creates a watch, and puts it before first, which is nil if the key has none.
+func (r *Watches) linkLocked(w *Watcher, k keyspace.Key, first *Watch) *Watch {
+	x := &Watch{watcher: w, db: int32(k.DB), next: first}
+	if first == nil {
+		x.Key = string(k.Key)
+		r.memory.Add(watchedKeyBytes(x.Key))
+	} else {
+		x.Key, first.prev = first.Key, x
+	}
+	if r.mu.byKey[k.DB] == nil {
+		r.mu.byKey[k.DB] = map[string]*Watch{}
+	}
+	r.mu.byKey[k.DB][x.Key] = x
+	r.memory.Add(watchBytes)
+	return x
+}
+
+// unlinkLocked removes a watch from those of its key.
+func (r *Watches) unlinkLocked(x *Watch) {
+	switch {
+	case x.prev != nil:
+		x.prev.next = x.next
+	case x.next != nil:
+		r.mu.byKey[x.db][x.Key] = x.next
+	default:
+		tables.Delete(&r.mu.byKey[x.db], &r.mu.peaks[x.db], x.Key)
+		r.memory.Add(-watchedKeyBytes(x.Key))
+	}
+	if x.next != nil {
+		x.next.prev = x.prev
+	}
+	r.memory.Add(-watchBytes)
+}
+
+// onwards yields x and the later watches of its key, each with its watcher. x may be nil.
+func (x *Watch) onwards() iter.Seq2[*Watcher, *Watch] {
+	return func(yield func(*Watcher, *Watch) bool) {
+		for at := x; at != nil; at = at.next {
+			if !yield(at.watcher, at) {
+				return
+			}
 		}
 	}
 }
@@ -118,10 +185,7 @@ func (r *Watches) Remove(w *Watcher) {
 		return
 	}
 	for _, x := range w.List {
-		byKey := r.mu.byKey[x.db]
-		if delete(byKey[x.Key], w); len(byKey[x.Key]) == 0 {
-			delete(byKey, x.Key)
-		}
+		r.unlinkLocked(x)
 	}
 	r.mu.watchCount -= len(w.List)
 	w.List = nil
@@ -150,8 +214,8 @@ func (r *Watches) TouchAll() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, byKey := range r.mu.byKey {
-		for _, watchers := range byKey {
-			for w := range watchers {
+		for _, first := range byKey {
+			for w := range first.onwards() {
 				w.Dirty.Store(true)
 			}
 		}
@@ -162,7 +226,7 @@ func (r *Watches) TouchAll() {
 func (r *Watches) Regrouped(db int, key []byte, _ bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for w := range r.mu.byKey[db][string(key)] {
+	for w := range r.mu.byKey[db][string(key)].onwards() {
 		if w.Whole {
 			w.Dirty.Store(true)
 		}
@@ -173,7 +237,7 @@ func (r *Watches) Regrouped(db int, key []byte, _ bool) {
 func (r *Watches) Touched(db int, key []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for w := range r.mu.byKey[db][string(key)] {
+	for w := range r.mu.byKey[db][string(key)].onwards() {
 		w.Dirty.Store(true)
 	}
 }
@@ -183,7 +247,7 @@ func (r *Watches) Touched(db int, key []byte) {
 func (r *Watches) Reaped(db int, key []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for w, x := range r.mu.byKey[db][string(key)] {
+	for w, x := range r.mu.byKey[db][string(key)].onwards() {
 		if !x.hadExpiredFields {
 			w.keyRemoved(x)
 		}
@@ -203,11 +267,11 @@ func (w *Watcher) keyRemoved(x *Watch) {
 func (r *Watches) Flushing(db int, lookup keyspace.Look) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for key, watchers := range r.mu.byKey[db] {
+	for key, first := range r.mu.byKey[db] {
 		if exists, _ := lookup(db, []byte(key)); !exists {
 			continue
 		}
-		for w, x := range watchers {
+		for w, x := range first.onwards() {
 			w.keyRemoved(x)
 		}
 	}
@@ -219,10 +283,10 @@ func (r *Watches) Swapping(a, b int, lookup keyspace.Look) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, d := range [][2]int{{a, b}, {b, a}} {
-		for key, watchers := range r.mu.byKey[d[0]] {
+		for key, first := range r.mu.byKey[d[0]] {
 			existedBefore, _ := lookup(d[0], []byte(key))
 			existsAfter, expired := lookup(d[1], []byte(key))
-			for w, x := range watchers {
+			for w, x := range first.onwards() {
 				w.Swapped(x, existedBefore, existsAfter, expired)
 			}
 		}

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// noise is the number of bytes by which the heap may change without the test's doing.
-const noise = 128 << 10
+// noise allows for small maps, which do not shrink, and for other goroutines. It is in bytes.
+const noise = 384 << 10
 
 // Check runs the steps in turn. After each one, the heap and estimate must have grown by about as much since the start. The
 // tolerance covers the load factors of maps and the spare capacity of slices.

@@ -73,11 +73,15 @@ func HeapLimit(maxmemory, machine int64) int64 {
 	return limit
 }
 
-// ConnectionCharge returns by how much the fronts must shrink for connections that keep the given bytes on the Go heap. The
+// ConnectionCharge returns by how much the fronts must shrink for connections and tables that keep the given bytes on the Go heap. The
 // collector lets the heap grow by half before it frees garbage. A part of maxmemory is reserved for connections, so a usual
 // number of them changes nothing.
 func ConnectionCharge(maxmemory, bytes int64) int64 {
-	return max(bytes+bytes/2-max(maxmemory/connectionDivisor, minConnectionReserve), 0)
+	return max(bytes+bytes/2-connectionReserve(maxmemory), 0)
+}
+
+func connectionReserve(maxmemory int64) int64 {
+	return max(maxmemory/connectionDivisor, minConnectionReserve)
 }
 
 // Shares divides a budget among shards, given the bytes that each one uses. used must not be empty.

@@ -160,6 +160,11 @@ const (
 	connectionDivisor    = 32 // of maxmemory, for the reserve of connections
 	minConnectionReserve = 2 << 20
 
+	// minTableRoom is what the tables that can shed may always take together, so that tracking and scripts keep working.
+	minTableRoom = 8 << 20
+	// With overflow no, those tables take at most 1/inMemoryTableDivisor of the memory for the data.
+	inMemoryTableDivisor = 4
+
 	emptyRedisBytes   = 1 << 20 // the memory that redis-server uses without any data
 	ShareFloorDivisor = 4       // a shard gets at least this fraction of an equal share
 	// minReducedBudget is the size below which the memory for cold keys does not reduce a front's budget. The overhead of a

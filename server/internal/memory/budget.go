@@ -10,7 +10,7 @@ import (
 )
 
 // The memory budget is divided among the shards again when a shard opens or closes, when the configuration changes, when a
-// shard outgrows its share, and once a second.
+// shard outgrows its share, when the tables of clients change, and once a second.
 
 // applyShare divides a shard's share between its cold keys and its front, and returns the bytes that the former use.
 func (sh *Shard) applyShare(p *eviction.Policy, share int64) int64 {
@@ -57,17 +57,18 @@ func (mgr *Manager) Divide(opening ...*Shard) {
 	}
 	list := make([]int64, len(shards))
 	forSearch := mgr.limitSearchMemory(shards, mgr.frontBudget(p))
-	var budget, forConnections int64
+	available := mgr.frontBudget(p) - mgr.Node.UnreadReplies() - forSearch
+	forClients := mgr.limitTables(p, available)
+	var budget int64
 	if p.Budget > 0 {
-		forConnections = governor.ConnectionCharge(mgr.Config.Load().MemoryBudget(), mgr.Node.ConnectionMemory())
-		budget = max(mgr.frontBudget(p)-mgr.Node.UnreadReplies()-forConnections-forSearch, governor.MinFront)
+		budget = max(available-forClients, governor.MinFront)
 		list = governor.Shares(budget, withCold)
 	}
 	var small []int64
 	if p.Tiny {
 		small = governor.Shares(p.TinyLimit, used)
 	}
-	onHeap := forSearch + forConnections
+	onHeap := forSearch + forClients
 	defer func() { mgr.chargedHeap.Store(onHeap) }()
 	for i, sh := range shards {
 		keys := sh.Engine.Keys()

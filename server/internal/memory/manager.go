@@ -1,5 +1,5 @@
-// Package memory divides maxmemory among the fronts of a node's shards (budget.go), the block cache (cache.go) and search
-// (search.go), loads cold data that fits (load.go), and watches the cost of cold reads (reads.go). It never deletes keys: it
+// Package memory divides maxmemory among the fronts of a node's shards (budget.go), the block cache (cache.go), search
+// (search.go) and the tables of clients (tables.go). It loads cold data that fits (load.go), and watches the cost of cold reads (reads.go). It never deletes keys: it
 // passes each shard's limit to package eviction.
 package memory
 
@@ -9,6 +9,7 @@ import (
 
 	"github.com/larder-db/larder/internal/search/budget"
 	"github.com/larder-db/larder/internal/search/vector"
+	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/eviction"
 	"github.com/larder-db/larder/server/internal/governor"
@@ -21,6 +22,8 @@ type Node interface {
 	UnreadReplies() int64
 	// ConnectionMemory returns the estimated bytes that connections keep on the Go heap while they are idle.
 	ConnectionMemory() int64
+	// Tables returns the tables that clients can grow.
+	Tables() []tables.Table
 	// NewUrgentPace returns the pacing function of a task that writes depend on.
 	NewUrgentPace() func()
 	// FailUnlessDamaged handles the error of a read.
@@ -38,11 +41,13 @@ type Manager struct {
 	Shards local.Set[*Shard]
 	Cache  BlockCache // the block cache of all stores
 
-	vectors     *vector.Cache
-	cacheShare  cacheShare
-	chargedHeap atomic.Int64 // heap that is charged to the fronts: for cold keys, search and connections
-	peak        atomic.Int64
-	recent      atomic.Pointer[recentLookups]
+	vectors       *vector.Cache
+	cacheShare    cacheShare
+	chargedHeap   atomic.Int64 // heap that is charged to the fronts: for cold keys, search, connections and tables
+	dividedTables atomic.Int64 // the size of the tables at the last call of Divide
+	tableLimit    atomic.Int64
+	peak          atomic.Int64
+	recent        atomic.Pointer[recentLookups]
 }
 
 // Shard is the state of one shard's memory.

@@ -1,0 +1,160 @@
+package session
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/internal/test/heapsize"
+	"github.com/larder-db/larder/server/config"
+)
+
+const manyEntries = 20_000
+
+func trackedName(i int) string { return fmt.Sprintf("user:profile:%020d", i) }
+
+// newIdleTracking returns a table whose invalidations stay in its queue.
+func newIdleTracking(c *config.Config) *Tracking {
+	table := newTracking(&Host{Config: c}, 1)
+	table.queues[0].list = []invalidation{{id: 1}} // only an empty queue wakes its loop
+	table.count.Store(100)
+	return table
+}
+
+func TestTrackingMemoryMatchesTheHeap(t *testing.T) {
+	ts := start(t, "io-threads 1")
+	table := newIdleTracking(ts.host.Config)
+	track := func(from, to uint64) func() {
+		return func() {
+			for id := from; id < to; id++ {
+				c := &trackingClient{id: id}
+				for i := range manyEntries {
+					table.trackKey([]byte(trackedName(i)), c)
+				}
+			}
+		}
+	}
+	heapsize.Check(t, table.keyMemory.Bytes, track(1, 2), track(2, 12), func() {
+		for i := range manyEntries {
+			table.takeClients(0, []byte(trackedName(i)), 0)
+		}
+	}, track(1, 2), table.clear)
+}
+
+func TestShedKeysAreInvalidated(t *testing.T) {
+	t.Parallel()
+	const limit = 100 << 10
+	table := newIdleTracking(start(t, "io-threads 1").host.Config)
+	table.limitMemory(2 * limit)
+	for id := range uint64(3) {
+		c := &trackingClient{id: 3 - id}
+		for i := range 5000 {
+			table.trackKey([]byte(trackedName(i)), c)
+		}
+	}
+	if bytes := table.keyMemory.Bytes(); bytes > 2*limit || bytes < limit {
+		t.Errorf("the table has %d bytes, want about %d", bytes, 2*limit)
+	}
+	table.limitMemory(limit)
+	if bytes := table.keyMemory.Bytes(); bytes > limit || bytes < limit/2 {
+		t.Errorf("the table has %d bytes after its limit was lowered, want about %d", bytes, limit)
+	}
+	invalidated := map[invalidation]bool{}
+	for _, x := range table.queues[0].list {
+		invalidated[x] = true
+	}
+	for id := uint64(1); id <= 3; id++ {
+		for i := range 5000 {
+			key := trackedName(i)
+			if tracked := table.findKey([]byte(key), id, false); tracked == invalidated[invalidation{id: id, key: key}] {
+				t.Fatalf("for client %d, key %d is tracked and invalidated: %v, want only one of them", id, i, tracked)
+			}
+		}
+	}
+}
+
+func TestPrefixMemoryMatchesTheHeap(t *testing.T) {
+	var p prefixTable
+	var prefixes []string
+	heapsize.Check(t, p.memory.Bytes, func() {
+		for i := range manyEntries {
+			prefixes = append(prefixes, trackedName(i))
+		}
+		p.add(prefixes, &trackingClient{id: 1})
+	}, func() {
+		p.remove(prefixes, 1)
+		prefixes = nil
+	})
+	if p.count.Load() != 0 || len(p.mu.lengths) != 0 {
+		t.Errorf("%d prefixes with the lengths %v remain", p.count.Load(), p.mu.lengths)
+	}
+}
+
+func sourceNumber(i int) (hash, source string) {
+	source = fmt.Sprintf("return redis.call('GET', 'user:%d')", i)
+	return script.Hash([]byte(source)), source
+}
+
+func TestScriptMemoryMatchesTheHeap(t *testing.T) {
+	var x Scripts
+	heapsize.Check(t, func() int64 { return x.memory[evaluated].Bytes() + x.memory[loaded].Bytes() }, func() {
+		for i := range manyEntries {
+			hash, source := sourceNumber(i)
+			x.add(hash, source, scriptOrigin(i%2))
+		}
+	}, func() {
+		x.limitMemory(1)
+		x.limitMemory(1)
+	}, x.Flush)
+}
+
+func TestOnlyEvalSourcesAreShed(t *testing.T) {
+	t.Parallel()
+	var x Scripts
+	add := func(i int, origin scriptOrigin) []byte {
+		hash, source := sourceNumber(i)
+		x.add(hash, source, origin)
+		return []byte(hash)
+	}
+	x.limitMemory(10 << 10)
+	first, loadedLater, old, used := add(0, loaded), add(1, evaluated), add(2, evaluated), add(3, evaluated)
+	add(0, evaluated)
+	add(1, loaded)
+	for i := 4; i < 1000; i++ {
+		add(i, evaluated)
+		x.Knows(used)
+	}
+	if !x.Knows(first) || !x.Knows(loadedLater) || !x.Knows(used) || x.Knows(old) || x.memory[evaluated].IsOver() {
+		t.Errorf("known: loaded %v, loaded later %v, recently used %v, old %v; want all but the old one, within the limit",
+			x.Knows(first), x.Knows(loadedLater), x.Knows(used), x.Knows(old))
+	}
+	padding := strings.Repeat(" ", maxScriptCacheBytes-cachedScriptOverhead)
+	if x.add(script.Hash(nil), padding, loaded); x.Knows(first) || x.Knows(used) {
+		t.Error("the limit of the whole cache has not evicted the other scripts")
+	}
+}
+
+func TestFieldsetMemoryMatchesTheHeap(t *testing.T) {
+	c := Client{&session{host: &Host{}}}
+	heapsize.Check(t, c.s.host.fieldsetMemory.Bytes, func() {
+		for i := range 8000 {
+			c.Prepare(fmt.Append(nil, "set", i), [][]byte{[]byte("name"), []byte("address")})
+		}
+	}, func() { c.DiscardFieldsets() })
+}
+
+func TestTicketMemoryMatchesTheHeap(t *testing.T) {
+	outbox := start(t, "io-threads 1").host.Node.Internal().Outbox()
+	var q ticketQueue
+	heapsize.Check(t, outbox.Bytes, func() {
+		for range 5 * manyEntries {
+			q.open = append(q.open, &popTicket{Ticket: outbox.Issue()})
+		}
+	}, func() {
+		for _, ticket := range q.open {
+			outbox.Cancel(ticket.Ticket)
+		}
+		q.drop(len(q.open))
+	})
+}

@@ -1,0 +1,215 @@
+package session
+
+import (
+	"cmp"
+	"slices"
+	"unsafe"
+
+	"github.com/larder-db/larder/internal/tables"
+	"github.com/larder-db/larder/lock"
+)
+
+// Apply and all loops access the tracked keys, so they are split into stripes with one lock each. A key leaves the table only
+// with an invalidation for its clients, also if it is evicted.
+
+const (
+	trackingStripes = 64
+	// maxEvictionsPerKey limits the keys evicted for one new key. It matters after the table's limit was lowered.
+	maxEvictionsPerKey = 10
+	// maxShedPerStripe limits the invalidations for a stripe when the limit of memory is set. Together, they fit into a loop's queue.
+	maxShedPerStripe = maxQueuedInvalidations / 4 / trackingStripes
+)
+
+type trackingStripe struct {
+	lock.Leaf
+	keys map[string]clientList
+	peak tables.Peak
+}
+
+// trackingClient identifies a client that tracks a key or a prefix. It is immutable, and shared by the client's keys.
+type trackingClient struct {
+	id                uint64
+	account           *Account // the user at the time of the registration
+	loop              int32
+	noLoop            bool // NOLOOP: the client is not notified of its own changes
+	keepAfterOwnWrite bool // a read may follow a pending write of its own, so that write does not end the tracking
+}
+
+// clientList has the clients of a key or a prefix, sorted by ID.
+type clientList []*trackingClient
+
+func (l clientList) find(id uint64) (at int, found bool) {
+	return slices.BinarySearchFunc(l, id, func(c *trackingClient, id uint64) int { return cmp.Compare(c.id, id) })
+}
+
+// bytes estimates the memory of the list as an entry of a map. An empty list is no entry.
+func (l clientList) bytes(key string) int {
+	if len(l) == 0 {
+		return 0
+	}
+	return tables.SlotBytes(int(unsafe.Sizeof(key)+unsafe.Sizeof(l))) + tables.TextBytes(len(key)) + cap(l)*int(unsafe.Sizeof(l[0]))
+}
+
+// stripeOf returns the stripe of a key, by its FNV-1a hash.
+func (t *Tracking) stripeOf(key []byte) *trackingStripe {
+	h := uint32(2166136261)
+	for _, c := range key {
+		h = (h ^ uint32(c)) * 16777619
+	}
+	return &t.stripes[h%trackingStripes]
+}
+
+// replaceLocked replaces the clients of a key, and updates the counts. The caller holds the stripe's lock.
+func (t *Tracking) replaceLocked(s *trackingStripe, key string, old, list clientList) {
+	t.keys.Add(int64(min(len(list), 1) - min(len(old), 1)))
+	t.items.Add(int64(len(list) - len(old)))
+	t.keyMemory.Add(list.bytes(key) - old.bytes(key))
+	if len(list) == 0 {
+		tables.Delete(&s.keys, &s.peak, key)
+	} else {
+		s.keys[key] = list
+	}
+}
+
+// clear forgets all tracked keys without notifying their clients. BCAST subscriptions remain.
+func (t *Tracking) clear() {
+	for i := range t.stripes {
+		s := &t.stripes[i]
+		s.Lock()
+		items, bytes := 0, 0
+		for key, list := range s.keys {
+			items += len(list)
+			bytes += list.bytes(key)
+		}
+		t.keys.Add(-int64(len(s.keys)))
+		t.items.Add(-int64(items))
+		t.keyMemory.Add(-bytes)
+		if len(s.keys) > 0 {
+			s.keys, s.peak = map[string]clientList{}, 0
+		}
+		s.Unlock()
+	}
+}
+
+// evictedKey is a key that has left the table, and whose clients have yet to be notified.
+type evictedKey struct {
+	key     string
+	clients clientList
+}
+
+func (t *Tracking) invalidateEvicted(evicted []evictedKey) {
+	for _, e := range evicted {
+		for _, c := range e.clients {
+			t.enqueue(int(c.loop), invalidation{id: c.id, key: e.key})
+		}
+	}
+}
+
+// trackKey registers c for the next change of key. Beyond tracking-table-max-keys or the limit of memory, it evicts other keys.
+func (t *Tracking) trackKey(key []byte, c *trackingClient) {
+	s := t.stripeOf(key)
+	s.Lock()
+	old := s.keys[string(key)]
+	at, found := old.find(c.id)
+	if found {
+		old[at] = old[at].renewedBy(c)
+		s.Unlock()
+		return
+	}
+	var evicted []evictedKey
+	name, list := string(key), old
+	if int64(len(old)) > 2*t.count.Load()+16 { // most of these clients have disconnected
+		evicted = append(evicted, evictedKey{name, old})
+		list, at = nil, 0
+	}
+	t.replaceLocked(s, name, old, slices.Insert(list, at, c))
+	if t.isFull() {
+		for other, clients := range s.keys {
+			if !t.isFull() || len(evicted) == maxEvictionsPerKey {
+				break
+			}
+			if other != name {
+				t.replaceLocked(s, other, clients, nil)
+				evicted = append(evicted, evictedKey{other, clients})
+			}
+		}
+	}
+	s.Unlock()
+	t.invalidateEvicted(evicted)
+}
+
+// renewedBy returns the registration after the same client has read the key again.
+func (c *trackingClient) renewedBy(next *trackingClient) *trackingClient {
+	merged := *next
+	merged.keepAfterOwnWrite = c.keepAfterOwnWrite || next.keepAfterOwnWrite
+	switch merged {
+	case *c:
+		return c
+	case *next:
+		return next
+	}
+	return new(merged)
+}
+
+func (t *Tracking) isFull() bool {
+	maxKeys := t.host.Config.Load().TrackingTableMaxKeys
+	return maxKeys > 0 && t.keys.Load() > maxKeys || t.keyMemory.IsOver()
+}
+
+// limitMemory implements tables.Table.SetLimit.
+func (t *Tracking) limitMemory(bytes int64) {
+	t.keyMemory.SetLimit(bytes)
+	for range trackingStripes {
+		if !t.keyMemory.IsOver() {
+			return
+		}
+		s := &t.stripes[t.lastShed.Add(1)%trackingStripes]
+		var evicted []evictedKey
+		invalidations := 0
+		s.Lock()
+		for key, clients := range s.keys {
+			if invalidations >= maxShedPerStripe || !t.keyMemory.IsOver() {
+				break
+			}
+			t.replaceLocked(s, key, clients, nil)
+			evicted = append(evicted, evictedKey{key, clients})
+			invalidations += len(clients)
+		}
+		s.Unlock()
+		t.invalidateEvicted(evicted)
+	}
+}
+
+// findKey reports whether a client tracks a key. If remove is set, it ends that without an invalidation.
+func (t *Tracking) findKey(key []byte, client uint64, remove bool) bool {
+	s := t.stripeOf(key)
+	s.Lock()
+	defer s.Unlock()
+	list := s.keys[string(key)]
+	at, found := list.find(client)
+	if found && remove {
+		t.replaceLocked(s, string(key), list, slices.Delete(list, at, at+1))
+	}
+	return found
+}
+
+// takeClients ends the tracking of a changed key, and returns the clients that may know of the change. by is as in invalidateKey.
+func (t *Tracking) takeClients(db int, key []byte, by uint64) clientList {
+	s := t.stripeOf(key)
+	s.Lock()
+	defer s.Unlock()
+	old := s.keys[string(key)]
+	if old == nil {
+		return nil
+	}
+	var kept clientList
+	taken := slices.DeleteFunc(old, func(c *trackingClient) bool {
+		hidden := c.hides(db, key)
+		if hidden || c.id == by && c.noLoop && c.keepAfterOwnWrite {
+			kept = append(kept, c)
+		}
+		return hidden
+	})
+	t.replaceLocked(s, string(key), old, kept)
+	return taken
+}

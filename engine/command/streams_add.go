@@ -90,7 +90,7 @@ func (t *trimOptions) validate(w reply.Writer, hasLimit, required bool) bool {
 }
 
 // apply trims s and returns the number of entries removed.
-func (t *trimOptions) apply(s *collection.Stream) int {
+func (t *trimOptions) apply(tx *keyspace.Tx, s *collection.Stream) int {
 	var n, scan int64 // entries to remove, and to examine
 	switch {
 	case t.byLength:
@@ -113,6 +113,7 @@ func (t *trimOptions) apply(s *collection.Stream) int {
 		scan = min(scan, n+defaultTrimLimit)
 	}
 	refs := newGroupRefs(s)
+	refs.skipsRuns = t.refs == onlyAcked && t.approximate && tx.Level() >= levelPendingRuns
 	return refs.trim(int(n), int(scan), t.refs)
 }
 
@@ -140,7 +141,7 @@ func xTrim(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	case s == nil:
 		w.Int(0)
 	default:
-		removed := t.apply(s)
+		removed := t.apply(tx, s)
 		tx.CountChanges(int(removed))
 		w.Int(int64(removed))
 	}
@@ -319,7 +320,7 @@ func xAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	replyID(id, w)
 	tx.Tell(tx.DB(), args[1], eventXAdd)
-	if e.trim.apply(s) > 0 {
+	if e.trim.apply(tx, s) > 0 {
 		tx.Tell(tx.DB(), args[1], eventXTrim)
 	}
 }

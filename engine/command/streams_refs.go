@@ -1,6 +1,8 @@
 package command
 
 import (
+	"slices"
+
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
@@ -52,6 +54,7 @@ type groupRefs struct {
 	readByAll value.EntryID // all groups have read up to this ID
 
 	keepsMissing bool // ACKED reports a referenced ID as kept, even if the entry does not exist
+	skipsRuns    bool // an approximate trim with ACKED passes consecutive pending entries at once
 }
 
 // newGroupRefs reads the consumer groups of s, and determines the ID up to which all of them have read.
@@ -241,6 +244,12 @@ func (r *groupRefs) trim(n, scan int, p refPolicy) (removed int) {
 			}
 			continue
 		}
+		if r.skipsRuns {
+			length, last := r.s.PendingRun(pending.groupOf(id), at, end-removed)
+			at += length
+			pending.skipPast(last)
+			continue
+		}
 		pending.skipPast(id)
 		if p == onlyAcked {
 			at++
@@ -278,6 +287,14 @@ func (x *pendingIterator) peek() (id value.EntryID, exists bool) {
 		}
 	}
 	return id, exists && !x.exhausted
+}
+
+// groupOf returns a group in which the result of peek is pending.
+func (x *pendingIterator) groupOf(id value.EntryID) (g collection.Group) {
+	if i := slices.Index(x.candidates, pendingEntry{id, true}); i >= 0 {
+		g = x.refs.groups[i].Group
+	}
+	return g
 }
 
 // search returns the first existing entry at or after x.from that is pending in g.

@@ -173,6 +173,46 @@ func plainInfo(v any) string {
 	return fmt.Sprintf("%.50v", v)
 }
 
+// With ~, ACKED skips runs of pending entries. It removes the same entries, unless deleted ones are still pending.
+func TestApproximateTrimSkipsPendingRuns(t *testing.T) {
+	o := newOracle(t)
+	rng := rand.New(rand.NewPCG(1, 9))
+	for round := range 30 {
+		o.Ours("DEL", "s", "t")
+		n := 1 + rng.IntN(600)
+		id := func() string { return fmt.Sprint(1+rng.IntN(n), "-0") }
+		for i := range n {
+			o.Ours("XADD", "s", fmt.Sprint(i+1, "-0"), "a", "b")
+		}
+		for _, g := range []string{"g", "h"}[:1+round%2] {
+			o.Ours("XGROUP", "CREATE", "s", g, "0")
+			o.Ours("XREADGROUP", "GROUP", g, "c", "COUNT", strconv.Itoa(n-rng.IntN(1+n/4)), "STREAMS", "s", ">")
+		}
+		for range rng.IntN(1 + n/(1+round)) {
+			acknowledged := id()
+			o.Ours("XACK", "s", "g", acknowledged, id())
+			o.Ours("XACK", "s", "h", acknowledged, id())
+		}
+		hasDeleted := round%3 == 0
+		if hasDeleted {
+			o.Ours("XDEL", "s", id(), id(), id())
+		}
+		o.Ours("COPY", "s", "t")
+		length := "0"
+		if !hasDeleted {
+			length = strconv.Itoa(n - rng.IntN(1+n/10))
+		}
+		o.Ours("XTRIM", "s", "MAXLEN", "~", length, "ACKED")
+		o.Ours("XTRIM", "t", "MAXLEN", length, "ACKED")
+		if hasDeleted { // it may have kept more, but nothing else
+			o.Ours("XTRIM", "s", "MAXLEN", length, "ACKED")
+		}
+		if got, want := o.Ours("XRANGE", "s", "-", "+"), o.Ours("XRANGE", "t", "-", "+"); got != want {
+			t.Fatalf("round %d: %d entries remain, want %d", round, strings.Count(got, "-0"), strings.Count(want, "-0"))
+		}
+	}
+}
+
 // XTRIM with ACKED or DELREF has the same result as deleting the same entries individually.
 func TestTrimWithGroupPolicies(t *testing.T) {
 	o := newOracle(t)

@@ -96,6 +96,36 @@ func (s *Stream) PendingFrom(g Group, from value.EntryID) iter.Seq[Pending] {
 	}
 }
 
+// PendingRun returns the number of consecutive entries, from index from on and before index end, that are pending in g, and the ID
+// of the last one. The first one must be pending. It compares counts, in logarithmic time. A deleted entry that is still pending can
+// therefore end the run early, or hide an acknowledged one.
+func (s *Stream) PendingRun(g Group, from, end int) (length int, lastID value.EntryID) {
+	s.load()
+	rank := func(i int) (before int, isPending bool) {
+		t := s.groups()
+		pos, found := s.seekGrouped(&t, majorIn(g.number, sectionPending), s.idKey(s.idAt(i)))
+		if !pos.ok || !found {
+			return 0, false
+		}
+		return t.rank(&pos), true
+	}
+	first, _ := rank(from)
+	reaches := func(i int) bool {
+		before, isPending := rank(i)
+		return isPending && before-first == i-from
+	}
+	last, step := from, 1
+	for ; last+step < end && reaches(last+step); step *= 2 {
+		last += step
+	}
+	for step /= 2; step > 0; step /= 2 {
+		if last+step < end && reaches(last+step) {
+			last += step
+		}
+	}
+	return last - from + 1, s.idAt(last)
+}
+
 // HeldFrom iterates over the IDs of a consumer's pending entries in ascending order, starting at from.
 func (s *Stream) HeldFrom(g Group, c Consumer, from value.EntryID) iter.Seq[value.EntryID] {
 	return func(yield func(value.EntryID) bool) {

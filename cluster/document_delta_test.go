@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"fmt"
 	"reflect"
 	"testing"
 )
@@ -82,10 +83,47 @@ func TestMetadataDeltasAreSmall(t *testing.T) {
 	}
 }
 
+// TestChangeOfOneUserIsSmall checks that the other users are neither logged nor decoded again.
+func TestChangeOfOneUserIsSmall(t *testing.T) {
+	var set [][]byte
+	for i := range 300 {
+		set = append(set, fmt.Appendf(nil, "tenant%03d on ~tenant%d:* +@all", i, i))
+	}
+	d := mustApply(t, threeNodeCluster(t, 3), ChangeUsers{Set: set})
+	known, err := new(decoded).decodeNext(mustEncode(t, d))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, o := range []ChangeUsers{
+		{Set: lines("a on")}, {Set: lines("z on")}, {Set: lines("tenant100 off")}, {Set: lines("tenant100b off")},
+		{Remove: []string{"a"}}, {Remove: []string{"z"}}, {Remove: []string{"tenant010", "tenant011"}},
+	} {
+		o.Version = d.Users.Version
+		d = mustApply(t, d, o)
+		text, err := known.encodeNext(&d)
+		if err != nil || !bytes.Equal(text, mustEncode(t, d)) {
+			t.Fatalf("%q: incremental encoding gives other bytes: %v", o.Set, err)
+		}
+		if result, length := diffAndApply(known.text, text); !bytes.Equal(result, text) || length > 1000 {
+			t.Errorf("%q: edits of %d bytes for metadata of %d; correct result: %t", o.Set, length, len(text), bytes.Equal(result, text))
+		}
+		next, err := known.decodeNext(text)
+		if err != nil || !reflect.DeepEqual(*next.Document, d) {
+			t.Fatalf("%q: incremental decoding gives different metadata: %v", o.Set, err)
+		}
+		before, _ := findUser(known.Users.List, []byte("tenant299"))
+		after, _ := findUser(next.Users.List, []byte("tenant299"))
+		if &next.Users.List[after].Line[0] != &known.Users.List[before].Line[0] {
+			t.Errorf("%q: a user that has not changed was decoded again", o.Set)
+		}
+		known = next
+	}
+}
+
 // FuzzNextVersion checks, for arbitrary bytes, that the edits reproduce them and that incremental decoding agrees with Decode.
 func FuzzNextVersion(f *testing.F) {
 	d := threeNodeCluster(f, 3)
-	old := mustEncode(f, d)
+	old := mustEncode(f, mustApply(f, d, ChangeUsers{Set: lines("a on", "b off")}))
 	known, err := new(decoded).decodeNext(old)
 	if err != nil {
 		f.Fatal(err)
@@ -94,6 +132,7 @@ func FuzzNextVersion(f *testing.F) {
 	for _, change := range [][2]string{
 		{`"shards":[`, `"shards": [`}, {`},{`, `} ,{`}, {`},{`, `},,{`}, {`"born":true`, `"borne":true`}, {`}]}`, `}],"nodes":[]}`}, {`}]}`, `}]`},
 		{`"nodes":[`, `"nodes":[],"nodes":[`}, {`"id":2`, `"id":1`},
+		{`"list":[`, `"list": [`}, {`"list":[`, `"list":[],"list":[`}, {`"born":1}]`, `"born":1}],"list":null`}, {`"born":1}]`, `"born":2}]`},
 	} {
 		f.Add(bytes.Replace(old, []byte(change[0]), []byte(change[1]), 1))
 	}

@@ -188,7 +188,7 @@ func (m *Meta) current() (decoded, error) {
 // compareAndSet proposes next as the successor of now, and waits. done is false if another leader has stored a version
 // first.
 func (m *Meta) compareAndSet(now decoded, next *Document) (done bool, err error) {
-	text, err := next.Encode()
+	text, err := now.encodeNext(next)
 	if err != nil {
 		return false, err
 	}

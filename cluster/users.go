@@ -2,9 +2,7 @@ package cluster
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
-	"strings"
 )
 
 // Limits on users. Package acl has further limits on their names and rules.
@@ -35,9 +33,18 @@ type User struct {
 }
 
 // userName returns the name at the start of a user's line.
-func userName(line []byte) string {
-	name, _, _ := bytes.Cut(line, []byte(" "))
-	return string(name)
+func userName(line []byte) string { return string(nameOf(line)) }
+
+func nameOf(line []byte) []byte {
+	if end := bytes.IndexByte(line, ' '); end >= 0 {
+		return line[:end]
+	}
+	return line
+}
+
+// findUser returns the index of a user in a sorted list, or that at which it belongs.
+func findUser(list []User, name []byte) (at int, found bool) {
+	return slices.BinarySearchFunc(list, name, func(u User, name []byte) int { return bytes.Compare(nameOf(u.Line), name) })
 }
 
 func (u User) same(other User) bool { return u.Born == other.Born && bytes.Equal(u.Line, other.Line) }
@@ -49,9 +56,14 @@ func (d *Document) validateUsers(f *problems) {
 	}
 	f.check(len(d.Users.List) <= MaxUsers, "%d users, more than %d", len(d.Users.List), MaxUsers)
 	size := 0
+	var previous []byte
 	for i, u := range d.Users.List {
 		size += len(u.Line)
-		f.check(i == 0 || userName(d.Users.List[i-1].Line) < userName(u.Line), "user %.50q is not sorted by name", userName(u.Line))
+		name := nameOf(u.Line)
+		if i > 0 && bytes.Compare(previous, name) >= 0 {
+			f.add("user %.50q is not sorted by name", name)
+		}
+		previous = name
 	}
 	f.check(size <= maxUserText, "the users' rules have %d bytes, more than %d", size, maxUserText)
 }
@@ -77,10 +89,18 @@ func (o ChangeUsers) Apply(d Document) (Document, error) {
 		return d, err
 	}
 	next := Users{Version: now.Version + 1, FromFiles: now.FromFiles, Followed: now.Followed}
-	next.List = slices.DeleteFunc(slices.Clone(now.List), func(u User) bool {
-		name := userName(u.Line)
-		return slices.Contains(o.Remove, name) || slices.ContainsFunc(o.Set, func(set []byte) bool { return userName(set) == name })
-	})
+	next.List = slices.Clone(now.List)
+	drop := func(name []byte) {
+		if at, found := findUser(next.List, name); found {
+			next.List = slices.Delete(next.List, at, at+1)
+		}
+	}
+	for _, name := range o.Remove {
+		drop([]byte(name))
+	}
+	for _, line := range o.Set {
+		drop(nameOf(line))
+	}
 	return d.replaceUsers(next, o.Set)
 }
 
@@ -111,16 +131,18 @@ func (o SeedUsers) Apply(d Document) (Document, error) {
 // replaceUsers returns d with its users replaced by next plus the lines in more. Existing users keep their Born. If the
 // result equals the current users, d is returned unchanged.
 func (d Document) replaceUsers(next Users, more [][]byte) (Document, error) {
-	born := map[string]uint64{}
+	var before []User
 	if d.Users != nil {
-		for _, u := range d.Users.List {
-			born[userName(u.Line)] = u.Born
-		}
+		before = d.Users.List
 	}
 	for _, line := range more {
-		next.List = append(next.List, User{line, cmp.Or(born[userName(line)], next.Version)})
+		u := User{line, next.Version}
+		if at, found := findUser(before, nameOf(line)); found && before[at].Born != 0 {
+			u.Born = before[at].Born
+		}
+		at, _ := findUser(next.List, nameOf(line))
+		next.List = slices.Insert(next.List, at, u)
 	}
-	slices.SortFunc(next.List, func(a, b User) int { return strings.Compare(userName(a.Line), userName(b.Line)) })
 	if d.Users != nil && d.Users.FromFiles == next.FromFiles && slices.Equal(next.Followed, d.Users.Followed) && slices.EqualFunc(next.List, d.Users.List, User.same) {
 		return d, nil
 	}

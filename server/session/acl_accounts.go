@@ -1,6 +1,7 @@
 package session
 
 import (
+	"bytes"
 	"maps"
 	"slices"
 	"strings"
@@ -46,6 +47,7 @@ type Accounts struct {
 	mu struct {
 		lock.Leaf
 		users     *cluster.Users
+		accounts  []*Account // of users.List
 		passwords passwords
 	}
 }
@@ -147,10 +149,15 @@ func (a *Accounts) Find(name string) *acl.User {
 
 // List returns all users, sorted by name.
 func (a *Accounts) List() []*acl.User {
-	byName := *a.byName.Load()
-	list := make([]*acl.User, 0, len(byName))
-	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		list = append(list, byName[name].User())
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	list := make([]*acl.User, len(a.mu.accounts), len(a.mu.accounts)+1)
+	for i, account := range a.mu.accounts {
+		list[i] = account.User()
+	}
+	at, found := slices.BinarySearchFunc(list, acl.DefaultName, func(u *acl.User, name string) int { return strings.Compare(u.Name, name) })
+	if !found {
+		list = slices.Insert(list, at, a.Default())
 	}
 	return list
 }
@@ -167,40 +174,83 @@ func (a *Accounts) applyUsers(users *cluster.Users) (changed bool) {
 	if users == nil || a.mu.users != nil && users.Version <= a.mu.users.Version {
 		return false
 	}
-	a.mu.users = users
-	rules := acl.Rules{Commands: a.commands} // stored rules are complete, so they do not depend on the configuration
 	before := *a.byName.Load()
-	next := map[string]*Account{acl.DefaultName: a.defaultAccount}
-	hasDefault := false
-	for _, u := range users.List {
-		name, rest, _ := strings.Cut(string(u.Line), " ")
-		account := before[name]
-		if account == nil || account != a.defaultAccount && account.createdVersion != u.Born {
-			account = &Account{createdVersion: u.Born}
-		}
-		next[name] = account
-		hasDefault = hasDefault || account == a.defaultAccount
-		if account.rulesLine == rest && rest != "" {
+	next, accounts := maps.Clone(before), make([]*Account, len(users.List))
+	var old []cluster.User
+	if a.mu.users != nil {
+		old = a.mu.users.List
+	}
+	var missed []string // the names of old users that have changed or are gone
+	for i, u := range users.List {
+		if len(old) > 0 && old[0].Born == u.Born && bytes.Equal(old[0].Line, u.Line) {
+			accounts[i], old = a.mu.accounts[len(a.mu.accounts)-len(old)], old[1:]
 			continue
 		}
-		account.rulesLine = rest
-		user := rules.ReadKept(name, rest)
-		if old := account.user.Swap(user); old != nil && old.Quota.Rate != user.Quota.Rate {
-			account.usage.schedule.Store(0)
+		name := storedName(u)
+		for ; len(old) > 0 && storedName(old[0]) <= name; old = old[1:] {
+			missed = append(missed, storedName(old[0]))
+		}
+		accounts[i] = a.updateLocked(before[name], u)
+		next[name] = accounts[i]
+	}
+	for _, u := range old {
+		missed = append(missed, storedName(u))
+	}
+	rules := acl.Rules{Commands: a.commands}
+	for _, name := range missed {
+		switch _, exists := findStoredUser(users, name); {
+		case exists:
+		case name == acl.DefaultName:
+			a.defaultAccount.rulesLine = ""
+			a.defaultAccount.user.Store(a.mu.passwords.defaultUser(rules))
+		default:
+			delete(next, name)
 		}
 	}
-	if !hasDefault {
-		a.defaultAccount.rulesLine = ""
-		a.defaultAccount.user.Store(a.mu.passwords.defaultUser(rules))
-	}
+	a.mu.users, a.mu.accounts = users, accounts
 	a.byName.Store(&next)
-	for name, account := range before {
-		if next[name] != account {
+	for _, name := range missed {
+		if account := before[name]; next[name] != account {
 			account.deleted.Store(true)
 			account.user.Store(rules.New(name))
 		}
 	}
 	return true
+}
+
+// updateLocked applies the stored form of a user to the account with its name, which may be nil. It returns that account, or a new
+// one if the user is new.
+func (a *Accounts) updateLocked(account *Account, u cluster.User) *Account {
+	if account == nil || account != a.defaultAccount && account.createdVersion != u.Born {
+		account = &Account{createdVersion: u.Born}
+	}
+	name, rest, _ := strings.Cut(string(u.Line), " ")
+	if account.rulesLine == rest && rest != "" {
+		return account
+	}
+	account.rulesLine = rest
+	user := acl.Rules{Commands: a.commands}.ReadKept(name, rest) // stored rules are complete, so they do not depend on the configuration
+	if old := account.user.Swap(user); old != nil && old.Quota.Rate != user.Quota.Rate {
+		account.usage.schedule.Store(0)
+	}
+	return account
+}
+
+func storedName(u cluster.User) string {
+	name, _, _ := bytes.Cut(u.Line, []byte(" "))
+	return string(name)
+}
+
+// findStoredUser returns the line of a user of the cluster metadata. users may be nil.
+func findStoredUser(users *cluster.Users, name string) (line []byte, found bool) {
+	if users == nil {
+		return nil, false
+	}
+	at, found := slices.BinarySearchFunc(users.List, name, func(u cluster.User, name string) int { return strings.Compare(storedName(u), name) })
+	if !found {
+		return nil, false
+	}
+	return users.List[at].Line, true
 }
 
 // reportOpening calls opened if the default user needs no password, but did before a change.

@@ -18,7 +18,7 @@ import (
 )
 
 // ChangeUsers modifies the cluster's ACL users. change receives all users, sorted by name, and returns the complete new
-// list in the same order. It runs on a worker, and runs again after a conflict with a concurrent change. answer writes
+// list. It runs on a worker, and runs again after a conflict with a concurrent change. answer writes
 // the reply once the change is in effect on this node and on all reachable nodes. If the change fails, the client gets
 // the error instead.
 func (c Client) ChangeUsers(change func([]*acl.User) ([]*acl.User, error), answer func(w *resp.Writer)) {
@@ -47,7 +47,8 @@ func (h *Host) changeUsers(ctx context.Context, change func([]*acl.User) ([]*acl
 		before := h.Accounts.List()
 		after, err := change(slices.Clone(before))
 		if err == nil {
-			modified := slices.DeleteFunc(slices.Clone(after), func(u *acl.User) bool { return u == h.Accounts.Find(u.Name) })
+			sortUsers(after)
+			modified, _ := compareUsers(before, after)
 			err = checkUserLevels(h.Node.Member.View(), h.Node.Member.ID.Node, modified)
 		}
 		if err != nil {
@@ -72,32 +73,45 @@ func (h *Host) changeUsers(ctx context.Context, change func([]*acl.User) ([]*acl
 // diffUsers returns the metadata operation that turns before into after, or nil if nothing changes. now holds the
 // metadata's current users, which include the default user only once it has been modified.
 func diffUsers(now *cluster.Users, before, after []*acl.User) *cluster.ChangeUsers {
-	kept := map[string]string{} // the metadata's lines by user name
-	if now != nil {
-		for _, u := range now.List {
-			name, _, _ := strings.Cut(string(u.Line), " ")
-			kept[name] = string(u.Line)
-		}
-	}
-	same := map[*acl.User]bool{}
-	for _, u := range before {
-		same[u] = true
-	}
 	var o cluster.ChangeUsers
-	for _, u := range after {
-		if line := u.Name + " " + u.StoredRules(); !same[u] && kept[u.Name] != line {
+	modified, removed := compareUsers(before, after)
+	for _, u := range modified {
+		line := u.Name + " " + u.StoredRules()
+		if stored, _ := findStoredUser(now, u.Name); string(stored) != line {
 			o.Set = append(o.Set, []byte(line))
 		}
-		delete(kept, u.Name)
 	}
-	for name := range kept {
-		o.Remove = append(o.Remove, name)
+	for _, u := range removed {
+		if _, found := findStoredUser(now, u.Name); found {
+			o.Remove = append(o.Remove, u.Name)
+		}
 	}
 	if len(o.Set)+len(o.Remove) == 0 {
 		return nil
 	}
-	slices.Sort(o.Remove)
 	return &o
+}
+
+// sortUsers sorts users by name. It takes linear time if they are sorted already.
+func sortUsers(users []*acl.User) {
+	slices.SortFunc(users, func(a, b *acl.User) int { return strings.Compare(a.Name, b.Name) })
+}
+
+// compareUsers returns the users of after that are new or replaced, and those of before whose names are gone. Both lists are sorted
+// by name.
+func compareUsers(before, after []*acl.User) (modified, removed []*acl.User) {
+	for _, u := range after {
+		for len(before) > 0 && before[0] != u && before[0].Name < u.Name {
+			removed, before = append(removed, before[0]), before[1:]
+		}
+		if len(before) == 0 || before[0] != u {
+			modified = append(modified, u)
+		}
+		if len(before) > 0 && (before[0] == u || before[0].Name == u.Name) {
+			before = before[1:]
+		}
+	}
+	return modified, append(removed, before...)
 }
 
 // SeedUsers runs at startup. It offers the users of the aclfile or the user directives to the cluster, which may adopt

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/store"
@@ -196,10 +197,27 @@ func readStored(e DocumentStore, known []byte) (stored []byte, found bool, err e
 	text := bulkCapture{known: known}
 	row := command.Lookup([]byte("GET"))
 	args := [][]byte{[]byte(row.Name), []byte(command.MetaKey)}
+	if readInPlace(e, row, args, &text) {
+		return text.bytes, text.found, nil
+	}
+	text = bulkCapture{known: known}
 	if _, err := e.Detached(row, 0, args, e.Clock(), 0, &text); err != nil {
 		return nil, false, fmt.Errorf("read the cluster metadata: %w", err)
 	}
 	return text.bytes, text.found, nil
+}
+
+// readInPlace runs a read without the copy of its key that Detached makes. It returns false if that is not possible.
+func readInPlace(e DocumentStore, row *command.Command, args [][]byte, w reply.Writer) bool {
+	source, ok := e.(*engine.Engine)
+	if !ok {
+		return false
+	}
+	r := source.NewReader()
+	r.Begin(e.Clock(), 0)
+	defer r.End()
+	outcome, err := r.Do(row, 0, args, w)
+	return err == nil && outcome == engine.Answered
 }
 
 // Read reads the metadata from an engine that no Raft group is using.

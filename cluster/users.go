@@ -89,7 +89,7 @@ func (o ChangeUsers) Apply(d Document) (Document, error) {
 		return d, err
 	}
 	next := Users{Version: now.Version + 1, FromFiles: now.FromFiles, Followed: now.Followed}
-	next.List = slices.Clone(now.List)
+	next.List = append(slices.Grow([]User(nil), len(now.List)+len(o.Set)), now.List...)
 	drop := func(name []byte) {
 		if at, found := findUser(next.List, name); found {
 			next.List = slices.Delete(next.List, at, at+1)

@@ -21,6 +21,21 @@ func (e *Endpoint) Dial(ctx context.Context, addr string, s Service) (net.Conn, 
 
 // DialNode is like Dial, but fails with ErrOtherNode if node is not empty and the peer has a different ID.
 func (e *Endpoint) DialNode(ctx context.Context, addr, node string, s Service) (net.Conn, error) {
+	var c *Conn
+	var err error
+	if host, port, isName := splitName(addr); isName && e.resolver != nil {
+		c, err = e.dialName(ctx, host, port, node, s)
+	} else {
+		c, err = e.connect(ctx, addr, node, s)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("connect to peer %s: %w", addr, err)
+	}
+	return c, nil
+}
+
+// connect dials addr with each of the credentials that the peer may expect.
+func (e *Endpoint) connect(ctx context.Context, addr, node string, s Service) (*Conn, error) {
 	using := credentials{secret: e.opts.Secret, tls: e.opts.TLS != nil}
 	c, err := e.dial(ctx, addr, node, s, using)
 	if e.opts.TLSOptional && errors.Is(err, errNoTLS) {
@@ -31,10 +46,7 @@ func (e *Endpoint) DialNode(ctx context.Context, addr, node string, s Service) (
 		using.secret = e.opts.PreviousSecret
 		c, err = e.dial(ctx, addr, node, s, using)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("connect to peer %s: %w", addr, err)
-	}
-	return c, nil
+	return c, err
 }
 
 // credentials is how one attempt to connect authenticates.

@@ -31,5 +31,7 @@
 // The handshake only authenticates the peers. Later traffic is neither encrypted nor authenticated unless TLS is
 // configured.
 //
-// An endpoint runs one goroutine per listen address and one per inbound handshake. Close waits for all of them.
+// Peers with host names stay reachable while the name server is not (names.go).
+//
+// An endpoint runs one goroutine per listen address, one per inbound handshake and one per lookup. Close waits for all of them.
 package peer

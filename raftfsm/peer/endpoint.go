@@ -21,6 +21,9 @@ import (
 type Endpoint struct {
 	opts           Options
 	network        Network
+	resolver       resolver // nil if the network resolves names itself
+	lifetime       context.Context
+	endLifetime    context.CancelFunc
 	listeners      []net.Listener
 	handshakeSlots chan struct{} // semaphore for handshake goroutines, including evicted ones that have not exited yet
 	goroutines     sync.WaitGroup
@@ -37,6 +40,9 @@ type Endpoint struct {
 		services map[Service]*listener
 		conns    map[net.Conn]struct{} // all open connections, including those still in their handshake
 		pending  pendingHandshakes
+
+		names     map[string]*namedPeer // by address
+		callerIPs map[string]string     // by node
 	}
 }
 
@@ -50,11 +56,15 @@ func Listen(o Options) (*Endpoint, error) {
 	e := &Endpoint{
 		opts:           o,
 		network:        o.network(),
+		resolver:       o.resolver(),
 		handshakeSlots: make(chan struct{}, 2*o.MaxHandshakes),
 		compression:    o.compressionOffer(),
 		minVersion:     minProtocolVersion,
 		maxVersion:     maxProtocolVersion,
 	}
+	e.lifetime, e.endLifetime = context.WithCancel(context.Background())
+	e.mu.names = make(map[string]*namedPeer)
+	e.mu.callerIPs = make(map[string]string)
 	e.mu.services = make(map[Service]*listener)
 	e.mu.conns = make(map[net.Conn]struct{})
 	e.mu.pending.limit = o.MaxHandshakes
@@ -140,6 +150,7 @@ func (e *Endpoint) Close() error {
 	services, conns := e.mu.services, e.mu.conns
 	e.mu.services, e.mu.conns = map[Service]*listener{}, map[net.Conn]struct{}{}
 	e.mu.Unlock()
+	e.endLifetime()
 	var err error
 	for _, l := range e.listeners {
 		if e := l.Close(); !errors.Is(e, net.ErrClosed) {
@@ -242,6 +253,7 @@ func (e *Endpoint) handleInbound(raw net.Conn) {
 		_ = raw.Close()
 		return
 	}
+	e.rememberCaller(c.node, raw.RemoteAddr())
 	if l := e.listenerFor(service); l == nil || !l.deliver(c) {
 		if e.logLimiter.May("no room " + c.node) { // rate-limited, since a node that reconnects opens many connections at once
 			e.opts.Logger.Warn("dropping a peer's connection: the service's accept queue is full or closed", "node", c.node, "service", service)

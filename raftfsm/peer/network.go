@@ -28,6 +28,15 @@ func (o *Options) network() Network {
 	return &System{net.ListenConfig{KeepAliveConfig: o.keepAlive()}, net.Dialer{KeepAliveConfig: o.keepAlive()}}
 }
 
+// resolver returns the resolver of Options.Network, which may have none, or else that of the operating system.
+func (o *Options) resolver() resolver {
+	if o.Network == nil {
+		return net.DefaultResolver
+	}
+	r, _ := o.Network.(resolver)
+	return r
+}
+
 // dialUntil opens a TCP connection, giving up at a deadline measured by Options.Clock.
 func (e *Endpoint) dialUntil(ctx context.Context, deadline time.Time, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, deadline.Sub(e.opts.Clock()))

@@ -23,13 +23,15 @@ type Channel struct {
 	receiver Receiver
 	id       uint32
 
-	credit  int  // bytes that may be sent
-	starved bool // a Write was cut short for lack of credit
-	queued  bool // in Link.congested
-	hasTurn bool // it may send one frame before the channels that are still queued
+	credit   int  // bytes that may be sent
+	borrowed int  // bytes that were sent beyond the credit, and are not repaid (loan.go)
+	starved  bool // a Write was cut short for lack of credit
+	queued   bool // in Link.congested
+	hasTurn  bool // it may send one frame before the channels that are still queued
 
 	uncredited int // bytes that were received, and for which the peer has not got new credit
 	consumed   int // the part of uncredited that the receiver has consumed
+	lent       int // bytes that were received beyond the peer's credit, and are not repaid
 	held       heldInput
 	resuming   bool // deliverHeld is posted or running
 
@@ -37,14 +39,18 @@ type Channel struct {
 	closed                            bool
 }
 
-// Write sends as much of p as the channel's credit and the link allow, and returns that length. If bytes remain,
+// Write sends as much of p as the channel's credit, a loan and the link allow, and returns that length. If bytes remain,
 // Receiver.Writable is called later. Bytes for a closed channel are discarded.
 func (c *Channel) Write(p []byte) (n int) {
 	if c.closed || c.peerClosed {
 		return len(p)
 	}
 	for k := c.link; n < len(p); {
-		size := min(len(p)-n, c.credit, maxPayload)
+		kind, allowed := frameData, c.credit
+		if allowed == 0 {
+			kind, allowed = frameBorrowedData, c.mayBorrow()
+		}
+		size := min(len(p)-n, allowed, maxPayload)
 		if size == 0 {
 			c.starved = true
 			break
@@ -53,8 +59,13 @@ func (c *Channel) Write(p []byte) (n int) {
 			k.awaitSocket(c)
 			break
 		}
-		k.sendData(c.id, p[n:n+size])
-		n, c.credit, c.hasTurn = n+size, c.credit-size, false
+		k.sendData(kind, c.id, p[n:n+size])
+		if kind == frameData {
+			c.credit -= size
+		} else {
+			c.borrow(size)
+		}
+		n, c.hasTurn = n+size, false
 	}
 	return n
 }
@@ -82,6 +93,7 @@ func (c *Channel) forget() {
 		c.closed = true
 		delete(c.link.channels, c.id)
 		c.held.drop(c.link)
+		c.repayUpTo(c.lent)
 	}
 }
 
@@ -120,10 +132,14 @@ func (c *Channel) deliverHeld() {
 	}
 }
 
-// deliver offers p to the receiver, and renews the peer's credit once a quarter of the window has been consumed.
+// deliver offers p to the receiver. Consumed bytes first repay the loan, and then renew the peer's credit in steps of a quarter of
+// the window.
 func (c *Channel) deliver(p []byte) (n int) {
 	n = c.receiver.Receive(p)
-	if c.consumed += n; c.consumed >= window/4 {
+	if c.closed {
+		return n
+	}
+	if c.consumed += n - c.repayUpTo(n); c.consumed >= window/4 {
 		c.sendControl(frameCredit, c.consumed)
 		c.uncredited, c.consumed = c.uncredited-c.consumed, 0
 	}
@@ -131,8 +147,16 @@ func (c *Channel) deliver(p []byte) (n int) {
 }
 
 func (c *Channel) handleData(p []byte) error {
-	if c.uncredited += len(p); c.uncredited > window || c.peerEnded {
-		return fmt.Errorf("%w: data beyond the credit or the end of channel %d", ErrProtocol, c.id)
+	if c.uncredited += len(p); c.uncredited > window {
+		return fmt.Errorf("%w: data beyond the credit of channel %d", ErrProtocol, c.id)
+	}
+	return c.accept(p)
+}
+
+// accept delivers or holds data that has been accounted for.
+func (c *Channel) accept(p []byte) error {
+	if c.peerEnded {
+		return fmt.Errorf("%w: data beyond the end of channel %d", ErrProtocol, c.id)
 	}
 	if len(p) > 0 && c.held.isEmpty() {
 		p = p[c.deliver(p):]

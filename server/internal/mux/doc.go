@@ -14,12 +14,14 @@
 //	hangUp     the sender will end the channel, but still has data for it
 //	end        the sender has no more data, and continues to receive
 //	close      the sender has no more data, and has forgotten the channel
-//	ping       a heartbeat, or a probe or its echo (probe.go)
+//	ping       a heartbeat, a probe or its echo (probe.go), or the announcement of a budget for loans (loan.go)
+//	borrowed   like data, but on a loan instead of the channel's credit; only to a peer that has announced a budget
+//	repayment  the receiver has consumed or discarded value borrowed bytes
 //
 // Invariants:
 //
-//   - A channel has at most window bytes in each direction that the receiver has not consumed. A link therefore never
-//     waits for a channel, and a slow channel delays no other.
+//   - A channel has at most window bytes in each direction that the receiver has not consumed, plus its loan. The loans
+//     of all channels are at most loanBudget. A link therefore never waits for a channel, and a slow channel stops no other.
 //   - Channels take turns in pieces of at most maxPayload bytes while the link is congested.
 //   - Bytes are delivered in order and at most once. Nothing is resent: when a link fails, all its channels fail.
 //   - Heartbeats are sent and checked by the link's goroutines, so a busy event loop does not break a link.

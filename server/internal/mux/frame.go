@@ -16,10 +16,16 @@ const (
 	frameEnd
 	frameClose
 	framePing
+	frameBorrowedData
+	frameRepayment
 )
+
+func (k frameKind) isData() bool { return k == frameData || k == frameBorrowedData }
 
 const (
 	headerSize = 8
+	// maxValue is the largest value of a header.
+	maxValue = 1<<24 - 1
 	// maxPayload limits the bytes of a data frame.
 	maxPayload = 64 << 10
 	// window is the credit with which each direction of a channel begins.
@@ -42,18 +48,20 @@ func appendHeader(b []byte, h header) []byte {
 // parseHeader decodes and validates the first headerSize bytes of b.
 func parseHeader(b []byte) (header, error) {
 	x := binary.BigEndian.Uint64(b)
-	h := header{kind: frameKind(x >> 56), value: int(x >> 32 & (1<<24 - 1)), channel: uint32(x)}
-	minValue, maxValue := 0, 0
+	h := header{kind: frameKind(x >> 56), value: int(x >> 32 & maxValue), channel: uint32(x)}
+	low, high := 0, 0
 	switch h.kind {
-	case frameData:
-		minValue, maxValue = 1, maxPayload
+	case frameData, frameBorrowedData:
+		low, high = 1, maxPayload
 	case frameCredit:
-		minValue, maxValue = 1, window
+		low, high = 1, window
+	case frameRepayment:
+		low, high = 1, maxValue
 	case frameOpen, frameHangUp, frameEnd, frameClose, framePing:
 	default:
 		return h, fmt.Errorf("%w: unknown frame kind %d", ErrProtocol, h.kind)
 	}
-	if h.value < minValue || h.value > maxValue {
+	if h.value < low || h.value > high {
 		return h, fmt.Errorf("%w: value %d in a frame of kind %d", ErrProtocol, h.value, h.kind)
 	}
 	return h, nil
@@ -74,12 +82,12 @@ func (d *decoder) next(b []byte) (h header, payload, rest []byte, err error) {
 			return header{}, nil, b, nil
 		}
 		d.partialLen = 0
-		if h, err = parseHeader(d.partial[:]); err != nil || h.kind != frameData {
+		if h, err = parseHeader(d.partial[:]); err != nil || !h.kind.isData() {
 			return h, nil, b, err
 		}
 		d.unfinished = h
 	}
 	n := min(len(b), d.unfinished.value)
 	d.unfinished.value -= n
-	return header{kind: frameData, value: n, channel: d.unfinished.channel}, b[:n], b[n:], nil
+	return header{kind: d.unfinished.kind, value: n, channel: d.unfinished.channel}, b[:n], b[n:], nil
 }

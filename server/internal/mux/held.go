@@ -22,7 +22,7 @@ type piece struct {
 
 func (h *heldInput) isEmpty() bool { return len(h.pieces) == 0 }
 
-// add appends a copy of p. If the spool is full, the heap takes it: the window still bounds it.
+// add appends a copy of p. If the spool is full, the heap takes it: the window and the loan still bound it.
 func (h *heldInput) add(k *Link, p []byte) {
 	var last piece
 	if !h.isEmpty() {

@@ -46,6 +46,7 @@ type Link struct {
 	lastID   uint32
 	closed   bool
 	peer     *liveness.Monitor
+	loans    loans
 
 	decoder    decoder
 	spareInput []byte
@@ -59,13 +60,14 @@ type Link struct {
 	congested      []*Channel // wait for the socket, in order
 }
 
-// Start serves conn, which it closes when the link ends.
+// Start serves conn, which it closes when the link ends. It must be called on the loop.
 func Start(conn net.Conn, opts Options) *Link {
 	k := &Link{opts: opts, channels: map[uint32]*Channel{}}
 	k.flushFn = k.flush
 	k.monitorPeer()
 	processInput, resumeCongested := k.processInput, k.resumeCongested
 	k.wire = newWire(conn, func() { opts.Post(processInput) }, func() { opts.Post(resumeCongested) })
+	k.announceLoanBudget()
 	opts.Go(func() { k.wire.readLoop(max(opts.CheckInterval, minCheckInterval)) })
 	opts.Go(k.wire.writeLoop)
 	return k
@@ -161,6 +163,10 @@ func (k *Link) handleFrame(h header, payload []byte) error {
 	case h.kind == frameOpen:
 		c = k.addChannel(h.channel)
 		c.receiver = k.opts.Accept(c)
+	case h.kind == frameBorrowedData:
+		return k.handleBorrowedData(c, h.channel, payload)
+	case h.kind == frameRepayment:
+		return k.handleRepayment(c, h.value)
 	case c == nil: // this node has closed it
 	case h.kind == frameData:
 		return c.handleData(payload)
@@ -189,16 +195,16 @@ func (k *Link) sendHeader(h header) {
 
 // sendData queues data of at most maxPayload bytes. It extends the last frame if possible, so that the peer gets the commands of
 // a pipeline together.
-func (k *Link) sendData(channel uint32, data []byte) {
+func (k *Link) sendData(kind frameKind, channel uint32, data []byte) {
 	if k.closed {
 		return
 	}
-	h := header{kind: frameData, value: len(data), channel: channel}
+	h := header{kind: kind, value: len(data), channel: channel}
 	var last header
 	if len(k.out) > 0 {
 		last, _ = parseHeader(k.out[k.lastFrame:]) // sendHeader has written it
 	}
-	if last.kind == frameData && last.channel == channel && last.value+h.value <= maxPayload {
+	if last.kind == kind && last.channel == channel && last.value+h.value <= maxPayload {
 		h.value += last.value
 		appendHeader(k.out[:k.lastFrame], h)
 	} else {

@@ -45,7 +45,6 @@ func startEnd(t testing.TB, conn net.Conn, accepts bool, changes ...func(*Option
 	for _, change := range changes {
 		change(&opts)
 	}
-	e.link = Start(conn, opts)
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
@@ -60,6 +59,7 @@ func startEnd(t testing.TB, conn net.Conn, accepts bool, changes ...func(*Option
 			e.flushes = nil
 		}
 	}()
+	e.do(func() { e.link = Start(conn, opts) })
 	t.Cleanup(func() {
 		e.do(e.link.Close)
 		e.goroutines.Wait()
@@ -140,8 +140,9 @@ func randomBytes(seed byte, n int) []byte {
 func TestPausedChannelsDelayNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dialer, acceptor := startLink(t)
-		acceptor.do(func() { acceptor.onAccept = func(s *testStream) { s.paused = true } })
-		const count = 2 * maxHeldInHeap / window // half of the held input is spooled
+		acceptor.run(func() { acceptor.onAccept = func(s *testStream) { s.paused = true } })
+		dialer.do(func() { dialer.link.loans.available = 0 }) // as with a peer before 0.11.0
+		const count = 2 * maxHeldInHeap / window              // half of the held input is spooled
 		var slow []*testStream
 		for i := range count {
 			s := dialer.open()
@@ -277,7 +278,7 @@ func TestLinkToAnUnresponsivePeerFails(t *testing.T) {
 // frames encodes headers, each data frame with a payload of zeros.
 func frames(headers ...header) (b []byte) {
 	for _, h := range headers {
-		if b = appendHeader(b, h); h.kind == frameData {
+		if b = appendHeader(b, h); h.kind.isData() {
 			b = append(b, make([]byte, h.value)...)
 		}
 	}
@@ -290,12 +291,14 @@ var (
 )
 
 var violations = map[string][]byte{
-	"unknown kind":           frames(header{99, 0, 1}),
-	"oversized frame":        frames(openFrame, header{frameData, maxPayload + 1, 1}),
-	"channel opened twice":   frames(openFrame, openFrame),
-	"data beyond the credit": frames(openFrame, fullFrame, fullFrame, fullFrame, fullFrame, header{frameData, 1, 1}),
-	"data after the end":     frames(openFrame, header{frameEnd, 0, 1}, header{frameData, 1, 1}),
-	"unearned credit":        frames(openFrame, header{frameCredit, 1, 1}),
+	"unknown kind":                frames(header{99, 0, 1}),
+	"oversized frame":             frames(openFrame, header{frameData, maxPayload + 1, 1}),
+	"channel opened twice":        frames(openFrame, openFrame),
+	"data beyond the credit":      frames(openFrame, fullFrame, fullFrame, fullFrame, fullFrame, header{frameData, 1, 1}),
+	"data after the end":          frames(openFrame, header{frameEnd, 0, 1}, header{frameData, 1, 1}),
+	"unearned repayment":          frames(openFrame, header{frameRepayment, 1, 1}),
+	"borrowed data after the end": frames(openFrame, header{frameEnd, 0, 1}, header{frameBorrowedData, 1, 1}),
+	"unearned credit":             frames(openFrame, header{frameCredit, 1, 1}),
 }
 
 func TestViolationsEndTheLink(t *testing.T) {
@@ -333,7 +336,7 @@ func FuzzFrames(f *testing.F) {
 			for rest := input; len(rest) > 0 && !failed; rest = rest[min(pieceSize, len(rest)):] {
 				failed = k.handleFrames(rest[:min(pieceSize, len(rest))]) != nil
 			}
-			if k.heldInHeap > len(streams)*window {
+			if k.heldInHeap > len(streams)*window+k.loans.lent {
 				t.Errorf("%d channels hold %d bytes", len(streams), k.heldInHeap)
 			}
 			for _, s := range streams {
@@ -374,8 +377,8 @@ func TestWritesToAnEndedLinkAreDiscarded(t *testing.T) {
 			first.send(make([]byte, 1000))
 			second.send([]byte("a"))
 			dialer.link.Close()
-			dialer.link.sendData(second.channel.id, []byte("b"))
-			dialer.link.sendData(second.channel.id, []byte("c"))
+			dialer.link.sendData(frameData, second.channel.id, []byte("b"))
+			dialer.link.sendData(frameData, second.channel.id, []byte("c"))
 		})
 		if len(dialer.link.out) > 0 {
 			t.Errorf("a closed link has queued %q", dialer.link.out)

@@ -27,5 +27,9 @@ func (k *Link) handlePing(kind uint32) {
 		k.sendPing(pingEcho)
 	case pingEcho:
 		k.peer.Enable()
+	default:
+		if kind >= minLoanBudget {
+			k.handleLoanBudget(kind)
+		}
 	}
 }

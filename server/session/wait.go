@@ -42,8 +42,8 @@ type waitKind struct {
 	// timeout writes the reply when the deadline passes. If it is nil, the wait has no deadline and ignores CLIENT
 	// UNBLOCK.
 	timeout func(s *session, state any, w *resp.Writer)
-	// intercepts, if set, is called when the deadline passes. If it returns true, it has removed the deadline, and the wait does
-	// not time out.
+	// intercepts, if set, is called when the deadline passes. If it returns true, it has removed or postponed the deadline, and
+	// the wait does not time out.
 	intercepts func(s *session, state any) bool
 	// tryCancel, if set, is called before the wait is cancelled. It returns false if a result may be in flight. It must
 	// then keep write and call it if no result arrives, or close the client if write is nil.
@@ -117,6 +117,13 @@ func (s *session) clearDeadline() {
 	if s.waits.heapIndex > 0 {
 		heap.Remove(&s.loop.deadlines, s.waits.heapIndex-1)
 	}
+}
+
+// postponeDeadline replaces the deadline of the session's wait with a later one.
+func (s *session) postponeDeadline(until time.Time) {
+	s.clearDeadline()
+	s.waits.until = until
+	heap.Push(&s.loop.deadlines, s)
 }
 
 func (w wait) ended() bool { return w.session.waits.id != w.id }

@@ -95,7 +95,7 @@ const termUnchecked = math.MaxUint64
 
 var forKeys = &waitKind{name: "keys", blocked: true, timeout: writeKeysTimeout, tryCancel: tryCancelKeyWait}
 
-func init() { forKeys.intercepts = rerunUnconfirmed } // it refers to forKeys
+func init() { forKeys.intercepts = interceptKeysTimeout } // it refers to forKeys
 
 // writeKeysTimeout writes the timeout reply of a command that blocks on keys.
 func writeKeysTimeout(_ *session, state any, w *resp.Writer) {
@@ -173,13 +173,21 @@ func (s *session) expectsElement(r *request, ls *loopShard) bool {
 	return s.dryRun(ls, r.entry, r.args, nil) == engine.Changes
 }
 
-// rerunUnconfirmed implements waitKind.intercepts for clients that are blocked on keys.
-func rerunUnconfirmed(s *session, state any) bool {
+// maxOverdueWait is how long a client may wait beyond its timeout for an element that its key has.
+const maxOverdueWait = 5 * time.Second
+
+// interceptKeysTimeout implements waitKind.intercepts for clients that are blocked on keys.
+func interceptKeysTimeout(s *session, state any) bool {
+	x, _ := state.(*keyWait)
+	if now := time.Now(); now.Sub(x.until) < maxOverdueWait && x.shard.Waiters.MayBeServed(&x.Waiter) {
+		s.postponeDeadline(now.Add(minAlarmInterval))
+		return true
+	}
 	if !s.req.unconfirmed {
 		return false
 	}
 	s.clearDeadline()
-	if x, _ := state.(*keyWait); x.shard.Waiters.Leave(&x.Waiter) {
+	if x.shard.Waiters.Leave(&x.Waiter) {
 		x.handleEnd(waiting.Ending{Moved: true})
 	}
 	return true

@@ -1,6 +1,7 @@
 package waiting
 
 import (
+	"slices"
 	"sync/atomic"
 	"unsafe"
 
@@ -281,6 +282,34 @@ func (r *Waiters) ServeLocks() {
 	}
 	r.mu.Unlock()
 	r.Serve()
+}
+
+// MayBeServed reports whether a waiter should outlast its timeout, because one of its keys has elements that are not given to
+// anyone yet. They may be reserved during a probe, or wait for the entry in flight. It does not block.
+func (r *Waiters) MayBeServed(w *Waiter) bool {
+	if w.Reads || r.keys.Importing() || !r.hasUndecidedKey(w) {
+		return false
+	}
+	if r.keys.InLongEntry() {
+		return w.satisfiedOnAdd
+	}
+	keys := make([]keyspace.Key, len(w.Wanted.Keys))
+	for i, key := range w.Wanted.Keys {
+		keys[i] = keyspace.Key{DB: w.DB, Key: key}
+	}
+	suffices := func(h keyspace.Holding) bool { return w.Wanted.Met(h.Kind) && int64(h.Len) >= w.Wanted.Least }
+	found := w.satisfiedOnAdd // the guess if a key is cold
+	_, err := r.keys.Holdings(keys, r.group.Now(), false, func(all []keyspace.Holding) { found = slices.ContainsFunc(all, suffices) })
+	return found && err == nil
+}
+
+// hasUndecidedKey reports whether Serve may still have work on a key of an unclaimed waiter.
+func (r *Waiters) hasUndecidedKey(w *Waiter) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !w.claimed && slices.ContainsFunc(w.queueNodes, func(p queueNode) bool {
+		return r.mu.serving || p.queue.ready || len(p.queue.links.watched) > 0
+	})
 }
 
 // Leave permanently removes a waiter. If the waiter is claimed, Leave returns false, and Client.Ended is called once

@@ -9,8 +9,9 @@ import (
 // An element, a stream entry or a lock that is taken for the client of a frozen node is lost. A waiter of another node is
 // therefore served only while its link is liveness.Responsive:
 //
-//   - If the state is Unknown, the link is probed, and the key's later waiters are held back until the outcome. Passing the
-//     waiter over at once would starve it, because the link of an idle worker is nearly always quiet.
+//   - If the state is Unknown, the link is probed, and the waiter's elements are reserved until the outcome. Passing the
+//     waiter over at once would starve it, because the link of an idle worker is nearly always quiet. The waiters behind it
+//     keep their order. Only a client that has found the key filled takes one of the remaining elements at once.
 //   - If it is Silent, later waiters go first. The key is examined again at the next sign of life.
 
 // remoteClient is a Client that may be connected to another node.

@@ -140,3 +140,55 @@ func TestAnswerIsNotKeptForALaterElement(t *testing.T) {
 		o.has(remote, "")
 	})
 }
+
+func TestProbeReservesOnlyTheWaitersElements(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, link := newOrder(t), newTestLink()
+		remote := o.blocksThrough(link, "BLPOP k 0")
+		pass(time.Second)
+		o.rides("RPUSH k a b", nil)
+		second, third := o.blocks("BLPOP k 0.05"), o.blocks("BLPOP k 0.05")
+		o.land()
+		o.has(second, "k a")
+		o.has(third, "")
+		link.answer()
+		o.land()
+		o.has(remote, "k b")
+		if o.MayBeServed(&third.Waiter) {
+			t.Error("the waiter of an empty key may not time out")
+		}
+	})
+}
+
+func TestNoTimeoutWhileAnElementIsReserved(t *testing.T) {
+	for _, c := range []struct{ setup, wait, release, want string }{
+		{"DEL k", "BLPOP k 0.05", "RPUSH k a", "k a"},
+		{"DEL k", "BZPOPMIN k 0.05", "ZADD k 1 a", "k a"},
+		{"SET k holder", "CACHE.LOCK k me 1000 WAIT 50", "DEL k", "me"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			o, link := newOrder(t), newTestLink()
+			o.do(c.setup)
+			o.blocksThrough(link, c.wait)
+			pass(time.Second)
+			o.rides(c.release, nil)
+			local := o.blocks(c.wait)
+			pass(50 * time.Millisecond)
+			if !o.MayBeServed(&local.Waiter) {
+				t.Errorf("%s may time out during the probe", c.wait)
+			}
+			pass(time.Second)
+			o.land()
+			o.has(local, c.want)
+		})
+	}
+}
+
+func TestNoTimeoutBehindTheEntryInFlight(t *testing.T) {
+	o := newOrder(t)
+	o.do("RPUSH k a b")
+	o.blocks("BLPOP k 0")
+	if second := o.blocks("BLPOP k 0.001"); !o.MayBeServed(&second.Waiter) {
+		t.Error("a waiter may time out although its key has elements")
+	}
+}

@@ -145,12 +145,12 @@ func (r *Waiters) claimWaiters(q *queue, h keyspace.Holding, inspected bool, rea
 		case w.hasHungUp():
 		case inspected && available < w.Wanted.Least: // there may be enough for the next waiter
 		default:
-			switch r.checkLinkLocked(q, w) {
-			case liveness.Unknown:
-				r.probeFromLocked(p, available)
+			switch state := r.checkLinkLocked(q, w); {
+			case state == liveness.Silent:
+			case state == liveness.Unknown, held && !w.satisfiedOnAdd: // its elements are reserved
 				held = true
-				return readers
-			case liveness.Responsive:
+				available -= w.Wanted.Most
+			default:
 				w.claimed, w.speculative, p.recheck = true, false, true
 				r.claims = append(r.claims, claim{waiter: w, queue: q, keyInspected: inspected})
 				available -= w.Wanted.Most

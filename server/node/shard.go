@@ -312,7 +312,7 @@ func (n *Node) attachShard(sh *Shard, o *ShardOptions, last, opening uint64) {
 		n.space.Shards.Add(sh.space)
 		return
 	}
-	sh.attachLedgers()
+	sh.attachLedgers(last)
 	sh.warmup = warmup.New(warmupHost{n}, &sh.core, n.config.Load().Dir, n.log)
 	sh.openArchive() // before the first checkpoint, which would truncate the log
 	sh.restoreDraining(last)

@@ -17,11 +17,12 @@ func (n internalNode) Ledgers() *ledger.Node { return &n.ledgers }
 // Ledgers returns the ledgers of which this replica is the witness.
 func (sh internalShard) Ledgers() *ledger.Book { return sh.ledgers }
 
-// attachLedgers connects the book of a data shard to its Raft group, which has started.
-func (sh *Shard) attachLedgers() {
-	sh.ledgers.SetRole(func() ledger.Role {
+// attachLedgers connects the book of a data shard to its Raft group, which has started. last is the last index that its log had.
+func (sh *Shard) attachLedgers(last uint64) {
+	sh.ledgers.Start(last, func() ledger.Role {
 		_, leader := sh.Group.Leader()
-		return ledger.Role{Term: sh.Group.Term(), Leads: sh.Group.State() == raft.Leader, Leader: string(leader), Heard: sh.Group.LastContact()}
+		return ledger.Role{Term: sh.Group.Term(), Leads: sh.Group.State() == raft.Leader, Leader: string(leader), Heard: sh.Group.LastContact(),
+			Clock: sh.Group.Now()}
 	})
 	sh.attached.Store(true)
 }

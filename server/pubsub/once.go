@@ -26,7 +26,11 @@ func appendIDPush(b []byte, id uint64) []byte {
 const maxRecentIDs = 1 << 16
 
 // recentIDs is a set of the latest deliveries.
-type recentIDs struct{ newer, older map[uint64]struct{} }
+type recentIDs struct {
+	newer, older map[uint64]struct{}
+	newerSince   time.Time
+	completeFrom time.Time // no delivery after this time is forgotten
+}
 
 // add reports whether a delivery is new.
 func (r *recentIDs) add(delivery uint64) bool {
@@ -36,6 +40,10 @@ func (r *recentIDs) add(delivery uint64) bool {
 		return false
 	}
 	if r.newer == nil || len(r.newer) >= maxRecentIDs {
+		if r.older != nil {
+			r.completeFrom = r.newerSince
+		}
+		r.newerSince = time.Now()
 		r.newer, r.older = map[uint64]struct{}{}, r.newer
 	}
 	r.newer[delivery] = struct{}{}
@@ -110,6 +118,14 @@ func (o Once) MissedSince(node string, since time.Time) bool {
 	defer r.mu.Unlock()
 	l := r.mu.links[node]
 	return l != nil && !l.failedAt.IsZero() && (!l.replied || l.failedAt.Add(relayTimeout).After(since))
+}
+
+// RemembersSince reports whether this node knows all logged messages that it has delivered since the given time.
+func (o Once) RemembersSince(since time.Time) bool {
+	h := o.hub
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.mu.recentLogged.completeFrom.Before(since)
 }
 
 func kindOf(m calltag.Message) Kind {

@@ -25,11 +25,13 @@ type witness struct {
 	t           *testing.T
 	role        Role
 	missed      bool
+	forgetful   bool
 	republished []string
 }
 
 func (w *witness) HasSubscribers() bool               { return true }
 func (w *witness) MayReceive(calltag.Message) bool    { return true }
+func (w *witness) RemembersSince(time.Time) bool      { return !w.forgetful }
 func (w *witness) MissedSince(string, time.Time) bool { return w.missed }
 
 func (w *witness) Republish(id uint64, m calltag.Message, onlyHere bool) {
@@ -47,7 +49,7 @@ func newWitness(t *testing.T) *witness {
 	n := &Node{}
 	w := &witness{Book: n.NewBook(e), t: t, role: Role{Term: 1}}
 	n.Serve(Host{Hub: w})
-	w.SetRole(func() Role { return w.role })
+	w.Start(0, func() Role { return w.role })
 	t.Cleanup(func() {
 		if err := e.Close(); err != nil {
 			t.Error(err)
@@ -249,6 +251,43 @@ func TestKeptMessages(t *testing.T) {
 		w.apply(2, &engine.Batch{})
 		if !slices.Equal(w.republished, c.want) || w.node.KeptBytes() != 0 {
 			t.Errorf("%s: got %q with %d kept bytes, want %q", name, w.republished, w.node.KeptBytes(), c.want)
+		}
+	}
+}
+
+func TestMessagesFromBeforeARestartAreNotKept(t *testing.T) {
+	const hour = 3_600_000
+	for name, c := range map[string]struct {
+		lastIndex uint64
+		clock     int64
+		want      int
+	}{
+		"a new entry":                          {0, 1, 1},
+		"a replayed entry":                     {1, 1, 0},
+		"an entry that the replica has missed": {0, hour, 0},
+	} {
+		w := newWitness(t)
+		w.Start(c.lastIndex, func() Role { return w.role })
+		w.role.Clock, w.missed = c.clock, true
+		w.log(calltag.Tag{MessageID: 5, Messages: []calltag.Message{{Channel: []byte("c"), Text: []byte("text")}}},
+			command.AppendNested(command.BeginExec(command.Guard{}, 1), 0, words("SET k 1")))
+		w.role = Role{Term: 2, Leads: true}
+		w.apply(2, &engine.Batch{})
+		if len(w.republished) != c.want {
+			t.Errorf("%s: got %q, want %d messages", name, w.republished, c.want)
+		}
+	}
+}
+
+func TestFollowerOffersAFormerLeadersMessages(t *testing.T) {
+	for forgetful, want := range map[bool][]string{false: {"5 text true"}, true: nil} {
+		w := newWitness(t)
+		w.log(calltag.Tag{MessageID: 5, Messages: []calltag.Message{{Channel: []byte("c"), Text: []byte("text")}}},
+			command.AppendNested(command.BeginExec(command.Guard{}, 1), 0, words("SET k 1")))
+		w.role, w.forgetful = Role{Term: 2}, forgetful
+		w.apply(2, &engine.Batch{})
+		if !slices.Equal(w.republished, want) {
+			t.Errorf("with forgotten deliveries %t, got %q, want %q", forgetful, w.republished, want)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -11,6 +12,12 @@ import (
 // The leader publishes the messages of a logged call after it has applied the call, and may fail in between. Each replica
 // therefore keeps them until the leader has been alive for messageRetention. A new leader publishes the ones that it still
 // has, and each node delivers a message ID once.
+//
+// A former leader's messages may also have been lost on a cut link, which its relay notices only later. At a change of term,
+// each follower therefore offers the messages that it has to its own subscribers.
+//
+// A replica keeps no message that was logged before it opened. After a restart, the nodes may have forgotten that they have
+// delivered it, and their subscribers are new.
 
 const (
 	messageRetention = time.Second
@@ -30,6 +37,8 @@ type Hub interface {
 	Republish(id uint64, m calltag.Message, onlyHere bool)
 	// MissedSince reports whether this node may have missed messages that another has published since the given time.
 	MissedSince(node string, since time.Time) bool
+	// RemembersSince reports whether this node knows all messages that it has delivered since the given time.
+	RemembersSince(since time.Time) bool
 }
 
 // Role is a replica's view of its Raft group.
@@ -38,6 +47,7 @@ type Role struct {
 	Leads  bool
 	Leader string    // "" if none is known
 	Heard  time.Time // the last contact with a leader
+	Clock  int64     // the shard's clock, in milliseconds
 }
 
 type keptMessage struct {
@@ -54,18 +64,33 @@ type messages struct {
 	node *Node
 	role atomic.Pointer[func() Role] // nil until the Raft group has started
 	term atomic.Uint64               // of the latest entry
-	mu   struct {
+
+	// Start sets these before role.
+	openedAt    time.Time
+	openedIndex uint64
+
+	mu struct {
 		lock.Leaf
 		kept []keptMessage // oldest first
 	}
 }
 
-// SetRole must be called once the replica's Raft group has started. Until then, the book keeps no messages.
-func (b *Book) SetRole(role func() Role) { b.messages.role.Store(&role) }
+// Start must be called once the replica's Raft group has started, with the last index that its log had. Until then, the book
+// keeps no messages.
+func (b *Book) Start(lastIndex uint64, role func() Role) {
+	b.messages.openedAt, b.messages.openedIndex = time.Now(), lastIndex
+	b.messages.role.Store(&role)
+}
 
-// add keeps the messages of an entry with the given clock.
-func (x *messages) add(list []keptMessage, clock int64) {
-	if x.role.Load() == nil {
+// predatesReplica reports whether an entry was logged before the replica opened. The index decides even if the machine's clock
+// has been set back, and the entry's clock covers the entries that the replica has missed.
+func (x *messages) predatesReplica(index uint64, clock int64) bool {
+	return index <= x.openedIndex || (*x.role.Load())().Clock-clock > time.Since(x.openedAt).Milliseconds()
+}
+
+// add keeps the messages of an entry with the given index and clock.
+func (x *messages) add(list []keptMessage, index uint64, clock int64) {
+	if x.role.Load() == nil || x.predatesReplica(index, clock) {
 		return
 	}
 	hub, now := x.node.host.Load().Hub, time.Now()
@@ -105,7 +130,17 @@ func (x *messages) expire(matches func(*keptMessage) bool) {
 	for _, m := range expired {
 		if hub.MissedSince(role.Leader, m.appliedAt.Add(-messageRetention)) {
 			hub.Republish(m.id, m.Message, true)
+		} else if role.Term > x.term.Load() { // the replica is catching up with a former leader's entries
+			x.offerHere(&m, role)
 		}
+	}
+}
+
+// offerHere delivers a message on this node, unless the node has delivered it or cannot tell.
+func (x *messages) offerHere(m *keptMessage, role Role) {
+	age := time.Duration(role.Clock-m.loggedAt) * time.Millisecond
+	if hub := x.node.host.Load().Hub; hub.RemembersSince(time.Now().Add(-max(age, time.Since(m.appliedAt)))) {
+		hub.Republish(m.id, m.Message, true)
 	}
 }
 
@@ -128,8 +163,8 @@ func (x *messages) noteTerm(term uint64) {
 	if x.term.Load() == term {
 		return
 	}
-	if !x.isEmpty() && (*x.role.Load())().Leads {
-		x.republish()
+	if !x.isEmpty() {
+		x.passOn((*x.role.Load())())
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -137,6 +172,20 @@ func (x *messages) noteTerm(term uint64) {
 		x.mu.kept[i].appliedAt = time.Now()
 	}
 	x.term.Store(term)
+}
+
+// passOn publishes the messages of a former leader: on all nodes if this replica leads, and otherwise on this one.
+func (x *messages) passOn(role Role) {
+	if role.Leads {
+		x.republish()
+		return
+	}
+	x.mu.Lock()
+	kept := slices.Clone(x.mu.kept)
+	x.mu.Unlock()
+	for i := range kept {
+		x.offerHere(&kept[i], role)
+	}
 }
 
 // ExpireMessages drops the messages that the leader has had the time to publish. It must be called several times a second.

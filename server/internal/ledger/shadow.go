@@ -257,7 +257,7 @@ func (s *shadow) commit(entry []byte) {
 	}
 	if len(s.messages) > 0 {
 		h, _, _ := engine.DecodeHeader(entry) // it has been applied
-		s.book.messages.add(s.messages, h.Clock)
+		s.book.messages.add(s.messages, s.book.engine.AppliedIndex(), h.Clock)
 	}
 }
 

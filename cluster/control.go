@@ -198,6 +198,8 @@ type ControlOptions struct {
 	Health func(group uint32) Health
 	// Probed is called for each probe that another node sends.
 	Probed func(from NodeID)
+	// Reach probes nodes, and returns those that have answered; see Client.Reach.
+	Reach func(ctx context.Context, peers []NodeID, mutual bool) []NodeID
 	// UpgradeWindow returns Pong.Upgrade.
 	UpgradeWindow func() UpgradeWindow
 }
@@ -211,6 +213,7 @@ func Control(o ControlOptions) http.Handler {
 		"GET " + pathStatus:    c.handleStatus,
 		"GET " + pathUsage:     c.handleUsage,
 		"GET " + pathHealth:    c.handleHealth,
+		"POST " + pathReach:    c.handleReach,
 		"POST " + pathSizes:    c.handleSizes,
 		"POST " + pathTraffic:  c.handleTraffic,
 		"GET " + pathClock:     c.handleClock,

@@ -123,6 +123,7 @@ func (m *Member) serveControl() {
 	o.Replicas, o.Snapshots, o.Markable, o.OneShard = m.replicas, m.openSnapshot, m.markable, !n.Clustered
 	o.Backups, o.Standby, o.Scrubber, o.Usage = n.services.backups, n.services.standby, n.services.scrubber, n.evictor.ReportUsage
 	o.Health, o.Probed, o.Sizes = n.services.health.Report, n.services.health.NoteProbe, m.reportSizes
+	o.Reach = n.services.health.Reach
 	o.Deliveries = n.deliveries.outbox.Answer
 	o.Clocks, o.Traffic = n.services.clock, n.reportTraffic
 	o.Machine, o.MergeEvents = process.Machine(), n.services.events.Merge

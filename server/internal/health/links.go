@@ -62,6 +62,7 @@ type networkVerdict struct {
 	governor.NetworkHealth
 	links []cluster.Link
 	unfit []cluster.NodeID // peers that report to be no better than a node with bad links
+	down  []cluster.NodeID // peers whose link is down in either direction
 	stuck int              // followers on responsive nodes that acknowledge no entries
 }
 
@@ -73,8 +74,9 @@ func (t *Tracker) watchLinks(ctx context.Context) {
 	for range background.Every(ctx, t.electionTimeout, t.wakeLinks) {
 		if now := t.now(); now >= nextReview {
 			nextReview = now + t.electionTimeout/2
-			var waiting map[cluster.NodeID]bool
-			waiting, stuck = t.reviewFollowers()
+			var waiting, silent nodeSet
+			waiting, silent, stuck = t.reviewFollowers()
+			t.reviewMissed(silent, now)
 			t.updateLinks(ctx, &probes, t.linkPeers(), waiting)
 		}
 		t.judgeLinks(stuck)
@@ -93,14 +95,17 @@ func (t *Tracker) linkPeers() []cluster.NodeID {
 	return ids
 }
 
-// reviewFollowers returns the nodes on which a follower of this node has not advanced for an election timeout, and the
-// number of stuck followers on responsive nodes.
-func (t *Tracker) reviewFollowers() (waiting map[cluster.NodeID]bool, stuck int) {
-	waiting = map[cluster.NodeID]bool{}
+// reviewFollowers returns the nodes on which a follower of this node has not advanced for an election timeout, those on
+// which one has been silent for as long, and the number of stuck followers on responsive nodes.
+func (t *Tracker) reviewFollowers() (waiting, silent nodeSet, stuck int) {
+	waiting, silent = nodeSet{}, nodeSet{}
 	for _, sh := range t.node.Groups() {
 		for _, f := range sh.Group.Followers() {
 			if f.Stuck >= t.electionTimeout {
 				waiting[cluster.NodeID(f.ID)] = true
+			}
+			if f.Silent >= t.electionTimeout {
+				silent[cluster.NodeID(f.ID)] = true
 			}
 		}
 		if len(waiting) == 0 {
@@ -112,11 +117,11 @@ func (t *Tracker) reviewFollowers() (waiting map[cluster.NodeID]bool, stuck int)
 			}
 		}
 	}
-	return waiting, stuck
+	return waiting, silent, stuck
 }
 
 // updateLinks starts and stops the goroutines that probe, so that there is one for each peer.
-func (t *Tracker) updateLinks(ctx context.Context, probes *sync.WaitGroup, peers []cluster.NodeID, waiting map[cluster.NodeID]bool) {
+func (t *Tracker) updateLinks(ctx context.Context, probes *sync.WaitGroup, peers []cluster.NodeID, waiting nodeSet) {
 	t.links.Lock()
 	defer t.links.Unlock()
 	maps.DeleteFunc(t.links.to, func(id cluster.NodeID, l *link) bool {
@@ -251,6 +256,9 @@ func (t *Tracker) judgeLinks(stuck int) {
 		p := t.peerLinkLocked(id, l)
 		peers, troubled = append(peers, p), troubled || p.State.IsBad()
 		v.links = append(v.links, cluster.Link{Node: id, State: l.State().String(), Troubles: l.Troubles, Running: p.Reports || p.Vouched})
+		if p.State == governor.LinkDown {
+			v.down = append(v.down, id)
+		}
 		if l.report != nil && !l.report.Fitness.MayReplace(cluster.UnfitBadLinks, false) {
 			v.unfit = append(v.unfit, id)
 		}

@@ -152,6 +152,9 @@ func (t *Tracker) Successor(ctx context.Context, group uint32, candidates []clus
 		return ""
 	}
 	fit, err := t.rank(ctx, group, candidates, t.fitness(group), optional)
+	if err == nil && optional && t.losesFollowers(ctx, group, fit[0]) {
+		err = fmt.Errorf("node %s does not reach all followers", fit[0])
+	}
 	if err != nil {
 		t.log.Debug("keeping leadership", "shard", group, "reason", err)
 		return ""

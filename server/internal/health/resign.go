@@ -74,12 +74,25 @@ const (
 	maxStepDownBackoff = 10 * time.Minute
 )
 
-// stepDowns records, by group, how often the node has stepped down recently, and when it last did. Only resign uses it.
+// stepDowns records, by group, how often the node has stepped down recently, and when it last did.
 type stepDowns map[uint32]stepDown
 
 type stepDown struct {
 	count int
 	at    time.Duration
+}
+
+// allows reports whether the node may step down in a group again.
+func (s stepDowns) allows(group uint32, now time.Duration) bool {
+	maps.DeleteFunc(s, func(_ uint32, d stepDown) bool { return now-d.at > 2*maxStepDownBackoff })
+	last := s[group]
+	return last.count == 0 || now-last.at >= backoff.After(last.count, minStepDownBackoff, maxStepDownBackoff)
+}
+
+// record counts a step down, and returns the number of recent ones.
+func (s stepDowns) record(group uint32, now time.Duration) int {
+	s[group] = stepDown{s[group].count + 1, now}
+	return s[group].count
 }
 
 func isStuck(f raftfsm.Follower, electionTimeout time.Duration) bool {
@@ -93,7 +106,6 @@ func (t *Tracker) stepDownIfLinksAreBad(ruledOut func(f raftfsm.Follower, electi
 	if !network.Resigns {
 		return
 	}
-	maps.DeleteFunc(t.stepDowns, func(_ uint32, s stepDown) bool { return now-s.at > 2*maxStepDownBackoff })
 	for _, sh := range t.ledGroups() {
 		voters, electors, transferable := 1, 0, false
 		for _, f := range sh.Group.Followers() {
@@ -105,11 +117,10 @@ func (t *Tracker) stepDownIfLinksAreBad(ruledOut func(f raftfsm.Follower, electi
 				transferable = transferable || !ruledOut(f, t.electionTimeout)
 			}
 		}
-		last := t.stepDowns[sh.ID]
-		if transferable || 2*electors <= voters || last.count > 0 && now-last.at < backoff.After(last.count, minStepDownBackoff, maxStepDownBackoff) {
+		if transferable || 2*electors <= voters || !t.stepDowns.allows(sh.ID, now) {
 			continue
 		}
-		t.stepDowns[sh.ID] = stepDown{last.count + 1, now}
+		t.stepDowns.record(sh.ID, now)
 		sh.Group.StepDown()
 	}
 }

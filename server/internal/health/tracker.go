@@ -2,6 +2,7 @@
 //
 //	tracker.go  observes the disk with package diskwatch, has package governor judge it, and reports the result
 //	links.go    probes the links to other nodes, and has package governor judge them
+//	cut_link.go gives a leadership to a voter that reaches a follower which this node does not
 //	peers.go    asks other nodes for their reports, and chooses the successors of a leader by cluster.Fitness
 //	resign.go   gives leaderships away while the node is stopping, its disk is slow, or its links are bad
 //
@@ -83,11 +84,17 @@ type Tracker struct {
 		to         map[cluster.NodeID]*link
 		hurryUntil time.Duration
 	}
-	stepDowns stepDowns
+	stepDowns stepDowns // only resign uses it
 
-	loops                                    background.Group
-	wakePoll, wakeLinks, wakeResign, wakeLog chan struct{}
-	resigning                                chan struct{} // semaphore; held during transferAll
+	missed       atomic.Pointer[nodeSet]          // the nodes that have been silent or unreachable for an election timeout
+	missedSince  map[cluster.NodeID]time.Duration // only watchLinks uses it
+	cutTrustedAt atomic.Int64                     // the end of the hold-down after a hand-over for a cut link
+	cutHandOvers stepDowns                        // only avoidCutLinks uses it, and cutFailures
+	cutFailures  int                              // rounds in a row in which a transfer has failed
+
+	loops                                             background.Group
+	wakePoll, wakeLinks, wakeResign, wakeCut, wakeLog chan struct{}
+	resigning                                         chan struct{} // semaphore; held during transferAll
 }
 
 // New returns the Tracker of a starting node. timeouts are those of its groups.
@@ -97,7 +104,8 @@ func New(node Node, log *slog.Logger, timeouts raftfsm.Timeouts) *Tracker {
 	t.Patience = patience.New(t.electionTimeout, t.now)
 	t.Disk = diskwatch.New(t.Patience.Running)
 	t.network.Store(new(networkVerdict))
-	t.stepDowns = stepDowns{}
+	t.stepDowns, t.cutHandOvers = stepDowns{}, stepDowns{}
+	t.missedSince, t.wakeCut = map[cluster.NodeID]time.Duration{}, make(chan struct{}, 1)
 	t.links.to = map[cluster.NodeID]*link{}
 	t.disk.Store(new(governor.DiskHealth))
 	t.flagged.at = map[cluster.NodeID]time.Duration{}
@@ -110,7 +118,8 @@ func (t *Tracker) now() time.Duration { return time.Since(t.created) + 1 }
 // Start starts the background work, before any group opens.
 func (t *Tracker) Start(client *cluster.Client, self cluster.NodeID, restarted bool) {
 	t.client, t.self, t.restarted = client, self, restarted
-	t.loops.Start(t.measurePauses, t.observe, t.watchLinks, onWake(t.wakePoll, t.pollPeers), onWake(t.wakeResign, t.resign), t.logChanges)
+	t.loops.Start(t.measurePauses, t.observe, t.watchLinks, onWake(t.wakePoll, t.pollPeers), onWake(t.wakeResign, t.resign),
+		onWake(t.wakeCut, t.avoidCutLinks), t.logChanges)
 }
 
 // onWake returns a loop that calls do after each signal.
@@ -245,7 +254,7 @@ func (t *Tracker) Condition() condition.Set {
 		condition.Starved.When(disk.State != t.diskState(disk)) |
 		condition.SlowDisk.When(t.diskState(disk) == governor.DiskSlow) |
 		condition.WrongClock.When(t.WrongClock != nil && t.WrongClock()) |
-		condition.Recovering.When(disk.HeldDown || network.HeldDown || t.now() < trustedAt)
+		condition.Recovering.When(disk.HeldDown || network.HeldDown || t.now() < max(trustedAt, time.Duration(t.cutTrustedAt.Load())))
 }
 
 // diskState returns the state to report. Operations on the disk include the wait for a CPU, so a starved process cannot tell

@@ -52,6 +52,7 @@ type Cluster struct {
 
 	voters        int  // per shard, if more than three
 	leaseReads    bool // the servers run with lease-reads yes
+	hostNames     bool // the servers announce host names
 	reshards      bool // the number of shards may change
 	hasNodeLimit  bool // the servers run with maxdisk, or with overflow no
 	slotAlignment int  // migrations move multiples of so many slots
@@ -160,7 +161,7 @@ func (c *Cluster) Err() error {
 	return errors.Join(c.failures...)
 }
 
-func (n *Node) addr(port int) string { return net.JoinHostPort(n.ip, strconv.Itoa(port)) }
+func (n *Node) addr(port int) string { return net.JoinHostPort(n.host(), strconv.Itoa(port)) }
 
 func (n *Node) name() string { return "n" + strconv.Itoa(n.index+1) }
 
@@ -176,6 +177,9 @@ func (n *Node) arguments() []string {
 	}
 	if n.cluster.shards > 1 {
 		args = append(args, "--cluster-enabled", "yes", "--shards", strconv.Itoa(n.cluster.shards))
+	}
+	if n.cluster.hostNames {
+		args = append(args, "--cluster-announce-host", n.host())
 	}
 	if n.cluster.leaseReads {
 		args = append(args, "--lease-reads", "yes")

@@ -19,6 +19,7 @@
 //	cluster.go      simulated machines and their servers
 //	client.go       a client that follows redirects
 //	network.go      in-memory connections with delays, losses, limits and partitions
+//	names.go        host names, and a name server with faults
 //	disk*.go        disks that know which data was synced
 //	location.go     the disk of the backup location
 //	latency*.go     delays of syncs, event loops and the Raft library

@@ -33,6 +33,52 @@ func (c *Cluster) leaderOtherThan(former *Node) *Node {
 	return nil
 }
 
+// soleFailure is the only failure of a cluster.
+type soleFailure struct {
+	name string
+	node *Node // nil if a link fails
+}
+
+// callLifetime is longer than a forwarded call waits for a leader.
+const callLifetime = 7 * time.Second
+
+// cutOneLink cuts a link between the leader and a follower of a healthy cluster, in one or both directions. All clients must
+// learn the outcome of every call, and the leadership must move exactly once.
+func cutOneLink(r *Run, _ history.Step, rng *rand.Rand) (string, func()) {
+	c := r.source
+	if err := c.AwaitHealthy(); err != nil {
+		return skipped + ": " + err.Error(), noUndo
+	}
+	leader := c.leaderOtherThan(nil)
+	if leader == nil {
+		return skipped + ": no node leads", noUndo
+	}
+	follower := c.Members[pick(rng, c.others(leader)...)]
+	if follower.info("shard1") == "" {
+		return skipped + ": the node has no replica", noUndo
+	}
+	links := c.links(leader.index, []int{follower.index}, true, true)
+	links = pick(rng, links, links[:1], links[1:])
+	name := fmt.Sprintf("the link %v between the leader %s and %s", links, leader.name(), follower.name())
+	before, errBefore := leader.terms()
+	r.soleFailure.Store(&soleFailure{name: name})
+	defer r.soleFailure.Store(nil)
+	defer c.setLinks(LinkState{Cut: true}, links...)()
+	time.Sleep(callLifetime)
+	next := c.leaderOtherThan(leader)
+	if next == nil {
+		c.fail(fmt.Errorf("%s is cut, and the leader has not changed", name))
+		return "cut only " + name, noUndo
+	}
+	after, errAfter := next.terms()
+	for i := range min(len(before), len(after)) {
+		if errBefore == nil && errAfter == nil && after[i] > before[i]+1 {
+			c.fail(fmt.Errorf("%s is cut, and the terms have gone from %v to %v", name, before, after))
+		}
+	}
+	return "cut only " + name, noUndo
+}
+
 // failLeaderAlone kills or freezes the leader of a healthy cluster. Until the fault is undone, the clients of the other nodes must
 // learn the outcome of every call.
 func failLeaderAlone(r *Run, _ history.Step, rng *rand.Rand) (string, func()) {
@@ -44,7 +90,7 @@ func failLeaderAlone(r *Run, _ history.Step, rng *rand.Rand) (string, func()) {
 	if n == nil {
 		return skipped + ": no node leads", noUndo
 	}
-	r.soleFailure.Store(n)
+	r.soleFailure.Store(&soleFailure{node: n, name: n.name()})
 	description, undo := "kill only the leader "+n.name(), n.Start
 	if rng.IntN(2) == 0 {
 		n.Kill()
@@ -62,7 +108,7 @@ func failLeaderAlone(r *Run, _ history.Step, rng *rand.Rand) (string, func()) {
 func (c *Cluster) transferLeadership(n *Node) {
 	for _, other := range c.Members {
 		if other != n && other.up && other.IsLeader() {
-			_, _ = other.Command("FAILOVER", "TO", n.ip, strconv.Itoa(clientPort))
+			_, _ = other.Command("FAILOVER", "TO", n.host(), strconv.Itoa(clientPort))
 		}
 	}
 }
@@ -91,7 +137,7 @@ func delayInbound(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	time.Sleep(delay + time.Duration(rng.IntN(300))*time.Millisecond)
 	description := fmt.Sprintf("%s receives messages %v late, and ", c.Members[n].name(), delay)
 	if to := c.Members[others[0]]; rng.IntN(2) == 0 {
-		_, _ = c.Members[n].Command("FAILOVER", "TO", to.ip, strconv.Itoa(clientPort)) // it may be rejected
+		_, _ = c.Members[n].Command("FAILOVER", "TO", to.host(), strconv.Itoa(clientPort)) // it may be rejected
 		return description + "hands over to " + to.name(), undo
 	}
 	undoCut := c.setLinks(LinkState{Cut: true}, c.links(n, others, true, false)...)

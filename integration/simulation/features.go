@@ -175,6 +175,10 @@ var features = []feature{
 	{name: "clock-offset", percent: 35},
 	{name: "blackout", percent: 50},
 	{name: "lone-failover", percent: 70, needs: []string{"forwarding"}, weight: 2, exclusive: true, inject: failLeaderAlone},
+	{name: "cut-link", percent: 50, needs: []string{"forwarding"}, exclusive: true, early: true, inject: cutOneLink},
+	{name: "host-names", percent: 50, replicated: true},
+	{name: "name-server", percent: 60, needs: []string{"host-names"}, weight: 2, inject: inSource(failNameServer)},
+	{name: "nameless-failover", percent: 70, needs: []string{"forwarding", "host-names"}, exclusive: true, inject: failLeaderWithoutNames},
 	{name: "link-compression", percent: 40, replicated: true},
 	{name: "redelivery", percent: 60, workload: newRedelivery},
 }
@@ -188,10 +192,13 @@ var conflicts = func() [][]string {
 	sets := [][]string{{"shards", "databases"}, {"shards", "forwarding"}, {"no-overflow", "huge-collection"}, {"no-overflow", "cold-scripts"}}
 	sets = append(sets, []string{"no-overflow", "shared-connections"})
 	// An outcome may be unknown before the finalization, and in a new shard without followers.
-	sets = append(sets, []string{"lone-failover", "upgrade"}, []string{"lone-failover", "databases"})
+	for _, name := range []string{"lone-failover", "cut-link", "nameless-failover"} {
+		sets = append(sets, []string{name, "upgrade"}, []string{name, "databases"})
+	}
 	// Redelivery needs a database of its own, and a finalized cluster.
 	sets = append(sets, []string{"redelivery", "shards"}, []string{"redelivery", "upgrade"})
-	sets = append(sets, []string{"degraded-disk", "degraded-links"}) // only one can be early; slow-disks and bad-links combine freely
+	// Only one fault can be early; slow-disks, bad-links and bridge combine freely.
+	sets = append(sets, []string{"degraded-disk", "degraded-links"}, []string{"degraded-disk", "cut-link"}, []string{"degraded-links", "cut-link"})
 	// In cluster mode there is only one database, so these workloads would lose keys to the cache's limit. The cache's own
 	// checks cover limits in cluster mode, and the feature databases has these workloads with limits and several shards.
 	for _, durable := range []string{"histories", "replica-reads", "queues", "huge-collection", "ledger", "cold-scripts", "tracking", "shared-connections"} {

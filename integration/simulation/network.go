@@ -51,6 +51,7 @@ type Network struct {
 	linkStates map[[2]string]LinkState // by source and destination
 	listeners  map[string]*listener    // by address
 	conns      map[*conn]struct{}
+	nameServer nameServer
 	lastPort   int // the last ephemeral port
 	messages   int64
 	bytes      int64 // in those messages
@@ -181,7 +182,12 @@ func (h *Host) DialContext(ctx context.Context, network, address string) (net.Co
 	if network == "udp" { // nothing is sent: the caller only needs the local address
 		return &conn{local: tcpAddr(net.JoinHostPort(h.ip, "0")), host: h, in: newStream(h.network), out: newStream(h.network)}, nil
 	}
-	remoteIP := tcpAddr(address).IP.String()
+	host, port, _ := net.SplitHostPort(address) // a malformed address is refused below
+	ips, err := h.LookupHost(ctx, host)
+	if err != nil {
+		return nil, opError("dial", address, err)
+	}
+	remoteIP, address := ips[0], net.JoinHostPort(ips[0], port)
 	for {
 		c, err := h.dial(remoteIP, address)
 		if c != nil || err != nil {

@@ -39,7 +39,7 @@ type Run struct {
 	feed            *feed   // nil without that feature
 	ledger          *ledger // nil without that feature
 	workloads       []workload
-	soleFailure     atomic.Pointer[Node] // the only node that fails now, if failLeaderAlone is active
+	soleFailure     atomic.Pointer[soleFailure] // nil unless only one node or link fails now
 
 	mu        sync.Mutex
 	exercised FeatureSet
@@ -273,6 +273,7 @@ func (r *Run) newCluster(name string, nodes int, directives ...string) *Cluster 
 	}
 	c := newCluster(r.Seed, nodes, shards, filepath.Join(r.Dir, name))
 	c.reshards = r.Features.hasAny("databases", "reshard", "ledger", "move-near-maxdisk", "move-near-maxmemory")
+	c.hostNames = r.Features["host-names"]
 	directives = slices.Concat(r.configureReads(c), directives)
 	if r.Features["upgrade"] && name == "source" {
 		c.startAtPreviousLevel(r.Seed)

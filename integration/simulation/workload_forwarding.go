@@ -67,17 +67,17 @@ func (f *forwarding) run(stop <-chan struct{}) {
 	clients.Wait()
 }
 
-// pipeline sends writes. It records an anomaly if an outcome is unknown although only another node has failed.
+// pipeline sends writes. It records an anomaly if an outcome is unknown although only another node or a link has failed.
 func (f *forwarding) pipeline(c *client, commands ...[]string) ([]nodes.Reply, []error) {
 	node, failed := c.node, f.owner.soleFailure.Load()
 	_, reused := c.conns[node] // an earlier fault may have closed such a connection
 	replies, errs := c.pipeline(commands...)
-	if failed == nil || failed.index == node || f.owner.soleFailure.Load() != failed {
+	if failed == nil || failed.node == f.owner.source.Members[node] || f.owner.soleFailure.Load() != failed {
 		return replies, errs
 	}
 	for i, err := range errs {
 		if hasCode(err, "INDETERMINATE") || !reused && errors.Is(err, io.EOF) {
-			f.owner.history.AddAnomaly("%q through node %d has an unknown outcome while only %s fails: %v", commands[i], node+1, failed.name(), err)
+			f.owner.history.AddAnomaly("%q through node %d has an unknown outcome while only %s fails: %v", commands[i], node+1, failed.name, err)
 		}
 	}
 	return replies, errs

@@ -57,21 +57,45 @@ func TestCutLinkMovesTheLeadershipOnce(t *testing.T) {
 	}
 }
 
-func TestLeadershipReturnsAfterACutLinkHasHealed(t *testing.T) {
+func TestBalanceWaitsForACutLinkToHeal(t *testing.T) {
 	long.Test(t, "simulates minutes")
 	simulate(t, func(t *testing.T) {
-		r := newRegion(t, 3, 1, "--replace-after", "0")
-		leader, follower, term := r.startSettled()
-		for range 12 { // the link flaps
-			undo := r.cut(leader, follower)
-			time.Sleep(5 * time.Second)
-			undo()
-			time.Sleep(5 * time.Second)
+		r := newRegion(t, 3, 3, "--replace-after", "0")
+		r.start()
+		a, b, third := r.Members[0], r.Members[1], r.Members[2]
+		awaitBalance := func() {
+			r.await("each node leads a shard", func() bool { return a.IsLeader() && b.IsLeader() && third.IsLeader() })
 		}
-		if got := r.shardTerm(); got > term+5 {
-			t.Errorf("the term has gone from %d to %d, want at most three hand-overs and two returns", term, got)
+		expectTransfers := func(limit uint64, during func()) {
+			t.Helper()
+			before, err := third.terms()
+			check(t, err)
+			during()
+			after, err := third.terms()
+			check(t, err)
+			for i := range before {
+				if after[i] > before[i]+limit {
+					t.Fatalf("the terms have gone from %v to %v, want at most %d transfers of each group", before, after, limit)
+				}
+			}
 		}
-		r.await("the preferred leader leads again", leader.IsLeader)
+		awaitBalance()
+		expectTransfers(1, func() {
+			defer r.cut(a, b)()
+			time.Sleep(2 * time.Minute)
+			if a.IsLeader() || b.IsLeader() {
+				t.Error("an end of the cut link leads a shard")
+			}
+		})
+		awaitBalance()
+		expectTransfers(3, func() {
+			for range 12 {
+				undo := r.cut(a, b)
+				time.Sleep(5 * time.Second)
+				undo()
+				time.Sleep(5 * time.Second)
+			}
+		})
 	})
 }
 
@@ -91,6 +115,7 @@ func TestLeaderStaysUnlessAVoterReachesMore(t *testing.T) {
 			return func() {
 				for _, heal := range undo {
 					heal()
+					time.Sleep(3 * time.Second) // the leader's link heals first
 				}
 			}
 		}},

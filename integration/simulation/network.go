@@ -35,8 +35,8 @@ const (
 	minRetransmission = 200 * time.Millisecond
 	// rateQuantum is the number of bytes that arrive together on a link with a Rate.
 	rateQuantum = 16 << 10
-	// sendWindow is the number of bytes in flight at which a writer blocks.
-	sendWindow = 1 << 20
+	// defaultSendWindow is the initial Network.sendWindow.
+	defaultSendWindow = 1 << 20
 )
 
 // baseDelays are the maximum delays of healthy links, from one rack to distant sites. The longer the delay, the more data
@@ -48,6 +48,7 @@ type Network struct {
 	mu         sync.Mutex
 	rng        *rand.Rand
 	baseDelay  time.Duration           // one of baseDelays
+	sendWindow int                     // the bytes in flight at which a writer blocks
 	linkStates map[[2]string]LinkState // by source and destination
 	listeners  map[string]*listener    // by address
 	conns      map[*conn]struct{}
@@ -67,7 +68,7 @@ func (n *Network) Traffic() (messages, bytes int64) {
 // NewNetwork returns a network whose delays are drawn from the seed.
 func NewNetwork(seed uint64) *Network {
 	rng := rand.New(rand.NewPCG(seed, 0x6e6574))
-	return &Network{rng: rng, baseDelay: baseDelays[rng.IntN(len(baseDelays))], linkStates: map[[2]string]LinkState{}, listeners: map[string]*listener{},
+	return &Network{rng: rng, baseDelay: baseDelays[rng.IntN(len(baseDelays))], sendWindow: defaultSendWindow, linkStates: map[[2]string]LinkState{}, listeners: map[string]*listener{},
 		conns: map[*conn]struct{}{}, lastPort: 32768}
 }
 
@@ -411,7 +412,7 @@ func (c *conn) Write(p []byte) (written int, err error) {
 		case len(p) == 0:
 			return written, nil
 		}
-		room := sendWindow - s.bytes
+		room := n.sendWindow - s.bytes
 		if room <= 0 {
 			s.waitLocked(s.writeDeadline)
 			continue

@@ -63,7 +63,7 @@ func TestNetworkCarriesBytes(t *testing.T) {
 		if took := time.Since(start); took == 0 || took > 2*n.baseDelay {
 			t.Errorf("the transfer took %v", took)
 		}
-		big := bytes.Repeat([]byte("x"), 3*sendWindow)
+		big := bytes.Repeat([]byte("x"), 3*defaultSendWindow)
 		go func() { _, _ = server.Write(big); _ = server.Close() }()
 		if got, err := io.ReadAll(client); err != nil || !bytes.Equal(got, big) {
 			t.Errorf("%d bytes of %d, %v", len(got), len(big), err)

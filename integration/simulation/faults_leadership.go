@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strconv"
@@ -33,6 +34,17 @@ func (c *Cluster) leaderOtherThan(former *Node) *Node {
 	return nil
 }
 
+// awaitHealthyLeader waits until the cluster is healthy, and returns its leader.
+func (c *Cluster) awaitHealthyLeader() (*Node, error) {
+	if err := c.AwaitHealthy(); err != nil {
+		return nil, err
+	}
+	if n := c.leaderOtherThan(nil); n != nil {
+		return n, nil
+	}
+	return nil, errors.New("no node leads")
+}
+
 // soleFailure is the only failure of a cluster.
 type soleFailure struct {
 	name string
@@ -46,12 +58,9 @@ const callLifetime = 7 * time.Second
 // learn the outcome of every call, and the leadership must move exactly once.
 func cutOneLink(r *Run, _ history.Step, rng *rand.Rand) (string, func()) {
 	c := r.source
-	if err := c.AwaitHealthy(); err != nil {
+	leader, err := c.awaitHealthyLeader()
+	if err != nil {
 		return skipped + ": " + err.Error(), noUndo
-	}
-	leader := c.leaderOtherThan(nil)
-	if leader == nil {
-		return skipped + ": no node leads", noUndo
 	}
 	follower := c.Members[pick(rng, c.others(leader)...)]
 	if follower.info("shard1") == "" {
@@ -83,12 +92,9 @@ func cutOneLink(r *Run, _ history.Step, rng *rand.Rand) (string, func()) {
 // learn the outcome of every call.
 func failLeaderAlone(r *Run, _ history.Step, rng *rand.Rand) (string, func()) {
 	c := r.source
-	if err := c.AwaitHealthy(); err != nil {
+	n, err := c.awaitHealthyLeader()
+	if err != nil {
 		return skipped + ": " + err.Error(), noUndo
-	}
-	n := c.leaderOtherThan(nil)
-	if n == nil {
-		return skipped + ": no node leads", noUndo
 	}
 	r.soleFailure.Store(&soleFailure{node: n, name: n.name()})
 	description, undo := "kill only the leader "+n.name(), n.Start

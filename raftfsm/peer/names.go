@@ -221,7 +221,7 @@ func (d *namedDial) race(ctx context.Context, timeout, grace time.Duration, resu
 	var nextTurn <-chan time.Time
 	d.add(attempt{ip: d.known.workingIP, node: d.expectedNode(), source: fromMemory})
 	for {
-		if d.started < len(d.attempts) && ctx.Err() == nil {
+		if d.started < len(d.attempts) {
 			go connect(d.attempts[d.started])
 			d.started++
 			d.running++

@@ -198,3 +198,20 @@ func TestRestartedNodeReturnsACall(t *testing.T) {
 	expectNode(t, e, "b", "b")
 	expectNode(t, e, "", "b")
 }
+
+func TestCancelledDialOfANameFails(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	d := &namedDial{known: namedPeer{lookup: &lookup{done: make(chan struct{}), ips: []string{oldIP}}}}
+	close(d.known.lookup.done)
+	for range 32 { // either the answer or the cancellation is noticed first
+		results, fresh := make(chan attempt), *d
+		got := fresh.race(ctx, testTimeout, testTimeout, results, func(a attempt) {
+			a.err = ctx.Err()
+			results <- a
+		})
+		if !errors.Is(got.err, context.Canceled) {
+			t.Fatalf("got %v, want %v", got.err, context.Canceled)
+		}
+	}
+}

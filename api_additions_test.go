@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // additionsFile lists the exported names that are not released yet, each with its reason.
@@ -15,6 +17,7 @@ const additionsFile = "testdata/api_additions.txt"
 
 // TestNewAPIHasReasons keeps the compatibility promise from growing by accident.
 func TestNewAPIHasReasons(t *testing.T) {
+	long.Costly(t, "reads the API of all packages")
 	for _, problem := range checkAdditions(parseAPI(document(t, apiFile)), readAPI(t, os.DirFS(".")), document(t, additionsFile)) {
 		t.Error(problem)
 	}

@@ -9,10 +9,13 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestRequestRulesHaveOnePlace keeps executors from growing their own bookkeeping; see server/session/DESIGN.md.
 func TestRequestRulesHaveOnePlace(t *testing.T) {
+	long.Costly(t, "type-checks the server")
 	t.Parallel()
 	counts := []string{"session.CommandStat.Calls", "session.callState.commandCount"}
 	outcomes := []string{"session.CommandStat.Failed", "session.CommandStat.Spent", "session.CommandStat.Histogram"}

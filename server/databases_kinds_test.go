@@ -66,6 +66,7 @@ func (k *storedKind) count(c *servertest.Client) (n int) {
 // TestEachKindOfDataAtDatabaseLimit checks that at its database's size limit, each kind of data is either evicted or kept while the
 // database is full, as docs/databases.md specifies for the policy.
 func TestEachKindOfDataAtDatabaseLimit(t *testing.T) {
+	long.Costly(t, "fills a database with each kind of data")
 	t.Parallel()
 	const limit = 64 << 10
 	for _, k := range storedKinds {

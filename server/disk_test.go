@@ -317,6 +317,7 @@ func TestBlockCacheGrowsUnderColdReads(t *testing.T) {
 // TestDiskTierInInfo checks that INFO reports plausible hit ratios, cold reads, live and garbage bytes and write amplification for data
 // larger than memory.
 func TestDiskTierInInfo(t *testing.T) {
+	long.Costly(t, "writes more than fits in memory")
 	t.Parallel()
 	c := start(t, "maxmemory 16mb", "appendfsync everysec").dial()
 	const keys = 6000

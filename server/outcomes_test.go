@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -40,6 +41,7 @@ func TestDisconnectedClient(t *testing.T) {
 // TestSlowClientOfReplicatedShard checks that on a replicated shard, a client that exceeds its output buffer limit is disconnected
 // without delaying another client, and that its writes are still applied.
 func TestSlowClientOfReplicatedShard(t *testing.T) {
+	long.Costly(t, "replicates and reads a value of 4 MB")
 	t.Parallel()
 	list := startThree(t, "client-output-buffer-limit normal 1mb 0 0")
 	for _, command := range []string{"SET a " + strings.Repeat("x", 4<<20), "SET leads 1"} {

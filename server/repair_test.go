@@ -238,6 +238,7 @@ func TestRepairKeepsOrListsEveryKeyAfterDamageToAnyFile(t *testing.T) {
 // TestRestartReadsEveryKeyAfterASuccessfulScrub damages each file of a running node. Once a scrub reports the node as intact, it must
 // restart and have every key.
 func TestRestartReadsEveryKeyAfterASuccessfulScrub(t *testing.T) {
+	long.Costly(t, "scrubs and restarts a node for each damaged file")
 	t.Parallel()
 	n := newSweptNode(t)
 	eachDamage(t, n.files, func(t *testing.T, file string, kind damage.Kind, rng *rand.Rand) {

@@ -19,6 +19,7 @@ import (
 // TestHotKeysAreReloadedAfterRestart checks that a restart loads the keys in the hot key file into memory, and that a missing, empty or
 // damaged file affects neither startup nor the data.
 func TestHotKeysAreReloadedAfterRestart(t *testing.T) {
+	long.Costly(t, "starts a server seven times")
 	dir := t.TempDir()
 	hot := filepath.Join(dir, "hot-1")
 	const n = 2000

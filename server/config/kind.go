@@ -113,6 +113,17 @@ func (k number[T]) parse(_ T, in input) (T, error) {
 
 func (k number[T]) show(v T) string { return strconv.FormatInt(int64(v/max(k.unit, 1)), 10) }
 
+// databaseCount is the kind of databases. Redis allows far more than maxDatabases, and applications ship files that ask for them,
+// so a higher value is lowered. The loader warns about that.
+type databaseCount struct{}
+
+func (databaseCount) parse(_ int, in input) (int, error) {
+	n, err := number[int]{1, math.MaxInt32, 1}.parse(0, in)
+	return min(n, maxDatabases), err
+}
+
+func (databaseCount) show(v int) string { return strconv.Itoa(v) }
+
 // frequency is the kind of hz. Values are clamped to the range 1 to 500.
 type frequency struct{}
 

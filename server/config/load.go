@@ -251,6 +251,9 @@ func (l *loader) loadDirective(at Fault, name string, args []string, depth int) 
 		l.values.UserLines = true
 		l.values.Users[n-1].At = at.location()
 	}
+	if d.Name == "databases" && args[0] != d.setting.get(l.values) {
+		l.warn(at, d.Name, fmt.Sprintf("Larder has at most %d databases, so SELECT rejects indexes above %d", maxDatabases, maxDatabases-1))
+	}
 	if reason := d.inertWarning(l.values); reason != "" {
 		l.warn(at, d.Name, reason)
 	}

@@ -135,8 +135,8 @@ var accessTable = []Directive{
 var dataTable = []Directive{
 	{Name: "dir", Default: "./", About: "Data directory. Only one server can use it at a time.",
 		setting: bindField(directory{}, func(v *Values) *string { return &v.Dir })},
-	{Name: "databases", Default: "16", About: "Number of databases available to SELECT, at most 128.",
-		setting: bindField(number[int]{1, 128, 1}, func(v *Values) *int { return &v.Databases })},
+	{Name: "databases", Default: "16", About: "Number of databases available to SELECT. A value above 128 counts as 128.",
+		setting: bindField(databaseCount{}, func(v *Values) *int { return &v.Databases })},
 	{Name: "maxmemory", Flags: Mutable, Default: "60%",
 		About:   "Target for the resident memory of the process, in bytes or as a percentage of the machine's or container's memory; 0 means no limit.",
 		setting: bindField(memoryShare{}, func(v *Values) *MemorySize { return &v.MaxMemory })},

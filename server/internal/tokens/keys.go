@@ -25,6 +25,12 @@ const (
 
 var errKeySetTooLarge = fmt.Errorf("the key set has more than %d bytes", maxKeySetBytes)
 
+// errOtherPurpose describes a key that its issuer has published for another purpose than signatures, as many issuers do.
+var errOtherPurpose = errors.New("its use or key_ops excludes verifying signatures")
+
+// encryptionOperations are the values of key_ops in RFC 7517 that do not concern signatures.
+var encryptionOperations = []string{"encrypt", "decrypt", "wrapKey", "unwrapKey", "deriveKey", "deriveBits"}
+
 // key is a public key, and the only algorithm that it is used with.
 type key struct {
 	id        string // may be empty
@@ -36,6 +42,7 @@ type key struct {
 type keySet struct {
 	usable  []key
 	skipped error             // describes the first key that is not usable, if any
+	faulty  error             // describes the first such key that may be meant for signatures, if any
 	hash    [sha256.Size]byte // of the text
 }
 
@@ -58,14 +65,19 @@ func parseKeySet(text []byte) (keySet, error) {
 	}
 	set := keySet{hash: sha256.Sum256(text)}
 	for i, raw := range document.Keys {
-		if k, err := parseKey(raw); err != nil {
-			set.skipped = cmp.Or(set.skipped, fmt.Errorf("key %d: %.200s", i+1, err))
-		} else {
+		k, err := parseKey(raw)
+		if err == nil {
 			set.usable = append(set.usable, k)
+			continue
+		}
+		described := fmt.Errorf("key %d: %.200s", i+1, err)
+		set.skipped = cmp.Or(set.skipped, described)
+		if !errors.Is(err, errOtherPurpose) {
+			set.faulty = cmp.Or(set.faulty, described)
 		}
 	}
 	if len(set.usable) == 0 {
-		return keySet{}, fmt.Errorf("the key set has no usable key: %w", set.skipped)
+		return keySet{}, fmt.Errorf("the key set has no usable key: %w", cmp.Or(set.faulty, set.skipped))
 	}
 	return set, nil
 }
@@ -81,6 +93,9 @@ func parseKey(raw []byte) (key, error) {
 		return key{}, err
 	}
 	if err := cmp.Or(jwk.UnmarshalJSON(raw), json.Unmarshal(raw, &usage)); err != nil {
+		return key{}, err
+	}
+	if err := checkPurpose(jwk.Use, usage.Operations); err != nil {
 		return key{}, err
 	}
 	k := key{id: jwk.KeyID, public: jwk.Key}
@@ -100,13 +115,28 @@ func parseKey(raw []byte) (key, error) {
 	default:
 		return key{}, errors.New("it is not a public RSA, EC or Ed25519 key")
 	}
-	switch {
-	case jwk.Algorithm != "" && jwk.Algorithm != string(k.algorithm):
+	if jwk.Algorithm != "" && jwk.Algorithm != string(k.algorithm) {
 		return key{}, fmt.Errorf("its alg is %q instead of %s", jwk.Algorithm, k.algorithm)
-	case jwk.Use != "" && jwk.Use != "sig", usage.Operations != nil && !slices.Contains(usage.Operations, "verify"):
-		return key{}, errors.New("its use or key_ops excludes verifying signatures")
 	}
 	return k, nil
+}
+
+// checkPurpose returns nil if the use and key_ops of a JSON Web Key allow verifying signatures, errOtherPurpose if they
+// declare an encryption key, and otherwise an error that names the unexpected value.
+func checkPurpose(use string, operations []string) error {
+	if use == "enc" {
+		return errOtherPurpose
+	}
+	if use != "" && use != "sig" {
+		return fmt.Errorf(`its use is %q instead of "sig"`, use)
+	}
+	if operations == nil || slices.Contains(operations, "verify") {
+		return nil
+	}
+	if len(operations) > 0 && slices.Contains(encryptionOperations, operations[0]) {
+		return errOtherPurpose
+	}
+	return fmt.Errorf(`its key_ops %q lacks "verify"`, operations)
 }
 
 // withoutCertificates removes the optional X.509 members of a JSON Web Key. Verification does not use them, but jose

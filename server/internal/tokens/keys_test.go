@@ -3,6 +3,7 @@ package tokens
 import (
 	"bytes"
 	"io"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
@@ -43,6 +44,32 @@ func TestUnusableKeysAreSkipped(t *testing.T) {
 		}
 		if _, err := parseKeySet([]byte(issuer.KeySet(unusable))); err == nil || !strings.Contains(err.Error(), "no usable key: key 1: ") {
 			t.Errorf("%s alone: got %v", name, err)
+		}
+	}
+}
+
+func TestFaultyKeysCauseAWarning(t *testing.T) {
+	k := issuer.NewKey("ES256", "k")
+	forEncryption := k.JWK.With("use", "enc").With("alg", "ECDH-ES")
+	for _, c := range []struct {
+		key  issuer.Object
+		want string // in the warning, or empty for none
+	}{
+		{k.JWK.With("use", "sig"), ""},
+		{k.JWK.With("key_ops", []string{"deriveKey"}), ""},
+		{k.JWK.With("use", "sign"), `key 2: its use is \"sign\"`},
+		{k.JWK.With("key_ops", []string{"verfy"}), "key 2: its key_ops"},
+		{k.JWK.With("alg", "ES265"), "key 2: its alg"},
+	} {
+		var warnings bytes.Buffer
+		log := slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		v, err := Open(settings(writeFile(t, issuer.KeySet(forEncryption, c.key, k.JWK))), time.Now, log)
+		if err != nil {
+			t.Fatal(err)
+		}
+		v.Close()
+		if got := warnings.String(); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
+			t.Errorf("%s: got the warnings %q, want %q", c.key, got, c.want)
 		}
 	}
 }

@@ -183,7 +183,9 @@ func (v *Verifier) logKeys(old, keys keySet) {
 		return
 	}
 	v.log.Info("loaded the keys for tokens", "keys", len(keys.usable))
-	if keys.skipped != nil {
+	if keys.faulty != nil {
+		v.log.Warn("jwt-keys has keys that cannot be used; tokens that are signed with them are rejected", "first", keys.faulty)
+	} else if keys.skipped != nil {
 		v.log.Info("jwt-keys has keys that are not used", "first", keys.skipped)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/larder-db/larder/server/resp"
 )
 
-// runUnlisted handles a name that is not in the command table: a command of another node, LARDER.WHERE, an HTTP request, or else
-// an unknown command. It also handles any command of a node that has not introduced its client.
+// runUnlisted handles a name that is not in the command table: a command of another node, LARDER.WHERE, an HTTP request, a
+// PROXY protocol header, or else an unknown command. It also handles any command of a node that has not introduced its client.
 func (s *session) runUnlisted(r *request) step {
 	args, w := r.args, s.writer()
 	switch name := args[0]; {
@@ -33,6 +33,9 @@ func (s *session) runUnlisted(r *request) step {
 		return s.acceptTicket(r)
 	case isHTTPRequest(name): // as in Redis, no further input runs
 		s.host.Log.Warn("closing a connection that sent an HTTP request to the Redis port: this may be a cross-protocol attack through a browser", "addr", addrOf(s.conn.RemoteAddr()))
+		s.conn.Close()
+	case isProxyHeader(args): // an error reply would be taken for the reply of the client's first command
+		s.host.logProxyHeader(s.conn.RemoteAddr())
 		s.conn.Close()
 	case resp.IsWord(name, node.WhereCommand) && len(args) == 1:
 		s.host.writeWhere(w)

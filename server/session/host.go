@@ -78,6 +78,7 @@ type Host struct {
 	pausedNodes      atomic.Bool  // this node has sent CLIENT PAUSE to all nodes, and no CLIENT UNPAUSE since
 	offLoopWrites    atomic.Int64 // see admitOffLoop
 	slowScriptsUntil atomic.Int64 // node.Monotonic until which scripts count as slow (loop_latency.go)
+	nextProxyWarning atomic.Int64 // node.Monotonic before which logProxyHeader is silent
 }
 
 // NewHost returns a Host without event loops. The caller must set Node and then call Open.

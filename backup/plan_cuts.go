@@ -7,7 +7,16 @@ import (
 	"slices"
 )
 
-// This file finds the entry at which each shard's log is cut, for one backup and one target.
+// This file finds the entry at which each shard's log is cut, for one backup and one target. It uses these terms:
+//
+//	target       the state that the user wants to restore: a date, an index, a restore point, or the newest state (Target)
+//	cut          the last entry of a shard's log that the restore replays, given by its index or at first by a time (Cut)
+//	chunk        a range of a shard's entries that is stored as one object (Stretch)
+//	run          a sequence of chunks without a gap (history.go)
+//	hole         the missing entries between two runs
+//	side branch  entries that the cluster lost and replaced with others at the same indexes
+//	anchor       the last state before the target whose shards are known: a restore point, or the backup (topology.go)
+//	instant      a point in the history of all shards, which no step of the clock makes ambiguous (resolve.go)
 
 // errBeforeBackup means that the target precedes a backup's snapshot.
 var errBeforeBackup = errors.New("it is earlier than the first backup")

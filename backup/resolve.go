@@ -9,6 +9,15 @@ import (
 )
 
 // This file turns the date of a target into one instant of the cluster's history. After that, a plan uses only log positions.
+// It uses these terms:
+//
+//	date          what the wall clock showed, in Unix milliseconds
+//	step          a jump of the wall clock, which repeats or skips dates
+//	cluster time  a time of all shards that keeps its pace through steps; the timeline maps log entries to it (timeline.go)
+//	instant       a cluster time, with the date that the clock showed then
+//	period        the time between two steps, in which dates are ahead of cluster times by a constant shift
+//	mistaken      describes a period that began with a step which a later step has undone
+//	meaning       an instant that the user may have meant by a date
 
 // AmbiguousError is the error for a date that steps of the clock have repeated or skipped. It wraps ErrNoMoment.
 type AmbiguousError struct {

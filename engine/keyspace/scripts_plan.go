@@ -9,10 +9,19 @@ import (
 	"github.com/larder-db/larder/lock"
 )
 
-// A client that has sent a script's source, or has queued it in a transaction, cannot be told that the script is unknown. So a text
-// that an entry names by its hash must not be evicted by an entry that precedes it in the log. Only the leader's entries add texts,
-// and it adds none beyond the limits while such an entry may be waiting for its place in the log. Once the limits are reached, it stops
-// using hashes, and waits for planWindow before it lets texts be evicted. It resumes after as long a time without evictions.
+// The leader plans how each log entry carries its texts. These are the terms:
+//
+//	text     the source of a script, or the permissions of its user
+//	kept     in the replicated state, so that later entries can name the text by its hash (scripts.go)
+//	evicted  dropped from the state, because a new text has exceeded maxKeptScripts or maxKeptBytes
+//	crowded  the time in which entries use no hashes, because texts may be evicted
+//
+// A client that has sent a script's source, or has queued it in a transaction, cannot be told that the script is unknown. A text
+// that an entry names by its hash must therefore not be evicted by an entry that precedes it in the log.
+//
+// Only the leader's entries add texts. It adds none beyond the limits while an entry with a hash may be waiting for its place in
+// the log. Once the limits are reached, it stops using hashes, and waits for planWindow before it lets texts be evicted. It uses
+// hashes again after another planWindow without evictions.
 
 // planWindow exceeds the time from planning an entry until it has been applied.
 const planWindow = time.Minute

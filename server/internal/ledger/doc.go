@@ -6,10 +6,10 @@
 // logs with its ledger, stream and sequence number (internal/calltag), and replies as usual. When the witness applies a call
 // whose reply the client's node has not confirmed yet, it produces the reply too, and keeps it.
 //
-//	E1  Every logged call of a stream has a tag.
-//	E2  A call is valid only in the ledger's term. The leader checks that against the entry's own term (raftfsm/batch_term.go).
-//	E3  The ledger closes when the witness applies an entry of a later term. A new leader logs one at once.
-//	E4  The ledger also closes when the witness applies its end, which the client's node requests if a link breaks. The leader
+//	C1  Every logged call of a stream has a tag.
+//	C2  A call is valid only in the ledger's term. The leader checks that against the entry's own term (raftfsm/batch_term.go).
+//	C3  The ledger closes when the witness applies an entry of a later term. A new leader logs one at once.
+//	C4  The ledger also closes when the witness applies its end, which the client's node requests if a link breaks. The leader
 //	    logs no call of the ledger after that entry.
 //
 // No call of a closed ledger can take effect any more. An unconfirmed call without a kept reply has therefore had none, and is

@@ -16,8 +16,10 @@ mkdir "$work/out"
 for target in $targets; do
   export GOOS=${target%/*} GOARCH=${target#*/}
   name=larder_${version}_${GOOS}_$GOARCH
-  mkdir -p "$work/$name/deploy"
+  mkdir -p "$work/$name"/{bin,deploy}
   CGO_ENABLED=0 $go build -pgo=cmd/larder/release.pgo -trimpath -ldflags='-s -w' -o "$work/$name/larder" ./cmd/larder
+  # With this link, the README's commands work as they do in a checkout.
+  ln -s ../larder "$work/$name/bin/larder"
   cp -R README.md CHANGELOG.md SECURITY.md docs "$work/$name"
   # The manual also links to design pages and examples outside docs.
   grep -oh '](\.\./[^)#]*' docs/*.md | cut -c6- | sort -u | tar -cf - -T - | tar -C "$work/$name" -xf -

@@ -76,16 +76,22 @@ func TestClientsPage(t *testing.T) {
 	}
 }
 
-// runPython runs a program with a Python that has redis-py: the one in PATH, or the system's.
+// runPython runs a program that imports redis-py.
 func runPython(t *testing.T, file string) (string, error) {
+	t.Helper()
+	return runTool(pythonWithRedis(t), file)
+}
+
+// pythonWithRedis returns a Python that has redis-py: the one in PATH, or the system's. Without one, it skips the test.
+func pythonWithRedis(t *testing.T) string {
 	t.Helper()
 	for _, python := range []string{"python3", "/usr/bin/python3"} {
 		if _, err := runTool(python, "-c", "import redis"); err == nil {
-			return runTool(python, file)
+			return python
 		}
 	}
 	t.Skip("no python3 has redis-py")
-	return "", nil
+	return ""
 }
 
 // runNode runs a Node.js program. LARDER_IOREDIS names the directory with ioredis.

@@ -391,17 +391,72 @@ func TestSplitValuesStayOnTheEventLoop(t *testing.T) {
 	}
 }
 
-func TestScriptsPayNoMoreForSplitValues(t *testing.T) {
-	const source = `for i = 1, 1000 do redis.call('SETBIT', 'k', i * 700, 1) redis.call('GETBIT', 'k', i) end return math.floor(os.clock() * 1e6)`
-	var costs [2]int
-	for i, level := range []uint8{9, keyspace.NewestLevel} {
-		e, _ := openCountingValueReads(t)
-		e.do("SET", "k", randomText(1, 100_000))
-		if _, err := fmt.Sscanf(e.doAt(level, 1, "EVAL", source, "0"), ":%d", &costs[i]); err != nil {
-			t.Fatal(err)
+// partialReads has a command that reads parts of each value of partialWrites. # stands for its items.
+var partialReads = []string{"GETBIT k #", "GETRANGE k 5 #", "STRLEN k", "BITFIELD_RO k GET u8 #", "BF.MEXISTS k #", "CF.MEXISTS k #", "CMS.QUERY k #", "TOPK.QUERY k #", "JSON.GET k $.n"}
+
+// openWholeAndSplit returns two engines with the same value.
+func openWholeAndSplit(t *testing.T, create, change []string) (whole, split *testEngine) {
+	whole, _ = openCountingValueReads(t)
+	split, _ = openCountingValueReads(t)
+	for level, e := range map[uint8]*testEngine{9: whole, 10: split} {
+		e.doAt(level, 1, create...)
+		e.doAt(level, 1, numbered(change, 1)...)
+	}
+	return whole, split
+}
+
+// scriptCost returns the steps of a script that calls a command a hundred times.
+func (e *testEngine) scriptCost(level uint8, args []string) (cost int) {
+	e.t.Helper()
+	const source = `redis.call('INCR','other') for i = 1, 100 do redis.call(unpack(ARGV)) end return math.floor(os.clock() * 1e9)`
+	_, logged := command.ForLog(command.Lookup([]byte("EVAL")), byteArgs("EVAL", source, "0"))
+	call := append([]string{string(logged[0]), string(logged[1]), source, "0"}, args...)
+	if _, err := fmt.Sscanf(e.doAt(level, 1, call...), ":%d", &cost); err != nil || cost == 0 {
+		e.t.Fatalf("%q costs %d (%v)", args, cost, err)
+	}
+	return cost
+}
+
+func TestPiecesCostScriptsNothing(t *testing.T) {
+	for i, w := range partialWrites {
+		whole, split := openWholeAndSplit(t, w[0], w[1])
+		for _, args := range [][]string{numbered(strings.Fields(partialReads[i]), 1), numbered(w[1], 2)} {
+			if want, got := whole.scriptCost(9, args), split.scriptCost(keyspace.NewestLevel, args); got > want {
+				t.Errorf("%q costs %d on a split value, and %d on a whole one", args, got, want)
+			}
 		}
 	}
-	if costs[0] == 0 || costs[1] > costs[0]*11/10 {
-		t.Errorf("the script costs %d with a split value, and %d with a whole one", costs[1], costs[0])
+}
+
+// The costs are those of 0.10.0, whose logged scripts must run out of steps at the same point.
+func TestPiecesKeepTheirCostInOldEntries(t *testing.T) {
+	want := []int{1390600, 1230600, 1140600, 1870600, 2289000, 24735600, 3080599, 2970600, 157700600}
+	for i, w := range partialWrites {
+		_, split := openWholeAndSplit(t, w[0], w[1])
+		if got := split.scriptCost(10, numbered(strings.Fields(partialReads[i]), 1)) + split.scriptCost(10, numbered(w[1], 2)); got != want[i] {
+			t.Errorf("%s and %s cost %d, want %d", partialReads[i], w[1][0], got, want[i])
+		}
+	}
+}
+
+func TestManyLookupsInSplitValuesStayOnTheEventLoop(t *testing.T) {
+	for i, w := range partialWrites {
+		args := strings.Fields(partialReads[i])
+		if len(args) != 3 || args[0] == "GETBIT" || args[2] != "#" {
+			continue
+		}
+		args = args[:2]
+		for item := range 500 {
+			args = append(args, fmt.Sprint(item))
+		}
+		whole, split := openWholeAndSplit(t, w[0], w[1])
+		var out script
+		r := split.NewReader()
+		r.Begin(split.clock, 0)
+		outcome, err := r.Do(command.Lookup([]byte(args[0])), 0, byteArgs(args...), &out)
+		r.End()
+		if outcome != Answered || err != nil || out.take() != whole.do(args...)+"\n" {
+			t.Errorf("%s has the outcome %v (%v), or a wrong reply", args[0], outcome, err)
+		}
 	}
 }

@@ -242,7 +242,7 @@ func (h *collectionHome) Root() ([]byte, value.Encoding) {
 			h.placement = ks.mu.placements.lookup(ks.mu.dbs[h.db], h.slot, h.key)
 		}
 	}
-	h.tx.effort += len(b)
+	h.chargeVisit(len(b))
 	return b, enc
 }
 
@@ -473,7 +473,7 @@ func (h *collectionHome) Node(id uint32) []byte {
 	if l.Known() {
 		h.tx.ks.front.Touch(l, h.tx.freshUse())
 	}
-	h.tx.effort += effortOfNode
+	h.chargeVisit(effortOfNode)
 	if !h.isSplit {
 		h.tx.effort += len(node)
 	}
@@ -500,7 +500,7 @@ const dummyNodeSize = 8 << 10
 
 // ResizeNode implements collection.Home.
 func (h *collectionHome) ResizeNode(id uint32, n int) []byte {
-	h.tx.effort += effortOfNode
+	h.chargeVisit(effortOfNode)
 	h.tx.Touched(h.db, h.key)
 	h.trackNodeChange(id)
 	l, node, live := h.findNode(id)
@@ -571,7 +571,7 @@ func (h *collectionHome) RemoveNode(id uint32) { h.RemoveUnreadNode(id) }
 
 // RemoveUnreadNode implements collection.Sizer. Of a cold node, it reads only the head.
 func (h *collectionHome) RemoveUnreadNode(id uint32) (size int) {
-	h.tx.effort += effortOfNode
+	h.chargeVisit(effortOfNode)
 	h.tx.Touched(h.db, h.key)
 	h.trackNodeChange(id)
 	f, l := h.tx.ks.front, *h.locate(id)

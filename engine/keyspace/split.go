@@ -11,12 +11,14 @@ import (
 // pieces is split, and later changes touch only their pieces. A value that is only ever replaced stays whole for longer,
 // because it then takes one read.
 //
-// Scripts pay the same for a value of up to collection.LargeString bytes in either form: for its bytes when they look it up,
-// and not for those of each piece that they visit.
+// Scripts pay no more for a value of up to collection.LargeString bytes if it is split: they pay for the bytes that they use,
+// and not for its root or for the pieces that they visit.
 
 const (
 	// splitLevel is the feature level from which partial writes split values.
 	splitLevel = 10
+	// freePiecesLevel is the feature level from which the root and the visits of pieces cost nothing. Before it, only their bytes are free.
+	freePiecesLevel = 11
 	// maxUnsplit is the length beyond which they do. It exceeds that of any valid HyperLogLog.
 	maxUnsplit = 33 << 10
 )
@@ -82,8 +84,22 @@ func splitLength(root []byte) int {
 
 // effortOfValue returns the effort of looking up the whole value in e.
 func (tx *Tx) effortOfValue(e *Entry) int {
-	if e.Long() && tx.level >= splitLevel {
-		return len(e.Value) + splitLength(e.Value)
+	if !e.Long() || tx.level < splitLevel {
+		return len(e.Value)
 	}
-	return len(e.Value)
+	n := splitLength(e.Value)
+	if n > 0 && tx.level >= freePiecesLevel {
+		return n
+	}
+	return len(e.Value) + n
 }
+
+// chargeVisit counts the effort of accessing the collection's root or one of its nodes.
+func (h *collectionHome) chargeVisit(effort int) {
+	if !h.isSplit || h.tx.level < freePiecesLevel {
+		h.tx.effort += effort
+	}
+}
+
+// KeepsNodes implements collection.Keeper. Under the shared lock nothing changes, and no effort decides a logged result.
+func (h *collectionHome) KeepsNodes() bool { return !h.tx.mayWait() }

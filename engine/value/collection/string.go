@@ -11,7 +11,62 @@ import (
 type String struct {
 	core
 	peeked [maxPeeked]byte
-	short  [16]byte // see Part
+	short  [16]byte    // see Part
+	kept   *keptPieces // allocated on first use
+	isKept bool        // the root and kept are valid until the next Open
+}
+
+// A Keeper is a Home whose nodes may stay where they are. A String then looks up its root and each of its pieces only once, however many
+// bits or cells of a filter a command reads.
+type Keeper interface {
+	// KeepsNodes reports whether the root and the results of Node stay valid until the command ends.
+	KeepsNodes() bool
+}
+
+// keptPieces has the pieces of a string of up to LargeString bytes that a command has read.
+type keptPieces struct {
+	has    [maxKeptPieces]bool
+	pieces [maxKeptPieces][]byte
+}
+
+const maxKeptPieces = LargeString/pieceSize + 1
+
+// load is core.load, and decides whether the string keeps its pieces.
+func (s *String) load() (large bool) {
+	if s.isKept {
+		return true
+	}
+	_, large = s.core.load()
+	if k, ok := s.home.(Keeper); ok && large && s.root.count <= LargeString && k.KeepsNodes() {
+		if s.kept == nil {
+			s.kept = new(keptPieces)
+		}
+		s.isKept, s.kept.has = true, [maxKeptPieces]bool{}
+	}
+	return large
+}
+
+// keptPiece returns a piece that the command has read before, or nil.
+func (s *String) keptPiece(id uint32) []byte {
+	if s.isKept && id < maxKeptPieces && s.kept.has[id] {
+		return s.kept.pieces[id]
+	}
+	return nil
+}
+
+// readPiece returns the bytes of a piece, which may lack trailing zeros. The result is nil if it was never written or is unavailable.
+func (s *String) readPiece(id uint32) []byte {
+	if piece := s.keptPiece(id); piece != nil || !s.home.HasNode(id) {
+		return piece
+	}
+	node := s.home.Node(id)
+	if len(node) == 0 {
+		return nil
+	}
+	if s.isKept && id < maxKeptPieces {
+		s.kept.has[id], s.kept.pieces[id] = true, node[1:]
+	}
+	return node[1:]
 }
 
 // A Peeker is a Home that can read a few bytes of a node more cheaply than the whole node.
@@ -46,11 +101,11 @@ var zeros [pieceSize]byte
 func StringLen(entry []byte) int { return readRoot(entry).count }
 
 // Open binds the string to its home, whose key must hold a long string or not exist.
-func (s *String) Open(home Home) { s.home = home }
+func (s *String) Open(home Home) { s.home, s.isKept = home, false }
 
 // Len returns the length in bytes.
 func (s *String) Len() int {
-	if _, large := s.load(); large {
+	if s.load() {
 		return s.root.count
 	}
 	return 0
@@ -65,7 +120,7 @@ func (s *String) Create(n int) {
 // Write overwrites the bytes at offset from with data, and extends the string if necessary. A gap between the old end
 // and from reads as zeros. data must not alias the string.
 func (s *String) Write(from int, data []byte) {
-	if _, large := s.load(); !large {
+	if !s.load() {
 		return
 	}
 	before := s.root
@@ -115,10 +170,9 @@ func (s *String) Range(from, to int) iter.Seq[[]byte] {
 			n := min(to-from, pieceSize-at)
 			readAheadPieces(s.home, &s.root, id, to)
 			piece := s.peek(id, at, n)
-			if piece == nil && s.home.HasNode(id) {
-				if b := s.home.Node(id); len(b) > 1+at {
-					piece = b[1+at:]
-				}
+			if piece == nil {
+				piece = s.readPiece(id)
+				piece = piece[min(at, len(piece)):]
 			}
 			piece = piece[:min(n, len(piece))]
 			if len(piece) > 0 && !yield(piece) {
@@ -138,17 +192,16 @@ func (s *String) HasBits(offsets []uint64) bool {
 	s.load()
 	for i, x := range offsets {
 		id, at := uint32(x>>3/pieceSize), int(x>>3%pieceSize)
-		s.readAheadBits(offsets[i:])
-		if b := s.peek(id, at, 1); b != nil {
-			if b[0]>>(x&7)&1 == 0 {
-				return false
+		piece := s.keptPiece(id)
+		if piece == nil {
+			s.readAheadBits(offsets[i:])
+			if piece = s.peek(id, at, 1); piece != nil {
+				at = 0
+			} else {
+				piece = s.readPiece(id)
 			}
-			continue
 		}
-		if !s.home.HasNode(id) {
-			return false
-		}
-		if b := s.home.Node(id); len(b) <= 1+at || b[1+at]>>(x&7)&1 == 0 {
+		if at >= len(piece) || piece[at]>>(x&7)&1 == 0 {
 			return false
 		}
 	}
@@ -157,7 +210,7 @@ func (s *String) HasBits(offsets []uint64) bool {
 
 // SetBits sets the bits at the given offsets, which must lie within the string.
 func (s *String) SetBits(offsets []uint64) {
-	if _, large := s.load(); !large {
+	if !s.load() {
 		return
 	}
 	before := s.root
@@ -173,6 +226,9 @@ func (s *String) SetBits(offsets []uint64) {
 
 // AppendTo appends the bytes in [from, to) to b.
 func (s *String) AppendTo(b []byte, from, to int) []byte {
+	if piece, at := s.keptPiece(uint32(from/pieceSize)), from%pieceSize; from < to && at+to-from <= len(piece) {
+		return append(b, piece[at:at+to-from]...)
+	}
 	for part := range s.Range(from, to) {
 		b = append(b, part...)
 	}
@@ -188,12 +244,8 @@ func (s *String) Part(from, to int) []byte {
 // and is nil if it was never written or is unavailable. The caller must have called Len since the key last changed.
 func (s *String) Piece(at int) (start int, piece []byte) {
 	id := uint32(at / pieceSize)
-	if s.notePiece(id); s.home.HasNode(id) {
-		if b := s.home.Node(id); len(b) > 0 {
-			piece = b[1:]
-		}
-	}
-	return int(id) * pieceSize, piece
+	s.notePiece(id)
+	return int(id) * pieceSize, s.readPiece(id)
 }
 
 // PieceSize is the length of the pieces of a String, in bytes.
@@ -216,7 +268,7 @@ func (s *String) Move(to, from, n int) {
 // Truncate shortens the string to n bytes. Every byte of the string must have been written, because the removed pieces
 // are not read.
 func (s *String) Truncate(n int) {
-	if _, large := s.load(); !large || n >= s.root.count {
+	if !s.load() || n >= s.root.count {
 		return
 	}
 	for start := n - n%pieceSize; start < s.root.count; start += pieceSize {

@@ -66,6 +66,8 @@ type Engine struct {
 	broken      atomic.Bool // an entry has been partially applied
 	entryFailed atomic.Bool // a new entry has accessed a damaged record
 
+	fruitless fruitlessTrials // of scripts on workers
+
 	savedChanges atomic.Int64 // the keyspace's change count at the last checkpoint
 
 	applied atomic.Uint64
@@ -503,12 +505,14 @@ func (e *Engine) warmFor(stamp int64, commands []byte, b *Batch) error {
 	if err := errors.Join(e.keys.WarmForLog(e.needs.values), e.keys.WarmHeads(e.needs.heads)); err != nil {
 		return err
 	}
-	return e.runTrials(stamp, commands)
+	return e.runTrials(stamp, commands, b)
 }
 
-// runTrials loads the keys and nodes that commands need beyond those in e.needs.
-func (e *Engine) runTrials(stamp int64, commands []byte) error {
-	e.coldScripts.warm(e.keys, stamp, commands)
+// runTrials loads the keys and nodes that commands need beyond those in e.needs. b may be nil.
+func (e *Engine) runTrials(stamp int64, commands []byte, b *Batch) error {
+	if e.needs.hasScripts {
+		e.coldScripts.warm(e.keys, stamp, commands, b)
+	}
 	if !e.needs.hasPatterns && !e.keys.AnyCold(e.needs.values) && !e.keys.AnyCold(e.needs.heads) {
 		return nil
 	}

@@ -14,11 +14,14 @@ type needs struct {
 	finder keyFinder
 
 	hasPatterns   bool // a command finds further keys by a pattern
+	hasScripts    bool
 	setsTTLsAlone bool // see keyspace.Keyspace.SetsTTLsAlone
 	hasReplies    bool // this replica answers the commands
 }
 
-func (n *needs) reset() { n.values, n.heads, n.hasPatterns = n.values[:0], n.heads[:0], false }
+func (n *needs) reset() {
+	n.values, n.heads, n.hasPatterns, n.hasScripts = n.values[:0], n.heads[:0], false, false
+}
 
 // ofEntry replaces the keys with those of an entry's commands. It fetches the values that feeds record as old ones.
 func (n *needs) ofEntry(commands []byte, ks *keyspace.Keyspace, hasReplies bool) {
@@ -63,5 +66,6 @@ func (n *needs) add(cmd *command.Command, db int, args [][]byte) {
 		n.heads = n.finder.add(n.heads, cmd, db, args)
 	default:
 		n.values, n.hasPatterns = n.finder.add(n.values, cmd, db, args), n.hasPatterns || cmd.HasKeyPatterns()
+		n.hasScripts = n.hasScripts || cmd.Flags&command.RunsScript != 0
 	}
 }

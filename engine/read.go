@@ -212,7 +212,9 @@ type ReadOptions struct {
 	Past bool   // expired keys count as absent, as on a replica, which cannot delete them
 	// Whole shows the command all keys at one point in time, and implies Past. It always applies to scripts.
 	Whole bool
-	Stop  func() error // if set, it is polled periodically, and aborts a script by returning an error
+	// Strict cancels the Past that Whole implies. A script then stops at an expired key, with the outcome Due.
+	Strict bool
+	Stop   func() error // if set, it is polled periodically, and aborts a script by returning an error
 	// OnDiskWait, if set, receives the duration of each slow wait for cold keys or nodes.
 	OnDiskWait func(time.Duration)
 }
@@ -226,7 +228,10 @@ func (e *Engine) Read(c Call, o ReadOptions, w reply.Writer) (outcome Outcome, e
 		Whole: o.Whole || command.RunsScripts(cmd, c.Args), Past: o.Past, ListsKeys: cmd.Flags&command.LongRead != 0 && len(cmd.Keys) == 0,
 		DB: c.DB, Now: o.Now, Seed: cmp.Or(c.Seed, o.Seed), Importer: c.Importer, NoTouch: c.NoTouch, Stop: o.Stop, OnDiskWait: o.OnDiskWait,
 	}
-	if !view.Whole {
+	if view.Whole {
+		view.Strict = o.Strict
+		e.warmScripts(&c, &o)
+	} else {
 		view.Keys = finder.add(nil, cmd, c.DB, c.Args)
 	}
 	var refusal error
@@ -241,6 +246,9 @@ func (e *Engine) Read(c Call, o ReadOptions, w reply.Writer) (outcome Outcome, e
 			refusal = r
 		} else if cmd.Run(tx, c.Args, w); tx.WouldChange() {
 			outcome = Changes
+		}
+		if tx.ViewReads() > 0 {
+			e.resumeTrials(&c)
 		}
 	})
 	if due {

@@ -35,7 +35,7 @@ func (e *Engine) WarmTogether(entries [][]byte) (warmed int) {
 	}
 	e.needs.ofEntry(commands, e.keys, false)
 	if e.keys.Fetch(e.needs.values) == nil { // unlike Apply, this leaves the backlog alone
-		_ = e.runTrials(stamp, commands)
+		_ = e.runTrials(stamp, commands, nil)
 	}
 	return warmed
 }

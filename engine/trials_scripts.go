@@ -17,16 +17,13 @@ const (
 	trialCredit = 256
 	// maxColdScripts limits the scripts that get trials at one time.
 	maxColdScripts = 256
-	// maxEntriesWithoutTrial is the number of log entries after which scripts that are no longer called are forgotten.
-	maxEntriesWithoutTrial = 4096
 )
 
 var scriptSeed = maphash.MakeSeed()
 
 // coldScripts holds the scripts that have recently needed cold data. Only the applying goroutine uses it.
 type coldScripts struct {
-	credits             map[uint64]int // remaining trials, by the hash of command.ScriptName
-	entriesWithoutTrial int
+	credits map[uint64]int // remaining trials, by the hash of command.ScriptName
 
 	keyspace *keyspace.Keyspace
 	stamp    int64
@@ -42,10 +39,9 @@ type triedScript struct {
 	trial command.ScriptTrial
 }
 
-// scriptID identifies the script that a logged command runs. ok is false for other commands, and for scripts that only read.
+// scriptID identifies the script that a logged command runs. ok is false for other commands.
 func scriptID(cmd *command.Command, args [][]byte) (id uint64, ok bool) {
-	const flags = command.RunsScript | command.Write
-	if cmd.Flags&flags != flags || cmd.Do == nil {
+	if cmd.Flags&command.RunsScript == 0 || cmd.Do == nil {
 		return 0, false
 	}
 	return maphash.Bytes(scriptSeed, command.ScriptName(args)), true
@@ -74,22 +70,32 @@ func (s *coldScripts) renew(id uint64) {
 	if _, known := s.credits[id]; !known && (s.credits == nil || len(s.credits) >= maxColdScripts) {
 		s.credits = map[uint64]int{}
 	}
-	s.credits[id], s.entriesWithoutTrial = trialCredit, 0
+	s.credits[id] = trialCredit
 }
 
-// warm loads the keys and nodes that the scripts among the encoded commands of an entry are likely to need. It ignores
-// errors: Apply meets them again if a script does need the data.
-func (s *coldScripts) warm(ks *keyspace.Keyspace, stamp int64, commands []byte) {
+// warm loads the keys and nodes that the scripts among the encoded commands of an entry, and among the local reads of its batch, are likely
+// to need. b may be nil. It ignores errors: Apply meets them again if a script does need the data.
+func (s *coldScripts) warm(ks *keyspace.Keyspace, stamp int64, commands []byte, b *Batch) {
 	if len(s.credits) == 0 {
-		return
-	}
-	if s.entriesWithoutTrial++; s.entriesWithoutTrial > maxEntriesWithoutTrial {
-		s.credits = nil
 		return
 	}
 	s.keyspace, s.stamp, s.forecast = ks, stamp, command.PopForecast{}
 	_ = eachCommand(commands, &s.args, s.add) // never fails
+	for i := 0; b != nil && i < len(b.calls); i++ {
+		if c := &b.calls[i]; c.Local {
+			_ = eachStepOfCall(c, s.add) // never fails
+		}
+	}
 	s.finishPending()
+}
+
+// eachStepOfCall is eachStep for a call that has not been checked yet.
+func eachStepOfCall(c *Call, visit func(queuedCommand) error) error {
+	cmd := c.Row.Resolve(c.Args)
+	if c.DB >= keyspace.Databases || !cmd.ArityOK(len(c.Args)) {
+		return nil
+	}
+	return eachStep(queuedCommand{cmd: cmd, db: c.DB, args: c.Args, importer: c.Importer}, visit)
 }
 
 // add runs the first trial of a command if it is a script with credit.
@@ -101,7 +107,6 @@ func (s *coldScripts) add(c queuedCommand) error {
 	if s.credits[id]--; s.credits[id] == 0 {
 		delete(s.credits, id)
 	}
-	s.entriesWithoutTrial = 0
 	if script := (&triedScript{queuedCommand: c, id: id}); s.try(script) {
 		script.args = slices.Clone(c.args)
 		if s.pending = append(s.pending, script); len(s.pending) == maxPendingTrials {
@@ -122,16 +127,16 @@ func (s *coldScripts) try(c *triedScript) (missed bool) {
 func (s *coldScripts) finishPending() {
 	pending := s.pending
 	s.pending = nil
-	for round := 1; len(pending) > 0; round++ {
+	for len(pending) > 0 {
 		err := s.keyspace.FetchMisses(&s.trials)
 		if s.trials.WaitedForDisk() {
 			for _, c := range pending {
 				s.renew(c.id)
 			}
 		}
-		if err != nil || round == maxTrialRounds {
+		if err != nil {
 			return
 		}
-		pending = slices.DeleteFunc(pending, func(c *triedScript) bool { return !s.try(c) })
+		pending = slices.DeleteFunc(pending, func(c *triedScript) bool { return !c.trial.MayRepeat() || !s.try(c) })
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -147,5 +148,88 @@ func TestTrialOfALoopEnds(t *testing.T) {
 	})
 	if limit := 100_000; work == 0 || work > limit {
 		t.Errorf("the trial cost as much as %d commands, want 1 to %d", work, limit)
+	}
+}
+
+const coldTokens = 5000
+
+// openColdTokens returns an engine with many cold keys.
+func openColdTokens(t *testing.T) *testEngine {
+	e := openTest(t, vfs.NewMem())
+	t.Cleanup(e.close)
+	e.do("EVAL", "for i = 1, ARGV[1] do redis.call('SET', 'token:'..i, 1) end", "0", fmt.Sprint(coldTokens))
+	e.commit()
+	e.chill()
+	e.Keys().PauseSlotFills(true)
+	return e
+}
+
+// sumOfTokens returns the sum of a range of tokens, after it has called a command on each.
+const sumOfTokens = "local sum = 0 for i = ARGV[2], ARGV[3] do sum = sum + (redis.call(ARGV[1], 'token:'..i) or 0) end return sum"
+
+// A script keeps its trials however rarely it is called, and they continue while they reach new keys.
+func TestLongAndRareScriptsGetTrials(t *testing.T) {
+	for _, c := range [][2]string{{"EVAL", "INCR"}, {"EVAL_RO", "GET"}} {
+		e := openColdTokens(t)
+		e.do(c[0], sumOfTokens, "0", c[1], "1", "2")
+		for range 5000 {
+			e.do("SET", "token:1", "1")
+		}
+		e.Keys().ResetColdReads()
+		e.do(c[0], sumOfTokens, "0", c[1], "3", fmt.Sprint(coldTokens))
+		if s := e.Keys().ColdReads(); s.Blocking > 0 || s.Keys < coldTokens-2 {
+			t.Errorf("%s: Apply has waited for %d of %d reads", c[0], s.Blocking, s.Keys)
+		}
+	}
+}
+
+// readTokens runs sumOfTokens as a worker does.
+func (e *testEngine) readTokens(from, to int, o ReadOptions) (string, Outcome) {
+	e.t.Helper()
+	cmd, args := command.ForLog(command.Lookup([]byte("EVAL_RO")), byteArgs("EVAL_RO", sumOfTokens, "0", "GET", fmt.Sprint(from), fmt.Sprint(to)))
+	o.Now = e.clock
+	outcome, err := e.Read(Call{Row: cmd, Args: args}, o, &e.out)
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	return e.out.take(), outcome
+}
+
+func TestReadingScriptsLoadTheirKeysTogether(t *testing.T) {
+	e := openColdTokens(t)
+	const first, last = 2001, coldTokens + 1000 // the last ones do not exist
+	for call, wantReads := range []int64{last - first + 1, 0} {
+		e.Keys().ResetColdReads()
+		waits := 0
+		sum, _ := e.readTokens(first, last, ReadOptions{OnDiskWait: func(time.Duration) { waits++ }})
+		if reads := e.Keys().ColdReads().Reads; sum != ":3000\n" || reads > wantReads || reads < wantReads*3/4 || int64(waits) > wantReads/50 {
+			t.Errorf("call %d returns %q after %d reads and %d waits, want 3000 after %d reads", call, sum, reads, waits, wantReads)
+		}
+	}
+}
+
+func TestReadingScriptsOnHotKeysLoseTheirTrials(t *testing.T) {
+	e := openColdTokens(t)
+	for range maxFruitlessTrials + 1 {
+		e.readTokens(1, 10, ReadOptions{})
+	}
+	for call, want := range []int{10, 1, 0} { // the view reads each key, then a trial loads them
+		waits := 0
+		if e.readTokens(11, 20, ReadOptions{OnDiskWait: func(time.Duration) { waits++ }}); waits != want {
+			t.Errorf("call %d has waited %d times, want %d", call, waits, want)
+		}
+	}
+}
+
+// A follower must not hide a key that the leader has not yet deleted.
+func TestStrictScriptsStopAtExpiredKeys(t *testing.T) {
+	e := openColdTokens(t)
+	e.do("PEXPIRE", "token:5", "10")
+	e.clock += 20
+	if _, outcome := e.readTokens(1, 10, ReadOptions{Whole: true, Strict: true}); outcome != Due {
+		t.Errorf("a strict read has the outcome %v, want Due", outcome)
+	}
+	if sum, outcome := e.readTokens(1, 10, ReadOptions{Whole: true}); outcome != Answered || sum != ":9\n" {
+		t.Errorf("another read has the outcome %v and the reply %q, want 9", outcome, sum)
 	}
 }

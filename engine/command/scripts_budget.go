@@ -76,6 +76,8 @@ func (r *scriptRunner) selectLimits() script.Limits {
 		l.Budget, l.Reclaims = r.budget, true
 	}
 	switch {
+	case r.trial != nil:
+		r.limitTrial(&l)
 	case tx.Mode() == keyspace.Trying:
 		l.Budget, l.Reclaims = trialBudget, false
 	case tx.Mode() == keyspace.Reading:

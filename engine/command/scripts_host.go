@@ -167,13 +167,11 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 		to.Error(errMsg)
 		return
 	}
+	if r.trial != nil {
+		r.beforeTrialCall(cmd, args)
+	}
 	r.tx.Again(r.mode, r.db)
 	r.tx.SetCalled()
-	if r.trial != nil && r.wrote {
-		if r.trial.guessedCalls++; r.trial.guessedCalls > maxGuessedCalls {
-			r.abortToRerun()
-		}
-	}
 	if r.trial == nil && r.mode == keyspace.Trying && cmd.Flags&Write != 0 {
 		r.probeCall(cmd, args)
 		r.abortToRerun() // unlike the panic of the write itself, this returns the Lua state to its pool
@@ -197,6 +195,9 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 	r.inCommand = false
 	cmd.reportLookups(r.tx, r.out)
 	if r.mode == keyspace.Reading && (r.tx.Cold() || r.tx.Due() || r.tx.WouldChange()) {
+		r.abortToRerun()
+	}
+	if r.tx.Due() && r.tx.ReportsDue() {
 		r.abortToRerun()
 	}
 	r.state.Spend(r.tx.Effort()/bytesPerStep, 0)

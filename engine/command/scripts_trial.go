@@ -5,12 +5,15 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/engine/value"
 )
 
-// The keys that a script computes are known only while it runs, and Apply would read the cold ones one at a time. A trial
+// The keys that a script computes are known only while it runs, and Apply or a view would read the cold ones one at a time. A trial
 // runs the script beforehand, under the shared lock, to collect them. Its reads see the state before the log entry. Its
 // writes change nothing: they record their misses, and get a plausible reply so that the script continues.
 //
@@ -53,11 +56,81 @@ type ScriptTrial struct {
 	offsets  []int64 // of the script's pops, so that a repeated trial gets the same elements
 	pops     int     // in the current trial
 
-	guessedCalls int // since the first write of the current trial
+	calls         int                 // in the current trial
+	targets       map[uint64]struct{} // hashes of the keys that they have named, each with the next argument
+	repeatedCalls int                 // calls without a new target, since the first write
+
+	mostCalls     int // of any earlier trial
+	trials        int
+	stalledTrials int // trials that have not got further than an earlier one
 }
 
-// maxGuessedCalls ends a trial that waits for an effect of its writes, as a loop that empties a list does.
-const maxGuessedCalls = 2048
+// A trial may continue for as long as it reaches new keys or members.
+const (
+	// maxRepeatedCalls ends a trial that waits for an effect of its writes, as a loop that empties a list does.
+	maxRepeatedCalls = 2048
+	// Each of up to maxTargets adds stepsPerTarget to trialBudget.
+	maxTargets, stepsPerTarget = 16 << 10, 256
+	// callsPerYield is the number of calls for which a trial holds the lock at a time. The targets of the first ones are not tracked.
+	callsPerYield = 256
+
+	// A trial ends after about a thousand misses, so a long script needs many. A stalled one descends a level of a tree, unless fetched data
+	// has been evicted again.
+	maxTrials, maxStalledTrials = 32, 7
+)
+
+// MayRepeat reports whether the script gets another trial. It is called once after each trial that has missed data.
+func (t *ScriptTrial) MayRepeat() bool {
+	if t.trials++; t.calls <= t.mostCalls {
+		t.stalledTrials++
+	}
+	t.mostCalls = max(t.mostCalls, t.calls)
+	return t.trials < maxTrials && t.stalledTrials < maxStalledTrials
+}
+
+// addTarget records the first key of a call and the next argument, and reports whether they are new.
+func (t *ScriptTrial) addTarget(cmd *Command, args [][]byte) bool {
+	at := cmd.FirstKey()
+	if at <= 0 || at >= len(args) || len(t.targets) >= maxTargets {
+		return false
+	}
+	hash := xxh3.Hash(args[at])
+	if at+1 < len(args) {
+		hash = xxh3.HashSeed(args[at+1], hash)
+	}
+	if t.targets == nil {
+		t.targets = map[uint64]struct{}{}
+	}
+	before := len(t.targets)
+	t.targets[hash] = struct{}{}
+	return len(t.targets) > before
+}
+
+// beforeTrialCall counts a call during a trial, and ends the trial if it makes no progress.
+func (r *scriptRunner) beforeTrialCall(cmd *Command, args [][]byte) {
+	t := r.trial
+	if t.calls++; t.calls%callsPerYield == 0 {
+		r.tx.YieldLock()
+	}
+	if t.calls <= callsPerYield || t.addTarget(cmd, args) || !r.wrote {
+		return
+	}
+	if t.repeatedCalls++; t.repeatedCalls > maxRepeatedCalls {
+		r.abortToRerun()
+	}
+}
+
+// limitTrial sets the limits of a trial, whose steps grow with its targets.
+func (r *scriptRunner) limitTrial(l *script.Limits) {
+	l.Budget, l.Reclaims = trialBudget, true
+	l.Budget.Steps += maxTargets * stepsPerTarget
+	l.Poll = func() error {
+		if r.state.Steps() > trialBudget.Steps+len(r.trial.targets)*stepsPerTarget {
+			return script.ErrElsewhere
+		}
+		return nil
+	}
+}
 
 // trialWriter is the writer with which a handler finds the trial. It discards the reply.
 type trialWriter struct {
@@ -67,7 +140,8 @@ type trialWriter struct {
 
 // Run runs a trial of a logged script or function. The transaction's mode must be Trying.
 func (t *ScriptTrial) Run(tx *keyspace.Tx, cmd *Command, args [][]byte, forecast *PopForecast) {
-	t.forecast, t.pops, t.guessedCalls = forecast, 0, 0
+	t.forecast, t.pops, t.calls, t.repeatedCalls = forecast, 0, 0, 0
+	clear(t.targets)
 	cmd.Do(tx, args, &trialWriter{reply.Discard, t})
 }
 

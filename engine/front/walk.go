@@ -282,6 +282,16 @@ func (w *Walk) Lookup(sp *Space, slotNo uint16, hash uint64, key []byte) (it Ite
 	return w.f.Item(&l), true
 }
 
+// ProvesAbsent reports whether a key that Lookup does not know is missing from the reader's snapshot of the store too: the key has not
+// changed since the walk began, and is known to be absent now. The walk does not notice DropEntries, which the caller must rule out.
+func (w *Walk) ProvesAbsent(sp *Space, slotNo uint16, hash uint64, key []byte) bool {
+	if sp.dead {
+		return false
+	}
+	l := w.f.Find(sp, slotNo, hash, key)
+	return l.cell < 0 && l.Final() && !w.has(&l)
+}
+
 // End finishes the walk and releases the old versions saved for it. It needs the exclusive lock.
 func (w *Walk) End() {
 	if w.done {

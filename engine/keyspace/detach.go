@@ -19,7 +19,9 @@ type DetachOptions struct {
 	// Whole selects a snapshot of all databases instead, and implies Past. Commands that list or count keys (KEYS, SCAN,
 	// DBSIZE, RANDOMKEY) then see the current state.
 	Whole bool
-	Past  bool // expired keys count as absent, for a caller that cannot have them deleted
+	// Strict cancels the Past that Whole implies.
+	Strict bool
+	Past   bool // expired keys count as absent, for a caller that cannot have them deleted
 
 	DB                int
 	Now               int64 // in Unix milliseconds
@@ -38,9 +40,9 @@ func (ks *Keyspace) DetachWith(o DetachOptions, run func(tx *Tx)) (due bool, err
 	tx.Begin(ks, Detached, o.DB, Moment(o.Now, o.Importer), o.Seed)
 	tx.noTouch, tx.stop, tx.diskTimer = true, o.Stop, diskTimer{&ks.fills, o.OnDiskWait} // copying the keys is no access
 	defer func() { err = errors.Join(err, tx.closeViews()) }()
-	past, small := o.Past || o.Whole, false
+	past, small := o.Past || o.Whole && !o.Strict, false
 	if o.Whole {
-		tx.fullView, err = ks.newFullView(false)
+		tx.fullView, err = ks.newFullView(!past)
 	} else if o.ListsKeys {
 		tx.scanView, err = ks.newKeyView(o.DB)
 	} else if small, err = ks.warmIfSmall(tx, o.Keys); small {
@@ -50,6 +52,9 @@ func (ks *Keyspace) DetachWith(o DetachOptions, run func(tx *Tx)) (due bool, err
 	}
 	if err != nil || due && !past {
 		return due, err
+	}
+	if tx.fullView != nil {
+		tx.fullView.cold.declared = o.Keys
 	}
 	tx.declaredCopies, tx.noTouch = len(tx.copies), o.NoTouch
 	tx.Guard(func() { run(tx) })

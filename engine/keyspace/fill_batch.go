@@ -76,6 +76,9 @@ type miss struct {
 
 // addIfColdLocked adds a key or node to a set if it is cold. The caller holds the shared lock.
 func (ks *Keyspace) addIfColdLocked(set *ColdSet, m miss) {
+	if m.space.Dead() { // since the miss
+		return
+	}
 	slot, hash := ks.front.Place(m.space, m.key)
 	if l := ks.front.Find(m.space, slot, hash, m.key); !l.Known() && !l.Final() {
 		ks.addColdLocked(set, &l)

@@ -157,6 +157,10 @@ func (ks *Keyspace) ReadsAreSlow() bool { return ks.fills.clock == nil || ks.fil
 // observe adds a batch's latency and record size to the moving averages. Concurrent updates may overwrite each other.
 func (f *fillScheduler) observe(keys, bytes int, elapsed time.Duration) {
 	f.observeLatency(keys, elapsed)
+	f.observeSize(keys, bytes)
+}
+
+func (f *fillScheduler) observeSize(keys, bytes int) {
 	size, sample := f.recordSize.Load(), int64(bytes/keys)
 	f.recordSize.Store(max(size+(sample-size)/4, sample, 1))
 }

@@ -21,6 +21,7 @@ type fullView struct {
 	store      *store.View
 	slots      *Ownership
 	dropped    droppedRanges
+	cold       coldKeys
 
 	reportsDue bool // an expired key makes the transaction Due, in addition to being absent
 }
@@ -57,6 +58,7 @@ func (ks *Keyspace) newFullView(reportsDue bool) (*fullView, error) {
 func (w *fullView) close() error {
 	w.ks.mu.Lock()
 	w.walk.End()
+	w.recordUsesLocked()
 	w.ks.mu.Unlock()
 	return w.store.Close()
 }
@@ -67,7 +69,7 @@ const maxRetainedCopies = 2 * maxLinearCopies
 // copyKey appends a copy of a key to tx.copies and returns it. The copy is valid for the current command. An expired
 // key is copied as absent, and makes tx Due if w.reportsDue is set.
 func (w *fullView) copyKey(tx *Tx, db int, key []byte) (*keyCopy, error) {
-	e, err := w.readEntry(db, key)
+	e, err := w.readEntry(db, key, tx.diskTimer)
 	if err != nil {
 		return nil, err
 	}
@@ -90,39 +92,27 @@ func (w *fullView) copyKey(tx *Tx, db int, key []byte) (*keyCopy, error) {
 
 // readEntry returns a key's entry as of the snapshot, even if it has expired. The kind is value.None if the key did not
 // exist.
-func (w *fullView) readEntry(db int, key []byte) (Entry, error) {
-	sp, slot := w.dbs[db], Slot(key)
-	if sp == nil || w.slots.Of(db).hidden(slot) {
-		return Entry{}, nil
-	}
-	ks := w.ks
-	hash := ks.hash(key)
-	ks.mu.RLock()
-	it, known := w.walk.Lookup(sp, slot, hash, key)
+func (w *fullView) readEntry(db int, key []byte, timer diskTimer) (Entry, error) {
+	w.ks.mu.RLock()
+	it, at, isCold := w.lookupLocked(db, key)
 	it.Value = bytes.Clone(it.Value)
 	err := w.walk.Err()
-	ks.mu.RUnlock()
+	w.ks.mu.RUnlock()
 	if err != nil || it.Tombstone {
 		return Entry{}, err
 	}
-	isHead := it.ColdSize > 0
-	if known && !isHead {
+	if !isCold {
 		return entryOf(it), nil
 	}
-	position := store.Position{Namespace: sp.Number, Slot: slot, Hash: hash}
-	if w.dropped.contains(position) {
-		return Entry{}, nil
-	}
-	defer ks.fills.recordLoads(sp, 1, ks.fills.now())
-	record, found, err := w.store.Get(position, key, nil)
-	if err != nil || !found {
+	record, err := w.readStored(Key{db, key}, at, timer)
+	if err != nil || record == nil {
 		return Entry{}, err
 	}
 	stored, err := decodeRecord(record)
 	if err != nil {
 		return Entry{}, err
 	}
-	if isHead {
+	if isHead := it.ColdSize > 0; isHead {
 		stored.Expire = it.Expire
 	}
 	return entryOf(stored), nil

@@ -2,7 +2,9 @@ package keyspace
 
 import (
 	"bytes"
+	"time"
 
+	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/value"
 )
 
@@ -53,9 +55,10 @@ func (tx *Tx) mayWait() bool { return tx.mode != Reading && tx.mode != Trying }
 // Trials holds the misses of several trials until they are fetched together, and a transaction that all trials reuse. The zero
 // value is ready for use, by one goroutine.
 type Trials struct {
-	tx     Tx
-	misses []miss
-	waited bool
+	tx           Tx
+	misses       []miss
+	waited       bool
+	fetchedBytes int64 // by FetchForRead, estimated
 }
 
 // WaitedForDisk reports whether the last FetchMisses was slow.
@@ -85,6 +88,37 @@ func (ks *Keyspace) FetchMisses(t *Trials) error {
 	err := ks.fetchMisses(misses)
 	t.waited = ks.fills.wasSlow(began)
 	return err
+}
+
+// FetchForRead is FetchMisses for the trials of a client's read, which has no priority. It reports whether it has loaded all misses. It
+// stops at an error, which the read meets again, and once the read's data would take half of the front.
+func (ks *Keyspace) FetchForRead(t *Trials, onDiskWait func(time.Duration)) (complete bool) {
+	misses := t.misses
+	t.misses = nil
+	for len(misses) > 0 {
+		if budget := ks.budget.Load(); budget > 0 && t.fetchedBytes > budget/2 {
+			return false
+		}
+		window := misses[:min(len(misses), ks.FetchWindow())]
+		misses = misses[len(window):]
+		set, began := ks.collectMisses(window), ks.fills.now()
+		keys := int64(set.Len())
+		err := ks.fetchAndWait(&set, false)
+		if (diskTimer{&ks.fills, onDiskWait}).observe(began); err != nil {
+			return false
+		}
+		t.fetchedBytes += keys * front.EntryBytes(len(window[0].key), int(ks.fills.recordSize.Load()), 0)
+	}
+	return true
+}
+
+// YieldLock lets the writers and fills run that are waiting for a long trial. It is called between the commands of a script, which may then
+// see another state.
+func (tx *Tx) YieldLock() {
+	if tx.mode == Trying {
+		tx.ks.mu.RUnlock()
+		tx.ks.mu.shardLock.RLock()
+	}
 }
 
 // TryScript is Try for a script that continues past its writes (see TryKeys). It only guesses, so it reports no errors.

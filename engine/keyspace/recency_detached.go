@@ -9,7 +9,11 @@ import "github.com/larder-db/larder/engine/front"
 func (tx *Tx) getDetached(db int, key []byte) (Entry, bool) {
 	e, ok := tx.detachedEntry(db, key)
 	servesCommand := tx.fullView != nil || tx.declaredCopies > 0
-	if ok && servesCommand && !tx.noTouch && tx.countedHash != tx.ks.hash(key) {
+	switch {
+	case !ok || !servesCommand || tx.noTouch || tx.countedHash == tx.ks.hash(key):
+	case tx.fullView != nil:
+		tx.touchViewed(db, key)
+	default:
 		tx.ks.ifResident(db, key, tx.touch)
 	}
 	return e, ok

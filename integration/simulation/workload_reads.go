@@ -14,6 +14,8 @@ import (
 const (
 	readsDB      = 9
 	readsCounter = "reads:counter"
+	// readsScript first looks up a computed key, which takes the script to a worker while the slot is cold.
+	readsScript = "redis.call('EXISTS', '{' .. KEYS[1] .. '}' .. ARGV[1]) return redis.call('GET', KEYS[1])"
 	// A reader pauses for one to two times readsPause, which is less than half a lease.
 	readsPause = 30 * time.Millisecond
 )
@@ -64,12 +66,12 @@ func (w *replicaReads) read(node int, rng *rand.Rand, stop <-chan struct{}) {
 	c, get := w.owner.source.newClient(w.owner.durableDB(readsDB)), []string{"GET", readsCounter}
 	defer c.close()
 	for {
+		floor, raised := w.current()
 		commands := pick(rng, [][]string{get}, [][]string{get}, [][]string{{"MULTI"}, get, {"EXEC"}},
-			[][]string{{"EVAL_RO", "return redis.call('GET', KEYS[1])", "1", readsCounter}})
+			[][]string{{"EVAL_RO", readsScript, "1", readsCounter, strconv.Itoa(floor)}})
 		if w.owner.Features["shards"] {
 			commands = append([][]string{{"READONLY"}}, commands...)
 		}
-		floor, raised := w.current()
 		c.node = node
 		if replies, errs := c.pipeline(commands...); errors.Join(errs...) == nil {
 			w.check(replies[len(replies)-1], floor, fmt.Sprintf("%q on n%d", commands, node+1))

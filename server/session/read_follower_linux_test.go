@@ -2,6 +2,7 @@ package session
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,6 +53,27 @@ func (f followerFixture) whileAdmitted(t *testing.T, test func(s *session, r *re
 		})
 		return admitted
 	})
+}
+
+func TestFollowerRunsScriptsOnComputedColdKeys(t *testing.T) {
+	t.Parallel()
+	f := startFollower(t)
+	f.writer.Do("EVAL", "for i = 1, 100 do redis.call('SET', '{k}'..i, i) end", "1", "k")
+	onLoop(f.follower, func(s *session) { s.readOnly = true })
+	servertest.Eventually(t, "the follower has the keys", func() bool { return f.reader.Do("GET", "{k}100") == servertest.Bulk("100") })
+	sh := f.follower.host.Node.Local()[0]
+	for _, c := range []struct{ name, loop, want string }{{"short", "1", ":5050"}, {"long", "3000000", "-MOVED"}} {
+		servertest.Eventually(t, "the "+c.name+" script gets "+c.want, func() bool {
+			if sh.Group.Checkpoint() != nil || f.follower.host.Node.Reload() != nil {
+				return false
+			}
+			sh.Engine.Keys().PauseSlotFills(true)
+			sh.Engine.Keys().ResetColdReads()
+			const source = "local sum = 0 for i = 1, 100 do sum = sum + redis.call('GET', '{k}'..i) end for i = 1, ARGV[1] do end return sum"
+			reply := f.reader.Do("EVAL_RO", source, "1", "k", c.loop)
+			return strings.HasPrefix(reply, c.want) && sh.Engine.Keys().ColdReads().Reads >= 100
+		})
+	}
 }
 
 func TestFollowerReadsSeeTheAdmittedState(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 //	a worker   Scripts from the loop that take too long or need the disk. They read a point-in-time view while other
 //	           clients are served, can be stopped by SCRIPT KILL, and also restart in the log on a write. After a
 //	           million steps they restart in a separate pool, which leaves the ordinary workers to reads.
+//	           Trials load their cold keys first (engine/trials_reads.go).
 //	the log    Scripts that change data. One that runs long before its first write moves to a worker
 //	           (script_yield.go).
 
@@ -107,17 +108,20 @@ func (s *session) program(row *command.Command, args [][]byte) *script.Program {
 // runScriptOnWorker blocks the session and runs a script or function, given in its logged form, on a worker. One that turns out
 // to be long or to need more memory restarts in a smaller pool, where it gets a larger share of script-max-memory. Concurrent
 // scripts together therefore use a small multiple of that limit.
+//
+// A follower runs a read-only script that may need cold keys, which loads those. It leaves expired keys and restarts to the leader.
 func (s *session) runScriptOnWorker(r *request, ls *loopShard, row *command.Command, args [][]byte) step {
-	if r.onFollower { // the view would hide expired keys
+	onFollower := r.onFollower
+	if onFollower && (!row.IsRead() || ls.shard.Engine.Keys().AllWarm()) {
 		return s.leaveToLeader(r)
 	}
 	args = resp.CloneArgs(args)
-	j := s.newWorkerRead(r, ls, row, args, engine.ReadOptions{Whole: true})
+	j := s.newWorkerRead(r, ls, row, args, engine.ReadOptions{Whole: true, Strict: onFollower})
 	running := s.host.Running.add(s.host, ls.shard, r.entry.Row, r.args)
 	s.runningScript = running
 	w, workers, v := s.block(forWork, nil), s.host.Workers, s.host.Config.Load()
 	var checks int64
-	run := func(maxChecks, memoryShare int64) (fits bool) {
+	run := func(maxChecks, memoryShare int64) (done bool) {
 		checks, j.call.Args = 0, command.WithScriptBudget(args, v.ScriptMaxSteps, v.ScriptMemory()/memoryShare)
 		j.options.Stop = func() error {
 			if checks++; checks > maxChecks {
@@ -128,14 +132,20 @@ func (s *session) runScriptOnWorker(r *request, ls *loopShard, row *command.Comm
 		if j.run(); j.shard.Ctx.Err() != nil {
 			j.err = node.ErrShardGone
 		}
-		if checks > maxChecks || memoryShare > 1 && command.ExceededScriptMemory(j.out.Buf) {
+		fits := checks <= maxChecks && (memoryShare == 1 || !command.ExceededScriptMemory(j.out.Buf))
+		if !fits && !onFollower {
 			return false
 		}
 		s.host.Running.remove(running)
 		s.loop.transport.Post(func() {
 			w.answer(func() {
 				s.runningScript, r.stepsToWrite = nil, checks*stepsPerCheck
-				j.complete()
+				if fits {
+					j.complete()
+					return
+				}
+				r.needsLeader = true
+				s.requeue()
 			})
 			j.out.Reset()
 		})

@@ -76,6 +76,10 @@ func pfAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if !ok {
 		return
 	}
+	if found && hll.IsDense(old) {
+		w.Int(addToDense(tx, args[1], old, args[2:]))
+		return
+	}
 	changed := !found
 	var s hll.Sketch
 	if !found {
@@ -85,9 +89,6 @@ func pfAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	for _, element := range args[2:] {
 		register, run := hll.Place(element)
 		if s.Bytes == nil {
-			if hll.IsDense(old) && hll.Get(old, register) >= run {
-				continue
-			}
 			s.Bytes = bytes.Clone(old) // copy before the first modification
 		}
 		raised, err := s.Raise(register, run)
@@ -106,6 +107,23 @@ func pfAdd(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	}
 	putHyperLogLog(tx, args[1], s.Bytes, found)
 	w.Int(1)
+}
+
+// addToDense implements PFADD for the dense sketch b at key, which it changes in place. It returns the reply.
+func addToDense(tx *keyspace.Tx, key, b []byte, elements [][]byte) (changed int64) {
+	for _, element := range elements {
+		register, run := hll.Place(element)
+		if hll.Get(b, register) >= run {
+			continue
+		}
+		if changed == 0 {
+			b, changed = tx.Grow(tx.DB(), key, len(b), value.Raw), 1
+			hll.Outdate(b)
+		}
+		hll.Put(b, register, run)
+		tx.CountChanges(1)
+	}
+	return changed
 }
 
 func pfCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) {

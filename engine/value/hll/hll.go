@@ -36,6 +36,7 @@ const (
 	indexBits      = 14
 	runBits        = 64 - indexBits // bits of the hash in which zeros are counted
 	registerBits   = 6              // in the dense encoding
+	registerMask   = 1<<registerBits - 1
 	denseSize      = headerSize + registers*registerBits/8
 	maxSparseBytes = 3000
 	staleFlag      = 0x80 // in the last byte of the header
@@ -79,16 +80,15 @@ func Get(b []byte, register int) uint8 {
 	if shift > 8-registerBits {
 		v |= uint(b[at+1]) << (8 - shift)
 	}
-	return uint8(v & (1<<registerBits - 1))
+	return uint8(v & registerMask)
 }
 
 // Put sets a register of the dense sketch b.
 func Put(b []byte, register int, run uint8) {
-	const mask = 1<<registerBits - 1
 	at, shift := headerSize+register*registerBits/8, register*registerBits%8
-	b[at] = b[at]&^byte(mask<<shift) | run<<shift
+	b[at] = b[at]&^byte(registerMask<<shift) | run<<shift
 	if shift > 8-registerBits {
-		b[at+1] = b[at+1]&^byte(mask>>(8-shift)) | run>>(8-shift)
+		b[at+1] = b[at+1]&^byte(registerMask>>(8-shift)) | run>>(8-shift)
 	}
 }
 
@@ -98,8 +98,14 @@ func Outdate(b []byte) { b[headerSize-1] |= staleFlag }
 // Merge sets each register to the maximum of itself and the corresponding register of the sketch b.
 func (r *Registers) Merge(b []byte) error {
 	if IsDense(b) {
-		for i := range r {
-			r[i] = max(r[i], Get(b, i))
+		for i := 0; i < registers; i += 4 { // four registers fill three bytes
+			packed := b[headerSize+i/4*3:][:3]
+			v := uint32(packed[0]) | uint32(packed[1])<<8 | uint32(packed[2])<<16
+			four := r[i:][:4]
+			four[0] = max(four[0], uint8(v)&registerMask)
+			four[1] = max(four[1], uint8(v>>registerBits)&registerMask)
+			four[2] = max(four[2], uint8(v>>(2*registerBits))&registerMask)
+			four[3] = max(four[3], uint8(v>>(3*registerBits)))
 		}
 		return nil
 	}

@@ -21,7 +21,8 @@ type Replies interface {
 type Call struct {
 	Row   *command.Command
 	DB    int
-	Local bool // a local read: it runs in order with the writes, but is not logged
+	Local bool    // a local read: it runs in order with the writes, but is not logged
+	View  ViewUse // of a local read
 	Args  [][]byte
 
 	Importer bool // the command treats no key as expired (keyspace.Tx.SetImporter)

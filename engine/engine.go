@@ -70,12 +70,14 @@ type Engine struct {
 
 	savedChanges atomic.Int64 // the keyspace's change count at the last checkpoint
 
-	applied atomic.Uint64
-	saved   workCounter // the part of runner.done that the last checkpoint contains
-	runner              // used by Apply
-	warmer  nodeWarmer
-	backlog backlog
-	running running
+	applied  atomic.Uint64
+	saved    workCounter // the part of runner.done that the last checkpoint contains
+	runner               // used by Apply
+	readTx   keyspace.Tx // for the local reads of batches
+	captured capturedReads
+	warmer   nodeWarmer
+	backlog  backlog
+	running  running
 }
 
 // runner executes logged commands. Its buffers are reused between entries.
@@ -123,7 +125,7 @@ func optionsOf(e *Engine) Options { return e.options.(Options) }
 // Close closes the store and frees the engine's memory. No other call may be in progress or follow.
 func (e *Engine) Close() error {
 	e.keys.SetBacklog(nil) // the log still has the deferred entries
-	return errors.Join(e.keys.Close(), e.store.Close())
+	return errors.Join(e.captured.closeAll(), e.keys.Close(), e.store.Close())
 }
 
 // Keys returns the keyspace, for uses other than commands: metrics, maintenance and iteration.
@@ -356,7 +358,9 @@ func (e *Engine) runBatch(rest []byte, b *Batch) (err error) {
 			if w := b.Replies.Begin(i); b.withdrawn != nil && b.withdrawn[i] {
 				e.refusal = &Refusal{DB: e.next[j].db}
 				w.Error(withdrawnError)
-			} else if err = e.runCommand(&e.next[j], w); err != nil {
+			} else if !b.calls[i].Local {
+				err = e.runCommand(&e.next[j], w)
+			} else if err = e.runRead(b, i, &e.next[j], w); err != nil {
 				err = e.failRead(b, i, err)
 			}
 			if e.refusal != nil {
@@ -488,8 +492,8 @@ func (d *keyFinder) add(keys []keyspace.Key, cmd *command.Command, db int, args 
 	return keys
 }
 
-// warmFor loads the cold keys and nodes that an entry's commands need, and the cold keys of the batch's local reads. It is called
-// before the lock is taken.
+// warmFor loads the cold keys and nodes that an entry's commands need, and the cold keys of those local reads that
+// have reserved no view. It is called before the lock is taken.
 func (e *Engine) warmFor(stamp int64, commands []byte, b *Batch) error {
 	if e.keys.AllWarm() {
 		return nil
@@ -497,7 +501,7 @@ func (e *Engine) warmFor(stamp int64, commands []byte, b *Batch) error {
 	e.needs.ofEntry(commands, e.keys, b != nil)
 	if b != nil {
 		for i := range b.calls {
-			if c := &b.calls[i]; c.Local && c.DB < keyspace.Databases {
+			if c := &b.calls[i]; c.Local && c.View == NoView && c.DB < keyspace.Databases {
 				e.needs.add(c.Row, c.DB, c.Args)
 			}
 		}

@@ -20,6 +20,8 @@ type Reader struct {
 	finder  keyFinder
 	needs   needs
 	refusal Refusal
+
+	rehearsal rehearsalWriter
 }
 
 // NewReader returns a new Reader.
@@ -168,8 +170,9 @@ func (r *Reader) Lookups() (hits, misses int) { return r.tx.Lookups() }
 // Missed returns the keys that the last read did not find. They are collected only if a listener has subscribed to key misses.
 func (r *Reader) Missed() []keyspace.Key { return r.tx.Missed() }
 
-// Bulky reports whether any of a read's keys holds a large collection. Such a read may be slow, and should not be added to a
-// batch, where it would run under the exclusive lock.
+// Bulky reports whether any of a read's keys holds a large collection.
+//
+// Deprecated: Use TotalBytes or Rehearse, which judge a read by its work.
 func (r *Reader) Bulky(cmd *command.Command, db int, args [][]byte) bool {
 	r.finder.keys = r.finder.add(r.finder.keys[:0], cmd, db, args)
 	return r.engine.keys.AnyLarge(r.finder.keys)
@@ -225,7 +228,7 @@ type ReadOptions struct {
 func (e *Engine) Read(c Call, o ReadOptions, w reply.Writer) (outcome Outcome, err error) {
 	cmd, finder := c.Row.Resolve(c.Args), &keyFinder{}
 	view := keyspace.DetachOptions{
-		Whole: o.Whole || command.RunsScripts(cmd, c.Args), Past: o.Past, ListsKeys: cmd.Flags&command.LongRead != 0 && len(cmd.Keys) == 0,
+		Whole: o.Whole || command.RunsScripts(cmd, c.Args), Past: o.Past, ListsKeys: listsKeys(cmd),
 		DB: c.DB, Now: o.Now, Seed: cmp.Or(c.Seed, o.Seed), Importer: c.Importer, NoTouch: c.NoTouch, Stop: o.Stop, OnDiskWait: o.OnDiskWait,
 	}
 	if view.Whole {

@@ -52,12 +52,17 @@ func TestSlowLogCoversEveryExecutionPath(t *testing.T) {
 		INCR first
 		GET first
 		SET second 2
-		LCS first second
+		LCS first second`))
+	for range 4 {
+		c.Reply()
+	}
+	// LCS is logged when its worker ends, so later commands of its pipeline could be logged first.
+	c.Send(servertest.Pipeline(`
 		GET second
 		PING
 		AUTH me secret
 		HELLO 2 AUTH me secret SETNAME x`))
-	for range 8 {
+	for range 4 {
 		c.Reply()
 	}
 	c.Must("CONFIG SET slowlog-log-slower-than -1", "+OK\r\n")

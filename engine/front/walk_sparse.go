@@ -2,6 +2,7 @@ package front
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/larder-db/larder/engine/value"
 )
@@ -14,9 +15,10 @@ type viewScope struct {
 	// cleanIsStored: every clean entry equals its record in the reader's snapshot of the store. That holds until a checkpoint begins.
 	// The view then needs no copy of a clean entry, so fills and evictions cost it nothing.
 	cleanIsStored bool
-	oneCollection bool   // the view covers only the nodes of
-	collection    uint64 // this collection
-	maxKept       int    // limit of the saved versions and absences; 0: none
+	oneCollection bool     // the view covers only the nodes of
+	collection    uint64   // this collection
+	slots         []uint16 // if not nil, the view covers only these slots
+	maxKept       int      // limit of the saved versions and absences; 0: none
 }
 
 // BeginSparseView is BeginView for a reader that needs only the values of entries, and has taken its snapshot of the store under the same
@@ -34,9 +36,15 @@ func (f *Front) BeginCollectionView(nodes *Space, collection uint64) *Walk {
 	return w
 }
 
+// LimitToSlots narrows a view that has just begun, and whose reader only looks up entries of the given slots.
+func (w *Walk) LimitToSlots(slots []uint16) { w.scope.slots = slots }
+
 // needsVersion reports whether a view has yet to save the state of the key at l before it changes.
 func (w *Walk) needsVersion(l *Loc) bool {
 	if w.failed != nil || w.scope.oneCollection && l.Hash>>value.NodeBits != w.scope.collection {
+		return false
+	}
+	if w.scope.slots != nil && !slices.Contains(w.scope.slots, l.Slot) {
 		return false
 	}
 	return !w.passed(l) && w.covers(l.Space) && !w.has(l)

@@ -95,6 +95,10 @@ func (ks *Keyspace) maxViewChanges() int {
 func (ks *Keyspace) newKeyView(db int) (*scanView, error) {
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
+	return ks.newKeyViewLocked(db)
+}
+
+func (ks *Keyspace) newKeyViewLocked(db int) (*scanView, error) {
 	sv, err := ks.store.View()
 	if err != nil {
 		return nil, err

@@ -36,6 +36,10 @@ func (ks *Keyspace) DetachWhole(db int, now int64, seed uint64, stop func() erro
 func (ks *Keyspace) newFullView(reportsDue bool) (*fullView, error) {
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
+	return ks.newFullViewLocked(reportsDue)
+}
+
+func (ks *Keyspace) newFullViewLocked(reportsDue bool) (*fullView, error) {
 	sv, err := ks.store.View()
 	if err != nil {
 		return nil, err

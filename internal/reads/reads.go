@@ -8,6 +8,8 @@
 //	Q2  The leader has applied an entry of its own term. (Leader.Decide)
 //	Q3  Followers learn of a commit only after the leader has applied or released it. The leader could otherwise return
 //	    an older value than a follower has returned. (Log.Announceable)
+//	Q4  A read that a follower forwards carries the follower's term too, and the leader applies Q1 and Q2 to it.
+//	    (Leader.AcceptsVouch) It still waits for the released entries (W2).
 //
 // A follower whose clients write learns of commits by itself, if it forms a quorum with the leader.
 //
@@ -115,6 +117,16 @@ func (l Leader) Decide(request Message) Verdict {
 		return Confirmed
 	}
 	return Wait
+}
+
+// VouchLevel is the feature level from which forwarded reads carry their follower's term (Q4).
+const VouchLevel = 11
+
+// AcceptsVouch reports whether the leader may answer a forwarded read at once, if its sender was in the given term when the read
+// had arrived there.
+func (l Leader) AcceptsVouch(term uint64) bool {
+	v := l.Decide(Message{Kind: Request, Term: term, Flags: Vouches})
+	return v == Confirmed || v == Leased
 }
 
 // MayRelease reports whether the leader may release the entries of its term to the other voters (W3, W4).

@@ -147,7 +147,7 @@ func (c Client) Judge(u *acl.User, e *Entry, args [][]byte) (denied rights.Denia
 // are now forbidden are replaced by an error, and the others still run.
 func (s *session) recheckQueuedPermissions() {
 	m, u := s.multi, s.account.User()
-	m.checkedUser, m.flags, m.hasData, m.needsLeader, m.hasServer = u, 0, false, false, false
+	m.checkedUser, m.flags, m.hasData, m.needsLeader, m.serverSteps = u, 0, false, false, noServerSteps
 	m.db = s.db
 	for i := range m.queue {
 		q := &m.queue[i]
@@ -162,7 +162,7 @@ func (s *session) recheckQueuedPermissions() {
 		}
 		m.db = s.selectedAfter(m.db, q)
 		m.flags |= q.entry.Row.Flags
-		m.hasData, m.hasServer = m.hasData || q.entry.Own == nil, m.hasServer || q.entry.Own != nil
+		m.hasData, m.serverSteps = m.hasData || q.entry.Own == nil, m.serverSteps.with(q.entry)
 		m.needsLeader = m.needsLeader || q.entry.AtLeader()
 	}
 }

@@ -33,6 +33,7 @@ type batch struct {
 	onLoop         bool          // the loop is answering the batch's reads itself, outside Apply
 	scriptGrowths  []scriptGrowth
 	scriptCalls    scriptCalls
+	vouches        batchVouches
 	position       [1]logPosition // at or shortly after the applied entry
 	permits        int            // number of permits that its writes have used
 	reservedGrowth int64          // bytes that the calls may add to memory beyond the entry's size
@@ -41,6 +42,7 @@ type batch struct {
 	hasScripts     bool           // some calls are scripts or transactions
 	hasFills       bool           // some calls store values under a cache lease
 	voidsLeases    bool           // some calls void a cache lease whose value other clients wait for
+	followsFetch   bool           // some writes follow a CACHE.FETCH that had not run when they were added
 }
 
 // pendingReply is a call in a batch.
@@ -49,6 +51,8 @@ type pendingReply struct {
 	result
 	end         int                   // offset in batch.out at which the reply ends
 	growthIndex int32                 // 1-based index into batch.scriptGrowths, or 0
+	readBytes   int64                 // its share of maxBatchedReadBytes
+	read        *batchedRead          // nil for a write, and for most reads
 	ride        *waiting.Ride         // the blocked client that the call serves, or nil
 	abbreviated command.Abbreviations // the arguments that the entry has in another form
 }
@@ -79,6 +83,9 @@ func (b *batch) Begin(i int) reply.Writer {
 	if n.ride != nil {
 		return n.ride.Reply()
 	}
+	if b.followsFetch {
+		b.voidNewLeases(i)
+	}
 	b.out.RESP3, b.scriptCalls.reads, b.scriptCalls.probe = n.resp3, n.reads, n.probe
 	if i == 0 {
 		b.lastCallEnd = node.Monotonic()
@@ -97,6 +104,9 @@ func (b *batch) End(i int) {
 	}
 	if !b.onLoop && b.owner.shard.Writer.Load() != 0 {
 		b.owner.shard.Writer.Store(0)
+	}
+	if n.isFetch() {
+		b.grantLease(i)
 	}
 	if n.ride == nil {
 		n.result = n.endReply(&b.out, now-b.lastCallEnd)
@@ -132,6 +142,7 @@ func (b *batch) answerSessions() {
 				l.host.slowScriptsUntil.Store(int64(node.Monotonic() + slowScriptMemory))
 			}
 		}
+		b.releaseRead(n)
 		switch {
 		case n.ride != nil:
 		case n.entry == l.host.expireEntry:
@@ -140,9 +151,11 @@ func (b *batch) answerSessions() {
 			l.host.Node.ExpiredIn[n.db].Add(expired)
 			s.completeCall(n.seq, noSlot, resp.Reply{})
 		case b.err != nil:
+			b.discardRead(i)
 			b.failCall(i)
 		case o.failed() && b.runsAgain(i):
 		case calls[i].Local && len(s.refusedCalls) > 0 && n.isStaleIn(b.owner.shard): // it must not overtake a withdrawn write
+			b.discardRead(i)
 			b.handleRefusal(i, engine.Refusal{})
 		default:
 			if n.seq+1 == s.holdUntil && !(o.failed() && o.notes.yielded) {
@@ -154,7 +167,14 @@ func (b *batch) answerSessions() {
 			if !calls[i].Local {
 				o.wrote = b.position[:]
 			}
-			s.finish(&n.call, &o)
+			if n.isFetch() {
+				s.noteBatchedFetch(b.owner.shard, n.read.token, o.reply)
+			}
+			if n.isCaptured() {
+				s.finishCaptured(n.call, n.read, b.owner.shard)
+			} else {
+				s.finish(&n.call, &o)
+			}
 		}
 	}
 }
@@ -188,6 +208,9 @@ func (b *batch) failCall(i int) {
 
 // dropReplies discards the replies written so far.
 func (b *batch) dropReplies() {
+	for i := range b.pending {
+		b.revokeLease(i)
+	}
 	b.out.Reset()
 	b.out.DropNotes()
 	b.scriptCalls.reset()
@@ -215,6 +238,7 @@ func (b *batch) addWrite(p *permit, w *write) {
 	b.permits += p.writes
 	b.reservedGrowth += p.growth
 	b.hasFills = b.hasFills || w.fills
+	b.followsFetch = b.followsFetch || b.owner.batchedFetches > 0
 	b.hasScripts = b.hasScripts || w.row.Flags&command.RunsScript != 0 || w.exec != nil
 	if leases := b.owner.shard.Leases; leases.Any() {
 		places, _ := b.loop.keyIndexes.Lookup(w.row.Resolve(w.args), w.args)
@@ -230,14 +254,20 @@ func (b *batch) addWrite(p *permit, w *write) {
 	}
 }
 
-// addRead appends a client's read, which is not logged.
-func (b *batch) addRead(c *call, row *command.Command, args [][]byte) {
+// addRead appends a client's read, which is not logged. x is nil unless the read has reserved a view.
+func (b *batch) addRead(c *call, row *command.Command, args [][]byte, x *batchedRead) {
 	b.loop.host.trace("batch")
 	read := c.engineCall(row, nil)
 	read.Local = true
+	if x != nil {
+		read.View = x.view
+	} else if row.Builds {
+		x = b.owner.newBatchedFetch()
+	}
 	b.hasScripts = b.hasScripts || row.Flags&command.RunsScript != 0
 	b.commands.Add(read, args)
-	b.pending = append(b.pending, pendingReply{call: *c})
+	b.vouches.add(c.session.vouch())
+	b.pending = append(b.pending, pendingReply{call: *c, read: x})
 }
 
 // addRides serves clients that are blocked on keys to which the given write, the last call of the batch, may add
@@ -332,7 +362,8 @@ func (b *batch) reset() {
 	b.proposal.Inline = nil
 	clear(b.pending)
 	b.pending = b.pending[:0]
-	b.err, b.owner, b.args, b.hasFills, b.hasScripts, b.voidsLeases = nil, nil, nil, false, false, false
+	b.err, b.owner, b.args, b.vouches = nil, nil, nil, batchVouches{list: b.vouches.list[:0]}
+	b.hasFills, b.hasScripts, b.voidsLeases, b.followsFetch = false, false, false, false
 	if b.dropReplies(); cap(b.out.Buf) > maxRetainedBuffer {
 		b.out.Buf = nil
 	}

@@ -87,13 +87,9 @@ func (s *session) finishCacheFetch(r *request, ls *loopShard, w *resp.Writer) st
 		}
 		return s.respond(r, w, s.loop.lap())
 	}
-	f, _ := command.ParseFetch(args) // the command has validated the arguments
-	ask := waiting.Request{DB: s.db, Key: args[1], Term: sh.Group.LeaderTerm(), Seen: offer.Ends, Lease: time.Duration(f.Lease) * time.Millisecond, Owner: s}
+	ask, f := r.leaseRequest(sh, args, offer, sh.Group.LeaderTerm())
 	if ask.Term == 0 { // a new leader may not have applied all entries of earlier terms yet
 		return s.awaitConfirmation(ls)
-	}
-	if sh.Engine.Keys().Importing() && !r.importer { // on a standby or during an import, CACHE.FILL would be refused
-		ask.Lease = 0
 	}
 	var x *buildWait
 	if offer.Missing && f.Wait > 0 {
@@ -109,16 +105,36 @@ func (s *session) finishCacheFetch(r *request, ls *loopShard, w *resp.Writer) st
 		x.wait = s.blockUntil(forValue, x, x.until)
 		return inFlight
 	}
-	if token != 0 && !slices.Contains(s.leaseShards, sh) {
-		s.leaseShards = append(s.leaseShards, sh)
+	s.noteLease(sh, token)
+	writeLease(w, offer, token, left)
+	return s.respond(r, w, s.loop.lap())
+}
+
+// leaseRequest returns the request for the lease that a CACHE.FETCH has been offered, and the command's options.
+func (c *call) leaseRequest(sh *node.Shard, args [][]byte, offer resp.Offer, term uint64) (waiting.Request, command.Fetch) {
+	f, _ := command.ParseFetch(args) // the command has validated the arguments
+	ask := waiting.Request{DB: c.db, Key: args[1], Term: term, Seen: offer.Ends, Lease: time.Duration(f.Lease) * time.Millisecond, Owner: c.session}
+	if sh.Engine.Keys().Importing() && !c.importer { // on a standby or during an import, CACHE.FILL would be refused
+		ask.Lease = 0
 	}
+	return ask, f
+}
+
+// writeLease replaces the end of a CACHE.FETCH reply with the results of Leases.Ask.
+func writeLease(w *resp.Writer, offer resp.Offer, token uint64, left time.Duration) {
 	if offer.Missing {
 		offer.Left = left.Milliseconds()
 	}
 	w.Truncate(min(offer.At, w.Len())) // the output is shorter if the spool was full
 	w.Int(int64(token))
 	w.Int(offer.Left)
-	return s.respond(r, w, s.loop.lap())
+}
+
+// noteLease makes the session's end release a lease in sh, unless token is 0.
+func (s *session) noteLease(sh *node.Shard, token uint64) {
+	if token != 0 && !slices.Contains(s.leaseShards, sh) {
+		s.leaseShards = append(s.leaseShards, sh)
+	}
 }
 
 // runAgain ends the wait and requeues the command with its remaining timeout. It does nothing if the wait has already

@@ -25,6 +25,8 @@ func (s *session) runUnlisted(r *request) step {
 	case s.origin != nil && !s.origin.introduced:
 		s.markRefused(r)
 		s.conn.Close()
+	case s.origin != nil && string(name) == dispatch.VouchCommand:
+		s.acceptVouch(args, w)
 	case s.origin != nil && string(name) == dispatch.ReadsCommand:
 		return s.serveReads(r)
 	case s.origin != nil && string(name) == dispatch.PartCommand:

@@ -27,12 +27,7 @@ func (b *batch) ReadFailed(i int, err error) bool {
 	if p.ride != nil || p.exec != nil {
 		return false
 	}
-	start := 0
-	if i > 0 {
-		start = b.pending[i-1].end
-	}
-	b.out.Truncate(start)
-	b.out.DropNotes()
+	b.dropReply(i)
 	if b.owner.shard.Group.IsSoleVoter() || !errors.Is(err, store.ErrCorrupt) {
 		b.out.Error(b.loop.host.readFailure(p.entry.Name, err))
 	} else {

@@ -30,9 +30,9 @@
 //	command_*               the command table; parsing; commands on several shards
 //	route*                  acting on the decisions of package route
 //	batch*                  the commands of one event loop iteration as one log entry
-//	read*                   reads: leadership confirmation, cold keys, long log entries, reads on replicas
+//	read*                   reads: leadership confirmation, reads in batches, cold keys, long log entries, reads on replicas
 //	write_unchanged         writes that change nothing, and run as reads
-//	reply_*                 reply order, large replies, output limits
+//	reply_*                 reply order, work that awaits its turn, large replies, output limits
 //	wait*                   blocking; wait.go explains how to add a kind of wait
 //	drain                   closing connections between commands when the server stops
 //	redelivery              tickets for pops, and whether their replies have reached the client

@@ -100,6 +100,10 @@ func (o *outcome) arguments() [][]byte {
 // finish records the outcome of a call and delivers its reply.
 func (s *session) finish(c *call, o *outcome) {
 	assert(!c.finished, "a request finishes twice")
+	if s.mustAwaitTurn(c, o) {
+		s.finishInTurn(*c, *o)
+		return
+	}
 	c.finished = true
 	for _, at := range o.wrote {
 		s.lastWrites.record(at)
@@ -108,10 +112,19 @@ func (s *session) finish(c *call, o *outcome) {
 	if s.origin != nil && s.origin.coverage != nil && !s.endCoverage(c) {
 		reply = encoded([]byte(notLeaderReply))
 	}
+	if o.failed() {
+		s.noteFailure(o.notes.errorCode)
+	}
 	s.record(c, o, reply.Len())
 	if c.exec != nil {
 		c.exec.nextMessageID = c.messageID
-		reply = c.exec.complete(reply)
+		if c.exec.serverSteps == publishingSteps {
+			w := s.host.newWriter(c.resp3)
+			defer w.Reset()
+			reply = c.exec.completeWithMessages(w, reply)
+		} else {
+			reply = c.exec.complete(reply)
+		}
 	}
 	if c.stream != nil {
 		s.noteReply(c, o, reply)
@@ -251,7 +264,7 @@ func (s *session) markRefused(r *request) {
 
 // finishUnapplied finishes a call that has left its batch without a result.
 func (s *session) finishUnapplied(c call, reply []byte) {
-	if c.exec != nil && c.exec.serverSteps {
+	if c.exec != nil && c.exec.serverSteps == blockingSteps {
 		s.unblock()
 	}
 	c.exec = nil

@@ -94,7 +94,7 @@ func (s *session) forward(r *request, rt *node.Routing, u *upstream) step {
 // newForwardedCommand encodes a command for the leader.
 func (s *session) newForwardedCommand(e *Entry, args [][]byte) *forwardedCall {
 	c := s.loop.newForwardedCall()
-	c.Write, c.Watch, c.Effect = hasSideEffects(e), e.Row.Name == watchName, effectOf(e)
+	c.Write, c.Watch, c.Effect = hasSideEffects(e), e.Row.Name == watchName, effectOf(e, args)
 	c.Publishes = c.Effect == dispatch.Message
 	c.Request = appendCommand(c.Request, s.host.Table.withOriginalName(e, args))
 	c.scripts.record(s, e, args)
@@ -104,13 +104,13 @@ func (s *session) newForwardedCommand(e *Entry, args [][]byte) *forwardedCall {
 // forwardExec sends a whole transaction to a leader, or splits it if u is nil.
 func (s *session) forwardExec(r *request, rt *node.Routing, u *upstream) step {
 	m, watched := s.multi, u.watches()
-	if s.unfinished() > 0 && (m.hasServer || watched) {
+	if s.unfinished() > 0 && (m.serverSteps == blockingSteps || watched) {
 		return retry
 	}
 	r.exec = s.newExecution(r, nil)
 	c := s.newForwardedExec(r.exec)
 	c.Watched = watched
-	if m.hasServer {
+	if m.serverSteps == blockingSteps {
 		s.block(forWork, nil)
 	}
 	s.multi, s.watched = nil, route.Footprint{}
@@ -133,8 +133,8 @@ func (s *session) newForwardedExec(x *execution) *forwardedCall {
 			continue
 		}
 		c.Request = appendCommand(c.Request, s.host.Table.withOriginalName(step.entry, step.args))
-		c.Effect = effectWith(c.Effect, step.entry)
-		c.Publishes = c.Publishes || effectOf(step.entry) == dispatch.Message
+		c.Effect = effectWith(c.Effect, step.entry, step.args)
+		c.Publishes = c.Publishes || !step.isData && step.entry.Own.Publishes
 		c.scripts.record(s, step.entry, step.args)
 		c.parts = append(c.parts, i)
 	}
@@ -146,9 +146,10 @@ func (s *session) newForwardedExec(x *execution) *forwardedCall {
 func (s *session) sendCall(issued *call, c *forwardedCall, rt *node.Routing, u *upstream) {
 	s.host.trace("forward")
 	s.loop.endRead()
-	if c.call = *issued; c.exec != nil && !c.exec.serverSteps {
+	if c.call = *issued; c.exec != nil && !c.exec.hasLocalSteps() {
 		c.exec = nil // the leader's reply is complete
 	}
+	c.Input = s.inputs
 	s.remoteCalls++
 	s.noteForwarded(issued, c.Write)
 	if u == nil {

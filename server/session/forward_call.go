@@ -133,10 +133,7 @@ func (s *session) finishForwarded(c *forwardedCall, o outcome) {
 		return
 	}
 	if s.remoteCalls--; c.exec != nil {
-		if s.unblock(); s.splitReply(c, reply) {
-			o.reply = resp.Reply{}
-		}
-		c.exec = nil // the leader has recorded the data commands
+		o.reply = s.mergeLocalSteps(c, reply)
 	}
 	if c.stale != nil {
 		s.invalidateOwnWrite(&c.call)
@@ -145,15 +142,24 @@ func (s *session) finishForwarded(c *forwardedCall, o outcome) {
 	s.finish(&c.call, &o)
 }
 
-// splitReply prepares the leader's EXEC reply to be interleaved with the steps that run locally. It returns false if
-// the transaction did not run, in which case the reply must be sent as is.
-func (s *session) splitReply(c *forwardedCall, reply resp.Reply) bool {
-	if !c.exec.replyLost && !c.locateParts(reply) {
-		return false
+// mergeLocalSteps prepares the leader's EXEC reply to be interleaved with the steps that run locally, and returns the reply with
+// which the call finishes. It clears c.exec unless finish has messages to publish.
+func (s *session) mergeLocalSteps(c *forwardedCall, reply resp.Reply) resp.Reply {
+	x := c.exec
+	ran := x.replyLost || c.locateParts(reply)
+	c.exec, x.dataSteps = nil, false // the leader has recorded the data commands
+	if x.serverSteps == blockingSteps {
+		s.unblock()
 	}
-	c.exec.reply = reply.Clone()
-	s.runningExec = c.exec
-	return true
+	switch {
+	case !ran:
+		return reply
+	case x.serverSteps == publishingSteps:
+		c.exec = x
+		return reply
+	}
+	x.reply, s.runningExec = reply.Clone(), x
+	return resp.Reply{}
 }
 
 // locateParts records the offsets of each forwarded step's reply. It reports whether reply is an array of exactly those

@@ -14,6 +14,8 @@ type streamHost struct{ u *upstream }
 type leaderSession struct {
 	caller        caller           // zero if it is unknown
 	namedShard    uint32           // introduction.shard
+	vouchedTerm   uint64           // dispatch.Vouch.Term
+	vouchedInput  uint64           // session.inputs when that was last checked
 	era           int64            // the Scripts.era of the link
 	loadedScripts map[string]int64 // by hash, the localRuns at which a script was last sent
 }
@@ -74,6 +76,7 @@ func (h streamHost) Prepare(call *dispatch.Call) (p dispatch.Preamble) {
 	if c.exec != nil {
 		u.remote.caller = caller{} // the transaction may change the state of the leader's session
 	}
+	p.Vouch = u.renewVouch()
 	p.Scripts = u.scriptsToLoad(c)
 	if c.ticket != nil {
 		p.Ticket = c.ticket.Append(nil)

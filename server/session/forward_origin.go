@@ -28,6 +28,8 @@ type remoteClient struct {
 	coverage *coverage   // of the running part, or nil
 	ticket   *popTicket  // of the next pop, or nil
 
+	vouch dispatch.Vouch // for the next command
+
 	stream        *remoteStream  // of the next command, or nil
 	nextMessageID uint64         // for the next command or transaction, or 0
 	witnessed     *ledger.Ledger // the ledger for which the session exists, or nil

@@ -15,21 +15,21 @@ import (
 // An upstream's link is a stream of a ledger, with which package dispatch settles the calls whose replies are lost.
 
 // effectOf returns the effect of a single command.
-func effectOf(e *Entry) dispatch.Effect {
+func effectOf(e *Entry, args [][]byte) dispatch.Effect {
 	switch {
 	case e.Own != nil && e.Own.Publishes:
 		return dispatch.Message
 	case e.Own != nil:
 		return dispatch.Opaque
-	case ledger.IsRepeatable(e.Row):
+	case ledger.IsRepeatable(e.Row, args):
 		return dispatch.Read
 	}
 	return dispatch.Logged
 }
 
 // effectWith returns the effect of a transaction after a command has been added to it.
-func effectWith(x dispatch.Effect, e *Entry) dispatch.Effect {
-	switch other := effectOf(e); {
+func effectWith(x dispatch.Effect, e *Entry, args [][]byte) dispatch.Effect {
+	switch other := effectOf(e, args); {
 	case x == dispatch.Opaque, other == dispatch.Opaque && !e.Row.Has(command.SelectsDatabase):
 		return dispatch.Opaque
 	case x == dispatch.Read && other == dispatch.Read:
@@ -92,9 +92,15 @@ func (u *upstream) traceIsOutdated() bool {
 	return streamHost{u}.Traces() && (t == nil || t.ledger != nil || t.delaysCalls())
 }
 
-// Traces is false for a link to this node, which cannot fail, and whose batches settle themselves.
+// Traces is false for a link to this node, which cannot fail, and whose batches settle themselves. It is also false for a socket,
+// whose node predates ledgers.
 func (h streamHost) Traces() bool {
 	u, host := h.u, h.u.session.host
+	if u.link != nil {
+		if _, isSocket := u.link.carrier.(*socketCarrier); isSocket {
+			return false
+		}
+	}
 	return u.pinned == "" && u.Node() != host.Forwarding.self && host.tracesCalls()
 }
 

@@ -129,7 +129,7 @@ func (c *call) hasUnrepeatableReply(reply []byte) bool {
 	case e.Row.Flags&command.Blocking != 0: // idle workers get null replies all the time
 		return !bytes.Equal(reply, c.nullReply())
 	}
-	return effectOf(c.entry) != dispatch.Read
+	return effectOf(c.entry, nil) != dispatch.Read
 }
 
 // earlierReplies returns earlier, unless the forwarding node should have received the replies long ago.

@@ -34,6 +34,7 @@ type tracer struct {
 	state   ledger.State   // of ledger, as far as the loop knows
 	replica *node.Shard    // the witness if it is local, or nil
 	remote  *remoteWitness // otherwise
+	resets  uint64         // Keyspace.Anew of replica when the ledger opened
 
 	streams   int
 	createdAt time.Time
@@ -65,7 +66,7 @@ func (t *tracer) openLocally() bool {
 	sh := t.loop.host.localReplica(t.shard)
 	t.ledger = t.loop.openLedger(sh, t.loop.host.Node.Random()|1, t.leader, t.noteState)
 	if t.ledger != nil {
-		t.replica = sh
+		t.replica, t.resets = sh, sh.Engine.Keys().Anew()
 		answer := t.answerEarly
 		t.ledger.NotifyReplies(func() { t.loop.transport.Post(answer) })
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/internal/route"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
@@ -110,7 +111,11 @@ func (s *session) admitRead(r *request, ls *loopShard) step {
 
 // confirmLeader checks that this node was the shard's leader when the request arrived, or later; see read_confirm.go.
 func (s *session) confirmLeader(r *request, ls *loopShard) step {
-	st := s.obeyVerdict(r, ls, ls.shard.Group.AdmitRead(&s.arrivedAt, &ls.evidence, nil))
+	v := ls.shard.Group.AdmitRead(&s.arrivedAt, &ls.evidence, nil)
+	if v == reads.Wait && ls.accepts(s.vouch()) {
+		v = reads.Confirmed
+	}
+	st := s.obeyVerdict(r, ls, v)
 	if st == proceed && s.origin != nil {
 		return s.awaitReleased(ls.shard)
 	}

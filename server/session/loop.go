@@ -171,6 +171,7 @@ func (l *Loop) endIteration() {
 	for _, ls := range l.shards {
 		if ls != nil {
 			ls.requestConfirmation()
+			ls.startPrefetch()
 			ls.sealLane()
 			ls.seal()
 			ls.fetchCold()

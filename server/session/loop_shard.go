@@ -35,6 +35,9 @@ type loopShard struct {
 
 	cold         keyspace.ColdSet // keys to fetch for the reads of this iteration
 	awaitingCold []wait           // sessions that wait for those keys
+	prefetch     prefetch
+
+	batchedFetches int // calls of CACHE.FETCH in unfinished batches
 
 	awaitingEntry []wait // sessions that wait for the end of a long log entry
 
@@ -109,7 +112,7 @@ func (ls *loopShard) seal() {
 			ls.confirmReadBatch(b)
 			return
 		}
-		if ls.answerReads(b) {
+		if ls.answerReads(b, ls.evidence.ConfirmedAt) {
 			return
 		}
 	}
@@ -148,18 +151,21 @@ func (ls *loopShard) propose(b *batch) {
 }
 
 // answerReads runs a read-only batch on the loop and posts its completion. It returns false, with no replies, if one of
-// the reads needs a log entry.
-func (ls *loopShard) answerReads(b *batch) bool {
+// the reads needs a log entry. They had all arrived by the given uptime, unless no entries are released.
+func (ls *loopShard) answerReads(b *batch, arrivedAt time.Duration) bool {
 	ls.loop.beginRead(ls)
 	defer ls.loop.endRead()
 	b.onLoop = true
 	defer func() { b.onLoop = false }()
-	followerMayBeAhead := ls.shard.Engine.Keys().InLongEntry() || !ls.shard.Group.AheadOfFollowers(ls.evidence.ConfirmedAt)
+	inLongEntry := ls.shard.Engine.Keys().InLongEntry()
+	followerMayBeAhead := inLongEntry || !ls.shard.Group.AheadOfFollowers(arrivedAt)
 	if followerMayBeAhead && b.hasForwardedCalls() { // see conflictsWithEntry
 		return false
 	}
 	for i, c := range b.commands.Calls() {
-		if ls.reader.Conflicts(c.Row, c.DB, c.Args) { // in the log, the batch waits without blocking the loop
+		isLong := c.View == engine.ViewAlways || c.Row.Flags&command.LongRead != 0
+		mustWait := ls.reader.Conflicts(c.Row, c.DB, c.Args) || inLongEntry && c.Row.Builds // see finishCacheFetch
+		if isLong || mustWait {                                                             // only Apply captures views, and in the log, the batch waits without blocking the loop
 			b.dropReplies()
 			return false
 		}

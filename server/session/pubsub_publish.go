@@ -1,49 +1,28 @@
 package session
 
 import (
+	"slices"
 	"time"
 
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
 )
 
-// PUBLISH is ordered with the other commands of its connection: a subscriber that receives the message and then reads a
-// key sees the publisher's earlier writes. But PUBLISH does not stall the pipeline. If calls are unfinished, it is
-// queued like a held reply (reply_order.go) and runs when they are answered.
-
-// heldCallSize is the memory of a held request beyond its arguments.
-const heldCallSize = 384
+// Messages are published in the order of their connection's commands, but do not stall its pipeline (reply_turn.go).
 
 // forSubscribers is the kind of wait while loops are behind in delivering messages.
 var forSubscribers = &waitKind{name: "subscribers", poll: func(s *session, _ any, _ time.Time) bool { return !s.host.Messages.IsFull() }}
 
-// holdPublish queues a publishing command behind the unfinished calls.
-func (s *session) holdPublish(r *request) step {
-	r.keepArgs()
-	r.delivery = atOnce
-	h := heldReply{after: s.issued, call: new(*r)}
-	s.held = append(s.held, h)
-	s.heldBytes += h.size()
-	return inFlight
-}
-
-// size returns the memory of the held reply or command, in bytes.
-func (h *heldReply) size() int {
-	if h.call == nil {
-		return h.reply.Len()
-	}
-	size := heldCallSize
-	for _, a := range h.call.args {
-		size += len(a)
-	}
-	return size
-}
-
-// runHeld runs a held command and sends its reply. The client may have disconnected.
-func (s *session) runHeld(r *request) {
+// runHeldPublish runs a held PUBLISH, or a transaction that only publishes, and sends its reply.
+func (s *session) runHeldPublish(r *request) {
 	w, begun := s.writer(), node.Monotonic()
-	if s.origin != nil && s.origin.refused { // it must follow the calls that are sent again
+	switch {
+	case s.origin != nil && s.origin.refused: // it must follow the calls that are sent again
+		r.exec = nil
 		w.Raw(s.movedReply())
-	} else {
+	case r.exec != nil:
+		r.beginReply(w).Array(0) // publishSteps replaces the reply
+	default:
 		s.publishedID = r.messageID
 		r.entry.Own.Run(Client{s}, r.args, w)
 	}
@@ -55,22 +34,34 @@ func (s *session) runHeld(r *request) {
 	}
 }
 
-// dropHeldReplies releases the held replies of a disconnected client. It keeps the held commands, whose messages must
-// still be published.
-func (s *session) dropHeldReplies() {
-	var kept []heldReply
-	for _, h := range s.held {
-		if h.call != nil {
-			kept = append(kept, h)
+// hasMessages reports whether a command's scripts have published messages.
+func (x *result) hasMessages() bool { return x.notes != nil && len(x.notes.messages) > 0 }
+
+// hasMessages reports whether finishing the transaction may publish messages.
+func (x *execution) hasMessages() bool {
+	return x.serverSteps == publishingSteps || slices.ContainsFunc(x.steps, func(q execStep) bool { return q.result.hasMessages() })
+}
+
+// publishSteps runs the server commands of a transaction with publishingSteps, and writes the whole reply to w. data has the
+// replies to the other steps.
+func (x *execution) publishSteps(w *resp.Writer, data resp.Reply) {
+	s := x.session
+	w.Array(len(x.steps))
+	for i := range x.steps {
+		switch step := &x.steps[i]; {
+		case !step.isData && !step.forwarded:
+			begun := node.Monotonic()
+			w.RESP3, s.publishedID = step.resp3, x.takeMessageIDs(1)
+			step.entry.Own.Run(Client{s}, step.args, w)
+			s.loop.stats[step.entry.ID].Calls++
+			s.record(&call{caller: caller{db: step.db}, entry: step.entry}, &outcome{result: takeResult(w, node.Monotonic()-begun), args: step.args}, 0)
+		case x.replyLost: // the reply is one error, which stands for each data command
+			w.Append(data)
+		default:
+			w.Append(data.Slice(step.from, step.to))
 		}
-		h.reply.Release()
 	}
-	if s.held = kept; len(kept) == 0 {
-		for _, e := range s.early.ring {
-			e.reply.Release()
-		}
-		s.early, s.heldBytes = earlyReplies{}, 0
-	}
+	s.host.endReply(w)
 }
 
 // publishRemaining publishes the remaining messages of a transaction whose client disconnected before all steps ran.

@@ -33,14 +33,6 @@ func (h *Host) readFailure(command string, err error) string {
 // the deletion, the command then treats the key as absent, by the local clock.
 const maxExpiryRounds = 2
 
-const (
-	// Once a session has minCallsToMeasureReads unfinished calls, the values of further reads that it adds to a batch
-	// are measured.
-	minCallsToMeasureReads = 32
-	// maxBatchedReadBytes limits the total size of those values. Beyond it, reads wait for the unfinished calls.
-	maxBatchedReadBytes = 8 << 20
-)
-
 // read runs a read command, on the loop if possible. Behind unfinished calls it joins the open batch. Cold keys are fetched and
 // expired keys deleted first, and long reads go to a worker.
 func (s *session) read(r *request) step {
@@ -50,11 +42,12 @@ func (s *session) read(r *request) step {
 		return st
 	}
 	if s.unfinished() > 0 && (row.Builds || s.localCalls() > 0) { // calls on other shards do not matter
-		return s.readBehindCalls(r, ls)
+		return s.readBehindCalls(r, ls, row, r.args)
 	}
-	s.batchedReadBytes = 0
 	if !r.onFollower && ls.shard.Leads() && s.joinsLaterWrite(r, ls) {
-		return s.addReadToBatch(r, ls, row, r.args)
+		if st = s.joinBatch(r, ls, row, r.args, s.judgeRead(r, ls, row, r.args)); st != proceed {
+			return st
+		}
 	}
 	if st = s.admitRead(r, ls); st != proceed {
 		return st
@@ -95,69 +88,44 @@ func (s *session) read(r *request) step {
 	return s.readOnWorker(r, ls)
 }
 
-// readBehindCalls adds a read to the open batch, or lets it wait for the unfinished calls if it may take long there. CACHE.FETCH
-// always waits, because only the loop grants leases.
-func (s *session) readBehindCalls(r *request, ls *loopShard) step {
-	row := r.entry.Row
-	if row.Builds || !ls.shard.Leads() || ls.isLongRead(r) {
-		return retry
-	}
-	if s.unfinished() < minCallsToMeasureReads {
-		s.batchedReadBytes = 0 // also resets the count of a client that always has unfinished calls
-	} else {
-		s.loop.endRead()
-		if s.batchedReadBytes += ls.reader.Bytes(row, r.db, r.args); s.batchedReadBytes > maxBatchedReadBytes { // a batch builds all its replies at once
-			return retry
-		}
-	}
-	return s.addReadToBatch(r, ls, row, r.args)
-}
-
-// isLongRead reports whether a read may take too long for a batch, which holds the exclusive lock.
-func (ls *loopShard) isLongRead(r *request) bool {
-	row := r.entry.Row
-	return row.Flags&command.LongRead != 0 || row.Flags&command.Fast == 0 && ls.reader.Bulky(row, r.db, r.args)
-}
-
 // skipsExpired reports whether a read treats expired keys as absent instead of having them deleted: if it may be stale, while the
 // shard keeps them (as during an import), and after maxExpiryRounds.
 func (r *request) skipsExpired(sh *node.Shard) bool {
 	return !r.onFollower && (!sh.Leads() || sh.KeepsDue() || r.expiryRounds >= maxExpiryRounds)
 }
 
-// readAfterExpiry proposes the deletion of the command's expired keys and hash fields, and adds the read to the same
-// batch. In two cases the read is retried after the deletion instead:
-//
-//   - A potentially long read must not run in a batch. Its retry uses the log's clock, so that it does not wait again if
-//     fields keep expiring.
-//   - CACHE.FETCH must run on the loop, which grants the leases.
+// readAfterExpiry proposes the deletion of the command's expired keys and hash fields, and adds the read behind it. If the read
+// cannot join a batch, it is retried after the deletion. A worker then uses the log's clock, so that the read does not wait again
+// if fields keep expiring.
 func (s *session) readAfterExpiry(r *request, ls *loopShard) step {
-	s.loop.endRead()
 	row, size := r.entry.Row, entrySize(r.args) // the deletion is no larger than the command
 	if r.foundDue = false; size > node.MostEntry {
 		return s.reject(r, tooLarge)
 	}
+	cost := s.judgeRead(r, ls, row, r.args)
+	s.loop.endRead()
 	b := ls.openBatch(size)
 	if b == nil {
 		return s.awaitBatchRoom(ls)
 	}
-	if at, err := row.KeyPositions(r.args, nil); err == nil && len(at) > 0 {
-		s.host.trace("expiry")
-		b.commands.AddWrite(s.host.expireRow, r.db, expireArgs(at, r.args))
-		deletion := call{caller: r.caller, session: s.loop.discard, slot: noSlot, entry: s.host.expireEntry}
-		if r.expiryApplied = ls.isLongRead(r); row.Builds {
-			r.expiryRounds++
-		}
-		if r.expiryApplied || row.Builds {
-			deletion.session, deletion.seq = s, s.issued
-			s.issued++
-			b.pending = append(b.pending, pendingReply{call: deletion})
-			return retry
-		}
-		b.pending = append(b.pending, pendingReply{call: deletion})
+	at, err := row.KeyPositions(r.args, nil)
+	if err != nil || len(at) == 0 {
+		return s.addReadToBatch(r, ls, row, r.args)
 	}
-	b.addRead(s.issue(r), row, r.args)
-	return inFlight
+	s.host.trace("expiry")
+	b.commands.AddWrite(s.host.expireRow, r.db, expireArgs(at, r.args))
+	b.pending = append(b.pending, pendingReply{call: call{caller: r.caller, session: s.loop.discard, slot: noSlot, entry: s.host.expireEntry}})
+	if s.addJudgedRead(r, b, row, r.args, cost) {
+		return inFlight
+	}
+	deletion := &b.pending[len(b.pending)-1]
+	deletion.session, deletion.seq = s, s.issued
+	s.issued++
+	r.awaitsCalls, r.expiryApplied = true, !row.Builds
+	if row.Builds {
+		r.expiryRounds++
+	}
+	return retry
 }
 
 // expireArgs returns the internal command that deletes the keys at the given argument indexes if they have expired.

@@ -23,12 +23,7 @@ func (s *session) joinsLaterWrite(r *request, ls *loopShard) bool {
 	if ls.shard.Engine.Keys().Following() != nil { // a standby's batch would have the timestamp of the source's last entry
 		return false
 	}
-	isWrite := r.entry.Row.Flags&command.Write != 0
-	if !isWrite && !s.isQuickInBatch(ls, r.entry, r.args) || !s.precedesLoggedWrite(r, ls) {
-		return false
-	}
-	s.loop.endRead() // isLongRead takes the lock
-	return isWrite || !ls.isLongRead(r)
+	return s.precedesLoggedWrite(r, ls)
 }
 
 // precedesLoggedWrite reports whether a write that needs the log follows r, with only commands in between that can share its entry.
@@ -45,12 +40,9 @@ func (s *session) precedesLoggedWrite(r *request, ls *loopShard) bool {
 			return false
 		}
 		switch {
-		case e.Row.Flags&command.Write == 0:
-			if !s.isQuickInBatch(ls, e, args) {
-				return false
-			}
-		case mayWait(e.Row, args):
+		case e.Row.MayBlock(args):
 			return false
+		case e.Row.Flags&command.Write == 0:
 		case e.Row.Flags&command.RunsScript != 0 && !r.user.Rights.Unlimited: // the gate has not admitted it yet
 			return false
 		case !s.guessCommand(ls, e, args, nil):
@@ -70,21 +62,6 @@ func (s *session) needsProof(r *request, ls *loopShard) bool {
 		arrived = reads.JustArrived
 	}
 	return ls.shard.Group.AdmitRead(&arrived, &ls.evidence, &reads.Keys{Write: r.mayWrite()}) == reads.Wait
-}
-
-// isQuickInBatch reports whether a read can run in a batch without making Apply wait for the disk.
-func (s *session) isQuickInBatch(ls *loopShard, e *Entry, args [][]byte) bool {
-	if !e.quickRead || e.Row.Builds || e.Row.Flags&command.Blocking != 0 {
-		return false
-	}
-	if ls.shard.Engine.Keys().AllWarm() {
-		return true
-	}
-	before := ls.cold.Len()
-	defer ls.cold.Truncate(before)
-	s.loop.beginRead(ls)
-	ls.reader.CollectCold(&ls.cold, e.Row, s.db, args)
-	return ls.cold.Len() == before
 }
 
 // isDataCommandBeside reports whether a later command is a valid data command in the shard of r.

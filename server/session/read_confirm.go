@@ -25,6 +25,8 @@ import (
 // Reads in a batch with writes are answered when the entry is applied. A read-only batch is confirmed as a whole
 // (confirmReadBatch), and no later batch overtakes it.
 //
+// A follower that forwards a read can spare its leader the confirmation (read_vouch.go).
+//
 // A follower blocks and resumes in the same way, for a read index. On any replica, a valid lease takes the place of the proof,
 // and nothing blocks.
 
@@ -151,12 +153,24 @@ func (ls *loopShard) requestConfirmation() {
 	})
 }
 
-// confirmReadBatch requests a leadership confirmation for a read-only batch. No other batch is sealed until it ends.
+// confirmReadBatch requests a leadership confirmation for a read-only batch. If followers have vouched for all reads, it only waits
+// for the released entries. No other batch is sealed until it ends.
 func (ls *loopShard) confirmReadBatch(b *batch) {
 	now := ls.shard.Group.Uptime()
 	ls.confirmingBatch = b
+	if b.vouches.confirm(ls) {
+		ls.shard.Group.AwaitReleased(now, func(err error) {
+			ls.loop.transport.Post(func() { ls.afterReadBatchConfirmed(b, now, err) })
+		})
+		return
+	}
 	ls.shard.Group.Prove(now, func(err error) {
-		ls.loop.transport.Post(func() { ls.afterReadBatchConfirmed(b, now, err) })
+		ls.loop.transport.Post(func() {
+			if err == nil {
+				ls.evidence.Add(reads.Proof{At: now})
+			}
+			ls.afterReadBatchConfirmed(b, now, err)
+		})
 	})
 }
 
@@ -168,8 +182,7 @@ func (ls *loopShard) afterReadBatchConfirmed(b *batch, now time.Duration, err er
 	case ls.shard.Ctx.Err() != nil: // the loop has dropped the shard, whose state may be gone
 		err = raftfsm.ErrNotLeader
 	case err == nil:
-		ls.evidence.Add(reads.Proof{At: now})
-		if !ls.answerReads(b) {
+		if !ls.answerReads(b, now) {
 			ls.propose(b)
 		}
 		return

@@ -40,7 +40,7 @@ func (s *session) followerMayAnswer(r *request, sh *node.Shard) bool {
 		if !s.runsOnFollower(r.entry, r.args) {
 			return false
 		}
-	case s.multi.hasServer, s.multi.flags&(command.LongRead|command.Blocking) != 0,
+	case s.multi.serverSteps != noServerSteps, s.multi.flags&(command.LongRead|command.Blocking) != 0,
 		slices.ContainsFunc(s.multi.queue, func(q queuedCommand) bool { return !s.runsOnFollower(q.entry, q.args) }):
 		return false
 	}

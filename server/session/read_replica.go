@@ -23,7 +23,7 @@ func (s *session) replicaMayAnswer(r *request, sh *node.Shard) bool {
 	case !s.mayReadStale(sh) || sh.Engine.AppliedIndex() == 0:
 	case !r.isExec():
 		return e.Row.IsRead() || s.isReadOnlyScript(e.Row, r.args)
-	case s.mayExecOnReplica(sh) && (s.inCluster() || !s.multi.hasServer && s.readsLocally(sh)):
+	case s.mayExecOnReplica(sh) && (s.inCluster() || s.multi.serverSteps == noServerSteps && s.readsLocally(sh)):
 		return true
 	}
 	r.onFollower = s.followerMayAnswer(r, sh)

@@ -11,7 +11,7 @@ import (
 type heldReply struct {
 	after uint64 // it is sent when session.finished reaches this value
 	reply resp.Reply
-	call  *request // a command to run at that point instead, or nil
+	work  *heldWork // runs at that point instead, or nil
 }
 
 // handleProtocolError stops reading after malformed input. The connection closes after the pending replies and the
@@ -67,7 +67,7 @@ func (s *session) completeCall(seq uint64, slot int, reply resp.Reply) {
 		return
 	}
 	assert(seq >= s.finished && seq < s.issued, "a call is answered twice")
-	if seq != s.finished {
+	if seq != s.finished || s.finishingInTurn { // in the latter case, an outer call sends the reply
 		s.early.add(earlyReply{seq: seq, slot: slot, reply: reply.Clone()}, s.finished)
 		s.heldBytes += reply.Len()
 		return
@@ -82,6 +82,9 @@ func (s *session) completeCall(seq uint64, slot int, reply resp.Reply) {
 		s.writeNext(next)
 		next.Release()
 	}
+	if s.closed {
+		s.dropHeldReplies()
+	}
 	s.stopResponseTimer()
 	s.checkOutput()
 }
@@ -95,8 +98,8 @@ func (s *session) writeNext(reply resp.Reply) {
 		h := s.held[0]
 		s.held = s.held[1:]
 		s.heldBytes -= h.size()
-		if h.call != nil {
-			s.runHeld(h.call)
+		if h.work != nil {
+			h.work.run()
 			continue
 		}
 		s.send(h.reply)

@@ -116,6 +116,7 @@ type retries struct {
 	expiryApplied bool  // the read has waited for the deletion of expired keys
 	tooCold       bool  // it needs the disk, which has been too slow for its client (read_cold.go)
 	awaitedRelay  bool  // CLIENT TRACKING has waited for the relay of changes
+	awaitsCalls   bool  // the read has exceeded a limit of batches, and waits for the session's calls in them
 	awaitedEntry  bool  // it has waited for a long log entry
 	loaded        bool  // loadAndRetry has read its records
 	needsWorker   bool  // a follower will run it on a worker, and so on a later state than it is admitted for

@@ -146,7 +146,9 @@ func (s *session) joinLane(rt *node.Routing, lane route.Lane) bool {
 }
 
 // localCalls returns the number of calls that are in batches, or were refused there.
-func (s *session) localCalls() int { return int(s.unfinished()) - s.early.count - s.remoteCalls }
+func (s *session) localCalls() int {
+	return int(s.unfinished()) - s.early.count - s.remoteCalls - len(s.executedCalls)
+}
 
 // isPlaced reports whether this node or the forwarding one has chosen the session's latest shard among several.
 func (s *session) isPlaced() bool { return s.generation != 0 || s.origin != nil && s.origin.shard != 0 }

@@ -105,7 +105,9 @@ func (s *session) plan(p *route.Plan, r *request, rt *node.Routing) {
 		p.Lane = route.Alone // the commands behind it must not run on other shards in the meantime
 	case r.isExec() && slices.ContainsFunc(s.multi.queue, publishes):
 		p.Lane = route.Alone
-	case publishes(queuedCommand{entry: r.entry, args: r.args}):
+	case r.isExec() && s.multi.serverSteps == publishingSteps && p.Slot == noSlot: // it may be split
+		p.Lane = route.Alone
+	case r.isExec() && s.multi.serverSteps == publishingSteps, publishes(queuedCommand{entry: r.entry, args: r.args}):
 		p.Lane = route.SlotLane(p.DB, p.FirstSlot)
 	}
 }

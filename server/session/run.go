@@ -26,6 +26,9 @@ func (s *session) run(r *request) step {
 	if s.tracking != nil {
 		s.trackCommand(r)
 	}
+	if row.Has(command.WaitsForReplicas) && s.holdSatisfiedWait(r) == inFlight {
+		return inFlight
+	}
 	if s.multi == nil && (e.route.Scope >= route.OneSlot || e.route.Channels != nil && s.inCluster()) {
 		if st := s.route(r); st != proceed {
 			return st

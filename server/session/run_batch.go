@@ -43,15 +43,15 @@ func (s *session) propose(r *request, ls *loopShard, w *write) step {
 	return inFlight
 }
 
-// addReadToBatch adds a read to the shard's open batch, so that it runs after the connection's unfinished writes. The read is
-// not logged.
+// addReadToBatch adds a script or a transaction to the shard's open batch as a read, without judging its work. The read is not
+// logged.
 func (s *session) addReadToBatch(r *request, ls *loopShard, row *command.Command, args [][]byte) step {
 	s.loop.endRead() // openBatch may propose, and Apply needs the lock
 	b := ls.openBatch(0)
 	if b == nil {
 		return s.awaitBatchRoom(ls)
 	}
-	b.addRead(s.issue(r), row, args)
+	b.addRead(s.issue(r), row, args, nil)
 	return inFlight
 }
 

@@ -17,8 +17,8 @@ import (
 //
 // Replies are sent in command order. A command completes in one of three ways: immediately (reads from memory, server
 // commands), with its batch (writes, and reads behind unfinished writes), or on a worker (reads that need the store or
-// take long). While a worker runs, or a command waits for earlier ones, the session runs no further commands: the input
-// stays in the parser, and reading is paused.
+// take long). While a command waits for earlier ones, or a worker runs a read that has no position in a batch, the session runs
+// no further commands: the input stays in the parser, and reading is paused.
 type session struct {
 	conn *transport.Conn
 	loop *Loop
@@ -150,6 +150,7 @@ func (s *session) mustLogIn() bool {
 func (s *session) Data(c *transport.Conn) {
 	s.loop.noteInput(c)
 	s.arrivedAt, s.inputForwarded = reads.JustArrived, false
+	s.inputs++
 	s.startResponseTimer()
 	s.resumeCommands()
 }
@@ -184,9 +185,10 @@ func (s *session) Closed(c *transport.Conn, err error) {
 		s.runningExec.publishRemaining()
 		s.runningExec.reply.Release()
 	}
-	s.pendingCommands, s.runningExec, s.refusedCalls = nil, nil, nil
+	s.pendingCommands, s.runningExec = nil, nil
 	s.closeTickets(err)
 	s.dropHeldReplies()
+	s.abandonRefusedCalls()
 	s.abandonKeyWait()
 	s.releaseLeases()
 	s.abandonFetch()

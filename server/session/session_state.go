@@ -24,6 +24,7 @@ type identityState struct {
 // inputState is the state of a session's input.
 type inputState struct {
 	arrivedAt       time.Duration // group uptime by which the latest input had arrived, or reads.JustArrived
+	inputs          uint64        // counts the arrivals of input
 	confirmedShard  *loopShard    // this node has led it since all input arrived; nil outside resumeCommands
 	confirmedBy     reads.Verdict // the verdict for confirmedShard
 	req             request       // the current request
@@ -40,12 +41,16 @@ type inputState struct {
 type callState struct {
 	issued, finished uint64 // number of calls issued, and of calls answered
 	remoteCalls      int    // forwarded calls whose replies have not arrived
+	executedCalls    executedCalls
+	hasLostCall      bool   // a call may not have been applied since the last WAIT; see wait_commit.go
+	finishingInTurn  bool   // finishInTurn is finishing the oldest call
 	holdUntil        uint64 // further commands wait until finished has reached this value
 	held             []heldReply
 	early            earlyReplies
 	heldBytes        int
 	refusedCalls     []*refusedCall // unfinished calls to retry, in order
-	batchedReadBytes int            // size of the values read by reads in unfinished batches
+	batchedReadBytes int64          // see maxBatchedReadBytes
+	viewBytes        int64          // see maxViewBytes
 	commandCount     uint64         // number of commands run, queued or rejected
 }
 

@@ -2,6 +2,7 @@ package session
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,15 +24,35 @@ import (
 //	the loop   Its server commands (SELECT, CLIENT, INFO …) run one by one on the loop after the data commands, and their
 //	           replies are inserted in order. The data commands already account for a preceding SELECT.
 
+// serverSteps classifies the server commands of a transaction.
+type serverSteps uint8
+
+const (
+	noServerSteps   serverSteps = iota
+	publishingSteps             // they only publish messages, so they run when the call finishes, and the connection moves on
+	blockingSteps               // they may change the session or wait, so the transaction runs alone
+)
+
+// with returns the class after a command has been added to the transaction.
+func (x serverSteps) with(e *Entry) serverSteps {
+	switch {
+	case e.Own == nil:
+		return x
+	case e.Own.Publishes:
+		return max(x, publishingSteps)
+	}
+	return blockingSteps
+}
+
 // transaction holds the commands that a client has queued since MULTI.
 type transaction struct {
 	queue       []queuedCommand
 	flags       command.Flags // the union over all commands
 	hasData     bool          // it has a data command
 	needsLeader bool          // it has a command that must run on the leader
-	hasServer   bool          // it has a server command
-	failed      bool          // a command was rejected, so EXEC aborts
-	scriptRoute scriptRoute   // of the first script without declared keys that uses one; applies if no command has keys
+	serverSteps serverSteps
+	failed      bool        // a command was rejected, so EXEC aborts
+	scriptRoute scriptRoute // of the first script without declared keys that uses one; applies if no command has keys
 	// total arguments, including one header per command
 	args int
 	// total size of the arguments
@@ -114,7 +135,7 @@ func (s *session) enqueue(r *request) step {
 	m.args += len(args) + 1
 	m.bytes += size
 	m.flags |= row.Flags
-	m.hasData, m.hasServer = m.hasData || e.Own == nil, m.hasServer || e.Own != nil
+	m.hasData, m.serverSteps = m.hasData || e.Own == nil, m.serverSteps.with(e)
 	m.needsLeader = m.needsLeader || e.AtLeader()
 	if e.Own != nil && e.Own.AccessesData != nil && e.Own.AccessesData(q.args) && (m.dataAccess == nil || row.Flags&command.Write != 0) {
 		m.dataAccess = row
@@ -166,8 +187,8 @@ type execution struct {
 	steps       []execStep
 	args        [][]byte // the data commands in their logged form
 	watcher     *node.Watcher
-	dataSteps   bool   // some steps are data commands
-	serverSteps bool   // some steps are server commands
+	serverSteps serverSteps
+	dataSteps   bool   // some steps are data commands, and this node runs them
 	silent      bool   // the reply is suppressed by CLIENT REPLY
 	hasFills    bool   // it stores values under a cache lease
 	monitorArgs []byte // the arguments of EXEC for MONITOR; nil without monitors
@@ -202,7 +223,7 @@ type execStep struct {
 // the keys of watcher, which may be nil, are unmodified.
 func (s *session) newExecution(r *request, watcher *node.Watcher) *execution {
 	m := s.multi
-	x := &execution{session: s, entry: r.entry, watcher: watcher, dataSteps: m.hasData, serverSteps: m.hasServer, silent: r.silent}
+	x := &execution{session: s, entry: r.entry, watcher: watcher, dataSteps: m.hasData, serverSteps: m.serverSteps, silent: r.silent}
 	x.steps = make([]execStep, len(m.queue))
 	x.out.x = x
 	var g command.Guard
@@ -275,8 +296,11 @@ func execCommand(s *session, r *request) step {
 			return s.awaitSlot(r, ls.shard, refusal)
 		}
 	}
-	if s.unfinished() > 0 && (m.hasServer || s.watcher != nil) {
+	if s.unfinished() > 0 && (m.serverSteps == blockingSteps || s.watcher != nil) {
 		return retry
+	}
+	if m.serverSteps == publishingSteps && s.host.Messages.IsFull() {
+		return s.obey(r, verdict{wait: forSubscribers})
 	}
 	s.loop.endRead()
 	if s.watcher != nil && !m.hasData && s.awaitReleased(s.watcher.Shard) == retry { // it passes no lane
@@ -286,11 +310,7 @@ func execCommand(s *session, r *request) step {
 	case s.watcher != nil && s.watcher.Spoilt(!m.hasData):
 		return s.abortExec(r)
 	case !m.hasData:
-		r.exec = s.newExecution(r, nil)
-		s.discardTransaction()
-		w := s.writer()
-		r.beginReply(w).Array(0) // runServerSteps replaces the reply if there are any commands
-		return s.respond(r, w, untimed)
+		return s.execWithoutData(r)
 	case m.flags&command.Write != 0:
 		if st := s.tryAsRead(r, ls); st != proceed {
 			return st
@@ -299,6 +319,20 @@ func execCommand(s *session, r *request) step {
 		return s.execOutsideLog(r, ls)
 	}
 	return s.execInBatch(r, ls)
+}
+
+// execWithoutData runs a transaction that has at most server commands.
+func (s *session) execWithoutData(r *request) step {
+	r.exec = s.newExecution(r, nil)
+	s.discardTransaction()
+	if s.unfinished() > 0 && r.exec.serverSteps == publishingSteps {
+		return s.holdRequest(r, s.runHeldPublish)
+	}
+	w := s.writer()
+	r.beginReply(w).Array(0) // the server commands replace the reply
+	s.respond(r, w, untimed)
+	s.deliverDelayed()
+	return finished
 }
 
 // execInBatch adds a transaction to the shard's lane if it has watched keys, and otherwise to the open batch.
@@ -319,13 +353,15 @@ func (s *session) execInBatch(r *request, ls *loopShard) (st step) {
 		return retry
 	case r.tooCold:
 		return s.failTooCold(r)
+	case s.unfinished() > 0 && ls.shard.Leads():
+		st = s.readBehindCalls(r, ls, w.row, w.args)
 	default:
 		st = s.addReadToBatch(r, ls, w.row, w.args)
 	}
 	if !x.usesLane && r.delivery != inSequence {
 		return st
 	}
-	if s.multi = nil; x.usesLane || x.serverSteps {
+	if s.multi = nil; x.usesLane || x.serverSteps == blockingSteps {
 		s.block(forWork, nil)
 	}
 	return inFlight
@@ -339,6 +375,11 @@ func (x *execution) hasWrites() bool {
 		}
 	}
 	return false
+}
+
+// hasLocalSteps reports whether the client's node has commands of a forwarded transaction to run.
+func (x *execution) hasLocalSteps() bool {
+	return x.serverSteps == blockingSteps || slices.ContainsFunc(x.steps, func(q execStep) bool { return !q.isData && !q.forwarded })
 }
 
 // asWrite returns the transaction as the write of the call c.
@@ -393,16 +434,15 @@ func (p *partsWriter) finishStep() {
 	s.result, p.stepStart = takeResult(p.Writer, now-p.stepStart), now
 }
 
-// complete records the data commands of a transaction, given their reply, and returns the reply to send. That is empty if
-// runServerSteps assembles it.
-func (x *execution) complete(reply resp.Reply) resp.Reply {
+// recordDataSteps records the outcomes of the data commands. It returns false if the guard has aborted the transaction.
+func (x *execution) recordDataSteps() (ran bool) {
+	if !x.dataSteps {
+		return true
+	}
+	if x.out.stepIndex < 0 {
+		return false
+	}
 	s := x.session
-	if x.serverSteps {
-		s.unblock()
-	}
-	if x.dataSteps && x.out.stepIndex < 0 { // the guard has aborted it
-		return reply
-	}
 	for i := range x.steps {
 		if q := &x.steps[i]; q.isData {
 			c, o := call{caller: caller{db: q.db}, entry: q.entry}, outcome{result: q.result, args: q.args}
@@ -413,8 +453,18 @@ func (x *execution) complete(reply resp.Reply) resp.Reply {
 			s.record(&c, &o, max(q.to-q.from, 0))
 		}
 	}
+	return true
+}
+
+// complete records the data commands of a transaction, given their reply, and returns the reply to send. That is empty if
+// runServerSteps assembles it.
+func (x *execution) complete(reply resp.Reply) resp.Reply {
+	s := x.session
+	if x.serverSteps == blockingSteps {
+		s.unblock()
+	}
 	switch {
-	case !x.serverSteps:
+	case !x.recordDataSteps(), x.serverSteps == noServerSteps:
 		return reply
 	case s.closed:
 		x.publishRemaining()
@@ -422,6 +472,15 @@ func (x *execution) complete(reply resp.Reply) resp.Reply {
 		x.reply, s.runningExec = reply.Clone(), x
 	}
 	return resp.Reply{}
+}
+
+// completeWithMessages is complete for a transaction with publishingSteps. It assembles the reply in w.
+func (x *execution) completeWithMessages(w *resp.Writer, reply resp.Reply) resp.Reply {
+	if !x.recordDataSteps() {
+		return reply
+	}
+	x.publishSteps(w, reply)
+	return w.Output()
 }
 
 // runServerSteps advances the running EXEC by one step: it sends a data command's stored reply, runs a server command,

@@ -85,7 +85,7 @@ func (ls *loopShard) sealLane() {
 			x := b.pending[i].exec
 			x.showToMonitors(true)
 			x.leaveLane()
-			if !x.serverSteps {
+			if x.serverSteps != blockingSteps {
 				x.session.unblock()
 			}
 			resuming = append(resuming, x.session)

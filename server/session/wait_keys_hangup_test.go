@@ -81,36 +81,3 @@ func TestBatchedReadsAreLimitedBySize(t *testing.T) {
 	}
 	c.Want(servertest.Bulk("1"))
 }
-
-// Earlier reads do not count against the limit on batched reads, even if the client always has unfinished calls.
-func TestBatchedReadBytesAreReset(t *testing.T) {
-	ts := start(t, "io-threads 1")
-	c := ts.dial()
-	c.Must("SET a 1", "+OK\r\n")
-	sh := ts.host.Node.Routing.Load().Sole
-	withSession := func(do func(s *session)) {
-		ts.onLoop(func() {
-			for _, s := range ts.host.loops[0].sessions {
-				do(s)
-			}
-		})
-	}
-	sh.Watches.Holding.Add(1) // no batch is proposed
-	c.Send(servertest.Line("SET a 2"))
-	servertest.Eventually(t, "the write is unfinished", func() (ok bool) {
-		withSession(func(s *session) { ok = s.unfinished() == 1 })
-		return ok
-	})
-	withSession(func(s *session) { s.batchedReadBytes = maxBatchedReadBytes }) // simulates many reads after writes
-	c.Send(strings.Repeat(servertest.Line("GET a"), 2*minCallsToMeasureReads))
-	servertest.Eventually(t, "all reads are in the batch", func() (ok bool) {
-		withSession(func(s *session) { ok = s.unfinished() == 1+2*minCallsToMeasureReads })
-		return ok
-	})
-	sh.Watches.Holding.Add(-1)
-	ts.onLoop(func() {}) // the batch is proposed at the end of the loop's turn
-	c.Want("+OK\r\n")
-	for range 2 * minCallsToMeasureReads {
-		c.Want("$1\r\n2\r\n")
-	}
-}

@@ -104,7 +104,7 @@ func (b *batch) handleRefusal(i int, r engine.Refusal) {
 		return
 	}
 	c := &refusedCall{call: n, row: logged.Row, args: resp.CloneArgs(b.argsOf(i)), local: logged.Local, awaited: r.Slot, until: time.Now().Add(s.host.retryTimeout)}
-	if s.inCluster() && s.early.hasLaterReply(n.seq, int(r.Slot)) {
+	if s.inCluster() && (s.early.hasLaterReply(n.seq, int(r.Slot)) || s.executedCalls.hasLater(n.seq, int(r.Slot))) {
 		c.fail(TryAgain) // a later call on the slot has already completed
 		return
 	}
@@ -173,7 +173,7 @@ func (s *session) rebatch(c *refusedCall, rt *node.Routing, now time.Time) bool 
 	case b == nil:
 		p.release()
 	case c.local:
-		b.addRead(w.call, w.row, w.args)
+		b.addRead(w.call, w.row, w.args, nil)
 	default:
 		b.addWrite(&p, &w)
 	}

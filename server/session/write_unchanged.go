@@ -96,7 +96,7 @@ func (s *session) guessRequest(r *request, ls *loopShard) bool {
 		// Refused requests come in floods, and without a proof to wait for, a wrong guess costs nothing.
 		return r.entry.Row.Tried && ls.shard.Group.ServesAlone() || s.guessCommand(ls, r.entry, r.args, r.program)
 	}
-	if s.watcher != nil || s.multi.hasServer || s.multi.flags&command.LongRead != 0 {
+	if s.watcher != nil || s.multi.serverSteps != noServerSteps || s.multi.flags&command.LongRead != 0 {
 		return false
 	}
 	for _, q := range s.multi.queue {
@@ -181,16 +181,7 @@ func (s *session) triesOnFollower(e *Entry, args [][]byte) bool {
 	case e.Row.Flags&command.RunsScript != 0:
 		return s.leaderKnowsScript(e, args)
 	}
-	return !mayWait(e.Row, args)
-}
-
-// mayWait reports whether a command may block its client.
-func mayWait(row *command.Command, args [][]byte) bool {
-	if row.Flags&command.Blocking == 0 {
-		return false
-	}
-	_, wantsEntries := command.WantsEntries(row, args)
-	return wantsEntries || row.Waits(args)
+	return !e.Row.MayBlock(args)
 }
 
 // writeUnlessUnchanged answers a command or a script as a read, or proposes it.

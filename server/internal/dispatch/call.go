@@ -10,6 +10,7 @@ type Call struct {
 	Wait    *Wait  // set if it may wait for keys or for a cache value
 	Effect  Effect
 	Blocks  Blocking
+	Input   uint64 // counts the arrivals of the client's input up to Submit; 0 if that is unknown
 
 	Write         bool // it has side effects
 	WritesKeys    bool // it is a transaction with a data command that may write, and so is logged
@@ -89,6 +90,9 @@ const (
 func (c *Call) decide(reply []byte) { c.Status, c.Reply = Decided, reply }
 
 func (c *Call) isTransaction() bool { return c.Leading > 0 }
+
+// isWitnessedRead reports whether a witness gives the leader's reply to the call if it runs the call itself.
+func (c *Call) isWitnessedRead() bool { return c.Effect == Read && !c.Imports && !c.Watched }
 
 // isTracedWrite reports whether the call has been sent, and its ledger will show whether it has had an effect.
 func (c *Call) isTracedWrite() bool {

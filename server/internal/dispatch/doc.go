@@ -6,7 +6,7 @@
 //	Submit     The call is queued. It is sent once the link is Ready, and fails if that takes too long.         stream.go
 //	(sending)  Hidden commands precede it. Preamble.Encode counts their replies, and numbers the call.          wire.go
 //	Reply      The leader's reply answers it. A refusal sends it again, on a new link.                          reply.go
-//	Witnessed  The reply of a local witness answers it if that comes first.                                     reply.go
+//	Witnessed  The reply of a local witness answers it if that comes first.                                     early.go
 //	Lost       It waits for the end of its ledger, and is then answered, sent again, or failed.                 settle.go, queue.go
 //	Tick       A link to a former leader is given up, and unsent calls follow their keys to other shards.       link.go, stream.go
 //	HungUp,    A blocked call is cancelled by half-closing the link.                                            blocked.go

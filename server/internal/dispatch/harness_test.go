@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"bytes"
+	"slices"
 	"strconv"
 	"time"
 )
@@ -17,6 +18,8 @@ type testHost struct {
 	traces  bool
 	witness *testLedger // nil until it has opened a ledger
 	awaited bool        // calls wait for that
+
+	localReply []byte // of each read that ReadLocally runs; nil if it runs none
 }
 
 func (h *testHost) Config() Config {
@@ -29,6 +32,13 @@ func (h *testHost) Outdated(calls []*Call) bool { return h.outdated && len(calls
 func (h *testHost) Forbids(*Call) []byte        { return h.denial }
 func (h *testHost) MayRelay(c *Call) bool       { return !c.HasLocalSteps }
 func (h *testHost) Traces() bool                { return h.traces }
+
+func (h *testHost) ReadLocally(reads []*Call) [][]byte {
+	if h.localReply == nil {
+		return nil
+	}
+	return slices.Repeat([][]byte{h.localReply}, len(reads))
+}
 
 func (h *testHost) Prepare(*Call) (p Preamble) {
 	p, h.preamble = h.preamble, Preamble{}

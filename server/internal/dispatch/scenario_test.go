@@ -37,6 +37,7 @@ type scenario struct {
 	host   *testHost
 	stream Stream
 	now    time.Time
+	inputs uint64
 	out    strings.Builder
 }
 
@@ -60,6 +61,7 @@ func (x *scenario) run(t *testing.T, d *datadriven.TestData) {
 			x.out.Reset()
 		}
 	case "submit":
+		x.inputs++
 		if d.HasArg("preamble") {
 			x.host.preamble = Preamble{
 				Client: [][]byte{[]byte("LARDER.CLIENT")}, Scripts: []string{"one", "two"}, Ticket: []byte("ticket"), Reads: true,
@@ -67,7 +69,9 @@ func (x *scenario) run(t *testing.T, d *datadriven.TestData) {
 			}
 		}
 		for _, line := range lines {
-			x.step(Event{Kind: Submit, Call: newScenarioCall(line)})
+			c := newScenarioCall(line)
+			c.Input = x.inputs
+			x.step(Event{Kind: Submit, Call: c})
 		}
 	case "connected":
 		x.step(Event{Kind: Connected})
@@ -91,6 +95,10 @@ func (x *scenario) run(t *testing.T, d *datadriven.TestData) {
 			number, reply, _ := strings.Cut(line, " ")
 			seq, _ := strconv.ParseUint(number, 10, 64)
 			x.stream.Ledger().(*testStream).kept[seq] = []byte(reply)
+		}
+		x.host.localReply = nil
+		if d.HasArg("local") {
+			x.host.localReply = []byte("$local")
 		}
 		if d.HasArg("early") {
 			x.step(Event{Kind: Witnessed})

@@ -95,7 +95,7 @@ func (s *Stream) traceCall(c *Call) {
 		c.MessageID = t.name.messageID(c)
 	}
 	switch {
-	case c.Effect == Read && !c.Imports && !c.Watched:
+	case c.isWitnessedRead():
 		t.reads = append(t.reads, c)
 	case c.Effect == Logged && c.Write:
 		t.ledger.ExpectWrite(t.reads)

@@ -118,6 +118,8 @@ type Host interface {
 	Prepare(c *Call) Preamble
 	// MayRelay reports whether the parts of a call's reply can be passed to the client as they arrive.
 	MayRelay(c *Call) bool
+	// ReadLocally runs reads on one state of the local witness, and returns their replies. It returns nil unless it has them all.
+	ReadLocally(reads []*Call) [][]byte
 	// Traces reports whether calls to the link's node should have a ledger.
 	Traces() bool
 	// LedgerFor returns the ledger for new calls to the link's node, which is current if that is still fit. It returns nil if no

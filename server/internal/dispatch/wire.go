@@ -21,6 +21,12 @@ const (
 	LedgerStream  = "STREAM"
 	LedgerMessage = "MESSAGE"
 
+	// VouchCommand applies to the session's further calls. It states that the sender's replica was still in the term when each of them
+	// had arrived, which spares the leader a confirmation (rule Q4 of package reads). The term 0 withdraws that:
+	//
+	//	LARDER.VOUCH shard term node
+	VouchCommand = "LARDER.VOUCH"
+
 	// TicketCommand has one argument: the ticket of the next pop.
 	TicketCommand = "LARDER.TICKET"
 
@@ -45,6 +51,13 @@ type PartHeader struct {
 	Digest           uint64
 }
 
+// Vouch holds the arguments of VouchCommand.
+type Vouch struct {
+	Shard uint32
+	Term  uint64
+	Node  string
+}
+
 // StreamName holds the arguments of LedgerStream. The zero value names no stream.
 type StreamName struct{ Ledger, Term, Stream uint64 }
 
@@ -58,7 +71,8 @@ type Position struct {
 type Preamble struct {
 	stream    StreamName // of the call; it is sent if it has changed
 	Client    [][]byte   // the command that describes the client
-	Scripts   []string   // sources for SCRIPT LOAD
+	Vouch     *Vouch
+	Scripts   []string // sources for SCRIPT LOAD
 	Ticket    []byte
 	Reads     bool
 	messageID uint64
@@ -76,6 +90,9 @@ func (p *Preamble) Encode(at *Position, leading int) (b []byte, skip int, seq ui
 	unnumbered := w.count
 	if p.Client != nil {
 		w.addEncoded(p.Client)
+	}
+	if v := p.Vouch; v != nil {
+		w.add(VouchCommand, decimal(uint64(v.Shard)), decimal(v.Term), v.Node)
 	}
 	for _, source := range p.Scripts {
 		w.add("SCRIPT", "LOAD", source)

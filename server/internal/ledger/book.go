@@ -66,7 +66,7 @@ func (n *Node) NewBook(e *engine.Engine) *Book {
 	b := &Book{node: n, engine: e, lastIndex: e.AppliedIndex()}
 	b.mu.ledgers = map[uint64]*Ledger{}
 	b.messages.node = n
-	b.shadow = shadow{book: b, reader: e.NewReader()}
+	b.shadow = shadow{book: b}
 	return b
 }
 

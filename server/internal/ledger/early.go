@@ -34,12 +34,12 @@ func (l *Ledger) TakeAnswered() []*Stream {
 }
 
 // EarlyReply returns the reply to an unconfirmed call, or nil if its client must wait for the leader. It does so for a call that has
-// published messages, which the client's next message must not overtake.
+// published messages, which the client's next message must not overtake, and for CACHE.FETCH, whose lease only the leader grants.
 func (s *Stream) EarlyReply(seq uint64) []byte {
 	s.ledger.mu.Lock()
 	defer s.ledger.mu.Unlock()
 	at, found := s.findLocked(seq)
-	if !found || seq <= s.lastMessage {
+	if !found || seq <= s.lastForLeader {
 		return nil
 	}
 	return s.replies[at].reply

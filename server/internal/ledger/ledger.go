@@ -59,7 +59,8 @@ type Stream struct {
 	lostThrough uint64      // replies up to this call may have been dropped
 	lastApplied uint64      // the latest call that has taken effect; it is too late for the reads before it
 	isAnswered  bool        // the stream is in the ledger's answered list
-	lastMessage uint64      // the latest call whose messages the leader may not have published yet
+
+	lastForLeader uint64 // the calls up to this one get no early replies
 }
 
 type keptReply struct {
@@ -214,12 +215,12 @@ func (s *Stream) restoreReads(reads []Read) {
 }
 
 // keepApplied is keep for a call that has taken effect.
-func (s *Stream) keepApplied(seq uint64, reply []byte, publishes bool) {
+func (s *Stream) keepApplied(seq uint64, reply []byte, needsLeader bool) {
 	l := s.ledger
 	l.mu.Lock()
 	s.lastApplied = seq
-	if publishes {
-		s.lastMessage = seq
+	if needsLeader {
+		s.lastForLeader = seq
 	}
 	s.keepLocked(seq, reply)
 	notify := l.noteAnsweredLocked(s)

@@ -14,9 +14,8 @@ import (
 
 // shadow collects the replies and messages of an entry that another replica has proposed. It implements engine.Replies.
 type shadow struct {
-	book   *Book
-	reader *engine.Reader
-	batch  *engine.Batch
+	book  *Book
+	batch *engine.Batch
 
 	calls    []shadowCall // the calls of batch that have a writer, in order
 	next     int          // index into calls of the one that is running or runs next
@@ -41,9 +40,9 @@ type shadowCall struct {
 	read   *Read        // set for a read
 	key    []byte       // from which a blocked client is served
 
-	tookEffect bool
-	publishes  bool
-	reply      []byte // nil if it could not be kept
+	tookEffect  bool
+	needsLeader bool   // the leader publishes its messages, or may grant it a lease
+	reply       []byte // nil if it could not be kept
 }
 
 // begin returns the batch with which an entry must be applied, or nil if nothing is needed of it.
@@ -86,8 +85,8 @@ func (s *shadow) wantedCalls(host *Host, tags []calltag.Tag) (wanted []shadowCal
 func (s *shadow) addCall(b *engine.Batch, c shadowCall, row *command.Command, args [][]byte) {
 	for i := range c.reads {
 		r := &c.reads[i]
-		if row, args := parseRead(r); row != nil && !s.isLong(row, r.DB, args) {
-			s.calls = append(s.calls, shadowCall{index: len(b.Calls()), tag: c.tag, stream: c.stream, read: r})
+		if row, args := r.Parse(); row != nil {
+			s.calls = append(s.calls, shadowCall{index: len(b.Calls()), tag: c.tag, stream: c.stream, read: r, needsLeader: row.Builds})
 			b.AddRead(row, r.DB, args)
 		}
 	}
@@ -100,18 +99,13 @@ func (s *shadow) addCall(b *engine.Batch, c shadowCall, row *command.Command, ar
 	s.calls = append(s.calls, c)
 }
 
-// isLong reports whether a read may take too long for Apply.
-func (s *shadow) isLong(row *command.Command, db int, args [][]byte) bool {
-	return row.Flags&command.Fast == 0 && s.reader.Bulky(row, db, args)
-}
-
 // IsRepeatable reports whether a witness can run a command as a Read.
-func IsRepeatable(row *command.Command) bool {
-	return row.Do != nil && row.Flags&(command.Write|command.MayReplicate|command.LongRead|command.RunsScript|command.Blocking) == 0
+func IsRepeatable(row *command.Command, args [][]byte) bool {
+	return row.Do != nil && row.Flags&(command.Write|command.MayReplicate|command.LongRead|command.RunsScript) == 0 && !row.MayBlock(args)
 }
 
-// parseRead returns a read in the form in which a batch runs it. row is nil if it has a command that is not repeatable.
-func parseRead(r *Read) (row *command.Command, args [][]byte) {
+// Parse returns the read in the form in which a batch runs it. row is nil if it has a command that is not repeatable.
+func (r *Read) Parse() (row *command.Command, args [][]byte) {
 	var commands [][][]byte
 	for rest := r.Request; len(rest) > 0; {
 		complete, args, _, next, err := redcon.ReadNextCommand(rest, nil)
@@ -142,7 +136,7 @@ func repeatableRow(args [][]byte) *command.Command {
 	if row == nil {
 		return nil
 	}
-	if row = row.Resolve(args); !row.ArityOK(len(args)) || !IsRepeatable(row) {
+	if row = row.Resolve(args); !row.ArityOK(len(args)) || !IsRepeatable(row, args) {
 		return nil
 	}
 	return row
@@ -174,7 +168,7 @@ func (s *shadow) Begin(i int) reply.Writer {
 	return &s.out
 }
 
-// ReadFailed implements engine.ReadFailures. A read that meets damage gets no reply.
+// ReadFailed implements engine.ReadFailures. A read that meets damage, or is too long, gets no reply.
 func (s *shadow) ReadFailed(int, error) bool {
 	s.out.Reset()
 	return true
@@ -198,7 +192,7 @@ func (s *shadow) End(i int) {
 	if c.tookEffect && c.read == nil && c.tag.MessageID != 0 {
 		before := len(s.messages)
 		s.collectMessages(c.tag, !complete || s.isArray())
-		c.publishes = len(s.messages) > before
+		c.needsLeader = len(s.messages) > before
 	}
 	s.out.Reset()
 	s.out.DropNotes()
@@ -268,12 +262,14 @@ func (c *shadowCall) commit(reads []shadowCall) {
 		c.stream.keep(seq, bytes.Clone(reply))
 		lastEarlier = max(lastEarlier, seq)
 	}
+	needsLeader := c.needsLeader
 	for _, r := range reads {
+		needsLeader = needsLeader || r.needsLeader
 		if r.reply != nil && r.read.Seq > lastEarlier { // otherwise it could be newer than the reply after it
 			c.stream.keep(r.read.Seq, r.reply)
 		}
 	}
-	c.stream.keepApplied(c.tag.Seq, c.reply, c.publishes)
+	c.stream.keepApplied(c.tag.Seq, c.reply, needsLeader)
 }
 
 func (s *shadow) reset() {

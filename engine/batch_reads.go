@@ -1,0 +1,283 @@
+package engine
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/lock"
+)
+
+// A local read of a batch sees the state at its position between the writes. Apply runs it there as an event loop would: on resident
+// data, and with a limited effort. If that does not answer it, Apply captures a view and continues with the next call. The batch's
+// owner finishes the read on another goroutine.
+//
+// Later writes save old versions for each open view, so the views are limited. An owner that expects a read to need one reserves it
+// before it adds the read, and otherwise holds the read back. Only a read that was misjudged while all views are in use, or that
+// no view can serve (see CanCapture), runs to its end in Apply. So does CACHE.FETCH, whose lease needs the lock.
+
+const (
+	maxReservedViews = 64
+	maxViews         = 2 * maxReservedViews // including those of reads without a reservation
+)
+
+// ViewUse states whether a local read has reserved a view.
+type ViewUse uint8
+
+const (
+	NoView     ViewUse = iota
+	ViewIfCold         // the read uses the view unless its data has been loaded in time
+	ViewAlways         // the read is known to be long, so Apply does not try it
+)
+
+// ReadTaker is an optional interface of Replies. Without it, all local reads run to their end in Apply.
+type ReadTaker interface {
+	// RestartRead discards the reply that call i has begun, and returns the writer for another attempt.
+	RestartRead(i int) reply.Writer
+	// TakeRead passes on call i, which gets no reply in the batch. The read takes over the call's reservation.
+	TakeRead(i int, read *CapturedRead)
+}
+
+// CapturedRead is a local read with a view of its position. Its owner calls either Run or Close, on a goroutine that may block.
+// Engine.Close closes the reads that are still open.
+type CapturedRead struct {
+	engine *Engine
+	cmd    *command.Command
+	args   [][]byte
+	view   *keyspace.Capture
+}
+
+// capturedReads limits the views of a shard's local reads.
+type capturedReads struct {
+	lock.Leaf
+	views int // reserved or open
+	open  map[*CapturedRead]struct{}
+}
+
+// reserve counts another view, and reports whether that was within the limit.
+func (x *capturedReads) reserve(limit int) bool {
+	x.Lock()
+	defer x.Unlock()
+	if x.views >= limit {
+		return false
+	}
+	x.views++
+	return true
+}
+
+func (x *capturedReads) add(r *CapturedRead) {
+	x.Lock()
+	defer x.Unlock()
+	if x.open == nil {
+		x.open = map[*CapturedRead]struct{}{}
+	}
+	x.open[r] = struct{}{}
+}
+
+// release frees a reservation, or the view of r if that is not nil.
+func (x *capturedReads) release(r *CapturedRead) {
+	x.Lock()
+	defer x.Unlock()
+	x.views--
+	delete(x.open, r)
+}
+
+func (x *capturedReads) closeAll() (err error) {
+	x.Lock()
+	open := slices.Collect(maps.Keys(x.open))
+	x.Unlock()
+	for _, r := range open {
+		err = errors.Join(err, r.Close())
+	}
+	return err
+}
+
+// ReserveView reserves a view for a local read, and reports whether one was free. Unless a ReadTaker gets that read, the caller
+// must call ReleaseView.
+func (e *Engine) ReserveView() bool { return e.captured.reserve(maxReservedViews) }
+
+// ReleaseView ends a reservation that has not been used.
+func (e *Engine) ReleaseView() { e.captured.release(nil) }
+
+// CanCapture reports whether a view can serve a read. It cannot for a script, which has a budget of its own, or for a command such
+// as SCAN, which depends on the current layout of the keys.
+func CanCapture(cmd *command.Command, args [][]byte) bool {
+	cmd = cmd.Resolve(args)
+	return cmd.NamesAll(args) || cmd.HasKeyPatterns() || listsKeys(cmd)
+}
+
+// listsKeys reports whether a read iterates over all key names of a database.
+func listsKeys(cmd *command.Command) bool {
+	return cmd.Flags&command.LongRead != 0 && len(cmd.Keys) == 0
+}
+
+// Args returns the arguments of the read. They stay valid.
+func (r *CapturedRead) Args() [][]byte { return r.args }
+
+// Run writes the reply and closes the read. onDiskWait is ReadOptions.OnDiskWait.
+func (r *CapturedRead) Run(w reply.Writer, onDiskWait func(time.Duration)) error {
+	defer r.engine.captured.release(r)
+	return r.view.Run(onDiskWait, func(tx *keyspace.Tx) { r.cmd.Run(tx, r.args, w) })
+}
+
+// Close releases the view of a read whose reply is not needed.
+func (r *CapturedRead) Close() error {
+	defer r.engine.captured.release(r)
+	return r.view.Close()
+}
+
+// errTooLong is the reason for which a replica does not produce the reply to a read of another node's batch.
+var errTooLong = errors.New("the read is too long for a log entry")
+
+// runRead is runCommand for call i of a batch, which is a local read.
+func (e *Engine) runRead(b *Batch, i int, c *queuedCommand, w reply.Writer) error {
+	cmd, use := c.cmd.Resolve(c.args), b.calls[i].View
+	taker, takesReads := b.Replies.(ReadTaker)
+	switch {
+	case !e.isRunnable(cmd, c):
+		return e.runCommand(c, w)
+	case b.shadow:
+		return e.runShadowRead(b, i, cmd, c, w)
+	case !takesReads || cmd.Builds || !CanCapture(cmd, c.args):
+		return e.runCommand(c, w)
+	}
+	e.prepareRead(cmd, c)
+	if use != ViewAlways && cmd.Flags&command.LongRead == 0 {
+		answered, err := e.tryRead(cmd, c, w)
+		if answered {
+			return nil
+		}
+		w = taker.RestartRead(i)
+		if err != nil { // runCommand confines the failure to one command of a transaction
+			return e.runCommand(c, w)
+		}
+	}
+	if read := e.capture(cmd, c, use); read != nil {
+		taker.TakeRead(i, read)
+		return nil
+	}
+	return e.runCommand(c, w)
+}
+
+// isRunnable reports whether runCommand would call the handler of a local read.
+func (e *Engine) isRunnable(cmd *command.Command, c *queuedCommand) bool {
+	if c.db >= keyspace.Databases || !cmd.ArityOK(len(c.args)) || cmd.Do == nil {
+		return false
+	}
+	_, refused := e.finder.refused(e.keys.Ownership(), cmd, c.db, c.args)
+	return !refused
+}
+
+// prepareRead takes the latch, and makes the entry's earlier changes visible to another transaction.
+func (e *Engine) prepareRead(cmd *command.Command, c *queuedCommand) {
+	e.tx.Again(keyspace.Riding, c.db)
+	feeds := e.keys.Feeds()
+	if feeds == nil {
+		return
+	}
+	isStream := func(k keyspace.Key) bool { return feeds.IsStream(k.DB, k.Key) }
+	if !cmd.NamesAll(c.args) || slices.ContainsFunc(e.finder.add(nil, cmd, c.db, c.args), isStream) {
+		e.tx.CommitRecords()
+	}
+}
+
+// seedOf returns the seed of a local read.
+func (e *Engine) seedOf(c *queuedCommand) uint64 { return cmp.Or(c.readSeed, e.tx.Rand()) }
+
+// tryRead runs a local read as an event loop would, and reports whether its reply is complete.
+func (e *Engine) tryRead(cmd *command.Command, c *queuedCommand, w reply.Writer) (answered bool, err error) {
+	tx := &e.readTx
+	tx.Begin(e.keys, keyspace.Reading, c.db, keyspace.Moment(e.tx.Now(), c.importer), e.seedOf(c))
+	tx.SetNoTouch(c.noTouch)
+	tx.Guard(func() { cmd.Answer(tx, c.args, w) })
+	// The entry's clock has passed the deadline of an expired key, so the key is absent for all later commands. Only a
+	// transaction stops there.
+	stopped := tx.Due() && cmd == command.Exec()
+	return !tx.Cold() && !stopped && tx.Err() == nil, tx.Err()
+}
+
+// runShadowRead runs a read of another node's batch. Only a failure of that node makes the reply necessary, so a read of a large
+// value gets none if it is long or cold. Reads of single elements always do.
+func (e *Engine) runShadowRead(b *Batch, i int, cmd *command.Command, c *queuedCommand, w reply.Writer) error {
+	failures, mayFail := b.Replies.(ReadFailures)
+	if !mayFail || cmd.Flags&command.Fast != 0 && !cmd.Builds {
+		return e.runCommand(c, w)
+	}
+	e.prepareRead(cmd, c)
+	if answered, _ := e.tryRead(cmd, c, w); answered {
+		return nil
+	}
+	failures.ReadFailed(i, errTooLong)
+	if e.keys.AnyLargeLocked(e.finder.add(nil, cmd, c.db, c.args)) {
+		return nil
+	}
+	return e.runCommand(c, w)
+}
+
+// capture returns a local read with a view of the current state, or nil if no view is available.
+func (e *Engine) capture(cmd *command.Command, c *queuedCommand, use ViewUse) *CapturedRead {
+	if use == NoView && !e.captured.reserve(maxViews) {
+		return nil
+	}
+	args := make([][]byte, len(c.args)) // the batch is reused
+	for i, a := range c.args {
+		args[i] = slices.Clone(a)
+	}
+	view, err := e.keys.CaptureLocked(keyspace.DetachOptions{
+		Keys: e.finder.add(nil, cmd, c.db, args), ListsKeys: listsKeys(cmd), Whole: !cmd.NamesAll(args),
+		DB: c.db, Now: e.tx.Now(), Seed: e.seedOf(c), Importer: c.importer, NoTouch: c.noTouch,
+	})
+	if err != nil { // the store refuses views, for example during a repair
+		if use == NoView {
+			e.captured.release(nil)
+		}
+		return nil
+	}
+	read := &CapturedRead{engine: e, cmd: cmd, args: args, view: view}
+	e.captured.add(read)
+	return read
+}
+
+// TotalBytes is Bytes including the nodes of large values. For most reads, that is an upper bound on their work.
+func (r *Reader) TotalBytes(cmd *command.Command, db int, args [][]byte) int64 {
+	r.finder.keys = r.finder.add(r.finder.keys[:0], cmd, db, args)
+	return r.engine.keys.TotalBytes(r.finder.keys)
+}
+
+// Len returns the number of keys in a database. It is called between Begin and End.
+func (r *Reader) Len(db int) int64 { return r.tx.Len(db) }
+
+// Rehearsal is the result of Reader.Rehearse.
+type Rehearsal struct {
+	Answered bool // the read has needed neither cold data nor more effort than an event loop allows
+	Effort   int  // in bytes read
+	Missing  bool // it is a CACHE.FETCH that has found no value
+}
+
+// Rehearse runs a read without a reply or any effect, to judge its cost. It is called between Begin and End, and does not wait for
+// a long entry.
+func (r *Reader) Rehearse(cmd *command.Command, db int, args [][]byte) Rehearsal {
+	if r.Conflicts(cmd, db, args) {
+		return Rehearsal{}
+	}
+	r.rehearsal = rehearsalWriter{Writer: reply.Discard}
+	r.tx.SetNoTouch(true) // each read sets it
+	r.tx.Effort()
+	outcome, err := r.DoPast(cmd, db, args, &r.rehearsal)
+	r.tx.ClearErr() // the read itself reports it
+	return Rehearsal{Answered: outcome != Cold && err == nil, Effort: r.tx.Effort(), Missing: r.rehearsal.missing}
+}
+
+// rehearsalWriter discards a reply. Handlers would skip some of their work for reply.Discard itself.
+type rehearsalWriter struct {
+	reply.Writer
+	missing bool
+}
+
+// MayBuild implements reply.Builder.
+func (w *rehearsalWriter) MayBuild(missing bool, _, _ int64) { w.missing = missing }

@@ -1,0 +1,63 @@
+package session
+
+import (
+	"github.com/larder-db/larder/server/internal/gather"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// A CACHE.FETCH in a batch asks for its lease at its position, under the shard's lock, as it would on the loop. A write voids
+// leases when it joins a batch, which is too early for such a lease. The writes behind a CACHE.FETCH therefore void leases again at
+// their own positions.
+//
+// A call in a batch cannot wait for another client's value. One with WAIT joins a batch only if its key has a value, and otherwise
+// stops its connection. If it loses that value to a write in flight, and another client gets the lease first, it times out at once.
+
+// newBatchedFetch returns the state of a CACHE.FETCH that joins a batch.
+func (ls *loopShard) newBatchedFetch() *batchedRead {
+	ls.batchedFetches++
+	return &batchedRead{isFetch: true, leaseTerm: ls.shard.Group.LeaderTerm()}
+}
+
+// grantLease completes the reply of call i, a CACHE.FETCH that has just run.
+func (b *batch) grantLease(i int) {
+	offer, offered := b.out.TakeOffer()
+	n, sh := &b.pending[i], b.owner.shard
+	if !offered || n.read.leaseTerm == 0 {
+		return
+	}
+	ask, _ := n.leaseRequest(sh, b.commands.Calls()[i].Args, offer, n.read.leaseTerm)
+	token, left, _ := sh.Leases.Ask(ask)
+	n.read.token = token
+	writeLease(&b.out, offer, token, left)
+}
+
+// revokeLease ends the lease of call i, if it has one, because its client will not get the reply.
+func (b *batch) revokeLease(i int) {
+	if n := &b.pending[i]; n.read != nil && n.read.token != 0 {
+		b.owner.shard.Leases.GiveUp(n.db, b.commands.Calls()[i].Args[1], n.read.token)
+		n.read.token = 0
+	}
+}
+
+// voidNewLeases voids the leases on the keys of call i, if it is a write that is about to run.
+func (b *batch) voidNewLeases(i int) {
+	c, leases := &b.commands.Calls()[i], b.owner.shard.Leases
+	isExpiry := b.pending[i].entry == b.loop.host.expireEntry // an old value may expire while its replacement is being built
+	if c.Local || isExpiry || !leases.Any() {
+		return
+	}
+	args := b.argsOf(i)
+	var room [4]int
+	positions, _ := c.Row.Resolve(args).KeyPositions(args, room[:0]) // with invalid arguments the write changes nothing
+	b.voidsLeases = leases.VoidBy(c.Row, c.DB, args, positions) || b.voidsLeases
+}
+
+// noteBatchedFetch records a CACHE.FETCH that a batch has answered. token is that of its lease, or 0.
+func (s *session) noteBatchedFetch(sh *node.Shard, token uint64, reply resp.Reply) {
+	s.loop.metrics.fetched.count(reply.Prefix(gather.MaxHeaderLine))
+	s.noteLease(sh, token)
+	if s.closed {
+		s.releaseLeases()
+	}
+}

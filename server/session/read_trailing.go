@@ -1,0 +1,46 @@
+package session
+
+import (
+	"bytes"
+
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/internal/dispatch"
+	"github.com/larder-db/larder/server/internal/ledger"
+)
+
+// maxTrailingBytes limits the replies that ReadLocally builds. The leader streams larger ones.
+const maxTrailingBytes = 256 << 10
+
+// ReadLocally answers the reads at the end of a pipeline from the witness, which has just applied the write before them. The leader
+// runs them too, and so counts them and records their keys' use.
+func (h streamHost) ReadLocally(calls []*dispatch.Call) (replies [][]byte) {
+	s, t := h.u.session, tracerOf(h.u.Ledger())
+	if t.replica == nil || !canWitness(t.replica) || !s.host.Config.Load().Cluster.FollowerReads {
+		return nil
+	}
+	ls, keys := s.loop.shardState(t.replica), t.replica.Engine.Keys()
+	s.loop.beginRead(ls)
+	defer s.loop.endRead()
+	if keys.InLongEntry() || keys.Anew() != t.resets { // a repair may have undone the write
+		return nil
+	}
+	w, size := s.host.newWriter(false), 0
+	defer w.Reset()
+	for _, call := range calls {
+		c := callOf(call)
+		row, args := (&ledger.Read{DB: c.db, Request: c.Request}).Parse()
+		if row == nil || row.Builds || !row.NamesAll(args) || row != command.Exec() && !row.RunsOnFollower(args) {
+			return nil
+		}
+		w.Reset()
+		w.RESP3 = c.resp3
+		outcome, err := ls.read(&engine.Call{Row: row, DB: c.db, Args: args, NoTouch: true}, false, w)
+		size += w.Len()
+		if err != nil || outcome != engine.Answered || w.EndReply() != nil || size > maxTrailingBytes {
+			return nil // in particular, only the leader can delete an expired key
+		}
+		replies = append(replies, bytes.Clone(w.Output().Prefix(w.Len())))
+	}
+	return replies
+}

@@ -219,13 +219,17 @@ func (c *Command) run(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	c.reportLookups(tx, w)
 }
 
-// reportLookups passes the key hits and misses of a read that has just run to w.
+// reportLookups passes the key hits and misses of a read that has just run to w. A write that has run outside the log passes only the
+// misses that have events.
 func (c *Command) reportLookups(tx *keyspace.Tx, w reply.Writer) {
-	if c.Flags&Write != 0 && !c.Gets {
+	counts := c.Flags&Write == 0 || c.Gets
+	if !counts && (len(tx.Missed()) == 0 || c == execCommand) {
 		return
 	}
 	if l, ok := w.(reply.Lookups); ok {
-		l.Looked(tx.Lookups())
+		if counts {
+			l.Looked(tx.Lookups())
+		}
 		for _, k := range tx.Missed() {
 			l.Missed(k.DB, k.Key)
 		}

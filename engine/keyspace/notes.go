@@ -362,8 +362,10 @@ func (tx *Tx) CachedInPieces(db int, key []byte) (c Cached, ok bool) {
 // cached implements Cached and, if join is false, CachedInPieces.
 func (tx *Tx) cached(db int, key []byte, join bool) (c Cached, ok bool) {
 	if tx.mode == Detached {
-		e, found := tx.detachedEntry(db, key)
+		found := tx.findCopy(db, key).exists
+		tx.lookups.count(tx.ks.hash(key), found)
 		if found {
+			e, _ := tx.getDetached(db, key)
 			return tx.freshCached(db, key, e, join)
 		}
 		return tx.cachedFromNote(tx.Note(db, key)), true

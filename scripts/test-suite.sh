@@ -133,6 +133,7 @@ smoke)
   record_results
   process_test -short -timeout 15m -parallel 4 ./integration \
     -run '^Test(ClientLibrary|KillUnderLoad|CountersSurviveKills|FailoverKeepsAcknowledgedWrites|RestoreToRestorePoint|BackupInObjectStore)$'
+  process_test -short -timeout 15m ./integration/paths
   ;;
 replies)
   record_results
@@ -169,7 +170,7 @@ history)
   ;;
 simulation)
   use_memory_tmpdir
-  integration_test -timeout 25m ./integration/simulation ./integration/bounds
+  integration_test -timeout 25m ./integration/simulation ./integration/bounds ./integration/paths
   ;;
 integration)
   packages=$("$GO" list ./integration/... | grep -vxF "$module/integration/bounds")

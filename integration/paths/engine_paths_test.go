@@ -1,0 +1,174 @@
+package paths
+
+import (
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/reply"
+)
+
+// residency is a state of the front. prepare begins with all keys cold, and changes no digest.
+type residency struct {
+	name    string
+	prepare func(s *shard)
+	suits   func(r *representation) bool
+}
+
+var (
+	// A copy has all its nodes in memory, whereas a long read bypasses the front.
+	resident = &residency{name: "resident", suits: anyValue, prepare: func(s *shard) {
+		for _, key := range []string{firstKey, secondKey} {
+			s.apply([]string{"COPY", key, newKey}, []string{"COPY", newKey, key, "REPLACE"}, []string{"DEL", newKey})
+		}
+		s.apply([]string{"GET", newKey}, marker)
+	}}
+	cold = &residency{name: "cold", suits: anyValue, prepare: func(*shard) {}}
+
+	residencies = []*residency{
+		resident, cold,
+		{name: "with cold nodes", suits: isLarge, prepare: func(s *shard) { s.check(s.Keys().Warm(storedKeys)) }},
+		{name: "cold with a new head", suits: isInOnePiece, prepare: func(s *shard) {
+			s.apply([]string{"EXPIRE", firstKey, "1000"}, []string{"PERSIST", firstKey},
+				[]string{"EXPIRE", secondKey, "1000"}, []string{"EXPIREAT", secondKey, farFuture})
+		}},
+	}
+)
+
+func anyValue(*representation) bool { return true }
+
+func isLarge(r *representation) bool { return r.large }
+
+func isInOnePiece(r *representation) bool { return r.fill != nil && !r.large }
+
+var storedKeys = []keyspace.Key{{Key: []byte(firstKey)}, {Key: []byte(secondKey)}}
+
+// enginePath is a way in which the engine runs a request. Like a session, it passes the request on if it cannot answer.
+type enginePath struct {
+	name  string
+	suits func(r *run) bool
+	run   func(r *run)
+	// hasNoClient is set if the reply is discarded, and the reads may be skipped.
+	hasNoClient bool
+}
+
+var (
+	inEntry = &enginePath{name: "in an entry of its own", suits: always, run: func(r *run) { r.inBatch() }}
+
+	enginePaths = []*enginePath{
+		inEntry,
+		{name: "behind a write in a batch", suits: always, run: func(r *run) { r.inBatch(marker) }},
+		{name: "in a replay", suits: (*run).writes, run: (*run).inReplay, hasNoClient: true},
+		{name: "on the loop", suits: (*run).mayRunAsRead, run: (*run).onLoop},
+		{name: "on a worker", suits: (*run).mayRunAsRead, run: (*run).onWorker},
+		{name: "after a dry run", suits: (*run).mayChangeNothing, run: (*run).afterDryRun},
+	}
+)
+
+func always(*run) bool { return true }
+
+func (r *run) writes() bool { return r.flags&command.Write != 0 }
+
+func (r *run) mayChangeNothing() bool { return r.writes() && !r.form.alwaysWrites }
+
+func (r *run) mayRunAsRead() bool {
+	triesRead := r.request.Row.Flags&command.RunsScript != 0 || r.request.Row.Tried
+	return !r.writes() || triesRead && r.mayChangeNothing()
+}
+
+// batch returns a batch with the given writes, followed by the request.
+func (r *run) batch(writes ...[]string) *engine.Batch {
+	b := &engine.Batch{Replies: lastReply{len(writes), &r.out}}
+	for _, words := range writes {
+		b.AddWrite(newCall(words...).row, databaseOf(words), argsOf(words))
+	}
+	request := r.request
+	request.Local = !r.writes()
+	b.Add(request, request.Args)
+	r.ranInApply = true
+	return b
+}
+
+// lastReply implements engine.Replies. It keeps only the reply with the given index.
+type lastReply struct {
+	index int
+	to    reply.Writer
+}
+
+func (l lastReply) Begin(i int) reply.Writer {
+	if i == l.index {
+		return l.to
+	}
+	return reply.Discard
+}
+
+func (lastReply) End(int) {}
+
+func (r *run) header() engine.Header {
+	return engine.Header{Clock: requestTime + r.delay, Seed: r.seed}
+}
+
+func (r *run) inBatch(writes ...[]string) {
+	r.discardReply()
+	b := r.batch(writes...)
+	r.check(r.Apply(requestIndex, 1, b.Seal(r.header()), b))
+}
+
+func (r *run) inReplay() {
+	r.check(r.Apply(requestIndex, 1, r.batch().Seal(r.header()), nil))
+}
+
+// withReader calls read with a reader that has a new seed, like that of an event loop.
+func (r *run) withReader(read func(reader *engine.Reader) (engine.Outcome, error)) engine.Outcome {
+	r.discardReply()
+	reader := r.NewReader()
+	reader.Begin(r.timeOutsideLog(), r.nextSeed())
+	defer reader.End()
+	reader.SetSeed(r.request.Seed)
+	outcome, err := read(reader)
+	r.check(err)
+	return outcome
+}
+
+func (r *run) onLoop() {
+	c := &r.request
+	for round := 0; round < 2 && r.flags&command.LongRead == 0; round++ {
+		outcome := r.withReader(func(reader *engine.Reader) (engine.Outcome, error) {
+			reader.CollectCold(&keyspace.ColdSet{}, c.Row, c.DB, c.Args)
+			reader.SetSeed(c.Seed)
+			return reader.Do(c.Row, c.DB, c.Args, &r.out)
+		})
+		switch outcome {
+		case engine.Answered:
+			return
+		case engine.Cold:
+			r.check(r.Keys().Warm(storedKeys))
+		default:
+			r.inBatch()
+			return
+		}
+	}
+	r.onWorker()
+}
+
+func (r *run) onWorker() {
+	r.discardReply()
+	options := engine.ReadOptions{Now: r.timeOutsideLog(), Seed: r.nextSeed(), Whole: r.request.Row == command.Exec() && r.flags&command.LongRead != 0}
+	outcome, err := r.Read(r.request, options, &r.out)
+	if r.check(err); outcome != engine.Answered {
+		r.inBatch()
+	}
+}
+
+func (r *run) afterDryRun() {
+	c := &r.request
+	for _, w := range []reply.Writer{reply.Discard, &r.out} {
+		outcome := r.withReader(func(reader *engine.Reader) (engine.Outcome, error) {
+			reader.SetNoTouch(w == reply.Discard)
+			return reader.Try(c.Row, c.DB, c.Args, w)
+		})
+		if outcome != engine.Answered {
+			r.inBatch()
+			return
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/engine/value/document"
 )
 
@@ -120,12 +121,26 @@ func (s *jsonSelection) open(e keyspace.Entry) (ok bool) {
 		s.doc = document.Open(e.Value, s.budget)
 		return true
 	case !s.budget.Legacy:
-		s.doc = document.OpenPieces(s.tx.LongString(s.tx.DB(), s.key), s.budget)
+		s.doc = document.OpenPieces(s.pieces(), s.budget)
 		return s.check(s.budget.Err())
 	}
 	doc := s.tx.Whole(s.tx.DB(), s.key, e)
 	s.doc = document.Open(doc, s.budget)
 	return s.check(document.Check(doc))
+}
+
+// splitDocument is a document that is in pieces only because it was changed in part. It costs no more work than in one piece.
+type splitDocument struct{ *collection.String }
+
+func (splitDocument) HasFreePieces() {}
+
+// pieces opens the document at s.key, which is stored in pieces.
+func (s *jsonSelection) pieces() document.Source {
+	long := s.tx.LongString(s.tx.DB(), s.key)
+	if s.tx.Level() >= levelFreeDocumentPieces && long.Len() <= collection.LargeString {
+		return splitDocument{long}
+	}
+	return long
 }
 
 // find evaluates s.path in s.doc, and sets s.values and s.offsets. On failure it writes the error and returns false.

@@ -78,6 +78,8 @@ const (
 	levelGeneration7 = 6
 	// levelGeneration8: commands of generation 8 may be logged, and scripts can call them.
 	levelGeneration8 = 8
+	// levelFreeDocumentPieces: the pieces of a split JSON document count as no work, which changes the script cost.
+	levelFreeDocumentPieces = 11
 	// levelPendingRuns: trimming with ACKED and ~ skips runs of pending entries by their counts. It may keep more entries, and
 	// changes the script cost.
 	levelPendingRuns = 11

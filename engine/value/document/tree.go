@@ -88,6 +88,9 @@ func OpenPieces(source Source, budget *Budget) *Tree {
 	return t
 }
 
+// freeSource is implemented by a Source whose pieces cost no work.
+type freeSource interface{ HasFreePieces() }
+
 // Size returns the size of the document in bytes.
 func (t *Tree) Size() int { return t.size }
 
@@ -142,7 +145,11 @@ func (t *Tree) storedWindow(at int) window {
 			return w
 		}
 	}
-	if !t.budget.Spend(workPerPiece) {
+	work := workPerPiece
+	if _, free := t.source.(freeSource); free {
+		work = 0
+	}
+	if !t.budget.Spend(work) {
 		return window{}
 	}
 	var w window

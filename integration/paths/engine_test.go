@@ -19,7 +19,7 @@ type outcome struct {
 	digest        uint64
 	notifications string
 	lookups       string
-	hits          int
+	hits, misses  int
 	accessed      string // the keys whose recency has changed; loading a cold key changes it too
 	steps         int    // the effort that a script has been charged
 	countsEffort  bool   // outside Apply, the steps may be too few
@@ -220,9 +220,10 @@ func readsOnlyItsKeys(c call) bool { return c.row.IsRead() && c.row.NamesAll(arg
 
 // checkColdReads checks that the counters have the reads of cold keys, and no others.
 func (m *matrix) checkColdReads(c combination, o outcome) {
-	const maxKeys = 5 // the stored keys, the new one, a script's result and the marker
+	const maxKeys = 5                                                                    // the stored keys, the new one, a script's result and the marker
+	findsAllKeys := c.form == inTransaction && readsOnlyItsKeys(c.call) && o.misses == 0 // a view asks the store for missing ones
 	switch {
-	case c.residency == resident && c.form == inTransaction && readsOnlyItsKeys(c.call):
+	case c.residency == resident && findsAllKeys:
 		m.compare(c, "cold reads", o.coldReads.Keys+o.coldReads.Blocking, int64(0))
 	case c.residency == cold && o.hits > 0 && o.coldReads.Keys == 0:
 		m.t.Errorf("%v has found a key without counting a cold read", c)

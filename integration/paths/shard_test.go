@@ -234,7 +234,7 @@ func (r *run) execute() outcome {
 	for _, m := range r.out.TakeMissed() {
 		r.changes.misses = append(r.changes.misses, string(m.Key))
 	}
-	o.hits = hits
+	o.hits, o.misses = hits, misses
 	o.lookups = fmt.Sprintf("%d hits, %d misses, events for %q", hits, misses, r.changes.misses)
 	o.notifications = fmt.Sprintf("%q, modified %q", r.changes.events, slices.Sorted(maps.Keys(r.changes.modified)))
 	o.accessed = r.accessedKeys()

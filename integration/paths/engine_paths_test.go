@@ -57,6 +57,8 @@ var (
 	enginePaths = []*enginePath{
 		inEntry,
 		{name: "behind a write in a batch", suits: always, run: func(r *run) { r.inBatch(marker) }},
+		{name: "behind a write, or else on a view", suits: (*run).onlyReads, run: func(r *run) { r.withCapture(engine.NoView) }},
+		{name: "on a view behind a write", suits: (*run).onlyReads, run: func(r *run) { r.withCapture(engine.ViewAlways) }},
 		{name: "in a replay", suits: (*run).writes, run: (*run).inReplay, hasNoClient: true},
 		{name: "on the loop", suits: (*run).mayRunAsRead, run: (*run).onLoop},
 		{name: "on a worker", suits: (*run).mayRunAsRead, run: (*run).onWorker},
@@ -67,6 +69,8 @@ var (
 func always(*run) bool { return true }
 
 func (r *run) writes() bool { return r.flags&command.Write != 0 }
+
+func (r *run) onlyReads() bool { return !r.writes() }
 
 func (r *run) mayChangeNothing() bool { return r.writes() && !r.form.alwaysWrites }
 
@@ -111,6 +115,35 @@ func (r *run) inBatch(writes ...[]string) {
 	r.discardReply()
 	b := r.batch(writes...)
 	r.check(r.Apply(requestIndex, 1, b.Seal(r.header()), b))
+}
+
+// readTaker is a lastReply that implements engine.ReadTaker.
+type readTaker struct {
+	lastReply
+	run  *run
+	read *engine.CapturedRead
+}
+
+func (t *readTaker) RestartRead(int) reply.Writer {
+	t.run.discardReply()
+	return t.to
+}
+
+func (t *readTaker) TakeRead(_ int, read *engine.CapturedRead) { t.read = read }
+
+// withCapture runs a read behind a write, and finishes it after the entry if Apply has captured a view for it.
+func (r *run) withCapture(use engine.ViewUse) {
+	isReserved := use != engine.NoView && r.ReserveView()
+	r.request.View = use
+	b := r.batch(marker)
+	taker := &readTaker{lastReply: lastReply{1, &r.out}, run: r}
+	b.Replies = taker
+	r.check(r.Apply(requestIndex, 1, b.Seal(r.header()), b))
+	if taker.read != nil {
+		r.check(taker.read.Run(&r.out, nil))
+	} else if isReserved {
+		r.ReleaseView()
+	}
 }
 
 func (r *run) inReplay() {

@@ -37,6 +37,19 @@ func TestMessagesBehindALongReadKeepTheirOrder(t *testing.T) {
 	}
 }
 
+// A committed transaction publishes its messages even if its client disconnects while an earlier read is running.
+func TestMessagesBehindALongReadOutliveTheirClient(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "io-threads 1")
+	c, subscriber := ts.dial(), ts.dial()
+	subscriber.Do("SUBSCRIBE", "news")
+	c.Do("SET", "long", strings.Repeat("a", 4000))
+	c.Send(servertest.Pipeline("INCR n\nLCS long long LEN\nMULTI\nINCR n\nPUBLISH news text\nEXEC"))
+	c.Want(":1\r\n")
+	_ = c.Close() // with replies unread
+	subscriber.Want("*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$4\r\ntext\r\n")
+}
+
 // Cold reads between writes delay neither those writes nor other clients.
 func TestColdReadsBetweenWritesDoNotStopApply(t *testing.T) {
 	t.Parallel()

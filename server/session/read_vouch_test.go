@@ -30,21 +30,19 @@ func TestBatchNeedsAVouchForEachRead(t *testing.T) {
 // A vouch covers only the input that arrived before it was checked. A node that no longer follows withdraws it at the next input.
 func TestVouchIsWithdrawnAtTheNextInput(t *testing.T) {
 	t.Parallel()
-	ts := start(t, "io-threads 1")
-	ts.dial().Must("GET a", "$-1\r\n")
-	onLoop(ts, func(s *session) {
-		u := &upstream{session: s, shard: ts.host.Node.Sole().ID}
-		u.remote.vouchedTerm, u.remote.vouchedInput = 7, s.inputs
-		if v := u.renewVouch(); v != nil {
-			t.Errorf("got %+v for the input that the vouch covers, want nil", v)
-		}
-		s.inputs++
-		if v := u.renewVouch(); v == nil || v.Term != 0 {
-			t.Errorf("got %+v for the next input, want a vouch for term 0", v)
-		}
-		s.inputs++
-		if v := u.renewVouch(); v != nil {
-			t.Errorf("got %+v after the withdrawal, want nil", v)
-		}
-	})
+	leader := start(t).host.Node
+	s := &session{host: &Host{Node: leader, Forwarding: &Forwarding{self: "node"}}}
+	u := &upstream{session: s, shard: leader.Sole().ID}
+	u.remote.vouchedTerm = 7
+	if v := u.renewVouch(); v != nil {
+		t.Errorf("got %+v for the input that the vouch covers, want nil", v)
+	}
+	s.inputs++
+	if v := u.renewVouch(); v == nil || v.Term != 0 {
+		t.Errorf("got %+v for the next input, want a vouch for term 0", v)
+	}
+	s.inputs++
+	if v := u.renewVouch(); v != nil {
+		t.Errorf("got %+v after the withdrawal, want nil", v)
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/internal/test/heapsize"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
 )
 
 const manyEntries = 20_000
@@ -145,7 +146,9 @@ func TestFieldsetMemoryMatchesTheHeap(t *testing.T) {
 }
 
 func TestTicketMemoryMatchesTheHeap(t *testing.T) {
-	outbox := start(t, "io-threads 1").host.Node.Internal().Outbox()
+	var stopped *node.Node // a running server would allocate during the measurement
+	t.Run("start", func(t *testing.T) { stopped = start(t, "io-threads 1").host.Node })
+	outbox := stopped.Internal().Outbox()
 	var q ticketQueue
 	heapsize.Check(t, outbox.Bytes, func() {
 		for range 5 * manyEntries {

@@ -32,10 +32,14 @@ func startThree(t *testing.T, directives ...string) []*testServer {
 		list = append(list, start(t, lines...))
 	}
 	c := list[0].dial()
+	var wroteAt time.Time
 	for _, ts := range list {
 		servertest.Eventually(t, "every shard and the meta group have three voters here", func() bool {
-			c.Do("SET", "a", "0") // gives joining nodes entries to catch up on
-			c.Do("SET", "c", "0")
+			if time.Since(wroteAt) > 100*time.Millisecond { // gives joining nodes entries to catch up on
+				c.Do("SET", "a", "0")
+				c.Do("SET", "c", "0")
+				wroteAt = time.Now()
+			}
 			v := ts.host.Node.Member.View()
 			if v == nil || len(v.Document.Nodes) != 3 {
 				return false

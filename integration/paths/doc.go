@@ -10,7 +10,8 @@
 //	serverPaths      the ways in which a client's request reaches the engine    server_test.go
 //
 // TestEnginePaths controls the time and the seeds, and compares everything that a run can affect. TestServerPaths compares replies and
-// values on a cluster, whose sessions choose the paths. With -short, each call runs in a few combinations instead of all.
+// values on a cluster, whose sessions choose the paths. Only make test-all runs each call on all representations.
+// With -short, a call also runs in a few combinations instead of all.
 //
 // Examples offers the calls and values to the tests of other packages.
 package paths

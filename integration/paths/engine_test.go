@@ -53,7 +53,7 @@ func TestEnginePaths(t *testing.T) {
 				m.unsplit = openShard(t, r.unsplit)
 			}
 			for j, c := range calls {
-				isSampled := (i+j)%long.Shrink(1, 11) == 0
+				isSampled := (i+j)%long.Shrink(long.Or(1, 7), 11) == 0
 				if c.suits(r.kind) && (isSampled || m.hasEssentials(c)) {
 					m.checkCall(c)
 				}

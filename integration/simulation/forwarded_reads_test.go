@@ -35,6 +35,21 @@ func TestForwardedReadsTakeOneRoundTrip(t *testing.T) {
 	})
 }
 
+// The witness answers the reads at the end of a pipeline again after its state was reset, but leaves those of cold keys to the leader.
+func TestForwardedReadsOfColdKeysGetTheirValues(t *testing.T) {
+	disableRaftDelays(t)
+	simulate(t, func(t *testing.T) {
+		_, followers := startZones(t)
+		client := followers[0].session(t)
+		client("MSET a 1 b 2 c 3")
+		wantText(t, "DEBUG RELOAD", followers[0].session(t)("DEBUG RELOAD"), "OK")
+		if got := roundTrips(func() { client("SET a 1", "GET a") }); got > 1.1 {
+			t.Fatalf("a read behind a write takes %.2f round trips, so the witness does not answer it", got)
+		}
+		wantText(t, "MGET behind a write", client("SET a 4", "MGET a b c"), "4 2 3")
+	})
+}
+
 // A leader that is cut off still believes that it leads. The vouch of a follower that has elected another one must not confirm that.
 func TestForwardedReadsFollowANewLeader(t *testing.T) {
 	simulate(t, func(t *testing.T) {

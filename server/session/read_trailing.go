@@ -22,7 +22,11 @@ func (h streamHost) ReadLocally(calls []*dispatch.Call) (replies [][]byte) {
 	ls, keys := s.loop.shardState(t.replica), t.replica.Engine.Keys()
 	s.loop.beginRead(ls)
 	defer s.loop.endRead()
-	if keys.InLongEntry() || keys.Anew() != t.resets { // a repair may have undone the write
+	if keys.Anew() != t.resets { // a repair may have undone the write
+		t.retire() // the writes of a new ledger follow the repair
+		return nil
+	}
+	if keys.InLongEntry() {
 		return nil
 	}
 	w, size := s.host.newWriter(false), 0

@@ -239,17 +239,12 @@ func TestExpiryInABatchVoidsNoLease(t *testing.T) {
 	sh := x.host.Node.Sole()
 	x.client.Must("SET k old PX 3600000", "+OK\r\n")
 	sh.Watches.Holding.Add(1)
-	x.client.Send(servertest.Pipeline("DEL k\nCACHE.FETCH k\nSET a 1"))
-	servertest.Eventually(t, "the calls are in a batch", func() (joined bool) {
-		x.onLoop(func() {
-			l := x.host.loops[0]
-			b := l.shardState(sh).open
-			if joined = b != nil && len(b.pending) == 3; joined { // as another client's read of the expired key would
-				b.commands.AddWrite(x.host.expireRow, 0, expireArgs([]int{1}, servertest.Args("GET", "k")))
-				b.pending = append(b.pending, pendingReply{call: call{session: l.discard, slot: noSlot, entry: x.host.expireEntry}})
-			}
-		})
-		return joined
+	x.sendHeld("DEL k", "CACHE.FETCH k", "SET a 1")
+	x.onLoop(func() { // as another client's read of the expired key would
+		l := x.host.loops[0]
+		b := l.shardState(sh).open
+		b.commands.AddWrite(x.host.expireRow, 0, expireArgs([]int{1}, servertest.Args("GET", "k")))
+		b.pending = append(b.pending, pendingReply{call: call{session: l.discard, slot: noSlot, entry: x.host.expireEntry}})
 	})
 	sh.Watches.Holding.Add(-1)
 	x.onLoop(func() {})
@@ -270,4 +265,61 @@ func TestFetchThatMayWaitStopsItsPipeline(t *testing.T) {
 		t.Errorf("got %q, want a lease", reply)
 	}
 	x.client.Want("+OK\r\n")
+}
+
+// sendHeld sends commands that join the open batch, which the caller must be holding back. It waits until they have joined.
+func (x *pipelineTest) sendHeld(commands ...string) {
+	x.client.Send(servertest.Pipeline(strings.Join(commands, "\n")))
+	servertest.Eventually(x.t, "the calls are in a batch", func() (joined bool) {
+		onLoop(x.testServer, func(s *session) {
+			b := s.loop.shardState(x.host.Node.Sole()).open
+			joined = b != nil && len(b.pending) == len(commands)
+		})
+		return joined
+	})
+}
+
+// A read-only batch runs on the loop first, and again in the log if one of its reads is long.
+func TestFetchInARepeatedBatchGetsItsLease(t *testing.T) {
+	t.Parallel()
+	x := startPipelineTest(t)
+	sh := x.host.Node.Sole()
+	sh.Watches.Holding.Add(1)
+	x.sendHeld("SET a 1")
+	var write *batch
+	onLoop(x.testServer, func(s *session) {
+		ls := s.loop.shardState(sh)
+		write, ls.open = ls.open, nil
+	})
+	x.sendHeld("CACHE.FETCH k", "LCS a a")
+	onLoop(x.testServer, func(s *session) {
+		s.loop.shardState(sh).propose(write)
+		sh.Watches.Holding.Add(-1)
+	})
+	x.client.Want("+OK\r\n")
+	if reply := x.client.Reply(); tokenOf(reply) == "0" {
+		t.Errorf("got %q, want a lease", reply)
+	}
+	x.client.Want(servertest.Bulk("1"))
+}
+
+func TestWaitBehindALostCallCountsNoDisk(t *testing.T) {
+	t.Parallel()
+	x := startPipelineTest(t)
+	sh := x.host.Node.Sole()
+	for _, c := range []struct{ failure, want string }{{"WRONGTYPE", "*2\r\n:1\r\n:0\r\n"}, {"INDETERMINATE", "*2\r\n:0\r\n:0\r\n"}} {
+		sh.Watches.Holding.Add(1)
+		x.sendHeld("SET a 1")
+		onLoop(x.testServer, func(s *session) {
+			// This server has no WAITAOF, so another entry stands in.
+			r := &request{call: call{session: s, entry: x.host.expireEntry, slot: noSlot}, args: servertest.Args("WAITAOF", "1", "0", "0")}
+			if s.holdSatisfiedWait(r) != inFlight {
+				t.Error("WAITAOF 1 0 is not queued behind the write")
+			}
+			s.noteFailure(c.failure)
+			sh.Watches.Holding.Add(-1)
+		})
+		x.client.Want("+OK\r\n")
+		x.client.Want(c.want)
+	}
 }

@@ -46,3 +46,15 @@ func TestVouchIsWithdrawnAtTheNextInput(t *testing.T) {
 		t.Errorf("got %+v after the withdrawal, want nil", v)
 	}
 }
+
+func TestVouchOfAStrangerConfirmsNothing(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "io-threads 1")
+	ts.dial().Must("SET a 1", "+OK\r\n")
+	onLoop(ts, func(s *session) {
+		sh := ts.host.Node.Sole()
+		if v := (dispatch.Vouch{Shard: sh.ID, Term: sh.Group.LeaderTerm() + 1, Node: "stranger"}); s.loop.shardState(sh).accepts(v) {
+			t.Errorf("the leader accepts %+v", v)
+		}
+	})
+}

@@ -35,14 +35,15 @@ func TestForwardedReadsTakeOneRoundTrip(t *testing.T) {
 	})
 }
 
-// The witness answers the reads at the end of a pipeline again after its state was reset, but leaves those of cold keys to the leader.
+// The witness leaves the reads at the end of a pipeline to the leader if one of their keys is cold.
 func TestForwardedReadsOfColdKeysGetTheirValues(t *testing.T) {
 	disableRaftDelays(t)
 	simulate(t, func(t *testing.T) {
-		_, followers := startZones(t)
+		leader, followers := startZones(t)
+		leader.session(t)("MSET a 1 b 2 c 3")
 		client := followers[0].session(t)
-		client("MSET a 1 b 2 c 3")
-		wantText(t, "DEBUG RELOAD", followers[0].session(t)("DEBUG RELOAD"), "OK")
+		wantText(t, "GET", client("GET a"), "1") // the follower has applied the write
+		wantText(t, "DEBUG RELOAD", client("DEBUG RELOAD"), "OK")
 		if got := roundTrips(func() { client("SET a 1", "GET a") }); got > 1.1 {
 			t.Fatalf("a read behind a write takes %.2f round trips, so the witness does not answer it", got)
 		}

@@ -39,6 +39,9 @@ const (
 	recoveryTimeout = 60 * time.Second
 	// minOpsAfterRecovery is how many operations must succeed after healing. It is high enough to include every kind.
 	minOpsAfterRecovery = 1000
+	// opsPerRecoveryTimeout is how many of those must succeed within each recoveryTimeout. With the race detector on a busy machine,
+	// the shared connections saturate the servers, and the other clients complete about ten operations per second.
+	opsPerRecoveryTimeout = 50
 )
 
 // clusterSystem adapts a nodes.Cluster to System.
@@ -118,11 +121,20 @@ func (r *Run) awaitRecovery(w *Workload) error {
 			return err
 		}
 	}
-	target := w.Acknowledged() + minOpsAfterRecovery
-	for deadline := time.Now().Add(recoveryTimeout); w.Acknowledged() < target; time.Sleep(10 * time.Millisecond) {
+	for range minOpsAfterRecovery / opsPerRecoveryTimeout {
+		if err := awaitOps(w, opsPerRecoveryTimeout); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitOps waits until count more operations have succeeded.
+func awaitOps(w *Workload, count int) error {
+	before := w.Acknowledged()
+	for deadline := time.Now().Add(recoveryTimeout); w.Acknowledged() < before+count; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			return fmt.Errorf("the healed cluster does not serve: %d of %d operations succeeded in %v",
-				w.Acknowledged()-target+minOpsAfterRecovery, minOpsAfterRecovery, recoveryTimeout)
+			return fmt.Errorf("the healed cluster does not serve: %d of %d operations succeeded in %v", w.Acknowledged()-before, count, recoveryTimeout)
 		}
 	}
 	return nil

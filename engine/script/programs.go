@@ -95,6 +95,9 @@ func KeptProgram(hash, source string) *Program {
 // Source returns the program's source code.
 func (p *Program) Source() string { return p.source }
 
+// Size returns the estimated memory of the program and its source, in bytes.
+func (p *Program) Size() int { return p.size }
+
 // LibraryOf is like ProgramOf for the source of a function library.
 func LibraryOf(source []byte) *Program { return compiledLibraries.getOrCompile(source, compileLibrary) }
 

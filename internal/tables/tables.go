@@ -23,12 +23,13 @@ const (
 	BlockedKeys
 	UnconfirmedPops
 	Fieldsets
+	QueuedCommands
 	NumKinds
 )
 
 var kindNames = [NumKinds]string{
 	"tracked_keys", "leases", "eval_scripts", "compiled_scripts", "loaded_scripts", "tracked_prefixes", "subscriptions",
-	"watched_keys", "blocked_keys", "unconfirmed_pops", "fieldsets",
+	"watched_keys", "blocked_keys", "unconfirmed_pops", "fieldsets", "queued_commands",
 }
 
 func (k Kind) String() string { return kindNames[k] }

@@ -113,7 +113,8 @@ func (s *session) forwardExec(r *request, rt *node.Routing, u *upstream) step {
 	if m.serverSteps == blockingSteps {
 		s.block(forWork, nil)
 	}
-	s.multi, s.watched = nil, route.Footprint{}
+	s.closeQueue()
+	s.watched = route.Footprint{}
 	s.sendCall(s.issue(r), c, rt, u)
 	return inFlight
 }

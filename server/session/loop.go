@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/hotkeys"
 	"github.com/larder-db/larder/server/internal/dispatch"
@@ -99,6 +100,8 @@ type loopCounts struct {
 	refusals limitRefusals
 	metrics  loopMetrics
 	hotKeys  hotkeys.Counter
+
+	queuedMemory tables.Meter // of the sessions' open transactions
 }
 
 // loopOutput is a loop's state for push messages and unread replies.

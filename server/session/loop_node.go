@@ -57,6 +57,7 @@ func (d nodeSessions) Tables() []tables.Table {
 		{Kind: tables.EvalScripts, Bytes: h.Scripts.memory[evaluated].Bytes(), SetLimit: h.Scripts.limitMemory},
 		{Kind: tables.LoadedScripts, Bytes: h.Scripts.memory[loaded].Bytes()},
 		{Kind: tables.Fieldsets, Bytes: h.fieldsetMemory.Bytes()},
+		{Kind: tables.QueuedCommands, Bytes: d.queuedBytes()},
 		h.Messages.Table(),
 	}
 }

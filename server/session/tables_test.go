@@ -1,6 +1,7 @@
 package session
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"testing"
@@ -9,6 +10,8 @@ import (
 	"github.com/larder-db/larder/internal/test/heapsize"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/servertest"
 )
 
 const manyEntries = 20_000
@@ -143,6 +146,75 @@ func TestFieldsetMemoryMatchesTheHeap(t *testing.T) {
 			c.Prepare(fmt.Append(nil, "set", i), [][]byte{[]byte("name"), []byte("address")})
 		}
 	}, func() { c.DiscardFieldsets() })
+}
+
+func TestQueueMemoryMatchesTheHeap(t *testing.T) {
+	s := &session{loop: &Loop{}}
+	fill := func(command func(i int) queuedCommand) func() {
+		return func() {
+			s.multi = &transaction{}
+			for i := range manyEntries {
+				q := command(i)
+				q.args = resp.CloneArgs(q.args)
+				s.multi.queue = append(s.multi.queue, q)
+				s.countQueued(&q)
+			}
+		}
+	}
+	words := func(line string) func(int) queuedCommand {
+		return func(int) queuedCommand { return queuedCommand{args: bytes.Fields([]byte(line))} }
+	}
+	compiled := script.CacheTables()[0]
+	compiled.SetLimit(1) // only the queue holds the programs
+	defer compiled.SetLimit(0)
+	scripts := func(distinct int) func(int) queuedCommand {
+		programs := map[int]*script.Program{}
+		return func(i int) queuedCommand {
+			hash, source := sourceNumber(i % distinct)
+			if i < distinct {
+				programs[i] = script.ProgramOf([]byte(source))
+			}
+			q := queuedCommand{args: bytes.Fields([]byte("EVALSHA " + hash + " 0")), program: programs[i%distinct]}
+			if i == manyEntries-1 {
+				programs = nil
+			}
+			return q
+		}
+	}
+	heapsize.Check(t, nodeSessions{s.loop}.queuedBytes,
+		fill(words("PING")), s.closeQueue,
+		fill(words("SET key "+strings.Repeat("v", 300))), s.closeQueue,
+		fill(words("DEL"+strings.Repeat(" k", 20))), s.closeQueue,
+		fill(scripts(2)), s.closeQueue,
+		fill(scripts(manyEntries/4)), s.closeQueue)
+}
+
+func TestEndedTransactionsLeaveTheAccount(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "io-threads 1")
+	queued := nodeSessions(ts.host.loops).queuedBytes
+	for _, test := range []struct{ before, queue, end string }{
+		{"PING", "SET k v", "EXEC"},
+		{"WATCH k", "SET k v", "EXEC"},
+		{"PING", "GET k", "EXEC"},
+		{"PING", "UNWATCH", "EXEC"},
+		{"PING", "SET k v", "DISCARD"},
+		{"PING", "SET k v", ""}, // the client disconnects
+	} {
+		c := ts.dial()
+		for _, line := range []string{test.before, "MULTI", test.queue} {
+			c.Do(strings.Fields(line)...)
+		}
+		if queued() == 0 {
+			t.Errorf("%+v: the queued command is not counted", test)
+		}
+		if test.end == "" {
+			c.Close()
+		} else {
+			c.Do(test.end)
+		}
+		servertest.Eventually(t, fmt.Sprintf("%+v: the account is empty", test), func() bool { return queued() == 0 })
+	}
 }
 
 func TestTicketMemoryMatchesTheHeap(t *testing.T) {

@@ -47,6 +47,7 @@ func (x serverSteps) with(e *Entry) serverSteps {
 // transaction holds the commands that a client has queued since MULTI.
 type transaction struct {
 	queue       []queuedCommand
+	memory      queueMemory
 	flags       command.Flags // the union over all commands
 	hasData     bool          // it has a data command
 	needsLeader bool          // it has a command that must run on the leader
@@ -141,6 +142,7 @@ func (s *session) enqueue(r *request) step {
 		m.dataAccess = row
 	}
 	m.queue = append(m.queue, q)
+	s.countQueued(&q)
 	m.db = s.selectedAfter(m.db, &q)
 	w := s.writer()
 	w.Simple("QUEUED")
@@ -361,7 +363,8 @@ func (s *session) execInBatch(r *request, ls *loopShard) (st step) {
 	if !x.usesLane && r.delivery != inSequence {
 		return st
 	}
-	if s.multi = nil; x.usesLane || x.serverSteps == blockingSteps {
+	s.closeQueue()
+	if x.usesLane || x.serverSteps == blockingSteps {
 		s.block(forWork, nil)
 	}
 	return inFlight

@@ -60,7 +60,7 @@ func discardCommand(s *session, _ [][]byte, w *resp.Writer) {
 
 // discardTransaction abandons the open transaction, if any, and unwatches all keys.
 func (s *session) discardTransaction() {
-	s.multi = nil
+	s.closeQueue()
 	s.unwatch()
 }
 

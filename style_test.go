@@ -103,7 +103,7 @@ var layers = []layer{
 	{dir: "engine/reply"},
 	{dir: "engine", imports: []string{"engine/command", "engine/keyspace", "engine/front", "engine/store", "engine/value", "engine/reply"}},
 	{dir: "integration", imports: []string{"aof", "backup", "cluster", "engine", "server", "internal/test"}, within: true},
-	{dir: "benchmarks", imports: []string{"internal/test/pagecache", "internal/test/postgres", "internal/test/testcert", "internal/test/vectors"}, within: true},
+	{dir: "benchmarks", imports: []string{"internal/test/pagecache", "internal/test/postgres", "internal/test/testcert", "internal/test/vectors", "internal/test/workloads"}, within: true},
 	{dir: "internal/search", imports: []string{"engine"}, within: true},
 	{dir: "internal/test", within: true},
 }
@@ -114,10 +114,10 @@ func shardComponent(imports ...string) []string {
 }
 
 // leafPackages lists the small packages that every layer may import.
-var leafPackages = []string{"lock", "internal/agekeys", "internal/aio", "internal/arch", "internal/backoff", "internal/calltag", "internal/cgroup", "internal/condition", "internal/cpus", "internal/dependency", "internal/diskwatch", "internal/embedded", "internal/fsutil", "internal/kv", "internal/nonblock", "internal/panics", "internal/patience", "internal/popindex", "internal/reads", "internal/redact", "internal/replyio", "internal/tables", "internal/textfile", "internal/tick", "internal/uncached", "internal/unicode15"}
+var leafPackages = []string{"lock", "internal/agekeys", "internal/aio", "internal/arch", "internal/backoff", "internal/calltag", "internal/cgroup", "internal/condition", "internal/cpus", "internal/dependency", "internal/diskwatch", "internal/embedded", "internal/fsutil", "internal/kv", "internal/lookups", "internal/nonblock", "internal/panics", "internal/patience", "internal/popindex", "internal/reads", "internal/redact", "internal/replyio", "internal/tables", "internal/textfile", "internal/tick", "internal/uncached", "internal/unicode15"}
 
 // testSupport lists the packages that every test may import. They import no production code.
-var testSupport = []string{"internal/test/testcert", "internal/test/damage", "internal/test/heapsize", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors", "internal/test/writeback"}
+var testSupport = []string{"internal/test/testcert", "internal/test/damage", "internal/test/heapsize", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors", "internal/test/workloads", "internal/test/writeback"}
 
 // deterministicDirs must have their clocks and random sources injected, so that a replay repeats the original run.
 var deterministicDirs = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup", "server/internal/governor"}

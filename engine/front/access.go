@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/lookups"
 )
 
 // Loc is the location of a key's entry, or of its insertion point. It is valid until the front is next modified.
@@ -22,6 +23,7 @@ type Loc struct {
 
 // Find returns the location of a key.
 func (f *Front) Find(sp *Space, slotNo uint16, hash uint64, key []byte) Loc {
+	sp.countLookup()
 	l := Loc{Space: sp, Slot: slotNo, Hash: hash, Key: key, seg: -1, cell: -1}
 	s := sp.slot(slotNo)
 	if s == nil {
@@ -42,6 +44,13 @@ func (f *Front) Find(sp *Space, slotNo uint16, hash uint64, key []byte) Loc {
 		l.head = isHead(f.arena.meta(l.ref))
 	}
 	return l
+}
+
+// countLookup records the search for a key, if a test counts them.
+func (sp *Space) countLookup() {
+	if lookups.Counter != nil && !sp.nodes {
+		lookups.Counter.Add(1)
+	}
 }
 
 // Known reports whether the front has an entry for the key, live or tombstone. A head does not count.

@@ -17,6 +17,7 @@ func (f *Front) FindTogether(keys []Loc) (sum uint64) {
 	n := 0
 	for i := range keys {
 		k := &keys[i]
+		k.Space.countLookup()
 		k.seg, k.cell, k.ref, k.head = -1, -1, 0, false
 		if k.slot = k.Space.slot(k.Slot); k.slot != nil {
 			sum += uint64(k.slot.seg)

@@ -29,6 +29,9 @@ const (
 	migrationTimeout = 10 * time.Minute
 )
 
+// voters is the number of nodes in a benchmark cluster.
+const voters = 3
+
 // cluster is a cluster of Larder processes.
 type cluster struct {
 	b          *bench

@@ -14,17 +14,23 @@ type respConn struct {
 	in *bufio.Reader
 }
 
-// connGroup is a set of connections to one server.
+// connGroup is a set of connections.
 type connGroup struct {
-	server *server
+	server *server // that of the first connection
 	list   []*respConn
 	stop   func() bool
 }
 
 // connect opens n connections. The caller closes them, also after an error.
 func (b *bench) connect(s *server, n int) (*connGroup, error) {
-	t := &connGroup{server: s}
-	for range n {
+	return b.connectInTurn([]*server{s}, n)
+}
+
+// connectInTurn is like connect, and distributes the connections over several servers.
+func (b *bench) connectInTurn(servers []*server, n int) (*connGroup, error) {
+	t := &connGroup{server: servers[0]}
+	for i := range n {
+		s := servers[i%len(servers)]
 		conn, err := s.zone.dial(s.addr(), clusterTimeout)
 		if err != nil {
 			return t, err

@@ -270,7 +270,7 @@ func (b *bench) fleetForwarding() error {
 			if err != nil {
 				return err
 			}
-			one, err := b.redisBenchmarkWith([]*server{leader, follower}[side], "-t", "get", "-n", strconv.Itoa(requests), "-r", strconv.Itoa(fleetKeys))
+			rate, err := b.redisBenchmarkRate([]*server{leader, follower}[side], "-t", "get", "-n", strconv.Itoa(requests), "-r", strconv.Itoa(fleetKeys))
 			if err != nil {
 				return err
 			}
@@ -278,7 +278,7 @@ func (b *bench) fleetForwarding() error {
 			if err != nil {
 				return err
 			}
-			rates[side], micros[side] = append(rates[side], one.rate), append(micros[side], (after-before).Seconds()*1e6/float64(requests))
+			rates[side], micros[side] = append(rates[side], rate), append(micros[side], (after-before).Seconds()*1e6/float64(requests))
 		}
 		rateRatios, cpuRatios = append(rateRatios, rates[1][round]/rates[0][round]), append(cpuRatios, micros[1][round]/micros[0][round])
 	}

@@ -3,15 +3,15 @@
 //
 //	go run ./benchmarks [-quick] [-rounds n] [-only name,…] [-json file]
 //
-// The part "peers" compares in-memory throughput with Redis 8.8 and Valkey 9.1 (peers.go), and "disk" compares with Kvrocks (disk.go).
-// Both generate their own load (workload.go). The other parts compare with the installed redis-server, mostly through
-// redis-benchmark. Those from "writes" to "transfer" run several Larder processes (cluster.go).
+// The part "peers" compares the workloads of applications with Valkey 9.1, in memory (peers.go). "writes" is its unpipelined SETs on three
+// nodes, and "profile" records CPU profiles of its workloads (profile.go). The part "disk" compares with Kvrocks (disk.go).
+// "memory" and "members" compare with the installed redis-server. The parts from "writes" to "transfer" run several Larder processes (cluster.go).
 // The part "search" measures FT.SEARCH beside hnswlib (search.go), and "steady" a full cache at a fixed request rate (steady.go).
 // The part "invalidation" measures larder invalidate beside PostgreSQL (invalidation.go).
 // The part "bulk" measures backups and new replicas (bulk.go), and "scale" one large node (scale.go).
 // The part "reshard" measures the rate of slot migrations beside Kvrocks and Valkey (reshard.go).
 // The part "growth" measures several shards with plain clients (growth.go).
-// These, "transfer" (rollout.go) and "disk" run only if -only names them.
+// These, "transfer" (rollout.go), "profile" and "disk" run only if -only names them.
 //
 // The part "slowdisk" measures a throttled device and slow syncs (slowdisk.go), "netdisk" cold keys on a disk with latency (netdisk.go),
 // "fleet" thousands of TLS clients under CPU quotas (fleet.go), "zones" an ordinary load in three zones (zones.go), and "shared" an
@@ -66,6 +66,7 @@ type bench struct {
 	netDiskOptions  netDiskOptions
 	reshardOptions  reshardOptions
 	writesBaseline  string // path of a second binary, or ""
+	profileDir      string
 }
 
 // sizes are the data sizes and durations of the benchmarks.
@@ -117,6 +118,7 @@ var measurements = []measurement{
 	{"fleet", (*bench).fleet},
 	{"zones", (*bench).zones},
 	{"shared", (*bench).shared},
+	{"profile", (*bench).profile},
 }
 
 // replacements maps the name of each removed benchmark to the benchmark that answers its question.
@@ -124,7 +126,7 @@ var replacements = map[string]string{"tenfold": "scale", "smoothness": "steady",
 	"collections": "peers", "eviction": "steady", "warmup": "transfer", "lease": "zones", "distance": "zones", "migration": "reshard"}
 
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "reshard", "growth", "disk", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "shared"}
+var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "reshard", "growth", "disk", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "shared", "profile"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
@@ -146,7 +148,7 @@ func run() error {
 	for _, m := range measurements {
 		names = append(names, m.name)
 	}
-	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 12 for peers, 3 for bulk, disk, fleet, netdisk, scale, shared, slowdisk, steady and zones, or 1 with -quick")
+	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 3 for bulk, disk, fleet, netdisk, scale, shared, slowdisk, steady and zones, or 1 with -quick")
 	quick := flag.Bool("quick", false, "run one round with small sizes, as a smoke test")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file to write the results to, as JSON")
@@ -154,6 +156,7 @@ func run() error {
 	limit := flag.Duration("limit", 0, "time limit of the whole run; default 50m, or 4h with -only bulk, disk, scale, search or steady")
 	program := flag.String("larder", "", "larder's binary; default: built from the sources here")
 	writesBaseline := flag.String("writes-baseline", "", "writes: another Larder binary to compare with, such as the last release")
+	profileDir := flag.String("profile-dir", "bin/profiles", "profile: directory for the CPU profiles")
 	var disk diskOptions
 	disk.register()
 	var peers peerOptions
@@ -182,7 +185,7 @@ func run() error {
 	shared.register()
 	flag.Parse()
 	if err := errors.Join(shared.complete(*quick), fleet.complete(*quick, *rounds), scale.complete(*quick), bulk.complete(*quick, *rounds), steady.complete(*quick, *rounds),
-		search.complete(*quick), peers.complete(*quick, *rounds), cores.complete(*quick), disk.complete(*quick, *rounds), zones.complete(*quick)); err != nil {
+		search.complete(*quick), peers.complete(*quick), cores.complete(*quick), disk.complete(*quick, *rounds), zones.complete(*quick)); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(strings.Split(*only, ","), isLong) {
@@ -194,7 +197,7 @@ func run() error {
 	ctx, cancel = context.WithTimeout(ctx, cmp.Or(*limit, 50*time.Minute))
 	defer cancel()
 
-	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, writesBaseline: *writesBaseline, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
+	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, writesBaseline: *writesBaseline, profileDir: *profileDir, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
 	b.coresOptions, b.bulkOptions, b.scaleOptions, b.fleetOptions, b.zonesOptions, b.sharedOptions = cores, bulk, scale, fleet, zones, shared
 	b.slowDiskOptions, b.netDiskOptions, b.reshardOptions = slowDisk.complete(*quick), netDisk.complete(*quick), reshard.complete(*quick)
 	if *quick {

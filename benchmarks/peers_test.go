@@ -2,30 +2,36 @@ package main
 
 import (
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/larder-db/larder/internal/test/workloads"
 )
 
-func TestPeerReportComparesWithFasterPeer(t *testing.T) {
-	r := peerReport{Servers: []string{"Larder", "Redis", "Valkey"}}
-	for _, rate := range []float64{100, 900, 400} {
-		r.addSample("GET", "Larder", peerSample{Rate: rate, CPUMicros: rate / 100})
-		r.addSample("GET", "Redis", peerSample{Rate: 50})
-		r.addSample("GET", "Valkey", peerSample{Rate: 40})
+func TestPeerReportSummarizesGroups(t *testing.T) {
+	r := peerReport{Servers: []string{"Larder", "Valkey", baselineName}}
+	add := func(name string, group workloads.Group, cpuMicros ...float64) {
+		result := &peerResult{Name: name, Group: group, Samples: map[string][]peerSample{}}
+		for _, cpu := range cpuMicros {
+			for server, micros := range map[string]float64{"Larder": cpu, "Valkey": 2, baselineName: 4} {
+				result.Samples[server] = append(result.Samples[server], peerSample{Rate: 800 / micros, CPUMicros: micros})
+			}
+		}
+		r.Workloads = append(r.Workloads, result)
 	}
-	for server, rate := range map[string]float64{"Larder": 50, "Redis": 60, "Valkey": 100} {
-		r.addSample("SET", server, peerSample{Rate: rate})
-	}
-	r.addSample("interrupted", "Larder", peerSample{Rate: 1})
+	add("get", workloads.Tuned, 1, 8, 2)
+	add("queue", workloads.Tuned, 8)
+	add("timeline", workloads.Control, 1)
 	var out strings.Builder
 	r.print(&out)
 	for _, want := range []string{
-		"| GET | 400 (100–900) | 50 (50–50) | 40 (40–40) | 8.00 (5.00–13.00) |",
-		"| **geometric mean** | | | | **2.00** |",
-		"| **worst**: SET | | | | **0.50** |",
-		"| GET | 8.00 (5.00–13.00) | 10.00 (6.25–16.25) |",
-		"| GET | 4.00 (1.00–9.00) |",
+		"| get | 400 (100–800) | 2.00 (1.00–8.00) | 1.00 (0.25–2.00) | 1.00 (0.50–4.00) | 2.00 (0.50–4.00) | 0.50 (0.25–2.00) |\n",
+		"| `GET`, pipeline 16 | 400 (100–800) | 2.00 (1.00–8.00) | 1.00 (0.25–2.00) | 1.00 (0.50–4.00) |\n",
+		"| the 2 tuned workloads, geometric mean | | | 0.50 | 2.00 |\n",
+		"| their worst in CPU time: queue | 100 | 8.00 | 0.25 | 4.00 |\n",
+		"| the 1 control workloads, geometric mean | | | 2.00 | 0.50 | 4.00 | 0.25 |\n",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the report lacks %q:\n%s", want, out.String())
@@ -34,15 +40,27 @@ func TestPeerReportComparesWithFasterPeer(t *testing.T) {
 }
 
 func TestMedianOfEvenNumberOfRatiosFavorsNeitherServer(t *testing.T) {
-	if got, want := medianAndQuartiles([]float64{1.4, 0.6, 0.8, 1.2}), "1.00 (0.75–1.25)"; got != want {
+	if got, want := formatRatios([]float64{1.4, 0.6, 0.8, 1.2}), "1.00 (0.60–1.40)"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-func TestPeersDefaultToTwelveShortRounds(t *testing.T) {
-	o := peerOptions{cores: coresShared}
-	if err := o.complete(false, 0); err != nil || o.rounds != 12 || o.duration >= time.Second {
-		t.Errorf("got %d rounds of %v and error %v, want 12 of under a second", o.rounds, o.duration, err)
+func TestPeersMatchNamesAndCommands(t *testing.T) {
+	o := peerOptions{match: "bitmap|HGET in one large hash|ZPOPMIN"}
+	var got []string
+	for _, w := range o.workloads() {
+		got = append(got, w.Name)
+	}
+	if want := []string{"hash: field", "scheduler", "bitmap"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestHighlightsNameWorkloads(t *testing.T) {
+	for name := range highlightTitles {
+		if !slices.ContainsFunc(workloads.All(), func(w workloads.Workload) bool { return w.Name == name }) {
+			t.Errorf("no workload is named %q", name)
+		}
 	}
 }
 
@@ -59,8 +77,8 @@ func TestRemovedBenchmarksNameTheirReplacements(t *testing.T) {
 
 func TestRowShowsRange(t *testing.T) {
 	var r report
-	r.ratioOfRounds("GET", "/s", []float64{30, 90, 40}, []float64{50}, 1, false)
-	if got, want := r.Rows[0].line(), "| GET | 40 (30–90) /s | 50 /s | 0.80 | at least 1.00 | **missed** |"; got != want {
+	r.valueOfRounds("GET", "ms", []float64{30, 90, 40}, []float64{50}, 30)
+	if got, want := r.Rows[0].line(), "| GET | 40 (30–90) ms | 50 ms | 0.80 | at most 30 | **missed** |"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -68,8 +86,9 @@ func TestRowShowsRange(t *testing.T) {
 func TestPeerOptionsRejectBadValues(t *testing.T) {
 	for _, o := range []peerOptions{
 		{cores: "shared,both"}, {cores: coresShared, keys: -1}, {cores: coresShared, duration: -time.Second}, {cores: coresShared, match: "FLUSHALL"},
+		{cores: coresShared, nodes: 2}, {cores: coresPinned, nodes: 3}, {cores: coresShared, syncPolicy: "often"},
 	} {
-		if err := o.complete(false, 0); err == nil {
+		if err := o.complete(false); err == nil {
 			t.Errorf("%+v was accepted", o)
 		}
 	}

@@ -44,12 +44,6 @@ type row struct {
 	RedisRounds  []float64 `json:"redis_rounds,omitempty"`
 }
 
-// ratioOfRounds is like ratio for the medians of several rounds. The row also shows their ranges.
-func (r *report) ratioOfRounds(work, unit string, larder, redis []float64, bound float64, upperBound bool) {
-	ours, theirs := median(larder), median(redis)
-	r.addWithVerdict(row{Work: work, Unit: unit, Larder: ours, Redis: theirs, Ratio: ours / theirs, Bound: bound, AtMost: upperBound, LarderRounds: larder, RedisRounds: redis})
-}
-
 // valueOfRounds is like value for the medians of several rounds. The row also shows their ranges. redis may be nil.
 func (r *report) valueOfRounds(work, unit string, larder, redis []float64, limit float64) {
 	w := row{Work: work, Unit: unit, Larder: median(larder), Ratio: median(larder), Bound: limit, AtMost: true, LarderRounds: larder, RedisRounds: redis}

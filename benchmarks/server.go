@@ -224,17 +224,55 @@ func (s *server) cpuTime() (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	// The name in parentheses may contain spaces. utime, stime, cutime and cstime are fields 14 to 17.
+	// The name in parentheses may contain spaces. cutime and cstime are fields 16 and 17.
 	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
 	var ticks int64
-	for _, f := range fields[11:15] {
+	for _, f := range fields[13:15] {
 		n, err := strconv.ParseInt(f, 10, 64)
 		if err != nil {
 			return 0, err
 		}
 		ticks += n
 	}
-	return time.Duration(ticks) * 10 * time.Millisecond, nil // USER_HZ is 100 on every Linux that Go runs on
+	own, err := processCPUTime(s.cmd.Process.Pid)
+	return own + time.Duration(ticks)*10*time.Millisecond, err // USER_HZ is 100 on every Linux that Go runs on
+}
+
+const (
+	idlePollInterval = 20 * time.Millisecond
+	maxIdleWait      = 3 * time.Second
+)
+
+// awaitIdle waits until the servers use almost no CPU and have no child process that rewrites a log, or until maxIdleWait has passed.
+func (b *bench) awaitIdle(servers ...*server) error {
+	conns, err := b.connectInTurn(servers, len(servers))
+	defer conns.close()
+	if err != nil {
+		return err
+	}
+	for deadline := time.Now().Add(maxIdleWait); time.Now().Before(deadline); {
+		before, err := totalCPUTime(servers)
+		if err != nil {
+			return err
+		}
+		time.Sleep(idlePollInterval)
+		rewriting := false
+		for _, conn := range conns.list {
+			info, err := conn.info("persistence")
+			if err != nil {
+				return err
+			}
+			rewriting = rewriting || strings.Contains(info, "aof_rewrite_in_progress:1")
+		}
+		after, err := totalCPUTime(servers)
+		if err != nil {
+			return err
+		}
+		if after-before <= idlePollInterval/4 && !rewriting {
+			break
+		}
+	}
+	return nil
 }
 
 // awaitAllIdle waits up to a minute for the servers to finish their background work, judged by their CPU use.

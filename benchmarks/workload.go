@@ -15,9 +15,8 @@ import (
 	"time"
 )
 
-// workload is a stream of GETs and SETs, or of one other command. Every read must find its value, unless absent is set.
+// workload is a stream of GETs and SETs. Every read must find its value, unless absent is set.
 type workload struct {
-	command     string // see newTemplate; if empty, GETs and SETs are mixed according to writeShare
 	keys        int
 	valueSize   int
 	connections int
@@ -75,9 +74,6 @@ func (b *bench) drive(s *server, w workload) (o outcome, err error) {
 	err = conns.all(func(i int, c *respConn) error {
 		d := driver{workload: w, conn: c, in: bufio.NewReaderSize(c.Conn, 64<<10), value: make([]byte, (w.valueSize+7)&^7),
 			random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
-		if w.command != "" {
-			d.template = newTemplate(w.command, w.valueSize, d.random)
-		}
 		for {
 			first := int(claimed.Add(int64(w.pipeline))) - w.pipeline
 			count := w.pipeline
@@ -109,7 +105,6 @@ type driver struct {
 	conn       *respConn
 	in         *bufio.Reader
 	random     *rand.Rand
-	template   *template // nil for GETs and SETs
 	value, out []byte
 }
 
@@ -134,10 +129,6 @@ func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
 		d.out, replies = fmt.Appendf(d.out, "*%d\r\n$4\r\nMSET\r\n", 1+2*count), 1
 	}
 	for i := range count {
-		if d.template != nil {
-			d.out = d.template.appendRequest(d.out, d.random, func() int { return d.keyNumber(first + i) })
-			continue
-		}
 		n := d.firstKey + d.keyNumber(first+i)
 		if d.scattered {
 			n = scatter(n)
@@ -165,12 +156,6 @@ func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
 	var buffer [24]byte
 	valueHead := append(strconv.AppendInt(append(buffer[:0], '$'), int64(d.valueSize), 10), "\r\n"...)
 	for range replies {
-		if d.template != nil {
-			if err := discardReply(d.in); err != nil {
-				return 0, err
-			}
-			continue
-		}
 		line, err := d.in.ReadSlice('\n')
 		switch {
 		case err != nil || string(line) == "+OK\r\n" || d.absent && string(line) == "$-1\r\n":

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Usage: scripts/profile.sh
 #
-# Records cmd/larder/release.pgo, the CPU profile with which release builds are optimized. It needs redis-benchmark, redis-cli, curl,
-# and two free ports from $PORT on (default 16379).
+# Records cmd/larder/release.pgo, the CPU profile with which release builds are optimized. That takes about three minutes on an idle machine.
+# It needs redis-server, redis-benchmark, redis-cli, curl, and two free ports from $PORT on (default 16379).
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -14,40 +14,29 @@ work=$(mktemp -d)
 server=
 trap '[ -z "$server" ] || { kill -KILL "$server"; wait "$server" 2>/dev/null; } || true; rm -rf "$work"' EXIT
 
-CGO_ENABLED=0 "$GO" build -trimpath -o "$work/larder" ./cmd/larder
+CGO_ENABLED=0 "$GO" build -trimpath -o "$work" ./cmd/larder ./benchmarks
 pprof=$("$GO" tool -n pprof)
 cd "$work"
+
+# The workloads of applications, in memory, on one node and on three.
+./benchmarks -only profile -larder ./larder -dir . -profile-dir profiles >/dev/null
+
+# Data beyond memory adds checkpoints, compactions, cold reads and expiry.
 mkdir data
-./larder server --dir data --bind 127.0.0.1 --port "$port" --admin-port $((port + 1)) --admin-trust-loopback yes --appendfsync everysec >log 2>&1 &
+./larder server --dir data --bind 127.0.0.1 --port "$port" --admin-port $((port + 1)) --admin-trust-loopback yes --appendfsync everysec \
+  --maxmemory 16mb >log 2>&1 &
 server=$!
 curl -fsS --retry 20 --retry-connrefused --retry-delay 1 -o /dev/null "$admin/debug/pprof/" 2>>log || { cat log >&2; exit 1; }
 
-# record PIPELINE COMMAND... profiles the server for two seconds while it runs the command.
+# record PIPELINE COMMAND... profiles the server for three seconds while it runs the command.
 count=0
 record() {
-  timeout 2.2 redis-benchmark -p "$port" -l -q -r 300000 -P "$@" >/dev/null &
-  curl -fsS --max-time 30 -o "profile$((count += 1))" "$admin/debug/pprof/profile?seconds=2"
+  timeout 3.2 redis-benchmark -p "$port" -l -q -r 300000 -P "$@" >/dev/null &
+  curl -fsS --max-time 30 -o "profiles/cold-$((count += 1)).pprof" "$admin/debug/pprof/profile?seconds=3"
   wait $! || true # timeout has ended it
 }
 
 n=__rand_int__
-value=$(printf '%064d' 0)
-record 16 SET key:$n "$value"
-record 1 SET key:$n "$value"
-record 16 SET expiring:$n "$value" EX 3600
-record 16 GET key:$n
-record 1 GET key:$n
-record 1 MGET key:$n key:$n key:$n key:$n key:$n key:$n key:$n key:$n
-record 16 HSET hash field:$n "$value"
-record 16 HGET hash field:$n
-record 16 HSET user:$n name "$value" visits $n
-record 16 SADD set member:$n:$n
-record 16 ZADD zset $n member:$n:$n
-record 16 LPUSH list "$value"
-
-# Data beyond memory adds checkpoints, compactions, cold reads and expiry.
-redis-cli -p "$port" FLUSHALL >/dev/null
-redis-cli -p "$port" CONFIG SET maxmemory 16mb >/dev/null
 value=$(head -c 75 /dev/urandom | base64 -w0)
 timeout 120 redis-benchmark -p "$port" -q -r 300000 -P 16 -n 900000 SET cold:$n "$value" >/dev/null
 record 16 SET cold:$n "$value"
@@ -59,4 +48,4 @@ redis-cli -p "$port" CONFIG SET disk-direct-reads auto >/dev/null
 record 16 SET short:$n "$value" EX 1
 
 # Naming the binary replaces its absolute path in the profile.
-"$pprof" -proto -output "$output" larder profile*
+"$pprof" -proto -output "$output" larder profiles/*

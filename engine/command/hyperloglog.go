@@ -126,6 +126,9 @@ func addToDense(tx *keyspace.Tx, key, b []byte, elements [][]byte) (changed int6
 	return changed
 }
 
+// sketchCounter serves all shards of the process.
+var sketchCounter hll.Counter
+
 func pfCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if len(args) == 2 {
 		b, found, ok := lookupHyperLogLog(tx, args[1], w)
@@ -137,7 +140,7 @@ func pfCount(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			return
 		}
 		tx.StriveFor(registerElements)
-		n, err := hll.Count(b)
+		n, err := sketchCounter.Count(args[1], b)
 		if err != nil {
 			w.Error(errCorruptHyperLogLog)
 			return

@@ -98,63 +98,102 @@ func Outdate(b []byte) { b[headerSize-1] |= staleFlag }
 // Merge sets each register to the maximum of itself and the corresponding register of the sketch b.
 func (r *Registers) Merge(b []byte) error {
 	if IsDense(b) {
-		for i := 0; i < registers; i += 4 { // four registers fill three bytes
-			packed := b[headerSize+i/4*3:][:3]
-			v := uint32(packed[0]) | uint32(packed[1])<<8 | uint32(packed[2])<<16
-			four := r[i:][:4]
-			four[0] = max(four[0], uint8(v)&registerMask)
-			four[1] = max(four[1], uint8(v>>registerBits)&registerMask)
-			four[2] = max(four[2], uint8(v>>(2*registerBits))&registerMask)
-			four[3] = max(four[3], uint8(v>>(3*registerBits)))
-		}
+		r.mergeDense(b[headerSize:denseSize])
 		return nil
 	}
-	at := 0
-	for runs := b[headerSize:]; len(runs) > 0; {
-		run, size, ok := readRun(runs)
-		if !ok || at+run.length > registers {
-			return ErrDamaged
-		}
+	return eachRun(b, func(first int, run run) {
 		if run.value > 0 {
-			for i := range r[at : at+run.length] {
-				r[at+i] = max(r[at+i], run.value)
+			for i := first; i < first+run.length; i++ {
+				r[i] = max(r[i], run.value)
 			}
 		}
-		at, runs = at+run.length, runs[size:]
-	}
-	if at != registers {
-		return ErrDamaged
-	}
-	return nil
+	})
 }
+
+// groupSize is the number of bytes that eight dense registers take.
+const groupSize = registerBits
+
+// unpack returns the first eight dense registers in packed, one in each byte.
+func unpack(packed []byte) uint64 {
+	x := uint64(binary.LittleEndian.Uint32(packed)) | uint64(binary.LittleEndian.Uint16(packed[4:]))<<32
+	x = x&0xffffff | x>>24<<32
+	x = x&0x00000fff_00000fff | x&0x00fff000_00fff000<<4
+	return x&0x003f_003f_003f_003f | x&0x0fc0_0fc0_0fc0_0fc0<<2
+}
+
+// mergeDense is Merge for the registers of a dense sketch. It takes eight maximums at a time, without a branch.
+func (r *Registers) mergeDense(packed []byte) {
+	const highBits = 0x80808080_80808080
+	for own := r[:]; len(packed) >= groupSize; own, packed = own[8:], packed[groupSize:] {
+		a, b := binary.LittleEndian.Uint64(own), unpack(packed)
+		keepsOwn := (((a | highBits) - b) & highBits) >> 7 * 0xff
+		binary.LittleEndian.PutUint64(own, a&keepsOwn|b&^keepsOwn)
+	}
+}
+
+// histogram has the number of registers with each value.
+type histogram [1 << registerBits]int32
+
+// add adds d to the counts of eight registers, given one in each byte.
+func (h *histogram) add(eight uint64, d int32) {
+	h[eight&registerMask] += d
+	h[eight>>8&registerMask] += d
+	h[eight>>16&registerMask] += d
+	h[eight>>24&registerMask] += d
+	h[eight>>32&registerMask] += d
+	h[eight>>40&registerMask] += d
+	h[eight>>48&registerMask] += d
+	h[eight>>56&registerMask] += d
+}
+
+// addDense adds d to the counts of whole groups of dense registers.
+func (h *histogram) addDense(packed []byte, d int32) {
+	for ; len(packed) >= groupSize; packed = packed[groupSize:] {
+		h.add(unpack(packed), d)
+	}
+}
+
+// isStale reports whether the cached estimate of the sketch b is stale.
+func isStale(b []byte) bool { return b[headerSize-1]&staleFlag != 0 }
 
 // Count returns the estimated cardinality of the sketch b. It uses the cached estimate unless that is stale, and does not update
 // it.
 func Count(b []byte) (uint64, error) {
-	if b[headerSize-1]&staleFlag == 0 {
+	if !isStale(b) {
 		return binary.LittleEndian.Uint64(b[headerSize-8:]), nil
 	}
-	var r Registers
-	if err := r.Merge(b); err != nil {
+	var h histogram
+	if IsDense(b) {
+		h.addDense(b[headerSize:denseSize], 1)
+	} else if err := eachRun(b, func(_ int, run run) { h[run.value] += int32(run.length) }); err != nil {
 		return 0, err
 	}
-	return r.Count(), nil
+	return h.estimate(), nil
 }
 
-// Count returns the estimated cardinality. Like Redis, it uses the estimator of Otmar Ertl's "New cardinality estimation algorithms
-// for HyperLogLog sketches", 2017.
+// Count returns the estimated cardinality.
 func (r *Registers) Count() uint64 {
+	var h histogram
+	for i := 0; i < registers; i += 8 {
+		if eight := binary.LittleEndian.Uint64(r[i:]); eight == 0 {
+			h[0] += 8
+		} else {
+			h.add(eight, 1)
+		}
+	}
+	return h.estimate()
+}
+
+// estimate returns the estimated cardinality. Like Redis, it uses the estimator of Otmar Ertl's "New cardinality estimation
+// algorithms for HyperLogLog sketches", 2017.
+func (h *histogram) estimate() uint64 {
 	const alpha = 0.721347520444481703680 // 1 / (2 ln 2)
-	var histogram [1 << registerBits]int
-	for _, v := range r {
-		histogram[v]++
-	}
 	const m = float64(registers)
-	z := m * tau(float64((m-float64(histogram[runBits+1]))/m))
+	z := m * tau(float64((m-float64(h[runBits+1]))/m))
 	for k := runBits; k > 0; k-- {
-		z = (z + float64(histogram[k])) * 0.5
+		z = (z + float64(h[k])) * 0.5
 	}
-	z += float64(m * sigma(float64(histogram[0])/m))
+	z += float64(m * sigma(float64(h[0])/m))
 	if estimate := math.Round(alpha * m * m / z); estimate < 1<<64 {
 		return uint64(estimate)
 	}

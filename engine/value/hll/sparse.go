@@ -32,6 +32,23 @@ func readRun(b []byte) (r run, size int, ok bool) {
 	}
 }
 
+// eachRun calls visit with each run of the sparse sketch b and the index of its first register.
+func eachRun(b []byte, visit func(first int, r run)) error {
+	at := 0
+	for runs := b[headerSize:]; len(runs) > 0; {
+		r, size, ok := readRun(runs)
+		if !ok || at+r.length > registers {
+			return ErrDamaged
+		}
+		visit(at, r)
+		at, runs = at+r.length, runs[size:]
+	}
+	if at != registers {
+		return ErrDamaged
+	}
+	return nil
+}
+
 // appendZeros appends a run of n zero registers, or nothing if n is 0.
 func appendZeros(b []byte, n int) []byte {
 	switch {

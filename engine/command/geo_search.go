@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"iter"
 	"math"
+	"slices"
 
 	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -156,14 +157,15 @@ func (q *geoQuery) replyEmpty(tx *keyspace.Tx, w reply.Writer) {
 	q.storeMatches(tx, tx.Scratch().List(), w)
 }
 
-// find scans the geohash cells that cover the shape, and returns the members inside it in the requested order. Each
-// record is the score (8 bytes), the distance (8 bytes) and the member.
+// find scans the geohash cells that cover the shape, and returns the members inside it in the requested order. It
+// may omit those beyond COUNT. Each record is the score (8 bytes), the distance (8 bytes) and the member.
 func (q *geoQuery) find(tx *keyspace.Tx, z *collection.ZSet) *scratch.List {
 	list := tx.Scratch().List()
 	if q.order != 0 {
 		list = tx.Scratch().Sorted(scratch.Stable)
 	}
 	enough := func() bool { return q.any && int64(list.Len()) >= q.count }
+	filter, best := q.shape.Filter(), q.newShortlist()
 	var head [16]byte
 	for _, r := range q.shape.Ranges() {
 		if enough() {
@@ -174,9 +176,15 @@ func (q *geoQuery) find(tx *keyspace.Tx, z *collection.ZSet) *scratch.List {
 			if score >= r.To {
 				break
 			}
-			distance, within := q.shape.Distance(geo.At(score))
+			distance, within := filter.Distance(geo.At(score))
 			if !within {
 				continue
+			}
+			if !best.admit(float64(q.order) * distance) {
+				continue
+			}
+			if last, isFull := best.last(); isFull && q.order > 0 {
+				filter.Narrow(last)
 			}
 			key := sortKeyOf(distance)
 			if q.order < 0 {
@@ -191,6 +199,44 @@ func (q *geoQuery) find(tx *keyspace.Tx, z *collection.ZSet) *scratch.List {
 		}
 	}
 	return list
+}
+
+// maxShortlist is the largest COUNT for which a sorted search keeps a shortlist. An insertion takes time in proportion to it.
+const maxShortlist = 256
+
+// shortlist holds the lowest values of a series in ascending order, up to its capacity. A nil shortlist admits all values.
+type shortlist []float64
+
+// newShortlist returns a shortlist with room for the matches that the query returns, or nil.
+func (q *geoQuery) newShortlist() shortlist {
+	if q.order == 0 || q.any || q.count == 0 || q.count > maxShortlist {
+		return nil
+	}
+	return make(shortlist, 0, q.count)
+}
+
+// last returns the highest value of a full shortlist.
+func (s shortlist) last() (x float64, isFull bool) {
+	if s == nil || len(s) < cap(s) {
+		return 0, false
+	}
+	return s[len(s)-1], true
+}
+
+// admit adds x and returns true, unless the shortlist is full of values that are not higher.
+func (s *shortlist) admit(x float64) bool {
+	if *s == nil {
+		return true
+	}
+	if last, isFull := s.last(); isFull {
+		if x >= last {
+			return false
+		}
+		*s = (*s)[:len(*s)-1]
+	}
+	at, _ := slices.BinarySearch(*s, x)
+	*s = slices.Insert(*s, at, x)
+	return true
 }
 
 // resultLen returns the number of matches in list, limited by COUNT.

@@ -62,9 +62,9 @@ func (g grid) area(cell uint64, depth int) (a area) {
 
 // intervalBounds returns the ends of an interval of intervalIndex.
 func intervalBounds(index uint32, limit float64, depth int) (low, high float64) {
-	parts := float64(uint64(1) << depth)
-	low = -limit + float64(float64(index)/parts*(limit+limit))
-	high = -limit + float64(float64(uint64(index)+1)/parts*(limit+limit))
+	share := math.Float64frombits(uint64(1023-depth) << 52) // 2^-depth, by which a multiplication is exact
+	low = -limit + float64(float64(index)*share*(limit+limit))
+	high = -limit + float64(float64(uint64(index)+1)*share*(limit+limit))
 	return low, high
 }
 
@@ -135,14 +135,17 @@ func (p Point) Hash() string {
 }
 
 // Distance returns the great-circle distance between a and b in metres, by the haversine formula.
-func Distance(a, b Point) float64 {
+func Distance(a, b Point) float64 { return distanceFrom(a, cosine(float64(a.Latitude*radian)), b) }
+
+// distanceFrom is Distance, given the cosine of a's latitude.
+func distanceFrom(a Point, cosLatitude float64, b Point) float64 {
 	v := sine((float64(b.Longitude*radian) - float64(a.Longitude*radian)) / 2)
 	if v == 0 {
 		return meridianDistance(a.Latitude, b.Latitude)
 	}
 	from, to := float64(a.Latitude*radian), float64(b.Latitude*radian)
 	u := sine((to - from) / 2)
-	h := float64(u*u) + float64(float64(float64(cosine(from)*cosine(to))*v)*v)
+	h := float64(u*u) + float64(float64(float64(cosLatitude*cosine(to))*v)*v)
 	return 2 * earthRadius * arcsine(math.Sqrt(h))
 }
 

@@ -196,7 +196,22 @@ func (w *Writer) Bulk(b []byte) {
 		w.spillBulk(b)
 		return
 	}
-	w.Buf = redcon.AppendBulk(w.Buf, b)
+	w.Buf = appendBulk(w.Buf, b)
+}
+
+// appendBulk appends a bulk string. Most lengths have up to three digits, which it writes without a call.
+func appendBulk(buf, b []byte) []byte {
+	switch n := uint(len(b)); {
+	case n < 10:
+		buf = append(buf, '$', byte('0'+n), '\r', '\n')
+	case n < 100:
+		buf = append(buf, '$', byte('0'+n/10), byte('0'+n%10), '\r', '\n')
+	case n < 1000:
+		buf = append(buf, '$', byte('0'+n/100), byte('0'+n/10%10), byte('0'+n%10), '\r', '\n')
+	default:
+		return redcon.AppendBulk(buf, b)
+	}
+	return append(append(buf, b...), '\r', '\n')
 }
 
 // BulkString implements reply.Writer.
@@ -248,7 +263,7 @@ func (w *Writer) Is3() bool { return w.RESP3 }
 func (w *Writer) Decimal(digits []byte) {
 	w.spillIfFull()
 	if !w.RESP3 {
-		w.Buf = redcon.AppendBulk(w.Buf, digits)
+		w.Buf = appendBulk(w.Buf, digits)
 		return
 	}
 	w.Buf = append(w.Buf, ',')

@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"fmt"
 	"math"
 	"testing"
 )
@@ -37,6 +38,17 @@ func TestWriterForms(t *testing.T) {
 		c.write(&three)
 		if string(two.Buf) != c.resp2 || string(three.Buf) != c.resp3 {
 			t.Errorf("%s: %q, %q; want %q, %q", c.name, two.Buf, three.Buf, c.resp2, c.resp3)
+		}
+	}
+}
+
+func TestBulkLengths(t *testing.T) {
+	text := make([]byte, 1100)
+	for n := range len(text) {
+		var w Writer
+		w.Bulk(text[:n])
+		if want := fmt.Sprintf("$%d\r\n%s\r\n", n, text[:n]); string(w.Buf) != want {
+			t.Fatalf("got %q, want %q", w.Buf, want)
 		}
 	}
 }

@@ -130,8 +130,7 @@ func (c *Conn) Write(p []byte) {
 		return
 	}
 	c.markDirty()
-	tail := c.out.writableTail()
-	*tail = append(*tail, p...)
+	c.out.write(p)
 }
 
 // WriteNow is like Write. If p is the connection's first output of the turn, however, as much of it as possible is sent

@@ -32,6 +32,19 @@ func (o *output) writableTail() *[]byte {
 	return &o.tail
 }
 
+// write appends a copy of p. Unless p is long, it continues in another recycled buffer when the tail is full. Growing the tail
+// would copy it, and leave garbage of several times its size.
+func (o *output) write(p []byte) {
+	tail := o.writableTail()
+	for len(*tail)+len(p) > outBufferSize && cap(*tail) == outBufferSize && len(p) <= maxTailSize {
+		room := outBufferSize - len(*tail)
+		*tail, p = append(*tail, p[:room]...), p[room:]
+		o.seal()
+		tail = o.writableTail()
+	}
+	*tail = append(*tail, p...)
+}
+
 // seal puts the tail into the queue.
 func (o *output) seal() {
 	if len(o.tail) > 0 {

@@ -2,7 +2,6 @@ package command
 
 import (
 	"bytes"
-	"slices"
 	"strconv"
 
 	"github.com/larder-db/larder/engine/keyspace"
@@ -71,9 +70,20 @@ func loggedOptions(arg []byte) int64 {
 // withLoggedOptions returns a copy of a logged script with another number in its options argument.
 func withLoggedOptions(args [][]byte, n int64) [][]byte {
 	audience := args[1][len(optionDigits(args[1])):]
-	args = slices.Clone(args)
-	args[1] = append(strconv.AppendInt(make([]byte, 0, len("9223372036854775807")+len(audience)), n, 10), audience...)
-	return args
+	out, options := newLoggedArgs(n)
+	out = append(out, args...)
+	out[1] = append(options, audience...)
+	return out
+}
+
+// newLoggedArgs returns an empty slice for the arguments of a logged script, and the digits of its options. A short call takes
+// one allocation for both.
+func newLoggedArgs(options int64) (args [][]byte, digits []byte) {
+	b := new(struct {
+		args   [8][]byte
+		digits [32]byte
+	})
+	return b.args[:0], strconv.AppendInt(b.digits[:0], options, 10)
 }
 
 // DatabaseFullLevel is the feature level from which replicas understand NoDatabaseRoom.
@@ -243,14 +253,11 @@ func LoggedScript(cmd *Command, args [][]byte, p *script.Program, o ScriptOption
 	default:
 		name = "EVAL_RO"
 	}
-	out := make([][]byte, 0, len(args)+2)
-	options := strconv.AppendUint(nil, uint64(o|currentGeneration()), 10)
+	out, options := newLoggedArgs(int64(o | currentGeneration()))
 	if limits != "" {
-		name = limitedPrefix + name
-		out = append(out, []byte(name), options, []byte(limits))
+		out = append(out, []byte(limitedPrefix+name), options, []byte(limits))
 	} else {
-		name = internalPrefix + name
-		out = append(out, []byte(name), options)
+		out = append(out, []byte(internalPrefix+name), options)
 	}
 	out = append(out, args[1:]...)
 	if at := len(out) - len(args) + 1; o&ByHash != 0 {
@@ -258,7 +265,7 @@ func LoggedScript(cmd *Command, args [][]byte, p *script.Program, o ScriptOption
 	} else if cmd.BySHA() {
 		out[at] = []byte(p.Source())
 	}
-	return Lookup([]byte(name)), out
+	return Lookup(out[0]), out
 }
 
 // ForLog converts a client's command to the form in which it is logged, with no node-specific options or permissions.

@@ -6,6 +6,7 @@ import (
 	"math"
 	"strconv"
 
+	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/engine/value/rdb"
 )
@@ -76,7 +77,7 @@ func (c *Command) Offset(args [][]byte) int64 {
 }
 
 func setRangeOffset(args [][]byte) int64 {
-	offset, _ := strconv.ParseInt(string(args[2]), 10, 64)
+	offset, _ := value.ParseInt(args[2])
 	return offset
 }
 

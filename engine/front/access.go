@@ -78,6 +78,12 @@ func (f *Front) Plain(l *Loc) (kind value.Kind, enc value.Encoding, v []byte, ok
 	return kindOf(m), encOf(m), f.arena.at(l.ref, at+k, n), blockType(m) == blockEntry && m&expireBit == 0
 }
 
+// Unexpired reports whether the entry at l is live, and has no expiry time before now.
+func (f *Front) Unexpired(l *Loc, now int64) bool {
+	m := f.arena.meta(l.ref)
+	return blockType(m) == blockEntry && (m&expireBit == 0 || now <= f.arena.expire(l.ref, m))
+}
+
 // StringOf returns the value, encoding and expiry time of the entry at l. ok reports whether the entry is a live string,
 // and has the given key.
 func (f *Front) StringOf(l *Loc, key []byte) (v []byte, enc value.Encoding, expire int64, ok bool) {
@@ -363,9 +369,16 @@ func (f *Front) Grow(l *Loc, n int, enc value.Encoding, clock uint32) ([]byte, e
 	old := f.arena.meta(l.ref)
 	at, k, have := f.arena.layout(l.ref, old)
 	f.supersede(l, old, 0) // the caller may change the deadlines of fields
-	if n == have && encOf(old) == enc && !f.neededByWalk(l, old) {
+	if encOf(old) == enc && (n == have || fitsBlock(old, at, k, have, n)) && !f.neededByWalk(l, old) {
 		f.makeDirty(l, old, clock)
-		return f.arena.at(l.ref, at+k, n), nil
+		out := f.arena.at(l.ref, at+k, n)
+		if n != have {
+			f.grow(l.Space, int64(n-have))
+			l.countFields(value.HasDeadlines(kindOf(old), enc, have), value.HasDeadlines(kindOf(old), enc, n))
+			f.arena.setValueLen(l.ref, n)
+			clear(out[min(have, n):])
+		}
+		return out, nil
 	}
 	it := f.arena.item(l.ref)
 	need, long := blockBytes(len(l.Key), n, it.Expire)

@@ -24,6 +24,13 @@ func (f *Front) FindTogether(keys []Loc) (sum uint64) {
 		}
 	}
 	for i := range keys {
+		if k := &keys[i]; k.slot != nil && k.slot.seg < -1 { // segmentOf would branch on each of these loads
+			if list := k.Space.list(k.slot); len(list) > 0 {
+				sum += f.segments[list[0]].lo + f.segments[list[len(list)/2]].lo + f.segments[list[len(list)-1]].lo
+			}
+		}
+	}
+	for i := range keys {
 		if k := &keys[i]; k.slot != nil {
 			if k.seg = f.segmentOf(k.Space, k.slot, k.Hash); k.seg >= 0 {
 				sum += uint64(f.segments[k.seg].table)

@@ -41,6 +41,9 @@ func (f *Front) noteChange(l *Loc) {
 // NoteKeyChanged records a change of the key with the given hash that has not reached the front yet.
 func (f *Front) NoteKeyChanged(id uint64) {
 	c := &f.changes
+	if c.count > 0 && c.recent[c.count-1] == id { // a command changes several nodes of one collection
+		return
+	}
 	c.recent[c.count] = id
 	if c.count++; c.count == len(c.recent) {
 		f.PublishChanges()

@@ -198,6 +198,22 @@ func (a *arena) blockLen(r Ref) int {
 	return at + k + v
 }
 
+// fitsBlock reports whether an entry keeps its block size and the form of its header if its value gets n bytes. m is its
+// meta word, and the other arguments are the results of layout.
+func fitsBlock(m uint32, keyAt, key, val, n int) bool {
+	return (key > shortKey || n > shortValue) == (m&longBit != 0) && blockSize(keyAt+key+val) == blockSize(keyAt+key+n)
+}
+
+// setValueLen changes the length of an entry's value to one that satisfies fitsBlock. It needs the exclusive lock.
+func (a *arena) setValueLen(r Ref, n int) {
+	m := (*uint32)(a.ptr(r))
+	if *m&longBit != 0 {
+		binary.LittleEndian.PutUint32(a.at(r, entryHeader+4, 4), uint32(n))
+		return
+	}
+	*m = *m&(1<<valueShift-1) | uint32(n)<<valueShift
+}
+
 // write encodes an entry with a value of n bytes into block r. If it.Value is nil, the value bytes are left
 // unchanged.
 func (a *arena) write(r Ref, key []byte, it Item, n int, tag Tag, delta Delta, recency uint32) {

@@ -53,6 +53,7 @@ func guessMember(kind value.Kind, rest [][]byte) []byte {
 func (tx *Tx) prefetchLeaves() {
 	a, f := tx.lookahead, tx.ks.front
 	m, n := &a.members, 0
+	tx.prefetchTopNodes()
 	for i := range a.keys[:a.count] {
 		k, rest := &a.keys[i], m.args[i]
 		m.args[i] = nil
@@ -67,9 +68,8 @@ func (tx *Tx) prefetchLeaves() {
 		memberHash := tx.ks.hashMember(member)
 		if d, ok := collection.Descend(it.Kind, it.Enc, it.Value, member, memberHash); ok && tx.descendToLeaf(k, &d) {
 			*m.pathEntry(memberHash) = memberPath{memberHash, d.Path}
-			hash := front.NodeHash(d.Collection, d.Node)
 			m.descents[n] = d
-			m.leaves[n] = front.Loc{Space: k.Space.Nodes, Slot: k.Slot, Hash: hash, Key: front.AppendNodeKey(m.leafKeys[n][:0], k.Slot, hash)}
+			m.setNode(n, k, d.Collection, d.Node)
 			n++
 		}
 	}
@@ -78,6 +78,44 @@ func (tx *Tx) prefetchLeaves() {
 		tx.prefetchElements(n)
 	}
 	clear(m.descents[:n]) // drop the references to the commands' arguments
+}
+
+// prefetchTopNodes locates the root nodes of the expected collections in one batch. Nearly every command on a large
+// collection starts there, whether or not it names a member.
+func (tx *Tx) prefetchTopNodes() {
+	a, f := tx.lookahead, tx.ks.front
+	m, n := &a.members, 0
+	var lastHash uint64 // of the last collection's key
+	for i := range a.keys[:a.count] {
+		k := &a.keys[i]
+		if !k.Known() || k.Hash == lastHash {
+			continue
+		}
+		_, enc, entry, _ := f.Plain(k)
+		if enc != value.Large {
+			continue
+		}
+		if number, id, ok := collection.TopNode(entry); ok {
+			m.setNode(n, k, number, id)
+			lastHash = k.Hash
+			n++
+		}
+	}
+	if n < 2 {
+		return
+	}
+	f.FindTogether(m.leaves[:n])
+	for i := range m.leaves[:n] {
+		if l := &m.leaves[i]; l.Known() {
+			tx.ensureNodeCache().remember(f, l)
+		}
+	}
+}
+
+// setNode prepares leaves[i] for the lookup of a node of the collection at k.
+func (m *memberLookahead) setNode(i int, k *front.Loc, number uint64, id uint32) {
+	hash := front.NodeHash(number, id)
+	m.leaves[i] = front.Loc{Space: k.Space.Nodes, Slot: k.Slot, Hash: hash, Key: front.AppendNodeKey(m.leafKeys[i][:0], k.Slot, hash)}
 }
 
 // descendToLeaf advances d through the pages of the collection at k, and reports whether it reached a leaf. It reads

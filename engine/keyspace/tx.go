@@ -373,8 +373,8 @@ func (x *lastFound) matches(f *front.Front, sp *front.Space, key []byte) bool {
 	return x.moves == f.Moves() && x.loc.Space == sp && x.loc.Known() && bytes.Equal(f.Key(&x.loc), key)
 }
 
-// findLast is the fast path of find. It returns the key's location and value if the key is the one found last, is live
-// and has no TTL. Otherwise l is nil.
+// findLast is the fast path of find. It returns the key's location and value if the key is the one found last, and is
+// live. Otherwise l is nil.
 func (tx *Tx) findLast(db int, key []byte) (l *front.Loc, kind value.Kind, enc value.Encoding, v []byte) {
 	tx.traceRead(db, key)
 	f := tx.ks.front
@@ -384,7 +384,7 @@ func (tx *Tx) findLast(db int, key []byte) (l *front.Loc, kind value.Kind, enc v
 	l = &tx.lastFound.loc
 	l.Key = key
 	kind, enc, v, ok := f.Plain(l)
-	if !ok || tx.lastFound.liveAt != tx.fieldsNow && tx.hasExpiredFields(kind, enc, v) {
+	if !ok && !f.Unexpired(l, tx.expiryClock) || tx.lastFound.liveAt != tx.fieldsNow && tx.hasExpiredFields(kind, enc, v) {
 		return nil, 0, 0, nil
 	}
 	return l, kind, enc, v

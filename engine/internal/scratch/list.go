@@ -34,6 +34,12 @@ type record struct {
 
 const recordOverhead = 24
 
+// The initial capacities of a list, which save a short one from growing several times.
+const (
+	initialRecords = 16
+	initialBytes   = 256
+)
+
 // List returns an empty list whose records are read in the order of insertion.
 func (s Space) List() *List { return &List{space: s} }
 
@@ -45,6 +51,9 @@ func Stable(_, _ []byte) int { return 0 }
 
 // Add appends a record whose bytes are a copy of the concatenated parts.
 func (l *List) Add(key uint64, parts ...[]byte) {
+	if l.index == nil {
+		l.data, l.index = make([]byte, 0, initialBytes), make([]record, 0, initialRecords)
+	}
 	start := len(l.data)
 	for _, p := range parts {
 		l.data = append(l.data, p...)

@@ -64,6 +64,25 @@ func (c chunk) elem(i int) []byte {
 	return c[from:to:to]
 }
 
+// indexOf returns the index of the first element that consists of skip arbitrary bytes and key. If there is none, it
+// returns the number of elements and false.
+func (c chunk) indexOf(skip int, key []byte) (at int, ok bool) {
+	n := c.count()
+	data := c[min(c.data(), len(c)):]
+	for i, from := 0, 0; i < n; i++ {
+		to := len(data)
+		if i+1 < n {
+			to = c.start(i + 1)
+		}
+		// Keys often share a prefix, so the last byte rules out most of them.
+		if to-from == skip+len(key) && (len(key) == 0 || data[to-1] == key[len(key)-1] && string(data[from+skip:to]) == string(key)) {
+			return i, true
+		}
+		from = to
+	}
+	return n, false
+}
+
 // chunkRoom returns the space that an element of n bytes takes in a chunk.
 func chunkRoom(n int) int { return startSize + n }
 

@@ -105,23 +105,31 @@ func (r *root) length() int {
 }
 
 // readRoot decodes the entry of a large collection.
-func readRoot(b []byte) root {
-	r := root{
-		heights: [2]uint8{b[1], b[2]}, wrapped: b[3]&flagWrapped != 0, estimated: b[3]&flagEstimated != 0, pairs: b[3]&flagPairs != 0,
-		collection: binary.LittleEndian.Uint64(b[4:]),
-		next:       binary.LittleEndian.Uint32(b[12:]),
-		nodes:      binary.LittleEndian.Uint32(b[16:]),
-		roots:      [2]uint32{binary.LittleEndian.Uint32(b[20:]), binary.LittleEndian.Uint32(b[24:])},
-		count:      int(binary.LittleEndian.Uint64(b[28:])),
-		size:       int64(binary.LittleEndian.Uint64(b[36:])),
-	}
+func readRoot(b []byte) (r root) {
+	r.read(b)
+	return r
+}
+
+// read is readRoot in place. Copying a root that has just been decoded is slow, because the CPU cannot forward narrow
+// stores to a wide load.
+func (r *root) read(b []byte) {
+	_ = b[rootSize-1]
+	r.heights[0], r.heights[1] = b[1], b[2]
+	r.wrapped, r.estimated, r.pairs = b[3]&flagWrapped != 0, b[3]&flagEstimated != 0, b[3]&flagPairs != 0
+	r.collection = binary.LittleEndian.Uint64(b[4:])
+	r.next = binary.LittleEndian.Uint32(b[12:])
+	r.nodes = binary.LittleEndian.Uint32(b[16:])
+	r.roots[0] = binary.LittleEndian.Uint32(b[20:])
+	r.roots[1] = binary.LittleEndian.Uint32(b[24:])
+	r.count = int(binary.LittleEndian.Uint64(b[28:]))
+	r.size = int64(binary.LittleEndian.Uint64(b[36:]))
+	r.due, r.shift = 0, 0
 	if len(b) == value.TimedRootSize+shiftSize || len(b) == streamRootSize+shiftSize {
 		r.shift, b = int64(binary.LittleEndian.Uint64(b[len(b)-shiftSize:])), b[:len(b)-shiftSize]
 	}
 	if len(b) == value.TimedRootSize {
 		r.due = int64(binary.LittleEndian.Uint64(b[rootSize:]))
 	}
-	return r
 }
 
 // CheckRoot returns an error unless b is a valid entry of the given kind and encoding.
@@ -156,8 +164,7 @@ func WithNumber(b []byte, number uint64) []byte {
 
 // Nodes returns the collection number, the number of nodes and their total size, from the entry of a large collection.
 func Nodes(b []byte) (collection uint64, nodes uint32, size int64) {
-	r := readRoot(b)
-	return r.collection, r.nodes, r.size
+	return Number(b), binary.LittleEndian.Uint32(b[16:]), int64(binary.LittleEndian.Uint64(b[36:]))
 }
 
 // NodeIDLimit returns a bound above the IDs of a large collection's nodes, given its entry. For a tree, it also exceeds the IDs of
@@ -188,7 +195,7 @@ type core struct {
 	expected int // see WillIterate
 	streak   streak
 
-	leaf  []byte   // unpackLeaf's copy of a leaf
+	leaf  []byte   // a copy of the node that is being restructured
 	parts [][]byte // the elements of that copy
 }
 
@@ -204,7 +211,7 @@ func (c *core) load() (small chunk, large bool) {
 	case b == nil:
 		return emptyChunk, false
 	case enc == value.Large:
-		c.root = readRoot(b)
+		c.root.read(b)
 		return nil, true
 	case enc == value.Timed:
 		c.root.due = value.FirstDeadline(value.Hash, enc, b)
@@ -342,12 +349,18 @@ func (c *core) resizeNode(id uint32, old, n int) []byte {
 	return c.home.ResizeNode(id, n)
 }
 
-// unpackLeaf returns copies of a leaf's elements. They are valid until the next call.
-func (c *core) unpackLeaf(leaf chunk) [][]byte {
+// copyLeaf returns a copy of a leaf, which is valid until the next call.
+func (c *core) copyLeaf(leaf chunk) chunk {
 	c.leaf = append(c.leaf[:0], leaf...)
+	return c.leaf
+}
+
+// unpackLeaf returns the elements of copyLeaf(leaf).
+func (c *core) unpackLeaf(leaf chunk) [][]byte {
+	leaf = c.copyLeaf(leaf)
 	c.parts = c.parts[:0]
 	for i := range leaf.count() {
-		c.parts = append(c.parts, chunk(c.leaf).elem(i))
+		c.parts = append(c.parts, leaf.elem(i))
 	}
 	return c.parts
 }

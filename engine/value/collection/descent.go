@@ -43,7 +43,8 @@ func Descend(kind value.Kind, enc value.Encoding, entry, member []byte, hash uin
 	if enc != value.Large || len(entry) < rootSize {
 		return d, false
 	}
-	r := readRoot(entry)
+	var r root
+	r.read(entry)
 	if r.heights[treeID] == 0 {
 		return d, false
 	}
@@ -51,6 +52,17 @@ func Descend(kind value.Kind, enc value.Encoding, entry, member []byte, hash uin
 		Collection: r.collection, Node: r.roots[treeID], pagesLeft: r.heights[treeID] - 1, exceedsCache: r.exceedsCache(),
 		searchKey: searchKey{hash, member}, maxMajor: 1 << hashBits,
 	}, true
+}
+
+// TopNode returns the collection number and the root node of the first tree, given the entry of a large collection. ok is
+// false if there is no such tree.
+func TopNode(entry []byte) (collection uint64, id uint32, ok bool) {
+	if len(entry) < rootSize {
+		return 0, 0, false
+	}
+	var r root
+	r.read(entry)
+	return r.collection, r.roots[0], r.heights[0] > 0
 }
 
 // AtLeaf reports whether Node is the leaf.

@@ -21,6 +21,9 @@ func (h *hashed) tree() tree { return tree{core: &h.core, treeID: h.treeID, shap
 // find returns the index of the element with the given key in a small collection, or the number of elements if there is
 // none.
 func (h *hashed) find(small chunk, key []byte) (at int, ok bool) {
+	if h.shape == members {
+		return small.indexOf(0, key)
+	}
 	for i := range small.count() {
 		if bytes.Equal(h.shape.keyOf(small.elem(i)), key) {
 			return i, true

@@ -231,6 +231,37 @@ func (p page) insert(old, i int, c child) {
 	copy(p[pageHeader+childSize*n+at:], c.low.prefix)
 }
 
+// sizeWithout returns the size of the page after remove(i).
+func (p page) sizeWithout(i int) int {
+	return len(p) - childSize - len(p.prefix(max(i, 1)))
+}
+
+// remove deletes child i, which must not be the only one. The page then takes the first sizeWithout(i) bytes of p. If i
+// is 0, the next child becomes the first, and loses its bound.
+func (p page) remove(i int) {
+	n, b := p.children(), max(i, 1) // b is the bound to delete
+	at, prefixLen := p.end(b-1), len(p.prefix(b))
+	counts, ids, ends, prefixes := pageHeader+8*n, pageHeader+16*n, pageHeader+20*n, pageHeader+childSize*n
+	for j := b + 1; prefixLen > 0 && j < n; j++ {
+		binary.LittleEndian.PutUint32(p[ends+4*j:], uint32(p.end(j)-prefixLen))
+	}
+	gaps := [...]span{
+		{pageHeader + 8*b, pageHeader + 8*(b+1)},
+		{counts + 8*i, counts + 8*(i+1)},
+		{ids + 4*i, ids + 4*(i+1)},
+		{ends + 4*b, ends + 4*(b+1)},
+		{prefixes + at, prefixes + at + prefixLen},
+		{len(p), len(p)},
+	}
+	to := gaps[0].from
+	for j, gap := range gaps[:len(gaps)-1] {
+		kept := gaps[j+1].from - gap.to
+		move(p, to, gap.to, kept)
+		to += kept
+	}
+	binary.LittleEndian.PutUint16(p[1:], uint16(n-1))
+}
+
 // openPage is a decoded page, for structural changes.
 type openPage struct {
 	level  int
@@ -261,12 +292,6 @@ func (o *openPage) insert(i int, id uint32, count int, low bound) {
 	o.counts = slices.Insert(o.counts, i, count)
 	o.ids = slices.Insert(o.ids, i, id)
 	o.bounds = slices.Insert(o.bounds, i, low)
-}
-
-func (o *openPage) remove(i int) {
-	o.counts = slices.Delete(o.counts, i, i+1)
-	o.ids = slices.Delete(o.ids, i, i+1)
-	o.bounds = slices.Delete(o.bounds, i, i+1)
 }
 
 // size returns the encoded size of the page.

@@ -16,6 +16,21 @@ func (c *core) prefetchLeaf(leaf chunk) {
 	}
 }
 
+// minPrefetchedWalk is the number of elements from which a walk prefetches them. Visiting them then takes much longer than
+// a needless prefetch, so the size of the collection does not matter.
+const minPrefetchedWalk = 8
+
+// prefetchWalk prefetches those of n elements from index at on, in direction d, that are in the chunk.
+func (c chunk) prefetchWalk(at, d, n int) {
+	if n < minPrefetchedWalk || at < 0 || at >= c.count() {
+		return
+	}
+	end := min(max(at+d*(n-1), 0), c.count()-1)
+	from, _ := c.span(min(at, end))
+	_, to := c.span(max(at, end))
+	prefetch(c[from:to])
+}
+
 // nearbyStarts is the number of starts that prefetchAround loads on each side of the estimated element.
 const nearbyStarts = 10
 

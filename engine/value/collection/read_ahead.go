@@ -104,8 +104,11 @@ func (s *String) notePiece(id uint32) {
 // readAheadPaths announces, level by level, the nodes on the paths to n elements. child returns the child of a page on
 // the path to one of them.
 func (t *tree) readAheadPaths(n int, child func(element int, p page) int) {
+	if n < 2 {
+		return
+	}
 	h := readAheader(t.home)
-	if h == nil || n < 2 {
+	if h == nil {
 		return
 	}
 	const lost = 1<<32 - 1 // is not a node's ID

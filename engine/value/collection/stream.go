@@ -77,7 +77,7 @@ func (s *Stream) load() bool {
 		s.root, s.past = root{}, StreamPast{}
 		return false
 	}
-	s.root = readRoot(b)
+	s.root.read(b)
 	b = b[rootSize:]
 	s.past = StreamPast{readID(b), readID(b[16:]), binary.LittleEndian.Uint64(b[32:])}
 	return true

@@ -1,6 +1,7 @@
 package collection
 
 import (
+	"encoding/binary"
 	"iter"
 	"slices"
 )
@@ -98,7 +99,7 @@ const (
 var zeros [pieceSize]byte
 
 // StringLen returns the length of a String, given the entry of its key.
-func StringLen(entry []byte) int { return readRoot(entry).count }
+func StringLen(entry []byte) int { return int(binary.LittleEndian.Uint64(entry[28:])) }
 
 // Open binds the string to its home, whose key must hold a long string or not exist.
 func (s *String) Open(home Home) { s.home, s.isKept = home, false }

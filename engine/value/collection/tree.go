@@ -188,6 +188,7 @@ func (t *tree) seekRange(i, d, n int) (pos position) {
 		return pos
 	}
 	pos.leaf, pos.chunk, pos.at, pos.ok = id, leaf, min(i, leaf.count()), true
+	leaf.prefetchWalk(pos.at, d, n)
 	return pos
 }
 
@@ -247,7 +248,8 @@ func (t *tree) stepLeaf(pos *position, d int) bool {
 	}
 	child := int(pos.pages[pages-1].at)
 	t.readAheadLeaves(p, child, d, pos.leavesAhead, pos.expected)
-	pos.expected, pos.leavesAhead = pos.expected-p.count(child), pos.leavesAhead+leavesAheadPerStep
+	expected := pos.expected
+	pos.expected, pos.leavesAhead = expected-p.count(child), pos.leavesAhead+leavesAheadPerStep
 	leaf := t.leafOf(id)
 	if leaf == nil {
 		return false
@@ -256,6 +258,7 @@ func (t *tree) stepLeaf(pos *position, d int) bool {
 	if d < 0 {
 		pos.at = leaf.count() - 1
 	}
+	leaf.prefetchWalk(pos.at, d, expected)
 	return true
 }
 
@@ -495,12 +498,19 @@ func (t *tree) dropChild(pos *position, depth, n int) {
 		t.dropChild(pos, depth-1, n)
 		return
 	}
-	p, oldLen := old.open(), len(old)
-	p.remove(int(s.at))
-	p.bounds[0] = bound{}
-	p.write(page(t.resizeNode(s.id, oldLen, p.size())))
+	t.removeChild(s.id, old, int(s.at))
 	t.addCounts(pos, depth, -n)
 	t.collapseRoot()
+}
+
+// removeChild deletes child i of the page with the given ID and contents. It returns the page for writing.
+func (t *tree) removeChild(id uint32, old page, i int) page {
+	oldLen, size := len(old), old.sizeWithout(i)
+	t.leaf = append(t.leaf[:0], old...)
+	page(t.leaf).remove(i)
+	p := page(t.resizeNode(id, oldLen, size))
+	copy(p, t.leaf)
+	return p
 }
 
 // collapseRoot removes root pages that have only one child.
@@ -541,7 +551,7 @@ func (t *tree) merge(pos *position) {
 	if 1+size > leafMax*3/4 {
 		return
 	}
-	moved := slices.Clone(right)
+	moved := t.copyLeaf(right)
 	old := len(left)
 	b := t.resizeNode(leftID, 1+old, 1+size)
 	chunk(b[1:]).join(old, moved)
@@ -549,10 +559,8 @@ func (t *tree) merge(pos *position) {
 	if p = t.pageOf(s.id); p == nil {
 		return
 	}
-	o, oldLen := p.open(), len(p)
-	o.counts[at] += o.counts[at+1]
-	o.remove(at + 1)
-	o.write(page(t.resizeNode(s.id, oldLen, o.size())))
+	joined := p.count(at + 1)
+	t.removeChild(s.id, p, at+1).addCount(at, joined)
 	t.collapseRoot()
 }
 

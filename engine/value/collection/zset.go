@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"iter"
 	"math"
+	"slices"
 
 	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/value"
@@ -30,12 +31,10 @@ func (z *ZSet) scores() tree { return tree{core: &z.core, treeID: scoreTree, sha
 
 // findSmall returns the index and score of a member of a small sorted set, and whether the member exists.
 func findSmall(small chunk, m []byte) (at int, score float64, ok bool) {
-	for i := range small.count() {
-		if e := small.elem(i); bytes.Equal(scored.keyOf(e), m) {
-			return i, unsortable(scoreOf(e)), true
-		}
+	if at, ok = small.indexOf(scoreSize, m); !ok {
+		return 0, 0, false
 	}
-	return 0, 0, false
+	return at, unsortable(scoreOf(small.elem(at))), true
 }
 
 // Score returns a member's score.
@@ -75,7 +74,7 @@ func (z *ZSet) scoreKey(score float64, m []byte) searchKey {
 // lowerBound returns the index of the first element of a small sorted set that is not less than q.
 func (z *ZSet) lowerBound(small chunk, q *searchKey) int {
 	t := z.scores()
-	at, _ := t.search(small, q, 0, math.MaxUint64)
+	at, _ := t.search(small, q, q.major, q.major) // without bounds, it bisects until it has found some
 	return at
 }
 
@@ -354,6 +353,7 @@ func (z *ZSet) RemoveRange(from, to int) {
 		return
 	}
 	t, scores := z.tree(), z.scores()
+	t.willModify = true
 	for remaining := to - from; remaining > 0; {
 		pos := scores.seekRange(from, 1, remaining)
 		if !pos.ok {
@@ -402,7 +402,9 @@ func (z *ZSet) rebuildWithout(from, to int) bool {
 // at. It returns their number.
 func (z *ZSet) removeFromMemberTree(t *tree, leaf chunk, at, n int) int {
 	n = max(min(n, leaf.count()-at), 0)
-	part := make([]byte, leaf.rangeSize(at, at+n))
+	size := leaf.rangeSize(at, at+n)
+	z.elem = slices.Grow(z.elem[:0], size)
+	part := z.elem[:size]
 	leaf.copyRange(part, at, at+n)
 	key := func(i int) searchKey { return z.hashKey(scored.keyOf(chunk(part).elem(i))) }
 	for i := range n {

@@ -3,6 +3,7 @@ package keyspace
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/front"
@@ -78,6 +79,7 @@ func (u *UsageReports) Append(b []byte) []byte {
 	for i := range u.ks.usage.counts.stripes {
 		s := &u.ks.usage.counts.stripes[i]
 		s.Lock()
+		b = slices.Grow(b, len(s.reads)*usageRecordSize)
 		for k, n := range s.reads {
 			b = append(binary.LittleEndian.AppendUint64(b, k.slotAndHash), k.db, n)
 		}
@@ -104,9 +106,11 @@ func (u *UsageReports) Apply(report []byte, random uint64) error {
 	for rest := report[8:]; len(rest) >= usageRecordSize; {
 		ks.mu.shardLock.Lock()
 		for n := 0; n < hotStep && len(rest) >= usageRecordSize; n, rest = n+1, rest[usageRecordSize:] {
-			key, db, reads := binary.LittleEndian.Uint64(rest), int(rest[8]), rest[9]
-			at := store.Position{Slot: uint16(key >> 48), Hash: key & (1<<48 - 1)}
-			if seed != ks.mu.seed || db >= Databases || at.Slot >= front.Slots {
+			if n%front.Window == 0 {
+				ks.prefetchUsedKeys(rest)
+			}
+			db, at, reads, valid := decodeUsage(rest)
+			if seed != ks.mu.seed || !valid {
 				continue
 			}
 			if cold := tx.countUses(db, at, reads); cold && reads > 1 && len(hot) < maxUsageLoads {
@@ -120,6 +124,27 @@ func (u *UsageReports) Apply(report []byte, random uint64) error {
 	}
 	_, err := ks.loadHotBatch(hot, front.NewFrequency+1)
 	return err
+}
+
+// decodeUsage decodes the first of the records of a report.
+func decodeUsage(records []byte) (db int, at store.Position, reads uint8, valid bool) {
+	key := binary.LittleEndian.Uint64(records)
+	db, at = int(records[8]), store.Position{Slot: uint16(key >> 48), Hash: key & (1<<48 - 1)}
+	return db, at, records[9], db < Databases && at.Slot < front.Slots
+}
+
+// prefetchUsedKeys loads the front's entries for the next records of a report into the CPU cache. The caller holds the lock.
+func (ks *Keyspace) prefetchUsedKeys(records []byte) {
+	var window [front.Window]front.Loc
+	keys := window[:0]
+	for ; len(keys) < len(window) && len(records) >= usageRecordSize; records = records[usageRecordSize:] {
+		db, at, _, valid := decodeUsage(records)
+		if !valid {
+			break
+		}
+		keys = append(keys, front.Loc{Space: ks.mu.dbs[db], Slot: at.Slot, Hash: at.Hash})
+	}
+	ks.front.FindTogether(keys)
 }
 
 // countUses records accesses of a key, and reports whether it is cold. The caller holds the exclusive lock.

@@ -332,9 +332,29 @@ func (e *runner) decode(c *queuedCommand, b []byte) (rest []byte, err error) {
 // enqueue adds a command to the window of commands that run next, and announces its first key for prefetching.
 func (e *runner) enqueue(c queuedCommand) {
 	e.next = append(e.next, c)
-	if c.db < keyspace.Databases && len(c.args) > 1 && c.cmd.FirstKey() == 1 {
-		e.tx.Expect(c.db, c.args[1], c.args[2:])
+	if db, args := likelyKey(&c); db < keyspace.Databases && len(args) > 0 {
+		e.tx.Expect(db, args[0], args[1:])
 	}
+}
+
+// likelyKey returns the database and the arguments of a command from the key that it will probably look up first. The command has
+// not been validated.
+func likelyKey(c *queuedCommand) (db int, args [][]byte) {
+	switch {
+	case len(c.args) < 2:
+	case c.cmd.FirstKey() == 1:
+		return c.db, c.args[1:]
+	case c.cmd == command.Exec():
+		if first, _, err := command.NextNested(c.args[2:]); err == nil && first.Row != nil && first.Row.FirstKey() == 1 {
+			return first.DB, first.Args[1:]
+		}
+	case c.cmd.Flags&command.RunsScript != 0 && c.cmd.ArityOK(len(c.args)):
+		var room [8]int
+		if at, _ := c.cmd.KeyPositions(c.args, room[:0]); len(at) > 0 {
+			return c.db, c.args[at[0] : at[0]+1]
+		}
+	}
+	return 0, nil
 }
 
 // runBatch executes an entry's commands, interleaved with the local reads of its batch, and writes the replies to the batch.

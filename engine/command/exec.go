@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
@@ -47,18 +48,54 @@ func (g *Guard) holds(tx *keyspace.Tx) bool {
 	return (g.Term == 0 || g.Term == tx.Term()) && (g.Deadline == 0 || tx.Now() <= g.Deadline)
 }
 
+// ExecEncoder encodes a LARDER.EXEC in memory that can be reused. The zero value is empty.
+type ExecEncoder struct {
+	args [][]byte
+	text []byte // backing storage of the name and the headers
+}
+
+// Begin starts a LARDER.EXEC with n commands.
+func (e *ExecEncoder) Begin(g Guard, n int) {
+	e.text = append(e.text, execCommand.Name...)
+	e.args = append(e.args, slices.Clip(e.text))
+	e.addHeader(g.Term, uint64(g.Deadline), uint64(n))
+}
+
+// Add appends a command for database db. The result refers to the bytes of args.
+func (e *ExecEncoder) Add(db int, args [][]byte) {
+	e.addHeader(uint64(db), uint64(len(args)))
+	e.args = append(e.args, args...)
+}
+
+func (e *ExecEncoder) addHeader(fields ...uint64) {
+	start := len(e.text)
+	for _, field := range fields {
+		e.text = binary.AppendUvarint(e.text, field)
+	}
+	e.args = append(e.args, slices.Clip(e.text[start:]))
+}
+
+// Args returns the arguments of the LARDER.EXEC. They are valid until Reset.
+func (e *ExecEncoder) Args() [][]byte { return e.args }
+
+// Reset empties the encoder.
+func (e *ExecEncoder) Reset() {
+	clear(e.args)
+	e.args, e.text = e.args[:0], e.text[:0]
+}
+
 // BeginExec returns the start of a LARDER.EXEC with n commands. The caller adds them with AppendNested.
 func BeginExec(g Guard, n int) [][]byte {
-	head := binary.AppendUvarint(nil, g.Term)
-	head = binary.AppendUvarint(head, uint64(g.Deadline))
-	return [][]byte{[]byte(execCommand.Name), binary.AppendUvarint(head, uint64(n))}
+	var e ExecEncoder
+	e.Begin(g, n)
+	return e.args
 }
 
 // AppendNested appends a command for database db to a LARDER.EXEC.
 func AppendNested(exec [][]byte, db int, args [][]byte) [][]byte {
-	head := binary.AppendUvarint(nil, uint64(db))
-	exec = append(exec, binary.AppendUvarint(head, uint64(len(args))))
-	return append(exec, args...)
+	e := ExecEncoder{args: exec}
+	e.Add(db, args)
+	return e.args
 }
 
 // Nested is one command of a transaction.
@@ -97,8 +134,11 @@ func NextNested(rest [][]byte) (c Nested, _ [][]byte, err error) {
 		return c, nil, ErrExec
 	}
 	c.DB, c.Args = int(db), rest[:argc:argc]
-	Unrename(c.Args)
-	if c.Row = Lookup(c.Args[0]); c.Row != nil {
+	if c.Row = Lookup(c.Args[0]); c.Row == nil {
+		Unrename(c.Args)
+		c.Row = Lookup(c.Args[0])
+	}
+	if c.Row != nil {
 		c.Row = c.Row.Resolve(c.Args)
 	}
 	return c, rest[argc:], nil

@@ -175,6 +175,9 @@ func (b *batch) answerSessions() {
 			} else {
 				s.finish(&n.call, &o)
 			}
+			if n.finished {
+				n.recycleExecution()
+			}
 		}
 	}
 }

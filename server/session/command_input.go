@@ -58,7 +58,7 @@ func (s *session) processInput() {
 			parsedArgs += len(args)
 			run = append(run, parsedCommand{entry: e, args: args})
 			// the last case will wait for a leadership confirmation
-			if e == nil || !e.quickRead || s.unfinished() > 0 || s.arrivedAt == reads.JustArrived && s.loop.needsConfirmation {
+			if !s.loop.expectsQuickAnswer(e) || s.unfinished() > 0 || s.arrivedAt == reads.JustArrived && s.loop.needsConfirmation {
 				break
 			}
 		}
@@ -187,7 +187,7 @@ func (s *session) prefetchKeys(run []parsedCommand) {
 	oneShard := !s.inCluster() && s.host.Node.Routing.Load().IsWhole(s.db)
 	for i := range run {
 		c := &run[i]
-		if i == 0 || oneShard && c.entry != nil && c.entry.quickRead || s.routeQuickRead(c) == ls {
+		if i == 0 || oneShard && s.loop.expectsQuickAnswer(c.entry) || s.routeQuickRead(c) == ls {
 			ls.reader.Expect(c.entry.Row, s.db, c.args)
 		}
 	}
@@ -197,7 +197,7 @@ func (s *session) prefetchKeys(run []parsedCommand) {
 // routeQuickRead returns the local shard that answers a quick read, and caches the route in c. It returns nil for other
 // commands and for reads that cannot run on this node.
 func (s *session) routeQuickRead(c *parsedCommand) *loopShard {
-	if c.entry == nil || !c.entry.quickRead || !c.entry.Row.ArityOK(len(c.args)) {
+	if !s.loop.expectsQuickAnswer(c.entry) || !c.entry.Row.ArityOK(len(c.args)) {
 		return nil // it will be rejected, or is not a quick read
 	}
 	r := s.host.Node.Routing.Load() // loaded first, so that a concurrent change invalidates the cached route
@@ -206,7 +206,7 @@ func (s *session) routeQuickRead(c *parsedCommand) *loopShard {
 	if why != nil {
 		return nil
 	}
-	if slot != noSlot && s.inCluster() && !c.entry.Row.RestrictedInCluster() && (!s.readOnly || ls.shard.Leads()) {
+	if c.entry.quickRead && slot != noSlot && s.inCluster() && !c.entry.Row.RestrictedInCluster() && (!s.readOnly || ls.shard.Leads()) {
 		c.routing, c.home = r, home{ls.shard, slot}
 	}
 	return ls

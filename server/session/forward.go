@@ -109,7 +109,7 @@ func (s *session) forwardExec(r *request, rt *node.Routing, u *upstream) step {
 	}
 	r.exec = s.newExecution(r, nil)
 	c := s.newForwardedExec(r.exec)
-	c.Watched = watched
+	c.Watched, r.exec.forwarded = watched, true
 	if m.serverSteps == blockingSteps {
 		s.block(forWork, nil)
 	}
@@ -122,7 +122,9 @@ func (s *session) forwardExec(r *request, rt *node.Routing, u *upstream) step {
 // newForwardedExec encodes a transaction for the leader. Server commands that the leader need not answer run locally after the
 // other replies have arrived. SELECT and HELLO run on both nodes, since they affect the commands after them.
 func (s *session) newForwardedExec(x *execution) *forwardedCall {
-	c := &forwardedCall{Call: dispatch.Call{Request: appendCommand(nil, [][]byte{[]byte("MULTI")}), Effect: dispatch.Read}}
+	c := s.loop.newForwardedCall()
+	c.Request, c.Effect = append(c.Request, encodedMulti...), dispatch.Read
+	c.parts = make([]int, 0, len(x.steps))
 	sharded := s.host.Node.Routing.Load().Sharded()
 	for i := range x.steps {
 		step := &x.steps[i]
@@ -139,9 +141,11 @@ func (s *session) newForwardedExec(x *execution) *forwardedCall {
 		c.scripts.record(s, step.entry, step.args)
 		c.parts = append(c.parts, i)
 	}
-	c.Request = appendCommand(c.Request, [][]byte{[]byte(execName)})
+	c.Request = append(c.Request, encodedExec...)
 	return c
 }
+
+const encodedMulti, encodedExec = "*1\r\n$5\r\nMULTI\r\n", "*1\r\n$4\r\nEXEC\r\n"
 
 // sendCall forwards an unfinished call, whose request is in c. If u is nil, the call is dispatched under rt.
 func (s *session) sendCall(issued *call, c *forwardedCall, rt *node.Routing, u *upstream) {

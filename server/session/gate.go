@@ -183,7 +183,7 @@ func (s *session) obey(r *request, v verdict) step {
 
 // checkWrite applies the rules for all writes of clients to one command: a plain write, a script, a command of a transaction,
 // a blocking command or its pop, a call that is retried, or a write that a worker proposes. args is nil if they are not known.
-// The verdict may have both a refusal and a wait.
+// The verdict may have both a refusal and a wait. The caller may hold the shard's lock, so no rule may take it.
 func checkWrite(sh *node.Shard, c *caller, row *command.Command, args [][]byte) (v verdict) {
 	if sh.Node.Pause.Holds(row) {
 		v.wait = forPause
@@ -275,7 +275,7 @@ type permit struct {
 
 // admitWrite passes a request's write through the gate.
 func (s *session) admitWrite(r *request, ls *loopShard, w *write) (permit, step) {
-	s.loop.endRead() // the checks take the shard's lock
+	s.loop.endRead() // the estimate of the growth takes the shard's lock
 	v := ls.checkCall(w.call, r.args)
 	if w.size = entrySize(w.args); v.refusal == "" && w.size > node.MostEntry {
 		v.refusal = tooLarge

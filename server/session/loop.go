@@ -50,7 +50,7 @@ type loopBatches struct {
 
 	quickScripts map[scriptName]bool // whether a script has written or ended within probeAllowance
 
-	changeStreaks changeStreaks
+	changeHistories changeHistories
 }
 
 // loopForwarding is a loop's state for forwarding commands to the leader.

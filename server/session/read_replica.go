@@ -63,7 +63,7 @@ func (s *session) execOutsideLog(r *request, ls *loopShard) step {
 	long := s.multi.flags&command.LongRead != 0
 	if !long && !ls.shard.Engine.Keys().InLongEntry() { // the loop must not wait for the entry
 		s.loop.beginRead(ls)
-		if w, outcome, st := s.readOnLoop(r, ls, command.Exec(), r.exec.args); st != proceed {
+		if w, outcome, st := s.readOnLoop(r, ls, command.Exec(), r.exec.logged.Args()); st != proceed {
 			return st
 		} else if outcome == engine.Answered {
 			return s.finishReadTransaction(r, w, s.loop.lap())
@@ -74,7 +74,7 @@ func (s *session) execOutsideLog(r *request, ls *loopShard) step {
 	if r.onFollower { // a worker would hide expired keys
 		return s.leaveToLeader(r)
 	}
-	return s.startWorkerRead(s.newWorkerRead(r, ls, command.Exec(), r.exec.args, engine.ReadOptions{Past: true, Whole: long}))
+	return s.startWorkerRead(s.newWorkerRead(r, ls, command.Exec(), r.exec.logged.Args(), engine.ReadOptions{Past: true, Whole: long}))
 }
 
 // finishReadTransaction finishes a transaction that ran outside the log, or aborts it if a watched key was modified. The keys

@@ -107,23 +107,24 @@ type request struct {
 type retries struct {
 	slotDeadline  time.Time // for all slot waits together
 	scriptRoute   scriptRoute
-	guess         guess // see write_unchanged.go
-	stepsToWrite  int64 // steps that the script took on a worker before it attempted a write
-	coldRounds    uint8 // waits for cold keys
-	expiryRounds  uint8 // deletions of the expired key of a CACHE.FETCH
-	counted       bool  // it is included in the request rate of a shard
-	foundDue      bool  // a worker has met an expired key
-	expiryApplied bool  // the read has waited for the deletion of expired keys
-	tooCold       bool  // it needs the disk, which has been too slow for its client (read_cold.go)
-	awaitedRelay  bool  // CLIENT TRACKING has waited for the relay of changes
-	awaitsCalls   bool  // the read has exceeded a limit of batches, and waits for the session's calls in them
-	awaitedEntry  bool  // it has waited for a long log entry
-	loaded        bool  // loadAndRetry has read its records
-	needsWorker   bool  // a follower will run it on a worker, and so on a later state than it is admitted for
-	needsLeader   bool  // a replica could not answer it
-	fetchedScript bool  // see fetchScript
-	yielded       bool  // the script has yielded in a batch, and continues on a worker
-	writes        bool  // the script has attempted a write outside the log
+	guess         guess          // see write_unchanged.go
+	presumed      *changeHistory // set if the guess had no dry run
+	stepsToWrite  int64          // steps that the script took on a worker before it attempted a write
+	coldRounds    uint8          // waits for cold keys
+	expiryRounds  uint8          // deletions of the expired key of a CACHE.FETCH
+	counted       bool           // it is included in the request rate of a shard
+	foundDue      bool           // a worker has met an expired key
+	expiryApplied bool           // the read has waited for the deletion of expired keys
+	tooCold       bool           // it needs the disk, which has been too slow for its client (read_cold.go)
+	awaitedRelay  bool           // CLIENT TRACKING has waited for the relay of changes
+	awaitsCalls   bool           // the read has exceeded a limit of batches, and waits for the session's calls in them
+	awaitedEntry  bool           // it has waited for a long log entry
+	loaded        bool           // loadAndRetry has read its records
+	needsWorker   bool           // a follower will run it on a worker, and so on a later state than it is admitted for
+	needsLeader   bool           // a replica could not answer it
+	fetchedScript bool           // see fetchScript
+	yielded       bool           // the script has yielded in a batch, and continues on a worker
+	writes        bool           // the script has attempted a write outside the log
 }
 
 // step is the result of a stage for one attempt at a request.
@@ -160,6 +161,9 @@ func (s *session) attempt() step {
 		s.requeue()
 	} else if !r.announced {
 		s.announce(r, e, args)
+	}
+	if r.exec != nil && (r.finished || r.exec.forwarded) {
+		r.recycleExecution()
 	}
 	return st
 }

@@ -47,6 +47,7 @@ func (x serverSteps) with(e *Entry) serverSteps {
 // transaction holds the commands that a client has queued since MULTI.
 type transaction struct {
 	queue       []queuedCommand
+	storage     argStorage
 	memory      queueMemory
 	flags       command.Flags // the union over all commands
 	hasData     bool          // it has a data command
@@ -69,6 +70,16 @@ type transaction struct {
 // conflicts reports whether the outcome would change if e ran before the queued server commands.
 func (m *transaction) conflicts(e *Entry) bool {
 	return m.dataAccess != nil && e.Own == nil && (m.dataAccess.Flags&command.Write != 0 || !e.Row.IsRead())
+}
+
+// dataCommands returns the number of queued data commands.
+func (m *transaction) dataCommands() (n int) {
+	for i := range m.queue {
+		if m.queue[i].entry.Own == nil {
+			n++
+		}
+	}
+	return n
 }
 
 // execHeaderBytes is an upper bound on the logged header of a transaction, and on that of each of its commands.
@@ -119,7 +130,7 @@ func (s *session) enqueue(r *request) step {
 			return s.reject(r, v.refusal)
 		}
 	}
-	q := queuedCommand{entry: e, original: e, args: resp.CloneArgs(args), program: r.program}
+	q := queuedCommand{entry: e, original: e, args: m.storage.clone(args), program: r.program}
 	if isScript && ls != nil {
 		_, args = s.loggedScript(ls, m.db, row, s.host.Table.loggedArgs(e, args), q.program, 0)
 		if mayUsePubSub(ls.shard, row, q.args, q.program) {
@@ -186,12 +197,14 @@ func (s *session) routeQueued(r *request) (ls *loopShard, why error) {
 type execution struct {
 	session     *session
 	entry       *Entry // the entry of EXEC
+	queued      *transaction
 	steps       []execStep
-	args        [][]byte // the data commands in their logged form
+	logged      command.ExecEncoder // the data commands in their logged form
 	watcher     *node.Watcher
 	serverSteps serverSteps
 	dataSteps   bool   // some steps are data commands, and this node runs them
 	silent      bool   // the reply is suppressed by CLIENT REPLY
+	forwarded   bool   // it has been encoded for the leader
 	hasFills    bool   // it stores values under a cache lease
 	monitorArgs []byte // the arguments of EXEC for MONITOR; nil without monitors
 
@@ -225,21 +238,22 @@ type execStep struct {
 // the keys of watcher, which may be nil, are unmodified.
 func (s *session) newExecution(r *request, watcher *node.Watcher) *execution {
 	m := s.multi
-	x := &execution{session: s, entry: r.entry, watcher: watcher, dataSteps: m.hasData, serverSteps: m.serverSteps, silent: r.silent}
-	x.steps = make([]execStep, len(m.queue))
+	x := executionPool.Get().(*execution)
+	x.session, x.entry, x.queued, x.watcher = s, r.entry, m, watcher
+	x.dataSteps, x.serverSteps, x.silent = m.hasData, m.serverSteps, r.silent
+	x.steps = slices.Grow(x.steps, len(m.queue))[:len(m.queue)]
 	x.out.x = x
 	var g command.Guard
 	if x.watcher != nil {
 		g = command.Guard{Term: x.watcher.Term, Deadline: x.watcher.Deadline}
 	}
-	db, resp3, commands := s.db, s.resp3, 0
-	var data [][]byte
+	x.logged.Begin(g, m.dataCommands())
+	db, resp3 := s.db, s.resp3
 	for i, q := range m.queue {
 		x.steps[i] = execStep{queuedCommand: q, isData: q.entry.Own == nil, db: db, resp3: resp3}
 		switch {
 		case x.steps[i].isData:
-			commands++
-			row, args := q.entry.Row, append([][]byte{s.host.Table.logName(q.entry)}, q.args[1:]...)
+			row, args := q.entry.Row, s.host.Table.withOriginalName(q.entry, q.args)
 			switch {
 			case row.Flags&command.RunsScript != 0:
 				if q.program == nil { // another node may have been the leader when it was queued
@@ -255,7 +269,7 @@ func (s *session) newExecution(r *request, watcher *node.Watcher) *execution {
 				_, args, leased = row.Leased(args)
 				x.hasFills = x.hasFills || leased
 			}
-			data = command.AppendNested(data, db, args)
+			x.logged.Add(db, args)
 		case q.entry.Row.Has(command.SelectsDatabase):
 			db = s.selectedAfter(db, &q)
 			x.steps[i].db = db
@@ -263,7 +277,6 @@ func (s *session) newExecution(r *request, watcher *node.Watcher) *execution {
 			resp3 = q.args[1][0] == '3'
 		}
 	}
-	x.args = append(command.BeginExec(g, commands), data...)
 	return x
 }
 
@@ -387,7 +400,7 @@ func (x *execution) hasLocalSteps() bool {
 
 // asWrite returns the transaction as the write of the call c.
 func (x *execution) asWrite(c *call) write {
-	return write{call: c, row: command.Exec(), args: x.args, fills: x.hasFills}
+	return write{call: c, row: command.Exec(), args: x.logged.Args(), fills: x.hasFills}
 }
 
 // abortExec discards the transaction and sends the null reply, because a watched key was modified.

@@ -45,7 +45,7 @@ func multiCommand(s *session, _ [][]byte, w *resp.Writer) {
 		w.Error("ERR MULTI calls can not be nested")
 		return
 	}
-	s.multi = &transaction{db: s.db, checkedUser: s.account.User()}
+	s.multi = s.newTransaction()
 	w.Simple(reply.OK)
 }
 

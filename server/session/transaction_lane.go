@@ -52,7 +52,7 @@ func (ls *loopShard) sealLane() {
 			switch {
 			case x.session.closed:
 				ended = append(ended, x)
-			case !x.exclusive && watches.Holding.Load() > 0 || b.full() || !b.hasRoomFor(entrySize(x.args)):
+			case !x.exclusive && watches.Holding.Load() > 0 || b.full() || !b.hasRoomFor(entrySize(x.logged.Args())):
 				left = append(left, x)
 			case x.admit(admission, b):
 			// read after Admission.Free, so that applied entries have marked the watcher
@@ -135,7 +135,7 @@ func (x *execution) admit(admission *raftfsm.Admission, b *batch) bool {
 	}
 	b.addWrite(&x.permit, new(x.asWrite(x.session.issue(&x.session.req))))
 	var f engine.Footprint
-	f.Add(command.Exec(), x.args)
+	f.Add(command.Exec(), x.logged.Args())
 	admission.Admit(f)
 	return true
 }

@@ -15,6 +15,7 @@ import (
 // transactions, on the leader and on followers:
 //
 //	guess   A dry run on the local data shows whether the call would change anything. If so, it goes to the log at once.
+//	        If the command's last call changed nothing, and no proof is needed, the run takes the place of the dry run.
 //	admit   Otherwise it passes the gate as a write, and waits for a proof as a read.
 //	run     It runs on the loop, and goes to the log after all if it reaches a change, or a cold or expired key.
 //
@@ -40,10 +41,24 @@ const (
 	maxTriedBytes = 64 << 10
 )
 
-// changeStreaks counts the consecutive calls that were expected to need the log, by a hash of their command and script.
-type changeStreaks [1024]uint8
+// changeHistory has the results of the latest guesses for a command or a script.
+type changeHistory struct {
+	streak    uint8 // consecutive calls that were expected to need the log
+	unchanged bool  // the last call seemed to change nothing
+}
 
-func (x *changeStreaks) of(e *Entry, args [][]byte, p *script.Program) *uint8 {
+func (h *changeHistory) record(g guess) {
+	if g == changesNothing {
+		*h = changeHistory{unchanged: true}
+	} else {
+		*h = changeHistory{streak: min(h.streak+1, maxChangeStreak)}
+	}
+}
+
+// changeHistories is indexed by a hash of the command and its script.
+type changeHistories [1024]changeHistory
+
+func (x *changeHistories) of(e *Entry, args [][]byte, p *script.Program) *changeHistory {
 	hash := uint64(e.ID)
 	switch {
 	case p != nil:
@@ -63,16 +78,25 @@ func (r *request) mayWrite() bool {
 }
 
 // skipsDryRun reports whether a call goes to the log without a dry run, because the earlier ones have. It counts such calls.
-func skipsDryRun(streak *uint8, row *command.Command) bool {
-	if *streak < maxChangeStreak || row.Tried {
+func (h *changeHistory) skipsDryRun(row *command.Command) bool {
+	if h.streak < maxChangeStreak || row.Tried {
 		return false
 	}
 	interval := uint8(dryRunInterval)
 	if row.Flags&command.DenyOOM != 0 && !row.Has(command.Drains) {
 		interval = addingDryRunInterval
 	}
-	*streak++
-	return *streak < maxChangeStreak+interval
+	h.streak++
+	return h.streak < maxChangeStreak+interval
+}
+
+// expectsQuickAnswer reports whether the loop will probably answer a command at once, outside the log.
+func (l *Loop) expectsQuickAnswer(e *Entry) bool {
+	if e == nil || e.quickRead {
+		return e != nil
+	}
+	isPlainWrite := e.Own == nil && e.Row.Flags&(command.Write|command.RunsScript) == command.Write
+	return isPlainWrite && l.changeHistories.of(e, nil, nil).unchanged
 }
 
 // expectsNoChange reports whether a write should be tried as a read in ls.
@@ -85,7 +109,9 @@ func (s *session) expectsNoChange(r *request, ls *loopShard) bool {
 		if s.guessRequest(r, ls) {
 			r.guess = changesNothing
 		}
-		s.loop.endRead()
+		if r.presumed == nil {
+			s.loop.endRead()
+		}
 	}
 	return r.guess == changesNothing
 }
@@ -94,7 +120,7 @@ func (s *session) expectsNoChange(r *request, ls *loopShard) bool {
 func (s *session) guessRequest(r *request, ls *loopShard) bool {
 	if !r.isExec() {
 		// Refused requests come in floods, and without a proof to wait for, a wrong guess costs nothing.
-		return r.entry.Row.Tried && ls.shard.Group.ServesAlone() || s.guessCommand(ls, r.entry, r.args, r.program)
+		return r.entry.Row.Tried && ls.shard.Group.ServesAlone() || s.presumeNoChange(r, ls) || s.guessCommand(ls, r.entry, r.args, r.program)
 	}
 	if s.watcher != nil || s.multi.serverSteps != noServerSteps || s.multi.flags&command.LongRead != 0 {
 		return false
@@ -107,9 +133,24 @@ func (s *session) guessRequest(r *request, ls *loopShard) bool {
 	return true
 }
 
+// presumeNoChange reports whether a command is tried without a dry run, and sets r.presumed if so.
+func (s *session) presumeNoChange(r *request, ls *loopShard) bool {
+	history := s.loop.changeHistories.of(r.entry, r.args, r.program)
+	if !history.unchanged || !mayBeTried(r.entry, r.args) || s.confirmedShard != ls && s.needsProof(r, ls) {
+		return false
+	}
+	r.presumed = history
+	return true
+}
+
+// mayBeTried reports whether a write can be tried as a read.
+func mayBeTried(e *Entry, args [][]byte) bool {
+	return e.Row.MayChangeNothing(args) && entrySize(args) <= maxTriedBytes
+}
+
 // guessCommand reports whether a write seems to change nothing. p is the script that it runs, or nil if that is not known yet.
 func (s *session) guessCommand(ls *loopShard, e *Entry, args [][]byte, p *script.Program) bool {
-	if !e.Row.MayChangeNothing(args) || entrySize(args) > maxTriedBytes {
+	if !mayBeTried(e, args) {
 		return false
 	}
 	switch {
@@ -119,16 +160,16 @@ func (s *session) guessCommand(ls *loopShard, e *Entry, args [][]byte, p *script
 	default:
 		p = s.program(e.Row, args)
 	}
-	streak := s.loop.changeStreaks.of(e, args, p)
-	if skipsDryRun(streak, e.Row) {
+	history := s.loop.changeHistories.of(e, args, p)
+	if history.skipsDryRun(e.Row) {
 		return false
 	}
-	if s.dryRun(ls, e, args, p) != engine.Answered || ls.shard.Leases.MayBeVoidedBy(e.Row, args) {
-		*streak = min(*streak+1, maxChangeStreak)
-		return false
+	g := needsLog
+	if s.dryRun(ls, e, args, p) == engine.Answered && !ls.shard.Leases.MayBeVoidedBy(e.Row, args) {
+		g = changesNothing
 	}
-	*streak = 0
-	return true
+	history.record(g)
+	return g == changesNothing
 }
 
 // dryRun runs a write on the local data without any effect. The loop holds the shard's lock afterwards.
@@ -199,7 +240,11 @@ func (s *session) writeUnlessUnchanged(r *request) step {
 // tryAsRead answers a write that changes nothing. It returns proceed if the caller must propose the write.
 func (s *session) tryAsRead(r *request, ls *loopShard) step {
 	if s.expectsNoChange(r, ls) && (r.onFollower || !s.joinsLaterWrite(r, ls)) {
-		if st := s.answerUnchanged(r, ls); st != proceed {
+		st := s.answerUnchanged(r, ls)
+		if r.presumed != nil && (st == proceed || r.needsLeader) {
+			r.presumed.record(needsLog)
+		}
+		if st != proceed {
 			return st
 		}
 	}
@@ -212,12 +257,12 @@ func (s *session) tryAsRead(r *request, ls *loopShard) step {
 
 // answerUnchanged is tryAsRead after the guess.
 func (s *session) answerUnchanged(r *request, ls *loopShard) step {
-	s.loop.endRead() // the gate takes the shard's lock
 	var row *command.Command
 	var args [][]byte
 	if r.isExec() {
+		s.loop.endRead() // the logged form of a script depends on the shard's state
 		r.exec = s.newExecution(r, nil)
-		row, args = command.Exec(), r.exec.args
+		row, args = command.Exec(), r.exec.logged.Args()
 	} else {
 		row, args = s.loggedForm(ls, r.entry, r.args, r.program)
 	}

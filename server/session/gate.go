@@ -230,29 +230,34 @@ func WriteRefusal(sh *node.Shard, row *command.Command, importer bool) string {
 // checkCall calls checkWrite for a command, or for each write of a transaction.
 func (ls *loopShard) checkCall(c *call, args [][]byte) verdict {
 	if c.exec == nil {
-		row := c.entry.Row
-		v := checkWrite(ls.shard, &c.caller, row, args)
-		if v.refusal != "" && row.TakesLock() {
-			return checkWrite(ls.shard, &c.caller, ls.asRenewal(&c.caller, row, args), args)
-		}
-		return v
+		return ls.checkCommand(&c.caller, c.entry.Row, args)
 	}
 	for i := range c.exec.steps {
 		q := &c.exec.steps[i]
 		if !q.isData || q.entry.Row.Flags&command.Write == 0 {
 			continue
 		}
-		part := call{caller: c.caller, entry: q.entry}
-		if part.db = q.db; q.entry.Row.Flags&command.TouchesAll != 0 { // the last of a full disk's reserve is for tiny entries
-			part.entry = &Entry{Row: new(*q.entry.Row)}
-			part.entry.Row.Flags &^= command.TouchesAll
+		stepCaller, row := c.caller, q.entry.Row
+		stepCaller.db = q.db
+		if row.Flags&command.TouchesAll != 0 { // the last of a full disk's reserve is for tiny entries
+			row = new(*row)
+			row.Flags &^= command.TouchesAll
 		}
-		v := ls.checkCall(&part, q.args)
+		v := ls.checkCommand(&stepCaller, row, q.args)
 		if v.refusal != "" || v.wait != nil && !(v.wait == forPause && c.session.isReadOnlyScript(q.entry.Row, q.args)) {
 			return v
 		}
 	}
 	return verdict{}
+}
+
+// checkCommand is checkWrite, but lets the holder of a lock renew it at a limit.
+func (ls *loopShard) checkCommand(c *caller, row *command.Command, args [][]byte) verdict {
+	v := checkWrite(ls.shard, c, row, args)
+	if v.refusal != "" && row.TakesLock() {
+		return checkWrite(ls.shard, c, ls.asRenewal(c, row, args), args)
+	}
+	return v
 }
 
 // write is a call in the form in which it is logged.

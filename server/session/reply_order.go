@@ -9,9 +9,10 @@ import (
 
 // heldReply is a finished reply that waits for the replies of earlier calls.
 type heldReply struct {
-	after uint64 // it is sent when session.finished reaches this value
-	reply resp.Reply
-	work  *heldWork // runs at that point instead, or nil
+	after  uint64 // it is sent when session.finished reaches this value
+	reply  resp.Reply
+	work   *heldWork // runs at that point instead, or nil
+	shared bool      // reply holds consecutive short replies
 }
 
 // handleProtocolError stops reading after malformed input. The connection closes after the pending replies and the
@@ -47,10 +48,31 @@ func (s *session) queueReply(reply resp.Reply) {
 		s.send(reply)
 		return
 	}
-	if reply.Len() == 0 {
-		return // a suppressed reply needs no position in the queue
+	switch {
+	case reply.Len() == 0: // a suppressed reply needs no position in the queue
+	case reply.Spooled == nil && len(reply.Bytes) <= shortRepliesBytes/4:
+		s.queueShort(reply.Bytes)
+	default:
+		s.queueOwned(reply.Clone())
 	}
-	s.queueOwned(reply.Clone())
+}
+
+// shortRepliesBytes is the size of a buffer that consecutive short replies share, such as the QUEUED of a transaction.
+const shortRepliesBytes = 48
+
+// queueShort holds a copy of a short reply, in the buffer of the previous one if possible.
+func (s *session) queueShort(reply []byte) {
+	if len(s.held) == 0 || !s.held[len(s.held)-1].takes(s.issued, reply) {
+		s.held = append(s.held, heldReply{after: s.issued, reply: encoded(make([]byte, 0, shortRepliesBytes)), shared: true})
+	}
+	last := &s.held[len(s.held)-1].reply
+	last.Bytes = append(last.Bytes, reply...)
+	s.heldBytes += len(reply)
+}
+
+// takes reports whether a short reply that follows the given number of calls can be appended to h.
+func (h *heldReply) takes(after uint64, reply []byte) bool {
+	return h.shared && h.after == after && len(h.reply.Bytes)+len(reply) <= shortRepliesBytes
 }
 
 // queueOwned holds a reply until all earlier calls are answered. It takes ownership of the buffer.

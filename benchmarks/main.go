@@ -11,6 +11,7 @@
 // The part "bulk" measures backups and new replicas (bulk.go), and "scale" one large node (scale.go).
 // The part "reshard" measures the rate of slot migrations beside Kvrocks and Valkey (reshard.go).
 // The part "growth" measures several shards with plain clients (growth.go).
+// The part "queues" counts the jobs that job frameworks lose or repeat in failovers (queues.go).
 // These, "transfer" (rollout.go), "profile" and "disk" run only if -only names them.
 //
 // The part "slowdisk" measures a throttled device and slow syncs (slowdisk.go), "netdisk" cold keys on a disk with latency (netdisk.go),
@@ -65,6 +66,7 @@ type bench struct {
 	slowDiskOptions slowDiskOptions
 	netDiskOptions  netDiskOptions
 	reshardOptions  reshardOptions
+	queuesOptions   queuesOptions
 	writesBaseline  string // path of a second binary, or ""
 	profileDir      string
 }
@@ -103,6 +105,7 @@ var measurements = []measurement{
 	{"standby", (*bench).standby},
 	{"writes", (*bench).replicatedWrites},
 	{"failover", (*bench).failover},
+	{"queues", (*bench).queues},
 	{"rollout", (*bench).rollout},
 	{"transfer", (*bench).readsAfterTransfer},
 	{"invalidation", (*bench).invalidation},
@@ -126,7 +129,7 @@ var replacements = map[string]string{"tenfold": "scale", "smoothness": "steady",
 	"collections": "peers", "eviction": "steady", "warmup": "transfer", "lease": "zones", "distance": "zones", "migration": "reshard"}
 
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"transfer", "invalidation", "search", "bulk", "reshard", "growth", "disk", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "shared", "profile"}
+var longMeasurements = []string{"queues", "transfer", "invalidation", "search", "bulk", "reshard", "growth", "disk", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "shared", "profile"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
@@ -183,9 +186,11 @@ func run() error {
 	zones.register()
 	var shared sharedOptions
 	shared.register()
+	var queues queuesOptions
+	queues.register()
 	flag.Parse()
 	if err := errors.Join(shared.complete(*quick), fleet.complete(*quick, *rounds), scale.complete(*quick), bulk.complete(*quick, *rounds), steady.complete(*quick, *rounds),
-		search.complete(*quick), peers.complete(*quick), cores.complete(*quick), disk.complete(*quick, *rounds), zones.complete(*quick)); err != nil {
+		search.complete(*quick), peers.complete(*quick), cores.complete(*quick), disk.complete(*quick, *rounds), zones.complete(*quick), queues.complete(*quick)); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(strings.Split(*only, ","), isLong) {
@@ -200,6 +205,7 @@ func run() error {
 	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, writesBaseline: *writesBaseline, profileDir: *profileDir, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
 	b.coresOptions, b.bulkOptions, b.scaleOptions, b.fleetOptions, b.zonesOptions, b.sharedOptions = cores, bulk, scale, fleet, zones, shared
 	b.slowDiskOptions, b.netDiskOptions, b.reshardOptions = slowDisk.complete(*quick), netDisk.complete(*quick), reshard.complete(*quick)
+	b.queuesOptions = queues
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
 	}

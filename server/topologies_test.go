@@ -2,8 +2,10 @@ package server
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -49,10 +51,9 @@ func (x topology) start(t *testing.T) (list []*testServer) {
 	return list
 }
 
-// topologyPipelines have the same replies and statistics everywhere. The keys a, b and c are on different shards.
+// topologyPipelines have the same replies everywhere, and the same statistics in the sum over the nodes. The keys a, b and c are on different shards.
 var topologyPipelines = []struct {
 	acrossSlots bool // cluster mode refuses it
-	nested      bool // the statistics of commands within transactions and scripts are kept where those run
 	commands    string
 }{
 	{commands: `SET a 1; INCR a; GET a; SET b x; INCR b; GET; LPUSH a 1; RENAME a {a}2; MGET a {a}2; RPUSH c 1; BLPOP c 0; BLPOP c 0.001`},
@@ -61,19 +62,42 @@ var topologyPipelines = []struct {
 		EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 1 b; PUBLISH news 1`},
 	{commands: `FUNCTION LOAD "#!lua name=l\nredis.register_function('f', function() return 7 end)"; FCALL f 1 a; FCALL f 1 b; FCALL f 1 c
 		FUNCTION LOAD x; FUNCTION DELETE l; FUNCTION DELETE l; FCALL f 1 a`},
-	{nested: true, commands: `WATCH a; MULTI; INCR a; GET {a}2; PING; EXEC; WATCH a; INCR a; MULTI; INCR a; EXEC; MULTI; GET; EXEC; MULTI; EXEC`},
-	{acrossSlots: true, commands: `MSET a 1 b 2 c 3; INCR a; MGET c x a b; LPOP b; EXISTS a b a x; TOUCH a b; DEL a b x; UNLINK a c; GET c`},
-	{acrossSlots: true, nested: true, commands: `MULTI; SET a 1; HSET b f v; INCR a; PING; INCR b; PUBLISH news 1; GET c; EXISTS a
+	{commands: `WATCH a; MULTI; INCR a; GET {a}2; PING; EXEC; WATCH a; INCR a; MULTI; INCR a; EXEC; MULTI; GET; EXEC; MULTI; EXEC`},
+	{acrossSlots: true, commands: `MSET a 1 b 2 c 3; INCR a; MGET c x a b; LPOP b; EXISTS a a b x; TOUCH a b; DEL a b x; UNLINK a c; GET c`},
+	{acrossSlots: true, commands: `MULTI; SET a 1; HSET b f v; INCR a; PING; INCR b; PUBLISH news 1; GET c; EXISTS a
 		EVAL "return redis.call('incr', KEYS[1])" 1 c; EXEC`},
 }
 
-// topologyStatistic matches the counts of errors, and of commands that were called or rejected.
-var topologyStatistic = regexp.MustCompile(`(?m)^(?:cmdstat_\S+?:calls=[1-9]\d*|errorstat_\S+)|(?:rejected|failed)_calls=[1-9]\d*`)
+// topologyCount matches a count in a line of INFO commandstats or errorstats.
+var topologyCount = regexp.MustCompile(`\b(calls|rejected_calls|failed_calls|count)=([1-9]\d*)`)
 
-// runPipeline returns the replies to a pipeline on an empty database, and the statistics of the client's node.
-func runPipeline(t *testing.T, c *servertest.Client, commands string) (replies []string, statistics string) {
+// sumStatistics adds up the nodes' counts of commands, errors and lookups, apart from those of the observers' own commands.
+func sumStatistics(observers ...*servertest.Client) map[string]int {
+	sums := map[string]int{}
+	for _, c := range observers {
+		for field, value := range infoFields(c.Do("INFO", "commandstats", "errorstats", "stats")) {
+			switch field {
+			case "cmdstat_info", "cmdstat_config|resetstat":
+			case "keyspace_hits", "keyspace_misses", "total_error_replies":
+				n, _ := strconv.Atoi(value)
+				sums[field] += n
+			default:
+				for _, match := range topologyCount.FindAllStringSubmatch(value, -1) {
+					n, _ := strconv.Atoi(match[2])
+					sums[field+":"+match[1]] += n
+				}
+			}
+		}
+	}
+	return sums
+}
+
+// runPipeline returns the replies to a pipeline on an empty database. It first resets the statistics of the observers' nodes.
+func runPipeline(t *testing.T, c *servertest.Client, commands string, observers ...*servertest.Client) (replies []string) {
 	c.Must("FLUSHALL", "+OK\r\n")
-	c.Must("CONFIG RESETSTAT", "+OK\r\n")
+	for _, observer := range observers {
+		observer.Must("CONFIG RESETSTAT", "+OK\r\n")
+	}
 	lines, request := strings.FieldsFunc(commands, func(r rune) bool { return r == ';' || r == '\n' }), ""
 	for _, line := range lines {
 		request += servertest.Encode(redistest.Words(t, strings.TrimSpace(line))...)
@@ -82,7 +106,7 @@ func runPipeline(t *testing.T, c *servertest.Client, commands string) (replies [
 	for range lines {
 		replies = append(replies, c.Reply())
 	}
-	return replies, strings.Join(topologyStatistic.FindAllString(c.Do("INFO", "commandstats", "errorstats"), -1), " ")
+	return replies
 }
 
 // TestEveryTopologyLooksLikeOneNode compares each topology with a single node, and checks what clients rely on beyond replies.
@@ -92,6 +116,10 @@ func TestEveryTopologyLooksLikeOneNode(t *testing.T) {
 	for _, x := range topologies {
 		t.Run(x.name, func(t *testing.T) {
 			list := x.start(t)
+			var observers []*servertest.Client
+			for _, ts := range list {
+				observers = append(observers, ts.dial())
+			}
 			for i, ts := range list {
 				c := ts.dial()
 				clients := infoOf(c, "connected_clients")
@@ -99,13 +127,18 @@ func TestEveryTopologyLooksLikeOneNode(t *testing.T) {
 					if p.acrossSlots && x.clusterMode {
 						continue
 					}
-					want, wantStatistics := runPipeline(t, reference, p.commands)
-					got, statistics := runPipeline(t, c, p.commands)
+					want := runPipeline(t, reference, p.commands, reference)
+					got := runPipeline(t, c, p.commands, observers...)
 					if !slices.Equal(got, want) {
 						t.Errorf("node %d: %s\n got %q\nwant %q", i, p.commands, got, want)
 					}
-					if statistics != wantStatistics && !(p.nested && x.three) {
-						t.Errorf("node %d: %s\n got %s\nwant %s", i, p.commands, statistics, wantStatistics)
+					wantStatistics, statistics := sumStatistics(reference), sumStatistics(observers...)
+					if x.three { // a follower also loads scripts of its own accord
+						delete(statistics, "cmdstat_script|load:calls")
+						delete(wantStatistics, "cmdstat_script|load:calls")
+					}
+					if !maps.Equal(statistics, wantStatistics) {
+						t.Errorf("node %d: %s\n got %v\nwant %v", i, p.commands, statistics, wantStatistics)
 					}
 				}
 				if got := infoOf(c, "connected_clients"); i == 0 && got != clients {
@@ -154,7 +187,7 @@ func checkScriptsAreShared(t *testing.T, list []*testServer) {
 	list[0].dial().Do("EVAL", "return 2", "1", "b")
 	for _, ts := range slices.Backward(list) {
 		for _, key := range []string{"a", "c"} {
-			if got, _ := runPipeline(t, ts.dial(), "MULTI; EVALSHA 7f923f79fe76194c868d7e1d0820de36700eb649 1 "+key+"; EXEC"); got[2] != "*1\r\n:2\r\n" {
+			if got := runPipeline(t, ts.dial(), "MULTI; EVALSHA 7f923f79fe76194c868d7e1d0820de36700eb649 1 "+key+"; EXEC"); got[2] != "*1\r\n:2\r\n" {
 				t.Errorf("EVALSHA after EVAL returned %q, want 2", got)
 			}
 		}

@@ -9,19 +9,11 @@ import (
 
 func TestOverviewShowsAFailover(t *testing.T) {
 	longBrowserTest(t)
-	join := func(more ...string) *server {
-		return start(t, append(more, "--cluster-secret", "test", "--cluster-port", freePort(t), "--loglevel", "warning")...)
-	}
-	leader := join()
-	second := join("--cluster-join", "127.0.0.1:"+leader.port)
-	join("--cluster-join", "127.0.0.1:"+leader.port)
-	if out, err := exec.Command(program, "cluster", "wait", "--admin", "127.0.0.1:"+second.admin, "--voters", "3", "--settled", "--timeout", "2m").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	leader, second := startThree(t)
 	b := open(t, second, "overview", 1200)
 	b.sees("Node 127.0.0.1:" + second.port)
 	b.sees("Any one node may be lost")
-	b.sees("Commands that it forwards count on the leader.")
+	b.sees("Sum of 3 nodes")
 	b.sees("The loss of one machine can stop the meta group and shard 1")
 	if n := b.count("All nodes and shards are working"); n != 0 {
 		t.Error("the overview shows its all-clear beside an alarm")

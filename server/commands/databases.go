@@ -75,8 +75,12 @@ func infoDatabaseStats(f *infoSnapshot, b *infoText) {
 		if !configured && u.Keys+u.Bytes+evicted+expired == 0 && lookups == (session.Lookups{}) {
 			continue
 		}
-		b.text(fmt.Sprint("dbstat_", db), fmt.Sprintf("keys=%d,bytes=%d,estimated=%d,max_bytes=%d,full=%d,policy=%s,hits=%d,misses=%d,evicted_keys=%d,expired_keys=%d",
+		line := fmt.Sprintf("keys=%d,bytes=%d,estimated=%d,max_bytes=%d,full=%d,policy=%s,hits=%d,misses=%d,evicted_keys=%d,expired_keys=%d",
 			u.Keys, u.Bytes, flag[u.Estimated], u.Limit, flag[u.Full], cmp.Or(c.Policy, f.config.MaxMemoryPolicy.String()),
-			lookups.Hits, lookups.Misses, evicted, expired))
+			lookups.Hits, lookups.Misses, evicted, expired)
+		if c.Redeliver {
+			line += ",redeliver=1"
+		}
+		b.text(fmt.Sprint("dbstat_", db), line)
 	}
 }

@@ -41,6 +41,7 @@ type infoSection struct {
 	name  string
 	alias string // another section whose name also selects this one
 	extra bool   // shown only if requested by name, or with "all" or "everything"
+	bulky bool   // shown only if requested by name
 	write func(f *infoSnapshot, b *infoText)
 }
 
@@ -64,6 +65,7 @@ var infoSections = []infoSection{
 	{name: "Dbstats", extra: true, write: infoDatabaseStats},
 	{name: "Userstats", extra: true, write: infoUserStats},
 	{name: "Hotkeys", extra: true, write: infoHotkeys},
+	{name: "History", bulky: true, write: infoHistory},
 	{name: "Cluster", write: func(f *infoSnapshot, b *infoText) { b.flag("cluster_enabled", f.host.Node.Clustered) }},
 	{name: "Larder", write: infoLarder},
 	{name: "Keyspace", write: infoKeyspace},
@@ -147,8 +149,10 @@ func selectSections(sections []infoSection, wanted []string) []infoSection {
 func (s infoSection) matches(word string) bool {
 	switch strings.ToLower(word) {
 	case "default":
-		return !s.extra
-	case "all", "everything", strings.ToLower(s.name):
+		return !s.extra && !s.bulky
+	case "all", "everything":
+		return !s.bulky
+	case strings.ToLower(s.name):
 		return true
 	}
 	return s.alias != "" && strings.EqualFold(word, s.alias)
@@ -322,6 +326,7 @@ func infoClients(f *infoSnapshot, b *infoText) {
 		waiting = append(waiting, fmt.Sprintf("%s=%d", kind, c.Waiting[kind]))
 	}
 	b.text("larder_waiting_clients", strings.Join(waiting, ","))
+	b.int("larder_forwarded_clients", int64(c.Forwarded))
 	b.int("larder_watching_clients", int64(clients))
 	b.int("larder_watched_keys", int64(keys))
 }

@@ -60,6 +60,7 @@ func infoStats(f *infoSnapshot, b *infoText) {
 	b.int("unexpected_error_replies", 0)
 	b.int("total_error_replies", int64(failures))
 	recovered, resent, unknown := srv.SettledCalls()
+	b.int("larder_forwarded_calls", int64(f.loops.Forwarded))
 	b.int("larder_recovered_calls", recovered)
 	b.int("larder_resent_calls", resent)
 	b.int("larder_unknown_outcomes", unknown)

@@ -18,7 +18,7 @@ const (
 )
 
 // series names the values of a sample, in order.
-var series = [...]string{"commands", "hits", "misses", "p50", "p99", "memory", "clients", "keys", "evicted", "expired", "disk", "slowest"}
+var series = [...]string{"commands", "hits", "misses", "p50", "p99", "memory", "clients", "keys", "evicted", "expired", "disk", "slowest", "forwarded"}
 
 // sample holds the metrics of one interval. NaN means no value.
 type sample struct {
@@ -38,9 +38,9 @@ type history struct {
 
 // counters holds metrics that only increase until CONFIG RESETSTAT.
 type counters struct {
-	calls, hits, misses, evicted, expired uint64
-	times                                 session.ResponseTimes
-	at                                    time.Time
+	calls, hits, misses, evicted, expired, forwarded uint64
+	times                                            session.ResponseTimes
+	at                                               time.Time
 }
 
 // sampleLoop takes samples and expires idle logins until the console is closed.
@@ -72,7 +72,7 @@ func (c *Console) readMetrics() (n counters, s sample) {
 	n = counters{
 		calls: t.Calls, hits: t.Hits, misses: t.Misses, evicted: uint64(h.Node.Evicted.Load()), expired: uint64(h.Node.Expired.Load()), at: time.Now(),
 	}
-	n.times = t.Responses
+	n.times, n.forwarded = t.Responses, t.Forwarded
 	s.values[10] = float64(h.Node.DiskUsage())
 	s.values[5], s.values[6], s.values[7] = float64(m.Used), float64(t.Clients.Sessions), float64(m.Total)
 	return n, s
@@ -91,7 +91,7 @@ func (s *sample) setRates(now, before *counters) {
 	span := max(now.at.Sub(before.at).Seconds(), 1)
 	for i, pair := range map[int][2]uint64{
 		0: {now.calls, before.calls}, 1: {now.hits, before.hits}, 2: {now.misses, before.misses},
-		8: {now.evicted, before.evicted}, 9: {now.expired, before.expired},
+		8: {now.evicted, before.evicted}, 9: {now.expired, before.expired}, 12: {now.forwarded, before.forwarded},
 	} {
 		s.values[i] = math.Round(float64(counterDelta(pair[0], pair[1]))/span*100) / 100
 	}
@@ -133,6 +133,12 @@ func (h *history) lists() (all map[string][]*float64, end time.Time) {
 		all[name] = list
 	}
 	return all, h.mu.end
+}
+
+// History returns the samples of the last hour by series, oldest first, for INFO history. A missing value is nil.
+func (c *Console) History() map[string][]*float64 {
+	all, _ := c.history.lists()
+	return all
 }
 
 // serveHistory returns the samples to users who may run INFO.

@@ -188,6 +188,8 @@ var larderNames = map[string]metric{
 	"larder_delayed_writes":      counter("delayed_writes_total").withHelp("Number of write commands that waited for background work to catch up."),
 	"larder_write_delay_usec":    counter("write_delay_seconds_total").in(micros).withHelp("Total time for which batches of writes were held back, in seconds."),
 	"larder_write_pressure":      gauge("write_pressure").withHelp("How far background work is behind the writes: 0 if it keeps up, 1 at a hard limit."),
+	"larder_forwarded_clients":   gauge("forwarded_clients").withHelp("Clients of other nodes whose commands this node runs. They count as connected on those nodes."),
+	"larder_forwarded_calls":     counter("forwarded_calls_total").withHelp("Commands and transactions that this node has forwarded. They count as commands on the leader."),
 	"larder_recovered_calls":     counter("recovered_calls_total").withHelp("Forwarded calls whose replies were lost with a leader or a link, and came from the log."),
 	"larder_resent_calls":        counter("resent_calls_total").withHelp("Forwarded writes that were sent again, because the log showed that they had no effect."),
 	"larder_unknown_outcomes":    counter("unknown_outcomes_total").withHelp("Calls whose clients got INDETERMINATE, or were disconnected in its place."),

@@ -122,6 +122,9 @@ func (a *Account) refuseConnection() string {
 // flushUsage adds the session's commands to its account. It runs only before the account changes and when the counts
 // are read, so that commands need not write to shared memory.
 func (s *session) flushUsage() {
+	if s.origin != nil { // the client's node counts them
+		return
+	}
 	s.account.usage.commands.Add(int64(s.commandCount - s.flushedCount))
 	s.flushedCount = s.commandCount
 }

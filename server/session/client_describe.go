@@ -95,8 +95,12 @@ func (s *session) describe(dst []byte) []byte {
 	dst = fmt.Appendf(dst, " qbuf=%d qbuf-free=0 argv-mem=%d multi-mem=%d rbs=0 rbp=0 obl=0 oll=%d omem=%d tot-mem=%d",
 		memory.unparsed, memory.waiting, memory.multi, len(s.held), memory.replies, memory.total())
 	in, out := s.conn.Traffic()
-	return fmt.Appendf(dst, " events=%s cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s tot-net-in=%d tot-net-out=%d tot-cmds=%d\n",
+	dst = fmt.Appendf(dst, " events=%s cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s tot-net-in=%d tot-net-out=%d tot-cmds=%d",
 		events, last, s.userName(), s.trackingRedirectID(), resp, c.LibName, c.LibVer, in, out, s.commandCount)
+	if s.origin != nil {
+		dst = append(dst, " forwarded=1"...)
+	}
+	return append(dst, '\n')
 }
 
 // watchedKeys returns the number of keys that the client watches on this node. Keys of a forwarded WATCH are counted at

@@ -154,7 +154,7 @@ func (s *session) record(c *call, o *outcome, replyBytes int) {
 			c.status = failed
 		}
 	}
-	if c.isPart && o.failed() {
+	if c.tally == talliedElsewhere && o.failed() {
 		o.notes.errorCode = ""
 	}
 	s.recordLookups(c.db, &o.result)
@@ -164,7 +164,7 @@ func (s *session) record(c *call, o *outcome, replyBytes int) {
 	if e == nil {
 		return
 	}
-	l.stats[e.ID].record(o.took, c.status == failed && !c.isPart)
+	l.stats[e.ID].record(o.took, c.status == failed && c.tally != talliedElsewhere)
 	if o.took == untimed {
 		return
 	}

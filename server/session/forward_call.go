@@ -16,6 +16,7 @@ type forwardedCall struct {
 	parts        []int // indexes of the transaction's steps that were sent
 	scripts      forwardedScripts
 	reportsReads bool           // the leader must collect the keys that the call's scripts read
+	leaderCounts bool           // the session to which it was last sent counts it; see stats_forwarded.go
 	onReply      func([]byte)   // receives the reply of a hidden call; may be nil
 	wait         *forwardedWait // set if the command may block
 	generation   uint64         // of the routing under which it was placed
@@ -112,14 +113,18 @@ func (s *session) decidedOutcome(c *forwardedCall) outcome {
 			reply = c.timeoutReply()
 		}
 	}
-	return outcomeOf(encoded(reply))
+	o := outcomeOf(encoded(reply))
+	if o.failed() && c.Finding != dispatch.Ran { // no leader has seen this error
+		c.leaderCounts = false
+	}
+	return o
 }
 
 // finishForwarded completes a call that is in no upstream.
 func (s *session) finishForwarded(c *forwardedCall, o outcome) {
 	defer s.loop.freeForwardedCall(c)
 	if c.MaybeApplied && o.failed() {
-		o = outcomeOf(encoded(IndeterminateReply))
+		o, c.leaderCounts = outcomeOf(encoded(IndeterminateReply)), false
 	}
 	reply := o.reply
 	if c.onReply != nil && !s.closed {
@@ -139,6 +144,7 @@ func (s *session) finishForwarded(c *forwardedCall, o outcome) {
 		s.invalidateOwnWrite(&c.call)
 	}
 	c.messageID = c.MessageID
+	s.countForwarded(c)
 	s.finish(&c.call, &o)
 }
 

@@ -87,6 +87,7 @@ func (h streamHost) Prepare(call *dispatch.Call) (p dispatch.Preamble) {
 	} else if named != 0 && !c.Hidden && u.Node() == s.host.Forwarding.self {
 		p.Part = &callToSelf
 	}
+	c.leaderCounts = p.Part == nil
 	return p
 }
 

@@ -26,7 +26,7 @@ func (s *session) acceptPart(r *request) step {
 
 // takePart gives a forwarded request the header that precedes it, or the transaction that it belongs to.
 func (s *session) takePart(r *request) {
-	r.part, r.isPart = s.origin.part, true
+	r.part, r.tally = s.origin.part, talliedElsewhere
 	if r.isExec() || s.multi == nil && (r.entry == nil || r.entry.Row.Name != "MULTI") {
 		s.origin.part = nil
 	}

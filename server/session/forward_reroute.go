@@ -17,7 +17,7 @@ import (
 // dispatch adds a call to the upstream of its shard, splits it, or answers it with an error. It returns the upstream, or nil.
 // Calls that must keep their order need the same rt: under a newer one, a call would overtake those that still go to the old shard.
 func (s *session) dispatch(c *forwardedCall, rt *node.Routing) *upstream {
-	c.generation = rt.Generation()
+	c.generation, c.leaderCounts = rt.Generation(), false
 	if c.part != nil && c.part.ForShard {
 		c.part.split.resend(c, rt)
 		return nil
@@ -122,6 +122,7 @@ func (s refusedCalls) poll(now time.Time) (done bool) {
 		switch {
 		case s.closed:
 		case s.forwards():
+			c.tally = talliedHere // when it joined its batch
 			s.sendCall(&c.call, c.encode(), rt, nil)
 			s.afterReroute()
 		case s.host.Forwarding != nil:

@@ -94,6 +94,7 @@ func (s *session) selectDatabase(rt *node.Routing, db int) {
 
 // noteForwarded records that a call goes to a leader.
 func (s *session) noteForwarded(c *call, writes bool) {
+	c.tally = tallyDeferred
 	if s.inputForwarded = true; writes {
 		s.lastWrite = s.issued
 	} else if c.isExec() || c.entry.Row.IsRead() {

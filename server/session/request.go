@@ -52,7 +52,7 @@ type call struct {
 	status    status
 	silent    bool // the reply is suppressed by CLIENT REPLY
 	finished  bool
-	isPart    bool // the session of its client counts it; see dispatch.PartCommand
+	tally     tally
 }
 
 // engineCall is caller.engineCall with the request's seed.

@@ -67,15 +67,20 @@ func (s *session) announce(r *request, e *Entry, args [][]byte) {
 	if e == nil || r.part != nil { // the client's node has announced the whole command
 		return
 	}
-	if s.origin != nil && e.Name != "script|load" && e.Name != "unwatch" { // upstreams send these themselves
-		s.origin.counted = true
+	if s.origin != nil {
+		if e.Name != "script|load" && e.Name != "unwatch" { // upstreams send these themselves
+			s.origin.counted = true
+		}
+		if repeatsLocalCommand(e) {
+			r.tally = talliedElsewhere
+		}
 	}
 	switch r.status {
 	case refused:
 		s.loop.stats[e.ID].Rejected++
 	case queued:
 	default:
-		s.loop.stats[r.entry.ID].Calls++
+		s.countCall(r)
 		if s.host.monitors.any() {
 			s.showRequest(r, e, args)
 		}

@@ -15,6 +15,7 @@ import (
 type loopMetrics struct {
 	lookups    [keyspace.Databases]Lookups
 	leaseReads uint64 // reads that a lease spared a leadership confirmation
+	forwarded  uint64 // calls that a leader's session has counted
 	reads      reads.Counts
 	fetched    Fetched
 	rates      rateSampler
@@ -116,6 +117,7 @@ type Totals struct {
 	Reads        reads.Counts
 	Fetched      Fetched
 	Calls        uint64
+	Forwarded    uint64 // calls that count on the leaders instead
 	PerSecond    [rated]float64
 	Traffic      transport.Traffic
 	Clients      clientTotals
@@ -127,6 +129,7 @@ type Totals struct {
 // clientTotals counts clients by state, and their memory and subscriptions.
 type clientTotals struct {
 	Sessions, Blocked, Timed int
+	Forwarded                int            // clients of other nodes, which Sessions omits
 	Subscribers              int            // connections with subscriptions
 	Importers                int            // connections that import another server's data
 	Memory                   int            // bytes
@@ -163,6 +166,7 @@ func (t *Totals) add(l *Totals) {
 		t.Lookups[db].Misses += n.Misses
 	}
 	t.LeaseReads += l.LeaseReads
+	t.Forwarded += l.Forwarded
 	t.Reads.Add(l.Reads)
 	t.Fetched.add(l.Fetched)
 	t.Responses.add(&l.Responses)
@@ -180,6 +184,7 @@ func (t *Totals) add(l *Totals) {
 	a.LargestOut = max(a.LargestOut, b.LargestOut)
 	c, d := &t.Clients, &l.Clients
 	c.Sessions += d.Sessions
+	c.Forwarded += d.Forwarded
 	c.Blocked += d.Blocked
 	c.Timed += d.Timed
 	c.Importers += d.Importers
@@ -193,15 +198,19 @@ func (t *Totals) add(l *Totals) {
 // Totals returns the loop's statistics. It must run on the loop.
 func (l *Loop) Totals() Totals {
 	t := Totals{
-		Stats: slices.Clone(l.stats), Lookups: l.metrics.lookups, Fetched: l.metrics.fetched,
+		Stats: slices.Clone(l.stats), Lookups: l.metrics.lookups, Fetched: l.metrics.fetched, Forwarded: l.metrics.forwarded,
 		LeaseReads: l.metrics.leaseReads, Reads: l.metrics.reads, PerSecond: l.metrics.rates.perSecond(), Traffic: l.transport.Traffic(), Responses: l.metrics.responses,
 	}
 	for _, n := range t.Lookups {
 		t.Hits, t.Misses = t.Hits+n.Hits, t.Misses+n.Misses
 	}
 	c := &t.Clients
-	for range l.Clients() {
-		c.Sessions++
+	for client := range l.Clients() {
+		if client.s.origin == nil {
+			c.Sessions++
+		} else {
+			c.Forwarded++
+		}
 	}
 	c.Waiting = map[string]int{}
 	for _, s := range l.sessions {

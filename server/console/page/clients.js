@@ -18,7 +18,17 @@ async function load() {
   const replies = await onEach(false, "CLIENT", "LIST")
   const refused = replies.find(r => r.reply instanceof Refused)
   if (refused) throw refused.reply
-  return replies.flatMap(({reply, node, id}) => read(reply).map(client => ({...client, node, on: id})))
+  return distinct(replies.map(({reply, node, id}) => read(reply).map(client => ({...client, node, on: id}))))
+}
+
+// distinct merges the nodes' lists, so that each client appears once, on the node to which it is connected.
+function distinct(lists) {
+  const byID = new Map()
+  // After a move or a spread, the master's list contains those of the other nodes. The shorter list is then the client's own.
+  for (const client of lists.sort((a, b) => b.length - a.length).flat()) byID.set(`${client.id} ${client.addr}`, client)
+  const clients = [...byID.values()]
+  const connected = new Set(clients.filter(c => !c.forwarded).map(c => c.addr))
+  return clients.filter(c => !c.forwarded || !connected.has(c.addr))
 }
 
 const command = c => c.cmd === "NULL" ? "" : c.cmd.replace("|", " ").toUpperCase()

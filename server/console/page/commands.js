@@ -1,31 +1,36 @@
 // Slow commands, the most expensive commands, and hot keys.
-import {info, one} from "./api.js"
 import {html} from "./dom.js"
 import {about, micros} from "./figures.js"
 import {Fault, Table, Waiting, useLoad} from "./parts.js"
 import {Hot} from "./hot.js"
 import {Slow} from "./slow.js"
+import {infoOfAll, parseParts} from "./totals.js"
 
-// byTime lists commands by the total time of their calls.
-function byTime(fields) {
-  const list = []
-  for (const [field, text] of Object.entries(fields)) {
-    if (!field.startsWith("cmdstat_")) continue
-    const name = field.slice(8), read = t => Object.fromEntries((t ?? "").split(",").map(p => p.split("=")))
-    const stat = read(text), latency = read(fields["latency_percentiles_usec_" + name])
-    list.push({name: name.replace("|", " ").toUpperCase(), calls: Number(stat.calls), total: Number(stat.usec),
-      each: Number(stat.usec_per_call), p99: latency.p99})
+// byTime lists commands by the total time of their calls on all nodes.
+function byTime(nodes) {
+  const commands = new Map()
+  for (const {fields} of nodes) {
+    for (const [field, text] of Object.entries(fields)) {
+      if (!field.startsWith("cmdstat_")) continue
+      const name = field.slice("cmdstat_".length)
+      const stat = parseParts(text), {p99} = parseParts(fields["latency_percentiles_usec_" + name])
+      const sum = commands.get(name) ?? {name: name.replace("|", " ").toUpperCase(), calls: 0, total: 0}
+      sum.calls += Number(stat.calls)
+      sum.total += Number(stat.usec)
+      if (p99 !== undefined) sum.p99 = Math.max(sum.p99 ?? 0, Number(p99))
+      commands.set(name, sum)
+    }
   }
-  return list.sort((a, b) => b.total - a.total).slice(0, 15)
+  return [...commands.values()].sort((a, b) => b.total - a.total).slice(0, 15)
 }
 
 function Costly() {
-  const {value, error} = useLoad(async () => byTime(info(await one("INFO", "commandstats", "latencystats"))), [], 10000)
-  if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
-  return html`<${Table} caption="Commands by total time" heads=${["Command", "Calls ", "Total ", "Mean ", "p99 "]}
-    none="Nothing yet."
-    rows=${value.map(c => [html`<code>${c.name}</code>`, about(c.calls), micros(c.total), micros(c.each),
-      c.p99 === undefined ? "–" : micros(Number(c.p99))])} />`
+  const {value: nodes, error} = useLoad(() => infoOfAll("commandstats", "latencystats"), [], 10000)
+  if (!nodes) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
+  return html`${nodes.length > 1 && html`<p class="quiet">Sum of ${nodes.length} nodes. p99 is that of the slowest node.</p>`}
+    <${Table} caption="Commands by total time" heads=${["Command", "Calls ", "Total ", "Mean ", "p99 "]} none="Nothing yet."
+      rows=${byTime(nodes).map(c => [html`<code>${c.name}</code>`, about(c.calls), micros(c.total), micros(c.calls ? c.total / c.calls : null),
+        micros(c.p99)])} />`
 }
 
 export function Commands() {

@@ -14,6 +14,8 @@ export function about(n) {
   return fixed(n, n < 10 ? 1 : 0)
 }
 
+export const percent = v => v == null ? "–" : `${v.toFixed(1).replace(".0", "")}\u00a0%`
+
 // size formats a number of bytes in powers of 1024, which "mb" and "gb" mean in directives.
 export function size(bytes) {
   if (bytes == null) return "–"

@@ -5,18 +5,26 @@ import {html} from "./dom.js"
 import {about} from "./figures.js"
 import {everywhere, onEach} from "./nodes.js"
 import {Bytes, Fault, Outcome, Table, Waiting, WithChanges, useAct, useLoad} from "./parts.js"
-import {shared} from "./shared.js"
 
 const directive = "hotkeys-top-k"
 const counting = ["CONFIG", "SET", directive, "16"]
 
 // load returns the keys, and whether counting is off on some node. Without permission for CONFIG it assumes that counting is off.
 async function load() {
-  const leading = shared.me.clustered || shared.me.shards < 2 // otherwise any node may have counts
-  const list = await everywhere(leading, "HOTKEYS", "GET")
+  const list = await everywhere(false, "HOTKEYS", "GET")
   if (list.length) return {list}
-  const settings = await onEach(leading, "CONFIG", "GET", directive)
+  const settings = await onEach(false, "CONFIG", "GET", directive)
   return {list, off: settings.some(({reply}) => reply instanceof Refused || object(reply)[directive] === "0")}
+}
+
+// byRate adds up the nodes' counts of each key, and sorts the keys by their rates.
+function byRate(list) {
+  const keys = new Map()
+  for (const {db, key, qps} of list.map(v => object(v.one))) {
+    const name = `${db} ${key}`
+    keys.set(name, {db, key, qps: Number(qps) + (keys.get(name)?.qps ?? 0)})
+  }
+  return [...keys.values()].sort((a, b) => b.qps - a.qps)
 }
 
 export function Hot() {
@@ -40,8 +48,7 @@ export function Hot() {
       <${WithChanges} to="count hot keys"><button type="button" class="main" disabled=${state.busy} onClick=${count}>Count hot keys</button><//>
       <${Fault} of=${state.error} />`
   }
-  const rows = list.map(v => object(v.one)).sort((a, b) => Number(b.qps) - Number(a.qps))
-    .map(k => [about(Number(k.qps)), html`<a href=${address(k.db, k.key)}><${Bytes} of=${k.key} /></a>`, String(k.db)])
+  const rows = byRate(list).map(k => [about(k.qps), html`<a href=${address(k.db, k.key)}><${Bytes} of=${k.key} /></a>`, String(k.db)])
   return html`<${Outcome} of=${state} />
     <${Table} caption="Hot keys" heads=${["Per second ", "Key", "Database "]} rows=${rows}
       none="No key was used often enough in the last hotkeys-window-seconds to be counted." />`

@@ -6,6 +6,7 @@ import {count, micros, size} from "./figures.js"
 import {onEach} from "./nodes.js"
 import {Fault, Table, Waiting, useLoad} from "./parts.js"
 import {Prefixes} from "./prefixes.js"
+import {hitRate, infoOfAll, parseParts} from "./totals.js"
 
 // partsOf returns the bytes of each use of a node's memory, given its INFO.
 function partsOf(fields) {
@@ -67,26 +68,25 @@ function DiskTier() {
     rows=${value.rows.map(([v, name]) => [html`<b>${v}</b>`, name])} />`
 }
 
-// databases returns a table row for each line of each node's INFO dbstats.
+// databases returns a table row for each line of each node's INFO dbstats. The hit ratio is that of all nodes.
 async function databases() {
-  const replies = await onEach(false, "INFO", "dbstats")
-  const refused = replies.find(r => r.reply instanceof Refused)
-  if (refused) throw refused.reply
-  return replies.flatMap(r => Object.entries(info(r.reply)).map(([field, line]) => {
-    const d = Object.fromEntries(line.split(",").map(part => part.split("=")))
-    const lookups = Number(d.hits) + Number(d.misses), limit = Number(d.max_bytes)
-    return [html`<b>${field.slice("dbstat_".length)}</b>`, r.node ?? "this one", count(d.keys),
+  const lines = (await infoOfAll("dbstats")).flatMap(({node, fields}) =>
+    Object.entries(fields).map(([field, line]) => ({...parseParts(line), db: field.slice("dbstat_".length), node})))
+  const sum = (db, part) => lines.filter(d => d.db === db).reduce((all, d) => all + Number(d[part]), 0)
+  return lines.map(d => {
+    const limit = Number(d.max_bytes), rate = hitRate(sum(d.db, "hits"), sum(d.db, "misses"))
+    return [html`<b>${d.db}</b>`, d.node ?? "this one", count(d.keys),
       (d.estimated === "1" ? "about " : "") + size(Number(d.bytes)),
-      d.full === "1" ? html`<span class="bad">${size(limit)}, full</span>` : limit ? size(limit) : "none", d.policy,
-      lookups ? `${(100 * d.hits / lookups).toFixed(1)}\u00a0%` : "–", count(d.evicted_keys), count(d.expired_keys)]
-  }))
+      d.full === "1" ? html`<span class="bad">${size(limit)}, full</span>` : limit ? size(limit) : "none", d.policy, d.redeliver ? "yes" : "no",
+      rate == null ? "–" : `${rate.toFixed(1)}\u00a0%`, count(d.evicted_keys), count(d.expired_keys)]
+  })
 }
 
 function Databases() {
   const {value, error} = useLoad(databases, [], 10000)
   if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
   return html`<${Table} caption="Databases" none="No database is in use." rows=${value}
-    heads=${["Database", "Node", "Keys ", "Size ", "Limit ", "Policy", "Hit ratio ", "Evicted ", "Expired "]} />`
+    heads=${["Database", "Node", "Keys ", "Size ", "Limit ", "Policy", "Redelivery", "Hit ratio, all nodes ", "Evicted ", "Expired "]} />`
 }
 
 export function Memory() {

@@ -3,11 +3,12 @@ import {call, info, one, reason} from "./api.js"
 import {Chart} from "./chart.js"
 import {html, useMemo} from "./dom.js"
 import {Events} from "./events.js"
-import {about, count, micros, moment, plural, size, span} from "./figures.js"
+import {about, count, micros, moment, percent, plural, size, span} from "./figures.js"
 import {limitAlarms} from "./limits.js"
 import {Bytes, Fault, Waiting, useLoad} from "./parts.js"
 import {shared} from "./shared.js"
 import {lately, load as slowCommands, slowLately} from "./slow.js"
+import {hitRate, infoOfAll, parseParts, sumHistories, sumOf} from "./totals.js"
 
 // uneven is the imbalance above which deploy/alerts.yml warns, too.
 export const uneven = 1.5
@@ -51,27 +52,35 @@ export function alarms(info = {}, status = {}) {
   return list
 }
 
-const percent = v => v == null ? "–" : `${v.toFixed(1).replace(".0", "")}\u00a0%`
-
 const powersOfTwo = Array.from({length: 51}, (_, i) => 2 ** i)
 
-function Charts({history}) {
+// timesOf returns the times of the last samples of this node's history.
+const timesOf = (history, length) => Array.from({length}, (_, i) => history.end - (length - 1 - i) * history.every)
+
+const hitRates = (hits = [], misses) => hits.map((h, i) => h == null ? null : hitRate(h, misses[i]))
+
+function HitRate({times, series}) {
+  return series[0].values.some(v => v != null) ? html`<${Chart} title="Hit rate" times=${times} series=${series} write=${percent} top=${100} />`
+    : html`<section class="chart"><h2>Hit rate</h2><p class="quiet">No key was looked up in the last hour.</p></section>`
+}
+
+// Charts shows the last hour of this node. alone is set if no other node's metrics are shown.
+function Charts({history, alone}) {
+  const forwards = history.series.forwarded?.some(v => v > 0)
   const {times, of} = useMemo(() => {
     const s = history.series
-    const length = Math.max(...Object.values(s).map(v => v.length))
-    const times = Array.from({length}, (_, i) => history.end - (length - 1 - i) * history.every)
-    const rate = (s.hits ?? []).map((h, i) => h == null || !(h + s.misses[i]) ? null : 100 * h / (h + s.misses[i]))
+    const times = timesOf(history, Math.max(...Object.values(s).map(v => v.length)))
     const one = (name, values) => ({name, values: values ?? times.map(() => null)})
     return {times, of: {
-      commands: [one("", s.commands)], latency: [one("p50", s.p50), one("p99", s.p99)], rate: [one("", rate)], memory: [one("", s.memory)],
+      commands: forwards ? [one("run here", s.commands), one("forwarded", s.forwarded)] : [one("", s.commands)],
+      latency: [one("p50", s.p50), one("p99", s.p99)], rate: [one("", hitRates(s.hits, s.misses))], memory: [one("", s.memory)],
       slowest: [one("", s.slowest)], disk: [one("", s.disk)],
     }}
   }, [history])
   return html`<div class="charts">
-    <${Chart} title="Commands per second" times=${times} series=${of.commands} write=${about} />
-    ${of.rate[0].values.some(v => v != null) ? html`<${Chart} title="Hit rate" times=${times} series=${of.rate} write=${percent} top=${100} />`
-      : html`<section class="chart"><h2>Hit rate</h2>
-        <p class="quiet">This node has looked up no keys in the last hour. Commands that it forwards count on the leader.</p></section>`}
+    <${Chart} key=${of.commands.length} title="Commands per second" times=${times} series=${of.commands} write=${about} />
+    ${alone && (!forwards ? html`<${HitRate} times=${times} series=${of.rate} />` : html`<section class="chart"><h2>Hit rate</h2>
+      <p class="quiet">Forwarded lookups count on the leader, whose metrics are unavailable.</p></section>`)}
     <${Chart} title="Latency, with waiting" times=${times} series=${of.latency} write=${micros} />
     <${Chart} title="Slowest reply" times=${times} series=${of.slowest} write=${micros} />
     <${Chart} title="Memory" times=${times} series=${of.memory} write=${size} steps=${powersOfTwo} />
@@ -95,7 +104,42 @@ function ReadPaths({info}) {
     more=${`${share(index)} after a round trip, ${share(forwarded)} forwarded`} />`
 }
 
+// Redelivery shows the elements that have returned to their keys, if any database uses REDELIVER or has used it.
+function Redelivery({nodes}) {
+  const enabled = nodes.some(n => Object.entries(n.fields).some(([field, line]) => field.startsWith("dbstat_") && parseParts(line).redeliver))
+  const [returned, reset] = ["larder_redelivered_elements", "larder_reset_pops"].map(field => sumOf(nodes, field))
+  const unconfirmed = Math.max(0, ...nodes.map(n => Number(n.fields.larder_unconfirmed_pops ?? 0))) // each replica counts them
+  const notes = [reset > 0 && `${plural(reset, "pop")} reset by clients`, unconfirmed > 0 && `${plural(unconfirmed, "pop")} unconfirmed`]
+  return (enabled || returned + unconfirmed > 0) && html`<${Figure} name="Redelivered elements" value=${count(returned)}
+    more=${notes.some(Boolean) && `with ${notes.filter(Boolean).join(" and ")}`} />`
+}
+
+// Totals shows the sums over several nodes. history, which may be missing, is that of this node.
+function Totals({nodes, history}) {
+  const charts = useMemo(() => {
+    const [commands, hits, misses] = ["commands", "hits", "misses"].map(name => sumHistories(nodes, name))
+    return history?.end > 0 && commands.length > 0 && {
+      times: timesOf(history, commands.length), commands: [{name: "", values: commands}], rate: [{name: "", values: hitRates(hits, misses)}],
+    }
+  }, [nodes, history])
+  const omitted = nodes.filter(n => n.fields.history_commands_per_sec === undefined)
+  const commands = charts && !omitted.length ? charts.commands[0].values.at(-1) : sumOf(nodes, "instantaneous_ops_per_sec")
+  return html`<h2>Sum of ${nodes.length} nodes</h2>
+    <dl class="numbers" aria-label="Sum of the nodes">
+      <${Figure} name="Commands per second" to="commands" value=${about(commands)} />
+      <${Figure} name="Hit rate since the start" value=${percent(hitRate(sumOf(nodes, "keyspace_hits"), sumOf(nodes, "keyspace_misses")))} />
+      <${Figure} name="Clients" to="clients" value=${count(sumOf(nodes, "connected_clients"))} />
+      <${Redelivery} nodes=${nodes} />
+    </dl>
+    ${omitted.length > 0 ? html`<p class="quiet">Charts of the sum need the history of every node. A node has none without an <code>admin-port</code>,
+        or before 0.11.0: ${omitted.map(n => n.node).join(", ")}.</p>`
+      : charts && html`<div class="charts">
+        <${Chart} title="Commands per second" times=${charts.times} series=${charts.commands} write=${about} />
+        <${HitRate} times=${charts.times} series=${charts.rate} /></div>`}`
+}
+
 export function Overview() {
+  const all = useLoad(() => infoOfAll("clients", "stats", "dbstats", "history"), [], 10000)
   const history = useLoad(() => call("GET", "/console/api/history"), [], 10000)
   const figures = useLoad(async () => info(await one("INFO", "all")), [], 10000)
   const status = useLoad(() => call("GET", "/v1/status"), [], 10000)
@@ -111,6 +155,7 @@ export function Overview() {
   const now = i && {commands: Number(i.instantaneous_ops_per_sec), keys: keysIn(i), clients: Number(i.connected_clients), memory: Number(i.used_memory),
     disk: Number(i.store_bytes_on_disk) + Number(i.log_bytes_on_disk)}
   const last = name => history.value?.series[name]?.at(-1) ?? now?.[name]
+  const several = all.value?.length > 1, alone = !several && Boolean(all.value || all.error)
   const source = status.value?.standby?.find(s => !s.ended)?.source ?? i?.standby_of
   return html`
     ${source && html`<p role="status"><b>This is a standby of cluster <code>${source.slice(0, 8)}</code>. It does not accept writes.</b>${" "}
@@ -121,9 +166,11 @@ export function Overview() {
     ${figures.error && html`<p class="quiet">Some metrics are unavailable: ${reason(figures.error)}.</p>`}
     ${status.error && html`<p class="quiet">The cluster's status is unavailable: ${reason(status.error)}.</p>`}
     ${slow.error && html`<p class="quiet">The slow log is unavailable: ${reason(slow.error)}.</p>`}
+    ${several && html`<${Totals} nodes=${all.value} history=${history.value} />`}
     <h2>Node ${shared.me.address}</h2>
     <dl class="numbers">
-      <${Figure} name="Commands per second" to="commands" value=${about(last("commands"))} />
+      <${Figure} name="Commands per second" to="commands" value=${about(last("commands"))}
+        more=${last("forwarded") > 0 && `and ${about(last("forwarded"))} forwarded`} />
       <${Figure} name="Keys" to="keys" value=${last("keys") == null ? "–" : count(last("keys"))} />
       <${Figure} name="Clients" to="clients" value=${last("clients") == null ? "–" : count(last("clients"))} />
       <${Figure} name="Memory" to="memory" value=${size(last("memory"))} more=${i?.maxmemory > 0 && `of ${size(i.maxmemory)}`} />
@@ -133,10 +180,11 @@ export function Overview() {
       ${status.value && html`<${Figure} name="Nodes" to="cluster" value=${status.value.nodes.length}
         more=${plural(status.value.groups.length - 1, "shard")} />`}
       ${i && html`<${ReadPaths} info=${i} />`}
+      ${alone && all.value && html`<${Redelivery} nodes=${all.value} />`}
       ${i && html`<${Figure} name="Up since" value=${moment(Date.now() - 1000 * i.uptime_in_seconds)} />`}
     </dl>
     ${!history.value ? !history.error && html`<${Waiting} />`
-      : history.value.series.commands?.some(v => v != null) ? html`<${Charts} history=${history.value} />`
+      : history.value.series.commands?.some(v => v != null) ? html`<${Charts} history=${history.value} alone=${alone} />`
       : html`<p class="quiet">The server has just started: charts will appear within ${plural(history.value.every, "second")}.</p>`}
     <${Fault} of=${history.error} />
     <${Events} nodes=${status.value?.nodes} />`

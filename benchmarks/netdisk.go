@@ -128,6 +128,11 @@ func (b *bench) coldCommands(servers string, setup coldSetup) error {
 		if setup.nodes == 1 {
 			b.judgeColdCommands(servers)
 		}
+		if match.MatchString(readingScriptName) {
+			if err := c.compareReadingScripts(servers); err != nil {
+				return fmt.Errorf("%s: %w", readingScriptName, err)
+			}
+		}
 		if !match.MatchString(nextJob.name) {
 			return nil
 		}

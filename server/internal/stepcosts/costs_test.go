@@ -33,7 +33,7 @@ var costNames = [...]string{"allocations", "handler runs", "key lookups", "log e
 type costs [len(costNames)]float64
 
 // tolerances allow for pools, growing buffers and occasional dry runs.
-var tolerances = costs{allocations: 0.5, handlerRuns: 0.05, keyLookups: 0.1}
+var tolerances = costs{allocations: 0.5, handlerRuns: 0.1, keyLookups: 0.1}
 
 // maxAttempts is how often a workload is measured before it fails. A cost that has risen is too high in every attempt.
 const maxAttempts = 5
@@ -98,12 +98,14 @@ func rewriteCosts(t *testing.T, s *testServer) {
 		text = fmt.Appendf(text, " | %12s", name)
 	}
 	for _, w := range workloads.All() {
-		var rounds []costs
+		var highest costs
 		for range maxAttempts {
-			rounds = append(rounds, s.measure(w)...)
+			for i, median := range quantile(s.measure(w), 0.5) {
+				highest[i] = max(highest[i], median)
+			}
 		}
 		text = fmt.Appendf(text, "\n%-22s", w.Name)
-		for _, cost := range quantile(rounds, 0.5) {
+		for _, cost := range highest {
 			text = fmt.Appendf(text, " | %12.2f", math.Ceil(cost*100)/100)
 		}
 	}

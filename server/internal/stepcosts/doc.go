@@ -6,8 +6,9 @@
 //   - searches for a key in the front's hash tables, without those for the nodes of large collections
 //   - entries of the Raft log
 //
-// Background work adds to the counts, so a workload runs in short rounds. The file states their median, and the test
-// compares their lower quartile with it. After a change of the costs, rewrite the file:
+// Background work adds to the counts, so a workload runs in short rounds. The file states the highest median of
+// several attempts, and the test passes if the lower quartile of any attempt is within a small tolerance of it. After a
+// change of the costs, rewrite the file:
 //
 //	go test ./server/internal/stepcosts -write-costs
 //

@@ -8,6 +8,26 @@ type variable struct {
 	name     string
 	captured bool // a closure captures it, so its register holds a cell
 	register int
+
+	// The variables in scope form a list, innermost first. It never changes, so that a segment can refer to it.
+	previous *variable
+	position int // the length of the list from this variable on
+}
+
+// count returns the length of the list that begins with v, which may be nil.
+func (v *variable) count() int {
+	if v == nil {
+		return 0
+	}
+	return v.position
+}
+
+// find returns the innermost variable with the given name in the list that begins with v, or nil.
+func (v *variable) find(name string) *variable {
+	for v != nil && v.name != name {
+		v = v.previous
+	}
+	return v
 }
 
 // scope is the parser's state for one function, and the compiler's input.
@@ -21,9 +41,10 @@ type scope struct {
 	argTable    *variable // "arg", the table that Lua 5.0 had instead of "..."
 	body        []statement
 
-	active   []*variable // variables in scope, innermost last
-	upvalues []upvalueRef
-	loops    int
+	active      *variable // the variables in scope
+	outerActive *variable // those of the enclosing function, where this one is defined
+	upvalues    []upvalueRef
+	loops       int
 }
 
 // upvalueRef locates a variable of an enclosing function at the time a closure is created.
@@ -91,8 +112,9 @@ type (
 	parenExpr struct{ inner expression }
 
 	tableExpr struct {
-		items []tableItem // in source order
-		line  int
+		items        []tableItem // in source order; the value of any but the last may be a *segment
+		count, keyed int         // all items, and those with a key
+		line         int
 	}
 
 	tableItem struct {
@@ -101,6 +123,7 @@ type (
 	}
 )
 
+// statement is a pointer to one of the types below, or to a segment.
 type statement any
 
 type (

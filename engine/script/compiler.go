@@ -36,7 +36,7 @@ func (p *Proto) AppendStrings(list [][]byte) [][]byte {
 // size estimates the memory of p and its nested functions, in bytes. It excludes strings, which are counted with the
 // source.
 func (p *Proto) size() int {
-	const fixed, perInstruction, perName = 256, 8 + 4, 40
+	const fixed, perInstruction, perName = 256, 8 + 4, 24
 	n := fixed + perInstruction*cap(p.code) + valueSize*cap(p.constants) + perName*cap(p.operandNames)
 	for _, inner := range p.inner {
 		n += inner.size()
@@ -53,10 +53,24 @@ type upvalueDesc struct {
 // operandName records the source name of an instruction's operand, for error messages. A Proto's entries are sorted by
 // pc.
 type operandName struct {
-	pc, slot int32
-	kind     string
-	name     string
+	pc   int32
+	slot uint8 // below maxRegisters
+	kind operandKind
+	name string
 }
+
+// operandKind is an index of operandKinds.
+type operandKind uint8
+
+const (
+	localOperand operandKind = iota
+	upvalueOperand
+	globalOperand
+	fieldOperand
+	methodOperand
+)
+
+var operandKinds = [...]string{"local", "upvalue", "global", "field", "method"}
 
 const (
 	maxRegisters    = 250
@@ -204,6 +218,11 @@ func (c *compiler) block(body []statement) {
 
 func (c *compiler) statement(s statement) {
 	switch s := s.(type) {
+	case *segment:
+		for inner := range s.statements() {
+			c.statement(inner)
+			c.free = c.active
+		}
 	case *localStat:
 		c.line = s.line
 		c.pushAdjusted(s.values, len(s.variables))
@@ -333,7 +352,7 @@ func (c *compiler) genericFor(s *genericForStat) {
 		c.line = s.line
 		c.patch([]int{first})
 		c.jumpBack(opForEach, base, len(s.variables), start)
-		c.operandNames = append(c.operandNames, operandName{int32(len(c.code) - 1), 0, "local", "(for generator)"})
+		c.operandNames = append(c.operandNames, operandName{int32(len(c.code) - 1), 0, localOperand, "(for generator)"})
 	})
 	c.free, c.active = free, active
 }

@@ -163,7 +163,7 @@ func (c *compiler) call(e *callExpr, results int) int {
 	c.line = e.line
 	at := c.emit(opCall, base, n+1, results, 0)
 	if e.method != "" {
-		c.operandNames = append(c.operandNames, operandName{int32(at), 0, "method", e.method})
+		c.operandNames = append(c.operandNames, operandName{int32(at), 0, methodOperand, e.method})
 	} else {
 		c.nameOperand(0, e.function)
 	}
@@ -312,18 +312,15 @@ func (c *compiler) unary(e *unaryExpr, r int) {
 // table compiles a table constructor into the next free register.
 func (c *compiler) table(e *tableExpr) {
 	r := c.reserve(1)
-	listed, keyed := 0, 0
-	for i, item := range e.items {
-		if item.key != nil {
-			keyed++
-		} else if i < len(e.items)-1 || !isMultiValue(item.value) {
-			listed++
-		}
+	listed := e.count - e.keyed
+	if n := len(e.items); n > 0 && e.items[n-1].key == nil && isMultiValue(e.items[n-1].value) {
+		listed--
 	}
 	c.line = e.line
-	c.emit(opTable, r, encodeSize(listed), encodeSize(keyed), 0)
-	done, pending := 0, 0
-	for i, item := range e.items {
+	c.emit(opTable, r, encodeSize(listed), encodeSize(e.keyed), 0)
+	done, pending, remaining := 0, 0, e.count
+	for item := range e.allItems() {
+		remaining--
 		if pending == listFlush {
 			c.emit(opSetList, r, pending, 0, done)
 			done, pending, c.free = done+pending, 0, r+1
@@ -340,7 +337,7 @@ func (c *compiler) table(e *tableExpr) {
 			c.line = item.line
 			c.setIndex(&indexExpr{nil, item.key, item.line}, r, key, v)
 			c.free = free
-		case i == len(e.items)-1 && isMultiValue(item.value):
+		case remaining == 0 && isMultiValue(item.value):
 			c.pushMultiValue(item.value)
 			c.emit(opSetList, r, 0, 0, done)
 			pending = 0
@@ -376,21 +373,21 @@ func jumpsOut(e expression, when bool) bool {
 // nameOperand records the source name of e, if it has one, for operand slot of the last instruction.
 func (c *compiler) nameOperand(slot int, e expression) {
 	at := int32(len(c.code) - 1)
-	add := func(kind, name string) {
-		c.operandNames = append(c.operandNames, operandName{at, int32(slot), kind, name})
+	add := func(kind operandKind, name string) {
+		c.operandNames = append(c.operandNames, operandName{at, uint8(slot), kind, name})
 	}
 	switch e := e.(type) {
 	case *localExpr:
-		add("local", e.v.name)
+		add(localOperand, e.v.name)
 	case *upvalueExpr:
-		add("upvalue", e.name)
+		add(upvalueOperand, e.name)
 	case *globalExpr:
-		add("global", e.name.str())
+		add(globalOperand, e.name.str())
 	case *indexExpr:
 		if l, ok := e.key.(*literal); ok && l.v.isString() {
-			add("field", cString(l.v.str()))
+			add(fieldOperand, cString(l.v.str()))
 		} else {
-			add("field", "?")
+			add(fieldOperand, "?")
 		}
 	case *logicExpr:
 		if !jumpsOut(e.left, e.or) {

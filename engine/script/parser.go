@@ -13,11 +13,13 @@ type parser struct {
 	lexer
 	scope *scope
 	depth int
+	// segmentBytes is the size of the segments that replace parts of the tree, or 0 for none. See parser_segments.go.
+	segmentBytes int
 }
 
 // parse returns the syntax tree of a chunk, or panics with a syntaxError. depth is the initial nesting level.
-func parse(source, chunk string, depth int) *scope {
-	p := &parser{lexer: lexer{source: source, chunk: chunk, line: 1, lastLine: 1}, depth: depth}
+func parse(source, chunk string, depth, segmentBytes int) *scope {
+	p := &parser{lexer: lexer{source: source, chunk: chunk, line: 1, lastLine: 1}, depth: depth, segmentBytes: segmentBytes}
 	main := &scope{variadic: true}
 	p.scope = main
 	p.advance()
@@ -89,34 +91,27 @@ func (p *parser) checkLimit(s *scope, n, limit int, what string) {
 // declare creates a local variable, which is not in scope until the caller activates it. pending is the number of
 // variables that are declared but not yet active.
 func (p *parser) declare(name string, pending int) *variable {
-	p.checkLimit(p.scope, len(p.scope.active)+pending+1, maxLocals, "local variables")
+	p.checkLimit(p.scope, p.scope.active.count()+pending+1, maxLocals, "local variables")
 	return &variable{name: name}
 }
 
 // activate brings variables into scope.
 func (p *parser) activate(variables ...*variable) {
-	p.scope.active = append(p.scope.active, variables...)
+	for _, v := range variables {
+		v.previous, v.position = p.scope.active, p.scope.active.count()+1
+		p.scope.active = v
+	}
 }
 
 // resolve returns the local variable, upvalue or global that name refers to in the current scope.
 func (p *parser) resolve(name string) expression {
-	if v := p.scope.local(name); v != nil {
+	if v := p.scope.active.find(name); v != nil {
 		return &localExpr{v}
 	}
 	if i := p.resolveUpvalue(p.scope, name); i >= 0 {
 		return &upvalueExpr{i, name}
 	}
 	return &globalExpr{nameValue(name), p.lastLine}
-}
-
-// local returns the innermost active local variable with the given name, or nil.
-func (s *scope) local(name string) *variable {
-	for i := len(s.active) - 1; i >= 0; i-- {
-		if s.active[i].name == name {
-			return s.active[i]
-		}
-	}
-	return nil
 }
 
 // resolveUpvalue returns the index of name among the upvalues of s, adding it to s and the enclosing functions as
@@ -126,7 +121,7 @@ func (p *parser) resolveUpvalue(s *scope, name string) int {
 		return -1
 	}
 	found := upvalueRef{name: name}
-	if v := s.outer.local(name); v != nil {
+	if v := s.outerActive.find(name); v != nil {
 		v.captured = true
 		found.local = v
 	} else if found.outer = p.resolveUpvalue(s.outer, name); found.outer < 0 {
@@ -155,23 +150,31 @@ func (p *parser) atBlockEnd() bool {
 func (p *parser) statements() []statement {
 	p.enter()
 	var all []statement
+	segments := p.newSegmenter()
 	for last := false; !last && !p.atBlockEnd(); {
 		var s statement
-		s, last = p.statement()
-		if s != nil {
-			all = append(all, s)
+		s, last = p.terminatedStatement()
+		all = append(all, s)
+		if full := segments.add(p); full != nil {
+			all = replaceLast(all, full.count, statement(full))
 		}
-		p.accept(';')
 	}
 	p.leave()
 	return all
 }
 
+// terminatedStatement is like statement, but also consumes a following semicolon.
+func (p *parser) terminatedStatement() (s statement, last bool) {
+	s, last = p.statement()
+	p.accept(';')
+	return s, last
+}
+
 // block parses statements in a scope of their own.
 func (p *parser) block() []statement {
-	active := len(p.scope.active)
+	active := p.scope.active
 	all := p.statements()
-	p.scope.active = p.scope.active[:active]
+	p.scope.active = active
 	return all
 }
 
@@ -251,20 +254,20 @@ func (p *parser) ifStatement(line int) statement {
 
 func (p *parser) repeatStatement(line int) statement {
 	p.advance()
-	active := len(p.scope.active)
+	active := p.scope.active
 	p.scope.loops++
 	body := p.statements()
 	p.expectClosing(tokenUntil, tokenRepeat, line)
 	until := p.expression() // the body's variables are still in scope
 	p.scope.loops--
-	p.scope.active = p.scope.active[:active]
+	p.scope.active = active
 	return &repeatStat{body, until, p.lastLine}
 }
 
 func (p *parser) forStatement(line int) statement {
 	p.advance()
 	name := p.name()
-	active := len(p.scope.active)
+	active := p.scope.active
 	var s statement
 	switch p.token {
 	case '=':
@@ -275,7 +278,7 @@ func (p *parser) forStatement(line int) statement {
 		p.unexpected("'=' or 'in' expected")
 	}
 	p.expectClosing(tokenEnd, tokenFor, line)
-	p.scope.active = p.scope.active[:active]
+	p.scope.active = active
 	return s
 }
 

@@ -216,39 +216,53 @@ func (p *parser) table() expression {
 	line := p.line
 	t := &tableExpr{line: line}
 	p.expect('{')
-	var pending expression // the previous item's value, if it was positional
-	for p.token != '}' {
-		p.fixAccessLine(pending)
-		pending = nil
-		item := tableItem{}
-		switch {
-		case p.token == tokenName && p.peek() == '=':
-			item.key = &literal{nameValue(p.name())}
-			p.advance()
-		case p.token == '[':
-			p.advance()
-			item.key = p.expression()
-			p.expect(']')
-			p.expect('=')
-		}
-		item.value = p.expression()
-		item.line = p.lastLine
-		if item.key == nil {
-			pending = item.value
-		}
+	segments := p.newSegmenter()
+	var item tableItem
+	for more := p.token != '}'; more; {
+		item, more = p.tableItem()
 		t.items = append(t.items, item)
-		if !p.accept(',') && !p.accept(';') {
+		t.count++
+		if item.key != nil {
+			t.keyed++
+		}
+		if !more { // the last item stays in the tree
 			break
+		}
+		if full := segments.add(p); full != nil {
+			t.items = replaceLast(t.items, full.count, tableItem{value: full})
 		}
 	}
 	p.expectClosing('}', '{', line)
-	p.fixAccessLine(pending)
+	if item.key == nil {
+		p.fixAccessLine(item.value)
+	}
 	return t
+}
+
+// tableItem parses an item of a table constructor and its separator, and reports whether another item follows.
+func (p *parser) tableItem() (item tableItem, more bool) {
+	switch {
+	case p.token == tokenName && p.peek() == '=':
+		item.key = &literal{nameValue(p.name())}
+		p.advance()
+	case p.token == '[':
+		p.advance()
+		item.key = p.expression()
+		p.expect(']')
+		p.expect('=')
+	}
+	item.value = p.expression()
+	item.line = p.lastLine
+	more = (p.accept(',') || p.accept(';')) && p.token != '}'
+	if more && item.key == nil {
+		p.fixAccessLine(item.value)
+	}
+	return item, more
 }
 
 // function parses a function's parameters and body. A method gets the implicit parameter self.
 func (p *parser) function(method bool, line int) expression {
-	s := &scope{outer: p.scope, line: line}
+	s := &scope{outer: p.scope, outerActive: p.scope.active, line: line}
 	p.scope = s
 	p.expect('(')
 	if method {

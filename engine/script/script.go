@@ -31,10 +31,14 @@ func compileSource(source, name string, nesting int) (p *Proto, err error) {
 		return nil, errors.New("the source has more than " + strconv.Itoa(maxSource) + " bytes")
 	}
 	chunk := chunkName(name, syntaxNameSize)
-	return compile(parse(source, chunk, nesting), &compileUnit{chunk, chunkName(name, runtimeNameSize), name, 0}), nil
+	segmentSize := 0
+	if len(source) > maxWholeSource {
+		segmentSize = segmentBytes
+	}
+	return compile(parse(source, chunk, nesting, segmentSize), &compileUnit{chunk, chunkName(name, runtimeNameSize), name, 0}), nil
 }
 
-// maxSource limits the size of a source, because compilation needs about a hundred times as much memory.
+// maxSource limits the size of a source, because compilation can need a hundred times as much memory.
 const maxSource = 4 << 20
 
 // The sizes of Lua's buffers for a chunk name, including the terminating zero byte, in syntax errors and in runtime

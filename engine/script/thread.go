@@ -258,8 +258,8 @@ func (t *thread) operandName(slot int) (kind, name string) {
 		if n.pc != f.pc-1 {
 			break
 		}
-		if n.slot == int32(slot) {
-			return n.kind, n.name
+		if int(n.slot) == slot {
+			return operandKinds[n.kind], n.name
 		}
 	}
 	return "", ""

@@ -13,10 +13,10 @@ const noise = 384 << 10
 // tolerance covers the load factors of maps and the spare capacity of slices.
 func Check(t *testing.T, estimate func() int64, steps ...func()) {
 	t.Helper()
-	heapBefore, estimateBefore := live(), estimate()
+	heapBefore, estimateBefore := Live(), estimate()
 	for i, step := range steps {
 		step()
-		heap, estimated := live()-heapBefore, estimate()-estimateBefore
+		heap, estimated := Live()-heapBefore, estimate()-estimateBefore
 		t.Logf("step %d: the heap has grown by %d bytes, and the estimate by %d", i+1, heap, estimated)
 		if heap > estimated+estimated/3+noise || estimated > heap+heap/2+noise {
 			t.Errorf("after step %d, the estimate is %d bytes, want about %d", i+1, estimated, heap)
@@ -25,7 +25,8 @@ func Check(t *testing.T, estimate func() int64, steps ...func()) {
 	runtime.KeepAlive(steps)
 }
 
-func live() int64 {
+// Live returns the size of the reachable objects on the heap, in bytes.
+func Live() int64 {
 	runtime.GC()
 	runtime.GC() // the first collection only ages the contents of pools
 	var m runtime.MemStats

@@ -207,10 +207,17 @@ func (d *Document) Encode() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode the cluster metadata: %w", err)
 	}
-	if len(b) > MaxDocument {
-		return nil, fmt.Errorf("the cluster metadata would have %d bytes, more than %d", len(b), MaxDocument)
+	if err := checkEncodedLength(len(b)); err != nil {
+		return nil, err
 	}
 	return b, nil
+}
+
+func checkEncodedLength(length int) error {
+	if length > MaxDocument {
+		return fmt.Errorf("the cluster metadata would have %d bytes, more than %d", length, MaxDocument)
+	}
+	return nil
 }
 
 // Decode strictly decodes and validates the metadata.

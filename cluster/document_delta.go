@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"hash/maphash"
 	"iter"
 	"slices"
 
@@ -11,62 +12,77 @@ import (
 )
 
 // The metadata of a large cluster takes hundreds of kilobytes, while a new version changes only a few shards. The log
-// therefore carries only the differences between versions (diffEdits), and a node decodes only the nodes, shards and users
+// therefore carries only the differences between versions (decoded.editsTo), and a node decodes only the nodes, shards and users
 // whose bytes have changed (decoded.decodeNext).
 
-// diffEdits returns the edits that turn the encoded metadata old into next.
-func diffEdits(old, next []byte) []command.MetaEdit {
-	offsets := map[string]int{}
-	var oldUsers []byte
-	var usersOffset int
-	for at, piece := range splitPieces(old) {
-		if bytes.HasPrefix(piece, usersField) {
-			oldUsers, usersOffset = piece, at
-		} else {
-			offsets[string(piece)] = at
-		}
-	}
-	list := []command.MetaEdit{{}}
-	for _, piece := range splitPieces(next) {
-		if bytes.HasPrefix(piece, usersField) {
-			list = appendUserEdits(list, oldUsers, usersOffset, piece)
-			continue
-		}
-		last := &list[len(list)-1]
-		switch at, known := offsets[string(piece)]; {
-		case !known:
-			last.Text = append(last.Text, piece...)
-		case len(last.Text) == 0 && at == last.Offset+last.Length:
-			last.Length += len(piece)
-		default:
-			list = append(list, command.MetaEdit{Offset: at, Length: len(piece)})
-		}
-	}
-	return list
+// editList builds the edits that produce a text from the previous one.
+type editList struct {
+	edits  []command.MetaEdit
+	length int // of the text so far
 }
 
-// splitPieces splits encoded metadata before each node, shard, move and migration, and around the users. It yields each
-// piece with its offset. The split points affect only the size of the edits, not their correctness.
+// keep appends a range of the previous text.
+func (l *editList) keep(offset, length int) {
+	l.length += length
+	if n := len(l.edits); n > 0 {
+		if last := &l.edits[n-1]; len(last.Text) == 0 && last.Offset+last.Length == offset {
+			last.Length += length
+			return
+		}
+	}
+	l.edits = append(l.edits, command.MetaEdit{Offset: offset, Length: length})
+}
+
+// insert appends new bytes.
+func (l *editList) insert(text []byte) {
+	l.length += len(text)
+	if len(l.edits) == 0 {
+		l.edits = append(l.edits, command.MetaEdit{})
+	}
+	last := &l.edits[len(l.edits)-1]
+	last.Text = append(last.Text, text...)
+}
+
+// diff appends next. It keeps the pieces that are also in old, which begins at offset in the previous text.
+func (l *editList) diff(old []byte, offset int, next []byte) {
+	offsets := map[string]int{}
+	for at, piece := range splitPieces(old) {
+		offsets[string(piece)] = offset + at
+	}
+	for _, piece := range splitPieces(next) {
+		if at, known := offsets[string(piece)]; known {
+			l.keep(at, len(piece))
+		} else {
+			l.insert(piece)
+		}
+	}
+}
+
+// editsTo returns the edits that turn the receiver's encoding into the result of d.Encode.
+func (before *decoded) editsTo(d *Document) ([]command.MetaEdit, error) {
+	head, tail, err := d.encodeWithoutUsers()
+	if err != nil {
+		return nil, err
+	}
+	var l editList
+	l.diff(before.head, 0, head)
+	if err := before.editUsers(&l, d.Users.list()); err != nil {
+		return nil, err
+	}
+	l.diff(before.tail, len(before.head)+before.users.length, tail)
+	return l.edits, checkEncodedLength(l.length)
+}
+
+// splitPieces splits a part of the encoded metadata before each node, shard, move and migration, and around the field of the users.
+// It yields each piece with its offset. The split points affect only the size of the edits, not their correctness.
 func splitPieces(text []byte) iter.Seq2[int, []byte] {
 	return func(yield func(int, []byte) bool) {
 		at := 0
-		usersAt, listEnd := bytes.Index(text, usersField), 0
-		if usersAt >= 0 { // the list of users is long, and has no split point
-			listEnd = usersAt + max(bytes.IndexByte(text[usersAt:], ']'), 0)
-		}
-		sourceAt := listEnd + bytes.Index(text[listEnd:], []byte(`,"source":`))
-		if sourceAt < listEnd {
-			sourceAt = len(text)
-		}
-		for _, end := range []int{usersAt, sourceAt, len(text)} {
+		for _, end := range []int{bytes.Index(text, usersField), bytes.Index(text, []byte(`,"source":`)), len(text)} {
 			for at < end {
-				from := at + 1
-				if at == usersAt {
-					from = max(from, listEnd)
-				}
 				next := end
-				if i := bytes.Index(text[from:end], []byte(`{"id":`)); i >= 0 {
-					next = from + i
+				if i := bytes.Index(text[at+1:end], []byte(`{"id":`)); i >= 0 {
+					next = at + 1 + i
 				}
 				if !yield(at, text[at:next]) {
 					return
@@ -77,28 +93,44 @@ func splitPieces(text []byte) iter.Seq2[int, []byte] {
 	}
 }
 
-// decoded is an immutable Document together with its encoding.
+// decoded is an immutable Document together with its encoding, which consists of head, the elements of users, and tail.
 type decoded struct {
-	*Document // nil until there is a first version
-	text      []byte
-	nodes     decodedList[Node]
-	shards    decodedList[Shard]
-	users     decodedList[User]
+	*Document  // nil until there is a first version
+	head, tail []byte
+	nodes      decodedList[Node]
+	shards     decodedList[Shard]
+	users      decodedList[User]
 }
 
 // maxSkippedElements bounds the search of decodedList.findNear. The loss of a zone changes many neighboring shards.
 const maxSkippedElements = 64
 
-// decodedList is a decoded JSON array, together with the encoding of each element.
+// decodedList is a decoded JSON array. It describes the encoding of each element by a hash, so that a new version can be decoded
+// where the engine stores it, and no copy of it is kept.
 type decodedList[T any] struct {
-	elements []T
-	texts    [][]byte
+	elements  []T
+	encodings []elementEncoding
+	length    int // of the encoded array, without the brackets
 }
 
-// decodeNext decodes another version, with the same result as Decode. The result shares memory with the receiver, and
-// retains text.
+type elementEncoding struct {
+	hash           uint64
+	offset, length int32 // in the encoded array
+}
+
+// elementSeed is random, so that no client can choose users whose hashes collide.
+var elementSeed = maphash.MakeSeed()
+
+// begins reports whether text starts with the encoding.
+func (e elementEncoding) begins(text []byte) bool {
+	return len(text) >= int(e.length) && maphash.Bytes(elementSeed, text[:e.length]) == e.hash
+}
+
+// decodeNext decodes another version, with the same result as Decode. The result shares memory with the receiver, but
+// not with text.
 func (before *decoded) decodeNext(text []byte) (decoded, error) {
-	after := decoded{text: text}
+	var after decoded
+	var tailLength int
 	head, rest, ok := bytes.Cut(text, []byte(`,"nodes":[`))
 	if ok {
 		after.nodes, rest, ok = before.nodes.decodeNext(rest)
@@ -110,7 +142,7 @@ func (before *decoded) decodeNext(text []byte) (decoded, error) {
 		after.shards, rest, ok = before.shards.decodeNext(rest)
 	}
 	if ok {
-		after.users, rest, ok = before.decodeUserList(rest)
+		after.users, rest, tailLength, ok = before.decodeUserList(rest)
 	}
 	var d Document
 	ok = ok && len(text) <= MaxDocument && strictJSON(slices.Concat(head, rest), &d) == nil && d.Nodes == nil && d.Shards == nil
@@ -119,24 +151,26 @@ func (before *decoded) decodeNext(text []byte) (decoded, error) {
 	}
 	if !ok {
 		d, err := Decode(text) // not in the layout that Encode produces
-		return decoded{Document: &d, text: text}, err
+		return decoded{Document: &d, head: bytes.Clone(text)}, err
 	}
 	d.Nodes, d.Shards = after.nodes.elements, after.shards.elements
 	if after.users.elements != nil {
 		d.Users.List = after.users.elements
 	}
-	if err := d.Validate(); err != nil {
+	if err := d.validateAfter(before.users.elements); err != nil {
 		return decoded{}, fmt.Errorf("%w: %w", ErrDocument, err)
 	}
 	after.Document = &d
+	tailAt := len(text) - tailLength
+	after.head, after.tail = bytes.Clone(text[:tailAt-after.users.length]), bytes.Clone(text[tailAt:])
 	return after, nil
 }
 
-// findNear returns the index of an element that matches, if it is at next or shortly after. Elements that have changed or have been
-// removed lie in between.
-func (before decodedList[T]) findNear(next int, matches func(i int) bool) (i int, found bool) {
-	for i = next; i < min(next+maxSkippedElements, len(before.texts)); i++ {
-		if matches(i) {
+// findNear returns the index of the element with which text starts, if it is at next or shortly after. Elements that have changed or
+// have been removed lie in between.
+func (l *decodedList[T]) findNear(next int, text []byte) (i int, found bool) {
+	for i = next; i < min(next+maxSkippedElements, len(l.encodings)); i++ {
+		if l.encodings[i].begins(text) {
 			return i, true
 		}
 	}
@@ -145,28 +179,29 @@ func (before decodedList[T]) findNear(next int, matches func(i int) bool) (i int
 
 // decodeNext decodes the array elements at the start of text, and returns the bytes after the closing bracket. It
 // reuses each element whose bytes equal those of the receiver's next one, also after an insertion or a removal.
-func (before decodedList[T]) decodeNext(text []byte) (after decodedList[T], rest []byte, ok bool) {
-	after = decodedList[T]{make([]T, 0, len(before.elements)+1), make([][]byte, 0, len(before.elements)+1)}
-	for next := 0; ; {
-		var length int
-		if i, known := before.findNear(next, func(i int) bool { return bytes.HasPrefix(text, before.texts[i]) }); known {
-			next = i + 1
-			after.elements, length = append(after.elements, before.elements[i]), len(before.texts[i])
+func (l *decodedList[T]) decodeNext(text []byte) (after decodedList[T], rest []byte, ok bool) {
+	after.elements, after.encodings = make([]T, 0, len(l.elements)+1), make([]elementEncoding, 0, len(l.elements)+1)
+	for at, next := 0, 0; ; at += len(",") {
+		var encoding elementEncoding
+		if i, known := l.findNear(next, text[at:]); known {
+			after.elements, encoding, next = append(after.elements, l.elements[i]), l.encodings[i], i+1
 		} else {
-			r := json.NewDecoder(bytes.NewReader(text))
+			r := json.NewDecoder(bytes.NewReader(text[at:]))
 			r.DisallowUnknownFields()
 			element := new(T)
 			if r.Decode(element) != nil {
 				return after, nil, false
 			}
-			after.elements, length = append(after.elements, *element), int(r.InputOffset())
+			after.elements, encoding.length = append(after.elements, *element), int32(r.InputOffset())
+			encoding.hash = maphash.Bytes(elementSeed, text[at:][:encoding.length])
 		}
-		after.texts = append(after.texts, text[:length])
-		if text = text[length:]; len(text) == 0 || text[0] != ',' {
-			rest, ok = bytes.CutPrefix(text, []byte("]"))
-			after.elements = slices.Clip(after.elements)
+		encoding.offset = int32(at)
+		after.encodings = append(after.encodings, encoding)
+		at += int(encoding.length)
+		if at == len(text) || text[at] != ',' {
+			after.elements, after.length = slices.Clip(after.elements), at
+			rest, ok = bytes.CutPrefix(text[at:], []byte("]"))
 			return after, rest, ok
 		}
-		text = text[1:]
 	}
 }

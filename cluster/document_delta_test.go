@@ -4,7 +4,12 @@ import (
 	"bytes"
 	"fmt"
 	"reflect"
+	"slices"
 	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/larder-db/larder/engine/command"
 )
 
 // largeCluster returns the metadata of a cluster in three zones, with shards placed by the planner.
@@ -40,13 +45,39 @@ func mustEncode(t testing.TB, d Document) []byte {
 	return text
 }
 
-// diffAndApply computes the edits from old to next and applies them. It returns the result and the size of the edits.
-func diffAndApply(old, next []byte) (result []byte, length int) {
-	for _, e := range diffEdits(old, next) {
+// applyEdits returns the result of edits on old, and their size.
+func applyEdits(old []byte, edits []command.MetaEdit) (result []byte, length int) {
+	for _, e := range edits {
 		result = append(append(result, old[e.Offset:e.Offset+e.Length]...), e.Text...)
 		length += 16 + len(e.Text)
 	}
 	return result, length
+}
+
+// nextVersion checks that the edits from known to d give d's encoding in at most maxEdits bytes, and that incremental decoding gives d.
+func nextVersion(t *testing.T, known decoded, d Document, maxEdits int) decoded {
+	t.Helper()
+	text := mustEncode(t, d)
+	edits, err := known.editsTo(&d)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if result, length := applyEdits(mustEncode(t, *known.Document), edits); !bytes.Equal(result, text) || length > maxEdits {
+		t.Errorf("version %d: edits of %d bytes for metadata of %d; correct result: %t", d.Version, length, len(text), bytes.Equal(result, text))
+	}
+	next, err := known.decodeNext(text)
+	if err != nil || !bytes.Equal(mustEncode(t, *next.Document), text) {
+		t.Fatalf("version %d: incremental decoding gives different metadata: %v", d.Version, err)
+	}
+	return next
+}
+
+// tenants returns the lines of count users.
+func tenants(count int) (set [][]byte) {
+	for i := range count {
+		set = append(set, fmt.Appendf(nil, "tenant%03d on #%064d ~tenant%d:* +@all", i, i, i))
+	}
+	return set
 }
 
 // TestMetadataDeltasAreSmall checks that the edits between two versions of large metadata are small, and that incremental decoding
@@ -68,13 +99,9 @@ func TestMetadataDeltasAreSmall(t *testing.T) {
 		RemoveShard{301},
 	} {
 		d = mustApply(t, d, o)
-		text := mustEncode(t, d)
-		if result, length := diffAndApply(known.text, text); !bytes.Equal(result, text) || length > 2000 {
-			t.Errorf("%T: edits of %d bytes for metadata of %d; correct result: %t", o, length, len(text), bytes.Equal(result, text))
-		}
-		next, err := known.decodeNext(text)
-		if err != nil || !reflect.DeepEqual(*next.Document, d) {
-			t.Fatalf("%T: incremental decoding gives different metadata: %v", o, err)
+		next := nextVersion(t, known, d, 2000)
+		if !reflect.DeepEqual(*next.Document, d) {
+			t.Fatalf("%T: incremental decoding gives different metadata", o)
 		}
 		if &next.Shards[0].Replicas[0] != &known.Shards[0].Replicas[0] {
 			t.Errorf("%T: a shard that has not changed was decoded again", o)
@@ -85,11 +112,7 @@ func TestMetadataDeltasAreSmall(t *testing.T) {
 
 // TestChangeOfOneUserIsSmall checks that the other users are neither logged nor decoded again.
 func TestChangeOfOneUserIsSmall(t *testing.T) {
-	var set [][]byte
-	for i := range 300 {
-		set = append(set, fmt.Appendf(nil, "tenant%03d on ~tenant%d:* +@all", i, i))
-	}
-	d := mustApply(t, threeNodeCluster(t, 3), ChangeUsers{Set: set})
+	d := mustApply(t, threeNodeCluster(t, 3), ChangeUsers{Set: tenants(300)})
 	known, err := new(decoded).decodeNext(mustEncode(t, d))
 	if err != nil {
 		t.Fatal(err)
@@ -97,20 +120,11 @@ func TestChangeOfOneUserIsSmall(t *testing.T) {
 	for _, o := range []ChangeUsers{
 		{Set: lines("a on")}, {Set: lines("z on")}, {Set: lines("tenant100 off")}, {Set: lines("tenant100b off")},
 		{Remove: []string{"a"}}, {Remove: []string{"z"}}, {Remove: []string{"tenant010", "tenant011"}},
+		{Set: lines("a on", "tenant150 off", "z on"), Remove: []string{"tenant020", "tenant280"}},
 	} {
 		o.Version = d.Users.Version
 		d = mustApply(t, d, o)
-		text, err := known.encodeNext(&d)
-		if err != nil || !bytes.Equal(text, mustEncode(t, d)) {
-			t.Fatalf("%q: incremental encoding gives other bytes: %v", o.Set, err)
-		}
-		if result, length := diffAndApply(known.text, text); !bytes.Equal(result, text) || length > 1000 {
-			t.Errorf("%q: edits of %d bytes for metadata of %d; correct result: %t", o.Set, length, len(text), bytes.Equal(result, text))
-		}
-		next, err := known.decodeNext(text)
-		if err != nil || !reflect.DeepEqual(*next.Document, d) {
-			t.Fatalf("%q: incremental decoding gives different metadata: %v", o.Set, err)
-		}
+		next := nextVersion(t, known, d, 1000)
 		before, _ := findUser(known.Users.List, []byte("tenant299"))
 		after, _ := findUser(next.Users.List, []byte("tenant299"))
 		if &next.Users.List[after].Line[0] != &known.Users.List[before].Line[0] {
@@ -120,7 +134,50 @@ func TestChangeOfOneUserIsSmall(t *testing.T) {
 	}
 }
 
-// FuzzNextVersion checks, for arbitrary bytes, that the edits reproduce them and that incremental decoding agrees with Decode.
+// TestIncrementalValidationOfUsers checks that a list that may be unsorted gets the same verdict after any valid one.
+func TestIncrementalValidationOfUsers(t *testing.T) {
+	user := rapid.Map(rapid.StringMatching("[a-f] (on|off)"), func(line string) User { return User{Line: []byte(line)} })
+	byName := func(a, b User) int { return bytes.Compare(nameOf(a.Line), nameOf(b.Line)) }
+	rapid.Check(t, func(t *rapid.T) {
+		valid := rapid.SliceOfDistinct(user, func(u User) string { return userName(u.Line) }).Draw(t, "valid")
+		slices.SortFunc(valid, byName)
+		from := rapid.IntRange(0, len(valid)).Draw(t, "from")
+		to := rapid.IntRange(0, len(valid)).Draw(t, "to")
+		users := slices.Concat(valid[:from], rapid.SliceOfN(user, 0, 2).Draw(t, "added"), valid[to:])
+		want := 0
+		for i := 1; i < len(users); i++ {
+			if byName(users[i-1], users[i]) >= 0 {
+				want++
+			}
+		}
+		var f problems
+		if validateUsers(&f, users, valid); len(f) != want {
+			t.Errorf("got the problems %v, want %d", f, want)
+		}
+	})
+}
+
+// TestEditsAddAndRemoveAllUsers covers the versions that have no list of users, or an empty one.
+func TestEditsAddAndRemoveAllUsers(t *testing.T) {
+	d := threeNodeCluster(t, 3)
+	known, err := new(decoded).decodeNext(mustEncode(t, d))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, o := range []ChangeUsers{
+		{Set: lines("a on", "b on")}, {Set: lines("c on"), Remove: []string{"a", "b"}}, {Remove: []string{"c"}}, {Set: lines("d on")},
+	} {
+		o.Version = uint64(i)
+		d = mustApply(t, d, o)
+		known = nextVersion(t, known, d, 1000)
+	}
+	d.Users = &Users{Version: 9, List: slices.Repeat([]User{{Line: make([]byte, 1<<20)}}, 7)}
+	if _, err := known.editsTo(&d); err == nil {
+		t.Error("edits beyond MaxDocument were accepted")
+	}
+}
+
+// FuzzNextVersion checks, for arbitrary bytes, that incremental decoding agrees with Decode, and that edits lead back from them.
 func FuzzNextVersion(f *testing.F) {
 	d := threeNodeCluster(f, 3)
 	old := mustEncode(f, mustApply(f, d, ChangeUsers{Set: lines("a on", "b off")}))
@@ -137,13 +194,17 @@ func FuzzNextVersion(f *testing.F) {
 		f.Add(bytes.Replace(old, []byte(change[0]), []byte(change[1]), 1))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
-		if result, _ := diffAndApply(old, text); !bytes.Equal(result, text) {
-			t.Errorf("the edits produce %q", result)
-		}
 		want, wantErr := Decode(text)
 		got, err := known.decodeNext(text)
 		if (err == nil) != (wantErr == nil) || err == nil && !reflect.DeepEqual(*got.Document, want) {
 			t.Errorf("decoded %+v, %v; want %+v, %v", got.Document, err, want, wantErr)
+		}
+		if err != nil {
+			return
+		}
+		edits, err := got.editsTo(known.Document)
+		if result, _ := applyEdits(text, edits); err != nil || !bytes.Equal(result, old) {
+			t.Errorf("the edits produce %q, %v", result, err)
 		}
 	})
 }

@@ -3,85 +3,119 @@ package cluster
 import (
 	"bytes"
 	"encoding/json"
+	"iter"
 	"slices"
-
-	"github.com/larder-db/larder/engine/command"
 )
 
 // The users may take megabytes of the metadata, while a new version changes at most a few of them. The others are therefore
-// neither encoded, logged nor decoded again.
+// neither validated, encoded, logged nor decoded again.
 
 var (
 	usersField    = []byte(`,"users":`)
 	userListField = []byte(`,"list":[`)
 )
 
-// cutUserList splits encoded metadata before the first of its users.
+// UserDiff is a step from one list of users to another: Kept users are the same in both lists, and then Old is replaced by New.
+type UserDiff struct {
+	Kept int
+	Old  *User // nil if New is added
+	New  *User // nil if Old is removed; both are nil at the end of the lists
+}
+
+// DiffUsers yields the steps from one sorted list to another, in order. It does not read the lines that the lists share.
+func DiffUsers(before, after []User) iter.Seq[UserDiff] {
+	return func(yield func(UserDiff) bool) {
+		for old, next := before, after; len(old) > 0 || len(next) > 0; {
+			step := UserDiff{Kept: countSameUsers(old, next)}
+			old, next = old[step.Kept:], next[step.Kept:]
+			order := 0
+			if len(old) > 0 && len(next) > 0 {
+				order = bytes.Compare(nameOf(old[0].Line), nameOf(next[0].Line))
+			}
+			if len(old) > 0 && order <= 0 {
+				step.Old, old = &old[0], old[1:]
+			}
+			if len(next) > 0 && order >= 0 {
+				step.New, next = &next[0], next[1:]
+			}
+			if !yield(step) {
+				return
+			}
+		}
+	}
+}
+
+// countSameUsers returns the length of the common prefix of two lists.
+func countSameUsers(a, b []User) int {
+	n := min(len(a), len(b))
+	if n > 0 && &a[0] == &b[0] {
+		return n
+	}
+	for i := range n {
+		if !a[i].same(b[i]) {
+			return i
+		}
+	}
+	return n
+}
+
+// cutUserList splits encoded metadata before the first of its users. If there is no list of users, head is the whole text.
 func cutUserList(text []byte) (head, rest []byte, found bool) {
 	_, users, _ := bytes.Cut(text, usersField)
 	_, rest, found = bytes.Cut(users, userListField)
 	return text[:len(text)-len(rest)], rest, found
 }
 
-// encodeNext encodes another version, with the same result as Document.Encode.
-func (before *decoded) encodeNext(d *Document) ([]byte, error) {
-	if d.Users == nil || len(d.Users.List) == 0 {
-		return d.Encode()
+// encodeWithoutUsers returns the parts of the result of Encode before and after the elements of the list of users.
+func (d *Document) encodeWithoutUsers() (head, tail []byte, err error) {
+	if len(d.Users.list()) == 0 {
+		head, err = d.Encode()
+		return head, nil, err
 	}
 	outline, users := *d, *d.Users
 	outline.Users, users.List = &users, []User{}
 	text, err := outline.Encode()
-	if err != nil {
-		return nil, err
-	}
-	head, tail, _ := cutUserList(text)
-	text = append(make([]byte, 0, max(len(before.text)+len(before.text)/64, len(text))), head...)
-	next := 0
-	for _, u := range d.Users.List {
-		var element []byte
-		if at, known := before.users.findNear(next, func(i int) bool { return u.same(before.users.elements[i]) }); known {
-			element, next = before.users.texts[at], at+1
-		} else if element, err = json.Marshal(u); err != nil {
-			return nil, err
-		}
-		text = append(append(text, element...), ',')
-	}
-	if text = append(text[:len(text)-1], tail...); len(text) > MaxDocument {
-		return d.Encode() // for its error
-	}
-	return text, nil
+	head, tail, _ = cutUserList(text)
+	return head, tail, err
 }
 
-// decodeUserList decodes the users in a part of the encoded metadata, and returns that part without them.
-func (before *decoded) decodeUserList(text []byte) (users decodedList[User], outline []byte, ok bool) {
+// editUsers adds the edits that produce the elements of another list of users.
+func (before *decoded) editUsers(edits *editList, users []User) error {
+	old, start, next := &before.users, edits.length, 0
+	separate := func() {
+		if edits.length > start {
+			edits.insert([]byte(","))
+		}
+	}
+	for step := range DiffUsers(old.elements, users) {
+		if step.Kept > 0 {
+			separate()
+			first, last := old.encodings[next], old.encodings[next+step.Kept-1]
+			edits.keep(len(before.head)+int(first.offset), int(last.offset+last.length-first.offset))
+			next += step.Kept
+		}
+		if step.Old != nil {
+			next++
+		}
+		if step.New != nil {
+			text, err := json.Marshal(step.New)
+			if err != nil {
+				return err
+			}
+			separate()
+			edits.insert(text)
+		}
+	}
+	return nil
+}
+
+// decodeUserList decodes the users in the end of the encoded metadata. It returns that end without them, and the length of the
+// part after them.
+func (before *decoded) decodeUserList(text []byte) (users decodedList[User], outline []byte, tailLength int, ok bool) {
 	head, rest, found := cutUserList(text)
 	if !found || bytes.HasPrefix(rest, []byte("]")) {
-		return users, text, true
+		return users, text, 0, true
 	}
 	users, rest, ok = before.users.decodeNext(rest)
-	return users, slices.Concat(head, []byte("]"), rest), ok
-}
-
-// appendUserEdits appends the edits that produce the piece next, which has the users. old is that piece of the previous version,
-// and begins at offset.
-func appendUserEdits(list []command.MetaEdit, old []byte, offset int, next []byte) []command.MetaEdit {
-	oldHead, oldList, _ := cutUserList(old)
-	head, nextList, _ := cutUserList(next)
-	last := &list[len(list)-1]
-	last.Text = append(last.Text, head...)
-	prefix := matchingLength(oldList, nextList, func(b []byte, from, to int) []byte { return b[from:to] })
-	suffix := matchingLength(oldList[prefix:], nextList[prefix:], func(b []byte, from, to int) []byte { return b[len(b)-to : len(b)-from] })
-	return append(list,
-		command.MetaEdit{Offset: offset + len(oldHead), Length: prefix, Text: slices.Clone(nextList[prefix : len(nextList)-suffix])},
-		command.MetaEdit{Offset: offset + len(old) - suffix, Length: suffix})
-}
-
-// matchingLength returns for how many bytes a and b are equal, from the end at which part counts its offsets.
-func matchingLength(a, b []byte, part func(b []byte, from, to int) []byte) (n int) {
-	for _, step := range []int{4096, 64, 1} {
-		for n+step <= min(len(a), len(b)) && bytes.Equal(part(a, n, n+step), part(b, n, n+step)) {
-			n += step
-		}
-	}
-	return n
+	return users, slices.Concat(head, []byte("]"), rest), len("]") + len(rest), ok
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,6 +21,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
 )
@@ -208,6 +210,15 @@ func (r *replayedShard) advance(t *testing.T, nodes []*testNode, shard uint32, t
 	}
 	t.Fatalf("no node has entry %+v of shard %d", to, shard)
 }
+
+// bulkCapture is a reply.Writer that captures the reply of GET.
+type bulkCapture struct {
+	reply.Writer
+	bytes []byte
+}
+
+func (b *bulkCapture) Bulk(text []byte) { b.bytes = slices.Clone(text) }
+func (b *bulkCapture) Null()            {}
 
 func (r *replayedShard) get(t *testing.T, key string) (n int64) {
 	t.Helper()

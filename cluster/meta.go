@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -174,37 +173,33 @@ func (m *Meta) refresh() error {
 	if applied == m.mu.applied {
 		return nil
 	}
-	var known []byte
-	if m.mu.decoded.Document != nil {
-		known = fmt.Appendf(nil, "%d ", m.mu.decoded.Version)
-	}
-	stored, found, err := readStored(m.opts.Engine, known)
+	next, err := readNewer(m.opts.Engine, &m.mu.decoded)
 	if err != nil {
 		return err
 	}
-	if found {
-		if err := m.installLocked(stored); err != nil {
-			return err
-		}
+	if next.Document != nil {
+		m.mu.decoded = next
+		m.view.Store(NewView(next.Document))
+		close(m.mu.changed)
+		m.mu.changed = make(chan struct{})
 	}
 	m.mu.applied = applied
 	return nil
 }
 
-// readStored reads the stored metadata, which is prefixed with its version. found is false if there is none, or if
-// known is not nil and the value starts with it; the value is then not copied.
-func readStored(e DocumentStore, known []byte) (stored []byte, found bool, err error) {
-	text := bulkCapture{known: known}
+// readNewer decodes the stored metadata. The result has no Document if there is none, or if it is not newer than known.
+func readNewer(e DocumentStore, known *decoded) (decoded, error) {
+	w := metaDecoder{known: known}
 	row := command.Lookup([]byte("GET"))
 	args := [][]byte{[]byte(row.Name), []byte(command.MetaKey)}
-	if readInPlace(e, row, args, &text) {
-		return text.bytes, text.found, nil
+	if readInPlace(e, row, args, &w) {
+		return w.next, w.err
 	}
-	text = bulkCapture{known: known}
-	if _, err := e.Detached(row, 0, args, e.Clock(), 0, &text); err != nil {
-		return nil, false, fmt.Errorf("read the cluster metadata: %w", err)
+	w = metaDecoder{known: known}
+	if _, err := e.Detached(row, 0, args, e.Clock(), 0, &w); err != nil {
+		return decoded{}, fmt.Errorf("read the cluster metadata: %w", err)
 	}
-	return text.bytes, text.found, nil
+	return w.next, w.err
 }
 
 // readInPlace runs a read without the copy of its key that Detached makes. It returns false if that is not possible.
@@ -222,58 +217,38 @@ func readInPlace(e DocumentStore, row *command.Command, args [][]byte, w reply.W
 
 // Read reads the metadata from an engine that no Raft group is using.
 func Read(e DocumentStore) (Document, error) {
-	stored, found, err := readStored(e, nil)
+	stored, err := readNewer(e, &decoded{})
 	if err != nil {
 		return Document{}, err
 	}
-	if !found {
+	if stored.Document == nil {
 		return Document{}, ErrNoDocument
 	}
-	_, b, ok := command.SplitMeta(stored)
-	if !ok {
-		return Document{}, fmt.Errorf("%w: it has no version", ErrDocument)
-	}
-	return Decode(b)
+	return *stored.Document, nil
 }
 
-// installLocked decodes stored metadata and makes it the current view, if it is newer.
-func (m *Meta) installLocked(stored []byte) error {
-	version, b, ok := command.SplitMeta(stored)
-	if !ok {
-		return fmt.Errorf("%w: it has no version", ErrDocument)
-	}
-	if old := m.view.Load(); old != nil && version <= old.Document.Version {
-		return nil
-	}
-	next, err := m.mu.decoded.decodeNext(b)
-	if err != nil {
-		return err
-	}
-	if next.Version != version {
-		return fmt.Errorf("%w: version %d is stored as version %d", ErrDocument, next.Version, version)
-	}
-	m.mu.decoded = next
-	m.view.Store(NewView(next.Document))
-	close(m.mu.changed)
-	m.mu.changed = make(chan struct{})
-	return nil
-}
-
-// bulkCapture is a reply.Writer that captures the reply of GET.
-type bulkCapture struct {
+// metaDecoder is a reply.Writer that decodes the reply to a GET of the metadata, if that is newer than known.
+type metaDecoder struct {
 	reply.Writer
-	known []byte // a value with this prefix is ignored; may be nil
-	bytes []byte
-	found bool
+	known *decoded
+	next  decoded
+	err   error
 }
 
-func (b *bulkCapture) Bulk(text []byte) {
-	if b.known == nil || !bytes.HasPrefix(text, b.known) {
-		b.bytes, b.found = bytes.Clone(text), true
+func (d *metaDecoder) Bulk(stored []byte) {
+	version, text, ok := command.SplitMeta(stored)
+	switch {
+	case !ok:
+		d.err = fmt.Errorf("%w: it has no version", ErrDocument)
+	case d.known.Document == nil || version > d.known.Version:
+		d.next, d.err = d.known.decodeNext(text)
+		if d.err == nil && d.next.Version != version {
+			d.err = fmt.Errorf("%w: version %d is stored as version %d", ErrDocument, d.next.Version, version)
+		}
 	}
 }
 
-func (b *bulkCapture) Null() {}
+func (d *metaDecoder) Null() {}
 
 // View returns this node's copy of the metadata, or nil if it has none yet. The copy may lag behind the committed
 // state.

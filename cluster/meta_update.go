@@ -188,15 +188,21 @@ func (m *Meta) current() (decoded, error) {
 // compareAndSet proposes next as the successor of now, and waits. done is false if another leader has stored a version
 // first.
 func (m *Meta) compareAndSet(now decoded, next *Document) (done bool, err error) {
-	text, err := now.encodeNext(next)
+	args, err := now.commandFor(next)
 	if err != nil {
 		return false, err
 	}
-	args := command.MetaArgs(now.Version, text)
-	if supportsEdits(now.Document) && supportsEdits(next) {
-		args = command.MetaEditArgs(now.Version, diffEdits(now.text, text))
-	}
 	return m.propose(context.Background(), args)
+}
+
+// commandFor returns the log command that replaces the receiver by next.
+func (before *decoded) commandFor(next *Document) ([][]byte, error) {
+	if supportsEdits(before.Document) && supportsEdits(next) {
+		edits, err := before.editsTo(next)
+		return command.MetaEditArgs(before.Version, edits), err
+	}
+	text, err := next.Encode()
+	return command.MetaArgs(before.Version, text), err
 }
 
 // supportsEdits reports whether all nodes, including gone ones, can apply LARDER.META-EDIT.

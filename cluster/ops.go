@@ -153,7 +153,7 @@ func applyChange(d Document, change func(Document) (Document, error)) (next Docu
 	if !reflect.DeepEqual(clientVisible(&d), clientVisible(&next)) {
 		next.Epoch++
 	}
-	if err := next.Validate(); err != nil {
+	if err := next.validateAfter(d.Users.list()); err != nil {
 		return d, false, fmt.Errorf("the change would make the cluster metadata invalid: %w", err)
 	}
 	return next, true, nil

@@ -49,21 +49,37 @@ func findUser(list []User, name []byte) (at int, found bool) {
 
 func (u User) same(other User) bool { return u.Born == other.Born && bytes.Equal(u.Line, other.Line) }
 
-// validateUsers checks the number, order and total size of the users.
-func (d *Document) validateUsers(f *problems) {
-	if d.Users == nil {
-		return
+// list returns u.List. u may be nil.
+func (u *Users) list() []User {
+	if u == nil {
+		return nil
 	}
-	f.check(len(d.Users.List) <= MaxUsers, "%d users, more than %d", len(d.Users.List), MaxUsers)
-	size := 0
-	var previous []byte
-	for i, u := range d.Users.List {
-		size += len(u.Line)
-		name := nameOf(u.Line)
-		if i > 0 && bytes.Compare(previous, name) >= 0 {
+	return u.List
+}
+
+// validateUsers checks the number, order and total size of users. It checks the order only where they differ from the sorted list
+// valid.
+func validateUsers(f *problems, users, valid []User) {
+	f.check(len(users) <= MaxUsers, "%d users, more than %d", len(users), MaxUsers)
+	at := 0
+	checkOrder := func() {
+		if name := nameOf(users[at].Line); at > 0 && bytes.Compare(nameOf(users[at-1].Line), name) >= 0 {
 			f.add("user %.50q is not sorted by name", name)
 		}
-		previous = name
+	}
+	for step := range DiffUsers(valid, users) {
+		if step.Kept > 0 {
+			checkOrder()
+			at += step.Kept
+		}
+		if step.New != nil {
+			checkOrder()
+			at++
+		}
+	}
+	size := 0
+	for i := range users {
+		size += len(users[i].Line)
 	}
 	f.check(size <= maxUserText, "the users' rules have %d bytes, more than %d", size, maxUserText)
 }
@@ -131,10 +147,7 @@ func (o SeedUsers) Apply(d Document) (Document, error) {
 // replaceUsers returns d with its users replaced by next plus the lines in more. Existing users keep their Born. If the
 // result equals the current users, d is returned unchanged.
 func (d Document) replaceUsers(next Users, more [][]byte) (Document, error) {
-	var before []User
-	if d.Users != nil {
-		before = d.Users.List
-	}
+	before := d.Users.list()
 	for _, line := range more {
 		u := User{line, next.Version}
 		if at, found := findUser(before, nameOf(line)); found && before[at].Born != 0 {
@@ -146,11 +159,10 @@ func (d Document) replaceUsers(next Users, more [][]byte) (Document, error) {
 	if d.Users != nil && d.Users.FromFiles == next.FromFiles && slices.Equal(next.Followed, d.Users.Followed) && slices.EqualFunc(next.List, d.Users.List, User.same) {
 		return d, nil
 	}
-	changed := d
-	changed.Users = &next
 	var f problems
-	if changed.validateUsers(&f); len(f) > 0 {
+	if validateUsers(&f, next.List, before); len(f) > 0 {
 		return d, refuse("%v", f[0])
 	}
-	return changed, nil
+	d.Users = &next
+	return d, nil
 }

@@ -27,7 +27,10 @@ func (f *problems) add(format string, args ...any) {
 }
 
 // Validate checks the metadata's invariants, and returns an error that lists the first 100 violations.
-func (d *Document) Validate() error {
+func (d *Document) Validate() error { return d.validateAfter(nil) }
+
+// validateAfter is Validate for the successor of valid metadata with the given users.
+func (d *Document) validateAfter(validUsers []User) error {
 	var f problems
 	f.check(isHexID(d.ClusterID), "the cluster's ID %.50q is not 40 hexadecimal digits", d.ClusterID)
 	f.check(d.ReplicationFactor >= 1 && d.ReplicationFactor <= MaxReplicas,
@@ -46,7 +49,7 @@ func (d *Document) Validate() error {
 	d.validateMoves(&f)
 	d.validateMigrations(&f)
 	d.validateReshard(&f)
-	d.validateUsers(&f)
+	validateUsers(&f, d.Users.list(), validUsers)
 	d.validateDatabases(&f)
 	return errors.Join(f...)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/collection"
 )
 
 // metaCommands update the cluster metadata, which the meta group stores under MetaKey as a decimal version, a space,
@@ -74,47 +75,113 @@ func SplitMeta(stored []byte) (version uint64, document []byte, ok bool) {
 
 // setMeta implements LARDER.META.
 func setMeta(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	replaceMeta(tx, args[1], w, func(to, _ []byte) ([]byte, bool) { return append(to, args[2]...), true })
+	if m, ok := matchMeta(tx, args[1], w); ok {
+		tx.Put(0, []byte(MetaKey), keyspace.Entry{Kind: value.String, Value: append(m.nextPrefix, args[2]...)})
+		w.Simple(reply.OK)
+	}
 }
 
 // editMeta implements LARDER.META-EDIT.
 func editMeta(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	replaceMeta(tx, args[1], w, func(to, stored []byte) ([]byte, bool) {
-		edits, limit := args[2:], len(to)+MaxMeta
-		to = slices.Grow(to, len(stored)+len(stored)/16)
-		for ; len(edits) >= 3; edits = edits[3:] {
-			offset, badOffset := strconv.ParseUint(string(edits[0]), 10, 31)
-			length, badLength := strconv.ParseUint(string(edits[1]), 10, 31)
-			if badOffset != nil || badLength != nil || offset+length > uint64(len(stored)) || len(to)+int(length)+len(edits[2]) > limit {
-				return nil, false
-			}
-			to = append(append(to, stored[offset:offset+length]...), edits[2]...)
+	m, ok := matchMeta(tx, args[1], w)
+	if !ok {
+		return
+	}
+	edits, length, ok := m.parseEdits(args[2:])
+	switch {
+	case !ok:
+		w.Error(reply.Syntax)
+		return
+	case m.isInOnePiece && length <= collection.LargeString && keepsOrder(edits):
+		applyInPlace(tx.Grow(0, []byte(MetaKey), max(length, len(m.value)), m.encoding), edits)
+		if length < len(m.value) {
+			tx.Grow(0, []byte(MetaKey), length, m.encoding)
 		}
-		return to, len(edits) == 0
-	})
+	default:
+		next := make([]byte, 0, length)
+		for _, e := range edits {
+			next = append(append(next, m.value[e.Offset:e.Offset+e.Length]...), e.Text...)
+		}
+		tx.Put(0, []byte(MetaKey), keyspace.Entry{Kind: value.String, Value: next})
+	}
+	w.Simple(reply.OK)
 }
 
-// replaceMeta performs the compare-and-set and writes the reply. If the version matches, build receives the new version
-// prefix and the stored document, and appends the new document to the prefix.
-func replaceMeta(tx *keyspace.Tx, expectedText []byte, w reply.Writer, build func(to, stored []byte) (value []byte, ok bool)) {
+// storedMeta describes the value of MetaKey, which may be missing.
+type storedMeta struct {
+	value, document []byte // document is the end of value
+	encoding        value.Encoding
+	isInOnePiece    bool
+	nextPrefix      []byte // the next version and a space
+}
+
+// matchMeta returns the stored metadata if it has the expected version. Otherwise it writes the reply.
+func matchMeta(tx *keyspace.Tx, expectedText []byte, w reply.Writer) (m storedMeta, ok bool) {
 	expected, err := strconv.ParseUint(string(expectedText), 10, 64)
 	if err != nil || expected == 1<<64-1 {
 		w.Error(reply.NotInteger)
-		return
+		return m, false
 	}
-	version, stored := uint64(0), []byte(nil)
+	var version uint64
 	if e, found := tx.Peek(0, []byte(MetaKey)); found && e.Kind == value.String {
-		version, stored, _ = SplitMeta(tx.Whole(0, []byte(MetaKey), e))
+		m.value, m.encoding, m.isInOnePiece = tx.Whole(0, []byte(MetaKey), e), e.Enc, !e.Long()
+		version, m.document, _ = SplitMeta(m.value)
 	}
 	if version != expected {
 		w.Int(int64(version))
-		return
+		return m, false
 	}
-	text, ok := build(append(strconv.AppendUint(nil, expected+1, 10), ' '), stored)
-	if !ok {
-		w.Error(reply.Syntax)
-		return
+	m.nextPrefix = append(strconv.AppendUint(nil, expected+1, 10), ' ')
+	return m, true
+}
+
+// parseEdits converts the arguments that edit the document to edits of the whole value. It also returns the length of their result.
+func (m *storedMeta) parseEdits(args [][]byte) (edits []MetaEdit, length int, ok bool) {
+	edits = []MetaEdit{{Text: m.nextPrefix}}
+	for ; len(args) >= 3; args = args[3:] {
+		offset, badOffset := strconv.ParseUint(string(args[0]), 10, 31)
+		kept, badLength := strconv.ParseUint(string(args[1]), 10, 31)
+		length += int(kept) + len(args[2])
+		if badOffset != nil || badLength != nil || offset+kept > uint64(len(m.document)) || length > MaxMeta {
+			return nil, 0, false
+		}
+		edits = append(edits, MetaEdit{Offset: len(m.value) - len(m.document) + int(offset), Length: int(kept), Text: args[2]})
 	}
-	tx.Put(0, []byte(MetaKey), keyspace.Entry{Kind: value.String, Value: text})
-	w.Simple(reply.OK)
+	return edits, len(m.nextPrefix) + length, len(args) == 0
+}
+
+// keepsOrder reports whether the ranges that edits copy are in ascending order, and do not overlap.
+func keepsOrder(edits []MetaEdit) bool {
+	end := 0
+	for _, e := range edits {
+		if e.Length == 0 {
+			continue
+		}
+		if e.Offset < end {
+			return false
+		}
+		end = e.Offset + e.Length
+	}
+	return true
+}
+
+// applyInPlace applies edits that satisfy keepsOrder to b, which has room for their result. It moves only the ranges
+// whose offset changes: first those that move down, and then, from the end, those that move up. No range is therefore overwritten
+// before it has moved.
+func applyInPlace(b []byte, edits []MetaEdit) {
+	at := 0
+	for _, e := range edits {
+		if at < e.Offset {
+			copy(b[at:], b[e.Offset:e.Offset+e.Length])
+		}
+		at += e.Length + len(e.Text)
+	}
+	for _, e := range slices.Backward(edits) {
+		at -= len(e.Text)
+		copy(b[at:], e.Text)
+		at -= e.Length
+		if at > e.Offset {
+			copy(b[at:], b[e.Offset:e.Offset+e.Length])
+		}
+	}
 }

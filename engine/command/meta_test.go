@@ -2,6 +2,10 @@ package command
 
 import (
 	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -67,6 +71,69 @@ func TestMetaEdits(t *testing.T) {
 				t.Errorf("%.20q: replied %q and stored %.20q, want %q and %q", c.args, w.out, e.Value, c.replied, c.stored)
 			}
 		})
+	}
+}
+
+// editStoredMeta runs LARDER.META-EDIT, and passes the stored value to check.
+func editStoredMeta(s *space, version int, edits []MetaEdit, check func(stored []byte)) {
+	s.write(1_000_000, 0, func(tx *keyspace.Tx) {
+		args := MetaEditArgs(uint64(version), edits)
+		Lookup(args[0]).Do(tx, args, &respWriter{proto: 2})
+		e, _ := tx.Peek(0, []byte(MetaKey))
+		check(tx.Whole(0, []byte(MetaKey), e))
+	})
+}
+
+// Edits in place and edits of a copy give the same result, while the document grows and shrinks across the sizes of blocks.
+func TestRandomMetaEdits(t *testing.T) {
+	s, source := newSpace(t), rand.NewChaCha8([32]byte{})
+	r := rand.New(source)
+	var document []byte
+	for version := range 600 {
+		scale := []int{10, 3000, 100_000}[version/50%3]
+		if version%200 == 149 {
+			scale = 2 << 20
+		}
+		cuts := make([]int, 2*(1+r.IntN(4)))
+		for i := range cuts {
+			cuts[i] = r.IntN(len(document) + 1)
+		}
+		slices.Sort(cuts)
+		var edits []MetaEdit
+		for cut := range slices.Chunk(cuts, 2) {
+			text := make([]byte, r.IntN(scale)*r.IntN(2))
+			_, _ = source.Read(text) // it never fails
+			edits = append(edits, MetaEdit{cut[0], cut[1] - cut[0], text})
+		}
+		if r.IntN(5) == 0 {
+			slices.Reverse(edits)
+		}
+		var next []byte
+		for _, e := range edits {
+			next = slices.Concat(next, document[e.Offset:e.Offset+e.Length], e.Text)
+		}
+		document = next
+		editStoredMeta(s, version, edits, func(stored []byte) {
+			if !bytes.Equal(stored, fmt.Appendf(nil, "%d %s", version+1, document)) {
+				t.Fatalf("version %d has %d bytes that differ from the document of %d", version+1, len(stored), len(document))
+			}
+		})
+	}
+}
+
+func TestSmallMetaEditCopiesNoDocument(t *testing.T) {
+	const size = 500_000
+	s := newSpace(t)
+	editStoredMeta(s, 0, []MetaEdit{{Text: make([]byte, size)}}, func([]byte) {})
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	editStoredMeta(s, 1, []MetaEdit{{0, 100, []byte("new")}, {200, size - 200, nil}}, func(stored []byte) {
+		if want := len("2 ") + size - 97; len(stored) != want {
+			t.Errorf("%d bytes are stored, want %d", len(stored), want)
+		}
+	})
+	if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > size/2 {
+		t.Errorf("the edit has allocated %d bytes, want far fewer than the document's %d", after.TotalAlloc-before.TotalAlloc, size)
 	}
 }
 

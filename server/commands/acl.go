@@ -3,7 +3,6 @@ package commands
 //lint:file-ignore ST1005 the messages are redis-server's, to the letter
 
 import (
-	"bytes"
 	"crypto/rand"
 	"encoding/hex"
 	"fmt"
@@ -299,38 +298,36 @@ func aclSetUser(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error(fmt.Sprintf("ERR Unmatched parenthesis in acl selector starting at '%s'.", open))
 		return
 	}
-	c.ChangeUsers(func(users []*acl.User) ([]*acl.User, error) {
-		rules := c.Host().Rules()
-		at, found := slices.BinarySearchFunc(users, name, func(u *acl.User, name string) int { return strings.Compare(u.Name, name) })
-		if !found {
-			if len(users) >= acl.MaxUsers {
-				return nil, fmt.Errorf("There are %d users already", len(users))
+	h := c.Host()
+	c.ChangeNamedUsers([]string{name}, func(existing []*acl.User) ([]*acl.User, error) {
+		rules := h.Rules()
+		if len(existing) == 0 {
+			if count := h.Accounts.Len(); count >= acl.MaxUsers {
+				return nil, fmt.Errorf("There are %d users already", count)
 			}
-			users = slices.Insert(users, at, rules.New(name))
+			existing = append(existing, rules.New(name))
 		}
-		u, err := rules.Apply(users[at], list)
+		u, err := rules.Apply(existing[0], list)
 		if err != nil {
 			return nil, err
 		}
-		users[at] = u
-		return users, nil
+		return []*acl.User{u}, nil
 	}, func(w *resp.Writer) { w.Simple(reply.OK) })
 }
 
 func aclDelUser(c session.Client, args [][]byte, w *resp.Writer) {
-	names := resp.CloneArgs(args[2:])
-	if slices.ContainsFunc(names, func(name []byte) bool { return string(name) == acl.DefaultName }) {
+	names := make([]string, len(args)-2)
+	for i, name := range args[2:] {
+		names[i] = string(name)
+	}
+	if slices.Contains(names, acl.DefaultName) {
 		w.Error("ERR The 'default' user cannot be removed")
 		return
 	}
 	deleted := 0
-	c.ChangeUsers(func(users []*acl.User) ([]*acl.User, error) {
-		before := len(users)
-		users = slices.DeleteFunc(users, func(u *acl.User) bool {
-			return slices.ContainsFunc(names, func(name []byte) bool { return bytes.Equal(name, []byte(u.Name)) })
-		})
-		deleted = before - len(users)
-		return users, nil
+	c.ChangeNamedUsers(names, func(existing []*acl.User) ([]*acl.User, error) {
+		deleted = len(existing)
+		return nil, nil
 	}, func(w *resp.Writer) { w.Int(int64(deleted)) })
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"maps"
 	"slices"
+	"sort"
 	"strings"
 	"sync/atomic"
 
@@ -30,7 +31,8 @@ type Accounts struct {
 	commands       *rights.Table
 	defaultAccount *Account // the default user
 	peerAccount    *Account // for connections from other nodes, which have already checked permissions
-	byName         atomic.Pointer[map[string]*Account]
+	// stored has the account of each user of the metadata, in the same order. It is replaced under mu.
+	stored atomic.Pointer[accountList]
 	// outdated is set while the users may be stale. Clients admitted without a password during that time must
 	// authenticate as soon as the default user turns out to have one.
 	outdated atomic.Bool
@@ -47,7 +49,6 @@ type Accounts struct {
 	mu struct {
 		lock.Leaf
 		users     *cluster.Users
-		accounts  []*Account // of users.List
 		passwords passwords
 	}
 }
@@ -55,6 +56,7 @@ type Accounts struct {
 // Account is a stable reference to an ACL user whose rules may change. Once the user is deleted, the Account stays
 // deleted, even if a new user gets the same name.
 type Account struct {
+	name           string
 	user           atomic.Pointer[acl.User]
 	deleted        atomic.Bool
 	rulesLine      string // the rules that user was parsed from; guarded by Accounts.mu
@@ -66,6 +68,17 @@ type Account struct {
 
 // User returns the current state of the user. A deleted user has no permissions.
 func (a *Account) User() *acl.User { return a.user.Load() }
+
+// accountList is sorted by name, and never modified.
+type accountList []*Account
+
+// find returns the account with the given name, or nil.
+func (l accountList) find(name string) *Account {
+	if at, found := slices.BinarySearchFunc(l, name, func(a *Account, name string) int { return strings.Compare(a.name, name) }); found {
+		return l[at]
+	}
+	return nil
+}
 
 // passwords holds requirepass and requirepass-previous.
 type passwords struct{ current, previous string }
@@ -83,11 +96,11 @@ func (p passwords) defaultUser(rules acl.Rules) *acl.User { return p.applyTo(rul
 func newAccounts(t *Table, p passwords) *Accounts {
 	a := &Accounts{commands: buildRuleTable(t), startedWithPassword: p.current != ""}
 	rules := acl.Rules{Commands: a.commands}
-	a.defaultAccount, a.peerAccount = &Account{}, &Account{}
+	a.defaultAccount, a.peerAccount = &Account{name: acl.DefaultName}, &Account{}
 	a.defaultAccount.user.Store(p.defaultUser(rules))
 	a.peerAccount.user.Store(rules.Default(""))
 	a.mu.passwords = p
-	a.byName.Store(&map[string]*Account{acl.DefaultName: a.defaultAccount})
+	a.stored.Store(&accountList{})
 	return a
 }
 
@@ -139,9 +152,36 @@ func (a *Accounts) Default() *acl.User { return a.defaultAccount.User() }
 // password is set later.
 func (a *Accounts) allowsAnonymous() bool { return a.Default().Open() && !a.outdated.Load() }
 
+// account returns the account of the user with the given name, or nil.
+func (a *Accounts) account(name string) *Account {
+	if name == acl.DefaultName {
+		return a.defaultAccount
+	}
+	return a.stored.Load().find(name)
+}
+
+// all returns the accounts of all users, including the default one.
+func (a *Accounts) all() accountList {
+	list := *a.stored.Load()
+	if list.find(acl.DefaultName) != nil {
+		return list
+	}
+	at := sort.Search(len(list), func(i int) bool { return list[i].name > acl.DefaultName })
+	return slices.Concat(list[:at], accountList{a.defaultAccount}, list[at:])
+}
+
+// Len returns the number of users, including the default one.
+func (a *Accounts) Len() int {
+	list := *a.stored.Load()
+	if list.find(acl.DefaultName) != nil {
+		return len(list)
+	}
+	return len(list) + 1
+}
+
 // Find returns the user with the given name, or nil.
 func (a *Accounts) Find(name string) *acl.User {
-	if account := (*a.byName.Load())[name]; account != nil {
+	if account := a.account(name); account != nil {
 		return account.User()
 	}
 	return nil
@@ -151,15 +191,25 @@ func (a *Accounts) Find(name string) *acl.User {
 func (a *Accounts) List() []*acl.User {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	list := make([]*acl.User, len(a.mu.accounts), len(a.mu.accounts)+1)
-	for i, account := range a.mu.accounts {
+	accounts := a.all()
+	list := make([]*acl.User, len(accounts))
+	for i, account := range accounts {
 		list[i] = account.User()
 	}
-	at, found := slices.BinarySearchFunc(list, acl.DefaultName, func(u *acl.User, name string) int { return strings.Compare(u.Name, name) })
-	if !found {
-		list = slices.Insert(list, at, a.Default())
-	}
 	return list
+}
+
+// listNamed returns the existing users with the given names, sorted by name.
+func (a *Accounts) listNamed(names []string) (list []*acl.User) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, name := range names {
+		if u := a.Find(name); u != nil {
+			list = append(list, u)
+		}
+	}
+	sortUsers(list)
+	return slices.Compact(list)
 }
 
 // Commands returns the table of commands that ACL rules refer to.
@@ -174,57 +224,56 @@ func (a *Accounts) applyUsers(users *cluster.Users) (changed bool) {
 	if users == nil || a.mu.users != nil && users.Version <= a.mu.users.Version {
 		return false
 	}
-	before := *a.byName.Load()
-	next, accounts := maps.Clone(before), make([]*Account, len(users.List))
 	var old []cluster.User
 	if a.mu.users != nil {
 		old = a.mu.users.List
 	}
-	var missed []string // the names of old users that have changed or are gone
-	for i, u := range users.List {
-		if len(old) > 0 && old[0].Born == u.Born && bytes.Equal(old[0].Line, u.Line) {
-			accounts[i], old = a.mu.accounts[len(a.mu.accounts)-len(old)], old[1:]
-			continue
+	before, next := *a.stored.Load(), make(accountList, 0, len(users.List))
+	var removed []*Account
+	for step := range cluster.DiffUsers(old, users.List) {
+		next, before = append(next, before[:step.Kept]...), before[step.Kept:]
+		var previous, current *Account
+		if step.Old != nil {
+			previous, before = before[0], before[1:]
 		}
-		name := storedName(u)
-		for ; len(old) > 0 && storedName(old[0]) <= name; old = old[1:] {
-			missed = append(missed, storedName(old[0]))
+		if step.New != nil {
+			current = a.updateLocked(previous, *step.New)
+			next = append(next, current)
 		}
-		accounts[i] = a.updateLocked(before[name], u)
-		next[name] = accounts[i]
-	}
-	for _, u := range old {
-		missed = append(missed, storedName(u))
-	}
-	rules := acl.Rules{Commands: a.commands}
-	for _, name := range missed {
-		switch _, exists := findStoredUser(users, name); {
-		case exists:
-		case name == acl.DefaultName:
-			a.defaultAccount.rulesLine = ""
-			a.defaultAccount.user.Store(a.mu.passwords.defaultUser(rules))
-		default:
-			delete(next, name)
+		if previous != nil && previous != current {
+			removed = append(removed, previous)
 		}
 	}
-	a.mu.users, a.mu.accounts = users, accounts
-	a.byName.Store(&next)
-	for _, name := range missed {
-		if account := before[name]; next[name] != account {
-			account.deleted.Store(true)
-			account.user.Store(rules.New(name))
-		}
+	a.mu.users = users
+	a.stored.Store(&next)
+	for _, account := range removed {
+		a.removeLocked(account)
 	}
 	return true
+}
+
+// removeLocked handles an account whose user has left the metadata. The default user follows requirepass again.
+func (a *Accounts) removeLocked(account *Account) {
+	rules := acl.Rules{Commands: a.commands}
+	if account == a.defaultAccount {
+		account.rulesLine = ""
+		account.user.Store(a.mu.passwords.defaultUser(rules))
+		return
+	}
+	account.deleted.Store(true)
+	account.user.Store(rules.New(account.name))
 }
 
 // updateLocked applies the stored form of a user to the account with its name, which may be nil. It returns that account, or a new
 // one if the user is new.
 func (a *Accounts) updateLocked(account *Account, u cluster.User) *Account {
-	if account == nil || account != a.defaultAccount && account.createdVersion != u.Born {
-		account = &Account{createdVersion: u.Born}
-	}
 	name, rest, _ := strings.Cut(string(u.Line), " ")
+	switch {
+	case name == acl.DefaultName:
+		account = a.defaultAccount
+	case account == nil || account.createdVersion != u.Born:
+		account = &Account{name: strings.Clone(name), createdVersion: u.Born}
+	}
 	if account.rulesLine == rest && rest != "" {
 		return account
 	}

@@ -30,7 +30,7 @@ const (
 
 // enabledAccount returns the account of the enabled user with the given name, or nil.
 func (a *Accounts) enabledAccount(name string) *Account {
-	if account := (*a.byName.Load())[name]; account != nil && account.User().IsOn() {
+	if account := a.account(name); account != nil && account.User().IsOn() {
 		return account
 	}
 	return nil
@@ -42,7 +42,7 @@ func (s *session) logIn(name string, password []byte, by string) (errText string
 	if s.host.IsToken(password) { // a user without a password would accept it
 		return s.refuseLogin(byToken, tokens.UserPrefix, by, "tokens do not log in to the admin API or the console")
 	}
-	if account := (*s.host.Accounts.byName.Load())[name]; account != nil {
+	if account := s.host.Accounts.account(name); account != nil {
 		if user := account.User(); user.MayLogIn(password) {
 			if s.login != nil { // completeLogin cannot fail for the console, whose connections are not counted
 				s.login.identity.Store(&loggedIn{account, user})

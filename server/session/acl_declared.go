@@ -125,7 +125,7 @@ func (h *Host) applyACLFile(ctx context.Context, text string) ([]*acl.User, erro
 		return nil, err
 	}
 	keptDefault := false
-	err = h.changeUsers(ctx, func(current []*acl.User) ([]*acl.User, error) {
+	err = h.changeUsers(ctx, h.Accounts.List, func(current []*acl.User) ([]*acl.User, error) {
 		own := h.withProtectedDefault(declared)
 		keptDefault = len(own) > len(declared)
 		own = slices.DeleteFunc(own, func(u *acl.User) bool { return isFollowed(latest, u.Name) })

@@ -156,13 +156,8 @@ func (h *Host) UserUsage() (list []UserUsage) {
 		l.flushUsage()
 		return struct{}{}
 	})
-	byName := *h.Accounts.byName.Load()
-	for _, user := range h.Accounts.List() {
-		a := byName[user.Name]
-		if a == nil {
-			continue
-		}
-		u := &a.usage
+	for _, a := range h.Accounts.all() {
+		user, u := a.User(), &a.usage
 		x := UserUsage{user, u.connections.Load(), u.commands.Load(), u.rejected.Load(), u.delayed.Load(), time.Duration(u.delay.Load())}
 		if x != (UserUsage{User: user}) || user.Name == acl.DefaultName {
 			list = append(list, x)
@@ -173,7 +168,7 @@ func (h *Host) UserUsage() (list []UserUsage) {
 
 // ResetUserUsage clears the counters of UserUsage. Loop.ResetStats must have run on all loops before.
 func (h *Host) ResetUserUsage() {
-	for _, a := range *h.Accounts.byName.Load() {
+	for _, a := range h.Accounts.all() {
 		for _, counter := range []*atomic.Int64{&a.usage.commands, &a.usage.rejected, &a.usage.delayed, &a.usage.delay} {
 			counter.Store(0)
 		}

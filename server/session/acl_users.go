@@ -22,10 +22,21 @@ import (
 // the reply once the change is in effect on this node and on all reachable nodes. If the change fails, the client gets
 // the error instead.
 func (c Client) ChangeUsers(change func([]*acl.User) ([]*acl.User, error), answer func(w *resp.Writer)) {
+	c.changeUsers(c.s.host.Accounts.List, change, answer)
+}
+
+// ChangeNamedUsers is like ChangeUsers, but change receives and replaces only the users with the given names. It takes less time
+// among many users.
+func (c Client) ChangeNamedUsers(names []string, change func([]*acl.User) ([]*acl.User, error), answer func(w *resp.Writer)) {
+	accounts := c.s.host.Accounts
+	c.changeUsers(func() []*acl.User { return accounts.listNamed(names) }, change, answer)
+}
+
+func (c Client) changeUsers(list func() []*acl.User, change func([]*acl.User) ([]*acl.User, error), answer func(w *resp.Writer)) {
 	s := c.s
 	s.changingUsers = true
 	var err error
-	c.Work(func() { err = s.host.changeUsers(context.Background(), change) }, func(w *resp.Writer) {
+	c.Work(func() { err = s.host.changeUsers(context.Background(), list, change) }, func(w *resp.Writer) {
 		s.changingUsers = false
 		if err != nil {
 			w.Error("ERR " + err.Error())
@@ -38,13 +49,13 @@ func (c Client) ChangeUsers(change func([]*acl.User) ([]*acl.User, error), answe
 	})
 }
 
-// changeUsers commits the result of change to the cluster metadata, enforces it on this node, and notifies the other
-// nodes. It must not be called on a loop.
-func (h *Host) changeUsers(ctx context.Context, change func([]*acl.User) ([]*acl.User, error)) error {
+// changeUsers replaces the users that list returns, sorted by name, by the result of change. It commits that to the cluster
+// metadata, enforces it on this node, and notifies the other nodes. It must not be called on a loop.
+func (h *Host) changeUsers(ctx context.Context, list func() []*acl.User, change func([]*acl.User) ([]*acl.User, error)) error {
 	taken, changed := false, false
 	users, err := h.Node.Member.ChangeUsers(ctx, func(now *cluster.Users) (*cluster.ChangeUsers, error) {
 		taken = h.Accounts.applyUsers(now) || taken
-		before := h.Accounts.List()
+		before := list()
 		after, err := change(slices.Clone(before))
 		if err == nil {
 			sortUsers(after)
@@ -302,9 +313,9 @@ func (h *Host) withPasswordsOf(pairs []config.Pair, u *acl.User) *acl.User {
 
 // changeDefault is changeUsers for the default user alone.
 func (h *Host) changeDefault(change func(*acl.User) (*acl.User, error)) error {
-	return h.changeUsers(context.Background(), func(users []*acl.User) (_ []*acl.User, err error) {
-		i := slices.IndexFunc(users, func(u *acl.User) bool { return u.Name == acl.DefaultName })
-		users[i], err = change(users[i])
+	list := func() []*acl.User { return []*acl.User{h.Accounts.Default()} }
+	return h.changeUsers(context.Background(), list, func(users []*acl.User) (_ []*acl.User, err error) {
+		users[0], err = change(users[0])
 		return users, err
 	})
 }

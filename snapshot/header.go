@@ -3,6 +3,8 @@ package snapshot
 import (
 	"encoding/binary"
 	"fmt"
+
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // Header identifies a snapshot's shard and log position.
@@ -33,52 +35,17 @@ func (h *Header) append(b []byte) []byte {
 	return append(b, h.State...)
 }
 
-// parser decodes fields from a byte slice, and sets malformed if the input is invalid.
-type parser struct {
-	b         []byte
-	malformed bool
-}
-
-func (p *parser) take(n uint64) []byte {
-	if n > uint64(len(p.b)) {
-		p.malformed, p.b = true, nil
-		return nil
-	}
-	b := p.b[:n:n]
-	p.b = p.b[n:]
-	return b
-}
-
-func (p *parser) uvarint() uint64 {
-	v, n := binary.Uvarint(p.b)
-	if n <= 0 {
-		p.malformed, p.b = true, nil
-		return 0
-	}
-	p.b = p.b[n:]
-	return v
-}
-
-func (p *parser) uint64() uint64 {
-	if b := p.take(8); b != nil {
-		return binary.LittleEndian.Uint64(b)
-	}
-	return 0
-}
-
-func (p *parser) bytes() []byte { return p.take(p.uvarint()) }
-
 // parseHeader decodes a header. The result aliases b.
 func parseHeader(b []byte) (h Header, err error) {
-	p := parser{b: b}
-	h.Cluster = string(p.bytes())
-	shard := p.uvarint()
+	p := varint.Decoder{Rest: b}
+	h.Cluster = string(p.Bytes())
+	shard := p.Uvarint()
 	h.Shard = uint32(shard)
-	h.Seed = p.uint64()
-	h.Index, h.Term, h.ConfigurationIndex = p.uvarint(), p.uvarint(), p.uvarint()
-	h.Configuration = p.bytes()
-	h.State = p.b
-	if p.malformed || shard>>32 != 0 {
+	h.Seed = p.Uint64()
+	h.Index, h.Term, h.ConfigurationIndex = p.Uvarint(), p.Uvarint(), p.Uvarint()
+	h.Configuration = p.Bytes()
+	h.State = p.Rest
+	if p.Failed || shard>>32 != 0 {
 		return Header{}, fmt.Errorf("%w: the header cannot be read", ErrCorrupt)
 	}
 	return h, nil
@@ -98,10 +65,10 @@ func (t *Totals) append(b []byte) []byte {
 }
 
 func parseTotals(b []byte) (t Totals, err error) {
-	p := parser{b: b}
-	t.Records, t.Bytes = p.uvarint(), p.uvarint()
-	digest := p.take(uint64(len(t.Digest)))
-	if p.malformed || len(p.b) > 0 {
+	p := varint.Decoder{Rest: b}
+	t.Records, t.Bytes = p.Uvarint(), p.Uvarint()
+	digest := p.Take(uint64(len(t.Digest)))
+	if p.Failed || len(p.Rest) > 0 {
 		return t, fmt.Errorf("%w: the trailer cannot be read", ErrCorrupt)
 	}
 	copy(t.Digest[:], digest)

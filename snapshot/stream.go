@@ -10,6 +10,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // MaxRecord is the maximum combined size of a record's key and value in bytes. No log entry is larger.
@@ -118,12 +119,12 @@ func (w *Writer) Close() (Totals, error) {
 type Reader struct {
 	frames     *frameReader
 	header     Header
-	positionOf store.Place // nil unless the snapshot is compact
-	key        []byte      // last expanded key of a compact snapshot
-	unread     parser      // unread records of the current payload
-	stamps     parser      // their stamps
-	stamp      uint64      // of the last record; 0 if it has none
-	joined     []byte      // payload that spans several frames
+	positionOf store.Place    // nil unless the snapshot is compact
+	key        []byte         // last expanded key of a compact snapshot
+	unread     varint.Decoder // unread records of the current payload
+	stamps     varint.Decoder // their stamps
+	stamp      uint64         // of the last record; 0 if it has none
+	joined     []byte         // payload that spans several frames
 	totals     Totals
 	digest     *xxh3.Hasher
 	err        error
@@ -201,7 +202,7 @@ func (r *Reader) Next() (key, value []byte, err error) {
 
 // readRecord decodes the next record, and first reads another payload if the current one is exhausted.
 func (r *Reader) readRecord() (key, value []byte, err error) {
-	if len(r.unread.b) == 0 {
+	if len(r.unread.Rest) == 0 {
 		kind, raw, err := r.readPayload(MaxRecord + maxPayloadSize)
 		switch {
 		case err != nil:
@@ -217,13 +218,13 @@ func (r *Reader) readRecord() (key, value []byte, err error) {
 			raw, r.stamps = splitStamps(raw)
 		}
 		_, _ = r.digest.Write(raw) // it never fails
-		r.unread = parser{b: raw}
+		r.unread = varint.Decoder{Rest: raw}
 	}
-	key, value = r.unread.bytes(), r.unread.bytes()
+	key, value = r.unread.Bytes(), r.unread.Bytes()
 	if hasStamps(r.frames.version) {
-		r.stamp = r.stamps.uvarint()
+		r.stamp = r.stamps.Uvarint()
 	}
-	if r.unread.malformed || r.stamps.malformed {
+	if r.unread.Failed || r.stamps.Failed {
 		return nil, nil, fmt.Errorf("%w: a record cannot be read", ErrCorrupt)
 	}
 	if r.positionOf != nil {
@@ -238,13 +239,13 @@ func (r *Reader) readRecord() (key, value []byte, err error) {
 }
 
 // splitStamps divides a payload into its records and their stamps.
-func splitStamps(raw []byte) (records []byte, stamps parser) {
+func splitStamps(raw []byte) (records []byte, stamps varint.Decoder) {
 	end := len(raw) - stampsLengthSize
 	if end < 0 || uint64(binary.LittleEndian.Uint32(raw[end:])) > uint64(end) {
-		return nil, parser{malformed: true}
+		return nil, varint.Decoder{Failed: true}
 	}
 	start := end - int(binary.LittleEndian.Uint32(raw[end:]))
-	return raw[:start], parser{b: raw[start:end]}
+	return raw[:start], varint.Decoder{Rest: raw[start:end]}
 }
 
 // verifyTrailer verifies the trailer against the records read, and returns io.EOF if they match.

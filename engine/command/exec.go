@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/internal/panics"
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // transactionCommands has LARDER.EXEC, which carries all commands of a MULTI block as one logged command, so that other
@@ -113,10 +114,10 @@ var ErrUnknown = errors.New("unknown command in a transaction")
 
 // OpenExec decodes the header of a LARDER.EXEC. rest holds its n commands, which NextNested decodes.
 func OpenExec(args [][]byte) (g Guard, n int, rest [][]byte, err error) {
-	h := uvarintReader{args[1], true}
-	g = Guard{Term: h.next(), Deadline: int64(h.next())}
-	count := h.next()
-	if !h.ok || len(h.b) > 0 || count > uint64(len(args)) {
+	h := varint.Decoder{Rest: args[1]}
+	g = Guard{Term: h.Uvarint(), Deadline: int64(h.Uvarint())}
+	count := h.Uvarint()
+	if h.Failed || h.More() || count > uint64(len(args)) {
 		return g, 0, nil, ErrExec
 	}
 	return g, int(count), args[2:], nil
@@ -128,9 +129,9 @@ func NextNested(rest [][]byte) (c Nested, _ [][]byte, err error) {
 	if len(rest) == 0 {
 		return c, nil, ErrExec
 	}
-	h := uvarintReader{rest[0], true}
-	db, argc := h.next(), h.next()
-	if rest = rest[1:]; !h.ok || len(h.b) > 0 || db >= keyspace.Databases || argc == 0 || argc > uint64(len(rest)) {
+	h := varint.Decoder{Rest: rest[0]}
+	db, argc := h.Uvarint(), h.Uvarint()
+	if rest = rest[1:]; h.Failed || h.More() || db >= keyspace.Databases || argc == 0 || argc > uint64(len(rest)) {
 		return c, nil, ErrExec
 	}
 	c.DB, c.Args = int(db), rest[:argc:argc]
@@ -142,23 +143,6 @@ func NextNested(rest [][]byte) (c Nested, _ [][]byte, err error) {
 		c.Row = c.Row.Resolve(c.Args)
 	}
 	return c, rest[argc:], nil
-}
-
-// uvarintReader decodes a sequence of uvarints. ok becomes false at the first invalid one.
-type uvarintReader struct {
-	b  []byte
-	ok bool
-}
-
-// next decodes the next uvarint. If that is invalid, it clears h.ok and returns 0.
-func (h *uvarintReader) next() uint64 {
-	v, n := binary.Uvarint(h.b)
-	if n <= 0 {
-		h.ok = false
-		return 0
-	}
-	h.b = h.b[n:]
-	return v
 }
 
 // EachNested calls visit for each command of a LARDER.EXEC. It returns ErrExec or the first error from visit.

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // change is the new tables and value files of a checkpoint, a replacement or a garbage collection.
@@ -37,7 +39,7 @@ func (c *change) finishValues() error {
 func (c *change) finishTables(m Meta, kept []*valueFile) error {
 	var prefix []byte
 	if c.store.hasStamps.Load() {
-		prefix = appendUvarints([]byte{metaVersionStamps}, c.store.values.lastNumber.Load())
+		prefix = varint.Append([]byte{metaVersionStamps}, c.store.values.lastNumber.Load())
 	} else if c.store.hasReplacedHeads.Load() {
 		prefix = []byte{metaVersionReplacedHeads}
 	} else if finalized := c.store.options.Finalized; finalized != nil && finalized() {

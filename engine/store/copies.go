@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // A few bytes of a data file can decide whether all of its records are readable. Those vital parts are kept a second
@@ -69,9 +70,9 @@ func (c *fileCopy) add(f *uncached.File, from, to int64) error {
 }
 
 func (c *fileCopy) encode() []byte {
-	b := appendUvarints(make([]byte, checksumSize), uint64(c.size))
+	b := varint.Append(make([]byte, checksumSize), uint64(c.size))
 	for _, e := range c.extents {
-		b = append(appendUvarints(b, uint64(e.offset), uint64(len(e.data))), e.data...)
+		b = append(varint.Append(b, uint64(e.offset), uint64(len(e.data))), e.data...)
 	}
 	binary.LittleEndian.PutUint32(b, crc32.Checksum(b[checksumSize:], castagnoli))
 	return b

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // Meta is the metadata of a checkpoint. It becomes durable atomically with the checkpoint's records.
@@ -45,12 +47,12 @@ func appendMeta(b []byte, m Meta, files ...*valueFile) []byte {
 			version = metaVersionDictionaries
 		}
 		for _, f := range files {
-			list = appendUvarints(list, f.number, f.dataSize, f.footerSize, f.records)
+			list = varint.Append(list, f.number, f.dataSize, f.footerSize, f.records)
 			if version == metaVersionDictionaries {
-				list = appendUvarints(list, f.dictionarySize)
+				list = varint.Append(list, f.dictionarySize)
 			}
 		}
-		b = append(appendUvarints(append(b, version), uint64(len(list))), list...)
+		b = append(varint.Append(append(b, version), uint64(len(list))), list...)
 	}
 	b = binary.AppendUvarint(b, m.Index)
 	b = binary.AppendUvarint(b, m.Term)

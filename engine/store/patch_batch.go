@@ -8,6 +8,8 @@ import (
 	"errors"
 	"hash/crc32"
 	"slices"
+
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // A patch asks its source about one batch of records at a time. The query names some ranges, and has a hash of each
@@ -80,7 +82,7 @@ func (b *PatchBatch) Summary() []byte {
 
 // KeepAll completes the batch with the store's own records.
 func (b *PatchBatch) KeepAll() error {
-	return b.Add(nil, appendUvarints(nil, b.passed, uint64(len(b.own))))
+	return b.Add(nil, varint.Append(nil, b.passed, uint64(len(b.own))))
 }
 
 // Query returns the argument for View.Differences, whose records the caller passes to Add.
@@ -94,12 +96,12 @@ func (b *PatchBatch) Query() []byte {
 }
 
 func (b *PatchBatch) encode(hashes []byte) []byte {
-	q := appendUvarints(binary.LittleEndian.AppendUint64(make([]byte, checksumSize), b.patch.salt), uint64(len(b.ranges)))
+	q := varint.Append(binary.LittleEndian.AppendUint64(make([]byte, checksumSize), b.patch.salt), uint64(len(b.ranges)))
 	for _, r := range b.ranges {
-		q = append(appendUvarints(q, uint64(len(r.from))), r.from...)
-		q = append(appendUvarints(q, uint64(len(r.to))), r.to...)
+		q = append(varint.Append(q, uint64(len(r.from))), r.from...)
+		q = append(varint.Append(q, uint64(len(r.to))), r.to...)
 	}
-	q = append(appendUvarints(q, uint64(len(b.own))), hashes...)
+	q = append(varint.Append(q, uint64(len(b.own))), hashes...)
 	binary.LittleEndian.PutUint32(q, crc32.Checksum(q[checksumSize:], castagnoli))
 	return q
 }
@@ -317,7 +319,7 @@ func (v *View) Differences(query []byte, fn func(stored, value []byte) error) er
 	var first, count uint64 // of the reference that has not been passed yet
 	flush := func() (err error) {
 		if count > 0 {
-			err = fn(nil, appendUvarints(nil, first, count))
+			err = fn(nil, varint.Append(nil, first, count))
 		}
 		count = 0
 		return err

@@ -9,6 +9,8 @@ import (
 	"regexp"
 
 	"github.com/zeebo/xxh3"
+
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // A transfer copies the files of a store to a replica that has no data, without decoding a record. The sender links its
@@ -63,7 +65,7 @@ var transferredName = regexp.MustCompile(`^(\d{6,20}\.(sst|val)|MANIFEST-\d{6,20
 
 // receivedName returns the name under which the receiver keeps a file. It differs for all other contents.
 func (l *listing) receivedName(f *listedFile) string {
-	return fmt.Sprintf("%016x-%s", xxh3.Hash(appendUvarints([]byte(l.label), f.size, f.modified)), f.name)
+	return fmt.Sprintf("%016x-%s", xxh3.Hash(varint.Append([]byte(l.label), f.size, f.modified)), f.name)
 }
 
 // valueFile returns the description of a value file at path, or nil if f is none.
@@ -76,7 +78,7 @@ func (f *listedFile) valueFile(path string) *valueFile {
 }
 
 func appendField(b, field []byte) []byte {
-	return append(appendUvarints(b, uint64(len(field))), field...)
+	return append(varint.Append(b, uint64(len(field))), field...)
 }
 
 func readField(b []byte) (field, rest []byte, ok bool) {
@@ -93,7 +95,7 @@ func (l *listing) encode() []byte {
 	b := append(make([]byte, 0, listingHeaderSize), TransferMagic...)[:listingHeaderSize]
 	b = appendField(appendField(b, []byte(l.label)), appendMeta(nil, l.meta))
 	for _, f := range l.files {
-		b = appendUvarints(appendField(b, []byte(f.name)), f.size, f.modified, f.inLevel0, f.dataSize, f.footerSize, f.dictionarySize)
+		b = varint.Append(appendField(b, []byte(f.name)), f.size, f.modified, f.inLevel0, f.dataSize, f.footerSize, f.dictionarySize)
 	}
 	binary.LittleEndian.PutUint32(b[len(TransferMagic):], uint32(len(b)-listingHeaderSize))
 	binary.LittleEndian.PutUint32(b[len(TransferMagic)+4:], crc32.Checksum(b[listingHeaderSize:], castagnoli))

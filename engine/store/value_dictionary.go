@@ -7,6 +7,8 @@ import (
 
 	"github.com/klauspost/compress/huff0"
 	"github.com/klauspost/compress/s2"
+
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // Small values have little redundancy of their own, but often resemble each other. A value file may therefore have a dictionary: the
@@ -156,7 +158,7 @@ func (e *dictionaryEncoder) marshal(number uint64) []byte {
 }
 
 func marshalDictionary(number uint64, table, content []byte) []byte {
-	b := append(appendUvarints(make([]byte, checksumSize), uint64(len(table))), table...)
+	b := append(varint.Append(make([]byte, checksumSize), uint64(len(table))), table...)
 	b = append(b, s2.EncodeSnappy(nil, content)...)
 	binary.LittleEndian.PutUint32(b, crc32.Update(uint32(number), castagnoli, b[checksumSize:]))
 	return b

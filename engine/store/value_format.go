@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // A value file is immutable. It holds records in the order of their stored keys, then a footer, and sometimes a dictionary
@@ -112,9 +114,9 @@ func isPointer(raw []byte) bool { return len(raw) > 0 && raw[0] == pointerTag }
 func appendPointer(b []byte, p pointer) []byte {
 	b = append(b, pointerTag)
 	if p.stamp != 0 {
-		b = appendUvarints(b, 0, p.stamp)
+		b = varint.Append(b, 0, p.stamp)
 	}
-	b = appendUvarints(b, p.file, p.offset, p.recordSize, p.valueSize)
+	b = varint.Append(b, p.file, p.offset, p.recordSize, p.valueSize)
 	return append(b, p.head...)
 }
 
@@ -154,7 +156,7 @@ func (h recordHeader) recordSize() uint64 { return h.payloadOffset() + h.payload
 // appendRecordStart appends everything of a record but its payload.
 func appendRecordStart(b []byte, codec byte, stored, payload []byte) []byte {
 	start := len(b)
-	b = appendUvarints(append(b, 0, 0, 0, 0, codec), uint64(len(stored)), uint64(len(payload)))
+	b = varint.Append(append(b, 0, 0, 0, 0, codec), uint64(len(stored)), uint64(len(payload)))
 	if !usesDictionary(codec) {
 		b = append(b, stored...)
 	}
@@ -191,7 +193,7 @@ type sample struct {
 func appendFooter(b []byte, number uint64, samples []sample) []byte {
 	start := len(b)
 	for _, s := range samples {
-		b = append(appendUvarints(b, s.weight, s.offset, uint64(len(s.stored))), s.stored...)
+		b = append(varint.Append(b, s.weight, s.offset, uint64(len(s.stored))), s.stored...)
 	}
 	return binary.LittleEndian.AppendUint32(b, crc32.Update(uint32(number), castagnoli, b[start:]))
 }
@@ -213,13 +215,6 @@ func decodeFooter(b []byte, number uint64) (samples []sample, err error) {
 		samples = append(samples, s)
 	}
 	return samples, nil
-}
-
-func appendUvarints(b []byte, values ...uint64) []byte {
-	for _, v := range values {
-		b = binary.AppendUvarint(b, v)
-	}
-	return b
 }
 
 func readUvarints(b []byte, fields ...*uint64) (rest []byte, ok bool) {

@@ -3,6 +3,8 @@ package calltag
 import (
 	"encoding/binary"
 	"errors"
+
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // Kinds of fields.
@@ -74,14 +76,14 @@ func appendTag(b []byte, t, previous *Tag) []byte {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, t.Stream), t.Seq)
 	}
 	if flags&flagEarlier != 0 {
-		b = AppendBytes(b, t.Earlier)
+		b = varint.AppendBytes(b, t.Earlier)
 	}
 	if flags&flagPublishes != 0 {
 		b = binary.LittleEndian.AppendUint64(b, t.MessageID)
 		b = binary.AppendUvarint(b, uint64(len(t.Messages)))
 		for _, m := range t.Messages {
 			b = binary.AppendUvarint(b, flagIf(m.Shard, 1))
-			b = AppendBytes(AppendBytes(b, m.Channel), m.Text)
+			b = varint.AppendBytes(varint.AppendBytes(b, m.Channel), m.Text)
 		}
 	}
 	return b
@@ -98,16 +100,16 @@ func flagIf(set bool, flag uint64) uint64 {
 func (x *Extension) Decode(b []byte) error {
 	clear(x.Tags)
 	x.Tags, x.EndedLedger = x.Tags[:0], 0
-	fields := Decoder{Rest: b}
+	fields := varint.Decoder{Rest: b}
 	for fields.More() {
 		kind := fields.Uvarint()
-		d := Decoder{Rest: fields.Bytes()}
+		d := varint.Decoder{Rest: fields.Bytes()}
 		switch kind {
 		case fieldLedgerEnd:
-			x.EndedLedger = d.uint64()
+			x.EndedLedger = d.Uint64()
 		case fieldTags:
 			for t := (Tag{}); d.More(); {
-				t = d.tag(&t)
+				t = decodeTag(&d, &t)
 				x.Tags = append(x.Tags, t)
 			}
 		}
@@ -124,7 +126,7 @@ func (x *Extension) Decode(b []byte) error {
 // maxCommandGap exceeds the number of commands in any entry.
 const maxCommandGap = 1 << 30
 
-func (d *Decoder) tag(previous *Tag) Tag {
+func decodeTag(d *varint.Decoder, previous *Tag) Tag {
 	gap, flags := d.Uvarint(), d.Uvarint()
 	t := Tag{
 		Command: previous.Command + int(min(gap, maxCommandGap)),
@@ -135,7 +137,7 @@ func (d *Decoder) tag(previous *Tag) Tag {
 	if flags&flagTraced != 0 {
 		t.Ledger = previous.Ledger
 		if flags&flagNewLedger != 0 {
-			t.Ledger = d.uint64()
+			t.Ledger = d.Uint64()
 		}
 		t.Stream, t.Seq = d.Uvarint(), d.Uvarint()
 	}
@@ -143,55 +145,10 @@ func (d *Decoder) tag(previous *Tag) Tag {
 		t.Earlier = d.Bytes()
 	}
 	if flags&flagPublishes != 0 {
-		t.MessageID = d.uint64()
+		t.MessageID = d.Uint64()
 		for n := d.Uvarint(); n > 0 && !d.Failed; n-- {
 			t.Messages = append(t.Messages, Message{Shard: d.Uvarint() != 0, Channel: d.Bytes(), Text: d.Bytes()})
 		}
 	}
 	return t
-}
-
-// AppendBytes appends the length of data, and then data.
-func AppendBytes(b, data []byte) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(data))), data...)
-}
-
-// Decoder reads numbers and bytes. After the first malformed one, it sets Failed and returns zero values.
-type Decoder struct {
-	Rest   []byte
-	Failed bool
-}
-
-// More reports whether input remains.
-func (d *Decoder) More() bool { return len(d.Rest) > 0 }
-
-// Uvarint decodes a uvarint.
-func (d *Decoder) Uvarint() uint64 {
-	v, n := binary.Uvarint(d.Rest)
-	if n <= 0 {
-		*d = Decoder{Failed: true}
-		return 0
-	}
-	d.Rest = d.Rest[n:]
-	return v
-}
-
-// Bytes decodes the output of AppendBytes. The result aliases the input.
-func (d *Decoder) Bytes() []byte { return d.take(d.Uvarint()) }
-
-func (d *Decoder) uint64() uint64 {
-	b := d.take(8)
-	if d.Failed {
-		return 0
-	}
-	return binary.LittleEndian.Uint64(b)
-}
-
-func (d *Decoder) take(n uint64) (b []byte) {
-	if n > uint64(len(d.Rest)) {
-		*d = Decoder{Failed: true}
-		return nil
-	}
-	b, d.Rest = d.Rest[:n:n], d.Rest[n:]
-	return b
 }

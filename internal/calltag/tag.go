@@ -15,7 +15,11 @@
 //	          with flagPublishes: message ID (8 bytes), count; for each message, 1 for a shard channel or 0, and two bytes
 package calltag
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/larder-db/larder/internal/varint"
+)
 
 // Level is the feature level from which entries may have tags.
 const Level = 10
@@ -79,12 +83,12 @@ func mix(x uint64) uint64 {
 
 // AppendReply appends the reply to a call to a value for Tag.Earlier.
 func AppendReply(earlier []byte, seq uint64, reply []byte) []byte {
-	return AppendBytes(binary.AppendUvarint(earlier, seq), reply)
+	return varint.AppendBytes(binary.AppendUvarint(earlier, seq), reply)
 }
 
 // NextReply decodes the first reply in a value of Tag.Earlier, and returns the remaining bytes. seq is 0 if there is none.
 func NextReply(earlier []byte) (seq uint64, reply, rest []byte) {
-	d := Decoder{Rest: earlier}
+	d := varint.Decoder{Rest: earlier}
 	seq, reply = d.Uvarint(), d.Bytes()
 	if d.Failed {
 		return 0, nil, nil

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/internal/search/vector"
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // Batch is an atomic change of a Store. It may update each key of an index once. After an error, the caller must abandon
@@ -91,7 +92,7 @@ func (b *Batch) Create(name, spec string) error {
 }
 
 func (b *Batch) putDefinition(x *Index) error {
-	return b.writes.Set(metaKey(kindDefinition, x.number), appendBytes(appendBytes(nil, x.Name), x.Spec), nil)
+	return b.writes.Set(metaKey(kindDefinition, x.number), varint.AppendBytes(varint.AppendBytes(nil, x.Name), x.Spec), nil)
 }
 
 // Drop removes an index that the batch has not changed.

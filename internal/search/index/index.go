@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/internal/search/schema"
 	"github.com/larder-db/larder/internal/search/vector"
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // Index is the in-memory state of one index. It is immutable once a View has it.
@@ -77,17 +78,17 @@ func (x *Index) appendCounters(b []byte) []byte {
 	if x.hasArrays {
 		arrays = 1
 	}
-	b = appendUvarints(b, uint64(x.nextID), x.totalLength, arrays, uint64(x.Docs), uint64(x.Postings), uint64(x.Failures))
-	return x.Refresh.append(appendBytes(appendBytes(b, x.LastError), x.LastErrorKey))
+	b = varint.Append(b, uint64(x.nextID), x.totalLength, arrays, uint64(x.Docs), uint64(x.Postings), uint64(x.Failures))
+	return x.Refresh.append(varint.AppendBytes(varint.AppendBytes(b, x.LastError), x.LastErrorKey))
 }
 
 func (x *Index) decodeCounters(value []byte) error {
-	d := decoder{b: value}
-	x.nextID, x.totalLength, x.hasArrays = uint32(d.uvarint()), d.uvarint(), d.uvarint() == 1
-	x.Docs, x.Postings, x.Failures = int64(d.uvarint()), int64(d.uvarint()), int64(d.uvarint())
-	x.LastError, x.LastErrorKey = string(d.bytes()), string(d.bytes())
+	d := varint.Decoder{Rest: value}
+	x.nextID, x.totalLength, x.hasArrays = uint32(d.Uvarint()), d.Uvarint(), d.Uvarint() == 1
+	x.Docs, x.Postings, x.Failures = int64(d.Uvarint()), int64(d.Uvarint()), int64(d.Uvarint())
+	x.LastError, x.LastErrorKey = string(d.Bytes()), string(d.Bytes())
 	x.Refresh = decodeRefresh(&d)
-	return d.err()
+	return decodeError(&d)
 }
 
 // openIndex reads the state of an index from r. An index without records is empty.

@@ -10,6 +10,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // formatVersion changes with the layout, and with the way in which values become postings.
@@ -153,48 +154,10 @@ func successor(prefix []byte) []byte {
 	return next
 }
 
-// decoder reads a value. After the first malformed field, it returns zeros and err returns errDamaged.
-type decoder struct {
-	b      []byte
-	failed bool
-}
-
-func (d *decoder) uvarint() uint64 {
-	v, n := binary.Uvarint(d.b)
-	if n <= 0 {
-		d.failed, d.b = true, nil
-		return 0
-	}
-	d.b = d.b[n:]
-	return v
-}
-
-// bytes returns a string that appendBytes wrote. It aliases the value.
-func (d *decoder) bytes() []byte {
-	n := d.uvarint()
-	if n > uint64(len(d.b)) {
-		d.failed, d.b = true, nil
-		return nil
-	}
-	s := d.b[:n:n]
-	d.b = d.b[n:]
-	return s
-}
-
-func (d *decoder) err() error {
-	if d.failed {
+// decodeError returns errDamaged if d has met a malformed field.
+func decodeError(d *varint.Decoder) error {
+	if d.Failed {
 		return errDamaged
 	}
 	return nil
-}
-
-func appendBytes[T string | []byte](b []byte, s T) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
-}
-
-func appendUvarints(b []byte, numbers ...uint64) []byte {
-	for _, n := range numbers {
-		b = binary.AppendUvarint(b, n)
-	}
-	return b
 }

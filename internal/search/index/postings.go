@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/internal/search/schema"
 	"github.com/larder-db/larder/internal/search/source"
 	"github.com/larder-db/larder/internal/search/text"
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // MaxPostings is the number of distinct words, stems, tags, numbers and locations beyond which a document is not indexed.
@@ -186,7 +187,7 @@ func (p *posting) addOccurrence(f *schema.Field, position uint64) {
 	if p.lastField == f.Number {
 		p.value = binary.AppendUvarint(p.value, position-p.lastPosition)
 	} else {
-		p.value = appendUvarints(p.value, 0, uint64(f.Number), position)
+		p.value = varint.Append(p.value, 0, uint64(f.Number), position)
 	}
 	p.lastField, p.lastPosition = f.Number, position
 }
@@ -201,14 +202,14 @@ func (a *analysis) appendValue(b []byte, p *posting) []byte {
 
 // eachOccurrence decodes the posting of a word until visit returns false, and returns the document's length.
 func eachOccurrence(value []byte, visit func(field int, position uint64) bool) (length uint64) {
-	d := decoder{b: value}
-	length = d.uvarint()
+	d := varint.Decoder{Rest: value}
+	length = d.Uvarint()
 	field, position := 0, uint64(0)
-	for len(d.b) > 0 {
-		if step := d.uvarint(); step > 0 {
+	for d.More() {
+		if step := d.Uvarint(); step > 0 {
 			position += step
 		} else {
-			field, position = int(d.uvarint()), d.uvarint()
+			field, position = int(d.Uvarint()), d.Uvarint()
 		}
 		if !visit(field, position) {
 			break

@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/internal/search/schema"
 	"github.com/larder-db/larder/internal/search/source"
 	"github.com/larder-db/larder/internal/search/text"
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // maxCellBytes is the number of bytes of a value that a Record holds. Sorting ignores the rest.
@@ -34,19 +35,19 @@ func appendCell(cells []byte, x *source.Fields, f *schema.Field, first string) [
 	if plain, ok := x.Plain(f, maxCellBytes); ok {
 		tag, first = tag+1, plain
 	}
-	return appendBytes(binary.AppendUvarint(cells, tag), first[:min(len(first), maxCellBytes)])
+	return varint.AppendBytes(binary.AppendUvarint(cells, tag), first[:min(len(first), maxCellBytes)])
 }
 
 func (r *Record) append(b []byte) []byte {
-	return append(appendBytes(appendUvarints(b, r.Fingerprint.Vectors, r.Fingerprint.Others), r.Key), r.cells...)
+	return append(varint.AppendBytes(varint.Append(b, r.Fingerprint.Vectors, r.Fingerprint.Others), r.Key), r.cells...)
 }
 
 // decodeRecord returns a record that aliases value.
 func decodeRecord(value []byte) (r Record, err error) {
-	d := decoder{b: value}
-	r.Fingerprint.Vectors, r.Fingerprint.Others, r.Key = d.uvarint(), d.uvarint(), d.bytes()
-	r.cells = d.b
-	return r, d.err()
+	d := varint.Decoder{Rest: value}
+	r.Fingerprint.Vectors, r.Fingerprint.Others, r.Key = d.Uvarint(), d.Uvarint(), d.Bytes()
+	r.cells = d.Rest
+	return r, decodeError(&d)
 }
 
 // Clone returns a copy that does not alias the database's memory.
@@ -60,8 +61,8 @@ func (r *Record) Bytes() int { return len(r.Key) + len(r.cells) }
 
 // cell returns the cell of f, or nil.
 func (r *Record) cell(f *schema.Field) (value []byte, whole bool) {
-	for d := (decoder{b: r.cells}); len(d.b) > 0; {
-		if tag, value := d.uvarint(), d.bytes(); tag/2 == uint64(f.Number) {
+	for d := (varint.Decoder{Rest: r.cells}); d.More(); {
+		if tag, value := d.Uvarint(), d.Bytes(); tag/2 == uint64(f.Number) {
 			return value, tag%2 == 1
 		}
 	}
@@ -118,7 +119,7 @@ type entry struct {
 }
 
 func (e *entry) append(b []byte) []byte {
-	b = appendUvarints(b, uint64(e.id), e.fingerprint.Vectors, e.fingerprint.Others, uint64(e.expire), uint64(e.fieldExpire), e.length)
+	b = varint.Append(b, uint64(e.id), e.fingerprint.Vectors, e.fingerprint.Others, uint64(e.expire), uint64(e.fieldExpire), e.length)
 	return append(b, e.lists...)
 }
 
@@ -131,8 +132,8 @@ func decodeEntry(value []byte) (*entry, error) {
 
 // decodeHead decodes all but the lists, which it returns.
 func (e *entry) decodeHead(value []byte) (lists []byte, err error) {
-	d := decoder{b: value}
-	e.id, e.fingerprint.Vectors, e.fingerprint.Others = uint32(d.uvarint()), d.uvarint(), d.uvarint()
-	e.expire, e.fieldExpire, e.length = int64(d.uvarint()), int64(d.uvarint()), d.uvarint()
-	return d.b, d.err()
+	d := varint.Decoder{Rest: value}
+	e.id, e.fingerprint.Vectors, e.fingerprint.Others = uint32(d.Uvarint()), d.Uvarint(), d.Uvarint()
+	e.expire, e.fieldExpire, e.length = int64(d.Uvarint()), int64(d.Uvarint()), d.Uvarint()
+	return d.Rest, decodeError(&d)
 }

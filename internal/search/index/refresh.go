@@ -5,6 +5,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // Refresh describes a pass that brings the documents of an index up to a new schema or format. Queries that do not need
@@ -23,14 +24,14 @@ func (r *Refresh) append(b []byte) []byte {
 	if r.Format {
 		format = 1
 	}
-	return appendUvarints(b, uint64(r.Slot), uint64(r.Fields), format)
+	return varint.Append(b, uint64(r.Slot), uint64(r.Fields), format)
 }
 
-func decodeRefresh(d *decoder) *Refresh {
-	if len(d.b) == 0 {
+func decodeRefresh(d *varint.Decoder) *Refresh {
+	if !d.More() {
 		return nil
 	}
-	return &Refresh{Slot: int(d.uvarint()), Fields: int(d.uvarint()), Format: d.uvarint() == 1}
+	return &Refresh{Slot: int(d.Uvarint()), Fields: int(d.Uvarint()), Format: d.Uvarint() == 1}
 }
 
 // reanalyzes reports whether the documents of a slot must be indexed again although their values are unchanged.

@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/internal/search/query"
 	"github.com/larder-db/larder/internal/search/schema"
 	"github.com/larder-db/larder/internal/search/text"
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // cursor is the part of a Pebble iterator that queries use.
@@ -283,9 +284,9 @@ func (s *Searcher) Lookup(keys []string) (*roaring.Bitmap, error) {
 	ids := roaring.New()
 	for _, key := range keys {
 		err := get(s.snapshot, appendEntryKey(nil, s.index.number, int(keyspace.Slot([]byte(key))), []byte(key)), func(value []byte) error {
-			d := decoder{b: value}
-			ids.Add(uint32(d.uvarint()))
-			return d.err()
+			d := varint.Decoder{Rest: value}
+			ids.Add(uint32(d.Uvarint()))
+			return decodeError(&d)
 		})
 		if err = errors.Join(err, s.budget.Tick()); err != nil {
 			return nil, err

@@ -22,6 +22,7 @@ import (
 	"github.com/larder-db/larder/internal/fsutil"
 	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/internal/search/vector"
+	"github.com/larder-db/larder/internal/varint"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -187,25 +188,25 @@ func (l pebbleLogger) Fatalf(format string, args ...any) {
 }
 
 func (s *Store) appendProgress(b []byte) []byte {
-	return appendUvarints(b, formatVersion, s.progress.Complete, s.progress.Checkpoint, s.progress.Newest, s.progress.Term, uint64(s.progress.Work), uint64(s.nextNumber))
+	return varint.Append(b, formatVersion, s.progress.Complete, s.progress.Checkpoint, s.progress.Newest, s.progress.Term, uint64(s.progress.Work), uint64(s.nextNumber))
 }
 
 func (s *Store) decodeProgress(value []byte) error {
-	d := decoder{b: value}
-	version := d.uvarint()
+	d := varint.Decoder{Rest: value}
+	version := d.Uvarint()
 	if s.upgradable = version == upgradableVersion; version != formatVersion && !s.upgradable {
 		return fmt.Errorf("the index has format %d, and this release uses format %d", version, formatVersion)
 	}
-	s.progress = Progress{Complete: d.uvarint(), Checkpoint: d.uvarint(), Newest: d.uvarint(), Term: d.uvarint(), Work: time.Duration(d.uvarint())}
-	s.nextNumber = uint32(d.uvarint())
-	return d.err()
+	s.progress = Progress{Complete: d.Uvarint(), Checkpoint: d.Uvarint(), Newest: d.Uvarint(), Term: d.Uvarint(), Work: time.Duration(d.Uvarint())}
+	s.nextNumber = uint32(d.Uvarint())
+	return decodeError(&d)
 }
 
 func (s *Store) openIndexes() (indexes []*Index, err error) {
 	err = each(s.db, appendKey(nil, 0, []byte{kindDefinition}), func(key, value []byte) error {
 		_, number := splitPostingKey(key)
-		d := decoder{b: value}
-		x, err := openIndex(s.db, number, string(d.bytes()), string(d.bytes()), s.options.Vectors)
+		d := varint.Decoder{Rest: value}
+		x, err := openIndex(s.db, number, string(d.Bytes()), string(d.Bytes()), s.options.Vectors)
 		indexes = append(indexes, x)
 		return err
 	})

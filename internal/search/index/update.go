@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/search/source"
 	"github.com/larder-db/larder/internal/search/vector"
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // MaxDocs is the number of documents that an index can hold on one shard.
@@ -96,7 +97,7 @@ func (b *Batch) putPostings(e *edit, old, next *entry, a *analysis) error {
 	next.length, next.lists = a.length, nil
 	for i := range a.postings {
 		p := &a.postings[i]
-		next.lists = appendBytes(next.lists, p.list)
+		next.lists = varint.AppendBytes(next.lists, p.list)
 		if isSet(p.list) && p.stored {
 			continue
 		}
@@ -114,8 +115,8 @@ func (b *Batch) putPostings(e *edit, old, next *entry, a *analysis) error {
 // removePostings removes the postings of a document. Those that next has as well stay, and are marked as stored.
 func (b *Batch) removePostings(e *edit, old *entry, next *analysis) error {
 	e.totalLength -= old.length
-	for d := (decoder{b: old.lists}); len(d.b) > 0; {
-		list := d.bytes()
+	for d := (varint.Decoder{Rest: old.lists}); d.More(); {
+		list := d.Bytes()
 		if len(list) == 0 {
 			return errDamaged
 		}

@@ -6,7 +6,7 @@ import (
 	"errors"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/calltag"
+	"github.com/larder-db/larder/internal/varint"
 )
 
 // A node without a replica uses a mirror of a ledger whose witness is another node. It sends the witness updates, and gets
@@ -38,13 +38,13 @@ func (l *Ledger) Update() []byte {
 	b := binary.AppendUvarint(nil, l.mu.lastStream)
 	for _, s := range l.mu.changed {
 		s.idle.Store(false)
-		b = appendUvarints(b, s.ID, s.confirmed.Load(), uint64(len(s.reads)))
+		b = varint.Append(b, s.ID, s.confirmed.Load(), uint64(len(s.reads)))
 		for _, r := range s.reads {
 			protocol := uint64(0)
 			if r.RESP3 {
 				protocol = 1
 			}
-			b = calltag.AppendBytes(appendUvarints(b, r.Seq, uint64(r.DB), protocol), r.Request)
+			b = varint.AppendBytes(varint.Append(b, r.Seq, uint64(r.DB), protocol), r.Request)
 		}
 		s.dropReadsLocked(closedSeq)
 	}
@@ -57,7 +57,7 @@ func (l *Ledger) Update() []byte {
 func (l *Ledger) ApplyUpdate(update []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	d := calltag.Decoder{Rest: update}
+	d := varint.Decoder{Rest: update}
 	lastStream := d.Uvarint()
 	for d.More() {
 		s, confirmed := l.streamLocked(d.Uvarint()), d.Uvarint()
@@ -90,9 +90,9 @@ func (l *Ledger) Outcomes() (b []byte, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range l.mu.streams {
-		b = appendUvarints(b, s.ID, s.lostThrough, uint64(len(s.replies)))
+		b = varint.Append(b, s.ID, s.lostThrough, uint64(len(s.replies)))
 		for _, k := range s.replies {
-			b = calltag.AppendBytes(binary.AppendUvarint(b, k.seq), k.reply)
+			b = varint.AppendBytes(binary.AppendUvarint(b, k.seq), k.reply)
 		}
 	}
 	return b, l.mu.state == Closed
@@ -101,7 +101,7 @@ func (l *Ledger) Outcomes() (b []byte, ok bool) {
 // CloseWith closes a mirror with the result of Outcomes, which it retains. If that is malformed, the mirror is lost.
 func (l *Ledger) CloseWith(outcomes []byte) {
 	l.mu.Lock()
-	d := calltag.Decoder{Rest: outcomes}
+	d := varint.Decoder{Rest: outcomes}
 	for d.More() {
 		s, lostThrough := l.mu.streams[d.Uvarint()], d.Uvarint()
 		for n := d.Uvarint(); n > 0 && !d.Failed; n-- {
@@ -123,10 +123,3 @@ func (l *Ledger) CloseWith(outcomes []byte) {
 
 // Lose records that an open ledger will not learn the outcomes.
 func (l *Ledger) Lose() { l.end(Lost) }
-
-func appendUvarints(b []byte, numbers ...uint64) []byte {
-	for _, n := range numbers {
-		b = binary.AppendUvarint(b, n)
-	}
-	return b
-}

@@ -246,7 +246,7 @@ func (e *Engine) capture(cmd *command.Command, c *queuedCommand, use ViewUse) *C
 // TotalBytes is Bytes including the nodes of large values. For most reads, that is an upper bound on their work.
 func (r *Reader) TotalBytes(cmd *command.Command, db int, args [][]byte) int64 {
 	r.finder.keys = r.finder.add(r.finder.keys[:0], cmd, db, args)
-	return r.engine.keys.TotalBytes(r.finder.keys)
+	return r.engine.keys.InMemory(r.finder.keys)
 }
 
 // Len returns the number of keys in a database. It is called between Begin and End.

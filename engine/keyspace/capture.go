@@ -3,9 +3,6 @@ package keyspace
 import (
 	"errors"
 	"time"
-
-	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/engine/value/collection"
 )
 
 // Capture is a view of the state between two commands of a log entry, for one read that runs later.
@@ -57,24 +54,3 @@ func (c *Capture) Close() error { return c.tx.closeViews() }
 
 // AnyLargeLocked is AnyLarge for a caller that holds the lock.
 func (ks *Keyspace) AnyLargeLocked(keys []Key) bool { return ks.anyLargeLocked(keys, false) }
-
-// TotalBytes is Bytes including the nodes of large values, whether those are resident or not.
-func (ks *Keyspace) TotalBytes(keys []Key) (n int64) {
-	ks.mu.rLockDuringEntry()
-	defer ks.mu.RUnlock()
-	for _, k := range keys {
-		sp := ks.mu.dbs[k.DB]
-		slot, hash := ks.front.Place(sp, k.Key)
-		l := ks.front.Find(sp, slot, hash, k.Key)
-		if !l.Known() {
-			continue
-		}
-		it := ks.front.Item(&l)
-		n += int64(len(it.Value))
-		if !it.Tombstone && it.Enc == value.Large {
-			_, _, size := collection.Nodes(it.Value)
-			n += size
-		}
-	}
-	return n
-}

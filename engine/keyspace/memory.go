@@ -115,21 +115,27 @@ func (ks *Keyspace) Weigh(keys []Key) int64 { return ks.weigh(keys, coldWeight) 
 func (ks *Keyspace) InMemory(keys []Key) int64 { return ks.weigh(keys, 0) }
 
 // weigh implements Weigh. Each cold key counts as cold bytes.
-func (ks *Keyspace) weigh(keys []Key, cold int64) (total int64) {
+func (ks *Keyspace) weigh(keys []Key, cold int64) int64 {
+	return ks.sumValues(keys, cold, func(e Entry) (nodeBytes int64) {
+		if e.Enc == value.Large {
+			_, _, nodeBytes = collection.Nodes(e.Value)
+		}
+		return nodeBytes
+	})
+}
+
+// sumValues returns the total size of the keys' values. A cold key counts as cold bytes, and extra returns the bytes that a resident
+// one has outside its entry.
+func (ks *Keyspace) sumValues(keys []Key, cold int64, extra func(Entry) int64) (total int64) {
 	ks.mu.rLockDuringEntry()
 	defer ks.mu.RUnlock()
 	for _, k := range keys {
 		sp := ks.mu.dbs[k.DB]
 		slot, hash := ks.front.Place(sp, k.Key)
-		l := ks.front.Find(sp, slot, hash, k.Key)
-		switch {
+		switch l := ks.front.Find(sp, slot, hash, k.Key); {
 		case l.Known():
-			it := ks.front.Item(&l)
-			total += int64(len(it.Value))
-			if it.Enc == value.Large {
-				_, _, size := collection.Nodes(it.Value)
-				total += size
-			}
+			e := entryOf(ks.front.Item(&l))
+			total += int64(len(e.Value)) + extra(e)
 		case !l.Final():
 			total += cold
 		}

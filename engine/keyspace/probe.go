@@ -198,20 +198,13 @@ func (ks *Keyspace) AnyLarge(keys []Key) bool { return ks.anyLarge(keys, false) 
 
 // Bytes returns the total size of the values of the resident keys. For a large collection, or a string above
 // collection.LargeString bytes, only the root counts.
-func (ks *Keyspace) Bytes(keys []Key) (n int) {
-	ks.mu.rLockDuringEntry()
-	defer ks.mu.RUnlock()
-	for _, k := range keys {
-		sp := ks.mu.dbs[k.DB]
-		slot, hash := ks.front.Place(sp, k.Key)
-		if l := ks.front.Find(sp, slot, hash, k.Key); l.Known() {
-			e := entryOf(ks.front.Item(&l))
-			if n += len(e.Value); e.Long() {
-				n += splitLength(e.Value)
-			}
+func (ks *Keyspace) Bytes(keys []Key) int {
+	return int(ks.sumValues(keys, 0, func(e Entry) int64 {
+		if !e.Long() {
+			return 0
 		}
-	}
-	return n
+		return int64(splitLength(e.Value))
+	}))
 }
 
 // HasColdNodes is AnyCold for a caller that holds the shared lock.

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -48,6 +49,27 @@ func TestForwardedReadsOfColdKeysGetTheirValues(t *testing.T) {
 			t.Fatalf("a read behind a write takes %.2f round trips, so the witness does not answer it", got)
 		}
 		wantText(t, "MGET behind a write", client("SET a 4", "MGET a b c"), "4 2 3")
+	})
+}
+
+// A reset of the witness's state concerns only the writes that were sent before it.
+func TestTrailingReadsTakeOneRoundTripAfterAReset(t *testing.T) {
+	disableRaftDelays(t)
+	simulate(t, func(t *testing.T) {
+		_, followers := startZones(t)
+		client := followers[0].session(t)
+		client("SET a 0") // opens the ledger
+		fastest := time.Hour
+		for i := range 4 { // background work can delay a single run
+			wantText(t, "DEBUG RELOAD", client("DEBUG RELOAD"), "OK")
+			time.Sleep(3 * zoneRoundTrip)
+			start := time.Now()
+			wantText(t, "GET", client(fmt.Sprint("SET a ", i+1), "GET a"), fmt.Sprint(i+1))
+			fastest = min(fastest, time.Since(start))
+		}
+		if got := float64(fastest) / float64(zoneRoundTrip); got > 1.1 {
+			t.Errorf("the first pipeline after a reload takes %.2f round trips, want 1", got)
+		}
 	})
 }
 

@@ -42,6 +42,7 @@ func effectWith(x dispatch.Effect, e *Entry, args [][]byte) dispatch.Effect {
 type tracedStream struct {
 	*ledger.Stream
 	tracer *tracer
+	resets uint64 // tracer.resets before the latest write was sent
 }
 
 func (t *tracedStream) Name() dispatch.StreamName {
@@ -66,6 +67,7 @@ func (t *tracedStream) ExpectWrite(reads []*dispatch.Call) {
 	if w := t.tracer.remote; w != nil && len(reads) > 0 {
 		w.flush()
 	}
+	t.resets = t.tracer.resets()
 	t.tracer.requestReleases()
 }
 
@@ -116,7 +118,7 @@ func (h streamHost) LedgerFor(current dispatch.Ledger) (next dispatch.Ledger, wa
 	stream := t.ledger.NewStream()
 	stream.Owner = u
 	t.streams++
-	return &tracedStream{stream, t}, false
+	return &tracedStream{stream, t, t.resets()}, false
 }
 
 // completeKeptReply returns the reply that the leader would have sent for a call. The log has only the data commands of a

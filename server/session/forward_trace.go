@@ -34,7 +34,6 @@ type tracer struct {
 	state   ledger.State   // of ledger, as far as the loop knows
 	replica *node.Shard    // the witness if it is local, or nil
 	remote  *remoteWitness // otherwise
-	resets  uint64         // Keyspace.Anew of replica when the ledger opened
 
 	streams   int
 	createdAt time.Time
@@ -66,7 +65,7 @@ func (t *tracer) openLocally() bool {
 	sh := t.loop.host.localReplica(t.shard)
 	t.ledger = t.loop.openLedger(sh, t.loop.host.Node.Random()|1, t.leader, t.noteState)
 	if t.ledger != nil {
-		t.replica, t.resets = sh, sh.Engine.Keys().Anew()
+		t.replica = sh
 		answer := t.answerEarly
 		t.ledger.NotifyReplies(func() { t.loop.transport.Post(answer) })
 	}
@@ -78,6 +77,14 @@ func (t *tracer) requestReleases() {
 	if t != nil && t.replica != nil {
 		t.replica.Group.RequestReleases()
 	}
+}
+
+// resets returns Keyspace.Anew of a local witness, or else 0.
+func (t *tracer) resets() uint64 {
+	if t.replica == nil {
+		return 0
+	}
+	return t.replica.Engine.Keys().Anew()
 }
 
 // answerEarly answers the calls that a local witness has just applied.

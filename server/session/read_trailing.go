@@ -15,18 +15,15 @@ const maxTrailingBytes = 256 << 10
 // ReadLocally answers the reads at the end of a pipeline from the witness, which has just applied the write before them. The leader
 // runs them too, and so counts them and records their keys' use.
 func (h streamHost) ReadLocally(calls []*dispatch.Call) (replies [][]byte) {
-	s, t := h.u.session, tracerOf(h.u.Ledger())
+	s, stream := h.u.session, h.u.Ledger().(*tracedStream)
+	t := stream.tracer
 	if t.replica == nil || !canWitness(t.replica) || !s.host.Config.Load().Cluster.FollowerReads {
 		return nil
 	}
 	ls, keys := s.loop.shardState(t.replica), t.replica.Engine.Keys()
 	s.loop.beginRead(ls)
 	defer s.loop.endRead()
-	if keys.Anew() != t.resets { // a repair may have undone the write
-		t.retire() // the writes of a new ledger follow the repair
-		return nil
-	}
-	if keys.InLongEntry() {
+	if keys.InLongEntry() || t.resets() != stream.resets { // a repair may have undone the write
 		return nil
 	}
 	w, size := s.host.newWriter(false), 0

@@ -18,8 +18,8 @@ import (
 // owner finishes the read on another goroutine.
 //
 // Later writes save old versions for each open view, so the views are limited. An owner that expects a read to need one reserves it
-// before it adds the read, and otherwise holds the read back. Only a read that was misjudged while all views are in use, or that
-// no view can serve (see CanCapture), runs to its end in Apply. So does CACHE.FETCH, whose lease needs the lock.
+// before it adds the read, and otherwise holds the read back. Only a read that was misjudged while all views are in use runs to
+// its end in Apply.
 
 const (
 	maxReservedViews = 64
@@ -39,16 +39,18 @@ const (
 type ReadTaker interface {
 	// RestartRead discards the reply that call i has begun, and returns the writer for another attempt.
 	RestartRead(i int) reply.Writer
+	// TryScripts calls try, which attempts a call with scripts. If try returns false, the commands that they have called do not count.
+	TryScripts(try func() (answered bool))
 	// TakeRead passes on call i, which gets no reply in the batch. The read takes over the call's reservation.
 	TakeRead(i int, read *CapturedRead)
 }
 
-// CapturedRead is a local read with a view of its position. Its owner calls either Run or Close, on a goroutine that may block.
+// CapturedRead is a local read with a view of its position. Its owner calls Run and then Close, on a goroutine that may block.
 // Engine.Close closes the reads that are still open.
 type CapturedRead struct {
 	engine *Engine
-	cmd    *command.Command
-	args   [][]byte
+	call   Call
+	now    int64
 	view   *keyspace.Capture
 }
 
@@ -104,28 +106,46 @@ func (e *Engine) ReserveView() bool { return e.captured.reserve(maxReservedViews
 // ReleaseView ends a reservation that has not been used.
 func (e *Engine) ReleaseView() { e.captured.release(nil) }
 
-// CanCapture reports whether a view can serve a read. It cannot for a script, which has a budget of its own, or for a command such
-// as SCAN, which depends on the current layout of the keys.
-func CanCapture(cmd *command.Command, args [][]byte) bool {
-	cmd = cmd.Resolve(args)
-	return cmd.NamesAll(args) || cmd.HasKeyPatterns() || listsKeys(cmd)
-}
-
 // listsKeys reports whether a read iterates over all key names of a database.
 func listsKeys(cmd *command.Command) bool {
 	return cmd.Flags&command.LongRead != 0 && len(cmd.Keys) == 0
 }
 
 // Args returns the arguments of the read. They stay valid.
-func (r *CapturedRead) Args() [][]byte { return r.args }
+func (r *CapturedRead) Args() [][]byte { return r.call.Args }
 
-// Run writes the reply and closes the read. onDiskWait is ReadOptions.OnDiskWait.
-func (r *CapturedRead) Run(w reply.Writer, onDiskWait func(time.Duration)) error {
-	defer r.engine.captured.release(r)
-	return r.view.Run(onDiskWait, func(tx *keyspace.Tx) { r.cmd.Run(tx, r.args, w) })
+// IsLong reports whether the read is known to be long.
+func (r *CapturedRead) IsLong() bool {
+	return r.call.View == ViewAlways || r.call.Row.Flags&command.LongRead != 0
 }
 
-// Close releases the view of a read whose reply is not needed.
+// CaptureOptions are the parameters of CapturedRead.Run.
+type CaptureOptions struct {
+	// Brief ends the read with keyspace.ErrLongRead if it needs more effort than an event loop allows. The caller must then discard
+	// the reply.
+	Brief bool
+	Args  [][]byte // if set, they replace the arguments of a script, to give it another budget
+	// Stop and OnDiskWait are those of ReadOptions.
+	Stop       func() error
+	OnDiskWait func(time.Duration)
+}
+
+// Run writes the reply. It may be repeated, unless the command has the flag LongRead.
+func (r *CapturedRead) Run(w reply.Writer, o CaptureOptions) error {
+	e, c := r.engine, r.call
+	if o.Args != nil {
+		c.Args = o.Args
+	}
+	e.warmScripts(&c, &ReadOptions{Now: r.now, OnDiskWait: o.OnDiskWait})
+	return r.view.Run(o.Brief, o.Stop, o.OnDiskWait, func(tx *keyspace.Tx) {
+		c.Row.Run(tx, c.Args, w)
+		if tx.ViewReads() > 0 {
+			e.resumeTrials(&c)
+		}
+	})
+}
+
+// Close releases the view.
 func (r *CapturedRead) Close() error {
 	defer r.engine.captured.release(r)
 	return r.view.Close()
@@ -143,12 +163,18 @@ func (e *Engine) runRead(b *Batch, i int, c *queuedCommand, w reply.Writer) erro
 		return e.runCommand(c, w)
 	case b.shadow:
 		return e.runShadowRead(b, i, cmd, c, w)
-	case !takesReads || cmd.Builds || !CanCapture(cmd, c.args):
+	case !takesReads:
 		return e.runCommand(c, w)
 	}
 	e.prepareRead(cmd, c)
 	if use != ViewAlways && cmd.Flags&command.LongRead == 0 {
-		answered, err := e.tryRead(cmd, c, w)
+		var answered bool
+		var err error
+		if command.RunsScripts(cmd, c.args) {
+			answered, err = e.tryScripts(taker, cmd, c, w)
+		} else {
+			answered, err = e.tryRead(cmd, c, w)
+		}
 		if answered {
 			return nil
 		}
@@ -195,10 +221,19 @@ func (e *Engine) tryRead(cmd *command.Command, c *queuedCommand, w reply.Writer)
 	tx.Begin(e.keys, keyspace.Reading, c.db, keyspace.Moment(e.tx.Now(), c.importer), e.seedOf(c))
 	tx.SetNoTouch(c.noTouch)
 	tx.Guard(func() { cmd.Answer(tx, c.args, w) })
-	// The entry's clock has passed the deadline of an expired key, so the key is absent for all later commands. Only a
-	// transaction stops there.
-	stopped := tx.Due() && cmd == command.Exec()
+	// The entry's clock has passed the deadline of an expired key, so the key is absent for all later commands. Only
+	// transactions and scripts stop there.
+	stopped := tx.Due() && (cmd == command.Exec() || cmd.Flags&command.RunsScript != 0)
 	return !tx.Cold() && !stopped && tx.Err() == nil, tx.Err()
+}
+
+// tryScripts is tryRead for a call with scripts.
+func (e *Engine) tryScripts(taker ReadTaker, cmd *command.Command, c *queuedCommand, w reply.Writer) (answered bool, err error) {
+	taker.TryScripts(func() bool {
+		answered, err = e.tryRead(cmd, c, w)
+		return answered
+	})
+	return answered, err
 }
 
 // runShadowRead runs a read of another node's batch. Only a failure of that node makes the reply necessary, so a read of a large
@@ -238,7 +273,8 @@ func (e *Engine) capture(cmd *command.Command, c *queuedCommand, use ViewUse) *C
 		}
 		return nil
 	}
-	read := &CapturedRead{engine: e, cmd: cmd, args: args, view: view}
+	call := Call{Row: cmd, DB: c.db, Args: args, View: use, Importer: c.importer}
+	read := &CapturedRead{engine: e, call: call, now: e.tx.Now(), view: view}
 	e.captured.add(read)
 	return read
 }

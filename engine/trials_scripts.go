@@ -82,7 +82,7 @@ func (s *coldScripts) warm(ks *keyspace.Keyspace, stamp int64, commands []byte, 
 	s.keyspace, s.stamp, s.forecast = ks, stamp, command.PopForecast{}
 	_ = eachCommand(commands, &s.args, s.add) // never fails
 	for i := 0; b != nil && i < len(b.calls); i++ {
-		if c := &b.calls[i]; c.Local {
+		if c := &b.calls[i]; c.Local && c.View == NoView {
 			_ = eachStepOfCall(c, s.add) // never fails
 		}
 	}

@@ -70,3 +70,34 @@ func TestColdReadsBetweenWritesDoNotStopApply(t *testing.T) {
 		c.Want(want)
 	}
 }
+
+// The same holds for reads that name no keys or need a lease. They do not see the writes behind them.
+func TestColdListingsScriptsAndFetchesDoNotStopApply(t *testing.T) {
+	t.Parallel()
+	cs := startColdServer(t)
+	c, other := cs.dial(), cs.dial()
+	const script = "EVAL_RO return(redis.call('GET',ARGV[1])) 0 "
+	c.Send(servertest.Pipeline("MSET n 0 mine 1\n" + script + "n")) // the first call of a script stops its pipeline
+	c.Want("+OK\r\n")
+	c.Want(servertest.Bulk("0"))
+	keys := cs.coldKeys(2)
+	cs.disk.Lock()
+	resume := sync.OnceFunc(cs.disk.Unlock)
+	defer resume()
+	c.Send(servertest.Pipeline(strings.Join([]string{
+		"INCR n", "SCAN 0 COUNT 10000 MATCH mine", "RANDOMKEY", script + keys[0], "CACHE.FETCH " + keys[1], "DEL mine", "INCR n",
+	}, "\n")))
+	servertest.Eventually(t, "the writes are applied", func() bool { return other.Do("GET", "n") == servertest.Bulk("2") })
+	resume()
+	c.Want(":1\r\n")
+	c.Want("*2\r\n" + servertest.Bulk("0") + "*1\r\n" + servertest.Bulk("mine"))
+	if got := c.Reply(); got[0] != '$' || got == "$-1\r\n" {
+		t.Errorf("RANDOMKEY returned %q, want a key", got)
+	}
+	c.Want(servertest.Bulk(coldValue(keys[0])))
+	if got, want := c.Reply(), "*4\r\n+fresh\r\n"+servertest.Bulk(coldValue(keys[1]))+":0\r\n"; !strings.HasPrefix(got, want) {
+		t.Errorf("CACHE.FETCH returned %.40q, want a hit", got)
+	}
+	c.Want(":1\r\n")
+	c.Want(":2\r\n")
+}

@@ -412,6 +412,14 @@ func (f *Front) Range(sp *Space, slotNo uint16, hash uint64, maxCount int, emit 
 	return to
 }
 
+// Range is Front.Range for the state in which a view began. The view must not have been advanced with Step. As with Lookup, the caller
+// consults its snapshot of the store for the entries that are not emitted.
+func (w *Walk) Range(sp *Space, slotNo uint16, hash uint64, maxCount int, emit func(Record)) (to Position) {
+	part := &Walk{f: w.f, spaces: []*Space{sp}, cursor: Position{sp.Number, slotNo, hash}, kept: w.kept}
+	_, to, _ = part.Step(maxCount, emit)
+	return to
+}
+
 // neededByWalk reports whether any walk still needs the current version of the entry at l, whose meta word is m.
 func (f *Front) neededByWalk(l *Loc, m uint32) bool {
 	for _, w := range f.walks {

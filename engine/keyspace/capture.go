@@ -6,27 +6,31 @@ import (
 )
 
 // Capture is a view of the state between two commands of a log entry, for one read that runs later.
-type Capture struct{ tx Tx }
+type Capture struct {
+	ks      *Keyspace
+	options DetachOptions
+	keys    *scanView // if options.ListsKeys is set
+	view    *fullView // otherwise
+}
 
 // CaptureLocked opens the view that DetachWith would, but copies nothing in advance and never waits for cold keys. Expired keys
-// count as absent. The caller is applying an entry, must later call Run or Close, and must not change o.Keys until then.
+// count as absent. With o.Whole, the view also serves the commands that list or count keys. The caller is applying an entry, must
+// later call Close, and must not change o.Keys until then.
 func (ks *Keyspace) CaptureLocked(o DetachOptions) (c *Capture, err error) {
-	c = &Capture{}
-	tx := &c.tx
-	tx.Begin(ks, Detached, o.DB, Moment(o.Now, o.Importer), o.Seed)
-	tx.noTouch = o.NoTouch
+	c = &Capture{ks: ks, options: o}
 	if o.ListsKeys {
-		tx.scanView, err = ks.newKeyViewLocked(o.DB)
+		c.keys, err = ks.newKeyViewLocked(o.DB)
 		return c, err
 	}
-	if tx.fullView, err = ks.newFullViewLocked(false); err != nil {
-		return c, err
+	c.view, err = ks.newFullViewLocked(false)
+	switch {
+	case err != nil:
+	case o.Whole:
+		c.view.listing = ks.newListingLocked()
+	case len(o.Keys) <= maxKeyViews:
+		c.view.walk.LimitToSlots(ks.slotsWithLocked(o.Keys))
 	}
-	tx.fullView.cold.declared = o.Keys
-	if !o.Whole && len(o.Keys) <= maxKeyViews {
-		tx.fullView.walk.LimitToSlots(ks.slotsWithLocked(o.Keys))
-	}
-	return c, nil
+	return c, err
 }
 
 // slotsWithLocked returns the slots that hold the keys, their notes and their nodes.
@@ -41,16 +45,34 @@ func (ks *Keyspace) slotsWithLocked(keys []Key) (slots []uint16) {
 	return slots
 }
 
-// Run runs the read without the lock, and closes the view. onDiskWait is DetachOptions.OnDiskWait.
-func (c *Capture) Run(onDiskWait func(time.Duration), run func(tx *Tx)) error {
-	tx := &c.tx
-	tx.diskTimer = diskTimer{&tx.ks.fills, onDiskWait}
+// ErrLongRead ends a brief run of a Capture that needs more nodes than an event loop would visit.
+var ErrLongRead = errors.New("the read needs more effort")
+
+// Run runs the read without the lock. It may be called again, except for a view with ListsKeys. stop and onDiskWait are those of
+// DetachOptions.
+func (c *Capture) Run(brief bool, stop func() error, onDiskWait func(time.Duration), run func(tx *Tx)) error {
+	tx, o := &Tx{}, &c.options
+	tx.Begin(c.ks, Detached, o.DB, Moment(o.Now, o.Importer), o.Seed)
+	tx.noTouch, tx.stop, tx.diskTimer = o.NoTouch, stop, diskTimer{&c.ks.fills, onDiskWait}
+	tx.scanView, tx.fullView = c.keys, c.view
+	if c.view != nil {
+		c.view.cold.declared, c.view.nodesLeft = o.Keys, nil
+		if brief {
+			c.view.nodesLeft = new(maxReadingNodes)
+		}
+	}
+	defer tx.EndCommand()
 	tx.Guard(func() { run(tx) })
-	return errors.Join(tx.err, c.Close())
+	return tx.err
 }
 
 // Close releases the view. It takes the exclusive lock.
-func (c *Capture) Close() error { return c.tx.closeViews() }
+func (c *Capture) Close() error {
+	if c.keys != nil {
+		return c.keys.close()
+	}
+	return c.view.close()
+}
 
 // AnyLargeLocked is AnyLarge for a caller that holds the lock.
 func (ks *Keyspace) AnyLargeLocked(keys []Key) bool { return ks.anyLargeLocked(keys, false) }

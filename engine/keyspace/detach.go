@@ -281,7 +281,8 @@ type nodeView struct {
 	store          *store.View
 	cache          [16]cachedNode // the last element is reserved for nodes above maxSmallNode
 	nextCacheIndex int
-	fillsLeft      int // cold nodes that may still be loaded into the front
+	fillsLeft      int  // cold nodes that may still be loaded into the front
+	nodesLeft      *int // if not nil, the nodes that the read may still visit
 	ahead          nodesAhead
 	diskTimer      diskTimer
 	hasMissed      bool // a node has been read from the store
@@ -329,6 +330,12 @@ func (ks *Keyspace) newCollectionViewLocked(sp *front.Space, number uint64) (*no
 
 // node returns an immutable copy of a node as of the snapshot, or errNodeMissing.
 func (v *nodeView) node(slot uint16, hash uint64, key []byte) ([]byte, error) {
+	if v.nodesLeft != nil {
+		if *v.nodesLeft == 0 {
+			return nil, ErrLongRead
+		}
+		*v.nodesLeft--
+	}
 	for i := range v.cache {
 		if c := &v.cache[i]; c.node != nil && c.slot == slot && c.hash == hash {
 			c.used = true

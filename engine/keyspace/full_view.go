@@ -22,6 +22,8 @@ type fullView struct {
 	slots      *Ownership
 	dropped    droppedRanges
 	cold       coldKeys
+	listing    *viewListing // nil unless the view is captured for a read that does not name its keys
+	nodesLeft  *int         // see nodeView.nodesLeft
 
 	reportsDue bool // an expired key makes the transaction Due, in addition to being absent
 }
@@ -86,6 +88,7 @@ func (w *fullView) copyKey(tx *Tx, db int, key []byte) (*keyCopy, error) {
 		at := w.placements.lookup(w.dbs[db], Slot(key), key)
 		c.nodeSlot = at.slot
 		c.nodes = &nodeView{ks: w.ks, space: at.nodes, walk: w.walk, store: w.store, fillsLeft: maxViewFills, shared: true, diskTimer: tx.diskTimer}
+		c.nodes.nodesLeft = w.nodesLeft
 	}
 	tx.copies = append(tx.copies, c)
 	if last := len(tx.copies) - 1; tx.hasExpiredFields(c.entry.Kind, c.entry.Enc, c.entry.Value) && tx.allFieldsHaveExpired(db, key) {

@@ -181,7 +181,12 @@ func (x *Libraries) Without(name string) *Libraries {
 func (ks *Keyspace) Libraries() *Libraries { return ks.libraries.Load() }
 
 // Libraries returns the shard's libraries.
-func (tx *Tx) Libraries() *Libraries { return tx.ks.Libraries() }
+func (tx *Tx) Libraries() *Libraries {
+	if x := tx.listing(); x != nil {
+		return x.libraries
+	}
+	return tx.ks.Libraries()
+}
 
 // SetLibraries replaces the shard's libraries. If they change, running exports of databases have the old ones, and must restart.
 func (tx *Tx) SetLibraries(x *Libraries) {

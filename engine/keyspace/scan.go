@@ -137,6 +137,9 @@ func cursorAfter(p store.Position) uint64 {
 
 // readVisibleRange calls readRange for the keys of db, without values, and marks the keys of hidden slots absent.
 func (tx *Tx) readVisibleRange(db int, slot uint16, hash uint64, frontLimit, mergeLimit int) (list []scannedEntry, to front.Position, err error) {
+	if tx.listing() != nil {
+		return tx.fullView.readRange(db, slot, hash, frontLimit, mergeLimit, tx.diskTimer)
+	}
 	tx.traceListing(db)
 	var slots *SlotTable
 	list, to, err = tx.readRange(func() *front.Space {
@@ -590,10 +593,11 @@ const (
 // RandomKey returns a random unexpired key of db. In very large slots the distribution is only roughly uniform. ok is
 // false if db is empty, if maxRandomTries attempts find only expired keys, or if the transaction fails or becomes Cold.
 func (tx *Tx) RandomKey(db int) (key []byte, ok bool) {
+	metExpired := false
 	for range maxRandomTries {
 		slot, at, count := tx.randomSlotIndex(db)
 		if count == 0 {
-			return nil, false
+			break
 		}
 		hash, want := uint64(0), int(count)
 		if count > maxRandomList {
@@ -621,6 +625,10 @@ func (tx *Tx) RandomKey(db int) (key []byte, ok bool) {
 		if s := list[at]; s.entry.Expire == 0 || tx.expiryClock <= s.entry.Expire {
 			return s.key, true
 		}
+		metExpired = true
+	}
+	if tx.listing() != nil && !metExpired { // the slots were drawn by their current sizes, which may be those after a flush
+		return tx.firstKeyFrom(db, int(tx.Rand()%front.Slots))
 	}
 	return nil, false
 }

@@ -549,6 +549,9 @@ func (tx *Tx) Delete(db int, key []byte) bool {
 
 // Len returns the number of keys in db. Like Redis's DBSIZE, it includes expired keys that have not been deleted yet.
 func (tx *Tx) Len(db int) int64 {
+	if x := tx.listing(); x != nil {
+		return x.lens[db]
+	}
 	if tx.mode == Detached {
 		tx.ks.mu.RLock()
 		defer tx.ks.mu.RUnlock()

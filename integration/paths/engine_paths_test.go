@@ -129,6 +129,8 @@ func (t *readTaker) RestartRead(int) reply.Writer {
 	return t.to
 }
 
+func (t *readTaker) TryScripts(try func() bool) { try() }
+
 func (t *readTaker) TakeRead(_ int, read *engine.CapturedRead) { t.read = read }
 
 // withCapture runs a read behind a write, and finishes it after the entry if Apply has captured a view for it.
@@ -140,7 +142,14 @@ func (r *run) withCapture(use engine.ViewUse) {
 	b.Replies = taker
 	r.check(r.Apply(requestIndex, 1, b.Seal(r.header()), b))
 	if taker.read != nil {
-		r.check(taker.read.Run(&r.out, nil))
+		r.ranInApply = false
+		err := taker.read.Run(&r.out, engine.CaptureOptions{Brief: !taker.read.IsLong()})
+		if err == keyspace.ErrLongRead {
+			r.discardReply()
+			err = taker.read.Run(&r.out, engine.CaptureOptions{})
+		}
+		r.check(err)
+		r.check(taker.read.Close())
 	} else if isReserved {
 		r.ReleaseView()
 	}

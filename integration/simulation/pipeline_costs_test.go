@@ -357,11 +357,12 @@ func (a *stopAudit) load(e paths.Example) {
 // everydayRequests has one request for each way in which a command can take its position behind a write.
 var everydayRequests = []string{
 	"GET string", "HGETALL hash", "LRANGE list 0 9", "XRANGE stream - + COUNT 10", "LPOS list last", "DUMP string",
-	"MULTI; HGETALL hash; TTL hash; EXEC", fetchRequest, publishRequest,
+	"MULTI; HGETALL hash; TTL hash; EXEC", "CACHE.FETCH string", messageRequest, publishRequest,
+	`EVAL_RO "return redis.call('GET', 'str' .. 'ing')" 1 string`,
 }
 
 const (
-	fetchRequest   = "CACHE.FETCH string"                                 // stops a connection if its key is cold
+	messageRequest = "PUBLISH channel message"
 	publishRequest = "MULTI; INCR counter; PUBLISH channel message; EXEC" // stops a connection to a spread database
 )
 
@@ -372,6 +373,10 @@ func (m *pipelineMeter) checkEverydayRequests(limit pipelineCost, stopping strin
 	stopped := false
 	for _, n := range via {
 		for _, request := range everydayRequests {
+			limit := limit
+			if request == messageRequest && stopping == publishRequest { // it leaves for a leader once the earlier commands are answered
+				limit.roundTrips++
+			}
 			switch cost := m.measureRequest(n, limit, func() { prepare(n) }, request); {
 			case !cost.exceeds(limit):
 			case request == stopping:
@@ -402,7 +407,7 @@ func TestEverydayRequestsStopNoConnection(t *testing.T) {
 		leader, followers := startZones(t)
 		m := newPipelineMeter(t, leader)
 		m.createKeys(leader)
-		m.checkEverydayRequests(pipelineCost{1, twoRoundTrips}, fetchRequest, func(n *Node) {
+		m.checkEverydayRequests(pipelineCost{1, twoRoundTrips}, "", func(n *Node) {
 			m.mustDo(n, []string{"DEBUG", "RELOAD"})
 		}, leader, followers[0])
 	})
@@ -427,6 +432,7 @@ func TestEverydayRequestsStopNoConnection(t *testing.T) {
 		m.checkEverydayRequests(pipelineCost{1, twoRoundTrips}, "", warm, r.Members...)
 		place("/v1/placement/spread", cluster.SpreadDatabasesRequest{PlacementRequest: database, Shards: 2})
 		m.checkEverydayRequests(pipelineCost{4, twoRoundTrips}, publishRequest, warm, r.Members...) // up to two entries per shard
+		m.checkSpreadMessages(r)
 	})
 }
 

@@ -10,7 +10,10 @@ import (
 // leases when it joins a batch, which is too early for such a lease. The writes behind a CACHE.FETCH therefore void leases again at
 // their own positions.
 //
-// A call in a batch cannot wait for another client's value. One with WAIT joins a batch only if its key has a value, and otherwise
+// If its value is cold or long, a worker finds out later whether it needs the lease. It reserves the lease at its position, and returns
+// it after a hit.
+//
+// A call in a batch cannot wait for another client's value. One with WAIT joins a batch only if its key has a value in memory, and otherwise
 // stops its connection. If it loses that value to a write in flight, and another client gets the lease first, it times out at once.
 
 // newBatchedFetch returns the state of a CACHE.FETCH that joins a batch.
@@ -19,17 +22,41 @@ func (ls *loopShard) newBatchedFetch() *batchedRead {
 	return &batchedRead{isFetch: true, leaseTerm: ls.shard.Group.LeaderTerm()}
 }
 
-// grantLease completes the reply of call i, a CACHE.FETCH that has just run.
+// grantLease completes the reply of call i, a CACHE.FETCH that has just run. If it was captured, it reserves the lease.
 func (b *batch) grantLease(i int) {
 	offer, offered := b.out.TakeOffer()
 	n, sh := &b.pending[i], b.owner.shard
-	if !offered || n.read.leaseTerm == 0 {
+	if !offered && !n.isCaptured() || n.read.leaseTerm == 0 {
 		return
 	}
 	ask, _ := n.leaseRequest(sh, b.commands.Calls()[i].Args, offer, n.read.leaseTerm)
+	if n.isCaptured() {
+		n.read.token, n.read.leaseLeft = sh.Leases.Reserve(ask)
+		return
+	}
 	token, left, _ := sh.Leases.Ask(ask)
 	n.read.token = token
 	writeLease(&b.out, offer, token, left)
+}
+
+// settleLease completes the reply of a captured CACHE.FETCH, if it has one. It confirms or returns the reserved lease.
+func (j *capturedCall) settleLease(hasReply bool) {
+	x, leases, key := j.read, j.shard.Leases, j.read.captured.Args()[1]
+	if hasReply {
+		j.session.loop.metrics.fetched.count(j.out.Output().Prefix(gather.MaxHeaderLine))
+	}
+	offer, offered := j.out.TakeOffer()
+	needsLease := hasReply && offered
+	if needsLease {
+		writeLease(j.out, offer, x.token, x.leaseLeft)
+	}
+	switch {
+	case x.token == 0:
+	case needsLease:
+		leases.Confirm(j.db, key, x.token, offer.Ends)
+	default:
+		leases.GiveUp(j.db, key, x.token)
+	}
 }
 
 // revokeLease ends the lease of call i, if it has one, because its client will not get the reply.
@@ -53,7 +80,7 @@ func (b *batch) voidNewLeases(i int) {
 	b.voidsLeases = leases.VoidBy(c.Row, c.DB, args, positions) || b.voidsLeases
 }
 
-// noteBatchedFetch records a CACHE.FETCH that a batch has answered. token is that of its lease, or 0.
+// noteBatchedFetch records a CACHE.FETCH that a batch has answered or captured. token is that of its lease, or 0.
 func (s *session) noteBatchedFetch(sh *node.Shard, token uint64, reply resp.Reply) {
 	s.loop.metrics.fetched.count(reply.Prefix(gather.MaxHeaderLine))
 	s.noteLease(sh, token)

@@ -26,13 +26,16 @@ func (s *session) admit(r *request, e *Entry, args [][]byte) step {
 	if e == nil || s.origin != nil && !s.origin.introduced {
 		return s.runUnlisted(r)
 	}
-	why := ""
+	why, mayWrite := "", e.Row.Flags&(command.Write|command.MayReplicate) != 0
+	if mayWrite {
+		s.cold.callsBeforeWrite = s.issued
+	}
 	switch {
 	case e.Container() && len(args) > 1:
 		why = fmt.Sprintf("ERR unknown subcommand '%s'. Try %s HELP.", resp.Shortened(args[1], resp.ShownBytes), e.Row.Name)
 	case !e.Row.ArityOK(len(args)):
 		why = "ERR wrong number of arguments for '" + e.Name + "' command"
-	case s.cold.skipped && e.Row.Flags&(command.Write|command.MayReplicate) != 0:
+	case s.cold.skipped && mayWrite:
 		why = diskOverloaded
 	case e.Own != nil && e.Own.Denied != nil:
 		why = e.Own.Denied(Client{s})

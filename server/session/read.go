@@ -41,6 +41,9 @@ func (s *session) read(r *request) step {
 	if st != proceed {
 		return st
 	}
+	if r.awaitsCalls && s.capturedReads > 0 {
+		return retry
+	}
 	if s.unfinished() > 0 && (row.Builds || s.localCalls() > 0) { // calls on other shards do not matter
 		return s.readBehindCalls(r, ls, row, r.args)
 	}
@@ -139,6 +142,10 @@ func expireArgs(at []int, args [][]byte) [][]byte {
 
 // readOnWorker runs a read command on a worker.
 func (s *session) readOnWorker(r *request, ls *loopShard) step {
+	if s.capturedReads > 0 { // a session runs one long read at a time
+		r.awaitsCalls = true
+		return retry
+	}
 	if r.onFollower && r.entry.Row.Builds { // the leader may have a lease to grant
 		return s.leaveToLeader(r)
 	}

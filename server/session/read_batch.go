@@ -1,20 +1,24 @@
 package session
 
 import (
+	"sync/atomic"
+	"time"
+
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/resp"
 )
 
 // A read behind unfinished calls takes its position in the open batch, and its connection moves on. It is judged by its work:
 //
 //	quick   Apply answers it. It counts toward the session's maxBatchedReadBytes.
 //	cold    Its keys are fetched while the batch commits. If they arrive too late, it continues like a long read.
-//	long    Apply captures a view of its position (engine/batch_reads.go), and a worker builds the reply. The replies to later calls
-//	        wait for that one.
+//	long    Apply captures a view of its position (engine/batch_reads.go), and a worker builds the reply (read_captured.go).
+//	        The replies to later calls wait for that one.
+//
+// Scripts and commands such as SCAN do not name their keys. They count as cold until one of them has needed no view.
 //
 // Cold and long reads reserve a view, and count toward the session's maxViewBytes. At one of these limits the connection waits: for
 // the disk if the read is cold, and otherwise for its calls in batches.
@@ -39,6 +43,7 @@ type readKind uint8
 const (
 	quickRead readKind = iota
 	coldRead
+	unnamedRead // it may need cold keys that it does not name, or be a long script
 	longRead
 	waitingRead // a CACHE.FETCH that may have to wait for another client's value
 )
@@ -51,20 +56,29 @@ type readCost struct {
 
 // batchedRead is the state of a read in a batch that is not simply answered by Apply.
 type batchedRead struct {
-	view      engine.ViewUse
-	viewBytes int64                // its share of maxViewBytes
-	fetched   chan struct{}        // closed once its cold keys have been fetched; may be nil
-	captured  *engine.CapturedRead // set by Apply
+	view       engine.ViewUse
+	viewBytes  int64                // its share of maxViewBytes
+	fetch      *sharedFetch         // of its cold keys; may be nil
+	isUnnamed  bool                 // it was judged to be an unnamedRead
+	captured   *engine.CapturedRead // set by Apply
+	capturedAt time.Duration        // in node.Monotonic
 
-	isFetch   bool   // it is a CACHE.FETCH
-	leaseTerm uint64 // the term in which it may get a lease, or 0
-	token     uint64 // of that lease, or 0
+	isFetch   bool          // it is a CACHE.FETCH
+	leaseTerm uint64        // the term in which it may get a lease, or 0
+	token     uint64        // of that lease, or 0
+	leaseLeft time.Duration // of that lease or another client's, if it is captured
 }
 
 // prefetch is the set of cold keys for the reads that have joined a shard's batches in one iteration of a loop.
 type prefetch struct {
-	keys keyspace.ColdSet
-	done chan struct{} // nil while no read uses the set
+	keys  keyspace.ColdSet
+	fetch *sharedFetch // nil while no read uses the set
+}
+
+// sharedFetch is the fetch of such a set.
+type sharedFetch struct {
+	done    chan struct{}
+	readers atomic.Int32 // the reads that have not stopped waiting for it
 }
 
 // readBehindCalls adds a read to the open batch, or lets it wait.
@@ -85,18 +99,17 @@ func (s *session) readBehindCalls(r *request, ls *loopShard, row *command.Comman
 
 // judgeRead predicts the cost of a read from the current state. The writes in flight may make the prediction wrong.
 func (s *session) judgeRead(r *request, ls *loopShard, row *command.Command, args [][]byte) (cost readCost) {
-	isFast := row.Flags&command.Fast != 0 && !row.Builds // no view can take over a CACHE.FETCH of a long value
+	isFast := row.Flags&command.Fast != 0 && !row.Builds // a CACHE.FETCH of a long value needs a view
 	mayWait := row.Builds && row.MayBlock(args)
 	s.loop.endRead() // the sizes take the lock
 	switch {
+	case row.Flags&command.RunsScript != 0: // it has a budget of its own
 	case !isFast:
 		cost.bytes = ls.reader.TotalBytes(row, r.db, args)
 	case s.unfinished() >= minCallsToMeasureReads:
 		cost.bytes = int64(ls.reader.Bytes(row, r.db, args))
 	}
 	switch {
-	case !engine.CanCapture(row, args):
-		return cost
 	case row.Flags&command.LongRead != 0 && len(row.Keys) == 0:
 		s.loop.beginRead(ls)
 		return readCost{longRead, ls.reader.Len(r.db) * listedKeyBytes}
@@ -104,6 +117,16 @@ func (s *session) judgeRead(r *request, ls *loopShard, row *command.Command, arg
 		return readCost{coldRead, max(cost.bytes, smallKeyBytes)}
 	case row.Flags&command.LongRead != 0:
 		return readCost{longRead, cost.bytes}
+	case !isFast && !row.NamesAll(args):
+		runsScripts := command.RunsScripts(row, args)
+		if !s.unnamedAreQuick && (runsScripts || !ls.shard.Engine.Keys().AllWarm()) {
+			return readCost{unnamedRead, max(cost.bytes, smallKeyBytes)}
+		}
+		if runsScripts { // a rehearsal would write to the server's log
+			return cost
+		}
+	}
+	switch {
 	case !mayWait && (isFast || cost.bytes <= smallKeyBytes && s.hasRoomForRead(cost.bytes)):
 		return cost
 	}
@@ -151,7 +174,9 @@ func (s *session) joinBatch(r *request, ls *loopShard, row *command.Command, arg
 // addJudgedRead adds a read to the open batch b unless it exceeds a limit, and reports whether it did.
 func (s *session) addJudgedRead(r *request, b *batch, row *command.Command, args [][]byte, cost readCost) bool {
 	switch {
-	case row.Builds && (cost.kind != quickRead || b.owner.shard.Group.LeaderTerm() == 0): // it could get no lease
+	case row.Builds && b.owner.shard.Group.LeaderTerm() == 0: // it could get no lease
+		return false
+	case row.Builds && cost.kind != quickRead && row.MayBlock(args), cost.kind == coldRead && s.cold.refused:
 		return false
 	case cost.kind != quickRead:
 		x := s.reserveView(r, b.owner, row, args, cost)
@@ -174,21 +199,28 @@ func (s *session) reserveView(r *request, ls *loopShard, row *command.Command, a
 	if s.viewBytes >= maxViewBytes || !e.ReserveView() {
 		return nil
 	}
-	x := &batchedRead{view: engine.ViewAlways, viewBytes: cost.bytes}
+	var fetch *sharedFetch
 	if cost.kind == coldRead {
-		x.view, x.fetched = engine.ViewIfCold, s.prefetch(ls, row, r.db, args)
-		if x.fetched == nil {
+		if fetch = s.prefetch(ls, row, r.db, args); fetch == nil {
 			e.ReleaseView()
 			return nil
 		}
+	}
+	x := &batchedRead{}
+	if row.Builds {
+		x = ls.newBatchedFetch()
+	}
+	x.view, x.viewBytes, x.fetch, x.isUnnamed = engine.ViewIfCold, cost.bytes, fetch, cost.kind == unnamedRead
+	if cost.kind == longRead {
+		x.view = engine.ViewAlways
 	}
 	s.viewBytes += x.viewBytes
 	return x
 }
 
-// prefetch adds the cold data of a read to the shard's next fetch, and returns the channel that signals its end. The result is nil
+// prefetch adds the cold data of a read to the shard's next fetch, and returns that fetch. The result is nil
 // if the read has too many cold keys.
-func (s *session) prefetch(ls *loopShard, row *command.Command, db int, args [][]byte) chan struct{} {
+func (s *session) prefetch(ls *loopShard, row *command.Command, db int, args [][]byte) *sharedFetch {
 	p := &ls.prefetch
 	before := p.keys.Len()
 	s.loop.beginRead(ls)
@@ -198,22 +230,24 @@ func (s *session) prefetch(ls *loopShard, row *command.Command, db int, args [][
 		p.keys.Truncate(before)
 		return nil
 	}
-	if p.done == nil {
-		p.done = make(chan struct{})
+	if p.fetch == nil {
+		p.fetch = &sharedFetch{done: make(chan struct{})}
 	}
-	return p.done
+	p.fetch.readers.Add(1)
+	return p.fetch
 }
 
 // startPrefetch starts loading the keys that prefetch has collected.
 func (ls *loopShard) startPrefetch() {
-	done := ls.prefetch.done
-	ls.prefetch.done = nil
+	f, keys := ls.prefetch.fetch, &ls.prefetch.keys
+	ls.prefetch.fetch = nil
 	switch {
-	case done == nil:
-	case ls.prefetch.keys.Len() == 0:
-		close(done)
+	case f == nil:
+	case keys.Len() == 0:
+		close(f.done)
 	default:
-		ls.shard.Engine.Keys().StartFetch(&ls.prefetch.keys, func(error) { close(done) }) // the reads report errors
+		o := keyspace.FetchOptions{Bulk: keys.Len() > keyspace.SmallFetch, Abandoned: func() bool { return f.readers.Load() == 0 }}
+		ls.shard.Engine.Keys().StartFetchWith(keys, o, func(error) { close(f.done) }) // the reads report errors
 	}
 }
 
@@ -225,13 +259,24 @@ func (b *batch) RestartRead(i int) reply.Writer {
 	return b.pending[i].beginReply(&b.out)
 }
 
+// TryScripts implements engine.ReadTaker.
+func (b *batch) TryScripts(try func() bool) {
+	all := &b.scriptCalls
+	own := &scriptCalls{host: all.host, reads: all.reads, probe: all.probe}
+	b.out.Calls = own
+	if try() {
+		all.add(own)
+	}
+	b.out.Calls = all
+}
+
 // TakeRead implements engine.ReadTaker.
 func (b *batch) TakeRead(i int, read *engine.CapturedRead) {
 	n := &b.pending[i]
 	if n.read == nil {
 		n.read = &batchedRead{}
 	}
-	n.read.captured = read
+	n.read.captured, n.read.capturedAt = read, node.Monotonic()
 }
 
 // dropReply discards the reply that call i has begun.
@@ -253,6 +298,9 @@ func (b *batch) releaseRead(n *pendingReply) {
 	}
 	if x.isFetch {
 		b.owner.batchedFetches--
+	}
+	if x.isUnnamed || x.captured != nil && x.view == engine.NoView {
+		s.unnamedAreQuick = x.captured == nil
 	}
 	if x.captured == nil && x.view != engine.NoView {
 		b.owner.shard.Engine.ReleaseView()
@@ -276,59 +324,3 @@ func (n *pendingReply) isFetch() bool { return n.read != nil && n.read.isFetch }
 
 // isCaptured reports whether Apply has left the call's reply to a worker.
 func (n *pendingReply) isCaptured() bool { return n.read != nil && n.read.captured != nil }
-
-// finishCaptured builds the reply to a captured read on a worker, and then finishes the call.
-func (s *session) finishCaptured(c call, x *batchedRead, sh *node.Shard) {
-	workers, out := s.host.Workers, s.host.newWriter(c.resp3)
-	var gone <-chan struct{}
-	if !s.closed {
-		gone = Client{s}.Gone()
-	}
-	s.executedCalls.add(&c)
-	workers.Run(func() {
-		if x.fetched != nil {
-			select {
-			case <-x.fetched:
-			case <-sh.Ctx.Done():
-			}
-		}
-		s.host.trace("worker")
-		begun := node.Monotonic()
-		err := sh.Internal().WhileOpen(func() error {
-			if c.exec == nil && (gone == nil || isClosed(gone)) { // a transaction may have messages to publish
-				return x.captured.Close()
-			}
-			return x.captured.Run(c.beginReply(out), workers.noteDiskWait)
-		})
-		took := node.Monotonic() - begun
-		s.loop.transport.Post(func() {
-			defer out.Reset()
-			delete(s.executedCalls, c.seq)
-			s.viewBytes -= x.viewBytes
-			s.finishRead(c, x.captured.Args(), out, outcome{result: c.endReply(out, took)}, err)
-			s.resumeCommands()
-		})
-	})
-}
-
-// finishRead finishes a captured read with the reply in out, or with an error. Later calls have run, so it cannot be repeated.
-func (s *session) finishRead(c call, args [][]byte, out *resp.Writer, o outcome, err error) {
-	switch {
-	case err == node.ErrShardGone:
-		s.finishUnapplied(c, encodeError(unreadableHere))
-	case err != nil:
-		s.finishUnapplied(c, encodeError(s.host.readFailure(c.entry.Name, err)))
-	default:
-		o.reply, o.args = out.Output(), args
-		s.finish(&c, &o)
-	}
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}

@@ -166,9 +166,7 @@ func TestReadsInBatchesAreLimited(t *testing.T) {
 func TestLongTransactionsWaitForWorkers(t *testing.T) {
 	t.Parallel()
 	x := startPipelineTest(t)
-	for range maxWorkers {
-		x.host.Workers.general <- struct{}{}
-	}
+	release := x.occupyWorkers()
 	const transactions = 12
 	x.send(slices.Concat([]string{"SET a 1"}, slices.Repeat([]string{"MULTI", "LRANGE big 0 -1", "EXEC"}, transactions)))
 	x.client.Want("+OK\r\n")
@@ -177,9 +175,7 @@ func TestLongTransactionsWaitForWorkers(t *testing.T) {
 			t.Errorf("%d transactions wait for workers, and %d are in batches, want at most 8 and none", len(s.executedCalls), s.localCalls())
 		}
 	})
-	for range maxWorkers {
-		<-x.host.Workers.general
-	}
+	release()
 	for range 3 * transactions {
 		x.client.Reply()
 	}
@@ -189,18 +185,14 @@ func TestLongTransactionsWaitForWorkers(t *testing.T) {
 func TestViewsOfADisconnectedClientAreReleased(t *testing.T) {
 	t.Parallel()
 	x := startPipelineTest(t)
-	for range maxWorkers {
-		x.host.Workers.general <- struct{}{}
-	}
+	release := x.occupyWorkers()
 	x.send([]string{"SET a 1", "LRANGE big 0 -1", "LCS a a"})
 	x.client.Want("+OK\r\n")
 	if free := x.freeViews(); free != reservableViews-2 {
 		t.Errorf("%d views are free while two reads wait for workers, want %d", free, reservableViews-2)
 	}
 	onLoop(x.testServer, func(s *session) { s.conn.Close() })
-	for range maxWorkers {
-		<-x.host.Workers.general
-	}
+	release()
 	x.wantNothingHeld()
 }
 

@@ -47,6 +47,8 @@ type coldState struct {
 	timedID uint64        // the last wait for which cold-read-timeout has been started
 	refused bool          // a wait has timed out, so the remaining reads of cold keys are refused at once
 	skipped bool          // a read has been refused, so all later writes are too
+	// callsBeforeWrite is the number of calls that had been issued when the latest write was admitted.
+	callsBeforeWrite uint64
 	// withoutLookAhead is the number of further waits during which the session does not look ahead. Unreadable keys stay cold,
 	// so each command of a pipeline would otherwise fetch all the later ones again.
 	withoutLookAhead int

@@ -45,15 +45,21 @@ func (x *earlyReplies) grow(distance uint64) {
 	}
 }
 
+// has reports whether the reply with the given sequence number is present.
+func (x *earlyReplies) has(number uint64) bool {
+	if x.count == 0 {
+		return false
+	}
+	e := &x.ring[x.index(number)]
+	return e.used && e.seq == number
+}
+
 // take removes and returns the reply with the given sequence number, if present.
 func (x *earlyReplies) take(number uint64) (reply resp.Reply, ok bool) {
-	if x.count == 0 {
+	if !x.has(number) {
 		return reply, false
 	}
 	e := &x.ring[x.index(number)]
-	if !e.used || e.seq != number {
-		return reply, false
-	}
 	reply = e.reply
 	*e = earlyReply{}
 	if x.count--; x.count == 0 {

@@ -27,7 +27,9 @@ type routeState struct {
 	soleRouting *node.Routing
 	generation  uint64     // of the routing of the unfinished calls; 0 unless it is Sharded
 	lane        route.Lane // of those calls
-	localShards uint64     // has bit ID%64 for each shard in whose batches they may be
+	laneSlot    int        // the slot of all those calls, or noSlot
+	messages    messageQueue
+	localShards uint64 // has bit ID%64 for each shard in whose batches they may be
 	watched     route.Footprint
 	wroteIn     keyspace.DatabaseSet // for WAIT
 }
@@ -68,7 +70,7 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 			return s.refuseForwarded(r)
 		}
 	}
-	if p.Refusal == "" && !s.joinLane(rt, p.Lane) {
+	if p.Refusal == "" && !s.joinLane(rt, &p) {
 		return retry
 	}
 	sh, state := s.survey(&p, r, rt, o)
@@ -105,6 +107,8 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 		s.wroteIn = s.wroteIn.Union(p.Databases)
 	}
 	switch {
+	case p.Spread && r.entry.route.Publishes:
+		return s.routeMessage(r, action == route.Local)
 	case action == route.Local:
 		return proceed
 	case r.isExec():
@@ -129,15 +133,20 @@ func (s *session) adoptPlan(p *route.Plan, r *request, rt *node.Routing, planned
 }
 
 // joinLane reports whether a call may be issued while the session's others are unfinished.
-func (s *session) joinLane(rt *node.Routing, lane route.Lane) bool {
+func (s *session) joinLane(rt *node.Routing, p *route.Plan) bool {
 	switch generation := rt.Generation(); {
 	case s.unfinished() == 0:
 		if generation == 0 && s.generation != 0 { // the keys may have moved since they were written
 			s.lastWrites = writePositions{}
 		}
-		s.generation, s.lane = generation, lane
-	case s.generation != generation || s.lane != lane || lane == route.Alone:
+		s.generation, s.lane, s.laneSlot = generation, p.Lane, p.Slot
+	case s.generation != generation || s.lane != p.Lane || p.Lane == route.Alone:
 		return false
+	case p.Slot != noSlot && p.Slot == s.laneSlot:
+	case p.FollowsAll:
+		return false
+	default:
+		s.laneSlot = noSlot
 	}
 	if s.localCalls() == 0 {
 		s.localShards = 0

@@ -108,7 +108,7 @@ func (s *session) plan(p *route.Plan, r *request, rt *node.Routing) {
 	case r.isExec() && s.multi.serverSteps == publishingSteps && p.Slot == noSlot: // it may be split
 		p.Lane = route.Alone
 	case r.isExec() && s.multi.serverSteps == publishingSteps, publishes(queuedCommand{entry: r.entry, args: r.args}):
-		p.Lane = route.SlotLane(p.DB, p.FirstSlot)
+		p.FollowsAll = true
 	}
 }
 

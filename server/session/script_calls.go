@@ -50,14 +50,7 @@ func (c *scriptCalls) Called(db int, args [][]byte, ran bool, failure string) {
 			e = sub
 		}
 	}
-	stat := c.stats[e]
-	if stat == nil {
-		if c.stats == nil {
-			c.stats = map[*Entry]*CommandStat{}
-		}
-		stat = &CommandStat{}
-		c.stats[e] = stat
-	}
+	stat := c.statOf(e)
 	if c.probe != nil {
 		c.probe.examineScriptCall(c.host, e.callIn(db, args), ran, c.caught, failure)
 	}
@@ -71,20 +64,46 @@ func (c *scriptCalls) Called(db int, args [][]byte, ran bool, failure string) {
 	stat.Calls++
 	stat.record(took, failure != "")
 	if c.host.isSlow(took) {
-		c.recordSlow(args, took)
+		// the address that redis-server reports
+		c.recordSlow(SlowEntry{At: time.Now(), Took: took, Args: truncateSlowArgs(args, c.host.Config.Load()), Addr: "?:0"})
 	}
 	if c.host.monitors.any() {
 		c.addMonitorLine(db, e, args)
 	}
 }
 
+func (c *scriptCalls) statOf(e *Entry) *CommandStat {
+	stat := c.stats[e]
+	if stat == nil {
+		if c.stats == nil {
+			c.stats = map[*Entry]*CommandStat{}
+		}
+		stat = &CommandStat{}
+		c.stats[e] = stat
+	}
+	return stat
+}
+
+// add adds the commands of other scripts.
+func (c *scriptCalls) add(other *scriptCalls) {
+	for e, stat := range other.stats {
+		c.statOf(e).Add(stat)
+	}
+	c.codes = append(c.codes, other.codes[:min(len(other.codes), maxCallCodes-len(c.codes))]...)
+	for _, e := range other.slow {
+		c.recordSlow(e)
+	}
+	if c.truncated = c.truncated || other.truncated || len(c.lines) > maxCallLines; !c.truncated {
+		c.lines = append(c.lines, other.lines...)
+	}
+}
+
 // recordSlow collects a slow command. It discards old ones that would not fit into the slow log.
-func (c *scriptCalls) recordSlow(args [][]byte, took time.Duration) {
+func (c *scriptCalls) recordSlow(e SlowEntry) {
 	if most := c.host.Slow.capacity(c.host); len(c.slow) >= 2*max(most, 1) {
 		c.slow = append(c.slow[:0], c.slow[len(c.slow)-most:]...)
 	}
-	// the address that redis-server reports
-	c.slow = append(c.slow, SlowEntry{At: time.Now(), Took: took, Args: truncateSlowArgs(args, c.host.Config.Load()), Addr: "?:0"})
+	c.slow = append(c.slow, e)
 }
 
 // addMonitorLine collects the MONITOR line of a command that a script has called.

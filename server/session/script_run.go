@@ -6,6 +6,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -120,26 +121,20 @@ func (s *session) runScriptOnWorker(r *request, ls *loopShard, row *command.Comm
 	running := s.host.Running.add(s.host, ls.shard, r.entry.Row, r.args)
 	s.runningScript = running
 	w, workers, v := s.block(forWork, nil), s.host.Workers, s.host.Config.Load()
-	var checks int64
-	run := func(maxChecks, memoryShare int64) (done bool) {
-		checks, j.call.Args = 0, command.WithScriptBudget(args, v.ScriptMaxSteps, v.ScriptMemory()/memoryShare)
-		j.options.Stop = func() error {
-			if checks++; checks > maxChecks {
-				return script.ErrElsewhere
-			}
-			return running.interrupted()
-		}
+	run := func(tier scriptTier) (done bool) {
+		a := scriptAttempt{scriptTier: tier, interrupted: running.interrupted}
+		j.call.Args, j.options.Stop = a.limit(args, v), a.check
 		if j.run(); j.shard.Ctx.Err() != nil {
 			j.err = node.ErrShardGone
 		}
-		fits := checks <= maxChecks && (memoryShare == 1 || !command.ExceededScriptMemory(j.out.Buf))
+		fits := a.fits(&j.out)
 		if !fits && !onFollower {
 			return false
 		}
 		s.host.Running.remove(running)
 		s.loop.transport.Post(func() {
 			w.answer(func() {
-				s.runningScript, r.stepsToWrite = nil, checks*stepsPerCheck
+				s.runningScript, r.stepsToWrite = nil, a.checks*stepsPerCheck
 				if fits {
 					j.complete()
 					return
@@ -151,16 +146,53 @@ func (s *session) runScriptOnWorker(r *request, ls *loopShard, row *command.Comm
 		})
 		return true
 	}
-	workers.Run(func() {
-		if !run(maxShortScriptChecks, maxWorkers) {
-			workers.runInPool(workers.longScripts, nil, func() {
-				if !run(math.MaxInt64, maxLongScripts) {
-					workers.runInPool(workers.largeScript, nil, func() { run(math.MaxInt64, 1) })
-				}
-			})
+	workers.jobs.Go(func() {
+		for _, tier := range workers.scriptTiers() {
+			done := false
+			workers.occupy(tier.pool, nil, func() { done = run(tier) })
+			if done {
+				return
+			}
 		}
 	})
 	return inFlight
+}
+
+// scriptTier is a pool for scripts, with its limits.
+type scriptTier struct {
+	pool        chan struct{}
+	maxChecks   int64 // see stepsPerCheck
+	memoryShare int64 // the divisor of script-max-memory
+}
+
+// scriptTiers returns the tiers in the order in which a script tries them. The last one fits every script.
+func (w *Workers) scriptTiers() [3]scriptTier {
+	return [...]scriptTier{{w.general, maxShortScriptChecks, maxWorkers}, {w.longScripts, math.MaxInt64, maxLongScripts}, {w.largeScript, math.MaxInt64, 1}}
+}
+
+// scriptAttempt is one run of a script in a tier.
+type scriptAttempt struct {
+	scriptTier
+	interrupted func() error
+	checks      int64
+}
+
+// limit returns the logged arguments of the script with the tier's budget.
+func (a *scriptAttempt) limit(args [][]byte, v *config.Values) [][]byte {
+	return command.WithScriptBudget(args, v.ScriptMaxSteps, v.ScriptMemory()/a.memoryShare)
+}
+
+// check implements engine.ReadOptions.Stop.
+func (a *scriptAttempt) check() error {
+	if a.checks++; a.checks > a.maxChecks {
+		return script.ErrElsewhere
+	}
+	return a.interrupted()
+}
+
+// fits reports whether the run that has written out is final.
+func (a *scriptAttempt) fits(out *resp.Writer) bool {
+	return a.checks <= a.maxChecks && (a.memoryShare == 1 || !command.ExceededScriptMemory(out.Buf))
 }
 
 const (

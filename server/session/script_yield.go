@@ -91,14 +91,18 @@ func (s *session) noteBatchedScript(r *request, plan scriptPlan) {
 	}
 }
 
-// addScriptToBatch is addReadToBatch for a read-only script in its logged form.
+// addScriptToBatch adds a read-only script in its logged form to the open batch, or lets it wait for the unfinished calls.
 func (s *session) addScriptToBatch(r *request, ls *loopShard, row *command.Command, args [][]byte) step {
 	if !ls.shard.Leads() {
 		return retry
 	}
 	plan := s.planScript(r)
 	defer s.noteBatchedScript(r, plan)
-	return s.addReadToBatch(r, ls, row, command.WithScriptAllowance(args, plan.allowance))
+	args = command.WithScriptAllowance(args, plan.allowance) // it applies if Apply finds no free view
+	if s.unfinished() > 0 {
+		return s.readBehindCalls(r, ls, row, args)
+	}
+	return s.addReadToBatch(r, ls, row, args)
 }
 
 // rateScript records whether a script is quick.

@@ -231,6 +231,7 @@ func (s *session) resumeCommands() {
 	for _, u := range s.upstreams {
 		u.resumeReading()
 	}
+	s.forwardMessages()
 	s.processInput()
 	s.confirmedShard, s.soleRouting = nil, nil
 	s.deliverDelayed()

@@ -51,6 +51,9 @@ type callState struct {
 	refusedCalls     []*refusedCall // unfinished calls to retry, in order
 	batchedReadBytes int64          // see maxBatchedReadBytes
 	viewBytes        int64          // see maxViewBytes
+	unnamedAreQuick  bool           // the latest unnamedRead has needed no view
+	capturedReads    int            // calls that wait for a reply from their views
+	lastCaptured     chan struct{}  // closed once the goroutines of all those have ended; may be nil
 	commandCount     uint64         // number of commands run, queued or rejected
 }
 

@@ -56,16 +56,19 @@ func (w *Workers) Run(job func()) { w.runInPool(w.general, nil, job) }
 // runInPool runs job on a new goroutine once the pool has a free slot. If cancel is closed before that, the job does
 // not run.
 func (w *Workers) runInPool(pool chan struct{}, cancel <-chan struct{}, job func()) {
-	w.jobs.Go(func() {
-		select {
-		case pool <- struct{}{}:
-		case <-cancel:
-			return
-		}
-		defer func() { <-pool }()
-		cpus.WakeMonitor()
-		job()
-	})
+	w.jobs.Go(func() { w.occupy(pool, cancel, job) })
+}
+
+// occupy is runInPool on the caller's goroutine, which must be one of jobs.
+func (*Workers) occupy(pool chan struct{}, cancel <-chan struct{}, job func()) {
+	select {
+	case pool <- struct{}{}:
+	case <-cancel:
+		return
+	}
+	defer func() { <-pool }()
+	cpus.WakeMonitor()
+	job()
 }
 
 // tryStartFeed starts the job of a streamed reply. It returns false if too many are running.

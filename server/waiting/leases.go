@@ -126,6 +126,34 @@ func (r *Leases) Building() int64 { return r.count.Load() }
 // reports that Woken will be called once. All results are zero if there is no holder, and either no lease was requested
 // or the shard has maxLeases.
 func (r *Leases) Ask(req Request) (token uint64, left time.Duration, waits bool) {
+	token, left, waits = r.take(req)
+	if token != 0 {
+		r.Given.Add(1)
+	}
+	return token, left, waits
+}
+
+// Reserve is Ask for a read whose result is not known yet, and that does not wait. Writes void the lease like any other. The caller
+// later calls Confirm if the value needs building, and otherwise GiveUp.
+func (r *Leases) Reserve(req Request) (token uint64, left time.Duration) {
+	token, left, _ = r.take(req)
+	return token, left
+}
+
+// Confirm grants a reserved lease, whose duration begins now. seen is Request.Seen. A lease that has ended in the meantime stays so.
+func (r *Leases) Confirm(db int, key []byte, token uint64, seen int64) {
+	now := r.clock()
+	r.Given.Add(1)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if b := r.mu.builds[buildKey{db, string(key)}]; b != nil && b.token == token {
+		b.seenExpiry, b.grantedAt, b.expiresAt, b.expired = seen, now, now+b.duration, false
+		b.timer.Reset(b.duration)
+	}
+}
+
+// take implements Ask and Reserve.
+func (r *Leases) take(req Request) (token uint64, left time.Duration, waits bool) {
 	k, now := buildKey{req.DB, string(req.Key)}, r.clock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -154,7 +182,6 @@ func (r *Leases) Ask(req Request) (token uint64, left time.Duration, waits bool)
 	b.grantedAt, b.duration, b.expiresAt, b.voided, b.filling, b.expired = now, req.Lease, now+req.Lease, false, false, false
 	r.addToOwnerLocked(b)
 	b.timer.Reset(req.Lease)
-	r.Given.Add(1)
 	return b.token, req.Lease, false
 }
 

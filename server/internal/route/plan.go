@@ -101,6 +101,8 @@ type Plan struct {
 	Anywhere bool // it needs no shard
 	Split    bool
 	Keyless  bool // it is split into one part for each shard
+	// FollowsAll is set if it must not overtake the calls of its lane on other slots, because its commit publishes messages.
+	FollowsAll bool
 
 	Refusal   string          // the error text if it cannot run, or ""
 	Forbidden string          // the same, but only for the node that serves its slot
@@ -114,9 +116,6 @@ type Lane int
 
 // Alone is the lane of a call beside which no other may be unfinished.
 const Alone Lane = -1
-
-// SlotLane returns the lane of calls that must not overtake those on other slots, because they publish messages.
-func SlotLane(db, slot int) Lane { return Lane((slot+1)*keyspace.Databases + db) }
 
 // shardLane returns the lane of all calls while the cluster has only the given shard.
 func shardLane(shard uint32) Lane { return Alone - 1 - Lane(shard) }

@@ -129,9 +129,7 @@ func (r Router) Command(p *Plan, c Call) {
 	case !p.Spread:
 	case p.Split && !c.Divisible():
 		p.Needs, p.Refusal = "", "ERR wrong number of arguments for '"+c.Name+"' command"
-	case c.Publishes:
-		p.Lane = SlotLane(p.DB, p.FirstSlot)
-	case c.Server:
+	case c.Server && !c.Publishes: // a message waits for its turn without a lane
 		p.Lane = Alone
 	}
 }

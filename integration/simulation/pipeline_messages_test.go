@@ -1,0 +1,88 @@
+package simulation
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/larder-db/larder/integration/history"
+)
+
+// checkSpreadMessages checks the messages of pipelines in a spread database.
+func (m *pipelineMeter) checkSpreadMessages(r *region) {
+	var writes []string
+	for i := range 8 { // on all shards
+		writes = append(writes, fmt.Sprintf("SET spread%d #", i))
+	}
+	allShards := strings.Join(writes, "; ")
+	const delay = 5 * zoneRoundTrip
+	delayed := 0
+	for _, n := range r.Members {
+		// A transaction waits only for other slots, and no command waits for it.
+		oneSlot := "SET {room}last #; MULTI; INCR {room}count; PUBLISH channel message; EXEC; "
+		pipeline := m.parse(strings.Repeat(oneSlot, pipelineDepth) + allShards)
+		if got := roundTrips(func() { m.mustDo(n, pipeline...) }); got > twoRoundTrips+0.5 {
+			m.t.Errorf("transactions with messages on one slot take %.2f round trips on %s, want 2", got, n.name())
+		}
+		// A transaction in slot 0 takes the same route as PUBLISH, and must not overtake one that waits.
+		m.checkMessageOrder(n, 0, "SET {06S}a #; PUBLISH channel 0; MULTI; INCR {06S}n; PUBLISH channel 1; EXEC; PUBLISH channel 2")
+
+		for _, other := range r.others(n) {
+			link := r.links(n.index, []int{other}, true, false)
+			r.setLinks(LinkState{Delay: delay}, link...)
+			if m.timeOf(n, allShards) >= delay { // the other node leads a shard
+				delayed++
+				m.checkMessageOrder(n, delay, allShards+"; PUBLISH channel 0; PUBLISH channel 1; "+allShards+"; PUBLISH channel 2")
+				for key := range 2 { // one of them is on a shard that is not delayed
+					transaction := fmt.Sprintf("MULTI; INCR {%c}n; PUBLISH channel ", "ab"[key])
+					m.checkMessageOrder(n, delay, allShards+"; "+transaction+"0; EXEC; "+transaction+"1; EXEC; "+transaction+"2; EXEC")
+				}
+			}
+			r.setLinks(LinkState{Delay: zoneDelay}, link...)
+			time.Sleep(2 * delay)
+		}
+	}
+	if delayed == 0 {
+		m.t.Error("no link has delayed a write")
+	}
+}
+
+func (m *pipelineMeter) timeOf(n *Node, request string) time.Duration {
+	start := time.Now()
+	m.mustDo(n, m.parse(request)...)
+	return time.Since(start)
+}
+
+// checkMessageOrder checks that the messages 0, 1 and 2 of a request arrive in order, and not before its delayed write can have run.
+func (m *pipelineMeter) checkMessageOrder(n *Node, delay time.Duration, request string) {
+	conn, err := n.cluster.Dial(n.index)
+	check(m.t, err)
+	defer conn.Close()
+	subscriber := conn.(history.PipelinedConn)
+	_, err = subscriber.Do(time.Minute, []string{"SUBSCRIBE", "channel"})
+	check(m.t, err)
+	time.Sleep(time.Second) // all nodes learn of the subscription
+
+	start, answered := time.Now(), make(chan struct{})
+	go func() {
+		defer close(answered)
+		if _, err := m.conns[n].Do(time.Minute, m.parse(request)...); err != nil {
+			m.t.Error(err)
+		}
+	}()
+	defer func() { <-answered }()
+	var got, want []string
+	for i := range 3 {
+		reply, err := subscriber.Receive()
+		check(m.t, err)
+		got, want = append(got, reply.Elements[2].Text), append(want, strconv.Itoa(i))
+		if took := time.Since(start); took < delay {
+			m.t.Errorf("%q on %s: a message has arrived after %v, before a write that takes %v", request, n.name(), took, delay)
+		}
+	}
+	if !slices.Equal(got, want) {
+		m.t.Errorf("%q on %s: got the messages %v, want %v", request, n.name(), got, want)
+	}
+}

@@ -103,12 +103,14 @@ func watchKeys(s *session, args [][]byte, w *resp.Writer) {
 	}
 	sh := s.home.shard
 	term := sh.Group.LeaderTerm()
+	watchesElsewhere := s.watcher != nil && s.watcher.Shard != sh
 	switch {
-	case term == 0: // the leadership was lost since the routing, so EXEC must abort
+	// The leadership was lost since the routing, or the watched keys may have migrated. EXEC must abort in both cases.
+	case term == 0, watchesElsewhere && s.watcher.Spoilt(false):
 		s.loseWatches()
 		w.Simple(reply.OK)
 		return
-	case s.watcher != nil && s.watcher.Shard != sh:
+	case watchesElsewhere:
 		w.Error(crossSlot.Error())
 		return
 	}

@@ -128,6 +128,20 @@ func (x *twoShards) migrate(from int, slots cluster.Range) error {
 	}).Run(x.t.Context(), v.Document.Migrations[0].ID)
 }
 
+func TestWatchFollowsItsSlotToAnotherLocalShard(t *testing.T) {
+	t.Parallel()
+	x := startTwoShards(t)
+	c := x.dial()
+	c.Must("WATCH b", "+OK\r\n")
+	if err := x.migrate(0, cluster.Range{From: 3300, To: 3300}); err != nil {
+		t.Fatal(err)
+	}
+	c.Must("WATCH b", "+OK\r\n")
+	c.Must("MULTI", "+OK\r\n")
+	c.Must("SET b 1", "+QUEUED\r\n")
+	c.Must("EXEC", "*-1\r\n")
+}
+
 // Commands on a frozen slot are answered once it is thawed.
 func TestCommandsWaitForFrozenSlots(t *testing.T) {
 	t.Parallel()

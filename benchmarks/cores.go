@@ -191,7 +191,7 @@ func (r *coresRun) startServers(s *coreSetup, cpus []string) (err error) {
 		if err := r.runCommand(srv, '+', "SAVE"); err != nil {
 			return srv, err
 		}
-		return srv, r.awaitIdle(srv)
+		return srv, awaitIdle(srv)
 	}
 	if s.cold, err = start(diskValueSize, "--maxmemory", fmt.Sprint(r.coldMemoryMB(), "mb")); err != nil {
 		return err
@@ -286,7 +286,7 @@ func (r *coresRun) measureThroughput(s *coreSetup, srv *server, name string, w w
 	if locked, ok := after[exclusiveLockKey]; ok && commands > 0 {
 		r.add(s, "exclusive lock per "+name, "µs", atMost, (locked-before[exclusiveLockKey])/commands)
 	}
-	return r.awaitIdle(srv)
+	return awaitIdle(srv)
 }
 
 // infoCounters returns the numeric fields of INFO.

@@ -250,7 +250,7 @@ func (b *bench) measurePeer(d *deployment, l *applicationLoad, duration time.Dur
 	if err != nil {
 		return sample, err
 	}
-	if err := b.awaitIdle(d.nodes...); err != nil {
+	if err := b.awaitBackgroundWork(d); err != nil {
 		return sample, err
 	}
 	cpuAfter, err := totalCPUTime(d.nodes)

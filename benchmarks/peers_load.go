@@ -74,6 +74,22 @@ func (d *deployment) endpoints() ([]*server, error) {
 	return slices.Concat(d.nodes[i:], d.nodes[:i]), nil
 }
 
+// awaitBackgroundWork waits until the deployment is idle, and no child process rewrites a log. Larder has no such process, and is not
+// asked, because its INFO would add to the CPU time of a short round.
+func (b *bench) awaitBackgroundWork(d *deployment) error {
+	if err := awaitIdle(d.nodes...); err != nil || d.isLarder {
+		return err
+	}
+	return b.poll(clusterTimeout, idlePollInterval, func() (bool, error) {
+		for _, s := range d.nodes {
+			if rewriting, err := s.info("aof_rewrite_in_progress"); err != nil || rewriting == 1 {
+				return false, err
+			}
+		}
+		return true, nil
+	})
+}
+
 // applicationLoad is a workload with its connections to a deployment.
 type applicationLoad struct {
 	conns    *connGroup
@@ -110,7 +126,7 @@ func (b *bench) prepareLoad(d *deployment, w workloads.Workload) (l *application
 	if err := conns.all(func(i int, _ *respConn) error { return l.clients[i].LoadScript() }); err != nil {
 		return nil, err
 	}
-	return l, b.awaitIdle(d.nodes...)
+	return l, b.awaitBackgroundWork(d)
 }
 
 // run sends pipelines on all connections for a time. The outcome counts steps as requests.

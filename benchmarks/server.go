@@ -243,32 +243,19 @@ const (
 	maxIdleWait      = 3 * time.Second
 )
 
-// awaitIdle waits until the servers use almost no CPU and have no child process that rewrites a log, or until maxIdleWait has passed.
-func (b *bench) awaitIdle(servers ...*server) error {
-	conns, err := b.connectInTurn(servers, len(servers))
-	defer conns.close()
-	if err != nil {
-		return err
-	}
+// awaitIdle waits until the servers use almost no CPU, or until maxIdleWait has passed.
+func awaitIdle(servers ...*server) error {
 	for deadline := time.Now().Add(maxIdleWait); time.Now().Before(deadline); {
 		before, err := totalCPUTime(servers)
 		if err != nil {
 			return err
 		}
 		time.Sleep(idlePollInterval)
-		rewriting := false
-		for _, conn := range conns.list {
-			info, err := conn.info("persistence")
-			if err != nil {
-				return err
-			}
-			rewriting = rewriting || strings.Contains(info, "aof_rewrite_in_progress:1")
-		}
 		after, err := totalCPUTime(servers)
 		if err != nil {
 			return err
 		}
-		if after-before <= idlePollInterval/4 && !rewriting {
+		if after-before <= idlePollInterval/4 {
 			break
 		}
 	}

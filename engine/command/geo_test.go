@@ -1,10 +1,13 @@
 package command
 
 import (
+	"bytes"
+	"fmt"
 	"math/rand/v2"
 	"strconv"
 	"testing"
 
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -51,6 +54,29 @@ func TestGeoSearchesAgainstRedis(t *testing.T) {
 		o.Do(append(args, "WITHDIST", "WITHCOORD")...)
 		if t.Failed() {
 			return
+		}
+	}
+}
+
+// TestGeoCountKeepsTheOrder checks that COUNT returns the start of the full result, also among members at equal distances.
+func TestGeoCountKeepsTheOrder(t *testing.T) {
+	s := newSpace(t)
+	run := func(format string, values ...any) []byte {
+		args, w := bytes.Fields(fmt.Appendf(nil, format, values...)), &respWriter{proto: 2}
+		s.write(1, 0, func(tx *keyspace.Tx) { Lookup(args[0]).Run(tx, args, w) })
+		return w.out
+	}
+	r := rand.New(rand.NewPCG(7, 8))
+	for i := range 600 {
+		run("GEOADD g %.2f %.2f m%d", 13+r.Float64()/10, 52+r.Float64()/10, i)
+	}
+	for _, search := range []string{"BYRADIUS 6 km ASC", "BYRADIUS 6 km DESC", "BYBOX 8 9 km ASC", "BYBOX 8 9 km DESC"} {
+		_, all, _ := bytes.Cut(run("GEOSEARCH g FROMLONLAT 13.05 52.05 %s", search), []byte("\r\n"))
+		for _, count := range []int{1, 2, 7, 50, maxShortlist, maxShortlist + 1} {
+			got := run("GEOSEARCH g FROMLONLAT 13.05 52.05 %s COUNT %d", search, count)
+			if members, ok := bytes.CutPrefix(got, fmt.Appendf(nil, "*%d\r\n", count)); !ok || !bytes.HasPrefix(all, members) {
+				t.Errorf("%s COUNT %d: got %q, want the start of %q", search, count, got, all)
+			}
 		}
 	}
 }

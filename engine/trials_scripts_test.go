@@ -233,3 +233,54 @@ func TestStrictScriptsStopAtExpiredKeys(t *testing.T) {
 		t.Errorf("another read has the outcome %v and the reply %q, want 9", outcome, sum)
 	}
 }
+
+// readScript runs a script outside the log as a worker does, with the given memory.
+func (e *testEngine) readScript(name, source string, o ReadOptions, args ...string) (string, Outcome) {
+	e.t.Helper()
+	cmd, logged := command.ForLog(command.Lookup([]byte(name)), byteArgs(append([]string{name, source, "0"}, args...)...))
+	o.Now = e.clock
+	outcome, err := e.Read(Call{Row: cmd, Args: command.WithScriptBudget(logged, 50e6, 64<<20)}, o, &e.out)
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	return e.out.take(), outcome
+}
+
+func TestScriptsThatUseTheirRepliesLoadTheirKeys(t *testing.T) {
+	for name, source := range map[string]string{
+		"arithmetic": "local n = 0 for i = 1, 1000 do n = n + redis.call('GET', 'token:'..i) end return n",
+		"10 MB kept": "local t = {} for i = 1, 1000 do t[i] = string.rep(redis.call('GET', 'token:'..i) or 'x', 10000)..i end return #t",
+	} {
+		e := openColdTokens(t)
+		e.readScript("EVAL_RO", source, ReadOptions{})
+		e.Keys().ResetColdReads()
+		if got, _ := e.readScript("EVAL_RO", source, ReadOptions{}); got != ":1000\n" || e.Keys().ColdReads().Reads > 0 {
+			t.Errorf("%s: the second call returns %q after %d reads, want 1000 after none", name, got, e.Keys().ColdReads().Reads)
+		}
+	}
+}
+
+// A trial holds the shard's lock, so it must not run a long command to its end.
+func TestTrialEndsAtALongRead(t *testing.T) {
+	e := openColdTokens(t)
+	e.do("EVAL", "for i = 1, 40000 do redis.call('RPUSH', 'long', i) end", "0")
+	source := "redis.call('SORT_RO', 'long', 'LIMIT', 0, 1) return redis.call('GET', 'token:1')"
+	cmd, args := command.ForLog(command.Lookup([]byte("EVAL_RO")), byteArgs("EVAL_RO", source, "0"))
+	var trial command.ScriptTrial
+	if e.Keys().TryScript(&keyspace.Trials{}, 0, e.clock, func(tx *keyspace.Tx) { trial.Run(tx, cmd, args, &command.PopForecast{}) }) {
+		t.Error("the trial has reached the cold key behind SORT_RO")
+	}
+}
+
+// The leader's clock and random numbers decide, so a follower's worker gives such scripts up.
+func TestStrictScriptsStopAtListingsAndDraws(t *testing.T) {
+	e := openColdTokens(t)
+	for _, source := range []string{"return #redis.call('KEYS', 'none')", "return redis.call('RANDOMKEY')", "return math.random(9)"} {
+		if _, outcome := e.readScript("EVAL_RO", source, ReadOptions{Whole: true, Strict: true}); outcome != Changes {
+			t.Errorf("%s: a strict read has the outcome %v, want Changes", source, outcome)
+		}
+		if _, outcome := e.readScript("EVAL_RO", source, ReadOptions{Whole: true}); outcome != Answered {
+			t.Errorf("%s: another read has the outcome %v, want Answered", source, outcome)
+		}
+	}
+}

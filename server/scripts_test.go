@@ -209,6 +209,24 @@ func TestScriptsAreTriedFirst(t *testing.T) {
 	}
 }
 
+// An argument that names a write sends one call of a script that reads the clock to the log, but not the later calls.
+func TestArgumentDoesNotMarkAScriptAsAWriter(t *testing.T) {
+	t.Parallel()
+	c := start(t).dial()
+	const source = "redis.call('TIME') return redis.call('HEXISTS', 'words', ARGV[1])"
+	c.Do("EVAL", source, "0", "set")
+	before := infoNumber(t, c, "larder", "raft_applied_index")
+	const calls = 50
+	for range calls {
+		if got := c.Do("EVAL", source, "0", "cat"); got != ":0\r\n" {
+			t.Fatalf("got %q, want 0", got)
+		}
+	}
+	if entries := infoNumber(t, c, "larder", "raft_applied_index") - before; entries >= calls/2 {
+		t.Errorf("%d calls have taken %v log entries, want none", calls, entries)
+	}
+}
+
 // TestFunctionKill checks that FUNCTION KILL, but not SCRIPT KILL, ends an endless read-only function.
 func TestFunctionKill(t *testing.T) {
 	t.Parallel()

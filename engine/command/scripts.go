@@ -114,6 +114,8 @@ func runScript(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool, w
 	err := r.state.Run(p.Proto, p.Hash, keys, rest, r.selectLimits(), w)
 	if wrote := r.wrote || r.published; r.mode == keyspace.Writing && (r.hasClient || wrote) {
 		p.Ran(wrote)
+	} else if tx.WouldChange() {
+		p.Ran(true)
 	}
 	r.requireLogAfterChance(p, rest, err)
 	if r.finish(err) {

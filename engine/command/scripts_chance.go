@@ -12,7 +12,7 @@ import (
 // goes to the log whenever it has drawn a number or read the clock, whatever it has done with them.
 //
 // Other scripts keep their seed from run to run, but only on one node. A follower therefore runs scripts in a transaction that tries
-// writes, in which any draw sets WouldChange, and so leaves the script to the leader.
+// writes or reports expired keys, in which any draw sets WouldChange, and so leaves the script to the leader.
 
 // chance records whether a run has used values that differ from run to run.
 type chance struct {
@@ -28,8 +28,8 @@ func (r *scriptRunner) requireLogAfterChance(p *script.Program, argv [][]byte, e
 	}
 	drew := r.state.DrewRandom() || r.tx.PeekRand(0) != r.chance.nextRandom
 	switch {
-	case drew && r.tx.TriesWrites():
-	case r.readOnly || !drew && !r.chance.readClock:
+	case drew && (r.tx.TriesWrites() || r.tx.ReportsDue()):
+	case r.readOnly || !drew && !r.chance.readClock || r.tx.IsStandby():
 		return
 	case p != nil && !mayWrite(p, argv):
 		return

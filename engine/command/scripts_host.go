@@ -178,7 +178,9 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 	}
 	if r.trial != nil && cmd.Flags&(Write|LongRead) != 0 {
 		r.wrote = r.wrote || cmd.Flags&Write != 0
+		r.inCommand = true
 		r.tryCall(cmd, args, to)
+		r.inCommand = false
 		return
 	}
 	if cmd.Flags&Write != 0 {
@@ -188,8 +190,15 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 		r.tx.GiveUp()
 		r.abortToRerun()
 	}
+	if r.tx.ReportsDue() && cmd.mayHideExpiredKeys() {
+		r.tx.SetWouldChange()
+		r.abortToRerun()
+	}
 	// past this cost, Spend stops the script, so it never sees a truncated reply
 	r.tx.SetPatience((r.state.Left().Steps + 1) * bytesPerStep)
+	if r.trial != nil {
+		to = r.beginTrialRead(to)
+	}
 	r.callRan, r.inCommand = true, true
 	cmd.runNested(r.tx, args, to, r.options&MayDrain != 0)
 	r.inCommand = false
@@ -205,6 +214,9 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 		r.admitReaders()
 	}
 }
+
+// mayHideExpiredKeys reports whether a read omits keys that have expired by the local clock, without reporting them as due.
+func (c *Command) mayHideExpiredKeys() bool { return len(c.Keys) == 0 && c.Flags&ReadOnly != 0 }
 
 // beginWrite is called before a write command, whose arguments have the given size. Outside the log, it aborts the script unless
 // the transaction tries writes.

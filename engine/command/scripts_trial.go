@@ -63,6 +63,9 @@ type ScriptTrial struct {
 	mostCalls     int // of any earlier trial
 	trials        int
 	stalledTrials int // trials that have not got further than an earlier one
+	// failed is set once a trial has ended with an error, as for a script that computes with the nil of a cold key. Cold values
+	// then read as "0".
+	failed bool
 }
 
 // A trial may continue for as long as it reaches new keys or members.
@@ -122,13 +125,39 @@ func (r *scriptRunner) beforeTrialCall(cmd *Command, args [][]byte) {
 
 // limitTrial sets the limits of a trial, whose steps grow with its targets.
 func (r *scriptRunner) limitTrial(l *script.Limits) {
-	l.Budget, l.Reclaims = trialBudget, true
-	l.Budget.Steps += maxTargets * stepsPerTarget
+	l.Budget.Steps = trialBudget.Steps + maxTargets*stepsPerTarget
+	l.Budget.Bytes, l.Reclaims = max(trialBudget.Bytes, r.budget.Bytes), true
 	l.Poll = func() error {
 		if r.state.Steps() > trialBudget.Steps+len(r.trial.targets)*stepsPerTarget {
 			return script.ErrElsewhere
 		}
+		if !r.inCommand {
+			r.tx.YieldLock()
+		}
 		return nil
+	}
+}
+
+// beginTrialRead limits the effort of a read, which holds the lock throughout, and returns the writer for its reply.
+func (r *scriptRunner) beginTrialRead(to reply.Writer) reply.Writer {
+	r.tx.SetPatience(trialBudget.Steps * bytesPerStep)
+	if r.trial.failed {
+		return &coldValueGuesser{to, r.tx}
+	}
+	return to
+}
+
+// coldValueGuesser replaces the nulls of a read that has missed data.
+type coldValueGuesser struct {
+	reply.Writer
+	tx *keyspace.Tx
+}
+
+func (w *coldValueGuesser) Null() {
+	if w.tx.Cold() {
+		w.BulkString("0")
+	} else {
+		w.Writer.Null()
 	}
 }
 
@@ -137,6 +166,8 @@ type trialWriter struct {
 	reply.Writer
 	trial *ScriptTrial
 }
+
+func (w *trialWriter) Error(string) { w.trial.failed = true }
 
 // Run runs a trial of a logged script or function. The transaction's mode must be Trying.
 func (t *ScriptTrial) Run(tx *keyspace.Tx, cmd *Command, args [][]byte, forecast *PopForecast) {

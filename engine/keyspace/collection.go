@@ -460,7 +460,7 @@ func (h *collectionHome) Node(id uint32) []byte {
 		h.tx.cold = true // retry on a worker, without the lock
 		return nil
 	}
-	if h.tx.nodesRead > maxTrialNodes && h.tx.mode == Trying {
+	if h.tx.mode == Trying && (h.tx.nodesRead > maxTrialNodes || h.tx.Exhausted()) {
 		panic(commandEnd{})
 	}
 	l, node, live := h.readNode(id)

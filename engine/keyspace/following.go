@@ -54,6 +54,9 @@ func ParseFollowed(text []byte) (*Followed, error) {
 // Following returns the shard's position in its source's log, or nil if the shard is not a standby. It needs no lock.
 func (ks *Keyspace) Following() *Followed { return ks.following.Load() }
 
+// IsStandby reports whether the shard follows another cluster's log.
+func (tx *Tx) IsStandby() bool { return tx.ks.Following() != nil }
+
 // MayFollow reports whether a shard that is not a standby yet may start following at f. To start at the beginning of a
 // log, it must have no keys.
 func (tx *Tx) MayFollow(f *Followed) bool {

@@ -33,8 +33,8 @@ const readOnlyStreak = 16
 // Ran records whether a run of the program has modified data.
 func (p *Program) Ran(changed bool) {
 	if changed {
-		if p.runsUntilReadOnly.Load() != readOnlyStreak {
-			p.runsUntilReadOnly.Store(readOnlyStreak)
+		p.ExpectWrites()
+		if !p.hasWritten.Load() {
 			p.hasWritten.Store(true)
 		}
 	} else if n := p.runsUntilReadOnly.Load(); n > 0 {
@@ -42,10 +42,17 @@ func (p *Program) Ran(changed bool) {
 	}
 }
 
+// ExpectWrites makes Reads return false for the next runs.
+func (p *Program) ExpectWrites() {
+	if p.runsUntilReadOnly.Load() != readOnlyStreak {
+		p.runsUntilReadOnly.Store(readOnlyStreak)
+	}
+}
+
 // Reads reports whether the script is likely to be read-only: it has never written, or not in its recent runs.
 func (p *Program) Reads() bool { return p.runsUntilReadOnly.Load() == 0 }
 
-// HasWritten reports whether any run of the program is known to have modified data.
+// HasWritten reports whether any run of the program is known to have modified data, or to have attempted that.
 func (p *Program) HasWritten() bool { return p.hasWritten.Load() }
 
 // MentionsPubSub reports whether the source contains PUBLISH or PUBSUB, in any case.

@@ -71,7 +71,7 @@ func (j *workerRead) complete() {
 	r, s, st := j.request, j.request.session, retry
 	refusal, refused := errors.AsType[engine.Refusal](j.err)
 	switch {
-	case r.onFollower && (refused || j.err == node.ErrShardGone || j.outcome == engine.Due || j.shard.Engine.Keys().Anew() != j.resets):
+	case r.onFollower && (refused || j.err == node.ErrShardGone || j.outcome == engine.Due || j.outcome == engine.Changes || j.shard.Engine.Keys().Anew() != j.resets):
 		r.needsLeader = true
 	case refused:
 		st = s.awaitSlot(r, j.shard, refusal)

@@ -33,7 +33,7 @@ func (s *session) runScript(r *request) step {
 		row = command.ReadingScript(row)
 	}
 	if r.writes && p != nil {
-		p.Ran(true)
+		p.ExpectWrites()
 	}
 	expectsWrite := s.unfinished() > 0 || r.onFollower || p == nil || !p.Reads()
 	if r.writes || !r.yielded && !row.IsRead() && expectsWrite {

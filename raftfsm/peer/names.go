@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"syscall"
 	"time"
 )
 
@@ -283,11 +284,37 @@ func (d *namedDial) noteLookup(ips []string, err error) {
 }
 
 func (d *namedDial) noteFailure(a attempt) {
-	if d.failure.err == nil || a.source > d.failure.source {
+	if d.failure.err == nil || d.saysMore(a, d.failure) {
 		d.failure = a
 	}
 	d.retryIfReplaced()
 }
+
+// saysMore reports whether the failure of a says more about the peer than that of b.
+func (d *namedDial) saysMore(a, b attempt) bool {
+	if a.ip != b.ip && slices.Contains(d.answer, a.ip) && slices.Contains(d.answer, b.ip) {
+		return a.weight() > b.weight()
+	}
+	return a.source > b.source
+}
+
+// weight ranks the failures at the addresses of one answer. A peer often listens on only one of them, such as the IPv4 address, and
+// the others refuse or have no route.
+func (a *attempt) weight() int {
+	isVerdict := func(verdict error) bool { return errors.Is(a.err, verdict) }
+	switch {
+	case slices.ContainsFunc(handshakeVerdicts, isVerdict):
+		return 3
+	case a.source == fromMemory:
+		return 2
+	case errors.Is(a.err, syscall.ECONNREFUSED):
+		return 1
+	}
+	return 0
+}
+
+// handshakeVerdicts are the errors that show that a node has answered.
+var handshakeVerdicts = []error{ErrSecret, ErrOtherCluster, ErrVersion, ErrUnknownService, ErrNotMember, ErrOtherNode, errNoTLS}
 
 // mayBeReplaced reports whether the dial is for any node with the name, and has found a new one at the last working address.
 func (d *namedDial) mayBeReplaced() bool {

@@ -184,6 +184,31 @@ func TestEveryAddressOfANameIsTried(t *testing.T) {
 	expectNode(t, e, "b", "b")
 }
 
+func TestOtherAddressesOfANameDoNotHideTheCause(t *testing.T) {
+	working := func(err error) attempt { return attempt{ip: oldIP, source: fromMemory, err: err} }
+	resolved := func(ip string, err error) attempt { return attempt{ip: ip, source: fromLookup, err: err} }
+	for name, c := range map[string]struct {
+		answer      []string
+		cause, rest attempt
+	}{
+		"dead peer, address without a route": {[]string{oldIP, newIP}, working(syscall.ECONNREFUSED), resolved(newIP, syscall.ENETUNREACH)},
+		"silent peer, unused address":        {[]string{oldIP, newIP}, working(context.DeadlineExceeded), resolved(newIP, syscall.ECONNREFUSED)},
+		"wrong secret, unused address":       {[]string{oldIP, newIP}, resolved(oldIP, ErrSecret), resolved(newIP, syscall.ECONNREFUSED)},
+		"first dial of a dead peer":          {[]string{oldIP, newIP}, resolved(oldIP, syscall.ECONNREFUSED), resolved(newIP, syscall.ENETUNREACH)},
+		"moved peer":                         {[]string{newIP}, resolved(newIP, context.DeadlineExceeded), working(ErrOtherNode)},
+	} {
+		for _, order := range [][]attempt{{c.cause, c.rest}, {c.rest, c.cause}} {
+			d := &namedDial{node: "b", answer: c.answer}
+			for _, a := range order {
+				d.noteFailure(a)
+			}
+			if !errors.Is(d.failure.err, c.cause.err) {
+				t.Errorf("%s: the dial fails with %q, want %q", name, d.failure.err, c.cause.err)
+			}
+		}
+	}
+}
+
 func TestRestartedNodeReturnsACall(t *testing.T) {
 	e, n := newNamedDialer(t)
 	n.silence()

@@ -27,7 +27,7 @@ type Call struct {
 
 	Status       Status
 	Finding      Finding
-	MaybeApplied bool      // it is being repeated, although it may have had an effect
+	MaybeApplied bool      // it is being repeated, although it may have had an effect; an error reply then means an unknown outcome
 	moved        bool      // it was refused with Moved
 	Reply        []byte    // set if Status is Decided; it is the witness's reply if Finding is Ran
 	Seq          uint64    // its position in the ledger's stream, or 0

@@ -12,6 +12,9 @@
 //	HungUp,    A blocked call is cancelled by half-closing the link.                                            blocked.go
 //	Unblock
 //
+// The owner sends Tick periodically, and when the leader changes or a ledger ends. It turns the final Status of a call into the
+// client's reply. A rerouted call is new to the owner, which may split it, or fail it if its keys are now in several shards.
+//
 // # Invariants
 //
 //   - A write that may have been applied is never sent again. The log can show that it was not (package ledger).

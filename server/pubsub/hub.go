@@ -3,6 +3,7 @@ package pubsub
 import (
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/internal/tables"
@@ -12,8 +13,9 @@ import (
 // Hub holds the pub/sub state that all event loops share: the subscriber counts of each channel and pattern, and one
 // mailbox of undelivered messages per loop. It is safe for concurrent use.
 type Hub struct {
-	wake     func(loop int) // makes the loop call Index.Hear
-	maxBytes int            // memory limit for all subscriptions
+	wake      func(loop int) // makes the loop call Index.Hear
+	maxBytes  int            // memory limit for all subscriptions
+	createdAt time.Time
 
 	hasMail     []atomic.Bool // by loop: whether its mailbox has messages
 	queuedBytes atomic.Int64  // total size of the messages in all mailboxes
@@ -45,6 +47,8 @@ type subscriberCounts struct {
 	remoteClients int    // clients of other nodes that are included in this node's counts
 	nodes         int    // other nodes that relay the name's messages
 	loopMask      uint64 // loopBit of each loop with subscribers
+	// localSince is the time since which localClients has been positive, relative to Hub.createdAt.
+	localSince time.Duration
 }
 
 func (a *subscriberCounts) clients() int { return a.localClients + a.remoteClients }
@@ -65,7 +69,7 @@ const (
 // NewHub returns a hub for the given number of event loops. limit is the maximum memory for all subscriptions, in
 // bytes. wake must make the given loop call Index.Hear, and may be called from any goroutine.
 func NewHub(loops, limit int, wake func(loop int)) *Hub {
-	h := &Hub{wake: wake, maxBytes: limit, hasMail: make([]atomic.Bool, loops)}
+	h := &Hub{wake: wake, maxBytes: limit, createdAt: time.Now(), hasMail: make([]atomic.Bool, loops)}
 	h.mu.mailboxes = make([][]message, loops)
 	for l := range h.mu.names {
 		h.mu.names[l] = map[string]subscriberCounts{}
@@ -262,6 +266,9 @@ func (h *Hub) adjustRemoteClients(kind Kind, name string, delta int) {
 // updateCountsLocked adds sign times w to a, and stores the result. It removes a name that has no subscribers left.
 func (h *Hub) updateCountsLocked(kind Kind, a subscriberCounts, w contribution, sign int) {
 	hadClients := min(a.clients(), 1)
+	if a.localClients == 0 {
+		a.localSince = time.Since(h.createdAt)
+	}
 	a.add(w, sign)
 	h.namesWithClients[kind].Add(int64(min(a.clients(), 1) - hadClients))
 	if a.localClients+a.nodes == 0 {

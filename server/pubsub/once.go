@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidwall/redcon"
 
+	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/internal/calltag"
 )
 
@@ -106,6 +107,30 @@ func (o Once) MayReceive(m calltag.Message) bool {
 	defer h.mu.Unlock()
 	_, direct := h.mu.names[kindOf(m)][string(m.Channel)]
 	return direct || !m.Shard && len(h.mu.names[Pattern]) > 0
+}
+
+// SubscribedSince reports whether clients of this node have been subscribed to the channel of a message, or to a pattern that matches
+// it, without a break since the given time.
+func (o Once) SubscribedSince(m calltag.Message, since time.Time) bool {
+	h := o.hub
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	isOld := func(a subscriberCounts) bool { return a.localClients > 0 && a.localSince <= since.Sub(h.createdAt) }
+	if isOld(h.mu.names[kindOf(m)][string(m.Channel)]) {
+		return true
+	}
+	if m.Shard {
+		return false
+	}
+	for pattern, a := range h.mu.names[Pattern] {
+		if !isOld(a) {
+			continue
+		}
+		if matches, _ := value.GlobWithin([]byte(pattern), m.Channel, maxComparisonsPerPattern); matches {
+			return true
+		}
+	}
+	return false
 }
 
 // MissedSince reports whether the relay's link to a node has been down at or after the given time.

@@ -22,17 +22,22 @@ import (
 // witness is a follower's book. It implements Hub.
 type witness struct {
 	*Book
-	t           *testing.T
-	role        Role
-	missed      bool
-	forgetful   bool
-	republished []string
+	t            *testing.T
+	role         Role
+	missed       bool
+	forgetful    bool
+	subscribedAt time.Time
+	republished  []string
 }
 
 func (w *witness) HasSubscribers() bool               { return true }
 func (w *witness) MayReceive(calltag.Message) bool    { return true }
 func (w *witness) RemembersSince(time.Time) bool      { return !w.forgetful }
 func (w *witness) MissedSince(string, time.Time) bool { return w.missed }
+
+func (w *witness) SubscribedSince(_ calltag.Message, since time.Time) bool {
+	return !w.subscribedAt.After(since)
+}
 
 func (w *witness) Republish(id uint64, m calltag.Message, onlyHere bool) {
 	w.republished = append(w.republished, fmt.Sprintf("%d %s %t", id, m.Text, onlyHere))
@@ -276,6 +281,18 @@ func TestMessagesFromBeforeARestartAreNotKept(t *testing.T) {
 		if len(w.republished) != c.want {
 			t.Errorf("%s: got %q, want %d messages", name, w.republished, c.want)
 		}
+	}
+}
+
+func TestFollowerOffersNoOldMessagesToNewSubscribers(t *testing.T) {
+	w := newWitness(t)
+	w.log(calltag.Tag{MessageID: 5, Messages: []calltag.Message{{Channel: []byte("c"), Text: []byte("text")}}},
+		command.AppendNested(command.BeginExec(command.Guard{}, 1), 0, words("SET k 1")))
+	w.role = Role{Term: 2, Clock: w.messages.mu.kept[0].loggedAt + time.Minute.Milliseconds()}
+	w.subscribedAt = time.Now()
+	w.apply(2, &engine.Batch{})
+	if len(w.republished) > 0 {
+		t.Errorf("a new subscriber got %q, which is a minute old", w.republished)
 	}
 }
 

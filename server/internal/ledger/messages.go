@@ -39,6 +39,8 @@ type Hub interface {
 	MissedSince(node string, since time.Time) bool
 	// RemembersSince reports whether this node knows all messages that it has delivered since the given time.
 	RemembersSince(since time.Time) bool
+	// SubscribedSince reports whether this node has had subscribers of a message since the given time.
+	SubscribedSince(m calltag.Message, since time.Time) bool
 }
 
 // Role is a replica's view of its Raft group.
@@ -136,10 +138,12 @@ func (x *messages) expire(matches func(*keptMessage) bool) {
 	}
 }
 
-// offerHere delivers a message on this node, unless the node has delivered it or cannot tell.
+// offerHere delivers a message on this node, unless the node has delivered it or cannot tell, or its subscribers are newer than the
+// message.
 func (x *messages) offerHere(m *keptMessage, role Role) {
 	age := time.Duration(role.Clock-m.loggedAt) * time.Millisecond
-	if hub := x.node.host.Load().Hub; hub.RemembersSince(time.Now().Add(-max(age, time.Since(m.appliedAt)))) {
+	hub, loggedAt := x.node.host.Load().Hub, time.Now().Add(-max(age, time.Since(m.appliedAt)))
+	if hub.RemembersSince(loggedAt) && hub.SubscribedSince(m.Message, loggedAt.Add(messageRetention)) {
 		hub.Republish(m.id, m.Message, true)
 	}
 }

@@ -88,7 +88,7 @@ func TestRestartDoesNotRenewTheRoomForDraining(t *testing.T) {
 // TestFailoverDoesNotRenewTheRoomForDraining lets a script double a full database, and checks that the next leader refuses it.
 func TestFailoverDoesNotRenewTheRoomForDraining(t *testing.T) {
 	t.Parallel()
-	const growing = "redis.call('RPOPLPUSH', 'jobs', 'jobs') return redis.call('LPUSH', 'jobs', ARGV[1])"
+	const growing = "redis.call('RPOPLPUSH', 'jobs', 'active') return redis.call('LPUSH', 'jobs', ARGV[1])"
 	list, job := startThree(t, "cluster-enabled no"), strings.Repeat("j", 1000)
 	old := list[leaderIndex(t, list)]
 	c := old.dial()

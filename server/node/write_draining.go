@@ -2,6 +2,7 @@ package node
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/front"
@@ -16,8 +17,32 @@ import (
 // drainStart is the smallest size that has been observed since a limit was reached, or 0.
 type drainStart struct {
 	bytes atomic.Int64
+	// rise is set while the start follows the size upwards, because writes that were admitted below the limit may still be applied.
+	rise atomic.Pointer[startRise]
 	// restored is set from a restart until it is known whether the limit is still reached. Until then it only seems not to be.
 	restored atomic.Bool
+}
+
+// maxStartRise limits the duration of a startRise.
+const maxStartRise = time.Second
+
+// startRise ends early when draining begins.
+type startRise struct {
+	endsAt     time.Time
+	dequeuedAt int64 // keyspace.Keyspace.DequeuedAt when it began
+}
+
+// observe is at for a poll of a database, which may precede the last admitted writes.
+func (d *drainStart) observe(size, dequeuedAt int64) {
+	if d.bytes.Load() == 0 {
+		d.rise.Store(&startRise{time.Now().Add(maxStartRise), dequeuedAt})
+	}
+	if r := d.rise.Load(); r != nil && r.dequeuedAt == dequeuedAt && time.Now().Before(r.endsAt) {
+		d.bytes.Store(size)
+		return
+	}
+	d.rise.Store(nil)
+	d.at(size)
 }
 
 // at returns the start, given the current size.
@@ -52,9 +77,13 @@ func (sh *Shard) observeDraining() {
 	keys := sh.Engine.Keys()
 	for db := range sh.draining.databases {
 		start, limit := &sh.draining.databases[db], sh.eviction.DatabaseLimit(db)
-		if size := keys.WatchedBytes(db); limit > 0 && size > limit {
-			start.at(size)
-		} else if start.bytes.Load() != 0 && sh.isWithinLimit(db) {
+		size := keys.WatchedBytes(db)
+		switch exceeds := limit > 0 && size > limit; {
+		case exceeds && keys.SlotsOf(db).Any(keyspace.Importing): // imported data is no growth
+			start.reset()
+		case exceeds:
+			start.observe(size, keys.DequeuedAt(db))
+		case start.bytes.Load() != 0 && sh.isWithinLimit(db):
 			start.reset()
 		}
 	}
@@ -100,8 +129,11 @@ func (sh internalShard) DatabaseRefuses(db int, row *command.Command) bool {
 
 // mayDrainDatabase lets a database double, because workers often keep a record of each finished job.
 func (sh *Shard) mayDrainDatabase(db int) bool {
-	size := sh.Engine.Keys().WatchedBytes(db)
-	return size <= 2*sh.draining.databases[db].at(size)
+	start, size := &sh.draining.databases[db], sh.Engine.Keys().WatchedBytes(db)
+	if r := start.rise.Swap(nil); r != nil && time.Now().Before(r.endsAt) {
+		start.bytes.Store(size)
+	}
+	return size <= 2*start.at(size)
 }
 
 func (sh *Shard) mayDrainDisk() bool {

@@ -129,6 +129,18 @@ func (x *Index) Add(n Note, slot uint16) {
 	}
 }
 
+// Has reports whether a note exists.
+func (x *Index) Has(n Note) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	l, s := x.mu.lists[n.Node()], x.mu.sources[sourceName{n.DB, n.Key}]
+	if l == nil || s == nil {
+		return false
+	}
+	_, _, found := l.find(entryOf(&n, s))
+	return found
+}
+
 // Remove removes a note, if it exists.
 func (x *Index) Remove(n Note) {
 	x.mu.Lock()

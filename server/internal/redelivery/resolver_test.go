@@ -23,6 +23,7 @@ type fakeShard struct {
 	notes    popindex.Index
 	returned []keyspace.Ticket
 	frozen   bool // commands have no effect
+	replaced bool // the key has another type, so notes are deleted and no element returns
 	nodes    map[uint64]*Outbox
 
 	latency        time.Duration // of Propose
@@ -106,7 +107,7 @@ func (s *fakeShard) Propose(_ context.Context, b *engine.Batch) error {
 			if !s.frozen {
 				s.notes.Remove(popindex.Note{Key: string(args[1]), Receipt: keyspace.Receipt(arg)})
 			}
-			if s.notes.Len() == before {
+			if s.notes.Len() == before || s.replaced {
 				continue
 			}
 			removed++
@@ -261,23 +262,37 @@ func TestParkedPopsReturnWithoutTheirNode(t *testing.T) {
 	}
 }
 
-// The connection closes after the newer notes have been parked, and before the query for the older ones.
+// The connection closes after the query for the newer notes, and before that for the older ones.
 func TestCancellationWithinARoundKeepsTheOrder(t *testing.T) {
+	for _, mixedVersions := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			o := NewOutbox("a", 0)
+			s := startResolver(t, o)
+			s.mixedVersions.Store(mixedVersions)
+			synctest.Wait()
+			tickets := s.popMany(o, maxNotesPerEntry+10)
+			s.locked(func() {
+				s.onQuery = func(q cluster.DeliveryQuery) {
+					if len(q.Tickets) == 10 {
+						o.Cancel(tickets...)
+					}
+				}
+			})
+			want := slices.Clone(tickets)
+			slices.Reverse(want)
+			s.wantAfter(t, time.Second, 0, want...)
+		})
+	}
+}
+
+func TestDroppedElementsDoNotDelayARound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := NewOutbox("a", 0)
 		s := startResolver(t, o)
 		synctest.Wait()
-		tickets := s.popMany(o, maxNotesPerEntry+10)
-		s.locked(func() {
-			s.onQuery = func(q cluster.DeliveryQuery) {
-				if len(q.Tickets) == 10 {
-					o.Cancel(tickets...)
-				}
-			}
-		})
-		want := slices.Clone(tickets)
-		slices.Reverse(want)
-		s.wantAfter(t, time.Second, 0, want...)
+		s.locked(func() { s.replaced = true })
+		o.Cancel(s.popMany(o, 8*maxReturnsPerEntry)...)
+		s.wantAfter(t, retryDelay, 0)
 	})
 }
 

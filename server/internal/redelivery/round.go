@@ -23,6 +23,7 @@ type round struct {
 	silent        bool     // the node does not answer, so all of its elements return
 	postponed     bool     // no more elements return in this round
 	confirmations []chan confirmation
+	passed        []uint64 // pending tickets of earlier pieces, whose notes are not parked
 }
 
 // confirmation is the result of an entry that deletes notes.
@@ -40,7 +41,7 @@ func (r *round) run(ctx context.Context) bool {
 		ok = r.resolve(ctx, notes)
 		if !ok && !r.silent && ctx.Err() == nil && x.isSilent() { // all elements return, beginning with the newest
 			r.Shard.Index().UnparkAll(x.node)
-			r.silent, r.postponed, r.forget = true, false, nil
+			r.silent, r.postponed, r.forget, r.passed = true, false, nil, nil
 			at, ok = popindex.Cursor{Node: x.node}, true
 		}
 	}
@@ -73,13 +74,35 @@ func (r *round) resolve(ctx context.Context, notes []popindex.Note) bool {
 			lost = append(lost, n)
 		}
 	}
-	if report.Changes != nil && len(pending) >= minParked {
-		r.Shard.Index().Park(pending)
-	}
 	if len(delivered) > 0 && !r.confirm(ctx, delivered, report.Delivered) {
 		return false
 	}
+	if len(lost) > 0 && !r.recheckPassed(ctx) {
+		return false
+	}
+	if report.Changes != nil && len(pending) >= minParked {
+		r.Shard.Index().Park(pending)
+	} else {
+		r.passed = append(r.passed, report.Pending...)
+	}
 	return r.postponed || r.giveBack(ctx, lost)
+}
+
+// recheckPassed postpones the returns if a newer pop has been lost since the round passed it. It reports whether the node has
+// answered.
+func (r *round) recheckPassed(ctx context.Context) bool {
+	x := r.issuer
+	for tickets := range slices.Chunk(r.passed, maxNotesPerEntry) {
+		if r.postponed || x.postponements >= maxPostponements {
+			break
+		}
+		report, ok := r.query(ctx, x, cluster.DeliveryQuery{Node: x.node, Tickets: tickets})
+		if !ok {
+			return false
+		}
+		r.postponed = len(report.Pending)+len(report.Delivered) < len(tickets)
+	}
+	return true
 }
 
 // ask queries the node about the tickets of some notes. The report of a silent node is empty.
@@ -152,7 +175,7 @@ func (r *round) giveBack(ctx context.Context, notes []popindex.Note) bool {
 		}
 		r.Shard.Fetch(part)
 		returned, err := r.propose(ctx, command.RedeliverArgs, part)
-		if err != nil || returned == 0 {
+		if err != nil || returned == 0 && r.Shard.Index().Has(part[0]) { // elements whose key has another type are dropped
 			return false
 		}
 		r.Returned(returned, r.silent)

@@ -25,7 +25,7 @@ func TestTablesShedAtTheMinimumOfTheFronts(t *testing.T) {
 		allInMemory bool
 		wantFronts  int64
 	}{{false, MinFront}, {true, 600 * mb}} {
-		b := TableBudget{MaxMemory: 1000 * mb, Fronts: 800 * mb, AllInMemory: c.allInMemory, Fixed: 50 * mb}
+		b := TableBudget{MaxMemory: 1000 * mb, Fronts: 800 * mb, AllInMemory: c.allInMemory, Data: 600 * mb, Fixed: 50 * mb}
 		if got := b.Fronts - ConnectionCharge(b.MaxMemory, b.Fixed+b.Room()); got < c.wantFronts || got > c.wantFronts+2 {
 			t.Errorf("%+v leaves %d bytes to the fronts, want %d", b, got, c.wantFronts)
 		}
@@ -33,5 +33,17 @@ func TestTablesShedAtTheMinimumOfTheFronts(t *testing.T) {
 		if got := b.Room(); got != minTableRoom {
 			t.Errorf("%+v leaves %d bytes to the tables, want %d", b, got, minTableRoom)
 		}
+	}
+}
+
+func TestTablesThatCanShedDisplaceNoDataInMemory(t *testing.T) {
+	const mb = 1 << 20
+	b := TableBudget{MaxMemory: 64 * mb, Fronts: 52 * mb, AllInMemory: true, Data: 50 * mb}
+	if heap, fronts := b.Charges(20 * mb); heap == 0 || fronts != 0 {
+		t.Errorf("the tables are charged %d bytes of heap, %d of them to the fronts; want some, and none", heap, fronts)
+	}
+	b.AllInMemory = false
+	if heap, fronts := b.Charges(20 * mb); fronts == 0 || fronts != heap {
+		t.Errorf("with overflow, the tables are charged %d bytes of heap, %d of them to the fronts; want all", heap, fronts)
 	}
 }

@@ -162,8 +162,6 @@ const (
 
 	// minTableRoom is what the tables that can shed may always take together, so that tracking and scripts keep working.
 	minTableRoom = 8 << 20
-	// With overflow no, those tables take at most 1/inMemoryTableDivisor of the memory for the data.
-	inMemoryTableDivisor = 4
 
 	emptyRedisBytes   = 1 << 20 // the memory that redis-server uses without any data
 	ShareFloorDivisor = 4       // a shard gets at least this fraction of an equal share

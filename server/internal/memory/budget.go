@@ -51,14 +51,16 @@ func (mgr *Manager) Divide(opening ...*Shard) {
 	}
 	p := mgr.Policy()
 	used, withCold := make([]int64, len(shards)), make([]int64, len(shards))
+	var data int64
 	for i, sh := range shards {
 		used[i] = sh.Engine.Keys().Used()
+		data += used[i]
 		withCold[i] = used[i] + sh.coldMemory().Total()
 	}
 	list := make([]int64, len(shards))
 	forSearch := mgr.limitSearchMemory(shards, mgr.frontBudget(p))
 	available := mgr.frontBudget(p) - mgr.Node.UnreadReplies() - forSearch
-	forClients := mgr.limitTables(p, available)
+	clientHeap, forClients := mgr.limitTables(p, available, data)
 	var budget int64
 	if p.Budget > 0 {
 		budget = max(available-forClients, governor.MinFront)
@@ -68,7 +70,7 @@ func (mgr *Manager) Divide(opening ...*Shard) {
 	if p.Tiny {
 		small = governor.Shares(p.TinyLimit, used)
 	}
-	onHeap := forSearch + forClients
+	onHeap := forSearch + clientHeap
 	defer func() { mgr.chargedHeap.Store(onHeap) }()
 	for i, sh := range shards {
 		keys := sh.Engine.Keys()

@@ -36,11 +36,11 @@ func (mgr *Manager) FollowTables() {
 	}
 }
 
-// limitTables sets the limit of the tables that can shed entries, given the budget that they share with the fronts. It returns
-// the charge for all tables and connections.
-func (mgr *Manager) limitTables(p *eviction.Policy, fronts int64) int64 {
+// limitTables sets the limit of the tables that can shed entries, given the budget that they share with the fronts, and the
+// memory that those use. It returns governor.TableBudget.Charges.
+func (mgr *Manager) limitTables(p *eviction.Policy, fronts, data int64) (heap, fromFronts int64) {
 	list, connections := mgr.Node.Tables(), mgr.Node.ConnectionMemory()
-	b := governor.TableBudget{MaxMemory: mgr.Config.Load().MemoryBudget(), Fronts: fronts, AllInMemory: p.AllInMemory, Fixed: connections}
+	b := governor.TableBudget{MaxMemory: mgr.Config.Load().MemoryBudget(), Fronts: fronts, AllInMemory: p.AllInMemory, Data: data, Fixed: connections}
 	var sizes []int64
 	var total, limit int64
 	for _, t := range list {
@@ -62,7 +62,7 @@ func (mgr *Manager) limitTables(p *eviction.Policy, fronts int64) int64 {
 	mgr.tableLimit.Store(limit)
 	mgr.dividedTables.Store(total)
 	if p.Budget == 0 {
-		return 0
+		return 0, 0
 	}
-	return governor.ConnectionCharge(b.MaxMemory, min(connections+total, b.Fixed+b.Room())) // the excess is being shed
+	return b.Charges(connections + total - b.Fixed)
 }

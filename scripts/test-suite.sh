@@ -69,11 +69,11 @@ use_quick_settings() {
 # quick_test runs unit tests for make test and make check. Many of them mostly wait, so the parallelism exceeds the number of CPUs.
 quick_test() { go_test -p 4 -parallel 16 -timeout 20m "$@"; }
 
-# unit_packages lists all packages except the integration tests and the root package, which checks style and documents.
+# unit_packages lists all packages except the integration tests and internal/lint, which checks style and documents.
 # The slowest package is first, and the order of the others is reversed so that the slow packages under server start early.
 unit_packages() {
   echo "$module/server"
-  "$GO" list ./... | grep -vE "^$module(/server|/integration(/.*)?)?\$" | sort -r
+  "$GO" list ./... | grep -vE "^$module/(server|internal/lint|integration(/.*)?)\$" | sort -r
 }
 
 # concurrent_packages lists the unit packages that use locks or atomics and that start goroutines, in code or in tests.
@@ -117,11 +117,11 @@ packages)
   allow_missing_programs
   use_quick_settings
   packages=$(unit_packages)
-  quick_test -short $packages "$module"
+  quick_test -short $packages "$module/internal/lint"
   quick_test -short -tags lockorder ./lock # has no tests without the tag
   ;;
 lockorder)
-  # scripts/lint.sh tests the root package.
+  # scripts/lint.sh tests internal/lint.
   record_results
   allow_missing_programs
   use_quick_settings

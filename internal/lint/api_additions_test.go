@@ -1,4 +1,4 @@
-package larder
+package lint
 
 import (
 	"fmt"
@@ -13,7 +13,7 @@ import (
 )
 
 // additionsFile lists the exported names that are not released yet, each with its reason.
-const additionsFile = "testdata/api_additions.txt"
+const additionsFile = "internal/lint/testdata/api_additions.txt"
 
 // TestNewAPIHasReasons keeps the compatibility promise from growing by accident.
 func TestNewAPIHasReasons(t *testing.T) {

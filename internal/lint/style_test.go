@@ -1,6 +1,6 @@
-// Package larder contains only tests. They enforce repository-wide rules by parsing the sources and documents, and run none
+// Package lint contains only tests. They enforce repository-wide rules by parsing the sources and documents, and run none
 // of the code. To relax a rule, change it here and give the reason in the commit message.
-package larder
+package lint
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"log"
 	"os"
 	"path"
 	"regexp"
@@ -21,6 +22,14 @@ import (
 )
 
 const module = "github.com/larder-db/larder"
+
+// TestMain runs the tests in the root of the repository, to which all their paths are relative.
+func TestMain(m *testing.M) {
+	if err := os.Chdir("../.."); err != nil {
+		log.Fatal(err)
+	}
+	os.Exit(m.Run())
+}
 
 // layer lists the directories of this module that the packages under dir may import. If within is set, those packages may
 // also import each other.

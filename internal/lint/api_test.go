@@ -1,4 +1,4 @@
-package larder
+package lint
 
 import (
 	"flag"
@@ -20,7 +20,7 @@ import (
 )
 
 // apiFile lists the exported identifiers of the releases, one per line, grouped under "package" lines.
-const apiFile = "testdata/api.txt"
+const apiFile = "internal/lint/testdata/api.txt"
 
 var writeAPI = flag.String("write-api", "", "add the release checked out in this directory to "+apiFile)
 

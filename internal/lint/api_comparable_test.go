@@ -1,4 +1,4 @@
-package larder
+package lint
 
 import (
 	"encoding/json"

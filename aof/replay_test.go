@@ -15,9 +15,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof/storetest"
+	"github.com/larder-db/larder/internal/sys/uncached"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
-	"github.com/larder-db/larder/internal/uncached"
 )
 
 // randomLog writes a closed log with three shards, all kinds of records and a restart, and returns the shards' states.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/internal/fsutil"
 	"github.com/larder-db/larder/internal/redact"
+	"github.com/larder-db/larder/internal/sys/fsutil"
 	"github.com/larder-db/larder/lock"
 )
 

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/larder-db/larder/internal/aio"
+	"github.com/larder-db/larder/internal/sys/aio"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/sys/uncached"
 	"github.com/larder-db/larder/internal/test/pagecache"
-	"github.com/larder-db/larder/internal/uncached"
 )
 
 // TestRangeDigestsBypassCaches checks that computing the range digests for scrubbing does not load data into the front, the block cache,

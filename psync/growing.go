@@ -5,7 +5,7 @@ import (
 	"os"
 	"sync"
 
-	"github.com/larder-db/larder/internal/fsutil"
+	"github.com/larder-db/larder/internal/sys/fsutil"
 	"github.com/larder-db/larder/lock"
 )
 

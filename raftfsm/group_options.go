@@ -11,9 +11,9 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/condition"
-	"github.com/larder-db/larder/internal/diskwatch"
 	"github.com/larder-db/larder/internal/patience"
 	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/internal/sys/diskwatch"
 )
 
 // Timeouts configures a group's timing. It cannot be changed while the group runs.

@@ -3,7 +3,7 @@ package raftfsm
 import (
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/internal/diskwatch"
+	"github.com/larder-db/larder/internal/sys/diskwatch"
 )
 
 // Raft's heartbeats do not need the disk, so followers would keep a leader that cannot make progress. While

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof"
-	"github.com/larder-db/larder/internal/diskwatch"
+	"github.com/larder-db/larder/internal/sys/diskwatch"
 )
 
 // logStore adapts the shard's log for Raft. It prefetches an entry's keys while the entry is being synced, caches and

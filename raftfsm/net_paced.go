@@ -4,7 +4,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/larder-db/larder/internal/diskwatch"
+	"github.com/larder-db/larder/internal/sys/diskwatch"
 	"github.com/larder-db/larder/lock"
 )
 

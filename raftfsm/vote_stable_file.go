@@ -18,8 +18,8 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/internal/fsutil"
-	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/internal/sys/fsutil"
+	"github.com/larder-db/larder/internal/sys/uncached"
 )
 
 // StableFile is a node's stable store: one bbolt file, synced on every write.

@@ -5,7 +5,7 @@ import (
 	"math"
 	"math/rand/v2"
 
-	"github.com/larder-db/larder/internal/cpus"
+	"github.com/larder-db/larder/internal/sys/cpus"
 	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/node"
 )

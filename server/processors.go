@@ -6,8 +6,8 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/larder-db/larder/internal/cgroup"
-	"github.com/larder-db/larder/internal/cpus"
+	"github.com/larder-db/larder/internal/sys/cgroup"
+	"github.com/larder-db/larder/internal/sys/cpus"
 	"github.com/larder-db/larder/server/commands"
 	"github.com/larder-db/larder/server/node"
 )

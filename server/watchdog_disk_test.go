@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/internal/diskwatch"
+	"github.com/larder-db/larder/internal/sys/diskwatch"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/internal/cpus"
+	"github.com/larder-db/larder/internal/sys/cpus"
 )
 
 // A script inside Apply cannot be killed, because every replica must stop at the same step. Its entry may instead give

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/front"
-	"github.com/larder-db/larder/internal/cpus"
+	"github.com/larder-db/larder/internal/sys/cpus"
 	"github.com/larder-db/larder/lock"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/larder-db/larder/internal/aio"
+	"github.com/larder-db/larder/internal/sys/aio"
 )
 
 // The nodes of a collection are adjacent in the tables, and so are the values that one checkpoint has written for them. A

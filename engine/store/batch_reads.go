@@ -5,8 +5,8 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/larder-db/larder/internal/aio"
-	"github.com/larder-db/larder/internal/diskwatch"
+	"github.com/larder-db/larder/internal/sys/aio"
+	"github.com/larder-db/larder/internal/sys/diskwatch"
 )
 
 // The reads of a batch, of table blocks and of value records alike, run concurrently from one goroutine. A completed read

@@ -17,8 +17,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
 
-	"github.com/larder-db/larder/internal/aio"
-	"github.com/larder-db/larder/internal/diskwatch"
+	"github.com/larder-db/larder/internal/sys/aio"
+	"github.com/larder-db/larder/internal/sys/diskwatch"
 	"github.com/larder-db/larder/internal/test/pagecache"
 )
 

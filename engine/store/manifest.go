@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
 
-	"github.com/larder-db/larder/internal/fsutil"
-	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/internal/sys/fsutil"
+	"github.com/larder-db/larder/internal/sys/uncached"
 )
 
 // No table can be used without the MANIFEST, so each of its writes and syncs is repeated on a second file, its mirror.

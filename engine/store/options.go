@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/internal/diskwatch"
 	"github.com/larder-db/larder/internal/kv"
+	"github.com/larder-db/larder/internal/sys/diskwatch"
 )
 
 // Defaults of Options.

@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
 
-	"github.com/larder-db/larder/internal/cpus"
 	"github.com/larder-db/larder/internal/kv"
+	"github.com/larder-db/larder/internal/sys/cpus"
 )
 
 const (

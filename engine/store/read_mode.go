@@ -4,7 +4,7 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"github.com/larder-db/larder/internal/aio"
+	"github.com/larder-db/larder/internal/sys/aio"
 	"github.com/larder-db/larder/lock"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/internal/fsutil"
-	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/internal/sys/fsutil"
+	"github.com/larder-db/larder/internal/sys/uncached"
 )
 
 // A damaged data file is restored from the data that the store still has: from an open descriptor or the page cache, from

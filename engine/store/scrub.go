@@ -11,7 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/internal/sys/uncached"
 )
 
 // ScrubCursor is the progress of the verification of a store's files. The zero value is at the start.

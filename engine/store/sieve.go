@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 
-	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/internal/sys/uncached"
 )
 
 // Sieve finds the records in a lost run that the damage does not affect. Pebble can read no key between the bounds of a

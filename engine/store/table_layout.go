@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/sstable/colblk"
 
-	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/internal/sys/uncached"
 )
 
 // tableLayout is the part of a table's structure that follows its data blocks.

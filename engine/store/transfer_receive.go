@@ -12,9 +12,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/internal/fsutil"
 	"github.com/larder-db/larder/internal/kv"
-	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/internal/sys/fsutil"
+	"github.com/larder-db/larder/internal/sys/uncached"
 )
 
 // The receiver of a transfer (transfer.go) writes a file under a temporary name. It renames the file once it is synced and

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"errors"
 
-	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/internal/sys/uncached"
 )
 
 // UncachedIter is an Iter that reads from the disk itself, and leaves the block cache, the page cache and the cache of open files

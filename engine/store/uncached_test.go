@@ -69,7 +69,7 @@ func TestUncachedIterHidesOldVersions(t *testing.T) {
 func TestUncachedIterContinuesAfterAnyError(t *testing.T) {
 	countdown := 0
 	failing := errorfs.InjectorFunc(func(errorfs.Op) error {
-		if isCalledBy("internal/uncached.") {
+		if isCalledBy("internal/sys/uncached.") {
 			if countdown--; countdown == 0 {
 				return syscall.EIO
 			}

@@ -10,7 +10,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/larder-db/larder/internal/nonblock"
+	"github.com/larder-db/larder/internal/sys/nonblock"
 )
 
 // Dial connects to a service of the peer at addr, "host:port", and returns a *Conn. It fails if ctx ends or

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/larder-db/larder/internal/nonblock"
+	"github.com/larder-db/larder/internal/sys/nonblock"
 	"github.com/larder-db/larder/lock"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/internal/fsutil"
+	"github.com/larder-db/larder/internal/sys/fsutil"
 )
 
 var errNoRoomForSnapshot = errors.New("the replica has not sent REPLCONF capa eof, so its snapshot needs a temporary file, " +

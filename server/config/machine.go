@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/larder-db/larder/internal/cgroup"
+	"github.com/larder-db/larder/internal/sys/cgroup"
 )
 
 var errUnknownMemory = errors.New("cannot determine this machine's memory size")

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/internal/cpus"
+	"github.com/larder-db/larder/internal/sys/cpus"
 	"github.com/larder-db/larder/server/internal/diskpace"
 	"github.com/larder-db/larder/server/internal/governor"
 )

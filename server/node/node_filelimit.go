@@ -3,7 +3,7 @@ package node
 import (
 	"math"
 
-	"github.com/larder-db/larder/internal/cpus"
+	"github.com/larder-db/larder/internal/sys/cpus"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/process"

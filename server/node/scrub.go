@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/internal/sys/uncached"
 	"github.com/larder-db/larder/server/internal/governor"
 	"github.com/larder-db/larder/server/internal/scrub"
 )

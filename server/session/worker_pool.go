@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/internal/cpus"
+	"github.com/larder-db/larder/internal/sys/cpus"
 )
 
 // Workers runs jobs that may wait for the disk or take long, off the event loops. Each channel is the semaphore of one

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/larder-db/larder/internal/nonblock"
+	"github.com/larder-db/larder/internal/sys/nonblock"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/larder-db/larder/internal/fsutil"
+	"github.com/larder-db/larder/internal/sys/fsutil"
 )
 
 // Space specifies where temporary data goes. The zero value keeps all data in memory.

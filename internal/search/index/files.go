@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/internal/fsutil"
+	"github.com/larder-db/larder/internal/sys/fsutil"
 )
 
 // tableRetryDelay is how long a failed write of a table blocks. Pebble retries flushes and compactions without a pause.

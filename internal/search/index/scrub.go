@@ -5,7 +5,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 
 	"github.com/larder-db/larder/internal/search/vector"
-	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/internal/sys/uncached"
 )
 
 // ScrubNext verifies the next table, as uncached.Tables.VerifyNext does. Damage fails the Store. It may run concurrently

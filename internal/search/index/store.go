@@ -19,9 +19,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/internal/fsutil"
 	"github.com/larder-db/larder/internal/kv"
 	"github.com/larder-db/larder/internal/search/vector"
+	"github.com/larder-db/larder/internal/sys/fsutil"
 	"github.com/larder-db/larder/internal/varint"
 	"github.com/larder-db/larder/lock"
 )

@@ -1,6 +1,6 @@
 package replica
 
-import "github.com/larder-db/larder/internal/uncached"
+import "github.com/larder-db/larder/internal/sys/uncached"
 
 // ScrubNext verifies the next table of the indexes, as uncached.Tables.VerifyNext does. Damaged indexes are rebuilt.
 func (r *Replica) ScrubNext(c *uncached.Cursor, pace func(bytes int) error) (more bool, damage, err error) {

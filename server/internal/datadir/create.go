@@ -13,7 +13,7 @@ import (
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/internal/fsutil"
+	"github.com/larder-db/larder/internal/sys/fsutil"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
 )

@@ -11,7 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/internal/fsutil"
+	"github.com/larder-db/larder/internal/sys/fsutil"
 )
 
 // deletedPrefix marks a directory that is being deleted. A partly deleted store would keep the node from starting, so

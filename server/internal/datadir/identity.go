@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/internal/sys/uncached"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
 )

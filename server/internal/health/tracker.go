@@ -21,8 +21,8 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/condition"
-	"github.com/larder-db/larder/internal/diskwatch"
 	"github.com/larder-db/larder/internal/patience"
+	"github.com/larder-db/larder/internal/sys/diskwatch"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/background"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/cpus"
+	"github.com/larder-db/larder/internal/sys/cpus"
 	"github.com/larder-db/larder/server/internal/background"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/internal/sys/uncached"
 	"github.com/larder-db/larder/server/internal/background"
 )
 

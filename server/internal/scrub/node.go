@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/internal/uncached"
+	"github.com/larder-db/larder/internal/sys/uncached"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/local"
 )

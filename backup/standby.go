@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// A standby cluster applies the log that its source cluster archives (server/internal/standby). It advances from one
+// A standby cluster applies the log that its source cluster archives (server/internal/storage/standby). It advances from one
 // complete restore point to the next. A restore point is complete if it was stored after every shard's log had been
 // stored up to it, so all shards can reach it even if the source is lost.
 //

@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 )
 
-// The meta group's leader takes the cluster's backups (server/internal/backups/scheduler.go). Other nodes forward backup requests
+// The meta group's leader takes the cluster's backups (server/internal/storage/archiver/scheduler.go). Other nodes forward backup requests
 // from their admin API to it, and receive the backup status from it every second (Pong).
 
 // BackupStatus is the status of the cluster's automatic backups.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 )
 
-// Followers fetch the list of hot keys that their leader maintains (server/internal/warmup). It is streamed like a
+// Followers fetch the list of hot keys that their leader maintains (server/internal/storage/warmup). It is streamed like a
 // snapshot. A node with an earlier release does not know the path.
 
 // pathHot is the control API's path for hot key lists, followed by a shard ID.

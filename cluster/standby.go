@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// A standby cluster follows another cluster (server/internal/standby). Its metadata names the restore point that all
+// A standby cluster follows another cluster (server/internal/storage/standby). Its metadata names the restore point that all
 // shards advance to, and no shard goes beyond it (standby_shards.go). Any node can promote the standby to a normal
 // cluster:
 //

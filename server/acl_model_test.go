@@ -11,7 +11,7 @@ import (
 
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/datadir"
+	"github.com/larder-db/larder/server/internal/storage/datadir"
 	"github.com/larder-db/larder/server/servertest"
 )
 

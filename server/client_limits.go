@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/larder-db/larder/internal/sys/cpus"
-	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/node"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/commands"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/tokens"
+	"github.com/larder-db/larder/server/internal/access/tokens"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session"
 )

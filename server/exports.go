@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/server/commands"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/recovery"
 )

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/admin"
+	"github.com/larder-db/larder/server/internal/access/admin"
 	"github.com/larder-db/larder/server/metrics"
 	"github.com/larder-db/larder/server/node"
 )

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/tokens"
+	"github.com/larder-db/larder/server/internal/access/tokens"
 )
 
 // openTokens starts the verifier of tokens. clock may be nil.

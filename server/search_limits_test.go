@@ -10,7 +10,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/internal/search"
+	"github.com/larder-db/larder/server/internal/searchcommands"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -63,11 +63,11 @@ func TestSearchCursors(t *testing.T) {
 	awaitNoQueryMemory(t, ts)
 	c.Must("FT.CURSOR READ fruit "+id, "-Cursor not found\r\n")
 
-	for range search.MaxCursors {
+	for range searchcommands.MaxCursors {
 		open("")
 	}
-	runExchanges(c, fmt.Sprintf("%s -> -ERR this node has %d open cursors…", aggregate, search.MaxCursors))
-	if got, want := replyLine(c, "FT.INFO fruit"), fmt.Sprintf("+global_total :%d ", search.MaxCursors); !strings.Contains(got, want) {
+	runExchanges(c, fmt.Sprintf("%s -> -ERR this node has %d open cursors…", aggregate, searchcommands.MaxCursors))
+	if got, want := replyLine(c, "FT.INFO fruit"), fmt.Sprintf("+global_total :%d ", searchcommands.MaxCursors); !strings.Contains(got, want) {
 		t.Errorf("FT.INFO = %s, want %s in it", got, want)
 	}
 	ts.end(false)

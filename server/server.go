@@ -51,8 +51,8 @@ import (
 	"github.com/larder-db/larder/server/commands"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/console"
-	"github.com/larder-db/larder/server/internal/background"
-	"github.com/larder-db/larder/server/internal/search"
+	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/internal/searchcommands"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/recovery"
 	"github.com/larder-db/larder/server/session"
@@ -67,7 +67,7 @@ type Server struct {
 	exit      func(status int)
 	embedded  *embedded.Process // nil unless the server runs inside a test of package lardertest
 	process   *commands.Process
-	search    *search.Service // nil until the server listens
+	search    *searchcommands.Service // nil until the server listens
 	addrs     []net.Addr
 	metrics   *http.Server                    // nil if disabled
 	audit     *audit.Log                      // nil if disabled

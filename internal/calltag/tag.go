@@ -1,5 +1,5 @@
 // Package calltag describes the calls in a log entry, so that other replicas can produce their replies and messages if the
-// leader fails. Tags change no data: backups, standbys and replays ignore them. server/internal/ledger has the rules.
+// leader fails. Tags change no data: backups, standbys and replays ignore them. server/internal/forwarding/ledger has the rules.
 //
 // Tags are stored in the extension of an entry (engine/entry.go), which is a list of fields. Readers skip unknown fields.
 // Numbers are uvarints unless a size is given, and bytes are preceded by their length.

@@ -46,7 +46,7 @@ const (
 	Leaderless // it knows no leader
 	CutOff     // it hears from its leader, but cannot send it requests
 
-	// Flags that describe the node, and so all its replicas. server/internal/health/DESIGN.md has the thresholds.
+	// Flags that describe the node, and so all its replicas. server/internal/clustering/health/DESIGN.md has the thresholds.
 	SteppingAside  // the disk is stalled, and those of the other voters are not
 	Resigning      // the node is giving its leaderships away: it is Stopping, or its disk or links are worse than its peers'
 	Stopping       // the server is shutting down; it is also Resigning

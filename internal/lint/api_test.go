@@ -47,7 +47,7 @@ func TestReleasedAPIIsKept(t *testing.T) {
 }
 
 func TestAPICheckCoversLardertest(t *testing.T) {
-	for dir, want := range map[string]bool{"lardertest": true, "client": true, "server/servertest": false, "server/internal/admin": false} {
+	for dir, want := range map[string]bool{"lardertest": true, "client": true, "server/servertest": false, "server/internal/access/admin": false} {
 		if got := isPublic(dir); got != want {
 			t.Errorf("isPublic(%q) = %v, want %v", dir, got, want)
 		}

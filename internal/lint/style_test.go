@@ -44,54 +44,54 @@ type layer struct {
 var layers = []layer{
 	{dir: "cmd", imports: []string{"lardertest", "server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "psync", "client", "internal/diagnostics", "internal/search/schema"}, within: true},
 	{dir: "lardertest", imports: []string{"server"}, within: true},
-	{dir: "server/commands", imports: []string{"server/internal/search", "server/internal/tokens", "server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
-	{dir: "server/internal/search", imports: []string{"server/session", "server/internal/gather", "server/internal/route", "server/node", "server/resp", "internal/search", "cluster", "raftfsm", "engine"}},
+	{dir: "server/commands", imports: []string{"server/internal/searchcommands", "server/internal/access/tokens", "server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
+	{dir: "server/internal/searchcommands", imports: []string{"server/session", "server/internal/forwarding/gather", "server/internal/forwarding/route", "server/node", "server/resp", "internal/search", "cluster", "raftfsm", "engine"}},
 	{dir: "server/console", imports: []string{"server/acl", "server/session", "server/node", "server/waiting", "server/transport", "cluster", "engine/command"}},
 	{dir: "server/audit"},
-	{dir: "server/session", imports: []string{"server/acl", "server/audit", "server/certs", "server/internal/tokens", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/internal/background", "server/internal/datadir", "server/internal/governor", "server/internal/liveness", "server/internal/mux", "server/internal/spool", "server/internal/traffic", "server/internal/route", "server/internal/gather", "server/internal/dispatch", "server/internal/ledger", "server/internal/local", "internal/search", "server/transport", "server/resp", "server/servertest", "cluster", "raftfsm", "engine"}},
+	{dir: "server/session", imports: []string{"server/acl", "server/audit", "server/certs", "server/internal/access/tokens", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/internal/platform/background", "server/internal/storage/datadir", "server/internal/limits/governor", "server/internal/forwarding/liveness", "server/internal/forwarding/mux", "server/internal/limits/spool", "server/internal/forwarding/traffic", "server/internal/forwarding/route", "server/internal/forwarding/gather", "server/internal/forwarding/dispatch", "server/internal/forwarding/ledger", "server/internal/local", "internal/search", "server/transport", "server/resp", "server/servertest", "cluster", "raftfsm", "engine"}},
 	{dir: "server/pubsub", imports: []string{"server/resp", "engine/value"}},
 	{dir: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // used only by tests
 	{dir: "server/hotkeys", imports: []string{"engine"}},
-	{dir: "server/waiting", imports: []string{"server/internal/liveness", "raftfsm", "engine"}},
-	{dir: "server/node", imports: []string{"server/internal/admin", "server/internal/clock", "server/internal/events", "server/internal/health", "server/internal/dbconfig", "server/internal/diskpace", "server/internal/diskspace", "server/internal/eviction", "server/internal/memory", "server/internal/faults", "server/internal/ledger", "server/internal/local", "server/internal/process", "server/internal/redelivery", "server/internal/warmup", "internal/search", "server/internal/governor", "server/internal/datadir", "server/internal/membership", "server/internal/scrub", "server/internal/background", "server/internal/backups", "server/internal/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
-	{dir: "server/recovery", imports: []string{"server/node", "server/internal/datadir", "server/internal/standby", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
-	{dir: "server/internal/datadir", imports: []string{"server/config", "backup", "cluster", "raftfsm", "aof", "engine"}},
-	{dir: "server/internal/membership", imports: []string{"server/internal/background", "server/internal/datadir", "server/internal/local", "server/certs", "server/config", "cluster", "raftfsm", "engine"}},
-	{dir: "server/internal/scrub", imports: []string{"server/internal/background", "server/internal/datadir", "server/internal/local", "server/config", "cluster", "raftfsm", "engine"}},
-	{dir: "server/internal/backups", imports: []string{"server/internal/governor", "server/internal/background", "server/config", "backup", "cluster", "raftfsm", "snapshot", "engine"}},
-	{dir: "server/internal/tokens", imports: []string{"server/internal/background", "server/config"}},
-	{dir: "server/internal/standby", imports: []string{"server/internal/background", "server/certs", "server/config", "backup", "cluster", "raftfsm/peer", "engine"}},
-	{dir: "server/internal/gather", imports: []string{"server/internal/route", "internal/search", "server/resp", "engine"}},
-	{dir: "server/internal/dispatch"},
-	{dir: "server/internal/ledger", imports: []string{"server/internal/spool", "server/resp", "engine"}},
-	{dir: "server/internal/route", imports: []string{"engine"}},
-	{dir: "server/internal/traffic", imports: []string{"cluster", "engine"}},
-	{dir: "server/internal/events", imports: []string{"server/internal/background", "cluster"}},
-	{dir: "server/internal/admin", imports: []string{"server/config", "cluster", "raftfsm/peer"}},
-	{dir: "server/internal/memory", imports: shardComponent("server/internal/eviction", "internal/search")},
-	{dir: "server/internal/eviction", imports: shardComponent("server/internal/diskspace", "server/internal/dbconfig")},
-	{dir: "server/internal/clock", imports: shardComponent("server/internal/process")},
-	{dir: "server/internal/diskspace", imports: shardComponent("server/internal/reserve", "server/internal/datadir", "aof")},
-	{dir: "server/internal/diskpace", imports: []string{"server/internal/governor", "server/internal/background", "server/internal/process", "engine/store"}},
-	{dir: "server/internal/reserve", imports: []string{"server/internal/governor", "server/internal/datadir", "aof", "engine/store"}},
-	{dir: "server/internal/dbconfig", imports: shardComponent()},
-	{dir: "server/internal/redelivery", imports: shardComponent()},
-	{dir: "server/internal/health", imports: shardComponent()},
-	{dir: "server/internal/warmup", imports: shardComponent()},
-	{dir: "server/internal/local", imports: []string{"server/internal/background", "internal/search/replica", "cluster", "raftfsm", "aof", "engine"}},
-	{dir: "server/internal/faults", imports: []string{"server/internal/process"}},
-	{dir: "server/internal/process", imports: []string{"server/internal/background"}},
-	{dir: "server/internal/background"},
-	{dir: "server/internal/governor", imports: []string{"engine/command"}},
+	{dir: "server/waiting", imports: []string{"server/internal/forwarding/liveness", "raftfsm", "engine"}},
+	{dir: "server/node", imports: []string{"server/internal/access/admin", "server/internal/clustering/clock", "server/internal/clustering/events", "server/internal/clustering/health", "server/internal/limits/dbconfig", "server/internal/limits/writepace", "server/internal/limits/diskspace", "server/internal/limits/eviction", "server/internal/limits/memory", "server/internal/platform/faults", "server/internal/forwarding/ledger", "server/internal/local", "server/internal/platform/process", "server/internal/forwarding/redelivery", "server/internal/storage/warmup", "internal/search", "server/internal/limits/governor", "server/internal/storage/datadir", "server/internal/clustering/membership", "server/internal/storage/scrub", "server/internal/platform/background", "server/internal/storage/archiver", "server/internal/storage/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/recovery", imports: []string{"server/node", "server/internal/storage/datadir", "server/internal/storage/standby", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/internal/storage/datadir", imports: []string{"server/config", "backup", "cluster", "raftfsm", "aof", "engine"}},
+	{dir: "server/internal/clustering/membership", imports: []string{"server/internal/platform/background", "server/internal/storage/datadir", "server/internal/local", "server/certs", "server/config", "cluster", "raftfsm", "engine"}},
+	{dir: "server/internal/storage/scrub", imports: []string{"server/internal/platform/background", "server/internal/storage/datadir", "server/internal/local", "server/config", "cluster", "raftfsm", "engine"}},
+	{dir: "server/internal/storage/archiver", imports: []string{"server/internal/limits/governor", "server/internal/platform/background", "server/config", "backup", "cluster", "raftfsm", "snapshot", "engine"}},
+	{dir: "server/internal/access/tokens", imports: []string{"server/internal/platform/background", "server/config"}},
+	{dir: "server/internal/storage/standby", imports: []string{"server/internal/platform/background", "server/certs", "server/config", "backup", "cluster", "raftfsm/peer", "engine"}},
+	{dir: "server/internal/forwarding/gather", imports: []string{"server/internal/forwarding/route", "internal/search", "server/resp", "engine"}},
+	{dir: "server/internal/forwarding/dispatch"},
+	{dir: "server/internal/forwarding/ledger", imports: []string{"server/internal/limits/spool", "server/resp", "engine"}},
+	{dir: "server/internal/forwarding/route", imports: []string{"engine"}},
+	{dir: "server/internal/forwarding/traffic", imports: []string{"cluster", "engine"}},
+	{dir: "server/internal/clustering/events", imports: []string{"server/internal/platform/background", "cluster"}},
+	{dir: "server/internal/access/admin", imports: []string{"server/config", "cluster", "raftfsm/peer"}},
+	{dir: "server/internal/limits/memory", imports: shardComponent("server/internal/limits/eviction", "internal/search")},
+	{dir: "server/internal/limits/eviction", imports: shardComponent("server/internal/limits/diskspace", "server/internal/limits/dbconfig")},
+	{dir: "server/internal/clustering/clock", imports: shardComponent("server/internal/platform/process")},
+	{dir: "server/internal/limits/diskspace", imports: shardComponent("server/internal/limits/reserve", "server/internal/storage/datadir", "aof")},
+	{dir: "server/internal/limits/writepace", imports: []string{"server/internal/limits/governor", "server/internal/platform/background", "server/internal/platform/process", "engine/store"}},
+	{dir: "server/internal/limits/reserve", imports: []string{"server/internal/limits/governor", "server/internal/storage/datadir", "aof", "engine/store"}},
+	{dir: "server/internal/limits/dbconfig", imports: shardComponent()},
+	{dir: "server/internal/forwarding/redelivery", imports: shardComponent()},
+	{dir: "server/internal/clustering/health", imports: shardComponent()},
+	{dir: "server/internal/storage/warmup", imports: shardComponent()},
+	{dir: "server/internal/local", imports: []string{"server/internal/platform/background", "internal/search/replica", "cluster", "raftfsm", "aof", "engine"}},
+	{dir: "server/internal/platform/faults", imports: []string{"server/internal/platform/process"}},
+	{dir: "server/internal/platform/process", imports: []string{"server/internal/platform/background"}},
+	{dir: "server/internal/platform/background"},
+	{dir: "server/internal/limits/governor", imports: []string{"engine/command"}},
 	{dir: "server/acl", imports: []string{"engine/rights"}},
 	{dir: "server/certs/selfsigned", imports: []string{"internal/test/testcert"}}, // used only by tests
 	{dir: "server/certs", imports: []string{"server/config"}, within: true},
 	{dir: "server/config", imports: []string{"server/escapes"}},
-	{dir: "server/internal/spool"},
-	{dir: "server/internal/liveness"},
-	{dir: "server/internal/mux", imports: []string{"server/internal/liveness", "server/internal/spool"}},
-	{dir: "server/transport", imports: []string{"server/resp", "server/internal/governor", "server/internal/liveness", "server/internal/mux", "server/internal/spool"}},
-	{dir: "server/resp", imports: []string{"server/escapes", "server/internal/spool", "engine/reply"}},
+	{dir: "server/internal/limits/spool"},
+	{dir: "server/internal/forwarding/liveness"},
+	{dir: "server/internal/forwarding/mux", imports: []string{"server/internal/forwarding/liveness", "server/internal/limits/spool"}},
+	{dir: "server/transport", imports: []string{"server/resp", "server/internal/limits/governor", "server/internal/forwarding/liveness", "server/internal/forwarding/mux", "server/internal/limits/spool"}},
+	{dir: "server/resp", imports: []string{"server/escapes", "server/internal/limits/spool", "engine/reply"}},
 	{dir: "server/escapes"},
 	{dir: "server", imports: []string{"backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "internal/diagnostics"}, within: true},
 	{dir: "backup", imports: []string{"cluster", "snapshot", "engine"}, within: true},
@@ -119,7 +119,7 @@ var layers = []layer{
 
 // shardComponent returns the imports of a component that works on a node's shards, and the given ones.
 func shardComponent(imports ...string) []string {
-	return append(imports, "server/internal/local", "server/internal/governor", "server/internal/process", "server/internal/background", "server/config", "cluster", "raftfsm", "engine")
+	return append(imports, "server/internal/local", "server/internal/limits/governor", "server/internal/platform/process", "server/internal/platform/background", "server/config", "cluster", "raftfsm", "engine")
 }
 
 // leafPackages lists the small packages that every layer may import.
@@ -129,7 +129,7 @@ var leafPackages = []string{"lock", "internal/agekeys", "internal/sys/aio", "int
 var testSupport = []string{"internal/test/testcert", "internal/test/damage", "internal/test/heapsize", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors", "internal/test/workloads", "internal/test/writeback"}
 
 // deterministicDirs must have their clocks and random sources injected, so that a replay repeats the original run.
-var deterministicDirs = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup", "server/internal/governor"}
+var deterministicDirs = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup", "server/internal/limits/governor"}
 
 // longFunctions is the number of functions with more than longFunction lines. It must never increase.
 const (

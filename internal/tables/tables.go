@@ -1,7 +1,7 @@
 // Package tables accounts for the tables on the Go heap that clients can grow, such as tracked keys and subscriptions.
 //
 // Each table estimates its own size. Several times a second, the node adds them up, takes the sum from the memory of its fronts,
-// and gives a limit to the tables that can shed entries (server/internal/memory). Such a table enforces its limit whenever it
+// and gives a limit to the tables that can shed entries (server/internal/limits/memory). Such a table enforces its limit whenever it
 // grows. A new table needs a Kind, an entry in the node's list, a test with package heapsize, and a row in docs/sizing.md.
 package tables
 

@@ -128,7 +128,7 @@ func (p *Process) cacheList(c session.Client, args [][]byte, w *resp.Writer) {
 
 var cacheListers = map[string]func(h *session.Host, limit int) ([]cacheListItem, error){"LOCKS": listLocks, "BUILDS": listBuilds, "LIMITS": listLimits}
 
-// listCache implements search.CacheLister. The text of its error is the reply.
+// listCache implements searchcommands.CacheLister. The text of its error is the reply.
 func listCache(h *session.Host, kind string, limit int) ([]cacheListItem, error) {
 	list := cacheListers[kind]
 	if list == nil { // a node of a later release has asked

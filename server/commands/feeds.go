@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/rights"
-	"github.com/larder-db/larder/server/internal/search"
+	"github.com/larder-db/larder/server/internal/searchcommands"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
 )
@@ -51,7 +51,7 @@ func (p *Process) feedRows() []session.Row {
 }
 
 // feedRow completes the descriptor of a command that runs on a worker of the leader.
-func (p *Process) feedRow(h search.Handler, c command.Command) session.Row {
+func (p *Process) feedRow(h searchcommands.Handler, c command.Command) session.Row {
 	c.Group, c.Since, c.Flags = "stream", cmp.Or(c.Since, "0.5.0"), c.Flags|command.NoScript
 	return session.Row{
 		Command: c, Alone: true,
@@ -59,14 +59,14 @@ func (p *Process) feedRow(h search.Handler, c command.Command) session.Row {
 			return client.Host().Node.RefuseUnsupported(command.Lookup([]byte(command.CreateFeed)), c.Name)
 		},
 		Run: func(client session.Client, args [][]byte, _ *resp.Writer) {
-			caller := search.Caller{Limits: client.Limits(), DB: client.DB(), Importer: client.IsImporter(), Arrived: time.Now()}
+			caller := searchcommands.Caller{Limits: client.Limits(), DB: client.DB(), Importer: client.IsImporter(), Arrived: time.Now()}
 			client.Coordinate(args, func(args [][]byte, w *resp.Writer) { p.search.Run(h, caller, args, w) })
 		},
 	}
 }
 
 // feedCreate implements FEED.CREATE. It succeeds if the same feed exists, so applications can run it at each start.
-func feedCreate(s *search.Service, c search.Caller, args [][]byte, w *resp.Writer) error {
+func feedCreate(s *searchcommands.Service, c searchcommands.Caller, args [][]byte, w *resp.Writer) error {
 	d, adopt, err := parseFeed(c.DB, args)
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ func feedCreate(s *search.Service, c search.Caller, args [][]byte, w *resp.Write
 }
 
 // feedAlter implements FEED.ALTER. The options that are not given keep their values.
-func feedAlter(s *search.Service, c search.Caller, args [][]byte, w *resp.Writer) error {
+func feedAlter(s *searchcommands.Service, c searchcommands.Caller, args [][]byte, w *resp.Writer) error {
 	f, err := findFeed(s, c, args[1])
 	if err == nil {
 		err = parseFeedLimits(&f.FeedDefinition, args)
@@ -105,12 +105,12 @@ func feedAlter(s *search.Service, c search.Caller, args [][]byte, w *resp.Writer
 }
 
 // findFeed returns a feed of the caller's database.
-func findFeed(s *search.Service, c search.Caller, name []byte) (*search.Feed, error) {
+func findFeed(s *searchcommands.Service, c searchcommands.Caller, name []byte) (*searchcommands.Feed, error) {
 	feeds, err := s.Feeds(c)
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(feeds, func(f search.Feed) bool { return f.Name == string(name) })
+	i := slices.IndexFunc(feeds, func(f searchcommands.Feed) bool { return f.Name == string(name) })
 	if i < 0 {
 		return nil, errNoFeed
 	}
@@ -136,7 +136,7 @@ func feedDenial(name, limits string, d *keyspace.FeedDefinition, args [][]byte) 
 	return ""
 }
 
-func feedDrop(s *search.Service, c search.Caller, args [][]byte, w *resp.Writer) error {
+func feedDrop(s *searchcommands.Service, c searchcommands.Caller, args [][]byte, w *resp.Writer) error {
 	dropped, err := s.DropFeed(c, args[1])
 	switch {
 	case err != nil:
@@ -148,7 +148,7 @@ func feedDrop(s *search.Service, c search.Caller, args [][]byte, w *resp.Writer)
 	return nil
 }
 
-func feedList(s *search.Service, c search.Caller, _ [][]byte, w *resp.Writer) error {
+func feedList(s *searchcommands.Service, c searchcommands.Caller, _ [][]byte, w *resp.Writer) error {
 	feeds, err := s.Feeds(c)
 	if err != nil {
 		return err
@@ -160,7 +160,7 @@ func feedList(s *search.Service, c search.Caller, _ [][]byte, w *resp.Writer) er
 	return nil
 }
 
-func feedInfo(s *search.Service, c search.Caller, args [][]byte, w *resp.Writer) error {
+func feedInfo(s *searchcommands.Service, c searchcommands.Caller, args [][]byte, w *resp.Writer) error {
 	f, err := findFeed(s, c, args[1])
 	if err != nil {
 		return err
@@ -211,7 +211,7 @@ func boolInt(b bool) int64 {
 // infoFeeds writes the Feeds section, with one line for each feed. It covers the shards that this node leads, and
 // the databases of the viewer.
 func infoFeeds(f *infoSnapshot, b *infoText) {
-	feeds := slices.DeleteFunc(slices.Clone(f.process.search.LedFeeds()), func(feed search.Feed) bool { return f.viewer.hides(feed.DB, feed.Name) })
+	feeds := slices.DeleteFunc(slices.Clone(f.process.search.LedFeeds()), func(feed searchcommands.Feed) bool { return f.viewer.hides(feed.DB, feed.Name) })
 	b.int("feeds", int64(len(feeds)))
 	for i, feed := range feeds {
 		var sum keyspace.FeedStreamStatus

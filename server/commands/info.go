@@ -19,8 +19,8 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/search"
-	"github.com/larder-db/larder/server/internal/tokens"
+	"github.com/larder-db/larder/server/internal/access/tokens"
+	"github.com/larder-db/larder/server/internal/searchcommands"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
@@ -626,7 +626,7 @@ func infoLarder(f *infoSnapshot, b *infoText) {
 }
 
 func infoKeyspace(f *infoSnapshot, b *infoText) {
-	counts := search.CountsOf(&f.memory.Keys)
+	counts := searchcommands.CountsOf(&f.memory.Keys)
 	if f.viewer.user != nil && f.host.Node.Routing.Load().Sharded() { // metrics describe only this node
 		counts = f.process.search.CountKeys()
 	}

@@ -4,15 +4,15 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/internal/search"
+	"github.com/larder-db/larder/server/internal/searchcommands"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
 )
 
 // StartSearch creates the service behind the search commands, which the caller must close. It must be called before
 // clients connect.
-func (p *Process) StartSearch(host *session.Host) *search.Service {
-	p.search = search.NewService(host)
+func (p *Process) StartSearch(host *session.Host) *searchcommands.Service {
+	p.search = searchcommands.NewService(host)
 	p.search.CacheLister = func(kind string, limit int) ([]cacheListItem, error) { return listCache(host, kind, limit) }
 	host.PurgeOn = p.search.PurgeOn
 	p.search.WatchFeeds()
@@ -28,43 +28,43 @@ const (
 // searchRows describes the FT.* commands. They name no keys, so cluster clients may send them to any node.
 func (p *Process) searchRows() []session.Row {
 	return append(p.newerSearchRows(), []session.Row{
-		afterUpgrade(command.CreateIndex, p.searchRow((*search.Service).Create, command.Command{
+		afterUpgrade(command.CreateIndex, p.searchRow((*searchcommands.Service).Create, command.Command{
 			Name: "FT.CREATE", Arity: -2, Flags: searchWriteFlags | command.DenyOOM, Summary: "Creates a search index on hashes or JSON documents.",
 			Syntax: "index [ON type{HASH|JSON}] [PREFIX count:integer prefix...] [LANGUAGE language] [STOPWORDS count:integer stopword...] SCHEMA field...", Complexity: "O(1), then O(N) in the background",
 		})),
-		p.searchRow((*search.Service).DropIndex, command.Command{
+		p.searchRow((*searchcommands.Service).DropIndex, command.Command{
 			Name: "FT.DROPINDEX", Arity: -2, Flags: searchWriteFlags, Extra: "dangerous", Summary: "Deletes a search index and, with DD, its documents.",
 			Syntax: "index [DD]", Complexity: "O(1), or O(N) with DD",
 		}),
-		p.searchRow((*search.Service).Drop, command.Command{
+		p.searchRow((*searchcommands.Service).Drop, command.Command{
 			Name: "FT.DROP", Arity: -2, Flags: searchWriteFlags, Extra: "dangerous", Summary: "Deletes a search index and its documents. Superseded by FT.DROPINDEX.",
 			Syntax: "index [KEEPDOCS]", Complexity: "O(N), or O(1) with KEEPDOCS",
 		}),
-		p.searchRow((*search.Service).List, command.Command{
+		p.searchRow((*searchcommands.Service).List, command.Command{
 			Name: "FT._LIST", Arity: 1, Flags: searchReadFlags, Summary: "Lists the search indexes.", Complexity: "O(N)",
 		}),
-		p.searchRow((*search.Service).Info, command.Command{
+		p.searchRow((*searchcommands.Service).Info, command.Command{
 			Name: "FT.INFO", Arity: 2, Flags: searchReadFlags, Summary: "Returns the definition and the statistics of a search index.", Syntax: "index", Complexity: "O(1)",
 		}),
-		p.searchRow((*search.Service).Search, command.Command{
+		p.searchRow((*searchcommands.Service).Search, command.Command{
 			Name: "FT.SEARCH", Arity: -3, Flags: searchReadFlags, Traits: command.RunsQuery, Summary: "Returns the documents that match a query.", Complexity: "O(N)",
 			Syntax: "index query [NOCONTENT] [VERBATIM] [WITHSCORES] [RETURN count:integer field...] [SCORER scorer] [SORTBY field] [order{ASC|DESC}] [LIMIT limit(offset:integer count:integer)] " + searchParams,
 		}),
-		p.searchRow((*search.Service).Aggregate, command.Command{
+		p.searchRow((*searchcommands.Service).Aggregate, command.Command{
 			Name: "FT.AGGREGATE", Arity: -3, Flags: searchReadFlags, Traits: command.RunsQuery, Summary: "Groups, transforms and sorts the documents that match a query.", Complexity: "O(N)",
 			Syntax: "index query [VERBATIM] [ADDSCORES] [step...] [WITHCURSOR] " + searchParams,
 		}),
 		{
 			Command: command.Command{Name: "FT.CURSOR", Arity: -2, Group: "search", Since: "8.0.0", Summary: "Reads and deletes the cursors of FT.AGGREGATE."},
 			Sub: []session.Row{
-				p.searchRow((*search.Service).DeleteCursor, command.Command{
+				p.searchRow((*searchcommands.Service).DeleteCursor, command.Command{
 					Name: "DEL", Arity: 4, Flags: searchReadFlags, Summary: "Deletes a cursor.", Syntax: "index cursor-id:integer", Complexity: "O(1)",
 				}),
 				{
 					Command: command.Command{Name: "HELP", Arity: 2, Flags: command.Loading | command.Stale, Group: "search", Since: "8.0.0", Summary: "Lists the subcommands."},
 					Run:     cursorHelp,
 				},
-				withoutResend(p.searchRow((*search.Service).ReadCursor, command.Command{
+				withoutResend(p.searchRow((*searchcommands.Service).ReadCursor, command.Command{
 					Name: "READ", Arity: -4, Flags: searchReadFlags, Traits: command.RunsQuery, Summary: "Returns the next rows of a cursor.",
 					Syntax: "index cursor-id:integer [COUNT count:integer]", Complexity: "O(M)",
 				})),
@@ -77,30 +77,30 @@ func (p *Process) searchRows() []session.Row {
 // newerSearchRows describes the FT.* commands that need feature level 5.
 func (p *Process) newerSearchRows() []session.Row {
 	rows := []session.Row{
-		p.searchRow((*search.Service).Alter, command.Command{
+		p.searchRow((*searchcommands.Service).Alter, command.Command{
 			Name: "FT.ALTER", Arity: -5, Flags: searchWriteFlags | command.DenyOOM, Summary: "Adds fields to a search index.",
 			Syntax: "index [SKIPINITIALSCAN] SCHEMA ADD field...", Complexity: "O(1), then O(N) in the background",
 		}),
-		p.searchRow((*search.Service).AddAlias, command.Command{
+		p.searchRow((*searchcommands.Service).AddAlias, command.Command{
 			Name: "FT.ALIASADD", Arity: 3, Flags: searchWriteFlags, Summary: "Gives a search index another name.", Syntax: "alias index", Complexity: "O(1)",
 		}),
-		p.searchRow((*search.Service).UpdateAlias, command.Command{
+		p.searchRow((*searchcommands.Service).UpdateAlias, command.Command{
 			Name: "FT.ALIASUPDATE", Arity: 3, Flags: searchWriteFlags, Summary: "Points an alias at a search index, and creates the alias if necessary.", Syntax: "alias index", Complexity: "O(1)",
 		}),
-		p.searchRow((*search.Service).DeleteAlias, command.Command{
+		p.searchRow((*searchcommands.Service).DeleteAlias, command.Command{
 			Name: "FT.ALIASDEL", Arity: 2, Flags: searchWriteFlags, Summary: "Deletes an alias of a search index.", Syntax: "alias", Complexity: "O(1)",
 		}),
-		p.searchRow((*search.Service).Hybrid, command.Command{
+		p.searchRow((*searchcommands.Service).Hybrid, command.Command{
 			Name: "FT.HYBRID", Arity: -7, Flags: searchReadFlags, Traits: command.RunsQuery, Summary: "Combines the best hits of a text query and a vector query.", Complexity: "O(N)",
 			Syntax: "index SEARCH query [SCORER scorer] VSIM field vector [clause...] [step...] " + searchParams,
 		}),
-		p.searchRow((*search.Service).TagValues, command.Command{
+		p.searchRow((*searchcommands.Service).TagValues, command.Command{
 			Name: "FT.TAGVALS", Arity: 3, Flags: searchReadFlags, Traits: command.RunsQuery, Extra: "dangerous", Summary: "Lists the distinct tags of a field.", Syntax: "index field", Complexity: "O(N)",
 		}),
-		p.searchRow((*search.Service).Explain, command.Command{
+		p.searchRow((*searchcommands.Service).Explain, command.Command{
 			Name: "FT.EXPLAIN", Arity: -3, Flags: searchReadFlags, Summary: "Shows how a query is parsed.", Syntax: "index query " + searchParams, Complexity: "O(1)",
 		}),
-		p.searchRow((*search.Service).ExplainLines, command.Command{
+		p.searchRow((*searchcommands.Service).ExplainLines, command.Command{
 			Name: "FT.EXPLAINCLI", Arity: -3, Flags: searchReadFlags, Summary: "Shows how a query is parsed, as an array of lines.", Syntax: "index query " + searchParams, Complexity: "O(1)",
 		}),
 	}
@@ -144,14 +144,14 @@ var documentAccess = map[string]func(args [][]byte) bool{
 }
 
 // searchRow completes the descriptor of a command that runs on a worker of the leader.
-func (p *Process) searchRow(h search.Handler, c command.Command) session.Row {
+func (p *Process) searchRow(h searchcommands.Handler, c command.Command) session.Row {
 	c.Group, c.Since = "search", "8.0.0"
 	start := session.Client.Coordinate // so that an index can be inspected and dropped while queries wait for it
 	if c.Has(command.RunsQuery) {
 		start = session.Client.Search
 	}
 	return session.Row{Command: c, AccessesData: documentAccess[c.Name], Run: func(c session.Client, args [][]byte, _ *resp.Writer) {
-		caller := search.Caller{User: c.UserName(), Limits: c.Limits(), DB: c.DB(), Importer: c.IsImporter(), Arrived: time.Now(), Gone: c.Gone()}
+		caller := searchcommands.Caller{User: c.UserName(), Limits: c.Limits(), DB: c.DB(), Importer: c.IsImporter(), Arrived: time.Now(), Gone: c.Gone()}
 		start(c, args, func(args [][]byte, w *resp.Writer) { p.search.Run(h, caller, args, w) })
 	}}
 }

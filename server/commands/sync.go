@@ -15,7 +15,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/rdb"
-	"github.com/larder-db/larder/server/internal/search"
+	"github.com/larder-db/larder/server/internal/searchcommands"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
@@ -225,7 +225,7 @@ func writeRDB(to io.Writer, shards []*node.Shard, mustLead, functionsOnly bool) 
 		o := sh.Engine.Keys().Ownership()
 		return o.ByDatabase() && !o.Of(keyspace.IndexedDB).OwnsAny()
 	})
-	for _, d := range search.Definitions(indexed...) {
+	for _, d := range searchcommands.Definitions(indexed...) {
 		err = errors.Join(err, f.Index(d.Spec))
 	}
 	for _, l := range libraries {

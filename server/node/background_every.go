@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/larder-db/larder/server/internal/background"
+	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 // Every returns an iterator for polling loops. It yields once per period, and immediately when it receives from wake,

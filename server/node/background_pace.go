@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/sys/cpus"
-	"github.com/larder-db/larder/server/internal/diskpace"
-	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/limits/writepace"
 )
 
 // Background work yields to clients at short intervals (background_yield.go), and sleeps when it has used more than its
@@ -23,7 +23,7 @@ type workPacer struct {
 	budget    atomic.Pointer[governor.CPUBudget]
 	urgency   urgency
 	yielder   *netYielder
-	disk      diskpace.Pacer
+	disk      writepace.Pacer
 
 	requestedCheckpoints atomic.Int32 // callers that wait for checkpoints of all shards
 	awaitedUntil         atomic.Int64 // the uptime until which governor.ClientLoad.Awaited is set

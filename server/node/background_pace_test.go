@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/limits/governor"
 )
 
 func TestBackgroundWorkSleepsOnlyForClients(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/tick"
-	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/limits/governor"
 )
 
 // Each kind of background work has one goroutine for all shards. It polls every shard in turn, and starts a job for

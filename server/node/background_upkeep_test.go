@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/limits/governor"
 )
 
 // The front's own overhead can exceed its hard limit. Writes must then wait only if enough is dirty to cause a checkpoint.

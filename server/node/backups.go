@@ -8,22 +8,22 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm/peer"
-	"github.com/larder-db/larder/server/internal/backups"
-	"github.com/larder-db/larder/server/internal/datadir"
-	"github.com/larder-db/larder/server/internal/governor"
-	"github.com/larder-db/larder/server/internal/standby"
+	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/storage/archiver"
+	"github.com/larder-db/larder/server/internal/storage/datadir"
+	"github.com/larder-db/larder/server/internal/storage/standby"
 )
 
 // This file connects the node to packages backups and standby.
 
 // OpenBucket opens the bucket for a backup location. Tests replace it. Relative paths are rejected.
-var OpenBucket = backups.OpenBucket
+var OpenBucket = archiver.OpenBucket
 
 // ErrNoBackupTo is returned when an operation needs a backup location and none is configured.
-var ErrNoBackupTo = backups.ErrNoLocation
+var ErrNoBackupTo = archiver.ErrNoLocation
 
 // ArchivedLog is the archiving status of a shard that this node leads.
-type ArchivedLog = backups.ArchivedLog
+type ArchivedLog = archiver.ArchivedLog
 
 // StandbyFigures is the status of a standby cluster, as seen by this node.
 type StandbyFigures = standby.Status
@@ -60,7 +60,7 @@ func (n *Node) BackupFigures() (age int64, failed string, taking bool) {
 // Standby returns the node's standby status, or nil if no local shard follows another cluster.
 func (n *Node) Standby() *StandbyFigures { return n.services.standby.Status() }
 
-// serviceHost implements backups.Node and standby.Node, which document its methods.
+// serviceHost implements archiver.Node and standby.Node, which document its methods.
 type serviceHost struct{ node *Node }
 
 func (h serviceHost) ID() string        { return h.node.Member.ID.Node }
@@ -105,7 +105,7 @@ func (h serviceHost) RequestBackup(ctx context.Context) error {
 	return err
 }
 
-func (h serviceHost) EachArchive(visit func(*backups.Archive)) {
+func (h serviceHost) EachArchive(visit func(*archiver.Archive)) {
 	h.node.Each(func(sh *Shard) { visit(sh.archive) })
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/background"
-	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 // checkpoints tracks the status of a shard's checkpoints.

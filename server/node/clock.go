@@ -10,9 +10,9 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/clock"
+	"github.com/larder-db/larder/server/internal/clustering/clock"
 	"github.com/larder-db/larder/server/internal/local"
-	"github.com/larder-db/larder/server/internal/process"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // This file connects the node to package clock.

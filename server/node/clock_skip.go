@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/backoff"
-	"github.com/larder-db/larder/server/internal/background"
+	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 // The test that embeds a node can skip time (Options.Embedded). Clients observe that, but Raft and the other timers

@@ -14,10 +14,10 @@ import (
 
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/backups"
-	"github.com/larder-db/larder/server/internal/datadir"
-	"github.com/larder-db/larder/server/internal/standby"
-	"github.com/larder-db/larder/server/internal/warmup"
+	"github.com/larder-db/larder/server/internal/storage/archiver"
+	"github.com/larder-db/larder/server/internal/storage/datadir"
+	"github.com/larder-db/larder/server/internal/storage/standby"
+	"github.com/larder-db/larder/server/internal/storage/warmup"
 )
 
 // This file connects the node to package datadir, which documents the names that are forwarded here.
@@ -99,7 +99,7 @@ func (n *Node) resetIfRemoved() (err error) {
 
 // describesData reports whether a component keeps the named file beside the node's data.
 func describesData(name string) bool {
-	return name == backups.ClaimFile || name == standby.FollowFromFile || warmup.IsFile(name)
+	return name == archiver.ClaimFile || name == standby.FollowFromFile || warmup.IsFile(name)
 }
 
 // restrictPermissions removes the permissions of other users from a directory that holds data. Its parent may be

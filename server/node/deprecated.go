@@ -9,9 +9,9 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/admin"
-	"github.com/larder-db/larder/server/internal/governor"
-	"github.com/larder-db/larder/server/internal/standby"
+	"github.com/larder-db/larder/server/internal/access/admin"
+	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/storage/standby"
 )
 
 // BackupPlace returns the backup location that backup-to names, initializing it if the bucket is empty.

@@ -7,7 +7,7 @@ import (
 	"github.com/larder-db/larder/aof"
 )
 
-// This file connects the node to package diskpace.
+// This file connects the node to package writepace.
 
 // paceDisk adapts the pace of the node's writes to its disk until ctx ends.
 func (n *Node) paceDisk(ctx context.Context) { n.pacer.disk.Run(ctx, paceHost{n}) }
@@ -21,7 +21,7 @@ func (n *Node) logSynced(took time.Duration) {
 // DiskLimits returns the bytes per second to which background writes are paced, and the syncs per second of the log. 0 means no limit.
 func (n internalNode) DiskLimits() (bytes, syncs float64) { return n.pacer.disk.Limits() }
 
-// paceHost implements diskpace.Node, which documents its methods.
+// paceHost implements writepace.Node, which documents its methods.
 type paceHost struct{ node *Node }
 
 func (h paceHost) LogState() (written int64, synced bool) {

@@ -8,7 +8,7 @@
 //	routing     which shard runs a command, by slot
 //	background  periodic work for all shards, including key expiry, and its CPU budget
 //	checkpoint  when checkpoints are taken
-//	write       refusing, holding and throttling writes, as server/internal/governor decides
+//	write       refusing, holding and throttling writes, as server/internal/limits/governor decides
 //	member      the meta group, the HTTP APIs, and opening and deleting replicas as the metadata demands
 //
 // Components under server/internal do the rest. Each declares the methods that it needs of the node, and one file here

@@ -7,8 +7,8 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/dbconfig"
-	"github.com/larder-db/larder/server/internal/eviction"
+	"github.com/larder-db/larder/server/internal/limits/dbconfig"
+	"github.com/larder-db/larder/server/internal/limits/eviction"
 	"github.com/larder-db/larder/server/internal/local"
 )
 

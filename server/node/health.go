@@ -6,7 +6,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/health"
+	"github.com/larder-db/larder/server/internal/clustering/health"
 	"github.com/larder-db/larder/server/internal/local"
 )
 

@@ -18,13 +18,13 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/admin"
-	"github.com/larder-db/larder/server/internal/background"
-	"github.com/larder-db/larder/server/internal/datadir"
-	eventlog "github.com/larder-db/larder/server/internal/events"
-	"github.com/larder-db/larder/server/internal/membership"
-	"github.com/larder-db/larder/server/internal/process"
-	"github.com/larder-db/larder/server/internal/redelivery"
+	"github.com/larder-db/larder/server/internal/access/admin"
+	eventlog "github.com/larder-db/larder/server/internal/clustering/events"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
+	"github.com/larder-db/larder/server/internal/forwarding/redelivery"
+	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/internal/platform/process"
+	"github.com/larder-db/larder/server/internal/storage/datadir"
 )
 
 // Member is this node's membership in its cluster. To the membership.Member, it adds the node's replica of the meta

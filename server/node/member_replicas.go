@@ -14,7 +14,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/datadir"
+	"github.com/larder-db/larder/server/internal/storage/datadir"
 )
 
 // The cluster metadata determines which shards are open on this node. A shard is opened if the metadata lists this node

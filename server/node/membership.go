@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/membership"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 )
 
 // This file connects the node to package membership, which documents the names that are forwarded here.

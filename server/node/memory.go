@@ -9,9 +9,9 @@ import (
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/tables"
-	"github.com/larder-db/larder/server/internal/governor"
-	"github.com/larder-db/larder/server/internal/memory"
-	"github.com/larder-db/larder/server/internal/process"
+	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/limits/memory"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // This file connects the node to package memory, and reports the memory usage.

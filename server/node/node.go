@@ -20,22 +20,22 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/background"
-	"github.com/larder-db/larder/server/internal/backups"
-	"github.com/larder-db/larder/server/internal/clock"
-	"github.com/larder-db/larder/server/internal/datadir"
-	"github.com/larder-db/larder/server/internal/dbconfig"
-	"github.com/larder-db/larder/server/internal/diskspace"
-	eventlog "github.com/larder-db/larder/server/internal/events"
-	"github.com/larder-db/larder/server/internal/eviction"
-	"github.com/larder-db/larder/server/internal/faults"
-	"github.com/larder-db/larder/server/internal/governor"
-	"github.com/larder-db/larder/server/internal/health"
-	"github.com/larder-db/larder/server/internal/ledger"
-	"github.com/larder-db/larder/server/internal/memory"
-	"github.com/larder-db/larder/server/internal/process"
-	"github.com/larder-db/larder/server/internal/scrub"
-	"github.com/larder-db/larder/server/internal/standby"
+	"github.com/larder-db/larder/server/internal/clustering/clock"
+	eventlog "github.com/larder-db/larder/server/internal/clustering/events"
+	"github.com/larder-db/larder/server/internal/clustering/health"
+	"github.com/larder-db/larder/server/internal/forwarding/ledger"
+	"github.com/larder-db/larder/server/internal/limits/dbconfig"
+	"github.com/larder-db/larder/server/internal/limits/diskspace"
+	"github.com/larder-db/larder/server/internal/limits/eviction"
+	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/limits/memory"
+	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/internal/platform/faults"
+	"github.com/larder-db/larder/server/internal/platform/process"
+	"github.com/larder-db/larder/server/internal/storage/archiver"
+	"github.com/larder-db/larder/server/internal/storage/datadir"
+	"github.com/larder-db/larder/server/internal/storage/scrub"
+	"github.com/larder-db/larder/server/internal/storage/standby"
 )
 
 // Node owns a data directory: the shared log, Raft's stable store, and the shard replicas, which open and close while
@@ -108,7 +108,7 @@ type Node struct {
 
 // services are the components that the control API and the admin API expose.
 type services struct {
-	backups  *backups.Service
+	backups  *archiver.Service
 	standby  *standby.Service
 	scrubber *scrub.Scrubber
 	clock    *clock.Monitor
@@ -139,7 +139,7 @@ func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	n.databases = &dbconfig.Service{Node: evictionHost{n}, Config: c, Log: log}
 	n.evictor = eviction.New(evictionHost{n}, eviction.Options{Config: c, Log: log, Space: n.space, Settings: n.databases, Activity: &n.activity, Evicted: &n.Evicted, EvictedIn: &n.EvictedIn})
 	n.memory = &memory.Manager{Node: memoryHost{n}, Config: c, Policy: n.evictor.Policy, QueryMemory: &n.QueryMemory, Log: log}
-	n.services.backups, n.services.standby = backups.New(serviceHost{n}, c, log, Version), standby.New(serviceHost{n}, c, log)
+	n.services.backups, n.services.standby = archiver.New(serviceHost{n}, c, log, Version), standby.New(serviceHost{n}, c, log)
 	n.services.health = n.newHealthTracker()
 	n.services.events = recent
 	n.services.clock = n.newClockMonitor(log)

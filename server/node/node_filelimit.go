@@ -5,8 +5,8 @@ import (
 
 	"github.com/larder-db/larder/internal/sys/cpus"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/governor"
-	"github.com/larder-db/larder/server/internal/process"
+	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // The process's file descriptors are divided as follows. The log, the stores and the connections between nodes have

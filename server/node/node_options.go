@@ -14,8 +14,8 @@ import (
 	"github.com/larder-db/larder/internal/embedded"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/faults"
-	"github.com/larder-db/larder/server/internal/process"
+	"github.com/larder-db/larder/server/internal/platform/faults"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // Options holds the dependencies and test hooks of a node that are not part of its configuration.

@@ -17,8 +17,8 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/datadir"
-	"github.com/larder-db/larder/server/internal/memory"
+	"github.com/larder-db/larder/server/internal/limits/memory"
+	"github.com/larder-db/larder/server/internal/storage/datadir"
 )
 
 // Offline gives access to a data directory on which no server is running. Package recovery uses it to restore a backup,

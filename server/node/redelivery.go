@@ -10,8 +10,8 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/popindex"
-	"github.com/larder-db/larder/server/internal/background"
-	"github.com/larder-db/larder/server/internal/redelivery"
+	"github.com/larder-db/larder/server/internal/forwarding/redelivery"
+	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 // This file connects the node to package redelivery.

@@ -22,18 +22,18 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/search/replica"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/backups"
-	"github.com/larder-db/larder/server/internal/diskspace"
-	"github.com/larder-db/larder/server/internal/eviction"
-	"github.com/larder-db/larder/server/internal/faults"
-	"github.com/larder-db/larder/server/internal/governor"
-	"github.com/larder-db/larder/server/internal/ledger"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
+	"github.com/larder-db/larder/server/internal/forwarding/ledger"
+	"github.com/larder-db/larder/server/internal/limits/diskspace"
+	"github.com/larder-db/larder/server/internal/limits/eviction"
+	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/limits/memory"
 	"github.com/larder-db/larder/server/internal/local"
-	"github.com/larder-db/larder/server/internal/membership"
-	"github.com/larder-db/larder/server/internal/memory"
-	"github.com/larder-db/larder/server/internal/process"
-	"github.com/larder-db/larder/server/internal/scrub"
-	"github.com/larder-db/larder/server/internal/warmup"
+	"github.com/larder-db/larder/server/internal/platform/faults"
+	"github.com/larder-db/larder/server/internal/platform/process"
+	"github.com/larder-db/larder/server/internal/storage/archiver"
+	"github.com/larder-db/larder/server/internal/storage/scrub"
+	"github.com/larder-db/larder/server/internal/storage/warmup"
 	"github.com/larder-db/larder/server/waiting"
 )
 
@@ -84,7 +84,7 @@ type Shard struct {
 
 	LockHad atomic.Uint64 // incremented whenever the job of LockIsFree acquires the keyspace lock
 
-	archive *backups.Archive // nil for the meta group
+	archive *archiver.Archive // nil for the meta group
 
 	unfitSnapshot atomic.Pointer[logPosition] // of a snapshot for which the disk had no room; see shard_outdated.go
 	receivedStore atomic.Pointer[string]      // see shard_received.go

@@ -3,7 +3,7 @@ package node
 import (
 	"time"
 
-	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/limits/governor"
 )
 
 // newMigrationPace is newPace for the driver of a migration, most of whose work is done by the replicas of two shards. It is

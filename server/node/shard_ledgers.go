@@ -6,9 +6,9 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/calltag"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/background"
-	"github.com/larder-db/larder/server/internal/ledger"
+	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 	"github.com/larder-db/larder/server/internal/local"
+	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 // Ledgers returns the state that the ledgers of all shards share.

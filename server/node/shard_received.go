@@ -6,7 +6,7 @@ import (
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/background"
+	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 // A replica without data receives the files of its leader's store (raftfsm/snapshot_files.go). The node then closes the

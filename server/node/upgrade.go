@@ -2,7 +2,7 @@ package node
 
 import (
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/server/internal/datadir"
+	"github.com/larder-db/larder/server/internal/storage/datadir"
 )
 
 // ClusterLevel returns the highest feature level that the cluster is known to have, or 0.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/governor"
-	"github.com/larder-db/larder/server/internal/warmup"
+	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/storage/warmup"
 )
 
 // This file connects the node to package warmup.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/limits/governor"
 )
 
 // observe returns the current decision, and the state of the shard that it needs. It runs for every write.

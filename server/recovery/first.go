@@ -14,7 +14,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/standby"
+	"github.com/larder-db/larder/server/internal/storage/standby"
 	"github.com/larder-db/larder/server/node"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/datadir"
+	"github.com/larder-db/larder/server/internal/storage/datadir"
 	"github.com/larder-db/larder/server/node"
 )
 

@@ -22,7 +22,7 @@ import (
 
 // A standby cluster starts from a backup of its source, restored without the archived log. Each shard then records the
 // backup's position in the source's log, and the new cluster's leaders apply the later entries
-// (server/internal/standby).
+// (server/internal/storage/standby).
 
 var errSourceWasStandby = errors.New("the source has no backup from after its own promotion: run larder backup now there, or wait for the running backup to finish")
 

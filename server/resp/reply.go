@@ -3,7 +3,7 @@ package resp
 import (
 	"bytes"
 
-	"github.com/larder-db/larder/server/internal/spool"
+	"github.com/larder-db/larder/server/internal/limits/spool"
 )
 
 // Reply is an encoded reply, or a part of one: the bytes of Spooled, followed by Bytes. A function that receives a

@@ -8,7 +8,7 @@ import (
 	"github.com/tidwall/redcon"
 
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/server/internal/spool"
+	"github.com/larder-db/larder/server/internal/limits/spool"
 )
 
 // Writer appends encoded replies to Buf. It implements reply.Writer for both protocol versions. In RESP2, the types

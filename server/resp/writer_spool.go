@@ -4,7 +4,7 @@ import (
 	"strconv"
 
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/server/internal/spool"
+	"github.com/larder-db/larder/server/internal/limits/spool"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/server/internal/spool"
+	"github.com/larder-db/larder/server/internal/limits/spool"
 )
 
 func newSpoolingWriter(t *testing.T, diskBytes int64) *Writer {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/server/acl"
-	"github.com/larder-db/larder/server/internal/tokens"
+	"github.com/larder-db/larder/server/internal/access/tokens"
 )
 
 // A client proves its identity with a password, a certificate (acl_certificate.go) or a token (acl_token.go). Each way

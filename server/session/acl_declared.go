@@ -13,8 +13,8 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/background"
-	"github.com/larder-db/larder/server/internal/datadir"
+	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/internal/storage/datadir"
 )
 
 // With aclfile-watch, each node applies its aclfile to the cluster when the file differs from the one that the same node

@@ -3,7 +3,7 @@ package session
 import (
 	"time"
 
-	"github.com/larder-db/larder/server/internal/tokens"
+	"github.com/larder-db/larder/server/internal/access/tokens"
 	"github.com/larder-db/larder/server/resp"
 )
 

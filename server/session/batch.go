@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/gather"
+	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/waiting"

@@ -3,7 +3,7 @@ package session
 import (
 	"fmt"
 
-	"github.com/larder-db/larder/server/internal/route"
+	"github.com/larder-db/larder/server/internal/forwarding/route"
 )
 
 // denial is an error that explains why a command cannot run on this node. The server compares the values, and clients

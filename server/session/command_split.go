@@ -1,9 +1,9 @@
 package session
 
 import (
-	"github.com/larder-db/larder/server/internal/dispatch"
-	"github.com/larder-db/larder/server/internal/gather"
-	"github.com/larder-db/larder/server/internal/route"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/gather"
+	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )

@@ -8,8 +8,8 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/server/internal/gather"
-	"github.com/larder-db/larder/server/internal/route"
+	"github.com/larder-db/larder/server/internal/forwarding/gather"
+	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )

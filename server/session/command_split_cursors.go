@@ -5,7 +5,7 @@ import (
 
 	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/lock"
-	"github.com/larder-db/larder/server/internal/gather"
+	"github.com/larder-db/larder/server/internal/forwarding/gather"
 )
 
 // A client scans a cluster by scanning each master. If a master lost a shard during its iteration and skipped it, no other

@@ -3,7 +3,7 @@ package session
 import (
 	"fmt"
 
-	"github.com/larder-db/larder/server/internal/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"

@@ -7,12 +7,12 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/server/internal/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/resp"
 )
 
 // forwardedWait is the state of a forwarded command that waits for keys or for a cache value. It follows the leader with its
-// remaining timeout; see server/internal/dispatch/blocked.go.
+// remaining timeout; see server/internal/forwarding/dispatch/blocked.go.
 type forwardedWait struct {
 	dispatch.Wait
 	timeoutAt int  // the index of the timeout in the arguments

@@ -4,8 +4,8 @@ import (
 	"strconv"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/internal/dispatch"
-	"github.com/larder-db/larder/server/internal/gather"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/resp"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/larder-db/larder/server/acl"
-	"github.com/larder-db/larder/server/internal/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 )
 
 // streamHost implements dispatch.Host. The methods that concern ledgers are in forward_settle.go.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/raftfsm/peer"
-	"github.com/larder-db/larder/server/internal/mux"
+	"github.com/larder-db/larder/server/internal/forwarding/mux"
 )
 
 // Each loop has one shared link to each node to which it forwards, and one to each node that may become the leader. A

@@ -6,8 +6,8 @@ import (
 
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/dispatch"
-	"github.com/larder-db/larder/server/internal/ledger"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 	"github.com/larder-db/larder/server/resp"
 )
 

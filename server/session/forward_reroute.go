@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/internal/dispatch"
-	"github.com/larder-db/larder/server/internal/gather"
-	"github.com/larder-db/larder/server/internal/route"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/gather"
+	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/server/internal/dispatch"
-	"github.com/larder-db/larder/server/internal/gather"
-	"github.com/larder-db/larder/server/internal/ledger"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/gather"
+	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 )
 
 // An upstream's link is a stream of a ledger, with which package dispatch settles the calls whose replies are lost.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/calltag"
-	"github.com/larder-db/larder/server/internal/dispatch"
-	"github.com/larder-db/larder/server/internal/ledger"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 	"github.com/larder-db/larder/server/node"
 )
 

@@ -3,7 +3,7 @@ package session
 import (
 	"io"
 
-	"github.com/larder-db/larder/server/internal/mux"
+	"github.com/larder-db/larder/server/internal/forwarding/mux"
 	"github.com/larder-db/larder/server/resp"
 )
 

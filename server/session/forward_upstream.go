@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/larder-db/larder/server/internal/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/resp"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/server/internal/dispatch"
-	"github.com/larder-db/larder/server/internal/gather"
-	"github.com/larder-db/larder/server/internal/ledger"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/gather"
+	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 	"github.com/larder-db/larder/server/resp"
 )
 

@@ -5,7 +5,7 @@ import (
 	"unsafe"
 
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/limits/governor"
 )
 
 const (

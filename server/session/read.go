@@ -7,7 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/panics"
-	"github.com/larder-db/larder/server/internal/gather"
+	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/node"
 )
 

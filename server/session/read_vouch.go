@@ -8,7 +8,7 @@ import (
 
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/internal/reads"
-	"github.com/larder-db/larder/server/internal/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/resp"
 )
 

@@ -3,7 +3,7 @@ package session
 import (
 	"testing"
 
-	"github.com/larder-db/larder/server/internal/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 )
 
 func TestBatchNeedsAVouchForEachRead(t *testing.T) {

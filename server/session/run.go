@@ -2,7 +2,7 @@ package session
 
 import (
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/internal/route"
+	"github.com/larder-db/larder/server/internal/forwarding/route"
 )
 
 // The third stage runs a request on one of four executors: the loop (run_loop.go), a worker (run_worker.go), a batch

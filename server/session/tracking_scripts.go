@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/lock"
-	"github.com/larder-db/larder/server/internal/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/node"
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/server/internal/route"
-	"github.com/larder-db/larder/server/internal/traffic"
+	"github.com/larder-db/larder/server/internal/forwarding/route"
+	"github.com/larder-db/larder/server/internal/forwarding/traffic"
 )
 
 // Sessions count the requests that the placement of databases refuses. During the check before a move or a spread, they also count

@@ -11,7 +11,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/internal/calltag"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/liveness"
+	"github.com/larder-db/larder/server/internal/forwarding/liveness"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/waiting"

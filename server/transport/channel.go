@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/larder-db/larder/server/internal/liveness"
-	"github.com/larder-db/larder/server/internal/mux"
+	"github.com/larder-db/larder/server/internal/forwarding/liveness"
+	"github.com/larder-db/larder/server/internal/forwarding/mux"
 )
 
 // Nodes forward their clients over a few shared links (package mux). Each channel that another node opens becomes a

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/server/internal/spool"
+	"github.com/larder-db/larder/server/internal/limits/spool"
 	"github.com/larder-db/larder/server/resp"
 )
 

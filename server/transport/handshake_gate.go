@@ -9,7 +9,7 @@ import (
 
 	"github.com/larder-db/larder/internal/sys/cpus"
 	"github.com/larder-db/larder/lock"
-	"github.com/larder-db/larder/server/internal/governor"
+	"github.com/larder-db/larder/server/internal/limits/governor"
 )
 
 // A TLS handshake costs as much CPU time as dozens of commands, and connection pools open connections when replies are

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/lock"
-	"github.com/larder-db/larder/server/internal/mux"
+	"github.com/larder-db/larder/server/internal/forwarding/mux"
 )
 
 // Loop is one event loop: a goroutine that serves its connections turn by turn.

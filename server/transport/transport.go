@@ -42,7 +42,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/larder-db/larder/server/internal/spool"
+	"github.com/larder-db/larder/server/internal/limits/spool"
 )
 
 // Handler is one connection's session. All methods are called on the connection's loop, never concurrently.

@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/liveness"
+	"github.com/larder-db/larder/server/internal/forwarding/liveness"
 )
 
 // Waiters tracks the clients that are blocked on a shard's keys by commands such as BLPOP. Only the leader tracks them,

@@ -3,7 +3,7 @@ package waiting
 import (
 	"slices"
 
-	"github.com/larder-db/larder/server/internal/liveness"
+	"github.com/larder-db/larder/server/internal/forwarding/liveness"
 )
 
 // An element, a stream entry or a lock that is taken for the client of a frozen node is lost. A waiter of another node is

@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/liveness"
+	"github.com/larder-db/larder/server/internal/forwarding/liveness"
 )
 
 // Ride is a claim whose pop is in the same log entry as the write that adds the element. The pop directly follows the

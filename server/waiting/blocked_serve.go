@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/liveness"
+	"github.com/larder-db/larder/server/internal/forwarding/liveness"
 )
 
 // claim is a pop that is proposed on behalf of a waiter.

@@ -14,7 +14,7 @@ import (
 	"github.com/larder-db/larder/internal/search/replica"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/background"
+	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 type usesLock struct{} // Shard.uses

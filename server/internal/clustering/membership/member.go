@@ -1,0 +1,268 @@
+// Package membership makes a node a member of its cluster, and keeps what the node knows about the others:
+//
+//	join, bootstrap  creating or joining a cluster, alone or together with other new nodes
+//	incarnation      refusing to run on a copy of a member's data directory
+//	peers            finding the other nodes after addresses have changed
+//	upgrade          joining a cluster whose meta group is led by an earlier release
+//	finalize         the window in which an upgrade can be undone
+//	architecture     the CPU architecture on which old log entries were applied
+//	metadata         the node's copy of the cluster metadata
+//	liveness         which nodes are unresponsive
+//	neighbors        the usage of the nodes that hold other shards beside this node's
+//	removal          finding out that the node has been removed
+//	settings, users  directives and ACL users that all nodes share
+//	migrations       driving the migrations out of the shards that the node leads
+//	sync             asking followers to sync their logs
+//	topology         the cluster as clients see it, and leadership transfers
+//
+// The node opens and closes the replicas, and serves the HTTP APIs. It starts a Member with Prepare, Listen,
+// BootstrapOrJoin, LoadUpgradeState, LoadMetadata, RecordOrigin and Run, in that order.
+package membership
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"net"
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/raftfsm/peer"
+	"github.com/larder-db/larder/server/certs"
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/local"
+	"github.com/larder-db/larder/server/internal/storage/datadir"
+)
+
+// Node is what a Member needs of its node.
+type Node interface {
+	// Shard returns the open shard with the given ID, or nil.
+	Shard(id uint32) *Shard
+	// Shards returns the open shards, without the meta group.
+	Shards() []*Shard
+	// SyncLog syncs the log.
+	SyncLog() error
+	// CheckpointMeta takes a checkpoint of the meta group, and reports whether it has succeeded. It logs a failure.
+	CheckpointMeta() bool
+	// NewMigrationPace returns a function that a migration calls frequently to stay within the node's CPU budget.
+	NewMigrationPace() func()
+	// SetBackupStatus receives the backup status of the meta group's leader.
+	SetBackupStatus(*cluster.BackupStatus)
+	// Restore closes the node's files, and restores the backup that restore-from names. It returns the identity of the
+	// new cluster's first node.
+	Restore(ctx context.Context, id Identity, self cluster.Node) (Identity, error)
+	// CloseFiles and OpenFiles close and open the files of the data directory, while no shard is open.
+	CloseFiles() error
+	OpenFiles() error
+	// Fatal reports an error that must terminate the process.
+	Fatal(error)
+}
+
+// Shard is the node's replica of a shard.
+type Shard struct {
+	*local.Shard
+	// Brake returns an error if the shard cannot accept a migration's commands now.
+	Brake func(commands [][][]byte) error
+
+	syncs syncRequests
+}
+
+// Identity is the content of node.json.
+type Identity = datadir.Identity
+
+// Shared points to the state that a Member maintains in released fields of its node.
+type Shared struct {
+	ID   *Identity
+	At   *Addresses
+	Meta *atomic.Pointer[cluster.Meta]
+}
+
+// Member is a node's membership in its cluster: its identity, its connections to other nodes, and its copy of the
+// cluster metadata.
+type Member struct {
+	Shared
+	Endpoint *peer.Endpoint  // the cluster port; nil if it is closed
+	Client   *cluster.Client // calls the control API of other nodes
+	// FeatureLevel is the highest level that the node supports. Simulations lower it before Prepare.
+	FeatureLevel int
+
+	node    Node
+	config  *config.Config
+	log     *slog.Logger
+	network peer.Network // nil for the OS network
+	release string
+
+	incarnation   string                              // see cluster.Pong
+	generation    atomic.Int64                        // see cluster.Node
+	mayBeOutdated atomic.Bool                         // the generation is unknown, or an operator has accepted this copy
+	state         atomic.Pointer[datadir.MemberState] // as it is in the data directory
+	savingState   lock.Leaf
+
+	known     bool                   // the node had an identity before this start, so its addresses may have changed
+	isNew     bool                   // the node has to create or join a cluster in this start
+	clusterID atomic.Pointer[string] // copy of ID.Cluster for concurrent readers
+	metaGroup atomic.Pointer[raftfsm.Group]
+	joinView  atomic.Pointer[cluster.View] // metadata received when the node joined; nil if it did not join in this run
+
+	lastUnresponsive atomic.Pointer[[]cluster.NodeID] // result of the last liveness poll (liveness.go)
+	probeOffset      int                              // round-robin position of probeNodes; only watchLiveness uses it
+	lastMap          atomic.Pointer[cachedMap]
+	documentFigures  atomic.Pointer[DocumentFigures]      // cached result of DocumentFigures
+	onUsers          atomic.Pointer[func(*cluster.Users)] // the callback of FollowUsers
+	syncing          sync.WaitGroup                       // the goroutines of RequestSync
+
+	bootstrap      bootstrapState
+	migrations     migrations
+	sharedSettings sharedSettings
+	upgrade        upgradeTracker
+}
+
+// Pseudo event loop IDs in the origin of entries that are not proposed by an event loop.
+const (
+	metaLoop      = 1<<32 - 2
+	MigrationLoop = 1<<32 - 3
+)
+
+// New returns a Member that has no identity yet. network may be nil. release is the node's version.
+func New(node Node, shared Shared, c *config.Config, log *slog.Logger, network peer.Network, release string) *Member {
+	m := &Member{Shared: shared, FeatureLevel: engine.FeatureLevel, node: node, config: c, log: log, network: network, release: release, incarnation: datadir.RandomHex()}
+	m.migrations.member = m
+	m.state.Store(&datadir.MemberState{})
+	return m
+}
+
+// directNetwork returns the network for connections that do not go through the cluster port.
+func (m *Member) directNetwork() peer.Network {
+	if m.network != nil {
+		return m.network
+	}
+	return new(peer.System)
+}
+
+var linkCompression = map[config.LinkCompression]peer.Compression{
+	config.LinkCompressionAuto: peer.CompressAuto, config.LinkCompressionNo: peer.CompressNever, config.LinkCompressionYes: peer.CompressAlways,
+}
+
+// Listen opens the cluster port, if there is one, and creates the control client.
+func (m *Member) Listen(v *config.Values, certificates *certs.Settings) error {
+	if len(m.At.PeerBind) > 0 {
+		hosts, port := splitBinds(m.At.PeerBind)
+		var secure func() *tls.Config
+		if v.Cluster.TLS {
+			secure = certificates.Peers
+		}
+		var err error
+		m.Endpoint, err = peer.Listen(peer.Options{
+			Bind: hosts, Port: port, Secret: v.Cluster.Secret, PreviousSecret: v.Cluster.PreviousSecret, TLS: secure, TLSOptional: v.Cluster.TLSOptional,
+			Compression: linkCompression[v.Cluster.LinkCompression], Zone: v.Cluster.Zone,
+			NodeID:    func() string { return m.ID.Node },
+			ClusterID: func() string { return *m.clusterID.Load() },
+			Logger:    m.log,
+			Network:   m.network,
+		})
+		if err != nil {
+			m.Endpoint = nil
+			return err
+		}
+	}
+	m.Client = cluster.NewClient(func(ctx context.Context, address string) (net.Conn, error) {
+		if m.Endpoint == nil {
+			return nil, errors.New("this node has no cluster port")
+		}
+		return m.Endpoint.Dial(ctx, address, peer.Service{Kind: peer.Control})
+	})
+	return nil
+}
+
+// splitBinds splits host:port addresses that share one port into their hosts and that port.
+func splitBinds(list []string) (hosts []string, port int) {
+	for _, a := range list {
+		host, p, _ := net.SplitHostPort(a) // produced by JoinHostPort
+		hosts = append(hosts, host)
+		port, _ = strconv.Atoi(p)
+	}
+	return hosts, port
+}
+
+// ControlOptions returns the parts of the control API that the Member implements.
+func (m *Member) ControlOptions() cluster.ControlOptions {
+	return cluster.ControlOptions{
+		Self: cluster.NodeID(m.ID.Node), Incarnation: m.incarnation, Meta: m.Meta.Load, Log: m.LocalLog, Drives: m.MigrationStatus, Silent: m.unresponsiveFollowers,
+		Hear: m.mergeSettings, Meet: m.handleMeet, TakeUsers: m.loadLatestUsers, SyncLog: m.syncLog, UpgradeWindow: m.UpgradeWindow,
+	}
+}
+
+// Run does the Member's background work until ctx ends.
+func (m *Member) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	if m.Endpoint != nil {
+		running.Go(func() { m.watchForRemoval(ctx) })
+		running.Go(func() { m.savePeers(ctx) })
+		running.Go(func() { m.watchLiveness(ctx) })
+		running.Go(func() { m.takeOverFromOldLeader(ctx) })
+	}
+	running.Go(func() {
+		m.claimIdentity(ctx)
+		m.watchUpgrade(ctx)
+	})
+	m.driveMigrations(ctx)
+	running.Wait()
+}
+
+// CloseClient waits for the requests of RequestSync, and closes Client. Run must have returned.
+func (m *Member) CloseClient() {
+	m.syncing.Wait()
+	if m.Client != nil {
+		m.Client.Close()
+	}
+}
+
+// Self returns the entry that this node should have in the cluster metadata.
+func (m *Member) Self() cluster.Node {
+	v := m.config.Load()
+	peerAddress := m.At.Peer
+	if peerAddress == "" {
+		peerAddress = m.At.Client
+	}
+	admin := m.At.Admin
+	release, level := m.announcedRelease()
+	return cluster.Node{
+		ID: cluster.NodeID(m.ID.Node), Client: m.At.Client, Secure: m.At.secure, Peer: peerAddress, Admin: admin, Zone: v.Cluster.Zone, ReadsOnly: v.Cluster.ReadReplicaNode,
+		Release: release, FeatureLevel: level, State: cluster.NodeUp, Generation: m.generation.Load(),
+	}
+}
+
+// Restarted reports whether the node had an identity before this start.
+func (m *Member) Restarted() bool { return m.known }
+
+// Seed returns the cluster's key hash seed.
+func (m *Member) Seed() uint64 { return m.ID.Seed }
+
+// Traffic returns the counters of the traffic on the cluster port.
+func (m *Member) Traffic() peer.Traffic {
+	if m.Endpoint == nil {
+		return peer.Traffic{}
+	}
+	return m.Endpoint.Traffic()
+}
+
+// ResetTraffic resets the counters that Traffic returns.
+func (m *Member) ResetTraffic() {
+	if m.Endpoint != nil {
+		m.Endpoint.ResetTraffic()
+	}
+}
+
+// ClusterID returns the ID of the node's cluster, or "" if it has not joined one yet.
+func (m *Member) ClusterID() string {
+	if id := m.clusterID.Load(); id != nil {
+		return *id
+	}
+	return ""
+}

@@ -1,0 +1,99 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/arch"
+	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/platform/background"
+)
+
+// metadataTimeout is how long a starting member waits for the cluster metadata, which it needs to redirect clients,
+// before it serves without. It is longer than an election takes.
+const metadataTimeout = 3 * time.Second
+
+// OpenMeta sets Meta, given this node's replica of the meta group.
+func (m *Member) OpenMeta(group *raftfsm.Group, e *engine.Engine) (*cluster.Meta, error) {
+	m.metaGroup.Store(group)
+	meta, err := cluster.OpenMeta(cluster.MetaOptions{
+		Self: cluster.NodeID(m.ID.Node), Group: group, Engine: e, Client: m.Client, Loop: metaLoop, Logger: m.log,
+	})
+	if err != nil {
+		return nil, err
+	}
+	m.Meta.Store(meta)
+	return meta, nil
+}
+
+// LoadMetadata calls OpenMeta, and starts tracking the cluster metadata. On a founder's first start it also writes the
+// initial metadata.
+func (m *Member) LoadMetadata(ctx context.Context, v *config.Values, group *raftfsm.Group, e *engine.Engine) error {
+	meta, err := m.OpenMeta(group, e)
+	if err != nil {
+		return err
+	}
+	e.Keys().Observe(metadataObserver{meta})
+	if m.Endpoint == nil && len(group.Stats().Servers) > 1 {
+		return errNoPeers
+	}
+	if !group.IsSoleVoter() { // the other members supply the updates that this node has missed
+		if m.joinView.Load() == nil {
+			_, _ = meta.Wait(background.Shortly(ctx, metadataTimeout), func(*cluster.View) bool { return true }) // serve even after a timeout
+		}
+		return nil
+	}
+	if err := group.WaitReady(ctx); err != nil {
+		return err
+	}
+	if err := meta.Refresh(); err != nil { // the view may date from the middle of the replay
+		return err
+	}
+	if _, err := meta.Wait(background.Shortly(ctx, 20*time.Millisecond), func(*cluster.View) bool { return true }); err == nil {
+		return nil // the metadata was in the log
+	}
+	if !m.ID.Founder {
+		return nil // the metadata will arrive shortly
+	}
+	d, err := cluster.Found(m.ID.Cluster, m.ID.Seed, m.selfAsFounder(), v.Cluster.Shards, v.Cluster.Replicas)
+	if err != nil {
+		return err
+	}
+	if d.Level() >= arch.PortableLevel {
+		d.FinalizedOn = arch.Native
+	}
+	if v.Cluster.ReadReplicas > 0 {
+		if d, err = (cluster.SetReadReplicas{Replicas: v.Cluster.ReadReplicas}).Apply(d); err != nil {
+			return fmt.Errorf("read-replicas: %w", err)
+		}
+	}
+	if err := meta.Found(ctx, d); err != nil && !errors.Is(err, cluster.ErrRefused) {
+		return fmt.Errorf("cannot bootstrap the cluster: %w", err)
+	}
+	_, err = meta.Wait(ctx, func(*cluster.View) bool { return true })
+	return err
+}
+
+// metadataObserver implements keyspace.Observer. It notifies cluster.Meta when a key of the meta group changes.
+type metadataObserver struct{ meta *cluster.Meta }
+
+func (c metadataObserver) Touched(int, []byte)              { c.meta.Poke() }
+func (c metadataObserver) Reaped(int, []byte)               {}
+func (c metadataObserver) Flushing(int, keyspace.Look)      {}
+func (c metadataObserver) Swapping(int, int, keyspace.Look) {}
+
+// View returns this node's copy of the cluster metadata, or nil if it has none yet.
+func (m *Member) View() *cluster.View {
+	if meta := m.Meta.Load(); meta != nil {
+		if v := meta.View(); v != nil {
+			return v
+		}
+	}
+	return m.joinView.Load()
+}

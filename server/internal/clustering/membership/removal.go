@@ -1,0 +1,81 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/raftfsm/peer"
+	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/internal/storage/datadir"
+)
+
+// removalPollInterval is how often a node without a meta group leader asks whether it is still a member.
+const removalPollInterval = 2 * time.Second
+
+// watchForRemoval detects that this node has been removed from the cluster. A node that was down at the time is never
+// notified, because the others send it nothing and ignore its vote requests. It therefore asks the known members
+// whenever it sees no meta group leader or its metadata does not list it. Only their answer counts, since a new member
+// also replays old metadata that does not list it. The request also announces the node's current address.
+func (m *Member) watchForRemoval(ctx context.Context) {
+	var logLimit peer.Quiet
+	if m.View() == nil && m.checkRemoved(ctx, &logLimit) { // the node has already waited for the metadata in vain
+		return
+	}
+	for range background.Every(ctx, removalPollInterval, nil) {
+		if m.checkRemoved(ctx, &logLimit) {
+			return
+		}
+	}
+}
+
+// checkRemoved asks the known members whether this node is still a member, if there is reason to doubt it. If the node
+// was removed or is a copy, checkRemoved reports a fatal error and returns true. logLimit rate-limits the log messages per address.
+func (m *Member) checkRemoved(ctx context.Context, logLimit *peer.Quiet) bool {
+	v := m.Meta.Load().View()
+	if _, leader := m.metaGroup.Load().Leader(); leader != "" && (v == nil || v.Node(cluster.NodeID(m.ID.Node)) != nil) {
+		return false
+	}
+	for address := range m.memberAddresses(ctx) {
+		asking, cancel := context.WithTimeout(ctx, removalPollInterval)
+		_, err := m.Client.Join(asking, address, m.ID.Cluster, m.Self())
+		cancel()
+		if err == nil {
+			break
+		}
+		if errors.Is(err, cluster.ErrRemoved) {
+			m.exitRemoved(errors.Unwrap(err)) // the member's own message
+			return true
+		}
+		if err := m.checkRefusal(errors.Unwrap(err)); err != nil {
+			m.node.Fatal(err)
+			return true
+		}
+		if advice := rejectionAdvice(err); advice != "" && logLimit.May(address) {
+			m.log.Error(advice, "addr", address, "error", err)
+		}
+	}
+	return false
+}
+
+// rejectionAdvice explains why a member has rejected this node, or returns "" for other errors. Neither cause proves
+// that the node's data is obsolete.
+func rejectionAdvice(err error) string {
+	switch {
+	case errors.Is(err, peer.ErrOtherCluster):
+		return "a node of another cluster answers at a member's address: the address was reused, or the cluster was recovered or restored without this node. " +
+			"Keep this node's data until larder cluster status at that address shows which of these happened"
+	case errors.Is(err, cluster.ErrRefused):
+		return "the cluster refuses this node's addresses or release; the node keeps its data and retries"
+	}
+	return ""
+}
+
+// exitRemoved records the node's removal for cluster-rejoin, and reports it as a fatal error.
+func (m *Member) exitRemoved(cause error) {
+	if err := datadir.MarkRemoved(m.config.Load().Dir, m.ID.Node); err != nil {
+		m.log.Warn("cannot record the node's removal in the data directory", "error", err)
+	}
+	m.node.Fatal(cause)
+}

@@ -1,0 +1,35 @@
+package mux
+
+import "github.com/larder-db/larder/server/internal/forwarding/liveness"
+
+// The channel field of a ping distinguishes a heartbeat, for which it is 0, from a probe and its echo. Releases before 0.10.0
+// ignore the field. A dialer that answers probes therefore sends an echo before it opens its first channel.
+const (
+	pingProbe = 1
+	pingEcho  = 2
+)
+
+// Liveness returns the monitor of the node that has opened the channel. Any goroutine may call it.
+func (c *Channel) Liveness() *liveness.Monitor { return c.link.peer }
+
+// monitorPeer creates the link's monitor.
+func (k *Link) monitorPeer() {
+	sendProbe := func() { k.sendPing(pingProbe) }
+	k.peer = liveness.NewMonitor(func() { k.opts.Post(sendProbe) })
+}
+
+func (k *Link) sendPing(kind uint32) { k.sendHeader(header{kind: framePing, channel: kind}) }
+
+// handlePing answers a probe. That happens on the loop, because a stalled loop would not pass replies on either.
+func (k *Link) handlePing(kind uint32) {
+	switch kind {
+	case pingProbe:
+		k.sendPing(pingEcho)
+	case pingEcho:
+		k.peer.Enable()
+	default:
+		if kind >= minLoanBudget {
+			k.handleLoanBudget(kind)
+		}
+	}
+}

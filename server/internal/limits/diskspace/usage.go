@@ -1,0 +1,82 @@
+package diskspace
+
+import (
+	"context"
+	"time"
+
+	"github.com/larder-db/larder/internal/tick"
+	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/internal/platform/process"
+)
+
+// observeUsage returns the disk space that counts against the bound.
+func (mgr *Manager) observeUsage() (u governor.Usage) {
+	mgr.Shards.Each(func(sh *Shard) {
+		m := sh.Engine.Store().Metrics()
+		transient := min(m.TransientBytes+sh.space.pinned.Load(), m.DiskBytes)
+		u.Stores, u.Transient = u.Stores+m.DiskBytes-transient, u.Transient+transient
+		u.Search += sh.Search.DiskBytes()
+	})
+	u.Log = mgr.AOF.Stats().Bytes
+	return u
+}
+
+// Usage returns the bytes that the stores, the search indexes and the log occupy.
+func (mgr *Manager) Usage() int64 { return mgr.observeUsage().Total() }
+
+// WatchUsage observes the usage until ctx ends. Each poll also updates the estimates of live data, and the log's segment
+// size and number of spare segments.
+func (mgr *Manager) WatchUsage(ctx context.Context) {
+	background.Repeat(ctx, func() time.Duration {
+		v := mgr.Config.Load()
+		mgr.AOF.SetSegmentSize(mgr.SegmentSize(v))
+		mgr.AOF.SetSpares(mgr.logSpares(v))
+		if mgr.Decision().Bound > 0 {
+			mgr.Shards.Each((*Shard).estimateSpace)
+		}
+		d := mgr.checkDiskUsage(false)
+		if d.FreeGarbage {
+			background.Signal(mgr.wake)
+		}
+		background.Signal(mgr.Polled)
+		mgr.Planned()
+		return tick.Delay(d.DiskPoll())
+	})
+}
+
+// checkDiskUsage observes the disk usage, and returns the new decision.
+func (mgr *Manager) checkDiskUsage(nothingToFree bool) *governor.Decision {
+	v := mgr.Config.Load()
+	disk := governor.Disk{
+		Usage:              mgr.observeUsage(),
+		Space:              mgr.MeasureSpace(v),
+		ExcessLog:          mgr.excessLog.Load(),
+		NothingToFree:      nothingToFree,
+		FailedCompactions:  mgr.Reserve.FailedCompactions(),
+		OnlyFollows:        true,
+		CheckpointLogBytes: v.CheckpointLogBytes,
+	}
+	disk.HasEvictingPolicy, disk.Evicts = mgr.node.EvictionPolicy(v)
+	for _, sh := range mgr.Shards.Local() {
+		if !sh.space.viewed.Load() {
+			disk.Unpinned += sh.space.pinned.Load()
+		}
+		evicts, total, kept := sh.replica.Evictable()
+		disk.Data, disk.UnevictableData = disk.Data+total, disk.UnevictableData+kept
+		if evicts {
+			disk.EvictingShards++
+			disk.OnlyFollows = disk.OnlyFollows && !sh.Group.CanRead()
+		} else {
+			disk.OtherShards++
+		}
+	}
+	d := mgr.plan(func(o *governor.Observation) {
+		disk.Now = process.Uptime()
+		o.Disk = disk
+	})
+	for _, sh := range mgr.Shards.Local() {
+		sh.Engine.Store().SetCrowded(d.CompactionStep)
+	}
+	return d
+}

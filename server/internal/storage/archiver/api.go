@@ -1,0 +1,88 @@
+package archiver
+
+import (
+	"context"
+
+	"github.com/larder-db/larder/cluster"
+)
+
+// Status implements cluster.Backups. Nodes other than the meta group's leader return the status that they last received
+// from it.
+func (s *Service) Status() *cluster.BackupStatus {
+	if s.node.LeadsMeta() {
+		return s.scheduler.status()
+	}
+	return s.leaderStatus.Load()
+}
+
+// Pending implements cluster.AgentOptions.BackupPending. It must be called only while no slots are migrating.
+func (s *Service) Pending() bool { return s.scheduler.pending() }
+
+// SetLeaderStatus records the status that the meta group's leader has reported. It is nil without backups.
+func (s *Service) SetLeaderStatus(status *cluster.BackupStatus) {
+	s.leaderStatus.Store(status)
+	s.scheduler.noteLeaderStatus(status)
+}
+
+// List implements cluster.Backups.
+func (s *Service) List(ctx context.Context) ([]cluster.BackupReport, error) {
+	b := s.scheduler
+	if b.config().To == "" {
+		return nil, cluster.ErrNoBackups
+	}
+	ctx, done, err := s.beginLocationRequest(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	place, _, err := b.openLocation(ctx)
+	if err != nil {
+		return nil, err
+	}
+	found, err := place.List(ctx, b.clusterID())
+	if err != nil {
+		return nil, err
+	}
+	list := []cluster.BackupReport{}
+	for _, entry := range found {
+		r := cluster.BackupReport{Name: entry.Name, Bytes: entry.Stored, State: "whole"}
+		if m := entry.Manifest; m != nil {
+			r.Begun, r.Shards, r.Keys = m.Begun, len(m.Shards), m.Keys()
+		}
+		if entry.Fault != nil {
+			r.State, r.Fault = "faulty", entry.Fault.Error()
+		}
+		if !entry.Ended.IsZero() {
+			r.State = "ended"
+		}
+		list = append(list, r)
+	}
+	return list, nil
+}
+
+// Begin implements cluster.Backups.
+func (s *Service) Begin(ctx context.Context) (string, error) {
+	return s.scheduler.requestBackup(ctx)
+}
+
+// Remove implements cluster.Backups.
+func (s *Service) Remove(ctx context.Context, name string) error {
+	ctx, done, err := s.beginLocationRequest(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	return s.scheduler.remove(ctx, name)
+}
+
+// Logs implements cluster.Backups.
+func (s *Service) Logs() (list []cluster.ArchivedLog) {
+	for _, l := range s.ArchivedLogs() {
+		out := cluster.ArchivedLog{Shard: l.Shard, Index: l.Index, Term: l.term, Needs: l.Needs, Behind: l.lagSeconds(), Error: l.Error}
+		if !l.Time.IsZero() {
+			out.Time = l.Time.UnixMilli()
+		}
+		list = append(list, out)
+	}
+	return list
+}

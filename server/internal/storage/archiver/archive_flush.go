@@ -1,0 +1,87 @@
+package archiver
+
+import (
+	"context"
+	"time"
+)
+
+// FlushArchives uploads the rest of the logs of a stopping node, and warns of those that are incomplete when ctx ends. It
+// covers the shards that the node has led since the given time, because their next leaders may be stopping too, and those
+// for which noOtherLeader is true.
+func (s *Service) FlushArchives(ctx context.Context, since time.Time, noOtherLeader func(shard uint32) bool) {
+	if !archivingEnabled(&s.config.Load().Backup) {
+		return
+	}
+	var rest []*Archive
+	s.node.EachArchive(func(a *Archive) {
+		if noOtherLeader(a.shard) || a.state().lastLed.After(since.Add(-2*archivePollInterval)) {
+			if final := a.final(); final != nil {
+				rest = append(rest, final)
+			}
+		}
+	})
+	results := make([]chan error, len(rest))
+	slots := make(chan struct{}, maxConcurrentUploads)
+	for i, a := range rest {
+		results[i] = make(chan error, 1)
+		s.archives.uploads.Go(func() { // I/O on an unreachable file system cannot be cancelled
+			slots <- struct{}{}
+			defer func() { <-slots }()
+			results[i] <- s.uploadRest(ctx, a)
+		})
+	}
+	for i, a := range rest {
+		var err error
+		select {
+		case err = <-results[i]:
+		case <-ctx.Done():
+			err = context.Cause(ctx)
+		}
+		if err != nil && a.state().last.index < a.log.Settled() {
+			s.log.Warn("stopping before the log is archived: a restore lacks the last writes until a leader of the shard uploads them",
+				"shard", a.shard, "last_entry", a.log.Settled(), "error", err)
+		}
+	}
+}
+
+// uploadRest uploads log chunks until none is left.
+func (s *Service) uploadRest(ctx context.Context, a *Archive) error {
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	place, err := s.Location(ctx)
+	for more := true; more && err == nil; {
+		if more, err = a.upload(ctx, place); more && err == nil {
+			err = context.Cause(ctx)
+		}
+	}
+	return err
+}
+
+// final returns an unthrottled Archive that uploads the entries which are applied now, whether or not this replica leads.
+// It returns nil if they are known to be archived, or if the log lacks them because a snapshot is replacing it.
+func (a *Archive) final() *Archive {
+	known, log := a.state(), finalLog{Log: a.log, settled: a.log.Settled()}
+	if _, err := log.TermAt(log.settled); err != nil || log.settled <= known.last.index {
+		return nil
+	}
+	final := &Archive{ctx: a.ctx, log: log, cluster: a.cluster, shard: a.shard, logger: a.logger, pace: func() {}, use: a.use, timeout: a.timeout,
+		clockOffset: a.clockOffset}
+	if term, leads := a.log.Leadership(); leads && term == known.term { // otherwise another node may have uploaded more
+		final.mu.term, final.mu.last = finalTerm, known.last
+	}
+	return final
+}
+
+// finalLog is the log of a stopping replica. Applied entries are committed, so any replica may upload them.
+type finalLog struct {
+	Log
+	settled uint64
+}
+
+// finalTerm is the leadership term that a finalLog reports. Archive only compares it with earlier reports.
+const finalTerm = 1
+
+func (finalLog) Leadership() (term uint64, ok bool) { return finalTerm, true }
+
+func (l finalLog) Settled() uint64 { return l.settled }

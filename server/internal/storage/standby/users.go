@@ -1,0 +1,61 @@
+package standby
+
+import (
+	"context"
+	"errors"
+
+	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/internal/platform/background"
+)
+
+// A standby cluster copies the source's ACL users from each restore point before its shards advance to it. If that
+// fails, the data is still replicated, and larder cluster status and promote print a warning.
+
+var errNoUsers = errors.New("the source has an earlier release, which does not store them: upgrade it")
+
+// usersOpForRestorePoint is usersOp for the users that a restore point holds. It fails with errNoUsers if the source
+// did not store any.
+func (s *Service) usersOpForRestorePoint(follower *backup.Follower, mark *backup.Mark) (*cluster.FollowUsers, error) {
+	if !mark.HasUsers() {
+		return nil, errNoUsers
+	}
+	lines, err := follower.Place.UsersOf(mark)
+	if err != nil {
+		return nil, err
+	}
+	return s.usersOp(lines)
+}
+
+// usersOp returns the operation that gives the standby the source's users, in the form of cluster.Users.Lines, or nil
+// if it already has them. It tries the operation on the local metadata, and fails if it would be refused.
+func (s *Service) usersOp(lines [][]byte) (*cluster.FollowUsers, error) {
+	d, o := s.node.View().Document, &cluster.FollowUsers{Users: lines}
+	next, err := o.Apply(*d)
+	if err != nil || next.Users == d.Users {
+		return nil, err
+	}
+	return o, nil
+}
+
+// applyUsers takes both results of usersOp or usersOpForRestorePoint. It records problem for the status report (nil
+// clears it), and commits o to the cluster metadata unless o is nil. It returns only the error of that commit, never
+// problem.
+func (s *Service) applyUsers(ctx context.Context, o *cluster.FollowUsers, problem error) error {
+	s.setUsersProblem(problem)
+	if o == nil {
+		return nil
+	}
+	_, err := s.node.Meta().Do(ctx, o)
+	return err
+}
+
+// setUsersProblem records why the source's users cannot be copied. nil clears the problem.
+func (s *Service) setUsersProblem(problem error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.usersProblem = ""
+	if problem != nil {
+		s.mu.usersProblem = "ACL users do not follow the source: " + background.OneLine(problem.Error())
+	}
+}

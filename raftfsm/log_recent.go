@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	cachedEntries       = 16
-	maxCachedEntryBytes = 16 << 10 // larger entries are not cached
+	cachedEntries  = 16
+	maxCachedBytes = 512 << 10 // of all entries
 )
 
-// entryCache holds the newest small entries of the log, which Raft reads back right after storing them. A leader reads
+// entryCache holds the newest entries of the log, which Raft reads back right after storing them. A leader reads
 // each entry and its predecessor once per follower, and a follower reads it to apply it. It is safe for concurrent use.
 type entryCache struct {
 	enabled atomic.Bool // set by the first get; a leader without followers never reads entries back
@@ -30,12 +30,26 @@ func (r *entryCache) add(logs []*raft.Log) {
 	defer r.mu.Unlock()
 	for _, l := range logs[max(0, len(logs)-cachedEntries):] {
 		at := &r.ring[l.Index%cachedEntries]
-		if *at = (raft.Log{}); len(l.Data)+len(l.Extensions) <= maxCachedEntryBytes {
+		*at = raft.Log{}
+		if room := maxCachedBytes - payloadBytes(l); room >= 0 {
+			r.shrinkLocked(l.Index, room)
 			*at = *l
 			at.Data, at.Extensions = clone(l.Data), clone(l.Extensions)
 		}
 	}
 }
+
+// shrinkLocked drops the oldest of the entries before an index until the rest have at most the given size.
+func (r *entryCache) shrinkLocked(index uint64, bytes int) {
+	for age := uint64(1); age < cachedEntries; age++ {
+		at := &r.ring[(index-age)%cachedEntries]
+		if bytes -= payloadBytes(at); bytes < 0 {
+			*at = raft.Log{}
+		}
+	}
+}
+
+func payloadBytes(l *raft.Log) int { return len(l.Data) + len(l.Extensions) }
 
 // clone returns a copy of b, or nil if b is empty.
 func clone(b []byte) []byte { return append([]byte(nil), b...) }

@@ -162,7 +162,7 @@ func TestRecentEntriesAreCached(t *testing.T) {
 	if err := s.GetLog(22, &got); err != nil || got.Index != 22 || string(got.Data) != "first" {
 		t.Fatalf("%v %+v", err, got)
 	}
-	store(23, 1, strings.Repeat("x", maxCachedEntryBytes+1))
+	store(23, 1, strings.Repeat("x", maxCachedBytes+1))
 	if s.cache.get(23, &got) {
 		t.Fatal("an oversized entry was cached")
 	}
@@ -181,6 +181,12 @@ func TestRecentEntriesAreCached(t *testing.T) {
 	store(30, 2, "anew")
 	if err := s.GetLog(30, &got); err != nil || got.Term != 2 {
 		t.Fatal(err, got)
+	}
+	for i := range uint64(3) {
+		store(31+i, 2, strings.Repeat("x", maxCachedBytes/2))
+	}
+	if s.cache.get(31, &got) || !s.cache.get(32, &got) || !s.cache.get(33, &got) {
+		t.Fatal("the cache does not hold exactly the newest entries that fit")
 	}
 }
 

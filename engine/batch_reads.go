@@ -219,6 +219,7 @@ func (e *Engine) seedOf(c *queuedCommand) uint64 { return cmp.Or(c.readSeed, e.t
 func (e *Engine) tryRead(cmd *command.Command, c *queuedCommand, w reply.Writer) (answered bool, err error) {
 	tx := &e.readTx
 	tx.Begin(e.keys, keyspace.Reading, c.db, keyspace.Moment(e.tx.Now(), c.importer), e.seedOf(c))
+	tx.ShareLookahead(&e.tx)
 	tx.SetNoTouch(c.noTouch)
 	tx.Guard(func() { cmd.Answer(tx, c.args, w) })
 	// The entry's clock has passed the deadline of an expired key, so the key is absent for all later commands. Only

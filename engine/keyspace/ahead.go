@@ -64,6 +64,9 @@ func (tx *Tx) Approach() {
 	}
 }
 
+// ShareLookahead lets tx use the keys that another transaction of the same goroutine has located.
+func (tx *Tx) ShareLookahead(other *Tx) { tx.lookahead = other.lookahead }
+
 // PrefetchKeys locates up to Window keys of the selected database in one batch. A command that is about to look up
 // these keys in order calls it. It replaces the keys that were queued for later commands.
 func (tx *Tx) PrefetchKeys(keys [][]byte) {

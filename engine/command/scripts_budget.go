@@ -49,9 +49,13 @@ func WithScriptBudget(args [][]byte, steps, memory int64) [][]byte {
 	if extraScriptArgs(args[0]) == 0 {
 		return args
 	}
+	return withLoggedOptions(args, loggedOptions(args[1])&optionsMask|budgetBits(steps, memory))
+}
+
+// budgetBits returns a budget as a part of the options argument.
+func budgetBits(steps, memory int64) int64 {
 	inUnits := func(n, unit, limit int64) int64 { return min(max(n-1, 0)/unit+1, limit) }
-	budget := inUnits(steps, stepsUnit, maxStepUnits)<<stepsShift | inUnits(memory, memoryUnit, maxMemoryUnits)<<memoryShift
-	return withLoggedOptions(args, loggedOptions(args[1])&optionsMask|budget)
+	return inUnits(steps, stepsUnit, maxStepUnits)<<stepsShift | inUnits(memory, memoryUnit, maxMemoryUnits)<<memoryShift
 }
 
 // parseScriptContext parses the options argument of a logged script.

@@ -243,6 +243,15 @@ func (o ScriptOptions) program(tx *keyspace.Tx, arg []byte) *script.Program {
 // a function or an unknown script; an EVALSHA of an unknown script is returned unchanged. limits holds the user's
 // permissions in the format of rights.ReadLimits, or is empty for an unrestricted user.
 func LoggedScript(cmd *Command, args [][]byte, p *script.Program, o ScriptOptions, limits string) (*Command, [][]byte) {
+	return loggedScript(cmd, args, p, o, limits, 0)
+}
+
+// LoggedScriptWithBudget is LoggedScript followed by WithScriptBudget.
+func LoggedScriptWithBudget(cmd *Command, args [][]byte, p *script.Program, o ScriptOptions, limits string, steps, memory int64) (*Command, [][]byte) {
+	return loggedScript(cmd, args, p, o, limits, budgetBits(steps, memory))
+}
+
+func loggedScript(cmd *Command, args [][]byte, p *script.Program, o ScriptOptions, limits string, budget int64) (*Command, [][]byte) {
 	name := cmd.Name
 	switch {
 	case !cmd.BySHA():
@@ -253,7 +262,7 @@ func LoggedScript(cmd *Command, args [][]byte, p *script.Program, o ScriptOption
 	default:
 		name = "EVAL_RO"
 	}
-	out, options := newLoggedArgs(int64(o | currentGeneration()))
+	out, options := newLoggedArgs(int64(o|currentGeneration()) | budget)
 	if limits != "" {
 		out = append(out, []byte(limitedPrefix+name), options, []byte(limits))
 	} else {

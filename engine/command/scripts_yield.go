@@ -33,8 +33,12 @@ func WithScriptAllowance(args [][]byte, steps int64) [][]byte {
 	if extraScriptArgs(args[0]) == 0 {
 		return args
 	}
-	exponent := int64(bits.Len64(uint64(max(steps, MinScriptAllowance) - 1)))
-	return withLoggedOptions(args, loggedOptions(args[1])&^(allowanceMask<<allowanceShift)|exponent<<allowanceShift)
+	return withLoggedOptions(args, loggedOptions(args[1])&^(allowanceMask<<allowanceShift)|int64(AllowanceOption(steps)))
+}
+
+// AllowanceOption returns an allowance of at least the given steps as an option of LoggedScript.
+func AllowanceOption(steps int64) ScriptOptions {
+	return ScriptOptions(bits.Len64(uint64(max(steps, MinScriptAllowance)-1))) << allowanceShift
 }
 
 // takeAllowance moves the allowance from the options to its own field. Earlier feature levels ignore it.

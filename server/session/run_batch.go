@@ -20,8 +20,8 @@ func (s *session) write(r *request) step {
 		return s.propose(r, ls, &w)
 	}
 	plan := s.planScript(r)
-	w.row, w.args = s.loggedScript(ls, r.db, w.row, w.args, r.program, s.hashOptions(ls, w.row, r.program))
-	w.args = command.WithScriptAllowance(w.args, plan.allowance)
+	options := s.hashOptions(ls, w.row, r.program) | command.AllowanceOption(plan.allowance)
+	w.row, w.args = s.loggedScript(ls, r.db, w.row, w.args, r.program, options)
 	defer s.noteBatchedScript(r, plan)
 	return s.propose(r, ls, &w)
 }

@@ -191,12 +191,12 @@ func (x *Scripts) Figures() (count, bytes int) {
 
 // loggedScript rewrites a script command into its form in the log: with the source in place of the hash, and with this
 // node's options and subscribers, the user's limits and the resource budget. p is nil for a function and for an unknown script, for
-// which the engine reports the error. db is the selected database, and hashOptions the result of hashOptions, or 0.
-func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args [][]byte, p *script.Program, hashOptions command.ScriptOptions) (*command.Command, [][]byte) {
+// which the engine reports the error. db is the selected database, and options has those of hashOptions and the allowance, or is 0.
+func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args [][]byte, p *script.Program, options command.ScriptOptions) (*command.Command, [][]byte) {
 	if row.Do == nil || len(args) < 3 {
 		return row, args
 	}
-	o := hashOptions | ls.shard.ScriptOptionsIn(db)
+	o := options | ls.shard.ScriptOptionsIn(db)
 	o = s.scriptHeadroom(o | ls.shard.Internal().DrainOption(db, o))
 	if s.inCluster() {
 		o |= command.InCluster
@@ -206,9 +206,8 @@ func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args
 	} else if !s.host.Node.Routing.Load().IsWhole(db) && s.host.Node.Internal().Supports(command.SpreadLevel) {
 		o |= command.SeveralShards
 	}
-	loggedRow, logged := command.LoggedScript(row, args, p, o, s.scriptLimits())
 	v := s.host.Config.Load()
-	logged = command.WithScriptBudget(logged, v.ScriptMaxSteps, v.ScriptMemory())
+	loggedRow, logged := command.LoggedScriptWithBudget(row, args, p, o, s.scriptLimits(), v.ScriptMaxSteps, v.ScriptMemory())
 	s.attachAudience(ls, row, args, p, logged)
 	return loggedRow, logged
 }

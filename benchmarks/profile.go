@@ -15,22 +15,18 @@ import (
 	"github.com/larder-db/larder/internal/test/workloads"
 )
 
-// profile records a CPU profile of each node under each tuned workload of the peers benchmark, on one node and on three.
+// profile records a CPU profile of each node under each tuned workload of the peers benchmark, with -peers-nodes nodes.
 // scripts/profile.sh merges them into the profile of release builds.
 func (b *bench) profile() error {
 	if err := os.MkdirAll(b.profileDir, 0o755); err != nil {
 		return err
 	}
-	if err := b.profileWorkloads(1, 2*time.Second); err != nil {
-		return err
-	}
-	return b.profileWorkloads(voters, time.Second)
+	return b.profileWorkloads(b.peerOptions.nodes, 2*time.Second)
 }
 
 // profileWorkloads profiles a new deployment. The admin port accepts only whole seconds as the duration.
 func (b *bench) profileWorkloads(nodes int, duration time.Duration) error {
 	o := b.peerOptions
-	o.nodes = nodes
 	larder := contender{name: "Larder", program: b.larder, isLarder: true}
 	d, err := b.deploy(larder, nodes, nil, "--appendfsync", o.appendfsync(), "--admin-trust-loopback", "yes")
 	defer d.destroy()

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -43,10 +45,32 @@ func (w *writer) send(n int) error {
 	return err
 }
 
-// failover repeatedly kills the leader while clients write through all nodes. It measures the outages, and verifies every acknowledged
-// write.
+// leaderFault is a way in which the failover benchmark stops the leader.
+type leaderFault struct {
+	name       string
+	count      int
+	freezes    bool // the process is stopped, and its connections stay open
+	directives []string
+}
+
+// failover measures each fault on a cluster of its own.
 func (b *bench) failover() error {
-	c, err := b.startCluster(voters, voters)
+	for _, fault := range []leaderFault{
+		{name: "killed -9", count: b.sizes.kills},
+		{name: "frozen", count: b.sizes.kills / 3, freezes: true},
+		{name: "killed -9 with follower leases", count: b.sizes.kills / 3, directives: []string{"--follower-leases", "yes"}},
+	} {
+		if err := b.measureFailovers(fault); err != nil {
+			return fmt.Errorf("leader %s: %w", fault.name, err)
+		}
+	}
+	return nil
+}
+
+// measureFailovers repeatedly stops the leader while clients write through all nodes. It measures the outages, and verifies every
+// acknowledged write.
+func (b *bench) measureFailovers(fault leaderFault) error {
+	c, err := b.startCluster(voters, voters, fault.directives...)
 	if err != nil {
 		return err
 	}
@@ -54,7 +78,7 @@ func (b *bench) failover() error {
 	writers, load := c.startWriters()
 	defer load.stop()
 	var outages, everyone []float64
-	for kill := range b.sizes.kills {
+	for i := range fault.count {
 		for _, w := range writers {
 			w.resetNode.Store(true) // otherwise all writers end up on one node
 		}
@@ -63,9 +87,9 @@ func (b *bench) failover() error {
 			return b.ctx.Err()
 		case <-time.After(betweenKills):
 		}
-		outage, all, err := c.killLeader(load)
+		outage, all, err := c.stopLeader(fault, load)
 		if err != nil {
-			return fmt.Errorf("kill %d: %w", kill+1, err)
+			return fmt.Errorf("fault %d: %w", i+1, err)
 		}
 		outages, everyone = append(outages, outage.Seconds()), append(everyone, all.Seconds())
 	}
@@ -80,13 +104,14 @@ func (b *bench) failover() error {
 		}
 		acked, sent, lost = acked+len(w.acked), sent+w.sent, append(lost, missing...)
 	}
-	work := fmt.Sprintf("leader killed -9 under load, %d times: until the next acknowledged write", len(outages))
+	work := fmt.Sprintf("leader %s, %d times: until the next acknowledged write", fault.name, len(outages))
 	b.report.value(work+", median", "s", median(outages), 0, maxMedianFailover)
 	b.report.value(work+", worst", "s", maxOf(outages), 0, maxWorstFailover)
 	b.report.value("until every writer resumes, median", "s", median(everyone), 0, 0)
 	b.report.value("until every writer resumes, worst", "s", maxOf(everyone), 0, 0)
 	b.report.wantZero("acknowledged writes lost", len(lost))
-	b.report.note("%s writes were sent and %s acknowledged, by %d writers on three nodes.", number(float64(sent)), number(float64(acked)), failoverWriters)
+	b.report.note("Leader %s: %s writes were sent and %s acknowledged, by %d writers on three nodes.",
+		fault.name, number(float64(sent)), number(float64(acked)), failoverWriters)
 	if len(lost) > 0 {
 		b.report.note("Lost: %v", lost[:min(len(lost), 20)])
 	}
@@ -103,15 +128,19 @@ func (c *cluster) startWriters() ([]*writer, *pacedLoad) {
 	return writers, startPaced(c.b.ctx, clients)
 }
 
-// killLeader kills the leader, and returns the times until the first writer and until all writers have a write acknowledged. It then
+// stopLeader stops the leader, and returns the times until the first writer and until all writers have a write acknowledged. It then
 // restarts the node and waits for it to catch up.
-func (c *cluster) killLeader(load *pacedLoad) (first, all time.Duration, err error) {
+func (c *cluster) stopLeader(fault leaderFault, load *pacedLoad) (first, all time.Duration, err error) {
 	leader, err := c.leader()
 	if err != nil {
 		return 0, 0, err
 	}
 	before := time.Now()
-	leader.kill()
+	if !fault.freezes {
+		leader.kill()
+	} else if err := c.freeze(leader); err != nil {
+		return 0, 0, err
+	}
 	gone := time.Now()
 	err = c.b.poll(clusterTimeout, 5*time.Millisecond, func() (bool, error) {
 		first, all = 0, 0
@@ -130,6 +159,7 @@ func (c *cluster) killLeader(load *pacedLoad) (first, all time.Duration, err err
 	if err != nil {
 		return 0, 0, fmt.Errorf("the writers did not resume: %w; the first failure was %w; %s", err, load.firstError(), c.logs())
 	}
+	leader.kill() // if it is frozen
 	if err := leader.launch(); err != nil {
 		return 0, 0, err
 	}
@@ -137,6 +167,17 @@ func (c *cluster) killLeader(load *pacedLoad) (first, all time.Duration, err err
 		return 0, 0, err
 	}
 	return first, all, c.awaitCaughtUp()
+}
+
+// freeze stops a node's process, and waits until the signal has taken effect.
+func (c *cluster) freeze(node *server) error {
+	if err := node.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	return c.b.poll(clusterTimeout, time.Millisecond, func() (bool, error) {
+		state, err := node.proc("status", "State")
+		return strings.HasPrefix(state, "T"), err
+	})
 }
 
 // missingWrites returns a writer's acknowledged keys that are missing or have a wrong value.

@@ -15,8 +15,9 @@
 // These, "transfer" (rollout.go), "profile" and "disk" run only if -only names them.
 //
 // The part "slowdisk" measures a throttled device and slow syncs (slowdisk.go), "netdisk" cold keys on a disk with latency (netdisk.go),
-// "fleet" thousands of TLS clients under CPU quotas (fleet.go), "zones" an ordinary load in three zones (zones.go), and "shared" an
-// application with one connection there (shared.go). They need root, and also run only if -only names them.
+// "fleet" thousands of TLS clients under CPU quotas (fleet.go), "zones" an ordinary load in three zones (zones.go), "shared" an
+// application with one connection there (shared.go), and "idle-shards" shards without clients (zones_shards.go).
+// They need root, and also run only if -only names them.
 //
 // The part "cores" measures one shard on 1, 2, 4 … CPUs, and its reads beside a slow script (cores.go).
 //
@@ -120,6 +121,7 @@ var measurements = []measurement{
 	{"steady", (*bench).steady},
 	{"fleet", (*bench).fleet},
 	{"zones", (*bench).zones},
+	{"idle-shards", (*bench).idleShards},
 	{"shared", (*bench).shared},
 	{"profile", (*bench).profile},
 }
@@ -129,7 +131,7 @@ var replacements = map[string]string{"tenfold": "scale", "smoothness": "steady",
 	"collections": "peers", "eviction": "steady", "warmup": "transfer", "lease": "zones", "distance": "zones", "migration": "reshard"}
 
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"queues", "transfer", "invalidation", "search", "bulk", "reshard", "growth", "disk", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "shared", "profile"}
+var longMeasurements = []string{"queues", "transfer", "invalidation", "search", "bulk", "reshard", "growth", "disk", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "idle-shards", "shared", "profile"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 

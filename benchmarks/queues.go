@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"strconv"
-	"syscall"
 	"time"
 )
 
@@ -105,7 +104,7 @@ func (r *queuesRun) failLeader(freeze bool) error {
 		return err
 	}
 	if freeze {
-		if err := errors.Join(r.victim.cmd.Process.Signal(syscall.SIGSTOP), r.b.sleep(queuesHealthChecks)); err != nil {
+		if err := errors.Join(r.freeze(r.victim), r.b.sleep(queuesHealthChecks)); err != nil {
 			return err
 		}
 		r.balancer.swap()

@@ -44,29 +44,16 @@ type zoneDeployment struct {
 
 // start starts the nodes and writes the keys. The caller destroys the deployment, also after an error.
 func (d *zoneDeployment) start(secure bool) (err error) {
-	directives := []string{"--port", strconv.Itoa(zonePort), "--protected-mode", "no", "--loglevel", "warning"}
+	var directives []string
 	if secure {
 		var files []string
 		if files, d.trust, err = d.createCertificate(d.network.zones...); err != nil {
 			return err
 		}
-		directives = slices.Concat(directives, files, []string{"--tls-port", strconv.Itoa(zoneTLSPort), "--tls-cluster", "yes", "--tls-replication", "yes"})
+		directives = slices.Concat(files, []string{"--tls-port", strconv.Itoa(zoneTLSPort), "--tls-cluster", "yes", "--tls-replication", "yes"})
 	}
-	for _, z := range d.network.zones {
-		s := &server{name: fmt.Sprint(d.name, " in zone ", z.number), zone: z, port: zonePort}
-		if s.dir, err = os.MkdirTemp(d.dir, "zone-"); err != nil {
-			return err
-		}
-		s.args = slices.Concat(d.commandLine(z), directives, []string{"--bind", z.ip(), "--dir", s.dir})
-		if err := s.launch(); err != nil {
-			return err
-		}
-		d.nodes = append(d.nodes, &zoneNode{server: s})
-	}
-	for _, n := range d.nodes {
-		if err := n.await(d.ctx, "PING\r\n", "+PONG"); err != nil {
-			return err
-		}
+	if err := d.launch(directives...); err != nil {
+		return err
 	}
 	if err := d.awaitReplicas(); err != nil {
 		return err
@@ -90,6 +77,28 @@ func (d *zoneDeployment) start(secure bool) (err error) {
 		}
 	}
 	return err
+}
+
+// launch starts a node in each zone, and waits until all respond.
+func (d *zoneDeployment) launch(directives ...string) (err error) {
+	common := []string{"--port", strconv.Itoa(zonePort), "--protected-mode", "no", "--loglevel", "warning"}
+	for _, z := range d.network.zones {
+		s := &server{name: fmt.Sprint(d.name, " in zone ", z.number), zone: z, port: zonePort}
+		if s.dir, err = os.MkdirTemp(d.dir, "zone-"); err != nil {
+			return err
+		}
+		s.args = slices.Concat(d.commandLine(z), common, directives, []string{"--bind", z.ip(), "--dir", s.dir})
+		if err := s.launch(); err != nil {
+			return err
+		}
+		d.nodes = append(d.nodes, &zoneNode{server: s})
+	}
+	for _, n := range d.nodes {
+		if err := n.await(d.ctx, "PING\r\n", "+PONG"); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // commandLine returns the program of a zone's node, and the arguments that are specific to it.

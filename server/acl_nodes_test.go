@@ -412,6 +412,18 @@ func TestKillByUserMatchesForwardedClients(t *testing.T) {
 	}
 }
 
+func TestKillDisconnectsABlockedForwardedClient(t *testing.T) {
+	t.Parallel()
+	for _, command := range []string{"BLPOP jobs 0", "XREAD BLOCK 0 STREAMS events 0"} {
+		leader, follower := startPair(t)
+		admin, worker := leader.dial(), follower.dial()
+		worker.Send(servertest.Line(command))
+		servertest.Eventually(t, "the worker waits", func() bool { return infoOf(admin, "blocked_clients") == 1 })
+		admin.Must("CLIENT KILL TYPE normal", ":1\r\n")
+		worker.WantEnd()
+	}
+}
+
 // TestACLLogMatchesRedis checks that ACL LOG has the same entries as in Redis after failed logins and denied commands, also in
 // transactions and scripts. Client details are not compared.
 func TestACLLogMatchesRedis(t *testing.T) {

@@ -290,6 +290,7 @@ func TestKillEndsAllSessionsOfAForwardedClient(t *testing.T) {
 	worker.Send(servertest.Line("BLPOP jobs 0"))
 	servertest.Eventually(t, "the worker waits", func() bool { return infoOf(operator, "blocked_clients") == 1 })
 	operator.Must("CLIENT KILL ADDR "+strings.Fields(addr)[0], ":1\r\n")
+	worker.WantEnd()
 	servertest.Eventually(t, "the worker is gone", func() bool { return infoOf(operator, "blocked_clients") == 0 })
 }
 

@@ -230,16 +230,28 @@ func (l *Loop) CloseClients(matches func(Client) bool) (count int64) {
 		}
 		if o := c.s.origin; o != nil && gather.IdentifiesClient(o.addr) {
 			forwarded[c.s.remoteID()] = true
+		} else {
+			c.s.kill()
 		}
-		c.Close()
 		count++
 	}
 	for _, s := range l.sessions {
 		if s.origin != nil && forwarded[s.remoteID()] {
-			s.conn.Close()
+			s.kill()
 		}
 	}
 	return count
+}
+
+// kill closes the session. A forwarding node would take that for a lost link, and send a blocked call again. So a blocked session
+// first tells that node to disconnect the client, unless earlier output could delay the close.
+func (s *session) kill() {
+	mayNotify := s.origin != nil && s.unfinished() == 0 && s.conn.OutputBuffered() == 0
+	if mayNotify && !s.conn.Closing() && s.cancelForClose() {
+		s.closeBlocked()
+		return
+	}
+	s.conn.Close()
 }
 
 // IsLocal reports whether a is a loopback address or a non-TCP address, such as a Unix socket.

@@ -63,7 +63,7 @@ func (s *session) sendWaitingReply(ids [][]byte) { s.conn.Write(dispatch.Waiting
 // no shared link would resend it with its full timeout, and with an unresolved $ in XREAD.
 func (s *session) resumesWaits() bool { return s.origin == nil || s.conn.Multiplexed() }
 
-// closeBlocked closes a blocked session whose client has half-closed the connection.
+// closeBlocked closes a blocked session whose client has half-closed the connection, or was killed.
 func (s *session) closeBlocked() {
 	if s.origin != nil {
 		s.conn.Write([]byte(dispatch.LeftReply))

@@ -95,7 +95,7 @@ func (s *Stream) decideUnblocked() {
 }
 
 // handleLeft handles LeftReply. After Unblock, it resends the unanswered calls, except the cancelled one. Otherwise the client had
-// half-closed its connection, which is now closed.
+// half-closed its connection or was killed, and is now disconnected.
 func (s *Stream) handleLeft() {
 	if !s.link.unblocks {
 		s.abandon(CloseClient)

@@ -169,8 +169,8 @@ const (
 	// MovedReply is like NotLeaderReply, but also tells that no later call on the same keys has run. The call can therefore be
 	// resent even if calls on other keys have succeeded after it.
 	MovedReply = "!5\r\nMOVED\r\n"
-	// LeftReply means that a blocked session is closing because the link was half-closed. The call has had no effect, and later
-	// ones have not run.
+	// LeftReply means that a blocked session is closing because of a half-close or CLIENT KILL. The call has had no effect, and
+	// later ones have not run.
 	LeftReply = "!4\r\nLEFT\r\n"
 	// UnknownReply means that the leader does not know the outcome of a traced call.
 	UnknownReply = "!7\r\nUNKNOWN\r\n"

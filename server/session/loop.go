@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/hotkeys"
@@ -101,7 +102,8 @@ type loopCounts struct {
 	metrics  loopMetrics
 	hotKeys  hotkeys.Counter
 
-	queuedMemory tables.Meter // of the sessions' open transactions
+	queuedMemory   tables.Meter            // of the sessions' open transactions
+	queuedPrograms map[*script.Program]int // the number of those transactions that call each script
 }
 
 // loopOutput is a loop's state for push messages and unread replies.

@@ -189,6 +189,27 @@ func TestQueueMemoryMatchesTheHeap(t *testing.T) {
 		fill(scripts(manyEntries/4)), s.closeQueue)
 }
 
+func TestQueuesShareTheMemoryOfAProgram(t *testing.T) {
+	l, program := &Loop{}, script.ProgramOf([]byte("return '"+strings.Repeat("x", 64<<10)+"'"))
+	var sessions []*session
+	for range 10 {
+		s := &session{loop: l}
+		s.multi = &transaction{}
+		s.countQueued(&queuedCommand{program: program})
+		sessions = append(sessions, s)
+	}
+	size := int64(program.Size())
+	for i, s := range sessions {
+		if got := l.queuedMemory.Bytes(); got < size || got >= 2*size {
+			t.Fatalf("%d queues with one program of %d bytes count as %d", len(sessions)-i, size, got)
+		}
+		s.closeQueue()
+	}
+	if got := l.queuedMemory.Bytes(); got != 0 {
+		t.Errorf("%d bytes remain after the last queue has closed", got)
+	}
+}
+
 func TestEndedTransactionsLeaveTheAccount(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")

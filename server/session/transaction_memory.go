@@ -10,7 +10,7 @@ import (
 // queueMemory is a transaction's part of its loop's queuedMemory. Each loop has its own meter, so that loops do not contend.
 type queueMemory struct {
 	bytes int
-	// programs holds the scripts that have been counted. The queue keeps them in memory when the cache of programs drops them.
+	// programs holds the scripts of the queue, which keeps them in memory when the cache of programs drops them.
 	programs map[*script.Program]struct{}
 }
 
@@ -26,30 +26,54 @@ func (s *session) countQueued(q *queuedCommand) {
 	}
 	bytes := queueSlotBytes + len(q.args)*int(unsafe.Sizeof([]byte{})) + tables.TextBytes(text)
 	if q.program != nil {
-		bytes += m.addProgram(q.program)
+		s.retainProgram(q.program)
 	}
 	m.bytes += bytes
 	s.loop.queuedMemory.Add(bytes)
 }
 
-// addProgram returns the memory of p, or 0 if it has been counted before.
-func (m *queueMemory) addProgram(p *script.Program) int {
-	if _, counted := m.programs[p]; counted {
-		return 0
+// retainProgram counts the memory of p, once for all open transactions of the loop.
+func (s *session) retainProgram(p *script.Program) {
+	m, l := &s.multi.memory, s.loop
+	if _, retained := m.programs[p]; retained {
+		return
 	}
 	if m.programs == nil {
 		m.programs = map[*script.Program]struct{}{}
 	}
 	m.programs[p] = struct{}{}
-	return p.Size()
+	if l.queuedPrograms == nil {
+		l.queuedPrograms = map[*script.Program]int{}
+	}
+	l.queuedPrograms[p]++
+	if l.queuedPrograms[p] == 1 {
+		l.queuedMemory.Add(p.Size())
+	}
+}
+
+// releaseProgram undoes retainProgram for one transaction.
+func (l *Loop) releaseProgram(p *script.Program) {
+	l.queuedPrograms[p]--
+	if l.queuedPrograms[p] > 0 {
+		return
+	}
+	l.queuedMemory.Add(-p.Size())
+	delete(l.queuedPrograms, p)
+	if len(l.queuedPrograms) == 0 {
+		l.queuedPrograms = nil // a map does not shrink
+	}
 }
 
 // closeQueue ends the open transaction, if any. Its keys stay watched.
 func (s *session) closeQueue() {
-	if s.multi != nil {
-		s.loop.queuedMemory.Add(-s.multi.memory.bytes)
-		s.multi = nil
+	if s.multi == nil {
+		return
 	}
+	for p := range s.multi.memory.programs {
+		s.loop.releaseProgram(p)
+	}
+	s.loop.queuedMemory.Add(-s.multi.memory.bytes)
+	s.multi = nil
 }
 
 // queuedBytes returns the memory of all open transactions.

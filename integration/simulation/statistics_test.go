@@ -43,6 +43,7 @@ func TestCommandsCountOnTheNodeThatRunsThem(t *testing.T) {
 			{"MGET k gone", counts{"cmdstat_mget calls": {0, 1}, "keyspace_hits": {0, 1}, "keyspace_misses": {0, 1}}},
 			{"SET k v; INCR k; PING", counts{"cmdstat_incr failed_calls": {0, 1}, "errorstat_ERR count": {0, 1}}},
 			{"GET; PING", counts{"cmdstat_get rejected_calls": {1, 0}, "errorstat_ERR count": {1, 0}}},
+			{"MULTI; SELECT 0; INCR n; EXEC", counts{"cmdstat_select calls": {1, 0}}},
 			{"WATCH k; UNWATCH; MULTI; INCR n; ECHO x; EXEC", counts{
 				"cmdstat_watch calls": {0, 1}, "cmdstat_unwatch calls": {1, 0}, "cmdstat_multi calls": {1, 0},
 				"cmdstat_incr calls": {0, 1}, "cmdstat_echo calls": {1, 0}, "cmdstat_exec calls": {0, 1},

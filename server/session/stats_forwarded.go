@@ -34,4 +34,6 @@ func (s *session) countForwarded(c *forwardedCall) {
 }
 
 // repeatsLocalCommand reports whether a command of a forwarded session repeats one that the client's node has run and counted.
-func repeatsLocalCommand(e *Entry) bool { return e.Name == "multi" || e.Name == "unwatch" }
+func repeatsLocalCommand(e *Entry) bool {
+	return e.Name == "multi" || e.Name == "unwatch" || e.Name == "select" || e.Name == "hello"
+}

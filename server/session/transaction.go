@@ -527,11 +527,14 @@ func (s *session) runServerSteps() {
 		}
 		return
 	}
-	s.loop.stats[step.entry.ID].Calls++
 	s.client.lastCommand = step.entry
 	r := s.nextRequest()
 	*r = request{args: step.args, started: true, announced: true} // it has passed the gate as a part of EXEC
 	r.call = call{caller: s.caller(), session: s, entry: step.entry, silent: x.silent || s.client.replyOff}
+	if s.origin != nil && repeatsLocalCommand(step.entry) {
+		r.tally = talliedElsewhere
+	}
+	s.countCall(r)
 	if step.entry.Own.Publishes {
 		r.messageID = x.takeMessageIDs(1)
 	}

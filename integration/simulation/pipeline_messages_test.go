@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -46,6 +47,37 @@ func (m *pipelineMeter) checkSpreadMessages(r *region) {
 	}
 	if delayed == 0 {
 		m.t.Error("no link has delayed a write")
+	}
+	m.checkCallsBehindAMessage(r)
+}
+
+// checkCallsBehindAMessage checks that few calls overtake a PUBLISH that waits to be forwarded, since the node must hold their replies.
+func (m *pipelineMeter) checkCallsBehindAMessage(r *region) {
+	var started []int
+	for _, n := range r.Members {
+		conn, err := n.cluster.Dial(n.index)
+		check(m.t, err)
+		defer conn.Close()
+		client := conn.(history.PipelinedConn)
+		pipeline := m.parse("CLIENT SETNAME publisher#; SET {06S}a #; PUBLISH channel message" + strings.Repeat("; GET {06S}a", 1000))
+		check(m.t, client.Send(time.Minute, pipeline...))
+		time.Sleep(zoneDelay / 2)
+		list := m.do(n, []string{"CLIENT", "LIST", "TYPE", "normal"})[0].Text
+		match := regexp.MustCompile(" name=" + pipeline[0][2] + ` .* tot-cmds=(\d+)`).FindStringSubmatch(list)
+		if match == nil {
+			m.t.Fatalf("%s does not list the publisher: %s", n.name(), list)
+		}
+		count, err := strconv.Atoi(match[1])
+		check(m.t, err)
+		started = append(started, count)
+		for range pipeline {
+			_, err := client.Receive()
+			check(m.t, err)
+		}
+	}
+	slices.Sort(started) // the last node leads the first shard, and forwards nothing
+	if started[0] < 100 || started[1] > 200 {
+		m.t.Errorf("the nodes have started %v commands before the first write has ended, want about 128 on two of them", started)
 	}
 }
 

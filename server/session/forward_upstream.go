@@ -25,6 +25,8 @@ type upstream struct {
 	collected  *resp.Writer // the parts of a reply that is needed as a whole, or nil
 	readPaused bool         // the link's reader waits because the client reads slowly
 	unordered  bool         // calls may not be in the order of their sequence numbers
+
+	messagesEnd uint64 // the sequence number after that of the last call from messageQueue, which later calls may have overtaken
 }
 
 // maxForwardedBytes limits the size of a session's unanswered requests. Beyond it, further commands wait.
@@ -208,8 +210,9 @@ func (u *upstream) resumeReading() {
 
 // mayHaveOldestCall reports whether the client's next reply may depend on this upstream.
 func (u *upstream) mayHaveOldestCall() bool {
-	first := u.First()
-	return first == nil || u.unordered || u.State().Refuses() || callOf(first).seq <= u.session.finished
+	first, oldest := u.First(), u.session.finished
+	mayBeOvertaken := u.unordered || oldest < u.messagesEnd || u.State().Refuses()
+	return first == nil || mayBeOvertaken || callOf(first).seq <= oldest
 }
 
 // relay sends a part of a reply to the client.

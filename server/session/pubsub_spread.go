@@ -15,6 +15,15 @@ type messageQueue struct {
 	cleared uint64 // the calls before this sequence number are answered, or are messages that have been forwarded
 }
 
+// maxCallsBehindMessage limits the calls that may overtake a queued message. Their replies can precede the message's on its
+// upstream, so the session must collect them regardless of maxHeldBytes.
+const maxCallsBehindMessage = 128
+
+// full reports whether no further call may overtake the first queued message. issued is the number of the session's calls.
+func (q *messageQueue) full(issued uint64) bool {
+	return len(q.calls) > 0 && issued-q.calls[0].seq > maxCallsBehindMessage
+}
+
 // routeMessage queues a PUBLISH in a spread database, or returns proceed if this node may publish it.
 func (s *session) routeMessage(r *request, isLocal bool) step {
 	s.laneSlot = noSlot
@@ -45,12 +54,10 @@ func (s *session) forwardMessages() {
 		q.calls, q.cleared = q.calls[1:], c.seq+1
 		s.remoteCalls-- // sendCall counts it
 		s.heldBytes -= heldCallSize + len(c.Request)
-		u, hasLater := s.upstreamTo(rt.OwnerIn(c.db, 0).Shard), q.cleared < s.issued
+		u := s.upstreamTo(rt.OwnerIn(c.db, 0).Shard)
+		u.messagesEnd = q.cleared
 		s.sendCall(&c.call, c, rt, u)
-		if hasLater {
-			u.unordered = true
-			u.resumeReading()
-		}
+		u.resumeReading()
 	}
 }
 

@@ -271,7 +271,7 @@ func (s *session) mustWait() bool {
 	if s.waits.kind != nil || len(s.refusedCalls) > 0 || s.unfinished() >= maxUnfinished || s.upstreams.full() || s.heldBytes > maxHeldBytes {
 		return true
 	}
-	if s.finished < s.holdUntil {
+	if s.finished < s.holdUntil || s.messages.full(s.issued) {
 		return true
 	}
 	unread := s.conn.OutputBuffered()

@@ -20,7 +20,8 @@ type Users struct {
 	// FromFiles is set if the users came from a node's configuration files. They are then deleted if a single-node
 	// cluster restarts without such files.
 	FromFiles bool `json:"from_files,omitempty"`
-	// Followed holds the sorted names of the users that a standby has copied from its source.
+	// Followed holds the sorted names of the users that a standby has copied from its source, with U+FFFD for each byte that
+	// is not UTF-8.
 	Followed []string `json:"followed,omitempty"`
 }
 
@@ -90,6 +91,8 @@ type ChangeUsers struct {
 	Version uint64   `json:"version"` // the version that the change is based on; 0 if there were no users
 	Set     [][]byte `json:"set,omitempty"`
 	Remove  []string `json:"remove,omitempty"`
+	// RemoveBinary has further names to remove, which JSON would alter because they are not UTF-8. Releases before 0.11.0 refuse it.
+	RemoveBinary [][]byte `json:"remove_binary,omitempty"`
 }
 
 // Apply implements Op.
@@ -114,7 +117,7 @@ func (o ChangeUsers) Apply(d Document) (Document, error) {
 	for _, name := range o.Remove {
 		drop([]byte(name))
 	}
-	for _, line := range o.Set {
+	for _, line := range slices.Concat(o.RemoveBinary, o.Set) {
 		drop(nameOf(line))
 	}
 	return d.replaceUsers(next, o.Set)

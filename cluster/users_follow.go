@@ -39,7 +39,7 @@ func (o FollowUsers) Apply(d Document) (Document, error) {
 	}
 	next := Users{Version: 1}
 	for _, line := range o.Users {
-		next.Followed = append(next.Followed, userName(line))
+		next.Followed = append(next.Followed, followedName(userName(line)))
 	}
 	slices.Sort(next.Followed)
 	if d.Users != nil {
@@ -51,9 +51,12 @@ func (o FollowUsers) Apply(d Document) (Document, error) {
 	return d.replaceUsers(next, o.Users)
 }
 
+// followedName returns a name in the form of Users.Followed, which survives the encoding as JSON.
+func followedName(name string) string { return string([]rune(name)) }
+
 // isFollowed reports whether the named user was copied from the source.
 func (u *Users) isFollowed(name string) bool {
-	_, found := slices.BinarySearch(u.Followed, name)
+	_, found := slices.BinarySearch(u.Followed, followedName(name))
 	return found
 }
 
@@ -61,7 +64,7 @@ func (u *Users) isFollowed(name string) bool {
 // it.
 func (o ChangeUsers) checkNotFollowed(u *Users) error {
 	names := slices.Clone(o.Remove)
-	for _, line := range o.Set {
+	for _, line := range slices.Concat(o.RemoveBinary, o.Set) {
 		names = append(names, userName(line))
 	}
 	if i := slices.IndexFunc(names, u.isFollowed); i >= 0 {

@@ -46,3 +46,15 @@ func TestStandbyMergesSourceUsersWithItsOwn(t *testing.T) {
 	}
 	mustApply(t, mustApply(t, d, Promote{}), remove)
 }
+
+func TestStandbyDropsAUserWhoseNameIsNotUTF8(t *testing.T) {
+	d := oneNodeCluster(t, 1, 1)
+	d.Source, d.Nodes[0].FeatureLevel = strings.Repeat("c", 40), followedUsersLevel
+	d, err := Decode(mustEncode(t, mustApply(t, d, FollowUsers{lines("a on", "j\xf6rg on")})))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := mustApply(t, d, FollowUsers{lines("a on")}).Users.Lines(); len(got) != 1 {
+		t.Errorf("the standby has the users %q, want only a", got)
+	}
+}

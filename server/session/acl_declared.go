@@ -158,7 +158,7 @@ func (h *Host) withProtectedDefault(declared []*acl.User) []*acl.User {
 
 // isFollowed reports whether a standby has copied the named user from its source. users may be nil.
 func isFollowed(users *cluster.Users, name string) bool {
-	return users != nil && slices.Contains(users.Followed, name)
+	return users != nil && slices.Contains(users.Followed, string([]rune(name)))
 }
 
 // maxNamesInWarning limits the user names in a warning.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/server/acl"
@@ -93,11 +94,15 @@ func diffUsers(now *cluster.Users, before, after []*acl.User) *cluster.ChangeUse
 		}
 	}
 	for _, u := range removed {
-		if _, found := findStoredUser(now, u.Name); found {
+		switch _, found := findStoredUser(now, u.Name); {
+		case !found:
+		case utf8.ValidString(u.Name):
 			o.Remove = append(o.Remove, u.Name)
+		default:
+			o.RemoveBinary = append(o.RemoveBinary, []byte(u.Name))
 		}
 	}
-	if len(o.Set)+len(o.Remove) == 0 {
+	if len(o.Set)+len(o.Remove)+len(o.RemoveBinary) == 0 {
 		return nil
 	}
 	return &o

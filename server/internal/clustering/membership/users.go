@@ -84,25 +84,28 @@ func (m *Member) ChangeUsers(ctx context.Context, change func(*cluster.Users) (*
 		}
 		now := v.Document.Users
 		o, err := change(now)
-		if err != nil || o == nil {
+		if err != nil {
 			return now, err
 		}
-		if now != nil {
-			o.Version = now.Version
+		if o != nil {
+			if now != nil {
+				o.Version = now.Version
+			}
+			v, err = meta.Do(ctx, *o)
+			if err == nil {
+				return v.Document.Users, nil
+			}
+			if !errors.Is(err, cluster.ErrRefused) {
+				return nil, fmt.Errorf("the users cannot be changed: %w", err)
+			}
 		}
-		next, err := meta.Do(ctx, *o)
-		if err == nil {
-			return next.Document.Users, nil
-		}
-		if !errors.Is(err, cluster.ErrRefused) {
-			return nil, fmt.Errorf("the users cannot be changed: %w", err)
-		}
+		// Outdated users can cause a refusal, or make a change seem unnecessary.
 		latest, latestErr := meta.Latest(ctx)
 		if latestErr != nil {
 			return nil, fmt.Errorf("the users cannot be changed: %w", latestErr)
 		}
-		if sameUsers(latest.Document.Users, now) { // the refusal was not caused by a concurrent update
-			return nil, err
+		if sameUsers(latest.Document.Users, now) {
+			return now, err
 		}
 		v = latest
 	}

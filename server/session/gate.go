@@ -26,31 +26,14 @@ func (s *session) admit(r *request, e *Entry, args [][]byte) step {
 	if e == nil || s.origin != nil && !s.origin.introduced {
 		return s.runUnlisted(r)
 	}
-	why, mayWrite := "", e.Row.Flags&(command.Write|command.MayReplicate) != 0
+	mayWrite := e.Row.Flags&(command.Write|command.MayReplicate) != 0
 	if mayWrite {
 		s.cold.callsBeforeWrite = s.issued
 	}
-	switch {
-	case e.Container() && len(args) > 1:
-		why = fmt.Sprintf("ERR unknown subcommand '%s'. Try %s HELP.", resp.Shortened(args[1], resp.ShownBytes), e.Row.Name)
-	case !e.Row.ArityOK(len(args)):
-		why = "ERR wrong number of arguments for '" + e.Name + "' command"
-	case s.cold.skipped && mayWrite:
-		why = diskOverloaded
-	case e.Own != nil && e.Own.Denied != nil:
-		why = e.Own.Denied(Client{s})
+	if why := s.checkCommand(e, args, mayWrite); why != "" {
+		return s.reject(r, why)
 	}
-	if why == "" && s.mustLogIn() && e.Row.Flags&command.NoAuth == 0 {
-		why = "NOAUTH Authentication required."
-	}
-	if why == "" && !r.user.Rights.Unlimited {
-		why = s.checkPermissions(r.user, s.nextDB(), e, args)
-	}
-	if why == "" && s.host.Embedded != nil && s.origin == nil && s.login == nil {
-		name, _, _ := strings.Cut(e.Name, "|")
-		why = s.host.Embedded.InjectedError(name)
-	}
-	if why != "" {
+	if why := s.checkAccess(r, e, args); why != "" {
 		return s.reject(r, why)
 	}
 	if s.multi != nil && s.multi.checkedUser != r.user && r.isExec() {
@@ -63,9 +46,47 @@ func (s *session) admit(r *request, e *Entry, args [][]byte) step {
 		return s.obey(r, verdict{wait: forTransfer})
 	}
 	s.client.lastCommand = e
+	return s.admitInMode(r, e, args)
+}
+
+// checkCommand returns the error for a command that is malformed or unavailable, or "".
+func (s *session) checkCommand(e *Entry, args [][]byte, mayWrite bool) string {
+	switch {
+	case e.Container() && len(args) > 1:
+		return fmt.Sprintf("ERR unknown subcommand '%s'. Try %s HELP.", resp.Shortened(args[1], resp.ShownBytes), e.Row.Name)
+	case !e.Row.ArityOK(len(args)):
+		return "ERR wrong number of arguments for '" + e.Name + "' command"
+	case s.cold.skipped && mayWrite:
+		return diskOverloaded
+	case e.Own != nil && e.Own.Denied != nil:
+		return e.Own.Denied(Client{s})
+	}
+	return ""
+}
+
+// checkAccess returns the error for a missing login or permission, the error that a test has injected, or "".
+func (s *session) checkAccess(r *request, e *Entry, args [][]byte) string {
+	if s.mustLogIn() && e.Row.Flags&command.NoAuth == 0 {
+		return "NOAUTH Authentication required."
+	}
+	if !r.user.Rights.Unlimited {
+		if why := s.checkPermissions(r.user, s.nextDB(), e, args); why != "" {
+			return why
+		}
+	}
+	if s.host.Embedded != nil && s.origin == nil && s.login == nil {
+		name, _, _ := strings.Cut(e.Name, "|")
+		return s.host.Embedded.InjectedError(name)
+	}
+	return ""
+}
+
+// admitInMode applies the rules that depend on the connection's state: debugging, subscriptions, leases, fieldsets and forwarding.
+func (s *session) admitInMode(r *request, e *Entry, args [][]byte) step {
 	if s.client.Debugs && (e.Row.HasSource() || e.Row.BySHA()) {
 		return s.refuseDebugging(r)
 	}
+	why := ""
 	if s.isListener() {
 		s.deliverPublished()
 		why = s.deniedWhileSubscribed(e)

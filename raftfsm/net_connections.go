@@ -138,11 +138,11 @@ func (n *Network) AppendEntriesPipeline(id raft.ServerID, at raft.ServerAddress)
 }
 
 func (n *Network) RequestVote(id raft.ServerID, at raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse) error {
-	return n.NetworkTransport.RequestVote(id, n.addressOf(id, at), q, a)
+	return skipClosedConns(func() error { return n.NetworkTransport.RequestVote(id, n.addressOf(id, at), q, a) })
 }
 
 func (n *Network) RequestPreVote(id raft.ServerID, at raft.ServerAddress, q *raft.RequestPreVoteRequest, a *raft.RequestPreVoteResponse) error {
-	return n.NetworkTransport.RequestPreVote(id, n.addressOf(id, at), q, a)
+	return skipClosedConns(func() error { return n.NetworkTransport.RequestPreVote(id, n.addressOf(id, at), q, a) })
 }
 
 func (n *Network) TimeoutNow(id raft.ServerID, at raft.ServerAddress, q *raft.TimeoutNowRequest, a *raft.TimeoutNowResponse) error {
@@ -152,6 +152,25 @@ func (n *Network) TimeoutNow(id raft.ServerID, at raft.ServerAddress, q *raft.Ti
 func (n *Network) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, q *raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse,
 	data io.Reader) error {
 	return n.NetworkTransport.InstallSnapshot(id, n.addressOf(id, at), q, a, data)
+}
+
+// skipClosedConns repeats an idempotent request until it has used up the pooled connections that the replica has closed. A follower
+// sends nothing, so its pool keeps them after a restart of that replica, and Raft would repeat a vote only after a timeout.
+func skipClosedConns(send func() error) error {
+	for range pooledConns {
+		if err := send(); !isClosedByPeer(err) {
+			return err
+		}
+	}
+	return send()
+}
+
+// isClosedByPeer reports whether an RPC has failed because the other side had closed the connection.
+func isClosedByPeer(err error) bool {
+	if codecErr, ok := err.(interface{ Cause() error }); ok { // the errors of Raft's codec lack Unwrap
+		err = codecErr.Cause()
+	}
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 func (n *Network) notifyDisconnects(wake func()) {

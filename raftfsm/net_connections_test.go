@@ -151,6 +151,47 @@ func TestFailoverOverTCP(t *testing.T) {
 	first.close()
 }
 
+// The idle connections to a replica stay in the pool when that replica restarts.
+func TestVoteRequestsReachARestartedReplica(t *testing.T) {
+	here, there := endpoint(t, "here"), endpoint(t, "there")
+	at := raft.ServerAddress(there.Addr().String())
+	n := NewNetwork(NetworkOptions{Endpoint: here, Group: 3, Address: raft.ServerAddress(here.Addr().String()), Timeout: testTimeout})
+	defer n.Close()
+	// exchange starts the replica, sends concurrent requests on separate connections, and stops the replica.
+	exchange := func(count int, request func() error) {
+		voter := NewNetwork(NetworkOptions{Endpoint: there, Group: 3, Address: at})
+		defer voter.Close()
+		results := make(chan error, count)
+		for range count {
+			go func() { results <- request() }()
+		}
+		var received []raft.RPC
+		for range count {
+			select {
+			case rpc := <-voter.Consumer():
+				received = append(received, rpc)
+			case err := <-results:
+				t.Fatalf("a request has not arrived: %v", err)
+			}
+		}
+		for _, rpc := range received {
+			rpc.Respond(emptyResponse(rpc.Command), nil)
+			must(t, <-results)
+		}
+	}
+	for _, request := range []func() error{
+		func() error {
+			return n.RequestPreVote("there", at, &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{})
+		},
+		func() error {
+			return n.RequestVote("there", at, &raft.RequestVoteRequest{}, &raft.RequestVoteResponse{})
+		},
+	} {
+		exchange(pooledConns, request)
+		exchange(1, request)
+	}
+}
+
 // TestMessagesToWrongNodeIDAreRejected simulates a node that has taken over the address of a lost replica, as after a
 // disk wipe. Every request for the old ID must fail with ErrOtherNode, while requests for its own ID succeed.
 func TestMessagesToWrongNodeIDAreRejected(t *testing.T) {

@@ -33,9 +33,9 @@ func (f *Filter) Distance(p Point) (metres float64, within bool) {
 	north := math.Abs(float64(p.Latitude*radian) - float64(s.Centre.Latitude*radian))
 	east := math.Abs(float64(p.Longitude*radian) - float64(s.Centre.Longitude*radian))
 	// These are lower bounds of the terms of the haversine formula. A cosine changes by no more than its angle.
-	u, v, cos := sineBelow(north/2), sineBelow(east/2), max(f.cosLatitude-north, 0)
+	u, v, cos := sineBelow(float64(north/2)), sineBelow(float64(east/2)), max(f.cosLatitude-north, 0)
 	switch {
-	case u*u+f.cosLatitude*cos*v*v > f.maxHaversine:
+	case float64(u*u)+float64(f.cosLatitude*cos*v*v) > f.maxHaversine:
 		return 0, false
 	case !s.Box:
 		metres = distanceFrom(s.Centre, f.cosLatitude, p)
@@ -47,12 +47,11 @@ func (f *Filter) Distance(p Point) (metres float64, within bool) {
 }
 
 // sineBelow returns a lower bound of the sine of x, which must be in [0, π].
-func sineBelow(x float64) float64 { return max(x-x*x*x*(1.0/6), 0) }
+func sineBelow(x float64) float64 { return max(x-float64(x*x*x*(1.0/6)), 0) }
 
-// haversineAbove returns an upper bound of the haversine of a distance. Its margin exceeds all rounding errors by far, so
-// the results of a filter do not depend on whether the CPU fuses operations.
+// haversineAbove returns an upper bound of the haversine of a distance. Its margin exceeds all rounding errors by far.
 func haversineAbove(metres float64) float64 {
 	const relativeMargin, absoluteMargin = 1e-9, 1e-30
 	half := metres / (2 * earthRadius) // at least its sine
-	return half*half*(1+relativeMargin) + absoluteMargin
+	return float64(half*half*(1+relativeMargin)) + absoluteMargin
 }

@@ -35,6 +35,7 @@ func (s *session) routeMessage(r *request, isLocal bool) step {
 	}
 	c := s.newForwardedCommand(r.entry, r.args)
 	c.call = *s.issue(r)
+	r.tally = tallyDeferred
 	s.messages.calls = append(s.messages.calls, c)
 	s.remoteCalls++
 	s.heldBytes += heldCallSize + len(c.Request)

@@ -191,9 +191,10 @@ func TestRollbackAfterConfigRewrite(t *testing.T) {
 	}
 }
 
-// A single node replaces its stored users with those of its aclfile at each start. The last release must be able to read them.
+// A single node replaces its stored users with those of its aclfile at each start. 0.9.0, which lacks the flag worker, must be
+// able to read them.
 func TestRollbackAfterNewRuleInACLFile(t *testing.T) {
-	long.Test(t, "builds the last release")
+	long.Test(t, "builds an earlier release")
 	file := filepath.Join(t.TempDir(), "users.acl")
 	writeUser := func(rules string) {
 		if err := os.WriteFile(file, []byte("user jobs "+rules+"\n"), 0o600); err != nil {
@@ -201,7 +202,7 @@ func TestRollbackAfterNewRuleInACLFile(t *testing.T) {
 		}
 	}
 	writeUser("on")
-	released := nodes.BuildRelease(t, nodes.LastRelease)
+	released := nodes.BuildRelease(t, releasesWithBackups["0.9.0"])
 	m := formCluster(t, newMembers(t, released, 1, "--aclfile", file))[0]
 	m.Terminate()
 

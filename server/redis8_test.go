@@ -115,6 +115,13 @@ func TestNewerCommandsMatchRedis8(t *testing.T) {
 		var history []string
 		for range 150 {
 			words := drawNewerCommand(r)
+			// With equal TTLs, GT would depend on whether a millisecond has passed.
+			for i, word := range words {
+				if unit := map[string]int{"700000": 1, "600000000": 1000}[word]; unit != 0 {
+					ttl, _ := strconv.Atoi(word)
+					words[i] = strconv.Itoa(ttl + unit*len(history))
+				}
+			}
 			want, got := theirs.Do(words...), ours.Do(words...)
 			history = append(history, strings.Join(words, " "))
 			if sameButForTime(want, got) {

@@ -132,10 +132,16 @@ func TestEveryTopologyLooksLikeOneNode(t *testing.T) {
 					if !slices.Equal(got, want) {
 						t.Errorf("node %d: %s\n got %q\nwant %q", i, p.commands, got, want)
 					}
-					wantStatistics, statistics := sumStatistics(reference), sumStatistics(observers...)
-					if x.three { // a follower also loads scripts of its own accord
-						delete(statistics, "cmdstat_script|load:calls")
-						delete(wantStatistics, "cmdstat_script|load:calls")
+					sum := func(nodes ...*servertest.Client) map[string]int {
+						sums := sumStatistics(nodes...)
+						if x.three { // a follower also loads scripts of its own accord
+							delete(sums, "cmdstat_script|load:calls")
+						}
+						return sums
+					}
+					wantStatistics, statistics := sum(reference), sum(observers...)
+					for end := time.Now().Add(servertest.Timeout); !maps.Equal(statistics, wantStatistics) && time.Now().Before(end); {
+						statistics = sum(observers...) // a follower can reply before the leader has counted the call
 					}
 					if !maps.Equal(statistics, wantStatistics) {
 						t.Errorf("node %d: %s\n got %v\nwant %v", i, p.commands, statistics, wantStatistics)

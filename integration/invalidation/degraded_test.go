@@ -154,7 +154,14 @@ func TestDroppedPublicationDegradesAllRules(t *testing.T) {
 	s := newSetup(t, nil).startLarder(1)
 	f := s.follow()
 	s.exec("DROP PUBLICATION larder")
-	remedy := f.awaitDegraded(s.rules[0])[s.rules[0]]
+	var remedy string
+	eventually(t, func() error { // a check of the catalog that overlaps the DROP misses only the table, until the next one
+		remedy = f.remedies()[s.rules[0]]
+		if !strings.Contains(remedy, "CREATE PUBLICATION") {
+			return fmt.Errorf("got the remedy %q, want a new publication", remedy)
+		}
+		return nil
+	})
 	for range 2 {
 		s.checkChanges(change{"UPDATE users SET version = version + 1", "user:1", "other:1"})
 	}

@@ -23,6 +23,7 @@ func (r *region) timeNextWrite(follower *Node) time.Duration {
 }
 
 func TestWritesResumeSoonAfterAKill(t *testing.T) {
+	disableRaftDelays(t)
 	for _, c := range []struct {
 		leases string
 		limit  time.Duration

@@ -199,6 +199,7 @@ func TestLeaderCountsTheReadsOfFollowers(t *testing.T) {
 // TestHitRatioThroughFollowers compares a full cache that is read through its leader with one that is read through a follower.
 func TestHitRatioThroughFollowers(t *testing.T) {
 	long.Test(t, "fills four caches")
+	disableRaftDelays(t) // a follower that lags forwards its reads
 	for _, policy := range []string{"allkeys-lru", "allkeys-lfu"} {
 		var ratios [2]float64
 		for i := range ratios {

@@ -165,7 +165,10 @@ func TestQueueMemoryMatchesTheHeap(t *testing.T) {
 		return func(int) queuedCommand { return queuedCommand{args: bytes.Fields([]byte(line))} }
 	}
 	compiled := script.CacheTables()[0]
-	compiled.SetLimit(1) // only the queue holds the programs
+	for before := int64(-1); before != script.CacheTables()[0].Bytes; { // each call evicts a part of other tests' programs
+		before = script.CacheTables()[0].Bytes
+		compiled.SetLimit(1) // only the queue holds the programs
+	}
 	defer compiled.SetLimit(0)
 	scripts := func(distinct int) func(int) queuedCommand {
 		programs := map[int]*script.Program{}

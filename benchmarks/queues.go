@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math"
 	"os"
 	"strconv"
 	"time"
@@ -19,8 +20,10 @@ const (
 	// A frozen node gets new connections until three health checks have failed, as in docs/production.md. It is killed later.
 	queuesHealthChecks = 3 * time.Second
 	queuesFreeze       = 6 * time.Second
-	// queuesDrain is how long the workers run after the producers have stopped. BullMQ takes up a stalled job within a minute.
+	// queuesDrain is the minimum time for which workers run after the producers. BullMQ takes up a stalled job within a minute.
 	queuesDrain = 70 * time.Second
+	// queuesIdle is the time without progress after which a worker is assumed to have no backlog.
+	queuesIdle = 3 * time.Second
 )
 
 // queuesOptions are the flags of the queues benchmark.
@@ -158,15 +161,37 @@ func (b *bench) drainQueues(apps []*queueApp) error {
 		return err
 	}
 	for _, app := range apps {
+		if err := b.awaitBacklog(app); err != nil {
+			return fmt.Errorf("%s: %w", app.name, err)
+		}
 		app.stop()
 	}
 	return nil
 }
 
+// awaitBacklog waits while the number of missing jobs falls. RQ's worker forks for each job, and can be slower than its producer.
+func (b *bench) awaitBacklog(app *queueApp) error {
+	previous := math.MaxInt
+	for {
+		l, err := app.readLedger()
+		if err != nil {
+			return err
+		}
+		missing := len(l.missing())
+		if missing == 0 || missing >= previous {
+			return nil
+		}
+		fmt.Fprintf(os.Stderr, "%s in database %d: %d jobs have not run yet\n", app.name, app.db, missing)
+		previous = missing
+		if err := b.sleep(queuesIdle); err != nil {
+			return err
+		}
+	}
+}
+
 // reportGroup reports the sums of a group's counts, and notes those of each framework. exact is set if all failures must be hidden.
 func (r *queuesRun) reportGroup(group string, apps []*queueApp, exact bool) error {
-	titles := []string{"acknowledged jobs", "lost", fmt.Sprintf("stored, but not run within %.0f s", queuesDrain.Seconds()),
-		"run twice", "exceptions in producers", "exits of workers"}
+	titles := []string{"acknowledged jobs", "lost", "stored, but not run", "run twice", "exceptions in producers", "exits of workers"}
 	sums := make([]int, len(titles))
 	for _, app := range apps {
 		l, err := app.readLedger()

@@ -13,7 +13,8 @@ import (
 // The successful requests of the shared connections must have one order that keeps these rules:
 //
 //   - A request follows the earlier ones of its connection.
-//   - A request follows those that were answered before it was sent, or whose message had arrived by then.
+//   - A request follows those that were answered before it was sent, or whose message had arrived by then. After a failover,
+//     the arrival of an unlogged message only shows that its connection's earlier increments have run; see executedByArrival.
 //   - A read of a version follows the write of that version, and precedes the writes of higher ones.
 //
 // The replies reveal all versions, so no search is needed: such an order exists unless the rules form a cycle. A version that no
@@ -51,6 +52,12 @@ type receipt struct {
 }
 
 func (r *request) isTransaction() bool { return len(r.steps) > 1 }
+
+// isLogged reports whether every successful execution of the request has a log entry.
+func (r *request) isLogged() bool {
+	increments := slices.ContainsFunc(r.steps, func(s step) bool { return s.increments != "" })
+	return increments && slices.ContainsFunc(r.observations, func(o observation) bool { return o.wrote })
+}
 
 func (r *request) commands() (commands [][]string) {
 	for _, s := range r.steps {
@@ -91,7 +98,7 @@ func checkOrder(requests []*request, receipts []receipt, faults []Event) error {
 	g := &orderGraph{requests: slices.DeleteFunc(slices.Clone(requests), func(r *request) bool { return r.outcome != OK })}
 	g.successors = make([][]int, len(g.requests))
 	g.addConnectionOrder()
-	g.addRealTimeOrder(arrivals)
+	g.addRealTimeOrder(executedByArrival(g.requests, arrivals, faults))
 	if err := g.addVersionOrder(); err != nil {
 		return err
 	}
@@ -129,7 +136,10 @@ func checkMessages(requests []*request, receipts []receipt, faults []Event) (arr
 		case r.outcome != OK:
 		case previous == nil || previous.position < r.position:
 			latest[route] = r
-		case !mayBeOvertaken(r, m, faults):
+		case mayHaveFailedOver(r, m.at, faults):
+			// A node takes a message that it has missed from the log, and a former leader can pass a message on after its
+			// successor has published others.
+		default:
 			return nil, fmt.Errorf("a subscriber on %s got the message of\n%v\nbefore that of\n%v", nodeName(m.node), previous, r)
 		}
 		seen[delivery] = true
@@ -147,11 +157,37 @@ const (
 	minElectionDelay = 400 * time.Millisecond
 )
 
-// mayBeOvertaken reports whether later messages may have arrived first. A node takes a message that it has missed from the log,
-// and a former leader can pass a message on after its successor has published others.
-func mayBeOvertaken(r *request, m receipt, faults []Event) bool {
-	followsFault := slices.ContainsFunc(faults, func(e Event) bool { return e.From <= m.at && m.at <= e.To+recoveryWindow })
-	return followsFault || m.at-r.sentAt >= minElectionDelay
+// mayHaveFailedOver reports whether a failover or a lost link may have affected a request whose reply or message arrived at the
+// given time.
+func mayHaveFailedOver(r *request, at time.Duration, faults []Event) bool {
+	followsFault := slices.ContainsFunc(faults, func(e Event) bool { return e.From <= at && at <= e.To+recoveryWindow })
+	return followsFault || at-r.sentAt >= minElectionDelay
+}
+
+// executedByArrival returns the ticks by which the arrivals of messages show successful requests to have been executed.
+//
+// A message usually shows that for its own request. But a former leader may have delivered an unlogged message whose reply was
+// lost. The requests since the connection's last logged one then run again, after the arrival (docs/guarantees.md).
+func executedByArrival(requests []*request, arrivals map[*request]int64, faults []Event) map[*request]int64 {
+	ticks := map[*request]int64{}
+	lastLogged := map[int64]*request{} // by connection
+	for _, r := range requests {
+		if r.isLogged() {
+			lastLogged[r.conn] = r
+		}
+		arrival, arrived := arrivals[r]
+		if !arrived {
+			continue
+		}
+		executed := r
+		if mayHaveFailedOver(r, r.answeredAt, faults) {
+			executed = lastLogged[r.conn]
+		}
+		if tick, known := ticks[executed]; executed != nil && (!known || arrival < tick) {
+			ticks[executed] = arrival
+		}
+	}
+	return ticks
 }
 
 // checkWriteCounts checks that no key has a higher version than the number of its writes that may have been executed.

@@ -93,6 +93,9 @@ func TestOrderOfSharedConnections(t *testing.T) {
 		{"read before a message", "1 a=1; 1 @m; 2 a:0; 9 <m", ""},
 		{"message overtakes a write", "1 a=1; 1 @m; 9 <m; 2 a:0", cycle},
 		{"message overtakes a read", "1 a:1; 1 @m; 9 <m; 2 a=1", cycle},
+		{"read is repeated after a fault", "fault; 1 b=1; 1 a:1; 1 @m; 9 <m; 2 a=1", ""},
+		{"logged message overtakes a read after a fault", "fault; 1 a:1; 1 b=1 @m; 9 <m; 2 a=1", cycle},
+		{"message overtakes a write's read after a fault", "fault; 1 a:1; 1 b=1; 1 @m; 9 <m; 2 a=1", cycle},
 	} {
 		got := ""
 		if err := checkOrder(parseOrder(c.events)); err != nil {

@@ -59,6 +59,10 @@ func (r *request) isLogged() bool {
 	return increments && slices.ContainsFunc(r.observations, func(o observation) bool { return o.wrote })
 }
 
+// failedInScript reports whether a script has run up to a command that failed, such as a write on a full disk. As in Redis, its
+// earlier messages are delivered.
+func (r *request) failedInScript() bool { return strings.Contains(r.err, ", on @user_script:") }
+
 func (r *request) commands() (commands [][]string) {
 	for _, s := range r.steps {
 		commands = append(commands, s.args)
@@ -129,7 +133,7 @@ func checkMessages(requests []*request, receipts []receipt, faults []Event) (arr
 		}
 		delivery, route := receipt{subscriber: m.subscriber, message: m.message}, [2]int64{m.subscriber, r.conn}
 		switch previous := latest[route]; {
-		case r.outcome == Failed:
+		case r.outcome == Failed && !r.failedInScript():
 			return nil, fmt.Errorf("a subscriber on %s got the message of %v", nodeName(m.node), r)
 		case seen[delivery]:
 			return nil, fmt.Errorf("a subscriber on %s got the message of %v twice", nodeName(m.node), r)

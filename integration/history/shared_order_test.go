@@ -10,7 +10,7 @@ import (
 //
 //	1 a=2 b:1   connection 1 sends a request that writes version 2 of a, and reads version 1 of b
 //	1 @m        … that publishes the message m
-//	1 a=2 ?     … whose outcome is unknown; with ! it has failed
+//	1 a=2 ?     … whose outcome is unknown; with ! it has failed, and with !! a command of its script has
 //	1 .         connection 1 has received all replies so far; the others arrive at the end
 //	9 <m        subscriber 9 receives m
 //	fault       a fault affects all events
@@ -43,6 +43,8 @@ func parseOrder(events string) (requests []*request, receipts []receipt, faults 
 				r.outcome, r.observations = Unknown, nil
 			case word == "!":
 				r.outcome, r.observations = Failed, nil
+			case word == "!!":
+				r.outcome, r.observations, r.err = Failed, nil, "MISCONF script: 7f0e, on @user_script:1."
 			case word[0] == '@':
 				s.message = word[1:]
 			default:
@@ -89,6 +91,7 @@ func TestOrderOfSharedConnections(t *testing.T) {
 		{"message overtakes a write after a fault", "fault; 1 a=1; 1 @m; 9 <m; 2 a:0", cycle},
 		{"message arrives twice", "1 @m; 9 <m; 9 <m", "twice"},
 		{"message of a failed request", "1 @m !; 9 <m", "failed"},
+		{"message of a script whose write is refused", "1 @m a=1 !!; 9 <m", ""},
 		{"invented message", "9 <m", "no client"},
 		{"read before a message", "1 a=1; 1 @m; 2 a:0; 9 <m", ""},
 		{"message overtakes a write", "1 a=1; 1 @m; 9 <m; 2 a:0", cycle},

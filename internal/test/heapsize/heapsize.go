@@ -18,8 +18,8 @@ func Check(t *testing.T, estimate func() int64, steps ...func()) {
 		step()
 		heap, estimated := Live()-heapBefore, estimate()-estimateBefore
 		t.Logf("step %d: the heap has grown by %d bytes, and the estimate by %d", i+1, heap, estimated)
-		heapChange := max(heap, -heap) // the heap shrinks if other goroutines release memory
-		if heap > estimated+estimated/3+noise || estimated > heap+heapChange/2+noise {
+		growth := max(heap, 0) // the heap shrinks if other goroutines release memory
+		if heap > estimated+estimated/3+noise || estimated > heap+growth/2+noise {
 			t.Errorf("after step %d, the estimate is %d bytes, want about %d", i+1, estimated, heap)
 		}
 	}

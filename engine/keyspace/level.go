@@ -22,7 +22,8 @@ import "github.com/larder-db/larder/internal/arch"
 //	9   the formats of 0.9.0; results do not depend on the CPU architecture (internal/arch)
 //	10  the formats of 0.10.0; partial writes split values (split.go)
 //	11  the formats and behavior of 0.11.0; see command/levels.go
-const NewestLevel = 11
+//	12  the formats and behavior of 0.12.0; see command/levels.go
+const NewestLevel = 12
 
 // SetLevel sets the feature level of the entry being applied, until the next Begin.
 func (tx *Tx) SetLevel(level uint8) {

@@ -36,9 +36,10 @@ func drainAndStop(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 }
 
 // startAtPreviousLevel makes the nodes announce the feature level of an earlier release, until upgradeAndWipe. Half of the seeds
-// skip one or two releases.
+// skip up to three releases.
 func (c *Cluster) startAtPreviousLevel(seed uint64) {
-	levels := []int32{cluster.LastAutomaticLevel, cluster.RollbackLevel - 1, cluster.RollbackLevel, cluster.RollbackLevel}
+	const last = cluster.RollbackLevel
+	levels := []int32{cluster.LastAutomaticLevel, last - 2, last - 1, last, last, last}
 	c.previousLevel = levels[seed%uint64(len(levels))]
 	for _, n := range c.Members {
 		n.featureLevel.Store(c.previousLevel)

@@ -148,7 +148,7 @@ func (c Client) Judge(u *acl.User, e *Entry, args [][]byte) (denied rights.Denia
 func (s *session) recheckQueuedPermissions() {
 	m, u := s.multi, s.account.User()
 	m.checkedUser, m.flags, m.hasData, m.needsLeader, m.serverSteps = u, 0, false, false, noServerSteps
-	m.db = s.db
+	m.db, m.publishes = s.db, false
 	for i := range m.queue {
 		q := &m.queue[i]
 		q.entry = q.original
@@ -163,6 +163,7 @@ func (s *session) recheckQueuedPermissions() {
 		m.db = s.selectedAfter(m.db, q)
 		m.flags |= q.entry.Row.Flags
 		m.hasData, m.serverSteps = m.hasData || q.entry.Own == nil, m.serverSteps.with(q.entry)
+		m.publishes = m.publishes || q.entry.publishes()
 		m.needsLeader = m.needsLeader || q.entry.AtLeader()
 	}
 }

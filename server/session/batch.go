@@ -112,6 +112,9 @@ func (b *batch) End(i int) {
 		n.result = n.endReply(&b.out, now-b.lastCallEnd)
 	}
 	n.end, b.lastCallEnd = b.out.Len(), now
+	if !b.onLoop { // the loop may yet discard the replies
+		b.publishCall(i)
+	}
 }
 
 // argsOf returns the logged arguments of call i of a completed batch.
@@ -250,6 +253,7 @@ func (b *batch) addWrite(p *permit, w *write) {
 	args, abbreviated := b.owner.abbreviate(w)
 	b.commands.Add(w.engineCall(w.row, nil), args)
 	b.tagWrite(w)
+	w.session.streak.add(b.owner.shard.ID, w.slot, w.seq)
 	b.pending = append(b.pending, pendingReply{call: *w.call, abbreviated: abbreviated})
 	if w.row.Grows == command.GrowsByScript {
 		b.scriptGrowths = append(b.scriptGrowths, scriptGrowth{script: hashOf(w.program)})
@@ -270,6 +274,7 @@ func (b *batch) addRead(c *call, row *command.Command, args [][]byte, x *batched
 	b.hasScripts = b.hasScripts || row.Flags&command.RunsScript != 0
 	b.commands.Add(read, args)
 	b.vouches.add(c.session.vouch())
+	c.session.streak.add(b.owner.shard.ID, c.slot, c.seq)
 	b.pending = append(b.pending, pendingReply{call: *c, read: x})
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -100,10 +99,6 @@ func (o *outcome) arguments() [][]byte {
 // finish records the outcome of a call and delivers its reply.
 func (s *session) finish(c *call, o *outcome) {
 	assert(!c.finished, "a request finishes twice")
-	if s.mustAwaitTurn(c, o) {
-		s.finishInTurn(*c, *o)
-		return
-	}
 	c.finished = true
 	for _, at := range o.wrote {
 		s.lastWrites.record(at)
@@ -117,7 +112,7 @@ func (s *session) finish(c *call, o *outcome) {
 	}
 	s.record(c, o, reply.Len())
 	if c.exec != nil {
-		c.exec.nextMessageID = c.messageID
+		c.exec.firstMessageID = c.messageID
 		if c.exec.serverSteps == publishingSteps {
 			w := s.host.newWriter(c.resp3)
 			defer w.Reset()
@@ -158,9 +153,6 @@ func (s *session) record(c *call, o *outcome, replyBytes int) {
 		o.notes.errorCode = ""
 	}
 	s.recordLookups(c.db, &o.result)
-	if o.notes != nil {
-		s.publishMessages(o.notes.messages, c.messageID)
-	}
 	if e == nil {
 		return
 	}
@@ -202,20 +194,6 @@ func (s *session) publishNotes(n *notes) {
 	if !s.closed { // ACL LOG needs the client's description
 		for _, d := range n.denied {
 			s.recordDenial(rights.Denial(d.Denial), "lua", d.Object, s.userName())
-		}
-	}
-}
-
-// publishMessages publishes the messages of a command's scripts. id is that of the first one, or 0 if they have none.
-func (s *session) publishMessages(messages []resp.Message, id uint64) {
-	for _, m := range messages {
-		kind := pubsub.Channel
-		if m.Shard {
-			kind = pubsub.ShardChannel
-		}
-		s.host.Messages.Once().Publish(id, kind, m.Channel, m.Text)
-		if id != 0 {
-			id++
 		}
 	}
 }

@@ -110,6 +110,9 @@ func (s *session) forwardExec(r *request, rt *node.Routing, u *upstream) step {
 	r.exec = s.newExecution(r, nil)
 	c := s.newForwardedExec(r.exec)
 	c.Watched, r.exec.forwarded = watched, true
+	if watched && c.Publishes {
+		s.describeWatchedMessages(c)
+	}
 	if m.serverSteps == blockingSteps {
 		s.block(forWork, nil)
 	}
@@ -141,8 +144,24 @@ func (s *session) newForwardedExec(x *execution) *forwardedCall {
 		c.scripts.record(s, step.entry, step.args)
 		c.parts = append(c.parts, i)
 	}
+	if c.Effect == dispatch.Logged && c.Publishes && !x.queued.hasData {
+		c.Effect = dispatch.Message
+	}
 	c.Request = append(c.Request, encodedExec...)
 	return c
+}
+
+// watchedMessagesLevel is the feature level from which every leader logs a forwarded transaction that watches keys and publishes.
+const watchedMessagesLevel = 12
+
+// describeWatchedMessages completes the description of such a transaction. It is never sent again. A standby does not log it.
+func (s *session) describeWatchedMessages(c *forwardedCall) {
+	if c.Effect == dispatch.Message {
+		c.Effect = dispatch.Logged
+	}
+	if n := s.host.Node; !c.WritesKeys && n.Internal().Supports(watchedMessagesLevel) {
+		c.WritesKeys = n.Standby() == nil
+	}
 }
 
 const encodedMulti, encodedExec = "*1\r\n$5\r\nMULTI\r\n", "*1\r\n$4\r\nEXEC\r\n"

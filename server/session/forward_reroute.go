@@ -116,7 +116,11 @@ func (s refusedCalls) poll(now time.Time) (done bool) {
 	if len(s.refusedCalls) > 0 && s.localCalls() > len(s.refusedCalls) {
 		return false
 	}
-	list, rt := s.refusedCalls, s.host.Node.Routing.Load()
+	rt := s.host.Node.Routing.Load()
+	if len(s.refusedCalls) > 0 && s.forwards() {
+		s.refuseHeldPublishes(rt)
+	}
+	list := s.refusedCalls
 	s.refusedCalls = nil
 	for i, c := range list {
 		switch {

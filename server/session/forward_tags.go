@@ -200,10 +200,11 @@ func (x *execution) messages() (list []calltag.Message) {
 
 // takeMessageIDs returns the first of the IDs for the transaction's next n messages, or 0 if they have none.
 func (x *execution) takeMessageIDs(n int) (first uint64) {
-	first = x.nextMessageID
-	if first != 0 {
-		x.nextMessageID += uint64(n)
+	if x.firstMessageID == 0 {
+		return 0
 	}
+	first = x.firstMessageID + x.usedMessageIDs
+	x.usedMessageIDs += uint64(n)
 	return first
 }
 

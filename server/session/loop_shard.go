@@ -176,6 +176,9 @@ func (ls *loopShard) answerReads(b *batch, arrivedAt time.Duration) bool {
 		}
 		b.End(i)
 	}
+	for i := range b.pending {
+		b.publishCall(i)
+	}
 	ls.inFlight++ // completeBatch decrements it
 	ls.loop.transport.Post(b.onComplete)
 	return true

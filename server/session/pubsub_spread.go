@@ -5,7 +5,7 @@ import "github.com/larder-db/larder/server/node"
 // In a spread database, a message must follow the earlier calls of its connection on all shards, which no leader can see.
 //
 //   - PUBLISH waits on the client's node while the connection moves on. The leader of the first shard holds it like any other
-//     (reply_turn.go). Another node issues it as a call, and forwards that once the earlier calls are answered or are sent messages.
+//     (pubsub_outbox.go). Another node issues it as a call, and forwards that once the earlier calls are answered or are sent messages.
 //   - A transaction or a script stops its connection while calls on other slots are unfinished (joinLane), because its shard
 //     publishes its messages with the commit.
 

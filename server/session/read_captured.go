@@ -44,6 +44,7 @@ func (s *session) finishCaptured(c call, x *batchedRead, sh *node.Shard) {
 	s.lastCaptured = ended
 	s.capturedReads++
 	s.executedCalls.add(&c)
+	s.advanceOutbox()
 	s.host.Workers.jobs.Go(func() {
 		defer close(ended)
 		err := cmp.Or(j.run(), sh.Internal().WhileOpen(x.captured.Close))
@@ -148,7 +149,7 @@ func (j *capturedCall) runIn(pool chan struct{}, o engine.CaptureOptions) (err e
 	host := j.session.host
 	host.Workers.occupy(pool, nil, func() {
 		switch {
-		case j.exec == nil && isClosed(j.gone): // a transaction may have messages to publish
+		case j.exec == nil && isClosed(j.gone): // a transaction may have a PUBLISH that a server command delays
 			j.out.Reset()
 		case pool == host.Workers.general && host.Workers.diskTime()-j.diskTime > j.timeout && j.giveUp():
 			err = errClientLeft

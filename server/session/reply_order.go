@@ -82,14 +82,14 @@ func (s *session) queueOwned(reply resp.Reply) {
 }
 
 // completeCall accepts the reply to the unfinished call seq and sends all replies that are now in order. Calls on one
-// shard complete in order; a reply that overtakes a call on another shard is kept in earlyReplies. Closed sessions,
-// including Loop.discard, ignore replies unless held messages wait for them.
+// shard complete in order; a reply that overtakes a call on another shard is kept in earlyReplies.
 func (s *session) completeCall(seq uint64, slot int, reply resp.Reply) {
-	if s.closed && len(s.held) == 0 {
+	if s.ignoresReplies() {
 		return
 	}
 	assert(seq >= s.finished && seq < s.issued, "a call is answered twice")
-	if seq != s.finished || s.finishingInTurn { // in the latter case, an outer call sends the reply
+	defer s.advanceOutbox()
+	if seq != s.finished {
 		s.early.add(earlyReply{seq: seq, slot: slot, reply: reply.Clone()}, s.finished)
 		s.heldBytes += reply.Len()
 		return
@@ -104,12 +104,12 @@ func (s *session) completeCall(seq uint64, slot int, reply resp.Reply) {
 		s.writeNext(next)
 		next.Release()
 	}
-	if s.closed {
-		s.dropHeldReplies()
-	}
 	s.stopResponseTimer()
 	s.checkOutput()
 }
+
+// ignoresReplies reports whether the session is closed, as Loop.discard is, and has no messages that wait for its calls.
+func (s *session) ignoresReplies() bool { return s.closed && len(s.heldPublishes) == 0 }
 
 // writeNext sends the reply to the oldest unfinished call, followed by the replies that were held behind it.
 func (s *session) writeNext(reply resp.Reply) {

@@ -19,6 +19,9 @@ func (s *session) write(r *request) step {
 	if w.row.Flags&command.RunsScript == 0 {
 		return s.propose(r, ls, &w)
 	}
+	if s.messagesMayOvertake(r, ls.shard) {
+		return retry
+	}
 	plan := s.planScript(r)
 	options := s.hashOptions(ls, w.row, r.program) | command.AllowanceOption(plan.allowance)
 	w.row, w.args = s.loggedScript(ls, r.db, w.row, w.args, r.program, options)

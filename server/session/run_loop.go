@@ -21,7 +21,7 @@ func (s *session) runServerCommand(r *request) step {
 	case own.Publishes && s.host.Messages.IsFull():
 		return s.obey(r, verdict{wait: forSubscribers})
 	case own.Publishes && s.unfinished() > 0:
-		return s.holdRequest(r, s.runHeldPublish)
+		return s.holdPublish(r)
 	case !own.Anytime && s.unfinished() > 0:
 		return retry
 	case own.KeysOf != nil && s.multi == nil && !(s.watchLost && own.Name == watchName):

@@ -40,10 +40,13 @@ type inputState struct {
 // callState tracks a session's unfinished calls and the replies that wait for them.
 type callState struct {
 	issued, finished uint64 // number of calls issued, and of calls answered
-	remoteCalls      int    // forwarded calls whose replies have not arrived
+	outbox           outbox
+	heldPublishes    []*heldPublish // the unfinished calls that have entered the outbox, in order
+	advancingOutbox  bool           // advanceOutbox is running
+	streak           callStreak
+	remoteCalls      int // forwarded calls whose replies have not arrived
 	executedCalls    executedCalls
 	hasLostCall      bool   // a call may not have been applied since the last WAIT; see wait_commit.go
-	finishingInTurn  bool   // finishInTurn is finishing the oldest call
 	holdUntil        uint64 // further commands wait until finished has reached this value
 	held             []heldReply
 	early            earlyReplies

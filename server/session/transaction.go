@@ -20,7 +20,7 @@ import (
 //	the lane   With watched keys, it may be proposed only when no entry in flight can modify them. Until then it waits in
 //	           its loop's lane, which builds its own batches.
 //	the log    Its data commands become one logged command (engine/command/exec.go), in a batch like any write. If all
-//	           of them are reads, they join the batch like any read.
+//	           of them are reads, they join the batch like any read, unless it publishes (pubsub_publish.go).
 //	the loop   Its server commands (SELECT, CLIENT, INFO …) run one by one on the loop after the data commands, and their
 //	           replies are inserted in order. The data commands already account for a preceding SELECT.
 
@@ -29,7 +29,7 @@ type serverSteps uint8
 
 const (
 	noServerSteps   serverSteps = iota
-	publishingSteps             // they only publish messages, so they run when the call finishes, and the connection moves on
+	publishingSteps             // they only publish messages, which leave with the commit, so the connection moves on
 	blockingSteps               // they may change the session or wait, so the transaction runs alone
 )
 
@@ -50,7 +50,8 @@ type transaction struct {
 	storage     argStorage
 	memory      queueMemory
 	flags       command.Flags // the union over all commands
-	hasData     bool          // it has a data command
+	hasData     bool          // it has a data command, or is logged without one
+	publishes   bool          // it has a PUBLISH or SPUBLISH
 	needsLeader bool          // it has a command that must run on the leader
 	serverSteps serverSteps
 	failed      bool        // a command was rejected, so EXEC aborts
@@ -148,6 +149,7 @@ func (s *session) enqueue(r *request) step {
 	m.bytes += size
 	m.flags |= row.Flags
 	m.hasData, m.serverSteps = m.hasData || e.Own == nil, m.serverSteps.with(e)
+	m.publishes = m.publishes || e.publishes()
 	m.needsLeader = m.needsLeader || e.AtLeader()
 	if e.Own != nil && e.Own.AccessesData != nil && e.Own.AccessesData(q.args) && (m.dataAccess == nil || row.Flags&command.Write != 0) {
 		m.dataAccess = row
@@ -208,7 +210,7 @@ type execution struct {
 	hasFills    bool   // it stores values under a cache lease
 	monitorArgs []byte // the arguments of EXEC for MONITOR; nil without monitors
 
-	nextMessageID uint64 // see takeMessageIDs
+	firstMessageID, usedMessageIDs uint64 // see takeMessageIDs
 
 	usesLane  bool // it was queued in a lane
 	permit    permit
@@ -232,6 +234,7 @@ type execStep struct {
 	resp3     bool // the protocol of its reply
 	from, to  int  // offsets of the reply in execution.reply
 	result    result
+	sent      publication
 }
 
 // newExecution builds an execution from the session's open transaction, and encodes the data commands for the log. They run only if
@@ -299,6 +302,9 @@ func execCommand(s *session, r *request) step {
 	if s.watchLost {
 		return s.abortExec(r)
 	}
+	if m.publishes && r.stream != nil && s.watcher != nil && !s.inCluster() {
+		m.hasData = true // it cannot be sent again, so only the log can settle it
+	}
 	var ls *loopShard
 	if m.hasData {
 		ls, r.slot = s.loop.shardState(s.home.shard), s.home.slot
@@ -314,7 +320,10 @@ func execCommand(s *session, r *request) step {
 	if s.unfinished() > 0 && (m.serverSteps == blockingSteps || s.watcher != nil) {
 		return retry
 	}
-	if m.serverSteps == publishingSteps && s.host.Messages.IsFull() {
+	if m.hasData && s.messagesMayOvertake(r, ls.shard) {
+		return retry
+	}
+	if m.publishes && s.host.Messages.IsFull() {
 		return s.obey(r, verdict{wait: forSubscribers})
 	}
 	s.loop.endRead()
@@ -341,12 +350,12 @@ func (s *session) execWithoutData(r *request) step {
 	r.exec = s.newExecution(r, nil)
 	s.discardTransaction()
 	if s.unfinished() > 0 && r.exec.serverSteps == publishingSteps {
-		return s.holdRequest(r, s.runHeldPublish)
+		return s.holdPublish(r)
 	}
 	w := s.writer()
 	r.beginReply(w).Array(0) // the server commands replace the reply
 	s.respond(r, w, untimed)
-	s.deliverDelayed()
+	s.deliverPublished()
 	return finished
 }
 
@@ -368,6 +377,8 @@ func (s *session) execInBatch(r *request, ls *loopShard) (st step) {
 		return retry
 	case r.tooCold:
 		return s.failTooCold(r)
+	case s.multi.publishes && ls.logsMessages():
+		st = s.propose(r, ls, &w)
 	case s.unfinished() > 0 && ls.shard.Leads():
 		st = s.readBehindCalls(r, ls, w.row, w.args)
 	default:
@@ -418,6 +429,7 @@ type partsWriter struct {
 	x *execution
 	// offset in Writer at which the transaction's reply starts
 	start     int
+	begun     bool          // the transaction has been neither refused nor aborted
 	stepIndex int           // index of the step being written, or -1
 	stepStart time.Duration // when that step started
 }
@@ -425,8 +437,14 @@ type partsWriter struct {
 // beginReply returns a writer that appends the transaction's reply to w.
 func (x *execution) beginReply(w *resp.Writer) *partsWriter {
 	x.out.Writer, x.out.start, x.out.stepIndex, x.out.stepStart = w, w.Len(), -1, node.Monotonic()
-	x.replyLost = false
+	x.replyLost, x.out.begun = false, false
 	return &x.out
+}
+
+// Array implements reply.Writer. The reply to a transaction that runs begins with it.
+func (p *partsWriter) Array(n int) {
+	p.begun = true
+	p.Writer.Array(n)
 }
 
 // Part implements reply.Parts.
@@ -455,16 +473,13 @@ func (x *execution) recordDataSteps() (ran bool) {
 	if !x.dataSteps {
 		return true
 	}
-	if x.out.stepIndex < 0 {
+	if !x.out.begun {
 		return false
 	}
 	s := x.session
 	for i := range x.steps {
 		if q := &x.steps[i]; q.isData {
 			c, o := call{caller: caller{db: q.db}, entry: q.entry}, outcome{result: q.result, args: q.args}
-			if o.notes != nil {
-				c.messageID = x.takeMessageIDs(len(o.notes.messages))
-			}
 			s.loop.stats[q.entry.ID].Calls++
 			s.record(&c, &o, max(q.to-q.from, 0))
 		}
@@ -495,7 +510,7 @@ func (x *execution) completeWithMessages(w *resp.Writer, reply resp.Reply) resp.
 	if !x.recordDataSteps() {
 		return reply
 	}
-	x.publishSteps(w, reply)
+	x.answerPublishingSteps(w, reply)
 	return w.Output()
 }
 
@@ -527,6 +542,13 @@ func (s *session) runServerSteps() {
 		}
 		return
 	}
+	if step.publishesHere() {
+		w := s.writer()
+		x.answerPublishingStep(step, w)
+		s.writeReplyPart(w.Output())
+		s.deliverPublished()
+		return
+	}
 	s.client.lastCommand = step.entry
 	r := s.nextRequest()
 	*r = request{args: step.args, started: true, announced: true} // it has passed the gate as a part of EXEC
@@ -535,9 +557,6 @@ func (s *session) runServerSteps() {
 		r.tally = talliedElsewhere
 	}
 	s.countCall(r)
-	if step.entry.Own.Publishes {
-		r.messageID = x.takeMessageIDs(1)
-	}
 	s.runHandler(r)
 }
 

@@ -13,7 +13,7 @@ type Call struct {
 	Input   uint64 // counts the arrivals of the client's input up to Submit; 0 if that is unknown
 
 	Write         bool // it has side effects
-	WritesKeys    bool // it is a transaction with a data command that may write, and so is logged
+	WritesKeys    bool // it is a transaction that is logged if it runs: it may write, or has watched keys
 	Publishes     bool // it has a PUBLISH or SPUBLISH
 	Watch         bool // it is WATCH
 	Watched       bool // it is a transaction with watched keys
@@ -75,7 +75,7 @@ const (
 	Opaque  Effect = iota // a write may take effect without a tag, as FT.CREATE and MIGRATE do
 	Logged                // it takes effect only through a tagged command, or by publishing messages with IDs
 	Read                  // a witness can run it
-	Message               // it publishes one message
+	Message               // it only publishes messages, outside the log
 )
 
 // Blocking tells why the leader may withhold a call's reply.

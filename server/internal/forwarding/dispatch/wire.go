@@ -124,7 +124,7 @@ func (p *Preamble) Encode(at *Position, leading int) (b []byte, skip int, seq ui
 
 // messageID returns the ID that the leader gives to the first message of a numbered call.
 func (n StreamName) messageID(c *Call) uint64 {
-	return calltag.ID{Ledger: n.Ledger, Stream: n.Stream, Seq: c.Seq}.MessageID(c.Effect == Message)
+	return calltag.ID{Ledger: n.Ledger, Stream: n.Stream, Seq: c.Seq}.MessageID(c.Effect == Message && !c.isTransaction())
 }
 
 // commandWriter encodes and counts commands.

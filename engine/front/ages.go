@@ -17,6 +17,9 @@ type ages struct {
 	epoch     uint16
 	inEpoch   int64 // keys that have left in this epoch
 	sweptPart int   // parts below it have been swept in this epoch
+
+	// lastUses has, for each epoch, the latest use of any key that has left until its end, in seconds.
+	lastUses [epochMask + 1]uint32
 }
 
 // ageBucket has cells of a tag above an epoch. A free cell is 0.
@@ -47,6 +50,9 @@ func (f *Front) SetAgesSize(bytes, keys int64) {
 	}
 	if a.parts == nil {
 		a.parts = make([][]ageBucket, ageParts)
+		for i := range a.lastUses {
+			a.lastUses[i] = f.coldUses.now.Load()
+		}
 	}
 	a.wantBuckets = int(max(bytes/ageBucketSize, ageParts))
 	a.epochLength = max(keys/epochsPerTurnover, ageParts)
@@ -75,6 +81,7 @@ func (f *Front) ColdAge(l *Loc) (age uint32, ok bool) {
 // TouchCold records an access of the cold key at l, as if it had just left the front with the recency word use. rank is as
 // for eviction. It needs the exclusive lock.
 func (f *Front) TouchCold(l *Loc, use uint32, rank func(use uint32) uint32) {
+	f.noteColdUse(l, use)
 	if age, ok := f.ColdAge(l); !ok || age > 0 { // repeated accesses must not shorten the epoch
 		f.ages.add(l)
 	}
@@ -87,6 +94,31 @@ func ageKey(l *Loc) (part, bucket int, tag uint16) {
 }
 
 func (a *ages) ageOf(cell uint16) uint16 { return (a.epoch - cell) & epochMask }
+
+// noteUse records the last use of a key that leaves in this epoch.
+func (a *ages) noteUse(at uint32) { a.lastUses[a.epoch] = max(a.lastUses[a.epoch], at) }
+
+// lastUse returns an upper bound for the last use of the cold key at l. A key without a cell has been swept, or is at least as
+// old as all keys of its full bucket.
+func (a *ages) lastUse(l *Loc) uint32 {
+	part, bucket, tag := ageKey(l)
+	var cells ageBucket
+	if buckets := a.parts[part]; buckets != nil {
+		cells = buckets[bucket&(len(buckets)-1)]
+	}
+	var oldest uint16
+	for _, cell := range cells {
+		switch {
+		case cell == 0:
+			oldest = maxAge
+		case cell>>epochBits == tag:
+			return a.lastUses[cell&epochMask]
+		default:
+			oldest = max(oldest, a.ageOf(cell))
+		}
+	}
+	return a.lastUses[(a.epoch-min(oldest, maxAge))&epochMask]
+}
 
 // add records that the key at l leaves the front.
 func (a *ages) add(l *Loc) {
@@ -103,6 +135,7 @@ func (a *ages) add(l *Loc) {
 	if a.inEpoch*ageParts >= int64(a.sweptPart+1)*a.epochLength {
 		a.sweep(a.sweptPart)
 		if a.sweptPart++; a.sweptPart == ageParts {
+			a.lastUses[(a.epoch+1)&epochMask] = a.lastUses[a.epoch]
 			a.epoch, a.inEpoch, a.sweptPart = (a.epoch+1)&epochMask, 0, 0
 		}
 	}

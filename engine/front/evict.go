@@ -180,9 +180,7 @@ func (f *Front) DropVictims(v *Victims, rank func(use uint32) uint32) (freed int
 		l.Key = f.arena.key(l.ref)
 		l.Hash, l.slot = f.hash(l.Space, l.Key), l.Space.slotFor(l.Slot)
 		if blockType(m) == blockEntry {
-			f.markCold(&l)
-			f.ages.add(&l)
-			f.history.add(&l, use, rank)
+			f.noteLeaving(&l, rank)
 		}
 		f.evictEntry(&l)
 	}
@@ -352,6 +350,7 @@ func (f *Front) freeSegment(si int32) {
 // Clear drops every namespace and immediately frees those that no view needs. Later calls to Free release the rest.
 // No checkpoint may be in progress.
 func (f *Front) Clear() {
+	f.ResetColdIdle()
 	for _, sp := range f.spaces {
 		if sp != nil && !sp.dead && !sp.nodes {
 			f.DropSpace(sp)

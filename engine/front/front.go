@@ -67,6 +67,7 @@ type Front struct {
 	hand          evictHand
 	history       history
 	ages          ages
+	coldUses      coldUses
 	filters       filters
 	growth        Growth
 	superseded    []Deadline // for the next checkpoint

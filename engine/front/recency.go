@@ -5,7 +5,7 @@ import "math/bits"
 // An entry's recency word records its use, for both LRU and LFU policies:
 //
 //	bits 8–31  time of the last use, in seconds modulo 2^24 (194 days)
-//	bits 0–7   frequency of use, on a logarithmic scale
+//	bits 0–7   frequency of use, on a logarithmic scale; or unusedMark, and the time is then that of the load
 //
 // The word is local to the replica and is not part of the replicated state. Readers load and store the whole word
 // under the shared lock, so one of two concurrent uses may go uncounted.
@@ -18,30 +18,52 @@ const (
 	secondsShift = 8
 	secondsMask  = 1<<24 - 1
 	maxFrequency = 1<<8 - 1
+	// unusedMark is a value that counters skip. A flag would halve the range of the times.
+	unusedMark = maxFrequency - 1
 )
+
+// Unused returns the recency word of an entry that is loaded at now, and has not been used since. Within the front, it ranks like
+// a new entry, so that it stays until the command that needs it has run. For all other purposes, its key is still cold.
+func Unused(now uint32) uint32 { return now<<secondsShift | unusedMark }
+
+// IsUnused reports whether use is a result of Unused.
+func IsUnused(use uint32) bool { return use&maxFrequency == unusedMark }
+
+// counter returns the frequency counter of use, without decay.
+func counter(use uint32) uint32 {
+	if IsUnused(use) {
+		return NewFrequency
+	}
+	return use & maxFrequency
+}
 
 // FreshUse returns the recency word of an entry that is first used at now, in seconds.
 func FreshUse(now uint32) uint32 { return now<<secondsShift | NewFrequency }
 
 // UsedAt returns use with the time of last use set to now and the counter unchanged.
-func UsedAt(use, now uint32) uint32 { return now<<secondsShift | use&maxFrequency }
+func UsedAt(use, now uint32) uint32 { return now<<secondsShift | counter(use) }
 
 // WithFrequency returns the recency word with the given time of last use and counter.
-func WithFrequency(now uint32, frequency uint8) uint32 { return now<<secondsShift | uint32(frequency) }
+func WithFrequency(now uint32, frequency uint8) uint32 {
+	if frequency == unusedMark {
+		frequency++
+	}
+	return now<<secondsShift | uint32(frequency)
+}
 
 // Idle returns the seconds from the last use until now, modulo 194 days.
 func Idle(use, now uint32) uint32 { return (now - use>>secondsShift) & secondsMask }
 
 // Reused returns use with its counter raised above that of a new entry. It marks an entry that was used again in a
 // later second.
-func Reused(use uint32) uint32 { return use&^maxFrequency | max(use&maxFrequency, NewFrequency+1) }
+func Reused(use uint32) uint32 { return use&^maxFrequency | max(counter(use), NewFrequency+1) }
 
 // WeightedIdle returns the idle time weighted by frequency. For an entry used within a single second only, as by a
 // scan, the unit is 1/64 second. Each counter step above NewFrequency, up to three, makes an entry age four times
 // more slowly. A scan therefore displaces the entries of other scans first, while unused entries are still evicted
 // eventually.
 func WeightedIdle(use, now uint32) uint32 {
-	steps := min(max(use&maxFrequency, NewFrequency)-NewFrequency, 3)
+	steps := min(max(counter(use), NewFrequency)-NewFrequency, 3)
 	return (Idle(use, now) + 1) << (6 - 2*steps)
 }
 
@@ -54,7 +76,7 @@ type LFU struct {
 
 // Frequency returns the counter of use after decaying it until now.
 func (p LFU) Frequency(use, now uint32) uint8 {
-	n := use & maxFrequency
+	n := counter(use)
 	if p.DecayMinutes == 0 {
 		return uint8(n)
 	}
@@ -72,5 +94,5 @@ func (p LFU) Used(use, now uint32, draw uint64) uint32 {
 			n++
 		}
 	}
-	return now<<secondsShift | n
+	return WithFrequency(now, uint8(n))
 }

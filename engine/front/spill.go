@@ -301,8 +301,7 @@ func (f *Front) drainBlock(r Ref, size int, maxResident int64) {
 			return
 		}
 		if blockType(m) == blockEntry {
-			f.markCold(&l)
-			f.ages.add(&l)
+			f.noteLeaving(&l, nil)
 		}
 		f.evictEntry(&l)
 	}

@@ -668,7 +668,10 @@ func (tx *Tx) Move(fromDB int, from []byte, toDB int, to []byte) {
 	if !live {
 		return
 	}
-	use := tx.ks.front.Recency(&l)
+	use, known := tx.ks.residentUse(&l)
+	if !known { // the records of a cold key do not follow its name
+		use = tx.ks.coldUse(&l)
+	}
 	defer func() {
 		if l, _, live := tx.find(toDB, to); live { // carry over the access statistics
 			tx.ks.front.Touch(&l, use)

@@ -287,6 +287,9 @@ func (v *Victims) stillEligibleLocked(x victim) bool {
 // score rates a key with the given recency word and expiry time under the rule. Higher scores are evicted first.
 func (v *Victims) score(use uint32, expire int64) uint64 {
 	u := &v.ks.usage
+	if byUse := v.rule.Prefer == LeastRecent || v.rule.Prefer == LeastFrequent; byUse && front.IsUnused(use) {
+		return math.MaxUint64 // like a cold key, it precedes the others
+	}
 	switch now := u.clock.Load(); v.rule.Prefer {
 	case LeastRecent:
 		return uint64(front.Idle(use, now))

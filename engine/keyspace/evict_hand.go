@@ -338,11 +338,8 @@ func (h *Hand) scoreLocked(l *front.Loc, expire int64) uint64 {
 func (h *Hand) rankLocked(l *front.Loc) uint32 {
 	const aboveIdleTimes = 1 << 24
 	u, f := &h.victims.ks.usage, h.victims.ks.front
-	var use uint32
-	known := l.Known() || l.HasHead()
-	if known {
-		use = f.Recency(l)
-	} else {
+	use, known := h.victims.ks.residentUse(l)
+	if !known {
 		use, known = f.PastUse(l)
 	}
 	now, byFrequency := u.clock.Load(), h.victims.rule.Prefer == LeastFrequent

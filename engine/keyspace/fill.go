@@ -165,7 +165,7 @@ func (tx *Tx) DiskWaits() int { return tx.diskWaits }
 // insertRecordLocked validates a store record and inserts it at l as a clean entry. If found is false, it inserts a
 // tombstone. Nodes of deleted collections are skipped.
 func (ks *Keyspace) insertRecordLocked(l *front.Loc, record []byte, found bool) error {
-	return ks.insertRecordWithUseLocked(l, record, found, ks.filledUse(l))
+	return ks.insertRecordWithUseLocked(l, record, found, ks.filledUse())
 }
 
 // insertRecordWithUseLocked is insertRecordLocked with an explicit recency word.

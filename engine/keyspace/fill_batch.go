@@ -148,7 +148,6 @@ type fillRead struct {
 	// Set by prepareInserts.
 	item front.Item
 	err  error
-	use  uint32
 }
 
 // maxBatchBytes is the total record size at which a batch stops reading and inserts the records read so far.
@@ -245,7 +244,7 @@ func (ks *Keyspace) prepareInserts(b *fillBuffers) {
 		for i := range reads {
 			r := &reads[i]
 			l := front.Loc{Space: r.space, Slot: r.slot, Hash: r.hash, Key: r.key}
-			if r.use = ks.filledUse(&l); !r.space.Dead() {
+			if !r.space.Dead() {
 				locs = append(locs, l)
 			}
 		}
@@ -271,7 +270,7 @@ func (ks *Keyspace) insertRecords(b *fillBuffers, complete bool) (err error) {
 		case !r.found && !complete, settled && r.space.Epoch(r.slot) != r.epoch:
 			pending = append(pending, *r)
 		default:
-			if insertErr := ks.insertItemLocked(&l, r.item, r.err, r.use); err == nil {
+			if insertErr := ks.insertItemLocked(&l, r.item, r.err, ks.filledUse()); err == nil {
 				err = insertErr
 			}
 		}

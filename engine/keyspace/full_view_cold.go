@@ -131,17 +131,9 @@ func (w *fullView) noteReads(db, n int, began time.Duration, timer diskTimer) {
 // touchViewed is touch for a key that a detached transaction has found in its fullView.
 func (tx *Tx) touchViewed(db int, key []byte) {
 	ks, w := tx.ks, tx.fullView
-	ks.mu.RLock()
-	switch l := ks.front.Find(ks.mu.dbs[db], Slot(key), ks.hash(key), key); {
-	case !l.Known():
-		if counts := &ks.usage.counts; counts.enabled.Load() {
-			counts.add(db, &l)
-		}
-		w.cold.used, tx.countedHash = append(w.cold.used, coldUse{db, storePosition(&l)}), l.Hash
-	case !ks.front.Item(&l).Tombstone:
-		tx.touch(&l)
+	if position, cold := tx.touchIfResident(db, key); cold {
+		w.cold.used, tx.countedHash = append(w.cold.used, coldUse{db, position}), position.Hash
 	}
-	ks.mu.RUnlock()
 	if len(w.cold.used) >= hotStep {
 		ks.mu.Lock()
 		w.recordUsesLocked()

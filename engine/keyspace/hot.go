@@ -47,11 +47,17 @@ var hotClasses = [...]float64{1. / 64, 1. / 8, 1}
 // ErrHotList is returned for a list that is corrupt or belongs to another keyspace.
 var ErrHotList = errors.New("the hot key list is corrupt or belongs to another keyspace")
 
+// unusedHotRank is the rank of an entry that was loaded but not used: behind all others with the counter of a new entry.
+const unusedHotRank = (math.MaxUint8-front.NewFrequency+1)<<24 - 1
+
 // hotRank returns a function that ranks recency words by access count and then by idle time, regardless of the eviction
 // policy. Lower ranks are hotter.
 func (u *usageTracker) hotRank() func(use uint32) uint32 {
 	now, p := u.counterParams()
 	return func(use uint32) uint32 {
+		if front.IsUnused(use) {
+			return unusedHotRank
+		}
 		return (math.MaxUint8-uint32(p.Frequency(use, now)))<<24 | front.Idle(use, now)
 	}
 }

@@ -4,11 +4,13 @@ import (
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/lock"
 )
 
 // usageTracker holds the clock and the parameters for tracking key accesses. It is local to the replica: no state
 // change in Apply depends on it.
 type usageTracker struct {
+	clockMu lock.Leaf     // serializes changes of clock
 	clock   atomic.Uint32 // seconds
 	lastUse atomic.Uint32 // clock value at the most recent access of any key
 	lfu     atomic.Bool   // the eviction policy is LFU
@@ -25,10 +27,17 @@ type usageTracker struct {
 // SetRecencyClock advances the local clock for access tracking. It counts seconds since an arbitrary whole minute. The
 // clock never goes backward, because recently accessed keys would then appear old.
 func (ks *Keyspace) SetRecencyClock(seconds uint32) {
-	for have := ks.usage.clock.Load(); seconds > have && !ks.usage.clock.CompareAndSwap(have, seconds); {
-		have = ks.usage.clock.Load()
+	ks.usage.clockMu.Lock()
+	defer ks.usage.clockMu.Unlock()
+	if seconds > ks.usage.clock.Load() {
+		ks.front.SetClock(seconds) // first, so that no recency word is ahead of it
+		ks.usage.clock.Store(seconds)
 	}
 }
+
+// ResetColdIdle restarts the idle times of cold keys. It is for a replica that may have missed uses, such as a new leader.
+// The order of eviction does not change. It needs no lock.
+func (ks *Keyspace) ResetColdIdle() { ks.front.ResetColdIdle() }
 
 // CountUses turns LFU access counting on or off, and sets its parameters.
 func (ks *Keyspace) CountUses(on bool, p front.LFU) {
@@ -71,6 +80,9 @@ func (tx *Tx) touch(l *front.Loc) {
 func (tx *Tx) nextUse(l *front.Loc, use uint32) uint32 {
 	u := &tx.ks.usage
 	now := u.clock.Load()
+	if front.IsUnused(use) {
+		use = tx.ks.coldUse(l)
+	}
 	p, lfu := activeSecondsLFU, u.lfu.Load()
 	if lfu {
 		if tx.countedHash == l.Hash { // a command counts each key once
@@ -92,9 +104,13 @@ func (tx *Tx) nextUse(l *front.Loc, use uint32) uint32 {
 	return use
 }
 
-// filledUse returns the recency word for a key that is loaded from the store. Under an LFU policy, its counter is
+// filledUse returns the recency word for a key that is loaded from the store. A load is no use, because commands such as
+// MEMORY USAGE cause loads too.
+func (ks *Keyspace) filledUse() uint32 { return front.Unused(ks.usage.clock.Load()) }
+
+// coldUse returns the recency word from which the first use of a cold key starts. Under an LFU policy, its counter is
 // restored from the front's history.
-func (ks *Keyspace) filledUse(l *front.Loc) uint32 {
+func (ks *Keyspace) coldUse(l *front.Loc) uint32 {
 	u := &ks.usage
 	now := u.clock.Load()
 	if u.lfu.Load() {
@@ -177,20 +193,40 @@ func splitmix(z uint64) uint64 {
 func (tx *Tx) LFUPolicy() bool { return tx.ks.usage.lfu.Load() }
 
 // Recency returns a key's idle time in milliseconds and its logarithmic LFU counter (0–255). ok is false if the key
-// does not exist.
+// does not exist. The idle time of a cold key is a lower bound.
 func (tx *Tx) Recency(db int, key []byte) (idle int64, freq uint8, ok bool) {
-	var use uint32
 	if tx.mode == Detached {
-		use, ok = tx.detachedRecency(db, key)
-	} else if l, _, live := tx.find(db, key); live {
-		use, ok = tx.ks.front.Recency(&l), true
+		return tx.detachedRecency(db, key)
 	}
-	if !ok {
+	l, _, live := tx.find(db, key)
+	if !live {
 		return 0, 0, false
 	}
-	u := &tx.ks.usage
-	now := u.clock.Load()
-	return int64(front.Idle(use, now)) * 1000, u.lfuParams().Frequency(use, now), true
+	idle, freq = tx.ks.recencyLocked(&l)
+	return idle, freq, true
+}
+
+// recencyLocked is Tx.Recency for the key at l, which may be cold.
+func (ks *Keyspace) recencyLocked(l *front.Loc) (idle int64, freq uint8) {
+	use, known := ks.residentUse(l)
+	if !known {
+		use = ks.coldUse(l)
+	}
+	now := ks.usage.clock.Load()
+	seconds := front.Idle(use, now)
+	if wasImportedCold := uint8(use) == 0 && seconds >= coldIdle; !known || wasImportedCold {
+		seconds = ks.front.ColdIdle(l)
+	}
+	return int64(seconds) * 1000, ks.usage.lfuParams().Frequency(use, now)
+}
+
+// residentUse returns the recency word of the key at l, unless the key is cold or has not been used since it was loaded.
+func (ks *Keyspace) residentUse(l *front.Loc) (use uint32, ok bool) {
+	if !l.Known() && !l.HasHead() {
+		return 0, false
+	}
+	use = ks.front.Recency(l)
+	return use, !front.IsUnused(use)
 }
 
 // SetRecency sets a key's LFU counter under an LFU policy, or else its idle time in milliseconds, for RESTORE's FREQ

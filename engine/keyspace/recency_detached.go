@@ -1,6 +1,6 @@
 package keyspace
 
-import "github.com/larder-db/larder/engine/front"
+import "github.com/larder-db/larder/engine/store"
 
 // A detached transaction reads copies of its keys, but their recency is in the front. Copying a key is no access, because commands such
 // as TTL and OBJECT must leave the recency alone.
@@ -14,23 +14,48 @@ func (tx *Tx) getDetached(db int, key []byte) (Entry, bool) {
 	case tx.fullView != nil:
 		tx.touchViewed(db, key)
 	default:
-		tx.ks.ifResident(db, key, tx.touch)
+		tx.touchCopied(db, key)
 	}
 	return e, ok
 }
 
-// detachedRecency returns the recency word of a key, and whether the key exists. A cold key gets that of a key that has just been loaded.
-func (tx *Tx) detachedRecency(db int, key []byte) (use uint32, ok bool) {
-	use = tx.freshUse()
-	tx.ks.ifResident(db, key, func(l *front.Loc) { use = tx.ks.front.Recency(l) })
-	return use, tx.findCopy(db, key).exists
+// touchCopied is touch for a key that the transaction has copied, and that may have left the front since.
+func (tx *Tx) touchCopied(db int, key []byte) {
+	ks := tx.ks
+	if position, cold := tx.touchIfResident(db, key); cold {
+		ks.mu.Lock()
+		defer ks.mu.Unlock()
+		tx.countUses(db, position, 1)
+		tx.countedHash = position.Hash
+	}
 }
 
-// ifResident calls visit under the shared lock if the key is in the front.
-func (ks *Keyspace) ifResident(db int, key []byte, visit func(l *front.Loc)) {
+// touchIfResident records an access of a key in the front. For a cold key, the caller must pass the position to countUses.
+func (tx *Tx) touchIfResident(db int, key []byte) (position store.Position, cold bool) {
+	ks := tx.ks
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
-	if l := ks.front.Find(ks.mu.dbs[db], Slot(key), ks.hash(key), key); l.Known() && !ks.front.Item(&l).Tombstone {
-		visit(&l)
+	switch l := ks.front.Find(ks.mu.dbs[db], Slot(key), ks.hash(key), key); {
+	case !l.Known():
+		if counts := &ks.usage.counts; counts.enabled.Load() {
+			counts.add(db, &l)
+		}
+		return storePosition(&l), true
+	case !ks.front.Item(&l).Tombstone:
+		tx.touch(&l)
 	}
+	return position, false
+}
+
+// detachedRecency is Tx.Recency for a detached transaction.
+func (tx *Tx) detachedRecency(db int, key []byte) (idle int64, freq uint8, ok bool) {
+	if !tx.findCopy(db, key).exists {
+		return 0, 0, false
+	}
+	ks := tx.ks
+	ks.mu.RLock()
+	defer ks.mu.RUnlock()
+	l := ks.front.Find(ks.mu.dbs[db], Slot(key), ks.hash(key), key)
+	idle, freq = ks.recencyLocked(&l)
+	return idle, freq, true
 }

@@ -590,8 +590,11 @@ const (
 	randomWindow   = 64  // in a larger slot, pick among this many keys after a random position
 )
 
+// scansForRandomKeyLevel is the feature level from which a logged RandomKey scans after maxRandomTries.
+const scansForRandomKeyLevel = 12
+
 // RandomKey returns a random unexpired key of db. In very large slots the distribution is only roughly uniform. ok is
-// false if db is empty, if maxRandomTries attempts find only expired keys, or if the transaction fails or becomes Cold.
+// false if db has no such key, or if the transaction fails or becomes Cold. If nearly all keys have expired, it scans for one.
 func (tx *Tx) RandomKey(db int) (key []byte, ok bool) {
 	metExpired := false
 	for range maxRandomTries {
@@ -627,10 +630,18 @@ func (tx *Tx) RandomKey(db int) (key []byte, ok bool) {
 		}
 		metExpired = true
 	}
-	if tx.listing() != nil && !metExpired { // the slots were drawn by their current sizes, which may be those after a flush
-		return tx.firstKeyFrom(db, int(tx.Rand()%front.Slots))
+	// A captured read has drawn the slots by their current sizes, which may be those after a flush.
+	if mayHaveKeys := metExpired || tx.listing() != nil; !mayHaveKeys {
+		return nil, false
 	}
-	return nil, false
+	switch {
+	case tx.mode == Writing && tx.level < scansForRandomKeyLevel:
+		return nil, false
+	case !tx.mayWait(): // the scan is too long for an event loop
+		tx.cold = true
+		return nil, false
+	}
+	return tx.firstKeyFrom(db, int(tx.Rand()%front.Slots))
 }
 
 // randomSlotIndex picks a random key of db. It returns the key's slot, its index within the slot, and the slot's number

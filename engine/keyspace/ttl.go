@@ -63,7 +63,7 @@ func (tx *Tx) setColdExpire(db int, key []byte, at int64) bool {
 		return false
 	}
 	tx.Touched(db, key)
-	f, use := tx.ks.front, tx.ks.filledUse(&l)
+	f, use := tx.ks.front, tx.ks.filledUse()
 	if !tx.noTouch {
 		use = tx.nextUse(&l, use)
 		f.TouchCold(&l, use, tx.ks.usage.evictionRank())

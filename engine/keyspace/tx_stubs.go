@@ -59,7 +59,7 @@ func (tx *Tx) skipValue(db int, key []byte) {
 
 // insertPlaceholder fills the cold key at l with the stub's type and TTL, and an empty value; see skipValue.
 func (tx *Tx) insertPlaceholder(l *front.Loc, s *stub) {
-	if err := tx.ks.front.Fill(l, s.item(), tx.ks.filledUse(l)); err != nil {
+	if err := tx.ks.front.Fill(l, s.item(), tx.ks.filledUse()); err != nil {
 		tx.fail(err)
 	}
 	tx.ks.front.NoteRemoved(l.Space, front.DataBytes(len(l.Key), s.size, s.expire)-front.DataBytes(len(l.Key), 0, s.expire))

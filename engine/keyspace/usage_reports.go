@@ -158,7 +158,7 @@ func (tx *Tx) countUses(db int, at store.Position, n uint8) (cold bool) {
 	case l.Final():
 		return false
 	default:
-		use, cold = tx.ks.filledUse(&l), true
+		use, cold = tx.ks.coldUse(&l), true
 	}
 	for range n {
 		tx.countedHash = 0

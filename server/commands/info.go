@@ -88,7 +88,7 @@ type infoSnapshot struct {
 func (p *Process) info(c session.Client, args [][]byte, _ *resp.Writer) {
 	db, _ := cluster.FindDatabase(c.Host().Node.Databases(), c.DB())
 	srv, viewer := c.Host(), infoViewer{c.Port(), c.IsSecure(), c.User(), db.Policy}
-	c.Slowly(args, func(args [][]byte, w *resp.Writer) {
+	c.Observe(args, func(args [][]byte, w *resp.Writer) {
 		wanted := make([]string, len(args)-1)
 		for i, a := range args[1:] {
 			wanted[i] = string(a)
@@ -117,7 +117,7 @@ func (p *Process) renderInfo(h *session.Host, wanted []string, viewer infoViewer
 	if len(list) == 0 {
 		return ""
 	}
-	f := &infoSnapshot{host: h, process: p, config: h.Config.Load(), now: time.Now(), memory: h.Node.Memory(), shards: h.Node.ShardFigures(), loops: h.Totals()}
+	f := &infoSnapshot{host: h, process: p, config: h.Config.Load(), now: time.Now(), memory: h.Node.Memory(), shards: h.Node.ShardFigures(), loops: h.ObservedTotals()}
 	f.raft = node.SumStats(f.shards)
 	f.peers, f.viewer = h.Node.Member.Traffic(), viewer
 	var b infoText
@@ -650,7 +650,7 @@ func writeShardInfo(f *node.ShardFigures, r node.ReplicaFigures, b *infoText) {
 func infoHotkeys(f *infoSnapshot, b *infoText) {
 	var samples uint64
 	var lasted time.Duration
-	for _, w := range session.Ask(f.host, (*session.Loop).HotKeysWindow) {
+	for _, w := range f.host.ObservedHotKeys() {
 		samples, lasted = samples+w.Samples, max(lasted, w.Lasted)
 	}
 	b.int("hotkeys_last_window_samples", int64(samples))

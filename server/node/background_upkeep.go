@@ -50,6 +50,7 @@ func (n *Node) manageMemory(ctx context.Context) {
 				sh.Engine.Keys().SetRecencyClock(now)
 				sh.Engine.Keys().Measure()
 			})
+			n.refreshSummaries()
 			n.memory.Divide()
 			n.space.CheckFull()
 			n.NoteDatabases()

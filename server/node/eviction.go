@@ -35,8 +35,8 @@ func (n *Node) ResetEvictions() { n.evictor.ResetStats() }
 // Databases returns the databases that have settings, as far as this node knows.
 func (n *Node) Databases() []cluster.DatabaseConfig { return n.databases.Databases() }
 
-// DatabaseUsage returns the usage of all databases.
-func (n *Node) DatabaseUsage() [keyspace.Databases]DatabaseUsage { return n.evictor.DatabaseUsage() }
+// DatabaseUsage returns the usage of all databases. It does not wait for long log entries.
+func (n *Node) DatabaseUsage() [keyspace.Databases]DatabaseUsage { return n.databaseUsage.Get() }
 
 // ConfigureDatabase changes the settings of a database for the whole cluster. When it returns, no shard evicts by the
 // earlier settings, and the new ones apply on this node.

@@ -100,14 +100,15 @@ type MemoryFigures struct {
 	Clients int64           // client sessions and their buffers; filled in by callers that need it
 }
 
-// Memory returns the current memory usage. It may wait briefly for locks.
+// Memory returns the current memory usage. It does not wait for long log entries.
 func (n *Node) Memory() MemoryFigures {
 	m := MemoryFigures{Startup: n.StartHeap}
+	n.refreshSummaries() // the waits for busy shards overlap
 	n.Each(func(sh *Shard) {
-		keys := sh.Engine.Keys()
-		m.Keys = addStats(m.Keys, keys.Stats())
+		keys, summary := sh.Engine.Keys(), sh.core.Summary.Get()
+		m.Keys = addStats(m.Keys, summary.Stats)
 		m.Data += keys.Used()
-		m.Changes += sh.Engine.UnsavedChanges()
+		m.Changes += summary.UnsavedChanges
 		m.Saving = addSaving(m.Saving, keys.Saving())
 		m.Cache = sh.Engine.Store().Metrics().CacheBytes // shared by all stores
 	})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/search/budget"
 	"github.com/larder-db/larder/internal/tick"
 	"github.com/larder-db/larder/lock"
@@ -99,11 +100,13 @@ type Node struct {
 	pacer    workPacer
 	checkNow chan struct{} // wakes scheduleCheckpoints
 
-	space     *diskspace.Manager
-	memory    *memory.Manager
-	evictor   *eviction.Evictor
-	databases *dbconfig.Service
-	services  services
+	space   *diskspace.Manager
+	memory  *memory.Manager
+	evictor *eviction.Evictor
+	// for observers; the evictor itself reads current sizes
+	databaseUsage background.Published[[keyspace.Databases]DatabaseUsage]
+	databases     *dbconfig.Service
+	services      services
 }
 
 // services are the components that the control API and the admin API expose.
@@ -138,6 +141,7 @@ func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	n.space = diskspace.New(diskHost{n}, diskspace.Options{Config: c, Log: log, Full: &n.Disk.Full, Planned: n.releaseEndedHolds})
 	n.databases = &dbconfig.Service{Node: evictionHost{n}, Config: c, Log: log}
 	n.evictor = eviction.New(evictionHost{n}, eviction.Options{Config: c, Log: log, Space: n.space, Settings: n.databases, Activity: &n.activity, Evicted: &n.Evicted, EvictedIn: &n.EvictedIn})
+	n.databaseUsage.Init(n.evictor.DatabaseUsage, n.Internal().HasBusyShard, n.tasks.Go)
 	n.memory = &memory.Manager{Node: memoryHost{n}, Config: c, Policy: n.evictor.Policy, QueryMemory: &n.QueryMemory, Log: log}
 	n.services.backups, n.services.standby = archiver.New(serviceHost{n}, c, log, Version), standby.New(serviceHost{n}, c, log)
 	n.services.health = n.newHealthTracker()

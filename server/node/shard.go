@@ -219,7 +219,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		Random:        n.Random,
 		Level:         n.featureLevel,
 		Fatal:         n.Fatal,
-		OnLeadership:  sh.announceTerm,
+		OnLeadership:  sh.leadershipChanged,
 		OnLanded:      sh.wakeSessions,
 		OnApplied:     sh.entryApplied,
 		HoldCommands:  sh.holdCommands,
@@ -238,6 +238,14 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	}
 	n.attachShard(sh, &o, last, opening)
 	return sh, nil
+}
+
+// leadershipChanged is raftfsm.Options.OnLeadership.
+func (sh *Shard) leadershipChanged(leads bool) {
+	if leads { // the reads of other replicas were reported to the previous leader
+		sh.Engine.Keys().ResetColdIdle()
+	}
+	sh.announceTerm(leads)
 }
 
 // engineOptions returns the options of the shard's engine.
@@ -313,6 +321,7 @@ func (n *Node) attachShard(sh *Shard, o *ShardOptions, last, opening uint64) {
 		return
 	}
 	sh.attachLedgers(last)
+	sh.core.StartSummary()
 	sh.warmup = warmup.New(warmupHost{n}, &sh.core, n.config.Load().Dir, n.log)
 	sh.openArchive() // before the first checkpoint, which would truncate the log
 	sh.restoreDraining(last)

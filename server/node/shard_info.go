@@ -6,6 +6,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/local"
 )
 
 // ShardFigures holds a shard's metrics for INFO.
@@ -28,7 +29,8 @@ type replayCost struct{ Commands, All time.Duration }
 // ShardFigures returns the metrics of all open shards except the meta group.
 func (n *Node) ShardFigures() (list []ShardFigures) {
 	n.Each(func(sh *Shard) {
-		f := ShardFigures{ID: sh.ID, Raft: sh.Group.Stats(), Store: sh.Engine.Store().Metrics(), Keys: sh.core.KeyCount(), Budget: sh.Engine.Keys().Stats().Budget}
+		summary := sh.core.Summary.Get()
+		f := ShardFigures{ID: sh.ID, Raft: sh.Group.Stats(), Store: sh.Engine.Store().Metrics(), Keys: summary.KeyCount(), Budget: summary.Stats.Budget}
 		f.Store.DiskBytes += sh.Search.DiskBytes()
 		f.ColdReads, f.ExclusiveTime = sh.Engine.Keys().ColdReads(), sh.Engine.Keys().ExclusiveTime()
 		f.restart.Commands, f.restart.All = sh.Engine.ReplayCost()
@@ -116,3 +118,18 @@ func addStats(a, b keyspace.Stats) keyspace.Stats {
 	a.Cold = a.Cold || b.Cold
 	return a
 }
+
+// refreshSummaries starts to collect the statistics that observers get while a shard is busy.
+func (n *Node) refreshSummaries() {
+	n.Each(func(sh *Shard) { sh.core.Summary.Refresh() })
+	n.databaseUsage.Refresh()
+}
+
+// HasBusyShard reports whether any shard is applying a long entry; see local.Shard.IsBusy.
+func (n internalNode) HasBusyShard() (busy bool) {
+	n.Each(func(sh *Shard) { busy = sh.core.IsBusy() || busy })
+	return busy
+}
+
+// Summary returns statistics for display. It does not wait for a long log entry.
+func (sh internalShard) Summary() local.Summary { return sh.core.Summary.Get() }

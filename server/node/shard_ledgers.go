@@ -27,7 +27,7 @@ func (sh *Shard) attachLedgers(last uint64) {
 	sh.attached.Store(true)
 }
 
-// announceTerm is raftfsm.Options.OnLeadership. A new leader logs an empty entry, because Raft's own first entry does not
+// announceTerm follows a change of leadership. A new leader logs an empty entry, because Raft's own first entry does not
 // reach the state machine. Applying it settles the calls of earlier terms.
 func (sh *Shard) announceTerm(leads bool) {
 	if m := sh.Node.Member; leads && m != nil { // nodes without a replica find the leader in the metadata

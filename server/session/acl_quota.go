@@ -149,13 +149,18 @@ type UserUsage struct {
 	Delay               time.Duration
 }
 
-// UserUsage returns the statistics of the default user and of all users that have had clients, sorted by name. It must
-// not be called on a loop.
-func (h *Host) UserUsage() (list []UserUsage) {
-	Ask(h, func(l *Loop) struct{} {
+// flushUsage adds the counts of all loops to the accounts.
+func (h *Host) flushUsage() []struct{} {
+	return Ask(h, func(l *Loop) struct{} {
 		l.flushUsage()
 		return struct{}{}
 	})
+}
+
+// UserUsage returns the statistics of the default user and of all users that have had clients, sorted by name. It must
+// not be called on a loop.
+func (h *Host) UserUsage() (list []UserUsage) {
+	h.observed.usageFlush.Get()
 	for _, a := range h.Accounts.all() {
 		user, u := a.User(), &a.usage
 		x := UserUsage{user, u.connections.Load(), u.commands.Load(), u.rejected.Load(), u.delayed.Load(), time.Duration(u.delay.Load())}

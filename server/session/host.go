@@ -68,6 +68,7 @@ type Host struct {
 	relay          *pubsub.Relay // receives messages from other nodes; may be nil
 	loops          []*Loop
 	monitors       monitors
+	observed       observedStats
 	events         atomic.Uint32 // notify-keyspace-events
 	syncAlways     atomic.Bool   // appendfsync always
 	expireRow      *command.Command
@@ -84,6 +85,7 @@ type Host struct {
 // NewHost returns a Host without event loops. The caller must set Node and then call Open.
 func NewHost(c *config.Config, log *slog.Logger, table *Table) *Host {
 	h := &Host{Started: time.Now(), Config: c, Log: log, Table: table, Workers: NewWorkers(), retryTimeout: defaultRetryTimeout, ReadPatience: defaultReadTimeout}
+	h.observed.init(h)
 	h.Spool = spool.NewPool(c.Load().Dir)
 	h.limitSpool(c.Load())
 	h.Accounts = newAccounts(table, passwordsOf(c.Load()))

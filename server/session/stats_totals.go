@@ -138,7 +138,7 @@ type clientTotals struct {
 	ShardChannels            int
 }
 
-// Totals returns the statistics summed over all loops. It must not be called on a loop.
+// Totals returns the statistics summed over all loops, which the caller must not modify. It must not be called on a loop.
 func (h *Host) Totals() Totals {
 	t := Totals{Stats: make([]CommandStat, len(h.Table.Names))}
 	c := &t.Clients
@@ -151,6 +151,7 @@ func (h *Host) Totals() Totals {
 			t.OtherWrites += l.Traffic.Writes
 		}
 	}
+	h.observed.totals.Set(t)
 	return t
 }
 

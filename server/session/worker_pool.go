@@ -19,6 +19,7 @@ type Workers struct {
 	longScripts    chan struct{} // for long-running scripts
 	largeScript    chan struct{} // for the one script that may use all of script-max-memory
 	searches       chan struct{} // for searches, which may wait for an index or for other nodes
+	observers      chan struct{} // for INFO
 	logins         chan struct{} // for verifying tokens, which anyone can request, so it gets half of the CPUs
 	diskWaits      atomic.Int64  // of the reads in the ordinary pool, as a time.Duration
 	jobs           sync.WaitGroup
@@ -41,7 +42,7 @@ const maxLongScripts = 8
 func NewWorkers() *Workers {
 	return &Workers{general: make(chan struct{}, maxWorkers), proposals: make(chan struct{}, maxWorkers), feeds: make(chan struct{}, maxFeeds),
 		replicaStreams: make(chan struct{}, maxReplicaStreams), longScripts: make(chan struct{}, maxLongScripts), largeScript: make(chan struct{}, 1),
-		searches: make(chan struct{}, maxWorkers), logins: make(chan struct{}, max(cpus.Count()/2, 1)), stopped: make(chan struct{})}
+		observers: make(chan struct{}, maxWorkers), searches: make(chan struct{}, maxWorkers), logins: make(chan struct{}, max(cpus.Count()/2, 1)), stopped: make(chan struct{})}
 }
 
 func (w *Workers) noteDiskWait(d time.Duration) { w.diskWaits.Add(int64(d)) }

@@ -33,6 +33,9 @@ type Shard struct {
 
 	WritesPaused func() bool // by CLIENT PAUSE
 
+	Summary   background.Published[Summary]
+	lastApply atomic.Pointer[applyCall]
+
 	uses struct {
 		lock.RWMutex[usesLock]      // held shared by users of the shard, exclusive to close it
 		closed                 bool // Use fails from now on
@@ -80,9 +83,4 @@ func (sh *Shard) Start(job *Job, work func(ctx context.Context)) {
 }
 
 // KeyCount returns the number of keys in all databases.
-func (sh *Shard) KeyCount() (total int64) {
-	for _, keys := range sh.Engine.Keys().Stats().Keys {
-		total += keys
-	}
-	return total
-}
+func (sh *Shard) KeyCount() int64 { return keyCount(new(sh.Engine.Keys().Stats())) }

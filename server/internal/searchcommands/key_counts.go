@@ -42,7 +42,7 @@ func CountsOf(s *keyspace.Stats) KeyCounts {
 	return counts
 }
 
-func countShard(sh *node.Shard) KeyCounts { return CountsOf(new(sh.Engine.Keys().Stats())) }
+func countShard(sh *node.Shard) KeyCounts { return CountsOf(new(sh.Internal().Summary().Stats)) }
 
 // silentShards has the times at which shards last failed to return their counts.
 type silentShards struct {

@@ -1,0 +1,33 @@
+package session
+
+import (
+	"github.com/larder-db/larder/server/hotkeys"
+	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// observedStats has the statistics that INFO and the metrics need from all event loops. A loop may be waiting for a shard.
+type observedStats struct {
+	totals     background.Published[Totals]
+	hotKeys    background.Published[[]hotkeys.Window]
+	usageFlush background.Published[[]struct{}] // its results are in the accounts
+}
+
+func (o *observedStats) init(h *Host) {
+	busy := func() bool { return h.Node.Internal().HasBusyShard() }
+	o.totals.Init(h.Totals, busy, h.Workers.jobs.Go)
+	o.totals.Set(Totals{Stats: make([]CommandStat, len(h.Table.Names))})
+	o.usageFlush.Init(h.flushUsage, busy, h.Workers.jobs.Go)
+	o.hotKeys.Init(func() []hotkeys.Window { return Ask(h, (*Loop).HotKeysWindow) }, busy, h.Workers.jobs.Go)
+}
+
+// ObservedTotals is like Totals, but returns the last result instead of waiting for a busy shard.
+func (h *Host) ObservedTotals() Totals { return h.observed.totals.Get() }
+
+// ObservedHotKeys returns the last window of key counts of each loop, without waiting for a busy shard.
+func (h *Host) ObservedHotKeys() []hotkeys.Window { return h.observed.hotKeys.Get() }
+
+// Observe is like Slowly for a command that reports the server's state. Its workers are never occupied by reads of a busy shard.
+func (c Client) Observe(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
+	c.s.replyFromPool(c.s.host.Workers.observers, nil, args, do, new([]logPosition))
+}

@@ -46,6 +46,9 @@ func (r *Report) findings() (all []string, tolerance string) {
 			", because some may have lost writes, as in a power failure.")
 	case len(o.stopped) > 0:
 		add(sentenceFor(o.stopped, "cannot serve commands until a majority of its voters answers.", "cannot serve commands until a majority of their voters answers."))
+	case len(o.electing) > 0:
+		add(sentenceFor(o.electing, "cannot serve commands until it has elected a leader", "cannot serve commands until they have elected leaders") +
+			", for which enough voters answer. If that lasts, check their links and disks.")
 	case o.tolerated == 0 && o.soleVoter != "":
 		tolerance = fmt.Sprintf("The loss of node %s stops %s, and its disk alone has all acknowledged writes: it is the only voter.", o.soleVoter, joinWords(o.fragile))
 	case o.tolerated == 0:
@@ -65,13 +68,15 @@ func (r *Report) findings() (all []string, tolerance string) {
 
 // outlook is the fault tolerance that follows from a Report.
 type outlook struct {
-	stopped        []string // shards without a leader
+	electing       []string // shards without a leader that have the voters to elect one
+	stopped        []string // the other shards without a leader
 	suspect        []string // those of them that lack a voter, and may need a unanimous election
 	fragile        []string // the shards that tolerate the fewest failures
 	tolerated      int      // number of node failures that every shard tolerates
 	soleVoter      string   // the only voter of all fragile shards, if there is such a node
 	oneShard       []string // nodes before 0.8.0 with cluster-enabled no in a cluster with several shards
 	metaLeaderless bool     // the meta group has no leader
+	metaStopped    bool     // it also lacks the voters to elect one
 }
 
 // outlook derives the fault tolerance from the report.
@@ -98,6 +103,10 @@ func (r *Report) outlook(links map[[2]NodeID]string) (o outlook) {
 		switch {
 		case g.Group == MetaGroup:
 			o.metaLeaderless = g.Leader == ""
+			o.metaStopped = o.metaLeaderless && !g.awaitsElection()
+			continue
+		case g.awaitsElection():
+			o.electing = append(o.electing, name)
 			continue
 		case g.Leader == "":
 			if o.stopped = append(o.stopped, name); answering < voters && trusted < answering && 2*trusted <= voters {
@@ -160,11 +169,14 @@ func (r *Report) absenceWarning(o *outlook, links map[[2]NodeID]string) string {
 		return ""
 	}
 	subject, pronoun := sentenceFor(missing, "does not answer", "do not answer"), pronounFor(missing)
-	if len(o.stopped) == 0 && !o.metaLeaderless {
-		return fmt.Sprintf("%s: start %s again, or replace %[2]s. ", subject, pronoun)
+	switch {
+	case len(o.stopped) > 0 || o.metaStopped:
+		return fmt.Sprintf("%s: start %s again with the same data, because a new node cannot take a voter's place now. "+
+			"Only if that data is lost for good, see larder cluster recover. ", subject, pronoun)
+	case len(o.electing) > 0 || o.metaLeaderless:
+		return fmt.Sprintf("%s: start %s again with the same data. ", subject, pronoun)
 	}
-	return fmt.Sprintf("%s: start %s again with the same data, because a new node cannot take a voter's place now. "+
-		"Only if that data is lost for good, see larder cluster recover. ", subject, pronoun)
+	return fmt.Sprintf("%s: start %s again, or replace %[2]s. ", subject, pronoun)
 }
 
 // groupName returns the name of a group in a sentence.

@@ -69,6 +69,21 @@ type GroupReport struct {
 	Load     *ShardLoad      `json:"load,omitempty" doc:"Absent for the meta group, and if no replica reports it"`
 }
 
+// awaitsElection reports whether the group has no leader, although enough of its voters answer to elect one.
+func (g GroupReport) awaitsElection() bool {
+	var voters, trusted int
+	for _, v := range g.Replicas {
+		if !v.Votes() {
+			continue
+		}
+		voters++
+		if v.Answers && v.condition().MayVoteInMajority() {
+			trusted++
+		}
+	}
+	return g.Leader == "" && 2*trusted > voters
+}
+
 // ReplicaReport is the status of a replica.
 type ReplicaReport struct {
 	Node    NodeID `json:"node"`
@@ -121,29 +136,76 @@ type MigrationReport struct {
 	Trouble string `json:"trouble,omitempty" doc:"Why the migration is waiting, or why the last attempt failed"`
 }
 
+const (
+	// electionWait is how much longer a survey waits for the successor of an unresponsive leader.
+	electionWait         = time.Second
+	electionPollInterval = 100 * time.Millisecond
+)
+
 // Survey queries all nodes concurrently and builds a Report. local supplies the status of the node self. Nodes that do
-// not answer within the timeout are reported as unresponsive.
+// not answer within the timeout are reported as unresponsive. If they leave a group without a leader, the others are asked
+// again, because their answers may predate an election.
 func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, c *Client, timeout time.Duration) Report {
 	d := v.Document
-	answers := make([]*NodeStatus, len(d.Nodes))
-	healths := make([]*Health, len(d.Nodes))
+	s := &survey{document: d, self: self, local: local, client: c}
+	s.answers = make([]*NodeStatus, len(d.Nodes))
+	s.healths = make([]*Health, len(d.Nodes))
+	s.ask(ctx, timeout, func(int) bool { return true })
+	r := s.report()
+
+	ctx, cancel := context.WithTimeout(ctx, electionWait)
+	defer cancel()
+	for slices.Contains(s.answers, nil) && slices.ContainsFunc(r.Groups, GroupReport.awaitsElection) {
+		select {
+		case <-ctx.Done():
+			return r
+		case <-time.After(electionPollInterval):
+		}
+		s.ask(ctx, timeout, func(node int) bool { return s.answers[node] != nil })
+		r = s.report()
+	}
+	return r
+}
+
+// survey holds the latest answers of the nodes, in the order of the document. They are nil for a node that has not answered.
+type survey struct {
+	document *Document
+	self     NodeID
+	local    func() NodeStatus
+	client   *Client
+
+	answers []*NodeStatus
+	healths []*Health
+}
+
+// ask queries this node and the selected others concurrently.
+func (s *survey) ask(ctx context.Context, timeout time.Duration, selected func(node int) bool) {
 	var calls sync.WaitGroup
-	for i, n := range d.Nodes {
-		if n.ID == self {
-			s := local()
-			answers[i] = &s
+	for i, n := range s.document.Nodes {
+		if n.ID == s.self {
+			s.answers[i] = new(s.local())
+			continue
+		}
+		if !selected(i) {
 			continue
 		}
 		calls.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
-			healths[i], _ = c.Health(ctx, n.Peer, n.ID, AllGroups) // first, because the status may wait for the disk
-			if s, err := c.Status(ctx, n.Peer); err == nil && s.Node == n.ID {
-				answers[i] = &s
+			if s.answers[i] == nil { // first, because the status may wait for the disk
+				s.healths[i], _ = s.client.Health(ctx, n.Peer, n.ID, AllGroups)
+			}
+			if status, err := s.client.Status(ctx, n.Peer); err == nil && status.Node == n.ID {
+				s.answers[i] = &status
 			}
 		})
 	}
 	calls.Wait()
+}
+
+// report combines the answers.
+func (s *survey) report() Report {
+	d, answers, healths := s.document, s.answers, s.healths
 	r := Report{
 		ClusterID: d.ClusterID, Version: d.Version, Epoch: d.Epoch, ReplicationFactor: d.ReplicationFactor, ReadReplicas: d.ReadReplicas,
 		Settled:       len(d.Moves)+len(d.Migrations) == 0 && d.Reshard == nil,

@@ -121,3 +121,21 @@ func TestStatusKnowsTheVotersAfterAnOutage(t *testing.T) {
 		}
 	})
 }
+
+// The first answers to such a status predate the election.
+func TestStatusThatBeginsAsTheLeaderFailsShowsItsSuccessor(t *testing.T) {
+	for name, fail := range map[string]func(*region, *Node){
+		"frozen": func(r *region, n *Node) {
+			r.t.Cleanup(r.setLinks(LinkState{Cut: true}, r.links(n.index, r.others(n), true, true)...))
+		},
+		"killed": func(_ *region, n *Node) { n.Kill() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				r, leader, follower := startReaders(t)
+				fail(r, leader)
+				r.expectOutlook(follower, "start it again, or replace it", "The loss of one more node may stop shard 1")
+			})
+		})
+	}
+}

@@ -55,6 +55,7 @@ func debugSubs() []debugSub {
 		{"LARDER-CLOCK", -3, debugClock},
 		{"LARDER-DIGESTS", 2, debugShardDigests},
 		{"LARDER-DISK", 3, debugDisk},
+		{"LARDER-SESSION", 3, debugSession},
 		{"LOADAOF", 2, debugLoadAOF},
 		{"LOG", 3, debugLog},
 		{"OBJECT", -3, debugObject},
@@ -109,6 +110,8 @@ func debugHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
 		"    Returns the ID and the digest of each shard on this node.",
 		"LARDER-DISK <milliseconds>",
 		"    Stalls disk I/O for the log and the Raft votes for the given time; 0 ends the stall.",
+		"LARDER-SESSION <ip:port>",
+		"    Describes the client with that address, and what its requests are waiting for.",
 		"LOADAOF",
 		"    Drops the data in memory, returns to the last checkpoint and replays the log.",
 		"LOG <message>",
@@ -203,6 +206,20 @@ func addDigest(sh *node.Shard, d *command.DataDigest) error {
 		d.Add(tx, db, key, e)
 		return nil
 	})
+}
+
+// debugSession implements DEBUG LARDER-SESSION ip:port. On a leader, it also finds the sessions of forwarded clients.
+func debugSession(c session.Client, args [][]byte, _ *resp.Writer) {
+	addr := string(args[2])
+	describe := func(l *session.Loop) (lines []byte) {
+		for other := range l.Clients() {
+			if other.Addr() == addr {
+				lines = other.Describe(other.DescribeWaits(lines))
+			}
+		}
+		return lines
+	}
+	session.Gather(c, describe, func(parts [][]byte, w *resp.Writer) { w.Verbatim("txt", string(slices.Concat(parts...))) })
 }
 
 // debugShardDigests implements DEBUG LARDER-DIGESTS. It replies with the ID and the digest of each open shard,

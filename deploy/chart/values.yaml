@@ -183,6 +183,7 @@ maintenance:
   # Name of a stopped pod. An idle pod then mounts its volume, for "larder cluster recover" (see docs/kubernetes.md).
   volumeOf: ""
 
+# These three override the chart's own entries, except the labels app.kubernetes.io/name and app.kubernetes.io/instance, which select the pods.
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	helmchart "helm.sh/helm/v3/pkg/chart"
 	"helm.sh/helm/v3/pkg/chart/loader"
 	"helm.sh/helm/v3/pkg/chartutil"
 	"helm.sh/helm/v3/pkg/engine"
@@ -59,12 +60,23 @@ func render(t *testing.T, values string) manifests {
 }
 
 // renderFor is like render, for a given version of Kubernetes.
-func renderFor(t *testing.T, values string, kubernetes *chartutil.Capabilities) (m manifests) {
+func renderFor(t *testing.T, values string, kubernetes *chartutil.Capabilities) manifests {
+	t.Helper()
+	return renderChart(t, loadChart(t), values, kubernetes)
+}
+
+func loadChart(t *testing.T) *helmchart.Chart {
 	t.Helper()
 	chart, err := loader.Load("../chart")
 	if err != nil {
 		t.Fatal(err)
 	}
+	return chart
+}
+
+// renderChart is like renderFor, for a chart that the caller may have changed.
+func renderChart(t *testing.T, chart *helmchart.Chart, values string, kubernetes *chartutil.Capabilities) (m manifests) {
+	t.Helper()
 	given, err := chartutil.ReadValues([]byte(values))
 	if err != nil {
 		t.Fatal(err)

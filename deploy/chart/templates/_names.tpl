@@ -9,9 +9,25 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 
 {{- define "larder.labels" -}}
 {{ include "larder.selector" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ include "larder.labelValue" .Chart.AppVersion }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+helm.sh/chart: {{ include "larder.labelValue" (printf "%s-%s" .Chart.Name .Chart.Version) }}
+{{- end }}
+
+{{- /* A version such as 0.11.0+4fda46fd8c4e is not a valid label. */}}
+{{- define "larder.labelValue" -}}
+{{ regexReplaceAll "[^A-Za-z0-9._-]" . "_" | trunc 63 | trimAll "._-" | quote }}
+{{- end }}
+
+{{- /* Merges a list of maps, so that no key is rendered twice. Later maps take precedence, also with an empty string. */}}
+{{- define "larder.merge" -}}
+{{- $merged := dict }}
+{{- range . }}
+{{- range $key, $value := . }}
+{{- $_ := set $merged $key $value }}
+{{- end }}
+{{- end }}
+{{- toYaml $merged }}
 {{- end }}
 
 {{- define "larder.serviceAccount" -}}

@@ -18,11 +18,7 @@ imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{- with .Values.priorityClassName }}
 priorityClassName: {{ . }}
 {{- end }}
-nodeSelector:
-  kubernetes.io/arch: {{ .Values.architecture }}
-  {{- with .Values.nodeSelector }}
-  {{- toYaml . | nindent 2 }}
-  {{- end }}
+nodeSelector: {{- include "larder.merge" (list (dict "kubernetes.io/arch" .Values.architecture) .Values.nodeSelector) | nindent 2 }}
 {{- with .Values.tolerations }}
 tolerations: {{- toYaml . | nindent 2 }}
 {{- end }}

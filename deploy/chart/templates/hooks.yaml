@@ -40,12 +40,8 @@ spec:
   template:
     metadata:
       # The Services and the disruption budget must not select this pod.
-      labels:
-        app.kubernetes.io/name: {{ .Chart.Name }}-{{ .suffix }}
-        app.kubernetes.io/instance: {{ .Release.Name }}
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      {{- $identity := dict "app.kubernetes.io/name" (printf "%s-%s" .Chart.Name .suffix) "app.kubernetes.io/instance" .Release.Name }}
+      labels: {{- include "larder.merge" (list .Values.podLabels $identity) | nindent 8 }}
     spec:
       restartPolicy: Never
       automountServiceAccountToken: true

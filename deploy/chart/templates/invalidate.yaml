@@ -14,13 +14,8 @@ spec:
     matchLabels: {{- toYaml $selector | nindent 6 }}
   template:
     metadata:
-      labels: {{- merge (dict) $selector .Values.podLabels | toYaml | nindent 8 }}
-      annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "9121"
-        {{- with .Values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      labels: {{- include "larder.merge" (list .Values.podLabels $selector) | nindent 8 }}
+      annotations: {{- include "larder.merge" (list (dict "prometheus.io/scrape" "true" "prometheus.io/port" "9121") .Values.podAnnotations) | nindent 8 }}
     spec:
       automountServiceAccountToken: false
       {{- include "larder.podSettings" . | nindent 6 }}
@@ -97,10 +92,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ $name }}-invalidate
-  labels: {{- include "larder.labels" . | nindent 4 }}
-    {{- with .Values.serviceMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  labels: {{- include "larder.merge" (list (include "larder.labels" . | fromYaml) .Values.serviceMonitor.labels) | nindent 4 }}
 spec:
   selector:
     matchLabels: {{- toYaml $selector | nindent 6 }}

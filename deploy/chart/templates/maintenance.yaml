@@ -5,12 +5,8 @@ kind: Pod
 metadata:
   name: {{ include "larder.name" $ }}-maintenance
   # The Services and the disruption budget must not select this pod.
-  labels:
-    app.kubernetes.io/name: {{ $.Chart.Name }}-maintenance
-    app.kubernetes.io/instance: {{ $.Release.Name }}
-    {{- with $.Values.podLabels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  {{- $identity := dict "app.kubernetes.io/name" (printf "%s-maintenance" $.Chart.Name) "app.kubernetes.io/instance" $.Release.Name }}
+  labels: {{- include "larder.merge" (list $.Values.podLabels $identity) | nindent 4 }}
 spec:
   automountServiceAccountToken: false
   terminationGracePeriodSeconds: 1

@@ -2,6 +2,7 @@
 {{- $imageIsOld := include "larder.imageIsOld" . }}
 {{- $preStart := and .Values.safeStop.enabled (not $imageIsOld) }}
 {{- $clusterSecret := .Values.cluster.existingSecret | default (printf "%s-cluster" $name) }}
+{{- $annotations := dict "kubectl.kubernetes.io/default-container" "larder" "prometheus.io/scrape" "true" "prometheus.io/port" "9121" }}
 {{- include "larder.checkUpgrade" . }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -24,17 +25,8 @@ spec:
     matchLabels: {{- include "larder.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "larder.labels" . | nindent 8 }}
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-      annotations:
-        kubectl.kubernetes.io/default-container: larder
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "9121"
-        {{- with .Values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      labels: {{- include "larder.merge" (list (include "larder.labels" . | fromYaml) .Values.podLabels (include "larder.selector" . | fromYaml)) | nindent 8 }}
+      annotations: {{- include "larder.merge" (list $annotations .Values.podAnnotations) | nindent 8 }}
     spec:
       automountServiceAccountToken: {{ or .Values.safeStop.enabled .Values.jwt.useServiceAccount }}
       terminationGracePeriodSeconds: {{ add 300 (ternary (int .Values.safeStop.timeoutSeconds) 0 .Values.safeStop.enabled) }}

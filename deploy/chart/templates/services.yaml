@@ -64,10 +64,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ include "larder.name" . }}
-  labels: {{- include "larder.labels" . | nindent 4 }}
-    {{- with .Values.serviceMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  labels: {{- include "larder.merge" (list (include "larder.labels" . | fromYaml) .Values.serviceMonitor.labels) | nindent 4 }}
 spec:
   jobLabel: app.kubernetes.io/name
   selector:
@@ -83,9 +80,6 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ include "larder.name" . }}
-  labels: {{- include "larder.labels" . | nindent 4 }}
-    {{- with .Values.prometheusRule.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  labels: {{- include "larder.merge" (list (include "larder.labels" . | fromYaml) .Values.prometheusRule.labels) | nindent 4 }}
 spec: {{- .Files.Get "alerts.yml" | nindent 2 }}
 {{- end }}

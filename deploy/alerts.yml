@@ -1,4 +1,5 @@
 # Prometheus alerting rules. List this file under rule_files. Each summary names the first thing to check.
+# If the targets have their own label "cluster", Prometheus renames Larder's to "exported_cluster". Aggregations keep both, and "namespace".
 groups:
   - name: larder
     rules:
@@ -8,8 +9,12 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} is unreachable. Check its log."}
+      # The leader may run in another namespace, or in another Kubernetes cluster.
       - alert: LarderShardHasNoLeader
-        expr: sum by (cluster, shard) (larder_shard_leader) == 0
+        expr: >-
+          sum by (namespace, cluster, exported_cluster, shard) (larder_shard_leader) == 0
+          unless on (cluster, exported_cluster, shard) larder_shard_leader == 1
+          unless on (exported_cluster, shard) larder_shard_leader{exported_cluster!=""} == 1
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "Shard {{ $labels.shard }} has no leader: a majority of its replicas is unreachable. Run larder cluster status."}
@@ -20,13 +25,13 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The Raft term on {{ $labels.instance }} has risen by more than 10 in ten minutes. Check for throttled CPUs, packet loss and slow disks."}
       - alert: LarderReplicaIsAway
-        expr: max by (cluster, shard) (larder_shard_silent_replicas) > 0
+        expr: max by (namespace, cluster, exported_cluster, shard) (larder_shard_silent_replicas) > 0
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} of the replicas of shard {{ $labels.shard }} are unresponsive. Another failure may stop its writes. Run larder cluster status."}
       # A node whose replicas have been replaced may still run, and have clients that it cannot serve.
       - alert: LarderNodeIsUnreachable
-        expr: max by (cluster) (larder_failed_nodes) > 0 unless max by (cluster) (larder_shard_silent_replicas) > 0
+        expr: max by (namespace, cluster, exported_cluster) (larder_failed_nodes) > 0 unless max by (namespace, cluster, exported_cluster) (larder_shard_silent_replicas) > 0
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The cluster cannot reach {{ $value }} of its nodes, so their clients may fail. Run larder cluster status, and repair or remove them."}
@@ -46,17 +51,17 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} often waits for a CPU, so requests and failovers are slow. Check its CPU limit and the machine's load."}
       - alert: LarderReadReplicaIsMissing
-        expr: min by (cluster, shard) (larder_shard_read_replicas) < max by (cluster, shard) (larder_shard_read_replicas_wanted)
+        expr: min by (namespace, cluster, exported_cluster, shard) (larder_shard_read_replicas) < max by (namespace, cluster, exported_cluster, shard) (larder_shard_read_replicas_wanted)
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "Shard {{ $labels.shard }} has {{ $value }} read replicas, fewer than read-replicas specifies: nodes are unresponsive, or there are too few. Run larder cluster status."}
       - alert: LarderReadReplicaIsBehind
-        expr: max by (cluster, shard) (larder_shard_read_replica_lag_entries) > 10000
+        expr: max by (namespace, cluster, exported_cluster, shard) (larder_shard_read_replica_lag_entries) > 10000
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "A read replica of shard {{ $labels.shard }} is {{ $value }} log entries behind and returns stale values. The Cluster view of the console shows its node."}
       - alert: LarderDatabaseIsFull
-        expr: max by (cluster, db) (larder_db_full) == 1
+        expr: max by (namespace, cluster, exported_cluster, db) (larder_db_full) == 1
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.db }} has reached its MAXBYTES and refuses writes. Delete keys, or raise the limit with DB.CONFIG."}
@@ -65,22 +70,22 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} refuses requests because a database was moved or spread. Cache libraries may hide that and serve old values. larder cluster status names the commands."}
       - alert: LarderReplicaHasNoRoom
-        expr: max by (cluster) (larder_cluster_unplaced_replicas) > 0
+        expr: max by (namespace, cluster, exported_cluster) (larder_cluster_unplaced_replicas) > 0
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $value }} shards lack a replica because no node has room for it. Add nodes. larder cluster status names the missing space."}
       - alert: LarderReplicasAreUneven
-        expr: max by (cluster) (larder_cluster_replica_imbalance) > 1.5
+        expr: max by (namespace, cluster, exported_cluster) (larder_cluster_replica_imbalance) > 1.5
         for: 30m
         labels: {severity: warning}
         annotations: {summary: "A node has {{ $value }} times its share of replicas. Run larder cluster rebalance, or add nodes to the smallest zone."}
       - alert: LarderSlotsAreUneven
-        expr: max by (cluster) (larder_cluster_slot_imbalance) > 1.5 unless max by (cluster) (larder_cluster_replica_imbalance) > 1.5
+        expr: max by (namespace, cluster, exported_cluster) (larder_cluster_slot_imbalance) > 1.5 unless max by (namespace, cluster, exported_cluster) (larder_cluster_replica_imbalance) > 1.5
         for: 30m
         labels: {severity: warning}
         annotations: {summary: "A node has {{ $value }} times its share of slots, because the shards differ in size. Run larder cluster reshard with the current number of shards."}
       - alert: LarderDocumentIsLarge
-        expr: max by (cluster) (larder_cluster_document_bytes) > 6 * 1024 * 1024
+        expr: max by (namespace, cluster, exported_cluster) (larder_cluster_document_bytes) > 6 * 1024 * 1024
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The cluster metadata is {{ $value }} bytes. At 8 MiB, changes that enlarge it are rejected. Delete unused ACL users or rules."}
@@ -89,6 +94,11 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} is out of disk space, and rejects writes that add data. Free up space, or raise maxdisk if it is set."}
+      - alert: LarderRefusesWrites
+        expr: larder_writes_refused == 1 unless ignoring (cause) larder_disk_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} rejects writes that add data, with the cause {{ $labels.cause }}. See docs/disk-space.md."}
       - alert: LarderDiskIsNearlyFull
         expr: larder_disk_left_bytes / (larder_disk_size_bytes > 0) < 0.1
         for: 5m
@@ -142,7 +152,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has not verified its files for three times scrub-interval. Check larder cluster status."}
       - alert: LarderUpgradeIsPending
-        expr: max by (cluster) (larder_cluster_upgrade_pending) == 1
+        expr: max by (namespace, cluster, exported_cluster) (larder_cluster_upgrade_pending) == 1
         for: 3d
         labels: {severity: warning}
         annotations: {summary: "An upgrade has not been finalized for three days, so some features are unavailable. larder cluster status shows the cause."}
@@ -166,32 +176,32 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The standby cluster of {{ $labels.instance }} lags its source by {{ $value }} seconds more than follow-delay. Check standby_last_error in INFO persistence."}
       - alert: LarderFeedLags
-        expr: max by (cluster, db, feed) (larder_feed_lag_seconds) > 300
+        expr: max by (namespace, cluster, exported_cluster, db, feed) (larder_feed_lag_seconds) > 300
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "A consumer group of the feed {{ $labels.feed }} is {{ $value }} seconds behind. Check its consumers, or remove an abandoned group with XGROUP DESTROY."}
       - alert: LarderFeedIsFull
-        expr: max by (cluster, db, feed) (larder_feed_full) == 1
+        expr: max by (namespace, cluster, exported_cluster, db, feed) (larder_feed_full) == 1
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "The feed {{ $labels.feed }} has reached its limit, and rejects writes until its consumers catch up."}
       - alert: LarderInvalidationLags
-        expr: max by (slot) (larder_invalidate_lag_seconds) > 30
+        expr: max by (namespace, cluster, slot) (larder_invalidate_lag_seconds) > 30
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "larder invalidate is {{ $value }} seconds behind PostgreSQL on the slot {{ $labels.slot }}, so cached values may be stale. Check its log."}
       - alert: LarderInvalidationHasStopped
-        expr: max by (slot) (max_over_time(larder_invalidate_active[1d])) == 1 unless max by (slot) (larder_invalidate_active) == 1
+        expr: max by (namespace, cluster, slot) (max_over_time(larder_invalidate_active[1d])) == 1 unless max by (namespace, cluster, slot) (larder_invalidate_active) == 1
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "No larder invalidate follows the slot {{ $labels.slot }}: cached values become stale, and PostgreSQL retains WAL. Check its log."}
       - alert: LarderInvalidationIsDegraded
-        expr: max by (slot, rule, remedy) (larder_invalidate_degraded) == 1
+        expr: max by (namespace, cluster, slot, rule, remedy) (larder_invalidate_degraded) == 1
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "larder invalidate cannot delete single keys for the rule {{ $labels.rule }}, and purges its prefix instead. Remedy: {{ $labels.remedy }}"}
       - alert: LarderInvalidationRetainsWAL
-        expr: max by (slot) (larder_invalidate_retained_wal_bytes) > 10e9
+        expr: max by (namespace, cluster, slot) (larder_invalidate_retained_wal_bytes) > 10e9
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "PostgreSQL retains over 10 GB of WAL for the slot {{ $labels.slot }}. Check for long transactions, and the log of larder invalidate."}
@@ -215,13 +225,24 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "The TLS files of {{ $labels.instance }} are unusable. It keeps any previous certificate, but only until a restart. Check tls_files_error in INFO."}
+      - alert: LarderACLFileIsUnusable
+        expr: larder_aclfile_unusable == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} cannot apply its aclfile, so revoked passwords may still work. Check its log."}
+      # Kubernetes takes minutes to update the file on all nodes.
+      - alert: LarderACLFileDiffers
+        expr: larder_aclfile_differs == 1 unless larder_aclfile_unusable == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "The cluster's users differ from the aclfile of {{ $labels.instance }}. Its log names them. Update the file, or run ACL LOAD there."}
       - alert: LarderTokenKeysAreStale
         expr: larder_jwt_keys_age_seconds > 900
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} cannot load jwt-keys, so it rejects tokens that are signed with a new key. Check jwt_keys_error in INFO."}
       - alert: LarderServesStaleValues
-        expr: sum by (cluster) (rate(larder_cache_fetch_total{state="stale"}[10m])) > 0.05 * sum by (cluster) (rate(larder_cache_fetch_total[10m]))
+        expr: sum by (namespace, cluster, exported_cluster) (rate(larder_cache_fetch_total{state="stale"}[10m])) > 0.05 * sum by (namespace, cluster, exported_cluster) (rate(larder_cache_fetch_total[10m]))
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "More than 5% of CACHE.FETCH replies are stale. The application that refreshes the values may be down."}

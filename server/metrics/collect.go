@@ -178,6 +178,13 @@ func (s *scrape) field(section, field, value string) {
 		}
 		s.send("larder_backup_failed", "Whether the last backup attempt failed.", prometheus.GaugeValue, failed, nil)
 		return
+	case field == "larder_writes_refused_cause":
+		refused := 0.0
+		if value != "none" {
+			refused = 1
+		}
+		s.send("larder_writes_refused", "Whether writes that add data are rejected, with the cause.", prometheus.GaugeValue, refused, []label{{"cause", value}})
+		return
 	case clusterNames[field].name != "":
 		if n, ok := number(value); ok {
 			m := clusterNames[field]

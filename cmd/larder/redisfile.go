@@ -1,16 +1,21 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/larder-db/larder/cmd/transfer"
 )
 
 type exportFileCmd struct {
-	File      string   `arg:"" help:"The RDB file to write. An existing file is replaced once the new one is complete."`
-	From      string   `help:"The server, or any node of a cluster." default:"127.0.0.1:6379" placeholder:"HOST:PORT"`
-	EncryptTo []string `name:"encrypt-to" help:"Encrypt the file for these age public keys, or for the keys in these files." placeholder:"KEY"`
+	File            string   `arg:"" help:"The RDB file to write. An existing file is replaced once the new one is complete."`
+	From            string   `help:"The server, or any node of a cluster." default:"127.0.0.1:6379" placeholder:"HOST:PORT"`
+	EncryptTo       []string `name:"encrypt-to" help:"Encrypt the file for these age public keys, or for the keys in these files." placeholder:"KEY"`
+	Format          string   `help:"The file's format: redis, or valkey for Valkey 9.0 or later, which needs it for TTLs of hash fields." enum:"redis,valkey" default:"redis"`
+	SkipUnsupported bool     `name:"skip-unsupported" help:"Omit the keys that the format cannot hold, instead of failing."`
 	clientFlags
 }
 
@@ -19,11 +24,18 @@ func (c *exportFileCmd) Run() error {
 	if err != nil {
 		return err
 	}
-	done, err := transfer.Export{Path: c.File, From: c.From, Dialer: dialer, EncryptTo: c.EncryptTo, Progress: new(progress).printStep}.Run()
+	done, err := transfer.Export{
+		Path: c.File, From: c.From, Dialer: dialer, EncryptTo: c.EncryptTo, Progress: new(progress).printStep,
+		ForValkey: c.Format == "valkey", SkipUnsupported: c.SkipUnsupported,
+	}.Run()
 	if err != nil {
 		return err
 	}
 	fmt.Printf("%d keys exported in %s, %.1f MB\n", done.Keys, done.Took.Round(time.Millisecond), float64(done.Bytes)/1e6)
+	fmt.Printf("the file loads in %s\n", &done.Requirements)
+	if !done.Requirements.SuitsValkey() {
+		fmt.Println("for Valkey, export with --format valkey")
+	}
 	if done.Nodes > 1 {
 		fmt.Printf("the file combines snapshots of %d nodes, each from a different point in time\n", done.Nodes)
 	}
@@ -35,6 +47,12 @@ func (c *exportFileCmd) Run() error {
 	}
 	for _, name := range done.OmittedIndexes {
 		fmt.Printf("search index %.100q was not exported: run its FT.CREATE command again\n", name)
+	}
+	for _, reason := range slices.Sorted(maps.Keys(done.Skipped)) {
+		fmt.Printf("%d keys were skipped: %s\n", done.Skipped[reason], reason)
+	}
+	if len(done.Skipped) > 0 {
+		return exitError{errors.New("not everything was exported"), exitPartly}
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/larder-db/larder/engine/value/rdb"
@@ -22,6 +23,9 @@ type Export struct {
 	Dialer Dialer
 	// EncryptTo lists age public keys, or paths of files with such keys. If it is empty, the file is not encrypted.
 	EncryptTo []string
+	// ForValkey selects the format of Valkey 9. SkipUnsupported omits the keys that the file cannot hold, instead of failing.
+	ForValkey       bool
+	SkipUnsupported bool
 	// Progress, if set, is called about once per second.
 	Progress func(step string, written, size uint64, keys int64)
 }
@@ -38,16 +42,21 @@ type Exported struct {
 	IndexCommands []string
 	// OmittedIndexes names the search indexes of a Redis or Valkey cluster, which the file lacks.
 	OmittedIndexes []string
+	// Skipped counts the keys that SkipUnsupported has omitted, by reason.
+	Skipped map[string]int64
+	// Requirements tells which servers load the file.
+	Requirements rdb.Requirements
 }
 
 // exporter is the state of a running Export.
 type exporter struct {
 	*Export
-	withoutKeys bool          // request only functions and index definitions
-	indexes     *indexTracker // the indexes of the snapshots that have been read
-	feeds       []rdb.Feed    // likewise
-	result      Exported
-	lastReport  time.Time
+	withoutKeys   bool          // request only functions and index definitions
+	indexes       *indexTracker // the indexes of the snapshots that have been read
+	feeds         []rdb.Feed    // likewise
+	sourceVersion int           // of the last snapshot that has been read
+	result        Exported
+	lastReport    time.Time
 }
 
 // Run writes the file under a temporary name and renames it to o.Path when it is complete, so a failed export leaves an
@@ -113,12 +122,13 @@ func (o Export) attempt() (*Exported, error) {
 		return nil, err
 	}
 	parts, verify, err := t.snapshotParts()
+	isUnchanged := len(parts) == 1 && parts[0].shard == "" && !o.ForValkey
 	switch {
 	case err != nil:
-	case len(parts) == 1 && parts[0].shard == "":
+	case isUnchanged:
 		err = x.exportNode(out, parts[0])
 	default:
-		err = x.exportCluster(out, parts, verify)
+		err = x.exportMerged(out, parts, verify)
 	}
 	if err == nil {
 		err = out.finish(x.result.Bytes)
@@ -136,7 +146,7 @@ func (o Export) attempt() (*Exported, error) {
 		return nil, err
 	}
 	x.result.IndexCommands, x.result.OmittedIndexes = x.indexes.createCommands()
-	if x.result.Nodes == 1 { // the snapshot was copied unchanged
+	if isUnchanged {
 		x.result.OmittedIndexes = nil
 	}
 	x.result.Took = time.Since(begun)
@@ -146,19 +156,23 @@ func (o Export) attempt() (*Exported, error) {
 // exportNode copies the RDB snapshot of a single node to file unchanged.
 func (x *exporter) exportNode(file *exportWriter, n snapshotPart) (err error) {
 	x.result.Nodes = 1
-	x.result.Bytes, err = x.readSnapshot(n, file, func(*rdb.File, *rdb.Item) error { return nil })
+	x.result.Bytes, err = x.readSnapshot(n, file, func(_ *rdb.File, it *rdb.Item) error {
+		x.result.Requirements.Add(it)
+		return nil
+	})
+	x.result.Requirements.Version = x.sourceVersion
 	return err
 }
 
-// exportCluster merges the snapshots of a cluster's masters or shards into one file; see Target.snapshotParts.
-func (x *exporter) exportCluster(file *exportWriter, parts []snapshotPart, verify func() error) error {
+// exportMerged merges the snapshots of one or more masters or shards into a new file; see Target.snapshotParts.
+func (x *exporter) exportMerged(file *exportWriter, parts []snapshotPart, verify func() error) error {
 	var out *rdb.FileWriter
 	libraries := map[string]bool{}
 	for _, n := range parts {
 		x.result.Nodes++
 		_, err := x.readSnapshot(n, nil, func(f *rdb.File, it *rdb.Item) error {
 			if out == nil {
-				out = rdb.NewFileWriter(file, f.Version)
+				out = x.beginFile(file, f.Version)
 			}
 			if it.Library != nil {
 				name := libraryName(it.Library)
@@ -167,7 +181,7 @@ func (x *exporter) exportCluster(file *exportWriter, parts []snapshotPart, verif
 				}
 				libraries[name] = true
 			}
-			return out.Copy(it)
+			return x.copyItem(out, it)
 		})
 		if err != nil {
 			return err
@@ -177,12 +191,41 @@ func (x *exporter) exportCluster(file *exportWriter, parts []snapshotPart, verif
 		return err
 	}
 	if out == nil {
-		out = rdb.NewFileWriter(file, rdb.FileVersion)
+		out = x.beginFile(file, rdb.FileVersion)
 	}
 	if err := errors.Join(x.indexes.writePending(out), writeFeeds(out, x.feeds), out.Close()); err != nil {
 		return err
 	}
 	x.result.Bytes = file.size()
+	return nil
+}
+
+// beginFile returns the writer of a merged file, in Valkey's version if that was requested.
+func (x *exporter) beginFile(file io.Writer, version int) *rdb.FileWriter {
+	if x.ForValkey {
+		version = rdb.ValkeyVersion
+	}
+	x.result.Requirements.Version = version
+	return rdb.NewFileWriter(file, version)
+}
+
+// copyItem adds an item to a merged file, or records that it was skipped.
+func (x *exporter) copyItem(out *rdb.FileWriter, it *rdb.Item) error {
+	err := out.Copy(it)
+	if !errors.Is(err, rdb.ErrKind) {
+		x.result.Requirements.Add(it)
+		return err
+	}
+	if !x.SkipUnsupported {
+		return fmt.Errorf("key %.100q of database %d: %w; --skip-unsupported omits such keys", it.Key, it.DB, err)
+	}
+	if x.result.Skipped == nil {
+		x.result.Skipped = map[string]int64{}
+	}
+	x.result.Skipped[strings.TrimPrefix(err.Error(), rdb.ErrKind.Error()+": ")]++
+	if it.Key != nil {
+		x.result.Keys--
+	}
 	return nil
 }
 
@@ -243,7 +286,7 @@ func (x *exporter) readSnapshot(n snapshotPart, copies io.Writer, visit func(f *
 	if !errors.Is(err, io.EOF) {
 		return 0, fmt.Errorf("%s: %w", n.address, x.explainBreak(n, err))
 	}
-	size = f.Offset()
+	size, x.sourceVersion = f.Offset(), f.Version
 	x.indexes.addFile(&f.Search)
 	x.feeds = rdb.MergeFeeds(x.feeds, f.Feeds...)
 	if mark != nil {

@@ -329,10 +329,13 @@ func (f *feed) skipUnknown(name string, args [][]byte) error {
 }
 
 // restorable converts the payload of a RESTORE command, which a newer Redis or Valkey may have written, to a version
-// that Larder accepts. It returns other commands unchanged. It returns an error only if the value's type is unknown.
+// that Larder accepts. In other commands it caps the deadlines of fields. It returns an error only if the value's type is unknown.
 func restorable(row *command.Command, args [][]byte) ([][]byte, error) {
-	if row == nil || row.Name != "RESTORE" || len(args) < 4 {
+	if row == nil || len(args) < 4 {
 		return args, nil
+	}
+	if row.Name != "RESTORE" {
+		return withCappedDeadline(row.Name, args), nil
 	}
 	payload, err := rdb.Portable(args[3])
 	if errors.Is(err, rdb.ErrUnknown) {

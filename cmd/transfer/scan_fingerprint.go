@@ -73,7 +73,7 @@ func (p *fingerprint) add(o rdb.Object) {
 	case value.Hash:
 		if o.Timed != nil {
 			for f := range o.Timed {
-				each(mixNumber(mix(1, f.Name, f.Value), uint64(f.Deadline)))
+				each(mixNumber(mix(1, f.Name, f.Value), uint64(capDeadline(f.Deadline))))
 			}
 			return
 		}

@@ -365,7 +365,7 @@ func (a valueReader) readDeadlines(command, keyword string, key []byte, fields [
 	}
 	for i := range r.list {
 		if i < len(fields) && r.list[i].n > 0 {
-			fields[i].Deadline, some = r.list[i].n, true
+			fields[i].Deadline, some = capDeadline(r.list[i].n), true
 		}
 	}
 	return some, err

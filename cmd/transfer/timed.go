@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/engine/value/rdb"
 )
 
@@ -78,7 +79,7 @@ func (l *loader) addTimed(it *rdb.Item, kind value.Kind, part []value.Field) err
 		for n < len(part) && part[n].Deadline == at {
 			n++
 		}
-		expire := [][]byte{[]byte(end), it.Key, strconv.AppendInt(nil, at, 10), []byte(word), strconv.AppendInt(nil, int64(n), 10)}
+		expire := [][]byte{[]byte(end), it.Key, strconv.AppendInt(nil, capDeadline(at), 10), []byte(word), strconv.AppendInt(nil, int64(n), 10)}
 		for _, f := range part[:n] {
 			expire = append(expire, f.Name)
 		}
@@ -87,4 +88,31 @@ func (l *loader) addTimed(it *rdb.Item, kind value.Kind, part []value.Field) err
 		}
 	}
 	return l.sink.AskAll(it.DB, it.Key, all, func(ServerError) bool { return false })
+}
+
+// capDeadline returns the nearest deadline of a field that commands accept. Their limit is in the year 4199, and Valkey has none.
+func capDeadline(at int64) int64 { return min(at, collection.LastDeadline) }
+
+// withCappedDeadline applies capDeadline to the two commands with which Valkey logs and replicates the TTLs of fields. args has at
+// least four elements.
+func withCappedDeadline(name string, args [][]byte) [][]byte {
+	position := 0
+	switch name {
+	case "HPEXPIREAT":
+		position = 2
+	case "HSETEX":
+		for i := 2; i+1 < len(args) && !bytes.EqualFold(args[i], []byte("FIELDS")); i++ {
+			if bytes.EqualFold(args[i], []byte("PXAT")) {
+				position = i + 1
+			}
+		}
+	}
+	if position == 0 {
+		return args
+	}
+	if at, ok := value.ParseInt(args[position]); ok && capDeadline(at) != at {
+		args = slices.Clone(args)
+		args[position] = strconv.AppendInt(nil, capDeadline(at), 10)
+	}
+	return args
 }

@@ -15,18 +15,26 @@ const (
 )
 
 // FileWriter writes an RDB file sequentially. It buffers little more than one element of a value. It must not be used after a
-// method has returned an error.
+// method has returned an error, unless it has refused a value that Valkey lacks.
 type FileWriter struct {
-	out io.Writer
-	buf []byte
-	crc uint64
-	db  int
+	out    io.Writer
+	buf    []byte
+	crc    uint64
+	db     int
+	valkey bool
 }
 
 // NewFileWriter returns a writer for a file of the given version: FileVersion, Version if the file has functions or streams, or
-// TimedVersion if it has deadlines of fields.
+// TimedVersion if it has deadlines of fields. With ValkeyVersion, the writer converts values to Valkey's types. For a value that
+// Valkey lacks, it writes nothing and returns an error that wraps ErrKind.
 func NewFileWriter(out io.Writer, version int) *FileWriter {
-	return &FileWriter{out: out, buf: fmt.Appendf(nil, "REDIS%04d", version), crc: ^uint64(0), db: -1}
+	f := &FileWriter{out: out, crc: ^uint64(0), db: -1, valkey: version >= ValkeyVersion}
+	if f.valkey {
+		f.buf = fmt.Appendf(nil, "VALKEY%03d", version)
+	} else {
+		f.buf = fmt.Appendf(nil, "REDIS%04d", version)
+	}
+	return f
 }
 
 // Aux writes an auxiliary field, which readers may ignore.
@@ -45,7 +53,16 @@ func (f *FileWriter) Key(db int, key []byte, expire int64, o Object) error {
 	if err != nil {
 		return err
 	}
-	b, err := appendObject(f.appendKeyHeader(&Item{DB: db, Key: key, Expire: expire}, typ), o, f.flushIfFull)
+	it := &Item{DB: db, Key: key, Expire: expire}
+	if f.valkey {
+		if err := checkValkeyHas(o); err != nil {
+			return err
+		}
+		if o.Timed != nil {
+			return f.writeValkeyHash(it, o)
+		}
+	}
+	b, err := appendObject(f.appendKeyHeader(it, typ), o, f.flushIfFull)
 	if err != nil {
 		return err
 	}
@@ -63,7 +80,7 @@ func (f *FileWriter) appendKeyHeader(it *Item, typ byte) []byte {
 	if it.Expire != 0 {
 		b = binary.LittleEndian.AppendUint64(append(b, opcodeExpireMillis), uint64(it.Expire))
 	}
-	if it.Protected {
+	if it.Protected && !f.valkey {
 		b = append(b, opcodeProtected)
 	}
 	return appendString(append(b, typ), it.Key)
@@ -76,6 +93,12 @@ func (f *FileWriter) Copy(it *Item) error {
 		return fmt.Errorf("%w: %s", ErrKind, it.Foreign)
 	case it.Key == nil:
 		return f.Library(it.Library)
+	case f.valkey && !it.Part.isSharedWithValkey(): // these types have only one part
+		o, err := it.Part.Object()
+		if err != nil {
+			return err
+		}
+		return f.Key(it.DB, it.Key, it.Expire, o)
 	}
 	b := f.buf
 	if !it.Further {

@@ -9,8 +9,6 @@ import (
 )
 
 const (
-	// valkeyVersion is the first RDB version that is specific to Valkey.
-	valkeyVersion = 80
 	// uncheckedVersion is the RDB version of Redis 8.10, which propagates HIMPORT to its replicas and its AOF as a RESTORE whose
 	// checksum is 0.
 	uncheckedVersion = 15
@@ -28,7 +26,7 @@ func Portable(payload []byte) ([]byte, error) {
 	if version <= MaxVersion {
 		return payload, nil
 	}
-	if unchecked := sum == 0 && version >= uncheckedVersion && version < valkeyVersion; !unchecked && sum != checksum(payload[:len(payload)-8]) {
+	if unchecked := sum == 0 && version >= uncheckedVersion && version < ValkeyVersion; !unchecked && sum != checksum(payload[:len(payload)-8]) {
 		return nil, ErrFooter
 	}
 	converted, err := portableBody(body, version)
@@ -42,7 +40,7 @@ func Portable(payload []byte) ([]byte, error) {
 func portableBody(body []byte, version uint16) (_ []byte, err error) {
 	w, typ := windowOver(body), body[0]
 	switch {
-	case version < valkeyVersion:
+	case version < ValkeyVersion:
 		if typ, err = skipKeyPrefix(w); err != nil {
 			return nil, err
 		}

@@ -52,6 +52,8 @@ const (
 	TimedVersion = 12
 	// MaxVersion is the highest version of a payload that can be read without Portable.
 	MaxVersion = TimedVersion
+	// ValkeyVersion is the RDB version of Valkey 9, the first that is specific to Valkey.
+	ValkeyVersion = 80
 
 	version7_2 = 11
 

@@ -177,10 +177,10 @@ func (s *valkeyFields) next() (b []byte, more bool, err error) {
 	if s.lastDeadline, err = s.r.readTimestamp(); err != nil {
 		return nil, false, err
 	}
-	if s.lastDeadline < -1 || s.lastDeadline > maxDeadline {
+	if s.lastDeadline < -1 {
 		return nil, false, formatError("a field's deadline is out of range")
 	}
-	s.lastDeadline = max(s.lastDeadline, 0)
+	s.lastDeadline = min(max(s.lastDeadline, 0), maxDeadline) // Valkey has no limit
 	return b, true, nil
 }
 

@@ -31,7 +31,9 @@ type Bucket interface {
 type Object struct {
 	Name   string
 	Size   int64
-	Stored time.Time // by the bucket's clock; zero if unknown
+	Stored time.Time // by the bucket's clock; zero if unknown. A copy of the location has other times
+	// StorageClass is S3's, such as GLACIER, or empty.
+	StorageClass string
 }
 
 // MaxObject is the maximum size of an object in bytes.

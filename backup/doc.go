@@ -36,6 +36,9 @@
 //	timeline.go           the time of the whole cluster, across steps of its clock; see also timeline_origin.go
 //	resolve.go            the meaning of a target's date
 //	plan.go, plan_cuts.go how to restore a target; plan_points.go finds the restore points before it
+//	plan_skipped.go       whether a plan may skip a faulty backup
+//	lineage.go            which cluster has replaced which; lineage_activity.go finds when one stopped
+//	read_result.go        absent, damaged and unreadable objects; cold.go detects cold storage
 //	topology.go           shards that were added or removed after a backup
 //	handover.go           cuts that leave each migrating slot with one owner
 //	standby.go            complete restore points; follower.go finds the newest one that a standby can reach

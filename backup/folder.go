@@ -195,7 +195,7 @@ func (f *Folder) walk(ctx context.Context, dir, prefix, after string, visit func
 			if more, err := f.walk(ctx, name, prefix, after, visit); !more || err != nil {
 				return more, err
 			}
-		case strings.HasPrefix(name, prefix) && name > after && !visit(Object{name, i.Size(), i.ModTime()}):
+		case strings.HasPrefix(name, prefix) && name > after && !visit(Object{Name: name, Size: i.Size(), Stored: i.ModTime()}):
 			return false, nil
 		}
 	}

@@ -243,7 +243,7 @@ func (f *Follower) searchAmong(ctx context.Context, s Search, times []int64) (fo
 			continue
 		}
 		found.Newest = max(found.Newest, times[i])
-		if errors.Is(err, ErrNotFound) || errors.Is(err, ErrDamaged) {
+		if resultOf(err).isLost() {
 			if times[i] == found.Newest {
 				found.Missing = err
 			}
@@ -373,7 +373,7 @@ func (f *Follower) CheckBackups(ctx context.Context, m Mark, until int64, hasGap
 		return err
 	}
 	for _, b := range slices.Backward(backups) {
-		if b.Manifest == nil && !errors.Is(b.Fault, ErrUnfinished) && !errors.Is(b.Fault, ErrManifest) && !errors.Is(b.Fault, ErrNotFound) {
+		if resultOf(b.Fault) == objectUnreadable {
 			return b.Fault
 		}
 		if !b.Whole() || b.Manifest.Ended > until {
@@ -391,24 +391,23 @@ func (f *Follower) CheckBackups(ctx context.Context, m Mark, until int64, hasGap
 	return nil
 }
 
-// listBackupsAround returns the sizes of the objects of the backups that may have ended between two dates. If the clock has stepped,
+// listBackupsAround returns the objects of the backups that may have ended between two dates. If the clock has stepped,
 // those are all backups.
-func (f *Follower) listBackupsAround(ctx context.Context, since, until int64, hasStepped bool) (map[string]int64, error) {
+func (f *Follower) listBackupsAround(ctx context.Context, since, until int64, hasStepped bool) ([]Object, error) {
 	if hasStepped {
 		return f.Place.backupObjects(ctx, f.Cluster)
 	}
 	dir := backupDir(f.Cluster, "") + "/"
 	nameAt := func(ms int64) string { return dir + time.UnixMilli(min(ms, maxMarkTime)).UTC().Format(nameLayout) }
 	first, atMark, end := nameAt(since-maxBackupDuration.Milliseconds()), nameAt(since), nameAt(min(until, maxMarkTime)+1000)
-	objects, err := f.Place.bucket.listSizesAfter(ctx, dir, first)
+	objects, err := f.Place.bucket.listObjects(ctx, dir, first)
 	if err != nil {
 		return nil, fmt.Errorf("%s cannot be listed: %w", f.Place.bucket.Describe(), err)
 	}
-	for name := range objects { // of the backups that began before since, only the last can have ended after it
-		if name < atMark && path.Base(name) == manifestName {
-			first = max(first, path.Dir(name))
+	for _, o := range objects { // of the backups that began before since, only the last can have ended after it
+		if o.Name < atMark && path.Base(o.Name) == manifestName {
+			first = max(first, path.Dir(o.Name))
 		}
 	}
-	maps.DeleteFunc(objects, func(name string, _ int64) bool { return name < first || name > end })
-	return objects, nil
+	return slices.DeleteFunc(objects, func(o Object) bool { return o.Name < first || o.Name > end }), nil
 }

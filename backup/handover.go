@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -149,9 +148,6 @@ func (p *Plan) alignHandovers(ctx context.Context, a *anchor) (err error) {
 	return nil
 }
 
-// isLogFault reports whether an error is about the content of the stored log, and not a failure of the bucket.
-func isLogFault(err error) bool { return errors.Is(err, ErrDamaged) || errors.Is(err, ErrMixedLog) }
-
 // Fault returns the damage that planning has found in the log, at which a restore would fail, or nil.
 func (p *Plan) Fault() error { return p.logFault }
 
@@ -172,7 +168,7 @@ func (h *History) checkHandovers(ctx context.Context, p *Plan, t Target) error {
 	if p.anchor.Shards == nil || t.Index > 0 && len(h.shardsFrom(p.Backup.Manifest)) == 1 {
 		return nil
 	}
-	if err := p.alignHandovers(ctx, &p.anchor); isLogFault(err) {
+	if err := p.alignHandovers(ctx, &p.anchor); resultOf(err) == objectDamaged {
 		p.logFault = err // the logs of the other shards may still be of use, as to a repair
 		return nil
 	} else if err != nil {

@@ -390,9 +390,17 @@ type Hole struct {
 	From, To    int64 // the shard's clock; To is 0 if no backup follows, which makes the later log unusable
 }
 
+// hasArchivedLog reports whether the run has chunks other than those of backups.
+func (r *run) hasArchivedLog() bool {
+	return slices.ContainsFunc(r.log, func(s Stretch) bool { return s.Backup == "" })
+}
+
 // Holes returns the gaps in the archived logs, ordered by shard and position.
 func (h *History) Holes() (list []Hole) {
 	for shard, runs := range h.shards {
+		for len(runs) > 0 && !runs[len(runs)-1].hasArchivedLog() { // the log before the last backups may still await its upload
+			runs = runs[:len(runs)-1]
+		}
 		logged := false
 		for i := range runs {
 			r := &runs[i]
@@ -403,7 +411,7 @@ func (h *History) Holes() (list []Hole) {
 				}
 				list = append(list, hole)
 			}
-			logged = logged || slices.ContainsFunc(r.log, func(s Stretch) bool { return s.Backup == "" })
+			logged = logged || r.hasArchivedLog()
 		}
 	}
 	slices.SortFunc(list, func(a, b Hole) int { return cmp.Or(cmp.Compare(a.Shard, b.Shard), comparePositions(a.After, b.After)) })

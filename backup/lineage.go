@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -32,10 +33,26 @@ func (p *Place) PutPredecessor(ctx context.Context, clusterID, predecessorID str
 type clusterRecord struct {
 	predecessor string    // "" if none is recorded
 	first, last time.Time // of its complete backups; zero if it has none
+	backups     []*Backup
 }
 
 // lineage holds the records of all clusters at a location, by ID.
 type lineage map[string]*clusterRecord
+
+// readPredecessor returns the ID of a cluster's predecessor, or "" if none is recorded.
+func (p *Place) readPredecessor(ctx context.Context, clusterID string) (string, error) {
+	name := path.Join(clusterID, predecessorName)
+	text, err := p.bucket.get(ctx, name, func(text []byte) error {
+		if !clusterIDPattern.Match(bytes.TrimSpace(text)) {
+			return fmt.Errorf("%w: %s must contain the ID of the cluster from which that one was restored", ErrDamaged, name)
+		}
+		return nil
+	})
+	if resultOf(err) == objectAbsent {
+		return "", nil
+	}
+	return string(bytes.TrimSpace(text)), err
+}
 
 func (p *Place) loadLineage(ctx context.Context) (lineage, error) {
 	ids, err := p.listClusters(ctx, "")
@@ -44,15 +61,15 @@ func (p *Place) loadLineage(ctx context.Context) (lineage, error) {
 	}
 	l := lineage{}
 	for _, id := range ids {
-		text, err := p.bucket.get(ctx, path.Join(id, predecessorName), nil)
-		if err != nil && !errors.Is(err, ErrNotFound) {
+		predecessor, err := p.readPredecessor(ctx, id)
+		if err != nil {
 			return nil, err
 		}
 		backups, err := p.List(ctx, id)
 		if err != nil {
 			return nil, err
 		}
-		r := &clusterRecord{predecessor: string(text)}
+		r := &clusterRecord{predecessor: predecessor, backups: backups}
 		for _, b := range backups {
 			// A damaged backup counts: to fail on it is better than to restore the predecessor's older data.
 			if errors.Is(b.Fault, ErrUnfinished) {
@@ -96,55 +113,41 @@ type Succession struct {
 	// Chain lists the cluster that was selected and the successors that replaced it, in order. It is empty if no single
 	// cluster was selected.
 	Chain []string
-	// Rivals are successors of the last cluster in Chain that did not clearly replace it.
+	// Rivals are successors of clusters in Chain that ran beside their predecessors.
 	Rivals []string
 }
 
 // Latest follows the successors of the cluster whose ID begins with prefix or, without a prefix, of the only cluster that has no
-// predecessor here. If at is not zero, it ignores successors that have no backup from before that time.
+// predecessor here. If at is not zero, it ignores successors that have no backup from before that time. The error wraps
+// ErrClusters if several clusters have replaced the same one.
 func (p *Place) Latest(ctx context.Context, prefix string, at time.Time) (s Succession, err error) {
 	l, err := p.loadLineage(ctx)
 	if err != nil {
 		return s, err
 	}
 	next := l.withBackups(func(id string) bool { return strings.HasPrefix(id, prefix) && (prefix != "" || l.ancestor(id) == "") })
-	if len(next) != 1 {
-		return s, nil
-	}
-	for {
+	for len(next) == 1 {
 		current := next[0]
 		s.Chain = append(s.Chain, current)
-		next = l.withBackups(func(id string) bool {
+		successors := l.withBackups(func(id string) bool {
 			return l.ancestor(id) == current && !slices.Contains(s.Chain, id) && (at.IsZero() || !l[id].first.After(at))
 		})
-		if len(next) != 1 {
-			s.Rivals = next
-			return s, nil
+		next = nil
+		for _, id := range successors {
+			isRival, err := p.wasActiveAfter(ctx, current, l[current], l[id].first.Add(overlapTolerance))
+			switch {
+			case err != nil:
+				return s, fmt.Errorf("cannot tell whether cluster %.8s has replaced cluster %.8s: %w", id, current, err)
+			case isRival:
+				s.Rivals = append(s.Rivals, id)
+			default:
+				next = append(next, id)
+			}
 		}
-		active, err := p.lastActivity(ctx, current, l[current].last)
-		if err != nil {
-			return s, err
-		}
-		if active.Sub(l[next[0]].first) > overlapTolerance {
-			s.Rivals = next
-			return s, nil
+		if len(next) > 1 {
+			return s, fmt.Errorf("%s %w that have replaced cluster %.8s: choose one with LOCATION#ID: %s",
+				p.bucket.Describe(), ErrClusters, current, strings.Join(next, ", "))
 		}
 	}
-}
-
-// lastActivity returns the later of lastBackup and the last time at which a node of the cluster renewed its claim.
-func (p *Place) lastActivity(ctx context.Context, clusterID string, lastBackup time.Time) (last time.Time, err error) {
-	last = lastBackup
-	err = p.bucket.withRetries(ctx, func() error {
-		for o, err := range p.bucket.List(ctx, path.Join(clusterID, "writers")+"/", "") {
-			if err != nil {
-				return fmt.Errorf("%s cannot be listed: %w", p.bucket.Describe(), err)
-			}
-			if o.Stored.After(last) {
-				last = o.Stored
-			}
-		}
-		return nil
-	})
-	return last, err
+	return s, nil
 }

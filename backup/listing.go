@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 )
@@ -66,23 +65,22 @@ func (p *Place) HasCluster(ctx context.Context, clusterID string) (found bool, e
 	return found, err
 }
 
-// backupObjects returns the sizes of the objects of all backups of the clusters whose IDs begin with prefix.
-func (p *Place) backupObjects(ctx context.Context, prefix string) (sizes map[string]int64, err error) {
+// backupObjects returns the objects of all backups of the clusters whose IDs begin with prefix.
+func (p *Place) backupObjects(ctx context.Context, prefix string) (all []Object, err error) {
 	ids := []string{prefix}
 	if !clusterIDPattern.MatchString(prefix) {
 		if ids, err = p.listClusters(ctx, prefix); err != nil {
 			return nil, err
 		}
 	}
-	sizes = map[string]int64{}
 	for _, id := range ids {
-		objects, err := p.bucket.listSizes(ctx, backupDir(id, "")+"/")
+		objects, err := p.bucket.listObjects(ctx, backupDir(id, "")+"/", "")
 		if err != nil {
 			return nil, fmt.Errorf("%s cannot be listed: %w", p.bucket.Describe(), err)
 		}
-		maps.Copy(sizes, objects)
+		all = append(all, objects...)
 	}
-	return sizes, nil
+	return all, nil
 }
 
 // scanLog visits the chunks of a shard's log that begin at an index or later, in the order of their first entries.
@@ -91,6 +89,7 @@ func (p *Place) scanLog(ctx context.Context, clusterID string, shard uint32, fir
 	return p.bucket.scan(ctx, dir, fmt.Sprintf("%s%020d", dir, first), func(o Object) bool {
 		s, ok := parseChunkName(clusterID, shard, o.Name[len(dir):])
 		s.Size, s.postdated = o.Size, isPostdated(s.Clock, o)
+		s.isCold = o.isCold()
 		return !ok || visit(s)
 	})
 }

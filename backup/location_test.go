@@ -30,3 +30,20 @@ func TestLocationsShowNoSecrets(t *testing.T) {
 		}
 	}
 }
+
+// TestIgnoredEndpointSettingsAreNamed only parses locations.
+func TestIgnoredEndpointSettingsAreNamed(t *testing.T) {
+	t.Setenv("AWS_ENDPOINT_URL_S3", "")
+	for _, c := range []struct{ location, variable, want string }{
+		{"/backups", "http://127.0.0.1:2", ""},
+		{"s3://bucket", "", ""},
+		{"s3://bucket", "http://127.0.0.1:2", "AWS_ENDPOINT_URL is ignored, and https://s3.amazonaws.com is used"},
+		{"s3://bucket?endpoint=http://127.0.0.1:1/", "http://127.0.0.1:2", ""},
+		{"s3://bucket?endpoint=http://me:secret@127.0.0.1:1/storage", "", "the path of the endpoint is ignored, and http://127.0.0.1:1 is used"},
+	} {
+		t.Setenv("AWS_ENDPOINT_URL", c.variable)
+		if got, _, _ := strings.Cut(backup.EndpointWarning(c.location), ": "); got != c.want {
+			t.Errorf("%s with %q: got %q, want %q", c.location, c.variable, got, c.want)
+		}
+	}
+}

@@ -155,7 +155,12 @@ func markName(clusterID, id string) string { return path.Join(clusterID, marksDi
 
 // Marks returns a cluster's named restore points in the order of the log. If some cannot be read, it returns the others along
 // with an error that names the unreadable ones.
-func (p *Place) Marks(ctx context.Context, clusterID string) (marks []Mark, err error) {
+func (p *Place) Marks(ctx context.Context, clusterID string) ([]Mark, error) {
+	return p.readMarks(ctx, clusterID, func(string) bool { return true })
+}
+
+// readMarks is Marks for the restore points with certain IDs.
+func (p *Place) readMarks(ctx context.Context, clusterID string, isWanted func(id string) bool) (marks []Mark, err error) {
 	dir := path.Join(clusterID, marksDir) + "/"
 	objects, err := p.bucket.listSizes(ctx, dir)
 	if err != nil {
@@ -164,7 +169,7 @@ func (p *Place) Marks(ctx context.Context, clusterID string) (marks []Mark, err 
 	var faults []error
 	for name := range objects {
 		id, isOne := strings.CutSuffix(name[len(dir):], markSuffix)
-		if !isOne || strings.Contains(id, "/") {
+		if !isOne || strings.Contains(id, "/") || !isWanted(id) {
 			continue
 		}
 		m, err := p.readMark(ctx, name)
@@ -177,7 +182,7 @@ func (p *Place) Marks(ctx context.Context, clusterID string) (marks []Mark, err 
 		switch {
 		case err == nil:
 			marks = append(marks, *m)
-		case !errors.Is(err, ErrNotFound) && len(faults) < maxFaults: // ErrNotFound means deleted since the listing
+		case resultOf(err) != objectAbsent && len(faults) < maxFaults: // an absent one was deleted since the listing
 			faults = append(faults, fmt.Errorf("%s: %w", name, err))
 		}
 	}
@@ -196,13 +201,18 @@ func (p *Place) readMark(ctx context.Context, name string) (m *Mark, err error) 
 }
 
 // Mark returns the restore point with the given ID, or the newest one with the given name. The error wraps ErrNoMark if
-// no readable one matches.
+// no readable one matches. It also fails if only some are readable, because another may be the newest.
 func (p *Place) Mark(ctx context.Context, clusterID, name string) (*Mark, error) {
-	marks, err := p.Marks(ctx, clusterID)
-	for _, m := range slices.Backward(marks) {
-		if m.Name == name || m.ID() == name {
-			return &m, nil
-		}
+	marks, err := p.readMarks(ctx, clusterID, func(id string) bool {
+		_, idName, _ := strings.Cut(id, "-")
+		return id == name || idName == name
+	})
+	if len(marks) == 0 {
+		return nil, errors.Join(fmt.Errorf("%.100q: %w", name, ErrNoMark), err)
 	}
-	return nil, errors.Join(fmt.Errorf("%.100q: %w", name, ErrNoMark), err)
+	newest := &marks[len(marks)-1]
+	if err != nil {
+		return nil, fmt.Errorf("the newest restore point %s is unknown: %w\n--mark %s selects the newest readable one", name, err, newest.ID())
+	}
+	return newest, nil
 }

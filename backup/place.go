@@ -152,7 +152,8 @@ type Backup struct {
 	Stored   int64     // total size of the objects
 	place    *Place
 	// sizes by name
-	objects map[string]int64
+	objects     map[string]int64
+	coldObjects []string // see Object.isCold
 }
 
 // Whole reports whether the backup is intact according to its manifest and the listing. It does not read the data; see
@@ -198,10 +199,10 @@ func (p *Place) List(ctx context.Context, clusterID string) ([]*Backup, error) {
 }
 
 // backupsOf groups listed objects into backups, and reads their manifests.
-func (p *Place) backupsOf(ctx context.Context, objects map[string]int64) ([]*Backup, error) {
+func (p *Place) backupsOf(ctx context.Context, objects []Object) ([]*Backup, error) {
 	found := map[string]*Backup{}
-	for name, size := range objects {
-		at := strings.SplitN(name, "/", 4)
+	for _, o := range objects {
+		at := strings.SplitN(o.Name, "/", 4)
 		if len(at) < 4 || !clusterIDPattern.MatchString(at[0]) || at[1] != "backups" || !backupNamePattern.MatchString(at[2]) {
 			continue
 		}
@@ -211,9 +212,12 @@ func (p *Place) backupsOf(ctx context.Context, objects map[string]int64) ([]*Bac
 			b = &Backup{Cluster: at[0], Name: at[2], place: p, objects: map[string]int64{}}
 			found[dir] = b
 		}
-		b.objects[name] = size
+		b.objects[o.Name] = o.Size
 		b.Found++
-		b.Stored += size
+		b.Stored += o.Size
+		if o.isCold() {
+			b.coldObjects = append(b.coldObjects, o.Name)
+		}
 	}
 	list := make([]*Backup, 0, len(found))
 	for _, b := range found {
@@ -237,7 +241,7 @@ func (p *Place) backupsOf(ctx context.Context, objects map[string]int64) ([]*Bac
 }
 
 // loadManifest reads the backup's manifest and compares it with the listed objects. It records any problem in b.Fault,
-// so that other backups stay usable.
+// so that other backups stay usable. A reader that skips the backup must consider resultOf(b.Fault).
 func (b *Backup) loadManifest(ctx context.Context) {
 	name := backupDir(b.Cluster, b.Name) + "/" + manifestName
 	if _, there := b.objects[name]; !there {
@@ -246,12 +250,15 @@ func (b *Backup) loadManifest(ctx context.Context) {
 			return
 		}
 	}
-	text, err := b.place.bucket.get(ctx, name, nil)
-	if err != nil {
+	var m *Manifest
+	_, err := b.place.bucket.get(ctx, name, func(text []byte) (err error) {
+		m, err = decodeManifest(text)
+		return err
+	})
+	if resultOf(err) == objectUnreadable {
 		b.Fault = fmt.Errorf("%s cannot be read: %w", name, err)
 		return
 	}
-	m, err := decodeManifest(text)
 	if err == nil && (m.Cluster() != b.Cluster || m.Name != b.Name) {
 		err = fmt.Errorf("%w: it belongs to backup %s of cluster %s", ErrManifest, m.Name, m.Cluster())
 	}

@@ -21,6 +21,8 @@ type Target struct {
 	// which the restore begins.
 	KeepTTL bool
 	Now     time.Time
+	// AcceptOlder turns the error about a faulty backup with later writes into a warning, for a caller that has those elsewhere.
+	AcceptOlder bool
 }
 
 // String describes the target. The text is persisted as Goal.Target and compared when a restore resumes, so it must not
@@ -59,7 +61,8 @@ type Plan struct {
 
 	anchor      anchor // has no shards if the target is a restore point or a backup
 	logFault    error  // see Fault
-	listedToCut bool   // the listing of the log stopped at the cut
+	warnings    []string
+	listedToCut bool // the listing of the log stopped at the cut
 }
 
 // Goal is the part of a plan that is persisted, so that an interrupted restore resumes with the same result.
@@ -120,7 +123,8 @@ type request struct {
 
 // Plan determines how to restore the target. It reads no snapshot, and of the log only the part after the last
 // restore point. The error wraps ErrNoMoment if the stored data does not reach the target, an AmbiguousError if its date has several
-// meanings, and ErrLocked if the private key for the backup is missing.
+// meanings, and ErrLocked if the private key for the backup is missing. It also fails rather than omit the writes of a backup that
+// is damaged or unreadable (plan_skipped.go).
 func (h *History) Plan(ctx context.Context, t Target) (*Plan, error) {
 	h.points.listed = dateRange{}
 	q, err := h.lookUp(ctx, t)
@@ -129,10 +133,16 @@ func (h *History) Plan(ctx context.Context, t Target) (*Plan, error) {
 	}
 	p, err := h.findPlan(ctx, q)
 	if err == nil {
+		err = p.checkStorage(ctx)
+	}
+	if err == nil {
 		err = p.checkKeys()
 	}
 	if err == nil {
 		err = h.checkHandovers(ctx, p, t)
+	}
+	if err == nil {
+		err = h.checkSkipped(ctx, p, q)
 	}
 	if err != nil {
 		return nil, err

@@ -142,8 +142,13 @@ func (q request) lastDate() int64 {
 func (h *History) stopAtHole(ctx context.Context, p *Plan) error {
 	hole := instant{time: never}
 	for _, s := range p.Shards {
-		if r, newest := h.runOf(s.State); !newest && h.endOf(s.State.ID, r).time < hole.time {
-			hole = h.endOf(s.State.ID, r)
+		r, newest := h.runOf(s.State)
+		if newest {
+			continue
+		}
+		p.warn("shard %d: the log has a gap after entry %d, written at %s, so later writes are not restored", s.State.ID, r.last.Index, Moment(r.endClock))
+		if end := h.endOf(s.State.ID, r); end.time < hole.time {
+			hole = end
 		}
 	}
 	for i := range p.Shards {
@@ -196,7 +201,7 @@ func (p *Plan) findIndex(ctx context.Context, s *ShardPlan) error {
 		case err == nil:
 			index, clock = e.Index, 0
 			continue
-		case !isLogFault(err):
+		case resultOf(err) != objectDamaged:
 			return err
 		case clock != s.Cut.Until || errors.Is(err, ErrMixedLog): // otherwise the target is the one of withRestoreHint
 			s.intactIndex = index

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"math"
 	"slices"
 	"sync"
@@ -70,8 +69,8 @@ func (c *pointCache) readAll(ctx context.Context, times []int64) error {
 			switch m, err := marks[i], faults[i]; {
 			case err == nil:
 				c.byTime[at] = &point{Mark: Mark{Time: at, Shards: m.Shards, Version: m.Version}, hasUsers: m.HasUsers()}
-			case errors.Is(err, ErrNotFound) || errors.Is(err, ErrDamaged):
-				c.byTime[at] = &point{Mark: Mark{Time: at}, isDamaged: errors.Is(err, ErrDamaged)}
+			case resultOf(err).isLost():
+				c.byTime[at] = &point{Mark: Mark{Time: at}, isDamaged: resultOf(err) == objectDamaged}
 			default:
 				return err
 			}

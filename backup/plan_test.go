@@ -196,3 +196,29 @@ func TestChunkSizeCountsEntryHeaders(t *testing.T) {
 		t.Fatalf("PutLog stored %+v, want all %d entries: %v", stored, len(entries), err)
 	}
 }
+
+func TestLogThatAwaitsItsUploadIsNoGap(t *testing.T) {
+	p := newArchiveFixture(t)
+	check := func(when string, holes, warnings int) {
+		t.Helper()
+		h, err := p.place.History(t.Context(), "", "")
+		p.must(err)
+		plan, err := h.Plan(t.Context(), backup.Target{})
+		p.must(err)
+		if len(h.Holes()) != holes || len(plan.Warnings()) != warnings {
+			t.Errorf("%s: got the gaps %+v and the warnings %q, want %d and %d", when, h.Holes(), plan.Warnings(), holes, warnings)
+		}
+	}
+	p.step(1)
+	p.takeBackup(1)
+	p.write(3, 1)
+	p.takeBackup(2)
+	check("before the upload", 0, 0)
+	p.archive(1, false)
+	p.step(1)
+	check("with a gap before the backup", 1, 0)
+	p.write(3, 1)
+	p.archive(1, false)
+	p.step(1)
+	check("with a gap after the backup", 2, 1)
+}

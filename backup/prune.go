@@ -67,7 +67,7 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 		return done, err
 	}
 	for _, b := range backups {
-		if b.Manifest == nil && !errors.Is(b.Fault, ErrUnfinished) && !errors.Is(b.Fault, ErrManifest) {
+		if resultOf(b.Fault) == objectUnreadable || errors.Is(b.Fault, ErrNotFound) { // the latter has expired just now
 			return done, fmt.Errorf("nothing was deleted, because an unreadable backup may need the log: %w", b.Fault)
 		}
 	}
@@ -123,21 +123,11 @@ func (p *Place) filterInactive(ctx context.Context, now time.Time, leftovers []*
 			inactive = append(inactive, b)
 			continue
 		}
-		var last time.Time
-		if err := p.bucket.withRetries(ctx, func() error {
-			for o, err := range p.bucket.List(ctx, backupDir(b.Cluster, b.Name)+"/", "") {
-				if err != nil {
-					return err
-				}
-				if o.Stored.After(last) {
-					last = o.Stored
-				}
-			}
-			return nil
-		}); err != nil {
+		objects, err := p.bucket.listObjects(ctx, backupDir(b.Cluster, b.Name)+"/", "")
+		if err != nil {
 			return nil, err
 		}
-		if now.Sub(last) >= leftoverAge {
+		if !slices.ContainsFunc(objects, func(o Object) bool { return now.Sub(o.Stored) < leftoverAge }) {
 			inactive = append(inactive, b)
 		}
 	}
@@ -243,7 +233,7 @@ func selectForPruning(o PruneOptions, r retention, backups []*Backup, marks []Ma
 	after := false // true from the base on, or throughout if there is no base
 	for _, b := range backups {
 		after = after || base == nil || b == base
-		needed[b] = after || b == last || !b.Whole() && !errors.Is(b.Fault, ErrDamaged) && !errors.Is(b.Fault, ErrManifest)
+		needed[b] = after || b == last || !b.Whole() && resultOf(b.Fault) != objectDamaged
 	}
 	need := logNeeds{}
 	for _, m := range marks {

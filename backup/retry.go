@@ -143,5 +143,6 @@ func isUnavailable(err error) bool {
 
 // isDefinitive reports whether an error is a definite answer that a retry would not change.
 func isDefinitive(err error) bool {
-	return errors.Is(err, ErrNotFound) || errors.Is(err, ErrExists) || errors.Is(err, ErrLocked)
+	return errors.Is(err, ErrNotFound) || errors.Is(err, ErrExists) || errors.Is(err, ErrLocked) ||
+		errors.Is(err, ErrNewer) || errors.Is(err, errColdStorage)
 }

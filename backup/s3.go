@@ -9,6 +9,8 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
+	"os"
+	"slices"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -98,8 +100,31 @@ func openS3(location string) (*S3, error) {
 	return &S3{client: client, bucket: u.Host, prefix: prefix, location: shown}, nil
 }
 
+// EndpointWarning returns a warning if requests for a location go elsewhere than the user may expect, and otherwise "". Honoring the
+// ignored settings would hide the backups that earlier releases have stored.
+func EndpointWarning(location string) string {
+	u, err := url.Parse(location)
+	if err != nil || u.Scheme != "s3" {
+		return ""
+	}
+	endpoint := u.Query().Get("endpoint")
+	if server, err := url.Parse(endpoint); err == nil && server.Host != "" && strings.Trim(server.Path, "/") != "" {
+		inUse := server.Scheme + "://" + server.Host
+		return fmt.Sprintf("the path of the endpoint is ignored, and %s is used: remove the path from the backup location", inUse)
+	}
+	for _, variable := range []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"} {
+		if endpoint == "" && os.Getenv(variable) != "" {
+			return fmt.Sprintf("%s is ignored, and %s is used: add endpoint=URL to the backup location", variable, defaultEndpoint)
+		}
+	}
+	return ""
+}
+
 // Describe implements Bucket.
 func (s *S3) Describe() string { return s.location }
+
+// transientCodes are the codes of transient errors whose status may suggest a permanent one, such as 400.
+var transientCodes = []string{"RequestTimeout", "SlowDown", "Throttling", "ThrottlingException", "KMS.ThrottlingException", "RequestThrottled", "RequestLimitExceeded"}
 
 // translateS3Error maps an S3 error to this package's errors, and prefixes it with the operation and the object name.
 // It returns nil for nil.
@@ -111,6 +136,10 @@ func translateS3Error(op, name string, err error) error {
 		err = ErrNotFound
 	case response.Code == "ExpiredToken": // the credentials may be refreshed soon
 		err = fmt.Errorf("%w: the credentials have expired: %w", ErrUnavailable, err)
+	case response.Code == "InvalidObjectState":
+		err = errColdStorage
+	case slices.Contains(transientCodes, response.Code):
+		err = fmt.Errorf("%w: %w", ErrUnavailable, err)
 	case response.StatusCode == http.StatusPreconditionFailed:
 		err = ErrExists
 	case response.Code == minio.NoSuchBucket:
@@ -134,7 +163,7 @@ func isOutage(err error, response *minio.ErrorResponse) bool {
 	case http.StatusNotImplemented:
 		return false
 	}
-	return response.StatusCode >= http.StatusInternalServerError || response.Code == "RequestTimeout"
+	return response.StatusCode >= http.StatusInternalServerError
 }
 
 // Put implements Bucket.
@@ -187,7 +216,7 @@ func (s *S3) List(ctx context.Context, prefix, after string) iter.Seq2[Object, e
 				yield(Object{}, translateS3Error("list", prefix, found.Err))
 				return
 			case name <= after || CheckName(name) != nil: // some stores list directories too
-			case !yield(Object{name, found.Size, found.LastModified}, nil):
+			case !yield(Object{name, found.Size, found.LastModified, found.StorageClass}, nil):
 				return
 			}
 		}

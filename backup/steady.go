@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,11 +34,16 @@ func (s retryingBucket) put(ctx context.Context, name string, data []byte) error
 	return errors.Join(fmt.Errorf("%s has different content: %w", name, err), getErr)
 }
 
-// get reads an object. If check is not nil and rejects the data, the read is retried like any other failure.
+// get reads an object. If check is not nil and rejects the data, the read is retried like any other failure. The error
+// wraps ErrNotFound only if the listing lacks the object too, because a gateway may answer 404 for its own reasons.
 func (s retryingBucket) get(ctx context.Context, name string, check func([]byte) error) (data []byte, err error) {
 	err = s.withRetries(ctx, func() (err error) {
-		if data, err = s.Bucket.Get(ctx, name); err == nil && check != nil {
-			err = check(data)
+		data, err = s.Bucket.Get(ctx, name)
+		switch {
+		case errors.Is(err, ErrNotFound):
+			return cmp.Or(s.confirmAbsence(ctx, name), err)
+		case err == nil && check != nil:
+			return check(data)
 		}
 		return err
 	})
@@ -47,6 +53,19 @@ func (s retryingBucket) get(ctx context.Context, name string, check func([]byte)
 	return data, nil
 }
 
+// confirmAbsence returns nil if the listing lacks an object.
+func (s retryingBucket) confirmAbsence(ctx context.Context, name string) error {
+	for o, err := range s.List(ctx, name, "") {
+		if err != nil {
+			return err
+		}
+		if o.Name == name {
+			return fmt.Errorf("%s is listed, but a read does not find it", name)
+		}
+	}
+	return nil
+}
+
 // remove deletes objects.
 func (s retryingBucket) remove(ctx context.Context, names ...string) error {
 	return s.withRetries(ctx, func() error { return s.Delete(ctx, names...) })
@@ -54,20 +73,25 @@ func (s retryingBucket) remove(ctx context.Context, names ...string) error {
 
 // listSizes returns the sizes of the objects whose names begin with prefix, by name.
 func (s retryingBucket) listSizes(ctx context.Context, prefix string) (sizes map[string]int64, err error) {
-	return s.listSizesAfter(ctx, prefix, "")
+	objects, err := s.listObjects(ctx, prefix, "")
+	sizes = make(map[string]int64, len(objects))
+	for _, o := range objects {
+		sizes[o.Name] = o.Size
+	}
+	return sizes, err
 }
 
-// listSizesAfter is like listSizes, but only for names that sort after the given one.
-func (s retryingBucket) listSizesAfter(ctx context.Context, prefix, after string) (sizes map[string]int64, err error) {
+// listObjects returns the result of Bucket.List. Unlike scan, it starts over after a failure, so prefix may select several directories.
+func (s retryingBucket) listObjects(ctx context.Context, prefix, after string) (objects []Object, err error) {
 	err = s.withRetries(ctx, func() error {
-		sizes = map[string]int64{}
+		objects = nil
 		for o, err := range s.List(ctx, prefix, after) {
 			if err != nil {
 				return err
 			}
-			sizes[o.Name] = o.Size
+			objects = append(objects, o)
 		}
 		return nil
 	})
-	return sizes, err
+	return objects, err
 }

@@ -49,6 +49,7 @@ type Stretch struct {
 	Size    int64  // of the stored object, if known
 
 	postdated bool // see isPostdated
+	isCold    bool // see Object.isCold
 }
 
 const (

@@ -54,7 +54,7 @@ func (h *History) findOrigin(ctx context.Context, shard uint32, c *shardClock) (
 		}
 	}
 	markers, err := h.firstHandover(ctx, shard)
-	if err != nil && !isLogFault(err) && !errors.Is(err, ErrLocked) {
+	if err != nil && resultOf(err) != objectDamaged && !errors.Is(err, ErrLocked) {
 		return 0, err
 	}
 	if origin, ok := h.timeline.originAt(markers, shard, c); ok {

@@ -57,11 +57,18 @@ func (m *Mark) shardIDs() []uint32 { return slices.Sorted(maps.Keys(m.Shards)) }
 func (p *Place) loggedShards(ctx context.Context, clusterID string) (shards []uint32, err error) {
 	dirs, err := p.bucket.directories(ctx, path.Join(clusterID, logDir)+"/", "shard-")
 	for _, dir := range dirs {
-		if id, err := strconv.ParseUint(strings.TrimPrefix(dir, "shard-"), 10, 32); err == nil && id > 0 {
-			shards = append(shards, uint32(id))
+		if shard, ok := parseShardDir(dir); ok {
+			shards = append(shards, shard)
 		}
 	}
 	return shards, err
+}
+
+// parseShardDir returns the ID in a name such as shard-1.
+func parseShardDir(name string) (shard uint32, ok bool) {
+	digits, ok := strings.CutPrefix(name, "shard-")
+	id, err := strconv.ParseUint(digits, 10, 32)
+	return uint32(id), ok && err == nil && id > 0
 }
 
 // addEmptyStates adds the state before the first entry to the states of each shard that was added after a backup. Its

@@ -5,13 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"strings"
+	"time"
 )
 
 // A copy of a data directory has the same IDs and Raft terms as the original, so their log chunks are
 // indistinguishable. To lock one of them out, a node stores a new claim before it first writes to a location, and
 // periodically afterwards:
 //
-//	<cluster>/writers/<node>/<sequence>    a random token
+//	<cluster>/writers/<node>/<sequence>    a random token; since release 0.12.0, preceded by its date and a space
 //
 // The node saves each claim in its data directory first. A stored claim that the directory does not know must therefore
 // come from a copy.
@@ -20,6 +22,18 @@ import (
 type Claim struct {
 	Sequence uint64 `json:"sequence"`
 	Token    string `json:"token"`
+}
+
+// DatedToken returns a Claim.Token that also shows until when the node has run. Earlier releases only compare tokens, so they accept it.
+func DatedToken(now time.Time, random string) string {
+	return now.UTC().Format(clockLayout) + " " + random
+}
+
+// parseTokenDate returns the time that was passed to DatedToken.
+func parseTokenDate(token string) (date time.Time, ok bool) {
+	text, _, _ := strings.Cut(token, " ")
+	date, err := time.Parse(clockLayout, text)
+	return date, err == nil
 }
 
 // ErrOtherWriter reports that a copy of a node's data directory has stored a claim.

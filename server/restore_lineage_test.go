@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -36,12 +37,17 @@ func TestRestoreFromFollowsSuccessors(t *testing.T) {
 	generation(location, servertest.Bulk("first"), "second")
 	generation(location, servertest.Bulk("second"), "third")
 	generation(location, servertest.Bulk("third"), "unsaved")
+
+	// A copy of the location has new modification times.
+	claims, _ := filepath.Glob(filepath.Join(location, first, "writers", "*", "*"))
+	later := time.Now().Add(time.Hour)
+	if len(claims) == 0 || os.Chtimes(claims[len(claims)-1], later, later) != nil {
+		t.Fatalf("cannot touch one of the claims %v", claims)
+	}
 	generation(location+"#"+first[:8], servertest.Bulk("third"), "unsaved")
 
 	// If the first cluster has outlived the restore, its successor was only a trial.
-	claims, _ := filepath.Glob(filepath.Join(location, first, "writers", "*", "*"))
-	later := time.Now().Add(time.Hour)
-	if len(claims) == 0 || os.Chtimes(claims[0], later, later) != nil {
+	if os.WriteFile(claims[len(claims)-1], []byte(backup.DatedToken(later, "token")), 0o600) != nil {
 		t.Fatalf("cannot renew one of the claims %v", claims)
 	}
 	if _, err := tryStart(t, "restore-from "+location); err == nil || !strings.Contains(err.Error(), "several clusters") {

@@ -3,11 +3,13 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"text/tabwriter"
 	"time"
@@ -47,7 +49,7 @@ func (c *backupNowCmd) Run() error {
 	if c.To == "" {
 		return c.runOnCluster()
 	}
-	to, err := backup.At(c.To, rand.Uint64)
+	to, err := openBucket(c.To)
 	if err != nil {
 		return err
 	}
@@ -111,9 +113,18 @@ func formatSize(n int64) string {
 	return fmt.Sprintf("%.1f GB", float64(n)/1e9)
 }
 
+// openBucket returns the bucket of a backup location, and prints any warning about its endpoint.
+func openBucket(location string) (backup.Bucket, error) {
+	bucket, err := backup.At(location, rand.Uint64)
+	if warning := backup.EndpointWarning(location); err == nil && warning != "" {
+		fmt.Fprintln(os.Stderr, "larder: warning:", warning)
+	}
+	return bucket, err
+}
+
 // openLocation opens a backup location. If keys is nil, encrypted data cannot be read.
 func openLocation(ctx context.Context, name string, keys *privateKeys) (*backup.Place, error) {
-	bucket, err := backup.At(name, rand.Uint64)
+	bucket, err := openBucket(name)
 	if err != nil {
 		return nil, err
 	}
@@ -189,8 +200,8 @@ func (c *backupListCmd) Run() error {
 			begun := m.Time()
 			l.Begun, l.Shards, l.Keys = &begun, len(m.Shards), m.Keys()
 		}
-		if b.Fault != nil {
-			l.Fault = b.Fault.Error()
+		if err := b.CheckStorage(ctx); err != nil {
+			l.Fault = err.Error()
 		}
 		list = append(list, l)
 	}
@@ -287,6 +298,24 @@ func (c *backupStatusCmd) Run() error {
 	fmt.Printf("backup %s of cluster %.8s: %s old, %d keys, %s\n", last.Name, last.Cluster, age, last.Manifest.Keys(), formatSize(last.Stored))
 	if c.MaxAge > 0 && age > c.MaxAge {
 		return fmt.Errorf("the last complete backup is older than %s", c.MaxAge)
+	}
+	if err := last.CheckStorage(ctx); err != nil {
+		return fmt.Errorf("backup %s cannot be restored: %w", last.Name, err)
+	}
+	return checkLaterBackups(found, last)
+}
+
+// checkLaterBackups prints the faults of the backups after the last complete one. It returns an error for a manifest that is of no
+// use, but not for missing parts, which a replicated bucket may still receive.
+func checkLaterBackups(all []*backup.Backup, last *backup.Backup) error {
+	for _, b := range all[slices.Index(all, last)+1:] {
+		switch {
+		case b.Cluster != last.Cluster, !b.Ended.IsZero(), errors.Is(b.Fault, backup.ErrUnfinished):
+		case b.Manifest == nil:
+			return fmt.Errorf("the later backup %s cannot be restored: %w", b.Name, b.Fault)
+		default:
+			fmt.Printf("the later backup %s is incomplete: %v\n", b.Name, b.Fault)
+		}
 	}
 	return nil
 }

@@ -80,8 +80,8 @@ func (c *backupCheckCmd) Run() error {
 }
 
 func (c *backupCheckCmd) check(ctx context.Context, b *backup.Backup) error {
-	if b.Fault != nil || !c.Read {
-		return b.Fault
+	if !c.Read {
+		return b.CheckStorage(ctx)
 	}
 	return b.Verify(ctx)
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strconv"
 	"strings"
 	"time"
@@ -44,11 +43,7 @@ func (c *backupPruneCmd) Run() error {
 	}
 	ctx, cancel := interruptible()
 	defer cancel()
-	bucket, err := backup.At(c.From, rand.Uint64)
-	if err != nil {
-		return err
-	}
-	place, err := backup.Open(ctx, bucket)
+	place, err := openLocation(ctx, c.From, nil)
 	if err != nil {
 		return err
 	}

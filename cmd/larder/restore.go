@@ -143,6 +143,9 @@ func printPlan(w io.Writer, p *backup.Plan) {
 	default:
 		say("The shards agree to within the clock skew between their leaders.\n")
 	}
+	for _, warning := range p.Warnings() {
+		say("warning: %s\n", warning)
+	}
 	if p.Goal.Later > 0 {
 		say("Expiry times are postponed by %s.\n", time.Duration(p.Goal.Later)*time.Millisecond)
 	}

@@ -103,6 +103,9 @@ func planInitialRestore(ctx context.Context, c *config.Config, network peer.Netw
 	}
 	b, m := p.Backup, p.Backup.Manifest
 	log.Info("restoring a backup", "backup", b.Name, "cluster", b.Cluster, "taken", m.Time(), "keys", m.Keys(), "bytes", p.Size(), "target", p.Goal.Target)
+	for _, warning := range p.Warnings() {
+		log.Warn("the backup location has a fault", "detail", warning)
+	}
 	return p, nil
 }
 
@@ -116,6 +119,9 @@ func findInitialPlan(ctx context.Context, c *config.Config, network peer.Network
 		if err := target.ParseTime(v.Backup.RestoreAt); err != nil {
 			return nil, fmt.Errorf("restore-at: %w", err)
 		}
+	}
+	if warning := backup.EndpointWarning(at); warning != "" {
+		log.Warn(warning)
 	}
 	place, err := openSource(ctx, c, network, at)
 	if err != nil {
@@ -163,7 +169,7 @@ func latestCluster(ctx context.Context, place *backup.Place, prefix string, at t
 		log.Info("restore-from: the cluster was restored before; using the backups of its successor", "cluster", s.Chain[0], "successor", latest)
 	}
 	if len(s.Rivals) > 0 {
-		log.Warn("restore-from: other clusters were restored from this one and have backups of their own, which are not used",
+		log.Warn("restore-from: other clusters were restored from this one or its predecessors, and have backups of their own, which are not used",
 			"cluster", latest, "others", strings.Join(s.Rivals, ", "))
 	}
 	return latest, nil

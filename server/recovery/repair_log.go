@@ -47,9 +47,12 @@ func (r *repairJob) loadBackup(ctx context.Context, group uint32, e *engine.Engi
 	if err != nil {
 		return err
 	}
-	plan, err := history.Plan(ctx, backup.Target{})
+	plan, err := history.Plan(ctx, backup.Target{AcceptOlder: true}) // the node's own log may have the rest
 	if err != nil {
 		return err
+	}
+	for _, warning := range plan.Warnings() {
+		r.say("warning: %s", warning)
 	}
 	i := slices.IndexFunc(plan.Shards, func(s backup.ShardPlan) bool { return s.State.ID == group })
 	if i < 0 || plan.Shards[i].State.Index > target {

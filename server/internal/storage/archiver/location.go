@@ -85,6 +85,9 @@ func (s *Service) openLocation(ctx context.Context) (*openedLocation, error) {
 	if p := s.location.Load(); p.matches(v) {
 		return p, nil
 	}
+	if warning := backup.EndpointWarning(v.To); warning != "" && s.lastWarning.Swap(warning) != warning {
+		s.log.Warn(warning)
+	}
 	bucket, err := s.node.OpenBucket(v.To)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errNoBucket, err)

@@ -98,7 +98,7 @@ func (s *Service) claim(ctx context.Context, place *backup.Place) error {
 		return err
 	}
 	s.publishPredecessor(ctx, place, clusterID)
-	next, err := s.claims.advance(path, s.node.NewToken())
+	next, err := s.claims.advance(path, backup.DatedToken(s.node.Now(), s.node.NewToken()))
 	if err != nil {
 		s.log.Debug("cannot renew the claim at backup-to", "error", err)
 		return nil // a full disk must not stop backups, and the last claim still holds

@@ -57,6 +57,7 @@ type Service struct {
 	location         atomic.Pointer[openedLocation] // nil until the location is opened
 	locationRequests atomic.Int32                   // admin API requests that are waiting for backup-to
 	pacer            backup.Pacer                   // enforces backup-bandwidth
+	lastWarning      atomic.Value                   // about the endpoint; a string
 	claims           claims
 
 	archives     archives

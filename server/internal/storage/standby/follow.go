@@ -233,6 +233,9 @@ func (s *Service) openSourceLocation(ctx context.Context, source string) (*backu
 	}
 	keyFile := agekeys.ReadVersion(agekeys.Version{}, identity) // first, so that a concurrent change is detected
 	at, _ := SplitLocation(from)
+	if warning := backup.EndpointWarning(at); warning != "" && s.lastWarning.Swap(warning) != warning {
+		s.log.Warn(warning)
+	}
 	bucket, err := s.node.OpenBucket(at)
 	if err != nil {
 		return nil, err

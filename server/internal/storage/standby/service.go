@@ -85,6 +85,7 @@ type Service struct {
 	lastFailure    atomic.Pointer[string] // error of the last round; nil if it succeeded
 	stalled        atomic.Bool            // that error is errNoRestorePoints, which needs no backoff
 	location       atomic.Pointer[sourceLocation]
+	lastWarning    atomic.Value // about its endpoint; a string
 	direct         atomic.Pointer[directClient]
 	directCaughtUp atomic.Pointer[backup.Mark] // the last time at which a directly followed node had nothing after this position
 

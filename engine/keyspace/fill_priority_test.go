@@ -66,3 +66,20 @@ func TestAbandonedFillsAreDropped(t *testing.T) {
 		t.Errorf("%d keys that another client needs are cold, and %d fetches have ended, want 0 and 3", cold, ended)
 	}
 }
+
+// The batches of a request share an array. After a promotion, the newest batch of a class may be in the middle of it.
+func TestFillThatJoinsAPromotedBatchDisplacesNoOther(t *testing.T) {
+	h := open(t, vfs.NewMem())
+	defer h.close()
+	const bulk = maxBatchKeys + 2 // two batches with room for more
+	keys, _ := h.storeCold(make([]int, bulk+1))
+	h.queueFetches(func() {
+		h.startFetch(h.coldAmong(keys[:bulk]), bulkFill, nil, nil)
+		first := h.fills.mu.queues.byClass[bulkFill][0].entries[0]
+		h.startFetch(&ColdSet{entries: []coldEntry{first}}, urgentFill, nil, nil)
+		h.startFetch(h.coldAmong(keys[bulk:]), urgentFill, nil, nil)
+	})
+	if cold, inFlight := h.coldAmong(keys).Len(), len(h.fills.mu.inFlight); cold != 0 || inFlight != 0 {
+		t.Errorf("%d keys are cold and %d fills are in flight for ever, want none", cold, inFlight)
+	}
+}

@@ -92,10 +92,11 @@ type fillBatch struct {
 	waiters  []*fillWaiter
 	queuedAt time.Duration // by fillScheduler.clock
 
-	class      fillClass
-	queued     bool // no worker has taken it yet
-	prefetched bool // a request without a waiter needs it
-	dropped    bool // it was abandoned, and is not read
+	class         fillClass
+	queued        bool // no worker has taken it yet
+	prefetched    bool // a request without a waiter needs it
+	dropped       bool // it was abandoned, and is not read
+	sharesEntries bool // the entries of another batch may follow its own in one array
 }
 
 // fillWaiter is a caller that waits for one or more batches. fillScheduler.mu guards its fields.
@@ -265,13 +266,17 @@ func (ks *Keyspace) enqueueFills(entries []coldEntry, class fillClass, w *fillWa
 	var open *fillBatch
 	if last := f.mu.queues.last(class); last != nil && len(last.entries)+len(entries) <= maxKeys {
 		open, batchKeys = last, maxKeys // no worker has taken it yet
+		if open.sharesEntries {
+			open.entries = slices.Clone(open.entries)
+			open.sharesEntries = false
+		}
 	}
 	kept := 0
 	for _, e := range entries {
 		b := f.mu.inFlight[e.fillKey()]
 		if b == nil {
 			if open == nil || !open.accepts(&e, batchKeys) {
-				open = &fillBatch{entries: entries[kept:kept], queuedAt: f.now()}
+				open = &fillBatch{entries: entries[kept:kept], sharesEntries: true, queuedAt: f.now()}
 				f.batches.Add(1)
 				f.mu.queues.push(open, class)
 				ks.addFillWorkerLocked(limit)

@@ -69,6 +69,10 @@ groups:
         expr: increase(larder_placement_refusals_total[15m]) > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} refuses requests because a database was moved or spread. Cache libraries may hide that and serve old values. larder cluster status names the commands."}
+      - alert: LarderScriptIsUnfinished
+        expr: increase(larder_unfinished_scripts_total[15m]) > 0
+        labels: {severity: critical}
+        annotations: {summary: "A limit has stopped a script on {{ $labels.instance }} after it had written, so its work is half done. The log names the script and the limit. Check its keys, and raise the limit."}
       - alert: LarderReplicaHasNoRoom
         expr: max by (namespace, cluster, exported_cluster) (larder_cluster_unplaced_replicas) > 0
         for: 1m

@@ -170,3 +170,25 @@ func TestScriptBudgetTravelsWithTheEntry(t *testing.T) {
 		}
 	}
 }
+
+func TestFirstWriteRaisesTheBudget(t *testing.T) {
+	e := openTest(t, vfs.NewMem())
+	defer e.close()
+	const write, loop = "redis.call('INCR', 'n') ", "for i = 1, 2e6 do end "
+	for _, c := range []struct {
+		source  string
+		options command.ScriptOptions
+		level   uint8
+		want    string
+	}{
+		{write + loop, command.FinishesWrites, 12, ":7"},
+		{loop + write, command.FinishesWrites, 12, "budget of steps"},
+		{write + loop, command.FinishesWrites, 11, "budget of steps"},
+		{write + loop, 0, 12, "budget of steps"},
+	} {
+		_, args := command.LoggedScriptWithBudget(command.Lookup([]byte("EVAL")), byteArgs("EVAL", c.source+"return 7", "0"), nil, c.options, "", 1e6, 1<<20)
+		if got := e.doAt(c.level, 0, words(args)...); !strings.Contains(got, c.want) {
+			t.Errorf("%+v: %s", c, got)
+		}
+	}
+}

@@ -37,3 +37,33 @@ func TestScriptBudgetDirectives(t *testing.T) {
 	}
 	wantStop("script-max-memory", "EVAL", "local m = ('x'):rep(1000) for i = 1, 1e4 do redis.call('PUBLISH', 'c', m) end", "0")
 }
+
+func TestUnfinishedScriptsAreReported(t *testing.T) {
+	t.Parallel()
+	c := start(t, "script-max-steps 1000000", "script-max-memory 2mb").dial()
+	for _, body := range []string{"while true do end", "return ('x'):rep(3e6)"} {
+		for _, write := range []string{"", "redis.call('INCR', 'begun') "} {
+			got := c.Do("EVAL", write+body, "0")
+			if !strings.Contains(got, "budget of") || strings.Contains(got, "writes remain") != (write != "") {
+				t.Errorf("%s%s: %q", write, body, got)
+			}
+		}
+	}
+	if got := c.Do("INFO", "stats"); !strings.Contains(got, "larder_unfinished_scripts:2\r\n") {
+		t.Errorf("INFO does not count two scripts:\n%s", got)
+	}
+}
+
+func TestDefaultBudgetFinishesAScriptThatHasWritten(t *testing.T) {
+	t.Parallel()
+	c := start(t).dial()
+	c.Do("SET", "large", strings.Repeat("x", 500_000))
+	const source = "redis.call('INCR', 'begun') for i = 1, 2e5 do redis.call('EXISTS', 'large') end return 1" // 1.6 billion steps
+	if got := c.Do("EVAL", source, "0"); got != ":1\r\n" {
+		t.Errorf("by default: %q, want 1", got)
+	}
+	c.Must("CONFIG SET script-max-steps 1500000000", "+OK\r\n")
+	if got := c.Do("EVAL", source, "0"); !strings.Contains(got, "budget of steps") {
+		t.Errorf("with an explicit limit: %q, want an error", got)
+	}
+}

@@ -127,7 +127,7 @@ func callFunction(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool
 	err := r.state.RunFunction(proto, f.Name, keys, rest, r.selectLimits(), w)
 	r.requireLogAfterChance(nil, rest, err)
 	if r.finish(err) {
-		w.Error(r.stoppedError(err, f.Name))
+		r.replyStopped(err, f.Name)
 	}
 }
 

@@ -119,7 +119,7 @@ func runScript(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool, w
 	}
 	r.requireLogAfterChance(p, rest, err)
 	if r.finish(err) {
-		w.Error(r.stoppedError(err, p.Hash))
+		r.replyStopped(err, p.Hash)
 	}
 }
 

@@ -38,6 +38,9 @@ const (
 	// minReaderSteps is the minimum step budget of a read-only script that SCRIPT KILL can stop. Such a script delays
 	// only its own client.
 	minReaderSteps = 5_000_000_000
+	// writerSteps is the step budget of a script with FinishesWrites that has written. Stopping it would leave its work half
+	// done, so the budget exceeds what Valkey does in a minute. Changing it needs a feature level.
+	writerSteps = 50_000_000_000
 	// maxScriptWrites limits the total size in bytes of the arguments of a script's write commands. It applies to
 	// scripts with a logged budget.
 	maxScriptWrites = 256 << 20
@@ -61,13 +64,16 @@ func budgetBits(steps, memory int64) int64 {
 // parseScriptContext parses the options argument of a logged script.
 func parseScriptContext(tx *keyspace.Tx, arg []byte) scriptContext {
 	n := loggedOptions(arg)
-	o := scriptContext{ScriptOptions: ScriptOptions(n)}
+	o := scriptContext{ScriptOptions: ScriptOptions(n) &^ FinishesWrites}
 	if _, audience, found := bytes.Cut(arg, []byte(":")); found && tx.Level() >= ScriptNodeStateLevel {
 		o.audience = audience
 	}
 	o.takeAllowance(tx)
 	if tx.Level() >= levelLoggedBudgets {
 		o.budget = script.Budget{Steps: int(n>>stepsShift&maxStepUnits) * stepsUnit, Bytes: int(n>>memoryShift&maxMemoryUnits) * memoryUnit}
+	}
+	if ScriptOptions(n)&FinishesWrites != 0 && tx.Level() >= FinishesWritesLevel {
+		o.extraSteps = max(writerSteps-o.budget.Steps, 0)
 	}
 	return o
 }
@@ -109,10 +115,19 @@ func (r *scriptRunner) chargeWrite(size int) {
 	}
 }
 
-// stoppedError returns the error reply for a script that was stopped. It names the directive if the exceeded limit is
-// configurable.
-func (r *scriptRunner) stoppedError(err error, label string) string {
-	text := "ERR " + err.Error()
+// replyStopped replies for a script that was stopped, and reports one whose work is half done.
+func (r *scriptRunner) replyStopped(err error, label string) {
+	text := "ERR " + r.describeStop(err)
+	if r.wrote && r.mode == keyspace.Writing {
+		r.tx.ReportUnfinishedScript(label, r.describeStop(err))
+		text += "; its earlier writes remain."
+	}
+	r.out.Error(text + " script: " + label)
+}
+
+// describeStop returns the reason why a script was stopped. It names the directive if the exceeded limit is configurable.
+func (r *scriptRunner) describeStop(err error) string {
+	text := err.Error()
 	if budget, ok := errors.AsType[*script.BudgetError](err); ok && r.reclaims {
 		switch budget.What {
 		case "steps":
@@ -123,7 +138,7 @@ func (r *scriptRunner) stoppedError(err error, label string) string {
 			text += " (a script may write " + strconv.Itoa(maxScriptWrites>>20) + " MB)"
 		}
 	}
-	return text + " script: " + label
+	return text
 }
 
 // ExceededScriptMemory reports whether a RESP-encoded reply is the error of a script that exceeded its memory limit.

@@ -36,6 +36,7 @@ type scriptRunner struct {
 	logs       []logLine
 	audience   Audience      // from the log entry; nil if it has none
 	budget     script.Budget // from the log entry; zero if it has none
+	extraSteps int           // see scriptContext
 	reclaims   bool          // see script.Limits
 	written    int           // total size of the arguments of write commands, in bytes
 	aborted    bool          // the script was aborted because it must run elsewhere
@@ -61,6 +62,7 @@ func newScriptRunner(tx *keyspace.Tx, o scriptContext, f script.Flags, readOnly 
 	r.options, r.generation = o.split()
 	r.generation = min(r.generation, newestGeneration(tx.Level()))
 	r.out, r.allowance, r.audience = w, o.allowance, o.audience
+	r.extraSteps = o.extraSteps
 	if t, ok := w.(*trialWriter); ok {
 		r.trial, r.hasClient = t.trial, false
 	}
@@ -227,6 +229,9 @@ func (r *scriptRunner) beginWrite(size int) {
 		r.abortToRerun()
 	}
 	r.chargeWrite(size)
+	if isLogged && !r.wrote {
+		r.state.AddSteps(r.extraSteps)
+	}
 	r.wrote = true
 	if isLogged {
 		r.state.Hold()

@@ -52,6 +52,12 @@ const DrainLevel = 6
 // bit lies above the allowance.
 const SeveralShards ScriptOptions = 1 << 30
 
+// FinishesWrites raises the budget of a script to writerSteps at its first write.
+const FinishesWrites ScriptOptions = 1 << 31
+
+// FinishesWritesLevel is the feature level from which replicas understand FinishesWrites.
+const FinishesWritesLevel = 12
+
 // ScriptNodeStateLevel is the feature level from which replicas understand SeveralShards and an Audience.
 const ScriptNodeStateLevel = 6
 
@@ -145,8 +151,9 @@ type scriptContext struct {
 	limits *rights.Limits // the user's ACL permissions; nil means unrestricted
 	budget script.Budget  // zero if the entry has none
 
-	allowance int // steps before the script yields; 0 for no limit
-	audience  Audience
+	allowance  int // steps before the script yields; 0 for no limit
+	audience   Audience
+	extraSteps int // are added to the budget at the first write
 }
 
 // scriptHandler runs a script or a function. Its methods adapt it to a Handler for each logged form.

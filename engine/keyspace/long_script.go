@@ -1,12 +1,18 @@
 package keyspace
 
-import "sync/atomic"
+import (
+	"cmp"
+	"log/slog"
+	"sync/atomic"
+)
 
 // LongScripts publishes the progress of scripts inside Apply, for SCRIPT KILL and the watchdog. Apply never reads it.
 type LongScripts struct {
 	Current atomic.Pointer[LongScript] // the script that is running; nil if there is none, or it has only just started
 	Polls   atomic.Uint64              // increases while a script runs
 	Yields  atomic.Uint64              // number of scripts that have yielded
+
+	Unfinished atomic.Int64 // number of scripts that a limit has stopped after a write
 }
 
 // LongScript describes a script that runs inside Apply.
@@ -20,6 +26,13 @@ func (ks *Keyspace) LongScripts() *LongScripts { return &ks.longScripts }
 
 // LongScripts returns the progress of the keyspace's scripts.
 func (tx *Tx) LongScripts() *LongScripts { return &tx.ks.longScripts }
+
+// ReportUnfinishedScript logs and counts a script that a limit has stopped after a write. name is a hash or a function's name.
+func (tx *Tx) ReportUnfinishedScript(name, reason string) {
+	tx.ks.longScripts.Unfinished.Add(1)
+	cmp.Or(tx.ks.logger, slog.Default()).Warn("a script was stopped after it had written, and its writes remain",
+		"script", name, "reason", reason, "db", tx.db, "index", tx.index)
+}
 
 // SetYielded records that a script of the current log entry has yielded.
 func (tx *Tx) SetYielded() {

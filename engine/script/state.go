@@ -215,6 +215,12 @@ func (s *State) Spend(steps, bytes int) {
 	s.charge(bytes)
 }
 
+// AddSteps raises the budget of the running script.
+func (s *State) AddSteps(n int) {
+	s.budget.Steps += n
+	s.reserve += n
+}
+
 // Hold defers any abort until the host returns from Call, so that a write is not left half done. Once an abort is
 // pending, the rest of the reply is dropped.
 func (s *State) Hold() { s.held = true }

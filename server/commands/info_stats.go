@@ -120,6 +120,7 @@ func infoExpiryAndEviction(f *infoSnapshot, b *infoText) {
 	b.int("larder_redelivered_elements", n.Internal().Redelivered().Load())
 	b.int("larder_reset_pops", n.Internal().Outbox().ResetPops.Load())
 	b.int("larder_unconfirmed_pops", n.Internal().UnconfirmedPops())
+	b.int("larder_unfinished_scripts", unfinishedScripts(n))
 	b.int("evicted_scripts", f.host.Scripts.Evicted.Load())
 	b.int("total_eviction_exceeded_time", total.Milliseconds())
 	b.int("current_eviction_exceeded_time", current.Milliseconds())
@@ -211,4 +212,10 @@ func infoLatencyStats(f *infoSnapshot, b *infoText) {
 		}
 		b.text("latency_percentiles_usec_"+sanitizeFieldName(f.host.Table.Names[id]), strings.Join(list, ","))
 	}
+}
+
+// unfinishedScripts returns the number of scripts that a limit has stopped after a write, in all replicas of the node.
+func unfinishedScripts(n *node.Node) (count int64) {
+	n.Each(func(sh *node.Shard) { count += sh.Engine.Keys().LongScripts().Unfinished.Load() })
+	return count
 }

@@ -199,6 +199,14 @@ type Cluster struct {
 // Text returns a directive's value as CONFIG GET shows it.
 func (v *Values) Text(name string) string { return byName[name].setting.get(v) }
 
+// ScriptSteps returns the budget of steps with which a script starts.
+func (v *Values) ScriptSteps() int64 {
+	if v.ScriptMaxSteps == 0 {
+		return 1_500_000_000
+	}
+	return v.ScriptMaxSteps
+}
+
 // ScriptMemory returns how many bytes a script may hold at a time. The default is 256 MB if the machine has room for
 // that, and its garbage, beside the largest resident size of the server.
 func (v *Values) ScriptMemory() int64 {

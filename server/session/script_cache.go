@@ -207,7 +207,10 @@ func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args
 		o |= command.SeveralShards
 	}
 	v := s.host.Config.Load()
-	loggedRow, logged := command.LoggedScriptWithBudget(row, args, p, o, s.scriptLimits(), v.ScriptMaxSteps, v.ScriptMemory())
+	if v.ScriptMaxSteps == 0 && s.host.Node.Internal().Supports(command.FinishesWritesLevel) {
+		o |= command.FinishesWrites
+	}
+	loggedRow, logged := command.LoggedScriptWithBudget(row, args, p, o, s.scriptLimits(), v.ScriptSteps(), v.ScriptMemory())
 	s.attachAudience(ls, row, args, p, logged)
 	return loggedRow, logged
 }

@@ -179,7 +179,7 @@ type scriptAttempt struct {
 
 // limit returns the logged arguments of the script with the tier's budget.
 func (a *scriptAttempt) limit(args [][]byte, v *config.Values) [][]byte {
-	return command.WithScriptBudget(args, v.ScriptMaxSteps, v.ScriptMemory()/a.memoryShare)
+	return command.WithScriptBudget(args, v.ScriptSteps(), v.ScriptMemory()/a.memoryShare)
 }
 
 // check implements engine.ReadOptions.Stop.

@@ -132,17 +132,11 @@ type CaptureOptions struct {
 
 // Run writes the reply. It may be repeated, unless the command has the flag LongRead.
 func (r *CapturedRead) Run(w reply.Writer, o CaptureOptions) error {
-	e, c := r.engine, r.call
+	c := r.call
 	if o.Args != nil {
 		c.Args = o.Args
 	}
-	e.warmScripts(&c, &ReadOptions{Now: r.now, OnDiskWait: o.OnDiskWait})
-	return r.view.Run(o.Brief, o.Stop, o.OnDiskWait, func(tx *keyspace.Tx) {
-		c.Row.Run(tx, c.Args, w)
-		if tx.ViewReads() > 0 {
-			e.resumeTrials(&c)
-		}
-	})
+	return r.view.Run(o.Brief, o.Stop, o.OnDiskWait, func(tx *keyspace.Tx) { c.Row.Run(tx, c.Args, w) })
 }
 
 // Close releases the view.

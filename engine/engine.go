@@ -66,8 +66,6 @@ type Engine struct {
 	broken      atomic.Bool // an entry has been partially applied
 	entryFailed atomic.Bool // a new entry has accessed a damaged record
 
-	fruitless fruitlessTrials // of scripts on workers
-
 	savedChanges atomic.Int64 // the keyspace's change count at the last checkpoint
 
 	applied  atomic.Uint64

@@ -233,7 +233,6 @@ func (e *Engine) Read(c Call, o ReadOptions, w reply.Writer) (outcome Outcome, e
 	}
 	if view.Whole {
 		view.Strict = o.Strict
-		e.warmScripts(&c, &o)
 	} else {
 		view.Keys = finder.add(nil, cmd, c.DB, c.Args)
 	}
@@ -249,9 +248,6 @@ func (e *Engine) Read(c Call, o ReadOptions, w reply.Writer) (outcome Outcome, e
 			refusal = r
 		} else if cmd.Run(tx, c.Args, w); tx.WouldChange() {
 			outcome = Changes
-		}
-		if tx.ViewReads() > 0 {
-			e.resumeTrials(&c)
 		}
 	})
 	if due {

@@ -8,6 +8,9 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
+// A script overlaps its own reads by looking ahead (command/scripts_look_ahead.go). Trials before an entry overlap those of
+// different scripts, each of which may need only one key.
+//
 // A trial costs about as much CPU time as its script (command.ScriptTrial). A script therefore gets trials only after Apply
 // has waited for the disk while running it, and only as long as they keep finding cold data on a slow disk. Each replica
 // decides that for itself, because a trial changes no result.

@@ -167,22 +167,6 @@ func openColdTokens(t *testing.T) *testEngine {
 // sumOfTokens returns the sum of a range of tokens, after it has called a command on each.
 const sumOfTokens = "local sum = 0 for i = ARGV[2], ARGV[3] do sum = sum + (redis.call(ARGV[1], 'token:'..i) or 0) end return sum"
 
-// A script keeps its trials however rarely it is called, and they continue while they reach new keys.
-func TestLongAndRareScriptsGetTrials(t *testing.T) {
-	for _, c := range [][2]string{{"EVAL", "INCR"}, {"EVAL_RO", "GET"}} {
-		e := openColdTokens(t)
-		e.do(c[0], sumOfTokens, "0", c[1], "1", "2")
-		for range 5000 {
-			e.do("SET", "token:1", "1")
-		}
-		e.Keys().ResetColdReads()
-		e.do(c[0], sumOfTokens, "0", c[1], "3", fmt.Sprint(coldTokens))
-		if s := e.Keys().ColdReads(); s.Blocking > 0 || s.Keys < coldTokens-2 {
-			t.Errorf("%s: Apply has waited for %d of %d reads", c[0], s.Blocking, s.Keys)
-		}
-	}
-}
-
 // readTokens runs sumOfTokens as a worker does.
 func (e *testEngine) readTokens(from, to int, o ReadOptions) (string, Outcome) {
 	e.t.Helper()
@@ -204,19 +188,6 @@ func TestReadingScriptsLoadTheirKeysTogether(t *testing.T) {
 		sum, _ := e.readTokens(first, last, ReadOptions{OnDiskWait: func(time.Duration) { waits++ }})
 		if reads := e.Keys().ColdReads().Reads; sum != ":3000\n" || reads > wantReads || reads < wantReads*3/4 || int64(waits) > wantReads/50 {
 			t.Errorf("call %d returns %q after %d reads and %d waits, want 3000 after %d reads", call, sum, reads, waits, wantReads)
-		}
-	}
-}
-
-func TestReadingScriptsOnHotKeysLoseTheirTrials(t *testing.T) {
-	e := openColdTokens(t)
-	for range maxFruitlessTrials + 1 {
-		e.readTokens(1, 10, ReadOptions{})
-	}
-	for call, want := range []int{10, 1, 0} { // the view reads each key, then a trial loads them
-		waits := 0
-		if e.readTokens(11, 20, ReadOptions{OnDiskWait: func(time.Duration) { waits++ }}); waits != want {
-			t.Errorf("call %d has waited %d times, want %d", call, waits, want)
 		}
 	}
 }

@@ -87,7 +87,7 @@ func (r *scriptRunner) selectLimits() script.Limits {
 	}
 	switch {
 	case r.trial != nil:
-		r.limitTrial(&l)
+		l.Budget, l.Reclaims, l.Poll = trialBudget, false, r.pollTrial
 	case tx.Mode() == keyspace.Trying:
 		l.Budget, l.Reclaims = trialBudget, false
 	case tx.Mode() == keyspace.Reading:

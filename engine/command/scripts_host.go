@@ -43,6 +43,10 @@ type scriptRunner struct {
 	chance     chance
 	trial      *ScriptTrial // set if the script continues past its writes, which change nothing
 
+	// See scripts_look_ahead.go.
+	ahead      *lookAhead // nil until the script meets cold data; a fork has that of its parent
+	calledArgs int        // of all calls
+
 	// See scripts_yield.go.
 	out        reply.Writer // receives the script's reply
 	allowance  int
@@ -73,6 +77,7 @@ func newScriptRunner(tx *keyspace.Tx, o scriptContext, f script.Flags, readOnly 
 	r.oneSlot = o.ScriptOptions&InCluster != 0 && f&(script.Declared|script.AllowCrossSlot) == script.Declared
 	r.state = script.Borrow(r)
 	tx.Effort() // reset the cost: earlier work is not charged to the script
+	tx.TakeWaits()
 	return r
 }
 
@@ -85,6 +90,9 @@ func (r *scriptRunner) finish(err error) (mustReply bool) {
 		return false // the transaction records the reason
 	}
 	r.tx.Again(r.mode, r.tx.DB())
+	if r.ahead != nil {
+		r.ahead.End(r.tx)
+	}
 	switch {
 	case r.endInApply(err):
 		return false
@@ -173,6 +181,9 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 		r.beforeTrialCall(cmd, args)
 	}
 	r.tx.Again(r.mode, r.db)
+	if r.trial == nil {
+		r.maybeLookAhead(cmd, args)
+	}
 	r.tx.SetCalled()
 	if r.trial == nil && r.mode == keyspace.Trying && cmd.Flags&Write != 0 {
 		r.probeCall(cmd, args)

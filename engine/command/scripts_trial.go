@@ -5,16 +5,14 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/zeebo/xxh3"
-
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/engine/value"
 )
 
-// The keys that a script computes are known only while it runs, and Apply or a view would read the cold ones one at a time. A trial
-// runs the script beforehand, under the shared lock, to collect them. Its reads see the state before the log entry. Its
+// The keys that a script computes are known only while it runs. A trial runs it under the shared lock to collect the cold ones: either
+// from its start, before its log entry, or as a fork of the running script (scripts_look_ahead.go). A trial's
 // writes change nothing: they record their misses, and get a plausible reply so that the script continues.
 //
 // Workers of job queues pop an ID and then use the keys that it names. All trials of an entry see the same queue, so a pop
@@ -56,86 +54,60 @@ type ScriptTrial struct {
 	offsets  []int64 // of the script's pops, so that a repeated trial gets the same elements
 	pops     int     // in the current trial
 
-	calls         int                 // in the current trial
-	targets       map[uint64]struct{} // hashes of the keys that they have named, each with the next argument
-	repeatedCalls int                 // calls without a new target, since the first write
-
-	mostCalls     int // of any earlier trial
-	trials        int
+	calls         int // in the current trial
+	totalCalls    int // in all earlier ones
+	mostCalls     int // of any earlier one
 	stalledTrials int // trials that have not got further than an earlier one
 	// failed is set once a trial has ended with an error, as for a script that computes with the nil of a cold key. Cold values
 	// then read as "0".
 	failed bool
 }
 
-// A trial may continue for as long as it reaches new keys or members.
 const (
-	// maxRepeatedCalls ends a trial that waits for an effect of its writes, as a loop that empties a list does.
-	maxRepeatedCalls = 2048
-	// Each of up to maxTargets adds stepsPerTarget to trialBudget.
-	maxTargets, stepsPerTarget = 16 << 10, 256
-	// callsPerYield is the number of calls for which a trial holds the lock at a time. The targets of the first ones are not tracked.
-	callsPerYield = 256
-
-	// A trial ends after about a thousand misses, so a long script needs many. A stalled one descends a level of a tree, unless fetched data
-	// has been evicted again.
-	maxTrials, maxStalledTrials = 32, 7
+	// Trials before an entry cover only the beginning of a script, because each starts it again. The script looks ahead for the rest.
+	maxTrialCalls, maxTotalTrialCalls = 128, 512
+	// A stalled trial descends a level of a tree, unless fetched data has been evicted again.
+	maxStalledTrials = 7
 )
 
 // MayRepeat reports whether the script gets another trial. It is called once after each trial that has missed data.
 func (t *ScriptTrial) MayRepeat() bool {
-	if t.trials++; t.calls <= t.mostCalls {
+	if t.calls <= t.mostCalls {
 		t.stalledTrials++
 	}
 	t.mostCalls = max(t.mostCalls, t.calls)
-	return t.trials < maxTrials && t.stalledTrials < maxStalledTrials
+	t.totalCalls += t.calls
+	return t.calls <= maxTrialCalls && t.totalCalls < maxTotalTrialCalls && t.stalledTrials < maxStalledTrials
 }
 
-// addTarget records the first key of a call and the next argument, and reports whether they are new.
-func (t *ScriptTrial) addTarget(cmd *Command, args [][]byte) bool {
-	at := cmd.FirstKey()
-	if at <= 0 || at >= len(args) || len(t.targets) >= maxTargets {
-		return false
-	}
-	hash := xxh3.Hash(args[at])
-	if at+1 < len(args) {
-		hash = xxh3.HashSeed(args[at+1], hash)
-	}
-	if t.targets == nil {
-		t.targets = map[uint64]struct{}{}
-	}
-	before := len(t.targets)
-	t.targets[hash] = struct{}{}
-	return len(t.targets) > before
-}
-
-// beforeTrialCall counts a call during a trial, and ends the trial if it makes no progress.
+// beforeTrialCall counts a call during a trial, and ends the trial at its limit.
 func (r *scriptRunner) beforeTrialCall(cmd *Command, args [][]byte) {
-	t := r.trial
-	if t.calls++; t.calls%callsPerYield == 0 {
-		r.tx.YieldLock()
+	if r.ahead != nil {
+		r.ahead.SetBlind(cmd.Blind(args))
 	}
-	if t.calls <= callsPerYield || t.addTarget(cmd, args) || !r.wrote {
-		return
-	}
-	if t.repeatedCalls++; t.repeatedCalls > maxRepeatedCalls {
+	r.trial.calls++
+	if r.isTrialOver() {
 		r.abortToRerun()
 	}
 }
 
-// limitTrial sets the limits of a trial, whose steps grow with its targets.
-func (r *scriptRunner) limitTrial(l *script.Limits) {
-	l.Budget.Steps = trialBudget.Steps + maxTargets*stepsPerTarget
-	l.Budget.Bytes, l.Reclaims = max(trialBudget.Bytes, r.budget.Bytes), true
-	l.Poll = func() error {
-		if r.state.Steps() > trialBudget.Steps+len(r.trial.targets)*stepsPerTarget {
-			return script.ErrElsewhere
-		}
-		if !r.inCommand {
-			r.tx.YieldLock()
-		}
-		return nil
+func (r *scriptRunner) isTrialOver() bool {
+	if r.ahead != nil {
+		return r.ahead.isForkOver(r.state.Steps())
 	}
+	return r.trial.calls > maxTrialCalls
+}
+
+// pollTrial implements script.Limits.Poll. A hint needs no consistent state, so a trial lets writers and fills pass.
+func (r *scriptRunner) pollTrial() error {
+	switch {
+	case r.inCommand:
+	case r.isTrialOver():
+		return script.ErrElsewhere
+	default:
+		r.tx.YieldLock()
+	}
+	return nil
 }
 
 // beginTrialRead limits the effort of a read, which holds the lock throughout, and returns the writer for its reply.
@@ -171,8 +143,7 @@ func (w *trialWriter) Error(string) { w.trial.failed = true }
 
 // Run runs a trial of a logged script or function. The transaction's mode must be Trying.
 func (t *ScriptTrial) Run(tx *keyspace.Tx, cmd *Command, args [][]byte, forecast *PopForecast) {
-	t.forecast, t.pops, t.calls, t.repeatedCalls = forecast, 0, 0, 0
-	clear(t.targets)
+	t.forecast, t.pops, t.calls = forecast, 0, 0
 	cmd.Do(tx, args, &trialWriter{reply.Discard, t})
 }
 
@@ -260,12 +231,17 @@ func forecastPop(tx *keyspace.Tx, pop *Command, read [][]byte, to reply.Writer) 
 
 // probeCall records the misses of a script's write during a trial.
 func (r *scriptRunner) probeCall(cmd *Command, args [][]byte) {
-	var keys []keyspace.Key
+	r.tx.TryKeys(r.keysOf(cmd, args), func() { cmd.Try(r.tx, args) })
+}
+
+// keysOf returns the keys that a call names.
+func (r *scriptRunner) keysOf(cmd *Command, args [][]byte) []keyspace.Key {
 	positions, _ := cmd.KeyPositions(args, nil) // a command with invalid arguments uses no keys
-	for _, i := range positions {
-		keys = append(keys, keyspace.Key{DB: r.db, Key: args[i]})
+	keys := make([]keyspace.Key, len(positions))
+	for i, at := range positions {
+		keys[i] = keyspace.Key{DB: r.db, Key: args[at]}
 	}
-	r.tx.TryKeys(keys, func() { cmd.Try(r.tx, args) })
+	return keys
 }
 
 // tryCall stands in for a script's call of a write or a long read during a trial.

@@ -38,7 +38,7 @@ type DetachOptions struct {
 func (ks *Keyspace) DetachWith(o DetachOptions, run func(tx *Tx)) (due bool, err error) {
 	tx := &Tx{}
 	tx.Begin(ks, Detached, o.DB, Moment(o.Now, o.Importer), o.Seed)
-	tx.noTouch, tx.stop, tx.diskTimer = true, o.Stop, diskTimer{&ks.fills, o.OnDiskWait} // copying the keys is no access
+	tx.noTouch, tx.stop, tx.diskTimer = true, o.Stop, diskTimer{&ks.fills, o.OnDiskWait, &tx.recentWaits} // copying the keys is no access
 	defer func() { err = errors.Join(err, tx.closeViews()) }()
 	past, small := o.Past || o.Whole && !o.Strict, false
 	if o.Whole {
@@ -118,10 +118,14 @@ const (
 type diskTimer struct {
 	fills  *fillScheduler
 	report func(time.Duration)
+	totals *waitTotals // may be nil
 }
 
 // observe is called after a wait for the store that began at the given time.
 func (t diskTimer) observe(began time.Duration) {
+	if t.totals != nil {
+		t.totals.add(t.fills, began)
+	}
 	if t.report != nil && t.fills.wasSlow(began) {
 		t.report(t.fills.now() - began)
 	}

@@ -151,6 +151,7 @@ func (tx *Tx) load(l *front.Loc) error {
 // noteWait records that the transaction has waited for the store since the given time. After a slow read, Apply admits
 // readers before its next command, so that they wait for one command at most.
 func (tx *Tx) noteWait(began time.Duration) {
+	tx.recentWaits.add(&tx.ks.fills, began)
 	if tx.storeWaits++; !tx.ks.fills.wasSlow(began) {
 		return
 	}

@@ -1,6 +1,7 @@
 package keyspace
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"slices"
@@ -72,6 +73,12 @@ type miss struct {
 	space     *front.Space
 	key       []byte
 	announced bool // see read_ahead.go
+	headOnly  bool // a stub is sufficient
+}
+
+// clone returns a miss that owns its key.
+func (m miss) clone() miss {
+	return miss{space: m.space, key: bytes.Clone(m.key), announced: m.announced, headOnly: m.headOnly}
 }
 
 // addIfColdLocked adds a key or node to a set if it is cold. The caller holds the shared lock.
@@ -82,7 +89,9 @@ func (ks *Keyspace) addIfColdLocked(set *ColdSet, m miss) {
 	slot, hash := ks.front.Place(m.space, m.key)
 	if l := ks.front.Find(m.space, slot, hash, m.key); !l.Known() && !l.Final() {
 		ks.addColdLocked(set, &l)
-		set.entries[set.Len()-1].announced = m.announced
+		e := &set.entries[set.Len()-1]
+		e.announced, e.headOnly = m.announced, m.headOnly
+		e.wholeSlot = e.wholeSlot && !m.headOnly
 	}
 }
 

@@ -75,7 +75,7 @@ const maxRetainedCopies = 2 * maxLinearCopies
 // copyKey appends a copy of a key to tx.copies and returns it. The copy is valid for the current command. An expired
 // key is copied as absent, and makes tx Due if w.reportsDue is set.
 func (w *fullView) copyKey(tx *Tx, db int, key []byte) (*keyCopy, error) {
-	e, err := w.readEntry(db, key, tx.diskTimer)
+	e, err := w.readEntry(db, key, tx.called, tx.diskTimer)
 	if err != nil {
 		return nil, err
 	}
@@ -98,8 +98,8 @@ func (w *fullView) copyKey(tx *Tx, db int, key []byte) (*keyCopy, error) {
 }
 
 // readEntry returns a key's entry as of the snapshot, even if it has expired. The kind is value.None if the key did not
-// exist.
-func (w *fullView) readEntry(db int, key []byte, timer diskTimer) (Entry, error) {
+// exist. If caches is set, it tries to load a cold key into the front.
+func (w *fullView) readEntry(db int, key []byte, caches bool, timer diskTimer) (Entry, error) {
 	w.ks.mu.RLock()
 	it, at, isCold := w.lookupLocked(db, key)
 	it.Value = bytes.Clone(it.Value)
@@ -110,6 +110,12 @@ func (w *fullView) readEntry(db int, key []byte, timer diskTimer) (Entry, error)
 	}
 	if !isCold {
 		return entryOf(it), nil
+	}
+	if _, isAhead := w.cold.ahead[dbKeyString(db, key)]; caches && !isAhead {
+		began := w.ks.fills.now()
+		w.fetch([]miss{{space: w.dbs[db], key: key}}, diskTimer{})
+		defer timer.observe(began)
+		return w.readEntry(db, key, false, diskTimer{})
 	}
 	record, err := w.readStored(Key{db, key}, at, timer)
 	if err != nil || record == nil {

@@ -11,7 +11,7 @@ import (
 
 // A fullView reads cold keys from its snapshot of the store, and does not load them into the front, where they would displace the keys
 // of shorter reads. In other respects it treats them as a fill would: it consults the filters, reads declared keys in batches, counts
-// its reads, and records the use of the keys for eviction.
+// its reads, and records the use of the keys for eviction. Scripts do load their keys, because they tend to use them again (speculation.go).
 
 // coldKeys is the state of a fullView for those reads.
 type coldKeys struct {
@@ -19,7 +19,12 @@ type coldKeys struct {
 	ahead    map[string][]byte // records of the last batch, by dbKeyString; nil for a key that does not exist
 	used     []coldUse         // not yet recorded
 	reads    int
+
+	aheadBytes int     // of the records in ahead
+	fetched    *Trials // accounts for the keys that scripts have loaded into the front; may be nil
 }
+
+func (c *coldKeys) forgetAhead() { c.ahead, c.aheadBytes = nil, 0 }
 
 type coldUse struct {
 	db       int
@@ -65,6 +70,7 @@ func (w *fullView) readStored(k Key, at store.Position, timer diskTimer) ([]byte
 	}
 	if record, ok := w.cold.ahead[name]; ok {
 		delete(w.cold.ahead, name)
+		w.cold.aheadBytes -= len(record)
 		return record, nil
 	}
 	began := w.ks.fills.now()
@@ -86,10 +92,17 @@ func (w *fullView) readAhead(first Key, timer diskTimer) {
 	}
 	window := c.declared[i:min(i+w.ks.FetchWindow(), len(c.declared))]
 	c.declared = c.declared[i+1:]
+	c.forgetAhead()
+	w.readBatch(window, timer)
+}
+
+// readBatch adds the records of the cold keys among keys to those that have been read ahead.
+func (w *fullView) readBatch(keys []Key, timer diskTimer) {
+	c := &w.cold
 	var lookups []store.Lookup
 	var names []string
 	w.ks.mu.RLock()
-	for _, k := range window {
+	for _, k := range keys {
 		if _, at, isCold := w.lookupLocked(k.DB, k.Key); isCold {
 			lookups, names = append(lookups, store.Lookup{Position: at, Key: k.Key}), append(names, dbKeyString(k.DB, k.Key))
 		}
@@ -98,8 +111,10 @@ func (w *fullView) readAhead(first Key, timer diskTimer) {
 	if len(lookups) < 2 {
 		return
 	}
-	c.ahead = make(map[string][]byte, len(lookups))
-	began, size := w.ks.fills.now(), 0
+	if c.ahead == nil {
+		c.ahead = make(map[string][]byte, len(lookups))
+	}
+	began, size, before := w.ks.fills.now(), 0, len(c.ahead)
 	err := w.store.GetBatch(lookups, func(i int, record []byte) error {
 		c.ahead[names[i]] = bytes.Clone(record)
 		if size += len(record); size > maxCopiedBytes {
@@ -112,9 +127,10 @@ func (w *fullView) readAhead(first Key, timer diskTimer) {
 			c.ahead[name] = nil
 		}
 	}
-	if n := len(c.ahead); n > 0 {
+	c.aheadBytes += size
+	if n := len(c.ahead) - before; n > 0 {
 		w.ks.fills.observeSize(n, size)
-		w.noteReads(first.DB, n, began, timer)
+		w.noteReads(keys[0].DB, n, began, timer)
 	}
 	if err != nil && err != errBatchFull {
 		c.declared = nil

@@ -1,7 +1,6 @@
 package keyspace
 
 import (
-	"bytes"
 	"time"
 
 	"github.com/larder-db/larder/engine/front"
@@ -42,8 +41,10 @@ func (tx *Tx) recordMiss(m miss) {
 	if tx.collected != nil && tx.collected.Len() < maxFillsPerCall {
 		tx.ks.addIfColdLocked(tx.collected, m)
 	}
-	if tx.mode == Trying {
-		if tx.trialMisses = append(tx.trialMisses, miss{m.space, bytes.Clone(m.key), m.announced}); len(tx.trialMisses) >= maxFillsPerCall {
+	if tx.speculation != nil {
+		tx.speculation.add(m)
+	} else if tx.mode == Trying {
+		if tx.trialMisses = append(tx.trialMisses, m.clone()); len(tx.trialMisses) >= maxFillsPerCall {
 			panic(commandEnd{})
 		}
 	}
@@ -104,7 +105,7 @@ func (ks *Keyspace) FetchForRead(t *Trials, onDiskWait func(time.Duration)) (com
 		set, began := ks.collectMisses(window), ks.fills.now()
 		keys := int64(set.Len())
 		err := ks.fetchAndWait(&set, false)
-		if (diskTimer{&ks.fills, onDiskWait}).observe(began); err != nil {
+		if (diskTimer{fills: &ks.fills, report: onDiskWait}).observe(began); err != nil {
 			return false
 		}
 		t.fetchedBytes += keys * front.EntryBytes(len(window[0].key), int(ks.fills.recordSize.Load()), 0)
@@ -117,7 +118,7 @@ func (ks *Keyspace) FetchForRead(t *Trials, onDiskWait func(time.Duration)) (com
 func (tx *Tx) YieldLock() {
 	if tx.mode == Trying {
 		tx.ks.mu.RUnlock()
-		tx.ks.mu.shardLock.RLock()
+		tx.speculation.rLock(tx.ks)
 	}
 }
 

@@ -16,7 +16,8 @@ import (
 //
 // Stubs are not entries of the front, so no other code has to handle them. A stub is valid under the same condition as
 // the result of a fill: the front has no entry for the key, and the slot's epoch has not changed since the store was
-// read.
+// read. A stub that is added while a script looks ahead survives a new epoch until the script ends: only clean entries leave the front
+// during a script, and the keys of a queue share the slot from which they are evicted.
 
 // stub describes a cold key without its value.
 type stub struct {
@@ -24,6 +25,7 @@ type stub struct {
 	expire int64
 	size   int    // of the value
 	file   uint64 // store.Head.File; 0 in the stub of a head
+	scope  uint64 // stubTable.scope when it was added
 	epoch  uint32
 	kind   value.Kind
 	enc    value.Encoding
@@ -50,6 +52,16 @@ func stubOf(head store.Head) (s stub, ok bool) {
 type stubTable struct {
 	current, previous map[store.Position]stub
 	weight            int // total weight of the stubs added to current
+
+	scope     uint64 // identifies the running script if it has looked ahead, and is 0 otherwise
+	lastScope uint64
+}
+
+func (t *stubTable) beginScope() {
+	if t.scope == 0 {
+		t.lastScope++
+		t.scope = t.lastScope
+	}
 }
 
 // Limits on the weight of one generation. A stub weighs 1 and takes about stubBytes. A stub with a long key weighs
@@ -84,7 +96,7 @@ func (ks *Keyspace) addStubLocked(l *front.Loc, s stub) {
 			t.current = map[store.Position]stub{}
 		}
 	}
-	s.key, s.epoch = bytes.Clone(l.Key), l.Space.Epoch(l.Slot)
+	s.key, s.epoch, s.scope = bytes.Clone(l.Key), l.Space.Epoch(l.Slot), t.scope
 	t.current[storePosition(l)] = s
 	t.weight += 1 + len(s.key)/stubBytes
 }
@@ -98,7 +110,8 @@ func (ks *Keyspace) findStubLocked(l *front.Loc) (s stub, ok bool) {
 	if s, ok = ks.stubs.current[storePosition(l)]; !ok {
 		s, ok = ks.stubs.previous[storePosition(l)]
 	}
-	return s, ok && s.epoch == l.Space.Epoch(l.Slot) && bytes.Equal(s.key, l.Key)
+	isInScope := s.scope != 0 && s.scope == ks.stubs.scope
+	return s, ok && (isInScope || s.epoch == l.Space.Epoch(l.Slot)) && bytes.Equal(s.key, l.Key)
 }
 
 // CollectColdHeads is CollectCold for commands that do not need the values of the keys.

@@ -111,8 +111,9 @@ type Tx struct {
 	feeds   *feedTracker // nil unless the transaction began as Writing in a shard with feeds
 	noteBuf []byte       // buffer for encoding a note
 
-	trialMisses []miss   // Trying: the cold keys and nodes found so far
-	collected   *ColdSet // Reading: see CollectMisses
+	trialMisses []miss       // Trying: the cold keys and nodes found so far
+	speculation *Speculation // Trying: if set, it receives the misses instead
+	collected   *ColdSet     // Reading: see CollectMisses
 
 	nodesRead   int // by the current command
 	storeWaits  int // see CountWaits
@@ -121,6 +122,7 @@ type Tx struct {
 	effort      int // see Effort
 	effortLimit int // see Exhausted
 	lookups     lookupCounts
+	recentWaits waitTotals // see TakeWaits
 }
 
 // lookupCounts counts the hits and misses of the current command. Handlers look up the same key several times in a row,

@@ -164,20 +164,30 @@ func (c call) search(find bool) int {
 
 func stringGmatch(c call) int {
 	s, p := c.stringArg(0), c.stringArg(1)
-	from := 0
-	return c.returnOne(holding(c.state.nativeValue(func(c call) int {
-		m := matcher{c: c, s: s.str(), p: cString(p.str())}
-		for ; from <= len(m.s); from++ {
-			if end := m.matchAt(from); end >= 0 {
-				start := from
-				if from = end; end == start {
-					from++
-				}
-				return m.storeCaptures(start, end, c.base-1, true)
+	it := &matchIterator{s: s, p: p}
+	f := c.state.nativeValue(it.next)
+	f.function().cloneNative = func() native { return new(*it).next }
+	return c.returnOne(holding(f, s, p))
+}
+
+// matchIterator is the state of the function that string.gmatch returns.
+type matchIterator struct {
+	s, p Value
+	from int
+}
+
+func (it *matchIterator) next(c call) int {
+	m := matcher{c: c, s: it.s.str(), p: cString(it.p.str())}
+	for ; it.from <= len(m.s); it.from++ {
+		if end := m.matchAt(it.from); end >= 0 {
+			start := it.from
+			if it.from = end; end == start {
+				it.from++
 			}
+			return m.storeCaptures(start, end, c.base-1, true)
 		}
-		return 0
-	}), s, p))
+	}
+	return 0
 }
 
 func stringGsub(c call) int {

@@ -21,6 +21,8 @@ type State struct {
 	registered                                           []Function
 	target                                               targetFunction
 
+	libraryObjects map[uint32]Value // by ID; nil until the State runs a fork
+
 	stringMeta     *table // metatable of all strings
 	main           *thread
 	nested         int       // depth of calls from Go into Lua

@@ -209,6 +209,8 @@ type function struct {
 	upvalues []*cell
 	id       uint32
 	mark     uint16 // see memory.epoch
+
+	cloneNative func() native // if set, returns a copy of native for a fork
 }
 
 // native is a library function written in Go. It stores its results starting at stack index c.base-1 and returns their

@@ -19,7 +19,6 @@ import (
 //	a worker   Scripts from the loop that take too long or need the disk. They read a point-in-time view while other
 //	           clients are served, can be stopped by SCRIPT KILL, and also restart in the log on a write. After a
 //	           million steps they restart in a separate pool, which leaves the ordinary workers to reads.
-//	           Trials load their cold keys first (engine/trials_reads.go).
 //	the log    Scripts that change data. One that runs long before its first write moves to a worker
 //	           (script_yield.go).
 

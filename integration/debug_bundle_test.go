@@ -101,7 +101,7 @@ func TestDebugBundleHasNoSecrets(t *testing.T) {
 	files := readBundle(t, output)
 	expected := map[string]string{
 		"cluster-status.json": "s3://bucket/prefix?(hidden)", "config.txt": "\nrequirepass (hidden)\n", "cpu.pprof": "nanoseconds", "goroutines.txt": "main.main",
-		"heap.pprof": "inuse_space", "info.txt": "cmdstat_set:", "info-after.txt": "db0:keys=1",
+		"heap.pprof": "inuse_space", "latency.txt": "Response time of", "info.txt": "cmdstat_set:", "info-after.txt": "db0:keys=1",
 	}
 	if got, want := slices.Sorted(maps.Keys(files)), slices.Sorted(maps.Keys(expected)); !slices.Equal(got, want) {
 		t.Errorf("the bundle has %v, want %v; errors: %s", got, want, files["errors.txt"])
@@ -151,7 +151,7 @@ func TestDebugRoutesNeedAnAdministrator(t *testing.T) {
 		_, err := (&cluster.AdminClient{Address: admin, User: "viewer", Password: "secret"}).Status(t.Context())
 		return err == nil
 	})
-	for _, route := range []string{"/debug/pprof/", "/debug/pprof/heap", "/debug/info", "/debug/config"} {
+	for _, route := range []string{"/debug/pprof/", "/debug/pprof/heap", "/debug/info", "/debug/latency", "/debug/config"} {
 		check(route, "", http.StatusUnauthorized)
 		check(route, "viewer", http.StatusForbidden)
 		check(route, "default", http.StatusOK)

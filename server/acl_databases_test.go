@@ -134,7 +134,7 @@ func TestDatabaseRulesMatchValkey(t *testing.T) {
 	}
 
 	// Each command that both servers have requires database access in both or in neither, except for those in docs/security.md.
-	stricter := strings.Fields(`copy move monitor slowlog|get acl|log function|stats debug sync psync replicaof slaveof cluster|getkeysinslot cluster|countkeysinslot`)
+	stricter := strings.Fields(`copy move monitor slowlog|get commandlog|get acl|log function|stats debug sync psync replicaof slaveof cluster|getkeysinslot cluster|countkeysinslot`)
 	b.do("ACL SETUSER none reset ~* &* +@all resetdbs")
 	for _, c := range parse(t, b.theirC["0"].Do("COMMAND")).([]any) {
 		list := c.([]any)[9].([]any)
@@ -175,7 +175,7 @@ func TestBoundUserCannotReachOtherDatabases(t *testing.T) {
 	admin := ts.dial()
 	c := boundClient(admin, ts)
 	for _, command := range []string{
-		"MONITOR", "SLOWLOG GET", "HOTKEYS GET", "ACL LOG", "FUNCTION STATS", "CACHE.LIST LOCKS", "DB.CONFIG 0", "DEBUG RELOAD", "SYNC", "PSYNC ? -1", "REPLICAOF NO ONE",
+		"MONITOR", "SLOWLOG GET", "COMMANDLOG GET 1 slow", "HOTKEYS GET", "ACL LOG", "FUNCTION STATS", "CACHE.LIST LOCKS", "DB.CONFIG 0", "DEBUG RELOAD", "SYNC", "PSYNC ? -1", "REPLICAOF NO ONE",
 		"FT._LIST", "FT.SEARCH index *", "CLUSTER GETKEYSINSLOT 0 1", "SELECT +0", "SELECT 00", "COPY a b REPLACE DB 0", "COPY a b DB 1 DB 0",
 	} {
 		c.Must(command, noDatabase)

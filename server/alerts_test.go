@@ -181,6 +181,7 @@ func provokeAlerts(t *testing.T) []alertCase {
 		{alert: "LarderLinkIsBad", scrapes: []string{scrape(alone, "larder_bad_links:0", "larder_bad_links:1")}},
 		{alert: "LarderReplicaIsStuck", scrapes: []string{scrape(alone, "larder_stuck_replicas:0", "larder_stuck_replicas:1")}},
 		{alert: "LarderNodeIsUnreachable", scrapes: []string{scrape(alone, "larder_failed_nodes:0", "larder_failed_nodes:1")}},
+		{alert: "LarderRequestsAreSlow", scrapes: []string{healthy}, later: map[string]string{`larder_response_seconds_bucket{kind="write",le="+Inf"}`: "100+600x120"}},
 		{alert: "LarderLacksCPU", scrapes: []string{scrape(alone, "larder_cpu_starved:0", "larder_cpu_starved:1")}},
 		{alert: "LarderShardClockIsOff", scrapes: []string{scrape(alone, "larder_shard_clock_offset_ms:0", "larder_shard_clock_offset_ms:-7200000")}},
 		{alert: "LarderNodeClockIsOff", scrapes: []string{scrape(alone, "larder_node_clock_disagrees:0", "larder_node_clock_disagrees:1")}},

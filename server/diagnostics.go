@@ -19,6 +19,12 @@ func (srv *Server) debugHandler() http.Handler {
 			}
 			return srv.process.Figures(srv.host), true
 		},
+		Latency: func() (string, bool) {
+			if !srv.serving.Load() {
+				return "", false
+			}
+			return srv.host.Diagnosis(), true
+		},
 		Config: func() string { return redactedConfig(srv.host.Config) },
 	})
 }

@@ -1,11 +1,13 @@
 package server
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestLatencyMonitor checks that events above latency-monitor-threshold appear in LATENCY LATEST, HISTORY, GRAPH and DOCTOR, and that
@@ -67,4 +69,32 @@ func TestLatencyHistogram(t *testing.T) {
 	if set["calls"] != 5 || !ok || len(h) == 0 || h[len(h)-1] != 5 {
 		t.Errorf("SET: %v", set)
 	}
+}
+
+// TestLatencyDoctorGuardsKeys checks that the report shows keys and clients only as the slow log does, and no values.
+func TestLatencyDoctorGuardsKeys(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	c := ts.dial()
+	servertest.Eventually(t, "a write is slow", func() bool {
+		c.Must("CLIENT PAUSE 50 WRITE", "+OK\r\n")
+		c.Must("SET secret-key secret-value", "+OK\r\n")
+		return strings.Contains(c.Do("LATENCY", "DOCTOR"), `SET on "secret-key" from `)
+	})
+	check := func(what, report string, hidden ...string) {
+		t.Helper()
+		if !strings.Contains(report, "Slowest: SET") || slices.ContainsFunc(hidden, func(s string) bool { return strings.Contains(report, s) }) {
+			t.Errorf("%s: want the command without %q in:\n%s", what, hidden, report)
+		}
+	}
+	check("default user", c.Do("LATENCY", "DOCTOR"), "secret-value")
+	check("admin port", ts.host.Diagnosis(), "secret", " from ")
+	for _, rule := range []string{"-slowlog", "db=0"} {
+		c.Must("ACL SETUSER limited reset on nopass ~* +@all "+rule, "+OK\r\n")
+		limited := ts.dial()
+		limited.Must("AUTH limited any", "+OK\r\n")
+		check(rule, limited.Do("LATENCY", "DOCTOR"), "secret", " from ")
+	}
+	c.Must("SLOWLOG RESET", "+OK\r\n")
+	check("after SLOWLOG RESET", c.Do("LATENCY", "DOCTOR"), "secret")
 }

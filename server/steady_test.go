@@ -76,6 +76,8 @@ func TestDelayedWritesAreReported(t *testing.T) {
 			setRandom(c, 0, 32)
 			return infoOf(c, "evicted_keys") > before
 		})
-		return infoOf(c, "larder_delayed_writes") > 0 && infoOf(c, "larder_write_delay_usec") > 0 && strings.Contains(c.Do("LATENCY", "LATEST"), "write-delay")
+		events := c.Do("LATENCY", "LATEST")
+		named := strings.Contains(events, "write-delay") && strings.Contains(events, "write-admission")
+		return infoOf(c, "larder_delayed_writes") > 0 && infoOf(c, "larder_write_delay_usec") > 0 && named
 	})
 }

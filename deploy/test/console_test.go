@@ -544,12 +544,13 @@ func TestTheHourIsDrawn(t *testing.T) {
 				misses: hour(i => 40 + i % 9),
 			p50: hour(i => 90 + i % 11), p99: hour(i => i === 200 ? 9000 : 800 + i % 50 * 9), memory: hour(i => 2e9 + i * 4e6),
 				clients: hour(() => 212), keys: hour(i => 3e6 + i), disk: hour(i => 9e9 + i * 8e6), slowest: hour(i => 4000 + i % 13 * 300),
+			"wait-log-sync": hour(i => 9 + i % 3), "wait-quorum": hour(i => 4 + i % 2), "wait-other-command": hour(i => i === 200 ? 40 : 1),
 		}
 		window.fetch = (path, options) => path === "/console/api/history"
 			? Promise.resolve(new Response(JSON.stringify({every: 10, end: Math.floor(Date.now() / 1000), series}))) : real(path, options)
 		location.hash = "overview"
 	}`)
-	b.until(`document.querySelectorAll(".chart canvas").length === 6`)
+	b.until(`document.querySelectorAll(".chart canvas").length === 7`)
 	b.until(`[...document.querySelectorAll(".chart canvas")].every(c => c.getContext("2d").getImageData(0, 0, c.width, c.height).data.some(v => v))`)
 	got := ask[string](b, `document.querySelector(".chart [role=img]").ariaLabel`)
 	if !strings.HasPrefix(got, "Commands per second: now ") || strings.Contains(got, "–") {

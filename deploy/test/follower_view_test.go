@@ -19,7 +19,7 @@ func TestConsoleOfAFollower(t *testing.T) {
 
 	b := open(t, follower, "overview", 1200)
 	b.sees("Sum of 3 nodes")
-	b.until(`document.querySelector("[aria-label='Sum of the nodes']").textContent.includes("Hit rate since the start25\u00a0%")`)
+	b.until(`document.querySelector("[aria-label='Sum of the nodes']").textContent.includes("Hit rate in the last minute25\u00a0%")`)
 	b.sees("Redelivered elements")
 	b.until(`[...document.querySelectorAll(".chart h2")].filter(e => e.textContent.startsWith("Commands per second")).length === 2`)
 	b.picture("overview")

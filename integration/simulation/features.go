@@ -92,6 +92,7 @@ var features = []feature{
 	{name: "purge", percent: 40, weight: 3, operation: purgePrefix},
 	{name: "backup", percent: 50, needs: []string{"archive"}, weight: 2, operation: onSource(startBackup)},
 	{name: "save", percent: 40, weight: 3, operation: onSomeNodes("BGSAVE")},
+	{name: "doctor", percent: 40, weight: 3, operation: onSomeNodes("LATENCY", "DOCTOR")},
 	{name: "compact", percent: 35, weight: 2, operation: onSomeNodes("COMPACT")},
 	{name: "drop-caches", percent: 35, weight: 2, operation: onSomeNodes("DEBUG", "RELOAD", "NOSAVE")},
 	{name: "scrub", percent: 35, weight: 2, operation: onSource(startScrub)},

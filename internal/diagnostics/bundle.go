@@ -38,6 +38,7 @@ func (b Bundle) files() []bundleFile {
 		{name: "heap.pprof", route: pprofPath + "heap"},
 		{name: "config.txt", route: configPath},
 		{name: "cluster-status.json", route: "/v1/status"},
+		{name: "latency.txt", route: latencyPath},
 		{name: "info.txt", route: infoPath},
 	}
 	if b.CPUSeconds > 0 {

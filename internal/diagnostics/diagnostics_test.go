@@ -101,7 +101,7 @@ func TestBundleOfUnresponsiveNode(t *testing.T) {
 	for header, err := archive.Next(); err == nil; header, err = archive.Next() {
 		names = append(names, header.Name)
 	}
-	if got, want := strings.Join(names, " "), "d/goroutines.txt d/heap.pprof d/config.txt d/info.txt d/errors.txt"; got != want {
+	if got, want := strings.Join(names, " "), "d/goroutines.txt d/heap.pprof d/config.txt d/latency.txt d/info.txt d/errors.txt"; got != want {
 		t.Errorf("the archive has %s, want %s", got, want)
 	}
 }

@@ -22,9 +22,10 @@ import (
 
 // Routes of Handler.
 const (
-	infoPath   = "/debug/info"
-	configPath = "/debug/config"
-	pprofPath  = "/debug/pprof/"
+	infoPath    = "/debug/info"
+	configPath  = "/debug/config"
+	latencyPath = "/debug/latency"
+	pprofPath   = "/debug/pprof/"
 )
 
 // MaxProfileSeconds is the longest time for which a profile can be recorded.
@@ -47,6 +48,8 @@ const index = `/debug/pprof/profile?seconds=30  CPU
 type Source struct {
 	// Info returns all sections of INFO. ok is false while the server starts or stops.
 	Info func() (text string, ok bool)
+	// Latency returns the report of LATENCY DOCTOR, without keys and clients. ok is as for Info.
+	Latency func() (text string, ok bool)
 	// Config returns the current configuration, with the values of secret directives hidden.
 	Config func() string
 }
@@ -54,14 +57,8 @@ type Source struct {
 // Handler serves the routes under /debug/. The caller must authenticate requests.
 func Handler(s Source) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET "+infoPath, func(w http.ResponseWriter, _ *http.Request) {
-		text, ok := s.Info()
-		if !ok {
-			http.Error(w, "the server is starting or stopping", http.StatusServiceUnavailable)
-			return
-		}
-		writeText(w, text)
-	})
+	mux.HandleFunc("GET "+infoPath, whileServing(s.Info))
+	mux.HandleFunc("GET "+latencyPath, whileServing(s.Latency))
 	mux.HandleFunc("GET "+configPath, func(w http.ResponseWriter, _ *http.Request) { writeText(w, s.Config()) })
 	mux.HandleFunc("GET "+pprofPath+"{$}", func(w http.ResponseWriter, _ *http.Request) { writeText(w, index) })
 	mux.HandleFunc("GET "+pprofPath+"{name}", func(w http.ResponseWriter, r *http.Request) {
@@ -72,6 +69,18 @@ func Handler(s Source) http.Handler {
 		}
 	})
 	return mux
+}
+
+// whileServing serves a text that exists only while the server accepts clients.
+func whileServing(source func() (text string, ok bool)) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		text, ok := source()
+		if !ok {
+			http.Error(w, "the server is starting or stopping", http.StatusServiceUnavailable)
+			return
+		}
+		writeText(w, text)
+	}
 }
 
 func writeText(w http.ResponseWriter, text string) {

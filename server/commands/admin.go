@@ -55,6 +55,16 @@ func (p *Process) adminRows() []session.Row {
 			},
 		},
 		{
+			Command: command.Command{Name: "COMMANDLOG", Arity: -2, Group: "server", Since: "8.1.0", Summary: "Inspects the logs of slow commands, large requests and large replies."},
+			Sub: []session.Row{
+				adminSub("GET", 4, adminLoadingFlags|command.Tells, "8.1.0", "Returns the most recent entries of a log.", commandlogGet, "request_policy:all_nodes", "nondeterministic_output"),
+				adminSub("HELP", 2, command.Loading|command.Stale, "8.1.0", "Lists the subcommands.", commandlogHelp),
+				adminSub("LEN", 3, adminLoadingFlags|command.Tells, "8.1.0", "Counts the entries of a log.", commandlogLen,
+					"request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"),
+				adminSub("RESET", 3, adminLoadingFlags, "8.1.0", "Clears a log.", commandlogReset, tipsAllNodes...),
+			},
+		},
+		{
 			Command: command.Command{Name: "HOTKEYS", Arity: -2, Group: "server", Since: "8.6.0", Summary: "Finds the most used and most expensive keys."},
 			Sub: []session.Row{
 				adminSub("GET", 2, adminAnyStateFlags|command.Tells, "8.6.0", "Returns the most used keys, or the most expensive ones since HOTKEYS START.", hotkeysGet, tipsPerNode...),
@@ -67,7 +77,7 @@ func (p *Process) adminRows() []session.Row {
 		{
 			Command: command.Command{Name: "LATENCY", Arity: -2, Group: "server", Since: "2.8.13", Summary: "Inspects latency spikes and command latencies."},
 			Sub: []session.Row{
-				adminSub("DOCTOR", 2, adminAnyStateFlags|command.Tells, "2.8.13", "Returns a readable report of the recorded latency spikes.", latencyDoctor, tipsPerNode...),
+				adminSub("DOCTOR", 2, adminAnyStateFlags|command.Tells, "2.8.13", "Explains the slowest recent requests, and the recorded latency spikes.", latencyDoctor, tipsPerNode...),
 				adminSub("GRAPH", 3, adminAnyStateFlags|command.Tells, "2.8.13", "Draws the latency spikes of an event as a text graph.", latencyGraph, tipsPerNode...),
 				adminSub("HELP", 2, command.Loading|command.Stale, "2.8.13", "Lists the subcommands.", latencyHelp),
 				adminSub("HISTOGRAM", -2, adminAnyStateFlags|command.Tells, "7.0.0", "Returns cumulative latency histograms of commands.", latencyHistogram, tipsPerNode...),

@@ -62,6 +62,7 @@ var infoSections = []infoSection{
 	{name: "Commandstats", extra: true, write: infoCommandStats},
 	{name: "Errorstats", write: infoErrorStats},
 	{name: "Latencystats", extra: true, write: infoLatencyStats},
+	{name: "Waitstats", extra: true, write: infoWaitStats},
 	{name: "Dbstats", extra: true, write: infoDatabaseStats},
 	{name: "Userstats", extra: true, write: infoUserStats},
 	{name: "Hotkeys", extra: true, write: infoHotkeys},

@@ -6,12 +6,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
 )
 
-// latencyAdvice holds the advice of LATENCY DOCTOR for each event.
+// latencyAdvice holds the advice of LATENCY DOCTOR for each event other than the waits.
 var latencyAdvice = map[string]string{
 	node.EventCommand:     "SLOWLOG GET shows the slow commands. Read large values and ranges in parts. Data that does not fit into memory is read from disk.",
 	node.EventFastCommand: "Constant-time commands are slow when the machine is overloaded or their keys are on disk. Check SLOWLOG GET, and give the server a dedicated CPU core.",
@@ -59,6 +60,11 @@ func latencyReset(c session.Client, args [][]byte, w *resp.Writer) {
 		events = events[:0]
 		for _, a := range args[2:] {
 			events = append(events, string(a))
+		}
+	}
+	for wait := range waits.Count {
+		if len(args) == 2 || slices.Contains(events, wait.String()) {
+			c.Host().Node.Internal().Waits().Forget(wait)
 		}
 	}
 	known := int64(0)
@@ -140,22 +146,21 @@ func formatAge(seconds int64) string {
 	}
 }
 
-func latencyDoctor(c session.Client, _ [][]byte, w *resp.Writer) {
-	m := &c.Host().Node.Latency
-	var b strings.Builder
-	for _, event := range m.Events() {
-		if d := m.Of(event); len(d.Samples) > 0 {
-			summarizeEvent(&d, &b, event)
+func latencyDoctor(c session.Client, args [][]byte, _ *resp.Writer) {
+	m, diagnosis := &c.Host().Node.Latency, c.Diagnosis()
+	c.Observe(args, func(_ [][]byte, w *resp.Writer) {
+		var events strings.Builder
+		for _, event := range m.Events() {
+			if d := m.Of(event); len(d.Samples) > 0 {
+				summarizeEvent(&d, &events, event)
+			}
 		}
-	}
-	switch {
-	case b.Len() > 0:
-	case c.Host().Config.Load().LatencyMonitorThreshold == 0:
-		b.WriteString("Latency monitoring is off. Use CONFIG SET latency-monitor-threshold <milliseconds> to record delays of at least that length. SLOWLOG shows slow commands, and INFO larder shows the slowest log sync.\n")
-	default:
-		b.WriteString("No latency spikes were recorded since startup or the last LATENCY RESET.\n")
-	}
-	w.Verbatim("txt", b.String())
+		text := diagnosis()
+		if events.Len() > 0 {
+			text += "\nEvents above latency-monitor-threshold\n" + events.String()
+		}
+		w.Verbatim("txt", text)
+	})
 }
 
 // summarizeEvent writes the LATENCY DOCTOR paragraph for an event. d must not be empty.
@@ -166,8 +171,9 @@ func summarizeEvent(d *node.Delays, b *strings.Builder, event string) {
 		least = min(least, s.Millis)
 	}
 	n := int64(len(d.Samples))
-	fmt.Fprintf(b, "%s: %d delays, %d ms on average (%d to %d ms), over %s. %s\n",
+	line := fmt.Sprintf("%s: %d delays, %d ms on average (%d to %d ms), over %s. %s",
 		event, n, sum/n, least, d.Longest, formatAge(d.Samples[n-1].At-d.Samples[0].At), latencyAdvice[event])
+	b.WriteString("  " + strings.TrimSpace(line) + "\n")
 }
 
 // latencyHistogram implements LATENCY HISTOGRAM for the given commands, or for all commands that have been timed.
@@ -233,7 +239,7 @@ func writeHistogram(c *session.CommandStat, w *resp.Writer) {
 func latencyHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
 	writeHelp(w, "LATENCY",
 		"DOCTOR",
-		"    Returns a readable report of the recorded latency spikes.",
+		"    Explains the slowest recent requests, and the recorded latency spikes.",
 		"GRAPH <event>",
 		"    Draws the latency spikes of an event as a text graph.",
 		"HISTOGRAM [<command> ...]",

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"math"
 	"strconv"
 
@@ -14,18 +15,29 @@ func slowlogGet(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error("ERR unknown subcommand or wrong number of arguments for '" + string(resp.Shortened(args[1], resp.ShownBytes)) + "'. Try SLOWLOG HELP.")
 		return
 	}
-	count := 10
+	count, ok := 10, true
 	if len(args) == 3 {
-		n, err := strconv.ParseInt(string(args[2]), 10, 64)
-		if err != nil || n < -1 {
-			w.Error("ERR count should be greater than or equal to -1")
-			return
-		}
-		if count = int(min(n, math.MaxInt32)); n < 0 {
-			count = math.MaxInt
-		}
+		count, ok = parseEntryCount(args[2], w)
 	}
-	list := c.Host().Slow.Newest(count)
+	if ok {
+		writeLogEntries(w, c.Host().Slow.Newest(count))
+	}
+}
+
+// parseEntryCount parses the number of log entries to return. If that is invalid, it writes an error.
+func parseEntryCount(arg []byte, w *resp.Writer) (count int, ok bool) {
+	n, err := strconv.ParseInt(string(arg), 10, 64)
+	switch {
+	case err != nil || n < -1:
+		w.Error("ERR count should be greater than or equal to -1")
+		return 0, false
+	case n == -1:
+		return math.MaxInt, true
+	}
+	return int(min(n, math.MaxInt32)), true
+}
+
+func writeLogEntries(w *resp.Writer, list []session.SlowEntry) {
 	w.Array(len(list))
 	for i := range list {
 		writeSlowlogEntry(w, &list[i])
@@ -37,7 +49,7 @@ func writeSlowlogEntry(w *resp.Writer, e *session.SlowEntry) {
 	w.Array(6)
 	w.Int(e.ID)
 	w.Int(e.At.Unix())
-	w.Int(e.Took.Microseconds())
+	w.Int(cmp.Or(e.Bytes, e.Took.Microseconds()))
 	w.Array(len(e.Args))
 	for _, a := range e.Args {
 		w.BulkString(a)
@@ -49,7 +61,14 @@ func writeSlowlogEntry(w *resp.Writer, e *session.SlowEntry) {
 func slowlogLen(c session.Client, _ [][]byte, w *resp.Writer) { w.Int(int64(c.Host().Slow.Len())) }
 
 func slowlogReset(c session.Client, _ [][]byte, w *resp.Writer) {
-	c.Host().Slow.Reset()
+	resetLog(c.Host(), &c.Host().Slow, w)
+}
+
+func resetLog(h *session.Host, log *session.SlowLog, w *resp.Writer) {
+	log.Reset()
+	if log == &h.Slow {
+		h.Node.Internal().Waits().SlowLogCleared()
+	}
 	w.Simple(reply.OK)
 }
 

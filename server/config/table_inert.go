@@ -117,12 +117,6 @@ var inertTable = []struct {
 		{"hide-user-data-from-log", "no", Mutable, bools, nil},
 		{"log-timestamp-format", "legacy", Mutable, text(words("legacy", "iso8601", "milliseconds")), nil},
 	}},
-	{"Larder logs slow commands, but not large requests or replies", []inertRow{
-		{"commandlog-request-larger-than", "1048576", Mutable, fromMinusOne, nil},
-		{"commandlog-large-request-max-len", "128", Mutable, size, nil},
-		{"commandlog-reply-larger-than", "1048576", Mutable, fromMinusOne, nil},
-		{"commandlog-large-reply-max-len", "128", Mutable, size, nil},
-	}},
 	{"Larder serves clients over TCP, TLS and Unix sockets only", []inertRow{
 		{"rdma-port", "0", 0, text(fixedValue[int64]{kind: number[int64]{0, 65535, 1}, value: "0", reason: "Larder does not support RDMA: the value must be 0"}), nil},
 		{"rdma-bind", `""`, 0, text(textList{}), nil},

@@ -110,6 +110,10 @@ type Values struct {
 	SlowlogMaxLen             int64
 	SlowlogMaxArgs            int
 	SlowlogMaxArgBytes        int64
+	LargeRequestBytes         int64 // -1: never
+	LargeRequestMaxLen        int64
+	LargeReplyBytes           int64 // -1: never
+	LargeReplyMaxLen          int64
 	HotkeysTopK               int // 0: off
 	HotkeysSamplingPercentage int
 	HotkeysWindow             time.Duration

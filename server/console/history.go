@@ -4,9 +4,11 @@ import (
 	"encoding/json"
 	"math"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/session"
 )
 
@@ -17,13 +19,13 @@ const (
 	maxSamples  = 360
 )
 
-// series names the values of a sample, in order.
+// series names the values of a sample, in order. The names of the waits follow.
 var series = [...]string{"commands", "hits", "misses", "p50", "p99", "memory", "clients", "keys", "evicted", "expired", "disk", "slowest", "forwarded"}
 
 // sample holds the metrics of one interval. NaN means no value.
 type sample struct {
 	number int64 // the interval's number, starting at 1; 0 for an unused slot
-	values [len(series)]float64
+	values [len(series) + int(waits.Count)]float64
 }
 
 // history is a ring buffer of samples, indexed by their number.
@@ -40,6 +42,7 @@ type history struct {
 type counters struct {
 	calls, hits, misses, evicted, expired, forwarded uint64
 	times                                            session.ResponseTimes
+	waited                                           waits.Seconds // by all requests on this node, including forwarded ones
 	at                                               time.Time
 }
 
@@ -73,13 +76,17 @@ func (c *Console) readMetrics() (n counters, s sample) {
 		calls: t.Calls, hits: t.Hits, misses: t.Misses, evicted: uint64(h.Node.Evicted.Load()), expired: uint64(h.Node.Expired.Load()), at: time.Now(),
 	}
 	n.times, n.forwarded = t.Responses, t.Forwarded
+	stats := h.Node.Internal().Waits().Stats()
+	for w := range n.waited {
+		n.waited[w] = stats.Waited[w] + stats.Forwarded[w]
+	}
 	s.values[10] = float64(h.Node.DiskUsage())
 	s.values[5], s.values[6], s.values[7] = float64(m.Used), float64(t.Clients.Sessions), float64(m.Total)
 	return n, s
 }
 
 // counterDelta returns the increase of a counter. A smaller value means that the counter was reset.
-func counterDelta(now, before uint64) uint64 {
+func counterDelta[T uint64 | float64](now, before T) T {
 	if now < before {
 		return now
 	}
@@ -94,6 +101,9 @@ func (s *sample) setRates(now, before *counters) {
 		8: {now.evicted, before.evicted}, 9: {now.expired, before.expired}, 12: {now.forwarded, before.forwarded},
 	} {
 		s.values[i] = math.Round(float64(counterDelta(pair[0], pair[1]))/span*100) / 100
+	}
+	for w := range now.waited { // the average number of requests in each wait
+		s.values[len(series)+w] = math.Round(counterDelta(now.waited[w], before.waited[w])/span*1e5) / 1e5
 	}
 	times := now.times
 	for i, n := range before.times {
@@ -119,7 +129,11 @@ func (h *history) lists() (all map[string][]*float64, end time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	first := max(h.mu.last-maxSamples+1, 1)
-	for i, name := range series {
+	names := slices.Clone(series[:])
+	for w := range waits.Count {
+		names = append(names, "wait-"+w.String())
+	}
+	for i, name := range names {
 		list := make([]*float64, 0, h.mu.last-first+1)
 		for number := first; number <= h.mu.last; number++ {
 			s := &h.mu.samples[number%maxSamples]

@@ -39,6 +39,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	for _, x := range s.list {
 		to <- x.metric()
 	}
+	s.sendWaitHistograms(to)
 	for _, stat := range c.source.Commands() {
 		if stat.Timed() > 0 {
 			to <- histogram(&stat)
@@ -153,6 +154,9 @@ func (s *scrape) field(section, field, value string) {
 		return
 	case section == "Userstats":
 		s.user(field, value)
+		return
+	case section == "Waitstats" && strings.HasPrefix(field, "waitstat_"):
+		s.sendParts(waitMetrics, value, label{"wait", strings.TrimPrefix(field, "waitstat_")})
 		return
 	case section == "Errorstats":
 		if n, ok := number(parts(value)["count"]); ok {

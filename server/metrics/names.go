@@ -170,6 +170,7 @@ var larderNames = map[string]metric{
 	"larder_bad_links":             gauge("bad_links").withHelp("Links to running nodes that are down, lose packets or are congested."),
 	"larder_failed_nodes":          gauge("failed_nodes").withHelp("Members of the cluster that are flagged as failed, whether or not they still have replicas."),
 	"larder_stuck_replicas":        gauge("stuck_replicas").withHelp("Followers of this node, on responsive nodes, that acknowledge no entries."),
+	"larder_cpu_throttled_usec":    counter("cpu_throttled_seconds_total").in(micros).withHelp("Total time for which a CPU limit has stopped the process's control group, in seconds."),
 	"larder_cpu_starved":           gauge("cpu_starved").withHelp("Whether the process has recently been waiting for a CPU for a fifth of its time."),
 	"larder_election_timeout_msec": gauge("election_timeout_seconds").in(millis).withHelp("The election timeout, including its extension after pauses and needless elections, in seconds."),
 

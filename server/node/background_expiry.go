@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/tick"
 	"github.com/larder-db/larder/server/internal/local"
+	"github.com/larder-db/larder/server/internal/waits"
 )
 
 const (
@@ -175,7 +176,7 @@ func (sh *Shard) findExpired(pace func()) (keys []keyspace.Key, more bool) {
 // expiry gets as much time as its backlog needs. begun is the Monotonic time at which the first search started.
 func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, more bool, begun time.Duration) {
 	n := sh.Node
-	row, pace := command.Lookup([]byte(ExpireCommand)), n.newUrgentPace()
+	row, pace := command.Lookup([]byte(ExpireCommand)), n.asTask(waits.Expiry, n.newUrgentPace())
 	defer func() { n.Delayed(EventExpireCycle, Monotonic()-begun) }()
 	for {
 		// A hash with many expired fields takes several entries.

@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/tick"
 	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/waits"
 )
 
 // Each kind of background work has one goroutine for all shards. It polls every shard in turn, and starts a job for
@@ -94,7 +95,7 @@ func (sh *Shard) manageMemory() {
 	n, keys := sh.Node, sh.Engine.Keys()
 	if !sh.Runs(jobMemory) && keys.Upkeep() {
 		sh.startJob(jobMemory, func(ctx context.Context) {
-			pace := sh.newMemoryPace()
+			pace := n.asTask(waits.MemoryUpkeep, sh.newMemoryPace())
 			for more := true; more && ctx.Err() == nil; more = keys.Upkeep() {
 				pace()
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/server/internal/storage/archiver"
 	"github.com/larder-db/larder/server/internal/storage/datadir"
 	"github.com/larder-db/larder/server/internal/storage/standby"
+	"github.com/larder-db/larder/server/internal/waits"
 )
 
 // This file connects the node to packages backups and standby.
@@ -74,10 +75,12 @@ func (h serviceHost) View() *cluster.View                  { return h.node.Membe
 func (h serviceHost) Meta() *cluster.Meta                  { return h.node.Member.Meta.Load() }
 func (h serviceHost) Source() cluster.Source               { return h.node.Member.backupSource() }
 func (h serviceHost) LeaderLog(id uint32) cluster.ShardLog { return h.node.Member.core.LeaderLog(id) }
-func (h serviceHost) NewPace(p governor.Priority) func()   { return h.node.newPace(p) }
-func (h serviceHost) Network() peer.Network                { return h.node.options.Network }
-func (h serviceHost) Uptime() time.Duration                { return Monotonic() }
-func (h serviceHost) UnarchivedLogLimit() int64            { return h.node.unarchivedLogLimit() }
+func (h serviceHost) NewPace(p governor.Priority) func() {
+	return h.node.asTask(waits.Backup, h.node.newPace(p))
+}
+func (h serviceHost) Network() peer.Network     { return h.node.options.Network }
+func (h serviceHost) Uptime() time.Duration     { return Monotonic() }
+func (h serviceHost) UnarchivedLogLimit() int64 { return h.node.unarchivedLogLimit() }
 
 func (h serviceHost) OpenBucket(location string) (backup.Bucket, error) {
 	bucket, err := OpenBucket(location)

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/limits/memory"
 	"github.com/larder-db/larder/server/internal/platform/process"
+	"github.com/larder-db/larder/server/internal/waits"
 )
 
 // This file connects the node to package memory, and reports the memory usage.
@@ -55,7 +56,7 @@ func (n *Node) returnIdleMemory(ctx context.Context) {
 type memoryHost struct{ *Node }
 
 func (h memoryHost) UnreadReplies() int64  { return h.Serving().Unread() }
-func (h memoryHost) NewUrgentPace() func() { return h.newUrgentPace() }
+func (h memoryHost) NewUrgentPace() func() { return h.asTask(waits.MemoryUpkeep, h.newUrgentPace()) }
 
 func (h memoryHost) ConnectionMemory() int64 {
 	if s, ok := h.Serving().(interface{ ConnectionMemory() int64 }); ok { // Sessions is released, and gets no new methods

@@ -37,6 +37,7 @@ import (
 	"github.com/larder-db/larder/server/internal/storage/datadir"
 	"github.com/larder-db/larder/server/internal/storage/scrub"
 	"github.com/larder-db/larder/server/internal/storage/standby"
+	"github.com/larder-db/larder/server/internal/waits"
 )
 
 // Node owns a data directory: the shared log, Raft's stable store, and the shard replicas, which open and close while
@@ -94,6 +95,7 @@ type Node struct {
 	events   events
 
 	deliveries deliveries
+	waits      waits.Recorder
 
 	activity tick.Activity    // the fronts change, or writes are stalled
 	tasks    background.Group // the background loops, and the jobs of all shards

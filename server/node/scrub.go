@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/internal/sys/uncached"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/storage/scrub"
+	"github.com/larder-db/larder/server/internal/waits"
 )
 
 // This file connects the node to package scrub.
@@ -32,7 +33,9 @@ func (h scrubHost) ID() string             { return h.node.Member.ID.Node }
 func (h scrubHost) Shards() []*scrub.Shard { return scrubShards(h.node.Local()) }
 func (h scrubHost) Groups() []*scrub.Shard { return scrubShards(h.node.All()) }
 func (h scrubHost) DiskUsage() int64       { return h.node.DiskUsage() }
-func (h scrubHost) NewPace() func()        { return h.node.newPace(governor.Backup) }
+func (h scrubHost) NewPace() func() {
+	return h.node.asTask(waits.Scrub, h.node.newPace(governor.Backup))
+}
 
 func (h scrubHost) Shard(id uint32) *scrub.Shard {
 	if sh := h.node.Shard(id); sh != nil {

@@ -34,6 +34,7 @@ import (
 	"github.com/larder-db/larder/server/internal/storage/archiver"
 	"github.com/larder-db/larder/server/internal/storage/scrub"
 	"github.com/larder-db/larder/server/internal/storage/warmup"
+	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/waiting"
 )
 
@@ -97,6 +98,7 @@ type Shard struct {
 	needsMemory     atomic.Bool  // the front is well over its budget, or its checkpoint lags
 	notedMemory     atomic.Int64 // see noteMemoryChange
 	throttle        writeThrottle
+	stages          waits.Stages
 	draining        draining
 	expiry          expiryBacklog
 	sublevels       atomic.Int64 // of the store's level 0, as of the last poll of scheduleCheckpoints
@@ -183,8 +185,8 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		ID: o.Self, Group: o.ID, Opening: opening,
 		Bootstrap:     o.Bootstrap,
 		TakeOver:      o.takeOver,
-		Engine:        sh.stateMachine(),
-		Log:           sh.raftLog,
+		Engine:        sh.timedMachine(o.isMeta),
+		Log:           timedLog{sh.raftLog, &sh.stages.Sync},
 		Stable:        faults.WrapStable(n.data.stable.Group(o.ID), &n.DiskStall),
 		Transport:     o.Transport,
 		DialSnapshot:  o.snapshots,
@@ -210,8 +212,8 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		NodeClock:     &n.clock,
 		SkippedTime:   n.options.Embedded.Skipped,
 		Uptime:        Monotonic,
-		NewCopyPace:   func() func() { return n.newPace(governor.Redundancy) },
-		NewExportPace: func() func() { return n.newPace(governor.Backup) },
+		NewCopyPace:   func() func() { return n.asTask(waits.ReplicaCopy, n.newPace(governor.Redundancy)) },
+		NewExportPace: func() func() { return n.asTask(waits.Backup, n.newPace(governor.Backup)) },
 		HasSpareCPUs:  n.hasSpareCPUs,
 		LeaseReads:    !o.isMeta && n.usesLeases(),
 		Reads:         sh.readOptions(&o),
@@ -251,9 +253,9 @@ func (sh *Shard) leadershipChanged(leads bool) {
 // engineOptions returns the options of the shard's engine.
 func engineOptions(sh *Shard, o ShardOptions) engine.Options {
 	n := sh.Node
-	checkpointPace := sh.newMemoryPace() // shared by the engine and the store, because a checkpoint calls both in turn
+	checkpointPace := n.asTask(waits.Checkpoint, sh.newMemoryPace()) // shared by the engine and the store, because a checkpoint calls both in turn
 	return engine.Options{
-		Store:     storeOptions(n, o, n.newUrgentPace(), checkpointPace),
+		Store:     storeOptions(n, o, n.asTask(waits.Compaction, n.newUrgentPace()), checkpointPace),
 		Random:    o.Seed,
 		Budget:    LeastFront,
 		Reserve:   n.addressSpace(o),

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/waits"
 )
 
 // newMigrationPace is newPace for the driver of a migration, most of whose work is done by the replicas of two shards. It is
@@ -11,6 +12,7 @@ import (
 func (n *Node) newMigrationPace() func() {
 	yield, woken := n.newPace(governor.Redundancy), Monotonic()
 	return func() {
+		n.waits.NoteTask(waits.Migration)
 		now := Monotonic()
 		if share := n.pacer.share(now, true); share.Unlimited() {
 			yield()

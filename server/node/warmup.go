@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/storage/warmup"
+	"github.com/larder-db/larder/server/internal/waits"
 )
 
 // This file connects the node to package warmup.
@@ -47,7 +48,9 @@ func (n *Node) saveHotListsAtStop() {
 // warmupHost implements warmup.Node, which documents its methods.
 type warmupHost struct{ node *Node }
 
-func (h warmupHost) NewPace(p governor.Priority) func() { return h.node.newPace(p) }
+func (h warmupHost) NewPace(p governor.Priority) func() {
+	return h.node.asTask(waits.Warmup, h.node.newPace(p))
+}
 
 func (h warmupHost) LoadWhile(ctx context.Context, shard uint32, more func() bool) {
 	if sh := h.node.Shard(shard); sh != nil {

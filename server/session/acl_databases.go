@@ -33,7 +33,7 @@ var scopeByCommand = map[string]databaseScope{
 	"select": selectedDatabase, "cluster|getkeysinslot": firstDatabase, "cluster|countkeysinslot": firstDatabase,
 	"monitor": everyDatabase, "slowlog|get": everyDatabase, "hotkeys|get": everyDatabase, "acl|log": everyDatabase, "function|stats": everyDatabase,
 	"cache.list": everyDatabase, "debug": everyDatabase, "sync": everyDatabase, "psync": everyDatabase, "replicaof": everyDatabase,
-	"slaveof": everyDatabase, "import.get": everyDatabase, "import.set": everyDatabase, "db.config": everyDatabase,
+	"slaveof": everyDatabase, "import.get": everyDatabase, "import.set": everyDatabase, "db.config": everyDatabase, "commandlog|get": everyDatabase,
 }
 
 func databaseScopeOf(e *Entry) databaseScope {

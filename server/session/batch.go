@@ -34,6 +34,7 @@ type batch struct {
 	scriptGrowths  []scriptGrowth
 	scriptCalls    scriptCalls
 	vouches        batchVouches
+	timing         batchTiming
 	position       [1]logPosition // at or shortly after the applied entry
 	permits        int            // number of permits that its writes have used
 	reservedGrowth int64          // bytes that the calls may add to memory beyond the entry's size
@@ -89,6 +90,7 @@ func (b *batch) Begin(i int) reply.Writer {
 	b.out.RESP3, b.scriptCalls.reads, b.scriptCalls.probe = n.resp3, n.reads, n.probe
 	if i == 0 {
 		b.lastCallEnd = node.Monotonic()
+		b.noteFirstCall(b.lastCallEnd)
 	}
 	if !b.onLoop && b.loop.host.Tracking.count.Load() > 0 {
 		b.owner.shard.Writer.Store(n.session.id())
@@ -226,6 +228,9 @@ func (b *batch) dropReplies() {
 // loop. It runs on the applying goroutine or on raftfsm's reaper.
 func (b *batch) proposalDone(_ *raftfsm.Proposal, err error) {
 	b.err = err
+	if err == nil {
+		b.timing.End(b.lastCallEnd)
+	}
 	if b.hasFills {
 		b.owner.shard.Leases.Settled(&b.commands)
 	}

@@ -22,6 +22,8 @@ func (s *session) runUnlisted(r *request) step {
 		s.acceptIntroduction(args, w)
 	case s.origin != nil && string(name) == dispatch.LedgerCommand:
 		s.serveLedger(args, w)
+	case s.origin != nil && string(name) == periodsCommand:
+		s.servePeriods(w)
 	case s.origin != nil && !s.origin.introduced:
 		s.markRefused(r)
 		s.conn.Close()

@@ -44,5 +44,5 @@
 //	cache_*                 leases, locks and rate limits of the CACHE commands
 //	pubsub_*, tracking*     messages, keyspace notifications, client-side caching
 //	replication_*           replication to and from Redis
-//	stats_*, monitor        data for INFO, SLOWLOG, LATENCY, HOTKEYS and MONITOR
+//	stats_*, monitor        data for INFO, SLOWLOG, COMMANDLOG, LATENCY, HOTKEYS and MONITOR; response times and their waits
 package session

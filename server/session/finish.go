@@ -73,10 +73,11 @@ type outcome struct {
 	reply  resp.Reply
 	wrote  []logPosition // for WAIT
 	isTail bool          // the client has already been sent the part of the reply before reply
-	// The arguments are args, or those of the call at index in batch. Without any, the slow log and the hot keys omit the command.
-	args  [][]byte
-	batch *batch
-	index int
+	// The arguments are args, those of the call at index in batch, or those of forwarded. Without any, the slow log and the hot keys omit the command.
+	args      [][]byte
+	batch     *batch
+	index     int
+	forwarded *forwardedCall
 }
 
 // outcomeOf returns the outcome of a call that has only an encoded reply.
@@ -92,6 +93,9 @@ func outcomeOf(reply resp.Reply) outcome {
 func (o *outcome) arguments() [][]byte {
 	if o.batch != nil {
 		return command.Unlogged(o.batch.argsOf(o.index))
+	}
+	if o.forwarded != nil && len(o.forwarded.Request) > 0 {
+		return o.forwarded.args()
 	}
 	return o.args
 }
@@ -157,11 +161,9 @@ func (s *session) record(c *call, o *outcome, replyBytes int) {
 		return
 	}
 	l.stats[e.ID].record(o.took, c.status == failed && c.tally != talliedElsewhere)
+	s.logCommand(c, o, replyBytes)
 	if o.took == untimed {
 		return
-	}
-	if s.host.isSlow(o.took) && !c.isExec() { // the slow log gets the transaction's commands instead
-		s.host.Slow.record(s, e, o.arguments(), o.took)
 	}
 	if o.took >= time.Millisecond { // the lowest threshold
 		event := node.EventCommand

@@ -80,9 +80,6 @@ func (s *session) forward(r *request, rt *node.Routing, u *upstream) step {
 	if e.Own != nil && !e.Own.Publishes && s.unfinished() > 0 {
 		return retry
 	}
-	if e.Row.Flags&command.Blocking != 0 || e.Row.Has(command.WaitsForReplicas) {
-		s.response = responseTimer{} // a wait at the leader is no latency
-	}
 	c := s.newForwardedCommand(e, r.args)
 	if e.Row.Flags&command.Blocking != 0 {
 		c.wait = newForwardedWait(r, s.loop.transport.Now())

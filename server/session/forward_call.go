@@ -20,6 +20,7 @@ type forwardedCall struct {
 	onReply      func([]byte)   // receives the reply of a hidden call; may be nil
 	wait         *forwardedWait // set if the command may block
 	generation   uint64         // of the routing under which it was placed
+	relayedBytes int            // of its reply, which the client has been sent already
 	part         *part          // set if it is a part of another call
 }
 
@@ -145,6 +146,8 @@ func (s *session) finishForwarded(c *forwardedCall, o outcome) {
 	}
 	c.messageID = c.MessageID
 	s.countForwarded(c)
+	s.chargeForwarded(c)
+	o.forwarded = c
 	s.finish(&c.call, &o)
 }
 

@@ -217,6 +217,7 @@ func (u *upstream) mayHaveOldestCall() bool {
 
 // relay sends a part of a reply to the client.
 func (u *upstream) relay(c *forwardedCall, part []byte) {
+	c.relayedBytes += len(part)
 	if s := u.session; !c.silent && !c.Hidden && !s.repliesEnded {
 		s.conn.Write(part)
 		s.checkOutput()

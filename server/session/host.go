@@ -42,6 +42,8 @@ type Host struct {
 	Tokens     *tokens.Verifier // may be nil; set before clients connect
 	Successor  Successor        // may be nil; set before clients connect
 
+	LargeRequests, LargeReplies SlowLog // the other logs of COMMANDLOG
+
 	// PurgeOn runs PurgeShard on the leader of a shard. It is set before clients connect.
 	PurgeOn func(shard uint32, db int, importer bool, step PurgeStep) (reply []byte, done bool)
 
@@ -124,6 +126,8 @@ func (h *Host) Open(net *transport.Server) {
 		l.scriptCalls.host, l.out.Calls, l.out.Spool = h, &l.scriptCalls, h.Spool
 		l.deliverMessages, l.runAfterIteration = l.subscribers.Hear, tl.RunAfterTurn
 		l.invalidate, l.resumeSessions = l.sendInvalidations, l.resumeDeferred
+		l.timing.meter = h.Node.Internal().Waits().NewMeter()
+		l.lastLap = l.readClock()
 		l.updateShare()
 		h.loops = append(h.loops, l)
 	}

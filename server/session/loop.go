@@ -100,6 +100,7 @@ type loopCounts struct {
 	lastLap  time.Duration // the last clock reading for timing reads
 	refusals limitRefusals
 	metrics  loopMetrics
+	timing   loopTiming
 	hotKeys  hotkeys.Counter
 
 	queuedMemory   tables.Meter            // of the sessions' open transactions
@@ -257,6 +258,7 @@ func (l *Loop) tick() {
 	l.unsubscribeMovedChannels()
 	l.checkKeyWaits()
 	l.sampleRates()
+	l.reportActivity()
 	l.hotKeys.Turn()
 	l.checkUnread(l.transport.Now())
 	v := l.host.Config.Load()

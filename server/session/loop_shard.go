@@ -90,6 +90,7 @@ func (ls *loopShard) openBatch(bytes int) *batch {
 	if ls.open == nil {
 		ls.bindTerm()
 		ls.open = ls.loop.acquireBatch(ls)
+		ls.open.beginCommit()
 	}
 	return ls.open
 }
@@ -128,8 +129,11 @@ func (ls *loopShard) mustHold(b *batch) bool {
 	switch {
 	case hold && ls.heldSince == 0:
 		ls.heldSince = node.Monotonic()
+		b.timing.Cause = ls.shard.Internal().HoldCause()
 	case !hold && ls.heldSince != 0:
-		ls.shard.Node.NoteDelayedWrites(b.commands.Writes(), node.Monotonic()-ls.heldSince)
+		held := node.Monotonic() - ls.heldSince
+		ls.shard.Node.NoteDelayedWrites(b.commands.Writes(), held)
+		b.timing.Held += held
 		ls.heldSince = 0
 	}
 	return hold
@@ -195,6 +199,7 @@ func (ls *loopShard) completeBatch(b *batch) {
 		b.fromLane, ls.lane.inFlight = false, false
 		ls.lane.wake()
 	}
+	b.chargeSessions()
 	b.answerSessions()
 	for i := range b.pending {
 		b.pending[i].session.resumeCommands()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
@@ -15,7 +16,7 @@ import (
 // earlier unlogged messages leave just before them (pubsub_outbox.go).
 
 // forSubscribers is the kind of wait while loops are behind in delivering messages.
-var forSubscribers = &waitKind{name: "subscribers", poll: func(s *session, _ any, _ time.Time) bool { return !s.host.Messages.IsFull() }}
+var forSubscribers = &waitKind{name: "subscribers", charged: waits.WriteAdmission, poll: func(s *session, _ any, _ time.Time) bool { return !s.host.Messages.IsFull() }}
 
 // publication is the result of a PUBLISH or SPUBLISH whose reply is written later. The zero value means that it has not run.
 type publication struct {

@@ -31,8 +31,9 @@ type capturedCall struct {
 	diskTime time.Duration   // Workers.diskTime when its batch completed
 	timeout  time.Duration   // cold-read-timeout, or 0 if the read cannot be refused
 
-	out  *resp.Writer
-	took time.Duration
+	out    *resp.Writer
+	took   time.Duration
+	onDisk diskWait
 }
 
 // finishCaptured builds the reply to a captured read on workers, and then finishes the call.
@@ -124,6 +125,8 @@ func (j *capturedCall) awaitFetch() error {
 		return nil
 	}
 	defer f.readers.Add(-1)
+	begun := node.Monotonic()
+	defer func() { j.onDisk.add(node.Monotonic() - begun) }()
 	for {
 		var overdue <-chan time.Time
 		if j.timeout > 0 {
@@ -159,7 +162,10 @@ func (j *capturedCall) runIn(pool chan struct{}, o engine.CaptureOptions) (err e
 			j.out.Reset()
 			j.out.DropNotes()
 			j.out.Calls = &scriptCalls{host: host, reads: j.reads, probe: j.probe, viewTime: j.read.capturedAt}
-			o.OnDiskWait = host.Workers.noteDiskWait
+			o.OnDiskWait = func(d time.Duration) {
+				host.Workers.noteDiskWait(d)
+				j.onDisk.add(d)
+			}
 			err = j.shard.Internal().WhileOpen(func() error { return j.read.captured.Run(j.beginReply(j.out), o) })
 			j.took = node.Monotonic() - begun
 		}
@@ -197,6 +203,7 @@ func (j *capturedCall) complete(err error) {
 	delete(s.executedCalls, j.seq)
 	s.viewBytes -= j.read.viewBytes
 	s.capturedReads--
+	s.chargeDisk(&j.call, &j.onDisk)
 	if j.read.isFetch {
 		j.settleLease(err == nil)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/internal/waits"
 )
 
 // A read of a cold key waits until the key is in the front, and then runs again on the loop:
@@ -38,7 +39,7 @@ const (
 const diskOverloaded = "TRYAGAIN the disk is overloaded, and the client has closed its side of the connection: keep it open, or raise cold-read-timeout"
 
 // forColdKeys is the kind of wait for a fetch. Its state is the shard's loopShard.
-var forColdKeys = &waitKind{name: "disk"}
+var forColdKeys = &waitKind{name: "disk", charged: waits.DiskRead}
 
 // coldState is a session's state for reads of cold keys.
 type coldState struct {

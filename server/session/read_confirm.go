@@ -37,7 +37,7 @@ func (s *session) obeyVerdict(r *request, ls *loopShard, v reads.Verdict) step {
 		s.loop.needsConfirmation = true
 		if p := ls.latestProof; p != nil && s.arrivedAt <= p.requestedAt { // see requestProofsAhead
 			s.loop.endRead()
-			p.waits = append(p.waits, s.block(forConfirmation, nil))
+			p.waits = append(p.waits, s.block(forConfirmation, ls.shard))
 			return retry
 		}
 		return s.awaitConfirmation(ls)
@@ -68,7 +68,7 @@ func (s *session) countRead(r *request) {
 // awaitConfirmation blocks the session until a proof for the shard has arrived or failed.
 func (s *session) awaitConfirmation(ls *loopShard) step {
 	s.loop.endRead()
-	ls.awaitingConfirmation = append(ls.awaitingConfirmation, s.block(forConfirmation, nil))
+	ls.awaitingConfirmation = append(ls.awaitingConfirmation, s.block(forConfirmation, ls.shard))
 	return retry
 }
 
@@ -81,7 +81,7 @@ func (s *session) awaitReleased(sh *node.Shard) step {
 	}
 	s.loop.endRead()
 	s.arrivedAt = min(s.arrivedAt, g.Uptime())
-	w := s.block(forConfirmation, nil)
+	w := s.block(forConfirmation, sh)
 	g.AwaitReleased(s.arrivedAt, func(error) { s.loop.transport.Post(w.end) }) // after a failure, the retry finds the shard's new state
 	return retry
 }

@@ -1,6 +1,9 @@
 package session
 
-import "github.com/larder-db/larder/engine/command"
+import (
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/internal/waits"
+)
 
 // While a shard applies a long log entry, such as a slow script, the loops continue to answer reads of the keys that the
 // entry has not changed. Other commands that need the shard's lock must wait for the end of the entry. Their sessions
@@ -9,7 +12,7 @@ import "github.com/larder-db/larder/engine/command"
 // By the time a session resumes, the next long entry may have begun. A command is therefore blocked only once. After
 // that it queues for the lock, which is fair: a read does so on a worker, and any other command on the loop.
 
-var forLongEntry = &waitKind{name: "entry"}
+var forLongEntry = &waitKind{name: "entry", charged: waits.OtherCommand}
 
 // conflictsWithEntry reports whether a read must wait for the end of a long log entry. The loop holds the shard's lock.
 //

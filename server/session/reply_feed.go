@@ -5,6 +5,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -25,7 +26,7 @@ const (
 var errFeedAborted = errors.New("the client disconnected or reads too slowly, or the data is no longer available")
 
 // forFeed is the kind of wait of a client that is receiving a feed.
-var forFeed = &waitKind{name: "feed", running: true}
+var forFeed = &waitKind{name: "feed", charged: waits.ClientOutput, running: true}
 
 // Feed runs write on a worker to stream a long reply to the client, with backpressure. If write fails, the connection
 // is closed, which is the only way to signal a truncated reply. The stream is aborted as soon as ends reports that its

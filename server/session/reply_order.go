@@ -104,7 +104,7 @@ func (s *session) completeCall(seq uint64, slot int, reply resp.Reply) {
 		s.writeNext(next)
 		next.Release()
 	}
-	s.stopResponseTimer()
+	s.closeResponses()
 	s.checkOutput()
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
+	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -195,7 +196,7 @@ func (s *session) watchesElsewhere(u *upstream) bool {
 }
 
 // forRoute is the kind of wait of a request that has found no leader. It is routed again at the next poll.
-var forRoute = &waitKind{name: "slot", poll: func(*session, any, time.Time) bool { return true }}
+var forRoute = &waitKind{name: "slot", charged: waits.Leader, poll: func(*session, any, time.Time) bool { return true }}
 
 // leaveToLeader routes a request again, because its home turns out not to lead, and cannot answer it as a replica. It never
 // returns proceed.

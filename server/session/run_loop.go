@@ -69,7 +69,7 @@ func (s *session) runHandler(r *request) step {
 		return inFlight
 	}
 	r.args = args
-	s.respond(r, w, node.Monotonic()-r.begun)
+	s.respond(r, w, s.loop.readClock()-r.begun)
 	s.deliverDelayed()
 	return finished
 }

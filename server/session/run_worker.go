@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/local"
+	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -26,6 +27,7 @@ type workerRead struct {
 	outcome engine.Outcome
 	err     error
 	took    time.Duration
+	onDisk  diskWait // its waits for the disk, and for workers that waited for the disk
 }
 
 // newWorkerRead prepares a request's read. The arguments must outlive the attempt.
@@ -40,9 +42,14 @@ func (s *session) newWorkerRead(r *request, ls *loopShard, row *command.Command,
 func (s *session) startWorkerRead(j *workerRead) step {
 	workers := s.host.Workers
 	timeout, before := s.host.Config.Load().ColdReadTimeout, workers.diskTime()
-	j.options.OnDiskWait = workers.noteDiskWait
+	j.options.OnDiskWait = func(d time.Duration) {
+		workers.noteDiskWait(d)
+		j.onDisk.add(d)
+	}
 	s.runInPoolInto(workers.general, Client{s}.Gone(), &j.out, func() {
-		if timeout > 0 && workers.diskTime()-before > timeout && s.conn.HasHungUp() {
+		queued := workers.diskTime() - before
+		j.onDisk.add(queued)
+		if timeout > 0 && queued > timeout && s.conn.HasHungUp() {
 			j.err = errClientLeft
 			return
 		}
@@ -69,6 +76,7 @@ func (j *workerRead) run() {
 // complete finishes or requeues the request. It runs on the loop.
 func (j *workerRead) complete() {
 	r, s, st := j.request, j.request.session, retry
+	s.chargeDisk(&r.call, &j.onDisk)
 	refusal, refused := errors.AsType[engine.Refusal](j.err)
 	switch {
 	case r.onFollower && (refused || j.err == node.ErrShardGone || j.outcome == engine.Due || j.outcome == engine.Changes || j.shard.Engine.Keys().Anew() != j.resets):
@@ -110,6 +118,7 @@ func (s *session) loadAndRetry(r *request, sh *node.Shard, load func() error) st
 			s.fail(r, s.host.readFailure(r.entry.Name, err))
 		}
 	})
+	s.nameWait(waits.DiskRead)
 	return inFlight
 }
 

@@ -139,7 +139,7 @@ func (l *Loop) mergeScriptCalls(calls resp.Calls) {
 		l.host.Errors.count(code)
 	}
 	for _, e := range c.slow {
-		l.host.Slow.add(e, l.host)
+		l.host.Slow.add(e, l.host.Config.Load().SlowlogMaxLen)
 	}
 	l.scriptLines, l.linesLost = append(l.scriptLines, c.lines...), l.linesLost || c.truncated
 	c.reset()

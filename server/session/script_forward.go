@@ -7,6 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/server/internal/waits"
 )
 
 // Each node has its own script cache. A client whose server fails loses its connection and then loads its scripts
@@ -128,7 +129,7 @@ func (x *Scripts) markLoaded(hashes []string, era int64) {
 // scriptFetchTimeout limits how long a shard that does not answer delays a script that no other one has.
 const scriptFetchTimeout = time.Second
 
-var forScript = &waitKind{name: "work", running: true, poll: func(_ *session, until any, now time.Time) bool { return now.After(until.(time.Time)) }}
+var forScript = &waitKind{name: "work", charged: waits.Leader, running: true, poll: func(_ *session, until any, now time.Time) bool { return now.After(until.(time.Time)) }}
 
 // fetchScript asks the leaders of a spread database for a script that this node lacks, because its EVAL has reached only one of
 // them. The first that has it ends the wait. It reports whether the request, which names the script by its hash, must be retried.

@@ -117,6 +117,7 @@ func (s *session) runScriptOnWorker(r *request, ls *loopShard, row *command.Comm
 	}
 	args = resp.CloneArgs(args)
 	j := s.newWorkerRead(r, ls, row, args, engine.ReadOptions{Whole: true, Strict: onFollower})
+	j.options.OnDiskWait = j.onDisk.add
 	running := s.host.Running.add(s.host, ls.shard, r.entry.Row, r.args)
 	s.runningScript = running
 	w, workers, v := s.block(forWork, nil), s.host.Workers, s.host.Config.Load()

@@ -48,7 +48,7 @@ type session struct {
 	script        batchedScript  // the latest script in a batch
 	lastWrites    writePositions // the writes that WAIT covers
 	cold          coldState
-	response      responseTimer
+	timing        sessionTiming
 	client        Traits
 
 	trafficKeys *trafficKeys // see traffic.go; may be nil
@@ -151,7 +151,7 @@ func (s *session) Data(c *transport.Conn) {
 	s.loop.noteInput(c)
 	s.arrivedAt, s.inputForwarded = reads.JustArrived, false
 	s.inputs++
-	s.startResponseTimer()
+	s.openResponse()
 	s.resumeCommands()
 }
 
@@ -224,6 +224,7 @@ func (s *session) resumeCommands() {
 		return
 	}
 	s.resuming = true
+	s.resumeResponses()
 	if s.tickets.anyHeld {
 		s.locateHeldReplies()
 	}
@@ -242,7 +243,7 @@ func (s *session) resumeCommands() {
 		return
 	}
 	blocked := s.mustWait() || len(s.pendingCommands) > 0
-	s.advanceResponseTimer(blocked)
+	s.suspendResponses(blocked)
 	if blocked != s.readPaused {
 		s.readPaused = blocked
 		if blocked {

@@ -18,13 +18,12 @@ func (s *session) start(r *request) step {
 	r.seed = s.host.Node.Random()
 	r.silent, s.client.skipNext = s.client.replyOff || s.client.skipNext, false
 	r.caching = s.tracking != nil && s.tracking.caching
-	if e := r.entry; e != nil {
-		if e.Container() && len(r.args) > 1 {
-			r.entry = cmp.Or(s.host.Table.Sub(e, r.args[1]), e)
-		}
-		if r.entry.rewritable && s.origin == nil && r.entry.Row.ArityOK(len(r.args)) { // a forwarding node has done so already
-			s.rewrite(r)
-		}
+	if e := r.entry; e != nil && e.Container() && len(r.args) > 1 {
+		r.entry = cmp.Or(s.host.Table.Sub(e, r.args[1]), e)
+	}
+	s.addToResponse(r)
+	if e := r.entry; e != nil && e.rewritable && s.origin == nil && e.Row.ArityOK(len(r.args)) { // a forwarding node has done so already
+		s.rewrite(r)
 	}
 	if s.origin != nil {
 		s.numberForwarded(r)

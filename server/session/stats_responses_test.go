@@ -39,11 +39,12 @@ func TestResponseTimesIncludeWaits(t *testing.T) {
 	c.Must("GET key", "$-1\r\n")
 	ts.onLoop(func() {
 		for _, s := range ts.host.loops[0].sessions {
-			s.startResponseTimer()
-			s.commandCount++
+			s.openResponse()
+			s.addToResponse(&request{})
 			w := s.block(forBatchRoom, nil)
 			s.resumeCommands()
-			s.response.began = s.response.began.Add(-time.Minute)
+			s.timing.responses.Current().Seen -= time.Minute
+			s.timing.sampledAt -= time.Minute
 			w.end()
 		}
 	})

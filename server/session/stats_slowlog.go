@@ -11,11 +11,13 @@ import (
 
 // SlowLog holds the commands that exceeded slowlog-log-slower-than, up to slowlog-max-len. See stats_timing.go for how
 // they are timed. It omits server commands that use Gather or Client.Work, such as CLIENT LIST and CONFIG SET.
+// The other logs of COMMANDLOG have the same type; stats_commandlog.go fills them all.
 type SlowLog struct {
 	mu struct {
 		lock.Leaf
 		next    int64
 		entries []SlowEntry // oldest first
+		victims int         // among the entries
 	}
 }
 
@@ -26,6 +28,9 @@ type SlowEntry struct {
 	Took       time.Duration
 	Args       []string // truncated to the configured limits
 	Addr, Name string   // of the client
+	Bytes      int64    // replaces Took in the logs of large requests and replies
+
+	isVictim bool // it has waited, but run quickly
 }
 
 // Hard limits on slowlog-entry-max-argc, slowlog-entry-max-string-len and slowlog-max-len.
@@ -47,13 +52,8 @@ func (h *Host) isSlow(took time.Duration) bool {
 	return least >= 0 && took.Microseconds() >= least
 }
 
-// record adds a command of s, with secrets redacted, unless args is nil. It must run on the session's loop.
-func (l *SlowLog) record(s *session, c *Entry, args [][]byte, took time.Duration) {
-	if args == nil || s.client.Name == ConsoleName && consoleScans[c.Name] {
-		return
-	}
-	e := SlowEntry{At: time.Now(), Took: took, Args: truncateSlowArgs(redact(c, args), s.host.Config.Load()), Addr: s.clientAddr(), Name: s.client.Name}
-	l.add(e, s.host)
+func (s *session) isConsoleScan(e *Entry) bool {
+	return s.client.Name == ConsoleName && consoleScans[e.Name]
 }
 
 // capacity returns the maximum number of entries.
@@ -61,17 +61,29 @@ func (l *SlowLog) capacity(h *Host) int {
 	return int(min(h.Config.Load().SlowlogMaxLen, maxSlowEntries))
 }
 
-// add assigns an ID to e, appends it, and drops the oldest entries beyond the capacity.
-func (l *SlowLog) add(e SlowEntry, h *Host) {
-	most := l.capacity(h)
+// add assigns an ID to e, appends it, and drops the oldest entries beyond maxLen. Victims are dropped first while they fill more
+// than half of the log, so that they cannot push out the command that has delayed them.
+func (l *SlowLog) add(e SlowEntry, maxLen int64) {
+	capacity := int(min(maxLen, maxSlowEntries))
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e.ID = l.mu.next
 	l.mu.next++
 	l.mu.entries = append(l.mu.entries, e)
-	if over := len(l.mu.entries) - most; over > 0 {
-		clear(l.mu.entries[:over])
-		l.mu.entries = l.mu.entries[over:]
+	if e.isVictim {
+		l.mu.victims++
+	}
+	for len(l.mu.entries) > capacity {
+		dropped := 0
+		if len(l.mu.entries) == capacity+1 && l.mu.victims > capacity/2 {
+			dropped = slices.IndexFunc(l.mu.entries, func(e SlowEntry) bool { return e.isVictim })
+		}
+		if l.mu.entries[dropped].isVictim {
+			l.mu.victims--
+		}
+		copy(l.mu.entries[1:], l.mu.entries[:dropped])
+		l.mu.entries[0] = SlowEntry{}
+		l.mu.entries = l.mu.entries[1:]
 	}
 }
 
@@ -126,5 +138,5 @@ func (l *SlowLog) Len() int {
 func (l *SlowLog) Reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.entries = nil
+	l.mu.entries, l.mu.victims = nil, 0
 }

@@ -2,6 +2,7 @@ package session
 
 import (
 	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -65,5 +66,21 @@ func TestRate(t *testing.T) {
 	r.sample(at.Add(4*time.Second), [rated]uint64{})
 	if got := r.perSecond(); got != [rated]float64{} {
 		t.Errorf("the rates after a reset are %v, want 0", got)
+	}
+}
+
+func TestVictimsDoNotPushOutTheirCause(t *testing.T) {
+	var log SlowLog
+	log.add(SlowEntry{}, 4)
+	for range 100 {
+		log.add(SlowEntry{isVictim: true}, 4)
+	}
+	log.add(SlowEntry{}, 4)
+	var ids []int64
+	for _, e := range log.Newest(10) {
+		ids = append(ids, e.ID)
+	}
+	if want := []int64{101, 100, 99, 0}; !slices.Equal(ids, want) {
+		t.Errorf("the log has the entries %v, want %v", ids, want)
 	}
 }

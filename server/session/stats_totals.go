@@ -251,5 +251,6 @@ func (l *Loop) ResetStats() {
 	clear(l.stats)
 	l.flushUsage()
 	l.metrics = loopMetrics{}
+	l.timing.meter.Reset()
 	l.transport.ResetTraffic()
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -56,7 +57,7 @@ type shardChanges struct {
 }
 
 // forChangeRelay is the kind of wait of CLIENT TRACKING. Its state is the deadline.
-var forChangeRelay = &waitKind{name: "relay", poll: func(s *session, deadline any, now time.Time) bool {
+var forChangeRelay = &waitKind{name: "relay", charged: waits.Leader, poll: func(s *session, deadline any, now time.Time) bool {
 	return s.host.Tracking.relay.subscribed.Load() || now.After(deadline.(time.Time))
 }}
 

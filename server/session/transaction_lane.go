@@ -4,6 +4,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/waits"
 )
 
 // lane queues a loop's transactions with watched keys for one shard, until no entry in flight can modify those keys.
@@ -38,11 +39,15 @@ func (ls *loopShard) sealLane() {
 		return
 	}
 	if ls.loop.expectRoom(); ls.shard.HoldWrites() {
+		for _, x := range a.queue {
+			x.session.nameWait(waits.WriteAdmission)
+		}
 		return
 	}
 	a.recheck = false
 	ls.bindTerm()
 	b := ls.loop.acquireBatch(ls)
+	b.beginCommit()
 	b.proposal.Term = ls.term
 	var ended []*execution
 	watches := ls.shard.Watches
@@ -60,6 +65,7 @@ func (ls *loopShard) sealLane() {
 				ended = append(ended, x)
 			default:
 				x.attempts++
+				x.session.nameWait(waits.OtherCommand)
 				left = append(left, x)
 			}
 		}

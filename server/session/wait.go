@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -25,13 +26,15 @@ import (
 //
 // The command's handler calls blockUntil with that kind, stores the handle and returns inFlight. The awaited event calls
 // wait.answer with the reply. CLIENT LIST, blocked_clients in INFO, CLIENT UNBLOCK and the timeout directive all use
-// the waitKind. For blocking on keys there already is one (wait_keys.go).
+// the waitKind, and so do response times. For blocking on keys there already is one (wait_keys.go).
 
 // waitKind describes one reason for which a session can wait. Its functions receive the state that was passed to block.
 type waitKind struct {
 	name string
 	// blocked is set if Redis would report the client as blocked.
 	blocked bool
+	// charged is the wait under which the time counts in a response. If a blocked kind leaves it unset, the time does not count.
+	charged waits.Wait
 	// running is set if the command is still executing, so that push messages must follow its reply.
 	running bool
 	// poll, if set, is called every few milliseconds and reports whether the wait is over.
@@ -51,10 +54,10 @@ type waitKind struct {
 }
 
 var (
-	forBatchRoom    = &waitKind{name: "room"}                 // for room in a batch
-	forPause        = &waitKind{name: "pause", blocked: true} // for the end of CLIENT PAUSE
-	forConfirmation = &waitKind{name: "proof"}                // for a leadership confirmation
-	forWork         = &waitKind{name: "work", running: true}  // for a worker, other loops or a transaction
+	forBatchRoom    = &waitKind{name: "room"}                                                // for room in a batch
+	forPause        = &waitKind{name: "pause", blocked: true, charged: waits.WriteAdmission} // for the end of CLIENT PAUSE
+	forConfirmation = &waitKind{name: "proof", charged: waits.Quorum}                        // for a leadership confirmation; its state is the shard
+	forWork         = &waitKind{name: "work", running: true}                                 // for a worker, other loops or a transaction
 )
 
 // waitState is a session's current wait.
@@ -92,6 +95,7 @@ func (s *session) blockUntil(k *waitKind, state any, until time.Time) wait {
 	l := s.loop
 	s.host.trace(k.name)
 	s.unblock()
+	s.beginWait(k)
 	s.needsNewProof = s.needsNewProof || !s.req.onFollower && k != forConfirmation
 	l.lastWaitID++
 	w := wait{s, l.lastWaitID}
@@ -108,6 +112,7 @@ func (s *session) blockUntil(k *waitKind, state any, until time.Time) wait {
 
 // unblock clears the session's wait, if any. The caller must resume the session.
 func (s *session) unblock() {
+	s.endWait()
 	s.clearDeadline()
 	s.waits = waitState{}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -35,7 +36,7 @@ type slotWait struct {
 	until time.Time
 }
 
-var forSlot = &waitKind{name: "slot", poll: pollSlotWait}
+var forSlot = &waitKind{name: "slot", charged: waits.Leader, poll: pollSlotWait}
 
 // pollSlotWait implements waitKind.poll. It reports whether the slot's state, owner or leader has changed, or the wait
 // has timed out.
@@ -108,6 +109,7 @@ func (b *batch) handleRefusal(i int, r engine.Refusal) {
 		c.fail(TryAgain) // a later call on the slot has already completed
 		return
 	}
+	s.eachAwaiting(n.seq, func(r *waits.Response) { r.Waiting = waits.Leader })
 	at, _ := slices.BinarySearchFunc(s.refusedCalls, n.seq, func(c *refusedCall, seq uint64) int { return cmp.Compare(c.seq, seq) })
 	if s.refusedCalls = slices.Insert(s.refusedCalls, at, c); len(s.refusedCalls) == 1 {
 		s.loop.addPolled(refusedCalls{s})

@@ -134,6 +134,7 @@ func (k *channel) Receive(p []byte) (consumed int) {
 			return len(p)
 		}
 		if c.paused {
+			c.notePausedInput()
 			break
 		}
 		n := copy(c.Parser.Buffer(min(len(p)-consumed, busyReadSize)), p[consumed:])

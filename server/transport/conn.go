@@ -30,9 +30,10 @@ type Conn struct {
 
 	linkMemory int32 // bytes; see Server.LinkMemory
 
-	out      output
-	lastRead time.Time
-	acks     *ackState // nil until ExpectAck is called
+	out           output
+	lastRead      time.Time
+	pausedInputAt time.Time // see InputDelay
+	acks          *ackState // nil until ExpectAck is called
 
 	peerHungUp atomic.Bool   // a hang-up of which the kernel knows nothing: that of a channel, or a TLS alert
 	records    atomic.Uint32 // see HasUndecryptedInput
@@ -254,6 +255,7 @@ func (c *Conn) handleInput(n int) {
 	l := c.loop
 	c.recordRead(n)
 	c.handler.Data(c)
+	c.pausedInputAt = time.Time{}
 	c.Parser.Release()
 	if buffered := c.Parser.Buffered(); buffered > 0 {
 		l.traffic.recentIn.record(l.now, buffered)

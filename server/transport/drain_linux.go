@@ -65,3 +65,12 @@ func finishSending(c *Conn) bool {
 	unsent, _ := unix.IoctlGetUint32(c.sysfd, unix.SIOCOUTQNSD) // 0 for Unix sockets, which hold nothing back
 	return unsent == 0
 }
+
+// lastInputAge returns the time since a TCP socket has last received data.
+func lastInputAge(fd int) (age time.Duration, ok bool) {
+	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+	if err != nil {
+		return 0, false
+	}
+	return time.Duration(info.Last_data_recv) * time.Millisecond, true
+}

@@ -12,6 +12,8 @@ func kernelHidesAcks() bool { return false }
 
 func isUnresponsive(int, time.Duration) bool { return false }
 
+func lastInputAge(int) (age time.Duration, ok bool) { return 0, false }
+
 func hasFailed(int) bool { return false }
 
 func holdLastSegment(*Conn) {}

@@ -37,6 +37,7 @@ type Loop struct {
 	linkFlushes     []func() // of the shared links that have frames to send
 	now             time.Time
 	nextNetpollWake time.Time // when the loop next calls wakeNetpoll, unless it parks first
+	holdUp          holdUp
 	polling         busyPolling
 	traffic         traffic
 	tickFn          func()
@@ -148,7 +149,8 @@ func (l *Loop) finishTurn() {
 func (l *Loop) wait() (parked bool) {
 	if l.needsTurn || l.hasPosted() {
 		l.poll.collect()
-		l.needsTurn, l.now = false, time.Now()
+		l.needsTurn = false
+		l.beginTurn(time.Now(), 0)
 		return false
 	}
 	idleSince := time.Now()
@@ -160,7 +162,8 @@ func (l *Loop) wait() (parked bool) {
 		}
 		l.asleep.Store(false)
 	}
-	l.now = time.Now()
+	now := time.Now()
+	l.beginTurn(now, now.Sub(idleSince))
 	l.traffic.wokeAt = l.now
 	l.recordWait(idleSince, parked)
 	return parked

@@ -62,6 +62,7 @@ func (s *socket) handleEvents(events uint32, wantsInput bool) (read bool) {
 	case events&errorEvents != 0: // the peer is gone; epoll reports this regardless of the registration
 		c.fail(s.lastError())
 	case events&inputEvents != 0: // unregister lazily: most pauses end before input arrives
+		c.notePausedInput()
 		if err := s.register(s.events &^ (events & inputEvents)); err != nil {
 			c.fail(err)
 		}

@@ -191,6 +191,7 @@ func (st *stream) deliverInput() {
 		}
 		if c.paused {
 			st.inputHeld = true
+			c.notePausedInput()
 			st.watchHangUp()
 			if st.hungUp {
 				c.handleHangUp()

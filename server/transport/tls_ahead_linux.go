@@ -22,6 +22,9 @@ func (s *tlsSocket) readAhead() error {
 	s.c.records.Store(recordsDecrypting)
 	buf := s.scratch.plaintext[:maxReadAhead-len(s.ahead)]
 	n, err := s.decrypt(buf)
+	if n > 0 {
+		s.c.notePausedInput()
+	}
 	s.setAhead(append(s.ahead, buf[:n]...))
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Dirs returns the directories that may hold a limit of a controller: those of the process's groups and of their ancestors. A
@@ -69,4 +70,21 @@ func parseQuota(allowed, period string) float64 {
 		return math.Inf(1)
 	}
 	return float64(a) / float64(p)
+}
+
+// ThrottledTime returns for how long a CPU quota has stopped the process's group or one of its ancestors, whichever is longest.
+// The kernel adds up the time of all CPUs.
+func ThrottledTime(root fs.FS) (longest time.Duration) {
+	units := map[string]time.Duration{"throttled_time": time.Nanosecond, "throttled_usec": time.Microsecond} // of v1 and v2
+	v1, v2 := Dirs(root, "cpu")
+	for _, dir := range append(v1, v2...) {
+		stat, _ := fs.ReadFile(root, path.Join(dir, "cpu.stat")) // a missing file means no throttling
+		for line := range strings.Lines(string(stat)) {
+			name, value, _ := strings.Cut(strings.TrimSpace(line), " ")
+			if n, err := strconv.ParseInt(value, 10, 64); err == nil {
+				longest = max(longest, time.Duration(n)*units[name])
+			}
+		}
+	}
+	return longest
 }

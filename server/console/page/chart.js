@@ -4,7 +4,7 @@ import {html, useEffect, useRef, useState} from "./dom.js"
 import {clock, clockWithSeconds} from "./figures.js"
 
 const colour = name => () => getComputedStyle(document.documentElement).getPropertyValue(name)
-const strokes = [colour("--first"), colour("--second")]
+const strokes = ["first", "second", "third", "fourth", "fifth", "sixth", "seventh", "eighth", "quiet"].map(name => colour("--" + name))
 
 // timeLabels includes the seconds if the ticks are less than a minute apart.
 const timeLabels = (_, ticks, __, ___, step) => ticks.map(t => (step < 60 ? clockWithSeconds : clock)(t * 1000))
@@ -18,7 +18,7 @@ function draw(place, series, write, top, steps, point) {
     scales: {y: {range: (_, __, most) => [0, top ?? (most > 0 ? most * 1.08 : 1)]}},
     axes: [{...axis, size: 24, space: 60, values: timeLabels},
       {...axis, size: 56, space: 28, values: (_, at) => at.map(write), ...steps && {incrs: steps}}],
-    series: [{}, ...series.map((s, i) => ({label: s.name, stroke: strokes[i], width: 1.5, points: {show: false}}))],
+    series: [{}, ...series.map((s, i) => ({label: s.name, stroke: strokes[s.colour ?? i], width: 1.5, points: {show: false}}))],
     hooks: {setCursor: [u => point(u.cursor.idx)]},
   }, [[], ...series.map(() => [])], place)
 }
@@ -49,7 +49,7 @@ export function Chart({title, times, series, write, top, steps}) {
   }).join("; ")
   return html`<section class="chart"><h2>${title}
       ${series.map((s, i) => html`<span
-        class=${"value of" + i}>${s.name && html`<small>${s.name} </small>`}${write(s.values[last])}</span>`)}
+        class=${"value of" + (s.colour ?? i)}>${s.name && html`<small>${s.name} </small>`}${write(s.values[last])}</span>`)}
       ${at != null && html`<small class="when">${clock(times[at] * 1000)}</small>`}</h2>
     <div ref=${place} role="img" aria-label=${said}></div></section>`
 }

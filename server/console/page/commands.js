@@ -1,10 +1,11 @@
-// Slow commands, the most expensive commands, and hot keys.
+// Slow requests and their causes, the most expensive commands, and hot keys.
 import {html} from "./dom.js"
 import {about, micros} from "./figures.js"
 import {Fault, Table, Waiting, useLoad} from "./parts.js"
 import {Hot} from "./hot.js"
 import {Slow} from "./slow.js"
 import {infoOfAll, parseParts} from "./totals.js"
+import {Diagnosis} from "./waits.js"
 
 // byTime lists commands by the total time of their calls on all nodes.
 function byTime(nodes) {
@@ -34,7 +35,8 @@ function Costly() {
 }
 
 export function Commands() {
-  return html`<h2>Slow commands</h2><${Slow} />
+  return html`<h2>Causes of slow requests</h2><${Diagnosis} />
+    <h2>Slow commands</h2><${Slow} />
     <h2>Commands by total time</h2><${Costly} />
     <h2>Hot keys</h2><${Hot} />`
 }

@@ -9,6 +9,7 @@ import {Bytes, Fault, Waiting, useLoad} from "./parts.js"
 import {shared} from "./shared.js"
 import {lately, load as slowCommands, slowLately} from "./slow.js"
 import {hitRate, infoOfAll, parseParts, sumHistories, sumOf} from "./totals.js"
+import {WaitsChart} from "./waits.js"
 
 // uneven is the imbalance above which deploy/alerts.yml warns, too.
 export const uneven = 1.5
@@ -82,6 +83,7 @@ function Charts({history, alone}) {
     ${alone && (!forwards ? html`<${HitRate} times=${times} series=${of.rate} />` : html`<section class="chart"><h2>Hit rate</h2>
       <p class="quiet">Forwarded lookups count on the leader, whose metrics are unavailable.</p></section>`)}
     <${Chart} title="Latency, with waiting" times=${times} series=${of.latency} write=${micros} />
+    <${WaitsChart} history=${history} times=${times} />
     <${Chart} title="Slowest reply" times=${times} series=${of.slowest} write=${micros} />
     <${Chart} title="Memory" times=${times} series=${of.memory} write=${size} steps=${powersOfTwo} />
     <${Chart} title="Disk" times=${times} series=${of.disk} write=${size} steps=${powersOfTwo} />
@@ -114,6 +116,9 @@ function Redelivery({nodes}) {
     more=${notes.some(Boolean) && `with ${notes.filter(Boolean).join(" and ")}`} />`
 }
 
+// lastMinute adds up the latest six samples of a series. Counters since the start would jump whenever a node fails or restarts.
+const lastMinute = (nodes, name) => sumHistories(nodes, name).slice(-6).reduce((sum, rate) => sum + rate, 0)
+
 // Totals shows the sums over several nodes. history, which may be missing, is that of this node.
 function Totals({nodes, history}) {
   const charts = useMemo(() => {
@@ -127,7 +132,7 @@ function Totals({nodes, history}) {
   return html`<h2>Sum of ${nodes.length} nodes</h2>
     <dl class="numbers" aria-label="Sum of the nodes">
       <${Figure} name="Commands per second" to="commands" value=${about(commands)} />
-      <${Figure} name="Hit rate since the start" value=${percent(hitRate(sumOf(nodes, "keyspace_hits"), sumOf(nodes, "keyspace_misses")))} />
+      <${Figure} name="Hit rate in the last minute" value=${percent(hitRate(lastMinute(nodes, "hits"), lastMinute(nodes, "misses")))} />
       <${Figure} name="Clients" to="clients" value=${count(sumOf(nodes, "connected_clients"))} />
       <${Redelivery} nodes=${nodes} />
     </dl>
@@ -148,7 +153,7 @@ export function Overview() {
   const wrong = [...alarms(figures.value, status.value), ...limits.value ?? [],
     ...slowLately(slow.value, (figures.value?.server_time_usec ?? Infinity) / 1000)]
   const since = (figures.value?.server_time_usec ?? Infinity) / 1000 - lately
-  const slowest = slow.value?.find(c => c.at >= since) // sorted by duration
+  const slowest = slow.value?.find(c => c.at >= since && !c.wait) // sorted by duration
   const known = figures.value && status.value && (slow.value || slow.error) && (limits.value || limits.error)
   const i = figures.value
   // Until the history has its first sample, the metrics of INFO are shown instead.
@@ -178,7 +183,7 @@ export function Overview() {
       ${slowest && html`<${Figure} name=${`Slowest command in ${span(lately)}`} to="commands" value=${micros(slowest.took)}
         more=${html`<${Bytes} of=${slowest.args[0].toUpperCase()} most=${20} />`} />`}
       ${status.value && html`<${Figure} name="Nodes" to="cluster" value=${status.value.nodes.length}
-        more=${plural(status.value.groups.length - 1, "shard")} />`}
+        more=${`with ${plural(status.value.groups.length - 1, "shard")}`} />`}
       ${i && html`<${ReadPaths} info=${i} />`}
       ${alone && all.value && html`<${Redelivery} nodes=${all.value} />`}
       ${i && html`<${Figure} name="Up since" value=${moment(Date.now() - 1000 * i.uptime_in_seconds)} />`}

@@ -9,13 +9,13 @@ const first = 20  // commands that are shown at once
 
 const Line = ({args}) => html`<code class="command">${args.map((a, i) => html`${i > 0 && " "}<${Bytes} of=${a} most=${100} />`)}</code>`
 
-// byName adds up the entries of each command.
+// byName adds up the entries of each command, or of each wait if they have one.
 function byName(entries) {
   const names = new Map()
-  for (const {at, took, args} of entries) {
-    const name = args[0].toUpperCase()
+  for (const {at, took, args, wait} of entries) {
+    const name = wait ? "waited for " + wait : args[0].toUpperCase()
     const sum = names.get(name) ?? {name, times: 0, total: 0, longest: 0, last: 0}
-    names.set(name, {name, times: sum.times + 1, total: sum.total + took, longest: Math.max(sum.longest, took), last: Math.max(sum.last, at)})
+    names.set(name, {name, wait, times: sum.times + 1, total: sum.total + took, longest: Math.max(sum.longest, took), last: Math.max(sum.last, at)})
   }
   return [...names.values()].sort((a, b) => b.total - a.total)
 }
@@ -24,16 +24,20 @@ export const lately = 10 * 60 * 1000 // milliseconds
 const long = 100 * 1000       // minimum duration of a call that counts, in microseconds
 const much = 1000 * 1000      // minimum total duration of a command's such calls
 
-// slowLately returns a sentence for each command that was slow recently. now is the server's Unix time in milliseconds.
+// slowLately returns a sentence for each command or wait that was slow recently. now is the server's Unix time in milliseconds.
 export function slowLately(entries = [], now) {
-  return byName(entries.filter(e => e.took >= long && now - e.at <= lately)).filter(c => c.total >= much).map(c =>
-    `${c.name} was slow ${plural(c.times, "time")} in the last ${span(lately)}: it took up to ${micros(c.longest)}. “Commands” lists the calls.`)
+  return byName(entries.filter(e => e.took >= long && now - e.at <= lately)).filter(c => c.total >= much).map(c => c.wait
+    ? `Requests ${c.name} in the last ${span(lately)}, for up to ${micros(c.longest)}. “Commands” shows the causes.`
+    : `${c.name} was slow ${plural(c.times, "time")} in the last ${span(lately)}: it took up to ${micros(c.longest)}. “Commands” lists the calls.`)
 }
+
+// waitOf returns the wait that the last argument of an entry names, if any.
+const waitOf = args => /^\.\.\. \(waited for ([a-z-]+)\)$/.exec(args.at(-1))?.[1]
 
 export async function load() {
   const list = await everywhere(false, "SLOWLOG", "GET", most)
   return list.map(({one: [, at, took, args, client, name], node}) => ({at: 1000 * Number(at), took: Number(took), args, client: name || client,
-    node})).sort((a, b) => b.took - a.took)
+    node, wait: waitOf(args)})).sort((a, b) => b.took - a.took)
 }
 
 export function Slow() {

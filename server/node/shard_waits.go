@@ -1,0 +1,104 @@
+package node
+
+import (
+	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/aof"
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/waits"
+)
+
+// This file connects the node to package waits.
+
+// Waits returns the node's response times and periods of slow requests.
+func (n internalNode) Waits() *waits.Recorder { return &n.waits }
+
+// Stages returns the stopwatches of the replica's work on its log.
+func (sh internalShard) Stages() *waits.Stages { return &sh.stages }
+
+// HoldCause names the reason for which the shard holds writes back.
+func (sh internalShard) HoldCause() string {
+	if why, _ := sh.holdReason(); why != "" {
+		return string(why)
+	}
+	if limit := sh.throttle.limit.Load(); limit != nil {
+		return limit.pressure.Cause
+	}
+	return ""
+}
+
+// RunningCommands returns the current command of each shard whose entry has been running for long. It takes no shard's lock.
+func (n internalNode) RunningCommands() (list []waits.LongCommand) {
+	n.Each(func(sh *Shard) {
+		first, _ := sh.Engine.Running(0)
+		took := sh.stages.Applying(Monotonic())
+		if took < waits.SlowResponse {
+			return
+		}
+		entry, _ := sh.Engine.Running(first.Sequence)
+		if entry.Command != "" {
+			c := waits.Command{Name: entry.Command, DB: entry.DB, Key: append([]byte(nil), entry.Key...)}
+			list = append(list, waits.LongCommand{Command: c, Took: took, InLog: true})
+		}
+	})
+	return list
+}
+
+// asTask makes a pacing function report its task as a possible cause of slow requests.
+func (n *Node) asTask(task waits.Task, pace func()) func() {
+	return func() {
+		before := n.pacer.slices.Load()
+		pace()
+		if n.pacer.slices.Load() != before {
+			n.waits.NoteTask(task)
+		}
+	}
+}
+
+// timedLog times the appends to a shard's log. The Raft group makes one at a time.
+type timedLog struct {
+	*aof.ShardLog
+	sync *waits.Stopwatch
+}
+
+func (l timedLog) StoreLogs(logs []*raft.Log) error { return l.StoreLogsNotifying(logs, nil) }
+
+func (l timedLog) StoreLogsNotifying(logs []*raft.Log, beforeSync func()) error {
+	l.sync.Start(Monotonic())
+	err := l.ShardLog.StoreLogsNotifying(logs, beforeSync)
+	l.sync.Stop(Monotonic())
+	return err
+}
+
+// timedEngine times the application of entries.
+type timedEngine struct {
+	raftfsm.Engine
+	shard *Shard
+}
+
+// timedMachine is stateMachine with timing, unless the shard is the meta group, which has no clients.
+func (sh *Shard) timedMachine(isMeta bool) raftfsm.Engine {
+	if isMeta {
+		return sh.stateMachine()
+	}
+	return timedEngine{sh.stateMachine(), sh}
+}
+
+func (e timedEngine) Apply(index, term uint64, entry []byte, b *engine.Batch) error {
+	e.shard.stages.BeginApply(Monotonic(), !e.shard.Engine.Keys().AllWarm())
+	err := e.Engine.Apply(index, term, entry, b)
+	e.shard.stages.EndApply(Monotonic())
+	return err
+}
+
+// WarmTogether passes on an optional method of the engine, which the embedded interface would hide.
+func (e timedEngine) WarmTogether(entries [][]byte) int {
+	stages := &e.shard.stages
+	stages.BeginApply(Monotonic(), !e.shard.Engine.Keys().AllWarm())
+	warmed := e.shard.Engine.WarmTogether(entries)
+	now := Monotonic()
+	stages.Loaded(now)
+	stages.EndApply(now)
+	return warmed
+}

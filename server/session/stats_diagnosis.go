@@ -1,0 +1,181 @@
+package session
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/larder-db/larder/internal/replyio"
+	"github.com/larder-db/larder/internal/sys/cgroup"
+	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
+	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
+)
+
+// minSlowResponse is the lowest threshold for waits.
+const minSlowResponse = time.Millisecond
+
+// slowThresholds returns the response times from which waits are recorded. A slow log of all commands gets no waits.
+func slowThresholds(v *config.Values) waits.Thresholds {
+	const never = int64(365 * 24 * time.Hour / time.Microsecond)
+	limits := waits.Thresholds{Period: waits.SlowResponse}
+	if micros := v.SlowlogLogSlowerThan; micros > 0 {
+		limits.Log = max(time.Duration(min(micros, never))*time.Microsecond, minSlowResponse)
+		limits.Period = min(limits.Period, limits.Log)
+	}
+	if millis := v.LatencyMonitorThreshold; millis > 0 && millis < limits.Period.Milliseconds() {
+		limits.Period = time.Duration(millis) * time.Millisecond
+	}
+	return limits
+}
+
+// slowWait is the reason for which a request belongs in the slow log.
+type slowWait struct {
+	wait waits.Wait
+	took time.Duration // the response time; 0 if there is no such reason
+}
+
+// diagnose adds a finished request to its response, and reports that if it is slow.
+func (s *session) diagnose(c *call, o *outcome) slowWait {
+	r := s.timing.responses.OfCall(s.positionOf(c))
+	if r == nil || c.delivery == atOnce {
+		return slowWait{}
+	}
+	isLong := false
+	if o.batch == nil && o.took != untimed {
+		r.RanOutsideLog += o.took
+		isLong = o.took >= waits.MinLongCommand && o.took <= s.loop.now()-r.Arrived // the time of a blocked command can include its wait
+	}
+	now := s.loop.now()
+	if now-r.Arrived < minSlowResponse || r.Class == waits.Other || c.status == queued {
+		return slowWait{}
+	}
+	if classOf(c.entry.Row.Flags) == waits.Other && !c.isExec() {
+		return slowWait{}
+	}
+	if isLong {
+		s.reportLongCommand(c, o)
+	}
+	limits := slowThresholds(s.host.Config.Load())
+	if !r.NeedsReport(now, limits) || s.isConsoleScan(c.entry) {
+		return slowWait{}
+	}
+	s.chargeWaiting(r, now)
+	for w, d := range r.Times() {
+		if waits.Wait(w) != waits.Execution { // Redis's events cover that
+			s.host.Node.Delayed(waits.Wait(w).String(), d)
+		}
+	}
+	longest, log := s.host.Node.Internal().Waits().NoteSlow(r, limits, func() waits.Command { return s.summarize(c, o.arguments()) })
+	if !log {
+		return slowWait{}
+	}
+	return slowWait{longest, r.Charged - r.Arrived}
+}
+
+// Diagnosis returns a function that produces the text of LATENCY DOCTOR for the client. The function must not run on a loop.
+func (c Client) Diagnosis() func() string {
+	h, private, isDirect := c.s.host, c.s.maySeeSlowLog(), c.s.origin == nil
+	return func() string { return h.diagnosis(private, isDirect) }
+}
+
+// Diagnosis returns the text of LATENCY DOCTOR without keys and clients. It waits for no loop and no shard, but briefly for other nodes.
+func (h *Host) Diagnosis() string { return h.diagnosis(false, true) }
+
+// maySeeSlowLog reports whether the client may run SLOWLOG GET.
+func (s *session) maySeeSlowLog() bool {
+	t, user := s.host.Table, s.account.User()
+	if s.origin != nil { // the console of another node
+		user = s.host.Accounts.Find(cmp.Or(s.origin.user, acl.DefaultName))
+	}
+	args := [][]byte{[]byte("SLOWLOG"), []byte("GET")}
+	container := t.FindOld(args[0])
+	if user == nil || container == nil || container.renamed { // a new name may be a secret
+		return false
+	}
+	return s.host.Forbids(user, args) == ""
+}
+
+func (h *Host) diagnosis(private, askLeaders bool) string {
+	n := h.Node.Internal()
+	report := waits.Report{
+		Now: time.Now(), Stats: n.Waits().Stats(), Periods: n.Waits().Periods(node.Monotonic()), Running: n.RunningCommands(),
+		Scheduling: waits.SchedulingLatency(), Throttled: cgroup.ThrottledTime(os.DirFS("/")), Private: private,
+	}
+	if askLeaders && h.Forwarding != nil && slices.ContainsFunc(report.Periods, waits.Period.NeedsLeader) {
+		report.Leaders = h.periodsOfLeaders()
+	}
+	return report.String()
+}
+
+const (
+	// periodsCommand asks another node for its periods of slow requests. Releases before 0.12.0 close the connection.
+	periodsCommand = "LARDER.PERIODS"
+	periodsTimeout = 500 * time.Millisecond
+	maxPeriodBytes = 1 << 20
+)
+
+// servePeriods runs periodsCommand.
+func (s *session) servePeriods(w *resp.Writer) {
+	encoded, err := json.Marshal(s.host.Node.Internal().Waits().Periods(node.Monotonic()))
+	if err != nil {
+		w.Error("ERR " + err.Error())
+		return
+	}
+	w.Bulk(encoded)
+}
+
+// periodsOfLeaders asks the other nodes that lead a shard, concurrently.
+func (h *Host) periodsOfLeaders() []waits.LeaderPeriods {
+	ctx, cancel := context.WithTimeout(h.Forwarding.ctx, periodsTimeout)
+	defer cancel()
+	m := h.Topology.Map()
+	leaders := slices.DeleteFunc(slices.Clone(m.Nodes), func(n node.ClusterNode) bool {
+		leads := slices.ContainsFunc(m.Shards, func(sh node.ClusterShard) bool { return sh.Led && sh.Leader == n.ID })
+		return !leads || n.ID == h.Forwarding.self
+	})
+	results := make([]waits.LeaderPeriods, len(leaders))
+	var calls sync.WaitGroup
+	for i, n := range leaders {
+		results[i].Addr = net.JoinHostPort(n.Host, strconv.Itoa(cmp.Or(n.Port, n.TLSPort)))
+		calls.Go(func() { results[i].Periods, results[i].Err = h.fetchPeriods(ctx, n.ID) })
+	}
+	calls.Wait()
+	return results
+}
+
+func (h *Host) fetchPeriods(ctx context.Context, nodeID string) (periods []waits.Period, err error) {
+	conn, err := h.Forwarding.Dial(ctx, nodeID)
+	if err != nil {
+		return nil, err
+	}
+	context.AfterFunc(ctx, func() { _ = conn.Close() }) // the caller cancels ctx in any case
+	if _, err := conn.Write(dispatch.AppendCommand(nil, []string{periodsCommand})); err != nil {
+		return nil, err
+	}
+	in := bufio.NewReader(conn)
+	kind, header, err := replyio.ReadHeader(in, 0)
+	if err != nil {
+		return nil, errors.New("it has not answered, or runs a release before 0.12.0")
+	}
+	size, err := strconv.Atoi(string(header))
+	if kind != '$' || err != nil || size < 0 || size > maxPeriodBytes {
+		return nil, replyio.ErrMalformed
+	}
+	body, err := replyio.ReadBulk(in, size)
+	if err == nil {
+		err = json.Unmarshal(body, &periods)
+	}
+	return periods, err
+}

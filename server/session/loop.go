@@ -238,6 +238,7 @@ func (l *Loop) tick() {
 	if l.id == 0 {
 		l.host.HotKeys.Session() // ends a session whose duration has passed
 		l.host.Tracking.checkLeaders()
+		l.host.Tracking.startSweepIfDue()
 		l.maintainSpool()
 	}
 	for _, ls := range l.shards {

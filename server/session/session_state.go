@@ -86,6 +86,7 @@ type messageState struct {
 	delayedBytes      int
 	isMonitor         bool
 	tracking          *trackingState // CLIENT TRACKING state; nil if tracking is off
+	trackingIsOff     *atomic.Bool   // shared with the table of tracked keys; nil until tracking is first turned on
 	scriptReads       *scriptReads   // tracks the keys that the current command's scripts read, or nil
 	receivesForOthers bool           // the session receives the invalidations of other clients
 }

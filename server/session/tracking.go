@@ -31,6 +31,8 @@ type Tracking struct {
 	stripes     [trackingStripes]trackingStripe
 	keyMemory   tables.Meter  // of the stripes
 	lastShed    atomic.Uint32 // the stripe from which limitMemory has last evicted keys
+	lastSampled int           // the stripe that startSweepIfDue has last sampled
+	isSweeping  atomic.Bool
 	changeTimes changeTimes
 
 	queues     []invalidationQueue // indexed by loop ID
@@ -93,8 +95,8 @@ func (t *Tracking) addClient() {
 	t.count.Store(int64(t.mu.count))
 }
 
-// removeClient counts a client that turns tracking off. Its keys stay in the table until they change or the last client
-// leaves.
+// removeClient counts a client that turns tracking off. Its keys stay in the table until they change or are swept
+// (tracking_sweep.go), or the last client leaves.
 func (t *Tracking) removeClient() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

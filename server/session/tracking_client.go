@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/tidwall/redcon"
 
@@ -45,6 +46,10 @@ func (c Client) Tracking() (o TrackingOptions, caching, broken, ok bool) {
 // Track turns tracking on, or replaces its options. Prefixes are added to the existing ones.
 func (c Client) Track(o TrackingOptions) {
 	s, table := c.s, c.s.host.Tracking
+	if s.trackingIsOff == nil {
+		s.trackingIsOff = new(atomic.Bool)
+	}
+	s.trackingIsOff.Store(false)
 	if s.tracking == nil {
 		s.tracking = &trackingState{}
 		if table.addClient(); s.origin != nil {
@@ -83,7 +88,7 @@ func (s *session) trackingClient(keepAfterOwnWrite bool) *trackingClient {
 		known = &t.keptRegistration
 	}
 	if *known == nil || (*known).account != s.account {
-		*known = &trackingClient{id: s.conn.ID(), account: s.account, loop: int32(s.loop.id), noLoop: t.NoLoop, keepAfterOwnWrite: keepAfterOwnWrite}
+		*known = &trackingClient{id: s.conn.ID(), account: s.account, isOff: s.trackingIsOff, loop: int32(s.loop.id), noLoop: t.NoLoop, keepAfterOwnWrite: keepAfterOwnWrite}
 	}
 	return *known
 }
@@ -95,6 +100,7 @@ func (s *session) untrack() {
 	}
 	s.host.Tracking.broadcast.remove(s.tracking.Prefixes, s.conn.ID())
 	s.tracking, s.scriptReads = nil, nil
+	s.trackingIsOff.Store(true)
 	if s.host.Tracking.removeClient(); s.origin != nil {
 		s.host.Tracking.nodes.Add(-1)
 	}

@@ -3,6 +3,7 @@ package session
 import (
 	"cmp"
 	"slices"
+	"sync/atomic"
 	"unsafe"
 
 	"github.com/larder-db/larder/internal/tables"
@@ -10,7 +11,7 @@ import (
 )
 
 // Apply and all loops access the tracked keys, so they are split into stripes with one lock each. A key leaves the table only
-// with an invalidation for its clients, also if it is evicted.
+// with an invalidation for its clients, also if it is evicted. Only clients that have turned tracking off get none.
 
 const (
 	trackingStripes = 64
@@ -29,7 +30,8 @@ type trackingStripe struct {
 // trackingClient identifies a client that tracks a key or a prefix. It is immutable, and shared by the client's keys.
 type trackingClient struct {
 	id                uint64
-	account           *Account // the user at the time of the registration
+	account           *Account     // the user at the time of the registration
+	isOff             *atomic.Bool // session.trackingIsOff
 	loop              int32
 	noLoop            bool // NOLOOP: the client is not notified of its own changes
 	keepAfterOwnWrite bool // a read may follow a pending write of its own, so that write does not end the tracking

@@ -101,7 +101,9 @@ func (x *capturedReads) closeAll() (err error) {
 
 // ReserveView reserves a view for a local read, and reports whether one was free. Unless a ReadTaker gets that read, the caller
 // must call ReleaseView.
-func (e *Engine) ReserveView() bool { return e.captured.reserve(maxReservedViews) }
+func (e *Engine) ReserveView() bool {
+	return !e.keys.ViewBudget().IsFull() && e.captured.reserve(maxReservedViews)
+}
 
 // ReleaseView ends a reservation that has not been used.
 func (e *Engine) ReleaseView() { e.captured.release(nil) }

@@ -1,7 +1,5 @@
 package front
 
-import "slices"
-
 // Compaction keeps resident memory close to the live bytes after the size distribution has shifted. It picks the
 // sparsest of a sample of slabs, moves its blocks to other slabs of the same class, and returns it to the operating
 // system. A table records its segment and an entry can be found by its key, so moving a block updates a single
@@ -20,7 +18,7 @@ func (f *Front) Wasteful() bool {
 // Compact moves up to maxCount blocks, and reports whether it found any work.
 func (f *Front) Compact(maxCount int) bool {
 	a := f.arena
-	if slices.ContainsFunc(f.walks, func(w *Walk) bool { return w.held > 0 }) {
+	if f.heldBytes() > 0 {
 		return false
 	}
 	if f.compactSlab < 0 {

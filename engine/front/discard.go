@@ -90,6 +90,7 @@ func (f *Front) Reuse(list []Freed) {
 
 // Close releases all memory. Nothing obtained from the front may be used afterwards.
 func (f *Front) Close() error {
+	f.clearViewVersions() // the budget outlives the front
 	d := &f.discards
 	d.mu.Lock()
 	defer d.mu.Unlock()

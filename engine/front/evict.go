@@ -275,8 +275,14 @@ func (f *Front) sampleClean(rank func(use uint32) uint32) {
 	}
 }
 
-// Free frees about maxCount entries of dropped namespaces, and reports whether more can be freed now.
+// Free frees about maxCount entries of dropped namespaces, and as many old versions of views that have ended. It reports whether more
+// can be freed now.
 func (f *Front) Free(maxCount int) (more bool) {
+	more = f.sweepVersions(maxCount)
+	return f.freeDroppedSpaces(maxCount) || more
+}
+
+func (f *Front) freeDroppedSpaces(maxCount int) (more bool) {
 	for i, sp := range f.droppedSpaces {
 		if f.spaceInUse(sp) {
 			continue
@@ -295,7 +301,8 @@ func (f *Front) Free(maxCount int) (more bool) {
 
 // spaceInUse reports whether a walk may still read a dropped namespace.
 func (f *Front) spaceInUse(sp *Space) bool {
-	return slices.ContainsFunc(f.walks, func(w *Walk) bool { return !w.settling && w.covers(sp) })
+	reads := func(w *Walk) bool { return w != nil && !w.settling && w.covers(sp) }
+	return reads(f.checkpoint) || slices.ContainsFunc(f.views, reads)
 }
 
 // freeSome frees about maxCount entries of a dropped namespace, and reports whether it stopped before the end.

@@ -53,9 +53,15 @@ type Front struct {
 	nodeSegments  int64   // those in use that belong to node namespaces
 	spaces        []*Space
 	vacant        int // number of nil elements in spaces
-	walks         []*Walk
 	droppedSpaces []*Space
 	freed         int64 // total keys of the dropped namespaces that have been freed
+
+	checkpoint   *Walk   // nil if none is in progress
+	views        []*Walk // ordered by number
+	lastView     uint64
+	viewVersions versionSet
+	sweep        versionSweep
+	demandBuffer []*Walk
 
 	moves         uint64 // incremented whenever an entry may have moved, which invalidates earlier results of Find
 	cur           Tag    // the dirty tag for new changes

@@ -453,9 +453,7 @@ func checkStats(t testing.TB, f *Front) {
 			t.Fatalf("segment %d records %d cells, but has %d", i, s.n, n)
 		}
 	}
-	for _, w := range f.walks {
-		live += w.held
-	}
+	live += f.heldBytes()
 	got := f.Stats()
 	if got.Entries != entries || got.DirtyKeys != keys || got.DirtyBytes != dirty || got.Live != live || got.Tombstones != tombstones {
 		t.Fatalf("Stats %+v, counted entries %d, dirty keys %d, dirty bytes %d, live %d", got, entries, keys, dirty, live)

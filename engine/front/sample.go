@@ -119,13 +119,7 @@ func (f *Front) countTombstone(is bool, n int, sign int64) {
 
 // Returning returns the bytes that will be freed without eviction: tombstones, which the next checkpoint drops, and
 // old versions saved for walks, which are freed when the walks end.
-func (f *Front) Returning() int64 {
-	n := f.tombstones
-	for _, w := range f.walks {
-		n += w.held
-	}
-	return n
-}
+func (f *Front) Returning() int64 { return f.tombstones + f.heldBytes() }
 
 // Live returns the total size of the allocated blocks, and of the segments of nodes, in bytes.
 func (f *Front) Live() int64 { return f.arena.live + f.nodeSegments*nodeSegmentBytes }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/tidwall/btree"
+	"github.com/larder-db/larder/internal/viewbudget"
 )
 
 // Position is a point in the front's key order: namespace, slot, hash.
@@ -22,7 +22,7 @@ func (p Position) compare(q Position) int {
 }
 
 // Walk iterates in position order over the state that the front had when the walk began, while the front continues to
-// change. A writer that modifies an entry that the walk has not reached first saves the old version for it.
+// change. A writer that modifies an entry that the walk has not reached first saves the old version for it (versions.go).
 //
 // A checkpoint walk sees the entries that were dirty, and a view sees all entries. For keys that a view lacks, its
 // reader consults a snapshot of the store taken when the view began.
@@ -33,46 +33,19 @@ type Walk struct {
 	counts [][]uint32 // checkpoint: live keys per slot of each space
 	cursor Position   // all earlier positions have been read
 	at     int        // index into spaces
-	kept   keptTree
-	held   int64 // bytes of blocks in kept
 	done   bool
 	refs   []found
 	scope  viewScope
+
+	number   uint64           // of a view, from 1
+	versions *versionSet      // nil for a walk over the current state
+	saved    viewbudget.Usage // the versions that it sees
 
 	superseded []Deadline // of a checkpoint
 
 	settling bool
 	slot     uint16
 	failed   error
-}
-
-// kept is an old version saved for a walk. A ref of 0 means that the reader must consult the store.
-type kept struct {
-	pos Position
-	key []byte
-	ref Ref
-}
-
-// keptTree is a *btree.BTreeG[kept]. With a field of that type, every package that can reach a Walk would compile the tree's
-// methods again.
-type keptTree interface {
-	Get(kept) (kept, bool)
-	Set(kept) (replaced kept, ok bool)
-	Len() int
-	Ascend(from kept, visit func(kept) bool)
-	Scan(visit func(kept) bool)
-}
-
-// newKeptTree is not inlined, for the same reason.
-//
-//go:noinline
-func newKeptTree() keptTree { return btree.NewBTreeGOptions(keptLess, btree.Options{NoLocks: true}) }
-
-func keptLess(a, b kept) bool {
-	if c := a.pos.compare(b.pos); c != 0 {
-		return c < 0
-	}
-	return bytes.Compare(a.key, b.key) < 0
 }
 
 // Record is an entry that a walk emits.
@@ -85,25 +58,31 @@ type Record struct {
 	Hint  []byte // of a head; see SetColdExpire
 }
 
-func (f *Front) newWalk(old Tag, spaces []*Space) *Walk {
-	w := &Walk{f: f, old: old, spaces: spaces, kept: newKeptTree()}
+func (f *Front) newWalk(old Tag, spaces []*Space, versions *versionSet) *Walk {
+	w := &Walk{f: f, old: old, spaces: spaces, versions: versions}
 	if len(spaces) > 0 {
 		w.cursor = Position{Space: spaces[0].Number}
 	}
-	f.walks = append(f.walks, w)
 	return w
 }
 
 // BeginView starts a walk over all entries of the given namespaces, which must be sorted by number.
-func (f *Front) BeginView(spaces []*Space) *Walk { return f.newWalk(Clean, spaces) }
+func (f *Front) BeginView(spaces []*Space) *Walk {
+	w := f.newWalk(Clean, spaces, &f.viewVersions)
+	f.lastView++
+	w.number = f.lastView
+	f.views = append(f.views, w)
+	return w
+}
 
 // BeginCheckpoint switches to the other dirty tag and starts a walk over the entries that have the previous one. Only
 // one checkpoint may be in progress at a time.
 func (f *Front) BeginCheckpoint() *Walk {
-	for _, view := range f.walks {
+	for _, view := range f.views {
 		view.scope.cleanIsStored = false
 	}
-	w := f.newWalk(f.cur, f.Spaces())
+	w := f.newWalk(f.cur, f.Spaces(), &versionSet{})
+	f.checkpoint = w
 	f.cur = 3 - f.cur
 	w.superseded, f.superseded = f.superseded, nil
 	for _, sp := range w.spaces {
@@ -115,8 +94,8 @@ func (f *Front) BeginCheckpoint() *Walk {
 // Counts returns a checkpoint's namespaces and, for each, the number of live keys per slot when the checkpoint began.
 func (w *Walk) Counts() ([]*Space, [][]uint32) { return w.spaces, w.counts }
 
-// Held returns the size in bytes of the old versions saved for the walk.
-func (w *Walk) Held() int64 { return w.held }
+// Held returns the size in bytes of the old versions saved for the walk, which a view may share with others.
+func (w *Walk) Held() int64 { return w.saved.Bytes }
 
 // Step emits the next records, roughly maxCount at most, and returns the range [from, to) that it covered. more is
 // false at the end of the walk. The records are valid until the lock is released. Step needs the shared lock, and
@@ -175,7 +154,7 @@ func (w *Walk) currentRange(sp *Space) (si int32, end Position) {
 type found struct {
 	hash uint64
 	key  []byte
-	ref  Ref
+	ref  Ref // 0 if the reader must consult the store
 	kept bool
 }
 
@@ -210,8 +189,8 @@ func (w *Walk) emitRange(sp *Space, si int32, end Position, budget *int, emit fu
 			}
 		}
 	}
-	if w.kept != nil && w.kept.Len() > 0 {
-		w.refs, end = w.appendKept(w.refs, end)
+	if w.versions != nil && w.versions.usage.Versions > 0 {
+		w.refs, end = w.appendKept(sp, w.refs, end)
 	}
 	less := func(a, b found) int {
 		if a.hash != b.hash { // without reading the keys, which may be spilled
@@ -243,23 +222,38 @@ func (w *Walk) emitRange(sp *Space, si int32, end Position, budget *int, emit fu
 	return n, end
 }
 
-// maxKeptPerStep bounds the old versions that one step sorts. A deleted collection leaves all of its nodes in one range.
+// maxKeptPerStep bounds the old versions that one step examines. A deleted collection leaves all of its nodes in one range.
 const maxKeptPerStep = 1024
 
 // appendKept adds the old versions between the cursor and end. If there are too many, it returns an earlier end, and only the entries
 // before that.
-func (w *Walk) appendKept(refs []found, end Position) ([]found, Position) {
-	live := len(refs)
-	w.kept.Ascend(kept{pos: w.cursor}, func(k kept) bool {
-		if k.pos.compare(end) >= 0 {
+func (w *Walk) appendKept(sp *Space, refs []found, end Position) ([]found, Position) {
+	examined, lastHash := 0, uint64(0)
+	sameHash := len(refs) // the index of the first version with lastHash
+	w.versions.tree.Ascend(versionAt(address{sp.index, w.cursor.Slot, w.cursor.Hash}, 0), func(v version) bool {
+		p := Position{sp.Number, v.slot, v.hash}
+		if v.space != sp.index || p.compare(end) >= 0 {
 			return false
 		}
-		if len(refs)-live >= maxKeptPerStep && k.pos.Hash != refs[len(refs)-1].hash {
-			end = k.pos
-			refs = slices.DeleteFunc(refs, func(r found) bool { return r.hash >= end.Hash })
-			return false
+		if v.hash != lastHash {
+			if examined >= maxKeptPerStep {
+				end = p
+				refs = slices.DeleteFunc(refs, func(r found) bool { return r.hash >= end.Hash })
+				return false
+			}
+			lastHash, sameHash = v.hash, len(refs)
 		}
-		refs = append(refs, found{hash: k.pos.Hash, key: k.key, ref: k.ref, kept: true})
+		examined++
+		if v.lastView < w.number {
+			return true
+		}
+		x := found{hash: v.hash, key: w.f.arena.key(v.ref), kept: true}
+		if !v.inStore {
+			x.ref = v.ref
+		}
+		if !slices.ContainsFunc(refs[sameHash:], func(earlier found) bool { return bytes.Equal(earlier.key, x.key) }) {
+			refs = append(refs, x)
+		}
 		return true
 	})
 	return refs, end
@@ -269,11 +263,11 @@ func (w *Walk) appendKept(refs []found, end Position) ([]found, Position) {
 // false, the caller must consult its snapshot of the store, as it must for the value of a head. Lookup needs the
 // shared lock, and the item aliases the arena.
 func (w *Walk) Lookup(sp *Space, slotNo uint16, hash uint64, key []byte) (it Item, known bool) {
-	if k, ok := w.kept.Get(kept{pos: Position{sp.Number, slotNo, hash}, key: key}); ok {
-		if k.ref == 0 {
+	if v, ok := w.versions.find(w.f.arena, address{sp.index, slotNo, hash}, key, w.number); ok {
+		if v.inStore {
 			return it, false
 		}
-		return w.f.arena.item(k.ref), true
+		return w.f.arena.item(v.ref), true
 	}
 	l := w.f.Find(sp, slotNo, hash, key)
 	if l.cell < 0 {
@@ -292,21 +286,26 @@ func (w *Walk) ProvesAbsent(sp *Space, slotNo uint16, hash uint64, key []byte) b
 	return l.cell < 0 && l.Final() && !w.has(&l)
 }
 
-// End finishes the walk and releases the old versions saved for it. It needs the exclusive lock.
+// End finishes the walk and releases the old versions saved for it. While other views are open, Free may have to complete that.
+// End needs the exclusive lock.
 func (w *Walk) End() {
 	if w.done {
 		return
 	}
 	w.done = true
 	f := w.f
-	f.walks = slices.DeleteFunc(f.walks, func(x *Walk) bool { return x == w })
-	w.kept.Scan(func(k kept) bool {
-		if k.ref != 0 {
-			f.arena.release(k.ref)
-		}
-		return true
-	})
-	w.kept, w.held = nil, 0
+	f.views = slices.DeleteFunc(f.views, func(x *Walk) bool { return x == w })
+	switch {
+	case w == f.checkpoint:
+		f.checkpoint = nil
+		w.versions.clear(f.arena)
+	case len(f.views) == 0:
+		f.clearViewVersions()
+	default:
+		w.abandonVersions()
+		f.sweepVersions(sweepStep)
+	}
+	w.saved = viewbudget.Usage{}
 	f.arena.spill.needsPass = true // a checkpoint has made entries clean
 }
 
@@ -415,93 +414,28 @@ func (f *Front) Range(sp *Space, slotNo uint16, hash uint64, maxCount int, emit 
 // Range is Front.Range for the state in which a view began. The view must not have been advanced with Step. As with Lookup, the caller
 // consults its snapshot of the store for the entries that are not emitted.
 func (w *Walk) Range(sp *Space, slotNo uint16, hash uint64, maxCount int, emit func(Record)) (to Position) {
-	part := &Walk{f: w.f, spaces: []*Space{sp}, cursor: Position{sp.Number, slotNo, hash}, kept: w.kept}
+	part := &Walk{f: w.f, spaces: []*Space{sp}, cursor: Position{sp.Number, slotNo, hash}, number: w.number, versions: w.versions}
 	_, to, _ = part.Step(maxCount, emit)
 	return to
 }
 
-// neededByWalk reports whether any walk still needs the current version of the entry at l, whose meta word is m.
-func (f *Front) neededByWalk(l *Loc, m uint32) bool {
-	for _, w := range f.walks {
-		if w.needsEntry(l, m) {
-			return true
-		}
-	}
-	return false
-}
-
-func (w *Walk) needsEntry(l *Loc, m uint32) bool {
-	if w.old != Clean {
-		return tagOf(m) == w.old && !w.passed(l)
-	}
-	return w.needsVersion(l)
-}
-
-// passed reports whether the walk has already read the position of l.
-func (w *Walk) passed(l *Loc) bool {
-	return w.settling || w.at >= len(w.spaces) || w.position(l).compare(w.cursor) < 0
+// passed reports whether the walk has already read a position.
+func (w *Walk) passed(p Position) bool {
+	return w.settling || w.at >= len(w.spaces) || p.compare(w.cursor) < 0
 }
 
 func (w *Walk) covers(sp *Space) bool { return slices.Contains(w.spaces, sp) }
 
-func (w *Walk) position(l *Loc) Position { return Position{l.Space.Number, l.Slot, l.Hash} }
-
 // has reports whether a version of the key at l has been saved for the walk.
 func (w *Walk) has(l *Loc) bool {
-	_, ok := w.kept.Get(kept{pos: w.position(l), key: l.Key})
+	_, ok := w.versions.find(w.f.arena, l.address(), l.Key, w.number)
 	return ok
 }
 
-// releaseOrSave saves the block at l, whose meta word is m, for the walks that need it, and releases it if none does.
-// replaced is false if the entry is leaving the front.
-func (f *Front) releaseOrSave(l *Loc, m uint32, replaced bool) {
-	taken := false
-	for _, w := range f.walks {
-		if !w.needsEntry(l, m) {
-			continue
-		}
-		if w.findsInStore(tagOf(m)) {
-			if replaced {
-				w.save(kept{pos: w.position(l), key: bytes.Clone(l.Key)})
-			}
-			continue
-		}
-		r := l.ref
-		if taken { // each further walk gets its own copy
-			n := f.arena.blockLen(r)
-			c, err := f.arena.alloc(n)
-			if err != nil {
-				w.failed = err
-				continue
-			}
-			copy(f.arena.bytes(c, n), f.arena.bytes(r, n))
-			r = c
-		}
-		taken = true
-		w.held += int64(blockSize(f.arena.blockLen(r)))
-		w.save(kept{pos: w.position(l), key: f.arena.key(r), ref: r})
-	}
-	if !taken {
-		f.arena.release(l.ref)
-	}
-}
-
-// saveAbsence records, for the views that have not reached l, that the key had no entry. tag is the tag of the entry
-// being added.
-func (f *Front) saveAbsence(l *Loc, tag Tag) {
-	for _, w := range f.walks {
-		if w.old == Clean && !w.findsInStore(tag) && w.needsVersion(l) {
-			w.save(kept{pos: w.position(l), key: bytes.Clone(l.Key)})
-		}
-	}
-}
-
-func (f *Front) checkpointing() bool {
-	return slices.ContainsFunc(f.walks, func(w *Walk) bool { return w.old != Clean })
-}
+func (f *Front) checkpointing() bool { return f.checkpoint != nil }
 
 // Walked reports whether any walk is in progress.
-func (f *Front) Walked() bool { return len(f.walks) > 0 }
+func (f *Front) Walked() bool { return f.checkpoint != nil || len(f.views) > 0 }
 
 // Err returns the error that occurred while saving old versions, if any. The walk's results are then invalid.
 func (w *Walk) Err() error { return w.failed }

@@ -18,14 +18,15 @@ type viewScope struct {
 	oneCollection bool     // the view covers only the nodes of
 	collection    uint64   // this collection
 	slots         []uint16 // if not nil, the view covers only these slots
-	maxKept       int      // limit of the saved versions and absences; 0: none
+	maxVersions   int64    // limit of the saved versions and absences; 0: none
 }
 
 // BeginSparseView is BeginView for a reader that needs only the values of entries, and has taken its snapshot of the store under the same
-// lock. The view may omit clean entries. It fails with ErrViewLimit once more than maxChanged entries have changed; 0 means no limit.
+// lock. The view may omit clean entries. It fails with ErrViewLimit once more than maxChanged entries have changed, or if the
+// budget of views is overdrawn. With a maxChanged of 0, it does neither.
 func (f *Front) BeginSparseView(spaces []*Space, maxChanged int) *Walk {
 	w := f.BeginView(spaces)
-	w.scope = viewScope{cleanIsStored: !f.checkpointing(), maxKept: maxChanged}
+	w.scope = viewScope{cleanIsStored: !f.checkpointing(), maxVersions: int64(maxChanged)}
 	return w
 }
 
@@ -39,24 +40,17 @@ func (f *Front) BeginCollectionView(nodes *Space, collection uint64) *Walk {
 // LimitToSlots narrows a view that has just begun, and whose reader only looks up entries of the given slots.
 func (w *Walk) LimitToSlots(slots []uint16) { w.scope.slots = slots }
 
-// needsVersion reports whether a view has yet to save the state of the key at l before it changes.
-func (w *Walk) needsVersion(l *Loc) bool {
-	if w.failed != nil || w.scope.oneCollection && l.Hash>>value.NodeBits != w.scope.collection {
+// mayRead reports whether a view's reader may still ask for an address.
+func (w *Walk) mayRead(p address) bool {
+	if w.failed != nil || w.scope.oneCollection && p.hash>>value.NodeBits != w.scope.collection {
 		return false
 	}
-	if w.scope.slots != nil && !slices.Contains(w.scope.slots, l.Slot) {
+	if w.scope.slots != nil && !slices.Contains(w.scope.slots, p.slot) {
 		return false
 	}
-	return !w.passed(l) && w.covers(l.Space) && !w.has(l)
+	i := slices.IndexFunc(w.spaces, func(sp *Space) bool { return sp.index == p.space })
+	return i >= 0 && !w.passed(Position{w.spaces[i].Number, p.slot, p.hash})
 }
 
 // findsInStore reports whether a view's reader finds an entry with this tag in its snapshot of the store.
 func (w *Walk) findsInStore(tag Tag) bool { return w.scope.cleanIsStored && tag == Clean }
-
-// save records an old version, or an absence.
-func (w *Walk) save(k kept) {
-	w.kept.Set(k)
-	if limit := w.scope.maxKept; limit > 0 && w.kept.Len() > limit {
-		w.failed = ErrViewLimit
-	}
-}

@@ -45,7 +45,7 @@ func TestSparseViewIgnoresFillsAndEvictions(t *testing.T) {
 		fillClean(t, f, sp, number(200+i), "stored")
 	}
 	evictAll(f)
-	if n := w.kept.Len(); n != 2 || f.Stats().Entries != 2 {
+	if n := w.versions.usage.Versions; n != 2 || f.Stats().Entries != 2 {
 		t.Errorf("the view has saved %d versions, and the front has %d entries; want 2 each", n, f.Stats().Entries)
 	}
 	wantInView(t, f, w, sp, number(0), "")
@@ -86,7 +86,7 @@ func TestSparseViewLimit(t *testing.T) {
 		}
 		put(t, f, sp, number(i), []byte("new"))
 	}
-	if n := w.kept.Len(); n > 11 {
+	if n := w.versions.usage.Versions; n > 11 {
 		t.Errorf("the view has saved %d versions, want at most 11", n)
 	}
 }
@@ -104,7 +104,7 @@ func TestCollectionViewIgnoresOtherCollections(t *testing.T) {
 	for collection := range uint64(3) {
 		put(t, f, nodes, key(collection+1), []byte("new"))
 	}
-	if n := w.kept.Len(); n != 1 {
+	if n := w.versions.usage.Versions; n != 1 {
 		t.Errorf("the view has saved %d versions, want 1", n)
 	}
 	wantInView(t, f, w, nodes, key(2), "old")

@@ -15,8 +15,13 @@ type Capture struct {
 
 // CaptureLocked opens the view that DetachWith would, but copies nothing in advance and never waits for cold keys. Expired keys
 // count as absent. With o.Whole, the view also serves the commands that list or count keys. The caller is applying an entry, must
-// later call Close, and must not change o.Keys until then.
+// later call Close, and must not change o.Keys until then. While the budget of views is exhausted, only the read of a few named keys
+// gets one.
 func (ks *Keyspace) CaptureLocked(o DetachOptions) (c *Capture, err error) {
+	hasFewKeys := !o.ListsKeys && !o.Whole && len(o.Keys) <= maxKeyViews
+	if !hasFewKeys && ks.viewBudget.IsExhausted() {
+		return nil, ErrViewLimit
+	}
 	c = &Capture{ks: ks, options: o}
 	if o.ListsKeys {
 		c.keys, err = ks.newKeyViewLocked(o.DB)
@@ -27,7 +32,7 @@ func (ks *Keyspace) CaptureLocked(o DetachOptions) (c *Capture, err error) {
 	case err != nil:
 	case o.Whole:
 		c.view.listing = ks.newListingLocked()
-	case len(o.Keys) <= maxKeyViews:
+	case hasFewKeys:
 		c.view.walk.LimitToSlots(ks.slotsWithLocked(o.Keys))
 	}
 	return c, err

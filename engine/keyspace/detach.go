@@ -33,21 +33,31 @@ type DetachOptions struct {
 }
 
 // DetachWith runs a read on the caller's goroutine without holding the lock during run. It copies small values in advance,
-// and otherwise reads from a view. If due is returned, an expired key or hash field must be deleted first, and the result
+// and otherwise reads from a view, for which it may wait. If due is returned, an expired key or hash field must be deleted first, and the result
 // of run must be discarded.
 func (ks *Keyspace) DetachWith(o DetachOptions, run func(tx *Tx)) (due bool, err error) {
 	tx := &Tx{}
 	tx.Begin(ks, Detached, o.DB, Moment(o.Now, o.Importer), o.Seed)
 	tx.noTouch, tx.stop, tx.diskTimer = true, o.Stop, diskTimer{&ks.fills, o.OnDiskWait, &tx.recentWaits} // copying the keys is no access
-	defer func() { err = errors.Join(err, tx.closeViews()) }()
 	past, small := o.Past || o.Whole && !o.Strict, false
-	if o.Whole {
+	if !o.Whole && !o.ListsKeys {
+		if small, err = ks.warmIfSmall(tx, o.Keys); err != nil {
+			return false, err
+		}
+	}
+	if !small {
+		done := ks.viewBudget.Admit()
+		defer done()
+	}
+	defer func() { err = errors.Join(err, tx.closeViews()) }()
+	switch {
+	case o.Whole:
 		tx.fullView, err = ks.newFullView(!past)
-	} else if o.ListsKeys {
+	case o.ListsKeys:
 		tx.scanView, err = ks.newKeyView(o.DB)
-	} else if small, err = ks.warmIfSmall(tx, o.Keys); small {
+	case small:
 		due, err = ks.copyKeys(tx, o.Keys, past)
-	} else if err == nil {
+	default:
 		tx.fullView, err = ks.newFullView(true)
 	}
 	if err != nil || due && !past {
@@ -70,25 +80,6 @@ func (ks *Keyspace) Detach(keys []Key, all bool, db int, now int64, seed uint64,
 func (ks *Keyspace) DetachPast(keys []Key, all bool, db int, now int64, seed uint64, run func(tx *Tx)) (err error) {
 	_, err = ks.DetachWith(DetachOptions{Keys: keys, ListsKeys: all, Past: true, DB: db, Now: now, Seed: seed}, run)
 	return err
-}
-
-// ErrViewLimit is returned by a read over a view if writers changed too many keys while it ran.
-var ErrViewLimit = front.ErrViewLimit
-
-// During a view of all keys, each key that a writer changes costs about 100 bytes of heap. The number of such keys is
-// limited in proportion to the budget.
-const (
-	minViewChanges      = 1 << 18
-	budgetPerViewChange = 512 // bytes
-)
-
-// maxViewChanges returns the number of keys that may change during a view, or 0 for no limit.
-func (ks *Keyspace) maxViewChanges() int {
-	budget := ks.budget.Load()
-	if budget == 0 {
-		return 0
-	}
-	return int(max(budget/budgetPerViewChange, minViewChanges))
 }
 
 // newKeyView returns a snapshot of the keys of a database, without their values.

@@ -96,6 +96,7 @@ import (
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/internal/popindex"
+	"github.com/larder-db/larder/internal/viewbudget"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -143,7 +144,8 @@ type Keyspace struct {
 	front  *front.Front // guarded by mu
 	budget atomic.Int64
 
-	spillDir string
+	viewBudget *viewbudget.Budget // may be nil
+	spillDir   string
 
 	scriptLog func(level int, message string) // may be nil
 	logger    *slog.Logger

@@ -124,7 +124,7 @@ func shardComponent(imports ...string) []string {
 }
 
 // leafPackages lists the small packages that every layer may import.
-var leafPackages = []string{"lock", "internal/agekeys", "internal/sys/aio", "internal/arch", "internal/backoff", "internal/calltag", "internal/sys/cgroup", "internal/condition", "internal/sys/cpus", "internal/dependency", "internal/sys/diskwatch", "internal/embedded", "internal/sys/fsutil", "internal/kv", "internal/lookups", "internal/sys/nonblock", "internal/panics", "internal/patience", "internal/popindex", "internal/reads", "internal/redact", "internal/replyio", "internal/tables", "internal/textfile", "internal/tick", "internal/sys/uncached", "internal/unicode15", "internal/varint"}
+var leafPackages = []string{"lock", "internal/agekeys", "internal/sys/aio", "internal/arch", "internal/backoff", "internal/calltag", "internal/sys/cgroup", "internal/condition", "internal/sys/cpus", "internal/dependency", "internal/sys/diskwatch", "internal/embedded", "internal/sys/fsutil", "internal/kv", "internal/lookups", "internal/sys/nonblock", "internal/panics", "internal/patience", "internal/popindex", "internal/reads", "internal/redact", "internal/replyio", "internal/tables", "internal/textfile", "internal/tick", "internal/sys/uncached", "internal/unicode15", "internal/varint", "internal/viewbudget"}
 
 // testSupport lists the packages that every test may import. They import no production code.
 var testSupport = []string{"internal/test/testcert", "internal/test/damage", "internal/test/heapsize", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors", "internal/test/workloads", "internal/test/writeback"}

@@ -1,0 +1,80 @@
+package front
+
+import "github.com/tidwall/btree"
+
+// address is a Position with the index of its namespace. After Clear, a view can hold a namespace whose number is in use again.
+type address struct {
+	space uint32
+	slot  uint16
+	hash  uint64
+}
+
+func (l *Loc) address() address { return address{l.Space.index, l.Slot, l.Hash} }
+
+// version is an old state of a key, saved for walks. It has no pointers, and its flags use the padding of an address.
+type version struct {
+	hash       uint64
+	space      uint32
+	slot       uint16
+	inStore    bool   // the reader must consult the store, and the block has only the key
+	isRepeated bool   // the key had an earlier version when this one was saved
+	lastView   uint64 // the number of the newest view that sees it; 0 for a checkpoint
+	ref        Ref
+}
+
+func versionAt(p address, lastView uint64) version {
+	return version{hash: p.hash, space: p.space, slot: p.slot, lastView: lastView}
+}
+
+func (v version) address() address { return address{v.space, v.slot, v.hash} }
+
+// versionLess orders versions by address and age, without reading their keys, which may be spilled.
+func versionLess(a, b version) bool {
+	switch {
+	case a.space != b.space:
+		return a.space < b.space
+	case a.slot != b.slot:
+		return a.slot < b.slot
+	case a.hash != b.hash:
+		return a.hash < b.hash
+	case a.lastView != b.lastView:
+		return a.lastView < b.lastView
+	}
+	return a.ref < b.ref
+}
+
+// versionTree is a versionBTree. With a field of that type, every package that can reach a Front would compile the tree's
+// methods again.
+type versionTree interface {
+	Set(version) (replaced version, ok bool)
+	Delete(version) (deleted version, ok bool)
+	Ascend(from version, visit func(version) bool)
+	// atOrAfter and atOrBefore return the nearest version, and whether it has the same address. They do not allocate.
+	atOrAfter(version) (version, bool)
+	atOrBefore(version) (version, bool)
+}
+
+type versionBTree struct{ *btree.BTreeG[version] }
+
+// newVersionTree is not inlined, for the same reason.
+//
+//go:noinline
+func newVersionTree() versionTree {
+	return versionBTree{btree.NewBTreeGOptions(versionLess, btree.Options{NoLocks: true})}
+}
+
+func (t versionBTree) atOrAfter(from version) (nearest version, ok bool) {
+	t.Ascend(from, func(v version) bool {
+		nearest, ok = v, v.address() == from.address()
+		return false
+	})
+	return nearest, ok
+}
+
+func (t versionBTree) atOrBefore(from version) (nearest version, ok bool) {
+	t.Descend(from, func(v version) bool {
+		nearest, ok = v, v.address() == from.address()
+		return false
+	})
+	return nearest, ok
+}

@@ -1,0 +1,23 @@
+package keyspace
+
+import (
+	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/internal/viewbudget"
+)
+
+// ErrViewLimit is returned by a read over a view if writers changed too many keys while it ran.
+var ErrViewLimit = front.ErrViewLimit
+
+// SetViewBudget makes the keyspace's views share a budget with those of other shards. It must precede all reads.
+func (ks *Keyspace) SetViewBudget(b *viewbudget.Budget) {
+	ks.mu.shardLock.Lock()
+	defer ks.mu.Unlock()
+	ks.viewBudget = b
+	ks.front.SetViewBudget(b)
+}
+
+// ViewBudget returns that budget, or nil.
+func (ks *Keyspace) ViewBudget() *viewbudget.Budget { return ks.viewBudget }
+
+// maxViewChanges returns the number of keys that may change during one view, or 0 for no limit.
+func (ks *Keyspace) maxViewChanges() int { return int(viewbudget.MaxVersions(ks.budget.Load())) }

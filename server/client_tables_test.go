@@ -30,3 +30,53 @@ func TestTablesShrinkTheFrontAndThenShed(t *testing.T) {
 	reader.Must("CLIENT TRACKING OFF", "+OK\r\n")
 	servertest.Eventually(t, "the budget recovers", func() bool { return field("larder_front_budget") > full-1<<20 })
 }
+
+func TestKeysOfDepartedClientsAreSwept(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	c, staying, closing, stopping := ts.dial(), ts.dial(), ts.dial(), ts.dial()
+	track := func(client *servertest.Client, keys int) {
+		args := []string{"EXISTS"}
+		for i := range keys {
+			args = append(args, fmt.Sprint(i))
+		}
+		client.Must("CLIENT TRACKING ON", "+OK\r\n")
+		client.Do(args...)
+	}
+	awaitItems := func(want float64) {
+		servertest.Eventually(t, fmt.Sprint(want, " items remain"), func() bool { return infoNumber(t, c, "stats", "tracking_total_items") == want })
+	}
+	staying.Do("HELLO", "3")
+	track(closing, 3000)
+	track(stopping, 2000)
+	track(staying, 100)
+	staying.Must("CLIENT TRACKING OFF", "+OK\r\n")
+	track(staying, 100)
+	closing.Close()
+	awaitItems(2100)
+	stopping.Must("CLIENT TRACKING OFF", "+OK\r\n")
+	awaitItems(100)
+	c.Must("SET 7 v", "+OK\r\n")
+	staying.Want(">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\n7\r\n")
+}
+
+func TestQueuedTransactionDisplacesNoDataWithoutOverflow(t *testing.T) {
+	t.Parallel()
+	const keys = 600
+	val := strings.Repeat("v", 20_000)
+	for _, policy := range []string{"noeviction", "allkeys-lru"} {
+		ts := start(t, "maxmemory 24mb", "overflow no", "maxmemory-policy "+policy)
+		c, other := ts.dial(), ts.dial()
+		for i := range keys {
+			c.Do("SET", fmt.Sprint(i), val)
+		}
+		c.Must("MULTI", "+OK\r\n")
+		for i := range keys {
+			c.Do("SET", fmt.Sprint(i), val)
+		}
+		other.Must("CONFIG SET maxmemory 25mb", "+OK\r\n") // divides the memory now
+		other.Must("SET other 1", "+OK\r\n")
+		c.Must("EXEC", fmt.Sprintf("*%d\r\n%s", keys, strings.Repeat("+OK\r\n", keys)))
+		c.Must("DBSIZE", fmt.Sprintf(":%d\r\n", keys+1))
+	}
+}

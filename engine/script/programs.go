@@ -151,6 +151,17 @@ func (c *programCache) evictLocked(count int) {
 	}
 }
 
+// FlushCompiled empties the process's cache of compiled scripts. Programs that are in use stay valid.
+func FlushCompiled() {
+	c := &compiledScripts
+	c.Lock()
+	defer c.Unlock()
+	c.bySource, c.byHash = nil, nil
+	c.sourcePeak, c.hashPeak = 0, 0
+	c.lru.Init()
+	c.memory.Add(-int(c.memory.Bytes()))
+}
+
 // CacheTables describes the memory of the process's compiled scripts and libraries.
 func CacheTables() []tables.Table {
 	return []tables.Table{compiledScripts.table(), compiledLibraries.table()}

@@ -34,6 +34,11 @@ var kindNames = [NumKinds]string{
 
 func (k Kind) String() string { return kindNames[k] }
 
+// IsTransient reports whether the table's entries end with a request or a transaction.
+func (k Kind) IsTransient() bool {
+	return k == QueuedCommands || k == WatchedKeys || k == BlockedKeys || k == UnconfirmedPops
+}
+
 // Table describes a table at one point in time.
 type Table struct {
 	Kind  Kind

@@ -384,6 +384,7 @@ func infoMemory(f *infoSnapshot, b *infoText) {
 	b.int("larder_cache", m.Cache)
 	b.int("larder_cache_budget", f.host.Node.CacheSize())
 	infoTables(f, b)
+	b.int("larder_view_bytes", f.host.Node.Internal().ViewBytes())
 	b.int("larder_go_heap", m.Heap)
 	b.int("larder_go_runtime", m.Runtime)
 }

@@ -64,6 +64,7 @@ func scriptFlush(c session.Client, args [][]byte, w *resp.Writer) {
 		return
 	}
 	c.Host().Scripts.Flush()
+	c.Host().Node.Internal().FlushCompiledScripts()
 	w.Simple(reply.OK)
 }
 

@@ -141,6 +141,7 @@ var larderNames = map[string]metric{
 	"larder_front_dirty":          gauge("front_dirty_bytes").withHelp("Bytes in the front that have changed since the last checkpoint."),
 	"larder_front_budget":         gauge("front_budget_bytes").withHelp("Memory budget of the front, in bytes."),
 	"larder_cache":                gauge("store_cache_bytes").withHelp("Size of the block cache, in bytes."),
+	"larder_view_bytes":           gauge("view_bytes").withHelp("Size of the old versions of keys that are saved for long reads."),
 	"larder_client_table_limit":   gauge("client_table_limit_bytes").withHelp("Size from which a table that clients can grow sheds entries, in bytes; 0 for none."),
 	"larder_cache_budget":         gauge("store_cache_budget_bytes").withHelp("Current size limit of the block cache, in bytes."),
 	"front_has_cold_keys":         gauge("has_cold_keys").withHelp("Whether some keys may be on disk only."),

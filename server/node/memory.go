@@ -82,6 +82,16 @@ func (h memoryHost) Tables() []tables.Table {
 // TableUsage describes the tables that clients can grow.
 func (n internalNode) TableUsage() memory.TableUsage { return n.memory.TableUsage() }
 
+// FlushCompiledScripts drops the compiled scripts, unless other nodes of the process share them.
+func (n internalNode) FlushCompiledScripts() {
+	if !n.options.OneOfMany {
+		script.FlushCompiled()
+	}
+}
+
+// ViewBytes returns the size of the old versions that are saved for long reads.
+func (n internalNode) ViewBytes() int64 { return n.memory.Views.Bytes() }
+
 // MemoryFigures is a breakdown of the node's memory usage. Sizes are in bytes.
 type MemoryFigures struct {
 	Keys    keyspace.Stats

@@ -46,6 +46,7 @@ func (x *forwardedScripts) record(s *session, e *Entry, args [][]byte) {
 		x.addSource(s, args[2], loaded)
 	case e.Name == "script|flush":
 		s.host.Scripts.Flush()
+		s.host.Node.Internal().FlushCompiledScripts()
 	}
 }
 

@@ -113,6 +113,20 @@ func TestScriptMemoryMatchesTheHeap(t *testing.T) {
 	}, x.Flush)
 }
 
+func TestFlushFreesCompiledScripts(t *testing.T) {
+	script.FlushCompiled()
+	compile := func() {
+		for i := range 2000 {
+			script.KeptProgram(sourceNumber(i))
+		}
+	}
+	size := func() int64 { return script.CacheTables()[0].Bytes }
+	heapsize.Check(t, size, compile, script.FlushCompiled, compile, script.FlushCompiled)
+	if size() != 0 {
+		t.Errorf("%d bytes of compiled scripts remain", size())
+	}
+}
+
 func TestOnlyEvalSourcesAreShed(t *testing.T) {
 	t.Parallel()
 	var x Scripts
@@ -165,10 +179,8 @@ func TestQueueMemoryMatchesTheHeap(t *testing.T) {
 		return func(int) queuedCommand { return queuedCommand{args: bytes.Fields([]byte(line))} }
 	}
 	compiled := script.CacheTables()[0]
-	for before := int64(-1); before != script.CacheTables()[0].Bytes; { // each call evicts a part of other tests' programs
-		before = script.CacheTables()[0].Bytes
-		compiled.SetLimit(1) // only the queue holds the programs
-	}
+	script.FlushCompiled()
+	compiled.SetLimit(1) // only the queue holds the programs
 	defer compiled.SetLimit(0)
 	scripts := func(distinct int) func(int) queuedCommand {
 		programs := map[int]*script.Program{}

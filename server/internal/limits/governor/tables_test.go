@@ -19,31 +19,40 @@ func TestLargestTablesShedFirst(t *testing.T) {
 	}
 }
 
-func TestTablesShedAtTheMinimumOfTheFronts(t *testing.T) {
+func TestTablesLeaveTheDataItsMemory(t *testing.T) {
 	const mb = 1 << 20
 	for _, c := range []struct {
-		allInMemory bool
-		wantFronts  int64
-	}{{false, MinFront}, {true, 600 * mb}} {
-		b := TableBudget{MaxMemory: 1000 * mb, Fronts: 800 * mb, AllInMemory: c.allInMemory, Data: 600 * mb, Fixed: 50 * mb}
-		if got := b.Fronts - ConnectionCharge(b.MaxMemory, b.Fixed+b.Room()); got < c.wantFronts || got > c.wantFronts+2 {
-			t.Errorf("%+v leaves %d bytes to the fronts, want %d", b, got, c.wantFronts)
+		name                              string
+		allInMemory                       bool
+		data, fixed, transient, sheddable int64
+		wantFronts, wantRoom              int64
+	}{
+		{name: "free memory", data: 100, sheddable: 2000, wantFronts: 300, wantRoom: 353},
+		{name: "full front", data: 800, sheddable: 2000, wantFronts: 700, wantRoom: 86},
+		{name: "small tables", data: 800, sheddable: 10, wantFronts: 800, wantRoom: 86},
+		{name: "transaction", data: 800, transient: 180, sheddable: 2000, wantFronts: 490, wantRoom: 46},
+		{name: "in memory", allInMemory: true, data: 600, sheddable: 2000, wantFronts: 800, wantRoom: 153},
+		{name: "transaction in memory", allInMemory: true, data: 600, transient: 300, wantFronts: 800, wantRoom: 8},
+		{name: "connections in memory", allInMemory: true, data: 600, fixed: 100, wantFronts: 680, wantRoom: 53},
+	} {
+		b := TableBudget{MaxMemory: 960 * mb, Fronts: 800 * mb, AllInMemory: c.allInMemory, Data: c.data * mb, Fixed: c.fixed * mb, Transient: c.transient * mb}
+		heap, charge := b.Charges(c.sheddable * mb)
+		if fronts, room := (b.Fronts-charge)/mb, b.Room()/mb; fronts != c.wantFronts || room != c.wantRoom {
+			t.Errorf("%s: the fronts get %d MB and the tables %d, want %d and %d", c.name, fronts, room, c.wantFronts, c.wantRoom)
 		}
-		b.Fixed = 2000 * mb
-		if got := b.Room(); got != minTableRoom {
-			t.Errorf("%+v leaves %d bytes to the tables, want %d", b, got, minTableRoom)
+		if want := ConnectionCharge(b.MaxMemory, b.Fixed+b.Transient+min(c.sheddable*mb, b.Room())); heap != want {
+			t.Errorf("%s: the heap may grow by %d bytes, want %d", c.name, heap, want)
 		}
 	}
 }
 
-func TestTablesThatCanShedDisplaceNoDataInMemory(t *testing.T) {
-	const mb = 1 << 20
-	b := TableBudget{MaxMemory: 64 * mb, Fronts: 52 * mb, AllInMemory: true, Data: 50 * mb}
-	if heap, fronts := b.Charges(20 * mb); heap == 0 || fronts != 0 {
-		t.Errorf("the tables are charged %d bytes of heap, %d of them to the fronts; want some, and none", heap, fronts)
+func TestGrowingDataTakesItsMemoryBack(t *testing.T) {
+	b := TableBudget{MaxMemory: 64 << 20, Fronts: 52 << 20}
+	for range 4 {
+		_, charge := b.Charges(1 << 30)
+		b.Data = b.Fronts - charge
 	}
-	b.AllInMemory = false
-	if heap, fronts := b.Charges(20 * mb); fronts == 0 || fronts != heap {
-		t.Errorf("with overflow, the tables are charged %d bytes of heap, %d of them to the fronts; want all", heap, fronts)
+	if want := b.Fronts - b.Fronts/tableShareDivisor; b.Data < want {
+		t.Errorf("the data has %d bytes, want %d", b.Data, want)
 	}
 }

@@ -162,6 +162,9 @@ const (
 
 	// minTableRoom is what the tables that can shed may always take together, so that tracking and scripts keep working.
 	minTableRoom = 8 << 20
+	// Those tables get 1/tableShareDivisor of the fronts' budget, or more while 1/dataMarginDivisor of it stays free.
+	tableShareDivisor = 8
+	dataMarginDivisor = 4
 
 	emptyRedisBytes   = 1 << 20 // the memory that redis-server uses without any data
 	ShareFloorDivisor = 4       // a shard gets at least this fraction of an equal share

@@ -54,9 +54,10 @@ func (mgr *Manager) Divide(opening ...*Shard) {
 	var data int64
 	for i, sh := range shards {
 		used[i] = sh.Engine.Keys().Used()
-		data += used[i]
 		withCold[i] = used[i] + sh.coldMemory().Total()
+		data += withCold[i]
 	}
+	mgr.Views.SetMemory(mgr.frontBudget(p))
 	list := make([]int64, len(shards))
 	forSearch := mgr.limitSearchMemory(shards, mgr.frontBudget(p))
 	available := mgr.frontBudget(p) - mgr.Node.UnreadReplies() - forSearch

@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/internal/search/budget"
 	"github.com/larder-db/larder/internal/search/vector"
 	"github.com/larder-db/larder/internal/tables"
+	"github.com/larder-db/larder/internal/viewbudget"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/limits/eviction"
 	"github.com/larder-db/larder/server/internal/limits/governor"
@@ -40,6 +41,7 @@ type Manager struct {
 
 	Shards local.Set[*Shard]
 	Cache  BlockCache // the block cache of all stores
+	Views  viewbudget.Budget
 
 	vectors       *vector.Cache
 	cacheShare    cacheShare
@@ -62,6 +64,7 @@ type Shard struct {
 
 // NewShard returns the state of a shard that is opening. The caller adds it to Shards once it is open.
 func (mgr *Manager) NewShard(e *eviction.Shard) *Shard {
+	e.Engine.Keys().SetViewBudget(&mgr.Views)
 	return &Shard{Shard: e.Shard, mgr: mgr, eviction: e}
 }
 

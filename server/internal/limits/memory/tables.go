@@ -41,14 +41,19 @@ func (mgr *Manager) FollowTables() {
 func (mgr *Manager) limitTables(p *eviction.Policy, fronts, data int64) (heap, fromFronts int64) {
 	list, connections := mgr.Node.Tables(), mgr.Node.ConnectionMemory()
 	b := governor.TableBudget{MaxMemory: mgr.Config.Load().MemoryBudget(), Fronts: fronts, AllInMemory: p.AllInMemory, Data: data, Fixed: connections}
+	b.Transient = mgr.Views.ExcessHeap()
 	var sizes []int64
-	var total, limit int64
+	var total, sheddable, limit int64
 	for _, t := range list {
 		total += t.Bytes
-		if t.SetLimit == nil {
-			b.Fixed += t.Bytes
-		} else {
+		switch {
+		case t.SetLimit != nil:
 			sizes = append(sizes, t.Bytes)
+			sheddable += t.Bytes
+		case t.Kind.IsTransient():
+			b.Transient += t.Bytes
+		default:
+			b.Fixed += t.Bytes
 		}
 	}
 	if p.Budget > 0 {
@@ -64,5 +69,5 @@ func (mgr *Manager) limitTables(p *eviction.Policy, fronts, data int64) (heap, f
 	if p.Budget == 0 {
 		return 0, 0
 	}
-	return b.Charges(connections + total - b.Fixed)
+	return b.Charges(sheddable)
 }

@@ -86,6 +86,7 @@ func (srv *Server) servePeers() error {
 func (srv *Server) startRelay() {
 	m := srv.host.Node.Member
 	o := pubsub.RelayOptions{Dial: srv.dialForward, Counts: !srv.host.Node.Clustered, Log: srv.host.Log}
+	o.CatchUp = srv.host.Node.Internal().DeliverMissedMessages
 	o.Sources = func() (list []string) {
 		if v := m.View(); v != nil {
 			for _, n := range v.Document.Nodes {

@@ -259,12 +259,7 @@ func TestCallsRunExactlyOnce(t *testing.T) {
 	}{
 		{"killed leader", 3, 1, true, func(r *region, _ *busyClients) { r.awaitNextLeader(nil).Kill() }},
 		{"frozen leader", 3, 3, false, func(r *region, _ *busyClients) { r.freeze(r.awaitNextLeader(nil)) }},
-		{"reset links", 3, 3, false, func(r *region, _ *busyClients) {
-			leader := r.awaitNextLeader(nil)
-			for _, n := range r.withoutNode(leader) {
-				r.Net.resetConnections(n.ip, leader.ip)
-			}
-		}},
+		{"reset links", 3, 3, false, func(r *region, _ *busyClients) { r.resetLinks(r.awaitNextLeader(nil)) }},
 		{"two failovers in a row", 3, 1, false, func(r *region, _ *busyClients) {
 			r.freeze(r.awaitNextLeader(nil))
 			time.Sleep(20 * time.Millisecond)

@@ -205,10 +205,13 @@ func appendHear(b []byte, s topic, clients int, reportCount bool) []byte {
 func (l *link) readLoop(in *bufio.Reader) error {
 	h := l.relay.hub
 	var nextID uint64
-	for {
+	for first := true; ; first = false {
 		elements, err := readPush(in)
 		if err != nil {
 			return err
+		}
+		if first {
+			l.catchUp()
 		}
 		id := nextID
 		nextID = 0
@@ -230,6 +233,17 @@ func (l *link) readLoop(in *bufio.Reader) error {
 		for h.IsFull() && l.ctx.Err() == nil {
 			time.Sleep(time.Millisecond)
 		}
+	}
+}
+
+// catchUp lets the messages that the link has missed precede the next ones. The source sends those from now on.
+func (l *link) catchUp() {
+	r := l.relay
+	r.mu.Lock()
+	hasFailed := !l.failedAt.IsZero()
+	r.mu.Unlock()
+	if hasFailed && r.opts.CatchUp != nil {
+		r.opts.CatchUp(l.ctx, l.node)
 	}
 }
 

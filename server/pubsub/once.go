@@ -33,11 +33,15 @@ type recentIDs struct {
 	completeFrom time.Time // no delivery after this time is forgotten
 }
 
-// add reports whether a delivery is new.
-func (r *recentIDs) add(delivery uint64) bool {
+func (r *recentIDs) has(delivery uint64) bool {
 	_, isNewer := r.newer[delivery]
 	_, isOlder := r.older[delivery]
-	if isNewer || isOlder {
+	return isNewer || isOlder
+}
+
+// add reports whether a delivery is new.
+func (r *recentIDs) add(delivery uint64) bool {
+	if r.has(delivery) {
 		return false
 	}
 	if r.newer == nil || len(r.newer) >= maxRecentIDs {
@@ -53,6 +57,11 @@ func (r *recentIDs) add(delivery uint64) bool {
 
 var nameSeed = maphash.MakeSeed()
 
+// deliveryOf identifies the delivery of a message to the subscribers of a name.
+func deliveryOf(id uint64, kind Kind, name string) uint64 {
+	return id ^ maphash.Comparable(nameSeed, topic{kind, name})
+}
+
 // isFirstLocked records the delivery of a message to this node's subscribers of a name, and reports whether it is the first.
 // id may be 0.
 func (h *Hub) isFirstLocked(id uint64, kind Kind, name string) bool {
@@ -63,7 +72,7 @@ func (h *Hub) isFirstLocked(id uint64, kind Kind, name string) bool {
 	if id&calltag.BareMessage != 0 { // a flood of these must not displace the others
 		recent = &h.mu.recentBare
 	}
-	return recent.add(id ^ maphash.Comparable(nameSeed, topic{kind, name}))
+	return recent.add(deliveryOf(id, kind, name))
 }
 
 // markRepeatLocked makes m skip this node's clients if they have had it already.
@@ -111,19 +120,25 @@ func (o Once) MayReceive(m calltag.Message) bool {
 
 // SubscribedSince reports whether clients of this node have been subscribed to the channel of a message, or to a pattern that matches
 // it, without a break since the given time.
-func (o Once) SubscribedSince(m calltag.Message, since time.Time) bool {
+func (o Once) SubscribedSince(m calltag.Message, since time.Time) bool { return o.Awaits(0, m, since) }
+
+// Awaits is SubscribedSince, but ignores the subscribers that have received the logged message id, unless that is 0.
+func (o Once) Awaits(id uint64, m calltag.Message, since time.Time) bool {
 	h := o.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	isOld := func(a subscriberCounts) bool { return a.localClients > 0 && a.localSince <= since.Sub(h.createdAt) }
-	if isOld(h.mu.names[kindOf(m)][string(m.Channel)]) {
+	awaits := func(kind Kind, a subscriberCounts) bool {
+		isOld := a.localClients > 0 && a.localSince <= since.Sub(h.createdAt)
+		return isOld && (id == 0 || !h.mu.recentLogged.has(deliveryOf(id, kind, a.name)))
+	}
+	if awaits(kindOf(m), h.mu.names[kindOf(m)][string(m.Channel)]) {
 		return true
 	}
 	if m.Shard {
 		return false
 	}
 	for pattern, a := range h.mu.names[Pattern] {
-		if !isOld(a) {
+		if !awaits(Pattern, a) {
 			continue
 		}
 		if matches, _ := value.GlobWithin([]byte(pattern), m.Channel, maxComparisonsPerPattern); matches {

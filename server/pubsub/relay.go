@@ -19,8 +19,8 @@ import (
 //     message that is published afterwards. The confirmation does not wait for unreachable sources, and waits at most
 //     relayTimeout for the others.
 //   - Messages from one source arrive in order. Messages from different sources are not ordered.
-//   - Messages that a source publishes while it is disconnected are lost. After reconnecting, the relay sends all
-//     subscriptions again.
+//   - Messages that a source publishes while it is disconnected are lost, unless RelayOptions.CatchUp delivers them.
+//     After reconnecting, the relay sends all subscriptions again.
 //   - After a minute without subscriptions, the relay closes its connections. In a cluster of hundreds of nodes, they
 //     would otherwise dominate the use of resources.
 type Relay struct {
@@ -53,6 +53,8 @@ type RelayOptions struct {
 	Dial      func(ctx context.Context, node string) (net.Conn, error)
 	Counts    bool // whether the sources include this node's clients in their subscriber counts
 	Log       *slog.Logger
+	// CatchUp, if set, is called when a source replies again after a failure. Its further messages wait until the call returns.
+	CatchUp func(ctx context.Context, node string)
 }
 
 // waiter is a pending call of WhenKnown.

@@ -109,7 +109,7 @@ func (b *Book) Close() {
 	for _, l := range ledgers {
 		l.Lose()
 	}
-	b.messages.take(func(*keptMessage) bool { return true })
+	b.dropMessages()
 }
 
 // endLedgers ends each ledger for which stateOf does not return Open.
@@ -148,7 +148,9 @@ func (b *Book) Apply(index, term uint64, entry []byte, own *engine.Batch) error 
 		}
 		return Open
 	})
-	b.messages.noteTerm(term)
+	b.messages.mu.Lock()
+	defer b.messages.mu.Unlock()
+	b.messages.beginEntry(term, own != nil)
 	var err error
 	if own == nil {
 		err = b.applyAsWitness(index, term, entry)

@@ -26,6 +26,7 @@ type witness struct {
 	role         Role
 	missed       bool
 	forgetful    bool
+	awaits       bool
 	subscribedAt time.Time
 	republished  []string
 }
@@ -38,6 +39,8 @@ func (w *witness) MissedSince(string, time.Time) bool { return w.missed }
 func (w *witness) SubscribedSince(_ calltag.Message, since time.Time) bool {
 	return !w.subscribedAt.After(since)
 }
+
+func (w *witness) Awaits(uint64, calltag.Message, time.Time) bool { return w.awaits }
 
 func (w *witness) Republish(id uint64, m calltag.Message, onlyHere bool) {
 	w.republished = append(w.republished, fmt.Sprintf("%d %s %t", id, m.Text, onlyHere))

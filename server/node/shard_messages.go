@@ -1,0 +1,59 @@
+package node
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/larder-db/larder/internal/backoff"
+	"github.com/larder-db/larder/internal/reads"
+)
+
+const (
+	// messageCatchUpTimeout limits the time for which new messages wait for the missed ones. Those arrive late after that.
+	messageCatchUpTimeout = 3 * time.Second
+	// The delays between requests for a read index, which fail until the replica's own links have recovered too.
+	minCatchUpDelay, maxCatchUpDelay = 10 * time.Millisecond, 100 * time.Millisecond
+)
+
+// DeliverMissedMessages takes the messages that another node has published so far from the local replicas of the shards that it
+// leads, and delivers those that this node's subscribers lack.
+func (n internalNode) DeliverMissedMessages(ctx context.Context, source string) {
+	ctx, cancel := context.WithTimeout(ctx, messageCatchUpTimeout)
+	defer cancel()
+	var shards sync.WaitGroup
+	for _, sh := range n.Local() {
+		shards.Go(func() {
+			if sh.catchUpWith(ctx, source) {
+				sh.ledgers.DeliverMissedMessages()
+			}
+		})
+	}
+	shards.Wait()
+}
+
+// catchUpWith waits until the replica has applied all committed entries, or ctx ends. It returns false as soon as the replica closes,
+// or knows that another node than source leads.
+func (sh *Shard) catchUpWith(ctx context.Context, source string) bool {
+	for failures := 1; sh.Ctx.Err() == nil; failures++ {
+		if _, leader := sh.Group.Leader(); leader != "" && string(leader) != source {
+			return false
+		}
+		if sh.reachReadIndex(ctx) || backoff.Sleep(ctx, backoff.After(failures, minCatchUpDelay, maxCatchUpDelay)) != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// reachReadIndex asks the leader for a read index, and reports whether the replica has applied it in time.
+func (sh *Shard) reachReadIndex(ctx context.Context) bool {
+	reached := make(chan bool, 1)
+	sh.Group.ProveReads(func(_ reads.Proof, ok bool) { reached <- ok })
+	select {
+	case ok := <-reached:
+		return ok
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -5,18 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"path/filepath"
 	"regexp"
 	"strconv"
-	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/internal/kv"
+	"github.com/larder-db/larder/internal/sys/fsutil"
 )
 
 // cloneDirName holds the clones of the store. Open removes it.
@@ -25,7 +24,7 @@ const cloneDirName = "clones"
 // IsMediaError reports whether the operating system failed to read a file because of the device or the file system.
 func IsMediaError(err error) bool {
 	var failed *fs.PathError
-	return errors.As(err, &failed) && failed.Op == "read" && (errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EBADMSG))
+	return errors.As(err, &failed) && failed.Op == "read" && fsutil.IsMediaError(err)
 }
 
 // noteDamage passes an error about damage to Options.Damaged. It returns err, wrapped in ErrCorrupt if it is a media error.
@@ -100,7 +99,7 @@ var missingTablePattern = regexp.MustCompile(`file (\d+) \(type sstable\) unknow
 func (s *Store) createMissingTables(damage error) error {
 	for _, match := range missingTablePattern.FindAllStringSubmatch(damage.Error(), -1) {
 		path := s.options.FS.PathJoin(s.options.Dir, match[1]+".sst")
-		if err := s.overwrite(path, func(io.WriterAt) error { return nil }); err != nil {
+		if err := s.overwrite(path, func(vfs.File) error { return nil }); err != nil {
 			return errors.Join(damage, err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -119,7 +120,7 @@ func (s *Store) restoreFromCache(d dataFile, pace uncached.Pace) (written bool, 
 			continue
 		}
 		if written = d.verify(source) == nil; written {
-			err = s.overwrite(d.path, func(to io.WriterAt) error {
+			err = s.overwrite(d.path, func(to vfs.File) error {
 				_, err := io.Copy(io.NewOffsetWriter(to, 0), io.NewSectionReader(source, 0, source.Size()))
 				return err
 			})
@@ -139,9 +140,9 @@ func (s *Store) restoreFromCopy(d dataFile, pace uncached.Pace) (written bool, e
 	if c == nil {
 		return false, nil
 	}
-	return true, s.overwrite(d.path, func(to io.WriterAt) error {
+	return true, s.overwrite(d.path, func(to vfs.File) error {
 		for _, e := range c.extents {
-			if _, err := to.WriteAt(e.data, e.offset); err != nil {
+			if err := writeExtent(to, e, c.size); err != nil {
 				return err
 			}
 		}
@@ -149,8 +150,29 @@ func (s *Store) restoreFromCopy(d dataFile, pace uncached.Pace) (written bool, e
 	})
 }
 
+// writeExtent writes a part of a file that has the given size.
+//
+// A drive replaces a bad sector when it is written, but the kernel first reads a page that is written in part, as a file's last
+// one always is. If that fails, and e has all of the page's data, the page is cut off and appended again.
+func writeExtent(to vfs.File, e extent, size int64) error {
+	lastPage := size - size%extentAlignment
+	if e.offset > lastPage || e.offset+int64(len(e.data)) < size {
+		_, err := to.WriteAt(e.data, e.offset)
+		return err
+	}
+	body, tail := e.data[:lastPage-e.offset], e.data[lastPage-e.offset:]
+	if _, err := to.WriteAt(body, e.offset); err != nil {
+		return err
+	}
+	_, err := to.WriteAt(tail, lastPage)
+	if fsutil.IsMediaError(err) && to.Fd() != vfs.InvalidFd && syscall.Ftruncate(int(to.Fd()), lastPage) == nil {
+		_, err = to.WriteAt(tail, lastPage)
+	}
+	return err
+}
+
 // overwrite opens or creates a data file for write, and makes the result durable.
-func (s *Store) overwrite(path string, write func(io.WriterAt) error) error {
+func (s *Store) overwrite(path string, write func(vfs.File) error) error {
 	if err := s.usable(); err != nil {
 		return err
 	}

@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -273,5 +276,44 @@ func TestScrubReplacesTheCopyOfAnotherFile(t *testing.T) {
 			t.Errorf("a copy for %d of %d bytes: %d of %d keys are left", staleSize, size, len(got), len(want))
 		}
 		closeStore(t, s)
+	}
+}
+
+// badPageFile has a page that cannot be read, and so cannot be written in part, until it is cut off.
+type badPageFile struct {
+	vfs.File
+	bad int64
+}
+
+func (f badPageFile) WriteAt(p []byte, offset int64) (int, error) {
+	info, err := f.Stat()
+	if err != nil {
+		return 0, err
+	}
+	if end := offset + int64(len(p)); info.Size() > f.bad && end > f.bad && end < f.bad+extentAlignment {
+		return 0, syscall.EIO
+	}
+	return f.File.WriteAt(p, offset)
+}
+
+func TestBadSectorInTheLastPageIsRestored(t *testing.T) {
+	const lastPage, size = 2 * extentAlignment, 2*extentAlignment + 100
+	content := bytes.Repeat([]byte("x"), size)
+	for from, restorable := range map[int64]bool{0: true, lastPage: true, lastPage + 1: false} {
+		path := filepath.Join(t.TempDir(), "file")
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		file, err := vfs.Default.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = errors.Join(writeExtent(badPageFile{file, lastPage}, extent{from, content[from:]}, size), file.Close())
+		if (err == nil) != restorable {
+			t.Errorf("extent from %d: got %v, want success: %v", from, err, restorable)
+		}
+		if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, content) {
+			t.Errorf("extent from %d: the file has changed, and has %d of %d bytes: %v", from, len(got), size, err)
+		}
 	}
 }

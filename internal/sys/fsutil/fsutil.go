@@ -1,5 +1,5 @@
-// Package fsutil has the file system operations that several layers need: temporary files without a name, and syncing
-// a directory.
+// Package fsutil has the file system operations that several layers need: temporary files without a name, syncing
+// a directory, recognizing damage by its error, and identifying a mount.
 package fsutil
 
 import (

@@ -13,6 +13,8 @@ import (
 	"unsafe"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/larder-db/larder/internal/sys/fsutil"
 )
 
 const (
@@ -71,6 +73,11 @@ func Borrow(file vfs.File, pace Pace) (*File, error) {
 
 // Compare returns damage unless a file on the disk begins with content.
 func Compare(on vfs.FS, path string, content []byte, pace Pace) (damage, err error) {
+	return CompareAt(on, path, content, 0, pace)
+}
+
+// CompareAt returns damage unless a file on the disk has content at offset.
+func CompareAt(on vfs.FS, path string, content []byte, offset int64, pace Pace) (damage, err error) {
 	f, err := Open(on, path, pace)
 	if errors.Is(err, fs.ErrNotExist) {
 		return errors.New("the file is missing"), nil
@@ -78,7 +85,7 @@ func Compare(on vfs.FS, path string, content []byte, pace Pace) (damage, err err
 		return nil, err
 	}
 	found := make([]byte, len(content))
-	if _, damage = f.ReadAt(found, 0); errors.Is(damage, io.EOF) {
+	if _, damage = f.ReadAt(found, offset); errors.Is(damage, io.EOF) {
 		damage = errors.New("the file is truncated")
 	} else if damage == nil && !bytes.Equal(found, content) {
 		damage = errors.New("the file differs from the data that was written")
@@ -131,8 +138,11 @@ func (f *File) fill(start, end int64) error {
 		f.direct = !setDirect(f.file, false)
 		n, err = f.file.ReadAt(f.buffer[:size], start)
 	}
+	if n < want && fsutil.IsMediaError(err) && start+size-alignment >= end { // the damage may be in the part that was read ahead
+		return f.fill(start, end)
+	}
 	if n < want {
-		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.EIO) && !errors.Is(err, syscall.EBADMSG) {
+		if !errors.Is(err, io.EOF) && !fsutil.IsMediaError(err) {
 			f.err = err
 		}
 		return err

@@ -20,7 +20,8 @@ func setDirect(file vfs.File, on bool) bool {
 	return err == nil
 }
 
-// Drop removes the pages that overlap a range of a file from the page cache.
+// Drop removes the pages that overlap a range of a file from the page cache. The kernel keeps dirty pages, and large
+// folios that reach beyond the range.
 func Drop(file vfs.File, offset, size int64) {
 	if file.Fd() == vfs.InvalidFd {
 		return

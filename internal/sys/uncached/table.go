@@ -21,6 +21,8 @@ import (
 type Cursor struct {
 	Done uint64 `json:"done,omitempty"` // the number of the last verified file
 	Last uint64 `json:"last,omitempty"` // the highest number at the start
+
+	current uint64 // the last result of Next
 }
 
 // Next returns the next file among the current ones. ok is false at the end.
@@ -33,7 +35,17 @@ func (c *Cursor) Next(numbers []uint64) (next uint64, ok bool) {
 			next, ok = n, true
 		}
 	}
+	c.current = next
 	return next, ok
+}
+
+// Skip moves past the file that Next has returned last. It returns false if there is none, or if that file is done.
+func (c *Cursor) Skip() bool {
+	if c.current <= c.Done {
+		return false
+	}
+	c.Done = c.current
+	return true
 }
 
 // Tables is the set of tables of a Pebble database.

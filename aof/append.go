@@ -96,6 +96,9 @@ func (l *Log) appendLocked(buf []byte, entries int, how room) (appendResult, err
 	}
 	s.live += entries
 	l.mu.contentEnd = l.mu.written
+	if l.mu.policy != Always {
+		l.mu.acknowledgedEarly = l.mu.written
+	}
 	if l.mu.policy != Always && !l.mu.syncing && l.mu.written-l.mu.synced >= earlySyncBytes {
 		select {
 		case l.syncSoon <- struct{}{}:
@@ -256,34 +259,6 @@ func (l *Log) syncCurrentLocked() error {
 	return nil
 }
 
-// retrySyncLocked retries a sync of the current segment that failed because the disk is full, as happens on network
-// file systems, for as long as Options.NoRoom frees space. The operating system may have dropped the pages that it
-// could not write, and a second sync would not report that. So all records since the last sync are read back,
-// verified and rewritten first. Any other error is returned unchanged.
-func (l *Log) retrySyncLocked(s *segment, failed error) error {
-	from := max(l.mu.synced-s.base, segmentHeaderSize)
-	for IsNoSpace(failed) && l.opts.NoRoom() {
-		records := make([]byte, s.end-from)
-		if _, err := s.file.ReadAt(records, from); err != nil {
-			return errors.Join(failed, err)
-		}
-		for at := int64(0); at < int64(len(records)); {
-			r, ok := decodeHeader(records[at:], from+at, s.incarnation)
-			if !ok || at+r.size() > int64(len(records)) || !r.setPayload(records[at+recordHeaderSize:at+r.size()]) {
-				return fmt.Errorf("%w; the record at offset %d is lost", failed, from+at)
-			}
-			at += r.size()
-		}
-		if _, failed = s.file.WriteAt(records, from); failed == nil {
-			failed = s.file.SyncData()
-		}
-		if failed == nil {
-			return nil
-		}
-	}
-	return failed
-}
-
 // countSyncLocked records a completed sync: it updates the metrics, advances the synced position and wakes waiters.
 func (l *Log) countSyncLocked(position int64, took time.Duration) {
 	l.mu.syncs++
@@ -299,7 +274,7 @@ func (l *Log) countSyncLocked(position int64, took time.Duration) {
 
 // beginNextLocked makes the prepared segment the current one and writes its first record, unsynced.
 func (l *Log) beginNextLocked(start uint32) error {
-	b := beginInfo{start: start, policy: l.mu.recorded, forgot: l.mu.forgot, bootID: l.opts.BootID}
+	b := beginInfo{start: start, policy: l.mu.recorded, forgot: l.mu.forgot, cache: l.cache}
 	if n := len(l.mu.segments); n > 0 {
 		b.prevIncarnation, b.prevEnd = l.mu.segments[n-1].incarnation, l.mu.segments[n-1].end
 	}
@@ -344,6 +319,10 @@ func (l *Log) awaitSyncLocked(position int64) error {
 		took := l.opts.Now().Sub(began)
 		l.mu.Lock()
 		l.mu.syncing = false
+		if l.mu.failed != nil { // the sync of segment.erase may have received the error that concerns these records
+			l.changed.Broadcast()
+			return l.mu.failed
+		}
 		if err != nil {
 			if err = l.retrySyncLocked(s, err); err != nil {
 				l.changed.Broadcast()
@@ -364,6 +343,7 @@ func (l *Log) failLocked(err error) error {
 	}
 	l.mu.failed = fmt.Errorf("%w: %w", ErrDead, err)
 	failed := l.mu.failed
+	l.markExpectedEndLocked()
 	l.hurry.Store(true)
 	l.changed.Broadcast()
 	l.work.Signal()

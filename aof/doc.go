@@ -42,9 +42,10 @@
 // # Files
 //
 // The directory contains NNNNNNNNNN.log (segments, numbered consecutively in log order) and spare-NNNNNNNNNN (files
-// kept for reuse as segments, whose contents are meaningless). A file is first preallocated (with zeros, with
-// Options.Allocate, or by its previous use), then gets its header, and is synced. Only then is it renamed to a
-// segment name, so an invalid segment header is always damage.
+// kept for reuse as segments, whose contents are meaningless). After a failure it may also have an empty file
+// expected-end-SEGMENT-OFFSET (loss.go). A file is first preallocated (with zeros, with Options.Allocate, or by its
+// previous use), then gets its header, and is synced. Only then is it renamed to a segment name, so an
+// invalid segment header is always damage.
 //
 // # Segment
 //
@@ -85,7 +86,7 @@
 //	carried entry       a copy of an old entry, which replaces a damaged original or lets its segment be retired
 //	placeholder         empties the shard's log, which continues after this index and term
 //	truncate, cut       removes a suffix, or a prefix, of the shard's log
-//	begin               the first record of a segment
+//	begin               the first record of a segment; it identifies the boot and the mount
 //	start               the log's new first segment
 //	state               a change of the sync policy or of the MayHaveForgotten flag
 //	watermark           carries the sync watermark, and may have a summary

@@ -25,11 +25,6 @@ func IsNoSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// isMediaError reports whether a read has failed because of the device or the file system.
-func isMediaError(err error) bool {
-	return err != nil && (errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EBADMSG))
-}
-
 // DamageError describes the location of synced data that is corrupt or missing.
 type DamageError struct {
 	Path   string

@@ -24,7 +24,7 @@ func fuzzSegment(body []byte) image {
 }
 
 func sealedBeginRecord() []byte {
-	buf := appendBeginRecord(nil, &beginInfo{start: 1, bootID: "boot"})
+	buf := appendBeginRecord(nil, &beginInfo{start: 1, cache: cacheID{boot: "boot"}})
 	seal(buf, segmentHeaderSize, fuzzIncarnation, segmentHeaderSize)
 	return buf
 }

@@ -24,6 +24,7 @@ type loadedLog struct {
 	unstarted []uint32 // segments after the tail that have no records, in descending order
 	dead      []uint32 // segments before the log's start, left behind by a crash
 	spares    []string
+	markers   []endMarker
 
 	last    beginInfo // the tail's begin record, with policy, start and forgot updated by later records
 	closed  bool      // the log was closed cleanly
@@ -61,6 +62,8 @@ func load(fs vfs.FS, dir string, open opener) (*loadedLog, error) {
 			numbers = append(numbers, seq)
 		} else if strings.HasPrefix(name, sparePrefix) {
 			ld.spares = append(ld.spares, name)
+		} else if m, ok := parseEndMarker(name); ok {
+			ld.markers = append(ld.markers, m)
 		}
 	}
 	slices.Sort(numbers)
@@ -261,16 +264,6 @@ func (ld *loadedLog) shard(id uint64) *entries {
 		ld.shards[id] = e
 	}
 	return e
-}
-
-// mayHaveForgotten reports whether the log may have lost acknowledged entries: either the flag is already recorded,
-// or the policy was not Always, the log was not closed cleanly, and the machine may have rebooted since.
-func (ld *loadedLog) mayHaveForgotten(bootID string) bool {
-	if len(ld.segments) == 0 {
-		return false
-	}
-	sameBoot := bootID != "" && bootID == ld.last.bootID
-	return ld.last.forgot || (ld.last.policy != Always && !ld.closed && !sameBoot)
 }
 
 // openForReading returns the read-only opener that the offline tools use.

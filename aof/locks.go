@@ -11,4 +11,4 @@ type (
 	logLock     struct{} // Log.mu
 )
 
-var _ = lock.Order(policyLock{}, changeLock{}, shardsLock{}, entriesLock{}, pinLock{}, logLock{})
+var _ = lock.Order(policyLock{}, changeLock{}, shardsLock{}, entriesLock{}, logLock{}, pinLock{})

@@ -16,8 +16,9 @@ import (
 
 // Log is the log of a node. All methods may be called concurrently.
 type Log struct {
-	opts Options
-	dir  vfs.File
+	opts  Options
+	dir   vfs.File
+	cache cacheID
 	// fatal is a no-op during Open, which returns its errors, and Options.Fatal afterwards.
 	fatal func(error)
 	// skippedDamage is the result of SkippedDamage.
@@ -54,6 +55,8 @@ type Log struct {
 		watermark     int64 // the sync watermark of the last written record
 		contentEnd    int64 // the end of the last record that is not a watermark record
 		writtenAtTick int64 // the value of written at the last tick
+		// acknowledgedEarly is the end of the last record that was appended under a policy other than Always.
+		acknowledgedEarly int64
 
 		terms           termTables // as of the last written record
 		summaryOutdated bool       // terms has changed since the last summary
@@ -122,11 +125,13 @@ func (l *Log) open() error {
 	if l.dir, err = fs.OpenDir(l.opts.Dir); err != nil {
 		return fmt.Errorf("opening the log directory: %w", err)
 	}
+	l.cache = cacheID{boot: l.opts.BootID, mount: mountID(fs, l.dir)}
 	ld, err := load(fs, l.opts.Dir, openForAppending(fs))
 	l.mu.segments = ld.segments
 	if err != nil {
 		return err
 	}
+	l.checkWriteback(ld)
 	if err := l.acceptFlaws(ld); err != nil {
 		return err
 	}
@@ -146,8 +151,14 @@ func (l *Log) open() error {
 	l.mu.terms, l.mu.summaryOutdated = ld.terms, len(ld.segments) > 0
 	l.setPolicyLocked(l.opts.Policy)
 	l.mu.recorded = l.opts.Policy
-	l.mu.forgot = ld.mayHaveForgotten(l.opts.BootID)
-	return l.beginFirst(ld)
+	l.mu.forgot = ld.mayHaveForgotten(l.cache)
+	if err := l.beginFirst(ld); err != nil {
+		return err
+	}
+	for _, m := range ld.markers { // the begin record now has their effect
+		l.removeMarker(m)
+	}
+	return nil
 }
 
 // acceptFlaws writes the corrections of a loaded log, and reports its damage.

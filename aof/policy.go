@@ -40,9 +40,9 @@ func (l *Log) setPolicyLocked(policy SyncPolicy) {
 }
 
 // MayHaveForgotten reports whether the log may have lost entries that this node acknowledged. That is the case if the
-// policy was not Always, the log was not closed cleanly, and the machine has rebooted since. The flag persists across
-// restarts until ClearForgotten is called. Until then, a node that is not its group's only voter must neither vote
-// nor become a candidate.
+// policy was not Always, the log was not closed cleanly, and the page cache may have lost records since: in a reboot, in a
+// new mount of the volume, or after a failed sync. The flag persists across restarts until ClearForgotten is called.
+// Until then, a node that is not its group's only voter must neither vote nor become a candidate.
 func (l *Log) MayHaveForgotten() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

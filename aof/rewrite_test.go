@@ -1,6 +1,7 @@
 package aof
 
 import (
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -54,6 +55,65 @@ func TestFailedSyncThenRestartThenPowerFailure(t *testing.T) {
 			verifyRecovery(t, disk, want)
 		}
 	}
+}
+
+// TestRetriedSyncIsVerified fills the disk for one sync of several rewriteSteps. The retry must succeed only if the records
+// are on the disk afterwards.
+func TestRetriedSyncIsVerified(t *testing.T) {
+	for _, fault := range []string{"none", "evicted pages", "unwritten blocks"} {
+		t.Run(fault, func(t *testing.T) {
+			var full atomic.Bool
+			mem := vfs.NewCrashableMem()
+			cache := writeback.New(mem, func() error {
+				if full.Load() {
+					return syscall.ENOSPC
+				}
+				return nil
+			})
+			fs := &directReadFS{FS: cache, disk: mem}
+			opts, _ := testOptions(fs)
+			opts.Policy = EverySec
+			opts.NoRoom = func() bool {
+				switch fault {
+				case "evicted pages":
+					must(t, cache.Forget(mem))
+				case "unwritten blocks":
+					fs.disk = mem.CrashClone(vfs.CrashCloneCfg{})
+				}
+				return full.Swap(false)
+			}
+			l := mustOpen(t, opts)
+			defer l.Close()
+			must(t, l.Shard(1).StoreLog(longEntry(1, rewriteStep+pageSize)))
+			l.waitForKeeper()
+			full.Store(true)
+			err := l.Sync()
+			if fault != "none" {
+				if !errors.Is(err, ErrDead) {
+					t.Errorf("got %v, want ErrDead", err)
+				}
+				return
+			}
+			must(t, err)
+			opts.FS = mem.CrashClone(vfs.CrashCloneCfg{})
+			must(t, cache.Forget(opts.FS))
+			rebooted := mustOpen(t, opts)
+			if last, _ := rebooted.Shard(1).LastIndex(); last != 1 {
+				t.Errorf("last index %d after a power failure, want 1", last)
+			}
+			must(t, rebooted.Close())
+		})
+	}
+}
+
+// directReadFS opens read-only files on another file system, which plays the disk behind the page cache.
+type directReadFS struct {
+	vfs.FS
+	disk vfs.FS
+}
+
+func (fs *directReadFS) Open(path string, opts ...vfs.OpenOption) (vfs.File, error) {
+	return fs.disk.Open(path, opts...)
 }
 
 func TestSparseSpareIsNotReused(t *testing.T) {

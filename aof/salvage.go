@@ -68,12 +68,14 @@ func (s *Salvage) scan(seg *segment) error {
 		return err
 	}
 	var header [segmentHeaderContent]byte
-	_, _ = seg.file.ReadAt(header[:], 0)
+	if err := seg.readAt(header[:], 0); err != nil && !errors.Is(err, ErrDamaged) {
+		return err
+	}
 	seg.incarnation = binary.LittleEndian.Uint64(header[16:])
 	for offset := int64(segmentHeaderSize); offset < sc.size; {
 		switch r, ok, err := sc.record(offset); {
-		case err != nil:
-			offset += int64(len(zeroBlock))
+		case err != nil: // not damage, which reads as zeros
+			return err
 		case !ok:
 			offset += alignment
 		default:

@@ -7,6 +7,8 @@ import (
 	"hash/crc32"
 	"io"
 	"slices"
+
+	"github.com/larder-db/larder/internal/sys/fsutil"
 )
 
 // windowSize is the number of bytes that a scanner reads at once.
@@ -49,7 +51,7 @@ func (sc *scanner) view(offset, n int64) ([]byte, bool, error) {
 		}
 		sc.buf, sc.base = sc.buf[:want], offset
 		got, err := sc.file.ReadAt(sc.buf, offset)
-		if isMediaError(err) {
+		if fsutil.IsMediaError(err) {
 			err = sc.readPages()
 		}
 		if err != nil && !(errors.Is(err, io.EOF) && int64(got) == want) {
@@ -65,7 +67,7 @@ func (sc *scanner) view(offset, n int64) ([]byte, bool, error) {
 func (sc *scanner) readPages() error {
 	for rest, offset := sc.buf, sc.base; len(rest) > 0; {
 		page := rest[:min(int64(len(rest)), pageSize-offset%pageSize)]
-		if n, err := sc.file.ReadAt(page, offset); isMediaError(err) {
+		if n, err := sc.file.ReadAt(page, offset); fsutil.IsMediaError(err) {
 			clear(page)
 		} else if n < len(page) {
 			return err
@@ -288,7 +290,7 @@ func (sc *scanner) readBeginInfo() (b beginInfo, begun bool, err error) {
 		begun, err = sc.wasWritten(segmentHeaderSize, &f)
 		return b, begun, err
 	}
-	b, ok := decodeBeginInfo(f.payload)
+	b, ok := decodeBeginInfo(&f.record)
 	if f.kind != kindBegin || !ok {
 		return beginInfo{}, false, sc.segment.damage(segmentHeaderSize, "the segment's first record is not a begin record")
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/internal/sys/fsutil"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -55,7 +56,7 @@ type segment struct {
 	// live is the number of entries in the segment that a shard still references. Guarded by Log.mu.
 	live int
 
-	// pin is read-locked while the file is read, and write-locked to close or recycle the file.
+	// pin is read-locked while the file is read, and write-locked to close, recycle or rewrite the file.
 	pin  lock.RWMutex[pinLock]
 	file vfs.File // nil once retired or closed, and if the file is missing; readers must hold pin
 }
@@ -113,7 +114,7 @@ func (s *segment) readAt(buf []byte, offset int64) error {
 		return nil
 	case errors.Is(err, io.EOF):
 		return s.damage(offset, "the file has been truncated")
-	case isMediaError(err):
+	case fsutil.IsMediaError(err):
 		return s.damage(offset, err.Error())
 	default:
 		return fmt.Errorf("reading %s at offset %d: %w", s.path, offset, err)
@@ -186,14 +187,15 @@ func (s *segment) readHead(p location, shard, index uint64) (record, error) {
 	return r, nil
 }
 
-// beginInfo is the payload of a begin record, the first record of each segment.
+// beginInfo is the content of a begin record, the first record of each segment. The mount's ID is in the header's index,
+// which releases before 0.12.0 ignore. The rest is the payload.
 type beginInfo struct {
 	prevIncarnation uint64 // incarnation of the previous segment, or 0 if there is none
 	prevEnd         int64  // offset at which the previous segment's records end
 	start           uint32 // the log's first segment
 	policy          SyncPolicy
-	forgot          bool   // the log may have lost acknowledged entries
-	bootID          string // the machine's boot ID when the record was written
+	forgot          bool    // the log may have lost acknowledged entries
+	cache           cacheID // through which the segment was written
 }
 
 const beginInfoFixedSize = 22
@@ -201,7 +203,7 @@ const beginInfoFixedSize = 22
 // appendBeginRecord appends a finished begin record to buf.
 func appendBeginRecord(buf []byte, b *beginInfo) []byte {
 	start := len(buf)
-	buf = beginRecord(buf, &record{kind: kindBegin})
+	buf = beginRecord(buf, &record{kind: kindBegin, index: b.cache.mount})
 	buf = binary.LittleEndian.AppendUint64(buf, b.prevIncarnation)
 	buf = binary.LittleEndian.AppendUint64(buf, uint64(b.prevEnd))
 	buf = binary.LittleEndian.AppendUint32(buf, b.start)
@@ -210,12 +212,13 @@ func appendBeginRecord(buf []byte, b *beginInfo) []byte {
 		forgot = 1
 	}
 	buf = append(buf, byte(b.policy), forgot)
-	buf = append(buf, b.bootID...)
+	buf = append(buf, b.cache.boot...)
 	return finishRecord(buf, start)
 }
 
-// decodeBeginInfo decodes the payload of a begin record, and reports whether it is valid.
-func decodeBeginInfo(payload []byte) (beginInfo, bool) {
+// decodeBeginInfo decodes a begin record, and reports whether it is valid.
+func decodeBeginInfo(r *record) (beginInfo, bool) {
+	payload := r.payload
 	if len(payload) < beginInfoFixedSize || len(payload) > beginInfoFixedSize+maxBootIDLength {
 		return beginInfo{}, false
 	}
@@ -225,7 +228,7 @@ func decodeBeginInfo(payload []byte) (beginInfo, bool) {
 		start:           binary.LittleEndian.Uint32(payload[16:]),
 		policy:          SyncPolicy(payload[20]),
 		forgot:          payload[21] == 1,
-		bootID:          string(payload[beginInfoFixedSize:]),
+		cache:           cacheID{boot: string(payload[beginInfoFixedSize:]), mount: r.index},
 	}
 	return b, b.policy <= No && payload[21] <= 1 && b.prevEnd >= 0 && b.start > 0
 }

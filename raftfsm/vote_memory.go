@@ -13,7 +13,7 @@ import (
 // leader. Its vote could then elect a candidate that lacks those entries too, which would lose acknowledged writes. A
 // replica becomes suspect:
 //
-//   - after a power loss, if entries were acknowledged before they were synced (Options.Forgot);
+//   - after a power loss or a failure of the volume, if entries were acknowledged before they were synced (Options.Forgot);
 //   - if its log ends before the store's checkpoint, up to which the log was synced;
 //   - if its log and store are empty and it is not bootstrapping the group (a new replica is not yet a voter anyway);
 //   - if a leader reports an acknowledged index beyond the end of its log.
@@ -170,7 +170,7 @@ func newLossGuard(g *Group, fence *termFence) *lossGuard {
 // reasonEmpty is the reason why an empty replica is suspect. That is normal for a new replica, and is not logged.
 const reasonEmpty = "it has neither a log nor a checkpoint"
 
-const reasonPowerLoss = "the machine restarted after an unclean shutdown, and entries were acknowledged before they were synced"
+const reasonPowerLoss = "the machine restarted, or its volume failed or was mounted again, without a clean shutdown, and entries were acknowledged before they were synced"
 
 // detectLogLoss marks the replica as suspect if reconcile returned a lossReason, Options.Forgot is set, or the stable
 // store records an earlier suspicion. It does nothing when Raft is restarted within an open group.

@@ -33,6 +33,8 @@ type StableFile struct {
 	busy    chan struct{} // a lock that is held during I/O; it guards bolt, and changes of the records
 	bolt    *bbolt.DB
 	records *MemoryStable
+	// writeFailed means that the file must be replaced. After a failed sync, ext4 may lose later writes to the same blocks.
+	writeFailed bool
 }
 
 // stableBucket has the records. Its name is that in raft-boltdb, which earlier releases use.
@@ -42,8 +44,8 @@ var stableBucket = []byte("conf")
 const fileLockTimeout = 200 * time.Millisecond
 
 // OpenStable opens or creates the file. It fails if another process has it open, and with ErrStable if it is damaged. If
-// try is given, every write to the file runs through it. try may repeat a write that failed on a full disk, since bbolt
-// rolls back a transaction that it cannot write.
+// try is given, every write to the file runs through it. try may repeat a write that failed on a full disk, which then
+// goes to a new file.
 func OpenStable(path string, try ...func(write func() error) error) (*StableFile, error) {
 	f := &StableFile{path: path, try: func(write func() error) error { return write() }, busy: make(chan struct{}, 1)}
 	if len(try) > 0 {
@@ -97,19 +99,24 @@ func (f *StableFile) load(file *os.File) error {
 }
 
 // rewrite atomically replaces the file with one that has the records in memory.
-func (f *StableFile) rewrite() error {
-	var bolt *bbolt.DB
-	if err := f.try(func() (err error) { bolt, err = f.writeReplacement(); return err }); err != nil {
+func (f *StableFile) rewrite() error { return f.try(f.replace) }
+
+// replace is one attempt of rewrite.
+func (f *StableFile) replace() error {
+	bolt, err := f.writeReplacement()
+	if err != nil {
 		return err
 	}
 	if f.bolt != nil {
 		_ = f.bolt.Close() // its file has been replaced
 	}
 	f.bolt = bolt
-	return fsutil.SyncDir(os.Open, filepath.Dir(f.path))
+	err = fsutil.SyncDir(os.Open, filepath.Dir(f.path))
+	f.writeFailed = err != nil
+	return err
 }
 
-// writeReplacement implements rewrite, except for the sync of the directory. It returns the new file, which is open.
+// writeReplacement implements replace, except for the sync of the directory. It returns the new file, which is open.
 func (f *StableFile) writeReplacement() (bolt *bbolt.DB, err error) {
 	path := f.path + ".new" // until it is complete and durable
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -207,7 +214,14 @@ func (f *StableFile) get(key []byte) ([]byte, error) { return f.records.get(key)
 func (f *StableFile) put(key, value []byte) error {
 	defer f.acquire()()
 	write := func() error {
-		return f.bolt.Update(func(tx *bbolt.Tx) error { return tx.Bucket(stableBucket).Put(key, value) })
+		if f.writeFailed {
+			if err := f.replace(); err != nil {
+				return err
+			}
+		}
+		err := f.bolt.Update(func(tx *bbolt.Tx) error { return tx.Bucket(stableBucket).Put(key, value) })
+		f.writeFailed = err != nil
+		return err
 	}
 	if err := f.try(func() error { return catchCorruption(write) }); err != nil {
 		return fmt.Errorf("write to %s: %w", f.path, err)

@@ -257,3 +257,21 @@ func TestFlippedBitInTheStableFileChangesNoRecord(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedWriteIsRepeatedInANewStableFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "stable")
+	f, err := OpenStable(path, func(write func() error) error {
+		if write() == nil {
+			return nil
+		}
+		return write()
+	})
+	must(t, err)
+	must(t, f.Group(1).SetUint64(keyCurrentTerm, 7))
+	must(t, f.bolt.Close()) // all writes to this file fail
+	must(t, f.Group(2).SetUint64(keyCurrentTerm, 8))
+	if damage, err := f.Scrub(); damage != nil || err != nil {
+		t.Errorf("the new file differs from the records: %v, %v", damage, err)
+	}
+	must(t, f.Close())
+}

@@ -149,5 +149,5 @@ func (n *Node) warnOfLostWrites() {
 	if n.config.Load().AppendFsync == config.FsyncNo {
 		lost = "writes acknowledged shortly before the crash may be missing"
 	}
-	n.log.Warn("the machine crashed or lost power, and appendfsync acknowledges writes before they are on disk: " + lost)
+	n.log.Warn("the machine crashed or lost power, or its volume failed or was mounted again, and appendfsync acknowledges writes before they are on disk: " + lost)
 }

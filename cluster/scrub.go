@@ -20,6 +20,8 @@ type ScrubStatus struct {
 	DamagedFiles int64  `json:"damaged_files,omitempty" doc:"Damaged files that the last or current verification has found"`
 	Mismatches   int64  `json:"mismatches,omitempty" doc:"Ranges of keys in which the replicas of the node's shards differed, in the last or current comparison"`
 	Problem      string `json:"problem,omitempty" doc:"The latest finding or failure"`
+
+	UnverifiedFiles int64 `json:"unverified_files,omitempty" doc:"Files that the last or current verification has skipped, because of an error that does not indicate damage"`
 }
 
 // DigestStep is a step of the comparison of a shard's replicas.

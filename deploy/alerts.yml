@@ -157,6 +157,10 @@ groups:
         expr: larder_scrub_damaged_files > 0
         labels: {severity: warning}
         annotations: {summary: "The last scrub found damaged files on {{ $labels.instance }}. Check its disk, and larder cluster status."}
+      - alert: LarderScrubSkippedFiles
+        expr: larder_scrub_unverified_files > 0
+        labels: {severity: warning}
+        annotations: {summary: "The last scrub could not verify some files on {{ $labels.instance }}. larder cluster status shows the error."}
       - alert: LarderScrubIsLate
         expr: larder_scrub_late == 1
         labels: {severity: warning}

@@ -163,6 +163,7 @@ func provokeAlerts(t *testing.T) []alertCase {
 		{alert: "LarderReplicaIsAway", scrapes: []string{away, healthy}},
 		{alert: "LarderReplicasDiffer", scrapes: []string{scrape(alone, "larder_scrub_mismatches:0", "larder_scrub_mismatches:1")}},
 		{alert: "LarderScrubFoundDamage", scrapes: []string{scrape(alone, "larder_scrub_damaged_files:0", "larder_scrub_damaged_files:1")}},
+		{alert: "LarderScrubSkippedFiles", scrapes: []string{scrape(alone, "larder_scrub_unverified_files:0", "larder_scrub_unverified_files:1")}},
 		{alert: "LarderScrubIsLate", scrapes: []string{scrape(alone, "larder_scrub_late:0", "larder_scrub_late:1")}},
 		{alert: "LarderReadReplicaIsMissing", scrapes: []string{unread, healthy}},
 		{alert: "LarderReadReplicaIsBehind", scrapes: []string{scrape(alone, "read_replica_lag=0", "read_replica_lag=20000")}},

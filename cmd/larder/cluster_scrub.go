@@ -94,7 +94,11 @@ func scrubLines(r *cluster.Report, now time.Time) (lines []string) {
 			state = ", running"
 		}
 		if s.DamagedFiles > 0 || s.Mismatches > 0 || s.Problem != "" {
-			lines = append(lines, fmt.Sprintf("scrub of node %s: %d damaged files, %d mismatches%s", shortID(n.ID), s.DamagedFiles, s.Mismatches, errorSuffix(s.Problem)))
+			line := fmt.Sprintf("scrub of node %s: %d damaged files, %d mismatches", shortID(n.ID), s.DamagedFiles, s.Mismatches)
+			if s.UnverifiedFiles > 0 {
+				line += fmt.Sprintf(", %d unverified files", s.UnverifiedFiles)
+			}
+			lines = append(lines, line+errorSuffix(s.Problem))
 		}
 	}
 	if len(verified) == 0 || slices.Max(verified) == 0 && state == "" {

@@ -10,6 +10,7 @@ func infoScrub(n *node.Node, b *infoText) {
 	b.int("larder_scrub_last_compare_time", s.Compared/1000)
 	b.flag("larder_scrub_late", s.Late)
 	b.int("larder_scrub_damaged_files", s.DamagedFiles)
+	b.int("larder_scrub_unverified_files", s.UnverifiedFiles)
 	b.int("larder_scrub_mismatches", s.Mismatches)
 	b.text("larder_scrub_problem", s.Problem)
 }

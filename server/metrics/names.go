@@ -227,6 +227,7 @@ var larderNames = map[string]metric{
 	"larder_scrub_last_compare_time": gauge("scrub_last_compare_timestamp_seconds").withHelp("End of the oldest last comparison of the node's shards with their other replicas, in Unix seconds; 0 if one had none."),
 	"larder_scrub_late":              gauge("scrub_late").withHelp("Whether no verification has been completed for three times scrub-interval."),
 	"larder_scrub_damaged_files":     gauge("scrub_damaged_files").withHelp("Damaged files that the last or current scrub has found."),
+	"larder_scrub_unverified_files":  gauge("scrub_unverified_files").withHelp("Files that the last or current scrub could not verify."),
 	"larder_scrub_mismatches":        gauge("scrub_mismatches").withHelp("Ranges of keys in which the replicas of the node's shards differed, in the last or current scrub."),
 
 	"key_accesses":               counter("key_accesses_total").withHelp("Number of key accesses: keys read, plus write commands."),

@@ -32,6 +32,8 @@ export function alarms(info = {}, status = {}) {
     n => `Replicas on ${n} nodes differed from others in the last scrub.`))
   list.push(...each((status.nodes ?? []).filter(n => n.scrub?.damaged_files), n => `The last scrub found damaged files on ${n.client}.`,
     n => `The last scrub found damaged files on ${n} nodes.`))
+  list.push(...each((status.nodes ?? []).filter(n => n.scrub?.unverified_files), n => `The last scrub could not verify some files on ${n.client}.`,
+    n => `The last scrub could not verify some files on ${n} nodes.`))
   const backups = status.backups
   if (backups?.late) {
     list.push(backups.last_ok ? `The last backup is ${span(Date.now() - backups.last_ok)} old.`

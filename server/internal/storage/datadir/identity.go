@@ -163,14 +163,15 @@ func (id Identity) Scrub(dir string) (damage, err error) {
 	}
 	for _, f := range files {
 		path := filepath.Join(dir, f.name)
-		found, err := uncached.Compare(vfs.Default, path, f.content, func(int) error { return nil })
+		found, failure := uncached.Compare(vfs.Default, path, f.content, func(int) error { return nil })
 		if found != nil {
-			err = config.ReplaceFile(path, string(f.content))
+			failure = config.ReplaceFile(path, string(f.content))
+		}
+		if failure != nil {
+			err = errors.Join(err, fmt.Errorf("cannot verify or rewrite the node's identity: %w", failure))
+		} else if found != nil {
 			damage = errors.Join(damage, fmt.Errorf("%s: %w; it has been rewritten", path, found))
 		}
-		if err != nil {
-			return nil, fmt.Errorf("cannot verify or rewrite the node's identity: %w", err)
-		}
 	}
-	return damage, nil
+	return damage, err
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/larder-db/larder/engine/store"
@@ -24,6 +25,22 @@ type filePass struct {
 	Store  store.ScrubCursor `json:"store"`
 	Search uncached.Cursor   `json:"search"`
 	Log    uncached.Cursor   `json:"log"`
+}
+
+// skipStoreFile moves past the file at which the verification of the store has failed, and reports whether there is one.
+func (p *filePass) skipStoreFile() bool {
+	if !p.Store.Manifest {
+		p.Store.Manifest = true
+		return true
+	}
+	return p.Store.Tables.Skip() || p.Store.ValueFiles.Skip()
+}
+
+// fileSet is a group of files that are verified in turn.
+type fileSet struct {
+	verifyNext func(uncached.Pace) (more bool, damage, err error)
+	skip       func() (more bool)             // moves past the file for which verifyNext has failed
+	repair     func(damage error) (more bool) // is called for each damaged file
 }
 
 // fileScrub is one run of scrubFiles.
@@ -51,7 +68,12 @@ func (s *Scrubber) scrubFiles(ctx context.Context, r *scrubRun) {
 	switch err := f.run(ctx); {
 	case err == nil:
 		f.pass.complete(time.Now())
-		s.Log.Info("the scrub has verified all files", "damaged", f.pass.LastFindings, "took", time.Since(f.pass.Begun).Round(time.Millisecond))
+		took := time.Since(f.pass.Begun).Round(time.Millisecond)
+		if f.pass.LastUnverified > 0 {
+			s.Log.Warn("the scrub has ended without verifying all files", "damaged", f.pass.LastFindings, "unverified", f.pass.LastUnverified, "took", took)
+		} else {
+			s.Log.Info("the scrub has verified all files", "damaged", f.pass.LastFindings, "took", took)
+		}
 	case ctx.Err() == nil && !errors.Is(err, errScrubInterrupted):
 		if problem := background.OneLine("a file cannot be verified: " + err.Error()); problem != f.pass.Problem {
 			f.pass.Problem = problem
@@ -77,16 +99,23 @@ func (f *fileScrub) run(ctx context.Context) error {
 			return err
 		}
 	}
-	err := f.verifyAll(ctx, func(uncached.Pace) (bool, error, error) {
-		damage, err := node.ScrubNodeFiles()
-		return false, damage, err
-	}, func(error) bool { return false })
+	err := f.verifyAll(ctx, fileSet{
+		verifyNext: func(uncached.Pace) (bool, error, error) {
+			damage, err := node.ScrubNodeFiles()
+			return false, damage, err
+		},
+		skip:   func() bool { return false },
+		repair: func(error) bool { return false },
+	})
 	if err != nil {
 		return err
 	}
 	damaged := false
-	err = f.verifyAll(ctx, func(pace uncached.Pace) (bool, error, error) { return node.ScrubLog(&f.pass.Log, pace) },
-		func(error) bool { damaged = true; return true })
+	err = f.verifyAll(ctx, fileSet{
+		verifyNext: func(pace uncached.Pace) (bool, error, error) { return node.ScrubLog(&f.pass.Log, pace) },
+		skip:       f.pass.Log.Skip,
+		repair:     func(error) bool { damaged = true; return true },
+	})
 	if damaged { // the entries have been applied, so a checkpoint makes their segments obsolete
 		if err := node.ReplaceLog(ctx); err != nil {
 			f.scrubber.Log.Error("the damaged log segment cannot be removed yet", "error", err)
@@ -104,37 +133,54 @@ func (f *fileScrub) verifyShard(ctx context.Context, sh *Shard) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(sh.Ctx, cancel)()
-	err := f.verifyAll(ctx, func(pace uncached.Pace) (bool, error, error) {
-		return sh.Engine.Store().ScrubNext(&f.pass.Store, pace)
-	},
-		func(damage error) bool {
+	err := f.verifyAll(ctx, fileSet{
+		verifyNext: func(pace uncached.Pace) (bool, error, error) { return sh.Engine.Store().ScrubNext(&f.pass.Store, pace) },
+		skip:       f.pass.skipStoreFile,
+		repair: func(damage error) bool {
 			if errors.Is(damage, store.ErrCorrupt) {
 				sh.ReportDamage(damage)
 			}
 			return true
-		})
+		},
+	})
 	if err != nil || sh.Search == nil {
 		return err
 	}
-	return f.verifyAll(ctx, func(pace uncached.Pace) (bool, error, error) { return sh.Search.ScrubNext(&f.pass.Search, pace) },
-		func(error) bool { return false }) // the indexes are being rebuilt
+	return f.verifyAll(ctx, fileSet{
+		verifyNext: func(pace uncached.Pace) (bool, error, error) { return sh.Search.ScrubNext(&f.pass.Search, pace) },
+		skip:       f.pass.Search.Skip,
+		repair:     func(error) bool { return false }, // the indexes are being rebuilt
+	})
 }
 
-// verifyAll calls next until no file is left. It records each damage and passes it to repair, which reports whether to
-// continue.
-func (f *fileScrub) verifyAll(ctx context.Context, next func(uncached.Pace) (more bool, damage, err error), repair func(damage error) bool) error {
+// verifyAll verifies the remaining files of a set. It records those that are damaged, and those for which a system call fails.
+// It returns other errors, which concern no single file: the scrub has been interrupted, or a store is closed.
+func (f *fileScrub) verifyAll(ctx context.Context, files fileSet) error {
 	pace := func(bytes int) error {
 		return f.rest(ctx, f.cpu.lap(), time.Duration(float64(bytes)/f.rate*float64(time.Second)))
 	}
 	for {
-		more, damage, err := next(pace)
+		more, damage, err := files.verifyNext(pace)
 		if damage != nil {
 			f.scrubber.Log.Error("the scrub has found a damaged file", "error", damage)
 			f.pass.Findings, f.pass.Problem = f.pass.Findings+1, background.OneLine(damage.Error())
-			more = repair(damage)
+			more = files.repair(damage)
+		}
+		if errors.As(err, new(syscall.Errno)) {
+			f.noteUnverified(err)
+			more, err = files.skip(), pace(0)
 		}
 		if f.publish(); !more || err != nil {
 			return err
 		}
+	}
+}
+
+// noteUnverified records a file that is neither known to be intact nor to be damaged.
+func (f *fileScrub) noteUnverified(err error) {
+	f.scrubber.Log.Warn("a file cannot be verified; the scrub continues with the others", "error", err)
+	f.pass.Unverified++
+	if f.pass.Findings == 0 { // damage matters more
+		f.pass.Problem = background.OneLine("a file cannot be verified: " + err.Error())
 	}
 }

@@ -51,9 +51,12 @@ type scrubPass struct {
 	Findings     int64     `json:"findings,omitempty"`      // of the running pass
 	LastFindings int64     `json:"last_findings,omitempty"` // of the last complete pass
 	Problem      string    `json:"problem,omitempty"`
+
+	Unverified     int64 `json:"unverified,omitempty"`      // files that the running pass has skipped
+	LastUnverified int64 `json:"last_unverified,omitempty"` // files that the last complete pass has skipped
 }
 
-// recheckDelay is how soon a pass that has found something is repeated, to confirm the repair.
+// recheckDelay is how soon a pass that has found or skipped something is repeated.
 const recheckDelay = time.Hour
 
 // isDue reports whether the pass should run now, given the time at which the first one is due.
@@ -65,19 +68,23 @@ func (p *scrubPass) isDue(now, first time.Time, interval time.Duration) bool {
 		return true
 	case p.Begun.IsZero():
 		return !now.Before(first)
-	case p.LastFindings > 0 && now.Sub(p.Completed) >= recheckDelay:
+	case p.LastFindings+p.LastUnverified > 0 && now.Sub(p.Completed) >= recheckDelay:
 		return true
 	}
 	return now.Sub(p.Begun) >= interval
 }
 
-func (p *scrubPass) begin(now time.Time) { p.Running, p.Begun, p.Findings = true, now, 0 }
+func (p *scrubPass) begin(now time.Time) {
+	p.Running, p.Begun = true, now
+	p.Findings, p.Unverified = 0, 0
+}
 
 func (p *scrubPass) complete(now time.Time) {
-	if p.Findings == 0 {
+	if p.Findings == 0 && p.Unverified == 0 {
 		p.Problem = ""
 	}
 	p.Running, p.Completed, p.LastFindings, p.Findings = false, now, p.Findings, 0
+	p.LastUnverified, p.Unverified = p.Unverified, 0
 }
 
 // Scrubber is the state of a node's scrubbing. It implements cluster.Scrubber.
@@ -191,6 +198,7 @@ func (s *Scrubber) Status() cluster.ScrubStatus {
 	status := cluster.ScrubStatus{
 		Running: requested || files.Running && interval > 0, Requested: requested,
 		DamagedFiles: max(files.Findings, files.LastFindings), Problem: files.Problem,
+		UnverifiedFiles: max(files.Unverified, files.LastUnverified),
 	}
 	if !files.Completed.IsZero() {
 		status.Verified, since = files.Completed.UnixMilli(), files.Completed

@@ -28,6 +28,7 @@ type disk struct {
 	files        *vfs.MemFS
 	writeback    *writeback.FS // knows the pages that failed syncs have not written
 	boots        int           // the number of power failures so far
+	mounts       uint64        // the number of times that it has been mounted
 	links        sync.Mutex
 	full         atomic.Bool  // no file can be created or grow
 	freedAt      atomic.Int64 // when it was last full, in Unix nanoseconds
@@ -41,22 +42,29 @@ type disk struct {
 	readLatency  atomic.Int64             // of value files, as a time.Duration; it lasts, unlike slow
 
 	unreadable atomic.Pointer[[]string] // paths whose reads fail
+	readError  atomic.Value             // the syscall.Errno of those reads
+	syncErrno  atomic.Value             // the syscall.Errno of failNextSync
 	tripwire   atomic.Pointer[tripwire]
 }
 
 func newDisk(files *vfs.MemFS, latency *latencies) *disk {
-	d := &disk{files: files, latency: latency}
+	d := &disk{files: files, latency: latency, mounts: 1}
+	d.readError.Store(syscall.EIO)
+	d.syncErrno.Store(syscall.EIO)
 	d.writeback = writeback.New(crashtest.LockedLinks{MemFS: files, Mu: &d.links}, d.syncError)
 	d.FS = errorfs.Wrap(d.writeback, errorfs.InjectorFunc(d.injectError))
 	return d
 }
+
+// MountID replaces fsutil.MountID.
+func (d *disk) MountID() uint64 { return d.mounts }
 
 // syncError returns the error with which a sync fails, or nil.
 func (d *disk) syncError() error {
 	// A store that cannot sync while it opens or closes leaks goroutines, because a real process would exit.
 	if d.inUse.Load() && d.failNextSync.CompareAndSwap(true, false) {
 		d.syncFailed.Store(true)
-		return syscall.EIO
+		return d.syncErrno.Load().(error)
 	}
 	return nil
 }
@@ -81,7 +89,7 @@ func (d *disk) injectError(op errorfs.Op) error {
 	switch op.Kind {
 	case errorfs.OpFileRead, errorfs.OpFileReadAt:
 		if slices.Contains(d.unreadablePaths(), op.Path) {
-			return &fs.PathError{Op: "read", Path: op.Path, Err: syscall.EIO}
+			return &fs.PathError{Op: "read", Path: op.Path, Err: d.readError.Load().(error)}
 		}
 	case errorfs.OpRename, errorfs.OpRemove, errorfs.OpRemoveAll: // a new file of the same name has other sectors
 		if old := d.unreadable.Load(); old != nil {
@@ -169,15 +177,18 @@ func (d *disk) afterCrash(kept int, seed uint64) *disk {
 	d.links.Lock()
 	defer d.links.Unlock()
 	next := newDisk(crashtest.Left(d.files, kept, seed, 0), d.latency)
-	if next.boots = d.boots; kept == 100 {
+	next.boots, next.mounts = d.boots, d.mounts
+	if kept == 100 {
 		next.writeback.Inherit(d.writeback)
 	} else {
 		next.boots++
+		next.mounts++
 		if err := d.writeback.Forget(next.files); err != nil {
 			panic(err) // the clone is in memory, and has no faults
 		}
 	}
 	next.unreadable.Store(d.unreadable.Load())
+	next.readError.Store(d.readError.Load())
 	next.readLatency.Store(d.readLatency.Load())
 	return next
 }

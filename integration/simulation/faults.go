@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/larder-db/larder/integration/history"
@@ -54,6 +55,7 @@ func powerFailure(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 func failedSync(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	n := c.Members[s.Nodes[0]]
 	disk, seed, keepsCache := n.disk, rng.Uint64(), rng.IntN(4) > 0
+	disk.syncErrno.Store(pick(rng, syscall.EIO, syscall.ENOSPC))
 	disk.failNextSync.Store(true)
 	return "a sync of " + n.name() + " fails", func() {
 		disk.failNextSync.Store(false)

@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/integration/history"
 	"github.com/larder-db/larder/integration/nodes"
+	"github.com/larder-db/larder/internal/sys/fsutil"
 )
 
 // dataDir is the node's current data directory.
@@ -37,6 +38,7 @@ func damageOneNode(name string) clusterFault {
 				return skipped + " " + name + ": a new shard has only one voter", noUndo
 			}
 		}
+		c.damaged.disk.readError.Store(pick(rng, fsutil.MediaErrors...))
 		description, undo, _ := d.Damage(machine{c.damaged}, rng) // no method of machine fails
 		return description, func() {
 			_ = undo()

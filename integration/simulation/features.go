@@ -182,6 +182,7 @@ var features = []feature{
 	{name: "nameless-failover", percent: 70, needs: []string{"forwarding", "host-names"}, exclusive: true, inject: failLeaderWithoutNames},
 	{name: "link-compression", percent: 40, replicated: true},
 	{name: "redelivery", percent: 60, workload: newRedelivery},
+	{name: "remount", percent: 50, replicated: true, exclusive: true, targetsLeader: true, inject: inSource(remountVolume)},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.
@@ -198,6 +199,8 @@ var conflicts = func() [][]string {
 	}
 	// Redelivery needs a database of its own, and a finalized cluster.
 	sets = append(sets, []string{"redelivery", "shards"}, []string{"redelivery", "upgrade"})
+	// A new shard has a single voter, which a remount would cost acknowledged writes.
+	sets = append(sets, []string{"remount", "shards"}, []string{"remount", "databases"})
 	// Only one fault can be early; slow-disks, bad-links and bridge combine freely.
 	sets = append(sets, []string{"degraded-disk", "degraded-links"}, []string{"degraded-disk", "cut-link"}, []string{"degraded-links", "cut-link"})
 	// In cluster mode there is only one database, so these workloads would lose keys to the cache's limit. The cache's own

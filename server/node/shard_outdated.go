@@ -26,7 +26,7 @@ const stagingCheckBytes = 256 << 10
 type logPosition struct{ index, term uint64 }
 
 // Stage implements raftfsm.Engine. It fails with ENOSPC shortly before the snapshot would fill the disk.
-func (e indexedEngine) Stage(from io.Reader) (raftfsm.StagedCheckpoint, error) {
+func (e dataMachine) Stage(from io.Reader) (raftfsm.StagedCheckpoint, error) {
 	r := &stagingReader{from: from, node: e.shard.Node}
 	staged, err := e.Engine.Stage(r)
 	if err != nil && r.err != nil && !errors.Is(err, r.err) {

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"runtime"
 
-	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/search/replica"
 	"github.com/larder-db/larder/raftfsm"
 )
@@ -44,47 +43,6 @@ func (n *Node) EndQueries() {
 	for _, sh := range n.Local() {
 		sh.endQueries()
 	}
-}
-
-// stateMachine returns the shard's engine as its Raft group uses it.
-func (sh *Shard) stateMachine() raftfsm.Engine {
-	e := raftfsm.ForEngine(sh.Engine, sh.Node.Member.ID.Cluster, sh.ID)
-	if sh.Search == nil {
-		return e
-	}
-	return indexedEngine{e, sh}
-}
-
-// indexedEngine keeps the log from running away from the search indexes and the checkpoints.
-type indexedEngine struct {
-	raftfsm.Engine
-	shard *Shard
-}
-
-func (e indexedEngine) Apply(index, term uint64, entry []byte, b *engine.Batch) error {
-	e.shard.Search.BeforeApply(index, term)
-	if b == nil {
-		e.shard.yieldToCheckpoint()
-	}
-	if err := e.shard.ledgers.Apply(index, term, entry, b); err != nil {
-		return err
-	}
-	e.shard.scrub.CaptureIfMarker(index, entry)
-	return nil
-}
-
-// WarmTogether passes on an optional method of the engine, which the embedded interface would hide.
-func (e indexedEngine) WarmTogether(entries [][]byte) int {
-	return e.shard.Engine.WarmTogether(entries)
-}
-
-func (e indexedEngine) BeginCheckpoint() (raftfsm.Checkpoint, error) {
-	c, err := e.Engine.BeginCheckpoint()
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	return indexedCheckpoint{c, e.shard, ctx, cancel}, nil
 }
 
 // indexedCheckpoint flushes the search indexes before it commits.

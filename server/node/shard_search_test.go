@@ -54,7 +54,7 @@ func TestEntriesYieldOnlyToACommittingCheckpoint(t *testing.T) {
 			}
 		})
 	}
-	c, err := indexedEngine{raftfsm.ForEngine(e, "", 1), sh}.BeginCheckpoint()
+	c, err := dataMachine{raftfsm.ForEngine(e, "", 1), sh}.BeginCheckpoint()
 	if err != nil {
 		t.Fatal(err)
 	}

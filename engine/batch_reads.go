@@ -147,9 +147,6 @@ func (r *CapturedRead) Close() error {
 	return r.view.Close()
 }
 
-// errTooLong is the reason for which a replica does not produce the reply to a read of another node's batch.
-var errTooLong = errors.New("the read is too long for a log entry")
-
 // runRead is runCommand for call i of a batch, which is a local read.
 func (e *Engine) runRead(b *Batch, i int, c *queuedCommand, w reply.Writer) error {
 	cmd, use := c.cmd.Resolve(c.args), b.calls[i].View
@@ -157,8 +154,8 @@ func (e *Engine) runRead(b *Batch, i int, c *queuedCommand, w reply.Writer) erro
 	switch {
 	case !e.isRunnable(cmd, c):
 		return e.runCommand(c, w)
-	case b.shadow:
-		return e.runShadowRead(b, i, cmd, c, w)
+	case b.shadow && cmd.Flags&command.Fast != 0 && !cmd.Builds: // a view would cost more than a single element
+		return e.runCommand(c, w)
 	case !takesReads:
 		return e.runCommand(c, w)
 	}
@@ -231,24 +228,6 @@ func (e *Engine) tryScripts(taker ReadTaker, cmd *command.Command, c *queuedComm
 		return answered
 	})
 	return answered, err
-}
-
-// runShadowRead runs a read of another node's batch. Only a failure of that node makes the reply necessary, so a read of a large
-// value gets none if it is long or cold. Reads of single elements always do.
-func (e *Engine) runShadowRead(b *Batch, i int, cmd *command.Command, c *queuedCommand, w reply.Writer) error {
-	failures, mayFail := b.Replies.(ReadFailures)
-	if !mayFail || cmd.Flags&command.Fast != 0 && !cmd.Builds {
-		return e.runCommand(c, w)
-	}
-	e.prepareRead(cmd, c)
-	if answered, _ := e.tryRead(cmd, c, w); answered {
-		return nil
-	}
-	failures.ReadFailed(i, errTooLong)
-	if e.keys.AnyLargeLocked(e.finder.add(nil, cmd, c.db, c.args)) {
-		return nil
-	}
-	return e.runCommand(c, w)
 }
 
 // capture returns a local read with a view of the current state, or nil if no view is available.

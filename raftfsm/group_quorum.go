@@ -5,11 +5,9 @@ import "github.com/hashicorp/raft"
 // FollowersOfCommit returns how many voters other than the leader have stored every committed entry, at least. ok is false if this
 // replica knows no leader, and so may have missed changes of the configuration.
 func (g *Group) FollowersOfCommit() (followers int, ok bool) {
-	if _, leader := g.Leader(); leader == "" {
-		return 0, false
-	}
+	_, leader := g.Leader()
 	committed, _ := g.Configuration()
-	return min(countVoters(committed), countVoters(g.latestConfiguration().Servers)) / 2, true
+	return min(countVoters(committed), countVoters(g.latestConfiguration().Servers)) / 2, leader != ""
 }
 
 // VouchedTerm returns the term for which this follower vouches with the reads that it forwards, or 0 if it may not. Those reads

@@ -6,7 +6,6 @@ import (
 	"net"
 	"sync/atomic"
 
-	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -37,19 +36,15 @@ func (m *matrixTarget) addFormerLeader() {
 			}
 			return realLeader()
 		}
-		f.DialLink = func(ctx context.Context, node string) (net.Conn, error) {
-			if node == former {
-				return nil, peer.ErrUnknownService
-			}
-			return realDialLink(ctx, node)
-		}
 		f.Dial = func(context.Context, string) (net.Conn, error) {
+			ts.onLoop(func() { f.DialLink = realDialLink })
 			here, there := net.Pipe()
 			go refuse(there) // ends when the server closes its end
 			return here, nil
 		}
 	})
 	m.changeLeader = func() {
+		ts.onLoop(func() { f.DialLink = nil }) // the former leader gets a socket
 		leads.Store(true)
 		ts.host.LeadershipMoved()
 		ts.onLoop(func() {})

@@ -71,9 +71,12 @@ func (srv *Server) servePeers() error {
 	if m.Endpoint == nil {
 		return nil
 	}
+	if srv.delayHook != nil {
+		srv.delayHook(node.PointPeers)
+	}
 	srv.startRelay()
 	srv.search.Serve(m.Endpoint.Serve(peer.Service{Kind: peer.Search}))
-	// Shared links come first: a node that finds only the other service takes this one for an earlier release.
+	// Shared links come first: a node that finds only the other service may take this one for an earlier release.
 	if err := srv.host.ServeLinks(m.Endpoint.Serve(peer.Service{Kind: peer.Link})); err != nil {
 		return err
 	}

@@ -106,6 +106,9 @@ func connectPeers(t *testing.T, leader, follower *testServer, shared bool) {
 	}
 	follower.onLoop(func() {
 		follower.host.Forwarding.Dial, follower.host.Forwarding.DialLink = dialer(peer.Forward), dialer(peer.Link)
+		if !shared {
+			follower.host.Forwarding.DialLink = nil
+		}
 	})
 }
 

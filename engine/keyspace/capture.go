@@ -80,4 +80,6 @@ func (c *Capture) Close() error {
 }
 
 // AnyLargeLocked is AnyLarge for a caller that holds the lock.
+//
+// Deprecated: It is not used.
 func (ks *Keyspace) AnyLargeLocked(keys []Key) bool { return ks.anyLargeLocked(keys, false) }

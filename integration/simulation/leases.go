@@ -63,6 +63,7 @@ func (c *Cluster) useLeaseReads(seed uint64) {
 // when reads are served before Raft has noticed anything.
 type suspension struct {
 	raftUntil, loopsUntil atomic.Int64 // Unix nanoseconds
+	peersUntil            atomic.Int64 // a start, at node.PointPeers
 }
 
 // holdUntil sleeps until the time in deadline.
@@ -96,8 +97,11 @@ func (l suspendedLog) WithAttrs(attrs []slog.Attr) slog.Handler {
 
 // late is the node's server.Options.Late.
 func (n *Node) late(at node.Point) {
-	if at == node.PointTurn {
+	switch at {
+	case node.PointTurn:
 		holdUntil(&n.suspension.loopsUntil)
+	case node.PointPeers:
+		holdUntil(&n.suspension.peersUntil)
 	}
 	n.cluster.latency.late(at)
 }

@@ -20,8 +20,9 @@ const (
 	pushedTokens, movedTokens, countedValues = "forwarding:pushed", "forwarding:moved", "forwarding:counted"
 )
 
-// forwarding has three clients on every node: one that pipelines pushes of unique tokens, one that blocks to move them, and
-// one that counts with WATCH. Whatever happens to the links between the nodes, no write may run twice, an acknowledged one
+// forwarding has four clients on every node: one that pipelines pushes of unique tokens, one that blocks to move them, one that
+// reads values before it deletes them, and one that counts with WATCH.
+// Whatever happens to the links between the nodes, no write may run twice, an acknowledged one
 // has run, a rejected one has not, and the blocked client gets no error for a change of leader.
 type forwarding struct {
 	owner     *Run
@@ -53,7 +54,7 @@ func (f *forwarding) setup() error {
 func (f *forwarding) run(stop <-chan struct{}) {
 	var clients sync.WaitGroup
 	for node := range f.producers {
-		for _, step := range []func(*client, int){f.push, f.move, f.count} {
+		for _, step := range []func(*client, int){f.push, f.move, f.drain, f.count} {
 			clients.Go(func() {
 				c := f.owner.source.newClient(forwardingDB)
 				defer c.close()
@@ -72,7 +73,7 @@ func (f *forwarding) pipeline(c *client, commands ...[]string) ([]nodes.Reply, [
 	node, failed := c.node, f.owner.soleFailure.Load()
 	_, reused := c.conns[node] // an earlier fault may have closed such a connection
 	replies, errs := c.pipeline(commands...)
-	if failed == nil || failed.node == f.owner.source.Members[node] || f.owner.soleFailure.Load() != failed {
+	if !f.survives(node, failed) {
 		return replies, errs
 	}
 	for i, err := range errs {
@@ -81,6 +82,11 @@ func (f *forwarding) pipeline(c *client, commands ...[]string) ([]nodes.Reply, [
 		}
 	}
 	return replies, errs
+}
+
+// survives reports whether failed, which may be nil, is still the only failure, and spares the node.
+func (f *forwarding) survives(node int, failed *soleFailure) bool {
+	return failed != nil && failed.node != f.owner.source.Members[node] && f.owner.soleFailure.Load() == failed
 }
 
 func (f *forwarding) push(c *client, node int) {
@@ -107,6 +113,28 @@ func (f *forwarding) move(c *client, node int) {
 			return
 		}
 		f.moved[node] = append(f.moved[node], replies[0].Text)
+	}
+}
+
+// drain deletes a value behind reads that a witness gets from the client's node, from a tag, or not at all. The failure of another node
+// must not lose their replies.
+func (f *forwarding) drain(c *client, node int) {
+	failed, key := f.owner.soleFailure.Load(), fmt.Sprint("drained:", node)
+	commands := [][]string{
+		{"XADD", key, "MAXLEN", "1", "*", "field", "value"},
+		{"XRANGE", key, "-", "+"}, {"XREAD", "BLOCK", "1", "STREAMS", key, "0"},
+		{"XADD", key, "MAXLEN", "1", "*", "field", "value"},
+		{"XRANGE", key, "-", "+"}, {"DUMP", key},
+		{"DEL", key},
+	}
+	_, errs := f.pipeline(c, commands...)
+	if !f.survives(node, failed) || errs[0] != nil || errs[len(errs)-1] != nil {
+		return
+	}
+	for i, err := range errs {
+		if hasCode(err, "CLUSTERDOWN") {
+			f.owner.history.AddAnomaly("%q through node %d is overtaken while only %s fails: %v", commands[i], node+1, failed.name, err)
+		}
 	}
 }
 

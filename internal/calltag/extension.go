@@ -11,6 +11,7 @@ import (
 const (
 	fieldTags      = 1
 	fieldLedgerEnd = 2
+	fieldReads     = 3
 )
 
 // Flags of a tag. Form takes the bits from formShift on.
@@ -56,6 +57,13 @@ func (x *Extension) Append(b []byte) []byte {
 	b = append(b, length...)
 	copy(b[start+len(length):], b[start:])
 	copy(b[start:], length)
+	for i := range x.Tags {
+		if reads := x.Tags[i].Reads; len(reads) > 0 {
+			index := binary.AppendUvarint(buf[:0], uint64(i))
+			b = varint.Append(b, fieldReads, uint64(len(index)+len(reads)))
+			b = append(append(b, index...), reads...)
+		}
+	}
 	return b
 }
 
@@ -107,6 +115,12 @@ func (x *Extension) Decode(b []byte) error {
 		switch kind {
 		case fieldLedgerEnd:
 			x.EndedLedger = d.Uint64()
+		case fieldReads:
+			index := d.Uvarint()
+			if index >= uint64(len(x.Tags)) {
+				return ErrMalformed
+			}
+			x.Tags[index].Reads = d.Rest
 		case fieldTags:
 			for t := (Tag{}); d.More(); {
 				t = decodeTag(&d, &t)

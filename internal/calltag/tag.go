@@ -7,6 +7,7 @@
 //	field     kind, bytes
 //	kind 1    tags, in the order of their commands
 //	kind 2    the ID of a ledger that ends with this entry (8 bytes)
+//	kind 3    the index of a tag in the preceding field of kind 1, and its Reads
 //
 //	tag       commands since the previous tag, flags
 //	          with flagNewLedger: ledger (8 bytes); otherwise that of the previous tag
@@ -23,6 +24,9 @@ import (
 
 // Level is the feature level from which entries may have tags.
 const Level = 10
+
+// ReadsLevel is the feature level from which tags may have Reads.
+const ReadsLevel = 12
 
 // ID identifies one attempt at a forwarded call.
 type ID struct {
@@ -43,6 +47,8 @@ type Tag struct {
 
 	// Earlier has replies that the leader has given to earlier calls of the stream without logging them; see AppendReply.
 	Earlier []byte
+	// Reads has earlier calls of the stream that change nothing, and that its witness runs before the command; see ledger.Read.
+	Reads []byte
 
 	// MessageID identifies the first message that the command publishes. Each further one has the next ID. It is 0 if the
 	// command publishes nothing.
@@ -99,6 +105,9 @@ func NextReply(earlier []byte) (seq uint64, reply, rest []byte) {
 // SizeBound returns an upper bound on the bytes that the tag adds to an extension.
 func (t *Tag) SizeBound() int {
 	size := 2*8 + 6*binary.MaxVarintLen64 + len(t.Earlier)
+	if len(t.Reads) > 0 {
+		size += 1 + 2*binary.MaxVarintLen64 + len(t.Reads)
+	}
 	for _, m := range t.Messages {
 		size += 1 + 2*binary.MaxVarintLen64 + len(m.Channel) + len(m.Text)
 	}

@@ -62,7 +62,7 @@ var layers = []layer{
 	{dir: "server/internal/access/tokens", imports: []string{"server/internal/platform/background", "server/config"}},
 	{dir: "server/internal/storage/standby", imports: []string{"server/internal/platform/background", "server/certs", "server/config", "backup", "cluster", "raftfsm/peer", "engine"}},
 	{dir: "server/internal/forwarding/gather", imports: []string{"server/internal/forwarding/route", "internal/search", "server/resp", "engine"}},
-	{dir: "server/internal/forwarding/dispatch"},
+	{dir: "server/internal/forwarding/dispatch", imports: []string{"server/internal/limits/spool", "server/resp"}},
 	{dir: "server/internal/forwarding/ledger", imports: []string{"server/internal/limits/spool", "server/resp", "engine"}},
 	{dir: "server/internal/forwarding/route", imports: []string{"engine"}},
 	{dir: "server/internal/forwarding/traffic", imports: []string{"cluster", "engine"}},

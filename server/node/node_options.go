@@ -70,8 +70,9 @@ func (n *Node) chooseLeaseClock() (err error) {
 type Point string
 
 const (
-	PointTurn Point = "turn" // the end of an event loop iteration
-	PointVote Point = "vote" // a term or a vote is about to be synced
+	PointTurn  Point = "turn"  // the end of an event loop iteration
+	PointVote  Point = "vote"  // a term or a vote is about to be synced
+	PointPeers Point = "peers" // a starting node, whose cluster port is open, is about to serve the clients of other nodes
 )
 
 // WallClock is the offset that the shards add to the machine's wall clock. DEBUG LARDER-CLOCK sets it.

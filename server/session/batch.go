@@ -269,6 +269,9 @@ func (b *batch) addWrite(p *permit, w *write) {
 // addRead appends a client's read, which is not logged. x is nil unless the read has reserved a view.
 func (b *batch) addRead(c *call, row *command.Command, args [][]byte, x *batchedRead) {
 	b.loop.host.trace("batch")
+	if c.stream != nil {
+		c.session.noteBatchedRead(c, args)
+	}
 	read := c.engineCall(row, nil)
 	read.Local = true
 	if x != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
+	"github.com/larder-db/larder/server/internal/forwarding/mux"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
@@ -243,13 +244,16 @@ func (l *Loop) CloseClients(matches func(Client) bool) (count int64) {
 	return count
 }
 
-// kill closes the session. A forwarding node would take that for a lost link, and send a blocked call again. So a blocked session
-// first tells that node to disconnect the client, unless earlier output could delay the close.
+// kill closes the session. A forwarding node would take that for a lost link, and open another one, so it is told to disconnect
+// the client. Before mux.SignalLevel, only a blocked session without pending output can tell it.
 func (s *session) kill() {
 	mayNotify := s.origin != nil && s.unfinished() == 0 && s.conn.OutputBuffered() == 0
 	if mayNotify && !s.conn.Closing() && s.cancelForClose() {
 		s.closeBlocked()
 		return
+	}
+	if ch := s.conn.Channel(); ch != nil && s.host.Node.Internal().Supports(mux.SignalLevel) {
+		ch.Kill()
 	}
 	s.conn.Close()
 }

@@ -111,7 +111,7 @@ func (s *session) finish(c *call, o *outcome) {
 	if s.origin != nil && s.origin.coverage != nil && !s.endCoverage(c) {
 		reply = encoded([]byte(notLeaderReply))
 	}
-	if o.failed() {
+	if o.failed() && c.mayChangeData() {
 		s.noteFailure(o.notes.errorCode)
 	}
 	s.record(c, o, reply.Len())

@@ -32,7 +32,8 @@ type Forwarding struct {
 	Leader func() string // returns the last known leader of the shard with slot 0 of database 0, or ""
 	// Candidates returns the other nodes that may become the leader. Links to them are kept open. It may be nil.
 	Candidates func() []string
-	// DialLink opens a shared link. If it is nil, or fails with peer.ErrUnknownService, each session connects with Dial.
+	// DialLink opens a shared link. If it is nil, each session connects with Dial. So it does after peer.ErrUnknownService, if
+	// the cluster may have a node before 0.8.0.
 	DialLink, Dial func(ctx context.Context, node string) (net.Conn, error)
 
 	// Deprecated: Pair and Adopt are not used.

@@ -70,6 +70,7 @@ func (l *Loop) newForwardedCall() (c *forwardedCall) {
 
 // freeForwardedCall keeps an answered call for reuse.
 func (l *Loop) freeForwardedCall(c *forwardedCall) {
+	c.Spooled.Release()
 	if len(l.freeCalls) < maxFreeCalls && cap(c.Request) <= maxFreeRequest {
 		*c = forwardedCall{Call: dispatch.Call{Request: c.Request[:0]}}
 		l.freeCalls = append(l.freeCalls, c)
@@ -94,10 +95,10 @@ func (s *session) decidedOutcome(c *forwardedCall) outcome {
 	var reply []byte
 	switch c.Status {
 	case dispatch.Decided:
-		reply = c.Reply
 		if c.Finding == dispatch.Ran {
-			reply = s.completeKeptReply(c, reply)
+			return outcomeOf(s.completeKeptReply(c))
 		}
+		reply = c.Reply
 	case dispatch.TimedOut:
 		reply = c.timeoutReply()
 	case dispatch.Indeterminate:
@@ -115,7 +116,7 @@ func (s *session) decidedOutcome(c *forwardedCall) outcome {
 		}
 	}
 	o := outcomeOf(encoded(reply))
-	if o.failed() && c.Finding != dispatch.Ran { // no leader has seen this error
+	if o.failed() { // no leader has seen this error
 		c.leaderCounts = false
 	}
 	return o

@@ -20,9 +20,15 @@ type leaderSession struct {
 	loadedScripts map[string]int64 // by hash, the localRuns at which a script was last sent
 }
 
+// maxCollectedBytes is dispatch.Config.Collected. Such a reply fits into the memory of the smallest spool.
+const maxCollectedBytes = 8 << 20
+
 func (h streamHost) Config() dispatch.Config {
 	f := h.u.session.host.Forwarding
-	return dispatch.Config{Self: f.self, Patience: f.Patience, Drain: f.Drain, Leaderless: f.Leaderless}
+	return dispatch.Config{
+		Self: f.self, Patience: f.Patience, Drain: f.Drain, Leaderless: f.Leaderless,
+		Collected: maxCollectedBytes, Receipts: h.u.session.host.protectsReads(),
+	}
 }
 
 func (h streamHost) Client() dispatch.Client {

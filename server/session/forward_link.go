@@ -29,6 +29,9 @@ type nodeLink struct {
 }
 
 const (
+	// sharedLinksLevel is the feature level from which all nodes have shared links.
+	sharedLinksLevel = 8
+
 	linkDialTimeout = 3 * time.Second
 	// After a failed dial, uplinks fail at once for a delay that doubles from minLinkBackoff to maxLinkBackoff.
 	minLinkBackoff = 5 * time.Millisecond
@@ -62,10 +65,17 @@ func (l *Loop) linkTo(node string) *nodeLink {
 	return n
 }
 
-// lacksSharedLinks reports whether each uplink needs a socket of its own.
+// lacksSharedLinks reports whether each uplink needs a socket of its own. A node that starts or stops lacks the service too,
+// so its refusal counts only in a cluster that may have a release before 0.8.0.
 func (n *nodeLink) lacksSharedLinks() bool {
-	f := n.loop.host.Forwarding
-	return n.node != f.self && f.DialLink == nil || errors.Is(n.err, peer.ErrUnknownService) && n.sinceFailure() < oldReleaseBackoff
+	h := n.loop.host
+	switch {
+	case n.node != h.Forwarding.self && h.Forwarding.DialLink == nil:
+		return true
+	case h.Node.Internal().Supports(sharedLinksLevel):
+		return false
+	}
+	return errors.Is(n.err, peer.ErrUnknownService) && n.sinceFailure() < oldReleaseBackoff
 }
 
 func (n *nodeLink) sinceFailure() time.Duration { return n.loop.transport.Now().Sub(n.failedAt) }

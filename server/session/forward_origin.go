@@ -33,6 +33,8 @@ type remoteClient struct {
 	stream        *remoteStream  // of the next command, or nil
 	nextMessageID uint64         // for the next command or transaction, or 0
 	witnessed     *ledger.Ledger // the ledger for which the session exists, or nil
+	sentOutcomes  bool           // of witnessed
+	receipts      receipts
 }
 
 // remoteID identifies the client of another node. Its sessions share a link, and therefore a loop. The address alone is not

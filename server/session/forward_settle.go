@@ -3,13 +3,12 @@ package session
 import (
 	"bytes"
 
-	"github.com/tidwall/redcon"
-
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
+	"github.com/larder-db/larder/server/resp"
 )
 
 // An upstream's link is a stream of a ledger, with which package dispatch settles the calls whose replies are lost.
@@ -59,16 +58,40 @@ func (t *tracedStream) State() dispatch.LedgerState {
 	return dispatch.LedgerLost
 }
 
-func (t *tracedStream) ExpectWrite(reads []*dispatch.Call) {
-	for _, read := range reads {
-		c := callOf(read)
-		t.AddRead(ledger.Read{Seq: c.Seq, DB: c.db, RESP3: c.resp3, Request: bytes.Clone(c.Request)})
-	}
-	if w := t.tracer.remote; w != nil && len(reads) > 0 {
-		w.flush()
-	}
+func (t *tracedStream) ExpectWrite(reads []*dispatch.Call) (forLog []byte, ok bool) {
 	t.resets = t.tracer.resets()
 	t.tracer.requestReleases()
+	remote := t.tracer.remote
+	if remote != nil && t.tracer.loop.host.protectsReads() {
+		return encodeForLog(reads)
+	}
+	for _, call := range reads {
+		r := callOf(call).asRead()
+		r.Request = bytes.Clone(r.Request)
+		if !t.AddRead(r) {
+			return nil, false
+		}
+	}
+	if remote != nil && len(reads) > 0 {
+		remote.flush()
+	}
+	return nil, true
+}
+
+// encodeForLog returns the argument of dispatch.LedgerReads. ok is false if no tag could hold it.
+func encodeForLog(reads []*dispatch.Call) (b []byte, ok bool) {
+	for _, call := range reads {
+		r := callOf(call).asRead()
+		if len(b)+len(r.Request) > maxTaggedReadBytes {
+			return nil, false
+		}
+		b = r.Append(b)
+	}
+	return b, true
+}
+
+func (c *forwardedCall) asRead() ledger.Read {
+	return ledger.Read{Seq: c.Seq, DB: c.db, RESP3: c.resp3, Request: c.Request}
 }
 
 func (t *tracedStream) Leave() {
@@ -98,12 +121,7 @@ func (u *upstream) traceIsOutdated() bool {
 // whose node predates ledgers.
 func (h streamHost) Traces() bool {
 	u, host := h.u, h.u.session.host
-	if u.link != nil {
-		if _, isSocket := u.link.carrier.(*socketCarrier); isSocket {
-			return false
-		}
-	}
-	return u.pinned == "" && u.Node() != host.Forwarding.self && host.tracesCalls()
+	return !u.hasSocket() && u.pinned == "" && u.Node() != host.Forwarding.self && host.tracesCalls()
 }
 
 func (h streamHost) LedgerFor(current dispatch.Ledger) (next dispatch.Ledger, wait bool) {
@@ -123,26 +141,33 @@ func (h streamHost) LedgerFor(current dispatch.Ledger) (next dispatch.Ledger, wa
 
 // completeKeptReply returns the reply that the leader would have sent for a call. The log has only the data commands of a
 // transaction, so the replies to its SELECT and PUBLISH commands are added.
-func (s *session) completeKeptReply(c *forwardedCall, kept []byte) []byte {
-	if !c.isExec() || c.Effect != dispatch.Logged || kept[0] != '*' || bytes.Equal(kept, c.nullReply()) {
+func (s *session) completeKeptReply(c *forwardedCall) resp.Reply {
+	kept := resp.Reply{Spooled: c.Spooled, Bytes: c.Reply}
+	if !c.isExec() || c.Effect != dispatch.Logged || !gather.HasPrefix(kept, "*") || gather.HasPrefix(kept, "*-1") {
 		return kept
 	}
-	if count, _ := gather.ParseHeader(kept); count == len(c.parts) {
+	if count, _ := gather.ParseHeader(kept.Prefix(gather.MaxHeaderLine)); count == len(c.parts) {
 		return kept
 	}
-	var data [][]byte
-	gather.EachElement(encoded(kept), func(from, to int) { data = append(data, kept[from:to]) })
+	defer kept.Release()
+	var data []resp.Reply
+	gather.EachElement(kept, func(from, to int) { data = append(data, kept.Slice(from, to)) })
 	commands := c.commands()
-	whole := redcon.AppendArray(nil, len(c.parts))
+	w := s.host.newWriter(c.resp3)
+	w.Array(len(c.parts))
 	for _, args := range commands[1 : len(commands)-1] {
 		switch e := s.host.Table.findWithSub(args); {
 		case e.Own == nil && len(data) > 0:
-			whole, data = append(whole, data[0]...), data[1:]
+			w.Append(data[0])
+			data = data[1:]
 		case e.Own != nil && e.Own.Publishes:
-			whole = redcon.AppendInt(whole, int64(s.host.Messages.Subscribers(publishedKind(e), args[1])))
+			w.Int(int64(s.host.Messages.Subscribers(publishedKind(e), args[1])))
 		default:
-			whole = redcon.AppendString(whole, reply.OK)
+			w.Simple(reply.OK)
 		}
 	}
+	s.host.endReply(w)
+	whole := w.Output()
+	c.Spooled, c.Reply = whole.Spooled, whole.Bytes
 	return whole
 }

@@ -1,10 +1,8 @@
 package session
 
 import (
-	"bytes"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
@@ -23,17 +21,8 @@ import (
 type remoteStream struct {
 	ledger, term, id uint64
 	lastSeq          uint64 // of the latest command
-
-	earlier   []byte    // for calltag.Tag.Earlier of the next logged call
-	earlierAt time.Time // of the last reply in earlier
+	unlogged         unloggedCalls
 }
-
-// The replies for calltag.Tag.Earlier are limited in total size and in age. A call whose reply is dropped gets an error if
-// its reply is lost and a later write has taken effect.
-const (
-	maxEarlierBytes = 512
-	maxEarlierAge   = time.Second
-)
 
 // beginStream makes the session's further commands calls of a stream, or of none if ledger is 0.
 func (o *remoteClient) beginStream(ledger, term, id uint64) {
@@ -49,6 +38,7 @@ func (s *session) numberForwarded(r *request) {
 	if st := o.stream; st != nil {
 		st.lastSeq++
 		r.stream, r.streamSeq = st, st.lastSeq
+		s.noteWitnessedRead(r)
 	}
 	if r.entry == nil || !r.isExec() && (s.multi != nil || r.entry.Row.Name == "MULTI") {
 		return
@@ -88,65 +78,11 @@ func (c *call) writeProposalError(w *resp.Writer, err error) {
 	}
 }
 
-// noteReply keeps the reply of a traced call for the next logged one, if the witness could not produce it.
-func (s *session) noteReply(c *call, o *outcome, reply resp.Reply) {
-	st, now := c.stream, s.loop.transport.Now()
-	logged := len(o.wrote) > 0
-	if logged && c.entry.Row.Flags&command.Blocking != 0 {
-		if o.failed() { // the witness keeps no error of a pop
-			logged = false
-		} else {
-			st.earlier = st.earlier[:0] // its tag has had a copy
-		}
-	}
-	if logged || reply.Len() > maxEarlierBytes/2 {
-		return
-	}
-	text := reply.Prefix(reply.Len())
-	if len(text) == 0 || text[0] == notLeaderReply[0] || !c.hasUnrepeatableReply(text) {
-		return
-	}
-	st.earlier = calltag.AppendReply(st.earlierReplies(now), c.streamSeq, text)
-	st.earlierAt = now
-	for len(st.earlier) > maxEarlierBytes {
-		_, _, rest := calltag.NextReply(st.earlier)
-		st.earlier = st.earlier[:copy(st.earlier, rest)]
-	}
-}
-
-// keepsUnloggedReply reports whether noteReply would keep a write's reply. If not, only the log can preserve it through a failure.
-func (c *call) keepsUnloggedReply(reply resp.Reply) bool {
-	return reply.Len() <= maxEarlierBytes/2 && c.hasUnrepeatableReply(reply.Prefix(reply.Len()))
-}
-
-// hasUnrepeatableReply reports whether the client's node could neither infer nor repeat the outcome of a call that was not logged.
-func (c *call) hasUnrepeatableReply(reply []byte) bool {
-	switch e := c.entry; {
-	case e == nil || c.status == queued:
-		return false
-	case e.Own != nil:
-		return c.isExec() || !e.Own.InMulti && !e.Own.Publishes
-	case e.Row.Flags&command.Blocking != 0: // idle workers get null replies all the time
-		return !bytes.Equal(reply, c.nullReply())
-	}
-	return effectOf(c.entry, nil) != dispatch.Read
-}
-
-// earlierReplies returns earlier, unless the forwarding node should have received the replies long ago.
-func (st *remoteStream) earlierReplies(now time.Time) []byte {
-	if len(st.earlier) > 0 && now.Sub(st.earlierAt) > maxEarlierAge {
-		st.earlier = st.earlier[:0]
-	}
-	return st.earlier
-}
-
 // traceTag returns the tag of a call that has a stream.
 func (c *call) traceTag() calltag.Tag {
-	t := calltag.Tag{ID: c.traceID(), Term: c.stream.term, RESP3: c.resp3}
-	if earlier := c.stream.earlierReplies(c.session.loop.transport.Now()); len(earlier) > 0 {
-		t.Earlier = slices.Clone(earlier)
-	}
-	return t
+	x := &c.stream.unlogged
+	c.session.expireReplies(x)
+	return calltag.Tag{ID: c.traceID(), Term: c.stream.term, RESP3: c.resp3, Earlier: slices.Clone(x.replies), Reads: slices.Clip(x.reads)}
 }
 
 // tagWrite tags the write that has just been added to the batch, if it needs that.
@@ -154,7 +90,7 @@ func (b *batch) tagWrite(w *write) {
 	var t calltag.Tag
 	if w.stream != nil {
 		t = w.traceTag()
-		w.stream.earlier = w.stream.earlier[:0]
+		w.stream.unlogged.reset()
 	}
 	if w.mayPublishIn(b.owner) {
 		if w.messageID == 0 {

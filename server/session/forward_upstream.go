@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/mux"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -43,6 +44,15 @@ func (u *upstream) leader() string {
 	return cmp.Or(u.pinned, u.session.host.leaderOf(u.session.host.Node.Routing.Load(), u.shard))
 }
 
+// hasSocket reports whether the link is a socket of its own.
+func (u *upstream) hasSocket() bool {
+	if u.link == nil {
+		return false
+	}
+	_, isSocket := u.link.carrier.(*socketCarrier)
+	return isSocket
+}
+
 // watches reports whether the leader's session watches keys, or has a WATCH pending. u may be nil.
 func (u *upstream) watches() bool { return u != nil && u.Watches() }
 
@@ -78,6 +88,10 @@ func (u *upstream) perform(a *dispatch.Action) {
 			u.link.send(a.Data)
 		}
 		u.link.send(a.Call.Request)
+	case dispatch.SendReceipt:
+		if c, ok := u.link.carrier.(*channelCarrier); ok {
+			c.channel.SendReceipt()
+		}
 	case dispatch.HalfClose:
 		u.link.closeWrite()
 	case dispatch.CloseLink:
@@ -88,7 +102,7 @@ func (u *upstream) perform(a *dispatch.Action) {
 	case dispatch.Answer:
 		u.answer(callOf(a.Call), a.Data)
 	case dispatch.AnswerRest:
-		u.finish(callOf(a.Call), outcome{result: result{took: untimed}, reply: encoded(a.Data), isTail: true})
+		u.finish(callOf(a.Call), outcome{result: result{took: untimed}, reply: resp.Reply{Spooled: a.Call.Spooled, Bytes: a.Data}, isTail: true})
 	case dispatch.AnswerEarly:
 		c := callOf(a.Call)
 		u.finish(c, s.decidedOutcome(c))
@@ -180,6 +194,10 @@ func (u *upstream) uplinkReceived(b []byte, ends []int) {
 
 // uplinkLost implements uplinkUser.
 func (u *upstream) uplinkLost(err error) {
+	if errors.Is(err, mux.ErrKilled) {
+		u.step(dispatch.Event{Kind: dispatch.Killed})
+		return
+	}
 	u.step(dispatch.Event{Kind: dispatch.Lost, Err: err})
 	u.session.resumeCommands()
 }
@@ -215,13 +233,26 @@ func (u *upstream) mayHaveOldestCall() bool {
 	return first == nil || mayBeOvertaken || callOf(first).seq <= oldest
 }
 
-// relay sends a part of a reply to the client.
+// relay sends the collected parts of a reply and a further one to the client.
 func (u *upstream) relay(c *forwardedCall, part []byte) {
 	c.relayedBytes += len(part)
-	if s := u.session; !c.silent && !c.Hidden && !s.repliesEnded {
-		s.conn.Write(part)
-		s.checkOutput()
+	if u.collected != nil {
+		c.relayedBytes += u.collected.Len()
 	}
+	defer u.discardCollected()
+	s := u.session
+	if c.silent || c.Hidden || s.repliesEnded {
+		return
+	}
+	if u.collected != nil {
+		if !s.host.endReply(u.collected) { // the client gets that error, which the remaining parts must not follow
+			defer s.endReplies()
+			part = nil
+		}
+		s.send(u.collected.Output())
+	}
+	s.conn.Write(part)
+	s.checkOutput()
 }
 
 func (u *upstream) collect(part []byte) {

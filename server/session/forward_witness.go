@@ -1,6 +1,7 @@
 package session
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -47,9 +48,9 @@ const contradictionLifetime = 2 * maxWitnessTimeout
 // remoteWitness connects the tracer of a node without a usable replica to a follower. It implements uplinkUser.
 type remoteWitness struct {
 	tracer *tracer
-	link   *uplink // nil between attempts, and once the ledger has ended
-	id     uint64  // of the ledger
-	input  []byte  // an incomplete reply
+	link   *uplink     // nil between attempts, and once the ledger has ended
+	id     uint64      // of the ledger
+	input  resp.Writer // an incomplete reply
 
 	hasCandidates  bool
 	first          int // index of the candidate for the first attempt
@@ -99,6 +100,7 @@ func (w *remoteWitness) dial() {
 	}
 	w.id = l.host.Node.Random() | 1
 	w.link = l.openUplink(string(nodes[(w.first+w.attempts)%len(nodes)]), w)
+	w.input.Spool = l.host.Spool
 	w.attempts++
 }
 
@@ -106,7 +108,8 @@ func (w *remoteWitness) close() {
 	if w.link != nil {
 		w.link.close()
 	}
-	w.link, w.input = nil, nil
+	w.link = nil
+	w.input.Reset()
 }
 
 // tick confirms the replies that have arrived, or repeats the attempt to open the ledger.
@@ -142,27 +145,36 @@ func (w *remoteWitness) uplinkConnected() {
 func (w *remoteWitness) uplinkReceived(b []byte, ends []int) {
 	link, start := w.link, 0
 	for _, end := range ends {
-		reply := append(w.input, b[start:end]...)
-		w.input, start = nil, end
-		if w.handleReply(reply); w.link != link {
+		w.input.Raw(b[start:end])
+		reply := w.input
+		w.input, start = resp.Writer{Spool: reply.Spool}, end
+		_ = reply.EndReply() // an error takes the place of the reply
+		w.handleReply(reply.Output())
+		reply.Reset()
+		if w.link != link {
 			return
 		}
 	}
-	w.input = append(w.input, b[start:]...)
+	w.input.Raw(b[start:])
 	link.resumeReading()
 }
 
-func (w *remoteWitness) handleReply(reply []byte) {
+func (w *remoteWitness) handleReply(whole resp.Reply) {
 	t := w.tracer
+	if t.ledger != nil && gather.HasPrefix(whole, "$") && !gather.HasPrefix(whole, "$-") {
+		size, _ := gather.ParseHeader(whole.Prefix(gather.MaxHeaderLine))
+		end := whole.Len() - len("\r\n")
+		w.close()
+		t.ledger.CloseWith(whole.Slice(end-size, end))
+		t.noteState()
+		return
+	}
+	reply := whole.Bytes // all others are short
 	_, value := redcon.ReadNextRESP(reply)
 	switch {
 	case t.ledger == nil && value.Type == redcon.Integer:
 		t.ledger = t.loop.host.Node.Internal().Ledgers().NewMirror(w.id, uint64(gather.Integer(reply)))
 		t.loop.pollUpstreams()
-	case t.ledger != nil && value.Type == redcon.Bulk && value.Data != nil:
-		w.close()
-		t.ledger.CloseWith(value.Data)
-		t.noteState()
 	case t.ledger == nil && value.Type == redcon.Array && value.Count == 2:
 		n, term := redcon.ReadNextRESP(value.Data)
 		_, leader := redcon.ReadNextRESP(value.Data[n:])
@@ -203,6 +215,12 @@ func (s *session) serveLedger(args [][]byte, w *resp.Writer) {
 	case is(dispatch.LedgerMessage, 1):
 		o.nextMessageID = number(2)
 		w.Simple(reply.OK)
+	case is(dispatch.LedgerReads, 1) && o.stream != nil:
+		s.tagReads(o.stream, args[2])
+		w.Simple(reply.OK)
+	case is(dispatch.LedgerAwait, 0) && o.stream != nil:
+		s.requireReceipt(o.stream)
+		w.Simple(reply.OK)
 	case is(ledgerUpdate, 1):
 		valid = o.witnessed != nil && o.witnessed.ApplyUpdate(args[2]) == nil
 	case is(ledgerOpen, 3) && o.witnessed == nil:
@@ -225,7 +243,7 @@ func (s *session) serveLedger(args [][]byte, w *resp.Writer) {
 func (s *session) openWitnessedLedger(shard uint32, id uint64, leader string, w *resp.Writer) {
 	s.subscribed.Node = true // it is no client
 	sh := s.host.localReplica(shard)
-	s.origin.witnessed = s.loop.openLedger(sh, id, leader, s.sendOutcomes)
+	s.origin.witnessed = s.loop.openLedger(sh, id, leader, s.witnessedLedgerEnded)
 	if s.origin.witnessed != nil {
 		w.Int(int64(s.origin.witnessed.Term))
 		return
@@ -242,16 +260,33 @@ func (s *session) openWitnessedLedger(shard uint32, id uint64, leader string, w 
 	w.Null() // an error would count as one of a client
 }
 
-// sendOutcomes reports the end of the witnessed ledger to its node.
-func (s *session) sendOutcomes() {
-	if s.closed {
+// maxOutcomeDelay is how long the outcomes of a closed ledger wait for its long reads. The writes of other clients wait with them.
+const maxOutcomeDelay = 2 * time.Second
+
+// witnessedLedgerEnded sends the outcomes of the witnessed ledger once they are complete.
+func (s *session) witnessedLedgerEnded() {
+	if l := s.origin.witnessed; l.State() == ledger.Closed && l.IsReading() {
+		time.AfterFunc(maxOutcomeDelay, func() { s.loop.transport.Post(s.sendOutcomes) })
 		return
 	}
-	if outcomes, closed := s.origin.witnessed.Outcomes(); closed {
-		s.conn.Write(redcon.AppendBulk(nil, outcomes))
-	} else {
-		s.conn.Write(redcon.AppendNull(nil))
+	s.sendOutcomes()
+}
+
+// sendOutcomes reports the end of the witnessed ledger to its node, once.
+func (s *session) sendOutcomes() {
+	if s.closed || s.origin.sentOutcomes {
+		return
 	}
+	s.origin.sentOutcomes = true
+	w := s.host.newWriter(false)
+	defer w.Reset()
+	if !s.origin.witnessed.WriteOutcomes(w) {
+		s.conn.Write(redcon.AppendNull(nil))
+		return
+	}
+	s.conn.Write(fmt.Appendf(nil, "$%d\r\n", w.Len()))
+	w.EndBulk()
+	s.send(w.Output())
 }
 
 // releaseWitnessedLedger releases the ledger of a session that has closed, if it has one.

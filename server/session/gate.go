@@ -166,6 +166,11 @@ func (s *session) admitBlocking(r *request) (ls *loopShard, term uint64, st step
 	if ls, st = s.locate(r); st != proceed {
 		return nil, 0, st
 	}
+	if r.entry.Row.Flags&command.Write != 0 {
+		if st = s.awaitReceipts(r); st != proceed {
+			return nil, 0, st
+		}
+	}
 	if r.unconfirmed = s.expectsElement(r, ls); !r.unconfirmed {
 		st = s.confirmLeader(r, ls)
 	}
@@ -313,6 +318,9 @@ func (s *session) admitWrite(r *request, ls *loopShard, w *write) (permit, step)
 		v.wait = forSubscribers
 	}
 	if st := s.obey(r, v); st != proceed {
+		return permit{}, st
+	}
+	if st := s.awaitReceipts(r); st != proceed {
 		return permit{}, st
 	}
 	// A logged write that meets damage halts the replica, and fails the writes of other clients with it.

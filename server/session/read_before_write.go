@@ -15,9 +15,12 @@ import (
 const minWriteLookAhead, maxWriteLookAhead = 2, 32
 
 // joinsLaterWrite reports whether a read, or a write that changes nothing, should go to the log with a later write, because it
-// would otherwise wait for a proof first.
+// would otherwise wait for a proof first, or make that write wait for a receipt.
 func (s *session) joinsLaterWrite(r *request, ls *loopShard) bool {
-	if !s.hasUpcoming() || s.confirmedShard == ls || s.multi != nil || !s.needsProof(r, ls) {
+	if !s.hasUpcoming() || s.multi != nil {
+		return false
+	}
+	if !r.followsWitnessedRead() && (s.confirmedShard == ls || !s.needsProof(r, ls)) {
 		return false
 	}
 	if ls.shard.Engine.Keys().Following() != nil { // a standby's batch would have the timestamp of the source's last entry

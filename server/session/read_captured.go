@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -215,13 +216,21 @@ func (j *capturedCall) complete(err error) {
 		s.loop.flushScriptLines()
 		s.finish(&j.call, &o)
 	case node.ErrShardGone:
-		s.finishUnapplied(j.call, encodeError(unreadableHere))
+		s.finishUnapplied(j.call, j.unreadableReply())
 	case errClientLeft:
 		s.finishUnapplied(j.call, encodeError(diskOverloaded))
 	default:
 		s.finishUnapplied(j.call, encodeError(s.host.readFailure(j.entry.Name, err)))
 	}
 	s.resumeCommands()
+}
+
+// unreadableReply returns the reply to a read whose replica has closed or is damaged. A traced call is left to its ledger.
+func (j *capturedCall) unreadableReply() []byte {
+	if j.stream != nil {
+		return j.errorReply(raftfsm.ErrIndeterminate)
+	}
+	return encodeError(unreadableHere)
 }
 
 func isClosed(c <-chan struct{}) bool {

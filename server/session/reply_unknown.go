@@ -28,8 +28,13 @@ func (s *session) closesInPlaceOf(reply resp.Reply) bool {
 	}
 	s.host.settledCalls.Unknown.Add(1)
 	if s.host.Config.Load().Cluster.CloseOnUnknownOutcome {
-		s.repliesEnded = true
-		s.conn.CloseAfterFlush()
+		s.endReplies()
 	}
 	return s.repliesEnded
+}
+
+// endReplies closes the connection after the output so far.
+func (s *session) endReplies() {
+	s.repliesEnded = true
+	s.conn.CloseAfterFlush()
 }

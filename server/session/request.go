@@ -52,6 +52,8 @@ type call struct {
 	status    status
 	silent    bool // the reply is suppressed by CLIENT REPLY
 	finished  bool
+	witnessed bool // the witness of stream can run it; see forward_receipts.go
+	readOnly  bool // it is a transaction without writes
 	tally     tally
 }
 

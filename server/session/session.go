@@ -234,6 +234,9 @@ func (s *session) resumeCommands() {
 	}
 	s.forwardMessages()
 	s.processInput()
+	if s.origin != nil && s.runningExec == nil && s.waits.kind == nil {
+		s.requestReceipt()
+	}
 	s.confirmedShard, s.soleRouting = nil, nil
 	s.deliverDelayed()
 	s.loop.endRead()

@@ -3,6 +3,7 @@ package session
 import (
 	"math"
 
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/value"
 )
@@ -33,13 +34,21 @@ func parseAckRequest(args [][]byte) (x ackRequest, ok bool) {
 	return ackRequest{synced: true, replicas: numbers[1]}, numbers[0] <= 1
 }
 
-// noteFailure records the code of an error that a command has got.
+// mayChangeData reports whether a WAIT behind the call asks about it.
+func (c *call) mayChangeData() bool {
+	if c.isExec() {
+		return !c.readOnly
+	}
+	return c.entry != nil && c.entry.Row.Flags&command.Write != 0
+}
+
+// noteFailure records the code of an error that such a call has got.
 func (s *session) noteFailure(code string) {
 	s.hasLostCall = s.hasLostCall || code == "INDETERMINATE" || code == "CLUSTERDOWN"
 }
 
 // holdSatisfiedWait queues a WAIT or WAITAOF behind the unfinished calls if their commits satisfy it. Otherwise it returns proceed.
-// If one of those calls is lost with its leader, the reply counts no replica.
+// If a write among them is lost with its leader, the reply counts no replica.
 func (s *session) holdSatisfiedWait(r *request) step {
 	x, ok := parseAckRequest(r.args)
 	if s.unfinished() == 0 {
@@ -49,13 +58,13 @@ func (s *session) holdSatisfiedWait(r *request) step {
 	if !ok || s.hasLostCall || s.origin != nil || x.synced && !s.host.SyncsAlways() {
 		return proceed
 	}
-	if replicas, known := s.followersOfCommits(r.db); !known || replicas < x.replicas {
+	if replicas, source := s.followersOfCommits(r.db); source != currentReplicas || replicas < x.replicas {
 		return proceed
 	}
 	return s.holdRequest(r, func(r *request) {
 		local := int64(1)
-		replicas, known := s.followersOfCommits(r.db) // a voter may have been removed
-		if !known || s.hasLostCall {
+		replicas, source := s.followersOfCommits(r.db) // a voter may have been removed
+		if source == noReplica || s.hasLostCall {
 			local, replicas = 0, 0
 		}
 		w := s.writer()
@@ -68,22 +77,31 @@ func (s *session) holdSatisfiedWait(r *request) step {
 	})
 }
 
-// followersOfCommits returns how many followers have every acknowledged write of the session, at least. known is false if this node
-// lacks a current replica of a shard to which the session may have written.
-func (s *session) followersOfCommits(db int) (followers int64, known bool) {
+// quorumSource tells from what this node knows the quorums of some shards.
+type quorumSource uint8
+
+const (
+	noReplica quorumSource = iota
+	currentReplicas
+	leaderlessReplicas // that is usual while a former leader's last replies arrive, but may have lasted for long
+)
+
+// followersOfCommits returns how many followers have every acknowledged write of the session, at least. It asks the local replicas of
+// the shards to which the session may have written.
+func (s *session) followersOfCommits(db int) (followers int64, source quorumSource) {
 	followers = math.MaxInt64
 	for _, o := range s.host.Node.Routing.Load().OwnersOf(s.wroteIn.Union(keyspace.DatabasesOf(db))) {
 		if o.Local == nil && s.inCluster() { // clients write only to the shards of their node
 			continue
 		}
 		if o.Local == nil {
-			return 0, false
+			return 0, noReplica
 		}
-		n, ok := o.Local.Group.FollowersOfCommit()
-		if !ok {
-			return 0, false
+		n, hasLeader := o.Local.Group.FollowersOfCommit()
+		followers, source = min(followers, int64(n)), max(source, currentReplicas)
+		if !hasLeader {
+			source = leaderlessReplicas
 		}
-		followers, known = min(followers, int64(n)), true
 	}
-	return followers, known
+	return followers, source
 }

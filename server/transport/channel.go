@@ -104,6 +104,14 @@ func (c *Conn) Multiplexed() bool {
 	return ok
 }
 
+// Channel returns the channel of a multiplexed connection, for its signals, and otherwise nil.
+func (c *Conn) Channel() *mux.Channel {
+	if k, ok := c.link.(*channel); ok {
+		return k.ch
+	}
+	return nil
+}
+
 // Liveness returns the monitor of the node at the other end of a multiplexed connection, and otherwise nil.
 func (c *Conn) Liveness() *liveness.Monitor {
 	if k, ok := c.link.(*channel); ok {

@@ -1,6 +1,11 @@
 package dispatch
 
-import "time"
+import (
+	"time"
+
+	"github.com/larder-db/larder/server/internal/limits/spool"
+	"github.com/larder-db/larder/server/resp"
+)
 
 // Call is a command, or a whole transaction, that is forwarded to the leader. Its owner describes it before Submit.
 type Call struct {
@@ -27,12 +32,13 @@ type Call struct {
 
 	Status       Status
 	Finding      Finding
-	MaybeApplied bool      // it is being repeated, although it may have had an effect; an error reply then means an unknown outcome
-	moved        bool      // it was refused with Moved
-	Reply        []byte    // set if Status is Decided; it is the witness's reply if Finding is Ran
-	Seq          uint64    // its position in the ledger's stream, or 0
-	MessageID    uint64    // of the first message that it publishes, or 0
-	RefusedSince time.Time // when one of several shards first refused it, or zero
+	MaybeApplied bool          // it is being repeated, although it may have had an effect; an error reply then means an unknown outcome
+	moved        bool          // it was refused with Moved
+	Reply        []byte        // set if Status is Decided; it is the witness's reply if Finding is Ran
+	Spooled      *spool.Buffer // the start of a large reply of the witness, which precedes its other bytes; the owner releases it
+	Seq          uint64        // its position in the ledger's stream, or 0
+	MessageID    uint64        // of the first message that it publishes, or 0
+	RefusedSince time.Time     // when one of several shards first refused it, or zero
 
 	unblockReply []byte    // set if Unblock is cancelling it
 	skip         int       // replies to discard before its own
@@ -88,6 +94,15 @@ const (
 )
 
 func (c *Call) decide(reply []byte) { c.Status, c.Reply = Decided, reply }
+
+// decideAsRun gives the call a reply that a ledger has kept, or the rest of one.
+func (c *Call) decideAsRun(kept resp.Reply) {
+	c.decide(kept.Bytes)
+	c.Spooled, c.Finding = kept.Spooled.Clone(), Ran
+}
+
+// mayBeLogged reports whether the call can keep earlier calls from being sent again. Some transactions without writes are logged too.
+func (c *Call) mayBeLogged() bool { return c.Effect == Logged && (c.Write || c.isTransaction()) }
 
 func (c *Call) isTransaction() bool { return c.Leading > 0 }
 

@@ -21,6 +21,8 @@
 //   - A call is not sent again if a later write may have been applied, unless the leader has reported that they share no keys.
 //     An unlogged message does not count as a write, so a repeated call can run after its delivery. Preventing that would cost
 //     each message a round trip or a log entry, or fail the calls before it at every failover.
+//   - A write overtakes a read only if the witness can answer that read (rule C5 of package ledger). If it fails to, the stream keeps its
+//     link to the former leader.
 //   - Sent calls precede unsent ones, and after a refusal nothing is sent until the link is replaced.
 //   - Each call leaves the stream in exactly one action, or through Stream.Take.
 package dispatch

@@ -1,5 +1,7 @@
 package dispatch
 
+import "github.com/larder-db/larder/server/resp"
+
 // maxTrailingReads limits the reads that answerTrailingReads runs in one step.
 const maxTrailingReads = 128
 
@@ -56,8 +58,7 @@ func (s *Stream) answerFromWitness(replies [][]byte) {
 	for _, reply := range replies {
 		c := s.pop()
 		s.link.lateReplies += c.skip + 1
-		c.decide(reply)
-		c.Finding = Ran
+		c.decideAsRun(resp.Reply{Bytes: reply})
 		s.answer(AnswerEarly, c, nil)
 	}
 }

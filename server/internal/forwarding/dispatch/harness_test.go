@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/larder-db/larder/server/resp"
 )
 
 // testHost implements Host.
@@ -23,7 +25,7 @@ type testHost struct {
 }
 
 func (h *testHost) Config() Config {
-	return Config{Self: "self", Patience: 5 * time.Second, Drain: 500 * time.Millisecond, Leaderless: 3 * time.Second}
+	return Config{Self: "self", Patience: 5 * time.Second, Drain: 500 * time.Millisecond, Leaderless: 3 * time.Second, Collected: 3, Receipts: true}
 }
 
 func (h *testHost) Client() Client              { return h.client }
@@ -63,6 +65,7 @@ type testLedger struct {
 	id, term uint64
 	state    LedgerState
 	streams  []*testStream
+	reading  bool
 }
 
 // testStream implements Ledger.
@@ -78,19 +81,21 @@ func (s *testStream) Name() StreamName             { return s.name }
 func (s *testStream) State() LedgerState           { return s.ledger.state }
 func (s *testStream) Confirm(seq uint64)           { s.confirmed = seq }
 func (s *testStream) EarlyReply(seq uint64) []byte { return s.keptReply(seq) }
+func (s *testStream) IsReading() bool              { return s.ledger.reading }
 func (s *testStream) Leave()                       { s.kept = nil }
 
-func (s *testStream) ExpectWrite(reads []*Call) {
+func (s *testStream) ExpectWrite(reads []*Call) (forLog []byte, ok bool) {
 	for _, c := range reads {
 		s.reads = append(s.reads, *c)
 	}
+	return nil, true
 }
 
-func (s *testStream) Outcome(seq uint64) ([]byte, bool) {
+func (s *testStream) Outcome(seq uint64) (resp.Reply, bool) {
 	if s.ledger.state != LedgerClosed {
-		return nil, false
+		return resp.Reply{}, false
 	}
-	return s.keptReply(seq), true
+	return resp.Reply{Bytes: s.keptReply(seq)}, true
 }
 
 func (s *testStream) keptReply(seq uint64) []byte {

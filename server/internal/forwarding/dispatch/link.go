@@ -61,6 +61,9 @@ func (x LinkState) hasLink() bool { return x == Dialing || x.isConnected() }
 // link is the part of a stream that ends with its connection.
 type link struct {
 	position     Position
+	unwitnessed  *Call     // an unanswered call whose reply the witness cannot produce, unless the leader knows that; may be nil
+	midReply     bool      // only a part of the latest reply or notice has arrived
+	inNotice     bool      // that is a ReceiptRequest
 	lateReplies  int       // replies to discard, because their calls were answered early
 	deposedSince time.Time // since when the node is known not to be the leader, or zero
 	silentSince  time.Time // since when the leader has been unresponsive after the client's half-close, or zero
@@ -81,6 +84,9 @@ const (
 	minRedialDelay = 2 * time.Millisecond
 	maxRedialDelay = 50 * time.Millisecond // before the random amount is added
 )
+
+// maxReadWait is how long a former leader or the witness may take for an overtaken read.
+const maxReadWait = time.Minute
 
 // The reasons for which a stream gives up its link.
 var (
@@ -147,6 +153,8 @@ func (s *Stream) checkLeader() {
 	switch {
 	case s.Node() == config.Self: // its batches wait for the log, and have a timeout of their own
 		timeout = 2 * config.Patience
+	case s.trace.awaitsReads: // a long read takes its time, and heartbeats end the link to a node that has failed
+		timeout = maxReadWait
 	case leader == "":
 		timeout = config.Leaderless
 	}

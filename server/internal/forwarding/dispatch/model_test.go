@@ -59,7 +59,8 @@ func (m *model) step(e Event) {
 		case CloseLink:
 			m.zombie, m.link, m.collected = m.link, nil, ""
 		case Relay:
-			a.Call.Owner.(*modelCall).relayed += string(a.Data)
+			a.Call.Owner.(*modelCall).relayed += m.collected + string(a.Data)
+			m.collected = ""
 		case Collect:
 			m.collected += string(a.Data)
 		case Discard:
@@ -136,6 +137,9 @@ func (m *model) serve(k *modelLink) {
 		reply = m.run(k, m.calls[number(1)])
 	}
 	k.replies = append(k.replies, reply)
+	if m.random.IntN(10) == 0 {
+		k.replies = append(k.replies, ReceiptRequest)
+	}
 }
 
 func (m *model) run(k *modelLink, c *modelCall) (reply string) {

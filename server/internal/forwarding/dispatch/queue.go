@@ -52,6 +52,16 @@ func (q *queue) nextSent() *Call {
 	return nil
 }
 
+// lastSent returns the latest call that awaits a reply, or nil.
+func (q *queue) lastSent() *Call {
+	for _, c := range slices.Backward(q.calls) {
+		if c.Status == Sent {
+			return c
+		}
+	}
+	return nil
+}
+
 // awaitsReply reports whether a sent call is still unanswered.
 func (q *queue) awaitsReply() bool { return q.nextSent() != nil }
 

@@ -1,16 +1,19 @@
 package dispatch
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
-// input is the state of a reply that arrives in several parts. Those are either all relayed or all collected.
+// input is the state of a reply that arrives in several parts. Once one is relayed, all others are.
 type input struct {
 	relayed   int    // bytes that the client has been sent
-	collected bool   // the owner has collected parts
+	collected int    // bytes that the owner has collected
 	first     byte   // of the reply
 	head      []byte // as much of the collected parts as Classify needs
 }
 
-func (in *input) isEmpty() bool { return in.relayed == 0 && !in.collected }
+func (in *input) isEmpty() bool { return in.relayed == 0 && in.collected == 0 }
 
 // keepHead adds a part to head. Only a notice is kept whole, and the request limits its size.
 func (in *input) keepHead(part []byte) {
@@ -25,6 +28,9 @@ func (in *input) keepHead(part []byte) {
 // receive handles a part of the leader's next reply.
 func (s *Stream) receive(part []byte, last bool) {
 	s.link.silentSince = time.Time{}
+	if s.receiveNotice(part, last) {
+		return
+	}
 	switch c := s.nextSent(); {
 	case s.link.lateReplies > 0:
 		if last {
@@ -46,21 +52,52 @@ func (s *Stream) receive(part []byte, last bool) {
 	}
 }
 
+// receiveNotice handles a part of a ReceiptRequest, and reports whether it is one.
+func (s *Stream) receiveNotice(part []byte, last bool) bool {
+	k := &s.link
+	if !k.midReply {
+		k.inNotice = part[0] == ReceiptRequest[0]
+	}
+	k.midReply = !last
+	if k.inNotice && last {
+		s.emit(Action{Kind: SendReceipt})
+	}
+	return k.inNotice
+}
+
 // receivePart relays or collects a part of a call's reply, other than the last one.
 func (s *Stream) receivePart(c *Call, part []byte) {
 	in := &s.input
 	if in.isEmpty() {
 		in.first = part[0]
-		in.collected = mayBeSpecial(in.first) || !s.host.MayRelay(c)
 	}
-	if in.collected {
+	if in.relayed == 0 && !s.mayRelay(c, in.collected+len(part)) {
+		in.collected += len(part)
 		in.keepHead(part)
 		s.emit(Action{Kind: Collect, Data: part})
 		return
 	}
 	s.overtake(c, s.answerLocally)
-	in.relayed += len(part)
+	if in.relayed == 0 && s.link.unwitnessed == nil {
+		s.link.unwitnessed = c
+	}
+	in.relayed += in.collected + len(part)
+	in.collected = 0
 	s.emit(Action{Kind: Relay, Call: c, Data: part})
+}
+
+// mayRelay reports whether the client gets the start of a reply, of which size bytes have arrived. No other replica could continue
+// the reply to a read. With a ledger, only a huge reply is therefore relayed, and only if no write has been sent behind it.
+func (s *Stream) mayRelay(c *Call, size int) bool {
+	switch {
+	case mayBeSpecial(s.input.first) || !s.host.MayRelay(c):
+		return false
+	case c.Seq == 0:
+		return true
+	case size <= s.host.Config().Collected:
+		return false
+	}
+	return !slices.ContainsFunc(s.calls, func(later *Call) bool { return later != c && later.isTracedWrite() })
 }
 
 // receiveLast handles the whole reply to a call, or its last part.
@@ -74,7 +111,7 @@ func (s *Stream) receiveLast(c *Call, part []byte) {
 	if in.relayed > 0 {
 		kind = AnswerRest
 	} else if s.intercept(c, head) {
-		if in.collected {
+		if in.collected > 0 {
 			s.emit(Action{Kind: Discard})
 		}
 		return

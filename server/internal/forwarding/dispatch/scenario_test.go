@@ -19,7 +19,7 @@ import (
 //	connected, lost, hangup, unblock
 //	reply                    one reply per line; "…" ends a part of one
 //	witness                  one "seq reply" per line, which the witness keeps; "early" reports them at once
-//	tick [duration] [leader=node] [ledger=none|open|closed|lost] [outdated] [denied]
+//	tick [duration] [leader=node] [ledger=none|open|reading|closed|lost] [outdated] [denied]
 //
 // Run the test with -rewrite to update the files.
 func TestScenarios(t *testing.T) {
@@ -43,7 +43,7 @@ type scenario struct {
 
 var specialReplies = map[string]string{
 	"NOTLEADER": NotLeaderReply, "MOVED": MovedReply, "LEFT": LeftReply, "UNKNOWN": UnknownReply,
-	"WAITING": string(WaitingNotice([][]byte{[]byte("5-1")})),
+	"RECEIPT": ReceiptRequest, "WAITING": string(WaitingNotice([][]byte{[]byte("5-1")})),
 }
 
 func (x *scenario) run(t *testing.T, d *datadriven.TestData) {
@@ -124,8 +124,8 @@ func (x *scenario) change(t *testing.T, name, value string) {
 		h.witness = nil
 	case "ledger=open":
 		h.witness = &testLedger{id: 8, term: 2}
-	case "ledger=closed":
-		h.witness.state = LedgerClosed
+	case "ledger=closed", "ledger=reading":
+		h.witness.state, h.witness.reading = LedgerClosed, value == "reading"
 	case "ledger=lost":
 		h.witness.state = LedgerLost
 	case "outdated=":
@@ -173,7 +173,7 @@ var (
 		Dial: "dial", Send: "send", HalfClose: "half-close", CloseLink: "close the link", Answer: "answer", AnswerRest: "answer the rest of",
 		AnswerEarly: "answer early", AnswerDecided: "answer", Relay: "relay to", Collect: "collect", Discard: "discard",
 		ResolveIDs: "resolve the IDs of", Reroute: "reroute", LoseWatches: "lose the watches", CloseClient: "close the client",
-		ResetClient: "reset the client", EndLedger: "end the ledger",
+		ResetClient: "reset the client", EndLedger: "end the ledger", SendReceipt: "send a receipt",
 	}
 	statusNames = map[Status]string{
 		TimedOut: "timed out", Indeterminate: "indeterminate", Overtaken: "overtaken", Aborted: "aborted", Leaderless: "leaderless",

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"github.com/larder-db/larder/server/resp"
 )
 
 // If a link is lost while writes are unanswered, the stream settles: it keeps its calls until their ledger has closed, and then
@@ -12,16 +14,20 @@ import (
 // Ledger is a stream's part of a ledger, in which a witness keeps the replies to the calls that it applies. See package ledger.
 type Ledger interface {
 	Name() StreamName
+	// State does not change during a step.
 	State() LedgerState
 	// ExpectWrite is called before a logged write is sent. The witness runs the given unanswered reads directly before it.
-	ExpectWrite(reads []*Call)
+	// forLog is set if they must reach it through the log. ok is false if there is no room for them.
+	ExpectWrite(reads []*Call) (forLog []byte, ok bool)
+	// IsReading reports whether the witness is still building the reply to such a read.
+	IsReading() bool
 	// Confirm records that no replies are needed up to a call.
 	Confirm(seq uint64)
 	// EarlyReply returns the reply to a call, or nil if its client must wait for the leader.
 	EarlyReply(seq uint64) []byte
-	// Outcome returns the reply to a call, or nil if the call has had no effect through the log. known is false unless the ledger
+	// Outcome returns the reply to a call, which is empty if it has had no effect through the log. known is false unless the ledger
 	// has closed, or if the reply may have been dropped.
-	Outcome(seq uint64) (reply []byte, known bool)
+	Outcome(seq uint64) (reply resp.Reply, known bool)
 	// Leave is the last call of a method.
 	Leave()
 }
@@ -40,6 +46,8 @@ type trace struct {
 	ledger Ledger     // nil if calls are sent without one
 	name   StreamName // of ledger
 	reads  []*Call    // the unanswered reads that no write has followed yet
+
+	awaitsReads bool // the ledger has closed, and the witness or the former leader has yet to answer an overtaken read
 
 	settleTime time.Duration // for which the stream has been Settling while the process ran
 	settleTick time.Time
@@ -68,6 +76,7 @@ func (s *Stream) updateLedger() (wait bool) {
 		s.leaveLedger()
 		if next != nil {
 			s.trace = trace{ledger: next, name: next.Name()}
+			s.link.unwitnessed = s.lastSent()
 		}
 	}
 	return wait
@@ -97,10 +106,20 @@ func (s *Stream) traceCall(c *Call) {
 	switch {
 	case c.isWitnessedRead():
 		t.reads = append(t.reads, c)
-	case c.Effect == Logged && c.Write:
-		t.ledger.ExpectWrite(t.reads)
-		t.dropReads(len(t.reads))
+	case c.Watch: // its reply is void without the link
+		s.link.unwitnessed = c
 	}
+}
+
+// protectReads completes the preamble of a call that may be logged. The witness learns of the unanswered reads before it, or else
+// the leader holds the call until their replies have arrived.
+func (s *Stream) protectReads(p *Preamble) {
+	t := &s.trace
+	forLog, ok := t.ledger.ExpectWrite(t.reads)
+	t.dropReads(len(t.reads))
+	p.witnessReads = forLog
+	p.awaitsReceipt = (!ok || s.link.unwitnessed != nil) && s.host.Config().Receipts
+	s.link.unwitnessed = nil
 }
 
 // confirm records that a call has its reply.
@@ -137,7 +156,7 @@ func (s *Stream) lose(cause error) {
 	deposedSince := s.link.deposedSince
 	s.closeLink(cause)
 	t := &s.trace
-	if t.ledger == nil || t.ledger.State() != LedgerOpen || !slices.ContainsFunc(s.calls, (*Call).isTracedWrite) {
+	if !s.mustSettle() {
 		s.decideLostCalls()
 		return
 	}
@@ -146,22 +165,51 @@ func (s *Stream) lose(cause error) {
 	if !deposedSince.IsZero() {
 		t.settleTime = min(s.now.Sub(deposedSince), s.host.Config().Leaderless)
 	}
-	s.emit(Action{Kind: EndLedger, Ledger: t.ledger})
+	if t.ledger.State() == LedgerOpen {
+		s.emit(Action{Kind: EndLedger, Ledger: t.ledger})
+	}
+}
+
+// mustSettle reports whether the ledger has yet to learn the outcomes of the sent calls.
+func (s *Stream) mustSettle() bool {
+	l := s.trace.ledger
+	switch {
+	case l == nil || l.State() == LedgerLost:
+		return false
+	case l.IsReading():
+		return true
+	}
+	return l.State() == LedgerOpen && slices.ContainsFunc(s.calls, (*Call).isTracedWrite)
 }
 
 // checkLedger decides the sent calls once their ledger has ended, or they have waited for too long.
 func (s *Stream) checkLedger() {
-	switch t := &s.trace; {
-	case t.ledger == nil:
+	t := &s.trace
+	if t.ledger == nil {
+		return
+	}
+	isClosed := t.ledger.State() == LedgerClosed
+	t.awaitsReads = isClosed && (t.ledger.IsReading() || s.state != Settling && s.hasStrandedRead())
+	switch {
 	case s.state == Settling:
 		t.settleTime += min(s.now.Sub(t.settleTick), maxSettleStep)
 		t.settleTick = s.now
-		if t.ledger.State() != LedgerOpen || t.settleTime > s.host.Config().Patience {
+		if s.hasSettled() {
 			s.decideLostCalls()
 		}
-	case t.ledger.State() == LedgerClosed && s.awaitsReply() && !s.needsFormerLeader():
+	case t.awaitsReads:
+	case isClosed && s.awaitsReply() && !s.needsFormerLeader():
 		s.lose(ErrAnotherLeads)
 	}
+}
+
+// hasSettled reports whether a Settling stream has learned all that it will.
+func (s *Stream) hasSettled() bool {
+	t := &s.trace
+	if t.awaitsReads {
+		return t.settleTime > maxReadWait
+	}
+	return t.ledger.State() != LedgerOpen || t.settleTime > s.host.Config().Patience
 }
 
 // needsFormerLeader reports whether a sent call has an outcome that only the link can bring, although the ledger has closed.
@@ -175,10 +223,27 @@ func (s *Stream) needsFormerLeader() bool {
 	})
 }
 
+// hasStrandedRead reports whether the closed ledger lacks the reply to a call that cannot be sent again, because a later one has run.
+func (s *Stream) hasStrandedRead() bool {
+	lacksReply := false
+	for _, c := range s.calls {
+		if c.Status != Sent || c.Hidden || c.Effect == Message {
+			continue
+		}
+		switch kept, known := s.outcomeOf(c); {
+		case lacksReply && (kept.Len() > 0 || !known):
+			return true
+		case kept.Len() == 0 && !c.Wait.pops(): // an overtaken pop has timed out
+			lacksReply = true
+		}
+	}
+	return false
+}
+
 // outcomeOf is Ledger.Outcome for a sent call.
-func (s *Stream) outcomeOf(c *Call) (reply []byte, known bool) {
+func (s *Stream) outcomeOf(c *Call) (reply resp.Reply, known bool) {
 	if c.Seq == 0 {
-		return nil, false
+		return resp.Reply{}, false
 	}
 	return s.trace.ledger.Outcome(c.Seq)
 }
@@ -218,11 +283,12 @@ func (s *Stream) decideLostCalls() {
 func (s *Stream) completeRelayedReply() bool {
 	c, relayed := s.First(), s.input.relayed
 	kept, _ := s.outcomeOf(c)
-	if !c.isTracedWrite() || c.isTransaction() || len(kept) <= relayed {
+	if !c.isTracedWrite() || c.isTransaction() || kept.Len() <= relayed {
 		return false
 	}
 	s.input = input{}
-	s.answer(AnswerRest, s.pop(), kept[relayed:])
+	c.decideAsRun(kept.Slice(relayed, kept.Len()))
+	s.answer(AnswerRest, s.pop(), c.Reply)
 	return true
 }
 
@@ -232,9 +298,8 @@ func (s *Stream) recordFinding(c *Call) {
 	case c.Effect == Message && c.MessageID != 0:
 		c.Finding, c.MaybeApplied = Repeatable, true
 	case c.Effect == Opaque && c.Write, !known:
-	case kept != nil:
-		c.decide(kept)
-		c.Finding = Ran
+	case kept.Len() > 0:
+		c.decideAsRun(kept)
 		s.emit(Action{Kind: CountRecovered})
 	case c.Publishes && !c.WritesKeys: // it may have published outside the log
 		if !c.Watched {

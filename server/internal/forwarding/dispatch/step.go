@@ -20,6 +20,7 @@ const (
 	Reply                      // Data is the next part of the leader's reply, and Last marks its final part
 	Witnessed                  // a local witness has applied calls, and may have their replies
 	Lost                       // the link has failed with Err, or could not be opened
+	Killed                     // CLIENT KILL has closed the leader's session
 	Tick                       // time has passed, the leader or the routing has changed, or the ledger has opened or ended
 	HungUp                     // the client has half-closed its connection
 	Unblock                    // Stream.Unblockable is to be cancelled, and answered with Data
@@ -42,17 +43,18 @@ type Action struct {
 type ActionKind uint8
 
 const (
-	Dial      ActionKind = iota // open a link to Node, and report Connected or Lost
-	Send                        // send Data, which is the preamble, and then the request of Call
-	HalfClose                   // half-close the link
-	CloseLink                   // close the link, and Discard; Err is set if it was lost or given up
-	TickSoon                    // calls are waiting for a link, so tick more often for a while
+	Dial        ActionKind = iota // open a link to Node, and report Connected or Lost
+	Send                          // send Data, which is the preamble, and then the request of Call
+	SendReceipt                   // answer a ReceiptRequest
+	HalfClose                     // half-close the link
+	CloseLink                     // close the link, and Discard; Err is set if it was lost or given up
+	TickSoon                      // calls are waiting for a link, so tick more often for a while
 
 	Answer        // Call has the leader's reply, which is the collected parts followed by Data
-	AnswerRest    // Data completes the reply to Call, after the parts that were relayed
+	AnswerRest    // Call.Spooled and Data complete the reply to Call, after the parts that were relayed
 	AnswerEarly   // Call is Decided by the witness, while its link works
 	AnswerDecided // Call has a final Status
-	Relay         // pass Data, a part of the reply to Call, on to the client
+	Relay         // pass the collected parts and Data, a part of the reply to Call, on to the client
 	Collect       // keep Data, a part of a reply that is needed as a whole
 	Discard       // drop the collected parts
 	ResolveIDs    // put the IDs of Data, a WaitingNotice, into the request of Call
@@ -84,6 +86,8 @@ func (s *Stream) Step(e Event, now time.Time, actions []Action) []Action {
 		s.answerEarly()
 	case Lost:
 		s.lose(e.Err)
+	case Killed:
+		s.abandon(ResetClient)
 	case Tick:
 		s.tick()
 	case HungUp:
@@ -133,6 +137,8 @@ type Config struct {
 	Patience   time.Duration // how long a call may wait to be sent, or for its ledger
 	Drain      time.Duration // how long a former leader may take to answer the calls that no ledger has settled
 	Leaderless time.Duration // replaces Drain while no leader is known
+	Collected  int           // the size up to which a traced reply reaches its client only as a whole
+	Receipts   bool          // leaders know LedgerAwait
 }
 
 // Client is the state of a stream's client.

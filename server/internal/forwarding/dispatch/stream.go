@@ -116,7 +116,7 @@ func (s *Stream) advance(c *Call) {
 		c.Status = Unsettled
 	case s.state == Ready:
 		s.send(c)
-	case c.deadline.IsZero():
+	case c.deadline.IsZero(), s.trace.awaitsReads:
 		c.deadline = s.now.Add(s.host.Config().Patience)
 	case s.now.After(c.deadline) && !c.Wait.outlasts(s.now):
 		c.Status = Leaderless
@@ -132,6 +132,9 @@ func (s *Stream) send(c *Call) {
 	}
 	p := s.host.Prepare(c)
 	p.stream, p.messageID = s.trace.name, c.MessageID
+	if s.trace.ledger != nil && c.mayBeLogged() {
+		s.protectReads(&p)
+	}
 	var preamble []byte
 	preamble, c.skip, c.Seq = p.Encode(&s.link.position, c.Leading)
 	if c.Seq != 0 {
@@ -146,6 +149,9 @@ func (s *Stream) answer(kind ActionKind, c *Call, data []byte) {
 	s.bytes -= c.size
 	if c.Watch {
 		s.pendingWatches--
+	}
+	if s.link.unwitnessed == c {
+		s.link.unwitnessed = nil
 	}
 	s.confirm(c)
 	s.startWaitClock()

@@ -13,13 +13,17 @@ import (
 
 // The hidden commands that may precede a call.
 const (
-	// LedgerCommand has two forms in a preamble:
+	// LedgerCommand has these forms in a preamble:
 	//
 	//	LARDER.LEDGER STREAM id term stream   makes the session's further commands calls of that stream, or of none for the ID 0
 	//	LARDER.LEDGER MESSAGE id              gives the next command or transaction the message ID of its first attempt
+	//	LARDER.LEDGER READS reads             adds reads to the tag of the next logged call, for a witness on a third node
+	//	LARDER.LEDGER AWAIT                   holds the next write until a receipt has confirmed all earlier replies
 	LedgerCommand = "LARDER.LEDGER"
 	LedgerStream  = "STREAM"
 	LedgerMessage = "MESSAGE"
+	LedgerReads   = "READS"
+	LedgerAwait   = "AWAIT"
 
 	// VouchCommand applies to the session's further calls. It states that the sender's replica was still in the term when each of them
 	// had arrived, which spares the leader a confirmation (rule Q4 of package reads). The term 0 withdraws that:
@@ -69,14 +73,16 @@ type Position struct {
 
 // Preamble lists the hidden commands before a call, in the order in which they are sent. A zero field sends nothing.
 type Preamble struct {
-	stream    StreamName // of the call; it is sent if it has changed
-	Client    [][]byte   // the command that describes the client
-	Vouch     *Vouch
-	Scripts   []string // sources for SCRIPT LOAD
-	Ticket    []byte
-	Reads     bool
-	messageID uint64
-	Part      *PartHeader
+	stream        StreamName // of the call; it is sent if it has changed
+	witnessReads  []byte
+	awaitsReceipt bool
+	Client        [][]byte // the command that describes the client
+	Vouch         *Vouch
+	Scripts       []string // sources for SCRIPT LOAD
+	Ticket        []byte
+	Reads         bool
+	messageID     uint64
+	Part          *PartHeader
 }
 
 // Encode returns the hidden commands, and the number of replies that precede the call's own. It numbers the call, whose request
@@ -88,6 +94,12 @@ func (p *Preamble) Encode(at *Position, leading int) (b []byte, skip int, seq ui
 		*at = Position{Stream: p.stream}
 	}
 	unnumbered := w.count
+	if p.witnessReads != nil {
+		w.add(LedgerCommand, LedgerReads, string(p.witnessReads))
+	}
+	if p.awaitsReceipt {
+		w.add(LedgerCommand, LedgerAwait)
+	}
 	if p.Client != nil {
 		w.addEncoded(p.Client)
 	}
@@ -174,6 +186,9 @@ const (
 	LeftReply = "!4\r\nLEFT\r\n"
 	// UnknownReply means that the leader does not know the outcome of a traced call.
 	UnknownReply = "!7\r\nUNKNOWN\r\n"
+	// ReceiptRequest may stand between any two replies. It asks for a receipt, which shows that the earlier ones have arrived. A link
+	// carries no other push message.
+	ReceiptRequest = ">1\r\n+RECEIPT\r\n"
 
 	waitingTag = "WAITING "
 )

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -16,30 +17,25 @@ type Node struct {
 	host         atomic.Pointer[Host]
 	keptBytes    atomic.Int64
 	messageBytes atomic.Int64
+
+	readTurns, scriptTurns chan struct{} // limit the captured reads that run at once
 }
 
 // Host is the part of the server that serves clients.
 type Host struct {
-	Spool *spool.Pool // holds large replies while they are built
+	Spool *spool.Pool // holds large replies
 	Hub   Hub
 }
 
 // Serve must be called before a ledger is opened. Until then, books keep no messages.
-func (n *Node) Serve(h Host) { n.host.Store(&h) }
+func (n *Node) Serve(h Host) {
+	n.readTurns = make(chan struct{}, maxRunningReads)
+	n.scriptTurns = make(chan struct{}, 1) // each may use all of script-max-memory
+	n.host.Store(&h)
+}
 
 // KeptBytes returns the memory of the kept replies, reads and messages.
 func (n *Node) KeptBytes() int64 { return n.keptBytes.Load() + n.messageBytes.Load() }
-
-// reserve reports whether there is room for a reply or read of the given size, and if so counts it.
-func (n *Node) reserve(size int) bool {
-	if n.keptBytes.Add(int64(size+keptOverhead)) > maxKeptBytes {
-		n.release(size)
-		return false
-	}
-	return true
-}
-
-func (n *Node) release(size int) { n.keptBytes.Add(-int64(size + keptOverhead)) }
 
 // Book holds the open ledgers of which a replica is the witness, and the recent messages of its log. All entries of the
 // replica pass Apply.
@@ -47,6 +43,7 @@ type Book struct {
 	node     *Node
 	engine   *engine.Engine
 	messages messages
+	readers  readers
 
 	// Only Apply uses these fields.
 	lastIndex uint64 // of the last entry that Apply has seen
@@ -66,12 +63,14 @@ func (n *Node) NewBook(e *engine.Engine) *Book {
 	b := &Book{node: n, engine: e, lastIndex: e.AppliedIndex()}
 	b.mu.ledgers = map[uint64]*Ledger{}
 	b.messages.node = n
-	b.shadow = shadow{book: b}
+	b.shadow = shadow{book: b, keeper: keeper{node: n}}
+	b.readers.ctx, b.readers.stop = context.WithCancel(context.Background())
 	return b
 }
 
 // Open returns a new ledger for calls to the leader of a term, which must be another replica. It returns nil if the book is
-// closed or the ID is in use. onEnd is called on any goroutine when the ledger closes or is lost, and must not block.
+// closed or the ID is in use. onEnd is called on any goroutine when the ledger closes or is lost, and again when a stream
+// of the closed ledger has finished reading. It must not block.
 func (b *Book) Open(id, term uint64, onEnd func()) *Ledger {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -110,6 +109,9 @@ func (b *Book) Close() {
 		l.Lose()
 	}
 	b.dropMessages()
+	b.readers.stop()
+	b.readers.Wait()
+	b.shadow.keeper.close()
 }
 
 // endLedgers ends each ledger for which stateOf does not return Open.

@@ -18,8 +18,13 @@
 // A witness often applies a call before the leader's reply arrives (rule W1 of package reads). The client's node may then use the kept
 // reply at once (early.go).
 //
-// A call that is not logged cannot be sent again once a later write of its client has taken effect. The witness runs such a read
-// directly before that write (Stream.AddRead), and the leader logs other such replies with the write (calltag.Tag.Earlier).
+// A call that is not logged cannot be sent again once a later write of its client has taken effect. Therefore:
+//
+//	C5  A write is logged only if each earlier reply of its stream has reached the client's node, or the witness can produce it.
+//
+// The witness runs a read directly before that write, over a view if it is long or cold (captured.go). It gets the read from its own
+// node (Stream.AddRead), or from the write's tag (calltag.Tag.Reads). The tag can also have short replies (calltag.Tag.Earlier). In all
+// other cases the write waits (server/session/forward_receipts.go).
 //
 // Replicas also keep the messages of logged calls for a second, and a new leader publishes them again (messages.go).
 package ledger

@@ -34,13 +34,14 @@ func (l *Ledger) TakeAnswered() []*Stream {
 }
 
 // EarlyReply returns the reply to an unconfirmed call, or nil if its client must wait for the leader. It does so for a call that has
-// published messages, which the client's next message must not overtake, and for CACHE.FETCH, whose lease only the leader grants.
+// published messages, which the client's next message must not overtake, for CACHE.FETCH, whose lease only the leader grants, for a read
+// that the leader has put into a tag, and for a reply in the spool.
 func (s *Stream) EarlyReply(seq uint64) []byte {
 	s.ledger.mu.Lock()
 	defer s.ledger.mu.Unlock()
 	at, found := s.findLocked(seq)
-	if !found || seq <= s.lastForLeader {
+	if !found || seq <= s.lastForLeader || s.replies[at].reply.Spooled != nil {
 		return nil
 	}
-	return s.replies[at].reply
+	return s.replies[at].reply.Bytes
 }

@@ -5,7 +5,9 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/larder-db/larder/internal/varint"
 	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/server/resp"
 )
 
 // State is the state of a ledger.
@@ -17,12 +19,9 @@ const (
 	Lost                // it will not learn the outcomes
 )
 
-const (
-	// maxKeptBytes limits the replies and reads in all ledgers of a node. The outcome of a call whose reply does not fit is unknown.
-	maxKeptBytes = 16 << 20
-	// keptOverhead is the memory of a reply or read beyond its bytes.
-	keptOverhead = 64
-)
+type ledgerLock struct{} // Ledger.mu, under which replies return to the spool
+
+var _ = lock.Order(ledgerLock{})
 
 // Ledger holds the unconfirmed replies to the calls of one event loop, in one shard and term. It is safe for concurrent use.
 type Ledger struct {
@@ -31,10 +30,10 @@ type Ledger struct {
 	node     *Node
 	book     *Book  // nil for a mirror
 	openedAt uint64 // the witness's applied index when the ledger opened
-	onEnd    func() // called once when the ledger closes or is lost, on any goroutine
+	onEnd    func() // see Book.Open
 
 	mu struct {
-		lock.Leaf
+		lock.Mutex[ledgerLock]
 		state      State
 		streams    map[uint64]*Stream
 		lastStream uint64    // a stream up to this one that is not in streams has closed
@@ -54,26 +53,19 @@ type Stream struct {
 	idle      atomic.Bool   // Confirm need not take the lock: nothing is kept, or a mirror has noted a change already
 
 	// The ledger's lock guards these fields.
-	replies     []keptReply // by sequence number
-	reads       []Read      // by sequence number
-	lostThrough uint64      // replies up to this call may have been dropped
-	lastApplied uint64      // the latest call that has taken effect; it is too late for the reads before it
-	isAnswered  bool        // the stream is in the ledger's answered list
+	replies     []keptReply   // by sequence number
+	reads       []Read        // by sequence number
+	running     []runningRead // by sequence number
+	lostThrough uint64        // replies up to this call may have been dropped
+	lastApplied uint64        // the latest call that has taken effect; it is too late for the reads before it
+	isAnswered  bool          // the stream is in the ledger's answered list
 
 	lastForLeader uint64 // the calls up to this one get no early replies
 }
 
 type keptReply struct {
 	seq   uint64
-	reply []byte
-}
-
-// Read is a call that changes nothing, and precedes a write of its stream.
-type Read struct {
-	Seq     uint64
-	DB      int
-	RESP3   bool
-	Request []byte // a command, or a transaction from MULTI to EXEC, as it was sent
+	reply resp.Reply
 }
 
 func newLedger(n *Node, id, term uint64) *Ledger {
@@ -136,9 +128,9 @@ func (l *Ledger) streamLocked(id uint64) *Stream {
 	return s
 }
 
-// takeCall returns the stream of a call that is about to be applied, and removes the reads that must run before it. The stream
-// is nil if no reply is needed.
-func (l *Ledger) takeCall(stream, seq uint64) (*Stream, []Read) {
+// takeCall returns the stream of a call that is about to be applied, and removes the reads that must run before it. The result
+// includes those of tagged, which is calltag.Tag.Reads. The stream is nil if no reply is needed.
+func (l *Ledger) takeCall(stream, seq uint64, tagged []byte) (*Stream, []Read) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.state != Open {
@@ -156,7 +148,13 @@ func (l *Ledger) takeCall(stream, seq uint64) (*Stream, []Read) {
 	}
 	reads := slices.Clone(s.reads[:n])
 	s.dropReadsLocked(seq)
-	return s, reads
+	for d := (varint.Decoder{Rest: tagged}); d.More(); {
+		r := decodeRead(&d)
+		if !d.Failed && r.Seq > max(s.lastApplied, s.confirmed.Load()) {
+			reads = append(reads, r)
+		}
+	}
+	return s, sortReads(reads)
 }
 
 // Confirm records that the client's node needs no replies up to a call.
@@ -189,40 +187,47 @@ func (s *Stream) closeLocked() {
 }
 
 // AddRead makes the witness run a read if it applies a later call of the stream before the read is confirmed. Reads are added
-// in order, before that call is sent. The stream retains the request.
-func (s *Stream) AddRead(r Read) {
+// in order, before that call is sent. The stream retains the request. The result is false if there is no room for it.
+func (s *Stream) AddRead(r Read) bool {
 	s.ledger.mu.Lock()
 	defer s.ledger.mu.Unlock()
-	s.addReadLocked(r)
+	return s.addReadLocked(r)
 }
 
-func (s *Stream) addReadLocked(r Read) {
-	if s.ledger.node.reserve(len(r.Request)) {
-		s.noteChangeLocked()
-		s.reads = append(s.reads, r)
-		s.trimLocked()
+func (s *Stream) addReadLocked(r Read) bool {
+	if !s.ledger.node.reserve(len(r.Request), maxRequestBytes) {
+		return false
 	}
+	s.noteChangeLocked()
+	s.reads = append(s.reads, r)
+	s.trimLocked()
+	return true
 }
 
 // restoreReads returns the result of takeCall to the stream, because the call has had no effect.
 func (s *Stream) restoreReads(reads []Read) {
 	s.ledger.mu.Lock()
 	defer s.ledger.mu.Unlock()
-	reads = slices.DeleteFunc(reads, func(r Read) bool { return !s.ledger.node.reserve(len(r.Request)) })
+	reads = slices.DeleteFunc(reads, func(r Read) bool { return !s.ledger.node.reserve(len(r.Request), maxKeptBytes) })
 	s.reads = slices.Concat(reads, s.reads)
-	slices.SortFunc(s.reads, func(a, b Read) int { return cmp.Compare(a.Seq, b.Seq) })
+	slices.SortFunc(s.reads, compareReads)
 	s.trimLocked()
 }
 
-// keepApplied is keep for a call that has taken effect.
-func (s *Stream) keepApplied(seq uint64, reply []byte, needsLeader bool) {
-	l := s.ledger
-	l.mu.Lock()
+// noteAppliedLocked records that a call has taken effect.
+func (s *Stream) noteAppliedLocked(seq uint64, needsLeader bool) {
 	s.lastApplied = seq
 	if needsLeader {
 		s.lastForLeader = seq
 	}
-	s.keepLocked(seq, reply)
+}
+
+// update changes the stream under the ledger's lock, and then announces its replies.
+func (s *Stream) update(change func()) {
+	l := s.ledger
+	l.mu.Lock()
+	change()
+	s.trimLocked()
 	notify := l.noteAnsweredLocked(s)
 	l.mu.Unlock()
 	if notify != nil {
@@ -230,23 +235,22 @@ func (s *Stream) keepApplied(seq uint64, reply []byte, needsLeader bool) {
 	}
 }
 
-// keep stores a reply, which it retains, or records its loss if it is nil or does not fit.
-func (s *Stream) keep(seq uint64, reply []byte) {
-	s.ledger.mu.Lock()
-	defer s.ledger.mu.Unlock()
-	s.keepLocked(seq, reply)
+// keepLocked takes over a result of keeper.retain. It ignores an empty one.
+func (s *Stream) keepLocked(seq uint64, reply resp.Reply) {
+	at, found := s.findLocked(seq)
+	if found || reply.Len() == 0 || seq <= s.confirmed.Load() {
+		s.ledger.node.free(reply)
+		return
+	}
+	s.replies = slices.Insert(s.replies, at, keptReply{seq, reply})
 }
 
-func (s *Stream) keepLocked(seq uint64, reply []byte) {
-	at, found := s.findLocked(seq)
-	switch {
-	case found:
-	case reply == nil || !s.ledger.node.reserve(len(reply)):
+// keepOutcomeLocked is keepLocked for a call that may have had an effect. Without a reply, its outcome is unknown.
+func (s *Stream) keepOutcomeLocked(seq uint64, reply resp.Reply) {
+	if reply.Len() == 0 {
 		s.lostThrough = max(s.lostThrough, seq)
-	default:
-		s.replies = slices.Insert(s.replies, at, keptReply{seq, reply})
-		s.trimLocked()
 	}
+	s.keepLocked(seq, reply)
 }
 
 func (s *Stream) findLocked(seq uint64) (at int, found bool) {
@@ -261,11 +265,12 @@ func (s *Stream) trimLocked() {
 	}
 	confirmed := s.confirmed.Load()
 	for len(s.replies) > 0 && s.replies[0].seq <= confirmed {
-		s.ledger.node.release(len(s.replies[0].reply))
+		s.ledger.node.free(s.replies[0].reply)
 		s.replies[0], s.replies = keptReply{}, s.replies[1:]
 	}
 	s.dropReadsLocked(confirmed)
-	if isWitness && len(s.replies)+len(s.reads) == 0 {
+	s.stopReadsLocked(confirmed)
+	if isWitness && len(s.replies)+len(s.reads)+len(s.running) == 0 {
 		s.idle.Store(true)
 	}
 }
@@ -277,16 +282,16 @@ func (s *Stream) dropReadsLocked(through uint64) {
 	}
 }
 
-// Outcome returns the reply to an unconfirmed call, or nil if the call has had no effect through the log. known is false unless
-// the ledger has closed, or if the reply may have been dropped.
-func (s *Stream) Outcome(seq uint64) (reply []byte, known bool) {
+// Outcome returns the reply to an unconfirmed call, which is empty if the call has had no effect through the log. It is valid until
+// the call is confirmed. known is false unless the ledger has closed, or if the reply may have been dropped.
+func (s *Stream) Outcome(seq uint64) (reply resp.Reply, known bool) {
 	s.ledger.mu.Lock()
 	defer s.ledger.mu.Unlock()
 	if s.ledger.mu.state != Closed {
-		return nil, false
+		return resp.Reply{}, false
 	}
 	if at, found := s.findLocked(seq); found {
 		return s.replies[at].reply, true
 	}
-	return nil, seq > s.lostThrough
+	return resp.Reply{}, seq > s.lostThrough
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/calltag"
+	"github.com/larder-db/larder/server/resp"
 )
 
 // witness is a follower's book. It implements Hub.
@@ -111,9 +112,9 @@ func wantOutcomes(t *testing.T, s *Stream, want ...string) {
 	for seq := range uint64(len(want)) {
 		reply, known := s.Outcome(seq + 1)
 		if !known {
-			reply = []byte("?")
+			reply.Bytes = []byte("?")
 		}
-		got = append(got, string(reply))
+		got = append(got, string(reply.Prefix(reply.Len())))
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got the outcomes %q, want %q", got, want)
@@ -186,8 +187,9 @@ func TestWitnessKeepsUnconfirmedReplies(t *testing.T) {
 
 		w.end(7, 1)
 		if remote {
-			outcomes, _ := witnessed.Outcomes()
-			l.CloseWith(outcomes)
+			var outcomes resp.Writer
+			witnessed.WriteOutcomes(&outcomes)
+			l.CloseWith(outcomes.Output())
 		}
 		wantOutcomes(t, s, "", "$1\r\n1\r\n", "*2\r\n$1\r\n1\r\n:1\r\n", "", ":1\r\n", "*2\r\n$4\r\njobs\r\n$1\r\na\r\n", "-OOM\r\n", "_\r\n", "")
 		if len(witnessed.mu.streams) != 1 {
@@ -215,9 +217,49 @@ func TestReadsNeverRunLate(t *testing.T) {
 	write.Earlier = calltag.AppendReply(nil, 2, []byte(":0\r\n"))
 	w.log(write, words("DEL j"))
 
+	lateReply := l.NewStream()
+	lateReply.AddRead(Read{Seq: 1, Request: request("EXISTS k")})
+	w.log(tagOf(lateReply, 3), words("DEL j"))
+	write.ID = tagOf(lateReply, 4).ID
+	w.log(write, words("DEL j"))
+
 	w.end(7, 1)
+	wantOutcomes(t, lateReply, ":0\r\n", "", ":0\r\n", ":0\r\n")
 	wantOutcomes(t, late, "", ":0\r\n", ":0\r\n")
 	wantOutcomes(t, beforeScript, "", ":0\r\n", ":0\r\n")
+}
+
+func TestWitnessRunsOnlyTheReadsOfATag(t *testing.T) {
+	w := newWitness(t)
+	s := w.Open(7, 1, func() {}).NewStream()
+	w.log(calltag.Tag{}, words("SET k 1"))
+	write := tagOf(s, 4)
+	for i, line := range []string{"KEYS *", "DEL k", "NOSUCH"} {
+		read := Read{Seq: uint64(i + 1), Prepared: true, Request: request(line)}
+		write.Reads = read.Append(write.Reads)
+	}
+	w.log(write, words("DEL k"))
+	w.end(7, 1)
+	w.readers.Wait()
+	wantOutcomes(t, s, "*1\r\n$1\r\nk\r\n", "", "", ":1\r\n")
+}
+
+func TestConfirmationStopsACapturedRead(t *testing.T) {
+	w := newWitness(t)
+	for range maxRunningReads {
+		w.node.readTurns <- struct{}{}
+	}
+	s := w.Open(7, 1, func() {}).NewStream()
+	s.AddRead(Read{Seq: 1, Prepared: true, Request: request("KEYS *")})
+	w.log(tagOf(s, 2), words("SET k 1"))
+	if !s.IsReading() {
+		t.Fatal("the read has not been captured")
+	}
+	s.Confirm(2)
+	w.readers.Wait()
+	if err := w.engine.Rollback(); err != nil || w.node.KeptBytes() != 0 {
+		t.Errorf("got %v with %d kept bytes, want no view and no reply", err, w.node.KeptBytes())
+	}
 }
 
 func TestKeptRepliesAreBounded(t *testing.T) {

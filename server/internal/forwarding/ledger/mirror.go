@@ -1,20 +1,20 @@
 package ledger
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 
-	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/varint"
+	"github.com/larder-db/larder/server/resp"
 )
 
 // A node without a replica uses a mirror of a ledger whose witness is another node. It sends the witness updates, and gets
 // the outcomes once the ledger has closed. Numbers are uvarints, and bytes are preceded by their length.
 //
-//	update     last stream; for each changed stream: ID, confirmed call, count; for each read: sequence number, database,
-//	           1 for RESP3 or 0, request
+//	update     last stream; for each changed stream: ID, confirmed call, count, reads (Read.Append)
 //	outcomes   for each stream: ID, lostThrough, count; for each reply: sequence number, reply
+//
+// An update can reach the witness after the write that needs its reads. From calltag.ReadsLevel on, those travel in the log instead.
 
 var errMalformed = errors.New("malformed message about a ledger")
 
@@ -40,11 +40,7 @@ func (l *Ledger) Update() []byte {
 		s.idle.Store(false)
 		b = varint.Append(b, s.ID, s.confirmed.Load(), uint64(len(s.reads)))
 		for _, r := range s.reads {
-			protocol := uint64(0)
-			if r.RESP3 {
-				protocol = 1
-			}
-			b = varint.AppendBytes(varint.Append(b, r.Seq, uint64(r.DB), protocol), r.Request)
+			b = r.Append(b)
 		}
 		s.dropReadsLocked(closedSeq)
 	}
@@ -66,11 +62,9 @@ func (l *Ledger) ApplyUpdate(update []byte) error {
 		}
 		s.confirmed.Store(confirmed)
 		for n := d.Uvarint(); n > 0 && !d.Failed; n-- {
-			seq, db, protocol, request := d.Uvarint(), d.Uvarint(), d.Uvarint(), d.Bytes()
-			if db >= keyspace.Databases {
-				return errMalformed
+			if r := decodeRead(&d); !d.Failed {
+				s.addReadLocked(r)
 			}
-			s.addReadLocked(Read{Seq: seq, DB: int(db), RESP3: protocol != 0, Request: bytes.Clone(request)})
 		}
 		if confirmed == closedSeq {
 			s.closeLocked()
@@ -85,28 +79,34 @@ func (l *Ledger) ApplyUpdate(update []byte) error {
 	return nil
 }
 
-// Outcomes returns the contents of a ledger for its mirror. ok is false unless the ledger has closed.
-func (l *Ledger) Outcomes() (b []byte, ok bool) {
+// WriteOutcomes writes the contents of a ledger for its mirror. It reports whether the ledger has closed, and w had room.
+func (l *Ledger) WriteOutcomes(w *resp.Writer) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.mu.state != Closed {
+		return false
+	}
 	for _, s := range l.mu.streams {
-		b = varint.Append(b, s.ID, s.lostThrough, uint64(len(s.replies)))
+		w.Raw(varint.Append(nil, s.ID, s.lostThrough, uint64(len(s.replies))))
 		for _, k := range s.replies {
-			b = varint.AppendBytes(binary.AppendUvarint(b, k.seq), k.reply)
+			w.Raw(varint.Append(nil, k.seq, uint64(k.reply.Len())))
+			w.Append(k.reply)
 		}
 	}
-	return b, l.mu.state == Closed
+	return w.EndReply() == nil
 }
 
-// CloseWith closes a mirror with the result of Outcomes, which it retains. If that is malformed, the mirror is lost.
-func (l *Ledger) CloseWith(outcomes []byte) {
+// CloseWith closes a mirror with the result of WriteOutcomes. If that is malformed, the mirror is lost.
+func (l *Ledger) CloseWith(outcomes resp.Reply) {
+	k := keeper{node: l.node}
+	defer k.close()
 	l.mu.Lock()
-	d := varint.Decoder{Rest: outcomes}
-	for d.More() {
-		s, lostThrough := l.mu.streams[d.Uvarint()], d.Uvarint()
-		for n := d.Uvarint(); n > 0 && !d.Failed; n-- {
-			if seq, reply := d.Uvarint(), d.Bytes(); s != nil {
-				s.keepLocked(seq, reply)
+	d := outcomeDecoder{rest: outcomes}
+	for d.rest.Len() > 0 && !d.failed {
+		s, lostThrough := l.mu.streams[d.uvarint()], d.uvarint()
+		for n := d.uvarint(); n > 0 && !d.failed; n-- {
+			if seq, reply := d.uvarint(), d.take(d.uvarint()); s != nil && seq > s.confirmed.Load() {
+				s.keepOutcomeLocked(seq, k.retain(reply))
 			}
 		}
 		if s != nil {
@@ -114,11 +114,37 @@ func (l *Ledger) CloseWith(outcomes []byte) {
 		}
 	}
 	l.mu.Unlock()
-	if d.Failed {
+	if d.failed {
 		l.Lose()
 		return
 	}
 	l.end(Closed)
+}
+
+// outcomeDecoder is varint.Decoder for bytes that may be in the spool.
+type outcomeDecoder struct {
+	rest   resp.Reply
+	failed bool
+}
+
+func (d *outcomeDecoder) uvarint() uint64 {
+	value, n := binary.Uvarint(d.rest.Prefix(binary.MaxVarintLen64))
+	if n <= 0 {
+		d.failed = true
+		return 0
+	}
+	d.take(uint64(n))
+	return value
+}
+
+func (d *outcomeDecoder) take(n uint64) resp.Reply {
+	if n > uint64(d.rest.Len()) {
+		d.failed = true
+		return resp.Reply{}
+	}
+	taken := d.rest.Slice(0, int(n))
+	d.rest = d.rest.Slice(int(n), d.rest.Len())
+	return taken
 }
 
 // Lose records that an open ledger will not learn the outcomes.

@@ -3,8 +3,6 @@ package ledger
 import (
 	"bytes"
 
-	"github.com/tidwall/redcon"
-
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
@@ -14,14 +12,14 @@ import (
 
 // shadow collects the replies and messages of an entry that another replica has proposed. It implements engine.Replies.
 type shadow struct {
-	book  *Book
-	batch *engine.Batch
+	book   *Book
+	batch  *engine.Batch
+	keeper keeper
 
 	calls    []shadowCall // the calls of batch that have a writer, in order
 	next     int          // index into calls of the one that is running or runs next
 	out      shadowWriter
 	answer   *command.Answer // of the running call, if it serves a blocked client
-	replies  int             // total size of the replies in calls
 	messages []keptMessage
 }
 
@@ -41,8 +39,9 @@ type shadowCall struct {
 	key    []byte       // from which a blocked client is served
 
 	tookEffect  bool
-	needsLeader bool   // the leader publishes its messages, or may grant it a lease
-	reply       []byte // nil if it could not be kept
+	needsLeader bool                 // see Stream.EarlyReply
+	reply       resp.Reply           // a result of keeper.retain
+	captured    *engine.CapturedRead // takes the place of the reply to a long or cold read
 }
 
 // begin returns the batch with which an entry must be applied, or nil if nothing is needed of it.
@@ -72,7 +71,7 @@ func (s *shadow) wantedCalls(host *Host, tags []calltag.Tag) (wanted []shadowCal
 			l = s.book.find(c.tag.Ledger)
 		}
 		if l != nil {
-			c.stream, c.reads = l.takeCall(c.tag.Stream, c.tag.Seq)
+			c.stream, c.reads = l.takeCall(c.tag.Stream, c.tag.Seq, c.tag.Reads)
 		}
 		if c.stream != nil || c.tag.MessageID != 0 && host.Hub.HasSubscribers() {
 			wanted = append(wanted, c)
@@ -86,7 +85,7 @@ func (s *shadow) addCall(b *engine.Batch, c shadowCall, row *command.Command, ar
 	for i := range c.reads {
 		r := &c.reads[i]
 		if row, args := r.Parse(); row != nil {
-			s.calls = append(s.calls, shadowCall{index: len(b.Calls()), tag: c.tag, stream: c.stream, read: r, needsLeader: row.Builds})
+			s.calls = append(s.calls, shadowCall{index: len(b.Calls()), tag: c.tag, stream: c.stream, read: r, needsLeader: row.Builds || r.Prepared})
 			b.AddRead(row, r.DB, args)
 		}
 	}
@@ -97,49 +96,6 @@ func (s *shadow) addCall(b *engine.Batch, c shadowCall, row *command.Command, ar
 	}
 	c.index = len(b.Calls())
 	s.calls = append(s.calls, c)
-}
-
-// IsRepeatable reports whether a witness can run a command as a Read.
-func IsRepeatable(row *command.Command, args [][]byte) bool {
-	return row.Do != nil && row.Flags&(command.Write|command.MayReplicate|command.LongRead|command.RunsScript) == 0 && !row.MayBlock(args)
-}
-
-// Parse returns the read in the form in which a batch runs it. row is nil if it has a command that is not repeatable.
-func (r *Read) Parse() (row *command.Command, args [][]byte) {
-	var commands [][][]byte
-	for rest := r.Request; len(rest) > 0; {
-		complete, args, _, next, err := redcon.ReadNextCommand(rest, nil)
-		if !complete || err != nil || len(args) == 0 {
-			return nil, nil
-		}
-		commands, rest = append(commands, args), next
-	}
-	switch len(commands) {
-	case 0:
-		return nil, nil
-	case 1:
-		return repeatableRow(commands[0]), commands[0]
-	}
-	commands = commands[1 : len(commands)-1] // MULTI and EXEC
-	args = command.BeginExec(command.Guard{}, len(commands))
-	for _, nested := range commands {
-		if repeatableRow(nested) == nil {
-			return nil, nil
-		}
-		args = command.AppendNested(args, r.DB, nested)
-	}
-	return command.Exec(), args
-}
-
-func repeatableRow(args [][]byte) *command.Command {
-	row := command.Lookup(args[0])
-	if row == nil {
-		return nil
-	}
-	if row = row.Resolve(args); !row.ArityOK(len(args)) || !IsRepeatable(row, args) {
-		return nil
-	}
-	return row
 }
 
 // current returns the batch's call i, or nil if nothing is needed of it.
@@ -168,7 +124,22 @@ func (s *shadow) Begin(i int) reply.Writer {
 	return &s.out
 }
 
-// ReadFailed implements engine.ReadFailures. A read that meets damage, or is too long, gets no reply.
+var _ engine.ReadTaker = (*shadow)(nil)
+
+// RestartRead implements engine.ReadTaker.
+func (s *shadow) RestartRead(int) reply.Writer {
+	s.out.Reset()
+	s.out.DropNotes()
+	return &s.out
+}
+
+// TryScripts implements engine.ReadTaker. Only the leader counts the commands of scripts.
+func (s *shadow) TryScripts(try func() bool) { try() }
+
+// TakeRead implements engine.ReadTaker.
+func (s *shadow) TakeRead(i int, read *engine.CapturedRead) { s.current(i).captured = read }
+
+// ReadFailed implements engine.ReadFailures. A read that meets damage gets no reply.
 func (s *shadow) ReadFailed(int, error) bool {
 	s.out.Reset()
 	return true
@@ -183,11 +154,8 @@ func (s *shadow) End(i int) {
 	complete := s.out.EndReply() == nil
 	_, refused := s.batch.Refused(i)
 	c.tookEffect = !refused && !s.out.TakeYielded() && !(c.read == nil && c.tag.Blocked && s.foundNothing())
-	if size := s.out.Len(); c.tookEffect && c.stream != nil && complete && s.replies+size <= maxKeptBytes {
-		if reply := s.out.Output().Prefix(size); len(reply) == size && size > 0 {
-			c.reply = bytes.Clone(reply)
-			s.replies += size
-		}
+	if c.tookEffect && c.stream != nil && complete {
+		c.reply = s.keeper.retain(s.out.Output())
 	}
 	if c.tookEffect && c.read == nil && c.tag.MessageID != 0 {
 		before := len(s.messages)
@@ -243,7 +211,7 @@ func (s *shadow) commit(entry []byte) {
 			continue
 		}
 		if c.tookEffect && c.stream != nil {
-			c.commit(s.calls[firstRead:i])
+			s.commitCall(c, s.calls[firstRead:i])
 		} else if c.stream != nil {
 			c.stream.restoreReads(c.reads)
 		}
@@ -255,27 +223,62 @@ func (s *shadow) commit(entry []byte) {
 	}
 }
 
-// commit keeps the reply of a command that has taken effect, and those of the earlier calls that can no longer be sent again.
-func (c *shadowCall) commit(reads []shadowCall) {
-	lastEarlier := uint64(0)
+// commitCall keeps the reply of a command that has taken effect, and those of the earlier calls that can no longer be sent again.
+func (s *shadow) commitCall(c *shadowCall, reads []shadowCall) {
+	var earlier []keptReply
 	for seq, reply, rest := calltag.NextReply(c.tag.Earlier); seq != 0; seq, reply, rest = calltag.NextReply(rest) {
-		c.stream.keep(seq, bytes.Clone(reply))
-		lastEarlier = max(lastEarlier, seq)
+		earlier = append(earlier, keptReply{seq, s.keeper.retain(resp.Reply{Bytes: reply})})
 	}
-	needsLeader := c.needsLeader
-	for _, r := range reads {
-		needsLeader = needsLeader || r.needsLeader
-		if r.reply != nil && r.read.Seq > lastEarlier { // otherwise it could be newer than the reply after it
-			c.stream.keep(r.read.Seq, r.reply)
+	c.stream.update(func() {
+		lastEarlier := uint64(0)
+		for _, k := range earlier {
+			if k.seq < c.stream.lastApplied { // it has missed its write, and the reads before it may have newer replies
+				s.book.node.free(k.reply)
+				continue
+			}
+			c.stream.keepOutcomeLocked(k.seq, k.reply)
+			lastEarlier = max(lastEarlier, k.seq)
 		}
-	}
-	c.stream.keepApplied(c.tag.Seq, c.reply, needsLeader)
+		needsLeader := c.needsLeader
+		for i := range reads {
+			r := &reads[i]
+			needsLeader = needsLeader || r.needsLeader
+			switch {
+			case r.read.Seq <= lastEarlier: // its reply could be newer than the one after it
+			case r.captured != nil:
+				c.stream.startReadLocked(*r.read, r.captured)
+				r.captured = nil
+			default:
+				c.stream.keepLocked(r.read.Seq, r.takeReply())
+			}
+		}
+		c.stream.noteAppliedLocked(c.tag.Seq, needsLeader)
+		c.stream.keepOutcomeLocked(c.tag.Seq, c.takeReply())
+	})
 }
 
+func (c *shadowCall) takeReply() resp.Reply {
+	reply := c.reply
+	c.reply = resp.Reply{}
+	return reply
+}
+
+// reset releases the replies and views that no stream has taken over.
 func (s *shadow) reset() {
+	n := s.book.node
+	for i := range s.calls {
+		c := &s.calls[i]
+		n.free(c.reply)
+		if c.captured != nil {
+			_ = c.captured.Close() // it has not been read
+		}
+	}
+	if n.keptBytes.Load() < maxUnspooledBytes/2 {
+		s.keeper.close()
+	}
 	s.out.Reset()
 	s.out.DropNotes()
 	clear(s.calls)
-	s.calls, s.next, s.replies = s.calls[:0], 0, 0
+	s.calls, s.next = s.calls[:0], 0
 	s.batch, s.answer, s.messages = nil, nil, nil
 }

@@ -35,6 +35,9 @@ type Channel struct {
 	held       heldInput
 	resuming   bool // deliverHeld is posted or running
 
+	receipts  uint64 // that the peer has sent
+	onReceipt func() // see AwaitReceipt; may be nil
+
 	peerHungUp, peerEnded, peerClosed bool
 	closed                            bool
 }
@@ -195,6 +198,7 @@ func (c *Channel) handleEnd(peerClosed bool) {
 	c.peerEnded, c.peerClosed = true, c.peerClosed || peerClosed
 	if c.handleHangUp(); peerClosed {
 		c.endStarvation()
+		c.notifyReceiptWaiter()
 	}
 	if !repeated && !c.closed && c.held.isEmpty() {
 		c.receiver.EOF()

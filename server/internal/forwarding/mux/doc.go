@@ -17,6 +17,8 @@
 //	ping       a heartbeat, a probe or its echo (probe.go), or the announcement of a budget for loans (loan.go)
 //	borrowed   like data, but on a loan instead of the channel's credit; only to a peer that has announced a budget
 //	repayment  the receiver has consumed or discarded value borrowed bytes
+//	receipt    a signal that overtakes the channel's data, and that the receiver counts (signals.go)
+//	kill       like close, but the receiver discards its held input, and fails with ErrKilled
 //
 // Invariants:
 //

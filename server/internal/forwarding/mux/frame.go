@@ -18,6 +18,8 @@ const (
 	framePing
 	frameBorrowedData
 	frameRepayment
+	frameReceipt
+	frameKill
 )
 
 func (k frameKind) isData() bool { return k == frameData || k == frameBorrowedData }
@@ -57,7 +59,7 @@ func parseHeader(b []byte) (header, error) {
 		low, high = 1, window
 	case frameRepayment:
 		low, high = 1, maxValue
-	case frameOpen, frameHangUp, frameEnd, frameClose, framePing:
+	case frameOpen, frameHangUp, frameEnd, frameClose, framePing, frameReceipt, frameKill:
 	default:
 		return h, fmt.Errorf("%w: unknown frame kind %d", ErrProtocol, h.kind)
 	}

@@ -172,6 +172,11 @@ func (k *Link) handleFrame(h header, payload []byte) error {
 		return c.handleData(payload)
 	case h.kind == frameCredit:
 		return c.handleCredit(h.value)
+	case h.kind == frameReceipt:
+		c.receipts++
+		c.notifyReceiptWaiter()
+	case h.kind == frameKill:
+		c.fail(ErrKilled)
 	case h.kind == frameHangUp:
 		c.handleHangUp()
 	case h.kind == frameEnd, h.kind == frameClose:

@@ -26,7 +26,8 @@ func (b *Buffer) Len() int {
 	return b.length
 }
 
-// Write appends data. On error, the first n bytes have been appended. It must not be called on a buffer that shares its blocks.
+// Write appends data. On error, the first n bytes have been appended. It must not be called on a clone, or on a buffer that has
+// been truncated since it was cloned.
 func (b *Buffer) Write(data []byte) (n int, err error) {
 	for n < len(data) {
 		end := b.start + b.length

@@ -572,7 +572,8 @@ func (e *Engine) Prefetch(entry []byte) {
 		return
 	}
 	if _, commands, err := DecodeHeader(entry); err == nil {
-		var n needs
+		n := prefetchNeeds.Get().(*needs)
+		defer n.recycle()
 		n.ofEntry(commands, e.keys, false)
 		e.keys.PrefetchForLog(n.values)
 		e.keys.PrefetchHeads(n.heads)

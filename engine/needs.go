@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"sync"
+
 	"slices"
 
 	"github.com/larder-db/larder/engine/command"
@@ -17,6 +19,17 @@ type needs struct {
 	hasScripts    bool
 	setsTTLsAlone bool // see keyspace.Keyspace.SetsTTLsAlone
 	hasReplies    bool // this replica answers the commands
+}
+
+// prefetchNeeds has the buffers of Engine.Prefetch, which several goroutines call.
+var prefetchNeeds = sync.Pool{New: func() any { return new(needs) }}
+
+// recycle returns n to prefetchNeeds, without references to the entry.
+func (n *needs) recycle() {
+	clear(n.values)
+	clear(n.heads)
+	clear(n.finder.args[:cap(n.finder.args)])
+	prefetchNeeds.Put(n)
 }
 
 func (n *needs) reset() {

@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"bytes"
+	"sync"
 
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
@@ -57,6 +58,11 @@ func (tx *Tx) splitChanged() {
 	tx.notify, tx.feeds, tx.effort = notify, feeds, effort
 }
 
+// splitBuffers has buffers of up to maxSplitBuffer bytes, for the values that split copies out of the front.
+var splitBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+const maxSplitBuffer = 2 << 20
+
 // split stores the value at key in pieces, unless it has been replaced or has a note. A stale value must be in one piece.
 func (tx *Tx) split(db int, key []byte) {
 	if tx.Note(db, key).Kind != NoNote {
@@ -67,8 +73,13 @@ func (tx *Tx) split(db int, key []byte) {
 		return
 	}
 	e, use := entryOf(it), tx.ks.front.Recency(&l)
-	e.Value = bytes.Clone(e.Value)
+	buffer := splitBuffers.Get().(*[]byte)
+	*buffer = append((*buffer)[:0], e.Value...)
+	e.Value = *buffer
 	tx.putLongString(&l, db, key, e)
+	if cap(*buffer) <= maxSplitBuffer {
+		splitBuffers.Put(buffer)
+	}
 	if l, _, live = tx.find(db, key); live {
 		tx.ks.front.Touch(&l, use)
 	}

@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"math"
+	"sync"
 
 	"github.com/larder-db/larder/engine/front"
 )
@@ -30,17 +31,20 @@ func (ks *Keyspace) Upkeep() (more bool) {
 	return true
 }
 
+var upkeepVictims = sync.Pool{New: func() any { return new(front.Victims) }}
+
 // upkeepStep frees, evicts and compacts under the exclusive lock. It returns the memory that can be released to the OS.
 func (ks *Keyspace) upkeepStep() (freed []front.Freed, more bool) {
-	var victims front.Victims
-	ks.chooseVictims(&victims, math.MaxInt64, evictStep, false)
+	victims := upkeepVictims.Get().(*front.Victims)
+	defer upkeepVictims.Put(victims)
+	ks.chooseVictims(victims, math.MaxInt64, evictStep, false)
 	ks.mu.shardLock.Lock()
 	defer ks.publishAndUnlock()
 	f := ks.front
 	more = f.Free(freeStep)
 	more = ks.freeDeadLocked(nodeStep) || more
 	if over, _ := ks.overBudget(); over > 0 {
-		ks.dropVictimsLocked(&victims)
+		ks.dropVictimsLocked(victims)
 		more = more || f.Evictable()
 	}
 	if f.Wasteful() {
@@ -109,6 +113,12 @@ const (
 	// Hard means that the front is so far over its budget that writers must wait.
 	Hard
 )
+
+// IsNearHardLimit reports whether little more growth would make the Pressure Hard. It needs no lock.
+func (ks *Keyspace) IsNearHardLimit() bool {
+	budget := ks.budget.Load()
+	return budget > 0 && ks.front.Resident()+ks.memory.spilledDirty.Load() > hardLimit(budget)-budget/16
+}
 
 // Pressure compares the front's memory use with its budget. It needs no lock.
 func (ks *Keyspace) Pressure() Pressure {

@@ -183,6 +183,7 @@ var features = []feature{
 	{name: "link-compression", percent: 40, replicated: true},
 	{name: "redelivery", percent: 60, workload: newRedelivery},
 	{name: "remount", percent: 50, replicated: true, exclusive: true, targetsLeader: true, inject: inSource(remountVolume)},
+	{name: "heavy-clients", percent: 50, workload: newHeavyClients},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.
@@ -205,7 +206,7 @@ var conflicts = func() [][]string {
 	sets = append(sets, []string{"degraded-disk", "degraded-links"}, []string{"degraded-disk", "cut-link"}, []string{"degraded-links", "cut-link"})
 	// In cluster mode there is only one database, so these workloads would lose keys to the cache's limit. The cache's own
 	// checks cover limits in cluster mode, and the feature databases has these workloads with limits and several shards.
-	for _, durable := range []string{"histories", "replica-reads", "queues", "huge-collection", "ledger", "cold-scripts", "tracking", "shared-connections"} {
+	for _, durable := range []string{"histories", "replica-reads", "queues", "huge-collection", "ledger", "cold-scripts", "tracking", "shared-connections", "heavy-clients"} {
 		for _, limit := range []string{"db-limit", "maxdisk", "no-overflow"} {
 			sets = append(sets, []string{"shards", durable, limit})
 		}

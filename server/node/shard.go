@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/larder-db/larder/server/internal/limits/fairness"
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/cluster"
@@ -290,6 +291,7 @@ func storeOptions(n *Node, o ShardOptions, pace, checkpointPace func()) store.Op
 func (sh *Shard) createComponents() {
 	n := sh.Node
 	sh.core = local.Shard{ID: sh.ID, Engine: sh.Engine, RaftLog: sh.raftLog, Ctx: sh.Ctx, Tasks: &n.tasks, WritesPaused: sh.pausesBackgroundWrites}
+	sh.throttle.gate = fairness.NewGate(gateLimit{sh})
 	sh.space = n.space.NewShard(&sh.core, shardHost{sh})
 	sh.eviction = n.evictor.NewShard(sh.space, shardHost{sh})
 	sh.memory = n.memory.NewShard(sh.eviction)

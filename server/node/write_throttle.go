@@ -7,25 +7,25 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/tick"
+	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 )
 
 const (
 	idleAdmissionInterval = 100 * time.Millisecond // replaces governor.RateInterval while no shard is written to
 
-	maxThrottleDebt  = 200 * time.Millisecond    // longest time that writes wait to pay for earlier ones
-	minThrottleDelay = time.Millisecond          // shortest delay before held batches are retried
-	maxTurnDelay     = governor.RateInterval / 2 // for which the other loops wait for the one whose turn it is
+	maxThrottleDebt  = 200 * time.Millisecond // longest time that writes wait to pay for earlier ones
+	minThrottleDelay = time.Millisecond       // shortest delay before delayed writes are retried
 )
 
 // writeThrottle enforces the rate of a governor.RateController.
 type writeThrottle struct {
 	limit         atomic.Pointer[rateLimit] // nil if writes are not throttled
 	spent         atomic.Int64              // total estimated apply cost of writes, as a time.Duration
-	delayed       atomic.Bool               // the limit has held a batch since the last update
-	wakeScheduled atomic.Bool               // a timer will wake the event loops
-	turns         writeTurns
-	shortOfMemory atomic.Bool // writes wait for memory, or are about to
+	delayed       atomic.Bool               // the limit has delayed a write since the last update
+	wakeScheduled atomic.Bool               // a timer will wake the writers
+	gate          *fairness.Gate            // decides which connections wait
+	shortOfMemory atomic.Bool               // writes wait for memory, or are about to
 
 	// Only admitWrites uses the rest.
 	controller governor.RateController
@@ -80,7 +80,7 @@ func (sh *Shard) updateThrottle(pressure WritePressure) {
 	b.updatedAt, b.spentThen = now, spent
 	if rate == 0 {
 		if b.limit.Swap(nil) != nil {
-			sh.Node.resumeProposals()
+			sh.resumeThrottled()
 		}
 		return
 	}
@@ -96,7 +96,7 @@ func (sh *Shard) Spend(commands, bytes int) {
 	sh.throttle.spent.Add(int64(engine.ApplyCost(commands, bytes)))
 }
 
-// isThrottled reports whether batches must wait for the rate limit. If so, it arranges for the event loops to be woken
+// isThrottled reports whether the rate limit is exhausted. If so, it arranges for the writers to be woken
 // when they may continue.
 func (sh *Shard) isThrottled() bool {
 	b := &sh.throttle
@@ -111,33 +111,51 @@ func (sh *Shard) isThrottled() bool {
 	return over > 0
 }
 
-// HoldBatch is HoldWrites for an event loop that proposes a batch if the result is false. Loops that wait for the rate
-// limit take turns.
-func (sh *Shard) HoldBatch(loop int) bool {
-	if sh.stallsWriter() {
-		return true
-	}
-	b := &sh.throttle
-	p := b.limit.Load()
-	if p == nil {
+// HoldBatch is HoldWrites for a batch of an event loop. Its calls have passed the rate limit at the shard's gate.
+func (sh *Shard) HoldBatch(int) bool { return sh.stallsWriter() }
+
+// Gate returns the gate through which the calls of connections enter the shard's batches.
+func (sh internalShard) Gate() *fairness.Gate { return sh.throttle.gate }
+
+// HasRateLimit reports whether the shard's write rate is limited.
+func (sh internalShard) HasRateLimit() bool { return sh.throttle.limit.Load() != nil }
+
+// gateLimit implements fairness.RateLimit.
+type gateLimit struct{ shard *Shard }
+
+func (l gateLimit) Exhausted() bool { return l.shard.isThrottled() }
+
+// IsNearHold is true only during a checkpoint, whose end frees the memory.
+func (l gateLimit) IsNearHold() bool {
+	keys := l.shard.Engine.Keys()
+	if !keys.Checkpointing() || !keys.IsNearHardLimit() {
 		return false
 	}
-	wait := time.Duration(float64(p.overspent(time.Duration(b.spent.Load()), Monotonic())) / p.rate)
-	if b.turns.take(loop, wait <= 0, wait <= -maxTurnDelay) {
-		return false
-	}
-	sh.scheduleRetry(wait)
+	l.shard.scheduleRetry(governor.RateInterval / 4)
 	return true
 }
 
-// scheduleRetry wakes the event loops after the given time, or when the limit is next updated.
+func (l gateLimit) Rate() float64 {
+	if p := l.shard.throttle.limit.Load(); p != nil {
+		return p.rate
+	}
+	return 0
+}
+
+// resumeThrottled lets the writers that wait for the rate limit check it again.
+func (sh *Shard) resumeThrottled() {
+	sh.Node.resumeProposals()
+	sh.throttle.gate.Finish(0, Monotonic())
+}
+
+// scheduleRetry wakes the writers after the given time, or when the limit is next updated.
 func (sh *Shard) scheduleRetry(wait time.Duration) {
 	b := &sh.throttle
 	if !b.wakeScheduled.Swap(true) {
 		b.delayed.Store(true)
 		time.AfterFunc(min(max(wait, minThrottleDelay), governor.RateInterval), func() {
 			b.wakeScheduled.Store(false)
-			sh.Node.resumeProposals()
+			sh.resumeThrottled()
 		})
 	}
 }

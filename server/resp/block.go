@@ -16,7 +16,7 @@ type block struct {
 
 const (
 	minBlockBits  = 14
-	maxBlockBits  = 20
+	maxBlockBits  = 21
 	minBlockSize  = 1 << minBlockBits
 	maxPooledSize = 1 << maxBlockBits
 	// maxPooledArgs is the maximum capacity of an argument list that is pooled.

@@ -38,12 +38,16 @@ type batch struct {
 	position       [1]logPosition // at or shortly after the applied entry
 	permits        int            // number of permits that its writes have used
 	reservedGrowth int64          // bytes that the calls may add to memory beyond the entry's size
-	peakSize       int            // the largest size of commands in earlier uses; see footprint
-	hasRides       bool           // some calls serve blocked clients; see addRides
-	hasScripts     bool           // some calls are scripts or transactions
-	hasFills       bool           // some calls store values under a cache lease
-	voidsLeases    bool           // some calls void a cache lease whose value other clients wait for
-	followsFetch   bool           // some writes follow a CACHE.FETCH that had not run when they were added
+	heldWork       time.Duration  // see takeShare
+	proposedAt     time.Duration  // 0 unless loopShard.propose has proposed it
+	spentWrites    int            // see spend
+	spentBytes     int
+	peakSize       int  // the largest size of commands in earlier uses; see footprint
+	hasRides       bool // some calls serve blocked clients; see addRides
+	hasScripts     bool // some calls are scripts or transactions
+	hasFills       bool // some calls store values under a cache lease
+	voidsLeases    bool // some calls void a cache lease whose value other clients wait for
+	followsFetch   bool // some writes follow a CACHE.FETCH that had not run when they were added
 }
 
 // pendingReply is a call in a batch.
@@ -63,7 +67,7 @@ type pendingReply struct {
 const (
 	maxBatchBytes     = 512 << 10
 	maxBatchCalls     = 16384
-	maxRetainedBuffer = 1 << 20 // larger buffers are released instead of reused
+	maxRetainedBuffer = 2 << 20 // larger buffers are released instead of reused
 )
 
 func newBatch(l *Loop) *batch {
@@ -91,6 +95,9 @@ func (b *batch) Begin(i int) reply.Writer {
 	if i == 0 {
 		b.lastCallEnd = node.Monotonic()
 		b.noteFirstCall(b.lastCallEnd)
+		if b.proposedAt != 0 {
+			b.owner.gate.NoteCommit(b.lastCallEnd - b.proposedAt)
+		}
 	}
 	if !b.onLoop && b.loop.host.Tracking.count.Load() > 0 {
 		b.owner.shard.Writer.Store(n.session.id())
@@ -248,6 +255,7 @@ func (b *batch) addWrite(p *permit, w *write) {
 	p.shard = nil
 	b.permits += p.writes
 	b.reservedGrowth += p.growth
+	b.heldWork += p.heldWork
 	b.hasFills = b.hasFills || w.fills
 	b.followsFetch = b.followsFetch || b.owner.batchedFetches > 0
 	b.hasScripts = b.hasScripts || w.row.Flags&command.RunsScript != 0 || w.exec != nil
@@ -376,6 +384,7 @@ func entrySize(args [][]byte) int {
 func (b *batch) reset() {
 	b.commands.Reset(maxRetainedBuffer)
 	b.proposal.Inline = nil
+	b.proposedAt, b.spentWrites, b.spentBytes = 0, 0, 0
 	clear(b.pending)
 	b.pending = b.pending[:0]
 	b.err, b.owner, b.args, b.vouches = nil, nil, nil, batchVouches{list: b.vouches.list[:0]}

@@ -165,6 +165,9 @@ func (s *session) record(c *call, o *outcome, replyBytes int) {
 	if o.took == untimed {
 		return
 	}
+	if e.Own == nil || c.isExec() {
+		s.flow.Observe(o.took)
+	}
 	if o.took >= time.Millisecond { // the lowest threshold
 		event := node.EventCommand
 		if e.Row.Flags&command.Fast != 0 {

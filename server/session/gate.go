@@ -3,11 +3,14 @@ package session
 import (
 	"fmt"
 	"strings"
+	"time"
 
+	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
+	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -305,6 +308,8 @@ type permit struct {
 	shard  *loopShard // nil once the permit is used or released
 	growth int64      // bytes that the write may add to memory beyond its arguments
 	writes int        // its count in Loop.permits: 1, or 0 for a transaction that only reads, which no pause holds back
+
+	heldWork time.Duration // see takeShare
 }
 
 // admitWrite passes a request's write through the gate.
@@ -328,9 +333,18 @@ func (s *session) admitWrite(r *request, ls *loopShard, w *write) (permit, step)
 		row, db, args := w.row, r.db, resp.CloneArgs(w.args)
 		return permit{}, s.loadAndRetry(r, sh, func() error { return sh.Engine.CheckReadable(row, db, args) })
 	}
+	if s.awaitPreload(r, ls, w) {
+		return permit{}, retry
+	}
+	held, st := s.takeShare(ls, fairness.Cost{Work: ls.estimateWork(w.args, w.size), Charge: engine.ApplyCost(1, w.size)})
+	if st != proceed {
+		return permit{}, st
+	}
 	if p := ls.issuePermit(w); p.shard != nil {
+		p.heldWork = held
 		return p, proceed
 	}
+	ls.returnShare(held)
 	return permit{}, s.awaitBatchRoom(ls)
 }
 
@@ -356,6 +370,7 @@ func (p *permit) release() {
 	if ls := p.shard; ls != nil {
 		ls.reservedGrowth -= p.growth
 		ls.loop.permits -= p.writes
+		ls.returnShare(p.heldWork)
 		p.shard = nil
 	}
 }

@@ -152,7 +152,7 @@ func (l *Loop) createShardState(sh *node.Shard) *loopShard {
 	for len(l.shards) <= sh.Place {
 		l.shards = append(l.shards, nil)
 	}
-	ls := &loopShard{loop: l, shard: sh, reader: sh.Engine.NewReader()}
+	ls := &loopShard{loop: l, shard: sh, reader: sh.Engine.NewReader(), gate: sh.Internal().Gate()}
 	l.shards[sh.Place] = ls
 	return ls
 }
@@ -184,6 +184,7 @@ func (l *Loop) endIteration() {
 			if ls.requests > 0 {
 				ls.shard.Internal().CountRequests(ls.requests)
 				ls.requests = 0
+				ls.reportLightRequests()
 			}
 			if ls.followerReads > 0 {
 				ls.shard.Internal().CountFollowerReads(ls.followerReads)

@@ -9,7 +9,7 @@ func TestFreeBatchesAreLimitedAndReleased(t *testing.T) {
 		var used []*batch
 		for range batches {
 			b := l.acquireBatch(nil)
-			b.out.Buf = make([]byte, maxRetainedBuffer)
+			b.out.Buf = make([]byte, maxRetainedBuffer/2)
 			used = append(used, b)
 		}
 		for _, b := range used {
@@ -17,7 +17,7 @@ func TestFreeBatchesAreLimitedAndReleased(t *testing.T) {
 		}
 	}
 	want := func(when string, batches int) {
-		if len(l.freeBatches) != batches || l.freeBytes != batches*maxRetainedBuffer {
+		if len(l.freeBatches) != batches || l.freeBytes != batches*maxRetainedBuffer/2 {
 			t.Errorf("%s: %d free batches of %d bytes, want %d batches", when, len(l.freeBatches), l.freeBytes, batches)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -33,6 +34,10 @@ type loopShard struct {
 	lane           lane
 	heldSince      time.Duration // Monotonic time since which the shard has held the open batch back, or 0
 
+	gate           *fairness.Gate
+	requester      *session      // see noteRequester
+	throttledUntil time.Duration // see noteThrottled
+
 	cold         keyspace.ColdSet // keys to fetch for the reads of this iteration
 	awaitingCold []wait           // sessions that wait for those keys
 	prefetch     prefetch
@@ -55,6 +60,7 @@ type loopShard struct {
 func (ls *loopShard) countRequest(r *request) {
 	if !r.counted {
 		r.counted = true
+		ls.noteRequester(r.session)
 		if ls.requests++; r.onFollower {
 			ls.followerReads++
 		}
@@ -143,7 +149,8 @@ func (ls *loopShard) mustHold(b *batch) bool {
 func (ls *loopShard) propose(b *batch) {
 	ls.lastProposed, b.proposal.Term = b, ls.term
 	ls.inFlight++
-	ls.shard.Spend(b.commands.Writes(), b.commands.EntrySize())
+	b.proposedAt = ls.loop.now()
+	b.spend()
 	if ls.mayCommitInline(b) {
 		b.proposal.Inline = ls.loop.runAfterIteration
 	}
@@ -152,6 +159,13 @@ func (ls *loopShard) propose(b *batch) {
 		return
 	}
 	ls.shard.Group.Propose(&b.proposal)
+}
+
+// spend charges the batch to the shard's rate limit. A batch that was recalled pays only for the calls that it has gained.
+func (b *batch) spend() {
+	writes, bytes := b.commands.Writes(), b.commands.EntrySize()
+	b.owner.shard.Spend(writes-b.spentWrites, bytes-b.spentBytes)
+	b.spentWrites, b.spentBytes = writes, bytes
 }
 
 // answerReads runs a read-only batch on the loop and posts its completion. It returns false, with no replies, if one of
@@ -192,6 +206,8 @@ func (ls *loopShard) answerReads(b *batch, arrivedAt time.Duration) bool {
 func (ls *loopShard) completeBatch(b *batch) {
 	ls.inFlight--
 	ls.releasePermits(b)
+	ls.returnShare(b.heldWork)
+	b.heldWork = 0
 	if ls.lastProposed == b {
 		ls.lastProposed = nil
 	}
@@ -228,6 +244,7 @@ func (ls *loopShard) shutDown() {
 		ls.completeBatch(b)
 	}
 	ls.wakeStalled()
+	ls.endShareWaits()
 	ls.abortLane()
 	parked := append(ls.awaitingConfirmation, ls.awaitingCold...)
 	ls.awaitingConfirmation, ls.awaitingCold = nil, nil

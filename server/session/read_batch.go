@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -162,11 +163,18 @@ func (s *session) hasRoomForRead(bytes int64) bool {
 // joinBatch adds a read to the open batch. It returns proceed instead if the read exceeds a limit.
 func (s *session) joinBatch(r *request, ls *loopShard, row *command.Command, args [][]byte, cost readCost) step {
 	s.loop.endRead() // openBatch may propose, and Apply needs the lock
-	switch b := ls.openBatch(0); {
-	case b == nil:
-		return s.awaitBatchRoom(ls)
-	case s.addJudgedRead(r, b, row, args, cost):
+	held, st := s.takeShare(ls, fairness.Cost{Work: ls.estimateWork(args, 0)})
+	if st != proceed {
+		return st
+	}
+	b := ls.openBatch(0)
+	if b != nil && s.addJudgedRead(r, b, row, args, cost) {
+		b.heldWork += held
 		return inFlight
+	}
+	ls.returnShare(held)
+	if b == nil {
+		return s.awaitBatchRoom(ls)
 	}
 	return proceed
 }

@@ -83,12 +83,7 @@ func (s *session) throttleOutput(unread int) bool {
 		u.iteration, u.quota = l.iteration, unread+maxIterationOutput
 	}
 	if unread > u.quota {
-		if !u.deferred {
-			u.deferred = true
-			if l.deferred = append(l.deferred, s); len(l.deferred) == 1 {
-				l.transport.Post(l.resumeSessions)
-			}
-		}
+		s.deferToNextIteration()
 		return true
 	}
 	return !s.withinUnreadShare(unread)
@@ -107,7 +102,20 @@ func (s *session) withinUnreadShare(unread int) bool {
 	return false
 }
 
-// resumeDeferred resumes the sessions that used up their output quota in an earlier iteration.
+// deferToNextIteration schedules a session that has used up its turn or its output quota.
+func (s *session) deferToNextIteration() {
+	if s.unread.deferred {
+		return
+	}
+	l := s.loop
+	s.unread.deferred = true
+	l.deferred = append(l.deferred, s)
+	if len(l.deferred) == 1 {
+		l.transport.Post(l.resumeSessions)
+	}
+}
+
+// resumeDeferred resumes the sessions that used up their turn or their output quota in an earlier iteration.
 func (l *Loop) resumeDeferred() {
 	list := l.deferred
 	l.deferred = nil

@@ -143,6 +143,7 @@ const (
 func (s *session) attempt() step {
 	r, st := &s.req, proceed
 	s.loop.keyIndexes.Invalidate()
+	s.flow.UseTurn(s.loop.iteration)
 	r.caller, r.exec, r.onFollower, r.verdict = s.caller(), nil, false, reads.Refused
 	if !r.started {
 		st = s.start(r)

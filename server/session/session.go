@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/transport"
 )
@@ -49,6 +50,7 @@ type session struct {
 	lastWrites    writePositions // the writes that WAIT covers
 	cold          coldState
 	timing        sessionTiming
+	flow          fairness.Flow
 	client        Traits
 
 	trafficKeys *trafficKeys // see traffic.go; may be nil
@@ -240,6 +242,9 @@ func (s *session) resumeCommands() {
 	s.confirmedShard, s.soleRouting = nil, nil
 	s.deliverDelayed()
 	s.loop.endRead()
+	if s.flow.HasCredit() {
+		s.flow.Pause(s.loop.now())
+	}
 	s.resuming = false
 	s.conn.Parser.Release() // the transport does this only after Data
 	if s.conn.Closing() {
@@ -270,12 +275,15 @@ func (s *session) resumeCommands() {
 }
 
 // mustWait reports whether the session may not start another command now: it is blocked, has calls to retry, waits
-// for a script that may yield, or has reached a limit on calls or output.
+// for a script that may yield, or has reached a limit on calls, output or its turn.
 func (s *session) mustWait() bool {
 	if s.waits.kind != nil || len(s.refusedCalls) > 0 || s.unfinished() >= maxUnfinished || s.upstreams.full() || s.heldBytes > maxHeldBytes {
 		return true
 	}
 	if s.finished < s.holdUntil || s.messages.full(s.issued) {
+		return true
+	}
+	if s.turnIsOver() {
 		return true
 	}
 	unread := s.conn.OutputBuffered()

@@ -38,7 +38,7 @@ func (ls *loopShard) sealLane() {
 	if !a.recheck || a.inFlight {
 		return
 	}
-	if ls.loop.expectRoom(); ls.shard.HoldWrites() {
+	if ls.loop.expectRoom(); ls.shard.HoldBatch(ls.loop.id) {
 		for _, x := range a.queue {
 			x.session.nameWait(waits.WriteAdmission)
 		}
@@ -74,7 +74,11 @@ func (ls *loopShard) sealLane() {
 		if b.hasFills {
 			ls.shard.Leases.Judge(&b.commands, admission.Term)
 		}
-		return len(b.pending) > 0
+		if len(b.pending) == 0 {
+			return false
+		}
+		b.spend()
+		return true
 	})
 	ls.shard.Lanes[ls.loop.id].Store(len(a.queue) > 0)
 	for _, x := range a.queue {

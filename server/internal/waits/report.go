@@ -43,8 +43,8 @@ var remedies = [Count]string{
 	LogSync:        "Writes waited until the log was on disk. Check for other writers on that disk and for a limit on its throughput, or use a faster one.",
 	Quorum:         "The leader waited for its followers. larder cluster status shows failed nodes, slow disks and bad links.",
 	Leader:         "Requests waited for another node that leads their shard, for an election, or for a migrating slot. If the leader reports no cause, check the links and recent failovers with larder cluster status and the console.",
-	WriteAdmission: "Writes were held back. Unless the cause is a pause or slow subscribers, background work could not keep up: slow down the busiest client, or add memory, disk bandwidth or shards.",
-	OtherCommand:   "A shard applies one command at a time. Split large commands and long scripts, send bulk loads in smaller pipelines, or move their database to another shard.",
+	WriteAdmission: "Writes were held back. Unless the cause is a pause, slow subscribers or a heavy connection's own share, background work could not keep up: slow down the busiest client, or add memory, disk bandwidth or shards.",
+	OtherCommand:   "A shard applies one command at a time. Split large commands and long scripts, or move their database to another shard.",
 	ClientOutput:   "The client did not read its replies. Make it read while it sends, request less at once, or raise maxmemory-clients.",
 	Execution:      "The request's own commands took that long. Read and change large values in parts, and send shorter pipelines. SLOWLOG GET has the arguments.",
 }

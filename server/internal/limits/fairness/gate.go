@@ -1,0 +1,233 @@
+package fairness
+
+import (
+	"container/heap"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/lock"
+)
+
+const (
+	// lightMemory, plus the time of three commits, is how long light flows count as active after a request. It is short, so that
+	// health checks cost a loader nothing.
+	lightMemory = 20 * time.Millisecond
+	// sharedWindow is the window beside light flows. Where commits are slow, it is half the time of a commit.
+	sharedWindow = time.Millisecond
+	// throttledWindow, plus the time of two commits, is the window under a rate limit without light flows.
+	throttledWindow = 8 * time.Millisecond
+	maxCommitTime   = 50 * time.Millisecond
+	noWindow        = time.Duration(math.MaxInt64)
+
+	// Light flows together may use priorityPart of a limited rate without waiting, and save that up for priorityMemory.
+	priorityPart   = 0.5
+	priorityMemory = 100 * time.Millisecond
+	// lightGrantCalls is the number of calls for which a light flow gets credit after a wait, so that a short pipeline waits once.
+	lightGrantCalls = 16
+)
+
+// Cost describes a call.
+type Cost struct {
+	Work   time.Duration // estimated from its arguments
+	Charge time.Duration // that the rate limit counts for it
+}
+
+// RateLimit is a shard's limit on the charges of its writes. Its methods must not block.
+type RateLimit interface {
+	// Rate returns the permitted charges per unit of time, or 0 if there is no limit.
+	Rate() float64
+	// Exhausted reports whether earlier writes have exceeded the limit. If so, it arranges for a later call of Gate.Finish.
+	Exhausted() bool
+	// IsNearHold reports whether all writes will soon be held at a hard limit. If so, it arranges for that call too.
+	IsNearHold() bool
+}
+
+// Gate admits calls to one shard. It is safe for concurrent use.
+type Gate struct {
+	limit      RateLimit
+	lightUntil atomic.Int64 // time.Duration
+	commitTime atomic.Int64 // time.Duration; follows the fastest recent commits
+	hasWaiters atomic.Bool
+
+	mu struct {
+		lock.Leaf
+		granted     time.Duration // credit, and the unfinished work that has used credit
+		virtualTime time.Duration // Flow.served of the latest grant
+		waiters     waiters
+		arrivals    uint64
+
+		priority   time.Duration // charges that light flows may still make without waiting
+		priorityAt time.Duration
+	}
+}
+
+// NewGate returns the gate of a shard with the given limit.
+func NewGate(limit RateLimit) *Gate { return &Gate{limit: limit} }
+
+// NoteLight records a request of a light flow, which may be a read.
+func (g *Gate) NoteLight(now time.Duration) {
+	if until := int64(now+lightMemory) + 3*g.commitTime.Load(); until-g.lightUntil.Load() > int64(lightMemory/8) { // most calls only read the cache line
+		g.lightUntil.Store(until)
+	}
+}
+
+// IsShared reports whether light flows are active.
+func (g *Gate) IsShared(now time.Duration) bool { return int64(now) < g.lightUntil.Load() }
+
+// NoteCommit records the time from the proposal of a batch until its first call has run.
+func (g *Gate) NoteCommit(took time.Duration) {
+	last, sample := g.commitTime.Load(), int64(min(took, maxCommitTime))
+	g.commitTime.Store(min(sample, last+(sample-last)/8))
+}
+
+func (g *Gate) window(now time.Duration) time.Duration {
+	commit := time.Duration(g.commitTime.Load())
+	switch {
+	case g.IsShared(now):
+		return max(sharedWindow, commit/2)
+	case g.limit.Rate() > 0:
+		return throttledWindow + 2*commit
+	}
+	return noWindow
+}
+
+// Admit reports whether a call may enter a batch. If so, the caller passes held to Finish when the call has completed or is
+// withdrawn, and calls Flow.Pause after the flow's last call. Otherwise it calls Wait.
+func (g *Gate) Admit(f *Flow, c Cost, now time.Duration) (held time.Duration, ok bool) {
+	if f.gate != g {
+		f.Pause(now)
+		f.gate, f.served = g, 0
+	}
+	rate, work := g.limit.Rate(), max(c.Work, f.callTime)
+	f.drain(now, rate)
+	light := f.usage+work <= lightBurst
+	switch {
+	case f.resumed, light && f.credit >= work:
+	case light && (rate == 0 || g.takePriority(c.Charge, rate, now)):
+	case rate > 0 && g.limit.Exhausted():
+		return 0, false
+	case f.credit > 0 && f.credit >= work/2:
+	case g.hasWaiters.Load():
+		return 0, false
+	case g.IsShared(now) && !g.tryGrant(f, work, now):
+		return 0, false
+	}
+	held = min(f.credit, work)
+	f.credit, f.resumed = f.credit-held, false
+	f.served += held
+	f.usage = min(f.usage+work, maxUsage)
+	return held, true
+}
+
+// takePriority reports whether the light flows' part of the rate covers a charge, and deducts it if so.
+func (g *Gate) takePriority(charge time.Duration, rate float64, now time.Duration) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	earned := func(d time.Duration) time.Duration { return time.Duration(rate * priorityPart * float64(d)) }
+	if now > g.mu.priorityAt { // the times of the event loops differ slightly
+		g.mu.priority = min(g.mu.priority+earned(now-g.mu.priorityAt), earned(priorityMemory))
+		g.mu.priorityAt = now
+	}
+	if g.mu.priority < 0 {
+		return false
+	}
+	g.mu.priority -= charge
+	return true
+}
+
+// tryGrant gives a flow the rest of the window, if there is any.
+func (g *Gate) tryGrant(f *Flow, work, now time.Duration) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	room := g.window(now) - g.mu.granted
+	if room <= 0 || g.limit.IsNearHold() {
+		return false
+	}
+	f.served = max(f.served, g.mu.virtualTime)
+	f.credit += g.grantLocked(f.served, max(work, room))
+	return true
+}
+
+func (g *Gate) grantLocked(served, credit time.Duration) time.Duration {
+	g.mu.virtualTime = max(g.mu.virtualTime, served)
+	g.mu.granted += credit
+	return credit
+}
+
+// Wait queues a flow whose call Admit has refused. wake is called once, on any goroutine and possibly at once, and must not block.
+// Its credit must be passed to Flow.Accept, or to Finish if the flow no longer waits.
+func (g *Gate) Wait(f *Flow, c Cost, now time.Duration, wake func(credit time.Duration)) {
+	w := waiter{work: max(c.Work, f.callTime), maxCredit: throttledWindow + 2*maxCommitTime, wake: wake}
+	if f.usage+w.work <= lightBurst {
+		w.light, w.maxCredit = true, lightGrantCalls*w.work
+	}
+	g.mu.Lock()
+	f.served = max(f.served, g.mu.virtualTime)
+	w.served, w.arrival = f.served, g.mu.arrivals
+	g.mu.arrivals++
+	heap.Push(&g.mu.waiters, w)
+	g.hasWaiters.Store(true)
+	g.mu.Unlock()
+
+	unused := f.credit
+	f.credit = 0
+	g.Finish(unused, now)
+}
+
+// Finish returns work to the window, and wakes the flows that may continue. work is 0 if only the rate limit has changed.
+func (g *Gate) Finish(work, now time.Duration) {
+	for wake, credit := g.next(work, now); wake != nil; wake, credit = g.next(0, now) {
+		wake(credit)
+	}
+}
+
+// next deducts finished work, and grants credit to the first waiter if it may continue.
+func (g *Gate) next(finished, now time.Duration) (wake func(time.Duration), credit time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.mu.granted -= finished
+	if len(g.mu.waiters) == 0 {
+		return nil, 0
+	}
+	window := g.window(now)
+	room := window - g.mu.granted
+	if room < min(window/4, g.mu.waiters[0].maxCredit) || g.limit.Exhausted() { // less room is not worth a wake-up
+		return nil, 0
+	}
+	if !g.mu.waiters[0].light && g.IsShared(now) && g.limit.IsNearHold() {
+		return nil, 0
+	}
+	w := heap.Pop(&g.mu.waiters).(waiter)
+	g.hasWaiters.Store(len(g.mu.waiters) > 0)
+	return w.wake, g.grantLocked(w.served, max(w.work, min(room, w.maxCredit)))
+}
+
+type waiter struct {
+	served          time.Duration
+	arrival         uint64
+	light           bool
+	work, maxCredit time.Duration
+	wake            func(credit time.Duration)
+}
+
+// waiters implements heap.Interface. The first one has been served least.
+type waiters []waiter
+
+func (q waiters) Len() int      { return len(q) }
+func (q waiters) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
+func (q *waiters) Push(w any)   { *q = append(*q, w.(waiter)) }
+
+func (q waiters) Less(i, j int) bool {
+	if q[i].served != q[j].served {
+		return q[i].served < q[j].served
+	}
+	return q[i].arrival < q[j].arrival
+}
+
+func (q *waiters) Pop() any {
+	last := len(*q) - 1
+	w := (*q)[last]
+	(*q)[last], *q = waiter{}, (*q)[:last]
+	return w
+}

@@ -52,6 +52,7 @@ type link struct {
 type sentBatch struct {
 	pendingReplies int
 	changes        uint64 // the link's ackedChanges once all replies have arrived
+	isLast         bool   // it has left no topic unsent
 }
 
 // signalWriter wakes writeLoop without blocking.
@@ -156,7 +157,7 @@ func (l *link) writeLoop(ctx context.Context, conn net.Conn) {
 			if more {
 				changes = l.ackedChanges
 			}
-			l.unacked = append(l.unacked, sentBatch{max(n, 1), changes})
+			l.unacked = append(l.unacked, sentBatch{max(n, 1), changes, !more})
 		}
 		r.mu.Unlock()
 		if b = b[:0]; first && len(list) == 0 {
@@ -205,13 +206,17 @@ func appendHear(b []byte, s topic, clients int, reportCount bool) []byte {
 func (l *link) readLoop(in *bufio.Reader) error {
 	h := l.relay.hub
 	var nextID uint64
-	for first := true; ; first = false {
-		elements, err := readPush(in)
-		if err != nil {
+	held, err := l.catchUp(in)
+	if err != nil {
+		return err
+	}
+	for {
+		var elements [][]byte
+		if len(held) > 0 {
+			elements, held[0] = held[0], nil
+			held = held[1:]
+		} else if elements, err = readPush(in); err != nil {
 			return err
-		}
-		if first {
-			l.catchUp()
 		}
 		id := nextID
 		nextID = 0
@@ -236,15 +241,48 @@ func (l *link) readLoop(in *bufio.Reader) error {
 	}
 }
 
-// catchUp lets the messages that the link has missed precede the next ones. The source sends those from now on.
-func (l *link) catchUp() {
+// heldPushOverhead is the memory of a push that catchUp holds, beyond its elements.
+const heldPushOverhead = 128
+
+// catchUp lets the messages that a failed link has missed precede the next ones. The gap ends only when the source has all
+// subscriptions again, so it returns the replies and pushes that it has read until then, up to maxQueuedBytes.
+func (l *link) catchUp(in *bufio.Reader) (held [][][]byte, _ error) {
 	r := l.relay
 	r.mu.Lock()
 	hasFailed := !l.failedAt.IsZero()
 	r.mu.Unlock()
-	if hasFailed && r.opts.CatchUp != nil {
-		r.opts.CatchUp(l.ctx, l.node)
+	if !hasFailed || r.opts.CatchUp == nil {
+		return nil, nil
 	}
+	for replies, size := 0, 0; !l.hasResubscribed(replies) && size < maxQueuedBytes; {
+		elements, err := readPush(in)
+		if err != nil {
+			return nil, err
+		}
+		held = append(held, elements)
+		if elements == nil {
+			replies++
+		}
+		size += heldPushOverhead
+		for _, element := range elements {
+			size += len(element)
+		}
+	}
+	r.opts.CatchUp(l.ctx, l.node)
+	return held, nil
+}
+
+// hasResubscribed reports whether the given number of unhandled replies acknowledges all subscriptions of a new connection.
+func (l *link) hasResubscribed(replies int) bool {
+	l.relay.mu.Lock()
+	defer l.relay.mu.Unlock()
+	for _, batch := range l.unacked {
+		replies -= batch.pendingReplies
+		if batch.isLast {
+			return replies >= 0
+		}
+	}
+	return false
 }
 
 // handleReply counts a reply from the source. If the reply completes a batch, it releases the waiters that the batch

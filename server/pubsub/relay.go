@@ -53,7 +53,7 @@ type RelayOptions struct {
 	Dial      func(ctx context.Context, node string) (net.Conn, error)
 	Counts    bool // whether the sources include this node's clients in their subscriber counts
 	Log       *slog.Logger
-	// CatchUp, if set, is called when a source replies again after a failure. Its further messages wait until the call returns.
+	// CatchUp, if set, is called when a source has all subscriptions again after a failure. Its new messages wait until the call returns.
 	CatchUp func(ctx context.Context, node string)
 }
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -48,6 +49,7 @@ func startSource(t *testing.T, h *Hub) <-chan *source {
 	conns := make(chan *source)
 	r := h.StartRelay(RelayOptions{
 		Sources: func() []string { return []string{"other"} }, Counts: true, Log: slog.New(slog.DiscardHandler),
+		CatchUp: func(context.Context, string) { h.PublishOwn([]byte("logged"), []byte("missed")) },
 		Dial: func(ctx context.Context, _ string) (net.Conn, error) {
 			here, there := net.Pipe()
 			if err := there.SetDeadline(time.Now().Add(time.Minute)); err != nil {
@@ -112,6 +114,33 @@ func testRelay(t *testing.T) {
 	c.want(t, "*3 $7 message $4 news $2 hi ")
 	x.Unsubscribe(&c.Subscriptions, Channel, []byte("news"))
 	s.hears("LARDER.HEAR channel news")
+}
+
+// After a failure, new messages wait until the source has all subscriptions, and the missed messages have been delivered.
+func TestMissedMessagesPrecedeNewOnes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		h := NewHub(1, 1<<20, func(int) {})
+		x, c := h.Index(0), newClient()
+		conns := startSource(t, h)
+		subscribe(t, x, c, Channel, "logged")
+		for i := range maxBatchCommands {
+			subscribe(t, x, c, Channel, strconv.Itoa(i))
+		}
+		_ = (<-conns).conn.Close()
+		s := <-conns
+		go func() { _, _ = io.Copy(io.Discard, s.in) }() // ends with the connection
+		synctest.Wait()
+
+		s.says(strings.Repeat("+OK\r\n", maxBatchCommands) + ">3\r\n$7\r\nmessage\r\n$6\r\nlogged\r\n$3\r\nnew\r\n")
+		synctest.Wait()
+		x.Hear()
+		c.want(t)
+		s.says("+OK\r\n")
+		synctest.Wait()
+		x.Hear()
+		c.want(t, "*3 $7 message $6 logged $6 missed ", "*3 $7 message $6 logged $3 new ")
+	})
 }
 
 // TestSilentSourcesAreNotWaitedForForever: the source is connected and never answers.

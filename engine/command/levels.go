@@ -83,4 +83,8 @@ const (
 	// levelPendingRuns: trimming with ACKED and ~ skips runs of pending entries by their counts. It may keep more entries, and
 	// changes the script cost.
 	levelPendingRuns = 11
+	// levelHeldCounts: XPENDING and XINFO CONSUMERS count the entries of all consumers in one pass, which changes the script cost.
+	levelHeldCounts = 12
+	// levelPlainDifferences: SDIFFSTORE adds no subtracted members to a result that is large anyway.
+	levelPlainDifferences = 12
 )

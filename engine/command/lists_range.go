@@ -198,6 +198,9 @@ type elementRun struct{ from, to int }
 // removed.
 func removeFirst(tx *keyspace.Tx, l *collection.List, v []byte, limit int64) int64 {
 	runs, n := findRuns(tx, l.From(0), v, limit)
+	if sweepRuns(l, &runs, v) {
+		return n
+	}
 	for k := runs.Len() - 1; k >= 0; k-- { // back to front, so that earlier indexes stay valid
 		r := runs.At(k)
 		l.RemoveRange(r.from, r.to)
@@ -209,10 +212,22 @@ func removeFirst(tx *keyspace.Tx, l *collection.List, v []byte, limit int64) int
 // removed.
 func removeLast(tx *keyspace.Tx, l *collection.List, v []byte, limit int64) int64 {
 	runs, n := findRuns(tx, l.Backward(l.Len()-1), v, limit)
+	if sweepRuns(l, &runs, v) {
+		return n
+	}
 	for r := range runs.All() {
 		l.RemoveRange(r.from, r.to)
 	}
 	return n
+}
+
+// sweepRuns removes the result of findRuns in one pass, or returns false if that is not worthwhile.
+func sweepRuns(l *collection.List, runs *scratch.Array[elementRun], v []byte) bool {
+	if runs.Len() < 2 {
+		return false
+	}
+	a, b := runs.At(0), runs.At(runs.Len()-1)
+	return l.Sweep(min(a.from, b.from), max(a.to, b.to), runs.Len(), func(e []byte) bool { return bytes.Equal(e, v) })
 }
 
 // findRuns finds the first limit elements equal to v, or all of them if limit <= 0. It returns their indexes as runs,

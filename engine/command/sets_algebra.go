@@ -80,7 +80,7 @@ func sDiffStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 	}
 	s := storeSet(tx, args[1], members, eventSDiffStore, w)
-	if s.Len() == 0 {
+	if s.Len() == 0 || tx.Level() >= levelPlainDifferences && s.Large() {
 		return
 	}
 	for m := range others.Values() {

@@ -3,6 +3,7 @@ package command
 import (
 	"bytes"
 
+	"github.com/larder-db/larder/engine/internal/scratch"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value/collection"
@@ -44,6 +45,7 @@ func sPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		popWithTTLs(tx, s, int(count), w)
 	case count/5 >= size-count && (size-count <= maxRebuiltMembers || tx.Level() < levelBoundedPops):
 		popAllBut(tx, args[1], s, int(size-count), w)
+	case count > 1 && popBySweep(tx, s, int(count), int(size), w):
 	default:
 		w.Set(int(count))
 		for popped := range int(count) {
@@ -53,6 +55,26 @@ func sPop(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			popOne(tx, s, w)
 		}
 	}
+}
+
+// popBySweep pops count of a set's size members in one pass, or returns false if that is not worthwhile.
+func popBySweep(tx *keyspace.Tx, s *collection.Set, count, size int, w reply.Writer) bool {
+	popped := tx.Scratch().Sorted(scratch.Stable) // random keys shuffle the reply
+	swept := s.Sweep(count, func(m []byte) bool {
+		isPopped := randomIndex(tx, size) < count-popped.Len()
+		if isPopped {
+			popped.Add(tx.Rand(), m)
+		}
+		size--
+		return isPopped
+	})
+	if swept {
+		w.Set(popped.Len())
+		for m := range popped.Values() {
+			w.Bulk(m)
+		}
+	}
+	return swept
 }
 
 // popsAhead is the number of pops whose members are announced together. Each pop shifts the indexes of later members, so

@@ -58,7 +58,7 @@ func xInfoConsumers(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Error(noGroupForKeyError(args[3], args[2]))
 		return
 	}
-	list := consumersOf(s, g)
+	list, heldBy := consumersOf(s, g), heldCounter(tx, s, g)
 	w.Array(len(list))
 	for _, c := range list {
 		inactive := int64(collection.NeverActive)
@@ -69,7 +69,7 @@ func xInfoConsumers(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.BulkString("name")
 		w.Bulk(c.name)
 		w.BulkString("pending")
-		w.Int(int64(s.HeldCount(g, c.Consumer)))
+		w.Int(int64(heldBy(c.Consumer)))
 		w.BulkString("idle")
 		w.Int(max(streamClock(tx, s).now-c.Seen, 0))
 		w.BulkString("inactive")

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"strconv"
 
 	"github.com/larder-db/larder/engine/internal/scratch"
@@ -86,7 +87,7 @@ func xPending(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	if len(args) == 3 {
-		replyPendingSummary(s, g, w)
+		replyPendingSummary(tx, s, g, w)
 		return
 	}
 	found := q.find(tx, s, g)
@@ -160,7 +161,7 @@ func consumerPendingIDs(tx *keyspace.Tx, s *collection.Stream, g collection.Grou
 
 // replyPendingSummary writes the summary form of XPENDING: the number of pending entries, their lowest and highest ID,
 // and the count for each consumer that has any.
-func replyPendingSummary(s *collection.Stream, g collection.Group, w reply.Writer) {
+func replyPendingSummary(tx *keyspace.Tx, s *collection.Stream, g collection.Group, w reply.Writer) {
 	n := s.PendingCount(g)
 	w.Array(4)
 	w.Int(int64(n))
@@ -181,9 +182,10 @@ func replyPendingSummary(s *collection.Stream, g collection.Group, w reply.Write
 		held int
 	}
 	var shares []share
-	for _, c := range consumersOf(s, g) {
-		if held := s.HeldCount(g, c.Consumer); held > 0 {
-			shares = append(shares, share{c.name, held})
+	heldBy := heldCounter(tx, s, g)
+	for name, c := range s.Consumers(g) {
+		if held := heldBy(c); held > 0 {
+			shares = append(shares, share{bytes.Clone(name), held})
 		}
 	}
 	w.Array(len(shares))
@@ -192,6 +194,14 @@ func replyPendingSummary(s *collection.Stream, g collection.Group, w reply.Write
 		w.Bulk(x.name)
 		w.BulkString(strconv.Itoa(x.held))
 	}
+}
+
+// heldCounter returns a function that counts the pending entries of a consumer, for a caller that asks for all consumers.
+func heldCounter(tx *keyspace.Tx, s *collection.Stream, g collection.Group) func(collection.Consumer) int {
+	if tx.Level() >= levelHeldCounts {
+		return s.HeldCounts(g)
+	}
+	return func(c collection.Consumer) int { return s.HeldCount(g, c) }
 }
 
 // namedConsumer is a consumer with a copy of its name.

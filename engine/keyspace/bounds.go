@@ -99,9 +99,24 @@ func (ks *Keyspace) makeRoomLocked() {
 // bypassCache holds cold nodes that a log entry has read without adding them to a full front. A cached node is valid as
 // long as the front has no entry for it: a modified node stays in the front until a checkpoint completes, which cannot
 // happen during the log entry.
-type bypassCache [16]struct {
+type bypassCache [16]bypassedNode
+
+type bypassedNode struct {
 	position store.Position
-	node     []byte
+	record   []byte
+	node     []byte // the value in record
+}
+
+func (c *bypassCache) entryFor(l *front.Loc) *bypassedNode {
+	return &c[(l.Hash^l.Hash>>20)%uint64(len(c))]
+}
+
+// recordOf returns the record of a cached node, or nil. It saves a second read of a leaf that is about to change.
+func (c *bypassCache) recordOf(l *front.Loc) []byte {
+	if c == nil || c.entryFor(l).position != storePosition(l) {
+		return nil
+	}
+	return c.entryFor(l).record
 }
 
 // maxBypassNode is the maximum size in bytes of a node in the bypassCache. The node that was read last is exempt.
@@ -114,13 +129,13 @@ func (tx *Tx) readNodeBypassing(l *front.Loc) ([]byte, error) {
 		tx.bypassCache = new(bypassCache)
 	}
 	position := store.Position{Namespace: l.Space.Number, Slot: l.Slot, Hash: l.Hash}
-	cached := &tx.bypassCache[(l.Hash^l.Hash>>20)%uint64(len(tx.bypassCache))]
+	cached := tx.bypassCache.entryFor(l)
 	if cached.node != nil && cached.position == position {
 		return cached.node, nil
 	}
 	for i := range tx.bypassCache {
 		if len(tx.bypassCache[i].node) > maxBypassNode {
-			tx.bypassCache[i].node = nil
+			tx.bypassCache[i] = bypassedNode{}
 		}
 	}
 	record, found, err := tx.storedRecord(l)
@@ -138,7 +153,7 @@ func (tx *Tx) readNodeBypassing(l *front.Loc) ([]byte, error) {
 		entered := *l // l points into the node cache and must not be modified
 		return it.Value, tx.ks.insertRecordLocked(&entered, record, true)
 	}
-	cached.position, cached.node = position, it.Value
+	*cached = bypassedNode{position, record, it.Value}
 	return it.Value, nil
 }
 

@@ -620,6 +620,12 @@ func (h *collectionHome) Renew(keep []uint32) uint64 {
 	return number
 }
 
+// sweepLevel is the feature level from which collections remove many scattered elements in one pass.
+const sweepLevel = 12
+
+// MaySweep reports whether the collection may do so.
+func (h *collectionHome) MaySweep() bool { return h.tx.level >= sweepLevel }
+
 // readsPerNode approximates how often a node is read when its elements are removed one by one.
 const readsPerNode = 6
 

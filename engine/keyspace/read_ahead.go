@@ -57,6 +57,9 @@ func (tx *Tx) storedRecord(l *front.Loc) (record []byte, found bool, err error) 
 	if record, found = tx.ahead.take(storePosition(l)); found {
 		return record, true, nil
 	}
+	if record = tx.bypassCache.recordOf(l); record != nil {
+		return record, true, nil
+	}
 	began := tx.ks.fills.now()
 	defer tx.ks.fills.recordLoads(l.Space, 1, began)
 	defer tx.noteWait(began)
@@ -77,7 +80,7 @@ func (h *collectionHome) IsCold(id uint32) bool {
 		return h.keyCopy.nodes.isCold(h.lookupOf(id))
 	}
 	l := h.locate(id)
-	return !l.Known() && !l.Final() && h.tx.ahead.records[storePosition(l)] == nil
+	return !l.Known() && !l.Final() && h.tx.ahead.records[storePosition(l)] == nil && h.tx.bypassCache.recordOf(l) == nil
 }
 
 // LoadedNode implements collection.ReadAheader.

@@ -2,9 +2,7 @@ package scratch
 
 import (
 	"bufio"
-	"cmp"
 	"iter"
-	"slices"
 )
 
 // List is a sequence of records, each a 64-bit key and some bytes. All records are added before the first is read. A List belongs to one
@@ -23,6 +21,7 @@ type List struct {
 
 	tape      *tape
 	runs      []run
+	lastKey   uint64 // of the last run
 	maxRecord int
 }
 
@@ -56,7 +55,13 @@ func (l *List) Add(key uint64, parts ...[]byte) {
 	}
 	start := len(l.data)
 	for _, p := range parts {
+		if len(l.data)+len(p) > cap(l.data) {
+			l.data = grow(l.space, l.data, len(p), 1)
+		}
 		l.data = append(l.data, p...)
+	}
+	if len(l.index) == cap(l.index) {
+		l.index = grow(l.space, l.index, 1, recordOverhead)
 	}
 	l.index = append(l.index, record{key, start, len(l.data)})
 	l.maxRecord = max(l.maxRecord, len(l.data)-start)
@@ -64,6 +69,16 @@ func (l *List) Add(key uint64, parts ...[]byte) {
 	if l.space.exceeds(len(l.data) + recordOverhead*len(l.index)) {
 		l.flush()
 	}
+}
+
+// grow returns a copy of a buffer with room for n more elements of the given size. It doubles the capacity, as far as a list can use
+// it. append would copy a large buffer five times.
+func grow[T any](s Space, buffer []T, n, size int) []T {
+	capacity := 2 * cap(buffer)
+	if s.exceeds(capacity * size) {
+		capacity = s.MaxMemory / size
+	}
+	return append(make([]T, 0, max(capacity, len(buffer))+n), buffer...)
 }
 
 // Len returns the number of records.
@@ -103,18 +118,6 @@ func (l *List) Close() {
 	*l = List{space: l.space, compare: l.compare}
 }
 
-func (l *List) sort() {
-	if l.compare == nil {
-		return
-	}
-	slices.SortFunc(l.index, func(a, b record) int {
-		if a.key != b.key {
-			return cmp.Compare(a.key, b.key)
-		}
-		return cmp.Or(l.compare(l.data[a.start:a.end], l.data[b.start:b.end]), cmp.Compare(a.start, b.start), cmp.Compare(a.end, b.end))
-	})
-}
-
 func (l *List) yieldBuffered(yield func(uint64, []byte) bool) {
 	for _, r := range l.index {
 		if !yield(r.key, l.data[r.start:r.end:r.end]) {
@@ -136,10 +139,11 @@ func (l *List) flush() {
 	w := bufio.NewWriterSize(l.tape, writeBuffer)
 	l.yieldBuffered(recordWriter(w))
 	_ = w.Flush() // a tape never fails
-	if l.compare == nil {
-		l.runs = append(l.runs[:0], run{0, l.tape.size()})
+	if len(l.runs) > 0 && (l.compare == nil || l.lastKey < l.index[0].key) {
+		l.runs[len(l.runs)-1].end = l.tape.size()
 	} else {
 		l.runs = append(l.runs, run{start, l.tape.size()})
 	}
+	l.lastKey = l.index[len(l.index)-1].key
 	l.data, l.index = l.data[:0], l.index[:0]
 }

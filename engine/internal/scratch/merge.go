@@ -35,18 +35,27 @@ type cursor struct {
 	order  int // of the run among the merged ones
 	header [headerSize]byte
 	key    uint64
-	data   []byte
+	data   []byte // aliases the reader's buffer, or copied
+	copied []byte
 }
 
 // next reads the next record and reports whether there is one.
 func (c *cursor) next() (bool, error) {
+	if b, _ := c.reader.Peek(c.reader.Buffered()); len(b) >= headerSize {
+		if end := headerSize + int(binary.LittleEndian.Uint32(b[8:])); end <= len(b) {
+			c.key, c.data = binary.LittleEndian.Uint64(b), b[headerSize:end:end]
+			_, err := c.reader.Discard(end)
+			return true, err
+		}
+	}
 	if _, err := io.ReadFull(c.reader, c.header[:]); err == io.EOF {
 		return false, nil
 	} else if err != nil {
 		return false, err
 	}
 	size := int(binary.LittleEndian.Uint32(c.header[8:]))
-	c.key, c.data = binary.LittleEndian.Uint64(c.header[:]), slices.Grow(c.data[:0], size)[:size]
+	c.copied = slices.Grow(c.copied[:0], size)[:size]
+	c.key, c.data = binary.LittleEndian.Uint64(c.header[:]), c.copied
 	_, err := io.ReadFull(c.reader, c.data)
 	return err == nil, err
 }
@@ -121,5 +130,9 @@ func (l *List) before(a, b *cursor) bool {
 	if a.key != b.key {
 		return a.key < b.key
 	}
+	return l.breakTie(a, b)
+}
+
+func (l *List) breakTie(a, b *cursor) bool {
 	return cmp.Or(l.compare(a.data, b.data), a.order-b.order) < 0
 }

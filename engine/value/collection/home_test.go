@@ -90,6 +90,8 @@ func (m *memHome) Renew(keep []uint32) uint64 {
 	return m.NewCollection()
 }
 
+func (m *memHome) MaySweep() bool { return true }
+
 func (m *memHome) Unread(int, int64) {}
 func (m *memHome) Passed(int)        {}
 

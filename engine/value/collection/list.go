@@ -143,25 +143,10 @@ func (l *List) RemoveRange(from, to int) {
 		l.home.Drop()
 		return
 	}
-	t := l.tree()
-	if t.mayRemoveMany(to-from) && t.removeMany(span{from, to}) {
+	if t := l.tree(); t.removeSpan(span{from, to}) {
 		l.root.count -= to - from
 		l.saveRoot()
-		return
 	}
-	for left := to - from; left > 0; {
-		pos := t.seekRange(from, 1, left)
-		if !pos.ok {
-			return
-		}
-		n := t.remove(&pos, left)
-		if n == 0 {
-			return
-		}
-		left -= n
-		l.root.count -= n
-	}
-	l.saveRoot()
 }
 
 // Keep removes all elements outside [from, to). Removing the last element deletes the key.

@@ -105,6 +105,10 @@ type searchKey struct {
 	member []byte
 }
 
+func (k searchKey) compare(other searchKey) int {
+	return cmp.Or(cmp.Compare(k.major, other.major), bytes.Compare(k.member, other.member))
+}
+
 // hashKey returns the search key of a field or member in a tree that is ordered by hash.
 func (c *core) hashKey(m []byte) searchKey { return searchKey{c.home.Hash(m), m} }
 

@@ -27,6 +27,25 @@ func spansCover(spans []span, from, to int) bool {
 // mayRemoveMany reports whether a range of n elements may be large enough for removeMany.
 func (t *tree) mayRemoveMany(n int) bool { return n >= minBulkLeaves && t.root.heights[t.treeID] >= 2 }
 
+// removeSpan removes the elements in s, which must not be all. It returns false if a node was unavailable.
+func (t *tree) removeSpan(s span) bool {
+	if t.mayRemoveMany(s.to-s.from) && t.removeMany(s) {
+		return true
+	}
+	for left := s.to - s.from; left > 0; {
+		pos := t.seekRange(s.from, 1, left)
+		if !pos.ok {
+			return false
+		}
+		n := t.remove(&pos, left)
+		if n == 0 {
+			return false
+		}
+		left -= n
+	}
+	return true
+}
+
 // removeMany removes the elements in the spans, which must be in descending order. It returns false, and removes
 // nothing, if they cover too few leaves; the caller then removes the elements leaf by leaf. Removing all elements
 // removes the tree.

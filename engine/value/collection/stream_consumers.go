@@ -199,11 +199,17 @@ func (s *Stream) RemoveConsumer(g Group, name []byte, c Consumer) {
 		}
 		left = 0
 	}
-	if left > 0 && left == s.countGrouped(pending) { // no other consumer has pending entries
-		s.clearGrouped(held, held+1)
-		s.save()
-		s.clearGrouped(pending, pending+1)
-		left = 0
+	if left > 0 {
+		switch total := s.countGrouped(pending); {
+		case left == total: // no other consumer has pending entries
+			s.clearGrouped(held, held+1)
+			s.save()
+			s.clearGrouped(pending, pending+1)
+			left = 0
+		case s.prefersSweep(left, total/pendingPerLeaf):
+			s.sweepConsumer(g, c, total)
+			left = 0
+		}
 	}
 	for left > 0 {
 		some := s.firstKeys(held, 100)

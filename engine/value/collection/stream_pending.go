@@ -156,3 +156,32 @@ func (s *Stream) HeldCount(g Group, c Consumer) int {
 	s.load()
 	return s.countGrouped(majorIn(g.number, sectionHeld+uint64(c.number)))
 }
+
+// maxCountedHeld is the number of a consumer's pending entries that HeldCounts visits before it counts them by their ranks.
+const maxCountedHeld = 64
+
+// HeldCounts returns HeldCount for all consumers of a group, as a function. It spends no time on consumers without entries.
+func (s *Stream) HeldCounts(g Group) func(Consumer) int {
+	s.load()
+	counts := map[uint64]int{}
+	t, end := s.groups(), majorIn(g.number, 0)+1<<32
+	for next := majorIn(g.number, sectionHeld); next != end; {
+		pos, _ := s.seekGrouped(&t, next, nil)
+		next = end
+		t.walk(pos, 1, func(e []byte) bool {
+			major, _, _ := openGrouped(e)
+			if major >= end {
+				return false
+			}
+			counts[major]++
+			if counts[major] == maxCountedHeld {
+				next = major + 1
+			}
+			return next == end
+		})
+		if next != end {
+			counts[next-1] = max(s.countGrouped(next-1), maxCountedHeld)
+		}
+	}
+	return func(c Consumer) int { return counts[majorIn(g.number, sectionHeld+uint64(c.number))] }
+}

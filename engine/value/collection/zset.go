@@ -352,6 +352,10 @@ func (z *ZSet) RemoveRange(from, to int) {
 	if z.rebuildWithout(from, to) {
 		return
 	}
+	if z.prefersSweep(to-from, int(z.root.nodes)/2) {
+		z.sweepRange(from, to)
+		return
+	}
 	t, scores := z.tree(), z.scores()
 	t.willModify = true
 	for remaining := to - from; remaining > 0; {

@@ -205,6 +205,9 @@ func (c *Command) run(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if tx.WantsOverwrites() {
 		c.noteOverwrites(tx, args)
 	}
+	if len(c.Keys) > 0 && c.Flags&(RunsScript|TouchesAll) == 0 {
+		tx.AllowPauses()
+	}
 	if r := recordingOf(tx); r != nil {
 		r.run(c, tx, args, w)
 	} else if tx.TracesLoss() {

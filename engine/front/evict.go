@@ -205,7 +205,7 @@ func (f *Front) locateVictim(x *victim) (l Loc, ok bool) {
 }
 
 func (f *Front) isEvictable(seg *segment) bool {
-	return seg.table != 0 && f.spaces[seg.space] != nil && !f.spaces[seg.space].dead
+	return seg.table != 0 && f.spaces[seg.space] != nil && !f.spaces[seg.space].dead && !f.pins.Protects(seg.slot)
 }
 
 // drops reports whether an entry of the given rank is dropped. limit is the rank of the threshold.

@@ -82,6 +82,7 @@ type Front struct {
 	compactCursor int   // the next block of that slab to examine
 	sample        int   // the slab that pickSlab examined last
 	changes       changeSet
+	pins          Pins
 }
 
 // Space is the part of the front that belongs to one namespace. It holds either keys, or the nodes of large

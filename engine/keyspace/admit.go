@@ -11,8 +11,8 @@ import (
 // A long log entry admits readers and fills: it releases the latch between commands, and while a script computes. It
 // keeps shardLock.entry, so all other users of the lock still wait for its end. Invariants:
 //
-//   - The latch is released only where the entry may evict, so the entry holds no slice of the front that a fill could
-//     invalidate. Tx.Again takes the latch back before the next command.
+//   - Between commands, the entry holds no slice of the front that a fill could invalidate. Tx.Again takes the latch back before
+//     the next one. For the pauses within a command, see admit_pause.go.
 //   - An admitted read uses only keys that the entry has not changed so far, which the front records. So the read sees
 //     the state before the entry, and is ordered before it. No client has a reply from the entry yet.
 //   - Once the entry has emitted a keyspace event, a client may know of it, and all keys count as changed.
@@ -40,6 +40,7 @@ type admission struct {
 	// Only the applying goroutine uses these fields.
 	released bool // it does not hold the latch
 	commands int  // since it last released the latch
+	hook     PauseHook
 }
 
 func (ks *Keyspace) beginEntryLocked() {
@@ -76,12 +77,19 @@ func (ks *Keyspace) releaseLatch() {
 	}
 	a.released, a.commands = true, 0
 	ks.mu.Unlock()
+	if a.hook.Latched != nil {
+		a.hook.Latched(false)
+	}
 }
 
 func (ks *Keyspace) retakeLatch() {
 	if a := &ks.admission; a.released {
 		ks.mu.lockDuringEntry()
 		a.released = false
+		ks.front.Pins().SetInForce(false)
+		if a.hook.Latched != nil {
+			a.hook.Latched(true)
+		}
 	}
 }
 

@@ -93,12 +93,15 @@ func (tx *Tx) locateKey(sp *front.Space, key []byte) front.Loc {
 				a.next = i + 1
 				found := *l
 				found.Key = key
+				tx.pin(found.Slot)
 				return found
 			}
 			tries--
 		}
 	}
-	return f.Find(sp, Slot(key), tx.ks.hash(key), key)
+	slot := Slot(key)
+	tx.pin(slot)
+	return f.Find(sp, slot, tx.ks.hash(key), key)
 }
 
 // getExpectedString is the fast path of get for the reads of an event loop. It stores the key's entry in e if the key is

@@ -55,12 +55,17 @@ const (
 // has returned and all collections that it has opened. Handlers call it in loops over an unbounded number of keys.
 func (tx *Tx) Recycle() {
 	tx.pools.reset()
+	mayPause := tx.pause.allowed
+	tx.pause.allowed = false // feeds read values through another transaction, which pins nothing
 	tx.RecordChanges()
+	tx.pause.allowed = mayPause
 	switch tx.mode {
 	case Writing, Riding:
 		if tx.ks.frontFull() {
 			tx.ks.makeRoomLocked()
 		}
+		tx.unpinAll()
+		tx.safePoint()
 	case Detached:
 		tx.dropUndeclaredCopies()
 	}
@@ -70,9 +75,10 @@ func (tx *Tx) Recycle() {
 // If it finds nothing to evict, it searches again only after the front's size has changed, and not for each command.
 func (ks *Keyspace) makeRoomLocked() {
 	f := ks.front
-	for ks.frontFull() && ks.freeDeadLocked(nodeStep) {
+	mayFree := !f.Pins().InForce() // a paused command may still read what it has deleted
+	for mayFree && ks.frontFull() && ks.freeDeadLocked(nodeStep) {
 	}
-	for ks.frontFull() && f.Free(freeStep) {
+	for mayFree && ks.frontFull() && f.Free(freeStep) {
 	}
 	if !ks.frontFull() || f.Live()-f.DirtyBytes() < ks.budget.Load()/2 { // the few clean entries are in use
 		return
@@ -171,19 +177,23 @@ func (tx *Tx) Scratch() scratch.Space {
 	}
 	if tx.scratch == nil {
 		tx.scratch = &scratch.Owner{Fail: tx.fail}
+		if tx.admitsReaders {
+			tx.scratch.Pauser = (*scratchPauser)(tx)
+		}
 	}
 	return scratch.Space{Dir: tx.ks.spillDir, MaxMemory: int(size), Owner: tx.scratch}
 }
 
 // EndCommand closes the temporary files of a command whose handler has returned, and counts its changes.
 func (tx *Tx) EndCommand() {
+	if tx.scratch != nil {
+		tx.scratch.Close()
+	}
+	tx.pause.allowed = false
 	if tx.toSplit != nil {
 		tx.splitChanged()
 	}
 	tx.endChanges()
-	if tx.scratch != nil {
-		tx.scratch.Close()
-	}
 }
 
 // Scratch returns the scratch space in which the collection sorts its elements.

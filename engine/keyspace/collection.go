@@ -248,7 +248,7 @@ func (h *collectionHome) Root() ([]byte, value.Encoding) {
 
 // ResizeRoot implements collection.Home.
 func (h *collectionHome) ResizeRoot(n int, enc value.Encoding) []byte {
-	h.tx.Touched(h.db, h.key)
+	h.tx.reportChange(h.db, h.key)
 	if h.kind == value.Set && value.HasDeadlines(h.kind, enc, n) {
 		h.tx.StoresLater()
 	}
@@ -308,7 +308,7 @@ func (h *collectionHome) Drop() {
 	h.tx.beforeWrite()
 	if l, _, live := h.find(); live {
 		h.tx.remove(h.db, &l)
-		h.tx.Touched(h.db, h.key)
+		h.tx.reportChange(h.db, h.key)
 		h.tx.notify.lastChange = keyRemoved
 	}
 }
@@ -406,6 +406,7 @@ func (h *collectionHome) findNode(id uint32) (l *front.Loc, node []byte, live bo
 
 // locate returns the location of a node of the collection, without loading it.
 func (h *collectionHome) locate(id uint32) *front.Loc {
+	h.tx.pin(h.placement.slot)
 	return &h.tx.locateNode(h.placement.nodes, h.placement.slot, front.NodeHash(h.number, id)).loc
 }
 
@@ -463,6 +464,7 @@ func (h *collectionHome) Node(id uint32) []byte {
 	if h.tx.mode == Trying && (h.tx.nodesRead > maxTrialNodes || h.tx.Exhausted()) {
 		panic(commandEnd{})
 	}
+	h.tx.safePoint()
 	l, node, live := h.readNode(id)
 	if !live {
 		if !h.tx.cold {
@@ -482,7 +484,7 @@ func (h *collectionHome) Node(id uint32) []byte {
 
 // WriteNode implements collection.Home.
 func (h *collectionHome) WriteNode(id uint32) []byte {
-	h.tx.Touched(h.db, h.key)
+	h.tx.reportChange(h.db, h.key)
 	h.trackNodeChange(id)
 	l, node, live := h.findNode(id)
 	if !live {
@@ -501,7 +503,7 @@ const dummyNodeSize = 8 << 10
 // ResizeNode implements collection.Home.
 func (h *collectionHome) ResizeNode(id uint32, n int) []byte {
 	h.chargeVisit(effortOfNode)
-	h.tx.Touched(h.db, h.key)
+	h.tx.reportChange(h.db, h.key)
 	h.trackNodeChange(id)
 	l, node, live := h.findNode(id)
 	if !live {
@@ -542,6 +544,7 @@ func (h *collectionHome) NewCollection() uint64 {
 // AddNode implements collection.Home.
 func (h *collectionHome) AddNode(id uint32, n int) []byte {
 	h.tx.beforeWrite()
+	h.tx.safePoint()
 	h.trackNodeChange(id)
 	ks := h.tx.ks
 	l := *h.locate(id)
@@ -562,6 +565,7 @@ func (h *collectionHome) HasNode(id uint32) bool {
 		}
 		return node != nil
 	}
+	h.tx.safePoint()
 	_, _, live := h.readNode(id)
 	return live
 }
@@ -571,8 +575,9 @@ func (h *collectionHome) RemoveNode(id uint32) { h.RemoveUnreadNode(id) }
 
 // RemoveUnreadNode implements collection.Sizer. Of a cold node, it reads only the head.
 func (h *collectionHome) RemoveUnreadNode(id uint32) (size int) {
+	h.tx.safePoint()
 	h.chargeVisit(effortOfNode)
-	h.tx.Touched(h.db, h.key)
+	h.tx.reportChange(h.db, h.key)
 	h.trackNodeChange(id)
 	f, l := h.tx.ks.front, *h.locate(id)
 	live := h.placement.nodes.SlotLen(h.placement.slot) > 0
@@ -604,7 +609,7 @@ func (h *collectionHome) RemoveUnreadNode(id uint32) (size int) {
 
 // Renew implements collection.Home.
 func (h *collectionHome) Renew(keep []uint32) uint64 {
-	h.tx.Touched(h.db, h.key)
+	h.tx.Touched(h.db, h.key) // the root keeps the old number until the caller saves it
 	old := *h
 	number := h.NewCollection()
 	for _, id := range keep {
@@ -690,7 +695,7 @@ func (tx *Tx) Move(fromDB int, from []byte, toDB int, to []byte) {
 	}
 	e := entryOf(it)
 	e.Value = bytes.Clone(e.Value)
-	tx.Touched(fromDB, from)
+	tx.reportChange(fromDB, from)
 	at := tx.ks.takePlacementLocked(&l)
 	if fromDB != toDB {
 		l.Space.TransferSize(tx.ks.mu.dbs[toDB], tx.ks.collectionBytesLocked(at, e.Value, l.Space, tx.ks.mu.dbs[toDB]))

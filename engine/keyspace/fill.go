@@ -149,7 +149,7 @@ func (tx *Tx) load(l *front.Loc) error {
 }
 
 // noteWait records that the transaction has waited for the store since the given time. After a slow read, Apply admits
-// readers before its next command, so that they wait for one command at most.
+// readers at its next safe point or command.
 func (tx *Tx) noteWait(began time.Duration) {
 	tx.recentWaits.add(&tx.ks.fills, began)
 	if tx.storeWaits++; !tx.ks.fills.wasSlow(began) {
@@ -157,6 +157,7 @@ func (tx *Tx) noteWait(began time.Duration) {
 	}
 	if tx.diskWaits++; tx.admitsReaders {
 		tx.ks.admission.commands = admitInterval
+		tx.pause.hasWaited, tx.pause.pointsLeft = true, 0
 	}
 }
 
@@ -228,11 +229,11 @@ func (ks *Keyspace) fetchKey(sp *front.Space, key []byte) error {
 }
 
 // withEpoch runs fn under the exclusive lock if the slot's epoch still equals epoch. done is false if the epoch has
-// changed and the caller should retry. If the namespace has been dropped, done is true but fn is not called.
+// changed and the caller should retry. If the namespace has been dropped or the slot is pinned, done is true but fn is not called.
 func (ks *Keyspace) withEpoch(sp *front.Space, slot uint16, epoch uint32, fn func() error) (done bool, err error) {
 	ks.mu.lockDuringEntry()
 	defer ks.publishAndUnlock()
-	if sp.Dead() {
+	if sp.Dead() || ks.front.Pins().Protects(slot) {
 		return true, nil
 	}
 	if sp.Epoch(slot) != epoch {

@@ -271,7 +271,7 @@ func (ks *Keyspace) insertRecords(b *fillBuffers, complete bool) (err error) {
 	settled, pending := ks.mu.settleSteps != b.settleSteps, b.reads[:0]
 	for i := range b.reads {
 		r := &b.reads[i]
-		if r.space.Dead() {
+		if r.space.Dead() || ks.front.Pins().Protects(r.slot) {
 			continue
 		}
 		switch l := ks.front.Find(r.space, r.slot, r.hash, r.key); {

@@ -36,7 +36,7 @@ func (tx *Tx) afterUnwinding(mode Mode, cause any) {
 	}
 	if tx.admitsReaders { // a script may have released the latch, and published its progress
 		tx.ks.retakeLatch()
-		tx.ks.stubs.scope = 0
+		tx.ks.stubs.scope, tx.pause.allowed = 0, false
 		tx.LongScripts().Current.Store(nil)
 	}
 	tx.wouldChange = tx.wouldChange || tx.triesWrites

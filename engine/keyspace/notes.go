@@ -125,6 +125,7 @@ func (tx *Tx) findNote(db int, l *front.Loc) (at front.Loc, it front.Item, found
 	if sp.SlotLen(l.Slot) == 0 {
 		return at, it, false
 	}
+	tx.pin(l.Slot)
 	if at = tx.ks.front.Find(sp, l.Slot, l.Hash, l.Key); !tx.fetchEntry(&at) {
 		return at, it, false
 	}

@@ -71,6 +71,14 @@ type Look func(db int, key []byte) (exists, due bool)
 // Touched notifies observers and exports that a command changed a key. The transaction's write methods call it
 // automatically. A handler calls it only where Redis counts a change although nothing changed.
 func (tx *Tx) Touched(db int, key []byte) {
+	tx.reportChange(db, key)
+	if tx.admitsReaders {
+		tx.ks.front.NoteKeyChanged(tx.ks.hash(key))
+	}
+}
+
+// reportChange is Touched for a change that reaches the front before the next safe point.
+func (tx *Tx) reportChange(db int, key []byte) {
 	tx.beforeWrite()
 	tx.keyChanged(db, key)
 	if tx.expiringFields { // observers get Reaped instead

@@ -114,8 +114,7 @@ func (h *collectionHome) LoadNodes(ids []uint32) {
 		h.keyCopy.nodes.readAhead(lookups)
 	case tx.mayWait():
 		began := tx.ks.fills.now()
-		tx.ahead.read(lookups, tx.ks.store.GetBatch)
-		tx.noteWait(began)
+		tx.readBatch(len(lookups), func() { tx.ahead.read(lookups, tx.ks.store.GetBatch) })
 		tx.ks.fills.recordLoads(h.placement.nodes, len(lookups), began)
 	default:
 		for _, l := range lookups {
@@ -132,15 +131,15 @@ func (h *collectionHome) LoadSizes(ids []uint32) {
 	if len(lookups) < 2 {
 		return
 	}
-	defer tx.noteWait(tx.ks.fills.now())
 	tx.ahead.sizes = make(map[store.Position]int, len(lookups))
-	_ = tx.ks.store.GetHeadBatch(lookups, func(i int, head store.Head) error {
+	keepSize := func(i int, head store.Head) error {
 		_, size, err := decodeHead(head)
 		if err == nil {
 			tx.ahead.sizes[lookups[i].Position] = size
 		}
 		return err
-	})
+	}
+	tx.readBatch(len(lookups), func() { _ = tx.ks.store.GetHeadBatch(lookups, keepSize) })
 }
 
 // coldLookups returns the lookups of the cold nodes among ids.

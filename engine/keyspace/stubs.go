@@ -216,7 +216,7 @@ func (ks *Keyspace) insertHeads(b *fillBuffers, heads []store.Head) (err error) 
 	defer ks.publishAndUnlock()
 	remaining := b.reads[:0]
 	for i, r := range b.reads {
-		if r.space.Dead() || r.space.Epoch(r.slot) != r.epoch {
+		if r.space.Dead() || r.space.Epoch(r.slot) != r.epoch || ks.front.Pins().Protects(r.slot) {
 			continue
 		}
 		l := ks.front.Find(r.space, r.slot, r.hash, r.key)

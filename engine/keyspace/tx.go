@@ -92,7 +92,8 @@ type Tx struct {
 	stop           func() error
 	diskTimer      diskTimer // Detached
 
-	admitsReaders bool  // see AllowReaders
+	admitsReaders bool // see AllowReaders
+	pause         pauseState
 	yieldedModes  uint8 // see Yielded
 	changes       changeCount
 
@@ -173,6 +174,8 @@ func (tx *Tx) Begin(ks *Keyspace, mode Mode, db int, now int64, seed uint64) {
 func (tx *Tx) Again(mode Mode, db int) {
 	if tx.admitsReaders {
 		tx.ks.beforeCommand()
+		tx.unpinAll()
+		tx.pause.allowed = false
 	}
 	tx.mode, tx.db, tx.cold, tx.due, tx.countedHash = mode, db, false, false, 0
 	tx.wouldChange, tx.nested, tx.called, tx.effortLimit = false, false, false, 0
@@ -472,12 +475,13 @@ func (tx *Tx) remove(db int, l *front.Loc) {
 // Put stores e at key, replacing any existing value and TTL. e.Value may alias a value that Get returned.
 func (tx *Tx) Put(db int, key []byte, e Entry) {
 	tx.beforeWrite()
+	tx.safePoint()
 	tx.effort += effortOfWriting * len(e.Value)
 	tx.beforeReplace(db, key)
 	tx.traceWrite(db, key, true)
 	tx.skipValue(db, key)
 	l, old, live := tx.find(db, key)
-	tx.Touched(db, key)
+	tx.reportChange(db, key)
 	if !live {
 		tx.notifyCreated(db, key)
 	} else if old.Enc == value.Large {
@@ -529,7 +533,7 @@ func (tx *Tx) Grow(db int, key []byte, n int, enc value.Encoding) []byte {
 		tx.fail(err)
 		return make([]byte, n)
 	}
-	tx.Touched(db, key)
+	tx.reportChange(db, key)
 	return b
 }
 
@@ -544,7 +548,7 @@ func (tx *Tx) Delete(db int, key []byte) bool {
 		return false
 	}
 	tx.remove(db, &l)
-	tx.Touched(db, key)
+	tx.reportChange(db, key)
 	tx.notify.lastChange = keyRemoved
 	return true
 }

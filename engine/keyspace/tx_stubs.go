@@ -59,6 +59,7 @@ func (tx *Tx) skipValue(db int, key []byte) {
 
 // insertPlaceholder fills the cold key at l with the stub's type and TTL, and an empty value; see skipValue.
 func (tx *Tx) insertPlaceholder(l *front.Loc, s *stub) {
+	tx.ks.front.NoteKeyChanged(l.Hash)
 	if err := tx.ks.front.Fill(l, s.item(), tx.ks.filledUse()); err != nil {
 		tx.fail(err)
 	}

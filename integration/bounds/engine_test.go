@@ -170,6 +170,9 @@ func hashValues(t *testing.T, e *engine.Engine, keys ...string) uint64 {
 	return w.hash
 }
 
+// meter is told of the bytes that a command reads from files and writes to its reply.
+type meter interface{ event(size int) }
+
 // heapMeter measures the peak of the live heap. It collects garbage and samples the heap while the command waits for it: when the command
 // reads a file, changes a key or writes its reply. So the result does not depend on when the collector happens to run.
 type heapMeter struct {
@@ -228,7 +231,7 @@ func (m *heapMeter) Swapping(int, int, keyspace.Look) {}
 
 type meteredFS struct {
 	vfs.FS
-	meter *heapMeter
+	meter meter
 }
 
 func (fs meteredFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
@@ -241,7 +244,7 @@ func (fs meteredFS) Open(name string, options ...vfs.OpenOption) (vfs.File, erro
 
 type meteredFile struct {
 	vfs.File
-	meter *heapMeter
+	meter meter
 }
 
 func (f meteredFile) ReadAt(p []byte, offset int64) (int, error) {
@@ -255,14 +258,22 @@ func (f meteredFile) Fd() uintptr { return vfs.InvalidFd }
 // summary is a reply.Writer that keeps only a hash of the reply, its size and its first error.
 type summary struct {
 	reply.Writer
-	meter *heapMeter
+	meter meter
 	hash  uint64
 	size  int
 	err   string
+
+	onBegin func() // if set, is called before each command of an entry
 }
 
-func (s *summary) Begin(int) reply.Writer { return s }
-func (s *summary) End(int)                {}
+func (s *summary) Begin(int) reply.Writer {
+	if s.onBegin != nil {
+		s.onBegin()
+	}
+	return s
+}
+
+func (s *summary) End(int) {}
 
 func (s *summary) Bulk(b []byte) {
 	s.meter.event(len(b))

@@ -49,6 +49,8 @@ type enginePath struct {
 	run   func(r *run)
 	// hasNoClient is set if the reply is discarded, and the reads may be skipped.
 	hasNoClient bool
+	// evicts is set if the path changes the residency.
+	evicts bool
 }
 
 var (
@@ -59,6 +61,7 @@ var (
 		{name: "behind a write in a batch", suits: always, run: func(r *run) { r.inBatch(marker) }},
 		{name: "behind a write, or else on a view", suits: (*run).onlyReads, run: func(r *run) { r.withCapture(engine.NoView) }},
 		{name: "on a view behind a write", suits: (*run).onlyReads, run: func(r *run) { r.withCapture(engine.ViewAlways) }},
+		{name: "with a pause at every safe point", suits: (*run).writes, run: (*run).withPauses, evicts: true},
 		{name: "in a replay", suits: (*run).writes, run: (*run).inReplay, hasNoClient: true},
 		{name: "on the loop", suits: (*run).mayRunAsRead, run: (*run).onLoop},
 		{name: "on a worker", suits: (*run).mayRunAsRead, run: (*run).onWorker},
@@ -115,6 +118,37 @@ func (r *run) inBatch(writes ...[]string) {
 	r.discardReply()
 	b := r.batch(writes...)
 	r.check(r.Apply(requestIndex, 1, b.Seal(r.header()), b))
+}
+
+// withPauses admits an eviction, a fill and a reader at every safe point of the request.
+func (r *run) withPauses() {
+	keys := append([]keyspace.Key{{DB: markerDB, Key: []byte(marker[1])}}, storedKeys...)
+	r.Keys().SetPauseHook(keyspace.PauseHook{Always: true, Paused: func(evict func()) {
+		evict()
+		r.check(r.Keys().Fetch(keys))
+		r.readDuringPause()
+	}})
+	defer r.Keys().SetPauseHook(keyspace.PauseHook{})
+	r.inBatch()
+}
+
+// readDuringPause reads the keys that the request has not changed, and checks that the others would wait.
+func (r *run) readDuringPause() {
+	reader := r.NewReader()
+	reader.Begin(requestTime, 1)
+	defer reader.End()
+	for _, key := range []string{firstKey, secondKey, newKey} {
+		args := argsOf([]string{"TYPE", key})
+		row := command.Lookup(args[0])
+		if reader.Conflicts(row, 0, args) {
+			continue
+		}
+		if r.changes.modified["0/"+key] {
+			r.t.Errorf("%v admits a read of %s, which it has reported as modified", r.combination, key)
+		}
+		_, err := reader.Do(row, 0, args, reply.Discard)
+		r.check(err)
+	}
 }
 
 // readTaker is a lastReply that implements engine.ReadTaker.

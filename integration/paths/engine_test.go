@@ -178,6 +178,8 @@ func (m *matrix) hasEssentials(c call) bool {
 
 func (m *matrix) isEssential(c combination) bool {
 	switch {
+	case c.path.evicts && m.representation.large && c.form == alone && c.residency == cold:
+		return true
 	case !m.hasEssentials(c.call):
 		return false
 	case m.unsplit == nil:
@@ -201,11 +203,11 @@ func (m *matrix) comparePaths(c combination, got, want outcome) {
 	if c.path.hasNoClient {
 		return
 	}
-	if !describesReplica(c.call) || c.residency == resident {
+	if !describesReplica(c.call) || c.staysResident() {
 		m.compare(c, "reply", got.reply, want.reply)
 	}
 	m.compare(c, "lookups", got.lookups, want.lookups)
-	if c.residency == resident {
+	if c.staysResident() {
 		m.compare(c, "accessed keys", got.accessed, want.accessed)
 	}
 	if got.countsEffort || got.steps > want.steps {
@@ -223,6 +225,7 @@ func (m *matrix) checkColdReads(c combination, o outcome) {
 	const maxKeys = 5                                                                    // the stored keys, the new one, a script's result and the marker
 	findsAllKeys := c.form == inTransaction && readsOnlyItsKeys(c.call) && o.misses == 0 // a view asks the store for missing ones
 	switch {
+	case c.path.evicts:
 	case c.residency == resident && findsAllKeys:
 		m.compare(c, "cold reads", o.coldReads.Keys+o.coldReads.Blocking, int64(0))
 	case c.residency == cold && o.hits > 0 && o.coldReads.Keys == 0:

@@ -159,6 +159,8 @@ type combination struct {
 	delay     int64  // of its entry after requestTime, in milliseconds
 }
 
+func (c combination) staysResident() bool { return c.residency == resident && !c.path.evicts }
+
 func (c combination) String() string {
 	return fmt.Sprintf("%v %s, %s, %s, seed %d", c.call, c.form.name, c.residency.name, c.path.name, c.seed)
 }
@@ -241,7 +243,7 @@ func (r *run) execute() outcome {
 	if r.ranInApply && r.writes() {
 		o.digest = r.digest()
 	}
-	r.isIntact = r.residency == resident && o.digest == r.stored && len(r.changes.modified) == 0 && r.delay == 0
+	r.isIntact = r.staysResident() && o.digest == r.stored && len(r.changes.modified) == 0 && r.delay == 0
 	return o
 }
 

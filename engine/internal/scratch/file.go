@@ -22,12 +22,42 @@ type Space struct {
 
 // Owner tracks the files of one command, and its errors.
 type Owner struct {
-	Fail  func(error) // is called if a file cannot be read; the command's result is then incomplete
-	files []*os.File
+	Fail   func(error) // is called if a file cannot be read; the command's result is then incomplete
+	Pauser Pauser      // may be nil
+	files  []*os.File
+}
+
+// Pauser lets a command admit readers while it works on its lists.
+type Pauser interface {
+	// SafePoint is called regularly while a list is read.
+	SafePoint()
+	// Pause and Resume surround long work that uses only a list.
+	Pause()
+	Resume()
+}
+
+const (
+	// bytesPerSafePoint is the size of the records, with their overhead, between two safe points.
+	bytesPerSafePoint = 4 << 10
+	// minUnlatchedBytes is the size from which work on a list is long.
+	minUnlatchedBytes = 256 << 10
+)
+
+// unlatched calls work, which processes the given number of bytes.
+func (s Space) unlatched(bytes int, work func()) {
+	if bytes >= minUnlatchedBytes && s.Owner != nil && s.Owner.Pauser != nil {
+		s.Owner.Pauser.Pause()
+		defer s.Owner.Pauser.Resume()
+	}
+	work()
 }
 
 // Close closes all files. The lists, arrays and sets that had any are invalid afterwards.
 func (o *Owner) Close() {
+	if len(o.files) > 0 && o.Pauser != nil { // freeing the pages of a large file takes long
+		o.Pauser.Pause()
+		defer o.Pauser.Resume()
+	}
 	for _, f := range o.files {
 		_ = f.Close() // the contents are no longer needed
 	}

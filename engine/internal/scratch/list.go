@@ -66,10 +66,12 @@ func (l *List) Add(key uint64, parts ...[]byte) {
 	l.index = append(l.index, record{key, start, len(l.data)})
 	l.maxRecord = max(l.maxRecord, len(l.data)-start)
 	l.count++
-	if l.space.exceeds(len(l.data) + recordOverhead*len(l.index)) {
-		l.flush()
+	if size := l.bufferedBytes(); l.space.exceeds(size) {
+		l.space.unlatched(size, l.flush)
 	}
 }
+
+func (l *List) bufferedBytes() int { return len(l.data) + recordOverhead*len(l.index) }
 
 // grow returns a copy of a buffer with room for n more elements of the given size. It doubles the capacity, as far as a list can use
 // it. append would copy a large buffer five times.
@@ -78,7 +80,8 @@ func grow[T any](s Space, buffer []T, n, size int) []T {
 	if s.exceeds(capacity * size) {
 		capacity = s.MaxMemory / size
 	}
-	return append(make([]T, 0, max(capacity, len(buffer))+n), buffer...)
+	s.unlatched(len(buffer)*size, func() { buffer = append(make([]T, 0, max(capacity, len(buffer))+n), buffer...) })
+	return buffer
 }
 
 // Len returns the number of records.
@@ -86,18 +89,31 @@ func (l *List) Len() int { return l.count }
 
 // All yields the records in order. The bytes are valid until the next record is yielded. All may be called repeatedly.
 func (l *List) All() iter.Seq2[uint64, []byte] {
-	return func(yield func(uint64, []byte) bool) {
+	return func(consume func(uint64, []byte) bool) {
+		passed := 0
+		yield := func(key uint64, b []byte) bool {
+			passed += len(b) + recordOverhead
+			if o := l.space.Owner; passed >= bytesPerSafePoint && o != nil && o.Pauser != nil {
+				o.Pauser.SafePoint()
+				passed = 0
+			}
+			return consume(key, b)
+		}
 		if l.tape == nil {
 			if !l.sorted {
-				l.sort()
+				l.space.unlatched(l.bufferedBytes(), l.sort)
 				l.sorted = true
 			}
 			l.yieldBuffered(yield)
 			return
 		}
-		l.flush()
-		l.data, l.index = nil, nil
-		if err := l.reduceRuns(); err != nil {
+		var err error
+		l.space.unlatched(int(l.tape.size()), func() {
+			l.flush()
+			l.data, l.index = nil, nil
+			err = l.reduceRuns()
+		})
+		if err != nil {
 			l.space.fail(err)
 		} else if err := l.merge(l.runs, yield); err != nil {
 			l.space.fail(err)
@@ -114,7 +130,9 @@ func (l *List) Values() iter.Seq[[]byte] {
 
 // Close releases the list's memory and file before the end of the command. The list is empty afterwards.
 func (l *List) Close() {
-	l.tape.close()
+	if l.tape != nil {
+		l.space.unlatched(int(l.tape.size()), l.tape.close)
+	}
 	*l = List{space: l.space, compare: l.compare}
 }
 

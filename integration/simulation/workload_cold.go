@@ -30,6 +30,15 @@ const (
 	// coldTakeScript rotates the list, and counts a run in the keys that it computes.
 	coldTakeScript = `local job = string.match(redis.call('LMOVE', KEYS[1], KEYS[1], 'LEFT', 'RIGHT'), '^%d+')
 	return job .. ' ' .. redis.call('HINCRBY', 'cold:{c}job:' .. job, 'runs', 1) .. ' ' .. redis.call('INCR', 'cold:{c}total')`
+	// coldAuditScript reads all ARGV[1] jobs, for which it looks ahead, and trims a sorted set of their runs by a sweep. It returns 0.
+	coldAuditScript = `local sum, ranks = 0, 'cold:{c}ranks'
+	for job = 0, ARGV[1] - 1 do
+		local runs = redis.call('HGET', 'cold:{c}job:' .. job, 'runs')
+		redis.call('ZADD', ranks, runs, job, runs, job .. string.rep('z', 70))
+		sum = sum + runs
+	end
+	redis.call('ZREMRANGEBYRANK', ranks, 0, ARGV[1] - 1)
+	return tostring(math.abs(sum - (redis.call('GET', 'cold:{c}total') or 0)) + math.abs(redis.call('ZINTERCARD', 2, ranks, ranks) - ARGV[1]))`
 )
 
 // coldScripts runs scripts with computed keys, and reads of a range, while its keys keep leaving memory. The disks of some
@@ -65,6 +74,9 @@ func (w *coldScripts) run(stop <-chan struct{}) {
 		if steps++; steps%stepsPerReload == 1 {
 			pick(rng, w.owner.source.Members...).makeKeysCold()
 		}
+		if steps%stepsPerReload == 2 && w.err == nil {
+			w.err = w.audit()
+		}
 		if wrong, _ := w.step(); w.err == nil { // faults explain failed commands
 			w.err = wrong
 		}
@@ -88,6 +100,15 @@ func (w *coldScripts) step() (wrong, failed error) {
 		wrong = checkRotation(ring.Elements)
 	}
 	return wrong, errors.Join(append(errs, err)...)
+}
+
+// audit returns an error if coldAuditScript runs and finds a difference.
+func (w *coldScripts) audit() error {
+	reply, err := w.client.do(eval(coldAuditScript, coldRing, strconv.Itoa(coldJobs))...)
+	if err == nil && reply.Text != "0" {
+		return fmt.Errorf("the audit of the cold jobs is off by %q", reply.Text)
+	}
+	return nil
 }
 
 // checkRotation returns an error unless the list has all jobs in cyclic order.

@@ -42,8 +42,11 @@ func TestGrowthPage(t *testing.T) {
 	}
 }
 
+// printingCommand matches a shell command with a comment that gives a part of its output.
+var printingCommand = regexp.MustCompile(`(?m)^(.*\S) +# prints ([^'\n]+)$`)
+
 // runPage runs all sh blocks of manual pages in order, in one shell that exits at the first failure, and returns the output. Their
-// ports are replaced with free ones.
+// ports are replaced with free ones. A command also fails if it does not print what its comment promises.
 func runPage(t *testing.T, names ...string) string {
 	t.Helper()
 	spawn.Program(t, "redis-cli")
@@ -66,7 +69,7 @@ func runPage(t *testing.T, names ...string) string {
 		if !ended {
 			t.Fatalf("block %d is not terminated", i)
 		}
-		script += code + "\n"
+		script += printingCommand.ReplaceAllString(code, `printed=$$($1); grep -F -- '$2' <<<"$$printed"`) + "\n"
 	}
 	script = strings.ReplaceAll(script, "700", nodes.LocalPortPrefix(t))
 	script = strings.ReplaceAll(script, "--settled\n", "--settled --timeout "+pageTimeout.String()+"\n") // the default of 30 seconds can be too short on a busy machine

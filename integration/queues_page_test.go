@@ -3,7 +3,6 @@ package integration
 import (
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,24 +11,16 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// Runs the producer and the worker at the start of docs/queues.md, and kills the server while a job is in progress.
+// Runs the producer and the worker of docs/guide/queue.md, and kills the server while a job is in progress.
 func TestFirstQueue(t *testing.T) {
 	long.Test(t, "runs a page of the manual, including its waits")
 	t.Parallel()
 	python := pythonWithRedis(t)
-	page, err := os.ReadFile(filepath.Join("..", "docs", "queues.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	blocks := strings.Split(string(page), "```python\n")[1:]
-	if len(blocks) != 2 {
-		t.Fatalf("the page has %d programs, want a producer and a worker", len(blocks))
-	}
+	blocks := pageBlocks(t, "guide/queue.md", "python", 2)
 	s := startLarder(t)
 	// The test supplies the worker's input, and so decides how long each job takes.
-	adapt := strings.NewReplacer("6379", strconv.Itoa(s.Port), "time.sleep(0.3)", "input()", "time.sleep(1)", "time.sleep(0.05)")
-	program := func(block string) *exec.Cmd {
-		code, _, _ := strings.Cut(block, "```")
+	adapt := strings.NewReplacer(guidePort, strconv.Itoa(s.Port), "time.sleep(0.3)", "input()", "time.sleep(1)", "time.sleep(0.05)")
+	program := func(code string) *exec.Cmd {
 		return exec.Command(python, "-c", adapt.Replace(code))
 	}
 	if out, err := nodes.Run(program(blocks[0]), toolTimeout); err != nil {

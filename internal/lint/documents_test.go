@@ -31,11 +31,18 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-// TestReadmeListsEveryPage checks that the README links to every page in docs.
-func TestReadmeListsEveryPage(t *testing.T) {
+// TestIndexListsEveryPage checks that the manual's index links to every page in docs, and the README to the index and the guide.
+func TestIndexListsEveryPage(t *testing.T) {
+	const indexName = "docs/README.md"
+	index := document(t, indexName)
 	readme := document(t, "README.md")
 	for _, name := range filesOf(t, ".md") {
-		if path.Dir(name) == "docs" && !strings.Contains(readme, "]("+name+")") {
+		page, inManual := strings.CutPrefix(name, "docs/")
+		if inManual && name != indexName && !strings.Contains(index, "]("+page+")") {
+			t.Errorf("%s does not list %s", indexName, page)
+		}
+		belongsInReadme := name == indexName || path.Dir(name) == "docs/guide"
+		if belongsInReadme && !strings.Contains(readme, "]("+name+")") {
 			t.Errorf("README.md does not list %s", name)
 		}
 	}

@@ -2,7 +2,8 @@
 //
 // Each table estimates its own size. Several times a second, the node adds them up, takes the sum from the memory of its fronts,
 // and gives a limit to the tables that can shed entries (server/internal/limits/memory). Such a table enforces its limit whenever it
-// grows. A new table needs a Kind, an entry in the node's list, a test with package heapsize, and a row in docs/sizing.md.
+// grows. A new table needs a Kind, an entry in the node's list, a test with package heapsize, and a row in
+// server/internal/limits/governor/DESIGN.md.
 package tables
 
 import "sync/atomic"

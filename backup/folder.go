@@ -27,10 +27,14 @@ type Folder struct {
 	mu          lock.Leaf       // held while directories are created or removed
 	syncedDirs  map[string]bool // directories whose entries in their parents are known to be durable
 	stuck       *atomic.Int32   // abandoned operations (folder_timeout.go); nil if operations are never abandoned
+	pace        func(bytes int) // or nil
 }
 
 // OpenFolder returns a bucket for dir. The directory is created when the first object is stored.
 func OpenFolder(fs vfs.FS, dir string) *Folder { return &Folder{fs: fs, dir: dir} }
+
+// PaceWrites sets a function that is called before each write of a part of a file, and may sleep. It must precede all other calls.
+func (f *Folder) PaceWrites(pace func(bytes int)) { f.pace = pace }
 
 // Describe implements Bucket.
 func (f *Folder) Describe() string { return redact.Location(f.dir) } // dir may be a mistyped URL
@@ -82,16 +86,22 @@ func (f *Folder) publish(tmpPath, name string, ifAbsent bool) error {
 	return f.fs.Rename(tmpPath, name) // some file systems do not support hard links
 }
 
+// writeStep is how many bytes are written, and handed to the device, at a time.
+const writeStep = 256 << 10
+
 // writeFile creates a file with the given contents and syncs it.
 func (f *Folder) writeFile(name string, data []byte) error {
 	to, err := f.fs.Create(name, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
-	to = vfs.NewSyncingFile(to, vfs.SyncingFileOptions{BytesPerSync: 1 << 20}) // one long sync would delay a log on the same disk
-	piece := make([]byte, min(len(data), 256<<10))                             // vfs.File.Write may modify its argument
+	to = vfs.NewSyncingFile(to, vfs.SyncingFileOptions{BytesPerSync: writeStep}) // one long sync would delay a log on the same disk
+	piece := make([]byte, min(len(data), writeStep))                             // vfs.File.Write may modify its argument
 	for len(data) > 0 {
 		n := copy(piece, data)
+		if f.pace != nil {
+			f.pace(n)
+		}
 		if _, err := to.Write(piece[:n]); err != nil {
 			return errors.Join(err, to.Close())
 		}

@@ -127,9 +127,10 @@ type CaptureOptions struct {
 	// the reply.
 	Brief bool
 	Args  [][]byte // if set, they replace the arguments of a script, to give it another budget
-	// Stop and OnDiskWait are those of ReadOptions.
+	// Stop, OnDiskWait and Pace are those of ReadOptions.
 	Stop       func() error
 	OnDiskWait func(time.Duration)
+	Pace       func()
 }
 
 // Run writes the reply. It may be repeated, unless the command has the flag LongRead.
@@ -138,6 +139,7 @@ func (r *CapturedRead) Run(w reply.Writer, o CaptureOptions) error {
 	if o.Args != nil {
 		c.Args = o.Args
 	}
+	r.view.SetPace(o.Pace)
 	return r.view.Run(o.Brief, o.Stop, o.OnDiskWait, func(tx *keyspace.Tx) { c.Row.Run(tx, c.Args, w) })
 }
 

@@ -157,6 +157,7 @@ func (e *Engine) Fork(ctx context.Context) (*Fork, error) {
 	}
 	o := optionsOf(e)
 	o.Store.Dir, o.Store.HoldCompactions, o.Store.Fatal, o.Store.Damaged, o.Store.Yield = dir, true, nil, func(error) {}, nil
+	o.Store.Steps = store.Steps{}
 	o.Budget, o.Reserve, o.ScriptLog, o.Pace, o.Store.CheckpointYield = forkBudget, min(o.Reserve, forkReserve), nil, nil, nil
 	clone, err := Open(o)
 	if err != nil {

@@ -220,6 +220,8 @@ type ReadOptions struct {
 	Stop   func() error // if set, it is polled periodically, and aborts a script by returning an error
 	// OnDiskWait, if set, receives the duration of each slow wait for cold keys or nodes.
 	OnDiskWait func(time.Duration)
+	// Pace, if set, is called between the steps of a long read, and may sleep.
+	Pace func()
 }
 
 // Read serves a slow read, or one with cold keys, without holding the lock while the command runs. It may block on disk I/O,
@@ -229,7 +231,7 @@ func (e *Engine) Read(c Call, o ReadOptions, w reply.Writer) (outcome Outcome, e
 	cmd, finder := c.Row.Resolve(c.Args), &keyFinder{}
 	view := keyspace.DetachOptions{
 		Whole: o.Whole || command.RunsScripts(cmd, c.Args), Past: o.Past, ListsKeys: listsKeys(cmd),
-		DB: c.DB, Now: o.Now, Seed: cmp.Or(c.Seed, o.Seed), Importer: c.Importer, NoTouch: c.NoTouch, Stop: o.Stop, OnDiskWait: o.OnDiskWait,
+		DB: c.DB, Now: o.Now, Seed: cmp.Or(c.Seed, o.Seed), Importer: c.Importer, NoTouch: c.NoTouch, Stop: o.Stop, OnDiskWait: o.OnDiskWait, Pace: o.Pace,
 	}
 	if view.Whole {
 		view.Strict = o.Strict

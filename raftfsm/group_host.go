@@ -26,7 +26,7 @@ type nodeHealth interface {
 // nodeBudget limits the CPU time and the disk space that the group spends on other replicas and on backups.
 type nodeBudget interface {
 	newCopyPace() func()
-	newExportPace() func()
+	newSendStep(export bool) func(bytes int, urgent bool)
 	hasSpareCPUs() bool
 	// retention returns the current limits for Options.KeepBytes and Options.PinBytes.
 	retention() (keepBytes, pinBytes int64)
@@ -60,9 +60,18 @@ func (c callbacks) rankSuccessors(ctx context.Context, voters []raft.ServerID, d
 	return c.o.RankSuccessors(ctx, voters, damaged)
 }
 
-func (c callbacks) newCopyPace() func()   { return c.o.NewCopyPace() }
-func (c callbacks) newExportPace() func() { return c.o.NewExportPace() }
-func (c callbacks) hasSpareCPUs() bool    { return c.o.HasSpareCPUs != nil && c.o.HasSpareCPUs() }
+func (c callbacks) newCopyPace() func() { return c.o.NewCopyPace() }
+func (c callbacks) hasSpareCPUs() bool  { return c.o.HasSpareCPUs != nil && c.o.HasSpareCPUs() }
+
+func (c callbacks) newSendStep(export bool) func(bytes int, urgent bool) {
+	switch {
+	case c.o.NewSendStep != nil:
+		return c.o.NewSendStep(export)
+	case export:
+		return unlessUrgent(c.o.NewExportPace())
+	}
+	return unlessUrgent(c.o.NewCopyPace())
+}
 
 func (c callbacks) retention() (keepBytes, pinBytes int64) {
 	if c.o.RetainLimits == nil {

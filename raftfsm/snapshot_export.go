@@ -69,7 +69,7 @@ func (x *Export) Index() uint64 {
 // Write writes the checkpoint in the compact format of package snapshot, throttled by Options.NewExportPace. It
 // fails when ctx ends or the store is about to be replaced, but does not interrupt a blocked write to w.
 func (x *Export) Write(ctx context.Context, w io.Writer) error {
-	p := &sendPacer{pace: x.group.budget.newExportPace(), hasSpareCPUs: x.group.budget.hasSpareCPUs}
+	p := &sendPacer{step: x.group.budget.newSendStep(true), hasSpareCPUs: x.group.budget.hasSpareCPUs}
 	return x.pinned.WriteCompact(exportWriter{ctx, x.context, w, p})
 }
 

@@ -9,7 +9,7 @@ import (
 // sends a snapshot, and the follower decompresses and writes it. The entries after the snapshot then load nearly the
 // whole store into the follower's memory as they touch it. So this work is done in steps of at most about a
 // millisecond: one frame of the snapshot, or one slot that an entry touches. After each step the worker calls a function
-// from Options.NewCopyPace, which may sleep. The sender's pace also throttles the receiver.
+// from Options.NewSendStep or NewCopyPace, which may sleep. The sender's pace also throttles the receiver.
 //
 // Throttling stops where it would harm the group. A snapshot is sent at full speed once the log retained for the follower
 // reaches a quarter of its limit, which leaves the other three quarters for catching up under heavy load. A follower
@@ -22,11 +22,20 @@ const (
 
 // sendPacer throttles the frames of a snapshot.
 type sendPacer struct {
-	pace           func()
+	step           func(bytes int, urgent bool)
 	hasSpareCPUs   func() bool // may be nil
 	checkUrgent    func() bool // reports whether the log retained for the follower is growing too large; may be nil
 	urgent         bool        // the latest result of checkUrgent
 	uncheckedBytes int         // bytes written since checkUrgent was called
+}
+
+// unlessUrgent adapts a pacing function to sendPacer.step.
+func unlessUrgent(pace func()) func(int, bool) {
+	return func(_ int, urgent bool) {
+		if !urgent {
+			pace()
+		}
+	}
 }
 
 // writeFrame writes a frame and then throttles.
@@ -35,8 +44,8 @@ func (p *sendPacer) writeFrame(b []byte, write func([]byte) (int, error)) (int, 
 	if p.uncheckedBytes += n; p.uncheckedBytes >= urgencyCheckBytes {
 		p.uncheckedBytes, p.urgent = 0, p.checkUrgent != nil && p.checkUrgent()
 	}
-	if err == nil && !p.urgent {
-		p.pace()
+	if err == nil {
+		p.step(n, p.urgent)
 	}
 	return n, err
 }
@@ -70,7 +79,7 @@ func (p *applyPacer) step() {
 
 // newSendPacer returns a pacer for sending the snapshot at index.
 func (g *Group) newSendPacer(index uint64) *sendPacer {
-	return &sendPacer{pace: g.budget.newCopyPace(), hasSpareCPUs: g.budget.hasSpareCPUs, checkUrgent: func() bool { return g.isCatchUpUrgent(index) }}
+	return &sendPacer{step: g.budget.newSendStep(false), hasSpareCPUs: g.budget.hasSpareCPUs, checkUrgent: func() bool { return g.isCatchUpUrgent(index) }}
 }
 
 // isCatchUpUrgent reports whether the log after index exceeds a quarter of Options.PinBytes, so that a follower at

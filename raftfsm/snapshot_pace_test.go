@@ -16,7 +16,7 @@ import (
 
 func TestSnapshotIsThrottledUnlessTheLogGrowsTooLong(t *testing.T) {
 	paces, urgent := 0, false
-	p := &sendPacer{pace: func() { paces++ }, checkUrgent: func() bool { return urgent }}
+	p := &sendPacer{step: unlessUrgent(func() { paces++ }), checkUrgent: func() bool { return urgent }}
 	frame := make([]byte, urgencyCheckBytes)
 	for _, urgent = range []bool{false, true, false} {
 		paces = 0

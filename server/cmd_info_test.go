@@ -58,7 +58,7 @@ func TestInfoFieldsMatchRedis(t *testing.T) {
 		theirs, ours := infoHeads(a.Do(ask...)), infoHeads(b.Do(ask...))
 		ours = slices.DeleteFunc(ours, func(head string) bool { return head == "Larder" || head == "Hotkeys" || head == "Search" }) // of Valkey 9.2 and Redis 8
 		ours = slices.DeleteFunc(ours, func(head string) bool {
-			return head == "Userstats" || head == "Feeds" || head == "Dbstats" || head == "Waitstats"
+			return head == "Userstats" || head == "Feeds" || head == "Dbstats" || head == "Waitstats" || head == "Taskstats"
 		})
 		if !slices.Equal(theirs, ours) {
 			t.Errorf("INFO %s has the sections\n ours   %v\n theirs %v", section, ours, theirs)

@@ -121,7 +121,7 @@ func (srv *Server) SpareProcessors(ctx context.Context) {
 	spread := srv.host.Config.Load().IOThreads == 0
 	current, prevCPU, prevStats := t.totalCPUs, cpuTime(), srv.host.Node.AOF.Stats()
 	prevTime, prevPolls := time.Now(), srv.scriptPolls()
-	currentSpare, prevSlices := 0, srv.host.Node.Internal().BackgroundSlices()
+	currentSpare, prevSlices := 0, srv.host.Node.Internal().Scheduler().Slices()
 	for range node.Every(ctx, cpuSampleInterval, nil) {
 		replicated := srv.host.Node.Replicated.Load()
 		if spread {
@@ -138,7 +138,7 @@ func (srv *Server) SpareProcessors(ctx context.Context) {
 		interval := now.Sub(prevTime)
 		slow := t.recordSyncs(stats.Syncs-prevStats.Syncs, stats.SyncTime-prevStats.SyncTime, interval)
 		target := t.recordUsage(replicated && !slow && !longScripts && !srv.host.Node.MovesAsLeader(), (cpu-prevCPU)/interval.Seconds())
-		slices := srv.host.Node.Internal().BackgroundSlices()
+		slices := srv.host.Node.Internal().Scheduler().Slices()
 		spare := t.recordFileWork(slices-prevSlices, (stats.SyncTime-prevStats.SyncTime).Seconds()/interval.Seconds())
 		prevCPU, prevTime, prevStats, prevSlices = cpu, now, stats, slices
 		if target != current || spare != currentSpare {

@@ -53,6 +53,9 @@ func (ks *Keyspace) slotsWithLocked(keys []Key) (slots []uint16) {
 // ErrLongRead ends a brief run of a Capture that needs more nodes than an event loop would visit.
 var ErrLongRead = errors.New("the read needs more effort")
 
+// SetPace sets DetachOptions.Pace for the following runs.
+func (c *Capture) SetPace(pace func()) { c.options.Pace = pace }
+
 // Run runs the read without the lock. It may be called again, except for a view with ListsKeys. stop and onDiskWait are those of
 // DetachOptions.
 func (c *Capture) Run(brief bool, stop func() error, onDiskWait func(time.Duration), run func(tx *Tx)) error {
@@ -66,6 +69,7 @@ func (c *Capture) Run(brief bool, stop func() error, onDiskWait func(time.Durati
 			c.view.nodesLeft = new(maxReadingNodes)
 		}
 	}
+	tx.setPace(o.Pace)
 	defer tx.EndCommand()
 	tx.Guard(func() { run(tx) })
 	return tx.err

@@ -30,6 +30,25 @@ type DetachOptions struct {
 	Stop              func() error // if set, long-running commands poll it, and stop when it returns an error
 
 	OnDiskWait func(time.Duration) // if set, it receives the duration of each slow wait for cold keys or nodes
+	Pace       func()              // if set, it is called without the lock between the steps of a long read, and may sleep
+}
+
+// setPace implements DetachOptions.Pace. It is called after tx.stop has been set, which scripts poll.
+func (tx *Tx) setPace(pace func()) {
+	tx.pace = pace
+	if stop := tx.stop; stop != nil && pace != nil {
+		tx.stop = func() error {
+			pace()
+			return stop()
+		}
+	}
+}
+
+// endStep calls DetachOptions.Pace.
+func (tx *Tx) endStep() {
+	if tx.pace != nil {
+		tx.pace()
+	}
 }
 
 // DetachWith runs a read on the caller's goroutine without holding the lock during run. It copies small values in advance,
@@ -67,6 +86,7 @@ func (ks *Keyspace) DetachWith(o DetachOptions, run func(tx *Tx)) (due bool, err
 		tx.fullView.cold.declared = o.Keys
 	}
 	tx.declaredCopies, tx.noTouch = len(tx.copies), o.NoTouch
+	tx.setPace(o.Pace)
 	tx.Guard(func() { run(tx) })
 	return tx.due && !past, tx.err
 }

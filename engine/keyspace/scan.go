@@ -75,6 +75,7 @@ func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e En
 			last = cursorOf(s.position.Slot, s.position.Hash)
 			n++
 		}
+		tx.endStep()
 		if next := cursorOf(to.Slot, to.Hash) >> bits; to.Slot == front.Slots || n >= count && next != last>>bits {
 			return next << bits
 		}
@@ -506,6 +507,7 @@ func (v *scanView) scan(tx *Tx, count int, visit func([]byte, Entry)) uint64 {
 			}
 		}
 		n += len(out)
+		tx.endStep()
 		if !more {
 			return 0
 		}

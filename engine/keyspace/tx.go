@@ -90,6 +90,7 @@ type Tx struct {
 	scanView       *scanView // Detached: snapshot for scans
 	fullView       *fullView // Detached: snapshot for lookups by name
 	stop           func() error
+	pace           func()    // see DetachOptions.Pace
 	diskTimer      diskTimer // Detached
 
 	admitsReaders bool // see AllowReaders

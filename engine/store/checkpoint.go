@@ -79,7 +79,7 @@ func (s *Store) NewCheckpoint() (*Checkpoint, error) {
 	}
 	c := &Checkpoint{change: s.newChange(s.ingestDir), deletions: s.prepareCheckpoint()}
 	c.changes.tracked, c.tables.limitOf = c.values.base >= s.minUnlockedPass(), s.space.tableLimit
-	c.values.yield, c.tables.filterBits = s.options.CheckpointYield, checkpointFilterBits
+	c.values.yield, c.tables.filterBits = s.options.Steps.Checkpoint, checkpointFilterBits
 	s.locations.beginChange()
 	if err := s.fs.MkdirAll(s.ingestDir, 0o755); err != nil {
 		c.end()

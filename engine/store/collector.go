@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -294,12 +293,9 @@ func (s *Store) CollectGarbage(ctx context.Context, target float64) error {
 }
 
 // yieldInCollection throttles the collector, unless a commit waits for it or has passed it.
-func (s *Store) yieldInCollection() {
-	if w := s.collector.watch.Load(); s.collector.urgentWaiters.Load() > 0 || w != nil && w.committed.Load() {
-		runtime.Gosched()
-		return
-	}
-	s.options.Yield()
+func (s *Store) yieldInCollection(bytes int) {
+	w := s.collector.watch.Load()
+	s.options.Steps.Collection(bytes, s.collector.urgentWaiters.Load() > 0 || w != nil && w.committed.Load())
 }
 
 func (s *Store) reportDamage(f *valueFile, err error) {

@@ -82,7 +82,7 @@ func (r reader) findLive(records []scannedRecord) (err error) {
 		}
 		x.pointer.head = x.head[:copy(x.head[:], x.pointer.head)]
 		if i%lookupsPerYield == lookupsPerYield-1 {
-			r.files.store.yieldInCollection()
+			r.files.store.yieldInCollection(0)
 		}
 	}
 	return nil
@@ -104,7 +104,7 @@ func (p *pass) copyBatch(readers []reader) error {
 			}
 		}
 		if i%lookupsPerYield == lookupsPerYield-1 {
-			p.store.yieldInCollection()
+			p.store.yieldInCollection(0)
 		}
 	}
 	p.batch.records, p.batch.buffer = p.batch.records[:0], p.batch.buffer[:0]

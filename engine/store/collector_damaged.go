@@ -56,7 +56,7 @@ func (r reader) eachPointerInto(ctx context.Context, f *valueFile, keys Range, f
 			}
 		}
 		if err == nil && n%recordsPerYield == 0 {
-			s.options.Yield()
+			s.options.Steps.Repair(0)
 			err = ctx.Err()
 		}
 		if err != nil {

@@ -151,7 +151,7 @@ func (s *Store) copyLiveRecords(p *pass, victims []*valueFile) (err error) {
 	heap.Init(&scanners)
 	for n := 0; len(scanners) > 0; n++ {
 		if n%lookupsPerYield == 0 {
-			s.yieldInCollection()
+			s.yieldInCollection(0)
 		}
 		scanner := scanners[0]
 		if err := p.consumeRecord(readers, scanner); err != nil {
@@ -313,7 +313,7 @@ func (sc *valueScanner) refill() error {
 		}
 		return nil
 	}
-	sc.store.yieldInCollection()
+	sc.store.yieldInCollection(0)
 	return asVictimDamage(sc.store.readAt(sc.file, sc.buffer, sc.position), sc.file)
 }
 

@@ -22,7 +22,7 @@ func (s *Store) newChange(dir string) change {
 	return change{
 		store:  s,
 		tables: tables{fs: s.fs, dir: dir, size: uint64(s.options.TableSize), newWriter: s.newTableWriter, filterBits: filterBits},
-		values: valueWriter{store: s, yield: s.options.Yield, base: s.values.current.Load().bytes},
+		values: valueWriter{store: s, yield: s.options.Steps.Install, base: s.values.current.Load().bytes},
 	}
 }
 

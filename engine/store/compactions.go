@@ -14,7 +14,7 @@ import (
 // Pebble remembers a refused compaction, and grant starts it when there is capacity.
 type compactions struct {
 	db    pebble.DBForCompaction // set before all other calls
-	yield func()                 // likewise
+	yield func(bytes int)        // likewise
 	mu    struct {
 		lock.Leaf
 		open     bool // between allow and Unregister
@@ -101,7 +101,7 @@ func (c *compactions) Started() {}
 func (c *compactions) MeasureCPU(pebble.CompactionGoroutineKind) {}
 
 // CumulativeStats yields the CPU. Pebble calls it periodically during a compaction.
-func (c *compactions) CumulativeStats(pebble.CompactionGrantHandleStats) { c.yield() }
+func (c *compactions) CumulativeStats(pebble.CompactionGrantHandleStats) { c.yield(0) }
 
 // noteFailure records that a compaction has failed. Pebble calls Done afterwards.
 func (c *compactions) noteFailure() {

@@ -107,7 +107,7 @@ func (s *Store) filesWithGarbage(ctx context.Context) (files []*valueFile, err e
 		}
 		live[head.File]++
 		if n%(8*lookupsPerYield) == 0 {
-			if s.options.Yield(); ctx.Err() != nil {
+			if s.options.Steps.Collection(0, false); ctx.Err() != nil {
 				return nil, context.Cause(ctx)
 			}
 		}

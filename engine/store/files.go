@@ -35,12 +35,11 @@ type files struct {
 	vfs.FS
 	dir     string
 	copyAll bool                 // see Options.CopyAll
-	yield   func()               // called before each write of a table, and each read of a compaction
+	steps   Steps                // called before each write of a table, and each read of a compaction
 	fatal   func(message string) // does not return
 	failure func() error         // returns the error that forbids further writes, or nil
 
-	// These replace yield for the tables of a checkpoint and of a garbage collection.
-	checkpointYield, collectionYield func()
+	collectionYield func(bytes int) // for the tables of a garbage collection
 
 	written          atomic.Int64 // bytes, since Open
 	stepBytes        atomic.Int64 // see Store.SetCrowded
@@ -60,7 +59,7 @@ type files struct {
 }
 
 func newFiles(o *settings, fatal func(string), failure func() error) *files {
-	f := &files{FS: o.FS, dir: o.Dir, copyAll: o.CopyAll, fatal: fatal, failure: failure, yield: o.Yield, checkpointYield: o.CheckpointYield}
+	f := &files{FS: o.FS, dir: o.Dir, copyAll: o.CopyAll, fatal: fatal, failure: failure, steps: o.Steps}
 	f.manifest.busy = make(chan struct{}, 1)
 	f.mu.copySizes, f.mu.descriptors = map[string]int64{}, map[string][]*handle{}
 	return f
@@ -158,14 +157,16 @@ func (f *files) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 			return nil, err
 		}
 	}
-	yield := f.yield
+	yield := f.steps.Compaction
 	switch {
 	case strings.HasSuffix(name, ".log"), category == manifestCategory:
 		yield = nil
 	case f.PathBase(f.PathDir(name)) == collectFolder:
 		yield = f.collectionYield
 	case f.PathBase(f.PathDir(name)) == ingestDirName:
-		yield = f.checkpointYield
+		yield = f.steps.Checkpoint
+	case f.PathBase(f.PathDir(name)) == stagingDirName:
+		yield = f.steps.Install
 	}
 	return writtenFile{file, f, category == compactionCategory, yield}, nil
 }
@@ -218,8 +219,8 @@ func (f *files) Unwrap() vfs.FS { return f.FS }
 type writtenFile struct {
 	vfs.File
 	files      *files
-	compaction bool   // a compaction writes it
-	yield      func() // nil for the MANIFEST and the empty write-ahead log, which Pebble writes while it holds locks
+	compaction bool            // a compaction writes it
+	yield      func(bytes int) // nil for the MANIFEST and the empty write-ahead log, which Pebble writes while it holds locks
 }
 
 func (f writtenFile) Write(p []byte) (int, error) {
@@ -230,7 +231,7 @@ func (f writtenFile) Write(p []byte) (int, error) {
 		return 0, errCompactionAborted
 	}
 	if f.yield != nil {
-		f.yield()
+		f.yield(len(p))
 	}
 	n, err := f.File.Write(p)
 	f.files.written.Add(int64(n))
@@ -247,7 +248,7 @@ func (f compactedFile) ReadAt(p []byte, offset int64) (int, error) {
 	if f.files.abortCompactions.Load() {
 		return 0, errCompactionAborted
 	}
-	f.files.yield()
+	f.files.steps.Compaction(len(p))
 	return f.File.ReadAt(p, offset)
 }
 

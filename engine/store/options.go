@@ -69,44 +69,44 @@ type Options struct {
 	Yield func()
 	// CheckpointYield replaces Yield for checkpoints. Default: Yield.
 	CheckpointYield func()
+	// Steps replaces Yield and CheckpointYield. Either all of its functions are set, or none.
+	Steps Steps
 }
 
 // settings is what a Store keeps of its Options: all but the Cache, which would expose Pebble's types. See package kv.
 type settings struct {
-	FS              vfs.FS
-	Disk            *diskwatch.Monitor
-	Dir             string
-	Logger          *slog.Logger
-	Fatal           func(error)
-	Damaged         func(error)
-	TableSize       int64
-	BaseLevelSize   int64
-	MinValueSize    int
-	ValueFileSize   int64
-	CopyAll         bool
-	Finalized       func() bool
-	MaxSublevels    int
-	Yield           func()
-	CheckpointYield func()
+	FS            vfs.FS
+	Disk          *diskwatch.Monitor
+	Dir           string
+	Logger        *slog.Logger
+	Fatal         func(error)
+	Damaged       func(error)
+	TableSize     int64
+	BaseLevelSize int64
+	MinValueSize  int
+	ValueFileSize int64
+	CopyAll       bool
+	Finalized     func() bool
+	MaxSublevels  int
+	Steps         Steps
 }
 
 func newSettings(o Options) settings {
 	return settings{
-		FS:              o.FS,
-		Disk:            o.Disk,
-		Dir:             o.Dir,
-		Logger:          o.Logger,
-		Fatal:           o.Fatal,
-		Damaged:         o.Damaged,
-		TableSize:       o.TableSize,
-		BaseLevelSize:   o.BaseLevelSize,
-		MinValueSize:    o.MinValueSize,
-		ValueFileSize:   o.ValueFileSize,
-		CopyAll:         o.CopyAll,
-		Finalized:       o.Finalized,
-		MaxSublevels:    o.MaxSublevels,
-		Yield:           o.Yield,
-		CheckpointYield: o.CheckpointYield,
+		FS:            o.FS,
+		Disk:          o.Disk,
+		Dir:           o.Dir,
+		Logger:        o.Logger,
+		Fatal:         o.Fatal,
+		Damaged:       o.Damaged,
+		TableSize:     o.TableSize,
+		BaseLevelSize: o.BaseLevelSize,
+		MinValueSize:  o.MinValueSize,
+		ValueFileSize: o.ValueFileSize,
+		CopyAll:       o.CopyAll,
+		Finalized:     o.Finalized,
+		MaxSublevels:  o.MaxSublevels,
+		Steps:         o.steps(),
 	}
 }
 

@@ -279,7 +279,7 @@ func (p *patch) pace() error {
 	if p.visited++; p.visited%recordsPerYield != 0 {
 		return nil
 	}
-	p.store.options.Yield()
+	p.store.options.Steps.Repair(0)
 	return p.ctx.Err()
 }
 

@@ -99,7 +99,7 @@ func Open(o Options) (_ *Store, err error) {
 	s.collector.ctx, s.collector.cancel = context.WithCancel(context.Background())
 	s.ingestDir, s.stagingDir = o.FS.PathJoin(o.Dir, ingestDirName), o.FS.PathJoin(o.Dir, stagingDirName)
 	s.fs = newFiles(&s.options, s.fatal, s.failure)
-	s.compactions.yield, s.fs.collectionYield = o.Yield, s.yieldInCollection
+	s.compactions.yield, s.fs.collectionYield = s.options.Steps.Compaction, s.yieldInCollection
 	if o.Cache == nil {
 		o.Cache = NewCache(DefaultCacheSize, DefaultTables)
 		s.ownCache = &o.Cache.sharedCache

@@ -128,8 +128,8 @@ func (s *Store) KnownDamage() error {
 
 // FindDamage verifies all files, so that KnownDamage and PlanPatch know of their damage.
 func (s *Store) FindDamage(ctx context.Context) error {
-	pace := func(int) error {
-		s.options.Yield()
+	pace := func(bytes int) error {
+		s.options.Steps.Repair(bytes)
 		return ctx.Err()
 	}
 	for c := new(ScrubCursor); ; {

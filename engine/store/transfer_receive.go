@@ -185,7 +185,7 @@ func (r *receiver) copyFile(to io.Writer, from io.Reader, f *listedFile, buffer 
 		left -= uint64(len(chunk))
 		r.presentBytes += int64(len(chunk))
 		r.reportProgress()
-		r.store.options.Yield()
+		r.store.options.Steps.Install(len(chunk))
 	}
 	if _, err := io.ReadFull(from, buffer[:checksumSize]); err != nil || binary.LittleEndian.Uint32(buffer) == checksum {
 		return err
@@ -222,7 +222,7 @@ func (r *receiver) verify(f *listedFile, path string) (parts vitalParts, err err
 	if !IsDataFile(f.name) {
 		return nil, nil
 	}
-	file, err := uncached.OpenCached(r.fs, path, func(int) error { r.store.options.Yield(); return nil })
+	file, err := uncached.OpenCached(r.fs, path, func(int) error { r.store.options.Steps.Install(0); return nil })
 	if err != nil {
 		return nil, err
 	}

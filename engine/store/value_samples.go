@@ -87,7 +87,7 @@ func (s *Store) estimateGarbage(f *valueFile) (err error) {
 			dead += sample.weight
 		}
 		if i%lookupsPerYield == 0 {
-			s.yieldInCollection()
+			s.yieldInCollection(0)
 		}
 	}
 	f.garbage.Store(max(f.dataSize*dead/max(total, 1), f.superseded))

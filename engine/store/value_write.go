@@ -28,7 +28,7 @@ const (
 // committed.
 type valueWriter struct {
 	store *Store
-	yield func()
+	yield func(bytes int)
 	base  int64 // bytes of the other value files that the store will have
 
 	mayWriteBehind bool
@@ -172,7 +172,7 @@ func (w *valueWriter) flush() (err error) {
 	if err := s.failure(); err != nil {
 		return fmt.Errorf("store: %w", err)
 	}
-	w.yield()
+	w.yield(len(w.buffer))
 	n := len(w.buffer)
 	if w.behind != nil {
 		w.behind.write(w.buffer)

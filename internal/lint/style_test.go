@@ -44,7 +44,7 @@ type layer struct {
 var layers = []layer{
 	{dir: "cmd", imports: []string{"lardertest", "server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "psync", "client", "internal/diagnostics", "internal/search/schema"}, within: true},
 	{dir: "lardertest", imports: []string{"server"}, within: true},
-	{dir: "server/commands", imports: []string{"server/internal/waits", "server/internal/searchcommands", "server/internal/access/tokens", "server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
+	{dir: "server/commands", imports: []string{"server/internal/work", "server/internal/waits", "server/internal/searchcommands", "server/internal/access/tokens", "server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
 	{dir: "server/internal/searchcommands", imports: []string{"server/session", "server/internal/forwarding/gather", "server/internal/forwarding/route", "server/node", "server/resp", "internal/search", "cluster", "raftfsm", "engine"}},
 	{dir: "server/console", imports: []string{"server/internal/waits", "server/acl", "server/session", "server/node", "server/waiting", "server/transport", "cluster", "engine/command"}},
 	{dir: "server/audit"},
@@ -53,14 +53,14 @@ var layers = []layer{
 	{dir: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // used only by tests
 	{dir: "server/hotkeys", imports: []string{"engine"}},
 	{dir: "server/waiting", imports: []string{"server/internal/forwarding/liveness", "raftfsm", "engine"}},
-	{dir: "server/node", imports: []string{"server/internal/waits", "server/internal/limits/fairness", "server/internal/access/admin", "server/internal/clustering/clock", "server/internal/clustering/events", "server/internal/clustering/health", "server/internal/limits/dbconfig", "server/internal/limits/writepace", "server/internal/limits/diskspace", "server/internal/limits/eviction", "server/internal/limits/memory", "server/internal/platform/faults", "server/internal/forwarding/ledger", "server/internal/local", "server/internal/platform/process", "server/internal/forwarding/redelivery", "server/internal/storage/warmup", "internal/search", "server/internal/limits/governor", "server/internal/storage/datadir", "server/internal/clustering/membership", "server/internal/storage/scrub", "server/internal/platform/background", "server/internal/storage/archiver", "server/internal/storage/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/node", imports: []string{"server/internal/work", "server/internal/waits", "server/internal/limits/fairness", "server/internal/access/admin", "server/internal/clustering/clock", "server/internal/clustering/events", "server/internal/clustering/health", "server/internal/limits/dbconfig", "server/internal/limits/writepace", "server/internal/limits/diskspace", "server/internal/limits/eviction", "server/internal/limits/memory", "server/internal/platform/faults", "server/internal/forwarding/ledger", "server/internal/local", "server/internal/platform/process", "server/internal/forwarding/redelivery", "server/internal/storage/warmup", "internal/search", "server/internal/limits/governor", "server/internal/storage/datadir", "server/internal/clustering/membership", "server/internal/storage/scrub", "server/internal/platform/background", "server/internal/storage/archiver", "server/internal/storage/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/recovery", imports: []string{"server/node", "server/internal/storage/datadir", "server/internal/storage/standby", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
 	{dir: "server/internal/storage/datadir", imports: []string{"server/config", "backup", "cluster", "raftfsm", "aof", "engine"}},
-	{dir: "server/internal/clustering/membership", imports: []string{"server/internal/platform/background", "server/internal/storage/datadir", "server/internal/local", "server/certs", "server/config", "cluster", "raftfsm", "engine"}},
-	{dir: "server/internal/storage/scrub", imports: []string{"server/internal/platform/background", "server/internal/storage/datadir", "server/internal/local", "server/config", "cluster", "raftfsm", "engine"}},
-	{dir: "server/internal/storage/archiver", imports: []string{"server/internal/limits/governor", "server/internal/platform/background", "server/config", "backup", "cluster", "raftfsm", "snapshot", "engine"}},
+	{dir: "server/internal/clustering/membership", imports: []string{"server/internal/work", "server/internal/platform/background", "server/internal/storage/datadir", "server/internal/local", "server/certs", "server/config", "cluster", "raftfsm", "engine"}},
+	{dir: "server/internal/storage/scrub", imports: []string{"server/internal/work", "server/internal/platform/background", "server/internal/storage/datadir", "server/internal/local", "server/config", "cluster", "raftfsm", "engine"}},
+	{dir: "server/internal/storage/archiver", imports: []string{"server/internal/work", "server/internal/limits/governor", "server/internal/platform/background", "server/config", "backup", "cluster", "raftfsm", "snapshot", "engine"}},
 	{dir: "server/internal/access/tokens", imports: []string{"server/internal/platform/background", "server/config"}},
-	{dir: "server/internal/storage/standby", imports: []string{"server/internal/platform/background", "server/certs", "server/config", "backup", "cluster", "raftfsm/peer", "engine"}},
+	{dir: "server/internal/storage/standby", imports: []string{"server/internal/work", "server/internal/platform/background", "server/certs", "server/config", "backup", "cluster", "raftfsm/peer", "engine"}},
 	{dir: "server/internal/forwarding/gather", imports: []string{"server/internal/forwarding/route", "internal/search", "server/resp", "engine"}},
 	{dir: "server/internal/forwarding/dispatch", imports: []string{"server/internal/limits/spool", "server/resp"}},
 	{dir: "server/internal/forwarding/ledger", imports: []string{"server/internal/limits/spool", "server/resp", "engine"}},
@@ -94,7 +94,8 @@ var layers = []layer{
 	{dir: "server/transport", imports: []string{"server/resp", "server/internal/limits/governor", "server/internal/forwarding/liveness", "server/internal/forwarding/mux", "server/internal/limits/spool"}},
 	{dir: "server/resp", imports: []string{"server/escapes", "server/internal/limits/spool", "engine/reply"}},
 	{dir: "server/escapes"},
-	{dir: "server/internal/waits"},
+	{dir: "server/internal/waits", imports: []string{"server/internal/work"}},
+	{dir: "server/internal/work", imports: []string{"server/internal/limits/governor"}},
 	{dir: "server", imports: []string{"backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "internal/diagnostics"}, within: true},
 	{dir: "backup", imports: []string{"cluster", "snapshot", "engine"}, within: true},
 	{dir: "cluster", imports: []string{"raftfsm", "snapshot", "aof", "engine"}, within: true},
@@ -121,7 +122,7 @@ var layers = []layer{
 
 // shardComponent returns the imports of a component that works on a node's shards, and the given ones.
 func shardComponent(imports ...string) []string {
-	return append(imports, "server/internal/local", "server/internal/limits/governor", "server/internal/platform/process", "server/internal/platform/background", "server/config", "cluster", "raftfsm", "engine")
+	return append(imports, "server/internal/work", "server/internal/local", "server/internal/limits/governor", "server/internal/platform/process", "server/internal/platform/background", "server/config", "cluster", "raftfsm", "engine")
 }
 
 // leafPackages lists the small packages that every layer may import.

@@ -119,6 +119,12 @@ func (b *Budget) IsFull() bool {
 	return memory > 0 && b.repeatedBytes.Load() > memory/repeatedDivisor || b.IsExhausted()
 }
 
+// IsFilling reports whether the versions take a quarter of a limit, so that the open views should end soon.
+func (b *Budget) IsFilling() bool {
+	memory := b.memory.Load()
+	return memory > 0 && (4*b.bytes.Load() > memory/repeatedDivisor || 4*b.versions.Load() > MaxVersions(memory))
+}
+
 // IsExhausted reports whether further views could make the open ones fail.
 func (b *Budget) IsExhausted() bool { return b.versionsBeyond(1) > 0 }
 

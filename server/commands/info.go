@@ -63,6 +63,7 @@ var infoSections = []infoSection{
 	{name: "Errorstats", write: infoErrorStats},
 	{name: "Latencystats", extra: true, write: infoLatencyStats},
 	{name: "Waitstats", extra: true, write: infoWaitStats},
+	{name: "Taskstats", extra: true, write: infoTaskStats},
 	{name: "Dbstats", extra: true, write: infoDatabaseStats},
 	{name: "Userstats", extra: true, write: infoUserStats},
 	{name: "Hotkeys", extra: true, write: infoHotkeys},

@@ -13,6 +13,7 @@ import (
 	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/searchcommands"
+	"github.com/larder-db/larder/server/internal/work"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
@@ -255,7 +256,8 @@ func (f *replicaSender) writeRDB(file io.Writer, header string, deadlines *field
 		if keys.HasStreams() || len(keys.Libraries().All()) > 0 {
 			version = rdb.Version
 		}
-		out := rdb.NewFileWriter(file, version)
+		task := f.shard.Node.Internal().NewViewTask(work.RDBExport)
+		out := rdb.NewFileWriter(task.Writer(file), version)
 		err := out.Aux("larder-ver", node.Version)
 		for _, d := range indexes { // for larder import; Redis ignores them
 			err = errors.Join(err, out.Index(d.Spec))

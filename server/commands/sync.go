@@ -16,6 +16,7 @@ import (
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/server/internal/searchcommands"
+	"github.com/larder-db/larder/server/internal/work"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
@@ -124,7 +125,8 @@ func sendRDB(c session.Client, preamble string, w *resp.Writer) {
 		if _, err := io.WriteString(to, preamble+"$EOF:"+mark+"\r\n"); err != nil {
 			return err
 		}
-		if err := writeRDB(to, shards, mustLead, options.Functions); err != nil {
+		task := n.Internal().NewViewTask(work.RDBExport)
+		if err := writeRDB(task.Writer(to), shards, mustLead, options.Functions); err != nil {
 			return err
 		}
 		if !slices.Equal(before, slotTablesOf(shards)) { // keys of moved slots may be missing or duplicated

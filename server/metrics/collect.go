@@ -158,6 +158,9 @@ func (s *scrape) field(section, field, value string) {
 	case section == "Waitstats" && strings.HasPrefix(field, "waitstat_"):
 		s.sendParts(waitMetrics, value, label{"wait", strings.TrimPrefix(field, "waitstat_")})
 		return
+	case section == "Taskstats":
+		s.sendParts(taskMetrics, value, label{"task", strings.TrimPrefix(field, "taskstat_")})
+		return
 	case section == "Errorstats":
 		if n, ok := number(parts(value)["count"]); ok {
 			s.send("redis_errors_total", "Number of error replies, by error code.", prometheus.CounterValue, n, []label{{"err", strings.TrimPrefix(field, "errorstat_")}})

@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/tick"
 	"github.com/larder-db/larder/server/internal/local"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 const (
@@ -25,7 +25,6 @@ const (
 // expireKeys searches for expired keys hz times a second and deletes them through the log, until ctx ends. On leaders
 // it also polls blocked clients and deletes the progress of cancelled imports.
 func (n *Node) expireKeys(ctx context.Context) {
-	pace := n.newUrgentPace()
 	repeatHz(ctx, func() int { return n.config.Load().HZ }, n.Expiry.searchNow, func() {
 		if n.expirySuspended() {
 			n.Each(func(sh *Shard) { sh.expiry.clear() })
@@ -52,7 +51,7 @@ func (n *Node) expireKeys(ctx context.Context) {
 				return
 			}
 			begun := Monotonic()
-			if keys, more := sh.findExpired(pace); len(keys) > 0 || more {
+			if keys, more := sh.findExpired(n.newTask(work.Expiry).Step); len(keys) > 0 || more {
 				sh.expiry.emptySearches.Store(0)
 				sh.startJob(jobExpire, func(ctx context.Context) { sh.deleteExpired(ctx, keys, more, begun) })
 			} else {
@@ -176,7 +175,7 @@ func (sh *Shard) findExpired(pace func()) (keys []keyspace.Key, more bool) {
 // expiry gets as much time as its backlog needs. begun is the Monotonic time at which the first search started.
 func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, more bool, begun time.Duration) {
 	n := sh.Node
-	row, pace := command.Lookup([]byte(ExpireCommand)), n.asTask(waits.Expiry, n.newUrgentPace())
+	row, pace := command.Lookup([]byte(ExpireCommand)), n.newTask(work.Expiry).Step
 	defer func() { n.Delayed(EventExpireCycle, Monotonic()-begun) }()
 	for {
 		// A hash with many expired fields takes several entries.

@@ -8,7 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/tick"
 	"github.com/larder-db/larder/server/internal/limits/governor"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // Each kind of background work has one goroutine for all shards. It polls every shard in turn, and starts a job for
@@ -95,9 +95,9 @@ func (sh *Shard) manageMemory() {
 	n, keys := sh.Node, sh.Engine.Keys()
 	if !sh.Runs(jobMemory) && keys.Upkeep() {
 		sh.startJob(jobMemory, func(ctx context.Context) {
-			pace := n.asTask(waits.MemoryUpkeep, sh.newMemoryPace())
+			task := sh.newMemoryTask(work.MemoryUpkeep)
 			for more := true; more && ctx.Err() == nil; more = keys.Upkeep() {
-				pace()
+				task.Step()
 			}
 			n.releaseEndedHolds()
 		})
@@ -145,10 +145,10 @@ func (sh *Shard) yieldToCheckpoint() {
 
 // buildFilters builds the filters of cold keys that lookups have shown to be worthwhile.
 func (sh *Shard) buildFilters(ctx context.Context) {
-	pace := sh.Node.newUrgentPace()
+	task := sh.Node.newTask(work.FilterBuild)
 	for more := true; more && ctx.Err() == nil; {
 		var err error
-		if more, err = sh.Engine.Keys().BuildFilter(func() bool { pace(); return ctx.Err() == nil }); err != nil {
+		if more, err = sh.Engine.Keys().BuildFilter(func() bool { task.Step(); return ctx.Err() == nil }); err != nil {
 			sh.Node.log.Debug("a filter of cold keys could not be built; lookups read the store instead", "shard", sh.ID, "error", err)
 		}
 	}

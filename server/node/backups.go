@@ -8,11 +8,10 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm/peer"
-	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/storage/archiver"
 	"github.com/larder-db/larder/server/internal/storage/datadir"
 	"github.com/larder-db/larder/server/internal/storage/standby"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // This file connects the node to packages backups and standby.
@@ -75,15 +74,20 @@ func (h serviceHost) View() *cluster.View                  { return h.node.Membe
 func (h serviceHost) Meta() *cluster.Meta                  { return h.node.Member.Meta.Load() }
 func (h serviceHost) Source() cluster.Source               { return h.node.Member.backupSource() }
 func (h serviceHost) LeaderLog(id uint32) cluster.ShardLog { return h.node.Member.core.LeaderLog(id) }
-func (h serviceHost) NewPace(p governor.Priority) func() {
-	return h.node.asTask(waits.Backup, h.node.newPace(p))
-}
-func (h serviceHost) Network() peer.Network     { return h.node.options.Network }
-func (h serviceHost) Uptime() time.Duration     { return Monotonic() }
-func (h serviceHost) UnarchivedLogLimit() int64 { return h.node.unarchivedLogLimit() }
+func (h serviceHost) NewTask(k work.Kind) *work.Task       { return h.node.newTask(k) }
+func (h serviceHost) Network() peer.Network                { return h.node.options.Network }
+func (h serviceHost) Uptime() time.Duration                { return Monotonic() }
+func (h serviceHost) UnarchivedLogLimit() int64            { return h.node.unarchivedLogLimit() }
 
 func (h serviceHost) OpenBucket(location string) (backup.Bucket, error) {
 	bucket, err := OpenBucket(location)
+	if dir, ok := bucket.(*backup.Folder); ok { // it may be on the disk of the log
+		task := h.node.newTask(work.Upload)
+		dir.PaceWrites(func(bytes int) {
+			task.StepBytes(bytes)
+			h.node.pacer.disk.BeforeWrite(bytes)
+		})
+	}
 	if err == nil && h.node.options.WrapBucket != nil {
 		bucket = h.node.options.WrapBucket(bucket)
 	}

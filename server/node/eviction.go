@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/server/internal/limits/dbconfig"
 	"github.com/larder-db/larder/server/internal/limits/eviction"
 	"github.com/larder-db/larder/server/internal/local"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // This file connects the node to packages eviction and dbconfig.
@@ -75,7 +75,7 @@ func (sh internalShard) FeedNeighbors() [][]uint32 { return sh.eviction.FeedNeig
 type evictionHost struct{ *Node }
 
 func (h evictionHost) ReleaseEndedHolds()                    { h.releaseEndedHolds() }
-func (h evictionHost) NewUrgentPace() func()                 { return h.asTask(waits.Eviction, h.newUrgentPace()) }
+func (h evictionHost) NewTask(k work.Kind) *work.Task        { return h.newTask(k) }
 func (h evictionHost) DivideMemory()                         { h.memory.Divide() }
 func (h evictionHost) PolicyChanged(old, p *eviction.Policy) { h.memory.ApplyPolicy(old, p) }
 func (h evictionHost) Neighbors() eviction.Neighbors         { return h.Member.core }

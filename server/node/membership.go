@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // This file connects the node to package membership, which documents the names that are forwarded here.
@@ -173,11 +174,11 @@ func (m *Member) ReplicaFigures(shard *ShardFigures) ReplicaFigures {
 // memberHost implements membership.Node, which documents its methods.
 type memberHost struct{ node *Node }
 
-func (h memberHost) SyncLog() error           { return h.node.AOF.Sync() }
-func (h memberHost) NewMigrationPace() func() { return h.node.newMigrationPace() }
-func (h memberHost) CloseFiles() error        { return h.node.closeFiles() }
-func (h memberHost) OpenFiles() error         { return h.node.openFiles() }
-func (h memberHost) Fatal(err error)          { h.node.Fatal(err) }
+func (h memberHost) SyncLog() error                 { return h.node.AOF.Sync() }
+func (h memberHost) NewTask(k work.Kind) *work.Task { return h.node.newTask(k) }
+func (h memberHost) CloseFiles() error              { return h.node.closeFiles() }
+func (h memberHost) OpenFiles() error               { return h.node.openFiles() }
+func (h memberHost) Fatal(err error)                { h.node.Fatal(err) }
 
 func (h memberHost) SetBackupStatus(s *cluster.BackupStatus) {
 	h.node.services.backups.SetLeaderStatus(s)

@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/limits/memory"
 	"github.com/larder-db/larder/server/internal/platform/process"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // This file connects the node to package memory, and reports the memory usage.
@@ -55,8 +55,8 @@ func (n *Node) returnIdleMemory(ctx context.Context) {
 // memoryHost implements memory.Node, which documents its methods.
 type memoryHost struct{ *Node }
 
-func (h memoryHost) UnreadReplies() int64  { return h.Serving().Unread() }
-func (h memoryHost) NewUrgentPace() func() { return h.asTask(waits.MemoryUpkeep, h.newUrgentPace()) }
+func (h memoryHost) UnreadReplies() int64           { return h.Serving().Unread() }
+func (h memoryHost) NewTask(k work.Kind) *work.Task { return h.newTask(k) }
 
 func (h memoryHost) ConnectionMemory() int64 {
 	if s, ok := h.Serving().(interface{ ConnectionMemory() int64 }); ok { // Sessions is released, and gets no new methods

@@ -140,6 +140,7 @@ func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	recent := eventlog.New()
 	log = recent.Logger(log)
 	n := &Node{config: c, log: log, Fatal: fatal, Threads: eventLoopCount(c.Load()), Clustered: c.Load().Cluster.Enabled, checkNow: make(chan struct{}, 1)}
+	n.initPacer()
 	n.space = diskspace.New(diskHost{n}, diskspace.Options{Config: c, Log: log, Full: &n.Disk.Full, Planned: n.releaseEndedHolds})
 	n.databases = &dbconfig.Service{Node: evictionHost{n}, Config: c, Log: log}
 	n.evictor = eviction.New(evictionHost{n}, eviction.Options{Config: c, Log: log, Space: n.space, Settings: n.databases, Activity: &n.activity, Evicted: &n.Evicted, EvictedIn: &n.EvictedIn})
@@ -260,7 +261,7 @@ func (n *Node) openFiles() (err error) {
 	limit, _ := FileLimit(0)
 	n.Tables = TableFiles(limit-governor.LoopFiles(n.Threads), v.MaxClients)
 	n.memory.OpenCache(v.MemoryBudget(), n.Tables)
-	n.pacer.yielder = newNetYielder()
+	n.pacer.cpu.Open(n.options.Files != nil)
 	return nil
 }
 
@@ -273,8 +274,8 @@ func (n *Node) closeFiles() (err error) {
 	if n.AOF != nil {
 		err = errors.Join(err, n.AOF.Close())
 	}
-	err = errors.Join(err, n.pacer.yielder.close())
-	n.data.stable, n.AOF, n.pacer.yielder = nil, nil, nil
+	err = errors.Join(err, n.pacer.cpu.Close())
+	n.data.stable, n.AOF = nil, nil
 	return err
 }
 

@@ -6,9 +6,8 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/sys/uncached"
-	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/storage/scrub"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // This file connects the node to package scrub.
@@ -29,13 +28,11 @@ func (n *Node) ScrubStatus() cluster.ScrubStatus { return n.services.scrubber.St
 // scrubHost implements scrub.Node, which documents its methods.
 type scrubHost struct{ node *Node }
 
-func (h scrubHost) ID() string             { return h.node.Member.ID.Node }
-func (h scrubHost) Shards() []*scrub.Shard { return scrubShards(h.node.Local()) }
-func (h scrubHost) Groups() []*scrub.Shard { return scrubShards(h.node.All()) }
-func (h scrubHost) DiskUsage() int64       { return h.node.DiskUsage() }
-func (h scrubHost) NewPace() func() {
-	return h.node.asTask(waits.Scrub, h.node.newPace(governor.Backup))
-}
+func (h scrubHost) ID() string                     { return h.node.Member.ID.Node }
+func (h scrubHost) Shards() []*scrub.Shard         { return scrubShards(h.node.Local()) }
+func (h scrubHost) Groups() []*scrub.Shard         { return scrubShards(h.node.All()) }
+func (h scrubHost) DiskUsage() int64               { return h.node.DiskUsage() }
+func (h scrubHost) NewTask(k work.Kind) *work.Task { return h.node.newTask(k) }
 
 func (h scrubHost) Shard(id uint32) *scrub.Shard {
 	if sh := h.node.Shard(id); sh != nil {

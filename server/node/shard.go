@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/larder-db/larder/server/internal/limits/fairness"
+	"github.com/larder-db/larder/server/internal/work"
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/cluster"
@@ -213,9 +214,9 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		NodeClock:     &n.clock,
 		SkippedTime:   n.options.Embedded.Skipped,
 		Uptime:        Monotonic,
-		NewCopyPace:   func() func() { return n.asTask(waits.ReplicaCopy, n.newPace(governor.Redundancy)) },
-		NewExportPace: func() func() { return n.asTask(waits.Backup, n.newPace(governor.Backup)) },
-		HasSpareCPUs:  n.hasSpareCPUs,
+		NewCopyPace:   func() func() { return n.newTask(work.ReplicaCopy).Step },
+		NewSendStep:   n.newSendStep,
+		HasSpareCPUs:  n.pacer.cpu.HasSpareCPUs,
 		LeaseReads:    !o.isMeta && n.usesLeases(),
 		Reads:         sh.readOptions(&o),
 		LeaseClock:    n.options.LeaseClock,
@@ -254,15 +255,15 @@ func (sh *Shard) leadershipChanged(leads bool) {
 // engineOptions returns the options of the shard's engine.
 func engineOptions(sh *Shard, o ShardOptions) engine.Options {
 	n := sh.Node
-	checkpointPace := n.asTask(waits.Checkpoint, sh.newMemoryPace()) // shared by the engine and the store, because a checkpoint calls both in turn
+	checkpoint := sh.newMemoryTask(work.Checkpoint) // shared by the engine and the store, because a checkpoint calls both in turn
 	return engine.Options{
-		Store:     storeOptions(n, o, n.asTask(waits.Compaction, n.newUrgentPace()), checkpointPace),
+		Store:     storeOptions(n, o, checkpoint),
 		Random:    o.Seed,
 		Budget:    LeastFront,
 		Reserve:   n.addressSpace(o),
 		SpillDir:  n.spillDir(),
 		Logger:    n.log,
-		Pace:      checkpointPace,
+		Pace:      checkpoint.Step,
 		Clock:     Monotonic,
 		ScriptLog: n.logScript,
 		Origin:    n.origin(),
@@ -270,12 +271,12 @@ func engineOptions(sh *Shard, o ShardOptions) engine.Options {
 }
 
 // storeOptions returns the options of a shard's store.
-func storeOptions(n *Node, o ShardOptions, pace, checkpointPace func()) store.Options {
+func storeOptions(n *Node, o ShardOptions, checkpoint *work.Task) store.Options {
 	v := n.config.Load()
 	space := n.space.Space(v)
 	s := store.Options{
 		FS: n.storeFiles(), Disk: n.services.health.Disk, Dir: filepath.Join(v.Dir, o.dirName), Cache: memory.StoreCache(n.memory), Logger: n.log, Fatal: n.Fatal,
-		HoldCompactions: true, CopyAll: o.isMeta, Yield: pace, CheckpointYield: checkpointPace,
+		HoldCompactions: true, CopyAll: o.isMeta, Steps: n.storeSteps(checkpoint),
 		TableSize: space.Table(store.DefaultTableSize), BaseLevelSize: space.BaseLevel(v.MaxMemory.Bytes, o.shardCount),
 	}
 	if o.isMeta { // every node opens this store first

@@ -3,10 +3,10 @@ package node
 import (
 	"context"
 	"path/filepath"
-	"runtime"
 
 	"github.com/larder-db/larder/internal/search/replica"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // searchDir is the directory of a shard's search indexes, within the directory of its store.
@@ -16,7 +16,8 @@ const searchDir = "search"
 func (sh *Shard) openSearch(dir string, lastIndex uint64, shards int) {
 	n := sh.Node
 	o := n.memory.SearchOptions(shards, n.options.SmallFiles || n.options.OneOfMany)
-	o.FS, o.Dir, o.Logger, o.Yield = n.storeFiles(), filepath.Join(dir, searchDir), n.log, runtime.Gosched
+	o.FS, o.Dir, o.Logger = n.storeFiles(), filepath.Join(dir, searchDir), n.log
+	build, compaction := n.newTask(work.IndexBuild), n.newTask(work.IndexCompaction)
 	sh.Queries, sh.endQueries = context.WithCancel(sh.Ctx)
 	sh.Search = replica.Open(replica.Options{
 		Engine:    sh.Engine,
@@ -24,6 +25,9 @@ func (sh *Shard) openSearch(dir string, lastIndex uint64, shards int) {
 		LastIndex: lastIndex,
 		Resume:    n.releaseEndedHolds,
 		DiskFull:  n.space.Reserve.InUse,
+		BuildStep: func(awaited bool) { build.StepWith(0, work.Critical.If(awaited)) },
+		// Checkpoints wait for the flushes, so these never sleep.
+		CompactionStep: func(awaited bool) { compaction.StepWith(0, max(work.Urgent, work.Critical.If(awaited))) },
 	})
 	sh.core.Search = sh.Search
 	// A shard with indexes cannot defer entries, so its replay loads keys. The start of the warm-up ends the pause.

@@ -45,17 +45,6 @@ func (n internalNode) RunningCommands() (list []waits.LongCommand) {
 	return list
 }
 
-// asTask makes a pacing function report its task as a possible cause of slow requests.
-func (n *Node) asTask(task waits.Task, pace func()) func() {
-	return func() {
-		before := n.pacer.slices.Load()
-		pace()
-		if n.pacer.slices.Load() != before {
-			n.waits.NoteTask(task)
-		}
-	}
-}
-
 // timedLog times the appends to a shard's log. The Raft group makes one at a time.
 type timedLog struct {
 	*aof.ShardLog

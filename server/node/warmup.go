@@ -9,9 +9,8 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/storage/warmup"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // This file connects the node to package warmup.
@@ -48,13 +47,12 @@ func (n *Node) saveHotListsAtStop() {
 // warmupHost implements warmup.Node, which documents its methods.
 type warmupHost struct{ node *Node }
 
-func (h warmupHost) NewPace(p governor.Priority) func() {
-	return h.node.asTask(waits.Warmup, h.node.newPace(p))
-}
+func (h warmupHost) NewTask(k work.Kind) *work.Task { return h.node.newTask(k) }
 
 func (h warmupHost) LoadWhile(ctx context.Context, shard uint32, more func() bool) {
 	if sh := h.node.Shard(shard); sh != nil {
-		sh.memory.LoadWhile(ctx, h.node.newIdleAwarePace, more)
+		urgency := func() work.Urgency { return work.Urgent.If(h.node.Serving().Idle()) }
+		sh.memory.LoadWhile(ctx, func() *work.Task { return h.node.pacer.cpu.NewTask(work.Warmup, urgency) }, more)
 	}
 }
 

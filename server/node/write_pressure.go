@@ -14,7 +14,7 @@ type WritePressure = governor.Pressure
 // Shares of dirty entries in the front's budget.
 const (
 	hurryDirtyShare = 0.45 // a checkpoint lags, and no longer sleeps
-	rushDirtyShare  = 0.6  // it also yields less often; see newMemoryPace
+	rushDirtyShare  = 0.6  // it also yields less often; see newMemoryTask
 )
 
 // throttleExpiryLag is the delay of expiry from which keys with a TTL may not be added faster than they are deleted.

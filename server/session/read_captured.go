@@ -34,6 +34,7 @@ type capturedCall struct {
 
 	out    *resp.Writer
 	took   time.Duration
+	paced  bool // it has run long enough to be scheduled
 	onDisk diskWait
 }
 
@@ -163,12 +164,16 @@ func (j *capturedCall) runIn(pool chan struct{}, o engine.CaptureOptions) (err e
 			j.out.Reset()
 			j.out.DropNotes()
 			j.out.Calls = &scriptCalls{host: host, reads: j.reads, probe: j.probe, viewTime: j.read.capturedAt}
+			task := host.Node.Internal().NewReadTask(j.entry.Row)
+			o.Pace = task.Step
 			o.OnDiskWait = func(d time.Duration) {
+				task.NoteWait(d)
 				host.Workers.noteDiskWait(d)
 				j.onDisk.add(d)
 			}
 			err = j.shard.Internal().WhileOpen(func() error { return j.read.captured.Run(j.beginReply(j.out), o) })
 			j.took = node.Monotonic() - begun
+			j.paced = task.HasPaused()
 		}
 	})
 	return err
@@ -205,6 +210,7 @@ func (j *capturedCall) complete(err error) {
 	s.viewBytes -= j.read.viewBytes
 	s.capturedReads--
 	s.chargeDisk(&j.call, &j.onDisk)
+	s.timing.paced = s.timing.paced || j.paced
 	if j.read.isFetch {
 		j.settleLease(err == nil)
 	}

@@ -27,6 +27,7 @@ type workerRead struct {
 	outcome engine.Outcome
 	err     error
 	took    time.Duration
+	paced   bool     // it has run long enough to be scheduled
 	onDisk  diskWait // its waits for the disk, and for workers that waited for the disk
 }
 
@@ -69,14 +70,24 @@ func (j *workerRead) run() {
 	j.out.Reset()
 	j.out.DropNotes()
 	j.out.Calls = &scriptCalls{host: host, reads: j.reads, probe: j.request.probe, viewTime: begun}
-	j.outcome, j.err = j.shard.Internal().Read(j.call, j.options, j.request.beginReply(&j.out))
+	task, o := host.Node.Internal().NewReadTask(j.call.Row), j.options
+	o.Pace = task.Step
+	o.OnDiskWait = func(d time.Duration) {
+		task.NoteWait(d)
+		if report := j.options.OnDiskWait; report != nil {
+			report(d)
+		}
+	}
+	j.outcome, j.err = j.shard.Internal().Read(j.call, o, j.request.beginReply(&j.out))
 	j.took = node.Monotonic() - begun
+	j.paced = task.HasPaused()
 }
 
 // complete finishes or requeues the request. It runs on the loop.
 func (j *workerRead) complete() {
 	r, s, st := j.request, j.request.session, retry
 	s.chargeDisk(&r.call, &j.onDisk)
+	s.timing.paced = s.timing.paced || j.paced
 	refusal, refused := errors.AsType[engine.Refusal](j.err)
 	switch {
 	case r.onFollower && (refused || j.err == node.ErrShardGone || j.outcome == engine.Due || j.outcome == engine.Changes || j.shard.Engine.Keys().Anew() != j.resets):

@@ -49,6 +49,7 @@ func (l *Loop) reportActivity() {
 			load.activity.Classes[class].Busiest.Client = s.identify()
 		}
 	}
+	load.activity.Tasks = l.host.Node.Internal().Scheduler().TakeActive()
 	l.host.Node.Internal().Waits().NoteActivity(load.activity, l.readClock())
 	*load = loopLoad{tick: load.tick + 1}
 }

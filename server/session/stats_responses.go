@@ -42,6 +42,7 @@ type sessionTiming struct {
 	unblocked  time.Duration // the end of the latest wait that the client has asked for
 	pausedFor  waits.Wait    // the longest wait of the latest response during which reading was paused
 	throttled  bool          // the client's unread replies have stopped the session
+	paced      bool          // a read has run as a task since the latest sample
 	load       sessionLoad
 }
 
@@ -166,9 +167,11 @@ func (s *session) recordResponse(r *waits.Response, times *waits.Times) {
 		t.sampledAt = min(r.Charged, l.turnStart())
 		took := r.Charged - r.Seen
 		l.metrics.responses.record(took)
-		if len(s.upstreams) == 0 { // this node's background work does not delay the leader
-			s.host.Node.Internal().NoteResponse(l.id, took)
+		if !t.paced { // a task must not be throttled for its own sake
+			local := took - times[waits.Leader] // this node's tasks do not delay the leader
+			s.host.Node.Internal().Scheduler().NoteResponse(l.id, local)
 		}
+		t.paced = false
 	}
 	if r.Class == waits.Other {
 		return

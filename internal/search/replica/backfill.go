@@ -43,15 +43,14 @@ func (x *indexer) backfill() (again time.Duration, err error) {
 	if x.options.DiskFull() {
 		return diskFullDelay, nil
 	}
-	if pause := time.Until(x.scanResumes); pause > 0 && x.waiters.Load() == 0 {
-		return pause, nil
+	return 0, x.commitScanStep(s, i)
+}
+
+// paceScan is called between the keys of a scan.
+func (x *indexer) paceScan() {
+	if step := x.options.BuildStep; step != nil {
+		step(x.waiters.Load() > 0 || x.delaysWrites())
 	}
-	begun, applied := time.Now(), x.options.Engine.AppliedIndex()
-	err = x.commitScanStep(s, i)
-	if x.options.Engine.AppliedIndex() != applied { // leave half of a CPU to the writers, unless a query waits
-		x.scanResumes = time.Now().Add(time.Since(begun))
-	}
-	return 0, err
 }
 
 // startScans does the first step of the scans of new and altered indexes, so that they are complete at once on a small
@@ -74,6 +73,7 @@ func (x *indexer) startScans(s *index.Store, c *changes) error {
 // commitScanStep runs scanStep in a batch of its own.
 func (x *indexer) commitScanStep(s *index.Store, i int) error {
 	defer x.reportProgress()
+	x.paceScan()
 	b, err := x.scanStep(s.Begin(), i)
 	if err == nil && !b.Empty() {
 		_, err = x.commit(b)

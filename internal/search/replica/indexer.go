@@ -41,7 +41,6 @@ type indexer struct {
 	scans       map[uint32]*scan    // by index number
 	slotTable   *keyspace.SlotTable // as of the last round
 	hidden      *index.Slots        // of slotTable
-	scanResumes time.Time           // scans pause until then
 	values      []byte              // buffer for the values of a document
 	unflushed   time.Duration
 
@@ -379,6 +378,9 @@ func (x *indexer) update(b *index.Batch, only *int, names []string) (_ *index.Ba
 			x.keys.Prefetch(window)
 		}
 		for _, k := range window {
+			if only != nil {
+				x.paceScan()
+			}
 			for i, ix := range b.Indexes() {
 				if only != nil && *only != i || !ix.Def.Covers(k.Key) {
 					continue

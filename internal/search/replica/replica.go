@@ -39,6 +39,9 @@ type Options struct {
 	Resume func()
 	// DiskFull reports whether the disk has no room for building an index.
 	DiskFull func() bool
+	// BuildStep, if set, is called after each key that a scan indexes. CompactionStep, if set, replaces Store.Yield. Both may sleep,
+	// unless awaited reports that queries or writes are waiting for the indexer.
+	BuildStep, CompactionStep func(awaited bool)
 }
 
 // Replica is the search indexes of one replica. Its methods are safe for concurrent use.
@@ -98,6 +101,9 @@ const (
 func Open(o Options) *Replica {
 	r := &Replica{options: o, keys: o.Engine.Keys(), opened: time.Now(), flushes: make(chan flushRequest), reopens: make(chan chan error)}
 	r.ctx, r.stop = context.WithCancel(context.Background())
+	if o.CompactionStep != nil {
+		r.options.Store.Yield = func() { o.CompactionStep(r.delaysWrites()) }
+	}
 	r.queue.wake = make(chan struct{}, 1)
 	r.queue.setDefinitions(r.keys.SetIndexListener(&r.queue))
 	r.queue.record(keyspace.Installed, func() {}) // queries wait for the first round
@@ -142,6 +148,9 @@ func (r *Replica) reportProgress() {
 func (r *Replica) lags(limit int64) bool {
 	return r.queue.backlog.Load() > limit && !r.stalled()
 }
+
+// delaysWrites reports whether writes are held back for the indexer, or soon will be.
+func (r *Replica) delaysWrites() bool { return r.queue.backlog.Load() > holdBacklog/2 }
 
 // HoldsWrites reports whether the shard's leader should hold back writes, because the indexer is behind.
 func (r *Replica) HoldsWrites() bool {

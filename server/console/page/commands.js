@@ -4,6 +4,7 @@ import {about, micros} from "./figures.js"
 import {Fault, Table, Waiting, useLoad} from "./parts.js"
 import {Hot} from "./hot.js"
 import {Slow} from "./slow.js"
+import {Tasks} from "./tasks.js"
 import {infoOfAll, parseParts} from "./totals.js"
 import {Diagnosis} from "./waits.js"
 
@@ -38,5 +39,6 @@ export function Commands() {
   return html`<h2>Causes of slow requests</h2><${Diagnosis} />
     <h2>Slow commands</h2><${Slow} />
     <h2>Commands by total time</h2><${Costly} />
+    <h2>Background work</h2><${Tasks} />
     <h2>Hot keys</h2><${Hot} />`
 }

@@ -1,6 +1,10 @@
 package waits
 
-import "time"
+import (
+	"time"
+
+	"github.com/larder-db/larder/server/internal/work"
+)
 
 // Client identifies a connection as the slow log does.
 type Client struct{ Addr, Name string }
@@ -43,43 +47,20 @@ type ClientLoad struct {
 	Load
 }
 
-// Task is a kind of background work.
-type Task uint8
-
-// The tasks.
-const (
-	Checkpoint Task = iota
-	Compaction
-	MemoryUpkeep
-	Eviction
-	Expiry
-	Backup
-	Scrub
-	ReplicaCopy
-	Migration
-	Warmup
-	tasks
-)
-
-var taskNames = [tasks]string{"checkpoint", "compaction", "memory upkeep", "eviction", "expiry", "backup or export", "scrub", "copy of a replica", "slot migration", "warm-up"}
-
-// TaskSet has one bit for each Task.
-type TaskSet uint32
-
 // Culprits are the likely causes of a slow response. Each may be zero.
 type Culprits struct {
 	Command LongCommand
 	Busiest ClientLoad
 	Share   float64 // of Busiest in the node's load
-	Tasks   TaskSet
+	Tasks   work.KindSet
 }
 
 // Activity describes an event loop since its previous report.
 type Activity struct {
 	Classes [classes]ClassActivity
+	Tasks   work.KindSet // the background work of the whole node
 
-	at    time.Duration
-	tasks TaskSet
+	at time.Duration
 }
 
 // ClassActivity describes the requests of one class.
@@ -96,15 +77,10 @@ const (
 	activityDelay = 200 * time.Millisecond
 	// loadMemory is how long a load can delay later requests.
 	loadMemory = time.Second
-	// minTaskSlices per Activity distinguish a task that works from one that polls.
-	minTaskSlices = 3
 	// A client is a culprit from minCulpritWeight and minCulpritShare on.
 	minCulpritWeight = 512 << 10
 	minCulpritShare  = 0.1
 )
-
-// NoteTask records that a background task has ended a slice of work. It takes no lock.
-func (rec *Recorder) NoteTask(t Task) { rec.taskSlices[t].Add(1) }
 
 // NoteCommand records a command that has taken at least MinLongCommand. Its victims may be recorded before or after it.
 func (rec *Recorder) NoteCommand(c LongCommand) {
@@ -141,11 +117,6 @@ func (c *LongCommand) overlap(s span) time.Duration {
 
 // NoteActivity records the report that each event loop makes about ten times per second.
 func (rec *Recorder) NoteActivity(a Activity, now time.Duration) {
-	for t := range tasks {
-		if rec.taskSlices[t].Swap(0) >= minTaskSlices {
-			a.tasks |= 1 << t
-		}
-	}
 	rec.mu.Lock()
 	defer rec.mu.Unlock()
 	if a != (Activity{}) {
@@ -188,7 +159,7 @@ func (p *Period) explain(activity []Activity) {
 			continue
 		}
 		if a.at >= p.slowest.from {
-			p.Tasks |= a.tasks
+			p.Tasks |= a.Tasks
 		}
 		for _, class := range relevant {
 			total.Add(a.Classes[class].Total)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"math"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/lock"
@@ -70,8 +69,6 @@ func (q *logQuota) take(took, now time.Duration) bool {
 
 // Recorder holds a node's statistics and its periods of slow responses. It is safe for concurrent use. The zero value is empty.
 type Recorder struct {
-	taskSlices [tasks]atomic.Uint32 // of work since the latest Activity
-
 	mu struct {
 		lock.Leaf
 		meters   []*Meter

@@ -116,13 +116,7 @@ func (t *reportText) writeDetails(p *Period, indent string) {
 	if c := &p.Busiest; c.Commands > 0 {
 		t.line("%sBusiest client: %s sent %s with %.1f MB, %.0f%% of the load", indent, t.client(c.Client), plural(c.Commands, "command"), float64(c.Bytes)/1e6, 100*p.Share)
 	}
-	var active []string
-	for task, name := range taskNames {
-		if p.Tasks&(1<<task) != 0 {
-			active = append(active, name)
-		}
-	}
-	if len(active) > 0 {
+	if active := p.Tasks.Names(); len(active) > 0 {
 		t.line("%sBackground work: %s", indent, strings.Join(active, ", "))
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 const ms = time.Millisecond
@@ -143,9 +145,7 @@ func TestReportNamesCulprits(t *testing.T) {
 		}
 		leader.NoteCommand(trim)
 		leader.slow(OtherCommand, 280*ms, 0)
-		for _, task := range []Task{Checkpoint, Eviction, Checkpoint, Checkpoint} {
-			leader.NoteTask(task)
-		}
+		load.Tasks = 1 << work.Checkpoint
 		leader.NoteActivity(load, 50*ms)
 		follower.slow(Leader, 300*ms, time.Hour)
 

@@ -38,6 +38,7 @@ import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/internal/storage/datadir"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // Node is what a Member needs of its node.
@@ -50,8 +51,8 @@ type Node interface {
 	SyncLog() error
 	// CheckpointMeta takes a checkpoint of the meta group, and reports whether it has succeeded. It logs a failure.
 	CheckpointMeta() bool
-	// NewMigrationPace returns a function that a migration calls frequently to stay within the node's CPU budget.
-	NewMigrationPace() func()
+	// NewTask returns a task of the node's scheduler.
+	NewTask(work.Kind) *work.Task
 	// SetBackupStatus receives the backup status of the meta group's leader.
 	SetBackupStatus(*cluster.BackupStatus)
 	// Restore closes the node's files, and restores the backup that restore-from names. It returns the identity of the

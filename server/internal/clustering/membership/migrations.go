@@ -14,6 +14,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // The leader of a migration's source shard drives the migration (cluster/migrate.go). Leadership can change, so every
@@ -112,7 +113,7 @@ func (g *migrations) newDriver(sh *Shard, one *cluster.Migration) *cluster.Migra
 	driver := cluster.NewMigrator(cluster.MigratorOptions{
 		Document: m.Meta.Load(), Source: cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop},
 		ExportIn: sh.Engine.SlotExportIn, Seed: sh.Engine.Keys().Seed, Target: m.LeaderLog, Logger: m.log,
-		ReadAhead: true, Pace: m.node.NewMigrationPace(),
+		ReadAhead: true, Pace: m.node.NewTask(work.Migration).Step,
 	})
 	if g.mu.drivers == nil {
 		g.mu.drivers, g.mu.stopped = map[uint64]*cluster.Migrator{}, map[uint64]pausedMigration{}

@@ -7,12 +7,12 @@ import (
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/platform/process"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 const (
-	reclaimDelayFactor = 4 // after a routine compaction, the next one waits this multiple of its duration
-	minReclaimBackoff  = 2 * time.Second
-	maxReclaimBackoff  = 10 * time.Minute
+	minReclaimBackoff = 2 * time.Second
+	maxReclaimBackoff = 10 * time.Minute
 )
 
 // routineBackoff spaces out a shard's routine compactions.
@@ -56,5 +56,5 @@ func (sh *Shard) compactIfDue(idle bool) {
 		b.delay = 0
 	}
 	b.delay = backoff.Next(b.delay, minReclaimBackoff, maxReclaimBackoff)
-	b.until = process.Uptime() + max(b.delay, reclaimDelayFactor*(process.Uptime()-began))
+	b.until = process.Uptime() + max(b.delay, work.Compaction.RestAfter(process.Uptime()-began))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/platform/process"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // A shard's leader enforces the size limits of databases: it evicts keys through the log, or refuses writes before they
@@ -27,9 +28,8 @@ const (
 	maxOvershoot = 0.05
 
 	// A limited database is counted again as a safeguard, so that no error in its size can last. The interval is
-	// at least minRecountInterval, and recountFactor times as long as the last count took.
+	// at least minRecountInterval, and grows with the duration of the last count.
 	minRecountInterval = 10 * time.Minute
-	recountFactor      = 100
 
 	// After an error, such as damage that is being repaired, a measurement is retried after measureRetryFactor times its
 	// duration, within these bounds. The database's limit is not enforced until then.
@@ -235,7 +235,7 @@ func (sh *Shard) surveyDatabases(p *Policy, now bool) {
 
 // measureDatabases determines the sizes of databases with the given accuracy.
 func (sh *Shard) measureDatabases(ctx context.Context, wanted map[int]front.Accuracy) {
-	ev, l, pace := sh.ev, &sh.databases, sh.ev.node.NewUrgentPace()
+	ev, l, pace := sh.ev, &sh.databases, sh.ev.node.NewTask(work.DatabaseCount).Step
 	for db, accuracy := range wanted {
 		begun := process.Uptime()
 		if err := sh.Engine.Keys().MeasureDatabase(db, accuracy, func() bool { pace(); return ctx.Err() == nil }); err != nil {
@@ -246,7 +246,7 @@ func (sh *Shard) measureDatabases(ctx context.Context, wanted map[int]front.Accu
 			continue
 		}
 		l.measureFails[db].Store(false)
-		l.recountAt[db].Store(int64(process.Uptime() + max(minRecountInterval, recountFactor*(process.Uptime()-begun))))
+		l.recountAt[db].Store(int64(process.Uptime() + max(minRecountInterval, work.DatabaseCount.RestAfter(process.Uptime()-begun))))
 	}
 }
 

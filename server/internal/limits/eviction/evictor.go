@@ -30,14 +30,15 @@ import (
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/internal/platform/process"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // Node is what an Evictor needs of its node.
 type Node interface {
 	// ReleaseEndedHolds resumes the writes that no longer have to wait.
 	ReleaseEndedHolds()
-	// NewUrgentPace returns the pacing function of a task that writes depend on.
-	NewUrgentPace() func()
+	// NewTask returns a task of the node's scheduler.
+	NewTask(work.Kind) *work.Task
 	// FailUnlessDamaged handles the error of a read.
 	FailUnlessDamaged(error)
 	// PolicyChanged divides the memory again. old is nil at startup.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // chooser selects keys to evict from one database, or from all.
@@ -33,7 +34,7 @@ func (s *chooserSet) of(sh *Shard, db int) *chooser {
 		}
 		s.byDatabase[db] = &chooser{v, v.NewHand()}
 	}
-	s.byDatabase[db].hand.SetPace(sh.ev.node.NewUrgentPace()) // an older one would count the time since the last batch as work
+	s.byDatabase[db].hand.SetPace(sh.ev.node.NewTask(work.Eviction).Step) // an older one would count the time since the last batch as work
 	return s.byDatabase[db]
 }
 

@@ -1,9 +1,6 @@
 package governor
 
-import (
-	"math/bits"
-	"time"
-)
+import "time"
 
 // Slow syncs and distant voters make clients wait whether or not background work runs, so a latency alone says nothing
 // about the harm that the work does. The measure of harm is the excess over a baseline: the latency while there is little
@@ -25,8 +22,8 @@ const (
 	minThrottledObservations = 4
 )
 
-// baseline is the tail latency that remains without background work. The zero value tolerates only toleratedDelay.
-type baseline struct {
+// Baseline is the tail latency that remains without background work. The zero value tolerates only toleratedDelay.
+type Baseline struct {
 	latency time.Duration
 	peak    time.Duration // the highest observation of the current window
 	window  time.Duration // the elapsed part of that window
@@ -37,14 +34,17 @@ type baseline struct {
 	throttledPeak time.Duration
 }
 
+// NewBaseline returns the baseline of a latency that was measured without background work.
+func NewBaseline(latency time.Duration) Baseline { return Baseline{latency: latency} }
+
 // limit returns the latency from which an observation counts as harm.
-func (b *baseline) limit() time.Duration {
+func (b *Baseline) limit() time.Duration {
 	return b.latency + b.latency/toleratedDivisor + toleratedDelay
 }
 
-// observe records the tail latency of an interval, and reports whether it exceeds the limit. throttled is true if there
+// Observe records the tail latency of an interval, and reports whether it exceeds the limit. throttled is true if there
 // was too little background work to cause an excess.
-func (b *baseline) observe(tail, elapsed time.Duration, throttled bool) (exceeded bool) {
+func (b *Baseline) Observe(tail, elapsed time.Duration, throttled bool) (exceeded bool) {
 	exceeded = tail >= b.limit()
 	if throttled && tail > b.latency {
 		b.latency += (min(tail, 2*b.limit()) - b.latency) / baselineRiseDivisor // a single stall teaches little
@@ -56,44 +56,10 @@ func (b *baseline) observe(tail, elapsed time.Duration, throttled bool) (exceede
 		if b.throttled >= minThrottledObservations {
 			b.peak = b.throttledPeak
 		}
-		*b = baseline{latency: min(b.latency, b.peak), age: b.age + baselineWindow}
+		*b = Baseline{latency: min(b.latency, b.peak), age: b.age + baselineWindow}
 	}
 	if b.age >= maxBaselineAge {
-		*b = baseline{}
+		*b = Baseline{}
 	}
 	return exceeded
-}
-
-const (
-	latencyUnit  = 250 * time.Microsecond
-	latencySteps = 4 // buckets per power of two
-
-	// LatencyBuckets is the length of Latencies. The last bucket begins at seven seconds.
-	LatencyBuckets = 14 * latencySteps
-)
-
-// Latencies is a histogram, indexed by LatencyBucket.
-type Latencies [LatencyBuckets]uint64
-
-// LatencyBucket returns the bucket of a latency.
-func LatencyBucket(d time.Duration) int {
-	units := uint64(max(d, 0) / latencyUnit)
-	shift := max(bits.Len64(units)-bits.Len64(latencySteps), 0)
-	return min(shift*latencySteps+int(units>>shift), LatencyBuckets-1)
-}
-
-// Since returns the number of latencies that were added after l was equal to earlier, and the start of the bucket that
-// holds their 99th percentile.
-func (l *Latencies) Since(earlier *Latencies) (count uint64, tail time.Duration) {
-	for i := range l {
-		count += l[i] - earlier[i]
-	}
-	var slower uint64
-	for i := len(l) - 1; i > 0; i-- {
-		if slower += l[i] - earlier[i]; slower > count/100 {
-			shift := max(i/latencySteps-1, 0)
-			return count, time.Duration(i-shift*latencySteps) << shift * latencyUnit
-		}
-	}
-	return count, 0
 }

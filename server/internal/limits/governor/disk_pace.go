@@ -59,7 +59,7 @@ type WritePace struct {
 	written  float64       // bytes per second of the last interval
 	calm     time.Duration // since the last harm
 	unused   time.Duration // since the last sync
-	baseline baseline      // of DiskLoad.SlowestSync
+	baseline Baseline      // of DiskLoad.SlowestSync
 }
 
 // Update returns the bytes per second for the next interval, or 0 for no limit. The limit rises with the pressure, and is
@@ -77,7 +77,7 @@ func (p *WritePace) Update(load DiskLoad) float64 {
 
 	throttled := written <= floorTolerance*floor // a limit would not have prevented a stall
 	switch {
-	case p.baseline.observe(load.SlowestSync, load.Elapsed, throttled) && !throttled && load.SlowestSync >= StalledSync:
+	case p.baseline.Observe(load.SlowestSync, load.Elapsed, throttled) && !throttled && load.SlowestSync >= StalledSync:
 		p.rate, p.calm = writeRateShrinkFactor*min(cmp.Or(p.rate, written), written), 0
 	case p.rate == 0 || p.calm >= maxWriteRateAge:
 		p.rate = 0

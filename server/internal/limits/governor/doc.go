@@ -60,8 +60,7 @@
 //
 // # CPU
 //
-// Background work has one share of the CPUs, which follows the clients' delay (share.go, with its own thresholds). It
-// changes faster than a [Decision], so the node keeps it apart.
+// Package work divides the CPUs. It shares the [Baseline] of latencies with the pacing of the disk.
 //
 // # Queues
 //

@@ -57,7 +57,7 @@ func (s *QueueShare) Pause(now time.Duration) time.Duration { return max(s.usedU
 // Charge records that serving an item has ended at now. An unusual duration is capped, since the thread has probably been
 // suspended for most of it.
 func (s *QueueShare) Charge(now, work time.Duration) {
-	work = min(work, max(2*s.typicalWork, maxChargedWork))
+	work = min(work, max(2*s.typicalWork, maxQueueWork))
 	s.typicalWork += (work - s.typicalWork) / 8
 	s.spent += work
 	s.usedUntil = max(s.usedUntil, now-work-queueBurst) + time.Duration(float64(work)/s.cpus)
@@ -75,3 +75,6 @@ func (s *QueueShare) Observe(load QueueLoad) {
 	s.concurrency = max(load.CPUs/2, 1)
 	s.cpus, s.spent = min(s.cpus, maxQueueDuty*float64(s.concurrency)), 0
 }
+
+// maxQueueWork caps the work that is charged at a time, since a longer duration may include waits.
+const maxQueueWork = time.Millisecond

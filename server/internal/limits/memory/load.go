@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/sys/cpus"
 	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 const loadPollInterval = 100 * time.Millisecond
@@ -26,20 +27,21 @@ func (mgr *Manager) KeepAllInMemory(ctx context.Context) {
 
 // loadAll loads the shard's cold data into memory, up to the low watermark.
 func (sh *Shard) loadAll(ctx context.Context) {
-	sh.LoadWhile(ctx, sh.mgr.Node.NewUrgentPace, func() bool { return sh.mgr.Policy().AllInMemory && !sh.eviction.BeyondLow() })
+	newTask := func() *work.Task { return sh.mgr.Node.NewTask(work.Loading) }
+	sh.LoadWhile(ctx, newTask, func() bool { return sh.mgr.Policy().AllInMemory && !sh.eviction.BeyondLow() })
 }
 
 // maxLoaders limits the goroutines that load a shard's data concurrently. Their insertions into the front are
 // serialized.
 const maxLoaders = 4
 
-// LoadWhile loads the shard's cold data slot by slot, on several goroutines, while more returns true. newPace creates
-// each goroutine's pacing function.
-func (sh *Shard) LoadWhile(ctx context.Context, newPace func() func(), more func() bool) {
+// LoadWhile loads the shard's cold data slot by slot, on several goroutines, while more returns true. newTask creates
+// each goroutine's task.
+func (sh *Shard) LoadWhile(ctx context.Context, newTask func() *work.Task, more func() bool) {
 	var loaders sync.WaitGroup
 	stride := min(cpus.Count(), maxLoaders)
 	for i := range stride {
-		loaders.Go(func() { sh.loadSlots(ctx, i, stride, newPace(), more) })
+		loaders.Go(func() { sh.loadSlots(ctx, i, stride, newTask().Step, more) })
 	}
 	loaders.Wait()
 }

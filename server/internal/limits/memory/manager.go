@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/server/internal/limits/eviction"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/local"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // Node is what a Manager needs of its node.
@@ -25,8 +26,8 @@ type Node interface {
 	ConnectionMemory() int64
 	// Tables returns the tables that clients can grow.
 	Tables() []tables.Table
-	// NewUrgentPace returns the pacing function of a task that writes depend on.
-	NewUrgentPace() func()
+	// NewTask returns a task of the node's scheduler.
+	NewTask(work.Kind) *work.Task
 	// FailUnlessDamaged handles the error of a read.
 	FailUnlessDamaged(error)
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // archives is the node-wide state of log archiving, which uploads the logs of the shards that this node leads to
@@ -64,7 +64,7 @@ func (s *Service) OpenArchive(ctx context.Context, clusterID string, shard uint3
 	if archivingEnabled(&s.config.Load().Backup) {
 		log.KeepForArchive(0, s.node.UnarchivedLogLimit())
 	}
-	return &Archive{ctx: ctx, log: log, cluster: clusterID, shard: shard, logger: s.log, pace: s.node.NewPace(governor.Archiving), timeout: s.uploadTimeout, use: use,
+	return &Archive{ctx: ctx, log: log, cluster: clusterID, shard: shard, logger: s.log, pace: s.node.NewTask(work.Archiving).Step, timeout: s.uploadTimeout, use: use,
 		clockOffset: clockOffset}
 }
 

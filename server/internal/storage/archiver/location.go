@@ -13,7 +13,7 @@ import (
 	"github.com/larder-db/larder/internal/agekeys"
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // OpenBucket opens the bucket for a backup location. Relative paths are rejected: the server's working directory is its
@@ -109,7 +109,7 @@ func (s *Service) openLocation(ctx context.Context) (*openedLocation, error) {
 	if err := s.claim(ctx, place); err != nil {
 		return nil, err
 	}
-	place.Rest = s.node.NewPace(governor.Archiving)
+	place.Rest = s.node.NewTask(work.Upload).Step
 	p := &openedLocation{place, bucket, v.To, v.EncryptTo, keyFiles}
 	for {
 		old := s.location.Load()

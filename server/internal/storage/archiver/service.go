@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // Node is the node that a Service runs on. Its methods must be safe for concurrent use.
@@ -41,8 +41,8 @@ type Node interface {
 	EachArchive(visit func(*Archive))
 	// UnarchivedLogLimit returns how many bytes of each shard's log may be retained for archiving.
 	UnarchivedLogLimit() int64
-	// NewPace returns a function that a task calls frequently to stay within the node's CPU budget.
-	NewPace(governor.Priority) func()
+	// NewTask returns a task of the node's scheduler.
+	NewTask(work.Kind) *work.Task
 	// OpenBucket opens the bucket for a backup location.
 	OpenBucket(location string) (backup.Bucket, error)
 }
@@ -79,7 +79,7 @@ func New(node Node, c *config.Config, log *slog.Logger, release string) *Service
 			}
 			return p.Place, p.bucket, nil
 		},
-		source: func() backup.Source { return pacedSource{new(node.Source()), node.NewPace(governor.Backup)} },
+		source: func() backup.Source { return pacedSource{new(node.Source()), node.NewTask(work.Backup).Step} },
 		leads:  node.LeadsMeta, clusterID: node.ClusterID, collectLogs: s.collectArchivedLogs,
 		clock: node.Now, random: rand.Uint64, release: release, log: log,
 	})

@@ -111,7 +111,7 @@ func (c *comparison) run(ctx context.Context) error {
 		} else if attempt++; attempt > maxDigestFailures || !c.shard.Group.CanRead() {
 			return err
 		}
-		if err := c.rest(ctx, cpu, 0); err != nil {
+		if err := c.rest(ctx, 0, cpu, 0); err != nil {
 			return err
 		}
 	}

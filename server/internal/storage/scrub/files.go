@@ -157,7 +157,7 @@ func (f *fileScrub) verifyShard(ctx context.Context, sh *Shard) error {
 // It returns other errors, which concern no single file: the scrub has been interrupted, or a store is closed.
 func (f *fileScrub) verifyAll(ctx context.Context, files fileSet) error {
 	pace := func(bytes int) error {
-		return f.rest(ctx, f.cpu.lap(), time.Duration(float64(bytes)/f.rate*float64(time.Second)))
+		return f.rest(ctx, bytes, f.cpu.lap(), time.Duration(float64(bytes)/f.rate*float64(time.Second)))
 	}
 	for {
 		more, damage, err := files.verifyNext(pace)

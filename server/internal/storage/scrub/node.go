@@ -16,6 +16,7 @@ import (
 	"github.com/larder-db/larder/internal/sys/uncached"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/local"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // Node is what a Scrubber needs of its node.
@@ -28,8 +29,8 @@ type Node interface {
 	Shards() []*Shard
 	// Groups returns the open shards and the meta group.
 	Groups() []*Shard
-	// NewPace returns the pacing function of a requested scrub.
-	NewPace() func()
+	// NewTask returns a task of the node's scheduler.
+	NewTask(work.Kind) *work.Task
 	// DiskUsage returns the size of the node's files in bytes.
 	DiskUsage() int64
 	// ScrubNodeFiles verifies node.json and raft.db, and rewrites damaged ones from memory.

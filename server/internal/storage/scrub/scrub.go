@@ -18,6 +18,7 @@ import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/internal/storage/datadir"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 const (
@@ -28,9 +29,6 @@ const (
 	firstScrubDelay   = time.Hour // after the start of a node that has never scrubbed
 	scrubLateFactor   = 3         // of scrub-interval
 
-	// A scheduled scrub rests for this multiple of the CPU time that it has used, so that each of its two parts takes
-	// 0.5 % of a core, not counting garbage collection.
-	scrubRestFactor = 200
 	// minScheduledRest is the shortest sleep of a scheduled scrub. Shorter rests add up, because each wake-up costs CPU
 	// time on other threads, which the meter does not see.
 	minScheduledRest = time.Second
@@ -234,14 +232,14 @@ type scrubRun struct {
 	received  int64
 	requested bool
 	owedRest  time.Duration // less than minScheduledRest between calls of rest
-	pace      func()
+	task      *work.Task
 }
 
 // runScrubs calls scrub once per poll interval and after each request, until ctx ends.
 func (s *Scrubber) runScrubs(ctx context.Context, requests *scrubRequests, scrub func(context.Context, *scrubRun)) {
 	defer s.saveScrub()
 	for range background.Every(ctx, scrubPollInterval, requests.wake) {
-		r := &scrubRun{scrubber: s, requests: requests, received: requests.received.Load(), requested: requests.pending(), pace: s.node.NewPace()}
+		r := &scrubRun{scrubber: s, requests: requests, received: requests.received.Load(), requested: requests.pending(), task: s.node.NewTask(work.Scrub)}
 		scrub(ctx, r)
 		s.saveScrub()
 		if requests.ended.Store(r.received); requests.pending() {
@@ -252,11 +250,11 @@ func (s *Scrubber) runScrubs(ctx context.Context, requests *scrubRequests, scrub
 
 // rest sleeps as the background share of the CPUs demands. A scheduled run uses far less than even the smallest share: it
 // sleeps in proportion to the CPU time used, and at least for minRest.
-func (r *scrubRun) rest(ctx context.Context, cpu, minRest time.Duration) error {
+func (r *scrubRun) rest(ctx context.Context, bytes int, cpu, minRest time.Duration) error {
 	if r.requested {
-		r.pace()
+		r.task.StepBytes(bytes)
 	} else {
-		r.owedRest += max(cpu*scrubRestFactor, minRest)
+		r.owedRest += max(r.task.EndRound(cpu, bytes), minRest)
 	}
 	if r.owedRest < minScheduledRest && !r.interrupted() {
 		return context.Cause(ctx)

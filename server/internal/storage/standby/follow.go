@@ -17,6 +17,7 @@ import (
 	"github.com/larder-db/larder/internal/agekeys"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 const (
@@ -273,10 +274,12 @@ func (s *Service) advanceShard(ctx context.Context, sh Shard, follower *backup.F
 		return err
 	}
 	next, batch, size := *at, []engine.Foreign{}, 0
+	task := s.node.NewTask(work.StandbyReplay)
 	for e, err := range entries {
 		if err != nil {
 			return err
 		}
+		task.StepBytes(len(e.Data))
 		if e.Data != nil {
 			if err := engine.CheckForeign(e.Data); err != nil {
 				return fmt.Errorf("shard %d, entry %d of the source: %w", sh.ID(), e.Index, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 // Node is the node that a Service runs on. Its methods must be safe for concurrent use.
@@ -32,6 +33,8 @@ type Node interface {
 	// LeaderLog returns a handle for proposing to a shard, on whichever node leads it.
 	LeaderLog(shard uint32) cluster.ShardLog
 
+	// NewTask returns a task of the node's scheduler.
+	NewTask(work.Kind) *work.Task
 	// OpenBucket opens the bucket for a backup location.
 	OpenBucket(location string) (backup.Bucket, error)
 	// Network returns the network over which a source node is reached, or nil for the OS network.

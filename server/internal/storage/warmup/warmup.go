@@ -26,8 +26,8 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/local"
+	"github.com/larder-db/larder/server/internal/work"
 )
 
 const (
@@ -46,8 +46,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Node is what a Shard needs of its node.
 type Node interface {
-	// NewPace returns the pacing function of one background task.
-	NewPace(governor.Priority) func()
+	// NewTask returns a task of the node's scheduler.
+	NewTask(work.Kind) *work.Task
 	// LoadWhile loads a shard's cold data while more returns true.
 	LoadWhile(ctx context.Context, shard uint32, more func() bool)
 	// FetchHotFile calls cluster.Client.Hot on another node.
@@ -101,7 +101,7 @@ func (sh *Shard) Poll() {
 // list, and falls back to its own. shards is the number of the node's shards, which share a limit.
 func (sh *Shard) StartSave(shards int) {
 	sh.Start(&sh.saveJob, func(ctx context.Context) {
-		pace := sh.node.NewPace(governor.Warming)
+		pace := sh.node.NewTask(work.Warmup).Step
 		more := func() bool {
 			pace()
 			return ctx.Err() == nil
@@ -195,7 +195,7 @@ func (sh *Shard) warmUp(ctx context.Context) {
 	if err == nil {
 		list, err = parseHotFile(file)
 	}
-	keys, pace := sh.Engine.Keys(), sh.node.NewPace(governor.Upkeep) // clients are waiting for these keys
+	keys, pace := sh.Engine.Keys(), sh.node.NewTask(work.Loading).Step // clients are waiting for these keys
 	more := func() bool {
 		pace()
 		return ctx.Err() == nil

@@ -1,4 +1,4 @@
-package governor
+package work
 
 import (
 	"math"
@@ -8,45 +8,47 @@ import (
 )
 
 // shareAfter returns the share after two seconds with the given load in each interval.
-func shareAfter(s CPUShare, load ClientLoad) CPUShare {
-	load.Elapsed = CPUShareInterval
-	for range 2 * time.Second / CPUShareInterval {
-		s = s.Next(load)
+func shareAfter(s cpuShare, load clientLoad) cpuShare {
+	load.Elapsed = shareInterval
+	for range 2 * time.Second / shareInterval {
+		s = s.next(load)
 	}
 	return s
 }
 
 func TestCPUShareFollowsTheClientsDelay(t *testing.T) {
 	for name, c := range map[string]struct {
-		load ClientLoad
+		load clientLoad
 		want float64
 	}{
-		"no clients":      {ClientLoad{}, 1},
-		"a monitor":       {ClientLoad{Responses: 1}, 1},
-		"fast responses":  {ClientLoad{Responses: 1000, Tail: 3 * time.Millisecond}, loadedCPUShare},
-		"a busy follower": {ClientLoad{Entries: 100}, loadedCPUShare},
+		"no clients":      {clientLoad{}, 1},
+		"a monitor":       {clientLoad{Responses: 1}, 1},
+		"fast responses":  {clientLoad{Responses: 1000, Tail: 3 * time.Millisecond}, loadedCPUShare},
+		"a busy follower": {clientLoad{Entries: 100}, loadedCPUShare},
 
-		"a light load":                {ClientLoad{Responses: 50, Entries: 50}, loadedCPUShare},
-		"awaited, with a light load":  {ClientLoad{Responses: 50, Entries: 50, Awaited: true}, 1},
-		"awaited, with a heavy load":  {ClientLoad{Responses: 1000, Awaited: true}, loadedCPUShare},
-		"awaited, on a busy follower": {ClientLoad{Entries: 100, Awaited: true}, loadedCPUShare},
+		"a quota without clients":     {clientLoad{HasQuota: true}, 1},
+		"a quota with few clients":    {clientLoad{Responses: 5, HasQuota: true}, quotaCPUShare},
+		"a light load":                {clientLoad{Responses: 50, Entries: 50}, loadedCPUShare},
+		"awaited, with a light load":  {clientLoad{Responses: 50, Entries: 50, Awaited: true}, 1},
+		"awaited, with a heavy load":  {clientLoad{Responses: 1000, Awaited: true}, loadedCPUShare},
+		"awaited, on a busy follower": {clientLoad{Entries: 100, Awaited: true}, loadedCPUShare},
 	} {
-		for _, from := range []CPUShare{IdleCPUShare(), {fraction: minCPUShare}} {
-			if got := shareAfter(from, c.load); got.fraction != c.want || got.idle != (c.load == ClientLoad{}) {
+		for _, from := range []cpuShare{idleShare(), {fraction: minCPUShare}} {
+			if got := shareAfter(from, c.load); got.fraction != c.want || got.idle != (c.load.Responses+c.load.Entries == 0) {
 				t.Errorf("%s, from %v: got %+v, want a share of %v", name, from.fraction, got, c.want)
 			}
 		}
 	}
-	for elapsed, from := range map[time.Duration]CPUShare{CPUShareInterval: IdleCPUShare(), time.Minute: {fraction: loadedCPUShare}} {
-		if got := from.Next(ClientLoad{Elapsed: elapsed, Responses: 1e6}); got.fraction != initialCPUShare {
+	for elapsed, from := range map[time.Duration]cpuShare{shareInterval: idleShare(), time.Minute: {fraction: loadedCPUShare}} {
+		if got := from.next(clientLoad{Elapsed: elapsed, Responses: 1e6}); got.fraction != initialCPUShare {
 			t.Errorf("from %v, after %v of load: got %+v, want a share of %v", from.fraction, elapsed, got, initialCPUShare)
 		}
 	}
-	low := CPUShare{fraction: minCPUShare}
-	if got := low.Next(ClientLoad{Elapsed: CPUShareInterval}); got.Unlimited() {
+	low := cpuShare{fraction: minCPUShare}
+	if got := low.next(clientLoad{Elapsed: shareInterval}); got.unlimited() {
 		t.Error("one interval without responses lifted the limit, although the clients may be stalled")
 	}
-	if got := low.Next(ClientLoad{Elapsed: 1000 * time.Hour}); !got.Unlimited() || !got.idle {
+	if got := low.next(clientLoad{Elapsed: 1000 * time.Hour}); !got.unlimited() || !got.idle {
 		t.Errorf("after a long time without clients: got %+v, want no limit", got)
 	}
 }
@@ -85,10 +87,10 @@ func TestCPUShareFollowsOnlyItsOwnHarm(t *testing.T) {
 			return harmAbove(ms, 0.15)(i, share)
 		}, 0.1, 0.17},
 	} {
-		const intervals = int(5 * time.Minute / CPUShareInterval)
-		s, mean := IdleCPUShare(), 0.0
+		const intervals = int(5 * time.Minute / shareInterval)
+		s, mean := idleShare(), 0.0
 		for i := range intervals {
-			s = s.Next(ClientLoad{Elapsed: CPUShareInterval, Responses: c.responses, Tail: c.tail(i, s.fraction)})
+			s = s.next(clientLoad{Elapsed: shareInterval, Responses: c.responses, Tail: c.tail(i, s.fraction)})
 			mean += s.fraction / float64(intervals)
 		}
 		if mean < c.low || mean > c.high {
@@ -98,11 +100,11 @@ func TestCPUShareFollowsOnlyItsOwnHarm(t *testing.T) {
 }
 
 func TestTaskStartsWithTheBaselineOfEarlierResponses(t *testing.T) {
-	load := ClientLoad{Elapsed: time.Minute, Responses: 1200, Tail: 50 * time.Millisecond}
-	s := IdleCPUShare().Next(load)
-	load.Elapsed, load.Responses = CPUShareInterval, 1
+	load := clientLoad{Elapsed: time.Minute, Responses: 1200, Tail: 50 * time.Millisecond}
+	s := idleShare().next(load)
+	load.Elapsed, load.Responses = shareInterval, 1
 	for i := range 100 {
-		if s = s.Next(load); !s.Unlimited() {
+		if s = s.next(load); !s.unlimited() {
 			t.Fatalf("interval %d: got %+v, want no limit", i, s)
 		}
 	}
@@ -110,13 +112,13 @@ func TestTaskStartsWithTheBaselineOfEarlierResponses(t *testing.T) {
 
 func TestTailOfLatencies(t *testing.T) {
 	for d := time.Duration(1); d < 7*time.Second; d += d/7 + 1 {
-		var earlier Latencies
-		earlier[LatencyBucket(time.Hour)] = 1000
+		var earlier latencies
+		earlier[latencyBucket(time.Hour)] = 1000
 		l := earlier
-		l[LatencyBucket(-1)] += 980
-		l[LatencyBucket(d)] += 10
-		l[LatencyBucket(time.Hour)] += 10
-		if count, tail := l.Since(&earlier); count != 1000 || tail > d || d-tail >= max(latencyUnit, tail/latencySteps) {
+		l[latencyBucket(-1)] += 980
+		l[latencyBucket(d)] += 10
+		l[latencyBucket(time.Hour)] += 10
+		if count, tail := l.since(&earlier); count != 1000 || tail > d || d-tail >= max(latencyUnit, tail/latencySteps) {
 			t.Errorf("got %d latencies with a tail of %v, want 1000 and the start of the bucket of %v", count, tail, d)
 		}
 	}
@@ -124,27 +126,27 @@ func TestTailOfLatencies(t *testing.T) {
 
 func TestPrioritiesDivideTheCPUShare(t *testing.T) {
 	for _, c := range []struct {
-		share CPUShare
-		cpus  int
-		tasks []Priority
-		want  [Priorities]float64 // CPUs in use
+		share cpuShare
+		cpus  float64
+		tasks []priority
+		want  [priorities]float64 // CPUs in use
 	}{
-		{CPUShare{fraction: 0.4}, 2, []Priority{Backup}, [Priorities]float64{Backup: 0.8}},
-		{CPUShare{fraction: 0.4}, 1, []Priority{Backup, Backup, Backup}, [Priorities]float64{Backup: 0.8}},
-		{CPUShare{fraction: 0.4}, 8, slices.Repeat([]Priority{Warming}, 20), [Priorities]float64{Warming: 3.2}},
-		{CPUShare{fraction: 0.4}, 2, []Priority{Redundancy, Backup, Warming}, [Priorities]float64{0, 0, 0.8, 0.1, 0.1}},
-		{CPUShare{fraction: 0.1}, 2, []Priority{Upkeep, Archiving, Redundancy, Backup, Warming}, [Priorities]float64{0.8, 0.3, 0.1, 0.1, 0.1}},
-		{CPUShare{fraction: 0.1, moving: true}, 2, []Priority{Upkeep, Upkeep}, [Priorities]float64{Upkeep: 0.2}},
+		{cpuShare{fraction: 0.4}, 2, []priority{requested}, [priorities]float64{requested: 0.8}},
+		{cpuShare{fraction: 0.4}, 2, []priority{requested, requested, requested}, [priorities]float64{requested: 0.8}},
+		{cpuShare{fraction: 0.4}, 8, slices.Repeat([]priority{warming}, 20), [priorities]float64{warming: 3.2}},
+		{cpuShare{fraction: 0.4}, 2, []priority{redundancy, requested, warming}, [priorities]float64{0, 0, 0.8, 0.1, 0.1}},
+		{cpuShare{fraction: 0.1}, 2, []priority{upkeep, streaming, redundancy, requested, warming}, [priorities]float64{0.8, 0.3, 0.1, 0.1, 0.1}},
+		{cpuShare{fraction: 0.1, moving: true}, 2, []priority{upkeep, upkeep}, [priorities]float64{upkeep: 0.2}},
 	} {
 		const length = 2 * time.Second
-		var budget CPUBudget
-		var used [Priorities]float64
+		var budget cpuBudget
+		var used [priorities]float64
 		resumes := make([]time.Duration, len(c.tasks))
 		for slices.Min(resumes) < length {
 			task := slices.Index(resumes, slices.Min(resumes))
-			now := resumes[task] + MinWorkSlice
-			used[c.tasks[task]] += MinWorkSlice.Seconds() / length.Seconds()
-			sleep := budget.Charge(c.share, c.tasks[task], now, MinWorkSlice, c.cpus)
+			now := resumes[task] + minWorkSlice
+			used[c.tasks[task]] += minWorkSlice.Seconds() / length.Seconds()
+			sleep := budget.charge(c.share, c.tasks[task], now, minWorkSlice, c.cpus)
 			if sleep != 0 && sleep < minCPUSleep || sleep > maxCPUSleep {
 				t.Fatalf("a sleep of %v", sleep)
 			}
@@ -152,7 +154,7 @@ func TestPrioritiesDivideTheCPUShare(t *testing.T) {
 		}
 		for p, want := range c.want {
 			if math.Abs(used[p]-want) > 0.05*want {
-				t.Errorf("%+v of %d CPUs for %v: got %.2f CPUs in use, want %.2f", c.share, c.cpus, c.tasks, used, c.want)
+				t.Errorf("%+v of %v CPUs for %v: got %.2f CPUs in use, want %.2f", c.share, c.cpus, c.tasks, used, c.want)
 				break
 			}
 		}
@@ -161,22 +163,22 @@ func TestPrioritiesDivideTheCPUShare(t *testing.T) {
 
 func TestBusyCPUsDoNotStarveBackgroundWork(t *testing.T) {
 	const ms = time.Millisecond
-	loaded := CPUShare{fraction: minCPUShare}
+	loaded := cpuShare{fraction: minCPUShare}
 	for _, c := range []struct {
-		share         CPUShare
+		share         cpuShare
 		urgency       Urgency
 		overrun, want time.Duration
 	}{
-		{IdleCPUShare(), Routine, 20 * time.Microsecond, idleWorkSlice},
-		{IdleCPUShare(), Routine, 2 * ms, 8 * ms},
-		{loaded, Urgent, 2 * ms, MinWorkSlice},
+		{idleShare(), Routine, 20 * time.Microsecond, idleWorkSlice},
+		{idleShare(), Routine, 2 * ms, 8 * ms},
+		{loaded, Urgent, 2 * ms, minWorkSlice},
 		{loaded, Urgent, 12 * ms, 6 * ms},
 		{loaded, Routine, 12 * ms, 2 * ms},
 		{loaded, Critical, ms, 8 * ms},
 		{loaded, Critical, time.Second, maxWorkSlice},
 		{loaded, Routine, time.Minute, maxWorkSlice},
 	} {
-		if got := c.share.Slice(c.overrun, c.urgency); got != c.want {
+		if got := c.share.slice(c.overrun, c.urgency); got != c.want {
 			t.Errorf("%+v, urgency %d, pauses overrun by %v: got slices of %v, want %v", c.share, c.urgency, c.overrun, got, c.want)
 		}
 	}
@@ -185,18 +187,18 @@ func TestBusyCPUsDoNotStarveBackgroundWork(t *testing.T) {
 // Work arrives in one burst per second. A loaded node must spread each burst, and still keep up with any amount.
 func TestUpkeepIsSmoothAndKeepsPace(t *testing.T) {
 	for _, burst := range []time.Duration{50 * time.Millisecond, 300 * time.Millisecond, 900 * time.Millisecond} {
-		var budget CPUBudget
+		var budget cpuBudget
 		var now, done, peak time.Duration
-		share := IdleCPUShare()
+		share := idleShare()
 		for now < time.Minute {
 			start, before := now, done
-			for now < start+CPUShareInterval {
-				if now += MinWorkSlice; done < (start/time.Second+1)*burst {
-					done += MinWorkSlice
-					now += budget.Charge(share, Upkeep, now, MinWorkSlice, 2)
+			for now < start+shareInterval {
+				if now += minWorkSlice; done < (start/time.Second+1)*burst {
+					done += minWorkSlice
+					now += budget.charge(share, upkeep, now, minWorkSlice, 2)
 				}
 			}
-			share = share.Next(ClientLoad{Elapsed: now - start, Responses: 1000, Tail: time.Millisecond, Upkeep: done - before})
+			share = share.next(clientLoad{Elapsed: now - start, Responses: 1000, Tail: time.Millisecond, Upkeep: done - before})
 			if now > 50*time.Second {
 				peak = max(peak, (done-before)*time.Second/(now-start))
 			}
@@ -209,19 +211,19 @@ func TestUpkeepIsSmoothAndKeepsPace(t *testing.T) {
 
 func TestClientsDelaySteersAwaitedUpkeep(t *testing.T) {
 	for name, c := range map[string]struct {
-		load      ClientLoad
+		load      clientLoad
 		low, high float64 // bounds of the CPUs that four tasks use in their first second, of eight
 	}{
-		"routine":                    {ClientLoad{Responses: 1000}, 8 * minUpkeepShare, 2},
-		"awaited":                    {ClientLoad{Responses: 1000, Awaited: true}, 3, 3.4},
-		"awaited, with a light load": {ClientLoad{Responses: 50, Awaited: true}, 3.9, 4.1},
+		"routine":                    {clientLoad{Responses: 1000}, 8 * minUpkeepShare, 2},
+		"awaited":                    {clientLoad{Responses: 1000, Awaited: true}, 3, 3.4},
+		"awaited, with a light load": {clientLoad{Responses: 50, Awaited: true}, 3.9, 4.1},
 	} {
-		var budget CPUBudget
-		share, used := shareAfter(IdleCPUShare(), c.load), 0.0
-		for resumes := make([]time.Duration, 4); slices.Min(resumes) < time.Second; used += MinWorkSlice.Seconds() {
+		var budget cpuBudget
+		share, used := shareAfter(idleShare(), c.load), 0.0
+		for resumes := make([]time.Duration, 4); slices.Min(resumes) < time.Second; used += minWorkSlice.Seconds() {
 			task := slices.Index(resumes, slices.Min(resumes))
-			now := resumes[task] + MinWorkSlice
-			resumes[task] = now + budget.Charge(share, Upkeep, now, MinWorkSlice, 8)
+			now := resumes[task] + minWorkSlice
+			resumes[task] = now + budget.charge(share, upkeep, now, minWorkSlice, 8)
 		}
 		if used < 0.95*c.low || used > c.high {
 			t.Errorf("%s: upkeep used %.2f CPUs, want %.2f to %.2f", name, used, c.low, c.high)

@@ -110,7 +110,7 @@ func (ks *Keyspace) newKeyView(db int) (*scanView, error) {
 }
 
 func (ks *Keyspace) newKeyViewLocked(db int) (*scanView, error) {
-	sv, err := ks.store.View()
+	sv, err := ks.store.ViewWithoutMeta()
 	if err != nil {
 		return nil, err
 	}
@@ -327,7 +327,7 @@ const (
 
 // newNodeViewLocked returns a snapshot of all nodes in the node namespace sp.
 func (ks *Keyspace) newNodeViewLocked(sp *front.Space) (*nodeView, error) {
-	sv, err := ks.store.View()
+	sv, err := ks.store.ViewWithoutMeta()
 	if err != nil {
 		return nil, err
 	}
@@ -336,7 +336,7 @@ func (ks *Keyspace) newNodeViewLocked(sp *front.Space) (*nodeView, error) {
 
 // newCollectionViewLocked returns a snapshot of the nodes of one collection.
 func (ks *Keyspace) newCollectionViewLocked(sp *front.Space, number uint64) (*nodeView, error) {
-	sv, err := ks.store.View()
+	sv, err := ks.store.ViewWithoutMeta()
 	if err != nil {
 		return nil, err
 	}
@@ -425,11 +425,11 @@ func (v *nodeView) close() error {
 	return v.store.Close()
 }
 
-// newSingleKeyTx returns a detached transaction over one key that was read from a view. nodes and slot locate the nodes
+// beginSingleKey makes tx a detached transaction over one key that was read from a view. nodes and slot locate the nodes
 // of a large collection.
-func (ks *Keyspace) newSingleKeyTx(db int, k Key, e Entry, nodes *nodeView, slot uint16) *Tx {
-	tx := &Tx{}
-	tx.Begin(ks, Detached, db, 0, 0) // at time 0 nothing has expired
-	tx.copies = []keyCopy{{Key: k, entry: e, exists: true, nodes: nodes, nodeSlot: slot}}
-	return tx
+func (tx *Tx) beginSingleKey(ks *Keyspace, k Key, e Entry, nodes *nodeView, slot uint16) {
+	copies := tx.copies[:0]
+	*tx = Tx{}
+	tx.Begin(ks, Detached, k.DB, 0, 0) // at time 0 nothing has expired
+	tx.copies = append(copies, keyCopy{Key: k, entry: e, exists: true, nodes: nodes, nodeSlot: slot})
 }

@@ -42,7 +42,7 @@ func (ks *Keyspace) newFullView(reportsDue bool) (*fullView, error) {
 }
 
 func (ks *Keyspace) newFullViewLocked(reportsDue bool) (*fullView, error) {
-	sv, err := ks.store.View()
+	sv, err := ks.store.ViewWithoutMeta()
 	if err != nil {
 		return nil, err
 	}

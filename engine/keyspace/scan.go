@@ -16,6 +16,8 @@ import (
 const (
 	cursorHashBits = 48
 	scanStep       = 512
+	// detachedScanStep limits the entries that a scan on a worker copies under the lock at a time.
+	detachedScanStep = 256
 )
 
 // cursorOf encodes a position as a cursor. It returns 0, the end of the scan, for a slot beyond the last one.
@@ -59,8 +61,14 @@ func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e En
 		return tx.scanDeterministic(db, slot, hash, count, visit)
 	}
 	bits, last := tx.cursorGroupBits(), cursor
+	tx.scanLists = scanListPool.Get().(*scanLists)
+	defer tx.releaseScanLists()
 	for n := 0; ; {
-		entries, to, err := tx.readVisibleRange(db, slot, hash, max(count-n, 1), max(count-n, 1))
+		step := max(count-n, 1)
+		if tx.mode == Detached {
+			step = min(step, detachedScanStep)
+		}
+		entries, to, err := tx.readVisibleRange(db, slot, hash, step, step)
 		if err != nil {
 			tx.fail(err)
 			return 0
@@ -81,6 +89,18 @@ func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e En
 		}
 		slot, hash = to.Slot, to.Hash
 	}
+}
+
+// scanLists is the memory of one range of a scan, which the next range reuses. The keys are not reused.
+type scanLists struct{ front, merged []scannedEntry }
+
+var scanListPool = sync.Pool{New: func() any { return new(scanLists) }}
+
+func (tx *Tx) releaseScanLists() {
+	if l := tx.scanLists; cap(l.front)+cap(l.merged) <= 8*scanStep {
+		scanListPool.Put(l)
+	}
+	tx.scanLists = nil
 }
 
 // scanDeterministic implements Scan inside Apply, where a script may write based on the result. Range boundaries and
@@ -182,7 +202,13 @@ func (tx *Tx) readRange(space func() *front.Space, slot uint16, hash uint64, fro
 	sp := space()
 	from := front.Position{Space: sp.Number, Slot: slot, Hash: hash}
 	var copies copyBuffer
+	lists := tx.scanLists
+	if lists == nil {
+		lists = new(scanLists)
+	}
+	list = lists.front[:0]
 	to = ks.front.Range(sp, slot, hash, frontLimit, func(r front.Record) { list = append(list, scannedOf(r, values, &copies)) })
+	lists.front = list
 	if ks.completeBetween(sp, from, to) {
 		return list, to, nil
 	}
@@ -190,14 +216,15 @@ func (tx *Tx) readRange(space func() *front.Space, slot uint16, hash uint64, fro
 		tx.cold = true
 		return nil, to, nil
 	}
-	v, err := ks.store.View()
+	v, err := ks.store.ViewWithoutMeta()
 	if err != nil {
 		return nil, to, err
 	}
 	defer v.Close()
-	m := merger{dropped: ks.mu.drops.all, front: list, to: to, values: tx.valueCache}
+	m := merger{dropped: ks.mu.drops.all, front: list, to: to, values: tx.valueCache, result: lists.merged}
 	unlock()
-	return m.mergeRange(v, from, mergeLimit, values)
+	lists.merged, to, err = m.mergeRange(v, from, mergeLimit, values)
+	return lists.merged, to, err
 }
 
 // copyBuffer makes copies of short byte strings with few allocations. A copy keeps the others of its block alive.
@@ -253,7 +280,7 @@ func (m *merger) mergeRange(v *store.View, from front.Position, limit int, value
 		return nil, m.to, err
 	}
 	if values { // bulk copies, which usually reach the limit
-		m.expected = limit + 1
+		m.result = slices.Grow(m.result[:0], limit+1)
 	}
 	out, err := m.merge(limit, values)
 	if cerr := m.it.Close(); err == nil {
@@ -266,8 +293,8 @@ func (m *merger) mergeRange(v *store.View, from front.Position, limit int, value
 type merger struct {
 	it        *store.Iter
 	iterValid bool
-	dropped   droppedRanges // the store's records in them are obsolete
-	expected  int           // the capacity with which merge begins its result
+	dropped   droppedRanges  // the store's records in them are obsolete
+	result    []scannedEntry // memory that merge overwrites with its result
 	copies    copyBuffer
 	values    *store.ValueCache // or nil
 	front     []scannedEntry    // the unmerged rest of the front's range
@@ -302,7 +329,7 @@ func (m *merger) advance() {
 // parts.
 func (m *merger) merge(limit int, values bool) (out []scannedEntry, err error) {
 	end := store.Position{Namespace: m.to.Space, Slot: m.to.Slot, Hash: m.to.Hash}
-	out = slices.Grow(out, m.expected)
+	out = m.result[:0]
 	for size := 0; ; {
 		c := 0 // negative: the front's entry is next; positive: the store's; 0: both have the key
 		switch stored := m.iterValid && m.it.Position().Compare(end) < 0; {
@@ -395,6 +422,7 @@ type scanView struct {
 	walk   *front.Walk
 	store  *store.View
 	merger merger
+	front  []scannedEntry // the current range of the front
 	// the namespace of the merger's iterator
 	space      uint32
 	iterOpen   bool
@@ -422,14 +450,14 @@ func (ks *Keyspace) tablesOfLocked(spaces ...*front.Space) map[uint32]*SlotTable
 
 // newViewLocked returns a snapshot of the given namespaces. The caller holds the exclusive lock.
 func (ks *Keyspace) newViewLocked(spaces []*front.Space, values bool) (*scanView, error) {
-	sv, err := ks.store.View()
+	sv, err := ks.store.ViewWithoutMeta()
 	if err != nil {
 		return nil, err
 	}
 	return &scanView{ks: ks, walk: ks.front.BeginView(spaces), store: sv, merger: merger{dropped: ks.mu.drops.all}, withValues: values, slots: ks.tablesOfLocked(spaces...)}, nil
 }
 
-// next returns the next entries, about scanStep of them; more is false at the end.
+// next returns the next entries, about scanStep of them; more is false at the end. The next call overwrites the list.
 func (v *scanView) next() (out []scannedEntry, more bool, err error) {
 	if v.done {
 		return nil, false, nil
@@ -439,9 +467,11 @@ func (v *scanView) next() (out []scannedEntry, more bool, err error) {
 			return nil, false, err
 		}
 	}
+	clear(v.merger.result) // its values may be large
 	if out, err = v.merger.merge(scanStep, v.withValues); err != nil {
 		return nil, false, err
 	}
+	v.merger.result = out
 	v.slots[v.space].markHidden(out)
 	v.midRange = v.merger.at != v.merger.to
 	v.done = !v.midRange && !v.more
@@ -451,7 +481,8 @@ func (v *scanView) next() (out []scannedEntry, more bool, err error) {
 // readFrontRange passes the front's next range to the merger, and reopens the store iterator if the namespace has
 // changed.
 func (v *scanView) readFrontRange() error {
-	var list []scannedEntry
+	list := v.front[:0]
+	clear(v.front) // its values may be large
 	v.ks.mu.RLock()
 	from, to, more := v.walk.Step(scanStep, func(r front.Record) { list = append(list, scannedOf(r, v.withValues, &v.merger.copies)) })
 	err := v.walk.Err()
@@ -468,6 +499,7 @@ func (v *scanView) readFrontRange() error {
 		}
 		v.iterOpen, v.space = true, from.Space
 	}
+	v.front = list
 	v.merger.front, v.merger.to, v.more = list, to, more
 	return nil
 }
@@ -561,6 +593,7 @@ func (ks *Keyspace) each(first int, begin func(), visit func(tx *Tx, db int, key
 	for db, sp := range dbs {
 		byNumber[sp.Number] = db
 	}
+	tx := new(Tx)
 	for more := true; more; {
 		var out []scannedEntry
 		if out, more, err = v.next(); err != nil {
@@ -572,7 +605,7 @@ func (ks *Keyspace) each(first int, begin func(), visit func(tx *Tx, db int, key
 			}
 			db := byNumber[s.position.Namespace]
 			at := placed.lookup(dbs[db], s.position.Slot, s.key)
-			tx := ks.newSingleKeyTx(db, Key{db, s.key}, s.entry, nodes[at.nodes], at.slot)
+			tx.beginSingleKey(ks, Key{db, s.key}, s.entry, nodes[at.nodes], at.slot)
 			var err error
 			tx.Guard(func() { err = visit(tx, db, s.key, s.entry) })
 			if err != nil {

@@ -90,8 +90,9 @@ type Tx struct {
 	scanView       *scanView // Detached: snapshot for scans
 	fullView       *fullView // Detached: snapshot for lookups by name
 	stop           func() error
-	pace           func()    // see DetachOptions.Pace
-	diskTimer      diskTimer // Detached
+	pace           func()     // see DetachOptions.Pace
+	scanLists      *scanLists // during Scan
+	diskTimer      diskTimer  // Detached
 
 	admitsReaders bool // see AllowReaders
 	pause         pauseState

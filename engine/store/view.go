@@ -22,7 +22,12 @@ type View struct {
 }
 
 // View returns a view of the store's current state. The caller must close it.
-func (s *Store) View() (v *View, err error) {
+func (s *Store) View() (v *View, err error) { return s.openView(true) }
+
+// ViewWithoutMeta is View for a caller that does not use View.Meta. That record can have hundreds of kilobytes.
+func (s *Store) ViewWithoutMeta() (*View, error) { return s.openView(false) }
+
+func (s *Store) openView(withMeta bool) (v *View, err error) {
 	if err := s.usable(); err != nil {
 		return nil, err
 	}
@@ -54,7 +59,9 @@ func (s *Store) View() (v *View, err error) {
 			return v, err
 		}
 	}
-	v.meta, v.hasMeta, err = s.readMeta(v.snapshot, nil)
+	if withMeta {
+		v.meta, v.hasMeta, err = s.readMeta(v.snapshot, nil)
+	}
 	return v, err
 }
 

@@ -120,7 +120,7 @@ func (s *Store) filesWithGarbage(ctx context.Context) (files []*valueFile, err e
 	return files, nil
 }
 
-// rewriteFilesWithGarbage collects every value file that has a dead record, one at a time.
+// rewriteFilesWithGarbage collects every value file that has a dead record.
 func (s *Store) rewriteFilesWithGarbage(ctx context.Context) error {
 	// A pass in progress may have copied records that have been deleted since.
 	s.InterruptCollection()
@@ -134,25 +134,38 @@ func (s *Store) rewriteFilesWithGarbage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, f := range files {
-		// The collector may have taken the file, and an interrupted pass leaves it in place.
-		for s.values.current.Load().find(f.number) != nil {
-			if f.damaged.Load() {
-				return fmt.Errorf("store: %s is damaged, and cannot be rewritten", f.path)
-			}
-			if err := s.lockCommits(ctx, false); err != nil {
-				return err
-			}
-			if s.values.current.Load().find(f.number) != nil {
-				_, err = s.collect(ctx, []*valueFile{f})
-			}
-			s.unlockCommits()
-			if err != nil {
-				return err
-			}
-		}
+	for len(files) > 0 && err == nil {
+		files, err = s.collectFirstOf(ctx, files)
 	}
-	return nil
+	return err
+}
+
+// collectFirstOf runs one pass over the first of the files, and returns those that remain. It takes as many as the collector would,
+// because each pass adds a table that compactions must merge with all others.
+func (s *Store) collectFirstOf(ctx context.Context, files []*valueFile) (remaining []*valueFile, err error) {
+	if err := s.lockCommits(ctx, false); err != nil {
+		return nil, err
+	}
+	defer s.unlockCommits()
+	// The collector may have taken a file, and an interrupted pass leaves its files in place.
+	isGone := func(f *valueFile) bool { return s.values.current.Load().find(f.number) == nil }
+	files = slices.DeleteFunc(files, isGone)
+	if len(files) == 0 {
+		return nil, nil
+	}
+	limit := s.passSize(s.values.current.Load().bytes)
+	var victims []*valueFile
+	for _, f := range files {
+		if f.damaged.Load() || len(victims) == maxVictims || totalSize(victims) >= limit {
+			break
+		}
+		victims = append(victims, f)
+	}
+	if len(victims) == 0 {
+		return nil, fmt.Errorf("store: %s is damaged, and cannot be rewritten", files[0].path)
+	}
+	_, err = s.collect(ctx, victims)
+	return slices.DeleteFunc(files, isGone), err
 }
 
 // rewriteBottomTables rewrites the tables of the lowest level that hold deleted records, which happens if a view was

@@ -110,6 +110,11 @@ const (
 	// After maxFutileWindows in a row with stalls below the capacity, there is no limit for futileSyncBackoff.
 	maxFutileWindows  = 4
 	futileSyncBackoff = 5 * time.Second
+
+	// Stalls beside minSuspectRate of background writes may not be the log's own. Their limit is removed once those writes have
+	// stayed below that rate for suspectMemory. It returns if the log alone saturates the disk.
+	minSuspectRate = 4 << 20
+	suspectMemory  = time.Second
 )
 
 // SyncPace is the limit on the log's syncs. The zero value has none.
@@ -118,13 +123,21 @@ type SyncPace struct {
 	capacity float64       // syncs per second at which the disk has stalled; 0 if there is no limit
 	calm     time.Duration // since then; negative during a backoff
 	futile   int
+
+	suspectFor time.Duration // how much longer background writes may be the cause of stalls
+	ownStalls  bool          // the log has reached the capacity without them
 }
 
 // Update returns the syncs per second for the next interval, or 0 for no limit.
 func (p *SyncPace) Update(load DiskLoad) float64 {
 	w := &p.window
 	w.Elapsed, w.Syncs, w.Stalled = w.Elapsed+load.Elapsed, w.Syncs+load.Syncs, w.Stalled+load.Stalled
+	w.BackgroundBytes += load.BackgroundBytes
 	if p.calm += load.Elapsed; w.Elapsed >= syncWindow {
+		p.suspectFor = max(p.suspectFor-w.Elapsed, 0)
+		if float64(w.BackgroundBytes) >= minSuspectRate*w.Elapsed.Seconds() {
+			p.suspectFor = suspectMemory
+		}
 		p.observe(float64(w.Syncs)/w.Elapsed.Seconds(), float64(w.Stalled)/float64(w.Elapsed))
 		p.window = DiskLoad{}
 	}
@@ -139,10 +152,12 @@ func (p *SyncPace) observe(rate, stalled float64) {
 	case p.capacity == 0:
 		if stalled >= saturatedShare && syncRateFactor*rate >= minSyncRate && p.calm >= 0 {
 			p.capacity, p.calm, p.futile = rate, 0, 0
+			p.ownStalls = p.suspectFor == 0
 		}
 	case stalled >= nearShare && rate >= nearCapacity*p.capacity:
 		p.capacity, p.calm, p.futile = max(p.capacity, rate), 0, 0
-	case p.calm >= maxSyncRateAge:
+		p.ownStalls = p.ownStalls || p.suspectFor == 0
+	case p.calm >= maxSyncRateAge, !p.ownStalls && p.suspectFor == 0:
 		p.capacity = 0
 	case stalled < saturatedShare:
 		p.futile = 0

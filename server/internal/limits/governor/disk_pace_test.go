@@ -119,3 +119,28 @@ func TestLimitsEndWithTheirCause(t *testing.T) {
 		t.Errorf("on an upgraded volume: got limits of %.0f bytes and %.0f syncs per second, want none", m.writeLimit, m.syncRate)
 	}
 }
+
+func TestSyncLimitEndsWithTheBackgroundWritesThatCausedIt(t *testing.T) {
+	var p SyncPace
+	const stall = DiskPaceInterval / 2
+	for _, phase := range []struct {
+		name    string
+		load    DiskLoad
+		limited bool
+	}{
+		{"a backup stalls the log", DiskLoad{Stalled: stall, BackgroundBytes: 5 << 20}, true},
+		{"the backup continues", DiskLoad{BackgroundBytes: 1 << 20}, true},
+		{"the backup has ended", DiskLoad{}, false},
+		{"the log stalls alone", DiskLoad{Stalled: stall}, true},
+		{"the limit has ended the stalls", DiskLoad{}, true},
+	} {
+		phase.load.Elapsed, phase.load.Syncs = DiskPaceInterval, 50
+		var limit float64
+		for range 2 * suspectMemory / DiskPaceInterval {
+			limit = p.Update(phase.load)
+		}
+		if (limit > 0) != phase.limited {
+			t.Errorf("%s: got a limit of %.0f, want one: %t", phase.name, limit, phase.limited)
+		}
+	}
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/calltag"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
@@ -173,6 +174,7 @@ func TestOvertakenReadsSurviveTheLeader(t *testing.T) {
 }
 
 func TestOvertakenRepliesMayExceedTheHeap(t *testing.T) {
+	long.Costly(t, "keeps 20 MB of replies")
 	for _, count := range []int{3, 4} {
 		simulate(t, func(t *testing.T) {
 			r, n := startForwarder(t, count, 3, 0)
@@ -194,6 +196,20 @@ func TestInterruptedReplyIsReplaced(t *testing.T) {
 			r.whileRepliesAreHeld(n, LinkState{Rate: 1 << 20}, r.killAndReset(n), client)
 		})
 	}
+}
+
+// The client has received a part of this reply when the leader fails, and gets the rest from the witness's spool.
+func TestHugeReplyOfAWriteIsCompleted(t *testing.T) {
+	long.Costly(t, "sends replies of 12 MB")
+	simulate(t, func(t *testing.T) {
+		r, n := startForwarder(t, 4, 3, 0)
+		const script = "EVAL return(string.rep(redis.call('GETDEL',KEYS[1])..'.',12000)) 1 @text"
+		r.whileRepliesAreHeld(n, LinkState{Rate: 10 << 20}, func(leader *Node) {
+			time.Sleep(850 * time.Millisecond)
+			r.killAndReset(n)(leader)
+		}, r.newPipelineClient(n, "").rehearse("EVAL", script))
+		wantText(t, "calls that were recovered as a whole", n.info("larder_recovered_calls"), "0")
+	})
 }
 
 // Until an upgrade is finalized, only the leader can answer DUMP.

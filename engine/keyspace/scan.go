@@ -454,7 +454,7 @@ func (ks *Keyspace) newViewLocked(spaces []*front.Space, values bool) (*scanView
 	if err != nil {
 		return nil, err
 	}
-	return &scanView{ks: ks, walk: ks.front.BeginView(spaces), store: sv, merger: merger{dropped: ks.mu.drops.all}, withValues: values, slots: ks.tablesOfLocked(spaces...)}, nil
+	return &scanView{ks: ks, walk: ks.front.BeginSparseView(spaces, 0), store: sv, merger: merger{dropped: ks.mu.drops.all}, withValues: values, slots: ks.tablesOfLocked(spaces...)}, nil
 }
 
 // next returns the next entries, about scanStep of them; more is false at the end. The next call overwrites the list.

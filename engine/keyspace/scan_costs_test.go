@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/viewbudget"
 )
 
 func TestScansTakeStepsAndReuseTheirMemory(t *testing.T) {
@@ -55,5 +56,40 @@ func TestScansTakeStepsAndReuseTheirMemory(t *testing.T) {
 		if got > uint64(maxBytesPerKey*raceFactor) {
 			t.Errorf("%s allocates %d bytes per key, want at most %d", name, got, maxBytesPerKey)
 		}
+	}
+}
+
+func TestExportKeepsNoEvictedEntries(t *testing.T) {
+	const keys = 4 * scanStep
+	h := open(t, vfs.NewMem())
+	defer h.close()
+	var views viewbudget.Budget
+	h.SetViewBudget(&views)
+	setAll := func(v string) {
+		h.write(func(tx *Tx) {
+			for i := range keys {
+				tx.Put(0, fmt.Append(nil, "k", i), Entry{Kind: value.String, Value: []byte(v)})
+			}
+		})
+		h.checkpoint()
+	}
+	setAll("old")
+	visited := 0
+	err := h.Each(func(_ *Tx, _ int, key []byte, e Entry) error {
+		if visited == 0 {
+			h.evictAll()
+			if kept := views.Bytes(); kept > 0 {
+				t.Errorf("the view keeps %d bytes of entries that the store has", kept)
+			}
+			setAll("new")
+		}
+		visited++
+		if string(e.Value) != "old" {
+			return fmt.Errorf("%s is %q, want the value from the start of the export", key, e.Value)
+		}
+		return nil
+	})
+	if err != nil || visited != keys {
+		t.Errorf("visited %d of %d keys: %v", visited, keys, err)
 	}
 }

@@ -18,7 +18,7 @@ type workPacer struct {
 	disk    writepace.Pacer
 	urgency urgency
 
-	requestedCheckpoints atomic.Int32 // callers that wait for checkpoints of all shards
+	requestedCheckpoints atomic.Int32 // callers that wait for checkpoints
 	viewUrgency          func() work.Urgency
 }
 

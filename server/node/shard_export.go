@@ -62,6 +62,8 @@ func (sh *Shard) export(ctx context.Context) (*raftfsm.Export, error) {
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+	sh.Node.pacer.requestedCheckpoints.Add(1)
+	defer sh.Node.pacer.requestedCheckpoints.Add(-1)
 	for least := sh.Engine.AppliedIndex(); ; {
 		err := sh.checkpoint() // may join an older checkpoint that is in progress
 		if err != nil && !errors.Is(err, raftfsm.ErrBehind) {

@@ -15,7 +15,8 @@ const (
 	Eviction             // choosing stored keys to evict
 	DatabaseCount        // measuring a database that has a limit
 	FilterBuild          // of cold keys
-	Loading              // of keys that clients need: hot keys after a restart, and all keys with "overflow no"
+	Loading              // of all keys, with "overflow no"
+	HotKeys              // loading them after a restart
 	Repair               // finding and patching damage
 	ReplicaInstall       // receiving a replica's files
 	IndexCompaction      // flushes and compactions of search indexes
@@ -59,6 +60,7 @@ var policies = [Kinds]policy{
 	DatabaseCount:   {name: "database-count", priority: upkeep, unblocksWrites: true, restFactor: 100},
 	FilterBuild:     {name: "filter-build", priority: upkeep, unblocksWrites: true},
 	Loading:         {name: "loading", priority: upkeep, unblocksWrites: true},
+	HotKeys:         {name: "hot-keys", priority: upkeep},
 	Repair:          {name: "repair", priority: upkeep, unblocksWrites: true},
 	ReplicaInstall:  {name: "replica-install", priority: upkeep, unblocksWrites: true}, // the sender sets the pace
 	IndexCompaction: {name: "index-compaction", priority: upkeep, unblocksWrites: true},

@@ -63,7 +63,7 @@ func TestEveryKindBesideClients(t *testing.T) {
 			{name: "leader", responses: 6, entries: 1, rests: true},
 			{name: "follower", entries: 1, rests: true},
 			{name: "urgent", responses: 6, urgency: Urgent},
-			{name: "writes wait", responses: 6, writesWait: true, rests: p.priority != upkeep},
+			{name: "writes wait", responses: 6, writesWait: true, rests: p.priority != upkeep || Kind(k) == HotKeys},
 		} {
 			simulate(t, func(t *testing.T, s *Scheduler, n *fakeNode) {
 				n.writesWait = c.writesWait

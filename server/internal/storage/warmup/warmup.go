@@ -195,7 +195,7 @@ func (sh *Shard) warmUp(ctx context.Context) {
 	if err == nil {
 		list, err = parseHotFile(file)
 	}
-	keys, pace := sh.Engine.Keys(), sh.node.NewTask(work.Loading).Step // clients are waiting for these keys
+	keys, pace := sh.Engine.Keys(), sh.node.NewTask(work.HotKeys).Step // clients are waiting for these keys
 	more := func() bool {
 		pace()
 		return ctx.Err() == nil

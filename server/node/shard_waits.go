@@ -1,6 +1,8 @@
 package node
 
 import (
+	"time"
+
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/aof"
@@ -28,12 +30,14 @@ func (sh internalShard) HoldCause() string {
 	return ""
 }
 
-// RunningCommands returns the current command of each shard whose entry has been running for long. It takes no shard's lock.
+const minRunningTime = 100 * time.Millisecond
+
+// RunningCommands returns the current command of each shard whose entry has been running for minRunningTime. It takes no shard's lock.
 func (n internalNode) RunningCommands() (list []waits.LongCommand) {
 	n.Each(func(sh *Shard) {
 		first, _ := sh.Engine.Running(0)
 		took := sh.stages.Applying(Monotonic())
-		if took < waits.SlowResponse {
+		if took < minRunningTime {
 			return
 		}
 		entry, _ := sh.Engine.Running(first.Sequence)

@@ -4,21 +4,19 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/larder-db/larder/server/internal/waits"
 )
 
 // maxArgOverhead bounds the bytes that the protocol adds to an argument, or to a command.
 const maxArgOverhead = 16
 
-// logIfLarge adds a request, whose arguments have the given size, to the log of large requests if it belongs there. The client's
-// node logs it on arrival.
-func (s *session) logIfLarge(r *request, argBytes int) {
-	v := s.host.Config.Load()
-	if v.LargeRequestBytes < 0 || int64(argBytes+maxArgOverhead*(len(r.args)+1)) < v.LargeRequestBytes {
-		return
-	}
+// logIfLarge adds a request to the log of large requests if it belongs there. The client's node logs it on arrival.
+func (s *session) logIfLarge(r *request) {
 	if r.entry == nil || r.entry.Container() || r.isExec() || !r.entry.Row.ArityOK(len(r.args)) || s.origin != nil || s.mustLogIn() {
 		return
 	}
+	v := s.host.Config.Load()
 	if size := encodedSize(r.args); size >= v.LargeRequestBytes {
 		entry := s.newLogEntry(r.entry, r.args)
 		entry.Bytes = size
@@ -39,9 +37,19 @@ func encodedSize(args [][]byte) int64 {
 
 // logCommand adds a command that has ended to the slow log and the log of large replies, if it belongs there.
 func (s *session) logCommand(c *call, o *outcome, replyBytes int) {
+	l, v := s.loop, s.host.Config.Load()
+	if l.timing.config != v {
+		l.timing.config, l.timing.limits = v, slowThresholds(v)
+	}
 	var waited slowWait
-	if c.session != nil { // otherwise it is a part of a transaction
-		waited = s.diagnose(c, o)
+	isRequest := c.session != nil // otherwise it is a part of a transaction
+	if r := s.timing.responses.OfCall(s.positionOf(c)); r != nil && isRequest {
+		if o.batch == nil {
+			r.RanOutsideLog += max(o.took, 0)
+		}
+		if l.now()-r.Arrived >= l.timing.limits.Period || o.took >= waits.MinLongCommand {
+			waited = s.diagnose(r, c, o)
+		}
 	}
 	// The logs get the commands of a transaction in place of EXEC, on the node that runs them.
 	ranSlowly := o.took != untimed && s.host.isSlow(o.took) && !c.isExec()
@@ -51,14 +59,17 @@ func (s *session) logCommand(c *call, o *outcome, replyBytes int) {
 	if o.forwarded != nil {
 		replyBytes += o.forwarded.relayedBytes
 	}
-	v := s.host.Config.Load()
-	if v.LargeReplyBytes < 0 || int64(replyBytes) < v.LargeReplyBytes || s.isConsoleScan(c.entry) {
-		return
+	if v.LargeReplyBytes >= 0 && int64(replyBytes) >= v.LargeReplyBytes {
+		s.logLargeReply(c, o, replyBytes)
 	}
-	if o.forwarded != nil || o.took != untimed && !c.isExec() {
+}
+
+func (s *session) logLargeReply(c *call, o *outcome, bytes int) {
+	ranHere := o.took != untimed && !c.isExec()
+	if (ranHere || o.forwarded != nil) && !s.isConsoleScan(c.entry) {
 		entry := s.newLogEntry(c.entry, o.arguments())
-		entry.Bytes = int64(replyBytes)
-		s.host.LargeReplies.add(entry, v.LargeReplyMaxLen)
+		entry.Bytes = int64(bytes)
+		s.host.LargeReplies.add(entry, s.host.Config.Load().LargeReplyMaxLen)
 	}
 }
 

@@ -107,10 +107,14 @@ func (x *execution) slowestStep() (slowest *execStep) {
 // reportLongestCall reports the call that has held the shard longest. If it has taken most of the batch's time, the loading of
 // cold data counts as its own too.
 func (b *batch) reportLongestCall() {
-	longest, elapsed, ended := -1, time.Duration(0), time.Duration(0)
+	var elapsed, ended, inLongCalls time.Duration
+	longest := -1
 	for i := range b.pending {
 		n := &b.pending[i]
 		elapsed += n.took
+		if n.took >= waits.MinLongCommand {
+			inLongCalls += n.took
+		}
 		if n.session != b.loop.discard && (longest < 0 || n.took > b.pending[longest].took) {
 			longest, ended = i, b.timing.firstCall+elapsed
 		}
@@ -125,7 +129,7 @@ func (b *batch) reportLongestCall() {
 	}
 	if took >= waits.MinLongCommand {
 		summary := n.session.summarize(&n.call, command.Unlogged(b.argsOf(longest)))
-		b.loop.host.Node.Internal().Waits().NoteCommand(waits.LongCommand{Command: summary, Took: took, Ended: ended, InLog: true})
+		b.loop.host.Node.Internal().Waits().NoteCommand(waits.LongCommand{Command: summary, Took: took, Ended: ended, Alongside: max(inLongCalls-n.took, 0), InLog: true})
 	}
 }
 

@@ -46,28 +46,17 @@ type slowWait struct {
 	took time.Duration // the response time; 0 if there is no such reason
 }
 
-// diagnose adds a finished request to its response, and reports that if it is slow.
-func (s *session) diagnose(c *call, o *outcome) slowWait {
-	r := s.timing.responses.OfCall(s.positionOf(c))
-	if r == nil || c.delivery == atOnce {
+// diagnose is called when a request of the response r has finished late, or has run for long. It reports both.
+func (s *session) diagnose(r *waits.Response, c *call, o *outcome) slowWait {
+	accessesData := classOf(c.entry.Row.Flags) != waits.Other || c.isExec()
+	if !accessesData || r.Class == waits.Other || c.status == queued {
 		return slowWait{}
 	}
-	isLong := false
-	if o.batch == nil && o.took != untimed {
-		r.RanOutsideLog += o.took
-		isLong = o.took >= waits.MinLongCommand && o.took <= s.loop.now()-r.Arrived // the time of a blocked command can include its wait
-	}
-	now := s.loop.now()
-	if now-r.Arrived < minSlowResponse || r.Class == waits.Other || c.status == queued {
-		return slowWait{}
-	}
-	if classOf(c.entry.Row.Flags) == waits.Other && !c.isExec() {
-		return slowWait{}
-	}
-	if isLong {
+	now, limits := s.loop.now(), s.loop.timing.limits
+	// The execution time of a blocked command can include its wait, which the response does not.
+	if o.batch == nil && o.took >= waits.MinLongCommand && o.took <= now-r.Arrived {
 		s.reportLongCommand(c, o)
 	}
-	limits := slowThresholds(s.host.Config.Load())
 	if !r.NeedsReport(now, limits) || s.isConsoleScan(c.entry) {
 		return slowWait{}
 	}

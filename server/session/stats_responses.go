@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
@@ -51,6 +52,9 @@ type loopTiming struct {
 	meter *waits.Meter
 	clock time.Duration // see Loop.now
 	load  loopLoad
+
+	limits waits.Thresholds
+	config *config.Values // from which limits was derived
 }
 
 // now returns the latest time that the loop knows without reading the clock. Each event that resumes a session brings it up to date.
@@ -99,6 +103,9 @@ func (s *session) openResponse() {
 	case most > 0:
 		earliest := max(seen-most, t.answeredAt) // most clients send a pipeline only after their previous replies
 		r.Unseen = max(r.Arrived-earliest, 0)
+		if s.timeInLongEntries(waits.CPU, earliest, r.Arrived) > r.Unseen/2 {
+			r.UnseenWait = waits.OtherCommand
+		}
 		s.chargeWaiting(r, seen)
 	}
 }
@@ -109,7 +116,9 @@ func (s *session) addToResponse(req *request) {
 	for _, a := range req.args {
 		bytes += len(a)
 	}
-	s.logIfLarge(req, bytes)
+	if least := s.host.Config.Load().LargeRequestBytes; least >= 0 && int64(bytes+maxArgOverhead*(len(req.args)+1)) >= least {
+		s.logIfLarge(req)
+	}
 	r := s.timing.responses.Current()
 	if r == nil {
 		return

@@ -21,17 +21,17 @@ import (
 // chargeWaiting charges the time of a response up to until to the wait that it is in.
 func (s *session) chargeWaiting(r *waits.Response, until time.Duration) {
 	if until-r.Charged >= waits.MinLongEntry {
-		r.ChargeAtMost(waits.OtherCommand, s.timeInLongEntries(r, until), until)
+		r.ChargeAtMost(waits.OtherCommand, s.timeInLongEntries(r.Waiting, r.Charged, until), until)
 	}
 	r.Charge(r.Waiting, until)
 }
 
-// timeInLongEntries returns how much of the response's uncharged time is explained by long log entries.
-func (s *session) timeInLongEntries(r *waits.Response, until time.Duration) (longest time.Duration) {
+// timeInLongEntries returns how much of an interval in a wait is explained by long log entries.
+func (s *session) timeInLongEntries(w waits.Wait, from, to time.Duration) (longest time.Duration) {
 	awaited, _ := s.waits.state.(*node.Shard)
 	for _, sh := range s.host.Node.Local() {
-		if r.Waiting == waits.CPU || sh == awaited { // a proof includes the application of earlier entries
-			longest = max(longest, sh.Internal().Stages().InLongEntries(r.Charged, until))
+		if w == waits.CPU || sh == awaited { // a proof includes the application of earlier entries
+			longest = max(longest, sh.Internal().Stages().InLongEntries(from, to))
 		}
 	}
 	return longest

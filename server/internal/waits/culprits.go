@@ -24,9 +24,10 @@ const MinLongCommand = 5 * time.Millisecond
 // LongCommand is a command that may have delayed others.
 type LongCommand struct {
 	Command
-	Took  time.Duration
-	Ended time.Duration `json:"-"`
-	InLog bool          // it has held its shard, and not only a CPU
+	Took      time.Duration
+	Ended     time.Duration `json:"-"`
+	Alongside time.Duration `json:"-"` // the total time of the other long commands in its batch
+	InLog     bool          // it has held its shard, and not only a CPU
 }
 
 // Load is an amount of requests.
@@ -104,9 +105,13 @@ func (p *Period) suspect(c *LongCommand) {
 	case Execution:
 		canCause = c.Client == p.Example.Client
 	case CPU, DiskRead:
-		canCause = c.Client != p.Example.Client && overlap >= p.Times[p.Wait]/4
+		canCause = c.Client != p.Example.Client
 	}
-	if canCause && overlap > p.Command.overlap(p.slowest) {
+	if !canCause || overlap == 0 {
+		return
+	}
+	p.inLongCommands += overlap + c.Alongside
+	if overlap > p.Command.overlap(p.slowest) {
 		p.Command = *c
 	}
 }

@@ -39,13 +39,25 @@ type Period struct {
 	Cause   string // see Response.Cause
 	Culprits
 
-	slowest span
-	settled bool // no further Activity can concern it
+	slowest        span
+	inLongCommands time.Duration // the part of slowest that all suspects cover
+	settled        bool          // no further Activity can concern it
 }
 
 // rank orders periods by their slowest response and their age.
 func (p *Period) rank(now time.Duration) float64 {
 	return math.Log2(float64(p.Times.Total())) - float64(now-p.Ended)/float64(rankHalfLife)
+}
+
+// export returns the period as Recorder.Periods describes it.
+func (p *Period) export(now time.Duration) Period {
+	exported := *p
+	exported.Began -= now
+	exported.Ended -= now
+	if p.inLongCommands < p.Times[p.Wait]/3 { // on a busy machine, any command can lose its CPU for a moment
+		exported.Command = LongCommand{}
+	}
+	return exported
 }
 
 // logQuota limits the entries of one wait in the slow log.
@@ -132,6 +144,7 @@ func (rec *Recorder) NoteSlow(r *Response, limits Thresholds, example func() Com
 	if took > p.Times.Total() {
 		p.Example, p.Times, p.Cause = example(), r.Times(), r.Cause
 		p.Culprits, p.slowest, p.settled = Culprits{}, span{r.Arrived, now}, false
+		p.inLongCommands = 0
 		for i := range rec.mu.commands.items {
 			p.suspect(&rec.mu.commands.items[i])
 		}
@@ -168,10 +181,7 @@ func (rec *Recorder) Periods(now time.Duration) (periods []Period) {
 	for _, list := range rec.mu.periods {
 		for _, p := range list {
 			if now-p.Ended < maxPeriodAge {
-				relative := *p
-				relative.Began -= now
-				relative.Ended -= now
-				periods = append(periods, relative)
+				periods = append(periods, p.export(now))
 			}
 		}
 	}

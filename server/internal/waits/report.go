@@ -32,7 +32,6 @@ type LeaderPeriods struct {
 
 const (
 	maxShownPeriods = 10
-	maxShownPerWait = 3
 	// maxLeaderSkew allows for the delay of another node's answer.
 	maxLeaderSkew = 250 * time.Millisecond
 )
@@ -79,15 +78,38 @@ type reportText struct {
 
 func (t *reportText) line(format string, args ...any) { fmt.Fprintf(&t.text, format+"\n", args...) }
 
+// finding returns a text that is equal for periods with the same cause.
+func (p *Period) finding() string {
+	switch {
+	case p.Command.Took > 0:
+		return p.Command.Name
+	case p.Busiest.Commands > 0:
+		return p.Busiest.Addr
+	}
+	return p.Wait.String()
+}
+
+// choosePeriods returns the indexes of the periods to show, in order. The causes take turns, so that the many periods of one
+// bulk load do not hide a shorter stall.
+func choosePeriods(periods []Period) (chosen []int) {
+	seen := map[string]int{}
+	turn := make([]int, len(periods))
+	for i := range periods {
+		finding := periods[i].finding()
+		turn[i] = seen[finding]
+		seen[finding]++
+		chosen = append(chosen, i)
+	}
+	slices.SortStableFunc(chosen, func(a, b int) int { return cmp.Compare(turn[a], turn[b]) })
+	chosen = chosen[:min(len(chosen), maxShownPeriods)]
+	slices.Sort(chosen)
+	return chosen
+}
+
 func (t *reportText) writePeriods() (shown int) {
-	var shownOf [Count]int
-	for i := range t.Periods {
+	for _, i := range choosePeriods(t.Periods) {
 		p := &t.Periods[i]
-		if shown == maxShownPeriods || shownOf[p.Wait] == maxShownPerWait {
-			continue
-		}
 		shown++
-		shownOf[p.Wait]++
 		began := t.Now.Add(p.Began).UTC().Format(time.DateTime)
 		t.line("%d. %s: %s of up to %s, at %s UTC for %s", shown, p.Wait, plural(int64(p.Responses), "slow request"),
 			formatDuration(p.Times.Total()), began, formatDuration(p.Ended-p.Began))
@@ -105,7 +127,7 @@ func (t *reportText) writeDetails(p *Period, indent string) {
 		t.named = append(t.named, p.Wait)
 	}
 	var seconds Seconds
-	seconds.add(&p.Times, 1)
+	seconds.add(&p.Times)
 	t.line("%sSlowest: %s (%s)", indent, t.command(p.Example), formatShares(&seconds))
 	if p.Wait == WriteAdmission && p.Cause != "" {
 		t.line("%sHeld for: %s", indent, p.Cause)

@@ -2,7 +2,6 @@ package waits
 
 import (
 	"math"
-	"sort"
 	"time"
 )
 
@@ -21,7 +20,8 @@ type Response struct {
 	Seen    time.Duration // when the event loop found its input
 	Charged time.Duration // the time up to this point is accounted for
 	// Unseen is how long before Arrived the first commands may have reached the host, while the event loop was held up.
-	Unseen time.Duration
+	Unseen     time.Duration
+	UnseenWait Wait
 	// The execution times of its commands. They are charged as OtherCommand and CPU at first.
 	RanInLog, RanOutsideLog time.Duration
 
@@ -130,19 +130,18 @@ func (q *Queue) Seal(issued uint64) {
 
 // OfCall returns the response that has issued the call with a sequence number, or nil.
 func (q *Queue) OfCall(seq uint64) *Response {
-	if q.head < len(q.list) && seq < q.list[q.head].calls {
-		return &q.list[q.head]
+	low, high := q.head, len(q.list) // a binary search that can be inlined, because it runs for each command
+	for low < high {
+		if seq < q.list[low].calls {
+			return &q.list[low]
+		}
+		if middle := (low + high) / 2; seq < q.list[middle].calls {
+			low, high = low+1, middle+1
+		} else {
+			low = middle + 1
+		}
 	}
-	return q.search(seq)
-}
-
-func (q *Queue) search(seq uint64) *Response {
-	all := q.All()
-	i := sort.Search(len(all), func(i int) bool { return seq < all[i].calls })
-	if i == len(all) {
-		return nil
-	}
-	return &all[i]
+	return nil
 }
 
 // Ended returns the oldest response if the given number of finished calls includes all of its own, and otherwise nil.

@@ -67,9 +67,9 @@ func (h *Histogram) Percentile(percent float64) time.Duration {
 // Seconds holds a total for each wait.
 type Seconds [Count]float64
 
-func (s *Seconds) add(t *Times, factor float64) {
+func (s *Seconds) add(t *Times) {
 	for w, d := range t {
-		s[w] += toSeconds(d) * factor
+		s[w] += toSeconds(d)
 	}
 }
 
@@ -117,15 +117,16 @@ func (m *Meter) Record(r *Response, t *Times) {
 	defer m.mu.Unlock()
 	s := &m.mu.stats
 	s.Responses[r.Class].Record(took, 1)
-	s.Waited.add(t, 1)
-	if r.Unseen == 0 || took == 0 {
+	s.Waited.add(t)
+	if r.Unseen == 0 {
 		return
 	}
 	requests := min(time.Duration(r.Load.Commands), r.Unseen/minUnseenGap)
 	for i := time.Duration(1); i < requests; i++ {
-		earlier := took + r.Unseen/requests*i
-		s.Responses[r.Class].Record(earlier, 1)
-		s.Waited.add(t, float64(earlier)/float64(took))
+		unseen := r.Unseen / requests * i
+		s.Responses[r.Class].Record(unseen+took, 1)
+		s.Waited.add(t)
+		s.Waited[r.UnseenWait] += toSeconds(unseen)
 	}
 }
 
@@ -133,7 +134,7 @@ func (m *Meter) Record(r *Response, t *Times) {
 func (m *Meter) RecordForwarded(t *Times) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.mu.stats.Forwarded.add(t, 1)
+	m.mu.stats.Forwarded.add(t)
 }
 
 // Reset clears the totals.

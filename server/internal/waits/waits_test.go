@@ -86,7 +86,7 @@ func waited(w Wait, took, now time.Duration) *Response {
 func TestUnseenRequestsAreSpread(t *testing.T) {
 	var rec Recorder
 	r := waited(OtherCommand, 100*ms, 0)
-	r.Unseen, r.Load.Commands = 900*ms, 9
+	r.Unseen, r.UnseenWait, r.Load.Commands = 900*ms, OtherCommand, 9
 	rec.NewMeter().Record(r, new(r.Times()))
 	stats := rec.Stats()
 	h := &stats.Responses[Write]
@@ -172,5 +172,24 @@ func TestReportNamesCulprits(t *testing.T) {
 				t.Errorf("the public report has %q:\n%s", secret, &report)
 			}
 		}
+	}
+}
+
+func TestCulpritsMustExplainTheWait(t *testing.T) {
+	for alongside, want := range map[time.Duration]string{0: "", 200 * ms: "EVAL"} {
+		var rec Recorder
+		rec.NoteCommand(LongCommand{Command: Command{Name: "EVAL"}, Took: 20 * ms, Alongside: alongside, InLog: true})
+		rec.slow(OtherCommand, 300*ms, 0)
+		if got := rec.Periods(0)[0].Command.Name; got != want {
+			t.Errorf("beside %v of other long commands, the culprit is %q, want %q", alongside, got, want)
+		}
+	}
+}
+
+func TestOneCauseDoesNotFillTheReport(t *testing.T) {
+	report := Report{Periods: make([]Period, 3*maxShownPeriods)}
+	report.Periods[2*maxShownPeriods].Command = LongCommand{Command: Command{Name: "LTRIM"}, Took: ms}
+	if text := report.String(); !strings.Contains(text, "LTRIM") || strings.Count(text, "Slowest") != maxShownPeriods {
+		t.Errorf("want LTRIM among %d periods:\n%s", maxShownPeriods, text)
 	}
 }

@@ -188,8 +188,8 @@ func TestBoundUserCannotReachOtherDatabases(t *testing.T) {
 	if log := admin.Do("ACL", "LOG", "1"); !strings.Contains(log, "\r\ndatabase\r\n") || !strings.Contains(log, "memory|usage") {
 		t.Errorf("ACL LOG is %q", log)
 	}
-	if stats := admin.Do("INFO", "stats"); !strings.Contains(stats, "acl_access_denied_db:25\r\n") {
-		t.Errorf("want 25 denials in %s", stats)
+	if stats := admin.Do("INFO", "stats"); !strings.Contains(stats, "acl_access_denied_db:26\r\n") {
+		t.Errorf("want 26 denials in %s", stats)
 	}
 	if why := ts.host.ForbidsAdmin(ts.host.Accounts.Find("bound"), true); why == "" {
 		t.Error("a bound user may take backups")

@@ -50,7 +50,7 @@ groups:
         expr: histogram_quantile(0.99, rate(larder_response_seconds_bucket[5m])) > 0.25
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "One in a hundred {{ $labels.kind }}s on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more. LATENCY DOCTOR on that node names the cause."}
+        annotations: {summary: "One in a hundred {{ $labels.kind }} requests on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more. LATENCY DOCTOR on that node names the cause."}
       - alert: LarderLacksCPU
         expr: larder_cpu_starved == 1
         for: 5m

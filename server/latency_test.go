@@ -98,3 +98,16 @@ func TestLatencyDoctorGuardsKeys(t *testing.T) {
 	c.Must("SLOWLOG RESET", "+OK\r\n")
 	check("after SLOWLOG RESET", c.Do("LATENCY", "DOCTOR"), "secret")
 }
+
+func TestResponseTimesAreExported(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	c := ts.dial()
+	for _, command := range []string{"SET a 1", "GET a", "PING", "MULTI", "GET a", "EXEC", "BLPOP jobs 0.01"} {
+		c.Do(strings.Fields(command)...)
+	}
+	scrapeUntil(t, ts, `larder_response_seconds_count{kind="read"} 2`, `larder_response_seconds_bucket{kind="write",le="100.663296"} 1`,
+		`larder_wait_seconds_total{wait="log-sync"} .*[1-9].*`, `larder_scheduling_latency_seconds_count [1-9].*`, `larder_cpu_throttled_seconds_total .*`)
+	c.Must("CONFIG RESETSTAT", "+OK\r\n")
+	scrapeUntil(t, ts, `larder_response_seconds_count{kind="read"} 0`)
+}

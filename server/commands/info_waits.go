@@ -15,6 +15,7 @@ func infoWaitStats(f *infoSnapshot, b *infoText) {
 	for _, class := range []waits.Class{waits.Read, waits.Write} {
 		b.histogram("larder_response_time_"+class.String(), &stats.Responses[class])
 	}
+	b.histogram("larder_response_time_bulk", &stats.Bulk)
 	for w := range waits.Count {
 		fmt.Fprintf(b, "waitstat_%s:usec=%.0f,forwarded_usec=%.0f\r\n", w, 1e6*stats.Waited[w], 1e6*stats.Forwarded[w])
 	}

@@ -15,7 +15,7 @@ var waitMetrics = []partMetric{
 }
 
 var (
-	responseTimes     = prometheus.NewDesc("larder_response_seconds", "Response times of this node's clients, with all waits, by kind: read or write.", []string{"kind"}, nil)
+	responseTimes     = prometheus.NewDesc("larder_response_seconds", "Response times of this node's clients, with all waits, by kind: read, write, or bulk for long pipelines of writes.", []string{"kind"}, nil)
 	schedulingLatency = prometheus.NewDesc("larder_scheduling_latency_seconds", "A sample of the times for which goroutines have waited for a CPU.", nil, nil)
 )
 
@@ -23,6 +23,7 @@ var (
 func (s *scrape) sendWaitHistograms(to chan<- prometheus.Metric) {
 	s.sendHistogram(to, "larder_response_time_read", responseTimes, "read")
 	s.sendHistogram(to, "larder_response_time_write", responseTimes, "write")
+	s.sendHistogram(to, "larder_response_time_bulk", responseTimes, "bulk")
 	s.sendHistogram(to, "larder_scheduling_latency", schedulingLatency)
 }
 

@@ -99,12 +99,13 @@ func (s *session) openResponse() {
 	r.Seen = seen
 	switch {
 	case paused > 0:
+		r.Paused, r.SocketWait = seen-r.Arrived, t.pausedFor
 		r.Charge(t.pausedFor, seen)
 	case most > 0:
 		earliest := max(seen-most, t.answeredAt) // most clients send a pipeline only after their previous replies
 		r.Unseen = max(r.Arrived-earliest, 0)
 		if s.timeInLongEntries(waits.CPU, earliest, r.Arrived) > r.Unseen/2 {
-			r.UnseenWait = waits.OtherCommand
+			r.SocketWait = waits.OtherCommand
 		}
 		s.chargeWaiting(r, seen)
 	}

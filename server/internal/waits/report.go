@@ -89,18 +89,19 @@ func (p *Period) finding() string {
 	return p.Wait.String()
 }
 
-// choosePeriods returns the indexes of the periods to show, in order. The causes take turns, so that the many periods of one
+// choosePeriods returns the indexes of the periods to show, in order. Each repetition of a cause ranks lower, so that the many periods of one
 // bulk load do not hide a shorter stall.
 func choosePeriods(periods []Period) (chosen []int) {
 	seen := map[string]int{}
-	turn := make([]int, len(periods))
+	const repetitionPenalty = 2 // like a quarter of the time
+	ranks := make([]float64, len(periods))
 	for i := range periods {
 		finding := periods[i].finding()
-		turn[i] = seen[finding]
+		ranks[i] = periods[i].rank(0) - float64(repetitionPenalty*seen[finding])
 		seen[finding]++
 		chosen = append(chosen, i)
 	}
-	slices.SortStableFunc(chosen, func(a, b int) int { return cmp.Compare(turn[a], turn[b]) })
+	slices.SortStableFunc(chosen, func(a, b int) int { return cmp.Compare(ranks[b], ranks[a]) })
 	chosen = chosen[:min(len(chosen), maxShownPeriods)]
 	slices.Sort(chosen)
 	return chosen
@@ -178,11 +179,9 @@ func (t *reportText) writeRemedies() {
 
 func (t *reportText) writeTotals() {
 	t.line("Totals")
-	for _, class := range []Class{Read, Write} {
-		if h := &t.Stats.Responses[class]; h.Count() > 0 {
-			t.line("  Response time of %s: p50 %s, p99 %s", plural(int64(h.Count()), class.String()), formatDuration(h.Percentile(50)), formatDuration(h.Percentile(99)))
-		}
-	}
+	t.writePercentiles("read", &t.Stats.Responses[Read])
+	t.writePercentiles("write", &t.Stats.Responses[Write])
+	t.writePercentiles("bulk write", &t.Stats.Bulk)
 	if shares := formatShares(&t.Stats.Waited); shares != "" {
 		t.line("  Time of this node's clients: %s", shares)
 	}
@@ -192,6 +191,12 @@ func (t *reportText) writeTotals() {
 	t.line("  Scheduling latency: p99 %s", formatDuration(t.Scheduling.Percentile(99)))
 	if t.Throttled > 0 {
 		t.line("  Throttled by the CPU limit: %s", formatDuration(t.Throttled))
+	}
+}
+
+func (t *reportText) writePercentiles(kind string, h *Histogram) {
+	if n := h.Count(); n > 0 {
+		t.line("  Response time of %s: p50 %s, p99 %s", plural(int64(n), kind), formatDuration(h.Percentile(50)), formatDuration(h.Percentile(99)))
 	}
 }
 

@@ -20,8 +20,10 @@ type Response struct {
 	Seen    time.Duration // when the event loop found its input
 	Charged time.Duration // the time up to this point is accounted for
 	// Unseen is how long before Arrived the first commands may have reached the host, while the event loop was held up.
-	Unseen     time.Duration
-	UnseenWait Wait
+	Unseen time.Duration
+	// Paused is for how long after Arrived further commands may have piled up, while reading was paused.
+	Paused     time.Duration
+	SocketWait Wait // the reason for Unseen or Paused
 	// The execution times of its commands. They are charged as OtherCommand and CPU at first.
 	RanInLog, RanOutsideLog time.Duration
 

@@ -38,6 +38,13 @@ func (h *Histogram) Record(d time.Duration, n uint64) {
 	h.Seconds += float64(n) * toSeconds(d)
 }
 
+func (h *Histogram) add(other *Histogram) {
+	h.Seconds += other.Seconds
+	for i, n := range &other.Counts {
+		h.Counts[i] += n
+	}
+}
+
 // toSeconds is a faster d.Seconds.
 func toSeconds(d time.Duration) float64 { return float64(d) * 1e-9 }
 
@@ -77,7 +84,9 @@ func (s *Seconds) add(t *Times) {
 type Stats struct {
 	// Responses has the response times of the node's own clients, by class.
 	Responses [classes]Histogram
-	// Waited divides the sum of those times.
+	// Bulk has those of long pipelines of writes instead, which are slowed on purpose in favor of other clients.
+	Bulk Histogram
+	// Waited divides the sum of all those times.
 	Waited Seconds
 	// Forwarded divides the time that the requests of other nodes' clients have spent on this node.
 	Forwarded Seconds
@@ -85,11 +94,9 @@ type Stats struct {
 
 func (s *Stats) add(other *Stats) {
 	for c := range s.Responses {
-		s.Responses[c].Seconds += other.Responses[c].Seconds
-		for i, n := range &other.Responses[c].Counts {
-			s.Responses[c].Counts[i] += n
-		}
+		s.Responses[c].add(&other.Responses[c])
 	}
+	s.Bulk.add(&other.Bulk)
 	for w := range Count {
 		s.Waited[w] += other.Waited[w]
 		s.Forwarded[w] += other.Forwarded[w]
@@ -104,29 +111,42 @@ type Meter struct {
 	}
 }
 
-// minUnseenGap is the least time that is assumed between two requests of a connection that have arrived unseen.
-const minUnseenGap = 5 * time.Millisecond
+const (
+	// minRequestGap is the least time that is assumed between two requests that have piled up in a socket.
+	minRequestGap = 5 * time.Millisecond
+	// Writes that arrive together are a part of a bulk load from these amounts on.
+	minBulkCommands = 8
+	minBulkWeight   = 16 << 10
+)
+
+func (r *Response) isBulk() bool {
+	isLarge := r.Load.Commands >= minBulkCommands && r.Load.Weight() >= minBulkWeight
+	mayHavePiledUp := time.Duration(r.Load.Commands) <= r.Unseen/minRequestGap
+	return r.Class == Write && isLarge && !mayHavePiledUp
+}
 
 // Record counts a finished response of the node's own client. t is its Times.
 //
-// Commands that have piled up unseen count as separate requests, with evenly spaced arrivals. Otherwise a stall would leave one
-// short response time on a busy connection, that of its last request.
+// Commands that have piled up in the socket count as separate requests, with evenly spaced arrivals. Otherwise a stall would leave
+// only one response time on a busy connection.
 func (m *Meter) Record(r *Response, t *Times) {
 	took := r.Charged - r.Arrived
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := &m.mu.stats
-	s.Responses[r.Class].Record(took, 1)
 	s.Waited.add(t)
-	if r.Unseen == 0 {
+	if r.isBulk() {
+		s.Bulk.Record(took, 1)
 		return
 	}
-	requests := min(time.Duration(r.Load.Commands), r.Unseen/minUnseenGap)
+	s.Responses[r.Class].Record(took, 1)
+	requests := min(time.Duration(r.Load.Commands), (r.Unseen+r.Paused)/minRequestGap)
 	for i := time.Duration(1); i < requests; i++ {
-		unseen := r.Unseen / requests * i
-		s.Responses[r.Class].Record(unseen+took, 1)
+		shift := (r.Unseen - r.Paused) / requests * i
+		shift = max(shift, -t[r.SocketWait])
+		s.Responses[r.Class].Record(took+shift, 1)
 		s.Waited.add(t)
-		s.Waited[r.UnseenWait] += toSeconds(unseen)
+		s.Waited[r.SocketWait] += toSeconds(shift)
 	}
 }
 

@@ -83,15 +83,24 @@ func waited(w Wait, took, now time.Duration) *Response {
 	return r
 }
 
-func TestUnseenRequestsAreSpread(t *testing.T) {
-	var rec Recorder
-	r := waited(OtherCommand, 100*ms, 0)
-	r.Unseen, r.UnseenWait, r.Load.Commands = 900*ms, OtherCommand, 9
-	rec.NewMeter().Record(r, new(r.Times()))
-	stats := rec.Stats()
-	h := &stats.Responses[Write]
-	if p := h.Percentile(50); h.Count() != 9 || p < 400*ms || p > 600*ms || math.Abs(h.Seconds-stats.Waited[OtherCommand]) > 1e-6 {
-		t.Errorf("%d responses with a median of %v, %v s in all, and the waits %v; want 9 around 500ms", h.Count(), p, h.Seconds, stats.Waited)
+func TestPiledUpRequestsAreSpread(t *testing.T) {
+	unseen, paused := waited(DiskRead, 10*ms, 0), waited(DiskRead, time.Second, 0)
+	unseen.Unseen, paused.Paused = 990*ms, 990*ms
+	loader := waited(WriteAdmission, time.Minute, 0)
+	loader.Load.Commands = 500
+	for _, r := range []*Response{unseen, paused} {
+		var rec Recorder
+		r.SocketWait, r.Load.Commands = DiskRead, 50
+		rec.NewMeter().Record(r, new(r.Times()))
+		rec.NewMeter().Record(loader, new(loader.Times()))
+		stats := rec.Stats()
+		h := &stats.Responses[Write]
+		if p := h.Percentile(50); h.Count() != 50 || stats.Bulk.Count() != 1 || p < 400*ms || p > 600*ms {
+			t.Errorf("%d writes with a median of %v, and %d in bulk; want 50 around 500ms, and 1", h.Count(), p, stats.Bulk.Count())
+		}
+		if math.Abs(h.Seconds-stats.Waited[DiskRead]) > 1e-6 {
+			t.Errorf("responses of %v s have the waits %v", h.Seconds, stats.Waited)
+		}
 	}
 }
 
@@ -188,6 +197,9 @@ func TestCulpritsMustExplainTheWait(t *testing.T) {
 
 func TestOneCauseDoesNotFillTheReport(t *testing.T) {
 	report := Report{Periods: make([]Period, 3*maxShownPeriods)}
+	for i := range report.Periods {
+		report.Periods[i].Times[CPU] = time.Second / time.Duration(i+1)
+	}
 	report.Periods[2*maxShownPeriods].Command = LongCommand{Command: Command{Name: "LTRIM"}, Took: ms}
 	if text := report.String(); !strings.Contains(text, "LTRIM") || strings.Count(text, "Slowest") != maxShownPeriods {
 		t.Errorf("want LTRIM among %d periods:\n%s", maxShownPeriods, text)

@@ -43,8 +43,8 @@ const (
 // ConsoleName is the client name of the console's connections. It also reaches the leader with forwarded commands.
 const ConsoleName = "console"
 
-// consoleScans are the commands with which the console browses and measures keys. They would push the applications' commands out of the slow log.
-var consoleScans = map[string]bool{"scan": true, "hscan": true, "sscan": true, "randomkey": true, "dbsize": true, "memory|usage": true}
+// consoleScans are the commands with which the console browses keys and asks other nodes. They would push the applications' commands out of the slow log.
+var consoleScans = map[string]bool{"scan": true, "hscan": true, "sscan": true, "randomkey": true, "dbsize": true, "memory|usage": true, "latency|doctor": true}
 
 // isSlow reports whether a command of this duration belongs in the slow log.
 func (h *Host) isSlow(took time.Duration) bool {

@@ -1,9 +1,8 @@
 package engine
 
 import (
-	"sync"
-
 	"slices"
+	"sync"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"

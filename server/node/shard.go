@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/larder-db/larder/server/internal/limits/fairness"
-	"github.com/larder-db/larder/server/internal/work"
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/cluster"
@@ -28,6 +26,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 	"github.com/larder-db/larder/server/internal/limits/diskspace"
 	"github.com/larder-db/larder/server/internal/limits/eviction"
+	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/limits/memory"
 	"github.com/larder-db/larder/server/internal/local"
@@ -37,6 +36,7 @@ import (
 	"github.com/larder-db/larder/server/internal/storage/scrub"
 	"github.com/larder-db/larder/server/internal/storage/warmup"
 	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/work"
 	"github.com/larder-db/larder/server/waiting"
 )
 

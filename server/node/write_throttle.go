@@ -24,6 +24,8 @@ type writeThrottle struct {
 	spent         atomic.Int64              // total estimated apply cost of writes, as a time.Duration
 	delayed       atomic.Bool               // the limit has delayed a write since the last update
 	wakeScheduled atomic.Bool               // a timer will wake the writers
+	exhaustedAt   atomic.Int64              // uptime at which the limit has last delayed a write
+	nearHoldAt    atomic.Int64              // the same for gateLimit.IsNearHold
 	gate          *fairness.Gate            // decides which connections wait
 	shortOfMemory atomic.Bool               // writes wait for memory, or are about to
 
@@ -104,8 +106,10 @@ func (sh *Shard) isThrottled() bool {
 	if p == nil {
 		return false
 	}
-	over := p.overspent(time.Duration(b.spent.Load()), Monotonic())
+	now := Monotonic()
+	over := p.overspent(time.Duration(b.spent.Load()), now)
 	if over > 0 {
+		b.exhaustedAt.Store(int64(now))
 		sh.scheduleRetry(time.Duration(float64(over) / p.rate))
 	}
 	return over > 0
@@ -117,8 +121,16 @@ func (sh *Shard) HoldBatch(int) bool { return sh.stallsWriter() }
 // Gate returns the gate through which the calls of connections enter the shard's batches.
 func (sh internalShard) Gate() *fairness.Gate { return sh.throttle.gate }
 
-// HasRateLimit reports whether the shard's write rate is limited.
-func (sh internalShard) HasRateLimit() bool { return sh.throttle.limit.Load() != nil }
+// DelayCause reports whether a wait at the gate that began at the given uptime was for background work, rather than only for other
+// clients, and names that work if it is still behind.
+func (sh internalShard) DelayCause(begun time.Duration) (cause string, delayed bool) {
+	b := &sh.throttle
+	if b.nearHoldAt.Load() >= int64(begun) {
+		return "memory", true
+	}
+	cause = sh.HoldCause()
+	return cause, cause != "" || b.exhaustedAt.Load() >= int64(begun)
+}
 
 // gateLimit implements fairness.RateLimit.
 type gateLimit struct{ shard *Shard }
@@ -131,6 +143,7 @@ func (l gateLimit) IsNearHold() bool {
 	if !keys.Checkpointing() || !keys.IsNearHardLimit() {
 		return false
 	}
+	l.shard.throttle.nearHoldAt.Store(int64(Monotonic()))
 	l.shard.scheduleRetry(governor.RateInterval / 4)
 	return true
 }
@@ -145,7 +158,7 @@ func (l gateLimit) Rate() float64 {
 // resumeThrottled lets the writers that wait for the rate limit check it again.
 func (sh *Shard) resumeThrottled() {
 	sh.Node.resumeProposals()
-	sh.throttle.gate.Finish(0, Monotonic())
+	sh.throttle.gate.Release(0, Monotonic())
 }
 
 // scheduleRetry wakes the writers after the given time, or when the limit is next updated.
@@ -163,10 +176,10 @@ func (sh *Shard) scheduleRetry(wait time.Duration) {
 // WriteDelays counts the write commands that have waited for the rate limit or at a hard limit.
 type WriteDelays struct {
 	Commands atomic.Int64
-	Time     atomic.Int64 // for which batches were held, as a time.Duration
+	Time     atomic.Int64 // for which writes were held, as a time.Duration
 }
 
-// NoteDelayedWrites records that a batch with the given number of write commands was held for some time.
+// NoteDelayedWrites records that the given number of write commands were held for some time.
 func (n *Node) NoteDelayedWrites(commands int, held time.Duration) {
 	n.WriteDelays.Commands.Add(int64(commands))
 	n.WriteDelays.Time.Add(int64(held))

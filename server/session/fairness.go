@@ -14,11 +14,8 @@ import (
 // A heavy client slows only itself. Package fairness has the policy, which sessions apply before a call enters a batch, and
 // between the commands of a pipeline. A forwarded client has its own session on the leader, and is judged there.
 
-// The state of these waits is the loopShard.
-var (
-	forShare   = &waitKind{name: "share", charged: waits.WriteAdmission} // for its fairness.Gate
-	forPreload = &waitKind{name: "preload", charged: waits.DiskRead}     // see awaitPreload
-)
+// forShare is the wait for a fairness.Gate. Its state is the loopShard.
+var forShare = &waitKind{name: "share", charged: waits.WriteAdmission}
 
 const (
 	// Work per argument, in addition to engine.ApplyCost. In a shard with cold keys, an argument may need a lookup in the store.
@@ -30,6 +27,11 @@ const (
 
 	// maxPreloadArgs limits the time for which a loop searches a write for cold keys.
 	maxPreloadArgs = 16384
+	// A heavy session checks one write in preloadStride for cold keys, because that takes the shard's lock. It is a prime, so that a
+	// pipeline with a pattern has all its commands checked.
+	preloadStride = 7
+	// minPreloadCommands is the number of later commands that must share the wait for a small write's keys.
+	minPreloadCommands = 16
 
 	// sharedLoopMemory is how long turns are limited after a second connection has had input.
 	sharedLoopMemory = 20 * time.Millisecond
@@ -55,34 +57,43 @@ func (s *session) takeShare(ls *loopShard, cost fairness.Cost) (held time.Durati
 	return held, proceed
 }
 
+// takeReadShare is takeShare for a read.
+func (s *session) takeReadShare(ls *loopShard, args [][]byte) (held time.Duration, st step) {
+	return s.takeShare(ls, fairness.Cost{Work: ls.estimateWork(args, 0)})
+}
+
 func (s *session) awaitShare(ls *loopShard, cost fairness.Cost) {
 	w, begun := s.block(forShare, ls), node.Monotonic()
-	throttled := ls.shard.Internal().HasRateLimit()
-	if r := s.timing.responses.Current(); r != nil {
-		r.Cause = cmp.Or(ls.shard.Internal().HoldCause(), fairShareCause)
-	}
 	ls.gate.Wait(&s.flow, cost, begun, func(credit time.Duration) {
-		resume := func() {
-			if w.ended() {
-				ls.returnShare(credit)
-				return
-			}
-			if throttled {
-				ls.noteThrottled(begun)
-			}
-			s.flow.Accept(credit, s.loop.readClock())
-			w.end()
-		}
-		if !s.loop.transport.Post(resume) {
-			ls.gate.Finish(credit, node.Monotonic())
+		if !s.loop.transport.Post(func() { ls.grantShare(w, credit, begun) }) {
+			ls.gate.Release(credit, node.Monotonic())
 		}
 	})
 }
 
-// noteThrottled records a write that has waited since begun under a rate limit. The time of overlapping waits counts once.
-func (ls *loopShard) noteThrottled(begun time.Duration) {
+// grantShare resumes a session that has waited for the gate since begun.
+func (ls *loopShard) grantShare(w wait, credit, begun time.Duration) {
+	s, now := w.session, ls.loop.readClock()
+	if w.ended() {
+		ls.gate.Release(credit, now)
+		return
+	}
+	cause, throttled := ls.shard.Internal().DelayCause(begun)
+	if r := s.timing.responses.Current(); r != nil {
+		r.Cause = cmp.Or(cause, fairShareCause)
+	}
+	before := ls.loop.permits
+	s.flow.Accept(credit, now)
+	w.end()
+	if writes := ls.loop.permits - before; throttled && writes > 0 {
+		ls.noteThrottled(writes, begun)
+	}
+}
+
+// noteThrottled records writes that have waited since begun for background work. The time of overlapping waits counts once.
+func (ls *loopShard) noteThrottled(writes int, begun time.Duration) {
 	now := node.Monotonic()
-	ls.shard.Node.NoteDelayedWrites(1, now-max(begun, ls.throttledUntil))
+	ls.shard.Node.NoteDelayedWrites(writes, now-max(begun, ls.throttledUntil))
 	ls.throttledUntil = now
 }
 
@@ -90,6 +101,15 @@ func (ls *loopShard) noteThrottled(begun time.Duration) {
 func (ls *loopShard) returnShare(held time.Duration) {
 	if held > 0 {
 		ls.gate.Finish(held, ls.loop.now())
+	}
+}
+
+// pauseFlow is called when the session stops running commands.
+func (s *session) pauseFlow() {
+	now := s.loop.now()
+	s.flow.Pause(now)
+	if len(s.pendingCommands) == 0 && s.conn.Parser.Buffered() == 0 {
+		s.flow.EndBurst(now)
 	}
 }
 
@@ -117,25 +137,46 @@ func (ls *loopShard) reportLightRequests() {
 	ls.requester = nil
 }
 
-// awaitPreload blocks the session while the cold keys of a large write are loaded, and reports whether it did. In a batch, the
-// writes of light clients would wait for those keys too.
+// awaitPreload blocks the session while the cold keys of a large write, or of a long pipeline, are loaded, and reports whether it
+// did. In a batch, the writes of light clients would wait for those keys too.
 func (s *session) awaitPreload(r *request, ls *loopShard, w *write) bool {
-	keys := ls.shard.Engine.Keys()
-	isLarge := len(w.args) > keyspace.SmallFetch && len(w.args) <= maxPreloadArgs
-	if !isLarge || r.coldRounds > 0 || keys.AllWarm() || ls.shard.Engine.Behind() || !ls.gate.IsShared(s.loop.now()) {
+	keys, now := ls.shard.Engine.Keys(), s.loop.now()
+	if !ls.gate.IsShared(now) || keys.AllWarm() || r.coldRounds > 0 || s.cold.refused {
 		return false
 	}
-	r.coldRounds++
-	var cold keyspace.ColdSet
+	isLarge := len(w.args) > keyspace.SmallFetch
+	isSampled := s.issued%preloadStride == 0 && s.flow.IsHeavy(now)
+	if !isLarge && !isSampled || len(w.args) > maxPreloadArgs {
+		return false
+	}
+	before := ls.cold.Len()
 	s.loop.beginRead(ls)
-	ls.reader.CollectCold(&cold, w.row, r.db, w.args)
+	ls.reader.CollectCold(&ls.cold, w.row, r.db, w.args)
 	s.loop.endRead()
-	if cold.Len() <= keyspace.SmallFetch {
+	found := ls.cold.Len() - before
+	if found == 0 || found <= keyspace.SmallFetch && !s.hasLongPipeline() {
+		ls.cold.Truncate(before)
 		return false
 	}
-	cold.Truncate(min(cold.Len(), maxCommandWindows*keys.FetchWindow()))
-	ls.startFetch(&cold, []wait{s.block(forPreload, ls)}, true)
-	return true
+	ls.cold.Truncate(before + min(found, maxCommandWindows*keys.FetchWindow()))
+	s.cold.forWrites = s.awaitCollected(r, ls, before)
+	return s.cold.forWrites
+}
+
+// hasLongPipeline reports whether collectColdAhead would reach minPreloadCommands further commands.
+func (s *session) hasLongPipeline() bool {
+	commands, bytes := 0, 0
+	for e, args := range s.peekCommands() {
+		bytes += entrySize(args)
+		if s.multi != nil || e == nil || e.Own != nil || e.Container() || bytes > maxLookAheadBytes {
+			return false
+		}
+		commands++
+		if commands == minPreloadCommands {
+			return true
+		}
+	}
+	return false
 }
 
 // turnIsOver reports whether the session must leave the rest of the iteration to the loop's other clients. If so, it schedules

@@ -165,8 +165,10 @@ func (s *session) record(c *call, o *outcome, replyBytes int) {
 	if o.took == untimed {
 		return
 	}
-	if e.Own == nil || c.isExec() {
+	if o.batch != nil {
 		s.flow.Observe(o.took)
+	} else {
+		s.flow.ChargeTurn(o.took)
 	}
 	if o.took >= time.Millisecond { // the lowest threshold
 		event := node.EventCommand

@@ -102,19 +102,28 @@ func (r *request) skipsExpired(sh *node.Shard) bool {
 // if fields keep expiring.
 func (s *session) readAfterExpiry(r *request, ls *loopShard) step {
 	row, size := r.entry.Row, entrySize(r.args) // the deletion is no larger than the command
-	if r.foundDue = false; size > node.MostEntry {
+	foundDue := r.foundDue
+	r.foundDue = false
+	if size > node.MostEntry {
 		return s.reject(r, tooLarge)
 	}
 	cost := s.judgeRead(r, ls, row, r.args)
 	s.loop.endRead()
-	b := ls.openBatch(size)
-	if b == nil {
-		return s.awaitBatchRoom(ls)
-	}
 	at, err := row.KeyPositions(r.args, nil)
 	if err != nil || len(at) == 0 {
 		return s.addReadToBatch(r, ls, row, r.args)
 	}
+	held, st := s.takeReadShare(ls, r.args)
+	if st != proceed {
+		r.foundDue = foundDue
+		return st
+	}
+	b := ls.openBatch(size)
+	if b == nil {
+		ls.returnShare(held)
+		return s.awaitBatchRoom(ls)
+	}
+	b.heldWork += held
 	s.host.trace("expiry")
 	b.commands.AddWrite(s.host.expireRow, r.db, expireArgs(at, r.args))
 	b.pending = append(b.pending, pendingReply{call: call{caller: r.caller, session: s.loop.discard, slot: noSlot, entry: s.host.expireEntry}})

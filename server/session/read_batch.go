@@ -8,7 +8,6 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -163,7 +162,7 @@ func (s *session) hasRoomForRead(bytes int64) bool {
 // joinBatch adds a read to the open batch. It returns proceed instead if the read exceeds a limit.
 func (s *session) joinBatch(r *request, ls *loopShard, row *command.Command, args [][]byte, cost readCost) step {
 	s.loop.endRead() // openBatch may propose, and Apply needs the lock
-	held, st := s.takeShare(ls, fairness.Cost{Work: ls.estimateWork(args, 0)})
+	held, st := s.takeReadShare(ls, args)
 	if st != proceed {
 		return st
 	}

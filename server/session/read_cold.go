@@ -48,6 +48,8 @@ type coldState struct {
 	timedID uint64        // the last wait for which cold-read-timeout has been started
 	refused bool          // a wait has timed out, so the remaining reads of cold keys are refused at once
 	skipped bool          // a read has been refused, so all later writes are too
+	// forWrites is set if the latest wait is that of awaitPreload.
+	forWrites bool
 	// callsBeforeWrite is the number of calls that had been issued when the latest write was admitted.
 	callsBeforeWrite uint64
 	// withoutLookAhead is the number of further waits during which the session does not look ahead. Unreadable keys stay cold,
@@ -93,7 +95,7 @@ func (s *session) awaitCollected(r *request, ls *loopShard, from int) bool {
 		return false
 	}
 	r.coldRounds++
-	s.cold.from, s.cold.waiting = from, nil
+	s.cold.from, s.cold.waiting, s.cold.forWrites = from, nil, false
 	ls.awaitingCold = append(ls.awaitingCold, s.block(forColdKeys, ls))
 	return true
 }
@@ -130,10 +132,14 @@ func (s *session) collectColdAhead() {
 	}
 }
 
-// collectAhead adds the cold keys of a later read to its shard's set and returns their number. It ignores writes and
-// long reads.
+// collectAhead adds the cold keys of a later read to its shard's set and returns their number. It ignores long reads,
+// and writes unless the session waits for the keys of one.
 func (s *session) collectAhead(e *Entry, args [][]byte) int {
-	if e.Row.Flags&(command.Write|command.LongRead) != 0 || !e.Row.ArityOK(len(args)) {
+	ignored := command.Write | command.LongRead
+	if s.cold.forWrites {
+		ignored = command.LongRead
+	}
+	if e.Row.Flags&ignored != 0 || !e.Row.ArityOK(len(args)) {
 		return 0
 	}
 	s.loop.keyIndexes.Invalidate()

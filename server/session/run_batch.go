@@ -50,10 +50,16 @@ func (s *session) propose(r *request, ls *loopShard, w *write) step {
 // logged.
 func (s *session) addReadToBatch(r *request, ls *loopShard, row *command.Command, args [][]byte) step {
 	s.loop.endRead() // openBatch may propose, and Apply needs the lock
+	held, st := s.takeReadShare(ls, args)
+	if st != proceed {
+		return st
+	}
 	b := ls.openBatch(0)
 	if b == nil {
+		ls.returnShare(held)
 		return s.awaitBatchRoom(ls)
 	}
+	b.heldWork += held
 	b.addRead(s.issue(r), row, args, nil)
 	return inFlight
 }

@@ -242,9 +242,7 @@ func (s *session) resumeCommands() {
 	s.confirmedShard, s.soleRouting = nil, nil
 	s.deliverDelayed()
 	s.loop.endRead()
-	if s.flow.HasCredit() {
-		s.flow.Pause(s.loop.now())
-	}
+	s.pauseFlow()
 	s.resuming = false
 	s.conn.Parser.Release() // the transport does this only after Data
 	if s.conn.Closing() {

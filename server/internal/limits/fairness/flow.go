@@ -11,6 +11,12 @@ const (
 	// maxUsage makes an idle flow light again after 100 ms.
 	maxUsage = 2 * time.Millisecond
 
+	// A flow is a loader for loaderMemory after it has sent loaderBurst of work without running out of input. Beside a loader, the
+	// other flows' bursts of up to shortBurst count as light requests.
+	loaderBurst  = 2 * sharedWindow
+	shortBurst   = sharedWindow / 2
+	loaderMemory = 100 * time.Millisecond
+
 	// A call counts with at most 4 times the average time plus outlierMargin, because its thread may have lost the CPU.
 	outlierMargin = 20 * time.Microsecond
 
@@ -24,7 +30,10 @@ const (
 type Flow struct {
 	usage     time.Duration // recent work, which drains at lightShare
 	drainedAt time.Duration
-	callTime  time.Duration // moving average of the execution time
+	callTime  time.Duration // moving average of the execution time in batches
+
+	burst       time.Duration // work since it last ran out of input
+	loaderUntil time.Duration
 
 	gate    *Gate         // to which the next three fields refer
 	served  time.Duration // in the gate's virtual time
@@ -53,7 +62,7 @@ func (f *Flow) drain(now time.Duration, rate float64) {
 	f.usage, f.drainedAt = f.usageAt(now, share), now
 }
 
-// Observe records the execution time of a call. That corrects the estimates for scripts and for commands on large keys.
+// Observe records the execution time of a batched call. That corrects the estimates for scripts and for commands on large keys.
 func (f *Flow) Observe(took time.Duration) {
 	f.callTime += (min(took, 4*f.callTime+outlierMargin) - f.callTime) / 8
 }
@@ -63,8 +72,11 @@ func (f *Flow) UseTurn(iteration uint64) {
 	if iteration != f.iteration {
 		f.iteration, f.turnWork = iteration, 0
 	}
-	f.turnWork += dispatchTime + f.callTime
+	f.turnWork += dispatchTime
 }
+
+// ChargeTurn records the execution time of a command outside a batch. It counts only in the iteration that has begun the command.
+func (f *Flow) ChargeTurn(took time.Duration) { f.turnWork += took }
 
 // TurnIsOver reports whether the flow's further commands should wait for the next iteration.
 func (f *Flow) TurnIsOver(iteration uint64) bool {
@@ -80,9 +92,33 @@ func (f *Flow) Accept(credit, now time.Duration) {
 func (f *Flow) Pause(now time.Duration) {
 	if credit := f.credit; credit > 0 {
 		f.credit, f.resumed = 0, false
-		f.gate.Finish(credit, now)
+		f.gate.Release(credit, now)
 	}
 }
 
-// HasCredit reports whether Pause has anything to do.
-func (f *Flow) HasCredit() bool { return f.credit > 0 }
+// EndBurst records that the flow has run out of input. A shared connection with many short bursts is heavy, but each of them would
+// wait for a loader's full batches, which would leave it a small part of its share.
+func (f *Flow) EndBurst(now time.Duration) {
+	if f.burst == 0 {
+		return
+	}
+	if f.burst <= shortBurst && now >= f.loaderUntil && f.gate.loaders.isActive(now) {
+		f.gate.NoteLight(now)
+	}
+	f.burst = 0
+}
+
+// addWork records an admitted call, and returns the credit that it has used.
+func (f *Flow) addWork(work, now time.Duration) (held time.Duration) {
+	held = min(f.credit, work)
+	f.credit -= held
+	f.resumed = false
+	f.served += held
+	f.usage = min(f.usage+work, maxUsage)
+	f.burst += work
+	if f.burst > loaderBurst {
+		f.loaderUntil = now + loaderMemory
+		f.gate.loaders.extend(f.loaderUntil)
+	}
+	return held
+}

@@ -25,35 +25,51 @@ const (
 	priorityMemory = 100 * time.Millisecond
 	// lightGrantCalls is the number of calls for which a light flow gets credit after a wait, so that a short pipeline waits once.
 	lightGrantCalls = 16
+	// The virtual time advances by at least a waiter's equal part of the finished work, divided by agingDivisor. Otherwise new
+	// flows, which begin at that time, could overtake an old one forever.
+	agingDivisor = 4
 )
 
 // Cost describes a call.
 type Cost struct {
 	Work   time.Duration // estimated from its arguments
-	Charge time.Duration // that the rate limit counts for it
+	Charge time.Duration // that the rate limit counts for it; 0 for a read
 }
 
 // RateLimit is a shard's limit on the charges of its writes. Its methods must not block.
 type RateLimit interface {
 	// Rate returns the permitted charges per unit of time, or 0 if there is no limit.
 	Rate() float64
-	// Exhausted reports whether earlier writes have exceeded the limit. If so, it arranges for a later call of Gate.Finish.
+	// Exhausted reports whether earlier writes have exceeded the limit. If so, it arranges for a later call of Gate.Release.
 	Exhausted() bool
 	// IsNearHold reports whether all writes will soon be held at a hard limit. If so, it arranges for that call too.
 	IsNearHold() bool
 }
 
+// activity is the time until which a class of flows counts as active.
+type activity struct{ until atomic.Int64 }
+
+func (a *activity) isActive(now time.Duration) bool { return int64(now) < a.until.Load() }
+
+// extend ignores small steps, so that most calls only read the cache line.
+func (a *activity) extend(until time.Duration) {
+	if int64(until)-a.until.Load() > int64(lightMemory/8) {
+		a.until.Store(int64(until))
+	}
+}
+
 // Gate admits calls to one shard. It is safe for concurrent use.
 type Gate struct {
 	limit      RateLimit
-	lightUntil atomic.Int64 // time.Duration
+	light      activity
+	loaders    activity
 	commitTime atomic.Int64 // time.Duration; follows the fastest recent commits
 	hasWaiters atomic.Bool
 
 	mu struct {
 		lock.Leaf
 		granted     time.Duration // credit, and the unfinished work that has used credit
-		virtualTime time.Duration // Flow.served of the latest grant
+		virtualTime time.Duration // at least Flow.served of the latest grant
 		waiters     waiters
 		arrivals    uint64
 
@@ -67,17 +83,16 @@ func NewGate(limit RateLimit) *Gate { return &Gate{limit: limit} }
 
 // NoteLight records a request of a light flow, which may be a read.
 func (g *Gate) NoteLight(now time.Duration) {
-	if until := int64(now+lightMemory) + 3*g.commitTime.Load(); until-g.lightUntil.Load() > int64(lightMemory/8) { // most calls only read the cache line
-		g.lightUntil.Store(until)
-	}
+	g.light.extend(now + lightMemory + 3*time.Duration(g.commitTime.Load()))
 }
 
 // IsShared reports whether light flows are active.
-func (g *Gate) IsShared(now time.Duration) bool { return int64(now) < g.lightUntil.Load() }
+func (g *Gate) IsShared(now time.Duration) bool { return g.light.isActive(now) }
 
-// NoteCommit records the time from the proposal of a batch until its first call has run.
+// NoteCommit records the time from the proposal of a batch until its first call. It must exclude the time of Apply, or a
+// larger window would cause a still larger one.
 func (g *Gate) NoteCommit(took time.Duration) {
-	last, sample := g.commitTime.Load(), int64(min(took, maxCommitTime))
+	last, sample := g.commitTime.Load(), int64(min(max(took, 0), maxCommitTime))
 	g.commitTime.Store(min(sample, last+(sample-last)/8))
 }
 
@@ -104,7 +119,7 @@ func (g *Gate) Admit(f *Flow, c Cost, now time.Duration) (held time.Duration, ok
 	light := f.usage+work <= lightBurst
 	switch {
 	case f.resumed, light && f.credit >= work:
-	case light && (rate == 0 || g.takePriority(c.Charge, rate, now)):
+	case light && (rate == 0 || c.Charge == 0 || g.takePriority(c.Charge, rate, now)):
 	case rate > 0 && g.limit.Exhausted():
 		return 0, false
 	case f.credit > 0 && f.credit >= work/2:
@@ -113,11 +128,7 @@ func (g *Gate) Admit(f *Flow, c Cost, now time.Duration) (held time.Duration, ok
 	case g.IsShared(now) && !g.tryGrant(f, work, now):
 		return 0, false
 	}
-	held = min(f.credit, work)
-	f.credit, f.resumed = f.credit-held, false
-	f.served += held
-	f.usage = min(f.usage+work, maxUsage)
-	return held, true
+	return f.addWork(work, now), true
 }
 
 // takePriority reports whether the light flows' part of the rate covers a charge, and deducts it if so.
@@ -156,7 +167,7 @@ func (g *Gate) grantLocked(served, credit time.Duration) time.Duration {
 }
 
 // Wait queues a flow whose call Admit has refused. wake is called once, on any goroutine and possibly at once, and must not block.
-// Its credit must be passed to Flow.Accept, or to Finish if the flow no longer waits.
+// Its credit must be passed to Flow.Accept, or to Release if the flow no longer waits.
 func (g *Gate) Wait(f *Flow, c Cost, now time.Duration, wake func(credit time.Duration)) {
 	w := waiter{work: max(c.Work, f.callTime), maxCredit: throttledWindow + 2*maxCommitTime, wake: wake}
 	if f.usage+w.work <= lightBurst {
@@ -172,12 +183,20 @@ func (g *Gate) Wait(f *Flow, c Cost, now time.Duration, wake func(credit time.Du
 
 	unused := f.credit
 	f.credit = 0
-	g.Finish(unused, now)
+	g.Release(unused, now)
 }
 
-// Finish returns work to the window, and wakes the flows that may continue. work is 0 if only the rate limit has changed.
+// Finish returns the work of admitted calls to the window, and wakes the flows that may continue.
 func (g *Gate) Finish(work, now time.Duration) {
-	for wake, credit := g.next(work, now); wake != nil; wake, credit = g.next(0, now) {
+	g.mu.Lock()
+	g.mu.virtualTime += work / time.Duration(agingDivisor*(len(g.mu.waiters)+1))
+	g.mu.Unlock()
+	g.Release(work, now)
+}
+
+// Release is Finish for unused credit, which is 0 if only the rate limit has changed.
+func (g *Gate) Release(unused, now time.Duration) {
+	for wake, credit := g.next(unused, now); wake != nil; wake, credit = g.next(0, now) {
 		wake(credit)
 	}
 }
@@ -187,20 +206,36 @@ func (g *Gate) next(finished, now time.Duration) (wake func(time.Duration), cred
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.mu.granted -= finished
-	if len(g.mu.waiters) == 0 {
+	first := g.firstEligibleLocked(now)
+	if first < 0 {
 		return nil, 0
 	}
 	window := g.window(now)
 	room := window - g.mu.granted
-	if room < min(window/4, g.mu.waiters[0].maxCredit) || g.limit.Exhausted() { // less room is not worth a wake-up
+	if room < min(window/4, g.mu.waiters[first].maxCredit) || g.limit.Exhausted() { // less room is not worth a wake-up
 		return nil, 0
 	}
-	if !g.mu.waiters[0].light && g.IsShared(now) && g.limit.IsNearHold() {
-		return nil, 0
-	}
-	w := heap.Pop(&g.mu.waiters).(waiter)
+	w := heap.Remove(&g.mu.waiters, first).(waiter)
 	g.hasWaiters.Store(len(g.mu.waiters) > 0)
 	return w.wake, g.grantLocked(w.served, max(w.work, min(room, w.maxCredit)))
+}
+
+// firstEligibleLocked returns the index of the waiter to serve next, or -1. Near a hard limit, only light flows are served.
+func (g *Gate) firstEligibleLocked(now time.Duration) int {
+	q := g.mu.waiters
+	if len(q) == 0 {
+		return -1
+	}
+	if q[0].light || !g.IsShared(now) || !g.limit.IsNearHold() {
+		return 0
+	}
+	first := -1
+	for i := range q {
+		if q[i].light && (first < 0 || q.Less(i, first)) {
+			first = i
+		}
+	}
+	return first
 }
 
 type waiter struct {

@@ -16,6 +16,7 @@ const (
 type client struct {
 	work, pause time.Duration
 	hidden      bool // its arguments do not show its work, as with a script
+	reconnects  bool // it is a new flow after each reply
 
 	flow           Flow
 	waiting, busy  bool
@@ -77,6 +78,9 @@ func (m *model) send(c *client) {
 			m.gate.NoteLight(m.now)
 		}
 	}
+	if c.busy {
+		c.flow.EndBurst(m.now)
+	}
 	c.flow.Pause(m.now)
 }
 
@@ -90,6 +94,9 @@ func (m *model) complete() {
 		}
 		c.done, c.busy, c.nextAt = c.done+c.work, false, m.now+c.pause
 		held += call.held
+		if c.reconnects {
+			c.flow = Flow{}
+		}
 	}
 	m.inFlight = nil
 	m.gate.NoteCommit(m.commit)
@@ -105,7 +112,7 @@ func (m model) run(t *testing.T, clients ...client) []client {
 		}
 		if m.retry && m.now%time.Millisecond == 0 {
 			m.retry = false
-			m.gate.Finish(0, m.now)
+			m.gate.Release(0, m.now)
 		}
 		for i := range clients {
 			m.send(&clients[i])
@@ -196,5 +203,46 @@ func TestHeavyFlowsStopBeforeAHardLimit(t *testing.T) {
 	got := model{commit: 300 * micro, nearHoldUntil: modelTime / 2}.run(t, application, loader)
 	if got[0].done < free[0].done || got[1].done < free[1].done*45/100 || got[1].done > free[1].done*55/100 {
 		t.Errorf("the clients had %v and %v, want %v and half of %v", got[0].done, got[1].done, free[0].done, free[1].done)
+	}
+}
+
+func TestLightWaitersPassHeavyOnesBeforeAHardLimit(t *testing.T) {
+	m := model{commit: 300 * micro, rate: 0.05, nearHoldUntil: modelTime}
+	for i, c := range m.run(t, append(slices.Repeat([]client{application}, 50), loader)...)[:50] {
+		if limit := 10 * time.Millisecond; c.maxDelay == 0 || c.maxDelay > limit {
+			t.Fatalf("the longest write of client %d took %v, want one of at most %v", i, c.maxDelay, limit)
+		}
+	}
+}
+
+func TestSharedConnectionIsNotDisplacedByALoader(t *testing.T) {
+	m := model{commit: 300 * micro}
+	got := m.run(t, client{work: 400 * micro, pause: modelStep}, loader)
+	// Each burst is sent after a reply, and so misses one batch.
+	if got[0].done < got[1].done/5 || got[1].done < got[0].done {
+		t.Errorf("the shared connection had %v, want between a fifth and all of the loader's %v", got[0].done, got[1].done)
+	}
+	got = m.run(t, loader, loader)
+	if total, alone := got[0].done+got[1].done, m.run(t, loader)[0].done; total < alone {
+		t.Errorf("two loaders had %v, want the %v of one", total, alone)
+	}
+}
+
+func TestNewConnectionsDoNotStarveAnOldOne(t *testing.T) {
+	upload := client{work: time.Millisecond, pause: modelStep, reconnects: true}
+	got := model{commit: 300 * micro}.run(t, application, loader, upload, upload, upload)
+	if got[1].done < got[2].done/8 {
+		t.Errorf("the loader had %v, want an eighth of the %v of a client that reconnects", got[1].done, got[2].done)
+	}
+}
+
+func TestTimeOutsideBatchesEndsOnlyOneTurn(t *testing.T) {
+	var f Flow
+	f.UseTurn(1)
+	f.ChargeTurn(time.Second)
+	first := f.TurnIsOver(1)
+	f.UseTurn(2)
+	if second := f.TurnIsOver(2); !first || second {
+		t.Errorf("the turns are over: %t and %t, want only the first", first, second)
 	}
 }

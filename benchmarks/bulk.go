@@ -19,8 +19,8 @@ import (
 	"time"
 )
 
-// The bulk benchmark measures how long a backup and a new replica take: on an idle machine, beside clients, and beside busy
-// processes. A data set is loaded once, and each round starts Larder on a copy of that directory.
+// The bulk benchmark measures how long a backup and a new replica take: on an idle machine, beside busy processes, and a replica
+// also beside clients. A data set is loaded once, and each round starts Larder on a copy of that directory.
 
 // Targets of the bulk benchmark.
 const (
@@ -204,8 +204,12 @@ func (s *bulkSession) startSource() (*server, error) {
 	return source, s.awaitAllIdle(source)
 }
 
-// measureBackup measures larder backup now, and the restore of that backup, which has no clients.
+// measureBackup measures larder backup now, and the restore of that backup.
 func (s *bulkSession) measureBackup(condition string) error {
+	if condition == "clients" {
+		fmt.Fprintln(os.Stderr, "backup, clients: see -only beside -beside-events backup")
+		return nil
+	}
 	source, err := s.startSource()
 	if err != nil {
 		return err
@@ -217,7 +221,8 @@ func (s *bulkSession) measureBackup(condition string) error {
 		_, err := s.runLarder("backup", "now", "--addr", source.addr(), "--to", location)
 		return err
 	})
-	if source.destroy(); err != nil || condition == "clients" {
+	source.destroy()
+	if err != nil {
 		return err
 	}
 	return s.measure("restore", condition, nil, func() error {

@@ -24,7 +24,9 @@ func (b *bench) createCertificate(zones ...*zone) (directives []string, trust *t
 		return nil, nil, err
 	}
 	trust = &tls.Config{RootCAs: testcert.Pool(cert)}
-	certFile, keyFile := filepath.Join(b.dir, "server.crt"), filepath.Join(b.dir, "server.key")
+	certFile, keyFile := b.certificateFile(), filepath.Join(b.dir, "server.key")
 	err = testcert.Write(cert, certFile, keyFile)
 	return []string{"--tls-cert-file", certFile, "--tls-key-file", keyFile, "--tls-ca-cert-file", certFile, "--tls-auth-clients", "no"}, trust, err
 }
+
+func (b *bench) certificateFile() string { return filepath.Join(b.dir, "server.crt") }

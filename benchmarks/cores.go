@@ -23,19 +23,9 @@ const (
 	coldDataRatio    = 8 // size of the cold server's values over its maxmemory
 	minColdMemoryMB  = 16
 	maxColdLockMicro = 0.2
-
-	scriptDuration   = 50 * time.Millisecond
-	scriptPeriod     = 100 * time.Millisecond
-	readsBesideRate  = 5000 // GETs per second beside the script
-	maxBesideP99     = 5    // milliseconds
+	minCoresDuration = 200 * time.Millisecond
 	exclusiveLockKey = "larder_exclusive_lock_usec"
 )
-
-// slowScripts write to keys that no workload reads, and loop ARGV[1] times.
-var slowScripts = []struct{ name, source string }{
-	{"computes", "redis.call('INCR', 'script:0') local x = 0 for i = 1, tonumber(ARGV[1]) do x = x + i % 7 end return x"},
-	{"writes", "for i = 1, tonumber(ARGV[1]) do redis.call('INCR', 'script:' .. i % 1000) end return 0"},
-}
 
 // coresOptions are the flags of the cores benchmark. Zero values are replaced by defaults.
 type coresOptions struct {
@@ -55,8 +45,8 @@ func (o *coresOptions) complete(quick bool) error {
 	}
 	counts := max(len(coreCounts(runtime.NumCPU())), 2)
 	o.keys, o.duration = cmp.Or(o.keys, 300_000), cmp.Or(o.duration, 3*time.Second/time.Duration(counts))
-	if o.keys < 10 || o.duration < 2*scriptPeriod {
-		return fmt.Errorf("-cores-keys must be at least 10, and -cores-duration at least %v", 2*scriptPeriod)
+	if o.keys < 10 || o.duration < minCoresDuration {
+		return fmt.Errorf("-cores-keys must be at least 10, and -cores-duration at least %v", minCoresDuration)
 	}
 	return nil
 }
@@ -90,7 +80,6 @@ type coreSetup struct {
 	name       string
 	clientCPUs []string
 	hot, cold  *server
-	loops      []string // for each of slowScripts, the argument with which it takes scriptDuration
 }
 
 // coreSeries holds the samples of one row of the report.
@@ -169,14 +158,14 @@ func (r *coresRun) addRows(setups []*coreSetup) {
 		}
 	}
 	r.report.note("cores: one shard, appendfsync everysec, %s keys, %d connections, %v per workload. Hot values have %d bytes. Cold values have %d bytes, "+
-		"with %d MiB of memory and the files in the page cache. Beside the script, which starts every %v, the clients send %d GETs per second.",
-		number(float64(r.coresOptions.keys)), clients, r.coresOptions.duration, valueBytes, diskValueSize, r.coldMemoryMB(), scriptPeriod, readsBesideRate)
+		"with %d MiB of memory and the files in the page cache.",
+		number(float64(r.coresOptions.keys)), clients, r.coresOptions.duration, valueBytes, diskValueSize, r.coldMemoryMB())
 	if !slices.ContainsFunc(r.series, func(x *coreSeries) bool { return x.atMost == maxColdLockMicro }) {
 		r.report.note("cores: the time under the exclusive lock per cold GET is missing, because INFO lacks %s or no key was cold.", exclusiveLockKey)
 	}
 }
 
-// startServers starts and loads the servers of s on the given CPUs, and calibrates the scripts.
+// startServers starts and loads the servers of s on the given CPUs.
 func (r *coresRun) startServers(s *coreSetup, cpus []string) (err error) {
 	start := func(valueSize int, directives ...string) (*server, error) {
 		args := []string{"taskset", "--cpu-list", strings.Join(cpus, ","), r.larder, "server", "--admin-port", "-1", "--appendfsync", "everysec"}
@@ -196,39 +185,8 @@ func (r *coresRun) startServers(s *coreSetup, cpus []string) (err error) {
 	if s.cold, err = start(diskValueSize, "--maxmemory", fmt.Sprint(r.coldMemoryMB(), "mb")); err != nil {
 		return err
 	}
-	if s.hot, err = start(valueBytes); err != nil {
-		return err
-	}
-	for _, script := range slowScripts {
-		loops, err := r.calibrate(s.hot, script.source)
-		if err != nil {
-			return err
-		}
-		s.loops = append(s.loops, strconv.Itoa(loops))
-	}
-	return nil
-}
-
-// calibrate returns the number of loops with which a script takes scriptDuration on an idle server.
-func (r *coresRun) calibrate(s *server, source string) (loops int, err error) {
-	conns, err := r.connect(s, 1)
-	defer conns.close()
-	if err != nil {
-		return 0, err
-	}
-	for loops = 1000; ; loops *= 4 {
-		var times []time.Duration
-		for range 3 {
-			began := time.Now()
-			if err := conns.list[0].do("EVAL", source, "0", strconv.Itoa(loops)); err != nil {
-				return 0, err
-			}
-			times = append(times, time.Since(began))
-		}
-		if took := median(times); took >= scriptDuration/4 {
-			return max(int(float64(loops)*float64(scriptDuration)/float64(took)), 1), nil
-		}
-	}
+	s.hot, err = start(valueBytes)
+	return err
 }
 
 // runWorkloads runs one round on the servers of s.
@@ -246,21 +204,7 @@ func (r *coresRun) runWorkloads(s *coreSetup, cpus int) error {
 	if err := r.measureThroughput(s, s.hot, "hot GET", get); err != nil {
 		return err
 	}
-	if err := r.measureThroughput(s, s.cold, "cold GET", cold); err != nil {
-		return err
-	}
-	get.pipeline, get.rate = 1, readsBesideRate
-	alone, err := r.drive(s.hot, get)
-	if err != nil {
-		return fmt.Errorf("GETs at a fixed rate: %w", err)
-	}
-	r.add(s, "p99 of hot GETs without a script", "ms", 0, alone.p99())
-	for i := range slowScripts {
-		if err := r.measureBesideScript(s, i, get); err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.measureThroughput(s, s.cold, "cold GET", cold)
 }
 
 // measureThroughput runs a workload on one of the servers of s. On the cold server, the time under the lock is divided
@@ -305,28 +249,4 @@ func (b *bench) infoCounters(s *server) (map[string]float64, error) {
 		}
 	}
 	return counters, err
-}
-
-// measureBesideScript runs reads while another client runs the i-th of slowScripts periodically.
-func (r *coresRun) measureBesideScript(s *coreSetup, i int, reads workload) error {
-	conns, err := r.connect(s.hot, 1)
-	defer conns.close()
-	if err != nil {
-		return err
-	}
-	var scriptErr error
-	var times []time.Duration
-	stop := every(scriptPeriod, func() {
-		began := time.Now()
-		scriptErr = cmp.Or(scriptErr, conns.list[0].do("EVAL", slowScripts[i].source, "0", s.loops[i]))
-		times = append(times, time.Since(began))
-	})
-	result, err := r.drive(s.hot, reads)
-	stop()
-	if err = errors.Join(err, scriptErr); err != nil {
-		return fmt.Errorf("GETs beside a script: %w", err)
-	}
-	r.add(s, "p99 of hot GETs beside a script that "+slowScripts[i].name, "ms", maxBesideP99, result.p99())
-	r.add(s, "duration of the script that "+slowScripts[i].name, "ms", 0, median(times).Seconds()*1000)
-	return nil
 }

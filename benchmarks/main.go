@@ -8,6 +8,7 @@
 // "memory" and "members" compare with the installed redis-server. The parts from "writes" to "transfer" run several Larder processes (cluster.go).
 // The part "search" measures FT.SEARCH beside hnswlib (search.go), and "steady" a full cache at a fixed request rate (steady.go).
 // The part "invalidation" measures larder invalidate beside PostgreSQL (invalidation.go).
+// The part "beside" measures the latency of an application beside heavy clients and background work (beside.go).
 // The part "bulk" measures backups and new replicas (bulk.go), and "scale" one large node (scale.go).
 // The part "reshard" measures the rate of slot migrations beside Kvrocks and Valkey (reshard.go).
 // The part "growth" measures several shards with plain clients (growth.go).
@@ -19,7 +20,7 @@
 // application with one connection there (shared.go), and "idle-shards" shards without clients (zones_shards.go).
 // They need root, and also run only if -only names them.
 //
-// The part "cores" measures one shard on 1, 2, 4 … CPUs, and its reads beside a slow script (cores.go).
+// The part "cores" measures one shard on 1, 2, 4 … CPUs (cores.go).
 //
 // One server is measured at a time, after the others have become idle. All traffic is on the loopback interface or between private
 // network namespaces, the run has a time limit, and every process that it starts is stopped.
@@ -54,6 +55,7 @@ type bench struct {
 	cgroup *controlGroup // for new servers; nil if they have no limits
 
 	peerOptions   peerOptions
+	besideOptions besideOptions
 	bulkOptions   bulkOptions
 	coresOptions  coresOptions
 	diskOptions   diskOptions
@@ -111,6 +113,7 @@ var measurements = []measurement{
 	{"transfer", (*bench).readsAfterTransfer},
 	{"invalidation", (*bench).invalidation},
 	{"search", (*bench).search},
+	{"beside", (*bench).beside},
 	{"bulk", (*bench).bulk},
 	{"reshard", (*bench).reshard},
 	{"growth", (*bench).growth},
@@ -131,7 +134,7 @@ var replacements = map[string]string{"tenfold": "scale", "smoothness": "steady",
 	"collections": "peers", "eviction": "steady", "warmup": "transfer", "lease": "zones", "distance": "zones", "migration": "reshard"}
 
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"queues", "transfer", "invalidation", "search", "bulk", "reshard", "growth", "disk", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "idle-shards", "shared", "profile"}
+var longMeasurements = []string{"queues", "transfer", "invalidation", "search", "beside", "bulk", "reshard", "growth", "disk", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "idle-shards", "shared", "profile"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
@@ -149,11 +152,19 @@ func run() error {
 	if os.Getenv(zoneRouterVariable) != "" {
 		return routeZones()
 	}
+	if config := os.Getenv(applicationVariable); config != "" {
+		return runApplication(config)
+	}
+	return runBenchmarks()
+}
+
+// runBenchmarks parses the flags, and runs the parts that they select.
+func runBenchmarks() error {
 	var names []string
 	for _, m := range measurements {
 		names = append(names, m.name)
 	}
-	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 3 for bulk, disk, fleet, netdisk, scale, shared, slowdisk, steady and zones, or 1 with -quick")
+	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 3 for beside, bulk, disk, fleet, netdisk, scale, shared, slowdisk, steady and zones, or 1 with -quick")
 	quick := flag.Bool("quick", false, "run one round with small sizes, as a smoke test")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file to write the results to, as JSON")
@@ -190,9 +201,12 @@ func run() error {
 	shared.register()
 	var queues queuesOptions
 	queues.register()
+	var beside besideOptions
+	beside.register()
 	flag.Parse()
 	if err := errors.Join(shared.complete(*quick), fleet.complete(*quick, *rounds), scale.complete(*quick), bulk.complete(*quick, *rounds), steady.complete(*quick, *rounds),
-		search.complete(*quick), peers.complete(*quick), cores.complete(*quick), disk.complete(*quick, *rounds), zones.complete(*quick), queues.complete(*quick)); err != nil {
+		search.complete(*quick), peers.complete(*quick), cores.complete(*quick), disk.complete(*quick, *rounds), zones.complete(*quick), queues.complete(*quick),
+		beside.complete(*quick, *rounds)); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(strings.Split(*only, ","), isLong) {
@@ -207,14 +221,14 @@ func run() error {
 	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, writesBaseline: *writesBaseline, profileDir: *profileDir, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
 	b.coresOptions, b.bulkOptions, b.scaleOptions, b.fleetOptions, b.zonesOptions, b.sharedOptions = cores, bulk, scale, fleet, zones, shared
 	b.slowDiskOptions, b.netDiskOptions, b.reshardOptions = slowDisk.complete(*quick), netDisk.complete(*quick), reshard.complete(*quick)
-	b.queuesOptions = queues
+	b.queuesOptions, b.besideOptions = queues, beside
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
 	}
 	if *rounds > 0 {
 		b.rounds = *rounds
 	}
-	if slices.Contains([]string{"bulk", "disk", "fleet", "netdisk", "scale", "shared", "slowdisk", "steady", "zones"}, *only) {
+	if slices.Contains([]string{"beside", "bulk", "disk", "fleet", "netdisk", "scale", "shared", "slowdisk", "steady", "zones"}, *only) {
 		b.rounds = disk.rounds
 	}
 	chosen, err := choose(*only)

@@ -16,6 +16,7 @@ type report struct {
 	Notes   []string `json:"notes"`
 
 	Peers  []*peerReport `json:"peers,omitempty"`
+	Beside *besideReport `json:"beside,omitempty"`
 	Bulk   *bulkReport   `json:"bulk,omitempty"`
 	Disk   *diskReport   `json:"disk,omitempty"`
 	Scale  *scaleReport  `json:"scale,omitempty"`
@@ -132,6 +133,10 @@ func (r *report) print(w io.Writer) {
 	for _, peers := range r.Peers {
 		fmt.Fprintln(w)
 		peers.print(w)
+	}
+	if r.Beside != nil {
+		fmt.Fprintln(w)
+		r.Beside.print(w)
 	}
 	if r.Bulk != nil {
 		fmt.Fprintln(w)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -32,6 +33,7 @@ type sentRequest struct {
 // loadConn is a nonblocking connection of a generator.
 type loadConn struct {
 	fd       int
+	secure   *tls.Conn // nil without TLS
 	out, in  []byte
 	inFlight []sentRequest
 }
@@ -54,6 +56,7 @@ type phase struct {
 type generator struct {
 	ctx      context.Context
 	protocol cacheProtocol
+	trust    *tls.Config // nil without TLS
 	// findServer, if set, returns the port to continue with after a connection has failed.
 	findServer func() (port int, err error)
 
@@ -66,19 +69,33 @@ type generator struct {
 // connect replaces the generator's connections with n new ones to a port of the loopback interface.
 func (g *generator) connect(port, n int) error {
 	g.close()
-	g.buffer = make([]byte, 256<<10)
 	for range n {
-		fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM, 0)
-		if err != nil {
+		if err := g.addConn(port); err != nil {
 			return err
 		}
-		unix.CloseOnExec(fd)
-		g.conns, g.sockets = append(g.conns, &loadConn{fd: fd}), append(g.sockets, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
-		err = errors.Join(unix.Connect(fd, &unix.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}),
-			unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1), unix.SetNonblock(fd, true))
-		if err != nil {
-			return fmt.Errorf("connect to port %d: %w", port, err)
-		}
+	}
+	return nil
+}
+
+// addConn opens a connection to a port of the loopback interface.
+func (g *generator) addConn(port int) error {
+	if g.buffer == nil {
+		g.buffer = make([]byte, 256<<10)
+	}
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM, 0)
+	if err != nil {
+		return err
+	}
+	unix.CloseOnExec(fd)
+	c := &loadConn{fd: fd}
+	g.conns, g.sockets = append(g.conns, c), append(g.sockets, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
+	err = errors.Join(unix.Connect(fd, &unix.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}),
+		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1), unix.SetNonblock(fd, true))
+	if err == nil && g.trust != nil {
+		err = c.startTLS(g.trust)
+	}
+	if err != nil {
+		return fmt.Errorf("connect to port %d: %w", port, err)
 	}
 	return nil
 }
@@ -176,7 +193,7 @@ func (g *generator) sendDue(p phase, r *recording, now time.Duration) (wait time
 // flush writes as much of a connection's output as the socket takes.
 func (g *generator) flush(i int) error {
 	c := g.conns[i]
-	n, err := unix.Write(c.fd, c.out)
+	n, err := c.write(c.out)
 	if err != nil && err != unix.EAGAIN && err != unix.EINTR {
 		return fmt.Errorf("write: %w", err)
 	}
@@ -211,7 +228,7 @@ func (g *generator) receive(p phase, r *recording, wait time.Duration) error {
 }
 
 func (g *generator) readReplies(p phase, r *recording, c *loadConn) error {
-	n, err := unix.Read(c.fd, g.buffer)
+	n, err := c.read(g.buffer)
 	switch {
 	case err == unix.EAGAIN || err == unix.EINTR:
 		return nil

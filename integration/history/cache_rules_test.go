@@ -43,8 +43,9 @@ func violationsOf(ops []*Op, events ...Event) string {
 	for _, e := range events {
 		h.AddEvent(e)
 	}
-	h.addTerm(termSample{term: 1})
-	h.addTerm(termSample{start: time.Hour, end: time.Hour, term: 1})
+	for at := -time.Second; at < 2*time.Minute; at += pollInterval {
+		h.addSample(sample{start: at, end: at, shards: 1, leads: true, term: 1})
+	}
 	return strings.Join(h.Check().Violations, "\n")
 }
 

@@ -198,7 +198,7 @@ func timedOutWithoutBuilder(ops []*Op) func(o *Op) bool {
 }
 
 // checkSingleBuilder checks that at most one client at a time holds the lease while the cluster is stable.
-func checkSingleBuilder(ops []*Op, periods *stability) (violations []string) {
+func checkSingleBuilder(ops []*Op, periods timeline) (violations []string) {
 	var previous *Op
 	for _, o := range ops {
 		if !o.acquired() {

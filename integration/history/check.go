@@ -19,6 +19,7 @@ type Verdict struct {
 	// Undecided lists the keys for which porcupine timed out. Their invariants were still checked.
 	Undecided []string
 	Keys      int
+	Tally     Tally
 
 	failedKeys []failedKey
 }
@@ -40,7 +41,7 @@ const maxFailedKeys = 8
 // as violations.
 func (h *History) Check() *Verdict {
 	setDeadlines(h.Ops(), clockFaultIntervals(h.Events()), slices.ContainsFunc(h.Events(), Event.movesSlots))
-	periods := h.stability()
+	periods := h.timeline()
 	byKey := map[string][]*Op{}
 	var keys []string
 	for _, o := range h.Ops() {
@@ -49,8 +50,10 @@ func (h *History) Check() *Verdict {
 		}
 		byKey[o.Key] = append(byKey[o.Key], o)
 	}
-	v := &Verdict{Keys: len(keys)}
+	v := &Verdict{Keys: len(keys), Tally: Tally{}}
 	v.Violations = append(v.Violations, h.Anomalies()...)
+	v.Violations = append(v.Violations, checkAnswered(h.Ops(), periods, v.Tally)...)
+	tallyClocks(h.Ops(), v.Tally)
 	var mu sync.Mutex
 	var workers sync.WaitGroup
 	next := make(chan string)
@@ -58,8 +61,9 @@ func (h *History) Check() *Verdict {
 		workers.Go(func() {
 			for key := range next {
 				violations, undecided, failure := checkKey(byKey[key])
-				violations = append(violations, periods.checkWaiters(byKey[key])...)
+				violations = append(violations, checkWaiters(byKey[key], periods)...)
 				mu.Lock()
+				tallyKey(byKey[key], undecided, periods, v.Tally)
 				for _, f := range violations {
 					v.Violations = append(v.Violations, key+": "+f)
 				}
@@ -78,8 +82,36 @@ func (h *History) Check() *Verdict {
 	}
 	close(next)
 	workers.Wait()
+	if err := v.Tally.Err(); err != nil {
+		v.Violations = append(v.Violations, err.Error())
+	}
 	slices.Sort(v.Violations)
 	return v
+}
+
+// checkWaiters checks one key's operations for the guarantees that hold only in stable periods.
+func checkWaiters(ops []*Op, periods timeline) []string {
+	switch ops[0].Kind {
+	case Lock:
+		return append(checkLockFairness(ops, periods), checkIdleWaits(ops, periods, (*Op).timedOutOnFreeLock)...)
+	case Cached:
+		return append(checkSingleBuilder(ops, periods), checkIdleWaits(ops, periods, timedOutWithoutBuilder(ops))...)
+	}
+	return nil
+}
+
+// tallyKey counts the operations that checkKey and checkWaiters have covered.
+func tallyKey(ops []*Op, undecided bool, periods timeline, tally Tally) {
+	for _, o := range ops {
+		if undecided || o.Outcome == Unknown {
+			tally.count("linearizability", exempt)
+		} else {
+			tally.count("linearizability", checked)
+		}
+		if o.Outcome == OK && (o.Kind == Lock || o.Kind == Cached) {
+			tally.count("waiters and builders", periods.stability(o.Call, o.Return))
+		}
+	}
 }
 
 // checkKey sorts one key's operations by call time and checks them. undecided reports that the search timed out.

@@ -3,6 +3,7 @@ package history
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -109,6 +110,10 @@ func (c *client) attempt(o *Op) result {
 		c.connCount++
 	}
 	r := operations[o.Name](c, o)
+	o.unanswered = strings.HasSuffix(r.err, os.ErrDeadlineExceeded.Error())
+	if o.unanswered && c.history.isResponsive(c.node) {
+		o.Sessions = c.history.describeSessions(c.system, c.conn)
+	}
 	if r.outcome == Unknown || r.outcome == Failed && strings.HasPrefix(r.err, "connection") {
 		c.disconnect() // a late reply must not be mistaken for the next command's
 	}

@@ -28,8 +28,17 @@
 //	locks.go             the model and invariants of locks
 //	cached_values.go     the model and invariants of cached values
 //	rate_limits.go       the invariants of rate limits
-//	shared_order.go      the order of the shared connections' requests and messages, across keys
-//	stability.go         the periods with one leader and no faults
+//	unanswered.go        operations that a healthy node does not answer, and what their sessions wait for
+//	shared_check.go      the entry point for the shared connections
+//	shared_order.go      the order of their requests, across keys
+//	shared_messages.go   the order and the delivery of their messages
+//	shared_replies.go    their errors, missing replies and replies to WAIT
+//
+// Exceptions:
+//
+//	watch.go             polls of each node's state
+//	timeline.go          the periods of faults, failed nodes and changes of leaders
+//	tally.go             the number of operations that each rule has checked and exempted
 //
 // Faults:
 //

@@ -22,6 +22,8 @@ const forever = time.Duration(math.MaxInt64)
 // interval is a closed time interval.
 type interval struct{ from, to time.Duration }
 
+func (i interval) overlaps(from, to time.Duration) bool { return i.from <= to && from <= i.to }
+
 // clockFaultPrefix starts the Event.Description of every clock fault.
 const clockFaultPrefix = "clock of "
 
@@ -57,7 +59,7 @@ func (e Event) movesSlots() bool {
 // unreliable.
 func setDeadlines(ops []*Op, clockFaults []interval, slotsMoved bool) {
 	for _, o := range ops {
-		o.clockUnreliable = (o.Kind == RateLimit || slotsMoved) && slices.ContainsFunc(clockFaults, func(s interval) bool { return s.from <= o.Return && o.Call <= s.to })
+		o.clockUnreliable = (o.Kind == RateLimit || slotsMoved) && slices.ContainsFunc(clockFaults, func(s interval) bool { return s.overlaps(o.Call, o.Return) })
 		if o.Kind != Expiring && o.Kind != Lock || len(o.In) < 2 {
 			continue
 		}
@@ -66,8 +68,21 @@ func setDeadlines(ops []*Op, clockFaults []interval, slotsMoved bool) {
 		if o.Outcome == OK { // otherwise the write may take effect at any time
 			o.latestExpiry = o.Return + ttl + clockMargin
 		}
-		if slices.ContainsFunc(clockFaults, func(s interval) bool { return s.from <= o.latestExpiry && o.Call <= s.to }) {
+		if slices.ContainsFunc(clockFaults, func(s interval) bool { return s.overlaps(o.Call, o.latestExpiry) }) {
 			o.earliestExpiry, o.latestExpiry = o.Call, forever
+		}
+	}
+}
+
+// tallyClocks counts the operations whose checks depend on clocks. It needs the results of setDeadlines.
+func tallyClocks(ops []*Op, tally Tally) {
+	for _, o := range ops {
+		switch {
+		case o.Outcome != OK, o.latestExpiry == 0 && o.Kind != RateLimit:
+		case o.clockUnreliable, o.latestExpiry == forever:
+			tally.count("TTLs and rate limits", uncovered)
+		default:
+			tally.count("TTLs and rate limits", checked)
 		}
 	}
 }

@@ -417,6 +417,7 @@ func recordHistory(t *testing.T, system System) *History {
 	if err := w.Setup(time.Minute); err != nil {
 		t.Fatal(err)
 	}
+	defer h.Watch(system)()
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		w.Run(stop)

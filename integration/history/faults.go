@@ -17,6 +17,7 @@ type Fault struct {
 	Name      string
 	Weight    int  // its relative frequency in plans
 	Exclusive bool // it must not overlap other faults
+	Impact    Impact
 	// Requirements on the cluster: network namespaces, private disks and a minimum size.
 	NeedsNetwork, NeedsDisks bool
 	MinNodes                 int
@@ -28,27 +29,29 @@ type Fault struct {
 // allFaults returns all faults, whether or not a particular cluster supports them.
 func allFaults() []Fault {
 	return append([]Fault{
-		{Name: "kill", Weight: 6, Inject: kill},
-		{Name: "pause", Weight: 4, Inject: pause},
-		{Name: "restart", Weight: 2, Inject: restart},
-		{Name: "save-kill", Weight: 3, Inject: saveAndKill},
+		{Name: "kill", Weight: 6, Impact: StopsNodes, Inject: kill},
+		{Name: "pause", Weight: 4, Impact: StopsNodes, Inject: pause},
+		{Name: "restart", Weight: 2, Impact: StopsNodes, Inject: restart},
+		{Name: "save-kill", Weight: 3, Impact: StopsNodes, Inject: saveAndKill},
 		{Name: "clock", Weight: 2, Inject: skewClock},
 		{Name: "stall-disk", Weight: 2, Inject: stallDisk},
 		{Name: "full-disk", Weight: 1, NeedsDisks: true, Inject: fullDisk},
 		{Name: "clients", Weight: 2, NeedsNetwork: true, Inject: clientLinks},
-		atLeader(Fault{Name: "kill", Weight: 4, MinNodes: 3, Inject: kill}),
-		atLeader(Fault{Name: "pause", Weight: 4, MinNodes: 3, Inject: pause}),
+		atLeader(Fault{Name: "kill", Weight: 4, MinNodes: 3, Impact: StopsNodes, Inject: kill}),
+		atLeader(Fault{Name: "pause", Weight: 4, MinNodes: 3, Impact: StopsNodes, Inject: pause}),
 		atLeader(Fault{Name: "stall-disk", Weight: 2, MinNodes: 3, Inject: stallDisk}),
-		{Name: "hand-over", Weight: 4, MinNodes: 3, Inject: handOver},
+		{Name: "hand-over", Weight: 4, MinNodes: 3, Impact: StopsNodes, Inject: handOver},
+		{Name: "planned-hand-over", Weight: 4, MinNodes: 3, Impact: HandsOver, Inject: plannedHandOver},
+		atLeader(Fault{Name: "comeback", Weight: 3, MinNodes: 3, Impact: StopsNodes, Inject: comeback}),
 		{Name: "wipe", Weight: 1, Exclusive: true, MinNodes: 3, Inject: wipe},
-		{Name: "rolling", Weight: 1, Exclusive: true, MinNodes: 3, Inject: rollingRestart},
-		{Name: "isolate", Weight: 4, NeedsNetwork: true, MinNodes: 3, Inject: isolate},
-		{Name: "one-way", Weight: 4, NeedsNetwork: true, MinNodes: 3, Inject: oneWay},
-		atLeader(Fault{Name: "isolate", Weight: 4, NeedsNetwork: true, MinNodes: 3, Inject: isolate}),
-		atLeader(Fault{Name: "one-way", Weight: 4, NeedsNetwork: true, MinNodes: 3, Inject: oneWay}),
-		{Name: "bridge", Weight: 3, NeedsNetwork: true, MinNodes: 3, Inject: bridge},
-		{Name: "slow", Weight: 2, NeedsNetwork: true, MinNodes: 3, Inject: slowLinks},
-		{Name: "lossy", Weight: 2, NeedsNetwork: true, MinNodes: 3, Inject: lossyLinks},
+		{Name: "rolling", Weight: 1, Exclusive: true, MinNodes: 3, Impact: StopsNodes, Inject: rollingRestart},
+		{Name: "isolate", Weight: 4, NeedsNetwork: true, MinNodes: 3, Impact: DisturbsLinks, Inject: isolate},
+		{Name: "one-way", Weight: 4, NeedsNetwork: true, MinNodes: 3, Impact: DisturbsLinks, Inject: oneWay},
+		atLeader(Fault{Name: "isolate", Weight: 4, NeedsNetwork: true, MinNodes: 3, Impact: DisturbsLinks, Inject: isolate}),
+		atLeader(Fault{Name: "one-way", Weight: 4, NeedsNetwork: true, MinNodes: 3, Impact: DisturbsLinks, Inject: oneWay}),
+		{Name: "bridge", Weight: 3, NeedsNetwork: true, MinNodes: 3, Impact: DisturbsLinks, Inject: bridge},
+		{Name: "slow", Weight: 2, NeedsNetwork: true, MinNodes: 3, Impact: DisturbsLinks, Inject: slowLinks},
+		{Name: "lossy", Weight: 2, NeedsNetwork: true, MinNodes: 3, Impact: DisturbsLinks, Inject: lossyLinks},
 	}, damageFaults()...)
 }
 
@@ -190,22 +193,54 @@ func handOver(c *nodes.Cluster, s Step) (string, func() error, error) {
 	if rng.IntN(2) == 0 {
 		description, suspend, revive = "paused", n.Pause, func() error { n.Resume(); return nil }
 	}
-	host, port, err := net.SplitHostPort(n.Addr())
-	if err != nil {
-		return "hand over", noUndo, err
-	}
 	suspend()
 	time.Sleep(time.Duration(rng.IntN(300)) * time.Millisecond)
-	for _, i := range s.Nodes[1:] {
-		if c.Nodes[i].IsLeader() {
-			_, _ = c.Nodes[i].TryCommand("FAILOVER", "TO", host, port) // rejected in cluster mode
-		}
-	}
+	requestHandOver(c, n)
 	return "hand over to " + n.Name() + ", which is " + description, func() error {
 		err := revive()
 		_, _ = n.TryCommand("CLUSTER", "FAILOVER") // rejected outside cluster mode
 		return err
 	}, nil
+}
+
+// requestHandOver asks the leader to hand over to a node. The request may be rejected, and always is in cluster mode.
+func requestHandOver(c *nodes.Cluster, to *nodes.Node) {
+	host, port, _ := net.SplitHostPort(to.Addr()) // the address is valid
+	for _, n := range c.Nodes {
+		if n != to && n.IsLeader() {
+			_, _ = n.TryCommand("FAILOVER", "TO", host, port)
+		}
+	}
+}
+
+// makeLeader requests handovers to a node until it leads, and reports whether it does within the timeout.
+func makeLeader(c *nodes.Cluster, n *nodes.Node, timeout time.Duration) bool {
+	for deadline := time.Now().Add(timeout); !n.IsLeader(); time.Sleep(retryDelay) {
+		if time.Now().After(deadline) {
+			return false
+		}
+		requestHandOver(c, n)
+	}
+	return true
+}
+
+// plannedHandOver transfers leadership to a follower, without any failure.
+func plannedHandOver(c *nodes.Cluster, s Step) (string, func() error, error) {
+	n := c.Nodes[s.Nodes[0]]
+	if n.IsLeader() {
+		n = c.Nodes[s.Nodes[1]]
+	}
+	requestHandOver(c, n)
+	return "planned handover to " + n.Name(), noUndo, nil
+}
+
+// comeback kills a node, restarts it at once, and makes it the leader as soon as possible.
+func comeback(c *nodes.Cluster, s Step) (string, func() error, error) {
+	n := c.Nodes[s.Nodes[0]]
+	n.Kill()
+	err := n.Start()
+	leads := err == nil && makeLeader(c, n, s.Duration)
+	return fmt.Sprintf("kill and restart %s, which leads again: %t", n.Name(), leads), noUndo, err
 }
 
 // saveAndKill kills nodes a few milliseconds after a checkpoint has begun.

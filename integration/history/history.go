@@ -49,7 +49,9 @@ type Op struct {
 	Outcome      Outcome       `json:"outcome"`
 	Error        string        `json:"error,omitempty"`
 	Disconnected time.Duration `json:"disconnected,omitempty"` // when the connection that held its lease closed
+	Sessions     string        `json:"sessions,omitempty"`     // what its sessions were waiting for when it timed out
 
+	unanswered                   bool
 	earliestExpiry, latestExpiry time.Duration // of the value or lock that it wrote
 	clockUnreliable              bool          // it overlaps a clock fault, and uses a rate limit or a slot that may have moved
 }
@@ -70,7 +72,20 @@ type Event struct {
 	From        time.Duration `json:"from"`
 	To          time.Duration `json:"to"`
 	Description string        `json:"description"`
+	Impact      Impact        `json:"impact,omitempty"`
 }
+
+// Impact is the most that an event may do to a cluster. It determines the guarantees that still hold; see timeline.go.
+type Impact string
+
+// The impacts of events.
+const (
+	Unlimited     Impact = ""         // it may affect disks, clocks, the membership or the clients' links
+	DisturbsLinks Impact = "links"    // it cuts, delays or resets links between nodes, and may also stop nodes
+	StopsNodes    Impact = "nodes"    // it kills, stops or pauses processes
+	HandsOver     Impact = "handover" // it asks a leader to hand over
+	Harmless      Impact = "none"
+)
 
 // History records the operations of all clients, and the faults. It is safe for concurrent use.
 type History struct {
@@ -81,7 +96,7 @@ type History struct {
 		ops       []*Op
 		events    []Event
 		anomalies []string
-		terms     []termSample
+		samples   []sample // in the order of their arrival
 	}
 }
 

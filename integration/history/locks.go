@@ -135,7 +135,7 @@ const (
 )
 
 // checkLockFairness checks that waiters acquire a lock in order of arrival while the cluster is stable.
-func checkLockFairness(ops []*Op, periods *stability) (violations []string) {
+func checkLockFairness(ops []*Op, periods timeline) (violations []string) {
 	for _, w := range ops {
 		if w.Name != "lock-wait" || w.Outcome != OK || w.acquired() {
 			continue
@@ -157,7 +157,7 @@ func checkLockFairness(ops []*Op, periods *stability) (violations []string) {
 
 // checkIdleWaits checks that clients do not keep timing out on a lock or lease that no client holds while the cluster is stable.
 // timedOutIdle identifies such timeouts.
-func checkIdleWaits(ops []*Op, periods *stability, timedOutIdle func(o *Op) bool) (violations []string) {
+func checkIdleWaits(ops []*Op, periods timeline, timedOutIdle func(o *Op) bool) (violations []string) {
 	var waits []*Op
 	for _, o := range ops {
 		if timedOutIdle(o) {

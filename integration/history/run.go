@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,6 +29,10 @@ type Run struct {
 	OnStart  func(*History) // if not nil, receives the history before the clients start
 	// SeveralShards must be set if the cluster has or may get more than one shard.
 	SeveralShards bool
+	// DeepPipelines sets SharedConnections.Deep.
+	DeepPipelines bool
+
+	shared *SharedConnections // set by Execute
 }
 
 const (
@@ -35,6 +40,10 @@ const (
 	clientTimeout = 3 * time.Second
 	clientPause   = 2 * time.Millisecond
 	burstInterval = 100 * time.Millisecond // of the shared connections
+	// sharedTimeout is their timeout. It is long enough to tell a hung request from a starved machine.
+	sharedTimeout = 40 * time.Second
+	// stableRunTime is how long clients continue after recovery, so that the checks on waiters and messages have a stable period.
+	stableRunTime = maxRecoveryDelay
 	// recoveryTimeout limits each wait for a healed cluster to serve clients and to return all keys.
 	recoveryTimeout = 60 * time.Second
 	// minOpsAfterRecovery is how many operations must succeed after healing. It is high enough to include every kind.
@@ -63,7 +72,7 @@ func (s clusterSystem) NodeIndex(addr string) int {
 
 // Execute runs the workload and the plan, heals the cluster, and checks the history. The error reports a run that could not be
 // completed, or a failure outside the history: a cluster that does not recover, an unexpected process exit, replicas that
-// differ, or requests of shared connections that are out of order.
+// differ, or a violation on the shared connections.
 func (r *Run) Execute() (*History, *Verdict, error) {
 	w := &Workload{System: clusterSystem{r.Cluster}, Clients: r.Clients, Readers: len(r.Cluster.Nodes), Seed: r.Seed, Prefix: r.Prefix,
 		Timeout: clientTimeout, Pause: clientPause, Documents: r.Cluster.DamageEnabled()}
@@ -71,8 +80,9 @@ func (r *Run) Execute() (*History, *Verdict, error) {
 	setupErr := w.Setup(recoveryTimeout)
 	h := New()
 	w.History = h
-	shared := &SharedConnections{System: w.System, History: h, Seed: r.Seed, Prefix: r.Prefix + "shared:", Timeout: clientTimeout,
-		Interval: burstInterval, OneShard: !r.SeveralShards}
+	shared := &SharedConnections{System: w.System, History: h, Seed: r.Seed, Prefix: r.Prefix + "shared:", Timeout: sharedTimeout,
+		Interval: burstInterval, OneShard: !r.SeveralShards, MixedReleases: r.Cluster.HasOldNodes(), Deep: r.DeepPipelines}
+	r.shared = shared
 	if setupErr == nil {
 		setupErr = shared.Setup(recoveryTimeout)
 	}
@@ -82,6 +92,7 @@ func (r *Run) Execute() (*History, *Verdict, error) {
 	if setupErr != nil {
 		return h, h.Check(), setupErr
 	}
+	stopWatching := h.Watch(w.System)
 	stop := make(chan struct{})
 	var clients sync.WaitGroup
 	clients.Go(func() { w.Run(stop) })
@@ -96,6 +107,7 @@ func (r *Run) Execute() (*History, *Verdict, error) {
 	if err == nil {
 		err = errors.Join(w.ReadAll(recoveryTimeout), shared.ReadAll(recoveryTimeout))
 	}
+	stopWatching()
 	if err == nil {
 		err = r.Cluster.AwaitSettled()
 	}
@@ -105,7 +117,10 @@ func (r *Run) Execute() (*History, *Verdict, error) {
 	if err == nil {
 		err = w.AwaitIndexes(min(len(r.Cluster.Nodes), 3), recoveryTimeout)
 	}
-	return h, h.Check(), errors.Join(err, shared.Check(), r.Cluster.ExitError())
+	v := h.Check()
+	tally, sharedErr := shared.Check()
+	maps.Copy(v.Tally, tally)
+	return h, v, errors.Join(err, sharedErr, r.Cluster.ExitError())
 }
 
 // awaitRecovery heals the cluster and waits until it serves clients again.
@@ -191,7 +206,7 @@ func (r *Run) executePlan(h *History) error {
 			return fmt.Errorf("%s: %w", description, err)
 		}
 		r.Log("%v %s for %v", from.Round(time.Millisecond), description, s.Duration.Round(time.Millisecond))
-		active = append(active, activeFault{s.At + s.Duration, Event{From: from, Description: description}, undo})
+		active = append(active, activeFault{s.At + s.Duration, Event{From: from, Description: description, Impact: byName[s.Fault].Impact}, undo})
 	}
 	if err := undoUntil(r.Duration); err != nil {
 		return err
@@ -202,7 +217,7 @@ func (r *Run) executePlan(h *History) error {
 
 func sleepUntil(h *History, at time.Duration) { time.Sleep(at - h.Now()) }
 
-// Save writes the operations and faults of a run to dir. If v is not nil, it adds the violations and a visualization of each
+// Save writes the operations, faults and timeline of a run to dir. If v is not nil, it adds the violations and a visualization of each
 // failed key.
 func Save(dir string, h *History, v *Verdict) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -212,6 +227,13 @@ func Save(dir string, h *History, v *Verdict) error {
 		return err
 	}
 	if err := writeLines(filepath.Join(dir, "faults.jsonl"), h.Events()); err != nil {
+		return err
+	}
+	var periods []byte
+	for _, p := range h.timeline() {
+		periods = fmt.Appendln(periods, p)
+	}
+	if err := os.WriteFile(filepath.Join(dir, "timeline.txt"), periods, 0o644); err != nil {
 		return err
 	}
 	if v == nil {

@@ -75,8 +75,8 @@ func runAndCheck(t *testing.T, r *Run, dir string) *History {
 		t.Error(truncate(violation))
 	}
 	counts := h.CountOutcomes()
-	t.Logf("seed %d: %d operations on %d keys, %d of them undecided, %d faults: %v",
-		r.Seed, len(h.Ops()), v.Keys, len(v.Undecided), len(h.Events()), counts)
+	t.Logf("seed %d: %d operations on %d keys, %d of them undecided, %d faults: %v\n%v",
+		r.Seed, len(h.Ops()), v.Keys, len(v.Undecided), len(h.Events()), counts, v.Tally)
 	if len(v.Undecided)*10 > v.Keys {
 		t.Errorf("the linearizability check timed out for %d of %d keys", len(v.Undecided), v.Keys)
 	}

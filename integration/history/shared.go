@@ -2,8 +2,10 @@ package history
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -23,12 +25,17 @@ type SharedConnections struct {
 	Seed    uint64
 	// Prefix starts the names of the keys and of the channel.
 	Prefix string
-	// Timeout is how long a client waits for replies after its last request.
+	// Timeout is how long a client waits for replies after its last request. A healthy cluster must send each reply within half
+	// of it.
 	Timeout time.Duration
 	// Interval is the time between a client's bursts of requests. All clients begin theirs together.
 	Interval time.Duration
 	// OneShard adds KEYS, SCAN and the subscribers. Their guarantees are weaker with several shards, and in cluster mode.
 	OneShard bool
+	// MixedReleases omits the rules that the last release breaks, or that need a finalized upgrade.
+	MixedReleases bool
+	// Deep makes the bursts longer, and adds more long reads.
+	Deep bool
 	// Excuses reports whether a fault explains an error that a correct server does not send otherwise. It may be nil.
 	Excuses func(text string) bool
 
@@ -39,8 +46,8 @@ type SharedConnections struct {
 
 	mu struct {
 		sync.Mutex
-		requests []*request // those of each connection in the order in which they were sent
-		receipts []receipt  // those of each subscriber in the order of their arrival
+		requests      []*request // those of each connection in the order in which they were sent
+		subscriptions []*subscription
 	}
 }
 
@@ -56,6 +63,8 @@ const (
 	// A burst consists of up to maxSends writes to the socket, each with up to maxRequestsPerSend requests.
 	maxSends           = 5
 	maxRequestsPerSend = 8
+	// deepFactor multiplies maxSends, and the weights of the kinds with long reads, for SharedConnections.Deep.
+	deepFactor = 4
 	// maxSendGap is the longest pause between two writes of a burst. It is in the order of a commit's duration.
 	maxSendGap = 3 * time.Millisecond
 	// subscriptionTimeouts is the duration of a subscription, as a multiple of the timeout. A fault can silence its connection.
@@ -140,6 +149,8 @@ func (c *sharedClient) run(ctx context.Context, signal <-chan struct{}) {
 		sends, requestsPerSend := maxSends, maxRequestsPerSend
 		if c.readOnly {
 			sends, requestsPerSend = 2, 3
+		} else if c.Deep {
+			sends *= deepFactor
 		}
 		select {
 		case <-ctx.Done():
@@ -187,29 +198,30 @@ type transmission struct {
 
 // planBurst chooses the requests of a burst.
 func (c *sharedClient) planBurst(sends, requestsPerSend int) []transmission {
-	burst := make([]transmission, 1+c.rng.IntN(sends))
+	plan := make([]transmission, 1+c.rng.IntN(sends))
 	for _, r := range c.followUps {
-		burst[0].requests = append(burst[0].requests, c.newRequest(r.name, r.steps...))
+		plan[0].requests = append(plan[0].requests, c.newRequest(r.name, r.steps...))
 	}
 	c.followUps = nil
-	for i := range burst {
+	for i := range plan {
 		if c.rng.IntN(3) > 0 {
-			burst[i].delay = time.Duration(c.rng.Int64N(int64(maxSendGap)))
+			plan[i].delay = time.Duration(c.rng.Int64N(int64(maxSendGap)))
 		}
 		for range 1 + c.rng.IntN(requestsPerSend) {
-			burst[i].requests = append(burst[i].requests, c.nextRequests()...)
+			plan[i].requests = append(plan[i].requests, c.nextRequests()...)
 		}
 	}
-	return burst
+	return plan
 }
 
 // exchange sends a burst, concurrently receives its replies, and records the requests that it has tried to send.
-func (c *sharedClient) exchange(burst []transmission) {
+func (c *sharedClient) exchange(plan []transmission) {
 	conn, node := c.conn, c.node
-	inFlight := make(chan []*request, len(burst))
+	b := &burst{startedAt: c.History.Now()}
+	inFlight := make(chan []*request, len(plan))
 	go func() {
 		defer close(inFlight)
-		for _, t := range burst {
+		for _, t := range plan {
 			time.Sleep(t.delay)
 			var commands [][]string
 			for _, r := range t.requests {
@@ -224,33 +236,49 @@ func (c *sharedClient) exchange(burst []transmission) {
 		}
 	}()
 	var err error
-	var sent []*request
 	for requests := range inFlight {
 		for _, r := range requests {
+			r.burst = b
 			if err == nil {
 				err = c.receive(r)
 			}
 		}
-		sent = append(sent, requests...)
+		b.requests = append(b.requests, requests...)
 	}
 	if err != nil || c.node != node {
 		c.disconnect()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.requests = append(c.mu.requests, sent...)
+	c.mu.requests = append(c.mu.requests, b.requests...)
+}
+
+// awaitReplies reads the replies to a request, and records how the wait has ended.
+func (c *sharedClient) awaitReplies(r *request) (replies []nodes.Reply, err error) {
+	r.awaitedAt = c.History.Now()
+	replies = make([]nodes.Reply, len(r.commands()))
+	for i := 0; i < len(replies) && err == nil; i++ {
+		replies[i], err = c.conn.Receive()
+	}
+	r.answeredAt, r.answeredTick = c.History.Now(), c.clock.Add(1)
+	switch {
+	case err == nil:
+		r.ending = answered
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		r.ending, r.err = timedOut, err.Error()
+		r.burst.sessions = c.History.describeSessions(c.System, c.conn)
+	default:
+		r.ending, r.err = disconnected, err.Error()
+	}
+	return replies, err
 }
 
 // receive reads the replies to a request, and records its outcome and its observations.
 func (c *sharedClient) receive(r *request) error {
-	replies := make([]nodes.Reply, len(r.commands()))
-	for i := range replies {
-		var err error
-		if replies[i], err = c.conn.Receive(); err != nil {
-			return err
-		}
+	replies, err := c.awaitReplies(r)
+	if err != nil {
+		return err
 	}
-	r.answeredAt, r.answeredTick = c.History.Now(), c.clock.Add(1)
 	for _, reply := range replies {
 		if reply.IsError() {
 			c.noteError(r, reply.Text)
@@ -259,15 +287,15 @@ func (c *sharedClient) receive(r *request) error {
 	last := replies[len(replies)-1]
 	results := []nodes.Reply{last}
 	switch {
-	case r.isTransaction() && replies[0].IsError(): // its commands may have run on their own
+	case r.isTransaction && replies[0].IsError(): // its commands may have run on their own
 		return nil
 	case last.IsError():
 		r.outcome, _ = ClassifyError(last.Text)
 		return nil
-	case r.isTransaction() && last.Nil:
+	case r.isTransaction && last.Nil:
 		r.outcome, r.err = Failed, watchFailed
 		return nil
-	case r.isTransaction():
+	case r.isTransaction:
 		results = last.Elements
 	}
 	if len(results) != len(r.steps) {
@@ -281,6 +309,9 @@ func (c *sharedClient) receive(r *request) error {
 		}
 	}
 	r.outcome = OK
+	if r.awaitsReplica() {
+		r.replicas = int(parseInt(last.Text))
+	}
 	for i, s := range r.steps {
 		if s.observe == nil {
 			continue
@@ -328,31 +359,27 @@ func (s *SharedConnections) receiveMessages(ctx context.Context, conn PipelinedC
 	if conn.Send(subscriptionTimeouts*s.Timeout, []string{"SUBSCRIBE", s.key(channelName)}) != nil {
 		return
 	}
-	subscriber := s.connCount.Add(1)
+	sub := &subscription{node: node}
+	defer func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.mu.subscriptions = append(s.mu.subscriptions, sub)
+	}()
 	for {
 		reply, err := conn.Receive()
 		if err != nil || len(reply.Elements) != 3 {
 			return
 		}
 		if reply.Elements[0].Text != "message" {
+			sub.confirmedAt = s.History.Now()
 			continue
 		}
-		s.mu.Lock()
-		m := receipt{subscriber: subscriber, node: node, message: reply.Elements[2].Text, at: s.History.Now(), tick: s.clock.Add(1)}
-		s.mu.receipts = append(s.mu.receipts, m)
-		s.mu.Unlock()
+		sub.receipts = append(sub.receipts, receipt{message: reply.Elements[2].Text, at: s.History.Now(), tick: s.clock.Add(1)})
 		select {
 		case signal <- struct{}{}:
 		default:
 		}
 	}
-}
-
-// Check returns an error if the replies and messages so far contradict the order of a connection, or linearizability.
-func (s *SharedConnections) Check() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return checkOrder(s.mu.requests, s.mu.receipts, s.History.Events())
 }
 
 // Coverage returns the number of successful requests of each kind, including the kinds without any, and of received messages.
@@ -370,8 +397,8 @@ func (s *SharedConnections) Coverage() map[string]int {
 			counts[r.name]++
 		}
 	}
-	if s.OneShard {
-		counts["received message"] = len(s.mu.receipts)
+	for _, sub := range s.mu.subscriptions {
+		counts["received message"] += len(sub.receipts)
 	}
 	return counts
 }

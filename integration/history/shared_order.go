@@ -16,23 +16,46 @@ import (
 //   - A request follows those that were answered before it was sent, or whose message had arrived by then. After a failover,
 //     the arrival of an unlogged message only shows that its connection's earlier increments have run; see executedByArrival.
 //   - A read of a version follows the write of that version, and precedes the writes of higher ones.
+//   - A logged request follows those whose messages a subscriber has received before its own.
 //
 // The replies reveal all versions, so no search is needed: such an order exists unless the rules form a cycle. A version that no
 // successful request has written comes from an expiry, or from a request with an unknown outcome.
 
 // request is a command or a transaction on a shared connection.
 type request struct {
-	name     string
-	steps    []step // several are a transaction
-	node     int
-	conn     int64
-	position int // on its connection
+	name          string
+	steps         []step
+	isTransaction bool
+	node          int
+	conn          int64
+	position      int // on its connection
+	burst         *burst
 
-	sentAt, answeredAt     time.Duration
+	sentAt, answeredAt     time.Duration // the latter is the end of the wait, also without a reply
+	awaitedAt              time.Duration // when it became the oldest unanswered request of its connection
+	ending                 ending
 	sentTick, answeredTick int64 // of SharedConnections.clock
 	outcome                Outcome
 	err                    string
 	observations           []observation
+	replicas               int // that a WAIT has counted
+}
+
+// ending is how a client's wait for the replies to a request has ended.
+type ending int
+
+const (
+	abandoned ending = iota // an earlier request has got no reply
+	answered
+	disconnected
+	timedOut
+)
+
+// burst is a series of requests that a client has sent without awaiting their replies.
+type burst struct {
+	startedAt time.Duration
+	requests  []*request
+	sessions  string // what the connection's sessions were waiting for, if a request has timed out
 }
 
 // observation is the version of a key that a request has read or written.
@@ -42,21 +65,9 @@ type observation struct {
 	wrote   bool
 }
 
-// receipt is the arrival of a message at a subscriber.
-type receipt struct {
-	subscriber int64
-	node       int
-	message    string
-	at         time.Duration
-	tick       int64
-}
-
-func (r *request) isTransaction() bool { return len(r.steps) > 1 }
-
-// isLogged reports whether every successful execution of the request has a log entry.
+// isLogged reports whether the request has succeeded, and must have a log entry.
 func (r *request) isLogged() bool {
-	increments := slices.ContainsFunc(r.steps, func(s step) bool { return s.increments != "" })
-	return increments && slices.ContainsFunc(r.observations, func(o observation) bool { return o.wrote })
+	return r.outcome == OK && slices.ContainsFunc(r.steps, func(s step) bool { return s.increments != "" || s.logged })
 }
 
 // failedInScript reports whether a script has run up to a command that failed, such as a write on a full disk. As in Redis, its
@@ -67,7 +78,7 @@ func (r *request) commands() (commands [][]string) {
 	for _, s := range r.steps {
 		commands = append(commands, s.args)
 	}
-	if r.isTransaction() {
+	if r.isTransaction {
 		return slices.Concat([][]string{{"MULTI"}}, commands, [][]string{{"EXEC"}})
 	}
 	return commands
@@ -89,109 +100,35 @@ func (r *request) String() string {
 	return text
 }
 
-// checkOrder checks the requests, which are in the order of each connection, and the receipts, which are in the order of their
-// ticks.
-func checkOrder(requests []*request, receipts []receipt, faults []Event) error {
-	arrivals, err := checkMessages(requests, receipts, faults)
-	if err != nil {
+// checkOrder checks that the successful requests have such an order.
+func (c *sharedCheck) checkOrder(messages messageEvidence) error {
+	if err := checkWriteCounts(c.requests); err != nil {
 		return err
 	}
-	if err := checkWriteCounts(requests); err != nil {
-		return err
+	g := &orderGraph{}
+	for _, r := range c.requests {
+		if r.outcome == OK {
+			c.tally.count(orderRule, checked)
+			g.requests = append(g.requests, r)
+		} else {
+			c.tally.count(orderRule, uncovered)
+		}
 	}
-	g := &orderGraph{requests: slices.DeleteFunc(slices.Clone(requests), func(r *request) bool { return r.outcome != OK })}
 	g.successors = make([][]int, len(g.requests))
 	g.addConnectionOrder()
-	g.addRealTimeOrder(executedByArrival(g.requests, arrivals, faults))
+	g.addRealTimeOrder(c.executedByArrival(messages.arrivals))
 	if err := g.addVersionOrder(); err != nil {
 		return err
 	}
+	const contradiction = "each of these requests must precede the next, and the last must precede the first:\n"
 	if cycle := g.findCycle(); cycle != nil {
-		return errors.New("each of these requests must precede the next, and the last must precede the first:\n" + g.describe(cycle))
+		return errors.New(contradiction + g.describe(cycle))
+	}
+	g.addSequences(messages.logOrders)
+	if cycle := g.findCycle(); cycle != nil {
+		return errors.New("messages have arrived against the order of the log, or " + contradiction + g.describe(cycle))
 	}
 	return nil
-}
-
-// checkMessages checks that no subscriber gets a message twice, or that of a failed request, and that the messages of a connection's
-// successful requests keep their order. It returns the tick at which each request's message first arrived.
-func checkMessages(requests []*request, receipts []receipt, faults []Event) (arrivals map[*request]int64, _ error) {
-	publishers := map[string]*request{}
-	for _, r := range requests {
-		for _, s := range r.steps {
-			if s.message != "" {
-				publishers[s.message] = r
-			}
-		}
-	}
-	arrivals = map[*request]int64{}
-	seen := map[receipt]bool{}
-	latest := map[[2]int64]*request{} // by subscriber and publishing connection
-	for _, m := range receipts {
-		r := publishers[m.message]
-		if r == nil {
-			return nil, fmt.Errorf("a subscriber on %s got the message %q, which no client has sent", nodeName(m.node), m.message)
-		}
-		delivery, route := receipt{subscriber: m.subscriber, message: m.message}, [2]int64{m.subscriber, r.conn}
-		switch previous := latest[route]; {
-		case r.outcome == Failed && !r.failedInScript():
-			return nil, fmt.Errorf("a subscriber on %s got the message of %v", nodeName(m.node), r)
-		case seen[delivery]:
-			return nil, fmt.Errorf("a subscriber on %s got the message of %v twice", nodeName(m.node), r)
-		case r.outcome != OK:
-		case previous == nil || previous.position < r.position:
-			latest[route] = r
-		case mayHaveFailedOver(r, m.at, faults):
-			// A node takes a message that it has missed from the log, and a former leader can pass a message on after its
-			// successor has published others.
-		default:
-			return nil, fmt.Errorf("a subscriber on %s got the message of\n%v\nbefore that of\n%v", nodeName(m.node), previous, r)
-		}
-		seen[delivery] = true
-		if _, arrived := arrivals[r]; !arrived {
-			arrivals[r] = m.tick
-		}
-	}
-	return arrivals, nil
-}
-
-const (
-	// recoveryWindow is how long after a fault a node may still deliver the messages that it has missed.
-	recoveryWindow = 5 * time.Second
-	// minElectionDelay is the least delay of a message that an election without a fault explains, as on an overloaded machine.
-	minElectionDelay = 400 * time.Millisecond
-)
-
-// mayHaveFailedOver reports whether a failover or a lost link may have affected a request whose reply or message arrived at the
-// given time.
-func mayHaveFailedOver(r *request, at time.Duration, faults []Event) bool {
-	followsFault := slices.ContainsFunc(faults, func(e Event) bool { return e.From <= at && at <= e.To+recoveryWindow })
-	return followsFault || at-r.sentAt >= minElectionDelay
-}
-
-// executedByArrival returns the ticks by which the arrivals of messages show successful requests to have been executed.
-//
-// A message usually shows that for its own request. But a former leader may have delivered an unlogged message whose reply was
-// lost. The requests since the connection's last logged one then run again, after the arrival (docs/guarantees.md).
-func executedByArrival(requests []*request, arrivals map[*request]int64, faults []Event) map[*request]int64 {
-	ticks := map[*request]int64{}
-	lastLogged := map[int64]*request{} // by connection
-	for _, r := range requests {
-		if r.isLogged() {
-			lastLogged[r.conn] = r
-		}
-		arrival, arrived := arrivals[r]
-		if !arrived {
-			continue
-		}
-		executed := r
-		if mayHaveFailedOver(r, r.answeredAt, faults) {
-			executed = lastLogged[r.conn]
-		}
-		if tick, known := ticks[executed]; executed != nil && (!known || arrival < tick) {
-			ticks[executed] = arrival
-		}
-	}
-	return ticks
 }
 
 // checkWriteCounts checks that no key has a higher version than the number of its writes that may have been executed.
@@ -239,6 +176,19 @@ func (g *orderGraph) addConnectionOrder() {
 			g.addEdge(previous, i)
 		}
 		latest[r.conn] = i
+	}
+}
+
+// addSequences orders the requests of each sequence.
+func (g *orderGraph) addSequences(sequences [][]*request) {
+	vertices := map[*request]int{}
+	for i, r := range g.requests {
+		vertices[r] = i
+	}
+	for _, sequence := range sequences {
+		for i := 1; i < len(sequence); i++ {
+			g.addEdge(vertices[sequence[i-1]], vertices[sequence[i]])
+		}
 	}
 }
 

@@ -46,6 +46,7 @@ type step struct {
 	args       []string
 	increments string // the key whose version it raises, if any
 	message    string // that it publishes, if any
+	logged     bool   // its transaction has a log entry even without a write
 	// observe interprets a reply other than an error. It may be nil, or return an observation without a key.
 	observe func(nodes.Reply) (observation, error)
 }
@@ -63,6 +64,7 @@ type requestKind struct {
 	weight        int
 	writes        bool
 	needsOneShard bool
+	readsLong     bool
 	// steps returns commands that are sent one after another, or as one transaction.
 	steps       func(*sharedClient) []step
 	transaction bool
@@ -74,7 +76,7 @@ func single(create func(*sharedClient) step) func(*sharedClient) []step {
 
 var requestKinds = []requestKind{
 	{name: "quick read", weight: 24, steps: single(func(c *sharedClient) step { return c.quickRead(c.randomKey()) })},
-	{name: "long read", weight: 5, steps: single((*sharedClient).longRead)},
+	{name: "long read", weight: 4, readsLong: true, steps: single((*sharedClient).longRead)},
 	{name: "script that reads", weight: 2, steps: single((*sharedClient).scriptedRead)},
 	{name: "transaction that reads", weight: 4, transaction: true, steps: (*sharedClient).readSomeKeys},
 	{name: "read of a lock", weight: 8, steps: single((*sharedClient).readLock)},
@@ -84,15 +86,19 @@ var requestKinds = []requestKind{
 
 	{name: "write", weight: 24, writes: true, steps: single(func(c *sharedClient) step { return c.increment(c.randomKey()) })},
 	{name: "script that writes", weight: 2, writes: true, steps: single((*sharedClient).scriptedWrite)},
+	{name: "heavy write", weight: 1, writes: true, steps: single((*sharedClient).heavyWrite)},
 	{name: "write that changes nothing", weight: 6, writes: true, steps: single((*sharedClient).unchangingWrite)},
 	{name: "transaction", weight: 4, writes: true, transaction: true, steps: (*sharedClient).readAndWrite},
 	{name: "new lock", weight: 3, writes: true, steps: (*sharedClient).replaceLock},
 	{name: "read and unlock", weight: 2, writes: true, steps: (*sharedClient).readAndUnlock},
 	{name: "voided lease", weight: 1, writes: true, steps: (*sharedClient).fetchAndInvalidate},
-	{name: "WAIT", weight: 1, writes: true, steps: single(func(*sharedClient) step { return step{args: []string{"WAIT", "1", "10"}} })},
+	{name: "WAIT", weight: 1, writes: true, steps: single((*sharedClient).wait)},
+	{name: "long read and write", weight: 2, writes: true, readsLong: true, steps: (*sharedClient).longReadAndWrite},
 	{name: "message", weight: 2, writes: true, steps: single((*sharedClient).publish)},
 	{name: "script with a message", weight: 2, writes: true, steps: single((*sharedClient).scriptedPublish)},
 	{name: "transaction with a message", weight: 3, writes: true, transaction: true, steps: (*sharedClient).writeAndPublish},
+	{name: "transaction with only a message", weight: 1, writes: true, transaction: true, steps: single((*sharedClient).publish)},
+	{name: "transaction that reads and publishes", weight: 1, writes: true, transaction: true, steps: (*sharedClient).readAndPublish},
 }
 
 // nextRequests chooses a kind that suits the client, and returns its requests.
@@ -103,12 +109,17 @@ func (c *sharedClient) nextRequests() (requests []*request) {
 		if kind.writes && c.readOnly || kind.needsOneShard && !c.OneShard {
 			continue
 		}
-		if total += kind.weight; c.rng.IntN(total) < kind.weight {
+		weight := kind.weight
+		if kind.readsLong && c.Deep {
+			weight *= deepFactor
+		}
+		total += weight
+		if c.rng.IntN(total) < weight {
 			chosen = kind
 		}
 	}
 	if chosen.transaction {
-		return []*request{c.newRequest(chosen.name, chosen.steps(c)...)}
+		return []*request{c.newTransaction(chosen.name, chosen.steps(c))}
 	}
 	for _, s := range chosen.steps(c) {
 		requests = append(requests, c.newRequest(chosen.name, s))
@@ -119,6 +130,12 @@ func (c *sharedClient) nextRequests() (requests []*request) {
 func (c *sharedClient) newRequest(name string, steps ...step) *request {
 	c.sent++
 	return &request{name: name, steps: steps, node: c.node, conn: c.connID, position: c.sent, outcome: Unknown}
+}
+
+func (c *sharedClient) newTransaction(name string, steps []step) *request {
+	r := c.newRequest(name, steps...)
+	r.isTransaction = true
+	return r
 }
 
 func (s *SharedConnections) key(name string) string { return s.Prefix + "{s}" + name }
@@ -240,6 +257,28 @@ func (c *sharedClient) readListFrom(start int) step {
 	}, "LRANGE", c.key("list"), strconv.Itoa(start), "-1")
 }
 
+// longReadAndWrite lets a write overtake the reply to a long read, which then cannot be repeated.
+func (c *sharedClient) longReadAndWrite() []step {
+	steps := []step{
+		c.oneOf(c.readListFrom(0), c.longRead(), c.longRead(), c.scriptedRead()),
+		c.oneOf(c.increment("list"), c.scriptedPublish()),
+	}
+	if c.rng.IntN(4) == 0 {
+		steps = append(steps, c.wait())
+	}
+	return steps
+}
+
+// waitForReplica has no timeout, so it must count a replica.
+var waitForReplica = []string{"WAIT", "1", "0"}
+
+func (c *sharedClient) wait() step {
+	if c.OneShard && c.System.NodeCount() >= 3 {
+		return step{args: waitForReplica}
+	}
+	return step{args: []string{"WAIT", "1", "10"}}
+}
+
 // longRead returns a read that takes much work, or whose command counts as long whatever its key holds.
 func (c *sharedClient) longRead() step {
 	if c.rng.IntN(20) == 0 { // its reply is also long
@@ -261,6 +300,13 @@ func (c *sharedClient) scriptedRead() step {
 func (c *sharedClient) scriptedWrite() step {
 	name := c.randomCounter()
 	return writing(name, number, "EVAL", incrementScript, "1", c.key(name))
+}
+
+// heavyWrite has so many arguments that the server treats its connection as heavy, and delays the requests behind it.
+func (c *sharedClient) heavyWrite() step {
+	s := c.scriptedWrite()
+	s.args = append(s.args, make([]string, 10_000)...)
+	return s
 }
 
 func (c *sharedClient) unchangingWrite() step {
@@ -287,7 +333,7 @@ func (c *sharedClient) readAllKeys() *request {
 	for _, name := range versionedKeys {
 		steps = append(steps, c.quickRead(name))
 	}
-	return c.newRequest("final read", steps...)
+	return c.newTransaction("final read", steps)
 }
 
 func (c *sharedClient) readAndWrite() (steps []step) {
@@ -323,6 +369,12 @@ func (c *sharedClient) writeAndPublish() []step {
 		slices.Reverse(steps)
 	}
 	return steps
+}
+
+func (c *sharedClient) readAndPublish() []step {
+	message := c.publish()
+	message.logged = !c.MixedReleases
+	return []step{c.quickRead(c.randomKey()), message}
 }
 
 // observe interprets a reply that shows whether a lock exists. Unless its creation was acknowledged, a missing lock may never

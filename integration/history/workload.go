@@ -104,7 +104,6 @@ func (w *Workload) Run(stop <-chan struct{}) {
 		w.documents.history = w.History
 		clients.Go(func() { w.documents.loop(stop) })
 	}
-	clients.Go(func() { w.watchTerms(stop) })
 	clients.Wait()
 }
 

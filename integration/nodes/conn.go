@@ -31,6 +31,9 @@ func Dial(addr string, timeout time.Duration) (*Conn, error) {
 // NewConn returns a Conn that uses an existing connection.
 func NewConn(conn net.Conn) *Conn { return &Conn{conn: conn, in: bufio.NewReader(conn)} }
 
+// LocalAddr returns the address by which the server knows the client.
+func (c *Conn) LocalAddr() net.Addr { return c.conn.LocalAddr() }
+
 // Close closes the connection.
 func (c *Conn) Close() error { return c.conn.Close() }
 

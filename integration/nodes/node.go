@@ -45,6 +45,11 @@ type supervisedRun struct {
 // Addr returns the node's client address.
 func (n *Node) Addr() string { return n.server.Addr() }
 
+// ClusterAddr returns the address at which the other nodes reach the node.
+func (n *Node) ClusterAddr() string {
+	return net.JoinHostPort(n.server.Host, strconv.Itoa(n.server.ClusterPort))
+}
+
 // MetricsAddr returns the node's metrics address. It needs Options.Metrics.
 func (n *Node) MetricsAddr() string {
 	return net.JoinHostPort(n.server.Host, strconv.Itoa(n.metricsPort))

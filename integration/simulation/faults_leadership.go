@@ -23,6 +23,32 @@ func handOver(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	return fmt.Sprintf("hand over to %s, killed before: %t", n.name(), killed), noUndo
 }
 
+// plannedHandOver transfers the leadership to a follower, without any failure.
+func plannedHandOver(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
+	n := c.Members[c.leaderFirst(s.Nodes)[1]]
+	c.transferLeadership(n)
+	return "planned handover to " + n.name(), noUndo
+}
+
+// comeback kills a node, restarts it at once, and makes it the leader as soon as possible.
+func comeback(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
+	n := c.Members[s.Nodes[0]]
+	n.Kill()
+	n.Start()
+	return fmt.Sprintf("kill and restart %s, which leads again: %t", n.name(), c.makeLeader(n, s.Duration)), noUndo
+}
+
+// makeLeader requests handovers to a node until it leads, and reports whether it does within the timeout.
+func (c *Cluster) makeLeader(n *Node, timeout time.Duration) bool {
+	for deadline := time.Now().Add(timeout); !n.IsLeader(); time.Sleep(pollInterval / 2) {
+		if time.Now().After(deadline) {
+			return false
+		}
+		c.transferLeadership(n)
+	}
+	return true
+}
+
 // leaderOtherThan returns the node that leads the first shard of database 0 and has followers, or nil. It ignores former, which
 // may be nil.
 func (c *Cluster) leaderOtherThan(former *Node) *Node {

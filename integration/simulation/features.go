@@ -27,6 +27,8 @@ type feature struct {
 	operation func(*Run, history.Step, *rand.Rand) error
 	// inject injects a fault. The description starts with skipped if the fault was not possible.
 	inject func(*Run, history.Step, *rand.Rand) (description string, undo func())
+	// impact limits the guarantees that the operation or the fault suspends.
+	impact history.Impact
 	// weight is the number of times that an operation is planned, and the relative frequency with which a fault is repeated.
 	weight int
 	// exclusive marks a fault that must not overlap with other faults.
@@ -87,15 +89,15 @@ var features = []feature{
 	{name: "standby", percent: 45, needs: []string{"archive"}},
 
 	// Operations.
-	{name: "db-config", percent: 65, needs: []string{"db-limit"}, weight: 3, operation: changeSettings},
-	{name: "feed-alter", percent: 65, needs: []string{"feeds"}, weight: 2, operation: alterFeed},
-	{name: "purge", percent: 40, weight: 3, operation: purgePrefix},
-	{name: "backup", percent: 50, needs: []string{"archive"}, weight: 2, operation: onSource(startBackup)},
-	{name: "save", percent: 40, weight: 3, operation: onSomeNodes("BGSAVE")},
-	{name: "doctor", percent: 40, weight: 3, operation: onSomeNodes("LATENCY", "DOCTOR")},
-	{name: "compact", percent: 35, weight: 2, operation: onSomeNodes("COMPACT")},
+	{name: "db-config", percent: 65, needs: []string{"db-limit"}, weight: 3, impact: history.Harmless, operation: changeSettings},
+	{name: "feed-alter", percent: 65, needs: []string{"feeds"}, weight: 2, impact: history.Harmless, operation: alterFeed},
+	{name: "purge", percent: 40, weight: 3, impact: history.Harmless, operation: purgePrefix},
+	{name: "backup", percent: 50, needs: []string{"archive"}, weight: 2, impact: history.Harmless, operation: onSource(startBackup)},
+	{name: "save", percent: 40, weight: 3, impact: history.Harmless, operation: onSomeNodes("BGSAVE")},
+	{name: "doctor", percent: 40, weight: 3, impact: history.Harmless, operation: onSomeNodes("LATENCY", "DOCTOR")},
+	{name: "compact", percent: 35, weight: 2, impact: history.Harmless, operation: onSomeNodes("COMPACT")},
 	{name: "drop-caches", percent: 35, weight: 2, operation: onSomeNodes("DEBUG", "RELOAD", "NOSAVE")},
-	{name: "scrub", percent: 35, weight: 2, operation: onSource(startScrub)},
+	{name: "scrub", percent: 35, weight: 2, impact: history.Harmless, operation: onSource(startScrub)},
 	{name: "migrate", percent: 80, needs: []string{"shards"}, weight: 6, operation: onSource(migrateSlots)},
 	{name: "reshard", percent: 50, needs: []string{"shards"}, weight: 3, operation: reshard},
 	{name: "move-database", percent: 90, needs: []string{"databases"}, weight: 4, operation: moveDatabase},
@@ -108,38 +110,38 @@ var features = []feature{
 	{name: "rebalance", percent: 35, needs: []string{"shards"}, weight: 1, operation: onSource(rebalance)},
 
 	// Faults of processes and machines.
-	{name: "kill", percent: 35, weight: 6, targetsLeader: true, inject: inSource(kill)},
-	{name: "power", percent: 35, weight: 6, targetsLeader: true, inject: inSource(powerFailure)},
-	{name: "outage", percent: 25, weight: 3, inject: inSource(outage)},
-	{name: "restart", percent: 25, weight: 2, inject: inSource(restart)},
-	{name: "graceful-stop", percent: 30, weight: 3, targetsLeader: true, inject: inSource(drainAndStop)},
-	{name: "save-kill", percent: 25, weight: 2, inject: inSource(saveAndKill)},
+	{name: "kill", percent: 35, weight: 6, targetsLeader: true, impact: history.StopsNodes, inject: inSource(kill)},
+	{name: "power", percent: 35, weight: 6, targetsLeader: true, impact: history.StopsNodes, inject: inSource(powerFailure)},
+	{name: "outage", percent: 25, weight: 3, impact: history.StopsNodes, inject: inSource(outage)},
+	{name: "restart", percent: 25, weight: 2, impact: history.StopsNodes, inject: inSource(restart)},
+	{name: "graceful-stop", percent: 30, weight: 3, targetsLeader: true, impact: history.StopsNodes, inject: inSource(drainAndStop)},
+	{name: "save-kill", percent: 25, weight: 2, impact: history.StopsNodes, inject: inSource(saveAndKill)},
 	{name: "db-config-outage", percent: 40, needs: []string{"db-limit"}, weight: 1, exclusive: true, inject: changeSettingsBeforeOutage},
 	{name: "migrate-near-limit", percent: 30, needs: []string{"shards", "db-limit"}, maskedBy: []string{"feeds", "maxdisk", "no-overflow"},
 		exclusive: true, inject: migrateNearLimit}, // it takes too long to be repeated
 	{name: "move-near-maxdisk", percent: 50, needs: []string{"shards", "maxdisk"}, maskedBy: otherLimits, exclusive: true, inject: moveNearLimit},
 	{name: "move-near-maxmemory", percent: 90, needs: []string{"shards", "no-overflow"}, exclusive: true, inject: moveNearLimit},
-	{name: "rolling", percent: 20, weight: 1, exclusive: true, inject: inSource(rollingRestart)},
+	{name: "rolling", percent: 20, weight: 1, exclusive: true, impact: history.StopsNodes, inject: inSource(rollingRestart)},
 	{name: "clock", percent: 20, weight: 1, inject: inSource(skewClock)},
 	{name: "wrong-start", percent: 20, replicated: true, weight: 1, exclusive: true, inject: inSource(startWithWrongClock)},
 	{name: "reset-clock", percent: 30, weight: 1, exclusive: true, inject: inSource(stepAllClocks)},
 	{name: "suspend", percent: 60, replicated: true, weight: 3, targetsLeader: true, inject: inSource(suspend)},
-	{name: "hand-over", percent: 25, replicated: true, weight: 2, inject: inSource(handOver)},
-	{name: "torn", percent: 20, replicated: true, weight: 1, targetsLeader: true, inject: inSource(interruptHandOver)},
+	{name: "hand-over", percent: 25, replicated: true, weight: 2, impact: history.StopsNodes, inject: inSource(handOver)},
+	{name: "torn", percent: 20, replicated: true, weight: 1, targetsLeader: true, impact: history.DisturbsLinks, inject: inSource(interruptHandOver)},
 	{name: "wipe", percent: 20, replicated: true, weight: 1, exclusive: true, inject: inSource(wipe)},
 	{name: "upgrade", percent: 15, replicated: true, exclusive: true, inject: inSource(upgradeAndWipe)},
 	{name: "copy-files", percent: 20, replicated: true, weight: 1, exclusive: true, damages: true, inject: inSource(disturbFileCopy)},
 	{name: "remove", percent: 30, needs: []string{"shards"}, weight: 1, exclusive: true, inject: inSource(remove)},
-	{name: "standby-crash", percent: 60, needs: []string{"standby"}, weight: 3, inject: inStandby(kill, powerFailure, outage, restart)},
+	{name: "standby-crash", percent: 60, needs: []string{"standby"}, weight: 3, impact: history.Harmless, inject: inStandby(kill, powerFailure, outage, restart)},
 
 	// Faults of the network.
-	{name: "isolate", percent: 30, replicated: true, weight: 4, targetsLeader: true, inject: inSource(isolate)},
-	{name: "one-way", percent: 30, replicated: true, weight: 4, targetsLeader: true, inject: inSource(oneWay)},
-	{name: "bridge", percent: 25, replicated: true, weight: 2, inject: inSource(bridge)},
-	{name: "late", percent: 40, replicated: true, weight: 2, targetsLeader: true, inject: inSource(delayInbound)},
-	{name: "slow", percent: 20, replicated: true, weight: 2, inject: inSource(slowLinks)},
-	{name: "reset-links", percent: 30, replicated: true, weight: 4, targetsLeader: true, inject: inSource(resetLinks)},
-	{name: "bad-links", percent: 30, replicated: true, weight: 3, targetsLeader: true, inject: inSource(badLinks)},
+	{name: "isolate", percent: 30, replicated: true, weight: 4, targetsLeader: true, impact: history.DisturbsLinks, inject: inSource(isolate)},
+	{name: "one-way", percent: 30, replicated: true, weight: 4, targetsLeader: true, impact: history.DisturbsLinks, inject: inSource(oneWay)},
+	{name: "bridge", percent: 25, replicated: true, weight: 2, impact: history.DisturbsLinks, inject: inSource(bridge)},
+	{name: "late", percent: 40, replicated: true, weight: 2, targetsLeader: true, impact: history.DisturbsLinks, inject: inSource(delayInbound)},
+	{name: "slow", percent: 20, replicated: true, weight: 2, impact: history.DisturbsLinks, inject: inSource(slowLinks)},
+	{name: "reset-links", percent: 30, replicated: true, weight: 4, targetsLeader: true, impact: history.DisturbsLinks, inject: inSource(resetLinks)},
+	{name: "bad-links", percent: 30, replicated: true, weight: 3, targetsLeader: true, impact: history.DisturbsLinks, inject: inSource(badLinks)},
 	{name: "degraded-links", percent: 20, replicated: true, exclusive: true, early: true, targetsLeader: true, inject: inSource(degradeOneNodesLinks)},
 	{name: "degraded-network", percent: 12, replicated: true, exclusive: true, inject: inSource(degradeNetwork)},
 	{name: "clients", percent: 20, weight: 1, inject: inSource(clientLinks)},
@@ -160,23 +162,23 @@ var features = []feature{
 	{name: "damage-values", percent: 25, replicated: true, weight: 2, damages: true, inject: storedValues.inSource},
 	{name: "damage-old-entries", percent: 25, replicated: true, weight: 2, damages: true, inject: checkpointedEntries.inSource},
 	{name: "damage-new-entries", percent: 25, replicated: true, weight: 2, damages: true, inject: recentEntries.inSource},
-	{name: "standby-damage", percent: 60, needs: []string{"standby"}, weight: 3, damages: true, inject: damageStandby},
+	{name: "standby-damage", percent: 60, needs: []string{"standby"}, weight: 3, damages: true, impact: history.Harmless, inject: damageStandby},
 
 	// Faults of votes, identities and the backup location.
 	{name: "election-power", percent: 30, replicated: true, weight: 4, inject: inSource(crashDuringElection)},
 	{name: "failed-vote", percent: 15, replicated: true, weight: 2, inject: inSource(failedVote)},
 	{name: "join-power", percent: 15, replicated: true, weight: 1, exclusive: true, inject: inSource(crashDuringJoin)},
 	{name: "damage-vital-file", percent: 15, weight: 1, exclusive: true, damages: true, inject: inSource(damageVitalFile)},
-	{name: "location-faults", percent: 50, needs: []string{"archive"}, weight: 3, inject: disturbLocation},
-	{name: "location-power", percent: 50, needs: []string{"archive"}, weight: 2, inject: crashLocation},
+	{name: "location-faults", percent: 50, needs: []string{"archive"}, weight: 3, impact: history.Harmless, inject: disturbLocation},
+	{name: "location-power", percent: 50, needs: []string{"archive"}, weight: 2, impact: history.Harmless, inject: crashLocation},
 
 	// Scans and restores to any time, across changes of topology. It comes last, so that it excludes no limit from a seed.
 	{name: "ledger", percent: 95, needs: []string{"shards"}, workload: newLedger, exclusive: true, inject: borrowShard},
 
 	{name: "clock-offset", percent: 35},
 	{name: "blackout", percent: 50},
-	{name: "lone-failover", percent: 70, needs: []string{"forwarding"}, weight: 2, exclusive: true, inject: failLeaderAlone},
-	{name: "cut-link", percent: 50, needs: []string{"forwarding"}, exclusive: true, early: true, inject: cutOneLink},
+	{name: "lone-failover", percent: 70, needs: []string{"forwarding"}, weight: 2, exclusive: true, impact: history.DisturbsLinks, inject: failLeaderAlone},
+	{name: "cut-link", percent: 50, needs: []string{"forwarding"}, exclusive: true, early: true, impact: history.DisturbsLinks, inject: cutOneLink},
 	{name: "host-names", percent: 50, replicated: true},
 	{name: "name-server", percent: 60, needs: []string{"host-names"}, weight: 2, inject: inSource(failNameServer)},
 	{name: "nameless-failover", percent: 70, needs: []string{"forwarding", "host-names"}, exclusive: true, inject: failLeaderWithoutNames},
@@ -184,6 +186,8 @@ var features = []feature{
 	{name: "redelivery", percent: 60, workload: newRedelivery},
 	{name: "remount", percent: 50, replicated: true, exclusive: true, targetsLeader: true, inject: inSource(remountVolume)},
 	{name: "heavy-clients", percent: 50, workload: newHeavyClients},
+	{name: "planned-hand-over", percent: 40, replicated: true, weight: 4, impact: history.HandsOver, inject: inSource(plannedHandOver)},
+	{name: "comeback", percent: 30, replicated: true, weight: 3, targetsLeader: true, impact: history.StopsNodes, inject: inSource(comeback)},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.

@@ -116,7 +116,7 @@ func (r *Run) executePlan(steps []history.Step) {
 }
 
 func (r *Run) runOperation(f feature, s history.Step) {
-	event := history.Event{From: r.history.Now(), Description: f.name}
+	event := history.Event{From: r.history.Now(), Description: f.name, Impact: f.impact}
 	if err := f.operation(r, s, rand.New(rand.NewPCG(s.Seed, 0))); err != nil {
 		event.Description += ": " + err.Error()
 	} else {
@@ -126,7 +126,7 @@ func (r *Run) runOperation(f feature, s history.Step) {
 }
 
 func (r *Run) injectFault(f feature, s history.Step) activeFault {
-	a, rng := activeFault{end: s.At + s.Duration, event: history.Event{From: r.history.Now()}}, rand.New(rand.NewPCG(s.Seed, 0))
+	a, rng := activeFault{end: s.At + s.Duration, event: history.Event{From: r.history.Now(), Impact: f.impact}}, rand.New(rand.NewPCG(s.Seed, 0))
 	target := ""
 	if f.targetsLeader && rng.IntN(2) == 0 {
 		s.Nodes, target = r.source.leaderFirst(s.Nodes), " (leader)"

@@ -39,6 +39,7 @@ type Run struct {
 	feed            *feed   // nil without that feature
 	ledger          *ledger // nil without that feature
 	workloads       []workload
+	sharedTally     history.Tally               // of the shared connections
 	soleFailure     atomic.Pointer[soleFailure] // nil unless only one node or link fails now
 
 	mu        sync.Mutex
@@ -71,7 +72,7 @@ func (r *Run) Execute(t *testing.T) FeatureSet {
 	err := r.runInBubble(t, steps)
 	verdict := r.history.Check()
 	if testing.Verbose() {
-		t.Log(r.Features, "\n", r.describeEvents())
+		t.Log(r.Features, "\n", r.describeEvents(), verdict.Tally, r.sharedTally)
 	}
 	if err == nil && len(verdict.Violations) == 0 {
 		return r.exercised
@@ -165,6 +166,10 @@ func (r *Run) run(steps []history.Step) error {
 	if err := r.start(); err != nil {
 		return fmt.Errorf("before the faults: %w", err)
 	}
+	stopWatching := func() {}
+	if r.Features.hasAny("histories", "shared-connections") {
+		stopWatching = r.history.Watch(r.source)
+	}
 	stop := make(chan struct{})
 	var clients sync.WaitGroup
 	for _, w := range r.workloads {
@@ -175,6 +180,7 @@ func (r *Run) run(steps []history.Step) error {
 	err := r.source.awaitRecovery()
 	close(stop)
 	clients.Wait()
+	stopWatching()
 	if err != nil {
 		return err
 	}

@@ -156,7 +156,7 @@ func (s *cacheSettings) change(via *Node, d dbSettings) error {
 	s.changing, s.periods = true, append(s.periods, settingsPeriod{dbSettings: d})
 	s.mu.Unlock()
 
-	event := history.Event{From: s.run.history.Now()}
+	event := history.Event{From: s.run.history.Now(), Impact: history.Harmless}
 	_, err := via.Command(append([]string{"DB.CONFIG", strconv.Itoa(s.run.cache.db)}, d.args()...)...)
 	event.Description = fmt.Sprintf("DB.CONFIG %v on %s: %v", d.args(), via.name(), err)
 	s.run.addEvent(event)

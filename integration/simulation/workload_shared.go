@@ -14,6 +14,7 @@ const (
 	sharedPrefix         = "shared:"
 	sharedInterval       = 250 * time.Millisecond
 	sharedReloadInterval = 2 * time.Second
+	sharedTimeout        = 15 * time.Second
 )
 
 // sharedConnections runs the clients of history.SharedConnections, while their keys keep leaving memory.
@@ -33,7 +34,7 @@ func (w *sharedConnections) setup() error {
 		return err
 	}
 	w.clients = &history.SharedConnections{System: w.database, History: r.history, Seed: r.Seed, Prefix: sharedPrefix,
-		Timeout: clientTimeout, Interval: sharedInterval, OneShard: !r.isSharded(),
+		Timeout: sharedTimeout, Interval: sharedInterval, OneShard: !r.isSharded(), MixedReleases: r.Features["upgrade"],
 		Excuses: func(text string) bool { return text == session.Unreadable && r.source.severalDamaged.Load() }}
 	return w.clients.Setup(recoveryTimeout)
 }
@@ -50,7 +51,9 @@ func (w *sharedConnections) run(stop <-chan struct{}) {
 }
 
 func (w *sharedConnections) verify() (err error) {
-	if err := errors.Join(w.clients.ReadAll(recoveryTimeout), w.clients.Check()); err != nil {
+	readErr := w.clients.ReadAll(recoveryTimeout)
+	w.owner.sharedTally, err = w.clients.Check()
+	if err := errors.Join(readErr, err); err != nil {
 		return err
 	}
 	if w.owner.Features.hasAny("restore", "standby") {

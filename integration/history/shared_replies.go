@@ -1,0 +1,79 @@
+package history
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// The rules on replies follow "Exactly once" in docs/guarantees.md: while a client's own node runs and reaches a quorum, each
+// request gets its reply, whichever other node or link fails.
+
+// leaderTimeout is how long a node waits for a leader or for the log before it fails a request, less the granularity of its timers.
+const leaderTimeout = 4800 * time.Millisecond
+
+// checkReplies checks the errors, the missing replies and the replies to WAIT.
+func (c *sharedCheck) checkReplies() {
+	for _, r := range c.requests {
+		if r.ending == abandoned {
+			continue
+		}
+		during := c.timeline.during(r.burst.startedAt, r.answeredAt, r.node)
+		if c.tally.count(errorsRule, c.standingOfError(r, during)) && r.isLost() {
+			c.report(errorsRule, "%v (%v)", r, during)
+		}
+		if c.tally.count(answersRule, standingUnder(during, otherFault|down, 0)) && c.hasHung(r) {
+			c.report(answersRule, "a healthy cluster has not answered %v\n%s", r, r.burst.sessions)
+		}
+		if r.awaitsReplica() && r.outcome == OK {
+			c.checkWait(r, during)
+		}
+	}
+}
+
+// isLost reports whether the server has given a request up, as it may after a failure.
+func (r *request) isLost() bool {
+	code, _, _ := strings.Cut(r.err, " ")
+	return r.ending == disconnected || code == "CLUSTERDOWN" || code == "INDETERMINATE"
+}
+
+// standingOfError decides whether a request may be lost.
+func (c *sharedCheck) standingOfError(r *request, during conditions) standing {
+	switch {
+	case !c.oneShard, during.hasAny(otherFault | down):
+		return uncovered
+	case (c.mixedReleases || during.hasAny(noReplica)) && during.hasAny(leaderChange|mayLoseLinks):
+		return uncovered
+	case r.answeredAt-r.burst.startedAt >= leaderTimeout && during != 0:
+		return exempt // the node has not reached a quorum in time
+	}
+	return checked
+}
+
+// hasHung reports whether a request has been the oldest of its connection for too long while the cluster was healthy. A later
+// fault may have ended its wait.
+func (c *sharedCheck) hasHung(r *request) bool {
+	return c.timeline.longestWithout(leaderChange|linkFault|stalled|nodeFault, r.awaitedAt, r.answeredAt, r.node) > c.maxSilence
+}
+
+func (r *request) awaitsReplica() bool { return slices.Equal(r.steps[0].args, waitForReplica) }
+
+// checkWait checks that a WAIT without a timeout has counted a replica, unless an earlier write was lost.
+func (c *sharedCheck) checkWait(wait *request, during conditions) {
+	s := standingUnder(during, otherFault|down|noReplica, 0)
+	for _, r := range wait.burst.requests {
+		if s == checked && r.position < wait.position && r.isLost() && (r.mayWrite() || c.mixedReleases) {
+			s = exempt
+		}
+	}
+	if c.tally.count(waitRule, s) && (wait.replicas < 1 || wait.replicas >= c.nodeCount) {
+		c.report(waitRule, "%v has counted %d replicas (%v)", wait, wait.replicas, during)
+	}
+}
+
+// mayWrite reports whether the request has a command that the server treats as a write, even if it changes nothing.
+func (r *request) mayWrite() bool {
+	return slices.ContainsFunc(r.steps, func(s step) bool {
+		return s.increments != "" || slices.Contains([]string{"SET", "DEL", "EVAL", "CACHE.FILL", "PUBLISH"}, s.args[0])
+	})
+}

@@ -33,13 +33,14 @@ func (n internalNode) DeliverMissedMessages(ctx context.Context, source string) 
 }
 
 // catchUpWith waits until the replica has applied all committed entries, or ctx ends. It returns false as soon as the replica closes,
-// or knows that another node than source leads.
+// or a quorum has confirmed that another node than source leads. Until then, a replica that was cut off may know only a former leader.
 func (sh *Shard) catchUpWith(ctx context.Context, source string) bool {
 	for failures := 1; sh.Ctx.Err() == nil; failures++ {
-		if _, leader := sh.Group.Leader(); leader != "" && string(leader) != source {
-			return false
+		if sh.reachReadIndex(ctx) {
+			_, leader := sh.Group.Leader()
+			return leader == "" || string(leader) == source
 		}
-		if sh.reachReadIndex(ctx) || backoff.Sleep(ctx, backoff.After(failures, minCatchUpDelay, maxCatchUpDelay)) != nil {
+		if backoff.Sleep(ctx, backoff.After(failures, minCatchUpDelay, maxCatchUpDelay)) != nil {
 			return true
 		}
 	}

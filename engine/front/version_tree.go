@@ -13,14 +13,24 @@ func (l *Loc) address() address { return address{l.Space.index, l.Slot, l.Hash} 
 
 // version is an old state of a key, saved for walks. It has no pointers, and its flags use the padding of an address.
 type version struct {
-	hash       uint64
-	space      uint32
-	slot       uint16
-	inStore    bool   // the reader must consult the store, and the block has only the key
-	isRepeated bool   // the key had an earlier version when this one was saved
-	lastView   uint64 // the number of the newest view that sees it; 0 for a checkpoint
-	ref        Ref
+	hash     uint64
+	space    uint32
+	slot     uint16
+	inStore  bool // the reader must consult the store, and the block has only the key
+	flags    versionFlags
+	lastView uint64 // the number of the newest view that sees it; 0 for a checkpoint
+	ref      Ref
 }
+
+// versionFlags describe the circumstances in which a version was saved.
+type versionFlags uint8
+
+const (
+	versionRepeated versionFlags = 1 << iota // the key had an earlier version
+	versionExempt                            // see Walk.isExempt
+)
+
+func (v version) has(flag versionFlags) bool { return v.flags&flag != 0 }
 
 func versionAt(p address, lastView uint64) version {
 	return version{hash: p.hash, space: p.space, slot: p.slot, lastView: lastView}

@@ -26,8 +26,11 @@ func (f *Front) SetViewBudget(b *viewbudget.Budget) { f.viewVersions.budget = b 
 
 func (a *arena) usageOf(v version) viewbudget.Usage {
 	u := viewbudget.Usage{Versions: 1, Bytes: int64(blockSize(a.blockLen(v.ref)))}
-	if v.isRepeated {
+	if v.has(versionRepeated) {
 		u.RepeatedBytes = u.Bytes
+	}
+	if v.has(versionExempt) {
+		u.ExemptVersions = 1
 	}
 	return u
 }
@@ -129,7 +132,7 @@ func newestReader(views []*Walk, p address) *Walk {
 type demand struct {
 	views      []*Walk // newest first; valid until the next call of demandFor
 	needsEntry bool    // one of them does not find that state in its snapshot of the store
-	isRepeated bool    // the key has an old version already
+	flags      versionFlags
 }
 
 // demandFor returns the demand for the key at l. tag is that of the entry that is replaced, or else enters or leaves the front.
@@ -150,8 +153,13 @@ func (f *Front) demandFor(l *Loc, tag Tag, replaced bool) demand {
 		}
 		d.views = append(d.views, w)
 		d.needsEntry = d.needsEntry || !w.findsInStore(tag)
+		if w.isExempt() {
+			d.flags |= versionExempt
+		}
 	}
-	d.isRepeated = lastView > 0
+	if lastView > 0 {
+		d.flags |= versionRepeated
+	}
 	f.demandBuffer = d.views
 	return d
 }
@@ -225,7 +233,7 @@ func (f *Front) allocFor(d demand, n int) (r Ref, ok bool) {
 // saveBlock makes block r the version of the key at l, and enforces the limits of views.
 func (f *Front) saveBlock(l *Loc, d demand, r Ref) {
 	v := versionAt(l.address(), d.views[0].number)
-	v.ref, v.inStore, v.isRepeated = r, !d.needsEntry, d.isRepeated
+	v.ref, v.inStore, v.flags = r, !d.needsEntry, d.flags
 	size := f.viewVersions.add(f.arena, v)
 	for _, w := range d.views {
 		w.saved.Add(size, 1)

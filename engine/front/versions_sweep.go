@@ -114,7 +114,7 @@ func (f *Front) isVisible(v version) bool {
 	if w == nil {
 		return false
 	}
-	if !v.isRepeated || w.number == v.lastView {
+	if !v.has(versionRepeated) || w.number == v.lastView {
 		return true
 	}
 	seen, _ := f.viewVersions.find(f.arena, v.address(), f.arena.key(v.ref), w.number)

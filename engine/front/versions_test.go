@@ -185,3 +185,25 @@ func TestOverdrawnBudgetSparesViewsOfFewSlots(t *testing.T) {
 		t.Errorf("the view has failed: %v", err)
 	}
 }
+
+func TestUnlimitedViewDoesNotFailOtherViews(t *testing.T) {
+	var budget viewbudget.Budget
+	budget.SetMemory(1)
+	f := newViewedFront(t, &budget)
+	export := f.BeginView([]*Space{f.sp})
+	f.write(2*int(viewbudget.MaxVersions(1))+1, "old")
+	if budget.IsFull() || budget.ExcessHeap() == 0 {
+		t.Errorf("the budget is full: %t, with %d bytes of excess heap; want only the excess", budget.IsFull(), budget.ExcessHeap())
+	}
+	read := f.view()
+	f.write(2*minFailedVersions, "new")
+	if err := read.Err(); err != nil {
+		t.Errorf("the view with a limit has failed: %v", err)
+	}
+	export.End()
+	read.End()
+	budget.Charge(viewbudget.Usage{Versions: viewbudget.MaxVersions(1) + 1})
+	if !budget.IsExhausted() {
+		t.Error("freeing exempt versions has raised the limit")
+	}
+}

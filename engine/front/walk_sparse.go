@@ -40,6 +40,10 @@ func (f *Front) BeginCollectionView(nodes *Space, collection uint64) *Walk {
 // LimitToSlots narrows a view that has just begun, and whose reader only looks up entries of the given slots.
 func (w *Walk) LimitToSlots(slots []uint16) { w.scope.slots = slots }
 
+// isExempt reports whether a view covers whole namespaces without a limit, like that of an RDB file. Delaying or failing other views
+// would free none of its versions, so the budget does not limit their number.
+func (w *Walk) isExempt() bool { return w.scope.maxVersions == 0 && !w.scope.oneCollection }
+
 // mayRead reports whether a view's reader may still ask for an address.
 func (w *Walk) mayRead(p address) bool {
 	if w.failed != nil || w.scope.oneCollection && p.hash>>value.NodeBits != w.scope.collection {

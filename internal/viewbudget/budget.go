@@ -41,14 +41,16 @@ func MaxVersions(memory int64) int64 {
 
 // Usage describes a set of old versions.
 type Usage struct {
-	Versions      int64
-	Bytes         int64 // of their blocks in the front
-	RepeatedBytes int64 // of those that were saved while their key had another old version
+	Versions       int64
+	ExemptVersions int64 // those of views without a limit, which do not exhaust the budget
+	Bytes          int64 // of their blocks in the front
+	RepeatedBytes  int64 // of those that were saved while their key had another old version
 }
 
 // Add adds d to u, or subtracts it if sign is -1.
 func (u *Usage) Add(d Usage, sign int64) {
 	u.Versions += sign * d.Versions
+	u.ExemptVersions += sign * d.ExemptVersions
 	u.Bytes += sign * d.Bytes
 	u.RepeatedBytes += sign * d.RepeatedBytes
 }
@@ -57,6 +59,7 @@ func (u *Usage) Add(d Usage, sign int64) {
 type Budget struct {
 	memory                         atomic.Int64
 	versions, bytes, repeatedBytes atomic.Int64
+	limitedVersions                atomic.Int64 // those that are not exempt
 
 	mu struct {
 		lock.Leaf
@@ -88,6 +91,7 @@ func (b *Budget) Release(u Usage) {
 
 func (b *Budget) add(u Usage, sign int64) {
 	b.versions.Add(sign * u.Versions)
+	b.limitedVersions.Add(sign * (u.Versions - u.ExemptVersions))
 	b.bytes.Add(sign * u.Bytes)
 	b.repeatedBytes.Add(sign * u.RepeatedBytes)
 }
@@ -96,18 +100,15 @@ func (b *Budget) add(u Usage, sign int64) {
 func (b *Budget) Bytes() int64 { return b.bytes.Load() + b.versions.Load()*IndexBytes }
 
 // ExcessHeap returns the bytes of the index beyond its limit. The runtime's part of maxmemory covers the rest.
-func (b *Budget) ExcessHeap() int64 { return b.versionsBeyond(1) * IndexBytes }
+func (b *Budget) ExcessHeap() int64 { return b.versionsBeyond(b.versions.Load(), 1) * IndexBytes }
 
-// versionsBeyond returns the number of versions beyond a multiple of their limit.
-func (b *Budget) versionsBeyond(multiple int64) int64 {
-	if b == nil {
-		return 0
-	}
+// versionsBeyond returns by how much a number of versions exceeds a multiple of their limit.
+func (b *Budget) versionsBeyond(versions, multiple int64) int64 {
 	limit := MaxVersions(b.memory.Load())
 	if limit == 0 {
 		return 0
 	}
-	return max(b.versions.Load()-multiple*limit, 0)
+	return max(versions-multiple*limit, 0)
 }
 
 // IsFull reports whether new views should wait.
@@ -126,10 +127,14 @@ func (b *Budget) IsFilling() bool {
 }
 
 // IsExhausted reports whether further views could make the open ones fail.
-func (b *Budget) IsExhausted() bool { return b.versionsBeyond(1) > 0 }
+func (b *Budget) IsExhausted() bool {
+	return b != nil && b.versionsBeyond(b.limitedVersions.Load(), 1) > 0
+}
 
 // IsOverdrawn reports whether views must fail.
-func (b *Budget) IsOverdrawn() bool { return b.versionsBeyond(2) > 0 }
+func (b *Budget) IsOverdrawn() bool {
+	return b != nil && b.versionsBeyond(b.limitedVersions.Load(), 2) > 0
+}
 
 // Admit waits until a read may open a view. The caller calls done after it has closed the view.
 func (b *Budget) Admit() (done func()) {

@@ -144,7 +144,7 @@ func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	n.space = diskspace.New(diskHost{n}, diskspace.Options{Config: c, Log: log, Full: &n.Disk.Full, Planned: n.releaseEndedHolds})
 	n.databases = &dbconfig.Service{Node: evictionHost{n}, Config: c, Log: log}
 	n.evictor = eviction.New(evictionHost{n}, eviction.Options{Config: c, Log: log, Space: n.space, Settings: n.databases, Activity: &n.activity, Evicted: &n.Evicted, EvictedIn: &n.EvictedIn})
-	n.databaseUsage.Init(n.evictor.DatabaseUsage, n.Internal().HasBusyShard, n.tasks.Go)
+	n.databaseUsage.Init(n.evictor.DatabaseUsage, n.Internal().HasBusyShard)
 	n.memory = &memory.Manager{Node: memoryHost{n}, Config: c, Policy: n.evictor.Policy, QueryMemory: &n.QueryMemory, Log: log}
 	n.services.backups, n.services.standby = archiver.New(serviceHost{n}, c, log, Version), standby.New(serviceHost{n}, c, log)
 	n.services.health = n.newHealthTracker()
@@ -393,6 +393,7 @@ func (n *Node) Close(ctx context.Context, save bool) (err error) {
 		n.pacer.urgency.set(urgentStop, true)
 		n.saveHotListsAtStop()
 	}
+	defer n.databaseUsage.Close()
 	if save {
 		n.Each(func(sh *Shard) {
 			e := sh.checkpoint()

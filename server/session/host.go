@@ -144,6 +144,7 @@ func (h *Host) Close() {
 		h.Forwarding.close()
 	}
 	h.Workers.Close()
+	h.observed.close()
 	h.Spool.Close()
 }
 

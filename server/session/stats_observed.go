@@ -15,10 +15,16 @@ type observedStats struct {
 
 func (o *observedStats) init(h *Host) {
 	busy := func() bool { return h.Node.Internal().HasBusyShard() }
-	o.totals.Init(h.Totals, busy, h.Workers.jobs.Go)
+	o.totals.Init(h.Totals, busy)
 	o.totals.Set(Totals{Stats: make([]CommandStat, len(h.Table.Names))})
-	o.usageFlush.Init(h.flushUsage, busy, h.Workers.jobs.Go)
-	o.hotKeys.Init(func() []hotkeys.Window { return Ask(h, (*Loop).HotKeysWindow) }, busy, h.Workers.jobs.Go)
+	o.usageFlush.Init(h.flushUsage, busy)
+	o.hotKeys.Init(func() []hotkeys.Window { return Ask(h, (*Loop).HotKeysWindow) }, busy)
+}
+
+func (o *observedStats) close() {
+	o.totals.Close()
+	o.usageFlush.Close()
+	o.hotKeys.Close()
 }
 
 // ObservedTotals is like Totals, but returns the last result instead of waiting for a busy shard.

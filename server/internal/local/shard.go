@@ -59,6 +59,7 @@ func (sh *Shard) Unuse() { sh.uses.RUnlock() }
 
 // EndUses waits for the shard's users and jobs, and admits no further ones.
 func (sh *Shard) EndUses() {
+	sh.Summary.Close()
 	sh.uses.Lock()
 	defer sh.uses.Unlock()
 	sh.uses.closed = true

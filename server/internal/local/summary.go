@@ -25,7 +25,7 @@ func keyCount(s *keyspace.Stats) (total int64) {
 
 // StartSummary prepares Shard.Summary, and starts its first collection.
 func (sh *Shard) StartSummary() {
-	sh.Summary.Init(sh.summarize, sh.IsBusy, sh.Tasks.Go)
+	sh.Summary.Init(sh.summarize, sh.IsBusy)
 	sh.Summary.Refresh()
 }
 

@@ -12,14 +12,14 @@ const maxCollectWait = 10 * time.Millisecond
 // Published holds statistics whose collection can block, as on a lock that a long command holds. Readers get a new value if they
 // can, and otherwise the last one. At most one collection runs at a time.
 type Published[T any] struct {
-	load  func() T
-	busy  func() bool
-	spawn func(func())
+	load func() T
+	busy func() bool
 
 	mu struct {
 		lock.Leaf
 		last    T
 		running *collection
+		closed  bool
 	}
 }
 
@@ -29,9 +29,20 @@ type collection struct {
 }
 
 // Init prepares p. load returns the current value, which readers share and must not modify. busy reports whether the source is
-// doing long work; otherwise a slow collection only lacks a CPU, and readers wait for it. spawn starts a goroutine with an owner.
-func (p *Published[T]) Init(load func() T, busy func() bool, spawn func(func())) {
-	p.load, p.busy, p.spawn = load, busy, spawn
+// doing long work; otherwise a slow collection only lacks a CPU, and readers wait for it.
+func (p *Published[T]) Init(load func() T, busy func() bool) {
+	p.load, p.busy = load, busy
+}
+
+// Close waits for the running collection, and prevents further ones. Readers such as HTTP handlers may outlive it, and get the last value.
+func (p *Published[T]) Close() {
+	p.mu.Lock()
+	p.mu.closed = true
+	c := p.mu.running
+	p.mu.Unlock()
+	if c != nil {
+		<-c.done
+	}
 }
 
 // Set replaces the last value by one that the caller has collected.
@@ -56,17 +67,17 @@ func (p *Published[T]) Get() T {
 	return p.mu.last
 }
 
-// begin returns the running collection, and whether this call has started it.
+// begin returns the running collection, and whether this call has started it. After Close, c is nil.
 func (p *Published[T]) begin() (c *collection, isNew bool) {
 	p.mu.Lock()
-	isNew = p.mu.running == nil
+	isNew = p.mu.running == nil && !p.mu.closed
 	if isNew {
 		p.mu.running = &collection{begun: time.Now(), done: make(chan struct{})}
 	}
 	c = p.mu.running
 	p.mu.Unlock()
 	if isNew {
-		p.spawn(func() { p.collect(c) })
+		go p.collect(c)
 	}
 	return c, isNew
 }
@@ -79,8 +90,11 @@ func (p *Published[T]) collect(c *collection) {
 	close(c.done)
 }
 
-// await waits for a collection, and reports whether it has ended.
+// await waits for a collection, if there is one, and reports whether it has ended.
 func (p *Published[T]) await(c *collection) bool {
+	if c == nil {
+		return false
+	}
 	timer := time.NewTimer(maxCollectWait - time.Since(c.begun))
 	defer timer.Stop()
 	for {

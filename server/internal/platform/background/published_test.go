@@ -10,14 +10,12 @@ import (
 func TestPublished(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p Published[int64]
-		var tasks Group
-		defer tasks.Wait()
 		var collections atomic.Int64
 		var busy atomic.Bool
 		p.Init(func() int64 {
 			time.Sleep(time.Second)
 			return collections.Add(1)
-		}, busy.Load, tasks.Go)
+		}, busy.Load)
 		check := func(name string, want int64, wantWait time.Duration) {
 			t.Helper()
 			begun := time.Now()
@@ -31,5 +29,8 @@ func TestPublished(t *testing.T) {
 		check("a later reader", 1, 0)
 		busy.Store(false)
 		check("a collection that began before the call is repeated", 3, 2*time.Second-maxCollectWait)
+		p.Refresh()
+		p.Close()
+		check("a reader after Close", 4, 0)
 	})
 }

@@ -8,25 +8,30 @@ import "time"
 const (
 	// minHoldUp is the time without polling from which input counts as delayed. The kernel's clock for it may tick only every 10 ms.
 	minHoldUp = 20 * time.Millisecond
-	// maxAgeQueries limits the system calls per turn, because a loop with thousands of busy connections has only long turns.
+	// maxAgeQueries limits the system calls per hold-up, because a loop with thousands of busy connections has only long turns.
 	maxAgeQueries = 256
+	// holdUpTurns is the number of turns that check for delayed input. The first may run only posted functions.
+	holdUpTurns = 3
 )
 
-// holdUp describes the time before the current turn.
+// holdUp describes the latest time in which the loop has not polled.
 type holdUp struct {
-	length  time.Duration // for which the loop has not polled, or 0 if that was short
-	queries int
+	began     time.Time
+	turnsLeft int // in which input may stem from that time
+	queries   int
 }
 
 // beginTurn sets the time of a new turn. idle is how long the loop has just waited for events.
 func (l *Loop) beginTurn(now time.Time, idle time.Duration) {
 	gap := now.Sub(l.now)
-	l.now, l.holdUp = now, holdUp{}
 	wasBusy := gap >= minHoldUp && idle < gap/2
 	missedTick := gap >= minHoldUp+l.server.opts.TickInterval
 	if wasBusy || missedTick {
-		l.holdUp.length = gap
+		l.holdUp = holdUp{began: l.now, turnsLeft: holdUpTurns}
+	} else if l.holdUp.turnsLeft > 0 {
+		l.holdUp.turnsLeft--
 	}
+	l.now = now
 }
 
 // InputDelay describes how long before the turn the input of the current call of Handler.Data has arrived. paused is the time since
@@ -37,7 +42,7 @@ func (c *Conn) InputDelay() (paused, least, most time.Duration) {
 	if !c.pausedInputAt.IsZero() {
 		return l.now.Sub(c.pausedInputAt), 0, 0
 	}
-	if l.holdUp.length == 0 || l.holdUp.queries == maxAgeQueries || c.sysfd < 0 {
+	if l.holdUp.turnsLeft == 0 || l.holdUp.queries == maxAgeQueries || c.sysfd < 0 {
 		return 0, 0, 0
 	}
 	l.holdUp.queries++
@@ -46,7 +51,11 @@ func (c *Conn) InputDelay() (paused, least, most time.Duration) {
 		return 0, 0, 0
 	}
 	least = max(age-time.Since(l.now), 0)
-	return 0, min(least, l.holdUp.length), l.holdUp.length
+	if l.holdUp.turnsLeft < holdUpTurns && least < minHoldUp { // it has probably arrived after the hold-up
+		return 0, 0, 0
+	}
+	most = l.now.Sub(l.holdUp.began)
+	return 0, min(least, most), most
 }
 
 // notePausedInput records that input has arrived while reading is paused.

@@ -93,11 +93,17 @@ func (p *Period) finding() string {
 // bulk load do not hide a shorter stall.
 func choosePeriods(periods []Period) (chosen []int) {
 	seen := map[string]int{}
-	const repetitionPenalty = 2 // like a quarter of the time
+	const (
+		repetitionPenalty = 2 // like a quarter of the time
+		commandBonus      = 5 // for the first period of a long command, which is the most specific finding
+	)
 	ranks := make([]float64, len(periods))
 	for i := range periods {
 		finding := periods[i].finding()
 		ranks[i] = periods[i].rank(0) - float64(repetitionPenalty*seen[finding])
+		if seen[finding] == 0 && periods[i].Command.Took > 0 {
+			ranks[i] += commandBonus
+		}
 		seen[finding]++
 		chosen = append(chosen, i)
 	}

@@ -39,7 +39,7 @@ type batch struct {
 	permits        int            // number of permits that its writes have used
 	reservedGrowth int64          // bytes that the calls may add to memory beyond the entry's size
 	heldWork       time.Duration  // see takeShare
-	proposedAt     time.Duration  // by Stages.OutsideApply; 0 unless loopShard.propose has proposed it
+	proposedAt     time.Duration  // 0 unless loopShard.propose has proposed it
 	spentWrites    int            // see spend
 	spentBytes     int
 	peakSize       int  // the largest size of commands in earlier uses; see footprint
@@ -96,7 +96,7 @@ func (b *batch) Begin(i int) reply.Writer {
 		b.lastCallEnd = node.Monotonic()
 		b.noteFirstCall(b.lastCallEnd)
 		if b.proposedAt != 0 {
-			b.owner.gate.NoteCommit(b.stages().OutsideApply(b.lastCallEnd) - b.proposedAt)
+			b.owner.gate.NoteCommit(b.proposedAt, b.lastCallEnd)
 		}
 	}
 	if !b.onLoop && b.loop.host.Tracking.count.Load() > 0 {

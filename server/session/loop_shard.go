@@ -149,7 +149,7 @@ func (ls *loopShard) mustHold(b *batch) bool {
 func (ls *loopShard) propose(b *batch) {
 	ls.lastProposed, b.proposal.Term = b, ls.term
 	ls.inFlight++
-	b.proposedAt = b.stages().OutsideApply(ls.loop.readClock())
+	b.proposedAt = ls.loop.now()
 	b.spend()
 	if ls.mayCommitInline(b) {
 		b.proposal.Inline = ls.loop.runAfterIteration

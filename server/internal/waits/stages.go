@@ -90,9 +90,6 @@ func (s *Stages) Applying(now time.Duration) time.Duration {
 	return max(now-time.Duration(s.applyBegan.Load()), 0)
 }
 
-// OutsideApply returns the reading of a clock that stands still while entries are applied.
-func (s *Stages) OutsideApply(now time.Duration) time.Duration { return now - s.apply.Total(now) }
-
 // InLongEntries returns how much of an interval the replica has spent on recent long entries.
 func (s *Stages) InLongEntries(from, to time.Duration) (total time.Duration) {
 	s.longEntries.Lock()

@@ -20,6 +20,8 @@ const (
 	maxCommitTime   = 50 * time.Millisecond
 	noWindow        = time.Duration(math.MaxInt64)
 
+	loadedCommitDivisor = 8 // see NoteCommit
+
 	// Light flows together may use priorityPart of a limited rate without waiting, and save that up for priorityMemory.
 	priorityPart   = 0.5
 	priorityMemory = 100 * time.Millisecond
@@ -89,11 +91,26 @@ func (g *Gate) NoteLight(now time.Duration) {
 // IsShared reports whether light flows are active.
 func (g *Gate) IsShared(now time.Duration) bool { return g.light.isActive(now) }
 
-// NoteCommit records the time from the proposal of a batch until its first call. It must exclude the time of Apply, or a
-// larger window would cause a still larger one.
-func (g *Gate) NoteCommit(took time.Duration) {
-	last, sample := g.commitTime.Load(), int64(min(max(took, 0), maxCommitTime))
-	g.commitTime.Store(min(sample, last+(sample-last)/8))
+// NoteCommit records that a batch has taken from its proposal until now to reach its first call. Heavy work slows commits, so a
+// larger window would cause a still larger one. Beside such work, the estimate therefore rises only to a part of the time.
+func (g *Gate) NoteCommit(proposedAt, now time.Duration) {
+	last, took := time.Duration(g.commitTime.Load()), now-proposedAt
+	if took <= last {
+		g.commitTime.Store(int64(took))
+		return
+	}
+	if g.loaders.isActive(proposedAt) || g.hasGrants() {
+		took /= loadedCommitDivisor
+	}
+	if rise := min(took, maxCommitTime) - last; rise > 0 {
+		g.commitTime.Store(int64(last + rise/8))
+	}
+}
+
+func (g *Gate) hasGrants() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.mu.granted > 0
 }
 
 func (g *Gate) window(now time.Duration) time.Duration {

@@ -32,11 +32,13 @@ type modelCall struct {
 // model is a shard with one batch in flight, and one open batch of up to 5 ms of work.
 type model struct {
 	commit        time.Duration
+	replication   time.Duration // factor by which the work of a batch adds to its commit
 	rate          float64
 	nearHoldUntil time.Duration
 
 	gate                         *Gate
 	now, spent, openWork, endsAt time.Duration
+	lastCommit                   time.Duration
 	open, inFlight               []modelCall
 	posted                       []func()
 	retry                        bool
@@ -99,13 +101,16 @@ func (m *model) complete() {
 		}
 	}
 	m.inFlight = nil
-	m.gate.NoteCommit(m.commit)
+	m.gate.NoteCommit(m.now-m.lastCommit, m.now)
 	m.gate.Finish(held, m.now)
 }
 
 // run returns the clients after modelTime.
 func (m model) run(t *testing.T, clients ...client) []client {
 	m.gate = NewGate(&m)
+	for range 50 { // earlier writes
+		m.gate.NoteCommit(0, m.commit)
+	}
 	for ; m.now < modelTime; m.now += modelStep {
 		if m.inFlight != nil && m.now >= m.endsAt {
 			m.complete()
@@ -121,7 +126,8 @@ func (m model) run(t *testing.T, clients ...client) []client {
 			m.posted[0]()
 		}
 		if m.inFlight == nil && m.open != nil {
-			m.spent, m.endsAt = m.spent+m.openWork, m.now+m.commit+m.openWork
+			m.lastCommit = m.commit + m.replication*m.openWork
+			m.spent, m.endsAt = m.spent+m.openWork, m.now+m.lastCommit+m.openWork
 			m.inFlight, m.open, m.openWork = m.open, nil, 0
 		}
 	}
@@ -244,5 +250,12 @@ func TestTimeOutsideBatchesEndsOnlyOneTurn(t *testing.T) {
 	f.UseTurn(2)
 	if second := f.TurnIsOver(2); !first || second {
 		t.Errorf("the turns are over: %t and %t, want only the first", first, second)
+	}
+}
+
+func TestWindowDoesNotGrowWithItsOwnCommits(t *testing.T) {
+	got := model{commit: time.Millisecond, replication: 4}.run(t, application, loader)[0].maxDelay
+	if limit := 13 * time.Millisecond; got == 0 || got > limit { // two commits with sharedWindow
+		t.Errorf("a light write took %v, want at most %v", got, limit)
 	}
 }

@@ -98,9 +98,10 @@ func (r *scriptRunner) runFork(tx *keyspace.Tx) {
 		a.balance -= fork.state.Steps()
 		fork.state.GiveBack()
 	}()
+	a.found, a.deadline = 0, math.MaxInt // while it copies the script, the fork only yields the lock
 	budget := script.Budget{Steps: math.MaxInt32, Bytes: max(trialBudget.Bytes, r.budget.Bytes/4)}
 	fork.state.RunFork(r.state, script.Limits{Budget: budget, Measured: true, Poll: fork.pollTrial}, script.ForkHooks{
-		Copied: func() { a.found, a.deadline = 0, fork.state.Steps()+startingReads*a.readWorth() },
+		Copied: func() { a.deadline = fork.state.Steps() + startingReads*a.readWorth() },
 		Failed: func() { fork.trial.failed = true },
 	})
 }

@@ -26,12 +26,10 @@ type ForkHooks struct {
 }
 
 // RunFork runs a fork of parent, which must be within Host.Call, until it ends or is stopped. The fork begins by repeating that call.
+// limits.Poll is also called while the parent is copied.
 func (s *State) RunFork(parent *State, limits Limits, hooks ForkHooks) {
-	poll := limits.Poll
-	limits.Poll = nil
 	_ = s.run("", limits, reply.Discard, func(t *thread) int { // the reason of its end does not matter
 		frames := s.copyRun(parent)
-		s.poll = poll
 		hooks.Copied()
 		t.continueFork(frames, hooks.Failed)
 		return 0

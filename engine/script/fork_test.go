@@ -13,6 +13,7 @@ type forkingHost struct {
 	state *State
 	fork  *forkingHost
 	calls []string
+	polls int
 }
 
 func newForkingHost(fork *forkingHost) *forkingHost {
@@ -24,6 +25,10 @@ func newForkingHost(fork *forkingHost) *forkingHost {
 func (h *forkingHost) Call(args [][]byte, to reply.Writer) {
 	if h.fork != nil {
 		limits := Limits{Budget: Budget{Steps: 20_000, Bytes: 1 << 20}}
+		limits.Poll = func() error {
+			h.fork.polls++
+			return nil
+		}
 		h.fork.state.RunFork(h.state, limits, ForkHooks{Copied: func() {}, Failed: func() {}})
 	}
 	h.calls = append(h.calls, string(args[0]))
@@ -69,5 +74,18 @@ func TestForkPredictsAndChangesNothing(t *testing.T) {
 		if c.predicts && !slices.Equal(forked.fork.calls, want) {
 			t.Errorf("%s: the forks call %q, want %q", c.source, forked.fork.calls, want)
 		}
+	}
+}
+
+// A fork runs under its shard's lock, which the host releases when it is polled.
+func TestForkPollsWhileItCopies(t *testing.T) {
+	const source = "local t = {} for i = 1, 5000 do t[i] = {} end redis.call(#t)"
+	h := newForkingHost(newForkingHost(nil))
+	limits := Limits{Budget: Budget{Steps: 1e6, Bytes: 4 << 20}}
+	if err := h.state.Run(ProgramOf([]byte(source)).Proto, "", nil, nil, limits, reply.Discard); err != nil {
+		t.Fatal(err)
+	}
+	if len(h.fork.calls) > 0 || h.fork.polls == 0 {
+		t.Errorf("the fork made %d calls and %d polls, want it to poll, and to use up its steps while copying", len(h.fork.calls), h.fork.polls)
 	}
 }

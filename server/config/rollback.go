@@ -11,6 +11,7 @@ import (
 const (
 	since09  = "#since-0.9.0 "
 	since010 = "#since-0.10.0 "
+	since012 = "#since-0.12.0 "
 )
 
 // newDirectives has the prefix of each directive that 0.8.0, the oldest release to which a node can return, lacks.
@@ -25,29 +26,49 @@ var newDirectives = map[string]string{
 	"unknown-outcome":  since010,
 }
 
+// newValues has the values that earlier releases reject although they know the directive.
+var newValues = map[string]struct{ value, prefix string }{
+	"script-max-steps": {"0", since012},
+}
+
 // AllowRollback sets whether earlier releases must be able to read the lines that Rewrite writes.
 func (c *Config) AllowRollback(allow bool) { c.allowsRollback.Store(allow) }
 
 // trimLine returns a line of a file without surrounding space and without the prefix of a release.
 func trimLine(line string) string {
 	line = strings.Trim(line, " \t\r\n")
-	if rest, ok := strings.CutPrefix(line, since010); ok {
-		return rest
+	for _, prefix := range []string{since09, since010, since012} {
+		if rest, ok := strings.CutPrefix(line, prefix); ok {
+			return rest
+		}
 	}
-	return strings.TrimPrefix(line, since09)
+	return line
 }
 
-// markNewDirectives adds the prefixes to the lines of newDirectives, or removes them if marked is false.
+// releasePrefix returns the prefix that hides a line from the releases that reject it, or "" if all accept it.
+func releasePrefix(line string) string {
+	d := directiveOfLine(line, "")
+	if d == nil {
+		return ""
+	}
+	args, _ := SplitArgs(trimLine(line)) // directiveOfLine has checked the syntax
+	if v, ok := newValues[d.Name]; ok && len(args) == 2 && args[1] == v.value {
+		return v.prefix
+	}
+	return newDirectives[d.Name]
+}
+
+// markNewDirectives adds the prefixes to the lines of newDirectives and newValues, or removes them if marked is false.
 func markNewDirectives(text string, marked bool) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
-		d := directiveOfLine(line, "")
-		if d == nil || newDirectives[d.Name] == "" {
+		prefix := releasePrefix(line)
+		if prefix == "" {
 			continue
 		}
 		lines[i] = trimLine(line)
 		if marked {
-			lines[i] = newDirectives[d.Name] + lines[i]
+			lines[i] = prefix + lines[i]
 		}
 	}
 	return strings.Join(lines, "\n")

@@ -50,3 +50,34 @@ func TestLinesOfLaterReleasesAreComments(t *testing.T) {
 		}
 	}
 }
+
+func TestRewriteHidesNewValuesFromEarlierReleases(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "larder.conf")
+	if err := os.WriteFile(file, []byte("script-max-steps 5\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c, _, err := Load(Options{Args: []string{file}, Memory: 1 << 30})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		allowsRollback bool
+		value, want    string
+	}{
+		{true, "0", "#since-0.12.0 script-max-steps 0\n"},
+		{true, "7", "script-max-steps 7\n"},
+		{true, "0", "#since-0.12.0 script-max-steps 0\n"},
+		{false, "0", "script-max-steps 0\n"},
+	} {
+		c.AllowRollback(step.allowsRollback)
+		if err := c.Set([]Pair{{Name: "script-max-steps", Value: step.value}}, true); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.Rewrite(); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := os.ReadFile(file); string(got) != step.want {
+			t.Errorf("got %q, %v; want %q", got, err, step.want)
+		}
+	}
+}

@@ -16,6 +16,7 @@ func TestExhaustedBudgetCapturesOnlyNamedKeys(t *testing.T) {
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	h.SetViewBudget(&budget)
+	h.SetBudget(1 << 20) // without one, the view has no limit, and its versions are exempt
 	capture := func(o DetachOptions) error {
 		h.mu.Lock()
 		c, err := h.CaptureLocked(o)

@@ -21,7 +21,7 @@ import (
 // holds its P for up to 10 ms, until the runtime's monitor retakes it. Without a spare P, clients wait too. A node that
 // leads no shard keeps the limit: it delays clients only as one of several voters, and would otherwise take CPU time
 // from other programs. All CPUs are also used while log syncs are slow, because these delay reads in the same way, and for
-// a while after a long script, which occupies one P.
+// a while after a long script or command, which occupies one P.
 //
 // Any node gets a spare P (package cpus) while it does background work. One that uses all of its CPUs gets another while the log
 // syncs for much of the time. Under a CPU quota, they never raise GOMAXPROCS above its initial value.
@@ -132,12 +132,12 @@ func (srv *Server) SpareProcessors(ctx context.Context) {
 			srv.host.Net.Spread(loops)
 		}
 		polls := srv.scriptPolls()
-		longScripts := polls > prevPolls+longScriptPolls
+		longEntries := srv.host.Node.Internal().HasBusyShard() || polls > prevPolls+longScriptPolls
 		prevPolls = polls
 		cpu, now, stats := cpuTime(), time.Now(), srv.host.Node.AOF.Stats()
 		interval := now.Sub(prevTime)
 		slow := t.recordSyncs(stats.Syncs-prevStats.Syncs, stats.SyncTime-prevStats.SyncTime, interval)
-		target := t.recordUsage(replicated && !slow && !longScripts && !srv.host.Node.MovesAsLeader(), (cpu-prevCPU)/interval.Seconds())
+		target := t.recordUsage(replicated && !slow && !longEntries && !srv.host.Node.MovesAsLeader(), (cpu-prevCPU)/interval.Seconds())
 		slices := srv.host.Node.Internal().Scheduler().Slices()
 		spare := t.recordFileWork(slices-prevSlices, (stats.SyncTime-prevStats.SyncTime).Seconds()/interval.Seconds())
 		prevCPU, prevTime, prevStats, prevSlices = cpu, now, stats, slices

@@ -114,21 +114,25 @@ const (
 	Hard
 )
 
-// IsNearHardLimit reports whether little more growth would make the Pressure Hard. It needs no lock.
+// IsNearHardLimit reports whether the front is over halfway from Easy to Hard. It needs no lock.
 func (ks *Keyspace) IsNearHardLimit() bool {
 	budget := ks.budget.Load()
-	return budget > 0 && ks.front.Resident()+ks.memory.spilledDirty.Load() > hardLimit(budget)-budget/16
+	return budget > 0 && ks.front.Resident()+ks.memory.spilledDirty.Load() > (ks.easyLimit(budget)+hardLimit(budget))/2
+}
+
+// easyLimit returns the size up to which the Pressure is Easy.
+func (ks *Keyspace) easyLimit(budget int64) int64 {
+	if ks.memory.allInMemory.Load() {
+		return softLimit(budget)
+	}
+	return budget
 }
 
 // Pressure compares the front's memory use with its budget. It needs no lock.
 func (ks *Keyspace) Pressure() Pressure {
 	budget, n := ks.budget.Load(), ks.front.Resident()+ks.memory.spilledDirty.Load()
-	easy := budget
-	if ks.memory.allInMemory.Load() {
-		easy = softLimit(budget)
-	}
 	switch {
-	case budget == 0 || n <= easy:
+	case budget == 0 || n <= ks.easyLimit(budget):
 		return Easy
 	case n <= hardLimit(budget):
 		return Over

@@ -137,10 +137,11 @@ type gateLimit struct{ shard *Shard }
 
 func (l gateLimit) Exhausted() bool { return l.shard.isThrottled() }
 
-// IsNearHold is true only during a checkpoint, whose end frees the memory.
+// IsNearHold is true only while a checkpoint or the upkeep is freeing memory, so the wait has an end.
 func (l gateLimit) IsNearHold() bool {
 	keys := l.shard.Engine.Keys()
-	if !keys.Checkpointing() || !keys.IsNearHardLimit() {
+	isFreeing := keys.Checkpointing() || l.shard.Runs(jobMemory)
+	if !isFreeing || !keys.IsNearHardLimit() {
 		return false
 	}
 	l.shard.throttle.nearHoldAt.Store(int64(Monotonic()))

@@ -3,7 +3,7 @@ package backup
 import "errors"
 
 // readResult is what an attempt to read an object has shown about it. A reader may work around an absent or a damaged object, because
-// nobody can use that. An unreadable one may be intact, and may hold the latest data.
+// no restore can use it. An unreadable one may be intact, and may hold the latest data.
 type readResult int
 
 const (

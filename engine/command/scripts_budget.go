@@ -120,7 +120,9 @@ func (r *scriptRunner) replyStopped(err error, label string) {
 	text := "ERR " + r.describeStop(err)
 	if r.wrote && r.mode == keyspace.Writing {
 		r.tx.ReportUnfinishedScript(label, r.describeStop(err))
-		text += "; its earlier writes remain."
+		if r.tx.Level() >= FinishesWritesLevel { // replicas of 0.11.0 must compute the same reply
+			text += "; its earlier writes remain."
+		}
 	}
 	r.out.Error(text + " script: " + label)
 }

@@ -48,7 +48,7 @@ func TestAlertsCoverTheManual(t *testing.T) {
 	}
 	rules := regexp.MustCompile(`(#|annotations:).*`).ReplaceAllString(readText(t, alertRules), "")
 	words := regexp.MustCompile(`\w+`).FindAllString(rules, -1)
-	_, section, _ := strings.Cut(readText(t, "../../docs/monitoring.md"), "\n## Alerts\n")
+	_, section, _ := strings.Cut(readText(t, "../../docs/metrics.md"), "\n## Alert conditions\n")
 	section, _, _ = strings.Cut(section, "\n#")
 	conditions := regexp.MustCompile("(?m)^\\| `[^|]+").FindAllString(section, -1)
 	if len(conditions) == 0 {

@@ -115,3 +115,12 @@ func (ts *testServer) dial() *servertest.Client {
 	}
 	return servertest.NewClient(ts.t, conn)
 }
+
+// holdBatches keeps the shard's batches from being proposed until releaseBatches. It turns fairness off, because a session that
+// happens to count as heavy would wait for a held batch.
+func holdBatches(sh *node.Shard) {
+	sh.Node.Internal().SkipFairness()
+	sh.Watches.Holding.Add(1)
+}
+
+func releaseBatches(sh *node.Shard) { sh.Watches.Holding.Add(-1) }

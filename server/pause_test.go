@@ -20,7 +20,7 @@ func TestPauseWaitsForAdmittedWrites(t *testing.T) {
 	ts := start(t, "io-threads 1")
 	admin, sh := ts.dial(), ts.host.Node.Sole()
 	for i, pipeline := range []string{"INCR n", "WATCH w\nMULTI\nINCR n\nEXEC"} {
-		sh.Watches.Holding.Add(1) // no batch is proposed
+		holdBatches(sh)
 		admin.Must("CONFIG RESETSTAT", "+OK\r\n")
 		ts.dial().Send(servertest.Pipeline(pipeline))
 		servertest.Eventually(t, "the write is admitted", func() bool {
@@ -29,7 +29,7 @@ func TestPauseWaitsForAdmittedWrites(t *testing.T) {
 		})
 		admin.Send(servertest.Pipeline("CLIENT PAUSE 600000 WRITE\nGET n"))
 		ts.waitsFor("work", 1+i) // a transaction in the lane waits too
-		sh.Watches.Holding.Add(-1)
+		releaseBatches(sh)
 		wantInOrder(admin, "+OK\r\n", servertest.Bulk(fmt.Sprint(i+1)))
 		admin.Must("CLIENT UNPAUSE", "+OK\r\n")
 	}
@@ -40,8 +40,8 @@ func TestPauseDoesNotWaitForReadOnlyTransactions(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
 	sh := ts.host.Node.Sole()
-	sh.Watches.Holding.Add(1) // no batch is proposed
-	defer sh.Watches.Holding.Add(-1)
+	holdBatches(sh)
+	defer releaseBatches(sh)
 	admin := ts.dial()
 	ts.dial().Send(servertest.Pipeline("MULTI\nKEYS *\nEXEC"))
 	servertest.Eventually(t, "the transaction is admitted", func() bool { return strings.Contains(admin.Do("INFO", "commandstats"), "cmdstat_exec:") })
@@ -101,13 +101,13 @@ func TestPauseHoldsBackBlockedClients(t *testing.T) {
 		blocked[i].Send(servertest.Line(line))
 		ts.waitsFor("keys", i+1)
 	}
-	sh.Watches.Holding.Add(1) // no batch is proposed
+	holdBatches(sh)
 	// The elements that a script adds are not popped in the same entry.
 	ts.dial().Send(servertest.Pipeline("MULTI\nEVAL redis.call('RPUSH','k','a','b') 0\nEXEC"))
 	servertest.Eventually(t, "the write is admitted", func() bool { return strings.Contains(admin.Do("INFO", "commandstats"), "cmdstat_exec:") })
 	admin.Send(servertest.Line("CLIENT PAUSE 600000 WRITE"))
 	ts.waitsFor("work", 1)
-	sh.Watches.Holding.Add(-1)
+	releaseBatches(sh)
 	admin.Want("+OK\r\n")
 	ts.waitsFor("pause", 2)
 	admin.Must("LLEN k", ":2\r\n")

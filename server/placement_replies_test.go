@@ -25,8 +25,8 @@ func (ts *testServer) ownerOf(db int, key string) *node.Owner {
 
 // stallWrites makes a leader hold back the writes to one shard, until resume is called or the test ends.
 func stallWrites(t *testing.T, sh *node.Shard) (resume func()) {
-	sh.Watches.Holding.Add(1)
-	resume = sync.OnceFunc(func() { sh.Watches.Holding.Add(-1) })
+	holdBatches(sh)
+	resume = sync.OnceFunc(func() { releaseBatches(sh) })
 	t.Cleanup(resume)
 	return resume
 }

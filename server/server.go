@@ -135,6 +135,8 @@ type Options struct {
 	ClockError time.Duration
 	// BootID, if set, replaces the ID of the machine's current boot. It is for simulations of power failures.
 	BootID string
+	// SkipFairness keeps the batching of a pipeline independent of real time. It is for tests that count costs.
+	SkipFairness bool
 }
 
 // Start opens the data directory and starts listening. The server runs until Wait returns.
@@ -179,6 +181,9 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	}
 	if srv.host.Node, err = node.OpenWith(ctx, c, log, srv.fatal, options); err != nil {
 		return nil, err
+	}
+	if o.SkipFairness {
+		srv.host.Node.Internal().SkipFairness()
 	}
 	srv.host.Topology = srv.host.Node.Member
 	if err := background.LogIfSlow(log, "waiting for a quorum to store the ACL users of this node's files", func() error { return srv.host.SeedUsers(ctx) }); err != nil {

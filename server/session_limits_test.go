@@ -94,7 +94,7 @@ func TestHeldRepliesAreBounded(t *testing.T) {
 	c, watching := ts.dial(), ts.dial()
 	id := idOf(c)
 	c.Must("SET a 0", "+OK\r\n")
-	ts.host.Node.Sole().Watches.Holding.Add(1) // prevents batches from being proposed
+	holdBatches(ts.host.Node.Sole())
 	text := strings.Repeat("x", 10_000)
 	const echoes = 3000
 	go func() { // the reader notices if it fails
@@ -105,7 +105,7 @@ func TestHeldRepliesAreBounded(t *testing.T) {
 	if err != nil || n > 2<<20 {
 		t.Errorf("%d bytes are held behind a write (%v)", n, err)
 	}
-	ts.host.Node.Sole().Watches.Holding.Add(-1)
+	releaseBatches(ts.host.Node.Sole())
 	c.Want(":1\r\n")
 	for range echoes {
 		c.Want(servertest.Bulk(text))

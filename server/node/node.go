@@ -97,6 +97,8 @@ type Node struct {
 	deliveries deliveries
 	waits      waits.Recorder
 
+	skipsFairness atomic.Bool
+
 	activity tick.Activity    // the fronts change, or writes are stalled
 	tasks    background.Group // the background loops, and the jobs of all shards
 	pacer    workPacer

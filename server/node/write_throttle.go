@@ -121,6 +121,13 @@ func (sh *Shard) HoldBatch(int) bool { return sh.stallsWriter() }
 // Gate returns the gate through which the calls of connections enter the shard's batches.
 func (sh internalShard) Gate() *fairness.Gate { return sh.throttle.gate }
 
+// SkipFairness lets all later calls of connections bypass the gates, with their rate limits, and ends the turns of event loops. Both
+// split pipelines at points that depend on real time. It is for tests that hold batches back, or count the costs of a pipeline.
+func (n internalNode) SkipFairness() { n.skipsFairness.Store(true) }
+
+// SkipsFairness reports whether SkipFairness has been called.
+func (n internalNode) SkipsFairness() bool { return n.skipsFairness.Load() }
+
 // DelayCause reports whether a wait at the gate that began at the given uptime was for background work, rather than only for other
 // clients, and names that work if it is still behind.
 func (sh internalShard) DelayCause(begun time.Duration) (cause string, delayed bool) {

@@ -18,7 +18,7 @@ func TestMemoryGrowthIsAdmittedInOrder(t *testing.T) {
 		ts.onLoop(func() { n = len(ts.host.loops[0].shardState(sh).stalled) })
 		return n
 	}
-	sh.Watches.Holding.Add(1) // no batch is proposed
+	holdBatches(sh)
 	first.Send(servertest.Line("SETRANGE a 1000 x"))
 	servertest.Eventually(t, "the first command is in a batch", func() (grows bool) {
 		ts.onLoop(func() { grows = ts.host.loops[0].shardState(sh).reservedGrowth > 0 })
@@ -35,7 +35,7 @@ func TestMemoryGrowthIsAdmittedInOrder(t *testing.T) {
 		})
 		return ok
 	})
-	sh.Watches.Holding.Add(-1)
+	releaseBatches(sh)
 	ts.onLoop(func() {}) // the batch is proposed at the end of the loop's turn
 	first.Want(":1001\r\n")
 	other.Want("+OK\r\n")

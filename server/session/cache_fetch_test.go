@@ -26,9 +26,9 @@ func lease(t *testing.T, c *servertest.Client, words ...string) (token string) {
 
 // hold prevents a shard's batches from being proposed until release is called.
 func (x *twoShards) hold(sh *node.Shard) (release func()) {
-	sh.Watches.Holding.Add(1)
+	holdBatches(sh)
 	return func() {
-		sh.Watches.Holding.Add(-1)
+		releaseBatches(sh)
 		sh.Node.Serving().Room()
 	}
 }

@@ -37,6 +37,8 @@ const (
 	sharedLoopMemory = 20 * time.Millisecond
 )
 
+func (h *Host) skipsFairness() bool { return h.Node.Internal().SkipsFairness() }
+
 // estimateWork returns the time of Apply for a call that reads or writes the given number of bytes.
 func (ls *loopShard) estimateWork(args [][]byte, bytes int) time.Duration {
 	perArgument := argumentWork
@@ -49,6 +51,9 @@ func (ls *loopShard) estimateWork(args [][]byte, bytes int) time.Duration {
 // takeShare admits a call to the shard's batches, or blocks the session until its turn. The caller must add held to a batch, or
 // pass it to returnShare.
 func (s *session) takeShare(ls *loopShard, cost fairness.Cost) (held time.Duration, st step) {
+	if s.host.skipsFairness() {
+		return 0, proceed
+	}
 	held, ok := ls.gate.Admit(&s.flow, cost, s.loop.now())
 	if !ok {
 		s.awaitShare(ls, cost)
@@ -144,6 +149,9 @@ func (s *session) awaitPreload(r *request, ls *loopShard, w *write) bool {
 	if !ls.gate.IsShared(now) || keys.AllWarm() || r.coldRounds > 0 || s.cold.refused {
 		return false
 	}
+	if s.host.skipsFairness() {
+		return false
+	}
 	isLarge := len(w.args) > keyspace.SmallFetch
 	isSampled := s.issued%preloadStride == 0 && s.flow.IsHeavy(now)
 	if !isLarge && !isSampled || len(w.args) > maxPreloadArgs {
@@ -183,7 +191,7 @@ func (s *session) hasLongPipeline() bool {
 // the session for the next one.
 func (s *session) turnIsOver() bool {
 	l := s.loop
-	if !s.flow.TurnIsOver(l.iteration) {
+	if !s.flow.TurnIsOver(l.iteration) || s.host.skipsFairness() {
 		return false
 	}
 	if isAlone := l.lastSender == s.id() && l.transport.Now().Sub(l.lastSenderSince) > sharedLoopMemory; isAlone {

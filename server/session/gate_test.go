@@ -30,7 +30,7 @@ func TestEveryPathReservesGrowth(t *testing.T) {
 		"WATCH":   "WATCH w\nMULTI\nCOPY big k REPLACE\nEXEC",
 		"aborted": "WATCH w\nMULTI\nCOPY big k REPLACE\nEXEC",
 	} {
-		sh.Watches.Holding.Add(1) // no batch is proposed
+		holdBatches(sh)
 		ts.dial().Send(servertest.Pipeline(pipeline))
 		servertest.Eventually(t, name+" has a permit", func() bool { _, permits := reserved(); return permits == 1 })
 		if growth, _ := reserved(); growth < 100000 {
@@ -39,7 +39,7 @@ func TestEveryPathReservesGrowth(t *testing.T) {
 		if name == "aborted" {
 			ts.onLoop(func() { ts.host.loops[0].shardState(sh).lane.queue[0].watcher.Dirty.Store(true) })
 		}
-		sh.Watches.Holding.Add(-1)
+		releaseBatches(sh)
 		sh.Node.Serving().Wake(sh)
 		servertest.Eventually(t, name+" has released its permit", func() bool { growth, permits := reserved(); return growth == 0 && permits == 0 })
 	}
@@ -51,11 +51,11 @@ func TestRetriedCallsPassTheGate(t *testing.T) {
 	x := startTwoShards(t, "io-threads 1")
 	sh, c := x.shards[0], x.dial()
 	refuse := func() {
-		sh.Watches.Holding.Add(1)
+		holdBatches(sh)
 		c.Send(servertest.Line("INCR b"))
 		x.awaitOpen(sh, 1)
 		x.step(sh, command.SlotsFreeze, "b")
-		sh.Watches.Holding.Add(-1)
+		releaseBatches(sh)
 		sh.Node.Serving().Room()
 		x.waits()
 	}
@@ -74,7 +74,9 @@ func TestRetriedCallsPassTheGate(t *testing.T) {
 // Pipelined reads and writes allocate per batch, not per command.
 func TestPipelinesDoNotAllocate(t *testing.T) {
 	const commands = 1000
-	c := start(t, "io-threads 1", "appendfsync no").dial()
+	ts := start(t, "io-threads 1", "appendfsync no")
+	ts.host.Node.Internal().SkipFairness()
+	c := ts.dial()
 	for _, test := range []struct {
 		command, reply string
 		maxAllocs      float64

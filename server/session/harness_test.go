@@ -107,3 +107,12 @@ func (ts *testServer) onLoop(fn func()) {
 	})
 	<-done
 }
+
+// holdBatches keeps the shard's batches from being proposed until releaseBatches. It turns fairness off, because a session that
+// happens to count as heavy would wait for a held batch.
+func holdBatches(sh *node.Shard) {
+	sh.Node.Internal().SkipFairness()
+	sh.Watches.Holding.Add(1)
+}
+
+func releaseBatches(sh *node.Shard) { sh.Watches.Holding.Add(-1) }

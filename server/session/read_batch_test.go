@@ -30,7 +30,7 @@ func startPipelineTest(t *testing.T) *pipelineTest {
 // send sends commands while no batch is proposed, and returns the calls that have joined the open batch when the session stops.
 func (x *pipelineTest) send(commands []string) (calls []engine.Call) {
 	sh := x.host.Node.Sole()
-	sh.Watches.Holding.Add(1)
+	holdBatches(sh)
 	var before uint64
 	onLoop(x.testServer, func(s *session) { before = s.commandCount })
 	x.client.Send(servertest.Pipeline(strings.Join(commands, "\n")))
@@ -43,7 +43,7 @@ func (x *pipelineTest) send(commands []string) (calls []engine.Call) {
 		})
 		return stopped
 	})
-	sh.Watches.Holding.Add(-1)
+	releaseBatches(sh)
 	sh.Node.Serving().Room()
 	x.onLoop(func() {})
 	return calls
@@ -230,7 +230,7 @@ func TestExpiryInABatchVoidsNoLease(t *testing.T) {
 	x := startPipelineTest(t)
 	sh := x.host.Node.Sole()
 	x.client.Must("SET k old PX 3600000", "+OK\r\n")
-	sh.Watches.Holding.Add(1)
+	holdBatches(sh)
 	x.sendHeld("DEL k", "CACHE.FETCH k", "SET a 1")
 	x.onLoop(func() { // as another client's read of the expired key would
 		l := x.host.loops[0]
@@ -238,7 +238,7 @@ func TestExpiryInABatchVoidsNoLease(t *testing.T) {
 		b.commands.AddWrite(x.host.expireRow, 0, expireArgs([]int{1}, servertest.Args("GET", "k")))
 		b.pending = append(b.pending, pendingReply{call: call{session: l.discard, slot: noSlot, entry: x.host.expireEntry}})
 	})
-	sh.Watches.Holding.Add(-1)
+	releaseBatches(sh)
 	x.onLoop(func() {})
 	x.client.Want(":1\r\n")
 	token := tokenOf(x.client.Reply())
@@ -276,7 +276,7 @@ func TestFetchInARepeatedBatchGetsItsLease(t *testing.T) {
 	t.Parallel()
 	x := startPipelineTest(t)
 	sh := x.host.Node.Sole()
-	sh.Watches.Holding.Add(1)
+	holdBatches(sh)
 	x.sendHeld("SET a 1")
 	var write *batch
 	onLoop(x.testServer, func(s *session) {
@@ -286,7 +286,7 @@ func TestFetchInARepeatedBatchGetsItsLease(t *testing.T) {
 	x.sendHeld("CACHE.FETCH k", "LCS a a")
 	onLoop(x.testServer, func(s *session) {
 		s.loop.shardState(sh).propose(write)
-		sh.Watches.Holding.Add(-1)
+		releaseBatches(sh)
 	})
 	x.client.Want("+OK\r\n")
 	if reply := x.client.Reply(); tokenOf(reply) == "0" {
@@ -300,7 +300,7 @@ func TestWaitBehindALostCallCountsNoDisk(t *testing.T) {
 	x := startPipelineTest(t)
 	sh := x.host.Node.Sole()
 	for _, c := range []struct{ failure, want string }{{"WRONGTYPE", "*2\r\n:1\r\n:0\r\n"}, {"INDETERMINATE", "*2\r\n:0\r\n:0\r\n"}} {
-		sh.Watches.Holding.Add(1)
+		holdBatches(sh)
 		x.sendHeld("SET a 1")
 		onLoop(x.testServer, func(s *session) {
 			// This server has no WAITAOF, so another entry stands in.
@@ -309,7 +309,7 @@ func TestWaitBehindALostCallCountsNoDisk(t *testing.T) {
 				t.Error("WAITAOF 1 0 is not queued behind the write")
 			}
 			s.noteFailure(c.failure)
-			sh.Watches.Holding.Add(-1)
+			releaseBatches(sh)
 		})
 		x.client.Want("+OK\r\n")
 		x.client.Want(c.want)

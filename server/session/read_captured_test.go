@@ -52,11 +52,11 @@ func (x *pipelineTest) occupyWorkers() (release func()) {
 func (x *pipelineTest) sendWithSlowDisk(commands ...string) *sharedFetch {
 	sh, fetch := x.host.Node.Sole(), &sharedFetch{done: make(chan struct{})}
 	fetch.readers.Add(1)
-	sh.Watches.Holding.Add(1)
+	holdBatches(sh)
 	x.sendHeld(commands...)
 	x.onLoop(func() {
 		x.host.loops[0].shardState(sh).open.pending[1].read.fetch = fetch
-		sh.Watches.Holding.Add(-1)
+		releaseBatches(sh)
 	})
 	return fetch
 }
@@ -179,7 +179,7 @@ func TestCapturedFetchReservesItsLease(t *testing.T) {
 	leases := sh.Leases
 	x.client.Do("SET", "long", strings.Repeat("v", collection.LargeString+1))
 	x.client.Must("SET stale old PX 3600000", "+OK\r\n")
-	sh.Watches.Holding.Add(1)
+	holdBatches(sh)
 	x.sendHeld("SET a 1", "CACHE.FETCH long", "CACHE.FETCH stale NOT old", "CACHE.FETCH stale NOT old", "CACHE.FETCH voided", "DEL voided")
 	x.onLoop(func() {
 		b := x.host.loops[0].shardState(sh).open
@@ -187,7 +187,7 @@ func TestCapturedFetchReservesItsLease(t *testing.T) {
 			sh.Engine.ReserveView()
 			b.commands.Calls()[i].View, b.pending[i].read.view = engine.ViewAlways, engine.ViewAlways
 		}
-		sh.Watches.Holding.Add(-1)
+		releaseBatches(sh)
 	})
 	x.client.Want("+OK\r\n")
 	hit, first, second, voided := tokenOf(x.client.Reply()), tokenOf(x.client.Reply()), tokenOf(x.client.Reply()), tokenOf(x.client.Reply())

@@ -16,11 +16,11 @@ func TestReadsSucceedWhileTheBudgetOfViewsIsExhausted(t *testing.T) {
 	commands := []string{"SET k v", "KEYS *", "DEL k"}
 	replies := []string{"+OK\r\n", "*1\r\n$1\r\nk\r\n", ":1\r\n"}
 
-	sh.Watches.Holding.Add(1)
+	holdBatches(sh)
 	x.sendHeld(commands...)
 	budget.Charge(usage) // after the reservation
 	servertest.Eventually(t, "the budget is exhausted", budget.IsExhausted)
-	x.onLoop(func() { sh.Watches.Holding.Add(-1) })
+	x.onLoop(func() { releaseBatches(sh) })
 	x.want(replies...)
 
 	if calls := x.send(commands); len(calls) != 1 {

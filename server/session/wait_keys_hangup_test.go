@@ -59,7 +59,7 @@ func TestBatchedReadsAreLimitedBySize(t *testing.T) {
 	c.Do("SET", "a", value)
 	c.Do("SET", "n", "0")
 	sh := ts.host.Node.Sole()
-	sh.Watches.Holding.Add(1) // no batch is proposed
+	holdBatches(sh)
 	const gets = 50
 	c.Send(servertest.Line("INCR n") + strings.Repeat(servertest.Line("GET a"), gets) + servertest.Line("GET n"))
 	batched := uint64(0)
@@ -74,7 +74,7 @@ func TestBatchedReadsAreLimitedBySize(t *testing.T) {
 	if limit := uint64(1 + minCallsToMeasureReads + maxBatchedReadBytes>>20); batched > limit {
 		t.Errorf("%d calls are in the batch, want at most %d", batched, limit)
 	}
-	sh.Watches.Holding.Add(-1)
+	releaseBatches(sh)
 	c.Want(":1\r\n")
 	for range gets {
 		c.Want(servertest.Bulk(value))

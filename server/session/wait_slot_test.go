@@ -200,10 +200,10 @@ func TestCommandsInFlightAreRetriedAfterThaw(t *testing.T) {
 // holdCommands sends commands that stay in a shard's open batch until release.
 func (x *twoShards) holdCommands(c *servertest.Client, sh *node.Shard) (release func()) {
 	x.t.Helper()
-	sh.Watches.Holding.Add(1)
+	holdBatches(sh)
 	c.Send(servertest.Pipeline("INCR b\nGET b\nMULTI\nINCR b\nGET b\nEXEC\nSET b 9"))
 	x.awaitOpen(sh, 4)
-	return func() { sh.Watches.Holding.Add(-1) }
+	return func() { releaseBatches(sh) }
 }
 
 // awaitOpen waits until a loop's open batch for the shard has the given number of calls.
@@ -227,18 +227,18 @@ func TestRejectedScriptsAreRetriedInAnotherBatch(t *testing.T) {
 	const incr = "EVAL return(redis.call('incr',KEYS[1])) 1 "
 	other.Must(incr+"c", ":1\r\n") // a new script would have a batch to itself
 	release := func() {
-		sh.Watches.Holding.Add(-1)
+		releaseBatches(sh)
 		sh.Node.Serving().Room()
 	}
 
-	sh.Watches.Holding.Add(1)
+	holdBatches(sh)
 	refused.Send(servertest.Pipeline(incr + "b\n" + incr + "b"))
 	x.awaitOpen(sh, 2)
 	x.step(sh, command.SlotsFreeze, "b")
 	release()
 	x.waits()
 
-	sh.Watches.Holding.Add(1)
+	holdBatches(sh)
 	other.Send(servertest.Pipeline(incr + "c"))
 	x.awaitOpen(sh, 1)
 	x.step(sh, command.SlotsThaw, "b")

@@ -83,7 +83,7 @@ func startServer(t *testing.T) *testServer {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), redistest.Timeout)
 	defer cancel()
-	srv, err := server.StartWith(ctx, c, slog.New(slog.DiscardHandler), server.Options{OneOfMany: true})
+	srv, err := server.StartWith(ctx, c, slog.New(slog.DiscardHandler), server.Options{OneOfMany: true, SkipFairness: true})
 	if err != nil {
 		t.Fatal(err)
 	}

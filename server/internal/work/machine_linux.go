@@ -26,3 +26,6 @@ func cpuQuota() float64 {
 	}
 	return 0
 }
+
+// yieldThread lets the kernel run other threads that wait for this CPU.
+func yieldThread() { _, _, _ = unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) }

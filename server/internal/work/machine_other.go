@@ -7,3 +7,5 @@ import "time"
 func threadTime() (thread int, used time.Duration) { return 0, 0 }
 
 func cpuQuota() float64 { return 0 }
+
+func yieldThread() {}

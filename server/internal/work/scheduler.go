@@ -28,6 +28,7 @@ type Scheduler struct {
 	entries      atomic.Uint64      // log entries applied
 	upkeep       atomic.Int64       // see clientLoad.Upkeep
 	awaitedUntil atomic.Int64       // the uptime until which clientLoad.Awaited is set
+	keepCPUUntil atomic.Int64       // see yieldCPU
 	sample       atomic.Pointer[shareSample]
 	budget       atomic.Pointer[cpuBudget]
 	kinds        [Kinds]counters
@@ -35,9 +36,10 @@ type Scheduler struct {
 
 // machine is what a Scheduler uses of the operating system. The zero value uses nothing.
 type machine struct {
-	yielder    *netYielder
-	threadTime func() (thread int, used time.Duration) // or nil
-	quota      float64                                 // in CPUs; 0 if there is none
+	yielder     *netYielder
+	threadTime  func() (thread int, used time.Duration) // or nil
+	yieldThread func()                                  // or nil
+	quota       float64                                 // in CPUs; 0 if there is none
 }
 
 // NewScheduler returns a scheduler that does not depend on the machine until Open is called.
@@ -52,7 +54,7 @@ func NewScheduler(node Node) *Scheduler {
 func (s *Scheduler) Open(simulated bool) {
 	m := &machine{yielder: newNetYielder()}
 	if !simulated {
-		m.threadTime, m.quota = threadTime, cpuQuota()
+		m.threadTime, m.yieldThread, m.quota = threadTime, yieldThread, cpuQuota()
 	}
 	s.machine.Store(m)
 }

@@ -64,6 +64,9 @@ func (t *Task) StepWith(bytes int, u Urgency) {
 	default:
 		sleep = s.charge(share, p.priority, now, cost)
 	}
+	if sleep == 0 && !share.idle {
+		s.yieldCPU(now)
+	}
 	s.pause(t.kind, sleep)
 	t.beginSlice(now + sleep)
 }

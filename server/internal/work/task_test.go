@@ -196,3 +196,25 @@ func TestNetYielderReturns(t *testing.T) {
 	}
 	y.yield() // a task may outlive the node's files
 }
+
+func TestTasksYieldTheCPUOnlyBesideClients(t *testing.T) {
+	simulate(t, func(t *testing.T, s *Scheduler, _ *fakeNode) {
+		yields := 0
+		s.machine.Store(&machine{yieldThread: func() { yields++ }})
+		runTasks(s, Checkpoint, 1, Urgent, func() {})
+		idle := yields
+		runTasks(s, Checkpoint, 1, Urgent, s.NoteEntry)
+		if idle != 0 || yields < 1000 {
+			t.Errorf("got %d yields without clients and %d beside them, want none and one per millisecond", idle, yields)
+		}
+	})
+}
+
+func TestTasksYieldLittleToBusyProcesses(t *testing.T) {
+	simulate(t, func(t *testing.T, s *Scheduler, _ *fakeNode) {
+		s.machine.Store(&machine{yieldThread: func() { time.Sleep(2 * slowYield) }})
+		if used := runTasks(s, Checkpoint, 1, Urgent, s.NoteEntry); used < 0.85 {
+			t.Errorf("the task has used %.2f CPUs, want at least 0.85", used)
+		}
+	})
+}

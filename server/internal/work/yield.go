@@ -6,7 +6,28 @@ import (
 	"runtime"
 	"sync/atomic"
 	"syscall"
+	"time"
 )
+
+const (
+	// A yield of the CPU that takes slowYield has probably given a whole time slice to another process.
+	slowYield = 2 * time.Millisecond
+	// slowYieldBackoff is the time without such yields after a slow one, as a multiple of its duration.
+	slowYieldBackoff = 8
+)
+
+// yieldCPU lets other threads use the task's CPU. The kernel may queue an event loop or the end of a sync behind the task's
+// thread, whose time slice lasts for milliseconds.
+func (s *Scheduler) yieldCPU(now time.Duration) {
+	yield := s.machine.Load().yieldThread
+	if yield == nil || int64(now) < s.keepCPUUntil.Load() {
+		return
+	}
+	yield()
+	if took := s.node.Uptime() - now; took >= slowYield {
+		s.keepCPUUntil.Store(int64(now + took + slowYieldBackoff*min(took, maxCPUSleep)))
+	}
+}
 
 // netYielder lets background work yield to clients without sleeping. runtime.Gosched is not enough: the goroutine stays
 // runnable, and a Go scheduler with runnable goroutines polls the sockets only every 10 ms. A sleep lasts at least a

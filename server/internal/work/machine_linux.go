@@ -29,3 +29,12 @@ func cpuQuota() float64 {
 
 // yieldThread lets the kernel run other threads that wait for this CPU.
 func yieldThread() { _, _, _ = unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) }
+
+// processTime returns the CPU time that the process has used, or 0 if it is unknown.
+func processTime() time.Duration {
+	var t unix.Timespec
+	if unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &t) != nil {
+		return 0
+	}
+	return time.Duration(t.Nano())
+}

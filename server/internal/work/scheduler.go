@@ -71,6 +71,14 @@ func (m *machine) capacity() float64 {
 	return min(count, max(m.quota, 0.5))
 }
 
+// quotaTime returns the time in which the quota grants the CPU time that the process has used. It is 0 without a quota.
+func (m *machine) quotaTime() time.Duration {
+	if m.quota == 0 {
+		return 0
+	}
+	return time.Duration(float64(processTime()) / m.quota)
+}
+
 // NoteResponse records the time that an event loop has taken to answer a request. Responses that tasks delay throttle the tasks.
 func (s *Scheduler) NoteResponse(loop int, took time.Duration) {
 	s.responses[loop%len(s.responses)][latencyBucket(took)].Add(1)
@@ -102,6 +110,7 @@ type shareSample struct {
 	responses latencies
 	entries   uint64
 	upkeep    time.Duration
+	quotaTime time.Duration // see machine.quotaTime
 }
 
 // share returns the current share, which it first updates if that is due.
@@ -111,6 +120,7 @@ func (s *Scheduler) share(now time.Duration) cpuShare {
 		return last.share
 	}
 	next := &shareSample{share: idleShare(), at: now, entries: s.entries.Load(), upkeep: time.Duration(s.upkeep.Load())}
+	next.quotaTime = s.machine.Load().quotaTime()
 	for loop := range s.responses {
 		for i := range next.responses {
 			next.responses[i] += s.responses[loop][i].Load()
@@ -118,12 +128,13 @@ func (s *Scheduler) share(now time.Duration) cpuShare {
 	}
 	if last != nil {
 		load := clientLoad{
-			Elapsed:  now - last.at,
-			Entries:  next.entries - last.entries,
-			Upkeep:   next.upkeep - last.upkeep,
-			Moving:   s.node.IsMoving(),
-			Awaited:  now < time.Duration(s.awaitedUntil.Load()),
-			HasQuota: s.machine.Load().quota > 0,
+			Elapsed:   now - last.at,
+			Entries:   next.entries - last.entries,
+			Upkeep:    next.upkeep - last.upkeep,
+			Moving:    s.node.IsMoving(),
+			Awaited:   now < time.Duration(s.awaitedUntil.Load()),
+			HasQuota:  s.machine.Load().quota > 0,
+			QuotaUsed: next.quotaTime - last.quotaTime,
 		}
 		load.Responses, load.Tail = next.responses.since(&last.responses)
 		next.share = last.share.next(load)

@@ -1,6 +1,7 @@
 package work
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -36,6 +37,9 @@ const (
 	// Nor do they show the pauses that a CPU quota causes. From quotaRate requests per second, tasks leave part of the quota unused.
 	quotaRate     = 40
 	quotaCPUShare = 0.6
+	// While the whole process uses more than maxQuotaUse of it, their limit falls to as little as minQuotaShare, despite higher floors.
+	maxQuotaUse   = 0.85
+	minQuotaShare = 0.15
 	// The share restarts from initialCPUShare when such a load begins, and after staleCPUShare without an update. Up to
 	// that share, slow responses raise the baseline.
 	initialCPUShare = 0.1
@@ -64,6 +68,7 @@ type clientLoad struct {
 	Moving    bool          // slots or replicas are moving between nodes
 	Awaited   bool          // an operator waits for background work
 	HasQuota  bool          // the kernel pauses the process when it has used its CPU quota
+	QuotaUsed time.Duration // equals Elapsed if the process has used all of it
 }
 
 // isHigh reports whether the load may suffer delays that the response times do not show.
@@ -77,12 +82,13 @@ func (l clientLoad) isHigh() bool {
 
 // cpuShare is the share of the CPUs that background work may use. Start with idleShare.
 type cpuShare struct {
-	fraction float64 // 1 means unlimited
-	idle     bool    // unlimited, and the last interval had no clients; the entries of a move do not count
-	moving   bool
-	smooth   bool              // upkeep gets its allowance instead of the share
-	upkeep   float64           // moving average of the CPUs that upkeep has used
-	baseline governor.Baseline // of clientLoad.Tail
+	fraction   float64 // 1 means unlimited
+	idle       bool    // unlimited, and the last interval had no clients; the entries of a move do not count
+	moving     bool
+	smooth     bool              // upkeep gets its allowance instead of the share
+	upkeep     float64           // moving average of the CPUs that upkeep has used
+	quotaLimit float64           // limits the share and the floors; 0 if no quota does
+	baseline   governor.Baseline // of clientLoad.Tail
 }
 
 // idleShare returns the share of a node without clients.
@@ -93,9 +99,7 @@ func (s cpuShare) next(load clientLoad) cpuShare {
 	fraction, intervals, ceiling := s.fraction, float64(load.Elapsed)/float64(shareInterval), 1.0
 	s.upkeep += (float64(load.Upkeep)/float64(max(load.Elapsed, 1)) - s.upkeep) * min(float64(load.Elapsed)/float64(upkeepMemory), 1)
 	s.smooth = load.isHigh() && !load.Awaited
-	if load.HasQuota && float64(load.Responses) >= quotaRate*load.Elapsed.Seconds() {
-		ceiling = quotaCPUShare
-	}
+	s.quotaLimit = nextQuotaLimit(s.quotaLimit, load)
 	if load.isHigh() {
 		// The intervals in which no task has updated the share do not show that the clients tolerate it.
 		if ceiling = loadedCPUShare; fraction > ceiling || load.Elapsed > staleCPUShare {
@@ -110,9 +114,18 @@ func (s cpuShare) next(load clientLoad) cpuShare {
 	} else {
 		fraction *= math.Pow(cpuGrowthFactor, intervals)
 	}
-	s.fraction = max(min(fraction, ceiling), minCPUShare)
+	s.fraction = max(min(fraction, ceiling, cmp.Or(s.quotaLimit, 1)), minCPUShare)
 	s.idle, s.moving = s.fraction == 1 && load.Responses == 0 && (load.Entries == 0 || load.Moving), load.Moving
 	return s
+}
+
+// nextQuotaLimit returns cpuShare.quotaLimit after an interval. It moves by half of the unused or excess part of the quota.
+func nextQuotaLimit(limit float64, load clientLoad) float64 {
+	if !load.HasQuota || float64(load.Responses) < quotaRate*load.Elapsed.Seconds() {
+		return 0
+	}
+	unused := maxQuotaUse - float64(load.QuotaUsed)/float64(max(load.Elapsed, 1))
+	return min(max(limit+unused/2, minQuotaShare), quotaCPUShare)
 }
 
 // unlimited reports whether background work need not sleep.
@@ -160,6 +173,9 @@ func (b *cpuBudget) charge(s cpuShare, p priority, now, work time.Duration, cpus
 		floor = movingUpkeepFloor
 	} else if p == upkeep && s.smooth {
 		floor, shareUntil = max(minUpkeepShare, upkeepHeadroom*s.upkeep/cpus), math.MaxInt64
+	}
+	if p != upkeep && s.quotaLimit > 0 {
+		floor = min(floor, s.quotaLimit)
 	}
 	extend(&b.floorUntil[p], floor)
 	if sleep := min(shareUntil, b.floorUntil[p]) - now; sleep >= minCPUSleep {

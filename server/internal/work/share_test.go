@@ -230,3 +230,25 @@ func TestClientsDelaySteersAwaitedUpkeep(t *testing.T) {
 		}
 	}
 }
+
+func TestTasksLeavePartOfAQuotaBesideTheClientsUse(t *testing.T) {
+	const slice = 500 * time.Microsecond
+	for clients, want := range map[float64]float64{0.1: quotaCPUShare, 0.55: maxQuotaUse - 0.55, 0.9: minQuotaShare} {
+		var budget cpuBudget
+		var now time.Duration
+		share, used := idleShare(), 0.0
+		for range 40 {
+			start, slices := now, 0
+			for ; now-start < shareInterval; slices++ {
+				now += slice
+				now += budget.charge(share, reading, now, slice, 1)
+			}
+			elapsed := float64(now - start)
+			used = float64(slices) * float64(slice) / elapsed
+			share = share.next(clientLoad{Elapsed: now - start, Responses: 10, HasQuota: true, QuotaUsed: time.Duration((clients + used) * elapsed)})
+		}
+		if used < want-0.03 || used > want+0.03 {
+			t.Errorf("beside clients that use %.2f of the quota, a scan uses %.2f, want %.2f", clients, used, want)
+		}
+	}
+}

@@ -39,6 +39,7 @@ type Checkpoint struct {
 
 const (
 	walkStep   = 256 // entries copied per step under the shared lock
+	writeStep  = 32  // entries compressed and written between two pauses
 	settleStep = 256 // entries marked clean, or dirty again, per step under the exclusive lock
 )
 
@@ -161,7 +162,7 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 		if err != nil {
 			return err
 		}
-		if err := batch.write(out, deletions); err != nil {
+		if err := batch.write(out, deletions, c.pause); err != nil {
 			return err
 		}
 		for i := range batch.list {
@@ -269,7 +270,7 @@ func (r *recordBatch) add(x front.Record) {
 }
 
 // write passes the batch's records and deletions to a store checkpoint, merged with the deletions of nodes.
-func (r *recordBatch) write(out *store.Checkpoint, deletions *nodeDeletions) error {
+func (r *recordBatch) write(out *store.Checkpoint, deletions *nodeDeletions, pause func()) error {
 	values, err := r.findValues(out)
 	if err != nil {
 		return err
@@ -285,6 +286,9 @@ func (r *recordBatch) write(out *store.Checkpoint, deletions *nodeDeletions) err
 		}
 		if err := r.writeRecord(out, x, stored); err != nil {
 			return err
+		}
+		if i%writeStep == writeStep-1 {
+			pause()
 		}
 	}
 	return nil

@@ -114,14 +114,20 @@ func (ks *Keyspace) prefetchMisses(list []miss) {
 }
 
 // CollectCold adds the cold keys among keys to a set, and likewise their cold notes. The caller holds the shared lock.
-func (ks *Keyspace) CollectCold(set *ColdSet, keys []Key) {
+func (ks *Keyspace) CollectCold(set *ColdSet, keys []Key) { ks.collectCold(set, keys, false) }
+
+func (ks *Keyspace) collectCold(set *ColdSet, keys []Key, headsSuffice bool) {
 	for _, k := range keys {
 		slot, hash := Slot(k.Key), ks.hash(k.Key)
 		for i, sp := range [...]*front.Space{ks.mu.dbs[k.DB], ks.mu.dbs[notesDB(k.DB)]} {
 			if i > 0 && sp.SlotLen(slot) == 0 { // the common case: the slot has no notes
 				break
 			}
-			if l := ks.front.Find(sp, slot, hash, k.Key); !l.Known() && !l.Final() {
+			switch l := ks.front.Find(sp, slot, hash, k.Key); {
+			case l.Known() || l.Final():
+			case headsSuffice && i == 0 && k.DB < Databases: // notes are loaded whole
+				ks.addColdHeadLocked(set, &l)
+			default:
 				ks.addColdLocked(set, &l)
 			}
 		}

@@ -116,23 +116,17 @@ func (ks *Keyspace) findStubLocked(l *front.Loc) (s stub, ok bool) {
 
 // CollectColdHeads is CollectCold for commands that do not need the values of the keys.
 func (ks *Keyspace) CollectColdHeads(set *ColdSet, keys []Key) {
-	from := set.Len()
-	ks.CollectCold(set, keys)
-	if set.Len() == from || !ks.store.HasValueFiles() {
+	ks.collectCold(set, keys, ks.store.HasValueFiles())
+}
+
+// addColdHeadLocked is addColdLocked for the head of a key, unless the key has a stub.
+func (ks *Keyspace) addColdHeadLocked(set *ColdSet, l *front.Loc) {
+	if _, ok := ks.findStubLocked(l); ok {
 		return
 	}
-	kept := set.entries[:from]
-	for _, e := range set.entries[from:] {
-		if slices.Contains(ks.mu.dbs[:Databases], e.space) { // notes are loaded whole
-			l := ks.front.Find(e.space, e.slot, e.hash, e.key)
-			if _, ok := ks.findStubLocked(&l); ok {
-				continue
-			}
-			e.headOnly, e.wholeSlot = true, false
-		}
-		kept = append(kept, e)
-	}
-	set.entries = kept
+	ks.addColdLocked(set, l)
+	e := &set.entries[set.Len()-1]
+	e.headOnly, e.wholeSlot = true, false
 }
 
 // PrefetchHeads is PrefetchForLog for commands that do not need the values of the keys.

@@ -30,6 +30,9 @@ const (
 	// A heavy session checks one write in preloadStride for cold keys, because that takes the shard's lock. It is a prime, so that a
 	// pipeline with a pattern has all its commands checked.
 	preloadStride = 7
+	// A checked write with cold keys outweighs coldSampleScore without. The writes that follow a preload have none.
+	coldSampleScore = 8
+	maxColdScore    = 8 * coldSampleScore
 	// minPreloadCommands is the number of later commands that must share the wait for a small write's keys.
 	minPreloadCommands = 16
 
@@ -162,13 +165,25 @@ func (s *session) awaitPreload(r *request, ls *loopShard, w *write) bool {
 	ls.reader.CollectCold(&ls.cold, w.row, r.db, w.args)
 	s.loop.endRead()
 	found := ls.cold.Len() - before
-	if found == 0 || found <= keyspace.SmallFetch && !s.hasLongPipeline() {
+	isOftenCold := s.cold.noteSample(found > 0)
+	if found <= keyspace.SmallFetch && !(isOftenCold && s.hasLongPipeline()) {
 		ls.cold.Truncate(before)
 		return false
 	}
 	ls.cold.Truncate(before + min(found, maxCommandWindows*keys.FetchWindow()))
 	s.cold.forWrites = s.awaitCollected(r, ls, before)
 	return s.cold.forWrites
+}
+
+// noteSample records whether a write has cold keys, and reports whether that is true of this write and of many recent ones.
+// A few cold keys, such as the filter's false positives among new keys, are loaded while their entry is synced.
+func (c *coldState) noteSample(isCold bool) bool {
+	if !isCold {
+		c.score = max(c.score-1, 0)
+		return false
+	}
+	c.score = min(c.score+coldSampleScore, maxColdScore)
+	return c.score > 2*coldSampleScore
 }
 
 // hasLongPipeline reports whether collectColdAhead would reach minPreloadCommands further commands.

@@ -50,6 +50,7 @@ type coldState struct {
 	skipped bool          // a read has been refused, so all later writes are too
 	// forWrites is set if the latest wait is that of awaitPreload.
 	forWrites bool
+	score     int // see noteSample
 	// callsBeforeWrite is the number of calls that had been issued when the latest write was admitted.
 	callsBeforeWrite uint64
 	// withoutLookAhead is the number of further waits during which the session does not look ahead. Unreadable keys stay cold,

@@ -13,8 +13,8 @@ const (
 
 	// A flow is a loader for loaderMemory after it has sent loaderBurst of work without running out of input. Beside a loader, the
 	// other flows' bursts of up to shortBurst count as light requests.
-	loaderBurst  = 2 * sharedWindow
-	shortBurst   = sharedWindow / 2
+	loaderBurst  = 4 * sharedWindow
+	shortBurst   = sharedWindow
 	loaderMemory = 100 * time.Millisecond
 
 	// A call counts with at most 4 times the average time plus outlierMargin, because its thread may have lost the CPU.

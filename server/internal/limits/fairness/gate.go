@@ -14,7 +14,8 @@ const (
 	// health checks cost a loader nothing.
 	lightMemory = 20 * time.Millisecond
 	// sharedWindow is the window beside light flows. Where commits are slow, it is half the time of a commit.
-	sharedWindow = time.Millisecond
+	// Parsing and logging the calls take about as long again.
+	sharedWindow = 500 * time.Microsecond
 	// throttledWindow, plus the time of two commits, is the window under a rate limit without light flows.
 	throttledWindow = 8 * time.Millisecond
 	maxCommitTime   = 50 * time.Millisecond

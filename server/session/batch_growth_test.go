@@ -2,7 +2,10 @@ package session
 
 import (
 	"testing"
+	"time"
 
+	"github.com/larder-db/larder/server/internal/limits/fairness"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -41,6 +44,38 @@ func TestMemoryGrowthIsAdmittedInOrder(t *testing.T) {
 	other.Want("+OK\r\n")
 	large.Want(":2\r\n")
 	small.Want("-WRONGTYPE Operation against a key holding the wrong kind of value\r\n")
+}
+
+// A command that has waited for memory does not wait for its share again. Light clients would take its turn each time.
+func TestHeavyWriteKeepsItsTurnForMemory(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "io-threads 1")
+	c := ts.dial()
+	c.Must("RPUSH l 1 2", ":2\r\n")
+	var ls *loopShard
+	onLoop(ts, func(s *session) {
+		ls = s.loop.shardState(ts.host.Node.Sole())
+		ls.growthStalled = true
+		for range 100 {
+			s.flow.Observe(time.Second)
+		}
+	})
+	c.Send(servertest.Line("SORT l GET k* STORE d"))
+	servertest.Eventually(t, "the command waits for memory", func() (waits bool) {
+		ts.onLoop(func() { waits = len(ls.stalled) == 1 })
+		return waits
+	})
+	onLoop(ts, func(s *session) {
+		now := node.Monotonic()
+		ls.gate.NoteLight(now + time.Hour)
+		window, _ := ls.gate.Admit(new(fairness.Flow), fairness.Cost{Work: time.Second}, now)
+		defer ls.returnShare(window)
+		ls.wakeStalled()
+		if k := s.waits.kind; k != nil {
+			t.Errorf("the command waits for %q, want it in a batch", k.name)
+		}
+	})
+	c.Want(":2\r\n")
 }
 
 // Memory growth is attributed to the script that caused it, regardless of the other commands in the batch.

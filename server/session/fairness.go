@@ -65,6 +65,18 @@ func (s *session) takeShare(ls *loopShard, cost fairness.Cost) (held time.Durati
 	return held, proceed
 }
 
+// takeWriteShare is takeShare for a write. One that has waited for memory passes, because light clients would take that memory
+// during each further wait.
+func (s *session) takeWriteShare(r *request, ls *loopShard, w *write) (held time.Duration, st step) {
+	if r.awaitedGrowth {
+		return 0, proceed
+	}
+	if s.awaitPreload(r, ls, w) {
+		return 0, retry
+	}
+	return s.takeShare(ls, fairness.Cost{Work: ls.estimateWork(w.args, w.size), Charge: engine.ApplyCost(1, w.size)})
+}
+
 // takeReadShare is takeShare for a read.
 func (s *session) takeReadShare(ls *loopShard, args [][]byte) (held time.Duration, st step) {
 	return s.takeShare(ls, fairness.Cost{Work: ls.estimateWork(args, 0)})

@@ -5,12 +5,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
-	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -333,10 +331,7 @@ func (s *session) admitWrite(r *request, ls *loopShard, w *write) (permit, step)
 		row, db, args := w.row, r.db, resp.CloneArgs(w.args)
 		return permit{}, s.loadAndRetry(r, sh, func() error { return sh.Engine.CheckReadable(row, db, args) })
 	}
-	if s.awaitPreload(r, ls, w) {
-		return permit{}, retry
-	}
-	held, st := s.takeShare(ls, fairness.Cost{Work: ls.estimateWork(w.args, w.size), Charge: engine.ApplyCost(1, w.size)})
+	held, st := s.takeWriteShare(r, ls, w)
 	if st != proceed {
 		return permit{}, st
 	}
@@ -345,6 +340,7 @@ func (s *session) admitWrite(r *request, ls *loopShard, w *write) (permit, step)
 		return p, proceed
 	}
 	ls.returnShare(held)
+	r.awaitedGrowth = true
 	return permit{}, s.awaitBatchRoom(ls)
 }
 

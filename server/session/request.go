@@ -114,6 +114,7 @@ type retries struct {
 	stepsToWrite  int64          // steps that the script took on a worker before it attempted a write
 	coldRounds    uint8          // waits for cold keys
 	expiryRounds  uint8          // deletions of the expired key of a CACHE.FETCH
+	awaitedGrowth bool           // the write has had its share, and then waited for memory
 	counted       bool           // it is included in the request rate of a shard
 	foundDue      bool           // a worker has met an expired key
 	expiryApplied bool           // the read has waited for the deletion of expired keys

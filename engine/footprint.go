@@ -1,6 +1,9 @@
 package engine
 
 import (
+	"bytes"
+	"slices"
+
 	"github.com/zeebo/xxh3"
 
 	"github.com/larder-db/larder/engine/command"
@@ -96,14 +99,14 @@ func (d *keyFinder) completeKeys(cmd *command.Command, args [][]byte) (keys []ke
 // in Batch.Footprint, a command without keys covers all keys: it may change the slots, the clock or the functions.
 func EntryFootprint(entry []byte) (f Footprint) {
 	h, rest, err := DecodeHeader(entry)
-	f.All = err != nil || h.followed
+	f.All = err != nil || h.followed || h.Correction != 0
 	var d keyFinder
 	for len(rest) > 0 && !f.All {
 		if _, d.args, rest, err = NextCommand(rest, d.args[:0]); err != nil {
 			return Footprint{All: true}
 		}
 		cmd := command.Lookup(d.args[0])
-		if cmd == nil || !cmd.Resolve(d.args).NamesAll(d.args) || len(f.Cells) > maxCells {
+		if cmd == nil || !usesOnlyNamedKeys(cmd.Resolve(d.args), d.args) || len(f.Cells) > maxCells {
 			return Footprint{All: true}
 		}
 		d.keys = d.add(d.keys[:0], cmd, 0, d.args)
@@ -113,4 +116,10 @@ func EntryFootprint(entry []byte) (f Footprint) {
 		f.All = len(d.keys) == 0
 	}
 	return f
+}
+
+// usesOnlyNamedKeys is Command.NamesAll, but also accepts a SORT without patterns.
+func usesOnlyNamedKeys(cmd *command.Command, args [][]byte) bool {
+	isPattern := func(arg []byte) bool { return bytes.IndexByte(arg, '*') >= 0 }
+	return cmd.NamesAll(args) || cmd.HasKeyPatterns() && !slices.ContainsFunc(args, isPattern)
 }

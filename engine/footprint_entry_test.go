@@ -19,7 +19,8 @@ func TestEntryFootprint(t *testing.T) {
 		"SWAPDB 0 1":             "*",
 		"EVAL return 1 a":        "*",
 		"FUNCTION FLUSH":         "*",
-		"SORT a STORE b":         "*",
+		"SORT a STORE b":         "a b",
+		"SORT a BY w* STORE b":   "*",
 		"LARDER.SLOTS 1 2 3 4 5": "*",
 	} {
 		var b Batch
@@ -32,5 +33,13 @@ func TestEntryFootprint(t *testing.T) {
 		if got.All != (keys == "*") || !got.All && missing {
 			t.Errorf("%s: footprint %+v, want %s", commands, got, keys)
 		}
+	}
+}
+
+func TestClockCorrectionAffectsAllKeys(t *testing.T) {
+	var b Batch
+	b.AddWrite(command.Lookup([]byte("DEL")), 0, bytes.Fields([]byte("DEL a")))
+	if got := EntryFootprint(b.Seal(Header{Level: 9, Offset: 5, Correction: 5})); !got.All {
+		t.Errorf("footprint %+v, want all keys", got)
 	}
 }

@@ -34,9 +34,10 @@ type Group struct {
 	stable        raft.StableStore // Options.Stable with the wrappers that Raft uses
 	followers     *followerSet
 	confirmer     *confirmer
-	lease         *leaseHolder // nil without Options.LeaseReads
-	readClient    *readClient  // nil without Options.Reads
-	readServer    *readServer  // likewise
+	lease         *leaseHolder   // nil without Options.LeaseReads
+	readClient    *readClient    // nil without Options.Reads
+	readServer    *readServer    // likewise
+	stalls        *stallDetector // likewise
 	lossGuard     *lossGuard
 
 	damage         damageState
@@ -142,6 +143,7 @@ func Open(o Options) (*Group, error) {
 	if o.Reads != nil {
 		g.goroutines.Go(g.readClient.run)
 		g.goroutines.Go(g.readServer.run)
+		g.goroutines.Go(g.stalls.run)
 	}
 	if k := g.sentry.promises; k != nil && storedPromise > k.duration {
 		g.goroutines.Go(func() { g.lowerStoredPromise(storedPromise) })

@@ -44,6 +44,7 @@ type confirmer struct {
 	// servingTerm is Group.servingTerm.
 	servingTerm func() (term uint64, ok bool)
 	followers   *followerSet
+	stalls      *stallDetector // nil without Options.Reads
 	// retryDelay is how long a voter is not probed after a failed probe.
 	retryDelay time.Duration
 
@@ -90,10 +91,11 @@ type probeState struct {
 
 // waiter is a pending call of Prove. It completes once leadership is confirmed up to the time after.
 type waiter struct {
-	after     time.Duration
-	forBegun  bool // it is a call of AwaitReleased
-	createdAt time.Duration
-	done      func(error)
+	after       time.Duration
+	forBegun    bool // it is a call of AwaitReleased
+	endsAtStall bool // on a stalled replica, it does not wait for released entries (rule B2)
+	createdAt   time.Duration
+	done        func(error)
 }
 
 const (
@@ -179,18 +181,31 @@ func (p *confirmer) takeConfirmedLocked() []waiter {
 	if !ok {
 		return nil
 	}
-	return p.takeWaitersLocked(p.progressLocked(term).satisfies)
+	ready := p.takeWaitersLocked(p.progressLocked(term).satisfies)
+	p.watchForStallLocked()
+	return ready
+}
+
+// watchForStallLocked times the wait for released entries, if a stall would end it.
+func (p *confirmer) watchForStallLocked() {
+	if p.followers.readServer.awaitsReleased() && slices.ContainsFunc(p.mu.waiters, func(w waiter) bool { return w.endsAtStall }) {
+		p.stalls.watch(math.MaxUint64)
+	}
 }
 
 // confirmation is the state on which waiters depend.
 type confirmation struct {
 	quorumAt time.Duration // the result of quorumTimeLocked
 	horizon  reads.Horizon
+	stalled  bool
 }
 
 func (c confirmation) until() time.Duration { return min(c.quorumAt, c.horizon.Applied) }
 
 func (c confirmation) satisfies(w waiter) bool {
+	if w.endsAtStall && c.stalled {
+		c.horizon = reads.NoReleases
+	}
 	if w.forBegun {
 		return w.after <= c.horizon.Begun
 	}
@@ -198,7 +213,7 @@ func (c confirmation) satisfies(w waiter) bool {
 }
 
 func (p *confirmer) progressLocked(term uint64) confirmation {
-	c := confirmation{p.quorumTimeLocked(term), p.followers.readServer.horizon(term)}
+	c := confirmation{p.quorumTimeLocked(term), p.followers.readServer.horizon(term), p.stalls.isStalled()}
 	if term == p.mu.term && p.isSoleVoterLocked() && !p.followers.readServer.awaitsReleased() {
 		p.soleVoterTerm.Store(term)
 	}
@@ -322,6 +337,7 @@ func (p *confirmer) confirmLocked(w waiter) (err error, known bool) {
 	}
 	w.createdAt = p.now()
 	p.mu.waiters = append(p.mu.waiters, w)
+	p.watchForStallLocked()
 	p.probeVotersLocked(term, false)
 	return nil, false
 }

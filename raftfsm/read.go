@@ -5,7 +5,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/reads"
 )
 
@@ -41,12 +40,13 @@ func (g *Group) AdmitRead(arrived *time.Duration, e *reads.Evidence, keys *reads
 // ProveReads requests a proof for all reads that have arrived, and calls done once. done may be called before ProveReads
 // returns or from any goroutine, and must not block.
 func (g *Group) ProveReads(done func(p reads.Proof, ok bool)) {
-	if g.State() != raft.Leader {
-		g.readClient.ask(done)
-		return
-	}
-	now := g.Uptime()
-	g.Prove(now, func(err error) { done(reads.Proof{At: now}, err == nil) })
+	g.ProveReadsEarly(func(p reads.Proof, ok bool) {
+		if ok && p.Partial {
+			g.CompleteProof(p, done)
+		} else {
+			done(p, ok)
+		}
+	})
 }
 
 // ReadClock returns the time against which reads check TTLs. That is Now, or on a follower that answers linearizable reads,
@@ -66,6 +66,8 @@ func (g *Group) setUpReads() {
 	}
 	g.readClient, g.readServer = newReadClient(g), newReadServer(g)
 	g.sentry.readClient, g.followers.readServer = g.readClient, g.readServer
+	g.stalls = newStallDetector(g)
+	g.confirmer.stalls = g.stalls
 }
 
 // followerLeaseLength returns the length of a follower's lease, or 0 without such leases. It bounds the pause of writes
@@ -91,16 +93,17 @@ func (g *Group) attachSummary(i *instance) {
 	}
 }
 
-// summarize adds entries of the instance's log to its summary. Their keys are decoded only while a lease may be in use.
-// A leader also releases the entries, which it has just stored.
+// summarize adds entries of the instance's log to its summary. Their keys are decoded only while a lease may be in use,
+// or during a stall. A leader also releases the entries, which it has just stored.
 func (g *Group) summarize(i *instance, logs ...*raft.Log) {
 	running := g.running.Load() == i
-	exact, applied := running && g.readClient.needsKeys(), g.opts.Engine.AppliedIndex()
+	applied := g.opts.Engine.AppliedIndex()
+	decodes := running && (g.readClient.needsKeys() || i.summary.WantsKeys(applied))
 	for _, l := range logs {
 		e := reads.Entry{Position: reads.Position{Index: l.Index, Term: l.Term}, IsCommand: l.Type == raft.LogCommand, StartsTerm: l.Type == raft.LogNoop}
-		if e.Keys.All = true; e.IsCommand && exact {
-			f := engine.EntryFootprint(l.Data)
-			e.Keys = reads.Keys{Cells: f.Cells, All: f.All}
+		e.Undecoded = !decodes
+		if decodes {
+			e.Keys = changedKeys(l)
 		}
 		i.summary.Append(e, applied)
 	}

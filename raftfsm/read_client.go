@@ -84,6 +84,8 @@ func (c *readClient) admit(arrived *time.Duration, e *reads.Evidence, keys reads
 		return reads.Leased
 	case !g.electionCondition().MayReadAsFollower():
 		return reads.Refused
+	case e.HasPartial(*arrived) && e.Partial.Index != 0 && i.summary.MayBypass(e.Partial, keys, g.opts.Engine.AppliedIndex()):
+		return reads.Bypassed
 	}
 	now := c.now()
 	c.mu.Lock()
@@ -104,7 +106,7 @@ func (c *readClient) admit(arrived *time.Duration, e *reads.Evidence, keys reads
 	return reads.Refused
 }
 
-// ask implements Group.ProveReads on a follower.
+// ask implements Group.ProveReadsEarly on a follower.
 func (c *readClient) ask(done func(reads.Proof, bool)) {
 	if c == nil || !c.tryAsk(done) {
 		done(reads.Proof{}, false)
@@ -319,6 +321,7 @@ func (c *readClient) advance() {
 	var buffer [4]reads.Result
 	c.mu.Lock()
 	results := c.mu.state.Finish(buffer[:0], g.Uptime(), &i.summary, g.opts.Engine.AppliedIndex())
+	g.stalls.watch(c.mu.state.AwaitedIndex())
 	c.mu.Unlock()
 	deliverResults(results)
 }

@@ -208,13 +208,14 @@ func (s *readServer) handleRequest(f *linkedFollower, m reads.Message) {
 	case reads.Refused:
 		f.send(refusal)
 	case reads.Wait:
-		g.Prove(g.Uptime(), func(err error) {
+		// The read index includes the released entries, so the reply need not wait for them.
+		g.confirmer.await(waiter{after: g.Uptime(), endsAtStall: true, done: func(err error) {
 			if err != nil {
 				f.send(refusal)
 			} else {
 				s.reply(i, f, refusal.ID, false) // a grant could overtake a Return
 			}
-		})
+		}})
 	default:
 		s.reply(i, f, m.ID, s.leases && m.Flags&reads.WantsLease != 0)
 	}

@@ -55,26 +55,3 @@ func TestLoopServesOthersDuringALongEntry(t *testing.T) {
 		}
 	}
 }
-
-// TestForwardedReadsWaitForALongEntry checks that a forwarded read waits for a long entry, even if its key is still unchanged. The
-// follower may have applied the whole entry already, and would never invalidate the old value for a tracking client.
-func TestForwardedReadsWaitForALongEntry(t *testing.T) {
-	t.Parallel()
-	leader, follower := startPair(t)
-	local, remote := leader.dial(), follower.dial()
-	remote.Must("SET key old", "+OK\r\n")
-	keys := leader.host.Node.Sole().Engine.Keys()
-	func() {
-		keys.Lock()
-		defer keys.Unlock()
-		var tx keyspace.Tx
-		tx.Begin(keys, keyspace.Writing, 0, keys.Clock(), 0)
-		tx.AllowReaders()
-		tx.AdmitReaders()
-		remote.Send(servertest.Line("GET key"))
-		servertest.Eventually(t, "the leader has the read", func() bool { return strings.Contains(local.Do("CLIENT", "LIST"), "cmd=get") })
-		tx.Again(keyspace.Writing, 0)
-		tx.Put(0, []byte("key"), keyspace.Entry{Kind: value.String, Value: []byte("new")})
-	}()
-	remote.Want(servertest.Bulk("new"))
-}

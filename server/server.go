@@ -113,6 +113,8 @@ type Options struct {
 	// Late, if set, is called at points where a busy CPU or a slow disk could delay the server, and may sleep. It is
 	// for simulations.
 	Late func(point node.Point)
+	// Paused, if set, makes logged commands pause at every safe point, and is called there. It may sleep. It is for simulations.
+	Paused func()
 	// LeaseClock replaces the system's clock for lease reads. It is for simulations.
 	LeaseClock func() time.Duration
 	// TokenClock replaces the system's clock for the expiry of tokens. It is for tests.
@@ -173,7 +175,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 			srv.host.Tokens.Close()
 		}
 	}()
-	options := node.Options{Network: peerNetwork(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, LeaseClock: o.LeaseClock,
+	options := node.Options{Network: peerNetwork(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, Paused: o.Paused, LeaseClock: o.LeaseClock,
 		OneOfMany: o.OneOfMany || o.Embedded != nil, Embedded: o.Embedded, SmallFiles: o.SmallFiles, WrapBucket: o.WrapBucket, OpensPortsLater: true}
 	options.Debug, options.FeatureLevel, options.ClockError, options.BootID = srv.debugHandler(), o.FeatureLevel, o.ClockError, o.BootID
 	if err := recovery.First(ctx, c, options, log); err != nil {

@@ -52,6 +52,7 @@ type Cluster struct {
 
 	voters        int  // per shard, if more than three
 	leaseReads    bool // the servers run with lease-reads yes
+	longCommands  bool // commands can take time; see Node.prolongCommands
 	hostNames     bool // the servers announce host names
 	reshards      bool // the number of shards may change
 	hasNodeLimit  bool // the servers run with maxdisk, or with overflow no
@@ -86,6 +87,7 @@ type Node struct {
 	leaseClock driftingClock
 	suspension suspension
 
+	commandTime  atomic.Int64 // time.Duration that the next commands take together
 	clockError   atomic.Int64 // time.Duration by which the next server's clock is ahead
 	featureLevel atomic.Int32 // that the next server announces; 0 for this release's
 
@@ -243,7 +245,7 @@ func (p *process) start(ctx context.Context) (*server.Server, error) {
 	}
 	c.Load().LogSegmentSize = segmentSize // no server is reading the configuration yet
 	return server.StartWith(ctx, c, slog.New(suspendedLog{Handler: slog.NewTextHandler(&p.node.output, nil), suspension: &p.node.suspension}),
-		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.late, LeaseClock: p.node.leaseClock.now,
+		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.late, Paused: p.node.pauseHook(), LeaseClock: p.node.leaseClock.now,
 			ClockError: time.Duration(p.node.clockError.Load()), BootID: strconv.Itoa(p.disk.boots),
 			FeatureLevel: int(p.node.featureLevel.Load()), OneOfMany: true, SmallFiles: true, WrapBucket: func(b backup.Bucket) backup.Bucket { return hostBucket{b, p.host} }})
 }

@@ -188,6 +188,7 @@ var features = []feature{
 	{name: "heavy-clients", percent: 50, workload: newHeavyClients},
 	{name: "planned-hand-over", percent: 40, replicated: true, weight: 4, impact: history.HandsOver, inject: inSource(plannedHandOver)},
 	{name: "comeback", percent: 30, replicated: true, weight: 3, targetsLeader: true, impact: history.StopsNodes, inject: inSource(comeback)},
+	{name: "long-commands", percent: 40, weight: 6, inject: inSource(longCommands)},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.

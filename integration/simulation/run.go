@@ -279,6 +279,7 @@ func (r *Run) newCluster(name string, nodes int, directives ...string) *Cluster 
 	}
 	c := newCluster(r.Seed, nodes, shards, filepath.Join(r.Dir, name))
 	c.reshards = r.Features.hasAny("databases", "reshard", "ledger", "move-near-maxdisk", "move-near-maxmemory")
+	c.longCommands = r.Features["long-commands"]
 	c.hostNames = r.Features["host-names"]
 	directives = slices.Concat(r.configureReads(c), directives)
 	if r.Features["upgrade"] && name == "source" {

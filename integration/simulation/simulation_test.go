@@ -71,13 +71,14 @@ func runSeed(t *testing.T, r *Run, filter string) {
 	})
 }
 
-// TestFixedSeeds simulates three seeds with many features each.
+// TestFixedSeeds simulates four seeds with many features each.
 func TestFixedSeeds(t *testing.T) {
 	requireSimulatedLocks(t)
 	for seed, features := range []string{
 		"histories lease-reads db-limit feeds queues search scripts cold-scripts expiry field-ttls grace power isolate damage-values forwarding reset-links shared-connections",
 		"shards db-directive search collections locks rate-limits restore migrate db-config-outage",
 		"move-database spread-database database-ledger forwarding redelivery tracking feeds db-limit restore kill",
+		"long-commands histories replica-reads tracking forwarding field-ttls kill",
 	} {
 		runSeed(t, &Run{Seed: uint64(seed), MinDuration: 6 * time.Second, CopyObservation: 2 * time.Second}, "only "+features)
 	}

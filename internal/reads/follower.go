@@ -33,7 +33,7 @@ type Follower struct {
 	LeaseLength time.Duration // the expected length of a lease; 0 if the follower asks for none
 
 	lastID       uint64
-	requests     []request // in the order of their IDs
+	requests     []request // oldest first
 	minRoundTrip time.Duration
 	refusedUntil time.Duration
 	writesFrom   time.Duration // no request is sent for writes before this time
@@ -58,6 +58,7 @@ type request struct {
 	index      uint64
 
 	coversWrites bool
+	needsApply   bool // a partial proof does not end it
 }
 
 // Result is the outcome of a request. The caller passes Proof and OK to Done.
@@ -96,6 +97,20 @@ func (f *Follower) Ask(now Time, term uint64, votes bool, done func(Proof, bool)
 	}
 	f.requests = append(f.requests, request{id: m.ID, sentAt: now, done: done})
 	return m
+}
+
+// Complete adds a request that ends when the index of a partial proof is applied. It needs no message. Its wait counts from the
+// given uptime.
+func (f *Follower) Complete(p Proof, since time.Duration, done func(Proof, bool)) {
+	f.requests = append(f.requests, request{
+		sentAt:       Time{Uptime: p.At},
+		done:         done,
+		answered:     true,
+		answeredAt:   since,
+		index:        p.Index,
+		coversWrites: p.CoversWrites,
+		needsApply:   true,
+	})
 }
 
 // Receive records a reply.
@@ -144,13 +159,20 @@ func (f *Follower) ReturnLease() (requested bool) {
 	return requested
 }
 
-// Finish removes the requests that were refused, or whose index is reached or overdue, and appends their results.
+// Finish removes the requests that were refused, or whose index is reached or overdue, and appends their results. On a stalled
+// replica, a request whose index is stored ends with a partial proof (B1).
 func (f *Follower) Finish(results []Result, uptime time.Duration, log *Log, applied uint64) []Result {
 	f.requests = slices.DeleteFunc(f.requests, func(r request) bool {
 		if !r.answered || r.done == nil {
 			return r.answered
 		}
 		reached, waited := log.Reached(r.index, applied), uptime-r.answeredAt-f.minRoundTrip
+		proof := Proof{At: r.sentAt.Uptime, Index: r.index, Term: f.Term, CoversWrites: r.coversWrites}
+		if !reached && !r.needsApply && log.IsStalled(applied) && log.Has(Position{r.index, f.Term}) {
+			proof.Partial = true
+			results = append(results, Result{r.done, proof, true})
+			return true
+		}
 		if !reached && waited < maxApplyWait {
 			return false
 		}
@@ -161,10 +183,20 @@ func (f *Follower) Finish(results []Result, uptime time.Duration, log *Log, appl
 			f.chargedAt = r.answeredAt
 			f.penalty.note(uptime, 0)
 		}
-		results = append(results, Result{r.done, Proof{r.sentAt.Uptime, r.index, r.coversWrites}, reached && r.index != 0})
+		results = append(results, Result{r.done, proof, reached && r.index != 0})
 		return true
 	})
 	return results
+}
+
+// AwaitedIndex returns the read index of the oldest request that Finish has left waiting for one, or 0.
+func (f *Follower) AwaitedIndex() uint64 {
+	for _, r := range f.requests {
+		if r.answered {
+			return r.index
+		}
+	}
+	return 0
 }
 
 // Unanswered returns the age of the oldest request without a reply, or 0.

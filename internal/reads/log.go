@@ -16,6 +16,7 @@ type Entry struct {
 	IsCommand  bool // the state machine applies it; other entries do not advance its applied index
 	StartsTerm bool // it is the first entry of its leader
 	Keys       Keys // of a command
+	Undecoded  bool // it is a command whose Keys are left to Log.Decode
 }
 
 // logCells is the number of cells that a Log distinguishes. With 100 unapplied keys, 1 % of other keys seem affected.
@@ -28,10 +29,14 @@ type Log struct {
 	lastCommand, lastForAll atomic.Uint64
 	lastForCell             atomic.Pointer[[logCells]atomic.Uint64] // allocated on first use
 
+	lastUndecoded atomic.Uint64 // the keys of the commands up to this index may be missing above
+	stalledUntil  atomic.Uint64 // see NoteStall
+
 	mu struct {
 		lock.Leaf
 		last      Position
 		termStart uint64
+		version   uint64   // counts truncations and undecoded commands
 		announced Position // the commit index, and the term of the leader that has sent it
 		released  Position // likewise for the index that it has released
 		gaps      []gap    // in order; those that the state machine has passed are dropped
@@ -61,16 +66,28 @@ func (l *Log) Append(e Entry, applied uint64) {
 		}
 		return
 	}
-	if l.lastCommand.Store(e.Index); e.Keys.All {
-		l.lastForAll.Store(e.Index)
+	l.lastCommand.Store(e.Index)
+	if e.Undecoded {
+		l.lastUndecoded.Store(e.Index)
+		l.mu.version++
+		return
+	}
+	l.addKeysLocked(e.Index, e.Keys)
+}
+
+// addKeysLocked records the keys that the command at index may change.
+func (l *Log) addKeysLocked(index uint64, keys Keys) {
+	raise := func(last *atomic.Uint64) { last.Store(max(last.Load(), index)) }
+	if keys.All {
+		raise(&l.lastForAll)
 		return
 	}
 	if l.lastForCell.Load() == nil {
 		l.lastForCell.Store(new([logCells]atomic.Uint64))
 	}
 	cells := l.lastForCell.Load()
-	for _, c := range e.Keys.Cells {
-		cells[c%logCells].Store(e.Index)
+	for _, c := range keys.Cells {
+		raise(&cells[c%logCells])
 	}
 }
 
@@ -79,6 +96,9 @@ func (l *Log) truncateLocked(last uint64) {
 	lower := func(index *atomic.Uint64) { index.Store(min(index.Load(), last)) }
 	lower(&l.lastCommand)
 	lower(&l.lastForAll)
+	lower(&l.lastUndecoded)
+	lower(&l.stalledUntil)
+	l.mu.version++
 	if cells := l.lastForCell.Load(); cells != nil {
 		for i := range cells {
 			lower(&cells[i])
@@ -178,7 +198,8 @@ func (l *Log) Reached(index, applied uint64) bool {
 func (l *Log) Affects(keys Keys, applied uint64) bool {
 	last := l.lastCommand.Load()
 	if last > applied && !keys.All {
-		last = l.lastForAll.Load()
+		last = l.lastUndecoded.Load() // first, because Decode lowers it after it has raised the others
+		last = max(last, l.lastForAll.Load())
 		if cells := l.lastForCell.Load(); cells != nil {
 			for _, c := range keys.Cells {
 				last = max(last, cells[c%logCells].Load())

@@ -29,6 +29,14 @@
 //	L4  A grant ends before the leader's own lease does (Grants.Grant). The holder counts from the time at which it
 //	    asked, less a margin for drift (Follower.Receive). The leader casts no vote until its grants have ended.
 //	L5  Before a transfer or a change of configuration, the leader recalls its grants or waits for their end.
+//
+// A replica that is stalled, as by a long command, lets reads bypass the entries that it has stored but not applied. The reply is the
+// same before and after those entries, so it does not matter which of them clients have seen.
+//
+//	B1  A follower has a partial proof once it has stored its leader's log up to the read index. (Follower.Finish)
+//	B2  A leader has a partial proof once its leadership is confirmed. It has stored all entries that it has released (W1).
+//	B3  A partial proof permits the reads that no stored, unapplied entry may affect, and no writes. (Log.MayBypass)
+//	B4  An entry whose keys have not been decoded affects all reads. (Log.Decode)
 package reads
 
 import (
@@ -46,6 +54,7 @@ const (
 	Confirmed                // the replica leads, and a quorum has confirmed that
 	Indexed                  // the replica follows, and has applied a read index
 	Leased                   // the replica holds a lease, as the leader or as a follower
+	Bypassed                 // the replica has a partial proof, which suffices for this read in the present state
 )
 
 // Counts counts the linearizable reads of a node's clients by their path.
@@ -71,8 +80,11 @@ type Keys struct {
 type Proof struct {
 	At    time.Duration
 	Index uint64 // the read index; 0 if the replica has confirmed its own leadership
+	Term  uint64 // of the leader that has sent the read index
 	// CoversWrites is set if the follower may also answer writes that change nothing.
 	CoversWrites bool
+	// Partial is set if the replica has only stored some of the entries that the reads must see (B1, B2).
+	Partial bool
 }
 
 // Evidence caches the proofs and lease checks of one caller, so that the reads of a pipeline share them. Times are
@@ -80,17 +92,28 @@ type Proof struct {
 type Evidence struct {
 	ConfirmedAt     time.Duration
 	Indexed         Proof
+	Partial         Proof
 	LeaderLeaseAt   time.Duration
 	FollowerLeaseAt time.Duration
 }
 
 // Add records a proof.
 func (e *Evidence) Add(p Proof) {
-	if p.Index == 0 {
+	switch {
+	case p.Partial:
+		if p.At >= e.Partial.At {
+			e.Partial = p
+		}
+	case p.Index == 0:
 		e.ConfirmedAt = max(e.ConfirmedAt, p.At)
-	} else if p.At >= e.Indexed.At {
+	case p.At >= e.Indexed.At:
 		e.Indexed = p
 	}
+}
+
+// HasPartial reports whether a partial proof covers a read that had arrived by the given time.
+func (e *Evidence) HasPartial(arrived time.Duration) bool {
+	return arrived <= e.Partial.At && e.Partial.Partial
 }
 
 // Leader is the state of a replica at the time when it handles a request, or has stored entries.

@@ -42,7 +42,7 @@ func TestLeaderDecides(t *testing.T) {
 // change any key, and a letter changes that key.
 func appendEntries(l *Log, index, term uint64, entries string) *Log {
 	for i, c := range entries {
-		l.Append(Entry{Position{index + uint64(i), term}, c != '^' && c != '.', c == '^', keysOf(c)}, 0)
+		l.Append(Entry{Position{index + uint64(i), term}, c != '^' && c != '.', c == '^', keysOf(c), false}, 0)
 	}
 	return l
 }

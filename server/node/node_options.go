@@ -32,6 +32,8 @@ type Options struct {
 	Restore func(ctx context.Context, c *config.Config, o Options, id Identity, self cluster.Node, log *slog.Logger) (Identity, error)
 	// Late, if set, is called at each Point. Tests sleep in it to inject delays.
 	Late func(Point)
+	// Paused, if set, makes logged commands pause at every safe point, and is called there. It may sleep. It is for simulations.
+	Paused func()
 	// LeaseClock replaces the system's clock for lease reads. It is for simulations.
 	LeaseClock func() time.Duration
 	// OneOfMany indicates that the process hosts several nodes. The node then forces no garbage collections, keeps no

@@ -170,6 +170,9 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	n.restrictPermissions(filepath.Join(n.config.Load().Dir, o.dirName))
 	keys := sh.Engine.Keys()
 	sh.attachKeyspace(keys)
+	if paused := n.options.Paused; paused != nil && !o.isMeta {
+		keys.SetPauseHook(keyspace.PauseHook{Always: true, Paused: func(func()) { paused() }})
+	}
 	sh.createComponents()
 	sh.Checkpoints.mu.last = time.Now()
 	last, err := sh.raftLog.LastIndex()

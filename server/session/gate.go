@@ -140,9 +140,12 @@ func (s *session) confirmLeader(r *request, ls *loopShard) step {
 	if v == reads.Wait && ls.accepts(s.vouch()) {
 		v = reads.Confirmed
 	}
+	if v == reads.Wait && ls.evidence.HasPartial(s.arrivedAt) && s.bypassesReleased(r, ls) {
+		return s.obeyVerdict(r, ls, reads.Bypassed)
+	}
 	st := s.obeyVerdict(r, ls, v)
 	if st == proceed && s.origin != nil {
-		return s.awaitReleased(ls.shard)
+		return s.admitForwarded(r, ls)
 	}
 	return st
 }

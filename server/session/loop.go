@@ -74,7 +74,7 @@ type loopCommand struct {
 	current     *parsedCommand  // the element of parsed that is running, or nil
 	following   []parsedCommand // the elements of parsed behind current
 	peekedArgs  [16][]byte      // scratch space for peekCommands
-	keyCells    [16]uint16      // scratch space for admitOnFollower
+	keyCells    [16]uint16      // scratch space for addReadKeys
 	aclCall     rights.Call     // scratch space for permission checks
 	scriptCalls scriptCalls     // commands called by scripts that run on the loop
 	scriptLines []byte          // their MONITOR lines, which follow the line of the script

@@ -50,6 +50,7 @@ type loopShard struct {
 	awaitingConfirmation []wait        // sessions whose confirmation has not been requested yet
 	wantsProof           bool          // request a confirmation even without such a session
 	latestProof          *proofRequest // nil once it has ended
+	latestCompletion     *proofRequest // of a partial proof; likewise
 	confirmingBatch      *batch        // a read-only batch that waits for a confirmation, or nil
 
 	checkedTerm  uint64              // the leadership term at the last checkKeyWaits, or termUnchecked
@@ -176,8 +177,7 @@ func (ls *loopShard) answerReads(b *batch, arrivedAt time.Duration) bool {
 	b.onLoop = true
 	defer func() { b.onLoop = false }()
 	inLongEntry := ls.shard.Engine.Keys().InLongEntry()
-	followerMayBeAhead := inLongEntry || !ls.shard.Group.AheadOfFollowers(arrivedAt)
-	if followerMayBeAhead && b.hasForwardedCalls() { // see conflictsWithEntry
+	if !ls.shard.Group.AheadOfFollowers(arrivedAt) && b.hasForwardedCalls() { // see admitForwarded
 		return false
 	}
 	for i, c := range b.commands.Calls() {

@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/panics"
+	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/node"
 )
@@ -62,7 +63,7 @@ func (s *session) read(r *request) step {
 		return s.readOnWorker(r, ls)
 	}
 	s.loop.beginRead(ls)
-	if s.conflictsWithEntry(ls, row, r.args) {
+	if ls.reader.Conflicts(row, s.db, r.args) {
 		if s.awaitLongEntry(r, ls) == retry {
 			return retry
 		}
@@ -158,7 +159,7 @@ func (s *session) readOnWorker(r *request, ls *loopShard) step {
 	if r.onFollower && r.entry.Row.Builds { // the leader may have a lease to grant
 		return s.leaveToLeader(r)
 	}
-	if r.onFollower && !r.needsWorker {
+	if (r.onFollower || r.verdict == reads.Bypassed) && !r.needsWorker {
 		r.needsWorker = true
 		if st := s.admitRead(r, ls); st != proceed {
 			return st

@@ -35,6 +35,9 @@ func (s *session) obeyVerdict(r *request, ls *loopShard, v reads.Verdict) step {
 	switch r.verdict = v; v {
 	case reads.Wait:
 		s.loop.needsConfirmation = true
+		if ls.evidence.HasPartial(s.arrivedAt) {
+			return s.awaitCompleteProof(ls)
+		}
 		if p := ls.latestProof; p != nil && s.arrivedAt <= p.requestedAt { // see requestProofsAhead
 			s.loop.endRead()
 			p.waits = append(p.waits, s.block(forConfirmation, ls.shard))
@@ -73,16 +76,21 @@ func (s *session) awaitConfirmation(ls *loopShard) step {
 }
 
 // awaitReleased blocks the session until the leader sh has applied the entries that its followers had begun to apply when the
-// request arrived. It is for commands that observe the shard without a confirmation, and for forwarded reads; see conflictsWithEntry.
+// request arrived. It is for commands that observe the shard without a confirmation, and for forwarded reads; see admitForwarded.
 func (s *session) awaitReleased(sh *node.Shard) step {
 	g := sh.Group
 	if g.AheadOfFollowers(s.arrivedAt) || !g.CanRead() {
 		return proceed
 	}
+	return s.blockForReleased(sh, g.AwaitReleased)
+}
+
+// blockForReleased blocks the session until await, which is a form of Group.AwaitReleased, calls back.
+func (s *session) blockForReleased(sh *node.Shard, await func(arrived time.Duration, done func(error))) step {
 	s.loop.endRead()
-	s.arrivedAt = min(s.arrivedAt, g.Uptime())
+	s.arrivedAt = min(s.arrivedAt, sh.Group.Uptime())
 	w := s.block(forConfirmation, sh)
-	g.AwaitReleased(s.arrivedAt, func(error) { s.loop.transport.Post(w.end) }) // after a failure, the retry finds the shard's new state
+	await(s.arrivedAt, func(error) { s.loop.transport.Post(w.end) }) // after a failure, the retry finds the shard's new state
 	return retry
 }
 
@@ -135,13 +143,21 @@ func (ls *loopShard) requestConfirmation() {
 	for _, w := range request.waits {
 		w.session.arrivedAt = min(w.session.arrivedAt, request.requestedAt)
 	}
-	ls.shard.Group.ProveReads(func(p reads.Proof, ok bool) {
+	ls.shard.Group.ProveReadsEarly(ls.proofHandler(request))
+}
+
+// proofHandler returns the function that records the result of a request on the loop, and resumes its sessions.
+func (ls *loopShard) proofHandler(request *proofRequest) func(reads.Proof, bool) {
+	return func(p reads.Proof, ok bool) {
 		ls.loop.transport.Post(func() {
 			if ok {
 				ls.evidence.Add(p)
 			}
 			if ls.latestProof == request {
 				ls.latestProof = nil
+			}
+			if ls.latestCompletion == request {
+				ls.latestCompletion = nil
 			}
 			for _, w := range request.waits {
 				if r := &w.session.req; !ok && !w.ended() && r.onFollower {
@@ -150,7 +166,7 @@ func (ls *loopShard) requestConfirmation() {
 				w.end() // after a failure, the retry finds the shard's new state
 			}
 		})
-	})
+	}
 }
 
 // confirmReadBatch requests a leadership confirmation for a read-only batch. If followers have vouched for all reads, it only waits

@@ -108,7 +108,8 @@ func (s *session) admitOnFollower(r *request, ls *loopShard) step {
 		s.arrivedAt, s.needsNewProof = reads.JustArrived, false
 	}
 	s.loop.beginRead(ls) // the verdict must be about the state that the read sees
-	keys := reads.Keys{Cells: s.loop.keyCells[:0], All: r.needsWorker || !ls.shard.Group.LeaseReads()}
+	keysMatter := ls.shard.Group.LeaseReads() || ls.evidence.HasPartial(s.arrivedAt)
+	keys := reads.Keys{Cells: s.loop.keyCells[:0], All: r.needsWorker || !keysMatter}
 	keys.Write = r.guess == changesNothing
 	if r.isExec() {
 		for _, q := range s.multi.queue {

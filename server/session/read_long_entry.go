@@ -1,9 +1,6 @@
 package session
 
-import (
-	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/internal/waits"
-)
+import "github.com/larder-db/larder/server/internal/waits"
 
 // While a shard applies a long log entry, such as a slow script, the loops continue to answer reads of the keys that the
 // entry has not changed. Other commands that need the shard's lock must wait for the end of the entry. Their sessions
@@ -13,14 +10,6 @@ import (
 // that it queues for the lock, which is fair: a read does so on a worker, and any other command on the loop.
 
 var forLongEntry = &waitKind{name: "entry", charged: waits.OtherCommand}
-
-// conflictsWithEntry reports whether a read must wait for the end of a long log entry. The loop holds the shard's lock.
-//
-// A forwarded read always waits. The follower that tracks its key may be further into the entry than this node, and would
-// never invalidate a value from before the entry.
-func (s *session) conflictsWithEntry(ls *loopShard, cmd *command.Command, args [][]byte) bool {
-	return ls.reader.Conflicts(cmd, s.db, args) || s.origin != nil && ls.shard.Engine.Keys().InLongEntry()
-}
 
 // hasForwardedCalls reports whether another node has forwarded any of the batch's calls.
 func (b *batch) hasForwardedCalls() bool {

@@ -123,7 +123,7 @@ type retries struct {
 	awaitsCalls   bool           // the read has exceeded a limit of batches, and waits for the session's calls in them
 	awaitedEntry  bool           // it has waited for a long log entry
 	loaded        bool           // loadAndRetry has read its records
-	needsWorker   bool           // a follower will run it on a worker, and so on a later state than it is admitted for
+	needsWorker   bool           // it will run on a worker, and so on a later state than it is admitted for
 	needsLeader   bool           // a replica could not answer it
 	fetchedScript bool           // see fetchScript
 	yielded       bool           // the script has yielded in a batch, and continues on a worker

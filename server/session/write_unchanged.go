@@ -176,7 +176,7 @@ func (s *session) guessCommand(ls *loopShard, e *Entry, args [][]byte, p *script
 func (s *session) dryRun(ls *loopShard, e *Entry, args [][]byte, p *script.Program) engine.Outcome {
 	row, args := s.loggedForm(ls, e, args, p)
 	s.loop.beginRead(ls)
-	if s.conflictsWithEntry(ls, row, args) {
+	if ls.reader.Conflicts(row, s.db, args) {
 		return engine.Cold
 	}
 	outcome, err := ls.try(&engine.Call{Row: row, DB: s.db, Args: args, NoTouch: true}, reply.Discard)
@@ -274,7 +274,7 @@ func (s *session) answerUnchanged(r *request, ls *loopShard) step {
 		return st
 	}
 	s.loop.beginRead(ls)
-	if s.conflictsWithEntry(ls, row, args) || ls.shard.Leases.MayBeVoidedBy(row, args) {
+	if ls.reader.Conflicts(row, s.db, args) || ls.shard.Leases.MayBeVoidedBy(row, args) {
 		return proceed
 	}
 	r.triesWrite = true

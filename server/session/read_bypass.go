@@ -1,0 +1,51 @@
+package session
+
+import "github.com/larder-db/larder/internal/reads"
+
+// While a replica is stalled, as by a long command, its proofs are partial: they permit only the reads whose keys no unapplied entry
+// may change (rules B1 to B4 of package reads). Such a verdict holds for one read, and only while the loop keeps the shard's lock.
+// The other reads block a second time, until the proof is complete.
+
+// mayBypass reports whether a request is of a kind that may bypass the released entries on a leader.
+func (r *request) mayBypass() bool {
+	return r.entry.Own == nil && !r.needsWorker && r.entry.Row.RunsOnFollower(r.args)
+}
+
+// bypassesReleased reports whether a confirmed leader may answer a request without waiting for its released entries.
+func (s *session) bypassesReleased(r *request, ls *loopShard) bool {
+	if !r.mayBypass() {
+		return false
+	}
+	s.loop.beginRead(ls)
+	keys := reads.Keys{Cells: s.loop.keyCells[:0]}
+	s.addReadKeys(&keys, ls, r.entry.Row, r.args)
+	return ls.shard.Group.MayBypassReleased(keys)
+}
+
+// admitForwarded lets a forwarded read proceed on a confirmed leader, unless a follower may have begun an unapplied entry that
+// affects it. That follower may track the key, and would never invalidate a value from before the entry.
+func (s *session) admitForwarded(r *request, ls *loopShard) step {
+	g := ls.shard.Group
+	switch {
+	case g.AheadOfFollowers(s.arrivedAt):
+		return proceed
+	case r.mayBypass() && !g.IsStalled() && g.CanRead():
+		return s.blockForReleased(ls.shard, g.AwaitReleasedOrStall)
+	case s.bypassesReleased(r, ls):
+		s.confirmedShard = nil // the next read has other keys
+		r.verdict = reads.Bypassed
+		return proceed
+	}
+	return s.awaitReleased(ls.shard)
+}
+
+// awaitCompleteProof blocks a session whose read the shard's partial proof covers, but does not permit.
+func (s *session) awaitCompleteProof(ls *loopShard) step {
+	s.loop.endRead()
+	if ls.latestCompletion == nil || s.arrivedAt > ls.latestCompletion.requestedAt {
+		ls.latestCompletion = &proofRequest{requestedAt: ls.evidence.Partial.At}
+		ls.shard.Group.CompleteProof(ls.evidence.Partial, ls.proofHandler(ls.latestCompletion))
+	}
+	ls.latestCompletion.waits = append(ls.latestCompletion.waits, s.block(forConfirmation, ls.shard))
+	return retry
+}

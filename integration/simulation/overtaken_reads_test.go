@@ -289,3 +289,20 @@ func TestKillOnTheLeaderDisconnectsForwardedClients(t *testing.T) {
 		r.await("only the asking client remains", func() bool { return n.info("connected_clients") == "1" })
 	})
 }
+
+// A client that has left needs no replies, so its writes wait for no receipt.
+func TestWritesOfADepartedClientNeedNoReceipt(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r, n := startForwarder(t, 3, 3, 0)
+		leaving, observer := r.newPipelineClient(n, ""), r.newPipelineClient(n, "")
+		leaving.createKeys()
+		id := leaving.do("CLIENT ID")[0]
+		r.whileRepliesAreHeld(n, LinkState{Delay: 200 * time.Millisecond}, func(*Node) { observer.do("CLIENT KILL ID " + id) }, func() {
+			leaving.do("WATCH text; INCR n; INCR n")
+		})
+		time.Sleep(time.Second)
+		if got := observer.do("GET n")[0]; got != "2" {
+			t.Errorf("the counter is %q, want 2", got)
+		}
+	})
+}

@@ -192,3 +192,13 @@ func (s *session) awaitReceipts(r *request) step {
 	ch.AwaitReceipt(s.block(forReceipt, nil).end)
 	return retry
 }
+
+// waiveReceipts lets the leader run the remaining writes of a client that has left, and so needs no replies.
+func (u *upstream) waiveReceipts() {
+	if u.link == nil || u.Len() == 0 || !u.session.host.protectsReads() {
+		return
+	}
+	if c, ok := u.link.carrier.(*channelCarrier); ok {
+		c.channel.WaiveReceipts()
+	}
+}

@@ -54,6 +54,9 @@ func (s *session) pinUpstreams() (ids []uint32) {
 
 // closeUpstream closes an upstream and removes it from the session. It may be called during an iteration over the upstreams.
 func (s *session) closeUpstream(u *upstream) {
+	if s.closed {
+		u.waiveReceipts()
+	}
 	u.close()
 	for _, c := range u.Take() { // they remain only if the client is gone
 		for p := callOf(c).part; p != nil && p.split != nil; p = p.split.call.part {

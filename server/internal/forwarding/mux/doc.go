@@ -18,6 +18,7 @@
 //	borrowed   like data, but on a loan instead of the channel's credit; only to a peer that has announced a budget
 //	repayment  the receiver has consumed or discarded value borrowed bytes
 //	receipt    a signal that overtakes the channel's data, and that the receiver counts (signals.go)
+//	waiver     stands for all further receipts
 //	kill       like close, but the receiver discards its held input, and fails with ErrKilled
 //
 // Invariants:

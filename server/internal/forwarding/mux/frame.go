@@ -20,6 +20,7 @@ const (
 	frameRepayment
 	frameReceipt
 	frameKill
+	frameWaiver
 )
 
 func (k frameKind) isData() bool { return k == frameData || k == frameBorrowedData }
@@ -59,7 +60,7 @@ func parseHeader(b []byte) (header, error) {
 		low, high = 1, window
 	case frameRepayment:
 		low, high = 1, maxValue
-	case frameOpen, frameHangUp, frameEnd, frameClose, framePing, frameReceipt, frameKill:
+	case frameOpen, frameHangUp, frameEnd, frameClose, framePing, frameReceipt, frameKill, frameWaiver:
 	default:
 		return h, fmt.Errorf("%w: unknown frame kind %d", ErrProtocol, h.kind)
 	}

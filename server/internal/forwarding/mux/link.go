@@ -3,6 +3,7 @@ package mux
 import (
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"time"
 
@@ -174,6 +175,9 @@ func (k *Link) handleFrame(h header, payload []byte) error {
 		return c.handleCredit(h.value)
 	case h.kind == frameReceipt:
 		c.receipts++
+		c.notifyReceiptWaiter()
+	case h.kind == frameWaiver:
+		c.receipts = math.MaxInt64
 		c.notifyReceiptWaiter()
 	case h.kind == frameKill:
 		c.fail(ErrKilled)

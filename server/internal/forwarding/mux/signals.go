@@ -4,7 +4,7 @@ import "errors"
 
 // Signals reach the other end of a channel even while its receiver consumes no input.
 
-// SignalLevel is the feature level from which all nodes know the frames of SendReceipt and Kill.
+// SignalLevel is the feature level from which all nodes know the frames of SendReceipt, WaiveReceipts and Kill.
 const SignalLevel = 12
 
 // ErrKilled is the error of a channel whose peer has called Kill.
@@ -18,6 +18,9 @@ func (c *Channel) Kill() {
 
 // SendReceipt increments the peer's count of receipts.
 func (c *Channel) SendReceipt() { c.sendControl(frameReceipt, 0) }
+
+// WaiveReceipts raises that count beyond any number that the peer may wait for.
+func (c *Channel) WaiveReceipts() { c.sendControl(frameWaiver, 0) }
 
 // Receipts returns the number of receipts that the peer has sent. final is set if it has closed the channel.
 func (c *Channel) Receipts() (count uint64, final bool) { return c.receipts, c.peerClosed }

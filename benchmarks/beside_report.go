@@ -35,14 +35,22 @@ type besideColumn struct {
 
 var besideColumns = []besideColumn{
 	{"hot `GET` p50", func(s besideSample) float64 { return s.HotGet.P50 }, nil},
-	{"hot `GET` p99", func(s besideSample) float64 { return s.HotGet.P99 }, map[string]float64{"bulk_load": 6, "delete_many": 6, "large_values": 6}},
+	{"hot `GET` p99", func(s besideSample) float64 { return s.HotGet.P99 }, withTasks(3, map[string]float64{"bulk_load": 6, "delete_many": 6, "large_values": 6})},
 	{"any `GET` p99", func(s besideSample) float64 { return s.AnyGet.P99 }, nil},
-	{"`SET` p50", func(s besideSample) float64 { return s.Set.P50 }, map[string]float64{"bulk_load": 4}},
-	{"`SET` p99", func(s besideSample) float64 { return s.Set.P99 }, map[string]float64{"bulk_load": 6, "delete_many": 4, "large_values": 4}},
+	{"`SET` p50", func(s besideSample) float64 { return s.Set.P50 }, withTasks(2, map[string]float64{"bulk_load": 4})},
+	{"`SET` p99", func(s besideSample) float64 { return s.Set.P99 }, withTasks(3, map[string]float64{"bulk_load": 6, "delete_many": 4, "large_values": 4})},
 	{"`SET` max", func(s besideSample) float64 { return s.Set.Max }, nil},
 	{"the generator's delay, p99", func(s besideSample) float64 { return s.Late.P99 }, nil},
 	{"the event took, s", func(s besideSample) float64 { return s.Seconds }, nil},
 	{"cores", func(s besideSample) float64 { return s.Cores }, nil},
+}
+
+// withTasks adds one limit for the events that run as background tasks.
+func withTasks(limit float64, limits map[string]float64) map[string]float64 {
+	for _, event := range []string{"checkpoint", "backup", "scrub", "compaction", "mass_expiry", "scan", "keys", "large_read"} {
+		limits[event] = limit
+	}
+	return limits
 }
 
 func (r *besideReport) add(event, server string, sample besideSample) {

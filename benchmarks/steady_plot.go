@@ -22,6 +22,8 @@ const (
 
 var seriesColors = []string{"#1f6fb2", "#d1600a", "#8c8c8c"}
 
+func seriesColor(i int) string { return seriesColors[i%len(seriesColors)] }
+
 // plotEvent is a labelled vertical line.
 type plotEvent struct {
 	second float64
@@ -81,21 +83,19 @@ func (s *steadySession) writePlot(t traffic, r *recording, samples []serverSampl
 
 // drawPlot returns an SVG document with the panels below each other.
 func drawPlot(title string, seconds float64, panels []plotPanel, events []plotEvent) []byte {
-	var svg bytes.Buffer
-	fmt.Fprintf(&svg, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="12">`+"\n", plotWidth, plotTop+len(panels)*panelPitch)
-	svg.WriteString(`<rect width="100%" height="100%" fill="white"/>` + "\n")
-	drawText(&svg, plotLeft, 20, `font-size="15" font-weight="bold"`, title)
+	svg := beginSVG(plotTop + len(panels)*panelPitch)
+	drawText(svg, plotLeft, 20, `font-size="15" font-weight="bold"`, title)
 	x := func(second float64) float64 { return plotLeft + second/seconds*(plotRight-plotLeft) }
 	for i, panel := range panels {
 		top := float64(plotTop + i*panelPitch + 20)
-		panel.draw(&svg, top, x)
+		panel.draw(svg, top, x)
 		for second, step := 0.0, tickStep(max(seconds, 8)/8); second <= seconds; second += step {
-			drawText(&svg, x(second), top+panelHeight+16, `text-anchor="middle"`, fmt.Sprint(second, " s"))
+			drawText(svg, x(second), top+panelHeight+16, `text-anchor="middle"`, fmt.Sprint(second, " s"))
 		}
 		for j, event := range events {
-			fmt.Fprintf(&svg, `<path d="M%.1f %.0fv%d" stroke="black" stroke-dasharray="3 3"/>`+"\n", x(event.second), top, panelHeight)
+			fmt.Fprintf(svg, `<path d="M%.1f %.0fv%d" stroke="black" stroke-dasharray="3 3"/>`+"\n", x(event.second), top, panelHeight)
 			if i == len(panels)-1 {
-				drawText(&svg, x(event.second)+4, top+panelHeight-6-14*float64(j%2), "", event.label)
+				drawText(svg, x(event.second)+4, top+panelHeight-6-14*float64(j%2), "", event.label)
 			}
 		}
 	}
@@ -113,7 +113,7 @@ func (p plotPanel) draw(svg *bytes.Buffer, top float64, x func(second float64) f
 		drawText(svg, plotLeft-6, y(tick)+4, `text-anchor="end"`, strconv.FormatFloat(tick, 'f', -1, 32))
 	}
 	for i := len(p.series) - 1; i >= 0; i-- { // the first series is drawn on top
-		series, color := p.series[i], seriesColors[i%len(seriesColors)]
+		series, color := p.series[i], seriesColor(i)
 		drawText(svg, float64(plotRight-100*(len(p.series)-1-i)), top-8, `text-anchor="end" fill="`+color+`"`, series.label)
 		fmt.Fprintf(svg, `<path fill="none" stroke="%s" d="`, color)
 		command := 'M'
@@ -159,6 +159,14 @@ func tickStep(step float64) float64 {
 		}
 	}
 	return 10 * unit
+}
+
+// beginSVG returns the start of a document with a white background.
+func beginSVG(height int) *bytes.Buffer {
+	var svg bytes.Buffer
+	fmt.Fprintf(&svg, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="12">`+"\n", plotWidth, height)
+	svg.WriteString(`<rect width="100%" height="100%" fill="white"/>` + "\n")
+	return &svg
 }
 
 func drawText(svg *bytes.Buffer, x, y float64, attributes, text string) {

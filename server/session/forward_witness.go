@@ -10,6 +10,7 @@ import (
 	"github.com/tidwall/redcon"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
@@ -296,7 +297,12 @@ func (s *session) releaseWitnessedLedger() {
 	}
 }
 
-// serveLedgers connects the node's ledgers to the spool and the hub.
+// serveLedgers connects the node's ledgers to the spool, the hub and the scheduler.
 func (h *Host) serveLedgers() {
-	h.Node.Internal().Ledgers().Serve(ledger.Host{Spool: h.Spool, Hub: h.Messages.Once()})
+	n := h.Node.Internal()
+	n.Ledgers().Serve(ledger.Host{
+		Spool:       h.Spool,
+		Hub:         h.Messages.Once(),
+		NewReadStep: func(row *command.Command) func() { return n.NewReadTask(row).Step },
+	})
 }

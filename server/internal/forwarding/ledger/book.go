@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/calltag"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/internal/limits/spool"
@@ -25,6 +26,8 @@ type Node struct {
 type Host struct {
 	Spool *spool.Pool // holds large replies
 	Hub   Hub
+	// NewReadStep, if set, returns the step function of a new task for a captured read.
+	NewReadStep func(*command.Command) func()
 }
 
 // Serve must be called before a ledger is opened. Until then, books keep no messages.

@@ -52,8 +52,9 @@ func (s *Stream) startReadLocked(r Read, captured *engine.CapturedRead) {
 
 // runCaptured returns the retained reply to a read, which is empty after a failure.
 func (n *Node) runCaptured(ctx context.Context, read *engine.CapturedRead, resp3 bool) resp.Reply {
+	host, row := n.host.Load(), command.Lookup(read.Args()[0])
 	turns := n.readTurns
-	if args := read.Args(); command.RunsScripts(command.Lookup(args[0]), args) {
+	if command.RunsScripts(row, read.Args()) {
 		turns = n.scriptTurns
 	}
 	select {
@@ -62,9 +63,13 @@ func (n *Node) runCaptured(ctx context.Context, read *engine.CapturedRead, resp3
 	case <-ctx.Done():
 		return resp.Reply{}
 	}
-	out := &shadowWriter{resp.Writer{RESP3: resp3, Spool: n.host.Load().Spool}}
+	out := &shadowWriter{resp.Writer{RESP3: resp3, Spool: host.Spool}}
 	defer out.Reset()
-	err := read.Run(out, engine.CaptureOptions{Stop: ctx.Err})
+	o := engine.CaptureOptions{Stop: ctx.Err}
+	if host.NewReadStep != nil {
+		o.Pace = host.NewReadStep(row)
+	}
+	err := read.Run(out, o)
 	if err != nil || ctx.Err() != nil || out.EndReply() != nil {
 		return resp.Reply{}
 	}

@@ -67,7 +67,7 @@ func TestHeavyWriteKeepsItsTurnForMemory(t *testing.T) {
 	})
 	onLoop(ts, func(s *session) {
 		now := node.Monotonic()
-		ls.gate.NoteLight(now + time.Hour)
+		ls.gate.NoteLight(new(fairness.Flow), now+time.Hour)
 		window, _ := ls.gate.Admit(new(fairness.Flow), fairness.Cost{Work: time.Second}, now)
 		defer ls.returnShare(window)
 		ls.wakeStalled()

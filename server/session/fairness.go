@@ -152,7 +152,7 @@ func (ls *loopShard) noteRequester(s *session) {
 // reportLightRequests notifies the gate if a light session has used the shard in this iteration.
 func (ls *loopShard) reportLightRequests() {
 	if s := ls.requester; s != nil && !s.flow.IsHeavy(ls.loop.now()) {
-		ls.gate.NoteLight(ls.loop.now())
+		ls.gate.NoteLight(&s.flow, ls.loop.now())
 	}
 	ls.requester = nil
 }
@@ -161,7 +161,7 @@ func (ls *loopShard) reportLightRequests() {
 // did. In a batch, the writes of light clients would wait for those keys too.
 func (s *session) awaitPreload(r *request, ls *loopShard, w *write) bool {
 	keys, now := ls.shard.Engine.Keys(), s.loop.now()
-	if !ls.gate.IsShared(now) || keys.AllWarm() || r.coldRounds > 0 || s.cold.refused {
+	if !ls.gate.IsShared(&s.flow, now) || keys.AllWarm() || r.coldRounds > 0 || s.cold.refused {
 		return false
 	}
 	if s.host.skipsFairness() {

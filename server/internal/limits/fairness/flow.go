@@ -1,6 +1,9 @@
 package fairness
 
-import "time"
+import (
+	"sync/atomic"
+	"time"
+)
 
 const (
 	// lightBurst is the work that a light flow may send at once.
@@ -26,8 +29,11 @@ const (
 	dispatchTime = 500 * time.Nanosecond
 )
 
+var lastFlowID atomic.Uint64
+
 // Flow is the state of one connection. Only its event loop may use it. The zero value is a light flow.
 type Flow struct {
+	id        uint64        // 0 until Gate.NoteLight needs one
 	usage     time.Duration // recent work, which drains at lightShare
 	drainedAt time.Duration
 	callTime  time.Duration // moving average of the execution time in batches
@@ -103,7 +109,7 @@ func (f *Flow) EndBurst(now time.Duration) {
 		return
 	}
 	if f.burst <= shortBurst && now >= f.loaderUntil && f.gate.loaders.isActive(now) {
-		f.gate.NoteLight(now)
+		f.gate.NoteLight(f, now)
 	}
 	f.burst = 0
 }

@@ -65,6 +65,8 @@ func (a *activity) extend(until time.Duration) {
 type Gate struct {
 	limit      RateLimit
 	light      activity
+	lastLight  atomic.Uint64 // the ID of the latest light flow
+	otherLight activity      // of all light flows but that one
 	loaders    activity
 	commitTime atomic.Int64 // time.Duration; follows the fastest recent commits
 	hasWaiters atomic.Bool
@@ -85,12 +87,21 @@ type Gate struct {
 func NewGate(limit RateLimit) *Gate { return &Gate{limit: limit} }
 
 // NoteLight records a request of a light flow, which may be a read.
-func (g *Gate) NoteLight(now time.Duration) {
+func (g *Gate) NoteLight(f *Flow, now time.Duration) {
+	if f.id == 0 {
+		f.id = lastFlowID.Add(1)
+	}
+	if g.lastLight.Load() != f.id {
+		g.lastLight.Store(f.id)
+		g.otherLight.extend(time.Duration(g.light.until.Load()))
+	}
 	g.light.extend(now + lightMemory + 3*time.Duration(g.commitTime.Load()))
 }
 
-// IsShared reports whether light flows are active.
-func (g *Gate) IsShared(now time.Duration) bool { return g.light.isActive(now) }
+// IsShared reports whether light flows other than f are active.
+func (g *Gate) IsShared(f *Flow, now time.Duration) bool {
+	return g.otherLight.isActive(now) || g.light.isActive(now) && g.lastLight.Load() != f.id
+}
 
 // NoteCommit records that a batch has taken from its proposal until now to reach its first call. Heavy work slows commits, so a
 // larger window would cause a still larger one. Beside such work, the estimate therefore rises only to a part of the time.
@@ -117,7 +128,7 @@ func (g *Gate) hasGrants() bool {
 func (g *Gate) window(now time.Duration) time.Duration {
 	commit := time.Duration(g.commitTime.Load())
 	switch {
-	case g.IsShared(now):
+	case g.light.isActive(now):
 		return max(sharedWindow, commit/2)
 	case g.limit.Rate() > 0:
 		return throttledWindow + 2*commit
@@ -143,7 +154,7 @@ func (g *Gate) Admit(f *Flow, c Cost, now time.Duration) (held time.Duration, ok
 	case f.credit > 0 && f.credit >= work/2:
 	case g.hasWaiters.Load():
 		return 0, false
-	case g.IsShared(now) && !g.tryGrant(f, work, now):
+	case g.IsShared(f, now) && !g.tryGrant(f, work, now):
 		return 0, false
 	}
 	return f.addWork(work, now), true
@@ -244,7 +255,7 @@ func (g *Gate) firstEligibleLocked(now time.Duration) int {
 	if len(q) == 0 {
 		return -1
 	}
-	if q[0].light || !g.IsShared(now) || !g.limit.IsNearHold() {
+	if q[0].light || !g.light.isActive(now) || !g.limit.IsNearHold() {
 		return 0
 	}
 	first := -1

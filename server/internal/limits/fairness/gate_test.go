@@ -77,7 +77,7 @@ func (m *model) send(c *client) {
 		}
 		m.open, m.openWork, c.busy = append(m.open, modelCall{c, held}), m.openWork+c.work, c.pause > 0
 		if c.busy && !c.flow.IsHeavy(m.now) {
-			m.gate.NoteLight(m.now)
+			m.gate.NoteLight(&c.flow, m.now)
 		}
 	}
 	if c.busy {
@@ -225,8 +225,8 @@ func TestSharedConnectionIsNotDisplacedByALoader(t *testing.T) {
 	m := model{commit: 300 * micro}
 	got := m.run(t, client{work: 400 * micro, pause: modelStep}, loader)
 	// Each burst is sent after a reply, and so misses one batch.
-	if got[0].done < got[1].done/5 || got[1].done < got[0].done {
-		t.Errorf("the shared connection had %v, want between a fifth and all of the loader's %v", got[0].done, got[1].done)
+	if got[0].done < got[1].done/3 || got[1].done < got[0].done {
+		t.Errorf("the shared connection had %v, want between a third and all of the loader's %v", got[0].done, got[1].done)
 	}
 	got = m.run(t, loader, loader)
 	if total, alone := got[0].done+got[1].done, m.run(t, loader)[0].done; total < alone {
@@ -257,5 +257,19 @@ func TestWindowDoesNotGrowWithItsOwnCommits(t *testing.T) {
 	got := model{commit: time.Millisecond, replication: 4}.run(t, application, loader)[0].maxDelay
 	if limit := 13 * time.Millisecond; got == 0 || got > limit { // two commits with sharedWindow
 		t.Errorf("a light write took %v, want at most %v", got, limit)
+	}
+}
+
+func TestFlowIsNotLimitedByItsOwnLightRequests(t *testing.T) {
+	for _, isAlone := range []bool{true, false} {
+		g, f := NewGate(&model{}), new(Flow)
+		if !isAlone {
+			g.NoteLight(new(Flow), 0)
+		}
+		g.NoteLight(f, 0)
+		g.Admit(f, Cost{Work: sharedWindow}, 0)
+		if _, ok := g.Admit(f, Cost{Work: sharedWindow}, 0); ok != isAlone {
+			t.Errorf("a call beyond the window is admitted: %t, want %t", ok, isAlone)
+		}
 	}
 }

@@ -20,6 +20,7 @@ type scannedRecord struct {
 	file           *valueFile
 	offset         uint64
 	stored, record []byte // in recordBatch.buffer
+	isDecoded      bool   // record is only the value, which the scanner has decompressed along with the key
 
 	live    bool
 	pointer pointer // if live; its head is in the next field
@@ -37,10 +38,16 @@ func (b *recordBatch) add(sc *valueScanner) (full bool) {
 	if b.buffer == nil {
 		b.buffer = make([]byte, 0, maxRecordBatchBytes)
 	}
+	record, isDecoded := sc.start, usesDictionary(sc.header.codec)
+	if isDecoded {
+		record = sc.payload
+	}
 	start := len(b.buffer)
-	b.buffer = append(append(b.buffer, sc.key()...), sc.start...)
+	b.buffer = append(append(b.buffer, sc.key()...), record...)
 	split := start + len(sc.key())
-	b.records = append(b.records, scannedRecord{file: sc.file, offset: sc.offset, stored: b.buffer[start:split], record: b.buffer[split:]})
+	b.records = append(b.records, scannedRecord{
+		file: sc.file, offset: sc.offset, stored: b.buffer[start:split], record: b.buffer[split:], isDecoded: isDecoded,
+	})
 	return len(b.records) == maxBatchRecords || len(b.buffer) > maxRecordBatchBytes-2*maxBufferedRecord
 }
 
@@ -119,10 +126,15 @@ func (p *pass) copyBuffered(x *scannedRecord) (raw []byte, err error) {
 		return nil, err
 	}
 	accepted := w.dictionary.accepts(uint64(len(x.stored)) + x.pointer.valueSize)
-	if !accepted && !usesDictionary(x.record[checksumSize]) {
+	var value []byte
+	switch at := (location{x.pointer, x.file}); {
+	case x.isDecoded:
+		value, err = at.applyHead(x.record, &p.buffers)
+	case accepted:
+		value, err = p.store.decodeRecord(at, x.record, x.stored, &p.buffers)
+	default:
 		return w.appendRecord(x.stored, x.pointer), w.write(x.record)
 	}
-	value, err := p.store.decodeRecord(location{x.pointer, x.file}, x.record, x.stored, &p.buffers)
 	if err != nil {
 		return nil, asVictimDamage(err, x.file)
 	}

@@ -222,6 +222,7 @@ type valueScanner struct {
 	header  recordHeader
 	start   []byte // the current record up to its payload, or all of it if it is buffered
 	stored  []byte // its key, in start or decoded
+	payload []byte // likewise, if it is buffered
 	decoded readBuffers
 
 	buffer   []byte
@@ -265,7 +266,7 @@ func (sc *valueScanner) next() (err error) {
 		sc.stored = sc.start[sc.header.size:]
 		return nil
 	}
-	sc.stored, _, _, err = sc.store.openRecord(sc.file, sc.offset, sc.start, &sc.decoded)
+	sc.stored, sc.payload, _, err = sc.store.openRecord(sc.file, sc.offset, sc.start, &sc.decoded)
 	return asVictimDamage(err, sc.file)
 }
 

@@ -162,7 +162,7 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 		if err != nil {
 			return err
 		}
-		if err := batch.write(out, deletions, c.pause); err != nil {
+		if err := batch.write(out, deletions, c.step); err != nil {
 			return err
 		}
 		for i := range batch.list {
@@ -178,6 +178,15 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 	}
 	out.NoteNewKeys(c.state.keys - c.ks.storedKeys.Load())
 	return out.Commit(m)
+}
+
+// step pauses, and then returns ErrInterrupted if the checkpoint must stop.
+func (c *Checkpoint) step() error {
+	c.pause()
+	if c.interrupted.Load() {
+		return ErrInterrupted
+	}
+	return nil
 }
 
 // pause calls c.Pace, if it is set.
@@ -270,7 +279,7 @@ func (r *recordBatch) add(x front.Record) {
 }
 
 // write passes the batch's records and deletions to a store checkpoint, merged with the deletions of nodes.
-func (r *recordBatch) write(out *store.Checkpoint, deletions *nodeDeletions, pause func()) error {
+func (r *recordBatch) write(out *store.Checkpoint, deletions *nodeDeletions, step func() error) error {
 	values, err := r.findValues(out)
 	if err != nil {
 		return err
@@ -288,7 +297,9 @@ func (r *recordBatch) write(out *store.Checkpoint, deletions *nodeDeletions, pau
 			return err
 		}
 		if i%writeStep == writeStep-1 {
-			pause()
+			if err := step(); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

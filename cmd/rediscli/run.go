@@ -168,6 +168,9 @@ func (c *client) runCommand(words []string) error {
 		}
 		reply, err = next.call(words...)
 	}
+	if strings.EqualFold(words[0], "SHUTDOWN") && (errors.Is(err, io.EOF) || errors.Is(err, unix.ECONNRESET)) {
+		return nil // a server that stops sends no reply
+	}
 	for err == nil {
 		c.print(words, reply)
 		if !isStreaming(words[0]) || errorOf(reply) != "" {

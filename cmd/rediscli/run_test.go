@@ -91,6 +91,8 @@ func answer(c net.Conn) {
 			w := &resp.Writer{}
 			if name := strings.ToUpper(string(args[0])); name == "ECHO" {
 				w.Bulk(args[len(args)-1])
+			} else if name == "HANGUP" || name == "SHUTDOWN" && len(args) == 1 {
+				return
 			} else if name == "EVAL" {
 				w.Bulk(bytes.Join(args, []byte("|")))
 			} else if name == "SCAN" && len(args) > 1 {
@@ -121,6 +123,7 @@ func TestOutputIsRedisCLIs(t *testing.T) {
 		{args: []string{"-n", "3", "PING"}}, {args: []string{"-r", "3", "PING"}}, {args: []string{"-x", "ECHO"}, input: "a\nb\n"},
 		{input: "PING\n\nECHO \"a b\"\n2 PING\nBAD\nQUIT\nPING\n"}, {args: []string{"--no-raw"}, input: "ECHO 'a\"b'\nECHO \"x\\x00\""},
 		{args: []string{"-u", "redis://127.0.0.1:" + port + "/0", "PING"}}, {args: []string{"-p", "1", "PING"}},
+		{args: []string{"shutdown"}}, {input: "SHUTDOWN\n"}, {args: []string{"-e", "SHUTDOWN", "refused"}}, {args: []string{"HANGUP"}},
 	}
 	script := filepath.Join(t.TempDir(), "script.lua")
 	if err := os.WriteFile(script, []byte("return 1\n"), 0o600); err != nil {

@@ -18,5 +18,5 @@ var databaseMetrics = []partMetric{
 }
 
 func (s *scrape) databaseStats(field, value string) {
-	s.sendParts(databaseMetrics, value, label{"db", "db" + strings.TrimPrefix(field, "dbstat_")})
+	s.sendParts(databaseMetrics, value, label{"cluster", s.fields["larder_cluster"]}, label{"db", "db" + strings.TrimPrefix(field, "dbstat_")})
 }

@@ -34,11 +34,11 @@ func (s *scrape) user(field, value string) {
 }
 
 // sendParts sends the metrics for the parts of a line.
-func (s *scrape) sendParts(metrics []partMetric, line string, l label) {
+func (s *scrape) sendParts(metrics []partMetric, line string, labels ...label) {
 	values := parts(line)
 	for _, m := range metrics {
 		if n, ok := number(values[m.part]); ok {
-			s.send(m.name, m.help, m.kind, n*m.scale, []label{l})
+			s.send(m.name, m.help, m.kind, n*m.scale, labels)
 		}
 	}
 }

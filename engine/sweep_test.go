@@ -43,6 +43,8 @@ func TestSweepsEqualSingleRemovals(t *testing.T) {
 		{"XGROUP DELCONSUMER stream g 1", 11030419},
 		{"XINFO CONSUMERS stream g", 825682},
 		{"SDIFFSTORE out set part1 part2 part3 part4", 44215020},
+		{"SUNION part1 set part2 part1 absent", 24690108},
+		{"SDIFF set out", 25134062},
 	} {
 		words := strings.Fields(c.command)
 		want, got := old.doAt(11, 1, words...), current.doAt(12, 1, words...)

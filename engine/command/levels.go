@@ -87,4 +87,6 @@ const (
 	levelHeldCounts = 12
 	// levelPlainDifferences: SDIFFSTORE adds no subtracted members to a result that is large anyway.
 	levelPlainDifferences = 12
+	// levelMergedSets: SUNION, SDIFF and their variants merge large sets instead of searching them, which changes the script cost.
+	levelMergedSets = 12
 )

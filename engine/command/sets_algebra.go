@@ -129,6 +129,14 @@ func intersection(tx *keyspace.Tx, sets []*collection.Set) *scratch.List {
 	return collect(tx, collection.Intersect(sets))
 }
 
+// setMatcher returns a function that reports whether s has a member of source. The members must be passed in their order.
+func setMatcher(tx *keyspace.Tx, s, source *collection.Set) func(m []byte) bool {
+	if tx.Level() < levelMergedSets {
+		return s.Has
+	}
+	return s.Matcher(source)
+}
+
 // unionMembers iterates over the members that are in any of the sets, each once, in order of first appearance.
 func unionMembers(tx *keyspace.Tx, sets []*collection.Set) iter.Seq[[]byte] {
 	return func(yield func(m []byte) bool) {
@@ -141,10 +149,14 @@ func unionMembers(tx *keyspace.Tx, sets []*collection.Set) iter.Seq[[]byte] {
 		})
 		seen := tx.Scratch().Set(capacity) // members of the middle sets; the first is probed directly, and the last needs no tracking
 		for i, s := range sets {
+			var inFirst func(m []byte) bool
+			if i > 0 {
+				inFirst = setMatcher(tx, sets[0], s)
+			}
 			for m := range s.All() {
 				switch {
 				case i == 0:
-				case sets[0].Has(m), i < len(sets)-1 && !seen.Add(m), i == len(sets)-1 && seen.Has(m):
+				case inFirst(m), i < len(sets)-1 && !seen.Add(m), i == len(sets)-1 && seen.Has(m):
 					continue
 				}
 				if !yield(m) {
@@ -174,7 +186,7 @@ func difference(tx *keyspace.Tx, sets []*collection.Set) *scratch.List {
 
 // diffFilter returns a function that reports whether a member of the first set is in any other set. It either probes
 // each set for each member, or makes one pass over the other sets in advance; subtracts reports the latter. It picks
-// the cheaper method by the same estimate as Redis.
+// the cheaper method by the same estimate as Redis. The members must be passed in the order of the first set.
 func diffFilter(tx *keyspace.Tx, sets []*collection.Set) (has func(m []byte) bool, subtracts bool) {
 	var others []*collection.Set
 	size := sets[0].Len()
@@ -188,14 +200,19 @@ func diffFilter(tx *keyspace.Tx, sets []*collection.Set) (has func(m []byte) boo
 	}
 	others = distinctSets(others)
 	if asking/2 <= subtracting {
+		matchers := make([]func(m []byte) bool, len(others))
+		for i, s := range others {
+			matchers[i] = setMatcher(tx, s, sets[0])
+		}
 		return func(m []byte) bool {
-			return slices.ContainsFunc(others, func(s *collection.Set) bool { return s.Has(m) })
+			return slices.ContainsFunc(matchers, func(has func([]byte) bool) bool { return has(m) })
 		}, false
 	}
 	subtracted := tx.Scratch().Set(size)
 	for _, s := range others {
+		inFirst := setMatcher(tx, sets[0], s)
 		for m := range s.All() {
-			if sets[0].Has(m) {
+			if inFirst(m) {
 				subtracted.Add(m)
 			}
 		}

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"bytes"
 	"strconv"
 
 	"github.com/larder-db/larder/engine/internal/scratch"
@@ -177,22 +176,21 @@ func replyPendingSummary(tx *keyspace.Tx, s *collection.Stream, g collection.Gro
 	}
 	last, _ := s.LastPending(g)
 	replyID(last, w)
-	type share struct {
-		name []byte
-		held int
-	}
-	var shares []share
+	var names keyList
+	var counts []int
 	heldBy := heldCounter(tx, s, g)
 	for name, c := range s.Consumers(g) {
 		if held := heldBy(c); held > 0 {
-			shares = append(shares, share{bytes.Clone(name), held})
+			names.add(name)
+			counts = append(counts, held)
 		}
 	}
-	w.Array(len(shares))
-	for _, x := range shares {
+	w.Array(len(counts))
+	for name := range names.all {
 		w.Array(2)
-		w.Bulk(x.name)
-		w.BulkString(strconv.Itoa(x.held))
+		w.Bulk(name)
+		w.BulkString(strconv.Itoa(counts[0]))
+		counts = counts[1:]
 	}
 }
 

@@ -226,6 +226,9 @@ func newMemberFilter(s, first *Set) *memberFilter {
 	return v
 }
 
+// Matcher returns a function like Has, for members of source in the order of All. Neither set may be modified while it is used.
+func (s *Set) Matcher(source *Set) func(m []byte) bool { return newMemberFilter(s, source).has }
+
 // advance moves to the set's next member.
 func (v *memberFilter) advance() {
 	m, ok := v.next()

@@ -75,6 +75,42 @@ func (f *Front) FindTogether(keys []Loc) (sum uint64) {
 	return sum
 }
 
+// maxWalkPrefetch is the number of entries that a walk prefetches together.
+const maxWalkPrefetch = 128
+
+// prefetchSlots loads the first entries of up to Window slots, so that their cache misses overlap. It skips slots with several
+// segments. It returns the slot after the last one, and a sum like that of FindTogether.
+func (f *Front) prefetchSlots(sp *Space, from uint16) (next uint16, sum uint64) {
+	var segments [Window]*segment
+	end := min(from+Window, Slots)
+	for n := from; n < end; n++ {
+		if s := sp.slot(n); s != nil && s.seg >= 0 {
+			segments[n-from] = &f.segments[s.seg]
+			sum += uint64(segments[n-from].table)
+		}
+	}
+	lines := make([]Ref, 0, maxWalkPrefetch)
+	for _, s := range segments {
+		if s != nil && s.table != 0 {
+			lines = append(lines, s.table)
+		}
+	}
+	sum += f.arena.loadWords(lines)
+	lines = lines[:0]
+	for next = from; next < end && len(lines) < maxWalkPrefetch/2; next++ {
+		s := segments[next-from]
+		if s == nil || s.table == 0 {
+			continue
+		}
+		for _, c := range f.cells(s) {
+			if c != 0 && len(lines) < maxWalkPrefetch {
+				lines = append(lines, cellRef(c))
+			}
+		}
+	}
+	return next, sum + f.arena.loadWords(lines)
+}
+
 // loadWords loads four bytes at each offset. The loop is short and does not branch on them, so all its cache misses are in
 // flight together.
 func (a *arena) loadWords(offsets []Ref) (sum uint64) {

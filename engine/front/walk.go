@@ -37,6 +37,8 @@ type Walk struct {
 	refs   []found
 	scope  viewScope
 
+	fetched uint64 // keeps the compiler from eliminating the prefetching loads
+
 	number   uint64           // of a view, from 1
 	versions *versionSet      // nil for a walk over the current state
 	saved    viewbudget.Usage // the versions that it sees
@@ -108,7 +110,11 @@ func (w *Walk) Step(maxCount int, emit func(Record)) (from, to Position, more bo
 	sp := w.spaces[w.at]
 	n := 0
 	budget := stepBytes
+	prefetches, prefetchedTo := w.old == Clean && maxCount >= maxWalkPrefetch, uint16(0)
 	for visited := 0; n < maxCount && budget > 0 && visited < 1024; visited++ {
+		if prefetches && w.cursor.Slot >= prefetchedTo {
+			prefetchedTo, w.fetched = w.f.prefetchSlots(sp, w.cursor.Slot)
+		}
 		si, end := w.currentRange(sp)
 		met, end := w.emitRange(sp, si, end, &budget, emit)
 		n += met

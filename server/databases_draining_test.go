@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -88,10 +89,22 @@ func TestRestartDoesNotRenewTheRoomForDraining(t *testing.T) {
 // TestFailoverDoesNotRenewTheRoomForDraining lets a script double a full database, and checks that the next leader refuses it.
 func TestFailoverDoesNotRenewTheRoomForDraining(t *testing.T) {
 	t.Parallel()
-	const growing = "redis.call('RPOPLPUSH', 'jobs', 'active') return redis.call('LPUSH', 'jobs', ARGV[1])"
+	for name, firstWrite := range map[string]string{
+		"with pops":    "redis.call('RPOPLPUSH', 'jobs', 'active')",
+		"without pops": "redis.call('XGROUP', 'CREATECONSUMER', 'events', 'workers', redis.call('LLEN', 'jobs'))",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			testFailoverWhileDraining(t, firstWrite+" return redis.call('LPUSH', 'jobs', ARGV[1])")
+		})
+	}
+}
+
+func testFailoverWhileDraining(t *testing.T, growing string) {
 	list, job := startThree(t, "cluster-enabled no"), strings.Repeat("j", 1000)
 	old := list[leaderIndex(t, list)]
 	c := old.dial()
+	c.Must("XGROUP CREATE events workers 0 MKSTREAM", "+OK\r\n")
 	c.Must("DB.CONFIG 0 MAXBYTES 64kb POLICY noeviction", "+OK\r\n")
 	c.Must("RPUSH jobs"+strings.Repeat(" "+job, 100), ":100\r\n")
 	for i, ts := range list {
@@ -107,6 +120,13 @@ func TestFailoverDoesNotRenewTheRoomForDraining(t *testing.T) {
 	}
 	if added := grow(); added < 50 || added == 150 {
 		t.Fatalf("the script added %d jobs, want about 100", added)
+	}
+	for i, ts := range list {
+		servertest.Eventually(t, "the replica has the leader's start", func() bool {
+			index, _ := ts.host.Node.Sole().Engine.Keys().DrainStart(0)
+			return index > 0
+		})
+		ts.dial().Must("DB.CONFIG 2 MAXBYTES "+fmt.Sprint(i+1, "mb"), "+OK\r\n")
 	}
 	c.Must("FAILOVER", "+OK\r\n")
 	servertest.Eventually(t, "the leader has changed", func() bool { return list[leaderIndex(t, list)] != old })
@@ -154,8 +174,9 @@ func TestFullCacheKeepsLocks(t *testing.T) {
 		for i := range 20 {
 			c.Do("CACHE.LOCK", fmt.Sprint("lock:", i), "first", "900000")
 		}
-		for i := range 2000 {
-			c.Do("SET", fmt.Sprint("page:", i), strings.Repeat("v", 1000), "EX", "3600")
+		pages := long.Shrink(2000, 250)
+		for i := range pages {
+			c.Do("SET", fmt.Sprint("page:", i), strings.Repeat("v", 2_000_000/pages), "EX", "3600")
 		}
 		servertest.Eventually(t, "keys are evicted", func() bool { return databaseStat(c, 0, "evicted_keys") > 0 })
 		for i := range 20 {

@@ -232,6 +232,7 @@ type Keyspace struct {
 	stored             atomic.Pointer[StoredData]
 	watched            watchedSizes
 	unconfirmed        popindex.Index
+	drainStarts        [Databases]atomic.Pointer[loggedDrainStart]
 	dequeuedAt         [Databases]atomic.Int64
 
 	checkpointing atomic.Bool

@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/internal/local"
 )
 
 // At the limit of a database and at maxdisk, a worker must still be able to empty its queue, so commands with the trait
@@ -21,6 +22,11 @@ type drainStart struct {
 	rise atomic.Pointer[startRise]
 	// restored is set from a restart until it is known whether the limit is still reached. Until then it only seems not to be.
 	restored atomic.Bool
+
+	// See write_draining_log.go. Only observeDraining uses the plain fields.
+	isLogged   atomic.Bool // by this replica, since the last reset
+	proposed   int64       // the size that this replica is logging, or 0
+	takenIndex uint64
 }
 
 // maxStartRise limits the duration of a startRise.
@@ -59,6 +65,7 @@ func (d *drainStart) at(size int64) int64 {
 func (d *drainStart) reset() {
 	if d.bytes.Load() != 0 && !d.restored.Load() {
 		d.bytes.Store(0)
+		d.isLogged.Store(false)
 	}
 }
 
@@ -67,6 +74,7 @@ type draining struct {
 	databases [keyspace.Databases]drainStart
 	disk      drainStart
 	record    drainRecord
+	logging   local.Job
 }
 
 // observeDraining records the starts for the limits that are reached, and resets the others. A follower does so too, so that it
@@ -74,15 +82,22 @@ type draining struct {
 func (sh *Shard) observeDraining() {
 	defer sh.saveDraining()
 	sh.verifyRestoredDraining()
-	keys := sh.Engine.Keys()
+	keys, mayLog := sh.Engine.Keys(), sh.mayLogDrainStarts()
 	for db := range sh.draining.databases {
 		start, limit := &sh.draining.databases[db], sh.eviction.DatabaseLimit(db)
+		logged, isNew := sh.takeLoggedStart(db) // before the size, which must not be older
 		size := keys.WatchedBytes(db)
 		switch exceeds := limit > 0 && size > limit; {
 		case exceeds && keys.SlotsOf(db).Any(keyspace.Importing): // imported data is no growth
 			start.reset()
 		case exceeds:
+			if isNew {
+				sh.adoptDrainStart(start, max(logged, limit)) // the limit may have been raised since
+			}
 			start.observe(size, keys.DequeuedAt(db))
+			if mayLog && size > limit+limit/minLoggedExcess {
+				sh.logDrainStart(db)
+			}
 		case start.bytes.Load() != 0 && sh.isWithinLimit(db):
 			start.reset()
 		}

@@ -21,10 +21,11 @@ const (
 
 // drainRecord is the state of the record. Only observeDraining uses it once the shard has opened.
 type drainRecord struct {
-	saved     [keyspace.Databases + 1]int64
-	savedAt   time.Time
-	openedAt  time.Time
-	lastIndex uint64 // of the log when the shard opened
+	saved      [keyspace.Databases + 1]int64
+	savedAt    time.Time
+	openedAt   time.Time
+	lastIndex  uint64 // of the log when the shard opened
+	isOutdated bool   // a start has been adopted since the last write
 }
 
 // start returns the i-th start of the record.
@@ -70,10 +71,11 @@ func (sh *Shard) verifyRestoredDraining() {
 	}
 }
 
-// saveDraining writes the starts if they have changed. Only a new or clearly higher start is written immediately.
+// saveDraining writes the starts if they have changed. Only a new, adopted or clearly higher start is written immediately.
 func (sh *Shard) saveDraining() {
 	r := &sh.draining.record
-	starts, urgent := r.saved, false
+	starts, urgent := r.saved, r.isOutdated
+	r.isOutdated = false
 	for i, saved := range r.saved {
 		starts[i] = sh.draining.start(i).bytes.Load()
 		urgent = urgent || starts[i] > saved+saved/8

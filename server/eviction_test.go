@@ -99,10 +99,11 @@ func policy(name string, more ...string) []string {
 // higher maxmemory makes room.
 func TestNoEviction(t *testing.T) {
 	t.Parallel()
-	ts := start(t, policy("noeviction")...)
+	megabytes := long.Shrink(8, 3)
+	ts := start(t, policy("noeviction", fmt.Sprintf("maxmemory %dmb", megabytes))...)
 	c := ts.dial()
 	value := strings.Repeat("v", fillValue)
-	n := minSmallKeys
+	n := long.Shrink(minSmallKeys, 1600)
 	fill(c, "k", 0, n)
 	for ; ; n++ {
 		reply := c.Do("SET", fmt.Sprintf("k:%d", n), value)
@@ -113,8 +114,8 @@ func TestNoEviction(t *testing.T) {
 			t.Fatalf("SET %d: %q", n, reply)
 		}
 	}
-	if n > 8200 {
-		t.Errorf("%d keys of 1 KB fit into 8 MB", n)
+	if n > 1025*megabytes {
+		t.Errorf("%d keys of 1 KB fit into %d MB", n, megabytes)
 	}
 	for _, l := range []string{"SET k:0 x", "APPEND k:0 x", "INCR n", "SETRANGE k:0 0 a", "MSET a b"} {
 		if got := c.Do(strings.Fields(l)...); got != oom {

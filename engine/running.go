@@ -91,12 +91,12 @@ func (r *RunningEntry) describe(db int, args [][]byte) {
 	if cmd == nil || !cmd.ArityOK(len(args)) {
 		return
 	}
-	r.Command, r.DB = cmd.Name, db
+	r.Command, r.DB = cmd.PlainName(), db
 	if cmd == command.Exec() {
 		r.Command = "EXEC"
 		if _, _, rest, err := command.OpenExec(args); err == nil {
 			if first, _, err := command.NextNested(cloneArgs(rest)); err == nil && first.Row != nil {
-				r.Command += " " + first.Row.Name
+				r.Command += " " + first.Row.PlainName()
 			}
 		}
 	}

@@ -171,6 +171,7 @@ func TestScriptBudgetTravelsWithTheEntry(t *testing.T) {
 	}
 }
 
+// Entries below level 12 keep the budget and the error of 0.11.0.
 func TestFirstWriteRaisesTheBudget(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
@@ -183,8 +184,8 @@ func TestFirstWriteRaisesTheBudget(t *testing.T) {
 	}{
 		{write + loop, command.FinishesWrites, 12, ":7"},
 		{loop + write, command.FinishesWrites, 12, "budget of steps"},
-		{write + loop, command.FinishesWrites, 11, "budget of steps"},
-		{write + loop, 0, 12, "budget of steps"},
+		{write + loop, command.FinishesWrites, 11, "budget of steps (see script-max-steps) script: "},
+		{write + loop, 0, 12, "budget of steps (see script-max-steps); its earlier writes remain. script: "},
 	} {
 		_, args := command.LoggedScriptWithBudget(command.Lookup([]byte("EVAL")), byteArgs("EVAL", c.source+"return 7", "0"), nil, c.options, "", 1e6, 1<<20)
 		if got := e.doAt(c.level, 0, words(args)...); !strings.Contains(got, c.want) {

@@ -164,6 +164,9 @@ type Options struct {
 	OnApplied func()
 
 	Timeouts Timeouts
+	// EntryProgress, if set, returns a counter that increases while the engine works on a long entry.
+	EntryProgress func() uint64
+
 	// MaxInFlight limits the batches in flight across all event loops. It must be between 1 and 1000.
 	MaxInFlight int
 	// KeepBytes is how much log is retained below a checkpoint for lagging followers, if the group has other members.

@@ -44,6 +44,7 @@ type backlog struct {
 		lock.Leaf
 		activity fsmActivity
 		sample   lagSample
+		progress entryProgress
 	}
 }
 
@@ -51,6 +52,14 @@ type backlog struct {
 type lagSample struct {
 	target    uint64 // the commit index; 0 if no sample is in progress
 	startedAt time.Duration
+}
+
+// entryProgress records when the follower was last seen to work on a long entry that its leader may be applying too. The follower is
+// not behind for that, because every replica needs the time.
+type entryProgress struct {
+	committed uint64 // the highest commit index that a leader has sent
+	counter   uint64 // Options.EntryProgress
+	seenAt    time.Duration
 }
 
 // fsmActivity records when the FSM goroutine was last seen to be active.
@@ -75,7 +84,7 @@ const (
 	fsmIdleAfter = 2 * time.Millisecond
 
 	// A replica becomes current when it applies a commit index within currentWithin of learning of it, and stops being
-	// current when that takes longer than staleAfter.
+	// current when that takes longer than staleAfter, counted from the last entryProgress if that is later.
 	currentWithin = time.Second
 	staleAfter    = 10 * time.Second
 )
@@ -116,11 +125,12 @@ func (b *backlog) sampleLag(now time.Duration, committed uint64) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.sampleProgressLocked(now, committed)
 	r := &b.mu.sample
 	switch took := now - r.startedAt; {
 	case r.target == 0:
 	case !b.isAppliedLocked(i, r.target, now):
-		if took > staleAfter {
+		if min(took, now-b.mu.progress.seenAt) > staleAfter {
 			b.isCurrent.Store(false)
 		}
 		return
@@ -128,6 +138,21 @@ func (b *backlog) sampleLag(now time.Duration, committed uint64) {
 		b.isCurrent.Store(true)
 	}
 	*r = lagSample{committed, now}
+}
+
+// sampleProgressLocked updates the entryProgress.
+func (b *backlog) sampleProgressLocked(now time.Duration, committed uint64) {
+	if b.opts.EntryProgress == nil {
+		return
+	}
+	p, counter := &b.mu.progress, b.opts.EntryProgress()
+	p.committed = max(p.committed, committed)
+	// A leader commits no more entries beyond those that it has applied.
+	leaderIsAhead := p.committed > b.opts.Engine.AppliedIndex()+uint64(b.opts.MaxInFlight+barrierSlots)
+	if counter != p.counter && !leaderIsAhead {
+		p.seenAt = now
+	}
+	p.counter = counter
 }
 
 // isAppliedLocked reports whether all entries up to index are applied. The engine's applied index counts only commands,

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -67,4 +68,47 @@ func testFollowerWithApplyBacklogStillVotes(t *testing.T) {
 	eventually(t, "everything is applied", func() bool {
 		return behind.group.IsCurrent() && behind.engine.AppliedIndex() >= next.engine.AppliedIndex()
 	})
+}
+
+// An entry of 30 s leaves a follower current, unless the entry is stuck or the leader has moved on.
+func TestFollowerStaysCurrentDuringALongEntry(t *testing.T) {
+	for name, c := range map[string]struct {
+		progress    uint64
+		laterWrites int
+		wantCurrent bool
+	}{
+		"progressing":       {1, 1, true},
+		"stuck":             {0, 1, false},
+		"behind its leader": {1, 2 * barrierSlots, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var slow atomic.Pointer[node]
+			release := make(chan struct{})
+			defer close(release)
+			_, leader, others := threeVoters(t, func(n *node) {
+				var counter atomic.Uint64
+				n.opts.MaxInFlight = 1
+				n.opts.EntryProgress = func() uint64 { return counter.Add(c.progress) }
+				n.engine.onApply = func(uint64, *engine.Batch) error {
+					if slow.Load() == n {
+						<-release
+					}
+					return nil
+				}
+			})
+			follower, quick := others[1], []*node{leader, others[0]}
+			eventually(t, "the follower is current", follower.group.IsCurrent)
+			slow.Store(follower)
+			for range 1 + c.laterWrites {
+				eventuallyCommits(t, quick, "w")
+			}
+			for range 3 {
+				time.Sleep(staleAfter)
+				eventuallyCommits(t, quick, "w")
+			}
+			if got := follower.group.IsCurrent(); got != c.wantCurrent {
+				t.Errorf("%s: the follower is current: %t, want %t", name, got, c.wantCurrent)
+			}
+		})
+	}
 }

@@ -67,3 +67,17 @@ func TestDefaultBudgetFinishesAScriptThatHasWritten(t *testing.T) {
 		t.Errorf("with an explicit limit: %q, want an error", got)
 	}
 }
+
+func TestReplayReportsNoUnfinishedScriptAgain(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for restarts := range 3 {
+		ts := start(t, "dir "+dir, "checkpoint-interval 0", "script-max-steps 1000000")
+		c := ts.dial()
+		c.Do("EVAL", "redis.call('INCR', 'begun') while true do end", "0")
+		if got := infoOf(c, "larder_unfinished_scripts"); got != 1 {
+			t.Errorf("after %d restarts, INFO counts %d scripts, want 1", restarts, got)
+		}
+		ts.end(false)
+	}
+}

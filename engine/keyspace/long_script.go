@@ -6,13 +6,15 @@ import (
 	"sync/atomic"
 )
 
-// LongScripts publishes the progress of scripts inside Apply, for SCRIPT KILL and the watchdog. Apply never reads it.
+// LongScripts publishes the progress of scripts inside Apply, for SCRIPT KILL and the watchdog. No result depends on it.
 type LongScripts struct {
 	Current atomic.Pointer[LongScript] // the script that is running; nil if there is none, or it has only just started
 	Polls   atomic.Uint64              // increases while a script runs
 	Yields  atomic.Uint64              // number of scripts that have yielded
 
 	Unfinished atomic.Int64 // number of scripts that a limit has stopped after a write
+	// UnfinishedAt is the log index of the last such script. Those up to ReportedUpTo are being replayed, and are not reported again.
+	UnfinishedAt, ReportedUpTo atomic.Uint64
 }
 
 // LongScript describes a script that runs inside Apply.
@@ -29,7 +31,12 @@ func (tx *Tx) LongScripts() *LongScripts { return &tx.ks.longScripts }
 
 // ReportUnfinishedScript logs and counts a script that a limit has stopped after a write. name is a hash or a function's name.
 func (tx *Tx) ReportUnfinishedScript(name, reason string) {
-	tx.ks.longScripts.Unfinished.Add(1)
+	scripts := &tx.ks.longScripts
+	if tx.index <= scripts.ReportedUpTo.Load() {
+		return
+	}
+	scripts.Unfinished.Add(1)
+	scripts.UnfinishedAt.Store(tx.index)
 	cmp.Or(tx.ks.logger, slog.Default()).Warn("a script was stopped after it had written, and its writes remain",
 		"script", name, "reason", reason, "db", tx.db, "index", tx.index)
 }

@@ -42,7 +42,7 @@ const (
 	AwaitingEntry // Raft needs a damaged entry to start; that entry may have changed the voters
 
 	Backlogged // it has so many entries to apply that commits are passed to Raft in steps
-	Behind     // applying a commit has taken 10 s, or the leader was silent; ends when one takes under 1 s
+	Behind     // applying a commit has taken 10 s beside long entries, or the leader was silent; ends when one takes under 1 s
 	Leaderless // it knows no leader
 	CutOff     // it hears from its leader, but cannot send it requests
 

@@ -181,6 +181,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 	}
 	if !o.isMeta {
 		sh.openSearch(filepath.Join(n.config.Load().Dir, o.dirName), last, o.shardCount)
+		sh.restoreUnfinishedScripts(last)
 		sh.ledgers = n.ledgers.NewBook(sh.Engine)
 		n.memory.Divide(sh.memory) // the replay needs a memory budget
 	}
@@ -230,6 +231,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		OnLanded:      sh.wakeSessions,
 		OnApplied:     sh.entryApplied,
 		HoldCommands:  sh.holdCommands,
+		EntryProgress: keys.LongScripts().Polls.Load,
 
 		ClockCorrections: n.clockCorrections(keys, o.isMeta),
 

@@ -33,6 +33,7 @@ func (e dataMachine) Apply(index, term uint64, entry []byte, b *engine.Batch) er
 		return err
 	}
 	e.shard.scrub.CaptureIfMarker(index, entry)
+	e.shard.saveUnfinishedScripts()
 	return nil
 }
 

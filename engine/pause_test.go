@@ -1,8 +1,11 @@
 package engine
 
 import (
+	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -78,4 +81,47 @@ func TestPauseLeavesTheCommandsSlotsAlone(t *testing.T) {
 	if pauses == 0 {
 		t.Error("the command has not paused")
 	}
+}
+
+// Scans name no key. They pause too, and the eviction during a pause does not change their replies.
+func TestScansPause(t *testing.T) {
+	e := openTest(t, vfs.NewMem())
+	defer e.close()
+	for i := range 2000 {
+		e.do("SET", strconv.Itoa(i), "1")
+		e.do("BLESS", "SET", strconv.Itoa(i), "NO-EVICT")
+	}
+	e.do("EVAL", "redis.call('SELECT', 1) for i = 1, 2000 do redis.call('SET', i, 1, 'PX', 1) end", "0")
+	e.commit()
+	e.clock += 2
+	for _, words := range [][]string{
+		{"EVAL", "return redis.call('KEYS', '*7')", "0"},
+		{"EVAL", "return redis.call('SCAN', 0, 'COUNT', 1500)", "0"},
+		{"EVAL", "redis.call('SELECT', 1) return redis.call('RANDOMKEY')", "0"},
+		{"KEYS", "*7"}, // a read in a batch, as in a transaction
+		{"BLESS", "SCAN", "0", "NO-EVICT", "COUNT", "9999"},
+	} {
+		e.Keys().SetPauseHook(keyspace.PauseHook{})
+		want, pauses := e.doAt(12, 1, words...), 0
+		e.Keys().SetPauseHook(keyspace.PauseHook{Paused: func(evict func()) {
+			pauses++
+			evict()
+			e.wantAdmitted("EXISTS absent", ":0")
+		}})
+		if got := e.doAt(12, 1, words...); got != want || got[0] == '-' || pauses < 40 {
+			t.Errorf("%s: %.80q after %d pauses, want %.80q after at least 40", words, got, pauses, want)
+		}
+	}
+}
+
+// A script may be stopped while it receives a long reply without the latch.
+func TestScriptStopsDuringAPause(t *testing.T) {
+	e := openTest(t, vfs.NewMem())
+	defer e.close()
+	e.do("EVAL", "for i = 1, 3000 do redis.call('SET', ('k'):rep(500)..i, 1) end", "0")
+	_, args := command.LoggedScriptWithBudget(command.Lookup([]byte("EVAL")), byteArgs("EVAL", "return #redis.call('KEYS', '*')", "0"), nil, 0, "", 1e7, 1<<20)
+	if got := e.doAt(12, 1, words(args)...); !strings.Contains(got, "budget of memory") {
+		t.Errorf("got %q, want the error of the memory limit", got)
+	}
+	e.want(":3000", "DBSIZE")
 }

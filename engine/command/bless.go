@@ -116,6 +116,7 @@ func blessScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		if _, exists := tx.Peek(tx.DB(), key); exists && tx.IsKept(tx.DB(), key) {
 			found.Add(key)
 		}
+		tx.Recycle()
 	}
-	replyScan(&found, next, w)
+	replyScan(tx, &found, next, w)
 }

@@ -205,7 +205,7 @@ func (c *Command) run(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if tx.WantsOverwrites() {
 		c.noteOverwrites(tx, args)
 	}
-	if len(c.Keys) > 0 && c.Flags&(RunsScript|TouchesAll) == 0 {
+	if c.mayPause() {
 		tx.AllowPauses()
 	}
 	if r := recordingOf(tx); r != nil {
@@ -220,6 +220,11 @@ func (c *Command) run(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		tx.TellChange(args[1], c.event)
 	}
 	c.reportLookups(tx, w)
+}
+
+// mayPause reports whether the command reaches its data only by looking up or scanning keys; see keyspace.Tx.AllowPauses.
+func (c *Command) mayPause() bool {
+	return (len(c.Keys) > 0 || c.Flags&ReadOnly != 0) && c.Flags&(RunsScript|TouchesAll) == 0
 }
 
 // reportLookups passes the key hits and misses of a read that has just run to w. A write that has run outside the log passes only the

@@ -270,7 +270,7 @@ func hScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	found := reply.NewList(w)
 	defer found.Close()
 	if h.Len() == 0 { // Redis does not validate the options for a missing key
-		replyScan(&found, 0, w)
+		replyScan(tx, &found, 0, w)
 		return
 	}
 	o, ok := parseScanOptions(tx, w, args[3:], scanHash)
@@ -289,6 +289,6 @@ func hScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		})
 	})
 	if !match.replyIfFailed(w) {
-		replyScan(&found, next, w)
+		replyScan(tx, &found, next, w)
 	}
 }

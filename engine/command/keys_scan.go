@@ -38,6 +38,8 @@ const (
 	maxScanCount = 10_000
 	// keysBatchSize is the number of keys that KEYS visits in one scan step.
 	keysBatchSize = 1_000
+	// bytesPerListed is the work of passing one element of a reply to a script, in bytes.
+	bytesPerListed = 128
 )
 
 // keyList collects copies of keys or members during a scan, whose slices are valid only in the callback.
@@ -71,16 +73,16 @@ func (l *keyList) reply(w reply.Writer) {
 }
 
 // replyList writes the elements of found as an array.
-func replyList(found *reply.List, w reply.Writer) {
+func replyList(tx *keyspace.Tx, found *reply.List, w reply.Writer) {
 	w.Array(found.Len())
-	found.Flush()
+	tx.Compute(found.Len()*bytesPerListed, found.Flush)
 }
 
 // replyScan writes the reply of SCAN, HSCAN, SSCAN or ZSCAN: the next cursor and the elements found.
-func replyScan(found *reply.List, next uint64, w reply.Writer) {
+func replyScan(tx *keyspace.Tx, found *reply.List, next uint64, w reply.Writer) {
 	w.Array(2)
 	w.BulkString(strconv.FormatUint(next, 10))
-	replyList(found, w)
+	replyList(tx, found, w)
 }
 
 // keyPattern is a glob pattern. nil stands for "*" and matches every name, including the empty name, which no other
@@ -113,7 +115,7 @@ func keys(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		}
 	}
 	if !match.replyIfFailed(w) {
-		replyList(&found, w)
+		replyList(tx, &found, w)
 	}
 }
 
@@ -147,7 +149,7 @@ func scan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		})
 	})
 	if !match.replyIfFailed(w) {
-		replyScan(&found, next, w)
+		replyScan(tx, &found, next, w)
 	}
 }
 

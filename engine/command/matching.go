@@ -47,7 +47,9 @@ func (m *globMatcher) matches(name []byte) bool {
 	if onLoop {
 		limit = maxLoopComparisons
 	}
-	matches, work := value.GlobWithin(m.pattern, name, limit)
+	var matches bool
+	var work int
+	m.tx.Compute(len(m.pattern)*len(name), func() { matches, work = value.GlobWithin(m.pattern, name, limit) })
 	m.work += work
 	m.tx.StriveMore(work * costPerComparison)
 	switch {

@@ -248,7 +248,7 @@ func sScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	found := reply.NewList(w)
 	defer found.Close()
 	if s.Len() == 0 { // Redis does not validate the options for a missing key
-		replyScan(&found, 0, w)
+		replyScan(tx, &found, 0, w)
 		return
 	}
 	o, ok := parseScanOptions(tx, w, args[3:], scanSet)
@@ -264,6 +264,6 @@ func sScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		})
 	})
 	if !match.replyIfFailed(w) {
-		replyScan(&found, next, w)
+		replyScan(tx, &found, next, w)
 	}
 }

@@ -38,14 +38,16 @@ func lcs(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		return
 	}
 	tx.Strive(len(a.Value) * len(b.Value) * costPerLCSCell)
-	switch {
-	case o.length:
-		w.Int(int64(value.LCSLength(a.Value, b.Value)))
-	case o.ranges:
-		replyMatches(value.FindLCS(a.Value, b.Value), o, w)
-	default:
-		w.Bulk(value.FindLCS(a.Value, b.Value).Sequence())
-	}
+	tx.Compute(len(a.Value)*len(b.Value), func() {
+		switch {
+		case o.length:
+			w.Int(int64(value.LCSLength(a.Value, b.Value)))
+		case o.ranges:
+			replyMatches(value.FindLCS(a.Value, b.Value), o, w)
+		default:
+			w.Bulk(value.FindLCS(a.Value, b.Value).Sequence())
+		}
+	})
 }
 
 // maxLCSString limits each string of LCS, in bytes, unless the other one is empty.

@@ -22,7 +22,7 @@ func zScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	found := reply.NewList(w)
 	defer found.Close()
 	if z.Len() == 0 { // Redis does not validate the options for a missing key
-		replyScan(&found, 0, w)
+		replyScan(tx, &found, 0, w)
 		return
 	}
 	o, ok := parseScanOptions(tx, w, args[3:], scanZSet)
@@ -44,7 +44,7 @@ func zScan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		})
 	})
 	if !match.replyIfFailed(w) {
-		replyScan(&found, next, w)
+		replyScan(tx, &found, next, w)
 	}
 }
 

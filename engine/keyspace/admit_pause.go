@@ -8,8 +8,8 @@ import (
 )
 
 // A long command pauses to admit readers and fills (admit.go). It may do so at safe points: before it accesses a node or stores a key, in
-// Recycle, and while it reads a scratch list. It also releases the latch while it sorts such a list, or waits for a batch of nodes. Handlers
-// need no code for this. Invariants:
+// Recycle, and while it scans keys or reads a scratch list. It also releases the latch while it sorts such a list, or waits for a batch of nodes
+// or a range of keys. Handlers need no code for this, but call Compute for long work without safe points. Invariants:
 //
 //   - The handler keeps its slices and locations. All slots that it has used since Again or Recycle are pinned, so fills and eviction
 //     leave them alone, and no deleted data is freed.
@@ -24,6 +24,8 @@ const (
 	pointsPerCommand = 2
 	// minUnlatchedReads is the size of a batch of reads for which a command releases the latch.
 	minUnlatchedReads = 8
+	// minUnlatchedWork is the size in bytes of a computation for which a command releases the latch.
+	minUnlatchedWork = 256 << 10
 )
 
 // pauseState is the state of a command that may pause.
@@ -48,7 +50,7 @@ type PauseHook struct {
 func (ks *Keyspace) SetPauseHook(h PauseHook) { ks.admission.hook = h }
 
 // AllowPauses lets the current command pause until EndCommand, if the transaction admits readers. The command must reach its data
-// only by looking up keys.
+// only by looking up or scanning keys.
 func (tx *Tx) AllowPauses() {
 	if tx.admitsReaders {
 		tx.pause = pauseState{allowed: true, pointsLeft: tx.ks.admission.hook.pointsPerCheck()}
@@ -127,6 +129,16 @@ func (tx *Tx) endPause() {
 	}
 	ks.retakeLatch()
 	tx.pause.hasWaited, tx.pause.deadline = false, ks.fills.now()+maxLatchTime
+}
+
+// Compute calls work, which processes about the given number of bytes, and admits readers during it if that is long. work may read the
+// slices that the transaction has returned, and write the reply. It must not use the transaction or its collections.
+func (tx *Tx) Compute(bytes int, work func()) {
+	if bytes >= minUnlatchedWork {
+		tx.beginPause()
+		defer tx.endPause() // a script's limit may unwind work
+	}
+	work()
 }
 
 // scratchPauser implements scratch.Pauser.

@@ -18,6 +18,8 @@ const (
 	scanStep       = 512
 	// detachedScanStep limits the entries that a scan on a worker copies under the lock at a time.
 	detachedScanStep = 256
+	// appliedScanStep is the same limit for a scan in Apply.
+	appliedScanStep = 1024
 )
 
 // cursorOf encodes a position as a cursor. It returns 0, the end of the scan, for a slot beyond the last one.
@@ -57,16 +59,19 @@ func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e En
 	if !ok {
 		return 0
 	}
+	tx.scanLists = scanListPool.Get().(*scanLists)
+	defer tx.releaseScanLists()
 	if tx.mode == Writing {
 		return tx.scanDeterministic(db, slot, hash, count, visit)
 	}
 	bits, last := tx.cursorGroupBits(), cursor
-	tx.scanLists = scanListPool.Get().(*scanLists)
-	defer tx.releaseScanLists()
 	for n := 0; ; {
 		step := max(count-n, 1)
-		if tx.mode == Detached {
+		switch tx.mode {
+		case Detached:
 			step = min(step, detachedScanStep)
+		case Riding:
+			step = min(step, appliedScanStep)
 		}
 		entries, to, err := tx.readVisibleRange(db, slot, hash, step, step)
 		if err != nil {
@@ -77,6 +82,7 @@ func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e En
 			return 0
 		}
 		for _, s := range entries {
+			tx.safePoint()
 			if !s.absent && !(s.entry.Expire != 0 && tx.expiryClock > s.entry.Expire) {
 				visit(s.key, s.entry)
 			}
@@ -112,12 +118,14 @@ func (tx *Tx) scanDeterministic(db int, slot uint16, hash uint64, count int, vis
 	bits := tx.cursorGroupBits()
 	inLastGroup := func(slot uint16, hash uint64) bool { return slot == last.Slot && hash>>bits == last.Hash>>bits }
 	for n := 0; ; {
-		entries, to, err := tx.readVisibleRange(db, slot, hash, count, count)
+		step := min(count, appliedScanStep)
+		entries, to, err := tx.readVisibleRange(db, slot, hash, step, step)
 		if err != nil {
 			tx.fail(err)
 			return 0
 		}
 		for _, s := range entries {
+			tx.safePoint()
 			if s.absent || s.entry.Expire != 0 && tx.expiryClock > s.entry.Expire {
 				continue
 			}
@@ -223,6 +231,10 @@ func (tx *Tx) readRange(space func() *front.Space, slot uint16, hash uint64, fro
 	defer v.Close()
 	m := merger{dropped: ks.mu.drops.all, front: list, to: to, values: tx.valueCache, result: lists.merged}
 	unlock()
+	if !sp.OfNodes() { // ranges of nodes are read in the middle of a change
+		tx.beginPause()
+		defer tx.endPause()
+	}
 	lists.merged, to, err = m.mergeRange(v, from, mergeLimit, values)
 	return lists.merged, to, err
 }
@@ -709,6 +721,7 @@ func (tx *Tx) readLiveKeys(db int, slot uint16, hash uint64, want int) (live []s
 			return nil, err
 		}
 		for _, s := range list {
+			tx.safePoint()
 			if !s.absent && s.position.Slot == slot {
 				live = append(live, s)
 			}

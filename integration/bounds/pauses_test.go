@@ -7,7 +7,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/internal/test/long"
@@ -20,18 +19,19 @@ const (
 	workPerChange = 4 << 10
 )
 
-// unpausedCommands lists the commands that may exceed maxLatchedWork, with the reasons.
-var unpausedCommands = map[string]string{}
+// unpausedCases lists the cases that may exceed maxLatchedWork, with the reasons.
+var unpausedCases = map[string]string{
+	"DUMP json": "it converts the whole document in memory",
+}
 
-// TestWritesAdmitReaders runs each write on large, cold values, and bounds its work between two admissions of readers. make check runs
-// every fifth case.
-func TestWritesAdmitReaders(t *testing.T) {
+// TestCommandsAdmitReaders runs each command on large, cold values, and bounds its work between two admissions of readers. Reads are
+// included, because scripts and transactions run them in Apply. make check runs every fifth case.
+func TestCommandsAdmitReaders(t *testing.T) {
 	long.Costly(t, "runs commands on values of 8 MB")
 	dir := t.TempDir()
 	createData(t, dir)
 	for i, c := range allCases(t) {
-		row := c.row()
-		if i%long.Or(1, 5) != 0 || row.Flags&command.Write == 0 || unpausedCommands[row.Name] != "" {
+		if i%long.Or(1, 5) != 0 || unpausedCases[c.name] != "" {
 			continue
 		}
 		t.Run(c.name, func(t *testing.T) {

@@ -63,6 +63,20 @@ func TestSweepsEqualSingleRemovals(t *testing.T) {
 	}
 }
 
+func TestLargeUnionMayReplaceASource(t *testing.T) {
+	old, current := openSweepable(t), openSweepable(t)
+	current.Keys().SetBudget(64 << 10)
+	for _, line := range []string{
+		"SADD small 1 2", "SUNIONSTORE set small set part1", "SMEMBERS set", "SISMEMBER set 2",
+		"SUNIONSTORE list absent part2 set set", "SMEMBERS list", "SREM list 1",
+	} {
+		words := strings.Fields(line)
+		if got, want := current.doAt(12, 1, words...), old.doAt(11, 1, words...); got != want {
+			t.Errorf("%s: %.80q, want %.80q", line, got, want)
+		}
+	}
+}
+
 func TestSweepPopsEvenlyAndInRandomOrder(t *testing.T) {
 	e := openSweepable(t)
 	const source = `local ranks, early, ascents = {}, 0, 0

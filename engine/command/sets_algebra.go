@@ -58,9 +58,17 @@ func sInterStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 }
 
 func sUnionStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	if sets, ok := openSets(tx, args[2:], w); ok {
-		storeSet(tx, args[1], union(tx, sets), eventSUnionStore, w)
+	sets, ok := openSets(tx, args[2:], w)
+	if !ok {
+		return
 	}
+	makesLargeResult := func(s *collection.Set) bool { return s.Len() > collection.SmallIntegers }
+	if tx.Level() >= levelMergedSets && slices.ContainsFunc(sets, makesLargeResult) { // saves one copy of the members
+		n, fill := sets[0].PrepareFill(unionMembers(tx, sets))
+		replaceSet(tx, args[1], n, fill, eventSUnionStore, w)
+		return
+	}
+	storeSet(tx, args[1], union(tx, sets), eventSUnionStore, w)
 }
 
 // sDiffStore implements SDIFFSTORE. If Redis would compute the result by subtraction, its destination briefly holds the
@@ -94,11 +102,16 @@ func sDiffStore(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 // storeSet replaces the value at key with a set of members, emits e, and replies with the number of members. It returns
 // the new set, and invalidates all sets opened earlier.
 func storeSet(tx *keyspace.Tx, key []byte, members *scratch.List, e keyspace.Event, w reply.Writer) *collection.Set {
+	return replaceSet(tx, key, members.Len(), func(s *collection.Set) { s.Fill(members.Len(), members.Values()) }, e, w)
+}
+
+// replaceSet is storeSet for n members that fill adds.
+func replaceSet(tx *keyspace.Tx, key []byte, n int, fill func(*collection.Set), e keyspace.Event, w reply.Writer) *collection.Set {
 	exists := tx.Clear(tx.DB(), key)
 	s := tx.Set(tx.DB(), key)
-	s.Fill(members.Len(), members.Values())
-	emitStoreEvent(tx, key, e, members.Len() > 0, exists)
-	w.Int(int64(members.Len()))
+	fill(s)
+	emitStoreEvent(tx, key, e, n > 0, exists)
+	w.Int(int64(n))
 	return s
 }
 

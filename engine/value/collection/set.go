@@ -104,11 +104,18 @@ func (s *Set) Fill(n int, all iter.Seq[[]byte]) {
 		}
 		return
 	}
+	_, fill := s.PrepareFill(all)
+	fill(s)
+}
+
+// PrepareFill splits Fill into two steps, so that the members' sources may change in between. It copies all, which must be more than
+// SmallIntegers distinct members, and returns their number. fill creates a set of the same transaction from them.
+func (s *Set) PrepareFill(all iter.Seq[[]byte]) (n int, fill func(target *Set)) {
 	g := s.newSorter()
 	for m := range all {
 		g.add(m)
 	}
-	s.buildAll(&g)
+	return g.list.Len(), func(target *Set) { target.buildAll(&hashSorter{&target.hashed, g.list}) }
 }
 
 // convertIntegers converts a set of integers to a general set, before a member of n bytes is added.

@@ -21,7 +21,7 @@ import (
 // holds its P for up to 10 ms, until the runtime's monitor retakes it. Without a spare P, clients wait too. A node that
 // leads no shard keeps the limit: it delays clients only as one of several voters, and would otherwise take CPU time
 // from other programs. All CPUs are also used while log syncs are slow, because these delay reads in the same way, and for
-// a while after a long script or command, which occupies one P.
+// a while after a long script or command, which occupies one P. If that is the only one, the limit is lifted without waiting for a sample.
 //
 // Any node gets a spare P (package cpus) while it does background work. One that uses all of its CPUs gets another while the log
 // syncs for much of the time. Under a CPU quota, they never raise GOMAXPROCS above its initial value.
@@ -122,7 +122,11 @@ func (srv *Server) SpareProcessors(ctx context.Context) {
 	current, prevCPU, prevStats := t.totalCPUs, cpuTime(), srv.host.Node.AOF.Stats()
 	prevTime, prevPolls := time.Now(), srv.scriptPolls()
 	currentSpare, prevSlices := 0, srv.host.Node.Internal().Scheduler().Slices()
-	for range node.Every(ctx, cpuSampleInterval, nil) {
+	var longWork <-chan struct{}
+	if t.totalCPUs > 1 {
+		longWork = cpus.LongWork()
+	}
+	for range node.Every(ctx, cpuSampleInterval, longWork) {
 		replicated := srv.host.Node.Replicated.Load()
 		if spread {
 			loops := t.totalCPUs
@@ -132,7 +136,7 @@ func (srv *Server) SpareProcessors(ctx context.Context) {
 			srv.host.Net.Spread(loops)
 		}
 		polls := srv.scriptPolls()
-		longEntries := srv.host.Node.Internal().HasBusyShard() || polls > prevPolls+longScriptPolls
+		longEntries := cpus.TakeLongWork() || srv.host.Node.Internal().HasBusyShard() || polls > prevPolls+longScriptPolls
 		prevPolls = polls
 		cpu, now, stats := cpuTime(), time.Now(), srv.host.Node.AOF.Stats()
 		interval := now.Sub(prevTime)

@@ -2,9 +2,11 @@ package keyspace
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
+	"github.com/larder-db/larder/internal/sys/cpus"
 	"github.com/larder-db/larder/lock"
 )
 
@@ -25,6 +27,9 @@ import (
 // goroutine switches.
 const admitInterval = 1024
 
+// longWorkTime is how long after its first release of the latch an entry calls cpus.NoteLongWork.
+const longWorkTime = 3 * time.Millisecond
+
 // admission is the state of the log entry that is being applied.
 type admission struct {
 	// inLongEntry is set from the first release of the latch until the entry ends. It changes under the exclusive lock.
@@ -41,6 +46,8 @@ type admission struct {
 	released bool // it does not hold the latch
 	commands int  // since it last released the latch
 	hook     PauseHook
+
+	longWorkAt time.Duration // when it calls cpus.NoteLongWork; 0 once it has
 }
 
 func (ks *Keyspace) beginEntryLocked() {
@@ -74,11 +81,16 @@ func (ks *Keyspace) releaseLatch() {
 	ks.front.PublishChanges()
 	if !a.inLongEntry.Load() {
 		a.inLongEntry.Store(true)
+		a.longWorkAt = ks.fills.now() + longWorkTime
 	}
 	a.released, a.commands = true, 0
 	ks.mu.Unlock()
 	if a.hook.Latched != nil {
 		a.hook.Latched(false)
+	}
+	if a.longWorkAt != 0 && ks.fills.now() >= a.longWorkAt {
+		a.longWorkAt = 0
+		cpus.NoteLongWork()
 	}
 }
 

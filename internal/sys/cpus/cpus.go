@@ -33,3 +33,28 @@ func Set(n, spare int) {
 func WakeMonitor() {
 	_ = syscall.Close(-1) // an ordinary system call without an effect
 }
+
+var (
+	longWork    = make(chan struct{}, 1)
+	hasLongWork atomic.Bool
+)
+
+// NoteLongWork reports work that has occupied a P for milliseconds, and continues. If that is the only P, each step of any other
+// goroutine waits for a preemption, so the receiver of LongWork is notified.
+func NoteLongWork() {
+	if runtime.GOMAXPROCS(0) > 1 {
+		return
+	}
+	hasLongWork.Store(true)
+	select {
+	case longWork <- struct{}{}:
+		runtime.Gosched()
+	default:
+	}
+}
+
+// LongWork returns the channel that NoteLongWork notifies.
+func LongWork() <-chan struct{} { return longWork }
+
+// TakeLongWork reports whether long work has occupied the only P since the last call.
+func TakeLongWork() bool { return hasLongWork.Swap(false) }

@@ -199,3 +199,31 @@ func TestFollowerAnswersWritesOnlyWithTheLeadersConsent(t *testing.T) {
 		})
 	}
 }
+
+func TestPartialProofNeedsAQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net, leader, followers := readingVoters(t, false, slowAsLeader)
+		followers[0].forward(leader, "x")
+		prove := func() (partial, ok bool) {
+			time.Sleep(time.Millisecond) // so that earlier messages confirm nothing
+			done := make(chan struct{})
+			leader.group.ProveReadsEarly(func(p reads.Proof, proven bool) {
+				partial, ok = p.Partial, proven
+				close(done)
+			})
+			<-done
+			return partial, ok
+		}
+		if partial, ok := prove(); !partial || !ok {
+			t.Errorf("a stalled leader has a proof: %t, which is partial: %t; want both", ok, partial)
+		}
+		net.isolate(raft.ServerAddress(leader.opts.ID))
+		defer net.heal()
+		for _, f := range followers {
+			f.cutReadLink()
+		}
+		if _, ok := prove(); ok {
+			t.Error("a stalled leader has a proof although it is isolated")
+		}
+	})
+}

@@ -1,6 +1,9 @@
 package paths
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -117,7 +120,19 @@ func (r *run) header() engine.Header {
 func (r *run) inBatch(writes ...[]string) {
 	r.discardReply()
 	b := r.batch(writes...)
-	r.check(r.Apply(requestIndex, 1, b.Seal(r.header()), b))
+	entry := b.Seal(r.header())
+	r.check(r.Apply(requestIndex, 1, entry, b))
+	r.checkFootprint(engine.EntryFootprint(entry))
+}
+
+// checkFootprint checks that an entry has modified no key whose reads could have bypassed it.
+func (r *run) checkFootprint(f engine.Footprint) {
+	for name := range r.changes.modified {
+		_, key, _ := strings.Cut(name, "/")
+		if !f.All && !slices.Contains(f.Cells, engine.CellOf([]byte(key))) && !r.Keys().DependsOnOtherKeys(0, []byte(key)) {
+			r.t.Errorf("%v has modified %s, which is not in its footprint", r.combination, name)
+		}
+	}
 }
 
 // withPauses admits an eviction, a fill and a reader at every safe point of the request.

@@ -175,7 +175,7 @@ func TestForwardedReadWaitsForAnEntryThatItsFollowerHasBegun(t *testing.T) {
 		follower := r.follower()
 		client := follower.session(t)
 		client("HELLO 3", "CLIENT TRACKING ON")
-		follower.session(t)("SET last old")
+		follower.session(t)("SET a 0") // subscribes to releases
 		time.Sleep(100 * time.Millisecond)
 		r.leader().prolongCommands(time.Second)
 		follower.prolongCommands(2 * time.Second)

@@ -64,7 +64,7 @@ var (
 		{name: "behind a write in a batch", suits: always, run: func(r *run) { r.inBatch(marker) }},
 		{name: "behind a write, or else on a view", suits: (*run).onlyReads, run: func(r *run) { r.withCapture(engine.NoView) }},
 		{name: "on a view behind a write", suits: (*run).onlyReads, run: func(r *run) { r.withCapture(engine.ViewAlways) }},
-		{name: "with a pause at every safe point", suits: (*run).writes, run: (*run).withPauses, evicts: true},
+		{name: "with a pause at every safe point", suits: always, run: (*run).withPauses, evicts: true},
 		{name: "in a replay", suits: (*run).writes, run: (*run).inReplay, hasNoClient: true},
 		{name: "on the loop", suits: (*run).mayRunAsRead, run: (*run).onLoop},
 		{name: "on a worker", suits: (*run).mayRunAsRead, run: (*run).onWorker},

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/larder-db/larder/internal/plural"
 )
 
 // Reshard records a change of the number of shards, or of the shards of some databases, that is in progress.
@@ -50,7 +52,7 @@ func (t Transfer) isWhole() bool { return CountSlots(t.Slots) == Slots }
 func (r *Reshard) String() string {
 	switch {
 	case r.Databases.IsZero():
-		return "a reshard to " + countOf(r.Shards, "shard")
+		return "a reshard to " + plural.Of(r.Shards, "shard")
 	case r.Shards == 1:
 		return fmt.Sprintf("a move of %s to shard %d", nameDatabases(r.Databases), r.Transfers[0].To)
 	}

@@ -153,11 +153,3 @@ func (d *Document) unplacedReplicas(sizes *sizeTable, p *Planner) (list []*short
 	}
 	return list
 }
-
-// countOf returns a text such as "1 shard" or "2 shards".
-func countOf(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}

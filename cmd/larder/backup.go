@@ -16,6 +16,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/plural"
 	"github.com/larder-db/larder/server"
 )
 
@@ -66,14 +67,14 @@ func (c *backupNowCmd) Run() error {
 		Progress: func(done float64) { status.print(cluster.NewEstimate(done, time.Since(begun))) },
 		Told: func(s *backup.Shard) {
 			status.clear()
-			fmt.Printf("shard %d: %d keys, %s\n", s.ID, s.Keys, formatSize(s.Size()))
+			fmt.Printf("shard %d: %s, %s\n", s.ID, plural.Of(s.Keys, "key"), formatSize(s.Size()))
 		},
 	})
 	status.clear()
 	if err != nil {
 		return fmt.Errorf("backup failed: %w", err)
 	}
-	fmt.Printf("backup %s: %d keys, %s, in %s\n", m.Name, m.Keys(), formatSize(m.Size()), time.Since(begun).Round(time.Millisecond))
+	fmt.Printf("backup %s: %s, %s, in %s\n", m.Name, plural.Of(m.Keys(), "key"), formatSize(m.Size()), time.Since(begun).Round(time.Millisecond))
 	return nil
 }
 
@@ -295,7 +296,7 @@ func (c *backupStatusCmd) Run() error {
 		return fmt.Errorf("%s has no complete backup", c.From)
 	}
 	age := time.Since(last.Manifest.Time()).Round(time.Second)
-	fmt.Printf("backup %s of cluster %.8s: %s old, %d keys, %s\n", last.Name, last.Cluster, age, last.Manifest.Keys(), formatSize(last.Stored))
+	fmt.Printf("backup %s of cluster %.8s: %s old, %s, %s\n", last.Name, last.Cluster, age, plural.Of(last.Manifest.Keys(), "key"), formatSize(last.Stored))
 	if c.MaxAge > 0 && age > c.MaxAge {
 		return fmt.Errorf("the last complete backup is older than %s", c.MaxAge)
 	}

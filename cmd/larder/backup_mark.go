@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/plural"
 )
 
 type backupMarkCmd struct {
@@ -49,7 +50,7 @@ func (c *backupMarkCmd) Run() error {
 		}
 		return err
 	}
-	fmt.Printf("mark %s: %s, %d shards\n", m.Name, markTime(&m), len(m.Shards))
+	fmt.Printf("mark %s: %s, %s\n", m.Name, markTime(&m), plural.Of(len(m.Shards), "shard"))
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/internal/plural"
 	"github.com/larder-db/larder/server"
 	"github.com/larder-db/larder/server/config"
 )
@@ -109,7 +110,8 @@ func alternativeHint(err error, p *backup.Plan, h *backup.History) string {
 func printPlan(w io.Writer, p *backup.Plan) {
 	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format, args...) } // output errors do not affect the restore
 	m := p.Backup.Manifest
-	say("backup %s of cluster %.8s, taken %s: %d shards, %d keys, %s\n", m.Name, m.Cluster(), m.Time().Format(time.DateTime+" UTC"), len(m.Shards), m.Keys(), formatSize(m.Size()))
+	say("backup %s of cluster %.8s, taken %s: %s, %s, %s\n", m.Name, m.Cluster(), m.Time().Format(time.DateTime+" UTC"),
+		plural.Of(len(m.Shards), "shard"), plural.Of(m.Keys(), "key"), formatSize(m.Size()))
 	say("target: %s\n", p.Goal.Target)
 	first, last := p.Clock(), int64(0)
 	for _, s := range p.Shards {
@@ -119,9 +121,9 @@ func printPlan(w io.Writer, p *backup.Plan) {
 			for _, l := range s.Log {
 				size += l.Size
 			}
-			what = fmt.Sprintf("from the backup and %s of log in %d objects", formatSize(size), len(s.Log))
+			what = fmt.Sprintf("from the backup and %s of log in %s", formatSize(size), plural.Of(len(s.Log), "object"))
 			if !s.State.HasSnapshot() {
-				what = fmt.Sprintf("added after the backup, from %s of log in %d objects", formatSize(size), len(s.Log))
+				what = fmt.Sprintf("added after the backup, from %s of log in %s", formatSize(size), plural.Of(len(s.Log), "object"))
 			}
 		}
 		end := ""

@@ -19,6 +19,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/arch"
+	"github.com/larder-db/larder/internal/plural"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
@@ -256,7 +257,7 @@ func (r *restoreJob) takeOverShard(ctx context.Context, s *backup.ShardPlan) err
 	if err != nil {
 		return err
 	}
-	_, _ = fmt.Fprintf(r.out, "shard %d: %d keys\n", id, keys) // progress output is best effort
+	_, _ = fmt.Fprintf(r.out, "shard %d: %s\n", id, plural.Of(keys, "key")) // progress output is best effort
 	return nil
 }
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/larder-db/larder/internal/plural"
 )
 
 // Report holds the facts of LATENCY DOCTOR.
@@ -118,7 +120,7 @@ func (t *reportText) writePeriods() (shown int) {
 		p := &t.Periods[i]
 		shown++
 		began := t.Now.Add(p.Began).UTC().Format(time.DateTime)
-		t.line("%d. %s: %s of up to %s, at %s UTC for %s", shown, p.Wait, plural(int64(p.Responses), "slow request"),
+		t.line("%d. %s: %s of up to %s, at %s UTC for %s", shown, p.Wait, plural.Of(int64(p.Responses), "slow request"),
 			formatDuration(p.Times.Total()), began, formatDuration(p.Ended-p.Began))
 		t.writeDetails(p, "  ")
 		if p.NeedsLeader() {
@@ -143,7 +145,7 @@ func (t *reportText) writeDetails(p *Period, indent string) {
 		t.line("%sLong command: %s ran for %s", indent, t.command(c.Command), formatDuration(c.Took))
 	}
 	if c := &p.Busiest; c.Commands > 0 {
-		t.line("%sBusiest client: %s sent %s with %.1f MB, %.0f%% of the load", indent, t.client(c.Client), plural(c.Commands, "command"), float64(c.Bytes)/1e6, 100*p.Share)
+		t.line("%sBusiest client: %s sent %s with %.1f MB, %.0f%% of the load", indent, t.client(c.Client), plural.Of(c.Commands, "command"), float64(c.Bytes)/1e6, 100*p.Share)
 	}
 	if active := p.Tasks.Names(); len(active) > 0 {
 		t.line("%sBackground work: %s", indent, strings.Join(active, ", "))
@@ -202,7 +204,7 @@ func (t *reportText) writeTotals() {
 
 func (t *reportText) writePercentiles(kind string, h *Histogram) {
 	if n := h.Count(); n > 0 {
-		t.line("  Response time of %s: p50 %s, p99 %s", plural(int64(n), kind), formatDuration(h.Percentile(50)), formatDuration(h.Percentile(99)))
+		t.line("  Response time of %s: p50 %s, p99 %s", plural.Of(int64(n), kind), formatDuration(h.Percentile(50)), formatDuration(h.Percentile(99)))
 	}
 }
 
@@ -263,11 +265,4 @@ func formatDuration(d time.Duration) string {
 		return fmt.Sprintf("%d ms", d.Milliseconds())
 	}
 	return fmt.Sprintf("%.1f s", d.Seconds())
-}
-
-func plural(n int64, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }

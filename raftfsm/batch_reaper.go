@@ -20,7 +20,7 @@ func (g *Group) runReaper() {
 	interval := max(min(g.opts.Timeouts.Stuck/2, g.opts.Timeouts.Lease/8), time.Millisecond)
 	timer := time.NewTimer(interval)
 	defer timer.Stop()
-	stalled := false
+	stalled, progress := false, entryProgress{}
 	for {
 		select {
 		case <-timer.C:
@@ -31,7 +31,7 @@ func (g *Group) runReaper() {
 		stalled = g.checkDiskStall(stalled)
 		g.recheckSuspicion()
 		g.checkQuorum()
-		g.reapOnce(stalled)
+		g.reapOnce(stalled, &progress)
 		if stalled || g.inFlight.len() > 0 || g.confirmer.hasWaiters() {
 			timer.Reset(tick.Delay(interval))
 		} else {
@@ -43,7 +43,7 @@ func (g *Group) runReaper() {
 // reapOnce unblocks a stuck gate, retries and expires leadership confirmations, fails refused and timed-out proposals,
 // and passes the futures of slow ones to awaitFutures. If the disk is stalled, it fails all pending proposals and
 // confirmations.
-func (g *Group) reapOnce(stalled bool) {
+func (g *Group) reapOnce(stalled bool, progress *entryProgress) {
 	g.gate.resetIfStuck()
 	g.confirmer.probeAllIfSlow()
 	g.confirmer.expire(g.opts.Uptime() - g.opts.Timeouts.Proof)
@@ -53,11 +53,18 @@ func (g *Group) reapOnce(stalled bool) {
 	now := g.runningTime(g.clock.tick())
 	g.reapOrphans(now)
 	stuck := now - g.opts.Timeouts.Stuck
-	if g.raft().State() != raft.Leader {
+	leads := g.raft().State() == raft.Leader
+	if !leads {
 		stuck = math.MaxInt64
 	}
 	g.inFlight.watchFutures(stuck, g.futures)
 	before := now - g.opts.Timeouts.Proposal
+	// A proposal that waits behind a long entry will be applied, so failing it would only lose its reply, such as a popped element.
+	// The wait ends, because a leader applies only earlier entries before it.
+	progress.sample(&g.opts, now, true)
+	if leads && progress.counter > 0 && progress.seenAt > before {
+		before = math.MinInt64
+	}
 	err := fmt.Errorf("%w: not committed within %v", ErrIndeterminate, g.opts.Timeouts.Proposal)
 	if stalled {
 		before, err = math.MaxInt64, fmt.Errorf("%w: %w", ErrIndeterminate, errStalled)

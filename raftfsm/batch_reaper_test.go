@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -117,9 +119,9 @@ func TestReaperSkipsBatchBeingApplied(t *testing.T) {
 		release <- struct{}{}
 		o = n.propose("x")
 	}
-	n.group.reapOnce(false)
+	n.group.reapOnce(false, new(entryProgress))
 	time.Sleep(2 * time.Millisecond)
-	n.group.reapOnce(false)
+	n.group.reapOnce(false, new(entryProgress))
 	if o.doneCalls.Load() != 0 {
 		t.Error("Done was called while the batch was being applied")
 	}
@@ -297,5 +299,32 @@ func TestWaitEmptyWithExpiredContext(t *testing.T) {
 	f.close()
 	if err := f.waitEmpty(late); err == nil {
 		t.Error("waitEmpty succeeded with a barrier in flight")
+	}
+}
+
+// A proposal behind an entry of 30 s gets its reply in the same term. It times out only if that entry makes no progress.
+func TestProposalOutlastsALongEntry(t *testing.T) {
+	for progress, want := range map[uint64]error{1: nil, 0: ErrIndeterminate} {
+		synctest.Test(t, func(t *testing.T) {
+			release := make(chan struct{})
+			_, leader, _ := threeVoters(t, func(n *node) {
+				var counter atomic.Uint64
+				n.opts.Timeouts.Proposal = 10 * time.Second
+				n.opts.EntryProgress = func() uint64 { return counter.Add(progress) }
+				n.engine.onApply = func(uint64, *engine.Batch) error {
+					<-release
+					return nil
+				}
+			})
+			term := leader.group.Term()
+			leader.propose("long")
+			time.Sleep(time.Second)
+			behind := leader.propose("behind")
+			time.Sleep(29 * time.Second)
+			close(release)
+			if err := behind.wait(t); !errors.Is(err, want) || leader.group.Term() != term {
+				t.Errorf("progress %d: got %v in term %d, want %v in term %d", progress, err, leader.group.Term(), want, term)
+			}
+		})
 	}
 }

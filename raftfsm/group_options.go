@@ -32,7 +32,8 @@ type Timeouts struct {
 	Commit time.Duration
 	// Stuck is the age at which the reaper starts to wait on a proposal's Raft future.
 	Stuck time.Duration
-	// Proposal is the age at which a proposal fails with ErrIndeterminate, even if it commits later.
+	// Proposal is the age at which a proposal fails with ErrIndeterminate, even if it commits later. On a leader, it counts from the last
+	// change of Options.EntryProgress if that is later.
 	Proposal time.Duration
 	// Drain is how long a snapshot install waits for proposals in flight and then for long reads.
 	Drain time.Duration

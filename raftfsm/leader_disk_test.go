@@ -138,7 +138,7 @@ func TestSoleVoterWaitsForStalledDisk(t *testing.T) {
 	release := j.begin()
 	o := n.propose("slow")
 	eventually(t, "the disk stalls", n.group.opts.Stalled)
-	n.group.reapOnce(n.group.checkDiskStall(false))
+	n.group.reapOnce(n.group.checkDiskStall(false), new(entryProgress))
 	if !n.group.CanRead() || n.group.State() != raft.Leader || o.doneCalls.Load() != 0 {
 		t.Fatal("a sole voter stepped down or failed its proposal")
 	}

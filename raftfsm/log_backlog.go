@@ -42,9 +42,10 @@ type backlog struct {
 
 	mu struct {
 		lock.Leaf
-		activity fsmActivity
-		sample   lagSample
-		progress entryProgress
+		activity  fsmActivity
+		sample    lagSample
+		progress  entryProgress
+		committed uint64 // the highest commit index that a leader has sent
 	}
 }
 
@@ -54,12 +55,22 @@ type lagSample struct {
 	startedAt time.Duration
 }
 
-// entryProgress records when the follower was last seen to work on a long entry that its leader may be applying too. The follower is
-// not behind for that, because every replica needs the time.
+// entryProgress records when the engine was last seen to work on a long entry.
 type entryProgress struct {
-	committed uint64 // the highest commit index that a leader has sent
-	counter   uint64 // Options.EntryProgress
-	seenAt    time.Duration
+	counter uint64 // Options.EntryProgress
+	seenAt  time.Duration
+}
+
+// sample reads the counter. If counts is false, it ignores the progress since the last call.
+func (p *entryProgress) sample(o *Options, now time.Duration, counts bool) {
+	if o.EntryProgress == nil {
+		return
+	}
+	counter := o.EntryProgress()
+	if counter != p.counter && counts {
+		p.seenAt = now
+	}
+	p.counter = counter
 }
 
 // fsmActivity records when the FSM goroutine was last seen to be active.
@@ -140,19 +151,12 @@ func (b *backlog) sampleLag(now time.Duration, committed uint64) {
 	*r = lagSample{committed, now}
 }
 
-// sampleProgressLocked updates the entryProgress.
+// sampleProgressLocked records progress on a long entry that the leader may be applying too. The follower is not behind for that,
+// because every replica needs the time.
 func (b *backlog) sampleProgressLocked(now time.Duration, committed uint64) {
-	if b.opts.EntryProgress == nil {
-		return
-	}
-	p, counter := &b.mu.progress, b.opts.EntryProgress()
-	p.committed = max(p.committed, committed)
-	// A leader commits no more entries beyond those that it has applied.
-	leaderIsAhead := p.committed > b.opts.Engine.AppliedIndex()+uint64(b.opts.MaxInFlight+barrierSlots)
-	if counter != p.counter && !leaderIsAhead {
-		p.seenAt = now
-	}
-	p.counter = counter
+	b.mu.committed = max(b.mu.committed, committed)
+	maxUnapplied := uint64(b.opts.MaxInFlight + barrierSlots) // on the leader
+	b.mu.progress.sample(b.opts, now, b.mu.committed <= b.opts.Engine.AppliedIndex()+maxUnapplied)
 }
 
 // isAppliedLocked reports whether all entries up to index are applied. The engine's applied index counts only commands,

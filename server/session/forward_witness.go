@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
+	"github.com/larder-db/larder/server/internal/work"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -301,8 +302,11 @@ func (s *session) releaseWitnessedLedger() {
 func (h *Host) serveLedgers() {
 	n := h.Node.Internal()
 	n.Ledgers().Serve(ledger.Host{
-		Spool:       h.Spool,
-		Hub:         h.Messages.Once(),
-		NewReadStep: func(row *command.Command) func() { return n.NewReadTask(row).Step },
+		Spool: h.Spool,
+		Hub:   h.Messages.Once(),
+		NewReadStep: func(row *command.Command) func() {
+			task := n.NewReadTask(row)
+			return func() { task.StepWith(0, work.Urgent) } // a failover waits for the reply, but not for long
+		},
 	})
 }

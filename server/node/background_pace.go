@@ -54,6 +54,12 @@ func (n internalNode) NewReadTask(row *command.Command) *work.Task {
 	return n.NewViewTask(work.LongRead)
 }
 
+// NewWitnessStep returns the step function of a witness's read. It never sleeps, because a failover waits only briefly for the reply.
+func (n internalNode) NewWitnessStep(row *command.Command) func() {
+	task := n.NewReadTask(row)
+	return func() { task.StepWith(0, work.Urgent) }
+}
+
 var scanCommand, keysCommand = command.Lookup([]byte("SCAN")), command.Lookup([]byte("KEYS"))
 
 // newTask returns a task that has no urgency of its own.

@@ -10,12 +10,10 @@ import (
 	"github.com/tidwall/redcon"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
-	"github.com/larder-db/larder/server/internal/work"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -301,12 +299,5 @@ func (s *session) releaseWitnessedLedger() {
 // serveLedgers connects the node's ledgers to the spool, the hub and the scheduler.
 func (h *Host) serveLedgers() {
 	n := h.Node.Internal()
-	n.Ledgers().Serve(ledger.Host{
-		Spool: h.Spool,
-		Hub:   h.Messages.Once(),
-		NewReadStep: func(row *command.Command) func() {
-			task := n.NewReadTask(row)
-			return func() { task.StepWith(0, work.Urgent) } // a failover waits for the reply, but not for long
-		},
-	})
+	n.Ledgers().Serve(ledger.Host{Spool: h.Spool, Hub: h.Messages.Once(), NewReadStep: n.NewWitnessStep})
 }

@@ -39,6 +39,7 @@ var overtakenReads = map[string]string{
 	"script in a transaction":        "INCR @n; MULTI; EVAL_RO return(redis.call('GET',KEYS[1])) 1 @text; EXEC; DEL @text",
 	"script that exceeds a tag":      "INCR @n; EVAL_RO return(redis.call('GET',KEYS[1])) 1 @text " + strings.Repeat("x", 40_000) + "; DEL @text",
 	"read that exceeds a tag":        "INCR @n; MGET @text " + strings.Repeat("x", 40_000) + "; DEL @text",
+	"script that yields":             `LRANGE @list 0 -1; EVAL "for i = 1, 2e7 do end return 1" 0; DEL @list`,
 	"XREAD BLOCK":                    "XREAD BLOCK 0 STREAMS @stream 0; DEL @stream",
 	"CACHE.FETCH WAIT":               "INCR @n; CACHE.FETCH @text WAIT 100; DEL @text",
 	"WATCH":                          "WATCH @text; DEL @text; UNWATCH",

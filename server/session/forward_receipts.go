@@ -138,8 +138,8 @@ func (c *call) hasUnrepeatableReply(reply []byte) bool {
 		return false
 	case e.Name == "unwatch": // no client gets the reply
 		return false
-	case c.exec != nil && c.exec.serverSteps == publishingSteps && !c.exec.dataSteps: // it is sent again like a PUBLISH
-		return false
+	case c.exec != nil && c.exec.serverSteps == publishingSteps && !c.exec.dataSteps:
+		return !c.session.host.protectsReads() // it is sent again like a PUBLISH, except by 0.11.0
 	case e.Own != nil:
 		return c.isExec() || !e.Own.InMulti && !e.Own.Publishes
 	case e.Row.Flags&command.Blocking != 0: // idle workers get null replies all the time

@@ -128,6 +128,9 @@ func (b *batch) handleYield(i int) bool {
 		name.name = script.Hash(args[1])
 	}
 	b.loop.rateScript(name, false)
+	if n.stream != nil && !s.closed && s.host.protectsReads() { // the call's tag has not protected the earlier replies
+		s.requireReceipt(n.stream)
+	}
 	if s.closed || s.script.request.seq != n.seq || s.commandCount > s.script.commandCount {
 		return false
 	}

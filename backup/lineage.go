@@ -134,10 +134,10 @@ func (p *Place) Latest(ctx context.Context, prefix string, at time.Time) (s Succ
 		})
 		next = nil
 		for _, id := range successors {
-			isRival, err := p.wasActiveAfter(ctx, current, l[current], l[id].first.Add(overlapTolerance))
+			isRival, err := p.outlived(ctx, current, l[current], l[id])
 			switch {
 			case err != nil:
-				return s, fmt.Errorf("cannot tell whether cluster %.8s has replaced cluster %.8s: %w", id, current, err)
+				return s, fmt.Errorf("cannot tell whether cluster %.8s has replaced cluster %.8s (if so, use LOCATION#%.8[1]s): %[3]w", id, current, err)
 			case isRival:
 				s.Rivals = append(s.Rivals, id)
 			default:

@@ -9,20 +9,29 @@ import (
 	"time"
 )
 
-// Nodes renew their claims every minute, so the claims show how long a cluster has run. Releases before 0.12.0 store no date in them.
-// Their modification times then count, unless a copy has renewed those. In a copy, the names of the complete restore points count.
+// Nodes renew their claims every minute, so the claims show how long a cluster has run. A claim's modification time counts if the
+// location is the original, because it does not depend on the node's clock. In a copy, the date in the claim counts. Releases before
+// 0.12.0 store none, so the names of their complete restore points count instead.
 
-// wasActiveAfter reports whether a cluster was still running after a time.
-func (p *Place) wasActiveAfter(ctx context.Context, clusterID string, r *clusterRecord, limit time.Time) (bool, error) {
+// outlived reports whether a cluster was still running after the first backup of a successor.
+func (p *Place) outlived(ctx context.Context, clusterID string, r, successor *clusterRecord) (bool, error) {
+	limit := successor.first.Add(overlapTolerance)
 	if r.last.After(limit) {
 		return true, nil
 	}
 	claims, err := p.lastClaims(ctx, clusterID)
+	if err != nil || len(claims) == 0 {
+		return false, err
+	}
+	isOriginal, err := p.isOriginal(ctx, r, successor)
 	if err != nil {
 		return false, err
 	}
-	var undated []Object
+	needsRestorePoints := false
 	for _, o := range claims {
+		if isOriginal && !o.Stored.After(limit) {
+			continue
+		}
 		token, err := p.bucket.get(ctx, o.Name, nil)
 		if errors.Is(err, ErrNotFound) { // the node has renewed it just now
 			return true, nil
@@ -31,24 +40,26 @@ func (p *Place) wasActiveAfter(ctx context.Context, clusterID string, r *cluster
 			return false, err
 		}
 		date, isDated := parseTokenDate(string(token))
-		if !isDated {
-			undated = append(undated, o)
-		} else if date.After(limit) {
+		if isDated && date.After(limit) || !isDated && isOriginal {
 			return true, nil
 		}
+		needsRestorePoints = needsRestorePoints || !isDated
 	}
-	if len(undated) == 0 {
+	if !needsRestorePoints {
 		return false, nil
 	}
-	isOriginal, err := p.hasOriginalTimes(ctx, r.backups)
-	if err != nil {
+	points, err := p.completeTimes(ctx, clusterID, limit.UnixMilli(), maxMarkTime, 1)
+	return len(points) > 0, err
+}
+
+// isOriginal reports whether the backups before and after a cluster's last claims have their original modification times. An
+// incremental copy may have received only the earlier backup without a delay.
+func (p *Place) isOriginal(ctx context.Context, r, successor *clusterRecord) (bool, error) {
+	if ok, err := p.hasOriginalTimes(ctx, r.backups); !ok || err != nil {
 		return false, err
 	}
-	if !isOriginal {
-		points, err := p.completeTimes(ctx, clusterID, limit.UnixMilli(), maxMarkTime, 1)
-		return len(points) > 0, err
-	}
-	return slices.ContainsFunc(undated, func(o Object) bool { return o.Stored.After(limit) }), nil
+	first := slices.IndexFunc(successor.backups, func(b *Backup) bool { return b.Manifest != nil })
+	return p.hasOriginalTimes(ctx, successor.backups[:first+1])
 }
 
 // lastClaims lists the newest claim of each node. The others remain where nodes may not delete.

@@ -40,42 +40,56 @@ func (p *archiveFixture) addSuccessor(predecessor, digit string) string {
 
 // TestSuccessionSurvivesACopy restores a cluster as a trial while it runs, and again after its end.
 func TestSuccessionSurvivesACopy(t *testing.T) {
-	for name, c := range map[string]struct{ isDated, isCopy, hasLog bool }{
-		"original":                       {isDated: true},
-		"copy":                           {isDated: true, isCopy: true},
-		"original of an earlier release": {},
-		"copy of an earlier release":     {isCopy: true, hasLog: true},
+	for name, c := range map[string]struct {
+		isDated, hasLog bool
+		clockError      time.Duration // of the first cluster's last claim
+		isCopy          bool          // of all objects
+		isCopiedLater   bool          // all objects since the first cluster's backup
+	}{
+		"original":                               {isDated: true},
+		"original with a clock that is ahead":    {isDated: true, clockError: 2 * time.Hour},
+		"copy":                                   {isDated: true, isCopy: true},
+		"incremental copy":                       {isDated: true, isCopiedLater: true},
+		"original of an earlier release":         {},
+		"copy of an earlier release":             {isCopy: true, hasLog: true},
+		"incremental copy of an earlier release": {isCopiedLater: true, hasLog: true},
 	} {
 		ctx, p := t.Context(), newArchiveFixture(t)
 		p.write(1, 1)
 		p.takeBackup(1)
-		first, backedUp := p.cluster(), p.now
+		first := p.cluster()
+		backedUp := map[string]time.Time{first: p.now}
 		trial := p.addSuccessor(first, "1")
+		backedUp[trial] = p.now
 		ended := p.now.Add(10 * time.Minute)
 		successor := p.addSuccessor(first, "2")
+		backedUp[successor] = p.now
 		claim := backup.Claim{Sequence: 1, Token: "token"}
 		if c.isDated {
-			claim.Token = backup.DatedToken(ended, claim.Token)
+			claim.Token = backup.DatedToken(ended.Add(c.clockError), claim.Token)
 		}
 		p.must(p.place.PutClaim(ctx, first, "node", claim))
 		if c.hasLog {
 			p.must(p.place.PutComplete(ctx, first, backup.Mark{Time: ended.UnixMilli(), Shards: map[uint32]backup.Position{1: {Index: 1, Term: 1}}}))
 		}
 		place, err := backup.OpenWithoutBackoff(ctx, stampedBucket{p.bucket, func(name string) time.Time {
-			switch {
-			case c.isCopy:
-				return p.now.Add(day)
-			case strings.Contains(name, "/writers/"):
-				return ended
+			cluster, _, _ := strings.Cut(name, "/")
+			stored := backedUp[cluster]
+			if strings.Contains(name, "/writers/") {
+				stored = ended
 			}
-			return backedUp
+			if c.isCopy || c.isCopiedLater && stored.After(backedUp[first]) {
+				return p.now.Add(day)
+			}
+			return stored
 		}})
 		p.must(err)
 		s, err := place.Latest(ctx, first, time.Time{})
 		if err != nil || !slices.Equal(s.Chain, []string{first, successor}) || !slices.Equal(s.Rivals, []string{trial}) {
 			t.Errorf("%s: got %+v, %v; want the successor %s and the rival %s", name, s, err, successor, trial)
 		}
-		p.addSuccessor(first, "3")
+		third := p.addSuccessor(first, "3")
+		backedUp[third] = p.now
 		if s, err := place.Latest(ctx, first, time.Time{}); !errors.Is(err, backup.ErrClusters) {
 			t.Errorf("%s, replaced twice: got %+v, %v; want ErrClusters", name, s, err)
 		}

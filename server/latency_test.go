@@ -99,6 +99,17 @@ func TestLatencyDoctorGuardsKeys(t *testing.T) {
 	check("after SLOWLOG RESET", c.Do("LATENCY", "DOCTOR"), "secret")
 }
 
+func TestCommandLogObeysThePermissionsOfSlowLog(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	ts.dial().Must("ACL SETUSER limited on nopass ~* +@all -slowlog +slowlog|len", "+OK\r\n")
+	limited := ts.dial()
+	limited.Must("AUTH limited any", "+OK\r\n")
+	limited.Must("COMMANDLOG LEN large-reply", ":0\r\n")
+	limited.Must("COMMANDLOG GET 1 large-request", "-NOPERM COMMANDLOG GET also needs the permission to run SLOWLOG GET\r\n")
+	limited.Must("COMMANDLOG reset slow", "-NOPERM COMMANDLOG RESET also needs the permission to run SLOWLOG RESET\r\n")
+}
+
 func TestResponseTimesAreExported(t *testing.T) {
 	t.Parallel()
 	ts := start(t)

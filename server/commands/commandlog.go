@@ -8,7 +8,12 @@ import (
 )
 
 // commandlogOf returns the log that an argument of COMMANDLOG names. Otherwise it writes an error and returns nil.
-func commandlogOf(c session.Client, name []byte, w *resp.Writer) *session.SlowLog {
+// An ACL rule from before COMMANDLOG existed names only SLOWLOG, and must keep hiding the arguments of other clients.
+func commandlogOf(c session.Client, subcommand string, name []byte, w *resp.Writer) *session.SlowLog {
+	if !c.MayUseSlowLog(subcommand) {
+		w.Error("NOPERM COMMANDLOG " + subcommand + " also needs the permission to run SLOWLOG " + subcommand)
+		return nil
+	}
 	switch strings.ToLower(string(name)) {
 	case "slow":
 		return &c.Host().Slow
@@ -26,19 +31,19 @@ func commandlogGet(c session.Client, args [][]byte, w *resp.Writer) {
 	if !ok {
 		return
 	}
-	if log := commandlogOf(c, args[3], w); log != nil {
+	if log := commandlogOf(c, "GET", args[3], w); log != nil {
 		writeLogEntries(w, log.Newest(count))
 	}
 }
 
 func commandlogLen(c session.Client, args [][]byte, w *resp.Writer) {
-	if log := commandlogOf(c, args[2], w); log != nil {
+	if log := commandlogOf(c, "LEN", args[2], w); log != nil {
 		w.Int(int64(log.Len()))
 	}
 }
 
 func commandlogReset(c session.Client, args [][]byte, w *resp.Writer) {
-	if log := commandlogOf(c, args[2], w); log != nil {
+	if log := commandlogOf(c, "RESET", args[2], w); log != nil {
 		resetLog(c.Host(), log, w)
 	}
 }

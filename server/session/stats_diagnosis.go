@@ -75,20 +75,22 @@ func (s *session) diagnose(r *waits.Response, c *call, o *outcome) slowWait {
 
 // Diagnosis returns a function that produces the text of LATENCY DOCTOR for the client. The function must not run on a loop.
 func (c Client) Diagnosis() func() string {
-	h, private, isDirect := c.s.host, c.s.maySeeSlowLog(), c.s.origin == nil
+	h, private, isDirect := c.s.host, c.s.mayUseSlowLog("GET"), c.s.origin == nil
 	return func() string { return h.diagnosis(private, isDirect) }
 }
 
 // Diagnosis returns the text of LATENCY DOCTOR without keys and clients. It waits for no loop and no shard, but briefly for other nodes.
 func (h *Host) Diagnosis() string { return h.diagnosis(false, true) }
 
-// maySeeSlowLog reports whether the client may run SLOWLOG GET.
-func (s *session) maySeeSlowLog() bool {
+// MayUseSlowLog reports whether the client may run a subcommand of SLOWLOG.
+func (c Client) MayUseSlowLog(subcommand string) bool { return c.s.mayUseSlowLog(subcommand) }
+
+func (s *session) mayUseSlowLog(subcommand string) bool {
 	t, user := s.host.Table, s.account.User()
 	if s.origin != nil { // the console of another node
 		user = s.host.Accounts.Find(cmp.Or(s.origin.user, acl.DefaultName))
 	}
-	args := [][]byte{[]byte("SLOWLOG"), []byte("GET")}
+	args := [][]byte{[]byte("SLOWLOG"), []byte(subcommand)}
 	container := t.FindOld(args[0])
 	if user == nil || container == nil || container.renamed { // a new name may be a secret
 		return false

@@ -39,8 +39,11 @@ func (s *stub) item() front.Item {
 // stubOf builds a stub from the head of a record. ok is false if the record must be loaded instead: because the head is
 // the complete record anyway, or because the value refers to nodes or has field TTLs.
 func stubOf(head store.Head) (s stub, ok bool) {
+	if head.Complete() { // so is the empty head of an absent key
+		return s, false
+	}
 	it, err := decodeRecord(head.Bytes)
-	if err != nil || head.Complete() {
+	if err != nil {
 		return s, false
 	}
 	s = stub{expire: it.Expire, size: head.Size - (len(head.Bytes) - len(it.Value)), file: head.File, kind: it.Kind, enc: it.Enc}

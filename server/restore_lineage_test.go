@@ -47,7 +47,8 @@ func TestRestoreFromFollowsSuccessors(t *testing.T) {
 	generation(location+"#"+first[:8], servertest.Bulk("third"), "unsaved")
 
 	// If the first cluster has outlived the restore, its successor was only a trial.
-	if os.WriteFile(claims[len(claims)-1], []byte(backup.DatedToken(later, "token")), 0o600) != nil {
+	last := claims[len(claims)-1]
+	if os.WriteFile(last, []byte(backup.DatedToken(later, "token")), 0o600) != nil || os.Chtimes(last, later, later) != nil {
 		t.Fatalf("cannot renew one of the claims %v", claims)
 	}
 	if _, err := tryStart(t, "restore-from "+location); err == nil || !strings.Contains(err.Error(), "several clusters") {

@@ -217,13 +217,22 @@ func (ls *loopShard) completeBatch(b *batch) {
 	}
 	b.chargeSessions()
 	b.answerSessions()
-	for i := range b.pending {
-		b.pending[i].session.resumeCommands()
-	}
+	b.resumeSessions()
 	if !errors.Is(b.err, raftfsm.ErrIndeterminate) { // otherwise Raft may still read the entry's bytes
 		ls.loop.releaseBatch(b)
 	}
 	ls.wakeStalled()
+}
+
+// resumeSessions resumes the sessions of a completed batch, once for each series of their calls.
+func (b *batch) resumeSessions() {
+	var last *session
+	for i := range b.pending {
+		if s := b.pending[i].session; s != last {
+			last = s
+			s.resumeCommands()
+		}
+	}
 }
 
 // wakeStalled resumes the sessions that wait for room in a batch.

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -53,6 +54,22 @@ func TestFirstCallOfAScriptLooksAhead(t *testing.T) {
 				t.Errorf("the digest is %x, %v; want %x, %v", got, err, want, wantErr)
 			}
 		})
+	}
+}
+
+func TestLookAheadLastsThroughALongScript(t *testing.T) {
+	const jobs = 20_000
+	e := openTest(t, vfs.NewMem())
+	defer e.close()
+	e.do("EVAL", "for i = 1, ARGV[1] + 0 do redis.call('SET', 'job:'..i, i) end", "0", strconv.Itoa(jobs))
+	e.commit()
+	e.chill()
+	e.Keys().PauseSlotFills(true)
+	e.Keys().ResetColdReads()
+	const drain = "local n = 0 for i = 1, ARGV[1] + 0 do n = n + redis.call('DEL', 'job:'..i) end return n"
+	e.want(":"+strconv.Itoa(jobs), "EVAL", drain, "0", strconv.Itoa(jobs))
+	if waits := e.Keys().ColdReads().Blocking; waits > jobs/20 {
+		t.Errorf("Apply has waited %d times for %d keys", waits, jobs)
 	}
 }
 

@@ -79,6 +79,7 @@ func TestFixedSeeds(t *testing.T) {
 		"shards db-directive search collections locks rate-limits restore migrate db-config-outage",
 		"move-database spread-database database-ledger forwarding redelivery tracking feeds db-limit restore kill",
 		"long-commands histories replica-reads tracking forwarding field-ttls kill",
+		"long-commands histories follower-leases lease-reads kill",
 	} {
 		runSeed(t, &Run{Seed: uint64(seed), MinDuration: 6 * time.Second, CopyObservation: 2 * time.Second}, "only "+features)
 	}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/internal/agekeys"
 	"github.com/larder-db/larder/psync"
@@ -109,13 +111,13 @@ func (o Export) attempt() (*Exported, error) {
 		return nil, err
 	}
 	defer t.Close()
-	file, err := os.CreateTemp(filepath.Dir(o.Path), filepath.Base(o.Path)+".*.part")
+	file, partPath, err := createPart(o.Path)
 	if err != nil {
 		return nil, err
 	}
 	defer func() {
-		_ = file.Close() // already closed on success
-		_ = os.Remove(file.Name())
+		_ = file.Close() // a complete file has been synced
+		_ = os.Remove(partPath)
 	}()
 	out, err := newExportWriter(file, keys)
 	if err != nil {
@@ -134,10 +136,10 @@ func (o Export) attempt() (*Exported, error) {
 		err = out.finish(x.result.Bytes)
 	}
 	if err == nil {
-		err = errors.Join(file.Chmod(0o644), file.Sync(), file.Close())
+		err = errors.Join(os.Chmod(partPath, 0o644), file.Sync())
 	}
 	if err == nil {
-		err = os.Rename(file.Name(), o.Path)
+		err = os.Rename(partPath, o.Path)
 	}
 	if err == nil {
 		err = config.SyncFolder(filepath.Dir(o.Path))
@@ -151,6 +153,24 @@ func (o Export) attempt() (*Exported, error) {
 	}
 	x.result.Took = time.Since(begun)
 	return &x.result, nil
+}
+
+// exportWriteStep is the number of bytes that an export hands to the device at a time. One long sync at its end would delay the log
+// of a server on the same disk.
+const exportWriteStep = 256 << 10
+
+// createPart creates the temporary file that will become path.
+func createPart(path string) (file vfs.File, partPath string, err error) {
+	reserved, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.part")
+	if err != nil {
+		return nil, "", err
+	}
+	partPath = reserved.Name()
+	_ = reserved.Close() // nothing has been written
+	if file, err = vfs.Default.OpenReadWrite(partPath, vfs.WriteCategoryUnspecified); err != nil {
+		return nil, "", errors.Join(err, os.Remove(partPath))
+	}
+	return vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: exportWriteStep, NoSyncOnClose: true}), partPath, nil
 }
 
 // exportNode copies the RDB snapshot of a single node to file unchanged.

@@ -57,6 +57,9 @@ func (s *SharedConnections) Check() (Tally, error) {
 func (c *sharedCheck) run() (Tally, error) {
 	c.tally = Tally{}
 	c.violationCounts = map[string]int{}
+	for i, r := range c.requests {
+		r.id = requestID(i)
+	}
 	c.checkReplies()
 	if err := c.checkOrder(c.checkMessages()); err != nil {
 		c.report(orderRule, "%w", err)

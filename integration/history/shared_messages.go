@@ -30,8 +30,8 @@ type delivery struct {
 
 // messageEvidence is what the messages show about the order of successful requests.
 type messageEvidence struct {
-	arrivals  map[*request]int64 // the tick at which a request's message first arrived
-	logOrders [][]*request       // for each subscription, requests that must have run in this order
+	arrivals  map[requestID]int64 // the tick at which a request's message first arrived
+	logOrders [][]*request        // for each subscription, requests that must have run in this order
 }
 
 const (
@@ -61,14 +61,14 @@ func (c *sharedCheck) checkMessages() messageEvidence {
 			publishers[message] = r
 		}
 	}
-	e := messageEvidence{arrivals: map[*request]int64{}}
+	e := messageEvidence{arrivals: map[requestID]int64{}}
 	for _, sub := range c.subscriptions {
 		deliveries := c.matchReceipts(sub, publishers)
 		c.checkCompleteness(sub, deliveries)
 		e.logOrders = append(e.logOrders, c.checkMessageOrder(sub, deliveries))
 		for _, d := range deliveries {
-			if first, arrived := e.arrivals[d.publisher]; !arrived || d.tick < first {
-				e.arrivals[d.publisher] = d.tick
+			if first, arrived := e.arrivals[d.publisher.id]; !arrived || d.tick < first {
+				e.arrivals[d.publisher.id] = d.tick
 			}
 		}
 	}
@@ -150,10 +150,10 @@ func (c *sharedCheck) standingAtFailure(during conditions) standing {
 
 // checkCompleteness checks that a subscription has every message that was published before a logged one that it has.
 func (c *sharedCheck) checkCompleteness(sub *subscription, deliveries []delivery) {
-	received := map[*request]bool{}
+	received := map[requestID]bool{}
 	var markers []delivery // logged messages, each sent later than those before it
 	for _, d := range deliveries {
-		received[d.publisher] = true
+		received[d.publisher.id] = true
 		if d.publisher.isLogged() && (markers == nil || d.publisher.sentTick > markers[len(markers)-1].publisher.sentTick) {
 			markers = append(markers, d)
 		}
@@ -173,7 +173,7 @@ func (c *sharedCheck) checkCompleteness(sub *subscription, deliveries []delivery
 		} else if r.isLogged() && c.couldRecover(sub, r, markers[next].at, markers[len(markers)-1].at) {
 			s = checked
 		}
-		if c.tally.count(deliveryRule, s) && !received[r] {
+		if c.tally.count(deliveryRule, s) && !received[r.id] {
 			c.report(deliveryRule, "a subscriber on %s since %v has missed the message of %v (%v)", nodeName(sub.node), sub.confirmedAt, r, during)
 		}
 	}
@@ -192,14 +192,14 @@ func (c *sharedCheck) couldRecover(sub *subscription, r *request, overdueAt, end
 //
 // A message usually shows that for its own request. But a failed leader may have delivered an unlogged message whose reply was
 // lost. The requests since the connection's last logged one then run again, after the arrival (docs/guarantees.md).
-func (c *sharedCheck) executedByArrival(arrivals map[*request]int64) map[*request]int64 {
-	ticks := map[*request]int64{}
+func (c *sharedCheck) executedByArrival(arrivals map[requestID]int64) map[requestID]int64 {
+	ticks := map[requestID]int64{}
 	lastLogged := map[int64]*request{} // by connection
 	for _, r := range c.requests {
 		if r.isLogged() {
 			lastLogged[r.conn] = r
 		}
-		arrival, arrived := arrivals[r]
+		arrival, arrived := arrivals[r.id]
 		if !arrived {
 			continue
 		}
@@ -211,8 +211,11 @@ func (c *sharedCheck) executedByArrival(arrivals map[*request]int64) map[*reques
 		if !c.tally.count(arrivalRule, s) {
 			executed = lastLogged[r.conn]
 		}
-		if tick, known := ticks[executed]; executed != nil && (!known || arrival < tick) {
-			ticks[executed] = arrival
+		if executed == nil {
+			continue
+		}
+		if tick, known := ticks[executed.id]; !known || arrival < tick {
+			ticks[executed.id] = arrival
 		}
 	}
 	return ticks

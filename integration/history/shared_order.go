@@ -30,6 +30,7 @@ type request struct {
 	conn          int64
 	position      int // on its connection
 	burst         *burst
+	id            requestID
 
 	sentAt, answeredAt     time.Duration // the latter is the end of the wait, also without a reply
 	awaitedAt              time.Duration // when it became the oldest unanswered request of its connection
@@ -40,6 +41,9 @@ type request struct {
 	observations           []observation
 	replicas               int // that a WAIT has counted
 }
+
+// requestID identifies a request during the check. The simulator's maps hold few pointers, and search them linearly.
+type requestID int
 
 // ending is how a client's wait for the replies to a request has ended.
 type ending int
@@ -181,19 +185,19 @@ func (g *orderGraph) addConnectionOrder() {
 
 // addSequences orders the requests of each sequence.
 func (g *orderGraph) addSequences(sequences [][]*request) {
-	vertices := map[*request]int{}
+	vertices := map[requestID]int{}
 	for i, r := range g.requests {
-		vertices[r] = i
+		vertices[r.id] = i
 	}
 	for _, sequence := range sequences {
 		for i := 1; i < len(sequence); i++ {
-			g.addEdge(vertices[sequence[i-1]], vertices[sequence[i]])
+			g.addEdge(vertices[sequence[i-1].id], vertices[sequence[i].id])
 		}
 	}
 }
 
 // addRealTimeOrder adds a chain of the points at which requests were known to have been executed.
-func (g *orderGraph) addRealTimeOrder(arrivals map[*request]int64) {
+func (g *orderGraph) addRealTimeOrder(arrivals map[requestID]int64) {
 	type point struct {
 		tick   int64
 		vertex int
@@ -201,7 +205,7 @@ func (g *orderGraph) addRealTimeOrder(arrivals map[*request]int64) {
 	var points []point
 	for i, r := range g.requests {
 		p := point{r.answeredTick, g.addVertex()}
-		if arrival, ok := arrivals[r]; ok {
+		if arrival, ok := arrivals[r.id]; ok {
 			p.tick = min(p.tick, arrival)
 		}
 		g.addEdge(i, p.vertex)

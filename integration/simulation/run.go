@@ -130,19 +130,19 @@ func (r *Run) runInBubble(t *testing.T, steps []history.Step) (err error) {
 	return err
 }
 
-// hash returns a hash of the schedule, the logs, the amount of traffic and the clients' history of a run that has ended.
+// hash returns hashes of the schedule, the logs, the amount of traffic and the clients' history of a run that has ended.
 func (r *Run) hash() string {
-	h := fnv.New64a()
-	fmt.Fprint(h, replay.ScheduleHash(), r.describeEvents(), r.history.Anomalies())
+	logs, traffic, operations := fnv.New32a(), fnv.New32a(), fnv.New32a()
+	fmt.Fprint(logs, r.describeEvents(), r.history.Anomalies())
 	for _, name := range slices.Sorted(maps.Keys(r.clusters)) {
 		messages, bytes := r.clusters[name].Net.Traffic()
-		fmt.Fprint(h, messages, bytes)
+		fmt.Fprint(traffic, messages, bytes)
 		for _, n := range r.clusters[name].Members {
-			fmt.Fprint(h, n.output.String())
+			fmt.Fprint(logs, n.output.String())
 		}
 	}
-	_ = json.NewEncoder(h).Encode(r.history.Ops()) // it never fails
-	return fmt.Sprintf("%016x", h.Sum64())
+	_ = json.NewEncoder(operations).Encode(r.history.Ops()) // it never fails
+	return fmt.Sprintf("schedule:%08x,logs:%08x,traffic:%08x,history:%08x", uint32(replay.ScheduleHash()), logs.Sum32(), traffic.Sum32(), operations.Sum32())
 }
 
 // storeFailed reports whether a store has failed permanently. Calls that were waiting for its goroutines then never return.

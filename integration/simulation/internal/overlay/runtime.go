@@ -61,6 +61,7 @@ var runtimeEdits = []edit{
 	{"internal/runtime/maps/runtime_fast64.go", "typ.Hasher(", "simHash(typ, ", 4},
 	{"internal/runtime/maps/table.go", "typ.Hasher(", "simHash(typ, ", 4},
 	{"internal/runtime/maps/table.go", "const maxTableCapacity = 1024", "@ * 8", 1},
+	{"internal/runtime/maps/table.go", "func (t *table) split(typ *abi.MapType, m *Map) {", "@simCheckSplit(typ)", 1},
 
 	// The machine and the process.
 	{"runtime/debug.go", "func NumCPU() int {", "@if Replay.On { return 1 }", 1},

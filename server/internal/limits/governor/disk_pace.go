@@ -115,6 +115,9 @@ const (
 	// stayed below that rate for suspectMemory. It returns if the log alone saturates the disk.
 	minSuspectRate = 4 << 20
 	suspectMemory  = time.Second
+	// So is the limit after the first stalls in repeatMemory. A single long sync, such as one behind another program's writes,
+	// shows no capacity.
+	repeatMemory = 10 * time.Second
 )
 
 // SyncPace is the limit on the log's syncs. The zero value has none.
@@ -125,6 +128,7 @@ type SyncPace struct {
 	futile   int
 
 	suspectFor time.Duration // how much longer background writes may be the cause of stalls
+	repeatFor  time.Duration // how much longer stalls count as repeated
 	ownStalls  bool          // the log has reached the capacity without them
 }
 
@@ -134,7 +138,7 @@ func (p *SyncPace) Update(load DiskLoad) float64 {
 	w.Elapsed, w.Syncs, w.Stalled = w.Elapsed+load.Elapsed, w.Syncs+load.Syncs, w.Stalled+load.Stalled
 	w.BackgroundBytes += load.BackgroundBytes
 	if p.calm += load.Elapsed; w.Elapsed >= syncWindow {
-		p.suspectFor = max(p.suspectFor-w.Elapsed, 0)
+		p.suspectFor, p.repeatFor = max(p.suspectFor-w.Elapsed, 0), max(p.repeatFor-w.Elapsed, 0)
 		if float64(w.BackgroundBytes) >= minSuspectRate*w.Elapsed.Seconds() {
 			p.suspectFor = suspectMemory
 		}
@@ -152,7 +156,10 @@ func (p *SyncPace) observe(rate, stalled float64) {
 	case p.capacity == 0:
 		if stalled >= saturatedShare && syncRateFactor*rate >= minSyncRate && p.calm >= 0 {
 			p.capacity, p.calm, p.futile = rate, 0, 0
-			p.ownStalls = p.suspectFor == 0
+			if p.repeatFor == 0 {
+				p.suspectFor = suspectMemory
+			}
+			p.ownStalls, p.repeatFor = p.suspectFor == 0, repeatMemory
 		}
 	case stalled >= nearShare && rate >= nearCapacity*p.capacity:
 		p.capacity, p.calm, p.futile = max(p.capacity, rate), 0, 0

@@ -120,6 +120,21 @@ func TestLimitsEndWithTheirCause(t *testing.T) {
 	}
 }
 
+func TestOneLongSyncLimitsSyncsOnlyBriefly(t *testing.T) {
+	var p SyncPace
+	calm := DiskLoad{Elapsed: DiskPaceInterval, Syncs: 100}
+	for _, wantLimit := range []bool{false, true} { // the second stall is a repetition
+		p.Update(DiskLoad{Elapsed: syncWindow, Syncs: 300, Stalled: syncWindow / 2})
+		var limit float64
+		for range 2 * suspectMemory / DiskPaceInterval {
+			limit = p.Update(calm)
+		}
+		if (limit > 0) != wantLimit {
+			t.Errorf("got a limit of %.0f, want one: %t", limit, wantLimit)
+		}
+	}
+}
+
 func TestSyncLimitEndsWithTheBackgroundWritesThatCausedIt(t *testing.T) {
 	var p SyncPace
 	const stall = DiskPaceInterval / 2

@@ -97,6 +97,9 @@ type exportWriter struct {
 // HasSpareCPUs is called by snapshot.Pinned.
 func (w exportWriter) HasSpareCPUs() bool { return w.pacer.allowsConcurrency() }
 
+// Step is called by snapshot.Pinned.
+func (w exportWriter) Step() { w.pacer.step(0, w.pacer.urgent) }
+
 // Write writes one frame and then throttles.
 func (w exportWriter) Write(b []byte) (int, error) {
 	for _, ctx := range []context.Context{w.callerCtx, w.exportCtx} {

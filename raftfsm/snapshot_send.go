@@ -178,6 +178,9 @@ type snapshotWriter struct {
 // HasSpareCPUs is called by snapshot.Pinned.
 func (w *snapshotWriter) HasSpareCPUs() bool { return w.pacer.allowsConcurrency() }
 
+// Step is called by snapshot.Pinned.
+func (w *snapshotWriter) Step() { w.pacer.step(0, w.pacer.urgent) }
+
 // Write writes one frame, throttles, and reports progress to the stallWatch.
 func (w *snapshotWriter) Write(b []byte) (int, error) {
 	if !w.isLeader() {

@@ -21,17 +21,19 @@ const (
 	maxSkippedFrames = 32
 )
 
-// cpuReporter is an optional interface of the destination of a Pinned.
-type cpuReporter interface {
+// pacedWriter is an optional interface of the destination of a Pinned.
+type pacedWriter interface {
 	// HasSpareCPUs reports whether compression may use other CPUs than the caller's now.
 	HasSpareCPUs() bool
+	// Step is called between the parts of the work on one frame, and may sleep.
+	Step()
 }
 
 // frameWriter compresses frames, and writes them in order. Only the caller's goroutine writes to w.
 type frameWriter struct {
 	w      io.Writer
 	number uint64
-	cpus   cpuReporter // if it is nil, each frame is written at once; otherwise the owner must call abandon in the end
+	cpus   pacedWriter // if it is nil, each frame is written at once; otherwise the owner must call abandon in the end
 
 	pending, free []*outgoingFrame
 
@@ -87,9 +89,16 @@ func (f *frameWriter) writeFrame(kind byte, raw []byte) error {
 		frame.compressing.Go(func() { frame.compress(frame.raw) })
 		return f.writePending(maxCompressors - 1)
 	default:
+		f.step()
 		frame.compress(raw)
 	}
 	return f.writePending(0)
+}
+
+func (f *frameWriter) step() {
+	if f.cpus != nil {
+		f.cpus.Step()
+	}
 }
 
 func (frame *outgoingFrame) compress(raw []byte) {

@@ -18,6 +18,8 @@ func (c *changingCPUs) HasSpareCPUs() bool {
 	return *c%11 != 0
 }
 
+func (*changingCPUs) Step() {}
+
 func newConcurrentWriter(to io.Writer, h Header) (*Writer, error) {
 	w, err := NewWriter(to, h)
 	if err == nil {

@@ -60,7 +60,7 @@ func (p *Pinned) write(to io.Writer, version byte) (Totals, error) {
 	if err != nil {
 		return Totals{}, err
 	}
-	w.frames.cpus, _ = to.(cpuReporter)
+	w.frames.cpus, _ = to.(pacedWriter)
 	defer w.frames.abandon()
 	if err := p.view.StampedRecords(nil, w.add); err != nil {
 		if errors.Is(err, store.ErrCorrupt) {

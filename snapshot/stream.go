@@ -56,6 +56,9 @@ func (w *Writer) Add(key, value []byte) error { return w.add(key, value, 0) }
 // stampsLengthSize is the size of the field that ends a payload with stamps.
 const stampsLengthSize = 4
 
+// stepSize is the number of bytes of records between two steps. Reading and decompressing them takes about as long as a task's slice.
+const stepSize = 16 << 10
+
 // add is Add with the value's stamp, which only some versions keep.
 func (w *Writer) add(key, value []byte, stamp uint64) error {
 	size := len(key) + len(value)
@@ -77,6 +80,9 @@ func (w *Writer) add(key, value []byte, stamp uint64) error {
 		if err := w.flush(); err != nil {
 			return err
 		}
+	}
+	if len(w.raw)%stepSize+size >= stepSize {
+		w.frames.step()
 	}
 	w.raw = binary.AppendUvarint(w.raw, uint64(len(key)))
 	w.raw = append(w.raw, key...)

@@ -18,17 +18,22 @@ const (
 // method has returned an error, unless it has refused a value that Valkey lacks.
 type FileWriter struct {
 	out    io.Writer
+	steps  stepper // or nil
 	buf    []byte
 	crc    uint64
 	db     int
 	valkey bool
 }
 
+// stepper is an optional interface of a FileWriter's destination. Step is called before each key, and may sleep.
+type stepper interface{ Step() }
+
 // NewFileWriter returns a writer for a file of the given version: FileVersion, Version if the file has functions or streams, or
 // TimedVersion if it has deadlines of fields. With ValkeyVersion, the writer converts values to Valkey's types. For a value that
 // Valkey lacks, it writes nothing and returns an error that wraps ErrKind.
 func NewFileWriter(out io.Writer, version int) *FileWriter {
 	f := &FileWriter{out: out, crc: ^uint64(0), db: -1, valkey: version >= ValkeyVersion}
+	f.steps, _ = out.(stepper)
 	if f.valkey {
 		f.buf = fmt.Appendf(nil, "VALKEY%03d", version)
 	} else {
@@ -49,6 +54,9 @@ func (f *FileWriter) Library(source []byte) error {
 
 // Key writes a key of database db and its value. expire is in Unix milliseconds, or 0 for none.
 func (f *FileWriter) Key(db int, key []byte, expire int64, o Object) error {
+	if f.steps != nil {
+		f.steps.Step()
+	}
 	typ, err := objectType(o)
 	if err != nil {
 		return err

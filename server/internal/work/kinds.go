@@ -46,8 +46,8 @@ type policy struct {
 	grace time.Duration
 	// restFactor is the duty limit of the rounds that nothing waits for; see Kind.RestAfter.
 	restFactor time.Duration
-	// remoteFactor is how many times its own duration a step costs other replicas.
-	remoteFactor float64
+	// remoteFactor is how many times its own CPU time a step costs other replicas. The task is charged for both.
+	remoteFactor time.Duration
 }
 
 var policies = [Kinds]policy{

@@ -28,7 +28,7 @@ type Scheduler struct {
 	entries      atomic.Uint64      // log entries applied
 	upkeep       atomic.Int64       // see clientLoad.Upkeep
 	awaitedUntil atomic.Int64       // the uptime until which clientLoad.Awaited is set
-	keepCPUUntil atomic.Int64       // see yieldCPU
+	keepCPUUntil atomic.Int64       // see YieldCPU
 	sample       atomic.Pointer[shareSample]
 	budget       atomic.Pointer[cpuBudget]
 	kinds        [Kinds]counters

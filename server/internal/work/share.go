@@ -49,13 +49,12 @@ const (
 	upkeepHeadroom = 1.5
 	upkeepMemory   = 2 * time.Second // time constant of the moving average
 
-	idleWorkSlice  = time.Millisecond // a yield wakes another thread, which is wasted without clients
-	maxWorkSlice   = 10 * time.Millisecond
-	slowPause      = 5 * time.Millisecond // a pause that overruns by this much means that all CPUs are busy
-	maxStep        = time.Millisecond     // of work; the rest of a longer step is taken for a wait
-	minCPUSleep    = time.Millisecond     // shorter sleeps take as long on an idle server
-	maxCPUSleep    = 20 * time.Millisecond
-	maxRemoteSleep = 200 * time.Millisecond
+	idleWorkSlice = time.Millisecond // a yield wakes another thread, which is wasted without clients
+	maxWorkSlice  = 10 * time.Millisecond
+	slowPause     = 5 * time.Millisecond // a pause that overruns by this much means that all CPUs are busy
+	maxStep       = time.Millisecond     // of work; the rest of a longer step is taken for a wait
+	minCPUSleep   = time.Millisecond     // shorter sleeps take as long on an idle server
+	maxCPUSleep   = 20 * time.Millisecond
 )
 
 // clientLoad is the activity of a node's clients during an interval.
@@ -130,11 +129,6 @@ func nextQuotaLimit(limit float64, load clientLoad) float64 {
 
 // unlimited reports whether background work need not sleep.
 func (s cpuShare) unlimited() bool { return s.fraction == 1 }
-
-// remoteSleep returns how long a task sleeps after a step that has cost other replicas factor times its duration.
-func (s cpuShare) remoteSleep(step time.Duration, factor float64) time.Duration {
-	return min(time.Duration(factor*float64(step)*(1/s.fraction-1)), maxRemoteSleep)
-}
 
 // slice returns how long a task works before it pauses again. overrun is how much longer than intended its last pause
 // took. While all CPUs are busy, even a yield takes 10 ms or more, so a fixed slice would starve the task.

@@ -57,15 +57,11 @@ func (t *Task) StepWith(bytes int, u Urgency) {
 	cost := t.measure(elapsed, slice)
 	t.count(cost, u)
 	var sleep time.Duration
-	switch {
-	case u > Routine || share.unlimited():
-	case p.remoteFactor > 0:
-		sleep = share.remoteSleep(elapsed, p.remoteFactor)
-	default:
-		sleep = s.charge(share, p.priority, now, cost)
+	if u == Routine && !share.unlimited() {
+		sleep = s.charge(share, p.priority, now, cost+p.remoteFactor*cost)
 	}
 	if sleep == 0 && !share.idle {
-		s.yieldCPU(now)
+		s.YieldCPU()
 	}
 	s.pause(t.kind, sleep)
 	t.beginSlice(now + sleep)
@@ -156,13 +152,15 @@ func (t *Task) EndRound(cost time.Duration, bytes int) time.Duration {
 	return rest
 }
 
-// Writer returns a writer that takes a step after each write to w.
+// Writer returns a writer that takes a step after each write to w. Its Step method serves encoders that work long between writes.
 func (t *Task) Writer(w io.Writer) io.Writer { return steppingWriter{w, t} }
 
 type steppingWriter struct {
 	to   io.Writer
 	task *Task
 }
+
+func (w steppingWriter) Step() { w.task.Step() }
 
 func (w steppingWriter) Write(b []byte) (int, error) {
 	n, err := w.to.Write(b)

@@ -218,3 +218,20 @@ func TestTasksYieldLittleToBusyProcesses(t *testing.T) {
 		}
 	})
 }
+
+func TestMigrationDoesNotRestForItsWaits(t *testing.T) {
+	simulate(t, func(t *testing.T, s *Scheduler, _ *fakeNode) {
+		const steps, commitTime = 20, 30 * time.Millisecond
+		task := s.NewTask(Migration, nil)
+		for range steps {
+			for range 1000 {
+				s.NoteEntry()
+			}
+			time.Sleep(commitTime)
+			task.Step()
+		}
+		if rest := s.Stats(Migration).Rest; rest > steps*maxCPUSleep {
+			t.Errorf("the task has rested for %v, want at most %v", rest, steps*maxCPUSleep)
+		}
+	})
+}

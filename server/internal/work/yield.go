@@ -16,10 +16,10 @@ const (
 	slowYieldBackoff = 8
 )
 
-// yieldCPU lets other threads use the task's CPU. The kernel may queue an event loop or the end of a sync behind the task's
-// thread, whose time slice lasts for milliseconds.
-func (s *Scheduler) yieldCPU(now time.Duration) {
-	yield := s.machine.Load().yieldThread
+// YieldCPU lets other threads use the caller's CPU. The kernel may queue an event loop or the end of a sync behind the caller's
+// thread, whose time slice lasts for milliseconds. Tasks call it in their steps, and so does long work that must not sleep.
+func (s *Scheduler) YieldCPU() {
+	yield, now := s.machine.Load().yieldThread, s.node.Uptime()
 	if yield == nil || int64(now) < s.keepCPUUntil.Load() {
 		return
 	}

@@ -57,8 +57,11 @@ func (s *Scrubber) scrubFiles(ctx context.Context, r *scrubRun) {
 	if !r.requested && !state.Files.isDue(time.Now(), state.firstDue(interval), interval) {
 		return
 	}
-	f := &fileScrub{scrubRun: r, pass: state.Files, cpu: s.startCPUMeter()}
-	defer f.cpu.stop()
+	f := &fileScrub{scrubRun: r, pass: state.Files, cpu: &cpuMeter{disabled: true}}
+	if !r.requested { // a requested scrub yields often, which is slow on a locked thread
+		f.cpu = s.startCPUMeter()
+		defer f.cpu.stop()
+	}
 	f.rate = max(minScrubRate, 2*float64(s.node.DiskUsage())/max(interval.Seconds(), 1))
 	if r.requested || !f.pass.Running {
 		f.pass = filePass{scrubPass: f.pass.scrubPass}

@@ -281,14 +281,14 @@ func (r *scrubRun) interrupted() bool {
 
 // cpuMeter measures the CPU time of the goroutine that has started it.
 type cpuMeter struct {
-	simulated bool // the result must not depend on the machine
-	last      time.Duration
+	disabled bool
+	last     time.Duration
 }
 
 // startCPUMeter locks the goroutine to its thread until the meter is stopped.
 func (s *Scrubber) startCPUMeter() *cpuMeter {
 	runtime.LockOSThread()
-	m := &cpuMeter{simulated: s.Simulated}
+	m := &cpuMeter{disabled: s.Simulated} // a simulation must not depend on the machine
 	m.lap()
 	return m
 }
@@ -296,7 +296,7 @@ func (s *Scrubber) startCPUMeter() *cpuMeter {
 // lap returns the CPU time since the last call.
 func (m *cpuMeter) lap() time.Duration {
 	var now unix.Timespec
-	if m.simulated || unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &now) != nil {
+	if m.disabled || unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &now) != nil {
 		return 0
 	}
 	before := m.last

@@ -38,6 +38,8 @@ type Options struct {
 
 	// Clock is keyspace.Options.Clock.
 	Clock func() time.Duration
+	// YieldCPU is keyspace.Options.YieldCPU.
+	YieldCPU func()
 
 	// ScriptLog, if set, receives the messages that scripts pass to redis.log, with the log levels of package script.
 	ScriptLog func(level int, message string)
@@ -104,7 +106,10 @@ func Open(o Options) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	ks, err := keyspace.Open(keyspace.Options{Store: s, Random: o.Random, Budget: o.Budget, Reserve: o.Reserve, SpillDir: o.SpillDir, ScriptLog: o.ScriptLog, Clock: o.Clock, Origin: o.Origin, Logger: o.Logger})
+	ks, err := keyspace.Open(keyspace.Options{
+		Store: s, Random: o.Random, Budget: o.Budget, Reserve: o.Reserve, SpillDir: o.SpillDir, ScriptLog: o.ScriptLog,
+		Clock: o.Clock, YieldCPU: o.YieldCPU, Origin: o.Origin, Logger: o.Logger,
+	})
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}

@@ -57,11 +57,13 @@ type testEngine struct {
 	out   script
 }
 
-func tryOpen(fs vfs.FS) (*Engine, error) {
-	return Open(Options{
+func tryOpen(fs vfs.FS) (*Engine, error) { return Open(testOptions(fs)) }
+
+func testOptions(fs vfs.FS) Options {
+	return Options{
 		Store:  store.Options{FS: fs, Dir: "db", Logger: quiet(), TableSize: 64 << 10, MinValueSize: 32, ValueFileSize: 1 << 20},
 		Random: func() uint64 { return 42 }, Reserve: 8 << 30, Logger: quiet(), SpillDir: os.TempDir(),
-	})
+	}
 }
 
 func openTest(t testing.TB, fs vfs.FS) *testEngine {

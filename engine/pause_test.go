@@ -3,7 +3,9 @@ package engine
 import (
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -124,4 +126,58 @@ func TestScriptStopsDuringAPause(t *testing.T) {
 		t.Errorf("got %q, want the error of the memory limit", got)
 	}
 	e.want(":3000", "DBSIZE")
+}
+
+// openWithSlowClock returns an engine for which each reading of the clock takes 200 µs.
+func openWithSlowClock(t *testing.T) *testEngine {
+	var now atomic.Int64
+	o := testOptions(vfs.NewMem())
+	o.Clock = func() time.Duration { return time.Duration(now.Add(int64(200 * time.Microsecond))) }
+	opened, err := Open(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := &testEngine{Engine: opened, t: t, clock: 1_000_000}
+	t.Cleanup(e.close)
+	return e
+}
+
+func TestSlowEntryOfShortCommandsAdmitsReaders(t *testing.T) {
+	e, admitted := openWithSlowClock(t), 0
+	e.do("SET", "other", "1")
+	e.Keys().SetPauseHook(keyspace.PauseHook{Latched: func(held bool) {
+		if !held {
+			admitted++
+			e.wantAdmitted("STRLEN other", ":1")
+			e.wantConflict("GET counter")
+		}
+	}})
+	b := &Batch{Replies: &e.out}
+	for range 500 {
+		addTo(b, 0, byteArgs("INCR", "counter"))
+	}
+	e.applyBatch(b)
+	if admitted < 3 {
+		t.Errorf("the entry has admitted readers %d times, want at least 3", admitted)
+	}
+}
+
+func TestSplittingAValueAdmitsReaders(t *testing.T) {
+	e, pauses := openWithSlowClock(t), 0
+	e.do("SET", "other", "1")
+	e.Keys().SetPauseHook(keyspace.PauseHook{Paused: func(evict func()) {
+		pauses++
+		evict()
+		e.wantAdmitted("STRLEN other", ":1")
+		e.wantConflict("GET page")
+	}})
+	page := strings.Repeat("0123456789", 100_000)
+	e.doAt(12, 1, "SET", "page", page)
+	if pauses < 4 {
+		t.Errorf("the command has paused %d times, want at least 4", pauses)
+	}
+	e.Keys().SetPauseHook(keyspace.PauseHook{})
+	if got := e.do("GET", "page"); !strings.Contains(got, page) {
+		t.Errorf("GET returns %d other bytes", len(got))
+	}
 }

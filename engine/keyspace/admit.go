@@ -23,9 +23,14 @@ import (
 //
 // Admitting changes neither the result of the entry nor the steps of a script.
 
-// admitInterval is the number of short commands after which an entry admits the readers that wait. Each time may cost two
-// goroutine switches.
-const admitInterval = 1024
+const (
+	// maxLatchTime is the time after which an entry admits the readers that wait. Each time may cost two goroutine switches.
+	maxLatchTime = 300 * time.Microsecond
+	// commandsPerCheck is the number of commands between two readings of the clock.
+	commandsPerCheck = 32
+	// admitInterval is the number of short commands after which it admits them whatever the clock shows.
+	admitInterval = 1024
+)
 
 // longWorkTime is how long after its first release of the latch an entry calls cpus.NoteLongWork.
 const longWorkTime = 3 * time.Millisecond
@@ -47,6 +52,8 @@ type admission struct {
 	commands int  // since it last released the latch
 	hook     PauseHook
 
+	latchDeadline time.Duration // when it releases the latch next; 0 before the first reading of the clock
+
 	longWorkAt time.Duration // when it calls cpus.NoteLongWork; 0 once it has
 }
 
@@ -55,7 +62,7 @@ func (ks *Keyspace) beginEntryLocked() {
 	if s := ks.hub.subscribers.Load(); s != a.subscribers {
 		a.subscribers = s
 	}
-	a.commands = 0
+	a.commands, a.latchDeadline = 0, 0
 	ks.front.ResetChanges()
 }
 
@@ -97,7 +104,7 @@ func (ks *Keyspace) releaseLatch() {
 func (ks *Keyspace) retakeLatch() {
 	if a := &ks.admission; a.released {
 		ks.mu.lockDuringEntry()
-		a.released = false
+		a.released, a.latchDeadline = false, 0
 		ks.front.Pins().SetInForce(false)
 		if a.hook.Latched != nil {
 			a.hook.Latched(true)
@@ -108,10 +115,22 @@ func (ks *Keyspace) retakeLatch() {
 // beforeCommand takes the latch for the next command of an entry, and first admits the waiting readers if that is due.
 func (ks *Keyspace) beforeCommand() {
 	a := &ks.admission
-	if a.commands++; a.commands >= admitInterval {
+	a.commands++
+	if a.commands >= admitInterval || a.commands%commandsPerCheck == 0 && ks.latchTimeIsUp() {
 		ks.releaseLatch()
+		ks.yieldCPU()
 	}
 	ks.retakeLatch()
+}
+
+// latchTimeIsUp reports whether the entry has held the latch for maxLatchTime. The time counts from the first call after it was
+// taken, so that short entries do not read the clock.
+func (ks *Keyspace) latchTimeIsUp() bool {
+	a, now := &ks.admission, ks.fills.now()
+	if a.latchDeadline == 0 {
+		a.latchDeadline = now + maxLatchTime
+	}
+	return now >= a.latchDeadline
 }
 
 // AllowReaders lets the transaction admit readers, until the next Begin. The caller has called Keyspace.Lock, or is

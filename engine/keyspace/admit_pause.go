@@ -2,7 +2,6 @@ package keyspace
 
 import (
 	"math"
-	"time"
 
 	"github.com/larder-db/larder/internal/sys/cpus"
 )
@@ -16,12 +15,12 @@ import (
 //   - A key counts as changed from its first modification on. No safe point lies between that and the notification of observers.
 
 const (
-	// maxLatchTime is the time after which a command pauses.
-	maxLatchTime = 500 * time.Microsecond
 	// pointsPerCheck is the number of safe points between two readings of the clock. Without a clock, the command pauses each time.
 	pointsPerCheck = 32
 	// pointsPerCommand is the number of safe points that take as long as a short command.
 	pointsPerCommand = 2
+	// bytesPerPoint is the size of new data that takes as long as a safe point, with the faults of its pages.
+	bytesPerPoint = 2 << 10
 	// minUnlatchedReads is the size of a batch of reads for which a command releases the latch.
 	minUnlatchedReads = 8
 	// minUnlatchedWork is the size in bytes of a computation for which a command releases the latch.
@@ -31,9 +30,8 @@ const (
 // pauseState is the state of a command that may pause.
 type pauseState struct {
 	allowed    bool
-	hasWaited  bool          // for the disk, since the last pause
-	pointsLeft int           // until the next check
-	deadline   time.Duration // of the next pause; 0 before the first check
+	hasWaited  bool // for the disk, since the last pause
+	pointsLeft int  // until the next check
 }
 
 // PauseHook lets a test act during the pauses of commands.
@@ -90,19 +88,14 @@ func (tx *Tx) safePoint() {
 }
 
 func (tx *Tx) pauseIfDue() {
-	p, a, clock := &tx.pause, &tx.ks.admission, tx.ks.fills.clock
+	p, a := &tx.pause, &tx.ks.admission
 	p.pointsLeft = a.hook.pointsPerCheck()
 	a.commands += pointsPerCheck / pointsPerCommand
-	switch {
-	case clock == nil || a.hook.Always || p.hasWaited:
-	case p.deadline == 0:
-		p.deadline = clock() + maxLatchTime
-		return
-	case clock() < p.deadline:
-		return
+	if tx.ks.fills.clock == nil || a.hook.Always || p.hasWaited || tx.ks.latchTimeIsUp() {
+		tx.beginPause()
+		tx.ks.yieldCPU()
+		tx.endPause()
 	}
-	tx.beginPause()
-	tx.endPause()
 }
 
 // beginPause releases the latch if the command may pause. Until endPause, the command must not access the front.
@@ -128,7 +121,7 @@ func (tx *Tx) endPause() {
 		paused(ks.evictDuringPause)
 	}
 	ks.retakeLatch()
-	tx.pause.hasWaited, tx.pause.deadline = false, ks.fills.now()+maxLatchTime
+	tx.pause.hasWaited = false
 }
 
 // Compute calls work, which processes about the given number of bytes, and admits readers during it if that is long. work may read the

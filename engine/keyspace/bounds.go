@@ -189,10 +189,10 @@ func (tx *Tx) EndCommand() {
 	if tx.scratch != nil {
 		tx.scratch.Close()
 	}
-	tx.pause.allowed = false
 	if tx.toSplit != nil {
 		tx.splitChanged()
 	}
+	tx.pause.allowed = false
 	tx.endChanges()
 }
 

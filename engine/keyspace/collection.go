@@ -544,6 +544,7 @@ func (h *collectionHome) NewCollection() uint64 {
 // AddNode implements collection.Home.
 func (h *collectionHome) AddNode(id uint32, n int) []byte {
 	h.tx.beforeWrite()
+	h.tx.pause.pointsLeft -= n / bytesPerPoint
 	h.tx.safePoint()
 	h.trackNodeChange(id)
 	ks := h.tx.ks

@@ -320,6 +320,7 @@ func (ks *Keyspace) runFillWorker() {
 		}
 		if f.finish(b, err) {
 			runtime.Gosched() // let the waiters run on this CPU before the next batch
+			ks.yieldCPU()
 		}
 	}
 }

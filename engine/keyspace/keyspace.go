@@ -124,6 +124,9 @@ type Options struct {
 
 	// Clock is a monotonic clock that times the exclusive lock, and cold reads in order to size their batches. It affects no result. Optional.
 	Clock func() time.Duration
+	// YieldCPU is called without the lock between the parts of a long log entry, and between batches of fills. It lets other threads use
+	// the CPU, and must not sleep. Optional.
+	YieldCPU func()
 
 	// SpillDir is the directory of the temporary files for data beyond the budget. Without it, one entry may take any amount of memory.
 	SpillDir string
@@ -217,6 +220,7 @@ type Keyspace struct {
 	settings atomic.Pointer[DatabaseSettings] // written under the exclusive lock; nil if none have been logged
 
 	admission          admission
+	yieldCPU           func()                   // Options.YieldCPU
 	eviction           lock.Mutex[evictionLock] // held while victims are chosen under the shared lock
 	usage              usageTracker
 	memory             memoryState
@@ -247,6 +251,10 @@ func Open(o Options) (*Keyspace, error) {
 	ks := &Keyspace{store: o.Store, scriptLog: o.ScriptLog, logger: cmp.Or(o.Logger, slog.Default()), origin: o.Origin, spillDir: o.SpillDir}
 	ks.fills.init(o.Workers, o.Clock)
 	ks.mu.clock = o.Clock
+	ks.yieldCPU = func() {}
+	if o.YieldCPU != nil {
+		ks.yieldCPU = o.YieldCPU
+	}
 	m, ok := o.Store.Meta()
 	if !ok {
 		ks.mu.seed = o.Random()

@@ -74,7 +74,7 @@ func (tx *Tx) split(db int, key []byte) {
 	}
 	e, use := entryOf(it), tx.ks.front.Recency(&l)
 	buffer := splitBuffers.Get().(*[]byte)
-	*buffer = append((*buffer)[:0], e.Value...)
+	tx.Compute(len(e.Value), func() { *buffer = append((*buffer)[:0], e.Value...) })
 	e.Value = *buffer
 	tx.putLongString(&l, db, key, e)
 	if cap(*buffer) <= maxSplitBuffer {

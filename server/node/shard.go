@@ -270,6 +270,7 @@ func engineOptions(sh *Shard, o ShardOptions) engine.Options {
 		Logger:    n.log,
 		Pace:      checkpoint.Step,
 		Clock:     Monotonic,
+		YieldCPU:  n.pacer.cpu.YieldCPU,
 		ScriptLog: n.logScript,
 		Origin:    n.origin(),
 	}

@@ -55,3 +55,31 @@ func TestLightWritesOvertakeLoaders(t *testing.T) {
 		}
 	})
 }
+
+// TestLightWritesOvertakeExpiry checks that a light client's writes are applied between the deletions of one search's keys.
+func TestLightWritesOvertakeExpiry(t *testing.T) {
+	const keys, keysPerSearch = 3000, 1000
+	disableRaftDelays(t)
+	simulate(t, func(t *testing.T) {
+		_, leader, _ := startReaders(t)
+		light := newPipelineMeter(t, leader)
+		countKeys := func() int {
+			n, _ := strconv.Atoi(light.do(leader, []string{"INCR", "light"}, []string{"DBSIZE"})[1].Text)
+			return n
+		}
+		others, due := countKeys(), time.Now().Add(2*time.Second)
+		light.mustDo(leader, []string{"EVAL", "for i = 1, ARGV[1] do redis.call('SET', 'day:'..i, 1, 'PXAT', ARGV[2]) end", "0",
+			fmt.Sprint(keys), fmt.Sprint(due.UnixMilli())})
+		time.Sleep(time.Until(due) - 50*time.Millisecond)
+		hasOvertaken := false
+		for left := keys; left > 0; left = countKeys() - others {
+			hasOvertaken = hasOvertaken || left%keysPerSearch != 0
+			if time.Since(due) > 10*time.Second {
+				t.Fatalf("%d keys have not expired", left)
+			}
+		}
+		if !hasOvertaken {
+			t.Errorf("the light client has seen only multiples of %d keys", keysPerSearch)
+		}
+	})
+}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -14,10 +15,11 @@ import (
 )
 
 const (
-	expireBatchKeys  = 1000    // keys per proposal
-	maxExpireRepeats = 20      // consecutive entries for the same keys, while other keys wait
-	expireSegments   = 1 << 16 // front segments scanned per search, times active-expire-effort
-	surveySegments   = 8       // segments scanned when no key may be deleted, only for INFO's average TTL
+	expireBatchKeys  = 1000                 // keys per search, and at most per proposal
+	expireKeyWork    = 2 * time.Microsecond // of Apply
+	maxExpireRepeats = 20                   // consecutive entries for the same keys, while other keys wait
+	expireSegments   = 1 << 16              // front segments scanned per search, times active-expire-effort
+	surveySegments   = 8                    // segments scanned when no key may be deleted, only for INFO's average TTL
 	// the internal command that deletes expired keys
 	ExpireCommand = "LARDER.EXPIRE"
 )
@@ -180,8 +182,10 @@ func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, more bo
 	for {
 		// A hash with many expired fields takes several entries.
 		for entries := 0; len(keys) > 0 && entries <= maxExpireRepeats; entries++ {
-			if ctx.Err() != nil || sh.KeepsDue() || sh.proposeExpiry(ctx, row, keys) != nil {
-				return
+			for part := range slices.Chunk(keys, sh.expiredKeysPerEntry()) {
+				if ctx.Err() != nil || sh.KeepsDue() || sh.proposeExpiry(ctx, row, part) != nil {
+					return
+				}
 			}
 			keys = sh.Engine.Keys().StillDue(keys, sh.Engine.Clock())
 		}
@@ -190,6 +194,14 @@ func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, more bo
 		}
 		keys, more = sh.findExpired(pace)
 	}
+}
+
+// expiredKeysPerEntry limits expiry to the window of a heavy client, unless it must catch up with the writers.
+func (sh *Shard) expiredKeysPerEntry() int {
+	if sh.expiry.outrun.Load() || sh.Node.upkeepIsUrgent() {
+		return expireBatchKeys
+	}
+	return int(min(sh.throttle.gate.Window(Monotonic())/expireKeyWork, expireBatchKeys))
 }
 
 // proposeExpiry deletes expired keys through the log and waits until the entry is applied. row is the descriptor of

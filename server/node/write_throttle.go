@@ -110,6 +110,7 @@ func (sh *Shard) isThrottled() bool {
 	over := p.overspent(time.Duration(b.spent.Load()), now)
 	if over > 0 {
 		b.exhaustedAt.Store(int64(now))
+		b.delayed.Store(true)
 		sh.scheduleRetry(time.Duration(float64(over) / p.rate))
 	}
 	return over > 0
@@ -144,14 +145,18 @@ type gateLimit struct{ shard *Shard }
 
 func (l gateLimit) Exhausted() bool { return l.shard.isThrottled() }
 
-// IsNearHold is true only while a checkpoint or the upkeep is freeing memory, so the wait has an end.
+// IsNearHold is true only while background work is making room.
 func (l gateLimit) IsNearHold() bool {
-	keys := l.shard.Engine.Keys()
+	b, keys := &l.shard.throttle, l.shard.Engine.Keys()
 	isFreeing := keys.Checkpointing() || l.shard.Runs(jobMemory)
-	if !isFreeing || !keys.IsNearHardLimit() {
+	switch limit := b.limit.Load(); {
+	case isFreeing && keys.IsNearHardLimit():
+		b.nearHoldAt.Store(int64(Monotonic()))
+	case limit != nil && limit.pressure.IsSevere():
+		b.exhaustedAt.Store(int64(Monotonic()))
+	default:
 		return false
 	}
-	l.shard.throttle.nearHoldAt.Store(int64(Monotonic()))
 	l.shard.scheduleRetry(governor.RateInterval / 4)
 	return true
 }
@@ -173,7 +178,6 @@ func (sh *Shard) resumeThrottled() {
 func (sh *Shard) scheduleRetry(wait time.Duration) {
 	b := &sh.throttle
 	if !b.wakeScheduled.Swap(true) {
-		b.delayed.Store(true)
 		time.AfterFunc(min(max(wait, minThrottleDelay), governor.RateInterval), func() {
 			b.wakeScheduled.Store(false)
 			sh.resumeThrottled()

@@ -184,6 +184,9 @@ func (s *session) awaitPreload(r *request, ls *loopShard, w *write) bool {
 	}
 	ls.cold.Truncate(before + min(found, maxCommandWindows*keys.FetchWindow()))
 	s.cold.forWrites = s.awaitCollected(r, ls, before)
+	if isOftenCold {
+		s.cold.score = maxColdScore // outlasts the samples among the preloaded writes
+	}
 	return s.cold.forWrites
 }
 

@@ -184,8 +184,8 @@ func (l *Loop) endIteration() {
 			if ls.requests > 0 {
 				ls.shard.Internal().CountRequests(ls.requests)
 				ls.requests = 0
-				ls.reportLightRequests()
 			}
+			ls.reportLightRequests()
 			if ls.followerReads > 0 {
 				ls.shard.Internal().CountFollowerReads(ls.followerReads)
 				ls.followerReads = 0

@@ -230,6 +230,7 @@ func (b *batch) resumeSessions() {
 	for i := range b.pending {
 		if s := b.pending[i].session; s != last {
 			last = s
+			b.owner.noteRequester(s) // its request may have taken longer than the gate remembers it
 			s.resumeCommands()
 		}
 	}

@@ -8,7 +8,7 @@ import (
 const (
 	// lightBurst is the work that a light flow may send at once.
 	lightBurst = 250 * time.Microsecond
-	// lightShare is the work per unit of time that a light flow may sustain. Under a rate limit, it is at most lightPartOfRate of that.
+	// lightShare is the work per unit of time that a light flow may sustain. Under a rate limit, it may use lightPartOfRate of that.
 	lightShare      = 0.02
 	lightPartOfRate = 1.0 / 8
 	// maxUsage makes an idle flow light again after 100 ms.
@@ -59,12 +59,17 @@ func (f *Flow) usageAt(now time.Duration, share float64) time.Duration {
 	return max(f.usage-time.Duration(share*float64(max(now-f.drainedAt, 0))), 0)
 }
 
-// drain brings the usage up to date. rate is that of a RateLimit.
-func (f *Flow) drain(now time.Duration, rate float64) {
-	share := lightShare
-	if rate > 0 {
-		share = min(share, rate*lightPartOfRate)
+// lightShareOf returns the work per unit of time that a light flow may sustain with calls of the given work and charge. rate is that of
+// a RateLimit, and counts charges. They are far below the work if keys are cold.
+func lightShareOf(work, charge time.Duration, rate float64) float64 {
+	if rate == 0 || charge == 0 {
+		return lightShare
 	}
+	return min(lightShare, rate*lightPartOfRate*float64(work)/float64(charge))
+}
+
+// drain brings the usage up to date.
+func (f *Flow) drain(now time.Duration, share float64) {
 	f.usage, f.drainedAt = f.usageAt(now, share), now
 }
 

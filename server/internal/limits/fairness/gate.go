@@ -21,11 +21,20 @@ const (
 	maxCommitTime   = 50 * time.Millisecond
 	noWindow        = time.Duration(math.MaxInt64)
 
-	loadedCommitDivisor = 8 // see NoteCommit
+	// Heavy work prolongs a commit by at most maxCommitLoad times its own time.
+	maxCommitLoad = 8
+	// loadedCommits is the number of commits beside heavy work whose fastest can raise the estimate.
+	loadedCommits = 8
+	// maxNearHoldWait limits the wait of a heavy flow near a hard limit, at which light flows can keep the shard indefinitely.
+	maxNearHoldWait = 200 * time.Millisecond
 
 	// Light flows together may use priorityPart of a limited rate without waiting, and save that up for priorityMemory.
 	priorityPart   = 0.5
 	priorityMemory = 100 * time.Millisecond
+	// Until loaderBlame after a loader's last call, that is a part of at least minRateBesideLoaders, or 3000 small writes per second.
+	// The time limit keeps light flows from starving the loader.
+	minRateBesideLoaders = 0.006
+	loaderBlame          = 5 * time.Second
 	// lightGrantCalls is the number of calls for which a light flow gets credit after a wait, so that a short pipeline waits once.
 	lightGrantCalls = 16
 	// The virtual time advances by at least a waiter's equal part of the finished work, divided by agingDivisor. Otherwise new
@@ -80,6 +89,9 @@ type Gate struct {
 
 		priority   time.Duration // charges that light flows may still make without waiting
 		priorityAt time.Duration
+
+		loadedCommits int           // since the estimate was last raised to fastestLoaded
+		fastestLoaded time.Duration // of those commits, without the time that heavy work may have caused
 	}
 }
 
@@ -103,29 +115,37 @@ func (g *Gate) IsShared(f *Flow, now time.Duration) bool {
 	return g.otherLight.isActive(now) || g.light.isActive(now) && g.lastLight.Load() != f.id
 }
 
-// NoteCommit records that a batch has taken from its proposal until now to reach its first call. Heavy work slows commits, so a
-// larger window would cause a still larger one. Beside such work, the estimate therefore rises only to a part of the time.
+// NoteCommit records that a batch has taken from its proposal until now to reach its first call.
 func (g *Gate) NoteCommit(proposedAt, now time.Duration) {
-	last, took := time.Duration(g.commitTime.Load()), now-proposedAt
-	if took <= last {
-		g.commitTime.Store(int64(took))
-		return
-	}
-	if g.loaders.isActive(proposedAt) || g.hasGrants() {
-		took /= loadedCommitDivisor
-	}
-	if rise := min(took, maxCommitTime) - last; rise > 0 {
-		g.commitTime.Store(int64(last + rise/8))
-	}
-}
-
-func (g *Gate) hasGrants() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.mu.granted > 0
+	estimate, took := time.Duration(g.commitTime.Load()), min(now-proposedAt, maxCommitTime)
+	switch {
+	case took <= estimate:
+		estimate, g.mu.loadedCommits = took, 0
+	case g.mu.granted > 0:
+		estimate = max(estimate, g.noteLoadedCommitLocked(took-maxCommitLoad*g.mu.granted))
+	case !g.loaders.isActive(proposedAt):
+		estimate += (took - estimate) / 8
+	}
+	g.commitTime.Store(int64(estimate))
 }
 
-func (g *Gate) window(now time.Duration) time.Duration {
+// noteLoadedCommitLocked returns the least of a series of commit times when it is complete, and otherwise 0. Heavy work slows commits,
+// so with their whole times a larger window would cause a still larger one. Yet a new leader may see no commit without such work.
+func (g *Gate) noteLoadedCommitLocked(took time.Duration) time.Duration {
+	if g.mu.loadedCommits == 0 || took < g.mu.fastestLoaded {
+		g.mu.fastestLoaded = took
+	}
+	g.mu.loadedCommits = (g.mu.loadedCommits + 1) % loadedCommits
+	if g.mu.loadedCommits > 0 {
+		return 0
+	}
+	return g.mu.fastestLoaded
+}
+
+// Window returns how much unfinished work all heavy flows together may have.
+func (g *Gate) Window(now time.Duration) time.Duration {
 	commit := time.Duration(g.commitTime.Load())
 	switch {
 	case g.light.isActive(now):
@@ -143,8 +163,8 @@ func (g *Gate) Admit(f *Flow, c Cost, now time.Duration) (held time.Duration, ok
 		f.Pause(now)
 		f.gate, f.served = g, 0
 	}
-	rate, work := g.limit.Rate(), max(c.Work, f.callTime)
-	f.drain(now, rate)
+	rate, work := g.rateForLightFlows(now), max(c.Work, f.callTime)
+	f.drain(now, lightShareOf(work, c.Charge, rate))
 	light := f.usage+work <= lightBurst
 	switch {
 	case f.resumed, light && f.credit >= work:
@@ -158,6 +178,16 @@ func (g *Gate) Admit(f *Flow, c Cost, now time.Duration) (held time.Duration, ok
 		return 0, false
 	}
 	return f.addWork(work, now), true
+}
+
+// rateForLightFlows returns the rate of which light flows get their part, or 0 if there is no limit. The work that a loader has left
+// behind can keep the limit below their ordinary demand for seconds, although delaying them would hardly shorten that.
+func (g *Gate) rateForLightFlows(now time.Duration) float64 {
+	rate, loadersUntil := g.limit.Rate(), time.Duration(g.loaders.until.Load())
+	if rate > 0 && loadersUntil != 0 && now < loadersUntil+loaderBlame {
+		return max(rate, minRateBesideLoaders)
+	}
+	return rate
 }
 
 // takePriority reports whether the light flows' part of the rate covers a charge, and deducts it if so.
@@ -180,7 +210,7 @@ func (g *Gate) takePriority(charge time.Duration, rate float64, now time.Duratio
 func (g *Gate) tryGrant(f *Flow, work, now time.Duration) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	room := g.window(now) - g.mu.granted
+	room := g.Window(now) - g.mu.granted
 	if room <= 0 || g.limit.IsNearHold() {
 		return false
 	}
@@ -198,7 +228,7 @@ func (g *Gate) grantLocked(served, credit time.Duration) time.Duration {
 // Wait queues a flow whose call Admit has refused. wake is called once, on any goroutine and possibly at once, and must not block.
 // Its credit must be passed to Flow.Accept, or to Release if the flow no longer waits.
 func (g *Gate) Wait(f *Flow, c Cost, now time.Duration, wake func(credit time.Duration)) {
-	w := waiter{work: max(c.Work, f.callTime), maxCredit: throttledWindow + 2*maxCommitTime, wake: wake}
+	w := waiter{since: now, work: max(c.Work, f.callTime), maxCredit: throttledWindow + 2*maxCommitTime, wake: wake}
 	if f.usage+w.work <= lightBurst {
 		w.light, w.maxCredit = true, lightGrantCalls*w.work
 	}
@@ -239,7 +269,7 @@ func (g *Gate) next(finished, now time.Duration) (wake func(time.Duration), cred
 	if first < 0 {
 		return nil, 0
 	}
-	window := g.window(now)
+	window := g.Window(now)
 	room := window - g.mu.granted
 	if room < min(window/4, g.mu.waiters[first].maxCredit) || g.limit.Exhausted() { // less room is not worth a wake-up
 		return nil, 0
@@ -249,13 +279,14 @@ func (g *Gate) next(finished, now time.Duration) (wake func(time.Duration), cred
 	return w.wake, g.grantLocked(w.served, max(w.work, min(room, w.maxCredit)))
 }
 
-// firstEligibleLocked returns the index of the waiter to serve next, or -1. Near a hard limit, only light flows are served.
+// firstEligibleLocked returns the index of the waiter to serve next, or -1. Near a hard limit, heavy flows are served only after
+// maxNearHoldWait.
 func (g *Gate) firstEligibleLocked(now time.Duration) int {
 	q := g.mu.waiters
 	if len(q) == 0 {
 		return -1
 	}
-	if q[0].light || !g.light.isActive(now) || !g.limit.IsNearHold() {
+	if q[0].light || now-q[0].since >= maxNearHoldWait || !g.light.isActive(now) || !g.limit.IsNearHold() {
 		return 0
 	}
 	first := -1
@@ -270,6 +301,7 @@ func (g *Gate) firstEligibleLocked(now time.Duration) int {
 type waiter struct {
 	served          time.Duration
 	arrival         uint64
+	since           time.Duration
 	light           bool
 	work, maxCredit time.Duration
 	wake            func(credit time.Duration)

@@ -35,6 +35,8 @@ type model struct {
 	replication   time.Duration // factor by which the work of a batch adds to its commit
 	rate          float64
 	nearHoldUntil time.Duration
+	isNewLeader   bool // it has seen no commit
+	followsLoad   bool // a loader has just stopped
 
 	gate                         *Gate
 	now, spent, openWork, endsAt time.Duration
@@ -108,8 +110,11 @@ func (m *model) complete() {
 // run returns the clients after modelTime.
 func (m model) run(t *testing.T, clients ...client) []client {
 	m.gate = NewGate(&m)
-	for range 50 { // earlier writes
+	for i := 0; i < 50 && !m.isNewLeader; i++ { // earlier writes
 		m.gate.NoteCommit(0, m.commit)
+	}
+	if m.followsLoad {
+		m.gate.loaders.extend(loaderMemory)
 	}
 	for ; m.now < modelTime; m.now += modelStep {
 		if m.inFlight != nil && m.now >= m.endsAt {
@@ -257,6 +262,41 @@ func TestWindowDoesNotGrowWithItsOwnCommits(t *testing.T) {
 	got := model{commit: time.Millisecond, replication: 4}.run(t, application, loader)[0].maxDelay
 	if limit := 13 * time.Millisecond; got == 0 || got > limit { // two commits with sharedWindow
 		t.Errorf("a light write took %v, want at most %v", got, limit)
+	}
+}
+
+func TestNewLeaderLearnsASlowCommitBesideALoader(t *testing.T) {
+	known := model{commit: 10 * time.Millisecond}.run(t, application, loader)[1].done
+	if got := (model{commit: 10 * time.Millisecond, isNewLeader: true}).run(t, application, loader)[1].done; got < known/2 {
+		t.Errorf("the loader had %v, want at least half of the %v after earlier commits", got, known)
+	}
+}
+
+func TestHeavyFlowAdvancesNearAHardLimit(t *testing.T) {
+	got := model{commit: 300 * micro, nearHoldUntil: modelTime}.run(t, application, loader)[1].done
+	if most := modelTime / maxNearHoldWait * sharedWindow; got < most/2 || got > most+2*sharedWindow {
+		t.Errorf("the loader had %v, want one window per %v, or %v", got, maxNearHoldWait, most)
+	}
+}
+
+func TestSlowCallsWithSmallChargesStayLightUnderARateLimit(t *testing.T) {
+	m := &model{rate: 0.002, spent: time.Hour} // a loader has exhausted it
+	g, f := NewGate(m), new(Flow)
+	for m.now = time.Second; m.now < 2*time.Second; m.now += 25 * time.Millisecond {
+		if _, ok := g.Admit(f, Cost{Work: 30 * micro, Charge: micro}, m.now); !ok {
+			t.Fatalf("a flow with 2 %% of the rate has to wait after %v", m.now-time.Second)
+		}
+	}
+}
+
+func TestLightFlowsKeepAMinimumRateOnlyBesideLoaders(t *testing.T) {
+	m, light := model{commit: 300 * micro, rate: 0.0005}, slices.Repeat([]client{application}, 3)
+	for _, followsLoad := range []bool{false, true} {
+		m.followsLoad = followsLoad
+		got := m.run(t, slices.Clone(light)...)[0].maxDelay
+		if isQuick := got > 0 && got < time.Millisecond; isQuick != followsLoad {
+			t.Errorf("after a loader: %t. The longest write took %v", followsLoad, got)
+		}
 	}
 }
 

@@ -153,7 +153,7 @@ func TestSlowEntryOfShortCommandsAdmitsReaders(t *testing.T) {
 		}
 	}})
 	b := &Batch{Replies: &e.out}
-	for range 500 {
+	for range 900 {
 		addTo(b, 0, byteArgs("INCR", "counter"))
 	}
 	e.applyBatch(b)

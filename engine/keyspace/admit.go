@@ -24,8 +24,9 @@ import (
 // Admitting changes neither the result of the entry nor the steps of a script.
 
 const (
-	// maxLatchTime is the time after which an entry admits the readers that wait. Each time may cost two goroutine switches.
-	maxLatchTime = 300 * time.Microsecond
+	// maxLatchTime is the time after which an entry of short commands admits the readers that wait. Each time may cost two goroutine
+	// switches. The batches of a busy shard stay below it, because their readers often need the keys that they change.
+	maxLatchTime = time.Millisecond
 	// commandsPerCheck is the number of commands between two readings of the clock.
 	commandsPerCheck = 32
 	// admitInterval is the number of short commands after which it admits them whatever the clock shows.
@@ -52,7 +53,7 @@ type admission struct {
 	commands int  // since it last released the latch
 	hook     PauseHook
 
-	latchDeadline time.Duration // when it releases the latch next; 0 before the first reading of the clock
+	latchedAt time.Duration // the first reading of the clock since it took the latch, or 0
 
 	longWorkAt time.Duration // when it calls cpus.NoteLongWork; 0 once it has
 }
@@ -62,7 +63,7 @@ func (ks *Keyspace) beginEntryLocked() {
 	if s := ks.hub.subscribers.Load(); s != a.subscribers {
 		a.subscribers = s
 	}
-	a.commands, a.latchDeadline = 0, 0
+	a.commands, a.latchedAt = 0, 0
 	ks.front.ResetChanges()
 }
 
@@ -104,7 +105,7 @@ func (ks *Keyspace) releaseLatch() {
 func (ks *Keyspace) retakeLatch() {
 	if a := &ks.admission; a.released {
 		ks.mu.lockDuringEntry()
-		a.released, a.latchDeadline = false, 0
+		a.released, a.latchedAt = false, 0
 		ks.front.Pins().SetInForce(false)
 		if a.hook.Latched != nil {
 			a.hook.Latched(true)
@@ -116,21 +117,21 @@ func (ks *Keyspace) retakeLatch() {
 func (ks *Keyspace) beforeCommand() {
 	a := &ks.admission
 	a.commands++
-	if a.commands >= admitInterval || a.commands%commandsPerCheck == 0 && ks.latchTimeIsUp() {
+	if a.commands >= admitInterval || a.commands%commandsPerCheck == 0 && ks.latchTime() >= maxLatchTime {
 		ks.releaseLatch()
 		ks.yieldCPU()
 	}
 	ks.retakeLatch()
 }
 
-// latchTimeIsUp reports whether the entry has held the latch for maxLatchTime. The time counts from the first call after it was
-// taken, so that short entries do not read the clock.
-func (ks *Keyspace) latchTimeIsUp() bool {
+// latchTime returns how long the entry has held the latch. The time counts from the first call after it was taken, so that short
+// entries do not read the clock.
+func (ks *Keyspace) latchTime() time.Duration {
 	a, now := &ks.admission, ks.fills.now()
-	if a.latchDeadline == 0 {
-		a.latchDeadline = now + maxLatchTime
+	if a.latchedAt == 0 {
+		a.latchedAt = now
 	}
-	return now >= a.latchDeadline
+	return now - a.latchedAt
 }
 
 // AllowReaders lets the transaction admit readers, until the next Begin. The caller has called Keyspace.Lock, or is

@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"math"
+	"time"
 
 	"github.com/larder-db/larder/internal/sys/cpus"
 )
@@ -15,6 +16,8 @@ import (
 //   - A key counts as changed from its first modification on. No safe point lies between that and the notification of observers.
 
 const (
+	// pauseInterval is the time with the latch after which a long command pauses.
+	pauseInterval = 300 * time.Microsecond
 	// pointsPerCheck is the number of safe points between two readings of the clock. Without a clock, the command pauses each time.
 	pointsPerCheck = 32
 	// pointsPerCommand is the number of safe points that take as long as a short command.
@@ -91,7 +94,7 @@ func (tx *Tx) pauseIfDue() {
 	p, a := &tx.pause, &tx.ks.admission
 	p.pointsLeft = a.hook.pointsPerCheck()
 	a.commands += pointsPerCheck / pointsPerCommand
-	if tx.ks.fills.clock == nil || a.hook.Always || p.hasWaited || tx.ks.latchTimeIsUp() {
+	if tx.ks.fills.clock == nil || a.hook.Always || p.hasWaited || tx.ks.latchTime() >= pauseInterval {
 		tx.beginPause()
 		tx.ks.yieldCPU()
 		tx.endPause()

@@ -115,8 +115,8 @@ const (
 	// stayed below that rate for suspectMemory. It returns if the log alone saturates the disk.
 	minSuspectRate = 4 << 20
 	suspectMemory  = time.Second
-	// So is the limit after the first stalls in repeatMemory. A single long sync, such as one behind another program's writes,
-	// shows no capacity.
+	// So is the limit after a stall that is the only one in its window, and the first in repeatMemory. A single long sync, such as one
+	// behind another program's writes, shows no capacity.
 	repeatMemory = 10 * time.Second
 )
 
@@ -126,6 +126,8 @@ type SyncPace struct {
 	capacity float64       // syncs per second at which the disk has stalled; 0 if there is no limit
 	calm     time.Duration // since then; negative during a backoff
 	futile   int
+
+	stalledIntervals int // in the window
 
 	suspectFor time.Duration // how much longer background writes may be the cause of stalls
 	repeatFor  time.Duration // how much longer stalls count as repeated
@@ -137,13 +139,16 @@ func (p *SyncPace) Update(load DiskLoad) float64 {
 	w := &p.window
 	w.Elapsed, w.Syncs, w.Stalled = w.Elapsed+load.Elapsed, w.Syncs+load.Syncs, w.Stalled+load.Stalled
 	w.BackgroundBytes += load.BackgroundBytes
+	if load.Stalled > 0 {
+		p.stalledIntervals++
+	}
 	if p.calm += load.Elapsed; w.Elapsed >= syncWindow {
 		p.suspectFor, p.repeatFor = max(p.suspectFor-w.Elapsed, 0), max(p.repeatFor-w.Elapsed, 0)
 		if float64(w.BackgroundBytes) >= minSuspectRate*w.Elapsed.Seconds() {
 			p.suspectFor = suspectMemory
 		}
 		p.observe(float64(w.Syncs)/w.Elapsed.Seconds(), float64(w.Stalled)/float64(w.Elapsed))
-		p.window = DiskLoad{}
+		p.window, p.stalledIntervals = DiskLoad{}, 0
 	}
 	return syncRateFactor * p.capacity * (1 + math.Pow(float64(max(p.calm, 0))/float64(syncRateDoubling), 3))
 }
@@ -156,7 +161,7 @@ func (p *SyncPace) observe(rate, stalled float64) {
 	case p.capacity == 0:
 		if stalled >= saturatedShare && syncRateFactor*rate >= minSyncRate && p.calm >= 0 {
 			p.capacity, p.calm, p.futile = rate, 0, 0
-			if p.repeatFor == 0 {
+			if p.stalledIntervals == 1 && p.repeatFor == 0 {
 				p.suspectFor = suspectMemory
 			}
 			p.ownStalls, p.repeatFor = p.suspectFor == 0, repeatMemory

@@ -152,7 +152,7 @@ func (l gateLimit) IsNearHold() bool {
 	switch limit := b.limit.Load(); {
 	case isFreeing && keys.IsNearHardLimit():
 		b.nearHoldAt.Store(int64(Monotonic()))
-	case limit != nil && limit.pressure.IsSevere():
+	case limit != nil && governor.IsSevere(limit.pressure):
 		b.exhaustedAt.Store(int64(Monotonic()))
 	default:
 		return false

@@ -19,7 +19,7 @@ type Pressure struct {
 }
 
 // IsSevere reports whether a hard limit is near. The controller then lowers the rate without a bound, unless the writes slow down.
-func (p Pressure) IsSevere() bool { return p.Level >= severePressure }
+func IsSevere(p Pressure) bool { return p.Level >= severePressure }
 
 // Ramp maps x to 0 up to low, to 1 from high on, and linearly in between.
 func Ramp(x, low, high float64) float64 { return min(max((x-low)/(high-low), 0), 1) }

@@ -48,6 +48,8 @@ type policy struct {
 	restFactor time.Duration
 	// remoteFactor is how many times its own CPU time a step costs other replicas. The task is charged for both.
 	remoteFactor time.Duration
+	// diskByteCost is charged for each byte of work that occupies the disk rather than a CPU. The log's syncs queue behind such reads.
+	diskByteCost time.Duration
 }
 
 var policies = [Kinds]policy{
@@ -71,7 +73,7 @@ var policies = [Kinds]policy{
 	Migration:       {name: "migration", priority: redundancy, remoteFactor: 4},
 	MigrationImport: {name: "migration-import", priority: redundancy},
 	Backup:          {name: "backup", priority: requested},
-	Scrub:           {name: "scrub", priority: requested, restFactor: 200},
+	Scrub:           {name: "scrub", priority: requested, restFactor: 200, diskByteCost: 4 * time.Nanosecond},
 	Warmup:          {name: "warm-up", priority: warming},
 	IndexBuild:      {name: "index-build", priority: indexing},
 	RDBExport:       {name: "rdb-export", priority: reading},

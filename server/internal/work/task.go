@@ -16,6 +16,7 @@ type Task struct {
 	sliceStart atomic.Int64 // uptime
 	overrun    atomic.Int64 // how much longer than intended the last pause took
 	hasPaused  atomic.Bool
+	sliceBytes atomic.Int64
 
 	thread     atomic.Int64 // on which the slice began, or 0
 	threadTime atomic.Int64 // that thread's CPU time then
@@ -41,6 +42,7 @@ func (t *Task) StepWith(bytes int, u Urgency) {
 	s, p := t.scheduler, &policies[t.kind]
 	if bytes != 0 {
 		s.kinds[t.kind].bytes.Add(int64(bytes))
+		t.sliceBytes.Add(int64(bytes))
 	}
 	now := s.node.Uptime()
 	elapsed := now - time.Duration(t.sliceStart.Load())
@@ -56,9 +58,10 @@ func (t *Task) StepWith(bytes int, u Urgency) {
 	}
 	cost := t.measure(elapsed, slice)
 	t.count(cost, u)
+	diskCost := p.diskByteCost * time.Duration(t.sliceBytes.Swap(0))
 	var sleep time.Duration
 	if u == Routine && !share.unlimited() {
-		sleep = s.charge(share, p.priority, now, cost+p.remoteFactor*cost)
+		sleep = s.charge(share, p.priority, now, cost+p.remoteFactor*cost+diskCost)
 	}
 	if sleep == 0 && !share.idle {
 		s.YieldCPU()

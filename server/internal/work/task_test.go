@@ -235,3 +235,20 @@ func TestMigrationDoesNotRestForItsWaits(t *testing.T) {
 		}
 	})
 }
+
+func TestScrubIsChargedForItsReads(t *testing.T) {
+	simulate(t, func(t *testing.T, s *Scheduler, _ *fakeNode) {
+		const readSize = 1 << 20
+		task := s.NewTask(Scrub, nil)
+		for end := time.Now().Add(10 * time.Second); time.Now().Before(end); task.StepBytes(readSize) {
+			for range 100 {
+				s.NoteEntry()
+			}
+			time.Sleep(minWorkSlice)
+		}
+		// Its time alone would allow thousands of reads per second.
+		if reads := s.Stats(Scrub).Bytes / readSize / 10; reads < 20 || reads > 250 {
+			t.Errorf("the task has read %d MB per second, want 20 to 250", reads)
+		}
+	})
+}

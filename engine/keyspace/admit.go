@@ -25,7 +25,7 @@ import (
 
 const (
 	// maxLatchTime is the time after which an entry of short commands admits the readers that wait. Each time may cost two goroutine
-	// switches. The batches of a busy shard stay below it, because their readers often need the keys that they change.
+	// switches. It exceeds pauseInterval, because the readers of a busy shard often need the keys that its batches change.
 	maxLatchTime = time.Millisecond
 	// commandsPerCheck is the number of commands between two readings of the clock.
 	commandsPerCheck = 32

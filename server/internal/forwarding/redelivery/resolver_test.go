@@ -46,6 +46,7 @@ func startResolver(t *testing.T, outboxes ...*Outbox) *fakeShard {
 		}
 	})
 	t.Cleanup(running.Wait)
+	synctest.Wait() // otherwise the first round would see an arbitrary part of the test's pops
 	return s
 }
 
@@ -269,7 +270,6 @@ func TestCancellationWithinARoundKeepsTheOrder(t *testing.T) {
 			o := NewOutbox("a", 0)
 			s := startResolver(t, o)
 			s.mixedVersions.Store(mixedVersions)
-			synctest.Wait()
 			tickets := s.popMany(o, maxNotesPerEntry+10)
 			s.locked(func() {
 				s.onQuery = func(q cluster.DeliveryQuery) {
@@ -289,7 +289,6 @@ func TestDroppedElementsDoNotDelayARound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := NewOutbox("a", 0)
 		s := startResolver(t, o)
-		synctest.Wait()
 		s.locked(func() { s.replaced = true })
 		o.Cancel(s.popMany(o, 8*maxReturnsPerEntry)...)
 		s.wantAfter(t, retryDelay, 0)

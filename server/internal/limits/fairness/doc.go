@@ -5,7 +5,7 @@
 // A shard's [Gate] applies these rules:
 //
 //   - While light flows are active, the unfinished work of all heavy flows is limited to a window. One call may exceed it.
-//     Heavy flows also nearly stop shortly before a hard limit would stop all flows.
+//     Shortly before a hard limit would stop all flows, each heavy flow gets only the share that a light one may use.
 //   - That window also applies while one heavy flow has a long pipeline, and another one sends short bursts.
 //   - While the shard's write rate is limited, light flows may use half of that rate without waiting. All other calls wait until
 //     the limit has covered the earlier ones. Beside a loader, their part has a minimum.

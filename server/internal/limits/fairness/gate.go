@@ -146,14 +146,17 @@ func (g *Gate) noteLoadedCommitLocked(took time.Duration) time.Duration {
 
 // Window returns how much unfinished work all heavy flows together may have.
 func (g *Gate) Window(now time.Duration) time.Duration {
-	commit := time.Duration(g.commitTime.Load())
 	switch {
 	case g.light.isActive(now):
-		return max(sharedWindow, commit/2)
+		return g.windowBesideLightFlows()
 	case g.limit.Rate() > 0:
-		return throttledWindow + 2*commit
+		return throttledWindow + 2*time.Duration(g.commitTime.Load())
 	}
 	return noWindow
+}
+
+func (g *Gate) windowBesideLightFlows() time.Duration {
+	return max(sharedWindow, time.Duration(g.commitTime.Load())/2)
 }
 
 // Admit reports whether a call may enter a batch. If so, the caller passes held to Finish when the call has completed or is
@@ -228,9 +231,11 @@ func (g *Gate) grantLocked(served, credit time.Duration) time.Duration {
 // Wait queues a flow whose call Admit has refused. wake is called once, on any goroutine and possibly at once, and must not block.
 // Its credit must be passed to Flow.Accept, or to Release if the flow no longer waits.
 func (g *Gate) Wait(f *Flow, c Cost, now time.Duration, wake func(credit time.Duration)) {
-	w := waiter{since: now, work: max(c.Work, f.callTime), maxCredit: throttledWindow + 2*maxCommitTime, wake: wake}
+	w := waiter{work: max(c.Work, f.callTime), maxCredit: throttledWindow + 2*maxCommitTime, wake: wake}
 	if f.usage+w.work <= lightBurst {
-		w.light, w.maxCredit = true, lightGrantCalls*w.work
+		w.maxCredit = lightGrantCalls * w.work
+	} else {
+		w.nearHoldUntil = now + g.nearHoldWait(w.work, c.Charge)
 	}
 	g.mu.Lock()
 	f.served = max(f.served, g.mu.virtualTime)
@@ -243,6 +248,12 @@ func (g *Gate) Wait(f *Flow, c Cost, now time.Duration, wake func(credit time.Du
 	unused := f.credit
 	f.credit = 0
 	g.Release(unused, now)
+}
+
+// nearHoldWait returns how long a heavy flow waits for a window near a hard limit: the time in which a light flow may send as much work.
+func (g *Gate) nearHoldWait(work, charge time.Duration) time.Duration {
+	share := lightShareOf(work, charge, g.limit.Rate())
+	return min(time.Duration(float64(max(work, g.windowBesideLightFlows()))/share), maxNearHoldWait)
 }
 
 // Finish returns the work of admitted calls to the window, and wakes the flows that may continue.
@@ -280,18 +291,18 @@ func (g *Gate) next(finished, now time.Duration) (wake func(time.Duration), cred
 }
 
 // firstEligibleLocked returns the index of the waiter to serve next, or -1. Near a hard limit, heavy flows are served only after
-// maxNearHoldWait.
+// their nearHoldWait.
 func (g *Gate) firstEligibleLocked(now time.Duration) int {
 	q := g.mu.waiters
 	if len(q) == 0 {
 		return -1
 	}
-	if q[0].light || now-q[0].since >= maxNearHoldWait || !g.light.isActive(now) || !g.limit.IsNearHold() {
+	if now >= q[0].nearHoldUntil || !g.light.isActive(now) || !g.limit.IsNearHold() {
 		return 0
 	}
 	first := -1
 	for i := range q {
-		if q[i].light && (first < 0 || q.Less(i, first)) {
+		if now >= q[i].nearHoldUntil && (first < 0 || q.Less(i, first)) {
 			first = i
 		}
 	}
@@ -301,8 +312,7 @@ func (g *Gate) firstEligibleLocked(now time.Duration) int {
 type waiter struct {
 	served          time.Duration
 	arrival         uint64
-	since           time.Duration
-	light           bool
+	nearHoldUntil   time.Duration // 0 for a light flow
 	work, maxCredit time.Duration
 	wake            func(credit time.Duration)
 }

@@ -272,10 +272,18 @@ func TestNewLeaderLearnsASlowCommitBesideALoader(t *testing.T) {
 	}
 }
 
-func TestHeavyFlowAdvancesNearAHardLimit(t *testing.T) {
-	got := model{commit: 300 * micro, nearHoldUntil: modelTime}.run(t, application, loader)[1].done
-	if most := modelTime / maxNearHoldWait * sharedWindow; got < most/2 || got > most+2*sharedWindow {
-		t.Errorf("the loader had %v, want one window per %v, or %v", got, maxNearHoldWait, most)
+func TestHeavyFlowHasALightShareNearAHardLimit(t *testing.T) {
+	for _, c := range []struct{ rate, wantShare float64 }{
+		{0, lightShare},
+		{0.08, 0.08 * lightPartOfRate},
+		{0.01, float64(sharedWindow) / float64(maxNearHoldWait)},
+	} {
+		for _, heavy := range []client{loader, {work: 400 * micro, pause: modelStep}} {
+			got := model{commit: 300 * micro, rate: c.rate, nearHoldUntil: modelTime}.run(t, application, heavy)[1].done
+			if want := time.Duration(c.wantShare * float64(modelTime)); got < want/2 || got > want+2*sharedWindow {
+				t.Errorf("rate %v, calls of %v: the heavy client had %v, want about %v", c.rate, heavy.work, got, want)
+			}
+		}
 	}
 }
 

@@ -116,8 +116,8 @@ type Options struct {
 	// The task calls it after each step, and it may sleep. NewExportPace does the same for an Export. By default nothing
 	// is throttled.
 	NewCopyPace, NewExportPace func() func()
-	// NewSendStep, if set, replaces both for sending snapshots. Its result is called after each frame. urgent reports that the
-	// log retained for the follower is growing too large.
+	// NewSendStep, if set, replaces both for sending snapshots. Its result is called after each frame, and with 0 bytes
+	// during the work on a frame. urgent reports that the log retained for the follower is growing too large.
 	NewSendStep func(export bool) func(bytes int, urgent bool)
 	// HasSpareCPUs reports whether a snapshot may be compressed on several CPUs now, whose time no pacing function would
 	// see. By default it never is.

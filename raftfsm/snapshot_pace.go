@@ -29,10 +29,11 @@ type sendPacer struct {
 	uncheckedBytes int         // bytes written since checkUrgent was called
 }
 
-// unlessUrgent adapts a pacing function to sendPacer.step.
+// unlessUrgent adapts a pacing function to sendPacer.step. The function may sleep for a fixed time, so the steps within a frame do
+// not call it.
 func unlessUrgent(pace func()) func(int, bool) {
-	return func(_ int, urgent bool) {
-		if !urgent {
+	return func(bytes int, urgent bool) {
+		if bytes > 0 && !urgent {
 			pace()
 		}
 	}

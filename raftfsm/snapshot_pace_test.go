@@ -77,3 +77,13 @@ func TestPacedEntriesAreWarmedFirst(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 }
+
+func TestPacingFunctionIsCalledOncePerFrame(t *testing.T) {
+	calls := 0
+	pacer := &sendPacer{step: unlessUrgent(func() { calls++ })}
+	exportWriter{pacer: pacer}.Step()
+	(&snapshotWriter{pacer: pacer}).Step()
+	if _, err := pacer.writeFrame([]byte("frame"), io.Discard.Write); err != nil || calls != 1 {
+		t.Errorf("got %d calls and the error %v, want one call", calls, err)
+	}
+}

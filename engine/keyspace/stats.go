@@ -1,0 +1,69 @@
+package keyspace
+
+import (
+	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/engine/internal/instant"
+)
+
+// Stored returns the approximate number of keys in the store.
+func (ks *Keyspace) Stored() int64 { return ks.storedKeys.Load() }
+
+// UsedDatabases returns one more than the number of the highest non-empty database, or 0 if all are empty.
+func (ks *Keyspace) UsedDatabases() int {
+	ks.mu.shardLock.RLock()
+	defer ks.mu.RUnlock()
+	return ks.usedDatabasesLocked()
+}
+
+func (ks *Keyspace) usedDatabasesLocked() int {
+	n := Databases
+	for n > 0 && ks.mu.dbs[n-1].Len() == 0 {
+		n--
+	}
+	return n
+}
+
+// Stats holds statistics of a keyspace.
+type Stats struct {
+	front.Stats
+	Keys    [Databases]int64 // live keys per database, excluding importing and foreign slots
+	Timed   [Databases]int64 // keys with a TTL
+	Fields  [Databases]int64 // hashes and sets with field TTLs
+	Due     [Databases]int64 // average expiry time of resident keys, Unix milliseconds; 0 if unknown
+	Stale   int64            // expired keys found by the last pass over the front
+	Looked  int64            // all keys with a TTL found by that pass
+	Nodes   int64            // nodes of large collections
+	Notes   int64            // see notes.go
+	Budget  int64
+	Evicted int64 // total bytes of clean entries dropped from the front
+	Misses  int64 // number of requests for cold keys and nodes
+	Cold    bool  // some keys may be cold
+}
+
+// Len returns the number of keys in a database, excluding importing and foreign slots.
+func (ks *Keyspace) Len(db int) int64 {
+	ks.mu.RLock()
+	defer ks.mu.RUnlock()
+	return ks.visibleLen(db)
+}
+
+// Stats returns the keyspace's statistics. They do not include the backlog.
+func (ks *Keyspace) Stats() Stats {
+	ks.mu.shardLock.RLock()
+	defer ks.mu.RUnlock()
+	s := Stats{Stats: ks.front.Stats(), Budget: ks.budget.Load(), Evicted: ks.evictedBytes.Load(), Misses: ks.fills.requests.Load(), Cold: !ks.front.AllComplete()}
+	for _, sp := range ks.mu.dbs[Databases:] {
+		s.Notes += sp.Len()
+	}
+	for db, sp := range ks.mu.dbs[:Databases] {
+		s.Keys[db], s.Timed[db], s.Fields[db] = ks.visibleLen(db), sp.Timed(), sp.TimedFields()
+		s.Nodes += sp.Nodes.Len()
+		d := &ks.due.ttlStats[db]
+		s.Due[db] = instant.Shift(d.meanDeadline.Load(), ks.ClockOffset())
+		s.Stale += d.lastExpired.Load()
+		s.Looked += d.lastSeen.Load()
+	}
+	s.Freeing += int64(len(ks.mu.toFree))
+	s.Freed += ks.mu.freedCollections
+	return s
+}

@@ -65,7 +65,7 @@ var runtimeEdits = []edit{
 
 	// The machine and the process.
 	{"runtime/debug.go", "func NumCPU() int {", "@if Replay.On { return 1 }", 1},
-	{"runtime/metrics.go", "data.compute(&agg, &sample.value)", "@;if Replay.On { sample.value.scalar = 0 }", 1},
+	{"runtime/metrics.go", "data.compute(&agg, &sample.value)", "@;if Replay.On { sample.value.simClear() }", 1},
 	{"os/exec.go", "func Getpid() int {", "@if runtime.Replay.On { return 1 << 30 };", 1},
 	{"os/executable_procfs.go", "func executable() (string, error) {", "@if runtime.Replay.On { return \"/proc/self/exe\", nil }", 1},
 	{"syscall/syscall_linux.go", "func RawSyscall6(trap, a1, a2, a3, a4, a5, a6 uintptr) (r1, r2 uintptr, err Errno) {",

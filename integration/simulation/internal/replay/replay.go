@@ -11,6 +11,7 @@
 //	sync.Pool, runtime.AddCleanup                  pools are never cleared, and cleanups never run
 //	starvation in sync.Mutex; the date             simulated time; a constant
 //	process ID, memory, CPU time, /proc and /sys   constant or unavailable
+//	the values and histograms of runtime/metrics   zero
 //	the name of the working directory              WorkDir
 //
 // Simulated time also advances while goroutines wait for a mutex.

@@ -112,7 +112,7 @@ func observeMachine(t *testing.T) string {
 	var usage syscall.Rusage
 	usageErr := syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
 	stat, statErr := os.ReadFile("/proc/self/stat")
-	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
-	metrics.Read(heap)
-	return fmt.Sprint(usage, usageErr, stat, statErr, heap[0].Value.Uint64())
+	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/sched/latencies:seconds"}}
+	metrics.Read(samples)
+	return fmt.Sprint(usage, usageErr, stat, statErr, samples[0].Value.Uint64(), samples[1].Value.Float64Histogram().Counts)
 }

@@ -239,8 +239,9 @@ func checkFaultsDocumented(t *testing.T, c *nodes.Cluster, faults []Fault) {
 		exists[f.Name] = true
 	}
 	for _, f := range faults {
-		exists[f.Name] = true
-		if name := strings.TrimSuffix(f.Name, "-leader"); !strings.Contains(table, "`"+name+"`") {
+		name := strings.TrimSuffix(f.Name, "-leader")
+		exists[f.Name], exists[name] = true, true
+		if !strings.Contains(table, "`"+name+"`") {
 			t.Errorf("integration/README.md does not list the fault %s", name)
 		}
 	}

@@ -207,7 +207,8 @@ func (c *testCluster) runRequests(all []*request, isCold bool) {
 			}
 		}
 		q.reply = strings.ReplaceAll(c.send(call{q.call.row, words}, q.form, q.path), q.prefix, "prefix:")
-		c.mustRun(c.leader, []string{"EXISTS", "marker"}) // DEBUG does not wait for a write that a follower has answered
+		// DEBUG does not wait for a write that a follower has answered, and a read waits only if the write affects its keys.
+		c.mustRun(c.leader, []string{"EXISTS", q.prefix + firstKey, q.prefix + secondKey, q.prefix + newKey})
 		q.digests = c.leader.Do("DEBUG", "DIGEST-VALUE", q.prefix+firstKey, q.prefix+secondKey, q.prefix+newKey)
 	}
 }

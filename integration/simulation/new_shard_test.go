@@ -49,7 +49,9 @@ func TestReshardOutlivesTheFounderOfAShard(t *testing.T) {
 				r.reshards = true
 				r.start()
 				r.mustDo("SET", "key", "kept")
-				r.call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 4}, nil)
+				check(t, eventually("the reshard is refused", func() error { // a new cluster may still be balancing its leaders
+					return r.Members[0].call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 4}, nil)
+				}))
 				r.wipeFounder(t, awaitsMove)
 				check(t, r.AwaitHealthy())
 				groups := r.status().Groups[1:]

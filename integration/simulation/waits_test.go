@@ -185,6 +185,7 @@ func checkWaitIsRecorded(t *testing.T, n *Node, wait, total string) {
 // TestExpectedWaitsAreNotSlow checks that neither a distant quorum nor blocking commands leave entries, while a pause of the
 // followers does.
 func TestExpectedWaitsAreNotSlow(t *testing.T) {
+	disableRaftDelays(t)
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 3, 1)
 		r.Net.baseDelay = 15 * time.Millisecond

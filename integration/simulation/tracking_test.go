@@ -27,7 +27,7 @@ func TestReadDuringOwnSplitWriteStaysTracked(t *testing.T) {
 			for range 100 {
 				check(t, c.round())
 			}
-			check(t, c.verify(writer))
+			check(t, c.verify(writer, false))
 		}
 	})
 }

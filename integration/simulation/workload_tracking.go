@@ -157,7 +157,7 @@ func (t *tracking) verify() error {
 		c.disconnect()
 	}
 	for _, c := range t.shared {
-		errs = append(errs, c.verify(reader))
+		errs = append(errs, c.verify(reader, t.owner.settings.hasNodeLimit()))
 	}
 	return errors.Join(errs...)
 }

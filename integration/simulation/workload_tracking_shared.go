@@ -114,11 +114,26 @@ func (c *sharedCache) round() error {
 	return c.send(write, get(key))
 }
 
-// verify overwrites the cached keys through another client, and waits until they are invalidated.
-func (c *sharedCache) verify(writer *client) error {
+// change overwrites a cached key. If the nodes may be full and refuse that, it deletes the key instead.
+func (c *sharedCache) change(writer *client, key string, mayBeFull bool) error {
+	return eventually(key+" cannot be changed", func() error {
+		_, err := writer.do("SET", key, "new")
+		if !mayBeFull || !hasCode(err, "OOM") {
+			return err
+		}
+		deleted, err := writer.do("DEL", key)
+		if err == nil && deleted.Text == "0" && c.values[key] == "" { // rightly cached as absent, so no invalidation follows
+			delete(c.values, key)
+		}
+		return err
+	})
+}
+
+// verify changes the cached keys through another client, and waits until they are invalidated.
+func (c *sharedCache) verify(writer *client, mayBeFull bool) error {
 	defer c.disconnect()
 	for _, key := range slices.Sorted(maps.Keys(c.values)) {
-		if _, err := writer.retry("SET", key, "new"); err != nil {
+		if err := c.change(writer, key, mayBeFull); err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -49,8 +50,12 @@ func TestReshardOutlivesTheFounderOfAShard(t *testing.T) {
 				r.reshards = true
 				r.start()
 				r.mustDo("SET", "key", "kept")
-				check(t, eventually("the reshard is refused", func() error { // a new cluster may still be balancing its leaders
-					return r.Members[0].call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 4}, nil)
+				check(t, eventually("the reshard is refused", func() error {
+					err := r.Members[0].call(http.MethodPost, "/v1/reshard", cluster.ReshardRequest{Shards: 4}, nil)
+					if err != nil && !strings.Contains(err.Error(), "has no leader") { // a new cluster's leaders may still change
+						t.Fatal(err)
+					}
+					return err
 				}))
 				r.wipeFounder(t, awaitsMove)
 				check(t, r.AwaitHealthy())

@@ -17,6 +17,11 @@ type clusterScrubCmd struct {
 
 const scrubPollInterval = 200 * time.Millisecond
 
+var (
+	errScrubFoundDamage = errors.New("the scrub has found problems: see docs/damage.md, and run it again once they are repaired")
+	errScrubIncomplete  = errors.New("the scrub is incomplete: run it again once the cause above has passed")
+)
+
 func (c *clusterScrubCmd) Run() error {
 	client, err := c.client()
 	if err != nil {
@@ -47,24 +52,27 @@ func (c *clusterScrubCmd) Run() error {
 			polls = -1
 		}
 	}
-	problems := false
-	for _, n := range r.Nodes {
-		switch s := n.Scrub; {
-		case s == nil || s.Running && s.Problem == "": // the latter has restarted, and continues at the scheduled pace
-			if !slices.Contains(started.Skipped, n.ID) {
-				started.Skipped = append(started.Skipped, n.ID)
-			}
-		case s.DamagedFiles > 0 || s.Mismatches > 0 || s.Problem != "":
-			problems = true
-		}
-	}
 	for _, line := range scrubLines(&r, time.Now()) {
 		fmt.Println(line)
 	}
-	if problems {
-		err = errors.New("the scrub has found problems: see docs/damage.md, and run it again once they are repaired")
+	return scrubError(r.Nodes, started.Skipped)
+}
+
+// scrubError returns nil if a requested scrub was complete and has found no damage. skipped lists the nodes that did not start it.
+func scrubError(nodes []cluster.NodeReport, skipped []cluster.NodeID) (err error) {
+	for _, n := range nodes {
+		switch s := n.Scrub; {
+		case s == nil || s.Running && s.Problem == "": // the latter has restarted, and continues at the scheduled pace
+			if !slices.Contains(skipped, n.ID) {
+				skipped = append(skipped, n.ID)
+			}
+		case s.DamagedFiles > 0 || s.Mismatches > 0:
+			err = errScrubFoundDamage
+		case s.Problem != "" && err == nil:
+			err = errScrubIncomplete
+		}
 	}
-	return errors.Join(err, skippedError(started.Skipped))
+	return errors.Join(err, skippedError(skipped))
 }
 
 // skippedError returns an error that lists the nodes, or nil if there are none.

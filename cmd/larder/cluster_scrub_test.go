@@ -1,0 +1,25 @@
+package main
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/larder-db/larder/cluster"
+)
+
+func TestIncompleteScrubIsNotReportedAsDamage(t *testing.T) {
+	handover := cluster.ScrubStatus{Problem: "the replicas of shard 1 cannot be compared: not the leader of the shard"}
+	for name, c := range map[string]struct {
+		first, second cluster.ScrubStatus
+		want          error
+	}{
+		"intact":                    {},
+		"handover":                  {first: handover, want: errScrubIncomplete},
+		"damaged file and handover": {cluster.ScrubStatus{DamagedFiles: 1}, handover, errScrubFoundDamage},
+		"handover and mismatch":     {handover, cluster.ScrubStatus{Mismatches: 1}, errScrubFoundDamage},
+	} {
+		if err := scrubError([]cluster.NodeReport{{Scrub: &c.first}, {Scrub: &c.second}}, nil); !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", name, err, c.want)
+		}
+	}
+}

@@ -132,13 +132,15 @@ func (s *Store) copyLiveRecords(p *pass, victims []*valueFile) (err error) {
 	defer s.recovered("collect garbage", &err)
 	readers := make([]reader, lookupReaders(victims, s.values.current.Load().bytes))
 	for i := range readers {
-		if readers[i], err = s.newLookupReader(nil); err != nil {
+		if len(readers) == 1 { // the keys are so dense that each block is read anyway
+			readers[i], err = s.newSweepReader(nil, All(), 0)
+		} else {
+			readers[i], err = s.newLookupReader(nil)
+		}
+		if err != nil {
 			return err
 		}
 		defer readers[i].close(&err)
-		if len(readers) == 1 {
-			readers[i].unfiltered = true // the keys are so dense that each block is read anyway
-		}
 	}
 	var scanners scannerHeap
 	for _, f := range victims {

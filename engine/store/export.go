@@ -1,14 +1,9 @@
 package store
 
-import (
-	"fmt"
-
-	"github.com/cockroachdb/pebble/v2"
-)
+import "fmt"
 
 // export calls fn for each record of a long range. Unlike Store.walk, it reads tables and value files in large units, and
-// leaves the block cache to clients. If the tables cannot be merged directly, or after any error in them, it continues
-// through Pebble, which reports damage. An error from fn is returned unwrapped.
+// leaves the block cache to clients. An error from fn is returned unwrapped.
 func (v *View) export(bounds Range, fn func(stored, value []byte) error) error {
 	return v.exportStamped(bounds, func(stored, value []byte, _ uint64) error { return fn(stored, value) })
 }
@@ -51,37 +46,19 @@ func (v *View) sweep(bounds Range, fn func(files *fileSet, stored, raw []byte) e
 		return err
 	}
 	defer s.recovered("read", &err)
-	r, err := s.newReader(v, &pebble.IterOptions{LowerBound: bounds.from, UpperBound: bounds.to}) // also keeps the tables on disk
+	r, err := s.newSweepReader(v, bounds, 0)
 	if err != nil {
 		return err
 	}
 	defer r.close(&err)
-	emit := func(stored, raw []byte) error {
+	for ok := r.it.First(); ok; ok = r.it.Next() {
+		stored := r.it.Key()
 		if stored[0] == kindKeys && !wellFormed(stored) {
 			return fmt.Errorf("%w: %w: record key %x", ErrCorrupt, errKey, stored)
 		}
-		return fn(r.files, stored, raw)
-	}
-
-	tables := tableMerger{usePageCache: true}
-	defer tables.close()
-	for mergeErr := tables.open(v, bounds, unpaced); mergeErr == nil; {
-		var stored, raw []byte
-		if stored, raw, mergeErr = tables.advance(); mergeErr != nil {
-			break
-		}
-		if stored == nil {
-			return nil
-		}
-		if err := emit(stored, raw); err != nil {
-			return err
-		}
-	}
-	tables.close()
-	for ok := r.it.SeekGE(tables.next); ok; ok = r.it.Next() {
 		raw, err := r.rawValue()
 		if err == nil {
-			err = emit(r.it.Key(), raw)
+			err = fn(r.files, stored, raw)
 		}
 		if err != nil {
 			return err

@@ -179,6 +179,8 @@ type sharedCache struct {
 	filters filterSizes  // of all its stores
 	lookups lookupCounters
 
+	longIters atomic.Int32 // see maxLongIters
+
 	releaseUnused *func() // ends the reservation by which SetSize limits the blocks; a pointer keeps Cache comparable
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -122,7 +123,11 @@ func (s *Store) Due(until int64, after DueKey, max int) ([]DueKey, error) {
 		if err != nil {
 			return err
 		}
-		if keys = append(keys, k); len(keys) == max {
+		if len(keys) == cap(keys) { // append grows a long slice in smaller steps, which leaves more garbage
+			keys = slices.Grow(keys, min(3*len(keys), max-len(keys)))
+		}
+		keys = append(keys, k)
+		if len(keys) == max {
 			return errStop
 		}
 		return nil

@@ -70,7 +70,7 @@ func (it *UncachedIter) Next() bool {
 
 func (it *UncachedIter) nextFromTables() (err error) {
 	if err = it.view.store.usable(); err == nil && len(it.stored) == 0 {
-		err = it.tables.open(it.view, it.bounds, it.countRead)
+		err = it.tables.open(it.view.files, it.bounds, it.countRead)
 	}
 	if err != nil {
 		return err

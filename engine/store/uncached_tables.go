@@ -56,13 +56,14 @@ func tableReaderOptions() sstable.ReaderOptions {
 	return sstable.ReaderOptions{Comparer: comparer, KeySchemas: sstable.MakeKeySchemas(&keySchema)}
 }
 
-// open positions the merger before the first record of a range of the view. The caller must close it, also after an error.
-func (m *tableMerger) open(v *View, bounds Range, pace uncached.Pace) (err error) {
+// open positions the merger before the first record of a range, in the state of the store that has the given value files. The caller
+// must close it, also after an error.
+func (m *tableMerger) open(files *fileSet, bounds Range, pace uncached.Pace) (err error) {
 	defer recoverMerge(&err)
-	s := v.store
+	s := files.store
 	m.next = bytes.Clone(bounds.from)
 	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(bounds.from, bounds.to))
-	if err != nil || v.files.uncommitted || s.values.current.Load() != v.files {
+	if err != nil || files.uncommitted || s.values.current.Load() != files {
 		return errors.Join(errNotMergeable, err)
 	}
 	for _, run := range append(sortedRuns(levels[0]), levels[1:]...) {
@@ -136,6 +137,25 @@ func (m *tableMerger) advance() (stored, raw []byte, err error) {
 		}
 	}
 	return nil, nil, err
+}
+
+// maxSkipSteps is the number of entries that a run steps over in the time of a seek.
+const maxSkipSteps = 32
+
+// skipTo makes advance continue at a stored key, which must be above the record that it has returned last.
+func (m *tableMerger) skipTo(stored []byte) (err error) {
+	defer recoverMerge(&err)
+	m.next, m.current = append(m.next[:0], stored...), nil
+	for _, c := range m.runs {
+		for steps := 0; err == nil && c.valid && bytes.Compare(c.key.UserKey, stored) < 0; steps++ {
+			if steps < maxSkipSteps {
+				err = c.step()
+			} else {
+				err = c.seek(stored)
+			}
+		}
+	}
+	return err
 }
 
 // first returns the cursor at the newest version of the lowest key, or nil if all are at their ends.

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/larder-db/larder/internal/kv"
 )
 
@@ -90,7 +88,7 @@ func (v *View) Iter(r Range) (it *Iter, err error) {
 		return nil, err
 	}
 	defer v.store.recovered("read", &err)
-	reader, err := v.store.newReader(v, &pebble.IterOptions{LowerBound: r.from, UpperBound: r.to})
+	reader, err := v.store.newSweepReader(v, r, longIteration)
 	if err != nil {
 		return nil, err
 	}

@@ -281,14 +281,19 @@ func (a *arena) release(r Ref) {
 
 func (a *arena) addSlab(ci int) error {
 	c := &a.class[ci]
-	at, err := a.takeRange(int64(c.units) * slabUnit)
+	size, needed := int64(c.units)*slabUnit, int64(0)
+	if c.slabs >= manySlabs || c.size > smallBlock {
+		needed = size
+	}
+	at, isResident, err := a.takeRangeForUse(size, needed)
 	if err != nil {
 		return err
 	}
 	si := int32(at / slabUnit)
 	a.slabs[si] = slab{class: int16(ci), next: -1, prev: -1}
-	if c.slabs++; c.slabs > manySlabs && a.file == nil {
-		populate(a.mem[at : at+int64(c.units)*slabUnit])
+	c.slabs++
+	if c.slabs > manySlabs && a.file == nil && !isResident {
+		populate(a.mem[at : at+size])
 	}
 	a.list(si)
 	return nil
@@ -338,6 +343,22 @@ func rangeBits(n int64) int {
 		b++
 	}
 	return b
+}
+
+// takeRangeForUse is takeRange for a caller that is about to write the first needed bytes, a multiple of the page size. It prefers
+// a freed range whose pages have not been discarded, because faulting them in again takes longer than writing them.
+func (a *arena) takeRangeForUse(n, needed int64) (at int64, isResident bool, err error) {
+	if b := rangeBits(n); needed > 0 && b <= maxRetainedBits && len(a.freed[b]) > 0 {
+		size, last := int64(1)<<b, len(a.freed[b])-1
+		at = a.freed[b][last]
+		if needed == size || discard(a.mem[at+needed:at+size]) == nil {
+			a.freed[b] = a.freed[b][:last]
+			a.freedBytes -= size
+			return at, true, nil
+		}
+	}
+	at, err = a.takeRange(n)
+	return at, false, err
 }
 
 // takeRange allocates an address range of at least n bytes and returns its offset. Its pages read as zero, unless
@@ -419,11 +440,11 @@ func (a *arena) releaseRange(at, n int64) {
 }
 
 func (a *arena) allocLarge(n int) (Ref, error) {
-	at, err := a.takeRange(int64(n))
+	pages := pageCount(n)
+	at, _, err := a.takeRangeForUse(int64(n), int64(pages)*pageSize)
 	if err != nil {
 		return 0, err
 	}
-	pages := pageCount(n)
 	a.slabs[at/slabUnit] = slab{class: largeBlock, pages: pages}
 	a.live += int64(pages) * pageSize
 	a.resident.Add(int64(pages) * pageSize)

@@ -5,6 +5,8 @@ import "github.com/larder-db/larder/lock"
 // Returning pages to the operating system is slow, and can take seconds for a value of several gigabytes. So a freed
 // range is only recorded, and Discard returns its pages without holding the owner's lock. A range that Freed hands
 // out is not reused until it is passed to Reuse.
+//
+// A few megabytes stay resident for the next allocations. Otherwise each overwrite of a large value would fault its pages in under the lock.
 
 // Freed is a free address range whose pages have not yet been returned to the operating system.
 type Freed struct{ at, size int64 }
@@ -20,14 +22,25 @@ type discards struct {
 const (
 	maxDiscardBytes = 1 << 20  // bytes per system call, during which the process cannot map more address space
 	discardStep     = 16 << 20 // bytes after which Freed stops adding ranges
+
+	// Freed leaves up to 1/retainedDivisor of the resident bytes and at most maxRetainedBytes, in ranges of up to 1<<maxRetainedBits bytes.
+	retainedDivisor  = 16
+	maxRetainedBytes = 4 << 20
+	maxRetainedBits  = 21
 )
 
 // Freed removes and returns a batch of the ranges that await Discard, or nil if there are none. It needs the
 // exclusive lock.
 func (f *Front) Freed() (list []Freed) {
 	a, n := f.arena, int64(0)
-	for b := range a.freed {
-		for size := int64(1) << b; len(a.freed[b]) > 0 && n < discardStep; n += size {
+	retainable := min(a.resident.Load()/retainedDivisor, maxRetainedBytes)
+	for b := len(a.freed) - 1; b >= 0 && a.freedBytes > 0; b-- {
+		size, retained := int64(1)<<b, 0
+		if b <= maxRetainedBits {
+			retained = min(len(a.freed[b]), int(retainable/(2*size))) // leaves room for smaller ranges
+			retainable -= int64(retained) * size
+		}
+		for ; len(a.freed[b]) > retained && n < discardStep; n += size {
 			last := len(a.freed[b]) - 1
 			list = append(list, Freed{a.freed[b][last], size})
 			a.freed[b] = a.freed[b][:last]

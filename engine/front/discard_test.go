@@ -85,3 +85,47 @@ func TestCloseDuringDiscard(t *testing.T) {
 		}
 	}
 }
+
+func TestOverwritesOfLargeValuesReuseResidentPages(t *testing.T) {
+	a, err := newArena(1<<30, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.close()
+	f := &Front{arena: a}
+	allocate := func(n int) Ref {
+		r, err := a.alloc(n)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return r
+	}
+	const large, smaller = 1 << 20, 600 << 10
+	data := allocate(retainedDivisor * maxRetainedBytes) // its pages are never touched
+	var values []Ref
+	for range 8 {
+		r := allocate(large)
+		copy(a.bytes(r, large), bytes.Repeat([]byte{'a'}, large))
+		values = append(values, r)
+	}
+	for _, r := range values {
+		a.release(r)
+	}
+	f.Reuse(f.Discard(f.Freed()))
+	if a.freedBytes == 0 || a.freedBytes > maxRetainedBytes {
+		t.Fatalf("%d bytes are retained, want 1 to %d", a.freedBytes, maxRetainedBytes)
+	}
+
+	r := allocate(smaller)
+	if b := a.bytes(r, large); b[0] != 'a' || b[large-1] != 0 {
+		t.Errorf("the range begins with %q and ends with %q, want the block's pages to be kept and the rest discarded", b[0], b[large-1])
+	}
+	a.release(r)
+	a.release(data)
+	for freed := f.Freed(); len(freed) > 0; freed = f.Freed() {
+		f.Reuse(f.Discard(freed))
+	}
+	if a.freedBytes != 0 {
+		t.Errorf("an empty arena retains %d bytes", a.freedBytes)
+	}
+}

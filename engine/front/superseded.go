@@ -1,5 +1,7 @@
 package front
 
+import "slices"
+
 // The store's expiry index has a record for the deadline with which a key was last checkpointed. When the key is deleted
 // or gets another deadline, the front notes that record, and the next checkpoint deletes it. Otherwise it would stay
 // until its deadline, and the index of a cache with long TTLs would outgrow the data.
@@ -33,6 +35,9 @@ func (f *Front) supersede(l *Loc, m uint32, next int64) {
 // noteSuperseded makes the next checkpoint delete the index record of the key at l for the deadline at, unless that is 0.
 func (f *Front) noteSuperseded(l *Loc, at int64) {
 	if at != 0 && int64(len(f.superseded)) < f.maxSuperseded() {
+		if n := len(f.superseded); n == cap(f.superseded) { // append grows a long slice in smaller steps, which leaves more garbage
+			f.superseded = slices.Grow(f.superseded, min(n, int(f.maxSuperseded())-n))
+		}
 		f.superseded = append(f.superseded, Deadline{at, l.Hash, l.Space.Number, l.Slot})
 	}
 }

@@ -15,11 +15,12 @@ import (
 )
 
 const (
-	expireBatchKeys  = 1000                 // keys per search, and at most per proposal
-	expireKeyWork    = 2 * time.Microsecond // of Apply
-	maxExpireRepeats = 20                   // consecutive entries for the same keys, while other keys wait
-	expireSegments   = 1 << 16              // front segments scanned per search, times active-expire-effort
-	surveySegments   = 8                    // segments scanned when no key may be deleted, only for INFO's average TTL
+	expireBatchKeys    = 1000                 // keys per search, and at most per proposal
+	expireKeyWork      = 2 * time.Microsecond // of Apply
+	expireCallOverhead = 5                    // bytes of a call in an entry, besides its arguments
+	maxExpireRepeats   = 20                   // consecutive entries for the same keys, while other keys wait
+	expireSegments     = 1 << 16              // front segments scanned per search, times active-expire-effort
+	surveySegments     = 8                    // segments scanned when no key may be deleted, only for INFO's average TTL
 	// the internal command that deletes expired keys
 	ExpireCommand = "LARDER.EXPIRE"
 )
@@ -179,11 +180,12 @@ func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, more bo
 	n := sh.Node
 	row, pace := command.Lookup([]byte(ExpireCommand)), n.newTask(work.Expiry).Step
 	defer func() { n.Delayed(EventExpireCycle, Monotonic()-begun) }()
+	var batch engine.Batch
 	for {
 		// A hash with many expired fields takes several entries.
 		for entries := 0; len(keys) > 0 && entries <= maxExpireRepeats; entries++ {
 			for part := range slices.Chunk(keys, sh.expiredKeysPerEntry()) {
-				if ctx.Err() != nil || sh.KeepsDue() || sh.proposeExpiry(ctx, row, part) != nil {
+				if ctx.Err() != nil || sh.KeepsDue() || sh.proposeExpiry(ctx, &batch, row, part) != nil {
 					return
 				}
 			}
@@ -205,12 +207,20 @@ func (sh *Shard) expiredKeysPerEntry() int {
 }
 
 // proposeExpiry deletes expired keys through the log and waits until the entry is applied. row is the descriptor of
-// ExpireCommand.
-func (sh *Shard) proposeExpiry(ctx context.Context, row *command.Command, keys []keyspace.Key) (err error) {
+// ExpireCommand. It overwrites b.
+func (sh *Shard) proposeExpiry(ctx context.Context, b *engine.Batch, row *command.Command, keys []keyspace.Key) (err error) {
 	removed := local.RemovedKeyCounter{ByDatabase: &sh.Node.ExpiredIn, Databases: make([]int, 0, len(keys))}
-	b := &engine.Batch{Replies: &removed}
+	size := 0
 	for _, k := range keys {
-		b.AddWrite(row, k.DB, [][]byte{[]byte(ExpireCommand), k.Key})
+		size += len(k.Key) + len(ExpireCommand) + expireCallOverhead
+	}
+	b.Reset(0) // the log may still use the last entry
+	b.Replies = &removed
+	b.Grow(size)
+	args := [][]byte{[]byte(ExpireCommand), nil}
+	for _, k := range keys {
+		args[1] = k.Key
+		b.AddWrite(row, k.DB, args)
 		removed.Databases = append(removed.Databases, k.DB)
 	}
 	err = sh.core.ProposeInBackground(ctx, b)

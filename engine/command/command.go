@@ -208,6 +208,7 @@ func (c *Command) run(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if c.mayPause() {
 		tx.AllowPauses()
 	}
+	tx.ReuseBuffers(c.Has(copiesElements))
 	if r := recordingOf(tx); r != nil {
 		r.run(c, tx, args, w)
 	} else if tx.TracesLoss() {
@@ -249,6 +250,7 @@ func (c *Command) Answer(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	if c.reportsMisses {
 		tx.TellMisses(true)
 	}
+	tx.ReuseBuffers(c.Has(copiesElements))
 	if c.isTriedIn(tx) {
 		c.runUntilChange(tx, args, func() { c.Do(tx, args, w) })
 	} else {

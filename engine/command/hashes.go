@@ -26,7 +26,7 @@ var hashCommands = []Command{
 		Syntax: "key field", Complexity: "O(log(N))",
 	},
 	{
-		Name: "HGETALL", Arity: 2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: hGetAll,
+		Name: "HGETALL", Arity: 2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: hGetAll, Traits: copiesElements,
 		Group: "hash", Since: "2.0.0", Summary: "Returns every field of a hash with its value.",
 		Syntax: "key", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output_order"},
@@ -44,7 +44,7 @@ var hashCommands = []Command{
 		Syntax: "key field increment:double", Complexity: "O(log(N))",
 	},
 	{
-		Name: "HKEYS", Arity: 2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: hKeys,
+		Name: "HKEYS", Arity: 2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: hKeys, Traits: copiesElements,
 		Group: "hash", Since: "2.0.0", Summary: "Returns the field names of a hash.",
 		Syntax: "key", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output_order"},
@@ -95,7 +95,7 @@ var hashCommands = []Command{
 		Syntax: "key field", Complexity: "O(log(N))",
 	},
 	{
-		Name: "HVALS", Arity: 2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: hVals,
+		Name: "HVALS", Arity: 2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: hVals, Traits: copiesElements,
 		Group: "hash", Since: "2.0.0", Summary: "Returns the values of all fields of a hash.",
 		Syntax: "key", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output_order"},

@@ -12,7 +12,7 @@ import (
 // scanCommands iterate over the keyspace.
 var scanCommands = []Command{
 	{
-		Name: "KEYS", Arity: 2, Flags: ReadOnly | LongRead, Do: keys, Traits: coversKeyspace,
+		Name: "KEYS", Arity: 2, Flags: ReadOnly | LongRead, Do: keys, Traits: coversKeyspace | copiesElements,
 		Group: "generic", Since: "1.0.0", Summary: "Returns all keys that match a glob pattern.",
 		Syntax: "pattern", Complexity: "O(N)",
 		Extra: "dangerous", Tips: []string{"request_policy:all_shards", "nondeterministic_output_order"},
@@ -23,7 +23,7 @@ var scanCommands = []Command{
 		Complexity: "O(1)", Tips: []string{"request_policy:all_shards", "response_policy:special", "nondeterministic_output"},
 	},
 	{
-		Name: "SCAN", Arity: -2, Flags: ReadOnly, Do: scan, Traits: coversKeyspace,
+		Name: "SCAN", Arity: -2, Flags: ReadOnly, Do: scan, Traits: coversKeyspace | copiesElements,
 		Group: "generic", Since: "2.8.0", Summary: "Iterates over the keys of the selected database with a cursor.",
 		Syntax: "cursor [MATCH pattern] [COUNT count] [TYPE type@6.0.0]", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output", "request_policy:special", "response_policy:special"},

@@ -59,7 +59,7 @@ var listCommands = []Command{
 		Syntax: "key element...", Complexity: "O(M*log(N))",
 	},
 	{
-		Name: "LRANGE", Arity: 4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: lRange,
+		Name: "LRANGE", Arity: 4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: lRange, Traits: copiesElements,
 		Group: "list", Since: "1.0.0", Summary: "Returns the elements in an index range of a list.",
 		Syntax: "key start stop", Complexity: "O(log(N)+M)",
 	},

@@ -56,7 +56,7 @@ var setCommands = []Command{
 		Syntax: "key member", Complexity: "O(log(N))",
 	},
 	{
-		Name: "SMEMBERS", Arity: 2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: sMembers,
+		Name: "SMEMBERS", Arity: 2, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: sMembers, Traits: copiesElements,
 		Group: "set", Since: "1.0.0", Summary: "Lists every member of a set.",
 		Syntax: "key", Complexity: "O(N)",
 		Tips: []string{"nondeterministic_output_order"},

@@ -37,6 +37,7 @@ const (
 	coversKeyspace   // reads or deletes all keys of a database, so in cluster mode it must cover all shards of the node
 	ignoresStreams   // never reads the entries of a stream, although its group may; see feedTraits
 	setsTTL          // changes at most the TTL of its key, or deletes it
+	copiesElements   // keeps no element or key of an iteration beyond the next; see keyspace.Tx.ReuseBuffers
 )
 
 // Has reports whether the command has any of the traits.

@@ -19,17 +19,17 @@ var zsetRangeCommands = []Command{
 		Syntax: "key min max", Complexity: "O(log(N))",
 	},
 	{
-		Name: "ZRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRange,
+		Name: "ZRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRange, Traits: copiesElements,
 		Group: "sorted-set", Since: "1.2.0", Summary: "Returns the members of a sorted set in a rank, score or lexicographical range.",
 		Syntax: "key start:string stop:string [sortby{BYSCORE|BYLEX}@6.2.0] [REV@6.2.0] [LIMIT offset_count(offset count)@6.2.0] [WITHSCORES]", Complexity: "O(log(N)+M)",
 	},
 	{
-		Name: "ZRANGEBYLEX", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRangeByLex,
+		Name: "ZRANGEBYLEX", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRangeByLex, Traits: copiesElements,
 		Group: "sorted-set", Since: "2.8.9", Summary: "Returns the members of a sorted set in a lexicographical range.",
 		Syntax: "key min max [LIMIT offset_count(offset count)]", Complexity: "O(log(N)+M)",
 	},
 	{
-		Name: "ZRANGEBYSCORE", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRangeByScore,
+		Name: "ZRANGEBYSCORE", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRangeByScore, Traits: copiesElements,
 		Group: "sorted-set", Since: "1.0.5", Summary: "Returns the members of a sorted set in a score range.",
 		Syntax: "key min:double max:double [WITHSCORES@2.0.0] [LIMIT offset_count(offset count)]", Complexity: "O(log(N)+M)",
 	},
@@ -57,17 +57,17 @@ var zsetRangeCommands = []Command{
 		Syntax: "key min:double max:double", Complexity: "O(log(N)+M)",
 	},
 	{
-		Name: "ZREVRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRevRange,
+		Name: "ZREVRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRevRange, Traits: copiesElements,
 		Group: "sorted-set", Since: "1.2.0", Summary: "Returns the members of a sorted set in a rank range, highest score first.",
 		Syntax: "key start stop [WITHSCORES]", Complexity: "O(log(N)+M)",
 	},
 	{
-		Name: "ZREVRANGEBYLEX", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRevRangeByLex,
+		Name: "ZREVRANGEBYLEX", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRevRangeByLex, Traits: copiesElements,
 		Group: "sorted-set", Since: "2.8.9", Summary: "Returns the members of a sorted set in a lexicographical range, in reverse order.",
 		Syntax: "key max min [LIMIT offset_count(offset count)]", Complexity: "O(log(N)+M)",
 	},
 	{
-		Name: "ZREVRANGEBYSCORE", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRevRangeByScore,
+		Name: "ZREVRANGEBYSCORE", Arity: -4, Flags: ReadOnly, Keys: oneKey(RO | Access), Do: zRevRangeByScore, Traits: copiesElements,
 		Group: "sorted-set", Since: "2.2.0", Summary: "Returns the members of a sorted set in a score range, highest score first.",
 		Syntax: "key max:double min:double [WITHSCORES] [LIMIT offset_count(offset count)]", Complexity: "O(log(N)+M)",
 	},

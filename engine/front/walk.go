@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/larder-db/larder/internal/viewbudget"
@@ -413,7 +414,20 @@ const dropCost = 4
 // slot and hash. It returns the exclusive end of the range covered. The records are valid until the lock is released.
 func (f *Front) Range(sp *Space, slotNo uint16, hash uint64, maxCount int, emit func(Record)) (to Position) {
 	w := &Walk{f: f, spaces: []*Space{sp}, cursor: Position{sp.Number, slotNo, hash}}
+	return w.stepOnce(maxCount, emit)
+}
+
+// foundLists has the buffers of walks that take one step.
+var foundLists = sync.Pool{New: func() any { return new([]found) }}
+
+// stepOnce is Step for a walk that is not used afterwards.
+func (w *Walk) stepOnce(maxCount int, emit func(Record)) (to Position) {
+	list := foundLists.Get().(*[]found)
+	w.refs = *list
 	_, to, _ = w.Step(maxCount, emit)
+	*list = w.refs[:0]
+	clear(w.refs[:cap(w.refs)]) // the keys point into the arena, which may be unmapped
+	foundLists.Put(list)
 	return to
 }
 
@@ -421,8 +435,7 @@ func (f *Front) Range(sp *Space, slotNo uint16, hash uint64, maxCount int, emit 
 // consults its snapshot of the store for the entries that are not emitted.
 func (w *Walk) Range(sp *Space, slotNo uint16, hash uint64, maxCount int, emit func(Record)) (to Position) {
 	part := &Walk{f: w.f, spaces: []*Space{sp}, cursor: Position{sp.Number, slotNo, hash}, number: w.number, versions: w.versions}
-	_, to, _ = part.Step(maxCount, emit)
-	return to
+	return part.stepOnce(maxCount, emit)
 }
 
 // passed reports whether the walk has already read a position.

@@ -184,6 +184,10 @@ func (tx *Tx) Scratch() scratch.Space {
 	return scratch.Space{Dir: tx.ks.spillDir, MaxMemory: int(size), Owner: tx.scratch}
 }
 
+// ReuseBuffers declares whether, until EndCommand, the handler uses each element of an iteration and each key of a scan only until it
+// gets the next one. A long read then reuses their memory, and so causes no garbage collections.
+func (tx *Tx) ReuseBuffers(reuse bool) { tx.reusesBuffers = reuse }
+
 // EndCommand closes the temporary files of a command whose handler has returned, and counts its changes.
 func (tx *Tx) EndCommand() {
 	if tx.scratch != nil {
@@ -192,7 +196,7 @@ func (tx *Tx) EndCommand() {
 	if tx.toSplit != nil {
 		tx.splitChanged()
 	}
-	tx.pause.allowed = false
+	tx.pause.allowed, tx.reusesBuffers = false, false
 	tx.endChanges()
 }
 

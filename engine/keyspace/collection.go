@@ -482,6 +482,13 @@ func (h *collectionHome) Node(id uint32) []byte {
 	return node
 }
 
+// RecycleLeaf is called by iterations over the collection.
+func (h *collectionHome) RecycleLeaf(id uint32) {
+	if h.tx.reusesBuffers && h.tx.mode == Detached {
+		h.keyCopy.nodes.recycle(h.placement.slot, front.NodeHash(h.number, id))
+	}
+}
+
 // WriteNode implements collection.Home.
 func (h *collectionHome) WriteNode(id uint32) []byte {
 	h.tx.reportChange(h.db, h.key)

@@ -296,8 +296,9 @@ type nodeView struct {
 	store          *store.View
 	cache          [16]cachedNode // the last element is reserved for nodes above maxSmallNode
 	nextCacheIndex int
-	fillsLeft      int  // cold nodes that may still be loaded into the front
-	nodesLeft      *int // if not nil, the nodes that the read may still visit
+	spare          []byte // of a recycled node
+	fillsLeft      int    // cold nodes that may still be loaded into the front
+	nodesLeft      *int   // if not nil, the nodes that the read may still visit
 	ahead          nodesAhead
 	diskTimer      diskTimer
 	hasMissed      bool // a node has been read from the store
@@ -308,10 +309,11 @@ type nodeView struct {
 // cachedNode is a node in a nodeView's cache. It includes the slot, because an imported collection may share its number
 // with a collection of another slot.
 type cachedNode struct {
-	slot uint16
-	hash uint64
-	node []byte
-	used bool // since the cache last considered replacing it, as the pages of a walk always are
+	slot   uint16
+	hash   uint64
+	node   []byte
+	used   bool // since the cache last considered replacing it, as the pages of a walk always are
+	isCopy bool // of the front's node, so it shares no memory with others
 }
 
 // maxViewFills limits the nodes that one detached read loads into the front. Without it, iterating over a cold
@@ -360,7 +362,7 @@ func (v *nodeView) node(slot uint16, hash uint64, key []byte) ([]byte, error) {
 	ks := v.ks
 	ks.mu.shardLock.RLock()
 	it, known := v.walk.Lookup(v.space, slot, hash, key)
-	node := bytes.Clone(it.Value)
+	node := v.clone(it.Value)
 	err := v.walk.Err()
 	ks.mu.RUnlock()
 	if err != nil {
@@ -381,8 +383,27 @@ func (v *nodeView) node(slot uint16, hash uint64, key []byte) ([]byte, error) {
 		}
 		index, v.nextCacheIndex = v.nextCacheIndex, (v.nextCacheIndex+1)%index
 	}
-	v.cache[index] = cachedNode{slot: slot, hash: hash, node: node}
+	v.cache[index] = cachedNode{slot: slot, hash: hash, node: node, isCopy: known}
 	return node, nil
+}
+
+// clone returns a copy of a node, in the memory of a recycled one if possible.
+func (v *nodeView) clone(node []byte) []byte {
+	if len(node) == 0 || len(node) > cap(v.spare) {
+		return bytes.Clone(node)
+	}
+	node, v.spare = append(v.spare[:0], node...), nil
+	return node
+}
+
+// recycle lets the next node overwrite one that is no longer in use.
+func (v *nodeView) recycle(slot uint16, hash uint64) {
+	for i := range v.cache[:len(v.cache)-1] {
+		if c := &v.cache[i]; c.isCopy && c.slot == slot && c.hash == hash {
+			v.spare, *c = c.node, cachedNode{}
+			return
+		}
+	}
 }
 
 // readStored reads a node from the store snapshot. Within the view's limits, it also starts a fill of the node.

@@ -97,8 +97,11 @@ func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e En
 	}
 }
 
-// scanLists is the memory of one range of a scan, which the next range reuses. The keys are not reused.
-type scanLists struct{ front, merged []scannedEntry }
+// scanLists is the memory of one range of a scan, which the next range reuses.
+type scanLists struct {
+	front, merged []scannedEntry
+	keys          copyBuffer // see Tx.ReuseBuffers
+}
 
 var scanListPool = sync.Pool{New: func() any { return new(scanLists) }}
 
@@ -209,10 +212,15 @@ func (tx *Tx) readRange(space func() *front.Space, slot uint16, hash uint64, fro
 	}
 	sp := space()
 	from := front.Position{Space: sp.Number, Slot: slot, Hash: hash}
-	var copies copyBuffer
 	lists := tx.scanLists
 	if lists == nil {
 		lists = new(scanLists)
+	}
+	var copies copyBuffer
+	if tx.reusesBuffers {
+		copies = lists.keys
+		copies.reuse()
+		defer func() { lists.keys = copies }()
 	}
 	list = lists.front[:0]
 	to = ks.front.Range(sp, slot, hash, frontLimit, func(r front.Record) { list = append(list, scannedOf(r, values, &copies)) })
@@ -229,20 +237,30 @@ func (tx *Tx) readRange(space func() *front.Space, slot uint16, hash uint64, fro
 		return nil, to, err
 	}
 	defer v.Close()
-	m := merger{dropped: ks.mu.drops.all, front: list, to: to, values: tx.valueCache, result: lists.merged}
+	m := merger{dropped: ks.mu.drops.all, front: list, to: to, values: tx.valueCache, result: lists.merged, copies: copies}
 	unlock()
 	if !sp.OfNodes() { // ranges of nodes are read in the middle of a change
 		tx.beginPause()
 		defer tx.endPause()
 	}
 	lists.merged, to, err = m.mergeRange(v, from, mergeLimit, values)
+	copies = m.copies
 	return lists.merged, to, err
 }
 
 // copyBuffer makes copies of short byte strings with few allocations. A copy keeps the others of its block alive.
-type copyBuffer struct{ block []byte }
+type copyBuffer struct {
+	block    []byte
+	isReused bool
+}
 
-const maxCopyBlock = 32 << 10
+const (
+	maxCopyBlock   = 32 << 10
+	maxReusedBlock = 256 << 10
+)
+
+// reuse lets later copies overwrite the earlier ones.
+func (c *copyBuffer) reuse() { c.block, c.isReused = c.block[:0], true }
 
 // clone returns a copy of b, without spare capacity.
 func (c *copyBuffer) clone(b []byte) []byte {
@@ -250,7 +268,11 @@ func (c *copyBuffer) clone(b []byte) []byte {
 		return bytes.Clone(b)
 	}
 	if len(b) > cap(c.block)-len(c.block) {
-		c.block = make([]byte, 0, min(4*(cap(c.block)+len(b)), maxCopyBlock))
+		limit := maxCopyBlock
+		if c.isReused {
+			limit = maxReusedBlock
+		}
+		c.block = make([]byte, 0, min(4*(cap(c.block)+len(b)), limit))
 	}
 	c.block = append(c.block, b...)
 	return slices.Clip(c.block[len(c.block)-len(b):])
@@ -540,6 +562,9 @@ func (v *scanView) close() error {
 // or else 0.
 func (v *scanView) scan(tx *Tx, count int, visit func([]byte, Entry)) uint64 {
 	for n := 0; n < count; {
+		if tx.reusesBuffers && !v.midRange {
+			v.merger.copies.reuse()
+		}
 		out, more, err := v.next()
 		if err != nil {
 			tx.fail(err)

@@ -92,6 +92,7 @@ type Tx struct {
 	stop           func() error
 	pace           func()     // see DetachOptions.Pace
 	scanLists      *scanLists // during Scan
+	reusesBuffers  bool       // see ReuseBuffers
 	diskTimer      diskTimer  // Detached
 
 	admitsReaders bool // see AllowReaders

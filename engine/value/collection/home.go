@@ -60,6 +60,12 @@ type Sizer interface {
 	NodeBytes() int64
 }
 
+// leafRecycler is a Home that returns copies of nodes, and can reuse their memory.
+type leafRecycler interface {
+	// RecycleLeaf reports that an iteration has left a leaf. Only the iteration's caller may still have slices of it.
+	RecycleLeaf(id uint32)
+}
+
 // MaxCountedNodes is the largest number of nodes for which a command calls Sizer.NodeBytes. Changing it needs a feature level.
 const MaxCountedNodes = 4096
 

@@ -569,7 +569,8 @@ func (t *tree) walk(pos position, d int, visit func(e []byte) bool) {
 	if !pos.ok {
 		return
 	}
-	for {
+	recycler, _ := t.home.(leafRecycler)
+	for isFirst := true; ; isFirst = false {
 		leaf, passed := pos.chunk, 0
 		for n := leaf.count(); pos.at >= 0 && pos.at < n; pos.at += d {
 			if passed++; !visit(leaf.elem(pos.at)) {
@@ -578,6 +579,9 @@ func (t *tree) walk(pos position, d int, visit func(e []byte) bool) {
 			}
 		}
 		t.home.Passed(passed)
+		if recycler != nil && !isFirst { // the caller has a position in the first leaf
+			recycler.RecycleLeaf(pos.leaf)
+		}
 		if !t.stepLeaf(&pos, d) {
 			return
 		}

@@ -62,6 +62,9 @@ func (m runtimeMemory) minLimit() int64 {
 // minGarbageCap keeps a small maxmemory from making collections frequent.
 const minGarbageCap = 16 << 20
 
+// usualGarbage is the room for garbage beside a small heap. Much of a collection's cost does not depend on the heap's size.
+const usualGarbage = 32 << 20
+
 // minHeapTarget keeps a small maxmemory from causing several collections per second. Each takes the CPUs for some 20 ms.
 const minHeapTarget = 50 << 20
 
@@ -69,11 +72,11 @@ const minHeapTarget = 50 << 20
 // room for garbage that the collector would run continuously.
 //
 // The allowance for garbage is half of the memory in use, which includes the block cache in builds without cgo, such as
-// releases. It is capped at the quarter by which the resident size may exceed maxmemory, but not below minGarbageCap.
+// releases, or usualGarbage if that is more. It is capped at the quarter by which the resident size may exceed maxmemory, but not below minGarbageCap.
 // Fragmentation normally counts against that allowance. No collection reduces it, so it must not take all of it.
 func heapTarget(maxmemory int64, m runtimeMemory) int64 {
 	inUse := m.live + m.metadata
-	garbage := min(inUse/2, max(maxmemory/4, minGarbageCap))
+	garbage := min(max(inUse/2, usualGarbage), max(maxmemory/4, minGarbageCap))
 	return max(maxmemory/8+26<<20, minHeapTarget, inUse+garbage, m.minLimit())
 }
 

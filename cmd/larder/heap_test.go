@@ -46,3 +46,12 @@ func TestReadRuntimeMemory(t *testing.T) {
 		t.Errorf("readRuntimeMemory() = %+v", m)
 	}
 }
+
+func TestSmallHeapHasRoomForGarbageUpToAQuarterOfMaxmemory(t *testing.T) {
+	m := runtimeMemory{live: 32 << 20, metadata: 8 << 20}
+	for maxmemory, want := range map[int64]int64{32 << 20: minGarbageCap, 96 << 20: 24 << 20, 256 << 20: usualGarbage} {
+		if room := heapTarget(maxmemory, m) - m.live - m.metadata; room != want {
+			t.Errorf("maxmemory %d: room for %d bytes of garbage, want %d", maxmemory, room, want)
+		}
+	}
+}

@@ -301,6 +301,8 @@ func TestCallsRunExactlyOnce(t *testing.T) {
 					if recovered+resent == 0 && c.name != "transfer" {
 						t.Error("no call was in flight during a fault")
 					}
+					// A new term extends the retention of messages, and the leadership may just have returned to the preferred node.
+					time.Sleep(3 * time.Second)
 					if kept := sumInfo(on, "larder_kept_reply_bytes"); kept != 0 {
 						t.Errorf("the idle nodes keep %d bytes", kept)
 					}

@@ -52,6 +52,7 @@ const (
 	maxSmall     = 32 << 10
 	maxRangeBits = 44
 	manySlabs    = 16 // a class with more slabs is likely to fill a new one, so its pages are prefaulted
+	manyBigSlabs = 3  // likewise, from which a class of big slabs takes pages that are still resident
 )
 
 // pageSize is the unit in which large blocks use memory. It is at most slabUnit.
@@ -282,7 +283,7 @@ func (a *arena) release(r Ref) {
 func (a *arena) addSlab(ci int) error {
 	c := &a.class[ci]
 	size, needed := int64(c.units)*slabUnit, int64(0)
-	if c.slabs >= manySlabs || c.size > smallBlock {
+	if c.slabs >= manySlabs || c.size > smallBlock && c.slabs >= manyBigSlabs {
 		needed = size
 	}
 	at, isResident, err := a.takeRangeForUse(size, needed)

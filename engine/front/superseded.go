@@ -34,12 +34,18 @@ func (f *Front) supersede(l *Loc, m uint32, next int64) {
 
 // noteSuperseded makes the next checkpoint delete the index record of the key at l for the deadline at, unless that is 0.
 func (f *Front) noteSuperseded(l *Loc, at int64) {
-	if at != 0 && int64(len(f.superseded)) < f.maxSuperseded() {
-		if n := len(f.superseded); n == cap(f.superseded) { // append grows a long slice in smaller steps, which leaves more garbage
-			f.superseded = slices.Grow(f.superseded, min(n, int(f.maxSuperseded())-n))
-		}
-		f.superseded = append(f.superseded, Deadline{at, l.Hash, l.Space.Number, l.Slot})
+	if at == 0 {
+		return
 	}
+	n := len(f.superseded)
+	room := int(f.maxSuperseded()) - n
+	if room <= 0 {
+		return
+	}
+	if n == cap(f.superseded) { // append grows a long slice in smaller steps, which leaves more garbage
+		f.superseded = slices.Grow(f.superseded, min(n, room))
+	}
+	f.superseded = append(f.superseded, Deadline{at, l.Hash, l.Space.Number, l.Slot})
 }
 
 func (f *Front) maxSuperseded() int64 {

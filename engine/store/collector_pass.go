@@ -133,7 +133,7 @@ func (s *Store) copyLiveRecords(p *pass, victims []*valueFile) (err error) {
 	readers := make([]reader, lookupReaders(victims, s.values.current.Load().bytes))
 	for i := range readers {
 		if len(readers) == 1 { // the keys are so dense that each block is read anyway
-			readers[i], err = s.newSweepReader(nil, All(), 0)
+			readers[i], err = s.newSweepReader(nil, All(), sweepOptions{})
 		} else {
 			readers[i], err = s.newLookupReader(nil)
 		}

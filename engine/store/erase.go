@@ -94,7 +94,7 @@ func (s *Store) awaitRemovals(ctx context.Context, timeout time.Duration) error 
 // filesWithGarbage returns the value files that have more records than keys point to.
 func (s *Store) filesWithGarbage(ctx context.Context) (files []*valueFile, err error) {
 	defer s.recovered("read", &err)
-	r, err := s.newSweepReader(nil, All(), 0)
+	r, err := s.newSweepReader(nil, All(), sweepOptions{})
 	if err != nil {
 		return nil, err
 	}

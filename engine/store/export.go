@@ -46,7 +46,7 @@ func (v *View) sweep(bounds Range, fn func(files *fileSet, stored, raw []byte) e
 		return err
 	}
 	defer s.recovered("read", &err)
-	r, err := s.newSweepReader(v, bounds, 0)
+	r, err := s.newSweepReader(v, bounds, sweepOptions{isUnlimited: true})
 	if err != nil {
 		return err
 	}

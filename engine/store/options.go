@@ -179,7 +179,8 @@ type sharedCache struct {
 	filters filterSizes  // of all its stores
 	lookups lookupCounters
 
-	longIters atomic.Int32 // see maxLongIters
+	limitedSweeps atomic.Int32 // see maxLimitedSweeps
+	hasSweepFiles bool
 
 	releaseUnused *func() // ends the reservation by which SetSize limits the blocks; a pointer keeps Cache comparable
 }
@@ -201,11 +202,17 @@ func NewCache(bytes int64, tables ...int) *Cache {
 	if len(tables) > 0 {
 		open = tables[0]
 	}
+	hasSweepFiles := open >= minFilesForSweeps
+	if hasSweepFiles {
+		open -= sweepFiles
+	}
 	c := &Cache{sharedCache{
 		shards: blockCacheShards(bytes),
 		pebble: kv.WrapCaches(pebble.NewCache(bytes), pebble.NewFileCache(tableShards, max(open-open/2, tableShards))),
 		values: newHandleCache(max(open/2, 1)),
 		modes:  new(readModes),
+
+		hasSweepFiles: hasSweepFiles,
 	}}
 	c.size.Store(bytes)
 	return c

@@ -11,9 +11,20 @@ import (
 const (
 	// longIteration is the number of records after which an Iter leaves the block cache. Opening the tables would slow shorter ones.
 	longIteration = 8192
-	// maxLongIters limits the Iters of a node that do so at a time, because each has a descriptor and a buffer for each sorted run.
-	maxLongIters = 2
+	// maxLimitedSweeps limits the iterators of a node that merge tables at a time, because each has a descriptor and a buffer for
+	// each sorted run. Further ones use Pebble.
+	maxLimitedSweeps = 2
+	maxSweepRuns     = 16 // for each of them
+	// sweepFiles is their part of a Cache's open files. With fewer than minFilesForSweeps, they always use Pebble.
+	sweepFiles        = maxLimitedSweeps * maxSweepRuns
+	minFilesForSweeps = 8 * sweepFiles
 )
+
+// sweepOptions decide when a sweepIterator merges the tables.
+type sweepOptions struct {
+	stepsThroughPebble int  // before it does
+	isUnlimited        bool // by maxLimitedSweeps, for callers that limit their own number
+}
 
 // sweepIterator is an iterator for long ranges that are read once, in ascending order. Pebble's iterators put each block into the
 // block cache, and allocate it in builds without cgo. This one reads the tables through a tableMerger, which reuses its buffers.
@@ -24,13 +35,12 @@ type sweepIterator struct {
 	kv.Iterator
 	files  *fileSet
 	bounds Range
+	sweepOptions
 
-	state     sweepState
-	stepsLeft int  // through Pebble, in the state sweepPending
-	isLimited bool // by maxLongIters
-	tables    tableMerger
-	floor     []byte // in the state sweepMerging, no record lies between this stored key and the current one
-	key, raw  []byte // of the current record in that state; key is nil at the end
+	state    sweepState
+	tables   tableMerger
+	floor    []byte // in the state sweepMerging, no record lies between this stored key and the current one
+	key, raw []byte // of the current record in that state; key is nil at the end
 }
 
 type sweepState uint8
@@ -41,14 +51,13 @@ const (
 	sweepThroughPebble
 )
 
-// newSweepReader is newReader with a sweepIterator, whose first steps use Pebble.
-func (s *Store) newSweepReader(view *View, bounds Range, stepsThroughPebble int) (reader, error) {
+// newSweepReader is newReader with a sweepIterator.
+func (s *Store) newSweepReader(view *View, bounds Range, o sweepOptions) (reader, error) {
 	r, err := s.newReader(view, &pebble.IterOptions{LowerBound: bounds.from, UpperBound: bounds.to})
 	if err != nil {
 		return r, err
 	}
-	r.it = &sweepIterator{Iterator: r.it, files: r.files, bounds: bounds, stepsLeft: stepsThroughPebble, isLimited: stepsThroughPebble > 0,
-		tables: tableMerger{usePageCache: true}}
+	r.it = &sweepIterator{Iterator: r.it, files: r.files, bounds: bounds, sweepOptions: o, tables: tableMerger{usePageCache: true}}
 	r.unfiltered = true
 	return r, nil
 }
@@ -58,8 +67,8 @@ func (it *sweepIterator) isDue() bool {
 	if it.state != sweepPending {
 		return false
 	}
-	it.stepsLeft--
-	return it.stepsLeft < 0
+	it.stepsThroughPebble--
+	return it.stepsThroughPebble < 0
 }
 
 // openAt begins to merge the tables at a stored key.
@@ -69,10 +78,20 @@ func (it *sweepIterator) openAt(from []byte) bool {
 		from = it.bounds.from
 	}
 	it.state, it.floor = sweepMerging, append(it.floor[:0], from...)
-	if it.isLimited && it.files.store.cache.longIters.Add(1) > maxLongIters || bytes.Compare(from, it.bounds.to) >= 0 {
+	if !it.takeFiles() || bytes.Compare(from, it.bounds.to) >= 0 {
 		return it.seekThroughPebble(from)
 	}
 	return it.advance(it.tables.open(it.files, Range{from, it.bounds.to}, unpaced))
+}
+
+// takeFiles counts an iterator that has entered the state sweepMerging, and reports whether it may open tables.
+func (it *sweepIterator) takeFiles() bool {
+	if it.isUnlimited {
+		return true
+	}
+	cache := it.files.store.cache
+	it.tables.maxRuns = maxSweepRuns
+	return cache.limitedSweeps.Add(1) <= maxLimitedSweeps && cache.hasSweepFiles
 }
 
 // advance moves to the merger's next record. err is the result of the merger's previous call.
@@ -92,8 +111,8 @@ func (it *sweepIterator) seekThroughPebble(key []byte) bool {
 }
 
 func (it *sweepIterator) stopMerging() {
-	if it.state == sweepMerging && it.isLimited {
-		it.files.store.cache.longIters.Add(-1)
+	if it.state == sweepMerging && !it.isUnlimited {
+		it.files.store.cache.limitedSweeps.Add(-1)
 	}
 	it.tables.close()
 	it.state, it.key, it.raw = sweepThroughPebble, nil, nil

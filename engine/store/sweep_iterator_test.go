@@ -76,10 +76,10 @@ func TestSweepIteratorMatchesPebble(t *testing.T) {
 			})
 			v.Close()
 		}
-		if n := s.cache.longIters.Load(); n != 0 || t.Failed() {
+		closeStore(t, s) // its garbage collection has such iterators too
+		if n := s.cache.limitedSweeps.Load(); n != 0 {
 			t.Fatalf("seed %d: %d iterators are counted as open", seed, n)
 		}
-		closeStore(t, s)
 	}
 	if merged == 0 {
 		t.Error("no record came from the merger")
@@ -89,7 +89,7 @@ func TestSweepIteratorMatchesPebble(t *testing.T) {
 // compareMovements moves a sweepIterator and Pebble's iterator alike. It returns the number of steps that the former has merged.
 func compareMovements(t *testing.T, v *View, random *rand.Rand, beforeStep func(step int)) (merged int) {
 	bounds := []Range{All(), InSlot(0, 2), InNamespace(0).From(Position{0, 1, 5 << 20})}[random.IntN(3)]
-	got, err := v.store.newSweepReader(v, bounds, random.IntN(2)*random.IntN(10))
+	got, err := v.store.newSweepReader(v, bounds, sweepOptions{random.IntN(2) * random.IntN(10), random.IntN(2) == 0})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -155,7 +155,7 @@ func TestLongIterationsLeaveTheBlockCache(t *testing.T) {
 	// The iterators stay open, so the last one exceeds the limit.
 	var iters []*Iter
 	var lookups []int64
-	for range maxLongIters + 1 {
+	for range maxLimitedSweeps + 1 {
 		it, err := v.Iter(All())
 		if err != nil {
 			t.Fatal(err)
@@ -176,8 +176,8 @@ func TestLongIterationsLeaveTheBlockCache(t *testing.T) {
 		}
 	}
 	v.Close()
-	throughPebble := lookups[maxLongIters]
-	if got := lookups[maxLongIters-1]; got > throughPebble/2 {
+	throughPebble := lookups[maxLimitedSweeps]
+	if got := lookups[maxLimitedSweeps-1]; got > throughPebble/2 {
 		t.Errorf("a long iteration looks up %d blocks in the cache, want at most half of %d", got, throughPebble)
 	}
 

@@ -18,6 +18,7 @@ import (
 // cache. Like a direct lookup (direct.go), it uses a list of the tables that is valid only with one set of value files.
 type tableMerger struct {
 	usePageCache bool
+	maxRuns      int // each has an open file; 0 for no limit
 
 	runs    []*runCursor
 	current *runCursor // at the record that was returned last, or nil
@@ -69,6 +70,9 @@ func (m *tableMerger) open(files *fileSet, bounds Range, pace uncached.Pace) (er
 	for _, run := range append(sortedRuns(levels[0]), levels[1:]...) {
 		if len(run) == 0 {
 			continue
+		}
+		if m.maxRuns > 0 && len(m.runs) == m.maxRuns {
+			return errNotMergeable
 		}
 		c := &runCursor{store: s, bounds: bounds, pace: pace, tables: run, usePageCache: m.usePageCache}
 		m.runs = append(m.runs, c)
@@ -147,6 +151,9 @@ func (m *tableMerger) skipTo(stored []byte) (err error) {
 	defer recoverMerge(&err)
 	m.next, m.current = append(m.next[:0], stored...), nil
 	for _, c := range m.runs {
+		for len(c.tables) > 0 && bytes.Compare(c.tables[0].Largest.UserKey, stored) < 0 {
+			c.tables = c.tables[1:]
+		}
 		for steps := 0; err == nil && c.valid && bytes.Compare(c.key.UserKey, stored) < 0; steps++ {
 			if steps < maxSkipSteps {
 				err = c.step()

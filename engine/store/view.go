@@ -88,7 +88,7 @@ func (v *View) Iter(r Range) (it *Iter, err error) {
 		return nil, err
 	}
 	defer v.store.recovered("read", &err)
-	reader, err := v.store.newSweepReader(v, r, longIteration)
+	reader, err := v.store.newSweepReader(v, r, sweepOptions{stepsThroughPebble: longIteration})
 	if err != nil {
 		return nil, err
 	}

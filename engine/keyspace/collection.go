@@ -449,8 +449,7 @@ func (h *collectionHome) loadNode(l *front.Loc) bool {
 // Node implements collection.Home.
 func (h *collectionHome) Node(id uint32) []byte {
 	if h.tx.mode == Detached {
-		hash := front.NodeHash(h.number, id)
-		node, err := h.keyCopy.nodes.node(h.placement.slot, hash, front.AppendNodeKey(nil, h.placement.slot, hash))
+		node, err := h.detachedNode(id)
 		if err != nil {
 			h.tx.fail(err)
 			return nil
@@ -480,6 +479,13 @@ func (h *collectionHome) Node(id uint32) []byte {
 		h.tx.effort += len(node)
 	}
 	return node
+}
+
+// detachedNode returns a node from the transaction's view. Each node is a step of a long read.
+func (h *collectionHome) detachedNode(id uint32) ([]byte, error) {
+	h.tx.endStep()
+	hash := front.NodeHash(h.number, id)
+	return h.keyCopy.nodes.node(h.placement.slot, hash, front.AppendNodeKey(nil, h.placement.slot, hash))
 }
 
 // RecycleLeaf is called by iterations over the collection.
@@ -566,8 +572,7 @@ func (h *collectionHome) AddNode(id uint32, n int) []byte {
 // HasNode implements collection.Home.
 func (h *collectionHome) HasNode(id uint32) bool {
 	if h.tx.mode == Detached {
-		hash := front.NodeHash(h.number, id)
-		node, err := h.keyCopy.nodes.node(h.placement.slot, hash, front.AppendNodeKey(nil, h.placement.slot, hash))
+		node, err := h.detachedNode(id)
 		if err != nil && !errors.Is(err, errNodeMissing) {
 			h.tx.fail(err)
 		}

@@ -105,9 +105,8 @@ func (tx *Tx) effortOfValue(e *Entry) int {
 	return len(e.Value) + n
 }
 
-// chargeVisit counts the effort of accessing the collection's root or one of its nodes, which is a step of a long read.
+// chargeVisit counts the effort of accessing the collection's root or one of its nodes.
 func (h *collectionHome) chargeVisit(effort int) {
-	h.tx.endStep()
 	if !h.isSplit || h.tx.level < freePiecesLevel {
 		h.tx.effort += effort
 	}

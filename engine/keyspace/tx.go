@@ -676,8 +676,9 @@ func (tx *Tx) detachedEntry(db int, key []byte) (Entry, bool) {
 }
 
 // findCopy returns the transaction's copy of a key, and creates it if there is none yet. On an error it fails the
-// transaction and returns an absent key.
+// transaction and returns an absent key. Each lookup is a step of a long read.
 func (tx *Tx) findCopy(db int, key []byte) *keyCopy {
+	tx.endStep()
 	if i, ok := tx.copyIndex(db, key); ok {
 		return &tx.copies[i]
 	}

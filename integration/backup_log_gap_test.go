@@ -52,7 +52,7 @@ func TestGapInArchivedLogTriggersBackup(t *testing.T) {
 	mustSet(t, s, "greeting", "again")
 	restored := newMember(t, nil)
 	eventually(t, "the last write can be restored", func() bool {
-		return archived() && strings.Contains(mustRunLarder(t, "restore", location.path, "--dir", restored.Dir, "--dry-run"), "objects")
+		return archived() && strings.Contains(mustRunLarder(t, "restore", location.path, "--dir", restored.Dir, "--dry-run"), " of log in ")
 	})
 	mustRunLarder(t, "restore", location.path, "--dir", restored.Dir)
 	restored.Start()

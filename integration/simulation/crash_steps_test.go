@@ -296,6 +296,7 @@ func TestCrashAtEachStepOfARepair(t *testing.T) {
 					logs:   "is repaired",
 					begin: func(arm func()) {
 						r.writeDamageKeys(damageKeys, damageKeys+2)
+						r.eventuallyOn(r.leader(), "INCR", "rounds") // the same values leave the digests equal before the victim has their entries
 						check(t, awaitSameData(r.Members))
 						victim.Kill()
 						c.spoil(r, victim)

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"math"
 	"runtime"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/test/race"
 )
 
 // Long reads on workers reuse the memory of the leaves and keys that they have passed. Their replies equal those of Apply, which
@@ -47,7 +49,11 @@ func TestLongReadsReuseTheirMemory(t *testing.T) {
 			t.Errorf("%s: the replies differ: %d bytes on a worker, and %d in Apply", line, len(got), len(want))
 		}
 
-		least := uint64(elements * elementSize)
+		// A scan takes its memory from a sync.Pool for each batch of keys. With the race detector, pools drop items at random.
+		if race.Enabled && (strings.HasPrefix(line, "SCAN") || strings.HasPrefix(line, "KEYS")) {
+			continue
+		}
+		least := uint64(math.MaxUint64)
 		for range 8 { // a pool may have been emptied
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)

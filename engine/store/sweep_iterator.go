@@ -53,6 +53,9 @@ const (
 
 // newSweepReader is newReader with a sweepIterator.
 func (s *Store) newSweepReader(view *View, bounds Range, o sweepOptions) (reader, error) {
+	if bytes.Compare(bounds.from, bounds.to) > 0 {
+		bounds.from = bounds.to // the range is empty, and Pebble does not allow a seek between crossed bounds
+	}
 	r, err := s.newReader(view, &pebble.IterOptions{LowerBound: bounds.from, UpperBound: bounds.to})
 	if err != nil {
 		return r, err

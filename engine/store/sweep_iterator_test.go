@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -45,12 +46,11 @@ func changeRandomly(t *testing.T, s *Store, index uint64, random *rand.Rand) {
 func TestSweepIteratorMatchesPebble(t *testing.T) {
 	merged := 0
 	for seed := range uint64(long.Shrink(long.Or(300, 40), 12)) {
-		random, countdown := rand.New(rand.NewPCG(seed, 0)), 0
+		random := rand.New(rand.NewPCG(seed, 0))
+		var countdown atomic.Int64 // compactions read through the injector too
 		failing := errorfs.InjectorFunc(func(errorfs.Op) error {
-			if isCalledBy("internal/sys/uncached.") {
-				if countdown--; countdown == 0 {
-					return syscall.EIO
-				}
+			if isCalledBy("internal/sys/uncached.") && countdown.Add(-1) == 0 {
+				return syscall.EIO
 			}
 			return nil
 		})
@@ -62,7 +62,7 @@ func TestSweepIteratorMatchesPebble(t *testing.T) {
 				t.Fatal(err)
 			}
 			interruption := random.IntN(200)
-			countdown = random.IntN(150)
+			countdown.Store(int64(random.IntN(150)))
 			merged += compareMovements(t, v, random, func(step int) {
 				switch {
 				case step != interruption:

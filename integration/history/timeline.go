@@ -133,7 +133,7 @@ func (t *timeline) addNode(node int, samples []sample) {
 		before := samples[i]
 		switch {
 		case before.conn != after.conn:
-			t.add(down, node, before.start, after.end+settleTime)
+			t.add(down, node, earliestStop(samples[:i+1]), after.end+settleTime)
 		case after.end-before.end < pollInterval+minStall:
 		case before.leads && after.leads:
 			t.add(stalled, allNodes, before.start, after.end+settleTime)
@@ -144,8 +144,12 @@ func (t *timeline) addNode(node int, samples []sample) {
 			t.add(noReplica, node, before.start-snapshotTime, after.end+settleTime)
 		}
 	}
-	t.add(down, node, samples[len(samples)-1].start, forever)
+	t.add(down, node, earliestStop(samples), forever)
 }
+
+// earliestStop returns when a node may have begun to close connections, if the last sample is the last of its process. A stopping
+// node closes each active connection with its next reply, so that sample can be later than the close of another connection.
+func earliestStop(samples []sample) time.Duration { return samples[max(len(samples)-2, 0)].start }
 
 // addLeaderChanges adds the times between the last sample of each leader and the first of its successor. The other conditions must
 // have been added.

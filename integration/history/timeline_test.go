@@ -61,6 +61,18 @@ func TestTimelineFollowsThePolls(t *testing.T) {
 	}
 }
 
+// A stopping node answers one more poll after it has begun to close the connections of other clients.
+func TestNodeIsDownFromItsSecondLastPoll(t *testing.T) {
+	for _, polls := range []string{"1L 1L 1L 1L - 1L 1L 1L", "1L 1L 1L 1L - - - -"} {
+		timeline := historyOfPolls(polls).timeline()
+		for at, want := range map[time.Duration]bool{pollInterval * 3 / 2: false, pollInterval * 5 / 2: true} {
+			if got := timeline.during(at, at, 0).hasAny(down); got != want {
+				t.Errorf("polls %q, at %v: down = %t, want %t", polls, at, got, want)
+			}
+		}
+	}
+}
+
 func TestTallyRejectsAMajorityOfExemptions(t *testing.T) {
 	for counts, wantErr := range map[[3]int]bool{
 		{checked: 1000, exempt: 1000}:              false,

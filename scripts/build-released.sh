@@ -18,7 +18,8 @@ if [ ! -x "$program" ]; then
   trap 'rm -rf "$source_dir"' EXIT
   git archive "$commit" | tar -x -C "$source_dir"
   # -trimpath lets the build cache reuse packages across temporary directories.
-  "${GO:-go}" -C "$source_dir" build -trimpath -buildvcs=false -tags lockorder -ldflags=-w -o "$program.$$" ./cmd/larder >&2
+  # All suites share the binary, and the Kubernetes scenarios need a static one, so the caller's CGO_ENABLED must not apply.
+  CGO_ENABLED=0 "${GO:-go}" -C "$source_dir" build -trimpath -buildvcs=false -tags lockorder -ldflags=-w -o "$program.$$" ./cmd/larder >&2
   mv "$program.$$" "$program"
 fi
 echo "$program"

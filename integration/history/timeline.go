@@ -144,7 +144,7 @@ func (t *timeline) addNode(node int, samples []sample) {
 			t.add(noReplica, node, before.start-snapshotTime, after.end+settleTime)
 		}
 	}
-	t.add(down, node, earliestStop(samples), forever)
+	t.add(down, node, samples[len(samples)-1].start, forever)
 }
 
 // earliestStop returns when a node may have begun to close connections, if the last sample is the last of its process. A stopping

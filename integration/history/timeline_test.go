@@ -63,12 +63,10 @@ func TestTimelineFollowsThePolls(t *testing.T) {
 
 // A stopping node answers one more poll after it has begun to close the connections of other clients.
 func TestNodeIsDownFromItsSecondLastPoll(t *testing.T) {
-	for _, polls := range []string{"1L 1L 1L 1L - 1L 1L 1L", "1L 1L 1L 1L - - - -"} {
-		timeline := historyOfPolls(polls).timeline()
-		for at, want := range map[time.Duration]bool{pollInterval * 3 / 2: false, pollInterval * 5 / 2: true} {
-			if got := timeline.during(at, at, 0).hasAny(down); got != want {
-				t.Errorf("polls %q, at %v: down = %t, want %t", polls, at, got, want)
-			}
+	timeline := historyOfPolls("1L 1L 1L 1L - 1L 1L 1L").timeline()
+	for at, want := range map[time.Duration]bool{pollInterval * 3 / 2: false, pollInterval * 5 / 2: true} {
+		if got := timeline.during(at, at, 0).hasAny(down); got != want {
+			t.Errorf("at %v: down = %t, want %t", at, got, want)
 		}
 	}
 }

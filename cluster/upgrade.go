@@ -20,7 +20,7 @@ import (
 
 const (
 	// RollbackLevel is the feature level of the previous release. A cluster stays at or below it until its upgrade is finalized.
-	RollbackLevel = 11
+	RollbackLevel = 12
 	// LastAutomaticLevel is the highest feature level that a cluster reaches by the upgrade of its nodes alone, that of 0.8.0.
 	// Each later level needs a finalization.
 	LastAutomaticLevel = 8
@@ -28,17 +28,18 @@ const (
 
 // rollbackReleases maps the level of a cluster that is not finalized to the releases to which its nodes can return.
 var rollbackReleases = map[int]string{
-	8:  "0.8.0, 0.9.0, 0.10.0 or 0.11.0",
-	9:  "0.9.0, 0.10.0 or 0.11.0",
-	10: "0.10.0 or 0.11.0",
-	11: "0.11.0",
+	8:  "0.8.0, 0.9.0, 0.10.0, 0.11.0 or 0.12.0",
+	9:  "0.9.0, 0.10.0, 0.11.0 or 0.12.0",
+	10: "0.10.0, 0.11.0 or 0.12.0",
+	11: "0.11.0 or 0.12.0",
+	12: "0.12.0",
 }
 
 // releaseLevels has the first release of each level that a node may support without announcing it, newest first.
 var releaseLevels = []struct {
 	release [3]int
 	level   int
-}{{[3]int{0, 12, 0}, 12}, {[3]int{0, 11, 0}, 11}, {[3]int{0, 10, 0}, 10}, {[3]int{0, 9, 0}, 9}}
+}{{[3]int{0, 13, 0}, 13}, {[3]int{0, 12, 0}, 12}, {[3]int{0, 11, 0}, 11}, {[3]int{0, 10, 0}, 10}, {[3]int{0, 9, 0}, 9}}
 
 // SupportedLevel returns the highest feature level of the node's release, which exceeds FeatureLevel until an upgrade is
 // finalized. Until then it is only a hint, because the node may have returned to the previous release.

@@ -16,7 +16,7 @@ func nodeOfRelease(i int, release string) Node {
 }
 
 func TestSupportedLevel(t *testing.T) {
-	for release, want := range map[string]int{"": 8, "0.8.0": 8, "0.8.12": 8, "0.9.0": 9, "0.9.11": 9, "0.10.0": 10, "0.11.0": 11, "0.12.0": 12, "1.0.0": 12, "next": 8} {
+	for release, want := range map[string]int{"": 8, "0.8.0": 8, "0.8.12": 8, "0.9.0": 9, "0.9.11": 9, "0.10.0": 10, "0.11.0": 11, "0.12.0": 12, "0.13.0": 13, "1.0.0": 13, "next": 8} {
 		if got := nodeOfRelease(1, release).SupportedLevel(); got != want {
 			t.Errorf("release %q supports level %d, want %d", release, got, want)
 		}

@@ -53,7 +53,8 @@ var rollbackTargets = []rollbackTarget{
 	{"0.8.0", cluster.LastAutomaticLevel, "run the release that wrote it"},
 	{"0.9.0", 9, "install that release again"},
 	{"0.10.0", 10, "install that release again"},
-	{"0.11.0", cluster.RollbackLevel, "install that release again"},
+	{"0.11.0", 11, "install that release again"},
+	{"0.12.0", cluster.RollbackLevel, "install that release again"},
 }
 
 // TestRollback takes a cluster from an earlier release to this one, back, and forward again, while clients write through every

@@ -23,11 +23,11 @@ const insideVariable = "LARDER_TEST_IN_KUBERNETES"
 
 // The upgrade scenarios start with the chart and the server of these versions.
 const (
-	lastVersion         = "0.11.0"
+	lastVersion         = "0.12.0"
 	sharedConfigVersion = "0.6.0" // the last one in which the pods of all revisions read the same configuration file
 )
 
-var releaseCommits = map[string]string{lastVersion: "d0028277", sharedConfigVersion: "d12c8775"}
+var releaseCommits = map[string]string{lastVersion: "86e78dfc", sharedConfigVersion: "d12c8775"}
 
 // releasedProgram returns the path of a release's server, or "" if the Git history lacks the release. Only the first call builds it.
 func releasedProgram(t *testing.T, version string) string {

@@ -23,7 +23,8 @@ import "github.com/larder-db/larder/internal/arch"
 //	10  the formats of 0.10.0; partial writes split values (split.go)
 //	11  the formats and behavior of 0.11.0; see command/levels.go
 //	12  the formats and behavior of 0.12.0; see command/levels.go
-const NewestLevel = 12
+//	13  the formats and behavior of 0.13.0; see command/levels.go
+const NewestLevel = 13
 
 // SetLevel sets the feature level of the entry being applied, until the next Begin.
 func (tx *Tx) SetLevel(level uint8) {

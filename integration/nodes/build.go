@@ -50,8 +50,8 @@ func Main(m *testing.M, program *string) int {
 	return m.Run()
 }
 
-// LastRelease is the commit of the last release, 0.11.0.
-const LastRelease = "d0028277"
+// LastRelease is the commit of the last release, 0.12.0.
+const LastRelease = "86e78dfc"
 
 // BuildRelease returns the server binary of a release. It skips the test if the Git history lacks its commit.
 func BuildRelease(t testing.TB, commit string) string {

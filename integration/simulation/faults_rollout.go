@@ -36,10 +36,10 @@ func drainAndStop(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 }
 
 // startAtPreviousLevel makes the nodes announce the feature level of an earlier release, until upgradeAndWipe. Half of the seeds
-// skip up to three releases.
+// skip up to four releases.
 func (c *Cluster) startAtPreviousLevel(seed uint64) {
 	const last = cluster.RollbackLevel
-	levels := []int32{cluster.LastAutomaticLevel, last - 2, last - 1, last, last, last}
+	levels := []int32{cluster.LastAutomaticLevel, last - 3, last - 2, last - 1, last, last, last, last}
 	c.previousLevel = levels[seed%uint64(len(levels))]
 	for _, n := range c.Members {
 		n.featureLevel.Store(c.previousLevel)

@@ -12,6 +12,7 @@ const (
 	since09  = "#since-0.9.0 "
 	since010 = "#since-0.10.0 "
 	since012 = "#since-0.12.0 "
+	since013 = "#since-0.13.0 "
 )
 
 // newDirectives has the prefix of each directive that 0.8.0, the oldest release to which a node can return, lacks.
@@ -37,7 +38,7 @@ func (c *Config) AllowRollback(allow bool) { c.allowsRollback.Store(allow) }
 // trimLine returns a line of a file without surrounding space and without the prefix of a release.
 func trimLine(line string) string {
 	line = strings.Trim(line, " \t\r\n")
-	for _, prefix := range []string{since09, since010, since012} {
+	for _, prefix := range []string{since09, since010, since012, since013} {
 		if rest, ok := strings.CutPrefix(line, prefix); ok {
 			return rest
 		}

@@ -21,14 +21,14 @@ func TestUpgradeTrackerCountsOnlyTimeWithAllNodesUpgraded(t *testing.T) {
 		restart       bool
 		hours         time.Duration
 	}{
-		{"mixed", "0.11.0", 1, false, 0},
-		{"upgraded", "0.12.0", 2, false, 0},
-		{"an hour later", "0.12.0", 2, false, 1},
-		{"replay of old metadata", "0.11.0", 1, true, 1},
-		{"after the downtime", "0.12.0", 2, false, 1},
-		{"running again", "0.12.0", 3, false, 2},
-		{"rollback", "0.11.0", 4, false, 0},
-		{"upgraded again", "0.12.0", 5, false, 0},
+		{"mixed", "0.12.0", 1, false, 0},
+		{"upgraded", "0.13.0", 2, false, 0},
+		{"an hour later", "0.13.0", 2, false, 1},
+		{"replay of old metadata", "0.12.0", 1, true, 1},
+		{"after the downtime", "0.13.0", 2, false, 1},
+		{"running again", "0.13.0", 3, false, 2},
+		{"rollback", "0.12.0", 4, false, 0},
+		{"upgraded again", "0.13.0", 5, false, 0},
 	} {
 		if saved := u.state(); step.restart {
 			u = new(upgradeTracker)
@@ -66,7 +66,7 @@ func TestDataDirectoryOfAnotherBuild(t *testing.T) {
 }
 
 func TestUpgradedNodeAnnouncesTheLevelOfItsCluster(t *testing.T) {
-	for clusterLevel, want := range map[int]int{0: 8, 7: 8, 8: 8, 9: 9, 10: 10, 11: 11, 12: 12} {
+	for clusterLevel, want := range map[int]int{0: 8, 7: 8, 8: 8, 9: 9, 10: 10, 11: 11, 12: 12, 13: 13} {
 		m := &Member{Shared: Shared{Meta: new(atomic.Pointer[cluster.Meta])}, FeatureLevel: engine.FeatureLevel}
 		if clusterLevel > 0 {
 			m.joinView.Store(&cluster.View{Level: clusterLevel})

@@ -78,6 +78,19 @@ func (f *Front) ColdAge(l *Loc) (age uint32, ok bool) {
 	return 0, false
 }
 
+// SetColdAge gives the key at l an age that ColdAge has returned in another front. Unlike a key that leaves, it does not advance
+// the epoch. It needs the exclusive lock.
+func (f *Front) SetColdAge(l *Loc, age uint32) {
+	a := &f.ages
+	if a.parts == nil || l.Space.nodes || age >= maxAge {
+		return
+	}
+	part, bucket, tag := ageKey(l)
+	a.resize(part)
+	buckets := a.parts[part]
+	a.put(&buckets[bucket&(len(buckets)-1)], tag<<epochBits|(a.epoch-uint16(age))&epochMask)
+}
+
 // TouchCold records an access of the cold key at l, as if it had just left the front with the recency word use. rank is as
 // for eviction. It needs the exclusive lock.
 func (f *Front) TouchCold(l *Loc, use uint32, rank func(use uint32) uint32) {

@@ -60,6 +60,12 @@ func (f *Front) PastUse(l *Loc) (use uint32, ok bool) {
 	return 0, false
 }
 
+// SetPastUse gives the key at l a recency word that PastUse has returned in another front. rank is as for eviction. It needs the
+// exclusive lock.
+func (f *Front) SetPastUse(l *Loc, use uint32, rank func(use uint32) uint32) {
+	f.history.add(l, use, rank)
+}
+
 func historyKey(l *Loc) (part int, tag uint32) {
 	hash := (l.Hash ^ uint64(l.Space.Number)<<keyHashBits) * 0x9e3779b97f4a7c15
 	return int(hash >> 22 % historyParts), max(uint32(hash>>32), 1)

@@ -253,11 +253,7 @@ func (x *SlotExport) pack(p *packer, db int, nodes bool, r *scannedEntry) {
 	if x.timeShift != 0 {
 		it = shiftTimes(it, x.timeShift)
 	}
-	s := slotRecord{kind: recordKey, db: db, key: r.key, item: it, idle: coldIdle}
-	if r.use != 0 && !front.IsUnused(r.use) {
-		s.idle, s.uses = front.Idle(r.use, x.ks.usage.clock.Load()), uint8(r.use)
-	}
-	p.add(&s)
+	p.add(&slotRecord{kind: recordKey, db: db, key: r.key, item: it, recency: x.ks.exportRecencyLocked(x.ks.mu.dbs[db], r)})
 }
 
 // packer encodes records into parts of about size bytes.

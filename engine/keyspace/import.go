@@ -109,11 +109,8 @@ func (tx *Tx) importRecord(m *migration, s *slotRecord) {
 			}
 			tx.ks.indexNote(s.db-Databases, s.key)
 		}
-		if s.idle == coldIdle { // the real time is unknown
-			f.ResetColdIdle()
-		}
-		now := tx.ks.usage.clock.Load()
-		tx.putRaw(f.Find(sp, s.slot, tx.ks.hash(s.key), s.key), s.item, front.WithFrequency(now-s.idle, s.uses))
+		l := f.Find(sp, s.slot, tx.ks.hash(s.key), s.key)
+		tx.putRaw(l, s.item, tx.ks.importRecencyLocked(&l, s.recency))
 	case recordDeletedKey:
 		tx.removeRaw(f.Find(sp, s.slot, tx.ks.hash(s.key), s.key))
 		tx.ks.resetImportsIfEmptyLocked() // the key may have been the last progress note

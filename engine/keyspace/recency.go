@@ -124,6 +124,10 @@ func (ks *Keyspace) coldUse(l *front.Loc) uint32 {
 // minHistoryKeys is added to the number of keys that a history is sized for. It covers rounding, and growth until the next checkpoint.
 const minHistoryKeys = 8192
 
+// importGrowth is the factor by which the table of ages anticipates the keys of an import. Each doubling of a full table leaves
+// surplus cells in it, which would displace the ages of later keys.
+const importGrowth = 4
+
 // SetHistoryLimit lets the keyspace use up to maxBytes of the Go heap to remember the recency of keys that leave the
 // front, with their access counters, for a Hand. It returns the memory in use for that. A limit of 0 disables the history.
 func (ks *Keyspace) SetHistoryLimit(maxBytes int64) (used int64) {
@@ -147,7 +151,11 @@ func (ks *Keyspace) SetAgesLimit(maxBytes int64) (used int64) {
 	defer ks.mu.Unlock()
 	ks.usage.hasAges.Store(maxBytes > 0)
 	keys := ks.Stored() + minHistoryKeys
-	ks.front.SetAgesSize(min(maxBytes, keys*front.AgeBytesPerKey), keys)
+	room := keys
+	if ks.Ownership().Any(Importing) {
+		room *= importGrowth
+	}
+	ks.front.SetAgesSize(min(maxBytes, room*front.AgeBytesPerKey), keys)
 	return ks.front.AgesBytes()
 }
 

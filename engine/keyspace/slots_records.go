@@ -29,7 +29,7 @@ import (
 //	kind      1 byte
 //	database  1 byte
 //	then, depending on the kind:
-//	  key                 key, idle time in seconds, access counter (1 byte), store record
+//	  key                 key, age<<32 | idle time, access counter (1 byte), store record; see slots_recency.go
 //	  deleted key         key
 //	  node                slot, hash, contents
 //	  deleted node        slot, hash
@@ -50,20 +50,16 @@ const (
 	recordTokenShift
 )
 
-// coldIdle is the idle time in seconds that is exported for a cold key.
-const coldIdle = 30 * 24 * 3600
-
 // slotRecord is one record of a slot export. Its byte slices alias the source buffers.
 type slotRecord struct {
-	kind   byte
-	db     int
-	slot   uint16
-	key    []byte
-	idle   uint32
-	uses   uint8
-	item   front.Item
-	hash   uint64 // of a node
-	number uint64 // of a collection
+	kind    byte
+	db      int
+	slot    uint16
+	key     []byte
+	recency movedRecency
+	item    front.Item
+	hash    uint64 // of a node
+	number  uint64 // of a collection
 
 	library    *Library
 	index      IndexDefinition
@@ -77,7 +73,7 @@ func (s *slotRecord) append(b []byte) []byte {
 	switch s.kind {
 	case recordKey:
 		b = appendBytes(b, s.key)
-		b = append(binary.AppendUvarint(b, uint64(s.idle)), s.uses)
+		b = append(binary.AppendUvarint(b, uint64(s.recency.age)<<32|uint64(s.recency.idle)), s.recency.uses)
 		b = binary.AppendUvarint(b, uint64(recordLen(s.item)))
 		return appendRecord(b, s.item)
 	case recordDeletedKey:
@@ -167,7 +163,9 @@ func (r *recordReader) next() (s slotRecord, err error) {
 	s.kind, s.db = r.byte(), int(r.byte())
 	switch s.kind {
 	case recordKey:
-		s.key, s.idle, s.uses = r.bytes(), uint32(r.number()), r.byte()
+		s.key = r.bytes()
+		n := r.number()
+		s.recency = movedRecency{idle: uint32(n), age: uint32(n >> 32), uses: r.byte()}
 		if s.item, err = decodeRecord(r.bytes()); err == nil {
 			err = checkItem(s.item)
 		}

@@ -1,0 +1,91 @@
+package keyspace
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/larder-db/larder/engine/front"
+)
+
+// copyAllSlots imports all slots of source, as a migration does.
+func (h *testKeyspace) copyAllSlots(source *testKeyspace, afterPart func()) {
+	h.t.Helper()
+	must := func(err error) {
+		h.t.Helper()
+		if err != nil {
+			h.t.Fatal(err)
+		}
+	}
+	all, target := []SlotRange{{0, SlotCount - 1}}, &testSpace{h.Keyspace}
+	must(target.step(Freeze, 1, 1, all...))
+	must(target.step(Disown, 1, 1, all...))
+	must(target.step(BeginImport, 2, 1, all...))
+	x := source.ExportSlots(all)
+	defer x.Close()
+	head := ImportHead{Migration: 2, Attempt: 1, Seed: source.Seed()}
+	for more := true; more; {
+		parts, hasMore, err := x.Next(16 << 10)
+		must(err)
+		for _, part := range parts {
+			head.Entry++
+			h.write(func(tx *Tx) { _, err = tx.Import(head, part) })
+			must(err)
+			afterPart()
+		}
+		more = hasMore
+	}
+	must(target.step(Seal, 2, 1, all...))
+	must(target.step(Own, 2, 1, all...))
+}
+
+func TestMovedKeysKeepTheEvictionOrder(t *testing.T) {
+	const n = 3000 // the first half is idle
+	for _, c := range []struct{ lfu, targetDrops bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+			source, target := open(t, vfs.NewMem()), open(t, vfs.NewMem())
+			defer source.close()
+			defer target.close()
+			rule := EvictionRule{LeastRecent, false, 5}
+			for _, h := range []*testKeyspace{source, target} {
+				h.SetRecencyClock(10)
+				if c.lfu {
+					rule.Prefer = LeastFrequent
+					h.CountUses(true, front.LFU{})
+					h.SetHistoryLimit(1 << 20)
+				} else {
+					h.SetAgesLimit(1 << 20)
+				}
+			}
+			source.storeRange(0, n/2)
+			source.SetRecencyClock(20)
+			source.storeRange(n/2, n)
+			target.copyAllSlots(source, func() {
+				if c.targetDrops {
+					target.checkpoint()
+					target.evictAll()
+				}
+			})
+			target.checkpoint()
+			chosen, active := target.sweep(rule, 0.2), 0
+			for _, i := range chosen {
+				if i >= n/2 {
+					active++
+				}
+			}
+			if len(chosen) < n/10 || active > len(chosen)/50 { // the table of ages confuses a few keys
+				t.Errorf("%d keys were chosen, %d of them active; want a fifth of %d, and no active one", len(chosen), active, n)
+			}
+		})
+	}
+}
+
+// Releases before 0.13.0 truncate the field that has the age to 32 bits.
+func TestAgeLeavesTheIdleTimeReadable(t *testing.T) {
+	s := slotRecord{kind: recordKey, key: []byte("k"), recency: movedRecency{idle: coldIdle, uses: 7, age: firstAge + 59}}
+	r := recordReader{s.append(nil)[2:], true}
+	if _, idle, uses := r.bytes(), uint32(r.number()), r.byte(); idle != coldIdle || uses != 7 {
+		t.Errorf("an earlier release reads the idle time %d and the counter %d, want %d and 7", idle, uses, coldIdle)
+	}
+}

@@ -154,6 +154,7 @@ type Keyspace struct {
 	storedKeys         atomic.Int64
 	stored             atomic.Pointer[StoredData]
 	watched            watchedSizes
+	slotAverages       slotAverages
 	unconfirmed        popindex.Index
 	drainStarts        [Databases]atomic.Pointer[loggedDrainStart]
 	dequeuedAt         [Databases]atomic.Int64

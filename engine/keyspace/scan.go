@@ -45,6 +45,8 @@ type scannedEntry struct {
 	absent bool
 	isHead bool   // the value is in the store
 	use    uint32 // recency word; 0 for a cold key
+	// the length of the value, even if entry lacks it
+	valueBytes uint32
 }
 
 // Scan visits the keys of db in position order, starting at cursor (0 for the start). It stops at the first group
@@ -281,12 +283,13 @@ func (c *copyBuffer) clone(b []byte) []byte {
 // scannedOf returns a copy of a front entry, with its value if values is set.
 func scannedOf(r front.Record, values bool, copies *copyBuffer) scannedEntry {
 	s := scannedEntry{
-		position: store.Position{Namespace: r.Space, Slot: r.Slot, Hash: r.Hash},
-		key:      copies.clone(r.Key),
-		entry:    Entry{Kind: r.Kind, Enc: r.Enc, Expire: r.Expire},
-		absent:   r.Tombstone,
-		isHead:   r.ColdSize > 0,
-		use:      r.Use,
+		position:   store.Position{Namespace: r.Space, Slot: r.Slot, Hash: r.Hash},
+		key:        copies.clone(r.Key),
+		entry:      Entry{Kind: r.Kind, Enc: r.Enc, Expire: r.Expire},
+		absent:     r.Tombstone,
+		isHead:     r.ColdSize > 0,
+		use:        r.Use,
+		valueBytes: max(uint32(len(r.Value)), r.ColdSize),
 	}
 	if values {
 		s.entry.Value = copies.clone(r.Value)
@@ -435,6 +438,7 @@ func (m *merger) copyStored(values bool) (s scannedEntry, err error) {
 		return s, err
 	}
 	s = scannedEntry{position: m.it.Position(), key: m.copies.clone(m.it.Key()), entry: Entry{Kind: it.Kind, Enc: it.Enc, Expire: it.Expire}}
+	s.valueBytes = uint32(len(it.Value) + head.Size - len(record))
 	if values {
 		s.entry.Value = m.copies.clone(it.Value)
 	}

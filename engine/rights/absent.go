@@ -14,7 +14,7 @@ var absentCommands = strings.Fields(`
 	arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring arscan arseek arset
 	vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim
 	backup bf.load client|capa clusterscan sflush trimslots xidmprecord
-	cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|slot-stats cluster|syncslots`)
+	cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|syncslots`)
 
 // absentPrefixes begin the names of all commands of the search and time series modules, of which Larder has only some.
 var absentPrefixes = []string{"ft.", "_ft.", "search.", "ts.", "timeseries."}

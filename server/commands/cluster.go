@@ -59,6 +59,7 @@ var clusterRows = []session.Row{
 			clusterRow("SETSLOT", -4, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
 			clusterRow("SHARDS", 2, command.Stale|command.Tells, "7.0.0", "Lists the shards with their hash slots and nodes.", clusterShards, tipNondeterministic),
 			clusterRow("SLAVES", 3, clusterAdmin|command.Tells, "3.0.0", "Is an older name for REPLICAS.", clusterReplicas, tipNondeterministic),
+			clusterRow("SLOT-STATS", -4, command.Loading|command.Stale|command.Tells, "8.2.0", "Returns the number of keys, and optionally the size and the load, of the hash slots that this node serves.", clusterSlotStats, tipNondeterministic, "request_policy:all_shards"),
 			clusterRow("SLOTS", 2, command.Stale|command.Tells, "3.0.0", "Lists the hash slot ranges and the nodes that serve them.", clusterSlots, tipNondeterministic),
 		},
 	},
@@ -114,6 +115,8 @@ func clusterHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
 		"    Lists the replicas of a master.",
 		"SHARDS",
 		"    Lists the shards with their hash slots and nodes.",
+		"SLOT-STATS (SLOTSRANGE <first> <last> | ORDERBY <metric> [LIMIT <count>] [ASC|DESC])",
+		"    Returns statistics for the hash slots that this node serves.",
 		"SLOTS",
 		"    Lists the hash slot ranges: first slot, last slot, master, replicas.")
 }

@@ -131,6 +131,7 @@ func (p *Process) resetStats(h *session.Host) {
 		sh.Engine.Keys().ExpiredFieldCount(true)
 	}
 	h.Node.ResetEvictions()
+	h.Node.Internal().SlotCounters().Reset(func(uint16) bool { return true })
 	h.Node.Each(func(sh *node.Shard) { sh.Engine.Keys().ResetColdReads() })
 	p.Accepted.Store(0)
 	p.Refused.Store(0)

@@ -61,6 +61,7 @@ var usages = map[string]usage{
 	"cluster|setslot":               {syntax: "slot subcommand{IMPORTING node-id|MIGRATING node-id|NODE node-id|STABLE}"},
 	"cluster|shards":                {complexity: "O(N)"},
 	"cluster|slaves":                {syntax: "node-id"},
+	"cluster|slot-stats":            {syntax: "filter{SLOTSRANGE slotsrange(start-slot:integer end-slot:integer)|ORDERBY orderby(metric [LIMIT limit:integer] [order{ASC|DESC}])}", complexity: "O(N)"},
 	"cluster|slots":                 {complexity: "O(N)"},
 	"command":                       {complexity: "O(N)"},
 	"command|docs":                  {syntax: "[command-name...]", complexity: "O(N)"},

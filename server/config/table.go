@@ -3,6 +3,8 @@ package config
 import (
 	"math"
 	"time"
+
+	"github.com/larder-db/larder/internal/slotstats"
 )
 
 const (
@@ -350,6 +352,8 @@ var runTable = []Directive{
 		setting: bindField(number[int]{1, 100, 1}, func(v *Values) *int { return &v.HotkeysSamplingPercentage })},
 	{Name: "hotkeys-window-seconds", Flags: Mutable, Default: "1", About: "Seconds over which accesses are counted before the hot keys are reported.",
 		setting: bindField(number[time.Duration]{1, 300, time.Second}, func(v *Values) *time.Duration { return &v.HotkeysWindow })},
+	{Name: "cluster-slot-stats-enabled", Flags: Mutable, Default: "no", About: "Metrics that CLUSTER SLOT-STATS reports beside the number of keys: no, yes, or any of cpu, net and mem.",
+		setting: bindField(slotMetrics{}, func(v *Values) *slotstats.Metrics { return &v.SlotStats })},
 	{Name: "latency-monitor-threshold", Flags: Mutable, Default: "0", About: "Milliseconds from which the latency monitor records an event; 0 disables it.",
 		setting: bindField(number[int64]{0, math.MaxInt64, 1}, func(v *Values) *int64 { return &v.LatencyMonitorThreshold })},
 	{Name: "tracking-table-max-keys", Flags: Mutable, Default: "1000000", About: "Maximum number of keys tracked for client-side caching. Above it, some keys are invalidated early. 0 means no limit.",

@@ -227,7 +227,6 @@ var clusterRows = []inertRow{
 	{"cluster-replica-no-failover", "no", Mutable, bools, []string{"cluster-slave-no-failover"}},
 	{"cluster-replica-validity-factor", "10", Mutable, count, []string{"cluster-slave-validity-factor"}},
 	{"cluster-require-full-coverage", "yes", Mutable, bools, nil},
-	{"cluster-slot-stats-enabled", "no", Mutable, text(textList{checkSlotStats}), nil},
 	{"cluster-announce-client-port", "0", Mutable, upTo(65535), nil},
 	{"cluster-announce-client-tls-port", "0", Mutable, upTo(65535), nil},
 	{"cluster-compatibility-sample-ratio", "0", Mutable, upTo(100), nil},
@@ -308,16 +307,6 @@ func checkFileName(s string) error {
 func checkErrorRate(s string) error {
 	if rate, err := strconv.ParseFloat(s, 64); err != nil || !(rate > 0 && rate < 1) {
 		return errors.New("argument must be a number between 0 and 1")
-	}
-	return nil
-}
-
-func checkSlotStats(args []string) error {
-	kinds := words("no", "yes", "cpu", "net", "mem")
-	for _, arg := range args {
-		if _, err := kinds.parse("", input{args: []string{arg}}); err != nil {
-			return err
-		}
 	}
 	return nil
 }

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"strings"
 	"time"
+
+	"github.com/larder-db/larder/internal/slotstats"
 )
 
 // Values is a snapshot of the whole configuration. It is immutable once published.
@@ -117,6 +119,7 @@ type Values struct {
 	HotkeysTopK               int // 0: off
 	HotkeysSamplingPercentage int
 	HotkeysWindow             time.Duration
+	SlotStats                 slotstats.Metrics
 	LatencyMonitorThreshold   int64 // milliseconds; 0: off
 	LatencyTracking           bool
 	LatencyPercentiles        []string // numbers from 0 to 100

@@ -16,6 +16,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/search/budget"
+	"github.com/larder-db/larder/internal/slotstats"
 	"github.com/larder-db/larder/internal/tick"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
@@ -55,7 +56,8 @@ type Node struct {
 	Routing     atomic.Pointer[Routing]
 	Opening     lock.Mutex[openingLock] // held while a shard opens or closes
 
-	ledgers ledger.Node
+	ledgers      ledger.Node
+	slotCounters slotstats.Counters
 
 	Member       *Member
 	Certificates certs.Settings

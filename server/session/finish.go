@@ -177,6 +177,9 @@ func (s *session) record(c *call, o *outcome, replyBytes int) {
 		}
 		s.host.Node.Delayed(event, o.took)
 	}
+	if l.timing.config.SlotStats != 0 {
+		l.countSlot(e, o, replyBytes)
+	}
 	if e.Own == nil {
 		if counts := l.hotKeys.Wants(); counts != 0 {
 			l.countKeys(counts, c.db, e, o.arguments(), o.took, replyBytes)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/internal/slotstats"
 	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/hotkeys"
@@ -102,6 +103,9 @@ type loopCounts struct {
 	metrics  loopMetrics
 	timing   loopTiming
 	hotKeys  hotkeys.Counter
+
+	slotSampler    slotstats.Sampler
+	countedRouting *node.Routing // see forgetDepartedSlots
 
 	queuedMemory   tables.Meter            // of the sessions' open transactions
 	queuedPrograms map[*script.Program]int // the number of those transactions that call each script
@@ -241,6 +245,7 @@ func (l *Loop) tick() {
 		l.host.Tracking.checkLeaders()
 		l.host.Tracking.startSweepIfDue()
 		l.maintainSpool()
+		l.forgetDepartedSlots()
 	}
 	for _, ls := range l.shards {
 		if ls != nil {
@@ -262,6 +267,7 @@ func (l *Loop) tick() {
 	l.sampleRates()
 	l.reportActivity()
 	l.hotKeys.Turn()
+	l.flushSlotSamples()
 	l.checkUnread(l.transport.Now())
 	v := l.host.Config.Load()
 	timeout := v.Timeout

@@ -65,6 +65,9 @@ func (ls *loopShard) countRequest(r *request) {
 		if ls.requests++; r.onFollower {
 			ls.followerReads++
 		}
+		if ls.loop.slotSampler.Due() {
+			ls.loop.sampleSlot(r)
+		}
 	}
 }
 

@@ -7,6 +7,7 @@
 //	ceiling.go    the limits of the followers' nodes
 //	shares.go     the parts that shards have of the limit of a database
 //	sizes.go      the node's report for the placement of replicas
+//	slots.go      the load and the size of each slot
 //	feeds.go      the part of those limits that change feeds get
 //	victims.go    the choice of keys
 package eviction
@@ -23,6 +24,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/slotstats"
 	"github.com/larder-db/larder/internal/tick"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/limits/dbconfig"
@@ -89,6 +91,7 @@ type Evictor struct {
 	overLimit       overLimitTimer
 	sizeRequests    chan sizeRequest // for MeasureShards
 	remoteSizes     atomic.Pointer[remoteSizes]
+	slotLoads       slotstats.Meter
 }
 
 // New returns an Evictor. SetPolicy must be called before a shard opens.
@@ -119,6 +122,7 @@ type Shard struct {
 	disk                 diskEviction
 	evictable            evictableData
 	requests             requestRate
+	slots                slotSurvey
 
 	freeingWait    governor.FreeingWait // only EvictForMemory uses it
 	freeingStalled atomic.Bool          // its last result

@@ -101,19 +101,31 @@ func (x *split) newCall(share *gather.Part) *forwardedCall {
 	}
 	c := s.loop.newForwardedCall()
 	c.call, c.part, c.generation = whole.call, p, whole.generation
-	c.Write, c.MessageID, c.RefusedSince = whole.Write, whole.MessageID, whole.RefusedSince
-	if !p.Covers || !c.Write { // otherwise only the leader knows whether the slots have stayed in place
-		c.Effect, c.Publishes, c.WritesKeys = whole.Effect, whole.Publishes, whole.WritesKeys
+	c.exec, c.RefusedSince = nil, whole.RefusedSince
+	x.encode(c, p)
+	if p.Covers && c.Write { // only the leader knows whether the slots have stayed in place
+		c.Effect = dispatch.Opaque
 	}
-	if c.exec = nil; x.Transaction {
-		c.Request, c.parts, c.scripts.byHash = appendCommand(c.Request, [][]byte{[]byte("MULTI")}), p.Indexes, whole.scripts.byHash
-		p.Commands = append(p.Commands, [][]byte{[]byte(execName)})
+	if c.Publishes {
+		c.MessageID = whole.MessageID
 	}
-	for _, args := range p.Commands {
-		c.Request = appendCommand(c.Request, args)
-	}
-	p.Commands = nil
+	p.Commands, p.ReadOnly = nil, !c.Write
 	return c
+}
+
+// encode makes the commands of a part the request of its call.
+func (x *split) encode(c *forwardedCall, p *part) {
+	table := c.session.host.Table
+	if !x.Transaction {
+		c.setCommand(table.findWithSub(p.Commands[0]), p.Commands[0])
+		return
+	}
+	transaction := c.beginTransaction()
+	for _, args := range p.Commands {
+		transaction.add(table.findWithSub(args), args)
+	}
+	transaction.end()
+	c.parts, c.scripts.byHash = p.Indexes, x.call.scripts.byHash
 }
 
 // resend dispatches the call of a part for a shard under another routing.

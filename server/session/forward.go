@@ -92,9 +92,7 @@ func (s *session) forward(r *request, rt *node.Routing, u *upstream) step {
 // newForwardedCommand encodes a command for the leader.
 func (s *session) newForwardedCommand(e *Entry, args [][]byte) *forwardedCall {
 	c := s.loop.newForwardedCall()
-	c.Write, c.Watch, c.Effect = hasSideEffects(e), e.Row.Name == watchName, effectOf(e, args)
-	c.Publishes = c.Effect == dispatch.Message
-	c.Request = appendCommand(c.Request, s.host.Table.withOriginalName(e, args))
+	c.setCommand(e, s.host.Table.withOriginalName(e, args))
 	c.scripts.record(s, e, args)
 	return c
 }
@@ -124,28 +122,22 @@ func (s *session) forwardExec(r *request, rt *node.Routing, u *upstream) step {
 // other replies have arrived. SELECT and HELLO run on both nodes, since they affect the commands after them.
 func (s *session) newForwardedExec(x *execution) *forwardedCall {
 	c := s.loop.newForwardedCall()
-	c.Request, c.Effect = append(c.Request, encodedMulti...), dispatch.Read
+	transaction := c.beginTransaction()
 	c.parts = make([]int, 0, len(x.steps))
 	sharded := s.host.Node.Routing.Load().Sharded()
 	for i := range x.steps {
 		step := &x.steps[i]
-		c.Write = c.Write || hasSideEffects(step.entry)
-		c.WritesKeys = c.WritesKeys || step.isData && step.entry.Row.Flags&command.Write != 0
+		c.Write = c.Write || hasSideEffects(step.entry) // also if the step runs locally
 		moves := step.entry.Row.Has(command.SelectsDatabase) || step.entry.Row.Name == "HELLO" && len(step.args) == 2
 		step.forwarded = !step.isData && step.entry.AtLeader() && !(sharded && step.entry.Own.Anywhere)
 		if !step.isData && !step.forwarded && !moves {
 			continue
 		}
-		c.Request = appendCommand(c.Request, s.host.Table.withOriginalName(step.entry, step.args))
-		c.Effect = effectWith(c.Effect, step.entry, step.args)
-		c.Publishes = c.Publishes || !step.isData && step.entry.Own.Publishes
+		transaction.add(step.entry, s.host.Table.withOriginalName(step.entry, step.args))
 		c.scripts.record(s, step.entry, step.args)
 		c.parts = append(c.parts, i)
 	}
-	if c.Effect == dispatch.Logged && c.Publishes && !x.queued.hasData {
-		c.Effect = dispatch.Message
-	}
-	c.Request = append(c.Request, encodedExec...)
+	transaction.end()
 	return c
 }
 
@@ -161,8 +153,6 @@ func (s *session) describeWatchedMessages(c *forwardedCall) {
 		c.WritesKeys = n.Standby() == nil
 	}
 }
-
-const encodedMulti, encodedExec = "*1\r\n$5\r\nMULTI\r\n", "*1\r\n$4\r\nEXEC\r\n"
 
 // sendCall forwards an unfinished call, whose request is in c. If u is nil, the call is dispatched under rt.
 func (s *session) sendCall(issued *call, c *forwardedCall, rt *node.Routing, u *upstream) {
@@ -180,11 +170,6 @@ func (s *session) sendCall(issued *call, c *forwardedCall, rt *node.Routing, u *
 		c.generation = s.generation
 		u.submit(c)
 	}
-}
-
-// hasSideEffects reports whether a command may write, publish or advance a cursor, so that it must not be repeated.
-func hasSideEffects(e *Entry) bool {
-	return e.Row.Flags&(command.Write|command.MayReplicate) != 0 || e.Own != nil && e.Own.NoResend
 }
 
 // pollUpstreams makes each forwarding session check whether the leader has changed.

@@ -146,7 +146,7 @@ func (c *refusedCall) encode() *forwardedCall {
 		return c.session.newForwardedExec(c.exec)
 	}
 	args := command.Unlogged(c.args)
-	forwarded := c.session.newForwardedCommand(c.session.host.Table.FindOld(args[0]), args)
+	forwarded := c.session.newForwardedCommand(c.session.host.Table.findWithSub(args), args)
 	forwarded.Write = hasSideEffects(c.entry)
 	return forwarded
 }

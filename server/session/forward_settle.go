@@ -3,7 +3,6 @@ package session
 import (
 	"bytes"
 
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
@@ -12,30 +11,6 @@ import (
 )
 
 // An upstream's link is a stream of a ledger, with which package dispatch settles the calls whose replies are lost.
-
-// effectOf returns the effect of a single command.
-func effectOf(e *Entry, args [][]byte) dispatch.Effect {
-	switch {
-	case e.Own != nil && e.Own.Publishes:
-		return dispatch.Message
-	case e.Own != nil:
-		return dispatch.Opaque
-	case ledger.IsRepeatable(e.Row, args):
-		return dispatch.Read
-	}
-	return dispatch.Logged
-}
-
-// effectWith returns the effect of a transaction after a command has been added to it.
-func effectWith(x dispatch.Effect, e *Entry, args [][]byte) dispatch.Effect {
-	switch other := effectOf(e, args); {
-	case x == dispatch.Opaque, other == dispatch.Opaque && !e.Row.Has(command.SelectsDatabase):
-		return dispatch.Opaque
-	case x == dispatch.Read && other == dispatch.Read:
-		return dispatch.Read
-	}
-	return dispatch.Logged
-}
 
 // tracedStream implements dispatch.Ledger.
 type tracedStream struct {

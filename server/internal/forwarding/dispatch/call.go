@@ -28,7 +28,7 @@ type Call struct {
 	Sharded       bool // its shard was chosen among several
 	CoversSlots   bool // it is a part for all slots of a shard, which the leader checks again after it has run
 
-	// The stream maintains the remaining fields. A part of a call inherits MessageID and RefusedSince.
+	// The stream maintains the remaining fields. A part of a call inherits RefusedSince, and MessageID if it publishes.
 
 	Status       Status
 	Finding      Finding

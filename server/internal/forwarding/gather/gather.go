@@ -79,6 +79,8 @@ type Part struct {
 	// The caller sets the remaining fields.
 	Reply resp.Reply   // owned by the part; empty if it has not run
 	Slots *index.Slots // those that it has covered
+	// ReadOnly is set if the part has no side effects, although other parts may have some.
+	ReadOnly bool
 	// Duplicates has the number of keys in each slot that the shard still lists, although another part covers it.
 	Duplicates map[uint16]int64
 }
@@ -149,7 +151,9 @@ type answer struct {
 
 func (a answer) failed() bool { return HasPrefix(a.Reply, "-") }
 
-func (a answer) mayHaveApplied() bool { return !a.failed() || HasPrefix(a.Reply, "-"+Indeterminate) }
+func (a answer) mayHaveApplied() bool {
+	return !a.part.ReadOnly && (!a.failed() || HasPrefix(a.Reply, "-"+Indeterminate))
+}
 
 // answers yields the replies that count.
 func (x *Split) answers(yield func(answer) bool) {

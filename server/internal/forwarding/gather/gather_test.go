@@ -50,6 +50,22 @@ func TestMerge(t *testing.T) {
 	}
 }
 
+func TestReadOnlyPartLeavesTheOutcomeKnown(t *testing.T) {
+	for _, c := range []struct{ read, write, want string }{
+		{"*1\r\n$-1\r\n", "-OOM\r\n", "-OOM\r\n"},
+		{"-CLUSTERDOWN\r\n", "*1\r\n:1\r\n", "-" + Indeterminate + "\r\n"},
+	} {
+		x := Split{Transaction: true, Writes: true, Parts: []*Part{
+			{Reply: resp.Reply{Bytes: []byte(c.read)}, ReadOnly: true},
+			{Reply: resp.Reply{Bytes: []byte(c.write)}},
+		}}
+		var w resp.Writer
+		if x.Merge(&w); string(w.Buf) != c.want {
+			t.Errorf("%q and %q: got %q, want %q", c.read, c.write, w.Buf, c.want)
+		}
+	}
+}
+
 func TestRandomKeyWeighsTheShards(t *testing.T) {
 	for range 100 {
 		if got := merged("randomkey", ":1", "$1,a", ":1000000000000000", "$1,b", ":1", "$1,c"); got != "$1,b" {

@@ -44,7 +44,7 @@ func violationsOf(ops []*Op, events ...Event) string {
 		h.AddEvent(e)
 	}
 	for at := -time.Second; at < 2*time.Minute; at += pollInterval {
-		h.addSample(sample{start: at, end: at, shards: 1, leads: true, term: 1})
+		h.addSample(sample{start: at, end: at, replicas: map[shardID]replicaSample{1: {leads: true, term: 1}}})
 	}
 	return strings.Join(h.Check().Violations, "\n")
 }

@@ -58,7 +58,7 @@ func (f *fake) cacheLocked(args []string) (reply nodes.Reply, handled bool) {
 	}
 	switch args[0] {
 	case "INFO":
-		return bulkReply("# Larder\r\nraft_state:leader\r\nraft_term:1\r\nshards:1\r\n"), true
+		return bulkReply("# Larder\r\nshard1:state=leader,term=1,applied_index=1,checkpoint_index=0\r\n"), true
 	case "SET", "DEL":
 		if b, present := x.leases[key]; present && b != abandonedLease && !f.triggerFlawLocked("fills outdated values", 1) {
 			delete(x.leases, key)

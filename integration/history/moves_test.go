@@ -194,7 +194,7 @@ func TestHistoryWithMoves(t *testing.T) {
 	long.Test(t, "moves slots or replicas of a cluster under load for many seconds")
 	t.Parallel()
 	c := startShardedCluster(t, nodes.Options{Seed: 1, DiskSize: diskSize, Damage: true})
-	runAndCheck(t, &Run{Cluster: c, SeveralShards: true, Seed: envUint(t, "LARDER_HISTORY_SEED", 1), Duration: shortRun, Faults: faultsWithMoves(c), Clients: 8}, historyDir("moves"))
+	runAndCheck(t, &Run{Cluster: c, Layout: ClusterMode, Seed: envUint(t, "LARDER_HISTORY_SEED", 1), Duration: shortRun, Faults: faultsWithMoves(c), Clients: 8}, historyDir("moves"))
 }
 
 // TestEveryMove runs each kind of move once on a healthy cluster, which must accept all of them.
@@ -209,7 +209,7 @@ func TestEveryMove(t *testing.T) {
 			Nodes: []int{i % 4, (i + 1) % 4, (i + 2) % 4, (i + 3) % 4}, Seed: uint64(i)})
 	}
 	length := steps[len(steps)-1].At + 2*time.Second
-	h := runAndCheck(t, &Run{Cluster: c, SeveralShards: true, Seed: 1, Duration: length, Faults: faults, Steps: steps, Clients: 8}, historyDir(t.Name()))
+	h := runAndCheck(t, &Run{Cluster: c, Layout: ClusterMode, Seed: 1, Duration: length, Faults: faults, Steps: steps, Clients: 8}, historyDir(t.Name()))
 	for _, e := range h.Events() {
 		if strings.Contains(e.Description, ":") {
 			t.Errorf("refused: %s", e.Description)
@@ -224,7 +224,7 @@ func TestMovesCauseOnlyRedirects(t *testing.T) {
 	c := startShardedCluster(t, nodes.Options{Seed: 1})
 	for round := range uint64(3) {
 		before := countLostLeaders(t, c)
-		h := runAndCheck(t, &Run{Cluster: c, SeveralShards: true, Seed: round + 1, Duration: shortRun / 2, Faults: moveFaults(), Clients: 8,
+		h := runAndCheck(t, &Run{Cluster: c, Layout: ClusterMode, Seed: round + 1, Duration: shortRun / 2, Faults: moveFaults(), Clients: 8,
 			Prefix: fmt.Sprintf("r%d-", round)}, historyDir(t.Name()))
 		completed := map[string]int{}
 		for _, e := range h.Events() {

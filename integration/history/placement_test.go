@@ -19,7 +19,7 @@ func placementFaults() []Fault {
 		return runClusterCommand(c, s, "move-database", "0", "--to", to, "--force")
 	}
 	spread := func(c *nodes.Cluster, s Step) error {
-		return runClusterCommand(c, s, "spread-database", "0", "--shards", strconv.Itoa(2+s.newRand().IntN(2)), "--force")
+		return runClusterCommand(c, s, "spread-database", "0", "--shards", strconv.Itoa(2+s.newRand().IntN(2)), "--split-transactions", "--force")
 	}
 	return []Fault{BackgroundFault("move-database", 30, move), BackgroundFault("spread-database", 30, spread)}
 }
@@ -38,7 +38,7 @@ func TestHistoryWithPlacements(t *testing.T) {
 		s.At += head
 		steps = append(steps, s)
 	}
-	h := runAndCheck(t, &Run{Cluster: c, SeveralShards: true, Seed: seed, Duration: head + shortRun, Faults: faults, Steps: steps, Clients: 8}, historyDir("placements"))
+	h := runAndCheck(t, &Run{Cluster: c, Layout: SpreadDatabase, Seed: seed, Duration: head + shortRun, Faults: faults, Steps: steps, Clients: 8}, historyDir("placements"))
 	for _, o := range h.Ops() {
 		if strings.HasPrefix(o.Error, "MOVED") {
 			t.Fatalf("a plain client was redirected: %s", truncate(o.String()))
@@ -53,7 +53,7 @@ func TestPlacementsCauseNoErrors(t *testing.T) {
 	c := startCluster(t, nodes.Options{Count: 4, Replicas: 3, Seed: 1})
 	must(t, c.AwaitSettled())
 	tour := BackgroundFault("tour", 1, func(c *nodes.Cluster, s Step) error {
-		for _, line := range []string{"move-database 0 --to new", "spread-database 0 --shards 3", "move-database 0 --to 1"} {
+		for _, line := range []string{"move-database 0 --to new", "spread-database 0 --shards 3 --split-transactions", "move-database 0 --to 1"} {
 			words := strings.Fields(line)
 			if err := errors.Join(runClusterCommand(c, s, words[0], words[1:]...), c.AwaitSettled()); err != nil {
 				return err
@@ -63,7 +63,7 @@ func TestPlacementsCauseNoErrors(t *testing.T) {
 	})
 	steps := []Step{{At: time.Second, Duration: time.Second, Fault: tour.Name, Nodes: []int{0, 1, 2, 3}}}
 	before := countLostLeaders(t, c)
-	h := runAndCheck(t, &Run{Cluster: c, SeveralShards: true, Seed: 1, Duration: 2 * time.Second, Faults: []Fault{tour}, Steps: steps, Clients: 8}, historyDir(t.Name()))
+	h := runAndCheck(t, &Run{Cluster: c, Layout: SpreadDatabase, Seed: 1, Duration: 2 * time.Second, Faults: []Fault{tour}, Steps: steps, Clients: 8}, historyDir(t.Name()))
 	if e := h.Events()[0]; e.Description != tour.Name {
 		t.Errorf("refused: %s", e.Description)
 	}

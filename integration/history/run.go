@@ -27,8 +27,7 @@ type Run struct {
 	Prefix   string // of key names
 	Log      func(format string, args ...any)
 	OnStart  func(*History) // if not nil, receives the history before the clients start
-	// SeveralShards must be set if the cluster has or may get more than one shard.
-	SeveralShards bool
+	Layout   Layout
 	// DeepPipelines sets SharedConnections.Deep.
 	DeepPipelines bool
 
@@ -81,7 +80,7 @@ func (r *Run) Execute() (*History, *Verdict, error) {
 	h := New()
 	w.History = h
 	shared := &SharedConnections{System: w.System, History: h, Seed: r.Seed, Prefix: r.Prefix + "shared:", Timeout: sharedTimeout,
-		Interval: burstInterval, OneShard: !r.SeveralShards, MixedReleases: r.Cluster.HasOldNodes(), Deep: r.DeepPipelines}
+		Interval: burstInterval, Layout: r.Layout, OldNodes: r.Cluster.OldNodes(), Deep: r.DeepPipelines}
 	r.shared = shared
 	if setupErr == nil {
 		setupErr = shared.Setup(recoveryTimeout)

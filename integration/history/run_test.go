@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -269,24 +268,23 @@ func TestLongHistory(t *testing.T) {
 		t.Run(setting[0], func(t *testing.T) {
 			c := startCluster(t, nodes.Options{Count: 3, DiskSize: 4 * diskSize, Seed: seed, Damage: true,
 				Directives: []string{"--follower-leases", setting[1]}})
-			runRounds(t, c, AvailableFaults(c), seed, length/4)
+			runRounds(t, c, OneShard, AvailableFaults(c), seed, length/4)
 		})
 	}
 	t.Run("moves", func(t *testing.T) {
 		c := startShardedCluster(t, nodes.Options{Seed: seed, DiskSize: 4 * diskSize, Damage: true})
-		runRounds(t, c, faultsWithMoves(c), seed, length/2)
+		runRounds(t, c, ClusterMode, faultsWithMoves(c), seed, length/2)
 	})
 }
 
 // runRounds runs consecutive histories on the cluster until one fails or the duration has passed.
-func runRounds(t *testing.T, c *nodes.Cluster, faults []Fault, seed uint64, duration time.Duration) {
+func runRounds(t *testing.T, c *nodes.Cluster, layout Layout, faults []Fault, seed uint64, duration time.Duration) {
 	t.Helper()
 	end := time.Now().Add(duration)
-	migrates := slices.ContainsFunc(faults, func(f Fault) bool { return f.Name == "migrate" })
 	for round := uint64(0); time.Now().Before(end) && !t.Failed(); round++ {
 		name := fmt.Sprintf("seed-%d", seed+round)
 		runAndCheck(t, &Run{Cluster: c, Seed: seed + round, Duration: min(time.Minute, time.Until(end)), Faults: faults, Clients: 10,
-			Prefix: name + "-", SeveralShards: migrates}, historyDir(filepath.Join(filepath.Base(t.Name()), name)))
+			Prefix: name + "-", Layout: layout}, historyDir(filepath.Join(filepath.Base(t.Name()), name)))
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // SharedConnections runs clients that use a connection as ioredis and Lettuce do: they send further requests while earlier ones
-// are unanswered. All keys have one hash tag, so the requests of all clients must fit into one order. See checkOrder.
+// are unanswered. The keys that they observe have one hash tag, so all requests must fit into one order. See checkOrder.
 //
 // Each node has a client that reads and writes, a subscriber, and a client that only reads. The reader exposes stale reads, because
 // no write holds it up while its node is cut off.
@@ -30,10 +30,9 @@ type SharedConnections struct {
 	Timeout time.Duration
 	// Interval is the time between a client's bursts of requests. All clients begin theirs together.
 	Interval time.Duration
-	// OneShard adds KEYS, SCAN and the subscribers. Their guarantees are weaker with several shards, and in cluster mode.
-	OneShard bool
-	// MixedReleases omits the rules that the last release breaks, or that need a finalized upgrade.
-	MixedReleases bool
+	Layout   Layout
+	// OldNodes is the number of the first nodes that run an earlier release. Their clients have fewer guarantees.
+	OldNodes int
 	// Deep makes the bursts longer, and adds more long reads.
 	Deep bool
 	// Excuses reports whether a fault explains an error that a correct server does not send otherwise. It may be nil.
@@ -50,6 +49,18 @@ type SharedConnections struct {
 		subscriptions []*subscription
 	}
 }
+
+// Layout is the way in which a cluster may distribute its keys during a run.
+type Layout int
+
+const (
+	// OneShard allows KEYS, SCAN and WAIT without a timeout.
+	OneShard Layout = iota
+	// SpreadDatabase means that the database may move, or be spread with --split-transactions.
+	SpreadDatabase
+	// ClusterMode means that clients follow redirects, and that each request has one slot.
+	ClusterMode
+)
 
 // PipelinedConn is a Conn on which one goroutine can send while another receives.
 type PipelinedConn interface {
@@ -132,9 +143,7 @@ func (s *SharedConnections) Run(stop <-chan struct{}) {
 		received := make(chan struct{}, 1)
 		clients.Go(func() { s.newClient(node, false).run(ctx, nil) })
 		clients.Go(func() { s.newClient(node, true).run(ctx, received) })
-		if s.OneShard {
-			clients.Go(func() { s.subscribe(ctx, node, received) })
-		}
+		clients.Go(func() { s.subscribe(ctx, node, received) })
 	}
 	<-stop
 	cancel()
@@ -332,7 +341,7 @@ func (c *sharedClient) noteError(r *request, text string) {
 		c.node = max(c.System.NodeIndex(words[2]), 0)
 	}
 	_, unexpected := ClassifyError(text)
-	refusedByReplica := !c.OneShard && strings.HasPrefix(text, "ERR WAIT cannot be used")
+	refusedByReplica := c.Layout != OneShard && strings.HasPrefix(text, "ERR WAIT cannot be used")
 	if unexpected && !refusedByReplica && (c.Excuses == nil || !c.Excuses(text)) {
 		c.History.AddAnomaly("%v", r)
 	}
@@ -388,7 +397,7 @@ func (s *SharedConnections) Coverage() map[string]int {
 	defer s.mu.Unlock()
 	counts := map[string]int{}
 	for _, kind := range requestKinds {
-		if s.OneShard || !kind.needsOneShard {
+		if kind.suits(s.Layout) {
 			counts[kind.name] = 0
 		}
 	}

@@ -3,6 +3,7 @@ package history
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -26,11 +27,12 @@ type sharedCheck struct {
 	requests      []*request // those of each connection in the order in which they were sent
 	subscriptions []*subscription
 	timeline      timeline
+	shards        []timeline // timeline.byShard
 
-	nodeCount     int
-	oneShard      bool
-	mixedReleases bool
-	maxSilence    time.Duration // of a healthy cluster toward a waiting client
+	nodeCount   int
+	clusterMode bool
+	oldNodes    int
+	maxSilence  time.Duration // of a healthy cluster toward a waiting client
 
 	tally           Tally
 	violationCounts map[string]int // by rule
@@ -47,14 +49,15 @@ func (s *SharedConnections) Check() (Tally, error) {
 		subscriptions: s.mu.subscriptions,
 		timeline:      s.History.timeline(),
 		nodeCount:     s.System.NodeCount(),
-		oneShard:      s.OneShard,
-		mixedReleases: s.MixedReleases,
+		clusterMode:   s.Layout == ClusterMode,
+		oldNodes:      s.OldNodes,
 		maxSilence:    s.Timeout / 2,
 	}
 	return c.run()
 }
 
 func (c *sharedCheck) run() (Tally, error) {
+	c.shards = c.timeline.byShard()
 	c.tally = Tally{}
 	c.violationCounts = map[string]int{}
 	for i, r := range c.requests {
@@ -66,6 +69,9 @@ func (c *sharedCheck) run() (Tally, error) {
 	}
 	return c.tally, errors.Join(append(c.violations, c.tally.Err())...)
 }
+
+// isOld reports whether any of the nodes runs an earlier release.
+func (c *sharedCheck) isOld(nodes ...int) bool { return slices.Min(nodes) < c.oldNodes }
 
 // report records a violation of a rule.
 func (c *sharedCheck) report(rule, format string, args ...any) {

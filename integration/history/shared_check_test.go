@@ -16,10 +16,11 @@ import (
 //	9 <m        subscriber 9 receives m
 //	failover    a condition has held up to now
 //	+5s         time passes
+//	old node    the node of all clients runs an earlier release
 func parseEvents(events string) *sharedCheck {
-	c := &sharedCheck{nodeCount: 3, oneShard: true, maxSilence: 20 * time.Second, subscriptions: []*subscription{{}, {}}}
+	c := &sharedCheck{nodeCount: 3, maxSilence: 20 * time.Second, subscriptions: []*subscription{{}, {}}}
 	named := map[string]conditions{}
-	for condition := handover; condition <= noReplica; condition <<= 1 {
+	for condition := nodeFault; condition <= skipping; condition <<= 1 {
 		named[condition.String()] = condition
 	}
 	var now time.Duration
@@ -35,6 +36,8 @@ func parseEvents(events string) *sharedCheck {
 		switch conn := parseInt(words[0]); {
 		case named[event] != 0:
 			c.timeline.add(named[event], allNodes, 0, now)
+		case event == "old node":
+			c.oldNodes = 1
 		case event[0] == '+':
 			pause, _ := time.ParseDuration(event)
 			now += pause
@@ -141,6 +144,10 @@ func TestRulesOfSharedConnections(t *testing.T) {
 		{"subscribers disagree", "1 a=1 @m; 2 b=1 @n; 9 <n; 9 <m; 8 <m; 8 <n", "order of the log"},
 		{"messages out of order just after a failover", "failover; 1 @m; 1 @n; 9 <n; 9 <m", messageOrderRule},
 		{"messages out of order while a follower is down", "1 @m; 1 @n; 9 <n; 9 <m; node fault", messageOrderRule},
+		{"messages of two shards change places", "1 a=1 @m; 1 @n; 9 <n; 9 <m; sharded", ""},
+		{"messages of one of several shards change places", "1 a=1 @m; 1 a=2 @n; 9 <n; 9 <m; sharded; failover", messageOrderRule},
+		{"message of another shard is in flight at the end", "1 @m; 1 .; 1 a=1 @n; 9 <n; sharded", ""},
+		{"message of another shard is lost", "1 @m; 1 .; +3s; 1 a=1 @n; 9 <n; sharded", "has missed"},
 		{"plain message is lost at a handover", "1 @m; 1 .; handover; 1 a=1 @n; 9 <n", "has missed"},
 		{"plain message is lost with the leader", "1 @m; 1 .; failover; 1 a=1 @n; 9 <n; +3s; 1 a=2 @o; 9 <o", ""},
 		{"logged message is lost with the leader", "1 b=1 @m; 1 .; failover; 1 a=1 @n; 9 <n; +3s; 1 a=2 @o; 9 <o", "has missed"},
@@ -151,6 +158,11 @@ func TestRulesOfSharedConnections(t *testing.T) {
 		{"unknown outcome on a survivor", "1 a=1 INDETERMINATE; failover; link fault", errorsRule},
 		{"unknown outcome without a quorum", "1 a=1 INDETERMINATE; +5s; failover", ""},
 		{"unknown outcome in a healthy cluster", "1 a=1 INDETERMINATE; +5s", errorsRule},
+		{"unknown outcome with several shards", "1 a=1 INDETERMINATE; failover; sharded", errorsRule},
+		{"unknown outcome long after a failover", "1 a=1 INDETERMINATE; +1s; failover; +4s", errorsRule},
+		{"unknown outcome after a slow handover", "1 a=1 INDETERMINATE; +5s; handover", errorsRule},
+		{"unknown outcome while a follower is down", "1 a=1 INDETERMINATE; +5s; node fault", errorsRule},
+		{"unknown outcome on an old node", "old node; 1 a=1 INDETERMINATE; failover", ""},
 		{"survivor closes a connection", "1 a=1 closed; failover", errorsRule},
 		{"failed node closes a connection", "1 a=1 closed; down", ""},
 		{"request hangs", "1 a:0 timeout; failover; +40s", answersRule},

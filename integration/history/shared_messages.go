@@ -97,23 +97,35 @@ func (c *sharedCheck) matchReceipts(sub *subscription, publishers map[string]*re
 // checkMessageOrder checks the order of each connection's messages. It returns the publishers of the logged messages that have no
 // excuse for being late.
 func (c *sharedCheck) checkMessageOrder(sub *subscription, deliveries []delivery) (logOrder []*request) {
-	latest := map[int64]*request{} // by connection
+	latest := map[messageSource]*request{}
 	for _, d := range deliveries {
 		r := d.publisher
 		during := c.timeline.during(r.sentAt, d.at, r.node, sub.node)
 		if !c.tally.count(messageOrderRule, c.standingOfOrder(sub, d, during)) {
 			continue
 		}
-		if previous := latest[r.conn]; previous != nil && previous.position > r.position {
+		source := c.sourceOf(r, during)
+		if previous := latest[source]; previous != nil && previous.position > r.position {
 			c.report(messageOrderRule, "a subscriber on %s got the message of\n%v\nbefore that of\n%v\nwhich arrived at %v (%v)",
 				nodeName(sub.node), previous, r, d.at, during)
 		}
-		latest[r.conn] = r
-		if r.isLogged() && !c.mixedReleases {
+		latest[source] = r
+		if r.isLogged() && !c.isOld(r.node, sub.node) {
 			logOrder = append(logOrder, r)
 		}
 	}
 	return logOrder
+}
+
+// messageSource identifies the messages that keep their order.
+type messageSource struct {
+	conn    int64
+	hasKeys bool // set only in a spread database, whose first shard publishes the messages of requests without keys
+}
+
+func (c *sharedCheck) sourceOf(r *request, during conditions) messageSource {
+	hasKeys := slices.ContainsFunc(r.steps, func(s step) bool { return s.message == "" || s.increments != "" })
+	return messageSource{r.conn, hasKeys && during.hasAny(sharded) && !c.clusterMode}
 }
 
 // standingOfOrder decides whether a message may change places with others.
@@ -124,7 +136,11 @@ func (c *sharedCheck) standingOfOrder(sub *subscription, d delivery, during cond
 		return uncovered
 	case d.isFarBehind(during):
 		return uncovered
-	case r.isLogged() && !c.mixedReleases && !during.hasAny(noReplica):
+	case during.hasAny(sharded) && slices.ContainsFunc(r.steps, func(s step) bool { return s.splits }):
+		return uncovered // either shard may publish it
+	case during.hasAny(sharded) && during.hasAny(linkFault|stalled):
+		return uncovered // its slot may move to a shard whose messages are not delayed
+	case r.isLogged() && !c.isOld(r.node, sub.node) && !during.hasAny(lacksEntries):
 		return standingUnder(during, otherFault|down, 0)
 	}
 	return standingUnder(during, mayLoseLinks, leaderChange)
@@ -140,9 +156,9 @@ func (d delivery) isFarBehind(during conditions) bool {
 }
 
 // standingAtFailure returns the standing under a rule whose exceptions are a failed leader and a lost link.
-func (c *sharedCheck) standingAtFailure(during conditions) standing {
+func (c *sharedCheck) standingAtFailure(r *request, during conditions) standing {
 	failures := failover
-	if c.mixedReleases {
+	if c.isOld(r.node) {
 		failures = leaderChange
 	}
 	return standingUnder(during, mayLoseLinks, failures)
@@ -167,8 +183,9 @@ func (c *sharedCheck) checkCompleteness(sub *subscription, deliveries []delivery
 			continue
 		}
 		during := c.timeline.during(r.sentAt, markers[next].at, r.node, sub.node)
-		s := c.standingAtFailure(during)
-		if c.mixedReleases {
+		s := c.standingAtFailure(r, during)
+		mayBeInFlight := during.hasAny(sharded) && markers[len(markers)-1].at < r.answeredAt+maxRecoveryDelay // from another shard
+		if c.isOld(r.node, sub.node) || mayBeInFlight {
 			s = uncovered // a later message is no evidence
 		} else if r.isLogged() && c.couldRecover(sub, r, markers[next].at, markers[len(markers)-1].at) {
 			s = checked
@@ -182,7 +199,7 @@ func (c *sharedCheck) checkCompleteness(sub *subscription, deliveries []delivery
 // couldRecover reports whether a subscriber's node has had the log and the time to deliver a message that was overdue at one
 // time, before another.
 func (c *sharedCheck) couldRecover(sub *subscription, r *request, overdueAt, end time.Duration) bool {
-	if c.timeline.during(r.sentAt, overdueAt+maxRecoveryDelay, sub.node).hasAny(otherFault | down | noReplica) {
+	if c.timeline.during(r.sentAt, overdueAt+maxRecoveryDelay, sub.node).hasAny(otherFault | down | lacksEntries) {
 		return false
 	}
 	return c.timeline.longestWithout(leaderChange|linkFault|otherFault|stalled, overdueAt, end, sub.node) >= maxRecoveryDelay
@@ -205,7 +222,7 @@ func (c *sharedCheck) executedByArrival(arrivals map[requestID]int64) map[reques
 		}
 		s := checked
 		if !r.isLogged() {
-			s = c.standingAtFailure(c.timeline.during(r.sentAt, r.answeredAt, r.node))
+			s = c.standingAtFailure(r, c.timeline.during(r.sentAt, r.answeredAt, r.node))
 		}
 		executed := r
 		if !c.tally.count(arrivalRule, s) {

@@ -40,14 +40,38 @@ func (r *request) isLost() bool {
 // standingOfError decides whether a request may be lost.
 func (c *sharedCheck) standingOfError(r *request, during conditions) standing {
 	switch {
-	case !c.oneShard, during.hasAny(otherFault | down):
+	case during.hasAny(otherFault | down):
 		return uncovered
-	case (c.mixedReleases || during.hasAny(noReplica)) && during.hasAny(leaderChange|mayLoseLinks):
+	case c.isOld(r.node) && during.hasAny(mayLoseReplies):
 		return uncovered
-	case r.answeredAt-r.burst.startedAt >= leaderTimeout && during != 0:
-		return exempt // the node has not reached a quorum in time
+	case during.hasAny(lacksEntries) && c.mayLackWitness(r):
+		return uncovered
+	case c.mayHaveLackedLeader(r):
+		return exempt
 	}
 	return checked
+}
+
+// mayLoseReplies has the conditions under which a node may need the log to answer a request.
+const mayLoseReplies = leaderChange | mayLoseLinks
+
+// mayLackWitness reports whether a request's node may have needed the log of a shard whose entries it lacks.
+func (c *sharedCheck) mayLackWitness(r *request) bool {
+	return slices.ContainsFunc(c.shards, func(t timeline) bool {
+		during := t.during(r.burst.startedAt, r.answeredAt, r.node)
+		return during.hasAny(lacksEntries) && during.hasAny(mayLoseReplies)
+	})
+}
+
+// mayHaveLackedLeader reports whether a request's node may have reached no leader for leaderTimeout. Neither a planned handover nor
+// the failure of another follower counts.
+func (c *sharedCheck) mayHaveLackedLeader(r *request) bool {
+	from := r.burst.startedAt
+	if c.clusterMode { // a node stops waiting for a shard that has had no leader for that long
+		from -= leaderTimeout
+	}
+	outage := c.timeline.totalWith(failover|linkFault|stalled, from, r.answeredAt, r.node)
+	return r.answeredAt-from >= leaderTimeout && outage >= leaderTimeout-settleTime
 }
 
 // hasHung reports whether a request has been the oldest of its connection for too long while the cluster was healthy. A later
@@ -60,9 +84,9 @@ func (r *request) awaitsReplica() bool { return slices.Equal(r.steps[0].args, wa
 
 // checkWait checks that a WAIT without a timeout has counted a replica, unless an earlier write was lost.
 func (c *sharedCheck) checkWait(wait *request, during conditions) {
-	s := standingUnder(during, otherFault|down|noReplica, 0)
+	s := standingUnder(during, otherFault|down|lacksEntries, 0)
 	for _, r := range wait.burst.requests {
-		if s == checked && r.position < wait.position && r.isLost() && (r.mayWrite() || c.mixedReleases) {
+		if s == checked && r.position < wait.position && r.isLost() && (r.mayWrite() || c.isOld(wait.node)) {
 			s = exempt
 		}
 	}

@@ -47,6 +47,7 @@ type step struct {
 	increments string // the key whose version it raises, if any
 	message    string // that it publishes, if any
 	logged     bool   // its transaction has a log entry even without a write
+	splits     bool   // its key is in another slot, so its transaction may be split
 	// observe interprets a reply other than an error. It may be nil, or return an observation without a key.
 	observe func(nodes.Reply) (observation, error)
 }
@@ -60,15 +61,17 @@ type sharedLock struct {
 
 // requestKind is a way to choose a client's next requests.
 type requestKind struct {
-	name          string
-	weight        int
-	writes        bool
-	needsOneShard bool
-	readsLong     bool
+	name      string
+	weight    int
+	writes    bool
+	layouts   []Layout // that allow it; nil for all
+	readsLong bool
 	// steps returns commands that are sent one after another, or as one transaction.
 	steps       func(*sharedClient) []step
 	transaction bool
 }
+
+func (k requestKind) suits(l Layout) bool { return k.layouts == nil || slices.Contains(k.layouts, l) }
 
 func single(create func(*sharedClient) step) func(*sharedClient) []step {
 	return func(c *sharedClient) []step { return []step{create(c)} }
@@ -80,7 +83,7 @@ var requestKinds = []requestKind{
 	{name: "script that reads", weight: 2, steps: single((*sharedClient).scriptedRead)},
 	{name: "transaction that reads", weight: 4, transaction: true, steps: (*sharedClient).readSomeKeys},
 	{name: "read of a lock", weight: 8, steps: single((*sharedClient).readLock)},
-	{name: "listing of a lock", weight: 2, needsOneShard: true, steps: single((*sharedClient).listLock)},
+	{name: "listing of a lock", weight: 2, layouts: []Layout{OneShard}, steps: single((*sharedClient).listLock)},
 	{name: "fetch", weight: 3, steps: single((*sharedClient).fetch)},
 	{name: "read after WATCH", weight: 1, steps: (*sharedClient).readAfterWatch},
 
@@ -99,6 +102,7 @@ var requestKinds = []requestKind{
 	{name: "transaction with a message", weight: 3, writes: true, transaction: true, steps: (*sharedClient).writeAndPublish},
 	{name: "transaction with only a message", weight: 1, writes: true, transaction: true, steps: single((*sharedClient).publish)},
 	{name: "transaction that reads and publishes", weight: 1, writes: true, transaction: true, steps: (*sharedClient).readAndPublish},
+	{name: "split transaction", weight: 8, writes: true, layouts: []Layout{SpreadDatabase}, transaction: true, steps: (*sharedClient).useTwoSlots},
 }
 
 // nextRequests chooses a kind that suits the client, and returns its requests.
@@ -106,7 +110,7 @@ func (c *sharedClient) nextRequests() (requests []*request) {
 	var chosen requestKind
 	total := 0
 	for _, kind := range requestKinds {
-		if kind.writes && c.readOnly || kind.needsOneShard && !c.OneShard {
+		if kind.writes && c.readOnly || !kind.suits(c.Layout) {
 			continue
 		}
 		weight := kind.weight
@@ -273,7 +277,7 @@ func (c *sharedClient) longReadAndWrite() []step {
 var waitForReplica = []string{"WAIT", "1", "0"}
 
 func (c *sharedClient) wait() step {
-	if c.OneShard && c.System.NodeCount() >= 3 {
+	if c.Layout == OneShard && c.System.NodeCount() >= 3 {
 		return step{args: waitForReplica}
 	}
 	return step{args: []string{"WAIT", "1", "10"}}
@@ -373,8 +377,23 @@ func (c *sharedClient) writeAndPublish() []step {
 
 func (c *sharedClient) readAndPublish() []step {
 	message := c.publish()
-	message.logged = !c.MixedReleases
+	message.logged = c.node >= c.OldNodes
 	return []step{c.quickRead(c.randomKey()), message}
+}
+
+// useTwoSlots returns a transaction whose parts have different effects. The key in the second slot is not observed, because the
+// shards have no common order.
+func (c *sharedClient) useTwoSlots() []step {
+	key := c.Prefix + "{a}other"
+	read := step{args: []string{"GET", key}, splits: true}
+	write := step{args: []string{"SET", key, c.uniqueName()}, splits: true}
+	switch c.rng.IntN(4) {
+	case 0:
+		return []step{c.increment(c.randomKey()), c.oneOf(read, write)}
+	case 1:
+		return []step{c.quickRead(c.randomKey()), write, c.publish()}
+	}
+	return []step{c.quickRead(c.randomKey()), write}
 }
 
 // observe interprets a reply that shows whether a lock exists. Unless its creation was acknowledged, a missing lock may never

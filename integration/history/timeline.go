@@ -18,19 +18,25 @@ type conditions uint16
 
 const (
 	// Conditions of the cluster.
-	handover   conditions = 1 << iota // a running leader is replaced on request
-	failover                          // a leader is replaced for another reason, or there is none
-	nodeFault                         // an event with the impact StopsNodes
+	nodeFault  conditions = 1 << iota // an event with the impact StopsNodes
 	linkFault                         // an event with the impact DisturbsLinks
 	otherFault                        // an event with the impact Unlimited
-	sharded                           // there are several shards, whose leaders are not observed
+	sharded                           // there are or were several shards
+
+	// Conditions of a shard.
+	handover // a running leader is replaced on request
+	failover // a leader is replaced for another reason, or there is none
 
 	// Conditions of a node.
-	down      // its process may have ended, or has just started
-	stalled   // it is paused or starved; if it leads, this applies to all nodes
-	noReplica // it has none, or may have skipped entries with a snapshot
+	down    // its process may have ended, or has just started
+	stalled // it is paused or starved; if it leads, this applies to all nodes
+
+	// Conditions of a node in a shard.
+	noReplica // it has none
+	skipping  // its replica may have skipped entries with a snapshot
 
 	leaderChange = handover | failover
+	lacksEntries = noReplica | skipping
 	mayLoseLinks = linkFault | otherFault | down | stalled
 	anyFault     = nodeFault | linkFault | otherFault
 )
@@ -39,7 +45,7 @@ func (c conditions) hasAny(others conditions) bool { return c&others != 0 }
 
 func (c conditions) String() string {
 	var names []string
-	for i, name := range []string{"handover", "failover", "node fault", "link fault", "other fault", "sharded", "down", "stalled", "no replica"} {
+	for i, name := range []string{"node fault", "link fault", "other fault", "sharded", "handover", "failover", "down", "stalled", "no replica", "skipping"} {
 		if c.hasAny(1 << i) {
 			names = append(names, name)
 		}
@@ -55,20 +61,25 @@ const (
 	// snapshotTime is how long before its installation a snapshot may disturb a node's clients.
 	snapshotTime = time.Second
 
-	allNodes = -1
+	allNodes          = -1
+	allShards shardID = 0
 )
 
 // period is an interval in which a condition may have held.
 type period struct {
 	interval
 	condition conditions
-	node      int // or allNodes
+	node      int     // or allNodes
+	shard     shardID // or allShards
 }
 
 func (p period) String() string {
 	text := fmt.Sprintf("%v to %v: %v", p.from, p.to, p.condition)
 	if p.node != allNodes {
 		text += " on " + nodeName(p.node)
+	}
+	if p.shard != allShards {
+		text += fmt.Sprint(" in shard ", p.shard)
 	}
 	return text
 }
@@ -94,21 +105,26 @@ func (h *History) timeline() (t timeline) {
 	for node, own := range byNode {
 		t.addNode(node, own)
 	}
-	t.addLeaderChanges(samples, events)
+	t.addShards(samples, byNode, events)
 	slices.SortFunc(t, func(a, b period) int { return cmp.Compare(a.from, b.from) })
 	return t
 }
 
-// add appends a period, or extends the last one.
+// add adds a condition that is not specific to a shard.
 func (t *timeline) add(c conditions, node int, from, to time.Duration) {
+	t.addIn(allShards, c, node, from, to)
+}
+
+// addIn appends a period, or extends the last one.
+func (t *timeline) addIn(shard shardID, c conditions, node int, from, to time.Duration) {
 	if len(*t) > 0 {
 		last := &(*t)[len(*t)-1]
-		if last.condition == c && last.node == node && last.overlaps(from, from) {
+		if last.condition == c && last.node == node && last.shard == shard && last.overlaps(from, from) {
 			last.to = max(last.to, to)
 			return
 		}
 	}
-	*t = append(*t, period{interval{from, to}, c, node})
+	*t = append(*t, period{interval{from, to}, c, node, shard})
 }
 
 func (t *timeline) addFaults(events []Event) {
@@ -135,59 +151,30 @@ func (t *timeline) addNode(node int, samples []sample) {
 		case before.conn != after.conn:
 			t.add(down, node, earliestStop(samples[:i+1]), after.end+settleTime)
 		case after.end-before.end < pollInterval+minStall:
-		case before.leads && after.leads:
+		case keepsLeading(before, after):
 			t.add(stalled, allNodes, before.start, after.end+settleTime)
 		default:
 			t.add(stalled, node, before.start, after.end+settleTime)
 		}
-		if before.shards == 0 || after.shards == 0 || after.checkpoint > max(before.committed, before.checkpoint) {
-			t.add(noReplica, node, before.start-snapshotTime, after.end+settleTime)
-		}
 	}
 	t.add(down, node, samples[len(samples)-1].start, forever)
+}
+
+// keepsLeading reports whether a node leads the same shard in two samples.
+func keepsLeading(before, after sample) bool {
+	for shard, r := range before.replicas {
+		if r.leads && after.replicas[shard].leads {
+			return true
+		}
+	}
+	return false
 }
 
 // earliestStop returns when a node may have begun to close connections, if the last sample is the last of its process. A stopping
 // node closes each active connection with its next reply, so that sample can be later than the close of another connection.
 func earliestStop(samples []sample) time.Duration { return samples[max(len(samples)-2, 0)].start }
 
-// addLeaderChanges adds the times between the last sample of each leader and the first of its successor. The other conditions must
-// have been added.
-func (t *timeline) addLeaderChanges(samples []sample, events []Event) {
-	var leader sample // the latest of a leader whose term no node had left
-	var term int64    // the highest so far
-	for _, s := range samples {
-		if s.shards > 1 {
-			t.add(sharded, allNodes, leader.start, forever)
-			return
-		}
-		term = max(term, s.term)
-		if !s.leads || s.term < term {
-			continue
-		}
-		if leader.term == 0 {
-			t.add(failover, allNodes, 0, s.end)
-		} else if s.term > leader.term {
-			// The other nodes learn of the leader a little later.
-			t.add(t.classifyChange(leader, s, events), allNodes, leader.start, s.end+pollInterval)
-		}
-		leader = s
-	}
-	t.add(failover, allNodes, leader.start, forever)
-}
-
-// classifyChange returns handover if the leadership has passed directly between two healthy nodes while that was requested.
-func (t timeline) classifyChange(former, next sample, events []Event) conditions {
-	change := interval{former.start, next.end}
-	requested := slices.ContainsFunc(events, func(e Event) bool { return e.Impact == HandsOver && change.overlaps(e.From, e.To) })
-	disturbed := t.during(change.from, change.to, former.node, next.node).hasAny(down | stalled | linkFault | otherFault)
-	if requested && !disturbed && next.term == former.term+1 {
-		return handover
-	}
-	return failover
-}
-
-// during returns the conditions that may have held at some time of an interval, in the cluster or on the given nodes.
+// during returns the conditions that may have held at some time of an interval, in any shard or on the given nodes.
 func (t timeline) during(from, to time.Duration, nodes ...int) (c conditions) {
 	for _, p := range t {
 		if p.overlaps(from, to) && p.affects(nodes) {
@@ -206,6 +193,18 @@ func (t timeline) longestWithout(c conditions, from, to time.Duration, nodes ...
 		}
 	}
 	return max(longest, to-from)
+}
+
+// totalWith returns the time within an interval in which any of the conditions may have held.
+func (t timeline) totalWith(c conditions, from, to time.Duration, nodes ...int) (total time.Duration) {
+	for _, p := range t {
+		if p.condition.hasAny(c) && p.overlaps(from, to) && p.affects(nodes) {
+			end := min(p.to, to)
+			total += end - max(p.from, from)
+			from = end
+		}
+	}
+	return total
 }
 
 // stability returns the standing of an interval under the rules that hold only with one leader and no fault.

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// historyOfPolls returns a history with a poll of each node for each word of its line. A word is a term, with L if the node
-// leads. After - the node has restarted, and after . it has only been silent.
+// historyOfPolls returns a history with a poll of each node for each word of its line. A word has the node's term in each shard,
+// with L if it leads, or _ without a replica. After - the node has restarted, and after . it has only been silent.
 func historyOfPolls(lines ...string) *History {
 	h := New()
 	conns := make([]int, len(lines))
@@ -19,12 +19,21 @@ func historyOfPolls(lines ...string) *History {
 				conns[node]++
 			default:
 				at := time.Duration(poll) * pollInterval
-				term, leads := strings.CutSuffix(word, "L")
-				h.addSample(sample{node: node, conn: conns[node], start: at, end: at, shards: 1, leads: leads, term: parseInt(term)})
+				h.addSample(sample{node: node, conn: conns[node], start: at, end: at, replicas: replicasOfWord(word)})
 			}
 		}
 	}
 	return h
+}
+
+func replicasOfWord(word string) map[shardID]replicaSample {
+	replicas := map[shardID]replicaSample{}
+	for i, state := range strings.Split(word, "/") {
+		if term, leads := strings.CutSuffix(state, "L"); state != "_" {
+			replicas[shardID(i+1)] = replicaSample{leads: leads, term: parseInt(term)}
+		}
+	}
+	return replicas
 }
 
 func TestTimelineFollowsThePolls(t *testing.T) {
@@ -50,6 +59,8 @@ func TestTimelineFollowsThePolls(t *testing.T) {
 		{"own node restarts", "1 1 1 - 1 1 1 1 1", leader, Harmless, down, down},
 		{"another follower stalls", leader, "1 1 . . . . . 1 1", Harmless, 0, 0},
 		{"leader stalls", follower, "1L 1L . . . . . 1L 1L", Harmless, stalled, stalled},
+		{"second shard appears", "1 1 1 1 1 1/1L 1/1L 1/1L 1/1L", "1L 1L 1L 1L 1L 1L/1 1L/1 1L/1 1L/1", Harmless, noReplica, sharded | noReplica},
+		{"election in the second shard", "1/1 1/1 1/1 1/2L 1/2L 1/2L 1/2L 1/2L", "1L/1L 1L/1L 1L/1L 1L/2 1L/2 1L/2 1L/2 1L/2", Harmless, sharded | failover, sharded},
 	} {
 		h := historyOfPolls(c.own, c.other)
 		h.AddEvent(Event{To: time.Second, Impact: c.impact})
@@ -57,6 +68,20 @@ func TestTimelineFollowsThePolls(t *testing.T) {
 			if got := h.timeline().during(at, at, 0); got != want {
 				t.Errorf("%s, at %v: got %q, want %q", c.name, at, got, want)
 			}
+		}
+	}
+}
+
+func TestErrorsAreExcusedOnlyByTheShardWithoutAReplica(t *testing.T) {
+	for others, want := range map[[2]string]standing{
+		{"1L/1L 1L/1L 1L/1L 2/1L 2/1L 2/1L", "1/1 1/1 1/1 2L/1 2L/1 2L/1"}: checked,
+		{"1L/1L 1L/1L 1L/1L 1L/2 1L/2 1L/2", "1/1 1/1 1/1 1/2L 1/2L 1/2L"}: uncovered,
+	} {
+		timeline := historyOfPolls("1/_ 1/_ 1/_ 1/_ 1/_ 1/_", others[0], others[1]).timeline()
+		c := &sharedCheck{timeline: timeline, shards: timeline.byShard()}
+		r := &request{burst: &burst{startedAt: 2 * pollInterval}, answeredAt: 3 * pollInterval}
+		if got := c.standingOfError(r, timeline.during(r.burst.startedAt, r.answeredAt, r.node)); got != want {
+			t.Errorf("%q: got the standing %d, want %d", others, got, want)
 		}
 	}
 }
@@ -92,6 +117,7 @@ func TestUnansweredOperation(t *testing.T) {
 	}{
 		{"healthy", 0, minOvertakingWrites, true},
 		{"another node is down", nodeFault, minOvertakingWrites, true},
+		{"several shards", sharded | noReplica, minOvertakingWrites, true},
 		{"starved", 0, minOvertakingWrites - 1, false},
 		{"failover", failover, minOvertakingWrites, false},
 	} {
@@ -99,7 +125,7 @@ func TestUnansweredOperation(t *testing.T) {
 		for i := range time.Duration(c.writes) {
 			ops = append(ops, &Op{Client: 1, Name: "incr", Call: i + 1, Return: i + 2, Outcome: OK})
 		}
-		got := strings.Join(checkAnswered(ops, timeline{{interval{0, forever}, c.during, allNodes}}, Tally{}), "\n")
+		got := strings.Join(checkAnswered(ops, timeline{{interval{0, forever}, c.during, allNodes, allShards}}, Tally{}), "\n")
 		if strings.Contains(got, "wait=proof") != c.want {
 			t.Errorf("%s: got %q, want a violation: %t", c.name, got, c.want)
 		}

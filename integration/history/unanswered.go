@@ -49,7 +49,7 @@ func describeSession(system System, node int, client net.Addr) string {
 func checkAnswered(ops []*Op, t timeline, tally Tally) (violations []string) {
 	for _, o := range ops {
 		c := t.during(o.Call, o.Return, o.Node)
-		s := standingUnder(c, mayLoseLinks|sharded|noReplica, leaderChange)
+		s := standingUnder(c, mayLoseLinks|skipping, leaderChange)
 		if s == checked && o.unanswered && overtakingWrites(o, ops) < minOvertakingWrites {
 			s = exempt
 		}

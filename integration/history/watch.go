@@ -2,8 +2,7 @@ package history
 
 import (
 	"context"
-	"strconv"
-	"strings"
+	"regexp"
 	"sync"
 	"time"
 )
@@ -13,11 +12,16 @@ type sample struct {
 	node       int
 	conn       int           // changes whenever the node's process may have ended
 	start, end time.Duration // of the poll
+	replicas   map[shardID]replicaSample
+}
 
-	shards                int64 // of which the node has a replica; the other fields need exactly one
-	leads                 bool
-	term                  int64
-	committed, checkpoint int64 // log indexes
+type shardID int64
+
+// replicaSample is the state of a node's replica of one shard.
+type replicaSample struct {
+	leads               bool
+	term                int64
+	applied, checkpoint int64 // log indexes
 }
 
 const (
@@ -83,26 +87,18 @@ func (w *watcher) poll() {
 		w.disconnect()
 		return
 	}
-	info := replies[0].Text
-	w.history.addSample(sample{
-		node:       w.node,
-		conn:       w.connCount,
-		start:      start,
-		end:        w.history.Now(),
-		shards:     infoInt(info, "shards"),
-		leads:      strings.Contains(info, "\nraft_state:leader"),
-		term:       infoInt(info, "raft_term"),
-		committed:  infoInt(info, "raft_committed_index"),
-		checkpoint: infoInt(info, "raft_checkpoint_index"),
-	})
+	w.history.addSample(sample{node: w.node, conn: w.connCount, start: start, end: w.history.Now(), replicas: parseReplicas(replies[0].Text)})
 }
 
-// infoInt returns an integer field of an INFO reply, or 0.
-func infoInt(info, name string) int64 {
-	_, rest, _ := strings.Cut(info, "\n"+name+":")
-	value, _, _ := strings.Cut(rest, "\r\n")
-	n, _ := strconv.ParseInt(value, 10, 64)
-	return n
+var replicaLine = regexp.MustCompile(`\nshard(\d+):state=([^,]*),term=(\d+),applied_index=(\d+),checkpoint_index=(\d+)`)
+
+// parseReplicas returns the replicas that a reply to INFO lists.
+func parseReplicas(info string) map[shardID]replicaSample {
+	replicas := map[shardID]replicaSample{}
+	for _, m := range replicaLine.FindAllStringSubmatch(info, -1) {
+		replicas[shardID(parseInt(m[1]))] = replicaSample{leads: m[2] == "leader", term: parseInt(m[3]), applied: parseInt(m[4]), checkpoint: parseInt(m[5])}
+	}
+	return replicas
 }
 
 func (h *History) addSample(s sample) {

@@ -166,8 +166,8 @@ func loopbackHost(index int) string {
 // HasPrivateDisks reports whether each node has its own file system, which Node.FillDisk needs.
 func (c *Cluster) HasPrivateDisks() bool { return c.options.DiskSize > 0 }
 
-// HasOldNodes reports whether some nodes run LastRelease.
-func (c *Cluster) HasOldNodes() bool { return c.options.OldNodes > 0 }
+// OldNodes returns the number of the first nodes that run LastRelease.
+func (c *Cluster) OldNodes() int { return c.options.OldNodes }
 
 // directives returns a node's Server.Directives.
 func (c *Cluster) directives(n *Node) []string {

@@ -69,7 +69,8 @@ func moveDatabase(r *Run, s history.Step, rng *rand.Rand) error {
 func spreadDatabase(r *Run, s history.Step, rng *rand.Rand) error {
 	return r.changePlacement(s, rng, "/v1/placement/spread", func(_ *cluster.Report, q cluster.PlacementRequest) any {
 		q.Databases = keyspace.DatabasesOf(pick(rng, r.spreadableDatabases()...))
-		return cluster.SpreadDatabasesRequest{PlacementRequest: q, Shards: 2 + rng.IntN(maxSimulatedShards-2), SplitTransactions: q.Databases.Has(dividedDB)}
+		splits := q.Databases.Has(dividedDB) || q.Databases.Has(sharedDB)
+		return cluster.SpreadDatabasesRequest{PlacementRequest: q, Shards: 2 + rng.IntN(maxSimulatedShards-2), SplitTransactions: splits}
 	})
 }
 

@@ -15,7 +15,7 @@ import (
 const burstInterval = 50 * time.Millisecond
 
 func newSharedClients(system history.System) *history.SharedConnections {
-	return &history.SharedConnections{System: system, History: history.New(), Seed: 1, Timeout: sharedTimeout, Interval: burstInterval, OneShard: true}
+	return &history.SharedConnections{System: system, History: history.New(), Seed: 1, Timeout: sharedTimeout, Interval: burstInterval}
 }
 
 // runSharedConnections runs the clients during a scenario, and returns their violations.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/integration/history"
+	"github.com/larder-db/larder/internal/calltag"
 	"github.com/larder-db/larder/server/session"
 )
 
@@ -34,9 +35,22 @@ func (w *sharedConnections) setup() error {
 		return err
 	}
 	w.clients = &history.SharedConnections{System: w.database, History: r.history, Seed: r.Seed, Prefix: sharedPrefix,
-		Timeout: sharedTimeout, Interval: sharedInterval, OneShard: !r.isSharded(), MixedReleases: r.Features["upgrade"],
+		Timeout: sharedTimeout, Interval: sharedInterval, Layout: r.layout(),
 		Excuses: func(text string) bool { return text == session.Unreadable && r.source.severalDamaged.Load() }}
+	if r.Features["upgrade"] && r.source.previousLevel < calltag.ReadsLevel { // no node has all guarantees before the finalization
+		w.clients.OldNodes = len(r.source.Members)
+	}
 	return w.clients.Setup(recoveryTimeout)
+}
+
+func (r *Run) layout() history.Layout {
+	switch {
+	case r.Features["shards"]:
+		return history.ClusterMode
+	case r.Features["databases"]:
+		return history.SpreadDatabase
+	}
+	return history.OneShard
 }
 
 func (w *sharedConnections) run(stop <-chan struct{}) {

@@ -43,6 +43,15 @@ var forRate = &waitKind{name: "rate", blocked: true, poll: func(s *session, _ an
 	return node.Monotonic() >= s.delayedUntil || s.account.User().Quota.Rate != s.delayedRate
 }}
 
+// outlivesClient reports whether a wait continues after the client has hung up, although it counts as blocked. A client that
+// has turned its replies off, or is about to, has not given up on the commands that its rate delays.
+func (s *session) outlivesClient() bool {
+	if s.waits.kind != forRate {
+		return false
+	}
+	return s.client.replyOff || s.req.entry != nil && s.req.entry.Name == "client|reply"
+}
+
 // reserve takes the next place in the schedule, and returns how long the command must wait.
 func (u *accountUsage) reserve(now time.Duration, rate int32) time.Duration {
 	for {

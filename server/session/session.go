@@ -267,7 +267,7 @@ func (s *session) resumeCommands() {
 		s.conn.CloseAfterFlush()
 	case s.hungUp && s.waits.kind == forColdKeys:
 		s.limitColdWait()
-	case s.hungUp && s.cancelForClose():
+	case s.hungUp && !s.outlivesClient() && s.cancelForClose():
 		s.closeBlocked()
 	}
 }

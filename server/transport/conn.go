@@ -2,9 +2,11 @@ package transport
 
 import (
 	"crypto/x509"
+	"errors"
 	"io"
 	"net"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/larder-db/larder/server/internal/limits/spool"
@@ -287,6 +289,15 @@ func (c *Conn) handleEOF() {
 	}
 	c.closeErr = io.EOF
 	c.closeAfterFlush = true
+}
+
+// hasOutput reports whether the handler has ever written to the connection.
+func (c *Conn) hasOutput() bool { return c.sent > 0 || c.out.size() > 0 }
+
+// isHarmlessReset reports whether a read error counts as EOF. A client that wants no replies reads nothing, so its close
+// resets the connection if TLS has sent it a session ticket.
+func (c *Conn) isHarmlessReset(err error) bool {
+	return !c.hasOutput() && errors.Is(err, syscall.ECONNRESET)
 }
 
 // handleHangUp notifies a HangUpHandler, once, that the peer has closed its write side while input may still be unread.

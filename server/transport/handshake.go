@@ -148,9 +148,13 @@ func (h *handshake) releasePermit() {
 	}
 }
 
-// isAbandoned reports whether either side has closed the connection. Any goroutine may call it.
+// isAbandoned reports whether either side has closed the connection. A peer that has the server's answer may have sent
+// commands before it closed, so its handshake continues. The gate calls it while the handshake waits for a permit.
 func (h *handshake) isAbandoned() bool {
 	gone := h.closed.Load()
+	if h.answered {
+		return gone
+	}
 	withDescriptor(h.wire.Conn, func(fd int) { gone = gone || hasHungUp(fd) })
 	return gone
 }

@@ -22,6 +22,12 @@ func hasEvent(fd int, event int16) bool {
 	return err == nil && n > 0
 }
 
+// closedInOrder reports whether events, which include EPOLLHUP or EPOLLERR, mean no more than the end of the input. Unlike
+// a TCP socket, a Unix socket reports EPOLLHUP after an ordinary close.
+func (c *Conn) closedInOrder(events uint32) bool {
+	return events&unix.EPOLLERR == 0 || !c.hasOutput()
+}
+
 // watchHangUp registers the stream with its loop for a hang-up event.
 func (st *stream) watchHangUp() {
 	p, ok := st.c.loop.poll.(*epoll)
@@ -48,7 +54,7 @@ func (st *stream) unwatchHangUp() {
 
 // ready implements eventHandler.
 func (st *stream) ready(events uint32) {
-	if events&(unix.EPOLLHUP|unix.EPOLLERR) != 0 && st.inputHeld {
+	if events&(unix.EPOLLHUP|unix.EPOLLERR) != 0 && st.inputHeld && !st.c.closedInOrder(events) {
 		st.c.fail(io.EOF)
 		return
 	}

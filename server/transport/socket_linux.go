@@ -42,6 +42,10 @@ func (s *socket) attach() error {
 // inputEvents is the set of events that signal readable data or EOF.
 const inputEvents = unix.EPOLLIN | unix.EPOLLRDHUP
 
+// closeReported replaces the input events of a socket whose peer has closed it. epoll reports that regardless of the
+// registration, but only once if it is edge-triggered.
+const closeReported = unix.EPOLLET
+
 // ready implements eventHandler.
 func (s *socket) ready(events uint32) {
 	if s.handleEvents(events, s.c.wantsData()) {
@@ -59,8 +63,8 @@ func (s *socket) handleEvents(events uint32, wantsInput bool) (read bool) {
 	switch {
 	case s.received.pending || wantsInput && events&(inputEvents|errorEvents) != 0:
 		return true
-	case events&errorEvents != 0: // the peer is gone; epoll reports this regardless of the registration
-		c.fail(s.lastError())
+	case events&errorEvents != 0:
+		s.handlePeerClose(events)
 	case events&inputEvents != 0: // unregister lazily: most pauses end before input arrives
 		c.notePausedInput()
 		if err := s.register(s.events &^ (events & inputEvents)); err != nil {
@@ -71,6 +75,22 @@ func (s *socket) handleEvents(events uint32, wantsInput bool) (read bool) {
 		}
 	}
 	return false
+}
+
+// handlePeerClose handles the close or reset of a socket that is not being read. Its input remains in the kernel.
+func (s *socket) handlePeerClose(events uint32) {
+	c := s.c
+	if c.Closing() || !c.closedInOrder(events) {
+		c.fail(s.lastError())
+		return
+	}
+	if err := s.register(closeReported); err != nil {
+		c.fail(err)
+	}
+	if c.OutputBuffered() > 0 {
+		c.markDirty() // the write fails
+	}
+	c.handleHangUp()
 }
 
 // register changes what the socket is registered for.
@@ -116,9 +136,9 @@ func (s *socket) read() {
 		}
 	case errno == unix.EAGAIN || errno == unix.EINTR:
 		c.Parser.Release()
-	case errno != 0:
+	case errno != 0 && !c.isHarmlessReset(errno):
 		c.fail(fmt.Errorf("transport: read: %w", errno))
-	case n == 0:
+	case n <= 0:
 		c.handleEOF()
 	default:
 		s.minReadSize = 1
@@ -146,6 +166,9 @@ func (s *socket) updateEvents(drained, wantsInput bool) error {
 	}
 	if !drained {
 		want |= unix.EPOLLOUT
+	}
+	if want == 0 {
+		want = s.events & closeReported
 	}
 	return s.register(want)
 }

@@ -172,7 +172,7 @@ func (st *stream) readLoop() {
 // postReadError posts a read error or EOF to the loop.
 func (st *stream) postReadError(err error) {
 	st.c.loop.Post(func() {
-		if err == io.EOF { // a wrapped EOF is a failure: a truncated handshake
+		if err == io.EOF || st.c.isHarmlessReset(err) { // a wrapped EOF is a failure: a truncated handshake
 			st.c.handleEOF()
 			return
 		}

@@ -138,9 +138,9 @@ func (s *tlsSocket) Read(p []byte) (int, error) {
 	switch n, errno := nonblock.Read(s.sysfd, p); {
 	case errno == unix.EAGAIN || errno == unix.EINTR:
 		return 0, errNoInput
-	case errno != 0:
+	case errno != 0 && !s.c.isHarmlessReset(errno):
 		return 0, errno
-	case n == 0:
+	case n <= 0:
 		return 0, io.EOF
 	default:
 		return n, nil

@@ -32,6 +32,7 @@ type Scheduler struct {
 	sample       atomic.Pointer[shareSample]
 	budget       atomic.Pointer[cpuBudget]
 	kinds        [Kinds]counters
+	backlogs     [Kinds]backlog
 }
 
 // machine is what a Scheduler uses of the operating system. The zero value uses nothing.

@@ -68,10 +68,12 @@ func (t *Task) StepWith(bytes int, u Urgency) {
 	}
 	s.pause(t.kind, sleep)
 	t.beginSlice(now + sleep)
+	t.backlog().notePause(time.Duration(t.sliceStart.Load()) - now)
 }
 
 func (t *Task) currentUrgency() Urgency {
 	u := Urgent.If(policies[t.kind].unblocksWrites && t.scheduler.node.WritesAwaitUpkeep())
+	u = max(u, t.backlog().urgency())
 	if t.urgency != nil {
 		u = max(u, t.urgency())
 	}

@@ -39,6 +39,7 @@ const (
 // ArchiveLogs uploads new log entries to backup-to until ctx ends.
 func (s *Service) ArchiveLogs(ctx context.Context) {
 	a := &s.archives
+	stream := s.node.NewTask(work.Archiving)
 	for range background.Every(ctx, archivePollInterval, a.wake) {
 		v := &s.config.Load().Backup
 		if v.To != a.settings.To || !slices.Equal(v.EncryptTo, a.settings.EncryptTo) {
@@ -47,7 +48,7 @@ func (s *Service) ArchiveLogs(ctx context.Context) {
 			s.node.EachArchive((*Archive).reset)
 		}
 		a.settings = *v
-		s.startDueUploads(v, time.Now())
+		stream.SetBacklog(s.startDueUploads(v, time.Now()))
 	}
 	if !background.WaitRemote(&a.uploads) {
 		s.log.Warn("backup-to is unresponsive: the node stops without waiting for it", "to", redact.Location(a.settings.To))
@@ -90,13 +91,14 @@ func (s *Service) ArchiveNow(a *Archive) (wait func(ctx context.Context) bool) {
 func archivingEnabled(v *config.Backup) bool { return v.To != "" && v.LogInterval > 0 }
 
 // startDueUploads starts the uploads that are due, most overdue first, up to maxConcurrentUploads. It also updates how
-// much unarchived log each shard retains (none if archiving is disabled), and warns if uploads keep failing.
-func (s *Service) startDueUploads(v *config.Backup, now time.Time) {
+// much unarchived log each shard retains (none if archiving is disabled), and warns if uploads keep failing. It reports
+// whether entries are waiting for other uploads to end.
+func (s *Service) startDueUploads(v *config.Backup, now time.Time) (hasBacklog bool) {
 	a := &s.archives
 	if !archivingEnabled(v) {
 		s.node.EachArchive(func(archive *Archive) { archive.log.KeepNoneForArchive() })
 		a.alarm = archiveAlarm{}
-		return
+		return false
 	}
 	type job struct {
 		archive *Archive
@@ -109,10 +111,12 @@ func (s *Service) startDueUploads(v *config.Backup, now time.Time) {
 		if due, ok := archive.poll(now, keep); ok {
 			jobs = append(jobs, job{archive, due})
 		}
+		hasBacklog = hasBacklog || archive.state().hasBacklog
 	})
 	slices.SortFunc(jobs, func(a, b job) int { return cmp.Or(a.due.Compare(b.due), cmp.Compare(a.archive.shard, b.archive.shard)) })
 	for _, j := range jobs {
 		if inFlight.Load() >= maxConcurrentUploads {
+			hasBacklog = true
 			break
 		}
 		inFlight.Add(1)
@@ -124,6 +128,7 @@ func (s *Service) startDueUploads(v *config.Backup, now time.Time) {
 		})
 	}
 	a.alarm.check(s.log, now, s.ArchivedLogs())
+	return hasBacklog
 }
 
 // uploadLogChunk uploads the next chunk of a shard's log and records the result.

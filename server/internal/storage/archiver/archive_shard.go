@@ -69,7 +69,8 @@ type archiveState struct {
 	nextUpload        time.Time // when the next upload may start
 	restorePointIndex uint64    // index of the latest restore point; entries up to it are uploaded at once
 
-	episode clockEpisode
+	hasBacklog bool // the last upload has succeeded, and left entries for the next one
+	episode    clockEpisode
 
 	failures int // consecutive failed uploads
 	// start of the first of them
@@ -100,6 +101,7 @@ func (a *Archive) poll(now time.Time, keep int64) (due time.Time, ok bool) {
 	a.log.KeepForArchive(s.last.index, keep)
 	if !leads {
 		s.pendingSince, s.nextPendingSince, s.err, s.failures = 0, 0, nil, 0
+		s.hasBacklog = false
 		return due, false
 	}
 	s.lastLed = now
@@ -154,6 +156,7 @@ func (a *Archive) endUpload(generation uint64, now time.Time, interval time.Dura
 	}
 	start, sent := s.uploadStart, s.uploadingIndex > 0
 	s.uploadStart, s.uploadingIndex = time.Time{}, 0
+	s.hasBacklog = more && err == nil
 	if s.err = err; err != nil {
 		if s.failures == 0 {
 			s.failingSince = start

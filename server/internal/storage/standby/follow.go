@@ -194,7 +194,11 @@ func (s *Service) advanceAndSearch(ctx context.Context, source string, hold uint
 	if mark == nil {
 		return nil // the cluster has just been promoted
 	}
-	if err := s.forEachLedShard(func(sh Shard) error { return s.advanceShard(ctx, sh, follower, mark) }); err != nil {
+	stream := s.node.NewTask(work.StandbyReplay)
+	stream.SetBacklog(true) // the source keeps writing, so each delay makes the next round longer
+	err = s.forEachLedShard(func(sh Shard) error { return s.advanceShard(ctx, sh, follower, mark) })
+	stream.SetBacklog(false)
+	if err != nil {
 		return err
 	}
 	if s.isChecked(s.ledPositions(), hold) {

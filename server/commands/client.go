@@ -255,18 +255,6 @@ func parseClientType(arg []byte, w *resp.Writer) (name string, ok bool) {
 	return "", false
 }
 
-// clientTypeOf returns the client's type for the TYPE filter.
-func clientTypeOf(c session.Client) string {
-	subscribed, _ := c.Subscriptions()
-	switch {
-	case c.Follows():
-		return typeReplica
-	case subscribed.Any():
-		return typePubSub
-	}
-	return typeNormal
-}
-
 func clientList(c session.Client, args [][]byte, w *resp.Writer) {
 	var kind string // empty matches all types
 	var ids []int64 // nil matches all clients
@@ -293,7 +281,7 @@ func clientList(c session.Client, args [][]byte, w *resp.Writer) {
 	}
 	wanted := func(c session.Client) bool {
 		_, isNamed := named[int64(c.ID())]
-		return (kind == "" || kind == clientTypeOf(c)) && (ids == nil || isNamed)
+		return (kind == "" || kind == c.Type()) && (ids == nil || isNamed)
 	}
 	session.Gather(c, func(l *session.Loop) map[int64][]byte { return describeClients(l, wanted) }, func(parts []map[int64][]byte, w *resp.Writer) {
 		lines := map[int64][]byte{}
@@ -342,7 +330,7 @@ func (k *killFilter) matches(c session.Client) bool {
 		(k.addr == "" || k.addr == c.Addr()) &&
 		(k.laddr == "" || k.laddr == c.LocalAddr()) &&
 		(k.id == 0 || k.id == c.ID()) &&
-		(k.kind == "" || k.kind == clientTypeOf(c)) &&
+		(k.kind == "" || k.kind == c.Type()) &&
 		(k.user == "" || k.user == c.UserName()) &&
 		(k.minAge == 0 || c.Age() >= k.minAge)
 }

@@ -30,10 +30,10 @@ func (c Client) ID() uint64 { return c.s.conn.ID() }
 func (c Client) Addr() string { return c.s.clientAddr() }
 
 // LocalAddr returns the server address to which the client connected.
-func (c Client) LocalAddr() string { return addrOf(c.s.conn.LocalAddr()) }
+func (c Client) LocalAddr() string { return c.s.localAddr() }
 
 // IsLocal reports whether the client connected over loopback or a Unix socket.
-func (c Client) IsLocal() bool { return IsLocal(c.s.conn.RemoteAddr()) }
+func (c Client) IsLocal() bool { return c.s.isLocalClient() }
 
 // IsSecure reports whether the connection uses TLS.
 func (c Client) IsSecure() bool { return c.s.conn.Secure() }
@@ -48,7 +48,7 @@ func (c Client) CloseAfterReply() { c.s.conn.CloseAfterFlush() }
 func (c Client) Traits() *Traits { return &c.s.client }
 
 // Age returns how long the client has been connected.
-func (c Client) Age() time.Duration { return c.s.loop.transport.Now().Sub(c.s.client.connectedAt) }
+func (c Client) Age() time.Duration { return c.s.age() }
 
 // Describe appends the client's CLIENT LIST line to line.
 func (c Client) Describe(line []byte) []byte { return c.s.describe(line) }
@@ -81,13 +81,13 @@ func (c Client) SetRESP3(on bool) { c.s.resp3 = on }
 func (c Client) SetReadOnly(on bool) { c.s.readOnly = on }
 
 // User returns the ACL user whose permissions apply to the client.
-func (c Client) User() *acl.User { return c.s.account.User() }
+func (c Client) User() *acl.User { return c.s.clientUser() }
 
 // UserName returns the name of the client's user. For a forwarded client, that is the user on the forwarding node.
 func (c Client) UserName() string { return c.s.userName() }
 
-// Limits returns the permissions of the client's user in the format of rights.ReadLimits, or "" if it has all. Unlike
-// User, it also describes a forwarded client. It has only the selectors that apply in the running command's database.
+// Limits returns the permissions of the client's user in the format of rights.ReadLimits, or "" if it has all. It has
+// only the selectors that apply in the running command's database.
 func (c Client) Limits() string {
 	db := c.s.db
 	if e := c.s.client.lastCommand; e != nil && e.databases == firstDatabase {

@@ -90,8 +90,8 @@ func (s *session) describe(dst []byte) []byte {
 		last = s.runningExec.entry.Name
 	}
 	dst = fmt.Appendf(dst, "id=%d addr=%s laddr=%s fd=%d name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d watch=%d",
-		s.conn.ID(), s.clientAddr(), addrOf(s.conn.LocalAddr()), s.conn.Fd(), c.Name,
-		now.Sub(c.connectedAt)/time.Second, now.Sub(s.lastActive())/time.Second, s.flags(), s.db, s.subscribed.Count(pubsub.Channel), s.subscribed.Count(pubsub.Pattern), s.subscribed.Count(pubsub.ShardChannel), multi, s.watchedKeys())
+		s.conn.ID(), s.clientAddr(), s.localAddr(), s.conn.Fd(), c.Name,
+		s.age()/time.Second, now.Sub(s.lastActive())/time.Second, s.flags(), s.db, s.subscribed.Count(pubsub.Channel), s.subscribed.Count(pubsub.Pattern), s.subscribed.Count(pubsub.ShardChannel), multi, s.watchedKeys())
 	dst = fmt.Appendf(dst, " qbuf=%d qbuf-free=0 argv-mem=%d multi-mem=%d rbs=0 rbp=0 obl=0 oll=%d omem=%d tot-mem=%d",
 		memory.unparsed, memory.waiting, memory.multi, len(s.held), memory.replies, memory.total())
 	in, out := s.conn.Traffic()
@@ -128,9 +128,9 @@ func (s *session) flags() string {
 		on     bool
 		letter byte
 	}{
-		{s.replicaGone != nil, 'S'},
+		{s.role() == replicaRole, 'S'},
 		{s.isMonitor, 'O'},
-		{s.subscribed.Any(), 'P'},
+		{s.role() == subscriberRole, 'P'},
 		{s.multi != nil || s.runningExec != nil, 'x'},
 		{s.waits.isBlocked() && s.waits.reportedKind().blocked, 'b'},
 		{s.tracking != nil, 't'},

@@ -13,6 +13,7 @@ type streamHost struct{ u *upstream }
 // leaderSession is the state of the leader's session, as the preambles on one link have set it.
 type leaderSession struct {
 	caller        caller           // zero if it is unknown
+	profile       clientProfile    // zero before the first introduction
 	namedShard    uint32           // introduction.shard
 	vouchedTerm   uint64           // dispatch.Vouch.Term
 	vouchedInput  uint64           // session.inputs when that was last checked
@@ -75,8 +76,8 @@ func (h streamHost) Prepare(call *dispatch.Call) (p dispatch.Preamble) {
 	if c.Sharded || c.Hidden && u.remote.namedShard != 0 {
 		named = u.shard
 	}
-	if u.remote.caller != c.caller || u.remote.namedShard != named {
-		u.remote.caller, u.remote.namedShard = c.caller, named
+	if profile := s.profileAs(c.user); u.remote.caller != c.caller || u.remote.namedShard != named || u.remote.profile != profile {
+		u.remote.caller, u.remote.namedShard, u.remote.profile = c.caller, named, profile
 		p.Client = s.introduce(c.caller, named)
 	}
 	if c.exec != nil {
@@ -110,6 +111,9 @@ func (s *session) introduce(st caller, shard uint32) [][]byte {
 	x := introduction{addr: s.clientAddr(), name: s.client.Name, db: st.db, resp3: st.resp3, noTouch: st.noTouch, limits: s.host.Table.ScriptLimits(st.user), importer: st.importer, worker: st.worker, shard: shard}
 	if st.user.Name != acl.DefaultName {
 		x.user = st.user.Name
+	}
+	if s.describesClients() {
+		x.localAddr, x.age, x.role = s.localAddr(), s.age(), s.role()
 	}
 	return x.encode()
 }

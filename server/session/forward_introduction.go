@@ -2,6 +2,7 @@ package session
 
 import (
 	"strconv"
+	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/acl"
@@ -26,6 +27,10 @@ type introduction struct {
 	importer   bool   // see session.isImporter
 	worker     bool   // see session.isWorker
 	shard      uint32 // the shard that must run the commands; 0 if the node knows of only one
+
+	localAddr string // to which the client has connected; empty if it is unknown, and then so are the fields below
+	age       time.Duration
+	role      clientRole
 }
 
 // Introduce returns the OriginCommand for a connection on which another node runs commands for u, who has authenticated
@@ -42,7 +47,7 @@ func (t *Table) Introduce(u *acl.User, addr, name string, db int) [][]byte {
 func (x *introduction) encode() [][]byte {
 	values := [][]byte{[]byte(x.addr), []byte(x.name), strconv.AppendInt(nil, int64(x.db), 10), encodeFlag(x.resp3), encodeFlag(x.noTouch)}
 	words := [][]byte{[]byte(OriginCommand)}
-	if x.user == "" && x.limits == "" && !x.importer && !x.worker && x.shard == 0 {
+	if x.user == "" && x.limits == "" && !x.importer && !x.worker && x.shard == 0 && x.localAddr == "" {
 		return append(words, values...)
 	}
 	for i, name := range introductionFields {
@@ -53,6 +58,10 @@ func (x *introduction) encode() [][]byte {
 	}
 	if x.shard != 0 {
 		words = append(words, []byte("shard"), strconv.AppendUint(nil, uint64(x.shard), 10))
+	}
+	if x.localAddr != "" {
+		age := strconv.AppendInt(nil, x.age.Milliseconds(), 10)
+		words = append(words, []byte("laddr"), []byte(x.localAddr), []byte("age"), age, []byte("role"), []byte(x.role))
 	}
 	return append(words, []byte("user"), []byte(x.user), []byte("limits"), []byte(x.limits), []byte("importer"), encodeFlag(x.importer))
 }
@@ -102,6 +111,14 @@ func (x *introduction) setField(name, value string) bool {
 		id, err := strconv.ParseUint(value, 10, 32)
 		x.shard = uint32(id)
 		return err == nil
+	case "laddr":
+		x.localAddr = value
+	case "age":
+		milliseconds, err := strconv.ParseInt(value, 10, 44)
+		x.age = time.Duration(milliseconds) * time.Millisecond
+		return err == nil
+	case "role":
+		x.role = clientRole(value)
 	case "resp3":
 		x.resp3 = value == "1"
 	case "no-touch":

@@ -14,7 +14,9 @@ import (
 // remoteClient describes the client of another node whose commands a session runs. That node has authenticated the
 // client, and has itself been authenticated as a member of the cluster.
 type remoteClient struct {
-	addr string
+	addr      string
+	localAddr string // see introduction
+	role      clientRole
 	// OriginCommand or pubsub.HearCommand has been received
 	introduced bool
 	user       string // ACL user name; empty for the default user
@@ -82,7 +84,10 @@ func (s *session) acceptIntroduction(args [][]byte, w *resp.Writer) {
 	}
 	o := s.origin
 	o.addr, o.introduced, o.user, o.limits, o.shard = x.addr, true, x.user, x.limits, x.shard
-	o.worker = x.worker
+	o.worker, o.localAddr, o.role = x.worker, x.localAddr, x.role
+	if x.localAddr != "" {
+		s.client.connectedAt = s.loop.transport.Now().Add(-x.age)
+	}
 	s.client.Name, s.client.NoTouch, s.client.ImportSource = x.name, x.noTouch, x.importer
 	s.db, s.resp3, s.soleRouting = x.db, x.resp3, nil
 	w.Simple(reply.OK)

@@ -236,6 +236,9 @@ func (s *session) resumeCommands() {
 	}
 	s.forwardMessages()
 	s.processInput()
+	for _, u := range s.upstreams {
+		u.renewIntroduction()
+	}
 	if s.origin != nil && s.runningExec == nil && s.waits.kind == nil {
 		s.requestReceipt()
 	}

@@ -15,7 +15,6 @@ import (
 
 	"github.com/larder-db/larder/internal/replyio"
 	"github.com/larder-db/larder/internal/sys/cgroup"
-	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/waits"
@@ -86,16 +85,12 @@ func (h *Host) Diagnosis() string { return h.diagnosis(false, true) }
 func (c Client) MayUseSlowLog(subcommand string) bool { return c.s.mayUseSlowLog(subcommand) }
 
 func (s *session) mayUseSlowLog(subcommand string) bool {
-	t, user := s.host.Table, s.account.User()
-	if s.origin != nil { // the console of another node
-		user = s.host.Accounts.Find(cmp.Or(s.origin.user, acl.DefaultName))
-	}
 	args := [][]byte{[]byte("SLOWLOG"), []byte(subcommand)}
-	container := t.FindOld(args[0])
-	if user == nil || container == nil || container.renamed { // a new name may be a secret
+	container := s.host.Table.FindOld(args[0])
+	if container == nil || container.renamed { // a new name may be a secret
 		return false
 	}
-	return s.host.Forbids(user, args) == ""
+	return s.host.Forbids(s.clientUser(), args) == ""
 }
 
 func (h *Host) diagnosis(private, askLeaders bool) string {

@@ -52,6 +52,8 @@ type Abbreviator struct {
 
 	args     [][]byte
 	replaced Abbreviations
+	isRead   bool       // see AbbreviateRead
+	keep     [][][]byte // its second result
 }
 
 // Abbreviations has the original arguments that an Abbreviator has replaced.
@@ -64,10 +66,15 @@ type replacedArg struct {
 
 // Abbreviate returns the arguments with which a script or a transaction in its logged form goes into the entry. It does not modify args.
 func (a Abbreviator) Abbreviate(cmd *Command, args [][]byte) ([][]byte, Abbreviations) {
+	a.abbreviate(cmd, args)
+	return a.args, a.replaced
+}
+
+func (a *Abbreviator) abbreviate(cmd *Command, args [][]byte) {
 	a.args = args
 	if cmd != execCommand {
 		a.abbreviateScript(cmd, 0)
-		return a.args, a.replaced
+		return
 	}
 	at := 2                                     // after the name and the header
 	_ = EachNested(args, func(c Nested) error { // Apply reports the error
@@ -77,7 +84,6 @@ func (a Abbreviator) Abbreviate(cmd *Command, args [][]byte) ([][]byte, Abbrevia
 		at += 1 + len(c.Args)
 		return nil
 	})
-	return a.args, a.replaced
 }
 
 // abbreviateScript handles the command that begins at an index of the arguments, if it is a logged script.
@@ -101,7 +107,11 @@ func (a *Abbreviator) abbreviateLimits(at int) {
 	text, hash := rights.ReadLimits(a.args[at]).Encoded()
 	switch a.Keys.PlanText(hash, len(text), false, a.Now) {
 	case keyspace.InFullToKeep:
-		a.replace(at, text, append([]byte{keptLimitsPrefix}, text...))
+		if kept := append([]byte{keptLimitsPrefix}, text...); a.isRead {
+			a.requestKeep(nil, kept)
+		} else {
+			a.replace(at, text, kept)
+		}
 	case keyspace.AsHash:
 		a.replace(at, text, append([]byte{hashedLimitsPrefix}, hash...))
 	}
@@ -120,7 +130,11 @@ func (a *Abbreviator) abbreviateSource(at, sourceAt int) {
 	options := before &^ int64(Keeps)
 	switch a.Keys.PlanText(p.Hash, len(p.Source()), options != before, a.Now) {
 	case keyspace.InFullToKeep:
-		options |= int64(Keeps)
+		if a.isRead {
+			a.requestKeep([]byte(p.Source()), nil)
+		} else {
+			options |= int64(Keeps)
+		}
 	case keyspace.AsHash:
 		options |= int64(ByHash)
 		a.replace(sourceAt, p.Source(), []byte(p.Hash))

@@ -41,6 +41,7 @@ func commandFamilies() [][]Command {
 		hyperLogLogCommands,
 		transactionCommands,
 		scriptCommands,
+		keepTextsCommands,
 		functionCommands,
 		hashCommands,
 		hashExpireCommands,

@@ -307,3 +307,26 @@ func TestWritesOfADepartedClientNeedNoReceipt(t *testing.T) {
 		}
 	})
 }
+
+// A tag names a read-only script and its user's permissions by their hashes, and the witness can still run it.
+func TestTaggedScriptsAreLoggedOnce(t *testing.T) {
+	const calls = 50
+	for _, count := range []int{3, 4} {
+		simulate(t, func(t *testing.T) {
+			r, n := startForwarder(t, count, 3, 0)
+			leader, c := r.awaitNextLeader(nil), r.newPipelineClient(n, "")
+			r.expect("OK", "ACL", "SETUSER", "app", "on", "nopass", "~*", "+@read", "+@write", "+@scripting", "+@transaction")
+			c.do("AUTH app x")
+			script := "EVAL_RO return(redis.call('GET',KEYS[1]))--" + strings.Repeat("x", 2000) + " 1 @text"
+			pipeline := strings.Repeat("APPEND @text x; "+script+"; APPEND @text x; MULTI; "+script+"; EXEC; ", calls/2) + "DEL @text"
+			run := c.rehearse(fmt.Sprint(count, " nodes"), pipeline)
+			size := sumInfo([]*Node{leader}, "aof_current_size")
+			run()
+			if grown := sumInfo([]*Node{leader}, "aof_current_size") - size; grown <= 0 || grown > calls*400 {
+				t.Errorf("%d calls of a script have added %d bytes to the log, want at most %d", calls, grown, calls*400)
+			}
+			c.createKeys()
+			r.loseReplies(n, run)
+		})
+	}
+}

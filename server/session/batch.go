@@ -32,6 +32,7 @@ type batch struct {
 	fromLane       bool          // built by the transaction lane
 	onLoop         bool          // the loop is answering the batch's reads itself, outside Apply
 	scriptGrowths  []scriptGrowth
+	keptTexts      [][][]byte // see addWantedTexts
 	scriptCalls    scriptCalls
 	vouches        batchVouches
 	timing         batchTiming
@@ -56,6 +57,7 @@ type pendingReply struct {
 	result
 	end         int                   // offset in batch.out at which the reply ends
 	growthIndex int32                 // 1-based index into batch.scriptGrowths, or 0
+	keepsText   bool                  // the call is from addWantedTexts
 	readBytes   int64                 // its share of maxBatchedReadBytes
 	read        *batchedRead          // nil for a write, and for most reads
 	ride        *waiting.Ride         // the blocked client that the call serves, or nil
@@ -156,7 +158,7 @@ func (b *batch) answerSessions() {
 		}
 		b.releaseRead(n)
 		switch {
-		case n.ride != nil:
+		case n.ride != nil, n.keepsText:
 		case n.entry == l.host.expireEntry:
 			expired := gather.Integer(o.reply.Prefix(gather.MaxHeaderLine))
 			l.host.Node.Expired.Add(expired)
@@ -278,7 +280,7 @@ func (b *batch) addWrite(p *permit, w *write) {
 func (b *batch) addRead(c *call, row *command.Command, args [][]byte, x *batchedRead) {
 	b.loop.host.trace("batch")
 	if c.stream != nil {
-		c.session.noteBatchedRead(c, args)
+		c.session.noteBatchedRead(c, b.owner, row, args)
 	}
 	read := c.engineCall(row, nil)
 	read.Local = true
@@ -386,7 +388,7 @@ func (b *batch) reset() {
 	b.proposal.Inline = nil
 	b.proposedAt, b.spentWrites, b.spentBytes = 0, 0, 0
 	clear(b.pending)
-	b.pending = b.pending[:0]
+	b.pending, b.keptTexts = b.pending[:0], nil
 	b.err, b.owner, b.args, b.vouches = nil, nil, nil, batchVouches{list: b.vouches.list[:0]}
 	b.hasFills, b.hasScripts, b.voidsLeases, b.followsFetch = false, false, false, false
 	if b.dropReplies(); cap(b.out.Buf) > maxRetainedBuffer {

@@ -64,14 +64,19 @@ func (s *session) noteWitnessedRead(r *request) {
 }
 
 // noteBatchedRead protects a traced call that joins a batch as a read. A write may follow before it has its reply.
-func (s *session) noteBatchedRead(c *call, args [][]byte) {
+func (s *session) noteBatchedRead(c *call, ls *loopShard, row *command.Command, args [][]byte) {
 	switch {
 	case !s.host.protectsReads():
 	case c.witnessed:
 		c.stream.unlogged.hasReads = true
-	case c.importer, c.exec != nil && c.exec.serverSteps != noServerSteps, entrySize(args) > maxTaggedReadBytes:
+	case c.importer, c.exec != nil && c.exec.serverSteps != noServerSteps:
 		s.requireReceipt(c.stream)
 	default:
+		args = ls.abbreviateRead(row, args)
+		if entrySize(args) > maxTaggedReadBytes {
+			s.requireReceipt(c.stream)
+			return
+		}
 		c.witnessed = true
 		read := ledger.Read{Seq: c.streamSeq, DB: c.db, RESP3: c.resp3, Prepared: true, Request: appendCommand(nil, args)}
 		s.tagReads(c.stream, read.Append(nil))

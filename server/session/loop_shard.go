@@ -42,7 +42,8 @@ type loopShard struct {
 	awaitingCold []wait           // sessions that wait for those keys
 	prefetch     prefetch
 
-	batchedFetches int // calls of CACHE.FETCH in unfinished batches
+	wantedTexts    [][][]byte // commands for addWantedTexts
+	batchedFetches int        // calls of CACHE.FETCH in unfinished batches
 
 	awaitingEntry []wait // sessions that wait for the end of a long log entry
 

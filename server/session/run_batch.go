@@ -41,6 +41,9 @@ func (s *session) propose(r *request, ls *loopShard, w *write) step {
 		return s.awaitBatchRoom(ls)
 	}
 	s.issue(r)
+	if ls.wantedTexts != nil && w.size < maxBatchBytes {
+		b.addWantedTexts()
+	}
 	b.addWrite(&p, w)
 	b.addRides(w.row, r.db, w.args)
 	return inFlight

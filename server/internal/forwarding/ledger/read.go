@@ -17,7 +17,7 @@ type Read struct {
 	Seq      uint64
 	DB       int
 	RESP3    bool
-	Prepared bool   // Request is the one command that the leader's batch has run, such as a script with its source and its limits
+	Prepared bool   // Request is the one command that the leader's batch has run, such as a script in its logged form
 	Request  []byte // otherwise a command, or a transaction from MULTI to EXEC, as it was sent
 }
 

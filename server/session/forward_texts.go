@@ -1,0 +1,46 @@
+package session
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/node"
+)
+
+// A read-only script in a tag names its source and its user's permissions by their hashes, if the replicated state has them. If
+// not, it has them in full, and the loop's next write to the shard is preceded by a command that adds them to the state.
+
+// maxWantedTexts limits loopShard.wantedTexts, and the texts that a batch adds for reads.
+const maxWantedTexts = 8
+
+// abbreviateRead returns the arguments with which a read goes into a tag.
+func (ls *loopShard) abbreviateRead(row *command.Command, args [][]byte) [][]byte {
+	if row.Flags&command.RunsScript == 0 && row != command.Exec() || !ls.loop.host.Node.Internal().Supports(command.KeepTextsLevel) {
+		return args
+	}
+	a := command.Abbreviator{Keys: ls.shard.Engine.Keys(), Now: node.Monotonic(), Limits: true}
+	args, keep := a.AbbreviateRead(row, args)
+	for _, c := range keep {
+		if len(ls.wantedTexts) < maxWantedTexts && !containsCommand(ls.wantedTexts, c) {
+			ls.wantedTexts = append(ls.wantedTexts, c)
+		}
+	}
+	return args
+}
+
+// addWantedTexts appends the commands that reads have asked for, except those that the batch has already.
+func (b *batch) addWantedTexts() {
+	for _, c := range b.owner.wantedTexts {
+		if len(b.keptTexts) < maxWantedTexts && !containsCommand(b.keptTexts, c) {
+			b.keptTexts = append(b.keptTexts, c)
+			b.commands.AddWrite(command.Lookup(c[0]), 0, c)
+			b.pending = append(b.pending, pendingReply{call: call{session: b.loop.discard, slot: noSlot}, keepsText: true})
+		}
+	}
+	b.owner.wantedTexts = nil
+}
+
+func containsCommand(list [][][]byte, args [][]byte) bool {
+	return slices.ContainsFunc(list, func(other [][]byte) bool { return slices.EqualFunc(other, args, bytes.Equal) })
+}

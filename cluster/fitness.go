@@ -72,6 +72,14 @@ type Health struct {
 	Starved bool        `json:"starved,omitempty" doc:"The process has recently been waiting for a CPU for a fifth of its time"`
 	Paused  int64       `json:"paused_usec,omitempty" doc:"Time since its start in which the process did not run"`
 	Links   *LinkReport `json:"links,omitempty" doc:"Absent if the node runs 0.7.0 or earlier"`
+
+	Applied *ApplyProgress `json:"applied,omitempty" doc:"Present if the report is for one shard of which the node has a replica"`
+}
+
+// ApplyProgress describes how far a replica has applied its log.
+type ApplyProgress struct {
+	Index  uint64 `json:"index" doc:"The last entry that has been applied"`
+	Active bool   `json:"active" doc:"The replica is applying further entries"`
 }
 
 // Resignation describes when and why a node gave up leadership because of its disk or its links.

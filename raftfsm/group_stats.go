@@ -77,7 +77,9 @@ func (g *Group) Stats() Stats {
 // Applying reports, as its second result, whether the FSM is applying entries or beginning a checkpoint.
 // calls changes whenever it starts or finishes doing so.
 func (g *Group) Applying() (calls uint64, active bool) {
-	calls = g.running.Load().fsm.callCount.Load()
+	if i := g.running.Load(); i != nil {
+		calls = i.fsm.callCount.Load()
+	}
 	return calls, calls%2 == 1
 }
 

@@ -242,3 +242,34 @@ func TestLongCommandCausesNoElectionOrRedelivery(t *testing.T) {
 		})
 	}
 }
+
+func TestHandoverWaitsForALongCommand(t *testing.T) {
+	const length = 4 * time.Second
+	disableRaftDelays(t)
+	for name, leaderTime := range map[string]time.Duration{"after it": 0, "during it": length} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				r := startForLongCommands(t, 3, 3)
+				leader, reader := r.leader(), r.follower().session(t)
+				for _, n := range r.Members {
+					n.prolongCommands(length)
+				}
+				leader.prolongCommands(leaderTime)
+				var writer sync.WaitGroup
+				defer writer.Wait()
+				writer.Go(func() { r.sendLong(leader, longWrite) })
+				time.Sleep(100 * time.Millisecond)
+				wantText(t, "FAILOVER", leader.session(t)("FAILOVER"), "OK")
+				for end := time.Now().Add(2 * length); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+					start := time.Now()
+					if got := reader("GET other"); got != "v" || time.Since(start) > 200*time.Millisecond {
+						t.Fatalf("GET returned %q after %v", got, time.Since(start))
+					}
+				}
+				if r.leader() == leader {
+					t.Error("the leader has not changed")
+				}
+			})
+		})
+	}
+}

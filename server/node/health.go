@@ -21,7 +21,7 @@ const handOverRetryTime = 500 * time.Millisecond
 func (n *Node) HandOver() {
 	ctx, cancel := context.WithTimeout(context.Background(), handOverRetryTime)
 	defer cancel()
-	if err := n.services.health.HandOver(ctx); err != nil {
+	if err := n.services.health.HandOverNow(ctx); err != nil {
 		n.log.Warn("cannot transfer leadership before stopping", "error", err)
 	}
 }

@@ -176,6 +176,9 @@ func (t *Tracker) Ranking(group uint32) func(context.Context, []raft.ServerID, b
 			own = own.Worse(cluster.UnfitDamaged)
 		}
 		fit, err := t.rank(ctx, group, convertIDs[cluster.NodeID](voters), own, false)
+		if err == nil && !damaged && t.isTransferPlanned() {
+			fit, err = t.awaitApplied(ctx, group, fit)
+		}
 		reason, planned := t.reasons.LoadAndDelete(group)
 		if err != nil {
 			return nil, err

@@ -48,6 +48,12 @@ func (t *Tracker) HandOver(ctx context.Context) error {
 	}
 }
 
+// HandOverNow is HandOver for a node that is about to exit. A successor that is still applying entries is better than an election.
+func (t *Tracker) HandOverNow(ctx context.Context) error {
+	t.exiting.Store(true)
+	return t.HandOver(ctx)
+}
+
 // resign transfers leaderships for as long as the node has any and is resigning.
 func (t *Tracker) resign(ctx context.Context) {
 	for failures := 1; t.Resigning(); failures++ {

@@ -70,6 +70,7 @@ type Tracker struct {
 	network    atomic.Pointer[networkVerdict]
 	stepsAside atomic.Bool // follows from disk; every read checks it
 	stopping   atomic.Bool
+	exiting    atomic.Bool  // see HandOverNow
 	trustedAt  atomic.Int64 // the end of restartHoldDown; 0 until the node serves clients
 	peers      atomic.Pointer[peerDisks]
 	reasons    sync.Map // by group: why the agent is about to transfer its leadership
@@ -282,7 +283,7 @@ func (t *Tracker) Report(group uint32) cluster.Health {
 	h, network := t.disk.Load(), t.network.Load()
 	return cluster.Health{
 		Disk: t.diskState(h).String(), Fitness: t.fitness(group), Latency: h.Latency.Microseconds(), Peak: h.Peak.Microseconds(), Resigned: t.reportResignation(h.Resigned),
-		Starved: t.Patience.Starved(), Paused: t.Patience.Paused().Microseconds(),
+		Starved: t.Patience.Starved(), Paused: t.Patience.Paused().Microseconds(), Applied: t.reportApplying(group),
 		Links: &cluster.LinkReport{Peers: append([]cluster.Link{}, network.links...), Resigned: t.reportResignation(network.Resigned)},
 	}
 }

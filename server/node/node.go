@@ -210,6 +210,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	}
 	n.tasks.Start(
 		n.scheduleCheckpoints, n.admitWrites, n.expireKeys, n.resolveDeliveries, n.removeDamagedFiles, n.paceDisk,
+		n.sampleThrottling,
 		n.manageMemory, n.memory.AdaptCache, n.returnIdleMemory, n.memory.KeepAllInMemory, n.saveHotListsPeriodically,
 		n.space.WatchUsage, n.space.WatchFreeSpace, n.space.FreeGarbage, n.space.ServeCompactions,
 		n.evictor.EvictForMemory, n.evictor.EvictForDisk, n.evictor.RenewCeilings, n.evictor.LimitDatabases, n.evictor.MeasureShards, n.databases.Sync,

@@ -38,6 +38,7 @@ type Period struct {
 	Times   Times
 	Cause   string // see Response.Cause
 	Culprits
+	Throttling Throttling `json:",omitzero"`
 
 	slowest        span
 	inLongCommands time.Duration // the part of slowest that all suspects cover
@@ -89,6 +90,8 @@ type Recorder struct {
 		trips    [classes]roundTrips
 		commands ring[LongCommand]
 		activity ring[Activity]
+
+		throttling throttlingSamples
 	}
 }
 
@@ -144,7 +147,7 @@ func (rec *Recorder) NoteSlow(r *Response, limits Thresholds, example func() Com
 	if took > p.Times.Total() {
 		p.Example, p.Times, p.Cause = example(), r.Times(), r.Cause
 		p.Culprits, p.slowest, p.settled = Culprits{}, span{r.Arrived, now}, false
-		p.inLongCommands = 0
+		p.inLongCommands, p.Throttling = 0, rec.mu.throttling.before(p.slowest)
 		for i := range rec.mu.commands.items {
 			p.suspect(&rec.mu.commands.items[i])
 		}

@@ -120,7 +120,7 @@ func (t *reportText) writePeriods() (shown int) {
 		p := &t.Periods[i]
 		shown++
 		began := t.Now.Add(p.Began).UTC().Format(time.DateTime)
-		t.line("%d. %s: %s of up to %s, at %s UTC for %s", shown, p.Wait, plural.Of(int64(p.Responses), "slow request"),
+		t.line("%d. %s: %s of up to %s, at %s UTC for %s", shown, p.heading(), plural.Of(int64(p.Responses), "slow request"),
 			formatDuration(p.Times.Total()), began, formatDuration(p.Ended-p.Began))
 		t.writeDetails(p, "  ")
 		if p.NeedsLeader() {
@@ -131,13 +131,32 @@ func (t *reportText) writePeriods() (shown int) {
 	return shown
 }
 
+// heading names the wait of a period.
+func (p *Period) heading() string {
+	if p.isThrottled() && p.Wait != CPU {
+		return fmt.Sprintf("%s (measured as %s)", CPU, p.Wait)
+	}
+	return p.Wait.String()
+}
+
+// advise adds the remedy for a wait to the report.
+func (t *reportText) advise(w Wait) {
+	if !slices.Contains(t.named, w) {
+		t.named = append(t.named, w)
+	}
+}
+
 func (t *reportText) writeDetails(p *Period, indent string) {
-	if !slices.Contains(t.named, p.Wait) {
-		t.named = append(t.named, p.Wait)
+	if !p.isThrottled() {
+		t.advise(p.Wait)
 	}
 	var seconds Seconds
 	seconds.add(&p.Times)
 	t.line("%sSlowest: %s (%s)", indent, t.command(p.Example), formatShares(&seconds))
+	if p.mayBeThrottled() {
+		t.advise(CPU)
+		t.line("%sCPU limit: stopped the process for up to %s out of %s", indent, formatDuration(p.Throttling.Stopped), formatDuration(p.Throttling.Of))
+	}
 	if p.Wait == WriteAdmission && p.Cause != "" {
 		t.line("%sHeld for: %s", indent, p.Cause)
 	}
@@ -167,7 +186,7 @@ func (t *reportText) writeLeaders(p *Period) {
 			}
 			if during.overlap(span{q.Began, q.Ended}) > 0 && q.Times.Total() >= p.Times.Total()/3 {
 				shown[q.Wait] = true
-				t.line("  On %s: %s, up to %s", leader.Addr, q.Wait, formatDuration(q.Times.Total()))
+				t.line("  On %s: %s, up to %s", leader.Addr, q.heading(), formatDuration(q.Times.Total()))
 				t.writeDetails(q, "    ")
 			}
 		}

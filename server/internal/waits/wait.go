@@ -9,6 +9,7 @@
 //	recorder.go   periods of slow responses; the limit on their entries in the slow log
 //	ordinary.go   the usual time of round trips, which does not count as slow
 //	culprits.go   the commands, clients and background tasks behind a period
+//	throttling.go the pauses of a CPU limit, which any wait can hide
 //	report.go     the text of LATENCY DOCTOR
 //
 // Invariants:

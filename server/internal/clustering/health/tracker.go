@@ -156,10 +156,7 @@ func (t *Tracker) MarkServing() {
 func (t *Tracker) measurePauses(ctx context.Context) {
 	defer t.Patience.Stop()
 	background.Repeat(ctx, func() time.Duration {
-		sleep := observeInterval
-		if len(t.network.Load().links) > 0 {
-			sleep = t.Patience.Interval()
-		}
+		sleep := t.Patience.Interval()
 		t.Patience.Tick(sleep)
 		return sleep
 	})

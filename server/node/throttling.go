@@ -1,0 +1,25 @@
+package node
+
+import (
+	"context"
+	"math"
+	"os"
+	"time"
+
+	"github.com/larder-db/larder/internal/sys/cgroup"
+	"github.com/larder-db/larder/server/internal/waits"
+)
+
+// sampleThrottling records the pauses that a CPU quota causes, for LATENCY DOCTOR. A quota can be set at any time.
+func (n *Node) sampleThrottling(ctx context.Context) {
+	if n.options.Files != nil { // a simulated node
+		return
+	}
+	root, total := os.DirFS("/"), time.Duration(0)
+	for range Every(ctx, waits.ThrottlingInterval, nil) {
+		if !math.IsInf(cgroup.CPUQuota(root), 1) { // the statistics cost more to read than the quota
+			total = cgroup.ThrottledTime(root)
+		}
+		n.waits.NoteThrottled(total, Monotonic())
+	}
+}

@@ -45,9 +45,9 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} followers of {{ $labels.instance }} acknowledge no entries. Writes stop if a majority does not. Run larder cluster status."}
-      # Lower the threshold to what your applications need. Across regions, it may have to be higher.
+      # Lower the threshold to what your applications need. Across regions, it may have to be higher. Bulk loads are delayed on purpose.
       - alert: LarderRequestsAreSlow
-        expr: histogram_quantile(0.99, rate(larder_response_seconds_bucket[5m])) > 0.25
+        expr: histogram_quantile(0.99, rate(larder_response_seconds_bucket{kind!="bulk"}[5m])) > 0.25
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "One in a hundred {{ $labels.kind }} requests on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more. LATENCY DOCTOR on that node names the cause."}

@@ -155,6 +155,7 @@ func provokeAlerts(t *testing.T) []alertCase {
 	leaderless := scrapeUntil(t, three[0], `larder_shard_leader{.*,shard="1"} 0`)
 	return []alertCase{
 		{scrapes: []string{healthy}, later: room},
+		{scrapes: []string{healthy}, later: map[string]string{"larder_disk_left_bytes": "1e18x120", `larder_response_seconds_bucket{kind="bulk",le="+Inf"}`: "100+600x120"}},
 		{alert: "LarderIsDown", scrapes: []string{healthy}, later: map[string]string{"up": "1x5 0x120", "larder_": "1x5 _x120", "redis_": "1x5 _x120"}},
 		{alert: "LarderShardHasNoLeader", scrapes: []string{leaderless, healthy}},
 		{alert: "LarderElectionsAreFrequent", scrapes: []string{healthy}, later: map[string]string{"larder_raft_term": "2+2x120"}},

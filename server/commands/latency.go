@@ -17,7 +17,7 @@ var latencyAdvice = map[string]string{
 	node.EventCommand:     "SLOWLOG GET shows the slow commands. Read large values and ranges in parts. Data that does not fit into memory is read from disk.",
 	node.EventFastCommand: "Constant-time commands are slow when the machine is overloaded or their keys are on disk. Check SLOWLOG GET, and give the server a dedicated CPU core.",
 	node.EventExpireCycle: "Many keys expire at the same time: add some jitter to their TTLs.",
-	node.EventSync:        "Each write waits for the disk: check for other processes that write to it, or consider appendfsync everysec.",
+	node.EventSync:        "Each write waits for the disk: check for other processes that write to it, or use a faster one. appendfsync everysec avoids the wait, but a power failure can then lose the last second of acknowledged writes.",
 	node.EventWriteDelay:  "Writes waited for background work to catch up. larder_write_pressure_cause in INFO stats names that work.",
 	node.EventCheckpoint:  "Checkpoints run in the background. Long ones indicate many changes or a slow disk.",
 }

@@ -56,3 +56,22 @@ func TestCommandLogHasForwardedReplies(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestCommandLogFindsALargeTransactionOfSmallReplies(t *testing.T) {
+	t.Parallel()
+	const limit = "commandlog-reply-larger-than 3000"
+	_, follower := startPair(t, limit)
+	for _, ts := range []*testServer{start(t, limit), follower} {
+		c := ts.dial()
+		c.Must("SET a "+strings.Repeat("x", 2000), "+OK\r\n")
+		for _, last := range []string{"GET b", "INCR n", "CLIENT ID"} {
+			c.Must("COMMANDLOG RESET large-reply", "+OK\r\n")
+			for _, command := range []string{"MULTI", "GET a", "GET a", last, "EXEC"} {
+				c.Do(strings.Fields(command)...)
+			}
+			if got := c.Do("COMMANDLOG", "GET", "-1", "large-reply"); !strings.HasPrefix(got, "*1\r\n") || !strings.Contains(got, "EXEC") {
+				t.Errorf("a transaction with %s is logged as %q, want one EXEC", last, got)
+			}
+		}
+	}
+}

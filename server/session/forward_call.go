@@ -20,7 +20,7 @@ type forwardedCall struct {
 	onReply      func([]byte)   // receives the reply of a hidden call; may be nil
 	wait         *forwardedWait // set if the command may block
 	generation   uint64         // of the routing under which it was placed
-	relayedBytes int            // of its reply, which the client has been sent already
+	relayedBytes int            // of its reply, which reach the client apart from its outcome
 	part         *part          // set if it is a part of another call
 }
 
@@ -169,6 +169,7 @@ func (s *session) mergeLocalSteps(c *forwardedCall, reply resp.Reply) resp.Reply
 		return reply
 	}
 	x.reply, s.runningExec = reply.Clone(), x
+	c.relayedBytes += reply.Len()
 	return resp.Reply{}
 }
 

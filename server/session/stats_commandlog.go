@@ -1,6 +1,7 @@
 package session
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -51,7 +52,7 @@ func (s *session) logCommand(c *call, o *outcome, replyBytes int) {
 			waited = s.diagnose(r, c, o)
 		}
 	}
-	// The logs get the commands of a transaction in place of EXEC, on the node that runs them.
+	// The slow log gets the commands of a transaction in place of EXEC, on the node that runs them.
 	ranSlowly := o.took != untimed && s.host.isSlow(o.took) && !c.isExec()
 	if ranSlowly || waited.took > 0 {
 		s.logSlow(c, o, ranSlowly, waited)
@@ -65,12 +66,17 @@ func (s *session) logCommand(c *call, o *outcome, replyBytes int) {
 }
 
 func (s *session) logLargeReply(c *call, o *outcome, bytes int) {
-	ranHere := o.took != untimed && !c.isExec()
+	ranHere := o.took != untimed && !c.exec.hasReplyOf(s.host.Config.Load().LargeReplyBytes)
 	if (ranHere || o.forwarded != nil) && !s.isConsoleScan(c.entry) {
 		entry := s.newLogEntry(c.entry, o.arguments())
 		entry.Bytes = int64(bytes)
 		s.host.LargeReplies.add(entry, s.host.Config.Load().LargeReplyMaxLen)
 	}
+}
+
+// hasReplyOf reports whether a command of the transaction has a reply of that many bytes, and is logged in its place. x may be nil.
+func (x *execution) hasReplyOf(bytes int64) bool {
+	return x != nil && slices.ContainsFunc(x.steps, func(q execStep) bool { return q.isData && int64(q.to-q.from) >= bytes })
 }
 
 // logSlow adds a command to the slow log. If it has waited, the entry has its response time, and a last argument that names the wait.

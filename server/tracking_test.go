@@ -188,3 +188,20 @@ func TestReplyPrecedesOwnInvalidations(t *testing.T) {
 		}
 	}
 }
+
+func TestLoweringTheTrackingLimitInvalidatesKeys(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	admin, c := ts.dial(), ts.dial()
+	c.Do("HELLO", "3")
+	c.Must("CLIENT TRACKING ON", "+OK\r\n")
+	const tracked, limit = 200, 3
+	for i := range tracked {
+		c.Do("GET", fmt.Sprint("key", i))
+	}
+	admin.Must(fmt.Sprint("CONFIG SET tracking-table-max-keys ", limit), "+OK\r\n")
+	servertest.Eventually(t, "the table shrinks", func() bool { return infoOf(admin, "tracking_total_keys") == limit })
+	for invalidated := 0; invalidated < tracked-limit; {
+		invalidated += strings.Count(c.Reply(), "key")
+	}
+}

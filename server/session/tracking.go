@@ -30,7 +30,7 @@ type Tracking struct {
 	broadcast   prefixTable
 	stripes     [trackingStripes]trackingStripe
 	keyMemory   tables.Meter  // of the stripes
-	lastShed    atomic.Uint32 // the stripe from which limitMemory has last evicted keys
+	lastShed    atomic.Uint32 // the stripe from which shed has last evicted keys
 	lastSampled int           // the stripe that startSweepIfDue has last sampled
 	isSweeping  atomic.Bool
 	changeTimes changeTimes

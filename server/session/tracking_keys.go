@@ -17,7 +17,7 @@ const (
 	trackingStripes = 64
 	// maxEvictionsPerKey limits the keys evicted for one new key. It matters after the table's limit was lowered.
 	maxEvictionsPerKey = 10
-	// maxShedPerStripe limits the invalidations for a stripe when the limit of memory is set. Together, they fit into a loop's queue.
+	// maxShedPerStripe limits the invalidations for a stripe in one call of shed. Together, they fit into a loop's queue.
 	maxShedPerStripe = maxQueuedInvalidations / 4 / trackingStripes
 )
 
@@ -161,8 +161,13 @@ func (t *Tracking) isFull() bool {
 // limitMemory implements tables.Table.SetLimit.
 func (t *Tracking) limitMemory(bytes int64) {
 	t.keyMemory.SetLimit(bytes)
+	t.shed()
+}
+
+// shed evicts keys while the table is beyond a limit, up to maxShedPerStripe invalidations for each stripe.
+func (t *Tracking) shed() {
 	for range trackingStripes {
-		if !t.keyMemory.IsOver() {
+		if !t.isFull() {
 			return
 		}
 		s := &t.stripes[t.lastShed.Add(1)%trackingStripes]
@@ -170,7 +175,7 @@ func (t *Tracking) limitMemory(bytes int64) {
 		invalidations := 0
 		s.Lock()
 		for key, clients := range s.keys {
-			if invalidations >= maxShedPerStripe || !t.keyMemory.IsOver() {
+			if invalidations >= maxShedPerStripe || !t.isFull() {
 				break
 			}
 			t.replaceLocked(s, key, clients, nil)

@@ -14,21 +14,23 @@ const (
 // hasDeparted reports whether the client gets no invalidations.
 func (c *trackingClient) hasDeparted() bool { return c.isOff != nil && c.isOff.Load() }
 
-// startSweepIfDue samples one stripe. The first loop calls it on each tick.
+// startSweepIfDue samples one stripe. It also shrinks a table whose limit has been lowered. The first loop calls it on each tick.
 func (t *Tracking) startSweepIfDue() {
 	if t.keys.Load() == 0 || t.isSweeping.Load() {
 		return
 	}
 	t.lastSampled = (t.lastSampled + 1) % trackingStripes
-	if !t.stripes[t.lastSampled].needsSweep() {
+	needsSweep := t.stripes[t.lastSampled].needsSweep()
+	if !needsSweep && !t.isFull() {
 		return
 	}
 	t.isSweeping.Store(true)
 	t.host.Workers.Run(func() {
 		defer t.isSweeping.Store(false)
-		for i := 0; i < trackingStripes && !t.host.Workers.Ending(); i++ {
+		for i := 0; needsSweep && i < trackingStripes && !t.host.Workers.Ending(); i++ {
 			t.sweep(&t.stripes[i])
 		}
+		t.shed()
 	})
 }
 

@@ -22,6 +22,8 @@ import (
 //   - A heartbeat bypasses Raft's main goroutine only if it has the current term, which cannot change while the
 //     heartbeat is handled. Otherwise it could set the term back to before a vote. All other heartbeats go through the
 //     main goroutine.
+//   - A vote is stored with the candidate's ID. Raft would store only its address, and grant the same vote again to a node
+//     that has taken over that address.
 //   - Entries with a later term than their message are rejected. A deposed leader's goroutines may still send newer
 //     entries from its log, and a follower whose log is ahead of its term refuses to start (checkTerm).
 //   - A leader whose log contradicts this replica's checkpoint is fatal (log_divergence.go).
@@ -157,7 +159,7 @@ func (s *sentry) receiveLoop() {
 				continue
 			}
 			bytes += n
-			waiting, sizes = append(waiting, s.amendResponse(rpc)), append(sizes, n)
+			waiting, sizes = append(waiting, s.amendResponse(identifyCandidate(rpc))), append(sizes, n)
 		case <-pollTimer.C:
 			timerArmed = false
 			if s.host.hasLostLeader() { // Raft would take a step for a sign of life
@@ -276,6 +278,17 @@ func (s *sentry) observeLeader(m *raft.AppendEntriesRequest) {
 		s.readClient.leaderMayHaveChanged()
 		s.host.noteNewLeader()
 	}
+}
+
+// identifyCandidate returns rpc, with the candidate's ID appended to its address if it is a request for a vote. Raft stores those
+// bytes. For all other purposes it calls DecodePeer, which removes the ID.
+func identifyCandidate(rpc raft.RPC) raft.RPC {
+	if q, ok := rpc.Command.(*raft.RequestVoteRequest); ok && len(q.Addr) > 0 {
+		identified := *q // the sender may share the request
+		identified.Addr = []byte(PlaceAddress(raft.ServerAddress(q.Addr), raft.ServerID(q.ID)))
+		rpc.Command = &identified
+	}
+	return rpc
 }
 
 // amendResponse returns rpc, arranging for Raft's response to get Larder's additions.
@@ -411,4 +424,6 @@ func (s *sentry) EncodePeer(id raft.ServerID, a raft.ServerAddress) []byte {
 }
 
 // DecodePeer is the inverse of EncodePeer.
-func (s *sentry) DecodePeer(b []byte) raft.ServerAddress { return s.inner.DecodePeer(b) }
+func (s *sentry) DecodePeer(b []byte) raft.ServerAddress {
+	return raft.ServerAddress(DialAddress(s.inner.DecodePeer(b))) // see identifyCandidate
+}

@@ -324,3 +324,32 @@ func TestEntriesOfALaterTermAreRefused(t *testing.T) {
 		t.Errorf("the same entries from the leader of term 2: %v, the log ends at %d", err, n.group.LastIndex())
 	}
 }
+
+// Raft grants a vote again to a request with the same address, without a look at the ID or the log.
+func TestVoteIsNotGrantedAgainToTheNextNodeAtAnAddress(t *testing.T) {
+	testBareRaft(t, func(t *testing.T, r *bareRaft) {
+		r.start(voter("b"), voter("c"))
+		s, p := newTestSentry(t)
+		from := newHookTransport("b")
+		from.Connect(p.LocalAddr(), p.InmemTransport)
+		for _, c := range []struct {
+			candidate string
+			granted   bool
+		}{{"b", true}, {"c", false}, {"b", true}} {
+			q := &raft.RequestVoteRequest{RPCHeader: peerHeader("b"), Term: 6, LastLogTerm: 5}
+			q.ID = []byte(c.candidate)
+			go func() {
+				rpc := <-s.Consumer()
+				if got := s.DecodePeer(rpc.Command.(*raft.RequestVoteRequest).Addr); got != "b" {
+					t.Errorf("the candidate's address is %q, want b", got)
+				}
+				rpc.RespChan <- <-r.receive(rpc.Command)
+			}()
+			var a raft.RequestVoteResponse
+			must(t, from.RequestVote("a", p.LocalAddr(), q, &a))
+			if a.Granted != c.granted {
+				t.Errorf("the vote for %s is granted: %t, want %t", c.candidate, a.Granted, c.granted)
+			}
+		}
+	})
+}

@@ -30,6 +30,8 @@ type AdminOptions struct {
 	Scrubber Scrubber                // may be nil
 	Access
 	Release string
+	// Directives may be nil; see ControlOptions.
+	Directives func() []Directive
 	// Health may be nil; see ControlOptions.
 	Health func(group uint32) Health
 	// Sizes and EvictForReplicas may be nil; see AgentOptions.
@@ -199,6 +201,7 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 		s := localStatus(a.Self, a.Meta, a.Replicas, a.Drives, a.Backups, a.Standby)
 		s.Machine, s.Clock = a.Machine, clockStatusOf(a.Clocks)
 		s.OneShard, s.Scrub = a.OneShard, scrubStatusOf(a.Scrubber)
+		s.Directives = directivesOf(a.Directives)
 		return s
 	}
 	var sizes *sizeTable

@@ -190,6 +190,8 @@ type Pong struct {
 	ClusterID string `json:"cluster_id,omitempty"`
 	// Incarnation is a random ID of the node's process. Releases up to 0.7.0 have none.
 	Incarnation string `json:"incarnation,omitempty"`
+	// Client is the client address that the process announces. Releases up to 0.12.0 omit it.
+	Client string `json:"client,omitempty"`
 	// Leads is true if the node leads the meta group. Silent then lists the unresponsive nodes.
 	Leads  bool     `json:"leads,omitempty"`
 	Silent []NodeID `json:"silent,omitempty"`

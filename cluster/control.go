@@ -78,6 +78,8 @@ type NodeStatus struct {
 	Machine  string           `json:"machine,omitempty"`
 	Scrub    *ScrubStatus     `json:"scrub,omitempty"`
 	Clock    *ClockStatus     `json:"clock,omitempty"`
+
+	Directives []Directive `json:"directives,omitempty"`
 }
 
 // Drive is the status of a migration on the node that leads its source.
@@ -151,6 +153,14 @@ type ControlOptions struct {
 	Self NodeID
 	// Incarnation is Pong.Incarnation.
 	Incarnation string
+	// ClientAddress is Pong.Client.
+	ClientAddress string
+	// Introduce answers a member that is looking for the others.
+	Introduce func(context.Context, Presence) Introduction
+	// AdmitCaller reports whether a request is not from a copy of a member. It may ping other nodes only if verify is true.
+	AdmitCaller func(ctx context.Context, verify bool) bool
+	// Directives returns this node's values of the directives that all nodes should share.
+	Directives func() []Directive
 	// Meta returns the node's Meta, or nil if the node is not a member yet.
 	Meta     func() *Meta
 	Replicas Replicas
@@ -232,6 +242,7 @@ func Control(o ControlOptions) http.Handler {
 
 		"POST " + pathLog + "{shard}": c.handlePropose,
 		"POST " + pathDeliveries:      c.handleDeliveries,
+		"POST " + pathIntroduce:       c.handleIntroduce,
 
 		"DELETE " + pathLogLeases + "{name}": c.handleEndLogLease,
 
@@ -255,7 +266,7 @@ func Control(o ControlOptions) http.Handler {
 		}
 		return openLog(r.Context(), c.Replicas, shard, from, to)
 	}))
-	return mux
+	return c.refuseCopies(mux)
 }
 
 // control implements the control API.
@@ -311,7 +322,7 @@ func (c control) meta() (*Meta, error) {
 
 // handlePing merges the caller's shared settings, if it sent any, and returns a Pong.
 func (c control) handlePing(r *http.Request) (any, error) {
-	p := Pong{Node: c.Self, Incarnation: c.Incarnation}
+	p := Pong{Node: c.Self, Incarnation: c.Incarnation, Client: c.ClientAddress}
 	if c.Hear != nil {
 		var settings []Setting
 		if b, err := readBody(r); err == nil && len(b) > 0 {
@@ -339,6 +350,7 @@ func (c control) handleStatus(*http.Request) (any, error) {
 	s := localStatus(c.Self, c.Meta(), c.Replicas, c.Drives, c.Backups, c.Standby)
 	s.Machine, s.Clock = c.Machine, clockStatusOf(c.Clocks)
 	s.OneShard, s.Scrub = c.OneShard, scrubStatusOf(c.Scrubber)
+	s.Directives = directivesOf(c.Directives)
 	return s, nil
 }
 

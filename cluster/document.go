@@ -118,6 +118,9 @@ type Node struct {
 	// Generation counts the node's restarts at feature level 9 or later. Its data directory has the same number, unless it is an
 	// outdated copy.
 	Generation int64 `json:"generation,omitempty"`
+	// Directives has the values that must be the same on all nodes, as in "cluster-enabled=no databases=16" (directives.go). It is
+	// empty below feature level 13.
+	Directives string `json:"directives,omitempty"`
 }
 
 // Range is the slots from From to To, inclusive.

@@ -21,6 +21,7 @@ const (
 	Fit             Fitness = "fit"
 	UnfitRecovering Fitness = "recovering"
 	UnfitIndexing   Fitness = "indexing"
+	UnfitMismatched Fitness = "mismatched"
 	UnfitWrongClock Fitness = "wrong-clock"
 	UnfitSlow       Fitness = "slow-disk"
 	UnfitStarved    Fitness = "starved"
@@ -63,7 +64,7 @@ func (f Fitness) MayReplace(leader Fitness, optional bool) bool {
 // Health is a node's report on its disk, its links and its fitness to lead. A node gives it without waiting for its disk.
 type Health struct {
 	Disk    string  `json:"disk" enum:"healthy,slow,stalled" doc:"Slow means much slower than the disks of the other voters"`
-	Fitness Fitness `json:"fitness" doc:"fit, or why the node should not lead: recovering, indexing, wrong-clock, slow-disk, starved, bad-links, starting, stalled-disk or stopping"`
+	Fitness Fitness `json:"fitness" doc:"fit, or why the node should not lead: recovering, indexing, mismatched, wrong-clock, slow-disk, starved, bad-links, starting, stalled-disk or stopping"`
 	Latency int64   `json:"latency_usec" doc:"Recent latency of log appends or of reads, whichever is higher"`
 	Peak    int64   `json:"peak_usec" doc:"Highest latency of the last two seconds, including operations in flight"`
 

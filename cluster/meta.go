@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,6 +51,8 @@ type MetaOptions struct {
 	Engine DocumentStore
 	// Client calls other nodes.
 	Client *Client
+	// Addresses, if set, locates the leader, whose new address may not be committed yet.
+	Addresses AddressBook
 	// Loop is the pseudo event loop ID in the origin of Meta's entries.
 	Loop   uint32
 	Logger *slog.Logger
@@ -392,6 +395,9 @@ func (m *Meta) leaderAddress() (string, error) {
 	if id == "" || NodeID(id) == m.opts.Self {
 		return "", ErrNoLeader
 	}
+	if m.opts.Addresses != nil {
+		return cmp.Or(m.opts.Addresses.PeerAddress(NodeID(id)), string(address)), nil
+	}
 	if v := m.View(); v != nil && v.Address(NodeID(id)) != "" {
 		return v.Address(NodeID(id)), nil
 	}
@@ -407,6 +413,7 @@ func (m *Meta) Apply(ctx context.Context, o Op) (done opDone, err error) {
 		if err := m.checkIncarnation(ctx, j.Node); err != nil {
 			return done, err
 		}
+		j.departed = m.findDeparted(ctx, j.Node)
 		o = m.fillSuperseded(ctx, j)
 	}
 	var d *Document

@@ -152,6 +152,9 @@ func (o PreferLeader) Apply(d Document) (Document, error) {
 	if n := d.Node(o.Node); n.State != NodeUp {
 		return d, refuse("node %s is %s", o.Node, n.State)
 	}
+	if name := d.mismatches()[o.Node]; name != "" {
+		return d, refuse("node %s differs from most nodes in %s, which must be the same on all", o.Node, name)
+	}
 	d = d.Clone()
 	s = d.Shard(o.Shard)
 	s.Replicas[0], s.Replicas[at] = s.Replicas[at], s.Replicas[0]

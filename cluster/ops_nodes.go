@@ -1,6 +1,9 @@
 package cluster
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // Join adds a node, or updates the addresses and release of a member. It is refused if the node belongs to another
 // cluster, has been removed (ErrRemoved), has another member's address, or fails checkGeneration or checkCompatible.
@@ -12,6 +15,10 @@ type Join struct {
 	// their data and are marked as gone. If it is a member, they may merely not have announced their own new addresses
 	// yet. Only the meta group's leader sets this field.
 	Superseded []NodeID `json:"superseded,omitempty"`
+
+	// departed lists the members that are listed with one of this member's new addresses, but have left it. The meta group's leader
+	// sets it; see findDeparted.
+	departed []NodeID
 }
 
 // Apply implements Op.
@@ -43,6 +50,11 @@ func (o Join) Apply(d Document) (Document, error) {
 			other.State = NodeGone
 		}
 	}
+	for _, id := range o.departed {
+		if other := d.Node(id); other != nil {
+			other.vacate(&n)
+		}
+	}
 	for _, other := range d.Nodes {
 		if other.ID != n.ID && other.State != NodeGone && (other.Peer == n.Peer || other.Client == n.Client) {
 			return d, refuse("node %s already has the address %s or %s", other.ID, n.Peer, n.Client)
@@ -50,6 +62,7 @@ func (o Join) Apply(d Document) (Document, error) {
 	}
 	if known != nil {
 		n.State, n.Generation = known.State, max(n.Generation, known.Generation)
+		n.Directives = cmp.Or(n.Directives, known.Directives) // the node may not know of the finalization
 		*d.Node(n.ID) = n
 		return d, nil
 	}
@@ -197,7 +210,7 @@ func (d *Document) checkRemovable(id NodeID) error {
 
 // isSuperseded reports whether another node that is not gone has n's cluster address.
 func (d *Document) isSuperseded(n *Node) bool {
-	return slices.ContainsFunc(d.Nodes, func(o Node) bool { return o.ID != n.ID && o.State != NodeGone && o.Peer == n.Peer })
+	return !isVacated(n.Peer) && slices.ContainsFunc(d.Nodes, func(o Node) bool { return o.ID != n.ID && o.State != NodeGone && o.Peer == n.Peer })
 }
 
 // upNodes returns the nodes in state NodeUp, which may hold replicas.

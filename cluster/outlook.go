@@ -62,6 +62,7 @@ func (r *Report) findings() (all []string, tolerance string) {
 		add("The meta group has no leader: the cluster cannot be changed until one is elected.")
 	}
 	add(r.machineWarning(), r.zoneWarning())
+	add(r.directiveWarnings()...)
 	add(r.Warnings...)
 	return all, tolerance
 }
@@ -147,7 +148,7 @@ func soleVoter(g *GroupReport, voters int) NodeID {
 
 // nameOf returns a node's client address for display, or its ID if the address is unknown.
 func (r *Report) nameOf(id NodeID) string {
-	if n := find(r.Nodes, func(n *NodeReport) bool { return n.ID == id }); n != nil {
+	if n := find(r.Nodes, func(n *NodeReport) bool { return n.ID == id }); n != nil && !isVacated(n.Client) {
 		return cmp.Or(n.Client, string(n.ID))
 	}
 	return string(id)

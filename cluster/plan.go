@@ -80,6 +80,8 @@ type planning struct {
 	upNodes map[NodeID]bool
 	ring    func() *Ring // ring of the up nodes; built lazily, since most runs need none
 
+	mismatches map[NodeID]string // see Document.mismatches
+
 	room        *room            // nil without sizes
 	weights     map[uint32]int64 // see shardWeights; nil if all replicas count the same
 	onlyRepairs bool             // no replica moves for the sake of balance or zones
@@ -96,6 +98,7 @@ func newPlanning(p *Planner, d Document, silence Silence, sizes *sizeTable) *pla
 	}
 	w.ring = sync.OnceValue(func() *Ring { return NewRing(w.d.upNodes()) })
 	w.room = newRoom(&w.d, sizes, p.evictForReplicas)
+	w.mismatches = d.mismatches()
 	w.onlyRepairs = d.Reshard != nil
 	if sizes != nil && d.BalanceBytes {
 		w.weights = shardWeights(&w.d, func(shard uint32) int64 { return sizes.shards[shard].Disk })

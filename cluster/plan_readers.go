@@ -60,7 +60,9 @@ func (w *planning) countInZone(nodes []NodeID, zone string) (n int) {
 }
 
 // mayLead reports whether a node may be the preferred leader of a shard.
-func (w *planning) mayLead(id NodeID) bool { return w.isUp(id) && !w.byID[id].ReadsOnly }
+func (w *planning) mayLead(id NodeID) bool {
+	return w.isUp(id) && !w.byID[id].ReadsOnly && w.mismatches[id] == ""
+}
 
 // wantedReplicas returns the nodes for the replicas of each shard for which mayMove returns true. Read-only nodes are
 // balanced separately: they get the read replicas, and the other nodes get the rest. Either kind substitutes for the

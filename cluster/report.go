@@ -31,6 +31,9 @@ type Report struct {
 	Reshard           *ReshardReport    `json:"reshard,omitempty" doc:"Present while a reshard is in progress"`
 	Warnings          []string          `json:"warnings,omitempty" doc:"Sentences about missing room and unreachable databases; the verdict includes them"`
 	Refusals          []RefusedRequests `json:"refusals,omitempty" doc:"Requests that have failed because databases were moved or spread, if the latest did so within a day"`
+
+	Directives []DirectiveReport `json:"directives,omitempty" doc:"The directives that all nodes should share"`
+
 	BackupsReport
 	Standby  []StandbyShard `json:"standby,omitempty" doc:"The shards of a standby cluster"`
 	Promoted *Promotion     `json:"promoted,omitempty" doc:"Present if the cluster is a promoted standby"`
@@ -214,6 +217,7 @@ func (s *survey) report() Report {
 		BackupsReport: BackupsReport{Logs: []ArchivedLog{}},
 		Nodes:         []NodeReport{}, Groups: []GroupReport{}, Moves: []MoveReport{}, Migrations: []MigrationReport{},
 	}
+	r.Directives = d.reportDirectives(answers)
 	statuses := map[NodeID]*NodeStatus{}
 	replicas := map[uint32]map[NodeID]*ReplicaStatus{} // by group
 	for i, n := range d.Nodes {

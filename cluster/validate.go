@@ -87,6 +87,7 @@ func (n *Node) validate(f *problems) {
 	f.check(n.Admin == "" || isAddress(n.Admin), "node %.50s: the admin address %.300q is not host:port", n.ID, n.Admin)
 	f.check(isPrintable(n.Zone), "node %.50s: the zone %.300q is not plain text of up to %d bytes", n.ID, n.Zone, MaxText)
 	f.check(isPrintable(n.Release), "node %.50s: the release %.300q is not plain text of up to %d bytes", n.ID, n.Release, MaxText)
+	f.check(isPrintable(n.Directives), "node %.50s: the directives %.300q are not plain text of up to %d bytes", n.ID, n.Directives, MaxText)
 	f.check(n.FeatureLevel >= 1 && n.FeatureLevel <= 255, "node %.50s: the feature level %d is not between 1 and 255", n.ID, n.FeatureLevel)
 	f.check(slices.Contains([]NodeState{NodeUp, NodeDraining, NodeGone}, n.State), "node %.50s: unknown state %.50q", n.ID, n.State)
 }

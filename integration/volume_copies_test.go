@@ -55,6 +55,32 @@ func TestCopyOfARunningMemberIsRefused(t *testing.T) {
 	wantValue(t, moved, "order", "production")
 }
 
+// The copies name each other in cluster-join, like the nodes of a cluster that has moved.
+func TestCopiesOfAllVolumesAreRefused(t *testing.T) {
+	members := startMembers(t, 3)
+	mustSet(t, members[0], "order", "production")
+	var clones []*nodes.Server
+	for _, original := range members {
+		clone := newMember(t, nil)
+		snapshotVolume(t, original, clone.Dir)
+		clone.Port = nodes.LocalPort(t)
+		clones = append(clones, clone)
+	}
+	for _, clone := range clones {
+		clone.Directives = append(clone.Directives, "--cluster-join", strings.Join(addrsOf(clones), ","))
+		clone.Launch()
+	}
+	for _, clone := range clones {
+		if err := clone.Wait(t); err == nil {
+			t.Error("a copy has exited without an error")
+		}
+		wantContains(t, clone.Output(), "is already running at")
+	}
+	for _, m := range members {
+		wantValue(t, m, "order", "production")
+	}
+}
+
 // wantRefusedCopy starts a server that must exit as a copy, and returns the directive that overrides the refusal.
 func wantRefusedCopy(t *testing.T, s *nodes.Server, reason string) []string {
 	t.Helper()
@@ -129,6 +155,30 @@ func TestAllNodesMoveToNewAddresses(t *testing.T) {
 			eventually(t, "the node serves at its new address", func() bool { return newClient(t, members[i]).Get(t.Context(), "order").Val() == "paid" })
 			awaitSettled(t, members[i], 3)
 		}
+	}
+}
+
+// An outdated copy gets no chance when its original and another node exchange their addresses.
+func TestNodesExchangeAddressesBesideAnOutdatedCopy(t *testing.T) {
+	long.Test(t, "restarts nodes without a quorum")
+	members := startMembers(t, 3, failover)
+	outdated := newMember(t, members[2], failover)
+	snapshotVolume(t, members[0], outdated.Dir)
+	outdated.Port = nodes.LocalPort(t)
+	members[0].Terminate()
+	members[0].Start()
+	awaitGeneration(t, members[2], 1)
+	mustSet(t, members[0], "order", "paid")
+
+	members[0].Kill()
+	members[1].Kill()
+	wantRefusedCopy(t, outdated, "an outdated copy")
+	members[0].Dir, members[1].Dir = members[1].Dir, members[0].Dir
+	members[0].Start()
+	members[1].Start()
+	awaitSettled(t, members[2], 3)
+	for _, m := range members {
+		wantValue(t, m, "order", "paid")
 	}
 }
 

@@ -38,6 +38,7 @@ type clusterCmd struct {
 	RemoveShard    clusterRmShardCmd        `cmd:"" help:"Remove a shard that owns no slots."`
 	Rebalance      clusterRebalanceCmd      `cmd:"" help:"Rebalance the replicas of all shards, including manually placed ones."`
 	MoveShard      clusterMoveCmd           `cmd:"" help:"Move a shard's replica to another node."`
+	MoveLeader     clusterMoveLeaderCmd     `cmd:"" help:"Make another voter the leader of a shard."`
 	MigrateSlots   clusterMigrateCmd        `cmd:"" help:"Migrate slots from one shard to another."`
 	Pause          clusterPauseCmd          `cmd:"" help:"Pause a move, a migration or the reshard."`
 	Resume         clusterResumeCmd         `cmd:"" help:"Resume a move, a migration or the reshard."`
@@ -213,7 +214,7 @@ func printReport(w io.Writer, r *cluster.Report) error {
 			p("node %s %s\n", shortID(n.ID), h.Fitness.Describe())
 		}
 	}
-	p("%s", formatRefusals(r.Refusals))
+	p("%s%s", formatDirectives(r.Directives), formatRefusals(r.Refusals))
 	if r.Upgrade != nil {
 		p("%s\n", r.Upgrade.Summary)
 	}

@@ -28,7 +28,7 @@ func (c *clusterAddCmd) Run() error {
 		return err
 	}
 	if c.Node == "" {
-		return c.printInstructions(os.Stdout)
+		return c.printInstructions(os.Stdout, sharedOptions(client))
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
 	defer cancel()
@@ -37,6 +37,7 @@ func (c *clusterAddCmd) Run() error {
 		switch {
 		case err == nil:
 			if last = joinPending(&r, c.Node); last == "" {
+				warnOfDirectives(&r, c.Node)
 				return nil
 			}
 		case ctx.Err() == nil:
@@ -66,21 +67,21 @@ func joinPending(r *cluster.Report, address string) string {
 	return "no member has the address " + address + ": start the node with --cluster-join, and check its log"
 }
 
-// printInstructions prints how to add a node.
-func (c *clusterAddCmd) printInstructions(w io.Writer) error {
+// printInstructions prints how to add a node. options is the result of sharedOptions.
+func (c *clusterAddCmd) printInstructions(w io.Writer, options string) error {
 	member := c.Addr
 	if member == "" {
 		return errors.New("--addr is empty")
 	}
 	_, err := fmt.Fprintf(w, `A node joins automatically. Run this on its machine, with an empty data directory:
 
-  larder server --dir DIR --port PORT --cluster-join %s --cluster-secret SECRET
+  larder server --dir DIR --port PORT --cluster-join %s --cluster-secret SECRET%s
 
 SECRET is the members' cluster-secret (or use tls-cluster with certificates, if they do). The members must be able to reach
 the node's cluster-port, which defaults to PORT + 10000. Replicas are rebalanced as soon as the node has joined.
 To wait until it has received its replicas, run:
 
   larder cluster add --addr %s HOST:PORT
-`, member, member)
+`, member, options, member)
 	return err
 }

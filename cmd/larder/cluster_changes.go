@@ -127,13 +127,18 @@ func withEvict(path string, evict bool) string {
 	return path
 }
 
-// isAssigned reports whether the node with the given ID, prefix or address is assigned a replica of shard.
-func isAssigned(r *cluster.Report, shard uint32, node string) bool {
+// findNode returns the member with the given ID, prefix or address.
+func findNode(r *cluster.Report, node string) (cluster.NodeID, error) {
 	var d cluster.Document
 	for _, n := range r.Nodes {
 		d.Nodes = append(d.Nodes, n.Node)
 	}
-	id, err := d.FindNode(node)
+	return d.FindNode(node)
+}
+
+// isAssigned reports whether the node with the given ID, prefix or address is assigned a replica of shard.
+func isAssigned(r *cluster.Report, shard uint32, node string) bool {
+	id, err := findNode(r, node)
 	return err == nil && slices.ContainsFunc(r.Groups, func(g cluster.GroupReport) bool {
 		return g.Group == shard && slices.ContainsFunc(g.Replicas, func(v cluster.ReplicaReport) bool { return v.Node == id && v.Wanted })
 	})

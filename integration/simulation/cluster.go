@@ -58,6 +58,9 @@ type Cluster struct {
 	hasNodeLimit  bool // the servers run with maxdisk, or with overflow no
 	slotAlignment int  // migrations move multiples of so many slots
 
+	subnets         int      // the number of further subnets to which nodes have moved
+	formerAddresses sync.Map // the indexes of those nodes, by their earlier client addresses
+
 	previousLevel int32 // the feature level at which an upgrade begins, or 0 without one
 
 	damaged        *Node       // the only node whose files may be damaged, or nil
@@ -77,6 +80,7 @@ type Node struct {
 	cluster    *Cluster
 	index      int
 	ip         string
+	ipChange   sync.Mutex // held while ip changes, and while a client reads it
 	dir        string
 	disk       *disk       // of the running process, or else of the next
 	joinVia    *Node       // nil for the first node
@@ -134,6 +138,9 @@ func (c *Cluster) NodeIndex(addr string) int {
 		if n.addr(clientPort) == addr {
 			return i
 		}
+	}
+	if i, moved := c.formerAddresses.Load(addr); moved { // a redirect names it until the new one is committed
+		return i.(int)
 	}
 	return -1
 }

@@ -189,6 +189,7 @@ var features = []feature{
 	{name: "planned-hand-over", percent: 40, replicated: true, weight: 4, impact: history.HandsOver, inject: inSource(plannedHandOver)},
 	{name: "comeback", percent: 30, replicated: true, weight: 3, targetsLeader: true, impact: history.StopsNodes, inject: inSource(comeback)},
 	{name: "long-commands", percent: 40, weight: 6, inject: inSource(longCommands)},
+	{name: "new-addresses", percent: 40, replicated: true, weight: 1, exclusive: true, impact: history.StopsNodes, inject: inSource(changeAddresses)},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.

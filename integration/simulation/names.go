@@ -42,6 +42,8 @@ func (n *Network) setNameServer(s nameServer) (undo func()) {
 
 // host returns the host that the node announces.
 func (n *Node) host() string {
+	n.ipChange.Lock()
+	defer n.ipChange.Unlock()
 	if n.cluster.hostNames {
 		return strings.ReplaceAll(n.ip, ".", "-") + nameSuffix
 	}

@@ -57,6 +57,7 @@ const (
 	SlowDisk       // disk operations complete, but take several times as long as on the other voters
 	UncheckedClock // the node has not compared its clock with a peer's since it started
 	WrongClock     // the machine's clock disagrees with most peers, so the node uses their time
+	Mismatched     // a directive that must be the same on all nodes has another value on most of them
 	Indexing       // a search index is being built
 	Recovering     // one of the node's other flags has ended only recently
 
@@ -127,6 +128,7 @@ var rules = [...]rule{
 	{flag: Starved, name: "starved", reason: "lacks CPU time", unfit: true},
 	{flag: SlowDisk, name: "slow-disk", reason: "has a slow disk", forbids: readAsFollower, unfit: true},
 	{flag: WrongClock, name: "wrong-clock", reason: "has a clock that differs from most nodes", unfit: true},
+	{flag: Mismatched, name: "mismatched", reason: "differs from most nodes in a directive that must be the same on all", yield: 2, unfit: true},
 	{flag: Resigning, name: "resigning", reason: "is giving up its leaderships", forbids: takeOver},
 	{flag: Indexing, name: "indexing", reason: "is building search indexes", unfit: true},
 	{flag: Recovering, name: "recovering", reason: "has been fit to lead only briefly", unfit: true},

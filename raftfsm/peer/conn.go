@@ -14,6 +14,7 @@ type Conn struct {
 	endpoint *Endpoint
 	node     string
 	cluster  string
+	presence string
 	version  uint16
 	reader   io.Reader
 	writer   io.Writer // a *frameWriter if the connection is compressed
@@ -60,3 +61,6 @@ func (c *Conn) Close() error {
 	})
 	return err
 }
+
+// RemotePresence returns the Options.Presence of the dialer of an accepted connection, or "".
+func (c *Conn) RemotePresence() string { return c.presence }

@@ -89,7 +89,7 @@ func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline tim
 	if err != nil {
 		return nil, err
 	}
-	self.service = s
+	self.service, self.presence = s, e.localPresence()
 	if err := raw.SetDeadline(deadline); err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ func (e *Endpoint) newConn(raw, c net.Conn, self, peer statement, s Service) *Co
 	if s.isReplication() {
 		wire = countedConn{c, &e.traffic}
 	}
-	conn := &Conn{Conn: c, raw: raw, endpoint: e, node: peer.node, cluster: peer.cluster,
+	conn := &Conn{Conn: c, raw: raw, endpoint: e, node: peer.node, cluster: peer.cluster, presence: peer.presence,
 		version: min(self.maxVersion, peer.maxVersion), reader: wire, writer: wire}
 	_, hasTLS := c.(*tls.Conn)
 	if s.isCompressible() && self.compression.allows(peer.compression, hasTLS) && peer.compression.allows(self.compression, hasTLS) {

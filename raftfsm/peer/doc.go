@@ -8,11 +8,12 @@
 //	D → A   length (2), statement of D, MAC       MAC over role "D", both nonces and the statement
 //	A → D   length (2), statement of A, MAC       MAC over role "A", both nonces and both statements
 //
-//	statement of D    minimum and maximum version (2 + 2), service kind (1), group (4), cluster ID, node ID, offer
+//	statement of D    minimum and maximum version (2 + 2), service kind (1), group (4), cluster ID, node ID, offer, presence
 //	statement of A    minimum and maximum version (2 + 2), verdict (1), cluster ID, node ID, offer
 //	offer             mode of compression (1), hash of the zone (8); since 0.10.0 (compression.go)
+//	presence          length (2), Options.Presence; optional, since 0.13.0
 //
-// Each ID is prefixed with its length (1 byte). Bytes after the offer are reserved for later versions and ignored.
+// Each ID is prefixed with its length (1 byte). Bytes after a statement's last field are reserved for later versions and ignored.
 // The MAC is HMAC-SHA256 keyed with the secret. Over TLS it also covers keying material from the TLS session, which
 // defeats a man in the middle. While the secret is being rotated, A answers with the one of its two secrets that D has used,
 // and D connects again with its previous secret if A rejects the current one.

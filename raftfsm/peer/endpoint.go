@@ -281,7 +281,7 @@ func (e *Endpoint) logRefusal(addr net.Addr, err error) {
 
 // refusalReason returns the text of the sentinel error that err wraps, or "", for use as a rate-limiting key.
 func refusalReason(err error) string {
-	for _, known := range []error{ErrSecret, ErrOtherCluster, ErrVersion, ErrNotMember} {
+	for _, known := range []error{ErrSecret, ErrOtherCluster, ErrVersion, ErrNotMember, errNotAdmitted} {
 		if errors.Is(err, known) {
 			return known.Error()
 		}
@@ -338,7 +338,25 @@ func (e *Endpoint) checkDialer(self, peer statement) verdict {
 		return verdictNotMember
 	case e.listenerFor(peer.service) == nil:
 		return verdictUnknownService
+	case peer.service.Kind != Control && !e.admits(peer.presence):
+		return verdictNotAdmitted
 	default:
 		return verdictAccepted
 	}
+}
+
+// admits applies Options.Admit. Releases up to 0.12.0 send no presence.
+func (e *Endpoint) admits(presence string) bool {
+	return presence == "" || e.opts.Admit == nil || e.opts.Admit(presence)
+}
+
+// localPresence returns Options.Presence, or "" if that is unset or too long.
+func (e *Endpoint) localPresence() string {
+	if e.opts.Presence == nil {
+		return ""
+	}
+	if presence := e.opts.Presence(); len(presence) <= maxPresenceSize {
+		return presence
+	}
+	return ""
 }

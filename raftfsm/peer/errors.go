@@ -25,6 +25,9 @@ var (
 	ErrClosed = errors.New("the endpoint is closed")
 )
 
+// errNotAdmitted means that Options.Admit has refused the dialer.
+var errNotAdmitted = errors.New("the dialer runs on a copy of another member's data directory")
+
 // verdictError converts peer.verdict to an error, or to nil for verdictAccepted.
 func verdictError(self, peer statement) error {
 	switch peer.verdict {
@@ -39,6 +42,8 @@ func verdictError(self, peer statement) error {
 		return fmt.Errorf("%w: %v", ErrUnknownService, self.service)
 	case verdictNotMember:
 		return fmt.Errorf("%w: its cluster is %q, this node's %q", ErrNotMember, peer.cluster, self.cluster)
+	case verdictNotAdmitted:
+		return errNotAdmitted
 	default:
 		return fmt.Errorf("the peer refuses the connection, for a reason that this release does not know (%d)", peer.verdict)
 	}

@@ -20,6 +20,7 @@ const (
 	nonceSize        = 32
 	maxStatementSize = 1024
 	maxIDLength      = 255
+	maxPresenceSize  = 400
 )
 
 type nonce [nonceSize]byte
@@ -33,16 +34,18 @@ const (
 	verdictOtherVersion
 	verdictUnknownService
 	verdictNotMember
+	verdictNotAdmitted
 )
 
-// statement is the handshake message in which one end identifies itself. Only the dialer sends service, and only the
-// acceptor sends verdict. See the package comment for the encoding.
+// statement is the handshake message in which one end identifies itself. Only the dialer sends service and presence, and
+// only the acceptor sends verdict. See the package comment for the encoding.
 type statement struct {
 	minVersion, maxVersion uint16
 	service                Service
 	verdict                verdict
 	cluster, node          string
 	compression            compressionOffer
+	presence               string // see Options.Presence
 }
 
 var errMalformed = errors.New("malformed handshake")
@@ -51,7 +54,12 @@ func (s *statement) encodeDialer() []byte {
 	b := s.encodeVersions()
 	b = append(b, s.service.Kind)
 	b = binary.BigEndian.AppendUint32(b, s.service.Group)
-	return s.appendIdentity(b)
+	b = s.appendIdentity(b)
+	if s.presence == "" {
+		return b
+	}
+	b = binary.BigEndian.AppendUint16(b, uint16(len(s.presence)))
+	return append(b, s.presence...)
 }
 
 func (s *statement) encodeAcceptor() []byte {
@@ -76,7 +84,21 @@ func decodeDialer(b []byte) (s statement, err error) {
 	}
 	s.decodeVersions(b)
 	s.service = Service{Kind: b[4], Group: binary.BigEndian.Uint32(b[5:])}
-	return s, s.decodeIdentity(b[9:])
+	rest, err := s.decodeIdentity(b[9:])
+	s.presence = decodePresence(rest)
+	return s, err
+}
+
+// decodePresence returns the presence at the start of b, or "" if there is none.
+func decodePresence(b []byte) string {
+	if len(b) < 2 {
+		return ""
+	}
+	size := int(binary.BigEndian.Uint16(b))
+	if size > min(len(b)-2, maxPresenceSize) {
+		return ""
+	}
+	return string(b[2 : 2+size])
 }
 
 func decodeAcceptor(b []byte) (s statement, err error) {
@@ -85,23 +107,25 @@ func decodeAcceptor(b []byte) (s statement, err error) {
 	}
 	s.decodeVersions(b)
 	s.verdict = verdict(b[4])
-	return s, s.decodeIdentity(b[5:])
+	_, err = s.decodeIdentity(b[5:])
+	return s, err
 }
 
 func (s *statement) decodeVersions(b []byte) {
 	s.minVersion, s.maxVersion = binary.BigEndian.Uint16(b), binary.BigEndian.Uint16(b[2:])
 }
 
-func (s *statement) decodeIdentity(b []byte) error {
+// decodeIdentity decodes the IDs and the offer, and returns the bytes that follow.
+func (s *statement) decodeIdentity(b []byte) (rest []byte, err error) {
 	for _, id := range []*string{&s.cluster, &s.node} {
 		if len(b) == 0 || len(b) < 1+int(b[0]) {
-			return errMalformed
+			return nil, errMalformed
 		}
 		end := 1 + int(b[0])
 		*id, b = string(b[1:end]), b[end:]
 	}
 	s.compression = decodeCompressionOffer(b)
-	return nil
+	return b[min(len(b), compressionOfferSize):], nil
 }
 
 // transcript holds the key and the inputs that both MACs of one handshake share.

@@ -39,6 +39,11 @@ type Options struct {
 	NodeID func() string
 	// ClusterID returns the cluster's ID, of at most 255 bytes, or "" until the node has joined a cluster.
 	ClusterID func() string
+	// Presence, if set, returns up to 400 bytes that describe this process to the nodes that it dials.
+	Presence func() string
+	// Admit, if set, reports whether an authenticated dialer may use a service other than Control. It may block briefly. It is
+	// not called for a dialer without a presence.
+	Admit func(presence string) bool
 
 	// HandshakeTimeout limits the duration of a handshake, including TLS.
 	HandshakeTimeout time.Duration

@@ -404,3 +404,22 @@ func TestDialStopsWhenContextIsCancelled(t *testing.T) {
 type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
+
+func TestRefusedDialerMayUseOnlyControl(t *testing.T) {
+	o := options("b")
+	o.Admit = func(presence string) bool { return presence == "original" }
+	b := listen(t, o)
+	b.Serve(Service{Raft, 1})
+	b.Serve(Service{Control, 0})
+	for presence, want := range map[string]error{"original": nil, "copy": errNotAdmitted, "": nil} {
+		o := options("a")
+		o.Presence = id(presence)
+		a := listen(t, o)
+		if _, err := dial(t, a, b, Service{Raft, 1}); !errors.Is(err, want) {
+			t.Errorf("Raft with the presence %q: got %v, want %v", presence, err, want)
+		}
+		if _, err := dial(t, a, b, Service{Control, 0}); err != nil {
+			t.Errorf("Control with the presence %q: %v", presence, err)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"path/filepath"
@@ -77,5 +78,6 @@ func (h clockHost) EachShard(visit func(*local.Shard)) {
 }
 
 func (h clockHost) ReadClock(ctx context.Context, address string, id cluster.NodeID) (*cluster.ClockReading, error) {
-	return h.node.Member.core.Client.ReadClock(ctx, address, id)
+	core := h.node.Member.core
+	return core.Client.ReadClock(ctx, cmp.Or(core.PeerAddress(id), address), id)
 }

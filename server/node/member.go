@@ -95,6 +95,7 @@ func (n *Node) openMember(ctx context.Context) error {
 	if err := m.core.BootstrapOrJoin(ctx, v); err != nil {
 		return err
 	}
+	n.services.health.Mismatched = m.core.IsMismatched
 	if n.services.health.Start(m.core.Client, cluster.NodeID(m.ID.Node), m.core.Restarted()); !n.options.OpensPortsLater {
 		n.services.health.MarkServing()
 	}
@@ -127,7 +128,7 @@ func (m *Member) serveControl() {
 	o.Deliveries = n.deliveries.outbox.Answer
 	o.Clocks, o.Traffic = n.services.clock, n.reportTraffic
 	o.Machine, o.MergeEvents = process.Machine(), n.services.events.Merge
-	m.control = &http.Server{Handler: cluster.Control(o), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
+	m.control = &http.Server{Handler: cluster.Control(o), ConnContext: membership.ControlContext, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	on := m.Endpoint.Serve(peer.Service{Kind: peer.Control})
 	m.running.Go(func() {
 		if err := m.control.Serve(on); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
@@ -190,7 +191,7 @@ func (o *ShardOptions) closeTransport() {
 	}
 }
 
-// resolveAddress returns a node's cluster address from the metadata, or "" if it is unknown.
+// resolveAddress returns a node's current cluster address, or "" if it is unknown.
 func (m *Member) resolveAddress(id raft.ServerID) raft.ServerAddress {
 	return raft.ServerAddress(m.core.PeerAddress(cluster.NodeID(id)))
 }
@@ -287,6 +288,7 @@ func (m *Member) openAdmin() error {
 		Health: n.services.health.Report, Clocks: n.services.clock, Traffic: n.reportTraffic,
 		Sizes: m.reportSizes, EvictForReplicas: m.evictsForReplicas,
 		Machine: process.Machine(), Events: n.services.events.Collect, UpgradeWindow: m.core.UpgradeWindow,
+		Directives: m.core.Directives,
 	})
 	if m.admin.Address != m.At.Admin {
 		m.At.Admin = m.admin.Address

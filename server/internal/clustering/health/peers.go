@@ -183,7 +183,7 @@ func (t *Tracker) Ranking(group uint32) func(context.Context, []raft.ServerID, b
 		if err != nil {
 			return nil, err
 		}
-		if own.Compare(cluster.UnfitSlow) >= 0 {
+		if own.Compare(cluster.UnfitSlow) >= 0 || own == cluster.UnfitMismatched {
 			reason = "this node " + own.Describe()
 		} else if !planned {
 			reason = "an operator has requested it"

@@ -36,6 +36,10 @@ func (t *Tracker) Resigning() bool {
 	return t.Stopping() || h.Resigns && h.State == governor.DiskSlow || t.network.Load().Resigns
 }
 
+// avoidsLeading reports whether the node gives its leaderships away. Unlike a resigning node, a mismatched one still takes over from
+// a leader that is worse off.
+func (t *Tracker) avoidsLeading() bool { return t.Resigning() || t.mismatched.Load() }
+
 // HandOver calls MarkStopping, and transfers all leaderships. It retries until ctx ends, unless no voter could take over. An
 // attempt that has begun is completed, which takes a few seconds at most.
 func (t *Tracker) HandOver(ctx context.Context) error {
@@ -54,9 +58,9 @@ func (t *Tracker) HandOverNow(ctx context.Context) error {
 	return t.HandOver(ctx)
 }
 
-// resign transfers leaderships for as long as the node has any and is resigning.
+// resign transfers leaderships for as long as the node has any and avoids leading.
 func (t *Tracker) resign(ctx context.Context) {
-	for failures := 1; t.Resigning(); failures++ {
+	for failures := 1; t.avoidsLeading(); failures++ {
 		t.stepDownIfLinksAreBad(isStuck)
 		_, err := t.transferAll(ctx)
 		if err == nil || ctx.Err() != nil {
@@ -66,7 +70,7 @@ func (t *Tracker) resign(ctx context.Context) {
 		if failures == 1 && !t.Stopping() { // the caller of HandOver reports that
 			t.log.Warn("cannot give up leadership; retrying", "error", err)
 		}
-		for end := t.now() + backoff.After(failures, minResignBackoff, maxResignBackoff); t.now() < end && t.Resigning(); {
+		for end := t.now() + backoff.After(failures, minResignBackoff, maxResignBackoff); t.now() < end && t.avoidsLeading(); {
 			if backoff.Sleep(ctx, observeInterval) != nil {
 				return
 			}

@@ -4,7 +4,7 @@
 //	links.go    probes the links to other nodes, and has package governor judge them
 //	cut_link.go gives a leadership to a voter that reaches a follower which this node does not
 //	peers.go    asks other nodes for their reports, and chooses the successors of a leader by cluster.Fitness
-//	resign.go   gives leaderships away while the node is stopping, its disk is slow, or its links are bad
+//	resign.go   gives leaderships away while the node is stopping or mismatched, its disk is slow, or its links are bad
 //
 // Nothing on the way to a verdict or a report waits for the disk, or for a lock whose holder may do so. That includes the
 // server's own log, which may be on the same disk.
@@ -54,6 +54,8 @@ type Tracker struct {
 	Patience *patience.Meter
 	// WrongClock, if set, reports whether the machine's clock disagrees with most peers.
 	WrongClock func() bool
+	// Mismatched, if set, reports whether the node differs from most others in a directive that must be the same on all.
+	Mismatched func() bool
 
 	node            Node
 	log             *slog.Logger
@@ -71,6 +73,7 @@ type Tracker struct {
 	stepsAside atomic.Bool // follows from disk; every read checks it
 	stopping   atomic.Bool
 	exiting    atomic.Bool  // see HandOverNow
+	mismatched atomic.Bool  // the latest result of Mismatched
 	trustedAt  atomic.Int64 // the end of restartHoldDown; 0 until the node serves clients
 	peers      atomic.Pointer[peerDisks]
 	reasons    sync.Map // by group: why the agent is about to transfer its leadership
@@ -184,7 +187,8 @@ func (t *Tracker) judge(now time.Duration) {
 	if h.Suspect {
 		background.Signal(t.wakePoll)
 	}
-	if t.Resigning() {
+	t.mismatched.Store(t.Mismatched != nil && t.Mismatched())
+	if t.avoidsLeading() {
 		background.Signal(t.wakeResign)
 	}
 	if h.State != before.State || h.BacksOff != before.BacksOff {
@@ -252,6 +256,7 @@ func (t *Tracker) Condition() condition.Set {
 		condition.Starved.When(disk.State != t.diskState(disk)) |
 		condition.SlowDisk.When(t.diskState(disk) == governor.DiskSlow) |
 		condition.WrongClock.When(t.WrongClock != nil && t.WrongClock()) |
+		condition.Mismatched.When(t.mismatched.Load()) |
 		condition.Recovering.When(disk.HeldDown || network.HeldDown || t.now() < max(trustedAt, time.Duration(t.cutTrustedAt.Load())))
 }
 

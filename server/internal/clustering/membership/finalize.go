@@ -153,7 +153,7 @@ func (m *Member) announcedRelease() (release string, level int) {
 // selfAsFounder is Self for a new cluster, which starts at the newest level.
 func (m *Member) selfAsFounder() cluster.Node {
 	self := m.Self()
-	self.FeatureLevel = m.FeatureLevel
+	self.FeatureLevel, self.Directives = m.FeatureLevel, m.announcedDirectives(m.FeatureLevel)
 	return self
 }
 
@@ -167,6 +167,10 @@ func (m *Member) watchUpgrade(ctx context.Context) {
 		switch {
 		case entry == nil: // a new node is replaying the meta group's log
 		case entry.Release != self.Release || entry.FeatureLevel != self.FeatureLevel: // after requestJoin, or if the view at startup was outdated
+			if !m.announce(ctx) {
+				return
+			}
+		case isIncomplete(entry, self):
 			if !m.announce(ctx) {
 				return
 			}

@@ -253,3 +253,23 @@ func (m *Member) announce(ctx context.Context) bool {
 	}
 	return false
 }
+
+// isIncomplete reports whether a node's entry lacks what it has announced, or could announce now. Another member may have taken
+// one of its addresses while it was unreachable, and directives can be announced only after the finalization.
+func isIncomplete(entry *cluster.Node, self cluster.Node) bool {
+	lostAddress := entry.HasVacatedAddress() && (entry.Client != self.Client || entry.Peer != self.Peer)
+	return lostAddress || self.Directives != "" && entry.Directives != self.Directives
+}
+
+// keepAnnounced announces this node again whenever its entry is incomplete, until ctx ends.
+func (m *Member) keepAnnounced(ctx context.Context) {
+	needsAnnouncement := func(v *cluster.View) bool {
+		entry := v.Node(cluster.NodeID(m.ID.Node))
+		return entry != nil && isIncomplete(entry, m.Self())
+	}
+	for {
+		if _, err := m.Meta.Load().Wait(ctx, needsAnnouncement); err != nil || !m.announce(ctx) {
+			return
+		}
+	}
+}

@@ -2,7 +2,10 @@
 //
 //	join, bootstrap  creating or joining a cluster, alone or together with other new nodes
 //	incarnation      refusing to run on a copy of a member's data directory
-//	peers            finding the other nodes after addresses have changed
+//	peers            the recorded addresses of the other nodes
+//	sightings        admitting and dialing members at addresses that are not committed yet
+//	locate           finding the other nodes after addresses have changed
+//	directives       the directives that must agree on all nodes
 //	upgrade          joining a cluster whose meta group is led by an earlier release
 //	finalize         the window in which an upgrade can be undone
 //	architecture     the CPU architecture on which old log entries were applied
@@ -118,6 +121,8 @@ type Member struct {
 	onUsers          atomic.Pointer[func(*cluster.Users)] // the callback of FollowUsers
 	syncing          sync.WaitGroup                       // the goroutines of RequestSync
 
+	sightings      sightings
+	mismatch       atomic.Pointer[cachedMismatch]
 	bootstrap      bootstrapState
 	migrations     migrations
 	sharedSettings sharedSettings
@@ -164,6 +169,8 @@ func (m *Member) Listen(v *config.Values, certificates *certs.Settings) error {
 			Compression: linkCompression[v.Cluster.LinkCompression], Zone: v.Cluster.Zone,
 			NodeID:    func() string { return m.ID.Node },
 			ClusterID: func() string { return *m.clusterID.Load() },
+			Presence:  m.encodePresence,
+			Admit:     m.admitDialer,
 			Logger:    m.log,
 			Network:   m.network,
 		})
@@ -196,6 +203,7 @@ func (m *Member) ControlOptions() cluster.ControlOptions {
 	return cluster.ControlOptions{
 		Self: cluster.NodeID(m.ID.Node), Incarnation: m.incarnation, Meta: m.Meta.Load, Log: m.LocalLog, Drives: m.MigrationStatus, Silent: m.unresponsiveFollowers,
 		Hear: m.mergeSettings, Meet: m.handleMeet, TakeUsers: m.loadLatestUsers, SyncLog: m.syncLog, UpgradeWindow: m.UpgradeWindow,
+		ClientAddress: m.At.Client, Introduce: m.handleIntroduction, AdmitCaller: m.admitCaller, Directives: m.Directives,
 	}
 }
 
@@ -205,12 +213,14 @@ func (m *Member) Run(ctx context.Context) {
 	if m.Endpoint != nil {
 		running.Go(func() { m.watchForRemoval(ctx) })
 		running.Go(func() { m.savePeers(ctx) })
+		running.Go(func() { m.locatePeers(ctx) })
 		running.Go(func() { m.watchLiveness(ctx) })
 		running.Go(func() { m.takeOverFromOldLeader(ctx) })
 	}
 	running.Go(func() {
 		m.claimIdentity(ctx)
 		m.watchUpgrade(ctx)
+		m.keepAnnounced(ctx)
 	})
 	m.driveMigrations(ctx)
 	running.Wait()
@@ -236,6 +246,7 @@ func (m *Member) Self() cluster.Node {
 	return cluster.Node{
 		ID: cluster.NodeID(m.ID.Node), Client: m.At.Client, Secure: m.At.secure, Peer: peerAddress, Admin: admin, Zone: v.Cluster.Zone, ReadsOnly: v.Cluster.ReadReplicaNode,
 		Release: release, FeatureLevel: level, State: cluster.NodeUp, Generation: m.generation.Load(),
+		Directives: m.announcedDirectives(level),
 	}
 }
 

@@ -23,7 +23,7 @@ const metadataTimeout = 3 * time.Second
 func (m *Member) OpenMeta(group *raftfsm.Group, e *engine.Engine) (*cluster.Meta, error) {
 	m.metaGroup.Store(group)
 	meta, err := cluster.OpenMeta(cluster.MetaOptions{
-		Self: cluster.NodeID(m.ID.Node), Group: group, Engine: e, Client: m.Client, Loop: metaLoop, Logger: m.log,
+		Self: cluster.NodeID(m.ID.Node), Group: group, Engine: e, Client: m.Client, Addresses: m, Loop: metaLoop, Logger: m.log,
 	})
 	if err != nil {
 		return nil, err

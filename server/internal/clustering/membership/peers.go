@@ -32,30 +32,55 @@ func (m *Member) peersIn(v *cluster.View) map[cluster.NodeID]string {
 	return peers
 }
 
-// savePeers keeps the addresses in the data directory current, until ctx ends.
+// generationsIn returns the generations of the other nodes in v.
+func (m *Member) generationsIn(v *cluster.View) map[cluster.NodeID]int64 {
+	generations := map[cluster.NodeID]int64{}
+	for _, n := range v.Document.Nodes {
+		if string(n.ID) != m.ID.Node && n.Generation > 0 {
+			generations[n.ID] = n.Generation
+		}
+	}
+	return generations
+}
+
+// savePeers keeps the addresses and generations in the data directory current, until ctx ends.
 func (m *Member) savePeers(ctx context.Context) {
 	for v := range m.Meta.Load().Views(ctx, savePeersRetryInterval) {
-		if saved, peers := m.state.Load(), m.peersIn(v); v.Document.Version > saved.PeersVersion && !maps.Equal(peers, saved.Peers) {
-			m.updateState(func(s *datadir.MemberState) { s.Peers, s.PeersVersion = peers, v.Document.Version })
+		saved, peers, generations := m.state.Load(), m.peersIn(v), m.generationsIn(v)
+		if v.Document.Version <= saved.PeersVersion || maps.Equal(peers, saved.Peers) && maps.Equal(generations, saved.PeerGenerations) {
+			continue
 		}
+		m.updateState(func(s *datadir.MemberState) {
+			s.Peers, s.PeerGenerations, s.PeersVersion = peers, generations, v.Document.Version
+		})
 	}
 }
 
-// PeerAddress returns a node's latest known cluster address, or "".
+// recordOf returns the latest committed cluster address and generation that this node knows of another. The address is "" if it
+// knows none.
+func (m *Member) recordOf(id cluster.NodeID) (address string, generation int64) {
+	v, saved := m.View(), m.state.Load()
+	if v == nil || saved.PeersVersion > v.Document.Version && saved.Peers[id] != "" {
+		return saved.Peers[id], saved.PeerGenerations[id]
+	}
+	if n := v.Node(id); n != nil {
+		return n.Peer, n.Generation
+	}
+	return "", 0
+}
+
+// PeerAddress returns the cluster address at which to dial a node, or "" if only a Raft configuration can have one.
 func (m *Member) PeerAddress(id cluster.NodeID) string {
-	v := m.View()
-	if v == nil { // the Raft configuration applies; an earlier release may have run since the addresses were saved
-		return ""
+	if s := m.sightings.load()[id]; s.dial {
+		return s.Address
 	}
-	if saved := m.state.Load(); saved.PeersVersion > v.Document.Version && saved.Peers[id] != "" {
-		return saved.Peers[id]
-	}
-	return v.Address(id)
+	address, _ := m.recordOf(id)
+	return address
 }
 
 // knownAddresses returns the cluster addresses at which this node has known others, the most recent ones first.
 func (m *Member) knownAddresses() []string {
-	list := slices.Sorted(maps.Values(m.state.Load().Peers))
+	list := append(m.sightings.addresses(), slices.Sorted(maps.Values(m.state.Load().Peers))...)
 	if v := m.View(); v != nil {
 		list = append(list, slices.Sorted(maps.Values(m.peersIn(v)))...)
 	} else {
@@ -87,14 +112,20 @@ func (m *Member) memberAddresses(ctx context.Context) iter.Seq[string] {
 		if len(known) == 0 { // a single node belongs to no other cluster that cluster-join may name
 			return
 		}
-		own, _ := certs.AsClient(m.config.Load().TLS) // without a certificate, other ports may still answer
 		for _, seed := range m.seedAddresses(ctx) {
-			address, _, _ := Where(background.Shortly(ctx, removalPollInterval), m.directNetwork(), seed, own...) // the next poll asks again
+			address := m.clusterAddressOf(background.Shortly(ctx, removalPollInterval), seed)
 			if address != "" && address != m.At.Peer && !slices.Contains(known, address) && !yield(address) {
 				return
 			}
 		}
 	}
+}
+
+// clusterAddressOf asks the node at a client address for its cluster address. It returns "" if that fails.
+func (m *Member) clusterAddressOf(ctx context.Context, seed string) string {
+	own, _ := certs.AsClient(m.config.Load().TLS)                // without a certificate, other ports may still answer
+	address, _, _ := Where(ctx, m.directNetwork(), seed, own...) // the next poll asks again
+	return address
 }
 
 // seedAddresses returns the client addresses in cluster-join. A host name may resolve to several nodes, including this one.

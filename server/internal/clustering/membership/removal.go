@@ -38,25 +38,30 @@ func (m *Member) checkRemoved(ctx context.Context, logLimit *peer.Quiet) bool {
 		return false
 	}
 	for address := range m.memberAddresses(ctx) {
-		asking, cancel := context.WithTimeout(ctx, removalPollInterval)
-		_, err := m.Client.Join(asking, address, m.ID.Cluster, m.Self())
-		cancel()
-		if err == nil {
-			break
-		}
-		if errors.Is(err, cluster.ErrRemoved) {
-			m.exitRemoved(errors.Unwrap(err)) // the member's own message
-			return true
-		}
-		if err := m.checkRefusal(errors.Unwrap(err)); err != nil {
-			m.node.Fatal(err)
-			return true
-		}
-		if advice := rejectionAdvice(err); advice != "" && logLimit.May(address) {
-			m.log.Error(advice, "addr", address, "error", err)
+		if admitted, fatal := m.askMembership(ctx, address, logLimit); admitted || fatal {
+			return fatal
 		}
 	}
 	return false
+}
+
+// askMembership announces this node through the member at an address. fatal is true if it has reported a fatal error.
+func (m *Member) askMembership(ctx context.Context, address string, logLimit *peer.Quiet) (admitted, fatal bool) {
+	ctx, cancel := context.WithTimeout(ctx, removalPollInterval)
+	defer cancel()
+	_, err := m.Client.Join(ctx, address, m.ID.Cluster, m.Self())
+	if errors.Is(err, cluster.ErrRemoved) {
+		m.exitRemoved(errors.Unwrap(err)) // the member's own message
+		return false, true
+	}
+	if err := m.checkRefusal(errors.Unwrap(err)); err != nil {
+		m.node.Fatal(err)
+		return false, true
+	}
+	if advice := rejectionAdvice(err); advice != "" && logLimit.May(address) {
+		m.log.Error(advice, "addr", address, "error", err)
+	}
+	return err == nil, false
 }
 
 // rejectionAdvice explains why a member has rejected this node, or returns "" for other errors. Neither cause proves

@@ -27,6 +27,8 @@ type MemberState struct {
 	// Peers are the cluster addresses of the other nodes, as of version PeersVersion of the metadata.
 	Peers        map[cluster.NodeID]string `json:"peers,omitempty"`
 	PeersVersion uint64                    `json:"peers_version,omitempty"`
+	// PeerGenerations has the generations of those nodes that have restarted, as of the same version.
+	PeerGenerations map[cluster.NodeID]int64 `json:"peer_generations,omitempty"`
 }
 
 // LoadMemberState returns the state that a data directory has for an identity. It is empty if there is none, or if the file

@@ -1,0 +1,82 @@
+package membership
+
+import (
+	"strings"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/redact"
+	"github.com/larder-db/larder/server/config"
+)
+
+// agreeingDirectives lists the directives that should have the same value on all nodes. larder cluster add prints them, and the
+// status reports differences (cluster/directives.go).
+var agreeingDirectives = []struct {
+	name string
+	// required keeps a node with another value from leading. Such a directive must not change at run time.
+	required bool
+	// applies, if set, reports whether the directive has any effect.
+	applies func(*config.Values) bool
+}{
+	{name: "cluster-enabled", required: true},
+	{name: "databases", required: true, applies: func(v *config.Values) bool { return !v.Cluster.Enabled }},
+	{name: "appendfsync"},
+	{name: "overflow"},
+	{name: "maxmemory-policy"},
+	{name: "election-timeout"},
+	{name: "lease-reads"},
+	{name: "follower-leases"},
+	{name: "leader-balancing"},
+	{name: "replace-after"},
+	{name: "evict-for-replicas"},
+	{name: "backup-to"},
+	{name: "backup-interval"},
+	{name: "backup-log-interval"},
+	{name: "backup-retention"},
+	{name: "backup-encrypt-to"},
+}
+
+// directivesLevel is the feature level from which the metadata has the required directives of each node.
+const directivesLevel = 13
+
+// Directives returns this node's values of the directives that all nodes should share.
+func (m *Member) Directives() (list []cluster.Directive) {
+	v := m.config.Load()
+	for _, d := range agreeingDirectives {
+		if d.applies != nil && !d.applies(v) {
+			continue
+		}
+		value := v.Text(d.name)
+		isDefault := value == strings.Trim(config.Lookup(d.name).Default, `"`)
+		list = append(list, cluster.Directive{Name: d.name, Value: redact.Location(value), Default: isDefault, Required: d.required})
+	}
+	return list
+}
+
+// announcedDirectives returns cluster.Node.Directives for a cluster of the given feature level.
+func (m *Member) announcedDirectives(level int) string {
+	if level < directivesLevel {
+		return ""
+	}
+	return cluster.EncodeDirectives(m.Directives())
+}
+
+// cachedMismatch is the result of IsMismatched for one view.
+type cachedMismatch struct {
+	view       *cluster.View
+	mismatched bool
+}
+
+// IsMismatched reports whether this node differs from most others in a required directive.
+func (m *Member) IsMismatched() bool {
+	v := m.View()
+	if v == nil {
+		return false
+	}
+	last := m.mismatch.Load()
+	if last == nil || last.view != v {
+		self := cluster.Node{ID: cluster.NodeID(m.ID.Node), State: cluster.NodeUp, Directives: m.announcedDirectives(v.Level)}
+		last = &cachedMismatch{v, v.Document.IsMismatched(self)}
+		m.mismatch.Store(last)
+	}
+	return last.mismatched
+}

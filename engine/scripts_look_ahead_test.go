@@ -109,6 +109,10 @@ func TestScriptsOnViewsLookAhead(t *testing.T) {
 			if got != ":1125750\n" || waits > backlogJobs/10 {
 				t.Errorf("the script returns %q after %d waits", got, waits)
 			}
+			const coldKeys = 2 * backlogJobs
+			if reads := e.Keys().ColdReads().Keys; c.budget == 0 && reads > coldKeys+coldKeys/10 {
+				t.Errorf("the script has read %d keys from the store, want each of its %d once", reads, coldKeys)
+			}
 		})
 	}
 }

@@ -12,7 +12,7 @@ const sampleSlabs = 512
 // Wasteful reports whether resident memory exceeds the live bytes by enough that Compact should run.
 func (f *Front) Wasteful() bool {
 	a := f.arena
-	return a.resident.Load()+f.Spilled()-a.live > a.live/12+1<<20
+	return a.resident.Load()+a.spill.size.Load()-a.live > a.live/12+1<<20
 }
 
 // Compact moves up to maxCount blocks, and reports whether it found any work.

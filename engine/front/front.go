@@ -56,12 +56,13 @@ type Front struct {
 	droppedSpaces []*Space
 	freed         int64 // total keys of the dropped namespaces that have been freed
 
-	checkpoint   *Walk   // nil if none is in progress
-	views        []*Walk // ordered by number
-	lastView     uint64
-	viewVersions versionSet
-	sweep        versionSweep
-	demandBuffer []*Walk
+	checkpoint     *Walk // nil if none is in progress
+	lastCheckpoint uint64
+	views          []*Walk // ordered by number
+	lastView       uint64
+	viewVersions   versionSet
+	sweep          versionSweep
+	demandBuffer   []*Walk
 
 	moves         uint64 // incremented whenever an entry may have moved, which invalidates earlier results of Find
 	cur           Tag    // the dirty tag for new changes
@@ -557,7 +558,7 @@ func (f *Front) Stats() Stats {
 		Freeing:    freeing,
 		Freed:      f.freed,
 		Tombstones: f.tombstones,
-		Spilled:    f.Spilled(),
+		Spilled:    f.arena.spill.size.Load(),
 	}
 }
 

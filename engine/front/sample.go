@@ -119,10 +119,13 @@ func (f *Front) countTombstone(is bool, n int, sign int64) {
 
 // Returning returns the bytes that will be freed without eviction: tombstones, which the next checkpoint drops, and
 // old versions saved for walks, which are freed when the walks end.
-func (f *Front) Returning() int64 { return f.tombstones + f.heldBytes() }
+func (f *Front) Returning() int64 { return f.tombstones + f.residentVersionBytes() }
 
-// Live returns the total size of the allocated blocks, and of the segments of nodes, in bytes.
-func (f *Front) Live() int64 { return f.arena.live + f.nodeSegments*nodeSegmentBytes }
+// Live returns the total size of the allocated blocks, and of the segments of nodes, in bytes. Like Returning and Spilled, it
+// excludes the old versions in the spill file, which neither eviction nor a checkpoint can free.
+func (f *Front) Live() int64 {
+	return f.arena.live - f.arena.spill.versionBytes.Load() + f.nodeSegments*nodeSegmentBytes
+}
 
 // Doomed reports whether any dropped namespace has yet to be freed.
 func (f *Front) Doomed() bool { return len(f.droppedSpaces) > 0 }

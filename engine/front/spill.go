@@ -21,16 +21,17 @@ import (
 // Random access to spilled blocks costs a page fault each, so eviction ignores them. Drain goes through the file in order after each
 // checkpoint, and moves the blocks back or drops them. The file is closed with its last block.
 type spillZone struct {
-	*arena         // nil while no block is spilled
-	first      Ref // the first Ref of the spill's part of the reservation; greater than any Ref if there is no such part
-	space      []byte
-	dir        string
-	file       *os.File
-	limit      atomic.Int64 // bytes of memory beyond which blocks are spilled; 0: none
-	entryLimit int64        // a lower limit for the current log entry; 0: none
-	size       atomic.Int64 // bytes of the file in use; it needs no lock
-	isOpen     atomic.Bool
-	retry      int // allocations to go before the file is tried again after a failure
+	*arena           // nil while no block is spilled
+	first        Ref // the first Ref of the spill's part of the reservation; greater than any Ref if there is no such part
+	space        []byte
+	dir          string
+	file         *os.File
+	limit        atomic.Int64 // bytes of memory beyond which blocks are spilled; 0: none
+	entryLimit   int64        // a lower limit for the current log entry; 0: none
+	size         atomic.Int64 // bytes of the file in use; it needs no lock
+	versionBytes atomic.Int64 // the part of size that holds old versions
+	isOpen       atomic.Bool
+	retry        int // allocations to go before the file is tried again after a failure
 
 	accesses  atomic.Int64 // since the pages were last unmapped
 	baseline  atomic.Int64 // the process's mapped file pages at that time, in bytes
@@ -59,7 +60,7 @@ func (f *Front) SetLimit(bytes int64) { f.arena.spill.limit.Store(bytes) }
 func (f *Front) SetEntryLimit(bytes int64) { f.arena.spill.entryLimit = bytes }
 
 // Spilled returns the size of the spilled entries in bytes. It needs no lock.
-func (f *Front) Spilled() int64 { return f.arena.spill.size.Load() }
+func (f *Front) Spilled() int64 { return f.arena.spill.size.Load() - f.arena.spill.versionBytes.Load() }
 
 // HasSpill reports whether the front has a file for spilled entries, which Drain has yet to close. It needs no lock.
 func (f *Front) HasSpill() bool { return f.arena.spill.isOpen.Load() }
@@ -254,7 +255,7 @@ func (f *Front) Drain(maxBlocks int, maxResident int64) (more bool, empty *os.Fi
 	if s.arena == nil {
 		return false, nil
 	}
-	if s.drained == 0 && s.needsPass && !f.checkpointing() {
+	if s.drained == 0 && s.needsPass && f.Spilled() > 0 && !f.checkpointing() {
 		s.drained, s.needsPass = 1, false // the first slab is never used
 	}
 	for ; s.drained > 0 && s.drained < len(s.slabs) && s.live > 0; s.drained++ {

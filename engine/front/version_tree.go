@@ -26,8 +26,9 @@ type version struct {
 type versionFlags uint8
 
 const (
-	versionRepeated versionFlags = 1 << iota // the key had an earlier version
-	versionExempt                            // see Walk.isExempt
+	versionRepeated  versionFlags = 1 << iota // the key had an earlier version
+	versionExempt                             // see Walk.isExempt
+	versionUnchanged                          // the entry has left the front without a change
 )
 
 func (v version) has(flag versionFlags) bool { return v.flags&flag != 0 }

@@ -29,7 +29,7 @@ func (a *arena) usageOf(v version) viewbudget.Usage {
 	if v.has(versionRepeated) {
 		u.RepeatedBytes = u.Bytes
 	}
-	if v.has(versionExempt) {
+	if v.has(versionExempt | versionUnchanged) {
 		u.ExemptVersions = 1
 	}
 	return u
@@ -44,7 +44,17 @@ func (s *versionSet) add(a *arena, v version) viewbudget.Usage {
 	u := a.usageOf(v)
 	s.usage.Add(u, 1)
 	s.budget.Charge(u)
+	if a.isSpilled(v.ref) {
+		a.spill.versionBytes.Add(u.Bytes)
+	}
 	return u
+}
+
+func (a *arena) releaseVersion(v version) {
+	if a.isSpilled(v.ref) {
+		a.spill.versionBytes.Add(-a.usageOf(v).Bytes)
+	}
+	a.release(v.ref)
 }
 
 // remove frees the given versions.
@@ -53,7 +63,7 @@ func (s *versionSet) remove(a *arena, list []version) {
 	for _, v := range list {
 		freed.Add(a.usageOf(v), 1)
 		s.tree.Delete(v)
-		a.release(v.ref)
+		a.releaseVersion(v)
 	}
 	s.usage.Add(freed, -1)
 	s.budget.Release(freed)
@@ -65,7 +75,7 @@ func (s *versionSet) clear(a *arena) {
 		return
 	}
 	s.tree.Ascend(version{}, func(v version) bool {
-		a.release(v.ref)
+		a.releaseVersion(v)
 		return true
 	})
 	s.budget.Release(s.usage)
@@ -106,9 +116,10 @@ func (s *versionSet) lastViewOf(a *arena, l *Loc) uint64 {
 func (f *Front) neededByWalk(l *Loc, m uint32) bool { return f.Walked() && f.hasReader(l, m) }
 
 func (f *Front) hasReader(l *Loc, m uint32) bool {
-	if f.neededByCheckpoint(l, m) {
-		return true
-	}
+	return f.neededByCheckpoint(l, m) || f.neededByView(l)
+}
+
+func (f *Front) neededByView(l *Loc) bool {
 	w := newestReader(f.views, l.address())
 	return w != nil && !w.has(l)
 }
@@ -141,7 +152,8 @@ func (f *Front) demandFor(l *Loc, tag Tag, replaced bool) demand {
 	var lastView uint64
 	for i := len(f.views) - 1; i >= 0; i-- {
 		w := f.views[i]
-		isAffected := replaced || !w.findsInStore(tag)
+		findsInStore := w.findsInStore(p, tag)
+		isAffected := replaced || !findsInStore
 		if !isAffected || !w.mayRead(p) {
 			continue
 		}
@@ -152,7 +164,7 @@ func (f *Front) demandFor(l *Loc, tag Tag, replaced bool) demand {
 			break
 		}
 		d.views = append(d.views, w)
-		d.needsEntry = d.needsEntry || !w.findsInStore(tag)
+		d.needsEntry = d.needsEntry || !findsInStore
 		if w.isExempt() {
 			d.flags |= versionExempt
 		}
@@ -174,11 +186,19 @@ func (f *Front) releaseOrSave(l *Loc, m uint32, replaced bool) {
 		f.checkpoint.saved.Add(f.checkpoint.versions.add(f.arena, v), 1)
 	}
 	if len(f.views) > 0 {
-		switch d := f.demandFor(l, tagOf(m), replaced); {
+		d := f.demandFor(l, tagOf(m), replaced)
+		if !replaced && tagOf(m) != f.cur {
+			d.flags |= versionUnchanged
+		}
+		switch {
 		case !d.needsEntry:
 			f.saveKey(l, d)
 		case taken:
 			f.saveCopy(l, d)
+		case !replaced && tagOf(m) == Clean:
+			r, isCopy := f.spillEvicted(l.ref)
+			f.saveBlock(l, d, r)
+			taken = !isCopy
 		default:
 			f.saveBlock(l, d, l.ref)
 			taken = true
@@ -230,6 +250,9 @@ func (f *Front) allocFor(d demand, n int) (r Ref, ok bool) {
 	return r, err == nil
 }
 
+// changedKeys returns the number of keys whose changes have saved a version for a view.
+func (w *Walk) changedKeys() int64 { return w.saved.Versions - w.savedUnchanged }
+
 // saveBlock makes block r the version of the key at l, and enforces the limits of views.
 func (f *Front) saveBlock(l *Loc, d demand, r Ref) {
 	v := versionAt(l.address(), d.views[0].number)
@@ -237,7 +260,10 @@ func (f *Front) saveBlock(l *Loc, d demand, r Ref) {
 	size := f.viewVersions.add(f.arena, v)
 	for _, w := range d.views {
 		w.saved.Add(size, 1)
-		if limit := w.scope.maxVersions; limit > 0 && w.saved.Versions > limit {
+		if v.has(versionUnchanged) {
+			w.savedUnchanged++
+		}
+		if limit := w.scope.maxVersions; limit > 0 && w.changedKeys() > limit {
 			w.fail(ErrViewLimit)
 		}
 	}

@@ -34,7 +34,7 @@ func (w *Walk) fail(err error) {
 
 func (w *Walk) abandonVersions() {
 	w.f.sweep.abandoned.Add(w.saved, 1)
-	w.saved = viewbudget.Usage{}
+	w.saved, w.savedUnchanged = viewbudget.Usage{}, 0
 }
 
 func (f *Front) clearViewVersions() {
@@ -61,11 +61,11 @@ func (f *Front) failLargestView() {
 	var largest *Walk
 	for _, w := range f.views {
 		mayFail := w.scope.maxVersions > 0 && w.scope.slots == nil
-		if mayFail && (largest == nil || w.saved.Versions > largest.saved.Versions) {
+		if mayFail && (largest == nil || w.changedKeys() > largest.changedKeys()) {
 			largest = w
 		}
 	}
-	if largest != nil && largest.saved.Versions >= minFailedVersions {
+	if largest != nil && largest.changedKeys() >= minFailedVersions {
 		largest.fail(ErrViewLimit)
 		f.sweep = versionSweep{isRunning: true}
 	}
@@ -119,6 +119,11 @@ func (f *Front) isVisible(v version) bool {
 	}
 	seen, _ := f.viewVersions.find(f.arena, v.address(), f.arena.key(v.ref), w.number)
 	return seen == v
+}
+
+// residentVersionBytes returns the part of heldBytes that is not spilled.
+func (f *Front) residentVersionBytes() int64 {
+	return f.heldBytes() - f.arena.spill.versionBytes.Load()
 }
 
 // heldBytes returns the size of the old versions of all walks.

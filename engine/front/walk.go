@@ -44,7 +44,13 @@ type Walk struct {
 	versions *versionSet      // nil for a walk over the current state
 	saved    viewbudget.Usage // the versions that it sees
 
-	superseded []Deadline // of a checkpoint
+	savedUnchanged int64 // those of the saved versions whose keys have left the front without a change
+
+	// Fields of a checkpoint.
+	checkpointNumber uint64 // from 1
+	superseded       []Deadline
+	cleaned          cleanedSet // nil unless a view needs it
+	cleanedInSlot    []uint64
 
 	settling bool
 	slot     uint16
@@ -81,10 +87,9 @@ func (f *Front) BeginView(spaces []*Space) *Walk {
 // BeginCheckpoint switches to the other dirty tag and starts a walk over the entries that have the previous one. Only
 // one checkpoint may be in progress at a time.
 func (f *Front) BeginCheckpoint() *Walk {
-	for _, view := range f.views {
-		view.scope.cleanIsStored = false
-	}
 	w := f.newWalk(f.cur, f.Spaces(), &versionSet{})
+	f.lastCheckpoint++
+	w.checkpointNumber = f.lastCheckpoint
 	f.checkpoint = w
 	f.cur = 3 - f.cur
 	w.superseded, f.superseded = f.superseded, nil
@@ -186,7 +191,7 @@ func (w *Walk) emitRange(sp *Space, si int32, end Position, budget *int, emit fu
 					continue
 				}
 				r := cellRef(c)
-				if w.old != Clean && tagOf(f.arena.meta(r)) != w.old {
+				if w.old != Clean && tagOf(f.arena.meta(r)) != w.old || w.ignores(r) {
 					continue
 				}
 				key := f.arena.key(r)
@@ -277,7 +282,7 @@ func (w *Walk) Lookup(sp *Space, slotNo uint16, hash uint64, key []byte) (it Ite
 		return w.f.arena.item(v.ref), true
 	}
 	l := w.f.Find(sp, slotNo, hash, key)
-	if l.cell < 0 {
+	if l.cell < 0 || w.ignores(l.ref) {
 		return it, false
 	}
 	return w.f.Item(&l), true
@@ -290,7 +295,8 @@ func (w *Walk) ProvesAbsent(sp *Space, slotNo uint16, hash uint64, key []byte) b
 		return false
 	}
 	l := w.f.Find(sp, slotNo, hash, key)
-	return l.cell < 0 && l.Final() && !w.has(&l)
+	isAbsent := l.cell < 0 && l.Final() || l.cell >= 0 && w.ignores(l.ref)
+	return isAbsent && !w.has(&l)
 }
 
 // End finishes the walk and releases the old versions saved for it. While other views are open, Free may have to complete that.
@@ -323,6 +329,9 @@ func (w *Walk) Settle(durable bool, maxCount int) (more bool) {
 	if !w.settling {
 		w.settling, w.at, w.cursor = true, 0, Position{Space: ^uint32(0)} // writers stop saving versions for this walk
 		w.slot = 0
+	}
+	if durable {
+		w.shareCleanedSet()
 	}
 	for n := 0; n < maxCount; {
 		if w.at >= len(w.spaces) {
@@ -373,6 +382,7 @@ func (w *Walk) settleSlot(durable bool) (n int) {
 		seg.dirty[w.old-1] = 0
 		n += w.settleSegment(sp, si, parts, durable)
 	}
+	w.endCleanedSlot(sp)
 	return n
 }
 
@@ -396,6 +406,9 @@ func (w *Walk) settleSegment(sp *Space, si int32, parts uint32, durable bool) (n
 		case blockType(m) == blockTombstone:
 			gone = append(gone, r)
 		default:
+			if w.cleaned != nil {
+				w.noteCleaned(sp, r)
+			}
 			f.setTag(r, m, f.arena.blockLen(r), Clean)
 		}
 	}
@@ -434,7 +447,7 @@ func (w *Walk) stepOnce(maxCount int, emit func(Record)) (to Position) {
 // Range is Front.Range for the state in which a view began. The view must not have been advanced with Step. As with Lookup, the caller
 // consults its snapshot of the store for the entries that are not emitted.
 func (w *Walk) Range(sp *Space, slotNo uint16, hash uint64, maxCount int, emit func(Record)) (to Position) {
-	part := &Walk{f: w.f, spaces: []*Space{sp}, cursor: Position{sp.Number, slotNo, hash}, number: w.number, versions: w.versions}
+	part := &Walk{f: w.f, spaces: []*Space{sp}, cursor: Position{sp.Number, slotNo, hash}, number: w.number, versions: w.versions, scope: w.scope}
 	return part.stepOnce(maxCount, emit)
 }
 

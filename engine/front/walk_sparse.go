@@ -12,9 +12,12 @@ var ErrViewLimit = errors.New("too many keys have changed during the read")
 
 // viewScope reduces the old versions that writers save for a view.
 type viewScope struct {
-	// cleanIsStored: every clean entry equals its record in the reader's snapshot of the store. That holds until a checkpoint begins.
-	// The view then needs no copy of a clean entry, so fills and evictions cost it nothing.
-	cleanIsStored bool
+	// isSparse: the reader finds the clean entries in its snapshot of the store, except those in cleaned (walk_cleaned.go).
+	// So fills and evictions cost the view nothing.
+	isSparse       bool
+	cleaned        []cleanedSet
+	lastCheckpoint uint64 // the number of the one whose set was added last
+
 	oneCollection bool     // the view covers only the nodes of
 	collection    uint64   // this collection
 	slots         []uint16 // if not nil, the view covers only these slots
@@ -26,7 +29,7 @@ type viewScope struct {
 // budget of views is overdrawn. With a maxChanged of 0, it does neither.
 func (f *Front) BeginSparseView(spaces []*Space, maxChanged int) *Walk {
 	w := f.BeginView(spaces)
-	w.scope = viewScope{cleanIsStored: !f.checkpointing(), maxVersions: int64(maxChanged)}
+	w.scope = viewScope{isSparse: true, maxVersions: int64(maxChanged)}
 	return w
 }
 
@@ -57,4 +60,17 @@ func (w *Walk) mayRead(p address) bool {
 }
 
 // findsInStore reports whether a view's reader finds an entry with this tag in its snapshot of the store.
-func (w *Walk) findsInStore(tag Tag) bool { return w.scope.cleanIsStored && tag == Clean }
+func (w *Walk) findsInStore(p address, tag Tag) bool {
+	isNewer := func(s cleanedSet) bool { return s.contains(p) }
+	return w.scope.isSparse && tag == Clean && !slices.ContainsFunc(w.scope.cleaned, isNewer)
+}
+
+// ignores reports whether a view must disregard the current entry at r. A clean tombstone describes the current store, from which a
+// checkpoint may have removed the key with a whole range.
+func (w *Walk) ignores(r Ref) bool {
+	if !w.scope.isSparse {
+		return false
+	}
+	m := w.f.arena.meta(r)
+	return blockType(m) == blockTombstone && tagOf(m) == Clean
+}

@@ -201,7 +201,7 @@ func (w *fullView) fetch(misses []miss, timer diskTimer) {
 }
 
 // loadMisses loads the first of the misses for a script on the view, and returns their number. Keys that the view cannot get from the
-// front, because that is full or a checkpoint is running, are read from its snapshot.
+// front, because that is full or they have changed, are read from its snapshot.
 func (w *fullView) loadMisses(misses []miss, timer diskTimer) (loaded int) {
 	w.fetch(misses, timer)
 	if w.cold.aheadBytes > maxCopiedBytes/2 || len(w.cold.ahead) > maxSeenMisses { // left by wrong guesses

@@ -326,19 +326,20 @@ func TestReadersNeverSeePartOfAnEntry(t *testing.T) {
 	}
 }
 
-type ignoredChanges struct{}
-
-func (ignoredChanges) Touched(int, []byte)              {}
-func (ignoredChanges) Reaped(int, []byte)               {}
-func (ignoredChanges) Flushing(int, keyspace.Look)      {}
-func (ignoredChanges) Swapping(int, int, keyspace.Look) {}
-
-// TestObservedFeedConflictsWithItsBufferedRecords checks that a read of a feed's stream waits for a long script that has buffered
-// records. A tracking client may already have been notified of those records.
-func TestObservedFeedConflictsWithItsBufferedRecords(t *testing.T) {
-	e := openWithFeed(t, testFeed("f"))
-	e.do("SET", "first", "v")
-	e.Keys().Observe(ignoredChanges{})
-	defer e.applyPaused(&Batch{}, "redis.call('SET', 'k', 'v')"+breakpoint)()
-	e.wantConflict("XLEN f")
+// TestFeedConflictsWithItsBufferedRecords checks that a read of a feed's stream waits for a long entry that has buffered records. A client
+// may know of their changes from a message, which the keyspace does not notice.
+func TestFeedConflictsWithItsBufferedRecords(t *testing.T) {
+	for _, write := range [][]string{{"SET", "k", "v"}, {"DEL", "k1"}, {"HSET", "kh", "field", "v"}, {"GETEX", "k1", "EX", "100"}} {
+		e := openWithFeed(t, testFeed("f", "k"))
+		e.want(":1", createFeed(testFeed("quiet", "other"))...)
+		e.do("SET", "k1", "v")
+		var b Batch
+		addTo(&b, 0, byteArgs(write...))
+		finish := e.applyPaused(&b, breakpoint)
+		e.wantConflict("XLEN f")
+		e.wantConflict("XRANGE f - +")
+		e.wantAdmitted("XLEN quiet", ":0")
+		finish()
+		e.wantAdmitted("XLEN f", ":2")
+	}
 }

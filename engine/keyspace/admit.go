@@ -17,6 +17,8 @@ import (
 //     the next one. For the pauses within a command, see admit_pause.go.
 //   - An admitted read uses only keys that the entry has not changed so far, which the front records. So the read sees
 //     the state before the entry, and is ordered before it. No client has a reply from the entry yet.
+//   - A client may know of the entry's commands so far, from their messages or invalidations. So a change that the entry defers, such
+//     as the record of a feed, counts from the change that causes it.
 //   - Once the entry has emitted a keyspace event, a client may know of it, and all keys count as changed.
 //   - The entry notifies only the subscribers that existed at its start. After a later subscription all keys count as
 //     changed too, because the subscriber would miss a change of a key that it has read.

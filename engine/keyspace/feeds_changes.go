@@ -66,6 +66,7 @@ type feedTracker struct {
 	set      *FeedSet
 	command  FeedCommand
 	admitted feedMask // the feeds that had room when the top-level command first wrote to them
+	noted    feedMask // the feeds whose streams count as changed by the log entry
 
 	changes      []change
 	latest       map[dbKey]int // index of each key's latest change, from maxLinearChanges on
@@ -93,7 +94,7 @@ func (tx *Tx) trackChanges() {
 		ks.mu.feedTracker = &feedTracker{}
 	}
 	t := ks.mu.feedTracker
-	t.tx, t.set, t.admitted, t.sidesBegun = tx, ks.Feeds(), 0, false
+	t.tx, t.set, t.admitted, t.noted, t.sidesBegun = tx, ks.Feeds(), 0, 0, false
 	tx.feeds = t
 	tx.notify.classes |= classFeeds
 	if tx.notify.subscribers == nil {
@@ -188,6 +189,7 @@ func (t *feedTracker) find(db int, key []byte) *change {
 
 // add starts a change of a key that did not exist. It invalidates the results of find.
 func (t *feedTracker) add(db int, key []byte, feeds feedMask) *change {
+	t.noteStreams(feeds)
 	i := len(t.changes)
 	if i < cap(t.changes) {
 		t.changes = t.changes[:i+1]
@@ -206,6 +208,16 @@ func (t *feedTracker) add(db int, key []byte, feeds feedMask) *change {
 	c.partial, c.elements, c.step = t.command.Partial, t.command.Elements, t.command.Step
 	c.old.reset()
 	return c
+}
+
+// noteStreams makes reads of the feeds' streams wait for the end of the log entry (admit.go). A record reaches its stream only later, but
+// a client may learn of the change at once.
+func (t *feedTracker) noteStreams(feeds feedMask) {
+	ks := t.tx.ks
+	for m := feeds &^ t.noted; m != 0; m &= m - 1 {
+		ks.front.NoteKeyChanged(ks.hash([]byte(t.set.all[m.first()].active)))
+	}
+	t.noted |= feeds
 }
 
 // beforeChange is called before a key may be modified in place, and captures its old value if a feed needs it.

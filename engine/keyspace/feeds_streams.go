@@ -137,9 +137,6 @@ func (t *feedTracker) afterAppend(db int, key []byte, id value.EntryID, fields [
 // notifyStream notifies the subscribers, other than the recorder, of a change of a stream.
 func (t *feedTracker) notifyStream(db int, key []byte, e Event) {
 	n := &t.tx.notify
-	if len(n.subscribers.observers) > 0 { // a client that is notified must not be admitted to read the stream without its tail
-		t.tx.ks.front.NoteKeyChanged(t.tx.ks.hash(key))
-	}
 	for _, o := range n.subscribers.observers {
 		if _, isRecorder := o.(FeedRecorder); !isRecorder {
 			o.Touched(db, key)

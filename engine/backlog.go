@@ -21,7 +21,7 @@ import (
 //   - A deferred command sees the same inputs: its entry's clock, seed, index and term, and its slot after all earlier commands.
 //   - It uses no random numbers, allocates no collection number, and does not change slot states, libraries, scripts or feeds.
 //   - Before any other command or read runs, the backlog of its keys' slots is applied, or the whole backlog if it does not name
-//     its keys. keyspace.stateLock applies the backlog for all other callers.
+//     its keys. Package keyspace does the same for its other operations (keyspace.Backlog).
 //
 // A checkpoint must contain every entry up to the applied index, so the backlog is drained before one begins.
 

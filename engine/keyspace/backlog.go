@@ -1,9 +1,9 @@
 package keyspace
 
-import "sync/atomic"
-
 // Backlog is the tail of the log that was read at startup but has not been applied yet. Its commands are applied when
-// their slot is first accessed, so to all other code the state appears up to date.
+// their slot is first accessed. Taking the lock applies nothing. An operation that depends on the contents of keys first calls
+// applyBacklog if it can name them, and otherwise applyWholeBacklog. The backlog grows only during startup, so once per operation is enough.
+// Deferred commands change nothing but their keys.
 type Backlog interface {
 	// Holds reports whether commands are pending for any of the keys' slots. The caller holds the shared lock.
 	Holds(keys []Key) bool
@@ -13,49 +13,33 @@ type Backlog interface {
 	SettleAll()
 }
 
-// stateLock is the lock of Keyspace.mu. Lock and RLock first apply the whole backlog, which may be slow. Callers that
-// handle the backlog themselves, or do not depend on it, lock the embedded shardLock directly.
-type stateLock struct {
-	shardLock
-	backlog atomic.Pointer[Backlog] // nil if there is no backlog
-}
-
-func (l *stateLock) Lock() {
-	l.applyAllBacklog()
-	l.shardLock.Lock()
-}
-
-func (l *stateLock) RLock() {
-	l.applyAllBacklog()
-	l.shardLock.RLock()
-}
-
-func (l *stateLock) applyAllBacklog() {
-	if b := l.backlog.Load(); b != nil {
-		(*b).SettleAll()
-	}
-}
-
 // SetBacklog registers the part of the log that has not been applied yet. Pass nil once all of it has been applied.
 func (ks *Keyspace) SetBacklog(b Backlog) {
 	if b == nil {
-		ks.mu.backlog.Store(nil)
+		ks.backlog.Store(nil)
 		return
 	}
-	ks.mu.backlog.Store(&b)
+	ks.backlog.Store(&b)
 }
 
 // applyBacklog applies the pending commands of the keys' slots. It must be called without the lock.
 func (ks *Keyspace) applyBacklog(keys []Key) error {
-	if b := ks.mu.backlog.Load(); b != nil {
+	if b := ks.backlog.Load(); b != nil {
 		return (*b).Settle(keys)
 	}
 	return nil
 }
 
+// applyWholeBacklog applies all pending commands, which may take as long as a replay. It must be called without the lock.
+func (ks *Keyspace) applyWholeBacklog() {
+	if b := ks.backlog.Load(); b != nil {
+		(*b).SettleAll()
+	}
+}
+
 // Behind reports whether the backlog has pending commands for any of the keys' slots. The caller holds the shared lock.
 func (ks *Keyspace) Behind(keys []Key) bool {
-	b := ks.mu.backlog.Load()
+	b := ks.backlog.Load()
 	return b != nil && (*b).Holds(keys)
 }
 

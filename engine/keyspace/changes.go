@@ -28,7 +28,7 @@ func (tx *Tx) endChanges() {
 
 // Changes returns the number of changes since the keyspace was opened.
 func (ks *Keyspace) Changes() int64 {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	return ks.mu.changes
 }

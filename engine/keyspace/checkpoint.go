@@ -53,6 +53,7 @@ var ErrInterrupted = errors.New("the checkpoint was interrupted")
 // between log entries, and takes microseconds unless it waits for Reload. It returns ErrCheckpointing if another
 // checkpoint is in progress.
 func (ks *Keyspace) BeginCheckpoint() (*Checkpoint, error) {
+	ks.applyWholeBacklog()
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	if !ks.checkpointing.CompareAndSwap(false, true) {

@@ -28,7 +28,7 @@ func (tx *Tx) ClockResets() uint64 { return tx.ks.ClockResets() }
 
 // ClockResetKeys returns the number of keys that a reset of the clock would visit.
 func (ks *Keyspace) ClockResetKeys() (n int64) {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	for db, sp := range ks.mu.dbs {
 		if ks.mayHaveTimesLocked(db) {

@@ -88,7 +88,7 @@ func (ks *Keyspace) databaseBytesLocked(db int) (int64, front.Accuracy) {
 
 // WatchSizes sets the databases for which WatchedBytes is kept current. The keyspace retains the slice.
 func (ks *Keyspace) WatchSizes(databases []int) {
-	ks.mu.shardLock.Lock()
+	ks.mu.Lock()
 	defer ks.publishAndUnlock()
 	ks.watched.databases = databases
 }

@@ -64,7 +64,7 @@ func (m *measurement) measure(ks *Keyspace, spaces []*front.Space) error {
 		if err != nil {
 			return err
 		}
-		ks.mu.shardLock.Lock()
+		ks.mu.Lock()
 		if _, accuracy := sp.Size(); complete && sp.Guesses() == stored.guesses {
 			sp.SetInitialSize(bytes-stored.bytes, front.Counted)
 		} else if complete {

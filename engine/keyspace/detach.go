@@ -104,6 +104,7 @@ func (ks *Keyspace) DetachPast(keys []Key, all bool, db int, now int64, seed uin
 
 // newKeyView returns a snapshot of the keys of a database, without their values.
 func (ks *Keyspace) newKeyView(db int) (*scanView, error) {
+	ks.applyWholeBacklog()
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	return ks.newKeyViewLocked(db)
@@ -197,7 +198,7 @@ func (ks *Keyspace) copyKeys(tx *Tx, keys []Key, ignoreExpired bool) (due bool, 
 			return false, err
 		}
 		read := Tx{}
-		ks.mu.shardLock.RLock()
+		ks.mu.RLock()
 		read.Begin(ks, Reading, tx.db, tx.beginTime(), tx.lfuRandState)
 		read.noTouch, read.seesImporting = tx.noTouch, tx.seesImporting
 		large := tx.copyFrom(&read, keys)
@@ -218,7 +219,7 @@ func (ks *Keyspace) copyKeys(tx *Tx, keys []Key, ignoreExpired bool) (due bool, 
 // anyExpired reports whether one of the resident keys has expired and must be deleted first.
 func (tx *Tx) anyExpired(keys []Key) bool {
 	ks := tx.ks
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	read := Tx{}
 	read.Begin(ks, Reading, tx.db, tx.beginTime(), 0)
@@ -248,7 +249,7 @@ func (ks *Keyspace) copyUndeclared(tx *Tx, k Key) error {
 		return err
 	}
 	read := Tx{}
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	read.Begin(ks, Reading, tx.db, tx.beginTime(), 0)
 	e, ok := read.Peek(k.DB, k.Key)
 	e.Value = bytes.Clone(e.Value)
@@ -263,7 +264,7 @@ func (ks *Keyspace) copyUndeclared(tx *Tx, k Key) error {
 // copyExclusive adds copies of the keys under the exclusive lock. It loads cold keys, and opens a node view for each
 // large collection.
 func (ks *Keyspace) copyExclusive(tx *Tx, keys []Key) error {
-	ks.mu.shardLock.Lock()
+	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	var read Tx
 	read.Begin(ks, Riding, tx.db, tx.beginTime(), 0)
@@ -360,7 +361,7 @@ func (v *nodeView) node(slot uint16, hash uint64, key []byte) ([]byte, error) {
 		}
 	}
 	ks := v.ks
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	it, known := v.walk.Lookup(v.space, slot, hash, key)
 	node := v.clone(it.Value)
 	err := v.walk.Err()
@@ -440,7 +441,7 @@ func (v *nodeView) close() error {
 	if v.shared {
 		return nil
 	}
-	v.ks.mu.shardLock.Lock()
+	v.ks.mu.Lock()
 	v.walk.End()
 	v.ks.mu.Unlock()
 	return v.store.Close()

@@ -34,6 +34,7 @@ func (p DigestPosition) Compare(q DigestPosition) int {
 // NextDigestPosition returns p, or the start of the next namespace with records if that of p has none. ok is false at
 // the end.
 func (ks *Keyspace) NextDigestPosition(p DigestPosition) (next DigestPosition, ok bool) {
+	ks.applyWholeBacklog()
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	for ; p.Space >= 0 && p.Space < exportSpaces; p = (DigestPosition{Space: p.Space + 1}) {
@@ -104,6 +105,7 @@ func (ks *Keyspace) CaptureRange(from DigestPosition) (c *RangeCapture, err erro
 	if from.Space < 0 || from.Space >= exportSpaces || from.Slot >= front.Slots || from.Space%2 == 0 && from.Hash>>cursorHashBits != 0 {
 		return nil, errors.New("the position of a digest is out of range")
 	}
+	ks.applyWholeBacklog()
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	sp := ks.spaceAtLocked(from)

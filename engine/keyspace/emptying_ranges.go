@@ -71,7 +71,7 @@ type rangeDrops struct {
 
 // DroppedKeys returns the number of keys of emptied slots that only a new checkpoint would remove from the store.
 func (ks *Keyspace) DroppedKeys() int64 {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	return ks.mu.drops.keys
 }

@@ -90,6 +90,7 @@ func (v *Victims) AllWarm() bool {
 	if all := v.ks.AllWarm(); all || !v.restricted {
 		return all
 	}
+	v.ks.applyWholeBacklog()
 	v.ks.mu.RLock()
 	defer v.ks.mu.RUnlock()
 	return v.ks.mu.dbs[v.onlyDB].AllComplete()
@@ -98,6 +99,7 @@ func (v *Victims) AllWarm() bool {
 // Choose returns up to limit keys that the rule allows to evict, or fewer if those free want bytes. If it returns no
 // keys, exhausted reports that no key can be evicted; otherwise another call may still find some.
 func (v *Victims) Choose(rule EvictionRule, want int64, limit int) (keys []Key, exhausted bool, err error) {
+	v.ks.applyWholeBacklog()
 	keys, exhausted, err = v.choose(rule, want, limit, false)
 	if len(keys) == 0 && err == nil && v.sawLimiter {
 		return v.choose(rule, want, limit, true)

@@ -99,6 +99,7 @@ type Choice struct {
 // among the given share of all stored bytes that the rule rates worst. A smaller share follows the rule more closely,
 // and a larger one frees more space per compaction. The caller evicts the keys before it calls Next again.
 func (h *Hand) Next(rule EvictionRule, share float64, want int64, maxKeys int) (c Choice, err error) {
+	h.victims.ks.applyWholeBacklog()
 	v, p := h.victims, &h.plan
 	if rule != v.rule {
 		v.rule, v.pool = rule, nil
@@ -243,7 +244,7 @@ func (ks *Keyspace) keepHeads(records []scoredRecord, stored *StoredData) {
 	if len(records) == 0 {
 		return
 	}
-	ks.mu.shardLock.Lock()
+	ks.mu.Lock()
 	defer ks.publishAndUnlock()
 	sp := ks.mu.dbs[records[0].db]
 	if ks.stored.Load() != stored || sp.Number != records[0].position.Namespace {

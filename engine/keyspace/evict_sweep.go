@@ -16,6 +16,7 @@ func (v *Victims) NewSweep(rule EvictionRule, share float64) (*Sweep, error) {
 	if rule.Prefer != LeastRecent && rule.Prefer != LeastFrequent {
 		return nil, nil
 	}
+	v.ks.applyWholeBacklog()
 	v.rule, v.pool = rule, nil
 	h := v.NewHand()
 	if err := h.makePlan(rule, share, false); err != nil || len(h.plan.targets) == 0 {

@@ -52,7 +52,7 @@ func (ks *Keyspace) ExpiryBacklog(now int64) (b ExpiryBacklog) {
 	if err != nil {
 		return b // the search reports it
 	}
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	for _, sp := range ks.mu.dbs {
 		b.Keys += int64(share * float64(sp.Timed()+sp.TimedFields()))
@@ -68,7 +68,7 @@ const (
 // findDueResident continues the pass over a database's resident keys, and appends the expired ones in owned slots. more
 // is false at the end of the pass.
 func (ks *Keyspace) findDueResident(db int, now int64, keys []Key) (_ []Key, more bool) {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	sp, next := ks.mu.dbs[db], &ks.due.nextSlots[db]
 	if sp.Timed()+sp.TimedFields() == 0 {
@@ -91,7 +91,7 @@ func (ks *Keyspace) findDueResident(db int, now int64, keys []Key) (_ []Key, mor
 // surveyDB adds the next few segments of a database to its TTL statistics. It returns false if the database has no keys
 // with a TTL.
 func (ks *Keyspace) surveyDB(db int, now int64) (timed bool) {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	sp := ks.mu.dbs[db]
 	if sp.Timed() == 0 {

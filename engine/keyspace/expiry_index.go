@@ -231,7 +231,7 @@ func (s *indexSearch) examine(records []store.DueKey) (earliest int64, found boo
 // examineResident decides the candidates for which the front has the answer, and returns the others.
 func (s *indexSearch) examineResident(candidates []dueCandidate) (cold []*dueCandidate) {
 	ks := s.ks
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	for i := range candidates {
 		c := &candidates[i]
@@ -288,7 +288,7 @@ func (s *indexSearch) examineCold(cold []*dueCandidate) error {
 	}); err != nil || len(matches) == 0 {
 		return err
 	}
-	ks.mu.shardLock.Lock()
+	ks.mu.Lock()
 	defer ks.publishAndUnlock()
 	for _, m := range matches {
 		if m.db = slices.Index(ks.mu.dbs[:], m.space); m.db < 0 {

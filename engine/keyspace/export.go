@@ -102,6 +102,7 @@ func (ks *Keyspace) ExportSlotsIn(databases DatabaseSet, ranges []SlotRange) *Sl
 	}
 	x.tx.Begin(ks, Detached, 0, 0, 0)
 	x.tx.valueCache = new(store.ValueCache)
+	ks.applyWholeBacklog()
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	for id := range ks.mu.dead {

@@ -64,7 +64,7 @@ const maxFillsPerCall = 1024
 
 // AllWarm reports whether all keys are resident and there is no backlog. It needs no lock: keys become cold only
 // through eviction or a reload, and a caller with a stale answer detects the cold key later.
-func (ks *Keyspace) AllWarm() bool { return ks.front.AllComplete() && ks.mu.backlog.Load() == nil }
+func (ks *Keyspace) AllWarm() bool { return ks.front.AllComplete() && ks.backlog.Load() == nil }
 
 // Prefetch starts loading the cold keys among keys, without waiting.
 func (ks *Keyspace) Prefetch(keys []Key) { ks.prefetch(keys, false) }

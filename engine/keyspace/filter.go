@@ -11,7 +11,7 @@ const filterStep = 512
 // SetFilterLimit lets the keyspace use up to maxBytes of the Go heap for filters of the cold keys (front/filter.go),
 // and returns the memory in use for them. A limit of 0, the default, disables the filters.
 func (ks *Keyspace) SetFilterLimit(maxBytes int64) (used int64) {
-	ks.mu.shardLock.Lock()
+	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	ks.store.SetExpectHits(maxBytes > ks.Stored())
 	return ks.front.SetFilterLimit(maxBytes)
@@ -24,14 +24,14 @@ func (ks *Keyspace) NeedsFilters() bool { return ks.memory.needsFilters.Load() }
 // slots. It reports whether there was one to build. proceed is called between bounded steps, and ends the build by
 // returning false.
 func (ks *Keyspace) BuildFilter(proceed func() bool) (found bool, err error) {
-	ks.mu.shardLock.Lock()
+	ks.mu.Lock()
 	build, found := ks.front.BeginFilterBuild()
 	ks.publishAndUnlock()
 	if !found {
 		return false, nil
 	}
 	complete, err := ks.scanForFilter(build, proceed)
-	ks.mu.shardLock.Lock()
+	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	ks.front.EndFilterBuild(build, complete)
 	return true, err
@@ -53,7 +53,7 @@ func (ks *Keyspace) scanForFilter(build front.FilterBuild, proceed func() bool) 
 		}); err != nil {
 			return false, err
 		}
-		ks.mu.shardLock.Lock()
+		ks.mu.Lock()
 		for _, p := range positions {
 			ks.front.AddToFilter(build, p.Slot, p.Hash)
 		}

@@ -36,6 +36,7 @@ func (ks *Keyspace) DetachWhole(db int, now int64, seed uint64, stop func() erro
 
 // newFullView returns a snapshot of all databases, which the caller must close. See fullView for reportsDue.
 func (ks *Keyspace) newFullView(reportsDue bool) (*fullView, error) {
+	ks.applyWholeBacklog()
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	return ks.newFullViewLocked(reportsDue)

@@ -36,7 +36,7 @@ func (ks *Keyspace) StoredData() StoredData { return *ks.stored.Load() }
 
 // Growth returns running totals of the changes in the size of the data, excluding the backlog.
 func (ks *Keyspace) Growth() front.Growth {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	return ks.front.Growth()
 }

@@ -55,12 +55,12 @@ func (ks *Keyspace) Holdings(keys []Key, now int64, wait bool, see func(holdings
 // keys. Without wait it takes the shared lock. With wait it loads the cold keys and then takes the exclusive lock.
 func (ks *Keyspace) lockForInspection(keys []Key, wait bool) (mode Mode, unlock func(), err error) {
 	if !wait {
-		ks.mu.shardLock.RLock()
+		ks.mu.RLock()
 		return Reading, ks.mu.RUnlock, nil
 	}
 	if err := ks.Warm(keys); err != nil {
 		return Reading, nil, err
 	}
-	ks.mu.shardLock.Lock()
+	ks.mu.Lock()
 	return Riding, ks.mu.Unlock, nil
 }

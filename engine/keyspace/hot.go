@@ -105,7 +105,7 @@ func (ks *Keyspace) HotKeys(part float64, limit int, pace func() bool) HotList {
 	if !s.Cold {
 		flags |= hotFlagAllResident
 	}
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	list := binary.LittleEndian.AppendUint64(nil, ks.mu.seed)
 	ks.mu.RUnlock()
 	list = binary.LittleEndian.AppendUint32(append(list, flags), uint32(min(s.Live/s.Entries, math.MaxUint32)))
@@ -193,7 +193,7 @@ func (ks *Keyspace) eachHot(stride int, limit uint32, heat func(uint32) uint32, 
 			part, from := uint32(spaceIndex*front.Slots+slot), uint64(0)
 			batch = batch[:0]
 			for more := true; more; {
-				ks.mu.shardLock.RLock()
+				ks.mu.RLock()
 				sp, _ := ks.resolvePartLocked(part)
 				for range hotScanSegments {
 					if batch, from, more = ks.front.Hot(sp, uint16(slot), from, limit, heat, batch); !more {
@@ -214,7 +214,7 @@ func (ks *Keyspace) eachHot(stride int, limit uint32, heat func(uint32) uint32, 
 // nextUsedSlot returns the first non-empty slot among slot, slot+stride, and so on, or at least front.Slots if there is
 // none. spaceIndex is twice the database's number, plus one for nodes.
 func (ks *Keyspace) nextUsedSlot(spaceIndex, slot, stride int) int {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	sp, _ := ks.resolvePartLocked(uint32(spaceIndex * front.Slots))
 	if sp.Len() == 0 {
@@ -237,7 +237,7 @@ type hotEntry struct {
 // Check returns ErrHotList unless the list belongs to ks. On success it also gives ks the list's average entry size,
 // from which ks estimates whether all data fits into memory.
 func (l HotList) Check(ks *Keyspace) error {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	seed := ks.mu.seed
 	ks.mu.RUnlock()
 	if len(l) < hotHeaderSize || binary.LittleEndian.Uint64(l) != seed {
@@ -386,7 +386,7 @@ func decodeHotBatch(class []byte) (batch []hotEntry, rest []byte, err error) {
 func (ks *Keyspace) touchHot(batch []hotEntry, uses uint8) (missing []hotEntry, resident int64) {
 	now, p := ks.usage.counterParams()
 	missing = batch[:0]
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	for _, x := range batch {
 		sp, slot := ks.resolvePartLocked(x.part)
@@ -485,7 +485,7 @@ func (r *hotRecords) add(index int, key, record []byte) {
 // insertHotRecords inserts records into the front, with the same epoch check as any fill (fill.go). It returns the
 // entries whose records may be stale, and the number of bytes inserted.
 func (ks *Keyspace) insertHotRecords(batch []hotEntry, read *hotRecords, uses uint8) (stale []hotEntry, inserted int64, err error) {
-	ks.mu.shardLock.Lock()
+	ks.mu.Lock()
 	defer ks.publishAndUnlock()
 	use, at := front.WithFrequency(ks.usage.clock.Load(), uses), 0
 	for _, r := range read.ends {

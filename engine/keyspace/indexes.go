@@ -67,7 +67,7 @@ func (ks *Keyspace) SetIndexListener(l IndexListener) []IndexDefinition {
 
 // Indexes returns the definitions, sorted by name. The caller must not modify the slice.
 func (ks *Keyspace) Indexes() []IndexDefinition {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	return ks.mu.indexes
 }

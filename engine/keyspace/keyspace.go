@@ -80,8 +80,10 @@ type Keyspace struct {
 
 	trace *lossTrace // nil unless the log is replayed after a salvage
 
+	backlog atomic.Pointer[Backlog] // nil if there is none
+
 	mu struct {
-		stateLock
+		shardLock
 		dbs           [totalDatabases]*front.Space
 		nextSpace     uint32 // number of the next new namespace
 		drops         rangeDrops
@@ -348,6 +350,7 @@ const checkReserve = 64 << 20
 // resetState calls before, rebuilds the state from the store, and calls after, all under the exclusive lock. It fails
 // without changes if a checkpoint or a view is in progress, or if before fails.
 func (ks *Keyspace) resetState(before, after func() error) error {
+	ks.applyWholeBacklog()
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	if !ks.checkpointing.CompareAndSwap(false, true) {

@@ -110,7 +110,7 @@ func (ks *Keyspace) publishAndUnlock() {
 
 // RLock takes the shared lock for a Reading transaction, between log entries. It does not apply the backlog, so the
 // caller must check Behind.
-func (ks *Keyspace) RLock() { ks.mu.shardLock.RLock() }
+func (ks *Keyspace) RLock() { ks.mu.RLock() }
 
 // RLockDuringEntry is like RLock, but does not wait for the end of a long log entry. If InLongEntry is true, the caller
 // must check Unchanged before it reads a key.

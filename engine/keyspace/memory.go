@@ -45,7 +45,7 @@ const minSampleEntries = 1 << 16
 // Measure updates the estimate of whether all data would fit into the budget. The owner of the keyspace calls it
 // periodically.
 func (ks *Keyspace) Measure() {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	all, s := int64(0), ks.front.Stats()
 	for _, sp := range ks.mu.dbs {
 		all += sp.Len() + sp.Nodes.Len()
@@ -87,7 +87,7 @@ func (ks *Keyspace) DirtyShare() float64 {
 	if budget == 0 {
 		return 0
 	}
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	return float64(withSlack(ks.front.DirtyBytes())) / float64(budget)
 }
@@ -160,6 +160,7 @@ func (ks *Keyspace) LoadSome(db, from int, pace func()) (next int, ok bool, err 
 // LoadEvery is like LoadSome, but visits only every step-th slot, so that step loaders starting at 0, 1 and so on can
 // share the work.
 func (ks *Keyspace) LoadEvery(db, from, step int, pace func()) (next int, ok bool, err error) {
+	ks.applyWholeBacklog()
 	ks.mu.RLock()
 	spaces := [...]*front.Space{ks.mu.dbs[db], ks.mu.dbs[db].Nodes, ks.mu.dbs[notesDB(db)]}
 	for from < len(spaces)*front.Slots && spaces[from/front.Slots].Complete(uint16(from%front.Slots)) {

@@ -296,7 +296,7 @@ func (tx *Tx) EvictNote(db int, key []byte) bool {
 // databasesWithTTL returns one more than the number of the highest database, including hidden ones, that has keys or
 // fields with a TTL.
 func (ks *Keyspace) databasesWithTTL() int {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	n := totalDatabases
 	for n > 0 && ks.mu.dbs[n-1].Timed()+ks.mu.dbs[n-1].TimedFields() == 0 {

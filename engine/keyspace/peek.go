@@ -10,7 +10,7 @@ func (h *collectionHome) PeekNode(dst []byte, id uint32, offset int) bool {
 	}
 	v, hash := h.keyCopy.nodes, front.NodeHash(h.number, id)
 	key := front.AppendNodeKey(nil, h.placement.slot, hash)
-	v.ks.mu.shardLock.RLock()
+	v.ks.mu.RLock()
 	defer v.ks.mu.RUnlock()
 	it, known := v.walk.Lookup(v.space, h.placement.slot, hash, key)
 	if !known || v.walk.Err() != nil {

@@ -96,7 +96,7 @@ func (ks *Keyspace) takePlacementLocked(l *front.Loc) placement {
 
 // AnyDisplaced reports whether any large collection is displaced, without applying the backlog.
 func (ks *Keyspace) AnyDisplaced() bool {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	return len(ks.mu.placements) > 0
 }

@@ -176,7 +176,7 @@ func (ks *Keyspace) WarmFor(db int, stamp int64, run func(tx *Tx)) error {
 // runTrial resets tx and runs a command under the shared lock, up to its first write or a limit. It leaves the misses
 // in tx.trialMisses. It returns the transaction's error only if the command ran to its end.
 func (ks *Keyspace) runTrial(tx *Tx, db int, stamp int64, run func(tx *Tx)) error {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	tx.Begin(ks, Trying, db, max(stamp, ks.clock.Load()), 0)
 	if !tx.untilTrialEnd(func() { run(tx) }) {

@@ -105,7 +105,7 @@ func (ks *Keyspace) Importing() bool { return ks.importCount.Load() > 0 || ks.Fo
 // ImportsUnderWay returns the names under which import progress may be stored. It does not apply the backlog, which
 // never contains progress.
 func (ks *Keyspace) ImportsUnderWay() [][]byte {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	return ks.progressNamesLocked()
 }

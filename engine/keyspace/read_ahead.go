@@ -166,7 +166,7 @@ func (v *nodeView) isCold(l store.Lookup) bool {
 	if v.ahead.records[l.Position] != nil {
 		return false
 	}
-	v.ks.mu.shardLock.RLock()
+	v.ks.mu.RLock()
 	defer v.ks.mu.RUnlock()
 	_, known := v.walk.Lookup(v.space, l.Position.Slot, l.Position.Hash, l.Key)
 	return !known

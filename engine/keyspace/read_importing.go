@@ -52,7 +52,7 @@ func (ks *Keyspace) ReadImportingKey(key []byte, run func(tx *Tx)) (complete boo
 
 // ImportCatchesUp reports whether the import of a migration is in its second phase. A restart forgets that.
 func (ks *Keyspace) ImportCatchesUp(id uint64) bool {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	return slices.ContainsFunc(ks.mu.migrations, func(m migration) bool { return m.id == id && m.catchesUp })
 }

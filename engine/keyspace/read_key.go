@@ -19,7 +19,7 @@ type keyCopier struct {
 // CopyKey loads that on the caller's goroutine and calls run again. ok is false if the key is too large for that, or
 // does not stay in memory; ReadKey then succeeds.
 func (ks *Keyspace) CopyKey(key []byte, now int64, touch bool, run func(tx *Tx)) (ok bool, err error) {
-	if b := ks.mu.backlog.Load(); b != nil {
+	if b := ks.backlog.Load(); b != nil {
 		return false, nil
 	}
 	c, _ := ks.copiers.Get().(*keyCopier)
@@ -29,7 +29,7 @@ func (ks *Keyspace) CopyKey(key []byte, now int64, touch bool, run func(tx *Tx))
 	defer ks.copiers.Put(c)
 	for range maxCopyAttempts {
 		c.cold.entries, c.cold.keys = c.cold.entries[:0], c.cold.keys[:0]
-		ks.mu.shardLock.RLock()
+		ks.mu.RLock()
 		c.tx.Begin(ks, Reading, IndexedDB, now, uint64(now))
 		c.tx.noTouch, c.tx.collected = !touch, &c.cold
 		c.tx.Guard(func() { run(&c.tx) })

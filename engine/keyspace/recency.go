@@ -134,7 +134,7 @@ func (ks *Keyspace) SetHistoryLimit(maxBytes int64) (used int64) {
 	if maxBytes == 0 && !ks.usage.hasHistory.Load() {
 		return 0
 	}
-	ks.mu.shardLock.Lock()
+	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	ks.usage.hasHistory.Store(maxBytes > 0)
 	ks.front.SetHistorySize(min(maxBytes, (ks.Stored()+minHistoryKeys)*front.HistoryBytesPerKey))
@@ -147,7 +147,7 @@ func (ks *Keyspace) SetAgesLimit(maxBytes int64) (used int64) {
 	if maxBytes == 0 && !ks.usage.hasAges.Load() {
 		return 0
 	}
-	ks.mu.shardLock.Lock()
+	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	ks.usage.hasAges.Store(maxBytes > 0)
 	keys := ks.Stored() + minHistoryKeys

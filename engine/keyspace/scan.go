@@ -208,6 +208,7 @@ func (tx *Tx) readRange(space func() *front.Space, slot uint16, hash uint64, fro
 	ks := tx.ks
 	unlock := func() {}
 	if tx.mode == Detached {
+		ks.applyWholeBacklog()
 		ks.mu.RLock()
 		unlock = sync.OnceFunc(ks.mu.RUnlock)
 		defer unlock()
@@ -603,6 +604,7 @@ func (ks *Keyspace) EachSince(begin func(), visit func(tx *Tx, db int, key []byt
 
 // each implements EachSince for the Databases databases that start at first: 0 for keys, or Databases for notes.
 func (ks *Keyspace) each(first int, begin func(), visit func(tx *Tx, db int, key []byte, e Entry) error) (err error) {
+	ks.applyWholeBacklog()
 	ks.mu.Lock()
 	dbs := slices.Clone(ks.mu.dbs[first : first+Databases])
 	sorted := slices.SortedFunc(slices.Values(dbs), func(a, b *front.Space) int { return int(a.Number) - int(b.Number) })
@@ -725,6 +727,7 @@ func (tx *Tx) RandomKey(db int) (key []byte, ok bool) {
 func (tx *Tx) randomSlotIndex(db int) (slot uint16, at int64, count uint32) {
 	ks := tx.ks
 	if tx.mode == Detached {
+		ks.applyWholeBacklog()
 		ks.mu.RLock()
 		defer ks.mu.RUnlock()
 	}

@@ -64,7 +64,7 @@ func (tx *Tx) MayWaitFor(keys []Key) bool {
 		return false
 	}
 	if tx.mode == Detached {
-		ks.mu.shardLock.RLock()
+		ks.mu.RLock()
 		defer ks.mu.RUnlock()
 	}
 	isCold := func(k Key) bool {
@@ -126,7 +126,7 @@ func (s *Speculation) rLock(ks *Keyspace) {
 	if s != nil && s.inEntry {
 		ks.mu.rLockDuringEntry()
 	} else {
-		ks.mu.shardLock.RLock()
+		ks.mu.RLock()
 	}
 }
 

@@ -4,7 +4,7 @@ package keyspace
 // only with the last spilled entry, which may be waiting for a checkpoint that needs the space.
 func (ks *Keyspace) ReleaseSpillSpace() {
 	for more := ks.front.HasSpill(); more; {
-		ks.mu.shardLock.Lock()
+		ks.mu.Lock()
 		more = ks.front.ReleaseSpillSpace()
 		ks.mu.Unlock()
 	}

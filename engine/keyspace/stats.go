@@ -10,7 +10,7 @@ func (ks *Keyspace) Stored() int64 { return ks.storedKeys.Load() }
 
 // UsedDatabases returns one more than the number of the highest non-empty database, or 0 if all are empty.
 func (ks *Keyspace) UsedDatabases() int {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	return ks.usedDatabasesLocked()
 }
@@ -42,6 +42,7 @@ type Stats struct {
 
 // Len returns the number of keys in a database, excluding importing and foreign slots.
 func (ks *Keyspace) Len(db int) int64 {
+	ks.applyWholeBacklog()
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	return ks.visibleLen(db)
@@ -49,7 +50,7 @@ func (ks *Keyspace) Len(db int) int64 {
 
 // Stats returns the keyspace's statistics. They do not include the backlog.
 func (ks *Keyspace) Stats() Stats {
-	ks.mu.shardLock.RLock()
+	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	s := Stats{Stats: ks.front.Stats(), Budget: ks.budget.Load(), Evicted: ks.evictedBytes.Load(), Misses: ks.fills.requests.Load(), Cold: !ks.front.AllComplete()}
 	for _, sp := range ks.mu.dbs[Databases:] {

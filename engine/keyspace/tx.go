@@ -562,6 +562,7 @@ func (tx *Tx) Len(db int) int64 {
 		return x.lens[db]
 	}
 	if tx.mode == Detached {
+		tx.ks.applyWholeBacklog()
 		tx.ks.mu.RLock()
 		defer tx.ks.mu.RUnlock()
 	}

@@ -25,7 +25,7 @@ func (ks *Keyspace) Upkeep() (more bool) {
 		return more
 	}
 	empty := ks.front.Discard(freed)
-	ks.mu.shardLock.Lock()
+	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	ks.front.Reuse(empty)
 	return true
@@ -38,7 +38,7 @@ func (ks *Keyspace) upkeepStep() (freed []front.Freed, more bool) {
 	victims := upkeepVictims.Get().(*front.Victims)
 	defer upkeepVictims.Put(victims)
 	ks.chooseVictims(victims, math.MaxInt64, evictStep, false)
-	ks.mu.shardLock.Lock()
+	ks.mu.Lock()
 	defer ks.publishAndUnlock()
 	f := ks.front
 	more = f.Free(freeStep)
@@ -58,7 +58,7 @@ func (ks *Keyspace) drainSpill() (more bool) {
 	if !ks.front.HasSpill() {
 		return false
 	}
-	ks.mu.shardLock.Lock()
+	ks.mu.Lock()
 	maxResident := int64(math.MaxInt64)
 	if budget := ks.budget.Load(); budget > 0 {
 		maxResident = budget - budget/8 // below the eviction target, so that draining evicts nothing

@@ -104,7 +104,7 @@ func (u *UsageReports) Apply(report []byte, random uint64) error {
 	ks, seed, tx := u.ks, binary.LittleEndian.Uint64(report), Tx{ks: u.ks, lfuRandState: random}
 	var hot []hotEntry
 	for rest := report[8:]; len(rest) >= usageRecordSize; {
-		ks.mu.shardLock.Lock()
+		ks.mu.Lock()
 		for n := 0; n < hotStep && len(rest) >= usageRecordSize; n, rest = n+1, rest[usageRecordSize:] {
 			if n%front.Window == 0 {
 				ks.prefetchUsedKeys(rest)

@@ -10,7 +10,7 @@ var ErrViewLimit = front.ErrViewLimit
 
 // SetViewBudget makes the keyspace's views share a budget with those of other shards. It must precede all reads.
 func (ks *Keyspace) SetViewBudget(b *viewbudget.Budget) {
-	ks.mu.shardLock.Lock()
+	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	ks.viewBudget = b
 	ks.front.SetViewBudget(b)

@@ -28,7 +28,7 @@ func (c *workCounter) store(w replayWork) {
 }
 
 // Estimated costs of a replay on a two-core machine: per command, per byte of an entry, per key of a cold slot that is loaded
-// whole, and per cold key that is loaded individually.
+// whole, and per cold key that is loaded individually. The last two apply if the disk takes no time.
 const (
 	commandCost = 600 * time.Nanosecond
 	byteCost    = time.Nanosecond
@@ -55,5 +55,5 @@ func (e *Engine) ReplayCost() (commands, all time.Duration) {
 	if keys == 0 {
 		cold = 0
 	}
-	return commands, commands + cold
+	return commands, commands + max(cold, e.keys.ReloadTime())
 }

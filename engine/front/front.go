@@ -549,7 +549,7 @@ func (f *Front) Stats() Stats {
 	}
 	return Stats{
 		Entries:    f.entries,
-		DirtyKeys:  f.dirtyKeys[1] + f.dirtyKeys[2],
+		DirtyKeys:  f.DirtyKeys(),
 		DirtyBytes: f.dirtyBytes[1] + f.dirtyBytes[2],
 		Live:       f.arena.live,
 		Resident:   f.arena.resident.Load(),
@@ -567,6 +567,9 @@ func (f *Front) Resident() int64 { return f.arena.resident.Load() }
 
 // DirtyBytes returns the total size of the entries that no checkpoint contains yet.
 func (f *Front) DirtyBytes() int64 { return f.dirtyBytes[1] + f.dirtyBytes[2] }
+
+// DirtyKeys returns the number of those entries.
+func (f *Front) DirtyKeys() int64 { return f.dirtyKeys[1] + f.dirtyKeys[2] }
 
 func cellSlice(b []byte, n int) []cell {
 	return unsafe.Slice((*cell)(unsafe.Pointer(unsafe.SliceData(b))), n)

@@ -217,6 +217,7 @@ func (c *Checkpoint) finish(durable bool) {
 		ks.mu.commitFailed = c.failed
 		ks.mu.settleSteps++
 		more = c.walk.Settle(durable, settleStep)
+		ks.memory.dirtyKeys.Store(ks.front.DirtyKeys())
 		ks.mu.Unlock()
 		if more && !c.interrupted.Load() {
 			c.pause()

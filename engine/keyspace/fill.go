@@ -292,7 +292,10 @@ func (ks *Keyspace) fetchSlot(sp *front.Space, slot uint16, key []byte) error {
 			return nil
 		})
 		elapsed := ks.fills.now() - begun
-		if ks.fills.observe(1, len(x.bytes), elapsed); errors.Is(err, errSlotTooCostly) {
+		ks.fills.observe(1, len(x.bytes), elapsed)
+		ks.fills.slotCost.observe(elapsed, ks.fills.workerLimit())
+		if errors.Is(err, errSlotTooCostly) {
+			ks.fills.slotCost.average.Store(0)
 			ks.fills.slotsResumeAt.Store(int64(begun + slotFillBackoff*min(elapsed, 10*maxSlotFillTime)))
 		}
 		if err != nil || !complete { // too large or corrupt; the key itself may be readable

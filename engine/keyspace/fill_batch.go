@@ -230,7 +230,9 @@ func (ks *Keyspace) readRecords(b *fillBuffers) error {
 	if err == nil {
 		found = len(b.lookups)
 	}
-	ks.fills.observe(max(found, 1), len(b.records), ks.fills.now()-begun)
+	keys, elapsed := max(found, 1), ks.fills.now()-begun
+	ks.fills.observe(keys, len(b.records), elapsed)
+	ks.fills.observeKeyCost(keys, elapsed)
 	return err
 }
 

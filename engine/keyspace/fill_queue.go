@@ -73,6 +73,8 @@ type fillScheduler struct {
 	requests      atomic.Int64 // fills requested, including duplicates
 	slotsResumeAt atomic.Int64 // until this time by clock, no fill loads a whole slot
 
+	keyCost, slotCost fillCost // see ReloadTime; slotCost is 0 after a slot was too costly
+
 	batches sync.WaitGroup // queued and running batches
 	workers sync.WaitGroup
 }

@@ -14,6 +14,7 @@ import (
 type memoryState struct {
 	allInMemory     atomic.Bool // see SetWhole
 	used            atomic.Int64
+	dirtyKeys       atomic.Int64
 	freeing         atomic.Bool
 	spilledDirty    atomic.Int64 // upper bound on the spilled bytes that await a checkpoint
 	avgEntrySize    atomic.Int64 // from the HotList saved before the restart; 0 if unknown
@@ -32,6 +33,7 @@ func (ks *Keyspace) publishMemoryLocked() {
 	if spilled := ks.front.Spilled(); spilled > 0 || ks.memory.spilledDirty.Load() > 0 {
 		ks.memory.spilledDirty.Store(min(spilled, ks.front.DirtyBytes()))
 	}
+	ks.memory.dirtyKeys.Store(ks.front.DirtyKeys())
 	ks.publishSizesLocked()
 	ks.memory.freeing.Store(ks.front.Doomed() || len(ks.mu.toFree) > 0)
 	if needs := ks.front.HasFilterBuilds(); needs != ks.memory.needsFilters.Load() {

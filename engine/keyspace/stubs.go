@@ -201,7 +201,9 @@ func (ks *Keyspace) fillHeads(b *fillBuffers) error {
 	}); err != nil {
 		return err
 	}
-	ks.fills.observeLatency(len(b.reads), ks.fills.now()-begun)
+	elapsed := ks.fills.now() - begun
+	ks.fills.observeLatency(len(b.reads), elapsed)
+	ks.fills.observeKeyCost(len(b.reads), elapsed)
 	err := ks.insertHeads(b, heads)
 	b.reads = append(b.reads, others...)
 	return err

@@ -47,7 +47,8 @@ func (u *Unsaved) CheckpointDue() bool {
 	case u.Dirty > MinCheckpointBytes(u.Budget) && (u.FrontOverflows || u.OverBudget && (u.Spilled || u.AllInMemory)):
 	// a checkpoint frees the tombstones of evicted keys
 	case u.AllInMemory && u.Budget > 0 && u.Tombstones > limit/6:
-	case u.ReplayTime > targetReplayTime || u.ReplayTime > minReplayTime && u.ColdReplayTime > targetColdReplayTime:
+	case u.ReplayTime > targetReplayTime:
+	case u.ColdReplayTime > targetColdReplayTime && (u.ReplayTime > minReplayTime || u.SinceCheckpoint > minColdInterval):
 	case u.DroppedKeys > maxDroppedKeys, u.DroppedKeys > 0 && u.SinceCheckpoint > droppedKeysDelay:
 	case u.IndexingWork > maxIndexingWork, u.Log > u.MaxLog, u.Scheduled, u.PinsLog:
 	// damage to the log must not cost the metadata, without which no shard opens

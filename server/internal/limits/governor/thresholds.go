@@ -196,9 +196,10 @@ const (
 	maxReplayTime      = 8 * targetReplayTime   // the pressure reaches 1
 
 	// A checkpoint is also due at targetColdReplayTime, which includes the cold reads that the commands cause. That rule
-	// applies only above minReplayTime, so that checkpoints do not run back to back.
+	// applies only above minReplayTime or after minColdInterval, so that checkpoints do not run back to back.
 	targetColdReplayTime = 1500 * time.Millisecond
 	minReplayTime        = 400 * time.Millisecond
+	minColdInterval      = 10 * time.Second
 
 	// maxIndexingWork bounds the replay of search documents, which the estimate of the engine understates: most are large
 	// collections. Replaying one takes about a fifth of the time that indexing it took.

@@ -159,7 +159,7 @@ func TestSearchErrors(t *testing.T) {
 		FT.CREATE fruit PREFIX 1 f: SCHEMA name TEXT color TAG price NUMERIC SORTABLE at GEO -> -Index already exists
 		FT.CREATE other -> -ERR No schema found
 		FT.CREATE other SCHEMA x TEXT x TAG -> -ERR Duplicate field in schema - x
-		FT.CREATE other TEMPORARY 5 SCHEMA x TEXT -> -ERR TEMPORARY is not supported
+		FT.CREATE other SKIPINITIALSCAN SCHEMA x TEXT -> -ERR SKIPINITIALSCAN is not supported
 		FT.CREATE other FILTER @x>1 SCHEMA x TEXT -> -ERR FILTER is not supported
 		FT.CREATE other SCHEMA x GEOSHAPE -> -ERR GEOSHAPE is not supported
 		FT.CREATE other SCHEMA x TEXT PHONETIC dm:en -> -ERR PHONETIC is not supported

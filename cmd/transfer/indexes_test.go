@@ -153,7 +153,7 @@ func TestIndexesInStream(t *testing.T) {
 		address, target := startLarder(t, "cluster-enabled "+clustered)
 		stream := log("SELECT 0", "INCR n", "FT._CREATEIFNX first SCHEMA n TAG", "FT._ALIASADDIFNX old first", "FLUSHALL",
 			"HSET doc:1 n 1", "HSET tmp:1 n 1", "INCR n", "_FT._CREATEIFNX docs PREFIX 1 doc: SCHEMA n NUMERIC", "FT.CREATE docs SCHEMA n TAG",
-			"FT.CREATE tmp PREFIX 1 tmp: SCHEMA n TAG", "FT.CREATE refused TEMPORARY 5 SCHEMA n TAG", "FT._ALIASADDIFNX new docs",
+			"FT.CREATE tmp PREFIX 1 tmp: SCHEMA n TAG", "FT.CREATE refused FILTER 1 SCHEMA n TAG", "FT._ALIASADDIFNX new docs",
 			"FT._ALTERIFNX docs SCHEMA ADD m TAG", "FT._ALTERIFNX docs SCHEMA ADD m TAG", "FT.ALIASUPDATE other docs", "FT._ALIASDELIFX other", "FT.ALIASADD lost refused",
 			"MULTI", "INCR n", "FT._DROPINDEXIFX tmp DD", "FT._DROPINDEXIFX unknown _FORCEKEEPDOCS", "INCR n", "EXEC", "SET end 1")
 		var warnings []string

@@ -16,6 +16,7 @@ func (p *Process) StartSearch(host *session.Host) *searchcommands.Service {
 	p.search.CacheLister = func(kind string, limit int) ([]cacheListItem, error) { return listCache(host, kind, limit) }
 	host.PurgeOn = p.search.PurgeOn
 	p.search.WatchFeeds()
+	p.search.ExpireIndexes()
 	return p.search
 }
 
@@ -30,7 +31,7 @@ func (p *Process) searchRows() []session.Row {
 	return append(p.newerSearchRows(), []session.Row{
 		afterUpgrade(command.CreateIndex, p.searchRow((*searchcommands.Service).Create, command.Command{
 			Name: "FT.CREATE", Arity: -2, Flags: searchWriteFlags | command.DenyOOM, Summary: "Creates a search index on hashes or JSON documents.",
-			Syntax: "index [ON type{HASH|JSON}] [PREFIX count:integer prefix...] [LANGUAGE language] [STOPWORDS count:integer stopword...] SCHEMA field...", Complexity: "O(1), then O(N) in the background",
+			Syntax: "index [ON type{HASH|JSON}] [PREFIX count:integer prefix...] [LANGUAGE language] [TEMPORARY seconds:integer] [STOPWORDS count:integer stopword...] SCHEMA field...", Complexity: "O(1), then O(N) in the background",
 		})),
 		p.searchRow((*searchcommands.Service).DropIndex, command.Command{
 			Name: "FT.DROPINDEX", Arity: -2, Flags: searchWriteFlags, Extra: "dangerous", Summary: "Deletes a search index and, with DD, its documents.",
@@ -150,7 +151,11 @@ func (p *Process) searchRow(h searchcommands.Handler, c command.Command) session
 	if c.Has(command.RunsQuery) {
 		start = session.Client.Search
 	}
-	return session.Row{Command: c, AccessesData: documentAccess[c.Name], Run: func(c session.Client, args [][]byte, _ *resp.Writer) {
+	accessesData := documentAccess[c.Name]
+	if c.Name == "FT.DROP" || c.Name == "FT.DROPINDEX" {
+		accessesData = func(args [][]byte) bool { return documentAccess[c.Name](args) || p.search.IsTemporary(string(args[1])) }
+	}
+	return session.Row{Command: c, AccessesData: accessesData, Run: func(c session.Client, args [][]byte, _ *resp.Writer) {
 		caller := searchcommands.Caller{User: c.UserName(), Limits: c.Limits(), DB: c.DB(), Importer: c.IsImporter(), Arrived: time.Now(), Gone: c.Gone()}
 		start(c, args, func(args [][]byte, w *resp.Writer) { p.search.Run(h, caller, args, w) })
 	}}

@@ -141,14 +141,14 @@ var ErrMustWait = errors.New("the write must wait")
 // ErrMustWait or a DenialText. With an engine.Refusal, only those in slots that the shard owns were applied.
 func (h *Host) ProposeWrites(sh *node.Shard, db int, importer bool, row *command.Command, to engine.Replies, calls ...[][]byte) error {
 	defer h.releaseOffLoop()
-	return proposeEntry(h.admitOffLoop(sh, &caller{db: db, importer: importer}, row, nil), sh, db, row, to, nil, calls...)
+	return proposeEntry(h.admitOffLoop(sh, &caller{db: db, importer: importer}, row, nil), sh, db, row, to, nil, nil, calls...)
 }
 
 // proposeOnWorker is ProposeWrites for a client's data command, to which all limits apply. tag, which may be nil, describes the
 // command in its batch.
 func (h *Host) proposeOnWorker(sh *node.Shard, c *caller, row *command.Command, args [][]byte, to engine.Replies, tag func(*engine.Batch)) error {
 	defer h.releaseOffLoop()
-	return proposeEntry(h.admitOffLoop(sh, c, row, args), sh, c.db, row, to, tag, args)
+	return proposeEntry(h.admitOffLoop(sh, c, row, args), sh, c.db, row, to, tag, nil, args)
 }
 
 // writeOnWorker is proposeOnWorker with retries. It returns the encoded reply, and adds the log position to wrote.
@@ -183,8 +183,9 @@ func (r SingleReply) Begin(int) reply.Writer { return r.Writer }
 
 func (r SingleReply) End(int) {}
 
-// proposeEntry proposes calls if the gate's verdict admits them, and waits for the result.
-func proposeEntry(v verdict, sh *node.Shard, db int, row *command.Command, to engine.Replies, tag func(*engine.Batch), calls ...[][]byte) error {
+// proposeEntry proposes calls if the gate's verdict admits them, and waits for the result. propose, if not nil, proposes the entry or returns
+// the reason why it has not.
+func proposeEntry(v verdict, sh *node.Shard, db int, row *command.Command, to engine.Replies, tag func(*engine.Batch), propose func(*raftfsm.Proposal) error, calls ...[][]byte) error {
 	if v.refusal != "" {
 		return DenialText(v.refusal)
 	} else if v.wait != nil {
@@ -203,7 +204,12 @@ func proposeEntry(v verdict, sh *node.Shard, db int, row *command.Command, to en
 		defer sh.Leases.WakeVoided()
 	}
 	done := make(chan error, 1)
-	sh.Internal().ProposeForClients(&raftfsm.Proposal{Batch: b, Loop: local.BackgroundLoop, Done: func(_ *raftfsm.Proposal, err error) { done <- err }})
+	p := &raftfsm.Proposal{Batch: b, Loop: local.BackgroundLoop, Done: func(_ *raftfsm.Proposal, err error) { done <- err }}
+	if propose == nil {
+		sh.Internal().ProposeForClients(p)
+	} else if err := propose(p); err != nil {
+		return err
+	}
 	if err := <-done; err != nil {
 		return err
 	}

@@ -150,19 +150,11 @@ func (x *execution) admit(admission *raftfsm.Admission, b *batch) bool {
 	return true
 }
 
-// leaveLane unwatches the keys of x. If x was the last transaction to hold back other writers, it makes all loops
-// propose again.
+// leaveLane unwatches the keys of x, and ends its hold on other writers.
 func (x *execution) leaveLane() {
 	x.session.unwatch()
-	if sh := x.watcher.Shard; x.exclusive && sh.Watches.Holding.Add(-1) == 0 {
-		for _, l := range x.session.host.loops {
-			l.transport.Post(func() {
-				if ls := l.findShardState(sh); ls != nil {
-					ls.lane.wake()
-					ls.seal()
-				}
-			})
-		}
+	if x.exclusive {
+		x.session.host.releaseWriters(x.watcher.Shard)
 	}
 }
 

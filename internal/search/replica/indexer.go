@@ -419,6 +419,9 @@ func (x *indexer) updateKey(b *index.Batch, i int, key []byte) (_ *index.Batch, 
 	if errors.Is(err, store.ErrCorrupt) { // counts as a failure of this document; a repair rebuilds the index
 		fields, err = source.Failed(def, errDamagedDocument), nil
 	}
+	if fields != nil && def.Temporary {
+		x.NoteUse(def.Name)
+	}
 	if err == nil {
 		err = errors.Join(b.Update(i, key, fields), x.ctx.Err())
 	}

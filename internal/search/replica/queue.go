@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/search/index"
@@ -54,7 +55,9 @@ type queue struct {
 
 	// These fields are guarded by the keyspace's lock.
 	prefixes    []string // sorted; none is a prefix of another
-	specsParsed map[string][]string
+	specsParsed map[string]parsedSpec
+
+	timers idleTimers
 
 	mu struct {
 		lock.Leaf
@@ -62,6 +65,13 @@ type queue struct {
 		queued  map[string]struct{} // the elements of keys
 		aliases map[string]string   // the index of each; replaced, never modified
 	}
+}
+
+// parsedSpec has the parts of a schema.Definition that the queue needs.
+type parsedSpec struct {
+	prefixes  []string
+	temporary bool
+	lifetime  time.Duration
 }
 
 // record calls change under the lock, and wakes the indexer, unless the entry is ignored.
@@ -193,17 +203,22 @@ func splitDefinitions(all []keyspace.IndexDefinition) (indexes []keyspace.IndexD
 // setDefinitions installs definitions without voiding any index.
 func (q *queue) setDefinitions(all []keyspace.IndexDefinition) {
 	all, aliases := splitDefinitions(all)
-	parsed := make(map[string][]string, len(all))
+	parsed := make(map[string]parsedSpec, len(all))
+	lifetimes := map[string]time.Duration{}
 	var prefixes []string
 	for _, d := range all {
-		list, ok := q.specsParsed[d.Spec]
+		spec, ok := q.specsParsed[d.Spec]
 		if !ok {
 			if def, err := schema.Decode([]byte(d.Spec)); err == nil { // the indexer reports the error
-				list = def.Prefixes
+				spec = parsedSpec{def.Prefixes, def.Temporary, def.Lifetime}
 			}
 		}
-		parsed[d.Spec], prefixes = list, append(prefixes, list...)
+		parsed[d.Spec], prefixes = spec, append(prefixes, spec.prefixes...)
+		if spec.temporary {
+			lifetimes[d.Name] = spec.lifetime
+		}
 	}
+	q.timers.setLifetimes(lifetimes)
 	slices.Sort(prefixes)
 	q.specsParsed, q.prefixes = parsed, nil
 	for _, p := range prefixes {

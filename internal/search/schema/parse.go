@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/larder-db/larder/engine/value/document"
 	"github.com/larder-db/larder/internal/search/text"
@@ -20,6 +21,12 @@ const (
 	MaxBytes     = 64 << 10 // of all arguments, counting one more byte for each
 	// MaxTotalDim limits the dimensions of all vector fields together, and thus the memory for indexing one document.
 	MaxTotalDim = 2 * vector.MaxDim
+)
+
+const (
+	temporaryLevel = 13 // the feature level of the option TEMPORARY
+	// maxLifetimeSeconds is the longest time.Duration, about 292 years.
+	maxLifetimeSeconds = int64(math.MaxInt64 / time.Second)
 )
 
 // maxWeight keeps the sums of a document's weights finite.
@@ -115,7 +122,11 @@ func (p *parser) parseIndexOption() {
 	case "INDEXALL":
 		// This only speeds up the query * in Redis.
 		p.choice(option, "ENABLE", "DISABLE")
-	case "FILTER", "TEMPORARY", "SKIPINITIALSCAN":
+	case "TEMPORARY":
+		seconds := p.integer(option, -1, math.MaxInt) // as in Redis, -1 stands for a permanent index
+		p.def.Temporary, p.def.Level = seconds >= 0, temporaryLevel
+		p.def.Lifetime = time.Duration(min(int64(seconds), maxLifetimeSeconds)) * time.Second
+	case "FILTER", "SKIPINITIALSCAN":
 		p.unsupported(option)
 	default:
 		p.failf("Unknown argument `%s`", printable(arg))

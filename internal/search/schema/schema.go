@@ -3,6 +3,7 @@ package schema
 
 import (
 	"slices"
+	"time"
 
 	"github.com/larder-db/larder/engine/value/document"
 	"github.com/larder-db/larder/internal/search/text"
@@ -20,6 +21,10 @@ type Definition struct {
 	// CustomStopWords is the list that STOPWORDS gave, or nil if the index has the default list.
 	CustomStopWords []string
 	Fields          []*Field
+
+	Temporary bool          // the index and its documents are deleted once it has been unused
+	Lifetime  time.Duration // for this long
+	Level     int           // the feature level that its options need, or 0 if all releases can parse it
 }
 
 // FieldType is the type of a field.

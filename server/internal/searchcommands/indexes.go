@@ -29,10 +29,14 @@ func (s *Service) Create(c Caller, args [][]byte, w *resp.Writer) error {
 	if c.DB != keyspace.IndexedDB {
 		return replyError("Cannot create index on db != 0")
 	}
-	if _, err := schema.Parse(args[1:]); err != nil {
+	def, err := schema.Parse(args[1:])
+	if err != nil {
 		return err
 	}
 	req := c.request(opCreate, "ft.create", args[1])
+	if err := s.checkTemporary(&req, def); err != nil {
+		return err
+	}
 	req.Spec = schema.Encode(args[1:])
 	if result, err := s.changeAll(req); err != nil {
 		return err
@@ -62,15 +66,25 @@ func (s *Service) Drop(c Caller, args [][]byte, w *resp.Writer) error {
 	return s.dropIndex(c, "ft.drop", args[1], !keepDocuments, w)
 }
 
-// dropIndex deletes an index. It deletes the documents first, so that a failed command can be repeated.
+// dropIndex deletes an index. As in Redis, a temporary one always takes its documents along. An importer's source deletes them itself.
 func (s *Service) dropIndex(c Caller, command string, name []byte, withDocuments bool, w *resp.Writer) error {
 	list, err := s.inspect(c, request{Op: opList})
 	if err != nil {
 		return err
 	}
-	req := c.request(opDeleteDocuments, command, name)
+	req := c.request(opDrop, command, name)
 	req.Target = list.indexToDrop(req.Index)
+	if err := s.drop(req, withDocuments || list.isTemporary(req.Target) && !c.Importer); err != nil {
+		return err
+	}
+	w.Simple(reply.OK)
+	return nil
+}
+
+// drop deletes the index that req names. It deletes the documents first, so that it can be repeated after a failure.
+func (s *Service) drop(req request, withDocuments bool) error {
 	if withDocuments {
+		req.Op = opDeleteDocuments
 		if err := s.deleteAllDocuments(req); err != nil {
 			return err
 		}
@@ -81,7 +95,6 @@ func (s *Service) dropIndex(c Caller, command string, name []byte, withDocuments
 	} else if result == 0 {
 		return errNoIndexToDrop
 	}
-	w.Simple(reply.OK)
 	return nil
 }
 

@@ -48,6 +48,9 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 	slots := s.slots.of(sh, req.DB)
 	target := req.target(sh)
 	name := cmp.Or(target, req.Index)
+	if req.Op.usesIndex() {
+		sh.Search.NoteUse(name)
+	}
 	switch op := req.Op; {
 	case req.SkipEmpty && slots != nil && slots.Len() == 0:
 		r = &response{}
@@ -68,12 +71,9 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 			s.pollFeeds(sh) // so that the feed has its quota before the first write
 		}
 	case op.writes():
-		r, err = s.changeDefinitions(sh, req)
+		r, err = s.changeDefinitions(sh, req, deadline)
 	case op == opList:
-		r = &response{Aliases: sh.Search.Aliases()}
-		for _, d := range sh.Search.Definitions() {
-			r.Names = append(r.Names, d.Name)
-		}
+		r = listIndexes(sh)
 	case op == opDefinition:
 		r = &response{}
 		r.Info.Spec, err = specOf(sh, name)
@@ -127,10 +127,16 @@ func specOf(sh *node.Shard, name string) (string, error) {
 }
 
 // changeDefinitions logs the command for a write other than opDeleteDocuments.
-func (s *Service) changeDefinitions(sh *node.Shard, req *request) (*response, error) {
+func (s *Service) changeDefinitions(sh *node.Shard, req *request, deadline time.Time) (*response, error) {
+	if req.IfIdle {
+		if err := s.checkIdle(sh, req.Index, deadline); err != nil {
+			return nil, err
+		}
+	}
 	index, mode := []byte(cmp.Or(req.Target, req.Index)), "ADD"
 	switch req.Op {
 	case opCreate:
+		timesLeft(sh) // so that the first poll of this term does not restart the new index's timer
 		return s.write(sh, req, command.CreateIndex, [][]byte{index, req.Spec})
 	case opAlter:
 		return s.write(sh, req, command.AlterIndex, [][]byte{index, req.Spec})
@@ -197,22 +203,31 @@ func (s *Service) write(sh *node.Shard, req *request, name string, calls ...[][]
 		calls[i] = append([][]byte{[]byte(name)}, args...)
 	}
 	var replies integerReplies
-	switch err := s.host.ProposeWrites(sh, keyspace.IndexedDB, req.Importer, command.Lookup([]byte(name)), &replies, calls...).(type) {
-	case nil:
-		return &response{Count: replies.sum}, replies.err
-	case session.DenialText:
-		return nil, replyError(strings.Replace(err.Error(), name, strings.ToUpper(req.Command), 1))
-	case engine.Refusal:
-		return nil, errSlotsMoved
-	default:
-		if err == session.ErrMustWait {
-			return nil, errPaused
-		}
-		if errors.Is(err, raftfsm.ErrNotLeader) && !errors.Is(err, raftfsm.ErrIndeterminate) {
-			return nil, errNoLeader
-		}
-		return nil, encodedError(session.ErrorReply(err))
+	if err := s.host.ProposeWrites(sh, keyspace.IndexedDB, req.Importer, command.Lookup([]byte(name)), &replies, calls...); err != nil {
+		return nil, writeError(req, name, err)
 	}
+	return &response{Count: replies.sum}, replies.err
+}
+
+// writeError converts the result of proposing the named command for a request.
+func writeError(req *request, name string, err error) error {
+	switch err.(type) {
+	case nil:
+		return nil
+	case session.DenialText:
+		return replyError(strings.Replace(err.Error(), name, strings.ToUpper(req.Command), 1))
+	case engine.Refusal:
+		return errSlotsMoved
+	}
+	switch {
+	case err == session.ErrMustWait:
+		return errPaused
+	case err == session.ErrWatchedChanged:
+		return errIndexInUse
+	case errors.Is(err, raftfsm.ErrNotLeader) && !errors.Is(err, raftfsm.ErrIndeterminate):
+		return errNoLeader
+	}
+	return encodedError(session.ErrorReply(err))
 }
 
 // encodedError converts an encoded error reply.
@@ -288,7 +303,11 @@ func (s *Service) deleteDocuments(sh *node.Shard, req *request, name string, dea
 			calls, size = append(calls, [][]byte{[]byte(hit.Key)}), size+len(hit.Key)
 		}
 	}
-	if len(calls) > 0 {
+	switch {
+	case len(calls) == 0:
+	case req.IfIdle:
+		err = s.deleteIfIdle(sh, req, calls, deadline)
+	default:
 		_, err = s.write(sh, req, "UNLINK", calls...)
 	}
 	return &response{Total: results.Total, Count: int64(len(calls))}, err
@@ -296,18 +315,26 @@ func (s *Service) deleteDocuments(sh *node.Shard, req *request, name string, dea
 
 // checkDeletion returns an error unless the user may delete every key that the index could have.
 func checkDeletion(sh *node.Shard, req *request, name string) error {
-	allowed := permissionsOf(req, rights.Write)
 	spec, err := specOf(sh, name)
-	if err != nil || allowed == nil {
+	if err != nil || req.Limits == "" {
 		return err
 	}
 	def, err := schema.Decode([]byte(spec))
 	if err != nil {
 		return err
 	}
+	if def.Temporary {
+		return checkPrefixes(req, def, "dropping a temporary index")
+	}
+	return checkPrefixes(req, def, "DD")
+}
+
+// checkPrefixes returns an error unless the user may write all keys with the prefixes of an index. action is the subject of its text.
+func checkPrefixes(req *request, def *schema.Definition, action string) error {
+	allowed := permissionsOf(req, rights.Write)
 	for _, prefix := range def.Prefixes {
-		if !allowed.AllowsPrefix(prefix) {
-			return replyError(fmt.Sprintf("NOPERM DD needs permission to write all keys with the prefix %.100q", prefix))
+		if allowed != nil && !allowed.AllowsPrefix(prefix) {
+			return replyError(fmt.Sprintf("NOPERM %s needs permission to write all keys with the prefix %.100q", action, prefix))
 		}
 	}
 	return nil
@@ -317,6 +344,7 @@ func checkDeletion(sh *node.Shard, req *request, name string) error {
 type localQuery struct {
 	service *Service
 	shard   *node.Shard
+	name    string       // of the index
 	slots   *index.Slots // at the start
 	results *replica.Results
 	budget  *budget.Budget
@@ -330,7 +358,7 @@ func (s *Service) startQuery(sh *node.Shard, req *request, name string, slots *i
 		b.Release()
 		return nil, nil, err
 	}
-	q := &localQuery{s, sh, slots, results, b}
+	q := &localQuery{s, sh, name, slots, results, b}
 	r, err := q.page()
 	if err != nil {
 		q.close()
@@ -361,6 +389,7 @@ func (q *localQuery) next(deadline time.Time) (*response, error) {
 	if !q.shard.Search.StillHas(q.results) { // its documents may be gone too, so the result would be partial
 		return nil, errReplaced
 	}
+	q.shard.Search.NoteUse(q.name)
 	q.budget.SetDeadline(deadline)
 	q.budget.SetAbandoned(nil) // a cursor outlives its first client
 	r, err := q.page()

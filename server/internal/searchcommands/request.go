@@ -47,6 +47,11 @@ func (op operation) writes() bool {
 		op == opCreateFeed || op == opDropFeed || op == opAlterFeed
 }
 
+// usesIndex reports whether a request restarts the timer of a temporary index. As in Redis, all commands that name it do.
+func (op operation) usesIndex() bool {
+	return op == opQuery || op == opInfo || op == opDefinition || op == opCreate || op == opAlter || op == opSetAlias
+}
+
 // request asks the leader of one shard to do its part of a command.
 type request struct {
 	Op       operation
@@ -63,6 +68,7 @@ type request struct {
 	Query    *replica.Query // opQuery
 	// SkipEmpty makes a change of the definitions do nothing on a shard without slots.
 	SkipEmpty bool
+	IfIdle    bool               // opDeleteDocuments and opDrop fail unless the temporary index is idle
 	Replace   bool               // opSetAlias may change an existing alias
 	Cursor    bool               // the query belongs to a cursor, so it is idle between pages
 	Purge     *session.PurgeStep // opPurge
@@ -81,14 +87,15 @@ type response struct {
 	NoIndex bool
 	Target  string // the index that a read has used, if the request has named an alias
 
-	Count   int64             // the reply of a write
-	Names   []string          // of indexes for opList, and of tags for a query; the positions for opFeedStreamEnds
-	Aliases map[string]string // opList
-	Info    replica.Info      // opDefinition sets only its Spec
-	Feeds   []keyspace.FeedStatus
-	Keys    KeyCounts
-	Reply   []byte  // opPurge: the encoded reply
-	Items   [][]any // opListCache
+	Count           int64             // the reply of a write
+	Names           []string          // of indexes for opList, and of tags for a query; the positions for opFeedStreamEnds
+	Aliases         map[string]string // opList
+	Temporary, Idle []string          // opList: those of Names that are temporary, and idle
+	Info            replica.Info      // opDefinition sets only its Spec
+	Feeds           []keyspace.FeedStatus
+	Keys            KeyCounts
+	Reply           []byte  // opPurge: the encoded reply
+	Items           [][]any // opListCache
 
 	// The first page of a query has Total, K, ByDistance, Statistics and Metric; see replica.Results.
 	Total, K   int

@@ -10,6 +10,7 @@
 //	alter.go        FT.ALTER and FT.ALIAS*
 //	inspect.go      FT.TAGVALS and FT.EXPLAIN
 //	indexes.go      FT.CREATE, FT.DROP, FT.DROPINDEX, FT._LIST and FT.INFO
+//	temporary.go    the expiry of temporary indexes
 //	info_reply.go   the reply of FT.INFO
 //	options.go      the options that FT.SEARCH and FT.AGGREGATE share
 //	merge.go        merging the hits of all shards

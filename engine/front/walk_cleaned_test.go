@@ -11,6 +11,13 @@ func commitCheckpoint(f *Front) {
 	}
 }
 
+// evictClean drops all entries, which must be clean.
+func (f viewedFront) evictClean() {
+	for f.entries > 0 {
+		f.Evict(math.MaxInt64, 1, func(uint32) uint32 { return 0 })
+	}
+}
+
 func TestCheckpointsCostAViewOnlyItsChangedKeys(t *testing.T) {
 	for _, beginsDuringCheckpoint := range []bool{false, true} {
 		f := newViewedFront(t, nil)
@@ -26,7 +33,7 @@ func TestCheckpointsCostAViewOnlyItsChangedKeys(t *testing.T) {
 		for round := range 5 {
 			f.write(1, "new")
 			commitCheckpoint(f.Front)
-			evictAll(f.Front)
+			f.evictClean()
 			for i := range 100 {
 				fillClean(t, f.Front, f.sp, number(1+i+round), "stored")
 			}
@@ -50,7 +57,7 @@ func TestEntriesThatOnlyAViewLacksLeaveMemory(t *testing.T) {
 	before := f.Live()
 	w := f.BeginSparseView([]*Space{f.sp}, 10)
 	commitCheckpoint(f.Front)
-	evictAll(f.Front)
+	f.evictClean()
 	if err := w.Err(); err != nil {
 		t.Fatalf("the view has failed although no key has changed: %v", err)
 	}

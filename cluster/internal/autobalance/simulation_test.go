@@ -1,0 +1,212 @@
+package autobalance
+
+import (
+	"fmt"
+	"math"
+	"testing"
+	"time"
+
+	"github.com/larder-db/larder/internal/test/long"
+)
+
+const (
+	testDelay      = 5 * time.Minute
+	sampleInterval = time.Minute
+)
+
+// workload sets the loads of all slots at a point in time.
+type workload func(w *world, at time.Duration)
+
+// simulate lets a Monitor watch a workload through noisy samples. It returns the times at which runs have changed something.
+func (w *world) simulate(load workload, duration time.Duration) (runs []time.Duration) {
+	w.t.Helper()
+	var monitor Monitor
+	for at := time.Duration(0); at < duration; at += sampleInterval {
+		for i := range w.Slots {
+			w.Slots[i].Reads, w.Slots[i].Writes = 0, 0
+		}
+		load(w, at)
+		sample, now := w.Clone(), time.Unix(0, 0).Add(at)
+		for i := range sample.Slots {
+			noise := 0.8 + 0.4*w.random.Float64()
+			sample.Slots[i].Reads *= noise
+			sample.Slots[i].Writes *= noise
+		}
+		goals := monitor.Observe(sample, now, testDelay, AcceptAll)
+		if goals == 0 {
+			continue
+		}
+		for i := range w.Slots {
+			w.Slots[i].Resting = sample.Slots[i].Resting
+		}
+		for _, step := range Plan(sample, goals, 0, AcceptAll) {
+			monitor.NoteStep(step, now, testDelay)
+			w.execute(step)
+		}
+		monitor.Interrupt()
+		runs = append(runs, at)
+	}
+	return runs
+}
+
+// addTags puts a load on some slots, of which a quarter are writes.
+func (w *world) addTags(slots []int, requests float64) {
+	for _, slot := range slots {
+		w.Slots[slot].Reads += requests * 3 / 4 / float64(len(slots))
+		w.Slots[slot].Writes += requests / 4 / float64(len(slots))
+	}
+}
+
+// tenants returns a workload that moves among groups of busy slots, each on one shard at first, beside a uniform load.
+func (w *world) tenants(groups int, period time.Duration) workload {
+	var slots [][]int
+	for i := range groups {
+		slots = append(slots, w.scatteredSlots(i*len(w.Shards)/groups, 30))
+	}
+	return func(w *world, at time.Duration) {
+		w.addUniformLoad(750*float64(len(w.Nodes)), 250*float64(len(w.Nodes)))
+		w.addTags(slots[int(at/period)%groups], 5000)
+	}
+}
+
+// zipf returns a workload in which the load of the slots falls with a power of their rank.
+func (w *world) zipf(exponent float64) workload {
+	loads := make([]float64, allSlots)
+	for rank, slot := range w.random.Perm(allSlots) {
+		loads[slot] = 1000 * float64(len(w.Nodes)) / math.Pow(float64(rank+1), exponent)
+	}
+	return func(w *world, _ time.Duration) {
+		for slot, load := range loads {
+			w.Slots[slot].Reads, w.Slots[slot].Writes = load*3/4, load/4
+		}
+	}
+}
+
+func TestSimulationComesToRest(t *testing.T) {
+	uniform := func(w *world) workload {
+		return func(w *world, _ time.Duration) { w.addUniformLoad(1000*float64(len(w.Nodes)), 1000) }
+	}
+	for _, c := range []struct {
+		name     string
+		load     func(*world) workload
+		duration time.Duration
+		// No run may start after restsFrom, and the load must end at most at maxLoad, unless one slot is nearly that busy.
+		restsFrom time.Duration
+		maxLoad   float64
+	}{
+		{"uniform", uniform, 30 * time.Minute, 0, 1.15},
+		{"skewed", func(w *world) workload { return w.tenants(1, time.Hour) }, 40 * time.Minute, 10 * time.Minute, 1.15},
+		{"zipf", func(w *world) workload { return w.zipf(0.6) }, 40 * time.Minute, 15 * time.Minute, TriggerRatio},
+		{"hot key", func(w *world) workload { return w.zipf(1.5) }, time.Hour, 35 * time.Minute, TriggerRatio},
+		{"moving fast", func(w *world) workload { return w.tenants(3, 3*time.Minute) }, 30 * time.Minute, 0, math.Inf(1)},
+		{"periodic", func(w *world) workload { return w.tenants(2, 15*time.Minute) }, 90 * time.Minute, 30 * time.Minute, TriggerRatio},
+	} {
+		for _, nodes := range []int{3, 6, 21, 198}[:long.Shrink(4, 2)] {
+			t.Run(fmt.Sprint(c.name, "/", nodes), func(t *testing.T) {
+				w := newWorld(t, nodes, nodes, 3, 3, float64(nodes)*10*gb)
+				runs := w.simulate(c.load(w), c.duration)
+				got := w.Imbalance()
+				t.Logf("runs at %v, %+v, %.1f GB copied, %d ranges", runs, got, w.copied/gb, w.Ranges())
+				if len(runs) > 0 && runs[len(runs)-1] > c.restsFrom {
+					t.Errorf("runs at %v, want none after %v", runs, c.restsFrom)
+				}
+				maxLoad, fair := c.maxLoad, newModel(w.Cluster).load.fair[0]
+				for _, slot := range w.Slots {
+					maxLoad = max(maxLoad, slot.LoadOn(true)/fair+0.4)
+				}
+				if got.Load > maxLoad || got.Data > TriggerRatio {
+					t.Errorf("the imbalance is %+v, want a load of at most %v", got, maxLoad)
+				}
+			})
+		}
+	}
+}
+
+// TestMovingLoadKeepsRangesBounded follows a load that moves on after each run, until the slot map has had to merge ranges.
+func TestMovingLoadKeepsRangesBounded(t *testing.T) {
+	const period = 8 * time.Minute
+	w := newWorld(t, 6, 6, 3, 3, 60*gb)
+	phases := long.Shrink(20, 8)
+	var slots []int
+	runs := w.simulate(func(w *world, at time.Duration) {
+		if at%period == 0 {
+			slots = w.scatteredSlots(int(at/period)%6, 30)
+		}
+		w.addTags(slots, 6000)
+		if got := w.Imbalance(); at%period == period-sampleInterval && got.Load > toleratedRatio {
+			t.Errorf("after %v: %+v, with %d ranges", at, got, w.Ranges())
+		}
+	}, time.Duration(phases)*period)
+	if len(runs) != phases {
+		t.Errorf("%d runs in %d phases", len(runs), phases)
+	}
+}
+
+func TestUnequalNodesAreFilledEvenly(t *testing.T) {
+	for _, nodes := range []int{6, 9, 21, 198}[:long.Shrink(4, 2)] {
+		for _, zones := range []int{1, 3} {
+			t.Run(fmt.Sprint(nodes, "/", zones), func(t *testing.T) {
+				w := newWorld(t, nodes, nodes, 3, zones, float64(nodes)*5*gb)
+				for node := 0; node < nodes; node += 7 {
+					w.Nodes[node].Capacity = 20 * gb
+				}
+				runs := w.simulate(func(w *world, _ time.Duration) { w.addUniformLoad(1000*float64(nodes), 1000) }, 40*time.Minute)
+				got := w.Imbalance()
+				t.Logf("runs at %v, %+v, %.1f GB copied, %d ranges", runs, got, w.copied/gb, w.Ranges())
+				// With six nodes in three zones, the small node's zone has a third of the data and less than a quarter of the capacity.
+				want := toleratedRatio + 0.02
+				if zones == 3 && nodes < 21 {
+					want = 1.55
+				}
+				if len(runs) == 0 || runs[len(runs)-1] > 25*time.Minute || got.Data > want {
+					t.Errorf("runs at %v have left %+v, want data of at most %v", runs, got, want)
+				}
+			})
+		}
+	}
+}
+
+// TestGrowthCopiesLittle compares the copies with the data that the new nodes must get.
+func TestGrowthCopiesLittle(t *testing.T) {
+	for _, c := range []struct {
+		from, to, zones int
+		maxCopies       float64
+	}{
+		{3, 6, 1, 1.02}, {3, 6, 3, 1.02}, {6, 12, 3, 1.05}, {3, 198, 3, 1.05}, {99, 198, 3, 1.05},
+		// A single node's shard has two more replicas on old nodes, which then give it two of theirs.
+		{3, 4, 1, 1.7}, {3, 5, 1, 1.4}, {20, 21, 1, 1.7}, {199, 200, 1, 1.7},
+	} {
+		const bytes = 60 * gb
+		w := newWorld(t, c.from, c.from, 3, c.zones, bytes)
+		w.join(c.to-c.from, 100*gb)
+		w.run(ForNodes)
+		copies, got := w.copied/(3*bytes*float64(c.to-c.from)/float64(c.to)), w.Imbalance()
+		t.Logf("%+v: %.2f times the minimum, %+v, %d ranges", c, copies, got, w.Ranges())
+		if copies > c.maxCopies || got.Data > toleratedRatio || len(w.Shards) != c.to {
+			t.Errorf("%+v: %.2f times the minimum was copied to %d shards, and has left %+v", c, copies, len(w.Shards), got)
+		}
+		if steps := w.run(ForAll); len(steps) > 0 {
+			t.Errorf("%+v: a second run has steps:\n%s", c, describeSteps(steps))
+		}
+	}
+}
+
+func TestGrowingAndShrinkingByOneNode(t *testing.T) {
+	w := newWorld(t, 3, 3, 3, 1, 60*gb)
+	check := func() {
+		t.Helper()
+		w.run(ForNodes)
+		if got := w.Imbalance(); got.Data > TriggerRatio || len(w.Shards) != len(w.Nodes) {
+			t.Fatalf("%d nodes have %d shards and %+v", len(w.Nodes), len(w.Shards), got)
+		}
+	}
+	for largest := long.Or(200, long.Shrink(40, 8)); len(w.Nodes) < largest; {
+		w.join(1, 100*gb)
+		check()
+	}
+	t.Logf("%d ranges", w.Ranges())
+	for len(w.Nodes) > 3 {
+		w.drain(w.random.IntN(len(w.Nodes)))
+		check()
+	}
+}

@@ -34,8 +34,9 @@ type AdminOptions struct {
 	Directives func() []Directive
 	// Health may be nil; see ControlOptions.
 	Health func(group uint32) Health
-	// Sizes and EvictForReplicas may be nil; see AgentOptions.
+	// Sizes, Balance and EvictForReplicas may be nil; see AgentOptions.
 	Sizes            SizesFunc
+	Balance          func() bool
 	EvictForReplicas func() bool
 	// Traffic may be nil, and moves and spreads of databases are then not checked.
 	Traffic TrafficFunc
@@ -100,6 +101,7 @@ func Admin(o AdminOptions) (http.Handler, error) {
 	a.registerMoves()
 	a.registerMigrations()
 	a.registerReshard()
+	a.registerAutoBalance()
 	a.registerPlacement()
 	a.registerSnapshots()
 	a.registerMarks()
@@ -206,7 +208,7 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 	}
 	var sizes *sizeTable
 	var measuring sync.WaitGroup
-	measuring.Go(func() { sizes = a.collectSizes(ctx, v.Document, SizesRequest{SlotWeights: v.Document.Reshard != nil}) })
+	measuring.Go(func() { sizes = a.collectSizes(ctx, v.Document, v.Document.statusRequest()) })
 	var upgrade *UpgradeReport
 	measuring.Go(func() { upgrade = a.Meta.surveyUpgrade(ctx, v, a.UpgradeWindow()) })
 	var refusals []RefusedRequests
@@ -225,6 +227,10 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 		}
 	}
 	r.addSizes(v.Document, sizes, a.planner(), a.Clock())
+	r.addBalance(v.Document, sizes)
+	if r.Settled && a.Sizes != nil {
+		r.Settled = !r.awaitsPlanner(v.Document, sizes, *a.planner())
+	}
 	r.addVerdict()
 	return &r, nil
 }

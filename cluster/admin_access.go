@@ -30,8 +30,8 @@ func IsLoopbackHost(host string) bool { return adminauth.IsLoopbackHost(host) }
 // debugPrefix begins the paths that AdminOptions.Debug serves.
 const debugPrefix = "/debug/"
 
-// isSensitivePath reports whether an admin API path returns a shard's data, the users with their password hashes, or profiles.
+// isSensitivePath reports whether an admin API path returns a shard's data, names of keys, the users with their password hashes, or profiles.
 // Such requests need more than the permission to view the cluster.
 func isSensitivePath(path string) bool {
-	return path == "/v1/document" || strings.HasSuffix(path, "/snapshot") || strings.HasSuffix(path, "/log") || strings.HasPrefix(path, debugPrefix)
+	return path == "/v1/document" || path == pathBusySlots || strings.HasSuffix(path, "/snapshot") || strings.HasSuffix(path, "/log") || strings.HasPrefix(path, debugPrefix)
 }

@@ -34,6 +34,8 @@ type AgentOptions struct {
 	Sizes SizesFunc
 	// EvictForReplicas, if set, reports whether keys may be evicted to make room for the replicas that shards lack.
 	EvictForReplicas func() bool
+	// BalanceAfter, if set, returns how long an imbalance must last before automatic balancing acts.
+	BalanceAfter func() time.Duration
 	// BackupPending, if set, reports whether a backup is running, or waits for a gap between migrations.
 	BackupPending func() bool
 	// Elected, if set, receives a value when this node begins to lead a group. The metadata then records that at once.
@@ -90,6 +92,8 @@ type Agent struct {
 	unplaced atomic.Int64 // see UnplacedReplicas
 	sizes    *sizeMonitor // nil without AgentOptions.Sizes
 
+	needsNode atomic.Bool // see NeedsNode
+
 	mu struct {
 		lock.Leaf
 		busy         map[uint32]bool      // groups for which manageGroup is running
@@ -109,6 +113,7 @@ func StartAgent(o AgentOptions) (*Agent, error) {
 	a.lastSeen.mu.lastAnswer = map[NodeID]time.Time{}
 	if a.sizes = newSizeMonitor(&a.opts); a.sizes != nil {
 		a.loops.Go(a.reshardLoop)
+		a.loops.Go(a.balanceLoop)
 	}
 	a.loops.Go(a.planLoop)
 	a.loops.Go(a.membershipLoop)

@@ -12,6 +12,7 @@ import (
 //   - those on draining or gone nodes, and those in excess of the replication factor
 //   - those in a zone that has at least two more replicas of their shard than another zone that could take them
 //   - some on nodes whose load is far above the average, or that can supply a node far below it
+//   - instead of the latter, those that automatic balancing has chosen
 //
 // A node's load is the sum of its replicas' weights. Room comes before zones, and zones before load: a replica goes to a
 // zone that has one already, or is not placed at all, rather than to a node that it would overfill.
@@ -27,6 +28,7 @@ type balancer struct {
 	room        *room
 	weights     map[uint32]int64
 	onlyRepairs bool
+	plan        *AutoBalance // if set, its moves replace those for the nodes' loads
 }
 
 // balanceNode is a node that may hold replicas, with its planned load.
@@ -56,6 +58,9 @@ func newBalancerFor(w *planning, nodes []Node, factor int) *balancer {
 		known := &balanceNode{Node: n, alive: w.isAlive(n.ID)}
 		b.nodes = append(b.nodes, known)
 		b.byID[n.ID] = known
+		if !n.ReadsOnly && w.d.Source == "" {
+			b.plan = w.d.AutoBalance
+		}
 	}
 	slices.SortFunc(b.nodes, func(a, b *balanceNode) int { return cmp.Compare(a.ID, b.ID) })
 	return b
@@ -98,7 +103,11 @@ func (b *balancer) run(d *Document, mayMove func(*Shard) bool) map[uint32][]Node
 				b.spreadOverZones(p)
 			}
 		}
-		b.evenLoad(shards)
+		if b.plan != nil {
+			b.followPlan(shards)
+		} else {
+			b.evenLoad(shards)
+		}
 	}
 	out := make(map[uint32][]NodeID, len(shards))
 	for _, p := range shards {

@@ -26,6 +26,7 @@
 //	plan*.go, balance.go      the changes that the meta group's leader makes automatically
 //	sizes*.go, room.go        the nodes' reports on their capacity and data, and the ledger that keeps plans within it
 //	reshard.go                the steps that change the number of shards, and their rehearsal
+//	autobalance*.go           the steps of automatic balancing, which internal/autobalance chooses
 //	ring.go                   consistent hashing for placing groups
 //	membership.go             the next step of a group towards its desired replicas
 //	fitness.go                the rule for leadership transfers, and the nodes' reports on their health

@@ -72,6 +72,11 @@ type Document struct {
 	// BalanceBytes makes the planner balance the sizes of the replicas instead of their numbers. The first new node, Rebalance
 	// or reshard after all nodes support it sets it permanently, so that an upgrade alone moves no data.
 	BalanceBytes bool `json:"balance_bytes,omitempty"`
+	// AutoBalance is nil unless automatic balancing has placed the replicas. It is never modified in place.
+	AutoBalance *AutoBalance `json:"auto_balance,omitempty"`
+	// PinnedSlots has the slots that an operator has migrated since the last Rebalance or reshard. Automatic balancing leaves them
+	// in place. It is never modified in place.
+	PinnedSlots []Range `json:"pinned_slots,omitempty"`
 	// Databases has the databases with a limit or a policy, sorted by number. It is never modified in place.
 	Databases []DatabaseConfig `json:"databases,omitempty"`
 	// DatabaseRevisions is sorted by database. DirectiveDigests identifies the db-config directives that each node offered

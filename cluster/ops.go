@@ -71,6 +71,7 @@ var ops = map[string]func() Op{
 	"pause-reshard":          func() Op { return &PauseReshard{} },
 	"resume-reshard":         func() Op { return &ResumeReshard{} },
 	"cancel-reshard":         func() Op { return &CancelReshard{} },
+	"set-auto-balance":       func() Op { return &SetAutoBalance{} },
 	"add-shards-on":          func() Op { return &addShardsOn{} },
 	"change-users":           func() Op { return &ChangeUsers{} },
 	"seed-users":             func() Op { return &SeedUsers{} },
@@ -222,7 +223,7 @@ func Found(clusterID string, seed uint64, first Node, shards, replicationFactor 
 	return d, nil
 }
 
-// Rebalance unpins all shards, so that the planner may place them again, and sets BalanceBytes if all nodes support it.
+// Rebalance unpins all shards and slots, so that the planner may place them again, and sets BalanceBytes if all nodes support it.
 type Rebalance struct{}
 
 // Apply implements Op.
@@ -232,7 +233,8 @@ func (o Rebalance) Apply(d Document) (Document, error) {
 		d.Shards[i].Pinned = false
 	}
 	d.BalanceBytes = d.BalanceBytes || d.nodeWithoutSizes() == nil
-	return d, nil
+	d.PinnedSlots = nil
+	return d.rebalanced(), nil
 }
 
 // SetReplicationFactor sets the desired number of replicas per shard.

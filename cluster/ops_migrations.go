@@ -14,7 +14,7 @@ import (
 // MigrateSlots starts a migration of slots from one shard to another. It is refused on a standby, and unless both
 // shards are bootstrapped, From owns the slots, and none of them is already migrating. It is also refused while there
 // are too many migrations, a very old one, or a reshard. It moves the slots of all databases if they have one slot map, and
-// otherwise those of database 0.
+// otherwise those of database 0. It pins the slots.
 type MigrateSlots struct {
 	From  uint32  `json:"from"`
 	To    uint32  `json:"to"`
@@ -27,10 +27,15 @@ func (o MigrateSlots) Apply(d Document) (Document, error) {
 	if err := d.checkNoReshard(); err != nil {
 		return d, err
 	}
+	var databases DatabaseSet
 	if len(d.Placements) > 0 {
-		return o.start(d, keyspace.DatabasesOf(0))
+		databases = keyspace.DatabasesOf(0)
 	}
-	return o.start(d, DatabaseSet{})
+	next, err := o.start(d, databases)
+	if err == nil && d.Level() >= autoBalanceLevel {
+		next.PinnedSlots = union(d.PinnedSlots, o.Slots)
+	}
+	return next, err
 }
 
 // start is Apply for the pieces of a reshard too. See Migration.Databases.

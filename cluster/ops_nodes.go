@@ -71,7 +71,7 @@ func (o Join) Apply(d Document) (Document, error) {
 	}
 	d.Nodes = append(d.Nodes, n)
 	d.BalanceBytes = d.BalanceBytes || d.nodeWithoutSizes() == nil
-	return d, nil
+	return d.rebalanced(), nil
 }
 
 // checkCompatible returns a refusal if the node's release cannot apply the entries that the cluster may have written, or
@@ -135,7 +135,10 @@ func (o Drain) Apply(d Document) (Document, error) {
 	}
 	d = d.Clone()
 	d.Node(o.Node).State = NodeDraining
-	return d, nil
+	if n.State == NodeGone {
+		return d, nil
+	}
+	return d.retireShardOf(o.Node), nil
 }
 
 // Undrain returns a draining node to service.
@@ -154,7 +157,7 @@ func (o Undrain) Apply(d Document) (Document, error) {
 	}
 	d = d.Clone()
 	d.Node(o.Node).State = NodeUp
-	return d, nil
+	return d.keepShards(), nil
 }
 
 // Remove removes a node that has no replicas and no vote from the cluster.

@@ -50,8 +50,7 @@ func (o MoveDatabases) Apply(d Document) (Document, error) {
 			r.Transfers, r.Remove = append(r.Transfers, Transfer{from, to, p.Slots[from]}), append(r.Remove, from)
 		}
 	}
-	d.Reshard, d.BalanceBytes = r, true
-	return d, nil
+	return d.beginReshard(r), nil
 }
 
 // SpreadDatabases starts to divide the slots of databases equally among a number of shards. It uses the existing shards before
@@ -103,7 +102,7 @@ func (o SpreadDatabases) start(d Document) (Document, error) {
 	r.Transfers = d.planTransfers(r)
 	r.Remove = slices.DeleteFunc(r.Remove, func(id uint32) bool { return len(p.Slots[id]) == 0 })
 	if len(r.Transfers) > 0 {
-		d.Reshard, d.BalanceBytes = r, true
+		d = d.beginReshard(r)
 	}
 	return d, nil
 }

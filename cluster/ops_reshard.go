@@ -25,6 +25,10 @@ type Reshard struct {
 	Paused   bool `json:"paused,omitempty"`
 	Canceled bool `json:"canceled,omitempty"`
 
+	// Automatic is set if the reshard is a step of automatic balancing. Planned then has the replicas of the shards from FirstNew on.
+	Automatic bool       `json:"automatic,omitempty"`
+	Planned   [][]NodeID `json:"planned,omitempty"`
+
 	// Nodes are the replicas that were chosen for the shard that was added last.
 	Nodes []NodeID `json:"nodes,omitempty"`
 	// Piece is the ID of the latest migration.
@@ -51,6 +55,8 @@ func (t Transfer) isWhole() bool { return CountSlots(t.Slots) == Slots }
 // String describes the reshard, with an article.
 func (r *Reshard) String() string {
 	switch {
+	case r.Automatic:
+		return "a step of auto-balance"
 	case r.Databases.IsZero():
 		return "a reshard to " + plural.Of(r.Shards, "shard")
 	case r.Shards == 1:
@@ -72,7 +78,7 @@ func (r *Reshard) command() string {
 
 // continues reports whether the reshard, which may be nil, has a goal and is not canceled.
 func (r *Reshard) continues(shards int, databases DatabaseSet) bool {
-	return r != nil && r.Shards == shards && r.Databases == databases && !r.Canceled
+	return r != nil && !r.Automatic && r.Shards == shards && r.Databases == databases && !r.Canceled
 }
 
 // slotsLeft returns the slots of a transfer that its target does not own yet.
@@ -136,10 +142,47 @@ func (o StartReshard) Apply(d Document) (Document, error) {
 	r := d.newReshard(o.Shards, DatabaseSet{}, o.Evict, o.Now)
 	r.Remove = d.shardsToVacate(r, len(d.Shards)-o.Shards)
 	r.Transfers = d.planTransfers(r)
-	if len(r.Transfers)+len(r.Remove) > 0 {
-		d.Reshard, d.BalanceBytes = r, true
+	if len(r.Transfers)+len(r.Remove) == 0 {
+		return d, nil
 	}
-	return d, nil
+	return d.beginReshard(r), nil
+}
+
+// beginReshard returns a copy of d in which an operator's reshard has begun.
+func (d Document) beginReshard(r *Reshard) Document {
+	if slices.ContainsFunc(r.Transfers, func(t Transfer) bool { return t.To >= r.FirstNew }) {
+		d = d.reverseBalancingMoves()
+	}
+	if r.Databases.OrAll().Has(0) {
+		d.PinnedSlots = nil
+	}
+	d.Reshard, d.BalanceBytes = r, true
+	return d.rebalanced()
+}
+
+// reverseBalancingMoves reverses the moves in progress that only even out the nodes. After nodes have joined, new shards can fill
+// them with less copying.
+func (d Document) reverseBalancingMoves() Document {
+	d = d.Clone()
+	for i := range d.Moves {
+		m := &d.Moves[i]
+		from, to := d.Node(m.From), d.Node(m.To)
+		if from == nil || to == nil || from.State != NodeUp || m.Asked || m.Canceled || m.Paused || from.ReadsOnly != to.ReadsOnly {
+			continue
+		}
+		inZoneOf := func(n *Node) (count int) {
+			for _, id := range d.Shard(m.Shard).Replicas {
+				if id != m.To && d.Node(id).Zone == n.Zone {
+					count++
+				}
+			}
+			return count
+		}
+		if inZoneOf(from) <= inZoneOf(to) {
+			d.reverseMove(m)
+		}
+	}
+	return d
 }
 
 // newReshard returns the record of a reshard that has no plan yet.
@@ -285,7 +328,7 @@ func (o ResumeReshard) Apply(d Document) (Document, error) {
 }
 
 // CancelReshard cancels the reshard. The slots that have moved stay where they are. The record remains until the current piece
-// has ended, and a new shard without slots has been removed.
+// has ended, and a new shard without slots has been removed. A run of automatic balancing ends with its reshard.
 type CancelReshard struct{}
 
 // Apply implements Op.
@@ -293,7 +336,14 @@ func (CancelReshard) Apply(d Document) (Document, error) {
 	if d.Reshard == nil {
 		return d, errNoReshard
 	}
-	return d.withReshard(func(r *Reshard) { r.Paused, r.Canceled = false, true }).cancelPiece(), nil
+	if d.Reshard.Automatic {
+		d = d.endBalancing()
+	}
+	return d.cancelReshard(), nil
+}
+
+func (d Document) cancelReshard() Document {
+	return d.withReshard(func(r *Reshard) { r.Paused, r.Canceled = false, true }).cancelPiece()
 }
 
 // addShardsOn is AddShards with a founder for each shard.
@@ -324,7 +374,7 @@ func (d *Document) validateReshard(f *problems) {
 	}
 	f.check(r.Shards >= 1 && r.Shards <= MaxShards && r.Caution >= 0 && r.Caution <= maxCaution, "the reshard has an invalid number of shards or caution")
 	f.check(r.Databases.IsZero() || len(r.Transfers) > 0, "the reshard moves nothing")
-	f.check(len(r.Transfers) <= 2*MaxShards && len(r.Remove) <= MaxShards && len(r.Nodes) <= MaxReplicas, "the reshard's plan is too long")
+	f.check(len(r.Transfers) <= 2*MaxShards && len(r.Remove) <= MaxShards && len(r.Planned) <= MaxShards && len(r.Nodes) <= MaxReplicas, "the reshard's plan is too long")
 	exists := make(map[uint32]bool, len(d.Shards))
 	for i := range d.Shards {
 		exists[d.Shards[i].ID] = true

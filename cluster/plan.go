@@ -119,6 +119,7 @@ func (w *planning) updateNodeStates() {
 			n.State = NodeGone
 		case n.State == NodeGone && known && silent <= w.Seen && !w.d.isSuperseded(n) && !w.d.isOutdated(n):
 			n.State = NodeUp // a superseded node never comes back, however recently it answered
+			w.d = w.d.rebalanced()
 		}
 	}
 	members := slices.Clone(w.d.Nodes)
@@ -257,6 +258,11 @@ func (w *planning) planReplicas() {
 			traffic.nodes[m.To]++
 		}
 		moving[m.Shard] = true
+	}
+	for i := range w.d.Shards {
+		if s := &w.d.Shards[i]; w.awaitsRetirement(s) {
+			moving[s.ID] = true
+		}
 	}
 	most := max(w.MaxMoves, len(w.upNodes))
 	if traffic.shards >= most {

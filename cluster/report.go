@@ -18,7 +18,7 @@ type Report struct {
 	Epoch             uint64            `json:"epoch" doc:"Epoch of the slot map; grows with each change that clients see"`
 	ReplicationFactor int               `json:"replication_factor"`
 	ReadReplicas      int               `json:"read_replicas,omitempty" doc:"Additional non-voting replicas per shard"`
-	Settled           bool              `json:"settled" doc:"Every group has its desired members, and no move, migration or reshard is in progress"`
+	Settled           bool              `json:"settled" doc:"Every group has its desired members, and no move, migration or reshard is in progress or about to begin"`
 	Verdict           string            `json:"verdict,omitempty" doc:"For operators: how many more failures the cluster tolerates"`
 	Problems          []string          `json:"problems,omitempty" doc:"The parts of the verdict that need attention"`
 	Tolerance         string            `json:"tolerance,omitempty" doc:"The rest of the verdict; absent while a shard cannot serve commands"`
@@ -29,6 +29,7 @@ type Report struct {
 	Migrations        []MigrationReport `json:"migrations"`
 	Placements        []Placement       `json:"placements,omitempty" doc:"The slot maps of all databases; absent if they have the same, which the groups show"`
 	Reshard           *ReshardReport    `json:"reshard,omitempty" doc:"Present while a reshard is in progress"`
+	Balance           *BalanceReport    `json:"balance,omitempty" doc:"The status of automatic balancing"`
 	Warnings          []string          `json:"warnings,omitempty" doc:"Sentences about missing room and unreachable databases; the verdict includes them"`
 	Refusals          []RefusedRequests `json:"refusals,omitempty" doc:"Requests that have failed because databases were moved or spread, if the latest did so within a day"`
 
@@ -51,6 +52,8 @@ type NodeReport struct {
 	Machine string `json:"machine,omitempty" doc:"Equal for nodes that run on the same machine; absent if unknown"`
 
 	Space *NodeSpace `json:"space,omitempty" doc:"Absent if the node does not answer, or runs 0.7.0 or earlier"`
+
+	Share *NodeShare `json:"share,omitempty" doc:"Absent if space is"`
 
 	Scrub *ScrubStatus `json:"scrub,omitempty" doc:"Absent if the node does not answer, or its release cannot scrub"`
 
@@ -211,7 +214,7 @@ func (s *survey) report() Report {
 	d, answers, healths := s.document, s.answers, s.healths
 	r := Report{
 		ClusterID: d.ClusterID, Version: d.Version, Epoch: d.Epoch, ReplicationFactor: d.ReplicationFactor, ReadReplicas: d.ReadReplicas,
-		Settled:       len(d.Moves)+len(d.Migrations) == 0 && d.Reshard == nil,
+		Settled:       len(d.Moves)+len(d.Migrations) == 0 && d.Reshard == nil && !d.isBalancing(),
 		Promoted:      d.Promoted,
 		Imbalance:     d.Imbalance(),
 		BackupsReport: BackupsReport{Logs: []ArchivedLog{}},

@@ -26,6 +26,7 @@ type ReshardReport struct {
 	Shards    int         `json:"shards" doc:"The number of shards at the end"`
 	Databases DatabaseSet `json:"databases,omitzero" doc:"Present for a move or a spread of databases; shards then counts only theirs"`
 	Goal      string      `json:"goal" doc:"For operators: the change that is in progress"`
+	Automatic bool        `json:"automatic,omitempty" doc:"The reshard is a step of auto-balance"`
 	State     string      `json:"state" enum:"running,waiting,paused,canceled"`
 	Slots     int         `json:"slots" doc:"Number of slots that the reshard moves"`
 	Moved     int         `json:"moved" doc:"Number of slots that it has moved"`
@@ -34,6 +35,15 @@ type ReshardReport struct {
 	Evict     bool        `json:"evict,omitempty" doc:"Keys may be evicted to make room"`
 	Begun     int64       `json:"begun,omitempty" doc:"Unix milliseconds"`
 	Trouble   string      `json:"trouble,omitempty" doc:"Why the reshard is waiting"`
+}
+
+// statusRequest returns the request for the sizes that a Report needs.
+func (d *Document) statusRequest() SizesRequest {
+	if d.Reshard != nil {
+		return SizesRequest{SlotWeights: true, SlotLoads: 1, Databases: d.Reshard.Databases}
+	}
+	databases, _ := d.spreadDatabases()
+	return SizesRequest{SlotLoads: 1, Databases: databases}
 }
 
 // addSizes completes a report with the sizes of nodes and shards, the progress of the reshard, and warnings about room.
@@ -56,8 +66,10 @@ func (r *Report) addSizes(d *Document, sizes *sizeTable, p *Planner, now time.Ti
 		r.Warnings = append(r.Warnings, fmt.Sprintf("Database %d has keys that no client can reach in cluster mode: "+
 			"restart the nodes with cluster-enabled no.", db))
 	}
-	if warning := d.roomWarning(sizes, p); warning != "" {
-		r.Warnings = append(r.Warnings, warning)
+	for _, warning := range []string{d.fullNodesWarning(sizes), d.roomWarning(sizes, p)} {
+		if warning != "" {
+			r.Warnings = append(r.Warnings, warning)
+		}
 	}
 }
 
@@ -72,6 +84,7 @@ func (t *sizeTable) lastDatabase() (db int) {
 func (r *Report) reportReshard(d *Document, sizes *sizeTable, now time.Time) *ReshardReport {
 	record := d.Reshard
 	out := &ReshardReport{Shards: record.Shards, Databases: record.Databases, Goal: record.String(), State: "running", Evict: record.Evict, Begun: record.Begun}
+	out.Automatic = record.Automatic
 	out.Moved, out.Slots = d.reshardProgress()
 	slots := sizes.slotSizes(d, record.Databases)
 	for _, t := range record.Transfers {

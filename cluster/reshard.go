@@ -90,6 +90,9 @@ func (d Document) stepReshard(in reshardInputs) (next Document, wait string) {
 	if first == nil {
 		return d, "waits for a node that can take a new shard"
 	}
+	if r.Automatic {
+		return d, first.describe(&d)
+	}
 	return d, first.explain(&d, r.command()+" "+evictFlag)
 }
 
@@ -223,6 +226,14 @@ func (d Document) placeNewShard(sizes *sizeTable, slots slotSizes) ([]NodeID, *s
 	w.weights = shardWeights(&d, func(shard uint32) int64 { return max(sizes.shards[shard].Disk+final[shard], 0) })
 	w.room.newShard = id
 	w.room.newShardNeeds = func(node NodeID) Size { return w.room.peakOf(incoming, slots, node) }
+	if planned := d.plannedReplicas(id); planned != nil {
+		for _, node := range planned {
+			if lack := w.room.lackForReplica(node, id, forChoice); lack != (Size{}) {
+				return nil, &shortage{node: node, shard: id, lack: lack}
+			}
+		}
+		return planned, nil
+	}
 	nodes := w.wantedReplicas(func(s *Shard) bool { return s.ID == id })[id]
 	if w.room.isBlocked(id) || len(nodes) == 0 {
 		return nil, w.room.blocked[id]

@@ -54,7 +54,7 @@ func (c *sizedCluster) finishMigrations() {
 	for _, m := range c.d.Migrations {
 		if m.State == MigrationCopying {
 			for _, node := range c.d.Shard(m.To).Replicas {
-				if !c.d.Reshard.Evict && m.Databases.OrAll().Has(0) { // only database 0 has data
+				if (c.d.Reshard == nil || !c.d.Reshard.Evict) && m.Databases.OrAll().Has(0) { // only database 0 has data
 					c.checkRoom(node, c.sizeOf(m.Slots), m)
 				}
 			}

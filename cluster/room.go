@@ -179,8 +179,17 @@ func (r *room) mayEvictFor(node NodeID, shard uint32) bool {
 
 // canEvictFor reports whether eviction could make room on a node for data of a shard.
 func (r *room) canEvictFor(node NodeID, shard uint32) bool {
-	keeps := func(id uint32) bool { s := r.sizes.shards[id]; return s.measured && !s.Evictable }
-	return !keeps(shard) && !slices.ContainsFunc(r.held[node], keeps)
+	return !r.shardKeepsKeys(shard) && !r.keepsKeys(node)
+}
+
+// keepsKeys reports whether a node has a shard most of whose data cannot be evicted.
+func (r *room) keepsKeys(node NodeID) bool {
+	return slices.ContainsFunc(r.held[node], r.shardKeepsKeys)
+}
+
+func (r *room) shardKeepsKeys(shard uint32) bool {
+	s := r.sizes.shards[shard]
+	return s.measured && !s.Evictable
 }
 
 // shortage describes a node that has no room for data of a shard.
@@ -241,15 +250,19 @@ func (s *shortage) describe(d *Document) string {
 
 // explain is describe with the remedies. evictOption tells how to allow evictions.
 func (s *shortage) explain(d *Document, evictOption string) string {
-	limit := "maxdisk or enlarge the volume"
-	if s.lack.Memory > s.lack.Disk {
-		limit = "maxmemory"
-	}
 	last := "delete keys"
 	if s.evictable {
 		last = "allow evictions with " + evictOption
 	}
-	return fmt.Sprintf("%s: add nodes, raise %s, or %s", s.describe(d), limit, last)
+	return fmt.Sprintf("%s: add nodes, raise %s, or %s", s.describe(d), limitFor(s.lack), last)
+}
+
+// limitFor returns what an operator must raise to make up for a lack of room.
+func limitFor(lack Size) string {
+	if lack.Memory > lack.Disk {
+		return "maxmemory"
+	}
+	return "maxdisk or enlarge the volume"
 }
 
 // minShardWeight is the least load that a replica counts as. Shards that are much smaller are balanced by their number.

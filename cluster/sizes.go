@@ -43,6 +43,9 @@ type NodeSizes struct {
 	Archives bool                   `json:"archives,omitempty"` // the node archives the logs of the shards that it leads
 	Replicas map[uint32]ReplicaSize `json:"replicas"`
 
+	Refuses      string `json:"refuses,omitempty"`       // the limit at which the node refuses writes now
+	PlainClients bool   `json:"plain_clients,omitempty"` // the node has cluster-enabled no
+
 	legacy bool // the node's release reports no sizes
 }
 
@@ -64,6 +67,7 @@ type ReplicaSize struct {
 
 	Limited     LimitedDatabases `json:"limited,omitzero"`
 	SlotWeights map[uint16]int64 `json:"slot_weights,omitempty"` // see SizesRequest; proportional to the slots' sizes
+	Loads       ReplicaLoads     `json:"loads,omitzero"`         // see SizesRequest
 }
 
 // LimitedDatabases has the sizes that count against the limits of databases in one shard.
@@ -76,7 +80,9 @@ type LimitedDatabases struct {
 type SizesRequest struct {
 	// SlotWeights asks for the weights of the slots in the shards that the node leads.
 	SlotWeights bool `json:"slot_weights,omitempty"`
-	// Databases restricts those weights, unless it is empty.
+	// SlotLoads, if positive, asks for the loads of all replicas, and for those of that many slots of each.
+	SlotLoads int `json:"slot_loads,omitempty"`
+	// Databases restricts the weights and the loads of slots, unless it is empty.
 	Databases DatabaseSet `json:"databases,omitzero"`
 	// Archive lists shards that are about to be removed. Their leaders first archive their logs, or try to for a short time.
 	Archive []uint32 `json:"archive,omitempty"`

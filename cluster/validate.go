@@ -49,6 +49,7 @@ func (d *Document) validateAfter(validUsers []User) error {
 	d.validateMoves(&f)
 	d.validateMigrations(&f)
 	d.validateReshard(&f)
+	d.validateAutoBalance(&f)
 	validateUsers(&f, d.Users.list(), validUsers)
 	d.validateDatabases(&f)
 	return errors.Join(f...)

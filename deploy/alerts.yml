@@ -84,6 +84,11 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $value }} shards lack a replica because no node has room for it. Add nodes. larder cluster status names the missing space."}
+      - alert: LarderNeedsAnotherNode
+        expr: max by (namespace, cluster, exported_cluster) (larder_cluster_needs_node) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "A node is nearly full, and auto-balance has found no room on the others. Add a node. larder cluster status names the full ones."}
       - alert: LarderReplicasAreUneven
         expr: max by (namespace, cluster, exported_cluster) (larder_cluster_replica_imbalance) > 1.5
         for: 30m

@@ -173,6 +173,7 @@ func provokeAlerts(t *testing.T) []alertCase {
 		{alert: "LarderScriptIsUnfinished", scrapes: []string{healthy}, later: map[string]string{"larder_unfinished_scripts_total": "0x55 1x65"}},
 		{alert: "LarderReplicasAreUneven", scrapes: []string{scrape(alone, "replica_imbalance:1.00", "replica_imbalance:2.00")}},
 		{alert: "LarderReplicaHasNoRoom", scrapes: []string{scrape(alone, "unplaced_replicas:0", "unplaced_replicas:1")}},
+		{alert: "LarderNeedsAnotherNode", scrapes: []string{scrape(alone, "needs_node:0", "needs_node:1")}},
 		{alert: "LarderSlotsAreUneven", scrapes: []string{scrape(alone, "slot_imbalance:1.00", "slot_imbalance:2.00")}},
 		{alert: "LarderDocumentIsLarge", scrapes: []string{scrape(alone, "document_bytes:", "document_bytes:7000")}},
 		{alert: "LarderDiskIsFull", scrapes: []string{full}},

@@ -33,6 +33,7 @@ type clusterCmd struct {
 	ReadReplicas   clusterReadersCmd        `cmd:"" help:"Set the number of additional, non-voting read replicas per shard."`
 	MoveDatabase   clusterMoveDatabaseCmd   `cmd:"" help:"Put a whole database on one shard, while its clients keep running."`
 	SpreadDatabase clusterSpreadDatabaseCmd `cmd:"" help:"Distribute the keys of a database over shards, while its clients keep running."`
+	AutoBalance    clusterAutoBalanceCmd    `cmd:"" help:"Balance data and load automatically, or once."`
 	Reshard        clusterReshardCmd        `cmd:"" help:"Change the number of shards, and divide the slots equally among them."`
 	AddShards      clusterAddShardsCmd      `cmd:"" help:"Add shards, which initially own no slots."`
 	RemoveShard    clusterRmShardCmd        `cmd:"" help:"Remove a shard that owns no slots."`
@@ -181,7 +182,16 @@ func (s *clusterStatusCmd) Run() error {
 		e.SetIndent("", "  ")
 		return e.Encode(r)
 	}
-	return printReport(os.Stdout, &r)
+	if err := printReport(os.Stdout, &r); err != nil {
+		return err
+	}
+	var slots []cluster.BusySlot
+	if r.Balance == nil || s.call(http.MethodGet, "/v1/busy-slots", nil, &slots) != nil {
+		return nil // an earlier release, or a user who may not see the names of keys
+	}
+	t := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)
+	_, _ = io.WriteString(t, formatBusySlots(slots)) // Flush returns any error
+	return t.Flush()
 }
 
 // shortID returns the first 8 characters of a node ID. Commands accept such prefixes.
@@ -218,6 +228,7 @@ func printReport(w io.Writer, r *cluster.Report) error {
 	if r.Upgrade != nil {
 		p("%s\n", r.Upgrade.Summary)
 	}
+	p("%s", formatBalance(r))
 	if r.Reshard != nil {
 		p("%s\n", reshardLine(r.Reshard))
 	}
@@ -225,9 +236,10 @@ func printReport(w io.Writer, r *cluster.Report) error {
 		p("%s\n", line)
 	}
 	p("\n")
-	p("NODE\tCLIENTS\tZONE\tSTATE\tANSWERS\tSHARDS\tLEADS\tRELEASE\tDATA\n")
+	p("NODE\tCLIENTS\tZONE\tSTATE\tANSWERS\tSHARDS\tLEADS\tRELEASE\tDATA\tOF ALL DATA\tOF ALL LOAD\n")
 	for _, n := range r.Nodes {
-		p("%s\t%s\t%s\t%s\t%s\t%d\t%d\t%s\t%s\n", shortID(n.ID), n.Client, orDash(n.Zone), n.State, yesNo(n.Answers), n.Replicas, n.Leads, orDash(n.Release), formatSpace(n.Space))
+		p("%s\t%s\t%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\n", shortID(n.ID), n.Client, orDash(n.Zone), n.State, yesNo(n.Answers), n.Replicas, n.Leads, orDash(n.Release),
+			formatSpace(n.Space), formatShare(n.Share))
 	}
 	slotsTitle := "SLOTS"
 	if len(r.Placements) > 0 {

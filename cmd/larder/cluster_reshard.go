@@ -122,7 +122,7 @@ func formatCapacity(bytes int64) string {
 // reshardLine describes the progress of a reshard.
 func reshardLine(r *cluster.ReshardReport) string {
 	goal := fmt.Sprintf("reshard to %d", r.Shards)
-	if !r.Databases.IsZero() {
+	if !r.Databases.IsZero() || r.Automatic {
 		goal = strings.TrimPrefix(r.Goal, "a ")
 	}
 	line := fmt.Sprintf("%s: %s, %d of %d slots moved, %s", goal, r.State, r.Moved, r.Slots, r.Estimate)

@@ -17,6 +17,10 @@ finalizeAfter: ""
 # Additional lines of larder.conf, for all nodes (see docs/configuration.md).
 config: ""
 
+# A new cluster balances its data and its load automatically, so that changing replicas is enough to scale (see docs/auto-balance.md).
+# In an existing one, run "larder cluster auto-balance on".
+autoBalance: false
+
 # Every node answers reads without asking the leader. This relies on the rates of the clocks, and writes wait for all nodes that
 # have readers (see docs/reads.md).
 followerLeases: false

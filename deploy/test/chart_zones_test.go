@@ -23,6 +23,14 @@ func TestChartPrefersTheClientsZone(t *testing.T) {
 	}
 }
 
+func TestChartAutoBalance(t *testing.T) {
+	for values, want := range map[string]bool{"": false, "autoBalance: true": true} {
+		if conf := render(t, values).config.Data["larder.conf"]; strings.Contains(conf, "\nauto-balance yes\n") != want {
+			t.Errorf("with the values %q, the configuration is:\n%s", values, conf)
+		}
+	}
+}
+
 // By default the directive is absent, because earlier images reject it.
 func TestChartFollowerLeases(t *testing.T) {
 	if conf := render(t, "").config.Data["larder.conf"]; strings.Contains(conf, "follower-leases") {

@@ -617,6 +617,7 @@ func infoLarder(f *infoSnapshot, b *infoText) {
 	b.text("replica_imbalance", fmt.Sprintf("%.2f", document.Replicas))
 	b.text("slot_imbalance", fmt.Sprintf("%.2f", document.Slots))
 	b.int("unplaced_replicas", int64(f.host.Node.Internal().UnplacedReplicas()))
+	b.flag("needs_node", f.host.Node.Internal().NeedsNode())
 	level := f.host.Node.Internal().ClusterLevel()
 	b.int("feature_level", int64(level))
 	b.flag("upgrade_pending", level > 0 && level < engine.FeatureLevel)

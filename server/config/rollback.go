@@ -25,6 +25,9 @@ var newDirectives = map[string]string{
 
 	"link-compression": since010,
 	"unknown-outcome":  since010,
+
+	"auto-balance":       since013,
+	"auto-balance-after": since013,
 }
 
 // newValues has the values that earlier releases reject although they know the directive.

@@ -194,6 +194,8 @@ type Cluster struct {
 	LinearizableReads     bool
 	LeaderBalancing       bool
 	EvictForReplicas      bool
+	AutoBalance           bool
+	AutoBalanceAfter      time.Duration
 	FinalizeAfter         time.Duration // negative for never
 	ReplaceAfter          time.Duration
 	AdminPort             int // 0: Values.Port + 1000; -1: none

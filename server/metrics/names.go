@@ -275,6 +275,7 @@ var clusterNames = map[string]metric{
 	"feature_level":     gauge("larder_cluster_feature_level").withHelp("The feature level of the cluster's log entries and formats."),
 	"upgrade_pending":   gauge("larder_cluster_upgrade_pending").withHelp("1 until the upgrade to this node's release is finalized."),
 	"unplaced_replicas": gauge("larder_cluster_unplaced_replicas").withHelp("Shards that lack a replica because no node has room for it; 0 except on the meta group's leader."),
+	"needs_node":        gauge("larder_cluster_needs_node").withHelp("1 if auto-balance is on and a node is nearly full; 0 except on the meta group's leader."),
 	"slot_imbalance":    gauge("larder_cluster_slot_imbalance").withHelp("Slots on the fullest node, relative to an even share."),
 }
 

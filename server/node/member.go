@@ -214,7 +214,8 @@ func (m *Member) start() (err error) {
 	m.agent, err = cluster.StartAgent(cluster.AgentOptions{
 		Self: cluster.NodeID(m.ID.Node), Meta: meta, Client: m.core.Client, Replicas: m.replicas,
 		ReplaceAfter: func() time.Duration { return m.node.config.Load().Cluster.ReplaceAfter },
-		Balance:      func() bool { return m.node.config.Load().Cluster.LeaderBalancing },
+		Balance:      m.balancesLeaders,
+		BalanceAfter: func() time.Duration { return m.node.config.Load().Cluster.AutoBalanceAfter },
 		Successor:    m.node.services.health.Successor,
 		Sizes:        m.reportSizes, EvictForReplicas: m.evictsForReplicas, BackupPending: m.node.services.backups.Pending,
 		Elected: m.elected, Clock: time.Now, Logger: m.node.log,
@@ -253,6 +254,7 @@ func (m *Member) reportSizes(ctx context.Context, q cluster.SizesRequest) (clust
 	}
 	h := m.node.services.health.Report(cluster.AllGroups)
 	s.Node, s.Unfit = cluster.NodeID(m.ID.Node), h.Disk != "healthy" || h.Fitness == cluster.UnfitStopping
+	s.PlainClients, s.Refuses = !m.node.Clustered, m.node.exhaustedLimit()
 	s.Archives = m.node.services.backups.ArchivesLogs()
 	for _, id := range m.node.archiveReleasedShards(ctx, q.Archive) {
 		r := s.Replicas[id]
@@ -263,6 +265,13 @@ func (m *Member) reportSizes(ctx context.Context, q cluster.SizesRequest) (clust
 }
 
 func (m *Member) evictsForReplicas() bool { return m.node.config.Load().Cluster.EvictForReplicas }
+
+func (m *Member) balancesLeaders() bool { return m.node.config.Load().Cluster.LeaderBalancing }
+
+// NeedsNode calls cluster.Agent.NeedsNode.
+func (n internalNode) NeedsNode() bool {
+	return n.Member != nil && n.Member.agent != nil && n.Member.agent.NeedsNode()
+}
 
 // UnplacedReplicas calls cluster.Agent.UnplacedReplicas.
 func (n internalNode) UnplacedReplicas() int {
@@ -286,7 +295,7 @@ func (m *Member) openAdmin() error {
 		Source: m.backupSource(), Drives: m.core.MigrationStatus, OneShard: !n.Clustered, Release: Version, Debug: n.options.Debug,
 		Marks: n.services.backups.RestorePoints(), Backups: n.services.backups, Standby: n.services.standby, Scrubber: n.services.scrubber,
 		Health: n.services.health.Report, Clocks: n.services.clock, Traffic: n.reportTraffic,
-		Sizes: m.reportSizes, EvictForReplicas: m.evictsForReplicas,
+		Sizes: m.reportSizes, Balance: m.balancesLeaders, EvictForReplicas: m.evictsForReplicas,
 		Machine: process.Machine(), Events: n.services.events.Collect, UpgradeWindow: m.core.UpgradeWindow,
 		Directives: m.core.Directives,
 	})

@@ -56,6 +56,15 @@ func (n internalNode) RefusalCause() string {
 	return ""
 }
 
+// exhaustedLimit is RefusalCause if that is a limit of the node's own size, and otherwise "".
+func (n *Node) exhaustedLimit() string {
+	switch why := governor.Reason(n.Internal().RefusalCause()); why {
+	case governor.MaxMemory, governor.MaxDisk, governor.DiskFull:
+		return string(why)
+	}
+	return ""
+}
+
 var setCommand = command.Lookup([]byte("set"))
 
 func (sh *Shard) refusalCause() governor.Reason {

@@ -51,6 +51,9 @@ protected-mode no
 metrics-port 9121
 cluster-join {{ include "larder.name" . }}-nodes:6379
 cluster-rejoin yes
+{{- if .Values.autoBalance }}
+auto-balance yes
+{{- end }}
 {{- if .Values.followerLeases }}
 follower-leases yes
 {{- end }}

@@ -73,6 +73,11 @@ func (m *Member) LoadMetadata(ctx context.Context, v *config.Values, group *raft
 			return fmt.Errorf("read-replicas: %w", err)
 		}
 	}
+	if v.Cluster.AutoBalance && v.Backup.FollowFrom == "" {
+		if d, err = (cluster.SetAutoBalance{Mode: "on"}).Apply(d); err != nil {
+			return fmt.Errorf("auto-balance: %w", err)
+		}
+	}
 	if err := meta.Found(ctx, d); err != nil && !errors.Is(err, cluster.ErrRefused) {
 		return fmt.Errorf("cannot bootstrap the cluster: %w", err)
 	}

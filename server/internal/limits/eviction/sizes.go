@@ -9,7 +9,6 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/front"
-	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/platform/process"
 )
@@ -21,8 +20,8 @@ var errMeasureTimeout = errors.New("the node is too busy to measure its shards")
 
 // sizeRequest asks MeasureShards for a report.
 type sizeRequest struct {
-	slotWeights keyspace.DatabaseSet   // the databases whose slots are weighed
-	result      chan cluster.NodeSizes // has room for the result
+	cluster.SizesRequest
+	result chan cluster.NodeSizes // has room for the result
 }
 
 // ReportSizes measures the node's capacity and its replicas. It leaves the fields about the node's identity and health, and about
@@ -33,10 +32,7 @@ func (ev *Evictor) ReportSizes(ctx context.Context, q cluster.SizesRequest) (clu
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, measureTimeout, errMeasureTimeout)
 	defer cancel()
-	r := sizeRequest{result: make(chan cluster.NodeSizes, 1)}
-	if q.SlotWeights {
-		r.slotWeights = q.Databases.OrAll()
-	}
+	r := sizeRequest{q, make(chan cluster.NodeSizes, 1)}
 	for requests := ev.sizeRequests; ; requests = nil {
 		select {
 		case requests <- r:
@@ -55,18 +51,18 @@ func (ev *Evictor) MeasureShards(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case r := <-ev.sizeRequests:
-			r.result <- ev.measureNode(r.slotWeights)
+			r.result <- ev.measureNode(r.SizesRequest)
 		}
 	}
 }
 
-func (ev *Evictor) measureNode(slotWeights keyspace.DatabaseSet) cluster.NodeSizes {
+func (ev *Evictor) measureNode(q cluster.SizesRequest) cluster.NodeSizes {
 	p, space := ev.policy.Load(), ev.Space.MeasureSpace(ev.Config.Load())
 	s := cluster.NodeSizes{Log: ev.logAllowance.Load(), Replicas: map[uint32]cluster.ReplicaSize{}}
 	s.Capacity.Disk = space.Capacity(ev.Space.Decision().Bound, ev.Space.Usage())
 	var memory int64
 	ev.Shards.Each(func(sh *Shard) {
-		s.Replicas[sh.ID] = sh.measure(p, slotWeights)
+		s.Replicas[sh.ID] = sh.measure(p, q)
 		if limits := sh.limits.Load(); limits != nil {
 			memory = limits.Node
 		}
@@ -83,7 +79,7 @@ func (sh *Shard) isCurrent() bool {
 	return leader != "" && sh.Group.IsCurrent() && !sh.Engine.Behind()
 }
 
-func (sh *Shard) measure(p *Policy, slotWeights keyspace.DatabaseSet) cluster.ReplicaSize {
+func (sh *Shard) measure(p *Policy, q cluster.SizesRequest) cluster.ReplicaSize {
 	keys := sh.Engine.Keys()
 	r := cluster.ReplicaSize{Current: sh.isCurrent(), Requests: sh.requests.perSecond(process.Uptime()), Limited: sh.limitedSizes(p)}
 	r.Leads = r.Current && sh.Group.CanRead()
@@ -109,9 +105,12 @@ func (sh *Shard) measure(p *Policy, slotWeights keyspace.DatabaseSet) cluster.Re
 	}
 	evicts, total, kept := sh.Evictable()
 	r.Evictable = evicts && kept <= total/4
-	if !slotWeights.IsZero() && r.Leads {
+	if q.SlotLoads > 0 {
+		r.SetLoads(sh.slotLoads(q.Databases.OrAll()), q.SlotLoads)
+	}
+	if q.SlotWeights && r.Leads {
 		r.SlotWeights = map[uint16]int64{}
-		for slot, weight := range keys.SlotWeightsIn(slotWeights) {
+		for slot, weight := range sh.SlotWeights(q.Databases.OrAll()) {
 			if weight > 0 {
 				r.SlotWeights[uint16(slot)] = weight
 			}

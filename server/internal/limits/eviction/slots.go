@@ -27,9 +27,7 @@ func (ev *Evictor) SlotLoads() *slotstats.Meter { return &ev.slotLoads }
 // SlotReport returns the replica's estimates for the slots of some databases, and the load of the other databases. Only the
 // leader reports sizes.
 func (sh *Shard) SlotReport(databases keyspace.DatabaseSet) slotstats.Report {
-	ownership := sh.Engine.Keys().Ownership()
-	owns := func(db int, slot uint16) bool { return ownership.Of(db).State(slot) < keyspace.Importing }
-	report := sh.ev.slotLoads.Report(slotstats.Scope{Owns: owns, BySlot: databases.Has}, process.Uptime())
+	report := sh.slotLoads(databases)
 	if !sh.Group.CanRead() {
 		return report
 	}
@@ -39,6 +37,13 @@ func (sh *Shard) SlotReport(databases keyspace.DatabaseSet) slotstats.Report {
 		}
 	}
 	return report
+}
+
+// slotLoads is SlotReport without the sizes.
+func (sh *Shard) slotLoads(databases keyspace.DatabaseSet) slotstats.Report {
+	ownership := sh.Engine.Keys().Ownership()
+	owns := func(db int, slot uint16) bool { return ownership.Of(db).State(slot) < keyspace.Importing }
+	return sh.ev.slotLoads.Report(slotstats.Scope{Owns: owns, BySlot: databases.Has}, process.Uptime())
 }
 
 // SlotWeights estimates the size of each slot of some databases. It starts a measurement for later calls, if one is due.

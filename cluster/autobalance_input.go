@@ -1,0 +1,179 @@
+package cluster
+
+import (
+	"slices"
+
+	"github.com/larder-db/larder/cluster/internal/autobalance"
+)
+
+// balanceInput is the input of package autobalance, and translates its steps back. Its sizes are those of the keys and values,
+// which are exact at once after a migration, whereas the sizes on disk lag.
+type balanceInput struct {
+	*autobalance.Cluster
+	nodes     []NodeID    // by index of Cluster.Nodes
+	databases DatabaseSet // of Cluster.Slots; empty for all
+	sizes     *sizeTable
+	// diskPerByte converts its sizes to sizes on disk.
+	diskPerByte float64
+}
+
+// balanceRequest returns the request for the sizes that newBalanceInput needs.
+func (d *Document) balanceRequest() SizesRequest {
+	databases, _ := d.spreadDatabases()
+	return SizesRequest{SlotWeights: true, SlotLoads: maxSlotLoads, Databases: databases}
+}
+
+// newBalanceInput combines the metadata and the reports of all nodes that are up. It omits the nodes that only serve reads, which the
+// planner balances by themselves. movesLeaders is false if shards do not return to their preferred leaders.
+func (d *Document) newBalanceInput(sizes *sizeTable, movesLeaders bool) *balanceInput {
+	in := &balanceInput{sizes: sizes, diskPerByte: sizes.diskPerByte()}
+	in.Cluster = &autobalance.Cluster{NextShard: d.LastShard + 1, MaxShards: MaxShards, FixedLeaders: !movesLeaders}
+	in.addNodes(d)
+	var shards int
+	if in.databases, shards = d.spreadDatabases(); shards > 1 || len(d.Placements) == 0 && !in.PlainClients && sizes.lastDatabase() == 0 {
+		in.addSlots(d)
+	}
+	retiring := d.retiringShards()
+	for i := range d.Shards {
+		in.addShard(d, &d.Shards[i], slices.Contains(retiring, d.Shards[i].ID))
+	}
+	// The loads of a shard that is away from its preferred leader are about to move anyway.
+	isAway := func(s Shard) bool {
+		return sizes.nodes[s.Replicas[0]] == nil || !sizes.nodes[s.Replicas[0]].Replicas[s.ID].Leads
+	}
+	if !movesLeaders || !slices.ContainsFunc(d.Shards, isAway) {
+		for i := range d.Shards {
+			in.addLoads(d, i)
+		}
+	}
+	return in
+}
+
+// diskPerByte returns the ratio of the cluster's size on disk to the size of its keys and values.
+func (t *sizeTable) diskPerByte() float64 {
+	var total Size
+	for _, s := range t.shards {
+		total = total.plus(s.Size)
+	}
+	if total.Disk == 0 || total.Memory == 0 {
+		return 1
+	}
+	return float64(total.Disk) / float64(total.Memory)
+}
+
+func (in *balanceInput) addNodes(d *Document) {
+	const unlimited = 1 << 50
+	w := newPlanning(&Planner{}, *d, nil, in.sizes)
+	readers := 0
+	for _, n := range d.upNodes() {
+		report := in.sizes.nodes[n.ID]
+		in.PlainClients = in.PlainClients || report.PlainClients
+		if n.ReadsOnly {
+			readers++
+			continue
+		}
+		usable, capacity := w.room.usable(report, forChoice), float64(unlimited)
+		if report.Capacity.Disk > 0 {
+			capacity = float64(usable.Disk) / in.diskPerByte
+		}
+		if report.Capacity.Memory > 0 {
+			capacity = min(capacity, float64(usable.Memory))
+		}
+		in.nodes = append(in.nodes, n.ID)
+		in.Nodes = append(in.Nodes, autobalance.Node{Name: string(n.ID), Zone: n.Zone, Capacity: max(capacity, 1), MayLead: w.mayLead(n.ID)})
+	}
+	in.Replicas = d.totalReplicas() - min(readers, d.ReadReplicas)
+	in.Voters = VotersOf(min(len(in.Nodes), d.ReplicationFactor))
+}
+
+func (in *balanceInput) addSlots(d *Document) {
+	in.Slots = make([]autobalance.Slot, Slots)
+	sizes := in.sizes.slotSizes(d, in.databases)
+	for i := range d.Shards {
+		for slot := range slotsIn(d.SlotsIn(in.databases.First(), &d.Shards[i])) {
+			in.Slots[slot].Shard, in.Slots[slot].Bytes = i, float64(sizes[slot].Memory)
+		}
+	}
+	for slot := range slotsIn(d.pinnedSlotsIn(in.databases)) {
+		in.Slots[slot].Pinned = true
+	}
+}
+
+func (in *balanceInput) addShard(d *Document, s *Shard, retiring bool) {
+	shard := autobalance.Shard{ID: s.ID, Pinned: s.Pinned, Retiring: retiring}
+	for i, id := range s.Replicas {
+		node := slices.Index(in.nodes, id)
+		if node < 0 {
+			continue
+		}
+		shard.Nodes = append(shard.Nodes, node)
+		if i < d.VotersIn(s) {
+			shard.Voters++
+		}
+	}
+	if at := slices.Index(shard.Nodes, slices.Index(in.nodes, s.Leader)); at > 0 && in.FixedLeaders {
+		shard.Nodes[0], shard.Nodes[at] = shard.Nodes[at], shard.Nodes[0]
+	}
+	size := in.sizes.shards[s.ID]
+	shard.Bytes = float64(size.Memory)
+	if len(in.Slots) > 0 {
+		shard.Bytes *= 1 - size.shareOf(in.databases.OrAll())
+	}
+	// An operator has given the shard to other databases, or to chosen slots.
+	free := without(d.SlotsIn(in.databases.First(), s), d.pinnedSlotsIn(in.databases))
+	shard.Closed = len(in.Slots) == 0 || len(free) == 0 && !d.DatabasesOn(s).IsZero()
+	in.Shards = append(in.Shards, shard)
+}
+
+// addLoads adds the reports on the replicas of the shard at an index. The reads of followers stay on their nodes, because the
+// clients have chosen those.
+func (in *balanceInput) addLoads(d *Document, index int) {
+	s := &d.Shards[index]
+	for _, id := range s.Replicas {
+		if in.sizes.nodes[id] == nil {
+			continue
+		}
+		r := in.sizes.nodes[id].Replicas[s.ID]
+		// If every node has a replica, no plain client's reads are forwarded to the leader.
+		readsMove := r.Leads && !(in.PlainClients && len(in.Shards[index].Nodes) == len(in.Nodes))
+		if node := slices.Index(in.nodes, id); node >= 0 && !readsMove {
+			in.Nodes[node].Reads += float64(r.Loads.total().Reads)
+		}
+		add := func(to *autobalance.Usage, rate RequestRate, parts int) {
+			to.Writes += float64(rate.Writes) / float64(parts)
+			if readsMove {
+				to.Reads += float64(rate.Reads) / float64(parts)
+			}
+		}
+		owned := d.SlotsIn(in.databases.First(), s)
+		if len(in.Slots) == 0 || len(owned) == 0 {
+			add(&in.Shards[index].Usage, r.Loads.total(), 1)
+			continue
+		}
+		add(&in.Shards[index].Usage, r.Loads.OtherDatabases, 1)
+		for _, load := range r.Loads.Busiest {
+			add(&in.Slots[load.Slot%Slots].Usage, load.RequestRate, 1)
+		}
+		count := CountSlots(owned)
+		for slot := range slotsIn(owned) {
+			add(&in.Slots[slot].Usage, r.Loads.Rest, count)
+		}
+	}
+}
+
+// nodeIDs translates indexes of nodes.
+func (in *balanceInput) nodeIDs(nodes []int) (ids []NodeID) {
+	for _, node := range nodes {
+		ids = append(ids, in.nodes[node])
+	}
+	return ids
+}
+
+// rangesOf returns sorted slots as ranges.
+func rangesOf(slots []int) []Range {
+	ranges := make([]Range, len(slots))
+	for i, slot := range slots {
+		ranges[i] = Range{From: uint16(slot), To: uint16(slot)}
+	}
+	return union(ranges, nil)
+}

@@ -1,0 +1,382 @@
+package cluster
+
+import (
+	"errors"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/slotstats"
+)
+
+// balancedCluster is a sizedCluster at autoBalanceLevel, with loads.
+type balancedCluster struct {
+	*sizedCluster
+	plain      bool
+	capacities map[NodeID]int64
+	reads      map[uint16]float64
+	copied     int64
+}
+
+func newBalancedCluster(t *testing.T, nodes, shards int, shardGB int64) *balancedCluster {
+	c := &balancedCluster{sizedCluster: newSizedCluster(t, nodes, shards), capacities: map[NodeID]int64{}, reads: map[uint16]float64{}}
+	c.d = c.d.Clone()
+	for i := range c.d.Nodes {
+		c.d.Nodes[i].FeatureLevel = autoBalanceLevel
+	}
+	c.fill(shardGB)
+	return c
+}
+
+// add lets nodes join, without running the planner.
+func (c *balancedCluster) add(count int) {
+	for range count {
+		n := sizedNode(len(c.d.Nodes) + 1)
+		n.FeatureLevel = autoBalanceLevel
+		c.apply(Join{Node: n})
+	}
+}
+
+func (c *balancedCluster) reports() *sizeTable {
+	var reports []*NodeSizes
+	table := c.sizes(true)
+	for _, node := range c.d.Nodes {
+		n := table.nodes[node.ID]
+		if n == nil {
+			continue
+		}
+		if capacity := c.capacities[n.Node]; capacity > 0 {
+			n.Capacity.Disk = capacity
+		}
+		n.PlainClients = c.plain
+		for id, r := range n.Replicas {
+			var report slotstats.Report
+			for slot := range slotsIn(c.d.Shard(id).Slots) {
+				if r.Leads && c.reads[slot] > 0 {
+					report.Loads = append(report.Loads, slotstats.Load{Slot: slot, Reads: c.reads[slot], Tag: "tag"})
+				}
+			}
+			r.Memory = 2 * r.Disk
+			r.SetLoads(report, maxSlotLoads)
+			n.Replicas[id] = r
+		}
+		reports = append(reports, n)
+	}
+	return newSizeTable(&c.d, reports)
+}
+
+// plan runs the planner once.
+func (c *balancedCluster) plan() bool {
+	sizes := c.reports()
+	return c.change(func(d Document) (Document, error) { return c.planner.plan(d, c.silence, sizes, 0), nil })
+}
+
+// advance completes the moves and migrations in progress, or else takes one step. It reports whether anything has changed.
+func (c *balancedCluster) advance() bool {
+	c.t.Helper()
+	version := c.d.Version
+	for _, s := range c.d.Shards {
+		c.apply(SetBorn{s.ID, s.Founder})
+	}
+	c.plan()
+	for _, m := range c.d.Moves {
+		if m.To != "" && !m.Canceled {
+			c.copied += c.sizeOf(c.d.Shard(m.Shard).Slots)
+		}
+		c.apply(EndMove{m.ID, m.To})
+	}
+	for _, m := range c.d.Migrations {
+		if m.State == MigrationCopying {
+			c.copied += c.sizeOf(m.Slots) * int64(len(c.d.Shard(m.To).Replicas))
+		}
+	}
+	c.finishMigrations()
+	sizes := c.reports()
+	switch {
+	case c.d.Reshard != nil:
+		c.step(reshardInputs{sizes: sizes})
+	case c.d.isBalancing() && c.d.balanceObstacle() == "" && c.d.sizesObstacle(sizes) == "":
+		c.change(func(d Document) (Document, error) {
+			next, _ := d.stepBalance(d.newBalanceInput(sizes, true), true, 0)
+			return next, nil
+		})
+	}
+	return c.d.Version != version
+}
+
+func (c *balancedCluster) rest() {
+	c.t.Helper()
+	for i := 0; c.advance(); i++ {
+		if i == 1000 {
+			c.t.Fatal("the cluster does not come to rest")
+		}
+	}
+}
+
+// expectEven checks that each node that is up leads one shard, and has its share of the data.
+func (c *balancedCluster) expectEven(totalGB int64) {
+	c.t.Helper()
+	nodes := c.d.upNodes()
+	if c.d.isBalancing() || len(c.d.Shards) != len(nodes) {
+		c.t.Fatalf("%d shards on %d nodes, with the run %+v and the reshard %+v", len(c.d.Shards), len(nodes), c.d.AutoBalance, c.d.Reshard)
+	}
+	for _, n := range nodes {
+		if got := c.d.preferredLeaderCount(n.ID); got != 1 {
+			c.t.Errorf("node %s leads %d shards", n.Client, got)
+		}
+		c.expectUsed(n.ID, 3*totalGB/int64(len(nodes)))
+	}
+}
+
+func (c *balancedCluster) expectCopied(maxGB int64) {
+	c.t.Helper()
+	if got := (c.copied + gb/2) / gb; got > maxGB {
+		c.t.Errorf("%d GB were copied, want at most %d", got, maxGB)
+	}
+	c.copied = 0
+}
+
+func TestAutoBalanceGrowsAndShrinks(t *testing.T) {
+	for _, plain := range []bool{false, true} {
+		c := newBalancedCluster(t, 3, 3, 2)
+		c.plain = plain
+		c.apply(SetAutoBalance{balanceOn})
+		c.rest()
+		c.expectCopied(0)
+
+		c.add(3)
+		c.rest()
+		c.expectEven(6)
+		c.expectCopied(9)
+
+		for n := 4; n <= 6; n++ {
+			c.apply(Drain{id(n)})
+		}
+		c.rest()
+		c.expectEven(6)
+		c.expectCopied(9)
+		for n := 4; n <= 6; n++ {
+			c.apply(Remove{id(n)})
+		}
+	}
+}
+
+func TestAutoBalanceKeepsDatabasesWhole(t *testing.T) {
+	c := newBalancedCluster(t, 3, 1, 2)
+	c.plain = true
+	c.apply(SetAutoBalance{balanceOn})
+	c.add(3)
+	c.rest()
+	if len(c.d.Shards) != 1 || c.copied > 0 || c.d.isBalancing() {
+		t.Fatalf("%d shards, %d bytes copied, run %+v", len(c.d.Shards), c.copied, c.d.AutoBalance)
+	}
+
+	c.apply(SpreadDatabases{Databases: keyspace.DatabasesOf(0), Shards: 2})
+	c.rest()
+	if _, whole := c.d.WholeShard(1); !whole || len(c.d.PlacementOf(0).Slots) != 6 {
+		t.Errorf("the placements are %+v, want database 0 on six shards, and the others whole", c.d.AllPlacements())
+	}
+}
+
+func TestRetiringShardMovesAfterAll(t *testing.T) {
+	for name, obstacle := range map[string]func(c *balancedCluster){
+		"a failure": func(c *balancedCluster) { c.silence[id(6)] = time.Hour },
+		"a stall":   func(c *balancedCluster) { c.d = c.d.abandonStep() },
+		"off":       func(c *balancedCluster) { c.apply(SetAutoBalance{balanceOff}) },
+	} {
+		c := newBalancedCluster(t, 6, 6, 1)
+		c.apply(SetAutoBalance{balanceOn})
+		c.rest()
+		c.apply(Drain{id(6)})
+		shard := c.d.AutoBalance.Retiring[0]
+		c.plan()
+		if m := c.d.activeMove(shard); m != nil || len(c.d.Moves) == 0 {
+			t.Fatalf("the moves are %+v, want some, but none of shard %d", c.d.Moves, shard)
+		}
+		obstacle(c)
+		c.plan()
+		if c.d.activeMove(shard) == nil {
+			t.Errorf("after %s, shard %d stays on the draining node", name, shard)
+		}
+	}
+}
+
+func TestUndrainKeepsTheShard(t *testing.T) {
+	c := newBalancedCluster(t, 6, 6, 1)
+	c.apply(SetAutoBalance{balanceOn})
+	c.rest()
+	c.apply(Drain{id(6)})
+	for len(c.d.Migrations) == 0 && c.advance() {
+	}
+	c.apply(Undrain{id(6)})
+	c.rest()
+	c.expectEven(6)
+}
+
+func TestAutoBalanceWaitsForRepairsAndUpgrades(t *testing.T) {
+	c := newBalancedCluster(t, 3, 3, 1)
+	c.apply(SetAutoBalance{balanceOn})
+	c.add(3)
+	c.silence[id(2)] = 10 * time.Second
+	c.rest()
+	if len(c.d.Shards) != 3 || c.copied > 0 {
+		t.Fatalf("while a node is silent: %d shards, and %d bytes copied", len(c.d.Shards), c.copied)
+	}
+	delete(c.silence, id(2))
+	c.d = c.d.Clone()
+	c.d.Nodes[0].Release = "9.0.0"
+	if got := c.d.balanceObstacle(); !strings.Contains(got, "different releases") {
+		t.Errorf("during an upgrade, the obstacle is %q", got)
+	}
+}
+
+func TestSingleRunRelievesSmallNodeForGood(t *testing.T) {
+	c := newBalancedCluster(t, 9, 9, 1)
+	c.capacities[id(1)] = c.capacity / 5
+	c.rest()
+	c.expectCopied(0)
+	c.apply(SetAutoBalance{balanceOnce})
+	c.rest()
+	// Each zone has a copy of all data, so the small node's zone is at 1.24 at best.
+	if got := c.d.newBalanceInput(c.reports(), true).Imbalance(); got.Data > 1.35 || c.d.autoBalances() || c.d.isBalancing() {
+		t.Errorf("the run has left %+v and %+v", got, c.d.AutoBalance)
+	}
+	c.add(1)
+	if c.d.AutoBalance != nil {
+		t.Errorf("after a join with auto-balance off: %+v", c.d.AutoBalance)
+	}
+}
+
+func TestBusySlotsMoveUnlessPlacedManually(t *testing.T) {
+	c := newBalancedCluster(t, 3, 3, 1)
+	c.apply(MigrateSlots{From: 2, To: 1, Slots: []Range{{From: 6000, To: 6000}}})
+	c.finishMigrations()
+	c.reads[6000] = 200
+	for slot := uint16(100); slot < 3000; slot += 100 {
+		c.reads[slot] = 100
+	}
+	if got := c.reports().busySlots(&c.d); len(got) != maxBusySlots || got[0] != (BusySlot{SlotLoad{6000, RequestRate{Reads: 200}, "tag"}, 1}) {
+		t.Errorf("the busiest slots are %+v", got)
+	}
+	c.apply(SetAutoBalance{balanceOnce})
+	c.rest()
+	if got := c.d.newBalanceInput(c.reports(), true).Imbalance(); got.Load > 1.15 || !overlap(c.d.Shard(1).Slots, c.d.PinnedSlots) {
+		t.Errorf("%+v, with the slots %v on shard 1", got, c.d.Shard(1).Slots)
+	}
+	c.apply(Rebalance{})
+	if c.d.PinnedSlots != nil {
+		t.Errorf("after a rebalance, %v are pinned", c.d.PinnedSlots)
+	}
+}
+
+func TestStatusNamesIndivisibleLoad(t *testing.T) {
+	c := newBalancedCluster(t, 3, 3, 1)
+	c.reads[7] = 1000
+	r := c.status()
+	if got := r.Balance.Advice; len(got) != 1 || !strings.HasPrefix(got[0], "Slot 7 alone overloads") {
+		t.Errorf("the advice is %q", got)
+	}
+	leader := find(r.Nodes, func(n *NodeReport) bool { return n.ID == c.d.Shard(1).Replicas[0] })
+	if want := (NodeShare{Data: 0.333, Load: 1}); *leader.Share != want {
+		t.Errorf("the leader's share is %+v, want %+v", *leader.Share, want)
+	}
+}
+
+// status returns the parts of a Report that depend on the sizes.
+func (c *balancedCluster) status() *Report {
+	r, sizes := &Report{}, c.reports()
+	for _, n := range c.d.Nodes {
+		holds := 0
+		for _, s := range c.d.Shards {
+			if slices.Contains(s.Replicas, n.ID) {
+				holds++
+			}
+		}
+		r.Nodes = append(r.Nodes, NodeReport{Node: n, Answers: c.silence[n.ID] == 0, Replicas: holds})
+	}
+	r.addSizes(&c.d, sizes, &c.planner, time.Time{})
+	r.addBalance(&c.d, sizes)
+	return r
+}
+
+func TestStatusWaitsForThePlanner(t *testing.T) {
+	c := newBalancedCluster(t, 3, 6, 1)
+	expect := func(want bool, when string, sizes *sizeTable) {
+		t.Helper()
+		if got := c.status().awaitsPlanner(&c.d, sizes, Planner{}); got != want {
+			t.Errorf("%s: %t, want %t", when, got, want)
+		}
+	}
+	expect(false, "at rest", c.reports())
+	before := c.reports()
+	c.add(1)
+	expect(true, "before a new node has reported", before)
+	expect(true, "before its moves have begun", c.reports())
+	c.silence[id(4)] = 10 * time.Second
+	expect(false, "while it is silent", c.reports())
+	delete(c.silence, id(4))
+	c.rest()
+	expect(false, "after its moves", c.reports())
+}
+
+func TestStatusNamesFullNodes(t *testing.T) {
+	c := newBalancedCluster(t, 6, 6, 10)
+	c.capacities[id(1)] = 20 * gb
+	if got := c.d.fullNodesWarning(c.reports()); got != "" {
+		t.Errorf("for a cache: %q", got)
+	}
+	c.durable = true
+	sizes := c.reports()
+	want := "Node " + c.d.Node(id(1)).Client + " is full, so writes to its shards "
+	if got := c.d.fullNodesWarning(sizes); !strings.HasPrefix(got, want+"will soon be refused") || !strings.Contains(got, "auto-balance once") {
+		t.Errorf("before a refusal: %q", got)
+	}
+	sizes.nodes[id(2)].Refuses = "maxdisk"
+	if got := c.d.fullNodesWarning(sizes); !strings.HasPrefix(got, want+"are refused") {
+		t.Errorf("after a refusal: %q", got)
+	}
+
+	c = newBalancedCluster(t, 3, 3, 30)
+	c.durable = true
+	c.apply(SetAutoBalance{balanceOn})
+	c.rest()
+	if got := strings.Join(c.status().Warnings, " "); !strings.Contains(got, "needs another node") {
+		t.Errorf("with three nearly full nodes: %q", got)
+	}
+}
+
+func TestReshardAfterJoinsCopiesNothingTwice(t *testing.T) {
+	c := newBalancedCluster(t, 3, 3, 2)
+	c.add(3)
+	c.plan()
+	if len(c.d.Moves) == 0 {
+		t.Fatal("no replica moves to the new nodes")
+	}
+	c.apply(StartReshard{Shards: 6})
+	c.rest()
+	c.expectEven(6)
+	c.expectCopied(9)
+}
+
+func TestSetAutoBalanceRefusals(t *testing.T) {
+	old := newSizedCluster(t, 3, 1).d
+	standby := newBalancedCluster(t, 3, 1, 0).d
+	standby.Source = clusterID
+	for _, c := range []struct {
+		d          Document
+		mode, want string
+	}{{old, balanceOn, "larder cluster finalize"}, {old, balanceOnce, "feature level 13"}, {standby, balanceOn, "standby"}, {old, "yes", "invalid mode"}} {
+		if _, err := (SetAutoBalance{c.mode}).Apply(c.d); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want %q", c.mode, err, c.want)
+		}
+	}
+	if got, err := (SetAutoBalance{balanceOff}).Apply(old); err != nil || !reflect.DeepEqual(got, old) {
+		t.Errorf("off has changed the metadata of an earlier level: %+v, %v", got, err)
+	}
+	if got := mustApply(t, newSizedCluster(t, 3, 2).d, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 0}}}); got.PinnedSlots != nil {
+		t.Errorf("an earlier level has the pinned slots %v", got.PinnedSlots)
+	}
+}

@@ -1,0 +1,124 @@
+package cluster
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/larder-db/larder/cluster/internal/autobalance"
+	"github.com/larder-db/larder/internal/slotstats"
+)
+
+const (
+	// maxSlotLoads is the number of slots whose loads a leader reports one by one, for balancing. The others count as equally busy.
+	maxSlotLoads = 512
+	// maxBusySlots is the number of slots that a follower reports, that carry a tag, and that the status lists.
+	maxBusySlots = 8
+)
+
+// RequestRate is a number of requests per second.
+type RequestRate struct {
+	Reads  float32 `json:"reads,omitempty"`
+	Writes float32 `json:"writes,omitempty"`
+}
+
+func (r RequestRate) plus(o RequestRate) RequestRate {
+	return RequestRate{r.Reads + o.Reads, r.Writes + o.Writes}
+}
+
+func (r RequestRate) total() float32 { return r.Reads + r.Writes }
+
+// SlotLoad is the load of a slot.
+type SlotLoad struct {
+	Slot uint16 `json:"slot"`
+	RequestRate
+	Tag string `json:"tag,omitempty" doc:"The start of the hash tag or the name of a key that was used recently"`
+}
+
+// ReplicaLoads is a node's report on the requests to one replica. Reads count on the node that serves them, and writes on the leader.
+type ReplicaLoads struct {
+	// Busiest and Rest cover the slots of SizesRequest.Databases, and OtherDatabases the remaining requests.
+	Busiest        []SlotLoad  `json:"busiest,omitempty"`
+	Rest           RequestRate `json:"rest,omitzero"`
+	OtherDatabases RequestRate `json:"other_databases,omitzero"`
+}
+
+// SetLoads sets r.Loads to a summary of bounded size. r.Leads must be set. slots is SizesRequest.SlotLoads.
+func (r *ReplicaSize) SetLoads(report slotstats.Report, slots int) {
+	if !r.Leads {
+		slots = min(slots, maxBusySlots)
+	}
+	r.Loads = ReplicaLoads{}
+	slices.SortStableFunc(report.Loads, func(a, b slotstats.Load) int { return cmp.Compare(b.Reads+b.Writes, a.Reads+a.Writes) })
+	for i, l := range report.Loads {
+		load := SlotLoad{Slot: l.Slot, RequestRate: RequestRate{float32(l.Reads), float32(l.Writes)}}
+		if i < maxBusySlots {
+			load.Tag = strings.ToValidUTF8(l.Tag, "?")
+		}
+		if i < min(slots, maxSlotLoads) {
+			r.Loads.Busiest = append(r.Loads.Busiest, load)
+		} else {
+			r.Loads.Rest = r.Loads.Rest.plus(load.RequestRate)
+		}
+	}
+	for _, db := range report.Databases {
+		r.Loads.OtherDatabases = r.Loads.OtherDatabases.plus(RequestRate{float32(db.Reads), float32(db.Writes)})
+	}
+}
+
+func (l *ReplicaLoads) total() RequestRate {
+	total := l.Rest.plus(l.OtherDatabases)
+	for _, slot := range l.Busiest {
+		total = total.plus(slot.RequestRate)
+	}
+	return total
+}
+
+// nodeLoads returns the load of each node that has reported, in the unit of package autobalance.
+func (t *sizeTable) nodeLoads(d *Document) map[NodeID]float64 {
+	loads := map[NodeID]float64{}
+	for _, s := range d.Shards {
+		var writes float64
+		for _, id := range s.Replicas {
+			if n := t.nodes[id]; n != nil {
+				writes += float64(new(n.Replicas[s.ID].Loads).total().Writes)
+			}
+		}
+		for _, id := range s.Replicas {
+			if n := t.nodes[id]; n != nil {
+				r := n.Replicas[s.ID]
+				loads[id] += float64(r.Loads.total().Reads) + autobalance.Usage{Writes: writes}.LoadOn(r.Leads)
+			}
+		}
+	}
+	return loads
+}
+
+// BusySlot is one of the cluster's busiest slots, with the requests that all its replicas serve.
+type BusySlot struct {
+	SlotLoad
+	Shard uint32 `json:"shard"`
+}
+
+// busySlots returns the busiest slots, in descending order.
+func (t *sizeTable) busySlots(d *Document) []BusySlot {
+	list := []BusySlot{}
+	for _, s := range d.Shards {
+		first := len(list)
+		for _, id := range s.Replicas {
+			if t.nodes[id] == nil {
+				continue
+			}
+			for _, load := range t.nodes[id].Replicas[s.ID].Loads.Busiest {
+				if known := find(list[first:], func(b *BusySlot) bool { return b.Slot == load.Slot }); known != nil {
+					known.RequestRate = known.plus(load.RequestRate)
+				} else {
+					list = append(list, BusySlot{load, s.ID})
+				}
+			}
+		}
+	}
+	list = slices.DeleteFunc(list, func(b BusySlot) bool { return b.total() < 1 })
+	slices.SortStableFunc(list, func(a, b BusySlot) int { return cmp.Compare(b.total(), a.total()) })
+	return list[:min(len(list), maxBusySlots)]
+}

@@ -190,6 +190,8 @@ var features = []feature{
 	{name: "comeback", percent: 30, replicated: true, weight: 3, targetsLeader: true, impact: history.StopsNodes, inject: inSource(comeback)},
 	{name: "long-commands", percent: 40, weight: 6, inject: inSource(longCommands)},
 	{name: "new-addresses", percent: 40, replicated: true, weight: 1, exclusive: true, impact: history.StopsNodes, inject: inSource(changeAddresses)},
+	{name: "auto-balance", percent: 50, needs: []string{"shards"}, weight: 3, operation: onSource(switchAutoBalance)},
+	{name: "auto-balance-databases", percent: 50, needs: []string{"databases", "spread-database"}, weight: 3, operation: onSource(switchAutoBalance)},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.

@@ -278,10 +278,13 @@ func (r *Run) newCluster(name string, nodes int, directives ...string) *Cluster 
 		shards = 2
 	}
 	c := newCluster(r.Seed, nodes, shards, filepath.Join(r.Dir, name))
-	c.reshards = r.Features.hasAny("databases", "reshard", "ledger", "move-near-maxdisk", "move-near-maxmemory")
+	c.reshards = r.Features.hasAny("databases", "reshard", "ledger", "move-near-maxdisk", "move-near-maxmemory", "auto-balance")
 	c.longCommands = r.Features["long-commands"]
 	c.hostNames = r.Features["host-names"]
 	directives = slices.Concat(r.configureReads(c), directives)
+	if r.Features.hasAny("auto-balance", "auto-balance-databases") {
+		directives = append(directives, "--auto-balance-after", "1")
+	}
 	if r.Features["upgrade"] && name == "source" {
 		c.startAtPreviousLevel(r.Seed)
 	}

@@ -210,7 +210,7 @@ func (l *ledger) verifyRestores() error {
 // borrowShard adds a shard, migrates slots to it and back, and removes it. The ledger later restores random times in between.
 func borrowShard(r *Run, s history.Step, rng *rand.Rand) (string, func()) {
 	const description = "add and remove a shard"
-	if r.Features["reshard"] {
+	if r.Features.hasAny("reshard", "auto-balance") {
 		return "leave the topology to the reshard operations", noUndo
 	}
 	via, begun := r.source.adminNode(s), time.Now()

@@ -1,0 +1,15 @@
+package simulation
+
+import (
+	"math/rand/v2"
+	"net/http"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/integration/history"
+)
+
+// switchAutoBalance mostly turns automatic balancing on. A sharded cluster starts with fewer shards than nodes, so a run has work to do.
+func switchAutoBalance(c *Cluster, s history.Step, rng *rand.Rand) error {
+	mode := pick(rng, "on", "on", "on", "once", "once", "off")
+	return c.adminNode(s).call(http.MethodPost, "/v1/auto-balance", cluster.AutoBalanceRequest{Mode: mode}, nil)
+}

@@ -99,3 +99,24 @@ func TestDatabasesOnSeveralShards(t *testing.T) {
 	b.js(`location.hash = "keys/1/job"`)
 	b.until(`document.querySelector("main").textContent.includes("waiting") || document.querySelector("textarea")?.value === "waiting"`)
 }
+
+func TestBalanceIsPlannedAndExecuted(t *testing.T) {
+	longBrowserTest(t)
+	first := start(t, "--cluster-enabled", "yes", "--cluster-secret", "of-the-test", "--replicas", "1", "--auto-balance-after", "1", "--cluster-port", freePort(t))
+	for range 1000 {
+		first.do([]string{"INCR", "{busy}:count"})
+	}
+	start(t, "--cluster-enabled", "yes", "--cluster-secret", "of-the-test", "--cluster-port", freePort(t), "--cluster-join", "127.0.0.1:"+first.port)
+
+	b := open(t, first, "cluster", 1200)
+	b.sees("Auto-balance is off.")
+	b.sees("100 % of load")
+	b.until(`document.querySelector("[aria-label='Busiest slots'] tbody code")?.textContent === "busy"`)
+	b.press("Show the plan")
+	b.sees("from shard 1 to shard 2")
+	b.picture("plan")
+	b.press("Turn on")
+	b.press("Yes, turn on")
+	b.sees("Auto-balance is on.")
+	b.sees("2 shards")
+}

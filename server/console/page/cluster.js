@@ -1,5 +1,6 @@
 // Nodes, shards, slots, and the moves and migrations in progress.
 import {call} from "./api.js"
+import {Balance} from "./balance.js"
 import {html, useState} from "./dom.js"
 import {count, estimate, moment, plural, size, span} from "./figures.js"
 import {uneven} from "./overview.js"
@@ -66,9 +67,9 @@ function Scrub({nodes, replicated}) {
 // Reshard shows the progress of a reshard, and has the buttons that pause and cancel it.
 function Reshard({of, changes, busy, does}) {
   const paused = of.state === "paused"
-  const name = !of.databases ? "reshard" : of.shards > 1 ? "spread" : "move"
-  return html`<h2>${of.databases ? `Database ${name}` : "Reshard"}</h2>
-    <p role="status">${of.databases ? of.goal.replace(/^a/, "A") : `Changing to ${plural(of.shards, "shard")}`}: ${of.state}. ${count(of.moved)} of ${plural(of.slots, "slot")} have moved (${
+  const name = of.automatic ? "step" : !of.databases ? "reshard" : of.shards > 1 ? "spread" : "move"
+  return html`<h2>${of.automatic ? "Moving slots" : of.databases ? `Database ${name}` : "Reshard"}</h2>
+    <p role="status">${of.databases || of.automatic ? of.goal.replace(/^a/, "A") : `Changing to ${plural(of.shards, "shard")}`}: ${of.state}. ${count(of.moved)} of ${plural(of.slots, "slot")} have moved (${
       estimate(of.estimate)}), and about ${size(of.bytes_left)} remain.</p>
     ${of.trouble && html`<p class="fault">${of.trouble}</p>`}
     ${changes && of.state !== "canceled" && html`<p class="does">
@@ -101,8 +102,8 @@ export function Cluster() {
   const [act, state] = useAct()
   const [sought, seek] = useState("")
   if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
-  const does = (method, path, said) => () => act(async () => {
-    await call(method, path)
+  const does = (method, path, said, body) => () => act(async () => {
+    await call(method, path, body)
     reload()
     return said
   })
@@ -123,7 +124,8 @@ export function Cluster() {
     html`<b>${n.client}</b>${n.id === me.node && html` <small>this node</small>`}<br />
       <small><code>${n.id.slice(0, 8)}</code>${n.zone && ` in ${n.zone}`}</small>`,
     html`<${State} bad=${!n.answers}>${n.answers ? states[n.state] ?? n.state : "unresponsive"}<//>`,
-    n.leads, n.replicas, n.space ? space(n.space) : "–", n.release,
+    n.leads, n.replicas, n.space ? space(n.space) : "–",
+    n.share ? html`${Math.round(100 * n.share.data)} % of data<br />${Math.round(100 * n.share.load)} % of load` : "–", n.release,
     ...changes ? [n.state === "up"
       ? html`<${Sure} label="Drain" ask="Move its replicas to other nodes?" yes="Yes, drain" busy=${state.busy}
           act=${does("POST", `/v1/nodes/${n.id}/drain`, `${n.client} is being drained.`)} />`
@@ -161,8 +163,11 @@ export function Cluster() {
     ${nodes.size > 1 && shards.length > 1 && !value.placements && html`<p>The fullest node has <${Share} of=${value.imbalance.replicas} /> times its share of replicas,
       and <${Share} of=${value.imbalance.slots} /> times its share of slots.</p>`}
     <${Scrub} nodes=${value.nodes} replicated=${value.replication_factor + (value.read_replicas ?? 0) > 1} />
-    <${Portions} caption="Nodes" none="No matching nodes." heads=${["Node", "State", "Leads ", "Shards ", "Data ", "Release", ...change]}
+    <${Portions} caption="Nodes" none="No matching nodes." heads=${["Node", "State", "Leads ", "Shards ", "Data ", "Share ", "Release", ...change]}
       items=${foundNodes} row=${nodeRow} urgency=${n => !n.answers ? 2 : n.state === "up" ? 0 : 1} />
+    ${value.balance && nodes.size > 1 && standby.length === 0 && html`<${Balance} of=${value.balance} changes=${changes} busy=${state.busy}
+      pinnedShards=${shards.filter(g => g.pinned).length} pinnedSlots=${slots(value.balance.pinned_slots ?? [])}
+      set=${mode => does("POST", "/v1/auto-balance", undefined, {mode})} />`}
     ${value.reshard && html`<${Reshard} of=${value.reshard} changes=${changes} busy=${state.busy} does=${does} />`}
     ${value.placements && html`<${Placements} of=${value.placements} />`}
     <h2>${plural(shards.length, "shard")}</h2>

@@ -54,7 +54,9 @@ func TestClusterServesAfterAChangeOfAddresses(t *testing.T) {
 							each(moved, s.stop)
 							r.readdress(moved, change)
 							each(moved, (*Node).Start)
+							started := time.Now()
 							r.expectMovedKeys(fmt.Sprint(round))
+							t.Logf("all keys are served after %v", time.Since(started).Round(time.Second))
 							check(t, r.AwaitHealthy())
 						}
 					})

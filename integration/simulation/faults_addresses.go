@@ -3,6 +3,7 @@ package simulation
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -55,7 +56,7 @@ func (c *Cluster) readdress(moved []*Node, change addressChange) {
 		<-n.process.done
 		current, unused = append(current, n.ip), append(unused, fmt.Sprintf("127.1.%d.%d", c.subnets, i+1))
 	}
-	for i, ip := range change.assign(current, unused) {
+	for i, ip := range change.assign(slices.Clone(current), unused) {
 		n := moved[i]
 		c.formerAddresses.Store(n.addr(clientPort), n.index)
 		c.formerAddresses.Store(n.addr(0), n.index) // once another node has taken it
@@ -64,6 +65,21 @@ func (c *Cluster) readdress(moved []*Node, change addressChange) {
 		n.ipChange.Unlock()
 		if n != c.Members[0] {
 			n.joinVia = c.Members[0]
+		}
+	}
+	if c.subnets%2 == 1 {
+		c.silenceAbandoned(current)
+	}
+}
+
+// silenceAbandoned makes connections to those of the addresses time out that no node has any longer. Otherwise they are refused.
+func (c *Cluster) silenceAbandoned(ips []string) {
+	for _, ip := range ips {
+		if slices.ContainsFunc(c.Members, func(n *Node) bool { return n.ip == ip }) {
+			continue
+		}
+		for _, n := range c.Members {
+			c.Net.SetLink(n.ip, ip, LinkState{Cut: true})
 		}
 	}
 }

@@ -166,11 +166,8 @@ func (m *Member) watchUpgrade(ctx context.Context) {
 		entry := v.Node(self.ID)
 		switch {
 		case entry == nil: // a new node is replaying the meta group's log
-		case entry.Release != self.Release || entry.FeatureLevel != self.FeatureLevel: // after requestJoin, or if the view at startup was outdated
-			if !m.announce(ctx) {
-				return
-			}
-		case isIncomplete(entry, self):
+		case entry.Release != self.Release || entry.FeatureLevel != self.FeatureLevel, // after requestJoin, or if the view at startup was outdated
+			isIncomplete(entry, self):
 			if !m.announce(ctx) {
 				return
 			}

@@ -93,7 +93,7 @@ func (m *Member) initIdentity(v *config.Values) (known bool, err error) {
 			m.log.Info("renewed the files of the node's identity", "reason", damage)
 		}
 		if joins && m.ID.Cluster != "" {
-			m.log.Info("this node is already a cluster member, and uses cluster-join only if it finds no other member", "cluster", m.ID.Cluster)
+			m.log.Info("this node is already a cluster member, and uses cluster-join only to find the other members", "cluster", m.ID.Cluster)
 		}
 		return known, nil
 	}

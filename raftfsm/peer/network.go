@@ -37,9 +37,14 @@ func (o *Options) resolver() resolver {
 	return r
 }
 
-// dialUntil opens a TCP connection, giving up at a deadline measured by Options.Clock.
+// dialUntil opens a TCP connection, giving up at a deadline measured by Options.Clock, or when the endpoint closes.
 func (e *Endpoint) dialUntil(ctx context.Context, deadline time.Time, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, deadline.Sub(e.opts.Clock()))
 	defer cancel()
-	return e.network.DialContext(ctx, "tcp", addr)
+	defer context.AfterFunc(e.lifetime, cancel)()
+	c, err := e.network.DialContext(ctx, "tcp", addr)
+	if err != nil && e.lifetime.Err() != nil {
+		return nil, ErrClosed
+	}
+	return c, err
 }

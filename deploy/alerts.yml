@@ -75,6 +75,10 @@ groups:
         expr: increase(larder_placement_refusals_total[15m]) > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} refuses requests because a database was moved or spread. Cache libraries may hide that and serve old values. larder cluster status names the commands."}
+      - alert: LarderScriptBlocksWrites
+        expr: larder_busy_script_seconds > 30
+        labels: {severity: critical}
+        annotations: {summary: "A script on {{ $labels.instance }} has blocked its shard for {{ $value | humanizeDuration }}. INFO stats names it. To stop it and keep its writes so far, run CONFIG SET script-max-steps 1000000 on the shard's leader."}
       - alert: LarderScriptIsUnfinished
         expr: increase(larder_unfinished_scripts_total[15m]) > 0
         labels: {severity: critical}

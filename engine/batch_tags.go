@@ -95,6 +95,18 @@ func appendExtension(entry []byte, x *calltag.Extension) []byte {
 	return binary.LittleEndian.AppendUint32(entry, uint32(len(entry)-start))
 }
 
+// Extend returns a copy of a well-formed entry of level 10 or later, with further fields at the end of its extension.
+func Extend(entry, fields []byte) []byte {
+	h, commands, extension, _ := splitEntry(entry) // Apply reports the error
+	extended := slices.Concat(entry[:entryHeader], commands, extension, fields)
+	extended[extensionFlagAt] |= extensionFlag
+	extended = binary.LittleEndian.AppendUint32(extended, uint32(len(extension)+len(fields)))
+	if h.hasOffset() {
+		extended = appendOffset(extended, h)
+	}
+	return extended
+}
+
 // ExtensionOf returns the encoded extension of an entry, or nil if it has none or is malformed.
 func ExtensionOf(entry []byte) []byte {
 	if len(entry) < entryHeader || entry[extensionFlagAt]&extensionFlag == 0 {

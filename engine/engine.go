@@ -188,7 +188,7 @@ func (e *Engine) UnsavedChanges() int64 {
 }
 
 // Reload discards the front, returns to the last checkpoint, and reapplies the entries since then. replay must call apply for
-// each entry with an index in (from, to]. All other operations block until Reload returns. It fails while a checkpoint is in
+// each entry with an index in (from, to], which carries its verdicts. All other operations block until Reload returns. It fails while a checkpoint is in
 // progress.
 func (e *Engine) Reload(replay func(from, to uint64, apply func(index, term uint64, entry []byte) error) error) error {
 	return e.keys.Reload(func() error {
@@ -199,6 +199,7 @@ func (e *Engine) Reload(replay func(from, to uint64, apply func(index, term uint
 			if err != nil {
 				return err
 			}
+			e.keys.LongScripts().Verdicts.BeginDecided(ExtensionOf(entry))
 			return e.applyLocked(index, term, h, rest, nil)
 		})
 	})
@@ -232,6 +233,11 @@ func (e *Engine) Apply(index, term uint64, entry []byte, b *Batch) error {
 	}
 	e.keys.Lock()
 	defer e.keys.Unlock()
+	if verdicts := &e.keys.LongScripts().Verdicts; verdicts.Judge != nil {
+		verdicts.Begin(index, h.Level)
+	} else {
+		verdicts.BeginDecided(ExtensionOf(entry))
+	}
 	return e.applyLocked(index, term, h, rest, b)
 }
 

@@ -24,7 +24,7 @@ import (
 //	argc    uvarint   number of arguments, the command's name included
 //	args              each: length as uvarint, bytes
 //	and with extensionFlag, after the commands:
-//	fields            the extension, which changes no data (internal/calltag)
+//	fields            the extension: tags (internal/calltag) and, outside the log, verdicts (internal/verdict)
 //	length  4 bytes   of the fields
 //	and with offsetLevel, at the end:
 //	offset  8 bytes   Header.Offset

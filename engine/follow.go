@@ -126,6 +126,7 @@ func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) er
 		}
 		if err == nil {
 			lock()
+			e.keys.LongScripts().Verdicts.BeginDecided(ExtensionOf(x.Data))
 			err = e.runEntry(entryID{index, x.Index, x.Term, true}, e.applyClock(h), h, rest, nil)
 			unlock()
 		}

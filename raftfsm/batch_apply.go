@@ -45,6 +45,8 @@ type fsm struct {
 	appliedAtOpen uint64        // appliedIndex when this Raft instance started
 	lastDelivered atomic.Uint64 // the last entry passed to applyCommitted; at first, the index of the checkpoint
 
+	begunSession *directSession // the session that onOwnLast has begun in the current call, or nil
+
 	checkpoints *checkpointGate
 	pacer       *applyPacer // nil if entries are applied without throttling
 
@@ -159,6 +161,10 @@ func (f *fsm) applyCommitted(logs []*raft.Log) {
 			f.recordConfiguration(l)
 			f.onConfiguration()
 		}
+	}
+	if d := f.begunSession; d != nil {
+		f.begunSession = nil
+		d.leave()
 	}
 }
 

@@ -44,7 +44,9 @@ func (g *Group) runReaper() {
 // and passes the futures of slow ones to awaitFutures. If the disk is stalled, it fails all pending proposals and
 // confirmations.
 func (g *Group) reapOnce(stalled bool, progress *entryProgress) {
-	g.gate.resetIfStuck()
+	if !g.isFSMQueueLong() {
+		g.gate.resetIfStuck()
+	}
 	g.confirmer.probeAllIfSlow()
 	g.confirmer.expire(g.opts.Uptime() - g.opts.Timeouts.Proof)
 	for _, r := range g.inFlight.takeRefused() {
@@ -76,6 +78,16 @@ func (g *Group) reapOnce(stalled bool, progress *entryProgress) {
 	for _, p := range expired {
 		p.Done(p, err)
 	}
+}
+
+// maxQueuedForFSM is the number of committed entries behind the one that is being applied from which the gate waits for the FSM.
+// Each further round could take a place in Raft's queue. If that were full, Raft could not commit the verdict that a script waits for.
+const maxQueuedForFSM = 64
+
+func (g *Group) isFSMQueueLong() bool {
+	i := g.running.Load()
+	_, applying := g.Applying()
+	return applying && i.raft.AppliedIndex() > max(i.fsm.lastDelivered.Load(), g.opts.Engine.AppliedIndex())+maxQueuedForFSM
 }
 
 // awaitFutures waits for the futures that the reaper sends it, and fails each proposal that the FSM has not completed

@@ -7,6 +7,9 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/internal/verdict"
+	"github.com/larder-db/larder/lock"
 )
 
 // An entry of a group with one member is committed as soon as it is stored. Passing it through Raft's main goroutine and
@@ -44,6 +47,8 @@ type directSession struct {
 	instance *instance
 	term     uint64
 
+	storeMu lock.Mutex[directStoreLock] // held while entries are appended
+
 	lastIndex atomic.Uint64 // of the log
 	offered   atomic.Bool   // the current round was offered to its proposer; the goroutine that clears this commits it
 	commit    func()        // commitOffered; allocated once
@@ -53,12 +58,13 @@ type directSession struct {
 
 	// These fields are guarded by gate.mu. The goroutine that commits round may read it without the lock.
 	round  []sealedBatch // from its start until its turn to be applied; no other round starts in that time
-	active int           // rounds that have started and are not applied yet
+	active int           // rounds that have started and are not applied yet, and callers that have yet to leave
 	ending bool          // no further round starts
 }
 
 // beginDirect starts a session if the group is eligible. The FSM calls it for the last entry of each call of ApplyBatch,
-// if this Group proposed that entry under the given number.
+// if this Group proposed that entry under the given number. The session lasts at least until that call returns, because its
+// entries may need verdicts, which Raft could not be given while it has reports to process.
 func (g *Group) beginDirect(i *instance, l *raft.Log, number uint64) {
 	if !g.opts.DirectCommits || g.running.Load() != i || !g.ServesAlone() || i.fsm.pacer.isActive() {
 		return
@@ -71,7 +77,8 @@ func (g *Group) beginDirect(i *instance, l *raft.Log, number uint64) {
 		return
 	}
 	d := &directSession{group: g, instance: i, term: l.Term, work: make(chan struct{}, 1), wake: make(chan struct{}, 1), ended: make(chan struct{})}
-	d.commit = d.commitOffered
+	d.commit, d.active = d.commitOffered, 1
+	i.fsm.begunSession = d
 	d.lastIndex.Store(l.Index)
 	gate.mu.direct = d
 	i.direct.Store(d)
@@ -105,6 +112,39 @@ func (g *Group) withoutDirect(f func() error) error {
 	defer resume()
 	<-ended
 	return f()
+}
+
+// joinDirect returns the instance's session if it is applying entries, or nil. The session then lasts until leave is called.
+func (g *gate) joinDirect(i *instance) *directSession {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	d := g.mu.direct
+	if d == nil || d.instance != i || d.active == 0 {
+		return nil
+	}
+	d.active++
+	return d
+}
+
+// leave undoes joinDirect.
+func (d *directSession) leave() {
+	gate := &d.group.gate
+	gate.mu.Lock()
+	defer gate.mu.Unlock()
+	d.active--
+	if d.ending {
+		wakeUp(d.wake)
+	}
+}
+
+// hasLostTerm reports whether the session has not ended although Raft has left its term.
+func (d *directSession) hasLostTerm() bool {
+	select {
+	case <-d.ended:
+		return false
+	default:
+		return d.instance.raft.State() != raft.Leader || d.instance.raft.CurrentTerm() != d.term
+	}
 }
 
 // endLocked makes the session end once its active rounds are applied.
@@ -179,6 +219,8 @@ func (d *directSession) storeRound() ([]*raft.Log, error) {
 	if term, leads := g.leadingTerm(); !leads || term != d.term {
 		return nil, ErrNotLeader
 	}
+	d.storeMu.Lock()
+	defer d.storeMu.Unlock()
 	index, now := d.lastIndex.Load(), g.opts.Clock()
 	logs := make([]*raft.Log, len(d.round))
 	for n, s := range d.round {
@@ -190,6 +232,20 @@ func (d *directSession) storeRound() ([]*raft.Log, error) {
 	}
 	d.lastIndex.Store(index)
 	return logs, nil
+}
+
+// storeVerdict appends a verdict to the log, behind the rounds that wait for its script.
+func (d *directSession) storeVerdict(v verdict.Verdict) error {
+	d.storeMu.Lock()
+	defer d.storeMu.Unlock()
+	store, l := d.instance.store, verdictEntry(v, d.lastIndex.Load()+1, d.term)
+	if err := store.storeDirect([]*raft.Log{l}); err != nil {
+		return err
+	}
+	err := store.sync() // the entry is in the log even if this fails
+	d.lastIndex.Store(l.Index)
+	store.verdicts.add(l)
+	return err
 }
 
 // run reports the entries after the given index to Raft until the session ends. It then hands the gate back to Raft.

@@ -4,6 +4,7 @@
 //	group     opening, membership changes and recovery of the group, and the replica's condition
 //	batch     proposing, tracking, applying and completing batches
 //	direct    committing batches without Raft, in a group with one member
+//	script    the verdicts that end long scripts, by the rules of package verdict
 //	log       Raft's view of the log, and log retention
 //	leader    leadership confirmation for reads, leadership transfer and timeouts
 //	election  noticing the loss of a leader, and electing its successor without delay
@@ -53,6 +54,7 @@
 //	repair.go             runRepairs, runHandovers
 //	repair_log.go         runLogRepairs
 //	direct.go             run and its workers, for each session
+//	script_verdict.go     commitVerdict, for each proposed verdict
 //	read_client.go        run; one for the current leader
 //	read_server.go        run and its two workers; serve, for each link
 //	read_link.go          a reader and a writer, for each link

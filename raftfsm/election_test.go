@@ -412,7 +412,7 @@ func TestJudgeLeaderEvidence(t *testing.T) {
 	for name, c := range map[string]struct {
 		leaderEvidence
 		distrusts bool
-		want      verdict
+		want      watchStep
 		allowed   time.Duration
 	}{
 		"healthy":                      {leaderEvidence{silence: 100 * ms}, false, keepWaiting, 150 * ms},

@@ -73,18 +73,18 @@ type leaderEvidence struct {
 	trustsSilence, trustsRefusal bool
 }
 
-// verdict is the next step of a voter that watches its leader.
-type verdict uint8
+// watchStep is the next step of a voter that watches its leader.
+type watchStep uint8
 
 const (
-	keepWaiting verdict = iota
+	keepWaiting watchStep = iota
 	probeLeader
 	leaderIsDead
 	leaderIsSilent
 )
 
 // judge returns the next step, and for keepWaiting and probeLeader the time to allow for it.
-func (e *leaderEvidence) judge() (verdict, time.Duration) {
+func (e *leaderEvidence) judge() (watchStep, time.Duration) {
 	deadline := e.timeout + extensionWeight*e.extension
 	probeAt := deadline - e.timeout + lateAfter(e.timeout)
 	probeTimeout := min(max(deadline-e.silence, e.timeout/8), e.timeout)
@@ -115,7 +115,7 @@ func (e *leaderEvidence) judge() (verdict, time.Duration) {
 // leaderLoss records that this replica has declared a leader lost. Its times are those of Patience.Running.
 type leaderLoss struct {
 	leader     *observedLeader
-	verdict    verdict
+	verdict    watchStep
 	lastHeard  time.Duration
 	declaredAt time.Duration
 

@@ -167,6 +167,8 @@ type Options struct {
 	Timeouts Timeouts
 	// EntryProgress, if set, returns a counter that increases while the engine works on a long entry.
 	EntryProgress func() uint64
+	// Scripts, if set, makes long scripts end as their verdicts say. It needs Repair, and all replicas must agree on it.
+	Scripts ScriptHost
 
 	// MaxInFlight limits the batches in flight across all event loops. It must be between 1 and 1000.
 	MaxInFlight int
@@ -301,6 +303,7 @@ func (o *Options) Validate() error {
 	need(o.Clock != nil, "no Clock")
 	need(o.Random != nil, "no Random")
 	need(o.Fatal != nil, "no Fatal")
+	need(o.Scripts == nil || o.Repair != nil, "Scripts is set without Repair")
 	need(o.MaxInFlight > 0 && o.MaxInFlight <= 1000, "MaxInFlight is not between 1 and 1000")
 	need(o.MaxEntry > 0 && o.MaxEntry <= MaxEntry, "MaxEntry is not between 1 and the log's maximum entry size")
 	need(o.Timeouts.Stuck > 0 && o.Timeouts.Proposal > 0 && o.Timeouts.Proof > 0 && o.Timeouts.Disk > 0,

@@ -12,6 +12,9 @@ import (
 // fail with ErrNotLeader. The caller holds restartMu. An error means either that between was not called, or that the
 // new instance failed to start, which is fatal.
 func (g *Group) restart(ctx context.Context, between func(old *instance) *applyPacer) error {
+	old := g.running.Load()
+	old.judge.restarting.Store(true)
+	defer old.judge.restarting.Store(false)
 	_, resumeDirect := g.gate.suspendDirect() // the session counts as in flight until it has ended
 	defer resumeDirect()
 	idle := g.inFlight.pause()
@@ -29,9 +32,14 @@ func (g *Group) restart(ctx context.Context, between func(old *instance) *applyP
 	case <-ctx.Done():
 		return fmt.Errorf("%d batches are in flight: %w", g.inFlight.len(), context.Cause(ctx))
 	}
-	old := g.running.Load()
 	if err := old.stop().Error(); err != nil {
 		return fmt.Errorf("stop Raft: %w", err)
+	}
+	if err := g.rollBackAbandoned(old); err != nil {
+		if g.context.Err() == nil {
+			g.owner.fatal(err)
+		}
+		return err
 	}
 	pacer := between(old)
 	if err := g.startInstance(old.fsm.applyFailed, pacer); err != nil {

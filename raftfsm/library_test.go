@@ -532,6 +532,25 @@ func TestRaftKeepsTheAddressOfExtensions(t *testing.T) {
 	})
 }
 
+func TestRaftCommitsANoOpWhileTheFSMIsBlocked(t *testing.T) {
+	testBareRaft(t, func(t *testing.T, r *bareRaft) {
+		r.blocksFSM = true
+		r.store.onStore = func(logs []*raft.Log) error {
+			convertVerdicts(logs)
+			return nil
+		}
+		r.lead()
+		r.Apply([]byte("script"), 0)
+		for range 2 * maxUnsteppedLag { // more than the FSM's queue holds
+			f := r.ApplyLog(raft.Log{Data: []byte("verdict"), Extensions: verdictMark}, 0)
+			must(t, f.Error())
+			if r.CommitIndex() < f.Index() {
+				t.Fatalf("the commit index is %d, want at least %d", r.CommitIndex(), f.Index())
+			}
+		}
+	})
+}
+
 // shortenHeartbeatTimeout gives the replica the shortest timeout that Raft accepts.
 func (r *bareRaft) shortenHeartbeatTimeout() {
 	setLease(r.Raft, minRaftTimeout)

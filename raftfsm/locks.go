@@ -3,18 +3,19 @@ package raftfsm
 import "github.com/larder-db/larder/lock"
 
 type (
-	restartLock    struct{} // Group.restartMu
-	applyLock      struct{} // fsm.mu
-	checkpointLock struct{} // checkpointGate
-	holdsLock      struct{} // Group.holds
-	proposeLock    struct{} // Group.proposeMu
-	gateLock       struct{} // gate.mu
-	confirmerLock  struct{} // confirmer.mu
-	readServerLock struct{} // readServer.mu
-	readClientLock struct{} // readClient.mu
-	leaseLock      struct{} // leaseHolder.mu
-	fenceLock      struct{} // termFence.mu
-	stableLock     struct{} // groupStable.mu
+	restartLock     struct{} // Group.restartMu
+	applyLock       struct{} // fsm.mu
+	directStoreLock struct{} // directSession.storeMu
+	checkpointLock  struct{} // checkpointGate
+	holdsLock       struct{} // Group.holds
+	proposeLock     struct{} // Group.proposeMu
+	gateLock        struct{} // gate.mu
+	confirmerLock   struct{} // confirmer.mu
+	readServerLock  struct{} // readServer.mu
+	readClientLock  struct{} // readClient.mu
+	leaseLock       struct{} // leaseHolder.mu
+	fenceLock       struct{} // termFence.mu
+	stableLock      struct{} // groupStable.mu
 )
 
-var _ = lock.Order(restartLock{}, applyLock{}, checkpointLock{}, holdsLock{}, proposeLock{}, gateLock{}, confirmerLock{}, readServerLock{}, readClientLock{}, leaseLock{}, fenceLock{}, stableLock{})
+var _ = lock.Order(restartLock{}, applyLock{}, directStoreLock{}, checkpointLock{}, holdsLock{}, proposeLock{}, gateLock{}, confirmerLock{}, readServerLock{}, readClientLock{}, leaseLock{}, fenceLock{}, stableLock{})

@@ -55,21 +55,27 @@ func (g *Group) TermAt(index uint64) (uint64, error) { return termAt(g.opts.Log,
 
 // ReadSettled returns the entries after index, up to Settled. Their total size is at most bytes, except that the first
 // is returned whatever its size. They end before a damaged entry. before is the term of the entry at index; if the log no longer has that entry, the
-// error is raft.ErrLogNotFound. throttle is called after each entry.
+// error is raft.ErrLogNotFound. throttle is called after each entry. The entries carry the verdicts that stop their scripts.
 func (g *Group) ReadSettled(index uint64, bytes int, throttle func()) (before uint64, entries []raft.Log, err error) {
 	if index > 0 {
 		if before, err = g.TermAt(index); err != nil {
 			return 0, nil, err
 		}
 	}
+	last := g.Settled() // first, so that the instance is not older than the one that has applied the entries
+	verdicts := &g.running.Load().store.verdicts
+	if err := verdicts.complete(index); err != nil {
+		return 0, nil, err
+	}
 	size := 0
-	for at, last := index+1, g.Settled(); at <= last; at++ {
+	for at := index + 1; at <= last; at++ {
 		var l raft.Log
 		if err := g.opts.Log.GetLog(at, &l); g.damage.entries.covers(err) && len(entries) > 0 {
 			break
 		} else if err != nil {
 			return 0, nil, err
 		}
+		attachVerdicts(&verdicts.Table, &l)
 		if size += len(l.Data); size > bytes && len(entries) > 0 {
 			break
 		}

@@ -225,6 +225,10 @@ func (b *backlog) advanceStep(i *instance) (to uint64, begins bool) {
 	idle := b.isFSMIdleLocked(i, b.uptime())
 	b.mu.Unlock()
 	b.releasedCommit = max(b.releasedCommit, handed)
+	if awaited := i.judge.awaited.Load(); awaited > b.releasedCommit { // the step cannot be applied without this verdict
+		b.releasedCommit = awaited
+		return b.releasedCommit, true
+	}
 	if !idle && (b.releasedCommit > applied+stepLowWater || b.releasedCommit > b.stepEnd(applied)) {
 		return b.releasedCommit, false
 	}

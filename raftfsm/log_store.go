@@ -22,6 +22,7 @@ type logStore struct {
 	readAhead        readAhead
 	prefetcher       replayPrefetcher
 	cache            entryCache
+	verdicts         logVerdicts
 	disk             *diskwatch.Monitor
 	sync             func() error
 	fatal            func(error)
@@ -54,6 +55,8 @@ func newLogStore(o *Options) (*logStore, error) {
 	}
 	s := &logStore{Log: o.Log, engine: o.Engine, lastAtOpen: last, disk: o.Disk, sync: o.Sync, fatal: o.Fatal,
 		logger: o.Logger.With("shard", o.Group)}
+	checkpoint, _, _, _, _ := o.Engine.Durable()
+	s.verdicts.init(o.Log, checkpoint)
 	s.readAhead.lastAtOpen = last
 	s.prefetcher.lastAtOpen, s.prefetcher.read = last, o.Log.GetLog
 	return s, nil
@@ -71,13 +74,14 @@ func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 
 // StoreLogs appends entries and starts prefetching their keys, so that the disk reads needed to apply them overlap with
 // the sync and with replication. Configuration entries are synced under every appendfsync policy, because a replica
-// that lost one could believe that it is the only voter. On a full disk a follower rejects commands, to save the
+// that lost one could believe that it is the only voter. So are verdicts, whose scripts could end differently. On a full disk a follower rejects commands, to save the
 // remaining space for Raft's own entries. A failure right after a suffix was deleted is fatal.
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if slices.ContainsFunc(logs, isReport) { // the entries are in the log already
 		return s.checkReports(logs)
 	}
 	enforceBoundTerms(logs)
+	convertVerdicts(logs)
 	bytes, configuration, commands := 0, false, 0
 	for _, l := range logs {
 		bytes += len(l.Data)
@@ -98,7 +102,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	}
 	write := s.disk.Begin(diskwatch.Append, int64(bytes))
 	err := appendLogs(logs)
-	if err == nil && configuration {
+	if err == nil && (configuration || slices.ContainsFunc(logs, isVerdict)) {
 		err = s.sync()
 	}
 	write.End()
@@ -109,6 +113,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	switch {
 	case err == nil:
 		s.cache.add(logs)
+		s.verdicts.add(logs...)
 		if s.summarize != nil {
 			s.summarize(logs...)
 		}
@@ -147,8 +152,15 @@ type headReader interface {
 // applied is returned as a placeholder (log_placeholder.go).
 func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	err := s.getLog(index, l)
-	if err == nil && s.summarize != nil && !s.readAhead.running.Load() {
-		s.summarize(l)
+	switch {
+	case err != nil:
+	case !s.readAhead.running.Load():
+		s.verdicts.add(l)
+		if s.summarize != nil {
+			s.summarize(l)
+		}
+	case isVerdict(l): // a follower reads an entry when it has been committed
+		wakeUp(s.verdicts.changed)
 	}
 	return err
 }
@@ -225,9 +237,12 @@ func (s *logStore) DeleteRange(from, to uint64) error {
 			s.fatal(err)
 			return err
 		}
-		err := s.Log.DeleteRange(from, to)
-		s.suffixDeleted = s.suffixDeleted || err == nil
-		return err
+		if err := s.Log.DeleteRange(from, to); err != nil {
+			return err
+		}
+		s.suffixDeleted = true
+		s.verdicts.DeleteFrom(from)
+		return nil
 	default:
 		return fmt.Errorf("delete entries %d to %d of the log: the range spans the checkpoint at %d", from, to, durable)
 	}

@@ -100,7 +100,7 @@ func (g *Group) summarize(i *instance, logs ...*raft.Log) {
 	applied := g.opts.Engine.AppliedIndex()
 	decodes := running && (g.readClient.needsKeys() || i.summary.WantsKeys(applied))
 	for _, l := range logs {
-		e := reads.Entry{Position: reads.Position{Index: l.Index, Term: l.Term}, IsCommand: l.Type == raft.LogCommand, StartsTerm: l.Type == raft.LogNoop}
+		e := reads.Entry{Position: reads.Position{Index: l.Index, Term: l.Term}, IsCommand: l.Type == raft.LogCommand, StartsTerm: l.Type == raft.LogNoop && !isVerdict(l)}
 		e.Undecoded = !decodes
 		if decodes {
 			e.Keys = changedKeys(l)

@@ -165,6 +165,10 @@ func isDamage(err error) bool {
 // onApplyFailure handles an entry that the FSM could not apply. pending reports that the entry's proposal was still in
 // flight, so that no client has seen its effects.
 func (g *Group) onApplyFailure(i *instance, index uint64, pending bool, err error) {
+	if isAbandoned(err) {
+		i.judge.onAbandoned()
+		return
+	}
 	if g.damage.entries.covers(err) {
 		g.waitForEntry()
 		return

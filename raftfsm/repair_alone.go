@@ -59,7 +59,7 @@ func (g *Group) discardEntries(failed *failedEntry) error {
 	g.damage.discardedAt.Store(int64(max(g.opts.Uptime(), 1)))
 	var result error
 	err := g.restart(g.context, func(old *instance) *applyPacer {
-		if result = g.truncateAndRollBack(failed); result == nil {
+		if result = g.truncateAndRollBack(old, failed); result == nil {
 			old.fsm.applyFailed = false
 			g.damage.halted.Store(false)
 		}
@@ -79,7 +79,7 @@ const rollbackPollInterval = 5 * time.Millisecond
 
 // truncateAndRollBack removes the failed entry from the log, and its partial effects from the state. Raft must be
 // stopped.
-func (g *Group) truncateAndRollBack(failed *failedEntry) error {
+func (g *Group) truncateAndRollBack(old *instance, failed *failedEntry) error {
 	last, err := g.opts.Log.LastIndex()
 	if err == nil && !g.isAlone() {
 		err = failed.err
@@ -87,14 +87,22 @@ func (g *Group) truncateAndRollBack(failed *failedEntry) error {
 	if err == nil {
 		err = g.opts.Log.DeleteRange(failed.index, last)
 	}
+	if kept := old.store.verdicts.verdictsToKeep(failed.index, old.raft.CurrentTerm()); err == nil && len(kept) > 0 {
+		err = g.opts.Log.StoreLogs(kept)
+	}
 	if err == nil {
 		err = g.opts.Sync()
 	}
 	if err != nil || errors.Is(failed.err, engine.ErrNotStarted) {
 		return err
 	}
+	return g.rollBack()
+}
+
+// rollBack returns the state to the last checkpoint. Raft must be stopped.
+func (g *Group) rollBack() error {
 	for deadline := g.opts.Uptime() + g.opts.Timeouts.Drain; ; time.Sleep(rollbackPollInterval) {
-		err = g.opts.Repair.Engine.Rollback()
+		err := g.opts.Repair.Engine.Rollback()
 		if !errors.Is(err, keyspace.ErrViewed) || g.opts.Uptime() > deadline || g.context.Err() != nil {
 			return err
 		}

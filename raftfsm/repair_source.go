@@ -180,6 +180,7 @@ func (g *Group) replayAndCheckpoint(ctx context.Context, e *engine.Engine, from 
 	if found, err := g.TermAt(index); err != nil || found != term {
 		return errors.Join(errors.New("its log lacks that entry"), err)
 	}
+	e.Keys().LongScripts().Verdicts.Judge = committedJudge{g}
 	configuration, configurationIndex := from.Configuration, from.ConfigurationIndex
 	maxFirst := from.Index + 1 // of the log after the replay
 	for at := from.Index + 1; at <= index; at++ {

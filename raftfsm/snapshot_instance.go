@@ -20,6 +20,7 @@ type instance struct {
 	raft        *raft.Raft
 	fsm         *fsm
 	store       *logStore
+	judge       scriptJudge
 	summary     reads.Log                     // of the entries in store; empty without Options.Reads
 	direct      atomic.Pointer[directSession] // the latest session of direct commits, which may have ended
 	checkpoints *checkpointGate
@@ -79,6 +80,10 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	i.fsm.pacer = pacer
 	i.fsm.load, store.awaitsRedelivery = store.load, i.fsm.awaitsRedelivery
 	i.fsm.checkpoints = i.checkpoints
+	if o.Scripts != nil {
+		i.judge.group, i.judge.instance = g, i
+		o.Repair.Engine.Keys().LongScripts().Verdicts.Judge = &i.judge
+	}
 	if o.Reads != nil {
 		g.attachSummary(i)
 	}

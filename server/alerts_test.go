@@ -170,6 +170,7 @@ func provokeAlerts(t *testing.T) []alertCase {
 		{alert: "LarderReadReplicaIsBehind", scrapes: []string{scrape(alone, "read_replica_lag=0", "read_replica_lag=20000")}},
 		{alert: "LarderDatabaseIsFull", scrapes: []string{scrape(alone, "# Dbstats\r\n", "# Dbstats\r\ndbstat_9:full=1\r\n")}},
 		{alert: "LarderRefusesRequestsAcrossShards", scrapes: []string{healthy}, later: map[string]string{"larder_placement_refusals_total": "0+1x120"}},
+		{alert: "LarderScriptBlocksWrites", scrapes: []string{scrape(alone, "busy_script_seconds:0", "busy_script_seconds:60")}},
 		{alert: "LarderScriptIsUnfinished", scrapes: []string{healthy}, later: map[string]string{"larder_unfinished_scripts_total": "0x55 1x65"}},
 		{alert: "LarderReplicasAreUneven", scrapes: []string{scrape(alone, "replica_imbalance:1.00", "replica_imbalance:2.00")}},
 		{alert: "LarderReplicaHasNoRoom", scrapes: []string{scrape(alone, "unplaced_replicas:0", "unplaced_replicas:1")}},

@@ -224,8 +224,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 		defer cancel()
 		return nil, errors.Join(err, srv.close(closeCtx, false))
 	}
-	srv.serving.Store(true)
-	srv.host.Node.Internal().Health().MarkServing()
+	srv.markServing()
 	srv.openConsole(v)
 	background, stop := context.WithCancel(context.Background())
 	srv.cancelBackground = stop
@@ -246,6 +245,13 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 		srv.running.Go(func() { srv.pollTopology(background, topology) })
 	}
 	return srv, nil
+}
+
+// markServing is called once all ports are open.
+func (srv *Server) markServing() {
+	srv.serving.Store(true)
+	srv.host.Node.Internal().Health().MarkServing()
+	srv.host.Node.Internal().ResumeScripts()
 }
 
 // peerNetwork converts n to the network interface of package peer.
@@ -459,6 +465,7 @@ func (srv *Server) fatal(err error) {
 func (srv *Server) close(ctx context.Context, save bool) error {
 	var err error
 	srv.host.Node.Pause.End()
+	srv.host.Node.Internal().AbandonScripts()
 	srv.serving.Store(false)
 	srv.closeConsole()
 	srv.host.Tokens.Close() // before the workers, which may wait for keys

@@ -118,7 +118,7 @@ func callFunction(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool
 		tx.Again(keyspace.Riding, tx.DB())
 	}
 	r := newScriptRunner(tx, o, flags, readOnly, w)
-	r.isFunction = true
+	r.isFunction, r.name = true, f.Name
 	if len(keys) > 0 {
 		r.slot = int(keyspace.Slot(keys[0]))
 	}

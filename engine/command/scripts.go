@@ -107,6 +107,7 @@ func runScript(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool, w
 		return
 	}
 	r := newScriptRunner(tx, o, p.Flags, readOnly, w)
+	r.name = p.Hash
 	if len(keys) > 0 {
 		r.slot = int(keyspace.Slot(keys[0]))
 	}

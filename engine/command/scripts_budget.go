@@ -7,6 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/internal/verdict"
 )
 
 // Apply must not read the configuration, so a script's budget is part of its log entry. It occupies the bits of the
@@ -93,6 +94,7 @@ func (r *scriptRunner) selectLimits() script.Limits {
 	case tx.Mode() == keyspace.Reading:
 		l.Budget, l.Reclaims = eventLoopBudget, false
 	case tx.Mode() == keyspace.Writing || tx.Mode() == keyspace.Riding:
+		r.verdict.nextCheck = verdict.Threshold
 		if l.Poll = r.pollInApply; tx.Yielded() {
 			r.allowance = min(r.allowance, MinScriptAllowance)
 		}

@@ -51,9 +51,12 @@ type scriptRunner struct {
 	out        reply.Writer // receives the script's reply
 	allowance  int
 	isFunction bool
+	name       string               // the script's hash, or the function's name
 	progress   *keyspace.LongScript // as last published, or nil
 	inCommand  bool                 // a handler is running, and may hold slices of the front
 	admittedAt int                  // the script's steps when it last admitted readers
+
+	verdict verdictState
 }
 
 // newScriptRunner returns a runner for a script with flags f, and borrows a Lua state for it. The caller must call
@@ -84,6 +87,7 @@ func newScriptRunner(tx *keyspace.Tx, o scriptContext, f script.Flags, readOnly 
 // finish returns the Lua state, restores the transaction's mode, and reports whether the caller must reply with err. A
 // trial run that ends at a limit never reaches finish, and leaves its Lua state to the garbage collector.
 func (r *scriptRunner) finish(err error) (mustReply bool) {
+	r.awaitVerdict()
 	r.tx.Work(r.state.Steps() / stepsPerCommand)
 	r.state.GiveBack()
 	if r.aborted {
@@ -223,8 +227,19 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 		r.abortToRerun()
 	}
 	r.state.Spend(r.tx.Effort()/bytesPerStep, 0)
-	if r.progress != nil && r.state.Steps()-r.admittedAt >= admitSteps {
+	if r.progress != nil {
+		r.afterLongCall()
+	}
+}
+
+// afterLongCall admits readers after a call of a long script inside Apply, and checks its verdict. The polls of a loop may all
+// fall within its commands, where neither is possible.
+func (r *scriptRunner) afterLongCall() {
+	if r.state.Steps()-r.admittedAt >= admitSteps {
 		r.admitReaders()
+	}
+	if err := r.checkVerdict(); err != nil {
+		r.state.Stop(err)
 	}
 }
 

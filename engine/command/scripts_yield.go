@@ -51,26 +51,31 @@ func (o *scriptContext) takeAllowance(tx *keyspace.Tx) {
 }
 
 // pollInApply is called at fixed intervals of steps while a script runs inside Apply. It publishes the script's
-// progress, admits readers, and returns errYielded once the allowance is used up.
+// progress, admits readers, and returns errYielded once the allowance is used up, or the error of its verdict.
 func (r *scriptRunner) pollInApply() error {
-	progress := r.tx.LongScripts()
-	progress.Polls.Add(1)
+	r.tx.LongScripts().Polls.Add(1)
+	now := keyspace.LongScript{Function: r.isFunction, MayYield: r.mayYield(), Name: r.name}
 	if r.progress == nil { // the script has turned out to be long
 		cpus.WakeMonitor()
+	} else {
+		now.Since = r.progress.Since
 	}
-	now := keyspace.LongScript{Function: r.isFunction, MayYield: r.allowance > 0 && !r.wrote && !r.published}
 	if r.progress == nil || *r.progress != now {
 		r.progress = new(now)
-		progress.Current.Store(r.progress)
+		r.tx.PublishLongScript(r.progress)
 	}
 	if now.MayYield && r.state.Steps() > r.allowance {
 		return errYielded
 	}
-	if !r.inCommand {
-		r.admitReaders()
+	if r.inCommand {
+		return nil
 	}
-	return nil
+	r.admitReaders()
+	return r.checkVerdict()
 }
+
+// mayYield reports whether the script has an allowance, and has had no effect so far.
+func (r *scriptRunner) mayYield() bool { return r.allowance > 0 && !r.wrote && !r.published }
 
 // admitSteps is the number of steps after which a long script admits readers again. Doing so after every call would make
 // the script wait for the readers once per call.

@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"log/slog"
 	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/internal/verdict"
 )
 
-// LongScripts publishes the progress of scripts inside Apply, for SCRIPT KILL and the watchdog. No result depends on it.
+// LongScripts publishes the progress of scripts inside Apply, for SCRIPT KILL and the watchdog. Results depend only on Verdicts.
 type LongScripts struct {
 	Current atomic.Pointer[LongScript] // the script that is running; nil if there is none, or it has only just started
 	Polls   atomic.Uint64              // increases while a script runs
@@ -15,12 +18,43 @@ type LongScripts struct {
 	Unfinished atomic.Int64 // number of scripts that a limit has stopped after a write
 	// UnfinishedAt is the log index of the last such script. Those up to ReportedUpTo are being replayed, and are not reported again.
 	UnfinishedAt, ReportedUpTo atomic.Uint64
+
+	Verdicts verdict.Tracker
 }
 
 // LongScript describes a script that runs inside Apply.
 type LongScript struct {
 	Function bool
 	MayYield bool // it has not written yet, and yields unless it writes soon
+
+	Name  string        // the script's hash, or the function's name
+	Since time.Duration // when it was first published, by Options.Clock
+}
+
+// PublishLongScript makes a script the current one of LongScripts. It sets Since, unless that is set.
+func (tx *Tx) PublishLongScript(s *LongScript) {
+	s.Since = cmp.Or(s.Since, tx.ks.fills.now())
+	tx.ks.longScripts.Current.Store(s)
+}
+
+// CheckLongScript returns Continue, Stop or Abandon for a long script inside Apply, which has taken the given steps and may have ended.
+// It waits for the script's verdict if necessary, so the caller must have admitted readers. After Abandon, the transaction has failed.
+func (tx *Tx) CheckLongScript(steps int64, ended bool) verdict.Action {
+	scripts := &tx.ks.longScripts
+	if tx.mode != Writing {
+		if scripts.Verdicts.StopsRead(steps) {
+			return verdict.Stop
+		}
+		return verdict.Continue
+	}
+	action := scripts.Verdicts.Check(steps, ended)
+	for ; action == verdict.Wait; action = scripts.Verdicts.Check(steps, ended) {
+		scripts.Polls.Add(1)
+	}
+	if action == verdict.Abandon {
+		tx.fail(verdict.ErrAbandoned)
+	}
+	return action
 }
 
 // LongScripts returns the progress of the keyspace's scripts.
@@ -32,7 +66,7 @@ func (tx *Tx) LongScripts() *LongScripts { return &tx.ks.longScripts }
 // ReportUnfinishedScript logs and counts a script that a limit has stopped after a write. name is a hash or a function's name.
 func (tx *Tx) ReportUnfinishedScript(name, reason string) {
 	scripts := &tx.ks.longScripts
-	if tx.index <= scripts.ReportedUpTo.Load() {
+	if tx.index <= scripts.ReportedUpTo.Load() || scripts.Verdicts.Abandoned() {
 		return
 	}
 	scripts.Unfinished.Add(1)

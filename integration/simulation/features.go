@@ -192,6 +192,7 @@ var features = []feature{
 	{name: "new-addresses", percent: 40, replicated: true, weight: 1, exclusive: true, impact: history.StopsNodes, inject: inSource(changeAddresses)},
 	{name: "auto-balance", percent: 50, needs: []string{"shards"}, weight: 3, operation: onSource(switchAutoBalance)},
 	{name: "auto-balance-databases", percent: 50, needs: []string{"databases", "spread-database"}, weight: 3, operation: onSource(switchAutoBalance)},
+	{name: "stop-script", percent: 70, needs: []string{"cold-scripts"}, weight: 3, impact: history.Harmless, operation: stopScript},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.

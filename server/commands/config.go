@@ -1,6 +1,9 @@
 package commands
 
 import (
+	"strconv"
+	"strings"
+
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/config"
@@ -79,7 +82,9 @@ func configSet(c session.Client, args [][]byte, w *resp.Writer) {
 		pairs = append(pairs, config.Pair{Name: string(args[i]), Value: string(args[i+1])})
 	}
 	srv := c.Host()
+	withdraw := announceScriptLimit(c, pairs)
 	runAndReplyOK(c, func() error {
+		defer withdraw()
 		if err := srv.SetConfig(pairs, c.IsLocal()); err != nil {
 			return err
 		}
@@ -88,6 +93,17 @@ func configSet(c session.Client, args [][]byte, w *resp.Writer) {
 		}
 		return nil
 	})
+}
+
+// announceScriptLimit applies a CONFIG SET of only script-max-steps to the running scripts at once, until withdraw is called. The
+// command itself may have to wait for an earlier change of the configuration, which waits for such a script.
+func announceScriptLimit(c session.Client, pairs []config.Pair) (withdraw func()) {
+	steps, err := strconv.ParseInt(pairs[0].Value, 10, 64)
+	isLimit := len(pairs) == 1 && strings.EqualFold(pairs[0].Name, "script-max-steps")
+	if !isLimit || err != nil || c.Host().Config.Check(pairs, c.IsLocal()) != nil {
+		return func() {}
+	}
+	return c.Host().Node.Internal().AnnounceScriptLimit(steps)
 }
 
 func configRewrite(c session.Client, _ [][]byte, _ *resp.Writer) {

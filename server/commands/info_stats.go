@@ -121,6 +121,7 @@ func infoExpiryAndEviction(f *infoSnapshot, b *infoText) {
 	b.int("larder_reset_pops", n.Internal().Outbox().ResetPops.Load())
 	b.int("larder_unconfirmed_pops", n.Internal().UnconfirmedPops())
 	b.int("larder_unfinished_scripts", unfinishedScripts(n))
+	infoBusyScript(n, b)
 	b.int("evicted_scripts", f.host.Scripts.Evicted.Load())
 	b.int("total_eviction_exceeded_time", total.Milliseconds())
 	b.int("current_eviction_exceeded_time", current.Milliseconds())
@@ -218,4 +219,16 @@ func infoLatencyStats(f *infoSnapshot, b *infoText) {
 func unfinishedScripts(n *node.Node) (count int64) {
 	n.Each(func(sh *node.Shard) { count += sh.Engine.Keys().LongScripts().Unfinished.Load() })
 	return count
+}
+
+// infoBusyScript writes the script that has kept one of the node's replicas busy for the longest time.
+func infoBusyScript(n *node.Node, b *infoText) {
+	name, longest := "", time.Duration(0)
+	n.Each(func(sh *node.Shard) {
+		if script := sh.Internal().BusyScript(); script != nil && node.Monotonic()-script.Since > longest {
+			name, longest = script.Name, node.Monotonic()-script.Since
+		}
+	})
+	b.text("larder_busy_script", name)
+	b.int("larder_busy_script_seconds", int64(longest/time.Second))
 }

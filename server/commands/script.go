@@ -83,7 +83,8 @@ func killScripts(c session.Client, functions bool, w *resp.Writer) {
 		case session.Killed:
 			w.Simple(reply.OK)
 		case session.Unkillable:
-			w.Error("UNKILLABLE Sorry the script already executed write commands against the dataset, or is part of a transaction. It ends after script-max-steps at the latest.")
+			w.Error("UNKILLABLE Sorry the script already executed write commands against the dataset, or is part of a transaction. " +
+				"To stop it and keep its writes so far, run CONFIG SET script-max-steps 1000000 on the shard's leader.")
 		default:
 			w.Error("NOTBUSY No scripts in execution right now.")
 		}

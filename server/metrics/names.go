@@ -183,6 +183,7 @@ var larderNames = map[string]metric{
 	"larder_handshakes":           counter("handshakes_total").withHelp("Number of completed TLS handshakes with clients."),
 	"larder_handshakes_waiting":   gauge("handshakes_waiting").withHelp("Number of TLS handshakes that wait for CPU time."),
 	"larder_handshake_delay_usec": counter("handshake_delay_seconds_total").in(micros).withHelp("Total time for which TLS handshakes have waited for CPU time, in seconds."),
+	"larder_busy_script_seconds":  gauge("busy_script_seconds").withHelp("Time for which a script has blocked the writes of a shard, from five seconds on."),
 	"larder_unfinished_scripts":   counter("unfinished_scripts_total").withHelp("Number of scripts that a limit has stopped after a write."),
 	"larder_placement_refusals":   counter("placement_refusals_total").withHelp("Number of requests that failed because databases were moved or spread."),
 	"larder_handshakes_refused":   counter("handshakes_refused_total").withHelp("Number of TLS handshakes that were closed because they had waited too long, or too many were waiting."),

@@ -42,7 +42,7 @@ func (m *Member) openInitialReplicas(ctx context.Context) error {
 			sh.Engine.Store().AllowCompactions()
 			continue
 		}
-		if err := sh.WaitReady(ctx); err != nil {
+		if err := sh.waitReadyOrPostponed(ctx); err != nil {
 			return err
 		}
 	}

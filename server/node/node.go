@@ -67,6 +67,8 @@ type Node struct {
 	// DefaultMayCall is cluster.Access.Default; nil until the users are known.
 	DefaultMayCall atomic.Pointer[func(changes bool) *cluster.Refusal]
 
+	scripts scriptControl
+
 	WarnedDatabases atomic.Bool // NoteDatabases has logged its warning
 
 	Scheduled   atomic.Bool  // a BGREWRITEAOF is waiting for the running checkpoint
@@ -156,6 +158,7 @@ func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	n.services.clock = n.newClockMonitor(log)
 	n.services.health.WrongClock = n.services.clock.Disagrees
 	n.data.repaired, n.Expiry.searchNow = make(chan struct{}, 1), make(chan struct{}, 1)
+	n.scripts.portsOpen = make(chan struct{})
 	n.Shards.Store(&[]*Shard{})
 	n.Serve(noSessions{})
 	n.SetRouting(soleRouting(nil))

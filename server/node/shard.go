@@ -89,6 +89,8 @@ type Shard struct {
 
 	archive *archiver.Archive // nil for the meta group
 
+	scriptPostponed chan struct{} // see shard_scripts.go
+
 	unfitSnapshot atomic.Pointer[logPosition] // of a snapshot for which the disk had no room; see shard_outdated.go
 	receivedStore atomic.Pointer[string]      // see shard_received.go
 
@@ -232,6 +234,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		OnApplied:     sh.entryApplied,
 		HoldCommands:  sh.holdCommands,
 		EntryProgress: keys.LongScripts().Polls.Load,
+		Scripts:       scriptHost{sh},
 
 		ClockCorrections: n.clockCorrections(keys, o.isMeta),
 
@@ -298,6 +301,7 @@ func storeOptions(n *Node, o ShardOptions, checkpoint *work.Task) store.Options 
 func (sh *Shard) createComponents() {
 	n := sh.Node
 	sh.core = local.Shard{ID: sh.ID, Engine: sh.Engine, RaftLog: sh.raftLog, Ctx: sh.Ctx, Tasks: &n.tasks, WritesPaused: sh.pausesBackgroundWrites}
+	sh.scriptPostponed = make(chan struct{}, 1)
 	sh.throttle.gate = fairness.NewGate(gateLimit{sh})
 	sh.space = n.space.NewShard(&sh.core, shardHost{sh})
 	sh.eviction = n.evictor.NewShard(sh.space, shardHost{sh})

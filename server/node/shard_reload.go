@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/raftfsm"
 )
 
 // ErrNotReloaded means that Reload has changed nothing, because it would have needed damaged data.
@@ -57,9 +58,16 @@ func (sh *Shard) reload() error {
 
 // replay calls apply for each command entry in the log with an index in (from, to].
 func (sh *Shard) replay(from, to uint64, apply func(index, term uint64, entry []byte) error) error {
+	if from >= to {
+		return nil
+	}
+	read, err := raftfsm.ReplayReader(sh.raftLog, from)
+	if err != nil {
+		return err
+	}
 	var l raft.Log
 	for i := from + 1; i <= to; i++ {
-		if err := sh.raftLog.GetLog(i, &l); err != nil {
+		if err := read(i, &l); err != nil {
 			return err
 		}
 		if l.Type != raft.LogCommand {

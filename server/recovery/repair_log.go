@@ -14,6 +14,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/raftfsm"
 )
 
 // restoreUpTo brings an empty engine as close to an index as the newest backup, the archived log and the node's log
@@ -75,11 +76,12 @@ func (r *repairJob) loadBackup(ctx context.Context, group uint32, e *engine.Engi
 // localEntries yields the entries of the node's log after an index, up to and including last.
 func (r *repairJob) localEntries(ctx context.Context, group uint32, after, last uint64) iter.Seq2[backup.Entry, error] {
 	return func(yield func(backup.Entry, error) bool) {
+		read, _ := raftfsm.ReplayReader(r.node.Log(group), after) // an unreadable entry fails the replay only if that reaches it
 		for index := after + 1; index <= last; index++ {
 			var l raft.Log
 			err := ctx.Err()
 			if err == nil {
-				err = r.node.Log(group).GetLog(index, &l)
+				err = read(index, &l)
 			}
 			if l.Type != raft.LogCommand {
 				l.Data = nil

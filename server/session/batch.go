@@ -123,7 +123,8 @@ func (b *batch) End(i int) {
 		n.result = n.endReply(&b.out, now-b.lastCallEnd)
 	}
 	n.end, b.lastCallEnd = b.out.Len(), now
-	if !b.onLoop { // the loop may yet discard the replies
+	// The loop may yet discard the replies, and an abandoned script may end differently.
+	if !b.onLoop && !b.owner.shard.Engine.Keys().LongScripts().Verdicts.Abandoned() {
 		b.publishCall(i)
 	}
 }

@@ -326,6 +326,9 @@ func (s *session) admitWrite(r *request, ls *loopShard, w *write) (permit, step)
 	if st := s.obey(r, v); st != proceed {
 		return permit{}, st
 	}
+	if st := s.awaitBusyScript(r, ls); st != proceed {
+		return permit{}, st
+	}
 	if st := s.awaitReceipts(r); st != proceed {
 		return permit{}, st
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Change is a record of a change feed. docs/feeds-reference.md describes the records.
+// Change is a record of a change feed. docs/feeds.md describes the records.
 type Change struct {
 	Stream string // the stream that has the record
 	ID     string

@@ -17,7 +17,8 @@ import (
 //
 // DBSIZE, KEYS, SCAN, RANDOMKEY, FLUSHDB, FLUSHALL and the FUNCTION commands that write cover all shards; SCAN returns all
 // keys at once. CONFIG SET, CONFIG RESETSTAT, SCRIPT LOAD and SCRIPT FLUSH run on all nodes that are neither down nor
-// isolated. Other commands without keys run on one node, which [Node.Do] lets you choose.
+// isolated. A change of ACL users returns when the other nodes have it.
+// Other commands without keys run on one node, which [Node.Do] lets you choose.
 //
 // Each node has its own connection, so use a client for SELECT and MULTI in a cluster.
 func (c *Cluster) Do(args ...any) any {

@@ -50,7 +50,7 @@ type Cluster struct {
 
 // StartCluster starts a cluster of 1 to 7 nodes, and closes it when the test ends. It returns when the leaders are
 // spread over the nodes and the cluster can fail over, which takes three nodes. Each node has a replica of all data,
-// unless the directive replicas is given.
+// unless the directive replicas is given. On an overloaded machine, the wait for the leaders to spread ends after 15 seconds.
 //
 // Any node accepts any command, also after [Cluster.MoveDatabase] or [Cluster.SpreadDatabase] has added shards. With the
 // directives "cluster-enabled yes" and "shards N", the nodes speak the protocol of Redis Cluster instead.

@@ -133,7 +133,7 @@ func TestDatabaseRulesMatchValkey(t *testing.T) {
 		}
 	}
 
-	// Each command that both servers have requires database access in both or in neither, except for those in docs/security-reference.md.
+	// Each command that both servers have requires database access in both or in neither, except for those in docs/security.md.
 	stricter := strings.Fields(`copy move monitor slowlog|get commandlog|get acl|log function|stats debug sync psync replicaof slaveof cluster|getkeysinslot cluster|countkeysinslot`)
 	b.do("ACL SETUSER none reset ~* &* +@all resetdbs")
 	for _, c := range parse(t, b.theirC["0"].Do("COMMAND")).([]any) {

@@ -20,7 +20,6 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/access/tokens"
-	"github.com/larder-db/larder/server/internal/searchcommands"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
@@ -630,10 +629,7 @@ func infoLarder(f *infoSnapshot, b *infoText) {
 }
 
 func infoKeyspace(f *infoSnapshot, b *infoText) {
-	counts := searchcommands.CountsOf(&f.memory.Keys)
-	if f.viewer.user != nil && f.host.Node.Routing.Load().Sharded() { // metrics describe only this node
-		counts = f.process.search.CountKeys()
-	}
+	counts := f.keyCounts()
 	for _, db := range slices.Sorted(maps.Keys(counts)) {
 		c, left := counts[db], int64(0)
 		if c.Sampled > 0 {

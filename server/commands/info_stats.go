@@ -98,9 +98,7 @@ func infoExpiryAndEviction(f *infoSnapshot, b *infoText) {
 	n, keys := f.host.Node, &f.memory.Keys
 	total, current := n.ExceededTime()
 	fields := int64(0)
-	for _, sh := range n.Local() {
-		fields += sh.Engine.Keys().ExpiredFieldCount(false)
-	}
+	f.eachCountedShard(func(sh *node.Shard) { fields += sh.Engine.Keys().ExpiredFieldCount(false) })
 	b.int("expired_subkeys", fields)
 	b.int("expired_keys", n.Expired.Load())
 	backlog, timed := n.ExpiryBacklog(), int64(0)

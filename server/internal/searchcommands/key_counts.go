@@ -27,6 +27,14 @@ type KeyCount struct {
 // KeyCounts has the databases that are not empty.
 type KeyCounts map[int]KeyCount
 
+// Add adds the counts of another shard.
+func (sum KeyCounts) Add(counts KeyCounts) {
+	for db, c := range counts {
+		t := sum[db]
+		sum[db] = KeyCount{t.Keys + c.Keys, t.Timed + c.Timed, t.Fields + c.Fields, t.Sampled + c.Sampled, t.Deadlines + c.Deadlines}
+	}
+}
+
 // CountsOf extracts the counts of a shard or a node.
 func CountsOf(s *keyspace.Stats) KeyCounts {
 	counts := KeyCounts{}
@@ -76,10 +84,7 @@ func (s *Service) CountKeys() KeyCounts {
 	concurrently(len(ids), func(i int) { list[i] = s.countKeysOf(ids[i]) })
 	sum := KeyCounts{}
 	for _, counts := range list {
-		for db, c := range counts {
-			t := sum[db]
-			sum[db] = KeyCount{t.Keys + c.Keys, t.Timed + c.Timed, t.Fields + c.Fields, t.Sampled + c.Sampled, t.Deadlines + c.Deadlines}
-		}
+		sum.Add(counts)
 	}
 	return sum
 }

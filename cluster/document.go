@@ -113,6 +113,8 @@ type Node struct {
 	Peer   string `json:"peer"`             // host:port for nodes
 	Admin  string `json:"admin,omitempty"`  // host:port of the admin API, if it has one
 	Zone   string `json:"zone,omitempty"`
+	// External replaces parts of Client and Secure for cluster clients. It is zero below ExternalAddressLevel.
+	External ExternalAddress `json:"external,omitzero"`
 	// ReadsOnly is set for a node that is meant for read replicas. It votes in a shard only while there are too few
 	// other nodes.
 	ReadsOnly bool `json:"reads_only,omitempty"`

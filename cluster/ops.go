@@ -167,6 +167,8 @@ type (
 		client string
 		secure string
 		gone   bool
+
+		external ExternalAddress
 	}
 	visibleShard struct {
 		id       uint32
@@ -184,7 +186,7 @@ func clientVisible(d *Document) (v struct {
 }) {
 	v.placements = d.Placements
 	for _, n := range d.Nodes {
-		v.nodes = append(v.nodes, visibleNode{n.ID, n.Client, n.Secure, n.State == NodeGone})
+		v.nodes = append(v.nodes, visibleNode{n.ID, n.Client, n.Secure, n.State == NodeGone, n.External})
 	}
 	for _, s := range d.Shards {
 		v.shards = append(v.shards, visibleShard{s.ID, s.Slots, s.Replicas, s.Leader})

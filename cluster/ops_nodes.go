@@ -80,6 +80,11 @@ func (o Join) checkCompatible(d *Document) error {
 	if old := find(d.Nodes, func(n *Node) bool { return n.ID != o.Node.ID && n.FeatureLevel < readsOnlyLevel }); old != nil && o.Node.ReadsOnly {
 		return refuse("node %s does not support read-replica-node: upgrade it first", old.Client)
 	}
+	if o.Node.External != (ExternalAddress{}) {
+		if err := d.RequireLevel(ExternalAddressLevel, "an external address"); err != nil {
+			return err
+		}
+	}
 	if oldest := d.oldestNode(); oldest != nil && o.Node.FeatureLevel < oldest.FeatureLevel {
 		return refuse("the node's release %q has feature level %d, but the cluster already uses level %d: install release %q or a later one",
 			o.Node.Release, o.Node.SupportedLevel(), oldest.FeatureLevel, oldest.Release)

@@ -125,19 +125,16 @@ func TestPubSubInClusterMode(t *testing.T) {
 	}
 
 	var at *nodes.Node
-	var l *servertest.Client
-	eventually(t, "a node accepts SSUBSCRIBE", func() bool {
-		for _, n := range c.Nodes {
-			l = dialNode(t, n)
-			if reply := l.Do("SSUBSCRIBE", "orders"); strings.HasPrefix(reply, "*3") {
-				at = n
+	eventually(t, "a node accepts SPUBLISH", func() bool {
+		for _, at = range c.Nodes {
+			if dialNode(t, at).Do("SPUBLISH", "orders", "0") == ":0\r\n" {
 				return true
-			} else if !strings.HasPrefix(reply, "-MOVED") {
-				t.Fatalf("SSUBSCRIBE returned %q, want a confirmation or MOVED", reply)
 			}
 		}
 		return false
 	})
+	l := dialNode(t, at)
+	l.Do("SSUBSCRIBE", "orders")
 	dialNode(t, at).Must("SPUBLISH orders 1", ":1\r\n")
 	if got := servertest.Elements(l.Reply()); got[0] != "smessage" || got[2] != "1" {
 		t.Errorf("received %q, want the smessage 1", got)
@@ -156,11 +153,7 @@ func TestPubSubInClusterMode(t *testing.T) {
 	if err := l.SetReadDeadline(time.Now().Add(waitTimeout)); err != nil {
 		t.Fatal(err)
 	}
-	got := l.Reply()
-	for strings.HasPrefix(got, "*3\r\n"+servertest.Bulk("smessage")) { // the new leader's messages arrive until the client is unsubscribed
-		got = l.Reply()
-	}
-	if !strings.HasPrefix(got, "*3\r\n"+servertest.Bulk("sunsubscribe")+servertest.Bulk("orders")+":0\r\n") {
-		t.Errorf("received %q, want sunsubscribe", got)
+	if got := servertest.Elements(l.Reply()); got[0] != "smessage" || got[2] != "2" {
+		t.Errorf("received %q on the former leader, want the smessage 2", got)
 	}
 }

@@ -167,7 +167,7 @@ var differences = map[string]commandNote{
 	"sort_ro":                  {"keys-and-databases", "compares bytes; limited to 1 GB"},
 	"srandmember":              {"collections", "a negative count returns at most 1,048,576 elements"},
 	"sscan":                    {"collections", "returns each member exactly once"},
-	"ssubscribe":               {"publish-and-subscribe", "in cluster mode, requires the slot's leader, or a replica after `READONLY`"},
+	"ssubscribe":               {"publish-and-subscribe", "in cluster mode, requires a node with a replica of the slot"},
 	"sync":                     {"several-nodes", "sends only the RDB file"},
 	"wait":                     {"several-nodes", "a quorum has every acknowledged write"},
 	"waitaof":                  {"several-nodes", "makes the nodes sync at once"},

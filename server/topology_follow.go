@@ -14,18 +14,15 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// startForwarding sets up the forwarding of sessions to the leader, except in cluster mode, and starts serving other
+// startForwarding sets up the forwarding of sessions to the leader, and starts serving other
 // nodes. A single node needs forwarding too: it loses leadership while its disk is full, and its sessions wait until it
 // leads again.
 func (srv *Server) startForwarding() error {
 	m := srv.host.Node.Member
-	if srv.host.Node.Clustered {
-		return srv.servePeers()
-	}
 	f := session.NewForwarding(m.ID.Node, srv.host.Log)
 	f.Leads = func() bool {
 		r := srv.host.Node.Routing.Load()
-		if r.Sharded() {
+		if r.Sharded() || srv.host.Node.Clustered {
 			return slices.ContainsFunc(r.Owners, func(o node.Owner) bool { return o.Local != nil && o.Local.Group.CanRead() })
 		}
 		return r.Sole != nil && r.Sole.Group.CanRead()
@@ -41,7 +38,9 @@ func (srv *Server) startForwarding() error {
 		leader, _ := m.LeaderOf(v, v.Document.Shards[0].ID)
 		return string(leader)
 	}
-	f.Candidates = srv.otherVoters
+	if !srv.host.Node.Clustered { // few clients need links in cluster mode
+		f.Candidates = srv.otherVoters
+	}
 	f.Dial, f.DialLink = srv.dialForward, srv.dialLink
 	srv.host.Forwarding = f
 	return srv.servePeers()

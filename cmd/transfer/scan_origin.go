@@ -128,6 +128,14 @@ func (o *origin) connect() (err error) {
 	run := infoField(string(info.text), "run_id")
 	o.replaced = o.replaced || o.runID != "" && o.runID != run
 	o.runID = run
+	if infoField(string(info.text), "larder_version") == "" {
+		return nil
+	}
+	// Larder would forward the pipelines of an unnamed library, and so hide that slots have moved.
+	if _, err := o.call(0, "CLIENT", "SETINFO", "LIB-NAME", "larder"); err != nil && !errors.As(err, &refused) {
+		o.disconnect()
+		return err
+	}
 	return nil
 }
 

@@ -50,15 +50,7 @@ func (b *busyClients) dial(n *Node, name string) *strictConn {
 // do sends a pipeline whose commands are separated by semicolons, and arguments by spaces; in a script, _ stands for a space. It
 // returns the flattened replies. ok is false after a failure.
 func (c *strictConn) do(pipeline string) (replies []string, ok bool) {
-	var commands [][]string
-	for line := range strings.SplitSeq(pipeline, ";") {
-		args := strings.Fields(line)
-		if args[0] == "EVAL" {
-			args[1] = strings.ReplaceAll(args[1], "_", " ")
-		}
-		commands = append(commands, args)
-	}
-	list, err := c.Do(busyTimeout, commands...)
+	list, err := c.Do(busyTimeout, parsePipeline(pipeline)...)
 	if at := slices.IndexFunc(list, nodes.Reply.IsError); at >= 0 {
 		err = replyError(list[at].Text)
 	}

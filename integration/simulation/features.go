@@ -69,6 +69,7 @@ var features = []feature{
 	{name: "queues", percent: 45, workload: newQueue},
 	{name: "forwarding", percent: 60, replicated: true, workload: newForwarding},
 	{name: "no-replica", percent: 60, needs: []string{"forwarding"}}, // a further node, which has no replica of the shard
+	{name: "stale-map", percent: 60, needs: []string{"shards"}, workload: newStaleMap},
 	{name: "tracking", percent: 50, replicated: true, workload: newTracking},
 	{name: "shared-connections", percent: 70, workload: newSharedConnections},
 	{name: "database-ledger", percent: 70, needs: []string{"databases"}, workload: newLedger},
@@ -220,6 +221,7 @@ var conflicts = func() [][]string {
 			sets = append(sets, []string{"shards", durable, limit})
 		}
 	}
+	sets = append(sets, []string{"stale-map", "db-limit"}, []string{"stale-map", "maxdisk"}, []string{"stale-map", "no-overflow"})
 	sets = append(sets, []string{"no-replica", "databases"}, []string{"no-replica", "read-replica"}) // these use the further node
 	for _, name := range growingData {
 		sets = append(sets, []string{"ordinary-day", name})

@@ -163,16 +163,16 @@ func unknownNode(id []byte) string {
 }
 
 func clusterInfo(c session.Client, _ [][]byte, w *resp.Writer) {
-	w.Verbatim("txt", clusterInfoText(c.Host()))
+	w.Verbatim("txt", clusterInfoText(c.Host(), c.Host().Config.Load().Cluster.RequireFullCoverage))
 }
 
-// clusterInfoText returns the text of CLUSTER INFO.
-func clusterInfoText(h *session.Host) string {
+// clusterInfoText returns the text of CLUSTER INFO. Without requireFullCoverage, one served slot makes the state ok.
+func clusterInfoText(h *session.Host, requireFullCoverage bool) string {
 	m := h.Topology.Map()
 	assigned, failed, leaders := m.Sum()
 	var b infoText
 	state := "ok"
-	if assigned < front.Slots || failed > 0 {
+	if served := assigned - failed; served == 0 || requireFullCoverage && served < front.Slots {
 		state = "fail"
 	}
 	b.text("cluster_state", state)
@@ -191,7 +191,7 @@ func clusterInfoText(h *session.Host) string {
 }
 
 func clusterNodes(c session.Client, _ [][]byte, w *resp.Writer) {
-	m := c.Host().Topology.Map()
+	m := c.ClusterMap()
 	roles := m.Roles()
 	var text strings.Builder
 	for i := range m.Nodes {
@@ -270,7 +270,7 @@ func describeMigrations(m *node.ClusterMap, text *strings.Builder, n *node.Clust
 }
 
 func clusterReplicas(c session.Client, args [][]byte, w *resp.Writer) {
-	m := c.Host().Topology.Map()
+	m := c.ClusterMap()
 	n := m.Node(string(args[2]))
 	if n == nil {
 		w.Error(unknownNode(args[2]))
@@ -298,7 +298,7 @@ func clusterReplicas(c session.Client, args [][]byte, w *resp.Writer) {
 
 // clusterSlots implements CLUSTER SLOTS. Each range lists its master first, followed by the replicas that serve reads.
 func clusterSlots(c session.Client, _ [][]byte, w *resp.Writer) {
-	m, secure := c.Host().Topology.Map(), c.IsSecure()
+	m, secure := c.ClusterMap(), c.IsSecure()
 	roles := m.Roles()
 	members, ranges := make([][]*node.ClusterNode, len(m.Shards)), 0
 	for i := range m.Shards {
@@ -335,7 +335,7 @@ func clusterSlots(c session.Client, _ [][]byte, w *resp.Writer) {
 // clusterShards implements CLUSTER SHARDS. As in Redis Cluster, it reports a master and its replicas as one shard, even
 // if that master leads several Larder shards.
 func clusterShards(c session.Client, _ [][]byte, w *resp.Writer) {
-	m := c.Host().Topology.Map()
+	m := c.ClusterMap()
 	roles := m.Roles()
 	masters := m.Masters(roles)
 	w.Array(len(masters))

@@ -103,7 +103,7 @@ func (p *Process) info(c session.Client, args [][]byte, _ *resp.Writer) {
 func (p *Process) Figures(h *session.Host) string {
 	text := p.renderInfo(h, []string{"everything"}, infoViewer{})
 	if h.Node.Clustered {
-		text += "\r\n# Cluster Info\r\n" + clusterInfoText(h)
+		text += "\r\n# Cluster Info\r\n" + clusterInfoText(h, true) // the metric shows any slot without a leader
 	}
 	return text
 }

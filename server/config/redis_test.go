@@ -41,7 +41,7 @@ var larderDiffers = []string{"appendfsync", "appendonly", "bind", "dir", "io-thr
 var larderOnly = []string{"sentinel-port", "tls-sentinel-port", "primary-port", "tls-primary-port", "election-timeout", "lease-reads", "follower-leases", "follower-reads", "unknown-outcome", "linearizable-replica-reads", "read-replica-node", "read-replica-local-reads",
 	"admin-trust-loopback", "announce-redis-version", "script-max-memory", "script-max-steps", "search-default-dialect", "search-query-memory", "search-timeout",
 	"link-compression", "leader-balancing", "evict-for-replicas", "auto-balance", "auto-balance-after", "shutdown-delay", "aclfile-watch", "requirepass-previous", "cluster-secret-previous",
-	"cluster-rejoin", "cluster-accept-copy", "tls-cluster-optional", "scrub-interval", "db-config",
+	"cluster-rejoin", "cluster-accept-copy", "cluster-forward-pipelines", "tls-cluster-optional", "scrub-interval", "db-config",
 	"tls-admin-port", "jwt-issuer", "jwt-audience", "jwt-keys", "jwt-keys-ca-file", "jwt-keys-token-file", "jwt-user-claim",
 	"admin-bind", "admin-port", "admin-token", "audit-commands", "audit-log", "backup-bandwidth", "backup-encrypt-to", "backup-interval",
 	"backup-log-interval", "backup-retention", "backup-to", "follow-delay", "follow-from", "read-replicas", "restore-at", "restore-from", "checkpoint-interval", "checkpoint-log-bytes", "cluster-announce-host", "cluster-expect", "cluster-join",

@@ -28,6 +28,8 @@ var newDirectives = map[string]string{
 
 	"auto-balance":       since013,
 	"auto-balance-after": since013,
+
+	"cluster-forward-pipelines": since013,
 }
 
 // newValues has the values that earlier releases reject although they know the directive.

@@ -203,6 +203,13 @@ type Cluster struct {
 	AdminToken            string
 	AdminTrustLoopback    bool
 	SentinelMasterName    string
+
+	AnnounceClientIPv4    string // for cluster clients; "" means AnnounceIP
+	AnnounceClientIPv6    string
+	AnnounceClientPort    int // 0: AnnouncePort
+	AnnounceClientTLSPort int // 0: TLS.Port
+	ForwardPipelines      ForwardPipelines
+	RequireFullCoverage   bool
 }
 
 // Text returns a directive's value as CONFIG GET shows it.

@@ -1,7 +1,9 @@
 package node
 
 import (
+	"net"
 	"slices"
+	"strconv"
 
 	"github.com/hashicorp/raft"
 
@@ -45,9 +47,11 @@ type Owner struct {
 type Reach struct {
 	Plain  string
 	secure string // the TLS address, if it differs from Plain
+
+	external cluster.ExternalAddress
 }
 
-func reachOf(n *cluster.Node) Reach { return Reach{n.Client, n.Secure} }
+func reachOf(n *cluster.Node) Reach { return Reach{n.Client, n.Secure, n.External} }
 
 // By returns the address for a client that connects with TLS if secure is true, and otherwise without.
 func (a Reach) By(secure bool) string {
@@ -55,6 +59,22 @@ func (a Reach) By(secure bool) string {
 		return a.secure
 	}
 	return a.Plain
+}
+
+// External is By for a cluster client that connects over IPv6 or IPv4. As in Redis, an announced IPv6 address has no brackets.
+func (a Reach) External(secure, ipv6 bool) string {
+	host, port, err := net.SplitHostPort(a.By(secure))
+	if err != nil || a.external == (cluster.ExternalAddress{}) {
+		return a.By(secure)
+	}
+	externalPort := a.external.Port
+	if secure && a.secure != "" {
+		externalPort = a.external.SecurePort
+	}
+	if externalPort != 0 {
+		port = strconv.Itoa(externalPort)
+	}
+	return a.external.Host(host, ipv6) + ":" + port
 }
 
 // Nobody is the index of the placeholder in Routing.Owners that unassigned slots refer to.

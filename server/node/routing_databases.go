@@ -99,6 +99,9 @@ func (r *Routing) Generation() uint64 {
 	return r.version
 }
 
+// Version distinguishes the routings that a node has built, in any mode.
+func (r *Routing) Version() uint64 { return r.version }
+
 // IsWhole reports whether one shard has all keys of a database, and will keep them together. Otherwise the database is spread.
 func (r *Routing) IsWhole(db int) bool {
 	if r.Sharded() {

@@ -212,7 +212,8 @@ func (b *batch) failCall(i int) {
 	reply := c.errorReply(b.err)
 	if errors.Is(b.err, raftfsm.ErrNotLeader) { // the call was definitely not applied
 		why := c.session.notLeaderError(c.slot)
-		if c.session.forwards() || c.session.origin == nil && c.session.shouldAwaitLeader(c.slot, why) || b.loop.host.Node.Routing.Load().Sharded() {
+		mayForward := c.session.forwards() || isMoved(why) && c.session.wantsForwarding()
+		if mayForward || c.session.origin == nil && c.session.shouldAwaitLeader(c.slot, why) || b.loop.host.Node.Routing.Load().Sharded() {
 			b.handleRefusal(i, engine.Refusal{Slot: uint16(c.slot)})
 			return
 		}

@@ -47,15 +47,15 @@ type PurgeStep struct {
 type purgeRun struct {
 	PurgeStep
 	caller
-	host   *Host
-	secure bool          // the client uses TLS
-	wrote  []logPosition // for WAIT
+	host      *Host
+	addresses addressChoice
+	wrote     []logPosition // for WAIT
 }
 
 // Purge runs one step of CACHE.PURGE on a worker, and replies with the next cursor and the number of deleted keys.
 func (c Client) Purge(args [][]byte, step PurgeStep) {
 	s := c.s
-	p := &purgeRun{PurgeStep: step, caller: s.caller(), host: s.host, secure: s.conn.Secure()}
+	p := &purgeRun{PurgeStep: step, caller: s.caller(), host: s.host, addresses: s.addressChoice()}
 	p.Prefix = bytes.Clone(step.Prefix)
 	s.replyFromPool(s.host.Workers.proposals, nil, args, func(_ [][]byte, w *resp.Writer) {
 		if reply := p.run(); reply[0] == '-' {
@@ -99,7 +99,7 @@ func (p *purgeRun) locate() (shard uint32, why string) {
 	case p.AllNodes:
 		m.refresh()
 		if shard = m.shardOf(slot); shard == node.Nobody {
-			why = redirection(m.routing, slot, p.secure).Error()
+			why = redirection(m.routing, slot, p.addresses).Error()
 		}
 	default:
 		why = m.selectShards(false, false)

@@ -14,7 +14,7 @@ import (
 	"github.com/larder-db/larder/server/resp"
 )
 
-// In cluster mode nothing is forwarded, so a worker carries the parts of a split command to the local replicas, one at a time.
+// In cluster mode a split command covers only this node, so a worker carries its parts to the local replicas, one at a time.
 //
 // A flush covers the slots that the node serves when the command begins, and fails if one of them leaves before its turn.
 // It also fails on a node that has just ceased to be a master, because the client's list of masters is then outdated.
@@ -38,6 +38,9 @@ const maxScanSteps = 64
 // splitLocally starts the worker for a request.
 func (s *session) splitLocally(r *request) step {
 	s.loop.endRead()
+	if s.mustReloadMasters(r.entry.callIn(r.db, r.args)) {
+		return s.reject(r, mastersChanged)
+	}
 	x, e, readOnly := &localSplit{master: master{host: s.host}, caller: r.caller}, r.entry, s.readOnly
 	s.replyFromPool(s.host.Workers.general, nil, r.args, func(args [][]byte, w *resp.Writer) {
 		if why := x.begin(e.callIn(x.db, append([][]byte{x.host.Table.logName(e)}, args[1:]...)), readOnly); why != "" {

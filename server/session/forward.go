@@ -16,6 +16,7 @@ import (
 // Without cluster mode (cluster-enabled no), a follower forwards its clients' commands to the leader. Each session has
 // an upstream for each shard (forward_upstream.go), whose uplink (forward_link.go) the leader serves with an ordinary session
 // (forward_origin.go). route.go chooses among them, and package dispatch decides what happens to each call from then on.
+// In cluster mode, only some pipelined commands take that path (forward_cluster.go).
 // Invariants:
 //
 //   - The client gets its replies in command order. A forwarded call counts among the session's unfinished calls, like
@@ -164,10 +165,14 @@ func (s *session) sendCall(issued *call, c *forwardedCall, rt *node.Routing, u *
 	c.Input = s.inputs
 	s.remoteCalls++
 	s.noteForwarded(issued, c.Write)
+	c.generation = s.generation
+	if s.inCluster() {
+		c.generation = s.callGeneration(rt)
+		s.noteForwardedInCluster(issued, rt)
+	}
 	if u == nil {
 		s.dispatch(c, rt)
 	} else {
-		c.generation = s.generation
 		u.submit(c)
 	}
 }

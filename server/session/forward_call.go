@@ -115,6 +115,9 @@ func (s *session) decidedOutcome(c *forwardedCall) outcome {
 			reply = c.timeoutReply()
 		}
 	}
+	if s.inCluster() && !c.Hidden && (c.Status == dispatch.Leaderless || c.Status == dispatch.Unsettled) {
+		s.loop.noteOutage(c.slot)
+	}
 	o := outcomeOf(encoded(reply))
 	if o.failed() { // no leader has seen this error
 		c.leaderCounts = false

@@ -41,9 +41,9 @@ func (h streamHost) Leader() string { return h.u.leader() }
 
 func (h streamHost) Outdated(calls []*dispatch.Call) bool {
 	rt := h.u.session.host.Node.Routing.Load()
-	gone := rt.OwnerByID(h.u.shard) == nil
+	gone, generation := rt.OwnerByID(h.u.shard) == nil, h.u.session.callGeneration(rt)
 	return h.u.pinned == "" && slices.ContainsFunc(calls, func(c *dispatch.Call) bool {
-		return c.Status == dispatch.Unsent && (gone || !c.Hidden && callOf(c).generation != rt.Generation())
+		return c.Status == dispatch.Unsent && (gone || !c.Hidden && callOf(c).generation != generation)
 	})
 }
 
@@ -108,7 +108,7 @@ func (h streamHost) MayRelay(call *dispatch.Call) bool {
 
 // introduce returns the OriginCommand that describes the client in state st.
 func (s *session) introduce(st caller, shard uint32) [][]byte {
-	x := introduction{addr: s.clientAddr(), name: s.client.Name, db: st.db, resp3: st.resp3, noTouch: st.noTouch, limits: s.host.Table.ScriptLimits(st.user), importer: st.importer, worker: st.worker, shard: shard}
+	x := introduction{addr: s.clientAddr(), name: s.client.Name, db: st.db, resp3: st.resp3, noTouch: st.noTouch, limits: s.host.Table.ScriptLimits(st.user), importer: st.importer, worker: st.worker, shard: shard, inCluster: s.inCluster()}
 	if st.user.Name != acl.DefaultName {
 		x.user = st.user.Name
 	}

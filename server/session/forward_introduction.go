@@ -25,6 +25,7 @@ type introduction struct {
 	user       string // ACL user name; empty for the default user
 	limits     string // restrictions on scripts, in the format of rights.ReadLimits; empty if none
 	importer   bool   // see session.isImporter
+	inCluster  bool   // the node runs in cluster mode, and names the shard; see session.returnsCalls
 	worker     bool   // see session.isWorker
 	shard      uint32 // the shard that must run the commands; 0 if the node knows of only one
 
@@ -52,6 +53,9 @@ func (x *introduction) encode() [][]byte {
 	}
 	for i, name := range introductionFields {
 		words = append(words, []byte(name), values[i])
+	}
+	if x.inCluster {
+		words = append(words, []byte("cluster"), encodeFlag(true))
 	}
 	if x.worker {
 		words = append(words, []byte("worker"), encodeFlag(true))
@@ -127,6 +131,8 @@ func (x *introduction) setField(name, value string) bool {
 		x.user = value
 	case "limits":
 		x.limits = value
+	case "cluster":
+		x.inCluster = value == "1"
 	case "worker":
 		x.worker = value == "1"
 	case "importer":

@@ -66,7 +66,7 @@ func (h *Host) leaderOf(rt *node.Routing, shard uint32) string {
 		return ""
 	case reported != "":
 		return reported
-	case rt.Sharded():
+	case rt.Sharded(), h.Node.Clustered:
 		return o.LeaderID()
 	}
 	return h.Forwarding.Leader()

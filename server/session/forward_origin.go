@@ -24,6 +24,8 @@ type remoteClient struct {
 	worker     bool   // see session.isWorker
 	refused    bool   // a command was refused, so all later ones are too, which keeps their order on resending
 
+	inCluster bool // see introduction.inCluster
+
 	shard    uint32      // see introduction.shard
 	counted  bool        // it has sent a command that is not a part
 	part     *partHeader // describes the next command or transaction, or nil
@@ -90,6 +92,7 @@ func (s *session) acceptIntroduction(args [][]byte, w *resp.Writer) {
 	}
 	s.client.Name, s.client.NoTouch, s.client.ImportSource = x.name, x.noTouch, x.importer
 	s.db, s.resp3, s.soleRouting = x.db, x.resp3, nil
+	o.inCluster = x.inCluster
 	w.Simple(reply.OK)
 }
 
@@ -99,8 +102,7 @@ func (s *session) mustRefuseForwarded(e *Entry) bool {
 	if s.origin == nil || !e.AtLeader() && e.Row.Name != execName {
 		return false
 	}
-	f := s.host.Forwarding // nil in cluster mode, where only this node opens such sessions
-	return s.origin.refused || f != nil && !f.Leads()
+	return s.origin.refused || s.host.forwardsAll() && !s.host.Forwarding.Leads()
 }
 
 // refuseOnError reports whether err means that a forwarded call was definitely not applied and must get notLeaderReply.

@@ -17,7 +17,7 @@ import (
 // dispatch adds a call to the upstream of its shard, splits it, or answers it with an error. It returns the upstream, or nil.
 // Calls that must keep their order need the same rt: under a newer one, a call would overtake those that still go to the old shard.
 func (s *session) dispatch(c *forwardedCall, rt *node.Routing) *upstream {
-	c.generation, c.leaderCounts = rt.Generation(), false
+	c.generation, c.leaderCounts = s.callGeneration(rt), false
 	if c.part != nil && c.part.ForShard {
 		c.part.split.resend(c, rt)
 		return nil
@@ -120,16 +120,16 @@ func (s refusedCalls) poll(now time.Time) (done bool) {
 	if len(s.refusedCalls) > 0 && s.forwards() {
 		s.refuseHeldPublishes(rt)
 	}
-	list := s.refusedCalls
+	list, forwards := s.refusedCalls, s.forwards() || s.forwardsRefused(rt)
 	s.refusedCalls = nil
 	for i, c := range list {
 		switch {
 		case s.closed:
-		case s.forwards():
+		case forwards:
 			c.tally = talliedHere // when it joined its batch
 			s.sendCall(&c.call, c.encode(), rt, nil)
 			s.afterReroute()
-		case s.host.Forwarding != nil:
+		case s.host.Forwarding != nil && s.returnsCalls():
 			s.finishUnapplied(c.call, s.movedReply())
 		case !s.rebatch(c, rt, now):
 			s.refusedCalls = append(s.refusedCalls, list[i:]...)

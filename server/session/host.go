@@ -64,6 +64,7 @@ type Host struct {
 	audit          *Audit // nil if auditing is off; set before clients connect
 	traffic        traffic.Recorder
 	scanScopes     scanScopes
+	handovers      handovers
 	fieldsetMemory tables.Meter
 	lastLed        atomic.Int64  // see node.Monotonic; 0 if the node has never led a shard
 	retryTimeout   time.Duration // how long commands wait for a slot or a leader before they fail

@@ -57,6 +57,8 @@ type loopBatches struct {
 
 // loopForwarding is a loop's state for forwarding commands to the leader.
 type loopForwarding struct {
+	outages map[uint32]shardOutage // by shard, in cluster mode; may be nil
+
 	forwarded      map[*upstream]struct{} // of the sessions that forward
 	links          map[string]*nodeLink   // by node
 	tracers        []*tracer

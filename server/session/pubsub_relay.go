@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -53,9 +54,8 @@ func (s *session) serveRelaySubscription(args [][]byte, w *resp.Writer) {
 // slotCheckTicks is the number of ticks between checks for shard channels and blocked keys whose slots have moved.
 const slotCheckTicks = 10
 
-// unsubscribeMovedChannels ends the subscriptions to shard channels whose slots another node now serves. The clients
-// are notified and can subscribe there. READONLY connections stay subscribed if this node has a replica of the shard.
-// It is called on each tick, and acts every slotCheckTicks.
+// unsubscribeMovedChannels applies the subscriberPolicy of each client to the shard channels that another node now leads. It is called
+// on each tick, and acts every slotCheckTicks.
 func (l *Loop) unsubscribeMovedChannels() {
 	if l.ticks++; l.ticks%slotCheckTicks != 0 || !l.host.Node.Clustered {
 		return
@@ -63,11 +63,28 @@ func (l *Loop) unsubscribeMovedChannels() {
 	r := l.host.Node.Routing.Load()
 	for _, name := range l.subscribers.Names(pubsub.ShardChannel) {
 		slot := int(keyspace.Slot([]byte(name)))
-		if sh := replicaOfSlot(r, slot); (sh == nil || !sh.Leads()) && isMoved(redirection(r, slot, true)) {
-			l.subscribers.Expel(name, func(who pubsub.Subscriber) bool {
-				c, ok := who.(subscriber)
-				return ok && sh != nil && c.readOnly
-			})
+		if !hasOtherLeader(r, slot) {
+			continue
 		}
+		l.subscribers.Expel(name, func(who pubsub.Subscriber) (keep bool) {
+			c, ok := who.(subscriber)
+			return ok && c.handleMovedChannel(replicaOfSlot(r, slot))
+		})
 	}
+}
+
+// handleMovedChannel reports whether a subscription needs no sunsubscribe although another node leads its shard, because it continues
+// or the connection closes. sh is the local replica, or nil.
+func (s *session) handleMovedChannel(sh *node.Shard) bool {
+	policy := s.client.library().subscriber
+	switch {
+	case policy == keepAnywhere:
+		return true
+	case sh != nil && (policy == keepOnReplica || s.readOnly):
+		return true
+	case policy == closeSubscriber:
+		s.conn.CloseAfterFlush()
+		return true
+	}
+	return false
 }

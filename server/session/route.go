@@ -2,6 +2,7 @@ package session
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -33,6 +34,9 @@ type routeState struct {
 	localShards uint64 // has bit ID%64 for each shard in whose batches they may be
 	watched     route.Footprint
 	wroteIn     keyspace.DatabaseSet // for WAIT
+
+	pipeline       pipelineState
+	knownHandovers uint64 // Host.handovers when the client connected, or was last told of one
 }
 
 // home is the local shard in which the current attempt runs.
@@ -48,8 +52,8 @@ func (s *session) route(r *request) step {
 		s.home = home{rt.Sole, noSlot}
 		return proceed
 	}
-	if next := s.loop.current; next != nil && next.routing == rt && !r.needsLeader {
-		s.home = next.home
+	if next := s.loop.current; next != nil && next.routing == rt && !r.needsLeader && s.remoteCalls == 0 {
+		s.home, s.localShards = next.home, math.MaxUint64
 		return proceed
 	}
 	return s.routeUnder(r, rt)
@@ -66,7 +70,7 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 	var p route.Plan
 	s.plan(&p, r, rt)
 	o := rt.OwnerIn(p.DB, p.FirstSlot)
-	if s.origin != nil && !s.inCluster() {
+	if s.returnsCalls() {
 		if o = s.adoptPlan(&p, r, rt, o); o == nil {
 			return s.refuseForwarded(r)
 		}
@@ -88,6 +92,9 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 		return s.redirect(r, s.notLeaderError(p.Slot))
 	case route.Forward:
 		u = s.upstreamTo(o.Shard)
+		if s.inCluster() {
+			r.slot = p.Slot
+		}
 	case route.Split:
 		if s.inCluster() {
 			return s.splitLocally(r)
@@ -141,6 +148,7 @@ func (s *session) joinLane(rt *node.Routing, p *route.Plan) bool {
 			s.lastWrites = writePositions{}
 		}
 		s.generation, s.lane, s.laneSlot = generation, p.Lane, p.Slot
+		s.pipeline.version = rt.Version()
 	case s.generation != generation || s.lane != p.Lane || p.Lane == route.Alone:
 		return false
 	case p.Slot != noSlot && p.Slot == s.laneSlot:
@@ -218,7 +226,7 @@ func (s *session) leaveToLeader(r *request) step {
 // request waits if its shard is only temporarily leaderless, and a transaction aborts if its watched keys have moved.
 func (s *session) redirect(r *request, why error) step {
 	switch {
-	case s.origin != nil && (why == NoLeader || why == TryAgain && !s.inCluster()):
+	case s.origin != nil && (why == NoLeader || why == TryAgain && s.returnsCalls()):
 		return s.refuseForwarded(r)
 	case s.inCluster() && r.isExec() && s.watcher != nil && s.watcher.Spoilt(false):
 		return s.abortExec(r)
@@ -227,29 +235,37 @@ func (s *session) redirect(r *request, why error) step {
 		s.block(forRoute, nil)
 		return retry
 	case isMoved(why):
+		s.noteRedirection(r.slot, why)
 		s.loop.leaderFound(s.host.Node.Routing.Load().OwnerIn(0, r.slot).Shard)
 	}
 	s.markRefused(r)
 	return s.fail(r, why.Error())
 }
 
-// notLeaderError returns the error for a command on a slot whose shard this node does not lead. For noSlot and without cluster
-// mode it is always NoLeader.
+// notLeaderError returns the error for a command on a slot whose shard this node does not lead. For noSlot, without cluster
+// mode, and for a call that returns to its node, it is always NoLeader.
 func (s *session) notLeaderError(slot int) error {
-	if slot == noSlot || !s.inCluster() {
+	if slot == noSlot || !s.inCluster() || s.returnsCalls() {
 		return NoLeader
 	}
-	return redirection(s.host.Node.Routing.Load(), slot, s.conn.Secure())
+	return redirection(s.host.Node.Routing.Load(), slot, s.addressChoice())
 }
 
-// redirection returns the MOVED error for a slot, with the leader's TLS address if secure is set. It returns a CLUSTERDOWN error
-// if the slot is unassigned or the address is unknown.
-func redirection(rt *node.Routing, slot int, secure bool) error {
+// hasOtherLeader reports whether another node is known to lead a slot in cluster mode.
+func hasOtherLeader(rt *node.Routing, slot int) bool {
+	if sh := replicaOfSlot(rt, slot); sh != nil && sh.Leads() {
+		return false
+	}
+	return isMoved(redirection(rt, slot, addressChoice{}))
+}
+
+// redirection returns the MOVED error for a slot. It returns a CLUSTERDOWN error if the slot is unassigned or the address is unknown.
+func redirection(rt *node.Routing, slot int, choice addressChoice) error {
 	o := rt.OwnerIn(0, slot)
 	if o.Shard == node.Nobody {
 		return notServed
 	}
-	if address := rt.LeaderOf(o).By(secure); address != "" {
+	if address := choice.of(rt.LeaderOf(o)); address != "" {
 		return movedTo{slot, address}
 	}
 	return NoLeader

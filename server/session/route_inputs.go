@@ -20,8 +20,11 @@ const (
 // inCluster reports whether cluster mode is on.
 func (s *session) inCluster() bool { return s.host.Node.Clustered }
 
-// forwards reports whether the session may send commands to other nodes.
-func (s *session) forwards() bool { return s.host.Forwarding != nil && s.origin == nil }
+// forwards reports whether the session may send any command to other nodes. See forward_cluster.go for cluster mode.
+func (s *session) forwards() bool { return s.host.forwardsAll() && s.origin == nil }
+
+// forwardsAll reports whether the node serves the keys of all shards.
+func (h *Host) forwardsAll() bool { return h.Forwarding != nil && !h.Node.Clustered }
 
 // routingTable implements route.Table.
 type routingTable struct{ *node.Routing }
@@ -74,6 +77,8 @@ func (s *session) staysHere(r *request, rt *node.Routing) bool {
 		return false
 	case r.isExec() || e.Row.Name == watchName:
 		return s.watchLost // EXEC aborts in any case
+	case e.route.Scope == route.ChannelNode:
+		return s.client.library().subscriber == keepAnywhere
 	case e.route.Scope == route.Nodes:
 		isMaster := s.leads(rt, rt.OwnerIn(0, 0).Local) || e.Name == "client|unpause" && s.host.pausedNodes.Load()
 		return !s.forwards() || !rt.Sharded() || !isMaster || len(rt.View.Document.Nodes) == 1
@@ -116,14 +121,24 @@ func (s *session) plan(p *route.Plan, r *request, rt *node.Routing) {
 func (s *session) survey(p *route.Plan, r *request, rt *node.Routing, o *node.Owner) (sh *node.Shard, x route.State) {
 	x.Forwards, x.Unfinished = s.forwards(), s.unfinished() > 0
 	if p.Split || p.Anywhere || p.Refusal != "" {
-		x.Batched = s.localCalls() > 0
+		x.Batched = s.localCalls() > 0 || s.inCluster() && s.remoteCalls > 0
 		return nil, x
 	}
-	if sh = o.Local; s.inCluster() {
+	if sh = o.Local; s.inCluster() && !s.returnsCalls() {
 		sh = s.replicaInCluster(p, r, rt)
 	}
 	x.Leads = s.leads(rt, sh)
-	x.Replica = !x.Leads && sh != nil && s.replicaMayAnswer(r, sh)
+	switch {
+	case x.Leads:
+	case r.entry.route.Scope == route.ChannelNode:
+		x.Replica = sh != nil // as in Redis, a subscriber needs no READONLY
+	case sh != nil:
+		x.Replica = s.replicaMayAnswer(r, sh)
+	}
+	if s.inCluster() {
+		s.surveyPipeline(&x, p, r, rt, o)
+		return sh, x
+	}
 	if !x.Forwards {
 		return sh, x
 	}
@@ -141,10 +156,10 @@ func (s *session) survey(p *route.Plan, r *request, rt *node.Routing, o *node.Ow
 
 // leads reports whether requests for the leader run in sh, which may be nil. Without forwarding, they wait there until it is ready.
 func (s *session) leads(rt *node.Routing, sh *node.Shard) bool {
-	switch f := s.host.Forwarding; {
+	switch {
 	case sh == nil:
 		return false
-	case f == nil:
+	case !s.host.forwardsAll():
 		return sh.Leads()
 	case rt.Sharded():
 		return sh.Group.CanRead()

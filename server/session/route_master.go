@@ -160,9 +160,10 @@ const (
 	leadingPollInterval = 250 * time.Millisecond
 )
 
-// TrackLeading records when the node has last led a shard, until ctx ends.
+// TrackLeading records when the node has last led a shard, and when it loses slots to a new master, until ctx ends.
 func (h *Host) TrackLeading(ctx context.Context) {
 	for range node.Every(ctx, leadingPollInterval, nil) {
+		h.handovers.observe(h.Node.Member.Map())
 		if len(h.Node.Routing.Load().Led()) > 0 {
 			h.lastLed.Store(max(int64(node.Monotonic()), 1))
 		}

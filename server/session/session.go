@@ -87,6 +87,7 @@ func (h *Host) newSession(c *transport.Conn) *session {
 	s.countAnonymous()
 	s.applyLimits(v)
 	s.client.connectedAt = c.Loop().Now()
+	s.knownHandovers = h.handovers.count.Load()
 	l.sessions[c.ID()] = s
 	return s
 }
@@ -153,6 +154,7 @@ func (s *session) Data(c *transport.Conn) {
 	s.loop.noteInput(c)
 	s.arrivedAt, s.inputForwarded = reads.JustArrived, false
 	s.inputs++
+	s.notePipelineInput()
 	s.openResponse()
 	s.resumeCommands()
 }
@@ -248,6 +250,7 @@ func (s *session) resumeCommands() {
 	s.pauseFlow()
 	s.resuming = false
 	s.conn.Parser.Release() // the transport does this only after Data
+	s.pipeline.hasMoreInput = s.conn.Parser.Buffered() > 0
 	if s.conn.Closing() {
 		return
 	}

@@ -63,7 +63,7 @@ var forChangeRelay = &waitKind{name: "relay", charged: waits.Leader, poll: func(
 
 // lacksReplica reports whether this node forwards commands to a shard whose changes it does not apply itself.
 func (h *Host) lacksReplica() bool {
-	return h.Forwarding != nil && slices.ContainsFunc(h.Node.Routing.Load().OwnersOf(keyspace.AllDatabases()), func(o *node.Owner) bool { return o.Local == nil })
+	return h.forwardsAll() && slices.ContainsFunc(h.Node.Routing.Load().OwnersOf(keyspace.AllDatabases()), func(o *node.Owner) bool { return o.Local == nil })
 }
 
 // awaitChangeRelay blocks a request that turns tracking on until the node is subscribed, and reports whether it did.
@@ -93,7 +93,7 @@ func (l *Loop) pollChangeRelay() {
 	t, r := h.Tracking, h.Node.Routing.Load()
 	relay, hasClients := &t.relay, t.hasLocalClients()
 	var owners []*node.Owner
-	if wanted := hasClients || now.Sub(time.Unix(relay.wantedAt.Load(), 0)) < 3*relayTimeout; wanted && h.Forwarding != nil {
+	if wanted := hasClients || now.Sub(time.Unix(relay.wantedAt.Load(), 0)) < 3*relayTimeout; wanted && h.forwardsAll() {
 		owners = r.OwnersOf(keyspace.AllDatabases())
 	}
 	flush := false
@@ -119,7 +119,7 @@ func (l *Loop) pollChangeRelay() {
 		x.poll(l, o.Local, leader, now)
 	}
 	relay.updateSubscribed()
-	if hasClients && h.Forwarding != nil && (flush || !relay.subscribed.Load() && now.Sub(relay.flushedAt) >= relayRetryDelay) {
+	if hasClients && h.forwardsAll() && (flush || !relay.subscribed.Load() && now.Sub(relay.flushedAt) >= relayRetryDelay) {
 		relay.flushedAt = now
 		t.invalidateLocal()
 	}

@@ -183,6 +183,7 @@ func (s *session) routeQueued(r *request) (ls *loopShard, why error) {
 			why = DenialText(cmp.Or(p.Refusal, p.Forbidden))
 		case action == route.Redirect && !(s.watcher != nil && s.watcher.Spoilt(false)): // otherwise EXEC aborts, which is clearer
 			why = s.notLeaderError(p.Slot)
+			s.noteRedirection(p.Slot, why)
 		}
 		if why != nil || !x.Leads {
 			return nil, why

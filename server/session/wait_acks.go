@@ -95,6 +95,10 @@ func (s *session) positionsToAwait(a *ackSnapshot) (positions []logPosition, ok 
 	if sh := s.home.shard; sh != nil && s.isPlaced() { // the client's keys may have come from another shard, or through another session
 		return []logPosition{writtenTo(sh)}, true
 	}
+	if s.pipeline.wroteAway {
+		s.pipeline.wroteAway = false
+		return nil, false
+	}
 	if positions = s.lastWrites.all(); positions == nil || s.isPlaced() {
 		positions = nil
 		for i := range a.shards.Shards {

@@ -74,7 +74,7 @@ func (s *session) awaitSlot(r *request, sh *node.Shard, refusal engine.Refusal) 
 		return s.leaveToLeader(r)
 	}
 	s.loop.endRead()
-	left := s.origin != nil && !s.inCluster() && s.host.Node.Routing.Load().OwnerIn(refusal.DB, int(refusal.Slot)).Shard != sh.ID
+	left := s.returnsCalls() && s.host.Node.Routing.Load().OwnerIn(refusal.DB, int(refusal.Slot)).Shard != sh.ID
 	if left || !s.mayWaitLonger(r) {
 		return s.redirect(r, TryAgain)
 	}
@@ -97,7 +97,7 @@ func (b *batch) handleRefusal(i int, r engine.Refusal) {
 	n, logged := b.pending[i].call, b.commands.Calls()[i]
 	s := n.session
 	watched := n.exec != nil && n.exec.watcher != nil // a watched key may belong to another shard by now
-	if s.origin != nil && !s.inCluster() && !watched {
+	if s.returnsCalls() && !watched {
 		s.origin.refused = true
 	}
 	if s.closed || watched {
@@ -157,6 +157,7 @@ func (s *session) rebatch(c *refusedCall, rt *node.Routing, now time.Time) bool 
 	case v.wait != nil, (why == NoLeader || why == TryAgain) && now.Before(c.until):
 		return false
 	case why != nil:
+		s.noteRedirection(int(c.awaited), why)
 		c.fail(why)
 		return true
 	}

@@ -19,6 +19,7 @@ var agreeingDirectives = []struct {
 }{
 	{name: "cluster-enabled", required: true},
 	{name: "databases", required: true, applies: func(v *config.Values) bool { return !v.Cluster.Enabled }},
+	{name: "cluster-require-full-coverage", applies: func(v *config.Values) bool { return v.Cluster.Enabled }},
 	{name: "appendfsync"},
 	{name: "overflow"},
 	{name: "maxmemory-policy"},

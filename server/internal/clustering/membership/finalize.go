@@ -154,6 +154,7 @@ func (m *Member) announcedRelease() (release string, level int) {
 func (m *Member) selfAsFounder() cluster.Node {
 	self := m.Self()
 	self.FeatureLevel, self.Directives = m.FeatureLevel, m.announcedDirectives(m.FeatureLevel)
+	self.External = externalAddress(m.config.Load(), m.FeatureLevel)
 	return self
 }
 

@@ -255,20 +255,30 @@ func (m *Member) announce(ctx context.Context) bool {
 }
 
 // isIncomplete reports whether a node's entry lacks what it has announced, or could announce now. Another member may have taken
-// one of its addresses while it was unreachable, and directives can be announced only after the finalization.
+// one of its addresses while it was unreachable, and directives can be announced only after the finalization. CONFIG SET changes the
+// external address.
 func isIncomplete(entry *cluster.Node, self cluster.Node) bool {
 	lostAddress := entry.HasVacatedAddress() && (entry.Client != self.Client || entry.Peer != self.Peer)
-	return lostAddress || self.Directives != "" && entry.Directives != self.Directives
+	return lostAddress || entry.External != self.External || self.Directives != "" && entry.Directives != self.Directives
 }
 
 // keepAnnounced announces this node again whenever its entry is incomplete, until ctx ends.
 func (m *Member) keepAnnounced(ctx context.Context) {
+	meta, reconfigured := m.Meta.Load(), make(chan struct{}, 1)
+	m.config.OnSet(func(*config.Values) { background.Signal(reconfigured) }, externalDirectives...)
 	needsAnnouncement := func(v *cluster.View) bool {
 		entry := v.Node(cluster.NodeID(m.ID.Node))
 		return entry != nil && isIncomplete(entry, m.Self())
 	}
 	for {
-		if _, err := m.Meta.Load().Wait(ctx, needsAnnouncement); err != nil || !m.announce(ctx) {
+		changed := meta.Changed()
+		if v := meta.View(); v != nil && needsAnnouncement(v) && !m.announce(ctx) {
+			return
+		}
+		select {
+		case <-changed:
+		case <-reconfigured:
+		case <-ctx.Done():
 			return
 		}
 	}

@@ -246,7 +246,7 @@ func (m *Member) Self() cluster.Node {
 	return cluster.Node{
 		ID: cluster.NodeID(m.ID.Node), Client: m.At.Client, Secure: m.At.secure, Peer: peerAddress, Admin: admin, Zone: v.Cluster.Zone, ReadsOnly: v.Cluster.ReadReplicaNode,
 		Release: release, FeatureLevel: level, State: cluster.NodeUp, Generation: m.generation.Load(),
-		Directives: m.announcedDirectives(level),
+		Directives: m.announcedDirectives(level), External: externalAddress(v, m.ClusterLevel()),
 	}
 }
 

@@ -33,6 +33,8 @@ type ClusterNode struct {
 	TLSPort  int    // 0 if there is none
 	PeerPort int
 	Down     bool // the node is unresponsive or gone
+
+	external cluster.ExternalAddress
 }
 
 // ClusterShard describes a shard in a ClusterMap.

@@ -27,7 +27,7 @@ func MapOf(v *cluster.View, self cluster.NodeID, seen Liveness) *ClusterMap {
 		_, securePort := splitAddress(n.Secure)
 		_, peerPort := splitAddress(n.Peer)
 		m.Nodes = append(m.Nodes, ClusterNode{ID: string(n.ID), Host: host, Port: port, TLSPort: securePort, PeerPort: peerPort,
-			Down: n.ID != self && (n.State == cluster.NodeGone || seen.Down(n.ID))})
+			Down: n.ID != self && (n.State == cluster.NodeGone || seen.Down(n.ID)), external: n.External})
 	}
 	for i := range d.Shards {
 		s := &d.Shards[i]

@@ -30,10 +30,11 @@ STAGES = lint vet-macos test-unit test-client test-deploy test-race-unit test-ra
 export LARDER_REDIS8 ?= $(CURDIR)/bin/redis8/bin/redis-server
 export LARDER_VALKEY ?= $(CURDIR)/bin/valkey/bin/valkey-server
 export LARDER_REDISVL ?= $(CURDIR)/bin/redisvl/bin/python
-# The same goes for Kubernetes, PostgreSQL 18 and older versions of node-redis, which only test-all needs, and make tools-all installs.
+# The same goes for Kubernetes, PostgreSQL 18, redis-py 7.4 and older Node.js libraries, which only test-all needs, and make tools-all installs.
 export LARDER_KUBERNETES ?= $(CURDIR)/bin/kubernetes/bin
 export LARDER_POSTGRES_BIN ?= $(CURDIR)/bin/postgresql/bin
 export LARDER_NODE_REDIS ?= $(CURDIR)/bin/node-redis
+export LARDER_REDIS_PY ?= $(CURDIR)/bin/redis-py/bin/python
 
 # Each of these targets runs one suite of scripts/test-suite.sh. PLAIN_SUITES start a server that is built like that of make run,
 # and SERVER_SUITES one with lock checks.

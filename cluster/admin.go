@@ -38,6 +38,8 @@ type AdminOptions struct {
 	Sizes            SizesFunc
 	Balance          func() bool
 	EvictForReplicas func() bool
+	// Recoveries may be nil, and no shard can then be recovered.
+	Recoveries Recoveries
 	// Traffic may be nil, and moves and spreads of databases are then not checked.
 	Traffic TrafficFunc
 	// Events, if set, returns the cluster's recent events, oldest first.
@@ -98,6 +100,7 @@ func Admin(o AdminOptions) (http.Handler, error) {
 	a.registerViews()
 	a.registerNodes()
 	a.registerShards()
+	a.registerRecovery()
 	a.registerMoves()
 	a.registerMigrations()
 	a.registerReshard()
@@ -204,6 +207,7 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 		s.Machine, s.Clock = a.Machine, clockStatusOf(a.Clocks)
 		s.OneShard, s.Scrub = a.OneShard, scrubStatusOf(a.Scrubber)
 		s.Directives = directivesOf(a.Directives)
+		s.Recoveries = troublesOf(a.Recoveries)
 		return s
 	}
 	var sizes *sizeTable

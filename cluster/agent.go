@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -158,7 +159,7 @@ func (a *Agent) planLoop() {
 			a.unplaced.Store(int64(len(v.Document.unplacedReplicas(sizes, a.planner()))))
 		}
 		_, err := a.opts.Meta.Update(a.ctx, func(d Document) (Document, error) {
-			return a.planner().plan(d, silence, sizes, now.UnixMilli()), nil
+			return a.planner().plan(d, silence.withoutNewlyGone(v.Document, &d), sizes, now.UnixMilli()), nil
 		})
 		a.logError("plan", err)
 	}
@@ -207,6 +208,7 @@ type liveness struct {
 		lastAnswer map[NodeID]time.Time
 		lastPing   map[NodeID]time.Time
 		busy       map[NodeID]bool
+		wasGone    map[NodeID]bool // at the last call of silence
 	}
 }
 
@@ -243,12 +245,19 @@ func (l *liveness) endPing(id NodeID, answered bool, now time.Time) {
 }
 
 // silence returns for how long each node has been unresponsive. For a node that has not answered during this
-// leadership, the time starts now. If such a node is gone, it is omitted, so that it stays gone until it answers.
+// leadership, the time starts now. A gone node is omitted until it has answered in that state, so that it stays gone.
 func (l *liveness) silence(d *Document, self NodeID, now time.Time) Silence {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := Silence{self: 0}
+	s, gone := Silence{self: 0}, map[NodeID]bool{}
+	defer func() { l.mu.wasGone = gone }()
 	for _, n := range d.Nodes {
+		if n.State == NodeGone {
+			gone[n.ID] = true
+			if l.mu.wasGone != nil && !l.mu.wasGone[n.ID] { // an operator may have given it up right after its last answer
+				delete(l.mu.lastAnswer, n.ID)
+			}
+		}
 		at, heard := l.mu.lastAnswer[n.ID]
 		switch {
 		case n.ID == self:
@@ -256,6 +265,20 @@ func (l *liveness) silence(d *Document, self NodeID, now time.Time) Silence {
 			s[n.ID] = now.Sub(at)
 		case n.State != NodeGone:
 			s[n.ID], l.mu.lastAnswer[n.ID] = 0, now
+		}
+	}
+	return s
+}
+
+// withoutNewlyGone returns s without the nodes that have become gone after the metadata for which s was computed.
+func (s Silence) withoutNewlyGone(before, now *Document) Silence {
+	s = maps.Clone(s)
+	for _, n := range now.Nodes {
+		if n.State != NodeGone {
+			continue
+		}
+		if earlier := before.Node(n.ID); earlier != nil && earlier.State != NodeGone {
+			delete(s, n.ID)
 		}
 	}
 	return s

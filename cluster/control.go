@@ -79,7 +79,8 @@ type NodeStatus struct {
 	Scrub    *ScrubStatus     `json:"scrub,omitempty"`
 	Clock    *ClockStatus     `json:"clock,omitempty"`
 
-	Directives []Directive `json:"directives,omitempty"`
+	Directives []Directive       `json:"directives,omitempty"`
+	Recoveries map[uint32]string `json:"recoveries,omitempty"` // see Recoveries.Troubles
 }
 
 // Drive is the status of a migration on the node that leads its source.
@@ -196,6 +197,8 @@ type ControlOptions struct {
 	SyncLog func(shard uint32) (SyncedEntry, error)
 	// Scrubber starts scrubs, and takes part in comparisons of replicas.
 	Scrubber Scrubber
+	// Recoveries exchanges fences, and describes the replicas of dead shards.
+	Recoveries Recoveries
 	// Clocks reports and resets the clocks of the node and its shards.
 	Clocks Clocks
 	// Usage returns the node's limits and the sizes of its replicas.
@@ -239,6 +242,8 @@ func Control(o ControlOptions) http.Handler {
 		"POST " + pathStandby:  c.handleHold,
 		"POST " + pathScrub:    c.handleScrub,
 		"POST " + pathDigest:   c.handleDigest,
+		"POST " + pathFences:   c.handleFences,
+		"POST " + pathRemains:  c.handleRemains,
 
 		"POST " + pathLog + "{shard}": c.handlePropose,
 		"POST " + pathDeliveries:      c.handleDeliveries,
@@ -351,6 +356,7 @@ func (c control) handleStatus(*http.Request) (any, error) {
 	s.Machine, s.Clock = c.Machine, clockStatusOf(c.Clocks)
 	s.OneShard, s.Scrub = c.OneShard, scrubStatusOf(c.Scrubber)
 	s.Directives = directivesOf(c.Directives)
+	s.Recoveries = troublesOf(c.Recoveries)
 	return s, nil
 }
 

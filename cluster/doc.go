@@ -31,6 +31,7 @@
 //	membership.go             the next step of a group towards its desired replicas
 //	fitness.go                the rule for leadership transfers, and the nodes' reports on their health
 //	migrate*.go               slot migrations; remote_log.go reaches the target shard's leader
+//	recovery_plan.go          the sources from which dead shards are recovered
 //	standby*.go               coordinating and promoting a standby cluster
 //
 // The control API between nodes:
@@ -40,6 +41,7 @@
 //	upgrade.go                feature levels, and the finalization of an upgrade
 //	architecture.go           refusing another CPU architecture until then
 //	incarnation.go            refusing a second process with a node's identity
+//	fences.go                 the fences of recovered shards, and the replicas that have survived
 //	source.go, snapshots.go   reading shards for backups through any node
 //	logs.go, log_lease.go     reading and retaining their logs; sync_log.go syncs them
 //	marks.go                  restore points: consistent cuts through the logs of all shards

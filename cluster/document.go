@@ -51,7 +51,7 @@ type Document struct {
 	// BoundedVoters caps each shard's voters by ReplicationFactor, regardless of how many replicas it has. It is set
 	// permanently once ReadReplicas has been positive.
 	BoundedVoters bool `json:"bounded_voters,omitempty"`
-	// NextID is the ID of the next move or migration.
+	// NextID is the ID of the next move or migration, or the next fence.
 	NextID uint64 `json:"next_id"`
 	// LastShard is the highest shard ID ever assigned. IDs are not reused.
 	LastShard uint32 `json:"last_shard"`
@@ -93,6 +93,8 @@ type Document struct {
 	Promoted *Promotion `json:"promoted,omitempty"`
 	// FinalizedOn is the CPU architecture on which the cluster ran until it reached feature level 9, or "" below that level.
 	FinalizedOn string `json:"finalized_on,omitempty"`
+	// TokenLead is by how many milliseconds the fencing tokens of a shard that is being recovered must be ahead of the date.
+	TokenLead int64 `json:"token_lead,omitempty"`
 }
 
 // NodeState determines whether a node should hold replicas.
@@ -148,6 +150,11 @@ type Shard struct {
 	// Leader and Term describe the last known leader, as a hint for clients. Leader is "" if there has been none.
 	Leader NodeID `json:"leader,omitempty"`
 	Term   uint64 `json:"term,omitempty"`
+	// Fence identifies the shard's latest recovery, and is 0 before the first. It only grows. A replica with a lower one
+	// belongs to a Raft group that has been replaced.
+	Fence uint64 `json:"fence,omitempty"`
+	// Recovery is nil unless Founder is still preparing that group. The shard is then not Born.
+	Recovery *Recovery `json:"recovery,omitempty"`
 }
 
 // Move records a change of a shard's replicas that is in progress. Shard.Replicas already shows the outcome. The move
@@ -312,13 +319,13 @@ func (d *Document) ShardPaused(shard uint32) bool {
 
 // MayDrop reports whether a node may delete its replica of a shard: the node is not among the desired replicas, and no
 // move of the shard is in progress. A move ends only after the new Raft configuration is committed, and until then the
-// group may depend on the replica.
+// group may depend on the replica. During a recovery, any replica may still become its source.
 func (d *Document) MayDrop(shard uint32, node NodeID) bool {
 	if shard == MetaGroup {
 		return false
 	}
 	s := d.Shard(shard)
-	return s == nil || !slices.Contains(s.Replicas, node) && d.activeMove(shard) == nil
+	return s == nil || !slices.Contains(s.Replicas, node) && d.activeMove(shard) == nil && s.Recovery == nil
 }
 
 // Desired returns the desired voters and learners of a group, with the preferred leader first. Both are empty for an

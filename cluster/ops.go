@@ -50,6 +50,8 @@ var ops = map[string]func() Op{
 	"add-shards":             func() Op { return &AddShards{} },
 	"remove-shard":           func() Op { return &RemoveShard{} },
 	"set-born":               func() Op { return &SetBorn{} },
+	"recover-shards":         func() Op { return &recoverShards{} },
+	"end-recovery":           func() Op { return &EndRecovery{} },
 	"set-leader":             func() Op { return &SetLeader{} },
 	"move-replica":           func() Op { return &MoveReplica{} },
 	"prefer-leader":          func() Op { return &PreferLeader{} },
@@ -363,6 +365,8 @@ func (o SetBorn) Apply(d Document) (Document, error) {
 		return d, refuse("there is no shard %d", o.Shard)
 	case s.Founder != o.Node:
 		return d, refuse("shard %d is bootstrapped by node %s, not by %s", o.Shard, s.Founder, o.Node)
+	case s.Recovery != nil:
+		return d, refuse("shard %d is being recovered", o.Shard)
 	case s.Born:
 		return d, nil
 	}

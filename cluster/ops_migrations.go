@@ -142,6 +142,9 @@ func (o AttemptMigration) Apply(d Document) (Document, error) {
 		if err := m.checkAttempt(o.Attempt); err != nil {
 			return err
 		}
+		if d.isRecovering(m.From) {
+			return refuse("shard %d is being recovered", m.From)
+		}
 		m.Attempt++
 		return nil
 	})

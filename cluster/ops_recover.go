@@ -11,6 +11,9 @@ type Recover struct {
 	Self      NodeID
 	// Held lists the shards of which the node has a replica. The others restart empty.
 	Held []uint32
+	// KeepOthers keeps all nodes and shards instead, and only makes Self the sole voter of the meta group. The other nodes
+	// are gone until they answer in the new cluster.
+	KeepOthers bool
 }
 
 // Apply implements Op.
@@ -23,6 +26,16 @@ func (o Recover) Apply(d Document) (Document, error) {
 	}
 	d = d.Clone()
 	d.ClusterID = o.ClusterID
+	if o.KeepOthers {
+		d.Voters = []NodeID{o.Self}
+		for i := range d.Nodes {
+			if n := &d.Nodes[i]; n.State == NodeUp {
+				n.State = NodeGone
+			}
+		}
+		d.Node(o.Self).State = NodeUp
+		return d, nil
+	}
 	self := *d.Node(o.Self)
 	self.State = NodeUp
 	d.Nodes, d.Voters, d.Moves, d.Reshard = []Node{self}, []NodeID{o.Self}, nil, nil
@@ -30,7 +43,9 @@ func (o Recover) Apply(d Document) (Document, error) {
 		s := &d.Shards[i]
 		s.Replicas, s.Pinned, s.Leader = []NodeID{o.Self}, false, ""
 		if !slices.Contains(o.Held, s.ID) {
-			s.Founder, s.Born, s.Term = o.Self, false, 0
+			s.Founder, s.Born, s.Term, s.Recovery = o.Self, false, 0, nil
+		} else if s.Recovery != nil { // its slots may not match the metadata yet
+			s.Founder, s.Recovery = o.Self, &Recovery{Source: FromSurvivor, Term: s.Recovery.Term, Begun: s.Recovery.Begun}
 		}
 	}
 	for i := range d.Migrations {
@@ -62,6 +77,7 @@ func Restored(d Document, clusterID string, self Node) (Document, error) {
 	}
 	for i := range d.Shards {
 		d.Shards[i].Founder, d.Shards[i].Born, d.Shards[i].Term = self.ID, true, 0
+		d.Shards[i].Fence, d.Shards[i].Recovery = 0, nil
 	}
 	return d, d.Validate()
 }

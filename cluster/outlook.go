@@ -36,7 +36,7 @@ func (r *Report) findings() (all []string, tolerance string) {
 	}
 	links := r.badLinks()
 	o := r.outlook(links)
-	add(r.damageWarning(), r.nodeWarning(), r.networkWarning(links), r.absenceWarning(&o, links))
+	add(r.damageWarning(), r.nodeWarning(), r.networkWarning(links), r.absenceWarning(&o, links), r.recoveryWarning())
 	switch {
 	case len(o.oneShard) > 0:
 		add(fmt.Sprintf("%s, and so cannot serve commands while there are %d shards: merge them with larder cluster reshard 1.",
@@ -49,6 +49,7 @@ func (r *Report) findings() (all []string, tolerance string) {
 	case len(o.electing) > 0:
 		add(sentenceFor(o.electing, "cannot serve commands until it has elected a leader", "cannot serve commands until they have elected leaders") +
 			", for which enough voters answer. If that lasts, check their links and disks.")
+	case o.recovering:
 	case o.tolerated == 0 && o.soleVoter != "":
 		tolerance = fmt.Sprintf("The loss of node %s stops %s, and its disk alone has all acknowledged writes: it is the only voter.", o.soleVoter, joinWords(o.fragile))
 	case o.tolerated == 0:
@@ -72,6 +73,8 @@ type outlook struct {
 	electing       []string // shards without a leader that have the voters to elect one
 	stopped        []string // the other shards without a leader
 	suspect        []string // those of them that lack a voter, and may need a unanimous election
+	stoppedIDs     []string // the IDs of the stopped shards
+	recovering     bool     // a shard is being recovered
 	fragile        []string // the shards that tolerate the fewest failures
 	tolerated      int      // number of node failures that every shard tolerates
 	soleVoter      string   // the only voter of all fragile shards, if there is such a node
@@ -106,10 +109,14 @@ func (r *Report) outlook(links map[[2]NodeID]string) (o outlook) {
 			o.metaLeaderless = g.Leader == ""
 			o.metaStopped = o.metaLeaderless && !g.awaitsElection()
 			continue
+		case g.Recovery != nil:
+			o.recovering = true
+			continue
 		case g.awaitsElection():
 			o.electing = append(o.electing, name)
 			continue
 		case g.Leader == "":
+			o.stoppedIDs = append(o.stoppedIDs, fmt.Sprint(g.Group))
 			if o.stopped = append(o.stopped, name); answering < voters && trusted < answering && 2*trusted <= voters {
 				o.suspect = append(o.suspect, name)
 			}
@@ -173,11 +180,22 @@ func (r *Report) absenceWarning(o *outlook, links map[[2]NodeID]string) string {
 	switch {
 	case len(o.stopped) > 0 || o.metaStopped:
 		return fmt.Sprintf("%s: start %s again with the same data, because a new node cannot take a voter's place now. "+
-			"Only if that data is lost for good, see larder cluster recover. ", subject, pronoun)
+			"Only if that data is lost for good, see %s. ", subject, pronoun, o.recoveryCommand())
 	case len(o.electing) > 0 || o.metaLeaderless:
 		return fmt.Sprintf("%s: start %s again with the same data. ", subject, pronoun)
 	}
 	return fmt.Sprintf("%s: start %s again, or replace %[2]s. ", subject, pronoun)
+}
+
+// recoveryCommand returns the command with which the recovery of the stopped groups begins.
+func (o *outlook) recoveryCommand() string {
+	switch {
+	case o.metaStopped:
+		return "larder cluster recover --keep-survivors"
+	case len(o.stoppedIDs) > maxListed:
+		return "larder cluster recover-shard --all"
+	}
+	return "larder cluster recover-shard " + strings.Join(o.stoppedIDs, " ")
 }
 
 // groupName returns the name of a group in a sentence.

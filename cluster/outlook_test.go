@@ -53,7 +53,7 @@ func TestOutlookDescribesFaultTolerance(t *testing.T) {
 		{makeReport(3, "1l 2v 3s"), "Node h:3 does not answer: start it again, or replace it. The loss of one more node may stop shard 1."},
 		{makeReport(5, "1l 2v 3v 4s 5s"), "Node h:4 and node h:5 do not answer: start them again, or replace them. The loss of one more node may stop shard 1."},
 		{makeReport(3, "1v 2s 3s"), "Node h:2 and node h:3 do not answer: start them again with the same data, because a new node cannot take a voter's place now. " +
-			"Only if that data is lost for good, see larder cluster recover. Shard 1 cannot serve commands until a majority of its voters answers."},
+			"Only if that data is lost for good, see larder cluster recover-shard 1. Shard 1 cannot serve commands until a majority of its voters answers."},
 		{makeReport(3, "1v 2v 3s"), "Node h:3 does not answer: start it again with the same data. " +
 			"Shard 1 cannot serve commands until it has elected a leader, for which enough voters answer. If that lasts, check their links and disks."},
 		{leaderless, "Any one node may be lost: the others continue, with all data. The meta group has no leader: the cluster cannot be changed until one is elected."},

@@ -73,6 +73,7 @@ type GroupReport struct {
 	Pinned   bool            `json:"pinned" doc:"The replicas were placed manually"`
 	Replicas []ReplicaReport `json:"replicas"`
 	Load     *ShardLoad      `json:"load,omitempty" doc:"Absent for the meta group, and if no replica reports it"`
+	Recovery *RecoveryReport `json:"recovery,omitempty" doc:"Present while recover-shard is preparing the shard"`
 }
 
 // awaitsElection reports whether the group has no leader, although enough of its voters answer to elect one.
@@ -87,7 +88,7 @@ func (g GroupReport) awaitsElection() bool {
 			trusted++
 		}
 	}
-	return g.Leader == "" && 2*trusted > voters
+	return g.Leader == "" && g.Recovery == nil && 2*trusted > voters
 }
 
 // ReplicaReport is the status of a replica.
@@ -243,6 +244,13 @@ func (s *survey) report() Report {
 	leads, holds := map[NodeID]int{}, map[NodeID]int{}
 	for _, s := range d.Shards {
 		g := d.reportGroup(s.ID, replicas[s.ID])
+		if s.Recovery != nil {
+			g.Leader = "" // it serves no client yet
+			g.Recovery = &RecoveryReport{Recovery: *s.Recovery, Node: s.Founder}
+			if founder := statuses[s.Founder]; founder != nil {
+				g.Recovery.Trouble = founder.Recoveries[s.ID]
+			}
+		}
 		r.Groups = append(r.Groups, g)
 		leads[g.Leader]++
 		for _, id := range s.Replicas {

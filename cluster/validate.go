@@ -130,6 +130,7 @@ func (d *Document) validateShards(f *problems, members map[NodeID]bool) {
 		if !s.Born && !slices.Contains(s.Replicas, s.Founder) {
 			f.add("%s: its bootstrap node %.50q is not one of its replicas", whose, s.Founder)
 		}
+		d.validateRecovery(f, whose, s)
 		validateRanges(f, whose, s.Slots)
 		for _, r := range s.Slots {
 			for slot := int(r.From); slot <= int(r.To) && slot < Slots; slot++ {

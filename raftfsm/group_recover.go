@@ -11,7 +11,7 @@ import (
 // voter, and any writes that it has not received are lost. The takeover is a configuration entry appended to the
 // replica's log, in a term above any that the replica has seen, so a crash leaves either the old or the new
 // configuration. The caller must ensure that the other voters do not continue as a separate group, because terms do not
-// distinguish the two (see package server/recovery).
+// distinguish the two (see package server/recovery, and the fences in cluster/DESIGN.md).
 
 // ErrNothingHeld means that a replica has neither a log nor a checkpoint.
 var ErrNothingHeld = errors.New("the replica has neither a log nor a checkpoint")
@@ -89,6 +89,11 @@ func Inspect(e Engine, log Log, stable raft.StableStore) (r Remains, err error) 
 
 // takeOver makes this replica the only member and voter of its group. It must be called before Raft starts.
 func takeOver(o *Options) error {
+	return takeOverAs(o, raft.Server{ID: o.ID, Address: o.Transport.LocalAddr()})
+}
+
+// takeOverAs implements takeOver for a replica with the given ID and address.
+func takeOverAs(o *Options, self raft.Server) error {
 	lost, err := reconcile(o)
 	if err != nil {
 		return err
@@ -97,14 +102,14 @@ func takeOver(o *Options) error {
 		o.Logger.Warn("the most recently acknowledged writes may be missing", "shard", o.Group, "because", lost)
 	}
 	r, err := Inspect(o.Engine, o.Log, o.Stable)
-	if err != nil || r.IsSoleVoter(o.ID) {
+	if err != nil || r.IsSoleVoter(self.ID) {
 		return err
 	}
 	term := max(r.Term, r.LastTerm) + 1
 	if err := o.Stable.SetUint64(keyCurrentTerm, term); err != nil {
 		return fmt.Errorf("raise the term: %w", err)
 	}
-	self := raft.Server{Suffrage: raft.Voter, ID: o.ID, Address: o.Transport.LocalAddr()}
+	self.Suffrage = raft.Voter
 	entry := &raft.Log{
 		Index: r.LastIndex + 1, Term: term, Type: raft.LogConfiguration,
 		Data: raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{self}}),
@@ -117,6 +122,22 @@ func takeOver(o *Options) error {
 	}
 	o.Logger.Warn("this replica has been made its group's only voter", "shard", o.Group, "index", entry.Index, "term", term, "before", len(r.Servers))
 	return nil
+}
+
+// TakeOverClosed makes a closed replica the only member and voter of its group, in a term after minTerm. Of o, it uses Group,
+// Engine, Log, Stable, Sync and Logger. It is idempotent.
+func TakeOverClosed(o Options, self raft.Server, minTerm uint64) error {
+	current, err := stableUint64(o.Stable, keyCurrentTerm)
+	if err != nil {
+		return err
+	}
+	if err := o.Stable.SetUint64(keyCurrentTerm, max(current, minTerm)); err != nil {
+		return fmt.Errorf("raise the term: %w", err)
+	}
+	if err := takeOverAs(&o, self); err != nil {
+		return err
+	}
+	return o.Stable.SetUint64(keyLogLost, 0) // no leader could end an abstention
 }
 
 // Adopt prepares a closed replica with no log to continue from a checkpoint that another group wrote. It raises the

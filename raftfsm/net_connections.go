@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -24,6 +25,8 @@ import (
 type NetworkOptions struct {
 	Endpoint *peer.Endpoint
 	Group    uint32
+	// Link is the number of the group's service at the endpoints. It defaults to Group.
+	Link uint32
 	// Address is the address at which other nodes reach this one.
 	Address raft.ServerAddress
 	// Resolve, if set, returns a replica's current address, or "" to use the address in the group's configuration. It
@@ -63,7 +66,7 @@ func NewNetwork(o NetworkOptions) *Network {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	service := peer.Service{Kind: peer.Raft, Group: o.Group}
+	service := peer.Service{Kind: peer.Raft, Group: cmp.Or(o.Link, o.Group)}
 	s := &streamLayer{Listener: o.Endpoint.Serve(service), endpoint: o.Endpoint, service: service}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.mu.conns = make(map[*streamConn]struct{})

@@ -48,7 +48,8 @@ type clusterCmd struct {
 	Finalize       clusterFinalizeCmd       `cmd:"" help:"Finalize an upgrade. Afterwards, nodes cannot return to the previous release."`
 	Scrub          clusterScrubCmd          `cmd:"" help:"Verify the files of all nodes, and compare the replicas."`
 	Promote        clusterPromoteCmd        `cmd:"" help:"Promote a standby cluster so that it accepts writes."`
-	Recover        clusterRecoverCmd        `cmd:"" help:"Bootstrap a new cluster from one node after the permanent loss of a majority. Loses writes."`
+	RecoverShard   clusterRecoverShardCmd   `cmd:"" help:"Recover shards that have permanently lost their quorum, while the others keep serving. Loses writes."`
+	Recover        clusterRecoverCmd        `cmd:"" help:"Create a new cluster from stopped survivors after the permanent loss of the meta group's quorum. Loses writes."`
 }
 
 // adminTarget holds the flags for calling a node's admin API. Without credentials, cluster.AdminClient tries those that

@@ -13,12 +13,14 @@ import (
 type clusterRecoverCmd struct {
 	Dir         string `help:"Data directory (dir) of the surviving node, which must be stopped." required:"" type:"existingdir"`
 	AcceptLoss  bool   `name:"accept-data-loss" help:"Perform the recovery. Without this flag, only show what would be done and lost."`
-	DropMissing bool   `name:"drop-missing-shards" help:"Recreate shards empty if the node has no replica of them."`
+	DropMissing bool   `name:"drop-missing-shards" help:"Recreate shards empty if the node has no replica of them." xor:"mode"`
+	Keep        bool   `name:"keep-survivors" help:"Recover only the meta group, and keep all shards and surviving nodes. Continue with --join on the other survivors, and then with recover-shard." xor:"mode"`
+	Join        string `help:"Move this survivor, with its shards, into the cluster that --keep-survivors has created on another one." placeholder:"TICKET" xor:"mode"`
 }
 
 // Help is shown below the options.
 func (*clusterRecoverCmd) Help() string {
-	return "Use this only if a majority of the meta group's voters is permanently lost, or if a voter cannot return after a power failure of all nodes without appendfsync always. It bootstraps a new cluster, with a new ID, from the data of one node. Writes that only the lost nodes had are lost. Read docs/failures.md first."
+	return "Use this only if a majority of the meta group's voters is permanently lost, or if a voter cannot return after a power failure of all nodes without appendfsync always. It creates a cluster with a new ID: from the data of one node, or with --keep-survivors from that of all survivors. Writes that only the lost nodes had are lost. Read docs/failures.md first."
 }
 
 func (c *clusterRecoverCmd) Run() error {
@@ -29,5 +31,6 @@ func (c *clusterRecoverCmd) Run() error {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	return server.Recover(ctx, conf, server.RecoverOptions{AcceptLoss: c.AcceptLoss, DropMissing: c.DropMissing, Out: os.Stdout}, log)
+	o := server.RecoverOptions{AcceptLoss: c.AcceptLoss, DropMissing: c.DropMissing, KeepSurvivors: c.Keep, Join: c.Join, Out: os.Stdout}
+	return server.Recover(ctx, conf, o, log)
 }

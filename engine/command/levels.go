@@ -72,6 +72,8 @@ const (
 	levelProtectedLocks = 6
 	// levelAtomicRefusals: a full feed refuses all writes of a transaction or script, or none.
 	levelAtomicRefusals = 6
+	// levelTokenLead: LARDER.SLOTS has the step TOKENS.
+	levelTokenLead = 13
 	// levelGeneration6: commands of generation 6 may be logged, and scripts can call them.
 	levelGeneration6 = 5
 	// levelGeneration7: commands of generation 7 may be logged, and scripts can call them.

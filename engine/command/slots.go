@@ -21,6 +21,8 @@ import (
 // migration, importing for it, foreign, and in any other state. DROP replies with the number of keys and collection
 // nodes that it removed, which is 0 once none are left. LARDER.IMPORT replies with the number of collections that
 // remain to be removed.
+//
+// The step TOKENS belongs to the recovery of a shard. In place of a migration, it has the argument of keyspace.Tx.RaiseTokenLead.
 var slotCommands = []Command{
 	{
 		Name: internalPrefix + "SLOTS", Arity: -5, Flags: Write, Do: runSlotStep,
@@ -43,7 +45,13 @@ const (
 	SlotsDisown      = "FOREIGN"
 	SlotsDrop        = "DROP"
 	SlotsClock       = "CLOCK"
+	slotsTokens      = "TOKENS"
 )
+
+// RaiseTokensArgs returns the command that calls keyspace.Tx.RaiseTokenLead. It needs feature level 13.
+func RaiseTokensArgs(lead int64) [][]byte {
+	return SlotsArgs(slotsTokens, uint64(lead), 0, []keyspace.SlotRange{{}})
+}
 
 var slotSteps = map[string]keyspace.SlotStep{
 	SlotsState: keyspace.Announce, SlotsFreeze: keyspace.Freeze, SlotsThaw: keyspace.Thaw,
@@ -139,6 +147,11 @@ func runSlotStep(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		w.Array(2)
 		w.Int(tx.Now())
 		w.Int(tx.ClockOffset())
+		return
+	}
+	if name == slotsTokens && ok && tx.Level() >= levelTokenLead {
+		tx.RaiseTokenLead(int64(migration))
+		w.Simple(reply.OK)
 		return
 	}
 	step, known := slotSteps[name]

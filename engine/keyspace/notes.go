@@ -327,6 +327,19 @@ func (tx *Tx) NewToken() uint64 {
 	return tx.ks.mu.lastToken
 }
 
+// TokenLead returns by how many milliseconds the time in new fencing tokens is ahead of the date.
+func (ks *Keyspace) TokenLead() int64 {
+	ks.mu.RLock()
+	defer ks.mu.RUnlock()
+	return ks.mu.tokenShift - ks.ClockOffset()
+}
+
+// RaiseTokenLead makes TokenLead at least lead, so that new tokens exceed those that a lost part of the log has issued.
+func (tx *Tx) RaiseTokenLead(lead int64) {
+	tx.beforeWrite()
+	tx.ks.mu.tokenShift = max(tx.ks.mu.tokenShift, tx.ClockOffset()+lead)
+}
+
 // CacheState is the result of a cache lookup.
 type CacheState uint8
 

@@ -189,6 +189,8 @@ var features = []feature{
 	{name: "heavy-clients", percent: 50, workload: newHeavyClients},
 	{name: "planned-hand-over", percent: 40, replicated: true, weight: 4, impact: history.HandsOver, inject: inSource(plannedHandOver)},
 	{name: "comeback", percent: 30, replicated: true, weight: 3, targetsLeader: true, impact: history.StopsNodes, inject: inSource(comeback)},
+	{name: "recover-shard", percent: 40, needs: []string{"shards"}, exclusive: true, inject: inSource(recoverShards)},
+	{name: "recover-database", percent: 40, needs: []string{"databases"}, exclusive: true, inject: inSource(recoverShards)},
 	{name: "long-commands", percent: 40, weight: 6, inject: inSource(longCommands)},
 	{name: "new-addresses", percent: 40, replicated: true, weight: 1, exclusive: true, impact: history.StopsNodes, inject: inSource(changeAddresses)},
 	{name: "auto-balance", percent: 50, needs: []string{"shards"}, weight: 3, operation: onSource(switchAutoBalance)},
@@ -212,6 +214,10 @@ var conflicts = func() [][]string {
 	sets = append(sets, []string{"redelivery", "shards"}, []string{"redelivery", "upgrade"})
 	// A new shard has a single voter, which a remount would cost acknowledged writes.
 	sets = append(sets, []string{"remount", "shards"}, []string{"remount", "databases"})
+	// A recovery needs a finalized cluster, and the loss of two nodes must stop a shard.
+	for _, name := range recoveryFeatures {
+		sets = append(sets, []string{name, "upgrade"}, []string{name, "five-voters"}, []string{name, "read-replica"})
+	}
 	// Only one fault can be early; slow-disks, bad-links and bridge combine freely.
 	sets = append(sets, []string{"degraded-disk", "degraded-links"}, []string{"degraded-disk", "cut-link"}, []string{"degraded-links", "cut-link"})
 	// In cluster mode there is only one database, so these workloads would lose keys to the cache's limit. The cache's own

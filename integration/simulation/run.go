@@ -258,6 +258,8 @@ func (r *Run) nodeCount() int {
 	switch {
 	case r.Features["single-node"]:
 		return 1
+	case r.Features.hasAny(recoveryFeatures...):
+		return recoveryNodes
 	case r.isSharded(), r.Features.hasAny("read-replica", "no-replica"):
 		return r.voterCount() + 1
 	}

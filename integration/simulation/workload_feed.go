@@ -116,7 +116,7 @@ func (f *feed) compare() error {
 
 func (f *feed) verify() error {
 	err := eventually("the copy that was built from the feed differs", f.compare)
-	if f.verified = f.copy.clone(nil); err == nil && f.copy.resets > 0 {
+	if f.verified = f.copy.clone(nil); err == nil && f.copy.resets > 0 && !f.owner.Features.hasAny(recoveryFeatures...) {
 		return errors.New("the feed has a reset record, although no write was undone")
 	}
 	return err
@@ -128,6 +128,7 @@ func (f *feed) checkLiveness() error { return nil } // the cache's check covers 
 func (f *feed) verifyCopy(c *Cluster) error {
 	if f.successors[c] == nil {
 		f.successors[c] = f.verified.clone(c.newClient(f.owner.cache.db))
+		f.successors[c].resets = 0 // those of recoveries
 	}
 	return eventually("the copy that was built from the feed differs", func() error {
 		if err := f.successors[c].compare(); err != nil || f.successors[c].resets > 0 {

@@ -21,6 +21,7 @@ import (
 	"github.com/larder-db/larder/server/internal/access/admin"
 	eventlog "github.com/larder-db/larder/server/internal/clustering/events"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
+	"github.com/larder-db/larder/server/internal/clustering/shardrecovery"
 	"github.com/larder-db/larder/server/internal/forwarding/redelivery"
 	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/internal/platform/process"
@@ -42,6 +43,7 @@ type Member struct {
 	admin     admin.Server
 	metaShard atomic.Pointer[Shard] // this node's replica of the meta group
 	agent     *cluster.Agent
+	recovery  *shardrecovery.Service
 
 	Founding sync.Map           // set of IDs of shards bootstrapped here that the metadata does not list as born yet
 	Stop     context.CancelFunc // stops the background goroutines
@@ -62,6 +64,7 @@ type Member struct {
 func newMember(n *Node) *Member {
 	m := &Member{node: n, wakeReplicas: make(chan struct{}, 1), elected: make(chan struct{}, 1)}
 	m.core = membership.New(memberHost{n}, membership.Shared{ID: &m.ID, At: &m.At, Meta: &m.Meta}, n.config, n.log, n.options.Network, Version)
+	m.recovery = shardrecovery.New(recoveryHost{serviceHost{n}}, n.log)
 	m.core.FeatureLevel = cmp.Or(n.options.FeatureLevel, m.core.FeatureLevel)
 	return m
 }
@@ -99,7 +102,7 @@ func (n *Node) openMember(ctx context.Context) error {
 	if n.services.health.Start(m.core.Client, cluster.NodeID(m.ID.Node), m.core.Restarted()); !n.options.OpensPortsLater {
 		n.services.health.MarkServing()
 	}
-	if err := background.LogIfSlow(n.log, "loading the cluster metadata", func() error { return m.openMetaShard(ctx, v) }); err != nil {
+	if err := background.LogIfSlow(n.log, "loading the cluster metadata", func() error { return m.loadMetadataAndFences(ctx, v) }); err != nil {
 		return err
 	}
 	m.lackedMetadata = m.View() == nil
@@ -125,6 +128,7 @@ func (m *Member) serveControl() {
 	o.Backups, o.Standby, o.Scrubber, o.Usage = n.services.backups, n.services.standby, n.services.scrubber, n.evictor.ReportUsage
 	o.Health, o.Probed, o.Sizes = n.services.health.Report, n.services.health.NoteProbe, m.reportSizes
 	o.Reach = n.services.health.Reach
+	o.Recoveries = m.recovery
 	o.Deliveries = n.deliveries.outbox.Answer
 	o.Clocks, o.Traffic = n.services.clock, n.reportTraffic
 	o.Machine, o.MergeEvents = process.Machine(), n.services.events.Merge
@@ -135,6 +139,20 @@ func (m *Member) serveControl() {
 			m.node.log.Error("the control API has stopped", "error", err)
 		}
 	})
+}
+
+// loadMetadataAndFences calls openMetaShard, and concurrently asks other nodes for the recoveries that this one has missed.
+func (m *Member) loadMetadataAndFences(ctx context.Context, v *config.Values) error {
+	if err := m.recovery.Load(); err != nil {
+		return err
+	}
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	if m.Endpoint != nil && m.core.Restarted() {
+		addresses := m.core.KnownAddresses()
+		asking.Go(func() { m.recovery.AskForFences(ctx, addresses) })
+	}
+	return m.openMetaShard(ctx, v)
 }
 
 // openMetaShard opens this node's replica of the meta group, and loads the cluster metadata from it.
@@ -168,13 +186,14 @@ func (m *Member) attachTransport(o *ShardOptions) {
 		o.Transport = raftfsm.NewLoopback(address)
 		return
 	}
+	link := cluster.LinkNumber(o.ID, o.fence)
 	o.Transport = raftfsm.NewNetwork(raftfsm.NetworkOptions{
-		Endpoint: m.Endpoint, Group: o.ID, Address: address, Resolve: m.resolveAddress, Logger: m.node.log,
+		Endpoint: m.Endpoint, Group: o.ID, Link: link, Address: address, Resolve: m.resolveAddress, Logger: m.node.log,
 	})
-	o.snapshots = raftfsm.DialSnapshots(m.Endpoint, o.ID, m.resolveAddress)
-	o.incoming = m.Endpoint.Serve(peer.Service{Kind: peer.Snapshot, Group: o.ID})
+	o.snapshots = raftfsm.DialSnapshots(m.Endpoint, link, m.resolveAddress)
+	o.incoming = m.Endpoint.Serve(peer.Service{Kind: peer.Snapshot, Group: link})
 	if o.ID != cluster.MetaGroup {
-		o.readLinks = m.Endpoint.Serve(peer.Service{Kind: peer.Reads, Group: o.ID})
+		o.readLinks = m.Endpoint.Serve(peer.Service{Kind: peer.Reads, Group: link})
 	}
 }
 
@@ -295,7 +314,7 @@ func (m *Member) openAdmin() error {
 		Source: m.backupSource(), Drives: m.core.MigrationStatus, OneShard: !n.Clustered, Release: Version, Debug: n.options.Debug,
 		Marks: n.services.backups.RestorePoints(), Backups: n.services.backups, Standby: n.services.standby, Scrubber: n.services.scrubber,
 		Health: n.services.health.Report, Clocks: n.services.clock, Traffic: n.reportTraffic,
-		Sizes: m.reportSizes, Balance: m.balancesLeaders, EvictForReplicas: m.evictsForReplicas,
+		Sizes: m.reportSizes, Balance: m.balancesLeaders, EvictForReplicas: m.evictsForReplicas, Recoveries: m.recovery,
 		Machine: process.Machine(), Events: n.services.events.Collect, UpgradeWindow: m.core.UpgradeWindow,
 		Directives: m.core.Directives,
 	})
@@ -334,6 +353,7 @@ func (m *Member) close() {
 	}
 	m.admin.Close()
 	m.Following.Wait()
+	m.recovery.Wait()
 	m.running.Wait()
 	m.core.CloseClient()
 }

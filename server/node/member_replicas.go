@@ -14,6 +14,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/clustering/shardrecovery"
 	"github.com/larder-db/larder/server/internal/storage/datadir"
 )
 
@@ -34,6 +35,8 @@ func (m *Member) openInitialReplicas(ctx context.Context) error {
 		if err := m.openStoredShards(nil); err != nil {
 			return err
 		}
+	} else if err := m.recovery.LearnFences(v); err != nil {
+		return err
 	} else if err := m.OpenAll(ctx, v); err != nil {
 		return err
 	}
@@ -118,7 +121,7 @@ func (m *Member) hasReplica(s *cluster.Shard) bool {
 
 // mustBootstrap reports whether this node has to bootstrap the shard's Raft group. s may be nil.
 func (m *Member) mustBootstrap(s *cluster.Shard) bool {
-	return s != nil && !s.Born && s.Founder == cluster.NodeID(m.ID.Node)
+	return s != nil && !s.Born && s.Recovery == nil && s.Founder == cluster.NodeID(m.ID.Node)
 }
 
 // openStoredShards opens the shards that have a store directory here, except those that this node has yet to bootstrap.
@@ -140,9 +143,16 @@ func (m *Member) openStoredShards(v *cluster.View) error {
 }
 
 // openReplica opens a shard, and bootstraps its Raft group if v names this node as the founder of an unborn shard. v
-// may be nil.
+// may be nil. It does nothing while the replica is fenced.
 func (m *Member) openReplica(v *cluster.View, id uint32) error {
-	o := ShardOptions{ID: id, Self: raft.ServerID(m.ID.Node), Seed: m.Seed}
+	if !m.recovery.MayOpen(id) {
+		return nil
+	}
+	fence, err := shardrecovery.StoredFence(m.node.data.stable.Group(id))
+	if err != nil {
+		return fmt.Errorf("shard %d cannot be opened: %w", id, err)
+	}
+	o := ShardOptions{ID: id, Self: raft.ServerID(m.ID.Node), Seed: m.Seed, fence: fence}
 	m.attachTransport(&o)
 	if v != nil {
 		o.shardCount = len(v.Document.Shards)
@@ -184,6 +194,9 @@ func (m *Member) watchRouting(ctx context.Context) {
 func (m *Member) reconcileReplicas(ctx context.Context) {
 	lastErr := ""
 	for v := range m.Meta.Load().ViewsOrWake(ctx, replicaPollInterval, m.wakeReplicas) {
+		if err := m.recovery.Reconcile(ctx, v); err != nil && ctx.Err() == nil {
+			m.node.log.Error("the replicas of recovered shards cannot be fenced; retrying", "error", err)
+		}
 		m.adoptReceivedStores(ctx)
 		m.dropOutdatedReplicas(ctx)
 		// A shard that fails to open is not fatal. Its other replicas keep serving, and the next poll retries.
@@ -257,7 +270,7 @@ func (m *Member) reportBorn(ctx context.Context, v *cluster.View) {
 // group, because a restarted node replays old versions of the metadata, so v may be outdated.
 func (m *Member) CloseGone(ctx context.Context, v *cluster.View) {
 	for _, sh := range m.node.Local() {
-		if !m.mayDrop(v, sh.ID) || !m.confirmDrop(ctx, sh.ID) {
+		if !m.mayDrop(v, sh.ID) || !m.confirmDrop(ctx, sh) {
 			continue
 		}
 		m.node.log.Info("this node is no longer a replica of the shard: deleting its copy", "shard", sh.ID)
@@ -277,10 +290,11 @@ func (m *Member) mayDrop(v *cluster.View, id uint32) bool {
 	return v.Document.MayDrop(id, cluster.NodeID(m.ID.Node))
 }
 
-// confirmDrop is like mayDrop, but reads the latest metadata from the meta group. It returns false if that fails.
-func (m *Member) confirmDrop(ctx context.Context, id uint32) bool {
+// confirmDrop is like mayDrop, but reads the latest metadata from the meta group. It returns false if that fails, or if
+// the replica is fenced, because its files are then kept.
+func (m *Member) confirmDrop(ctx context.Context, sh *Shard) bool {
 	latest, err := m.Meta.Load().Latest(Shortly(ctx, 5*time.Second))
-	return err == nil && m.mayDrop(latest, id)
+	return err == nil && m.mayDrop(latest, sh.ID) && (latest.Shard(sh.ID) == nil || sh.isAdmitted(latest))
 }
 
 // removeReplica closes a shard and deletes its log and store. If the cluster needs the replica again by the time it is
@@ -288,7 +302,7 @@ func (m *Member) confirmDrop(ctx context.Context, id uint32) bool {
 // first: a store without a log is a valid state, but a log without its store would be corrupt. The term and vote are
 // kept, because other replicas rely on them.
 func (m *Member) removeReplica(ctx context.Context, sh *Shard) error {
-	return m.removeReplicaIf(ctx, sh, func() bool { return m.confirmDrop(ctx, sh.ID) })
+	return m.removeReplicaIf(ctx, sh, func() bool { return m.confirmDrop(ctx, sh) })
 }
 
 // removeReplicaIf is removeReplica with another condition, which is evaluated once the shard is closed.
@@ -330,6 +344,9 @@ func (n *Node) MovesAsLeader() bool {
 // Brake returns an error if a shard cannot accept a migration's commands now. Imported records are subject to the same
 // backpressure and refusals as client writes, and a shard starts importing slots only while it has all its voters.
 func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
+	if !sh.isAdmitted(m.View()) {
+		return cluster.Busy("shard %d is being recovered", sh.ID)
+	}
 	if n := len(commands); n > 1 && command.Imports(commands[n-1]) { // a bulk entry, and not the last one of frozen slots
 		sh.yieldImport()
 	}

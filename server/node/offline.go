@@ -70,15 +70,20 @@ func (o *Offline) Stable(group uint32) raft.StableStore { return o.node.data.sta
 // SyncLog syncs the log.
 func (o *Offline) SyncLog() error { return o.node.AOF.Sync() }
 
+// SetMetaAside moves the node's replica of the meta group out of the way. It must not be open.
+func (o *Offline) SetMetaAside() error {
+	_, err := o.node.dir().SetAsideFenced(o.node.AOF, cluster.MetaGroup)
+	return err
+}
+
 // WithEngine opens a group's engine without Raft, calls work, and closes the engine. front is its memory budget in
 // bytes. random supplies the hash seed if the store is new.
 func (o *Offline) WithEngine(group uint32, front int64, random func() uint64, work func(*engine.Engine) error) error {
-	return o.withEngineIn(datadir.GroupName(group), front, random, nil, work)
+	return o.node.withEngineIn(datadir.GroupName(group), front, random, nil, work)
 }
 
-// withEngineIn is WithEngine for the store in a subdirectory. damaged is store.Options.Damaged.
-func (o *Offline) withEngineIn(dirName string, front int64, random func() uint64, damaged func(error), work func(*engine.Engine) error) error {
-	n := o.node
+// withEngineIn is Offline.WithEngine for the store in a subdirectory. damaged is store.Options.Damaged.
+func (n *Node) withEngineIn(dirName string, front int64, random func() uint64, damaged func(error), work func(*engine.Engine) error) error {
 	e, err := engine.Open(engine.Options{
 		Random: random, Budget: front, Reserve: n.addressSpace(ShardOptions{isMeta: true}), Logger: n.log, Origin: n.origin(),
 		Store: store.Options{FS: n.files(), Dir: filepath.Join(n.config.Load().Dir, dirName), Damaged: damaged, Cache: memory.StoreCache(n.memory), Logger: n.log, Fatal: n.Fatal, HoldCompactions: true, CopyAll: dirName == datadir.MetaName},
@@ -145,7 +150,7 @@ func (o *Offline) open(ctx context.Context, s ShardOptions) (*Shard, error) {
 // WithDamagedEngine is WithEngine for a store whose files may be missing or truncated. damaged is called for each error
 // about damage, possibly concurrently.
 func (o *Offline) WithDamagedEngine(group uint32, damaged func(error), work func(*engine.Engine) error) error {
-	return o.withEngineIn(datadir.GroupName(group), LeastFront, o.node.Member.Seed, damaged, work)
+	return o.node.withEngineIn(datadir.GroupName(group), LeastFront, o.node.Member.Seed, damaged, work)
 }
 
 // WithScratchEngine calls work with an empty engine in the scratch directory of the given name. If work returns no error
@@ -157,7 +162,7 @@ func (o *Offline) WithScratchEngine(name string, group uint32, front int64, work
 		return err
 	}
 	defer func() { err = errors.Join(err, n.files().RemoveAll(dir)) }()
-	err = o.withEngineIn(datadir.ScratchPrefix+name, front, n.Member.Seed, nil, func(e *engine.Engine) (err error) {
+	err = o.node.withEngineIn(datadir.ScratchPrefix+name, front, n.Member.Seed, nil, func(e *engine.Engine) (err error) {
 		replace, err = work(e)
 		return err
 	})

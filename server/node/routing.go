@@ -95,11 +95,11 @@ func (n *Node) updateRouting(view func() *cluster.View, self cluster.NodeID) {
 		var r *Routing
 		switch {
 		case n.Clustered && v != nil:
-			r = ViewRouting(v, *list, self)
+			r = ViewRouting(v, admittedShards(v, *list), self)
 		case n.Clustered:
 			r = soleRouting(nil)
 		default:
-			r = plainRouting(v, *list, self)
+			r = plainRouting(v, admittedShards(v, *list), self)
 		}
 		r.View, r.List, r.version = v, list, now.version+1
 		if n.Routing.CompareAndSwap(now, r) {

@@ -63,6 +63,7 @@ type Shard struct {
 	Lanes   []atomic.Bool // by event loop: whether a transaction may be waiting there; see Sessions.Wake
 	Writer  atomic.Uint64 // ID of the local client whose command is being applied, for client tracking; otherwise 0
 
+	fence    uint64       // see cluster.Shard.Fence
 	ledgers  *ledger.Book // nil for the meta group
 	damage   shardDamage
 	readHost readHost
@@ -129,6 +130,7 @@ type ShardOptions struct {
 	Self       raft.ServerID // this node's ID in the Raft group
 	Bootstrap  []raft.Server // initial configuration of a new group; nil to join an existing one
 	takeOver   bool          // make this node the group's only voter
+	fence      uint64        // of the replica; see cluster.Shard.Fence
 	Transport  raftfsm.Transport
 	snapshots  raftfsm.SnapshotDialer // connects to a replica that needs a snapshot; may be nil
 	incoming   net.Listener           // accepts incoming snapshots, and is closed with the shard; may be nil
@@ -158,7 +160,7 @@ func (n *Node) OpenShard(o ShardOptions) (_ *Shard, err error) {
 		return nil, fmt.Errorf("shard %d is already open", o.ID)
 	}
 	o.ensureDefaults(n)
-	sh := &Shard{Node: n, ID: o.ID, Place: n.unusedShardIndex(), raftLog: n.AOF.Shard(uint64(o.ID)), Lanes: make([]atomic.Bool, n.Threads)}
+	sh := &Shard{Node: n, ID: o.ID, fence: o.fence, Place: n.unusedShardIndex(), raftLog: n.AOF.Shard(uint64(o.ID)), Lanes: make([]atomic.Bool, n.Threads)}
 	sh.Ctx, sh.stop = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {

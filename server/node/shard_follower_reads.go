@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/raftfsm"
@@ -36,7 +37,7 @@ func (sh *Shard) readOptions(o *ShardOptions) *reads.Options {
 			if current := m.resolveAddress(raft.ServerID(id)); current != "" {
 				address = string(current)
 			}
-			return m.Endpoint.DialNode(ctx, raftfsm.DialAddress(raft.ServerAddress(address)), id, peer.Service{Kind: peer.Reads, Group: sh.ID})
+			return m.Endpoint.DialNode(ctx, raftfsm.DialAddress(raft.ServerAddress(address)), id, peer.Service{Kind: peer.Reads, Group: cluster.LinkNumber(sh.ID, sh.fence)})
 		},
 	}
 }

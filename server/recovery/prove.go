@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/server/internal/storage/replay"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -30,15 +31,15 @@ func Prove(ctx context.Context, dir string, h *backup.History, log *slog.Logger,
 	for i := range p.Shards {
 		s, want := &p.Shards[i], &last.Manifest.Shards[i]
 		rebuilt, err := scratchDigest(ctx, dir, last.Manifest, log, func(e *engine.Engine) error {
-			if err := installSnapshot(ctx, e, p.Backup, s.State); err != nil {
+			if err := replay.InstallSnapshot(ctx, e, p.Backup, s.State); err != nil {
 				return err
 			}
-			return applyEntries(e, p.Entries(ctx, s, s.State.Index), nil)
+			return replay.ApplyEntries(e, p.Entries(ctx, s, s.State.Index), nil)
 		})
 		if err != nil {
 			return fmt.Errorf("backup %s, shard %d: %w", p.Backup.Name, s.State.ID, err)
 		}
-		stored, err := scratchDigest(ctx, dir, last.Manifest, log, func(e *engine.Engine) error { return installSnapshot(ctx, e, last, want) })
+		stored, err := scratchDigest(ctx, dir, last.Manifest, log, func(e *engine.Engine) error { return replay.InstallSnapshot(ctx, e, last, want) })
 		if err != nil {
 			return fmt.Errorf("backup %s, shard %d: %w", last.Name, s.State.ID, err)
 		}

@@ -10,12 +10,14 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/clustering/shardrecovery"
 	"github.com/larder-db/larder/server/internal/storage/datadir"
 	"github.com/larder-db/larder/server/node"
 )
@@ -43,6 +45,12 @@ type RecoverOptions struct {
 	// DropMissing allows shards of which this node has no replica to start empty.
 	DropMissing bool
 	Out         io.Writer
+	// KeepSurvivors recovers only the meta group, and prints a ticket for the other survivors (recover_survivors.go).
+	KeepSurvivors bool
+	// Join is that ticket, on one of those.
+	Join string
+	// Files is as in RestoreOptions.
+	Files vfs.FS
 }
 
 // Reasons why Recover made no change.
@@ -62,12 +70,15 @@ func Recover(ctx context.Context, c *config.Config, o RecoverOptions, log *slog.
 		return fmt.Errorf("%s is not the data directory of a cluster member", c.Load().Dir)
 	}
 	defer datadir.KeepOwner(c.Load().Dir, o.Out)
-	n, err := node.OpenOffline(c, log, false, nil)
+	n, err := node.OpenOffline(c, log, false, o.Files)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, n.Close(ctx)) }()
-	r := &recoveryJob{config: c, node: n, id: id, out: o.Out}
+	r := &recoveryJob{config: c, node: n, id: id, out: o.Out, keepsSurvivors: o.KeepSurvivors}
+	if o.Join != "" {
+		return r.join(ctx, o)
+	}
 	if err := r.inspect(); err != nil {
 		return err
 	}
@@ -92,6 +103,8 @@ type recoveryJob struct {
 	oldMetadata   cluster.Document
 	replicas      []replicaState // the meta group, followed by the shards that this node holds
 	missingShards []uint32       // shards that this node does not hold
+
+	keepsSurvivors bool // only the meta group is inspected and recovered
 }
 
 // replicaState is the persistent state of this node's replica of one group.
@@ -100,8 +113,8 @@ type replicaState struct {
 	raftfsm.Remains
 }
 
-// inspect reads the cluster metadata and the state of each local replica.
-func (r *recoveryJob) inspect() error {
+// inspectMeta reads the cluster metadata and the state of the meta group.
+func (r *recoveryJob) inspectMeta() error {
 	err := r.inspectGroup(cluster.MetaGroup, func(e *engine.Engine) (err error) {
 		if err := r.node.CatchUp(e, cluster.MetaGroup); err != nil {
 			return err
@@ -112,8 +125,19 @@ func (r *recoveryJob) inspect() error {
 	if err != nil {
 		return fmt.Errorf("the meta group: %w", err)
 	}
+	return nil
+}
+
+// inspect reads the cluster metadata and the state of each local replica that is to be recovered.
+func (r *recoveryJob) inspect() error {
+	if err := r.inspectMeta(); err != nil {
+		return err
+	}
 	if r.oldMetadata.Node(cluster.NodeID(r.id.Node)) == nil {
 		return errors.New("this node is not a member of the cluster according to its own copy of the cluster metadata: recover another node")
+	}
+	if r.keepsSurvivors {
+		return nil
 	}
 	left, err := r.node.Shards()
 	if err != nil {
@@ -153,6 +177,9 @@ func (r *recoveryJob) inspectGroup(group uint32, more func(*engine.Engine) error
 
 // printPlan prints the old cluster's nodes, the log position of each local replica, and a warning about data loss.
 func (r *recoveryJob) printPlan() error {
+	if r.keepsSurvivors {
+		return r.printMetaPlan()
+	}
 	t := tabwriter.NewWriter(r.out, 0, 8, 2, ' ', 0)
 	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush returns any error
 	self := r.oldMetadata.Node(cluster.NodeID(r.id.Node))
@@ -189,6 +216,7 @@ func (r *recoveryJob) printPlan() error {
 	}
 	p("\nTHIS MAY LOSE ACKNOWLEDGED WRITES: any that the other voters of a shard acknowledged after this node's last entry.\n")
 	p("If another node has survived, check it too, and recover the one whose shards end at the higher term, then at the higher entry.\n")
+	p("To keep the data of all survivors instead, use --keep-survivors.\n")
 	p("Nodes of the old cluster can join the new one only with empty data directories. Keep their data until you have checked the new cluster's.\n")
 	return t.Flush()
 }
@@ -197,8 +225,7 @@ func (r *recoveryJob) printPlan() error {
 func (r *recoveryJob) run(ctx context.Context) error {
 	n, dir := r.node, r.config.Load().Dir
 	if !r.id.Recovering {
-		r.id = node.Identity{Node: r.id.Node, Cluster: node.RandomHex(), Seed: r.id.Seed, Recovering: true}
-		if err := r.id.Save(dir); err != nil {
+		if err := r.beginIdentity(node.RandomHex(), r.keepsSurvivors); err != nil {
 			return err
 		}
 	}
@@ -223,18 +250,38 @@ func (r *recoveryJob) run(ctx context.Context) error {
 			return fmt.Errorf("shard %d: %w", id, err)
 		}
 	}
+	if err := r.matchFences(); err != nil {
+		return err
+	}
 	meta, err := n.OpenMeta(ctx, len(r.oldMetadata.Shards), nil)
 	if err != nil {
 		return err
 	}
 	self := cluster.NodeID(r.id.Node)
-	if _, err := meta.Update(ctx, cluster.Recover{ClusterID: r.id.Cluster, Self: self, Held: held}.Apply); err != nil {
+	if _, err := meta.Update(ctx, cluster.Recover{ClusterID: r.id.Cluster, Self: self, Held: held, KeepOthers: r.keepsSurvivors}.Apply); err != nil {
 		return fmt.Errorf("the cluster metadata: %w", err)
 	}
 	r.id.Recovering = false
 	if err := r.id.Save(dir); err != nil {
 		return err
 	}
+	if r.keepsSurvivors {
+		return r.printTicket()
+	}
 	_, err = fmt.Fprintf(r.out, "\nThis node is now the only one of cluster %s, which replaces %s.\nStart it, and join nodes with empty data directories to it.\n", r.id.Cluster, r.oldMetadata.ClusterID)
 	return err
+}
+
+// matchFences makes the node forget the recoveries of shards that its metadata lacks. If it becomes the only node, its
+// replicas also get the fences of that metadata, whichever groups they have belonged to.
+func (r *recoveryJob) matchFences() error {
+	if err := shardrecovery.ForgetKnownFences(r.node.Stable(cluster.MetaGroup)); err != nil || r.keepsSurvivors {
+		return err
+	}
+	for _, s := range r.oldMetadata.Shards {
+		if err := shardrecovery.StoreFence(r.node.Stable(s.ID), s.Fence); err != nil {
+			return fmt.Errorf("shard %d: %w", s.ID, err)
+		}
+	}
+	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/storage/replay"
 )
 
 // restoreUpTo brings an empty engine as close to an index as the newest backup, the archived log and the node's log
@@ -37,7 +38,7 @@ func (r *repairJob) restoreUpTo(ctx context.Context, group uint32, e *engine.Eng
 		}
 	}
 	if index, _, _, _, _ := e.Durable(); first > 0 && first <= index+1 {
-		return applyEntries(e, r.localEntries(ctx, group, index, target), nil)
+		return replay.ApplyEntries(e, r.localEntries(ctx, group, index, target), nil)
 	}
 	return nil
 }
@@ -61,10 +62,10 @@ func (r *repairJob) loadBackup(ctx context.Context, group uint32, e *engine.Engi
 	}
 	s := &plan.Shards[i]
 	r.say("%s: reading backup %s", groupName(group), plan.Backup.Name)
-	if err := installSnapshot(ctx, e, plan.Backup, s.State); err != nil {
+	if err := replay.InstallSnapshot(ctx, e, plan.Backup, s.State); err != nil {
 		return err
 	}
-	return applyEntries(e, func(yield func(backup.Entry, error) bool) {
+	return replay.ApplyEntries(e, func(yield func(backup.Entry, error) bool) {
 		for entry, err := range plan.Beyond(ctx, s, s.State.Index) {
 			if err == nil && entry.Index > target || !yield(entry, err) {
 				return
@@ -102,7 +103,7 @@ func (r *repairJob) replayWithoutLost(ctx context.Context, group uint32, s *keys
 	}
 	index, _, _, _, _ := e.Durable()
 	s.Trace(e.Keys())
-	if err := applyEntries(e, r.localEntries(ctx, group, index, last), nil); err != nil {
+	if err := replay.ApplyEntries(e, r.localEntries(ctx, group, index, last), nil); err != nil {
 		return err
 	}
 	lost, del, b := s.LostIn(e.Keys()), []byte("DEL"), &engine.Batch{}

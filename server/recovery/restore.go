@@ -24,6 +24,7 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/storage/datadir"
+	"github.com/larder-db/larder/server/internal/storage/replay"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/snapshot"
 )
@@ -243,7 +244,7 @@ func (r *restoreJob) takeOverShard(ctx context.Context, s *backup.ShardPlan) err
 		}
 		begun, err := r.setSourcePosition(e)
 		if index, term, _, _, _ := e.Durable(); err == nil && (forgotten || begun) {
-			err = checkpointAt(e, backup.Position{Index: index + 1, Term: term})
+			err = replay.CheckpointAt(e, backup.Position{Index: index + 1, Term: term})
 		}
 		if err != nil {
 			return err
@@ -326,30 +327,11 @@ func (r *restoreJob) loadShards(ctx context.Context) (slotOwners, error) {
 func (r *restoreJob) loadShard(ctx context.Context, e *engine.Engine, s *backup.ShardPlan) error {
 	index, _, _, _, ok := e.Durable()
 	if !ok || index < s.State.Index {
-		if err := installSnapshot(ctx, e, r.plan.Backup, s.State); err != nil {
+		if err := replay.InstallSnapshot(ctx, e, r.plan.Backup, s.State); err != nil {
 			return err
 		}
 	}
 	return r.replayLog(ctx, e, s)
-}
-
-// installSnapshot replaces the engine's state with a shard's snapshot from a backup, after checking it against the
-// manifest. It does nothing for a shard that was added after the backup.
-func installSnapshot(ctx context.Context, e *engine.Engine, b *backup.Backup, s *backup.Shard) (err error) {
-	if !s.HasSnapshot() {
-		return nil
-	}
-	stream := b.Open(ctx, s)
-	defer func() { err = errors.Join(err, stream.Close()) }()
-	staged, err := snapshot.Stage(e, b.Cluster, s.ID, stream)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, staged.Discard()) }()
-	if h := staged.Header(); h.Index != s.Index || h.Term != s.Term || h.Seed != b.Manifest.Document.Seed {
-		return fmt.Errorf("%w: the snapshot is at index %d, term %d, but the manifest has index %d, term %d", backup.ErrDamaged, h.Index, h.Term, s.Index, s.Term)
-	}
-	return staged.Install(ctx)
 }
 
 // createMetaGroup bootstraps the meta group with cluster metadata that keeps the shards and slots of before.
@@ -416,10 +398,6 @@ func (r *restoreJob) withRestoredUsers(ctx context.Context, d cluster.Document) 
 	return d.WithUsers(lines)
 }
 
-// restoreFactor is the disk space that restored data may need, as a multiple of the backup's size. The store compresses
-// less than a backup.
-const restoreFactor = 2
-
 // checkDiskSpace returns an error if the disk of dir is too small for the plan. Files already in dir count as available
 // space.
 func checkDiskSpace(dir string, p *backup.Plan) error {
@@ -438,7 +416,7 @@ func checkDiskSpace(dir string, p *backup.Plan) error {
 		}
 		dir = filepath.Dir(dir)
 	}
-	free, need := node.FreeOnDisk(dir), p.Size()*restoreFactor
+	free, need := node.FreeOnDisk(dir), replay.SpaceFor(p)
 	if free >= 0 && free+used < need {
 		return fmt.Errorf("the disk of %s has %d MB free, but the backup needs %d MB: free up space, or choose a directory on another disk", dir, free>>20, need>>20)
 	}

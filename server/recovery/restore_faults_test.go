@@ -22,15 +22,16 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/storage/replay"
 	"github.com/larder-db/larder/server/node"
 )
 
 // logged is a cluster with two backups and a log of several stretches, and small steps between checkpoints.
 func logged(t *testing.T, bucket backup.Bucket) *lived {
 	t.Helper()
-	before := checkpointLogBytes
-	checkpointLogBytes = 3000
-	t.Cleanup(func() { checkpointLogBytes = before })
+	before := replay.CheckpointLogBytes
+	replay.CheckpointLogBytes = 3000
+	t.Cleanup(func() { replay.CheckpointLogBytes = before })
 	l := live(t, bucket, 1)
 	s := l.shards[1]
 	for part := range 4 {

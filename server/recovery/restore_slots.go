@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/server/internal/storage/replay"
 )
 
 // A slot may have been migrating between two shards at their cuts. The shards' slot states determine its owner
@@ -163,7 +164,7 @@ func (r *restoreJob) replayUntilOwned(ctx context.Context, o slotOwners, shard u
 	s := &r.plan.Shards[i]
 	return r.withEngine(s, func(e *engine.Engine) error {
 		isOwned := func() bool { return e.SlotStateIn(db, slot) == keyspace.Owned }
-		if err := applyEntries(e, r.plan.Beyond(ctx, s, o[shard].index), isOwned); err != nil {
+		if err := replay.ApplyEntries(e, r.plan.Beyond(ctx, s, o[shard].index), isOwned); err != nil {
 			return err
 		}
 		if !isOwned() {
@@ -215,7 +216,7 @@ func (r *restoreJob) endMigrations(s *backup.ShardPlan, o slotOwners, slotMaps [
 				return err
 			}
 		}
-		return checkpointAt(e, at)
+		return replay.CheckpointAt(e, at)
 	})
 }
 

@@ -27,6 +27,7 @@ var mutations = []struct{ name, file, old, replacement string }{
 	{"read-without-quorum", "raftfsm/leader_proof.go", "return sent[(len(sent)-1)/2]", "if MUTATED { return p.now() };@"},
 	{"read-before-barrier", "raftfsm/leader.go", "return term, ok && g.barrierTerm.Load() == term", "return term, ok && (MUTATED || g.barrierTerm.Load() == term)"},
 	{"unknown-outcome-rejected", "raftfsm/errors.go", "case errors.Is(err, raft.ErrNotLeader),", "@MUTATED && errors.Is(err, raft.ErrLeadershipLost),"},
+	{"fence-ignored", "server/internal/clustering/shardrecovery/fences.go", "if known == 0 {", "if known == 0 || MUTATED {"},
 
 	// Features.
 	{"lock-evicted", "engine/keyspace/evict_spared.go", "n.Kept || n.Kind == Locked", "@ && !MUTATED"},

@@ -64,7 +64,7 @@ func (m *Member) Origin() string { return m.upgrade.state().Origin }
 func (m *Member) askPeersAboutArchitecture(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, architectureTimeout)
 	defer cancel()
-	addresses := m.knownAddresses()
+	addresses := m.KnownAddresses()
 	answers := make([]error, len(addresses))
 	var calls sync.WaitGroup
 	for i, address := range addresses {

@@ -114,7 +114,7 @@ func (m *Member) offerAddress(ctx context.Context) error {
 	ctx, finish := context.WithCancelCause(background.Shortly(ctx, newAddressTimeout))
 	defer finish(nil)
 	var calls sync.WaitGroup
-	peers := m.knownAddresses()
+	peers := m.KnownAddresses()
 	for _, address := range peers[:min(len(peers), probesPerRound)] {
 		calls.Go(func() {
 			if _, err := m.Client.Join(ctx, address, m.ID.Cluster, m.Self()); err == nil || errors.Is(err, cluster.ErrRefused) {

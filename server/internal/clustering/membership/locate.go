@@ -52,7 +52,7 @@ func (m *Member) locatePeers(ctx context.Context) {
 
 // findMembers introduces this node to a bounded number of others, and returns their responses. Successive rounds choose other nodes.
 func (m *Member) findMembers(ctx context.Context, round int) []cluster.Introduction {
-	known := m.knownAddresses()
+	known := m.KnownAddresses()
 	if len(known) == 0 { // a single node belongs to no other cluster that cluster-join may name
 		return nil
 	}

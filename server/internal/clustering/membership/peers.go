@@ -78,8 +78,8 @@ func (m *Member) PeerAddress(id cluster.NodeID) string {
 	return address
 }
 
-// knownAddresses returns the cluster addresses at which this node has known others, the most recent ones first.
-func (m *Member) knownAddresses() []string {
+// KnownAddresses returns the cluster addresses at which this node has known others, the most recent ones first.
+func (m *Member) KnownAddresses() []string {
 	list := append(m.sightings.addresses(), slices.Sorted(maps.Values(m.state.Load().Peers))...)
 	if v := m.View(); v != nil {
 		list = append(list, slices.Sorted(maps.Values(m.peersIn(v)))...)
@@ -100,10 +100,10 @@ func (m *Member) knownAddresses() []string {
 	})
 }
 
-// memberAddresses yields knownAddresses, and then the cluster addresses of any other nodes in cluster-join.
+// memberAddresses yields KnownAddresses, and then the cluster addresses of any other nodes in cluster-join.
 func (m *Member) memberAddresses(ctx context.Context) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		known := m.knownAddresses()
+		known := m.KnownAddresses()
 		for _, address := range known {
 			if !yield(address) {
 				return

@@ -28,6 +28,7 @@ const (
 type logGaps struct {
 	minIndexes    map[uint32]uint64 // by shard: the lowest index from which the archived log has no gaps
 	backupIndexes map[uint32]uint64 // by shard: the index of the newest complete backup
+	backupTerms   map[uint32]uint64 // likewise, its term
 	lastQuery     time.Time
 	// when a backup was last taken while there was a gap
 	lastRepair time.Time
@@ -60,9 +61,9 @@ func (l *logGaps) add(needs map[uint32]uint64) {
 
 // setBackup records the shard indexes of the newest complete backup.
 func (l *logGaps) setBackup(m *backup.Manifest) {
-	l.backupIndexes = map[uint32]uint64{}
+	l.backupIndexes, l.backupTerms = map[uint32]uint64{}, map[uint32]uint64{}
 	for _, s := range m.Shards {
-		l.backupIndexes[s.ID] = s.Index
+		l.backupIndexes[s.ID], l.backupTerms[s.ID] = s.Index, s.Term
 	}
 }
 
@@ -102,8 +103,16 @@ func (l *logGaps) uncovered() map[uint32]uint64 {
 	return gaps
 }
 
-// hasUncoveredGap reports whether some shard's archived log has a gap after the newest backup.
-func (l *logGaps) hasUncoveredGap() bool { return len(l.uncovered()) > 0 }
+// hasUncoveredGap reports whether some shard's archived log has a gap after the newest backup. A recovery counts as one,
+// because that backup may have entries which the shard has lost.
+func (l *logGaps) hasUncoveredGap() bool {
+	for shard, term := range l.backupTerms {
+		if cluster.WasRecoveredBetween(term, l.terms[shard]) {
+			return true
+		}
+	}
+	return len(l.uncovered()) > 0
+}
 
 // needBackup reports whether a backup should be taken now because of a gap.
 func (l *logGaps) needBackup(now time.Time) bool {

@@ -13,6 +13,7 @@
 //	dir/shard-<n>/   the store of shard n
 //	dir/gone-…/      the remains of a store that is being deleted
 //	dir/damaged-…/   a store or log that could not be opened, until it is repaired (damage.go)
+//	dir/fenced-…/    a replica from before the recovery of its shard, until an operator deletes it (fenced.go)
 package datadir
 
 import (

@@ -1,0 +1,159 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/larder-db/larder/lock"
+)
+
+// The control API's paths for the recovery of shards.
+const (
+	pathFences  = "/v1/fences"
+	pathRemains = "/v1/remains"
+)
+
+// Recoveries is a node's part in the recovery of shards.
+type Recoveries interface {
+	// MergeFences records the fences that another node knows, and returns this node's.
+	MergeFences(theirs Fences) (Fences, error)
+	// Remains describes this node's replicas of some shards, whether or not they are open.
+	Remains(shards []uint32) (NodeRemains, error)
+	// FindBackup returns the latest state of a shard that the backup location has. The error wraps ErrRefused if it
+	// certainly has none.
+	FindBackup(ctx context.Context, shard uint32) (ArchivedState, error)
+	// Troubles returns why the recoveries that this node runs have last failed, by shard.
+	Troubles() map[uint32]string
+}
+
+// Fences are the fences that a node knows. Nodes exchange them because a node that returns has outdated metadata.
+type Fences struct {
+	ClusterID string            `json:"cluster_id"`
+	ByShard   map[uint32]uint64 `json:"by_shard,omitempty"`
+	// Current is set in a response if the node has the latest metadata.
+	Current bool `json:"current,omitempty"`
+	// Closing is set in a response while a replica of the node that has an earlier fence is still open.
+	Closing bool `json:"closing,omitempty"`
+}
+
+// NodeRemains is what a node can contribute to a recovery.
+type NodeRemains struct {
+	Node     NodeID                    `json:"node"`
+	Replicas map[uint32]ReplicaRemains `json:"replicas,omitempty"`
+	// KnownFence is the highest fence that the node knows.
+	KnownFence uint64 `json:"known_fence,omitempty"`
+	// TokenLead is the most milliseconds by which the fencing tokens of any of its replicas are ahead of the date.
+	TokenLead int64 `json:"token_lead,omitempty"`
+	// Reached lists the nodes that it was asked to ping, and that have answered.
+	Reached []NodeID `json:"reached,omitempty"`
+}
+
+// ShardState is the last entry of a copy of a shard.
+type ShardState struct {
+	Index uint64 `json:"index"`
+	Term  uint64 `json:"term"`
+	Time  int64  `json:"time,omitempty" doc:"The date of the last write, in Unix milliseconds; absent if unknown"`
+}
+
+// isAfter reports whether s is more recent than other.
+func (s ShardState) isAfter(other ShardState) bool {
+	return s.Term > other.Term || s.Term == other.Term && s.Index > other.Index
+}
+
+// ReplicaRemains describes a replica of a shard that has no leader. Its index is 0 if it is empty.
+type ReplicaRemains struct {
+	ShardState
+	Damaged bool `json:"damaged,omitempty"`
+	Fenced  bool `json:"fenced,omitempty"` // it is closed, and takes part in no election
+}
+
+// ArchivedState is the state of a shard that a backup and the archived log lead to.
+type ArchivedState struct {
+	ShardState
+	Cluster string `json:"cluster" doc:"This cluster, or the one that it has replaced"`
+	Backup  string `json:"backup"`
+}
+
+var errNoRecoveries = errors.New("this node cannot recover shards")
+
+// troublesOf calls Troubles. r may be nil.
+func troublesOf(r Recoveries) map[uint32]string {
+	if r == nil {
+		return nil
+	}
+	return r.Troubles()
+}
+
+// ExchangeFences sends fences to the node at an address, and returns those that the node knows.
+func (c *Client) ExchangeFences(ctx context.Context, address string, own Fences) (theirs Fences, err error) {
+	err = c.call(ctx, http.MethodPost, address, pathFences, false, own, &theirs)
+	return theirs, err
+}
+
+// handleFences serves another node's Client.ExchangeFences.
+func (c control) handleFences(r *http.Request) (any, error) {
+	theirs, err := decodeBody[Fences](r)
+	switch {
+	case err != nil:
+		return nil, err
+	case c.Recoveries == nil:
+		return nil, errNoRecoveries
+	}
+	return c.Recoveries.MergeFences(theirs)
+}
+
+// remainsRequest asks a node for its NodeRemains.
+type remainsRequest struct {
+	Shards []uint32 `json:"shards"`
+	Ping   []NodeID `json:"ping,omitempty"`
+}
+
+// lostPingTimeout is how long a node waits for another one that an operator is about to give up.
+const lostPingTimeout = time.Second
+
+// handleRemains answers a remainsRequest.
+func (c control) handleRemains(r *http.Request) (any, error) {
+	m, err := c.meta()
+	if err != nil {
+		return nil, err
+	}
+	q, err := decodeBody[remainsRequest](r)
+	if err != nil {
+		return nil, err
+	}
+	return q.execute(r.Context(), m, c.Recoveries)
+}
+
+// execute answers the request on this node. recoveries may be nil.
+func (q remainsRequest) execute(ctx context.Context, m *Meta, recoveries Recoveries) (NodeRemains, error) {
+	if recoveries == nil {
+		return NodeRemains{}, errNoRecoveries
+	}
+	remains, err := recoveries.Remains(q.Shards)
+	v := m.View()
+	if err != nil || v == nil {
+		return remains, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, lostPingTimeout)
+	defer cancel()
+	var mu lock.Leaf
+	var pings sync.WaitGroup
+	for _, n := range v.Document.Nodes {
+		if !slices.Contains(q.Ping, n.ID) {
+			continue
+		}
+		pings.Go(func() {
+			if p, err := m.opts.Client.Ping(ctx, n.Peer); err == nil && p.Node == n.ID {
+				mu.Lock()
+				defer mu.Unlock()
+				remains.Reached = append(remains.Reached, n.ID)
+			}
+		})
+	}
+	pings.Wait()
+	return remains, nil
+}

@@ -1,0 +1,149 @@
+package cluster
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/larder-db/larder/engine"
+)
+
+// deadShardPlanner returns a planner for one shard with the voters 1 to 3, of which only those in survivors answer. Node 4 answers
+// too, and has no replica.
+func deadShardPlanner(t *testing.T, q RecoverRequest, survivors map[int]ReplicaRemains) *recoveryPlanner {
+	d := oneNodeCluster(t, 1, 3)
+	for i := 2; i <= 4; i++ {
+		n := d.Nodes[0]
+		n.ID, n.Client, n.Peer = id(i), string(id(i))[36:]+":1", string(id(i))[36:]+":2"
+		d.Nodes = append(d.Nodes, n)
+	}
+	s := &survey{document: &d, answers: make([]*NodeStatus, 4), healths: make([]*Health, 4)}
+	d.Shards[0].Replicas, d.Shards[0].Born = []NodeID{id(1), id(2), id(3)}, true
+	p := &recoveryPlanner{request: &q, document: &d, remains: map[NodeID]NodeRemains{}, archives: map[uint32]archiveResult{1: {err: ErrNoBackups}}}
+	for i := range d.Nodes {
+		d.Nodes[i].FeatureLevel = engine.FeatureLevel
+		if r, survives := survivors[i+1]; survives {
+			members := []MemberInfo{{id(1), true}, {id(2), true}, {id(3), true}}
+			s.answers[i] = &NodeStatus{Replicas: []ReplicaStatus{{Group: 1, LastIndex: r.Index, Members: members, Doubtful: len(survivors) > 1}}}
+			p.remains[id(i+1)] = NodeRemains{Replicas: map[uint32]ReplicaRemains{1: r}}
+		}
+	}
+	s.answers[3] = &NodeStatus{}
+	p.report = new(s.report())
+	return p
+}
+
+func TestSourceOfARecovery(t *testing.T) {
+	at := func(index, term uint64) ReplicaRemains {
+		return ReplicaRemains{ShardState: ShardState{Index: index, Term: term}}
+	}
+	damaged := ReplicaRemains{ShardState: ShardState{Index: 99, Term: 9}, Damaged: true}
+	archived := archiveResult{state: ArchivedState{ShardState: ShardState{Index: 50, Term: 3}, Cluster: strings.Repeat("c", 40)}}
+	none, unreachable := archiveResult{err: ErrNoBackups}, archiveResult{err: errors.New("timeout")}
+	one := []uint32{1}
+	for name, c := range map[string]struct {
+		request   RecoverRequest
+		survivors map[int]ReplicaRemains
+		archive   archiveResult
+		source    RecoverySource
+		survivor  int
+		note      string
+	}{
+		"the higher term":             {RecoverRequest{All: true}, map[int]ReplicaRemains{1: at(90, 2), 2: at(10, 3)}, none, FromSurvivor, 2, ""},
+		"the higher index":            {RecoverRequest{All: true}, map[int]ReplicaRemains{1: at(11, 3), 2: at(10, 3)}, none, FromSurvivor, 1, ""},
+		"the intact replica":          {RecoverRequest{All: true}, map[int]ReplicaRemains{1: damaged, 2: at(10, 3)}, none, FromSurvivor, 2, ""},
+		"only a damaged replica":      {RecoverRequest{All: true}, map[int]ReplicaRemains{1: damaged}, none, FromSurvivor, 1, "is damaged"},
+		"a hint at the archive":       {RecoverRequest{All: true}, map[int]ReplicaRemains{1: at(10, 3)}, archived, FromSurvivor, 1, "--from-backup"},
+		"the more recent archive":     {RecoverRequest{All: true, FromBackup: true}, map[int]ReplicaRemains{1: at(10, 3)}, archived, FromBackup, 0, ""},
+		"the more recent survivor":    {RecoverRequest{All: true, FromBackup: true}, map[int]ReplicaRemains{1: at(60, 3)}, archived, FromSurvivor, 1, ""},
+		"the archive on request":      {RecoverRequest{Shards: one, FromBackup: true}, map[int]ReplicaRemains{1: at(60, 3)}, archived, FromBackup, 0, "more recent replica"},
+		"no archive on request":       {RecoverRequest{Shards: one, FromBackup: true}, map[int]ReplicaRemains{1: at(60, 3)}, none, "", 0, "no backup can be used"},
+		"a survivor before nothing":   {RecoverRequest{All: true, Empty: true}, map[int]ReplicaRemains{1: at(10, 3)}, none, FromSurvivor, 1, ""},
+		"nothing on request":          {RecoverRequest{Shards: one, Empty: true}, map[int]ReplicaRemains{1: at(10, 3)}, none, FromNothing, 0, "more recent replica"},
+		"no source":                   {RecoverRequest{All: true}, nil, none, "", 0, "no replica has survived"},
+		"nothing without a backup":    {RecoverRequest{All: true, FromBackup: true, Empty: true}, nil, none, FromNothing, 0, ""},
+		"a backup may be unreachable": {RecoverRequest{All: true, FromBackup: true, Empty: true}, nil, unreachable, "", 0, "timeout"},
+	} {
+		p := deadShardPlanner(t, c.request, c.survivors)
+		p.archives[1] = c.archive
+		plan, op, err := p.plan(0)
+		if err != nil || len(plan.Shards) != 1 {
+			t.Fatalf("%s: got %+v and %v, want a plan for one shard", name, plan, err)
+		}
+		got := plan.Shards[0]
+		if got.Source != c.source || c.survivor != 0 && got.Node != id(c.survivor) || !strings.Contains(strings.Join(got.Notes, ";"), c.note) {
+			t.Errorf("%s: got %+v, want the source %q, the survivor %d and the note %q", name, got, c.source, c.survivor, c.note)
+		}
+		if refused := plan.checkSources() != nil; refused != (c.source == "") {
+			t.Errorf("%s: refused: %t", name, refused)
+		} else if !refused {
+			mustApply(t, *p.document, op)
+		}
+	}
+}
+
+func TestRecoveryIsRefusedWhileTheShardMayLive(t *testing.T) {
+	q, r := RecoverRequest{Shards: []uint32{1}}, ReplicaRemains{ShardState: ShardState{Index: 1, Term: 1}}
+	if _, _, err := deadShardPlanner(t, q, map[int]ReplicaRemains{1: r, 2: r, 3: r}).plan(0); !errors.Is(err, ErrRefused) {
+		t.Errorf("all voters answer: got %v, want a refusal", err)
+	}
+	p := deadShardPlanner(t, q, map[int]ReplicaRemains{1: r})
+	p.remains[id(4)] = NodeRemains{Reached: []NodeID{id(2)}}
+	if _, _, err := p.plan(0); err == nil || !strings.Contains(err.Error(), "still answers") {
+		t.Errorf("another node reaches a lost one: got %v, want a refusal", err)
+	}
+}
+
+func TestMetadataFencesTheOldGroup(t *testing.T) {
+	p := deadShardPlanner(t, RecoverRequest{All: true}, map[int]ReplicaRemains{3: {ShardState: ShardState{Index: 5, Term: 7}}})
+	_, op, err := p.plan(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := *p.document
+	d := mustApply(t, before, op, SetLeader{1, id(1), 1000}) // the old group has held further elections
+	s := d.Shard(1)
+	if s.Leader != "" || !WasRecoveredBetween(7, s.Term) || LinkNumber(1, s.Fence) <= maxShardID+MaxShards || d.MayDrop(1, id(2)) || d.Node(id(1)).State != NodeGone {
+		t.Errorf("the recovery has left %+v", d)
+	}
+	old := before.Clone()
+	old.Nodes[0].FeatureLevel = recoveryLevel - 1
+	for name, c := range map[string]struct {
+		d  Document
+		op Op
+	}{
+		"a second operator":     {d, op},
+		"an election":           {mustApply(t, before, SetLeader{1, id(1), 8}), op},
+		"an unfinished upgrade": {old, op},
+		"a late bootstrap":      {d, SetBorn{1, id(3)}},
+		"another fence":         {d, EndRecovery{1, s.Fence + 1}},
+	} {
+		if _, err := c.op.Apply(c.d); !errors.Is(err, ErrRefused) {
+			t.Errorf("%s: got %v, want a refusal", name, err)
+		}
+	}
+	if ended := mustApply(t, d, EndRecovery{1, s.Fence}, EndRecovery{1, s.Fence}); !ended.Shard(1).Born || !ended.MayDrop(1, id(2)) {
+		t.Errorf("the end of the recovery has left %+v", ended.Shard(1))
+	}
+}
+
+// A node that is given up right after its last answer must not count as having returned.
+func TestGivenUpNodeStaysGone(t *testing.T) {
+	up := *deadShardPlanner(t, RecoverRequest{}, nil).document
+	gone := up.Clone()
+	gone.Node(id(2)).State = NodeGone
+	var l liveness
+	l.mu.lastAnswer = map[NodeID]time.Time{}
+	now := time.Unix(1000, 0)
+	if _, known := l.silence(&up, id(1), now).withoutNewlyGone(&up, &gone)[id(2)]; known {
+		t.Error("the planner would use the node's silence from before it was given up")
+	}
+	if _, known := l.silence(&gone, id(1), now)[id(2)]; known {
+		t.Error("an earlier answer counts")
+	}
+	l.endPing(id(2), true, now)
+	if _, known := l.silence(&gone, id(1), now)[id(2)]; !known {
+		t.Error("a later answer does not count")
+	}
+}

@@ -1,0 +1,151 @@
+package simulation
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/integration/history"
+)
+
+// recoveryNodes is the size of a cluster whose meta group survives the loss of two nodes.
+const recoveryNodes = 5
+
+// recoveryFeatures are the faults that call recoverShards.
+var recoveryFeatures = []string{"recover-shard", "recover-database"}
+
+// recoverShards kills two voters of a shard, recovers the shards that this stops, and lets both nodes return with their data. The
+// second one dies when the third voter has caught up, so no acknowledged write may be lost, and the workloads' checks apply.
+func recoverShards(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
+	if !c.requireIntact("before shards are recovered") {
+		return skipped + " recovery", noUndo
+	}
+	status, err := c.adminNode(s).status()
+	if err != nil {
+		return fmt.Sprintf("%s recovery: %v", skipped, err), noUndo
+	}
+	shard := otherShard(&status, cluster.MetaGroup, rng)
+	lost := c.votersOf(&status, shard)
+	if len(lost) < 3 {
+		return fmt.Sprintf("%s recovery: shard %d has too few voters", skipped, shard), noUndo
+	}
+	rng.Shuffle(len(lost), func(i, j int) { lost[i], lost[j] = lost[j], lost[i] })
+	via, lost := lost[2], lost[:2]
+	restart := func() { each(lost, (*Node).Start) }
+	description := fmt.Sprintf("recovery without %s and %s", lost[0].name(), lost[1].name())
+
+	lost[0].Kill()
+	var plan cluster.RecoveryPlan
+	if err = via.awaitCaughtUp(); err == nil {
+		lost[1].Kill()
+		time.Sleep(time.Second + randomDuration(rng, 2*time.Second))
+		plan, err = via.recoverShards(cluster.RecoverRequest{All: true, Empty: true, AcceptDataLoss: true}) // a new shard may lose its only voter
+	}
+	if err != nil || len(plan.Shards) == 0 {
+		return fmt.Sprintf("%s %s: %v", skipped, description, err), restart
+	}
+	founder := c.Members[c.NodeIndex(plan.Shards[0].Client)]
+	if rng.IntN(3) == 0 {
+		time.Sleep(randomDuration(rng, 2500*time.Millisecond))
+		founder.crash(pick(rng, 0, 50, 100), rng.Uint64())
+		founder.Start()
+		description += ", and a power failure of " + founder.name()
+	}
+	if err := via.awaitRecoveries(); err != nil {
+		c.fail(err)
+	}
+	return description, func() {
+		restart()
+		if err := errors.Join(watchOldGroups(lost, &plan, 3*time.Second), c.AwaitHealthy()); err != nil {
+			c.fail(fmt.Errorf("after the %s: %w", description, err))
+		}
+	}
+}
+
+// votersOf returns the voters of a group.
+func (c *Cluster) votersOf(status *cluster.Report, group uint32) (voters []*Node) {
+	for _, g := range status.Groups {
+		for _, replica := range g.Replicas {
+			i := slices.IndexFunc(status.Nodes, func(n cluster.NodeReport) bool { return n.ID == replica.Node })
+			if g.Group == group && replica.Votes() && i >= 0 {
+				voters = append(voters, c.Members[c.NodeIndex(status.Nodes[i].Client)])
+			}
+		}
+	}
+	return voters
+}
+
+// awaitCaughtUp waits until each shard has a leader, and its voters that answer have applied what any of them had at first.
+func (n *Node) awaitCaughtUp() error {
+	goals := map[uint32]uint64{}
+	var err error
+	for range 10 {
+		var status cluster.Report
+		if status, err = n.status(); err != nil {
+			return err
+		}
+		for _, g := range status.Groups[1:] {
+			if g.Leader == "" {
+				err = fmt.Errorf("shard %d has no leader", g.Group)
+				continue
+			}
+			if _, known := goals[g.Group]; !known {
+				goals[g.Group] = slices.MaxFunc(g.Replicas, func(a, b cluster.ReplicaReport) int { return int(a.Applied - b.Applied) }).Applied
+			}
+			if slices.ContainsFunc(g.Replicas, func(r cluster.ReplicaReport) bool { return r.Votes() && r.Answers && r.Applied < goals[g.Group] }) {
+				err = fmt.Errorf("a voter of shard %d lags", g.Group)
+			}
+		}
+		if err == nil {
+			return nil
+		}
+		time.Sleep(3 * pollInterval)
+	}
+	return err
+}
+
+// recoverShards sends the request of larder cluster recover-shard.
+func (n *Node) recoverShards(q cluster.RecoverRequest) (plan cluster.RecoveryPlan, err error) {
+	err = n.call(http.MethodPost, "/v1/shards/recover", q, &plan)
+	return plan, err
+}
+
+// awaitRecoveries waits until no shard is being recovered, and each has a leader.
+func (n *Node) awaitRecoveries() error {
+	return n.cluster.eventually("a recovery does not end", func() error {
+		status, err := n.status()
+		if slices.ContainsFunc(status.Groups, func(g cluster.GroupReport) bool { return g.Leader == "" }) {
+			return errors.New(status.Verdict)
+		}
+		return err
+	})
+}
+
+// leadingShards matches the lines of INFO about the shards that a node leads, with their IDs and terms.
+var leadingShards = regexp.MustCompile(`(?m)^shard(\d+):state=leader,.*\bterm=(\d+)`)
+
+// watchOldGroups returns an error if one of some nodes leads a Raft group that a recovery has replaced, at any time of a period.
+// Two groups would then serve the same slots.
+func watchOldGroups(nodes []*Node, plan *cluster.RecoveryPlan, period time.Duration) error {
+	for deadline := time.Now().Add(period); time.Now().Before(deadline); time.Sleep(pollInterval) {
+		for _, n := range nodes {
+			info, _ := n.Command("INFO", "everything") // it may still be starting
+			for _, match := range leadingShards.FindAllStringSubmatch(info.Text, -1) {
+				term, _ := strconv.ParseUint(match[2], 10, 64)
+				isOld := func(s cluster.PlannedRecovery) bool {
+					return fmt.Sprint(s.Shard) == match[1] && !cluster.WasRecoveredBetween(s.State.Term, term)
+				}
+				if slices.ContainsFunc(plan.Shards, isOld) {
+					return fmt.Errorf("%s leads the old group of shard %s, in term %d", n.name(), match[1], term)
+				}
+			}
+		}
+	}
+	return nil
+}

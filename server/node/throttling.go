@@ -12,7 +12,7 @@ import (
 
 // sampleThrottling records the pauses that a CPU quota causes, for LATENCY DOCTOR. A quota can be set at any time.
 func (n *Node) sampleThrottling(ctx context.Context) {
-	if n.options.Files != nil { // a simulated node
+	if n.options.Files != nil || n.options.OneOfMany { // it has no process of its own
 		return
 	}
 	root, total := os.DirFS("/"), time.Duration(0)

@@ -147,7 +147,7 @@ func (t *reportText) advise(w Wait) {
 }
 
 func (t *reportText) writeDetails(p *Period, indent string) {
-	if !p.isThrottled() {
+	if !p.isThrottled() || p.hasLongCommand() {
 		t.advise(p.Wait)
 	}
 	var seconds Seconds
@@ -160,7 +160,7 @@ func (t *reportText) writeDetails(p *Period, indent string) {
 	if p.Wait == WriteAdmission && p.Cause != "" {
 		t.line("%sHeld for: %s", indent, p.Cause)
 	}
-	if c := &p.Command; c.Took > 0 {
+	if c := &p.Command; p.hasLongCommand() {
 		t.line("%sLong command: %s ran for %s", indent, t.command(c.Command), formatDuration(c.Took))
 	}
 	if c := &p.Busiest; c.Commands > 0 {

@@ -12,6 +12,8 @@ const (
 	maxThrottlingSamples = 16
 	// minThrottledShare is the part of its time for which the process must be stopped to make that the finding.
 	minThrottledShare = 0.2
+	// maxQuotaPause is the most that one pause adds to a command, with the usual period of quotas.
+	maxQuotaPause = 100 * time.Millisecond
 )
 
 // Throttling is the time for which a CPU limit has stopped the process, out of a longer time.
@@ -76,4 +78,12 @@ func (p *Period) mayBeThrottled() bool {
 // isThrottled reports whether they were also so frequent that the measured wait says little.
 func (p *Period) isThrottled() bool {
 	return p.mayBeThrottled() && float64(p.Throttling.Stopped) >= minThrottledShare*float64(p.Throttling.Of)
+}
+
+// hasLongCommand reports whether the period has a command that was long by itself, and not only by a pause.
+func (p *Period) hasLongCommand() bool {
+	if p.isThrottled() {
+		return p.Command.Took > 2*maxQuotaPause
+	}
+	return p.Command.Took > 0
 }

@@ -37,3 +37,18 @@ func TestPausesOfACPULimitAreNotBlamedOnTheDisk(t *testing.T) {
 		}
 	}
 }
+
+func TestOnePauseMakesNoCommandLong(t *testing.T) {
+	for took, want := range map[time.Duration]bool{101 * ms: false, 900 * ms: true} {
+		var rec Recorder
+		rec.NoteThrottled(0, -time.Second)
+		rec.NoteCommand(LongCommand{Command: Command{Name: "SORT"}, Took: took, InLog: true})
+		rec.slow(OtherCommand, took, 0)
+		rec.NoteThrottled(900*ms, 0)
+		report := Report{Periods: rec.Periods(0)}
+		text := report.String()
+		if strings.Contains(text, "SORT") != want || strings.Contains(text, remedies[OtherCommand]) != want {
+			t.Errorf("a command of %v must be blamed: %t, but the report is:\n%s", took, want, text)
+		}
+	}
+}

@@ -148,13 +148,9 @@ func (h *handshake) releasePermit() {
 	}
 }
 
-// isAbandoned reports whether either side has closed the connection. A peer that has the server's answer may have sent
-// commands before it closed, so its handshake continues. The gate calls it while the handshake waits for a permit.
+// isAbandoned reports whether either side has closed the connection. Any goroutine may call it.
 func (h *handshake) isAbandoned() bool {
 	gone := h.closed.Load()
-	if h.answered {
-		return gone
-	}
 	withDescriptor(h.wire.Conn, func(fd int) { gone = gone || hasHungUp(fd) })
 	return gone
 }

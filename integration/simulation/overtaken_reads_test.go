@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/calltag"
 	"github.com/larder-db/larder/internal/test/long"
@@ -310,23 +312,38 @@ func TestWritesOfADepartedClientNeedNoReceipt(t *testing.T) {
 
 // A tag names a read-only script and its user's permissions by their hashes, and the witness can still run it.
 func TestTaggedScriptsAreLoggedOnce(t *testing.T) {
-	const calls = 50
-	for _, count := range []int{3, 4} {
-		simulate(t, func(t *testing.T) {
-			r, n := startForwarder(t, count, 3, 0)
-			leader, c := r.awaitNextLeader(nil), r.newPipelineClient(n, "")
-			r.expect("OK", "ACL", "SETUSER", "app", "on", "nopass", "~*", "+@read", "+@write", "+@scripting", "+@transaction")
-			c.do("AUTH app x")
-			script := "EVAL_RO return(redis.call('GET',KEYS[1]))--" + strings.Repeat("x", 2000) + " 1 @text"
-			pipeline := strings.Repeat("APPEND @text x; "+script+"; APPEND @text x; MULTI; "+script+"; EXEC; ", calls/2) + "DEL @text"
-			run := c.rehearse(fmt.Sprint(count, " nodes"), pipeline)
-			size := sumInfo([]*Node{leader}, "aof_current_size")
-			run()
-			if grown := sumInfo([]*Node{leader}, "aof_current_size") - size; grown <= 0 || grown > calls*400 {
-				t.Errorf("%d calls of a script have added %d bytes to the log, want at most %d", calls, grown, calls*400)
-			}
-			c.createKeys()
-			r.loseReplies(n, run)
+	const rounds, maxBytesPerRound = 10, 1000
+	comment := make([]byte, 1500) // the log cannot compress it
+	_, _ = rand.NewChaCha8([32]byte{}).Read(comment)
+	script := fmt.Sprintf("EVAL_RO return(redis.call('GET',KEYS[1]))--%x 1 @text", comment)
+	pipeline := "SET @text a; " + script + "; SET @text b; MULTI; " + script + "; EXEC; DEL @text"
+	for name, c := range map[string]struct {
+		nodes int
+		level int32
+	}{
+		"three voters":         {3, command.KeepTextsLevel},
+		"no replica":           {4, command.KeepTextsLevel},
+		"before the new level": {3, command.KeepTextsLevel - 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				r, n := startForwarder(t, c.nodes, 3, c.level)
+				leader, client := []*Node{r.awaitNextLeader(nil)}, r.newPipelineClient(n, "")
+				r.expect("OK", "ACL", "SETUSER", "app", "on", "nopass", "~*", "+@read", "+@write", "+@scripting", "+@transaction")
+				client.do("AUTH app x")
+				run := client.rehearse(name, pipeline)
+				run()
+				before := sumInfo(leader, "aof_current_size")
+				for range rounds {
+					run()
+				}
+				perRound := (sumInfo(leader, "aof_current_size") - before) / rounds
+				if want := c.level >= command.KeepTextsLevel; (perRound <= maxBytesPerRound) != want {
+					t.Errorf("a pipeline adds %d bytes to the log; want at most %d: %t", perRound, maxBytesPerRound, want)
+				}
+				t.Logf("%d bytes per pipeline", perRound)
+				r.loseReplies(n, run)
+			})
 		})
 	}
 }

@@ -1,5 +1,6 @@
 # "make" without a target prints this list. CONTRIBUTING.md describes the test-* targets, which run single suites.
 #
+#   make demo        build, run three nodes, and show a failover and a growing cluster
 #   make run         build, and serve on port 6379 with the data in ./data
 #   make build       build bin/larder
 #   make package     build bin/larder_VERSION_ARCH.deb, for Debian and Ubuntu
@@ -51,11 +52,16 @@ test check test-all lint simulate: export GOGC ?= 200
 # A build alone can afford more memory.
 build: export GOGC ?= 400
 
-.PHONY: help run build package release tools tools-all lint vet-macos test check test-all test-race test-client-and-history \
+.PHONY: help demo run build package release tools tools-all lint vet-macos test check test-all test-race test-client-and-history \
 	build-plain-server build-test-server build-test-report $(SUITES) bench fuzz jepsen simulate clean
 
 help:
 	@sed -n 's/^#  \( make\)/ \1/p' Makefile
+
+demo:
+	@echo "building bin/larder; the first build takes a few minutes"
+	@$(MAKE) --no-print-directory build
+	exec bin/larder demo
 
 run:
 	@echo "building bin/larder; the first build takes a few minutes"

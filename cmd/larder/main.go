@@ -13,6 +13,7 @@ import (
 
 type commands struct {
 	Server     serverCmd     `cmd:"" passthrough:"" help:"Run a server: larder server [larder.conf] [--directive value …]"`
+	Demo       demoCmd       `cmd:"" help:"Run three nodes with a small application, kill the leader, and count the lost writes."`
 	Config     configCmd     `cmd:"" help:"Check a configuration."`
 	AOF        aofCmd        `cmd:"" name:"aof" help:"Check, print or export the log in a data directory."`
 	Import     importCmd     `cmd:"" help:"Import data from Redis files or from a running Redis server."`

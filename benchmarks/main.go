@@ -11,7 +11,7 @@
 // The part "beside" measures the latency of an application beside heavy clients and background work (beside.go).
 // The part "bulk" measures backups and new replicas (bulk.go), and "scale" one large node (scale.go).
 // The part "reshard" measures the rate of slot migrations beside Kvrocks and Valkey (reshard.go).
-// The part "growth" measures several shards with plain clients (growth.go).
+// The part "growth" measures several shards with plain clients (growth.go), and "balance" how auto-balance reacts to changes (balance.go).
 // The part "queues" counts the jobs that job frameworks lose or repeat in failovers (queues.go).
 // These, "transfer" (rollout.go), "profile" and "disk" run only if -only names them.
 //
@@ -70,6 +70,7 @@ type bench struct {
 	netDiskOptions  netDiskOptions
 	reshardOptions  reshardOptions
 	queuesOptions   queuesOptions
+	balanceOptions  balanceOptions
 	writesBaseline  string // path of a second binary, or ""
 	profileDir      string
 }
@@ -117,6 +118,7 @@ var measurements = []measurement{
 	{"bulk", (*bench).bulk},
 	{"reshard", (*bench).reshard},
 	{"growth", (*bench).growth},
+	{"balance", (*bench).balance},
 	{"disk", (*bench).disk},
 	{"scale", (*bench).largeNode},
 	{"slowdisk", (*bench).slowDisk},
@@ -134,7 +136,7 @@ var replacements = map[string]string{"tenfold": "scale", "smoothness": "steady",
 	"collections": "peers", "eviction": "steady", "warmup": "transfer", "lease": "zones", "distance": "zones", "migration": "reshard"}
 
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"queues", "transfer", "invalidation", "search", "beside", "bulk", "reshard", "growth", "disk", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "idle-shards", "shared", "profile"}
+var longMeasurements = []string{"queues", "transfer", "invalidation", "search", "beside", "bulk", "reshard", "growth", "balance", "disk", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "idle-shards", "shared", "profile"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
@@ -164,7 +166,7 @@ func runBenchmarks() error {
 	for _, m := range measurements {
 		names = append(names, m.name)
 	}
-	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 3 for beside, bulk, disk, fleet, netdisk, scale, shared, slowdisk, steady and zones, or 1 with -quick")
+	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 3 for balance, beside, bulk, disk, fleet, netdisk, scale, shared, slowdisk, steady and zones, or 1 with -quick")
 	quick := flag.Bool("quick", false, "run one round with small sizes, as a smoke test")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file to write the results to, as JSON")
@@ -203,6 +205,8 @@ func runBenchmarks() error {
 	queues.register()
 	var beside besideOptions
 	beside.register()
+	var balance balanceOptions
+	balance.register()
 	flag.Parse()
 	if err := errors.Join(shared.complete(*quick), fleet.complete(*quick, *rounds), scale.complete(*quick), bulk.complete(*quick, *rounds), steady.complete(*quick, *rounds),
 		search.complete(*quick), peers.complete(*quick), cores.complete(*quick), disk.complete(*quick, *rounds), zones.complete(*quick), queues.complete(*quick),
@@ -221,14 +225,14 @@ func runBenchmarks() error {
 	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, writesBaseline: *writesBaseline, profileDir: *profileDir, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
 	b.coresOptions, b.bulkOptions, b.scaleOptions, b.fleetOptions, b.zonesOptions, b.sharedOptions = cores, bulk, scale, fleet, zones, shared
 	b.slowDiskOptions, b.netDiskOptions, b.reshardOptions = slowDisk.complete(*quick), netDisk.complete(*quick), reshard.complete(*quick)
-	b.queuesOptions, b.besideOptions = queues, beside
+	b.queuesOptions, b.besideOptions, b.balanceOptions = queues, beside, balance.complete(*quick)
 	if *quick {
 		b.rounds, b.sizes = 1, quickSizes
 	}
 	if *rounds > 0 {
 		b.rounds = *rounds
 	}
-	if slices.Contains([]string{"beside", "bulk", "disk", "fleet", "netdisk", "scale", "shared", "slowdisk", "steady", "zones"}, *only) {
+	if slices.Contains([]string{"balance", "beside", "bulk", "disk", "fleet", "netdisk", "scale", "shared", "slowdisk", "steady", "zones"}, *only) {
 		b.rounds = disk.rounds
 	}
 	chosen, err := choose(*only)

@@ -5,6 +5,7 @@ package test
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -60,7 +61,7 @@ func TestKubernetes(t *testing.T) {
 	for name, scenario := range map[string]func(*release){
 		"installation": installation, "small-pod": smallPod, "rollout": rollout, "degraded-rollout": degradedRollout,
 		"mistyped-directive": mistypedDirective, "upgrade": upgradeFromLast, "old-chart": upgradeFromSharedConfig, "lost-volume": lostVolumeDuringUpgrade,
-		"scaling": scaling, "no-split": scalingDoesNotSplit, "tls": changeTLS,
+		"scaling": scaling, "auto-balance": autoBalance, "no-split": scalingDoesNotSplit, "tls": changeTLS,
 		"rotate-password": rotatePassword, "rotate-cluster-secret": rotateClusterSecret, "users": declaredUsers,
 		"lost-quorum": lostQuorum, "restore": restore,
 	} {
@@ -285,6 +286,39 @@ func scaling(r *release) {
 	}
 	r.upgrade("replicas: 1")
 	r.await(1)
+}
+
+// autoBalance changes only replicas, and the shards of a spread database follow the pods.
+func autoBalance(r *release) {
+	const larder = "kubectl exec larder-0 -c larder -- /larder cluster "
+	r.install("autoBalance: true")
+	r.sh(larder + "spread-database 0 --shards 3 --force --watch")
+	r.unnoticed(func() {
+		for _, pods := range []int{6, 3} {
+			r.upgrade(fmt.Sprint("replicas: ", pods))
+			r.await(pods)
+			eventually(r.t, fmt.Sprintf("each of %d pods leads a shard with its share of the slots", pods), func() bool {
+				var status struct {
+					Groups []struct {
+						Leader string
+						Slots  []struct{ From, To int }
+					}
+				}
+				r.check(json.Unmarshal([]byte(r.sh(larder+"status --json")), &status))
+				leaders := map[string]bool{}
+				for _, g := range status.Groups {
+					slots := 0
+					for _, s := range g.Slots {
+						slots += s.To - s.From + 1
+					}
+					if g.Leader != "" && slots >= 16384/pods*3/4 {
+						leaders[g.Leader] = true
+					}
+				}
+				return len(leaders) == pods && len(status.Groups) == 1+pods
+			})
+		}
+	})
 }
 
 // scalingDoesNotSplit starts empty pods while those with data cannot start, in a release whose values have one replica.

@@ -22,7 +22,8 @@ var addressChanges = []addressChange{
 	{"shifted addresses", func(current, unused []string) []string { return append(current[1:], unused[0]) }},
 }
 
-// changeAddresses stops some or all nodes, which return at other addresses.
+// changeAddresses stops some or all nodes, which return at other addresses. Until those are committed, running nodes may not reach
+// each other.
 func changeAddresses(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	if err := c.AwaitHealthy(); err != nil {
 		c.fail(fmt.Errorf("before a change of addresses: %w", err))

@@ -192,7 +192,7 @@ var features = []feature{
 	{name: "recover-shard", percent: 40, needs: []string{"shards"}, exclusive: true, inject: inSource(recoverShards)},
 	{name: "recover-database", percent: 40, needs: []string{"databases"}, exclusive: true, inject: inSource(recoverShards)},
 	{name: "long-commands", percent: 40, weight: 6, inject: inSource(longCommands)},
-	{name: "new-addresses", percent: 40, replicated: true, weight: 1, exclusive: true, impact: history.StopsNodes, inject: inSource(changeAddresses)},
+	{name: "new-addresses", percent: 40, replicated: true, weight: 1, exclusive: true, impact: history.DisturbsLinks, inject: inSource(changeAddresses)},
 	{name: "auto-balance", percent: 50, needs: []string{"shards"}, weight: 3, operation: onSource(switchAutoBalance)},
 	{name: "auto-balance-databases", percent: 50, needs: []string{"databases", "spread-database"}, weight: 3, operation: onSource(switchAutoBalance)},
 	{name: "stop-script", percent: 70, needs: []string{"cold-scripts"}, weight: 3, impact: history.Harmless, operation: stopScript},

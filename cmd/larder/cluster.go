@@ -406,6 +406,30 @@ func (c *clusterWaitCmd) Run() error {
 	}
 }
 
+// awaitStatus polls the cluster's status until pending returns "", and returns the latest one. After the timeout, the error has the
+// latest result of pending.
+func awaitStatus(client *cluster.AdminClient, timeout time.Duration, pending func(*cluster.Report) string) (latest cluster.Report, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	for last := "no response yet"; ; {
+		r, err := client.Status(ctx)
+		switch {
+		case err == nil:
+			latest, last = r, pending(&r)
+			if last == "" {
+				return latest, nil
+			}
+		case ctx.Err() == nil:
+			last = err.Error()
+		}
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
+			return latest, fmt.Errorf("timed out after %s: %s", timeout, last)
+		}
+	}
+}
+
 // laggingVoter describes the first voter that could not stand in for a lost one. It returns "" if there is none.
 func laggingVoter(r *cluster.Report) string {
 	for _, g := range r.Groups {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -30,25 +29,9 @@ func (c *clusterAddCmd) Run() error {
 	if c.Node == "" {
 		return c.printInstructions(os.Stdout, sharedOptions(client))
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
-	defer cancel()
-	for last := "no response yet"; ; {
-		r, err := client.Status(ctx)
-		switch {
-		case err == nil:
-			if last = joinPending(&r, c.Node); last == "" {
-				warnOfDirectives(&r, c.Node)
-				return nil
-			}
-		case ctx.Err() == nil:
-			last = err.Error()
-		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
-			return fmt.Errorf("timed out after %s: %s", c.Timeout, last)
-		}
-	}
+	r, err := awaitStatus(client, c.Timeout, func(r *cluster.Report) string { return joinPending(r, c.Node) })
+	warnOfDirectives(&r, c.Node)
+	return err
 }
 
 // joinPending describes why the node at address has not finished joining, or returns "".

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -30,24 +29,10 @@ func (c *clusterMoveLeaderCmd) Run() error {
 	if err := c.call(http.MethodPut, fmt.Sprintf("/v1/shards/%d/leader", c.Shard), map[string]string{"node": c.To}, nil); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
-	defer cancel()
-	for last := "no response yet"; ; {
-		r, err := client.Status(ctx)
-		switch {
-		case err == nil:
-			if last = transferPending(&r, c.Shard, c.To); last == "" {
-				return nil
-			}
-		case ctx.Err() == nil:
-			last = err.Error()
-		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
-			return fmt.Errorf("timed out after %s: %s. The node takes over as soon as it can, unless you choose another", c.Timeout, last)
-		}
+	if _, err := awaitStatus(client, c.Timeout, func(r *cluster.Report) string { return transferPending(r, c.Shard, c.To) }); err != nil {
+		return fmt.Errorf("%w. The node takes over as soon as it can, unless you choose another", err)
 	}
+	return nil
 }
 
 // transferPending describes why the node with the given ID, prefix or address does not lead a shard yet, or returns "".

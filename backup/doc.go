@@ -47,6 +47,7 @@
 //	entries.go            reading consecutive log chunks
 //	dates.go              wrong dates that no correction explains
 //	moment.go             formatting and parsing points in time
+//	check_history.go      verifying the archived log and the restore points
 //	seal.go               encryption
 //	place.go, check.go    opening a location, and listing and verifying its backups
 //	pace.go, patient.go   rate limits and timeouts for buckets

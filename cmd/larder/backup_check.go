@@ -15,7 +15,7 @@ type backupCheckCmd struct {
 	locationFlags
 	privateKeys
 	Backup  string `help:"Check only this backup." placeholder:"NAME"`
-	Read    bool   `help:"Read all data and verify checksums, counts and digests. By default only names and sizes are checked."`
+	Read    bool   `help:"Read the backups, the log and the restore points, and verify their checksums, counts and digests. By default only names and sizes are checked."`
 	Restore bool   `help:"Restore the second-to-last backup, apply the log, and compare the result with the last backup. Requires --scratch."`
 	Scratch string `help:"Temporary directory for --restore. It needs space for the data, and is cleaned up afterwards." type:"path" placeholder:"DIR"`
 }
@@ -72,6 +72,9 @@ func (c *backupCheckCmd) Run() error {
 	}
 	for _, h := range histories {
 		err = errors.Join(err, printLogProblems(h), h.CheckOverlaps(ctx), checkPlan(ctx, h))
+		if c.Read {
+			err = errors.Join(err, verifyHistory(ctx, h))
+		}
 		if c.Restore {
 			err = errors.Join(err, c.checkByRestore(ctx, h))
 		}
@@ -91,13 +94,26 @@ func checkPlan(ctx context.Context, h *backup.History) error {
 	plan, err := h.Plan(ctx, backup.Target{})
 	switch {
 	case errors.Is(err, backup.ErrLocked), errors.Is(err, backup.ErrNoBackup): // the first needs --identity, and the second is reported already
-		return nil
+		err = nil
 	case err == nil:
-		err = errors.Join(plan.Fault(), plan.Incomplete())
+		_, _, usersErr := plan.Users(ctx)
+		err = errors.Join(plan.Fault(), plan.Incomplete(), usersErr)
+	}
+	if err == nil {
+		err = h.CheckEnd(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("cluster %.8s: the newest state cannot be restored: take a backup: %w", h.Cluster, err)
 	}
+	return nil
+}
+
+// verifyHistory implements --read for everything but the backups.
+func verifyHistory(ctx context.Context, h *backup.History) error {
+	if err := h.Verify(ctx); err != nil {
+		return fmt.Errorf("cluster %.8s: some points in time cannot be restored:\n%w", h.Cluster, err)
+	}
+	fmt.Printf("cluster %.8s: the stored log files and restore points have no damage\n", h.Cluster)
 	return nil
 }
 

@@ -222,8 +222,8 @@ func (r *Run) readArchive() (*backup.History, error) {
 // plansPerSpan is the number of times in each restorable interval that verifyArchive checks.
 const plansPerSpan = 50
 
-// verifyArchive cuts the power of the backup location. It then plans restores to times that larder backup list shows as restorable,
-// which is much cheaper than restoring them.
+// verifyArchive cuts the power of the backup location, and verifies its log. It then plans restores to times that larder backup list
+// shows as restorable, which is much cheaper than restoring them.
 func (r *Run) verifyArchive() error {
 	if !r.Features["archive"] {
 		return nil
@@ -236,6 +236,12 @@ func (r *Run) verifyArchive() error {
 	}
 	if len(h.Spans()) == 0 {
 		return errors.New("no time is restorable")
+	}
+	if err := h.Verify(context.Background()); err != nil {
+		return err
+	}
+	if err := h.CheckEnd(context.Background()); err != nil && len(h.Holes()) == 0 {
+		return err
 	}
 	if r.Features.hasAny("clock", "wrong-start", "reset-clock", "clock-offset", "ordinary-day") { // a date may then be ambiguous
 		return nil

@@ -1,0 +1,148 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+)
+
+// CheckEnd returns an error if the stored log does not reach the newest complete restore point. That was stored after the log, so
+// files are missing, which the names of the others cannot show. It needs a full History, and no private key.
+func (h *History) CheckEnd(ctx context.Context) error {
+	b := h.newestBackup(func(*Shard) bool { return true })
+	if b == nil {
+		return nil
+	}
+	m, err := h.place.Complete(ctx, h.Cluster, time.UnixMilli(b.Manifest.Begun), time.UnixMilli(maxMarkTime))
+	if err != nil || m == nil || !m.follows(b.Manifest) {
+		return err
+	}
+	if err := h.checkReached(ctx, m); err != nil && !errors.Is(err, ErrBranch) {
+		return fmt.Errorf("the log was stored up to %s, but a part of it is missing: %w", Moment(m.Time), err)
+	}
+	return nil
+}
+
+// checkReached is CheckMark for a restore point that may be newer than the listing of the log.
+func (h *History) checkReached(ctx context.Context, m *Mark) error {
+	if h.CheckMark(ctx, m) == nil {
+		return nil
+	}
+	if err := h.listLog(ctx, nil, nil); err != nil {
+		return err
+	}
+	return h.CheckMark(ctx, m)
+}
+
+// Verify reads what restores need besides the backups: the log after each intact backup, the restore points with their users, and the
+// name of the cluster's predecessor. It needs a full History. The error lists the faults.
+func (h *History) Verify(ctx context.Context) error {
+	_, lineageErr := h.place.readPredecessor(ctx, h.Cluster)
+	return errors.Join(h.verifyLog(ctx), h.verifyMarks(ctx), h.verifyCompletePoints(ctx), lineageErr)
+}
+
+// verifyLog reads each shard's log from each intact backup to the next, as a restore would. It reports the first fault of each
+// such range.
+func (h *History) verifyLog(ctx context.Context) error {
+	var faults []error
+	verifiedFrom := map[*run]uint64{}
+	for _, b := range slices.Backward(h.Backups) {
+		if !b.Whole() {
+			continue
+		}
+		for _, shard := range h.shardsFrom(b.Manifest) {
+			s, r, err := h.newShardPlan(b.Manifest, shard)
+			if err != nil {
+				continue // the shard has no log to read
+			}
+			if from, ok := verifiedFrom[r]; ok {
+				s.Cut.Index = from
+			}
+			verifiedFrom[r] = min(s.State.Index, s.Cut.Index)
+			if err := h.readToCut(ctx, &s); err != nil {
+				faults = append(faults, fmt.Errorf("the log of shard %d after backup %s: %w", shard, b.Name, err))
+			}
+			if len(faults) == maxFaults {
+				return errors.Join(faults...)
+			}
+		}
+	}
+	return errors.Join(faults...)
+}
+
+func (h *History) readToCut(ctx context.Context, s *ShardPlan) error {
+	if s.Cut.Index <= s.State.Index {
+		return nil
+	}
+	s.trimLog()
+	for _, err := range h.place.Entries(ctx, s.Log, s.State.Index, s.State.Clock) {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// verifyMarks reads the named restore points, and checks that the log reaches them.
+func (h *History) verifyMarks(ctx context.Context) error {
+	marks, err := h.place.Marks(ctx, h.Cluster)
+	if len(marks) == 0 {
+		return err
+	}
+	faults := []error{err, h.listLog(ctx, nil, nil)} // they may be newer than the last listing
+	for i := range marks {
+		m := &marks[i]
+		err := h.place.verifyUsers(m)
+		if err == nil {
+			err = h.CheckMark(ctx, m)
+		}
+		if err != nil && len(faults) < maxFaults {
+			faults = append(faults, fmt.Errorf("restore point %s: %w", m.ID(), err))
+		}
+	}
+	return errors.Join(faults...)
+}
+
+func (h *History) verifyCompletePoints(ctx context.Context) error {
+	times, err := h.place.completeTimes(ctx, h.Cluster, 0, maxMarkTime, math.MaxInt)
+	if err != nil {
+		return err
+	}
+	var faults []error
+	for batch := range slices.Chunk(times, pointReadConcurrency) {
+		results := make([]error, len(batch))
+		var reading sync.WaitGroup
+		for i, at := range batch {
+			reading.Go(func() { results[i] = h.verifyCompletePoint(ctx, at) })
+		}
+		reading.Wait()
+		faults = append(faults, slices.DeleteFunc(results, func(err error) bool { return err == nil })...)
+		if len(faults) >= maxFaults {
+			break
+		}
+	}
+	return errors.Join(faults...)
+}
+
+func (h *History) verifyCompletePoint(ctx context.Context, at int64) error {
+	m, err := h.place.readComplete(ctx, h.Cluster, at)
+	switch {
+	case resultOf(err) == objectAbsent: // it was pruned since the listing
+		return nil
+	case err != nil:
+		return err
+	}
+	return h.place.verifyUsers(m)
+}
+
+// verifyUsers decodes the users of a restore point, which its checksum does not cover.
+func (p *Place) verifyUsers(m *Mark) (err error) {
+	if m.HasUsers() {
+		_, err = p.UsersOf(m)
+	}
+	return err
+}

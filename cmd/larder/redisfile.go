@@ -36,6 +36,9 @@ func (c *exportFileCmd) Run() error {
 	if !done.Requirements.SuitsValkey() {
 		fmt.Println("for Valkey, export with --format valkey")
 	}
+	for _, name := range done.ValkeyLibraries {
+		fmt.Printf("for Redis, replace the Lua global server with redis in the library %.100q, and export again\n", name)
+	}
 	if done.Nodes > 1 {
 		fmt.Printf("the file combines snapshots of %d nodes, each from a different point in time\n", done.Nodes)
 	}

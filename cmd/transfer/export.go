@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/internal/agekeys"
 	"github.com/larder-db/larder/psync"
@@ -46,6 +47,8 @@ type Exported struct {
 	OmittedIndexes []string
 	// Skipped counts the keys that SkipUnsupported has omitted, by reason.
 	Skipped map[string]int64
+	// ValkeyLibraries names the function libraries that use the Lua global server, which Redis lacks.
+	ValkeyLibraries []string
 	// Requirements tells which servers load the file.
 	Requirements rdb.Requirements
 }
@@ -177,7 +180,7 @@ func createPart(path string) (file vfs.File, partPath string, err error) {
 func (x *exporter) exportNode(file *exportWriter, n snapshotPart) (err error) {
 	x.result.Nodes = 1
 	x.result.Bytes, err = x.readSnapshot(n, file, func(_ *rdb.File, it *rdb.Item) error {
-		x.result.Requirements.Add(it)
+		x.noteExported(it)
 		return nil
 	})
 	x.result.Requirements.Version = x.sourceVersion
@@ -233,7 +236,7 @@ func (x *exporter) beginFile(file io.Writer, version int) *rdb.FileWriter {
 func (x *exporter) copyItem(out *rdb.FileWriter, it *rdb.Item) error {
 	err := out.Copy(it)
 	if !errors.Is(err, rdb.ErrKind) {
-		x.result.Requirements.Add(it)
+		x.noteExported(it)
 		return err
 	}
 	if !x.SkipUnsupported {
@@ -247,6 +250,18 @@ func (x *exporter) copyItem(out *rdb.FileWriter, it *rdb.Item) error {
 		x.result.Keys--
 	}
 	return nil
+}
+
+// noteExported records what a server needs to load an item.
+func (x *exporter) noteExported(it *rdb.Item) {
+	x.result.Requirements.Add(it)
+	if it.Library == nil {
+		return
+	}
+	if p := script.LibraryOf(it.Library); p.Proto != nil && p.Proto.ReadsGlobal("server") {
+		x.result.Requirements.UsesServerAPI = true
+		x.result.ValkeyLibraries = append(x.result.ValkeyLibraries, p.Name)
+	}
 }
 
 // timeoutReader reads from a connection, and fails if no data arrives for replyTimeout.

@@ -101,6 +101,40 @@ func TestExportNamesTheServersThatLoadIt(t *testing.T) {
 	}
 }
 
+func TestExportedLibrariesAndDatabases(t *testing.T) {
+	t.Parallel()
+	const everywhere, onlyValkey = "Redis 7.0 or later and any Valkey", "Valkey 8.0 or later"
+	from, source := startLarder(t, "databases 32")
+	dir := t.TempDir()
+	export := func(want string) {
+		t.Helper()
+		r, err := Export{Path: filepath.Join(dir, "dump.rdb"), From: from}.Run()
+		if err != nil || r.Requirements.String() != want || r.Requirements.UsesServerAPI != (len(r.ValkeyLibraries) > 0) {
+			t.Errorf("got %+v, %v; want %s", r, err, want)
+		}
+	}
+	for _, c := range []struct{ body, want string }{
+		{"redis.register_function('f', function(keys) return keys.server or 'server' end) -- server.call", everywhere},
+		{"local server = redis server.register_function('f', function() return 1 end)", everywhere},
+		{"redis.register_function('f', function() return server.call('PING') end)", onlyValkey},
+		{"server.register_function('f', function() return 1 end)", onlyValkey},
+	} {
+		if reply := source.Do("FUNCTION", "LOAD", "REPLACE", "#!lua name=lib\n"+c.body); reply != "$3\r\nlib\r\n" {
+			t.Fatalf("%s: %s", c.body, reply)
+		}
+		export(c.want)
+	}
+	runLines(t, source, "SELECT 20", "SET k v")
+	export(onlyValkey + ", if databases is at least 21")
+	t.Run("Valkey", func(t *testing.T) {
+		if reply := redistest.Valkey.Start(t, "--dir", dir, "--databases", "21").Dial().Do("FCALL", "f", "0"); reply != ":1\r\n" {
+			t.Errorf("FCALL: got %q, want 1", reply)
+		}
+	})
+	runLines(t, source, "HSETEX hash EX 100000 FIELDS 1 a 1")
+	export("neither Redis nor Valkey")
+}
+
 const year9999 = 253402300799000
 
 func TestDistantFieldDeadlinesAreCapped(t *testing.T) {

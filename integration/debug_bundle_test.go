@@ -79,10 +79,14 @@ func TestDebugBundleHasNoSecrets(t *testing.T) {
 	connect(t, s).want(t, "+OK\r\n", "CONFIG", "SET", "requirepass", marker+"-requirepass")
 	client := redis.NewClient(&redis.Options{Addr: s.Addr(), Password: marker + "-requirepass"})
 	defer client.Close()
-	for _, command := range [][]any{{"SET", marker + "-key", marker + "-value"}, {"ACL", "SETUSER", "bob", "on", ">" + marker + "-acl"}, {marker + "-command"}} {
+	for _, command := range [][]any{{"SET", marker + "-key", marker + "-value"}, {"ACL", "SETUSER", "bob", "on", ">" + marker + "-acl"}, {marker + "-command"},
+		{"FEED.CREATE", marker + "-feed", "PREFIX", marker + "-prefix"}, {"FT.CREATE", marker + "-index", "SCHEMA", marker + "-field", "TAG"}} {
 		if err := client.Do(t.Context(), command...).Err(); err != nil {
 			t.Fatalf("%v: %v", command, err)
 		}
+	}
+	if err := client.Eval(t.Context(), "return redis.error_reply(KEYS[1] .. ' is missing')", []string{marker + "-key"}).Err(); err == nil {
+		t.Fatal("the script has returned no error")
 	}
 	eventually(t, "the cluster status quotes backup-to", func() bool {
 		return strings.Contains(mustClusterCLI(t, s, "status", "--json", "--token", marker+"-admin-token"), "s3://bucket")
@@ -101,7 +105,7 @@ func TestDebugBundleHasNoSecrets(t *testing.T) {
 	files := readBundle(t, output)
 	expected := map[string]string{
 		"cluster-status.json": "s3://bucket/prefix?(hidden)", "config.txt": "\nrequirepass (hidden)\n", "cpu.pprof": "nanoseconds", "goroutines.txt": "main.main",
-		"heap.pprof": "inuse_space", "latency.txt": "Response time of", "info.txt": "cmdstat_set:", "info-after.txt": "db0:keys=1",
+		"heap.pprof": "inuse_space", "latency.txt": "Response time of", "info.txt": "cmdstat_set:", "info-after.txt": "feed0:name=(hidden)",
 	}
 	if got, want := slices.Sorted(maps.Keys(files)), slices.Sorted(maps.Keys(expected)); !slices.Equal(got, want) {
 		t.Errorf("the bundle has %v, want %v; errors: %s", got, want, files["errors.txt"])

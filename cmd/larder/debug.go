@@ -26,7 +26,7 @@ type debugBundleCmd struct {
 
 // Help returns the detailed help text.
 func (*debugBundleCmd) Help() string {
-	return "The archive contains no keys, values, passwords or tokens. It does contain addresses and file paths. " +
+	return "The archive contains no keys, values, passwords or tokens. It does contain addresses, file paths and the names of users. " +
 		"If the node does not answer on its client port, pass the address of its admin API with --admin."
 }
 

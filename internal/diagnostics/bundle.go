@@ -30,6 +30,8 @@ type Bundle struct {
 type bundleFile struct {
 	name, route string
 	duration    time.Duration // for which the server records before it answers
+	// redact hides keys and values. It also covers the servers of earlier releases, and may be nil.
+	redact func([]byte) []byte
 }
 
 func (b Bundle) files() []bundleFile {
@@ -37,14 +39,14 @@ func (b Bundle) files() []bundleFile {
 		{name: "goroutines.txt", route: pprofPath + "goroutine?debug=2"},
 		{name: "heap.pprof", route: pprofPath + "heap"},
 		{name: "config.txt", route: configPath},
-		{name: "cluster-status.json", route: "/v1/status"},
+		{name: "cluster-status.json", route: "/v1/status", redact: redactJSON},
 		{name: "latency.txt", route: latencyPath},
-		{name: "info.txt", route: infoPath},
+		{name: "info.txt", route: infoPath, redact: redactInfo},
 	}
 	if b.CPUSeconds > 0 {
 		files = append(files,
-			bundleFile{"cpu.pprof", fmt.Sprintf("%sprofile?seconds=%d", pprofPath, b.CPUSeconds), time.Duration(b.CPUSeconds) * time.Second},
-			bundleFile{name: "info-after.txt", route: infoPath}) // its counters show the load during the profile
+			bundleFile{name: "cpu.pprof", route: fmt.Sprintf("%sprofile?seconds=%d", pprofPath, b.CPUSeconds), duration: time.Duration(b.CPUSeconds) * time.Second},
+			bundleFile{name: "info-after.txt", route: infoPath, redact: redactInfo}) // its counters show the load during the profile
 	}
 	return files
 }
@@ -98,6 +100,9 @@ func (b Bundle) fetch(ctx context.Context, f bundleFile) ([]byte, error) {
 	content, err := io.ReadAll(io.LimitReader(body, maxFileBytes+1))
 	if len(content) > maxFileBytes {
 		return nil, fmt.Errorf("the response exceeds %d MB", maxFileBytes>>20)
+	}
+	if f.redact != nil {
+		content = f.redact(content)
 	}
 	return content, err
 }

@@ -57,7 +57,10 @@ type Source struct {
 // Handler serves the routes under /debug/. The caller must authenticate requests.
 func Handler(s Source) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET "+infoPath, whileServing(s.Info))
+	mux.HandleFunc("GET "+infoPath, whileServing(func() (string, bool) {
+		text, ok := s.Info()
+		return string(redactInfo([]byte(text))), ok
+	}))
 	mux.HandleFunc("GET "+latencyPath, whileServing(s.Latency))
 	mux.HandleFunc("GET "+configPath, func(w http.ResponseWriter, _ *http.Request) { writeText(w, s.Config()) })
 	mux.HandleFunc("GET "+pprofPath+"{$}", func(w http.ResponseWriter, _ *http.Request) { writeText(w, index) })

@@ -63,6 +63,7 @@ jobs:
         with:
           go-version: "1.26"
       - run: make simulate T=2h
+      - run: make simulate MUTATIONS=all
       - if: failure()
         uses: actions/upload-artifact@v4
         with:

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/integration/simulation/internal/mutation"
 	"github.com/larder-db/larder/integration/simulation/internal/replay"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -27,7 +28,7 @@ var (
 	swarmFeatures  = flag.String("swarm.features", os.Getenv("LARDER_SIMULATION_FEATURES"), "the filter of DrawFeatures")
 	swarmShrink    = flag.Duration("swarm.shrink", 2*time.Minute, "the CPU time for shrinking each failure")
 	swarmTrace     = flag.Bool("swarm.trace", false, "run every seed twice, and record the schedules")
-	swarmMutations = flag.String("swarm.mutations", "", "measure the time to find each of these mutations")
+	swarmMutations = flag.String("swarm.mutations", "", "find each of these mutations")
 )
 
 const (
@@ -35,7 +36,7 @@ const (
 	repeatOneIn = 20
 	// maxSavedFailures limits the failures that are shrunk and keep their diagnostics.
 	maxSavedFailures = 20
-	// mutationBudget is the CPU time within which a mutation should be found.
+	// mutationBudget is the CPU time within which a mutation must be found.
 	mutationBudget = 2 * time.Minute
 )
 
@@ -54,6 +55,14 @@ func TestSimulate(t *testing.T) {
 func TestRandomSeeds(t *testing.T) {
 	long.Test(t, "simulates seeds for a minute")
 	newSwarm(t).run(time.Minute, 1)
+}
+
+func TestMutationsNamePossibleFeatures(t *testing.T) {
+	for _, m := range mutation.All {
+		if set, err := DrawFeatures(0, "only "+m.Features); err != nil || len(set) == 0 {
+			t.Errorf("%s: got the features %q and the error %v", m.Name, set, err)
+		}
+	}
 }
 
 // swarm runs consecutive seeds.
@@ -82,13 +91,22 @@ func newSwarm(t *testing.T) *swarm {
 }
 
 // nextJob returns the next seed's job, and its number from 1.
-func (s *swarm) nextJob(mutation string) (job, int) {
+func (s *swarm) nextJob() (job, int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	seed := s.firstSeed + uint64(s.started)
 	s.started++
-	set, _ := DrawFeatures(seed, *swarmFeatures) // newSwarm has checked the filter
-	return job{Seed: seed, Features: set.String(), Ordinary: !replay.Available, Trace: *swarmTrace, Mutation: mutation}, s.started
+	return newJob(seed, *swarmMutations), s.started
+}
+
+// newJob returns the job of a seed. With a mutation and without a filter, it has only the features that the mutation names.
+func newJob(seed uint64, mutationName string) job {
+	filter := *swarmFeatures
+	if filter == "" && mutationName != "" {
+		filter = "only " + mutation.Features(mutationName)
+	}
+	set, _ := DrawFeatures(seed, filter) // newSwarm and TestMutationsNamePossibleFeatures check the filters
+	return job{Seed: seed, Features: set.String(), Ordinary: !replay.Available, Trace: *swarmTrace, Mutation: mutationName}
 }
 
 func (s *swarm) execute(j job) result {
@@ -108,7 +126,7 @@ func (s *swarm) run(duration time.Duration, jobs int) {
 	for range max(jobs, 1) {
 		workers.Go(func() {
 			for s.ctx.Err() == nil {
-				j, number := s.nextJob(*swarmMutations)
+				j, number := s.nextJob()
 				if number > max(*swarmSeeds, 1) && (*swarmSeeds > 0 || time.Since(start) > duration) {
 					return
 				}
@@ -215,7 +233,7 @@ func (s *swarm) save(seed uint64, suffix string, r result) string {
 	return dir
 }
 
-// findMutations prints how long the swarm takes to find each mutation. That is a measurement: it fails only for real bugs.
+// findMutations prints how long the swarm takes to find each mutation, and fails if that exceeds mutationBudget.
 func (s *swarm) findMutations(names []string) {
 	found := 0
 	for _, name := range names {
@@ -230,12 +248,15 @@ func (s *swarm) findMutations(names []string) {
 		fmt.Printf("%-30s %3d seeds %4.0f CPU seconds  %s\n", name, seeds, cpu.Seconds(), verdict)
 	}
 	fmt.Printf("%d of %d mutations found within %v of CPU time each\n", found, len(names), mutationBudget)
+	if found < len(names) {
+		s.t.Fail()
+	}
 }
 
 // findMutation returns the first job that fails with a mutation and passes without it, or nil.
 func (s *swarm) findMutation(name string) (_ *job, seeds int, cpu time.Duration) {
 	for cpu < mutationBudget && s.ctx.Err() == nil {
-		j, _ := s.nextJob(name)
+		j := newJob(s.firstSeed+uint64(seeds), name)
 		r := s.execute(j)
 		if seeds, cpu = seeds+1, cpu+r.cpu; r.failure != "" {
 			s.save(j.Seed, "-"+name, r)

@@ -171,7 +171,7 @@ func (l *ledger) verifyValues(c *Cluster, from, until time.Time) error {
 	return nil
 }
 
-// verifyRestores restores some of the noted times that larder backup list shows as restorable. The source has stopped.
+// verifyRestores restores some of the noted times. Only faults excuse a time that is not restorable. The source has stopped.
 func (l *ledger) verifyRestores() error {
 	r := l.owner
 	h, err := r.readArchive()
@@ -182,9 +182,17 @@ func (l *ledger) verifyRestores() error {
 	if r.Features["clock"] {
 		margin = clockMargin
 	}
-	times := slices.DeleteFunc(l.times, func(at time.Time) bool {
-		return !slices.ContainsFunc(h.Spans(), func(s backup.Span) bool { return s.From <= at.UnixMilli() && at.UnixMilli() <= s.To })
-	})
+	var times []time.Time
+	spans := h.Spans() // verifyArchive has found some
+	for _, at := range l.times {
+		ms := at.UnixMilli()
+		switch {
+		case slices.ContainsFunc(spans, func(s backup.Span) bool { return s.From <= ms && ms <= s.To }):
+			times = append(times, at)
+		case spans[0].From < ms && ms < spans[len(spans)-1].To && !r.mayLoseArchivedLog(h):
+			return fmt.Errorf("%s cannot be restored, although no fault explains a gap between %+v", backup.Moment(ms), spans)
+		}
+	}
 	for i, at := range times[:min(len(times), ledgerRestores)] {
 		plan, restoreAt, err := planTrueTime(h, backup.Target{At: at})
 		if err != nil {
@@ -205,6 +213,15 @@ func (l *ledger) verifyRestores() error {
 		}
 	}
 	return nil
+}
+
+// mayLoseArchivedLog reports whether the archive may lack entries. The removal of a shard alone must lose none, but a leader that has
+// started from a snapshot leaves a hole.
+func (r *Run) mayLoseArchivedLog(h *backup.History) bool {
+	disrupts := func(f feature) bool {
+		return f.inject != nil && f.name != "ledger" || f.operation != nil && f.impact != history.Harmless
+	}
+	return len(h.Holes()) > 0 || r.Features["clock-offset"] || slices.ContainsFunc(r.Features.list(), disrupts)
 }
 
 // borrowShard adds a shard, migrates slots to it and back, and removes it. The ledger later restores random times in between.

@@ -16,7 +16,7 @@ import (
 //	9 <m        subscriber 9 receives m
 //	failover    a condition has held up to now
 //	+5s         time passes
-//	old node    the node of all clients runs an earlier release
+//	old node    the node of all clients runs an earlier release; likewise "cluster mode"
 func parseEvents(events string) *sharedCheck {
 	c := &sharedCheck{nodeCount: 3, maxSilence: 20 * time.Second, subscriptions: []*subscription{{}, {}}}
 	named := map[string]conditions{}
@@ -36,6 +36,8 @@ func parseEvents(events string) *sharedCheck {
 		switch conn := parseInt(words[0]); {
 		case named[event] != 0:
 			c.timeline.add(named[event], allNodes, 0, now)
+		case event == "cluster mode":
+			c.clusterMode = true
 		case event == "old node":
 			c.oldNodes = 1
 		case event[0] == '+':
@@ -54,6 +56,9 @@ func parseEvents(events string) *sharedCheck {
 			r := &request{conn: conn, position: i, burst: all, sentAt: now, sentTick: int64(now), outcome: OK, ending: answered}
 			for _, word := range words[1:] {
 				parseStep(r, word)
+			}
+			if all.requests == nil {
+				all.startedAt = now
 			}
 			all.requests = append(all.requests, r)
 		}
@@ -163,6 +168,8 @@ func TestRulesOfSharedConnections(t *testing.T) {
 		{"unknown outcome after a slow handover", "1 a=1 INDETERMINATE; +5s; handover", errorsRule},
 		{"unknown outcome while a follower is down", "1 a=1 INDETERMINATE; +5s; node fault", errorsRule},
 		{"unknown outcome on an old node", "old node; 1 a=1 INDETERMINATE; failover", ""},
+		{"refusal in cluster mode after a long outage", "cluster mode; +5s; 1 a=1 CLUSTERDOWN; failover", ""},
+		{"refusal in cluster mode during a short outage", "cluster mode; +1s; 1 a=1 CLUSTERDOWN; failover", errorsRule},
 		{"survivor closes a connection", "1 a=1 closed; failover", errorsRule},
 		{"failed node closes a connection", "1 a=1 closed; down", ""},
 		{"request hangs", "1 a:0 timeout; failover; +40s", answersRule},

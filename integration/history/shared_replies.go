@@ -46,14 +46,20 @@ func (c *sharedCheck) standingOfError(r *request, during conditions) standing {
 		return uncovered
 	case during.hasAny(lacksEntries) && c.mayLackWitness(r):
 		return uncovered
-	case c.mayHaveLackedLeader(r):
+	case c.mayHaveLackedLeader(r, r.burst.startedAt):
 		return exempt
+	case c.clusterMode && during.hasAny(mayLackLeader) && c.mayHaveLackedLeader(r, r.burst.startedAt-leaderTimeout):
+		return uncovered // a node no longer waits for a shard that has had no leader for so long
 	}
 	return checked
 }
 
-// mayLoseReplies has the conditions under which a node may need the log to answer a request.
-const mayLoseReplies = leaderChange | mayLoseLinks
+const (
+	// mayLoseReplies has the conditions under which a node may need the log to answer a request.
+	mayLoseReplies = leaderChange | mayLoseLinks
+	// mayLackLeader has those under which it may reach no leader for long. A planned handover or a failed follower is none.
+	mayLackLeader = failover | linkFault | stalled
+)
 
 // mayLackWitness reports whether a request's node may have needed the log of a shard whose entries it lacks.
 func (c *sharedCheck) mayLackWitness(r *request) bool {
@@ -63,15 +69,9 @@ func (c *sharedCheck) mayLackWitness(r *request) bool {
 	})
 }
 
-// mayHaveLackedLeader reports whether a request's node may have reached no leader for leaderTimeout. Neither a planned handover nor
-// the failure of another follower counts.
-func (c *sharedCheck) mayHaveLackedLeader(r *request) bool {
-	from := r.burst.startedAt
-	if c.clusterMode { // a node stops waiting for a shard that has had no leader for that long
-		from -= leaderTimeout
-	}
-	outage := c.timeline.totalWith(failover|linkFault|stalled, from, r.answeredAt, r.node)
-	return r.answeredAt-from >= leaderTimeout && outage >= leaderTimeout-settleTime
+// mayHaveLackedLeader reports whether a request's node may have reached no leader for leaderTimeout, between a time and the reply.
+func (c *sharedCheck) mayHaveLackedLeader(r *request, since time.Duration) bool {
+	return r.answeredAt-since >= leaderTimeout && c.timeline.totalWith(mayLackLeader, since, r.answeredAt, r.node) >= leaderTimeout-settleTime
 }
 
 // hasHung reports whether a request has been the oldest of its connection for too long while the cluster was healthy. A later

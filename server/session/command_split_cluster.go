@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
@@ -58,8 +59,7 @@ func (x *localSplit) begin(c route.Call, readOnly bool) (why string) {
 	x.Scan = gather.Scan{ShardOf: x.shardOf, Short: x.host.Node.ShortCursors(), Steps: maxScanSteps}
 	x.flushes, why = x.Writes && c.Scope != route.Shards, x.selectShards(!x.Writes, readOnly)
 	if c.Scope == route.Cursor && why == "" {
-		cursor, _, _ := gather.CursorOf(c) // the shard reports an invalid one
-		x.scope, x.resumed = x.scanScope(cursor), cursor != 0
+		x.beginScan(c)
 	}
 	if why == "" && (x.flushes || x.scope != nil && !x.resumed) && x.awaitsLeader() {
 		return NoLeader.Error()
@@ -74,6 +74,17 @@ func (x *localSplit) begin(c route.Call, readOnly bool) (why string) {
 		}
 	}
 	return why
+}
+
+// beginScan finds the iteration that a command continues, and replaces an alias by its position.
+func (x *localSplit) beginScan(c route.Call) {
+	cursor, at, valid := gather.CursorOf(c) // the shard reports an invalid one
+	scope, position := x.scanScope(cursor)
+	if valid && position != cursor {
+		c.Args[at] = strconv.AppendUint(nil, position, 10)
+	}
+	x.scope, x.resumed = scope, cursor != 0
+	x.Scan.Issue = func(next uint64) uint64 { return x.host.scanScopes.issue(next, scope) }
 }
 
 // answer runs the command until no slots move under it, and writes the reply.
@@ -92,9 +103,7 @@ func (x *localSplit) answer(w *resp.Writer) {
 	case x.Outdated && x.scope != nil:
 		w.Error(TryAgain.Error())
 	case len(x.Parts) > 0, !x.Writes:
-		if x.Merge(w); x.Scan.Cursor != 0 {
-			x.host.scanScopes.issue(x.Scan.Cursor, x.scope, node.Monotonic())
-		}
+		x.Merge(w)
 	case !x.flushes || !x.empty:
 		w.Error(NoLeader.Error())
 	case x.host.ledRecently():

@@ -1,8 +1,7 @@
 package session
 
 import (
-	"time"
-
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
@@ -14,11 +13,12 @@ import (
 //
 // A cursor has no spare bits, so the node remembers the scopes of the cursors that it has returned. An unknown cursor,
 // such as one from before a restart, gets the slots of all local replicas. Its iteration may then return keys of other masters too.
+// Iterations with different scopes can reach the same position. The later one then gets an alias: a cursor just below that position,
+// which at worst repeats a key once the node has forgotten it.
 
 const (
-	maxScanCursors  = 1 << 15 // per generation
-	maxScanScopes   = 1 << 10 // distinct scopes per generation
-	scanCursorShare = 10 * time.Minute
+	maxScanCursors = 1 << 15 // per generation
+	maxScanScopes  = 1 << 10 // distinct scopes per generation
 )
 
 // scanScopes has the scopes of the cursors that a node has returned recently, in two generations.
@@ -30,12 +30,17 @@ type scanScopes struct {
 	}
 }
 
-// issuedCursor describes the iterations that have received a cursor. Iterations with different scopes may receive the same
-// one. They then share the union of the scopes, unless the earlier ones have continued or are older than scanCursorShare.
+// issuedCursor describes the iterations that have received a cursor.
 type issuedCursor struct {
-	scope   *index.Slots
-	waiting int           // iterations that have not continued yet
-	at      time.Duration // uptime
+	scope    *index.Slots // nil if the cursor is unknown
+	position uint64       // the cursor at which they continue
+}
+
+// find returns the iterations of a cursor. The cursor stays known, because a client may repeat its request.
+func (s *scanScopes) find(cursor uint64) issuedCursor {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.findLocked(cursor)
 }
 
 func (s *scanScopes) findLocked(cursor uint64) issuedCursor {
@@ -45,30 +50,19 @@ func (s *scanScopes) findLocked(cursor uint64) issuedCursor {
 	return s.mu.previous[cursor]
 }
 
-// resume returns the scope of the iteration that continues at a cursor, or nil if the cursor is unknown. The cursor stays
-// known, because the client may repeat its request.
-func (s *scanScopes) resume(cursor uint64) *index.Slots {
+// issue returns the cursor for an iteration that continues at position, which is not 0. It tries at most one alias for each known scope.
+func (s *scanScopes) issue(position uint64, scope *index.Slots) (cursor uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c := s.findLocked(cursor)
-	if c.waiting > 0 {
-		c.waiting--
-		s.storeLocked(cursor, c)
-	}
-	return c.scope
-}
-
-// issue records that an iteration with the given scope receives a cursor.
-func (s *scanScopes) issue(cursor uint64, scope *index.Slots, now time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	next := issuedCursor{scope: scope, waiting: 1, at: now}
-	if c := s.findLocked(cursor); c.waiting > 0 && now-c.at < scanCursorShare {
-		if next.waiting += c.waiting; *c.scope != *scope {
-			next.scope, next.at = scope.Union(c.scope), c.at
+	for cursor = position; cursor != 0 && keyspace.CursorPosition(cursor) <= keyspace.CursorPosition(position); cursor-- {
+		if c := s.findLocked(cursor); c.scope == nil || c.position == position && *c.scope == *scope {
+			s.storeLocked(cursor, issuedCursor{scope, position})
+			return cursor
 		}
 	}
-	s.storeLocked(cursor, next)
+	delete(s.mu.current, position)
+	delete(s.mu.previous, position)
+	return position
 }
 
 func (s *scanScopes) storeLocked(cursor uint64, c issuedCursor) {
@@ -86,13 +80,13 @@ func (s *scanScopes) storeLocked(cursor uint64, c issuedCursor) {
 // scanInterrupted is the error of an iteration that cannot cover its scope.
 const scanInterrupted = "ERR slots that this iteration has not reached yet have moved to another node: get the list of masters again, and restart the scan"
 
-// scanScope returns the scope of the iteration that a cursor belongs to.
-func (m *master) scanScope(cursor uint64) *index.Slots {
+// scanScope returns the scope of the iteration that a cursor belongs to, and the position at which it continues.
+func (m *master) scanScope(cursor uint64) (scope *index.Slots, position uint64) {
 	if cursor == 0 {
-		return gather.SlotsWhere(func(slot int) bool { return m.shardOf(slot) != 0 })
+		return gather.SlotsWhere(func(slot int) bool { return m.shardOf(slot) != 0 }), 0
 	}
-	if scope := m.host.scanScopes.resume(cursor); scope != nil {
-		return scope
+	if c := m.host.scanScopes.find(cursor); c.scope != nil {
+		return c.scope, c.position
 	}
-	return gather.SlotsWhere(func(slot int) bool { return m.routing.OwnerIn(0, slot).Local != nil })
+	return gather.SlotsWhere(func(slot int) bool { return m.routing.OwnerIn(0, slot).Local != nil }), cursor
 }

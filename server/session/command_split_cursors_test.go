@@ -1,9 +1,12 @@
 package session
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/search/index"
+	"github.com/larder-db/larder/internal/test/redistest"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -24,27 +27,51 @@ func TestScanFailsIfItCannotCoverALostShard(t *testing.T) {
 	c.Must("SCAN "+cursor+" COUNT 1000", "*2\r\n$1\r\n0\r\n*1\r\n$1\r\na\r\n")
 }
 
-func TestIterationsThatShareACursor(t *testing.T) {
-	var scopes scanScopes
-	low, high := gather.SlotsWhere(func(slot int) bool { return slot < 100 }), gather.SlotsWhere(func(slot int) bool { return slot > 200 })
-	scopes.issue(1, low, 0)
-	scopes.issue(1, high, 0)
-	for range 3 { // the last call repeats a request
-		if s := scopes.resume(1); !s.Has(0) || !s.Has(300) || s.Has(150) {
-			t.Fatal("two waiting iterations do not get the union of their scopes")
+func TestScanIgnoresAnAbandonedIteration(t *testing.T) {
+	t.Parallel()
+	x := startTwoShards(t)
+	c := x.dial()
+	for i := range 20 {
+		c.Must(fmt.Sprintf("SET {b}%d 1", i), "+OK\r\n")
+	}
+	c.Do("SCAN", "0", "COUNT", "1")
+	x.host.Node.SetRouting(x.routes().Without(x.shards[1]))
+	keys := 0
+	for cursor := "0"; ; {
+		page, _ := redistest.Decode(c.Do("SCAN", cursor, "COUNT", "1"))
+		if page.IsError() {
+			t.Fatalf("an iteration that began after the move got %q", page.Text)
+		}
+		keys += len(page.Elements[1].Elements)
+		if cursor = page.Elements[0].Text; cursor == "0" {
+			break
 		}
 	}
-	if scopes.issue(1, high, 0); scopes.resume(1).Has(0) {
-		t.Error("an iteration inherits the scope of one that has continued")
+	if keys != 20 {
+		t.Errorf("the iteration has returned %d keys, want 20", keys)
 	}
-	scopes.issue(2, low, 0)
-	if scopes.issue(2, high, scanCursorShare); scopes.resume(2).Has(0) {
-		t.Error("an iteration inherits the scope of one that was abandoned")
+}
+
+func TestIterationsAtTheSamePosition(t *testing.T) {
+	var scopes scanScopes
+	low, high := gather.SlotsWhere(func(slot int) bool { return slot < 100 }), gather.SlotsWhere(func(slot int) bool { return slot > 200 })
+	const position = 1000
+	first, second := scopes.issue(position, low), scopes.issue(position, high)
+	if first != position || second >= first || scopes.issue(position, high) != second {
+		t.Fatalf("the cursors are %d and %d, want the position and one stable alias below it", first, second)
+	}
+	for cursor, scope := range map[uint64]*index.Slots{first: low, second: high} {
+		if got := scopes.find(cursor); got.position != position || *got.scope != *scope {
+			t.Errorf("cursor %d resumes at %d, or with another scope", cursor, got.position)
+		}
+	}
+	if scopes.issue(1, low); scopes.issue(1, high) != 1 || scopes.find(1).scope != nil {
+		t.Error("a position without room for an alias keeps the scope of one iteration")
 	}
 	for cursor := range uint64(2 * maxScanCursors) {
-		scopes.issue(3+cursor, low, 0)
+		scopes.issue(2*position+cursor, low)
 	}
-	if scopes.resume(1) != nil {
+	if scopes.find(first).scope != nil {
 		t.Error("old cursors are not forgotten")
 	}
 }

@@ -35,7 +35,7 @@ def work():
         except (RedisError, RedisClusterException) as e:
             with lock:
                 state["rounds"] = 0
-                state["errors"][repr(e)] += 1
+                state["errors"][str(e)] += 1
         time.sleep(0.1)
 
 
@@ -61,7 +61,7 @@ for line in sys.stdin:
         try:
             reply = {"Value": json.dumps(list(scanner.scan_iter(match="item:*", count=100)))}
         except (RedisError, RedisClusterException) as e:
-            reply = {"Error": repr(e)}
+            reply = {"Error": str(e)}
     else:
         with lock:
             reply = {"Value": json.dumps(state)}

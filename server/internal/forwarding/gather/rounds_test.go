@@ -108,8 +108,12 @@ func TestScanReturnsEachKeyOnce(t *testing.T) {
 		for cursor, more := uint64(0), true; more; more = cursor != 0 {
 			x := keyless(route.Cursor, "scan", fmt.Sprint(cursor))
 			x.Scan = Scan{ShardOf: shardOf, Short: seed%2 == 0, Steps: int(seed % 5)}
+			cursor = 0
+			x.Scan.Issue = func(next uint64) uint64 {
+				cursor = next
+				return next
+			}
 			got = append(got, slices.DeleteFunc(strings.Fields(runParts(x, page)), func(line string) bool { return line[0] != 'k' })...)
-			cursor = x.Scan.Cursor
 		}
 		if want := slices.DeleteFunc(keys, func(key string) bool { return shardOf(slotOf(key)) == 0 }); !slices.Equal(got, want) {
 			t.Errorf("seed %d: got %q, want %q", seed, got, want)

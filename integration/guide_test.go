@@ -15,8 +15,9 @@ const guidePort = "7001"
 
 // TestGuide runs the shell commands of the guide, from its first page to its last.
 func TestGuide(t *testing.T) {
-	long.Test(t, "waits for a failover, and for a cluster to settle four times")
-	runPage(t, "guide/start.md", "guide/queue.md", "guide/cache.md", "guide/leaving-redis.md", "guide/production.md", "guide/failures.md")
+	long.Test(t, "waits for a failover, for a cluster to settle five times, and for automatic balancing")
+	runPage(t, "guide/start.md", "guide/queue.md", "guide/cache.md", "guide/leaving-redis.md", "guide/production.md", "guide/failures.md",
+		"guide/growing.md")
 }
 
 // TestGuideCache runs the program of docs/guide/cache.md, whose second call must find the value of the first.

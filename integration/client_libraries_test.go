@@ -80,7 +80,7 @@ const (
 	longPipeline  = 100_000
 )
 
-// Runs every library in docs/clients-reference.md against one node, three nodes, a cluster of three shards, and a cluster of one replicated shard.
+// Runs every library in docs/clients.md against one node, three nodes, a cluster of three shards, and a cluster of one replicated shard.
 func TestClientLibraries(t *testing.T) {
 	t.Parallel()
 	pipeline := shortPipeline

@@ -27,7 +27,7 @@ const (
 	primaryPortOffset  = 6
 )
 
-// manualCluster is the cluster of docs/clients-reference.md: three nodes and, with one shard, their extra ports and a load balancer.
+// manualCluster is the cluster of docs/clients.md: three nodes and, with one shard, their extra ports and a load balancer.
 type manualCluster struct {
 	members  []*nodes.Server
 	balancer string // the load balancer's address
@@ -100,10 +100,10 @@ func startBalancer(t *testing.T, backends []string) string {
 	return listener.Addr().String()
 }
 
-// manualCode returns the code block of docs/clients-reference.md that has the given language and text, with the cluster's ports.
+// manualCode returns the code block of docs/clients.md that has the given language and text, with the cluster's ports.
 func (c *manualCluster) manualCode(t *testing.T, language, text string) string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join("..", "docs", "clients-reference.md"))
+	page, err := os.ReadFile(filepath.Join("..", "docs", "clients.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,11 +116,11 @@ func (c *manualCluster) manualCode(t *testing.T, language, text string) string {
 			return strings.NewReplacer(ports...).Replace(code)
 		}
 	}
-	t.Fatalf("docs/clients-reference.md has no %s block with %q", language, text)
+	t.Fatalf("docs/clients.md has no %s block with %q", language, text)
 	return ""
 }
 
-// manualClient is a client library with the settings of a code block in docs/clients-reference.md.
+// manualClient is a client library with the settings of a code block in docs/clients.md.
 type manualClient struct {
 	name           string
 	sharded        bool
@@ -136,7 +136,7 @@ var manualClients = []manualClient{
 }
 
 // restartAfterSegfault is a shell script that runs a driver, and answers with an error and restarts it after a segmentation
-// fault. phpredis can crash on a redirect, as docs/clients-reference.md says.
+// fault. phpredis can crash on a redirect, as docs/clients.md says.
 const restartAfterSegfault = `while :; do "$@"; status=$?; [ $status = 139 ] || exit $status; echo '{"error": "segmentation fault"}'; done`
 
 // command returns the command that runs the client's driver with the manual's code. It skips the test if the library is
@@ -176,7 +176,7 @@ func (m manualClient) command(t *testing.T, c *manualCluster) *exec.Cmd {
 // serverError matches an error reply. The messages for other failures differ between libraries.
 var serverError = regexp.MustCompile(`^[A-Z]{3,} `)
 
-// TestDocumentedClientsThroughFailovers runs the Node, PHP and Ruby code of docs/clients-reference.md through a scan and two failovers.
+// TestDocumentedClientsThroughFailovers runs the Node, PHP and Ruby code of docs/clients.md through a scan and two failovers.
 func TestDocumentedClientsThroughFailovers(t *testing.T) {
 	long.Test(t, "waits for failovers")
 	const fields = 3000

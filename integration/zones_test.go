@@ -16,7 +16,7 @@ import (
 
 const readsPerZone = 20
 
-// With the settings of docs/clients-reference.md, cluster clients send all reads to the node in their zone, whether or not it leads.
+// With the settings of docs/clients.md, cluster clients send all reads to the node in their zone, whether or not it leads.
 func TestClusterClientsReadInTheirZone(t *testing.T) {
 	t.Parallel()
 	c := startSharded(t, nodes.Options{Count: 3, Directives: []string{"--cluster-zone", "zone-0"}}, 1)

@@ -63,9 +63,11 @@ func (b *balanceDriver) delay() time.Duration {
 
 func (b *balanceDriver) tick(d *Document, now time.Time) {
 	b.noteChanges(d, now)
+	if !d.autoBalances() || d.isBalancing() {
+		b.needsNode.Store(false)
+	}
 	switch {
 	case !d.autoBalances() && !d.isBalancing():
-		b.needsNode.Store(false)
 		b.monitor.Interrupt()
 	case now.Sub(b.progressAt) > stallTimeout:
 		b.abandonStep(d, now)
@@ -90,23 +92,9 @@ func (b *balanceDriver) noteChanges(d *Document, now time.Time) {
 	if upNodes != b.upNodes {
 		b.upNodes, b.nodesAt = upNodes, now
 	}
-	if !b.isStalled(d) {
+	if !d.isBalanceStalled(b.opts.BackupPending) {
 		b.progressAt = now
 	}
-}
-
-// isStalled reports whether a run holds up a drain or other changes, although nothing is being copied.
-func (b *balanceDriver) isStalled(d *Document) bool {
-	r := d.Reshard
-	switch {
-	case len(d.Migrations)+len(d.Moves) > 0 && (r == nil || r.Automatic):
-		return false
-	case r != nil && r.Automatic && (r.Paused || r.Canceled):
-		return false
-	case len(d.retiringShards()) > 0:
-		return true
-	}
-	return r != nil && r.Automatic && (b.opts.BackupPending == nil || !b.opts.BackupPending())
 }
 
 func (b *balanceDriver) abandonStep(seen *Document, now time.Time) {
@@ -145,7 +133,7 @@ func (b *balanceDriver) sample(d *Document, now time.Time) {
 		b.monitor.Interrupt()
 		return
 	}
-	b.needsNode.Store(d.autoBalances() && len(d.nodesShortOfRoom(sizes)) > 0)
+	b.needsNode.Store(!d.isBalancing() && len(d.nodesShortOfRoom(sizes)) > 0)
 	in := d.newBalanceInput(sizes, b.opts.Balance == nil || b.opts.Balance())
 	loadsSettled, running := now.Sub(b.epochAt) >= loadsSettleTime, *d
 	switch {

@@ -124,6 +124,20 @@ func (in *balanceInput) apply(d Document, step *autobalance.Step, now int64) Doc
 	return d
 }
 
+// isBalanceStalled reports whether a run holds up a drain or manual changes, although its step copies nothing. backupPending may be nil.
+func (d *Document) isBalanceStalled(backupPending func() bool) bool {
+	r, retires := d.Reshard, len(d.retiringShards()) > 0
+	if r == nil || !r.Automatic {
+		return retires
+	}
+	copies := slices.ContainsFunc(d.Migrations, func(m Migration) bool { return !m.Paused }) ||
+		slices.ContainsFunc(d.Moves, func(m Move) bool { return !m.Paused })
+	if copies || r.Paused || r.Canceled {
+		return false
+	}
+	return retires || backupPending == nil || !backupPending()
+}
+
 // abandonStep gives up what a run has been waiting for in vain. The run then continues with its next stage.
 func (d Document) abandonStep() Document {
 	return d.cancelAutomaticReshard().withAutoBalance(func(b *AutoBalance) { b.Retiring, b.Moves = nil, nil })

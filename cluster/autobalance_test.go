@@ -184,8 +184,15 @@ func TestAutoBalanceKeepsDatabasesWhole(t *testing.T) {
 func TestRetiringShardMovesAfterAll(t *testing.T) {
 	for name, obstacle := range map[string]func(c *balancedCluster){
 		"a failure": func(c *balancedCluster) { c.silence[id(6)] = time.Hour },
-		"a stall":   func(c *balancedCluster) { c.d = c.d.abandonStep() },
-		"off":       func(c *balancedCluster) { c.apply(SetAutoBalance{balanceOff}) },
+		"a reshard": func(c *balancedCluster) { c.apply(StartReshard{Shards: 7}) },
+		"a paused migration": func(c *balancedCluster) {
+			c.apply(MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 0}}})
+			c.apply(PauseMigration{c.d.Migrations[0].ID})
+			if c.d.isBalanceStalled(nil) {
+				c.d = c.d.abandonStep()
+			}
+		},
+		"off": func(c *balancedCluster) { c.apply(SetAutoBalance{balanceOff}) },
 	} {
 		c := newBalancedCluster(t, 6, 6, 1)
 		c.apply(SetAutoBalance{balanceOn})
@@ -201,6 +208,55 @@ func TestRetiringShardMovesAfterAll(t *testing.T) {
 		if c.d.activeMove(shard) == nil {
 			t.Errorf("after %s, shard %d stays on the draining node", name, shard)
 		}
+	}
+}
+
+func TestAutoBalanceWithZonesAndReadReplicas(t *testing.T) {
+	for _, readsOnly := range []bool{false, true} {
+		c := newBalancedCluster(t, 3, 3, 1)
+		c.apply(SetReadReplicas{1})
+		c.apply(SetAutoBalance{balanceOn})
+		c.add(4)
+		c.d = c.d.Clone()
+		c.d.Nodes[6].ReadsOnly = readsOnly
+		c.rest()
+		if want := len(c.d.leaderNodes()); len(c.d.Shards) != want || c.d.isBalancing() {
+			t.Fatalf("%d shards, want %d; the run is %+v", len(c.d.Shards), want, c.d.AutoBalance)
+		}
+		for _, s := range c.d.Shards {
+			zones := map[string]bool{}
+			for _, node := range s.Replicas[:c.d.VotersIn(&s)] {
+				zones[c.d.Node(node).Zone] = true
+			}
+			if len(s.Replicas) != 4 || len(zones) != 3 || c.d.preferredLeaderCount(s.Replicas[0]) != 1 {
+				t.Errorf("shard %d has the replicas %v, with voters in %d zones", s.ID, s.Replicas, len(zones))
+			}
+		}
+	}
+}
+
+func TestReturningNodeIsFilledAgain(t *testing.T) {
+	c := newBalancedCluster(t, 6, 6, 1)
+	c.apply(SetAutoBalance{balanceOn})
+	c.rest()
+	c.silence[id(6)] = time.Hour
+	c.rest()
+	if len(c.d.Shards) != 6 || c.used(id(6)) > 0 || c.d.isBalancing() {
+		t.Fatalf("after the failure: %d shards, and the run %+v", len(c.d.Shards), c.d.AutoBalance)
+	}
+	c.silence[id(6)] = 0
+	c.rest()
+	c.expectEven(6)
+}
+
+func TestFullCacheEvictsNothingForOneMoreNode(t *testing.T) {
+	c := newBalancedCluster(t, 3, 3, 1)
+	c.capacity = 3*gb + gb/10
+	c.apply(SetAutoBalance{balanceOn})
+	c.add(1)
+	c.rest()
+	if advice := strings.Join(c.status().Balance.Advice, " "); len(c.d.Shards) != 3 || !strings.Contains(advice, "fewer shards than nodes") {
+		t.Errorf("%d shards, with the advice %q", len(c.d.Shards), advice)
 	}
 }
 

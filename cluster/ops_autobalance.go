@@ -83,7 +83,8 @@ func (d Document) rebalanced() Document {
 	return d
 }
 
-// retireShardOf starts a run for a node that has begun to drain. The node's shard retires, if the others have one each without it.
+// retireShardOf starts a run for a node that has begun to drain. The node's shard retires, if the others have one each without it,
+// and no operator's reshard would delay that.
 func (d Document) retireShardOf(node NodeID) Document {
 	if !d.autoBalances() {
 		return d
@@ -96,11 +97,15 @@ func (d Document) retireShardOf(node NodeID) Document {
 			led = append(led, s)
 		}
 	}
-	leaders := slices.DeleteFunc(d.upNodes(), func(n Node) bool { return n.ReadsOnly })
-	if len(led) != 1 || !d.mayRetire(led[0]) || len(d.Shards)-len(retiring) <= len(leaders) {
+	if len(led) != 1 || d.Reshard != nil && !d.Reshard.Automatic || !d.mayRetire(led[0]) || len(d.Shards)-len(retiring) <= len(d.leaderNodes()) {
 		return d
 	}
 	return d.withAutoBalance(func(b *AutoBalance) { b.Retiring = append(slices.Clone(retiring), led[0].ID) })
+}
+
+// leaderNodes returns the nodes that should lead a shard each.
+func (d *Document) leaderNodes() []Node {
+	return slices.DeleteFunc(d.upNodes(), func(n Node) bool { return n.ReadsOnly })
 }
 
 // mayRetire reports whether all data of a shard may go to others, without making a spread database whole.

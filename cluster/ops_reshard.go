@@ -156,6 +156,9 @@ func (d Document) beginReshard(r *Reshard) Document {
 	if r.Databases.OrAll().Has(0) {
 		d.PinnedSlots = nil
 	}
+	if d.isBalancing() {
+		d = d.abandonStep()
+	}
 	d.Reshard, d.BalanceBytes = r, true
 	return d.rebalanced()
 }

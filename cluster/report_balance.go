@@ -21,7 +21,7 @@ type BalanceReport struct {
 	Running     bool     `json:"running" doc:"A run is in progress"`
 	Trouble     string   `json:"trouble,omitempty" doc:"Why balancing is waiting"`
 	PinnedSlots []Range  `json:"pinned_slots,omitempty" doc:"Slots that were placed manually, and that balancing does not move"`
-	Advice      []string `json:"advice,omitempty" doc:"Sentences about loads that no balancing can divide"`
+	Advice      []string `json:"advice,omitempty" doc:"Sentences about imbalances that balancing cannot remove"`
 }
 
 // BalanceStep describes a step of automatic balancing.
@@ -62,7 +62,13 @@ func (r *Report) addBalance(d *Document, sizes *sizeTable) {
 			r.Balance.Trouble = d.sizesObstacle(sizes)
 		}
 	}
-	if names := d.nodesShortOfRoom(sizes); len(names) > 0 && !r.Balance.Running {
+	if r.Balance.Running {
+		return
+	}
+	if _, spread := d.spreadDatabases(); spread > 1 && len(d.Shards) < len(d.leaderNodes()) && r.Balance.Trouble == "" {
+		r.Balance.Advice = append(r.Balance.Advice, "There are fewer shards than nodes. If that lasts, the old nodes lack the room for another: add more nodes.")
+	}
+	if names := d.nodesShortOfRoom(sizes); len(names) > 0 {
 		r.Warnings = append(r.Warnings, sentenceFor(names, "is", "are")+" nearly full: unless auto-balance finds room on other nodes, the cluster needs another node.")
 	}
 }
@@ -80,12 +86,13 @@ func (d *Document) indivisibleLoads(sizes *sizeTable, fair float64) (advice []st
 	for _, s := range d.Shards {
 		leader := sizes.shards[s.ID]
 		whole := leader.Loads.OtherDatabases
+		slots := leader.Loads.Busiest
 		if spread == 1 && sizes.hasPlainClients() {
-			whole = leader.Loads.total()
+			whole, slots = leader.Loads.total(), nil
 		}
-		if at := slices.IndexFunc(leader.Loads.Busiest, func(l SlotLoad) bool { return overloads(l.RequestRate) }); at >= 0 {
+		if at := slices.IndexFunc(slots, func(l SlotLoad) bool { return overloads(l.RequestRate) }); at >= 0 {
 			advice = append(advice, fmt.Sprintf("Slot %d alone overloads the leader of shard %d: divide its keys among several hash tags, "+
-				"or read them from replicas or a client-side cache.", leader.Loads.Busiest[at].Slot, s.ID))
+				"or read them from replicas or a client-side cache.", slots[at].Slot, s.ID))
 		} else if overloads(whole) && len(d.upNodes()) > len(s.Replicas) {
 			advice = append(advice, fmt.Sprintf("Whole databases overload the leader of shard %d: use larder cluster move-database or spread-database.", s.ID))
 		}

@@ -32,17 +32,20 @@ func splitRanges(slots []int) (ranges [][]int) {
 }
 
 // cut returns slots of a shard whose values add up to about amount. It takes the shortest ranges first, and the end of the last
-// one, so that it adds few ranges. It skips the slots whose value is negative or much too high, and leaves at least one.
+// one, so that it adds few ranges. It skips the slots whose value is negative or much too high, and leaves one unless the shard retires.
 func (m *model) cut(shard int, amount float64, value func(slot int) float64) piece {
 	ranges := splitRanges(m.owned[shard])
 	slices.SortStableFunc(ranges, func(a, b []int) int { return cmp.Compare(len(a), len(b)) })
 	var taken []int
-	left := amount
+	left, limit := amount, len(m.owned[shard])
+	if !m.Shards[shard].Retiring {
+		limit--
+	}
 	for _, r := range ranges {
 		for _, slot := range slices.Backward(r) {
 			v := value(slot)
 			overshoots := v > 2*left
-			if left <= 0 || overshoots && left < amount/16 || len(taken)+1 == len(m.owned[shard]) {
+			if left <= 0 || overshoots && left < amount/16 || len(taken) == limit {
 				return m.pieceOf(taken)
 			}
 			if v >= 0 && !overshoots {

@@ -2,6 +2,7 @@ package autobalance
 
 import (
 	"cmp"
+	"math"
 	"slices"
 )
 
@@ -140,7 +141,7 @@ func (m *model) retireShards() bool {
 	m.redistribute(givers, takers, value)
 	for _, giver := range givers {
 		taker := slices.MaxFunc(takers, func(a, b share) int { return cmp.Compare(a.amount, b.amount) })
-		m.transfer(m.pieceOf(m.owned[giver.shard]), giver.shard, taker.shard)
+		m.transfer(m.pieceOf(m.owned[giver.shard]), giver.shard, taker.shard) // the slots that were too large for any taker
 	}
 	for node, bytes := range m.data.amounts {
 		if bytes > bytesBefore[node]+1 && bytes > m.Nodes[node].Capacity {
@@ -214,6 +215,9 @@ func (m *model) redistribute(givers, takers []share, value func(slot int) float6
 			amount := min(giver.amount, taker.amount)
 			if amount <= tolerance {
 				continue
+			}
+			if m.Shards[giver.shard].Retiring && giver.amount <= amount+tolerance {
+				amount = math.Inf(1) // a small rest is not worth another migration
 			}
 			p := m.cut(giver.shard, amount, value)
 			m.transfer(p, giver.shard, taker.shard)

@@ -101,7 +101,7 @@ func TestSimulationComesToRest(t *testing.T) {
 		{"moving fast", func(w *world) workload { return w.tenants(3, 3*time.Minute) }, 30 * time.Minute, 0, math.Inf(1)},
 		{"periodic", func(w *world) workload { return w.tenants(2, 15*time.Minute) }, 90 * time.Minute, 30 * time.Minute, TriggerRatio},
 	} {
-		for _, nodes := range []int{3, 6, 21, 198}[:long.Shrink(4, 2)] {
+		for _, nodes := range []int{6, 3, 21, 198}[:long.Shrink(4, 1)] {
 			t.Run(fmt.Sprint(c.name, "/", nodes), func(t *testing.T) {
 				w := newWorld(t, nodes, nodes, 3, 3, float64(nodes)*10*gb)
 				runs := w.simulate(c.load(w), c.duration)
@@ -124,9 +124,9 @@ func TestSimulationComesToRest(t *testing.T) {
 
 // TestMovingLoadKeepsRangesBounded follows a load that moves on after each run, until the slot map has had to merge ranges.
 func TestMovingLoadKeepsRangesBounded(t *testing.T) {
-	const period = 8 * time.Minute
+	long.Costly(t, "plans twenty runs")
+	const period, phases = 8 * time.Minute, 20
 	w := newWorld(t, 6, 6, 3, 3, 60*gb)
-	phases := long.Shrink(20, 8)
 	var slots []int
 	runs := w.simulate(func(w *world, at time.Duration) {
 		if at%period == 0 {
@@ -136,14 +136,14 @@ func TestMovingLoadKeepsRangesBounded(t *testing.T) {
 		if got := w.Imbalance(); at%period == period-sampleInterval && got.Load > toleratedRatio {
 			t.Errorf("after %v: %+v, with %d ranges", at, got, w.Ranges())
 		}
-	}, time.Duration(phases)*period)
+	}, phases*period)
 	if len(runs) != phases {
 		t.Errorf("%d runs in %d phases", len(runs), phases)
 	}
 }
 
 func TestUnequalNodesAreFilledEvenly(t *testing.T) {
-	for _, nodes := range []int{6, 9, 21, 198}[:long.Shrink(4, 2)] {
+	for _, nodes := range []int{6, 9, 21, 198}[:long.Shrink(4, 1)] {
 		for _, zones := range []int{1, 3} {
 			t.Run(fmt.Sprint(nodes, "/", zones), func(t *testing.T) {
 				w := newWorld(t, nodes, nodes, 3, zones, float64(nodes)*5*gb)

@@ -103,17 +103,16 @@ func TestDatabasesOnSeveralShards(t *testing.T) {
 func TestBalanceIsPlannedAndExecuted(t *testing.T) {
 	longBrowserTest(t)
 	first := start(t, "--cluster-enabled", "yes", "--cluster-secret", "of-the-test", "--replicas", "1", "--auto-balance-after", "1", "--cluster-port", freePort(t))
-	for range 1000 {
-		first.do([]string{"INCR", "{busy}:count"})
-	}
 	start(t, "--cluster-enabled", "yes", "--cluster-secret", "of-the-test", "--cluster-port", freePort(t), "--cluster-join", "127.0.0.1:"+first.port)
 
 	b := open(t, first, "cluster", 1200)
 	b.sees("Auto-balance is off.")
+	first.do(slices.Repeat([][]string{{"INCR", "{busy}:count"}}, 10_000)...)
 	b.sees("100 % of load")
 	b.until(`document.querySelector("[aria-label='Busiest slots'] tbody code")?.textContent === "busy"`)
 	b.press("Show the plan")
 	b.sees("from shard 1 to shard 2")
+	b.press("Changes are off")
 	b.picture("plan")
 	b.press("Turn on")
 	b.press("Yes, turn on")

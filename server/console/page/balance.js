@@ -16,9 +16,10 @@ function Plan() {
       change(s.data_before, s.data_after), change(s.load_before, s.load_after)])} />`
 }
 
-// BusySlots has parts of the names of keys, which only users who may change the cluster can load.
+// BusySlots has parts of the names of keys, which only users who may change the cluster can load. It does not ask again after a refusal.
 function BusySlots() {
-  const {value} = useLoad(() => call("GET", "/v1/busy-slots"), [], 10000)
+  const [refused, refuse] = useState(false)
+  const {value} = useLoad(async () => refused ? [] : call("GET", "/v1/busy-slots").catch(error => refuse(error.status === 403)), [refused], 5000)
   return value?.length > 0 && html`<${Table} caption="Busiest slots" heads=${["Busiest slots", "Shard", "Reads/s ", "Writes/s ", "Example"]}
     rows=${value.map(s => [s.slot, s.shard, count(Math.round(s.reads ?? 0)), count(Math.round(s.writes ?? 0)), html`<code>${s.tag}</code>`])} />`
 }
@@ -36,5 +37,5 @@ export function Balance({of, pinnedShards, pinnedSlots, changes, busy, set}) {
       ${changes && !of.on && html`<${Sure} label="Turn on" ask="Move slots, replicas and leaders automatically?" yes="Yes, turn on" busy=${busy} act=${set("on")} />`}
       ${changes && !of.running && html`<${Sure} label="Balance once" ask="Execute the plan now?" yes="Yes, balance" busy=${busy} act=${set("once")} />`}</p>
     ${planned && html`<${Plan} />`}
-    ${changes && html`<${BusySlots} />`}`
+    <${BusySlots} />`
 }

@@ -25,6 +25,9 @@ func (d *Document) balanceObstacle() string {
 	if slices.ContainsFunc(nodes, func(n Node) bool { return n.Release != nodes[0].Release }) {
 		return "the nodes run different releases"
 	}
+	if wait := d.pendingRepair(); wait != "" {
+		return wait
+	}
 	retires := len(d.retiringShards()) > 0 // the other replicas of draining nodes move concurrently
 	if len(d.Moves) > 0 && !retires {
 		return "replicas are moving"
@@ -34,8 +37,23 @@ func (d *Document) balanceObstacle() string {
 			return fmt.Sprintf("shard %d is not ready", s.ID)
 		}
 		for _, id := range s.Replicas {
-			if n := d.Node(id); n.State == NodeGone || n.State == NodeDraining && !retires {
-				return fmt.Sprintf("node %s is %s, and still has a replica of shard %d", n.Client, n.State, s.ID)
+			if n := d.Node(id); n.State == NodeDraining && !retires {
+				return fmt.Sprintf("node %s is draining, and still has a replica of shard %d", n.Client, s.ID)
+			}
+		}
+	}
+	return ""
+}
+
+// pendingRepair describes a shard that is being recovered or has lost a replica, or returns "". That also holds up a step that has begun.
+func (d *Document) pendingRepair() string {
+	for _, s := range d.Shards {
+		if s.Recovery != nil {
+			return fmt.Sprintf("shard %d is being recovered", s.ID)
+		}
+		for _, id := range s.Replicas {
+			if n := d.Node(id); n.State == NodeGone {
+				return fmt.Sprintf("node %s is gone, and still has a replica of shard %d", n.Client, s.ID)
 			}
 		}
 	}

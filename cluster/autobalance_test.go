@@ -289,6 +289,19 @@ func TestAutoBalanceWaitsForRepairsAndUpgrades(t *testing.T) {
 	}
 }
 
+func TestStepThatHasBegunWaitsForRecovery(t *testing.T) {
+	c := newBalancedCluster(t, 3, 3, 1)
+	c.apply(SetAutoBalance{balanceOn})
+	c.add(3)
+	for c.d.Reshard == nil && c.advance() {
+	}
+	d := c.d.Clone()
+	d.Shard(2).Born, d.Shard(2).Recovery = false, &Recovery{}
+	if _, wait := d.stepReshard(reshardInputs{sizes: c.reports()}); wait != "shard 2 is being recovered" {
+		t.Errorf("the reshard waits with %q", wait)
+	}
+}
+
 func TestSingleRunRelievesSmallNodeForGood(t *testing.T) {
 	c := newBalancedCluster(t, 9, 9, 1)
 	c.capacities[id(1)] = c.capacity / 5

@@ -51,6 +51,9 @@ func (d Document) stepReshard(in reshardInputs) (next Document, wait string) {
 	if d.newShardIsLost(in.sizes) {
 		return d.abandonNewShard(), ""
 	}
+	if wait := d.pendingRepair(); wait != "" && r.Automatic {
+		return d, wait
+	}
 	if in.backupPending {
 		return d, "waits for a backup"
 	}

@@ -32,7 +32,7 @@ func (r *Report) machineWarning() string {
 			nodes = append(nodes, r.nameOf(n.ID))
 		}
 	}
-	return fmt.Sprintf(" The loss of one machine can stop %s: the nodes %s share one.", joinWords(groups), joinWords(nodes))
+	return fmt.Sprintf(" The nodes %s share a machine, so they can fail together, which would stop %s.", joinWords(nodes), joinWords(groups))
 }
 
 // criticalDomains returns the failure domains that hold at least minVoters voters of a group and without which that

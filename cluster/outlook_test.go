@@ -84,8 +84,8 @@ func TestVerdictSeparatesProblemsFromTolerance(t *testing.T) {
 
 func TestOutlookWarnsOfSharedMachines(t *testing.T) {
 	for _, c := range []struct{ shard, machines, want string }{
-		{"1l 2v 3v", "aaa", " The loss of one machine can stop shard 1: the nodes h:1, h:2 and h:3 share one."},
-		{"1l 2v 3v", "aba", " The loss of one machine can stop shard 1: the nodes h:1 and h:3 share one."},
+		{"1l 2v 3v", "aaa", " The nodes h:1, h:2 and h:3 share a machine, so they can fail together, which would stop shard 1."},
+		{"1l 2v 3v", "aba", " The nodes h:1 and h:3 share a machine, so they can fail together, which would stop shard 1."},
 		{"1l 2v 3v", "abc", ""},
 		{"1l 2v 3v", "a--", ""}, // unknown, as for an older release
 		{"1l 2v 3v 4v 5v", "aabbc", ""},

@@ -235,10 +235,14 @@ func printSpans(w io.Writer, list []listedSpan) error {
 	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush returns any error
 	for i, s := range list {
 		if i == 0 {
-			p("\nANY MOMENT FROM\tTO\tCLUSTER\n")
+			p("\nRESTORABLE FROM\tTO\tCLUSTER\n")
 		}
 		to := backup.Moment(s.To.UnixMilli())
-		if s.Newest {
+		hasLater := slices.ContainsFunc(list, func(later listedSpan) bool { return later.Cluster == s.Cluster && later.To.After(s.To) })
+		switch {
+		case s.Newest && hasLater:
+			to += ", until more log is archived"
+		case s.Newest:
 			to += ", the newest"
 		}
 		p("%s\t%s\t%.8s\n", backup.Moment(s.From.UnixMilli()), to, s.Cluster)

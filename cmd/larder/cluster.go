@@ -239,7 +239,7 @@ func printReport(w io.Writer, r *cluster.Report) error {
 	p("\n")
 	p("NODE\tCLIENTS\tZONE\tSTATE\tANSWERS\tSHARDS\tLEADS\tRELEASE\tDATA\tOF ALL DATA\tOF ALL LOAD\n")
 	for _, n := range r.Nodes {
-		p("%s\t%s\t%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\n", shortID(n.ID), n.Client, orDash(n.Zone), n.State, yesNo(n.Answers), n.Replicas, n.Leads, orDash(n.Release),
+		p("%s\t%s\t%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\n", shortID(n.ID), n.Client, orDash(n.Zone), shownState(&n), yesNo(n.Answers), n.Replicas, n.Leads, orDash(n.Release),
 			formatSpace(n.Space), formatShare(n.Share))
 	}
 	slotsTitle := "SLOTS"
@@ -468,4 +468,12 @@ func (c *clusterWaitCmd) unmetCondition(r *cluster.Report) string {
 		return "changes are in progress"
 	}
 	return laggingVoter(r)
+}
+
+// shownState returns a node's state for the status table. The metadata calls a node up until its replicas are replaced.
+func shownState(n *cluster.NodeReport) string {
+	if n.State == cluster.NodeUp && !n.Answers {
+		return "down"
+	}
+	return string(n.State)
 }

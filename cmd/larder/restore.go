@@ -91,7 +91,7 @@ func (c *restoreCmd) Run() error {
 	if len(plan.Shards) > 1 {
 		flags += ", and with --cluster-enabled yes if the source had that"
 	}
-	fmt.Printf("Restored in %s. Start the node with %s, then let other nodes join it with empty data directories.\n", time.Since(begun).Round(time.Millisecond), flags)
+	fmt.Printf("Restored in %s. Start a server with %s.\n", time.Since(begun).Round(time.Millisecond), flags)
 	return nil
 }
 

@@ -14,7 +14,7 @@ func TestOverviewShowsAFailover(t *testing.T) {
 	b.sees("Node 127.0.0.1:" + second.port)
 	b.sees("Any one node may be lost")
 	b.sees("Sum of 3 nodes")
-	b.sees("The loss of one machine can stop the meta group and shard 1")
+	b.sees("so they can fail together, which would stop the meta group and shard 1")
 	if n := b.count("All nodes and shards are working"); n != 0 {
 		t.Error("the overview shows its all-clear beside an alarm")
 	}

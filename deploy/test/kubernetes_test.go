@@ -141,7 +141,7 @@ extraContainers: [{name: sidecar, image: "registry.test/larder:current", command
 	if got := r.ask(host+"6380", "SET", "k", "v") + r.ask(host+"26379", "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"); got != "+OK*2" {
 		r.t.Errorf("the primary and Sentinel ports reply %q, want +OK and *2", got)
 	}
-	if got := r.sh("kubectl exec larder-0 -- /larder cluster status"); !strings.Contains(got, "The loss of one machine can stop") {
+	if got := r.sh("kubectl exec larder-0 -- /larder cluster status"); !strings.Contains(got, "share a machine, so they can fail together") {
 		r.t.Errorf("the status does not warn that the voters share a machine:\n%s", got)
 	}
 	r.sh("kubectl exec larder-0 -- /larder health")

@@ -114,7 +114,13 @@ const (
 
 // servePeriods runs periodsCommand.
 func (s *session) servePeriods(w *resp.Writer) {
-	encoded, err := json.Marshal(s.host.Node.Internal().Waits().Periods(node.Monotonic()))
+	n := s.host.Node.Internal()
+	running := n.RunningCommands() // first, so that a command that ends now is in one of the lists
+	periods := n.Waits().Periods(node.Monotonic())
+	for _, c := range running {
+		periods = append(periods, c.Period())
+	}
+	encoded, err := json.Marshal(periods)
 	if err != nil {
 		w.Error("ERR " + err.Error())
 		return

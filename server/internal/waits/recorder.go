@@ -45,6 +45,13 @@ type Period struct {
 	settled        bool          // no further Activity can concern it
 }
 
+// Period describes a command that is still running. A follower can apply a long entry, and reply, before its leader has.
+func (c LongCommand) Period() Period {
+	p := Period{Wait: Execution, Began: -c.Took, Responses: 1, Example: c.Command}
+	p.Command, p.Times[Execution] = c, c.Took
+	return p
+}
+
 // rank orders periods by their slowest response and their age.
 func (p *Period) rank(now time.Duration) float64 {
 	return math.Log2(float64(p.Times.Total())) - float64(now-p.Ended)/float64(rankHalfLife)

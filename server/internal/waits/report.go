@@ -43,7 +43,7 @@ var remedies = [Count]string{
 	DiskRead:       "Requests waited for data that was not in memory. Raise maxmemory, or use a disk with faster reads.",
 	LogSync:        "Writes waited until the log was on disk. Check for other writers on that disk and for a limit on its throughput, or use a faster one.",
 	Quorum:         "The leader waited for its followers. larder cluster status shows failed nodes, slow disks and bad links.",
-	Leader:         "Requests waited for another node that leads their shard, for an election, or for a migrating slot. If the leader reports no cause, check the links and recent failovers with larder cluster status and the console.",
+	Leader:         "Requests waited for another node that leads their shard, for an election, or for a migrating slot. Check the links and recent failovers with larder cluster status and the console.",
 	WriteAdmission: "Writes were held back. Unless the cause is a pause, slow subscribers or a heavy connection's own share, background work could not keep up: slow down the busiest client, or add memory, disk bandwidth or shards.",
 	OtherCommand:   "A shard applies one command at a time. Split large commands and long scripts, or move their database to another shard.",
 	ClientOutput:   "The client did not read its replies. Make it read while it sends, request less at once, or raise maxmemory-clients.",
@@ -123,8 +123,9 @@ func (t *reportText) writePeriods() (shown int) {
 		t.line("%d. %s: %s of up to %s, at %s UTC for %s", shown, p.heading(), plural.Of(int64(p.Responses), "slow request"),
 			formatDuration(p.Times.Total()), began, formatDuration(p.Ended-p.Began))
 		t.writeDetails(p, "  ")
-		if p.NeedsLeader() {
-			t.writeLeaders(p)
+		explained := p.NeedsLeader() && t.writeLeaders(p)
+		if p.Wait == Leader && !explained && !p.isThrottled() {
+			t.advise(Leader)
 		}
 		t.line("")
 	}
@@ -147,7 +148,7 @@ func (t *reportText) advise(w Wait) {
 }
 
 func (t *reportText) writeDetails(p *Period, indent string) {
-	if !p.isThrottled() || p.hasLongCommand() {
+	if p.Wait != Leader && (!p.isThrottled() || p.hasLongCommand()) {
 		t.advise(p.Wait)
 	}
 	var seconds Seconds
@@ -171,8 +172,9 @@ func (t *reportText) writeDetails(p *Period, indent string) {
 	}
 }
 
-// writeLeaders adds the periods of other nodes that coincide with p, and are slow enough to explain it.
-func (t *reportText) writeLeaders(p *Period) {
+// writeLeaders adds the periods of other nodes that coincide with p, and are slow enough to explain it. It reports whether
+// there are any.
+func (t *reportText) writeLeaders(p *Period) (explained bool) {
 	during := span{p.Began - maxLeaderSkew, p.Ended + maxLeaderSkew}
 	for _, leader := range t.Leaders {
 		if leader.Err != nil {
@@ -185,12 +187,13 @@ func (t *reportText) writeLeaders(p *Period) {
 				continue
 			}
 			if during.overlap(span{q.Began, q.Ended}) > 0 && q.Times.Total() >= p.Times.Total()/3 {
-				shown[q.Wait] = true
+				shown[q.Wait], explained = true, true
 				t.line("  On %s: %s, up to %s", leader.Addr, q.heading(), formatDuration(q.Times.Total()))
 				t.writeDetails(q, "    ")
 			}
 		}
 	}
+	return explained
 }
 
 func (t *reportText) writeRemedies() {

@@ -184,6 +184,20 @@ func TestReportNamesCulprits(t *testing.T) {
 	}
 }
 
+func TestReportNamesACommandThatTheLeaderIsStillRunning(t *testing.T) {
+	var follower Recorder
+	follower.slow(Leader, 300*ms, time.Hour)
+	report := Report{Periods: follower.Periods(time.Hour + 400*ms), Leaders: []LeaderPeriods{{Addr: "leader:1"}}, Private: true}
+	if text := report.String(); !strings.Contains(text, remedies[Leader]) {
+		t.Errorf("without a finding of the leader, the report lacks the advice on links:\n%s", text)
+	}
+	running := LongCommand{Command: Command{Name: "EVAL", Key: []byte("tally")}, Took: 400 * ms, InLog: true}
+	report.Leaders[0].Periods = []Period{running.Period()}
+	if text := report.String(); !strings.Contains(text, `Long command: EVAL on "tally"`) || strings.Contains(text, remedies[Leader]) {
+		t.Errorf("want the running command, and no advice on links:\n%s", text)
+	}
+}
+
 func TestCulpritsMustExplainTheWait(t *testing.T) {
 	for alongside, want := range map[time.Duration]string{0: "", 200 * ms: "EVAL"} {
 		var rec Recorder

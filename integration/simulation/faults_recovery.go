@@ -40,6 +40,9 @@ func recoverShards(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) 
 	restart := func() { each(lost, (*Node).Start) }
 	description := fmt.Sprintf("recovery without %s and %s", lost[0].name(), lost[1].name())
 
+	if rng.IntN(2) == 0 { // with a checkpoint of the metadata, a starting node opens its shards at once
+		c.compact()
+	}
 	lost[0].Kill()
 	var plan cluster.RecoveryPlan
 	if err = via.awaitCaughtUp(); err == nil {
@@ -60,12 +63,31 @@ func recoverShards(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) 
 	if err := via.awaitRecoveries(); err != nil {
 		c.fail(err)
 	}
+	recovered := time.Now()
 	return description, func() {
+		heal, _ := via.withholdMetadata(lost) // the nodes return in any case
 		restart()
-		if err := errors.Join(watchOldGroups(lost, &plan, 3*time.Second), c.AwaitHealthy()); err != nil {
+		time.Sleep(2 * time.Second)
+		heal()
+		if err := errors.Join(c.AwaitHealthy(), checkOldGroupsAreFenced(c.Members, &plan, recovered)); err != nil {
 			c.fail(fmt.Errorf("after the %s: %w", description, err))
 		}
 	}
+}
+
+// withholdMetadata cuts the links between some nodes and the leader of the meta group.
+func (n *Node) withholdMetadata(from []*Node) (heal func(), err error) {
+	status, err := n.status()
+	i := slices.IndexFunc(status.Nodes, func(n cluster.NodeReport) bool { return n.ID == status.Groups[0].Leader })
+	if i < 0 {
+		return noUndo, errors.Join(errors.New("the meta group has no leader"), err)
+	}
+	var indexes []int
+	for _, other := range from {
+		indexes = append(indexes, other.index)
+	}
+	c := n.cluster
+	return c.setLinks(LinkState{Cut: true}, c.links(c.NodeIndex(status.Nodes[i].Client), indexes, true, true)...), nil
 }
 
 // votersOf returns the voters of a group.
@@ -127,23 +149,21 @@ func (n *Node) awaitRecoveries() error {
 	})
 }
 
-// leadingShards matches the lines of INFO about the shards that a node leads, with their IDs and terms.
-var leadingShards = regexp.MustCompile(`(?m)^shard(\d+):state=leader,.*\bterm=(\d+)`)
+// elections matches the log lines of a node that begins to lead a shard, with their times, shards and terms.
+var elections = regexp.MustCompile(`(?m)^time=(\S+) .*this node is now the leader.* shard=(\d+) term=(\d+)`)
 
-// watchOldGroups returns an error if one of some nodes leads a Raft group that a recovery has replaced, at any time of a period.
-// Two groups would then serve the same slots.
-func watchOldGroups(nodes []*Node, plan *cluster.RecoveryPlan, period time.Duration) error {
-	for deadline := time.Now().Add(period); time.Now().Before(deadline); time.Sleep(pollInterval) {
-		for _, n := range nodes {
-			info, _ := n.Command("INFO", "everything") // it may still be starting
-			for _, match := range leadingShards.FindAllStringSubmatch(info.Text, -1) {
-				term, _ := strconv.ParseUint(match[2], 10, 64)
-				isOld := func(s cluster.PlannedRecovery) bool {
-					return fmt.Sprint(s.Shard) == match[1] && !cluster.WasRecoveredBetween(s.State.Term, term)
-				}
-				if slices.ContainsFunc(plan.Shards, isOld) {
-					return fmt.Errorf("%s leads the old group of shard %s, in term %d", n.name(), match[1], term)
-				}
+// checkOldGroupsAreFenced returns an error if one of some nodes has been elected, since a time, in a Raft group that a recovery
+// has replaced. Two groups would then have served the same slots.
+func checkOldGroupsAreFenced(nodes []*Node, plan *cluster.RecoveryPlan, since time.Time) error {
+	for _, n := range nodes {
+		for _, match := range elections.FindAllStringSubmatch(n.output.String(), -1) {
+			at, _ := time.Parse(time.RFC3339, match[1])
+			term, _ := strconv.ParseUint(match[3], 10, 64)
+			isOld := func(s cluster.PlannedRecovery) bool {
+				return fmt.Sprint(s.Shard) == match[2] && !cluster.WasRecoveredBetween(s.State.Term, term)
+			}
+			if at.After(since) && slices.ContainsFunc(plan.Shards, isOld) {
+				return fmt.Errorf("%s has led the old group of shard %s, in term %d", n.name(), match[2], term)
 			}
 		}
 	}

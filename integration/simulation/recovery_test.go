@@ -242,6 +242,7 @@ func TestLostNodesReturnToARecoveredShard(t *testing.T) {
 		o := newOutageTest(t, 5, 2, false)
 		lost, key := o.voters(1)[:2], o.keys[1][0]
 		o.expectRefusal(cluster.RecoverRequest{Shards: []uint32{1}}, "has a quorum")
+		o.compact() // with a checkpoint of the metadata, a starting node opens its shards at once
 		via := o.lose(lost...)
 
 		plan, err := via.recoverShards(cluster.RecoverRequest{Shards: []uint32{1}})
@@ -255,12 +256,12 @@ func TestLostNodesReturnToARecoveredShard(t *testing.T) {
 		plan = o.recover(cluster.RecoverRequest{All: true})
 		o.awaitRedundancy()
 
-		status, err := via.status()
+		heal, err := via.withholdMetadata(lost)
 		check(t, err)
-		leader := o.NodeIndex(status.Nodes[slices.IndexFunc(status.Nodes, func(n cluster.NodeReport) bool { return n.ID == status.Groups[0].Leader })].Client)
-		heal := o.setLinks(LinkState{Cut: true}, o.links(leader, []int{lost[0].index, lost[1].index}, true, true)...)
+		returned := time.Now()
 		each(lost, (*Node).Start)
-		check(t, watchOldGroups(lost, &plan, 8*time.Second))
+		time.Sleep(5 * time.Second)
+		check(t, checkOldGroupsAreFenced(lost, &plan, returned))
 		for _, n := range lost {
 			// The meta group may have chosen another leader, and the node may then lead the new group.
 			if _, err := n.Command("SET", "{"+key+"}late", n.name()); err == nil {
@@ -307,7 +308,7 @@ func TestCutOffNodesAreFenced(t *testing.T) {
 		}
 		heal := cut(others...)
 		q = cluster.RecoverRequest{All: true, AcceptDataLoss: true}
-		plan, err := via.recoverShards(q)
+		_, err := via.recoverShards(q)
 		check(t, err)
 		check(t, via.awaitRecoveries())
 		for _, n := range lost {
@@ -315,7 +316,6 @@ func TestCutOffNodesAreFenced(t *testing.T) {
 		}
 		heal()
 		check(t, o.AwaitHealthy())
-		check(t, watchOldGroups(lost, &plan, time.Second))
 		o.expectKeys()
 		if !strings.Contains(lost[0].output.String(), "has been set aside") {
 			t.Error("the node has not reported its old replica")

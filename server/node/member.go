@@ -221,8 +221,11 @@ func (m *Member) replicas() map[uint32]cluster.Replica {
 	if system := m.metaShard.Load(); system != nil {
 		list[cluster.MetaGroup] = system.Group
 	}
+	v := m.View()
 	for _, sh := range m.node.Local() {
-		list[sh.ID] = sh.Group
+		if !sh.isFenced(v) { // it is about to close, and must not act on the plans for its successor
+			list[sh.ID] = sh.Group
+		}
 	}
 	return list
 }

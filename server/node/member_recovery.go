@@ -29,6 +29,11 @@ func (sh *Shard) isAdmitted(v *cluster.View) bool {
 	return s.Fence == sh.fence && s.Recovery == nil
 }
 
+// isFenced reports whether v shows that the replica's Raft group has been replaced. v may be nil.
+func (sh *Shard) isFenced(v *cluster.View) bool {
+	return v != nil && v.Shard(sh.ID) != nil && v.Shard(sh.ID).Fence > sh.fence
+}
+
 // admittedShards returns the shards of a list that are admitted.
 func admittedShards(v *cluster.View, list []*Shard) []*Shard {
 	return slices.DeleteFunc(slices.Clone(list), func(sh *Shard) bool { return !sh.isAdmitted(v) })
@@ -105,4 +110,11 @@ func (h recoveryHost) ResetFeeds(ctx context.Context, id uint32) error {
 		return sh.ProposeAndWait(ctx, b)
 	}
 	return nil
+}
+
+func (h recoveryHost) Checkpoint(id uint32) {
+	if sh := h.node.Shard(id); sh != nil && sh.Use() {
+		defer sh.Unuse()
+		_ = sh.freshCheckpoint() // it logs a failure
+	}
 }

@@ -63,8 +63,8 @@ var All = []Mutation{
 	{"shard-removed-before-archive", "archive ledger", []Edit{
 		{"cluster/sizes.go", "return archives && s.Born", "@ && !MUTATED"},
 	}},
-	{"fence-ignored", "recover-shard", []Edit{
-		{"server/internal/clustering/shardrecovery/fences.go", "if known == 0 {", "if known == 0 || MUTATED {"},
+	{"fence-not-asked", "recover-shard", []Edit{
+		{"server/internal/clustering/shardrecovery/fences.go", "addresses[:min(len(addresses), maxAskedNodes)]", "func() []string { if MUTATED { return nil }; return @ }()"},
 	}},
 }
 

@@ -159,6 +159,9 @@ func (s *Service) finish(ctx context.Context, shard uint32, fence uint64) error 
 		err = s.node.ResetFeeds(ctx, shard)
 	}
 	if err == nil {
+		// New replicas then start with the new configuration, and not with one in which they voted. They would still need a
+		// unanimous election, so a full or damaged disk does not keep the shard from serving.
+		s.node.Checkpoint(shard)
 		_, err = s.applyOp(ctx, cluster.EndRecovery{Shard: shard, Fence: fence})
 	}
 	if err == nil {

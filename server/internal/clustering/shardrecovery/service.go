@@ -63,6 +63,8 @@ type Node interface {
 	CloseReplica(ctx context.Context, shard uint32) error
 	// ResetFeeds appends a reset record to the feeds of a shard that the node leads.
 	ResetFeeds(ctx context.Context, shard uint32) error
+	// Checkpoint takes a checkpoint of all that an open shard has applied. It logs a failure.
+	Checkpoint(shard uint32)
 	// Wake makes the node call Reconcile, and then open the replicas that MayOpen allows.
 	Wake()
 }

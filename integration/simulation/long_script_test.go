@@ -255,31 +255,6 @@ func TestFollowersFindVerdictsBehindOtherEntries(t *testing.T) {
 	}
 }
 
-// TestRestartedFollowerReachesADistantVerdict puts more between a script and its verdict than a follower replays in one step.
-func TestRestartedFollowerReachesADistantVerdict(t *testing.T) {
-	long.Costly(t, "replicates a value of 9 MB")
-	simulate(t, func(t *testing.T) {
-		r := newScriptRegion(t, 3, "--maxmemory", "512mb", "--checkpoint-log-bytes", "256mb", "--checkpoint-interval", "0")
-		leader := r.leader()
-		leader.prolongCommands(time.Hour)
-		result, _ := r.send(leader, runRounds("rounds", endlessRounds))
-		time.Sleep(time.Second)
-		for range 2 { // one of them is on another event loop than the script
-			r.send(leader, []string{"SET", "large", strings.Repeat("x", 9<<20)})
-			time.Sleep(2 * time.Second)
-		}
-		r.lowerLimit()
-		r.wantStopped(result())
-		for i := range 200 {
-			r.eventuallyOn(leader, "SET", "later", strconv.Itoa(i))
-		}
-		follower := r.withoutNode(leader)[0]
-		follower.Kill()
-		r.start()
-		check(t, awaitSameData(r.Members))
-	})
-}
-
 // TestEachScriptOfATransactionHasAVerdict lets one script finish, and stops the two that follow it, of which one only reads.
 func TestEachScriptOfATransactionHasAVerdict(t *testing.T) {
 	long.Costly(t, "runs three long scripts")

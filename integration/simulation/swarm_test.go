@@ -245,7 +245,7 @@ func (s *swarm) findMutations(names []string) {
 		if j != nil && cpu <= mutationBudget {
 			verdict, found = j.command(), found+1
 		}
-		fmt.Printf("%-30s %3d seeds %4.0f CPU seconds  %s\n", name, seeds, cpu.Seconds(), verdict)
+		fmt.Printf("%-30s %3d seeds %5.1f CPU seconds  %s\n", name, seeds, cpu.Seconds(), verdict)
 	}
 	fmt.Printf("%d of %d mutations found within %v of CPU time each\n", found, len(names), mutationBudget)
 	if found < len(names) {
@@ -253,7 +253,8 @@ func (s *swarm) findMutations(names []string) {
 	}
 }
 
-// findMutation returns the first job that fails with a mutation and passes without it, or nil.
+// findMutation returns the first job that fails with a mutation and passes without it, or nil. It gives up at a seed that also
+// fails without the mutation.
 func (s *swarm) findMutation(name string) (_ *job, seeds int, cpu time.Duration) {
 	for cpu < mutationBudget && s.ctx.Err() == nil {
 		j := newJob(s.firstSeed+uint64(seeds), name)
@@ -261,9 +262,14 @@ func (s *swarm) findMutation(name string) (_ *job, seeds int, cpu time.Duration)
 		if seeds, cpu = seeds+1, cpu+r.cpu; r.failure != "" {
 			s.save(j.Seed, "-"+name, r)
 		}
-		if r.discard(); r.failure != "" && s.passesUnmutated(j) {
-			return &j, seeds, cpu
+		r.discard()
+		if r.failure == "" {
+			continue
 		}
+		if !s.passesUnmutated(j) {
+			break
+		}
+		return &j, seeds, cpu
 	}
 	return nil, seeds, cpu
 }

@@ -329,7 +329,7 @@ func (tx *Tx) NewToken() uint64 {
 
 // TokenLead returns by how many milliseconds the time in new fencing tokens is ahead of the date.
 func (ks *Keyspace) TokenLead() int64 {
-	ks.mu.RLock()
+	ks.mu.rLockDuringEntry() // without a quorum, a long script never ends
 	defer ks.mu.RUnlock()
 	return ks.mu.tokenShift - ks.ClockOffset()
 }

@@ -55,7 +55,10 @@ func (h scriptHost) MaxScriptSteps() int64 {
 	return (steps + unit - 1) / unit * unit
 }
 
-func (h scriptHost) AbandonsScripts() bool { return h.shard.Node.scripts.abandons.Load() }
+// AbandonsScripts includes a shard that is closing. Its jobs must end before its group closes, and may be waiting for the script.
+func (h scriptHost) AbandonsScripts() bool {
+	return h.shard.Node.scripts.abandons.Load() || h.shard.Ctx.Err() != nil
+}
 
 func (h scriptHost) PostponeScript() (until <-chan struct{}) {
 	sh, n := h.shard, h.shard.Node

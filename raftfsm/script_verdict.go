@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/verdict"
 )
 
@@ -65,9 +66,9 @@ func (j *scriptJudge) Decide(p verdict.Progress) verdict.Action {
 		return verdict.Abandon
 	}
 	r := verdict.Replica{Leads: i.raft.State() == raft.Leader, MaxSteps: j.MaxSteps()}
-	logged, isStored := i.store.verdicts.Find(p.ID)
+	logged, isStored, isCommitted := i.findVerdict(p.ID)
 	switch {
-	case isStored && logged.At <= i.commitIndex():
+	case isCommitted:
 		r.Stage, r.StopAt = verdict.Committed, logged.StopAt
 	case isStored, j.isProposing(p.ID):
 		r.Stage = verdict.Pending
@@ -131,8 +132,13 @@ func (g *Group) commitVerdict(i *instance, v verdict.Verdict) error {
 	return g.awaitFuture(i.raft.ApplyLog(raft.Log{Data: v.Encode(), Extensions: verdictMark}, 0))
 }
 
-// commitIndex returns the highest index that the instance knows to be committed.
-func (i *instance) commitIndex() uint64 { return max(i.raft.CommitIndex(), i.lastDirectIndex()) }
+// findVerdict returns the first verdict on a script in the instance's log. It reads the commit index first, because another
+// entry could otherwise replace the verdict and be committed in between.
+func (i *instance) findVerdict(script verdict.ID) (_ verdict.Logged, isStored, isCommitted bool) {
+	committed := max(i.raft.CommitIndex(), i.lastDirectIndex())
+	logged, isStored := i.store.verdicts.Find(script)
+	return logged, isStored, isStored && logged.At <= committed
+}
 
 // onAbandoned handles an entry that has failed with verdict.ErrAbandoned. The restart rolls it back.
 func (j *scriptJudge) onAbandoned() {
@@ -143,12 +149,16 @@ func (j *scriptJudge) onAbandoned() {
 }
 
 // rollBackAbandoned returns the state to the checkpoint if the stopped instance has abandoned a script, and waits if
-// that is postponed.
+// that is postponed. It waits for all long reads, which must not end the process.
 func (g *Group) rollBackAbandoned(old *instance) error {
 	if !old.judge.abandoned.Load() {
 		return nil
 	}
-	if err := g.rollBack(); err != nil {
+	err := g.rollBack()
+	for ; errors.Is(err, keyspace.ErrViewed) && g.context.Err() == nil; err = g.rollBack() {
+		g.opts.Logger.Warn("this replica cannot undo a long script until a long read, such as an RDB transfer, has ended", "shard", g.opts.Group)
+	}
+	if err != nil {
 		return fmt.Errorf("shard %d: undo a long script: %w", g.opts.Group, err)
 	}
 	old.fsm.applyFailed = false
@@ -173,8 +183,8 @@ func (j committedJudge) Decide(p verdict.Progress) verdict.Action {
 	}
 	i := j.group.running.Load()
 	err := i.store.verdicts.complete(p.Index - 1)
-	logged, ok := i.store.verdicts.Find(p.ID)
-	if err != nil || !ok || logged.At > i.commitIndex() {
+	logged, _, isCommitted := i.findVerdict(p.ID)
+	if err != nil || !isCommitted {
 		return verdict.Abandon
 	}
 	return verdict.Next(p, verdict.Replica{Stage: verdict.Committed, StopAt: logged.StopAt})

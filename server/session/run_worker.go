@@ -21,7 +21,7 @@ type workerRead struct {
 	call    engine.Call
 	options engine.ReadOptions
 	reads   *scriptReads
-	resets  uint64 // Keyspace.Anew at the admission; a repair may return a follower to an earlier state
+	resets  uint64 // Keyspace.Anew at the admission; a repair or an abandoned script may return the replica to an earlier state
 
 	out     resp.Writer
 	outcome engine.Outcome
@@ -89,9 +89,11 @@ func (j *workerRead) complete() {
 	s.chargeDisk(&r.call, &j.onDisk)
 	s.timing.paced = s.timing.paced || j.paced
 	refusal, refused := errors.AsType[engine.Refusal](j.err)
+	wasReset := j.shard.Engine.Keys().Anew() != j.resets
 	switch {
-	case r.onFollower && (refused || j.err == node.ErrShardGone || j.outcome == engine.Due || j.outcome == engine.Changes || j.shard.Engine.Keys().Anew() != j.resets):
+	case r.onFollower && (refused || j.err == node.ErrShardGone || j.outcome == engine.Due || j.outcome == engine.Changes || wasReset):
 		r.needsLeader = true
+	case wasReset: // a former leader has undone a long script
 	case refused:
 		st = s.awaitSlot(r, j.shard, refusal)
 	case j.err == node.ErrShardGone:

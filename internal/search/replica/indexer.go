@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -358,6 +359,10 @@ func (x *indexer) limitProgress(rewoundTo *uint64) {
 func (x *indexer) commit(b *index.Batch) (*index.Batch, error) {
 	s := x.store.Load()
 	x.progress.Newest = max(x.progress.Newest, x.queue.newest.Load()) // read after the keys
+	if x.options.Engine.CheckIntact() != nil {
+		// The keys reflect a part of an entry, whose replay may change fewer of them. A restart must then rebuild the indexes.
+		x.progress.Newest = math.MaxUint64
+	}
 	x.limitProgress(x.queue.rewoundTo.Load())
 	x.progress.Term, x.progress.Work = x.term.Load(), x.WorkSinceCheckpoint()
 	if err := b.Commit(x.progress); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 )
@@ -56,6 +57,25 @@ func TestRoundAfterCloseRecordsNoProgress(t *testing.T) {
 		w.restart()
 		w.checkAll(1)
 		w.wantRebuilds(0)
+	})
+}
+
+// A long script that is abandoned at a shutdown can be stopped at an earlier step after the restart.
+func TestIndexesThatReflectAnUnfinishedEntryAreRebuilt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newBuiltShard(t)
+		w.appendEntry(0, toArgs("DEL", "h:1"))
+		var longer engine.Batch
+		for _, args := range [][][]byte{toArgs("DEL", "h:1"), toArgs("DEL", "h:2", "h:3", "h:4", "j:1"), toArgs("DEL")} {
+			longer.AddWrite(command.Lookup(args[0]), 0, args)
+		}
+		if w.engine.Apply(uint64(len(w.log)), w.term, longer.Seal(engine.Header{Level: engine.FeatureLevel, Clock: w.clock}), nil) == nil {
+			t.Fatal("the entry has not failed at its last command")
+		}
+		synctest.Wait()
+		w.restart()
+		w.checkAll(1)
+		w.wantRebuilds(1)
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"strconv"
 
 	"github.com/larder-db/larder/server"
 	"github.com/larder-db/larder/server/config"
@@ -16,6 +17,7 @@ type clusterRecoverCmd struct {
 	DropMissing bool   `name:"drop-missing-shards" help:"Recreate shards empty if the node has no replica of them." xor:"mode"`
 	Keep        bool   `name:"keep-survivors" help:"Recover only the meta group, and keep all shards and surviving nodes. Continue with --join on the other survivors, and then with recover-shard." xor:"mode"`
 	Join        string `help:"Move this survivor, with its shards, into the cluster that --keep-survivors has created on another one." placeholder:"TICKET" xor:"mode"`
+	ScriptSteps int64  `name:"script-max-steps" help:"Stop a script at the end of the log that has written and does not end, as the directive does." placeholder:"STEPS"`
 }
 
 // Help is shown below the options.
@@ -23,8 +25,15 @@ func (*clusterRecoverCmd) Help() string {
 	return "Use this only if a majority of the meta group's voters is permanently lost, or if a voter cannot return after a power failure of all nodes without appendfsync always. It creates a cluster with a new ID: from the data of one node, or with --keep-survivors from that of all survivors. Writes that only the lost nodes had are lost. Read docs/failures.md first."
 }
 
+// loadConfig returns the configuration with which the node's shards are replayed.
+func (c *clusterRecoverCmd) loadConfig() (*config.Config, error) {
+	args := []string{"--dir", c.Dir, "--script-max-steps", strconv.FormatInt(c.ScriptSteps, 10)}
+	conf, _, err := config.Load(config.Options{Version: server.Version, Args: args})
+	return conf, err
+}
+
 func (c *clusterRecoverCmd) Run() error {
-	conf, _, err := config.Load(config.Options{Version: server.Version, Args: []string{"--dir", c.Dir}})
+	conf, err := c.loadConfig()
 	if err != nil {
 		return fmt.Errorf("cannot use the data directory: %w", err)
 	}

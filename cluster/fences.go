@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/raftfsm/peer"
 )
 
 // The control API's paths for the recovery of shards.
@@ -26,6 +27,8 @@ type Recoveries interface {
 	// FindBackup returns the latest state of a shard that the backup location has. The error wraps ErrRefused if it
 	// certainly has none.
 	FindBackup(ctx context.Context, shard uint32) (ArchivedState, error)
+	// Predecessor returns the ID of the cluster that this one has replaced, or "".
+	Predecessor() string
 	// Troubles returns why the recoveries that this node runs have last failed, by shard.
 	Troubles() map[uint32]string
 }
@@ -50,6 +53,8 @@ type NodeRemains struct {
 	TokenLead int64 `json:"token_lead,omitempty"`
 	// Reached lists the nodes that it was asked to ping, and that have answered.
 	Reached []NodeID `json:"reached,omitempty"`
+	// LeftBehind lists those at whose address a member of the cluster's predecessor answers.
+	LeftBehind []NodeID `json:"left_behind,omitempty"`
 }
 
 // ShardState is the last entry of a copy of a shard.
@@ -142,15 +147,20 @@ func (q remainsRequest) execute(ctx context.Context, m *Meta, recoveries Recover
 	defer cancel()
 	var mu lock.Leaf
 	var pings sync.WaitGroup
+	predecessor := recoveries.Predecessor()
 	for _, n := range v.Document.Nodes {
 		if !slices.Contains(q.Ping, n.ID) {
 			continue
 		}
 		pings.Go(func() {
-			if p, err := m.opts.Client.Ping(ctx, n.Peer); err == nil && p.Node == n.ID {
-				mu.Lock()
-				defer mu.Unlock()
+			p, err := m.opts.Client.Ping(ctx, n.Peer)
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case err == nil && p.Node == n.ID:
 				remains.Reached = append(remains.Reached, n.ID)
+			case predecessor != "" && peer.OtherCluster(err) == predecessor:
+				remains.LeftBehind = append(remains.LeftBehind, n.ID)
 			}
 		})
 	}

@@ -124,9 +124,13 @@ func (p *recoveryPlanner) checkDead(g *GroupReport) error {
 			continue
 		}
 		voters++
-		// A node that answers without an open replica is about to open it.
 		c := condition.Parse(v.Condition)
-		if !p.report.answers(v.Node) || p.remains[v.Node].Replicas[g.Group].Fenced || c&condition.Abstaining != 0 {
+		remains, isStored := p.remains[v.Node].Replicas[g.Group]
+		if !p.report.answers(v.Node) || remains.Fenced || c&condition.Abstaining != 0 {
+			continue
+		}
+		// A node that answers without an open replica is about to open it, unless that has moved away while the survivors were down.
+		if !v.Answers && !isStored && !v.Wanted {
 			continue
 		}
 		if g.Voters == 0 && v.Answers { // it is empty, so it is not a member yet
@@ -149,6 +153,12 @@ func (p *recoveryPlanner) checkUnreachable(lost []NodeID) error {
 		for _, id := range p.remains[n.ID].Reached {
 			if slices.Contains(lost, id) {
 				return refuse("node %s still answers node %s: repair its links, or stop it for good", p.report.nameOf(id), n.Client)
+			}
+		}
+		for _, id := range p.remains[n.ID].LeftBehind {
+			if slices.Contains(lost, id) {
+				return refuse("node %s still runs in the cluster from before the recovery: stop it, and keep its data with "+
+					"the larder cluster recover --join that --keep-survivors has printed", p.report.nameOf(id))
 			}
 		}
 	}

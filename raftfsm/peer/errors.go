@@ -28,13 +28,28 @@ var (
 // errNotAdmitted means that Options.Admit has refused the dialer.
 var errNotAdmitted = errors.New("the dialer runs on a copy of another member's data directory")
 
+// otherClusterError is an ErrOtherCluster with the IDs of both clusters.
+type otherClusterError struct{ theirs, own string }
+
+func (e otherClusterError) Error() string {
+	return fmt.Sprintf("%v: it is in %q, this node in %q", ErrOtherCluster, e.theirs, e.own)
+}
+
+func (otherClusterError) Unwrap() error { return ErrOtherCluster }
+
+// OtherCluster returns the ID of the peer's cluster if a dial has failed with ErrOtherCluster, and otherwise "".
+func OtherCluster(err error) string {
+	e, _ := errors.AsType[otherClusterError](err)
+	return e.theirs
+}
+
 // verdictError converts peer.verdict to an error, or to nil for verdictAccepted.
 func verdictError(self, peer statement) error {
 	switch peer.verdict {
 	case verdictAccepted:
 		return nil
 	case verdictOtherCluster:
-		return fmt.Errorf("%w: it is in %q, this node in %q", ErrOtherCluster, peer.cluster, self.cluster)
+		return otherClusterError{peer.cluster, self.cluster}
 	case verdictOtherVersion:
 		return fmt.Errorf("%w: it supports versions %d to %d, and this node %d to %d", ErrVersion,
 			peer.minVersion, peer.maxVersion, self.minVersion, self.maxVersion)

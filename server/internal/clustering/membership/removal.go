@@ -70,7 +70,8 @@ func rejectionAdvice(err error) string {
 	switch {
 	case errors.Is(err, peer.ErrOtherCluster):
 		return "a node of another cluster answers at a member's address: the address was reused, or the cluster was recovered or restored without this node. " +
-			"Keep this node's data until larder cluster status at that address shows which of these happened"
+			"Keep this node's data until larder cluster status at that address shows which of these happened. " +
+			"After larder cluster recover --keep-survivors, stop this node and run the --join that it has printed"
 	case errors.Is(err, cluster.ErrRefused):
 		return "the cluster refuses this node's addresses or release; the node keeps its data and retries"
 	}

@@ -83,6 +83,9 @@ func (s *Service) lastEntry(shard uint32) (last cluster.ShardState) {
 	return last
 }
 
+// Predecessor implements cluster.Recoveries.
+func (s *Service) Predecessor() string { return s.node.Predecessor() }
+
 // FindBackup implements cluster.Recoveries. A cluster that larder cluster recover has created may have no backup of its own yet.
 func (s *Service) FindBackup(ctx context.Context, shard uint32) (cluster.ArchivedState, error) {
 	plan, last, err := s.planRestore(ctx, s.node.ClusterID(), shard)

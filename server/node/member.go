@@ -149,8 +149,7 @@ func (m *Member) loadMetadataAndFences(ctx context.Context, v *config.Values) er
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	if m.Endpoint != nil && m.core.Restarted() {
-		addresses := m.core.KnownAddresses()
-		asking.Go(func() { m.recovery.AskForFences(ctx, addresses) })
+		asking.Go(func() { m.recovery.AskForFences(ctx, m.core.VisitMembers) })
 	}
 	return m.openMetaShard(ctx, v)
 }

@@ -47,6 +47,8 @@ func queryAddresses(ctx context.Context, on peer.Network, node string, secure *t
 		return "", "", err
 	}
 	defer func() { _ = c.Close() }()
+	plain := c
+	defer context.AfterFunc(ctx, func() { _ = plain.Close() })()
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		deadline = time.Now().Add(10 * time.Second)

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/larder-db/larder/cluster"
@@ -118,6 +119,31 @@ func (m *Member) memberAddresses(ctx context.Context) iter.Seq[string] {
 				return
 			}
 		}
+	}
+}
+
+// maxVisitedNodes limits both the known addresses and the nodes in cluster-join that VisitMembers tries.
+const maxVisitedNodes = 16
+
+// VisitMembers calls visit for the addresses that memberAddresses yields, but concurrently, since the old ones may time out.
+func (m *Member) VisitMembers(ctx context.Context, visit func(address string)) {
+	known := m.KnownAddresses()
+	if len(known) == 0 { // a single node belongs to no other cluster that cluster-join may name
+		return
+	}
+	known = known[:min(len(known), maxVisitedNodes)]
+	var visits sync.WaitGroup
+	defer visits.Wait()
+	for _, address := range known {
+		visits.Go(func() { visit(address) })
+	}
+	seeds := m.seedAddresses(ctx)
+	for _, seed := range seeds[:min(len(seeds), maxVisitedNodes)] {
+		visits.Go(func() {
+			if address := m.clusterAddressOf(ctx, seed); address != "" && address != m.At.Peer && !slices.Contains(known, address) {
+				visit(address)
+			}
+		})
 	}
 }
 

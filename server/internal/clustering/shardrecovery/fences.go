@@ -187,40 +187,34 @@ func (s *Service) MergeFences(theirs cluster.Fences) (cluster.Fences, error) {
 	return cluster.Fences{ClusterID: theirs.ClusterID, ByShard: s.known(), Current: isCurrent, Closing: len(s.openFencedReplicas()) > 0}, nil
 }
 
-// exchange exchanges fences with the nodes at some addresses, concurrently. It calls answered for each response, and stops early
-// if that returns true.
-func (s *Service) exchange(ctx context.Context, addresses []string, timeout time.Duration, answered func(cluster.Fences) (enough bool)) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+// exchange exchanges fences with the node at an address. The result is zero if that fails.
+func (s *Service) exchange(ctx context.Context, address string) cluster.Fences {
 	own := cluster.Fences{ClusterID: s.node.ClusterID(), ByShard: s.known()}
-	var calls sync.WaitGroup
-	for _, address := range addresses {
-		calls.Go(func() {
-			theirs, err := s.node.Client().ExchangeFences(ctx, address, own)
-			if err != nil || theirs.ClusterID != own.ClusterID {
-				return
-			}
-			_ = s.record(theirs.ByShard) // they are in force anyway
-			if answered(theirs) {
-				cancel()
-			}
-		})
+	theirs, err := s.node.Client().ExchangeFences(ctx, address, own)
+	if err != nil || theirs.ClusterID != own.ClusterID {
+		return cluster.Fences{}
 	}
-	calls.Wait()
+	_ = s.record(theirs.ByShard) // they are in force anyway
+	return theirs
 }
 
 const (
-	// A starting node asks up to maxAskedNodes others, and waits askTimeout for one that has the latest metadata.
-	maxAskedNodes = 16
-	askTimeout    = time.Second
+	// askTimeout is how long a starting node waits for another one that has the latest metadata.
+	askTimeout = time.Second
 	// announceTimeout is how long a founder waits for each node.
 	announceTimeout = 2 * time.Second
 )
 
-// AskForFences learns of the recoveries that the node has missed while it was down, from the nodes at some addresses. It must
+// AskForFences learns of the recoveries that the node has missed while it was down, from the nodes that visitMembers finds. It must
 // precede opening any shard, because the node's own metadata catches up too late: its replicas could be elected by then.
-func (s *Service) AskForFences(ctx context.Context, addresses []string) {
-	s.exchange(ctx, addresses[:min(len(addresses), maxAskedNodes)], askTimeout, func(theirs cluster.Fences) bool { return theirs.Current })
+func (s *Service) AskForFences(ctx context.Context, visitMembers func(ctx context.Context, visit func(address string))) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	visitMembers(ctx, func(address string) {
+		if s.exchange(ctx, address).Current {
+			cancel()
+		}
+	})
 }
 
 // announce notifies all reachable nodes of a fence. It returns errNotYet while one of them still has a fenced replica open.
@@ -233,21 +227,27 @@ func (s *Service) announce(ctx context.Context, v *cluster.View, fence uint64) e
 	if fence <= s.announced {
 		return nil
 	}
-	var addresses []string
+	asking, cancel := context.WithTimeout(ctx, announceTimeout)
+	defer cancel()
+	var closing atomic.Pointer[string]
+	var calls sync.WaitGroup
 	for _, n := range v.Document.Nodes {
-		if n.ID != s.node.Self().ID {
-			addresses = append(addresses, n.Peer)
+		if n.ID == s.node.Self().ID {
+			continue
 		}
+		calls.Go(func() {
+			if s.exchange(asking, n.Peer).Closing {
+				closing.Store(&n.Client)
+				cancel()
+			}
+		})
 	}
-	var closing atomic.Bool
-	s.exchange(ctx, addresses, announceTimeout, func(theirs cluster.Fences) bool {
-		if theirs.Closing {
-			closing.Store(true)
-		}
-		return theirs.Closing
-	})
-	if closing.Load() || ctx.Err() != nil {
-		return errNotYet
+	calls.Wait()
+	if node := closing.Load(); node != nil {
+		return fmt.Errorf("%w: node %s has not closed its old replica; check its links and its disk, or stop it", errNotYet, *node)
+	}
+	if err := ctx.Err(); err != nil {
+		return err
 	}
 	s.announced = v.Document.LastFence()
 	return nil

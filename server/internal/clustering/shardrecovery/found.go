@@ -42,6 +42,7 @@ func (s *Service) found(ctx context.Context, v *cluster.View, shard *cluster.Sha
 	if err := s.announce(ctx, v, shard.Fence); err != nil {
 		return err
 	}
+	s.endWait(shard.ID)
 	id, r := shard.ID, shard.Recovery
 	if r.Source != cluster.FromSurvivor {
 		if err := s.replaceStore(ctx, id, r); err != nil {
@@ -151,8 +152,9 @@ func (s *Service) finish(ctx context.Context, shard uint32, fence uint64) error 
 	}
 	sh := s.replica(shard)
 	if sh == nil {
-		return errNotYet
+		return fmt.Errorf("%w: the new replica is not open; the node's log has the reason", errNotYet)
 	}
+	s.endWait(shard)
 	err = s.prepare(ctx, d, sh)
 	sh.Unuse()
 	if err == nil {

@@ -166,6 +166,9 @@ const (
 	maxRetryDelay = 30 * time.Second
 )
 
+// maxSilentWait is how long a job waits for another goroutine or node before it reports that as its trouble.
+const maxSilentWait = 10 * time.Second
+
 // start starts a job, unless the shard has one.
 func (s *Service) start(ctx context.Context, shard uint32, fence uint64, attempt func(context.Context) error) {
 	s.mu.Lock()
@@ -190,13 +193,17 @@ var errNotYet = errors.New("the step is not possible yet")
 
 // repeat calls attempt until it succeeds or ctx ends.
 func (s *Service) repeat(ctx context.Context, shard uint32, attempt func(context.Context) error) {
-	for delay := time.Duration(0); ; {
+	var delay, waited time.Duration
+	for {
 		err := attempt(ctx)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
 		if errors.Is(err, errNotYet) {
 			delay = minRetryDelay
+			if waited += delay; waited > maxSilentWait {
+				s.noteTrouble(shard, err)
+			}
 		} else {
 			delay = backoff.Next(delay, minRetryDelay, maxRetryDelay)
 			s.noteTrouble(shard, err)
@@ -218,6 +225,15 @@ func (s *Service) noteTrouble(shard uint32, err error) {
 	s.mu.Unlock()
 	if !repeats {
 		s.log.Error("a step of the shard's recovery has failed; retrying", "shard", shard, "error", err)
+	}
+}
+
+// endWait forgets a job's trouble if that is a wait.
+func (s *Service) endWait(shard uint32) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if strings.HasPrefix(s.mu.troubles[shard], errNotYet.Error()) {
+		delete(s.mu.troubles, shard)
 	}
 }
 

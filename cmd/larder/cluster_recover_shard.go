@@ -79,7 +79,7 @@ func (c *clusterRecoverShardCmd) await(plan *cluster.RecoveryPlan) error {
 		return step
 	})
 	if err = errors.Join(err, failure); err == nil {
-		fmt.Println("The shards serve clients again. larder cluster wait --settled returns once they have their replicas.")
+		fmt.Println("The shards serve clients again. Now replace or remove the lost nodes, and then run larder cluster wait --settled.")
 	}
 	return err
 }

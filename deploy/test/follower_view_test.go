@@ -46,6 +46,7 @@ func TestConsoleOfAFollower(t *testing.T) {
 
 	b.js(`location.hash = "memory"`)
 	b.sees("Hit ratio, all nodes")
+	b.until(`document.querySelectorAll('[aria-label="Databases"] tbody tr').length == 1`)
 	b.picture("memory")
 }
 

@@ -27,6 +27,7 @@ func TestOverviewShowsAFailover(t *testing.T) {
 	if n := b.count("Node 127.0.0.1:" + leader.port); n != 1 {
 		t.Errorf("the lost node is reported %d times, want once", n)
 	}
+	b.until(`[...document.querySelectorAll(".chart [role=img]")].some(e => e.ariaLabel.includes("marked: failover"))`)
 	b.picture("failover")
 }
 

@@ -25,6 +25,6 @@ func TestConsoleNamesTheWait(t *testing.T) {
 	b.js(`location.hash = "commands"`)
 	b.sees(`Slowest: SET on "<b>order</b>" from 127.0.0.1:`)
 	b.sees("Held for: pause")
-	b.sees("1. leader: ")
+	b.until(`[...document.querySelectorAll('[aria-label="Causes of slow requests"] [data-head="Waited for"]')].map(e => e.textContent).sort().join().match(/leader.*write-admission/) != null`)
 	b.picture("commands")
 }

@@ -8,9 +8,16 @@ const first = 10 // events that are shown initially
 
 const capitalized = text => text.replace(/^./, c => c.toUpperCase())
 
-// Events lists the events, newest first. nodes are those of the cluster's status, whose addresses replace their IDs.
-export function Events({nodes = []}) {
-  const {value} = useLoad(() => call("GET", "/v1/events"), [], 5000)
+export const useEvents = () => useLoad(() => call("GET", "/v1/events"), [], 5000).value
+
+// markLabels has the kinds of events that the charts mark.
+const markLabels = new Map([["failover", "failover"], ["recovery", "recovery"], ["backup", "backup"], ["transfer", "move"], ["reshard", "move"], ["balance", "move"]])
+
+// marksOf returns the marks for the charts.
+export const marksOf = (events = []) => events.filter(e => markLabels.has(e.kind)).map(e => ({time: e.time / 1000, label: markLabels.get(e.kind)}))
+
+// Events lists the events in value, newest first. nodes are those of the cluster's status, whose addresses replace their IDs.
+export function Events({value, nodes = []}) {
   const [all, showAll] = useState(false)
   if (!value) return null
   const addresses = new Map(nodes.map(n => [n.id, n.client]))

@@ -68,17 +68,20 @@ function DiskTier() {
     rows=${value.rows.map(([v, name]) => [html`<b>${v}</b>`, name])} />`
 }
 
-// databases returns a table row for each line of each node's INFO dbstats. The hit ratio is that of all nodes.
+// databases returns a table row for each database in the nodes' INFO dbstats. Its size is that on the node that is nearest to its limit,
+// or has most of it. The counters are those of all nodes.
 async function databases() {
   const lines = (await infoOfAll("dbstats")).flatMap(({node, fields}) =>
-    Object.entries(fields).map(([field, line]) => ({...parseParts(line), db: field.slice("dbstat_".length), node})))
-  const sum = (db, part) => lines.filter(d => d.db === db).reduce((all, d) => all + Number(d[part]), 0)
-  return lines.map(d => {
-    const limit = Number(d.max_bytes), rate = hitRate(sum(d.db, "hits"), sum(d.db, "misses"))
-    return [html`<b>${d.db}</b>`, d.node ?? "this one", count(d.keys),
+    Object.entries(fields).map(([field, line]) => ({...parseParts(line), db: Number(field.slice("dbstat_".length)), node})))
+  const fullness = d => Number(d.bytes) / (Number(d.max_bytes) || 1)
+  return [...new Set(lines.map(d => d.db))].sort((a, b) => a - b).map(db => {
+    const all = lines.filter(d => d.db === db).sort((a, b) => b.full - a.full || fullness(b) - fullness(a))
+    const sum = part => all.reduce((total, d) => total + Number(d[part]), 0)
+    const d = all[0], limit = Number(d.max_bytes), rate = hitRate(sum("hits"), sum("misses"))
+    return [html`<b>${db}</b>`, d.node ?? "this one", count(d.keys),
       (d.estimated === "1" ? "about " : "") + size(Number(d.bytes)),
       d.full === "1" ? html`<span class="bad">${size(limit)}, full</span>` : limit ? size(limit) : "none", d.policy, d.redeliver ? "yes" : "no",
-      rate == null ? "–" : `${rate.toFixed(1)}\u00a0%`, count(d.evicted_keys), count(d.expired_keys)]
+      rate == null ? "–" : `${rate.toFixed(1)}\u00a0%`, count(sum("evicted_keys")), count(sum("expired_keys"))]
   })
 }
 
@@ -86,7 +89,7 @@ function Databases() {
   const {value, error} = useLoad(databases, [], 10000)
   if (!value) return error ? html`<${Fault} of=${error} />` : html`<${Waiting} />`
   return html`<${Table} caption="Databases" none="No database is in use." rows=${value}
-    heads=${["Database", "Node", "Keys ", "Size ", "Limit ", "Policy", "Redelivery", "Hit ratio, all nodes ", "Evicted ", "Expired "]} />`
+    heads=${["Database", "Fullest node", "Keys there ", "Size there ", "Limit ", "Policy", "Redelivery", "Hit ratio, all nodes ", "Evicted ", "Expired "]} />`
 }
 
 export function Memory() {

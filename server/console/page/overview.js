@@ -1,8 +1,8 @@
 // The last hour's metrics and the current problems.
 import {call, info, one, reason} from "./api.js"
-import {Chart} from "./chart.js"
+import {Chart, Marks} from "./chart.js"
 import {html, useMemo} from "./dom.js"
-import {Events} from "./events.js"
+import {Events, marksOf, useEvents} from "./events.js"
 import {about, count, micros, moment, percent, plural, size, span} from "./figures.js"
 import {limitAlarms} from "./limits.js"
 import {Bytes, Fault, Waiting, useLoad} from "./parts.js"
@@ -152,6 +152,7 @@ export function Overview() {
   const status = useLoad(() => call("GET", "/v1/status"), [], 10000)
   const slow = useLoad(slowCommands, [], 10000)
   const limits = useLoad(limitAlarms, [], 10000)
+  const events = useEvents(), marks = useMemo(() => marksOf(events), [events])
   const wrong = [...alarms(figures.value, status.value), ...limits.value ?? [],
     ...slowLately(slow.value, (figures.value?.server_time_usec ?? Infinity) / 1000)]
   const since = (figures.value?.server_time_usec ?? Infinity) / 1000 - lately
@@ -164,7 +165,7 @@ export function Overview() {
   const last = name => history.value?.series[name]?.at(-1) ?? now?.[name]
   const several = all.value?.length > 1, alone = !several && Boolean(all.value || all.error)
   const source = status.value?.standby?.find(s => !s.ended)?.source ?? i?.standby_of
-  return html`
+  return html`<${Marks.Provider} value=${marks}>
     ${source && html`<p role="status"><b>This is a standby of cluster <code>${source.slice(0, 8)}</code>. It does not accept writes.</b>${" "}
       <a href="#cluster">Show replication lag</a></p>`}
     ${wrong.length > 0 && html`<ul class="alarms" role="alert">${wrong.map(w => html`<li>${w}</li>`)}</ul>`}
@@ -194,5 +195,5 @@ export function Overview() {
       : history.value.series.commands?.some(v => v != null) ? html`<${Charts} history=${history.value} alone=${alone} />`
       : html`<p class="quiet">The server has just started: charts will appear within ${plural(history.value.every, "second")}.</p>`}
     <${Fault} of=${history.error} />
-    <${Events} nodes=${status.value?.nodes} />`
+    <${Events} value=${events} nodes=${status.value?.nodes} /><//>`
 }

@@ -93,6 +93,8 @@ func TestSharedConnectionsOnSeveralShards(t *testing.T) {
 						undo()
 						n.Start()
 						s.History.AddEvent(history.Event{From: from, To: s.History.Now(), Impact: history.StopsNodes})
+						// A simulated process with forwarded calls takes seconds to end. The next kill would then cost the quorum.
+						r.await("the node has restarted", func() bool { return n.info("raft_state") != "" })
 					}
 					time.Sleep(5 * time.Second) // for messages from the log
 				}))

@@ -106,6 +106,7 @@ func TestClusterModeForwardsPipelines(t *testing.T) {
 			{"WATCH b; GET a", "OK MOVED"},
 			{"CLIENT TRACKING ON; GET a", "OK MOVED"},
 			{"EVAL " + source + " 1 b; EVALSHA " + hash + " 1 a", "1 1"},
+			{"GET b; EVAL return_redis.call('PUBLISH','news',1) 1 a", "1 MOVED"},
 			{"SET b 1; SET a 1; DBSIZE; WAIT 2 1; WAIT 0 1", "OK OK 1 ERR 2"},
 		} {
 			r.dialAs(n, "").want(c[0], c[1])
@@ -124,7 +125,8 @@ func TestClusterModeForwardsPipelines(t *testing.T) {
 
 		subscriber := r.dialAs(r.Members[1], "")
 		subscriber.want("SSUBSCRIBE a", "ssubscribe a 1")
-		r.dialAs(n, "").want("SET b 1; SPUBLISH a text", "OK 1")
+		r.dialAs(n, "").want("SET b 1; SPUBLISH a text", "OK 0")
+		time.Sleep(time.Second)
 		subscriber.want("PING", "smessage a text")
 	})
 }

@@ -21,6 +21,9 @@ import (
 //   - A command does not run here while calls on its shard are forwarded, nor the reverse.
 //   - Local and forwarded calls are unfinished together only if they were routed under the same routing.
 //   - A slot that has just been redirected is not forwarded, because that would overtake the command that the client repeats.
+//
+// A connection's messages keep their order only if one node publishes them all. SPUBLISH therefore runs here in place of being
+// forwarded, and a script that may publish gets MOVED.
 
 const (
 	// redirectMemory is how long after a MOVED the client is assumed to be repeating that command.
@@ -95,7 +98,11 @@ func (s *session) mayForward(e *Entry, args [][]byte, slot int) bool {
 	if e.Own != nil && !e.publishes() || e.Row.MayBlock(args) {
 		return false
 	}
-	return slot != noSlot && slot == namedSlot(e, args) && !s.wasJustRedirected(slot)
+	if slot == noSlot || slot != namedSlot(e, args) || s.wasJustRedirected(slot) {
+		return false
+	}
+	isUnknownScript := e.Row.BySHA() && !s.host.Scripts.Knows(args[1])
+	return !isUnknownScript && !s.mayPublish(replicaOfSlot(s.host.Node.Routing.Load(), slot), e.Row, args)
 }
 
 // namedSlot returns the slot of a command's first key or shard channel, or noSlot. The command need not be valid.
@@ -120,28 +127,18 @@ func (s *session) surveyPipeline(x *route.State, p *route.Plan, r *request, rt *
 	if x.Replica || !s.forwardsPipelined(r, rt, p.Slot) {
 		return
 	}
-	x.Forwards = true
-	if !x.Unfinished {
+	if r.entry.publishes() { // nodes relay the message
+		x.Replica = true
 		return
 	}
-	x.Batched = s.pipeline.version != rt.Version() || s.localShards>>(o.Shard%64)&1 != 0
-	if r.entry.publishes() || s.mayPublish(o.Local, r.entry.Row, r.args) { // messages follow the calls on all other shards
-		x.Batched = x.Batched || s.unfinished() > uint64(s.forwardedTo(o.Shard))
-	}
+	x.Forwards = true
+	x.Batched = x.Unfinished && (s.pipeline.version != rt.Version() || s.localShards>>(o.Shard%64)&1 != 0)
 }
 
 // mayOvertakeForwarded reports whether a forwarded call may be on the slot of a local command.
 func (s *session) mayOvertakeForwarded(p *route.Plan, rt *node.Routing, o *node.Owner) bool {
-	namesSlot := p.Slot == p.FirstSlot
-	return !namesSlot || s.pipeline.version != rt.Version() || s.forwardedTo(o.Shard) > 0
-}
-
-// forwardedTo returns the number of unanswered calls in the upstream to a shard.
-func (s *session) forwardedTo(shard uint32) int {
-	if u := s.upstreams.to(shard); u != nil {
-		return u.Len()
-	}
-	return 0
+	namesSlot, u := p.Slot == p.FirstSlot, s.upstreams.to(o.Shard)
+	return !namesSlot || s.pipeline.version != rt.Version() || u != nil && u.Len() > 0
 }
 
 // forwardsPipelined reports whether a request on a slot that this node does not serve is forwarded.
@@ -198,7 +195,9 @@ func (s *session) forwardsRefused(rt *node.Routing) bool {
 
 // noteForwardedInCluster records that a call of a pipeline goes to the leader of a shard.
 func (s *session) noteForwardedInCluster(c *call, rt *node.Routing) {
-	s.streak.add(rt.OwnerIn(0, c.slot).Shard, c.slot, c.seq)
+	shard := rt.OwnerIn(0, c.slot).Shard
+	s.loop.leaderFound(shard)
+	s.streak.add(shard, c.slot, c.seq)
 	s.pipeline.wroteAway = s.pipeline.wroteAway || c.mayChangeData()
 }
 

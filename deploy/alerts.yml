@@ -117,7 +117,7 @@ groups:
         expr: larder_writes_refused == 1 unless ignoring (cause) larder_disk_full == 1
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.instance }} rejects writes that add data, with the cause {{ $labels.cause }}. See docs/disk-space.md."}
+        annotations: {summary: "{{ $labels.instance }} rejects writes that add data, with the cause {{ $labels.cause }}. See docs/failures.md#writes-are-refused."}
       - alert: LarderDiskIsNearlyFull
         expr: larder_disk_left_bytes / (larder_disk_size_bytes > 0) < 0.1
         for: 5m
@@ -161,7 +161,7 @@ groups:
       - alert: LarderReplicasDiffer
         expr: larder_scrub_mismatches > 0
         labels: {severity: critical}
-        annotations: {summary: "Replicas of a shard on {{ $labels.instance }} hold different data. Check larder cluster status, and see docs/damage.md."}
+        annotations: {summary: "Replicas of a shard on {{ $labels.instance }} hold different data. Check larder cluster status, and see docs/failures.md#scrubbing."}
       - alert: LarderScrubFoundDamage
         expr: larder_scrub_damaged_files > 0
         labels: {severity: warning}

@@ -23,7 +23,8 @@ const pageTimeout = 10 * time.Minute
 // TestOperationsPage runs docs/operations.md, and the page that continues its example.
 func TestOperationsPage(t *testing.T) {
 	long.Test(t, "runs a whole page of the manual, including its waits")
-	out := runPage(t, "operations.md", "failures.md")
+	clusterSections, _ := runbookSections(t)
+	out := runBlocks(t, manualPage(t, "operations.md")+clusterSections)
 	for _, want := range []string{"again", "MAY LOSE ACKNOWLEDGED WRITES", "nothing has been changed"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the output does not contain %q:\n%s", want, out)
@@ -45,9 +46,40 @@ func TestGrowthPage(t *testing.T) {
 // printingCommand matches a shell command with a comment that gives a part of its output.
 var printingCommand = regexp.MustCompile(`(?m)^(.*\S) +# prints ([^'\n]+)$`)
 
-// runPage runs all sh blocks of manual pages in order, in one shell that exits at the first failure, and returns the output. Their
-// ports are replaced with free ones. A command also fails if it does not print what its comment promises.
+// manualPage returns the text of a page in docs.
+func manualPage(t *testing.T, name string) string {
+	t.Helper()
+	page, err := os.ReadFile(filepath.Join("..", "docs", name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(page)
+}
+
+// runbookSections splits docs/failures.md into its two examples, which use different servers.
+func runbookSections(t *testing.T) (cluster, singleNode string) {
+	t.Helper()
+	const heading = "### Damage on a single node"
+	cluster, singleNode, found := strings.Cut(manualPage(t, "failures.md"), "\n"+heading+"\n")
+	if !found {
+		t.Fatalf("docs/failures.md has no heading %q", heading)
+	}
+	return cluster, singleNode
+}
+
+// runPage calls runBlocks for whole pages of the manual.
 func runPage(t *testing.T, names ...string) string {
+	t.Helper()
+	var pages strings.Builder
+	for _, name := range names {
+		pages.WriteString(manualPage(t, name))
+	}
+	return runBlocks(t, pages.String())
+}
+
+// runBlocks runs all sh blocks of a Markdown text in order, in one shell that exits at the first failure, and returns the output. Their
+// ports are replaced with free ones. A command also fails if it does not print what its comment promises.
+func runBlocks(t *testing.T, text string) string {
 	t.Helper()
 	spawn.Program(t, "redis-cli")
 	spawn.Program(t, "redis-server")
@@ -55,16 +87,8 @@ func runPage(t *testing.T, names ...string) string {
 	if err != nil {
 		t.Skip("no bash in PATH")
 	}
-	var pages []byte
-	for _, name := range names {
-		page, err := os.ReadFile(filepath.Join("..", "docs", name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		pages = append(pages, page...)
-	}
 	script := "set -euo pipefail\nPS4='+ '\nset -x\ntrap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT\n"
-	for i, block := range strings.Split(string(pages), "```sh\n")[1:] {
+	for i, block := range strings.Split(text, "```sh\n")[1:] {
 		code, _, ended := strings.Cut(block, "\n```")
 		if !ended {
 			t.Fatalf("block %d is not terminated", i)

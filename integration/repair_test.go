@@ -51,7 +51,8 @@ func runRepair(t *testing.T, s *nodes.Server, succeeds bool, flags string, texts
 func TestDamagePage(t *testing.T) {
 	long.Test(t, "starts a server many times")
 	t.Parallel()
-	runPage(t, "damage.md")
+	_, singleNode := runbookSections(t)
+	runBlocks(t, singleNode)
 }
 
 // The log has acknowledged writes that read damaged keys, so the server cannot start. Dropping the keys must not leave

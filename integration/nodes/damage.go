@@ -12,7 +12,7 @@ import (
 // unreadableLog matches the fatal log line of a node that cannot continue without an unreadable entry of its log.
 var unreadableLog = regexp.MustCompile(`^.*(which has to be applied, cannot be read|restart Raft: .*/log/.*(input/output error|is damaged at offset))`)
 
-// ExitedOnUnreadableLog reports whether the last exit in a node's output is the one that docs/damage.md describes for an unreadable
+// ExitedOnUnreadableLog reports whether the last exit in a node's output is the one that docs/failures.md describes for an unreadable
 // log. A service manager then starts the node again.
 func ExitedOnUnreadableLog(output string) bool {
 	at := strings.LastIndex(output, "exiting after a fatal error")

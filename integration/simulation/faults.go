@@ -72,7 +72,7 @@ func failedSync(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 }
 
 // fullDisk fills a node's disk. Simulated nodes have no reserve, so it is as if that were used up too. A node that exits
-// with outOfSpaceExit is restarted, as docs/disk-space.md advises.
+// with outOfSpaceExit is restarted, as docs/failures.md advises.
 func fullDisk(c *Cluster, s history.Step, _ *rand.Rand) (string, func()) {
 	n := c.Members[s.Nodes[0]]
 	disk := n.disk

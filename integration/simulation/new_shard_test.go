@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// The loss of a new shard's only log costs no data, and docs/damage.md has this remedy.
+// The loss of a new shard's only log costs no data, and docs/troubleshooting.md has this remedy.
 func TestNewShardLosesItsOnlyVoter(t *testing.T) {
 	long.Test(t, "replaces a node")
 	simulate(t, func(t *testing.T) {

@@ -173,6 +173,13 @@ func (s *session) HungUp(*transport.Conn) {
 	s.resumeCommands()
 }
 
+// WorksOnlyForReply lets the transport end a read, such as a search or a read-only script, whose client has gone.
+func (s *session) WorksOnlyForReply() bool {
+	r := &s.req
+	isPending := r.started && !r.finished && r.delivery == afterCalls
+	return isPending && !r.silent && !r.mayChangeData() && !s.outlivesClient()
+}
+
 // Drained implements transport.DrainHandler. A client that has used up its output quota resumes only in the next event
 // loop iteration, however quickly it reads.
 func (s *session) Drained(*transport.Conn) {

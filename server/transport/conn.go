@@ -294,10 +294,22 @@ func (c *Conn) handleEOF() {
 // hasOutput reports whether the handler has ever written to the connection.
 func (c *Conn) hasOutput() bool { return c.sent > 0 || c.out.size() > 0 }
 
+// replyingHandler is implemented by handlers whose work may be useless without a peer that reads.
+type replyingHandler interface {
+	// WorksOnlyForReply reports whether the handler is busy with a request that has no effect but its reply.
+	WorksOnlyForReply() bool
+}
+
+// needsReader reports whether the connection should fail as soon as its peer can no longer read.
+func (c *Conn) needsReader() bool {
+	h, ok := c.handler.(replyingHandler)
+	return ok && h.WorksOnlyForReply()
+}
+
 // isHarmlessReset reports whether a read error counts as EOF. A client that wants no replies reads nothing, so its close
 // resets the connection if TLS has sent it a session ticket.
 func (c *Conn) isHarmlessReset(err error) bool {
-	return !c.hasOutput() && errors.Is(err, syscall.ECONNRESET)
+	return !c.hasOutput() && !c.needsReader() && errors.Is(err, syscall.ECONNRESET)
 }
 
 // handleHangUp notifies a HangUpHandler, once, that the peer has closed its write side while input may still be unread.

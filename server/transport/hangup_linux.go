@@ -25,7 +25,7 @@ func hasEvent(fd int, event int16) bool {
 // closedInOrder reports whether events, which include EPOLLHUP or EPOLLERR, mean no more than the end of the input. Unlike
 // a TCP socket, a Unix socket reports EPOLLHUP after an ordinary close.
 func (c *Conn) closedInOrder(events uint32) bool {
-	return events&unix.EPOLLERR == 0 || !c.hasOutput()
+	return (events&unix.EPOLLERR == 0 || !c.hasOutput()) && !c.needsReader()
 }
 
 // watchHangUp registers the stream with its loop for a hang-up event.

@@ -23,7 +23,8 @@
 //   - Handler.Closed is called exactly once, as the last call, at the end of a turn: never from within another call.
 //   - Whatever a handler does is followed by OnTurnEnd before the loop waits: where a handler is called after it (Closed,
 //     Drained), another turn follows at once.
-//   - A pause loses no input. A peer that closes its socket only ends the input, unless it has left output unread.
+//   - A pause loses no input. A peer that closes its socket only ends the input, unless it has left output unread,
+//     or the handler is only computing a reply for it.
 //   - Many posts cost one wake-up: a poster wakes the loop only if it is the first to find it asleep.
 //
 // # Transports

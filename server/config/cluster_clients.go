@@ -1,5 +1,7 @@
 package config
 
+//lint:file-ignore ST1005 the messages must match Valkey's exactly
+
 import (
 	"errors"
 	"net/netip"

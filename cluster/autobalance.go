@@ -21,8 +21,7 @@ func (d *Document) balanceObstacle() string {
 	if len(d.Migrations) > 0 {
 		return fmt.Sprintf("migration %d is in progress", d.Migrations[0].ID)
 	}
-	nodes := d.upNodes()
-	if slices.ContainsFunc(nodes, func(n Node) bool { return n.Release != nodes[0].Release }) {
+	if d.hasMixedReleases() {
 		return "the nodes run different releases"
 	}
 	if wait := d.pendingRepair(); wait != "" {
@@ -43,6 +42,18 @@ func (d *Document) balanceObstacle() string {
 		}
 	}
 	return ""
+}
+
+// hasMixedReleases reports whether the nodes that are up run different releases.
+func (d *Document) hasMixedReleases() bool {
+	nodes := d.upNodes()
+	return slices.ContainsFunc(nodes, func(n Node) bool { return n.Release != nodes[0].Release })
+}
+
+// awaitsBalance reports whether a run keeps the cluster from being settled. One that waits for the end of an upgrade does not,
+// unless it delays a drain, because the operator waits for a settled cluster before each node.
+func (d *Document) awaitsBalance() bool {
+	return d.isBalancing() && (!d.hasMixedReleases() || len(d.retiringShards()) > 0)
 }
 
 // pendingRepair describes a shard that is being recovered or has lost a replica, or returns "". That also holds up a step that has begun.

@@ -449,3 +449,66 @@ func TestSetAutoBalanceRefusals(t *testing.T) {
 		t.Errorf("an earlier level has the pinned slots %v", got.PinnedSlots)
 	}
 }
+
+// isSettled returns Report.Settled if every node answers, and every group has its desired members.
+func (c *balancedCluster) isSettled() bool {
+	s := &survey{document: &c.d, healths: make([]*Health, len(c.d.Nodes))}
+	groups := []uint32{MetaGroup}
+	for _, shard := range c.d.Shards {
+		groups = append(groups, shard.ID)
+	}
+	for _, n := range c.d.Nodes {
+		answer := &NodeStatus{Node: n.ID}
+		for _, group := range groups {
+			voters, learners := c.d.Desired(group)
+			replica := ReplicaStatus{Group: group, Serves: voters[0] == n.ID}
+			for _, member := range slices.Concat(voters, learners) {
+				replica.Members = append(replica.Members, MemberInfo{Node: member, Votes: slices.Contains(voters, member)})
+			}
+			answer.Replicas = append(answer.Replicas, replica)
+		}
+		s.answers = append(s.answers, answer)
+	}
+	return s.report().Settled
+}
+
+// An operator waits for a settled cluster before upgrading the next node, and a run waits for the end of the upgrade.
+func TestRunDoesNotHoldUpAnUpgrade(t *testing.T) {
+	c := newBalancedCluster(t, 3, 3, 1)
+	c.apply(SetAutoBalance{balanceOn})
+	c.rest()
+	upgrade := func(node int) {
+		c.d = c.d.Clone()
+		c.d.Node(id(node)).Release = "9.0.0"
+	}
+	c.silence[id(3)] = time.Hour
+	c.rest()
+	upgrade(3)
+	c.silence[id(3)] = 0
+	c.rest()
+	if !c.d.isBalancing() || !c.isSettled() {
+		t.Errorf("after the first node has returned, settled is %t, with the run %+v", c.isSettled(), c.d.AutoBalance)
+	}
+	upgrade(2)
+	upgrade(1)
+	if c.isSettled() {
+		t.Error("the cluster is settled although the run can proceed")
+	}
+}
+
+func TestUndrainedNodeIsFilledWithAutoBalanceOff(t *testing.T) {
+	for _, modes := range [][]string{{balanceOnce}, {balanceOn, balanceOff}} {
+		c := newBalancedCluster(t, 6, 6, 1)
+		for _, mode := range modes {
+			c.apply(SetAutoBalance{mode})
+			c.rest()
+		}
+		c.apply(Drain{id(6)})
+		c.rest()
+		c.apply(Undrain{id(6)})
+		c.rest()
+		if c.used(id(6)) == 0 {
+			t.Errorf("after %v, the undrained node stays empty", modes)
+		}
+	}
+}

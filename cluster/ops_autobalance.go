@@ -10,8 +10,8 @@ import (
 const autoBalanceLevel = 13
 
 // AutoBalance is the state of automatic balancing. While a Document has one, the planner moves a replica for balance only if
-// Moves lists it. After a single run, or with On reset, it stays until a node joins or an operator reshards or rebalances. The planner
-// would otherwise undo a placement by capacity or load at once.
+// Moves lists it. After a single run, or with On reset, it stays until a node joins or returns, or an operator reshards or
+// rebalances. The planner would otherwise undo a placement by capacity or load at once.
 type AutoBalance struct {
 	// On lets runs start without an operator.
 	On bool `json:"on,omitempty"`
@@ -115,10 +115,10 @@ func (d *Document) mayRetire(s *Shard) bool {
 		!overlap(d.SlotsIn(databases.First(), s), d.pinnedSlotsIn(databases))
 }
 
-// keepShards starts a run for a node that no longer drains. Shards that have no other draining node do not retire.
+// keepShards is rebalanced for a node that no longer drains. Shards that have no other draining node do not retire.
 func (d Document) keepShards() Document {
 	if !d.autoBalances() {
-		return d
+		return d.rebalanced()
 	}
 	retiring := d.retiringShards()
 	return d.cancelAutomaticReshard().startBalancing(autobalance.ForNodes).withAutoBalance(func(b *AutoBalance) { b.Retiring = retiring })

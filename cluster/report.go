@@ -215,7 +215,7 @@ func (s *survey) report() Report {
 	d, answers, healths := s.document, s.answers, s.healths
 	r := Report{
 		ClusterID: d.ClusterID, Version: d.Version, Epoch: d.Epoch, ReplicationFactor: d.ReplicationFactor, ReadReplicas: d.ReadReplicas,
-		Settled:       len(d.Moves)+len(d.Migrations) == 0 && d.Reshard == nil && !d.isBalancing(),
+		Settled:       len(d.Moves)+len(d.Migrations) == 0 && d.Reshard == nil && !d.awaitsBalance(),
 		Promoted:      d.Promoted,
 		Imbalance:     d.Imbalance(),
 		BackupsReport: BackupsReport{Logs: []ArchivedLog{}},

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -71,6 +72,7 @@ func (c balancedCase) run(t *testing.T) {
 	}
 	load.verify("on six nodes")
 
+	load.overfilled.Store(c.cache)
 	for _, n := range added {
 		mustClusterCLI(t, first, "drain", n.Addr())
 	}
@@ -135,6 +137,8 @@ type balancedLoad struct {
 	t       *testing.T
 	cache   bool // keys may be evicted
 	clients []redis.Cmdable
+	// overfilled excuses OOM errors. With evict-for-replicas, a drain takes full nodes above maxdisk, and they may refuse writes.
+	overfilled atomic.Bool
 
 	mu      sync.Mutex
 	written int // the keys below this index were acknowledged
@@ -186,7 +190,11 @@ func (l *balancedLoad) start() (stop func()) {
 				return
 			case <-ticks:
 			}
-			if err := l.round(l.t.Context()); err != nil {
+			switch err := l.round(l.t.Context()); {
+			case err == nil:
+			case l.overfilled.Load() && strings.Contains(err.Error(), "OOM command not allowed"):
+				l.t.Logf("a write was refused: %v", err)
+			default:
 				l.t.Errorf("a request failed at %s: %v", time.Now().Format(time.StampMilli), err)
 				return
 			}

@@ -81,11 +81,23 @@ type archiveResult struct {
 // candidates returns the shards that the request covers, and that may have lost their quorum.
 func (p *recoveryPlanner) candidates() (groups []GroupReport) {
 	for _, g := range p.report.Groups[1:] {
-		if slices.Contains(p.request.Shards, g.Group) || p.request.All && (g.Leader == "" || g.Recovery != nil) {
+		if slices.Contains(p.request.Shards, g.Group) || p.request.All && (!p.report.isLed(&g) || g.Recovery != nil) {
 			groups = append(groups, g)
 		}
 	}
 	return groups
+}
+
+// isLed reports whether a group has a leader, and a majority of its voters' nodes answer. A leader that has just lost its
+// followers keeps its role for a few seconds.
+func (r *Report) isLed(g *GroupReport) bool {
+	answering := 0
+	for _, v := range g.Replicas {
+		if v.Votes() && r.answers(v.Node) {
+			answering++
+		}
+	}
+	return g.Leader != "" && 2*answering > g.Voters
 }
 
 // answers reports whether a node has answered the survey.
@@ -114,7 +126,7 @@ func (p *recoveryPlanner) checkDead(g *GroupReport) error {
 		}
 		return nil
 	}
-	if g.Leader != "" {
+	if p.report.isLed(g) {
 		return refuse("shard %d has a quorum, and node %s leads it", g.Group, p.report.nameOf(g.Leader))
 	}
 	desired, _ := p.document.Desired(g.Group)
@@ -299,7 +311,7 @@ func (p *recoveryPlanner) chooseFounder(source RecoverySource) NodeID {
 // hasLiveReplica reports whether a node has an available replica of a shard with a leader.
 func (r *Report) hasLiveReplica(id NodeID) bool {
 	return slices.ContainsFunc(r.Groups[1:], func(g GroupReport) bool {
-		return g.Leader != "" && slices.ContainsFunc(g.Replicas, func(v ReplicaReport) bool { return v.Node == id && v.Available() })
+		return r.isLed(&g) && slices.ContainsFunc(g.Replicas, func(v ReplicaReport) bool { return v.Node == id && v.Available() })
 	})
 }
 

@@ -95,6 +95,17 @@ func TestRecoveryIsRefusedWhileTheShardMayLive(t *testing.T) {
 	}
 }
 
+func TestRecoveryIncludesALeaderThatHasNotSteppedDown(t *testing.T) {
+	r := ReplicaRemains{ShardState: ShardState{Index: 1, Term: 1}}
+	for want, survivors := range []map[int]ReplicaRemains{{1: r, 2: r}, {1: r}} {
+		p := deadShardPlanner(t, RecoverRequest{All: true}, survivors)
+		p.report.Groups[1].Leader = id(1)
+		if plan, _, err := p.plan(0); err != nil || len(plan.Shards) != want {
+			t.Errorf("with %d of 3 voters: got %+v and %v, want %d shards", len(survivors), plan.Shards, err, want)
+		}
+	}
+}
+
 func TestMetadataFencesTheOldGroup(t *testing.T) {
 	p := deadShardPlanner(t, RecoverRequest{All: true}, map[int]ReplicaRemains{3: {ShardState: ShardState{Index: 5, Term: 7}}})
 	_, op, err := p.plan(0)

@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/server/session"
 )
 
 // TestLoopServesOthersDuringALongEntry checks that while a long entry holds the keyspace, the event loop answers reads of unchanged
@@ -53,5 +54,89 @@ func TestLoopServesOthersDuringALongEntry(t *testing.T) {
 		if got := replies[line](); got != want {
 			t.Errorf("%s: got %q, want %q", line, got, want)
 		}
+	}
+}
+
+// beginLongEntry acts as a slow script that has written the keys. The caller ends it with Unlock.
+func beginLongEntry(keys *keyspace.Keyspace, written ...string) {
+	keys.Lock()
+	var tx keyspace.Tx
+	tx.Begin(keys, keyspace.Writing, 0, keys.Clock(), 0)
+	tx.AllowReaders()
+	for _, key := range written {
+		tx.Put(0, []byte(key), keyspace.Entry{Kind: value.String, Value: []byte("new")})
+	}
+	tx.AdmitReaders()
+}
+
+// TestLoopServesOthersDuringASecondLongEntry resumes waiting commands just as the next long entry begins. That entry may be an
+// endless script, so the loop must stay available for the command that stops it.
+func TestLoopServesOthersDuringASecondLongEntry(t *testing.T) {
+	t.Parallel()
+	for line, want := range map[string]string{
+		"EVAL_RO return(redis.call('GET','key')) 0": servertest.Bulk("new"),
+		"WATCH key":                       "+OK\r\n",
+		"BLPOP list 0.001":                "*-1\r\n",
+		"CACHE.FETCH key":                 "new",
+		"CACHE.FETCH missing":             "*",
+		"CACHE.LOCK key me 1000 WAIT 100": "-",
+	} {
+		t.Run(line, func(t *testing.T) {
+			t.Parallel()
+			ts := start(t, "io-threads 1")
+			c, other := ts.dial(), ts.dial()
+			c.Must("SET key old", "+OK\r\n")
+			keys := ts.host.Node.Sole().Engine.Keys()
+			func() {
+				beginLongEntry(keys, "key")
+				defer keys.Unlock()
+				c.Send(servertest.Line(line))
+				servertest.Eventually(t, "the loop has run the command", func() bool {
+					return !strings.Contains(other.Do("CLIENT", "LIST"), "cmd=set")
+				})
+				held, release := make(chan struct{}), make(chan struct{})
+				go session.Ask(ts.host, func(*session.Loop) struct{} {
+					close(held)
+					return <-release
+				})
+				<-held
+				keys.Unlock()
+				beginLongEntry(keys, "key")
+				close(release)
+				for range 3 { // the command resumes before the last of them
+					other.Must("PING", "+PONG\r\n")
+				}
+			}()
+			if got := c.Reply(); !strings.Contains(got, want) {
+				t.Errorf("got %q, want a reply with %q", got, want)
+			}
+		})
+	}
+}
+
+// TestLoopServesOthersWhileALongEntryHasAnAwaitedKey covers a script that changes the key of a blocked client, and then runs on.
+func TestLoopServesOthersWhileALongEntryHasAnAwaitedKey(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "io-threads 1")
+	c, other := ts.dial(), ts.dial()
+	c.Send(servertest.Line("BLPOP key 0"))
+	sh := ts.host.Node.Sole()
+	servertest.Eventually(t, "the client is blocked", sh.Waiters.Any)
+	func() {
+		beginLongEntry(sh.Engine.Keys(), "key")
+		defer sh.Engine.Keys().Unlock()
+		served := make(chan struct{})
+		go session.Ask(ts.host, func(*session.Loop) struct{} {
+			close(served)
+			sh.Waiters.Recheck(0, [][]byte{[]byte("key")}) // serves the ready keys, as each tick does
+			return struct{}{}
+		})
+		<-served
+		other.Must("PING", "+PONG\r\n")
+	}()
+	other.Must("DEL key", ":1\r\n")
+	other.Must("RPUSH key job", ":1\r\n")
+	if got, want := c.Reply(), "*2\r\n"+servertest.Bulk("key")+servertest.Bulk("job"); got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

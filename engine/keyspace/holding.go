@@ -18,10 +18,10 @@ var holdingsTxPool = sync.Pool{New: func() any { return new(Tx) }}
 
 // Holdings calls see with the type and length of each key, while holding the lock so that nothing can change. now is
 // the current time in Unix milliseconds. If wait is set, it may block to load cold keys. Otherwise, if a key is cold or
-// has a backlog, it returns false without calling see.
+// has a backlog, or during a long log entry, it returns false without calling see.
 func (ks *Keyspace) Holdings(keys []Key, now int64, wait bool, see func(holdings []Holding)) (done bool, err error) {
 	mode, unlock, err := ks.lockForInspection(keys, wait)
-	if err != nil {
+	if unlock == nil {
 		return false, err
 	}
 	defer unlock()
@@ -53,9 +53,14 @@ func (ks *Keyspace) Holdings(keys []Key, now int64, wait bool, see func(holdings
 
 // lockForInspection blocks all changes until unlock is called, and returns the mode for a transaction that reads the
 // keys. Without wait it takes the shared lock. With wait it loads the cold keys and then takes the exclusive lock.
+// unlock is nil after an error, and if a caller without wait meets a long log entry.
 func (ks *Keyspace) lockForInspection(keys []Key, wait bool) (mode Mode, unlock func(), err error) {
 	if !wait {
-		ks.mu.RLock()
+		ks.mu.rLockDuringEntry()
+		if ks.InLongEntry() {
+			ks.mu.RUnlock()
+			return Reading, nil, nil
+		}
 		return Reading, ks.mu.RUnlock, nil
 	}
 	if err := ks.Warm(keys); err != nil {

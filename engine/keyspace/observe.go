@@ -187,14 +187,14 @@ type KeyState struct {
 }
 
 // States calls see with the expiry state of each key at time now, while holding the lock so that nothing can change. If
-// wait is set, it may block to load cold keys. Otherwise, if a key is cold or has a backlog, it returns false without
-// calling see.
+// wait is set, it may block to load cold keys. Otherwise, if a key is cold or has a backlog, or during a long log
+// entry, it returns false without calling see.
 //
 // A later read may still see a field that expired less than fieldExpiryLag before now, so such a field counts as not
 // expired yet.
 func (ks *Keyspace) States(keys []Key, now int64, wait bool, see func(states []KeyState)) (done bool, err error) {
 	mode, unlock, err := ks.lockForInspection(keys, wait)
-	if err != nil {
+	if unlock == nil {
 		return false, err
 	}
 	defer unlock()

@@ -74,10 +74,9 @@ func (s *session) finishCacheFetch(r *request, ls *loopShard, w *resp.Writer) st
 		return s.leaveToLeader(r)
 	}
 	if offered && ls.shard.Engine.Keys().InLongEntry() { // the entry might not report a change of the key to the leases
-		if s.awaitLongEntry(r, ls) == retry {
+		if s.beginReadBetweenEntries(r, ls) == retry {
 			return retry
 		}
-		ls.reader.AwaitEntry()
 		return s.read(r)
 	}
 	s.loop.metrics.fetched.count(w.Output().Prefix(gather.MaxHeaderLine))
@@ -181,7 +180,7 @@ func (s *session) awaitLock(r *request) step {
 	if st != proceed {
 		return st
 	}
-	if s.loop.beginRead(ls); ls.reader.Conflicts(r.entry.Row, r.db, r.args) && s.awaitLongEntry(r, ls) == retry {
+	if s.loop.beginRead(ls); ls.reader.Conflicts(r.entry.Row, r.db, r.args) && s.beginReadBetweenEntries(r, ls) == retry {
 		return retry
 	}
 	w, outcome, st := s.readOnLoop(r, ls, r.entry.Row, command.AskLock(r.args))
@@ -202,9 +201,12 @@ func (s *session) awaitLock(r *request) step {
 // writeLockHolder writes the timeout reply of CACHE.LOCK, which names the current holder if that is in memory.
 func (x *keyWait) writeLockHolder(w *resp.Writer) {
 	s := x.session
-	if ls := s.loop.findShardState(x.shard); ls != nil && !x.shard.Engine.Keys().InLongEntry() {
+	if ls := s.loop.findShardState(x.shard); ls != nil {
 		s.loop.beginRead(ls)
-		outcome, err := ls.read(new(x.caller.engineCall(x.entry.Row, command.AskLock(x.args))), false, w)
+		outcome, err := engine.Cold, error(nil)
+		if !x.shard.Engine.Keys().InLongEntry() {
+			outcome, err = ls.read(new(x.caller.engineCall(x.entry.Row, command.AskLock(x.args))), false, w)
+		}
 		s.loop.endRead()
 		if err == nil && outcome == engine.Answered {
 			return

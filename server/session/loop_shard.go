@@ -46,6 +46,7 @@ type loopShard struct {
 	batchedFetches int        // calls of CACHE.FETCH in unfinished batches
 
 	awaitingEntry []wait // sessions that wait for the end of a long log entry
+	entryIsSlow   bool   // that entry has outlasted maxLoopWait
 
 	evidence             reads.Evidence
 	awaitingConfirmation []wait        // sessions whose confirmation has not been requested yet

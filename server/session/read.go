@@ -70,7 +70,9 @@ func (s *session) read(r *request) step {
 		if !row.Builds { // only the loop grants leases
 			return s.readOnWorker(r, ls)
 		}
-		ls.reader.AwaitEntry()
+		if s.beginReadBetweenEntries(r, ls) == retry {
+			return retry
+		}
 	}
 	w, outcome, st := s.readOnLoop(r, ls, row, r.args)
 	switch {

@@ -1,13 +1,21 @@
 package session
 
-import "github.com/larder-db/larder/server/internal/waits"
+import (
+	"time"
+
+	"github.com/larder-db/larder/server/internal/waits"
+)
 
 // While a shard applies a long log entry, such as a slow script, the loops continue to answer reads of the keys that the
 // entry has not changed. Other commands that need the shard's lock must wait for the end of the entry. Their sessions
 // are blocked, so that the loop can serve its other clients.
 //
 // By the time a session resumes, the next long entry may have begun. A command is therefore blocked only once. After
-// that it queues for the lock, which is fair: a read does so on a worker, and any other command on the loop.
+// that it queues for the lock, which is fair. It does so on a worker if it can. The loop itself waits only for a limited time,
+// because the entry may be an endless script, which the loop must be able to stop.
+
+// maxLoopWait is the time for which a loop waits for one long entry. Only a series of longer entries can starve a command.
+const maxLoopWait = time.Second
 
 var forLongEntry = &waitKind{name: "entry", charged: waits.OtherCommand}
 
@@ -36,9 +44,40 @@ func (s *session) awaitLongEntry(r *request, ls *loopShard) step {
 	return retry
 }
 
+// beginReadBetweenEntries is beginRead for a command that must run on the loop, and not during a long entry. It returns retry if it
+// has blocked the session instead.
+func (s *session) beginReadBetweenEntries(r *request, ls *loopShard) step {
+	s.loop.beginRead(ls)
+	if r.awaitedEntry && !ls.entryIsSlow && ls.shard.Engine.Keys().InLongEntry() {
+		ls.queueForLock()
+	}
+	if !ls.shard.Engine.Keys().InLongEntry() {
+		return proceed
+	}
+	r.awaitedEntry = false
+	return s.awaitLongEntry(r, ls)
+}
+
+// queueForLock takes the shard's lock anew, ahead of the next entry. After maxLoopWait it takes the lock during the current entry.
+func (ls *loopShard) queueForLock() {
+	ls.loop.endRead()
+	keys, ended, locked := ls.shard.Engine.Keys(), make(chan struct{}), make(chan struct{})
+	go keys.BetweenEntries(func() {
+		close(ended)
+		<-locked
+	})
+	select {
+	case <-ended:
+	case <-time.After(maxLoopWait):
+	}
+	ls.loop.beginRead(ls)
+	close(locked)
+	ls.entryIsSlow = keys.InLongEntry()
+}
+
 // resumeAfterEntry resumes the sessions that awaitLongEntry has blocked.
 func (ls *loopShard) resumeAfterEntry() {
 	waits := ls.awaitingEntry
-	ls.awaitingEntry = nil
+	ls.awaitingEntry, ls.entryIsSlow = nil, false
 	endAll(waits)
 }

@@ -61,13 +61,12 @@ func (s *session) execOutsideLog(r *request, ls *loopShard) step {
 	}
 	r.exec = s.newExecution(r, nil) // finishReadTransaction checks the watched keys
 	long := s.multi.flags&command.LongRead != 0
+	s.loop.beginRead(ls)
 	meetsEntry := ls.shard.Engine.Keys().InLongEntry()
 	if meetsEntry && r.onFollower {
-		s.loop.beginRead(ls)
 		meetsEntry = ls.reader.Conflicts(command.Exec(), r.db, r.exec.logged.Args())
 	}
 	if !long && !meetsEntry { // the loop must not wait for the entry
-		s.loop.beginRead(ls)
 		if w, outcome, st := s.readOnLoop(r, ls, command.Exec(), r.exec.logged.Args()); st != proceed {
 			return st
 		} else if outcome == engine.Answered {

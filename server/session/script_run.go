@@ -52,7 +52,7 @@ func (s *session) runScript(r *request) step {
 	if r.yielded {
 		return s.runScriptOnWorker(r, ls, logged, args)
 	}
-	if s.loop.beginRead(ls); s.awaitLongEntry(r, ls) == retry { // a script may read any key
+	if s.beginReadBetweenEntries(r, ls) == retry { // a script may read any key
 		return retry
 	}
 	w, outcome, st := s.readOnLoop(r, ls, logged, args)

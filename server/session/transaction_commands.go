@@ -148,7 +148,7 @@ func watchKeys(s *session, args [][]byte, w *resp.Writer) {
 		})
 	}
 	done, err := addWatches(false)
-	if err == nil && !done { // a key is cold
+	if err == nil && !done { // a key is cold, or a long entry has begun
 		Client{s}.Work(func() {
 			if err = node.ErrShardGone; sh.Use() {
 				defer sh.Unuse()

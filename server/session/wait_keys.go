@@ -197,11 +197,9 @@ func interceptKeysTimeout(s *session, state any) bool {
 // is being applied.
 func (x *keyWait) register() {
 	s, sh, now := x.session, x.shard, x.shard.Group.Now()
-	if !sh.Engine.Keys().InLongEntry() {
-		if how, done, err := sh.Waiters.Add(&x.Waiter, now, false); done || err != nil {
-			x.afterRegistered(how, err)
-			return
-		}
+	if how, done, err := sh.Waiters.Add(&x.Waiter, now, false); done || err != nil {
+		x.afterRegistered(how, err)
+		return
 	}
 	var how waiting.Entered
 	var err error

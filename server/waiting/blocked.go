@@ -163,7 +163,7 @@ const (
 
 // Add queues a waiter on all of its keys, unless the first existing key has the wrong type. If a key can already serve
 // the waiter, it is marked ready, and the caller must call Serve. If mayReadStore is set, Add loads cold keys from the
-// store. Otherwise, if a key is cold, it does nothing and done is false.
+// store. Otherwise, if a key is cold or a long entry is being applied, it does nothing and done is false.
 func (r *Waiters) Add(w *Waiter, now int64, mayReadStore bool) (result Entered, done bool, err error) {
 	var buf [1]keyspace.Key
 	keys := buf[:0]
@@ -290,15 +290,12 @@ func (r *Waiters) MayBeServed(w *Waiter) bool {
 	if w.Reads || r.keys.Importing() || !r.hasUndecidedKey(w) {
 		return false
 	}
-	if r.keys.InLongEntry() {
-		return w.satisfiedOnAdd
-	}
 	keys := make([]keyspace.Key, len(w.Wanted.Keys))
 	for i, key := range w.Wanted.Keys {
 		keys[i] = keyspace.Key{DB: w.DB, Key: key}
 	}
 	suffices := func(h keyspace.Holding) bool { return w.Wanted.Met(h.Kind) && int64(h.Len) >= w.Wanted.Least }
-	found := w.satisfiedOnAdd // the guess if a key is cold
+	found := w.satisfiedOnAdd // the guess if a key is cold, or during a long entry
 	_, err := r.keys.Holdings(keys, r.group.Now(), false, func(all []keyspace.Holding) { found = slices.ContainsFunc(all, suffices) })
 	return found && err == nil
 }

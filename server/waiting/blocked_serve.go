@@ -41,10 +41,10 @@ func NewWaiters(keys *keyspace.Keyspace) *Waiters {
 func (r *Waiters) SetGroup(group Proposer) { r.group = group }
 
 // Serve wakes the readers of all ready keys, and proposes one entry with pops for their other waiters. It does nothing
-// if no key is ready, or if such an entry is already in flight. In that case, the applying goroutine calls Serve again
-// afterwards. The caller must not hold any lock.
+// if no key is ready, if such an entry is already in flight, or during a long entry. The applying goroutine calls Serve again
+// after each entry. The caller must not hold any lock.
 func (r *Waiters) Serve() {
-	for r.anyReady.Load() && r.claimReady() {
+	for r.anyReady.Load() && !r.keys.InLongEntry() && r.claimReady() {
 		if r.admitClaims(); len(r.claims) > 0 {
 			r.propose()
 			return
@@ -81,6 +81,10 @@ func (r *Waiters) claimReady() bool {
 		case err != nil: // the next command that needs the key reports the fatal error
 		case inMemory:
 			readers = r.claimWaiters(q, h, true, readers)
+		case r.keys.InLongEntry():
+			r.mu.Lock()
+			r.markReadyLocked(q)
+			r.mu.Unlock()
 		default: // the key is cold: propose one pop, which also loads it into memory
 			readers = r.claimWaiters(q, keyspace.Holding{Len: 1}, false, readers)
 		}

@@ -126,7 +126,7 @@ func (p *Process) migrate(c session.Client, args [][]byte, w *resp.Writer) {
 		return
 	}
 	out := &resp.Writer{RESP3: c.RESP3()}
-	x := &keyMigration{migrateOptions: t, host: c.Host(), shard: sh, sourceDB: c.DB()}
+	x := &keyMigration{migrateOptions: t, host: c.Host(), shard: sh, resets: sh.Engine.Keys().Anew(), sourceDB: c.DB()}
 	end := c.Begin(args)
 	p.migrations.Run(func() {
 		x.run(p.migrations.ctx)

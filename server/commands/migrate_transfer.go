@@ -60,6 +60,7 @@ type keyMigration struct {
 	migrateOptions
 	host     *session.Host
 	shard    *node.Shard
+	resets   uint64       // Keyspace.Anew at the admission
 	sourceDB int          // the source database
 	target   *migrateConn // nil until there is a key to send
 	removed  bool         // keys were deleted locally
@@ -144,7 +145,7 @@ func (c *keyMigration) readKey(p *migratingKey) (exists bool, err error) {
 	}
 	row := command.Packed(func(payload []byte, expire int64) { p.payload, p.expire, exists = payload, expire, true })
 	w := &resp.Writer{}
-	_, err = c.shard.Internal().Read(engine.Call{Row: row, DB: c.sourceDB, Args: [][]byte{[]byte(row.Name), p.key}}, engine.ReadOptions{Past: true}, w)
+	_, err = c.shard.Internal().ReadSince(c.resets, engine.Call{Row: row, DB: c.sourceDB, Args: [][]byte{[]byte(row.Name), p.key}}, engine.ReadOptions{Past: true}, w)
 	var refusal engine.Refusal
 	switch {
 	case errors.As(err, &refusal), err == node.ErrShardGone:

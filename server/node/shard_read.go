@@ -33,3 +33,13 @@ func (sh internalShard) Read(c engine.Call, o engine.ReadOptions, w reply.Writer
 	})
 	return outcome, err
 }
+
+// ReadSince is Read for a request that was admitted when Keyspace.Anew returned resets. If the replica has returned to an earlier
+// state since then, as a former leader does to undo a long script, the result is ErrShardGone. The request needs a new admission.
+func (sh internalShard) ReadSince(resets uint64, c engine.Call, o engine.ReadOptions, w reply.Writer) (engine.Outcome, error) {
+	outcome, err := sh.Read(c, o, w)
+	if sh.Engine.Keys().Anew() != resets {
+		err = ErrShardGone
+	}
+	return outcome, err
+}

@@ -154,13 +154,14 @@ func (x *localSplit) runPart(sh localReplica, args [][]byte) resp.Reply {
 	if x.Writes {
 		return encoded(x.host.writeOnWorker(sh.Shard, &x.caller, x.Calls[0].Row, args, &x.wrote))
 	}
+	resets := sh.Engine.Keys().Anew()
 	past := x.followed != nil || !sh.covered || !sh.WaitProven()
 	if past && sh.covered && x.followed == nil && !x.resumed || !sh.covered && !hasItsData(sh.Shard) {
 		return encoded(noLeaderReply)
 	}
 	w, row := x.host.newWriter(x.resp3), command.Lookup(args[0]).Resolve(args)
 	defer w.Reset()
-	switch _, err := sh.Internal().Read(x.engineCall(row, args), engine.ReadOptions{Past: past}, w); {
+	switch _, err := sh.Internal().ReadSince(resets, x.engineCall(row, args), engine.ReadOptions{Past: past}, w); {
 	case err == node.ErrShardGone:
 		x.Outdated = true
 		return encoded(noLeaderReply)

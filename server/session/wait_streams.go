@@ -31,6 +31,7 @@ type streamWait struct {
 	claimTimerID int           // identifies the latest timer of scheduleClaimCheck
 	foundNothing bool          // an earlier read found nothing
 	nextClaimIn  time.Duration // time until a pending entry can be claimed; 0 if unknown
+	resets       uint64        // Keyspace.Anew at the admission
 	tracked      bool          // the keys are tracked before each read (CLIENT TRACKING)
 }
 
@@ -46,6 +47,7 @@ func (s *session) awaitStreamEntries(r *request) step {
 	}
 	s.loop.endRead()
 	x := s.newKeyWait(r, ls.shard, term)
+	x.stream.resets = ls.shard.Engine.Keys().Anew()
 	x.Wanted, _ = command.WantsEntries(x.entry.Row, x.args) // the caller has validated the arguments
 	if len(x.Wanted.Keys) > maxWatched {
 		return s.reject(r, tooManyKeys)
@@ -157,7 +159,7 @@ func (r *streamReply) End(int) {}
 func (x *keyWait) readStreams(to *streamReply) error {
 	sh, row := x.shard, x.entry.Row
 	read := func(row *command.Command, w reply.Writer) error {
-		_, err := sh.Internal().Read(x.caller.engineCall(row, x.args), engine.ReadOptions{Past: true}, w)
+		_, err := sh.Internal().ReadSince(x.stream.resets, x.caller.engineCall(row, x.args), engine.ReadOptions{Past: true}, w)
 		return err
 	}
 	if row.Flags&command.Write == 0 {

@@ -1,0 +1,51 @@
+package session
+
+import (
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/servertest"
+)
+
+// A former leader returns to its checkpoint in order to undo a long script. A read that it has admitted before must be admitted again.
+func TestStreamReadIsAdmittedAgainAfterARollback(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "io-threads 1")
+	c, other, sh := ts.dial(), ts.dial(), ts.host.Node.Sole()
+	other.Must("XADD s 1-1 state stale", servertest.Bulk("1-1"))
+	if err := sh.Group.Checkpoint(); err != nil {
+		t.Fatal(err)
+	}
+	other.Must("DEL s", ":1\r\n")
+
+	workers, isReading := make(chan struct{}, 1), false
+	workers <- struct{}{}
+	ts.onLoop(func() { ts.host.Workers.general = workers })
+	c.Send(servertest.Line("XREAD BLOCK 0 STREAMS s 0"))
+	servertest.Eventually(t, "the read waits for a worker", func() bool {
+		onLoop(ts, func(s *session) { isReading = isReading || s.waits.kind == forStreamRead })
+		return isReading
+	})
+	ts.onLoop(func() { // the loop sees the read's result only after the state has caught up
+		if err := sh.Engine.Rollback(); err != nil {
+			t.Error(err)
+		}
+		<-workers
+		for !sh.Waiters.Any() && t.Context().Err() == nil {
+			runtime.Gosched()
+		}
+		workers <- struct{}{}
+		<-workers
+		del := [][]byte{[]byte("DEL"), []byte("s")}
+		if err := ts.host.ProposeWrites(sh, 0, false, command.Lookup(del[0]), SingleReply{&resp.Writer{}}, del); err != nil {
+			t.Error(err)
+		}
+	})
+	other.Must("XADD s 2-1 state fresh", servertest.Bulk("2-1"))
+	if got := c.Reply(); strings.Contains(got, "stale") || !strings.Contains(got, "fresh") {
+		t.Errorf("got %q, want only the fresh entry", got)
+	}
+}

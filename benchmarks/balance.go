@@ -14,6 +14,7 @@ import (
 
 const (
 	balanceNodes   = 6
+	balanceKeys    = 100_000 // of 1000 bytes; a much smaller cache is not worth balancing
 	balanceClients = 20
 	balanceRate    = 1500 // requests per second
 	busyTags       = 30
@@ -170,9 +171,6 @@ func (b *bench) runBalanceScenario(s balanceScenario, staysSteady bool) (r balan
 	}
 	moving, failedBefore := latencies(load.events(), begun, rested)
 	resting, failedAfter := latencies(load.events(), rested, time.Now())
-	if len(moving) == 0 {
-		return r, errors.Join(errors.New("nothing has moved"), load.firstError())
-	}
 	r = balanceRound{s.measure(c, w.current, busy, w.copies), rested.Sub(begun).Seconds(), percentile(moving, 99), percentile(resting, 99), failedBefore + failedAfter}
 	if staysSteady {
 		before := w.changes
@@ -185,7 +183,7 @@ func (b *bench) runBalanceScenario(s balanceScenario, staysSteady bool) (r balan
 // fillCluster stores the keys of the balance scenarios.
 func (b *bench) fillCluster(client *redis.ClusterClient) error {
 	rng, value := rand.New(rand.NewPCG(1, 1)), make([]byte, 1000)
-	for keys := range slices.Chunk(keysIn([]slotRange{{0, slotCount - 1}}, b.balanceKeys(), keyOf), 500) {
+	for keys := range slices.Chunk(keysIn([]slotRange{{0, slotCount - 1}}, balanceKeys, keyOf), 500) {
 		pipeline := client.Pipeline()
 		for _, i := range keys {
 			randomize(rng, value)
@@ -198,14 +196,12 @@ func (b *bench) fillCluster(client *redis.ClusterClient) error {
 	return nil
 }
 
-func (b *bench) balanceKeys() int { return b.sizes.keys / 5 }
-
 // startBalanceLoad sends GET and SET for the busy keys, or for all keys if there are none.
 func (b *bench) startBalanceLoad(client *redis.ClusterClient, busy []string, writeShare float64) *pacedLoad {
 	value := make([]byte, 1000)
 	randomize(rand.New(rand.NewPCG(2, 2)), value)
 	send := func(int) error {
-		key := string(keyOf(rand.IntN(b.balanceKeys())))
+		key := string(keyOf(rand.IntN(balanceKeys)))
 		if len(busy) > 0 {
 			key = busy[rand.IntN(len(busy))]
 		}

@@ -369,7 +369,7 @@ func (c *Cluster) checkHealthy() error {
 			}
 		}
 		if voters < want {
-			return fmt.Errorf("group %d has %d voters", g.Group, voters)
+			return fmt.Errorf("group %d has %d voters: %s Replicas: %+v, moves: %+v", g.Group, voters, r.Verdict, g.Replicas, r.Moves)
 		}
 	}
 	if len(r.Groups) != c.shards+1 && !c.reshards || !r.Settled {

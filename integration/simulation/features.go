@@ -217,6 +217,7 @@ var conflicts = func() [][]string {
 	// A recovery needs a finalized cluster, and the loss of two nodes must stop a shard.
 	for _, name := range recoveryFeatures {
 		sets = append(sets, []string{name, "upgrade"}, []string{name, "five-voters"}, []string{name, "read-replica"})
+		sets = append(sets, []string{name, "maxdisk"}, []string{name, "no-overflow"}) // full nodes have no room for the new replicas
 	}
 	// Only one fault can be early; slow-disks, bad-links and bridge combine freely.
 	sets = append(sets, []string{"degraded-disk", "degraded-links"}, []string{"degraded-disk", "cut-link"}, []string{"degraded-links", "cut-link"})

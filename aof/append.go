@@ -70,7 +70,8 @@ func (l *Log) acknowledgeAfter(beforeSync func(), position int64) error {
 	return l.awaitSyncLocked(position)
 }
 
-// appendIn is like append without acknowledge, but returns errRotated unless the records would go to segment seq.
+// appendIn is like append without acknowledge, but returns errRotated unless the records would go to segment seq. It
+// counts them as carried.
 func (l *Log) appendIn(seq uint32, buf []byte, entries int) (appendResult, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -80,7 +81,11 @@ func (l *Log) appendIn(seq uint32, buf []byte, entries int) (appendResult, error
 	if l.currentLocked().seq != seq {
 		return appendResult{}, errRotated
 	}
-	return l.appendLocked(buf, entries, waitForRoom)
+	w, err := l.appendLocked(buf, entries, waitForRoom)
+	if err == nil {
+		l.mu.carried += int64(len(buf))
+	}
+	return w, err
 }
 
 // appendLocked writes the records to the current segment without syncing them. It may release the lock while it waits

@@ -55,6 +55,7 @@ type Log struct {
 		watermark     int64 // the sync watermark of the last written record
 		contentEnd    int64 // the end of the last record that is not a watermark record
 		writtenAtTick int64 // the value of written at the last tick
+		carried       int64 // the part of written that carry has copied
 		// acknowledgedEarly is the end of the last record that was appended under a policy other than Always.
 		acknowledgedEarly int64
 
@@ -321,6 +322,7 @@ type Stats struct {
 	Writes          uint64 // system calls that appended records
 	Written         int64  // bytes of records
 	Unsynced        int64  // bytes of Written that are not yet on stable storage
+	Carried         int64  // bytes of Written that are copies of entries in older segments
 	Room            int64  // free bytes in the current segment and the prepared one
 	Syncs           uint64
 	SyncTime        time.Duration // total duration of all syncs
@@ -367,6 +369,7 @@ func (l *Log) Stats() Stats {
 		Writes:          l.mu.writes,
 		Written:         l.mu.written,
 		Unsynced:        l.mu.written - l.mu.synced,
+		Carried:         l.mu.carried,
 		Syncs:           l.mu.syncs,
 		SyncTime:        l.mu.syncTime,
 		LastSync:        l.mu.lastSync,

@@ -250,9 +250,12 @@ func TestIdleShardIsCarriedForwardOnCut(t *testing.T) {
 	if got := l.Pinned(4 * minSegmentSize); len(got) != 1 || got[0] != 1 {
 		t.Fatalf("pinned by %v", got)
 	}
-	before := l.Stats().Segments
+	before, carried := l.Stats().Segments, l.Stats().Carried
 	must(t, quiet.CutBelow(40))
 	l.waitForKeeper()
+	if got := l.Stats().Carried - carried; got <= 0 || got > quiet.Bytes() {
+		t.Errorf("%d bytes count as carried, of %d", got, quiet.Bytes())
+	}
 	if after := l.Stats().Segments; before < 5 || after > 2 {
 		t.Fatalf("%d segments before, %d after", before, after)
 	}

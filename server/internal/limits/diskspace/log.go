@@ -43,7 +43,7 @@ func (mgr *Manager) RetainLimits() (keep, pin int64) {
 // observeLog returns the state of the log.
 func (mgr *Manager) observeLog() governor.Log {
 	s := mgr.AOF.Stats()
-	return governor.Log{Bytes: s.Bytes, Written: s.Written}
+	return governor.Log{Bytes: s.Bytes, Written: s.Written - s.Carried}
 }
 
 // truncateLog checkpoints all shards and retires the log segments that become obsolete. With shrink it also removes the

@@ -26,7 +26,7 @@ func RecoveryCompactionDue(size, tableGarbage int64) bool {
 // Log is the state of the node's log.
 type Log struct {
 	Bytes   int64 // on disk
-	Written int64 // total of all appends
+	Written int64 // total of all appends, without the copies that a truncation makes of retained entries
 }
 
 // Reclaimer decides how a replica makes room while Decision.FreeGarbage is set. Each round runs a step on every store that

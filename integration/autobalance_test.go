@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -72,7 +71,6 @@ func (c balancedCase) run(t *testing.T) {
 	}
 	load.verify("on six nodes")
 
-	load.overfilled.Store(c.cache)
 	for _, n := range added {
 		mustClusterCLI(t, first, "drain", n.Addr())
 	}
@@ -137,8 +135,6 @@ type balancedLoad struct {
 	t       *testing.T
 	cache   bool // keys may be evicted
 	clients []redis.Cmdable
-	// overfilled excuses OOM errors. With evict-for-replicas, a drain takes full nodes above maxdisk, and they may refuse writes.
-	overfilled atomic.Bool
 
 	mu      sync.Mutex
 	written int // the keys below this index were acknowledged
@@ -190,11 +186,7 @@ func (l *balancedLoad) start() (stop func()) {
 				return
 			case <-ticks:
 			}
-			switch err := l.round(l.t.Context()); {
-			case err == nil:
-			case l.overfilled.Load() && strings.Contains(err.Error(), "OOM command not allowed"):
-				l.t.Logf("a write was refused: %v", err)
-			default:
+			if err := l.round(l.t.Context()); err != nil {
 				l.t.Errorf("a request failed at %s: %v", time.Now().Format(time.StampMilli), err)
 				return
 			}

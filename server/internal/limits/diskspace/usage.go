@@ -66,6 +66,7 @@ func (mgr *Manager) checkDiskUsage(nothingToFree bool) *governor.Decision {
 		disk.Data, disk.UnevictableData = disk.Data+total, disk.UnevictableData+kept
 		if evicts {
 			disk.EvictingShards++
+			disk.Victims += total - kept
 			disk.OnlyFollows = disk.OnlyFollows && !sh.Group.CanRead()
 		} else {
 			disk.OtherShards++

@@ -123,11 +123,15 @@ func (d *Decision) outOfDisk(now time.Duration, evicts bool) bool {
 		return false
 	}
 	over := d.excess.since != 0
-	if evicts {
+	if d.awaitsEviction(evicts) {
 		return over && now-d.excess.progressAt > maxDiskHold
 	}
 	return d.exhausted || over && now-d.excess.since > maxDiskHold
 }
+
+// awaitsEviction reports whether evictions will make room for a shard's writes. They need not come from that shard: a node that
+// receives replicas can run out of keys in the shards that it leads before the leaders of the others have begun to evict.
+func (d *Decision) awaitsEviction(shardEvicts bool) bool { return shardEvicts || d.hasVictims }
 
 // MayDrain reports whether commands that drain a queue are still accepted at the bound. They add a little data, and a script
 // that starts with one can add any amount. For start, see Write.DrainStart.
@@ -168,7 +172,7 @@ func (d *Decision) Hold(s *Shard, w Waits) (why Reason, evict bool) {
 		return SearchLags, false
 	case w.Eviction && s.OverMemoryLimit && (s.Freeing || s.EvictsFromMemory):
 		return MaxMemory, true
-	case d.excess.since == 0 || d.OutOfDisk(s) || s.EvictsFromDisk && d.Charged <= diskOvershoot(d.Bound):
+	case d.excess.since == 0 || d.OutOfDisk(s) || d.awaitsEviction(s.EvictsFromDisk) && d.Charged <= diskOvershoot(d.Bound):
 		return "", w.Eviction
 	}
 	return MaxDisk, w.Eviction

@@ -57,3 +57,29 @@ func TestWritesWaitAtTheBoundOnlyForALimitedTime(t *testing.T) {
 		}
 	}
 }
+
+// A node has emptied the shard that it leads, and is above its bound because of the shards that it follows.
+func TestEmptiedShardWaitsForEvictionsFromOthers(t *testing.T) {
+	for _, c := range []struct {
+		name             string
+		percent, victims int64
+		elapsed          time.Duration
+		hold, refusal    Reason
+	}{
+		{name: "slightly above the bound", percent: 104, victims: 80},
+		{name: "far above the bound", percent: 120, victims: 80, hold: MaxDisk},
+		{name: "the other leaders evict nothing", percent: 120, victims: 80, elapsed: 2 * maxDiskHold, refusal: MaxDisk},
+		{name: "little can be evicted", percent: 104, victims: 1, refusal: MaxDisk},
+	} {
+		disk := Disk{Now: time.Second, Space: Space{MaxDisk: 100 * mb}, Usage: Usage{Stores: c.percent * mb}, NothingToFree: true,
+			HasEvictingPolicy: true, Evicts: true, EvictingShards: 1, OtherShards: 1, Victims: c.victims * mb}
+		d := Plan(Decision{}, Observation{Disk: disk})
+		disk.Now += c.elapsed
+		d = Plan(d, Observation{Disk: disk})
+		s := &Shard{Now: disk.Now}
+		hold, _ := d.Hold(s, Waits{})
+		if refusal := d.Refuse(s, write("set")); hold != c.hold || refusal != c.refusal || d.Full != (refusal != "") {
+			t.Errorf("%s: hold %q, refusal %q, full %t; want hold %q, refusal %q", c.name, hold, refusal, d.Full, c.hold, c.refusal)
+		}
+	}
+}

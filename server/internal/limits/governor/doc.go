@@ -25,6 +25,7 @@
 //	100 %   Writes to a shard that cannot evict wait. After ten seconds, those that add data are refused with OOM.
 //	106 %   Writes to a shard that can evict wait. After ten seconds without progress, they are refused likewise.
 //
+// A shard that has run out of keys counts as one that can evict while the node's other shards have enough to evict.
 // Commands that drain a queue are still accepted while other writes are refused with OOM, up to a further sixteenth.
 //
 // # As the file system fills up

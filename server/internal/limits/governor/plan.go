@@ -43,6 +43,7 @@ type Disk struct {
 
 	EvictingShards, OtherShards int   // numbers of shards for which Shard.EvictsFromDisk is true and false
 	Data, UnevictableData       int64 // size of the databases, and the part that their policies do not evict
+	Victims                     int64 // size of the data that the evicting shards can lose, whichever node leads them
 }
 
 // Decision is what a node does about its disk until the next observation. It is not modified after Plan has returned it.
@@ -54,6 +55,7 @@ type Decision struct {
 	FreeGarbage    bool  // see Reclaimer
 	AboveHigh      bool  // Charged is above the high watermark
 	exhausted      bool  // and nothing can be freed
+	hasVictims     bool  // evictions can make room, if not in every shard
 	excess         excess
 	squeeze        squeeze
 	Full           bool // the bound makes some shard refuse writes
@@ -94,6 +96,7 @@ func (d *Decision) planBound(o *Disk) {
 	d.FreeGarbage = bound > 0 && (withUnpinned > diskHigh(bound) || withUnpinned > diskCompact(bound) && o.Evicts)
 	d.AboveHigh = bound > 0 && used > diskHigh(bound)
 	d.exhausted = d.AboveHigh && (d.exhausted || o.NothingToFree)
+	d.hasVictims = o.Victims > bound/minVictimsDivisor
 	d.excess.track(o.Now, used, bound)
 	d.Full = d.exhausted && !o.HasEvictingPolicy ||
 		o.EvictingShards > 0 && d.outOfDisk(o.Now, true) || o.OtherShards > 0 && d.outOfDisk(o.Now, false)

@@ -36,6 +36,8 @@ const (
 	// wait for as long as the replicas of other shards keep growing.
 	peakWindow       = time.Minute
 	diskDrainDivisor = 16 // of the bound, for the data that draining a queue may add
+
+	minVictimsDivisor = 16 // of the bound; with less evictable data, a shard that has none does not wait for the others
 )
 
 // Observing the disk.

@@ -247,7 +247,10 @@ func (w *Workload) AwaitIndexes(replicas int, timeout time.Duration) error {
 			if err != nil {
 				return err
 			}
-			_, rest, _ := strings.Cut(info.Text, "search_total_num_docs_in_indexes:")
+			_, rest, found := strings.Cut(info.Text, "larder_search_docs:")
+			if !found { // before 0.13.0, this field covers all replicas
+				_, rest, _ = strings.Cut(info.Text, "search_total_num_docs_in_indexes:")
+			}
 			line, _, _ := strings.Cut(rest, "\r\n")
 			count, _ := strconv.Atoi(line)
 			counts, total = append(counts, count), total+count

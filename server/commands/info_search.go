@@ -15,6 +15,7 @@ func infoSearch(f *infoSnapshot, b *infoText) {
 	b.int("search_total_num_docs_in_indexes", docs)
 	b.int("search_errors_indexing_failures", failures)
 	b.size("search_used_memory_indexes", u.HeapBytes+u.CacheBytes)
+	b.int("larder_search_docs", u.Docs) // of all replicas, also in cluster mode
 	b.int("larder_search_vector_cache", u.CacheBytes)
 	b.int("larder_search_query_memory", u.QueryBytes)
 	b.int("larder_search_query_memory_limit", f.host.Node.QueryMemory.Limit())

@@ -221,11 +221,12 @@ func (r *release) failoversSince(start time.Time) (details []string) {
 		Kind, Details string
 	}
 	r.check(json.Unmarshal([]byte(r.sh("kubectl exec larder-0 -c larder -- sh -c '"+list+"'")), &events))
-	var status struct{ Groups []struct{ Group int } }
+	type group struct{ Group int }
+	var status struct{ Groups []group }
 	r.check(json.Unmarshal([]byte(r.sh("kubectl exec larder-0 -c larder -- /larder cluster status --json")), &status))
 	for _, e := range events {
 		// The leader of an empty shard may learn of its removal first, and the others then hold an election.
-		exists := slices.ContainsFunc(status.Groups, func(g struct{ Group int }) bool { return strings.HasPrefix(e.Details, fmt.Sprintf("shard=%d,", g.Group)) })
+		exists := slices.ContainsFunc(status.Groups, func(g group) bool { return strings.HasPrefix(e.Details, fmt.Sprintf("shard=%d,", g.Group)) })
 		if e.Kind == "failover" && e.Time >= start.UnixMilli() && exists {
 			details = append(details, e.Details)
 		}

@@ -58,7 +58,7 @@ func (s *session) beginReadBetweenEntries(r *request, ls *loopShard) step {
 	return s.awaitLongEntry(r, ls)
 }
 
-// queueForLock takes the shard's lock anew, ahead of the next entry. After maxLoopWait it takes the lock during the current entry.
+// queueForLock takes the shard's lock again, ahead of the next entry. After maxLoopWait it takes the lock during the current entry.
 func (ls *loopShard) queueForLock() {
 	ls.loop.endRead()
 	keys, ended, locked := ls.shard.Engine.Keys(), make(chan struct{}), make(chan struct{})

@@ -73,16 +73,16 @@ var balanceScenarios = []balanceScenario{
 		}},
 	{name: "one node with a fifth of the capacity", result: "fullest node over the average", limit: maxImbalanceRatio, nodes: balanceNodes, writeShare: 0.2,
 		change: func(c *cluster, _ placement) ([]string, error) {
-			return nil, c.nodes[1].probe("CONFIG SET maxdisk 1gb\r\n", "+OK")
+			return nil, c.nodes[1].probe("CONFIG SET maxdisk 200mb\r\n", "+OK")
 		},
 		measure: func(c *cluster, p placement, _ []string, _ int) (fullest float64) {
-			const totalGB = 5*(balanceNodes-1) + 1
+			const totalCapacity = 5*(balanceNodes-1) + 1 // in units of the small node's
 			for _, s := range c.nodes {
 				share := float64(p.slotsOn(s.addr())) / (voters * slotCount)
 				if s != c.nodes[1] {
 					share /= 5
 				}
-				fullest = max(fullest, share*totalGB)
+				fullest = max(fullest, share*totalCapacity)
 			}
 			return fullest
 		}},
@@ -142,7 +142,7 @@ func (b *bench) balance() error {
 
 // runBalanceScenario runs one round. If staysSteady is set, it also counts the moves under the same load afterwards.
 func (b *bench) runBalanceScenario(s balanceScenario, staysSteady bool) (r balanceRound, err error) {
-	c, err := b.startBalanced(s.nodes, 1, "--cluster-enabled", "yes", "--shards", strconv.Itoa(s.nodes), "--maxdisk", "5gb", "--maxmemory", "512mb",
+	c, err := b.startBalanced(s.nodes, 1, "--cluster-enabled", "yes", "--shards", strconv.Itoa(s.nodes), "--maxdisk", "1000mb", "--maxmemory", "512mb",
 		"--auto-balance", "yes", "--auto-balance-after", strconv.Itoa(int(balanceAfter.Seconds())))
 	if err != nil {
 		return r, err

@@ -6,10 +6,11 @@ import (
 )
 
 const (
-	// samplesPerSecond is the rate at which a Sampler aims. It bounds the cost at any load.
-	samplesPerSecond = 500
+	// samplesPerSecond is the rate at which a Sampler aims. It bounds the cost at any load. With much fewer, the planner would
+	// leave too many slots on a busy node, because it moves those first whose load chance has overestimated.
+	samplesPerSecond = 2000
 	// maxSamples is the capacity of a Sampler. It covers several intervals between flushes.
-	maxSamples  = 128
+	maxSamples  = 512
 	maxInterval = 1 << 16
 	maxTagBytes = 32
 )

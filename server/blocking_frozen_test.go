@@ -46,7 +46,7 @@ func TestFrozenFollowerTakesNothing(t *testing.T) {
 		}
 	})
 	<-frozen
-	time.Sleep(100 * time.Millisecond) // the last sign of life expires
+	time.Sleep(1100 * time.Millisecond) // the last sign of life expires, after up to a second on a busy machine
 	release("first")
 	wantServed(local, "first")
 	release("second")

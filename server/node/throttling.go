@@ -16,10 +16,14 @@ func (n *Node) sampleThrottling(ctx context.Context) {
 		return
 	}
 	root, total := os.DirFS("/"), time.Duration(0)
-	for range Every(ctx, waits.ThrottlingInterval, nil) {
+	sample := func() {
 		if !math.IsInf(cgroup.CPUQuota(root), 1) { // the statistics cost more to read than the quota
 			total = cgroup.ThrottledTime(root)
 		}
 		n.waits.NoteThrottled(total, Monotonic())
+	}
+	sample() // otherwise the pauses of the first interval would be missed
+	for range Every(ctx, waits.ThrottlingInterval, nil) {
+		sample()
 	}
 }

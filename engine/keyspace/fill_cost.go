@@ -38,7 +38,7 @@ func (f *fillScheduler) observeKeyCost(keys int, elapsed time.Duration) {
 }
 
 // ReloadTime estimates how long a replay would wait for the stored versions of the keys that have changed since the last checkpoint. It
-// goes by the latency of recent fills, and is 0 before the first. It needs no lock.
+// uses the latency of recent fills, and is 0 before the first. It needs no lock.
 func (ks *Keyspace) ReloadTime() time.Duration {
 	stored := ks.Stored()
 	keys := min(ks.memory.dirtyKeys.Load(), stored)

@@ -37,7 +37,7 @@ func (c Client) LogInThen(name, password, by []byte, w *resp.Writer, answer func
 	}
 	token := string(password[:min(len(password), tokens.MaxBytes+1)])
 	verifying := s.block(forWork, nil)
-	s.host.Workers.runInPool(s.host.Workers.logins, c.Gone(), func() {
+	s.host.Workers.Logins.Go(c.Gone(), func() {
 		id, err := s.host.Tokens.Verify(token)
 		s.loop.transport.Post(func() {
 			verifying.reply(func(s *session, _ any, w *resp.Writer) { reply(w, s.logInByToken(id, err, command)) })

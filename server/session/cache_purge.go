@@ -57,7 +57,7 @@ func (c Client) Purge(args [][]byte, step PurgeStep) {
 	s := c.s
 	p := &purgeRun{PurgeStep: step, caller: s.caller(), host: s.host, addresses: s.addressChoice()}
 	p.Prefix = bytes.Clone(step.Prefix)
-	s.replyFromPool(s.host.Workers.proposals, nil, args, func(_ [][]byte, w *resp.Writer) {
+	s.replyFromPool(s.host.Workers.Proposals, nil, args, func(_ [][]byte, w *resp.Writer) {
 		if reply := p.run(); reply[0] == '-' {
 			gather.WriteError(w, reply)
 		} else {

@@ -145,18 +145,18 @@ func (c Client) Route(row *command.Command, args [][]byte) (*node.Shard, error) 
 // Slowly runs do on a worker, where it may block, and sends the reply that it writes. do gets a copy of args and must
 // not use the Client.
 func (c Client) Slowly(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
-	c.s.replyFromPool(c.s.host.Workers.general, nil, args, do, new([]logPosition))
+	c.s.replyFromPool(c.s.host.Workers.General, nil, args, do, new([]logPosition))
 }
 
 // Search is Slowly for a query. Queries have workers of their own, so that they cannot delay other commands. A query
 // that still waits for a worker is dropped when the client disconnects.
 func (c Client) Search(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
-	c.s.replyFromPool(c.s.host.Workers.searches, c.Gone(), args, do, new([]logPosition))
+	c.s.replyFromPool(c.s.host.Workers.Searches, c.Gone(), args, do, new([]logPosition))
 }
 
 // Coordinate is Slowly for a command that waits for log entries or for other nodes.
 func (c Client) Coordinate(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
-	c.s.replyFromPool(c.s.host.Workers.proposals, nil, args, do, new([]logPosition))
+	c.s.replyFromPool(c.s.host.Workers.Proposals, nil, args, do, new([]logPosition))
 }
 
 // Gone returns a channel that is closed when the client has disconnected.

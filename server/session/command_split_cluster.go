@@ -43,7 +43,7 @@ func (s *session) splitLocally(r *request) step {
 		return s.reject(r, mastersChanged)
 	}
 	x, e, readOnly := &localSplit{master: master{host: s.host}, caller: r.caller}, r.entry, s.readOnly
-	s.replyFromPool(s.host.Workers.general, nil, r.args, func(args [][]byte, w *resp.Writer) {
+	s.replyFromPool(s.host.Workers.General, nil, r.args, func(args [][]byte, w *resp.Writer) {
 		if why := x.begin(e.callIn(x.db, append([][]byte{x.host.Table.logName(e)}, args[1:]...)), readOnly); why != "" {
 			w.Error(why)
 		} else {

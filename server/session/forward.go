@@ -205,7 +205,7 @@ func (d nodeSessions) RoutingChanged() { d[0].host.LeadershipMoved() }
 
 // LeadershipMoved makes all sessions check for a new leader immediately. It may be called from any goroutine.
 func (h *Host) LeadershipMoved() {
-	h.Scripts.era.Add(1)
+	h.Scripts.EndEra()
 	for _, l := range h.loops {
 		l.transport.Post(func() {
 			l.pollUpstreams()

@@ -17,7 +17,7 @@ type leaderSession struct {
 	namedShard    uint32           // introduction.shard
 	vouchedTerm   uint64           // dispatch.Vouch.Term
 	vouchedInput  uint64           // session.inputs when that was last checked
-	era           int64            // the Scripts.era of the link
+	era           int64            // the Scripts.Era of the link
 	loadedScripts map[string]int64 // by hash, the localRuns at which a script was last sent
 }
 

@@ -81,7 +81,7 @@ func (u *upstream) perform(a *dispatch.Action) {
 	s := u.session
 	switch a.Kind {
 	case dispatch.Dial:
-		u.remote = leaderSession{namedShard: u.remote.namedShard, era: s.host.Scripts.era.Load() + 1}
+		u.remote = leaderSession{namedShard: u.remote.namedShard, era: s.host.Scripts.Era() + 1}
 		u.link = s.loop.openUplink(a.Node, u)
 	case dispatch.Send:
 		if len(a.Data) > 0 {
@@ -206,7 +206,7 @@ func (u *upstream) uplinkLost(err error) {
 func (u *upstream) closeLink(cause error) {
 	s := u.session
 	if cause != nil {
-		s.host.Scripts.era.Add(1) // the node may have restarted and lost its scripts
+		s.host.Scripts.EndEra() // the node may have restarted and lost its scripts
 		if u.link.carrier != nil && !errors.Is(cause, dispatch.ErrAnotherLeads) {
 			s.host.Forwarding.log.Debug("a connection to the leader was lost", "node", u.link.node, "client", s.conn.ID(), "error", cause)
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session/internal/scriptcache"
 )
 
 // nodeSessions gives the node access to the event loops. It implements node.Sessions.
@@ -54,8 +55,8 @@ func (d nodeSessions) Tables() []tables.Table {
 	return []tables.Table{
 		{Kind: tables.TrackedKeys, Bytes: h.Tracking.keyMemory.Bytes(), SetLimit: h.Tracking.limitMemory},
 		{Kind: tables.TrackedPrefixes, Bytes: h.Tracking.broadcast.memory.Bytes()},
-		{Kind: tables.EvalScripts, Bytes: h.Scripts.memory[evaluated].Bytes(), SetLimit: h.Scripts.limitMemory},
-		{Kind: tables.LoadedScripts, Bytes: h.Scripts.memory[loaded].Bytes()},
+		{Kind: tables.EvalScripts, Bytes: h.Scripts.HeapBytes(scriptcache.Evaluated), SetLimit: h.Scripts.LimitMemory},
+		{Kind: tables.LoadedScripts, Bytes: h.Scripts.HeapBytes(scriptcache.Loaded)},
 		{Kind: tables.Fieldsets, Bytes: h.fieldsetMemory.Bytes()},
 		{Kind: tables.QueuedCommands, Bytes: d.queuedBytes()},
 		h.Messages.Table(),

@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/workers"
 )
 
 // A read that Apply has captured gets its reply in up to three steps:
@@ -29,7 +30,7 @@ type capturedCall struct {
 	shard    *node.Shard
 	gone     <-chan struct{} // closed once the client has disconnected
 	earlier  <-chan struct{} // closed once the session's earlier captured reads have ended; may be nil
-	diskTime time.Duration   // Workers.diskTime when its batch completed
+	diskTime time.Duration   // Workers.DiskTime when its batch completed
 	timeout  time.Duration   // cold-read-timeout, or 0 if the read cannot be refused
 
 	out    *resp.Writer
@@ -42,13 +43,13 @@ type capturedCall struct {
 func (s *session) finishCaptured(c call, x *batchedRead, sh *node.Shard) {
 	j := &capturedCall{call: c, read: x, shard: sh, earlier: s.lastCaptured, out: s.host.newWriter(c.resp3)}
 	j.gone, j.timeout = s.goneSignal(), s.host.Config.Load().ColdReadTimeout
-	j.diskTime = s.host.Workers.diskTime()
+	j.diskTime = s.host.Workers.DiskTime()
 	ended := make(chan struct{})
 	s.lastCaptured = ended
 	s.capturedReads++
 	s.executedCalls.add(&c)
 	s.advanceOutbox()
-	s.host.Workers.jobs.Go(func() {
+	s.host.Workers.Go(func() {
 		defer close(ended)
 		err := cmp.Or(j.run(), sh.Internal().WhileOpen(x.captured.Close))
 		s.loop.transport.Post(func() { j.complete(err) })
@@ -79,11 +80,11 @@ func (j *capturedCall) run() error {
 	if j.entry.Row.Flags&command.RunsScript != 0 {
 		return j.runScript()
 	}
-	workers := j.session.host.Workers
-	pool := workers.general
+	pools := j.session.host.Workers
+	pool := pools.General
 	switch read := j.read.captured; {
 	case j.exec != nil && command.RunsScripts(command.Exec(), read.Args()): // each has all of script-max-memory
-		pool = workers.longScripts
+		pool = pools.LongScripts
 	case !read.IsLong():
 		if err := j.runIn(pool, engine.CaptureOptions{Brief: true}); err != keyspace.ErrLongRead {
 			return err
@@ -104,7 +105,7 @@ func (j *capturedCall) runScript() (err error) {
 		}
 		return running.interrupted()
 	}
-	for i, tier := range host.Workers.scriptTiers() {
+	for i, tier := range scriptTiers(host.Workers) {
 		if i > 0 {
 			j.awaitEarlier()
 		}
@@ -150,13 +151,13 @@ func (j *capturedCall) awaitFetch() error {
 }
 
 // runIn runs the read in a pool, and replaces the results of an earlier run.
-func (j *capturedCall) runIn(pool chan struct{}, o engine.CaptureOptions) (err error) {
+func (j *capturedCall) runIn(pool *workers.Pool, o engine.CaptureOptions) (err error) {
 	host := j.session.host
-	host.Workers.occupy(pool, nil, func() {
+	pool.Do(nil, func() {
 		switch {
 		case j.exec == nil && isClosed(j.gone): // a transaction may have a PUBLISH that a server command delays
 			j.out.Reset()
-		case pool == host.Workers.general && host.Workers.diskTime()-j.diskTime > j.timeout && j.giveUp():
+		case pool == host.Workers.General && host.Workers.DiskTime()-j.diskTime > j.timeout && j.giveUp():
 			err = errClientLeft
 		default:
 			host.trace("worker")
@@ -168,7 +169,7 @@ func (j *capturedCall) runIn(pool chan struct{}, o engine.CaptureOptions) (err e
 			o.Pace = task.Step
 			o.OnDiskWait = func(d time.Duration) {
 				task.NoteWait(d)
-				host.Workers.noteDiskWait(d)
+				host.Workers.NoteDiskWait(d)
 				j.onDisk.add(d)
 			}
 			err = j.shard.Internal().WhileOpen(func() error { return j.read.captured.Run(j.beginReply(j.out), o) })

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/server/session/internal/workers"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -36,12 +37,12 @@ func (x *pipelineTest) want(replies ...string) {
 
 // occupyWorkers keeps all reads from the ordinary workers until release is called.
 func (x *pipelineTest) occupyWorkers() (release func()) {
-	for range maxWorkers {
-		x.host.Workers.general <- struct{}{}
+	for range workers.MaxJobs {
+		x.host.Workers.General.Acquire(nil)
 	}
 	release = sync.OnceFunc(func() {
-		for range maxWorkers {
-			<-x.host.Workers.general
+		for range workers.MaxJobs {
+			x.host.Workers.General.Release()
 		}
 	})
 	x.t.Cleanup(release)
@@ -234,7 +235,7 @@ func TestColdReadTimeoutRefusesOnlyTheCapturedReadsBehindAllWrites(t *testing.T)
 		x.client.Want("+OK\r\n")
 		transport.EndWriting(x.client.Conn)
 		x.awaitSession("the client has hung up", func(s *session) bool { return s.hungUp })
-		ts.host.Workers.noteDiskWait(maxWorkers * time.Second)
+		ts.host.Workers.NoteDiskWait(workers.MaxJobs * time.Second)
 		release()
 		x.client.Want("-" + diskOverloaded + "\r\n")
 	})

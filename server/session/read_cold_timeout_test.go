@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/server/session/internal/workers"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -39,8 +40,8 @@ func TestWorkersSkipReadsOfClientsThatHaveHungUp(t *testing.T) {
 		ts := start(t, "io-threads 1", "cold-read-timeout 1")
 		leaving, staying := ts.dial(), ts.dial()
 		staying.Must("MSET a larder b ladder", "+OK\r\n")
-		for range maxWorkers {
-			ts.host.Workers.general <- struct{}{}
+		for range workers.MaxJobs {
+			ts.host.Workers.General.Acquire(nil)
 		}
 		leaving.Send(servertest.Pipeline("LCS a b LEN\nINCR n\nMULTI\nINCR n\nEXEC") + servertest.Encode("EVAL", "return redis.call('INCR', 'n')", "0"))
 		staying.Send(servertest.Line("LCS a b LEN"))
@@ -54,9 +55,9 @@ func TestWorkersSkipReadsOfClientsThatHaveHungUp(t *testing.T) {
 			})
 			return waiting == 2
 		})
-		ts.host.Workers.noteDiskWait(maxWorkers * diskWait)
-		for range maxWorkers {
-			<-ts.host.Workers.general
+		ts.host.Workers.NoteDiskWait(workers.MaxJobs * diskWait)
+		for range workers.MaxJobs {
+			ts.host.Workers.General.Release()
 		}
 		leaving.Want(want)
 		staying.Want(":5\r\n")

@@ -77,11 +77,11 @@ func (s *session) leaderKnowsScript(e *Entry, args [][]byte) bool {
 		return true
 	}
 	scripts, p := &s.host.Scripts, s.program(e.Row, args)
-	if p == nil || scripts.peek(p.Hash).era <= scripts.era.Load() {
+	if p == nil || scripts.Peek(p.Hash).Era <= scripts.Era() {
 		return false
 	}
 	if e.Row.HasSource() {
-		scripts.noteLocalRun(p.Hash)
+		scripts.NoteLocalRun(p.Hash)
 	}
 	return true
 }

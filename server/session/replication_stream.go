@@ -20,7 +20,7 @@ type Stream struct {
 func (c Client) Follow(ends func() bool, send func(to *Stream) error) bool {
 	s := c.s
 	to := &Stream{feed{s: s, cancelled: func() bool { return false }, sourceEnding: ends}, make(chan struct{})}
-	if s.replicaGone != nil || !s.host.Workers.tryStartReplicaStream(func() {
+	if s.replicaGone != nil || !s.host.Workers.ReplicaStreams.TryGo(func() {
 		err := send(to)
 		s.loop.transport.Post(func() {
 			if s.closed || s.conn.Closing() {

@@ -34,7 +34,7 @@ var forFeed = &waitKind{name: "feed", charged: waits.ClientOutput, running: true
 func (c Client) Feed(ends func() bool, write func(to io.Writer) error) bool {
 	s, e := c.s, c.s.client.lastCommand
 	begins := make(chan wait, 1)
-	if !s.host.Workers.tryStartFeed(func() {
+	if !s.host.Workers.Feeds.TryGo(func() {
 		w := <-begins
 		err := write(&feed{s: s, cancelled: w.ended, sourceEnding: ends})
 		s.loop.transport.Post(func() {

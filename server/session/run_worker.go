@@ -42,13 +42,13 @@ func (s *session) newWorkerRead(r *request, ls *loopShard, row *command.Command,
 // startWorkerRead blocks the session while a worker runs the read.
 func (s *session) startWorkerRead(j *workerRead) step {
 	workers := s.host.Workers
-	timeout, before := s.host.Config.Load().ColdReadTimeout, workers.diskTime()
+	timeout, before := s.host.Config.Load().ColdReadTimeout, workers.DiskTime()
 	j.options.OnDiskWait = func(d time.Duration) {
-		workers.noteDiskWait(d)
+		workers.NoteDiskWait(d)
 		j.onDisk.add(d)
 	}
-	s.runInPoolInto(workers.general, Client{s}.Gone(), &j.out, func() {
-		queued := workers.diskTime() - before
+	s.runInPoolInto(workers.General, Client{s}.Gone(), &j.out, func() {
+		queued := workers.DiskTime() - before
 		j.onDisk.add(queued)
 		if timeout > 0 && queued > timeout && s.conn.HasHungUp() {
 			j.err = errClientLeft

@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/session/internal/scriptcache"
 )
 
 // Each node has its own script cache. A client whose server fails loses its connection and then loads its scripts
@@ -17,7 +18,7 @@ import (
 // A node therefore caches the scripts that it forwards, and records which leader has them. Before it sends an EVALSHA
 // to a different leader, it loads the script there. Scripts removed by SCRIPT FLUSH are not resent.
 //
-// Leaders are identified by an era: a counter (Scripts.era) that this node increments whenever the leader changes or a
+// Leaders are identified by an era: a counter (Scripts.Era) that this node increments whenever the leader changes or a
 // link to it is lost. With several shards there are several leaders, so each link loads the scripts that it needs.
 //
 // A follower does not learn of a SCRIPT FLUSH on its leader. Yet a client that has just sent a script's source relies on its hash,
@@ -37,13 +38,13 @@ const maxLoadedScripts = 1000
 func (x *forwardedScripts) record(s *session, e *Entry, args [][]byte) {
 	switch {
 	case e.Own == nil && e.Row.BySHA() && len(args) > 1:
-		if known := s.host.Scripts.find(args[1]); known != nil {
-			x.byHash = append(x.byHash, known.hash)
+		if hash := s.host.Scripts.HashOf(args[1]); hash != "" {
+			x.byHash = append(x.byHash, hash)
 		}
 	case e.Own == nil && e.Row.HasSource() && len(args) > 1:
-		x.addSource(s, args[1], evaluated)
+		x.addSource(s, args[1], scriptcache.Evaluated)
 	case e.Name == "script|load":
-		x.addSource(s, args[2], loaded)
+		x.addSource(s, args[2], scriptcache.Loaded)
 	case e.Name == "script|flush":
 		s.host.Scripts.Flush()
 		s.host.Node.Internal().FlushCompiledScripts()
@@ -51,9 +52,9 @@ func (x *forwardedScripts) record(s *session, e *Entry, args [][]byte) {
 }
 
 // addSource adds a script to the local cache and to x.loaded. It ignores a script that does not compile.
-func (x *forwardedScripts) addSource(s *session, source []byte, origin scriptOrigin) {
+func (x *forwardedScripts) addSource(s *session, source []byte, origin scriptcache.Origin) {
 	if p := script.ProgramOf(source); p.Wrong == "" {
-		s.host.Scripts.add(p.Hash, p.Source(), origin)
+		s.host.Scripts.Add(p.Hash, p.Source(), origin)
 		x.loaded = append(x.loaded, p.Hash)
 	}
 }
@@ -62,15 +63,15 @@ func (x *forwardedScripts) addSource(s *session, source []byte, origin scriptOri
 // already has it or it is not cached locally.
 func (u *upstream) scriptsToLoad(c *forwardedCall) (sources []string) {
 	for _, hash := range c.scripts.byHash {
-		known := u.session.host.Scripts.peek(hash)
-		if known.source == "" || u.leaderHas(known) {
+		known := u.session.host.Scripts.Peek(hash)
+		if known.Source == "" || u.leaderHas(known) {
 			continue
 		}
 		if u.remote.loadedScripts == nil || len(u.remote.loadedScripts) >= maxLoadedScripts {
 			u.remote.loadedScripts = map[string]int64{}
 		}
-		u.remote.loadedScripts[hash] = known.localRuns
-		sources = append(sources, known.source)
+		u.remote.loadedScripts[hash] = known.LocalRuns
+		sources = append(sources, known.Source)
 		c.scripts.loaded = append(c.scripts.loaded, hash)
 	}
 	return sources
@@ -79,52 +80,16 @@ func (u *upstream) scriptsToLoad(c *forwardedCall) (sources []string) {
 // markScriptsLoaded records the scripts that the leader has received with a call that it has run.
 func (u *upstream) markScriptsLoaded(c *forwardedCall) {
 	if u.remote.namedShard == 0 {
-		u.session.host.Scripts.markLoaded(c.scripts.loaded, u.remote.era)
+		u.session.host.Scripts.MarkLoaded(c.scripts.loaded, u.remote.era)
 	}
 }
 
 // leaderHas reports whether the link's leader has received a script since a client last sent its source.
-func (u *upstream) leaderHas(known cachedScript) bool {
-	if loadedAt, ok := u.remote.loadedScripts[known.hash]; ok {
-		return loadedAt == known.localRuns
+func (u *upstream) leaderHas(known scriptcache.Script) bool {
+	if loadedAt, ok := u.remote.loadedScripts[known.Hash]; ok {
+		return loadedAt == known.LocalRuns
 	}
-	return known.localRuns == 0 && known.era >= u.remote.era && u.remote.namedShard == 0
-}
-
-// peek returns a copy of a cached script without marking it as used, or the zero value.
-func (x *Scripts) peek(hash string) cachedScript {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if e := x.mu.byHash[hash]; e != nil {
-		known, _ := e.Value.(*cachedScript)
-		return *known
-	}
-	return cachedScript{}
-}
-
-// noteLocalRun records that this node runs a script as a follower, so that its leader does not receive the source.
-func (x *Scripts) noteLocalRun(hash string) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if e := x.mu.byHash[hash]; e != nil {
-		known, _ := e.Value.(*cachedScript)
-		known.localRuns++
-	}
-}
-
-// markLoaded records that the leader of the given era has these scripts.
-func (x *Scripts) markLoaded(hashes []string, era int64) {
-	if len(hashes) == 0 {
-		return
-	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	for _, hash := range hashes {
-		if e := x.mu.byHash[hash]; e != nil {
-			known, _ := e.Value.(*cachedScript)
-			known.era = max(known.era, era)
-		}
-	}
+	return known.LocalRuns == 0 && known.Era >= u.remote.era && u.remote.namedShard == 0
 }
 
 // scriptFetchTimeout limits how long a shard that does not answer delays a script that no other one has.
@@ -149,7 +114,7 @@ func (s *session) fetchScript(r *request) bool {
 	onReply := func(reply []byte) {
 		_, source := redcon.ReadNextRESP(reply)
 		if source.Type == redcon.Bulk && !w.ended() {
-			new(forwardedScripts).addSource(s, source.Data, evaluated)
+			new(forwardedScripts).addSource(s, source.Data, scriptcache.Evaluated)
 		}
 		if waiting--; waiting == 0 || source.Type == redcon.Bulk {
 			s.loop.transport.Post(w.end)

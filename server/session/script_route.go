@@ -45,8 +45,8 @@ func (s *session) locateScript(r *request) bool {
 	s.loop.endRead()
 	probe.Args = resp.CloneArgs(probe.Args)
 	v, workers, w := s.host.Config.Load(), s.host.Workers, s.block(forWork, nil)
-	budget := script.Budget{Steps: int(min(v.ScriptSteps(), usualAllowance)), Bytes: int(v.ScriptMemory() / maxLongScripts)}
-	workers.runInPool(workers.longScripts, nil, func() {
+	budget := script.Budget{Steps: int(min(v.ScriptSteps(), usualAllowance)), Bytes: int(v.ScriptMemory() / int64(workers.LongScripts.Size()))}
+	workers.LongScripts.Go(nil, func() {
 		slot, _ := probe.FirstSlot(budget)
 		s.loop.transport.Post(func() { w.answer(func() { r.scriptRoute = scriptRoute{slot >= 0, slot, true} }) })
 	})

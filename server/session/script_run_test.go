@@ -1,13 +1,9 @@
 package session
 
 import (
-	"runtime"
-	"strconv"
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/engine/script"
-	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -43,40 +39,17 @@ func TestScriptsAreConfinedToTheirShard(t *testing.T) {
 	}
 }
 
-// The script cache stays within its limit even if the scripts are very short.
-func TestScriptCacheIsBoundedWithTinyScripts(t *testing.T) {
-	long.Test(t, "fills the whole script cache")
-	var x Scripts
-	var before, after runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&before)
-	first := script.ProgramOf([]byte("return 0"))
-	x.Load(first)
-	for i := range maxScriptCacheBytes / cachedScriptOverhead {
-		x.Load(script.ProgramOf([]byte("return -" + strconv.Itoa(i))))
-	}
-	runtime.GC()
-	runtime.ReadMemStats(&after)
-	if used := after.HeapAlloc - before.HeapAlloc; used > 2*maxScriptCacheBytes { // includes the compiled scripts
-		t.Errorf("the cache uses %d bytes, want at most %d", used, 2*maxScriptCacheBytes)
-	}
-	count, bytes := x.Figures()
-	if count >= maxScriptCacheBytes/cachedScriptOverhead || bytes > maxScriptCacheBytes || x.Knows([]byte(first.Hash)) {
-		t.Errorf("the cache has %d scripts of %d bytes, want it within its limit and without the first script", count, bytes)
-	}
-}
-
 // Reads get a worker regardless of how many endless scripts are running.
 func TestLongScriptsDoNotStarveReads(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
 	w := ts.host.Workers
-	ts.onLoop(func() { w.general = make(chan struct{}, 1) })
+	ts.onLoop(func() { w.General = w.NewPool(1) })
 	endless := []*servertest.Client{ts.dial(), ts.dial()}
 	for _, c := range endless {
 		c.Send(servertest.Encode("EVAL_RO", "while true do end", "0"))
 	}
-	servertest.Eventually(t, "a script has a worker", func() bool { return len(w.general)+len(w.longScripts) > 0 })
+	servertest.Eventually(t, "a script has a worker", func() bool { return w.General.Busy()+w.LongScripts.Busy() > 0 })
 	ts.dial().Must("KEYS *", "*0\r\n")
 	servertest.Eventually(t, "both scripts are killed", func() bool { return ts.host.Running.Kill(false) == 0 })
 	for _, c := range endless {

@@ -35,5 +35,5 @@ func (h *Host) ObservedHotKeys() []hotkeys.Window { return h.observed.hotKeys.Ge
 
 // Observe is like Slowly for a command that reports the server's state. Its workers are never occupied by reads of a busy shard.
 func (c Client) Observe(args [][]byte, do func(args [][]byte, w *resp.Writer)) {
-	c.s.replyFromPool(c.s.host.Workers.observers, nil, args, do, new([]logPosition))
+	c.s.replyFromPool(c.s.host.Workers.Observers, nil, args, do, new([]logPosition))
 }

@@ -100,19 +100,6 @@ func sourceNumber(i int) (hash, source string) {
 	return script.Hash([]byte(source)), source
 }
 
-func TestScriptMemoryMatchesTheHeap(t *testing.T) {
-	var x Scripts
-	heapsize.Check(t, func() int64 { return x.memory[evaluated].Bytes() + x.memory[loaded].Bytes() }, func() {
-		for i := range manyEntries {
-			hash, source := sourceNumber(i)
-			x.add(hash, source, scriptOrigin(i%2))
-		}
-	}, func() {
-		x.limitMemory(1)
-		x.limitMemory(1)
-	}, x.Flush)
-}
-
 func TestFlushFreesCompiledScripts(t *testing.T) {
 	script.FlushCompiled()
 	compile := func() {
@@ -124,32 +111,6 @@ func TestFlushFreesCompiledScripts(t *testing.T) {
 	heapsize.Check(t, size, compile, script.FlushCompiled, compile, script.FlushCompiled)
 	if size() != 0 {
 		t.Errorf("%d bytes of compiled scripts remain", size())
-	}
-}
-
-func TestOnlyEvalSourcesAreShed(t *testing.T) {
-	t.Parallel()
-	var x Scripts
-	add := func(i int, origin scriptOrigin) []byte {
-		hash, source := sourceNumber(i)
-		x.add(hash, source, origin)
-		return []byte(hash)
-	}
-	x.limitMemory(10 << 10)
-	first, loadedLater, old, used := add(0, loaded), add(1, evaluated), add(2, evaluated), add(3, evaluated)
-	add(0, evaluated)
-	add(1, loaded)
-	for i := 4; i < 1000; i++ {
-		add(i, evaluated)
-		x.Knows(used)
-	}
-	if !x.Knows(first) || !x.Knows(loadedLater) || !x.Knows(used) || x.Knows(old) || x.memory[evaluated].IsOver() {
-		t.Errorf("known: loaded %v, loaded later %v, recently used %v, old %v; want all but the old one, within the limit",
-			x.Knows(first), x.Knows(loadedLater), x.Knows(used), x.Knows(old))
-	}
-	padding := strings.Repeat(" ", maxScriptCacheBytes-cachedScriptOverhead)
-	if x.add(script.Hash(nil), padding, loaded); x.Knows(first) || x.Knows(used) {
-		t.Error("the limit of the whole cache has not evicted the other scripts")
 	}
 }
 

@@ -64,23 +64,3 @@ func TestRepeatOverflowInvalidatesAllAfterDelay(t *testing.T) {
 		}
 	})
 }
-
-// Streamed replies are limited, so that slow readers cannot occupy all workers.
-func TestStreamedRepliesAreLimited(t *testing.T) {
-	t.Parallel()
-	w := NewWorkers()
-	free := make(chan struct{})
-	for range maxFeeds {
-		if !w.tryStartFeed(func() { <-free }) {
-			t.Error("a streamed reply below the limit was refused")
-		}
-	}
-	if w.tryStartFeed(func() {}) {
-		t.Error("a streamed reply above the limit was started")
-	}
-	done := make(chan struct{})
-	w.Run(func() { close(done) })
-	<-done
-	close(free)
-	w.Close()
-}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/server/session/internal/workers"
 	"github.com/larder-db/larder/server/waiting"
 )
 
@@ -102,10 +103,10 @@ func TestBusyWorkersDoNotDelayUnblocking(t *testing.T) {
 	ts := start(t, "io-threads 1")
 	reader, member := ts.dial(), ts.dial()
 	member.Must("XGROUP CREATE s g $ MKSTREAM", "+OK\r\n")
-	workers := ts.host.Workers
-	for range maxWorkers {
-		workers.general <- struct{}{}
-		workers.proposals <- struct{}{}
+	pools := ts.host.Workers
+	for range workers.MaxJobs {
+		pools.General.Acquire(nil)
+		pools.Proposals.Acquire(nil)
 	}
 	reader.Must("XREAD BLOCK 1 STREAMS s $", "*-1\r\n")
 	member.Send(servertest.Line("XREADGROUP GROUP g c BLOCK 0 STREAMS s >"))
@@ -118,9 +119,9 @@ func TestBusyWorkersDoNotDelayUnblocking(t *testing.T) {
 		})
 		return ended
 	})
-	for range maxWorkers {
-		<-workers.general
-		<-workers.proposals
+	for range workers.MaxJobs {
+		pools.General.Release()
+		pools.Proposals.Release()
 	}
 	member.Want("-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n")
 	member.Must("GET none", "$-1\r\n")
@@ -164,9 +165,9 @@ func TestReaderIsShownBlockedAfterItsFirstRead(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
 	reader, writer := ts.dial(), ts.dial()
-	workers := ts.host.Workers.general
-	for range maxWorkers {
-		workers <- struct{}{}
+	pool := ts.host.Workers.General
+	for range workers.MaxJobs {
+		pool.Acquire(nil)
 	}
 	reader.Send(servertest.Line("XREAD BLOCK 0 STREAMS s $"))
 	flags := ""
@@ -181,8 +182,8 @@ func TestReaderIsShownBlockedAfterItsFirstRead(t *testing.T) {
 	if c := ts.host.Totals().Clients; c.Blocked != 0 || c.Waiting["keys"] != 0 || strings.Contains(flags, "b") {
 		t.Errorf("before the first read: %d blocked, waiting %v, flags %q; want the client not shown as blocked", c.Blocked, c.Waiting, flags)
 	}
-	for range maxWorkers {
-		<-workers
+	for range workers.MaxJobs {
+		pool.Release()
 	}
 	servertest.Eventually(t, "the client is blocked", func() bool { return ts.host.Totals().Clients.Blocked == 1 })
 	writer.Must("XADD s 1-1 f v", "$3\r\n1-1\r\n")
@@ -196,13 +197,13 @@ func TestUnblockCancelsQueuedStreamRead(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")
 	c := ts.dial()
-	workers := ts.host.Workers
-	for range maxWorkers {
-		workers.general <- struct{}{}
+	pools := ts.host.Workers
+	for range workers.MaxJobs {
+		pools.General.Acquire(nil)
 	}
 	defer func() {
-		for range maxWorkers {
-			<-workers.general
+		for range workers.MaxJobs {
+			pools.General.Release()
 		}
 	}()
 	c.Send(servertest.Line("XREAD BLOCK 0 STREAMS s $"))

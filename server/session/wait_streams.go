@@ -79,11 +79,11 @@ func (x *keyWait) startStreamRead() {
 		s.trackKeys(x.entry, x.args)
 	}
 	found := &streamReply{Writer: s.host.newWriter(s.resp3)}
-	pool := s.host.Workers.general
+	pool := s.host.Workers.General
 	if x.Group != "" {
-		pool = s.host.Workers.proposals
+		pool = s.host.Workers.Proposals
 	}
-	s.host.Workers.runInPool(pool, cancelled, func() {
+	pool.Go(cancelled, func() {
 		s.host.trace("worker")
 		err := node.ErrShardGone
 		if sh.Use() {

@@ -21,9 +21,9 @@ func TestStreamReadIsAdmittedAgainAfterARollback(t *testing.T) {
 	}
 	other.Must("DEL s", ":1\r\n")
 
-	workers, isReading := make(chan struct{}, 1), false
-	workers <- struct{}{}
-	ts.onLoop(func() { ts.host.Workers.general = workers })
+	pool, isReading := ts.host.Workers.NewPool(1), false
+	pool.Acquire(nil)
+	ts.onLoop(func() { ts.host.Workers.General = pool })
 	c.Send(servertest.Line("XREAD BLOCK 0 STREAMS s 0"))
 	servertest.Eventually(t, "the read waits for a worker", func() bool {
 		onLoop(ts, func(s *session) { isReading = isReading || s.waits.kind == forStreamRead })
@@ -33,12 +33,12 @@ func TestStreamReadIsAdmittedAgainAfterARollback(t *testing.T) {
 		if err := sh.Engine.Rollback(); err != nil {
 			t.Error(err)
 		}
-		<-workers
+		pool.Release()
 		for !sh.Waiters.Any() && t.Context().Err() == nil {
 			runtime.Gosched()
 		}
-		workers <- struct{}{}
-		<-workers
+		pool.Acquire(nil)
+		pool.Release()
 		del := [][]byte{[]byte("DEL"), []byte("s")}
 		if err := ts.host.ProposeWrites(sh, 0, false, command.Lookup(del[0]), SingleReply{&resp.Writer{}}, del); err != nil {
 			t.Error(err)

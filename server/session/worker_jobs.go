@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/workers"
 )
 
 // runOnWorker blocks the session, runs do on a worker, and then runs finish on the loop unless the client has
@@ -20,9 +21,9 @@ func (s *session) runOnWorker(do, finish func()) {
 
 // runInPoolInto is runOnWorker for a job of the given pool that writes its reply to out. It resets out afterwards, even if the
 // client has disconnected. The job does not start once cancel is closed.
-func (s *session) runInPoolInto(pool chan struct{}, cancel <-chan struct{}, out *resp.Writer, do, finish func()) {
+func (s *session) runInPoolInto(pool *workers.Pool, cancel <-chan struct{}, out *resp.Writer, do, finish func()) {
 	w := s.block(forWork, nil)
-	s.host.Workers.runInPool(pool, cancel, func() {
+	pool.Go(cancel, func() {
 		do()
 		s.loop.transport.Post(func() {
 			w.answer(finish)
@@ -80,7 +81,7 @@ func Ask[T any](h *Host, collect func(l *Loop) T) []T {
 
 // replyFromPool runs do on a worker of the given pool, and finishes the session's request with the reply that it writes. do gets
 // a copy of args, must not access the session or its loop, and adds the log positions of its writes to wrote.
-func (s *session) replyFromPool(pool chan struct{}, cancel <-chan struct{}, args [][]byte, do func(args [][]byte, w *resp.Writer), wrote *[]logPosition) {
+func (s *session) replyFromPool(pool *workers.Pool, cancel <-chan struct{}, args [][]byte, do func(args [][]byte, w *resp.Writer), wrote *[]logPosition) {
 	args = resp.CloneArgs(args)
 	s.req.args = args
 	w := s.host.newWriter(s.resp3)

@@ -1,0 +1,55 @@
+package session
+
+import (
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/server/node"
+)
+
+// loggedScript rewrites a script command into its form in the log: with the source in place of the hash, and with this
+// node's options and subscribers, the user's limits and the resource budget. p is nil for a function and for an unknown script, for
+// which the engine reports the error. db is the selected database, and options has those of hashOptions and the allowance, or is 0.
+func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args [][]byte, p *script.Program, options command.ScriptOptions) (*command.Command, [][]byte) {
+	if row.Do == nil || len(args) < 3 {
+		return row, args
+	}
+	o := options | ls.shard.ScriptOptionsIn(db)
+	o = s.scriptHeadroom(o | ls.shard.Internal().DrainOption(db, o))
+	if s.inCluster() {
+		o |= command.InCluster
+		if s.host.Node.Internal().Supports(command.ScriptNodeStateLevel) && s.servesOtherShards(ls.shard) {
+			o |= command.SeveralShards
+		}
+	} else if !s.host.Node.Routing.Load().IsWhole(db) && s.host.Node.Internal().Supports(command.SpreadLevel) {
+		o |= command.SeveralShards
+	}
+	v := s.host.Config.Load()
+	if v.ScriptMaxSteps == 0 && s.host.Node.Internal().Supports(command.FinishesWritesLevel) {
+		o |= command.FinishesWrites
+	}
+	loggedRow, logged := command.LoggedScriptWithBudget(row, args, p, o, s.scriptLimits(), v.ScriptSteps(), v.ScriptMemory())
+	s.attachAudience(ls, row, args, p, logged)
+	return loggedRow, logged
+}
+
+// hashOptions returns how an EVALSHA is logged: ByHash if the shard's replicated state already holds the script, Keeps
+// if the entry should store it there, and otherwise 0. If the state drops the script first, the client gets NOSCRIPT. Other
+// calls cannot accept that, and are left to abbreviate.
+func (s *session) hashOptions(ls *loopShard, row *command.Command, p *script.Program) command.ScriptOptions {
+	switch {
+	case !row.BySHA() || p == nil || !command.MayKeep(p):
+		return 0
+	case ls.shard.Engine.KeepsScript(p.Hash):
+		return command.ByHash
+	}
+	return command.Keeps
+}
+
+// abbreviate returns the arguments of a write for its entry, in which hashes replace the long constants of scripts.
+func (ls *loopShard) abbreviate(w *write) ([][]byte, command.Abbreviations) {
+	if w.row.Flags&command.RunsScript == 0 && w.row != command.Exec() {
+		return w.args, nil
+	}
+	a := command.Abbreviator{Keys: ls.shard.Engine.Keys(), Now: node.Monotonic(), Limits: ls.loop.host.Node.Internal().Supports(command.HashedLimitsLevel)}
+	return a.Abbreviate(w.row, w.args)
+}

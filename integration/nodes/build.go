@@ -54,8 +54,12 @@ func Main(m *testing.M, program *string) int {
 const LastRelease = "86e78dfc"
 
 // BuildRelease returns the server binary of a release. It skips the test if the Git history lacks its commit.
+// If LARDER_LAST_RELEASE is set, it is the absolute path of the binary of LastRelease.
 func BuildRelease(t testing.TB, commit string) string {
 	t.Helper()
+	if program := os.Getenv("LARDER_LAST_RELEASE"); program != "" && commit == LastRelease {
+		return program
+	}
 	root, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/larder-db/larder").Output()
 	if err != nil {
 		t.Fatalf("find the module's directory: %v", err)

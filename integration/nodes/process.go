@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/internal/test/spawn"
 	"github.com/larder-db/larder/lock"
 )
@@ -215,8 +216,12 @@ func cleanUp(t testing.TB, runs []*Process) {
 		}
 	}
 	for _, p := range runs {
-		if p.Kill(); p.Cmd.ProcessState.ExitCode() == lock.ExitStatus { // checked here, because the test may have expected an exit
+		p.Kill()
+		switch p.Cmd.ProcessState.ExitCode() { // checked here, because the test may have expected an exit
+		case lock.ExitStatus:
 			t.Errorf("%s violated the lock order:\n%s", p.Cmd, p.Output())
+		case invariants.ExitStatus:
+			t.Errorf("%s violated an invariant:\n%s", p.Cmd, p.Output())
 		}
 	}
 }

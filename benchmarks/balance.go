@@ -20,8 +20,9 @@ const (
 	busyTags       = 30
 	// balanceAfter is the cluster's auto-balance-after.
 	balanceAfter = 5 * time.Second
-	// restTime is how long the placement must stay the same for the cluster to count as at rest.
-	restTime = 30 * time.Second
+	// restTime is how long the placement must stay the same for the cluster to count as at rest. The correction of a run begins
+	// about 30 s after its end.
+	restTime = 45 * time.Second
 
 	maxCopiedRatio    = 1.25
 	maxImbalanceRatio = 1.35

@@ -5,7 +5,8 @@
 //
 // Three rules make the cluster come to rest:
 //
-//   - A run starts at TriggerRatio, and balances down to goalRatio.
+//   - A run starts at TriggerRatio, and balances down to goalRatio. If a run for the load has left a node above toleratedRatio,
+//     at most one further run corrects that.
 //   - Balancing the load never fills a node beyond toleratedRatio, so it cannot trigger a balancing of the data.
 //   - The nodes' numbers of leaderships change only as the planner of package cluster would change them.
 //

@@ -13,7 +13,7 @@ const (
 	// MinRequests is the number of requests per second below which a cluster counts as idle.
 	MinRequests = 250
 	// minExcessLoad is the least load above a node's fair share that matters. Less may be an error of the samples.
-	minExcessLoad = 50
+	minExcessLoad = 25
 	// Data above a node's fair share matters from a part of its capacity on, or from a size on.
 	minExcessFill  = 0.02
 	minExcessBytes = 256 << 20

@@ -12,8 +12,12 @@ type Monitor struct {
 	loads     []Usage // by slot, smoothed
 	sampledAt time.Time
 
-	// since has the time from which each imbalance has lasted.
-	since map[imbalance]time.Time
+	periods map[imbalance]period
+	// mayCorrect is set after a run for the load, unless that was itself a correction. Until correctionEnd, which is zero before the
+	// next sample, toleratedRatio then starts a run. Otherwise a run with poor estimates could leave a node just below
+	// TriggerRatio, where noise would start another one at any later time.
+	mayCorrect    bool
+	correctionEnd time.Time
 	// The ends of the periods in which slots and shards are left alone.
 	restingSlots  map[int]time.Time
 	restingShards map[uint32]time.Time
@@ -25,11 +29,20 @@ type imbalance struct {
 	node string
 }
 
-// restFactor is how many times the delay of the Monitor a slot or a shard stays after it has moved for its load.
-const restFactor = 4
+// period is the time for which an imbalance has lasted.
+type period struct {
+	begun  time.Time
+	excess float64 // the sum of its samples' distances from the trigger
+}
+
+// These are multiples of the Monitor's delay.
+const (
+	restFactor       = 4              // how long a slot or a shard stays after it has moved for its load
+	correctionFactor = restFactor + 2 // how long a run for the load may be corrected
+)
 
 // Interrupt restarts the timing and the smoothing, because the cluster is changing or its estimates are missing.
-func (o *Monitor) Interrupt() { o.since, o.loads = nil, nil }
+func (o *Monitor) Interrupt() { o.periods, o.loads = nil, nil }
 
 // Observe takes a sample, and returns the goals of a run that should start now, or 0. An imbalance must have lasted for delay, and
 // the run must relieve it clearly. Observe replaces the loads of the slots in c by their averages, and calls MarkResting.
@@ -42,37 +55,56 @@ func (o *Monitor) Observe(c *Cluster, now time.Time, delay time.Duration, accept
 	o.MarkResting(c, now)
 	for _, goal := range []Goals{ForNodes, ForData, ForLoad} {
 		if len(lasting[goal]) > 0 && isWorthRunning(c, goal, lasting[goal], accept) {
+			if goal == ForLoad {
+				o.mayCorrect, o.correctionEnd = !o.mayCorrect, time.Time{}
+			}
 			return goal
 		}
 	}
 	return 0
 }
 
-// timeImbalances returns the nodes whose imbalances have lasted for delay, and restarts their times. An imbalance begins at
-// TriggerRatio, and ends at toleratedRatio.
+// loadLimits returns the ratios at which an imbalance of the load begins and ends.
+func (o *Monitor) loadLimits(now time.Time, delay time.Duration) (trigger, end float64) {
+	if o.mayCorrect && o.correctionEnd.IsZero() {
+		o.correctionEnd = now.Add(correctionFactor * delay)
+	}
+	o.mayCorrect = o.mayCorrect && now.Before(o.correctionEnd)
+	if o.mayCorrect {
+		return toleratedRatio, goalRatio
+	}
+	return TriggerRatio, toleratedRatio
+}
+
+// timeImbalances returns the nodes whose imbalances have lasted for delay, and restarts their times. An imbalance begins at its
+// trigger, and ends at a lower ratio. It counts only if its mean has reached the trigger too, since single samples are noisy.
 func (o *Monitor) timeImbalances(m *model, now time.Time, delay time.Duration) map[Goals][]int {
-	since, lasting := map[imbalance]time.Time{}, map[Goals][]int{}
-	track := func(goal Goals, continuing, triggering []int) {
+	periods, lasting := map[imbalance]period{}, map[Goals][]int{}
+	// excess returns by how much a node's ratio is above the trigger.
+	track := func(goal Goals, continuing, triggering []int, excess func(node int) float64) {
 		for _, node := range continuing {
 			key := imbalance{goal, m.Nodes[node].Name}
-			begun, known := o.since[key]
+			p, known := o.periods[key]
+			p.excess += excess(node)
 			triggers := slices.Contains(triggering, node)
-			switch {
-			case known && triggers && now.Sub(begun) >= delay:
+			if known && now.Sub(p.begun) < delay {
+				periods[key] = p
+				continue
+			}
+			if known && triggers && p.excess >= 0 {
 				lasting[goal] = append(lasting[goal], node)
-				since[key] = now
-			case known:
-				since[key] = begun
-			case triggers:
-				since[key] = now
+			}
+			if triggers {
+				periods[key] = period{begun: now, excess: excess(node)}
 			}
 		}
 	}
 	lacking := m.nodesWithoutShard()
-	track(ForNodes, lacking, lacking)
-	track(ForData, m.data.nodesAbove(toleratedRatio), m.data.nodesAbove(TriggerRatio))
-	track(ForLoad, m.busyNodes(toleratedRatio), m.busyNodes(TriggerRatio))
-	o.since = since
+	loadTrigger, loadEnd := o.loadLimits(now, delay)
+	track(ForNodes, lacking, lacking, func(int) float64 { return 0 })
+	track(ForData, m.data.nodesAbove(toleratedRatio), m.data.nodesAbove(TriggerRatio), func(node int) float64 { return m.data.ratio(node) - TriggerRatio })
+	track(ForLoad, m.busyNodes(loadEnd), m.busyNodes(loadTrigger), func(node int) float64 { return m.load.ratio(node) - loadTrigger })
+	o.periods = periods
 	return lasting
 }
 

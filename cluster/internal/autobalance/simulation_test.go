@@ -20,15 +20,29 @@ type workload func(w *world, at time.Duration)
 // simulate lets a Monitor watch a workload through noisy samples. It returns the times at which runs have changed something.
 func (w *world) simulate(load workload, duration time.Duration) (runs []time.Duration) {
 	w.t.Helper()
+	return w.simulateWith(sampling{sampleInterval, 0.2}, load, duration)
+}
+
+// sampling describes the samples that a Monitor gets. noise is the largest relative error of a slot's load.
+type sampling struct {
+	interval time.Duration
+	noise    float64
+}
+
+// agentSampling resembles a real cluster with testDelay, and a few hundred requests per second on each node.
+var agentSampling = sampling{10 * time.Second, 0.08}
+
+func (w *world) simulateWith(s sampling, load workload, duration time.Duration) (runs []time.Duration) {
+	w.t.Helper()
 	var monitor Monitor
-	for at := time.Duration(0); at < duration; at += sampleInterval {
+	for at := time.Duration(0); at < duration; at += s.interval {
 		for i := range w.Slots {
 			w.Slots[i].Reads, w.Slots[i].Writes = 0, 0
 		}
 		load(w, at)
 		sample, now := w.Clone(), time.Unix(0, 0).Add(at)
 		for i := range sample.Slots {
-			noise := 0.8 + 0.4*w.random.Float64()
+			noise := 1 + s.noise*(2*w.random.Float64()-1)
 			sample.Slots[i].Reads *= noise
 			sample.Slots[i].Writes *= noise
 		}
@@ -208,5 +222,53 @@ func TestGrowingAndShrinkingByOneNode(t *testing.T) {
 	for len(w.Nodes) > 3 {
 		w.drain(w.random.IntN(len(w.Nodes)))
 		check()
+	}
+}
+
+// unevenTags returns busy slots of which the first of six shards has a fifth more than its share.
+func (w *world) unevenTags() (slots []int) {
+	for shard, count := range []int{6, 5, 5, 5, 5, 4} {
+		slots = append(slots, w.scatteredSlots(shard, count)...)
+	}
+	return slots
+}
+
+func (w *world) addReads(slots []int, perSlot float64) {
+	for _, slot := range slots {
+		w.Slots[slot].Reads += perSlot
+	}
+}
+
+// Single samples of this load exceed TriggerRatio, but their mean does not.
+func TestNoiseStartsNoRun(t *testing.T) {
+	w := newWorld(t, 6, 6, 3, 3, 60*gb)
+	slots := w.unevenTags()
+	runs := w.simulateWith(agentSampling, func(w *world, _ time.Duration) {
+		w.addReads(slots, 50)
+		w.addReads(slots[:1], 8)
+	}, 30*time.Minute)
+	if len(runs) > 0 {
+		t.Errorf("runs at %v with a load of %.2f, want none", runs, w.Imbalance().Load)
+	}
+}
+
+// The first run sees a load that ends with it, and leaves a node just below TriggerRatio.
+func TestRunForLoadIsCorrectedOnce(t *testing.T) {
+	w := newWorld(t, 6, 6, 3, 3, 60*gb)
+	passing, steady, later := w.scatteredSlots(3, 30), w.unevenTags(), w.unevenTags()
+	var corrected float64
+	runs := w.simulateWith(agentSampling, func(w *world, at time.Duration) {
+		switch {
+		case at <= testDelay:
+			w.addReads(passing, 50)
+		case at < 20*time.Minute:
+			w.addReads(steady, 50)
+			corrected = w.Imbalance().Load
+		default:
+			w.addReads(later, 50)
+		}
+	}, 35*time.Minute)
+	if len(runs) != 2 || corrected > toleratedRatio {
+		t.Errorf("runs at %v have left a load of %.2f, want two runs and at most %v", runs, corrected, toleratedRatio)
 	}
 }

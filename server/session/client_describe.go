@@ -33,7 +33,7 @@ func (m sessionMemory) total() int {
 
 // memory returns the sizes of the session's buffers. It must run on the session's loop.
 func (s *session) memory() sessionMemory {
-	m := sessionMemory{unparsed: s.conn.Parser.Buffered(), replies: s.conn.OutputBuffered() + s.heldBytes + s.delayedBytes}
+	m := sessionMemory{unparsed: s.conn.Parser.Buffered(), replies: s.conn.OutputBuffered() + s.replies.Bytes() + s.delayedBytes}
 	for _, r := range s.pendingCommands {
 		for _, a := range r.args {
 			m.waiting += len(a)
@@ -91,9 +91,9 @@ func (s *session) describe(dst []byte) []byte {
 	}
 	dst = fmt.Appendf(dst, "id=%d addr=%s laddr=%s fd=%d name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d watch=%d",
 		s.conn.ID(), s.clientAddr(), s.localAddr(), s.conn.Fd(), c.Name,
-		s.age()/time.Second, now.Sub(s.lastActive())/time.Second, s.flags(), s.db, s.subscribed.Count(pubsub.Channel), s.subscribed.Count(pubsub.Pattern), s.subscribed.Count(pubsub.ShardChannel), multi, s.watchedKeys())
+		s.age()/time.Second, now.Sub(s.replies.LastActive())/time.Second, s.flags(), s.db, s.subscribed.Count(pubsub.Channel), s.subscribed.Count(pubsub.Pattern), s.subscribed.Count(pubsub.ShardChannel), multi, s.watchedKeys())
 	dst = fmt.Appendf(dst, " qbuf=%d qbuf-free=0 argv-mem=%d multi-mem=%d rbs=0 rbp=0 obl=0 oll=%d omem=%d tot-mem=%d",
-		memory.unparsed, memory.waiting, memory.multi, len(s.held), memory.replies, memory.total())
+		memory.unparsed, memory.waiting, memory.multi, s.replies.Held(), memory.replies, memory.total())
 	in, out := s.conn.Traffic()
 	dst = fmt.Appendf(dst, " events=%s cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s tot-net-in=%d tot-net-out=%d tot-cmds=%d",
 		events, last, s.userName(), s.trackingRedirectID(), resp, c.LibName, c.LibVer, in, out, s.commandCount)

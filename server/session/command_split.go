@@ -17,7 +17,7 @@ type split struct {
 	call    *forwardedCall
 	routing *node.Routing
 	waiting int // parts without a reply
-	held    int // its share of session.heldBytes
+	held    int // its share of replies.Order.Bytes
 }
 
 // part is a part of a split that has been sent.
@@ -71,7 +71,7 @@ func (x *split) advance() {
 		return
 	}
 	defer x.Release()
-	s.heldBytes -= x.held
+	s.replies.Release(x.held)
 	if succeeded, failed := x.Outcomes(); !x.Outdated && (succeeded || failed) {
 		if name := x.Calls[0].Name; name == "client|pause" && succeeded || name == "client|unpause" && !failed {
 			s.host.pausedNodes.Store(name == "client|pause")
@@ -84,7 +84,7 @@ func (x *split) advance() {
 		return
 	}
 	c.MaybeApplied = c.MaybeApplied || x.MayHaveApplied()
-	if c.seq+1 == s.issued && len(x.Parts) > 0 {
+	if s.replies.IsLatest(c.seq) && len(x.Parts) > 0 {
 		s.dispatch(c, s.host.Node.Routing.Load())
 	} else { // it would follow later calls, or has found no shard
 		s.finishForwarded(c, outcomeOf(encoded(encodeError(TryAgain.Error()))))
@@ -147,7 +147,7 @@ func (x *split) collect(p *part, reply resp.Reply) {
 	x.Outdated = x.Outdated || gather.HasPrefix(reply, "-"+unblockedByRoleChange) // the next leader continues a WAIT
 	p.Reply = reply.Clone()
 	x.held += reply.Len()
-	x.call.session.heldBytes += reply.Len()
+	x.call.session.replies.Reserve(reply.Len())
 	if x.waiting--; x.waiting == 0 {
 		x.advance()
 	}

@@ -106,7 +106,7 @@ func (l *Loop) closeDrainedSessions() {
 			continue
 		}
 		s.conn.Linger()
-		idle := now.Sub(s.lastActive()) >= phase.idleGrace
+		idle := now.Sub(s.replies.LastActive()) >= phase.idleGrace
 		switch {
 		case !now.Before(phase.deadline) || idle && (s.waits.isBlocked() || s.upstreams.blocked() != nil):
 			s.conn.PauseReading()

@@ -137,7 +137,7 @@ func (s *session) finish(c *call, o *outcome) {
 	case inSequence:
 		s.completeCall(c.seq, c.slot, reply)
 	case atOnce:
-		s.send(reply)
+		s.replies.Send(reply)
 	}
 	if c.ticket != nil {
 		s.trackReply(c, o)

@@ -103,7 +103,7 @@ var callToSelf dispatch.PartHeader
 
 func (h streamHost) MayRelay(call *dispatch.Call) bool {
 	c := callOf(call)
-	return c.exec == nil && c.onReply == nil && c.part == nil && c.seq == h.u.session.finished
+	return c.exec == nil && c.onReply == nil && c.part == nil && c.seq == h.u.session.replies.Finished()
 }
 
 // introduce returns the OriginCommand that describes the client in state st.

@@ -176,7 +176,7 @@ func (s *session) requestReceipt() {
 	if x := &s.origin.receipts; x.required {
 		x.required = false
 		x.requested++
-		s.queueReply(encoded([]byte(dispatch.ReceiptRequest)))
+		s.replies.Queue(encoded([]byte(dispatch.ReceiptRequest)))
 	}
 }
 

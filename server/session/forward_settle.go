@@ -2,6 +2,7 @@ package session
 
 import (
 	"bytes"
+	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
@@ -145,4 +146,18 @@ func (s *session) completeKeptReply(c *forwardedCall) resp.Reply {
 	whole := w.Output()
 	c.Spooled, c.Reply = whole.Spooled, whole.Bytes
 	return whole
+}
+
+// settledCalls counts the forwarded calls whose replies were lost, and the unknown outcomes of all calls.
+type settledCalls struct {
+	Recovered atomic.Int64 // answered from a ledger
+	Resent    atomic.Int64 // writes that a ledger has shown to have had no effect
+	Unknown   atomic.Int64 // reported as INDETERMINATE, or by closing the connection
+}
+
+// SettledCalls returns the numbers of forwarded calls that the log has answered, of writes that it has allowed to be sent again,
+// and of unknown outcomes that clients have met.
+func (h *Host) SettledCalls() (recovered, resent, unknown int64) {
+	c := &h.settledCalls
+	return c.Recovered.Load(), c.Resent.Load(), c.Unknown.Load()
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/mux"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/replies"
 )
 
 // upstream forwards one session's calls to the leader of one shard. Its dispatch.Stream takes all decisions: the upstream reports
@@ -220,7 +221,7 @@ func (u *upstream) closeLink(cause error) {
 // another upstream.
 func (u *upstream) resumeReading() {
 	s := u.session
-	if u.readPaused && s.withinUnreadShare(s.conn.OutputBuffered()) && (s.heldBytes <= maxHeldBytes || u.mayHaveOldestCall()) {
+	if u.readPaused && s.replies.IsWithinShare() && (s.replies.Bytes() <= replies.MaxHeldBytes || u.mayHaveOldestCall()) {
 		u.readPaused = false
 		u.link.resumeReading()
 	}
@@ -228,7 +229,7 @@ func (u *upstream) resumeReading() {
 
 // mayHaveOldestCall reports whether the client's next reply may depend on this upstream.
 func (u *upstream) mayHaveOldestCall() bool {
-	first, oldest := u.First(), u.session.finished
+	first, oldest := u.First(), u.session.replies.Finished()
 	mayBeOvertaken := u.unordered || oldest < u.messagesEnd || u.State().Refuses()
 	return first == nil || mayBeOvertaken || callOf(first).seq <= oldest
 }
@@ -241,15 +242,15 @@ func (u *upstream) relay(c *forwardedCall, part []byte) {
 	}
 	defer u.discardCollected()
 	s := u.session
-	if c.silent || c.Hidden || s.repliesEnded {
+	if c.silent || c.Hidden || s.replies.HasEnded() {
 		return
 	}
 	if u.collected != nil {
 		if !s.host.endReply(u.collected) { // the client gets that error, which the remaining parts must not follow
-			defer s.endReplies()
+			defer s.replies.End()
 			part = nil
 		}
-		s.send(u.collected.Output())
+		s.replies.Send(u.collected.Output())
 	}
 	s.conn.Write(part)
 	s.checkOutput()

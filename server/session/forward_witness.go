@@ -286,7 +286,7 @@ func (s *session) sendOutcomes() {
 	}
 	s.conn.Write(fmt.Appendf(nil, "$%d\r\n", w.Len()))
 	w.EndBulk()
-	s.send(w.Output())
+	s.replies.Send(w.Output())
 }
 
 // releaseWitnessedLedger releases the ledger of a session that has closed, if it has one.

@@ -29,7 +29,7 @@ func (s *session) admit(r *request, e *Entry, args [][]byte) step {
 	}
 	mayWrite := e.Row.Flags&(command.Write|command.MayReplicate) != 0
 	if mayWrite {
-		s.cold.callsBeforeWrite = s.issued
+		s.cold.callsBeforeWrite = s.replies.Issued()
 	}
 	if why := s.checkCommand(e, args, mayWrite); why != "" {
 		return s.reject(r, why)

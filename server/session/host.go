@@ -16,6 +16,7 @@ import (
 	"github.com/larder-db/larder/server/internal/limits/spool"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -87,7 +88,7 @@ type Host struct {
 
 // NewHost returns a Host without event loops. The caller must set Node and then call Open.
 func NewHost(c *config.Config, log *slog.Logger, table *Table) *Host {
-	h := &Host{Started: time.Now(), Config: c, Log: log, Table: table, Workers: NewWorkers(), retryTimeout: defaultRetryTimeout, ReadPatience: defaultReadTimeout}
+	h := &Host{Started: time.Now(), Config: c, Log: log, Table: table, Workers: NewWorkers(), retryTimeout: defaultRetryTimeout, ReadPatience: replies.DefaultReadTimeout}
 	h.observed.init(h)
 	h.Spool = spool.NewPool(c.Load().Dir)
 	h.limitSpool(c.Load())
@@ -113,6 +114,7 @@ func (h *Host) Open(net *transport.Server) {
 	h.Net = net
 	h.Messages = h.newHub(len(net.Loops()))
 	h.serveLedgers()
+	budget := h.newReplyBudget()
 	h.Tracking = newTracking(h, len(net.Loops()))
 	for i, tl := range net.Loops() {
 		l := &Loop{
@@ -123,10 +125,11 @@ func (h *Host) Open(net *transport.Server) {
 		}
 		l.parsed, l.growthByScript, l.leaderless = make([]parsedCommand, 0, keyspace.Window), map[string]int64{}, map[uint32]leaderlessPeriod{}
 		l.stats, l.hotKeys = make([]CommandStat, len(h.Table.Names)), hotkeys.NewCounter(&h.HotKeys, tl.Now)
-		l.subscribers, l.uncheckedUnread, l.monitors = h.Messages.Index(i), maxIterationOutput, map[*session]remoteMonitors{}
+		l.subscribers, l.monitors = h.Messages.Index(i), map[*session]remoteMonitors{}
 		l.scriptCalls.host, l.out.Calls, l.out.Spool = h, &l.scriptCalls, h.Spool
 		l.deliverMessages, l.runAfterIteration = l.subscribers.Hear, tl.RunAfterTurn
-		l.invalidate, l.resumeSessions = l.sendInvalidations, l.resumeDeferred
+		l.invalidate = l.sendInvalidations
+		l.scheduler.Init(budget, tl.Post)
 		l.timing.meter = h.Node.Internal().Waits().NewMeter()
 		l.lastLap = l.readClock()
 		l.updateShare()

@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -121,12 +122,9 @@ type loopOutput struct {
 	ticks           int
 	spoolTicks      int
 
-	iteration       uint64     // number of completed event loop iterations
-	uncheckedUnread int        // a client may leave this many bytes unread without further checks
-	deferred        []*session // sessions that used up their output quota of this iteration
-	resumeSessions  func()     // resumeDeferred; allocated once
-	throttled       []*session // sessions with more unread output than their share
-	expectingAcks   []*session // see redelivery.go
+	iteration     uint64 // number of completed event loop iterations
+	scheduler     replies.Scheduler
+	expectingAcks []*session // see redelivery.go
 }
 
 // loopMonitors is a loop's state for MONITOR.
@@ -270,7 +268,7 @@ func (l *Loop) tick() {
 	l.reportActivity()
 	l.hotKeys.Turn()
 	l.flushSlotSamples()
-	l.checkUnread(l.transport.Now())
+	l.scheduler.Tick(l.transport.Now(), l.host.ReadPatience, l.outputs)
 	v := l.host.Config.Load()
 	timeout := v.Timeout
 	if timeout <= 0 && v.OutputLimits[config.ClassNormal].Soft == 0 && len(l.monitors) == 0 && !l.subscribers.Any() {
@@ -278,9 +276,9 @@ func (l *Loop) tick() {
 	}
 	now := l.transport.Now()
 	for _, s := range l.sessions {
-		if timeout > 0 && s.origin == nil && !s.isListener() && s.unfinished() == 0 && s.waits.kind == nil && now.Sub(s.lastActive()) > timeout {
+		if timeout > 0 && s.origin == nil && !s.isListener() && s.unfinished() == 0 && s.waits.kind == nil && now.Sub(s.replies.LastActive()) > timeout {
 			s.conn.Close()
 		}
-		s.checkSoftOutput(s.outputLimit(v), now)
+		s.replies.EnforceSoft(s.outputLimit(v), now)
 	}
 }

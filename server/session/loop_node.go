@@ -5,6 +5,7 @@ import (
 
 	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/session/internal/scriptcache"
 )
 
@@ -40,7 +41,7 @@ func (d nodeSessions) Room() {
 // reserved for the spool.
 func (d nodeSessions) Unread() int64 {
 	h := d[0].host
-	return h.Net.UnreadInHeap() + max(h.Spool.InMemory()-spoolReserve(h.Config.Load()), 0)
+	return h.Net.UnreadInHeap() + max(h.Spool.InMemory()-replies.SpoolReserve(h.Config.Load()), 0)
 }
 
 // ConnectionMemory returns the estimated memory of all connections without their input and replies, for the node's budget.

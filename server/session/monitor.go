@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/session/internal/replies"
 )
 
 // MONITOR shows the commands of this node's clients. Each loop formats a line per command and, at the end of an
@@ -163,12 +164,12 @@ func (s *session) sendMonitorLines(lines []byte, lost bool) {
 	switch {
 	case s.client.replyOff: // as in Redis, MONITOR lines count as replies
 	case lost:
-		s.closeSlow(maxPendingMonitorBytes)
+		s.replies.CloseSlow(maxPendingMonitorBytes)
 	case s.runningExec == nil:
-		s.queueReply(encoded(lines))
+		s.replies.Queue(encoded(lines))
 		s.checkPushOutput()
-	case s.delayedBytes > maxHeldBytes: // too much has piled up behind an unfinished EXEC reply
-		s.closeSlow(maxHeldBytes)
+	case s.delayedBytes > replies.MaxHeldBytes: // too much has piled up behind an unfinished EXEC reply
+		s.replies.CloseSlow(replies.MaxHeldBytes)
 	default:
 		s.deliverLater(slices.Clone(lines))
 	}

@@ -40,8 +40,8 @@ func (s subscriber) Deliver(head, body []byte) {
 		return
 	case s.isAnswering() || len(s.delayed) > 0:
 		s.deliverLater(slices.Concat(head, body))
-	case s.unfinished() > 0 || len(s.held) > 0: // earlier messages may still be held
-		s.queueOwned(encoded(slices.Concat(head, body)))
+	case s.unfinished() > 0 || s.replies.Held() > 0: // earlier messages may still be held
+		s.replies.Hold(encoded(slices.Concat(head, body)))
 	case len(body) < minSharedMessage:
 		s.conn.Write(head)
 		s.conn.Write(body)
@@ -103,7 +103,7 @@ func (s *session) deliverDelayed() {
 		return
 	}
 	for _, b := range s.delayed {
-		s.queueReply(encoded(b))
+		s.replies.Queue(encoded(b))
 	}
 	s.delayed, s.delayedBytes = nil, 0
 }

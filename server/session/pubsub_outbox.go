@@ -19,7 +19,7 @@ import (
 type heldPublish struct {
 	call
 	args  [][]byte
-	bytes int // its share of session.heldBytes
+	bytes int // its share of replies.Order.Bytes
 	sent  publication
 }
 
@@ -106,7 +106,7 @@ func (s *session) holdPublish(r *request) step {
 		p.bytes += r.exec.queued.bytes
 	}
 	s.heldPublishes = append(s.heldPublishes, p)
-	s.heldBytes += p.bytes
+	s.replies.Reserve(p.bytes)
 	s.outbox.add(p)
 	s.advanceOutbox()
 	return inFlight
@@ -124,7 +124,7 @@ func (s *session) advanceOutbox() {
 		if s.origin == nil || !s.origin.refused {
 			s.outbox.advanceTo(s.firstUnexecuted())
 		}
-		if len(s.heldPublishes) == 0 || s.heldPublishes[0].seq > s.finished {
+		if len(s.heldPublishes) == 0 || s.heldPublishes[0].seq > s.replies.Finished() {
 			break
 		}
 		s.finishHeldPublish()
@@ -134,8 +134,8 @@ func (s *session) advanceOutbox() {
 
 // firstUnexecuted returns the sequence number of the oldest call that is not known to have been executed.
 func (s *session) firstUnexecuted() uint64 {
-	seq := max(s.finished, s.outbox.executed.Load())
-	for s.early.has(seq) || s.executedCalls.has(seq) {
+	seq := max(s.replies.Finished(), s.outbox.executed.Load())
+	for s.replies.HasRun(seq) {
 		seq++
 	}
 	return seq
@@ -147,7 +147,7 @@ func (s *session) finishHeldPublish() {
 	p := s.heldPublishes[0]
 	s.heldPublishes[0] = nil
 	s.heldPublishes = s.heldPublishes[1:]
-	s.heldBytes -= p.bytes
+	s.replies.Release(p.bytes)
 	if s.outbox.withdraw(p) {
 		s.finishUnapplied(p.call, s.movedReply())
 	} else {
@@ -155,7 +155,7 @@ func (s *session) finishHeldPublish() {
 		s.finish(&p.call, &outcome{result: result{took: p.sent.took}, reply: encoded(reply), args: p.args})
 	}
 	if s.ignoresReplies() {
-		s.dropHeldReplies()
+		s.replies.DropAll()
 	}
 	s.deliverPublished() // the client may be a subscriber itself
 }
@@ -168,7 +168,7 @@ func (s *session) refuseHeldPublishes(rt *node.Routing) {
 		if !rt.IsWhole(p.db) || !s.outbox.withdraw(p) {
 			return false
 		}
-		s.heldBytes -= p.bytes
+		s.replies.Release(p.bytes)
 		s.refusedCalls = append(s.refusedCalls, &refusedCall{call: p.call, args: s.host.Table.withOriginalName(p.entry, p.args)})
 		return true
 	})

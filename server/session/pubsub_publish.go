@@ -187,7 +187,7 @@ func (s *session) messagesMayOvertake(r *request, sh *node.Shard) bool {
 		return false
 	}
 	streak := s.streak
-	streak.add(sh.ID, r.slot, s.issued)
+	streak.add(sh.ID, r.slot, s.replies.Issued())
 	start := streak.shardStart
 	if v := s.host.Node.Routing.Load().View; v != nil && len(v.Document.Migrations) > 0 {
 		start = max(start, streak.slotStart)

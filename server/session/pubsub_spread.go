@@ -16,7 +16,7 @@ type messageQueue struct {
 }
 
 // maxCallsBehindMessage limits the calls that may overtake a queued message. Their replies can precede the message's on its
-// upstream, so the session must collect them regardless of maxHeldBytes.
+// upstream, so the session must collect them regardless of replies.MaxHeldBytes.
 const maxCallsBehindMessage = 128
 
 // full reports whether no further call may overtake the first queued message. issued is the number of the session's calls.
@@ -38,7 +38,7 @@ func (s *session) routeMessage(r *request, isLocal bool) step {
 	r.tally = tallyDeferred
 	s.messages.calls = append(s.messages.calls, c)
 	s.remoteCalls++
-	s.heldBytes += heldCallSize + len(c.Request)
+	s.replies.Reserve(heldCallSize + len(c.Request))
 	s.forwardMessages()
 	return inFlight
 }
@@ -54,7 +54,7 @@ func (s *session) forwardMessages() {
 		q.calls[0] = nil
 		q.calls, q.cleared = q.calls[1:], c.seq+1
 		s.remoteCalls-- // sendCall counts it
-		s.heldBytes -= heldCallSize + len(c.Request)
+		s.replies.Release(heldCallSize + len(c.Request))
 		u := s.upstreamTo(rt.OwnerIn(c.db, 0).Shard)
 		u.messagesEnd = q.cleared
 		s.sendCall(&c.call, c, rt, u)
@@ -65,11 +65,11 @@ func (s *session) forwardMessages() {
 // mayForwardMessage reports whether the first queued message can overtake no earlier call.
 func (s *session) mayForwardMessage(seq uint64, rt *node.Routing) bool {
 	if rt.Generation() != s.generation { // earlier messages may have gone to another shard
-		return seq == s.finished
+		return seq == s.replies.Finished()
 	}
 	q := &s.messages
-	q.cleared = max(q.cleared, s.finished)
-	for s.early.has(q.cleared) {
+	q.cleared = max(q.cleared, s.replies.Finished())
+	for s.replies.HasReply(q.cleared) {
 		q.cleared++
 	}
 	return q.cleared == seq

@@ -134,8 +134,7 @@ func (s *session) readAfterExpiry(r *request, ls *loopShard) step {
 		return inFlight
 	}
 	deletion := &b.pending[len(b.pending)-1]
-	deletion.session, deletion.seq = s, s.issued
-	s.issued++
+	deletion.session, deletion.seq = s, s.replies.Issue()
 	r.awaitsCalls, r.expiryApplied = true, !row.Builds
 	if row.Builds {
 		r.expiryRounds++

@@ -65,8 +65,8 @@ func (x *pipelineTest) wantLikeSequence(reference *pipelineTest, commands []stri
 // wantNothingHeld checks that all shares of the limits are returned.
 func (x *pipelineTest) wantNothingHeld() {
 	onLoop(x.testServer, func(s *session) {
-		if s.batchedReadBytes != 0 || s.viewBytes != 0 || len(s.executedCalls) != 0 {
-			x.t.Errorf("the idle session counts %d bytes of reads, %d of views, and %d calls", s.batchedReadBytes, s.viewBytes, len(s.executedCalls))
+		if s.batchedReadBytes != 0 || s.viewBytes != 0 || s.replies.Executed() != 0 {
+			x.t.Errorf("the idle session counts %d bytes of reads, %d of views, and %d calls", s.batchedReadBytes, s.viewBytes, s.replies.Executed())
 		}
 	})
 	servertest.Eventually(x.t, "all views are free", func() bool { return x.freeViews() == reservableViews })
@@ -171,8 +171,8 @@ func TestLongTransactionsWaitForWorkers(t *testing.T) {
 	x.send(slices.Concat([]string{"SET a 1"}, slices.Repeat([]string{"MULTI", "LRANGE big 0 -1", "EXEC"}, transactions)))
 	x.client.Want("+OK\r\n")
 	onLoop(x.testServer, func(s *session) {
-		if waits := len(s.pendingCommands) > 0 && s.localCalls() == 0; !waits || len(s.executedCalls) > 8 {
-			t.Errorf("%d transactions wait for workers, and %d are in batches, want at most 8 and none", len(s.executedCalls), s.localCalls())
+		if waits := len(s.pendingCommands) > 0 && s.localCalls() == 0; !waits || s.replies.Executed() > 8 {
+			t.Errorf("%d transactions wait for workers, and %d are in batches, want at most 8 and none", s.replies.Executed(), s.localCalls())
 		}
 	})
 	release()

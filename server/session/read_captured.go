@@ -47,7 +47,7 @@ func (s *session) finishCaptured(c call, x *batchedRead, sh *node.Shard) {
 	ended := make(chan struct{})
 	s.lastCaptured = ended
 	s.capturedReads++
-	s.executedCalls.add(&c)
+	s.replies.MarkExecuted(c.seq, c.slot)
 	s.advanceOutbox()
 	s.host.Workers.Go(func() {
 		defer close(ended)
@@ -207,7 +207,7 @@ func (j *capturedCall) giveUp() bool {
 func (j *capturedCall) complete(err error) {
 	s := j.session
 	defer j.out.Reset()
-	delete(s.executedCalls, j.seq)
+	s.replies.UnmarkExecuted(j.seq)
 	s.viewBytes -= j.read.viewBytes
 	s.capturedReads--
 	s.chargeDisk(&j.call, &j.onDisk)

@@ -79,7 +79,7 @@ func TestOnlyBriefReadsOfASessionOverlap(t *testing.T) {
 	x.client.Want("+OK\r\n")
 	x.client.Send(servertest.Line("LCS a a")) // it follows no call in a batch
 	x.awaitSession("the brief script has ended, and the last read waits", func(s *session) bool {
-		return s.early.has(s.issued-1) && len(s.pendingCommands) == 1
+		return s.replies.HasReply(s.replies.Issued()-1) && len(s.pendingCommands) == 1
 	})
 	other := x.dial() // its reads take as long as those that must wait
 	other.Do("LRANGE", "copy", "0", "-1")

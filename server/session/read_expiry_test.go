@@ -17,8 +17,8 @@ func TestExpiryRepliesAreDiscarded(t *testing.T) {
 		servertest.Eventually(t, "the key has expired", func() bool { return c.Do("GET", "k") == "$-1\r\n" })
 	}
 	ts.onLoop(func() {
-		if n := ts.host.loops[0].discard; n.early.count > 0 || n.finished > 0 {
-			t.Errorf("%d replies are buffered and %d were counted, want 0 and 0", n.early.count, n.finished)
+		if n := ts.host.loops[0].discard; n.replies.Bytes() > 0 || n.replies.Finished() > 0 {
+			t.Errorf("%d bytes are buffered and %d replies were counted, want 0 and 0", n.replies.Bytes(), n.replies.Finished())
 		}
 	})
 }

@@ -53,7 +53,7 @@ func (s *session) followerMayAnswer(r *request, sh *node.Shard) bool {
 	// The read would have to wait for the unfinished calls, so following them to the leader is faster. A busy connection
 	// must return to this node at some point, however, so new input waits for forwarded reads.
 	arrived := reads.JustArrived
-	return !s.inputForwarded && s.finished >= s.lastWrite && s.localCalls() == 0 &&
+	return !s.inputForwarded && s.replies.Finished() >= s.lastWrite && s.localCalls() == 0 &&
 		sh.Group.AdmitRead(&arrived, &s.loop.shardState(sh).evidence, &reads.Keys{}) != reads.Refused
 }
 
@@ -96,7 +96,7 @@ func (s *session) selectDatabase(rt *node.Routing, db int) {
 func (s *session) noteForwarded(c *call, writes bool) {
 	c.tally = tallyDeferred
 	if s.inputForwarded = true; writes {
-		s.lastWrite = s.issued
+		s.lastWrite = s.replies.Issued()
 	} else if c.isExec() || c.entry.Row.IsRead() {
 		s.loop.metrics.reads.Forwarded++
 	}

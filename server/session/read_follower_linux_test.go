@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -126,7 +127,7 @@ func TestFollowerReadsSeeTheAdmittedState(t *testing.T) {
 			s.db = 0
 		},
 		"RESET":  (*session).reset,
-		"a call": func(s *session) { s.issue(new(request)); s.finished++ },
+		"a call": func(s *session) { s.replies.Complete(s.issue(new(request)).seq, noSlot, resp.Reply{}) },
 		"a wait": func(s *session) { s.req.onFollower = false; s.block(forBatchRoom, nil); s.unblock() },
 	} {
 		t.Run("new evidence after "+name, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/server/session/internal/replies"
 )
 
 // In a database with REDELIVER, the client's node gives each pop a ticket, and records whether the reply has reached the client
@@ -17,7 +18,7 @@ import (
 
 const (
 	// maxOpenTickets limits the pops of one connection whose replies are not acknowledged yet.
-	maxOpenTickets = 2 * maxUnfinished
+	maxOpenTickets = 2 * replies.MaxUnfinished
 	// ackPollInterval is how often a loop checks for acknowledgements while it expects any.
 	ackPollInterval = 10 * time.Millisecond
 )
@@ -28,7 +29,7 @@ var tooManyTickets = fmt.Sprintf("ERR the client has not read the replies to %d 
 type popTicket struct {
 	keyspace.Ticket
 	state ticketState
-	// In awaitsTurn, the reply is in the output once session.finished has reached until. In awaitsAck, until is an offset in
+	// In awaitsTurn, the reply is in the output once replies.Order.Finished has reached until. In awaitsAck, until is an offset in
 	// the output at or after the end of the reply.
 	until uint64
 }
@@ -106,7 +107,7 @@ func (s *session) trackReply(c *call, o *outcome) {
 	case c.delivery == inSequence:
 		t.state, t.until = awaitsTurn, c.seq+1
 	default:
-		t.state, t.until = awaitsTurn, s.issued
+		t.state, t.until = awaitsTurn, s.replies.Issued()
 	}
 	s.locateReply(t)
 	if t.state == cancelled && len(s.tickets.open) == 1 { // as for each timeout of an idle worker
@@ -125,9 +126,9 @@ func (s *session) cancelTicket(t *popTicket) {
 func (s *session) locateReply(t *popTicket) {
 	switch {
 	case t.state != awaitsTurn:
-	case s.repliesEnded: // the reply may have been dropped
+	case s.replies.HasEnded(): // the reply may have been dropped
 		s.cancelTicket(t)
-	case s.finished >= t.until:
+	case s.replies.Finished() >= t.until:
 		t.state, t.until = awaitsAck, s.conn.ExpectAck()
 	default:
 		s.tickets.anyHeld = true

@@ -96,7 +96,7 @@ func (f *feed) sendChunk(piece []byte) error {
 func (f *feed) postChunk(piece []byte) (unread int, err error) {
 	err = f.runOnLoop(func() {
 		if len(piece) > 0 {
-			f.s.lastReply = f.s.loop.transport.Now()
+			f.s.replies.Touch()
 			f.s.conn.WriteOwned(piece)
 		}
 		unread = f.s.conn.OutputBuffered()

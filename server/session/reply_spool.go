@@ -3,32 +3,18 @@ package session
 import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/replies"
 )
 
 // All writers for replies to data commands use the host's spool. A large reply is therefore built at the speed of the
 // store, regardless of how fast the client reads, and a slow client holds no lock, view or worker.
 
-const (
-	// Spooled replies may use 1/spoolMemoryDivisor of maxmemory, but at least minSpoolMemory bytes. The fronts' budget
-	// already excludes that memory (governor.Budgets). An explicit maxmemory-clients overrides both.
-	spoolMemoryDivisor = 16
-	minSpoolMemory     = 16 << 20
-	// spoolTrimTicks is the number of ticks between two calls of spool.Pool.Trim.
-	spoolTrimTicks = 10
-)
+// spoolTrimTicks is the number of ticks between two calls of spool.Pool.Trim.
+const spoolTrimTicks = 10
 
 // limitSpool sets the spool's memory and disk limits from the configuration.
 func (h *Host) limitSpool(v *config.Values) {
-	memory := totalUnreadLimit(v, h.Config.Memory())
-	if v.MaxMemory.Bytes > 0 && v.MaxMemoryClients == (config.MemorySize{}) {
-		memory = spoolReserve(v)
-	}
-	h.Spool.SetLimits(memory, v.MaxReplySpill)
-}
-
-// spoolReserve returns the memory that the spool may occupy without reducing the fronts' budget.
-func spoolReserve(v *config.Values) int64 {
-	return max(v.MaxMemory.Bytes/spoolMemoryDivisor, minSpoolMemory)
+	h.Spool.SetLimits(replies.SpoolLimit(v, h.Config.Memory()), v.MaxReplySpill)
 }
 
 // maintainSpool refreshes the spool's limits and periodically trims it. The first loop calls it on each tick.
@@ -39,9 +25,6 @@ func (l *Loop) maintainSpool() {
 		h.Workers.Run(h.Spool.Trim)
 	}
 }
-
-// spillIsShort reports whether replies occupy more than half of max-reply-spill.
-func (h *Host) spillIsShort() bool { return h.Spool.OnDisk() > h.Config.Load().MaxReplySpill/2 }
 
 // newWriter returns a writer for a reply of any size.
 func (h *Host) newWriter(resp3 bool) *resp.Writer { return &resp.Writer{RESP3: resp3, Spool: h.Spool} }
@@ -58,17 +41,6 @@ func (h *Host) endReply(w *resp.Writer) bool {
 
 // lostRepliesPerWarning is the number of lost replies per logged warning.
 const lostRepliesPerWarning = 100
-
-// send appends a reply to the connection's output.
-func (s *session) send(reply resp.Reply) {
-	if s.repliesEnded || s.closesInPlaceOf(reply) {
-		return
-	}
-	if reply.Spooled != nil {
-		s.conn.WriteSpooled(reply.Spooled)
-	}
-	s.conn.Write(reply.Bytes)
-}
 
 // encoded wraps the RESP-encoded bytes b in a resp.Reply.
 func encoded(b []byte) resp.Reply { return resp.Reply{Bytes: b} }

@@ -196,8 +196,7 @@ func (r *request) dropArgs() { r.args, r.sent, r.program, r.exec = nil, nil, nil
 
 // issue turns a request into the session's next unfinished call. The caller stores a copy of the result.
 func (s *session) issue(r *request) *call {
-	r.delivery, r.seq, r.reads = inSequence, s.issued, s.scriptReads
-	s.issued++
+	r.delivery, r.seq, r.reads = inSequence, s.replies.Issue(), s.scriptReads
 	s.needsNewProof, s.onlyReads = true, false
 	return &r.call
 }

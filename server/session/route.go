@@ -165,7 +165,7 @@ func (s *session) joinLane(rt *node.Routing, p *route.Plan) bool {
 
 // localCalls returns the number of calls that are in batches, or were refused there.
 func (s *session) localCalls() int {
-	return int(s.unfinished()) - s.early.count - s.remoteCalls - len(s.executedCalls) - len(s.heldPublishes)
+	return s.replies.Running() - s.remoteCalls - len(s.heldPublishes)
 }
 
 // isPlaced reports whether this node or the forwarding one has chosen the session's latest shard among several.

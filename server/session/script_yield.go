@@ -84,7 +84,7 @@ func (s *session) noteBatchedScript(r *request, plan scriptPlan) {
 		x.commandCount++
 	}
 	if plan.holds {
-		s.holdUntil = s.issued
+		s.holdUntil = s.replies.Issued()
 	}
 	if plan.probed.name != "" {
 		x.probes++

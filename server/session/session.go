@@ -33,11 +33,10 @@ type session struct {
 	// These parts are defined in session_state.go. The first ones are used by every command.
 	identityState    // authentication
 	inputState       // received commands
-	callState        // unanswered calls
+	callState        // unanswered calls, and the output
 	blockState       // the current wait
 	transactionState // MULTI, WATCH, EXEC
 	messageState     // SUBSCRIBE, MONITOR, CLIENT TRACKING
-	outputState      // unread replies
 	followerState    // see read_follower.go
 
 	routeState
@@ -58,18 +57,13 @@ type session struct {
 	limits      resp.Limits
 }
 
-// maxUnfinished limits the unfinished calls of one connection.
-const maxUnfinished = 65536
-
-// maxHeldBytes limits the replies that wait for earlier calls. Beyond it, further commands wait.
-const maxHeldBytes = 1 << 20
-
 // newSession creates the session of a new connection and registers it with its loop. A trusted connection carries a
 // forwarded client, and needs no login.
 func (h *Host) newSession(c *transport.Conn) *session {
 	l := h.loops[c.Loop().ID()]
 	v := h.Config.Load()
 	s := &session{conn: c, loop: l, host: h, limits: resp.DefaultLimits()}
+	s.replies.Init(c, &l.scheduler, outputOwner{s})
 	s.limits.MaxArgs = engine.MaxArgs // the limit of a log entry
 	s.account = h.Accounts.defaultAccount
 	s.authenticated = h.Accounts.allowsAnonymous() || c.Trusted()
@@ -183,7 +177,7 @@ func (s *session) WorksOnlyForReply() bool {
 // Drained implements transport.DrainHandler. A client that has used up its output quota resumes only in the next event
 // loop iteration, however quickly it reads.
 func (s *session) Drained(*transport.Conn) {
-	if !s.unread.deferred {
+	if !s.replies.IsDeferred() {
 		s.resumeCommands()
 	}
 }
@@ -198,8 +192,7 @@ func (s *session) Closed(c *transport.Conn, err error) {
 	}
 	s.pendingCommands, s.runningExec = nil, nil
 	s.closeTickets(err)
-	s.dropHeldReplies()
-	s.abandonRefusedCalls()
+	s.abandonReplies()
 	s.abandonKeyWait()
 	s.releaseLeases()
 	s.abandonFetch()
@@ -288,18 +281,17 @@ func (s *session) resumeCommands() {
 // mustWait reports whether the session may not start another command now: it is blocked, has calls to retry, waits
 // for a script that may yield, or has reached a limit on calls, output or its turn.
 func (s *session) mustWait() bool {
-	if s.waits.kind != nil || len(s.refusedCalls) > 0 || s.unfinished() >= maxUnfinished || s.upstreams.full() || s.heldBytes > maxHeldBytes {
+	if s.waits.kind != nil || len(s.refusedCalls) > 0 || s.replies.IsFull() || s.upstreams.full() {
 		return true
 	}
-	if s.finished < s.holdUntil || s.messages.full(s.issued) {
+	if s.replies.Finished() < s.holdUntil || s.messages.full(s.replies.Issued()) {
 		return true
 	}
 	if s.turnIsOver() {
 		return true
 	}
-	unread := s.conn.OutputBuffered()
-	return unread > s.loop.uncheckedUnread && s.throttleOutput(unread)
+	return s.replies.HasMuchUnread() && s.replies.Pauses(s.loop.iteration)
 }
 
 // unfinished returns the number of calls that were issued and not yet answered.
-func (s *session) unfinished() uint64 { return s.issued - s.finished }
+func (s *session) unfinished() uint64 { return s.replies.Unfinished() }

@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/session/internal/replies"
 )
 
 // identityState is a session's authentication state.
@@ -39,18 +40,15 @@ type inputState struct {
 
 // callState tracks a session's unfinished calls and the replies that wait for them.
 type callState struct {
-	issued, finished uint64 // number of calls issued, and of calls answered
+	replies          replies.Output
+	tickets          ticketQueue
 	outbox           outbox
 	heldPublishes    []*heldPublish // the unfinished calls that have entered the outbox, in order
 	advancingOutbox  bool           // advanceOutbox is running
 	streak           callStreak
-	remoteCalls      int // forwarded calls whose replies have not arrived
-	executedCalls    executedCalls
-	hasLostCall      bool   // a call may not have been applied since the last WAIT; see wait_commit.go
-	holdUntil        uint64 // further commands wait until finished has reached this value
-	held             []heldReply
-	early            earlyReplies
-	heldBytes        int
+	remoteCalls      int            // forwarded calls whose replies have not arrived
+	hasLostCall      bool           // a call may not have been applied since the last WAIT; see wait_commit.go
+	holdUntil        uint64         // further commands wait until replies.Order.Finished has reached this value
 	refusedCalls     []*refusedCall // unfinished calls to retry, in order
 	batchedReadBytes int64          // see maxBatchedReadBytes
 	viewBytes        int64          // see maxViewBytes
@@ -89,13 +87,4 @@ type messageState struct {
 	trackingIsOff     *atomic.Bool   // shared with the table of tracked keys; nil until tracking is first turned on
 	scriptReads       *scriptReads   // tracks the keys that the current command's scripts read, or nil
 	receivesForOthers bool           // the session receives the invalidations of other clients
-}
-
-// outputState tracks a session's unread replies.
-type outputState struct {
-	lastReply          time.Time // time of the last reply that was not immediate
-	overSoftLimitSince time.Time // since when the output has exceeded the soft limit, or zero
-	unread             unreadState
-	repliesEnded       bool // the connection closes in place of an unknown outcome, and of all later replies
-	tickets            ticketQueue
 }

@@ -137,14 +137,14 @@ func (s *session) addToResponse(req *request) {
 // suspendResponses is called after the session has run commands. stopped reports whether it cannot start further ones.
 func (s *session) suspendResponses(stopped bool) {
 	t := &s.timing
-	t.throttled = s.unread.throttled
+	t.throttled = s.replies.IsThrottled()
 	if r := t.responses.Current(); r != nil && !stopped {
 		if s.readPaused {
 			times := r.Times()
 			t.pausedFor = times.Longest()
 		}
 		s.countLoad(r)
-		t.responses.Seal(s.issued)
+		t.responses.Seal(s.replies.Issued())
 	}
 	s.closeResponses()
 }
@@ -153,7 +153,7 @@ func (s *session) suspendResponses(stopped bool) {
 func (s *session) closeResponses() {
 	t, l := &s.timing, s.loop
 	predecessor := waits.CPU
-	for r := t.responses.Ended(s.finished); r != nil; r = t.responses.Ended(s.finished) {
+	for r := t.responses.Ended(s.replies.Finished()); r != nil; r = t.responses.Ended(s.replies.Finished()) {
 		if predecessor != waits.CPU { // its replies have waited for that one's
 			r.Waiting = predecessor
 		}

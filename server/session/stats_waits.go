@@ -132,7 +132,7 @@ func (s *session) positionOf(c *call) uint64 {
 	if c.delivery == inSequence {
 		return c.seq
 	}
-	return s.issued
+	return s.replies.Issued()
 }
 
 // batchTiming is a batch's state for response times.

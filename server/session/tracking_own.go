@@ -2,7 +2,6 @@ package session
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 
 	"github.com/larder-db/larder/engine/command"
@@ -41,7 +40,7 @@ func (s *session) noteOwnWrite(r *request, e *Entry, args [][]byte) {
 // isLatestCommand reports whether the session has begun no command after an unfinished write. The count of issued calls does not
 // tell, because a read that this node answers at once is not a call.
 func (s *session) isLatestCommand(write *call) bool {
-	return s.tracking != nil && s.tracking.lastStale == write.stale && write.seq+1 == s.issued
+	return s.tracking != nil && s.tracking.lastStale == write.stale && s.replies.IsLatest(write.seq)
 }
 
 // invalidateOwnWrite queues the invalidations that directly follow the reply to an unfinished call.
@@ -50,8 +49,8 @@ func (s *session) invalidateOwnWrite(c *call) {
 	if s.isLatestCommand(c) { // no later command has read the keys, so one invalidation of each is enough
 		s.loop.sendInvalidations()
 		queued := map[string]bool{}
-		for _, h := range s.held {
-			queued[string(h.reply.Bytes)] = h.after == s.issued
+		for held := range s.replies.HeldLast() {
+			queued[string(held)] = true
 		}
 		keys = slices.DeleteFunc(keys, func(key string) bool {
 			s.host.Tracking.findKey([]byte(key), s.id(), true)
@@ -73,9 +72,7 @@ func (s *session) invalidateOwnWrite(c *call) {
 			pushes = append(pushes, invalidationOf(keys)...)
 		}
 	}
-	at, _ := slices.BinarySearchFunc(s.held, c.seq+1, func(h heldReply, after uint64) int { return cmp.Compare(h.after, after) })
-	s.held = slices.Insert(s.held, at, heldReply{after: c.seq + 1, reply: encoded(pushes)})
-	s.heldBytes += len(pushes)
+	s.replies.HoldBehind(c.seq, encoded(pushes))
 }
 
 // invalidationOf returns the RESP3 push that invalidates keys.

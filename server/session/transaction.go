@@ -564,7 +564,7 @@ func (s *session) runServerSteps() {
 // writeReplyPart sends a part of the EXEC reply, unless CLIENT REPLY suppresses it.
 func (s *session) writeReplyPart(part resp.Reply) {
 	if !s.runningExec.silent && !s.client.replyOff {
-		s.send(part)
+		s.replies.Send(part)
 		s.checkOutput()
 	}
 }

@@ -155,7 +155,7 @@ func (w wait) answer(finish func()) {
 		return
 	}
 	s.unblock()
-	s.lastReply = s.loop.transport.Now()
+	s.replies.Touch()
 	finish()
 	s.resumeCommands()
 }

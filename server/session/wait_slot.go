@@ -105,7 +105,7 @@ func (b *batch) handleRefusal(i int, r engine.Refusal) {
 		return
 	}
 	c := &refusedCall{call: n, row: logged.Row, args: resp.CloneArgs(b.argsOf(i)), local: logged.Local, awaited: r.Slot, until: time.Now().Add(s.host.retryTimeout)}
-	if s.inCluster() && (s.early.hasLaterReply(n.seq, int(r.Slot)) || s.executedCalls.hasLater(n.seq, int(r.Slot))) {
+	if s.inCluster() && s.replies.IsOvertaken(n.seq, int(r.Slot)) {
 		c.fail(TryAgain) // a later call on the slot has already completed
 		return
 	}

@@ -1,16 +1,16 @@
-package session
+package replies
 
 import "github.com/larder-db/larder/server/resp"
 
 // earlyReply is the reply to a call that completed before an earlier call on another shard.
 type earlyReply struct {
 	used  bool
-	seq   uint64 // see pendingReply.seq
-	slot  int    // see pendingReply.slot
+	seq   uint64 // the number of the call
+	slot  int    // its hash slot
 	reply resp.Reply
 }
 
-// earlyReplies holds a session's out-of-order replies in a ring indexed by sequence number. A client that pipelines
+// earlyReplies holds a client's out-of-order replies in a ring indexed by sequence number. A client that pipelines
 // over two shards can have tens of thousands of them within a few event loop iterations. All belong to unfinished
 // calls, and the ring is longer than the distance from the oldest such call, so they never collide.
 type earlyReplies struct {

@@ -1,9 +1,11 @@
-package session
+package replies
 
 import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+
+	"github.com/larder-db/larder/server/resp"
 )
 
 // Completes calls in random order while new ones are issued, and compares the buffered replies with a map.
@@ -28,7 +30,7 @@ func TestEarlyRepliesAreTakenInOrder(t *testing.T) {
 			i := random.IntN(len(open))
 			number := open[i]
 			open = append(open[:i], open[i+1:]...)
-			e := earlyReply{seq: number, slot: random.IntN(5), reply: encoded(fmt.Append(nil, number))}
+			e := earlyReply{seq: number, slot: random.IntN(5), reply: resp.Reply{Bytes: fmt.Append(nil, number)}}
 			if number != finished {
 				x.add(e, finished)
 				model[number] = e

@@ -1,0 +1,64 @@
+package session
+
+import (
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/session/internal/replies"
+)
+
+// outputOwner implements replies.Client.
+type outputOwner struct{ s *session }
+
+func (o outputOwner) Resume()        { o.s.resumeCommands() }
+func (o outputOwner) Addr() string   { return o.s.clientAddr() }
+func (o outputOwner) IsExempt() bool { return o.s.client.NoEvict }
+
+// newReplyBudget returns the budget that the loops share.
+func (h *Host) newReplyBudget() *replies.Budget {
+	return &replies.Budget{
+		Settings: h.Config, Spool: h.Spool, Log: h.Log, Unread: h.Net.Unread,
+		OverLimit: &h.OutputLimitDisconnects, Evicted: &h.Evicted, Unknown: &h.settledCalls.Unknown,
+	}
+}
+
+// outputs yields the outputs of the loop's sessions.
+func (l *Loop) outputs(yield func(*replies.Output) bool) {
+	for _, s := range l.sessions {
+		if !yield(&s.replies) {
+			return
+		}
+	}
+}
+
+// anonymousLimit is the output limit of unauthenticated clients. Without it, they could exhaust the memory that all
+// clients share for unread replies.
+var anonymousLimit = config.OutputLimit{Hard: 256 << 10}
+
+// outputLimit returns the limit on the client's unread output. Monitors and receivers of broadcast or redirected
+// invalidations get unsolicited data, so they use the pubsub limit if their own class has none.
+//
+// A forwarded client's limit is enforced by its own node. That node would take a disconnection here for a lost link, and repeat the read.
+func (s *session) outputLimit(v *config.Values) config.OutputLimit {
+	if s.subscribed.Node && (s.origin == nil || s.origin.witnessed == nil) { // the outcomes of a ledger may be large
+		return relayOutputLimit
+	}
+	if s.origin != nil {
+		return config.OutputLimit{}
+	}
+	if !s.limits.Authenticated && !s.loggedOut {
+		return anonymousLimit
+	}
+	limit := v.OutputLimits[s.outputClass()]
+	unasked := s.isMonitor || s.receivesForOthers || s.tracking != nil && s.tracking.Broadcast
+	if unasked && limit.Hard == 0 && limit.Soft == 0 {
+		return v.OutputLimits[config.ClassPubSub]
+	}
+	return limit
+}
+
+// checkOutput closes the connection if its unread output exceeds the hard limit of client-output-buffer-limit.
+func (s *session) checkOutput() { s.replies.Enforce(s.outputLimit(s.host.Config.Load())) }
+
+// checkPushOutput is checkOutput after a push message.
+func (s *session) checkPushOutput() {
+	s.replies.EnforceOnPush(s.outputLimit(s.host.Config.Load()), s.delayedBytes)
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/multi"
 )
 
 // The node to which a client is connected checks the user's permissions before it routes a command. A leader or replica
@@ -147,24 +148,20 @@ func (c Client) Judge(u *acl.User, e *Entry, args [][]byte) (denied rights.Denia
 // are now forbidden are replaced by an error, and the others still run.
 func (s *session) recheckQueuedPermissions() {
 	m, u := s.multi, s.account.User()
-	m.checkedUser, m.flags, m.hasData, m.needsLeader, m.serverSteps = u, 0, false, false, noServerSteps
-	m.db, m.publishes = s.db, false
-	for i := range m.queue {
-		q := &m.queue[i]
-		q.entry = q.original
-		if q.entry.Row.Flags&command.RunsScript != 0 {
-			m.bytes += len(s.scriptLimits())
+	m.checkedUser, m.Summary, m.DB = u, multi.Summary{}, s.db
+	for i := range m.Commands {
+		q := &m.Commands[i]
+		q.Entry = q.Original
+		if q.Entry.Row.Flags&command.RunsScript != 0 {
+			m.Grow(len(s.scriptLimits()))
 		}
-		if denied, _ := s.loop.checkACL(u, m.db, q.entry, q.args); denied != rights.Allowed {
-			q.entry = deniedStep(q.entry, deniedLater+laterReasons[denied])
-		} else if why := sortDenied(u, m.db, q.entry, q.args); why != "" {
-			q.entry = deniedStep(q.entry, why)
+		if denied, _ := s.loop.checkACL(u, m.DB, q.Entry, q.Args); denied != rights.Allowed {
+			q.Entry = deniedStep(q.Entry, deniedLater+laterReasons[denied])
+		} else if why := sortDenied(u, m.DB, q.Entry, q.Args); why != "" {
+			q.Entry = deniedStep(q.Entry, why)
 		}
-		m.db = s.selectedAfter(m.db, q)
-		m.flags |= q.entry.Row.Flags
-		m.hasData, m.serverSteps = m.hasData || q.entry.Own == nil, m.serverSteps.with(q.entry)
-		m.publishes = m.publishes || q.entry.publishes()
-		m.needsLeader = m.needsLeader || q.entry.AtLeader()
+		m.DB = s.selectedAfter(m.DB, q)
+		m.Include(q.Entry.summary())
 	}
 }
 

@@ -66,15 +66,15 @@ func (h *Host) databaseAccess(e *Entry, args [][]byte, db int, dst []rights.Data
 // nextDB returns the database in which the client's next command runs, taking queued SELECTs into account.
 func (s *session) nextDB() int {
 	if s.multi != nil {
-		return s.multi.db
+		return s.multi.DB
 	}
 	return s.db
 }
 
 // selectedAfter returns the selected database after a queued command, given the one before it.
 func (s *session) selectedAfter(db int, q *queuedCommand) int {
-	if q.entry.Row.Has(command.SelectsDatabase) {
-		if next, errText := s.parseDBIndex(q.args[1]); errText == "" {
+	if q.Entry.Row.Has(command.SelectsDatabase) {
+		if next, errText := s.parseDBIndex(q.Args[1]); errText == "" {
 			return next
 		}
 	}

@@ -29,7 +29,7 @@ func (ls *loopShard) estimateGrowth(w *write) (total int64) {
 	}
 	for i := range w.exec.steps {
 		q := &w.exec.steps[i]
-		total = min(total+ls.commandGrowth(q.entry.Row, q.db, q.args, nil), command.UnknownGrowth)
+		total = min(total+ls.commandGrowth(q.Entry.Row, q.db, q.Args, nil), command.UnknownGrowth)
 	}
 	return total
 }

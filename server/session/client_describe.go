@@ -40,7 +40,7 @@ func (s *session) memory() sessionMemory {
 		}
 	}
 	if s.multi != nil {
-		m.multi = s.multi.bytes
+		m.multi = s.multi.Bytes()
 	}
 	if s.fieldsets != nil {
 		m.fieldsets = s.fieldsets.size
@@ -77,7 +77,7 @@ func (s *session) describe(dst []byte) []byte {
 	}
 	multi := -1
 	if m := s.multi; m != nil {
-		multi = len(m.queue)
+		multi = len(m.Commands)
 	}
 	if s.runningExec != nil {
 		multi = len(s.runningExec.steps)
@@ -106,10 +106,10 @@ func (s *session) describe(dst []byte) []byte {
 // watchedKeys returns the number of keys that the client watches on this node. Keys of a forwarded WATCH are counted at
 // the leader.
 func (s *session) watchedKeys() int {
-	if s.watcher == nil {
+	if s.watches.local == nil {
 		return 0
 	}
-	return s.watcher.Shard.Watches.Count(s.watcher.Watcher)
+	return s.watches.local.Shard.Watches.Count(s.watches.local.Watcher)
 }
 
 // trackingRedirectID returns the ID of the client that receives this client's invalidations: 0 without REDIRECT, and -1
@@ -136,7 +136,7 @@ func (s *session) flags() string {
 		{s.tracking != nil, 't'},
 		{s.tracking != nil && s.tracking.redirectBroken, 'R'},
 		{s.tracking != nil && s.tracking.Broadcast, 'B'},
-		{s.watcher != nil && s.watcher.Dirty.Load(), 'd'},
+		{s.watches.local != nil && s.watches.local.Dirty.Load(), 'd'},
 		{s.conn.Closing(), 'c'},
 		{isUnix(s.conn.LocalAddr()), 'U'},
 		{s.readOnly, 'r'},

@@ -120,5 +120,5 @@ func (l *Loop) closeDrainedSessions() {
 // isBetweenCommands reports whether all of the client's input has been answered, and it has no open transaction.
 func (s *session) isBetweenCommands() bool {
 	return s.unfinished() == 0 && s.waits.kind == nil && len(s.pendingCommands) == 0 && s.runningExec == nil &&
-		s.multi == nil && s.watcher == nil && !s.upstreams.watch() && !s.conn.HasInput()
+		s.multi == nil && s.watches.local == nil && !s.upstreams.watch() && !s.conn.HasInput()
 }

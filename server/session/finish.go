@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/multi"
 )
 
 // The last stage has the rules that apply to the outcome of a request. Every executor ends in finish, exactly once per request.
@@ -117,7 +118,7 @@ func (s *session) finish(c *call, o *outcome) {
 	s.record(c, o, reply.Len())
 	if c.exec != nil {
 		c.exec.firstMessageID = c.messageID
-		if c.exec.serverSteps == publishingSteps {
+		if c.exec.serverSteps == multi.PublishingSteps {
 			w := s.host.newWriter(c.resp3)
 			defer w.Reset()
 			reply = c.exec.completeWithMessages(w, reply)
@@ -246,13 +247,13 @@ func (s *session) markRefused(r *request) {
 		r.status = refused
 	}
 	if s.multi != nil {
-		s.multi.failed = true
+		s.multi.Failed = true
 	}
 }
 
 // finishUnapplied finishes a call that has left its batch without a result.
 func (s *session) finishUnapplied(c call, reply []byte) {
-	if c.exec != nil && c.exec.serverSteps == blockingSteps {
+	if c.exec != nil && c.exec.serverSteps == multi.BlockingSteps {
 		s.unblock()
 	}
 	c.exec = nil

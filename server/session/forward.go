@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session/internal/multi"
 )
 
 // Without cluster mode (cluster-enabled no), a follower forwards its clients' commands to the leader. Each session has
@@ -101,7 +102,7 @@ func (s *session) newForwardedCommand(e *Entry, args [][]byte) *forwardedCall {
 // forwardExec sends a whole transaction to a leader, or splits it if u is nil.
 func (s *session) forwardExec(r *request, rt *node.Routing, u *upstream) step {
 	m, watched := s.multi, u.watches()
-	if s.unfinished() > 0 && (m.serverSteps == blockingSteps || watched) {
+	if s.unfinished() > 0 && (m.ServerSteps == multi.BlockingSteps || watched) {
 		return retry
 	}
 	r.exec = s.newExecution(r, nil)
@@ -110,11 +111,11 @@ func (s *session) forwardExec(r *request, rt *node.Routing, u *upstream) step {
 	if watched && c.Publishes {
 		s.describeWatchedMessages(c)
 	}
-	if m.serverSteps == blockingSteps {
+	if m.ServerSteps == multi.BlockingSteps {
 		s.block(forWork, nil)
 	}
 	s.closeQueue()
-	s.watched = route.Footprint{}
+	s.watches.footprint = route.Footprint{}
 	s.sendCall(s.issue(r), c, rt, u)
 	return inFlight
 }
@@ -128,14 +129,14 @@ func (s *session) newForwardedExec(x *execution) *forwardedCall {
 	sharded := s.host.Node.Routing.Load().Sharded()
 	for i := range x.steps {
 		step := &x.steps[i]
-		c.Write = c.Write || hasSideEffects(step.entry) // also if the step runs locally
-		moves := step.entry.Row.Has(command.SelectsDatabase) || step.entry.Row.Name == "HELLO" && len(step.args) == 2
-		step.forwarded = !step.isData && step.entry.AtLeader() && !(sharded && step.entry.Own.Anywhere)
+		c.Write = c.Write || hasSideEffects(step.Entry) // also if the step runs locally
+		moves := step.Entry.Row.Has(command.SelectsDatabase) || step.Entry.Row.Name == "HELLO" && len(step.Args) == 2
+		step.forwarded = !step.isData && step.Entry.AtLeader() && !(sharded && step.Entry.Own.Anywhere)
 		if !step.isData && !step.forwarded && !moves {
 			continue
 		}
-		transaction.add(step.entry, s.host.Table.withOriginalName(step.entry, step.args))
-		c.scripts.record(s, step.entry, step.args)
+		transaction.add(step.Entry, s.host.Table.withOriginalName(step.Entry, step.Args))
+		c.scripts.record(s, step.Entry, step.Args)
 		c.parts = append(c.parts, i)
 	}
 	transaction.end()

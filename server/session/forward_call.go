@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/multi"
 )
 
 // forwardedCall is a command, or a whole transaction, that is forwarded to the leader.
@@ -161,13 +162,13 @@ func (s *session) mergeLocalSteps(c *forwardedCall, reply resp.Reply) resp.Reply
 	x := c.exec
 	ran := x.replyLost || c.locateParts(reply)
 	c.exec, x.dataSteps = nil, false // the leader has recorded the data commands
-	if x.serverSteps == blockingSteps {
+	if x.serverSteps == multi.BlockingSteps {
 		s.unblock()
 	}
 	switch {
 	case !ran:
 		return reply
-	case x.serverSteps == publishingSteps:
+	case x.serverSteps == multi.PublishingSteps:
 		c.exec = x
 		return reply
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/multi"
 )
 
 // A forwarded call that is not logged cannot be sent again once a later write has run, so its reply must outlast this leader (rule C5
@@ -58,8 +59,8 @@ func (s *session) noteWitnessedRead(r *request) {
 	case r.entry == nil || r.importer:
 	case s.multi == nil:
 		r.witnessed = r.entry.Row.ArityOK(len(r.args)) && effectOf(r.entry, r.args) == dispatch.Read
-	case r.isExec() && s.watcher == nil:
-		r.witnessed = !slices.ContainsFunc(s.multi.queue, func(q queuedCommand) bool { return effectOf(q.entry, q.args) != dispatch.Read })
+	case r.isExec() && s.watches.local == nil:
+		r.witnessed = !slices.ContainsFunc(s.multi.Commands, func(q queuedCommand) bool { return effectOf(q.Entry, q.Args) != dispatch.Read })
 	}
 }
 
@@ -69,7 +70,7 @@ func (s *session) noteBatchedRead(c *call, ls *loopShard, row *command.Command, 
 	case !s.host.protectsReads():
 	case c.witnessed:
 		c.stream.unlogged.hasReads = true
-	case c.importer, c.exec != nil && c.exec.serverSteps != noServerSteps:
+	case c.importer, c.exec != nil && c.exec.serverSteps != multi.NoServerSteps:
 		s.requireReceipt(c.stream)
 	default:
 		args = ls.abbreviateRead(row, args)
@@ -143,7 +144,7 @@ func (c *call) hasUnrepeatableReply(reply []byte) bool {
 		return false
 	case e.Name == "unwatch": // no client gets the reply
 		return false
-	case c.exec != nil && c.exec.serverSteps == publishingSteps && !c.exec.dataSteps:
+	case c.exec != nil && c.exec.serverSteps == multi.PublishingSteps && !c.exec.dataSteps:
 		return !c.session.host.protectsReads() // it is sent again like a PUBLISH, except by 0.11.0
 	case e.Own != nil:
 		return c.isExec() || !e.Own.InMulti && !e.Own.Publishes

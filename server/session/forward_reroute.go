@@ -51,7 +51,7 @@ func (s *session) dispatch(c *forwardedCall, rt *node.Routing) *upstream {
 func (s *session) commandsOf(c *forwardedCall) []route.Call {
 	var list []queuedCommand
 	for _, args := range c.commands() {
-		list = append(list, queuedCommand{entry: s.host.Table.findWithSub(args), args: args})
+		list = append(list, queuedCommand{Entry: s.host.Table.findWithSub(args), Args: args})
 	}
 	return s.callsOf(c.db, list)
 }

@@ -111,9 +111,9 @@ func (w *write) mayPublishIn(ls *loopShard) bool {
 	case w.exec != nil:
 		return slices.ContainsFunc(w.exec.steps, func(q execStep) bool {
 			if q.isData {
-				return q.entry.Row.Flags&command.RunsScript != 0 && mayUsePubSub(ls.shard, q.entry.Row, q.args, q.program)
+				return q.Entry.Row.Flags&command.RunsScript != 0 && mayUsePubSub(ls.shard, q.Entry.Row, q.Args, q.Program)
 			}
-			return q.entry.Own.Publishes
+			return q.Entry.Own.Publishes
 		})
 	case w.row.Flags&command.RunsScript == 0:
 		return false
@@ -127,8 +127,8 @@ func (x *execution) messages() (list []calltag.Message) {
 		return nil
 	}
 	for i := range x.steps {
-		if q := &x.steps[i]; !q.isData && q.entry.Own.Publishes {
-			list = append(list, calltag.Message{Shard: publishedKind(q.entry) == pubsub.ShardChannel, Channel: q.args[1], Text: q.args[2]})
+		if q := &x.steps[i]; !q.isData && q.Entry.Own.Publishes {
+			list = append(list, calltag.Message{Shard: publishedKind(q.Entry) == pubsub.ShardChannel, Channel: q.Args[1], Text: q.Args[2]})
 		}
 	}
 	return list

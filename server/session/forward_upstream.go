@@ -122,7 +122,7 @@ func (u *upstream) perform(a *dispatch.Action) {
 		s.reroute(a.Calls)
 
 	case dispatch.LoseWatches:
-		s.watchLost = true
+		s.watches.lost = true
 	case dispatch.CloseClient:
 		s.conn.CloseAfterFlush()
 	case dispatch.ResetClient:

@@ -267,17 +267,17 @@ func (ls *loopShard) checkCall(c *call, args [][]byte) verdict {
 	}
 	for i := range c.exec.steps {
 		q := &c.exec.steps[i]
-		if !q.isData || q.entry.Row.Flags&command.Write == 0 {
+		if !q.isData || q.Entry.Row.Flags&command.Write == 0 {
 			continue
 		}
-		stepCaller, row := c.caller, q.entry.Row
+		stepCaller, row := c.caller, q.Entry.Row
 		stepCaller.db = q.db
 		if row.Flags&command.TouchesAll != 0 { // the last of a full disk's reserve is for tiny entries
 			row = new(*row)
 			row.Flags &^= command.TouchesAll
 		}
-		v := ls.checkCommand(&stepCaller, row, q.args)
-		if v.refusal != "" || v.wait != nil && !(v.wait == forPause && c.session.isReadOnlyScript(q.entry.Row, q.args)) {
+		v := ls.checkCommand(&stepCaller, row, q.Args)
+		if v.refusal != "" || v.wait != nil && !(v.wait == forPause && c.session.isReadOnlyScript(q.Entry.Row, q.Args)) {
 			return v
 		}
 	}

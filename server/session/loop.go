@@ -5,9 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/rights"
-	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/internal/slotstats"
-	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/hotkeys"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
@@ -15,6 +13,7 @@ import (
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/multi"
 	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/transport"
 )
@@ -110,8 +109,7 @@ type loopCounts struct {
 	slotSampler    slotstats.Sampler
 	countedRouting *node.Routing // see forgetDepartedSlots
 
-	queuedMemory   tables.Meter            // of the sessions' open transactions
-	queuedPrograms map[*script.Program]int // the number of those transactions that call each script
+	queuedMemory multi.Account // of the sessions' open transactions
 }
 
 // loopOutput is a loop's state for push messages and unread replies.

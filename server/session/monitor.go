@@ -77,7 +77,7 @@ func (x *execution) showToMonitors(runs bool) {
 	for i := range x.steps {
 		if step := &x.steps[i]; runs {
 			db = step.db
-			s.showToMonitors(db, monitorArgs(step.entry, step.args))
+			s.showToMonitors(db, monitorArgs(step.Entry, step.Args))
 		}
 	}
 	s.showToMonitors(db, x.monitorArgs)

@@ -103,7 +103,7 @@ func (s *session) holdPublish(r *request) step {
 	r.keepArgs()
 	p := &heldPublish{call: *s.issue(r), args: r.args, bytes: heldSize(r.args)}
 	if r.exec != nil {
-		p.bytes += r.exec.queued.bytes
+		p.bytes += r.exec.queued.Bytes()
 	}
 	s.heldPublishes = append(s.heldPublishes, p)
 	s.replies.Reserve(p.bytes)

@@ -96,12 +96,12 @@ func (x *execution) hasMessages() bool {
 }
 
 // publishesHere reports whether the step is a PUBLISH or SPUBLISH that this node runs.
-func (q *execStep) publishesHere() bool { return q.entry.publishes() && !q.forwarded }
+func (q *execStep) publishesHere() bool { return q.Entry.publishes() && !q.forwarded }
 
 // delaysMessages reports whether the step is a server command whose effect the transaction's later messages must follow: it changes
 // subscriptions or data.
 func (q *execStep) delaysMessages() bool {
-	return !q.isData && (q.entry.Own.Confirms || q.entry.Row.Flags&command.Write != 0)
+	return !q.isData && (q.Entry.Own.Confirms || q.Entry.Row.Flags&command.Write != 0)
 }
 
 // publishMessages publishes the messages of the transaction's scripts, and then those of its PUBLISH commands that no step delays.
@@ -121,7 +121,7 @@ func (x *execution) publishMessages(id uint64) {
 // publishStep publishes the message of a step, if it has one that has not left yet.
 func (x *execution) publishStep(q *execStep) {
 	if q.publishesHere() && !q.sent.done {
-		q.sent = x.session.host.publish(x.takeMessageIDs(1), q.entry, q.args)
+		q.sent = x.session.host.publish(x.takeMessageIDs(1), q.Entry, q.Args)
 	}
 }
 
@@ -137,11 +137,11 @@ func (x *execution) answerPublishingStep(q *execStep, w *resp.Writer) {
 	s := x.session
 	x.publishStep(q)
 	w.Int(int64(q.sent.receivers))
-	s.loop.stats[q.entry.ID].Calls++
-	s.record(&call{caller: caller{db: q.db}, entry: q.entry}, &outcome{result: result{took: q.sent.took}, args: q.args}, 0)
+	s.loop.stats[q.Entry.ID].Calls++
+	s.record(&call{caller: caller{db: q.db}, entry: q.Entry}, &outcome{result: result{took: q.sent.took}, args: q.Args}, 0)
 }
 
-// answerPublishingSteps writes the whole reply to a transaction with publishingSteps. data has the replies to its other steps.
+// answerPublishingSteps writes the whole reply to a transaction with multi.PublishingSteps. data has the replies to its other steps.
 func (x *execution) answerPublishingSteps(w *resp.Writer, data resp.Reply) {
 	w.Array(len(x.steps))
 	for i := range x.steps {
@@ -198,5 +198,5 @@ func (s *session) messagesMayOvertake(r *request, sh *node.Shard) bool {
 	case !r.isExec():
 		return s.mayPublish(sh, r.entry.Row, r.args)
 	}
-	return s.multi.publishes || slices.ContainsFunc(s.multi.queue, func(q queuedCommand) bool { return s.mayPublish(sh, q.entry.Row, q.args) })
+	return s.multi.Publishes || slices.ContainsFunc(s.multi.Commands, func(q queuedCommand) bool { return s.mayPublish(sh, q.Entry.Row, q.Args) })
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session/internal/multi"
 )
 
 // A follower answers a linearizable read on the same path as a leader, once its Raft group admits the read (read_confirm.go).
@@ -32,7 +33,7 @@ func (s *session) followerMayAnswer(r *request, sh *node.Shard) bool {
 	switch {
 	case !s.forwards() && !(s.inCluster() && s.readOnly), r.importer, !s.host.Config.Load().Cluster.FollowerReads:
 		return false
-	case s.watcher != nil, s.watchLost, s.upstreams.watch():
+	case s.watches.local != nil, s.watches.lost, s.upstreams.watch():
 		return false
 	case r.mayWrite():
 		return s.followerMayTry(r, sh) && !s.joinsLaterWrite(r, s.loop.shardState(sh))
@@ -40,8 +41,8 @@ func (s *session) followerMayAnswer(r *request, sh *node.Shard) bool {
 		if !s.runsOnFollower(r.entry, r.args) {
 			return false
 		}
-	case s.multi.serverSteps != noServerSteps, s.multi.flags&(command.LongRead|command.Blocking) != 0,
-		slices.ContainsFunc(s.multi.queue, func(q queuedCommand) bool { return !s.runsOnFollower(q.entry, q.args) }):
+	case s.multi.ServerSteps != multi.NoServerSteps, s.multi.Flags&(command.LongRead|command.Blocking) != 0,
+		slices.ContainsFunc(s.multi.Commands, func(q queuedCommand) bool { return !s.runsOnFollower(q.Entry, q.Args) }):
 		return false
 	}
 	if !s.forwards() {
@@ -112,8 +113,8 @@ func (s *session) admitOnFollower(r *request, ls *loopShard) step {
 	keys := reads.Keys{Cells: s.loop.keyCells[:0], All: r.needsWorker || !keysMatter}
 	keys.Write = r.guess == changesNothing
 	if r.isExec() {
-		for _, q := range s.multi.queue {
-			s.addReadKeys(&keys, ls, q.entry.Row, q.args)
+		for _, q := range s.multi.Commands {
+			s.addReadKeys(&keys, ls, q.Entry.Row, q.Args)
 		}
 	} else {
 		s.addReadKeys(&keys, ls, r.entry.Row, r.args)

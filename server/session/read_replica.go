@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/multi"
 )
 
 // A replica answers the reads of a READONLY connection from its own, possibly stale, data. That includes read-only transactions,
@@ -23,7 +24,7 @@ func (s *session) replicaMayAnswer(r *request, sh *node.Shard) bool {
 	case !s.mayReadStale(sh) || sh.Engine.AppliedIndex() == 0:
 	case !r.isExec():
 		return e.Row.IsRead() || s.isReadOnlyScript(e.Row, r.args)
-	case s.mayExecOnReplica(sh) && (s.inCluster() || s.multi.serverSteps == noServerSteps && s.readsLocally(sh)):
+	case s.mayExecOnReplica(sh) && (s.inCluster() || s.multi.ServerSteps == multi.NoServerSteps && s.readsLocally(sh)):
 		return true
 	}
 	r.onFollower = s.followerMayAnswer(r, sh)
@@ -43,7 +44,7 @@ func (s *session) readsLocally(sh *node.Shard) bool {
 
 // mayExecOnReplica reports whether a replica may run the session's transaction.
 func (s *session) mayExecOnReplica(sh *node.Shard) bool {
-	return s.mayReadStale(sh) && s.watcher == nil && s.multi.flags&command.Write == 0
+	return s.mayReadStale(sh) && s.watches.local == nil && s.multi.Flags&command.Write == 0
 }
 
 // execOutsideLog runs a read-only transaction on a replica or a standby: on the loop if its keys are in memory and it has no
@@ -53,14 +54,14 @@ func (s *session) execOutsideLog(r *request, ls *loopShard) step {
 		return retry
 	}
 	admit := s.admitRead
-	if s.watcher != nil {
+	if s.watches.local != nil {
 		admit = s.confirmLeader
 	}
 	if st := admit(r, ls); st != proceed {
 		return st
 	}
 	r.exec = s.newExecution(r, nil) // finishReadTransaction checks the watched keys
-	long := s.multi.flags&command.LongRead != 0
+	long := s.multi.Flags&command.LongRead != 0
 	s.loop.beginRead(ls)
 	meetsEntry := ls.shard.Engine.Keys().InLongEntry()
 	if meetsEntry && r.onFollower {
@@ -85,7 +86,7 @@ func (s *session) execOutsideLog(r *request, ls *loopShard) step {
 // are checked after the reads, so that no change before or during them is missed.
 func (s *session) finishReadTransaction(r *request, w *resp.Writer, took time.Duration) step {
 	s.loop.endRead()
-	if s.watcher != nil && s.watcher.Spoilt(true) {
+	if s.watches.isSpoilt(true) {
 		return s.abortExec(r)
 	}
 	s.discardTransaction()

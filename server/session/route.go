@@ -31,8 +31,7 @@ type routeState struct {
 	lane        route.Lane // of those calls
 	laneSlot    int        // the slot of all those calls, or noSlot
 	messages    messageQueue
-	localShards uint64 // has bit ID%64 for each shard in whose batches they may be
-	watched     route.Footprint
+	localShards uint64               // has bit ID%64 for each shard in whose batches they may be
 	wroteIn     keyspace.DatabaseSet // for WAIT
 
 	pipeline       pipelineState
@@ -106,11 +105,12 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 	}
 	switch isWatch := r.entry.Row.Name == watchName; {
 	case (isWatch || r.isExec()) && s.watchesElsewhere(u):
-		s.loseWatches()
+		s.unwatch()
+		s.watches.lost = true
 		return proceed
 	case s.generation == 0:
 	case isWatch:
-		s.watched = p.Footprint
+		s.watches.footprint = p.Footprint
 	case p.Writes:
 		s.wroteIn = s.wroteIn.Union(p.Databases)
 	}
@@ -200,7 +200,7 @@ func (s *session) enterShard(p *route.Plan, r *request, rt *node.Routing, sh *no
 
 // watchesElsewhere reports whether the session watches keys in another queue than u, or than s.home if u is nil.
 func (s *session) watchesElsewhere(u *upstream) bool {
-	return s.watcher != nil && s.watcher.Shard != s.home.shard || slices.ContainsFunc(s.upstreams, func(v *upstream) bool { return v != u && v.watches() })
+	return s.watches.local != nil && s.watches.local.Shard != s.home.shard || slices.ContainsFunc(s.upstreams, func(v *upstream) bool { return v != u && v.watches() })
 }
 
 // forRoute is the kind of wait of a request that has found no leader. It is routed again at the next poll.
@@ -228,7 +228,7 @@ func (s *session) redirect(r *request, why error) step {
 	switch {
 	case s.origin != nil && (why == NoLeader || why == TryAgain && s.returnsCalls()):
 		return s.refuseForwarded(r)
-	case s.inCluster() && r.isExec() && s.watcher != nil && s.watcher.Spoilt(false):
+	case s.inCluster() && r.isExec() && s.watches.isSpoilt(false):
 		return s.abortExec(r)
 	case s.shouldAwaitLeader(r.slot, why):
 		s.loop.endRead()

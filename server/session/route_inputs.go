@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session/internal/multi"
 )
 
 const (
@@ -65,7 +66,7 @@ func (e *Entry) callIn(db int, args [][]byte) route.Call {
 func (s *session) callsOf(db int, queue []queuedCommand) []route.Call {
 	calls := make([]route.Call, len(queue))
 	for i, q := range queue {
-		calls[i], db = q.entry.callIn(db, q.args), s.selectedAfter(db, &q)
+		calls[i], db = q.Entry.callIn(db, q.Args), s.selectedAfter(db, &q)
 	}
 	return calls
 }
@@ -76,7 +77,7 @@ func (s *session) staysHere(r *request, rt *node.Routing) bool {
 	case e.Own == nil:
 		return false
 	case r.isExec() || e.Row.Name == watchName:
-		return s.watchLost // EXEC aborts in any case
+		return s.watches.lost // EXEC aborts in any case
 	case e.route.Scope == route.ChannelNode:
 		return s.client.library().subscriber == keepAnywhere
 	case e.route.Scope == route.Nodes:
@@ -91,11 +92,11 @@ func (s *session) staysHere(r *request, rt *node.Routing) bool {
 // plan plans a command, or the transaction of an EXEC.
 func (s *session) plan(p *route.Plan, r *request, rt *node.Routing) {
 	if r.isExec() {
-		p.Footprint = s.watched
-		s.router(rt).Transaction(p, r.db, s.callsOf(r.db, s.multi.queue), s.watcher != nil || s.upstreams.watch())
+		p.Footprint = s.watches.footprint
+		s.router(rt).Transaction(p, r.db, s.callsOf(r.db, s.multi.Commands), s.watches.local != nil || s.upstreams.watch())
 	} else {
 		if r.entry.Row.Name == watchName {
-			p.Footprint = s.watched
+			p.Footprint = s.watches.footprint
 		}
 		s.router(rt).Command(p, r.entry.callIn(s.nextDB(), r.args))
 	}
@@ -103,16 +104,16 @@ func (s *session) plan(p *route.Plan, r *request, rt *node.Routing) {
 		return
 	}
 	publishes := func(q queuedCommand) bool {
-		return s.mayPublish(rt.OwnerIn(p.DB, p.FirstSlot).Local, q.entry.Row, q.args)
+		return s.mayPublish(rt.OwnerIn(p.DB, p.FirstSlot).Local, q.Entry.Row, q.Args)
 	}
 	switch {
 	case r.entry.Row.Flags&command.Blocking != 0 && newForwardedWait(r, s.loop.transport.Now()) != nil:
 		p.Lane = route.Alone // the commands behind it must not run on other shards in the meantime
-	case r.isExec() && slices.ContainsFunc(s.multi.queue, publishes):
+	case r.isExec() && slices.ContainsFunc(s.multi.Commands, publishes):
 		p.Lane = route.Alone
-	case r.isExec() && s.multi.serverSteps == publishingSteps && p.Slot == noSlot: // it may be split
+	case r.isExec() && s.multi.ServerSteps == multi.PublishingSteps && p.Slot == noSlot: // it may be split
 		p.Lane = route.Alone
-	case r.isExec() && s.multi.serverSteps == publishingSteps, publishes(queuedCommand{entry: r.entry, args: r.args}):
+	case r.isExec() && s.multi.ServerSteps == multi.PublishingSteps, publishes(queuedCommand{Entry: r.entry, Args: r.args}):
 		p.FollowsAll = true
 	}
 }

@@ -53,5 +53,5 @@ func (r *request) calls(running *keyspace.LongScript) bool {
 	if r.exec == nil {
 		return matches(r.entry.Row, r.args, r.program)
 	}
-	return slices.ContainsFunc(r.exec.steps, func(q execStep) bool { return matches(q.entry.Row, q.args, q.program) })
+	return slices.ContainsFunc(r.exec.steps, func(q execStep) bool { return matches(q.Entry.Row, q.Args, q.Program) })
 }

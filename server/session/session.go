@@ -212,8 +212,8 @@ func (s *session) Closed(c *transport.Conn, err error) {
 	for _, u := range s.upstreams {
 		s.closeUpstream(u)
 	}
-	if s.watcher != nil { // its transaction may be in the lane
-		if ls := s.loop.findShardState(s.watcher.Shard); ls != nil {
+	if s.watches.local != nil { // its transaction may be in the lane
+		if ls := s.loop.findShardState(s.watches.local.Shard); ls != nil {
 			ls.lane.wake()
 		}
 	}

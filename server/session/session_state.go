@@ -69,10 +69,9 @@ type blockState struct {
 
 // transactionState is a session's state for MULTI, WATCH and EXEC.
 type transactionState struct {
-	multi       *transaction  // the open transaction, or nil
-	watcher     *node.Watcher // the watched keys, or nil
-	watchLost   bool          // watches were lost with a leader or link, so the next EXEC aborts
-	runningExec *execution    // an EXEC whose reply is being assembled, or nil
+	multi       *transaction // the open transaction, or nil
+	watches     watchSet
+	runningExec *execution // an EXEC whose reply is being assembled, or nil
 }
 
 // messageState is a session's state for pub/sub, MONITOR and client-side caching.

@@ -26,7 +26,7 @@ func (s *session) start(r *request) step {
 	if e := r.entry; e != nil && e.rewritable && s.origin == nil && e.Row.ArityOK(len(r.args)) { // a forwarding node has done so already
 		s.rewrite(r)
 	}
-	r.readOnly = s.multi != nil && r.isExec() && s.multi.flags&command.Write == 0
+	r.readOnly = s.multi != nil && r.isExec() && s.multi.Flags&command.Write == 0
 	if s.origin != nil {
 		s.numberForwarded(r)
 		if s.origin.part != nil {

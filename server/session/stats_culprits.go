@@ -73,8 +73,8 @@ func (s *session) summarize(c *call, args [][]byte) waits.Command {
 	summary := waits.Command{Name: strings.ToUpper(c.entry.Name), DB: c.db, Client: s.identify()}
 	row := c.entry.Row
 	if step := c.exec.slowestStep(); step != nil {
-		summary.Name += " with " + strings.ToUpper(step.entry.Name)
-		summary.DB, row, args = step.db, step.entry.Row, step.args
+		summary.Name += " with " + strings.ToUpper(step.Entry.Name)
+		summary.DB, row, args = step.db, step.Entry.Row, step.Args
 	}
 	v := s.host.Config.Load()
 	keepsArguments := v.SlowlogLogSlowerThan >= 0 && v.SlowlogMaxLen > 0

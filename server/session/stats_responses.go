@@ -130,7 +130,7 @@ func (s *session) addToResponse(req *request) {
 	case s.multi == nil:
 		r.Class = max(r.Class, classOf(req.entry.Row.Flags))
 	case req.isExec():
-		r.Class = max(r.Class, classOf(s.multi.flags))
+		r.Class = max(r.Class, classOf(s.multi.Flags))
 	}
 }
 

@@ -8,9 +8,9 @@ import (
 // sampleSlot passes a request to the estimates of each slot's load. One key, chosen at random, stands for the whole request.
 func (l *Loop) sampleSlot(r *request) {
 	e, args := r.entry, r.args
-	if m := r.session.multi; r.isExec() && m != nil && len(m.queue) > 0 {
-		q := &m.queue[l.slotSampler.Draw(len(m.queue))]
-		e, args = q.entry, q.args
+	if m := r.session.multi; r.isExec() && m != nil && len(m.Commands) > 0 {
+		q := &m.Commands[l.slotSampler.Draw(len(m.Commands))]
+		e, args = q.Entry, q.Args
 	}
 	indexes, _ := l.keyIndexes.Lookup(e.Row, args)
 	if len(indexes) == 0 {

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"bytes"
 	"fmt"
 	"strings"
 	"testing"
@@ -10,7 +9,6 @@ import (
 	"github.com/larder-db/larder/internal/test/heapsize"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -121,69 +119,6 @@ func TestFieldsetMemoryMatchesTheHeap(t *testing.T) {
 			c.Prepare(fmt.Append(nil, "set", i), [][]byte{[]byte("name"), []byte("address")})
 		}
 	}, func() { c.DiscardFieldsets() })
-}
-
-func TestQueueMemoryMatchesTheHeap(t *testing.T) {
-	s := &session{loop: &Loop{}}
-	fill := func(command func(i int) queuedCommand) func() {
-		return func() {
-			s.multi = &transaction{}
-			for i := range manyEntries {
-				q := command(i)
-				q.args = resp.CloneArgs(q.args)
-				s.multi.queue = append(s.multi.queue, q)
-				s.countQueued(&q)
-			}
-		}
-	}
-	words := func(line string) func(int) queuedCommand {
-		return func(int) queuedCommand { return queuedCommand{args: bytes.Fields([]byte(line))} }
-	}
-	compiled := script.CacheTables()[0]
-	script.FlushCompiled()
-	compiled.SetLimit(1) // only the queue holds the programs
-	defer compiled.SetLimit(0)
-	scripts := func(distinct int) func(int) queuedCommand {
-		programs := map[int]*script.Program{}
-		return func(i int) queuedCommand {
-			hash, source := sourceNumber(i % distinct)
-			if i < distinct {
-				programs[i] = script.ProgramOf([]byte(source))
-			}
-			q := queuedCommand{args: bytes.Fields([]byte("EVALSHA " + hash + " 0")), program: programs[i%distinct]}
-			if i == manyEntries-1 {
-				programs = nil
-			}
-			return q
-		}
-	}
-	heapsize.Check(t, nodeSessions{s.loop}.queuedBytes,
-		fill(words("PING")), s.closeQueue,
-		fill(words("SET key "+strings.Repeat("v", 300))), s.closeQueue,
-		fill(words("DEL"+strings.Repeat(" k", 20))), s.closeQueue,
-		fill(scripts(2)), s.closeQueue,
-		fill(scripts(manyEntries/4)), s.closeQueue)
-}
-
-func TestQueuesShareTheMemoryOfAProgram(t *testing.T) {
-	l, program := &Loop{}, script.ProgramOf([]byte("return '"+strings.Repeat("x", 64<<10)+"'"))
-	var sessions []*session
-	for range 10 {
-		s := &session{loop: l}
-		s.multi = &transaction{}
-		s.countQueued(&queuedCommand{program: program})
-		sessions = append(sessions, s)
-	}
-	size := int64(program.Size())
-	for i, s := range sessions {
-		if got := l.queuedMemory.Bytes(); got < size || got >= 2*size {
-			t.Fatalf("%d queues with one program of %d bytes count as %d", len(sessions)-i, size, got)
-		}
-		s.closeQueue()
-	}
-	if got := l.queuedMemory.Bytes(); got != 0 {
-		t.Errorf("%d bytes remain after the last queue has closed", got)
-	}
 }
 
 func TestEndedTransactionsLeaveTheAccount(t *testing.T) {

@@ -124,10 +124,10 @@ func (s *session) trackCommand(r *request) {
 	if !r.isExec() || s.multi == nil {
 		return
 	}
-	for _, q := range s.multi.queue {
-		s.noteOwnWrite(r, q.entry, q.args)
-		if caching = caching || t.isCaching(q.entry, q.args); t.tracks(caching) {
-			s.trackKeys(q.entry, q.args)
+	for _, q := range s.multi.Commands {
+		s.noteOwnWrite(r, q.Entry, q.Args)
+		if caching = caching || t.isCaching(q.Entry, q.Args); t.tracks(caching) {
+			s.trackKeys(q.Entry, q.Args)
 		}
 	}
 }

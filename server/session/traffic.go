@@ -45,8 +45,8 @@ func (s *session) observeTraffic(w *traffic.Watch, r *request) {
 	if watches && (r.isExec() || e.Row.Name == watchName) {
 		p.Footprint = s.trafficKeys.keys
 	}
-	if r.isExec() && s.multi != nil && !s.multi.failed {
-		apartRouter().Transaction(&p, r.db, s.callsOf(r.db, s.multi.queue), watches)
+	if r.isExec() && s.multi != nil && !s.multi.Failed {
+		apartRouter().Transaction(&p, r.db, s.callsOf(r.db, s.multi.Commands), watches)
 	} else {
 		apartRouter().Command(&p, e.callIn(r.db, r.args))
 	}
@@ -108,7 +108,7 @@ func (h *Host) PlacementRefusals() int64 { return h.traffic.Refused.Load() }
 
 // probeScripts makes the scripts of a request that runs in one of several shards count their refused calls.
 func (s *session) probeScripts(r *request, p *route.Plan) {
-	if r.probe == nil && (r.entry.Row.Flags&command.RunsScript != 0 || r.isExec() && s.multi.flags&command.RunsScript != 0) {
+	if r.probe == nil && (r.entry.Row.Flags&command.RunsScript != 0 || r.isExec() && s.multi.Flags&command.RunsScript != 0) {
 		r.probe = &trafficProbe{user: s.userName(), entry: r.entry, db: p.DB, declared: p.Footprint}
 	}
 }

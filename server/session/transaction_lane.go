@@ -5,6 +5,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/session/internal/multi"
 )
 
 // lane queues a loop's transactions with watched keys for one shard, until no entry in flight can modify those keys.
@@ -95,7 +96,7 @@ func (ls *loopShard) sealLane() {
 			x := b.pending[i].exec
 			x.showToMonitors(true)
 			x.leaveLane()
-			if x.serverSteps != blockingSteps {
+			if x.serverSteps != multi.BlockingSteps {
 				x.session.unblock()
 			}
 			resuming = append(resuming, x.session)

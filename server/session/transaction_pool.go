@@ -3,7 +3,8 @@ package session
 import (
 	"sync"
 
-	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/session/internal/multi"
 )
 
 // Rate limiters and job queues send a short transaction for each request, so the memory of transactions is reused. As with a plain
@@ -14,41 +15,11 @@ var (
 	executionPool   = sync.Pool{New: func() any { return new(execution) }}
 )
 
-// maxReusedArgs limits the arguments of a transaction whose memory is reused.
-const maxReusedArgs = 256
-
-// argStorage holds the arguments of the first commands of a transaction.
-type argStorage struct {
-	args     [24][]byte
-	text     [512]byte
-	usedArgs int
-	usedText int
-}
-
-// clone is resp.CloneArgs, which allocates only if the arguments do not fit into the storage.
-func (a *argStorage) clone(args [][]byte) [][]byte {
-	size := 0
-	for _, arg := range args {
-		size += len(arg)
-	}
-	if len(args) > len(a.args)-a.usedArgs || size > len(a.text)-a.usedText {
-		return resp.CloneArgs(args)
-	}
-	end := a.usedArgs + len(args)
-	clones := a.args[a.usedArgs:end:end]
-	a.usedArgs = end
-	for i, arg := range args {
-		start := a.usedText
-		a.usedText += copy(a.text[start:], arg)
-		clones[i] = a.text[start:a.usedText:a.usedText]
-	}
-	return clones
-}
-
-// newTransaction returns an empty transaction.
-func (s *session) newTransaction() *transaction {
+// newTransaction returns an empty transaction of a user in the database db.
+func newTransaction(memory *multi.Account, db int, user *acl.User) *transaction {
 	m := transactionPool.Get().(*transaction)
-	m.db, m.checkedUser = s.db, s.account.User()
+	m.Open(memory, db)
+	m.scriptRoute, m.checkedUser = scriptRoute{}, user
 	return m
 }
 
@@ -56,16 +27,13 @@ func (s *session) newTransaction() *transaction {
 // nothing for transactions with watched keys or server commands, to which lanes and sessions may still refer.
 func (c *call) recycleExecution() {
 	x := c.exec
-	if x == nil || x.watcher != nil || x.serverSteps != noServerSteps || x.queued.args > maxReusedArgs {
+	if x == nil || x.watcher != nil || x.serverSteps != multi.NoServerSteps || !x.queued.IsReusable() {
 		return
 	}
 	c.exec = nil
 
-	m := x.queued
-	assert(m != x.session.multi, "an open transaction is recycled")
-	clear(m.queue)
-	*m = transaction{queue: m.queue[:0]}
-	transactionPool.Put(m)
+	x.queued.Reset()
+	transactionPool.Put(x.queued)
 
 	clear(x.steps)
 	x.logged.Reset()

@@ -14,10 +14,10 @@ func TestWatchChecksOnlyNewKeys(t *testing.T) {
 	x := startTwoShards(t)
 	const local, other = "b", "a" // in the first and the second shard
 	for before, dirty := range []bool{true, false} {
-		s := &session{transactionState: transactionState{watcher: &node.Watcher{Shard: x.shards[0], Watcher: &waiting.Watcher{List: []*waiting.Watch{{Key: other}, {Key: local}}}}}}
+		r := watchRequest{before: before, watcher: &node.Watcher{Shard: x.shards[0], Watcher: &waiting.Watcher{List: []*waiting.Watch{{Key: other}, {Key: local}}}}}
 		w := &resp.Writer{}
-		s.finishWatch(before, nil, w)
-		if got, marked := string(w.Buf), s.watcher.Dirty.Load(); got != "+OK\r\n" || marked != dirty {
+		r.finish(x.host.Log, w)
+		if got, marked := string(w.Buf), r.watcher.Dirty.Load(); got != "+OK\r\n" || marked != dirty {
 			t.Errorf("with %d earlier keys: got %q and dirty = %v, want OK and %v", before, got, marked, dirty)
 		}
 	}

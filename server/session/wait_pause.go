@@ -53,8 +53,8 @@ func (s *session) isPaused(e *Entry, args [][]byte) bool {
 		return false
 	case pause.HoldsAll():
 		return !slices.Contains(neededToPause, e.Name) || s.inCluster() || !s.host.Node.Routing.Load().Sharded()
-	case e.Row.Name == execName && s.multi != nil && !s.multi.failed:
-		return slices.ContainsFunc(s.multi.queue, func(q queuedCommand) bool { return s.isPaused(q.entry, q.args) })
+	case e.Row.Name == execName && s.multi != nil && !s.multi.Failed:
+		return slices.ContainsFunc(s.multi.Commands, func(q queuedCommand) bool { return s.isPaused(q.Entry, q.Args) })
 	}
 	return pause.Holds(e.Row) && !s.isReadOnlyScript(e.Row, args)
 }

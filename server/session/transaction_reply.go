@@ -1,0 +1,154 @@
+package session
+
+import (
+	"time"
+
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/multi"
+)
+
+// partsWriter writes the reply of a transaction and records the offsets, duration and outcome of each data command.
+type partsWriter struct {
+	*resp.Writer
+	x *execution
+	// offset in Writer at which the transaction's reply starts
+	start     int
+	begun     bool          // the transaction has been neither refused nor aborted
+	stepIndex int           // index of the step being written, or -1
+	stepStart time.Duration // when that step started
+}
+
+// beginReply returns a writer that appends the transaction's reply to w.
+func (x *execution) beginReply(w *resp.Writer) *partsWriter {
+	x.out.Writer, x.out.start, x.out.stepIndex, x.out.stepStart = w, w.Len(), -1, node.Monotonic()
+	x.replyLost, x.out.begun = false, false
+	return &x.out
+}
+
+// Array implements reply.Writer. The reply to a transaction that runs begins with it.
+func (p *partsWriter) Array(n int) {
+	p.begun = true
+	p.Writer.Array(n)
+}
+
+// Part implements reply.Parts.
+func (p *partsWriter) Part(int) {
+	p.finishStep()
+	for p.stepIndex++; !p.x.steps[p.stepIndex].isData; p.stepIndex++ {
+	}
+	s := &p.x.steps[p.stepIndex]
+	s.from = p.Len() - p.start
+	p.RESP3 = s.resp3
+}
+
+// finishStep records the end of the current step's reply, if there is a current step.
+func (p *partsWriter) finishStep() {
+	if p.stepIndex < 0 {
+		return
+	}
+	s := &p.x.steps[p.stepIndex]
+	s.to = p.Len() - p.start
+	now := node.Monotonic()
+	s.result, p.stepStart = takeResult(p.Writer, now-p.stepStart), now
+}
+
+// recordDataSteps records the outcomes of the data commands. It returns false if the guard has aborted the transaction.
+func (x *execution) recordDataSteps() (ran bool) {
+	if !x.dataSteps {
+		return true
+	}
+	if !x.out.begun {
+		return false
+	}
+	s := x.session
+	for i := range x.steps {
+		if q := &x.steps[i]; q.isData {
+			c, o := call{caller: caller{db: q.db}, entry: q.Entry}, outcome{result: q.result, args: q.Args}
+			s.loop.stats[q.Entry.ID].Calls++
+			s.record(&c, &o, max(q.to-q.from, 0))
+		}
+	}
+	return true
+}
+
+// complete records the data commands of a transaction, given their reply, and returns the reply to send. That is empty if
+// runServerSteps assembles it.
+func (x *execution) complete(reply resp.Reply) resp.Reply {
+	s := x.session
+	if x.serverSteps == multi.BlockingSteps {
+		s.unblock()
+	}
+	switch {
+	case !x.recordDataSteps(), x.serverSteps == multi.NoServerSteps:
+		return reply
+	case s.closed:
+		x.publishRemaining()
+	default:
+		x.reply, s.runningExec = reply.Clone(), x
+	}
+	return resp.Reply{}
+}
+
+// completeWithMessages is complete for a transaction with multi.PublishingSteps. It assembles the reply in w.
+func (x *execution) completeWithMessages(w *resp.Writer, reply resp.Reply) resp.Reply {
+	if !x.recordDataSteps() {
+		return reply
+	}
+	x.answerPublishingSteps(w, reply)
+	return w.Output()
+}
+
+// runServerSteps advances the running EXEC by one step: it sends a data command's stored reply, runs a server command,
+// or ends the transaction.
+func (s *session) runServerSteps() {
+	x := s.runningExec
+	if !x.headerSent {
+		x.headerSent = true
+		w := s.writer()
+		w.Array(len(x.steps))
+		s.writeReplyPart(w.Output())
+	}
+	if x.nextStep == len(x.steps) {
+		s.runningExec = nil
+		x.reply.Release()
+		s.client.lastCommand = x.entry
+		s.endCaching(x.entry) // a CLIENT CACHING among the steps was about those behind it
+		s.deliverDelayed()
+		return
+	}
+	step := &x.steps[x.nextStep]
+	x.nextStep++
+	if step.isData || step.forwarded {
+		if x.replyLost { // the reply is one error, which stands for each data command
+			s.writeReplyPart(x.reply)
+		} else {
+			s.writeReplyPart(x.reply.Slice(step.from, step.to))
+		}
+		return
+	}
+	if step.publishesHere() {
+		w := s.writer()
+		x.answerPublishingStep(step, w)
+		s.writeReplyPart(w.Output())
+		s.deliverPublished()
+		return
+	}
+	s.client.lastCommand = step.Entry
+	r := s.nextRequest()
+	*r = request{args: step.Args, started: true, announced: true} // it has passed the gate as a part of EXEC
+	r.call = call{caller: s.caller(), session: s, entry: step.Entry, silent: x.silent || s.client.replyOff}
+	if s.origin != nil && repeatsLocalCommand(step.Entry) {
+		r.tally = talliedElsewhere
+	}
+	s.countCall(r)
+	s.runHandler(r)
+}
+
+// writeReplyPart sends a part of the EXEC reply, unless CLIENT REPLY suppresses it.
+func (s *session) writeReplyPart(part resp.Reply) {
+	if !s.runningExec.silent && !s.client.replyOff {
+		s.replies.Send(part)
+		s.checkOutput()
+	}
+}

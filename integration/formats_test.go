@@ -24,7 +24,7 @@ import (
 //	member   a member of a three-node cluster with three shards, one of which received slots from the others
 //
 // Each archive has a listing of its expected contents. Neither file ever changes. A release whose data older releases cannot open
-// introduces a new format. That format gets a line in docs/earlier-releases.md. The tests in releases_test.go write its data with the release's
+// introduces a new format. That format gets a line in engine/FORMATS.md. The tests in releases_test.go write its data with the release's
 // own binary, so it needs a directory here (-released) only to be covered without the Git history.
 //
 // format11 also covers the value files of format 10. It has the definitions of search indexes but not their contents,

@@ -2,7 +2,7 @@
 # Usage: scripts/simulate.sh DURATION [SEED]
 #
 # Runs the cluster simulator for DURATION, and saves failed runs in bin/simulate. The seeds start at SEED, which defaults to the
-# current time. docs/testing.md describes the variables SEEDS, FEATURES, JOBS, SHRINK, TRACE, REPLAY and MUTATIONS.
+# current time. integration/README.md describes the variables SEEDS, FEATURES, JOBS, SHRINK, TRACE, REPLAY and MUTATIONS.
 # With a DURATION of 0 and none of them, it only builds bin/simulate.test.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh

@@ -99,8 +99,8 @@ var differences = map[string]commandNote{
 	"cluster|set-config-epoch": {"several-nodes", "not supported"},
 	"cluster|setslot":          {"several-nodes", "not supported"},
 	"cluster|shards":           {"several-nodes", "offsets are log indexes"},
-	"command|docs":             {"the-protocol", "omits history and deprecation notes"},
-	"compact":                  {"", "Larder only"},
+	"command|docs":             {"", "omits history and deprecation notes"},
+	"compact":                  {"", "[Larder only](disk-space.md#reclaim-disk-space)"},
 	"config|set":               {"", "`port`, `bind`, `tls-port` and `dir` require a restart"},
 	"db.config":                {"", "[Larder only](databases.md)"},
 	"dbsize":                   {"cluster", "in cluster mode, covers the shards that the node leads"},
@@ -122,12 +122,12 @@ var differences = map[string]commandNote{
 	"ft.aggregate":             {"", "a timeout is an error; not allowed in scripts; see [limits](limits.md#search)"},
 	"ft.alter":                 {"", "`SKIPINITIALSCAN` has no effect"},
 	"ft.config":                {"", "only `TIMEOUT` and `DEFAULT_DIALECT` can be changed"},
-	"ft.hybrid":                {"", "no `WITHCURSOR`; see [Hybrid search](search.md#hybrid-search)"},
+	"ft.hybrid":                {"search", "no `WITHCURSOR`"},
 	"ft.create":                {"", "indexes are stored on disk; see [limits](limits.md#search)"},
 	"ft.dropindex":             {"", "`DD` needs [permission](security.md#search) to write all keys with the index's prefixes"},
 	"ft.info":                  {"", "statistics about Redis's data structures are 0 or missing"},
 	"ft.search":                {"", "a timeout is an error; not allowed in scripts; [key patterns filter the results](security.md#search)"},
-	"himport|pairs":            {"", "Larder only"},
+	"himport|pairs":            {"", "Larder only; replaces a key with a hash"},
 	"hotkeys|get":              {"", "replies like Redis after `START`, and otherwise like Valkey; see [hot keys](cache.md#hot-keys)"},
 	"hrandfield":               {"collections", "a negative count returns at most 1,048,576 elements"},
 	"hscan":                    {"collections", "returns each field exactly once; supports `NOVALUES` (Redis 7.4)"},
@@ -136,7 +136,7 @@ var differences = map[string]commandNote{
 	"increx":                   {"", "also supports Valkey's `NX` and `XX`"},
 	"info":                     {"the-protocol", "has an additional section, `larder`"},
 	"keys":                     {"keys-and-databases", "returns keys in a different order"},
-	"latency|histogram":        {"the-protocol", "buckets double from 1.024 µs"},
+	"latency|histogram":        {"", "buckets double from 1.024 µs"},
 	"latency|latest":           {"the-protocol", "has additional events"},
 	"memory|stats":             {"memory", "reports Larder's memory layout"},
 	"memory|usage":             {"memory", "reports Larder's memory layout"},
@@ -145,7 +145,7 @@ var differences = map[string]commandNote{
 	"module|loadex":            {"", "not supported"},
 	"module|unload":            {"", "not supported"},
 	"monitor":                  {"the-protocol", "shows commands when the node accepts them"},
-	"object|encoding":          {"collections", "follows the configured thresholds, not the storage format"},
+	"object|encoding":          {"", "follows the configured thresholds, not the storage format"},
 	"object|freq":              {"memory", "is reset to 5 for most keys by a restart; a command counts as one access"},
 	"object|idletime":          {"memory", "is reset by a restart"},
 	"psync":                    {"several-nodes", "not available with several shards"},
@@ -157,7 +157,7 @@ var differences = map[string]commandNote{
 	"role":                     {"several-nodes", "offsets are log indexes"},
 	"save":                     {"durability", "takes a checkpoint; writes no RDB file"},
 	"scan":                     {"keys-and-databases", "returns each key exactly once; cursors survive restarts"},
-	"select":                   {"keys-and-databases", "at most 128 databases"},
+	"select":                   {"", "at most 128 databases"},
 	"set":                      {"time", "`PXAT` in the past leaves no key; supports `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE` (Redis 8.4)"},
 	"setbit":                   {"transactions", "counts as modifying a watched key even if the bit does not change"},
 	"shutdown":                 {"durability", "`NOSAVE` loses no data"},
@@ -173,7 +173,7 @@ var differences = map[string]commandNote{
 	"waitaof":                  {"several-nodes", "makes the nodes sync at once"},
 	"watch":                    {"transactions", "at most 65,536 keys; in cluster mode, all in one shard"},
 	"xadd":                     {"collections", "`MAXLEN ~` and `MINID ~` trim exactly"},
-	"xinfo|stream":             {"collections", "radix tree statistics assume full nodes"},
+	"xinfo|stream":             {"", "radix tree statistics assume full nodes"},
 	"xread":                    {"", "supports the ID `+` (Redis 7.4)"},
 	"xtrim":                    {"collections", "`MAXLEN ~` and `MINID ~` trim exactly"},
 	"zrandmember":              {"collections", "a negative count returns at most 1,048,576 elements"},
@@ -209,11 +209,10 @@ func commandsPageOf(t *testing.T, commands map[string]any) string {
 	var b strings.Builder
 	b.WriteString(`# Commands
 
-This page lists every command that Larder implements, and is generated from the command table. For syntax, replies and errors, see
-[Redis's command reference](https://redis.io/docs/latest/commands/). The last column summarizes the differences from Redis;
-[Compatibility](compatibility.md) has the details.
+This page lists every command that Larder implements, with its [differences from Redis](compatibility.md), and is generated from the command table.
+` + "`COMMAND DOCS name`" + ` returns a command's summary and syntax. See also [Redis's command reference](https://redis.io/docs/latest/commands/).
 
-*Since* is the version that introduced the command: of Redis, or of Valkey or Larder for their own commands. ` + "`HELP`" + ` subcommands are not listed.
+Commands that are newer than Redis 7.0 follow the version that introduced them: of Redis, or of Valkey or Larder for their own commands.
 `)
 	groups := map[string]map[string]any{}
 	for name, about := range commands {
@@ -226,8 +225,10 @@ This page lists every command that Larder implements, and is generated from the 
 	used := map[string]bool{}
 	for _, g := range commandGroups {
 		if len(groups[g[0]]) > 0 {
-			fmt.Fprintf(&b, "\n## %s\n\n| command | since | summary | differences from Redis |\n|---|---|---|---|\n", g[1])
-			writeCommandRows(&b, groups[g[0]], used)
+			section := commandSection{known: used}
+			section.add(groups[g[0]])
+			fmt.Fprintf(&b, "\n## %s\n\n", g[1])
+			section.write(&b)
 		}
 		delete(groups, g[0])
 	}
@@ -242,22 +243,83 @@ This page lists every command that Larder implements, and is generated from the 
 	return b.String()
 }
 
-// writeCommandRows writes a table row for each command in name order, followed by the rows of its subcommands.
-func writeCommandRows(b *strings.Builder, commands map[string]any, used map[string]bool) {
+// commandLists holds lists of command names by a label.
+type commandLists struct {
+	labels []string // in the order of their first use
+	names  map[string][]string
+}
+
+func (l *commandLists) add(label, name string) {
+	if l.names == nil {
+		l.names = map[string][]string{}
+	}
+	if l.names[label] == nil {
+		l.labels = append(l.labels, label)
+	}
+	l.names[label] = append(l.names[label], "`"+strings.ToUpper(strings.ReplaceAll(name, "|", " "))+"`")
+}
+
+func (l *commandLists) list(label string) string { return strings.Join(l.names[label], ", ") }
+
+// commandSection is the part of the page for one group.
+type commandSection struct {
+	known     map[string]bool // receives the full name of each added command
+	byVersion commandLists    // the label is empty for the commands of Redis 7.0
+	byNote    commandLists
+}
+
+// add adds commands in name order. A command with subcommands is listed as those, except for HELP.
+func (s *commandSection) add(commands map[string]any) {
 	for _, name := range slices.Sorted(maps.Keys(commands)) {
-		used[name] = true
+		s.known[name] = true
 		if strings.HasSuffix(name, "|help") {
 			continue
 		}
-		about := dictionary(commands[name])
-		note := differences[name]
-		if note.section != "" {
-			note.text = fmt.Sprintf("[%s](compatibility.md#%s)", note.text, note.section)
+		if note := differences[name]; note.section != "" {
+			s.byNote.add(fmt.Sprintf("[%s](compatibility.md#%s)", note.text, note.section), name)
+		} else if note.text != "" {
+			s.byNote.add(note.text, name)
 		}
-		shown := strings.ToUpper(strings.ReplaceAll(name, "|", " "))
-		fmt.Fprintf(b, "| `%s` | %s | %s | %s |\n", shown, about["since"], about["summary"], note.text)
-		writeCommandRows(b, dictionary(about["subcommands"]), used)
+		about := dictionary(commands[name])
+		if subcommands := dictionary(about["subcommands"]); len(subcommands) > 0 {
+			s.add(subcommands)
+			continue
+		}
+		s.byVersion.add(versionLabel(about["since"].(string)), name)
 	}
+}
+
+func (s *commandSection) write(b *strings.Builder) {
+	slices.SortFunc(s.byVersion.labels, compareVersions)
+	for _, label := range s.byVersion.labels {
+		if label != "" {
+			fmt.Fprintf(b, "Since %s: ", label)
+		}
+		fmt.Fprintf(b, "%s.\n", s.byVersion.list(label))
+	}
+	if len(s.byNote.labels) > 0 {
+		b.WriteString("\n")
+	}
+	for _, note := range s.byNote.labels {
+		fmt.Fprintf(b, "- %s: %s\n", s.byNote.list(note), note)
+	}
+}
+
+// versionLabel returns the major and minor version that introduced a command, or "" if Redis 7.0 has the command.
+// Versions before 1.0 are Larder's.
+func versionLabel(since string) string {
+	label := since[:strings.LastIndex(since, ".")]
+	if !strings.HasPrefix(label, "0.") && compareVersions(label, "7.0") <= 0 {
+		return ""
+	}
+	return label
+}
+
+// compareVersions orders versions such as 8.4 and 8.10. The empty version is the lowest.
+func compareVersions(x, y string) int {
+	xMajor, xMinor, _ := strings.Cut(x, ".")
+	yMajor, yMinor, _ := strings.Cut(y, ".")
+	return cmp.Or(cmp.Compare(len(xMajor), len(yMajor)), cmp.Compare(xMajor, yMajor), cmp.Compare(len(xMinor), len(yMinor)), cmp.Compare(xMinor, yMinor))
 }
 
 // TestDifferencesHaveTheirSections checks that each note links to an existing section.

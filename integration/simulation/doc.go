@@ -2,7 +2,7 @@
 // clients observe.
 //
 // It is a swarm test. Each seed draws a subset of the features in features.go: a topology, limits, kinds of data,
-// operations and faults. The same checks apply to every seed; docs/testing.md lists them. A feature joins the swarm with
+// operations and faults. The same checks apply to every seed; integration/README.md lists them. A feature joins the swarm with
 // one entry in that table. A check must hold for every correct server, so it accepts any outcome that the timing allows.
 //
 //	features*.go    the table, the draw, and the coverage of pairs

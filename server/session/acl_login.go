@@ -1,54 +1,131 @@
 package session
 
 import (
-	"slices"
-	"sync/atomic"
+	"crypto/x509"
+	"time"
 
-	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/certs"
+	"github.com/larder-db/larder/server/internal/access/tokens"
+	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/accounts"
+	"github.com/larder-db/larder/server/transport"
 )
 
-// Login is an authentication that several in-process connections share through Conn.User. Once one connection has sent
-// the password, the others need not, so the password is never stored.
-type Login struct {
-	accounts *Accounts
-	identity atomic.Pointer[loggedIn] // nil until a password was sent, which selects the default user
+// loggedClient adapts a client to accounts.Connection.
+type loggedClient struct{ Client }
+
+func (c loggedClient) InTransaction() bool { return c.s.multi != nil || c.s.runningExec != nil }
+func (c loggedClient) Commands() uint64    { return c.s.commandCount }
+
+// NewLogin returns a Login that has not authenticated yet. Connections join it through Conn.User.
+func (h *Host) NewLogin() *Login { return h.Accounts.NewLogin() }
+
+// OwnLogin returns a Login with all permissions, for the server's internal connections.
+func (h *Host) OwnLogin() *Login { return h.Accounts.OwnLogin() }
+
+// LoggedName returns a user name from a client as logs may show it: a token in place of the name is hidden.
+func LoggedName(name string) string { return accounts.LoggedName(name) }
+
+// IsToken reports whether a password is checked as a token, and only as that.
+func (h *Host) IsToken(password []byte) bool {
+	return h.Tokens != nil && h.Tokens.Enabled() && tokens.IsToken(password)
 }
 
-type loggedIn struct {
-	account *Account
-	user    *acl.User // the user at the time of the login
+// LogIn authenticates the client as the named user. It returns false if the user is unknown or disabled, or the
+// password is wrong. by is the command name to record in ACL LOG.
+func (c Client) LogIn(name, password, by []byte) bool {
+	return c.Authenticate(name, password, by) == ""
 }
 
-// NewLogin returns a Login that has not authenticated yet.
-func (h *Host) NewLogin() *Login { return &Login{accounts: h.Accounts} }
+// Authenticate is like LogIn, but returns the error text, or "". It also fails if the user has too many connections.
+// Both reject tokens, which need LogInThen.
+func (c Client) Authenticate(name, password, by []byte) (errText string) {
+	s := c.s
+	if s.host.IsToken(password) { // a user without a password would accept it
+		return s.host.Accounts.RefuseToken(loggedClient{c}, string(by))
+	}
+	errText = s.identity.LogIn(loggedClient{c}, string(name), password, string(by))
+	s.limits.Authenticated = !s.identity.MustLogIn()
+	return errText
+}
 
-// User returns the current state of the logged-in user. It returns nil if a new login is needed: a password is required
-// and none was sent, the user was deleted or disabled, or the password that was used may have been removed.
-func (l *Login) User() *acl.User {
-	as := l.identity.Load()
-	if as == nil {
-		if !l.accounts.allowsAnonymous() {
-			return nil
+// LogInThen authenticates the client with a password, or with a token, for which it ignores name. It then calls answer
+// to write the reply, or writes an error. by is the command name to record in ACL LOG. A token is verified on a worker,
+// so answer may be called after the handler has returned, and must not use the handler's arguments or writer.
+func (c Client) LogInThen(name, password, by []byte, w *resp.Writer, answer func(w *resp.Writer)) {
+	s, command := c.s, string(by)
+	reply := func(w *resp.Writer, errText string) {
+		if errText != "" {
+			w.Error(errText)
+		} else {
+			answer(w)
 		}
-		return l.accounts.Default()
 	}
-	u := as.account.User()
-	if as.account.deleted.Load() || !u.IsOn() {
-		return nil
+	if s.identity.SharesLogin() || !s.host.IsToken(password) {
+		reply(w, c.Authenticate(name, password, by))
+		return
 	}
-	if u.AnyPassword() {
-		return u
-	}
-	if as.user.AnyPassword() || slices.ContainsFunc(as.user.Passwords(), func(p string) bool { return !slices.Contains(u.Passwords(), p) }) {
-		return nil
-	}
-	return u
+	token := string(password[:min(len(password), tokens.MaxBytes+1)])
+	verifying := s.block(forWork, nil)
+	s.host.Workers.Logins.Go(c.Gone(), func() {
+		id, err := s.host.Tokens.Verify(token)
+		s.loop.transport.Post(func() {
+			verifying.reply(func(s *session, _ any, w *resp.Writer) {
+				errText, reason := s.identity.LogInByToken(loggedClient{c}, id, err, command)
+				if reason != "" {
+					s.host.Log.Debug("rejected a token", "addr", c.Addr(), "reason", reason)
+				}
+				s.limits.Authenticated = !s.identity.MustLogIn()
+				s.loop.loginDeadlines.Note(s.identity.Deadline())
+				reply(w, errText)
+			})
+		})
+	})
 }
 
-// joinLogin attaches a new session to l and authenticates it if l has logged in.
-func (s *session) joinLogin(l *Login) {
-	s.login = l
-	if as := l.identity.Load(); as != nil {
-		s.account, s.authenticated = as.account, true
+// Certified implements transport.CertificateHandler. Under tls-auth-clients-user, it logs the client in as the first
+// enabled user that its certificate names.
+func (s *session) Certified(c *transport.Conn, cert *x509.Certificate) {
+	names := certs.UserNames(cert, s.host.Config.Load().TLS.AuthClientsUser)
+	if len(names) == 0 || c.Trusted() {
+		return
 	}
+	if errText := s.identity.LogInByCertificate(loggedClient{Client{s}}, names); errText != "" {
+		c.Write(encodeError(errText)) // as for maxclients; it must not continue as the default user
+		c.CloseAfterFlush()
+	}
+	s.limits.Authenticated = !s.identity.MustLogIn()
+}
+
+// expireLogins ends the sessions whose login deadlines have passed.
+func (l *Loop) expireLogins() {
+	if !l.loginDeadlines.Any() {
+		return
+	}
+	now := l.host.Tokens.Now()
+	if !l.loginDeadlines.TakeDue(now) {
+		return
+	}
+	for _, s := range l.sessions {
+		if deadline := s.identity.Deadline(); !deadline.IsZero() && !now.Before(deadline) {
+			s.expireLogin(now)
+		}
+		l.loginDeadlines.Note(s.identity.Deadline())
+	}
+}
+
+// expireLogin treats the session as if the client had half-closed its connection, except that commands which have not
+// started are dropped. Messages stop immediately, or a client that reads slowly could keep receiving them.
+func (s *session) expireLogin(now time.Time) {
+	if s.identity.HasExpired() || s.replicaGone != nil { // the grace period is over, or the output never ends
+		s.conn.Close()
+		return
+	}
+	s.host.Log.Debug("closing a connection whose token has expired", "addr", s.clientAddr(), "user", s.identity.UserName())
+	s.identity.Expire(now)
+	s.unsubscribeAll()
+	s.untrack()
+	s.endMonitor()
+	s.conn.PauseReading()
+	s.EOF(s.conn)
 }

@@ -6,18 +6,16 @@ import (
 	"fmt"
 	"math"
 	"runtime"
-	"slices"
 	"testing"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/acl"
 )
 
 // A change of users first picks up the changes of other nodes. These disconnect deleted users even if the change itself fails.
 func TestFailedUserChangeDisconnectsDeletedUsers(t *testing.T) {
 	ts := start(t)
-	err := ts.host.changeUsers(t.Context(), ts.host.Accounts.List, func(users []*acl.User) ([]*acl.User, error) {
+	err := ts.host.users().Change(t.Context(), ts.host.Accounts.List, func(users []*acl.User) ([]*acl.User, error) {
 		bob, err := ts.host.Rules().Apply(ts.host.Rules().New("bob"), []string{"on", "nopass", "+@all"})
 		return append([]*acl.User{bob}, users...), err
 	})
@@ -28,7 +26,7 @@ func TestFailedUserChangeDisconnectsDeletedUsers(t *testing.T) {
 	c.Must("GET a", "$-1\r\n")
 	logIn := func(l *Loop) (done bool) {
 		for _, s := range l.sessions {
-			done = s.logIn("bob", nil, "AUTH") == ""
+			done = Client{s}.LogIn([]byte("bob"), nil, []byte("AUTH"))
 		}
 		return done
 	}
@@ -40,7 +38,7 @@ func TestFailedUserChangeDisconnectsDeletedUsers(t *testing.T) {
 		t.Fatal(err)
 	}
 	errInjected := errors.New("injected error")
-	if err := ts.host.changeUsers(t.Context(), ts.host.Accounts.List, func([]*acl.User) ([]*acl.User, error) { return nil, errInjected }); !errors.Is(err, errInjected) {
+	if err := ts.host.users().Change(t.Context(), ts.host.Accounts.List, func([]*acl.User) ([]*acl.User, error) { return nil, errInjected }); !errors.Is(err, errInjected) {
 		t.Errorf("changeUsers returned %v, want the injected error", err)
 	}
 	c.WantEnd()
@@ -59,7 +57,7 @@ func TestChangeOfOneUserCopiesNoOthers(t *testing.T) {
 		return u
 	}
 	replace := func(list func() []*acl.User, users ...*acl.User) {
-		if err := h.changeUsers(t.Context(), list, func([]*acl.User) ([]*acl.User, error) { return users, nil }); err != nil {
+		if err := h.users().Change(t.Context(), list, func([]*acl.User) ([]*acl.User, error) { return users, nil }); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -69,7 +67,7 @@ func TestChangeOfOneUserCopiesNoOthers(t *testing.T) {
 			users = append(users, user(fmt.Sprint("tenant", i)))
 		}
 		replace(h.Accounts.List, users...)
-		named := func() []*acl.User { return h.Accounts.listNamed([]string{"tenant1x"}) }
+		named := func() []*acl.User { return h.Accounts.ListNamed([]string{"tenant1x"}) }
 		least := math.MaxInt // some rounds include a checkpoint
 		for range 20 {
 			var before, after runtime.MemStats
@@ -87,38 +85,5 @@ func TestChangeOfOneUserCopiesNoOthers(t *testing.T) {
 	base := allocated(few)
 	if perUser := (allocated(many) - base) / (many - few); perUser > maxBytesPerUser {
 		t.Errorf("a change allocates %d bytes for each other user, want at most %d", perUser, maxBytesPerUser)
-	}
-}
-
-func TestAccountsFollowTheMetadata(t *testing.T) {
-	t.Parallel()
-	table := NewTable(func(string) (string, bool) { return "", false }, func() command.Thresholds { return command.Thresholds{} })
-	a := newAccounts(table, passwords{current: "secret"})
-	version := uint64(0)
-	apply := func(want []string, users ...cluster.User) {
-		t.Helper()
-		version++
-		a.applyUsers(&cluster.Users{Version: version, List: users})
-		var got []string
-		for _, u := range a.List() {
-			got = append(got, u.Name)
-		}
-		if !slices.Equal(got, want) || a.Len() != len(want) {
-			t.Fatalf("version %d: the %d users are %q, want %q", version, a.Len(), got, want)
-		}
-	}
-	user := func(line string, born uint64) cluster.User { return cluster.User{Line: []byte(line), Born: born} }
-	apply([]string{"ann", "bob", "default", "eve", "joe"}, user("ann on", 1), user("bob on", 1), user("eve on", 1), user("joe on", 1))
-	ann, bob, eve, joe := a.account("ann"), a.account("bob"), a.account("eve"), a.account("joe")
-	apply([]string{"ann", "bob", "default", "eve"}, user("ann on", 1), user("bob off", 1), user("default on nopass", 2), user("eve on", 2))
-	if a.account("ann") != ann || a.account("bob") != bob || bob.User().IsOn() || bob.deleted.Load() || !a.Default().Open() {
-		t.Error("a kept or changed user has lost its account, or has its old rules")
-	}
-	if a.account("eve") == eve || !eve.deleted.Load() || a.account("joe") != nil || !joe.deleted.Load() {
-		t.Error("a recreated or removed user has kept its account")
-	}
-	apply([]string{"default"})
-	if a.Default().Open() || a.defaultAccount.deleted.Load() {
-		t.Error("the default user does not follow requirepass again")
 	}
 }

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"github.com/larder-db/larder/server/session/internal/accounts"
 	"github.com/larder-db/larder/server/session/internal/scriptcache"
 	"github.com/larder-db/larder/server/session/internal/workers"
 )
@@ -15,3 +16,18 @@ func NewWorkers() *Workers { return workers.New() }
 
 // Scripts is the script cache for EVALSHA.
 type Scripts = scriptcache.Cache
+
+// Accounts holds this node's current ACL users by name.
+type Accounts = accounts.Registry
+
+// Account is a stable reference to an ACL user whose rules may change.
+type Account = accounts.Account
+
+// Login is an authentication that several in-process connections share through Conn.User.
+type Login = accounts.Login
+
+// UserUsage holds a user's statistics on this node.
+type UserUsage = accounts.Usage
+
+// Audit is the audit log together with the selection of commands that it records.
+type Audit = accounts.Audit

@@ -84,35 +84,23 @@ func (c Client) SetReadOnly(on bool) { c.s.readOnly = on }
 func (c Client) User() *acl.User { return c.s.clientUser() }
 
 // UserName returns the name of the client's user. For a forwarded client, that is the user on the forwarding node.
-func (c Client) UserName() string { return c.s.userName() }
+func (c Client) UserName() string { return c.s.identity.UserName() }
 
 // Limits returns the permissions of the client's user in the format of rights.ReadLimits, or "" if it has all. It has
 // only the selectors that apply in the running command's database.
 func (c Client) Limits() string {
 	db := c.s.db
-	if e := c.s.client.lastCommand; e != nil && e.databases == firstDatabase {
-		db = 0
+	if e := c.s.client.lastCommand; e != nil {
+		db = e.permissions.Database(db)
 	}
-	return rights.LimitsIn(c.s.scriptLimits(), db)
+	return rights.LimitsIn(c.s.identity.ScriptLimits(), db)
 }
 
 // IsImporter reports whether the client imports data from another server.
 func (c Client) IsImporter() bool { return c.s.isImporter() }
 
-// LogIn authenticates the client as the named user. It returns false if the user is unknown or disabled, or the
-// password is wrong. by is the command name to record in ACL LOG.
-func (c Client) LogIn(name, password, by []byte) bool {
-	return c.Authenticate(name, password, by) == ""
-}
-
-// Authenticate is like LogIn, but returns the error text, or "". It also fails if the user has too many connections.
-// Both reject tokens, which need LogInThen.
-func (c Client) Authenticate(name, password, by []byte) (errText string) {
-	return c.s.logIn(string(name), password, string(by))
-}
-
 // MustLogIn reports whether the client must authenticate before it can run further commands.
-func (c Client) MustLogIn() bool { return c.s.mustLogIn() }
+func (c Client) MustLogIn() bool { return c.s.identity.MustLogIn() }
 
 // Reset restores the connection's initial state, for RESET.
 func (c Client) Reset() { c.s.reset() }

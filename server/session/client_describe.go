@@ -96,7 +96,7 @@ func (s *session) describe(dst []byte) []byte {
 		memory.unparsed, memory.waiting, memory.multi, s.replies.Held(), memory.replies, memory.total())
 	in, out := s.conn.Traffic()
 	dst = fmt.Appendf(dst, " events=%s cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s tot-net-in=%d tot-net-out=%d tot-cmds=%d",
-		events, last, s.userName(), s.trackingRedirectID(), resp, c.LibName, c.LibVer, in, out, s.commandCount)
+		events, last, s.identity.UserName(), s.trackingRedirectID(), resp, c.LibName, c.LibVer, in, out, s.commandCount)
 	if s.origin != nil {
 		dst = append(dst, " forwarded=1"...)
 	}

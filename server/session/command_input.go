@@ -22,7 +22,7 @@ func (s *session) processInput() {
 			s.runServerSteps()
 			continue
 		}
-		if s.loginExpired {
+		if s.identity.HasExpired() {
 			s.pendingCommands = nil
 			return
 		}
@@ -176,7 +176,7 @@ type parsedCommand struct {
 // prefetchKeys prefetches the memory that a group of reads will access, so that their CPU cache misses overlap. It
 // covers only the shard of the first read.
 func (s *session) prefetchKeys(run []parsedCommand) {
-	if s.mustLogIn() || s.multi != nil {
+	if s.identity.MustLogIn() || s.multi != nil {
 		return // the commands will be rejected or queued
 	}
 	ls := s.routeQuickRead(&run[0])

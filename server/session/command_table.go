@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/permissions"
 )
 
 // Row is the descriptor and handler of a server command: one that concerns connections, configuration or statistics
@@ -83,16 +84,8 @@ type Entry struct {
 	takesTicket bool
 	// pairsEntry is set for HIMPORT SET, and is the command that replaces it; see client_fieldsets.go.
 	pairsEntry *Entry
-	// ruleCommand is the command as ACL rules refer to it.
-	ruleCommand *rights.Command
-	// oneKey is set if permission checks involve only one key, at index 1. access is the permission that this key
-	// requires.
-	oneKey bool
-	access rights.Access
-	// channels specifies which arguments need channel permissions.
-	channels channelArgs
-	// databases specifies which databases the command needs permission for.
-	databases databaseScope
+	// permissions is set by newAccounts, except for internal commands.
+	permissions permissions.Command
 }
 
 // Table looks up commands by name, taking rename-command into account.
@@ -128,8 +121,6 @@ func NewTable(renames func(name string) (string, bool), thresholds func() comman
 		e.rewritable = e.namesDatabases || e.Row.Builds || name == "himport|set"
 		e.takesTicket = e.Row.TakesTicket()
 		e.route = describeRoute(e)
-		e.channels = channelArgsByCommand[e.Row.Name]
-		e.access, e.oneKey = e.Row.OneKey()
 		e.quickRead = e.Own == nil && !e.Container() && e.Row.Flags&(command.Write|command.LongRead|command.RunsScript) == 0
 	}
 	var entered []*Entry

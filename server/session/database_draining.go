@@ -40,17 +40,9 @@ func asDraining(row *command.Command) *command.Command {
 	return &draining
 }
 
-// isWorker reports whether the client's user has the flag worker.
-func (s *session) isWorker() bool {
-	if s.origin != nil {
-		return s.origin.worker
-	}
-	return s.account.User().IsWorker()
-}
-
-// scriptHeadroom lifts the limits in the options of a worker's script, while there is headroom.
-func (s *session) scriptHeadroom(o command.ScriptOptions) command.ScriptOptions {
-	if o&command.MayDrain == 0 || !s.isWorker() {
+// withHeadroom lifts the limits in the options of a worker's script, while there is headroom.
+func withHeadroom(o command.ScriptOptions, isWorker bool) command.ScriptOptions {
+	if o&command.MayDrain == 0 || !isWorker {
 		return o
 	}
 	return o &^ (command.NoRoom | command.NoDisk | command.NoDatabaseRoom | command.MayDrain)

@@ -204,7 +204,7 @@ func (s *session) publishNotes(n *notes) {
 	}
 	if !s.closed { // ACL LOG needs the client's description
 		for _, d := range n.denied {
-			s.recordDenial(rights.Denial(d.Denial), "lua", d.Object, s.userName())
+			s.host.Accounts.RecordScriptDenial(loggedClient{Client{s}}, rights.Denial(d.Denial), d.Object, s.identity.UserName())
 		}
 	}
 }

@@ -51,7 +51,7 @@ func (h streamHost) Outdated(calls []*dispatch.Call) bool {
 // checked again.
 func (h streamHost) Forbids(call *dispatch.Call) []byte {
 	s, c := h.u.session, callOf(call)
-	user := s.account.User()
+	user := s.identity.User()
 	// the last case: the client has switched users since
 	if c.Hidden || c.user == user || c.user.Name != user.Name {
 		return nil

@@ -15,9 +15,9 @@ import (
 // clientUser returns the user of the client. For a forwarded client whose user this node does not know, it has no permissions.
 func (s *session) clientUser() *acl.User {
 	if s.origin == nil || !s.origin.introduced {
-		return s.account.User()
+		return s.identity.User()
 	}
-	name := s.userName()
+	name := s.identity.UserName()
 	if u := s.host.Accounts.Find(name); u != nil {
 		return u
 	}
@@ -97,7 +97,7 @@ func (u *upstream) renewIntroduction() {
 	if u.Len() > 0 || u.State() != dispatch.Ready || u.remote.profile.user == "" {
 		return
 	}
-	if s := u.session; u.remote.profile != s.profileAs(s.account.User()) && s.describesClients() {
+	if s := u.session; u.remote.profile != s.profileAs(s.identity.User()) && s.describesClients() {
 		u.enqueue(newHiddenCall(s.caller(), dispatch.ReadsCommand, "END")) // it has no effect, but a preamble
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/accounts"
 )
 
 // remoteClient describes the client of another node whose commands a session runs. That node has authenticated the
@@ -19,10 +20,7 @@ type remoteClient struct {
 	role      clientRole
 	// OriginCommand or pubsub.HearCommand has been received
 	introduced bool
-	user       string // ACL user name; empty for the default user
-	limits     string // restrictions on the client's scripts
-	worker     bool   // see session.isWorker
-	refused    bool   // a command was refused, so all later ones are too, which keeps their order on resending
+	refused    bool // a command was refused, so all later ones are too, which keeps their order on resending
 
 	inCluster bool // see introduction.inCluster
 
@@ -85,8 +83,9 @@ func (s *session) acceptIntroduction(args [][]byte, w *resp.Writer) {
 		return
 	}
 	o := s.origin
-	o.addr, o.introduced, o.user, o.limits, o.shard = x.addr, true, x.user, x.limits, x.shard
-	o.worker, o.localAddr, o.role = x.worker, x.localAddr, x.role
+	o.addr, o.introduced, o.shard = x.addr, true, x.shard
+	o.localAddr, o.role = x.localAddr, x.role
+	s.identity.Introduce(accounts.RemoteUser{Name: x.user, Limits: x.limits, Worker: x.worker})
 	if x.localAddr != "" {
 		s.client.connectedAt = s.loop.transport.Now().Add(-x.age)
 	}

@@ -67,7 +67,7 @@ func (s *session) checkCommand(e *Entry, args [][]byte, mayWrite bool) string {
 
 // checkAccess returns the error for a missing login or permission, the error that a test has injected, or "".
 func (s *session) checkAccess(r *request, e *Entry, args [][]byte) string {
-	if s.mustLogIn() && e.Row.Flags&command.NoAuth == 0 {
+	if s.identity.MustLogIn() && e.Row.Flags&command.NoAuth == 0 {
 		return "NOAUTH Authentication required."
 	}
 	if !r.user.Rights.Unlimited {
@@ -75,7 +75,7 @@ func (s *session) checkAccess(r *request, e *Entry, args [][]byte) string {
 			return why
 		}
 	}
-	if s.host.Embedded != nil && s.origin == nil && s.login == nil {
+	if s.host.Embedded != nil && s.origin == nil && !s.identity.SharesLogin() {
 		name, _, _ := strings.Cut(e.Name, "|")
 		return s.host.Embedded.InjectedError(name)
 	}

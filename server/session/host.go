@@ -62,7 +62,7 @@ type Host struct {
 	LostReplies  atomic.Int64  // replies replaced by an error because the spool was full
 	ReadPatience time.Duration // how long a throttled client may read nothing; set before clients connect
 
-	audit          *Audit // nil if auditing is off; set before clients connect
+	audit          *Audit // Accounts.Audit, which each request checks
 	traffic        traffic.Recorder
 	scanScopes     scanScopes
 	handovers      handovers
@@ -92,10 +92,9 @@ func NewHost(c *config.Config, log *slog.Logger, table *Table) *Host {
 	h.observed.init(h)
 	h.Spool = spool.NewPool(c.Load().Dir)
 	h.limitSpool(c.Load())
-	h.Accounts = newAccounts(table, passwordsOf(c.Load()))
-	h.Accounts.opened = func() {
+	h.Accounts = newAccounts(c, table, func() {
 		log.Warn("the default user no longer has a password: every client that can connect gets its permissions")
-	}
+	})
 	h.expireRow = command.Lookup([]byte(node.ExpireCommand))
 	h.expireEntry = table.byRow[h.expireRow]
 	h.SetSync(c.Load().AppendFsync)

@@ -4,7 +4,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/internal/slotstats"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/hotkeys"
@@ -13,7 +12,9 @@ import (
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/accounts"
 	"github.com/larder-db/larder/server/session/internal/multi"
+	"github.com/larder-db/larder/server/session/internal/permissions"
 	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/transport"
 )
@@ -39,7 +40,7 @@ type Loop struct {
 	sessions          map[uint64]*session
 	discard           *session    // placeholder that receives the replies to internal calls
 	draining          *drainPhase // nil until the server stops
-	nextLoginDeadline time.Time   // no session has an earlier loginDeadline; zero if none has one
+	loginDeadlines    accounts.Deadlines
 }
 
 // loopBatches is a loop's per-shard and batching state.
@@ -78,9 +79,9 @@ type loopCommand struct {
 	following   []parsedCommand // the elements of parsed behind current
 	peekedArgs  [16][]byte      // scratch space for peekCommands
 	keyCells    [16]uint16      // scratch space for addReadKeys
-	aclCall     rights.Call     // scratch space for permission checks
-	scriptCalls scriptCalls     // commands called by scripts that run on the loop
-	scriptLines []byte          // their MONITOR lines, which follow the line of the script
+	checker     permissions.Checker
+	scriptCalls scriptCalls // commands called by scripts that run on the loop
+	scriptLines []byte      // their MONITOR lines, which follow the line of the script
 }
 
 // loopWaits is a loop's state for waiting sessions (wait.go).

@@ -191,7 +191,7 @@ func (s *session) closeTickets(cause error) {
 func (s *session) reportReset(pops int) {
 	if s.host.Node.Internal().Outbox().NoteReset(pops, s.loop.transport.Now()) {
 		s.host.Log.Warn("a client has reset its connection before it acknowledged popped elements, so they return to their keys; if it has read them, it should keep its connection or send PING before closing",
-			"addr", s.clientAddr(), "name", s.client.Name, "user", s.userName(), "library", s.client.LibName, "pops", pops)
+			"addr", s.clientAddr(), "name", s.client.Name, "user", s.identity.UserName(), "library", s.client.LibName, "pops", pops)
 	}
 }
 

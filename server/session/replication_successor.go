@@ -13,10 +13,3 @@ type Successor interface {
 	// TakeOver stops replicating, after all received commands have been applied.
 	TakeOver() error
 }
-
-// OwnLogin returns a Login with all permissions, for the server's internal connections.
-func (h *Host) OwnLogin() *Login {
-	l := h.NewLogin()
-	l.identity.Store(&loggedIn{h.Accounts.peerAccount, h.Accounts.peerAccount.User()})
-	return l
-}

@@ -44,7 +44,7 @@ func (s *session) outputLimit(v *config.Values) config.OutputLimit {
 	if s.origin != nil {
 		return config.OutputLimit{}
 	}
-	if !s.limits.Authenticated && !s.loggedOut {
+	if !s.limits.Authenticated && !s.identity.HasLoggedOut() {
 		return anonymousLimit
 	}
 	limit := v.OutputLimits[s.outputClass()]

@@ -23,7 +23,7 @@ type caller struct {
 
 // caller returns the client's current state.
 func (s *session) caller() caller {
-	return caller{s.db, s.account.User(), s.resp3, s.client.NoTouch, s.isImporter(), s.isWorker()}
+	return caller{s.db, s.identity.User(), s.resp3, s.client.NoTouch, s.isImporter(), s.identity.IsWorker()}
 }
 
 // engineCall returns the engine's description of a command of the caller.

@@ -14,7 +14,7 @@ func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args
 		return row, args
 	}
 	o := options | ls.shard.ScriptOptionsIn(db)
-	o = s.scriptHeadroom(o | ls.shard.Internal().DrainOption(db, o))
+	o = withHeadroom(o|ls.shard.Internal().DrainOption(db, o), s.identity.IsWorker())
 	if s.inCluster() {
 		o |= command.InCluster
 		if s.host.Node.Internal().Supports(command.ScriptNodeStateLevel) && s.servesOtherShards(ls.shard) {
@@ -27,7 +27,7 @@ func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args
 	if v.ScriptMaxSteps == 0 && s.host.Node.Internal().Supports(command.FinishesWritesLevel) {
 		o |= command.FinishesWrites
 	}
-	loggedRow, logged := command.LoggedScriptWithBudget(row, args, p, o, s.scriptLimits(), v.ScriptSteps(), v.ScriptMemory())
+	loggedRow, logged := command.LoggedScriptWithBudget(row, args, p, o, s.identity.ScriptLimits(), v.ScriptSteps(), v.ScriptMemory())
 	s.attachAudience(ls, row, args, p, logged)
 	return loggedRow, logged
 }

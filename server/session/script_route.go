@@ -63,7 +63,7 @@ func (s *session) newProbe(row *command.Command, args [][]byte, p *script.Progra
 	if why != nil || r.Sole != nil || !s.readOnly && !s.servesOtherShards(ls.shard) {
 		return nil
 	}
-	probe := &command.Probe{Program: p, Args: args[3:], Limits: s.scriptLimits(), Now: s.host.Node.Internal().Now().UnixMilli()}
+	probe := &command.Probe{Program: p, Args: args[3:], Limits: s.identity.ScriptLimits(), Now: s.host.Node.Internal().Now().UnixMilli()}
 	if row.ByFunction() {
 		probe.Program, probe.Function = command.FunctionLibrary(ls.shard.Engine.Keys().Libraries(), args[1]), string(args[1])
 	}

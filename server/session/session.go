@@ -2,7 +2,6 @@ package session
 
 import (
 	"strconv"
-	"time"
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
@@ -65,20 +64,16 @@ func (h *Host) newSession(c *transport.Conn) *session {
 	s := &session{conn: c, loop: l, host: h, limits: resp.DefaultLimits()}
 	s.replies.Init(c, &l.scheduler, outputOwner{s})
 	s.limits.MaxArgs = engine.MaxArgs // the limit of a log entry
-	s.account = h.Accounts.defaultAccount
-	s.authenticated = h.Accounts.allowsAnonymous() || c.Trusted()
 	s.port = portKindOf(c, v.ExtraPorts)
 	s.subscribed.Who, s.subscribed.SentinelOnly = subscriber{s}, s.port == SentinelPort
 	if c.Trusted() {
-		s.account = h.Accounts.peerAccount
 		s.origin = &remoteClient{}
 	}
-	if login, ok := c.User.(*Login); ok {
-		s.joinLogin(login)
-	} else if s.port == SentinelPort && h.Embedded.HasOpenSentinel() {
-		s.joinLogin(h.OwnLogin())
+	login, _ := c.User.(*Login)
+	if login == nil && s.port == SentinelPort && h.Embedded.HasOpenSentinel() {
+		login = h.OwnLogin()
 	}
-	s.countAnonymous()
+	s.identity = h.Accounts.Connect(c.Trusted(), login)
 	s.applyLimits(v)
 	s.client.connectedAt = c.Loop().Now()
 	s.knownHandovers = h.handovers.count.Load()
@@ -90,7 +85,7 @@ func (h *Host) newSession(c *transport.Conn) *session {
 func (s *session) applyLimits(v *config.Values) {
 	s.limits.MaxBulk = int(v.ProtoMaxBulkLen)
 	s.limits.QueryBuffer = v.ClientQueryBufferLimit
-	s.limits.Authenticated = !s.mustLogIn()
+	s.limits.Authenticated = !s.identity.MustLogIn()
 }
 
 // id returns the client ID, or 0 for Loop.discard.
@@ -126,21 +121,8 @@ func (s *session) reset() {
 	s.dropFieldsets()
 	s.client.replyOff, s.client.silent, s.client.skipNext = false, false, false
 	s.client.NoEvict, s.client.NoTouch, s.client.ImportSource, s.client.Debugs = false, false, false, false
-	if s.origin == nil {
-		s.loggedOut = s.loggedOut || s.limits.Authenticated
-		s.leaveAccount()
-		s.setLoginDeadline(time.Time{})
-		s.account = s.host.Accounts.defaultAccount
-		s.authenticated = s.host.Accounts.allowsAnonymous()
-		s.countAnonymous()
-		s.limits.Authenticated = !s.mustLogIn()
-	}
-}
-
-// mustLogIn reports whether the client must authenticate first. Clients that connected before a password was set need
-// not.
-func (s *session) mustLogIn() bool {
-	return !s.authenticated && !s.host.Accounts.Default().Open()
+	s.identity.Reset(s.commandCount)
+	s.limits.Authenticated = !s.identity.MustLogIn()
 }
 
 // Data implements transport.Handler.
@@ -185,7 +167,7 @@ func (s *session) Drained(*transport.Conn) {
 // Closed implements transport.Handler. It releases all state of the session.
 func (s *session) Closed(c *transport.Conn, err error) {
 	s.closed = true
-	s.leaveAccount()
+	s.identity.Leave(s.commandCount, s.waits.kind == forRate)
 	if s.runningExec != nil {
 		s.runningExec.publishRemaining()
 		s.runningExec.reply.Release()

@@ -7,19 +7,14 @@ import (
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/session/internal/accounts"
 	"github.com/larder-db/larder/server/session/internal/replies"
 )
 
 // identityState is a session's authentication state.
 type identityState struct {
-	authenticated bool
-	loggedOut     bool // RESET ended a login, whose replies may still be unread
-	account       *Account
-	login         *Login    // shared with other sessions, or nil
-	changingUsers bool      // the session waits for its own change to the ACL users
-	loginDeadline time.Time // when a login by token ends, or once it has, when the session is closed; otherwise zero
-	loginExpired  bool      // the session starts no more commands
-	quotaState
+	identity      accounts.Identity
+	changingUsers bool // the session waits for its own change to the ACL users
 }
 
 // inputState is the state of a session's input.

@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/accounts"
 )
 
 // The first stage has the rules that apply once to a request, however often it is attempted. start precedes the first attempt.
@@ -37,7 +38,7 @@ func (s *session) start(r *request) step {
 		return finished
 	}
 	if r.user.Quota != (acl.Quota{}) {
-		return s.enforceQuota(r)
+		return s.obey(r, checkQuota(&s.identity, r.user, r.entry))
 	}
 	return proceed
 }
@@ -52,7 +53,7 @@ func (s *session) rewrite(r *request) {
 		if pairs, errText := s.expandFieldset(args); errText == "" {
 			e, args = e.pairsEntry, pairs
 		}
-	case e.Row.Builds && !r.user.Rights.Unlimited && !r.user.Rights.AllowsKeyIn(s.nextDB(), e.ruleCommand, args[1], rights.Write):
+	case e.Row.Builds && !r.user.Rights.Unlimited && !r.user.Rights.AllowsKeyIn(s.nextDB(), e.permissions.Rule, args[1], rights.Write):
 		args = append(slices.Clone(args), []byte("LEASE"), []byte("0")) // a lease that cannot be filled would block other clients
 	}
 	if &args[0] != &r.args[0] {
@@ -89,7 +90,7 @@ func (s *session) announce(r *request, e *Entry, args [][]byte) {
 	if s.tracking != nil {
 		s.endCaching(e)
 	}
-	if s.host.audit != nil && s.origin == nil {
-		s.auditCommand(r, e, args)
+	if a := s.host.audit; a != nil && s.origin == nil && a.Selects(e.ID) {
+		a.Record(loggedClient{Client{s}}, accounts.AuditedCommand{Name: e.Name, Row: e.Row, Args: args, User: r.user.Name, DB: r.db, Outcome: statusNames[r.status]})
 	}
 }

@@ -14,7 +14,7 @@ const maxArgOverhead = 16
 
 // logIfLarge adds a request to the log of large requests if it belongs there. The client's node logs it on arrival.
 func (s *session) logIfLarge(r *request) {
-	if r.entry == nil || r.entry.Container() || r.isExec() || !r.entry.Row.ArityOK(len(r.args)) || s.origin != nil || s.mustLogIn() {
+	if r.entry == nil || r.entry.Container() || r.isExec() || !r.entry.Row.ArityOK(len(r.args)) || s.origin != nil || s.identity.MustLogIn() {
 		return
 	}
 	v := s.host.Config.Load()

@@ -335,7 +335,7 @@ func (l *Loop) sendInvalidations() {
 
 // mayKnowKey reports whether the client's user has any permission for a key.
 func (s *session) mayKnowKey(db int, key string) bool {
-	r := s.account.User().Rights
+	r := s.identity.User().Rights
 	return r.Unlimited || r.MayKnowIn(db, []byte(key))
 }
 

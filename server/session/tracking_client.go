@@ -87,8 +87,8 @@ func (s *session) trackingClient(keepAfterOwnWrite bool) *trackingClient {
 	if keepAfterOwnWrite {
 		known = &t.keptRegistration
 	}
-	if *known == nil || (*known).account != s.account {
-		*known = &trackingClient{id: s.conn.ID(), account: s.account, isOff: s.trackingIsOff, loop: int32(s.loop.id), noLoop: t.NoLoop, keepAfterOwnWrite: keepAfterOwnWrite}
+	if *known == nil || (*known).account != s.identity.Account() {
+		*known = &trackingClient{id: s.conn.ID(), account: s.identity.Account(), isOff: s.trackingIsOff, loop: int32(s.loop.id), noLoop: t.NoLoop, keepAfterOwnWrite: keepAfterOwnWrite}
 	}
 	return *known
 }

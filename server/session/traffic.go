@@ -58,7 +58,7 @@ func (s *session) observeTraffic(w *traffic.Watch, r *request) {
 	case "SYNC", "PSYNC":
 		s.observeFileTransfer(w, e.Row.Name)
 	}
-	r.probe = &trafficProbe{watch: w, user: s.userName(), entry: e, db: p.DB, declared: p.Footprint}
+	r.probe = &trafficProbe{watch: w, user: s.identity.UserName(), entry: e, db: p.DB, declared: p.Footprint}
 	if s.origin == nil && (e.AtLeader() || r.isExec()) {
 		w.CountRequest(r.db)
 		r.probe.count(&p, w.Count)
@@ -70,7 +70,7 @@ func (s *session) observeFileTransfer(w *traffic.Watch, name string) {
 	file := s.client.File
 	bare := name == "SYNC" && file == FileWishes{}
 	if bare || file.Alone && file.Shard == 0 {
-		w.Count(cluster.TrafficClass{Dependency: cluster.RDBBackup, Command: name, User: s.userName()})
+		w.Count(cluster.TrafficClass{Dependency: cluster.RDBBackup, Command: name, User: s.identity.UserName()})
 	}
 }
 
@@ -100,7 +100,7 @@ func (x *trafficProbe) count(p *route.Plan, add func(cluster.TrafficClass)) {
 
 // countRefusal counts a request that the router has refused because of the placement.
 func (s *session) countRefusal(p *route.Plan, e *Entry) {
-	(&trafficProbe{user: s.userName(), entry: e, db: p.DB}).count(p, s.host.traffic.CountRefusal)
+	(&trafficProbe{user: s.identity.UserName(), entry: e, db: p.DB}).count(p, s.host.traffic.CountRefusal)
 }
 
 // PlacementRefusals returns the number of requests that have failed because of the placement of databases.
@@ -109,7 +109,7 @@ func (h *Host) PlacementRefusals() int64 { return h.traffic.Refused.Load() }
 // probeScripts makes the scripts of a request that runs in one of several shards count their refused calls.
 func (s *session) probeScripts(r *request, p *route.Plan) {
 	if r.probe == nil && (r.entry.Row.Flags&command.RunsScript != 0 || r.isExec() && s.multi.Flags&command.RunsScript != 0) {
-		r.probe = &trafficProbe{user: s.userName(), entry: r.entry, db: p.DB, declared: p.Footprint}
+		r.probe = &trafficProbe{user: s.identity.UserName(), entry: r.entry, db: p.DB, declared: p.Footprint}
 	}
 }
 
@@ -147,10 +147,10 @@ func (d nodeSessions) Traffic(q cluster.TrafficRequest) cluster.NodeTraffic {
 			if x := s.keyWait; x != nil && q.Databases.Has(x.caller.db) {
 				var p route.Plan
 				apartRouter().Command(&p, x.entry.callIn(x.caller.db, x.args))
-				(&trafficProbe{user: s.userName(), entry: x.entry}).count(&p, add)
+				(&trafficProbe{user: s.identity.UserName(), entry: x.entry}).count(&p, add)
 				t.Requests++
 			} else if s.replicaGone != nil {
-				add(cluster.TrafficClass{Dependency: cluster.RedisReplica, Command: "PSYNC", User: s.userName()})
+				add(cluster.TrafficClass{Dependency: cluster.RedisReplica, Command: "PSYNC", User: s.identity.UserName()})
 			}
 		}
 		return t

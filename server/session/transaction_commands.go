@@ -40,7 +40,7 @@ func multiCommand(s *session, _ [][]byte, w *resp.Writer) {
 		w.Error("ERR MULTI calls can not be nested")
 		return
 	}
-	s.multi = newTransaction(&s.loop.queuedMemory, s.db, s.account.User())
+	s.multi = newTransaction(&s.loop.queuedMemory, s.db, s.identity.User())
 	w.Simple(reply.OK)
 }
 

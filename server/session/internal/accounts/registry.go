@@ -1,25 +1,23 @@
-package session
+package accounts
 
 import (
 	"bytes"
-	"maps"
 	"slices"
 	"sort"
 	"strings"
 	"sync/atomic"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/config"
 )
 
-// Accounts holds this node's current ACL users by name. They come from the cluster metadata. Unless the metadata
-// defines the default user, that user follows requirepass. A session keeps its Account and loads the user for each
+// Registry holds this node's current ACL users by name. They come from the cluster metadata. Unless the metadata
+// defines the default user, that user follows requirepass. A connection keeps its Account and loads the user for each
 // command, so changes take effect immediately.
-type Accounts struct {
+type Registry struct {
 	// Log is this node's ACL LOG.
 	Log acl.Log
 	// Denied counts denials, indexed by rights.Denial. DeniedDatabase counts those of databases, and DeniedCertificate
@@ -27,7 +25,11 @@ type Accounts struct {
 	Denied            [rights.DeniedChannel + 1]atomic.Int64
 	DeniedDatabase    atomic.Int64
 	DeniedCertificate atomic.Int64
+	// Audit is nil if auditing is off. It is set before clients connect.
+	Audit *Audit
 
+	config         *config.Config
+	renames        string // the renamed commands, in the format of rights.WithRenames
 	commands       *rights.Table
 	defaultAccount *Account // the default user
 	peerAccount    *Account // for connections from other nodes, which have already checked permissions
@@ -43,7 +45,7 @@ type Accounts struct {
 	// startedWithPassword is true if the node has started with requirepass. The other nodes then have it too, unlike a value
 	// from CONFIG SET.
 	startedWithPassword bool
-	// opened, if set, is called after each change that lets clients in without a password.
+	// opened is called after each change that lets clients in without a password.
 	opened func()
 
 	mu struct {
@@ -59,8 +61,8 @@ type Account struct {
 	name           string
 	user           atomic.Pointer[acl.User]
 	deleted        atomic.Bool
-	rulesLine      string // the rules that user was parsed from; guarded by Accounts.mu
-	createdVersion uint64 // distinguishes successive users of one name; guarded by Accounts.mu
+	rulesLine      string // the rules that user was parsed from; guarded by Registry.mu
+	createdVersion uint64 // distinguishes successive users of one name; guarded by Registry.mu
 
 	_     [64]byte // keeps the writes to usage off the cache line of user
 	usage accountUsage
@@ -68,6 +70,9 @@ type Account struct {
 
 // User returns the current state of the user. A deleted user has no permissions.
 func (a *Account) User() *acl.User { return a.user.Load() }
+
+// Deleted reports whether the user has been deleted.
+func (a *Account) Deleted() bool { return a.deleted.Load() }
 
 // accountList is sorted by name, and never modified.
 type accountList []*Account
@@ -93,8 +98,10 @@ func (p passwords) applyTo(u *acl.User) *acl.User {
 // defaultUser returns the default user of a node whose cluster metadata does not define that user.
 func (p passwords) defaultUser(rules acl.Rules) *acl.User { return p.applyTo(rules.Default("")) }
 
-func newAccounts(t *Table, p passwords) *Accounts {
-	a := &Accounts{commands: buildRuleTable(t), startedWithPassword: p.current != ""}
+// NewRegistry returns a registry with only the default user. It calls opened after each change that lets clients in without a password.
+func NewRegistry(c *config.Config, commands *rights.Table, renames string, opened func()) *Registry {
+	p := passwordsOf(c.Load())
+	a := &Registry{config: c, commands: commands, renames: renames, opened: opened, startedWithPassword: p.current != ""}
 	rules := acl.Rules{Commands: a.commands}
 	a.defaultAccount, a.peerAccount = &Account{name: acl.DefaultName}, &Account{}
 	a.defaultAccount.user.Store(p.defaultUser(rules))
@@ -104,64 +111,36 @@ func newAccounts(t *Table, p passwords) *Accounts {
 	return a
 }
 
-// buildRuleTable returns the table of commands that ACL rules refer to, and sets Entry.ruleCommand and
-// Entry.databases. Rules use the original command names, regardless of rename-command.
-func buildRuleTable(t *Table) *rights.Table {
-	var list []*rights.Command
-	for _, e := range slices.SortedFunc(maps.Values(t.byOriginalName), func(a, b *Entry) int { return a.ID - b.ID }) {
-		e.ruleCommand, e.databases = ruleCommandOf(e), databaseScopeOf(e)
-		for _, sub := range e.subs {
-			sub.ruleCommand, sub.databases = ruleCommandOf(sub), databaseScopeOf(sub)
-			e.ruleCommand.Subs = append(e.ruleCommand.Subs, sub.ruleCommand)
-		}
-		list = append(list, e.ruleCommand)
-	}
-	return rights.NewTable(list)
-}
-
-// ruleCommandOf returns the description of e that ACL rules are matched against.
-func ruleCommandOf(e *Entry) *rights.Command {
-	return &rights.Command{Name: e.Name, Categories: e.Categories(), Free: e.Row.Flags&command.NoAuth != 0}
-}
-
-// Categories returns the command's ACL categories, without the leading "@". The descriptor of a server command is
-// adjusted first: its subcommands are stored elsewhere, and it never belongs to @keyspace.
-func (e *Entry) Categories() []string {
-	row := *e.Row
-	if e.Own == nil {
-		return row.Categories()
-	}
-	if e.Container() {
-		row.Sub = []command.Command{}
-	}
-	if row.Group == "generic" {
-		row.Group = ""
-	}
-	return row.Categories()
-}
-
 // Rules returns the parser for ACL rules under the current configuration.
-func (h *Host) Rules() acl.Rules {
-	return acl.Rules{Commands: h.Accounts.commands, AllChannels: h.Config.Load().ACLPubSubDefault == "allchannels"}
+func (a *Registry) Rules() acl.Rules {
+	return acl.Rules{Commands: a.commands, AllChannels: a.config.Load().ACLPubSubDefault == "allchannels"}
 }
 
 // Default returns the default user.
-func (a *Accounts) Default() *acl.User { return a.defaultAccount.User() }
+func (a *Registry) Default() *acl.User { return a.defaultAccount.User() }
 
 // allowsAnonymous reports whether new clients are authenticated without a password. They stay authenticated if a
 // password is set later.
-func (a *Accounts) allowsAnonymous() bool { return a.Default().Open() && !a.outdated.Load() }
+func (a *Registry) allowsAnonymous() bool { return a.Default().Open() && !a.outdated.Load() }
 
 // account returns the account of the user with the given name, or nil.
-func (a *Accounts) account(name string) *Account {
+func (a *Registry) account(name string) *Account {
 	if name == acl.DefaultName {
 		return a.defaultAccount
 	}
 	return a.stored.Load().find(name)
 }
 
+// enabledAccount returns the account of the enabled user with the given name, or nil.
+func (a *Registry) enabledAccount(name string) *Account {
+	if account := a.account(name); account != nil && account.User().IsOn() {
+		return account
+	}
+	return nil
+}
+
 // all returns the accounts of all users, including the default one.
-func (a *Accounts) all() accountList {
+func (a *Registry) all() accountList {
 	list := *a.stored.Load()
 	if list.find(acl.DefaultName) != nil {
 		return list
@@ -171,7 +150,7 @@ func (a *Accounts) all() accountList {
 }
 
 // Len returns the number of users, including the default one.
-func (a *Accounts) Len() int {
+func (a *Registry) Len() int {
 	list := *a.stored.Load()
 	if list.find(acl.DefaultName) != nil {
 		return len(list)
@@ -180,7 +159,7 @@ func (a *Accounts) Len() int {
 }
 
 // Find returns the user with the given name, or nil.
-func (a *Accounts) Find(name string) *acl.User {
+func (a *Registry) Find(name string) *acl.User {
 	if account := a.account(name); account != nil {
 		return account.User()
 	}
@@ -188,7 +167,7 @@ func (a *Accounts) Find(name string) *acl.User {
 }
 
 // List returns all users, sorted by name.
-func (a *Accounts) List() []*acl.User {
+func (a *Registry) List() []*acl.User {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	accounts := a.all()
@@ -199,8 +178,8 @@ func (a *Accounts) List() []*acl.User {
 	return list
 }
 
-// listNamed returns the existing users with the given names, sorted by name.
-func (a *Accounts) listNamed(names []string) (list []*acl.User) {
+// ListNamed returns the existing users with the given names, sorted by name.
+func (a *Registry) ListNamed(names []string) (list []*acl.User) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, name := range names {
@@ -213,11 +192,11 @@ func (a *Accounts) listNamed(names []string) (list []*acl.User) {
 }
 
 // Commands returns the table of commands that ACL rules refer to.
-func (a *Accounts) Commands() *rights.Table { return a.commands }
+func (a *Registry) Commands() *rights.Table { return a.commands }
 
 // applyUsers installs the users of the cluster metadata and reports whether it did. It ignores a version that is not
 // newer than the installed one.
-func (a *Accounts) applyUsers(users *cluster.Users) (changed bool) {
+func (a *Registry) applyUsers(users *cluster.Users) (changed bool) {
 	defer a.reportOpening(a.Default())
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -253,7 +232,7 @@ func (a *Accounts) applyUsers(users *cluster.Users) (changed bool) {
 }
 
 // removeLocked handles an account whose user has left the metadata. The default user follows requirepass again.
-func (a *Accounts) removeLocked(account *Account) {
+func (a *Registry) removeLocked(account *Account) {
 	rules := acl.Rules{Commands: a.commands}
 	if account == a.defaultAccount {
 		account.rulesLine = ""
@@ -266,7 +245,7 @@ func (a *Accounts) removeLocked(account *Account) {
 
 // updateLocked applies the stored form of a user to the account with its name, which may be nil. It returns that account, or a new
 // one if the user is new.
-func (a *Accounts) updateLocked(account *Account, u cluster.User) *Account {
+func (a *Registry) updateLocked(account *Account, u cluster.User) *Account {
 	name, rest, _ := strings.Cut(string(u.Line), " ")
 	switch {
 	case name == acl.DefaultName:
@@ -303,14 +282,15 @@ func findStoredUser(users *cluster.Users, name string) (line []byte, found bool)
 }
 
 // reportOpening calls opened if the default user needs no password, but did before a change.
-func (a *Accounts) reportOpening(before *acl.User) {
-	if a.opened != nil && !before.Open() && a.Default().Open() {
+func (a *Registry) reportOpening(before *acl.User) {
+	if !before.Open() && a.Default().Open() {
 		a.opened()
 	}
 }
 
-// setPasswords applies new passwords. They become the default user's unless the cluster metadata defines that user.
-func (a *Accounts) setPasswords(p passwords) {
+// SetPasswords applies a changed requirepass and requirepass-previous. They become the default user's unless the cluster metadata defines that user.
+func (a *Registry) SetPasswords(v *config.Values) {
+	p := passwordsOf(v)
 	defer a.reportOpening(a.Default())
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -322,7 +302,7 @@ func (a *Accounts) setPasswords(p passwords) {
 
 // Configured returns the users of the cluster metadata as "user" directives. The result is empty if the metadata
 // defines no users.
-func (a *Accounts) Configured() (list []config.User) {
+func (a *Registry) Configured() (list []config.User) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.mu.users == nil {
@@ -336,7 +316,7 @@ func (a *Accounts) Configured() (list []config.User) {
 }
 
 // definesDefault reports whether the cluster metadata defines the default user.
-func (a *Accounts) definesDefault() bool {
+func (a *Registry) definesDefault() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.defaultAccount.rulesLine != ""

@@ -32,12 +32,3 @@ func (s subscriber) Hides(channel []byte) bool {
 	u := s.identity.User()
 	return u.Rights.Bound() && HidesChannel(u, string(channel))
 }
-
-// hides reports whether a change of a key in db must be concealed from the client.
-func (c *trackingClient) hides(db int, key []byte) bool {
-	if c.account == nil {
-		return false
-	}
-	r := c.account.User().Rights
-	return r.Bound() && !r.MayKnowIn(db, key)
-}

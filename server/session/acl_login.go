@@ -124,7 +124,7 @@ func (s *session) expireLogin(now time.Time) {
 	s.host.Log.Debug("closing a connection whose token has expired", "addr", s.clientAddr(), "user", s.identity.UserName())
 	s.identity.Expire(now)
 	s.unsubscribeAll()
-	s.untrack()
+	s.tracking.TurnOff()
 	s.endMonitor()
 	s.conn.PauseReading()
 	s.EOF(s.conn)

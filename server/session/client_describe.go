@@ -115,10 +115,10 @@ func (s *session) watchedKeys() int {
 // trackingRedirectID returns the ID of the client that receives this client's invalidations: 0 without REDIRECT, and -1
 // if tracking is off.
 func (s *session) trackingRedirectID() int64 {
-	if s.tracking == nil {
+	if !s.tracking.IsOn() {
 		return -1
 	}
-	return int64(s.tracking.Redirect)
+	return int64(s.tracking.Options().Redirect)
 }
 
 // flags returns the flags field of CLIENT LIST.
@@ -133,9 +133,9 @@ func (s *session) flags() string {
 		{s.role() == subscriberRole, 'P'},
 		{s.multi != nil || s.runningExec != nil, 'x'},
 		{s.waits.isBlocked() && s.waits.reportedKind().blocked, 'b'},
-		{s.tracking != nil, 't'},
-		{s.tracking != nil && s.tracking.redirectBroken, 'R'},
-		{s.tracking != nil && s.tracking.Broadcast, 'B'},
+		{s.tracking.IsOn(), 't'},
+		{s.tracking.IsRedirectBroken(), 'R'},
+		{s.tracking.Options().Broadcast, 'B'},
 		{s.watches.local != nil && s.watches.local.Dirty.Load(), 'd'},
 		{s.conn.Closing(), 'c'},
 		{isUnix(s.conn.LocalAddr()), 'U'},

@@ -92,7 +92,7 @@ func (s *session) wantsForwarding() bool {
 
 // mayForward reports whether a command on slot is independent of the state that this node has for its connection.
 func (s *session) mayForward(e *Entry, args [][]byte, slot int) bool {
-	if s.tracking != nil || s.watches.local != nil {
+	if s.tracking.IsOn() || s.watches.local != nil {
 		return false
 	}
 	if e.Own != nil && !e.publishes() || e.Row.MayBlock(args) {

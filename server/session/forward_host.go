@@ -34,7 +34,7 @@ func (h streamHost) Config() dispatch.Config {
 
 func (h streamHost) Client() dispatch.Client {
 	s := h.u.session
-	return dispatch.Client{HungUp: s.hungUp, ReadsSlowly: h.u.readPaused, TracksKeys: s.tracking != nil}
+	return dispatch.Client{HungUp: s.hungUp, ReadsSlowly: h.u.readPaused, TracksKeys: s.tracking.IsOn()}
 }
 
 func (h streamHost) Leader() string { return h.u.leader() }

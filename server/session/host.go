@@ -127,7 +127,6 @@ func (h *Host) Open(net *transport.Server) {
 		l.subscribers, l.monitors = h.Messages.Index(i), map[*session]remoteMonitors{}
 		l.scriptCalls.host, l.out.Calls, l.out.Spool = h, &l.scriptCalls, h.Spool
 		l.deliverMessages, l.runAfterIteration = l.subscribers.Hear, tl.RunAfterTurn
-		l.invalidate = l.sendInvalidations
 		l.scheduler.Init(budget, tl.Post)
 		l.timing.meter = h.Node.Internal().Waits().NewMeter()
 		l.lastLap = l.readClock()

@@ -3,8 +3,7 @@ package session
 import "github.com/larder-db/larder/lock"
 
 type (
-	trackingLock struct{} // Tracking.mu
-	outboxLock   struct{} // outbox.mu
+	outboxLock struct{} // outbox.mu
 )
 
-var _ = lock.Order(trackingLock{}, outboxLock{})
+var _ = lock.Order(outboxLock{})

@@ -117,7 +117,6 @@ type loopCounts struct {
 type loopOutput struct {
 	subscribers     *pubsub.Index
 	deliverMessages func() // delivers published messages to subscribers; allocated once
-	invalidate      func() // sendInvalidations; allocated once
 	ticks           int
 	spoolTicks      int
 
@@ -241,8 +240,7 @@ func (l *Loop) endRead() {
 func (l *Loop) tick() {
 	if l.id == 0 {
 		l.host.HotKeys.Session() // ends a session whose duration has passed
-		l.host.Tracking.checkLeaders()
-		l.host.Tracking.startSweepIfDue()
+		l.host.Tracking.tick()
 		l.maintainSpool()
 		l.forgetDepartedSlots()
 	}

@@ -25,7 +25,7 @@ func (d nodeSessions) Forget(sh *node.Shard) {
 		}
 	}
 	dropped.Wait()
-	d[0].host.Tracking.invalidateAll() // changes to the shard's keys are no longer reported
+	d[0].host.Tracking.table.InvalidateAll() // changes to the shard's keys are no longer reported
 }
 
 // Room implements node.Sessions. It makes the loops propose the batches that were held back. Loops without writes keep sleeping.
@@ -54,8 +54,8 @@ func (d nodeSessions) ConnectionMemory() int64 {
 func (d nodeSessions) Tables() []tables.Table {
 	h := d[0].host
 	return []tables.Table{
-		{Kind: tables.TrackedKeys, Bytes: h.Tracking.keyMemory.Bytes(), SetLimit: h.Tracking.limitMemory},
-		{Kind: tables.TrackedPrefixes, Bytes: h.Tracking.broadcast.memory.Bytes()},
+		h.Tracking.table.KeyMemory(),
+		h.Tracking.table.PrefixMemory(),
 		{Kind: tables.EvalScripts, Bytes: h.Scripts.HeapBytes(scriptcache.Evaluated), SetLimit: h.Scripts.LimitMemory},
 		{Kind: tables.LoadedScripts, Bytes: h.Scripts.HeapBytes(scriptcache.Loaded)},
 		{Kind: tables.Fieldsets, Bytes: h.fieldsetMemory.Bytes()},

@@ -48,7 +48,7 @@ func (s *session) outputLimit(v *config.Values) config.OutputLimit {
 		return anonymousLimit
 	}
 	limit := v.OutputLimits[s.outputClass()]
-	unasked := s.isMonitor || s.receivesForOthers || s.tracking != nil && s.tracking.Broadcast
+	unasked := s.isMonitor || s.tracking.GetsUnsolicited()
 	if unasked && limit.Hard == 0 && limit.Soft == 0 {
 		return v.OutputLimits[config.ClassPubSub]
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/tracking"
 )
 
 // caller is the state of a client on which the result of a command depends. Every executor gets it, on any node.
@@ -36,18 +37,18 @@ func (c *caller) engineCall(row *command.Command, args [][]byte) engine.Call {
 type call struct {
 	caller
 	session   *session
-	entry     *Entry        // the command or subcommand; nil if the name is unknown
-	exec      *execution    // the transaction that it executes, or nil
-	reads     *scriptReads  // tracks the keys that its scripts read in a batch, or nil
-	probe     *trafficProbe // examines the calls of its scripts, or nil
-	stale     *staleKeys    // see tracking_own.go; may be nil
-	ticket    *popTicket    // see redelivery.go; may be nil
-	stream    *remoteStream // the stream of a forwarded call that a ledger traces, or nil
-	streamSeq uint64        // position in stream
-	messageID uint64        // of the first message that it publishes, or 0; see forward_tags.go
-	seq       uint64        // position among the session's calls, if delivery is inSequence
-	seed      uint64        // see engine.Call.Seed
-	slot      int           // hash slot of its keys, or noSlot
+	entry     *Entry                // the command or subcommand; nil if the name is unknown
+	exec      *execution            // the transaction that it executes, or nil
+	reads     *tracking.ScriptReads // tracks the keys that its scripts read in a batch, or nil
+	probe     *trafficProbe         // examines the calls of its scripts, or nil
+	stale     *tracking.Stale       // the cached keys that it may change, or nil
+	ticket    *popTicket            // see redelivery.go; may be nil
+	stream    *remoteStream         // the stream of a forwarded call that a ledger traces, or nil
+	streamSeq uint64                // position in stream
+	messageID uint64                // of the first message that it publishes, or 0; see forward_tags.go
+	seq       uint64                // position among the session's calls, if delivery is inSequence
+	seed      uint64                // see engine.Call.Seed
+	slot      int                   // hash slot of its keys, or noSlot
 	delivery  delivery
 	status    status
 	silent    bool // the reply is suppressed by CLIENT REPLY
@@ -196,7 +197,7 @@ func (r *request) dropArgs() { r.args, r.sent, r.program, r.exec = nil, nil, nil
 
 // issue turns a request into the session's next unfinished call. The caller stores a copy of the result.
 func (s *session) issue(r *request) *call {
-	r.delivery, r.seq, r.reads = inSequence, s.replies.Issue(), s.scriptReads
+	r.delivery, r.seq, r.reads = inSequence, s.replies.Issue(), s.tracking.ScriptReads()
 	s.needsNewProof, s.onlyReads = true, false
 	return &r.call
 }

@@ -23,7 +23,7 @@ func (s *session) run(r *request) step {
 	if e.Own != nil && s.awaitChangeRelay(r) {
 		return retry
 	}
-	if s.tracking != nil {
+	if s.tracking.IsOn() {
 		s.trackCommand(r)
 	}
 	if row.Has(command.WaitsForReplicas) && s.holdSatisfiedWait(r) == inFlight {

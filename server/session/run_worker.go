@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/tracking"
 )
 
 // workerRead is a read that may wait for the disk or take long.
@@ -20,7 +21,7 @@ type workerRead struct {
 	shard   *node.Shard
 	call    engine.Call
 	options engine.ReadOptions
-	reads   *scriptReads
+	reads   *tracking.ScriptReads
 	resets  uint64 // Keyspace.Anew at the admission; a repair or an abandoned script may return the replica to an earlier state
 
 	out     resp.Writer
@@ -36,7 +37,7 @@ func (s *session) newWorkerRead(r *request, ls *loopShard, row *command.Command,
 	resets := ls.shard.Engine.Keys().Anew()
 	s.loop.endRead()
 	r.keepArgs()
-	return &workerRead{request: r, shard: ls.shard, call: r.engineCall(row, args), options: o, reads: s.scriptReads, resets: resets, out: *s.host.newWriter(r.resp3)}
+	return &workerRead{request: r, shard: ls.shard, call: r.engineCall(row, args), options: o, reads: s.tracking.ScriptReads(), resets: resets, out: *s.host.newWriter(r.resp3)}
 }
 
 // startWorkerRead blocks the session while a worker runs the read.

@@ -6,17 +6,18 @@ import (
 
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/tracking"
 )
 
 // scriptCalls collects the commands that scripts call, for INFO, SLOWLOG and MONITOR on the node that replies. The
 // goroutine that runs the scripts fills it, and the client's loop merges it into the statistics with the reply.
 type scriptCalls struct {
 	host      *Host
-	begun     time.Duration // start of the current command
-	caught    bool          // see Catching
-	reads     *scriptReads  // tracks the keys that are read, or nil
-	probe     *trafficProbe // examines the calls, or nil
-	viewTime  time.Duration // see scriptReads.add
+	begun     time.Duration         // start of the current command
+	caught    bool                  // see Catching
+	reads     *tracking.ScriptReads // tracks the keys that are read, or nil
+	probe     *trafficProbe         // examines the calls, or nil
+	viewTime  time.Duration         // see tracking.ScriptReads.Add
 	stats     map[*Entry]*CommandStat
 	codes     []string // error codes
 	slow      []SlowEntry
@@ -59,7 +60,7 @@ func (c *scriptCalls) Called(db int, args [][]byte, ran bool, failure string) {
 		return
 	}
 	if c.reads != nil {
-		c.reads.add(c.host.Tracking, e.Row, args, c.viewTime)
+		c.reads.Add(e.Row, args, c.viewTime)
 	}
 	stat.Calls++
 	stat.record(took, failure != "")

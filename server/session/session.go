@@ -114,7 +114,7 @@ func (s *session) parseDBIndex(arg []byte) (n int, errText string) {
 func (s *session) reset() {
 	s.discardTransaction()
 	s.unsubscribeAll()
-	s.untrack()
+	s.tracking.TurnOff()
 	s.endMonitor()
 	s.db, s.resp3, s.readOnly, s.needsNewProof = 0, false, false, true
 	s.client.Name = ""
@@ -186,7 +186,7 @@ func (s *session) Closed(c *transport.Conn, err error) {
 		close(s.gone)
 	}
 	s.unsubscribeAll()
-	s.untrack()
+	s.tracking.TurnOff()
 	s.dropFieldsets()
 	s.endMonitor()
 	s.endStream()

@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/session/internal/accounts"
 	"github.com/larder-db/larder/server/session/internal/replies"
+	"github.com/larder-db/larder/server/session/internal/tracking"
 )
 
 // identityState is a session's authentication state.
@@ -71,14 +72,11 @@ type transactionState struct {
 
 // messageState is a session's state for pub/sub, MONITOR and client-side caching.
 type messageState struct {
-	subscribed        pubsub.Subscriptions
-	confirming        bool     // see Client.Confirming
-	publishedID       uint64   // the ID for the message of the running server command, or 0
-	delayed           [][]byte // push messages to send after the reply that is being assembled
-	delayedBytes      int
-	isMonitor         bool
-	tracking          *trackingState // CLIENT TRACKING state; nil if tracking is off
-	trackingIsOff     *atomic.Bool   // shared with the table of tracked keys; nil until tracking is first turned on
-	scriptReads       *scriptReads   // tracks the keys that the current command's scripts read, or nil
-	receivesForOthers bool           // the session receives the invalidations of other clients
+	subscribed   pubsub.Subscriptions
+	confirming   bool     // see Client.Confirming
+	publishedID  uint64   // the ID for the message of the running server command, or 0
+	delayed      [][]byte // push messages to send after the reply that is being assembled
+	delayedBytes int
+	isMonitor    bool
+	tracking     tracking.Client
 }

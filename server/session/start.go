@@ -3,6 +3,7 @@ package session
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/rights"
@@ -19,7 +20,7 @@ func (s *session) start(r *request) step {
 	r.started, r.session, r.slot = true, s, noSlot
 	r.seed = s.host.Node.Random()
 	r.silent, s.client.skipNext = s.client.replyOff || s.client.skipNext, false
-	r.caching = s.tracking != nil && s.tracking.caching
+	r.caching = s.tracking.IsCaching()
 	if e := r.entry; e != nil && e.Container() && len(r.args) > 1 {
 		r.entry = cmp.Or(s.host.Table.Sub(e, r.args[1]), e)
 	}
@@ -87,8 +88,8 @@ func (s *session) announce(r *request, e *Entry, args [][]byte) {
 			s.showRequest(r, e, args)
 		}
 	}
-	if s.tracking != nil {
-		s.endCaching(e)
+	if s.tracking.IsCaching() && s.multi == nil && !strings.HasPrefix(e.Name, "client") {
+		s.tracking.SetCaching(false)
 	}
 	if a := s.host.audit; a != nil && s.origin == nil && a.Selects(e.ID) {
 		a.Record(loggedClient{Client{s}}, accounts.AuditedCommand{Name: e.Name, Row: e.Row, Args: args, User: r.user.Name, DB: r.db, Outcome: statusNames[r.status]})

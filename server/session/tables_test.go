@@ -7,91 +7,11 @@ import (
 
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/internal/test/heapsize"
-	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
 
 const manyEntries = 20_000
-
-func trackedName(i int) string { return fmt.Sprintf("user:profile:%020d", i) }
-
-// newIdleTracking returns a table whose invalidations stay in its queue.
-func newIdleTracking(c *config.Config) *Tracking {
-	table := newTracking(&Host{Config: c}, 1)
-	table.queues[0].list = []invalidation{{id: 1}} // only an empty queue wakes its loop
-	table.count.Store(100)
-	return table
-}
-
-func TestTrackingMemoryMatchesTheHeap(t *testing.T) {
-	ts := start(t, "io-threads 1")
-	table := newIdleTracking(ts.host.Config)
-	track := func(from, to uint64) func() {
-		return func() {
-			for id := from; id < to; id++ {
-				c := &trackingClient{id: id}
-				for i := range manyEntries {
-					table.trackKey([]byte(trackedName(i)), c)
-				}
-			}
-		}
-	}
-	heapsize.Check(t, table.keyMemory.Bytes, track(1, 2), track(2, 12), func() {
-		for i := range manyEntries {
-			table.takeClients(0, []byte(trackedName(i)), 0)
-		}
-	}, track(1, 2), table.clear)
-}
-
-func TestShedKeysAreInvalidated(t *testing.T) {
-	t.Parallel()
-	const limit = 100 << 10
-	table := newIdleTracking(start(t, "io-threads 1").host.Config)
-	table.limitMemory(2 * limit)
-	for id := range uint64(3) {
-		c := &trackingClient{id: 3 - id}
-		for i := range 5000 {
-			table.trackKey([]byte(trackedName(i)), c)
-		}
-	}
-	if bytes := table.keyMemory.Bytes(); bytes > 2*limit || bytes < limit {
-		t.Errorf("the table has %d bytes, want about %d", bytes, 2*limit)
-	}
-	table.limitMemory(limit)
-	if bytes := table.keyMemory.Bytes(); bytes > limit || bytes < limit/2 {
-		t.Errorf("the table has %d bytes after its limit was lowered, want about %d", bytes, limit)
-	}
-	invalidated := map[invalidation]bool{}
-	for _, x := range table.queues[0].list {
-		invalidated[x] = true
-	}
-	for id := uint64(1); id <= 3; id++ {
-		for i := range 5000 {
-			key := trackedName(i)
-			if tracked := table.findKey([]byte(key), id, false); tracked == invalidated[invalidation{id: id, key: key}] {
-				t.Fatalf("for client %d, key %d is tracked and invalidated: %v, want only one of them", id, i, tracked)
-			}
-		}
-	}
-}
-
-func TestPrefixMemoryMatchesTheHeap(t *testing.T) {
-	var p prefixTable
-	var prefixes []string
-	heapsize.Check(t, p.memory.Bytes, func() {
-		for i := range manyEntries {
-			prefixes = append(prefixes, trackedName(i))
-		}
-		p.add(prefixes, &trackingClient{id: 1})
-	}, func() {
-		p.remove(prefixes, 1)
-		prefixes = nil
-	})
-	if p.count.Load() != 0 || len(p.mu.lengths) != 0 {
-		t.Errorf("%d prefixes with the lengths %v remain", p.count.Load(), p.mu.lengths)
-	}
-}
 
 func sourceNumber(i int) (hash, source string) {
 	source = fmt.Sprintf("return redis.call('GET', 'user:%d')", i)

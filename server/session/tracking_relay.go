@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tidwall/redcon"
-
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/internal/waits"
@@ -19,10 +17,10 @@ import (
 // Without cluster mode, a node forwards reads even if it has no replica, or one that is being copied or repaired. It then
 // applies no recent changes, so while it has tracking clients, it subscribes to the names of all keys that change on the
 // leader of each such shard. Changes that happen without a subscription are unknown, so clients flush their caches when it is
-// lost, when it begins again, and regularly in between. Nodes may subscribe to each other, so none passes on what it receives.
+// lost, when it begins again, and regularly in between.
 
-// changesCommand subscribes a node to the changed keys of the shard whose ID follows. After the reply OK, the leader sends an array
-// with the database and the name of each one, or a push that invalidates all keys.
+// changesCommand subscribes a node to the changed keys of the shard whose ID follows. After the reply OK, the leader sends the messages
+// of tracking.Table.Receive.
 const changesCommand = "LARDER.CHANGES"
 
 const (
@@ -91,7 +89,7 @@ func (l *Loop) pollChangeRelay() {
 	}
 	h, now := l.host, l.transport.Now()
 	t, r := h.Tracking, h.Node.Routing.Load()
-	relay, hasClients := &t.relay, t.hasLocalClients()
+	relay, hasClients := &t.relay, t.table.HasLocalClients()
 	var owners []*node.Owner
 	if wanted := hasClients || now.Sub(time.Unix(relay.wantedAt.Load(), 0)) < 3*relayTimeout; wanted && h.forwardsAll() {
 		owners = r.OwnersOf(keyspace.AllDatabases())
@@ -121,11 +119,9 @@ func (l *Loop) pollChangeRelay() {
 	relay.updateSubscribed()
 	if hasClients && h.forwardsAll() && (flush || !relay.subscribed.Load() && now.Sub(relay.flushedAt) >= relayRetryDelay) {
 		relay.flushedAt = now
-		t.invalidateLocal()
+		t.table.InvalidateLocal()
 	}
 }
-
-func (t *Tracking) hasLocalClients() bool { return t.count.Load() > t.nodes.Load() }
 
 func (relay *changeRelay) updateSubscribed() {
 	all := len(relay.shards) > 0
@@ -187,44 +183,25 @@ func (x *shardChanges) uplinkReceived(b []byte, ends []int) {
 
 // handleMessage handles one message of the leader, and reports whether it is valid.
 func (x *shardChanges) handleMessage(message []byte) bool {
-	switch message[0] {
-	case '+':
-		if x.tracking.hasLocalClients() { // before subscribed is set, which releases new clients
-			x.tracking.invalidateLocal()
-		}
-		x.active = true
-		x.tracking.relay.updateSubscribed()
-	case '>':
-		x.tracking.invalidateLocal()
-	case '*':
-		_, m := redcon.ReadNextRESP(message)
-		n, db := redcon.ReadNextRESP(m.Data)
-		_, key := redcon.ReadNextRESP(m.Data[n:])
-		if db.Type != redcon.Integer || key.Type != redcon.Bulk {
-			return false
-		}
-		x.tracking.invalidateKey(0, int(db.Int()), key.Data, 0)
-	default:
-		return false
+	table := x.tracking.table
+	if message[0] != '+' {
+		return table.Receive(message)
 	}
+	if table.HasLocalClients() { // before subscribed is set, which releases new clients
+		table.InvalidateLocal()
+	}
+	x.active = true
+	x.tracking.relay.updateSubscribed()
 	return true
 }
 
 // serveChanges runs changesCommand. The other node is a tracking client in BCAST mode.
 func (s *session) serveChanges(args [][]byte, w *resp.Writer) {
 	s.origin.introduced, s.resp3, s.subscribed.Node = true, true, true
-	Client{s}.Track(TrackingOptions{Broadcast: true})
-	if shard, err := strconv.ParseUint(string(args[len(args)-1]), 10, 32); err == nil {
-		s.tracking.shard = uint32(shard)
+	shard, err := strconv.ParseUint(string(args[len(args)-1]), 10, 32)
+	if err != nil {
+		shard = 0
 	}
+	s.tracking.ServeNode(s.host.Tracking.table, subscriber{s}, uint32(shard))
 	w.Simple(reply.OK)
-}
-
-// relayChange sends a changed key to the node that has subscribed with changesCommand, if it is in that node's shard.
-func (s *session) relayChange(x *invalidation) {
-	if x.shard == 0 || s.tracking == nil || s.tracking.shard != 0 && s.tracking.shard != x.shard {
-		return
-	}
-	head := append(strconv.AppendInt([]byte("*2\r\n:"), int64(x.db), 10), "\r\n"...)
-	subscriber{s}.Deliver(head, redcon.AppendBulkString(nil, x.key))
 }

@@ -113,7 +113,7 @@ func (s *session) runServerSteps() {
 		s.runningExec = nil
 		x.reply.Release()
 		s.client.lastCommand = x.entry
-		s.endCaching(x.entry) // a CLIENT CACHING among the steps was about those behind it
+		s.tracking.SetCaching(false) // a CLIENT CACHING among the steps was about those behind it
 		s.deliverDelayed()
 		return
 	}

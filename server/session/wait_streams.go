@@ -53,7 +53,7 @@ func (s *session) awaitStreamEntries(r *request) step {
 		return s.reject(r, tooManyKeys)
 	}
 	x.DB, x.Reads = r.db, true
-	x.stream.tracked = s.tracking != nil && s.tracking.tracks(r.caching)
+	x.stream.tracked = x.entry.Row.Flags&command.ReadOnly != 0 && s.tracking.Tracks(r.caching)
 	if x.Wanted.Timeout > 0 {
 		x.until = time.Now().Add(x.Wanted.Timeout)
 	}
@@ -75,8 +75,9 @@ func (x *keyWait) startStreamRead() {
 		x.wait = s.blockUntil(forStreamRead, x, x.until)
 	}
 	// the change that woke the client has ended the tracking of the key
-	if x.stream.foundNothing && x.stream.tracked && s.tracking != nil {
-		s.trackKeys(x.entry, x.args)
+	if x.stream.foundNothing && x.stream.tracked && s.tracking.IsOn() {
+		positions, _ := s.loop.keyIndexes.Lookup(x.entry.Row, x.args)
+		s.tracking.TrackKeys(x.args, positions, s.unfinished() > 0)
 	}
 	found := &streamReply{Writer: s.host.newWriter(s.resp3)}
 	pool := s.host.Workers.General

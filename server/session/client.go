@@ -7,12 +7,11 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/rights"
-	"github.com/larder-db/larder/server/acl"
-	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/internal/forwarding/mux"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/origin"
 )
 
 // Client is the view of a session that handlers of server commands get. A handler runs on its client's event loop and
@@ -30,10 +29,12 @@ func (c Client) ID() uint64 { return c.s.conn.ID() }
 func (c Client) Addr() string { return c.s.clientAddr() }
 
 // LocalAddr returns the server address to which the client connected.
-func (c Client) LocalAddr() string { return c.s.localAddr() }
+func (c Client) LocalAddr() string { return localAddr(c.s.conn, c.s.origin) }
 
 // IsLocal reports whether the client connected over loopback or a Unix socket.
-func (c Client) IsLocal() bool { return c.s.isLocalClient() }
+func (c Client) IsLocal() bool {
+	return !c.s.origin.IsOnOtherMachine() && IsLocal(c.s.conn.RemoteAddr())
+}
 
 // IsSecure reports whether the connection uses TLS.
 func (c Client) IsSecure() bool { return c.s.conn.Secure() }
@@ -48,7 +49,7 @@ func (c Client) CloseAfterReply() { c.s.conn.CloseAfterFlush() }
 func (c Client) Traits() *Traits { return &c.s.client }
 
 // Age returns how long the client has been connected.
-func (c Client) Age() time.Duration { return c.s.age() }
+func (c Client) Age() time.Duration { return c.s.client.age(c.s.loop.transport.Now()) }
 
 // Describe appends the client's CLIENT LIST line to line.
 func (c Client) Describe(line []byte) []byte { return c.s.describe(line) }
@@ -79,9 +80,6 @@ func (c Client) SetRESP3(on bool) { c.s.resp3 = on }
 
 // SetReadOnly sets whether replicas may answer the client's reads (READONLY).
 func (c Client) SetReadOnly(on bool) { c.s.readOnly = on }
-
-// User returns the ACL user whose permissions apply to the client.
-func (c Client) User() *acl.User { return c.s.clientUser() }
 
 // UserName returns the name of the client's user. For a forwarded client, that is the user on the forwarding node.
 func (c Client) UserName() string { return c.s.identity.UserName() }
@@ -193,16 +191,12 @@ func (l *Loop) Has(id uint64) bool { return l.sessions[id] != nil }
 // yields a forwarded client once, even if it has a session for each of several shards. It must run on the loop.
 func (l *Loop) Clients() iter.Seq[Client] {
 	return func(yield func(Client) bool) {
-		lastShard := map[remoteID]uint32{}
+		census := origin.Census{}
 		for _, s := range l.sessions {
-			if o := s.origin; o != nil && o.counted && o.shard > lastShard[s.remoteID()] {
-				lastShard[s.remoteID()] = o.shard
-			}
+			census.Add(s.origin)
 		}
 		for _, s := range l.sessions {
-			o := s.origin
-			surplus := o != nil && o.shard != 0 && (!o.counted || o.shard != lastShard[s.remoteID()] && gather.IdentifiesClient(o.addr))
-			if !s.subscribed.Node && !surplus && !yield(Client{s}) {
+			if !s.subscribed.Node && !census.IsSurplus(s.origin) && !yield(Client{s}) {
 				return
 			}
 		}
@@ -212,20 +206,20 @@ func (l *Loop) Clients() iter.Seq[Client] {
 // CloseClients closes the loop's matching clients, including all sessions of forwarded ones, and returns their number. It must run
 // on the loop.
 func (l *Loop) CloseClients(matches func(Client) bool) (count int64) {
-	forwarded := map[remoteID]bool{}
+	forwarded := map[origin.ID]bool{}
 	for c := range l.Clients() {
 		if !matches(c) {
 			continue
 		}
-		if o := c.s.origin; o != nil && gather.IdentifiesClient(o.addr) {
-			forwarded[c.s.remoteID()] = true
+		if id, ok := c.s.origin.ID(); ok {
+			forwarded[id] = true
 		} else {
 			c.s.kill()
 		}
 		count++
 	}
 	for _, s := range l.sessions {
-		if s.origin != nil && forwarded[s.remoteID()] {
+		if id, ok := s.origin.ID(); ok && forwarded[id] {
 			s.kill()
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"unsafe"
 
 	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/session/internal/origin"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -52,7 +53,7 @@ func (s *session) memory() sessionMemory {
 // forwarding node. For a Unix socket it is the server's path, because clients rarely bind theirs to a name.
 func (s *session) clientAddr() string {
 	if s.origin != nil {
-		return s.origin.addr
+		return s.origin.Description().Addr
 	}
 	if _, ok := s.conn.RemoteAddr().(*net.UnixAddr); ok {
 		return addrOf(s.conn.LocalAddr())
@@ -90,8 +91,8 @@ func (s *session) describe(dst []byte) []byte {
 		last = s.runningExec.entry.Name
 	}
 	dst = fmt.Appendf(dst, "id=%d addr=%s laddr=%s fd=%d name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d watch=%d",
-		s.conn.ID(), s.clientAddr(), s.localAddr(), s.conn.Fd(), c.Name,
-		s.age()/time.Second, now.Sub(s.replies.LastActive())/time.Second, s.flags(), s.db, s.subscribed.Count(pubsub.Channel), s.subscribed.Count(pubsub.Pattern), s.subscribed.Count(pubsub.ShardChannel), multi, s.watchedKeys())
+		s.conn.ID(), s.clientAddr(), localAddr(s.conn, s.origin), s.conn.Fd(), c.Name,
+		s.client.age(s.loop.transport.Now())/time.Second, now.Sub(s.replies.LastActive())/time.Second, s.flags(), s.db, s.subscribed.Count(pubsub.Channel), s.subscribed.Count(pubsub.Pattern), s.subscribed.Count(pubsub.ShardChannel), multi, s.watchedKeys())
 	dst = fmt.Appendf(dst, " qbuf=%d qbuf-free=0 argv-mem=%d multi-mem=%d rbs=0 rbp=0 obl=0 oll=%d omem=%d tot-mem=%d",
 		memory.unparsed, memory.waiting, memory.multi, s.replies.Held(), memory.replies, memory.total())
 	in, out := s.conn.Traffic()
@@ -128,9 +129,9 @@ func (s *session) flags() string {
 		on     bool
 		letter byte
 	}{
-		{s.role() == replicaRole, 'S'},
+		{s.role() == origin.Replica, 'S'},
 		{s.isMonitor, 'O'},
-		{s.role() == subscriberRole, 'P'},
+		{s.role() == origin.Subscriber, 'P'},
 		{s.multi != nil || s.runningExec != nil, 'x'},
 		{s.waits.isBlocked() && s.waits.reportedKind().blocked, 'b'},
 		{s.tracking.IsOn(), 't'},

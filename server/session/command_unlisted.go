@@ -3,38 +3,20 @@ package session
 import (
 	"fmt"
 
-	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
 )
 
 // runUnlisted handles a name that is not in the command table: a command of another node, LARDER.WHERE, an HTTP request, a
 // PROXY protocol header, or else an unknown command. It also handles any command of a node that has not introduced its client.
 func (s *session) runUnlisted(r *request) step {
+	if s.origin != nil {
+		if st := s.serveNode(r); st != proceed {
+			return st
+		}
+	}
 	args, w := r.args, s.writer()
 	switch name := args[0]; {
-	case s.origin != nil && string(name) == pubsub.HearCommand:
-		s.serveRelaySubscription(args, w)
-	case s.origin != nil && string(name) == changesCommand:
-		s.serveChanges(args, w)
-	case s.origin != nil && string(name) == OriginCommand:
-		s.acceptIntroduction(args, w)
-	case s.origin != nil && string(name) == dispatch.LedgerCommand:
-		s.serveLedger(args, w)
-	case s.origin != nil && string(name) == periodsCommand:
-		s.servePeriods(w)
-	case s.origin != nil && !s.origin.introduced:
-		s.markRefused(r)
-		s.conn.Close()
-	case s.origin != nil && string(name) == dispatch.VouchCommand:
-		s.acceptVouch(args, w)
-	case s.origin != nil && string(name) == dispatch.ReadsCommand:
-		return s.serveReads(r)
-	case s.origin != nil && string(name) == dispatch.PartCommand:
-		return s.acceptPart(r)
-	case s.origin != nil && string(name) == dispatch.TicketCommand:
-		return s.acceptTicket(r)
 	case isHTTPRequest(name): // as in Redis, no further input runs
 		s.host.Log.Warn("closing a connection that sent an HTTP request to the Redis port: this may be a cross-protocol attack through a browser", "addr", addrOf(s.conn.RemoteAddr()))
 		s.conn.Close()

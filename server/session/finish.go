@@ -109,7 +109,7 @@ func (s *session) finish(c *call, o *outcome) {
 		s.lastWrites.record(at)
 	}
 	reply := o.reply
-	if s.origin != nil && s.origin.coverage != nil && !s.endCoverage(c) {
+	if s.origin.IsCovering() && c.entry != nil && !s.origin.EndCoverage(c.entry.ID) {
 		reply = encoded([]byte(notLeaderReply))
 	}
 	if o.failed() && c.mayChangeData() {
@@ -127,7 +127,7 @@ func (s *session) finish(c *call, o *outcome) {
 		}
 	}
 	if c.stream != nil {
-		s.noteReply(c, o, reply)
+		c.protectReply(o, reply)
 	}
 	if c.silent {
 		reply = resp.Reply{}

@@ -246,9 +246,3 @@ func (s *session) callGeneration(rt *node.Routing) uint64 {
 	}
 	return rt.Generation()
 }
-
-// returnsCalls reports whether the session runs the commands of a node that places them itself. It returns those that it cannot run
-// to that node, and never replies with MOVED.
-func (s *session) returnsCalls() bool {
-	return s.origin != nil && (!s.inCluster() || s.origin.inCluster)
-}

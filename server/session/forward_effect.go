@@ -6,7 +6,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 )
 
-// The leader relies on the client's node to pass each call with the effect dispatch.Read to the witness (noteWitnessedRead), and it
+// The leader relies on the client's node to pass each call with the effect dispatch.Read to the witness (isWitnessedRead), and it
 // sees only the call's request. A request and its description are therefore built together, by the methods in this file. A call
 // never inherits the description of another.
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
+	"github.com/larder-db/larder/server/session/internal/origin"
 )
 
 // streamHost implements dispatch.Host. The methods that concern ledgers are in forward_settle.go.
@@ -14,7 +15,7 @@ type streamHost struct{ u *upstream }
 type leaderSession struct {
 	caller        caller           // zero if it is unknown
 	profile       clientProfile    // zero before the first introduction
-	namedShard    uint32           // introduction.shard
+	namedShard    uint32           // origin.Introduction.Shard
 	vouchedTerm   uint64           // dispatch.Vouch.Term
 	vouchedInput  uint64           // session.inputs when that was last checked
 	era           int64            // the Scripts.Era of the link
@@ -76,7 +77,7 @@ func (h streamHost) Prepare(call *dispatch.Call) (p dispatch.Preamble) {
 	if c.Sharded || c.Hidden && u.remote.namedShard != 0 {
 		named = u.shard
 	}
-	if profile := s.profileAs(c.user); u.remote.caller != c.caller || u.remote.namedShard != named || u.remote.profile != profile {
+	if profile := (clientProfile{c.user.Name, s.client.Name, s.role()}); u.remote.caller != c.caller || u.remote.namedShard != named || u.remote.profile != profile {
 		u.remote.caller, u.remote.namedShard, u.remote.profile = c.caller, named, profile
 		p.Client = s.introduce(c.caller, named)
 	}
@@ -108,12 +109,15 @@ func (h streamHost) MayRelay(call *dispatch.Call) bool {
 
 // introduce returns the OriginCommand that describes the client in state st.
 func (s *session) introduce(st caller, shard uint32) [][]byte {
-	x := introduction{addr: s.clientAddr(), name: s.client.Name, db: st.db, resp3: st.resp3, noTouch: st.noTouch, limits: s.host.Table.ScriptLimits(st.user), importer: st.importer, worker: st.worker, shard: shard, inCluster: s.inCluster()}
+	x := origin.Introduction{
+		Addr: s.clientAddr(), Name: s.client.Name, DB: st.db, RESP3: st.resp3, NoTouch: st.noTouch, Limits: s.host.Table.ScriptLimits(st.user),
+		Importer: st.importer, Worker: st.worker, Shard: shard, InCluster: s.inCluster(),
+	}
 	if st.user.Name != acl.DefaultName {
-		x.user = st.user.Name
+		x.User = st.user.Name
 	}
-	if s.describesClients() {
-		x.localAddr, x.age, x.role = s.localAddr(), s.age(), s.role()
+	if s.host.describesClients() {
+		x.LocalAddr, x.Age, x.Role = localAddr(s.conn, s.origin), s.client.age(s.loop.transport.Now()), s.role()
 	}
-	return x.encode()
+	return x.Encode()
 }

@@ -1,71 +1,149 @@
 package session
 
 import (
-	"errors"
 	"net"
+	"time"
 
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
-	"github.com/larder-db/larder/server/internal/forwarding/ledger"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/accounts"
+	"github.com/larder-db/larder/server/session/internal/origin"
+	"github.com/larder-db/larder/server/session/internal/witness"
+	"github.com/larder-db/larder/server/transport"
 )
 
-// remoteClient describes the client of another node whose commands a session runs. That node has authenticated the
-// client, and has itself been authenticated as a member of the cluster.
-type remoteClient struct {
-	addr      string
-	localAddr string // see introduction
-	role      clientRole
-	// OriginCommand or pubsub.HearCommand has been received
-	introduced bool
-	refused    bool // a command was refused, so all later ones are too, which keeps their order on resending
+// Package origin has the state of a forwarded client. This file connects it to the session that runs the client's commands.
 
-	inCluster bool // see introduction.inCluster
+// OriginCommand describes a forwarded client to the leader. A node sends it before the client's first command and after each change.
+const OriginCommand = origin.Command
 
-	shard    uint32      // see introduction.shard
-	counted  bool        // it has sent a command that is not a part
-	part     *partHeader // describes the next command or transaction, or nil
-	coverage *coverage   // of the running part, or nil
-	ticket   *popTicket  // of the next pop, or nil
-
-	vouch dispatch.Vouch // for the next command
-
-	stream        *remoteStream  // of the next command, or nil
-	nextMessageID uint64         // for the next command or transaction, or 0
-	witnessed     *ledger.Ledger // the ledger for which the session exists, or nil
-	sentOutcomes  bool           // of witnessed
-	receipts      receipts
+// Introduce returns the OriginCommand for a connection on which another node runs commands for u, who has authenticated
+// on this node. Those commands must have passed Forbids and been translated by Table.Original.
+func (t *Table) Introduce(u *acl.User, addr, name string, db int) [][]byte {
+	x := origin.Introduction{Addr: addr, Name: name, DB: db, RESP3: true, Limits: t.ScriptLimits(u)}
+	if u.Name != acl.DefaultName {
+		x.User = u.Name
+	}
+	return x.Encode()
 }
 
-// remoteID identifies the client of another node. Its sessions share a link, and therefore a loop. The address alone is not
-// enough, because loopback clients of different machines can have the same one.
-type remoteID struct {
-	link net.Addr // the link's channels share this value
-	addr string
+// originNode implements origin.Node.
+type originNode struct{ loop *Loop }
+
+func (n originNode) Now() time.Time      { return n.loop.transport.Now() }
+func (n originNode) ProtectsReads() bool { return n.loop.host.protectsReads() }
+
+// newOrigin returns the client whose commands a connection carries, or nil if the client has connected itself.
+func (l *Loop) newOrigin(c *transport.Conn) *origin.Client {
+	if !c.Trusted() {
+		return nil
+	}
+	return origin.New(originNode{l}, origin.Link{Addr: c.RemoteAddr(), Shared: c.Multiplexed(), InCluster: l.host.Node.Clustered})
 }
 
-// remoteID returns the ID of a forwarded session's client.
-func (s *session) remoteID() remoteID { return remoteID{s.conn.RemoteAddr(), s.origin.addr} }
+// serveNode runs a command that only other nodes may send. It returns proceed for any other name, and disconnects a peer that sends
+// a malformed one.
+func (s *session) serveNode(r *request) step {
+	args, name, w := r.args, string(r.args[0]), s.writer()
+	isHeader, isValid := s.origin.AcceptHeader(args)
+	switch {
+	case isHeader && !isValid:
+		s.conn.Close()
+	case isHeader:
+		if name == dispatch.VouchCommand {
+			s.confirmedShard = nil // the previous vouch may have confirmed it
+		}
+		w.Simple(reply.OK)
+	case name == OriginCommand:
+		s.acceptIntroduction(args, w)
+	case name == pubsub.HearCommand:
+		s.serveRelaySubscription(args, w)
+	case name == changesCommand:
+		s.serveChanges(args, w)
+	case name == periodsCommand:
+		s.servePeriods(w)
+	case name == dispatch.LedgerCommand:
+		if s.witness == nil {
+			s.witness = witness.NewService(witnessLoop{s.loop}, s.host.Spool, s.replies.Send)
+		}
+		s.loop.endRead()
+		if len(args) < 2 || !s.witness.Serve(string(args[1]), args[2:], w) {
+			s.conn.Close()
+		} else if string(args[1]) == witness.ActionOpen {
+			s.subscribed.Node = true // it is no client
+		}
+	case s.origin.AwaitsIntroduction():
+		s.markRefused(r)
+		s.conn.Close()
+	case name == dispatch.ReadsCommand:
+		return s.serveReads(r)
+	default:
+		return proceed
+	}
+	return s.respond(r, w, untimed)
+}
+
+// acceptIntroduction runs OriginCommand.
+func (s *session) acceptIntroduction(args [][]byte, w *resp.Writer) {
+	x, ok := origin.ParseIntroduction(args)
+	if !ok {
+		s.conn.Close()
+		return
+	}
+	s.origin.Introduce(x)
+	s.identity.Introduce(accounts.RemoteUser{Name: x.User, Limits: x.Limits, Worker: x.Worker})
+	if x.LocalAddr != "" {
+		s.client.connectedAt = s.loop.transport.Now().Add(-x.Age)
+	}
+	s.client.Name, s.client.NoTouch, s.client.ImportSource = x.Name, x.NoTouch, x.Importer
+	s.db, s.resp3, s.soleRouting = x.DB, x.RESP3, nil
+	w.Simple(reply.OK)
+}
+
+// partHeader describes a part of a split command or transaction.
+type partHeader = dispatch.PartHeader
+
+// takeHeaders gives a forwarded request its position in the stream, and the headers that precede it or its transaction. multi is
+// the open transaction, or nil.
+func (r *request) takeHeaders(o *origin.Client, multi *transaction, watches bool) {
+	if r.stream, r.streamSeq = o.Number(); r.stream != nil {
+		r.witnessed = r.isWitnessedRead(multi, watches)
+	}
+	beginsMulti := r.entry != nil && r.entry.Row.Name == "MULTI"
+	isLast := r.isExec() || multi == nil && !beginsMulti
+	if r.part = o.TakePart(isLast); r.part != nil {
+		r.tally = talliedElsewhere
+	}
+	if r.entry == nil || !isLast {
+		return
+	}
+	r.messageID = o.TakeMessageID()
+	if bare := r.entry.publishes(); r.messageID == 0 && r.stream != nil && (bare || r.isExec()) {
+		r.messageID = r.stream.ID(r.streamSeq).MessageID(bare)
+	}
+}
+
+// beginCoverage reports whether sh has exactly the slots that a part must cover.
+func (r *request) beginCoverage(o *origin.Client, sh *node.Shard) bool {
+	databases, wanted := r.entry.callIn(r.db, r.args).Covers(), r.part.Digest
+	return o.BeginCoverage(r.entry.ID, func() bool {
+		digest, stable := node.OwnedDigest(sh.Engine.Keys().Ownership(), databases)
+		return stable && digest == wanted
+	})
+}
+
+// refusesForwarded reports whether a forwarded command needs the leader, and either this node leads no shard or an earlier command
+// has been refused.
+func (h *Host) refusesForwarded(o *origin.Client, e *Entry) bool {
+	return (e.AtLeader() || e.Row.Name == execName) && (o.IsRefused() || h.forwardsAll() && !h.Forwarding.Leads())
+}
 
 // notLeaderReply tells the forwarding node that a command was definitely not run because this node is not the leader.
 const notLeaderReply = dispatch.NotLeaderReply
-
-// movedReply returns dispatch.MovedReply, or notLeaderReply for a node of a release before 0.8.0.
-func (s *session) movedReply() []byte {
-	if s.conn.Multiplexed() {
-		return []byte(dispatch.MovedReply)
-	}
-	return []byte(notLeaderReply)
-}
-
-// sendWaitingReply reports the resolved IDs of a blocked XREAD to the forwarding node. The session has no unfinished calls.
-func (s *session) sendWaitingReply(ids [][]byte) { s.conn.Write(dispatch.WaitingNotice(ids)) }
-
-// resumesWaits reports whether a command that is blocked on keys may run again after a change of leader. A node that uses
-// no shared link would resend it with its full timeout, and with an unresolved $ in XREAD.
-func (s *session) resumesWaits() bool { return s.origin == nil || s.conn.Multiplexed() }
 
 // closeBlocked closes a blocked session whose client has half-closed the connection, or was killed.
 func (s *session) closeBlocked() {
@@ -75,48 +153,10 @@ func (s *session) closeBlocked() {
 	s.conn.CloseAfterFlush()
 }
 
-// acceptIntroduction runs OriginCommand. It disconnects a peer that sends a malformed one.
-func (s *session) acceptIntroduction(args [][]byte, w *resp.Writer) {
-	x, ok := parseIntroduction(args)
-	if !ok {
-		s.conn.Close()
-		return
-	}
-	o := s.origin
-	o.addr, o.introduced, o.shard = x.addr, true, x.shard
-	o.localAddr, o.role = x.localAddr, x.role
-	s.identity.Introduce(accounts.RemoteUser{Name: x.user, Limits: x.limits, Worker: x.worker})
-	if x.localAddr != "" {
-		s.client.connectedAt = s.loop.transport.Now().Add(-x.age)
-	}
-	s.client.Name, s.client.NoTouch, s.client.ImportSource = x.name, x.noTouch, x.importer
-	s.db, s.resp3, s.soleRouting = x.db, x.resp3, nil
-	o.inCluster = x.inCluster
-	w.Simple(reply.OK)
-}
-
-// mustRefuseForwarded reports whether e is a forwarded command that needs the leader, and either this node is not the
-// leader of any shard or the session has already refused a command.
-func (s *session) mustRefuseForwarded(e *Entry) bool {
-	if s.origin == nil || !e.AtLeader() && e.Row.Name != execName {
-		return false
-	}
-	return s.origin.refused || s.host.forwardsAll() && !s.host.Forwarding.Leads()
-}
-
-// refuseOnError reports whether err means that a forwarded call was definitely not applied and must get notLeaderReply.
-// If so, the session refuses all later commands too.
-func (s *session) refuseOnError(err error) bool {
-	if s.origin == nil || errors.Is(err, raftfsm.ErrIndeterminate) || !errors.Is(err, raftfsm.ErrNotLeader) && !errors.Is(err, raftfsm.ErrClosed) {
-		return false
-	}
-	s.origin.refused = true
-	return true
-}
-
 // refuseForwarded sends notLeaderReply for a forwarded command that was not run, and discards any open transaction.
 func (s *session) refuseForwarded(r *request) step {
-	s.origin.refused, r.exec = true, nil
+	s.origin.Refuse()
+	r.exec = nil
 	s.markRefused(r)
 	s.discardTransaction()
 	w := s.writer()

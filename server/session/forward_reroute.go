@@ -129,8 +129,8 @@ func (s refusedCalls) poll(now time.Time) (done bool) {
 			c.tally = talliedHere // when it joined its batch
 			s.sendCall(&c.call, c.encode(), rt, nil)
 			s.afterReroute()
-		case s.host.Forwarding != nil && s.returnsCalls():
-			s.finishUnapplied(c.call, s.movedReply())
+		case s.host.Forwarding != nil && s.origin.ReturnsCalls():
+			s.finishUnapplied(c.call, s.origin.MovedReply())
 		case !s.rebatch(c, rt, now):
 			s.refusedCalls = append(s.refusedCalls, list[i:]...)
 			return false

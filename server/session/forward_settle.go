@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/origin"
 )
 
 // An upstream's link is a stream of a ledger, with which package dispatch settles the calls whose replies are lost.
@@ -58,7 +59,7 @@ func (t *tracedStream) ExpectWrite(reads []*dispatch.Call) (forLog []byte, ok bo
 func encodeForLog(reads []*dispatch.Call) (b []byte, ok bool) {
 	for _, call := range reads {
 		r := callOf(call).asRead()
-		if len(b)+len(r.Request) > maxTaggedReadBytes {
+		if len(b)+len(r.Request) > origin.MaxTaggedReadBytes {
 			return nil, false
 		}
 		b = r.Append(b)

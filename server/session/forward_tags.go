@@ -17,53 +17,15 @@ import (
 
 // The leader tags the calls that it logs (internal/calltag): those of a ledger's stream, and those that may publish messages.
 
-// remoteStream is the leader's state for the stream of a forwarded session. Only its loop changes it.
-type remoteStream struct {
-	ledger, term, id uint64
-	lastSeq          uint64 // of the latest command
-	unlogged         unloggedCalls
-}
-
-// beginStream makes the session's further commands calls of a stream, or of none if ledger is 0.
-func (o *remoteClient) beginStream(ledger, term, id uint64) {
-	o.stream = nil
-	if ledger != 0 {
-		o.stream = &remoteStream{ledger: ledger, term: term, id: id}
-	}
-}
-
-// numberForwarded gives a forwarded request its position in the stream, and its message ID.
-func (s *session) numberForwarded(r *request) {
-	o := s.origin
-	if st := o.stream; st != nil {
-		st.lastSeq++
-		r.stream, r.streamSeq = st, st.lastSeq
-		s.noteWitnessedRead(r)
-	}
-	if r.entry == nil || !r.isExec() && (s.multi != nil || r.entry.Row.Name == "MULTI") {
-		return
-	}
-	r.messageID, o.nextMessageID = o.nextMessageID, 0
-	bare := r.entry.Own != nil && r.entry.Own.Publishes
-	if r.messageID == 0 && r.stream != nil && (bare || r.isExec()) {
-		r.messageID = r.traceID().MessageID(bare)
-	}
-}
-
-// traceID returns the ID of a call that has a stream.
-func (c *call) traceID() calltag.ID {
-	return calltag.ID{Ledger: c.stream.ledger, Stream: c.stream.id, Seq: c.streamSeq}
-}
-
 // isStaleIn reports whether a call belongs to a ledger whose calls the shard no longer logs.
 func (c *call) isStaleIn(sh *node.Shard) bool {
-	return c.stream != nil && !sh.Group.AcceptsLedger(c.stream.ledger, c.stream.term)
+	return c.stream != nil && !sh.Group.AcceptsLedger(c.stream.Ledger())
 }
 
 // errorReply is ErrorReply for the call's proposal. After dispatch.UnknownReply, the session refuses all further commands.
 func (c *call) errorReply(err error) []byte {
 	if c.stream != nil && errors.Is(err, raftfsm.ErrIndeterminate) {
-		c.session.origin.refused = true
+		c.session.origin.Refuse()
 		return []byte(dispatch.UnknownReply)
 	}
 	return ErrorReply(err)
@@ -79,18 +41,14 @@ func (c *call) writeProposalError(w *resp.Writer, err error) {
 }
 
 // traceTag returns the tag of a call that has a stream.
-func (c *call) traceTag() calltag.Tag {
-	x := &c.stream.unlogged
-	c.session.expireReplies(x)
-	return calltag.Tag{ID: c.traceID(), Term: c.stream.term, RESP3: c.resp3, Earlier: slices.Clone(x.replies), Reads: slices.Clip(x.reads)}
-}
+func (c *call) traceTag() calltag.Tag { return c.stream.Tag(c.streamSeq, c.resp3) }
 
 // tagWrite tags the write that has just been added to the batch, if it needs that.
 func (b *batch) tagWrite(w *write) {
 	var t calltag.Tag
 	if w.stream != nil {
 		t = w.traceTag()
-		w.stream.unlogged.reset()
+		w.stream.NoteProtected()
 	}
 	if w.mayPublishIn(b.owner) {
 		if w.messageID == 0 {

@@ -1,33 +1,18 @@
 package session
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/tidwall/redcon"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 	"github.com/larder-db/larder/server/resp"
-)
-
-// Besides its forms in a preamble, dispatch.LedgerCommand has these. The first two go to a witness, on an uplink that lasts as
-// long as the ledger, and the third to the leader:
-//
-//	LARDER.LEDGER OPEN shard id leader    replies with the term, and later with the outcomes; a null means that it is refused or lost
-//	                                      A voter that follows another leader, or none, refuses with an array of its term and that leader.
-//	LARDER.LEDGER UPDATE update           has no reply
-//	LARDER.LEDGER END shard id            proposes the end of the ledger
-const (
-	ledgerOpen   = "OPEN"
-	ledgerUpdate = "UPDATE"
-	ledgerEnd    = "END"
+	"github.com/larder-db/larder/server/session/internal/witness"
 )
 
 // ledgerRequest returns an encoded dispatch.LedgerCommand.
@@ -133,13 +118,13 @@ func (w *remoteWitness) tick(now time.Time) {
 // flush sends the changes of the mirror to the witness.
 func (w *remoteWitness) flush() {
 	if update := w.tracer.ledger.Update(); update != nil && w.link != nil {
-		w.link.send(ledgerRequest(ledgerUpdate, update))
+		w.link.send(ledgerRequest(witness.ActionUpdate, update))
 	}
 }
 
 func (w *remoteWitness) uplinkConnected() {
 	t := w.tracer
-	w.link.send(ledgerRequest(ledgerOpen, formatUint(uint64(t.shard)), formatUint(w.id), []byte(t.leader)))
+	w.link.send(ledgerRequest(witness.ActionOpen, formatUint(uint64(t.shard)), formatUint(w.id), []byte(t.leader)))
 }
 
 func (w *remoteWitness) uplinkReceived(b []byte, ends []int) {
@@ -196,103 +181,6 @@ func (w *remoteWitness) uplinkLost(error) {
 		t.noteState()
 	case w.attempts < len(w.candidates()):
 		w.dial()
-	}
-}
-
-// serveLedger runs dispatch.LedgerCommand. It disconnects a peer that sends a malformed one.
-func (s *session) serveLedger(args [][]byte, w *resp.Writer) {
-	valid := true
-	number := func(i int) uint64 {
-		n, err := strconv.ParseUint(string(args[i]), 10, 64)
-		valid = valid && err == nil
-		return n
-	}
-	is := func(action string, count int) bool { return len(args) == 2+count && string(args[1]) == action }
-	switch o := s.origin; {
-	case is(dispatch.LedgerStream, 3):
-		o.beginStream(number(2), number(3), number(4))
-		w.Simple(reply.OK)
-	case is(dispatch.LedgerMessage, 1):
-		o.nextMessageID = number(2)
-		w.Simple(reply.OK)
-	case is(dispatch.LedgerReads, 1) && o.stream != nil:
-		s.tagReads(o.stream, args[2])
-		w.Simple(reply.OK)
-	case is(dispatch.LedgerAwait, 0) && o.stream != nil:
-		s.requireReceipt(o.stream)
-		w.Simple(reply.OK)
-	case is(ledgerUpdate, 1):
-		valid = o.witnessed != nil && o.witnessed.ApplyUpdate(args[2]) == nil
-	case is(ledgerOpen, 3) && o.witnessed == nil:
-		s.openWitnessedLedger(uint32(number(2)), number(3), string(args[4]), w)
-	case is(ledgerEnd, 2):
-		s.loop.endRead()
-		if sh, id := s.host.localReplica(uint32(number(2))), number(3); sh != nil && valid {
-			sh.Internal().EndLedger(id)
-		}
-		w.Simple(reply.OK)
-	default:
-		valid = false
-	}
-	if !valid {
-		s.conn.Close()
-	}
-}
-
-// openWitnessedLedger makes this node the witness of another node's ledger, until the session closes.
-func (s *session) openWitnessedLedger(shard uint32, id uint64, leader string, w *resp.Writer) {
-	s.subscribed.Node = true // it is no client
-	sh := s.host.localReplica(shard)
-	s.origin.witnessed = s.loop.openLedger(sh, id, leader, s.witnessedLedgerEnded)
-	if s.origin.witnessed != nil {
-		w.Int(int64(s.origin.witnessed.Term))
-		return
-	}
-	if sh != nil && canWitness(sh) && sh.Group.Votes() {
-		term := sh.Group.Term() // before the leader, so that a later term is never paired with an earlier leader
-		if _, known := sh.Group.Leader(); string(known) != leader {
-			w.Array(2)
-			w.Int(int64(term))
-			w.BulkString(string(known))
-			return
-		}
-	}
-	w.Null() // an error would count as one of a client
-}
-
-// maxOutcomeDelay is how long the outcomes of a closed ledger wait for its long reads. The writes of other clients wait with them.
-const maxOutcomeDelay = 2 * time.Second
-
-// witnessedLedgerEnded sends the outcomes of the witnessed ledger once they are complete.
-func (s *session) witnessedLedgerEnded() {
-	if l := s.origin.witnessed; l.State() == ledger.Closed && l.IsReading() {
-		time.AfterFunc(maxOutcomeDelay, func() { s.loop.transport.Post(s.sendOutcomes) })
-		return
-	}
-	s.sendOutcomes()
-}
-
-// sendOutcomes reports the end of the witnessed ledger to its node, once.
-func (s *session) sendOutcomes() {
-	if s.closed || s.origin.sentOutcomes {
-		return
-	}
-	s.origin.sentOutcomes = true
-	w := s.host.newWriter(false)
-	defer w.Reset()
-	if !s.origin.witnessed.WriteOutcomes(w) {
-		s.conn.Write(redcon.AppendNull(nil))
-		return
-	}
-	s.conn.Write(fmt.Appendf(nil, "$%d\r\n", w.Len()))
-	w.EndBulk()
-	s.replies.Send(w.Output())
-}
-
-// releaseWitnessedLedger releases the ledger of a session that has closed, if it has one.
-func (s *session) releaseWitnessedLedger() {
-	if s.origin != nil && s.origin.witnessed != nil {
-		s.origin.witnessed.Release()
 	}
 }
 

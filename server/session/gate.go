@@ -24,7 +24,7 @@ import (
 
 // admit checks whether the client may run a command now. e and args are the command as the client sent it.
 func (s *session) admit(r *request, e *Entry, args [][]byte) step {
-	if e == nil || s.origin != nil && !s.origin.introduced {
+	if e == nil || s.origin.AwaitsIntroduction() {
 		return s.runUnlisted(r)
 	}
 	mayWrite := e.Row.Flags&(command.Write|command.MayReplicate) != 0
@@ -101,7 +101,7 @@ func (s *session) admitInMode(r *request, e *Entry, args [][]byte) step {
 	switch {
 	case why != "":
 		return s.reject(r, why)
-	case s.origin != nil && (s.multi == nil || r.isExec()) && s.mustRefuseForwarded(e):
+	case s.origin != nil && (s.multi == nil || r.isExec()) && s.host.refusesForwarded(s.origin, e):
 		return s.refuseForwarded(r)
 	}
 	return proceed
@@ -137,7 +137,7 @@ func (s *session) admitRead(r *request, ls *loopShard) step {
 // confirmLeader checks that this node was the shard's leader when the request arrived, or later; see read_confirm.go.
 func (s *session) confirmLeader(r *request, ls *loopShard) step {
 	v := ls.shard.Group.AdmitRead(&s.arrivedAt, &ls.evidence, nil)
-	if v == reads.Wait && ls.accepts(s.vouch()) {
+	if v == reads.Wait && ls.accepts(s.origin.Vouch()) {
 		v = reads.Confirmed
 	}
 	if v == reads.Wait && ls.evidence.HasPartial(s.arrivedAt) && s.bypassesReleased(r, ls) {

@@ -55,8 +55,8 @@ func (s *session) endMonitor() {
 // showRequest emits the MONITOR lines of a request. Those of a transaction in the lane follow when its fate is known.
 func (s *session) showRequest(r *request, e *Entry, args [][]byte) {
 	switch x := r.exec; {
-	case s.origin != nil && s.origin.addr == "": // an internal client of the server
-	case s.origin != nil && s.origin.shard != 0: // see monitor_relay.go
+	case s.origin != nil && s.origin.Description().Addr == "": // an internal client of the server
+	case s.origin.NamesShard(): // see monitor_relay.go
 	case x == nil:
 		s.showToMonitors(s.db, monitorArgs(e, args))
 		s.loop.flushScriptLines()

@@ -121,7 +121,7 @@ func (s *session) advanceOutbox() {
 	s.advancingOutbox = true
 	for {
 		// After a refusal, an answered call may yet run on another leader, and the messages must follow it there.
-		if s.origin == nil || !s.origin.refused {
+		if !s.origin.IsRefused() {
 			s.outbox.advanceTo(s.firstUnexecuted())
 		}
 		if len(s.heldPublishes) == 0 || s.heldPublishes[0].seq > s.replies.Finished() {
@@ -149,7 +149,7 @@ func (s *session) finishHeldPublish() {
 	s.heldPublishes = s.heldPublishes[1:]
 	s.replies.Release(p.bytes)
 	if s.outbox.withdraw(p) {
-		s.finishUnapplied(p.call, s.movedReply())
+		s.finishUnapplied(p.call, s.origin.MovedReply())
 	} else {
 		reply := redcon.AppendInt(nil, int64(p.sent.receivers)) // a transaction replaces the reply
 		s.finish(&p.call, &outcome{result: result{took: p.sent.took}, reply: encoded(reply), args: p.args})

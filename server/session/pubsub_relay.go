@@ -34,7 +34,8 @@ func (s *session) serveRelaySubscription(args [][]byte, w *resp.Writer) {
 		s.conn.Close()
 		return
 	}
-	s.origin.introduced, s.resp3 = true, true
+	s.origin.AdmitNode()
+	s.resp3 = true
 	s.subscribed.Node = true
 	if len(args) == 3 {
 		s.loop.subscribers.Unsubscribe(&s.subscribed, pubsub.Kind(kind), args[2])

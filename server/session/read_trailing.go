@@ -17,7 +17,7 @@ const maxTrailingBytes = 256 << 10
 func (h streamHost) ReadLocally(calls []*dispatch.Call) (replies [][]byte) {
 	s, stream := h.u.session, h.u.Ledger().(*tracedStream)
 	t := stream.tracer
-	if t.replica == nil || !canWitness(t.replica) || !s.host.Config.Load().Cluster.FollowerReads {
+	if t.replica == nil || !(witnessReplica{t.replica}).CanFollow() || !s.host.Config.Load().Cluster.FollowerReads {
 		return nil
 	}
 	ls, keys := s.loop.shardState(t.replica), t.replica.Engine.Keys()

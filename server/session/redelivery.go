@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/session/internal/replies"
 )
 
@@ -61,7 +60,9 @@ func (t *popTicket) value() keyspace.Ticket {
 // assignTicket gives a pop its ticket, if it needs one.
 func (s *session) assignTicket(r *request) step {
 	if s.origin != nil {
-		r.ticket, s.origin.ticket = s.origin.ticket, nil
+		if ticket := s.origin.TakeTicket(); ticket != nil {
+			r.ticket = &popTicket{Ticket: *ticket}
+		}
 		return proceed
 	}
 	node := s.host.Node.Internal()
@@ -74,18 +75,6 @@ func (s *session) assignTicket(r *request) step {
 	r.ticket = &popTicket{Ticket: node.Outbox().Issue()}
 	s.tickets.open = append(s.tickets.open, r.ticket)
 	return proceed
-}
-
-// acceptTicket runs dispatch.TicketCommand. It disconnects a peer that sends a malformed one.
-func (s *session) acceptTicket(r *request) step {
-	w := s.writer()
-	if ticket, ok := keyspace.ParseTicket(r.args[len(r.args)-1]); ok {
-		s.origin.ticket = &popTicket{Ticket: ticket}
-		w.Simple(reply.OK)
-	} else {
-		s.conn.Close()
-	}
-	return s.respond(r, w, untimed)
 }
 
 // emptyReplies lists the replies of pops that have found nothing.

@@ -39,13 +39,6 @@ func (c Client) Follow(ends func() bool, send func(to *Stream) error) bool {
 // Follows reports whether the client is a Redis replica.
 func (c Client) Follows() bool { return c.s.replicaGone != nil }
 
-// endStream notifies the sender of the replication stream, if any, that the client has disconnected.
-func (s *session) endStream() {
-	if s.replicaGone != nil {
-		close(s.replicaGone)
-	}
-}
-
 // Gone returns a channel that is closed when the replica disconnects.
 func (x *Stream) Gone() <-chan struct{} { return x.closed }
 

@@ -38,7 +38,7 @@ var anonymousLimit = config.OutputLimit{Hard: 256 << 10}
 //
 // A forwarded client's limit is enforced by its own node. That node would take a disconnection here for a lost link, and repeat the read.
 func (s *session) outputLimit(v *config.Values) config.OutputLimit {
-	if s.subscribed.Node && (s.origin == nil || s.origin.witnessed == nil) { // the outcomes of a ledger may be large
+	if s.subscribed.Node && !s.witness.HasLedger() { // the outcomes of a ledger may be large
 		return relayOutputLimit
 	}
 	if s.origin != nil {

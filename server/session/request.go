@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/origin"
 	"github.com/larder-db/larder/server/session/internal/tracking"
 )
 
@@ -43,7 +44,7 @@ type call struct {
 	probe     *trafficProbe         // examines the calls of its scripts, or nil
 	stale     *tracking.Stale       // the cached keys that it may change, or nil
 	ticket    *popTicket            // see redelivery.go; may be nil
-	stream    *remoteStream         // the stream of a forwarded call that a ledger traces, or nil
+	stream    *origin.Stream        // the stream of a forwarded call that a ledger traces, or nil
 	streamSeq uint64                // position in stream
 	messageID uint64                // of the first message that it publishes, or 0; see forward_tags.go
 	seq       uint64                // position among the session's calls, if delivery is inSequence

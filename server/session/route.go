@@ -69,8 +69,11 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 	var p route.Plan
 	s.plan(&p, r, rt)
 	o := rt.OwnerIn(p.DB, p.FirstSlot)
-	if s.returnsCalls() {
-		if o = s.adoptPlan(&p, r, rt, o); o == nil {
+	if s.origin.ReturnsCalls() {
+		if s.origin.NamesShard() {
+			o = rt.OwnerByID(s.origin.Description().Shard)
+		}
+		if o == nil || !s.origin.Adopt(&p, r.part) {
 			return s.refuseForwarded(r)
 		}
 	}
@@ -125,21 +128,6 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 	return s.forward(r, rt, u)
 }
 
-// adoptPlan returns the shard of a forwarded request, which the other node has named if it knows of several. It returns nil if the
-// request cannot run there as it is. One of the two nodes then has outdated metadata, and the other one tries again.
-func (s *session) adoptPlan(p *route.Plan, r *request, rt *node.Routing, planned *node.Owner) *node.Owner {
-	switch named := s.origin.shard != 0; {
-	case r.part != nil && r.part.ForShard:
-		*p = route.Plan{Slot: noSlot, Lane: route.Alone}
-	case p.Keyless, named && p.Refusal != "", !named && p.Split:
-		return nil
-	}
-	if p.Split = false; s.origin.shard == 0 { // the engine checks keys in several slots
-		return planned
-	}
-	return rt.OwnerByID(s.origin.shard)
-}
-
 // joinLane reports whether a call may be issued while the session's others are unfinished.
 func (s *session) joinLane(rt *node.Routing, p *route.Plan) bool {
 	switch generation := rt.Generation(); {
@@ -169,7 +157,7 @@ func (s *session) localCalls() int {
 }
 
 // isPlaced reports whether this node or the forwarding one has chosen the session's latest shard among several.
-func (s *session) isPlaced() bool { return s.generation != 0 || s.origin != nil && s.origin.shard != 0 }
+func (s *session) isPlaced() bool { return s.generation != 0 || s.origin.NamesShard() }
 
 // enterShard makes sh the home of a request. It is nil if the request needs no shard.
 func (s *session) enterShard(p *route.Plan, r *request, rt *node.Routing, sh *node.Shard, leads bool) step {
@@ -177,7 +165,7 @@ func (s *session) enterShard(p *route.Plan, r *request, rt *node.Routing, sh *no
 		return proceed
 	}
 	if s.origin != nil && s.isPlaced() {
-		if r.part != nil && r.part.Covers && !s.beginCoverage(r, sh) {
+		if r.part != nil && r.part.Covers && !r.beginCoverage(s.origin, sh) {
 			return s.refuseForwarded(r)
 		}
 		if lacked := lackedSlot(p, sh); lacked != nil {
@@ -226,7 +214,7 @@ func (s *session) leaveToLeader(r *request) step {
 // request waits if its shard is only temporarily leaderless, and a transaction aborts if its watched keys have moved.
 func (s *session) redirect(r *request, why error) step {
 	switch {
-	case s.origin != nil && (why == NoLeader || why == TryAgain && s.returnsCalls()):
+	case s.origin != nil && (why == NoLeader || why == TryAgain && s.origin.ReturnsCalls()):
 		return s.refuseForwarded(r)
 	case s.inCluster() && r.isExec() && s.watches.isSpoilt(false):
 		return s.abortExec(r)
@@ -245,7 +233,7 @@ func (s *session) redirect(r *request, why error) step {
 // notLeaderError returns the error for a command on a slot whose shard this node does not lead. For noSlot, without cluster
 // mode, and for a call that returns to its node, it is always NoLeader.
 func (s *session) notLeaderError(slot int) error {
-	if slot == noSlot || !s.inCluster() || s.returnsCalls() {
+	if slot == noSlot || !s.inCluster() || s.origin.ReturnsCalls() {
 		return NoLeader
 	}
 	return redirection(s.host.Node.Routing.Load(), slot, s.addressChoice())

@@ -125,7 +125,7 @@ func (s *session) survey(p *route.Plan, r *request, rt *node.Routing, o *node.Ow
 		x.Batched = s.localCalls() > 0 || s.inCluster() && s.remoteCalls > 0
 		return nil, x
 	}
-	if sh = o.Local; s.inCluster() && !s.returnsCalls() {
+	if sh = o.Local; s.inCluster() && !s.origin.ReturnsCalls() {
 		sh = s.replicaInCluster(p, r, rt)
 	}
 	x.Leads = s.leads(rt, sh)

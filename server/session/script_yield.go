@@ -129,7 +129,7 @@ func (b *batch) handleYield(i int) bool {
 	}
 	b.loop.rateScript(name, false)
 	if n.stream != nil && !s.closed && s.host.protectsReads() { // the call's tag has not protected the earlier replies
-		s.requireReceipt(n.stream)
+		n.stream.RequireReceipt()
 	}
 	if s.closed || s.script.request.seq != n.seq || s.commandCount > s.script.commandCount {
 		return false

@@ -10,6 +10,8 @@ import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/origin"
+	"github.com/larder-db/larder/server/session/internal/witness"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -39,13 +41,14 @@ type session struct {
 	followerState    // see read_follower.go
 
 	routeState
-	upstreams     upstreams      // forward commands to the leaders; empty if they run locally
-	origin        *remoteClient  // the forwarded client; nil for a direct client
-	gone          chan struct{}  // closed on disconnect; nil until Client.Gone is called
-	replicaGone   chan struct{}  // non-nil for a Redis replica; closed on disconnect
-	runningScript *RunningScript // the script on a worker, or nil
-	script        batchedScript  // the latest script in a batch
-	lastWrites    writePositions // the writes that WAIT covers
+	upstreams     upstreams        // forward commands to the leaders; empty if they run locally
+	origin        *origin.Client   // the forwarded client; nil for a direct client
+	witness       *witness.Service // serves the ledger of another node; may be nil
+	gone          chan struct{}    // closed on disconnect; nil until Client.Gone is called
+	replicaGone   chan struct{}    // non-nil for a Redis replica; closed on disconnect
+	runningScript *RunningScript   // the script on a worker, or nil
+	script        batchedScript    // the latest script in a batch
+	lastWrites    writePositions   // the writes that WAIT covers
 	cold          coldState
 	timing        sessionTiming
 	flow          fairness.Flow
@@ -66,8 +69,7 @@ func (h *Host) newSession(c *transport.Conn) *session {
 	s.limits.MaxArgs = engine.MaxArgs // the limit of a log entry
 	s.port = portKindOf(c, v.ExtraPorts)
 	s.subscribed.Who, s.subscribed.SentinelOnly = subscriber{s}, s.port == SentinelPort
-	if c.Trusted() {
-		s.origin = &remoteClient{}
+	if s.origin = l.newOrigin(c); s.origin != nil {
 	}
 	login, _ := c.User.(*Login)
 	if login == nil && s.port == SentinelPort && h.Embedded.HasOpenSentinel() {
@@ -189,8 +191,10 @@ func (s *session) Closed(c *transport.Conn, err error) {
 	s.tracking.TurnOff()
 	s.dropFieldsets()
 	s.endMonitor()
-	s.endStream()
-	s.releaseWitnessedLedger()
+	if s.replicaGone != nil {
+		close(s.replicaGone)
+	}
+	s.witness.Close()
 	for _, u := range s.upstreams {
 		s.closeUpstream(u)
 	}
@@ -223,8 +227,8 @@ func (s *session) resumeCommands() {
 	for _, u := range s.upstreams {
 		u.renewIntroduction()
 	}
-	if s.origin != nil && s.runningExec == nil && s.waits.kind == nil {
-		s.requestReceipt()
+	if s.runningExec == nil && s.waits.kind == nil { // no reply is partly written
+		requestReceipt(s.origin, &s.replies)
 	}
 	s.confirmedShard, s.soleRouting = nil, nil
 	s.deliverDelayed()

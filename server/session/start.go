@@ -30,10 +30,7 @@ func (s *session) start(r *request) step {
 	}
 	r.readOnly = s.multi != nil && r.isExec() && s.multi.Flags&command.Write == 0
 	if s.origin != nil {
-		s.numberForwarded(r)
-		if s.origin.part != nil {
-			s.takePart(r)
-		}
+		r.takeHeaders(s.origin, s.multi, s.watches.local != nil)
 	}
 	if r.entry != nil && r.entry.takesTicket && s.assignTicket(r) == finished {
 		return finished
@@ -72,7 +69,7 @@ func (s *session) announce(r *request, e *Entry, args [][]byte) {
 	}
 	if s.origin != nil {
 		if e.Name != "script|load" && e.Name != "unwatch" { // upstreams send these themselves
-			s.origin.counted = true
+			s.origin.Count()
 		}
 		if repeatsLocalCommand(e) {
 			r.tally = talliedElsewhere

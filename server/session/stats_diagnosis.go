@@ -90,7 +90,7 @@ func (s *session) mayUseSlowLog(subcommand string) bool {
 	if container == nil || container.renamed { // a new name may be a secret
 		return false
 	}
-	return s.host.Forbids(s.clientUser(), args) == ""
+	return s.host.Forbids(Client{s}.User(), args) == ""
 }
 
 func (h *Host) diagnosis(private, askLeaders bool) string {

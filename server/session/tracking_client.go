@@ -121,7 +121,7 @@ func (s *session) serveReads(r *request) step {
 	if !begins && s.unfinished() > 0 {
 		return retry
 	}
-	if s.origin.refused { // the follower repeats this call after the refused script
+	if s.origin.IsRefused() { // the follower repeats this call after the refused script
 		return s.refuseForwarded(r)
 	}
 	w := s.writer()

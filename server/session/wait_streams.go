@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/internal/forwarding/liveness"
 	"github.com/larder-db/larder/server/node"
@@ -220,7 +221,7 @@ func (x *keyWait) afterStreamRead(found *streamReply, err error) {
 		if found.ids != nil {
 			ids := x.args[len(x.args)-len(found.ids):]
 			if s.conn.Multiplexed() && slices.ContainsFunc(ids, isRelativeID) {
-				s.sendWaitingReply(found.ids)
+				s.conn.Write(dispatch.WaitingNotice(found.ids))
 			}
 			copy(ids, found.ids)
 		}

@@ -184,7 +184,8 @@ func runMatrix(t *testing.T, m *matrixTarget, node string) {
 	}
 	for _, rule := range readMatrixFile(t, "rules.txt") {
 		for _, path := range readMatrixFile(t, "paths.txt") {
-			if path.one("node") != node || rule.kind != "all" && rule.kind != path.kind || rule.has("own") && m.nodes == nil {
+			needsLarder := rule.has("own") || path.has("own")
+			if path.one("node") != node || rule.kind != "all" && rule.kind != path.kind || needsLarder && m.nodes == nil {
 				continue
 			}
 			awaitUser()

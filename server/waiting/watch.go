@@ -3,6 +3,8 @@ package waiting
 import (
 	"context"
 	"iter"
+	"maps"
+	"slices"
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine"
@@ -265,30 +267,38 @@ func (w *Watcher) keyRemoved(x *Watch) {
 
 // Flushing implements keyspace.Observer. It does not mark watchers of a key that does not exist.
 func (r *Watches) Flushing(db int, lookup keyspace.Look) {
+	for _, key := range r.watchedKeys(db) {
+		if exists, _ := lookup(db, []byte(key)); exists {
+			r.eachWatch(db, key, (*Watcher).keyRemoved)
+		}
+	}
+}
+
+// watchedKeys returns the watched keys of a database, so that they can be looked up without mu: a lookup may read the store.
+// No watch is added while an entry is applied.
+func (r *Watches) watchedKeys(db int) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for key, first := range r.mu.byKey[db] {
-		if exists, _ := lookup(db, []byte(key)); !exists {
-			continue
-		}
-		for w, x := range first.onwards() {
-			w.keyRemoved(x)
-		}
+	return slices.Collect(maps.Keys(r.mu.byKey[db]))
+}
+
+// eachWatch calls visit for the watches of a key, while it holds mu.
+func (r *Watches) eachWatch(db int, key string, visit func(*Watcher, *Watch)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for w, x := range r.mu.byKey[db][key].onwards() {
+		visit(w, x)
 	}
 }
 
 // Swapping implements keyspace.Observer. A watch refers to a database number, so after the swap it refers to the other
 // database's key, which may be missing or expired. Swapped decides whether that is a change.
 func (r *Watches) Swapping(a, b int, lookup keyspace.Look) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	for _, d := range [][2]int{{a, b}, {b, a}} {
-		for key, first := range r.mu.byKey[d[0]] {
+		for _, key := range r.watchedKeys(d[0]) {
 			existedBefore, _ := lookup(d[0], []byte(key))
 			existsAfter, expired := lookup(d[1], []byte(key))
-			for w, x := range first.onwards() {
-				w.Swapped(x, existedBefore, existsAfter, expired)
-			}
+			r.eachWatch(d[0], key, func(w *Watcher, x *Watch) { w.Swapped(x, existedBefore, existsAfter, expired) })
 		}
 	}
 }

@@ -17,8 +17,8 @@ import (
 func TestRequestRulesHaveOnePlace(t *testing.T) {
 	long.Costly(t, "type-checks the server")
 	t.Parallel()
-	counts := []string{"session.CommandStat.Calls", "session.callState.commandCount"}
-	outcomes := []string{"session.CommandStat.Failed", "session.CommandStat.Spent", "session.CommandStat.Histogram"}
+	counts := []string{"stats.CommandStat.Calls", "session.callState.commandCount"}
+	outcomes := []string{"stats.CommandStat.Failed", "stats.CommandStat.Spent", "stats.CommandStat.Histogram"}
 	reads := []string{"engine.Reader.Do", "engine.Reader.DoPast", "engine.Engine.Read"}
 	wrappers := []string{"engine.Engine.Detached", "engine.Engine.DetachedPast", "engine.Engine.DetachedScript"} // of Engine.Read
 
@@ -30,7 +30,7 @@ func TestRequestRulesHaveOnePlace(t *testing.T) {
 			if slices.Contains(counts, name) && (op == token.DEC || op == token.SUB_ASSIGN) {
 				t.Errorf("%s: a call is counted once, by announce, and never taken back", fset.Position(target.Pos()))
 			}
-			if slices.Contains(outcomes, name) && function != "session.CommandStat.Add" { // Add merges statistics
+			if slices.Contains(outcomes, name) && function != "stats.CommandStat.Add" { // Add merges statistics
 				recorders[function] = true
 			}
 		}

@@ -79,7 +79,7 @@ func (s *session) finishCacheFetch(r *request, ls *loopShard, w *resp.Writer) st
 		}
 		return s.read(r)
 	}
-	s.loop.metrics.fetched.count(w.Output().Prefix(gather.MaxHeaderLine))
+	s.loop.metrics.Fetched.Count(w.Output().Prefix(gather.MaxHeaderLine))
 	if !offered || !sh.Leads() { // a replica may return stale values, but grants no leases
 		if offered && offer.Missing {
 			return s.leaveToLeader(r)

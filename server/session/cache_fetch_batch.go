@@ -43,7 +43,7 @@ func (b *batch) grantLease(i int) {
 func (j *capturedCall) settleLease(hasReply bool) {
 	x, leases, key := j.read, j.shard.Leases, j.read.captured.Args()[1]
 	if hasReply {
-		j.session.loop.metrics.fetched.count(j.out.Output().Prefix(gather.MaxHeaderLine))
+		j.session.loop.metrics.Fetched.Count(j.out.Output().Prefix(gather.MaxHeaderLine))
 	}
 	offer, offered := j.out.TakeOffer()
 	needsLease := hasReply && offered
@@ -82,7 +82,7 @@ func (b *batch) voidNewLeases(i int) {
 
 // noteBatchedFetch records a CACHE.FETCH that a batch has answered or captured. token is that of its lease, or 0.
 func (s *session) noteBatchedFetch(sh *node.Shard, token uint64, reply resp.Reply) {
-	s.loop.metrics.fetched.count(reply.Prefix(gather.MaxHeaderLine))
+	s.loop.metrics.Fetched.Count(reply.Prefix(gather.MaxHeaderLine))
 	s.noteLease(sh, token)
 	if s.closed {
 		s.releaseLeases()

@@ -10,8 +10,10 @@ import (
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
+	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/permissions"
+	"github.com/larder-db/larder/server/session/internal/responses"
 )
 
 // Row is the descriptor and handler of a server command: one that concerns connections, configuration or statistics
@@ -80,6 +82,8 @@ type Entry struct {
 	rewritable bool
 	// quickRead marks a read that the loop normally answers immediately.
 	quickRead bool
+	// class is the class of its responses.
+	class waits.Class
 	// takesTicket marks a pop whose elements a database with redelivery keeps.
 	takesTicket bool
 	// pairsEntry is set for HIMPORT SET, and is the command that replaces it; see client_fieldsets.go.
@@ -119,6 +123,7 @@ func NewTable(renames func(name string) (string, bool), thresholds func() comman
 		t.byRow[e.Row] = e
 		e.namesDatabases = e.Row.NamesDatabases()
 		e.rewritable = e.namesDatabases || e.Row.Builds || name == "himport|set"
+		e.class = responses.ClassOf(e.Row.Flags)
 		e.takesTicket = e.Row.TakesTicket()
 		e.route = describeRoute(e)
 		e.quickRead = e.Own == nil && !e.Container() && e.Row.Flags&(command.Write|command.LongRead|command.RunsScript) == 0

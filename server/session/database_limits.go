@@ -49,11 +49,3 @@ func (l *lockToken) Int(n int64) {
 		l.token, l.found = n, true
 	}
 }
-
-// Lookups counts the keys that reads have found and have not found.
-type Lookups struct{ Hits, Misses uint64 }
-
-func (n *Lookups) add(hits, misses int) {
-	n.Hits += uint64(hits)
-	n.Misses += uint64(misses)
-}

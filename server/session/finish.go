@@ -1,7 +1,6 @@
 package session
 
 import (
-	"math"
 	"strings"
 	"time"
 
@@ -10,15 +9,17 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/multi"
+	"github.com/larder-db/larder/server/session/internal/stats"
 )
 
 // The last stage has the rules that apply to the outcome of a request. Every executor ends in finish, exactly once per request.
 
 // untimed is the duration of a command that did not run on this node.
-const untimed = time.Duration(math.MinInt64)
+const untimed = stats.Untimed
 
 // result is the record that a command leaves beside its reply.
 type result struct {
@@ -30,7 +31,7 @@ type result struct {
 // notes are the rare parts of a result.
 type notes struct {
 	failed, yielded bool
-	errorCode       string // for INFO errorstats; see ErrorCounts.count
+	errorCode       string // for INFO errorstats; see ErrorCounts.Count
 	missed          []resp.Missed
 	denied          []resp.Denied
 	messages        []resp.Message // published by scripts
@@ -154,15 +155,28 @@ func (s *session) record(c *call, o *outcome, replyBytes int) {
 			c.status = failed
 		}
 	}
-	if c.tally == talliedElsewhere && o.failed() {
-		o.notes.errorCode = ""
+	l.metrics.CountLookups(c.db, o.hits, o.misses)
+	if o.notes != nil {
+		if c.tally == stats.TalliedElsewhere && o.notes.failed {
+			o.notes.errorCode = ""
+		}
+		s.publishNotes(o.notes)
 	}
-	s.recordLookups(c.db, &o.result)
 	if e == nil {
 		return
 	}
-	l.stats[e.ID].record(o.took, c.status == failed && c.tally != talliedElsewhere)
-	s.logCommand(c, o, replyBytes)
+	l.metrics.Commands[e.ID].Record(o.took, c.status == failed && c.tally != stats.TalliedElsewhere)
+	limits, sentBytes := l.logLimits(), int64(replyBytes)
+	if o.forwarded != nil {
+		sentBytes += int64(o.forwarded.relayedBytes)
+	}
+	var late *waits.Response
+	if c.session != nil { // otherwise it is a part of a transaction
+		late = s.timing.FinishCall(c.position(s.replies.Issued()), o.took, o.batch != nil, limits.Waits.Period)
+	}
+	if late != nil || o.took >= limits.Slow || sentBytes >= limits.LargeReply {
+		s.logOutlier(c, o, late, sentBytes, limits)
+	}
 	if o.took == untimed {
 		return
 	}
@@ -178,7 +192,7 @@ func (s *session) record(c *call, o *outcome, replyBytes int) {
 		}
 		s.host.Node.Delayed(event, o.took)
 	}
-	if l.timing.config.SlotStats != 0 {
+	if limits.Config.SlotStats != 0 {
 		l.countSlot(e, o, replyBytes)
 	}
 	if e.Own == nil {
@@ -188,17 +202,9 @@ func (s *session) record(c *call, o *outcome, replyBytes int) {
 	}
 }
 
-// recordLookups counts the hits and misses of a result, and publishes its notes.
-func (s *session) recordLookups(db int, x *result) {
-	s.loop.metrics.lookups[db].add(int(x.hits), int(x.misses))
-	if x.notes != nil {
-		s.publishNotes(x.notes)
-	}
-}
-
 // publishNotes counts a command's error, and publishes its keymiss events and its scripts' ACL denials.
 func (s *session) publishNotes(n *notes) {
-	s.host.Errors.count(n.errorCode)
+	s.host.Errors.Count(n.errorCode)
 	for _, m := range n.missed {
 		s.host.Happened(m.DB, m.Key, keyspace.Missed)
 	}

@@ -150,8 +150,8 @@ func (s *session) finishForwarded(c *forwardedCall, o outcome) {
 		s.invalidateOwnWrite(&c.call)
 	}
 	c.messageID = c.MessageID
-	s.countForwarded(c)
-	s.chargeForwarded(c)
+	s.loop.metrics.CountForwarded(c.entry.ID, &c.tally, c.leaderCounts)
+	s.timing.ChargeLeader(c.seq, c.wait != nil || c.entry.Row.Has(command.WaitsForReplicas))
 	o.forwarded = c
 	s.finish(&c.call, &o)
 }

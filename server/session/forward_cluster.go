@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session/internal/commandlog"
 )
 
 // In cluster mode, a command for a slot that another node leads normally gets MOVED. Some clients act on that only if all commands
@@ -166,7 +167,7 @@ func (s *session) otherSlotMayFollow(slot int) bool {
 		if parsed > 0 {
 			parsed--
 		} else {
-			unparsedBytes -= int(encodedSize(args))
+			unparsedBytes -= int(commandlog.EncodedSize(args))
 		}
 	}
 	return unparsedBytes > 0

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/accounts"
 	"github.com/larder-db/larder/server/session/internal/origin"
+	"github.com/larder-db/larder/server/session/internal/stats"
 	"github.com/larder-db/larder/server/session/internal/witness"
 	"github.com/larder-db/larder/server/transport"
 )
@@ -65,7 +66,7 @@ func (s *session) serveNode(r *request) step {
 	case name == changesCommand:
 		s.serveChanges(args, w)
 	case name == periodsCommand:
-		s.servePeriods(w)
+		s.host.servePeriods(w)
 	case name == dispatch.LedgerCommand:
 		if s.witness == nil {
 			s.witness = witness.NewService(witnessLoop{s.loop}, s.host.Spool, s.replies.Send)
@@ -116,7 +117,7 @@ func (r *request) takeHeaders(o *origin.Client, multi *transaction, watches bool
 	beginsMulti := r.entry != nil && r.entry.Row.Name == "MULTI"
 	isLast := r.isExec() || multi == nil && !beginsMulti
 	if r.part = o.TakePart(isLast); r.part != nil {
-		r.tally = talliedElsewhere
+		r.tally = stats.TalliedElsewhere
 	}
 	if r.entry == nil || !isLast {
 		return

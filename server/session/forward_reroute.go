@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session/internal/stats"
 )
 
 // A call that a shard has refused follows its keys. It is planned again from its encoded request, so it may go to another
@@ -126,7 +127,7 @@ func (s refusedCalls) poll(now time.Time) (done bool) {
 		switch {
 		case s.closed:
 		case forwards:
-			c.tally = talliedHere // when it joined its batch
+			c.tally = stats.TalliedHere // when it joined its batch
 			s.sendCall(&c.call, c.encode(), rt, nil)
 			s.afterReroute()
 		case s.host.Forwarding != nil && s.origin.ReturnsCalls():

@@ -123,13 +123,12 @@ func (h *Host) Open(net *transport.Server) {
 			loopForwarding: loopForwarding{forwarded: map[*upstream]struct{}{}, links: map[string]*nodeLink{}, currentTracers: map[uint32]*tracer{}},
 		}
 		l.parsed, l.growthByScript, l.leaderless = make([]parsedCommand, 0, keyspace.Window), map[string]int64{}, map[uint32]leaderlessPeriod{}
-		l.stats, l.hotKeys = make([]CommandStat, len(h.Table.Names)), hotkeys.NewCounter(&h.HotKeys, tl.Now)
+		l.metrics.Commands, l.hotKeys = make([]CommandStat, len(h.Table.Names)), hotkeys.NewCounter(&h.HotKeys, tl.Now)
 		l.subscribers, l.monitors = h.Messages.Index(i), map[*session]remoteMonitors{}
 		l.scriptCalls.host, l.out.Calls, l.out.Spool = h, &l.scriptCalls, h.Spool
 		l.deliverMessages, l.runAfterIteration = l.subscribers.Hear, tl.RunAfterTurn
 		l.scheduler.Init(budget, tl.Post)
-		l.timing.meter = h.Node.Internal().Waits().NewMeter()
-		l.lastLap = l.readClock()
+		l.timing.Init(timedLoop{l}, h.Node.Internal().Waits().NewMeter())
 		l.updateShare()
 		h.loops = append(h.loops, l)
 	}

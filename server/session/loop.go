@@ -13,9 +13,12 @@ import (
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/accounts"
+	"github.com/larder-db/larder/server/session/internal/commandlog"
 	"github.com/larder-db/larder/server/session/internal/multi"
 	"github.com/larder-db/larder/server/session/internal/permissions"
 	"github.com/larder-db/larder/server/session/internal/replies"
+	"github.com/larder-db/larder/server/session/internal/responses"
+	"github.com/larder-db/larder/server/session/internal/stats"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -100,12 +103,11 @@ type loopWaits struct {
 
 // loopCounts holds a loop's statistics.
 type loopCounts struct {
-	stats    []CommandStat // indexed by Entry.ID
-	lastLap  time.Duration // the last clock reading for timing reads
-	refusals limitRefusals
-	metrics  loopMetrics
-	timing   loopTiming
-	hotKeys  hotkeys.Counter
+	thresholds commandlog.Limits // see logLimits
+	timing     responses.Loop
+	metrics    stats.Counters
+	refusals   limitRefusals
+	hotKeys    hotkeys.Counter
 
 	slotSampler    slotstats.Sampler
 	countedRouting *node.Routing // see forgetDepartedSlots
@@ -195,6 +197,7 @@ func (l *Loop) endIteration() {
 		}
 	}
 	l.endingIteration = false
+	l.timing.EndIteration()
 	l.broadcastMonitorLines()
 }
 
@@ -224,7 +227,7 @@ func (l *Loop) beginRead(ls *loopShard) {
 	l.endRead()
 	l.reading = ls
 	ls.reader.Begin(ls.shard.Group.ReadClock(), l.host.Node.Random())
-	l.lastLap = node.Monotonic()
+	l.lap()
 }
 
 // endRead releases the shard read lock that the loop holds, if any.

@@ -137,7 +137,7 @@ func (x *execution) answerPublishingStep(q *execStep, w *resp.Writer) {
 	s := x.session
 	x.publishStep(q)
 	w.Int(int64(q.sent.receivers))
-	s.loop.stats[q.Entry.ID].Calls++
+	s.loop.metrics.Commands[q.Entry.ID].Calls++
 	s.record(&call{caller: caller{db: q.db}, entry: q.Entry}, &outcome{result: result{took: q.sent.took}, args: q.Args}, 0)
 }
 

@@ -1,6 +1,9 @@
 package session
 
-import "github.com/larder-db/larder/server/node"
+import (
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session/internal/stats"
+)
 
 // In a spread database, a message must follow the earlier calls of its connection on all shards, which no leader can see.
 //
@@ -35,7 +38,7 @@ func (s *session) routeMessage(r *request, isLocal bool) step {
 	}
 	c := s.newForwardedCommand(r.entry, r.args)
 	c.call = *s.issue(r)
-	r.tally = tallyDeferred
+	r.tally = stats.TallyDeferred
 	s.messages.calls = append(s.messages.calls, c)
 	s.remoteCalls++
 	s.replies.Reserve(heldCallSize + len(c.Request))

@@ -210,8 +210,8 @@ func (j *capturedCall) complete(err error) {
 	s.replies.UnmarkExecuted(j.seq)
 	s.viewBytes -= j.read.viewBytes
 	s.capturedReads--
-	s.chargeDisk(&j.call, &j.onDisk)
-	s.timing.paced = s.timing.paced || j.paced
+	s.timing.ChargeWorker(j.position(s.replies.Issued()), j.onDisk.total())
+	s.timing.NotePaced(j.paced)
 	if j.read.isFetch {
 		j.settleLease(err == nil)
 	}

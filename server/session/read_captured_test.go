@@ -130,7 +130,7 @@ func TestCallsOfScriptsInABatchCountOnce(t *testing.T) {
 	x := startPipelineTest(t)
 	quick, slow := x.loadScript("return redis.call('LLEN', 'big')"), x.loadScript("local n = redis.call('LLEN', 'big') "+busyLoop+"return n")
 	calls := func() (n int) {
-		x.onLoop(func() { n = int(x.host.loops[0].stats[x.host.Table.FindOld([]byte("LLEN")).ID].Calls) })
+		x.onLoop(func() { n = int(x.host.loops[0].metrics.Commands[x.host.Table.FindOld([]byte("LLEN")).ID].Calls) })
 		return n
 	}
 	before := calls()

@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/multi"
+	"github.com/larder-db/larder/server/session/internal/stats"
 )
 
 // A follower answers a linearizable read on the same path as a leader, once its Raft group admits the read (read_confirm.go).
@@ -95,11 +96,11 @@ func (s *session) selectDatabase(rt *node.Routing, db int) {
 
 // noteForwarded records that a call goes to a leader.
 func (s *session) noteForwarded(c *call, writes bool) {
-	c.tally = tallyDeferred
+	c.tally = stats.TallyDeferred
 	if s.inputForwarded = true; writes {
 		s.lastWrite = s.replies.Issued()
 	} else if c.isExec() || c.entry.Row.IsRead() {
-		s.loop.metrics.reads.Forwarded++
+		s.loop.metrics.Reads.Forwarded++
 	}
 }
 

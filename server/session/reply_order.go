@@ -40,7 +40,7 @@ func (s *session) completeCall(seq uint64, slot int, reply resp.Reply) {
 		return
 	}
 	if s.replies.Complete(seq, slot, reply) {
-		s.closeResponses()
+		s.timing.Close(s.replies.Finished())
 		s.checkOutput()
 	}
 	s.advanceOutbox()

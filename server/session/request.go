@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/origin"
+	"github.com/larder-db/larder/server/session/internal/stats"
 	"github.com/larder-db/larder/server/session/internal/tracking"
 )
 
@@ -56,7 +57,7 @@ type call struct {
 	finished  bool
 	witnessed bool // the witness of stream can run it; see forward_receipts.go
 	readOnly  bool // it is a transaction without writes
-	tally     tally
+	tally     stats.Tally
 }
 
 // engineCall is caller.engineCall with the request's seed.

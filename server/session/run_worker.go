@@ -87,8 +87,8 @@ func (j *workerRead) run() {
 // complete finishes or requeues the request. It runs on the loop.
 func (j *workerRead) complete() {
 	r, s, st := j.request, j.request.session, retry
-	s.chargeDisk(&r.call, &j.onDisk)
-	s.timing.paced = s.timing.paced || j.paced
+	s.timing.ChargeWorker(r.position(s.replies.Issued()), j.onDisk.total())
+	s.timing.NotePaced(j.paced)
 	refusal, refused := errors.AsType[engine.Refusal](j.err)
 	wasReset := j.shard.Engine.Keys().Anew() != j.resets
 	switch {
@@ -132,7 +132,7 @@ func (s *session) loadAndRetry(r *request, sh *node.Shard, load func() error) st
 			s.fail(r, s.host.readFailure(r.entry.Name, err))
 		}
 	})
-	s.nameWait(waits.DiskRead)
+	s.timing.NameWait(waits.DiskRead)
 	return inFlight
 }
 

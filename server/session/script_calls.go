@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/commandlog"
 	"github.com/larder-db/larder/server/session/internal/tracking"
 )
 
@@ -63,10 +64,10 @@ func (c *scriptCalls) Called(db int, args [][]byte, ran bool, failure string) {
 		c.reads.Add(e.Row, args, c.viewTime)
 	}
 	stat.Calls++
-	stat.record(took, failure != "")
-	if c.host.isSlow(took) {
+	stat.Record(took, failure != "")
+	if v := c.host.Config.Load(); commandlog.IsSlow(took, v) {
 		// the address that redis-server reports
-		c.recordSlow(SlowEntry{At: time.Now(), Took: took, Args: truncateSlowArgs(args, c.host.Config.Load()), Addr: "?:0"})
+		c.recordSlow(SlowEntry{At: time.Now(), Took: took, Args: commandlog.Truncate(args, v), Addr: "?:0"})
 	}
 	if c.host.monitors.any() {
 		c.addMonitorLine(db, e, args)
@@ -101,7 +102,7 @@ func (c *scriptCalls) add(other *scriptCalls) {
 
 // recordSlow collects a slow command. It discards old ones that would not fit into the slow log.
 func (c *scriptCalls) recordSlow(e SlowEntry) {
-	if most := c.host.Slow.capacity(c.host); len(c.slow) >= 2*max(most, 1) {
+	if most := commandlog.Capacity(c.host.Config.Load().SlowlogMaxLen); len(c.slow) >= 2*max(most, 1) {
 		c.slow = append(c.slow[:0], c.slow[len(c.slow)-most:]...)
 	}
 	c.slow = append(c.slow, e)
@@ -134,13 +135,13 @@ func (l *Loop) mergeScriptCalls(calls resp.Calls) {
 		return
 	}
 	for e, stat := range c.stats {
-		l.stats[e.ID].Add(stat)
+		l.metrics.Commands[e.ID].Add(stat)
 	}
 	for _, code := range c.codes {
-		l.host.Errors.count(code)
+		l.host.Errors.Count(code)
 	}
 	for _, e := range c.slow {
-		l.host.Slow.add(e, l.host.Config.Load().SlowlogMaxLen)
+		l.host.Slow.Add(e, l.host.Config.Load().SlowlogMaxLen)
 	}
 	l.scriptLines, l.linesLost = append(l.scriptLines, c.lines...), l.linesLost || c.truncated
 	c.reset()

@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/origin"
+	"github.com/larder-db/larder/server/session/internal/responses"
 	"github.com/larder-db/larder/server/session/internal/witness"
 	"github.com/larder-db/larder/server/transport"
 )
@@ -50,7 +51,7 @@ type session struct {
 	script        batchedScript    // the latest script in a batch
 	lastWrites    writePositions   // the writes that WAIT covers
 	cold          coldState
-	timing        sessionTiming
+	timing        responses.Timer
 	flow          fairness.Flow
 	client        Traits
 
@@ -76,6 +77,7 @@ func (h *Host) newSession(c *transport.Conn) *session {
 		login = h.OwnLogin()
 	}
 	s.identity = h.Accounts.Connect(c.Trusted(), login)
+	s.timing.Init(&l.timing, timedClient{s}, c.Trusted())
 	s.applyLimits(v)
 	s.client.connectedAt = c.Loop().Now()
 	s.knownHandovers = h.handovers.count.Load()
@@ -133,7 +135,7 @@ func (s *session) Data(c *transport.Conn) {
 	s.arrivedAt, s.inputForwarded = reads.JustArrived, false
 	s.inputs++
 	s.notePipelineInput()
-	s.openResponse()
+	s.timing.Open(s.conn)
 	s.resumeCommands()
 }
 
@@ -214,7 +216,9 @@ func (s *session) resumeCommands() {
 		return
 	}
 	s.resuming = true
-	s.resumeResponses()
+	if s.timing.IsThrottled() && s.waits.kind == nil {
+		s.timing.EndThrottling()
+	}
 	if s.tickets.anyHeld {
 		s.locateHeldReplies()
 	}
@@ -241,7 +245,9 @@ func (s *session) resumeCommands() {
 		return
 	}
 	blocked := s.mustWait() || len(s.pendingCommands) > 0
-	s.suspendResponses(blocked)
+	s.timing.Suspend(responses.Progress{
+		Issued: s.replies.Issued(), Finished: s.replies.Finished(), Stopped: blocked, ReadPaused: s.readPaused, Throttled: s.replies.IsThrottled(),
+	})
 	if blocked != s.readPaused {
 		s.readPaused = blocked
 		if blocked {

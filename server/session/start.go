@@ -8,8 +8,11 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/accounts"
+	"github.com/larder-db/larder/server/session/internal/responses"
+	"github.com/larder-db/larder/server/session/internal/stats"
 )
 
 // The first stage has the rules that apply once to a request, however often it is attempted. start precedes the first attempt.
@@ -24,7 +27,11 @@ func (s *session) start(r *request) step {
 	if e := r.entry; e != nil && e.Container() && len(r.args) > 1 {
 		r.entry = cmp.Or(s.host.Table.Sub(e, r.args[1]), e)
 	}
-	s.addToResponse(r)
+	bytes := argumentBytes(r.args)
+	s.timing.Add(classOf(r, s.multi), bytes)
+	if limits := s.loop.logLimits(); limits.MayBeLarge(len(r.args), bytes) {
+		s.logIfLarge(r, limits)
+	}
 	if e := r.entry; e != nil && e.rewritable && s.origin == nil && e.Row.ArityOK(len(r.args)) { // a forwarding node has done so already
 		s.rewrite(r)
 	}
@@ -39,6 +46,24 @@ func (s *session) start(r *request) step {
 		return s.obey(r, checkQuota(&s.identity, r.user, r.entry))
 	}
 	return proceed
+}
+
+func argumentBytes(args [][]byte) (n int) {
+	for _, a := range args {
+		n += len(a)
+	}
+	return n
+}
+
+// classOf returns the class of a request for response times. m is the open transaction, or nil.
+func classOf(r *request, m *transaction) waits.Class {
+	switch {
+	case m == nil && r.entry != nil:
+		return r.entry.class
+	case m != nil && r.isExec():
+		return responses.ClassOf(m.Flags)
+	}
+	return waits.Other
 }
 
 // rewrite replaces a command whose meaning depends on the connection or on this node by one whose meaning does not.
@@ -72,15 +97,15 @@ func (s *session) announce(r *request, e *Entry, args [][]byte) {
 			s.origin.Count()
 		}
 		if repeatsLocalCommand(e) {
-			r.tally = talliedElsewhere
+			r.tally = stats.TalliedElsewhere
 		}
 	}
 	switch r.status {
 	case refused:
-		s.loop.stats[e.ID].Rejected++
+		s.loop.metrics.Commands[e.ID].Rejected++
 	case queued:
 	default:
-		s.countCall(r)
+		s.loop.metrics.CountCall(r.entry.ID, &r.tally)
 		if s.host.monitors.any() {
 			s.showRequest(r, e, args)
 		}

@@ -2,75 +2,81 @@ package session
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/session/internal/commandlog"
 )
 
-// maxArgOverhead bounds the bytes that the protocol adds to an argument, or to a command.
-const maxArgOverhead = 16
+// This file fills the logs of COMMANDLOG. They omit server commands that use Gather or Client.Work, such as CLIENT LIST and CONFIG SET.
+
+// ConsoleName is the client name of the console's connections. It also reaches the leader with forwarded commands.
+const ConsoleName = "console"
+
+// consoleScans are the commands with which the console browses keys and asks other nodes. They would push the applications' commands out of the slow log.
+var consoleScans = map[string]bool{"scan": true, "hscan": true, "sscan": true, "randomkey": true, "dbsize": true, "memory|usage": true, "latency|doctor": true}
+
+// isConsoleScan reports whether a command of the client with a name is one of consoleScans.
+func isConsoleScan(client string, e *Entry) bool {
+	return client == ConsoleName && consoleScans[e.Name]
+}
+
+// logLimits returns the current thresholds of the logs.
+func (l *Loop) logLimits() *commandlog.Limits {
+	if v := l.host.Config.Load(); v != l.thresholds.Config {
+		l.thresholds = commandlog.LimitsOf(v)
+	}
+	return &l.thresholds
+}
 
 // logIfLarge adds a request to the log of large requests if it belongs there. The client's node logs it on arrival.
-func (s *session) logIfLarge(r *request) {
+func (s *session) logIfLarge(r *request, limits *commandlog.Limits) {
 	if r.entry == nil || r.entry.Container() || r.isExec() || !r.entry.Row.ArityOK(len(r.args)) || s.origin != nil || s.identity.MustLogIn() {
 		return
 	}
-	v := s.host.Config.Load()
-	if size := encodedSize(r.args); size >= v.LargeRequestBytes {
-		entry := s.newLogEntry(r.entry, r.args)
+	if size := commandlog.EncodedSize(r.args); size >= limits.LargeRequest {
+		entry := r.entry.logEntry(r.args, Client{s}.Addr(), s.client.Name, limits.Config)
 		entry.Bytes = size
-		s.host.LargeRequests.add(entry, v.LargeRequestMaxLen)
+		s.host.LargeRequests.Add(entry, limits.Config.LargeRequestMaxLen)
 	}
 }
 
-// encodedSize returns the size of a command as an array of bulk strings.
-func encodedSize(args [][]byte) int64 {
-	var digits [20]byte
-	header := func(n int) int { return len("$\r\n") + len(strconv.AppendInt(digits[:0], int64(n), 10)) }
-	size := header(len(args))
-	for _, a := range args {
-		size += header(len(a)) + len(a) + len("\r\n")
-	}
-	return int64(size)
-}
-
-// logCommand adds a command that has ended to the slow log and the log of large replies, if it belongs there.
-func (s *session) logCommand(c *call, o *outcome, replyBytes int) {
-	l, v := s.loop, s.host.Config.Load()
-	if l.timing.config != v {
-		l.timing.config, l.timing.limits = v, slowThresholds(v)
-	}
+// logOutlier adds a command that has ended to the slow log and the log of large replies, as far as it belongs there. late is its
+// response if that needs a diagnosis, and otherwise nil.
+func (s *session) logOutlier(c *call, o *outcome, late *waits.Response, replyBytes int64, limits *commandlog.Limits) {
 	var waited slowWait
-	isRequest := c.session != nil // otherwise it is a part of a transaction
-	if r := s.timing.responses.OfCall(s.positionOf(c)); r != nil && isRequest {
-		if o.batch == nil {
-			r.RanOutsideLog += max(o.took, 0)
-		}
-		if l.now()-r.Arrived >= l.timing.limits.Period || o.took >= waits.MinLongCommand {
-			waited = s.diagnose(r, c, o)
-		}
+	if late != nil {
+		waited = s.diagnose(late, c, o, limits.Waits)
+	}
+	if isConsoleScan(s.client.Name, c.entry) {
+		return
 	}
 	// The slow log gets the commands of a transaction in place of EXEC, on the node that runs them.
-	ranSlowly := o.took != untimed && s.host.isSlow(o.took) && !c.isExec()
-	if ranSlowly || waited.took > 0 {
-		s.logSlow(c, o, ranSlowly, waited)
+	ranSlowly := o.took >= limits.Slow && !c.isExec()
+	ranHere := o.took != untimed && !c.exec.hasReplyOf(limits.LargeReply)
+	isLarge := replyBytes >= limits.LargeReply && (ranHere || o.forwarded != nil)
+	if !ranSlowly && waited.took == 0 && !isLarge {
+		return
 	}
-	if o.forwarded != nil {
-		replyBytes += o.forwarded.relayedBytes
+	args, v := o.arguments(), limits.Config
+	entry := c.entry.logEntry(args, Client{s}.Addr(), s.client.Name, v)
+	if isLarge {
+		large := entry
+		large.Bytes = replyBytes
+		s.host.LargeReplies.Add(large, v.LargeReplyMaxLen)
 	}
-	if v.LargeReplyBytes >= 0 && int64(replyBytes) >= v.LargeReplyBytes {
-		s.logLargeReply(c, o, replyBytes)
+	entry.Took = o.took
+	if waited.took > 0 { // the entry has the response time, and a last argument that names the wait
+		entry.Took = waited.took
+		entry.Args = append(slices.Clip(entry.Args), "... (waited for "+waited.wait.String()+")")
 	}
-}
-
-func (s *session) logLargeReply(c *call, o *outcome, bytes int) {
-	ranHere := o.took != untimed && !c.exec.hasReplyOf(s.host.Config.Load().LargeReplyBytes)
-	if (ranHere || o.forwarded != nil) && !s.isConsoleScan(c.entry) {
-		entry := s.newLogEntry(c.entry, o.arguments())
-		entry.Bytes = int64(bytes)
-		s.host.LargeReplies.add(entry, s.host.Config.Load().LargeReplyMaxLen)
+	switch {
+	case ranSlowly && (args != nil || waited.took > 0):
+		s.host.Slow.Add(entry, v.SlowlogMaxLen)
+	case waited.took > 0:
+		s.host.Slow.AddVictim(entry, v.SlowlogMaxLen)
 	}
 }
 
@@ -79,28 +85,27 @@ func (x *execution) hasReplyOf(bytes int64) bool {
 	return x != nil && slices.ContainsFunc(x.steps, func(q execStep) bool { return q.isData && int64(q.to-q.from) >= bytes })
 }
 
-// logSlow adds a command to the slow log. If it has waited, the entry has its response time, and a last argument that names the wait.
-func (s *session) logSlow(c *call, o *outcome, ranSlowly bool, waited slowWait) {
-	args := o.arguments()
-	if args == nil && waited.took == 0 || s.isConsoleScan(c.entry) {
-		return
-	}
-	entry := s.newLogEntry(c.entry, args)
-	entry.Took, entry.isVictim = o.took, !ranSlowly
-	if waited.took > 0 {
-		entry.Took = waited.took
-		entry.Args = append(entry.Args, "... (waited for "+waited.wait.String()+")")
-	}
-	s.host.Slow.add(entry, s.host.Config.Load().SlowlogMaxLen)
-}
-
-// newLogEntry describes a command of the session, with secrets redacted. Without args, the entry has only the command's name.
-func (s *session) newLogEntry(e *Entry, args [][]byte) SlowEntry {
-	entry := SlowEntry{At: time.Now(), Addr: s.clientAddr(), Name: s.client.Name}
+// logEntry describes a command of a client, with secrets redacted. Without args, the entry has only the command's name.
+func (e *Entry) logEntry(args [][]byte, addr, name string, v *config.Values) SlowEntry {
+	entry := SlowEntry{At: time.Now(), Addr: addr, Name: name}
 	if args == nil || e.Row.Name == execName {
 		entry.Args = strings.Split(strings.ToUpper(e.Name), "|")
 	} else {
-		entry.Args = truncateSlowArgs(redact(e, args), s.host.Config.Load())
+		entry.Args = commandlog.Truncate(redact(e, args), v)
 	}
 	return entry
+}
+
+// redact returns args with secrets, such as passwords, replaced. It does not modify args.
+func redact(e *Entry, args [][]byte) [][]byte {
+	if e.Own == nil || e.Own.Secret == nil {
+		return args
+	}
+	secret, shown := e.Own.Secret(args), slices.Clone(args)
+	for i := 1; i < len(args); i++ {
+		if secret(i) {
+			shown[i] = []byte("(redacted)")
+		}
+	}
+	return shown
 }

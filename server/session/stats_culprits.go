@@ -1,93 +1,33 @@
 package session
 
 import (
-	"bytes"
 	"strings"
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/session/internal/commandlog"
 )
 
 // This file reports the commands and the clients that may have delayed others.
 
-// sessionLoad is the load that a session has caused in one tick of its loop.
-type sessionLoad struct {
-	tick    uint64
-	byClass [waits.Write + 1]waits.Load
-}
-
-// loopLoad is the load of a loop since its latest tick.
-type loopLoad struct {
-	tick     uint64
-	activity waits.Activity
-	busiest  [waits.Write + 1]*session
-}
-
-// countLoad adds the commands of a response to the loads of the session and its loop.
-func (s *session) countLoad(r *waits.Response) {
-	if r.Class == waits.Other {
-		return
-	}
-	own, all := &s.timing.load, &s.loop.timing.load
-	if own.tick != all.tick {
-		*own = sessionLoad{tick: all.tick}
-	}
-	load, class := &own.byClass[r.Class], &all.activity.Classes[r.Class]
-	load.Add(r.Load)
-	class.Total.Add(r.Load)
-	if load.Weight() > class.Busiest.Weight() {
-		class.Busiest.Load, all.busiest[r.Class] = *load, s
-	}
-}
-
 // reportActivity is called on each tick.
 func (l *Loop) reportActivity() {
-	load := &l.timing.load
-	for class, s := range load.busiest {
-		if s != nil {
-			load.activity.Classes[class].Busiest.Client = s.identify()
-		}
-	}
-	load.activity.Tasks = l.host.Node.Internal().Scheduler().TakeActive()
-	l.host.Node.Internal().Waits().NoteActivity(load.activity, l.readClock())
-	*load = loopLoad{tick: load.tick + 1}
-}
-
-// Limits on the text of clients that package waits keeps, in bytes.
-const (
-	maxReportedName = 128
-	maxReportedKey  = 128
-)
-
-func (s *session) identify() waits.Client {
-	name := s.client.Name
-	if len(name) > maxReportedName {
-		name = strings.Clone(name[:maxReportedName])
-	}
-	return waits.Client{Addr: s.clientAddr(), Name: name}
+	activity := l.timing.TakeActivity()
+	activity.Tasks = l.host.Node.Internal().Scheduler().TakeActive()
+	l.host.Node.Internal().Waits().NoteActivity(activity, l.readClock())
 }
 
 // summarize describes a call with the given arguments, which may be nil. For a transaction, it adds the slowest command.
-func (s *session) summarize(c *call, args [][]byte) waits.Command {
-	summary := waits.Command{Name: strings.ToUpper(c.entry.Name), DB: c.db, Client: s.identify()}
+func (c *call) summarize(args [][]byte, client waits.Client, v *config.Values) waits.Command {
+	summary := waits.Command{Name: strings.ToUpper(c.entry.Name), DB: c.db, Client: client}
 	row := c.entry.Row
 	if step := c.exec.slowestStep(); step != nil {
 		summary.Name += " with " + strings.ToUpper(step.Entry.Name)
 		summary.DB, row, args = step.db, step.Entry.Row, step.Args
 	}
-	v := s.host.Config.Load()
-	keepsArguments := v.SlowlogLogSlowerThan >= 0 && v.SlowlogMaxLen > 0
-	if !keepsArguments || len(args) < 2 || !row.ArityOK(len(args)) {
-		return summary
-	}
-	shorten := func(arg []byte) []byte { return arg[:min(int64(len(arg)), v.SlowlogMaxArgBytes, maxReportedKey)] }
-	if row.BySHA() || row.ByFunction() {
-		summary.Script = string(shorten(args[1]))
-	}
-	if at, err := row.KeyPositions(args, nil); err == nil && len(at) > 0 {
-		summary.Key = bytes.Clone(shorten(args[at[0]]))
-	}
+	commandlog.Summarize(&summary, row, args, v)
 	return summary
 }
 
@@ -128,12 +68,7 @@ func (b *batch) reportLongestCall() {
 		took += b.timing.loading
 	}
 	if took >= waits.MinLongCommand {
-		summary := n.session.summarize(&n.call, command.Unlogged(b.argsOf(longest)))
+		summary := n.summarize(command.Unlogged(b.argsOf(longest)), timedClient{n.session}.Identify(), b.loop.host.Config.Load())
 		b.loop.host.Node.Internal().Waits().NoteCommand(waits.LongCommand{Command: summary, Took: took, Ended: ended, Alongside: max(inLongCalls-n.took, 0), InLog: true})
 	}
-}
-
-// reportLongCommand reports a command that has run for long on the loop or on a worker.
-func (s *session) reportLongCommand(c *call, o *outcome) {
-	s.host.Node.Internal().Waits().NoteCommand(waits.LongCommand{Command: s.summarize(c, o.arguments()), Took: o.took, Ended: s.loop.now()})
 }

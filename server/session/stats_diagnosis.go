@@ -15,29 +15,11 @@ import (
 
 	"github.com/larder-db/larder/internal/replyio"
 	"github.com/larder-db/larder/internal/sys/cgroup"
-	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
-
-// minSlowResponse is the lowest threshold for waits.
-const minSlowResponse = time.Millisecond
-
-// slowThresholds returns the response times from which waits are recorded. A slow log of all commands gets no waits.
-func slowThresholds(v *config.Values) waits.Thresholds {
-	const never = int64(365 * 24 * time.Hour / time.Microsecond)
-	limits := waits.Thresholds{Period: waits.SlowResponse}
-	if micros := v.SlowlogLogSlowerThan; micros > 0 {
-		limits.Log = max(time.Duration(min(micros, never))*time.Microsecond, minSlowResponse)
-		limits.Period = min(limits.Period, limits.Log)
-	}
-	if millis := v.LatencyMonitorThreshold; millis > 0 && millis < limits.Period.Milliseconds() {
-		limits.Period = time.Duration(millis) * time.Millisecond
-	}
-	return limits
-}
 
 // slowWait is the reason for which a request belongs in the slow log.
 type slowWait struct {
@@ -46,26 +28,29 @@ type slowWait struct {
 }
 
 // diagnose is called when a request of the response r has finished late, or has run for long. It reports both.
-func (s *session) diagnose(r *waits.Response, c *call, o *outcome) slowWait {
-	accessesData := classOf(c.entry.Row.Flags) != waits.Other || c.isExec()
+func (s *session) diagnose(r *waits.Response, c *call, o *outcome, limits waits.Thresholds) slowWait {
+	accessesData := c.entry.class != waits.Other || c.isExec()
 	if !accessesData || r.Class == waits.Other || c.status == queued {
 		return slowWait{}
 	}
-	now, limits := s.loop.now(), s.loop.timing.limits
+	now, recorder := s.loop.now(), s.host.Node.Internal().Waits()
+	summarize := func() waits.Command {
+		return c.summarize(o.arguments(), timedClient{s}.Identify(), s.host.Config.Load())
+	}
 	// The execution time of a blocked command can include its wait, which the response does not.
 	if o.batch == nil && o.took >= waits.MinLongCommand && o.took <= now-r.Arrived {
-		s.reportLongCommand(c, o)
+		recorder.NoteCommand(waits.LongCommand{Command: summarize(), Took: o.took, Ended: now})
 	}
-	if !r.NeedsReport(now, limits) || s.isConsoleScan(c.entry) {
+	if !r.NeedsReport(now, limits) || isConsoleScan(s.client.Name, c.entry) {
 		return slowWait{}
 	}
-	s.chargeWaiting(r, now)
+	s.timing.ChargeWaiting(r, now)
 	for w, d := range r.Times() {
 		if waits.Wait(w) != waits.Execution { // Redis's events cover that
 			s.host.Node.Delayed(waits.Wait(w).String(), d)
 		}
 	}
-	longest, log := s.host.Node.Internal().Waits().NoteSlow(r, limits, func() waits.Command { return s.summarize(c, o.arguments()) })
+	longest, log := recorder.NoteSlow(r, limits, summarize)
 	if !log {
 		return slowWait{}
 	}
@@ -74,7 +59,7 @@ func (s *session) diagnose(r *waits.Response, c *call, o *outcome) slowWait {
 
 // Diagnosis returns a function that produces the text of LATENCY DOCTOR for the client. The function must not run on a loop.
 func (c Client) Diagnosis() func() string {
-	h, private, isDirect := c.s.host, c.s.mayUseSlowLog("GET"), c.s.origin == nil
+	h, private, isDirect := c.s.host, c.MayUseSlowLog("GET"), c.s.origin == nil
 	return func() string { return h.diagnosis(private, isDirect) }
 }
 
@@ -82,9 +67,8 @@ func (c Client) Diagnosis() func() string {
 func (h *Host) Diagnosis() string { return h.diagnosis(false, true) }
 
 // MayUseSlowLog reports whether the client may run a subcommand of SLOWLOG.
-func (c Client) MayUseSlowLog(subcommand string) bool { return c.s.mayUseSlowLog(subcommand) }
-
-func (s *session) mayUseSlowLog(subcommand string) bool {
+func (c Client) MayUseSlowLog(subcommand string) bool {
+	s := c.s
 	args := [][]byte{[]byte("SLOWLOG"), []byte(subcommand)}
 	container := s.host.Table.FindOld(args[0])
 	if container == nil || container.renamed { // a new name may be a secret
@@ -113,8 +97,8 @@ const (
 )
 
 // servePeriods runs periodsCommand.
-func (s *session) servePeriods(w *resp.Writer) {
-	n := s.host.Node.Internal()
+func (h *Host) servePeriods(w *resp.Writer) {
+	n := h.Node.Internal()
 	running := n.RunningCommands() // first, so that a command that ends now is in one of the lists
 	periods := n.Waits().Periods(node.Monotonic())
 	for _, c := range running {

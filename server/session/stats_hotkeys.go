@@ -6,6 +6,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/hotkeys"
+	"github.com/larder-db/larder/server/session/internal/commandlog"
 )
 
 // ConfigureHotKeys applies the hotkeys directives.
@@ -24,22 +25,7 @@ func (l *Loop) countKeys(counts uint32, db int, e *Entry, args [][]byte, took ti
 	if !whole {
 		return
 	}
-	l.hotKeys.Add(counts, db, args, places, hotkeys.Cost{Time: took, Bytes: uint64(wireBytes(args) + reply)})
-}
-
-// wireBytes returns the size of a command in RESP encoding.
-func wireBytes(args [][]byte) int {
-	digits := func(n int) (d int) {
-		for d = 1; n > 9; n /= 10 {
-			d++
-		}
-		return d
-	}
-	n := 3 + digits(len(args))
-	for _, a := range args {
-		n += 5 + digits(len(a)) + len(a)
-	}
-	return n
+	l.hotKeys.Add(counts, db, args, places, hotkeys.Cost{Time: took, Bytes: uint64(commandlog.EncodedSize(args)) + uint64(reply)})
 }
 
 // HotKeysWindow returns the loop's last window of key counts. It must run on the loop.

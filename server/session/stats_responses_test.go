@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -39,12 +40,12 @@ func TestResponseTimesIncludeWaits(t *testing.T) {
 	c.Must("GET key", "$-1\r\n")
 	ts.onLoop(func() {
 		for _, s := range ts.host.loops[0].sessions {
-			s.openResponse()
-			s.addToResponse(&request{})
+			s.timing.Init(&s.loop.timing, timedClient{s}, false) // so that the earlier start overlaps no sample
+			s.timing.Open(s.conn)
+			s.timing.Add(waits.Other, 0)
 			w := s.block(forBatchRoom, nil)
 			s.resumeCommands()
-			s.timing.responses.Current().Seen -= time.Minute
-			s.timing.sampledAt -= time.Minute
+			s.timing.Current().Seen -= time.Minute
 			w.end()
 		}
 	})

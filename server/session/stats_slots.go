@@ -3,6 +3,7 @@ package session
 import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/slotstats"
+	"github.com/larder-db/larder/server/session/internal/commandlog"
 )
 
 // sampleSlot passes a request to the estimates of each slot's load. One key, chosen at random, stands for the whole request.
@@ -25,7 +26,7 @@ func (l *Loop) flushSlotSamples() { l.host.Node.Internal().FlushSlotSamples(&l.s
 
 // countSlot adds a command that has run on this node to the counters of CLUSTER SLOT-STATS.
 func (l *Loop) countSlot(e *Entry, o *outcome, replyBytes int) {
-	args, metrics := o.arguments(), l.timing.config.SlotStats
+	args, metrics := o.arguments(), l.thresholds.Config.SlotStats
 	if !l.host.Node.Clustered || len(args) == 0 {
 		return
 	}
@@ -43,7 +44,7 @@ func (l *Loop) countSlot(e *Entry, o *outcome, replyBytes int) {
 		u.CPU = max(o.took, 0)
 	}
 	if metrics&slotstats.Network != 0 {
-		u.BytesIn, u.BytesOut = encodedSize(args), int64(replyBytes)
+		u.BytesIn, u.BytesOut = commandlog.EncodedSize(args), int64(replyBytes)
 	}
 	l.host.Node.Internal().SlotCounters().Add(keyspace.Slot(key), u)
 }

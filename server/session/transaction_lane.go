@@ -41,7 +41,7 @@ func (ls *loopShard) sealLane() {
 	}
 	if ls.loop.expectRoom(); ls.shard.HoldBatch(ls.loop.id) {
 		for _, x := range a.queue {
-			x.session.nameWait(waits.WriteAdmission)
+			x.session.timing.NameWait(waits.WriteAdmission)
 		}
 		return
 	}
@@ -66,7 +66,7 @@ func (ls *loopShard) sealLane() {
 				ended = append(ended, x)
 			default:
 				x.attempts++
-				x.session.nameWait(waits.OtherCommand)
+				x.session.timing.NameWait(waits.OtherCommand)
 				left = append(left, x)
 			}
 		}

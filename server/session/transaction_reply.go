@@ -6,6 +6,7 @@ import (
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/multi"
+	"github.com/larder-db/larder/server/session/internal/stats"
 )
 
 // partsWriter writes the reply of a transaction and records the offsets, duration and outcome of each data command.
@@ -65,7 +66,7 @@ func (x *execution) recordDataSteps() (ran bool) {
 	for i := range x.steps {
 		if q := &x.steps[i]; q.isData {
 			c, o := call{caller: caller{db: q.db}, entry: q.Entry}, outcome{result: q.result, args: q.Args}
-			s.loop.stats[q.Entry.ID].Calls++
+			s.loop.metrics.Commands[q.Entry.ID].Calls++
 			s.record(&c, &o, max(q.to-q.from, 0))
 		}
 	}
@@ -139,9 +140,9 @@ func (s *session) runServerSteps() {
 	*r = request{args: step.Args, started: true, announced: true} // it has passed the gate as a part of EXEC
 	r.call = call{caller: s.caller(), session: s, entry: step.Entry, silent: x.silent || s.client.replyOff}
 	if s.origin != nil && repeatsLocalCommand(step.Entry) {
-		r.tally = talliedElsewhere
+		r.tally = stats.TalliedElsewhere
 	}
-	s.countCall(r)
+	s.loop.metrics.CountCall(r.entry.ID, &r.tally)
 	s.runHandler(r)
 }
 

@@ -95,7 +95,11 @@ func (s *session) blockUntil(k *waitKind, state any, until time.Time) wait {
 	l := s.loop
 	s.host.trace(k.name)
 	s.unblock()
-	s.beginWait(k)
+	if k == forConfirmation && s.req.onFollower {
+		s.timing.BeginWait(waits.Leader, k.name)
+	} else {
+		s.timing.BeginWait(k.charged, k.name)
+	}
 	s.needsNewProof = s.needsNewProof || !s.req.onFollower && k != forConfirmation
 	l.lastWaitID++
 	w := wait{s, l.lastWaitID}
@@ -112,7 +116,9 @@ func (s *session) blockUntil(k *waitKind, state any, until time.Time) wait {
 
 // unblock clears the session's wait, if any. The caller must resume the session.
 func (s *session) unblock() {
-	s.endWait()
+	if k := s.waits.kind; k != nil {
+		s.timing.EndWait(k.blocked && k.charged == waits.CPU)
+	}
 	s.clearDeadline()
 	s.waits = waitState{}
 }

@@ -109,7 +109,7 @@ func (b *batch) handleRefusal(i int, r engine.Refusal) {
 		c.fail(TryAgain) // a later call on the slot has already completed
 		return
 	}
-	s.eachAwaiting(n.seq, func(r *waits.Response) { r.Waiting = waits.Leader })
+	s.timing.NameWaitOfCall(n.seq, waits.Leader)
 	at, _ := slices.BinarySearchFunc(s.refusedCalls, n.seq, func(c *refusedCall, seq uint64) int { return cmp.Compare(c.seq, seq) })
 	if s.refusedCalls = slices.Insert(s.refusedCalls, at, c); len(s.refusedCalls) == 1 {
 		s.loop.addPolled(refusedCalls{s})

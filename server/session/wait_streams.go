@@ -217,7 +217,11 @@ func (x *keyWait) afterStreamRead(found *streamReply, err error) {
 	_, denied := err.(DenialText) // the next attempt is rejected at the gate
 	again := denied || errors.As(err, &refusal) || err == node.ErrShardGone || err == ErrMustWait || errors.Is(err, raftfsm.ErrNotLeader)
 	if err == nil && found.waits {
-		s.recordLookups(x.DB, new(takeResult(found.Writer, untimed)))
+		result := takeResult(found.Writer, untimed)
+		s.loop.metrics.CountLookups(x.DB, result.hits, result.misses)
+		if result.notes != nil {
+			s.publishNotes(result.notes)
+		}
 		if found.ids != nil {
 			ids := x.args[len(x.args)-len(found.ids):]
 			if s.conn.Multiplexed() && slices.ContainsFunc(ids, isRelativeID) {

@@ -15,7 +15,7 @@ func runStream(s *Scheduler, k Kind, interval, cost, storage time.Duration) (max
 		maxLag = max(maxLag, time.Since(next))
 		owner.SetBacklog(time.Since(next) > interval)
 		for range 20 {
-			s.NoteResponse(0, time.Millisecond)
+			s.NoteResponses(0, time.Millisecond, 1)
 			s.NoteEntry()
 		}
 		time.Sleep(cost)

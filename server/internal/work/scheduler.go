@@ -80,9 +80,12 @@ func (m *machine) quotaTime() time.Duration {
 	return time.Duration(float64(processTime()) / m.quota)
 }
 
-// NoteResponse records the time that an event loop has taken to answer a request. Responses that tasks delay throttle the tasks.
-func (s *Scheduler) NoteResponse(loop int, took time.Duration) {
-	s.responses[loop%len(s.responses)][latencyBucket(took)].Add(1)
+// QuickResponse is the time below which the scheduler does not tell responses apart.
+const QuickResponse = latencyUnit
+
+// NoteResponses records the time that an event loop has taken to answer a number of requests. Responses that tasks delay throttle the tasks.
+func (s *Scheduler) NoteResponses(loop int, took time.Duration, count uint64) {
+	s.responses[loop%len(s.responses)][latencyBucket(took)].Add(count)
 }
 
 // NoteEntry records that a log entry has been applied.

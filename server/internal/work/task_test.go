@@ -69,7 +69,7 @@ func TestEveryKindBesideClients(t *testing.T) {
 				n.writesWait = c.writesWait
 				used := runTasks(s, Kind(k), 2, c.urgency, func() {
 					for loop := range c.responses {
-						s.NoteResponse(loop, time.Millisecond)
+						s.NoteResponses(loop, time.Millisecond, 1)
 					}
 					for range c.entries {
 						s.NoteEntry()
@@ -110,7 +110,7 @@ func TestTasksSleepOnlyForTheirOwnHarm(t *testing.T) {
 					if time.Since(lastSleep) > 2*time.Millisecond {
 						took += phase.harm
 					}
-					s.NoteResponse(17, took)
+					s.NoteResponses(17, took, 1)
 				}
 				time.Sleep(minWorkSlice)
 				before := time.Now()
@@ -130,7 +130,7 @@ func TestReadsLeaveHalfOfTheCPUsOrOfTheQuota(t *testing.T) {
 	for quota, want := range map[float64]float64{0: 1, 1: 0.5} {
 		simulate(t, func(t *testing.T, s *Scheduler, _ *fakeNode) {
 			s.machine.Store(&machine{quota: quota})
-			client := func() { s.NoteResponse(0, 0) }
+			client := func() { s.NoteResponses(0, 0, 1) }
 			runTasks(s, LongRead, 1, Routine, client)
 			if used := runTasks(s, LongRead, 10, Routine, client); used < 0.9*want || used > 1.1*want {
 				t.Errorf("with a quota of %v, ten reads used %.2f CPUs, want %v", quota, used, want)

@@ -1,4 +1,4 @@
-package session
+package stats
 
 import (
 	"maps"
@@ -19,9 +19,9 @@ type ErrorCounts struct {
 // maxErrorCodes limits the number of distinct codes, because an error may start with text that a client chose.
 const maxErrorCodes = 128
 
-// count counts an error reply. An empty code is ignored: it marks an error that was already counted when a script
+// Count counts an error reply. An empty code is ignored: it marks an error that was already counted when a script
 // received it.
-func (e *ErrorCounts) count(code string) {
+func (e *ErrorCounts) Count(code string) {
 	if code == "" {
 		return
 	}

@@ -1,17 +1,22 @@
-package session
+// Package commandlog holds the slow log and the logs of large requests and replies, and decides what belongs in them.
+//
+// Invariants:
+//
+//   - A log has at most maxSlowEntries entries, whose arguments are truncated copies. The caller redacts secrets.
+//   - IDs rise, also across Reset.
+package commandlog
 
 import (
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/config"
 )
 
-// SlowLog holds the commands that exceeded slowlog-log-slower-than, up to slowlog-max-len. See stats_timing.go for how
-// they are timed. It omits server commands that use Gather or Client.Work, such as CLIENT LIST and CONFIG SET.
-// The other logs of COMMANDLOG have the same type; stats_commandlog.go fills them all.
+// SlowLog is one of the logs of COMMANDLOG. The zero value is empty, and safe for concurrent use.
 type SlowLog struct {
 	mu struct {
 		lock.Leaf
@@ -40,31 +45,19 @@ const (
 	maxSlowEntries  = 1 << 16
 )
 
-// ConsoleName is the client name of the console's connections. It also reaches the leader with forwarded commands.
-const ConsoleName = "console"
+// Capacity returns the number of entries that a log with the configured length keeps.
+func Capacity(maxLen int64) int { return int(min(maxLen, maxSlowEntries)) }
 
-// consoleScans are the commands with which the console browses keys and asks other nodes. They would push the applications' commands out of the slow log.
-var consoleScans = map[string]bool{"scan": true, "hscan": true, "sscan": true, "randomkey": true, "dbsize": true, "memory|usage": true, "latency|doctor": true}
-
-// isSlow reports whether a command of this duration belongs in the slow log.
-func (h *Host) isSlow(took time.Duration) bool {
-	least := h.Config.Load().SlowlogLogSlowerThan
-	return least >= 0 && took.Microseconds() >= least
+// AddVictim is Add for a command that has waited, but run quickly. Victims are dropped first while they fill more than half of the
+// log, so that they cannot push out the command that has delayed them.
+func (l *SlowLog) AddVictim(e SlowEntry, maxLen int64) {
+	e.isVictim = true
+	l.Add(e, maxLen)
 }
 
-func (s *session) isConsoleScan(e *Entry) bool {
-	return s.client.Name == ConsoleName && consoleScans[e.Name]
-}
-
-// capacity returns the maximum number of entries.
-func (l *SlowLog) capacity(h *Host) int {
-	return int(min(h.Config.Load().SlowlogMaxLen, maxSlowEntries))
-}
-
-// add assigns an ID to e, appends it, and drops the oldest entries beyond maxLen. Victims are dropped first while they fill more
-// than half of the log, so that they cannot push out the command that has delayed them.
-func (l *SlowLog) add(e SlowEntry, maxLen int64) {
-	capacity := int(min(maxLen, maxSlowEntries))
+// Add assigns an ID to e, appends it, and drops the oldest entries beyond maxLen.
+func (l *SlowLog) Add(e SlowEntry, maxLen int64) {
+	capacity := Capacity(maxLen)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e.ID = l.mu.next
@@ -85,24 +78,11 @@ func (l *SlowLog) add(e SlowEntry, maxLen int64) {
 		l.mu.entries[0] = SlowEntry{}
 		l.mu.entries = l.mu.entries[1:]
 	}
+	invariants.Check(l.mu.victims >= 0 && l.mu.victims <= len(l.mu.entries), "the slow log has miscounted its victims")
 }
 
-// redact returns args with secrets, such as passwords, replaced. It does not modify args.
-func redact(e *Entry, args [][]byte) [][]byte {
-	if e.Own == nil || e.Own.Secret == nil {
-		return args
-	}
-	secret, shown := e.Own.Secret(args), slices.Clone(args)
-	for i := 1; i < len(args); i++ {
-		if secret(i) {
-			shown[i] = []byte("(redacted)")
-		}
-	}
-	return shown
-}
-
-// truncateSlowArgs copies a command's arguments, truncated to the slow log's limits.
-func truncateSlowArgs(args [][]byte, v *config.Values) []string {
+// Truncate copies a command's arguments, truncated to the slow log's limits.
+func Truncate(args [][]byte, v *config.Values) []string {
 	slowArgs, slowArgBytes := min(v.SlowlogMaxArgs, maxSlowArgs), int(min(v.SlowlogMaxArgBytes, maxSlowArgBytes))
 	var out []string
 	for i, a := range args {

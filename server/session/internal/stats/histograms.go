@@ -1,18 +1,16 @@
-package session
+package stats
 
 import (
+	"math"
 	"math/bits"
 	"time"
-
-	"github.com/larder-db/larder/server/node"
 )
 
-// Timing a command takes one clock reading, at its end: within an applied batch or a group of reads, the end of one
-// command is the start of the next. A reading costs about 25 ns, and a pipelined command at least two microseconds.
-// Only execution counts, not waiting for a lock, the log or a worker. For a read on the loop, the time includes
-// parsing. For a read on a worker, it includes disk access.
+// Untimed is the duration of a command that did not run on this node.
+const Untimed = time.Duration(math.MinInt64)
 
-// CommandStat holds the statistics of one command.
+// CommandStat holds the statistics of one command. Only execution counts as its time, not waiting for a lock, the log or a worker.
+// For a read on the loop, the time includes parsing. For a read on a worker, it includes disk access.
 type CommandStat struct {
 	Calls, Failed, Rejected uint64
 	Spent                   time.Duration // total time of the calls in Histogram
@@ -34,12 +32,12 @@ func bucketOf(took time.Duration) int {
 // ClassEnd returns the upper bound of a histogram bucket in microseconds, as LATENCY HISTOGRAM reports it.
 func ClassEnd(class int) int64 { return 1 << (firstBucketShift + class) / 1000 }
 
-// record adds the end of one call. d may be untimed.
-func (c *CommandStat) record(d time.Duration, failed bool) {
+// Record adds the end of one call. d may be Untimed.
+func (c *CommandStat) Record(d time.Duration, failed bool) {
 	if failed {
 		c.Failed++
 	}
-	if d != untimed {
+	if d != Untimed {
 		d = max(d, 0)
 		c.Spent += d
 		c.Histogram[bucketOf(d)]++
@@ -94,10 +92,23 @@ func (c *CommandStat) Add(d *CommandStat) {
 	}
 }
 
-// lap returns the time since the previous lap or the start of the current reads, and starts a new lap.
-func (l *Loop) lap() time.Duration {
-	now := node.Monotonic()
-	took := now - l.lastLap
-	l.lastLap = now
-	return took
+// ResponseTimes is a histogram with the buckets of CommandStat, extended to half an hour. It samples one response of each session
+// at a time, of any class, and includes forwarded clients.
+type ResponseTimes [32]uint64
+
+// Percentile estimates a percentile of the response times. It returns 0 if there are none.
+func (r *ResponseTimes) Percentile(percent float64) time.Duration {
+	d, _ := histogramPercentile(r[:], percent)
+	return d
+}
+
+// Record adds a response time.
+func (r *ResponseTimes) Record(d time.Duration) {
+	r[min(max(bits.Len64(uint64(max(d, 0)))-firstBucketShift, 0), len(r)-1)]++
+}
+
+func (r *ResponseTimes) add(other *ResponseTimes) {
+	for i, n := range other {
+		r[i] += n
+	}
 }

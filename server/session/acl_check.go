@@ -137,16 +137,16 @@ func (s *session) mustDisconnect() bool {
 		return true
 	}
 	u := s.identity.User()
-	if u.Rights.Bound() && (s.isMonitor || s.replicaGone != nil) { // it sees all databases
+	if u.Rights.Bound() && (s.listener.IsMonitor || s.listener.IsReplica()) { // it sees all databases
 		name := "psync"
-		if s.isMonitor {
+		if s.listener.IsMonitor {
 			name = "monitor"
 		}
 		if denied, _ := (Client{s}).Judge(u, s.host.Table.byOriginalName[name], [][]byte{[]byte(name)}); denied != rights.Allowed {
 			return true
 		}
 	}
-	if !s.subscribed.Any() {
+	if !s.listener.Any() {
 		return false
 	}
 	if s.identity.MustLogIn() { // it was admitted while the users were outdated
@@ -156,7 +156,7 @@ func (s *session) mustDisconnect() bool {
 		return false
 	}
 	for _, kind := range []pubsub.Kind{pubsub.Channel, pubsub.Pattern, pubsub.ShardChannel} {
-		for _, name := range s.subscribed.Names(kind) {
+		for _, name := range s.listener.Names(kind) {
 			if !u.Rights.MayHear([]byte(name), kind == pubsub.Pattern) {
 				return true
 			}

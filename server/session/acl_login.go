@@ -117,13 +117,13 @@ func (l *Loop) expireLogins() {
 // expireLogin treats the session as if the client had half-closed its connection, except that commands which have not
 // started are dropped. Messages stop immediately, or a client that reads slowly could keep receiving them.
 func (s *session) expireLogin(now time.Time) {
-	if s.identity.HasExpired() || s.replicaGone != nil { // the grace period is over, or the output never ends
+	if s.identity.HasExpired() || s.listener.IsReplica() { // the grace period is over, or the output never ends
 		s.conn.Close()
 		return
 	}
 	s.host.Log.Debug("closing a connection whose token has expired", "addr", s.clientAddr(), "user", s.identity.UserName())
 	s.identity.Expire(now)
-	s.unsubscribeAll()
+	s.listener.UnsubscribeAll()
 	s.tracking.TurnOff()
 	s.endMonitor()
 	s.conn.PauseReading()

@@ -108,14 +108,14 @@ func (c Client) Monitor() bool { return c.s.startMonitor() }
 
 // Subscriptions returns the client's subscriptions and the subscriber index of its event loop.
 func (c Client) Subscriptions() (*pubsub.Subscriptions, *pubsub.Index) {
-	return &c.s.subscribed, c.s.loop.subscribers
+	return &c.s.listener.Subscriptions, c.s.loop.subscribers
 }
 
 // Publish sends a message to a channel or shard channel and returns the number of receivers. If the client is itself a
 // subscriber, it gets the message immediately, or after its reply while Confirming is in effect.
 func (c Client) Publish(kind pubsub.Kind, channel, text []byte) (receivers int) {
 	receivers = c.s.host.Messages.Once().Publish(c.s.publishedID, kind, channel, text)
-	c.s.deliverPublished()
+	c.s.listener.Hear()
 	return receivers
 }
 
@@ -196,7 +196,7 @@ func (l *Loop) Clients() iter.Seq[Client] {
 			census.Add(s.origin)
 		}
 		for _, s := range l.sessions {
-			if !s.subscribed.Node && !census.IsSurplus(s.origin) && !yield(Client{s}) {
+			if !s.listener.Node && !census.IsSurplus(s.origin) && !yield(Client{s}) {
 				return
 			}
 		}

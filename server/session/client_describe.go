@@ -34,7 +34,7 @@ func (m sessionMemory) total() int {
 
 // memory returns the sizes of the session's buffers. It must run on the session's loop.
 func (s *session) memory() sessionMemory {
-	m := sessionMemory{unparsed: s.conn.Parser.Buffered(), replies: s.conn.OutputBuffered() + s.replies.Bytes() + s.delayedBytes}
+	m := sessionMemory{unparsed: s.conn.Parser.Buffered(), replies: s.conn.OutputBuffered() + s.replies.Bytes() + s.listener.DelayedBytes()}
 	for _, r := range s.pendingCommands {
 		for _, a := range r.args {
 			m.waiting += len(a)
@@ -92,7 +92,7 @@ func (s *session) describe(dst []byte) []byte {
 	}
 	dst = fmt.Appendf(dst, "id=%d addr=%s laddr=%s fd=%d name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d watch=%d",
 		s.conn.ID(), s.clientAddr(), localAddr(s.conn, s.origin), s.conn.Fd(), c.Name,
-		s.client.age(s.loop.transport.Now())/time.Second, now.Sub(s.replies.LastActive())/time.Second, s.flags(), s.db, s.subscribed.Count(pubsub.Channel), s.subscribed.Count(pubsub.Pattern), s.subscribed.Count(pubsub.ShardChannel), multi, s.watchedKeys())
+		s.client.age(s.loop.transport.Now())/time.Second, now.Sub(s.replies.LastActive())/time.Second, s.flags(), s.db, s.listener.Count(pubsub.Channel), s.listener.Count(pubsub.Pattern), s.listener.Count(pubsub.ShardChannel), multi, s.watchedKeys())
 	dst = fmt.Appendf(dst, " qbuf=%d qbuf-free=0 argv-mem=%d multi-mem=%d rbs=0 rbp=0 obl=0 oll=%d omem=%d tot-mem=%d",
 		memory.unparsed, memory.waiting, memory.multi, s.replies.Held(), memory.replies, memory.total())
 	in, out := s.conn.Traffic()
@@ -130,7 +130,7 @@ func (s *session) flags() string {
 		letter byte
 	}{
 		{s.role() == origin.Replica, 'S'},
-		{s.isMonitor, 'O'},
+		{s.listener.IsMonitor, 'O'},
 		{s.role() == origin.Subscriber, 'P'},
 		{s.multi != nil || s.runningExec != nil, 'x'},
 		{s.waits.isBlocked() && s.waits.reportedKind().blocked, 'b'},

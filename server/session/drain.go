@@ -49,7 +49,7 @@ func (h *Host) Drain(ctx context.Context, idleGrace time.Duration) error {
 func (s *session) isDirect() bool { return s.origin == nil }
 
 // isForwarded reports whether the session runs the commands of another node's client, rather than a pub/sub relay.
-func (s *session) isForwarded() bool { return s.origin != nil && !s.subscribed.Node }
+func (s *session) isForwarded() bool { return s.origin != nil && !s.listener.Node }
 
 // hasSession reports whether a session of the loop satisfies selects.
 func (l *Loop) hasSession(selects func(*session) bool) bool {

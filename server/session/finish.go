@@ -142,7 +142,7 @@ func (s *session) finish(c *call, o *outcome) {
 		s.replies.Send(reply)
 	}
 	if c.ticket != nil {
-		s.trackReply(c, o)
+		s.tickets.Answered(c.ticket, c.callsUntilSent(s.replies.Issued()), o.hasElements())
 	}
 }
 

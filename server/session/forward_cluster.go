@@ -198,7 +198,7 @@ func (s *session) forwardsRefused(rt *node.Routing) bool {
 func (s *session) noteForwardedInCluster(c *call, rt *node.Routing) {
 	shard := rt.OwnerIn(0, c.slot).Shard
 	s.loop.leaderFound(shard)
-	s.streak.add(shard, c.slot, c.seq)
+	s.streak.Add(shard, c.slot, c.seq)
 	s.pipeline.wroteAway = s.pipeline.wroteAway || c.mayChangeData()
 }
 

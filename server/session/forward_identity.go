@@ -38,9 +38,9 @@ func localAddr(conn *transport.Conn, o *origin.Client) string {
 // role returns the role of the client.
 func (s *session) role() origin.Role {
 	switch {
-	case s.replicaGone != nil:
+	case s.listener.IsReplica():
 		return origin.Replica
-	case s.subscribed.Any():
+	case s.listener.Any():
 		return origin.Subscriber
 	}
 	return s.origin.Description().Role

@@ -75,7 +75,7 @@ func (s *session) serveNode(r *request) step {
 		if len(args) < 2 || !s.witness.Serve(string(args[1]), args[2:], w) {
 			s.conn.Close()
 		} else if string(args[1]) == witness.ActionOpen {
-			s.subscribed.Node = true // it is no client
+			s.listener.Node = true // it is no client
 		}
 	case s.origin.AwaitsIntroduction():
 		s.markRefused(r)

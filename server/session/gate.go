@@ -88,9 +88,9 @@ func (s *session) admitInMode(r *request, e *Entry, args [][]byte) step {
 		return s.refuseDebugging(r)
 	}
 	why := ""
-	if s.isListener() {
-		s.deliverPublished()
-		why = s.deniedWhileSubscribed(e)
+	if s.listener.IsListening() {
+		s.listener.Hear()
+		why = s.listener.Denial(e.Name, e.Row.Flags, s.resp3 || e.Own != nil && e.Own.Subscribed)
 	}
 	if e.Row.Builds && r.sent == nil && s.origin == nil { // the user may have lost the permission for a lease during a wait
 		s.rewrite(r)
@@ -320,7 +320,7 @@ func (s *session) admitWrite(r *request, ls *loopShard, w *write) (permit, step)
 	if w.size = entrySize(w.args); v.refusal == "" && w.size > node.MostEntry {
 		v.refusal = tooLarge
 	}
-	if v.wait == nil && s.host.eventsLag() {
+	if v.wait == nil && s.host.events.Lags() {
 		v.wait = forSubscribers
 	}
 	if st := s.obey(r, v); st != proceed {

@@ -16,7 +16,9 @@ import (
 	"github.com/larder-db/larder/server/internal/limits/spool"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/session/internal/push"
 	"github.com/larder-db/larder/server/session/internal/replies"
+	"github.com/larder-db/larder/server/session/internal/tickets"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -73,8 +75,8 @@ type Host struct {
 	loops          []*Loop
 	monitors       monitors
 	observed       observedStats
-	events         atomic.Uint32 // notify-keyspace-events
-	syncAlways     atomic.Bool   // appendfsync always
+	events         push.Events
+	syncAlways     atomic.Bool // appendfsync always
 	expireRow      *command.Command
 	expireEntry    *Entry
 
@@ -112,6 +114,7 @@ func (h *Host) SyncsAlways() bool { return h.syncAlways.Load() }
 func (h *Host) Open(net *transport.Server) {
 	h.Net = net
 	h.Messages = h.newHub(len(net.Loops()))
+	h.events.Init(h.Messages, h.Node.Clustered)
 	h.serveLedgers()
 	budget := h.newReplyBudget()
 	h.Tracking = newTracking(h, len(net.Loops()))
@@ -130,6 +133,7 @@ func (h *Host) Open(net *transport.Server) {
 		l.scheduler.Init(budget, tl.Post)
 		l.timing.Init(timedLoop{l}, h.Node.Internal().Waits().NewMeter())
 		l.updateShare()
+		l.ticketPoller = tickets.NewPoller(h.Node.Internal().Outbox(), tl.Post)
 		h.loops = append(h.loops, l)
 	}
 	h.Node.Serve(nodeSessions(h.loops))

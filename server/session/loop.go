@@ -19,6 +19,7 @@ import (
 	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/session/internal/responses"
 	"github.com/larder-db/larder/server/session/internal/stats"
+	"github.com/larder-db/larder/server/session/internal/tickets"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -122,9 +123,9 @@ type loopOutput struct {
 	ticks           int
 	spoolTicks      int
 
-	iteration     uint64 // number of completed event loop iterations
-	scheduler     replies.Scheduler
-	expectingAcks []*session // see redelivery.go
+	iteration    uint64 // number of completed event loop iterations
+	scheduler    replies.Scheduler
+	ticketPoller *tickets.Poller
 }
 
 // loopMonitors is a loop's state for MONITOR.
@@ -276,7 +277,7 @@ func (l *Loop) tick() {
 	}
 	now := l.transport.Now()
 	for _, s := range l.sessions {
-		if timeout > 0 && s.origin == nil && !s.isListener() && s.unfinished() == 0 && s.waits.kind == nil && now.Sub(s.replies.LastActive()) > timeout {
+		if timeout > 0 && s.origin == nil && !s.listener.IsListening() && s.unfinished() == 0 && s.waits.kind == nil && now.Sub(s.replies.LastActive()) > timeout {
 			s.conn.Close()
 		}
 		s.replies.EnforceSoft(s.outputLimit(v), now)

@@ -32,10 +32,10 @@ const maxPendingMonitorBytes = 64 << 20
 
 // startMonitor makes the session a monitor. It returns false if it already is one; Redis sends no reply in that case.
 func (s *session) startMonitor() (begun bool) {
-	if s.isMonitor {
+	if s.listener.IsMonitor {
 		return false
 	}
-	s.isMonitor = true
+	s.listener.IsMonitor = true
 	s.loop.monitors[s] = remoteMonitors{}
 	s.loop.monitors[s].poll(s)
 	s.host.monitors.count.Add(1)
@@ -44,8 +44,8 @@ func (s *session) startMonitor() (begun bool) {
 
 // endMonitor stops MONITOR, if the session is a monitor.
 func (s *session) endMonitor() {
-	if s.isMonitor {
-		s.isMonitor = false
+	if s.listener.IsMonitor {
+		s.listener.IsMonitor = false
 		s.loop.monitors[s].poll(s)
 		delete(s.loop.monitors, s)
 		s.host.monitors.count.Add(-1)
@@ -168,9 +168,9 @@ func (s *session) sendMonitorLines(lines []byte, lost bool) {
 	case s.runningExec == nil:
 		s.replies.Queue(encoded(lines))
 		s.checkPushOutput()
-	case s.delayedBytes > replies.MaxHeldBytes: // too much has piled up behind an unfinished EXEC reply
+	case s.listener.DelayedBytes() > replies.MaxHeldBytes: // too much has piled up behind an unfinished EXEC reply
 		s.replies.CloseSlow(replies.MaxHeldBytes)
 	default:
-		s.deliverLater(slices.Clone(lines))
+		s.listener.Delay(slices.Clone(lines))
 	}
 }

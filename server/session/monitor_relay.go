@@ -24,7 +24,7 @@ type remoteMonitors map[cluster.NodeID]*remoteMonitor
 // poll connects a monitor to the nodes that it needs, and disconnects it from others.
 func (list remoteMonitors) poll(s *session) {
 	rt, now := s.host.Node.Routing.Load(), s.loop.transport.Now()
-	wanted := s.isMonitor && s.forwards() && rt.Sharded()
+	wanted := s.listener.IsMonitor && s.forwards() && rt.Sharded()
 	for id, x := range list {
 		if !wanted || x.link == nil && now.Sub(x.dialedAt) >= relayRetryDelay {
 			x.uplinkLost(nil)

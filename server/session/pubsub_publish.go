@@ -13,7 +13,7 @@ import (
 
 // The leader publishes the messages of a script or a transaction in Apply, directly after the call and under the shard's lock, like
 // keyspace notifications. They therefore leave in the order of the log, and wait for no client, loop or worker. The connection's
-// earlier unlogged messages leave just before them (pubsub_outbox.go).
+// earlier unlogged messages leave just before them (package outbox).
 
 // forSubscribers is the kind of wait while loops are behind in delivering messages.
 var forSubscribers = &waitKind{name: "subscribers", charged: waits.WriteAdmission, poll: func(s *session, _ any, _ time.Time) bool { return !s.host.Messages.IsFull() }}
@@ -44,16 +44,16 @@ func (b *batch) publishCall(i int) {
 	outbox := &n.session.outbox
 	switch x := n.exec; {
 	case n.hasMessages():
-		outbox.advanceTo(n.seq)
+		outbox.AdvanceTo(n.seq)
 		n.publishMessages(b.loop.host.Messages, n.messageID)
 	case x != nil && x.hasMessages() && (x.out.begun || n.isCaptured()):
-		outbox.advanceTo(n.seq)
+		outbox.AdvanceTo(n.seq)
 		x.publishMessages(n.messageID)
-	case !outbox.hasWaiting.Load():
-		outbox.noteExecuted(n.seq)
+	case !outbox.HasWaiting():
+		outbox.NoteExecuted(n.seq)
 		return
 	}
-	outbox.noteExecuted(n.seq)
+	outbox.NoteExecuted(n.seq)
 	b.lastCallEnd = node.Monotonic() // the next call's duration excludes the messages
 }
 
@@ -163,22 +163,6 @@ func (ls *loopShard) logsMessages() bool {
 	return ls.shard.Internal().ProposalTerm() != 0 && ls.shard.Refuse(command.Exec()) == ""
 }
 
-// callStreak describes a session's latest calls in batches.
-type callStreak struct {
-	shard                 uint32
-	slot                  int
-	shardStart, slotStart uint64 // the first of the consecutive calls on that shard, and on that slot
-}
-
-func (x *callStreak) add(shard uint32, slot int, seq uint64) {
-	if shard != x.shard {
-		x.shard, x.shardStart = shard, seq
-	}
-	if slot != x.slot {
-		x.slot, x.slotStart = slot, seq
-	}
-}
-
 // messagesMayOvertake reports whether a script or a transaction must wait in cluster mode, because its commit could publish messages
 // before an earlier call has run: one on another shard, or on a slot that a migration may freeze. Without cluster mode, joinLane
 // prevents that.
@@ -186,14 +170,10 @@ func (s *session) messagesMayOvertake(r *request, sh *node.Shard) bool {
 	if !s.inCluster() || s.unfinished() == 0 {
 		return false
 	}
-	streak := s.streak
-	streak.add(sh.ID, r.slot, s.replies.Issued())
-	start := streak.shardStart
-	if v := s.host.Node.Routing.Load().View; v != nil && len(v.Document.Migrations) > 0 {
-		start = max(start, streak.slotStart)
-	}
+	v := s.host.Node.Routing.Load().View
+	start := s.streak.Start(sh.ID, r.slot, s.replies.Issued(), v != nil && len(v.Document.Migrations) > 0)
 	switch {
-	case s.firstUnexecuted() >= start:
+	case s.outbox.FirstUnexecuted(&s.replies.Order) >= start:
 		return false
 	case !r.isExec():
 		return s.mayPublish(sh, r.entry.Row, r.args)

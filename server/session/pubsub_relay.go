@@ -1,15 +1,12 @@
 package session
 
 import (
-	"slices"
-	"strconv"
-
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/push"
 )
 
 // Other nodes subscribe to messages on behalf of their clients (pubsub.Relay). Their relay sessions send no other
@@ -26,29 +23,15 @@ func (h *Host) StartRelay(o pubsub.RelayOptions) { h.relay = h.Messages.StartRel
 // serveRelaySubscription runs pubsub.HearCommand, by which another node subscribes or unsubscribes. It disconnects a
 // peer that sends a malformed command.
 func (s *session) serveRelaySubscription(args [][]byte, w *resp.Writer) {
-	kind := -1
-	if len(args) == 3 || len(args) == 4 {
-		kind = slices.Index(pubsub.Kinds[:], string(args[1]))
-	}
-	if kind < 0 {
+	switch s.listener.ServeNode(args) {
+	case push.ErrMalformed:
 		s.conn.Close()
 		return
+	case push.ErrFull:
+		s.host.Log.Warn("too many subscriptions: the clients of another node will miss the messages of a channel", "channel", string(args[2]))
 	}
 	s.origin.AdmitNode()
 	s.resp3 = true
-	s.subscribed.Node = true
-	if len(args) == 3 {
-		s.loop.subscribers.Unsubscribe(&s.subscribed, pubsub.Kind(kind), args[2])
-	} else {
-		clients, err := strconv.ParseUint(string(args[3]), 10, 32)
-		if err != nil {
-			s.conn.Close()
-			return
-		}
-		if !s.loop.subscribers.SubscribeNode(&s.subscribed, pubsub.Kind(kind), args[2], uint32(clients)) {
-			s.host.Log.Warn("too many subscriptions: the clients of another node will miss the messages of a channel", "channel", string(args[2]))
-		}
-	}
 	w.Simple(reply.OK)
 }
 
@@ -69,23 +52,21 @@ func (l *Loop) unsubscribeMovedChannels() {
 		}
 		l.subscribers.Expel(name, func(who pubsub.Subscriber) (keep bool) {
 			c, ok := who.(subscriber)
-			return ok && c.handleMovedChannel(replicaOfSlot(r, slot))
+			if !ok {
+				return false
+			}
+			policy := c.client.library().subscriber
+			keep = policy.keepsMovedChannel(replicaOfSlot(r, slot) != nil, c.readOnly)
+			if !keep && policy == closeSubscriber {
+				c.conn.CloseAfterFlush()
+				return true // it needs no sunsubscribe
+			}
+			return keep
 		})
 	}
 }
 
-// handleMovedChannel reports whether a subscription needs no sunsubscribe although another node leads its shard, because it continues
-// or the connection closes. sh is the local replica, or nil.
-func (s *session) handleMovedChannel(sh *node.Shard) bool {
-	policy := s.client.library().subscriber
-	switch {
-	case policy == keepAnywhere:
-		return true
-	case sh != nil && (policy == keepOnReplica || s.readOnly):
-		return true
-	case policy == closeSubscriber:
-		s.conn.CloseAfterFlush()
-		return true
-	}
-	return false
+// keepsMovedChannel reports whether a subscription continues although another node leads its shard.
+func (p subscriberPolicy) keepsMovedChannel(hasReplica, readOnly bool) bool {
+	return p == keepAnywhere || hasReplica && (p == keepOnReplica || readOnly)
 }

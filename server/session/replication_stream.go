@@ -20,7 +20,7 @@ type Stream struct {
 func (c Client) Follow(ends func() bool, send func(to *Stream) error) bool {
 	s := c.s
 	to := &Stream{feed{s: s, cancelled: func() bool { return false }, sourceEnding: ends}, make(chan struct{})}
-	if s.replicaGone != nil || !s.host.Workers.ReplicaStreams.TryGo(func() {
+	if s.listener.IsReplica() || !s.host.Workers.ReplicaStreams.TryGo(func() {
 		err := send(to)
 		s.loop.transport.Post(func() {
 			if s.closed || s.conn.Closing() {
@@ -32,12 +32,12 @@ func (c Client) Follow(ends func() bool, send func(to *Stream) error) bool {
 	}) {
 		return false
 	}
-	s.replicaGone = to.closed
+	s.listener.ReplicaGone = to.closed
 	return true
 }
 
 // Follows reports whether the client is a Redis replica.
-func (c Client) Follows() bool { return c.s.replicaGone != nil }
+func (c Client) Follows() bool { return c.s.listener.IsReplica() }
 
 // Gone returns a channel that is closed when the replica disconnects.
 func (x *Stream) Gone() <-chan struct{} { return x.closed }

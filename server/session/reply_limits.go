@@ -38,7 +38,7 @@ var anonymousLimit = config.OutputLimit{Hard: 256 << 10}
 //
 // A forwarded client's limit is enforced by its own node. That node would take a disconnection here for a lost link, and repeat the read.
 func (s *session) outputLimit(v *config.Values) config.OutputLimit {
-	if s.subscribed.Node && !s.witness.HasLedger() { // the outcomes of a ledger may be large
+	if s.listener.Node && !s.witness.HasLedger() { // the outcomes of a ledger may be large
 		return relayOutputLimit
 	}
 	if s.origin != nil {
@@ -47,8 +47,8 @@ func (s *session) outputLimit(v *config.Values) config.OutputLimit {
 	if !s.limits.Authenticated && !s.identity.HasLoggedOut() {
 		return anonymousLimit
 	}
-	limit := v.OutputLimits[s.outputClass()]
-	unasked := s.isMonitor || s.tracking.GetsUnsolicited()
+	limit := v.OutputLimits[s.listener.OutputClass()]
+	unasked := s.listener.IsMonitor || s.tracking.GetsUnsolicited()
 	if unasked && limit.Hard == 0 && limit.Soft == 0 {
 		return v.OutputLimits[config.ClassPubSub]
 	}
@@ -60,5 +60,5 @@ func (s *session) checkOutput() { s.replies.Enforce(s.outputLimit(s.host.Config.
 
 // checkPushOutput is checkOutput after a push message.
 func (s *session) checkPushOutput() {
-	s.replies.EnforceOnPush(s.outputLimit(s.host.Config.Load()), s.delayedBytes)
+	s.replies.EnforceOnPush(s.outputLimit(s.host.Config.Load()), s.listener.DelayedBytes())
 }

@@ -61,7 +61,7 @@ func (s *session) abandonReplies() {
 }
 
 // ignoresReplies reports whether the session is closed, as Loop.discard is, and has no messages that wait for its calls.
-func (s *session) ignoresReplies() bool { return s.closed && len(s.heldPublishes) == 0 }
+func (s *session) ignoresReplies() bool { return s.closed && s.outbox.Len() == 0 }
 
 // writer resets the loop's shared writer, sets it to the session's protocol and returns it.
 func (s *session) writer() *resp.Writer {

@@ -13,6 +13,7 @@ import (
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/origin"
 	"github.com/larder-db/larder/server/session/internal/stats"
+	"github.com/larder-db/larder/server/session/internal/tickets"
 	"github.com/larder-db/larder/server/session/internal/tracking"
 )
 
@@ -44,7 +45,7 @@ type call struct {
 	reads     *tracking.ScriptReads // tracks the keys that its scripts read in a batch, or nil
 	probe     *trafficProbe         // examines the calls of its scripts, or nil
 	stale     *tracking.Stale       // the cached keys that it may change, or nil
-	ticket    *popTicket            // see redelivery.go; may be nil
+	ticket    *tickets.Ticket       // see redelivery.go; may be nil
 	stream    *origin.Stream        // the stream of a forwarded call that a ledger traces, or nil
 	streamSeq uint64                // position in stream
 	messageID uint64                // of the first message that it publishes, or 0; see forward_tags.go

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session/internal/outbox"
 )
 
 // Package route decides where a request runs. session.route collects its inputs (route_inputs.go), and acts on the result.
@@ -27,12 +28,12 @@ type routeState struct {
 	// soleRouting is a routing whose only shard this node was found to lead. That holds for the commands that the session runs
 	// in one go, which would share a batch. It is nil outside resumeCommands.
 	soleRouting *node.Routing
-	generation  uint64     // of the routing of the unfinished calls; 0 unless it is Sharded
-	lane        route.Lane // of those calls
-	laneSlot    int        // the slot of all those calls, or noSlot
-	messages    messageQueue
-	localShards uint64               // has bit ID%64 for each shard in whose batches they may be
-	wroteIn     keyspace.DatabaseSet // for WAIT
+	generation  uint64                      // of the routing of the unfinished calls; 0 unless it is Sharded
+	lane        route.Lane                  // of those calls
+	laneSlot    int                         // the slot of all those calls, or noSlot
+	messages    outbox.Line[*forwardedCall] // the calls of PUBLISH that are not forwarded yet
+	localShards uint64                      // has bit ID%64 for each shard in whose batches they may be
+	wroteIn     keyspace.DatabaseSet        // for WAIT
 
 	pipeline       pipelineState
 	knownHandovers uint64 // Host.handovers when the client connected, or was last told of one
@@ -153,7 +154,7 @@ func (s *session) joinLane(rt *node.Routing, p *route.Plan) bool {
 
 // localCalls returns the number of calls that are in batches, or were refused there.
 func (s *session) localCalls() int {
-	return s.replies.Running() - s.remoteCalls - len(s.heldPublishes)
+	return s.replies.Running() - s.remoteCalls - s.outbox.Len()
 }
 
 // isPlaced reports whether this node or the forwarding one has chosen the session's latest shard among several.

@@ -46,7 +46,6 @@ type session struct {
 	origin        *origin.Client   // the forwarded client; nil for a direct client
 	witness       *witness.Service // serves the ledger of another node; may be nil
 	gone          chan struct{}    // closed on disconnect; nil until Client.Gone is called
-	replicaGone   chan struct{}    // non-nil for a Redis replica; closed on disconnect
 	runningScript *RunningScript   // the script on a worker, or nil
 	script        batchedScript    // the latest script in a batch
 	lastWrites    writePositions   // the writes that WAIT covers
@@ -69,7 +68,7 @@ func (h *Host) newSession(c *transport.Conn) *session {
 	s.replies.Init(c, &l.scheduler, outputOwner{s})
 	s.limits.MaxArgs = engine.MaxArgs // the limit of a log entry
 	s.port = portKindOf(c, v.ExtraPorts)
-	s.subscribed.Who, s.subscribed.SentinelOnly = subscriber{s}, s.port == SentinelPort
+	s.listener.Init(l.subscribers, subscriber{s}, s.port == SentinelPort)
 	if s.origin = l.newOrigin(c); s.origin != nil {
 	}
 	login, _ := c.User.(*Login)
@@ -117,7 +116,7 @@ func (s *session) parseDBIndex(arg []byte) (n int, errText string) {
 // reset restores the session's initial state, for RESET.
 func (s *session) reset() {
 	s.discardTransaction()
-	s.unsubscribeAll()
+	s.listener.UnsubscribeAll()
 	s.tracking.TurnOff()
 	s.endMonitor()
 	s.db, s.resp3, s.readOnly, s.needsNewProof = 0, false, false, true
@@ -177,7 +176,9 @@ func (s *session) Closed(c *transport.Conn, err error) {
 		s.runningExec.reply.Release()
 	}
 	s.pendingCommands, s.runningExec = nil, nil
-	s.closeTickets(err)
+	if pops := s.tickets.Close(err); pops > 0 {
+		s.reportReset(pops)
+	}
 	s.abandonReplies()
 	s.abandonKeyWait()
 	s.releaseLeases()
@@ -189,12 +190,12 @@ func (s *session) Closed(c *transport.Conn, err error) {
 	if s.gone != nil {
 		close(s.gone)
 	}
-	s.unsubscribeAll()
+	s.listener.UnsubscribeAll()
 	s.tracking.TurnOff()
 	s.dropFieldsets()
 	s.endMonitor()
-	if s.replicaGone != nil {
-		close(s.replicaGone)
+	if s.listener.IsReplica() {
+		close(s.listener.ReplicaGone)
 	}
 	s.witness.Close()
 	for _, u := range s.upstreams {
@@ -219,9 +220,7 @@ func (s *session) resumeCommands() {
 	if s.timing.IsThrottled() && s.waits.kind == nil {
 		s.timing.EndThrottling()
 	}
-	if s.tickets.anyHeld {
-		s.locateHeldReplies()
-	}
+	s.tickets.LocateHeld()
 	s.deliverDelayed()
 	for _, u := range s.upstreams {
 		u.resumeReading()
@@ -276,7 +275,7 @@ func (s *session) mustWait() bool {
 	if s.waits.kind != nil || len(s.refusedCalls) > 0 || s.replies.IsFull() || s.upstreams.full() {
 		return true
 	}
-	if s.replies.Finished() < s.holdUntil || s.messages.full(s.replies.Issued()) {
+	if s.replies.Finished() < s.holdUntil || s.messages.IsFull(s.replies.Issued()) {
 		return true
 	}
 	if s.turnIsOver() {

@@ -6,9 +6,11 @@ import (
 
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/session/internal/accounts"
+	"github.com/larder-db/larder/server/session/internal/outbox"
+	"github.com/larder-db/larder/server/session/internal/push"
 	"github.com/larder-db/larder/server/session/internal/replies"
+	"github.com/larder-db/larder/server/session/internal/tickets"
 	"github.com/larder-db/larder/server/session/internal/tracking"
 )
 
@@ -37,11 +39,10 @@ type inputState struct {
 // callState tracks a session's unfinished calls and the replies that wait for them.
 type callState struct {
 	replies          replies.Output
-	tickets          ticketQueue
-	outbox           outbox
-	heldPublishes    []*heldPublish // the unfinished calls that have entered the outbox, in order
-	advancingOutbox  bool           // advanceOutbox is running
-	streak           callStreak
+	tickets          *tickets.Queue // nil until the first pop of a direct client needs a ticket
+	outbox           outbox.Outbox[*heldPublish]
+	advancingOutbox  bool // advanceOutbox is running
+	streak           outbox.Streak
 	remoteCalls      int            // forwarded calls whose replies have not arrived
 	hasLostCall      bool           // a call may not have been applied since the last WAIT; see wait_commit.go
 	holdUntil        uint64         // further commands wait until replies.Order.Finished has reached this value
@@ -72,11 +73,7 @@ type transactionState struct {
 
 // messageState is a session's state for pub/sub, MONITOR and client-side caching.
 type messageState struct {
-	subscribed   pubsub.Subscriptions
-	confirming   bool     // see Client.Confirming
-	publishedID  uint64   // the ID for the message of the running server command, or 0
-	delayed      [][]byte // push messages to send after the reply that is being assembled
-	delayedBytes int
-	isMonitor    bool
-	tracking     tracking.Client
+	listener    push.Listener
+	publishedID uint64 // the ID for the message of the running server command, or 0
+	tracking    tracking.Client
 }

@@ -55,7 +55,7 @@ func (l *Loop) Totals() Totals {
 		if !s.waits.until.IsZero() {
 			c.Timed++
 		}
-		if s.subscribed.Any() && !s.subscribed.Node {
+		if s.listener.Any() && !s.listener.Node {
 			c.Subscribers++
 		}
 		if s.client.ImportSource {

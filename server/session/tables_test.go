@@ -7,7 +7,6 @@ import (
 
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/internal/test/heapsize"
-	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -67,21 +66,4 @@ func TestEndedTransactionsLeaveTheAccount(t *testing.T) {
 		}
 		servertest.Eventually(t, fmt.Sprintf("%+v: the account is empty", test), func() bool { return queued() == 0 })
 	}
-}
-
-func TestTicketMemoryMatchesTheHeap(t *testing.T) {
-	var stopped *node.Node // a running server would allocate during the measurement
-	t.Run("start", func(t *testing.T) { stopped = start(t, "io-threads 1").host.Node })
-	outbox := stopped.Internal().Outbox()
-	var q ticketQueue
-	heapsize.Check(t, outbox.Bytes, func() {
-		for range 5 * manyEntries {
-			q.open = append(q.open, &popTicket{Ticket: outbox.Issue()})
-		}
-	}, func() {
-		for _, ticket := range q.open {
-			outbox.Cancel(ticket.Ticket)
-		}
-		q.drop(len(q.open))
-	})
 }

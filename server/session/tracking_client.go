@@ -49,7 +49,7 @@ func (s subscriber) Tracking() *tracking.Client { return &s.tracking }
 func (s subscriber) Account() tracking.Account { return s.identity.Account() }
 
 // IsSubscribed implements tracking.Conn.
-func (s subscriber) IsSubscribed() bool { return s.subscribed.Any() }
+func (s subscriber) IsSubscribed() bool { return s.listener.Any() }
 
 // NoteOwnChange implements tracking.Conn.
 func (s subscriber) NoteOwnChange() {

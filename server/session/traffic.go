@@ -149,7 +149,7 @@ func (d nodeSessions) Traffic(q cluster.TrafficRequest) cluster.NodeTraffic {
 				apartRouter().Command(&p, x.entry.callIn(x.caller.db, x.args))
 				(&trafficProbe{user: s.identity.UserName(), entry: x.entry}).count(&p, add)
 				t.Requests++
-			} else if s.replicaGone != nil {
+			} else if s.listener.IsReplica() {
 				add(cluster.TrafficClass{Dependency: cluster.RedisReplica, Command: "PSYNC", User: s.identity.UserName()})
 			}
 		}

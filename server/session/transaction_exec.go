@@ -169,7 +169,7 @@ func (s *session) execWithoutData(r *request) step {
 	w := s.writer()
 	r.beginReply(w).Array(0) // the server commands replace the reply
 	s.respond(r, w, untimed)
-	s.deliverPublished()
+	s.listener.Hear()
 	return finished
 }
 

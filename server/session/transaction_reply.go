@@ -132,7 +132,7 @@ func (s *session) runServerSteps() {
 		w := s.writer()
 		x.answerPublishingStep(step, w)
 		s.writeReplyPart(w.Output())
-		s.deliverPublished()
+		s.listener.Hear()
 		return
 	}
 	s.client.lastCommand = step.Entry

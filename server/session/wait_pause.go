@@ -49,7 +49,7 @@ var neededToPause = []string{"hello", "auth", "select", "client|setinfo", "clien
 func (s *session) isPaused(e *Entry, args [][]byte) bool {
 	pause := &s.host.Node.Pause
 	switch {
-	case s.replicaGone != nil:
+	case s.listener.IsReplica():
 		return false
 	case pause.HoldsAll():
 		return !slices.Contains(neededToPause, e.Name) || s.inCluster() || !s.host.Node.Routing.Load().Sharded()

@@ -116,7 +116,7 @@ func (s *session) endForbiddenWait() {
 	if u.Rights.Unlimited { // the common case
 		return
 	}
-	if x := s.keyWait; x != nil && s.waits.isBlocked() {
+	if x := s.keyWaits.current; x != nil && s.waits.isBlocked() {
 		if why := s.checkPermissions(u, s.db, x.entry, x.args); why != "" {
 			s.cancelWait(func(_ *session, _ any, w *resp.Writer) { w.Error(why) })
 		}

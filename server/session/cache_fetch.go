@@ -101,7 +101,7 @@ func (s *session) finishCacheFetch(r *request, ls *loopShard, w *resp.Writer) st
 		s.loop.endRead()
 		r.keepArgs()
 		s.buildWait = x
-		x.wait = s.blockUntil(forValue, x, x.until)
+		x.wait = s.block(forValue, x).until(x.until)
 		return inFlight
 	}
 	s.noteLease(sh, token)

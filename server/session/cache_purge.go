@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/timers"
 )
 
 // A step of CACHE.PURGE covers a range of the key order within one shard. Afterwards the range has no value with the
@@ -68,7 +69,7 @@ func (c Client) Purge(args [][]byte, step PurgeStep) {
 
 // run executes the step and returns the encoded reply. While the cursor's slot is migrating, it retries for Host.retryTimeout.
 func (p *purgeRun) run() (reply []byte) {
-	for until := time.Now().Add(p.host.retryTimeout); time.Now().Before(until); time.Sleep(minPollInterval) {
+	for until := time.Now().Add(p.host.retryTimeout); time.Now().Before(until); time.Sleep(timers.MinPollInterval) {
 		shard, why := p.locate()
 		switch sh := p.host.Node.Shard(shard); {
 		case why != "":

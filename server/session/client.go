@@ -176,12 +176,12 @@ func (c Client) Begin(args [][]byte) (end func(reply *resp.Writer, then func()))
 // Sleep suspends this client alone for pause and then replies OK.
 func (c Client) Sleep(args [][]byte, pause time.Duration) {
 	c.s.req.args = resp.CloneArgs(args)
-	c.s.blockUntil(forSleep, nil, time.Now().Add(pause))
+	c.s.block(forSleep, nil).until(time.Now().Add(pause))
 }
 
 // Wrote counts all entries that sh has applied so far as writes of the client, so that a later WAIT covers them.
 func (c Client) Wrote(sh *node.Shard) {
-	c.s.lastWrites.record(writtenTo(sh))
+	c.s.lastWrites.Record(writtenTo(sh))
 }
 
 // Has reports whether the client with the given ID belongs to the loop.

@@ -23,7 +23,7 @@ const (
 
 // drainPhase describes which sessions the loops are closing, and when. It is immutable.
 type drainPhase struct {
-	selects   func(*session) bool
+	kind      peerKind
 	idleGrace time.Duration // how long a connection must have been idle
 	deadline  time.Time     // when reading ends
 }
@@ -31,7 +31,7 @@ type drainPhase struct {
 // Drain closes the connections of clients between commands, and then those on which other nodes forward commands. It
 // returns when all are closed, or with an error when ctx ends. No new clients may be accepted.
 func (h *Host) Drain(ctx context.Context, idleGrace time.Duration) error {
-	err := h.closeSessions(ctx, (*session).isDirect, idleGrace)
+	err := h.closeSessions(ctx, directClient, idleGrace)
 	h.Node.Internal().Outbox().AwaitConfirmed(ctx)
 	if err != nil || h.Forwarding == nil {
 		return err
@@ -41,32 +41,46 @@ func (h *Host) Drain(ctx context.Context, idleGrace time.Duration) error {
 		// on its way here would have an unknown outcome, although it would only have been refused.
 		patience, cancel := context.WithTimeout(ctx, drainPatience)
 		defer cancel()
-		_ = h.awaitLoops(patience, func(l *Loop) bool { return !l.hasSession((*session).isForwarded) }) // the rest is closed below
+		_ = h.awaitLoops(patience, func(l *Loop) bool { return !l.hasSession(forwardedClient) }) // the rest is closed below
 	}
-	return h.closeSessions(ctx, (*session).isForwarded, 0)
+	return h.closeSessions(ctx, forwardedClient, 0)
 }
 
-func (s *session) isDirect() bool { return s.origin == nil }
+// peerKind is what a session serves.
+type peerKind uint8
 
-// isForwarded reports whether the session runs the commands of another node's client, rather than a pub/sub relay.
-func (s *session) isForwarded() bool { return s.origin != nil && !s.listener.Node }
+const (
+	directClient    peerKind = iota
+	forwardedClient          // a client of another node
+	relayingNode             // another node that only receives messages
+)
 
-// hasSession reports whether a session of the loop satisfies selects.
-func (l *Loop) hasSession(selects func(*session) bool) bool {
+func (s *session) peerKind() peerKind {
+	switch {
+	case s.origin == nil:
+		return directClient
+	case s.listener.Node:
+		return relayingNode
+	}
+	return forwardedClient
+}
+
+// hasSession reports whether the loop has a session of the given kind.
+func (l *Loop) hasSession(kind peerKind) bool {
 	for _, s := range l.sessions {
-		if selects(s) {
+		if s.peerKind() == kind {
 			return true
 		}
 	}
 	return false
 }
 
-// closeSessions makes the loops close the selected sessions, and waits until they have.
-func (h *Host) closeSessions(ctx context.Context, selects func(*session) bool, idleGrace time.Duration) error {
-	phase := &drainPhase{selects: selects, idleGrace: idleGrace, deadline: time.Now().Add(drainPatience)}
+// closeSessions makes the loops close the sessions of a kind, and waits until they have.
+func (h *Host) closeSessions(ctx context.Context, kind peerKind, idleGrace time.Duration) error {
+	phase := &drainPhase{kind: kind, idleGrace: idleGrace, deadline: time.Now().Add(drainPatience)}
 	return h.awaitLoops(ctx, func(l *Loop) bool {
 		l.draining = phase
-		return !l.hasSession(selects)
+		return !l.hasSession(kind)
 	})
 }
 
@@ -102,7 +116,7 @@ func (h *Host) awaitLoops(ctx context.Context, done func(*Loop) bool) error {
 func (l *Loop) closeDrainedSessions() {
 	phase, now := l.draining, l.transport.Now()
 	for _, s := range l.sessions {
-		if !phase.selects(s) || s.conn.Closing() || s.inputEnded {
+		if s.peerKind() != phase.kind || s.conn.Closing() || s.inputEnded {
 			continue
 		}
 		s.conn.Linger()

@@ -107,14 +107,14 @@ func (s *session) finish(c *call, o *outcome) {
 	assert(!c.finished, "a request finishes twice")
 	c.finished = true
 	for _, at := range o.wrote {
-		s.lastWrites.record(at)
+		s.lastWrites.Record(at)
 	}
 	reply := o.reply
 	if s.origin.IsCovering() && c.entry != nil && !s.origin.EndCoverage(c.entry.ID) {
 		reply = encoded([]byte(notLeaderReply))
 	}
 	if o.failed() && c.mayChangeData() {
-		s.noteFailure(o.notes.errorCode)
+		s.lastWrites.NoteFailure(o.notes.errorCode)
 	}
 	s.record(c, o, reply.Len())
 	if c.exec != nil {

@@ -197,7 +197,7 @@ func (s *session) forwardsRefused(rt *node.Routing) bool {
 // noteForwardedInCluster records that a call of a pipeline goes to the leader of a shard.
 func (s *session) noteForwardedInCluster(c *call, rt *node.Routing) {
 	shard := rt.OwnerIn(0, c.slot).Shard
-	s.loop.leaderFound(shard)
+	s.loop.leaderless.End(shard)
 	s.streak.Add(shard, c.slot, c.seq)
 	s.pipeline.wroteAway = s.pipeline.wroteAway || c.mayChangeData()
 }

@@ -161,7 +161,7 @@ func (l *Loop) maintainLinks() {
 	if l.ticks%linkCheckTicks != 0 || len(l.links) == 0 && len(l.sessions) == 0 || l.host.Forwarding == nil {
 		return
 	}
-	if f := l.host.Forwarding; f.Candidates != nil && l.draining == nil && l.hasSession((*session).isDirect) {
+	if f := l.host.Forwarding; f.Candidates != nil && l.draining == nil && l.hasSession(directClient) {
 		for _, node := range f.Candidates() {
 			n := l.linkTo(node)
 			if n.link == nil && !n.dialing && !n.lacksSharedLinks() && n.sinceFailure() >= spareLinkBackoff {

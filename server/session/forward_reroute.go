@@ -108,7 +108,7 @@ func (s *session) afterReroute() {
 	}
 }
 
-// refusedCalls is a polledWait that routes the calls again which local shards have refused.
+// refusedCalls is a polled condition that routes the calls again which local shards have refused.
 type refusedCalls struct{ *session }
 
 // poll forwards the calls in order, returns them to the forwarding node, or in cluster mode adds them to batches. It does nothing

@@ -125,7 +125,7 @@ func (h *Host) Open(net *transport.Server) {
 			discard:        &session{host: h, inputState: inputState{closed: true}},
 			loopForwarding: loopForwarding{forwarded: map[*upstream]struct{}{}, links: map[string]*nodeLink{}, currentTracers: map[uint32]*tracer{}},
 		}
-		l.parsed, l.growthByScript, l.leaderless = make([]parsedCommand, 0, keyspace.Window), map[string]int64{}, map[uint32]leaderlessPeriod{}
+		l.parsed, l.growthByScript = make([]parsedCommand, 0, keyspace.Window), map[string]int64{}
 		l.metrics.Commands, l.hotKeys = make([]CommandStat, len(h.Table.Names)), hotkeys.NewCounter(&h.HotKeys, tl.Now)
 		l.subscribers, l.monitors = h.Messages.Index(i), map[*session]remoteMonitors{}
 		l.scriptCalls.host, l.out.Calls, l.out.Spool = h, &l.scriptCalls, h.Spool
@@ -134,6 +134,8 @@ func (h *Host) Open(net *transport.Server) {
 		l.timing.Init(timedLoop{l}, h.Node.Internal().Waits().NewMeter())
 		l.updateShare()
 		l.ticketPoller = tickets.NewPoller(h.Node.Internal().Outbox(), tl.Post)
+		l.deadlines.Init(tl.Post, wait.expire)
+		l.poller.Init(tl.Post, func() { l.acks = nil })
 		h.loops = append(h.loops, l)
 	}
 	h.Node.Serve(nodeSessions(h.loops))

@@ -2,7 +2,6 @@ package session
 
 import (
 	"sync/atomic"
-	"time"
 
 	"github.com/larder-db/larder/internal/slotstats"
 	"github.com/larder-db/larder/server/config"
@@ -13,6 +12,7 @@ import (
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/accounts"
+	"github.com/larder-db/larder/server/session/internal/acks"
 	"github.com/larder-db/larder/server/session/internal/commandlog"
 	"github.com/larder-db/larder/server/session/internal/multi"
 	"github.com/larder-db/larder/server/session/internal/permissions"
@@ -20,6 +20,7 @@ import (
 	"github.com/larder-db/larder/server/session/internal/responses"
 	"github.com/larder-db/larder/server/session/internal/stats"
 	"github.com/larder-db/larder/server/session/internal/tickets"
+	"github.com/larder-db/larder/server/session/internal/timers"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -90,16 +91,11 @@ type loopCommand struct {
 
 // loopWaits is a loop's state for waiting sessions (wait.go).
 type loopWaits struct {
-	lastWaitID    uint64                      // number of waits started; the ID of the latest
-	deadlines     deadlines                   // waits with a timeout
-	alarm         *time.Timer                 // fires at the earliest deadline; created on demand
-	alarmAt       time.Time                   // when alarm fires next; zero if it is not set
-	lastAlarm     time.Time                   // when alarm last fired
-	polled        []polledWait                // polled every few milliseconds
-	pollScheduled bool                        // the next poll is scheduled
-	polling       bool                        // pollAll is running
-	acks          *ackSnapshot                // shared by all WAIT sessions during one poll; created on demand
-	leaderless    map[uint32]leaderlessPeriod // by shard ID
+	lastWaitID uint64 // number of waits started; the ID of the latest
+	deadlines  timers.Deadlines[wait]
+	poller     timers.Poller
+	acks       *acks.Snapshot // shared by all WAIT sessions during one poll; created on demand
+	leaderless timers.Outages
 }
 
 // loopCounts holds a loop's statistics.

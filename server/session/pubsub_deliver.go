@@ -52,7 +52,7 @@ func (s subscriber) Deliver(head, body []byte) {
 
 // isAnswering reports whether a reply is being assembled. Push messages must wait until it is complete.
 func (s *session) isAnswering() bool {
-	return s.listener.Confirming || s.runningExec != nil || s.waits.kind != nil && s.waits.kind.running || s.keyWait != nil && s.keyWait.changedKeys
+	return s.listener.Confirming || s.runningExec != nil || s.waits.kind != nil && s.waits.kind.running || s.keyWaits.current != nil && s.keyWaits.current.changedKeys
 }
 
 // Confirming delays push messages to the client until after the reply of the running command. The caller must call end

@@ -1,9 +1,6 @@
 package session
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/tidwall/redcon"
 
 	"github.com/larder-db/larder/server/node"
@@ -76,7 +73,6 @@ func (s *session) advanceOutbox() {
 // in flight, and the messages keep waiting for all shards.
 func (s *session) refuseHeldPublishes(rt *node.Routing) {
 	for _, p := range s.outbox.Withdraw(&s.replies.Order, func(p *heldPublish) bool { return rt.IsWhole(p.db) }) {
-		s.refusedCalls = append(s.refusedCalls, &refusedCall{call: p.call, args: s.host.Table.withOriginalName(p.entry, p.args)})
+		s.refusedCalls.add(&refusedCall{call: p.call, args: s.host.Table.withOriginalName(p.entry, p.args)})
 	}
-	slices.SortFunc(s.refusedCalls, func(a, b *refusedCall) int { return cmp.Compare(a.seq, b.seq) })
 }

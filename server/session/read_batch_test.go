@@ -308,7 +308,7 @@ func TestWaitBehindALostCallCountsNoDisk(t *testing.T) {
 			if s.holdSatisfiedWait(r) != inFlight {
 				t.Error("WAITAOF 1 0 is not queued behind the write")
 			}
-			s.noteFailure(c.failure)
+			s.lastWrites.NoteFailure(c.failure)
 			releaseBatches(sh)
 		})
 		x.client.Want("+OK\r\n")

@@ -134,7 +134,7 @@ func (s *session) joinLane(rt *node.Routing, p *route.Plan) bool {
 	switch generation := rt.Generation(); {
 	case s.unfinished() == 0:
 		if generation == 0 && s.generation != 0 { // the keys may have moved since they were written
-			s.lastWrites = writePositions{}
+			s.lastWrites.Forget()
 		}
 		s.generation, s.lane, s.laneSlot = generation, p.Lane, p.Slot
 		s.pipeline.version = rt.Version()
@@ -204,7 +204,7 @@ func (s *session) leaveToLeader(r *request) step {
 	if st := s.route(r); st != proceed {
 		return st
 	}
-	if !s.forwards() || !s.mayWaitLonger(r) {
+	if !s.forwards() || !r.mayWaitLonger(s.host.retryTimeout) {
 		return s.redirect(r, NoLeader)
 	}
 	s.block(forRoute, nil)
@@ -219,13 +219,13 @@ func (s *session) redirect(r *request, why error) step {
 		return s.refuseForwarded(r)
 	case s.inCluster() && r.isExec() && s.watches.isSpoilt(false):
 		return s.abortExec(r)
-	case s.shouldAwaitLeader(r.slot, why):
+	case s.loop.shouldAwaitLeader(r.slot, why):
 		s.loop.endRead()
 		s.block(forRoute, nil)
 		return retry
 	case isMoved(why):
 		s.noteRedirection(r.slot, why)
-		s.loop.leaderFound(s.host.Node.Routing.Load().OwnerIn(0, r.slot).Shard)
+		s.loop.leaderless.End(s.host.Node.Routing.Load().OwnerIn(0, r.slot).Shard)
 	}
 	s.markRefused(r)
 	return s.fail(r, why.Error())

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/timers"
 	"github.com/larder-db/larder/server/session/internal/tracking"
 )
 
@@ -157,7 +158,7 @@ func (h *Host) proposeOnWorker(sh *node.Shard, c *caller, row *command.Command, 
 // writeOnWorker is proposeOnWorker with retries. It returns the encoded reply, and adds the log position to wrote.
 // It waits for the end of a pause, and for a frozen slot until Host.retryTimeout has passed.
 func (h *Host) writeOnWorker(sh *node.Shard, c *caller, row *command.Command, args [][]byte, wrote *[]logPosition) []byte {
-	for until := time.Now().Add(h.retryTimeout); ; time.Sleep(minPollInterval) {
+	for until := time.Now().Add(h.retryTimeout); ; time.Sleep(timers.MinPollInterval) {
 		w := &resp.Writer{RESP3: c.resp3}
 		switch err := h.proposeOnWorker(sh, c, row, args, SingleReply{w}, nil); err.(type) {
 		case nil:

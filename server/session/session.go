@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/acks"
 	"github.com/larder-db/larder/server/session/internal/origin"
 	"github.com/larder-db/larder/server/session/internal/responses"
 	"github.com/larder-db/larder/server/session/internal/witness"
@@ -48,7 +49,7 @@ type session struct {
 	gone          chan struct{}    // closed on disconnect; nil until Client.Gone is called
 	runningScript *RunningScript   // the script on a worker, or nil
 	script        batchedScript    // the latest script in a batch
-	lastWrites    writePositions   // the writes that WAIT covers
+	lastWrites    acks.Writes      // the writes that WAIT covers
 	cold          coldState
 	timing        responses.Timer
 	flow          fairness.Flow
@@ -180,7 +181,7 @@ func (s *session) Closed(c *transport.Conn, err error) {
 		s.reportReset(pops)
 	}
 	s.abandonReplies()
-	s.abandonKeyWait()
+	s.keyWaits.abandon()
 	s.releaseLeases()
 	s.abandonFetch()
 	s.unblock()

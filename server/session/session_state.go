@@ -1,7 +1,6 @@
 package session
 
 import (
-	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/internal/reads"
@@ -32,7 +31,6 @@ type inputState struct {
 	readPaused      bool          // the session has paused reading
 	inputEnded      bool          // the peer has half-closed and all its input was read, or the input was malformed
 	hungUp          bool          // the peer has half-closed; input may remain
-	passedOver      atomic.Bool   // a call of recheckKeyWait is pending
 	closed          bool
 }
 
@@ -43,25 +41,23 @@ type callState struct {
 	outbox           outbox.Outbox[*heldPublish]
 	advancingOutbox  bool // advanceOutbox is running
 	streak           outbox.Streak
-	remoteCalls      int            // forwarded calls whose replies have not arrived
-	hasLostCall      bool           // a call may not have been applied since the last WAIT; see wait_commit.go
-	holdUntil        uint64         // further commands wait until replies.Order.Finished has reached this value
-	refusedCalls     []*refusedCall // unfinished calls to retry, in order
-	batchedReadBytes int64          // see maxBatchedReadBytes
-	viewBytes        int64          // see maxViewBytes
-	unnamedAreQuick  bool           // the latest unnamedRead has needed no view
-	capturedReads    int            // calls that wait for a reply from their views
-	lastCaptured     chan struct{}  // closed once the goroutines of all those have ended; may be nil
-	commandCount     uint64         // number of commands run, queued or rejected
+	remoteCalls      int           // forwarded calls whose replies have not arrived
+	holdUntil        uint64        // further commands wait until replies.Order.Finished has reached this value
+	refusedCalls     refusedQueue  // unfinished calls to retry, in order
+	batchedReadBytes int64         // see maxBatchedReadBytes
+	viewBytes        int64         // see maxViewBytes
+	unnamedAreQuick  bool          // the latest unnamedRead has needed no view
+	capturedReads    int           // calls that wait for a reply from their views
+	lastCaptured     chan struct{} // closed once the goroutines of all those have ended; may be nil
+	commandCount     uint64        // number of commands run, queued or rejected
 }
 
 // blockState is a session's current wait.
 type blockState struct {
-	waits        waitState
-	keyWait      *keyWait      // the wait for keys, or nil
-	buildWait    *buildWait    // the wait for a cache value, or nil
-	spareKeyWait *keyWait      // kept for reuse, or nil
-	leaseShards  []*node.Shard // shards in which the session may hold cache leases
+	waits       waitState
+	keyWaits    keyWaits
+	buildWait   *buildWait    // the wait for a cache value, or nil
+	leaseShards []*node.Shard // shards in which the session may hold cache leases
 }
 
 // transactionState is a session's state for MULTI, WATCH and EXEC.

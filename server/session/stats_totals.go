@@ -52,7 +52,7 @@ func (l *Loop) Totals() Totals {
 				c.Blocked++
 			}
 		}
-		if !s.waits.until.IsZero() {
+		if s.waits.hasTimeout {
 			c.Timed++
 		}
 		if s.listener.Any() && !s.listener.Node {

@@ -53,8 +53,8 @@ func (s subscriber) IsSubscribed() bool { return s.listener.Any() }
 
 // NoteOwnChange implements tracking.Conn.
 func (s subscriber) NoteOwnChange() {
-	if s.keyWait != nil {
-		s.keyWait.changedKeys = true
+	if s.keyWaits.current != nil {
+		s.keyWaits.current.changedKeys = true
 	}
 }
 

@@ -144,7 +144,7 @@ func (d nodeSessions) Traffic(q cluster.TrafficRequest) cluster.NodeTraffic {
 			t.Counts = append(t.Counts, cluster.TrafficCount{TrafficClass: c, Count: 1})
 		}
 		for _, s := range l.sessions {
-			if x := s.keyWait; x != nil && q.Databases.Has(x.caller.db) {
+			if x := s.keyWaits.current; x != nil && q.Databases.Has(x.caller.db) {
 				var p route.Plan
 				apartRouter().Command(&p, x.entry.callIn(x.caller.db, x.args))
 				(&trafficProbe{user: s.identity.UserName(), entry: x.entry}).count(&p, add)

@@ -100,17 +100,11 @@ func (x *execution) completeWithMessages(w *resp.Writer, reply resp.Reply) resp.
 	return w.Output()
 }
 
-// runServerSteps advances the running EXEC by one step: it sends a data command's stored reply, runs a server command,
+// runServerSteps advances the running EXEC by one step: it sends a part of the reply, runs a server command,
 // or ends the transaction.
 func (s *session) runServerSteps() {
 	x := s.runningExec
-	if !x.headerSent {
-		x.headerSent = true
-		w := s.writer()
-		w.Array(len(x.steps))
-		s.writeReplyPart(w.Output())
-	}
-	if x.nextStep == len(x.steps) {
+	if x.headerSent && x.nextStep == len(x.steps) {
 		s.runningExec = nil
 		x.reply.Release()
 		s.client.lastCommand = x.entry
@@ -118,23 +112,18 @@ func (s *session) runServerSteps() {
 		s.deliverDelayed()
 		return
 	}
-	step := &x.steps[x.nextStep]
-	x.nextStep++
-	if step.isData || step.forwarded {
-		if x.replyLost { // the reply is one error, which stands for each data command
-			s.writeReplyPart(x.reply)
-		} else {
-			s.writeReplyPart(x.reply.Slice(step.from, step.to))
+	if part, ok := x.nextPart(s.writer()); ok {
+		if !x.silent && !s.client.replyOff {
+			s.replies.Send(part)
+			s.checkOutput()
+		}
+		if x.nextStep > 0 && x.steps[x.nextStep-1].publishesHere() {
+			s.listener.Hear()
 		}
 		return
 	}
-	if step.publishesHere() {
-		w := s.writer()
-		x.answerPublishingStep(step, w)
-		s.writeReplyPart(w.Output())
-		s.listener.Hear()
-		return
-	}
+	step := &x.steps[x.nextStep]
+	x.nextStep++
 	s.client.lastCommand = step.Entry
 	r := s.nextRequest()
 	*r = request{args: step.Args, started: true, announced: true} // it has passed the gate as a part of EXEC
@@ -146,10 +135,24 @@ func (s *session) runServerSteps() {
 	s.runHandler(r)
 }
 
-// writeReplyPart sends a part of the EXEC reply, unless CLIENT REPLY suppresses it.
-func (s *session) writeReplyPart(part resp.Reply) {
-	if !s.runningExec.silent && !s.client.replyOff {
-		s.replies.Send(part)
-		s.checkOutput()
+// nextPart returns the next part of the reply, for which it may use w. It returns false if a handler must run the next step.
+func (x *execution) nextPart(w *resp.Writer) (part resp.Reply, ok bool) {
+	if !x.headerSent {
+		x.headerSent = true
+		w.Array(len(x.steps))
+		return w.Output(), true
 	}
+	switch step := &x.steps[x.nextStep]; {
+	case step.publishesHere():
+		x.answerPublishingStep(step, w)
+		part = w.Output()
+	case !step.isData && !step.forwarded:
+		return part, false
+	case x.replyLost: // the reply is one error, which stands for each data command
+		part = x.reply
+	default:
+		part = x.reply.Slice(step.from, step.to)
+	}
+	x.nextStep++
+	return part, true
 }

@@ -1,12 +1,13 @@
 package session
 
 import (
-	"container/heap"
 	"time"
 
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/timers"
 )
 
 // All waits of a client use one mechanism. A waiting session runs no further commands, and its input stays in the
@@ -24,7 +25,7 @@ import (
 //
 //	forElement = &waitKind{name: "element", blocked: true, timeout: noElement}
 //
-// The command's handler calls blockUntil with that kind, stores the handle and returns inFlight. The awaited event calls
+// The command's handler calls block with that kind and until with the deadline, stores the handle and returns inFlight. The awaited event calls
 // wait.answer with the reply. CLIENT LIST, blocked_clients in INFO, CLIENT UNBLOCK and the timeout directive all use
 // the waitKind, and so do response times. For blocking on keys there already is one (wait_keys.go).
 
@@ -45,8 +46,8 @@ type waitKind struct {
 	// timeout writes the reply when the deadline passes. If it is nil, the wait has no deadline and ignores CLIENT
 	// UNBLOCK.
 	timeout func(s *session, state any, w *resp.Writer)
-	// intercepts, if set, is called when the deadline passes. If it returns true, it has removed or postponed the deadline, and
-	// the wait does not time out.
+	// intercepts, if set, is called when the deadline passes. If it returns true, the wait does not time out, unless it has set
+	// another deadline.
 	intercepts func(s *session, state any) bool
 	// tryCancel, if set, is called before the wait is cancelled. It returns false if a result may be in flight. It must
 	// then keep write and call it if no result arrives, or close the client if write is nil.
@@ -62,11 +63,11 @@ var (
 
 // waitState is a session's current wait.
 type waitState struct {
-	kind      *waitKind // nil if the session is not waiting
-	id        uint64    // unique within the loop, starting at 1
-	state     any       // specific to the kind
-	until     time.Time // the deadline, or zero
-	heapIndex int       // 1-based index into Loop.deadlines, or 0
+	kind       *waitKind // nil if the session is not waiting
+	id         uint64    // unique within the loop, starting at 1
+	state      any       // specific to the kind
+	deadline   timers.Deadline[wait]
+	hasTimeout bool // a deadline was set, which may have passed
 }
 
 // isBlocked reports whether Redis would report the client as blocked.
@@ -87,11 +88,8 @@ type wait struct {
 	id      uint64
 }
 
-// block suspends the session, without a deadline, until the returned wait is ended.
-func (s *session) block(k *waitKind, state any) wait { return s.blockUntil(k, state, time.Time{}) }
-
-// blockUntil is block with a deadline. A zero time means none.
-func (s *session) blockUntil(k *waitKind, state any, until time.Time) wait {
+// block suspends the session until the returned wait is ended.
+func (s *session) block(k *waitKind, state any) wait {
 	l := s.loop
 	s.host.trace(k.name)
 	s.unblock()
@@ -103,13 +101,9 @@ func (s *session) blockUntil(k *waitKind, state any, until time.Time) wait {
 	s.needsNewProof = s.needsNewProof || !s.req.onFollower && k != forConfirmation
 	l.lastWaitID++
 	w := wait{s, l.lastWaitID}
-	s.waits = waitState{kind: k, id: w.id, state: state, until: until}
-	if !until.IsZero() {
-		heap.Push(&l.deadlines, s)
-		l.setAlarm()
-	}
+	s.waits = waitState{kind: k, id: w.id, state: state}
 	if k.poll != nil {
-		l.addPolled(w)
+		l.poller.Add(w.poll)
 	}
 	return w
 }
@@ -119,22 +113,27 @@ func (s *session) unblock() {
 	if k := s.waits.kind; k != nil {
 		s.timing.EndWait(k.blocked && k.charged == waits.CPU)
 	}
-	s.clearDeadline()
+	s.loop.deadlines.Remove(&s.waits.deadline)
 	s.waits = waitState{}
 }
 
-// clearDeadline removes the deadline of the session's wait.
-func (s *session) clearDeadline() {
-	if s.waits.heapIndex > 0 {
-		heap.Remove(&s.loop.deadlines, s.waits.heapIndex-1)
+// until sets or replaces the deadline of the wait, unless the time is zero.
+func (w wait) until(deadline time.Time) wait {
+	if s := w.session; !deadline.IsZero() {
+		invariants.Check(s.waits.id == w.id && s.waits.kind.timeout != nil, "a deadline is set for a wait that cannot time out")
+		s.waits.hasTimeout = true
+		s.loop.deadlines.Set(&s.waits.deadline, w, deadline)
 	}
+	return w
 }
 
-// postponeDeadline replaces the deadline of the session's wait with a later one.
-func (s *session) postponeDeadline(until time.Time) {
-	s.clearDeadline()
-	s.waits.until = until
-	heap.Push(&s.loop.deadlines, s)
+// expire is called when the deadline of the wait has passed.
+func (w wait) expire() {
+	s := w.session
+	invariants.Check(s.waits.id == w.id, "the deadline of a wait has outlived it")
+	if k := s.waits.kind; k.intercepts == nil || !k.intercepts(s, s.waits.state) {
+		s.cancelWait(k.timeout)
+	}
 }
 
 func (w wait) ended() bool { return w.session.waits.id != w.id }
@@ -182,7 +181,7 @@ func (w wait) reply(write func(s *session, state any, w *resp.Writer)) {
 func (s *session) cancelWait(write func(s *session, state any, w *resp.Writer)) {
 	x := &s.waits
 	if x.kind.tryCancel != nil && !x.kind.tryCancel(s, x.state, write) {
-		s.clearDeadline()
+		s.loop.deadlines.Remove(&s.waits.deadline)
 		return
 	}
 	wait{s, x.id}.reply(write)
@@ -195,7 +194,7 @@ func (s *session) cancelForClose() bool {
 	return x.isBlocked() && (x.kind.tryCancel == nil || x.kind.tryCancel(s, x.state, nil))
 }
 
-// poll implements polledWait.
+// poll ends the wait if it is over, and reports whether it has ended.
 func (w wait) poll(now time.Time) (done bool) {
 	if w.ended() {
 		return true
@@ -212,127 +211,6 @@ func endAll(list []wait) {
 	for _, w := range list {
 		w.end()
 	}
-}
-
-// deadlines is a min-heap of a loop's waits with a deadline. It implements heap.Interface.
-type deadlines []deadline
-
-// deadline stores the time next to the session, so that comparisons need not load the session.
-type deadline struct {
-	until   time.Time
-	session *session
-}
-
-func (d deadlines) Len() int           { return len(d) }
-func (d deadlines) Less(i, j int) bool { return d[i].until.Before(d[j].until) }
-
-func (d deadlines) Swap(i, j int) {
-	d[i], d[j] = d[j], d[i]
-	d[i].session.waits.heapIndex, d[j].session.waits.heapIndex = i+1, j+1
-}
-
-func (d *deadlines) Push(x any) {
-	s, _ := x.(*session)
-	*d = append(*d, deadline{s.waits.until, s})
-	s.waits.heapIndex = len(*d)
-}
-
-func (d *deadlines) Pop() any {
-	last := len(*d) - 1
-	s := (*d)[last].session
-	(*d)[last] = deadline{}
-	*d = (*d)[:last]
-	s.waits.heapIndex = 0
-	return s
-}
-
-// Timeouts are handled in groups: the alarm fires at most once per minAlarmInterval. At most maxTimeoutsPerIteration
-// waits end in one event loop iteration, so that other clients are served and few reply buffers are in use.
-const (
-	minAlarmInterval        = 10 * time.Millisecond
-	maxTimeoutsPerIteration = 256
-)
-
-// setAlarm schedules endExpiredWaits for the earliest deadline.
-func (l *Loop) setAlarm() {
-	if len(l.deadlines) == 0 {
-		return
-	}
-	next := l.deadlines[0].until
-	if soonest := l.lastAlarm.Add(minAlarmInterval); next.Before(soonest) {
-		next = soonest
-	}
-	if !l.alarmAt.IsZero() && !next.Before(l.alarmAt) {
-		return // the alarm already fires early enough
-	}
-	l.alarmAt = next
-	if l.alarm == nil {
-		l.alarm = time.AfterFunc(time.Until(next), func() { l.transport.Post(l.endExpiredWaits) })
-		return
-	}
-	l.alarm.Reset(time.Until(next))
-}
-
-// endExpiredWaits ends the waits whose deadlines have passed.
-func (l *Loop) endExpiredWaits() {
-	now := time.Now()
-	l.alarmAt, l.lastAlarm = time.Time{}, now
-	for n := 0; len(l.deadlines) > 0 && !now.Before(l.deadlines[0].until); n++ {
-		if n == maxTimeoutsPerIteration {
-			l.transport.Post(l.endExpiredWaits)
-			return
-		}
-		s := l.deadlines[0].session
-		if k := s.waits.kind; k.intercepts == nil || !k.intercepts(s, s.waits.state) {
-			s.cancelWait(k.timeout)
-		}
-	}
-	l.setAlarm()
-}
-
-// polledWait is a condition that sends no notification. The loop polls it.
-type polledWait interface {
-	// poll checks the condition and reports whether polling can stop.
-	poll(now time.Time) (done bool)
-}
-
-// The poll interval is minPollInterval, plus the same again for every waitsPerPollStep polled waits, up to
-// maxPollInterval.
-const (
-	minPollInterval  = time.Millisecond
-	waitsPerPollStep = 64
-	maxPollInterval  = 10 * time.Millisecond
-)
-
-// addPolled makes the loop poll x every few milliseconds.
-func (l *Loop) addPolled(x polledWait) {
-	l.polled = append(l.polled, x)
-	l.schedulePoll()
-}
-
-// schedulePoll schedules pollAll, unless it is already scheduled or there is nothing to poll.
-func (l *Loop) schedulePoll() {
-	if l.pollScheduled || len(l.polled) == 0 {
-		return
-	}
-	l.pollScheduled = true
-	next := min(maxPollInterval, minPollInterval*time.Duration(1+len(l.polled)/waitsPerPollStep))
-	time.AfterFunc(next, func() { l.transport.Post(l.pollAll) })
-}
-
-// pollAll polls each polled wait once, drops those that are done, and schedules the next poll.
-func (l *Loop) pollAll() {
-	list := l.polled
-	l.polled = nil
-	l.polling = true
-	now := time.Now()
-	for _, x := range list {
-		if !x.poll(now) {
-			l.polled = append(l.polled, x)
-		}
-	}
-	l.polling, l.acks, l.pollScheduled = false, nil, false
-	l.schedulePoll()
 }
 
 const unblockedByClient = "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n"

@@ -19,7 +19,7 @@ func blocked(t *testing.T, next func(x *keyWait)) (ts *testServer, c *servertest
 		onLoop(ts, func(s *session) { waits = s.waits.kind == forKeys })
 		return waits
 	})
-	onLoop(ts, func(s *session) { next(s.keyWait) })
+	onLoop(ts, func(s *session) { next(s.keyWaits.current) })
 	return ts, c
 }
 
@@ -30,12 +30,12 @@ func TestWaitResumesAfterEmptyClaim(t *testing.T) {
 		s := x.session
 		x.shard.Waiters.Leave(&x.Waiter)
 		x.handleEnd(waiting.Ending{})
-		next := s.keyWait
+		next := s.keyWaits.current
 		if next == nil || next == x {
 			t.Error("the command was not run again")
 			return
 		}
-		if x.handleEnd(waiting.Ending{}); s.keyWait != next {
+		if x.handleEnd(waiting.Ending{}); s.keyWaits.current != next {
 			t.Error("ending the old wait also ended the new one")
 		}
 	})
@@ -66,7 +66,7 @@ func TestLeadershipLostAtOnce(t *testing.T) {
 		l.findShardState(x.shard).checkedTerm = x.term
 		x.term++
 		x.afterRegistered(waiting.Waits, nil)
-		if l.checkKeyWaits(); x.session.keyWait == x {
+		if l.checkKeyWaits(); x.session.keyWaits.current == x {
 			t.Error("the client still waits in the earlier term")
 		}
 	})
@@ -146,7 +146,7 @@ func TestDisconnectBeforeProposalConsumesNothing(t *testing.T) {
 		ts.onLoop(func() {
 			closed = true
 			for _, s := range ls.loop.sessions {
-				closed = closed && (s.keyWait == nil || s.keyWait.deferredClose)
+				closed = closed && (s.keyWaits.current == nil || s.keyWaits.current.deferredClose)
 			}
 		})
 		return closed
@@ -173,7 +173,7 @@ func TestReaderIsShownBlockedAfterItsFirstRead(t *testing.T) {
 	flags := ""
 	servertest.Eventually(t, "the client waits for a worker", func() bool {
 		onLoop(ts, func(s *session) {
-			if s.keyWait != nil {
+			if s.keyWaits.current != nil {
 				flags = s.flags()
 			}
 		})
@@ -210,8 +210,8 @@ func TestUnblockCancelsQueuedStreamRead(t *testing.T) {
 	var cancelled chan struct{}
 	servertest.Eventually(t, "the client waits", func() bool {
 		onLoop(ts, func(s *session) {
-			if s.keyWait != nil {
-				cancelled = s.keyWait.stream.cancelled
+			if s.keyWaits.current != nil {
+				cancelled = s.keyWaits.current.stream.cancelled
 				s.loop.Unblock(s.id(), false)
 			}
 		})

@@ -126,7 +126,7 @@ func TestLeaderAppearsBeforeWaitBegins(t *testing.T) {
 		waits := 0
 		for _, n := range Ask(x.host, func(l *Loop) (waits int) {
 			for _, s := range l.sessions {
-				if s.shouldAwaitLeader(3300, NoLeader) {
+				if s.loop.shouldAwaitLeader(3300, NoLeader) {
 					waits++
 				}
 			}
@@ -155,7 +155,8 @@ func TestLeaderResetsLeaderlessTimeout(t *testing.T) {
 	} {
 		Ask(x.host, func(l *Loop) int {
 			now := time.Now()
-			l.leaderless[x.shards[0].ID] = leaderlessPeriod{since: now.Add(-x.host.retryTimeout), last: now}
+			l.leaderless.Observe(x.shards[0].ID, now.Add(-x.host.retryTimeout), x.host.retryTimeout)
+			l.leaderless.Observe(x.shards[0].ID, now, x.host.retryTimeout)
 			return 0
 		})
 		x.ledBy(between.leader)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/session/internal/timers"
 )
 
 // Pause starts or extends CLIENT PAUSE for the given duration. what selects the commands to pause, as in node.Pause.
@@ -66,6 +67,6 @@ func (h *Host) AwaitAdmittedWrites() {
 		if h.offLoopWrites.Load() == 0 && slices.Max(Ask(h, func(l *Loop) int { return l.permits })) == 0 {
 			return
 		}
-		time.Sleep(minPollInterval)
+		time.Sleep(timers.MinPollInterval)
 	}
 }

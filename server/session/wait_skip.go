@@ -12,11 +12,7 @@ func (h *Host) ShortenWaits(ctx context.Context, d time.Duration) error {
 		done := make(chan struct{})
 		if !l.transport.Post(func() {
 			defer close(done)
-			for i, w := range l.deadlines { // the heap keeps its order
-				w.session.waits.until = w.until.Add(-d)
-				l.deadlines[i].until = w.session.waits.until
-			}
-			l.endExpiredWaits()
+			l.deadlines.Skip(d)
 		}) {
 			continue // the loop has stopped
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
@@ -75,18 +76,18 @@ func (s *session) awaitSlot(r *request, sh *node.Shard, refusal engine.Refusal) 
 	}
 	s.loop.endRead()
 	left := s.origin.ReturnsCalls() && s.host.Node.Routing.Load().OwnerIn(refusal.DB, int(refusal.Slot)).Shard != sh.ID
-	if left || !s.mayWaitLonger(r) {
+	if left || !r.mayWaitLonger(s.host.retryTimeout) {
 		return s.redirect(r, TryAgain)
 	}
 	s.block(forSlot, &slotWait{shard: sh, db: refusal.DB, slot: refusal.Slot, state: refusal.State, leads: sh.Leads(), until: r.slotDeadline})
 	return retry
 }
 
-// mayWaitLonger reports whether less than Host.retryTimeout has passed since the request first waited for its slot.
-func (s *session) mayWaitLonger(r *request) bool {
+// mayWaitLonger reports whether less than timeout has passed since the request first waited for its slot.
+func (r *retries) mayWaitLonger(timeout time.Duration) bool {
 	now := time.Now()
 	if r.slotDeadline.IsZero() {
-		r.slotDeadline = now.Add(s.host.retryTimeout)
+		r.slotDeadline = now.Add(timeout)
 	}
 	return now.Before(r.slotDeadline)
 }
@@ -110,26 +111,36 @@ func (b *batch) handleRefusal(i int, r engine.Refusal) {
 		return
 	}
 	s.timing.NameWaitOfCall(n.seq, waits.Leader)
-	at, _ := slices.BinarySearchFunc(s.refusedCalls, n.seq, func(c *refusedCall, seq uint64) int { return cmp.Compare(c.seq, seq) })
-	if s.refusedCalls = slices.Insert(s.refusedCalls, at, c); len(s.refusedCalls) == 1 {
-		s.loop.addPolled(refusedCalls{s})
+	s.refusedCalls.add(c)
+	if len(s.refusedCalls) == 1 {
+		s.loop.poller.Add(refusedCalls{s}.poll)
 	}
 }
 
-// failOvertakenCalls replies TRYAGAIN to the refused calls that precede the completed call by on the same slot or
-// whole database. Retrying them would reorder the commands.
-func (s *session) failOvertakenCalls(by *call) {
-	s.refusedCalls = slices.DeleteFunc(s.refusedCalls, func(c *refusedCall) bool {
-		overlaps := int(c.awaited) == by.slot
-		if !s.inCluster() {
-			overlaps = c.slot == by.slot || c.slot == noSlot || by.slot == noSlot
+// refusedQueue has the refused calls of a client, in order.
+type refusedQueue []*refusedCall
+
+func (q *refusedQueue) add(c *refusedCall) {
+	at, found := slices.BinarySearchFunc(*q, c.seq, func(c *refusedCall, seq uint64) int { return cmp.Compare(c.seq, seq) })
+	invariants.Check(!found, "a call waits twice for its retry")
+	*q = slices.Insert(*q, at, c)
+}
+
+// takeOvertaken removes the calls that precede the completed call seq on the same slot or whole database. Retrying them would reorder
+// the commands.
+func (q *refusedQueue) takeOvertaken(seq uint64, slot int, inCluster bool) (overtaken []*refusedCall) {
+	*q = slices.DeleteFunc(*q, func(c *refusedCall) bool {
+		overlaps := int(c.awaited) == slot
+		if !inCluster {
+			overlaps = c.slot == slot || c.slot == noSlot || slot == noSlot
 		}
-		if !overlaps || c.seq > by.seq {
+		if !overlaps || c.seq > seq {
 			return false
 		}
-		c.fail(TryAgain)
+		overtaken = append(overtaken, c)
 		return true
 	})
+	return overtaken
 }
 
 // fail finishes the call with an error reply.

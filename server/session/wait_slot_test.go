@@ -104,7 +104,7 @@ func (x *twoShards) step(sh *node.Shard, step, key string) {
 func (x *twoShards) waits() {
 	x.t.Helper()
 	servertest.Eventually(x.t, "a session waits", func() bool {
-		for _, n := range Ask(x.host, func(l *Loop) int { return len(l.polled) }) {
+		for _, n := range Ask(x.host, func(l *Loop) int { return l.poller.Len() }) {
 			if n > 0 {
 				return true
 			}

@@ -47,7 +47,8 @@ func (s *session) awaitStreamEntries(r *request) step {
 		return st
 	}
 	s.loop.endRead()
-	x := s.newKeyWait(r, ls.shard, term)
+	x := s.keyWaits.allocate(r.args)
+	x.begin(r, ls.shard, term)
 	x.stream.resets = ls.shard.Engine.Keys().Anew()
 	x.Wanted, _ = command.WantsEntries(x.entry.Row, x.args) // the caller has validated the arguments
 	if len(x.Wanted.Keys) > maxWatched {
@@ -69,11 +70,11 @@ func (x *keyWait) startStreamRead() {
 	x.stream.reading, x.stream.changed = true, false
 	cancelled := make(chan struct{})
 	x.stream.cancelled = cancelled
-	if s.keyWait == x {
+	if s.keyWaits.current == x {
 		s.waits.kind = forStreamRead
 	} else {
-		s.keyWait = x
-		x.wait = s.blockUntil(forStreamRead, x, x.until)
+		s.keyWaits.current = x
+		x.wait = s.block(forStreamRead, x).until(x.until)
 	}
 	// the change that woke the client has ended the tracking of the key
 	if x.stream.foundNothing && x.stream.tracked && s.tracking.IsOn() {
@@ -210,7 +211,7 @@ func (x *keyWait) readStreams(to *streamReply) error {
 func (x *keyWait) afterStreamRead(found *streamReply, err error) {
 	s := x.session
 	x.stream.reading = false
-	if s.closed || s.keyWait != x {
+	if s.closed || s.keyWaits.current != x {
 		return
 	}
 	var refusal engine.Refusal
@@ -242,7 +243,7 @@ func (x *keyWait) afterStreamRead(found *streamReply, err error) {
 		x.awaitStreamChange()
 		return
 	}
-	s.keyWait = nil
+	s.keyWaits.current = nil
 	failed := err != nil || found.Errors() > 0
 	if notified := !x.shard.Waiters.Leave(&x.Waiter); notified || failed && x.stream.foundNothing {
 		x.wakeNextConsumer()
@@ -308,7 +309,7 @@ func (x *keyWait) scheduleClaimCheck(next time.Duration) {
 	time.AfterFunc(min(max(next, minClaimInterval), maxClaimInterval), func() {
 		s.loop.transport.Post(func() {
 			// if Leave fails, a notification is on its way
-			if !s.closed && s.keyWait == x && !x.stream.reading && x.stream.claimTimerID == timerID && x.shard.Waiters.Leave(&x.Waiter) {
+			if !s.closed && s.keyWaits.current == x && !x.stream.reading && x.stream.claimTimerID == timerID && x.shard.Waiters.Leave(&x.Waiter) {
 				x.startStreamRead()
 			}
 		})
@@ -318,7 +319,7 @@ func (x *keyWait) scheduleClaimCheck(next time.Duration) {
 // finishDeferredCancel ends a wait that timed out or was cancelled during a read which then found nothing.
 func (x *keyWait) finishDeferredCancel() {
 	s := x.session
-	s.keyWait, s.req.begun = nil, node.Monotonic()
+	s.keyWaits.current, s.req.begun = nil, node.Monotonic()
 	x.shard.Waiters.Leave(&x.Waiter)
 	x.wakeNextConsumer()
 	if x.deferredClose {

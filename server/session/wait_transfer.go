@@ -27,7 +27,7 @@ func (d nodeSessions) AwaitBatches(ctx context.Context, sh *node.Shard) error {
 // transfer, and an election that waits for the leases of a dead leader. Later, the polls of each tick suffice.
 const linkPollPeriod = 500 * time.Millisecond
 
-// linkPoll is a polledWait that lets an upstream with unsent calls find the next leader without delay.
+// linkPoll is a polled condition that lets an upstream with unsent calls find the next leader without delay.
 type linkPoll struct {
 	upstream *upstream
 	active   bool
@@ -41,7 +41,7 @@ func (p *linkPoll) start(u *upstream, now time.Time) {
 	}
 	if !p.active && now.Before(p.until) {
 		p.upstream, p.active = u, true
-		u.session.loop.addPolled(p)
+		u.session.loop.poller.Add(p.poll)
 	}
 }
 

@@ -3,6 +3,8 @@ package session
 import (
 	"strconv"
 	"strings"
+
+	"github.com/larder-db/larder/server/session/internal/stalemap"
 )
 
 // Larder moves leaders and slots between running nodes far more often than Redis Cluster does, and client libraries differ in the
@@ -11,9 +13,9 @@ import (
 
 // libraryTraits describes how a client library copes with slots that have moved in cluster mode.
 type libraryTraits struct {
-	// failsPipelines is set if it may neither repeat a pipeline nor reload its slot map after MOVED (forward_cluster.go).
-	failsPipelines bool
-	// reloadsMasters is set if it lists the masters again after CLUSTERDOWN, and repeats the command (route_new_masters.go).
+	// pipelines are forwarded if it may neither repeat them nor reload its slot map after MOVED (forward_cluster.go).
+	pipelines stalemap.Policy
+	// reloadsMasters is set if it lists the masters again after CLUSTERDOWN, and repeats the command (route_master.go).
 	reloadsMasters bool
 	subscriber     subscriberPolicy
 }
@@ -36,14 +38,14 @@ const (
 
 // library returns the traits of the client's library. Wrappers append their own name in parentheses.
 func (t *Traits) library() libraryTraits {
-	oldIoredis := libraryTraits{failsPipelines: true, subscriber: closeSubscriber}
+	oldIoredis := libraryTraits{pipelines: stalemap.AllSlots, subscriber: closeSubscriber}
 	name, _, _ := strings.Cut(t.LibName, "(")
 	switch name {
 	case "":
 		if strings.HasPrefix(t.Name, "ioredis-cluster(") { // its default name for a subscriber's connection
 			return oldIoredis
 		}
-		return libraryTraits{failsPipelines: true} // it may be a version of ioredis without CLIENT SETINFO
+		return libraryTraits{pipelines: stalemap.LostSlots} // it may be a version of ioredis without CLIENT SETINFO
 	case "iovalkey":
 		return oldIoredis
 	case "ioredis":

@@ -27,16 +27,16 @@ type part struct {
 	split *split // nil for a hidden call
 }
 
-// split sends the parts of a call. calls are the parsed request, without MULTI and EXEC.
-func (s *session) split(c *forwardedCall, rt *node.Routing, p *route.Plan, calls []route.Call) {
+// newSplit divides a call into parts. calls are the parsed request, without MULTI and EXEC.
+func newSplit(c *forwardedCall, rt *node.Routing, p *route.Plan, calls []route.Call) *split {
 	x := &split{Split: gather.Split{Calls: calls, Transaction: c.isExec(), Writes: c.Write}, call: c, routing: rt}
 	if p.Keyless {
 		x.Shards = x.shards
-		x.Scan = gather.Scan{ShardOf: func(slot int) uint32 { return rt.OwnerIn(c.db, slot).Shard }, Short: s.host.Node.ShortCursors()}
+		x.Scan = gather.Scan{ShardOf: func(slot int) uint32 { return rt.OwnerIn(c.db, slot).Shard }, Short: c.session.host.Node.ShortCursors()}
 	} else {
 		x.Divide(routingTable{rt})
 	}
-	x.advance()
+	return x
 }
 
 // shards implements gather.Split.Shards.

@@ -39,7 +39,7 @@ const maxScanSteps = 64
 // splitLocally starts the worker for a request.
 func (s *session) splitLocally(r *request) step {
 	s.loop.endRead()
-	if s.mustReloadMasters(r.entry.callIn(r.db, r.args)) {
+	if s.host.mustReloadMasters(r.entry.callIn(r.db, r.args), s.client.library(), &s.pipeline.Known) {
 		return s.reject(r, mastersChanged)
 	}
 	x, e, readOnly := &localSplit{master: master{host: s.host}, caller: r.caller}, r.entry, s.readOnly
@@ -84,7 +84,7 @@ func (x *localSplit) beginScan(c route.Call) {
 		c.Args[at] = strconv.AppendUint(nil, position, 10)
 	}
 	x.scope, x.resumed = scope, cursor != 0
-	x.Scan.Issue = func(next uint64) uint64 { return x.host.scanScopes.issue(next, scope) }
+	x.Scan.Issue = func(next uint64) uint64 { return x.host.scanScopes.Issue(next, scope) }
 }
 
 // answer runs the command until no slots move under it, and writes the reply.

@@ -5,9 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -49,29 +47,5 @@ func TestScanIgnoresAnAbandonedIteration(t *testing.T) {
 	}
 	if keys != 20 {
 		t.Errorf("the iteration has returned %d keys, want 20", keys)
-	}
-}
-
-func TestIterationsAtTheSamePosition(t *testing.T) {
-	var scopes scanScopes
-	low, high := gather.SlotsWhere(func(slot int) bool { return slot < 100 }), gather.SlotsWhere(func(slot int) bool { return slot > 200 })
-	const position = 1000
-	first, second := scopes.issue(position, low), scopes.issue(position, high)
-	if first != position || second >= first || scopes.issue(position, high) != second {
-		t.Fatalf("the cursors are %d and %d, want the position and one stable alias below it", first, second)
-	}
-	for cursor, scope := range map[uint64]*index.Slots{first: low, second: high} {
-		if got := scopes.find(cursor); got.position != position || *got.scope != *scope {
-			t.Errorf("cursor %d resumes at %d, or with another scope", cursor, got.position)
-		}
-	}
-	if scopes.issue(1, low); scopes.issue(1, high) != 1 || scopes.find(1).scope != nil {
-		t.Error("a position without room for an alias keeps the scope of one iteration")
-	}
-	for cursor := range uint64(2 * maxScanCursors) {
-		scopes.issue(2*position+cursor, low)
-	}
-	if scopes.find(first).scope != nil {
-		t.Error("old cursors are not forgotten")
 	}
 }

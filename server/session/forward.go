@@ -83,7 +83,7 @@ func (s *session) forward(r *request, rt *node.Routing, u *upstream) step {
 	if e.Own != nil && !e.Own.Publishes && s.unfinished() > 0 {
 		return retry
 	}
-	c := s.newForwardedCommand(e, r.args)
+	c := s.loop.newForwardedCommand(e, r.args)
 	if e.Row.Flags&command.Blocking != 0 {
 		c.wait = newForwardedWait(r, s.loop.transport.Now())
 	}
@@ -92,10 +92,10 @@ func (s *session) forward(r *request, rt *node.Routing, u *upstream) step {
 }
 
 // newForwardedCommand encodes a command for the leader.
-func (s *session) newForwardedCommand(e *Entry, args [][]byte) *forwardedCall {
-	c := s.loop.newForwardedCall()
-	c.setCommand(e, s.host.Table.withOriginalName(e, args))
-	c.scripts.record(s, e, args)
+func (l *Loop) newForwardedCommand(e *Entry, args [][]byte) *forwardedCall {
+	c := l.newForwardedCall()
+	c.setCommand(e, l.host.Table.withOriginalName(e, args))
+	c.scripts.record(l.host, e, args)
 	return c
 }
 
@@ -106,10 +106,10 @@ func (s *session) forwardExec(r *request, rt *node.Routing, u *upstream) step {
 		return retry
 	}
 	r.exec = s.newExecution(r, nil)
-	c := s.newForwardedExec(r.exec)
+	c := s.loop.newForwardedExec(r.exec)
 	c.Watched, r.exec.forwarded = watched, true
 	if watched && c.Publishes {
-		s.describeWatchedMessages(c)
+		c.describeWatchedMessages(s.host.Node)
 	}
 	if m.ServerSteps == multi.BlockingSteps {
 		s.block(forWork, nil)
@@ -122,11 +122,11 @@ func (s *session) forwardExec(r *request, rt *node.Routing, u *upstream) step {
 
 // newForwardedExec encodes a transaction for the leader. Server commands that the leader need not answer run locally after the
 // other replies have arrived. SELECT and HELLO run on both nodes, since they affect the commands after them.
-func (s *session) newForwardedExec(x *execution) *forwardedCall {
-	c := s.loop.newForwardedCall()
+func (l *Loop) newForwardedExec(x *execution) *forwardedCall {
+	c := l.newForwardedCall()
 	transaction := c.beginTransaction()
 	c.parts = make([]int, 0, len(x.steps))
-	sharded := s.host.Node.Routing.Load().Sharded()
+	sharded := l.host.Node.Routing.Load().Sharded()
 	for i := range x.steps {
 		step := &x.steps[i]
 		c.Write = c.Write || hasSideEffects(step.Entry) // also if the step runs locally
@@ -135,8 +135,8 @@ func (s *session) newForwardedExec(x *execution) *forwardedCall {
 		if !step.isData && !step.forwarded && !moves {
 			continue
 		}
-		transaction.add(step.Entry, s.host.Table.withOriginalName(step.Entry, step.Args))
-		c.scripts.record(s, step.Entry, step.Args)
+		transaction.add(step.Entry, l.host.Table.withOriginalName(step.Entry, step.Args))
+		c.scripts.record(l.host, step.Entry, step.Args)
 		c.parts = append(c.parts, i)
 	}
 	transaction.end()
@@ -147,11 +147,11 @@ func (s *session) newForwardedExec(x *execution) *forwardedCall {
 const watchedMessagesLevel = 12
 
 // describeWatchedMessages completes the description of such a transaction. It is never sent again. A standby does not log it.
-func (s *session) describeWatchedMessages(c *forwardedCall) {
+func (c *forwardedCall) describeWatchedMessages(n *node.Node) {
 	if c.Effect == dispatch.Message {
 		c.Effect = dispatch.Logged
 	}
-	if n := s.host.Node; !c.WritesKeys && n.Internal().Supports(watchedMessagesLevel) {
+	if !c.WritesKeys && n.Internal().Supports(watchedMessagesLevel) {
 		c.WritesKeys = n.Standby() == nil
 	}
 }
@@ -166,10 +166,15 @@ func (s *session) sendCall(issued *call, c *forwardedCall, rt *node.Routing, u *
 	c.Input = s.inputs
 	s.remoteCalls++
 	s.noteForwarded(issued, c.Write)
-	c.generation = s.generation
+	c.generation = s.flight.Generation()
 	if s.inCluster() {
-		c.generation = s.callGeneration(rt)
-		s.noteForwardedInCluster(issued, rt)
+		c.generation = s.host.callGeneration(rt)
+		shard := rt.OwnerIn(0, issued.slot).Shard
+		s.loop.leaderless.End(shard)
+		s.streak.Add(shard, issued.slot, issued.seq)
+		if issued.mayChangeData() {
+			s.pipeline.NoteForwardedWrite()
+		}
 	}
 	if u == nil {
 		s.dispatch(c, rt)

@@ -92,12 +92,12 @@ var (
 )
 
 // decidedOutcome returns the outcome of a call that the leader will not answer.
-func (s *session) decidedOutcome(c *forwardedCall) outcome {
+func (l *Loop) decidedOutcome(c *forwardedCall) outcome {
 	var reply []byte
 	switch c.Status {
 	case dispatch.Decided:
 		if c.Finding == dispatch.Ran {
-			return outcomeOf(s.completeKeptReply(c))
+			return outcomeOf(l.host.completeKeptReply(c))
 		}
 		reply = c.Reply
 	case dispatch.TimedOut:
@@ -116,8 +116,8 @@ func (s *session) decidedOutcome(c *forwardedCall) outcome {
 			reply = c.timeoutReply()
 		}
 	}
-	if s.inCluster() && !c.Hidden && (c.Status == dispatch.Leaderless || c.Status == dispatch.Unsettled) {
-		s.loop.noteOutage(c.slot)
+	if l.host.Node.Clustered && !c.Hidden && (c.Status == dispatch.Leaderless || c.Status == dispatch.Unsettled) {
+		l.noteOutage(c.slot)
 	}
 	o := outcomeOf(encoded(reply))
 	if o.failed() { // no leader has seen this error

@@ -1,21 +1,22 @@
 package session
 
 import (
-	"slices"
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/commandlog"
+	"github.com/larder-db/larder/server/session/internal/stalemap"
 )
 
 // In cluster mode, a command for a slot that another node leads normally gets MOVED. Some clients act on that only if all commands
 // of their pipeline get the same error. Otherwise they fail the commands, and keep their outdated map. A node therefore forwards the
 // commands of such a client's pipeline, through the upstreams of forward.go. A command that arrives alone, and a pipeline on a single
-// slot, still get MOVED, from which the client learns the new map.
+// slot, still get MOVED, from which the client learns the new map. Package stalemap has the state for that.
 //
 // The calls on one slot keep their order:
 //
@@ -23,87 +24,67 @@ import (
 //   - Local and forwarded calls are unfinished together only if they were routed under the same routing.
 //   - A slot that has just been redirected is not forwarded, because that would overtake the command that the client repeats.
 //
+// A client that gets MOVED for all commands on a slot may repeat them all. If a later command on a slot cannot be forwarded, the
+// earlier ones therefore are not either, as far as the input has arrived.
+//
 // A connection's messages keep their order only if one node publishes them all. SPUBLISH therefore runs here in place of being
 // forwarded, and a script that may publish gets MOVED.
 
-const (
-	// redirectMemory is how long after a MOVED the client is assumed to be repeating that command.
-	redirectMemory = time.Second
-	// maxRedirectedSlots limits the slots that a session remembers. Beyond it, all slots count as redirected.
-	maxRedirectedSlots = 16
-	// outageRetryDelay is how long nothing is forwarded to a shard that has not answered, unless it elects a leader.
-	outageRetryDelay = time.Minute
-)
-
-// pipelineState is a session's state for forwarding in cluster mode.
-type pipelineState struct {
-	start        uint64 // session.commandCount before the current pipeline
-	hasMoreInput bool   // the parser has input that no command has consumed yet
-	version      uint64 // of the routing under which the oldest unfinished call was routed, or an earlier one
-	wroteAway    bool   // a write has been forwarded since the last WAIT
-
-	redirectedSlots []uint16
-	redirectedAt    time.Time // of the latest of those
-}
-
-// notePipelineInput begins a new pipeline, unless the input that has just arrived continues one.
-func (s *session) notePipelineInput() {
-	if !s.pipeline.hasMoreInput && len(s.pendingCommands) == 0 && s.unfinished() == 0 {
-		s.pipeline.start = s.commandCount
-	}
-}
+// pipelinesLevel is the feature level from which all leaders return the calls that they cannot run. An earlier one replies with MOVED,
+// and later calls would overtake the command that the client repeats.
+const pipelinesLevel = 13
 
 // noteRedirection records that a command on slot gets the error why.
-func (s *session) noteRedirection(slot int, why error) {
-	if !isMoved(why) || !s.wantsForwarding() {
-		return
-	}
-	p, now := &s.pipeline, s.loop.transport.Now()
-	if now.Sub(p.redirectedAt) >= redirectMemory {
-		p.redirectedSlots = p.redirectedSlots[:0]
-	}
-	p.redirectedAt = now
-	if len(p.redirectedSlots) < maxRedirectedSlots && !slices.Contains(p.redirectedSlots, uint16(slot)) {
-		p.redirectedSlots = append(p.redirectedSlots, uint16(slot))
+func noteRedirection(p *stalemap.Pipeline, slot int, why error, now time.Time) {
+	if isMoved(why) {
+		p.NoteRedirection(slot, now)
 	}
 }
 
-// wasJustRedirected reports whether the client may still be repeating a command on slot.
-func (s *session) wasJustRedirected(slot int) bool {
-	p := &s.pipeline
-	if s.loop.transport.Now().Sub(p.redirectedAt) >= redirectMemory {
-		return false
+// pipelinePolicy applies cluster-forward-pipelines to a direct client.
+func (h *Host) pipelinePolicy(client *Traits) stalemap.Policy {
+	switch setting := h.Config.Load().Cluster.ForwardPipelines; {
+	case !h.Node.Clustered || h.Forwarding == nil || setting == config.ForwardPipelinesNo || !h.Node.Internal().Supports(pipelinesLevel):
+		return stalemap.NoSlots
+	case setting == config.ForwardPipelinesYes:
+		return stalemap.AllSlots
 	}
-	return len(p.redirectedSlots) == maxRedirectedSlots || slices.Contains(p.redirectedSlots, uint16(slot))
+	return client.library().pipelines
 }
 
-// wantsForwarding reports whether cluster-forward-pipelines applies to the client.
-func (s *session) wantsForwarding() bool {
-	if !s.inCluster() || s.origin != nil || s.host.Forwarding == nil {
-		return false
+// pipelinePolicy returns the policy for the session now. Calls are not forwarded twice, nor with state that only this node has.
+func (s *session) pipelinePolicy() stalemap.Policy {
+	if s.origin != nil || s.tracking.IsOn() || s.watches.local != nil {
+		return stalemap.NoSlots
 	}
-	switch s.host.Config.Load().Cluster.ForwardPipelines {
-	case config.ForwardPipelinesYes:
-		return true
-	case config.ForwardPipelinesNo:
-		return false
-	}
-	return s.client.library().failsPipelines
+	return s.host.pipelinePolicy(&s.client)
 }
 
-// mayForward reports whether a command on slot is independent of the state that this node has for its connection.
-func (s *session) mayForward(e *Entry, args [][]byte, slot int) bool {
-	if s.tracking.IsOn() || s.watches.local != nil {
-		return false
+// isNeverForwarded reports whether a command on slot gets MOVED under any policy. The command need not have passed the gate.
+func (h *Host) isNeverForwarded(e *Entry, args [][]byte, slot int) bool {
+	switch row := e.Row; {
+	case e.Own != nil:
+		return !e.publishes()
+	case row.Flags&command.RunsScript == 0:
+		return row.MayBlock(args)
 	}
-	if e.Own != nil && !e.publishes() || e.Row.MayBlock(args) {
-		return false
+	sh := replicaOfSlot(h.Node.Routing.Load(), slot)
+	switch {
+	case e.Row.BySHA():
+		return mayUsePubSub(sh, e.Row, args, h.Scripts.Program(args[1]))
+	case e.Row.HasSource():
+		return mayUsePubSub(sh, e.Row, args, script.ProgramOf(args[1]))
 	}
-	if slot == noSlot || slot != namedSlot(e, args) || s.wasJustRedirected(slot) {
+	return sh == nil || mayUsePubSub(sh, e.Row, args, nil)
+}
+
+// mayForward reports whether a pipelined command on slot may be forwarded under a policy.
+func (s *session) mayForward(policy stalemap.Policy, e *Entry, args [][]byte, slot int) bool {
+	if slot == noSlot || slot != namedSlot(e, args) || !s.pipeline.Covers(policy, slot, &s.host.slotHistory, s.host.Node.Member.Map) {
 		return false
 	}
 	isUnknownScript := e.Row.BySHA() && !s.host.Scripts.Knows(args[1])
-	return !isUnknownScript && !s.mayPublish(replicaOfSlot(s.host.Node.Routing.Load(), slot), e.Row, args)
+	return !isUnknownScript && !s.pipeline.IsRedirected(slot, s.loop.transport.Now()) && !s.host.isNeverForwarded(e, args, slot)
 }
 
 // namedSlot returns the slot of a command's first key or shard channel, or noSlot. The command need not be valid.
@@ -120,64 +101,70 @@ func namedSlot(e *Entry, args [][]byte) int {
 // surveyPipeline completes the state for route.Decide in cluster mode. o is the shard of p.FirstSlot.
 func (s *session) surveyPipeline(x *route.State, p *route.Plan, r *request, rt *node.Routing, o *node.Owner) {
 	if x.Leads {
-		if s.remoteCalls > 0 && s.mayOvertakeForwarded(p, rt, o) {
-			x.Forwards, x.Upstream = true, true
+		if s.remoteCalls > 0 { // one of them may be on the command's slot
+			u := s.upstreams.to(o.Shard)
+			x.Upstream = p.Slot != p.FirstSlot || s.flight.Version() != rt.Version() || u != nil && u.Len() > 0
+			x.Forwards = x.Upstream
 		}
 		return
 	}
-	if x.Replica || !s.forwardsPipelined(r, rt, p.Slot) {
+	if x.Replica || s.multi != nil || p.Slot == noSlot {
 		return
 	}
-	if r.entry.publishes() { // nodes relay the message
-		x.Replica = true
+	policy := s.pipelinePolicy()
+	if policy == stalemap.NoSlots || !s.loop.reachesOtherLeader(rt, p.Slot) {
 		return
 	}
-	x.Forwards = true
-	x.Batched = x.Unfinished && (s.pipeline.version != rt.Version() || s.localShards>>(o.Shard%64)&1 != 0)
-}
-
-// mayOvertakeForwarded reports whether a forwarded call may be on the slot of a local command.
-func (s *session) mayOvertakeForwarded(p *route.Plan, rt *node.Routing, o *node.Owner) bool {
-	namesSlot, u := p.Slot == p.FirstSlot, s.upstreams.to(o.Shard)
-	return !namesSlot || s.pipeline.version != rt.Version() || u != nil && u.Len() > 0
-}
-
-// forwardsPipelined reports whether a request on a slot that this node does not serve is forwarded.
-func (s *session) forwardsPipelined(r *request, rt *node.Routing, slot int) bool {
-	if s.multi != nil || !s.wantsForwarding() || !s.mayForward(r.entry, r.args, slot) || !s.loop.reachesOtherLeader(rt, slot) {
-		return false
-	}
-	earlier := s.commandCount - s.pipeline.start
+	earlier := s.pipeline.Length(s.commandCount)
 	if r.announced && earlier > 0 {
 		earlier--
 	}
-	return earlier > 0 || s.otherSlotMayFollow(slot)
+	if s.pipeline.Examines() || earlier == 0 {
+		if otherSlotMayFollow := s.examinePipeline(rt, p.Slot); earlier == 0 && !otherSlotMayFollow {
+			return
+		}
+	}
+	switch {
+	case !s.mayForward(policy, r.entry, r.args, p.Slot):
+	case r.entry.publishes(): // nodes relay the message
+		x.Replica = true
+	default:
+		x.Forwards = true
+		x.Batched = x.Unfinished && (s.flight.Version() != rt.Version() || s.flight.MayBeBatched(o.Shard))
+	}
 }
 
-// otherSlotMayFollow reports whether the rest of the pipeline names another slot, or has not arrived completely.
-func (s *session) otherSlotMayFollow(slot int) bool {
+// examinePipeline notes the slots for which the rest of the input will get MOVED. It reports whether that rest names another slot than
+// the given one, or has not arrived completely.
+func (s *session) examinePipeline(rt *node.Routing, slot int) (otherSlotMayFollow bool) {
 	parsed, unparsedBytes := len(s.loop.following)+len(s.pendingCommands), s.conn.Parser.Buffered()
-	if unparsedBytes == 0 && s.conn.HasInput() {
-		return true
-	}
+	otherSlotMayFollow = unparsedBytes == 0 && s.conn.HasInput()
+	inMulti := false
 	for e, args := range s.peekCommands() {
-		if other := namedSlot(e, args); other != noSlot && other != slot {
-			return true
-		}
 		if parsed > 0 {
 			parsed--
 		} else {
 			unparsedBytes -= int(commandlog.EncodedSize(args))
 		}
+		switch other := namedSlot(e, args); {
+		case other != noSlot:
+			otherSlotMayFollow = otherSlotMayFollow || other != slot
+			if hasOtherLeader(rt, other) && (inMulti || s.host.isNeverForwarded(e, args, other)) {
+				s.pipeline.NoteRedirection(other, s.loop.transport.Now())
+			}
+		case e != nil && e.Own != nil:
+			inMulti = e.Row.Name == "MULTI" || inMulti && e.Row.Name != execName && e.Row.Name != "DISCARD"
+		}
 	}
-	return unparsedBytes > 0
+	return otherSlotMayFollow || unparsedBytes > 0
 }
 
 // forwardsRefused reports whether the calls that local shards have refused are forwarded in cluster mode. It decides for all of
 // them together, so that they stay in one queue.
 func (s *session) forwardsRefused(rt *node.Routing) bool {
-	isPipelined := s.unfinished() > 1 || s.commandCount-s.pipeline.start > 1 || s.hasUpcoming()
-	if !isPipelined || !s.wantsForwarding() {
+	isPipelined := s.unfinished() > 1 || s.pipeline.Length(s.commandCount) > 1 || s.hasUpcoming()
+	policy := s.pipelinePolicy()
+	if !isPipelined || policy == stalemap.NoSlots {
 		return false
 	}
 	hasMoved := false
@@ -186,7 +173,7 @@ func (s *session) forwardsRefused(rt *node.Routing) bool {
 			return false
 		}
 		args := command.Unlogged(c.args)
-		if !s.mayForward(s.host.Table.findWithSub(args), args, c.slot) {
+		if !s.mayForward(policy, s.host.Table.findWithSub(args), args, c.slot) {
 			return false
 		}
 		hasMoved = hasMoved || s.loop.reachesOtherLeader(rt, c.slot)
@@ -194,29 +181,11 @@ func (s *session) forwardsRefused(rt *node.Routing) bool {
 	return hasMoved
 }
 
-// noteForwardedInCluster records that a call of a pipeline goes to the leader of a shard.
-func (s *session) noteForwardedInCluster(c *call, rt *node.Routing) {
-	shard := rt.OwnerIn(0, c.slot).Shard
-	s.loop.leaderless.End(shard)
-	s.streak.Add(shard, c.slot, c.seq)
-	s.pipeline.wroteAway = s.pipeline.wroteAway || c.mayChangeData()
-}
-
-// shardOutage records that a forwarded call has timed out without reaching the shard's leader. Further calls would delay the replies
-// of healthy shards on their connections in the same way.
-type shardOutage struct {
-	term  uint64 // see knownTerm
-	since time.Time
-}
-
 // noteOutage stops forwarding to the shard of a slot.
 func (l *Loop) noteOutage(slot int) {
 	rt := l.host.Node.Routing.Load()
 	shard := rt.OwnerIn(0, slot).Shard
-	if l.outages == nil {
-		l.outages = map[uint32]shardOutage{}
-	}
-	l.outages[shard] = shardOutage{term: knownTerm(rt, shard), since: l.transport.Now()}
+	l.outages.Add(shard, knownTerm(rt, shard), l.transport.Now())
 }
 
 // reachesOtherLeader reports whether another node leads a slot, and is expected to answer.
@@ -225,24 +194,16 @@ func (l *Loop) reachesOtherLeader(rt *node.Routing, slot int) bool {
 		return false
 	}
 	o := rt.OwnerIn(0, slot)
-	outage, found := l.outages[o.Shard]
-	if found && outage.term == knownTerm(rt, o.Shard) {
-		if l.transport.Now().Sub(outage.since) < outageRetryDelay {
-			return false
-		}
-		if leader := l.host.Topology.Map().Node(o.LeaderID()); leader == nil || leader.Down {
-			l.noteOutage(slot)
-			return false
-		}
-	}
-	delete(l.outages, o.Shard)
-	return true
+	return !l.outages.Has(o.Shard) || !l.outages.Lasts(o.Shard, knownTerm(rt, o.Shard), l.transport.Now(), func() bool {
+		leader := l.host.Topology.Map().Node(o.LeaderID())
+		return leader == nil || leader.Down
+	})
 }
 
 // callGeneration returns forwardedCall.generation for a call that is placed under rt. In cluster mode it is never 0, so a call always
 // names its shard.
-func (s *session) callGeneration(rt *node.Routing) uint64 {
-	if s.inCluster() {
+func (h *Host) callGeneration(rt *node.Routing) uint64 {
+	if h.Node.Clustered {
 		return rt.Version() + 1
 	}
 	return rt.Generation()

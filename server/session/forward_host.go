@@ -42,7 +42,7 @@ func (h streamHost) Leader() string { return h.u.leader() }
 
 func (h streamHost) Outdated(calls []*dispatch.Call) bool {
 	rt := h.u.session.host.Node.Routing.Load()
-	gone, generation := rt.OwnerByID(h.u.shard) == nil, h.u.session.callGeneration(rt)
+	gone, generation := rt.OwnerByID(h.u.shard) == nil, h.u.session.host.callGeneration(rt)
 	return h.u.pinned == "" && slices.ContainsFunc(calls, func(c *dispatch.Call) bool {
 		return c.Status == dispatch.Unsent && (gone || !c.Hidden && callOf(c).generation != generation)
 	})

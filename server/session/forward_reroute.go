@@ -18,19 +18,19 @@ import (
 // dispatch adds a call to the upstream of its shard, splits it, or answers it with an error. It returns the upstream, or nil.
 // Calls that must keep their order need the same rt: under a newer one, a call would overtake those that still go to the old shard.
 func (s *session) dispatch(c *forwardedCall, rt *node.Routing) *upstream {
-	c.generation, c.leaderCounts = s.callGeneration(rt), false
+	c.generation, c.leaderCounts = s.host.callGeneration(rt), false
 	if c.part != nil && c.part.ForShard {
 		c.part.split.resend(c, rt)
 		return nil
 	}
-	calls := s.commandsOf(c)
+	calls := s.callsOf(c.db, c.queuedCommands(s.host.Table))
 	s.loop.keyIndexes.Invalidate()
 	var p route.Plan
 	if c.isExec() {
 		calls = calls[1 : len(calls)-1]
-		s.router(rt).Transaction(&p, c.db, calls, false)
+		s.loop.router(rt).Transaction(&p, c.db, calls, false)
 	} else {
-		s.router(rt).Command(&p, calls[0])
+		s.loop.router(rt).Command(&p, calls[0])
 	}
 	switch {
 	case c.Watched: // the keys were watched through a link that is gone
@@ -39,7 +39,7 @@ func (s *session) dispatch(c *forwardedCall, rt *node.Routing) *upstream {
 		s.countRefusal(&p, c.entry)
 		s.finishForwarded(c, outcomeOf(encoded(encodeError(p.Refusal))))
 	case p.Split:
-		s.split(c, rt, &p, calls)
+		newSplit(c, rt, &p, calls).advance()
 	default:
 		u := s.upstreamTo(rt.OwnerIn(p.DB, p.FirstSlot).Shard)
 		u.submit(c)
@@ -48,13 +48,12 @@ func (s *session) dispatch(c *forwardedCall, rt *node.Routing) *upstream {
 	return nil
 }
 
-// commandsOf parses the request of a call.
-func (s *session) commandsOf(c *forwardedCall) []route.Call {
-	var list []queuedCommand
+// queuedCommands parses the request of a call.
+func (c *forwardedCall) queuedCommands(t *Table) (list []queuedCommand) {
 	for _, args := range c.commands() {
-		list = append(list, queuedCommand{Entry: s.host.Table.findWithSub(args), Args: args})
+		list = append(list, queuedCommand{Entry: t.findWithSub(args), Args: args})
 	}
-	return s.callsOf(c.db, list)
+	return list
 }
 
 // findWithSub returns the command or subcommand of a request that this node has encoded.
@@ -88,7 +87,7 @@ func (s *session) reroute(calls []*dispatch.Call) {
 	for _, call := range calls {
 		switch c := callOf(call); {
 		case c.Status >= dispatch.Decided:
-			s.finishForwarded(c, s.decidedOutcome(c))
+			s.finishForwarded(c, s.loop.decidedOutcome(c))
 		case !c.Hidden:
 			last = s.dispatch(c, rt)
 		case last != nil:
@@ -102,7 +101,8 @@ func (s *session) reroute(calls []*dispatch.Call) {
 
 // afterReroute makes further requests wait for all unfinished calls.
 func (s *session) afterReroute() {
-	s.lane, s.soleRouting = route.Alone, nil
+	s.flight.Close()
+	s.soleRouting = nil
 	for _, u := range s.upstreams {
 		u.unordered = true
 	}
@@ -144,10 +144,10 @@ func (s refusedCalls) poll(now time.Time) (done bool) {
 // encode returns the call in the form in which it is forwarded.
 func (c *refusedCall) encode() *forwardedCall {
 	if c.exec != nil {
-		return c.session.newForwardedExec(c.exec)
+		return c.session.loop.newForwardedExec(c.exec)
 	}
 	args := command.Unlogged(c.args)
-	forwarded := c.session.newForwardedCommand(c.session.host.Table.findWithSub(args), args)
+	forwarded := c.session.loop.newForwardedCommand(c.session.host.Table.findWithSub(args), args)
 	forwarded.Write = hasSideEffects(c.entry)
 	return forwarded
 }

@@ -118,7 +118,7 @@ func (h streamHost) LedgerFor(current dispatch.Ledger) (next dispatch.Ledger, wa
 
 // completeKeptReply returns the reply that the leader would have sent for a call. The log has only the data commands of a
 // transaction, so the replies to its SELECT and PUBLISH commands are added.
-func (s *session) completeKeptReply(c *forwardedCall) resp.Reply {
+func (h *Host) completeKeptReply(c *forwardedCall) resp.Reply {
 	kept := resp.Reply{Spooled: c.Spooled, Bytes: c.Reply}
 	if !c.isExec() || c.Effect != dispatch.Logged || !gather.HasPrefix(kept, "*") || gather.HasPrefix(kept, "*-1") {
 		return kept
@@ -130,20 +130,20 @@ func (s *session) completeKeptReply(c *forwardedCall) resp.Reply {
 	var data []resp.Reply
 	gather.EachElement(kept, func(from, to int) { data = append(data, kept.Slice(from, to)) })
 	commands := c.commands()
-	w := s.host.newWriter(c.resp3)
+	w := h.newWriter(c.resp3)
 	w.Array(len(c.parts))
 	for _, args := range commands[1 : len(commands)-1] {
-		switch e := s.host.Table.findWithSub(args); {
+		switch e := h.Table.findWithSub(args); {
 		case e.Own == nil && len(data) > 0:
 			w.Append(data[0])
 			data = data[1:]
 		case e.Own != nil && e.Own.Publishes:
-			w.Int(int64(s.host.Messages.Subscribers(publishedKind(e), args[1])))
+			w.Int(int64(h.Messages.Subscribers(publishedKind(e), args[1])))
 		default:
 			w.Simple(reply.OK)
 		}
 	}
-	s.host.endReply(w)
+	h.endReply(w)
 	whole := w.Output()
 	c.Spooled, c.Reply = whole.Spooled, whole.Bytes
 	return whole

@@ -106,10 +106,10 @@ func (u *upstream) perform(a *dispatch.Action) {
 		u.finish(callOf(a.Call), outcome{result: result{took: untimed}, reply: resp.Reply{Spooled: a.Call.Spooled, Bytes: a.Data}, isTail: true})
 	case dispatch.AnswerEarly:
 		c := callOf(a.Call)
-		u.finish(c, s.decidedOutcome(c))
+		u.finish(c, s.loop.decidedOutcome(c))
 	case dispatch.AnswerDecided:
 		c := callOf(a.Call)
-		s.finishForwarded(c, s.decidedOutcome(c))
+		s.finishForwarded(c, s.loop.decidedOutcome(c))
 	case dispatch.Relay:
 		u.relay(callOf(a.Call), a.Data)
 	case dispatch.Collect:
@@ -253,7 +253,7 @@ func (u *upstream) relay(c *forwardedCall, part []byte) {
 		s.replies.Send(u.collected.Output())
 	}
 	s.conn.Write(part)
-	s.checkOutput()
+	s.replies.Enforce(s.outputLimit())
 }
 
 func (u *upstream) collect(part []byte) {

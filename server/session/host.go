@@ -18,6 +18,7 @@ import (
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/session/internal/push"
 	"github.com/larder-db/larder/server/session/internal/replies"
+	"github.com/larder-db/larder/server/session/internal/stalemap"
 	"github.com/larder-db/larder/server/session/internal/tickets"
 	"github.com/larder-db/larder/server/transport"
 )
@@ -66,8 +67,8 @@ type Host struct {
 
 	audit          *Audit // Accounts.Audit, which each request checks
 	traffic        traffic.Recorder
-	scanScopes     scanScopes
-	handovers      handovers
+	scanScopes     stalemap.ScanScopes
+	slotHistory    stalemap.History
 	fieldsetMemory tables.Meter
 	lastLed        atomic.Int64  // see node.Monotonic; 0 if the node has never led a shard
 	retryTimeout   time.Duration // how long commands wait for a slot or a leader before they fail

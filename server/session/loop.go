@@ -18,6 +18,7 @@ import (
 	"github.com/larder-db/larder/server/session/internal/permissions"
 	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/session/internal/responses"
+	"github.com/larder-db/larder/server/session/internal/stalemap"
 	"github.com/larder-db/larder/server/session/internal/stats"
 	"github.com/larder-db/larder/server/session/internal/tickets"
 	"github.com/larder-db/larder/server/session/internal/timers"
@@ -63,7 +64,7 @@ type loopBatches struct {
 
 // loopForwarding is a loop's state for forwarding commands to the leader.
 type loopForwarding struct {
-	outages map[uint32]shardOutage // by shard, in cluster mode; may be nil
+	outages stalemap.Outages // in cluster mode
 
 	forwarded      map[*upstream]struct{} // of the sessions that forward
 	links          map[string]*nodeLink   // by node
@@ -276,6 +277,6 @@ func (l *Loop) tick() {
 		if timeout > 0 && s.origin == nil && !s.listener.IsListening() && s.unfinished() == 0 && s.waits.kind == nil && now.Sub(s.replies.LastActive()) > timeout {
 			s.conn.Close()
 		}
-		s.replies.EnforceSoft(s.outputLimit(v), now)
+		s.replies.EnforceSoft(s.outputLimit(), now)
 	}
 }

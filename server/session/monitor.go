@@ -167,7 +167,7 @@ func (s *session) sendMonitorLines(lines []byte, lost bool) {
 		s.replies.CloseSlow(maxPendingMonitorBytes)
 	case s.runningExec == nil:
 		s.replies.Queue(encoded(lines))
-		s.checkPushOutput()
+		s.replies.EnforceOnPush(s.outputLimit(), s.listener.DelayedBytes())
 	case s.listener.DelayedBytes() > replies.MaxHeldBytes: // too much has piled up behind an unfinished EXEC reply
 		s.replies.CloseSlow(replies.MaxHeldBytes)
 	default:

@@ -47,7 +47,7 @@ func (s subscriber) Deliver(head, body []byte) {
 		s.conn.Write(head)
 		s.conn.WriteOwned(body)
 	}
-	s.checkPushOutput()
+	s.replies.EnforceOnPush(s.outputLimit(), s.listener.DelayedBytes())
 }
 
 // isAnswering reports whether a reply is being assembled. Push messages must wait until it is complete.

@@ -164,7 +164,7 @@ func (ls *loopShard) logsMessages() bool {
 }
 
 // messagesMayOvertake reports whether a script or a transaction must wait in cluster mode, because its commit could publish messages
-// before an earlier call has run: one on another shard, or on a slot that a migration may freeze. Without cluster mode, joinLane
+// before an earlier call has run: one on another shard, or on a slot that a migration may freeze. Without cluster mode, joinFlight
 // prevents that.
 func (s *session) messagesMayOvertake(r *request, sh *node.Shard) bool {
 	if !s.inCluster() || s.unfinished() == 0 {

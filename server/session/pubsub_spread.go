@@ -6,19 +6,19 @@ import "github.com/larder-db/larder/server/session/internal/stats"
 //
 //   - PUBLISH waits on the client's node while the connection moves on. The leader of the first shard holds it like any other
 //     (pubsub_outbox.go). Another node issues it as a call, and forwards that once the earlier calls are answered or are sent messages.
-//   - A transaction or a script stops its connection while calls on other slots are unfinished (joinLane), because its shard
+//   - A transaction or a script stops its connection while calls on other slots are unfinished (joinFlight), because its shard
 //     publishes its messages with the commit.
 
 // routeMessage queues a PUBLISH in a spread database, or returns proceed if this node may publish it.
 func (s *session) routeMessage(r *request, isLocal bool) step {
-	s.laneSlot = noSlot
+	s.flight.AddMessage()
 	switch {
 	case isLocal && s.messages.Len() > 0: // this node has become the leader
 		return retry
 	case isLocal:
 		return proceed
 	}
-	c := s.newForwardedCommand(r.entry, r.args)
+	c := s.loop.newForwardedCommand(r.entry, r.args)
 	c.call = *s.issue(r)
 	r.tally = stats.TallyDeferred
 	s.remoteCalls++
@@ -31,7 +31,7 @@ func (s *session) routeMessage(r *request, isLocal bool) step {
 func (s *session) forwardMessages() {
 	for s.messages.Len() > 0 && !s.closed {
 		rt := s.host.Node.Routing.Load()
-		c, ok := s.messages.Take(&s.replies, rt.Generation() != s.generation)
+		c, ok := s.messages.Take(&s.replies, rt.Generation() != s.flight.Generation())
 		if !ok {
 			return
 		}

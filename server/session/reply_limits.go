@@ -37,7 +37,7 @@ var anonymousLimit = config.OutputLimit{Hard: 256 << 10}
 // invalidations get unsolicited data, so they use the pubsub limit if their own class has none.
 //
 // A forwarded client's limit is enforced by its own node. That node would take a disconnection here for a lost link, and repeat the read.
-func (s *session) outputLimit(v *config.Values) config.OutputLimit {
+func (s *session) outputLimit() config.OutputLimit {
 	if s.listener.Node && !s.witness.HasLedger() { // the outcomes of a ledger may be large
 		return relayOutputLimit
 	}
@@ -47,18 +47,11 @@ func (s *session) outputLimit(v *config.Values) config.OutputLimit {
 	if !s.limits.Authenticated && !s.identity.HasLoggedOut() {
 		return anonymousLimit
 	}
+	v := s.host.Config.Load()
 	limit := v.OutputLimits[s.listener.OutputClass()]
 	unasked := s.listener.IsMonitor || s.tracking.GetsUnsolicited()
 	if unasked && limit.Hard == 0 && limit.Soft == 0 {
 		return v.OutputLimits[config.ClassPubSub]
 	}
 	return limit
-}
-
-// checkOutput closes the connection if its unread output exceeds the hard limit of client-output-buffer-limit.
-func (s *session) checkOutput() { s.replies.Enforce(s.outputLimit(s.host.Config.Load())) }
-
-// checkPushOutput is checkOutput after a push message.
-func (s *session) checkPushOutput() {
-	s.replies.EnforceOnPush(s.outputLimit(s.host.Config.Load()), s.listener.DelayedBytes())
 }

@@ -41,7 +41,7 @@ func (s *session) completeCall(seq uint64, slot int, reply resp.Reply) {
 	}
 	if s.replies.Complete(seq, slot, reply) {
 		s.timing.Close(s.replies.Finished())
-		s.checkOutput()
+		s.replies.Enforce(s.outputLimit())
 	}
 	s.advanceOutbox()
 }
@@ -78,13 +78,13 @@ func (s *session) writer() *resp.Writer {
 
 // sendReply sends a reply once all earlier calls are answered.
 func (s *session) sendReply(reply resp.Reply) {
-	if len(reply.Bytes) >= replies.MinUncopied && s.replies.MayBypass(reply, s.outputLimit(s.host.Config.Load())) {
+	if len(reply.Bytes) >= replies.MinUncopied && s.replies.MayBypass(reply, s.outputLimit()) {
 		s.loop.endRead() // writers need not wait for the system call
 		s.conn.WriteNow(reply.Bytes)
 	} else {
 		s.replies.Queue(reply)
 	}
-	s.checkOutput()
+	s.replies.Enforce(s.outputLimit())
 }
 
 // heldCallSize is the memory of a command that waits for earlier calls, beyond its arguments.

@@ -2,7 +2,6 @@ package session
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"time"
 
@@ -13,12 +12,13 @@ import (
 	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/outbox"
+	"github.com/larder-db/larder/server/session/internal/stalemap"
 )
 
 // Package route decides where a request runs. session.route collects its inputs (route_inputs.go), and acts on the result.
 // Calls keep their order by three rules:
 //
-//   - A session's unfinished calls were all planned under one routing, and belong to one route.Lane.
+//   - A session's unfinished calls were all planned under one routing, and belong to one lane (route.Flight).
 //   - All those on one slot are in one queue: the batches of a local shard, or one upstream.
 //   - A queue that was refused is planned again as a whole, under one routing, and the session waits for it (forward_reroute.go).
 
@@ -28,15 +28,10 @@ type routeState struct {
 	// soleRouting is a routing whose only shard this node was found to lead. That holds for the commands that the session runs
 	// in one go, which would share a batch. It is nil outside resumeCommands.
 	soleRouting *node.Routing
-	generation  uint64                      // of the routing of the unfinished calls; 0 unless it is Sharded
-	lane        route.Lane                  // of those calls
-	laneSlot    int                         // the slot of all those calls, or noSlot
+	flight      route.Flight                // describes the unfinished calls
 	messages    outbox.Line[*forwardedCall] // the calls of PUBLISH that are not forwarded yet
-	localShards uint64                      // has bit ID%64 for each shard in whose batches they may be
 	wroteIn     keyspace.DatabaseSet        // for WAIT
-
-	pipeline       pipelineState
-	knownHandovers uint64 // Host.handovers when the client connected, or was last told of one
+	pipeline    stalemap.Pipeline           // in cluster mode
 }
 
 // home is the local shard in which the current attempt runs.
@@ -53,7 +48,8 @@ func (s *session) route(r *request) step {
 		return proceed
 	}
 	if next := s.loop.current; next != nil && next.routing == rt && !r.needsLeader && s.remoteCalls == 0 {
-		s.home, s.localShards = next.home, math.MaxUint64
+		s.home = next.home
+		s.flight.AddAnyLocal()
 		return proceed
 	}
 	return s.routeUnder(r, rt)
@@ -78,7 +74,7 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 			return s.refuseForwarded(r)
 		}
 	}
-	if p.Refusal == "" && !s.joinLane(rt, &p) {
+	if p.Refusal == "" && !s.joinFlight(rt, &p) {
 		return retry
 	}
 	sh, state := s.survey(&p, r, rt, o)
@@ -108,11 +104,11 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 		}
 	}
 	switch isWatch := r.entry.Row.Name == watchName; {
-	case (isWatch || r.isExec()) && s.watchesElsewhere(u):
+	case (isWatch || r.isExec()) && s.watches.areElsewhere(s.home.shard, s.upstreams, u):
 		s.unwatch()
 		s.watches.lost = true
 		return proceed
-	case s.generation == 0:
+	case s.flight.Generation() == 0:
 	case isWatch:
 		s.watches.footprint = p.Footprint
 	case p.Writes:
@@ -129,26 +125,15 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 	return s.forward(r, rt, u)
 }
 
-// joinLane reports whether a call may be issued while the session's others are unfinished.
-func (s *session) joinLane(rt *node.Routing, p *route.Plan) bool {
-	switch generation := rt.Generation(); {
-	case s.unfinished() == 0:
-		if generation == 0 && s.generation != 0 { // the keys may have moved since they were written
-			s.lastWrites.Forget()
-		}
-		s.generation, s.lane, s.laneSlot = generation, p.Lane, p.Slot
-		s.pipeline.version = rt.Version()
-	case s.generation != generation || s.lane != p.Lane || p.Lane == route.Alone:
-		return false
-	case p.Slot != noSlot && p.Slot == s.laneSlot:
-	case p.FollowsAll:
-		return false
-	default:
-		s.laneSlot = noSlot
+// joinFlight reports whether a call may be issued now.
+func (s *session) joinFlight(rt *node.Routing, p *route.Plan) bool {
+	if s.unfinished() > 0 {
+		return s.flight.Join(p, rt.Generation(), s.localCalls() != 0)
 	}
-	if s.localCalls() == 0 {
-		s.localShards = 0
+	if rt.Generation() == 0 && s.flight.Generation() != 0 { // the keys may have moved since they were written
+		s.lastWrites.Forget()
 	}
+	s.flight.Begin(p, rt.Generation(), rt.Version())
 	return true
 }
 
@@ -158,7 +143,7 @@ func (s *session) localCalls() int {
 }
 
 // isPlaced reports whether this node or the forwarding one has chosen the session's latest shard among several.
-func (s *session) isPlaced() bool { return s.generation != 0 || s.origin.NamesShard() }
+func (s *session) isPlaced() bool { return s.flight.Generation() != 0 || s.origin.NamesShard() }
 
 // enterShard makes sh the home of a request. It is nil if the request needs no shard.
 func (s *session) enterShard(p *route.Plan, r *request, rt *node.Routing, sh *node.Shard, leads bool) step {
@@ -180,16 +165,16 @@ func (s *session) enterShard(p *route.Plan, r *request, rt *node.Routing, sh *no
 	if s.home = (home{sh, p.Slot}); rt.Sharded() {
 		s.probeScripts(r, p)
 	}
-	s.localShards |= 1 << (sh.ID % 64)
+	s.flight.AddLocal(sh.ID)
 	if leads && rt.Sole != nil && len(s.upstreams) == 0 && !s.isPlaced() {
 		s.soleRouting = rt
 	}
 	return proceed
 }
 
-// watchesElsewhere reports whether the session watches keys in another queue than u, or than s.home if u is nil.
-func (s *session) watchesElsewhere(u *upstream) bool {
-	return s.watches.local != nil && s.watches.local.Shard != s.home.shard || slices.ContainsFunc(s.upstreams, func(v *upstream) bool { return v != u && v.watches() })
+// areElsewhere reports whether keys are watched in another queue than the upstream u, or than the local shard home if u is nil.
+func (w *watchSet) areElsewhere(home *node.Shard, list upstreams, u *upstream) bool {
+	return w.local != nil && w.local.Shard != home || slices.ContainsFunc(list, func(v *upstream) bool { return v != u && v.watches() })
 }
 
 // forRoute is the kind of wait of a request that has found no leader. It is routed again at the next poll.
@@ -224,7 +209,7 @@ func (s *session) redirect(r *request, why error) step {
 		s.block(forRoute, nil)
 		return retry
 	case isMoved(why):
-		s.noteRedirection(r.slot, why)
+		s.pipeline.NoteRedirection(r.slot, s.loop.transport.Now())
 		s.loop.leaderless.End(s.host.Node.Routing.Load().OwnerIn(0, r.slot).Shard)
 	}
 	s.markRefused(r)

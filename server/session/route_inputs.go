@@ -40,8 +40,9 @@ func (t routingTable) IsMigrating(db int) bool {
 	return slices.ContainsFunc(t.View.Document.Migrations, func(m cluster.Migration) bool { return m.Databases.OrAll().Has(db) })
 }
 
-func (s *session) router(rt *node.Routing) route.Router {
-	return route.Router{Table: routingTable{rt}, Cluster: s.inCluster(), Keys: &s.loop.keyIndexes}
+// router returns the router for the loop's current command.
+func (l *Loop) router(rt *node.Routing) route.Router {
+	return route.Router{Table: routingTable{rt}, Cluster: l.host.Node.Clustered, Keys: &l.keyIndexes}
 }
 
 // describeRoute returns the description of a command for the router.
@@ -81,7 +82,7 @@ func (s *session) staysHere(r *request, rt *node.Routing) bool {
 	case e.route.Scope == route.ChannelNode:
 		return s.client.library().subscriber == keepAnywhere
 	case e.route.Scope == route.Nodes:
-		isMaster := s.leads(rt, rt.OwnerIn(0, 0).Local) || e.Name == "client|unpause" && s.host.pausedNodes.Load()
+		isMaster := s.host.leads(rt, rt.OwnerIn(0, 0).Local) || e.Name == "client|unpause" && s.host.pausedNodes.Load()
 		return !s.forwards() || !rt.Sharded() || !isMaster || len(rt.View.Document.Nodes) == 1
 	case e.Name == "script|load":
 		return s.origin != nil && r.part == nil // sent ahead of an EVALSHA; see upstream.scriptsToLoad
@@ -93,12 +94,12 @@ func (s *session) staysHere(r *request, rt *node.Routing) bool {
 func (s *session) plan(p *route.Plan, r *request, rt *node.Routing) {
 	if r.isExec() {
 		p.Footprint = s.watches.footprint
-		s.router(rt).Transaction(p, r.db, s.callsOf(r.db, s.multi.Commands), s.watches.local != nil || s.upstreams.watch())
+		s.loop.router(rt).Transaction(p, r.db, s.callsOf(r.db, s.multi.Commands), s.watches.local != nil || s.upstreams.watch())
 	} else {
 		if r.entry.Row.Name == watchName {
 			p.Footprint = s.watches.footprint
 		}
-		s.router(rt).Command(p, r.entry.callIn(s.nextDB(), r.args))
+		s.loop.router(rt).Command(p, r.entry.callIn(s.nextDB(), r.args))
 	}
 	if !p.Spread || p.Lane == route.Alone {
 		return
@@ -128,7 +129,7 @@ func (s *session) survey(p *route.Plan, r *request, rt *node.Routing, o *node.Ow
 	if sh = o.Local; s.inCluster() && !s.origin.ReturnsCalls() {
 		sh = s.replicaInCluster(p, r, rt)
 	}
-	x.Leads = s.leads(rt, sh)
+	x.Leads = s.host.leads(rt, sh)
 	switch {
 	case x.Leads:
 	case r.entry.route.Scope == route.ChannelNode:
@@ -146,7 +147,8 @@ func (s *session) survey(p *route.Plan, r *request, rt *node.Routing, o *node.Ow
 	if sh != nil && rt.Sharded() && lackedSlot(p, sh) != nil { // the call waits in the upstream, from where it can follow the slot
 		x.Leads, x.Replica = false, false
 	}
-	if x.Batched = s.localShards>>(o.Shard%64)&1 != 0; x.Leads {
+	x.Batched = s.flight.MayBeBatched(o.Shard)
+	if x.Leads {
 		if u := s.upstreams.to(o.Shard); u != nil {
 			x.Upstream = s.remoteCalls > 0 && u.Len() > 0
 			x.Watching = u.watches() && u.Node() == s.host.Forwarding.self
@@ -156,16 +158,16 @@ func (s *session) survey(p *route.Plan, r *request, rt *node.Routing, o *node.Ow
 }
 
 // leads reports whether requests for the leader run in sh, which may be nil. Without forwarding, they wait there until it is ready.
-func (s *session) leads(rt *node.Routing, sh *node.Shard) bool {
+func (h *Host) leads(rt *node.Routing, sh *node.Shard) bool {
 	switch {
 	case sh == nil:
 		return false
-	case !s.host.forwardsAll():
+	case !h.forwardsAll():
 		return sh.Leads()
 	case rt.Sharded():
 		return sh.Group.CanRead()
 	}
-	return s.host.Forwarding.Leads()
+	return h.Forwarding.Leads()
 }
 
 // replicaInCluster returns the local replica for a plan in cluster mode, or nil. A script without keys gets the slot that its probe
@@ -223,7 +225,7 @@ func (s *session) inspect(row *command.Command, args [][]byte) (ls *loopShard, s
 	}
 	var p route.Plan
 	s.loop.inspected.Row = row
-	s.router(rt).Command(&p, route.Call{Command: &s.loop.inspected, Args: args, DB: s.nextDB()})
+	s.loop.router(rt).Command(&p, route.Call{Command: &s.loop.inspected, Args: args, DB: s.nextDB()})
 	switch sh := rt.OwnerIn(p.DB, p.FirstSlot).Local; {
 	case s.inCluster() && p.Refusal != "":
 		why = crossSlot

@@ -11,7 +11,9 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
+	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session/internal/stalemap"
 )
 
 // master is the set of shards that a command without keys covers in cluster mode: as on a node of Redis Cluster, those that
@@ -160,10 +162,10 @@ const (
 	leadingPollInterval = 250 * time.Millisecond
 )
 
-// TrackLeading records when the node has last led a shard, and when it loses slots to a new master, until ctx ends.
+// TrackLeading records when the node has last led a shard, and when it loses slots, until ctx ends.
 func (h *Host) TrackLeading(ctx context.Context) {
 	for range node.Every(ctx, leadingPollInterval, nil) {
-		h.handovers.observe(h.Node.Member.Map())
+		h.slotHistory.Observe(h.Node.Member.Map())
 		if len(h.Node.Routing.Load().Led()) > 0 {
 			h.lastLed.Store(max(int64(node.Monotonic()), 1))
 		}
@@ -174,4 +176,36 @@ func (h *Host) TrackLeading(ctx context.Context) {
 func (h *Host) ledRecently() bool {
 	at := time.Duration(h.lastLed.Load())
 	return at != 0 && node.Monotonic()-at < formerMasterTime
+}
+
+// scanInterrupted is the error of an iteration that cannot cover its scope.
+const scanInterrupted = "ERR slots that this iteration has not reached yet have moved to another node: get the list of masters again, and restart the scan"
+
+// scanScope returns the scope of the iteration that a cursor belongs to, and the position at which it continues.
+func (m *master) scanScope(cursor uint64) (scope *index.Slots, position uint64) {
+	if cursor == 0 {
+		return gather.SlotsWhere(func(slot int) bool { return m.shardOf(slot) != 0 }), 0
+	}
+	if scope, position = m.host.scanScopes.Find(cursor); scope != nil {
+		return scope, position
+	}
+	return gather.SlotsWhere(func(slot int) bool { return m.routing.OwnerIn(0, slot).Local != nil }), cursor
+}
+
+// mastersChanged is the error for a scan or a flush of a client whose list of masters is outdated. Such a client misses the slots of a
+// new master, and gets no redirection that would correct the list.
+const mastersChanged = "CLUSTERDOWN slots of this node have moved to a new master: get the list of masters again, and retry"
+
+// mustReloadMasters reports whether a command for all shards of this node gets mastersChanged. It does so once for each change, and
+// only if the client's library then lists the masters again and repeats the command. Other libraries would only report the error.
+func (h *Host) mustReloadMasters(c route.Call, library libraryTraits, known *stalemap.Epoch) bool {
+	if c.Scope == route.Shards || !library.reloadsMasters { // a change of functions cannot be repeated
+		return false
+	}
+	if c.Scope == route.Cursor {
+		if cursor, _, _ := gather.CursorOf(c); cursor != 0 { // the iteration covers the slots with which it began
+			return false
+		}
+	}
+	return h.slotHistory.TakeHandover(known, h.Node.Member.Map())
 }

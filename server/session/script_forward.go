@@ -35,26 +35,26 @@ type forwardedScripts struct {
 const maxLoadedScripts = 1000
 
 // record notes the scripts that a forwarded command runs or loads, and mirrors its effect on the local script cache.
-func (x *forwardedScripts) record(s *session, e *Entry, args [][]byte) {
+func (x *forwardedScripts) record(h *Host, e *Entry, args [][]byte) {
 	switch {
 	case e.Own == nil && e.Row.BySHA() && len(args) > 1:
-		if hash := s.host.Scripts.HashOf(args[1]); hash != "" {
+		if hash := h.Scripts.HashOf(args[1]); hash != "" {
 			x.byHash = append(x.byHash, hash)
 		}
 	case e.Own == nil && e.Row.HasSource() && len(args) > 1:
-		x.addSource(s, args[1], scriptcache.Evaluated)
+		x.addSource(h, args[1], scriptcache.Evaluated)
 	case e.Name == "script|load":
-		x.addSource(s, args[2], scriptcache.Loaded)
+		x.addSource(h, args[2], scriptcache.Loaded)
 	case e.Name == "script|flush":
-		s.host.Scripts.Flush()
-		s.host.Node.Internal().FlushCompiledScripts()
+		h.Scripts.Flush()
+		h.Node.Internal().FlushCompiledScripts()
 	}
 }
 
 // addSource adds a script to the local cache and to x.loaded. It ignores a script that does not compile.
-func (x *forwardedScripts) addSource(s *session, source []byte, origin scriptcache.Origin) {
+func (x *forwardedScripts) addSource(h *Host, source []byte, origin scriptcache.Origin) {
 	if p := script.ProgramOf(source); p.Wrong == "" {
-		s.host.Scripts.Add(p.Hash, p.Source(), origin)
+		h.Scripts.Add(p.Hash, p.Source(), origin)
 		x.loaded = append(x.loaded, p.Hash)
 	}
 }
@@ -114,7 +114,7 @@ func (s *session) fetchScript(r *request) bool {
 	onReply := func(reply []byte) {
 		_, source := redcon.ReadNextRESP(reply)
 		if source.Type == redcon.Bulk && !w.ended() {
-			new(forwardedScripts).addSource(s, source.Data, scriptcache.Evaluated)
+			new(forwardedScripts).addSource(h, source.Data, scriptcache.Evaluated)
 		}
 		if waiting--; waiting == 0 || source.Type == redcon.Bulk {
 			s.loop.transport.Post(w.end)

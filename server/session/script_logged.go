@@ -17,7 +17,7 @@ func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args
 	o = withHeadroom(o|ls.shard.Internal().DrainOption(db, o), s.identity.IsWorker())
 	if s.inCluster() {
 		o |= command.InCluster
-		if s.host.Node.Internal().Supports(command.ScriptNodeStateLevel) && s.servesOtherShards(ls.shard) {
+		if s.host.Node.Internal().Supports(command.ScriptNodeStateLevel) && s.host.servesOtherShards(ls.shard) {
 			o |= command.SeveralShards
 		}
 	} else if !s.host.Node.Routing.Load().IsWhole(db) && s.host.Node.Internal().Supports(command.SpreadLevel) {

@@ -60,7 +60,7 @@ func (s *session) newProbe(row *command.Command, args [][]byte, p *script.Progra
 	}
 	r := s.host.Node.Routing.Load()
 	ls, why := s.localShard(r, noSlot, true)
-	if why != nil || r.Sole != nil || !s.readOnly && !s.servesOtherShards(ls.shard) {
+	if why != nil || r.Sole != nil || !s.readOnly && !s.host.servesOtherShards(ls.shard) {
 		return nil
 	}
 	probe := &command.Probe{Program: p, Args: args[3:], Limits: s.identity.ScriptLimits(), Now: s.host.Node.Internal().Now().UnixMilli()}
@@ -74,9 +74,9 @@ func (s *session) newProbe(row *command.Command, args [][]byte, p *script.Progra
 	return probe
 }
 
-// servesOtherShards reports whether the client sees the keys of further shards on this node beside those of sh.
-func (s *session) servesOtherShards(sh *node.Shard) bool {
-	for _, other := range s.host.Node.Local() {
+// servesOtherShards reports whether a client sees the keys of further shards on this node beside those of sh.
+func (h *Host) servesOtherShards(sh *node.Shard) bool {
+	for _, other := range h.Node.Local() {
 		if other != sh && (other.Leads() || !sh.Leads()) {
 			return true
 		}

@@ -80,7 +80,7 @@ func (h *Host) newSession(c *transport.Conn) *session {
 	s.timing.Init(&l.timing, timedClient{s}, c.Trusted())
 	s.applyLimits(v)
 	s.client.connectedAt = c.Loop().Now()
-	s.knownHandovers = h.handovers.count.Load()
+	s.pipeline.Known = h.slotHistory.Now()
 	l.sessions[c.ID()] = s
 	return s
 }
@@ -134,7 +134,7 @@ func (s *session) Data(c *transport.Conn) {
 	s.loop.noteInput(c)
 	s.arrivedAt, s.inputForwarded = reads.JustArrived, false
 	s.inputs++
-	s.notePipelineInput()
+	s.pipeline.NoteInput(s.commandCount, len(s.pendingCommands) == 0 && s.unfinished() == 0)
 	s.timing.Open(s.conn)
 	s.resumeCommands()
 }
@@ -240,7 +240,7 @@ func (s *session) resumeCommands() {
 	s.pauseFlow()
 	s.resuming = false
 	s.conn.Parser.Release() // the transport does this only after Data
-	s.pipeline.hasMoreInput = s.conn.Parser.Buffered() > 0
+	s.pipeline.SetHasInput(s.conn.Parser.Buffered() > 0)
 	if s.conn.Closing() {
 		return
 	}

@@ -106,7 +106,7 @@ func (s *session) routeQueued(r *request) (ls *loopShard, why error) {
 	sh := rt.Sole
 	if rt != s.soleRouting {
 		var p route.Plan
-		s.router(rt).Command(&p, r.entry.callIn(s.multi.DB, r.args))
+		s.loop.router(rt).Command(&p, r.entry.callIn(s.multi.DB, r.args))
 		if p.Split && s.inCluster() && len(s.host.Node.Local()) > 1 {
 			return nil, notInMulti
 		}
@@ -119,7 +119,7 @@ func (s *session) routeQueued(r *request) (ls *loopShard, why error) {
 			why = DenialText(cmp.Or(p.Refusal, p.Forbidden))
 		case action == route.Redirect && !s.watches.isSpoilt(false): // otherwise EXEC aborts, which is clearer
 			why = s.notLeaderError(p.Slot)
-			s.noteRedirection(p.Slot, why)
+			noteRedirection(&s.pipeline, p.Slot, why, s.loop.transport.Now())
 		}
 		if why != nil || !x.Leads {
 			return nil, why

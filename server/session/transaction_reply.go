@@ -115,7 +115,7 @@ func (s *session) runServerSteps() {
 	if part, ok := x.nextPart(s.writer()); ok {
 		if !x.silent && !s.client.replyOff {
 			s.replies.Send(part)
-			s.checkOutput()
+			s.replies.Enforce(s.outputLimit())
 		}
 		if x.nextStep > 0 && x.steps[x.nextStep-1].publishesHere() {
 			s.listener.Hear()

@@ -168,7 +168,7 @@ func (s *session) rebatch(c *refusedCall, rt *node.Routing, now time.Time) bool 
 	case v.wait != nil, (why == NoLeader || why == TryAgain) && now.Before(c.until):
 		return false
 	case why != nil:
-		s.noteRedirection(int(c.awaited), why)
+		noteRedirection(&s.pipeline, int(c.awaited), why, s.loop.transport.Now())
 		c.fail(why)
 		return true
 	}

@@ -1,10 +1,9 @@
-package session
+package stalemap
 
 import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/search/index"
 	"github.com/larder-db/larder/lock"
-	"github.com/larder-db/larder/server/internal/forwarding/gather"
 )
 
 // A client scans a cluster by scanning each master. If a master lost a shard during its iteration and skipped it, no other
@@ -21,8 +20,8 @@ const (
 	maxScanScopes  = 1 << 10 // distinct scopes per generation
 )
 
-// scanScopes has the scopes of the cursors that a node has returned recently, in two generations.
-type scanScopes struct {
+// ScanScopes has the scopes of the cursors that a node has returned recently, in two generations. It is safe for concurrent use.
+type ScanScopes struct {
 	mu struct {
 		lock.Leaf
 		current, previous map[uint64]issuedCursor
@@ -36,22 +35,24 @@ type issuedCursor struct {
 	position uint64       // the cursor at which they continue
 }
 
-// find returns the iterations of a cursor. The cursor stays known, because a client may repeat its request.
-func (s *scanScopes) find(cursor uint64) issuedCursor {
+// Find returns the scope of a cursor, or nil, and the position at which it continues. The cursor stays known, because a client may
+// repeat its request.
+func (s *ScanScopes) Find(cursor uint64) (scope *index.Slots, position uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.findLocked(cursor)
+	c := s.findLocked(cursor)
+	return c.scope, c.position
 }
 
-func (s *scanScopes) findLocked(cursor uint64) issuedCursor {
+func (s *ScanScopes) findLocked(cursor uint64) issuedCursor {
 	if c, ok := s.mu.current[cursor]; ok {
 		return c
 	}
 	return s.mu.previous[cursor]
 }
 
-// issue returns the cursor for an iteration that continues at position, which is not 0. It tries at most one alias for each known scope.
-func (s *scanScopes) issue(position uint64, scope *index.Slots) (cursor uint64) {
+// Issue returns the cursor for an iteration that continues at position, which is not 0. It tries at most one alias for each known scope.
+func (s *ScanScopes) Issue(position uint64, scope *index.Slots) (cursor uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for cursor = position; cursor != 0 && keyspace.CursorPosition(cursor) <= keyspace.CursorPosition(position); cursor-- {
@@ -65,7 +66,7 @@ func (s *scanScopes) issue(position uint64, scope *index.Slots) (cursor uint64) 
 	return position
 }
 
-func (s *scanScopes) storeLocked(cursor uint64, c issuedCursor) {
+func (s *ScanScopes) storeLocked(cursor uint64, c issuedCursor) {
 	if s.mu.current == nil || len(s.mu.current) >= maxScanCursors || len(s.mu.distinct) >= maxScanScopes {
 		s.mu.previous, s.mu.current, s.mu.distinct = s.mu.current, map[uint64]issuedCursor{}, map[index.Slots]*index.Slots{}
 	}
@@ -75,18 +76,4 @@ func (s *scanScopes) storeLocked(cursor uint64, c issuedCursor) {
 		s.mu.distinct[*c.scope] = c.scope
 	}
 	s.mu.current[cursor] = c
-}
-
-// scanInterrupted is the error of an iteration that cannot cover its scope.
-const scanInterrupted = "ERR slots that this iteration has not reached yet have moved to another node: get the list of masters again, and restart the scan"
-
-// scanScope returns the scope of the iteration that a cursor belongs to, and the position at which it continues.
-func (m *master) scanScope(cursor uint64) (scope *index.Slots, position uint64) {
-	if cursor == 0 {
-		return gather.SlotsWhere(func(slot int) bool { return m.shardOf(slot) != 0 }), 0
-	}
-	if c := m.host.scanScopes.find(cursor); c.scope != nil {
-		return c.scope, c.position
-	}
-	return gather.SlotsWhere(func(slot int) bool { return m.routing.OwnerIn(0, slot).Local != nil }), cursor
 }

@@ -40,22 +40,22 @@ func (b *batch) grantLease(i int) {
 }
 
 // settleLease completes the reply of a captured CACHE.FETCH, if it has one. It confirms or returns the reserved lease.
-func (j *capturedCall) settleLease(hasReply bool) {
-	x, leases, key := j.read, j.shard.Leases, j.read.captured.Args()[1]
+func (v *viewRead) settleLease(hasReply bool) {
+	x, leases, key := v.captured, v.shard.Leases, v.args[1]
 	if hasReply {
-		j.session.loop.metrics.Fetched.Count(j.out.Output().Prefix(gather.MaxHeaderLine))
+		v.session.loop.metrics.Fetched.Count(v.out.Output().Prefix(gather.MaxHeaderLine))
 	}
-	offer, offered := j.out.TakeOffer()
+	offer, offered := v.out.TakeOffer()
 	needsLease := hasReply && offered
 	if needsLease {
-		writeLease(j.out, offer, x.token, x.leaseLeft)
+		writeLease(v.out, offer, x.token, x.leaseLeft)
 	}
 	switch {
 	case x.token == 0:
 	case needsLease:
-		leases.Confirm(j.db, key, x.token, offer.Ends)
+		leases.Confirm(v.db, key, x.token, offer.Ends)
 	default:
-		leases.GiveUp(j.db, key, x.token)
+		leases.GiveUp(v.db, key, x.token)
 	}
 }
 

@@ -149,6 +149,9 @@ func (c Client) Coordinate(args [][]byte, do func(args [][]byte, w *resp.Writer)
 func (c Client) Gone() <-chan struct{} {
 	if c.s.gone == nil {
 		c.s.gone = make(chan struct{})
+		if c.s.closed {
+			close(c.s.gone)
+		}
 	}
 	return c.s.gone
 }

@@ -10,7 +10,7 @@ func (c Client) DescribeWaits(line []byte) []byte {
 		name = s.waits.kind.name
 	}
 	line = fmt.Appendf(line, "wait=%s unstarted=%d unfinished=%d refused=%d captured-reads=%d",
-		name, len(s.pendingCommands), s.unfinished(), len(s.refusedCalls), s.capturedReads)
+		name, len(s.pendingCommands), s.unfinished(), len(s.refusedCalls), s.viewReads.Len())
 	for _, u := range s.upstreams {
 		line = fmt.Appendf(line, " shard%d=(calls=%d link=%q node=%s paused=%t)", u.shard, u.Len(), u.State(), u.Node(), u.readPaused)
 	}

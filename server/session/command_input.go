@@ -1,8 +1,6 @@
 package session
 
 import (
-	"iter"
-
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
@@ -100,36 +98,6 @@ func (s *session) runGroup(run []parsedCommand) bool {
 		return false
 	}
 	return true
-}
-
-// lookAhead starts the work that later commands will wait for, while the current one waits for the same kind.
-func (s *session) lookAhead() {
-	switch s.waits.kind {
-	case forColdKeys:
-		s.collectColdAhead()
-	case forConfirmation:
-		s.requestProofsAhead()
-	}
-}
-
-// upcomingCommands yields the data commands that directly follow the one that waits, with their distance from it. It parses
-// further input as needed, up to maxLookAheadBytes.
-func (s *session) upcomingCommands() iter.Seq2[int, *request] {
-	return func(yield func(int, *request) bool) {
-		bytes := 0
-		for i := 0; i < len(s.pendingCommands) && s.multi == nil; i++ {
-			r := s.pendingCommands[i]
-			if r.entry == nil || r.entry.Own != nil || r.entry.Container() || i > 0 && !yield(i, r) {
-				return
-			}
-			bytes += entrySize(r.args)
-			if i == len(s.pendingCommands)-1 && bytes < maxLookAheadBytes {
-				if next, ok, _ := s.conn.Parser.Next(&s.limits); ok { // the parser returns an error again later
-					s.postpone(s.findCommand(next[0]), next)
-				}
-			}
-		}
-	}
 }
 
 // postpone appends a command to those that have not run yet. The parser's memory is valid only until Data returns.

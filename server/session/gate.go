@@ -29,7 +29,7 @@ func (s *session) admit(r *request, e *Entry, args [][]byte) step {
 	}
 	mayWrite := e.Row.Flags&(command.Write|command.MayReplicate) != 0
 	if mayWrite {
-		s.cold.callsBeforeWrite = s.replies.Issued()
+		s.cold.NoteWrite(s.replies.Issued())
 	}
 	if why := s.checkCommand(e, args, mayWrite); why != "" {
 		return s.reject(r, why)
@@ -57,7 +57,7 @@ func (s *session) checkCommand(e *Entry, args [][]byte, mayWrite bool) string {
 		return fmt.Sprintf("ERR unknown subcommand '%s'. Try %s HELP.", resp.Shortened(args[1], resp.ShownBytes), e.Row.Name)
 	case !e.Row.ArityOK(len(args)):
 		return "ERR wrong number of arguments for '" + e.Name + "' command"
-	case s.cold.skipped && mayWrite:
+	case s.cold.RefusesWrites() && mayWrite:
 		return diskOverloaded
 	case e.Own != nil && e.Own.Denied != nil:
 		return e.Own.Denied(Client{s})

@@ -13,11 +13,13 @@ import (
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/accounts"
 	"github.com/larder-db/larder/server/session/internal/acks"
+	"github.com/larder-db/larder/server/session/internal/coldkeys"
 	"github.com/larder-db/larder/server/session/internal/commandlog"
 	"github.com/larder-db/larder/server/session/internal/multi"
 	"github.com/larder-db/larder/server/session/internal/permissions"
 	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/session/internal/responses"
+	"github.com/larder-db/larder/server/session/internal/scriptpace"
 	"github.com/larder-db/larder/server/session/internal/stalemap"
 	"github.com/larder-db/larder/server/session/internal/stats"
 	"github.com/larder-db/larder/server/session/internal/tickets"
@@ -57,8 +59,7 @@ type loopBatches struct {
 	awaitsRoom     atomic.Bool      // see expectRoom; any goroutine may use it
 	growthByScript map[string]int64 // recent memory growth in bytes by script hash; "" for all functions
 
-	quickScripts map[scriptName]bool // whether a script has written or ended within probeAllowance
-
+	scriptRatings   scriptpace.Ratings
 	changeHistories changeHistories
 }
 
@@ -155,6 +156,7 @@ func (l *Loop) createShardState(sh *node.Shard) *loopShard {
 		l.shards = append(l.shards, nil)
 	}
 	ls := &loopShard{loop: l, shard: sh, reader: sh.Engine.NewReader(), gate: sh.Internal().Gate()}
+	ls.cold = coldkeys.NewSet(sh.Engine.Keys(), l.resumeAfterFetch)
 	l.shards[sh.Place] = ls
 	return ls
 }
@@ -179,10 +181,10 @@ func (l *Loop) endIteration() {
 	for _, ls := range l.shards {
 		if ls != nil {
 			ls.requestConfirmation()
-			ls.startPrefetch()
+			ls.cold.Start() // the keys of reads in the batch are loaded while it commits
 			ls.sealLane()
 			ls.seal()
-			ls.fetchCold()
+			ls.cold.Start() // sealing may have resumed sessions
 			if ls.requests > 0 {
 				ls.shard.Internal().CountRequests(ls.requests)
 				ls.requests = 0

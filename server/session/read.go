@@ -42,14 +42,14 @@ func (s *session) read(r *request) step {
 	if st != proceed {
 		return st
 	}
-	if r.awaitsCalls && s.capturedReads > 0 {
+	if r.awaitsCalls && s.viewReads.Len() > 0 {
 		return retry
 	}
 	if s.unfinished() > 0 && (row.Builds || s.localCalls() > 0) { // calls on other shards do not matter
 		return s.readBehindCalls(r, ls, row, r.args)
 	}
 	if !r.onFollower && ls.shard.Leads() && s.joinsLaterWrite(r, ls) {
-		if st = s.joinBatch(r, ls, row, r.args, s.judgeRead(r, ls, row, r.args)); st != proceed {
+		if st = s.joinBatch(r, ls, row, r.args, s.batchReads.Judge(shardData{ls}, row, r.db, r.args, s.unfinished())); st != proceed {
 			return st
 		}
 	}
@@ -110,7 +110,7 @@ func (s *session) readAfterExpiry(r *request, ls *loopShard) step {
 	if size > node.MostEntry {
 		return s.reject(r, tooLarge)
 	}
-	cost := s.judgeRead(r, ls, row, r.args)
+	cost := s.batchReads.Judge(shardData{ls}, row, r.db, r.args, s.unfinished())
 	s.loop.endRead()
 	at, err := row.KeyPositions(r.args, nil)
 	if err != nil || len(at) == 0 {
@@ -130,7 +130,7 @@ func (s *session) readAfterExpiry(r *request, ls *loopShard) step {
 	s.host.trace("expiry")
 	b.commands.AddWrite(s.host.expireRow, r.db, expireArgs(at, r.args))
 	b.pending = append(b.pending, pendingReply{call: call{caller: r.caller, session: s.loop.discard, slot: noSlot, entry: s.host.expireEntry}})
-	if s.addJudgedRead(r, b, row, r.args, cost) {
+	if s.addRead(r, b, row, r.args, cost) {
 		return inFlight
 	}
 	deletion := &b.pending[len(b.pending)-1]
@@ -153,7 +153,7 @@ func expireArgs(at []int, args [][]byte) [][]byte {
 
 // readOnWorker runs a read command on a worker.
 func (s *session) readOnWorker(r *request, ls *loopShard) step {
-	if s.capturedReads > 0 { // a session runs one long read at a time
+	if s.viewReads.Len() > 0 { // a session runs one long read at a time
 		r.awaitsCalls = true
 		return retry
 	}
@@ -170,6 +170,5 @@ func (s *session) readOnWorker(r *request, ls *loopShard) step {
 	if r.expiryApplied {
 		o.Now, r.expiryApplied = ls.shard.Engine.Clock(), false
 	}
-	r.keepArgs()
-	return s.startWorkerRead(s.newWorkerRead(r, ls, r.entry.Row, r.args, o))
+	return s.readOnView(r, ls, r.entry.Row, r.args, o)
 }

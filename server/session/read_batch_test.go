@@ -65,8 +65,8 @@ func (x *pipelineTest) wantLikeSequence(reference *pipelineTest, commands []stri
 // wantNothingHeld checks that all shares of the limits are returned.
 func (x *pipelineTest) wantNothingHeld() {
 	onLoop(x.testServer, func(s *session) {
-		if s.batchedReadBytes != 0 || s.viewBytes != 0 || s.replies.Executed() != 0 {
-			x.t.Errorf("the idle session counts %d bytes of reads, %d of views, and %d calls", s.batchedReadBytes, s.viewBytes, s.replies.Executed())
+		if !s.batchReads.IsEmpty() || s.replies.Executed() != 0 {
+			x.t.Errorf("the idle session counts %+v for reads, and %d calls", s.batchReads, s.replies.Executed())
 		}
 	})
 	servertest.Eventually(x.t, "all views are free", func() bool { return x.freeViews() == reservableViews })
@@ -153,7 +153,7 @@ func TestReadsInBatchesAreLimited(t *testing.T) {
 	}{
 		{"the views of the shard", "LCS a b", 100, reservableViews, reservableViews},
 		{"maxViewBytes", "LRANGE big 0 -1", 10, 6, 8},
-		{"maxBatchedReadBytes", "LRANGE medium 0 49", 200, 5, 168},
+		{"maxQuickBytes", "LRANGE medium 0 49", 200, 5, 168},
 	} {
 		commands := slices.Concat([]string{"INCR n"}, slices.Repeat([]string{c.read}, c.sent), []string{"INCR n"})
 		if reads := len(x.wantLikeSequence(reference, commands)) - 1; reads < c.fewest || reads > c.most {

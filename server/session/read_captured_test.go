@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,6 +13,8 @@ import (
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/server/session/internal/batchreads"
+	"github.com/larder-db/larder/server/session/internal/scriptpace"
 	"github.com/larder-db/larder/server/session/internal/workers"
 	"github.com/larder-db/larder/server/transport"
 )
@@ -24,7 +27,7 @@ func (x *pipelineTest) loadScript(source string) string {
 	x.client.Send(servertest.Line("INCR loaded") + servertest.Encode("EVAL_RO", source, "0"))
 	x.client.Reply()
 	x.client.Reply()
-	x.onLoop(func() { x.host.loops[0].rateScript(scriptName{name: script.Hash([]byte(source))}, true) })
+	x.onLoop(func() { x.host.loops[0].scriptRatings.Rate(scriptpace.Name{Text: script.Hash([]byte(source))}, true) })
 	return "EVALSHA_RO " + script.Hash([]byte(source)) + " 0"
 }
 
@@ -49,14 +52,23 @@ func (x *pipelineTest) occupyWorkers() (release func()) {
 	return release
 }
 
+// slowFetch implements viewread.Fetch.
+type slowFetch struct {
+	done    chan struct{}
+	readers atomic.Int32
+}
+
+func (f *slowFetch) Done() <-chan struct{} { return f.done }
+func (f *slowFetch) Leave()                { f.readers.Add(-1) }
+
 // sendWithSlowDisk sends commands that join one batch. The second one, a long read, waits for a fetch that the caller ends.
-func (x *pipelineTest) sendWithSlowDisk(commands ...string) *sharedFetch {
-	sh, fetch := x.host.Node.Sole(), &sharedFetch{done: make(chan struct{})}
+func (x *pipelineTest) sendWithSlowDisk(commands ...string) *slowFetch {
+	sh, fetch := x.host.Node.Sole(), &slowFetch{done: make(chan struct{})}
 	fetch.readers.Add(1)
 	holdBatches(sh)
 	x.sendHeld(commands...)
 	x.onLoop(func() {
-		x.host.loops[0].shardState(sh).open.pending[1].read.fetch = fetch
+		x.host.loops[0].shardState(sh).open.pending[1].read = &batchedRead{fetch: fetch}
 		releaseBatches(sh)
 	})
 	return fetch
@@ -84,7 +96,7 @@ func TestOnlyBriefReadsOfASessionOverlap(t *testing.T) {
 	other := x.dial() // its reads take as long as those that must wait
 	other.Do("LRANGE", "copy", "0", "-1")
 	other.Must(long, ":2\r\n")
-	x.awaitSession("four long reads wait for the first one", func(s *session) bool { return s.capturedReads == 4 })
+	x.awaitSession("four long reads wait for the first one", func(s *session) bool { return s.viewReads.Len() == 4 })
 
 	close(fetch.done)
 	for _, want := range []string{"$1\r\n1\r\n", "$1\r\n1\r\n", ":1\r\n", other.Do("LRANGE", "big", "0", "-1"), ":2\r\n", ":1\r\n", "$1\r\n1\r\n"} {
@@ -117,7 +129,7 @@ func TestCapturedFunctionsOutliveTheirLibrary(t *testing.T) {
 	t.Parallel()
 	x := startPipelineTest(t)
 	x.client.Do("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='f', flags={'no-writes'}, callback=function() "+busyLoop+"return 7 end}")
-	x.onLoop(func() { x.host.loops[0].rateScript(scriptName{true, "f"}, true) })
+	x.onLoop(func() { x.host.loops[0].scriptRatings.Rate(scriptpace.Name{Function: true, Text: "f"}, true) })
 	release := x.occupyWorkers()
 	x.send([]string{"SET a 1", "FCALL_RO f 0", "FUNCTION DELETE l"})
 	x.client.Want("+OK\r\n")
@@ -185,8 +197,10 @@ func TestCapturedFetchReservesItsLease(t *testing.T) {
 	x.onLoop(func() {
 		b := x.host.loops[0].shardState(sh).open
 		for i := 2; i <= 4; i++ { // as if their keys stayed cold
-			sh.Engine.ReserveView()
-			b.commands.Calls()[i].View, b.pending[i].read.view = engine.ViewAlways, engine.ViewAlways
+			n := &b.pending[i]
+			n.session.batchReads.Cancel(sh.Engine, &n.share)
+			n.share, _ = n.session.batchReads.Take(sh.Engine, batchreads.Cost{Kind: batchreads.Long})
+			b.commands.Calls()[i].View = engine.ViewAlways
 		}
 		releaseBatches(sh)
 	})

@@ -27,7 +27,7 @@ func TestColdWaitEndsForAClientThatHasHungUp(t *testing.T) {
 	leaving.Want(servertest.Bulk("1"))
 	leaving.WantEnd()
 	ts.onLoop(func() {
-		if !waiting.cold.refused {
+		if !waiting.cold.HasTimedOut() {
 			t.Error("further reads of cold keys would not be refused")
 		}
 	})

@@ -21,7 +21,7 @@ type followerState struct {
 	// needsNewProof is set if the session has issued a call, waited or selected another shard since its last read on a
 	// follower. Earlier proofs and lease checks may then precede its own write, or one that it has seen in another shard.
 	needsNewProof bool
-	// onlyReads is set if the session has issued no call since it last searched its input for a write (read_before_write.go).
+	// onlyReads is set if the session has issued no call since it last searched its input for a write (read_ahead.go).
 	onlyReads bool
 	// inputForwarded is set if a command of the latest input has gone to a leader.
 	inputForwarded bool

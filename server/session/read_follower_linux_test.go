@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
@@ -108,12 +107,12 @@ func TestFollowerReadsSeeTheAdmittedState(t *testing.T) {
 
 	t.Run("a worker's reply is dropped if the state was replaced", func(t *testing.T) {
 		f.whileAdmitted(t, func(s *session, r *request, ls *loopShard) {
-			j := s.newWorkerRead(r, ls, r.entry.Row, r.args, engine.ReadOptions{})
+			v := &viewRead{call: &r.call, shard: ls.shard, resets: ls.shard.Engine.Keys().Anew()}
+			s.loop.endRead()
 			if err := s.host.Node.Reload(); err != nil { // resets the state, as a repair does
 				t.Error(err)
 			}
-			j.run()
-			if j.complete(); r.finished || !r.needsLeader {
+			if v.completeRequest(r, nil); r.finished || !r.needsLeader {
 				t.Errorf("finished = %v and needsLeader = %v, want false and true", r.finished, r.needsLeader)
 			}
 			s.pendingCommands = nil

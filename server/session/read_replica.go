@@ -72,14 +72,14 @@ func (s *session) execOutsideLog(r *request, ls *loopShard) step {
 			return st
 		} else if outcome == engine.Answered {
 			return s.finishReadTransaction(r, w, s.loop.lap())
-		} else if r.onFollower && s.awaitColdTransaction(r, ls) {
+		} else if r.onFollower && s.awaitCold(r, ls) {
 			return retry
 		}
 	}
 	if r.onFollower { // a worker would hide expired keys
 		return s.leaveToLeader(r)
 	}
-	return s.startWorkerRead(s.newWorkerRead(r, ls, command.Exec(), r.exec.logged.Args(), engine.ReadOptions{Past: true, Whole: long}))
+	return s.readOnView(r, ls, command.Exec(), r.exec.logged.Args(), engine.ReadOptions{Past: true, Whole: long})
 }
 
 // finishReadTransaction finishes a transaction that ran outside the log, or aborts it if a watched key was modified. The keys

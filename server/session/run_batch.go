@@ -1,6 +1,9 @@
 package session
 
-import "github.com/larder-db/larder/engine/command"
+import (
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/session/internal/batchreads"
+)
 
 // write proposes a command or a script.
 func (s *session) write(r *request) step {
@@ -22,8 +25,8 @@ func (s *session) write(r *request) step {
 	if s.messagesMayOvertake(r, ls.shard) {
 		return retry
 	}
-	plan := s.planScript(r)
-	options := s.hashOptions(ls, w.row, r.program) | command.AllowanceOption(plan.allowance)
+	plan := s.script.pace.Plan(&s.loop.scriptRatings, r.scriptName(), r.stepsToWrite)
+	options := s.hashOptions(ls, w.row, r.program) | command.AllowanceOption(plan.Allowance)
 	w.row, w.args = s.loggedScript(ls, r.db, w.row, w.args, r.program, options)
 	defer s.noteBatchedScript(r, plan)
 	return s.propose(r, ls, &w)
@@ -63,7 +66,7 @@ func (s *session) addReadToBatch(r *request, ls *loopShard, row *command.Command
 		return s.awaitBatchRoom(ls)
 	}
 	b.heldWork += held
-	b.addRead(s.issue(r), row, args, nil)
+	b.addRead(s.issue(r), row, args, batchreads.Ticket{}, nil)
 	return inFlight
 }
 

@@ -5,6 +5,7 @@ import (
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/scriptpace"
 )
 
 // On a node of Redis Cluster, a script that declares no keys may use any slot that the node serves. If this node serves
@@ -45,7 +46,7 @@ func (s *session) locateScript(r *request) bool {
 	s.loop.endRead()
 	probe.Args = resp.CloneArgs(probe.Args)
 	v, workers, w := s.host.Config.Load(), s.host.Workers, s.block(forWork, nil)
-	budget := script.Budget{Steps: int(min(v.ScriptSteps(), usualAllowance)), Bytes: int(v.ScriptMemory() / int64(workers.LongScripts.Size()))}
+	budget := script.Budget{Steps: int(min(v.ScriptSteps(), scriptpace.UsualAllowance)), Bytes: int(v.ScriptMemory() / int64(workers.LongScripts.Size()))}
 	workers.LongScripts.Go(nil, func() {
 		slot, _ := probe.FirstSlot(budget)
 		s.loop.transport.Post(func() { w.answer(func() { r.scriptRoute = scriptRoute{slot >= 0, slot, true} }) })

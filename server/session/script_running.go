@@ -35,7 +35,6 @@ type RunningScript struct {
 // Reasons for stopping a script. The first text is redis-server's.
 var (
 	errKilled       error = script.Error("Script killed by user with SCRIPT KILL...")
-	errClientGone         = errors.New("the client has disconnected")
 	errShuttingDown       = errors.New("the server is shutting down or the shard is closing")
 )
 

@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/acks"
+	"github.com/larder-db/larder/server/session/internal/coldkeys"
 	"github.com/larder-db/larder/server/session/internal/origin"
 	"github.com/larder-db/larder/server/session/internal/responses"
 	"github.com/larder-db/larder/server/session/internal/witness"
@@ -43,17 +44,17 @@ type session struct {
 	followerState    // see read_follower.go
 
 	routeState
-	upstreams     upstreams        // forward commands to the leaders; empty if they run locally
-	origin        *origin.Client   // the forwarded client; nil for a direct client
-	witness       *witness.Service // serves the ledger of another node; may be nil
-	gone          chan struct{}    // closed on disconnect; nil until Client.Gone is called
-	runningScript *RunningScript   // the script on a worker, or nil
-	script        batchedScript    // the latest script in a batch
-	lastWrites    acks.Writes      // the writes that WAIT covers
-	cold          coldState
-	timing        responses.Timer
-	flow          fairness.Flow
-	client        Traits
+	upstreams  upstreams        // forward commands to the leaders; empty if they run locally
+	origin     *origin.Client   // the forwarded client; nil for a direct client
+	witness    *witness.Service // serves the ledger of another node; may be nil
+	gone       chan struct{}    // closed on disconnect; nil until Client.Gone is called
+	script     batchedScript    // the latest script in a batch
+	lastWrites acks.Writes      // the writes that WAIT covers
+	cold       coldkeys.Client
+	coldWrites coldScore
+	timing     responses.Timer
+	flow       fairness.Flow
+	client     Traits
 
 	trafficKeys *trafficKeys // see traffic.go; may be nil
 	fieldsets   *fieldsets   // from HIMPORT PREPARE, or nil
@@ -171,6 +172,9 @@ func (s *session) Drained(*transport.Conn) {
 // Closed implements transport.Handler. It releases all state of the session.
 func (s *session) Closed(c *transport.Conn, err error) {
 	s.closed = true
+	if s.gone != nil {
+		close(s.gone)
+	}
 	s.identity.Leave(s.commandCount, s.waits.kind == forRate)
 	if s.runningExec != nil {
 		s.runningExec.publishRemaining()
@@ -183,14 +187,8 @@ func (s *session) Closed(c *transport.Conn, err error) {
 	s.abandonReplies()
 	s.keyWaits.abandon()
 	s.releaseLeases()
-	s.abandonFetch()
+	s.cold.Leave()
 	s.unblock()
-	if s.runningScript != nil {
-		s.runningScript.stopReason.Store(&errClientGone)
-	}
-	if s.gone != nil {
-		close(s.gone)
-	}
 	s.listener.UnsubscribeAll()
 	s.tracking.TurnOff()
 	s.dropFieldsets()

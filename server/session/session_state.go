@@ -6,11 +6,13 @@ import (
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/accounts"
+	"github.com/larder-db/larder/server/session/internal/batchreads"
 	"github.com/larder-db/larder/server/session/internal/outbox"
 	"github.com/larder-db/larder/server/session/internal/push"
 	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/session/internal/tickets"
 	"github.com/larder-db/larder/server/session/internal/tracking"
+	"github.com/larder-db/larder/server/session/internal/viewread"
 )
 
 // identityState is a session's authentication state.
@@ -36,20 +38,17 @@ type inputState struct {
 
 // callState tracks a session's unfinished calls and the replies that wait for them.
 type callState struct {
-	replies          replies.Output
-	tickets          *tickets.Queue // nil until the first pop of a direct client needs a ticket
-	outbox           outbox.Outbox[*heldPublish]
-	advancingOutbox  bool // advanceOutbox is running
-	streak           outbox.Streak
-	remoteCalls      int           // forwarded calls whose replies have not arrived
-	holdUntil        uint64        // further commands wait until replies.Order.Finished has reached this value
-	refusedCalls     refusedQueue  // unfinished calls to retry, in order
-	batchedReadBytes int64         // see maxBatchedReadBytes
-	viewBytes        int64         // see maxViewBytes
-	unnamedAreQuick  bool          // the latest unnamedRead has needed no view
-	capturedReads    int           // calls that wait for a reply from their views
-	lastCaptured     chan struct{} // closed once the goroutines of all those have ended; may be nil
-	commandCount     uint64        // number of commands run, queued or rejected
+	replies         replies.Output
+	tickets         *tickets.Queue // nil until the first pop of a direct client needs a ticket
+	outbox          outbox.Outbox[*heldPublish]
+	advancingOutbox bool // advanceOutbox is running
+	streak          outbox.Streak
+	remoteCalls     int          // forwarded calls whose replies have not arrived
+	holdUntil       uint64       // further commands wait until replies.Order.Finished has reached this value
+	refusedCalls    refusedQueue // unfinished calls to retry, in order
+	batchReads      batchreads.Budget
+	viewReads       viewread.Queue
+	commandCount    uint64 // number of commands run, queued or rejected
 }
 
 // blockState is a session's current wait.

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/server/internal/platform/process"
@@ -57,13 +56,6 @@ func (c *call) position(issued uint64) uint64 {
 	}
 	return issued
 }
-
-// diskWait adds up the waits of a worker's job for the disk.
-type diskWait struct{ nanos atomic.Int64 }
-
-func (w *diskWait) add(d time.Duration) { w.nanos.Add(int64(d)) }
-
-func (w *diskWait) total() time.Duration { return time.Duration(w.nanos.Load()) }
 
 // batchTiming is a batch's state for response times.
 type batchTiming struct {

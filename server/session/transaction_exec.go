@@ -187,7 +187,7 @@ func (s *session) execInBatch(r *request, ls *loopShard) (st step) {
 		st = s.propose(r, ls, &w)
 	case s.unfinished() == 0 && !ls.shard.Leads():
 		return s.leaveToLeader(r)
-	case s.unfinished() == 0 && s.awaitColdTransaction(r, ls): // it would need a log entry, and Apply would wait for the disk
+	case s.unfinished() == 0 && s.awaitCold(r, ls): // it would need a log entry, and Apply would wait for the disk
 		return retry
 	case r.tooCold:
 		return s.failTooCold(r)

@@ -71,7 +71,8 @@ func TestBatchedReadsAreLimitedBySize(t *testing.T) {
 		})
 		return waits
 	})
-	if limit := uint64(1 + minCallsToMeasureReads + maxBatchedReadBytes>>20); batched > limit {
+	const unmeasuredReads, megabytes = 32, 8 // see package batchreads
+	if limit := uint64(1 + unmeasuredReads + megabytes); batched > limit {
 		t.Errorf("%d calls are in the batch, want at most %d", batched, limit)
 	}
 	releaseBatches(sh)

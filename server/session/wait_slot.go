@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/batchreads"
 )
 
 // During a slot migration, no shard serves the slot for a few milliseconds, and the local routing table may lag briefly
@@ -187,7 +188,7 @@ func (s *session) rebatch(c *refusedCall, rt *node.Routing, now time.Time) bool 
 	case b == nil:
 		p.release()
 	case c.local:
-		b.addRead(w.call, w.row, w.args, nil)
+		b.addRead(w.call, w.row, w.args, batchreads.Ticket{}, nil)
 	default:
 		b.addWrite(&p, &w)
 	}

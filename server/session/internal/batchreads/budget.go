@@ -16,6 +16,8 @@
 package batchreads
 
 import (
+	"math"
+
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/invariants"
 )
@@ -43,7 +45,8 @@ type Budget struct {
 
 // Ticket is the share of a Budget that one read holds. The zero value is that of a read that was added without limits.
 type Ticket struct {
-	cost  Cost
+	bytes int32 // a larger cost exceeds the limits all the same
+	kind  Kind
 	state ticketState
 }
 
@@ -57,7 +60,7 @@ const (
 
 // View returns the read's use of a view in Apply.
 func (t *Ticket) View() engine.ViewUse {
-	switch t.cost.Kind {
+	switch t.kind {
 	case Quick:
 		return engine.NoView
 	case Long:
@@ -71,18 +74,19 @@ func (b *Budget) IsEmpty() bool { return b.quickBytes == 0 && b.viewBytes == 0 }
 
 // Take takes the share of a read, and reports whether it is within the limits.
 func (b *Budget) Take(views Views, cost Cost) (_ Ticket, ok bool) {
-	if cost.Kind == Quick {
+	t := Ticket{bytes: int32(min(cost.Bytes, math.MaxInt32)), kind: cost.Kind}
+	if t.kind == Quick {
 		if !b.fitsQuick(cost.Bytes) {
 			return Ticket{}, false
 		}
-		b.quickBytes += cost.Bytes
-		return Ticket{cost: cost}, true
+		b.quickBytes += int64(t.bytes)
+		return t, true
 	}
 	if b.viewBytes >= maxViewBytes || !views.ReserveView() {
 		return Ticket{}, false
 	}
-	b.viewBytes += cost.Bytes
-	return Ticket{cost: cost}, true
+	b.viewBytes += int64(t.bytes)
+	return t, true
 }
 
 func (b *Budget) fitsQuick(bytes int64) bool {
@@ -91,7 +95,7 @@ func (b *Budget) fitsQuick(bytes int64) bool {
 
 // Settle is called when the read's batch has completed. If Apply has captured the read, End must follow.
 func (b *Budget) Settle(views Views, t *Ticket, isCaptured bool) {
-	if t.cost.Kind == Unnamed || t.cost.Kind == Quick && isCaptured {
+	if t.kind == Unnamed || t.kind == Quick && isCaptured {
 		b.unnamedAreQuick = !isCaptured
 	}
 	if !isCaptured {
@@ -100,7 +104,7 @@ func (b *Budget) Settle(views Views, t *Ticket, isCaptured bool) {
 	}
 	invariants.Check(t.state == inBatch, "a read in a batch is settled twice")
 	t.state = captured
-	if t.cost.Kind == Quick {
+	if t.kind == Quick {
 		b.giveBack(t)
 	}
 }
@@ -109,7 +113,7 @@ func (b *Budget) Settle(views Views, t *Ticket, isCaptured bool) {
 func (b *Budget) Cancel(views Views, t *Ticket) {
 	invariants.Check(t.state == inBatch, "the reservation of a view is released twice")
 	t.state = ended
-	if t.cost.Kind != Quick {
+	if t.kind != Quick {
 		views.ReleaseView()
 	}
 	b.giveBack(t)
@@ -123,11 +127,11 @@ func (b *Budget) End(t *Ticket) {
 }
 
 func (b *Budget) giveBack(t *Ticket) {
-	if t.cost.Kind == Quick {
-		b.quickBytes -= t.cost.Bytes
+	if t.kind == Quick {
+		b.quickBytes -= int64(t.bytes)
 	} else {
-		b.viewBytes -= t.cost.Bytes
+		b.viewBytes -= int64(t.bytes)
 	}
-	t.cost.Bytes = 0
+	t.bytes = 0
 	invariants.Check(b.quickBytes >= 0 && b.viewBytes >= 0, "reads in batches return more than they have taken")
 }

@@ -1,0 +1,134 @@
+package regression
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/integration/paths"
+	"github.com/larder-db/larder/internal/test/redistest"
+)
+
+// isExempt reports whether an example is left out of the stream.
+func isExempt(e paths.Example) bool {
+	switch line := strings.Join(e.Words, " "); {
+	case e.Row.Group == "cache", e.Row.Name == "CL.THROTTLE":
+		return true // their leases and windows end within a round; sequences has longer ones
+	case e.Row.Flags&command.RunsScript != 0:
+		// Chance or the clock decides whether these write.
+		return strings.Contains(line, "math.random") || strings.Contains(line, "TIME") || slices.Contains(e.Words, "maybe")
+	}
+	return false
+}
+
+// leavesRandomValue reports whether chance decides what a command leaves in its key. The stream then deletes the key.
+func leavesRandomValue(row *command.Command) bool {
+	return row.Name == "SPOP" || row.Name == "TOPK.ADD" || row.Name == "TOPK.INCRBY"
+}
+
+// mask removes the nondeterministic parts of a reply. It leaves errors intact.
+type mask func(*redistest.Reply)
+
+// masks has the commands whose replies are not compared exactly.
+var masks = []struct {
+	commands string
+	mask     mask
+}{
+	// Times and tokens come from the clock.
+	{"TTL PTTL EXPIRETIME PEXPIRETIME HTTL HPTTL HEXPIRETIME HPEXPIRETIME STTL SPTTL SEXPIRETIME SPEXPIRETIME", maskPositiveIntegers},
+	{"CACHE.FETCH CACHE.LOCK CACHE.LIMIT", maskPositiveIntegers},
+	// Idle times may be 0 or more. Payloads contain the times of TTLs and deliveries.
+	{"XPENDING XINFO|STREAM XINFO|CONSUMERS OBJECT|IDLETIME", maskIntegers},
+	{"DUMP", maskScalars},
+	// Each cluster draws its own random numbers.
+	{"SPOP SRANDMEMBER HRANDFIELD ZRANDMEMBER RANDOMKEY FCALL_RO OBJECT|FREQ", maskScalars},
+	// Each cluster orders the members of large collections by its own hash seed.
+	{"HKEYS HVALS SMEMBERS SINTER SUNION SDIFF", sortGroups(1)},
+	{"HGETALL", sortGroups(2)},
+	{"HSCAN SSCAN ZSCAN", maskPartialScan},
+	// The counters of a Top-K sketch decay by chance.
+	{"TOPK.ADD TOPK.INCRBY TOPK.LIST TOPK.COUNT TOPK.QUERY", maskAll},
+}
+
+// maskOf returns the mask of a command, or nil.
+func maskOf(words []string) mask {
+	for _, m := range masks {
+		names := strings.Fields(m.commands)
+		if slices.Contains(names, words[0]) || len(words) > 1 && slices.Contains(names, words[0]+"|"+words[1]) {
+			return m.mask
+		}
+	}
+	return nil
+}
+
+func maskPositiveIntegers(r *redistest.Reply) {
+	maskWhere(r, func(r *redistest.Reply) bool { return r.Kind == ':' && r.Text != "0" && r.Text[0] != '-' })
+}
+
+func maskIntegers(r *redistest.Reply) {
+	maskWhere(r, func(r *redistest.Reply) bool { return r.Kind == ':' })
+}
+
+func maskScalars(r *redistest.Reply) {
+	maskWhere(r, func(r *redistest.Reply) bool { return r.Text != "" && !r.IsError() })
+}
+
+func maskAll(r *redistest.Reply) {
+	if !r.IsError() {
+		r.Elements = nil
+	}
+}
+
+// sortGroups returns the mask that sorts an aggregate whose elements form groups of the given size.
+func sortGroups(size int) mask {
+	return func(r *redistest.Reply) {
+		groups := slices.Collect(slices.Chunk(r.Elements, size))
+		slices.SortFunc(groups, func(a, b []redistest.Reply) int { return strings.Compare(a[0].Text, b[0].Text) })
+		r.Elements = slices.Concat(groups...)
+	}
+}
+
+// maskPartialScan leaves only whether a scan has ended, and the members of one that has.
+func maskPartialScan(r *redistest.Reply) {
+	if len(r.Elements) != 2 {
+		return
+	}
+	if cursor := r.Elements[0].Text; cursor != "0" {
+		maskAll(r)
+		return
+	}
+	sortGroups(1)(&r.Elements[1])
+}
+
+func maskWhere(r *redistest.Reply, isMasked func(*redistest.Reply) bool) {
+	if isMasked(r) {
+		r.Text = "masked"
+	}
+	for i := range r.Elements {
+		maskWhere(&r.Elements[i], isMasked)
+	}
+}
+
+// maskElements returns the mask of an EXEC whose commands have the given masks.
+func maskElements(masks []mask) mask {
+	return func(r *redistest.Reply) {
+		for i := range min(len(masks), len(r.Elements)) {
+			if masks[i] != nil {
+				masks[i](&r.Elements[i])
+			}
+		}
+	}
+}
+
+// dropExtraInvalidations removes the invalidations of a follower that a single node does not send. A follower repeats invalidations
+// after a delay, and invalidates the keys of forwarded writes and scripts even if they have not changed.
+func dropExtraInvalidations(follower, node transcript) {
+	for name, keys := range follower.invalidated {
+		follower.invalidated[name] = slices.DeleteFunc(keys, func(key string) bool { return !slices.Contains(node.invalidated[name], key) })
+	}
+}
+
+// isExemptCounter reports whether a counter of INFO is not compared.
+func isExemptCounter(name string) bool {
+	return strings.HasPrefix(name, "cmdstat_info.") || strings.HasPrefix(name, "cmdstat_config|get.") // the test polls with these
+}

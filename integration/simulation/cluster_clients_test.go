@@ -19,6 +19,9 @@ import (
 
 // With two shards, the keys b and c are in shard 1, and a and d in shard 2. Each has its own slot.
 
+// oldIoredis is a library whose pipelines are forwarded.
+const oldIoredis = "ioredis 5.11.1"
+
 // appoint makes a node the leader of a shard, and waits until all nodes know that.
 func (r *region) appoint(shard int, n *Node) {
 	r.t.Helper()
@@ -84,7 +87,7 @@ func TestClusterModeForwardsPipelines(t *testing.T) {
 		n := r.Members[0]
 		const mixed, forwarded, redirected = "SET a 1; SET b 1; INCR d; DEL d", "OK OK 1 1", "MOVED OK MOVED MOVED"
 		for library, want := range map[string]string{
-			"": forwarded, "ioredis 5.11.1": forwarded, "ioredis(tag) 6.0.0": forwarded, "iovalkey 0.3.3": forwarded,
+			"": redirected, oldIoredis: forwarded, "ioredis(tag) 6.0.0": forwarded, "iovalkey 0.3.3": forwarded,
 			"ioredis 6.1.0": redirected, "ioredis 10.0.0": redirected, "go-redis(,go1.26) 9.23.0": redirected, "other 1": redirected,
 		} {
 			r.dialAs(n, library).want(mixed, want)
@@ -92,7 +95,7 @@ func TestClusterModeForwardsPipelines(t *testing.T) {
 		r.on(n, "CONFIG", "SET", "cluster-forward-pipelines", "yes")
 		r.dialAs(n, "other 1").want(mixed, forwarded)
 		r.on(n, "CONFIG", "SET", "cluster-forward-pipelines", "no")
-		r.dialAs(n, "").want(mixed, redirected)
+		r.dialAs(n, oldIoredis).want(mixed, redirected)
 		r.on(n, "CONFIG", "SET", "cluster-forward-pipelines", "auto")
 
 		const source = "return_redis.call('GET',KEYS[1])"
@@ -101,6 +104,9 @@ func TestClusterModeForwardsPipelines(t *testing.T) {
 			{"GET a", "MOVED"},
 			{"SET a 2; GET a; MULTI; INCR a; EXEC; INCR a", "MOVED MOVED OK MOVED EXECABORT MOVED"},
 			{"MULTI; INCR a; EXEC; INCR a; GET b", "OK MOVED EXECABORT MOVED 1"},
+			{"GET b; INCR a; MULTI; INCR a; EXEC; EXISTS d", "1 MOVED OK MOVED EXECABORT 0"},
+			{"GET b; INCR a; BLPOP {a}list 1", "1 MOVED MOVED"},
+			{"GET b; EXISTS a; MULTI; GET b; EXEC; EXISTS a", "1 1 OK QUEUED 1 1"},
 			{"GET b; GET a; MGET a b", "1 1 CROSSSLOT"},
 			{"GET b; BLPOP {a}list 1; SET a 2; EXISTS d", "1 MOVED MOVED 0"},
 			{"WATCH b; GET a", "OK MOVED"},
@@ -109,10 +115,10 @@ func TestClusterModeForwardsPipelines(t *testing.T) {
 			{"GET b; EVAL return_redis.call('PUBLISH','news',1) 1 a", "1 MOVED"},
 			{"SET b 1; SET a 1; DBSIZE; WAIT 2 1; WAIT 0 1", "OK OK 1 ERR 2"},
 		} {
-			r.dialAs(n, "").want(c[0], c[1])
+			r.dialAs(n, oldIoredis).want(c[0], c[1])
 		}
 
-		c := r.dialAs(n, "")
+		c := r.dialAs(n, oldIoredis)
 		c.want("GET a", "MOVED")
 		c.want("GET a; GET b; EXISTS d", "MOVED 1 0")
 		time.Sleep(time.Second)
@@ -121,13 +127,32 @@ func TestClusterModeForwardsPipelines(t *testing.T) {
 
 		// The node receives these in several parts.
 		large := strings.Repeat("x", 1<<20)
-		r.dialAs(n, "").want("SET a 1; SET {a}2 "+large+"; SET b "+large+"; SET d 1", "OK OK OK OK")
+		r.dialAs(n, oldIoredis).want("SET a 1; SET {a}2 "+large+"; SET b "+large+"; SET d 1", "OK OK OK OK")
 
 		subscriber := r.dialAs(r.Members[1], "")
 		subscriber.want("SSUBSCRIBE a", "ssubscribe a 1")
-		r.dialAs(n, "").want("SET b 1; SPUBLISH a text", "OK 0")
+		r.dialAs(n, oldIoredis).want("SET b 1; SPUBLISH a text", "OK 0")
 		time.Sleep(time.Second)
 		subscriber.want("PING", "smessage a text")
+	})
+}
+
+// A client without a name may be an old version of ioredis, or a program that sends the same commands to every master.
+func TestUnnamedClientsAreForwardedOnlyToFollowAMove(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := startTwoMasters(t, 3)
+		first, second := r.Members[0], r.Members[1]
+		const pipeline = "INCR a; INCR b"
+		broadcaster, mapUser := r.dialAs(first, ""), r.dialAs(first, "")
+		broadcaster.want(pipeline, "MOVED 1")
+		r.dialAs(second, "").want(pipeline, "1 MOVED")
+
+		r.appoint(2, first)
+		r.appoint(1, second)
+		time.Sleep(time.Second)
+		mapUser.want(pipeline, "2 2")
+		broadcaster.want(pipeline, "3 MOVED")
+		r.dialAs(first, "").want(pipeline, "4 MOVED")
 	})
 }
 
@@ -142,7 +167,7 @@ func TestForwardedPipelinesRunOnceAndInOrder(t *testing.T) {
 		defer stopped.Store(true)
 		failing := r.Members[1]
 		for _, n := range r.withoutNode(failing) {
-			c := r.dialAs(n, "")
+			c := r.dialAs(n, oldIoredis)
 			clients.Go(func() {
 				for i := 0; !stopped.Load() && !t.Failed(); i += 2 {
 					c.want(countingPipeline(n, i))
@@ -310,7 +335,7 @@ func TestClusterClientsBesideADeadShard(t *testing.T) {
 		// Only the first pipeline waits for the dead shard. With three shards, each has one of these keys.
 		const pipeline = "SET a 1; SET b 1; SET c 1"
 		countOf := func(prefix string) (count int) {
-			replies, err := r.dialAs(n, "").Do(busyTimeout, parsePipeline(pipeline)...)
+			replies, err := r.dialAs(n, oldIoredis).Do(busyTimeout, parsePipeline(pipeline)...)
 			check(t, err)
 			for _, reply := range replies {
 				if strings.HasPrefix(reply.Text, prefix) {
@@ -331,7 +356,7 @@ func TestClusterClientsBesideADeadShard(t *testing.T) {
 		r.Members[2].Start()
 		awaitState("cluster_slots_fail:0")
 		time.Sleep(3 * time.Second)
-		r.dialAs(n, "").want(pipeline, "OK OK OK")
+		r.dialAs(n, oldIoredis).want(pipeline, "OK OK OK")
 	})
 }
 
@@ -360,7 +385,7 @@ func TestClusterClientsGetExternalAddresses(t *testing.T) {
 		awaitReply("MOVED 15495 192.0.2.2:7002", "GET", "a")
 		awaitReply(fmt.Sprint(" 192.0.2.2:7002@", peerPort), "CLUSTER", "NODES")
 		awaitReply("port 7002 ip 192.0.2.2 endpoint 192.0.2.2", "CLUSTER", "SHARDS")
-		r.dialAs(first, "").want("SET b 1; SET a 1", "OK OK") // nodes keep using their own addresses
+		r.dialAs(first, oldIoredis).want("SET b 1; SET a 1", "OK OK") // nodes keep using their own addresses
 
 		r.on(second, "CONFIG", "SET", "cluster-announce-client-port", "0", "cluster-announce-client-ipv4", "")
 		awaitReply("MOVED 15495 "+second.addr(clientPort), "GET", "a")

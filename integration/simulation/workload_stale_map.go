@@ -83,6 +83,9 @@ func (s *staleMap) verify() (err error) {
 
 // checkLiveness checks that every node serves a pipeline over all lists.
 func (s *staleMap) checkLiveness() error {
+	if s.owner.Features["upgrade"] { // nothing is forwarded before the finalization
+		return nil
+	}
 	var commands [][]string
 	for _, key := range staleMapKeys {
 		commands = append(commands, []string{"LLEN", key})

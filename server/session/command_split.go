@@ -51,7 +51,11 @@ func (x *split) shards(late bool) (ids []uint32) {
 		}
 		return ids
 	case x.Calls[0].Scope == route.Nodes:
-		return s.pinUpstreams()
+		for i, id := range s.host.responsiveNodes() {
+			s.upstreamTo(pinnedID(i)).pin(id)
+			ids = append(ids, pinnedID(i))
+		}
+		return ids
 	case x.Calls[0].Scope == route.Used:
 		databases = databases.Union(s.wroteIn)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"net"
-	"sync"
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
@@ -12,10 +11,12 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/multi"
+	"github.com/larder-db/larder/server/session/internal/uplink"
+	"github.com/larder-db/larder/server/session/internal/witness"
 )
 
 // Without cluster mode (cluster-enabled no), a follower forwards its clients' commands to the leader. Each session has
-// an upstream for each shard (forward_upstream.go), whose uplink (forward_link.go) the leader serves with an ordinary session
+// an upstream for each shard (forward_upstream.go), whose uplink (package uplink) the leader serves with an ordinary session
 // (forward_origin.go). route.go chooses among them, and package dispatch decides what happens to each call from then on.
 // In cluster mode, only some pipelined commands take that path (forward_cluster.go).
 // Invariants:
@@ -46,15 +47,11 @@ type Forwarding struct {
 	self    string
 	log     *slog.Logger
 	reports leaderReports
+	uplinks *uplink.Group
 
 	Patience   time.Duration // how long a call may wait to be sent, or for its ledger
 	Drain      time.Duration // how long a former leader may take to answer the calls that no ledger has settled
 	Leaderless time.Duration // replaces Drain while no leader is known
-
-	ctx        context.Context
-	stop       context.CancelFunc
-	goroutines sync.WaitGroup
-	dialTurns  chan struct{} // limits the concurrent calls of Dial
 }
 
 const (
@@ -65,16 +62,10 @@ const (
 
 // NewForwarding returns a Forwarding with default timeouts for the node self. The caller sets the callbacks.
 func NewForwarding(self string, log *slog.Logger) *Forwarding {
-	f := &Forwarding{self: self, log: log, Patience: defaultForwardTimeout, Drain: defaultDrainTimeout, Leaderless: defaultLeaderlessTimeout}
-	f.dialTurns = make(chan struct{}, maxSocketDials)
-	f.ctx, f.stop = context.WithCancel(context.Background())
-	return f
-}
-
-// close closes all links and waits for their goroutines. It may be called whether or not the event loops still run.
-func (f *Forwarding) close() {
-	f.stop()
-	f.goroutines.Wait()
+	return &Forwarding{
+		self: self, log: log, uplinks: uplink.NewGroup(log),
+		Patience: defaultForwardTimeout, Drain: defaultDrainTimeout, Leaderless: defaultLeaderlessTimeout,
+	}
 }
 
 // forward sends a request to a leader, or splits it if u is nil.
@@ -196,7 +187,7 @@ func (l *Loop) pollUpstreams() {
 			leaders[u.shard] = leader
 		}
 		if u.MayBlock() {
-			tracerOf(u.Ledger()).requestReleases()
+			witness.StreamOf(u.Ledger()).RequestReleases()
 		}
 		if u.Len() == 0 && rt.OwnerByID(u.shard) == nil {
 			u.session.closeUpstream(u)

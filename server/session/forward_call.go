@@ -143,8 +143,14 @@ func (s *session) finishForwarded(c *forwardedCall, o outcome) {
 		c.part.split.collect(c.part, reply)
 		return
 	}
-	if s.remoteCalls--; c.exec != nil {
-		o.reply = s.mergeLocalSteps(c, reply)
+	s.remoteCalls--
+	if x := c.exec; x != nil {
+		if x.serverSteps == multi.BlockingSteps {
+			s.unblock()
+		}
+		if c.mergeLocalSteps(reply) {
+			s.runningExec, o.reply = x, resp.Reply{}
+		}
 	}
 	if c.stale != nil {
 		s.invalidateOwnWrite(&c.call)
@@ -156,25 +162,22 @@ func (s *session) finishForwarded(c *forwardedCall, o outcome) {
 	s.finish(&c.call, &o)
 }
 
-// mergeLocalSteps prepares the leader's EXEC reply to be interleaved with the steps that run locally, and returns the reply with
-// which the call finishes. It clears c.exec unless finish has messages to publish.
-func (s *session) mergeLocalSteps(c *forwardedCall, reply resp.Reply) resp.Reply {
+// mergeLocalSteps prepares the leader's EXEC reply to be interleaved with the steps that run locally. It reports whether the execution
+// has taken the reply, and must continue. It clears c.exec unless finish has messages to publish.
+func (c *forwardedCall) mergeLocalSteps(reply resp.Reply) (continues bool) {
 	x := c.exec
 	ran := x.replyLost || c.locateParts(reply)
 	c.exec, x.dataSteps = nil, false // the leader has recorded the data commands
-	if x.serverSteps == multi.BlockingSteps {
-		s.unblock()
-	}
 	switch {
 	case !ran:
-		return reply
+		return false
 	case x.serverSteps == multi.PublishingSteps:
 		c.exec = x
-		return reply
+		return false
 	}
-	x.reply, s.runningExec = reply.Clone(), x
+	x.reply = reply.Clone()
 	c.relayedBytes += reply.Len()
-	return resp.Reply{}
+	return true
 }
 
 // locateParts records the offsets of each forwarded step's reply. It reports whether reply is an array of exactly those

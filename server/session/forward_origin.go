@@ -13,6 +13,7 @@ import (
 	"github.com/larder-db/larder/server/session/internal/accounts"
 	"github.com/larder-db/larder/server/session/internal/origin"
 	"github.com/larder-db/larder/server/session/internal/stats"
+	"github.com/larder-db/larder/server/session/internal/uplink"
 	"github.com/larder-db/larder/server/session/internal/witness"
 	"github.com/larder-db/larder/server/transport"
 )
@@ -69,7 +70,7 @@ func (s *session) serveNode(r *request) step {
 		s.host.servePeriods(w)
 	case name == dispatch.LedgerCommand:
 		if s.witness == nil {
-			s.witness = witness.NewService(witnessLoop{s.loop}, s.host.Spool, s.replies.Send)
+			s.witness = witness.NewService(witnessCluster{s.loop}, s.host.Spool, s.replies.Send)
 		}
 		s.loop.endRead()
 		if len(args) < 2 || !s.witness.Serve(string(args[1]), args[2:], w) {
@@ -166,7 +167,11 @@ func (s *session) refuseForwarded(r *request) step {
 }
 
 // ServeForwarded serves the forwarded sessions of other nodes. ln must return only connections of authenticated nodes.
-func (h *Host) ServeForwarded(ln net.Listener) error { return h.Net.ServeTrusted(peerListener{ln}) }
+func (h *Host) ServeForwarded(ln net.Listener) error {
+	return h.Net.ServeTrusted(uplink.Listener{Listener: ln})
+}
 
 // ServeLinks is ServeForwarded for shared links.
-func (h *Host) ServeLinks(ln net.Listener) error { return h.Net.ServeLinks(peerListener{ln}) }
+func (h *Host) ServeLinks(ln net.Listener) error {
+	return h.Net.ServeLinks(uplink.Listener{Listener: ln})
+}

@@ -141,10 +141,7 @@ func (s *session) awaitReceipts(r *request) step {
 
 // waiveReceipts lets the leader run the remaining writes of a client that has left, and so needs no replies.
 func (u *upstream) waiveReceipts() {
-	if u.link == nil || u.Len() == 0 || !u.session.host.protectsReads() {
-		return
-	}
-	if c, ok := u.link.carrier.(*channelCarrier); ok {
-		c.channel.WaiveReceipts()
+	if ch := u.link.Channel(); ch != nil && u.Len() > 0 && u.session.host.protectsReads() {
+		ch.WaiveReceipts()
 	}
 }

@@ -96,14 +96,14 @@ func (s *session) reroute(calls []*dispatch.Call) {
 			s.finishForwarded(c, outcomeOf(encoded(c.nullReply())))
 		}
 	}
-	s.afterReroute()
+	s.routeState.afterReroute(s.upstreams)
 }
 
-// afterReroute makes further requests wait for all unfinished calls.
-func (s *session) afterReroute() {
-	s.flight.Close()
-	s.soleRouting = nil
-	for _, u := range s.upstreams {
+// afterReroute makes further requests wait for all unfinished calls, some of which have joined the upstreams out of order.
+func (x *routeState) afterReroute(list upstreams) {
+	x.flight.Close()
+	x.soleRouting = nil
+	for _, u := range list {
 		u.unordered = true
 	}
 }
@@ -129,7 +129,7 @@ func (s refusedCalls) poll(now time.Time) (done bool) {
 		case forwards:
 			c.tally = stats.TalliedHere // when it joined its batch
 			s.sendCall(&c.call, c.encode(), rt, nil)
-			s.afterReroute()
+			s.routeState.afterReroute(s.upstreams)
 		case s.host.Forwarding != nil && s.origin.ReturnsCalls():
 			s.finishUnapplied(c.call, s.origin.MovedReply())
 		case !s.rebatch(c, rt, now):

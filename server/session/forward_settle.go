@@ -1,7 +1,6 @@
 package session
 
 import (
-	"bytes"
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/reply"
@@ -9,111 +8,39 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/origin"
+	"github.com/larder-db/larder/server/session/internal/witness"
 )
 
 // An upstream's link is a stream of a ledger, with which package dispatch settles the calls whose replies are lost.
 
-// tracedStream implements dispatch.Ledger.
-type tracedStream struct {
-	*ledger.Stream
-	tracer *tracer
-	resets uint64 // tracer.resets before the latest write was sent
-}
-
-func (t *tracedStream) Name() dispatch.StreamName {
-	return dispatch.StreamName{Ledger: t.tracer.ledger.ID, Term: t.tracer.ledger.Term, Stream: t.ID}
-}
-
-func (t *tracedStream) State() dispatch.LedgerState {
-	switch t.tracer.state {
-	case ledger.Open:
-		return dispatch.LedgerOpen
-	case ledger.Closed:
-		return dispatch.LedgerClosed
-	}
-	return dispatch.LedgerLost
-}
-
-func (t *tracedStream) ExpectWrite(reads []*dispatch.Call) (forLog []byte, ok bool) {
-	t.resets = t.tracer.resets()
-	t.tracer.requestReleases()
-	remote := t.tracer.remote
-	if remote != nil && t.tracer.loop.host.protectsReads() {
-		return encodeForLog(reads)
-	}
-	for _, call := range reads {
-		r := callOf(call).asRead()
-		r.Request = bytes.Clone(r.Request)
-		if !t.AddRead(r) {
-			return nil, false
-		}
-	}
-	if remote != nil && len(reads) > 0 {
-		remote.flush()
-	}
-	return nil, true
-}
-
-// encodeForLog returns the argument of dispatch.LedgerReads. ok is false if no tag could hold it.
-func encodeForLog(reads []*dispatch.Call) (b []byte, ok bool) {
-	for _, call := range reads {
-		r := callOf(call).asRead()
-		if len(b)+len(r.Request) > origin.MaxTaggedReadBytes {
-			return nil, false
-		}
-		b = r.Append(b)
-	}
-	return b, true
-}
-
-func (c *forwardedCall) asRead() ledger.Read {
+// AsRead implements witness.Call.
+func (c *forwardedCall) AsRead() ledger.Read {
 	return ledger.Read{Seq: c.Seq, DB: c.db, RESP3: c.resp3, Request: c.Request}
-}
-
-func (t *tracedStream) Leave() {
-	t.Owner = nil
-	t.Close()
-	t.tracer.streams--
-}
-
-// tracerOf returns the tracer of a ledger, or nil for nil.
-func tracerOf(l dispatch.Ledger) *tracer {
-	if t, ok := l.(*tracedStream); ok {
-		return t.tracer
-	}
-	return nil
 }
 
 // traceIsOutdated reports whether a ready link should move to another ledger.
 func (u *upstream) traceIsOutdated() bool {
-	if t := tracerOf(u.Ledger()); t != nil {
-		return !t.isCurrent()
+	if stream := witness.StreamOf(u.Ledger()); stream != nil {
+		return !stream.IsCurrent()
 	}
-	t := u.session.loop.currentTracers[u.shard]
-	return streamHost{u}.Traces() && (t == nil || t.ledger != nil || t.delaysCalls())
+	return streamHost{u}.Traces() && !u.session.loop.tracers.HasGivenUp(u.shard)
 }
 
 // Traces is false for a link to this node, which cannot fail, and whose batches settle themselves. It is also false for a socket,
 // whose node predates ledgers.
 func (h streamHost) Traces() bool {
 	u, host := h.u, h.u.session.host
-	return !u.hasSocket() && u.pinned == "" && u.Node() != host.Forwarding.self && host.tracesCalls()
+	return !u.link.HasSocket() && u.pinned == "" && u.Node() != host.Forwarding.self && host.tracesCalls()
 }
 
 func (h streamHost) LedgerFor(current dispatch.Ledger) (next dispatch.Ledger, wait bool) {
-	u := h.u
-	t := u.session.loop.tracerFor(u.shard, u.Node())
-	switch {
-	case t == tracerOf(current):
-		return current, false
-	case t.ledger == nil:
-		return nil, t.delaysCalls()
-	}
-	stream := t.ledger.NewStream()
-	stream.Owner = u
-	t.streams++
-	return &tracedStream{stream, t, t.resets()}, false
+	return h.u.session.loop.tracers.StreamFor(h.u.shard, h.u.Node(), current, h.u)
+}
+
+// Witnessed implements witness.Client.
+func (u *upstream) Witnessed() {
+	u.step(dispatch.Event{Kind: dispatch.Witnessed})
+	u.session.resumeCommands()
 }
 
 // completeKeptReply returns the reply that the leader would have sent for a call. The log has only the data commands of a

@@ -8,6 +8,8 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/mux"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/replies"
+	"github.com/larder-db/larder/server/session/internal/uplink"
+	"github.com/larder-db/larder/server/session/internal/witness"
 )
 
 // upstream forwards one session's calls to the leader of one shard. Its dispatch.Stream takes all decisions: the upstream reports
@@ -16,12 +18,12 @@ type upstream struct {
 	dispatch.Stream
 	session *session
 	shard   uint32
-	pinned  string // the node that takes the place of the leader, or ""; see pinUpstreams
+	pinned  string // the node that takes the place of the leader, or ""; see pin
 
 	actions    []dispatch.Action // of the current step, and of those that its actions cause
 	performing bool
 
-	link       *uplink // the current connection, or nil
+	link       *uplink.Uplink // the current connection, or nil
 	linkPoll   linkPoll
 	remote     leaderSession
 	collected  *resp.Writer // the parts of a reply that is needed as a whole, or nil
@@ -43,15 +45,6 @@ func (u *upstream) isOpen() bool { return u.session.upstreams.to(u.shard) == u }
 // leader returns the node that leads the upstream's shard, or "".
 func (u *upstream) leader() string {
 	return cmp.Or(u.pinned, u.session.host.leaderOf(u.session.host.Node.Routing.Load(), u.shard))
-}
-
-// hasSocket reports whether the link is a socket of its own.
-func (u *upstream) hasSocket() bool {
-	if u.link == nil {
-		return false
-	}
-	_, isSocket := u.link.carrier.(*socketCarrier)
-	return isSocket
 }
 
 // watches reports whether the leader's session watches keys, or has a WATCH pending. u may be nil.
@@ -83,18 +76,18 @@ func (u *upstream) perform(a *dispatch.Action) {
 	switch a.Kind {
 	case dispatch.Dial:
 		u.remote = leaderSession{namedShard: u.remote.namedShard, era: s.host.Scripts.Era() + 1}
-		u.link = s.loop.openUplink(a.Node, u)
+		u.link = s.loop.uplinks.Open(a.Node, u)
 	case dispatch.Send:
 		if len(a.Data) > 0 {
-			u.link.send(a.Data)
+			u.link.Send(a.Data)
 		}
-		u.link.send(a.Call.Request)
+		u.link.Send(a.Call.Request)
 	case dispatch.SendReceipt:
-		if c, ok := u.link.carrier.(*channelCarrier); ok {
-			c.channel.SendReceipt()
+		if ch := u.link.Channel(); ch != nil {
+			ch.SendReceipt()
 		}
 	case dispatch.HalfClose:
-		u.link.closeWrite()
+		u.link.CloseWrite()
 	case dispatch.CloseLink:
 		u.closeLink(a.Err)
 	case dispatch.TickSoon:
@@ -129,9 +122,9 @@ func (u *upstream) perform(a *dispatch.Action) {
 		s.conn.Close()
 
 	case dispatch.EndLedger:
-		tracerOf(a.Ledger).requestEnd()
+		witness.StreamOf(a.Ledger).EndLedger()
 	case dispatch.SuspectLedger:
-		tracerOf(a.Ledger).retireIfStale()
+		witness.StreamOf(a.Ledger).SuspectLedger()
 	case dispatch.CountRecovered:
 		s.host.settledCalls.Recovered.Add(1)
 	case dispatch.CountResent:
@@ -168,15 +161,15 @@ func (u *upstream) poll() {
 // close closes the link, and leaves its ledger.
 func (u *upstream) close() { u.step(dispatch.Event{Kind: dispatch.Close}) }
 
-// uplinkConnected implements uplinkUser.
-func (u *upstream) uplinkConnected() {
+// UplinkConnected implements uplink.User.
+func (u *upstream) UplinkConnected() {
 	u.linkPoll.restart()
 	u.step(dispatch.Event{Kind: dispatch.Connected})
 	u.session.resumeCommands()
 }
 
-// uplinkReceived implements uplinkUser.
-func (u *upstream) uplinkReceived(b []byte, ends []int) {
+// UplinkReceived implements uplink.User.
+func (u *upstream) UplinkReceived(b []byte, ends []int) {
 	link, start := u.link, 0
 	for i := 0; start < len(b) && u.link == link; i++ {
 		end := len(b)
@@ -193,8 +186,8 @@ func (u *upstream) uplinkReceived(b []byte, ends []int) {
 	u.session.resumeCommands()
 }
 
-// uplinkLost implements uplinkUser.
-func (u *upstream) uplinkLost(err error) {
+// UplinkLost implements uplink.User.
+func (u *upstream) UplinkLost(err error) {
 	if errors.Is(err, mux.ErrKilled) {
 		u.step(dispatch.Event{Kind: dispatch.Killed})
 		return
@@ -208,11 +201,11 @@ func (u *upstream) closeLink(cause error) {
 	s := u.session
 	if cause != nil {
 		s.host.Scripts.EndEra() // the node may have restarted and lost its scripts
-		if u.link.carrier != nil && !errors.Is(cause, dispatch.ErrAnotherLeads) {
-			s.host.Forwarding.log.Debug("a connection to the leader was lost", "node", u.link.node, "client", s.conn.ID(), "error", cause)
+		if !u.link.IsWaiting() && !errors.Is(cause, dispatch.ErrAnotherLeads) {
+			s.host.Forwarding.log.Debug("a connection to the leader was lost", "node", u.link.Node(), "client", s.conn.ID(), "error", cause)
 		}
 	}
-	u.link.close()
+	u.link.Close()
 	u.link, u.readPaused = nil, false
 	u.discardCollected()
 }
@@ -223,7 +216,7 @@ func (u *upstream) resumeReading() {
 	s := u.session
 	if u.readPaused && s.replies.IsWithinShare() && (s.replies.Bytes() <= replies.MaxHeldBytes || u.mayHaveOldestCall()) {
 		u.readPaused = false
-		u.link.resumeReading()
+		u.link.ResumeReading()
 	}
 }
 

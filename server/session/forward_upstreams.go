@@ -33,23 +33,27 @@ func (s *session) upstreamTo(shard uint32) *upstream {
 	return u
 }
 
-// pinUpstreams gives the session, which has no other unfinished call, an upstream to each node that is responsive or leads a shard,
-// beginning with this one. It returns their IDs, which no shard has, so pollUpstreams closes them once they are idle.
-func (s *session) pinUpstreams() (ids []uint32) {
-	nodes, m := []string{s.host.Forwarding.self}, s.host.Topology.Map()
+// responsiveNodes returns the nodes that are responsive or lead a shard, beginning with this one.
+func (h *Host) responsiveNodes() []string {
+	nodes, m := []string{h.Forwarding.self}, h.Topology.Map()
 	for _, n := range m.Nodes {
 		if n.ID != nodes[0] && (!n.Down || slices.ContainsFunc(m.Shards, func(sh node.ClusterShard) bool { return sh.Led && sh.Leader == n.ID })) {
 			nodes = append(nodes, n.ID)
 		}
 	}
-	for i, id := range nodes {
-		u := s.upstreamTo(math.MaxUint32 - uint32(i))
-		if ids = append(ids, u.shard); u.pinned != id {
-			u.close()
-			u.pinned = id
-		}
+	return nodes
+}
+
+// pinnedID returns the ID for the i-th upstream that leads to a node. No shard has it, so pollUpstreams closes the upstream once
+// it is idle.
+func pinnedID(i int) uint32 { return math.MaxUint32 - uint32(i) }
+
+// pin makes an upstream without calls lead to a node.
+func (u *upstream) pin(node string) {
+	if u.pinned != node {
+		u.close()
+		u.pinned = node
 	}
-	return ids
 }
 
 // closeUpstream closes an upstream and removes it from the session. It may be called during an iteration over the upstreams.

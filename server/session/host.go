@@ -20,6 +20,7 @@ import (
 	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/session/internal/stalemap"
 	"github.com/larder-db/larder/server/session/internal/tickets"
+	"github.com/larder-db/larder/server/session/internal/uplink"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -124,13 +125,14 @@ func (h *Host) Open(net *transport.Server) {
 			host: h, transport: tl, id: i,
 			sessions:       map[uint64]*session{},
 			discard:        &session{host: h, inputState: inputState{closed: true}},
-			loopForwarding: loopForwarding{forwarded: map[*upstream]struct{}{}, links: map[string]*nodeLink{}, currentTracers: map[uint32]*tracer{}},
+			loopForwarding: loopForwarding{forwarded: map[*upstream]struct{}{}, uplinks: uplink.NewPool(tl, h.routeTo)},
 		}
 		l.parsed, l.growthByScript = make([]parsedCommand, 0, keyspace.Window), map[string]int64{}
 		l.metrics.Commands, l.hotKeys = make([]CommandStat, len(h.Table.Names)), hotkeys.NewCounter(&h.HotKeys, tl.Now)
 		l.subscribers, l.monitors = h.Messages.Index(i), map[*session]remoteMonitors{}
 		l.scriptCalls.host, l.out.Calls, l.out.Spool = h, &l.scriptCalls, h.Spool
 		l.deliverMessages, l.runAfterIteration = l.subscribers.Hear, tl.RunAfterTurn
+		l.tracers = l.newTracers()
 		l.scheduler.Init(budget, tl.Post)
 		l.timing.Init(timedLoop{l}, h.Node.Internal().Waits().NewMeter())
 		l.updateShare()
@@ -149,7 +151,7 @@ func (h *Host) Close() {
 		h.relay.Close()
 	}
 	if h.Forwarding != nil {
-		h.Forwarding.close()
+		h.Forwarding.uplinks.Close()
 	}
 	h.Workers.Close()
 	h.observed.close()

@@ -24,6 +24,8 @@ import (
 	"github.com/larder-db/larder/server/session/internal/stats"
 	"github.com/larder-db/larder/server/session/internal/tickets"
 	"github.com/larder-db/larder/server/session/internal/timers"
+	"github.com/larder-db/larder/server/session/internal/uplink"
+	"github.com/larder-db/larder/server/session/internal/witness"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -67,13 +69,11 @@ type loopBatches struct {
 type loopForwarding struct {
 	outages stalemap.Outages // in cluster mode
 
-	forwarded      map[*upstream]struct{} // of the sessions that forward
-	links          map[string]*nodeLink   // by node
-	tracers        []*tracer
-	currentTracers map[uint32]*tracer // by shard: the one for new calls
-	freeCalls      []*forwardedCall
-	spareActions   []dispatch.Action // empty; upstream.step borrows it
-	replyEnds      []int             // scratch space for resp.ReplyScanner
+	forwarded    map[*upstream]struct{} // of the sessions that forward
+	uplinks      *uplink.Pool
+	tracers      witness.Tracers
+	freeCalls    []*forwardedCall
+	spareActions []dispatch.Action // empty; upstream.step borrows it
 }
 
 // loopCommand is a loop's scratch state for the current command.

@@ -5,15 +5,16 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/session/internal/uplink"
 )
 
 // With several shards and without cluster mode, no node sees all commands. Each node then shows only those of its own clients, and
 // a monitor also runs MONITOR on all other nodes. It misses the commands of a node that it cannot reach.
 
-// remoteMonitor is the MONITOR of a client on another node. It implements uplinkUser.
+// remoteMonitor is the MONITOR of a client on another node. It implements uplink.User.
 type remoteMonitor struct {
 	session  *session
-	link     *uplink // nil once it is lost
+	link     *uplink.Uplink // nil once it is lost
 	dialedAt time.Time
 	partial  []byte // the beginning of a line
 }
@@ -27,7 +28,7 @@ func (list remoteMonitors) poll(s *session) {
 	wanted := s.listener.IsMonitor && s.forwards() && rt.Sharded()
 	for id, x := range list {
 		if !wanted || x.link == nil && now.Sub(x.dialedAt) >= relayRetryDelay {
-			x.uplinkLost(nil)
+			x.UplinkLost(nil)
 			delete(list, id)
 		}
 	}
@@ -37,16 +38,16 @@ func (list remoteMonitors) poll(s *session) {
 	for _, n := range rt.View.Document.Nodes {
 		if list[n.ID] == nil && n.State != cluster.NodeGone && string(n.ID) != s.host.Forwarding.self {
 			x := &remoteMonitor{session: s, dialedAt: now}
-			list[n.ID], x.link = x, s.loop.openUplink(string(n.ID), x)
+			list[n.ID], x.link = x, s.loop.uplinks.Open(string(n.ID), x)
 		}
 	}
 }
 
-func (x *remoteMonitor) uplinkConnected() {
-	x.link.send(appendCommand(appendCommand(nil, x.session.introduce(x.session.caller(), 0)), [][]byte{[]byte("MONITOR")}))
+func (x *remoteMonitor) UplinkConnected() {
+	x.link.Send(appendCommand(appendCommand(nil, x.session.introduce(x.session.caller(), 0)), [][]byte{[]byte("MONITOR")}))
 }
 
-func (x *remoteMonitor) uplinkReceived(b []byte, ends []int) {
+func (x *remoteMonitor) UplinkReceived(b []byte, ends []int) {
 	if len(ends) > 0 {
 		end := ends[len(ends)-1]
 		for line := range bytes.Lines(append(x.partial, b[:end]...)) {
@@ -57,12 +58,12 @@ func (x *remoteMonitor) uplinkReceived(b []byte, ends []int) {
 		x.partial, b = nil, b[end:]
 	}
 	x.partial = append(x.partial, b...)
-	x.link.resumeReading()
+	x.link.ResumeReading()
 }
 
-func (x *remoteMonitor) uplinkLost(error) {
+func (x *remoteMonitor) UplinkLost(error) {
 	if x.link != nil {
-		x.link.close()
+		x.link.Close()
 		x.link = nil
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
+	"github.com/larder-db/larder/server/session/internal/witness"
 )
 
 // maxTrailingBytes limits the replies that ReadLocally builds. The leader streams larger ones.
@@ -15,15 +16,15 @@ const maxTrailingBytes = 256 << 10
 // ReadLocally answers the reads at the end of a pipeline from the witness, which has just applied the write before them. The leader
 // runs them too, and so counts them and records their keys' use.
 func (h streamHost) ReadLocally(calls []*dispatch.Call) (replies [][]byte) {
-	s, stream := h.u.session, h.u.Ledger().(*tracedStream)
-	t := stream.tracer
-	if t.replica == nil || !(witnessReplica{t.replica}).CanFollow() || !s.host.Config.Load().Cluster.FollowerReads {
+	s, stream := h.u.session, witness.StreamOf(h.u.Ledger())
+	replica, isLocal := stream.Replica().(witnessReplica)
+	if !isLocal || !replica.CanFollow() || !s.host.Config.Load().Cluster.FollowerReads {
 		return nil
 	}
-	ls, keys := s.loop.shardState(t.replica), t.replica.Engine.Keys()
+	ls, keys := s.loop.shardState(replica.shard), replica.shard.Engine.Keys()
 	s.loop.beginRead(ls)
 	defer s.loop.endRead()
-	if keys.InLongEntry() || t.resets() != stream.resets { // a repair may have undone the write
+	if keys.InLongEntry() || stream.WasReset() { // a repair may have undone the write
 		return nil
 	}
 	w, size := s.host.newWriter(false), 0

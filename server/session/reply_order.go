@@ -98,12 +98,3 @@ func heldSize(args [][]byte) int {
 	}
 	return size
 }
-
-// holdRequest queues a request behind the unfinished calls, without delaying later ones. run must finish the request that it gets.
-func (s *session) holdRequest(r *request, run func(r *request)) step {
-	r.keepArgs()
-	r.delivery = atOnce
-	held := new(*r)
-	s.replies.HoldWork(func() { run(held) }, heldSize(r.args))
-	return inFlight
-}

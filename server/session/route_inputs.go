@@ -206,12 +206,12 @@ func replicaOfSlot(rt *node.Routing, slot int) (sh *node.Shard) {
 	return sh
 }
 
-// localShard returns the local shard that leads a slot in cluster mode, or a follower for the read of a READONLY client.
-func (s *session) localShard(rt *node.Routing, slot int, read bool) (ls *loopShard, why error) {
-	if sh := replicaOfSlot(rt, slot); sh != nil && (sh.Leads() || read && s.readOnly) {
-		return s.loop.shardState(sh), nil
+// servingShard returns the local shard that leads a slot in cluster mode, or else one that follows if mayFollow is set, or nil.
+func (l *Loop) servingShard(rt *node.Routing, slot int, mayFollow bool) *loopShard {
+	if sh := replicaOfSlot(rt, slot); sh != nil && (sh.Leads() || mayFollow) {
+		return l.shardState(sh)
 	}
-	return nil, s.notLeaderError(slot)
+	return nil
 }
 
 // inspect returns the local replica with the keys of a command, and their slot, for callers that do not run the command.
@@ -230,7 +230,9 @@ func (s *session) inspect(row *command.Command, args [][]byte) (ls *loopShard, s
 	case s.inCluster() && p.Refusal != "":
 		why = crossSlot
 	case s.inCluster():
-		ls, why = s.localShard(rt, p.Slot, row.IsRead())
+		if ls = s.loop.servingShard(rt, p.Slot, s.readOnly && row.IsRead()); ls == nil {
+			why = s.notLeaderError(p.Slot)
+		}
 	case sh == nil:
 		why = NoLeader
 	default:

@@ -60,8 +60,8 @@ func (s *session) newProbe(row *command.Command, args [][]byte, p *script.Progra
 		return nil
 	}
 	r := s.host.Node.Routing.Load()
-	ls, why := s.localShard(r, noSlot, true)
-	if why != nil || r.Sole != nil || !s.readOnly && !s.host.servesOtherShards(ls.shard) {
+	ls := s.loop.servingShard(r, noSlot, s.readOnly)
+	if ls == nil || r.Sole != nil || !s.readOnly && !s.host.servesOtherShards(ls.shard) {
 		return nil
 	}
 	probe := &command.Probe{Program: p, Args: args[3:], Limits: s.identity.ScriptLimits(), Now: s.host.Node.Internal().Now().UnixMilli()}

@@ -101,15 +101,16 @@ func (s *session) id() uint64 {
 	return s.conn.ID()
 }
 
-// parseDBIndex parses and validates the argument of SELECT. It returns the index, or an error text.
-func (s *session) parseDBIndex(arg []byte) (n int, errText string) {
+// parseDBIndex parses and validates the argument of SELECT. It returns the index, or an error text. The node of a forwarded
+// client has applied its own directive databases.
+func (h *Host) parseDBIndex(arg []byte, o *origin.Client) (n int, errText string) {
 	n, err := strconv.Atoi(string(arg))
 	switch {
 	case err != nil:
 		return 0, reply.NotInteger
-	case n != 0 && s.inCluster():
+	case n != 0 && h.Node.Clustered:
 		return 0, "ERR SELECT is not allowed in cluster mode"
-	case n < 0 || n >= keyspace.Databases || s.origin == nil && n >= s.host.Config.Load().Databases:
+	case n < 0 || n >= keyspace.Databases || o == nil && n >= h.Config.Load().Databases:
 		return 0, reply.DBOutOfRange
 	}
 	return n, ""

@@ -114,7 +114,7 @@ func (h *Host) servePeriods(w *resp.Writer) {
 
 // periodsOfLeaders asks the other nodes that lead a shard, concurrently.
 func (h *Host) periodsOfLeaders() []waits.LeaderPeriods {
-	ctx, cancel := context.WithTimeout(h.Forwarding.ctx, periodsTimeout)
+	ctx, cancel := context.WithTimeout(h.Forwarding.uplinks.Context(), periodsTimeout)
 	defer cancel()
 	m := h.Topology.Map()
 	leaders := slices.DeleteFunc(slices.Clone(m.Nodes), func(n node.ClusterNode) bool {

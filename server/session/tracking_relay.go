@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/uplink"
 )
 
 // Without cluster mode, a node forwards reads even if it has no replica, or one that is being copied or repaired. It then
@@ -41,14 +42,15 @@ type changeRelay struct {
 	flushedAt time.Time
 }
 
-// shardChanges is the subscription to the changed keys of one shard. It implements uplinkUser.
+// shardChanges is the subscription to the changed keys of one shard. It implements uplink.User.
 type shardChanges struct {
 	tracking    *Tracking
 	shard       uint32
 	active      bool      // the leader has confirmed the subscription
 	needed      bool      // the local replica does not report recent changes
 	confirmedAt time.Time // when the replica last agreed with needed
-	link        *uplink
+	link        *uplink.Uplink
+	loop        *Loop  // of link
 	node        string // dialed last
 	dialedAt    time.Time
 	partial     []byte // the beginning of a message
@@ -141,31 +143,30 @@ func (x *shardChanges) poll(l *Loop, sh *node.Shard, leader string, now time.Tim
 		x.unsubscribe()
 	}
 	if x.needed && x.link == nil && leader != "" && (leader != x.node || now.Sub(x.dialedAt) >= relayRetryDelay) {
-		x.link, x.node, x.dialedAt = l.openUplink(leader, x), leader, now
+		x.link, x.loop, x.node, x.dialedAt = l.uplinks.Open(leader, x), l, leader, now
 	}
 }
 
 func (x *shardChanges) unsubscribe() {
 	if x.link != nil {
-		x.link.close()
+		x.link.Close()
 	}
 	x.link, x.partial, x.active = nil, nil, false
 }
 
-// uplinkConnected implements uplinkUser.
-func (x *shardChanges) uplinkConnected() {
-	x.link.send(appendCommand(nil, [][]byte{[]byte(changesCommand), strconv.AppendUint(nil, uint64(x.shard), 10)}))
+// UplinkConnected implements uplink.User.
+func (x *shardChanges) UplinkConnected() {
+	x.link.Send(appendCommand(nil, [][]byte{[]byte(changesCommand), strconv.AppendUint(nil, uint64(x.shard), 10)}))
 }
 
-// uplinkLost implements uplinkUser. A leader of a release before 0.8.0 closes the uplink.
-func (x *shardChanges) uplinkLost(error) {
-	l := x.link.loop
+// UplinkLost implements uplink.User. A leader of a release before 0.8.0 closes the uplink.
+func (x *shardChanges) UplinkLost(error) {
 	x.unsubscribe()
-	l.pollChangeRelay()
+	x.loop.pollChangeRelay()
 }
 
-// uplinkReceived implements uplinkUser.
-func (x *shardChanges) uplinkReceived(b []byte, ends []int) {
+// UplinkReceived implements uplink.User.
+func (x *shardChanges) UplinkReceived(b []byte, ends []int) {
 	start := 0
 	for _, end := range ends {
 		message := b[start:end]
@@ -173,12 +174,12 @@ func (x *shardChanges) uplinkReceived(b []byte, ends []int) {
 			message, x.partial = append(x.partial, message...), nil
 		}
 		if start = end; !x.handleMessage(message) {
-			x.uplinkLost(errors.New("unexpected message"))
+			x.UplinkLost(errors.New("unexpected message"))
 			return
 		}
 	}
 	x.partial = append(x.partial, b[start:]...)
-	x.link.resumeReading()
+	x.link.ResumeReading()
 }
 
 // handleMessage handles one message of the leader, and reports whether it is valid.

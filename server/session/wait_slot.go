@@ -153,11 +153,12 @@ func (c *refusedCall) fail(why error) {
 // rebatch passes a refused call through the gate and adds it to a batch again, or fails it. It returns false if the call must
 // keep waiting.
 func (s *session) rebatch(c *refusedCall, rt *node.Routing, now time.Time) bool {
-	ls, why := s.localShard(rt, int(c.awaited), c.local)
-	if why == nil {
-		if _, lacks := ls.lacksSlot(c.db, int(c.awaited)); lacks {
-			why = TryAgain
-		}
+	var why error
+	ls := s.loop.servingShard(rt, int(c.awaited), s.readOnly && c.local)
+	if ls == nil {
+		why = s.notLeaderError(int(c.awaited))
+	} else if _, lacks := ls.lacksSlot(c.db, int(c.awaited)); lacks {
+		why = TryAgain
 	}
 	var v verdict
 	if why == nil && !c.local {

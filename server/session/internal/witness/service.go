@@ -1,5 +1,10 @@
 // Package witness opens and ends the ledgers (package ledger) in which a node traces the calls that it forwards. The witness of a
-// ledger is a follower of the calls' shard, which learns their outcomes from the log.
+// ledger is a follower of the calls' shard, which learns their outcomes from the log. It is the node's own replica if possible, and otherwise
+// the Service of another node. Invariants:
+//
+//   - A ledger is opened only at a replica that follows the calls' leader, and is valid only in that term.
+//   - An event loop has at most one current ledger for each shard. A replaced one lasts until its last Stream has left.
+//   - Calls wait for a witness only briefly, unless a witness has contradicted their leader.
 package witness
 
 import (
@@ -21,8 +26,8 @@ import (
 //	LARDER.LEDGER END shard id            proposes the end of the ledger
 const (
 	ActionOpen   = "OPEN"
-	ActionUpdate = "UPDATE"
-	ActionEnd    = "END"
+	actionUpdate = "UPDATE"
+	actionEnd    = "END"
 )
 
 // Replica is this node's replica of a shard.
@@ -37,6 +42,9 @@ type Replica interface {
 	// OpenLedger returns nil if the replica is beyond term. onEnd may be called on any goroutine.
 	OpenLedger(id, term uint64, onEnd func()) *ledger.Ledger
 	EndLedger(id uint64)
+	RequestReleases()
+	// Resets counts how often the replica's data has been replaced, as by a repair.
+	Resets() uint64
 }
 
 // Loop is the event loop of a Service.
@@ -46,9 +54,9 @@ type Loop interface {
 	Replica(shard uint32) Replica
 }
 
-// Open opens a ledger at r, which may be nil, for calls to the given leader. It returns nil unless r follows that
+// open opens a ledger at r, which may be nil, for calls to the given leader. It returns nil unless r follows that
 // leader and applies its entries. onEnd runs on the loop.
-func Open(l Loop, r Replica, id uint64, leader string, onEnd func()) *ledger.Ledger {
+func open(l Loop, r Replica, id uint64, leader string, onEnd func()) *ledger.Ledger {
 	if r == nil || r.Leads() || !r.CanFollow() {
 		return nil
 	}
@@ -81,11 +89,11 @@ func (s *Service) HasLedger() bool { return s != nil && s.ledger != nil }
 func (s *Service) Serve(action string, args [][]byte, w *resp.Writer) (isValid bool) {
 	var shard, id uint64
 	switch {
-	case action == ActionUpdate && len(args) == 1:
+	case action == actionUpdate && len(args) == 1:
 		return s.ledger != nil && s.ledger.ApplyUpdate(args[0]) == nil
 	case action == ActionOpen && len(args) == 3 && s.ledger == nil && dispatch.ParseNumbers(args[:2], &shard, &id):
 		s.open(s.loop.Replica(uint32(shard)), id, string(args[2]), w)
-	case action == ActionEnd && dispatch.ParseNumbers(args, &shard, &id):
+	case action == actionEnd && dispatch.ParseNumbers(args, &shard, &id):
 		if r := s.loop.Replica(uint32(shard)); r != nil {
 			r.EndLedger(id)
 		}
@@ -97,7 +105,7 @@ func (s *Service) Serve(action string, args [][]byte, w *resp.Writer) (isValid b
 }
 
 func (s *Service) open(r Replica, id uint64, leader string, w *resp.Writer) {
-	if s.ledger = Open(s.loop, r, id, leader, s.afterEnd); s.ledger != nil {
+	if s.ledger = open(s.loop, r, id, leader, s.afterEnd); s.ledger != nil {
 		w.Int(int64(s.ledger.Term))
 		return
 	}

@@ -1,4 +1,4 @@
-package session
+package uplink
 
 import (
 	"net"
@@ -21,10 +21,11 @@ func wrapPeerConn(conn net.Conn) net.Conn {
 	return conn
 }
 
-// peerListener applies wrapPeerConn to the connections that it accepts.
-type peerListener struct{ net.Listener }
+// Listener lets the transport half-close the connections that it accepts from other nodes.
+type Listener struct{ net.Listener }
 
-func (l peerListener) Accept() (net.Conn, error) {
+// Accept implements net.Listener.
+func (l Listener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-package session
+package uplink
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 // one dials and closes, one reads, and one writes. They reach the uplink only by posting to its loop. After each read, the reader
 // waits until the loop has consumed the data.
 type socketCarrier struct {
-	uplink *uplink
+	uplink *Uplink
 	resume chan struct{} // lets the reader continue; capacity 1
 	stop   context.CancelFunc
 
@@ -32,6 +32,8 @@ const (
 	// The read buffer has minSocketBuffer bytes until a read fills it.
 	minSocketBuffer = 1 << 10
 	maxSocketBuffer = 16 << 10
+	// maxRetainedBuffer is the size beyond which a write buffer is released instead of reused.
+	maxRetainedBuffer = 2 << 20
 
 	socketDialTimeout = time.Second
 	// maxSocketDials limits a node's concurrent dials. After a failover all sessions dial, and their handshakes would
@@ -39,43 +41,39 @@ const (
 	maxSocketDials = 4
 )
 
-// ForwardingSockets returns the number of connections that sessions have to nodes of earlier releases.
-func (h *Host) ForwardingSockets() int { return int(h.uplinkSockets.Load()) }
-
 // dialSocket starts connecting the uplink to its node in the background.
-func (k *uplink) dialSocket() {
-	f := k.loop.host.Forwarding
-	ctx, cancel := context.WithCancel(f.ctx)
+func (k *Uplink) dialSocket(r Route) {
+	g := r.Group
+	ctx, cancel := context.WithCancel(g.ctx)
 	c := &socketCarrier{uplink: k, resume: make(chan struct{}, 1), stop: cancel}
 	c.mu.wake.L, k.carrier = &c.mu, c
-	dial := f.Dial
-	f.goroutines.Go(func() { c.run(ctx, f, dial, k.node) })
+	g.goroutines.Go(func() { c.run(ctx, r, k.node) })
 }
 
-func (c *socketCarrier) post(fn func()) bool { return c.uplink.loop.transport.Post(fn) }
+func (c *socketCarrier) post(fn func()) bool { return c.uplink.pool.loop.Post(fn) }
 
 func (c *socketCarrier) postLoss(err error) { c.post(func() { c.uplink.lose(err) }) }
 
 // run dials node, starts the reader and the writer, and closes the connection when ctx ends.
-func (c *socketCarrier) run(ctx context.Context, f *Forwarding, dial func(context.Context, string) (net.Conn, error), node string) {
+func (c *socketCarrier) run(ctx context.Context, r Route, node string) {
+	g := r.Group
 	select {
-	case f.dialTurns <- struct{}{}:
+	case g.dialTurns <- struct{}{}:
 	case <-ctx.Done():
 		return
 	}
 	dialing, cancel := context.WithTimeout(ctx, socketDialTimeout)
-	conn, err := dial(dialing, node)
+	conn, err := r.DialSocket(dialing, node)
 	cancel()
-	if <-f.dialTurns; err != nil {
+	if <-g.dialTurns; err != nil {
 		c.postLoss(err)
 		return
 	}
 	conn = wrapPeerConn(conn)
-	sockets := &c.uplink.loop.host.uplinkSockets
-	sockets.Add(1)
-	defer sockets.Add(-1)
-	f.goroutines.Go(func() { c.writeLoop(conn) })
-	f.goroutines.Go(func() {
+	r.Sockets.Add(1)
+	defer r.Sockets.Add(-1)
+	g.goroutines.Go(func() { c.writeLoop(conn) })
+	g.goroutines.Go(func() {
 		if c.post(c.uplink.connect) {
 			c.readLoop(ctx, conn)
 		}

@@ -323,6 +323,9 @@ func (sp *Space) SlotAt(n int64) (slot uint16, at int64) {
 
 // LenOf returns the number of live keys in the slots for which in returns true.
 func (sp *Space) LenOf(in func(slot uint16) bool) (n int64) {
+	if sp.live == 0 {
+		return 0
+	}
 	for p, sum := range sp.sums {
 		if sum == 0 {
 			continue

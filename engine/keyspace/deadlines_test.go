@@ -73,3 +73,19 @@ func TestSavingReportsCheckpointProgress(t *testing.T) {
 		t.Errorf("Saving() = %+v after the checkpoint, want it finished with a nonzero peak of %d bytes", s, peak)
 	}
 }
+
+// Keys with one hash tag fill large segments, which a survey must read less often.
+func TestSurveyIsPacedByEntries(t *testing.T) {
+	h := open(t, vfs.NewMem())
+	defer h.close()
+	const n, steps = 5000, 40
+	for i := range n {
+		h.set("{tag}"+strconv.Itoa(i), "v", h.now+1000)
+	}
+	for range steps {
+		h.Survey(h.now, surveyStep)
+	}
+	if got := h.Stats().Looked; got < steps*surveyEntries/2 || got >= n {
+		t.Errorf("%d steps have read %d of %d keys, want about %d", steps, got, n, steps*surveyEntries)
+	}
+}

@@ -63,6 +63,11 @@ func (ks *Keyspace) ExpiryBacklog(now int64) (b ExpiryBacklog) {
 const (
 	dueStep    = 1024 // segments examined per acquisition of the lock; most are skipped quickly
 	surveyStep = 8    // the same for a survey, which reads every entry
+
+	// On average, a step of a survey reads at most surveyEntries, or the share of a database that completes a pass in surveyPassSteps.
+	// Keys with a common hash tag fill segments of about a thousand entries.
+	surveyEntries   = 64
+	surveyPassSteps = 2048
 )
 
 // findDueResident continues the pass over a database's resident keys, and appends the expired ones in owned slots. more
@@ -98,13 +103,18 @@ func (ks *Keyspace) surveyDB(db int, now int64) (timed bool) {
 		return false
 	}
 	h, seen := &ks.due.surveyCursors[db], &ks.due.ttlStats[db]
-	for range surveyStep {
-		to := ks.front.Range(sp, h.slot, h.hash, 1, func(r front.Record) { seen.add(&r, now) })
+	left := max(surveyEntries, sp.Len()/surveyPassSteps) - h.excess
+	for segments := 0; segments < surveyStep && left > 0; segments++ {
+		to := ks.front.Range(sp, h.slot, h.hash, 1, func(r front.Record) {
+			seen.add(&r, now)
+			left--
+		})
 		if h.slot, h.hash = to.Slot, to.Hash; to.Slot >= front.Slots {
 			h.slot, h.hash = 0, 0
 			seen.publish(true)
 		}
 	}
+	h.excess = max(-left, 0)
 	seen.publish(false)
 	return true
 }

@@ -30,8 +30,9 @@ type dueScan struct {
 	}
 	nextSlots     [totalDatabases]int // where the search of the front resumes, per database
 	surveyCursors [Databases]struct { // where surveyDB resumes
-		slot uint16
-		hash uint64
+		slot   uint16
+		hash   uint64
+		excess int64 // entries that earlier calls have read beyond their limits
 	}
 	ttlStats [Databases]ttlStats
 }

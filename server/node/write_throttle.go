@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	idleAdmissionInterval = 100 * time.Millisecond // replaces governor.RateInterval while no shard is written to
+	idleAdmissionInterval = 100 * time.Millisecond // replaces governor.RateInterval while all shards have a light load
+	lightLoadDivisor      = 1000                   // a light load causes no pressure, and Apply needs less than this part of the time for it
 
 	maxThrottleDebt  = 200 * time.Millisecond // longest time that writes wait to pay for earlier ones
 	minThrottleDelay = time.Millisecond       // shortest delay before delayed writes are retried
@@ -65,9 +66,13 @@ func (n *Node) admitWrites(ctx context.Context) {
 				sh.updateThrottle(WritePressure{}) // the measured rate must span the gaps between large writes
 				return
 			}
-			pressure := sh.writePressure()
+			pressure, cost := sh.writePressure(), time.Duration(b.spent.Load())-b.spentThen
+			isLight := pressure.Level == 0 && cost*lightLoadDivisor < Monotonic()-b.updatedAt
 			sh.updateThrottle(pressure)
-			interval, pressed = governor.RateInterval, pressed || b.limit.Load() != nil
+			pressed = pressed || b.limit.Load() != nil
+			if pressed || !isLight {
+				interval = governor.RateInterval
+			}
 		})
 		n.pacer.urgency.set(urgentThrottle, pressed)
 		timer.Reset(tick.Delay(interval))

@@ -161,12 +161,11 @@ func (t *Tracker) probeLink(ctx context.Context, id cluster.NodeID, l *link) {
 		}
 		pause := t.recordProbes(l, results)
 		background.Signal(t.wakeLinks)
-		if backoff.Sleep(ctx, tick.Delay(t.hurriedInterval())) != nil {
-			return
-		}
+		earliest := t.now() + t.hurriedInterval()
 		select {
-		case <-time.After(tick.Delay(pause - t.hurriedInterval())):
+		case <-time.After(tick.Delay(max(pause, t.hurriedInterval()))):
 		case <-l.wake:
+			_ = backoff.Sleep(ctx, earliest-t.now()) // the loop checks ctx
 		case <-ctx.Done():
 		}
 	}

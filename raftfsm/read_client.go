@@ -284,7 +284,7 @@ func (c *readClient) handle(link *readLink, term uint64, m reads.Message) {
 	switch m.Kind {
 	case reads.Probe:
 		p := c.progress()
-		link.send(reads.Message{Kind: reads.Echo, ID: m.ID, Term: c.term(), Index: p.Applied, Commit: p.Begun})
+		link.answer(reads.Message{Kind: reads.Echo, ID: m.ID, Term: c.term(), Index: p.Applied, Commit: p.Begun})
 	case reads.Release:
 		c.handleRelease(reads.Position{Index: m.Commit, Term: term})
 	case reads.Recall:

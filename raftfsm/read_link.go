@@ -27,9 +27,13 @@ type readLink struct {
 	closed chan struct{}
 	once   sync.Once
 
+	hasAnswers bool   // answer was called since the reading goroutine last flushed; it belongs to that goroutine
+	spare      []byte // the buffer that replaces mu.unsent; it belongs to the goroutine that has set mu.writing
+
 	mu struct {
 		lock.Leaf
-		unsent []byte
+		unsent  []byte
+		writing bool // a goroutine is in flush, and will send unsent
 	}
 }
 
@@ -39,6 +43,18 @@ func newReadLink(conn io.ReadWriteCloser) *readLink {
 
 // send queues a message. It never blocks.
 func (l *readLink) send(m reads.Message) {
+	l.queue(m)
+	wakeUp(l.wake)
+}
+
+// answer is send for the handler of incoming messages. The reading goroutine writes the answers itself, once it has handled all
+// messages that have arrived. It does not read while that blocks, so only one end of a link may answer in this way.
+func (l *readLink) answer(m reads.Message) {
+	l.queue(m)
+	l.hasAnswers = true
+}
+
+func (l *readLink) queue(m reads.Message) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	select {
@@ -51,7 +67,6 @@ func (l *readLink) send(m reads.Message) {
 		return
 	}
 	l.mu.unsent = m.Append(l.mu.unsent)
-	wakeUp(l.wake)
 }
 
 // close makes run return. It never blocks.
@@ -74,6 +89,10 @@ func (l *readLink) run(handle func(reads.Message)) {
 				return
 			}
 			handle(m)
+			if l.hasAnswers && r.Buffered() == 0 {
+				l.hasAnswers = false
+				l.flush()
+			}
 		}
 	})
 	<-l.closed
@@ -85,25 +104,37 @@ func (l *readLink) run(handle func(reads.Message)) {
 }
 
 func (l *readLink) writeLoop() {
-	defer l.close()
-	var out []byte
 	for open := true; open; {
 		select {
 		case <-l.wake:
 		case <-l.closed:
 			open = false
 		}
-		l.mu.Lock()
-		out, l.mu.unsent = l.mu.unsent, out[:0]
+		l.flush()
+	}
+}
+
+// flush writes the queued messages, unless another goroutine is doing so. An error closes the link.
+func (l *readLink) flush() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.writing {
+		return
+	}
+	l.mu.writing = true
+	for len(l.mu.unsent) > 0 {
+		out := l.mu.unsent
+		l.mu.unsent, l.spare = l.spare[:0], nil
 		l.mu.Unlock()
-		if len(out) == 0 {
-			continue
+		_, err := l.conn.Write(out)
+		l.mu.Lock()
+		if err != nil {
+			l.close()
+			return // writing stays set, so that no message follows the lost ones
 		}
-		if _, err := l.conn.Write(out); err != nil {
-			return
-		}
-		if cap(out) > maxIdleLinkBuffer {
-			out = nil
+		if cap(out) <= maxIdleLinkBuffer {
+			l.spare = out
 		}
 	}
+	l.mu.writing = false
 }

@@ -127,6 +127,7 @@ type leaderLoss struct {
 type leaderWatch struct {
 	monitor     peerMonitor // nil if the transport is none
 	wake        chan struct{}
+	timer       *time.Timer // for the next step of watchLeader
 	disconnects atomic.Uint64
 	heardTerm   atomic.Uint64 // of the latest message from a current leader
 
@@ -144,7 +145,7 @@ type leaderWatch struct {
 // setUpWatch connects the watch to the transport. It must be called before the sentry starts.
 func (g *Group) setUpWatch() {
 	w := &g.watch
-	w.wake = make(chan struct{}, 1)
+	w.wake, w.timer = make(chan struct{}, 1), time.NewTimer(never)
 	if monitor, ok := g.opts.Transport.(peerMonitor); ok {
 		w.monitor = monitor
 		monitor.notifyDisconnects(func() {
@@ -156,7 +157,7 @@ func (g *Group) setUpWatch() {
 
 // watchLeader runs the watch until the group closes.
 func (g *Group) watchLeader() {
-	timer := time.NewTimer(never)
+	timer := g.watch.timer
 	defer timer.Stop()
 	for g.context.Err() == nil {
 		wait := g.checkLeader()
@@ -267,6 +268,9 @@ func (g *Group) quickElectionLeft(loss *leaderLoss) time.Duration {
 	}
 	return max(loss.declaredAt+g.opts.Timeouts.Heartbeat-g.opts.Patience.Running(), 0)
 }
+
+// postponeWatch saves the watch a wake-up after a message of the current leader, which outdates all evidence against it.
+func (g *Group) postponeWatch() { g.watch.timer.Reset(lateAfter(g.opts.Timeouts.Heartbeat)) }
 
 // noteNewLeader makes the watch turn to the leader of a new term.
 func (g *Group) noteNewLeader() { wakeUp(g.watch.wake) }

@@ -17,8 +17,8 @@ import (
 //
 //  1. No request, while the leader steps aside for its disk (leader_disk.go).
 //  2. No commit index beyond the entries that the leader has applied, if followers may read them (rule Q3 of package reads).
-//  3. No request that tells the follower nothing new: a heartbeat soon after another acknowledged message, or a repeated
-//     commit index. This rule only saves messages. Raft sees such a request succeed, but no read or lease counts it.
+//  3. No heartbeat soon after another acknowledged message. This rule only saves messages. Raft sees such a heartbeat
+//     succeed, but no read or lease counts it.
 //  4. With each of Raft's heartbeats, the leader's last index and the follower's acknowledged index, from which the
 //     follower detects lost entries (vote_memory.go). They are omitted while the leader has yet to report that its own
 //     disk was rolled back (vote_rollback.go).
@@ -83,11 +83,7 @@ func (f *follower) outgoing(x *exchange) (send bool, err error) {
 		return f.prepareHeartbeat(x), nil
 	}
 	q.LeaderCommitIndex = s.leader.announceable(q.LeaderCommitIndex)
-	redundant := false
-	if x.path == pathPipelined {
-		f.updateInTerm(q.Term, func(p *progress) { redundant = p.skipRepeatedCommit(q, x.sentAt, s.commitRepeatInterval) })
-	}
-	return !redundant, nil
+	return true, nil
 }
 
 // prepareHeartbeat is the part of outgoing for heartbeats. It leaves the request unchanged, because its sender reuses it.

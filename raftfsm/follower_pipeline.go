@@ -8,16 +8,15 @@ import (
 )
 
 // pipeline sends requests to a follower without waiting for their responses, which arrive in the same order. Entries leave
-// during the leader's sync (follower_early.go), when Raft passes them, or after a pause (follower_spare.go,
-// follower_learner.go).
+// during the leader's sync (follower_early.go), when Raft passes them, or after a pause (follower_pause.go).
 type pipeline struct {
 	follower *follower
 	inner    raft.AppendPipeline
 	load     entryLoader
-	pause    func(*pipeline, *raft.AppendEntriesRequest) // lets entries accumulate after a request of Raft's
+	pause    func(*pipeline, *raft.AppendEntriesRequest) // delays Raft's next request
 
 	failed     atomic.Bool // a request failed, after which Raft reads no more responses
-	pausing    atomic.Bool // Raft's replication goroutine is in pauseIfSpare
+	pausing    atomic.Bool // Raft's replication goroutine lets entries accumulate
 	unanswered atomic.Int32
 	wake       chan struct{} // makes a pause check whether it should end
 	exchanges  chan exchange // that await their responses
@@ -47,8 +46,7 @@ func (t *instanceTransport) AppendEntriesPipeline(id raft.ServerID, to raft.Serv
 		return nil, err
 	}
 	return newPipeline(f, inner, t.store.load, func(p *pipeline, q *raft.AppendEntriesRequest) {
-		t.delayLearner(id, q)
-		t.group.pauseIfSpare(p, q)
+		t.group.pausePipeline(t.instance.context, p, q)
 	}), nil
 }
 
@@ -161,6 +159,7 @@ func (p *pipeline) relayResponses() {
 		x, a := <-p.exchanges, future.Response()
 		if future.Error() != nil || !a.Success {
 			p.failed.Store(true)
+			wakeUp(p.wake)
 		}
 		p.unanswered.Add(-1)
 		if p.follower.acknowledged(&x, a, future.Error(), p.stop) != nil {

@@ -51,8 +51,6 @@ type termProgress struct {
 	role     commitRole // of that acknowledgement
 
 	skippedHeartbeats int
-	lastCommit        uint64        // the commit index of Raft's last pipelined request
-	repeatCommitAt    time.Duration // when that index is worth sending again
 
 	deliveredFiles *offer // the files that the follower has received, but may not have opened yet (snapshot_files.go)
 }
@@ -82,7 +80,7 @@ const (
 	unconfirmed = time.Duration(math.MinInt64)
 	// maxSkippedHeartbeats limits the heartbeats that are skipped for each one that is sent. Even a follower that is always
 	// busy needs some, because only they carry leaderProgress.
-	maxSkippedHeartbeats = 3
+	maxSkippedHeartbeats = 2
 	// maxCaughtUpLag is how many entries a follower may lack and still count as caught up: about one message's worth.
 	maxCaughtUpLag = 64
 )
@@ -127,16 +125,6 @@ func (p *progress) skipHeartbeat(ackedSince time.Duration) bool {
 	}
 	p.skippedHeartbeats++
 	return true
-}
-
-// skipRepeatedCommit reports whether q only repeats a message of the last interval that all entries are committed. Otherwise
-// it records q as sent. A short Timeouts.Commit thus costs an idle group no more messages than the default.
-func (p *progress) skipRepeatedCommit(q *raft.AppendEntriesRequest, now, interval time.Duration) bool {
-	if len(q.Entries) == 0 && q.PrevLogEntry == p.lastCommit && now < p.repeatCommitAt {
-		return true
-	}
-	p.lastCommit, p.repeatCommitAt = q.LeaderCommitIndex, now+interval
-	return false
 }
 
 // recordAck records that the follower has accepted q, which was sent at the given time. It ends a catch-up once the

@@ -13,25 +13,28 @@ import (
 // has truncated. If it reaches the first entry, it sends that forever, and never a snapshot.
 var errNotStored = errors.New("the follower could not store the entries")
 
-// AppendEntries sends a heartbeat or entries for Raft, in parts if they are large, and waits for the response. If entries
+// AppendEntries sends heartbeats or entries for Raft, in parts if they are large, and waits for the response. If entries
 // cannot be sent, it returns only when another attempt is worthwhile.
 func (t *instanceTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest,
 	a *raft.AppendEntriesResponse) error {
 	<-t.instance.ready
 	g, ctx := t.group, t.instance.context
 	f := g.followers.get(id)
+	if isHeartbeat(q) {
+		return t.sendHeartbeats(f, to, q, a)
+	}
 	contacts, since := f.progress().contacts, g.Uptime()
 	more := func() bool { return ctx.Err() == nil && g.Uptime()-since < maxPartsDuration }
 	err := sendParts(q, a, t.store.load, more, func(q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
 		return f.roundTrip(pathPlain, to, q, a)
 	})
 	if err != nil {
-		if !isHeartbeat(q) {
-			f.awaitContact(ctx, contacts)
-		}
+		f.awaitContact(ctx, contacts)
 		return err
 	}
-	t.delayLearner(id, q)
+	if g.mayAccumulate(f, q) {
+		g.accumulateEntries(f, q, nil)
+	}
 	if !a.Success && !a.NoRetryBackoff && a.Term == q.Term && len(q.Entries) > 0 {
 		return errNotStored
 	}

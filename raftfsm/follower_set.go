@@ -22,8 +22,7 @@ type followerSet struct {
 	readServer *readServer     // nil without Options.Reads
 	stop       <-chan struct{} // closed when the transport is
 
-	skipWindow           time.Duration // Timeouts.Beat
-	commitRepeatInterval time.Duration
+	skipWindow time.Duration // Timeouts.Beat
 
 	members      atomic.Pointer[[]*follower] // replaced under mu, never modified
 	noPauseUntil atomic.Int64                // uptime until which spare followers are sent entries without a pause
@@ -31,6 +30,9 @@ type followerSet struct {
 	mu struct {
 		lock.Leaf
 		earlyIndex, earlyTerm uint64 // of the last entry that may have been sent early
+
+		lastAppended uint64        // the last index of Raft's latest append, which may be in progress or have failed
+		appended     chan struct{} // if not nil, it is closed at the next append
 	}
 }
 
@@ -54,13 +56,12 @@ type appender interface {
 func newFollowerSet(g *Group) *followerSet {
 	o := &g.opts
 	return &followerSet{
-		self:                 o.ID,
-		now:                  o.Uptime,
-		leader:               g,
-		transport:            o.Transport,
-		stop:                 g.sentry.stop,
-		skipWindow:           o.Timeouts.Beat,
-		commitRepeatInterval: min(defaultCommit, o.Timeouts.Heartbeat/2),
+		self:       o.ID,
+		now:        o.Uptime,
+		leader:     g,
+		transport:  o.Transport,
+		stop:       g.sentry.stop,
+		skipWindow: o.Timeouts.Beat,
 	}
 }
 

@@ -102,31 +102,6 @@ func TestFollowerStates(t *testing.T) {
 	}
 }
 
-func TestOnlyRecentRepeatsOfACommitAreSkipped(t *testing.T) {
-	var now time.Duration
-	var p progress
-	for _, step := range []struct {
-		name                      string
-		after                     time.Duration
-		previous, entries, commit uint64
-		want                      bool
-	}{
-		{"the first message", 0, 7, 0, 7, false},
-		{"a repeat", defaultCommit / 2, 7, 0, 7, true},
-		{"a late repeat", defaultCommit / 2, 7, 0, 7, false},
-		{"an entry", 0, 7, 1, 7, false},
-		{"before its commit", 0, 8, 0, 7, false},
-		{"its commit", 0, 8, 0, 8, false},
-		{"the commit of an early entry", 0, 9, 0, 9, false},
-	} {
-		now += step.after
-		q := &raft.AppendEntriesRequest{PrevLogEntry: step.previous, Entries: make([]*raft.Log, step.entries), LeaderCommitIndex: step.commit}
-		if got := p.skipRepeatedCommit(q, now, defaultCommit); got != step.want {
-			t.Errorf("%s: got %t, want %t", step.name, got, step.want)
-		}
-	}
-}
-
 // TestHeartbeatSkippingIsBounded checks that a busy follower still gets some heartbeats. A replica that may have lost
 // entries needs them to resume voting.
 func TestHeartbeatSkippingIsBounded(t *testing.T) {

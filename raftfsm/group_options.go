@@ -21,7 +21,7 @@ type Timeouts struct {
 	// Heartbeat is how long a follower waits for its leader before it starts an election.
 	Heartbeat time.Duration
 	// Beat is how long heartbeats are skipped after a message that the follower acknowledged. If negative, none are
-	// skipped.
+	// skipped, and Raft's own timers send them.
 	Beat time.Duration
 	// Election is how long a candidate waits for votes before it starts another election.
 	Election time.Duration
@@ -199,8 +199,8 @@ const barrierSlots = 8
 // starts an election. Raft's default of one second would make clients wait for seconds. Several other timeouts are
 // derived from it.
 //
-// Raft sends heartbeats, which need no disk access, every tenth to fifth of this timeout. They are skipped for a
-// fifth of it after another acknowledged message (follower.go). A follower therefore gets a message at least every
+// Heartbeats, which need no disk access, are due every quarter of this timeout (follower_heartbeat.go). They are skipped for
+// 60 ms after another acknowledged message (follower.go). A follower therefore gets a message at least every
 // 160 ms, and a busy machine can add 240 ms of delay before a healthy leader is deposed.
 //
 // The lease has its maximum value, the heartbeat timeout. Reads do not rely on this lease,
@@ -209,7 +209,7 @@ const barrierSlots = 8
 const defaultHeartbeat = 400 * time.Millisecond
 
 // defaultCommit determines how long followers without a read link may take to apply the last write of a burst. Normally the next entry
-// carries the commit index. Without one Raft sends a separate message, which idle shards repeat forever.
+// carries the commit index. Without one Raft sends a separate message, which idle shards repeat after a pause (follower_pause.go).
 const defaultCommit = 200 * time.Millisecond
 
 // defaultDiskHeartbeats is the default of Timeouts.Disk in heartbeat timeouts. Healthy disks sometimes pause for a few
@@ -220,7 +220,7 @@ const defaultDiskHeartbeats = 2
 // EnsureDefaults sets unset options to their defaults.
 func (o *Options) EnsureDefaults() {
 	orDefault(&o.Timeouts.Heartbeat, defaultHeartbeat)
-	orDefault(&o.Timeouts.Beat, o.Timeouts.Heartbeat/5)
+	orDefault(&o.Timeouts.Beat, o.Timeouts.Heartbeat*3/20)
 	orDefault(&o.Timeouts.Election, o.Timeouts.Heartbeat)
 	orDefault(&o.Timeouts.Lease, o.Timeouts.Heartbeat)
 	orDefault(&o.Timeouts.Commit, defaultCommit)

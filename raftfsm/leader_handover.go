@@ -143,6 +143,7 @@ func (g *Group) transferLeadership(id raft.ServerID, address raft.ServerAddress)
 		pendingRPC.Wait()
 		<-g.transferSlot
 	})
+	g.Expedite()
 	if err := g.awaitCaughtUp(id); err != nil {
 		return err
 	}

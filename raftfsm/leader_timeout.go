@@ -59,6 +59,7 @@ func (g *Group) noteLeader(term uint64) {
 	}
 	previous := time.Duration(g.elections.lastLeader.Swap(int64(now)))
 	g.checkLateness(term, now, now-previous)
+	g.postponeWatch()
 	g.endLoss()
 }
 

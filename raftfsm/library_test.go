@@ -308,6 +308,25 @@ func TestRaftBacksOffEntriesButNotHeartbeats(t *testing.T) {
 	})
 }
 
+func TestRaftCommitsWhileAHeartbeatIsInFlight(t *testing.T) {
+	testBareRaft(t, func(t *testing.T, r *bareRaft) {
+		var heartbeats atomic.Int32
+		r.onAppend = func(_ raft.ServerID, q *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) error {
+			if isHeartbeat(q) {
+				heartbeats.Add(1)
+				<-r.ended
+			}
+			return nil
+		}
+		r.lead(voter("b"))
+		time.Sleep(time.Minute)
+		must(t, r.Apply([]byte("x"), 0).Error())
+		if got := heartbeats.Load(); got != 1 {
+			t.Errorf("%d heartbeats are in flight, want 1", got)
+		}
+	})
+}
+
 func TestRaftSendsHeartbeatsToARemovedFollowerUntilItsRequestReturns(t *testing.T) {
 	testBareRaft(t, func(t *testing.T, r *bareRaft) {
 		var heartbeats atomic.Int32

@@ -31,6 +31,17 @@ func delayAt(now, period time.Duration) time.Duration {
 	return period
 }
 
+// Until returns the time until the next multiple of period on the grid that the whole process shares. Unlike Delay, it never exceeds
+// period.
+func Until(period time.Duration) time.Duration { return untilAt(time.Since(origin), period) }
+
+func untilAt(now, period time.Duration) time.Duration {
+	if now < 0 || period <= 0 {
+		return period
+	}
+	return period - now%period
+}
+
 // Activity announces changes to the Pollers that watch them. The zero value is ready for concurrent use.
 type Activity struct {
 	awaited atomic.Pointer[chan struct{}] // closed by the next Note; nil if no Poller has polled since the last one

@@ -29,6 +29,14 @@ func TestLoopsShareWakeUpsAndKeepTheirPeriods(t *testing.T) {
 	}
 }
 
+func TestUntilEndsOnTheNextTick(t *testing.T) {
+	for now, want := range map[time.Duration]time.Duration{0: 100 * ms, 203 * ms: 97 * ms, 299 * ms: ms, -ms: 100 * ms} {
+		if got := untilAt(now, 100*ms); got != want {
+			t.Errorf("at %v: got %v, want %v", now, got, want)
+		}
+	}
+}
+
 func TestOtherPeriodsAreExact(t *testing.T) {
 	for _, period := range []time.Duration{0, ms, 37 * ms} {
 		if got := delayAt(64*ms, period); got != period {

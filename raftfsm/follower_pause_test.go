@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -58,13 +59,13 @@ func TestSpareVoterStoresBatches(t *testing.T) {
 		_, voters := diskVoters(t, fastSync, fastSync, slowSync)
 		leader, spare := voters[0], voters[2]
 		began := time.Now()
-		if got, limit := countSyncs(t, leader, spare, writes), int(writes*fastSync/spareBatchDelay)+1; got > limit {
+		if got, limit := countSyncs(t, leader, spare, writes), 2*writes/fullBatchEntries+1; got > limit {
 			t.Errorf("the spare voter synced %d times, want at most %d", got, limit)
 		}
 		if took := time.Since(began); took != writes*fastSync {
 			t.Errorf("the writes took %v, want %v", took, writes*fastSync)
 		}
-		time.Sleep(spareBatchDelay + slowSync)
+		time.Sleep(maxPause + slowSync)
 		if got, want := spare.group.LastIndex(), leader.group.LastIndex(); got != want {
 			t.Errorf("after one pause the spare voter's log ends at %d, want %d", got, want)
 		}
@@ -86,7 +87,7 @@ func TestSpareVoterReplacesAStalledOne(t *testing.T) {
 		leader := voters[0]
 		countSyncs(t, leader, voters[2], 25)
 		defer voters[1].stall.begin()()
-		if took, limit := leader.timeWrite(t, "stalled"), spareBatchDelay+slowSync; took > limit {
+		if took, limit := leader.timeWrite(t, "stalled"), pauseStep+slowSync; took > limit {
 			t.Errorf("the first write took %v, want at most %v", took, limit)
 		}
 		for i := range 10 {
@@ -109,4 +110,84 @@ func TestSpareVoterThatBecomesFasterTakesOver(t *testing.T) {
 			t.Errorf("a write took %v, want %v", took, slowSync)
 		}
 	})
+}
+
+// TestSpareVoterStoresBatchesOfSparseWrites writes less often than once per pauseStep.
+func TestSpareVoterStoresBatchesOfSparseWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const writes, gap = 100, 3 * time.Millisecond
+		_, voters := diskVoters(t, fastSync, fastSync, slowSync)
+		before := voters[2].aof.Stats().Syncs
+		for range writes {
+			voters[0].timeWrite(t, "sparse")
+			time.Sleep(gap - fastSync)
+		}
+		if got, limit := voters[2].aof.Stats().Syncs-before, uint64(writes*gap/maxPause)+1; got > limit {
+			t.Errorf("the spare voter synced %d times, want at most %d", got, limit)
+		}
+	})
+}
+
+// TestStallDelaysOneWriteByAPauseStep stalls the needed voter at different points of the spare voter's pause.
+func TestStallDelaysOneWriteByAPauseStep(t *testing.T) {
+	for after := time.Duration(0); after <= maxPause; after += 1500 * time.Microsecond {
+		synctest.Test(t, func(t *testing.T) {
+			_, voters := diskVoters(t, fastSync, fastSync, slowSync)
+			countSyncs(t, voters[0], voters[2], 2)
+			time.Sleep(after)
+			defer voters[1].stall.begin()()
+			if took, limit := voters[0].timeWrite(t, "stalled"), pauseStep+slowSync; took > limit {
+				t.Errorf("after %v: the write took %v, want at most %v", after, took, limit)
+			}
+		})
+	}
+}
+
+// TestWriteEndsThePauseOfAnIdleGroup proposes an entry that is too large to be sent early.
+func TestWriteEndsThePauseOfAnIdleGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, voters := diskVoters(t, fastSync, fastSync, fastSync)
+		for idle := time.Second; idle < 2*time.Second; idle += 130 * time.Millisecond {
+			time.Sleep(idle)
+			if took := voters[0].timeWrite(t, strings.Repeat("x", 2*maxEarlyBytes)); took != 2*fastSync {
+				t.Errorf("after %v: the write took %v, want %v", idle, took, 2*fastSync)
+			}
+		}
+	})
+}
+
+// TestLearnerReplicationIsDelayedDuringCatchUp checks that mayAccumulate batches entries only for learners, only while
+// some replica is catching up, and not if the learner lags by more than the retained log.
+func TestLearnerReplicationIsDelayedDuringCatchUp(t *testing.T) {
+	n := newNode(t, "a").open().ready()
+	defer n.close()
+	if err := n.group.raft().AddNonvoter("b", "b", 0, 0).Error(); err != nil {
+		t.Fatal(err)
+	}
+	n.group.opts.PinBytes = 1 << 20
+	want := func(delayed bool, to raft.ServerID, sent int) {
+		t.Helper()
+		if n.group.mayAccumulate(n.group.followers.get(to), &raft.AppendEntriesRequest{PrevLogEntry: 1, Entries: make([]*raft.Log, sent)}) != delayed {
+			t.Errorf("mayAccumulate for %d entries to %s = %v", sent, to, !delayed)
+		}
+	}
+	want(false, "b", 1) // no replica is catching up
+	x := &openCheckpoint{}
+	if err := n.group.pins.pinCheckpoint(x, func() (uint64, error) { return 1, nil }); err != nil {
+		t.Fatal(err)
+	}
+	want(true, "b", 1)
+	want(true, "b", maxCaughtUpLag-1)
+	want(true, "b", maxCaughtUpLag) // the learner lags
+	n.group.opts.PinBytes = 0
+	want(false, "b", maxCaughtUpLag) // it lags by more than the retained log
+	want(true, "b", maxCaughtUpLag-1)
+	want(false, "b", 0) // a heartbeat
+	want(false, "a", 1) // a voter
+	want(false, "c", 1)
+	n.group.followers.get("b").pinLog(1)
+	n.group.pins.unpinCheckpoint(x)
+	want(true, "b", 1)
+	n.group.followers.get("b").pinLog(0)
+	want(false, "b", 1)
 }

@@ -1,0 +1,53 @@
+package raftfsm
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// TestIdleFollowerGetsRegularHeartbeats spans several of Raft's calls. The heartbeats end with the term.
+func TestIdleFollowerGetsRegularHeartbeats(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const span = 20 * time.Second
+		g := newHookedGroup(t, Timeouts{})
+		leader := g.electA()
+		began := time.Now()
+		var heartbeats, previous, longestGap atomic.Int64
+		g.transports["a"].set(func() {
+			g.transports["a"].appendEntry = func(to raft.ServerID, q *raft.AppendEntriesRequest, send func() error) error {
+				if to != "b" {
+					return send()
+				}
+				if isHeartbeat(q) {
+					heartbeats.Add(1)
+				}
+				now := int64(time.Since(began))
+				longestGap.Store(max(longestGap.Load(), now-previous.Swap(now)))
+				return send()
+			}
+		})
+		time.Sleep(span)
+		due := int64(span / (defaultHeartbeat / heartbeatsPerTimeout))
+		if got, limit := heartbeats.Load(), due+due/maxRepeatedHeartbeats+1; got > limit {
+			t.Errorf("%d heartbeats in %v, want at most %d", got, span, limit)
+		}
+		if got, limit := time.Duration(longestGap.Load()), defaultHeartbeat*2/5; got > limit {
+			t.Errorf("the follower got no message for %v, want at most %v", got, limit)
+		}
+
+		must(t, g.nodes["b"].group.sentry.startElection("b"))
+		g.nodes["b"].ready()
+		if synctest.Wait(); leader.group.State() == raft.Leader {
+			t.Fatal("the old leader has not stepped down")
+		}
+		heartbeats.Store(0)
+		time.Sleep(time.Second)
+		if got := heartbeats.Load(); got > 0 {
+			t.Errorf("the old leader has sent %d heartbeats, want none", got)
+		}
+	})
+}

@@ -51,9 +51,6 @@ func (c Client) Traits() *Traits { return &c.s.client }
 // Age returns how long the client has been connected.
 func (c Client) Age() time.Duration { return c.s.client.age(c.s.loop.transport.Now()) }
 
-// Describe appends the client's CLIENT LIST line to line.
-func (c Client) Describe(line []byte) []byte { return c.s.describe(line) }
-
 // Command returns the running command, or the most recent one.
 func (c Client) Command() *Entry { return c.s.client.lastCommand }
 
@@ -95,16 +92,13 @@ func (c Client) Limits() string {
 }
 
 // IsImporter reports whether the client imports data from another server.
-func (c Client) IsImporter() bool { return c.s.isImporter() }
+func (c Client) IsImporter() bool { return c.s.caller().importer }
 
 // MustLogIn reports whether the client must authenticate before it can run further commands.
 func (c Client) MustLogIn() bool { return c.s.identity.MustLogIn() }
 
 // Reset restores the connection's initial state, for RESET.
 func (c Client) Reset() { c.s.reset() }
-
-// Monitor starts MONITOR for the client. It returns false if the client is already a monitor.
-func (c Client) Monitor() bool { return c.s.startMonitor() }
 
 // Subscriptions returns the client's subscriptions and the subscriber index of its event loop.
 func (c Client) Subscriptions() (*pubsub.Subscriptions, *pubsub.Index) {

@@ -1,12 +1,17 @@
 package session
 
-import "time"
+import (
+	"time"
+
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/session/internal/clientinfo"
+)
 
 // Traits holds the per-connection settings that CLIENT and REPLCONF set.
 type Traits struct {
 	Name, LibName, LibVer string
 	NoEvict, NoTouch      bool // CLIENT NO-EVICT and CLIENT NO-TOUCH
-	ImportSource          bool // CLIENT IMPORT-SOURCE; see session.isImporter
+	ImportSource          bool // CLIENT IMPORT-SOURCE; see isImporter
 	Debugs                bool // SCRIPT DEBUG is on, so the next script is refused
 
 	File FileWishes // REPLCONF options for SYNC
@@ -38,6 +43,16 @@ type FileWishes struct {
 
 // isImporter reports whether the client is an importer, for which keys never expire (keyspace.Tx.SetImporter). That
 // requires CLIENT IMPORT-SOURCE and import-mode. For a forwarded client, the forwarding node has checked import-mode.
-func (s *session) isImporter() bool {
-	return s.client.ImportSource && (s.origin != nil || s.host.Config.Load().ImportMode)
+func (t *Traits) isImporter(forwarded bool, c *config.Config) bool {
+	return t.ImportSource && (forwarded || c.Load().ImportMode)
+}
+
+// library returns the traits of the client's library.
+func (t *Traits) library() clientinfo.Library {
+	return clientinfo.LibraryOf(t.LibName, t.LibVer, t.Name)
+}
+
+// isBackup reports whether a command with the given name asks for one RDB file of all shards. A SYNC without options does so too.
+func (f FileWishes) isBackup(name string) bool {
+	return name == "SYNC" && f == FileWishes{} || (name == "SYNC" || name == "PSYNC") && f.Alone && f.Shard == 0
 }

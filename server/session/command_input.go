@@ -3,7 +3,6 @@ package session
 import (
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/resp"
 )
 
 // maxFinishedArgs is the number of arguments of commands that have run after which the parser may reuse their memory. Without
@@ -25,11 +24,8 @@ func (s *session) processInput() {
 			return
 		}
 		if len(s.pendingCommands) > 0 {
-			if next := s.pendingCommands[0]; next != &s.req {
+			if next := s.takePending(); next != &s.req {
 				*s.nextRequest() = *next
-			}
-			if s.pendingCommands = s.pendingCommands[1:]; len(s.pendingCommands) == 0 {
-				s.pendingCommands = nil
 			}
 			if s.attempt() == retry {
 				s.lookAhead()
@@ -52,7 +48,7 @@ func (s *session) processInput() {
 			if err != nil || !ok { // the parser returns the error again after this group
 				break
 			}
-			e := s.findCommand(args[0])
+			e := s.commands.find(args[0])
 			parsedArgs += len(args)
 			run = append(run, parsedCommand{entry: e, args: args})
 			// the last case will wait for a leadership confirmation
@@ -98,37 +94,6 @@ func (s *session) runGroup(run []parsedCommand) bool {
 		return false
 	}
 	return true
-}
-
-// postpone appends a command to those that have not run yet. The parser's memory is valid only until Data returns.
-func (s *session) postpone(e *Entry, args [][]byte) {
-	s.pendingCommands = append(s.pendingCommands, &request{call: call{entry: e}, args: resp.CloneArgs(args), ownsArgs: true})
-}
-
-// findCommand returns the command with the name that the client sent, or nil.
-func (s *session) findCommand(name []byte) *Entry {
-	if s.origin != nil { // other nodes send the original names
-		return s.host.Table.FindOld(name)
-	}
-	if s.port != MainPort {
-		return s.port.filter(s.host.Table.Find(name))
-	}
-	last := &s.loop.lastLookup
-	if string(name) == string(last.name[:last.length]) {
-		return last.entry
-	}
-	e := s.host.Table.Find(name)
-	if len(name) <= len(last.name) {
-		last.entry, last.length = e, copy(last.name[:], name)
-	}
-	return e
-}
-
-// commandLookup caches a loop's last command lookup. Most clients repeat the same command.
-type commandLookup struct {
-	name   [16]byte
-	length int
-	entry  *Entry // nil for an unknown name
 }
 
 // parsedCommand is a command that was parsed and has not run yet.

@@ -86,7 +86,7 @@ type Entry struct {
 	class waits.Class
 	// takesTicket marks a pop whose elements a database with redelivery keeps.
 	takesTicket bool
-	// pairsEntry is set for HIMPORT SET, and is the command that replaces it; see client_fieldsets.go.
+	// pairsEntry is set for HIMPORT SET, and is the command that replaces it; see package fieldsets.
 	pairsEntry *Entry
 	// permissions is set by newAccounts, except for internal commands.
 	permissions permissions.Command

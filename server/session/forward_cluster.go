@@ -49,7 +49,7 @@ func (h *Host) pipelinePolicy(client *Traits) stalemap.Policy {
 	case setting == config.ForwardPipelinesYes:
 		return stalemap.AllSlots
 	}
-	return client.library().pipelines
+	return client.library().Pipelines
 }
 
 // pipelinePolicy returns the policy for the session now. Calls are not forwarded twice, nor with state that only this node has.

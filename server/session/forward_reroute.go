@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/stats"
+	"github.com/larder-db/larder/server/session/internal/trafficprobe"
 )
 
 // A call that a shard has refused follows its keys. It is planned again from its encoded request, so it may go to another
@@ -36,7 +37,7 @@ func (s *session) dispatch(c *forwardedCall, rt *node.Routing) *upstream {
 	case c.Watched: // the keys were watched through a link that is gone
 		s.finishForwarded(c, outcomeOf(encoded(c.nullReply())))
 	case p.Refusal != "":
-		s.countRefusal(&p, c.entry)
+		trafficprobe.CountRefusal(&s.host.traffic, s.identity.UserName(), &c.entry.route, &p)
 		s.finishForwarded(c, outcomeOf(encoded(encodeError(p.Refusal))))
 	case p.Split:
 		newSplit(c, rt, &p, calls).advance()

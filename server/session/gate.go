@@ -96,7 +96,7 @@ func (s *session) admitInMode(r *request, e *Entry, args [][]byte) step {
 		s.rewrite(r)
 	}
 	if why == "" && r.entry.pairsEntry != nil { // start could not rewrite it
-		_, why = s.expandFieldset(args)
+		_, why = s.fieldsets.Expand(args)
 	}
 	switch {
 	case why != "":

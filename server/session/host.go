@@ -16,6 +16,7 @@ import (
 	"github.com/larder-db/larder/server/internal/limits/spool"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/session/internal/monitor"
 	"github.com/larder-db/larder/server/session/internal/push"
 	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/session/internal/stalemap"
@@ -75,7 +76,7 @@ type Host struct {
 	retryTimeout   time.Duration // how long commands wait for a slot or a leader before they fail
 	relay          *pubsub.Relay // receives messages from other nodes; may be nil
 	loops          []*Loop
-	monitors       monitors
+	monitors       monitor.Hub
 	observed       observedStats
 	events         push.Events
 	syncAlways     atomic.Bool // appendfsync always

@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/server/session/internal/acks"
 	"github.com/larder-db/larder/server/session/internal/coldkeys"
 	"github.com/larder-db/larder/server/session/internal/commandlog"
+	"github.com/larder-db/larder/server/session/internal/monitor"
 	"github.com/larder-db/larder/server/session/internal/multi"
 	"github.com/larder-db/larder/server/session/internal/permissions"
 	"github.com/larder-db/larder/server/session/internal/replies"
@@ -78,7 +79,7 @@ type loopForwarding struct {
 
 // loopCommand is a loop's scratch state for the current command.
 type loopCommand struct {
-	lastLookup  commandLookup
+	finders     commandFinders
 	keyIndexes  route.KeyCache
 	inspected   route.Command   // see session.inspect
 	parsed      []parsedCommand // buffer for the commands that a session parses together
@@ -88,7 +89,6 @@ type loopCommand struct {
 	keyCells    [16]uint16      // scratch space for addReadKeys
 	checker     permissions.Checker
 	scriptCalls scriptCalls // commands called by scripts that run on the loop
-	scriptLines []byte      // their MONITOR lines, which follow the line of the script
 }
 
 // loopWaits is a loop's state for waiting sessions (wait.go).
@@ -128,9 +128,8 @@ type loopOutput struct {
 
 // loopMonitors is a loop's state for MONITOR.
 type loopMonitors struct {
-	monitors  map[*session]remoteMonitors
-	lines     []byte // lines produced in this iteration
-	linesLost bool   // lines were dropped because of a size limit
+	monitors map[*session]remoteMonitors
+	lines    monitor.Lines
 }
 
 // shardState returns the loop's state for an open shard, creating it if necessary.

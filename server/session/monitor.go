@@ -1,44 +1,29 @@
 package session
 
 import (
-	"bytes"
-	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/server/session/internal/monitor"
 	"github.com/larder-db/larder/server/session/internal/replies"
+	"github.com/larder-db/larder/server/transport"
 )
 
-// MONITOR shows the commands of this node's clients. Each loop formats a line per command and, at the end of an
-// iteration, passes the lines to all loops, which send them to their monitors. The lines of one connection are
-// therefore in command order. Without monitors, a command costs one atomic load of a value that does not change.
-
-// monitors is the MONITOR state that all loops share.
-type monitors struct {
-	count        atomic.Int64 // connections
-	pendingBytes atomic.Int64 // bytes of lines posted to loops and not yet delivered
-}
-
-func (m *monitors) any() bool { return m.count.Load() > 0 }
+// This file connects sessions and loops to package monitor. MONITOR shows the commands of this node's clients.
 
 // IsMonitored reports whether any client is running MONITOR.
-func (h *Host) IsMonitored() bool { return h.monitors.any() }
+func (h *Host) IsMonitored() bool { return h.monitors.Any() }
 
-// maxPendingMonitorBytes limits the lines in transit between loops. Beyond it, lines are dropped and the monitors are
-// disconnected, because a gap would look like an absence of commands.
-const maxPendingMonitorBytes = 64 << 20
-
-// startMonitor makes the session a monitor. It returns false if it already is one; Redis sends no reply in that case.
-func (s *session) startMonitor() (begun bool) {
+// Monitor makes the client a monitor. It returns false if it already is one; Redis sends no reply in that case.
+func (c Client) Monitor() bool {
+	s := c.s
 	if s.listener.IsMonitor {
 		return false
 	}
 	s.listener.IsMonitor = true
 	s.loop.monitors[s] = remoteMonitors{}
 	s.loop.monitors[s].poll(s)
-	s.host.monitors.count.Add(1)
+	s.host.monitors.Join()
 	return true
 }
 
@@ -48,7 +33,7 @@ func (s *session) endMonitor() {
 		s.listener.IsMonitor = false
 		s.loop.monitors[s].poll(s)
 		delete(s.loop.monitors, s)
-		s.host.monitors.count.Add(-1)
+		s.host.monitors.Leave()
 	}
 }
 
@@ -58,8 +43,8 @@ func (s *session) showRequest(r *request, e *Entry, args [][]byte) {
 	case s.origin != nil && s.origin.Description().Addr == "": // an internal client of the server
 	case s.origin.NamesShard(): // see monitor_relay.go
 	case x == nil:
-		s.showToMonitors(s.db, monitorArgs(e, args))
-		s.loop.flushScriptLines()
+		s.loop.lines.Add(time.Now(), s.db, monitorSource(s.conn, Client{s}.Addr()), monitorArgs(e, args))
+		s.loop.lines.FlushScripts()
 	default:
 		if x.monitorArgs = monitorArgs(e, args); !x.usesLane {
 			x.showToMonitors(true)
@@ -77,83 +62,41 @@ func (x *execution) showToMonitors(runs bool) {
 	for i := range x.steps {
 		if step := &x.steps[i]; runs {
 			db = step.db
-			s.showToMonitors(db, monitorArgs(step.Entry, step.Args))
+			s.loop.lines.Add(time.Now(), db, monitorSource(s.conn, Client{s}.Addr()), monitorArgs(step.Entry, step.Args))
 		}
 	}
-	s.showToMonitors(db, x.monitorArgs)
+	s.loop.lines.Add(time.Now(), db, monitorSource(s.conn, Client{s}.Addr()), x.monitorArgs)
 }
 
-// showToMonitors emits the MONITOR line for a command whose quoted arguments are words. It does nothing if words is
-// nil.
-func (s *session) showToMonitors(db int, words []byte) {
-	if words == nil {
-		return
+// monitorSource returns the name under which MONITOR shows a client with the given address.
+func monitorSource(c *transport.Conn, addr string) string {
+	if !c.Trusted() && isUnix(c.LocalAddr()) {
+		return "unix:" + c.LocalAddr().String()
 	}
-	now := time.Now()
-	addr := s.clientAddr()
-	if s.origin == nil && isUnix(s.conn.LocalAddr()) {
-		addr = "unix:" + s.conn.LocalAddr().String()
-	}
-	l := s.loop
-	l.lines = fmt.Appendf(l.lines, "+%d.%06d [%d %s]", now.Unix(), now.Nanosecond()/1000, db, addr)
-	l.lines = append(append(l.lines, words...), "\r\n"...)
+	return addr
 }
 
 // monitorArgs formats a command's arguments for MONITOR, with secrets redacted. It returns nil for commands that
 // MONITOR hides, such as administrative ones.
 func monitorArgs(e *Entry, args [][]byte) []byte {
-	if e.Row.Flags&(command.Admin|command.SkipMonitor) != 0 && e.Row.Flags&command.RunsScript == 0 {
+	if monitor.Hides(e.Row.Flags) {
 		return nil
 	}
-	size := 0
-	for _, a := range args {
-		size += len(a) + len(` ""`)
-	}
-	b := make([]byte, 0, size)
-	for _, a := range redact(e, args) {
-		b = appendQuoted(append(b, ' '), a)
-	}
-	return b
-}
-
-// appendQuoted appends arg in double quotes, escaping quotes, backslashes and bytes that are not printable ASCII.
-func appendQuoted(b, arg []byte) []byte {
-	const hex = "0123456789abcdef"
-	b = append(b, '"')
-	for _, c := range arg {
-		switch at := bytes.IndexByte([]byte("\\\"\n\r\t\a\b"), c); {
-		case at >= 0:
-			b = append(b, '\\', `\"nrtab`[at])
-		case c >= ' ' && c <= '~':
-			b = append(b, c)
-		default:
-			b = append(b, '\\', 'x', hex[c>>4], hex[c&15])
-		}
-	}
-	return append(b, '"')
+	return monitor.Quote(redact(e, args))
 }
 
 // broadcastMonitorLines posts the MONITOR lines of this iteration to all loops.
 func (l *Loop) broadcastMonitorLines() {
-	l.flushScriptLines()
-	if len(l.lines) == 0 && !l.linesLost {
+	if l.lines.IsEmpty() {
 		return
 	}
-	lines, tooMany := l.lines, l.linesLost
-	l.lines, l.linesLost = nil, false
-	m, loops := &l.host.monitors, l.host.loops
-	size := int64(len(lines) * len(loops))
-	lost := m.pendingBytes.Add(size) > maxPendingMonitorBytes+size || tooMany // the lines of a single iteration are always allowed
-	if lost {
-		m.pendingBytes.Add(-size)
-		lines, size = nil, 0
-	}
-	each := int64(len(lines))
+	hub, loops := &l.host.monitors, l.host.loops
+	batch := hub.Send(&l.lines, len(loops))
 	for _, other := range loops {
 		other.transport.Post(func() {
-			m.pendingBytes.Add(-each)
+			hub.Received(batch)
 			for s := range other.monitors {
-				s.sendMonitorLines(lines, lost)
+				s.sendMonitorLines(batch.Lines, batch.Lost)
 			}
 		})
 	}
@@ -164,7 +107,7 @@ func (s *session) sendMonitorLines(lines []byte, lost bool) {
 	switch {
 	case s.client.replyOff: // as in Redis, MONITOR lines count as replies
 	case lost:
-		s.replies.CloseSlow(maxPendingMonitorBytes)
+		s.replies.CloseSlow(monitor.MaxPendingBytes)
 	case s.runningExec == nil:
 		s.replies.Queue(encoded(lines))
 		s.replies.EnforceOnPush(s.outputLimit(), s.listener.DelayedBytes())

@@ -6,6 +6,7 @@ import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/clientinfo"
 	"github.com/larder-db/larder/server/session/internal/push"
 )
 
@@ -55,18 +56,13 @@ func (l *Loop) unsubscribeMovedChannels() {
 			if !ok {
 				return false
 			}
-			policy := c.client.library().subscriber
-			keep = policy.keepsMovedChannel(replicaOfSlot(r, slot) != nil, c.readOnly)
-			if !keep && policy == closeSubscriber {
+			policy := c.client.library().Subscriber
+			keep = policy.KeepsMovedChannel(replicaOfSlot(r, slot) != nil, c.readOnly)
+			if !keep && policy == clientinfo.CloseSubscriber {
 				c.conn.CloseAfterFlush()
 				return true // it needs no sunsubscribe
 			}
 			return keep
 		})
 	}
-}
-
-// keepsMovedChannel reports whether a subscription continues although another node leads its shard.
-func (p subscriberPolicy) keepsMovedChannel(hasReplica, readOnly bool) bool {
-	return p == keepAnywhere || hasReplica && (p == keepOnReplica || readOnly)
 }

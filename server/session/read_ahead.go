@@ -146,7 +146,7 @@ func (s *session) peekCommands() iter.Seq2[*Entry, [][]byte] {
 		defer clear(s.loop.peekedArgs[:])
 		for hasPeeked := false; ; {
 			for args := range s.conn.Parser.Peek(&s.limits, s.loop.peekedArgs[:0]) {
-				if hasPeeked = true; !yield(s.findCommand(args[0]), args) {
+				if hasPeeked = true; !yield(s.commands.find(args[0]), args) {
 					return
 				}
 			}
@@ -157,7 +157,7 @@ func (s *session) peekCommands() iter.Seq2[*Entry, [][]byte] {
 			if !ok {
 				return
 			}
-			e := s.findCommand(args[0])
+			e := s.commands.find(args[0])
 			if s.postpone(e, args); !yield(e, args) {
 				return
 			}

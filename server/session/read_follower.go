@@ -147,5 +147,5 @@ func (d nodeSessions) NeedsAllReads() bool {
 			return true
 		}
 	}
-	return h.Node.Pause.HoldsAll() || h.monitors.any() || h.events.Asked()&config.NotifyKeyMiss != 0
+	return h.Node.Pause.HoldsAll() || h.monitors.Any() || h.events.Asked()&config.NotifyKeyMiss != 0
 }

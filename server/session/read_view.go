@@ -223,7 +223,7 @@ func (v *viewRead) completeCall(err error) {
 		o := outcome{result: v.endReply(v.out, v.took), args: command.Unlogged(v.args)}
 		o.reply = v.out.Output()
 		s.loop.mergeScriptCalls(v.out.Calls)
-		s.loop.flushScriptLines()
+		s.loop.lines.FlushScripts()
 		s.finish(v.call, &o)
 	case node.ErrShardGone:
 		s.finishUnapplied(*v.call, v.unreadableReply())

@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/server/session/internal/stats"
 	"github.com/larder-db/larder/server/session/internal/tickets"
 	"github.com/larder-db/larder/server/session/internal/tracking"
+	"github.com/larder-db/larder/server/session/internal/trafficprobe"
 )
 
 // caller is the state of a client on which the result of a command depends. Every executor gets it, on any node.
@@ -27,7 +28,7 @@ type caller struct {
 
 // caller returns the client's current state.
 func (s *session) caller() caller {
-	return caller{s.db, s.identity.User(), s.resp3, s.client.NoTouch, s.isImporter(), s.identity.IsWorker()}
+	return caller{s.db, s.identity.User(), s.resp3, s.client.NoTouch, s.client.isImporter(s.origin != nil, s.host.Config), s.identity.IsWorker()}
 }
 
 // engineCall returns the engine's description of a command of the caller.
@@ -43,7 +44,7 @@ type call struct {
 	entry     *Entry                // the command or subcommand; nil if the name is unknown
 	exec      *execution            // the transaction that it executes, or nil
 	reads     *tracking.ScriptReads // tracks the keys that its scripts read in a batch, or nil
-	probe     *trafficProbe         // examines the calls of its scripts, or nil
+	probe     *trafficprobe.Probe   // examines the calls of its scripts, or nil
 	stale     *tracking.Stale       // the cached keys that it may change, or nil
 	ticket    *tickets.Ticket       // see redelivery.go; may be nil
 	stream    *origin.Stream        // the stream of a forwarded call that a ledger traces, or nil

@@ -13,6 +13,7 @@ import (
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/outbox"
 	"github.com/larder-db/larder/server/session/internal/stalemap"
+	"github.com/larder-db/larder/server/session/internal/trafficprobe"
 )
 
 // Package route decides where a request runs. session.route collects its inputs (route_inputs.go), and acts on the result.
@@ -84,7 +85,7 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 	case route.Wait:
 		return retry
 	case route.Refuse:
-		s.countRefusal(&p, r.entry)
+		trafficprobe.CountRefusal(&s.host.traffic, s.identity.UserName(), &r.entry.route, &p)
 		return s.redirect(r, DenialText(cmp.Or(p.Refusal, p.Forbidden)))
 	case route.Redirect:
 		r.slot = p.Slot

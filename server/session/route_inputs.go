@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session/internal/clientinfo"
 	"github.com/larder-db/larder/server/session/internal/multi"
 )
 
@@ -80,7 +81,7 @@ func (s *session) staysHere(r *request, rt *node.Routing) bool {
 	case r.isExec() || e.Row.Name == watchName:
 		return s.watches.lost // EXEC aborts in any case
 	case e.route.Scope == route.ChannelNode:
-		return s.client.library().subscriber == keepAnywhere
+		return s.client.library().Subscriber == clientinfo.KeepAnywhere
 	case e.route.Scope == route.Nodes:
 		isMaster := s.host.leads(rt, rt.OwnerIn(0, 0).Local) || e.Name == "client|unpause" && s.host.pausedNodes.Load()
 		return !s.forwards() || !rt.Sharded() || !isMaster || len(rt.View.Document.Nodes) == 1

@@ -13,6 +13,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/session/internal/clientinfo"
 	"github.com/larder-db/larder/server/session/internal/stalemap"
 )
 
@@ -198,8 +199,8 @@ const mastersChanged = "CLUSTERDOWN slots of this node have moved to a new maste
 
 // mustReloadMasters reports whether a command for all shards of this node gets mastersChanged. It does so once for each change, and
 // only if the client's library then lists the masters again and repeats the command. Other libraries would only report the error.
-func (h *Host) mustReloadMasters(c route.Call, library libraryTraits, known *stalemap.Epoch) bool {
-	if c.Scope == route.Shards || !library.reloadsMasters { // a change of functions cannot be repeated
+func (h *Host) mustReloadMasters(c route.Call, library clientinfo.Library, known *stalemap.Epoch) bool {
+	if c.Scope == route.Shards || !library.ReloadsMasters { // a change of functions cannot be repeated
 		return false
 	}
 	if c.Scope == route.Cursor {

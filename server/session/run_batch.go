@@ -26,7 +26,7 @@ func (s *session) write(r *request) step {
 		return retry
 	}
 	plan := s.script.pace.Plan(&s.loop.scriptRatings, r.scriptName(), r.stepsToWrite)
-	options := s.hashOptions(ls, w.row, r.program) | command.AllowanceOption(plan.Allowance)
+	options := ls.hashOptions(w.row, r.program) | command.AllowanceOption(plan.Allowance)
 	w.row, w.args = s.loggedScript(ls, r.db, w.row, w.args, r.program, options)
 	defer s.noteBatchedScript(r, plan)
 	return s.propose(r, ls, &w)

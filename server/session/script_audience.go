@@ -1,93 +1,16 @@
 package session
 
 import (
-	"bytes"
-	"slices"
-
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/session/internal/audience"
 )
 
-// Only this node knows the subscribers that PUBLISH and PUBSUB count, so a script's entry describes them
-// (command.Audience). To keep entries small, names are listed only for scripts that mention one of those commands. If
-// the names do not fit, the script's arguments are listed instead, because libraries usually pass their channels.
-
-// maxChannelArgs is the number of a script's first arguments that are looked up as channels, and maxChannelArgBytes the
-// size of the longest one.
-const maxChannelArgs, maxChannelArgBytes = 16, 256
-
-// audienceKinds pairs the hub's kinds with the logged ones. Patterns come first, since they affect every channel.
-var audienceKinds = [...]struct {
-	hub    pubsub.Kind
-	logged command.SubscriptionKind
-}{{pubsub.Pattern, command.ToPattern}, {pubsub.Channel, command.ToChannel}, {pubsub.ShardChannel, command.ToShardChannel}}
-
-// attachAudience stores the current subscribers in logged, the logged form of the script command args. p is nil for a
-// function.
-func (s *session) attachAudience(ls *loopShard, row *command.Command, args [][]byte, p *script.Program, logged [][]byte) {
-	if s.host.Node.Internal().Supports(command.ScriptNodeStateLevel) {
-		command.SetAudience(logged, s.audienceOf(ls, row, args, p))
-	}
-}
-
-// audienceOf describes the current subscribers for a script command.
-func (s *session) audienceOf(ls *loopShard, row *command.Command, args [][]byte, p *script.Program) command.Audience {
-	hub := s.host.Messages
-	a := command.NewAudience(hub.Count(pubsub.Channel), hub.Count(pubsub.Pattern), hub.Count(pubsub.ShardChannel))
-	if len(a) == 0 || !mayUsePubSub(ls.shard, row, args, p) {
-		return a
-	}
-	// The totals come from the same lists as the names, so that a concurrent change cannot hide a subscriber.
-	var lists [len(audienceKinds)][]pubsub.Tally
-	var totals [len(audienceKinds)]int
-	for _, kind := range audienceKinds {
-		if lists[kind.hub] = hub.Census(kind.hub); lists[kind.hub] != nil {
-			totals[kind.hub] = len(lists[kind.hub])
-		} else if totals[kind.hub] = hub.Count(kind.hub); totals[kind.hub] > 0 && kind.hub != pubsub.Pattern {
-			totals[kind.hub] = max(totals[kind.hub], maxChannelArgs+1) // arguments never complete the kind
-		}
-	}
-	a = command.NewAudience(totals[pubsub.Channel], totals[pubsub.Pattern], totals[pubsub.ShardChannel])
-	for _, kind := range audienceKinds {
-		list := lists[kind.hub]
-		if all, fits := withTallies(a, kind.logged, list); fits && len(list) == totals[kind.hub] {
-			a = all
-		} else if kind.hub != pubsub.Pattern {
-			a, _ = withTallies(a, kind.logged, tallyArguments(hub, kind.hub, args[3:], list)) // as many as fit
-		}
-	}
-	return a
-}
-
-// withTallies adds names to a until one does not fit.
-func withTallies(a command.Audience, kind command.SubscriptionKind, list []pubsub.Tally) (_ command.Audience, fits bool) {
-	for _, t := range list {
-		if a, fits = a.With(kind, t.Name, t.Clients); !fits {
-			return a, false
-		}
-	}
-	return a, true
-}
-
-// tallyArguments returns the subscribers of those arguments that may be channels. It takes them from census unless that
-// is nil.
-func tallyArguments(hub *pubsub.Hub, kind pubsub.Kind, args [][]byte, census []pubsub.Tally) (list []pubsub.Tally) {
-	for _, arg := range args[:min(len(args), maxChannelArgs)] {
-		isArg := func(t pubsub.Tally) bool { return t.Name == string(arg) }
-		if len(arg) > maxChannelArgBytes || slices.ContainsFunc(list, isArg) {
-			continue
-		}
-		t := pubsub.Tally{Name: string(arg)}
-		if census == nil {
-			t.Clients = hub.Subscribers(kind, arg)
-		} else if i := slices.IndexFunc(census, isArg); i >= 0 {
-			t = census[i]
-		}
-		list = append(list, t)
-	}
-	return list
+// audienceOf describes the current subscribers for a script command in a shard. p is nil for a function.
+func audienceOf(hub *pubsub.Hub, sh *node.Shard, row *command.Command, args [][]byte, p *script.Program) command.Audience {
+	return audience.Of(hub, args[3:], func() bool { return mayUsePubSub(sh, row, args, p) })
 }
 
 // mayUsePubSub reports whether a script's source or arguments name PUBLISH, SPUBLISH or PUBSUB.
@@ -95,9 +18,7 @@ func mayUsePubSub(sh *node.Shard, row *command.Command, args [][]byte, p *script
 	if row.ByFunction() {
 		p = command.FunctionLibrary(sh.Engine.Keys().Libraries(), args[1])
 	}
-	return p != nil && p.MentionsPubSub() || slices.ContainsFunc(args[3:], func(arg []byte) bool {
-		return bytes.EqualFold(arg, []byte("PUBLISH")) || bytes.EqualFold(arg, []byte("SPUBLISH")) || bytes.EqualFold(arg, []byte("PUBSUB"))
-	})
+	return audience.MentionsPubSub(p, args[3:])
 }
 
 // mayPublish reports whether a command runs a script that may publish messages. sh is the local replica of its shard, or nil.

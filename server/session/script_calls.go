@@ -1,35 +1,33 @@
 package session
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/commandlog"
+	"github.com/larder-db/larder/server/session/internal/monitor"
 	"github.com/larder-db/larder/server/session/internal/tracking"
+	"github.com/larder-db/larder/server/session/internal/trafficprobe"
 )
 
 // scriptCalls collects the commands that scripts call, for INFO, SLOWLOG and MONITOR on the node that replies. The
 // goroutine that runs the scripts fills it, and the client's loop merges it into the statistics with the reply.
 type scriptCalls struct {
-	host      *Host
-	begun     time.Duration         // start of the current command
-	caught    bool                  // see Catching
-	reads     *tracking.ScriptReads // tracks the keys that are read, or nil
-	probe     *trafficProbe         // examines the calls, or nil
-	viewTime  time.Duration         // see tracking.ScriptReads.Add
-	stats     map[*Entry]*CommandStat
-	codes     []string // error codes
-	slow      []SlowEntry
-	lines     []byte // for MONITOR
-	truncated bool   // lines exceeded maxCallLines
+	host     *Host
+	begun    time.Duration         // start of the current command
+	caught   bool                  // see Catching
+	reads    *tracking.ScriptReads // tracks the keys that are read, or nil
+	probe    *trafficprobe.Probe   // examines the calls, or nil
+	viewTime time.Duration         // see tracking.ScriptReads.Add
+	stats    map[*Entry]*CommandStat
+	codes    []string // error codes
+	slow     []SlowEntry
+	lines    monitor.ScriptLines
 }
 
-const (
-	maxCallLines = 16 << 20 // bytes of MONITOR lines collected for one reply
-	maxCallCodes = 1 << 16  // error codes collected for one reply
-)
+// maxCallCodes limits the error codes that are collected for one reply.
+const maxCallCodes = 1 << 16
 
 // Calling implements resp.Calls.
 func (c *scriptCalls) Calling() { c.begun, c.caught = node.Monotonic(), false }
@@ -54,7 +52,7 @@ func (c *scriptCalls) Called(db int, args [][]byte, ran bool, failure string) {
 	}
 	stat := c.statOf(e)
 	if c.probe != nil {
-		c.probe.examineScriptCall(c.host, e.callIn(db, args), ran, c.caught, failure)
+		c.probe.ExamineScriptCall(&c.host.traffic, e.callIn(db, args), ran, c.caught, failure)
 	}
 	if !ran {
 		stat.Rejected++
@@ -69,8 +67,8 @@ func (c *scriptCalls) Called(db int, args [][]byte, ran bool, failure string) {
 		// the address that redis-server reports
 		c.recordSlow(SlowEntry{At: time.Now(), Took: took, Args: commandlog.Truncate(args, v), Addr: "?:0"})
 	}
-	if c.host.monitors.any() {
-		c.addMonitorLine(db, e, args)
+	if c.host.monitors.Any() && c.lines.HasRoom() {
+		c.lines.Add(time.Now(), db, monitorArgs(e, args))
 	}
 }
 
@@ -95,9 +93,7 @@ func (c *scriptCalls) add(other *scriptCalls) {
 	for _, e := range other.slow {
 		c.recordSlow(e)
 	}
-	if c.truncated = c.truncated || other.truncated || len(c.lines) > maxCallLines; !c.truncated {
-		c.lines = append(c.lines, other.lines...)
-	}
+	c.lines.Merge(&other.lines)
 }
 
 // recordSlow collects a slow command. It discards old ones that would not fit into the slow log.
@@ -108,18 +104,6 @@ func (c *scriptCalls) recordSlow(e SlowEntry) {
 	c.slow = append(c.slow, e)
 }
 
-// addMonitorLine collects the MONITOR line of a command that a script has called.
-func (c *scriptCalls) addMonitorLine(db int, e *Entry, args [][]byte) {
-	if c.truncated = c.truncated || len(c.lines) > maxCallLines; c.truncated {
-		return
-	}
-	if words := monitorArgs(e, args); words != nil {
-		now := time.Now()
-		c.lines = fmt.Appendf(c.lines, "+%d.%06d [%d lua]", now.Unix(), now.Nanosecond()/1000, db)
-		c.lines = append(append(c.lines, words...), "\r\n"...)
-	}
-}
-
 // reset discards the collected commands.
 func (c *scriptCalls) reset() {
 	if len(c.stats)+len(c.codes) > 0 {
@@ -128,7 +112,7 @@ func (c *scriptCalls) reset() {
 }
 
 // mergeScriptCalls adds the commands that scripts have called to the statistics and the slow log, and resets calls.
-// Their MONITOR lines are kept for flushScriptLines.
+// Their MONITOR lines follow the line of the script.
 func (l *Loop) mergeScriptCalls(calls resp.Calls) {
 	c, _ := calls.(*scriptCalls)
 	if c == nil || len(c.stats)+len(c.codes) == 0 {
@@ -143,13 +127,6 @@ func (l *Loop) mergeScriptCalls(calls resp.Calls) {
 	for _, e := range c.slow {
 		l.host.Slow.Add(e, l.host.Config.Load().SlowlogMaxLen)
 	}
-	l.scriptLines, l.linesLost = append(l.scriptLines, c.lines...), l.linesLost || c.truncated
+	l.lines.HoldScripts(&c.lines)
 	c.reset()
-}
-
-// flushScriptLines appends the MONITOR lines of commands called by scripts to the loop's lines.
-func (l *Loop) flushScriptLines() {
-	if len(l.scriptLines) > 0 {
-		l.lines, l.scriptLines = append(l.lines, l.scriptLines...), nil
-	}
 }

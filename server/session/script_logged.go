@@ -28,14 +28,16 @@ func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args
 		o |= command.FinishesWrites
 	}
 	loggedRow, logged := command.LoggedScriptWithBudget(row, args, p, o, s.identity.ScriptLimits(), v.ScriptSteps(), v.ScriptMemory())
-	s.attachAudience(ls, row, args, p, logged)
+	if s.host.Node.Internal().Supports(command.ScriptNodeStateLevel) {
+		command.SetAudience(logged, audienceOf(s.host.Messages, ls.shard, row, args, p))
+	}
 	return loggedRow, logged
 }
 
 // hashOptions returns how an EVALSHA is logged: ByHash if the shard's replicated state already holds the script, Keeps
 // if the entry should store it there, and otherwise 0. If the state drops the script first, the client gets NOSCRIPT. Other
 // calls cannot accept that, and are left to abbreviate.
-func (s *session) hashOptions(ls *loopShard, row *command.Command, p *script.Program) command.ScriptOptions {
+func (ls *loopShard) hashOptions(row *command.Command, p *script.Program) command.ScriptOptions {
 	switch {
 	case !row.BySHA() || p == nil || !command.MayKeep(p):
 		return 0

@@ -71,7 +71,7 @@ func (s *session) newProbe(row *command.Command, args [][]byte, p *script.Progra
 	if probe.Program == nil || probe.Program.Wrong != "" {
 		return nil
 	}
-	probe.Audience = s.audienceOf(ls, row, args, p)
+	probe.Audience = audienceOf(s.host.Messages, ls.shard, row, args, p)
 	return probe
 }
 

@@ -12,8 +12,10 @@ import (
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/acks"
 	"github.com/larder-db/larder/server/session/internal/coldkeys"
+	"github.com/larder-db/larder/server/session/internal/fieldsets"
 	"github.com/larder-db/larder/server/session/internal/origin"
 	"github.com/larder-db/larder/server/session/internal/responses"
+	"github.com/larder-db/larder/server/session/internal/trafficprobe"
 	"github.com/larder-db/larder/server/session/internal/witness"
 	"github.com/larder-db/larder/server/transport"
 )
@@ -56,9 +58,9 @@ type session struct {
 	flow       fairness.Flow
 	client     Traits
 
-	trafficKeys *trafficKeys // see traffic.go; may be nil
-	fieldsets   *fieldsets   // from HIMPORT PREPARE, or nil
-	limits      resp.Limits
+	traffic   trafficprobe.Observer
+	fieldsets fieldsets.Table
+	limits    resp.Limits
 }
 
 // newSession creates the session of a new connection and registers it with its loop. A trusted connection carries a
@@ -70,6 +72,7 @@ func (h *Host) newSession(c *transport.Conn) *session {
 	s.replies.Init(c, &l.scheduler, outputOwner{s})
 	s.limits.MaxArgs = engine.MaxArgs // the limit of a log entry
 	s.port = portKindOf(c, v.ExtraPorts)
+	s.commands = l.finders.of(h.Table, s.port, c.Trusted())
 	s.listener.Init(l.subscribers, subscriber{s}, s.port == SentinelPort)
 	if s.origin = l.newOrigin(c); s.origin != nil {
 	}
@@ -124,7 +127,7 @@ func (s *session) reset() {
 	s.endMonitor()
 	s.db, s.resp3, s.readOnly, s.needsNewProof = 0, false, false, true
 	s.client.Name = ""
-	s.dropFieldsets()
+	s.fieldsets.Clear()
 	s.client.replyOff, s.client.silent, s.client.skipNext = false, false, false
 	s.client.NoEvict, s.client.NoTouch, s.client.ImportSource, s.client.Debugs = false, false, false, false
 	s.identity.Reset(s.commandCount)
@@ -192,7 +195,7 @@ func (s *session) Closed(c *transport.Conn, err error) {
 	s.unblock()
 	s.listener.UnsubscribeAll()
 	s.tracking.TurnOff()
-	s.dropFieldsets()
+	s.fieldsets.Clear()
 	s.endMonitor()
 	if s.listener.IsReplica() {
 		close(s.listener.ReplicaGone)

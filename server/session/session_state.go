@@ -23,17 +23,17 @@ type identityState struct {
 
 // inputState is the state of a session's input.
 type inputState struct {
-	arrivedAt       time.Duration // group uptime by which the latest input had arrived, or reads.JustArrived
-	inputs          uint64        // counts the arrivals of input
-	confirmedShard  *loopShard    // this node has led it since all input arrived; nil outside resumeCommands
-	confirmedBy     reads.Verdict // the verdict for confirmedShard
-	req             request       // the current request
-	pendingCommands []*request    // parsed commands that have not run yet; the first may be &req, to be retried
-	resuming        bool          // resumeCommands is running
-	readPaused      bool          // the session has paused reading
-	inputEnded      bool          // the peer has half-closed and all its input was read, or the input was malformed
-	hungUp          bool          // the peer has half-closed; input may remain
-	closed          bool
+	commandQueue
+	arrivedAt      time.Duration // group uptime by which the latest input had arrived, or reads.JustArrived
+	inputs         uint64        // counts the arrivals of input
+	confirmedShard *loopShard    // this node has led it since all input arrived; nil outside resumeCommands
+	confirmedBy    reads.Verdict // the verdict for confirmedShard
+	req            request       // the current request
+	resuming       bool          // resumeCommands is running
+	readPaused     bool          // the session has paused reading
+	inputEnded     bool          // the peer has half-closed and all its input was read, or the input was malformed
+	hungUp         bool          // the peer has half-closed; input may remain
+	closed         bool
 }
 
 // callState tracks a session's unfinished calls and the replies that wait for them.

@@ -73,7 +73,7 @@ func (s *session) rewrite(r *request) {
 	case e.namesDatabases:
 		args = e.Row.LimitDatabases(args, s.host.Config.Load().Databases)
 	case e.pairsEntry != nil:
-		if pairs, errText := s.expandFieldset(args); errText == "" {
+		if pairs, errText := s.fieldsets.Expand(args); errText == "" {
 			e, args = e.pairsEntry, pairs
 		}
 	case e.Row.Builds && !r.user.Rights.Unlimited && !r.user.Rights.AllowsKeyIn(s.nextDB(), e.permissions.Rule, args[1], rights.Write):
@@ -106,7 +106,7 @@ func (s *session) announce(r *request, e *Entry, args [][]byte) {
 	case queued:
 	default:
 		s.loop.metrics.CountCall(r.entry.ID, &r.tally)
-		if s.host.monitors.any() {
+		if s.host.monitors.Any() {
 			s.showRequest(r, e, args)
 		}
 	}

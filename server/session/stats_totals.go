@@ -62,9 +62,9 @@ func (l *Loop) Totals() Totals {
 			c.Importers++
 		}
 		m := s.memory()
-		c.Memory += m.total()
-		t.Traffic.LargestIn = max(t.Traffic.LargestIn, m.unparsed+m.waiting)
-		t.Traffic.LargestOut = max(t.Traffic.LargestOut, m.replies)
+		c.Memory += m.Total()
+		t.Traffic.LargestIn = max(t.Traffic.LargestIn, m.Unparsed+m.Waiting)
+		t.Traffic.LargestOut = max(t.Traffic.LargestOut, m.Replies)
 	}
 	return t
 }

@@ -31,15 +31,6 @@ func TestFlushFreesCompiledScripts(t *testing.T) {
 	}
 }
 
-func TestFieldsetMemoryMatchesTheHeap(t *testing.T) {
-	c := Client{&session{host: &Host{}}}
-	heapsize.Check(t, c.s.host.fieldsetMemory.Bytes, func() {
-		for i := range 8000 {
-			c.Prepare(fmt.Append(nil, "set", i), [][]byte{[]byte("name"), []byte("address")})
-		}
-	}, func() { c.DiscardFieldsets() })
-}
-
 func TestEndedTransactionsLeaveTheAccount(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "io-threads 1")

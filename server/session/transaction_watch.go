@@ -145,7 +145,7 @@ func watchKeys(s *session, args [][]byte, w *resp.Writer) {
 		w.Simple(reply.OK)
 		return
 	}
-	r := newWatchRequest(watcher, s.db, args[1:], s.isImporter())
+	r := newWatchRequest(watcher, s.db, args[1:], s.caller().importer)
 	if r.add(false) {
 		r.finish(s.host.Log, w)
 		return

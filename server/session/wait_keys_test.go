@@ -174,7 +174,7 @@ func TestReaderIsShownBlockedAfterItsFirstRead(t *testing.T) {
 	servertest.Eventually(t, "the client waits for a worker", func() bool {
 		onLoop(ts, func(s *session) {
 			if s.keyWaits.current != nil {
-				flags = s.flags()
+				flags = s.flags().String()
 			}
 		})
 		return flags != ""

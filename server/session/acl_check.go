@@ -99,9 +99,11 @@ func (h *Host) enforceUsers() {
 	Ask(h, func(l *Loop) struct{} {
 		for _, s := range l.sessions {
 			s.limits.Authenticated = !s.identity.MustLogIn()
-			if s.origin == nil && !s.changingUsers && s.mustDisconnect() {
+			switch {
+			case !s.duties.Admits:
+			case !s.changingUsers && s.mustDisconnect():
 				s.conn.Close()
-			} else if s.origin == nil {
+			default:
 				s.endForbiddenWait()
 			}
 		}

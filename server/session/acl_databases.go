@@ -17,7 +17,7 @@ func (s *session) nextDB() int {
 // selectedAfter returns the selected database after a queued command, given the one before it.
 func (s *session) selectedAfter(db int, q *queuedCommand) int {
 	if q.Entry.Row.Has(command.SelectsDatabase) {
-		if next, errText := s.host.parseDBIndex(q.Args[1], s.origin); errText == "" {
+		if next, errText := s.host.parseDBIndex(q.Args[1], s.duties); errText == "" {
 			return next
 		}
 	}

@@ -62,7 +62,7 @@ func (c Client) DB() int { return c.s.db }
 
 // Select switches to the database whose index is arg. It returns an error text, or "" on success.
 func (c Client) Select(arg []byte) (errText string) {
-	n, errText := c.s.host.parseDBIndex(arg, c.s.origin)
+	n, errText := c.s.host.parseDBIndex(arg, c.s.duties)
 	if errText == "" {
 		c.s.selectDatabase(c.s.host.Node.Routing.Load(), n)
 	}

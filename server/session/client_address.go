@@ -18,7 +18,7 @@ type addressChoice struct {
 func (s *session) addressChoice() addressChoice {
 	peer, err := netip.ParseAddrPort(s.clientAddr())
 	isIPv4 := err == nil && peer.Addr().Unmap().Is4()
-	return addressChoice{secure: s.conn.Secure(), external: s.origin == nil && !s.identity.SharesLogin(), ipv6: !isIPv4}
+	return addressChoice{secure: s.conn.Secure(), external: s.duties.Translates && !s.identity.SharesLogin(), ipv6: !isIPv4}
 }
 
 // of returns the chosen address of a node, or "" for the zero value.

@@ -54,7 +54,7 @@ func (h *Host) pipelinePolicy(client *Traits) stalemap.Policy {
 
 // pipelinePolicy returns the policy for the session now. Calls are not forwarded twice, nor with state that only this node has.
 func (s *session) pipelinePolicy() stalemap.Policy {
-	if s.origin != nil || s.tracking.IsOn() || s.watches.local != nil {
+	if !s.duties.Routes || s.tracking.IsOn() || s.watches.local != nil {
 		return stalemap.NoSlots
 	}
 	return s.host.pipelinePolicy(&s.client)

@@ -63,8 +63,10 @@ func (s *session) serveNode(r *request) step {
 	case name == OriginCommand:
 		s.acceptIntroduction(args, w)
 	case name == pubsub.HearCommand:
+		s.origin.AdmitNode()
 		s.serveRelaySubscription(args, w)
 	case name == changesCommand:
+		s.origin.AdmitNode()
 		s.serveChanges(args, w)
 	case name == periodsCommand:
 		s.host.servePeriods(w)

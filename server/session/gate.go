@@ -75,7 +75,7 @@ func (s *session) checkAccess(r *request, e *Entry, args [][]byte) string {
 			return why
 		}
 	}
-	if s.host.Embedded != nil && s.origin == nil && !s.identity.SharesLogin() {
+	if s.host.Embedded != nil && s.duties.Admits && !s.identity.SharesLogin() {
 		name, _, _ := strings.Cut(e.Name, "|")
 		return s.host.Embedded.InjectedError(name)
 	}
@@ -92,7 +92,7 @@ func (s *session) admitInMode(r *request, e *Entry, args [][]byte) step {
 		s.listener.Hear()
 		why = s.listener.Denial(e.Name, e.Row.Flags, s.resp3 || e.Own != nil && e.Own.Subscribed)
 	}
-	if e.Row.Builds && r.sent == nil && s.origin == nil { // the user may have lost the permission for a lease during a wait
+	if e.Row.Builds && r.sent == nil && s.duties.Translates { // the user may have lost the permission for a lease during a wait
 		s.rewrite(r)
 	}
 	if why == "" && r.entry.pairsEntry != nil { // start could not rewrite it

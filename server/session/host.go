@@ -17,6 +17,7 @@ import (
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/session/internal/monitor"
+	"github.com/larder-db/larder/server/session/internal/origin"
 	"github.com/larder-db/larder/server/session/internal/push"
 	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/session/internal/stalemap"
@@ -125,7 +126,7 @@ func (h *Host) Open(net *transport.Server) {
 		l := &Loop{
 			host: h, transport: tl, id: i,
 			sessions:       map[uint64]*session{},
-			discard:        &session{host: h, inputState: inputState{closed: true}},
+			discard:        &session{host: h, duties: origin.DirectDuties, inputState: inputState{closed: true}},
 			loopForwarding: loopForwarding{forwarded: map[*upstream]struct{}{}, uplinks: uplink.NewPool(tl, h.routeTo)},
 		}
 		l.parsed, l.growthByScript = make([]parsedCommand, 0, keyspace.Window), map[string]int64{}

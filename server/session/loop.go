@@ -275,7 +275,7 @@ func (l *Loop) tick() {
 	}
 	now := l.transport.Now()
 	for _, s := range l.sessions {
-		if timeout > 0 && s.origin == nil && !s.listener.IsListening() && s.unfinished() == 0 && s.waits.kind == nil && now.Sub(s.replies.LastActive()) > timeout {
+		if timeout > 0 && s.duties.Limits && !s.listener.IsListening() && s.unfinished() == 0 && s.waits.kind == nil && now.Sub(s.replies.LastActive()) > timeout {
 			s.conn.Close()
 		}
 		s.replies.EnforceSoft(s.outputLimit(), now)

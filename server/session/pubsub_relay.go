@@ -31,7 +31,6 @@ func (s *session) serveRelaySubscription(args [][]byte, w *resp.Writer) {
 	case push.ErrFull:
 		s.host.Log.Warn("too many subscriptions: the clients of another node will miss the messages of a channel", "channel", string(args[2]))
 	}
-	s.origin.AdmitNode()
 	s.resp3 = true
 	w.Simple(reply.OK)
 }

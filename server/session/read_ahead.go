@@ -48,7 +48,7 @@ func (s *session) precedesLoggedWrite(r *request, ls *loopShard) bool {
 	}
 	s.onlyReads = true
 	rt := s.host.Node.Routing.Load()
-	isOneShard := rt.Sole != nil || !s.inCluster() && (s.origin != nil || rt.IsWhole(s.db))
+	isOneShard := rt.Sole != nil || !s.inCluster() && (!s.duties.Routes || rt.IsWhole(s.db))
 	for e, args := range s.peekCommands() {
 		left--
 		switch {

@@ -35,13 +35,11 @@ var anonymousLimit = config.OutputLimit{Hard: 256 << 10}
 
 // outputLimit returns the limit on the client's unread output. Monitors and receivers of broadcast or redirected
 // invalidations get unsolicited data, so they use the pubsub limit if their own class has none.
-//
-// A forwarded client's limit is enforced by its own node. That node would take a disconnection here for a lost link, and repeat the read.
 func (s *session) outputLimit() config.OutputLimit {
 	if s.listener.Node && !s.witness.HasLedger() { // the outcomes of a ledger may be large
 		return relayOutputLimit
 	}
-	if s.origin != nil {
+	if !s.duties.Limits {
 		return config.OutputLimit{}
 	}
 	if !s.limits.Authenticated && !s.identity.HasLoggedOut() {

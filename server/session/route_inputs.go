@@ -23,7 +23,7 @@ const (
 func (s *session) inCluster() bool { return s.host.Node.Clustered }
 
 // forwards reports whether the session may send any command to other nodes. See forward_cluster.go for cluster mode.
-func (s *session) forwards() bool { return s.host.forwardsAll() && s.origin == nil }
+func (s *session) forwards() bool { return s.host.forwardsAll() && s.duties.Routes }
 
 // forwardsAll reports whether the node serves the keys of all shards.
 func (h *Host) forwardsAll() bool { return h.Forwarding != nil && !h.Node.Clustered }

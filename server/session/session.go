@@ -35,6 +35,7 @@ type session struct {
 	resp3    bool
 	readOnly bool // READONLY: replicas may answer
 	port     PortKind
+	duties   origin.Duties // as origin has determined them
 
 	// These parts are defined in session_state.go. The first ones are used by every command.
 	identityState    // authentication
@@ -71,11 +72,11 @@ func (h *Host) newSession(c *transport.Conn) *session {
 	s := &session{conn: c, loop: l, host: h, limits: resp.DefaultLimits()}
 	s.replies.Init(c, &l.scheduler, outputOwner{s})
 	s.limits.MaxArgs = engine.MaxArgs // the limit of a log entry
+	s.origin = l.newOrigin(c)
+	s.duties = s.origin.Duties()
 	s.port = portKindOf(c, v.ExtraPorts)
-	s.commands = l.finders.of(h.Table, s.port, c.Trusted())
+	s.commands = l.finders.of(h.Table, s.port, !s.duties.Translates)
 	s.listener.Init(l.subscribers, subscriber{s}, s.port == SentinelPort)
-	if s.origin = l.newOrigin(c); s.origin != nil {
-	}
 	login, _ := c.User.(*Login)
 	if login == nil && s.port == SentinelPort && h.Embedded.HasOpenSentinel() {
 		login = h.OwnLogin()
@@ -104,16 +105,15 @@ func (s *session) id() uint64 {
 	return s.conn.ID()
 }
 
-// parseDBIndex parses and validates the argument of SELECT. It returns the index, or an error text. The node of a forwarded
-// client has applied its own directive databases.
-func (h *Host) parseDBIndex(arg []byte, o *origin.Client) (n int, errText string) {
+// parseDBIndex parses and validates the argument of SELECT. It returns the index, or an error text.
+func (h *Host) parseDBIndex(arg []byte, duties origin.Duties) (n int, errText string) {
 	n, err := strconv.Atoi(string(arg))
 	switch {
 	case err != nil:
 		return 0, reply.NotInteger
 	case n != 0 && h.Node.Clustered:
 		return 0, "ERR SELECT is not allowed in cluster mode"
-	case n < 0 || n >= keyspace.Databases || o == nil && n >= h.Config.Load().Databases:
+	case n < 0 || n >= keyspace.Databases || duties.Admits && n >= h.Config.Load().Databases:
 		return 0, reply.DBOutOfRange
 	}
 	return n, ""

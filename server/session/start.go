@@ -32,7 +32,7 @@ func (s *session) start(r *request) step {
 	if limits := s.loop.logLimits(); limits.MayBeLarge(len(r.args), bytes) {
 		s.logIfLarge(r, limits)
 	}
-	if e := r.entry; e != nil && e.rewritable && s.origin == nil && e.Row.ArityOK(len(r.args)) { // a forwarding node has done so already
+	if e := r.entry; e != nil && e.rewritable && s.duties.Translates && e.Row.ArityOK(len(r.args)) {
 		s.rewrite(r)
 	}
 	r.readOnly = s.multi != nil && r.isExec() && s.multi.Flags&command.Write == 0
@@ -113,7 +113,7 @@ func (s *session) announce(r *request, e *Entry, args [][]byte) {
 	if s.tracking.IsCaching() && s.multi == nil && !strings.HasPrefix(e.Name, "client") {
 		s.tracking.SetCaching(false)
 	}
-	if a := s.host.audit; a != nil && s.origin == nil && a.Selects(e.ID) {
+	if a := s.host.audit; a != nil && s.duties.Reports && a.Selects(e.ID) {
 		a.Record(loggedClient{Client{s}}, accounts.AuditedCommand{Name: e.Name, Row: e.Row, Args: args, User: r.user.Name, DB: r.db, Outcome: statusNames[r.status]})
 	}
 }

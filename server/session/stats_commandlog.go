@@ -33,7 +33,7 @@ func (l *Loop) logLimits() *commandlog.Limits {
 
 // logIfLarge adds a request to the log of large requests if it belongs there. The client's node logs it on arrival.
 func (s *session) logIfLarge(r *request, limits *commandlog.Limits) {
-	if r.entry == nil || r.entry.Container() || r.isExec() || !r.entry.Row.ArityOK(len(r.args)) || s.origin != nil || s.identity.MustLogIn() {
+	if r.entry == nil || r.entry.Container() || r.isExec() || !r.entry.Row.ArityOK(len(r.args)) || !s.duties.Reports || s.identity.MustLogIn() {
 		return
 	}
 	if size := commandlog.EncodedSize(r.args); size >= limits.LargeRequest {

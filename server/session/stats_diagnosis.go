@@ -59,7 +59,7 @@ func (s *session) diagnose(r *waits.Response, c *call, o *outcome, limits waits.
 
 // Diagnosis returns a function that produces the text of LATENCY DOCTOR for the client. The function must not run on a loop.
 func (c Client) Diagnosis() func() string {
-	h, private, isDirect := c.s.host, c.MayUseSlowLog("GET"), c.s.origin == nil
+	h, private, isDirect := c.s.host, c.MayUseSlowLog("GET"), c.s.duties.Routes
 	return func() string { return h.diagnosis(private, isDirect) }
 }
 

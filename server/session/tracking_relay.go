@@ -198,7 +198,6 @@ func (x *shardChanges) handleMessage(message []byte) bool {
 
 // serveChanges runs changesCommand. The other node is a tracking client in BCAST mode.
 func (s *session) serveChanges(args [][]byte, w *resp.Writer) {
-	s.origin.AdmitNode()
 	s.resp3, s.listener.Node = true, true
 	shard, err := strconv.ParseUint(string(args[len(args)-1]), 10, 32)
 	if err != nil {

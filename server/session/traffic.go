@@ -18,7 +18,7 @@ func (s *session) observeTraffic(w *traffic.Watch, r *request) {
 	}
 	x := trafficprobe.Request{
 		Call: e.callIn(r.db, r.args), User: s.identity.UserName(),
-		Counts: s.origin == nil && (e.AtLeader() || r.isExec()), IsBackup: s.client.File.isBackup(e.Row.Name),
+		Counts: s.duties.Reports && (e.AtLeader() || r.isExec()), IsBackup: s.client.File.isBackup(e.Row.Name),
 	}
 	if r.isExec() && s.multi != nil && !s.multi.Failed {
 		x.Queued = s.callsOf(r.db, s.multi.Commands)

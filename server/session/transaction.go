@@ -75,7 +75,7 @@ func (s *session) enqueue(r *request) step {
 	if why != nil {
 		return s.redirect(r, why)
 	}
-	if r.db = m.DB; ls != nil && row.Flags&command.Write != 0 && s.origin == nil { // a forwarded client sees only the reply of EXEC
+	if r.db = m.DB; ls != nil && row.Flags&command.Write != 0 && s.duties.Admits { // a forwarded client sees only the reply of EXEC
 		if v := ls.checkCall(&r.call, args); v.refusal != "" {
 			return s.reject(r, v.refusal)
 		}

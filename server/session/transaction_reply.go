@@ -128,7 +128,7 @@ func (s *session) runServerSteps() {
 	r := s.nextRequest()
 	*r = request{args: step.Args, started: true, announced: true} // it has passed the gate as a part of EXEC
 	r.call = call{caller: s.caller(), session: s, entry: step.Entry, silent: x.silent || s.client.replyOff}
-	if s.origin != nil && repeatsLocalCommand(step.Entry) {
+	if !s.duties.Reports && repeatsLocalCommand(step.Entry) {
 		r.tally = stats.TalliedElsewhere
 	}
 	s.loop.metrics.CountCall(r.entry.ID, &r.tally)

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/lock"
@@ -15,19 +16,31 @@ const (
 	decayTime = 10 * time.Second
 	// minRate is the number of requests per second below which a slot is forgotten.
 	minRate = 0.005
-	// maxLocations bounds a Meter at about 2 MiB. When it is full, the samples of further slots count only for their database.
-	maxLocations = Slots + Slots/2
+	// stripes is the number of parts of a Meter, each with its own lock.
+	stripes = 64
+	// maxLocations bounds a stripe, and so a Meter at about 2 MiB. When a stripe is full, the samples of further slots count only for
+	// their database.
+	maxLocations = (Slots + Slots/2) / stripes
 	// otherSlots is the pseudo slot for such samples.
 	otherSlots = Slots
+	// maxBaseAge keeps the weights of samples within the range of a float32. Only a Meter that no Sampler has flushed to reaches it.
+	maxBaseAge = 20 * decayTime
 )
 
 // Meter estimates the request rate of each slot on a node. The zero value is ready, and safe for concurrent use.
 //
-// Rates are stored as of the time base. A later sample gets a higher weight, so that only rebase has to visit all slots.
+// Event loops add to it, so nothing visits more than one stripe under a lock, and a flush lets at most one stripe decay.
 type Meter struct {
+	stripes [stripes]stripe
+	flushes atomic.Uint32
+}
+
+// stripe has the rates of some locations, as of the time base. A later sample gets a higher weight, so that only decayLocked has to
+// visit them all.
+type stripe struct {
 	mu    lock.Leaf
 	base  time.Duration
-	rates map[location]rate
+	rates map[location]rate // at most maxLocations, apart from those of otherSlots
 }
 
 type rate struct {
@@ -35,51 +48,85 @@ type rate struct {
 	tag           tag
 }
 
-// decay returns the factor by which the stored rates have fallen until now.
-func (m *Meter) decay(now time.Duration) float64 {
-	return math.Exp(-float64(now-m.base) / float64(decayTime))
-}
+// stripeOf spreads the slots of a database evenly, and also the databases of a slot.
+func (m *Meter) stripeOf(l location) *stripe { return &m.stripes[(l.slot+l.db)%stripes] }
 
+// add adds the samples of a flush, which may have none. It then lets the next stripe decay if that is due.
 func (m *Meter) add(samples []sample, now time.Duration) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.rates == nil || now-m.base >= decayTime {
-		m.rebase(now)
-	}
-	unit := float32(1 / decayTime.Seconds() / m.decay(now))
 	for _, s := range samples {
-		r, known := m.rates[s.location]
-		if !known && len(m.rates) >= maxLocations {
+		if !m.stripeOf(s.location).add(s, now) {
 			s.slot = otherSlots
-			r = m.rates[s.location]
+			m.stripeOf(s.location).add(s, now)
 		}
-		weight := unit * float32(s.weight)
-		if s.isWrite {
-			r.writes += weight
-		} else {
-			r.reads += weight
+	}
+	next := &m.stripes[m.flushes.Add(1)%stripes]
+	next.mu.Lock()
+	defer next.mu.Unlock()
+	if now-next.base >= decayTime {
+		next.decayLocked(now)
+		if len(next.rates) == 0 {
+			next.rates = nil // a map never shrinks
 		}
-		r.tag = s.tag
-		m.rates[s.location] = r
 	}
 }
 
-// rebase lets the rates decay until now, and forgets the negligible ones.
-func (m *Meter) rebase(now time.Duration) {
-	factor := float32(m.decay(now))
-	for l, r := range m.rates {
+// add reports whether the stripe had room for the sample. It always has for otherSlots.
+func (p *stripe) add(s sample, now time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.rates == nil {
+		p.rates, p.base = map[location]rate{}, now
+	} else if now-p.base >= maxBaseAge {
+		p.decayLocked(now)
+	}
+	r, known := p.rates[s.location]
+	if !known && len(p.rates) >= maxLocations && s.slot != otherSlots {
+		return false
+	}
+	weight := float32(float64(s.weight) / decayTime.Seconds() / p.factorAt(now))
+	if s.isWrite {
+		r.writes += weight
+	} else {
+		r.reads += weight
+	}
+	r.tag = s.tag
+	p.rates[s.location] = r
+	return true
+}
+
+// factorAt returns the factor by which the stored rates have fallen until now.
+func (p *stripe) factorAt(now time.Duration) float64 {
+	return math.Exp(-float64(now-p.base) / float64(decayTime))
+}
+
+// decayLocked lets the rates decay until now, and forgets the negligible ones.
+func (p *stripe) decayLocked(now time.Duration) {
+	factor := float32(p.factorAt(now))
+	for l, r := range p.rates {
 		r.reads *= factor
 		r.writes *= factor
 		if r.reads+r.writes < minRate {
-			delete(m.rates, l)
+			delete(p.rates, l)
 		} else {
-			m.rates[l] = r
+			p.rates[l] = r
 		}
 	}
-	if len(m.rates) == 0 {
-		m.rates = map[location]rate{} // a map never shrinks
+	p.base = now
+}
+
+// appendRates appends the current rates that are not negligible.
+func (p *stripe) appendRates(list []locatedRate, now time.Duration) []locatedRate {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	factor := float32(p.factorAt(now))
+	for l, r := range p.rates {
+		r.reads *= factor
+		r.writes *= factor
+		if r.reads+r.writes >= minRate {
+			list = append(list, locatedRate{l, r})
+		}
 	}
-	m.base = now
+	return list
 }
 
 // Scope selects the load that a report contains.
@@ -120,16 +167,15 @@ type locatedRate struct {
 
 // snapshot returns the current rates of a shard, sorted so that their sums do not depend on the order of a map.
 func (m *Meter) snapshot(scope Scope, now time.Duration) (list []locatedRate) {
-	m.mu.Lock()
-	factor := float32(m.decay(now))
-	for l, r := range m.rates {
-		r.reads *= factor
-		r.writes *= factor
-		if r.reads+r.writes >= minRate && scope.Owns(int(l.db), l.slot%Slots) {
-			list = append(list, locatedRate{l, r})
+	part := make([]locatedRate, 0, maxLocations)
+	for i := range m.stripes {
+		part = m.stripes[i].appendRates(part[:0], now)
+		for _, r := range part {
+			if scope.Owns(int(r.db), r.slot%Slots) {
+				list = append(list, r)
+			}
 		}
 	}
-	m.mu.Unlock()
 	slices.SortFunc(list, func(a, b locatedRate) int { return cmp.Or(cmp.Compare(a.db, b.db), cmp.Compare(a.slot, b.slot)) })
 	return list
 }

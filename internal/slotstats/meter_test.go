@@ -79,8 +79,8 @@ func TestLoadThatEndsIsForgotten(t *testing.T) {
 	l.run(time.Second, 100_000, func(int) { l.Add(0, 1, nil, false) })
 	l.run(5*time.Minute, 20, func(int) { l.Add(0, 2, []byte(strings.Repeat("k", 100)), false) })
 	loads := l.meter.Report(everySlot, l.now).Loads
-	if len(loads) != 1 || len(l.meter.rates) != 1 || len(loads[0].Tag) != maxTagBytes {
-		t.Fatalf("the loads are %+v, of %d stored slots; want only slot 2", loads, len(l.meter.rates))
+	if len(loads) != 1 || l.meter.stored() != 1 || len(loads[0].Tag) != maxTagBytes {
+		t.Fatalf("the loads are %+v, of %d stored slots; want only slot 2", loads, l.meter.stored())
 	}
 	wantNear(t, "reads", loads[0].Reads, 20)
 }
@@ -102,10 +102,50 @@ func TestMeterIsBounded(t *testing.T) {
 	for i := range databases * Slots {
 		m.add([]sample{{location: location{uint16(i / Slots), uint16(i % Slots)}, weight: 10}}, 0)
 	}
-	if len(m.rates) > maxLocations+databases {
-		t.Errorf("the meter has %d slots, want at most %d", len(m.rates), maxLocations+databases)
+	if m.stored() > stripes*maxLocations+databases {
+		t.Errorf("the meter has %d slots, want at most %d", m.stored(), stripes*maxLocations+databases)
 	}
 	for _, d := range m.Report(Scope{Owns: everySlot.Owns, BySlot: func(int) bool { return false }}, 0).Databases {
 		wantNear(t, fmt.Sprint("database ", d.DB), d.Reads, Slots)
 	}
+}
+
+// stored returns the number of rates in all stripes.
+func (m *Meter) stored() (n int) {
+	for i := range m.stripes {
+		n += len(m.stripes[i].rates)
+	}
+	return n
+}
+
+func TestFlushVisitsOneStripe(t *testing.T) {
+	var m Meter
+	for slot := range uint16(Slots) {
+		m.add([]sample{{location: location{0, slot}, weight: 1}}, 0)
+	}
+	for flush := range stripes {
+		if got, want := m.stored(), Slots-flush*Slots/stripes; got != want {
+			t.Fatalf("after %d flushes the meter has %d slots, want %d", flush, got, want)
+		}
+		m.add(nil, time.Minute) // by when all are negligible
+	}
+}
+
+func TestReportDoesNotHoldUpLoops(t *testing.T) {
+	var m Meter
+	samples := []sample{{location: location{0, 1}, weight: 10}}
+	m.add(samples, 0)
+	owns := func(int, uint16) bool {
+		m.add(samples, 0) // it would never return if the report held the lock
+		return true
+	}
+	wantNear(t, "reads", m.Report(Scope{Owns: owns, BySlot: everySlot.BySlot}, 0).Loads[0].Reads, 1)
+}
+
+func TestSampleAfterALongPause(t *testing.T) {
+	var m Meter
+	samples := []sample{{location: location{0, 9}, weight: 10}}
+	m.add(samples, 0)
+	m.add(samples, time.Hour)
+	wantNear(t, "reads", m.Report(everySlot, time.Hour).Loads[0].Reads, 1)
 }

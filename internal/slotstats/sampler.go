@@ -103,9 +103,7 @@ func (s *Sampler) Draw(n int) int {
 
 // Flush moves the samples to m, and adapts the interval to the rate of requests. It should be called several times a second.
 func (s *Sampler) Flush(m *Meter, now time.Duration) {
-	if s.count > 0 {
-		m.add(s.samples[:s.count], now)
-	}
+	m.add(s.samples[:s.count], now)
 	if elapsed := now - s.flushedAt; elapsed > 0 {
 		s.interval = int32(min(float64(s.requests)/elapsed.Seconds()/samplesPerSecond, maxInterval))
 	}

@@ -208,7 +208,7 @@ var clusterTable = []Directive{
 		setting: bindField(number[int]{0, 65535, 1}, func(v *Values) *int { return &v.Cluster.AnnounceClientPort })},
 	{Name: "cluster-announce-client-tls-port", Flags: Mutable, Default: "0", About: "TLS port of this node for cluster clients; 0 means the value of tls-port.",
 		setting: bindField(number[int]{0, 65535, 1}, func(v *Values) *int { return &v.Cluster.AnnounceClientTLSPort })},
-	{Name: "cluster-forward-pipelines", Flags: Mutable, Default: "auto", About: "In cluster mode, forward pipelined commands for other nodes' slots instead of replying with MOVED: yes, no, or auto, which does so for ioredis before 6.1, iovalkey, and clients that do not name their library.",
+	{Name: "cluster-forward-pipelines", Flags: Mutable, Default: "auto", About: "In cluster mode, forward pipelined commands for other nodes' slots instead of replying with MOVED: yes, no, or auto, which does so for ioredis before 6.1 and iovalkey, and for clients that name no library if their node has lost the slot.",
 		setting: bindField(forwardPipelinesKind, func(v *Values) *ForwardPipelines { return &v.Cluster.ForwardPipelines })},
 	{Name: "cluster-require-full-coverage", Flags: Mutable, Default: "yes", About: "Report cluster_state:fail in CLUSTER INFO while any slot has no leader. With no, only while all have none. The other shards serve in either case.",
 		setting: bindField(yesNo{}, func(v *Values) *bool { return &v.Cluster.RequireFullCoverage })},

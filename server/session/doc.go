@@ -28,18 +28,19 @@
 //	host, loop*, session*   the state of the process, of an event loop and of a client
 //	client*                 the API for handlers of server commands; per-client settings
 //	command_*               the command table; parsing; commands on several shards
-//	route*                  acting on the decisions of package route
+//	route*                  acting on the decisions of package route; internal/stalemap helps cluster clients with an outdated map
 //	batch*                  the commands of one event loop iteration as one log entry
 //	read*                   reads: leadership confirmation, reads in batches, cold keys, long log entries, reads on replicas
 //	write_unchanged         writes that change nothing, and run as reads
-//	reply_*                 reply order, work that awaits its turn, large replies, output limits
+//	reply_*                 large replies; internal/replies has their order, and the limits on output
 //	wait*                   blocking; wait.go explains how to add a kind of wait
 //	drain                   closing connections between commands when the server stops
 //	redelivery              tickets for pops, and whether their replies have reached the client
 //	worker_*                work that must not run on an event loop
 //	transaction*            MULTI, EXEC and WATCH
 //	script_*                the script cache; where scripts run
-//	forward*                forwarding commands to the leaders of shards, over shared links; settling them after a failure
+//	forward*                forwarding commands to leaders, over internal/uplink and traced by internal/witness; the leader keeps
+//	                        the state of a forwarded client in internal/origin
 //	acl_*                   users, logins, permission checks, the audit log
 //	cache_*                 leases, locks and rate limits of the CACHE commands
 //	pubsub_*, tracking*     messages, keyspace notifications, client-side caching

@@ -28,7 +28,7 @@ type caller struct {
 
 // caller returns the client's current state.
 func (s *session) caller() caller {
-	return caller{s.db, s.identity.User(), s.resp3, s.client.NoTouch, s.client.isImporter(s.origin != nil, s.host.Config), s.identity.IsWorker()}
+	return caller{s.db, s.identity.User(), s.resp3, s.client.NoTouch, s.client.isImporter(!s.duties.Admits, s.host.Config), s.identity.IsWorker()}
 }
 
 // engineCall returns the engine's description of a command of the caller.

@@ -33,17 +33,19 @@
 //	read*                   reads: leadership confirmation, reads in batches, cold keys, long log entries, reads on replicas
 //	write_unchanged         writes that change nothing, and run as reads
 //	reply_*                 large replies; internal/replies has their order, and the limits on output
-//	wait*                   blocking; wait.go explains how to add a kind of wait
+//	wait*                   blocking; wait.go explains how to add a kind of wait; internal/timers has deadlines and polls, and
+//	                        internal/acks evaluates WAIT
 //	drain                   closing connections between commands when the server stops
-//	redelivery              tickets for pops, and whether their replies have reached the client
+//	redelivery              tickets for pops; internal/tickets finds out whether their replies have reached the client
 //	worker_*                work that must not run on an event loop
-//	transaction*            MULTI, EXEC and WATCH
+//	transaction*            MULTI, EXEC and WATCH; internal/multi has the queue and its memory
 //	script_*                the script cache; where scripts run
 //	forward*                forwarding commands to leaders, over internal/uplink and traced by internal/witness; the leader keeps
 //	                        the state of a forwarded client in internal/origin
 //	acl_*                   users, logins, permission checks, the audit log
 //	cache_*                 leases, locks and rate limits of the CACHE commands
-//	pubsub_*, tracking*     messages, keyspace notifications, client-side caching
+//	pubsub_*                messages; internal/outbox has their order, and internal/push the subscriptions and keyspace notifications
+//	tracking*               client-side caching, with internal/tracking
 //	replication_*           replication to and from Redis
 //	stats_*, monitor        data for INFO, SLOWLOG, COMMANDLOG, LATENCY, HOTKEYS and MONITOR; response times and their waits
 package session

@@ -30,7 +30,7 @@ type upstream struct {
 	readPaused bool         // the link's reader waits because the client reads slowly
 	unordered  bool         // calls may not be in the order of their sequence numbers
 
-	messagesEnd uint64 // the sequence number after that of the last call from messageQueue, which later calls may have overtaken
+	messagesEnd uint64 // the sequence number after that of the last call from session.messages, which later calls may have overtaken
 }
 
 // maxForwardedBytes limits the size of a session's unanswered requests. Beyond it, further commands wait.

@@ -9,7 +9,7 @@ import (
 // transactionFlags are the flags of all transaction commands except EXEC.
 const transactionFlags = command.NoScript | command.Loading | command.Stale | command.Fast | command.AllowBusy
 
-// transactionRows describes the transaction commands. See transaction.go for their execution, and transaction_watch.go for
+// transactionRows describes the transaction commands. See transaction_exec.go for their execution, and transaction_watch.go for
 // watched keys.
 var transactionRows = []Row{
 	{Command: command.Command{Name: "MULTI", Arity: 1, Flags: transactionFlags, Group: "transactions", Since: "1.2.0",

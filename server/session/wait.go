@@ -25,9 +25,9 @@ import (
 //
 //	forElement = &waitKind{name: "element", blocked: true, timeout: noElement}
 //
-// The command's handler calls block with that kind and until with the deadline, stores the handle and returns inFlight. The awaited event calls
-// wait.answer with the reply. CLIENT LIST, blocked_clients in INFO, CLIENT UNBLOCK and the timeout directive all use
-// the waitKind, and so do response times. For blocking on keys there already is one (wait_keys.go).
+// The command's handler calls block with that kind and until with the deadline, stores the handle and returns inFlight. The
+// awaited event calls wait.answer with the reply. CLIENT LIST, blocked_clients in INFO, CLIENT UNBLOCK and the timeout directive
+// all use the waitKind, and so do response times. For blocking on keys there already is one (wait_keys.go).
 
 // waitKind describes one reason for which a session can wait. Its functions receive the state that was passed to block.
 type waitKind struct {

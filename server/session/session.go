@@ -284,7 +284,7 @@ func (s *session) mustWait() bool {
 	if s.turnIsOver() {
 		return true
 	}
-	return s.replies.HasMuchUnread() && s.replies.Pauses(s.loop.iteration)
+	return s.conn.OutputBuffered() > s.loop.scheduler.Unchecked() && s.replies.Pauses(s.loop.iteration)
 }
 
 // unfinished returns the number of calls that were issued and not yet answered.

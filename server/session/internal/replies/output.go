@@ -134,8 +134,14 @@ func (o *Output) LastActive() time.Time {
 
 // Enforce closes the connection if its unread output exceeds the hard limit.
 func (o *Output) Enforce(limit config.OutputLimit) {
-	if limit.Hard > 0 && int64(o.conn.OutputBuffered()) > limit.Hard {
-		o.CloseSlow(limit.Hard)
+	if limit.Hard > 0 { // most clients have none, and this test is inlined
+		o.enforceHard(limit.Hard)
+	}
+}
+
+func (o *Output) enforceHard(limit int64) {
+	if int64(o.conn.OutputBuffered()) > limit {
+		o.CloseSlow(limit)
 	}
 }
 
@@ -176,11 +182,8 @@ func (o *Output) CloseSlow(limit int64) {
 	o.conn.Close()
 }
 
-// HasMuchUnread reports whether Pauses can be true. It is cheap enough for each command.
-func (o *Output) HasMuchUnread() bool { return o.conn.OutputBuffered() > o.scheduler.unchecked }
-
-// Pauses reports whether a client with much unread output must stop running commands in the given iteration of its loop. If so, the
-// scheduler will resume it.
+// Pauses reports whether a client with more unread output than Scheduler.Unchecked must stop running commands in the given
+// iteration of its loop. If so, the scheduler will resume it.
 func (o *Output) Pauses(iteration uint64) bool {
 	unread := o.conn.OutputBuffered()
 	if o.iteration != iteration {
@@ -195,8 +198,8 @@ func (o *Output) Pauses(iteration uint64) bool {
 
 // IsWithinShare reports whether the unread output is within the client's share. If not, the next tick resumes the client.
 func (o *Output) IsWithinShare() bool {
-	s := o.scheduler
-	if !o.HasMuchUnread() || o.client.IsExempt() || o.conn.OutputBuffered() <= s.budget.share() {
+	s, unread := o.scheduler, o.conn.OutputBuffered()
+	if unread <= s.unchecked || o.client.IsExempt() || unread <= s.budget.share() {
 		return true
 	}
 	if !o.throttled {

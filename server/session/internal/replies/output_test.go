@@ -206,7 +206,7 @@ func TestLimitsCloseTheConnection(t *testing.T) {
 func TestOutputOfOneIterationIsLimited(t *testing.T) {
 	output(t, func(f *fixture) {
 		f.fill(maxIterationOutput + 1)
-		if !f.HasMuchUnread() || f.Pauses(1) {
+		if f.Pauses(1) {
 			t.Error("the first check of an iteration pauses the client")
 		}
 		f.fill(maxIterationOutput + 1)

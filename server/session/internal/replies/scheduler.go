@@ -11,7 +11,7 @@ type Scheduler struct {
 	post   func(func()) bool // runs a function in the loop's next iteration
 	resume func()            // resumeDeferred; allocated once
 
-	unchecked int       // a client may leave this many bytes unread without further checks
+	unchecked int       // between minShare and maxIterationOutput
 	deferred  []*Output // exactly those with Output.deferred; resume is posted if there are any
 	throttled []*Output // exactly those with Output.throttled
 }
@@ -20,6 +20,9 @@ type Scheduler struct {
 func (s *Scheduler) Init(budget *Budget, post func(func()) bool) {
 	*s = Scheduler{budget: budget, post: post, resume: s.resumeDeferred, unchecked: maxIterationOutput}
 }
+
+// Unchecked returns how many bytes a client may leave unread without a call of Output.Pauses.
+func (s *Scheduler) Unchecked() int { return s.unchecked }
 
 func (s *Scheduler) resumeDeferred() {
 	list := s.deferred

@@ -79,7 +79,7 @@ func (s *session) recheckQueuedPermissions() {
 		if why := s.loop.checker.Recheck(&call); why != "" {
 			q.Entry = deniedStep(q.Entry, why)
 		}
-		m.DB = s.selectedAfter(m.DB, q)
+		m.DB = s.host.selectedAfter(m.DB, q, s.duties)
 		m.Include(q.Entry.summary())
 	}
 }

@@ -3,6 +3,7 @@ package session
 import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/session/internal/origin"
 	"github.com/larder-db/larder/server/session/internal/permissions"
 )
 
@@ -15,9 +16,9 @@ func (s *session) nextDB() int {
 }
 
 // selectedAfter returns the selected database after a queued command, given the one before it.
-func (s *session) selectedAfter(db int, q *queuedCommand) int {
+func (h *Host) selectedAfter(db int, q *queuedCommand, duties origin.Duties) int {
 	if q.Entry.Row.Has(command.SelectsDatabase) {
-		if next, errText := s.host.parseDBIndex(q.Args[1], s.duties); errText == "" {
+		if next, errText := h.parseDBIndex(q.Args[1], duties); errText == "" {
 			return next
 		}
 	}

@@ -24,7 +24,7 @@ func (s *session) dispatch(c *forwardedCall, rt *node.Routing) *upstream {
 		c.part.split.resend(c, rt)
 		return nil
 	}
-	calls := s.callsOf(c.db, c.queuedCommands(s.host.Table))
+	calls := s.host.callsOf(c.db, c.queuedCommands(s.host.Table), s.duties)
 	s.loop.keyIndexes.Invalidate()
 	var p route.Plan
 	if c.isExec() {

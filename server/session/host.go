@@ -166,7 +166,7 @@ func (h *Host) ApplyLimits(v *config.Values) {
 	for _, l := range h.loops {
 		l.transport.Post(func() {
 			for _, s := range l.sessions {
-				s.applyLimits(v)
+				s.limits = parserLimits(v, &s.identity)
 			}
 		})
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/clientinfo"
 	"github.com/larder-db/larder/server/session/internal/multi"
+	"github.com/larder-db/larder/server/session/internal/origin"
 )
 
 const (
@@ -65,10 +66,10 @@ func (e *Entry) callIn(db int, args [][]byte) route.Call {
 }
 
 // callsOf returns the commands of a transaction that begins in db.
-func (s *session) callsOf(db int, queue []queuedCommand) []route.Call {
+func (h *Host) callsOf(db int, queue []queuedCommand, duties origin.Duties) []route.Call {
 	calls := make([]route.Call, len(queue))
 	for i, q := range queue {
-		calls[i], db = q.Entry.callIn(db, q.Args), s.selectedAfter(db, &q)
+		calls[i], db = q.Entry.callIn(db, q.Args), h.selectedAfter(db, &q, duties)
 	}
 	return calls
 }
@@ -95,7 +96,7 @@ func (s *session) staysHere(r *request, rt *node.Routing) bool {
 func (s *session) plan(p *route.Plan, r *request, rt *node.Routing) {
 	if r.isExec() {
 		p.Footprint = s.watches.footprint
-		s.loop.router(rt).Transaction(p, r.db, s.callsOf(r.db, s.multi.Commands), s.watches.local != nil || s.upstreams.watch())
+		s.loop.router(rt).Transaction(p, r.db, s.host.callsOf(r.db, s.multi.Commands, s.duties), s.watches.local != nil || s.upstreams.watch())
 	} else {
 		if r.entry.Row.Name == watchName {
 			p.Footprint = s.watches.footprint

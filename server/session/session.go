@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/accounts"
 	"github.com/larder-db/larder/server/session/internal/acks"
 	"github.com/larder-db/larder/server/session/internal/coldkeys"
 	"github.com/larder-db/larder/server/session/internal/fieldsets"
@@ -69,9 +70,8 @@ type session struct {
 func (h *Host) newSession(c *transport.Conn) *session {
 	l := h.loops[c.Loop().ID()]
 	v := h.Config.Load()
-	s := &session{conn: c, loop: l, host: h, limits: resp.DefaultLimits()}
+	s := &session{conn: c, loop: l, host: h}
 	s.replies.Init(c, &l.scheduler, outputOwner{s})
-	s.limits.MaxArgs = engine.MaxArgs // the limit of a log entry
 	s.origin = l.newOrigin(c)
 	s.duties = s.origin.Duties()
 	s.port = portKindOf(c, v.ExtraPorts)
@@ -83,18 +83,20 @@ func (h *Host) newSession(c *transport.Conn) *session {
 	}
 	s.identity = h.Accounts.Connect(c.Trusted(), login)
 	s.timing.Init(&l.timing, timedClient{s}, c.Trusted())
-	s.applyLimits(v)
+	s.limits = parserLimits(v, &s.identity)
 	s.client.connectedAt = c.Loop().Now()
 	s.pipeline.Known = h.slotHistory.Now()
 	l.sessions[c.ID()] = s
 	return s
 }
 
-// applyLimits sets the parser's limits from the configuration and the client's authentication state.
-func (s *session) applyLimits(v *config.Values) {
-	s.limits.MaxBulk = int(v.ProtoMaxBulkLen)
-	s.limits.QueryBuffer = v.ClientQueryBufferLimit
-	s.limits.Authenticated = !s.identity.MustLogIn()
+// parserLimits returns the limits on the input of a client.
+func parserLimits(v *config.Values, id *accounts.Identity) resp.Limits {
+	limits := resp.DefaultLimits()
+	limits.MaxArgs = engine.MaxArgs // the limit of a log entry
+	limits.MaxBulk, limits.QueryBuffer = int(v.ProtoMaxBulkLen), v.ClientQueryBufferLimit
+	limits.Authenticated = !id.MustLogIn()
+	return limits
 }
 
 // id returns the client ID, or 0 for Loop.discard.

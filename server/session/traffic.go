@@ -21,7 +21,7 @@ func (s *session) observeTraffic(w *traffic.Watch, r *request) {
 		Counts: s.duties.Reports && (e.AtLeader() || r.isExec()), IsBackup: s.client.File.isBackup(e.Row.Name),
 	}
 	if r.isExec() && s.multi != nil && !s.multi.Failed {
-		x.Queued = s.callsOf(r.db, s.multi.Commands)
+		x.Queued = s.host.callsOf(r.db, s.multi.Commands, s.duties)
 	}
 	r.probe = s.traffic.Observe(w, &x)
 }

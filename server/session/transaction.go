@@ -92,7 +92,7 @@ func (s *session) enqueue(r *request) step {
 	if q == nil {
 		return s.reject(r, "ERR the transaction is too large: see client-query-buffer-limit")
 	}
-	m.DB = s.selectedAfter(m.DB, q)
+	m.DB = s.host.selectedAfter(m.DB, q, s.duties)
 	w := s.writer()
 	w.Simple("QUEUED")
 	r.status = queued

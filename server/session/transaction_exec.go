@@ -88,7 +88,7 @@ func (s *session) newExecution(r *request, watcher *node.Watcher) *execution {
 			}
 			x.logged.Add(db, args)
 		case q.Entry.Row.Has(command.SelectsDatabase):
-			db = s.selectedAfter(db, &q)
+			db = s.host.selectedAfter(db, &q, s.duties)
 			x.steps[i].db = db
 		case q.Entry.Row.Name == "HELLO" && len(q.Args) == 2 && len(q.Args[1]) == 1 && (q.Args[1][0] == '2' || q.Args[1][0] == '3'):
 			resp3 = q.Args[1][0] == '3'

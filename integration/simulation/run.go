@@ -287,9 +287,6 @@ func (r *Run) newCluster(name string, nodes int, directives ...string) *Cluster 
 	if r.Features.hasAny("auto-balance", "auto-balance-databases") {
 		directives = append(directives, "--auto-balance-after", "1")
 	}
-	if r.Features["stale-map"] {
-		directives = append(directives, "--cluster-forward-pipelines", "yes")
-	}
 	if r.Features["upgrade"] && name == "source" {
 		c.startAtPreviousLevel(r.Seed)
 	}

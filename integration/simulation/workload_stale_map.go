@@ -44,6 +44,12 @@ func (s *staleMap) run(stop <-chan struct{}) {
 	clients.Wait()
 }
 
+// sendToBeForwarded sends a pipeline in the name of a library that cannot follow MOVED, and returns the errors of its commands.
+func sendToBeForwarded(c *client, commands [][]string) []error {
+	_, errs := c.pipeline(append([][]string{{"CLIENT", "SETINFO", "LIB-NAME", "iovalkey"}}, commands...)...)
+	return errs[1:]
+}
+
 // push sends one pipeline, which pushes to each list in turn.
 func (s *staleMap) push(c *client, node int) {
 	var commands [][]string
@@ -55,7 +61,7 @@ func (s *staleMap) push(c *client, node int) {
 			producers = append(producers, p)
 		}
 	}
-	_, errs := c.pipeline(commands...)
+	errs := sendToBeForwarded(c, commands)
 	for i, p := range producers {
 		p.outcomes = append(p.outcomes, s.owner.outcomeOf(commands[i], errs[i]))
 	}
@@ -95,8 +101,7 @@ func (s *staleMap) checkLiveness() error {
 			c := s.owner.source.newClient(0)
 			defer c.close()
 			c.node = node
-			_, errs := c.pipeline(commands...)
-			return errors.Join(errs...)
+			return errors.Join(sendToBeForwarded(c, commands)...)
 		})
 		if err != nil {
 			return err

@@ -12,7 +12,8 @@ import (
 // A call that a local shard has refused is encoded again from its logged form.
 func TestRefusedCallKeepsItsEffect(t *testing.T) {
 	table := NewTable(func(string) (string, bool) { return "", false }, func() command.Thresholds { return command.Thresholds{} })
-	s := &session{loop: &Loop{}, host: &Host{Table: table}}
+	h := &Host{Table: table}
+	s := &session{loop: &Loop{host: h}, host: h}
 	for line, want := range map[string]dispatch.Effect{
 		"GET k":               dispatch.Read,
 		"XINFO GROUPS k":      dispatch.Read,

@@ -9,9 +9,11 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/readplan"
 	"github.com/larder-db/larder/server/waiting"
 )
 
@@ -64,26 +66,27 @@ func (s *session) releaseLeases() {
 	s.leaseShards = nil
 }
 
-// finishCacheFetch completes a CACHE.FETCH whose result the loop's reader has written to w. The reader must still hold
-// the shard's lock. If the value needs building, it requests a lease and patches the token into the reply, or blocks
-// the session. A follower grants no lease, and redirects the client on a miss.
-func (s *session) finishCacheFetch(r *request, ls *loopShard, w *resp.Writer) step {
-	sh, args := ls.shard, r.args
-	offer, offered := w.TakeOffer()
-	if offered && r.onFollower {
-		return s.leaveToLeader(r)
+// takeOffer returns the outcome of a CACHE.FETCH whose result the loop's reader has written to w, or None for a plain hit.
+func (ls *loopShard) takeOffer(w *resp.Writer) readplan.Outcome {
+	var offered bool
+	switch ls.loop.offer, offered = w.TakeOffer(); {
+	case !offered:
+		return readplan.None
+	case ls.shard.Engine.Keys().InLongEntry(): // the entry might not report a change of the key to the leases
+		return readplan.Conflict
+	case ls.loop.offer.Missing:
+		return readplan.Missing
 	}
-	if offered && ls.shard.Engine.Keys().InLongEntry() { // the entry might not report a change of the key to the leases
-		if s.beginReadBetweenEntries(r, ls) == retry {
-			return retry
-		}
-		return s.read(r)
-	}
+	return readplan.Aging
+}
+
+// finishCacheFetch completes a CACHE.FETCH after takeOffer. The loop must still hold the shard's lock. If the command asks for a
+// lease, it patches the token into the reply, or blocks the session.
+func (s *session) finishCacheFetch(r *request, ls *loopShard, asks bool) step {
+	invariants.Check(s.loop.reading == ls, "a lease is granted without the read lock")
+	sh, args, w, offer := ls.shard, r.args, &s.loop.out, s.loop.offer
 	s.loop.metrics.Fetched.Count(w.Output().Prefix(gather.MaxHeaderLine))
-	if !offered || !sh.Leads() { // a replica may return stale values, but grants no leases
-		if offered && offer.Missing {
-			return s.leaveToLeader(r)
-		}
+	if !asks {
 		return s.respond(r, w, s.loop.lap())
 	}
 	ask, f := r.leaseRequest(sh, args, offer, sh.Group.LeaderTerm())
@@ -98,7 +101,6 @@ func (s *session) finishCacheFetch(r *request, ls *loopShard, w *resp.Writer) st
 	}
 	token, left, waits := sh.Leases.Ask(ask)
 	if waits {
-		s.loop.endRead()
 		r.keepArgs()
 		s.buildWait = x
 		x.wait = s.block(forValue, x).until(x.until)
@@ -150,10 +152,10 @@ func (x *buildWait) runAgain() {
 	x.wait.end()
 }
 
-// loadFirstKey is loadAndRetry for the first key of a request.
-func (s *session) loadFirstKey(r *request, sh *node.Shard) step {
+// firstKeyLoader returns the function with which loadAndRetry loads the first key of a request.
+func (ls *loopShard) firstKeyLoader(r *request) func() error {
 	keys := []keyspace.Key{{DB: r.db, Key: bytes.Clone(r.args[1])}}
-	return s.loadAndRetry(r, sh, func() error { return sh.Engine.Keys().Warm(keys) })
+	return func() error { return ls.shard.Engine.Keys().Warm(keys) }
 }
 
 // releaseLease handles a CACHE.FILL by which a client reports that it failed to build the value: it releases the
@@ -180,20 +182,22 @@ func (s *session) awaitLock(r *request) step {
 	if st != proceed {
 		return st
 	}
-	if s.loop.beginRead(ls); ls.reader.Conflicts(r.entry.Row, r.db, r.args) && s.beginReadBetweenEntries(r, ls) == retry {
-		return retry
+	if ls.lockedReader().Conflicts(r.entry.Row, r.db, r.args) && !(r.plan.Tries.AwaitedEntry && ls.lockBetweenEntries()) {
+		if s.awaitLongEntry(r, ls) == retry {
+			return retry
+		}
 	}
-	w, outcome, st := s.readOnLoop(r, ls, r.entry.Row, command.AskLock(r.args))
+	w, outcome, st := s.runResident(r, ls, r.entry.Row, command.AskLock(r.args), false)
 	if st != proceed {
 		return st
 	}
-	if outcome == engine.Cold && !r.loaded { // the client may be the holder
-		return s.loadFirstKey(r, ls.shard)
+	if outcome == engine.Cold && !r.plan.Tries.Loaded { // the client may be the holder
+		return s.loadAndRetry(r, ls.shard, ls.firstKeyLoader(r))
 	}
 	own := &resp.Writer{}
 	own.Bulk(r.args[2])
 	if out := w.Output(); bytes.Equal(out.Slice(max(out.Len()-own.Len(), 0), out.Len()).Prefix(own.Len()), own.Buf) {
-		return s.write(r)
+		return s.write(r, ls)
 	}
 	return s.awaitKeys(r)
 }

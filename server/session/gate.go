@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/readplan"
 )
 
 // The gate is the second stage. It has the rules that decide whether a request may run now, and applies them to every attempt:
@@ -128,7 +129,7 @@ func (s *session) admitRead(r *request, ls *loopShard) step {
 		return s.admitOnFollower(r, ls)
 	case s.confirmedShard == ls:
 		r.verdict = s.confirmedBy
-	case !s.mayReadStale(ls.shard) || ls.shard.Leads():
+	case !s.mayReadStale(ls.shard) || ls.shard.Leads() || r.plan.Role == readplan.Deposed:
 		return s.confirmLeader(r, ls)
 	}
 	return proceed
@@ -208,7 +209,7 @@ func (s *session) obey(r *request, v verdict) step {
 	case v.wait == nil:
 		return proceed
 	}
-	r.expiryApplied = false // more keys may expire during the wait
+	r.plan.Tries.Expiries = 0 // more keys may expire during the wait
 	s.loop.endRead()
 	s.block(v.wait, nil)
 	return retry
@@ -333,7 +334,7 @@ func (s *session) admitWrite(r *request, ls *loopShard, w *write) (permit, step)
 		return permit{}, st
 	}
 	// A logged write that meets damage halts the replica, and fails the writes of other clients with it.
-	if sh := ls.shard; sh.Group.IsDamaged() && !r.loaded && sh.Engine.NeedsStore(w.row, r.db, w.args) {
+	if sh := ls.shard; sh.Group.IsDamaged() && !r.plan.Tries.Loaded && sh.Engine.NeedsStore(w.row, r.db, w.args) {
 		row, db, args := w.row, r.db, resp.CloneArgs(w.args)
 		return permit{}, s.loadAndRetry(r, sh, func() error { return sh.Engine.CheckReadable(row, db, args) })
 	}

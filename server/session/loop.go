@@ -87,6 +87,7 @@ type loopCommand struct {
 	following   []parsedCommand // the elements of parsed behind current
 	peekedArgs  [16][]byte      // scratch space for peekCommands
 	keyCells    [16]uint16      // scratch space for addReadKeys
+	offer       resp.Offer      // see takeOffer
 	checker     permissions.Checker
 	scriptCalls scriptCalls // commands called by scripts that run on the loop
 }

@@ -1,174 +1,170 @@
 package session
 
 import (
-	"errors"
+	"time"
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/panics"
-	"github.com/larder-db/larder/internal/reads"
-	"github.com/larder-db/larder/server/internal/forwarding/gather"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/internal/invariants"
+	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/readplan"
 )
 
-// Unreadable is the error text for a command whose stored data cannot be read.
-const Unreadable = gather.Unreadable
+// Package readplan decides the path of every read, and session.read carries its actions out. An executor either ends the attempt, or
+// stores an outcome in the request's plan and returns proceed. An action that the gate holds back leaves the plan as it is, so the
+// next attempt takes the same action.
+//
+// The loop keeps the shard's read lock from one read to the next, so that a pipeline takes it once. Whatever else a session does
+// releases the lock first: this driver for its other actions, run for all other commands, and block for every wait.
 
-// tooManyChanges is the error for a read over a view for which writers would have to save too many old versions.
-const tooManyChanges = "ERR too many keys were changed while the command was reading: use SCAN or smaller requests, or raise maxmemory"
-
-// readFailure returns the error text for a read that failed on a worker, and logs unreadable data.
-func (h *Host) readFailure(command string, err error) string {
-	if errors.Is(err, keyspace.ErrViewLimit) {
-		return tooManyChanges
-	}
-	if errors.Is(err, panics.Err) {
-		return panics.Reply
-	}
-	h.Log.Error("read failed: stored data is unreadable", "command", command, "error", err)
-	return Unreadable
-}
-
-// maxExpiryRounds limits how often one CACHE.FETCH proposes the deletion of its expired key. If the log has no room for
-// the deletion, the command then treats the key as absent, by the local clock.
-const maxExpiryRounds = 2
-
-// read runs a read command, on the loop if possible. Behind unfinished calls it joins the open batch. Cold keys are fetched and
-// expired keys deleted first, and long reads go to a worker.
-func (s *session) read(r *request) step {
-	row := r.entry.Row
-	ls, st := s.locate(r)
-	if st != proceed {
-		return st
-	}
-	if r.awaitsCalls && s.viewReads.Len() > 0 {
-		return retry
-	}
-	if s.unfinished() > 0 && (row.Builds || s.localCalls() > 0) { // calls on other shards do not matter
-		return s.readBehindCalls(r, ls, row, r.args)
-	}
-	if !r.onFollower && ls.shard.Leads() && s.joinsLaterWrite(r, ls) {
-		if st = s.joinBatch(r, ls, row, r.args, s.batchReads.Judge(shardData{ls}, row, r.db, r.args, s.unfinished())); st != proceed {
+// read runs a request of the given form outside the log if it can.
+func (s *session) read(r *request, ls *loopShard, form readplan.Form) step {
+	s.describeRead(r, ls, form)
+	for {
+		action := readplan.Next(&r.plan)
+		var st step
+		if action == readplan.Loop {
+			st = s.readResident(r, ls)
+		} else {
+			st = s.takeAction(r, ls, action)
+		}
+		if st != proceed {
 			return st
 		}
 	}
-	if st = s.admitRead(r, ls); st != proceed {
-		return st
-	}
-	switch {
-	case r.foundDue && ls.shard.Leads():
-		return s.readAfterExpiry(r, ls)
-	case r.expiryApplied || row.Flags&command.LongRead != 0:
-		return s.readOnWorker(r, ls)
-	}
-	s.loop.beginRead(ls)
-	if ls.reader.Conflicts(row, s.db, r.args) {
-		if s.awaitLongEntry(r, ls) == retry {
-			return retry
-		}
-		if !row.Builds { // only the loop grants leases
-			return s.readOnWorker(r, ls)
-		}
-		if s.beginReadBetweenEntries(r, ls) == retry {
-			return retry
-		}
-	}
-	w, outcome, st := s.readOnLoop(r, ls, row, r.args)
-	switch {
-	case st != proceed:
-		return st
-	case outcome == engine.Answered && row.Builds:
-		return s.finishCacheFetch(r, ls, w)
-	case outcome == engine.Answered:
-		return s.respond(r, w, s.loop.lap())
-	case outcome == engine.Due:
-		return s.readAfterExpiry(r, ls)
-	case row.Builds && !r.loaded: // if the key is cold again, a worker answers, and no lease is granted
-		return s.loadFirstKey(r, ls.shard)
-	case !row.Builds && s.awaitCold(r, ls):
-		return retry
-	case r.tooCold:
-		return s.failTooCold(r)
-	}
-	return s.readOnWorker(r, ls)
 }
 
-// skipsExpired reports whether a read treats expired keys as absent instead of having them deleted: if it may be stale, while the
-// shard keeps them (as during an import), and after maxExpiryRounds.
-func (r *request) skipsExpired(sh *node.Shard) bool {
-	return !r.onFollower && (!sh.Leads() || sh.KeepsDue() || r.expiryRounds >= maxExpiryRounds)
+// describeRead sets the inputs of the planner that may change between attempts.
+func (s *session) describeRead(r *request, ls *loopShard, form readplan.Form) {
+	p, sh := &r.plan, ls.shard
+	p.Form, p.Order, p.Traits = form, readplan.Alone, 0
+	switch leads := !r.onFollower && sh.Leads(); {
+	case leads && sh.Engine.Keys().Following() == nil:
+		p.Role = readplan.Leader
+	case leads:
+		p.Role = readplan.Standby
+	case r.onFollower:
+		p.Role = readplan.Follower
+	case !form.IsTried() && s.mayReadStale(sh) && (s.multi == nil || s.watches.local == nil):
+		p.Role = readplan.Stale
+	default:
+		p.Role = readplan.Deposed
+	}
+	switch {
+	case s.unfinished() > 0 && (form != readplan.Command || s.localCalls() > 0): // a command does not depend on calls on other shards
+		p.Order = readplan.BehindCalls
+	case p.Role == readplan.Leader && (s.confirmedShard != ls || r.stream != nil) && s.joinsLaterWrite(r, ls):
+		p.Order = readplan.BeforeWrite
+	}
+	if s.viewReads.Len() > 0 {
+		p.Traits = readplan.BehindViews
+	}
+	switch form {
+	case readplan.Command:
+		p.Traits |= traitIf(readplan.Long, r.entry.Row.Flags&command.LongRead != 0)
+	case readplan.Script, readplan.TriedScript:
+		p.Traits |= traitIf(readplan.Long, r.yielded) | traitIf(readplan.AllWarm, sh.Engine.Keys().AllWarm())
+	case readplan.Transaction:
+		p.Traits |= traitIf(readplan.Long, s.multi.Flags&command.LongRead != 0) | traitIf(readplan.Watched, s.watches.local != nil) |
+			traitIf(readplan.Publishes, s.multi.Publishes && ls.logsMessages())
+	}
 }
 
-// readAfterExpiry proposes the deletion of the command's expired keys and hash fields, and adds the read behind it. If the read
-// cannot join a batch, it is retried after the deletion. A worker then uses the log's clock, so that the read does not wait again
-// if fields keep expiring.
-func (s *session) readAfterExpiry(r *request, ls *loopShard) step {
-	row, size := r.entry.Row, entrySize(r.args) // the deletion is no larger than the command
-	foundDue := r.foundDue
-	r.foundDue = false
-	if size > node.MostEntry {
-		return s.reject(r, tooLarge)
+func traitIf(t readplan.Traits, holds bool) readplan.Traits {
+	if holds {
+		return t
 	}
-	cost := s.batchReads.Judge(shardData{ls}, row, r.db, r.args, s.unfinished())
+	return 0
+}
+
+// takeAction carries out any action but Loop.
+func (s *session) takeAction(r *request, ls *loopShard, action readplan.Action) step {
+	p := &r.plan
+	switch action { // these continue under the lock of the run that has led to them
+	case readplan.Lease, readplan.Reply:
+		p.Last = readplan.None // the next attempt would not have the reply
+		return s.finishCacheFetch(r, ls, action == readplan.Lease)
+	case readplan.Queue:
+		if !ls.lockBetweenEntries() {
+			return s.awaitLongEntry(r, ls)
+		}
+		return s.readResident(r, ls)
+	case readplan.AwaitEntry:
+		p.Restart(action)
+		return s.awaitLongEntry(r, ls)
+	case readplan.Fetch:
+		return s.fetchColdKeys(r, ls)
+	}
 	s.loop.endRead()
-	at, err := row.KeyPositions(r.args, nil)
-	if err != nil || len(at) == 0 {
-		return s.addReadToBatch(r, ls, row, r.args)
-	}
-	held, st := s.takeReadShare(ls, r.args)
-	if st != proceed {
-		r.foundDue = foundDue
-		return st
-	}
-	b := ls.openBatch(size)
-	if b == nil {
-		ls.returnShare(held)
-		return s.awaitBatchRoom(ls)
-	}
-	b.heldWork += held
-	s.host.trace("expiry")
-	b.commands.AddWrite(s.host.expireRow, r.db, expireArgs(at, r.args))
-	b.pending = append(b.pending, pendingReply{call: call{caller: r.caller, session: s.loop.discard, slot: noSlot, entry: s.host.expireEntry}})
-	if s.addRead(r, b, row, r.args, cost) {
-		return inFlight
-	}
-	deletion := &b.pending[len(b.pending)-1]
-	deletion.session, deletion.seq = s, s.replies.Issue()
-	r.awaitsCalls, r.expiryApplied = true, !row.Builds
-	if row.Builds {
-		r.expiryRounds++
-	}
-	return retry
-}
-
-// expireArgs returns the internal command that deletes the keys at the given argument indexes if they have expired.
-func expireArgs(at []int, args [][]byte) [][]byte {
-	out := [][]byte{[]byte(node.ExpireCommand)}
-	for _, i := range at {
-		out = append(out, args[i])
-	}
-	return out
-}
-
-// readOnWorker runs a read command on a worker.
-func (s *session) readOnWorker(r *request, ls *loopShard) step {
-	if s.viewReads.Len() > 0 { // a session runs one long read at a time
-		r.awaitsCalls = true
+	switch action {
+	case readplan.View:
+		return s.readOverView(r, ls)
+	case readplan.Batch, readplan.ForceBatch, readplan.Expire:
+		return s.readInBatch(r, ls, action)
+	case readplan.Load:
+		return s.loadAndRetry(r, ls.shard, ls.firstKeyLoader(r))
+	case readplan.AwaitCalls:
+		p.Restart(action)
 		return retry
-	}
-	if r.onFollower && r.entry.Row.Builds { // the leader may have a lease to grant
+	case readplan.Log:
+		r.abandonTry()
+		return s.write(r, ls)
+	case readplan.ToLeader:
+		r.abandonTry()
+		p.Restart(action)
 		return s.leaveToLeader(r)
 	}
-	if (r.onFollower || r.verdict == reads.Bypassed) && !r.needsWorker {
-		r.needsWorker = true
-		if st := s.admitRead(r, ls); st != proceed {
-			return st
+	invariants.Check(action == readplan.Fail, "the planner has chosen an unknown action")
+	s.cold.Refuse(s.replies.Issued())
+	return s.fail(r, diskOverloaded)
+}
+
+// engineForm returns a read in the form in which the engine runs it.
+func (s *session) engineForm(r *request, ls *loopShard) (*command.Command, [][]byte) {
+	switch row := r.entry.Row; {
+	case r.plan.Form == readplan.Command, r.plan.Form == readplan.CacheFetch:
+		return row, r.args
+	case s.multi != nil:
+		if r.exec == nil {
+			r.exec = s.newExecution(r, nil) // finishRead checks the watched keys
 		}
+		return command.Exec(), r.exec.logged.Args()
+	case r.plan.Form == readplan.TriedWrite:
+		return row, s.host.Table.loggedArgs(r.entry, r.args)
+	default:
+		if r.plan.Form == readplan.Script && !row.IsRead() {
+			row = command.ReadingScript(row)
+		}
+		return s.loggedScript(ls, r.db, row, s.host.Table.loggedArgs(r.entry, r.args), r.program, 0)
 	}
-	o := engine.ReadOptions{Past: r.skipsExpired(ls.shard)}
-	if r.expiryApplied {
-		o.Now, r.expiryApplied = ls.shard.Engine.Clock(), false
+}
+
+// skipsExpired reports whether a read treats expired keys as absent instead of having them deleted. Beside the plan, the shard may
+// demand that, as during an import.
+func (ls *loopShard) skipsExpired(p *readplan.Read) bool {
+	return p.SkipsExpired() || p.Role == readplan.Leader && ls.shard.KeepsDue()
+}
+
+// outcomeOfRun returns the planner's term for a run of the engine that has not answered a read.
+func outcomeOfRun(o engine.Outcome) readplan.Outcome {
+	switch o {
+	case engine.Due:
+		return readplan.Due
+	case engine.Changes:
+		return readplan.Changes
 	}
-	return s.readOnView(r, ls, r.entry.Row, r.args, o)
+	return readplan.Cold
+}
+
+// finishRead sends the reply of a read that has run outside a batch. It aborts a transaction if a watched key was modified. The keys
+// are checked after the reads, so that no change before or during them is missed.
+func (s *session) finishRead(r *request, w *resp.Writer, took time.Duration) step {
+	if r.exec != nil {
+		s.loop.endRead()
+		if s.watches.isSpoilt(true) {
+			return s.abortExec(r)
+		}
+		s.discardTransaction()
+	}
+	return s.respond(r, w, took)
 }

@@ -29,7 +29,7 @@ const (
 // be in between.
 func (s *session) joinsLaterWrite(r *request, ls *loopShard) bool {
 	switch {
-	case s.confirmedShard == ls && r.stream == nil, s.multi != nil, !s.hasUpcoming():
+	case s.multi != nil, !s.hasUpcoming():
 		return false
 	case !r.followsWitnessedRead() && (s.confirmedShard == ls || !s.needsProof(r, ls)):
 		return false

@@ -235,8 +235,7 @@ func TestExpiryInABatchVoidsNoLease(t *testing.T) {
 	x.onLoop(func() { // as another client's read of the expired key would
 		l := x.host.loops[0]
 		b := l.shardState(sh).open
-		b.commands.AddWrite(x.host.expireRow, 0, expireArgs([]int{1}, servertest.Args("GET", "k")))
-		b.pending = append(b.pending, pendingReply{call: call{session: l.discard, slot: noSlot, entry: x.host.expireEntry}})
+		b.addExpiry(&caller{}, expireArgs(x.host.Table.Find([]byte("GET")).Row, servertest.Args("GET", "k")))
 	})
 	releaseBatches(sh)
 	x.onLoop(func() {})

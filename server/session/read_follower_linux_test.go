@@ -98,7 +98,7 @@ func TestFollowerReadsSeeTheAdmittedState(t *testing.T) {
 					break
 				}
 			}
-			if s.readOnWorker(r, ls) == inFlight {
+			if s.readOverView(r, ls) == inFlight {
 				t.Error("the read went to a worker while an entry was not applied")
 			}
 		})

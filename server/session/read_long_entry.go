@@ -29,32 +29,37 @@ func (b *batch) hasForwardedCalls() bool {
 	return false
 }
 
-// awaitLongEntry blocks the session until the shard's current long entry ends. It returns proceed if there is no such entry or
-// the request has already waited for one.
+// awaitLongEntry blocks the session until the shard's current long entry ends. It returns proceed if there is no such entry.
 func (s *session) awaitLongEntry(r *request, ls *loopShard) step {
 	keys := ls.shard.Engine.Keys()
-	if r.awaitedEntry || !keys.InLongEntry() {
+	if !keys.InLongEntry() {
 		return proceed
 	}
 	if len(ls.awaitingEntry) == 0 && !keys.AfterLongEntry(func() { ls.loop.transport.Post(ls.resumeAfterEntry) }) {
 		return proceed
 	}
-	r.awaitedEntry = true
+	r.plan.Tries.AwaitedEntry = true
 	ls.awaitingEntry = append(ls.awaitingEntry, s.block(forLongEntry, nil))
 	return retry
+}
+
+// lockBetweenEntries takes the shard's read lock, and reports whether no long entry is in progress. It waits for the end of such an
+// entry, unless that has been too slow for another command already.
+func (ls *loopShard) lockBetweenEntries() bool {
+	keys := ls.shard.Engine.Keys()
+	ls.loop.beginRead(ls)
+	if keys.InLongEntry() && !ls.entryIsSlow {
+		ls.queueForLock()
+	}
+	return !keys.InLongEntry()
 }
 
 // beginReadBetweenEntries is beginRead for a command that must run on the loop, and not during a long entry. It returns retry if it
 // has blocked the session instead.
 func (s *session) beginReadBetweenEntries(r *request, ls *loopShard) step {
-	s.loop.beginRead(ls)
-	if r.awaitedEntry && !ls.entryIsSlow && ls.shard.Engine.Keys().InLongEntry() {
-		ls.queueForLock()
-	}
-	if !ls.shard.Engine.Keys().InLongEntry() {
+	if s.loop.beginRead(ls); r.plan.Tries.AwaitedEntry && ls.lockBetweenEntries() {
 		return proceed
 	}
-	r.awaitedEntry = false
 	return s.awaitLongEntry(r, ls)
 }
 

@@ -1,6 +1,10 @@
 package session
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/larder-db/larder/server/session/internal/readplan"
+)
 
 // onLoop calls fn for the only session, on the session's loop.
 func onLoop(ts *testServer, fn func(s *session)) {
@@ -19,9 +23,9 @@ func TestReadRechecksExpiryAfterPause(t *testing.T) {
 	c := ts.dial()
 	c.Must("GET a", "$-1\r\n")
 	onLoop(ts, func(s *session) {
-		s.req.expiryApplied = true
-		if s.obey(&s.req, verdict{wait: forPause}); s.req.expiryApplied {
-			t.Error("expiryApplied is still set after the read began to wait for the pause")
+		s.req.plan.Restart(readplan.Expire)
+		if s.obey(&s.req, verdict{wait: forPause}); s.req.plan.UsesLogClock() {
+			t.Error("the read still uses the log's clock after it began to wait for the pause")
 		}
 	})
 	ts.host.Unpause()

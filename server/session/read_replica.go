@@ -1,12 +1,9 @@
 package session
 
 import (
-	"time"
-
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/multi"
 )
 
@@ -71,7 +68,7 @@ func (s *session) execOutsideLog(r *request, ls *loopShard) step {
 		if w, outcome, st := s.readOnLoop(r, ls, command.Exec(), r.exec.logged.Args()); st != proceed {
 			return st
 		} else if outcome == engine.Answered {
-			return s.finishReadTransaction(r, w, s.loop.lap())
+			return s.finishRead(r, w, s.loop.lap())
 		} else if r.onFollower && s.awaitCold(r, ls) {
 			return retry
 		}
@@ -82,13 +79,8 @@ func (s *session) execOutsideLog(r *request, ls *loopShard) step {
 	return s.readOnView(r, ls, command.Exec(), r.exec.logged.Args(), engine.ReadOptions{Past: true, Whole: long})
 }
 
-// finishReadTransaction finishes a transaction that ran outside the log, or aborts it if a watched key was modified. The keys
-// are checked after the reads, so that no change before or during them is missed.
-func (s *session) finishReadTransaction(r *request, w *resp.Writer, took time.Duration) step {
-	s.loop.endRead()
-	if s.watches.isSpoilt(true) {
-		return s.abortExec(r)
-	}
-	s.discardTransaction()
-	return s.respond(r, w, took)
+// skipsExpired reports whether a read treats expired keys as absent instead of having them deleted: if it may be stale, while the
+// shard keeps them (as during an import), and after maxExpiryRounds.
+func (r *request) skipsExpired(sh *node.Shard) bool {
+	return !r.onFollower && (!sh.Leads() || sh.KeepsDue())
 }

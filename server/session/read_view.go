@@ -7,9 +7,13 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/panics"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/readplan"
 	"github.com/larder-db/larder/server/session/internal/viewread"
 )
 
@@ -34,6 +38,23 @@ type viewRead struct {
 	outcome engine.Outcome
 	took    time.Duration
 	paced   bool // it has run long enough to be scheduled
+}
+
+// readOverView carries out readplan.View.
+func (s *session) readOverView(r *request, ls *loopShard) step {
+	r.needsWorker = true
+	if st := s.admitRead(r, ls); st != proceed {
+		return st
+	}
+	p := &r.plan
+	isLongTransaction := p.Form == readplan.Transaction && p.Traits&readplan.Long != 0
+	o := engine.ReadOptions{Past: ls.skipsExpired(p), Whole: isLongTransaction, Strict: r.onFollower}
+	if p.UsesLogClock() {
+		o.Now, p.Tries.Expiries = ls.shard.Engine.Clock(), 0 // a further attempt would be too late for that clock
+	}
+	r.keepArgs()
+	row, args := s.engineForm(r, ls)
+	return s.readOnView(r, ls, row, args, o)
 }
 
 // readOnView blocks the session while a worker runs its request.
@@ -189,18 +210,18 @@ func (v *viewRead) completeRequest(r *request, err error) {
 	case r.onFollower && (refused || isAbandoned || v.outcome == engine.Due || v.outcome == engine.Changes):
 		r.needsLeader = true
 	case isAbandoned:
+		r.plan.Last = readplan.Abandoned
 	case refused:
+		r.plan.Restart(readplan.View)
 		st = s.awaitSlot(r, v.shard, refusal)
 	case err != nil:
 		st = s.fail(r, v.errorText(err))
 	case v.outcome == engine.Due:
-		r.foundDue = true
+		r.plan.Last = readplan.Due
 	case v.outcome == engine.Changes:
-		r.writes = true
-	case r.exec != nil:
-		st = s.finishReadTransaction(r, v.out, v.took)
+		r.writes, r.plan.Last = true, readplan.Changes
 	default:
-		st = s.respond(r, v.out, v.took)
+		st = s.finishRead(r, v.out, v.took)
 	}
 	if st == retry {
 		s.requeue()
@@ -238,4 +259,22 @@ func (v *viewRead) unreadableReply() []byte {
 		return v.errorReply(raftfsm.ErrIndeterminate)
 	}
 	return encodeError(unreadableHere)
+}
+
+// Unreadable is the error text for a command whose stored data cannot be read.
+const Unreadable = gather.Unreadable
+
+// tooManyChanges is the error for a read over a view for which writers would have to save too many old versions.
+const tooManyChanges = "ERR too many keys were changed while the command was reading: use SCAN or smaller requests, or raise maxmemory"
+
+// readFailure returns the error text for a read that failed on a worker, and logs unreadable data.
+func (h *Host) readFailure(command string, err error) string {
+	if errors.Is(err, keyspace.ErrViewLimit) {
+		return tooManyChanges
+	}
+	if errors.Is(err, panics.Err) {
+		return panics.Reply
+	}
+	h.Log.Error("read failed: stored data is unreadable", "command", command, "error", err)
+	return Unreadable
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/origin"
+	"github.com/larder-db/larder/server/session/internal/readplan"
 	"github.com/larder-db/larder/server/session/internal/stats"
 	"github.com/larder-db/larder/server/session/internal/tickets"
 	"github.com/larder-db/larder/server/session/internal/tracking"
@@ -112,22 +113,17 @@ type request struct {
 
 // retries holds the findings of a request's earlier attempts, and limits the further ones.
 type retries struct {
-	slotDeadline  time.Time // for all slot waits together
+	plan          readplan.Read // of a read; other requests use only its Tries
+	slotDeadline  time.Time     // for all slot waits together
 	scriptRoute   scriptRoute
 	guess         guess          // see write_unchanged.go
 	presumed      *changeHistory // set if the guess had no dry run
 	stepsToWrite  int64          // steps that the script took on a worker before it attempted a write
-	coldRounds    uint8          // waits for cold keys
-	expiryRounds  uint8          // deletions of the expired key of a CACHE.FETCH
 	awaitedGrowth bool           // the write has had its share, and then waited for memory
 	counted       bool           // it is included in the request rate of a shard
-	foundDue      bool           // a worker has met an expired key
-	expiryApplied bool           // the read has waited for the deletion of expired keys
 	tooCold       bool           // it needs the disk, which has been too slow for its client (read_cold.go)
 	awaitedRelay  bool           // CLIENT TRACKING has waited for the relay of changes
 	awaitsCalls   bool           // the read has exceeded a limit of batches, and waits for the session's calls in them
-	awaitedEntry  bool           // it has waited for a long log entry
-	loaded        bool           // loadAndRetry has read its records
 	needsWorker   bool           // it will run on a worker, and so on a later state than it is admitted for
 	needsLeader   bool           // a replica could not answer it
 	fetchedScript bool           // see fetchScript

@@ -3,6 +3,7 @@ package session
 import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
+	"github.com/larder-db/larder/server/session/internal/readplan"
 )
 
 // The third stage runs a request on one of four executors: the loop (run_loop.go), a worker (run_worker.go), a batch
@@ -50,14 +51,21 @@ func (s *session) run(r *request) step {
 			return s.awaitStreamEntries(r)
 		}
 	}
-	switch {
-	case row.Fills:
+	if row.Fills {
 		if token, givesUp := command.GivesUp(r.args); givesUp {
 			return s.releaseLease(r, token)
 		}
-		return s.write(r)
-	case row.Flags&command.Write != 0:
-		return s.writeUnlessUnchanged(r)
 	}
-	return s.read(r)
+	ls, st := s.locate(r)
+	switch {
+	case st != proceed:
+		return st
+	case row.Builds:
+		return s.read(r, ls, readplan.CacheFetch)
+	case row.Flags&command.Write == 0:
+		return s.read(r, ls, readplan.Command)
+	case row.Fills:
+		return s.write(r, ls)
+	}
+	return s.writeUnlessUnchanged(r)
 }

@@ -6,12 +6,10 @@ import (
 )
 
 // write proposes a command or a script.
-func (s *session) write(r *request) step {
+func (s *session) write(r *request, ls *loopShard) step {
+	s.loop.endRead()
+	r.guess = needsLog // also after a wait
 	e := r.entry
-	ls, st := s.locate(r)
-	if st != proceed {
-		return st
-	}
 	w := write{call: &r.call, row: e.Row, args: s.host.Table.loggedArgs(e, r.args), program: r.program}
 	if r.ticket != nil {
 		w.row, w.args = command.WithTicket(w.row, w.args, r.ticket.Ticket)

@@ -12,6 +12,7 @@ import (
 	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/readplan"
 	"github.com/larder-db/larder/server/session/internal/timers"
 )
 
@@ -21,13 +22,16 @@ func (s *session) loadAndRetry(r *request, sh *node.Shard, load func() error) st
 	if s.unfinished() > 0 {
 		return retry
 	}
-	s.loop.endRead()
 	r.keepArgs()
 	var err error
 	s.runOnWorker(func() { err = sh.Internal().WhileOpen(load) }, func() {
-		if r.loaded = err == nil; r.loaded || err == node.ErrShardGone {
+		switch err {
+		case nil:
+			r.plan.Restart(readplan.Load)
 			s.requeue()
-		} else {
+		case node.ErrShardGone:
+			s.requeue()
+		default:
 			s.fail(r, s.host.readFailure(r.entry.Name, err))
 		}
 	})

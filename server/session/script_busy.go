@@ -37,7 +37,6 @@ func (s *session) awaitBusyScript(r *request, ls *loopShard) step {
 	case s.hungUp:
 		return s.reject(r, busyScriptReply)
 	}
-	r.expiryApplied = false // more keys may expire during the wait
 	s.block(forBusyScript, busyScriptWait{ls.shard, busy})
 	return retry
 }

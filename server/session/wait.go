@@ -90,6 +90,7 @@ type wait struct {
 
 // block suspends the session until the returned wait is ended.
 func (s *session) block(k *waitKind, state any) wait {
+	s.loop.endRead()
 	l := s.loop
 	s.host.trace(k.name)
 	s.unblock()

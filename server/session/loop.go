@@ -13,6 +13,7 @@ import (
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/accounts"
 	"github.com/larder-db/larder/server/session/internal/acks"
+	"github.com/larder-db/larder/server/session/internal/changes"
 	"github.com/larder-db/larder/server/session/internal/coldkeys"
 	"github.com/larder-db/larder/server/session/internal/commandlog"
 	"github.com/larder-db/larder/server/session/internal/monitor"
@@ -62,8 +63,8 @@ type loopBatches struct {
 	awaitsRoom     atomic.Bool      // see expectRoom; any goroutine may use it
 	growthByScript map[string]int64 // recent memory growth in bytes by script hash; "" for all functions
 
-	scriptRatings   scriptpace.Ratings
-	changeHistories changeHistories
+	scriptRatings scriptpace.Ratings
+	changes       changes.Table
 }
 
 // loopForwarding is a loop's state for forwarding commands to the leader.

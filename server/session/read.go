@@ -107,7 +107,9 @@ func (s *session) takeAction(r *request, ls *loopShard, action readplan.Action) 
 		p.Restart(action)
 		return retry
 	case readplan.Log:
-		r.abandonTry()
+		if r.abandonTry(); s.multi != nil {
+			return s.execInBatch(r, ls)
+		}
 		return s.write(r, ls)
 	case readplan.ToLeader:
 		r.abandonTry()

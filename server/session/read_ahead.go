@@ -35,6 +35,8 @@ func (s *session) joinsLaterWrite(r *request, ls *loopShard) bool {
 		return false
 	case ls.shard.Engine.Keys().Following() != nil: // a standby's batch would have the timestamp of the source's last entry
 		return false
+	case r.guess == changesNothing && !ls.admitsTry(r): // the log would refuse a script that only reads
+		return false
 	}
 	return s.precedesLoggedWrite(r, ls)
 }

@@ -36,21 +36,26 @@ func (s *session) followerMayAnswer(r *request, sh *node.Shard) bool {
 		return false
 	case s.watches.local != nil, s.watches.lost, s.upstreams.watch():
 		return false
-	case r.mayWrite():
-		return s.followerMayTry(r, sh) && !s.joinsLaterWrite(r, s.loop.shardState(sh))
+	}
+	isTried := r.mayWrite()
+	switch {
+	case isTried && (!s.forwards() || s.inCluster() || s.multi != nil && !r.isExec()):
+		return false
 	case !r.isExec():
 		if !s.runsOnFollower(r.entry, r.args) {
 			return false
 		}
-	case s.multi.ServerSteps != multi.NoServerSteps, s.multi.Flags&(command.LongRead|command.Blocking) != 0,
+	case s.multi.ServerSteps != multi.NoServerSteps, s.multi.Flags&command.LongRead != 0, !isTried && s.multi.Flags&command.Blocking != 0,
 		slices.ContainsFunc(s.multi.Commands, func(q queuedCommand) bool { return !s.runsOnFollower(q.Entry, q.Args) }):
 		return false
 	}
-	if !s.forwards() {
+	switch ls := s.loop.shardState(sh); {
+	case isTried:
+		return s.expectsNoChange(r, ls) && !s.joinsLaterWrite(r, ls)
+	case !s.forwards():
 		return true
-	}
-	if s.unfinished() == 0 {
-		return !s.joinsLaterWrite(r, s.loop.shardState(sh))
+	case s.unfinished() == 0:
+		return !s.joinsLaterWrite(r, ls)
 	}
 	// The read would have to wait for the unfinished calls, so following them to the leader is faster. A busy connection
 	// must return to this node at some point, however, so new input waits for forwarded reads.
@@ -59,23 +64,17 @@ func (s *session) followerMayAnswer(r *request, sh *node.Shard) bool {
 		sh.Group.AdmitRead(&arrived, &s.loop.shardState(sh).evidence, &reads.Keys{}) != reads.Refused
 }
 
-// runsOnFollower reports whether a follower can answer a command.
+// runsOnFollower reports whether a follower can answer a command, or try it if it is a write. A script first runs once at the
+// leader, whose cache the clients of other nodes rely on.
 func (s *session) runsOnFollower(e *Entry, args [][]byte) bool {
 	switch row := e.Row; {
 	case e.Own != nil:
 		return false
-	case row.Flags&command.RunsScript == 0:
+	case row.Flags&(command.RunsScript|command.Write) == 0:
 		return row.RunsOnFollower(args)
-	case !row.IsRead() && !s.isReadOnlyScript(row, args):
-		return false
-	}
-	return s.leaderKnowsScript(e, args)
-}
-
-// leaderKnowsScript reports whether a follower may run a script or function. A script first runs once at the leader, whose cache
-// the clients of other nodes rely on.
-func (s *session) leaderKnowsScript(e *Entry, args [][]byte) bool {
-	if e.Row.ByFunction() || s.inCluster() {
+	case row.Flags&command.RunsScript == 0:
+		return !row.MayBlock(args)
+	case row.ByFunction() || s.inCluster():
 		return true
 	}
 	scripts, p := &s.host.Scripts, s.program(e.Row, args)

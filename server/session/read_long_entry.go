@@ -54,15 +54,6 @@ func (ls *loopShard) lockBetweenEntries() bool {
 	return !keys.InLongEntry()
 }
 
-// beginReadBetweenEntries is beginRead for a command that must run on the loop, and not during a long entry. It returns retry if it
-// has blocked the session instead.
-func (s *session) beginReadBetweenEntries(r *request, ls *loopShard) step {
-	if s.loop.beginRead(ls); r.plan.Tries.AwaitedEntry && ls.lockBetweenEntries() {
-		return proceed
-	}
-	return s.awaitLongEntry(r, ls)
-}
-
 // queueForLock takes the shard's lock again, ahead of the next entry. After maxLoopWait it takes the lock during the current entry.
 func (ls *loopShard) queueForLock() {
 	ls.loop.endRead()

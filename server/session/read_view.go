@@ -219,7 +219,7 @@ func (v *viewRead) completeRequest(r *request, err error) {
 	case v.outcome == engine.Due:
 		r.plan.Last = readplan.Due
 	case v.outcome == engine.Changes:
-		r.writes, r.plan.Last = true, readplan.Changes
+		r.plan.Last = readplan.Changes
 	default:
 		st = s.finishRead(r, v.out, v.took)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/acl"
 	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session/internal/changes"
 	"github.com/larder-db/larder/server/session/internal/origin"
 	"github.com/larder-db/larder/server/session/internal/readplan"
 	"github.com/larder-db/larder/server/session/internal/stats"
@@ -106,7 +107,6 @@ type request struct {
 	caching            bool          // CLIENT CACHING applies to it
 	onFollower         bool          // the attempt is a linearizable read on a follower
 	unconfirmed        bool          // see expectsElement
-	triesWrite         bool          // readOnLoop runs it as a write that may change nothing
 	verdict            reads.Verdict // by which the attempt has passed admitRead
 	retries
 }
@@ -116,19 +116,18 @@ type retries struct {
 	plan          readplan.Read // of a read; other requests use only its Tries
 	slotDeadline  time.Time     // for all slot waits together
 	scriptRoute   scriptRoute
-	guess         guess          // see write_unchanged.go
-	presumed      *changeHistory // set if the guess had no dry run
-	stepsToWrite  int64          // steps that the script took on a worker before it attempted a write
-	awaitedGrowth bool           // the write has had its share, and then waited for memory
-	counted       bool           // it is included in the request rate of a shard
-	tooCold       bool           // it needs the disk, which has been too slow for its client (read_cold.go)
-	awaitedRelay  bool           // CLIENT TRACKING has waited for the relay of changes
-	awaitsCalls   bool           // the read has exceeded a limit of batches, and waits for the session's calls in them
-	needsWorker   bool           // it will run on a worker, and so on a later state than it is admitted for
-	needsLeader   bool           // a replica could not answer it
-	fetchedScript bool           // see fetchScript
-	yielded       bool           // the script has yielded in a batch, and continues on a worker
-	writes        bool           // the script has attempted a write outside the log
+	guess         guess            // see write_unchanged.go
+	presumed      *changes.History // set if the guess had no dry run
+	stepsToWrite  int64            // steps that the script took on a worker before it attempted a write
+	awaitedGrowth bool             // the write has had its share, and then waited for memory
+	counted       bool             // it is included in the request rate of a shard
+	tooCold       bool             // it needs the disk, which has been too slow for its client (read_cold.go)
+	awaitedRelay  bool             // CLIENT TRACKING has waited for the relay of changes
+	awaitsCalls   bool             // the read has exceeded a limit of batches, and waits for the session's calls in them
+	needsWorker   bool             // it will run on a worker, and so on a later state than it is admitted for
+	needsLeader   bool             // a replica could not answer it
+	fetchedScript bool             // see fetchScript
+	yielded       bool             // the script has yielded in a batch, and continues on a worker
 }
 
 // step is the result of a stage for one attempt at a request.

@@ -64,8 +64,8 @@ func (s *session) run(r *request) step {
 		return s.read(r, ls, readplan.CacheFetch)
 	case row.Flags&command.Write == 0:
 		return s.read(r, ls, readplan.Command)
-	case row.Fills:
-		return s.write(r, ls)
+	case !row.Fills && s.expectsNoChange(r, ls):
+		return s.read(r, ls, readplan.TriedWrite)
 	}
-	return s.writeUnlessUnchanged(r)
+	return s.write(r, ls)
 }

@@ -50,20 +50,6 @@ func (s *session) noteBatchedScript(r *request, plan scriptpace.Plan) {
 	x.pace.Begin(plan)
 }
 
-// addScriptToBatch adds a read-only script in its logged form to the open batch, or lets it wait for the unfinished calls.
-func (s *session) addScriptToBatch(r *request, ls *loopShard, row *command.Command, args [][]byte) step {
-	if !ls.shard.Leads() {
-		return retry
-	}
-	plan := s.script.pace.Plan(&s.loop.scriptRatings, r.scriptName(), r.stepsToWrite)
-	defer s.noteBatchedScript(r, plan)
-	args = command.WithScriptAllowance(args, plan.Allowance) // it applies if Apply finds no free view
-	if s.unfinished() > 0 {
-		return s.readBehindCalls(r, ls, row, args)
-	}
-	return s.addReadToBatch(r, ls, row, args)
-}
-
 // handleYield continues the yielded call i on a worker, or kills it. It returns false if the call has been overtaken,
 // and must get the reply that the engine wrote.
 func (b *batch) handleYield(i int) bool {

@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/multi"
+	"github.com/larder-db/larder/server/session/internal/readplan"
 )
 
 // execution is the state of a transaction from EXEC until its reply is complete.
@@ -150,8 +151,8 @@ func execCommand(s *session, r *request) step {
 	case !m.HasData:
 		return s.execWithoutData(r)
 	case m.Flags&command.Write != 0:
-		if st := s.tryAsRead(r, ls); st != proceed {
-			return st
+		if s.expectsNoChange(r, ls) {
+			return s.read(r, ls, readplan.TriedWrite)
 		}
 	case ls.shard.Engine.Keys().Following() != nil, r.onFollower, s.mayExecOnReplica(ls.shard) && !ls.shard.Leads():
 		return s.execOutsideLog(r, ls)

@@ -129,7 +129,7 @@ func (s *session) admitRead(r *request, ls *loopShard) step {
 		return s.admitOnFollower(r, ls)
 	case s.confirmedShard == ls:
 		r.verdict = s.confirmedBy
-	case !s.mayReadStale(ls.shard) || ls.shard.Leads() || r.plan.Role == readplan.Deposed:
+	case r.plan.Role != readplan.Stale:
 		return s.confirmLeader(r, ls)
 	}
 	return proceed

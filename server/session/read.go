@@ -107,9 +107,7 @@ func (s *session) takeAction(r *request, ls *loopShard, action readplan.Action) 
 		p.Restart(action)
 		return retry
 	case readplan.Log:
-		if r.abandonTry(); s.multi != nil {
-			return s.execInBatch(r, ls)
-		}
+		r.abandonTry()
 		return s.write(r, ls)
 	case readplan.ToLeader:
 		r.abandonTry()

@@ -10,6 +10,7 @@ import (
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/server/session/internal/readplan"
 )
 
 // followerFixture is a follower with one session, which reads linearizably, and a client of its leader.
@@ -44,6 +45,7 @@ func (f followerFixture) whileAdmitted(t *testing.T, test func(s *session, r *re
 			defer s.loop.endRead()
 			ls := s.loop.shardState(s.host.Node.Local()[0])
 			r := &request{call: call{caller: s.caller(), session: s, entry: s.host.Table.Find([]byte("GET")), silent: true}, args: servertest.Args("GET", "k"), onFollower: true}
+			r.plan.Role = readplan.Follower
 			s.arrivedAt, s.needsNewProof = ls.shard.Group.Uptime(), false
 			ls.evidence = reads.Evidence{FollowerLeaseAt: s.arrivedAt} // a busy machine may keep a real lease from being granted
 			s.loop.endRead()
@@ -112,8 +114,8 @@ func TestFollowerReadsSeeTheAdmittedState(t *testing.T) {
 			if err := s.host.Node.Reload(); err != nil { // resets the state, as a repair does
 				t.Error(err)
 			}
-			if v.completeRequest(r, nil); r.finished || !r.needsLeader {
-				t.Errorf("finished = %v and needsLeader = %v, want false and true", r.finished, r.needsLeader)
+			if v.completeRequest(r, nil); r.finished || readplan.Next(&r.plan) != readplan.ToLeader {
+				t.Errorf("finished = %v and the plan is %+v, want a read that goes to the leader", r.finished, r.plan)
 			}
 			s.pendingCommands = nil
 		})

@@ -54,17 +54,10 @@ func (s *session) readOverView(r *request, ls *loopShard) step {
 	}
 	r.keepArgs()
 	row, args := s.engineForm(r, ls)
-	return s.readOnView(r, ls, row, args, o)
-}
-
-// readOnView blocks the session while a worker runs its request.
-func (s *session) readOnView(r *request, ls *loopShard, row *command.Command, args [][]byte, o engine.ReadOptions) step {
-	v := &viewRead{call: &r.call, shard: ls.shard, row: row, args: args, options: o, resets: ls.shard.Engine.Keys().Anew()}
-	s.loop.endRead()
-	r.keepArgs()
-	if r.exec == nil {
-		v.args = resp.CloneArgs(args)
+	if r.exec == nil && p.Form != readplan.Command {
+		args = resp.CloneArgs(args)
 	}
+	v := &viewRead{call: &r.call, shard: ls.shard, row: row, args: args, options: o, resets: ls.shard.Engine.Keys().Anew()}
 	v.job.Kind = v.kind(viewread.Long)
 	if r.onFollower && v.job.Kind == viewread.Script { // the leader restarts long scripts, and can stop them
 		v.job.Kind = viewread.ShortScript
@@ -207,19 +200,15 @@ func (v *viewRead) completeRequest(r *request, err error) {
 	refusal, refused := errors.AsType[engine.Refusal](err)
 	isAbandoned := err == node.ErrShardGone || err == viewread.ErrNotShort || v.shard.Engine.Keys().Anew() != v.resets
 	switch {
-	case r.onFollower && (refused || isAbandoned || v.outcome == engine.Due || v.outcome == engine.Changes):
-		r.needsLeader = true
-	case isAbandoned:
+	case isAbandoned || refused && r.onFollower:
 		r.plan.Last = readplan.Abandoned
 	case refused:
 		r.plan.Restart(readplan.View)
 		st = s.awaitSlot(r, v.shard, refusal)
 	case err != nil:
 		st = s.fail(r, v.errorText(err))
-	case v.outcome == engine.Due:
-		r.plan.Last = readplan.Due
-	case v.outcome == engine.Changes:
-		r.plan.Last = readplan.Changes
+	case v.outcome != engine.Answered:
+		r.plan.Last = outcomeOfRun(v.outcome)
 	default:
 		st = s.finishRead(r, v.out, v.took)
 	}

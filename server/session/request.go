@@ -121,9 +121,7 @@ type retries struct {
 	stepsToWrite  int64            // steps that the script took on a worker before it attempted a write
 	awaitedGrowth bool             // the write has had its share, and then waited for memory
 	counted       bool             // it is included in the request rate of a shard
-	tooCold       bool             // it needs the disk, which has been too slow for its client (read_cold.go)
 	awaitedRelay  bool             // CLIENT TRACKING has waited for the relay of changes
-	awaitsCalls   bool             // the read has exceeded a limit of batches, and waits for the session's calls in them
 	needsWorker   bool             // it will run on a worker, and so on a later state than it is admitted for
 	needsLeader   bool             // a replica could not answer it
 	fetchedScript bool             // see fetchScript

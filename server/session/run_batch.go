@@ -1,14 +1,16 @@
 package session
 
-import (
-	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/session/internal/batchreads"
-)
+import "github.com/larder-db/larder/engine/command"
 
-// write proposes a command or a script.
+// write proposes a command, a script or a transaction.
 func (s *session) write(r *request, ls *loopShard) step {
 	s.loop.endRead()
 	r.guess = needsLog // also after a wait
+	if s.multi != nil {
+		r.exec = s.newExecution(r, s.watches.local)
+		w := r.exec.asWrite(&r.call)
+		return s.propose(r, ls, &w)
+	}
 	e := r.entry
 	w := write{call: &r.call, row: e.Row, args: s.host.Table.loggedArgs(e, r.args), program: r.program}
 	if r.ticket != nil {
@@ -30,11 +32,16 @@ func (s *session) write(r *request, ls *loopShard) step {
 	return s.propose(r, ls, &w)
 }
 
-// propose passes a request's write through the gate, and adds it to the shard's open batch.
+// propose passes a request's write through the gate, and adds it to the shard's open batch, or to its lane if it has watched keys.
 func (s *session) propose(r *request, ls *loopShard, w *write) step {
 	p, st := s.admitWrite(r, ls, w)
 	if st != proceed {
 		return st
+	}
+	if w.exec != nil && w.exec.watcher != nil {
+		w.exec.permit = p
+		ls.enqueueInLane(w.exec)
+		return inFlight
 	}
 	b := ls.openBatch(w.size)
 	if b == nil {
@@ -47,24 +54,6 @@ func (s *session) propose(r *request, ls *loopShard, w *write) step {
 	}
 	b.addWrite(&p, w)
 	b.addRides(w.row, r.db, w.args)
-	return inFlight
-}
-
-// addReadToBatch adds a script or a transaction to the shard's open batch as a read, without judging its work. The read is not
-// logged.
-func (s *session) addReadToBatch(r *request, ls *loopShard, row *command.Command, args [][]byte) step {
-	s.loop.endRead() // openBatch may propose, and Apply needs the lock
-	held, st := s.takeReadShare(ls, args)
-	if st != proceed {
-		return st
-	}
-	b := ls.openBatch(0)
-	if b == nil {
-		ls.returnShare(held)
-		return s.awaitBatchRoom(ls)
-	}
-	b.heldWork += held
-	b.addRead(s.issue(r), row, args, batchreads.Ticket{}, nil)
 	return inFlight
 }
 

@@ -150,14 +150,12 @@ func execCommand(s *session, r *request) step {
 		return s.abortExec(r)
 	case !m.HasData:
 		return s.execWithoutData(r)
-	case m.Flags&command.Write != 0:
-		if s.expectsNoChange(r, ls) {
-			return s.read(r, ls, readplan.TriedWrite)
-		}
-	case ls.shard.Engine.Keys().Following() != nil, r.onFollower, s.mayExecOnReplica(ls.shard) && !ls.shard.Leads():
-		return s.execOutsideLog(r, ls)
+	case m.Flags&command.Write == 0:
+		return s.closeIssuedExec(r, s.read(r, ls, readplan.Transaction))
+	case s.expectsNoChange(r, ls):
+		return s.closeIssuedExec(r, s.read(r, ls, readplan.TriedWrite))
 	}
-	return s.execInBatch(r, ls)
+	return s.closeIssuedExec(r, s.write(r, ls))
 }
 
 // execWithoutData runs a transaction that has at most server commands.
@@ -174,32 +172,11 @@ func (s *session) execWithoutData(r *request) step {
 	return finished
 }
 
-// execInBatch adds a transaction to the shard's lane if it has watched keys, and otherwise to the open batch.
-func (s *session) execInBatch(r *request, ls *loopShard) (st step) {
-	x := s.newExecution(r, s.watches.local)
-	r.exec = x
-	switch w := x.asWrite(&r.call); {
-	case x.watcher != nil:
-		if x.permit, st = s.admitWrite(r, ls, &w); st != proceed {
-			return st
-		}
-		ls.enqueueInLane(x)
-	case s.multi.Flags&(command.Write|command.LongRead) != 0:
-		st = s.propose(r, ls, &w)
-	case s.unfinished() == 0 && !ls.shard.Leads():
-		return s.leaveToLeader(r)
-	case s.unfinished() == 0 && s.awaitCold(r, ls): // it would need a log entry, and Apply would wait for the disk
-		return retry
-	case r.tooCold:
-		return s.failTooCold(r)
-	case s.multi.Publishes && ls.logsMessages():
-		st = s.propose(r, ls, &w)
-	case s.unfinished() > 0 && ls.shard.Leads():
-		st = s.readBehindCalls(r, ls, w.row, w.args)
-	default:
-		st = s.addReadToBatch(r, ls, w.row, w.args)
-	}
-	if !x.usesLane && r.delivery != inSequence {
+// closeIssuedExec is called with the result of an attempt at EXEC. If the transaction has joined a batch or a lane, the session
+// leaves MULTI, and waits if the transaction must run alone.
+func (s *session) closeIssuedExec(r *request, st step) step {
+	x := r.exec
+	if x == nil || x.forwarded || !x.usesLane && r.delivery != inSequence {
 		return st
 	}
 	s.closeQueue()

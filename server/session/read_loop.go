@@ -116,3 +116,23 @@ func (ls *loopShard) try(c *engine.Call, w reply.Writer) (engine.Outcome, error)
 	ls.reader.SetSeed(c.Seed)
 	return ls.reader.Try(c.Row, c.DB, c.Args, w)
 }
+
+// readAtOnce runs a read that cannot wait, and reports whether w has its reply. p has the read's role and order.
+func (ls *loopShard) readAtOnce(p readplan.Read, c *engine.Call, w reply.Writer) (answered bool) {
+	if c.Row.Builds {
+		p.Form = readplan.CacheFetch
+	}
+	p.Traits = traitIf(readplan.Long, c.View == engine.ViewAlways || c.Row.Flags&command.LongRead != 0)
+	for readplan.Next(&p) == readplan.Loop {
+		if ls.lockedReader().Conflicts(c.Row, c.DB, c.Args) || c.Row.Builds && ls.shard.Engine.Keys().InLongEntry() { // see takeOffer
+			p.Last = readplan.Conflict
+			continue
+		}
+		outcome, err := ls.read(c, false, w)
+		if err == nil && outcome == engine.Answered {
+			return true
+		}
+		p.Last = outcomeOfRun(outcome) // the other path reports an error
+	}
+	return false
+}

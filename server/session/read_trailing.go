@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
+	"github.com/larder-db/larder/server/session/internal/readplan"
 	"github.com/larder-db/larder/server/session/internal/witness"
 )
 
@@ -32,15 +33,15 @@ func (h streamHost) ReadLocally(calls []*dispatch.Call) (replies [][]byte) {
 	for _, call := range calls {
 		c := callOf(call)
 		row, args := (&ledger.Read{DB: c.db, Request: c.Request}).Parse()
-		if row == nil || row.Builds || !row.NamesAll(args) || row != command.Exec() && !row.RunsOnFollower(args) {
+		if row == nil || !row.NamesAll(args) || row != command.Exec() && !row.RunsOnFollower(args) {
 			return nil
 		}
 		w.Reset()
 		w.RESP3 = c.resp3
-		outcome, err := ls.read(&engine.Call{Row: row, DB: c.db, Args: args, NoTouch: true}, false, w)
+		answered := ls.readAtOnce(readplan.Read{Role: readplan.Witness}, &engine.Call{Row: row, DB: c.db, Args: args, NoTouch: true}, w)
 		size += w.Len()
-		if err != nil || outcome != engine.Answered || w.EndReply() != nil || size > maxTrailingBytes {
-			return nil // in particular, only the leader can delete an expired key
+		if !answered || w.EndReply() != nil || size > maxTrailingBytes {
+			return nil
 		}
 		replies = append(replies, bytes.Clone(w.Output().Prefix(w.Len())))
 	}

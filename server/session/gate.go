@@ -3,10 +3,8 @@ package session
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
@@ -20,7 +18,7 @@ import (
 //	locate         commands on a shard, which route has chosen (route.go)
 //	admitRead      reads that are answered outside the log
 //	checkWrite     all writes, on any path and any goroutine; a new rule for writes belongs here
-//	admitWrite     adds the limits of an event loop to checkWrite, and issues the permit without which no write joins a batch
+//	admitWrite     adds the limits of an event loop to checkWrite, and issues the permit without which no write joins a batch (gate_write.go)
 //	admitOffLoop   is checkWrite for writes with entries of their own: those of workers, and the pops of blocked clients
 
 // admit checks whether the client may run a command now. e and args are the command as the client sent it.
@@ -292,88 +290,4 @@ func (ls *loopShard) checkCommand(c *caller, row *command.Command, args [][]byte
 		return checkWrite(ls.shard, c, ls.asRenewal(c, row, args), args)
 	}
 	return v
-}
-
-// write is a call in the form in which it is logged.
-type write struct {
-	*call
-	row     *command.Command
-	args    [][]byte
-	program *script.Program // the script that it runs, or nil
-	size    int             // an upper bound on its size in the entry; set by admitWrite
-	fills   bool            // it may store a value under a cache lease
-}
-
-// permit admits one write to a shard's log. Until the write has completed or the permit is released, its growth stays
-// reserved, and CLIENT PAUSE does not reply.
-type permit struct {
-	shard  *loopShard // nil once the permit is used or released
-	growth int64      // bytes that the write may add to memory beyond its arguments
-	writes int        // its count in Loop.permits: 1, or 0 for a transaction that only reads, which no pause holds back
-
-	heldWork time.Duration // see takeShare
-}
-
-// admitWrite passes a request's write through the gate.
-func (s *session) admitWrite(r *request, ls *loopShard, w *write) (permit, step) {
-	s.loop.endRead() // the estimate of the growth takes the shard's lock
-	v := ls.checkCall(w.call, r.args)
-	if w.size = entrySize(w.args); v.refusal == "" && w.size > node.MostEntry {
-		v.refusal = tooLarge
-	}
-	if v.wait == nil && s.host.events.Lags() {
-		v.wait = forSubscribers
-	}
-	if st := s.obey(r, v); st != proceed {
-		return permit{}, st
-	}
-	if st := s.awaitBusyScript(r, ls); st != proceed {
-		return permit{}, st
-	}
-	if st := s.awaitReceipts(r); st != proceed {
-		return permit{}, st
-	}
-	// A logged write that meets damage halts the replica, and fails the writes of other clients with it.
-	if sh := ls.shard; sh.Group.IsDamaged() && !r.plan.Tries.Loaded && sh.Engine.NeedsStore(w.row, r.db, w.args) {
-		row, db, args := w.row, r.db, resp.CloneArgs(w.args)
-		return permit{}, s.loadAndRetry(r, sh, func() error { return sh.Engine.CheckReadable(row, db, args) })
-	}
-	held, st := s.takeWriteShare(r, ls, w)
-	if st != proceed {
-		return permit{}, st
-	}
-	if p := ls.issuePermit(w); p.shard != nil {
-		p.heldWork = held
-		return p, proceed
-	}
-	ls.returnShare(held)
-	r.awaitedGrowth = true
-	return permit{}, s.awaitBatchRoom(ls)
-}
-
-// issuePermit reserves the growth of a write that has passed checkCall. It returns the zero value if the write must wait for
-// a batch to complete.
-func (ls *loopShard) issuePermit(w *write) permit {
-	growth := ls.estimateGrowth(w)
-	if !ls.admitGrowth(growth) {
-		ls.seal()
-		return permit{}
-	}
-	p := permit{shard: ls, growth: growth}
-	if w.exec == nil || w.exec.hasWrites() {
-		p.writes = 1
-	}
-	ls.reservedGrowth += growth
-	ls.loop.permits += p.writes
-	return p
-}
-
-// release returns a permit whose write will not be proposed. It does nothing if the permit has been used.
-func (p *permit) release() {
-	if ls := p.shard; ls != nil {
-		ls.reservedGrowth -= p.growth
-		ls.loop.permits -= p.writes
-		ls.returnShare(p.heldWork)
-		p.shard = nil
-	}
 }

@@ -34,19 +34,14 @@ func (s *session) write(r *request, ls *loopShard) step {
 
 // propose passes a request's write through the gate, and adds it to the shard's open batch, or to its lane if it has watched keys.
 func (s *session) propose(r *request, ls *loopShard, w *write) step {
-	p, st := s.admitWrite(r, ls, w)
-	if st != proceed {
+	p, b, st := s.admitWrite(r, ls, w)
+	switch {
+	case st != proceed:
 		return st
-	}
-	if w.exec != nil && w.exec.watcher != nil {
+	case b == nil:
 		w.exec.permit = p
 		ls.enqueueInLane(w.exec)
 		return inFlight
-	}
-	b := ls.openBatch(w.size)
-	if b == nil {
-		p.release()
-		return s.awaitBatchRoom(ls)
 	}
 	s.issue(r)
 	if ls.wantedTexts != nil && w.size < maxBatchBytes {
@@ -55,10 +50,4 @@ func (s *session) propose(r *request, ls *loopShard, w *write) step {
 	b.addWrite(&p, w)
 	b.addRides(w.row, r.db, w.args)
 	return inFlight
-}
-
-// awaitBatchRoom blocks the session until a batch of the shard completes.
-func (s *session) awaitBatchRoom(ls *loopShard) step {
-	ls.stalled = append(ls.stalled, s.block(forBatchRoom, nil))
-	return retry
 }

@@ -55,7 +55,6 @@ type session struct {
 	script     batchedScript    // the latest script in a batch
 	lastWrites acks.Writes      // the writes that WAIT covers
 	cold       coldkeys.Client
-	coldWrites coldScore
 	timing     responses.Timer
 	flow       fairness.Flow
 	client     Traits

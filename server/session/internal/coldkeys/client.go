@@ -10,6 +10,7 @@ type Client struct {
 	callsBeforeWrite uint64
 	// withoutLookAhead is the number of further waits during which it does not look ahead.
 	withoutLookAhead int
+	writeScore       int // rises with its recent writes of cold keys; from 0 to maxWriteScore
 }
 
 // Wait records that the client begins to wait for f.

@@ -9,7 +9,6 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
@@ -83,7 +82,7 @@ func (ls *loopShard) takeOffer(w *resp.Writer) readplan.Outcome {
 // finishCacheFetch completes a CACHE.FETCH after takeOffer. The loop must still hold the shard's lock. If the command asks for a
 // lease, it patches the token into the reply, or blocks the session.
 func (s *session) finishCacheFetch(r *request, ls *loopShard, asks bool) step {
-	invariants.Check(s.loop.reading == ls, "a lease is granted without the read lock")
+	ls.assertLocked()
 	sh, args, w, offer := ls.shard, r.args, &s.loop.out, s.loop.offer
 	s.loop.metrics.Fetched.Count(w.Output().Prefix(gather.MaxHeaderLine))
 	if !asks {
@@ -165,7 +164,6 @@ func (s *session) releaseLease(r *request, token uint64) step {
 	if st != proceed {
 		return st
 	}
-	s.loop.endRead()
 	w := s.writer()
 	if ls.shard.Leases.GiveUp(r.db, r.args[1], token) {
 		w.Int(1)

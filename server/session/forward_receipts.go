@@ -134,7 +134,6 @@ func (s *session) awaitReceipts(r *request) step {
 	case final:
 		return s.refuseForwarded(r)
 	}
-	s.loop.endRead()
 	ch.AwaitReceipt(s.block(forReceipt, nil).end)
 	return retry
 }

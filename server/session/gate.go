@@ -189,6 +189,7 @@ func (s *session) admitBlocking(r *request) (ls *loopShard, term uint64, st step
 	if term = ls.shard.Group.LeaderTerm(); term == 0 { // a new leader may not have applied all entries of earlier terms yet
 		return nil, 0, s.awaitConfirmation(ls)
 	}
+	s.loop.endRead()
 	s.host.trace("blocking")
 	return ls, term, proceed
 }
@@ -208,7 +209,6 @@ func (s *session) obey(r *request, v verdict) step {
 		return proceed
 	}
 	r.plan.Tries.Expiries = 0 // more keys may expire during the wait
-	s.loop.endRead()
 	s.block(v.wait, nil)
 	return retry
 }

@@ -147,6 +147,7 @@ func (s *session) awaitBatchRoom(ls *loopShard) step {
 // issuePermit reserves the growth of a write that has passed checkCall. It returns the zero value if the write must wait for
 // a batch to complete.
 func (ls *loopShard) issuePermit(w *write) permit {
+	ls.loop.assertUnlocked() // the estimate takes the lock
 	growth := ls.estimateGrowth(w)
 	if !ls.admitGrowth(growth) {
 		ls.seal()

@@ -174,6 +174,7 @@ func (l *Loop) dropShard(sh *node.Shard) {
 // endIteration runs after all ready connections have been read. It starts the iteration's leadership confirmations,
 // proposals and cold key fetches, and distributes its MONITOR lines.
 func (l *Loop) endIteration() {
+	l.assertUnlocked()
 	if l.draining != nil {
 		l.closeDrainedSessions()
 	}
@@ -216,26 +217,6 @@ func (l *Loop) sealAll() {
 		if ls != nil {
 			ls.seal()
 		}
-	}
-}
-
-// beginRead takes the read lock of a shard, unless the loop holds it already. It first releases the lock of any other
-// shard.
-func (l *Loop) beginRead(ls *loopShard) {
-	if l.reading == ls {
-		return
-	}
-	l.endRead()
-	l.reading = ls
-	ls.reader.Begin(ls.shard.Group.ReadClock(), l.host.Node.Random())
-	l.lap()
-}
-
-// endRead releases the shard read lock that the loop holds, if any.
-func (l *Loop) endRead() {
-	if l.reading != nil {
-		l.reading.reader.End()
-		l.reading = nil
 	}
 }
 

@@ -13,9 +13,6 @@ import (
 // Package readplan decides the path of every read, and session.read carries its actions out. An executor either ends the attempt, or
 // stores an outcome in the request's plan and returns proceed. An action that the gate holds back leaves the plan as it is, so the
 // next attempt takes the same action.
-//
-// The loop keeps the shard's read lock from one read to the next, so that a pipeline takes it once. Whatever else a session does
-// releases the lock first: this driver for its other actions, run for all other commands, and block for every wait.
 
 // read runs a request of the given form outside the log if it can.
 func (s *session) read(r *request, ls *loopShard, form readplan.Form) step {

@@ -100,6 +100,7 @@ func (s *session) runResident(r *request, ls *loopShard, row *command.Command, a
 
 // read runs a read on the loop's reader. If past is set, expired keys count as absent.
 func (ls *loopShard) read(c *engine.Call, past bool, w reply.Writer) (engine.Outcome, error) {
+	ls.assertLocked()
 	ls.reader.SetNoTouch(c.NoTouch)
 	ls.reader.SetImporter(c.Importer)
 	ls.reader.SetSeed(c.Seed)
@@ -111,6 +112,7 @@ func (ls *loopShard) read(c *engine.Call, past bool, w reply.Writer) (engine.Out
 
 // try is read for a write that may change nothing.
 func (ls *loopShard) try(c *engine.Call, w reply.Writer) (engine.Outcome, error) {
+	ls.assertLocked()
 	ls.reader.SetNoTouch(c.NoTouch)
 	ls.reader.SetImporter(c.Importer)
 	ls.reader.SetSeed(c.Seed)

@@ -206,7 +206,6 @@ func (s *session) redirect(r *request, why error) step {
 	case s.inCluster() && r.isExec() && s.watches.isSpoilt(false):
 		return s.abortExec(r)
 	case s.loop.shouldAwaitLeader(r.slot, why):
-		s.loop.endRead()
 		s.block(forRoute, nil)
 		return retry
 	case isMoved(why):

@@ -108,7 +108,6 @@ func (s *session) fetchScript(r *request) bool {
 		return true
 	}
 	r.fetchedScript = true
-	s.loop.endRead()
 	owners := rt.OwnersOf(keyspace.DatabasesOf(s.nextDB()))
 	w, waiting := s.block(forScript, time.Now().Add(scriptFetchTimeout)), len(owners)
 	onReply := func(reply []byte) {

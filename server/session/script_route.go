@@ -43,7 +43,6 @@ func (s *session) locateScript(r *request) bool {
 	if s.unfinished() > 0 {
 		return false
 	}
-	s.loop.endRead()
 	probe.Args = resp.CloneArgs(probe.Args)
 	v, workers, w := s.host.Config.Load(), s.host.Workers, s.block(forWork, nil)
 	budget := script.Budget{Steps: int(min(v.ScriptSteps(), scriptpace.UsualAllowance)), Bytes: int(v.ScriptMemory() / int64(workers.LongScripts.Size()))}

@@ -79,7 +79,6 @@ func (s *session) awaitChangeRelay(r *request) bool {
 	}
 	r.awaitedRelay = true
 	first.transport.Post(first.pollChangeRelay)
-	s.loop.endRead()
 	s.block(forChangeRelay, now.Add(relayTimeout))
 	return true
 }

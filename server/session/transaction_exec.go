@@ -141,7 +141,6 @@ func execCommand(s *session, r *request) step {
 	if m.Publishes && s.host.Messages.IsFull() {
 		return s.obey(r, verdict{wait: forSubscribers})
 	}
-	s.loop.endRead()
 	if s.watches.local != nil && !m.HasData && s.awaitReleased(s.watches.local.Shard) == retry { // it passes no lane
 		return retry
 	}

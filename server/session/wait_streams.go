@@ -46,7 +46,6 @@ func (s *session) awaitStreamEntries(r *request) step {
 	if st != proceed {
 		return st
 	}
-	s.loop.endRead()
 	x := s.keyWaits.allocate(r.args)
 	x.begin(r, ls.shard, term)
 	x.stream.resets = ls.shard.Engine.Keys().Anew()

@@ -32,7 +32,7 @@ type buildWait struct {
 }
 
 var forValue = &waitKind{name: "value", blocked: true, timeout: writeBuildTimeout, tryCancel: func(s *session, _ any, _ func(*session, any, *resp.Writer)) bool {
-	s.cancelBuildWait()
+	s.leases.cancelWait()
 	s.req.begun = node.Monotonic() // time spent blocked is not execution time
 	return true
 }}
@@ -48,21 +48,34 @@ func writeBuildTimeout(_ *session, state any, w *resp.Writer) {
 	w.Int(x.leaseLeft.Milliseconds())
 }
 
-// cancelBuildWait removes the session from the waiters of a cache value, if it is one.
-func (s *session) cancelBuildWait() {
-	if x := s.buildWait; x != nil {
-		s.buildWait = nil
+// leaseHolder is a connection's part in the cache leases.
+type leaseHolder struct {
+	shards []*node.Shard // in which it may hold leases; each appears once
+	wait   *buildWait    // its wait for a value, or nil
+}
+
+// note records a lease in sh, unless token is 0.
+func (h *leaseHolder) note(sh *node.Shard, token uint64) {
+	if token != 0 && !slices.Contains(h.shards, sh) {
+		h.shards = append(h.shards, sh)
+	}
+}
+
+// cancelWait removes the client from the waiters of a value, if it is one.
+func (h *leaseHolder) cancelWait() {
+	if x := h.wait; x != nil {
+		h.wait = nil
 		x.leaseLeft = x.shard.Leases.Leave(&x.BuildWaiter)
 	}
 }
 
-// releaseLeases ends the cache leases and the cache wait of a client that has disconnected.
-func (s *session) releaseLeases() {
-	s.cancelBuildWait()
-	for _, sh := range s.leaseShards {
-		sh.Leases.EndOwner(s)
+// release ends the wait and the leases of a client that has disconnected. owner is its waiting.Request.Owner.
+func (h *leaseHolder) release(owner any) {
+	h.cancelWait()
+	for _, sh := range h.shards {
+		sh.Leases.EndOwner(owner)
 	}
-	s.leaseShards = nil
+	h.shards = nil
 }
 
 // takeOffer returns the outcome of a CACHE.FETCH whose result the loop's reader has written to w, or None for a plain hit.
@@ -101,11 +114,11 @@ func (s *session) finishCacheFetch(r *request, ls *loopShard, asks bool) step {
 	token, left, waits := sh.Leases.Ask(ask)
 	if waits {
 		r.keepArgs()
-		s.buildWait = x
+		s.leases.wait = x
 		x.wait = s.block(forValue, x).until(x.until)
 		return inFlight
 	}
-	s.noteLease(sh, token)
+	s.leases.note(sh, token)
 	writeLease(w, offer, token, left)
 	return s.respond(r, w, s.loop.lap())
 }
@@ -130,21 +143,14 @@ func writeLease(w *resp.Writer, offer resp.Offer, token uint64, left time.Durati
 	w.Int(offer.Left)
 }
 
-// noteLease makes the session's end release a lease in sh, unless token is 0.
-func (s *session) noteLease(sh *node.Shard, token uint64) {
-	if token != 0 && !slices.Contains(s.leaseShards, sh) {
-		s.leaseShards = append(s.leaseShards, sh)
-	}
-}
-
 // runAgain ends the wait and requeues the command with its remaining timeout. It does nothing if the wait has already
 // ended.
 func (x *buildWait) runAgain() {
 	s := x.session
-	if s.closed || s.buildWait != x {
+	if s.closed || s.leases.wait != x {
 		return
 	}
-	s.buildWait = nil
+	s.leases.wait = nil
 	s.req.args[x.timeoutIndex] = strconv.AppendInt(nil, max(time.Until(x.until).Milliseconds(), 0), 10)
 	s.req.retries = retries{}
 	s.requeue()

@@ -2,7 +2,6 @@ package session
 
 import (
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
-	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -80,11 +79,12 @@ func (b *batch) voidNewLeases(i int) {
 	b.voidsLeases = leases.VoidBy(c.Row, c.DB, args, positions) || b.voidsLeases
 }
 
-// noteBatchedFetch records a CACHE.FETCH that a batch has answered or captured. token is that of its lease, or 0.
-func (s *session) noteBatchedFetch(sh *node.Shard, token uint64, reply resp.Reply) {
-	s.loop.metrics.Fetched.Count(reply.Prefix(gather.MaxHeaderLine))
-	s.noteLease(sh, token)
-	if s.closed {
-		s.releaseLeases()
+// noteFetch records call i, a CACHE.FETCH that the batch has answered or captured.
+func (b *batch) noteFetch(i int, reply resp.Reply) {
+	n := &b.pending[i]
+	b.loop.metrics.Fetched.Count(reply.Prefix(gather.MaxHeaderLine))
+	s := n.session
+	if s.leases.note(b.owner.shard, n.read.token); s.closed {
+		s.leases.release(s)
 	}
 }

@@ -183,7 +183,7 @@ func TestClosingShardReleasesLeases(t *testing.T) {
 	Ask(x.host, func(l *Loop) int {
 		l.endShardWaits(sh)
 		for _, s := range l.sessions {
-			if len(s.leaseShards) > 0 {
+			if len(s.leases.shards) > 0 {
 				t.Error("a session still references the closed shard")
 			}
 		}

@@ -64,7 +64,8 @@ func (c Client) DB() int { return c.s.db }
 func (c Client) Select(arg []byte) (errText string) {
 	n, errText := c.s.host.parseDBIndex(arg, c.s.duties)
 	if errText == "" {
-		c.s.selectDatabase(c.s.host.Node.Routing.Load(), n)
+		c.s.noteSelect(c.s.host.Node.Routing.Load(), c.s.db, n)
+		c.s.db = n
 	}
 	return errText
 }

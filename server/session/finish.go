@@ -220,7 +220,7 @@ func (s *session) respond(r *request, w *resp.Writer, took time.Duration, wrote 
 	o := outcome{result: r.endReply(w, took), args: r.args, wrote: wrote}
 	o.reply = w.Output()
 	if r.verdict > reads.Alone {
-		s.countRead(r)
+		s.loop.countRead(r.verdict, s.origin != nil)
 	}
 	s.loop.mergeScriptCalls(w.Calls)
 	s.finish(&r.call, &o)

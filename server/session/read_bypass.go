@@ -18,7 +18,7 @@ func (s *session) bypassesReleased(r *request, ls *loopShard) bool {
 	}
 	s.loop.beginRead(ls)
 	keys := reads.Keys{Cells: s.loop.keyCells[:0]}
-	s.addReadKeys(&keys, ls, r.entry.Row, r.args)
+	ls.addReadKeys(&keys, r.entry.Row, s.db, r.args)
 	return ls.shard.Group.MayBypassReleased(keys)
 }
 
@@ -37,15 +37,4 @@ func (s *session) admitForwarded(r *request, ls *loopShard) step {
 		return proceed
 	}
 	return s.awaitReleased(ls.shard)
-}
-
-// awaitCompleteProof blocks a session whose read the shard's partial proof covers, but does not permit.
-func (s *session) awaitCompleteProof(ls *loopShard) step {
-	s.loop.endRead()
-	if ls.latestCompletion == nil || s.arrivedAt > ls.latestCompletion.requestedAt {
-		ls.latestCompletion = &proofRequest{requestedAt: ls.evidence.Partial.At}
-		ls.shard.Group.CompleteProof(ls.evidence.Partial, ls.proofHandler(ls.latestCompletion))
-	}
-	ls.latestCompletion.waits = append(ls.latestCompletion.waits, s.block(forConfirmation, ls.shard))
-	return retry
 }

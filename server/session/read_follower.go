@@ -87,10 +87,10 @@ func (s *session) runsOnFollower(e *Entry, args [][]byte) bool {
 	return true
 }
 
-// selectDatabase switches to a database. The session's proofs remain valid if that is in the same shard.
-func (s *session) selectDatabase(rt *node.Routing, db int) {
-	sameShard := db == s.db || rt.IsWhole(db) && rt.IsWhole(s.db) && rt.OwnerIn(db, 0).Shard == rt.OwnerIn(s.db, 0).Shard
-	s.db, s.needsNewProof = db, s.needsNewProof || !sameShard
+// noteSelect records a switch between two databases. The session's proofs remain valid if those are in the same shard.
+func (x *followerState) noteSelect(rt *node.Routing, from, to int) {
+	sameShard := from == to || rt.IsWhole(to) && rt.IsWhole(from) && rt.OwnerIn(to, 0).Shard == rt.OwnerIn(from, 0).Shard
+	x.needsNewProof = x.needsNewProof || !sameShard
 }
 
 // noteForwarded records that a call goes to a leader.
@@ -114,27 +114,27 @@ func (s *session) admitOnFollower(r *request, ls *loopShard) step {
 	keys.Write = r.guess == changesNothing
 	if r.isExec() {
 		for _, q := range s.multi.Commands {
-			s.addReadKeys(&keys, ls, q.Entry.Row, q.Args)
+			ls.addReadKeys(&keys, q.Entry.Row, s.db, q.Args)
 		}
 	} else {
-		s.addReadKeys(&keys, ls, r.entry.Row, r.args)
+		ls.addReadKeys(&keys, r.entry.Row, s.db, r.args)
 	}
 	return s.obeyVerdict(r, ls, ls.shard.Group.AdmitRead(&s.arrivedAt, &ls.evidence, &keys))
 }
 
 // addReadKeys adds the keys on which the reply to a command depends.
-func (s *session) addReadKeys(keys *reads.Keys, ls *loopShard, row *command.Command, args [][]byte) {
+func (ls *loopShard) addReadKeys(keys *reads.Keys, row *command.Command, db int, args [][]byte) {
 	if keys.All {
 		return
 	}
-	positions, valid := s.loop.keyIndexes.Lookup(row, args)
+	positions, valid := ls.loop.keyIndexes.Lookup(row, args)
 	if keys.All = !valid || row.Flags&command.RunsScript != 0; keys.All {
 		return
 	}
 	e := ls.shard.Engine
 	for _, i := range positions {
 		keys.Cells = append(keys.Cells, engine.CellOf(args[i]))
-		keys.All = keys.All || e.Keys().DependsOnOtherKeys(s.db, args[i])
+		keys.All = keys.All || e.Keys().DependsOnOtherKeys(db, args[i])
 	}
 }
 

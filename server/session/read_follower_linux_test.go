@@ -124,8 +124,7 @@ func TestFollowerReadsSeeTheAdmittedState(t *testing.T) {
 	// The earlier commands of the pipeline may have made a write, or seen one in another shard, that is newer than the evidence.
 	for name, command := range map[string]func(*session){
 		"SELECT of another shard": func(s *session) {
-			s.selectDatabase(&node.Routing{Owners: make([]node.Owner, 3)}, 1)
-			s.db = 0
+			s.noteSelect(&node.Routing{Owners: make([]node.Owner, 3)}, 0, 1)
 		},
 		"RESET":  (*session).reset,
 		"a call": func(s *session) { s.replies.Complete(s.issue(new(request)).seq, noSlot, resp.Reply{}) },

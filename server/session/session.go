@@ -191,7 +191,7 @@ func (s *session) Closed(c *transport.Conn, err error) {
 	}
 	s.abandonReplies()
 	s.keyWaits.abandon()
-	s.releaseLeases()
+	s.leases.release(s)
 	s.cold.Leave()
 	s.unblock()
 	s.listener.UnsubscribeAll()
@@ -240,7 +240,7 @@ func (s *session) resumeCommands() {
 	s.confirmedShard, s.soleRouting = nil, nil
 	s.deliverDelayed()
 	s.loop.endRead()
-	s.pauseFlow()
+	s.loop.pauseFlow(&s.flow, len(s.pendingCommands) > 0 || s.conn.Parser.Buffered() > 0)
 	s.resuming = false
 	s.conn.Parser.Release() // the transport does this only after Data
 	s.pipeline.SetHasInput(s.conn.Parser.Buffered() > 0)
@@ -282,7 +282,8 @@ func (s *session) mustWait() bool {
 	if s.replies.Finished() < s.holdUntil || s.messages.IsFull(s.replies.Issued()) {
 		return true
 	}
-	if s.turnIsOver() {
+	if s.flow.TurnIsOver(s.loop.iteration) && s.loop.limitsTurns(s.id()) {
+		s.replies.Defer()
 		return true
 	}
 	return s.conn.OutputBuffered() > s.loop.scheduler.Unchecked() && s.replies.Pauses(s.loop.iteration)

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/reads"
-	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/accounts"
 	"github.com/larder-db/larder/server/session/internal/batchreads"
 	"github.com/larder-db/larder/server/session/internal/outbox"
@@ -53,10 +52,9 @@ type callState struct {
 
 // blockState is a session's current wait.
 type blockState struct {
-	waits       waitState
-	keyWaits    keyWaits
-	buildWait   *buildWait    // the wait for a cache value, or nil
-	leaseShards []*node.Shard // shards in which the session may hold cache leases
+	waits    waitState
+	keyWaits keyWaits
+	leases   leaseHolder
 }
 
 // transactionState is a session's state for MULTI, WATCH and EXEC.

@@ -112,7 +112,7 @@ func (p *purgeRun) locate() (shard uint32, why string) {
 // PurgeShard runs a step of CACHE.PURGE for another node, on a shard that the caller keeps open, and returns the encoded reply.
 // It returns false, without any effect, if the shard does not own the cursor's slot.
 func (h *Host) PurgeShard(sh *node.Shard, db int, importer bool, step PurgeStep) (reply []byte, done bool) {
-	reply = (&purgeRun{PurgeStep: step, caller: caller{db: db, importer: importer}, host: h}).purgeRange(sh)
+	reply = (&purgeRun{PurgeStep: step, caller: callerIn(db, importer), host: h}).purgeRange(sh)
 	return reply, reply != nil
 }
 

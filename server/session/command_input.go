@@ -14,6 +14,7 @@ const maxFinishedArgs = 256
 // is interpreted.
 func (s *session) processInput() {
 	parsedArgs := 0
+	s.loop.logLimits() // for start
 	for !s.conn.Closing() && !s.mustWait() {
 		if s.runningExec != nil {
 			s.runServerSteps()
@@ -50,7 +51,9 @@ func (s *session) processInput() {
 			}
 			e := s.commands.find(args[0])
 			parsedArgs += len(args)
-			run = append(run, parsedCommand{entry: e, args: args})
+			run = run[:len(run)+1]
+			c := &run[len(run)-1]
+			c.entry, c.args, c.routing = e, args, nil // in place; see "Copies of structs" in DESIGN.md
 			// the last case will wait for a leadership confirmation
 			if !s.loop.expectsQuickAnswer(e) || s.unfinished() > 0 || s.arrivedAt == reads.JustArrived && s.loop.needsConfirmation {
 				break

@@ -217,7 +217,8 @@ func (s *session) publishNotes(n *notes) {
 
 // respond finishes a request with the reply in w, and empties w.
 func (s *session) respond(r *request, w *resp.Writer, took time.Duration, wrote ...logPosition) step {
-	o := outcome{result: r.endReply(w, took), args: r.args, wrote: wrote}
+	var o outcome // filled in place; see "Copies of structs" in DESIGN.md
+	o.result, o.args, o.wrote = r.endReply(w, took), r.args, wrote
 	o.reply = w.Output()
 	if r.verdict > reads.Alone {
 		s.loop.countRead(r.verdict, s.origin != nil)

@@ -256,7 +256,7 @@ func (h *Host) releaseOffLoop() { h.offLoopWrites.Add(-1) }
 
 // WriteRefusal returns the error text if sh cannot accept a write now, or "". It is checkWrite for server commands.
 func WriteRefusal(sh *node.Shard, row *command.Command, importer bool) string {
-	return checkWrite(sh, &caller{importer: importer}, row, nil).refusal
+	return checkWrite(sh, new(callerIn(0, importer)), row, nil).refusal
 }
 
 // checkCall calls checkWrite for a command, or for each write of a transaction.

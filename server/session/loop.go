@@ -53,6 +53,8 @@ type Loop struct {
 	discard           *session    // placeholder that receives the replies to internal calls
 	draining          *drainPhase // nil until the server stops
 	loginDeadlines    accounts.Deadlines
+
+	slotSampler slotstats.Sampler // last, because its samples would separate the other fields by several pages
 }
 
 // loopBatches is a loop's per-shard and batching state.
@@ -110,7 +112,6 @@ type loopCounts struct {
 	refusals   limitRefusals
 	hotKeys    hotkeys.Counter
 
-	slotSampler    slotstats.Sampler
 	countedRouting *node.Routing // see forgetDepartedSlots
 
 	queuedMemory multi.Account // of the sessions' open transactions

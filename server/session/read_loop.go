@@ -74,7 +74,8 @@ func (s *session) readResident(r *request, ls *loopShard) step {
 // proceed, the outcome is not NotOwned, and w has the reply if the outcome is Answered.
 func (s *session) runResident(r *request, ls *loopShard, row *command.Command, args [][]byte, tries bool) (w *resp.Writer, outcome engine.Outcome, st step) {
 	s.host.trace("loop")
-	c := r.engineCall(row, args)
+	var c engine.Call
+	r.setEngineCall(&c, row, args)
 	s.loop.scriptCalls.reads, s.loop.scriptCalls.probe = s.tracking.ScriptReads(), r.probe
 	w = s.writer()
 	var err error

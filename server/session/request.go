@@ -22,20 +22,37 @@ import (
 
 // caller is the state of a client on which the result of a command depends. Every executor gets it, on any node.
 type caller struct {
-	db                       int
-	user                     *acl.User
+	db   int
+	user *acl.User
+	callerFlags
+}
+
+// callerFlags is a struct of its own, because the compiler keeps only those of up to four fields in registers.
+type callerFlags struct {
 	resp3, noTouch, importer bool
 	worker                   bool // see database_draining.go
 }
 
+// callerIn returns the caller of a write that the server proposes in a database.
+func callerIn(db int, importer bool) caller {
+	return caller{db: db, callerFlags: callerFlags{importer: importer}}
+}
+
 // caller returns the client's current state.
 func (s *session) caller() caller {
-	return caller{s.db, s.identity.User(), s.resp3, s.client.NoTouch, s.client.isImporter(!s.duties.Admits, s.host.Config), s.identity.IsWorker()}
+	flags := callerFlags{s.resp3, s.client.NoTouch, s.client.isImporter(!s.duties.Admits, s.host.Config), s.identity.IsWorker()}
+	return caller{s.db, s.identity.User(), flags}
 }
 
 // engineCall returns the engine's description of a command of the caller.
-func (c *caller) engineCall(row *command.Command, args [][]byte) engine.Call {
-	return engine.Call{Row: row, DB: c.db, Args: args, Importer: c.importer, NoTouch: c.noTouch && !row.Has(command.AlwaysTouches)}
+func (c *caller) engineCall(row *command.Command, args [][]byte) (described engine.Call) {
+	c.setEngineCall(&described, row, args)
+	return described
+}
+
+func (c *caller) setEngineCall(to *engine.Call, row *command.Command, args [][]byte) {
+	to.Row, to.DB, to.Args = row, c.db, args
+	to.Importer, to.NoTouch = c.importer, c.noTouch && !row.Has(command.AlwaysTouches)
 }
 
 // call is the part of a request that finish needs. A batch or the link to the leader holds a copy, so that the session can
@@ -65,10 +82,15 @@ type call struct {
 }
 
 // engineCall is caller.engineCall with the request's seed.
-func (c *call) engineCall(row *command.Command, args [][]byte) engine.Call {
-	seeded := c.caller.engineCall(row, args)
-	seeded.Seed = c.seed
+func (c *call) engineCall(row *command.Command, args [][]byte) (seeded engine.Call) {
+	c.setEngineCall(&seeded, row, args)
 	return seeded
+}
+
+// setEngineCall is engineCall without a copy of the result; see "Copies of structs" in DESIGN.md.
+func (c *call) setEngineCall(to *engine.Call, row *command.Command, args [][]byte) {
+	c.caller.setEngineCall(to, row, args)
+	to.Seed = c.seed
 }
 
 // delivery determines the position of a reply in the client's output.

@@ -47,7 +47,7 @@ var ErrMustWait = errors.New("the write must wait")
 // ErrMustWait or a DenialText. With an engine.Refusal, only those in slots that the shard owns were applied.
 func (h *Host) ProposeWrites(sh *node.Shard, db int, importer bool, row *command.Command, to engine.Replies, calls ...[][]byte) error {
 	defer h.releaseOffLoop()
-	return proposeEntry(h.admitOffLoop(sh, &caller{db: db, importer: importer}, row, nil), sh, db, row, to, nil, nil, calls...)
+	return proposeEntry(h.admitOffLoop(sh, new(callerIn(db, importer)), row, nil), sh, db, row, to, nil, nil, calls...)
 }
 
 // proposeOnWorker is ProposeWrites for a client's data command, to which all limits apply. tag, which may be nil, describes the

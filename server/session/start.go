@@ -29,7 +29,7 @@ func (s *session) start(r *request) step {
 	}
 	bytes := argumentBytes(r.args)
 	s.timing.Add(classOf(r, s.multi), bytes)
-	if limits := s.loop.logLimits(); limits.MayBeLarge(len(r.args), bytes) {
+	if limits := &s.loop.thresholds; limits.MayBeLarge(len(r.args), bytes) {
 		s.logIfLarge(r, limits)
 	}
 	if e := r.entry; e != nil && e.rewritable && s.duties.Translates && e.Row.ArityOK(len(r.args)) {

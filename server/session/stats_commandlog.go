@@ -23,7 +23,7 @@ func isConsoleScan(client string, e *Entry) bool {
 	return client == ConsoleName && consoleScans[e.Name]
 }
 
-// logLimits returns the current thresholds of the logs.
+// logLimits updates and returns the thresholds of the logs. It is called before a session runs commands, and after each command.
 func (l *Loop) logLimits() *commandlog.Limits {
 	if v := l.host.Config.Load(); v != l.thresholds.Config {
 		l.thresholds = commandlog.LimitsOf(v)

@@ -155,7 +155,7 @@ func infoLoops(f *infoSnapshot, b *infoText) {
 	b.int("larder_exclusive_lock_usec", locked.Microseconds())
 }
 
-// infoCommandStats writes the Commandstats section. See server/session/stats_timing.go for how commands are timed.
+// infoCommandStats writes the Commandstats section. See session.CommandStat for how commands are timed.
 func infoCommandStats(f *infoSnapshot, b *infoText) {
 	for id, c := range f.loops.Stats {
 		if c == (session.CommandStat{}) {

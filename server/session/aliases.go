@@ -34,7 +34,7 @@ type UserUsage = accounts.Usage
 // Audit is the audit log together with the selection of commands that it records.
 type Audit = accounts.Audit
 
-// CommandStat holds the statistics of one command.
+// CommandStat holds the statistics of one command. Its time is that of the execution, without waits.
 type CommandStat = stats.CommandStat
 
 // ErrorCounts counts error replies by code, for INFO errorstats.

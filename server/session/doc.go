@@ -26,7 +26,8 @@
 // # Files
 //
 //	host, loop*, session*   the state of the process, of an event loop and of a client
-//	client*                 the API for handlers of server commands; per-client settings
+//	client*                 the API for handlers of server commands; per-client settings; internal/clientinfo has the line of
+//	                        CLIENT LIST and the traits of libraries, and internal/fieldsets the state of HIMPORT
 //	command_*               the command table; parsing; commands on several shards
 //	route*                  acting on the decisions of package route; internal/stalemap helps cluster clients with an outdated map
 //	batch*                  the commands of one event loop iteration as one log entry
@@ -37,15 +38,18 @@
 //	                        internal/acks evaluates WAIT
 //	drain                   closing connections between commands when the server stops
 //	redelivery              tickets for pops; internal/tickets finds out whether their replies have reached the client
-//	worker_*                work that must not run on an event loop
+//	worker_*                work that must not run on an event loop, in the pools of internal/workers
 //	transaction*            MULTI, EXEC and WATCH; internal/multi has the queue and its memory
-//	script_*                the script cache; where scripts run
+//	script_*                where scripts run; internal/scriptcache has their sources, and
+//	                        internal/audience the subscribers that their entries list
 //	forward*                forwarding commands to leaders, over internal/uplink and traced by internal/witness; the leader keeps
 //	                        the state of a forwarded client in internal/origin
-//	acl_*                   users, logins, permission checks, the audit log
+//	acl_*                   applying internal/accounts (users, logins, quotas, the audit log) and internal/permissions
 //	cache_*                 leases, locks and rate limits of the CACHE commands
 //	pubsub_*                messages; internal/outbox has their order, and internal/push the subscriptions and keyspace notifications
 //	tracking*               client-side caching, with internal/tracking
 //	replication_*           replication to and from Redis
-//	stats_*, monitor        data for INFO, SLOWLOG, COMMANDLOG, LATENCY, HOTKEYS and MONITOR; response times and their waits
+//	stats_*                 feeding internal/stats (INFO), internal/commandlog (SLOWLOG, COMMANDLOG), internal/responses (response
+//	                        times and their waits), HOTKEYS and the load of slots
+//	monitor*, traffic       MONITOR, with internal/monitor; the check before a move, with internal/trafficprobe
 package session

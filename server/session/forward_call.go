@@ -17,7 +17,7 @@ type forwardedCall struct {
 	parts        []int // indexes of the transaction's steps that were sent
 	scripts      forwardedScripts
 	reportsReads bool           // the leader must collect the keys that the call's scripts read
-	leaderCounts bool           // the session to which it was last sent counts it; see stats_forwarded.go
+	leaderCounts bool           // the session to which it was last sent counts it; see stats.Tally
 	onReply      func([]byte)   // receives the reply of a hidden call; may be nil
 	wait         *forwardedWait // set if the command may block
 	generation   uint64         // of the routing under which it was placed

@@ -43,6 +43,8 @@ func (p *Program) Ran(changed bool) {
 }
 
 // ExpectWrites makes Reads return false for the next runs.
+//
+// Deprecated: Use Ran. The server does not call Reads.
 func (p *Program) ExpectWrites() {
 	if p.runsUntilReadOnly.Load() != readOnlyStreak {
 		p.runsUntilReadOnly.Store(readOnlyStreak)
@@ -50,6 +52,8 @@ func (p *Program) ExpectWrites() {
 }
 
 // Reads reports whether the script is likely to be read-only: it has never written, or not in its recent runs.
+//
+// Deprecated: Use HasWritten. The server predicts the changes of scripts as it does those of commands.
 func (p *Program) Reads() bool { return p.runsUntilReadOnly.Load() == 0 }
 
 // HasWritten reports whether any run of the program is known to have modified data, or to have attempted that.

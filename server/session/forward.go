@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/multi"
+	"github.com/larder-db/larder/server/session/internal/stats"
 	"github.com/larder-db/larder/server/session/internal/uplink"
 	"github.com/larder-db/larder/server/session/internal/witness"
 )
@@ -156,7 +157,11 @@ func (s *session) sendCall(issued *call, c *forwardedCall, rt *node.Routing, u *
 	}
 	c.Input = s.inputs
 	s.remoteCalls++
-	s.noteForwarded(issued, c.Write)
+	issued.tally = stats.TallyDeferred
+	s.noteForwarded(s.replies.Issued(), c.Write)
+	if !c.Write && (issued.isExec() || issued.entry.Row.IsRead()) {
+		s.loop.metrics.Reads.Forwarded++
+	}
 	c.generation = s.flight.Generation()
 	if s.inCluster() {
 		c.generation = s.host.callGeneration(rt)

@@ -156,6 +156,9 @@ func outcomeOfRun(o engine.Outcome) readplan.Outcome {
 // finishRead sends the reply of a read that has run outside a batch. It aborts a transaction if a watched key was modified. The keys
 // are checked after the reads, so that no change before or during them is missed.
 func (s *session) finishRead(r *request, w *resp.Writer, took time.Duration) step {
+	if r.presumed != nil {
+		r.presumed.Record(false)
+	}
 	if r.exec != nil {
 		s.loop.endRead()
 		if s.watches.isSpoilt(true) {

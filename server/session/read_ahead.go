@@ -61,7 +61,7 @@ func (s *session) precedesLoggedWrite(r *request, ls *loopShard) bool {
 		case e.Row.Flags&command.Write == 0:
 		case e.Row.Flags&command.RunsScript != 0 && !r.user.Rights.Unlimited: // the gate has not admitted it yet
 			return false
-		case !s.guessCommand(ls, e, args, nil):
+		case s.guessCommand(ls, e, args, nil, false) == needsLog:
 			return true
 		}
 	}

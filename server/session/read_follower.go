@@ -9,7 +9,6 @@ import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/multi"
-	"github.com/larder-db/larder/server/session/internal/stats"
 )
 
 // A follower answers a linearizable read on the same path as a leader, once its Raft group admits the read (read_confirm.go).
@@ -93,13 +92,10 @@ func (x *followerState) noteSelect(rt *node.Routing, from, to int) {
 	x.needsNewProof = x.needsNewProof || !sameShard
 }
 
-// noteForwarded records that a call goes to a leader.
-func (s *session) noteForwarded(c *call, writes bool) {
-	c.tally = stats.TallyDeferred
-	if s.inputForwarded = true; writes {
-		s.lastWrite = s.replies.Issued()
-	} else if c.isExec() || c.entry.Row.IsRead() {
-		s.loop.metrics.Reads.Forwarded++
+// noteForwarded records that the last of the issued calls goes to a leader.
+func (x *followerState) noteForwarded(issued uint64, writes bool) {
+	if x.inputForwarded = true; writes {
+		x.lastWrite = issued
 	}
 }
 

@@ -64,7 +64,7 @@ func (s *session) readResident(r *request, ls *loopShard) step {
 		if isLimitRefusal(row, r.args, w.Buf) {
 			s.loop.refusals.record(r.db, r.args[1], s.loop.now())
 		}
-	case r.exec == nil:
+	case p.Form == readplan.Command:
 		return s.respond(r, w, s.loop.lap())
 	}
 	return s.finishRead(r, w, s.loop.lap())

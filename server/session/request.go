@@ -139,7 +139,7 @@ type retries struct {
 	slotDeadline  time.Time     // for all slot waits together
 	scriptRoute   scriptRoute
 	guess         guess            // see write_unchanged.go
-	presumed      *changes.History // set if the guess had no dry run
+	presumed      *changes.History // set if no dry run has confirmed the guess
 	stepsToWrite  int64            // steps that the script took on a worker before it attempted a write
 	awaitedGrowth bool             // the write has had its share, and then waited for memory
 	counted       bool             // it is included in the request rate of a shard

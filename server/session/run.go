@@ -6,8 +6,8 @@ import (
 	"github.com/larder-db/larder/server/session/internal/readplan"
 )
 
-// The third stage runs a request on one of four executors: the loop (run_loop.go), a worker (run_worker.go), a batch
-// (run_batch.go) or the leader (forward.go). The functions for the kinds of command choose among them.
+// The third stage runs a request on one of four executors: the loop, a worker, a batch or the leader (forward.go). A server command
+// runs on the loop (run_loop.go), and a write in a batch (run_batch.go). For a read, the planner chooses (read.go).
 
 // run sends an admitted request to the open transaction, to the leader, or to the function for its kind.
 func (s *session) run(r *request) step {

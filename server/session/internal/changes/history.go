@@ -55,3 +55,7 @@ func (h *History) SkipsDryRun() bool {
 	h.streak++
 	return true
 }
+
+// TriesLongScript reports whether a script whose dry run was too long or met cold keys should run as a read all the same, which shows
+// whether it changes data. That is so if its last call has changed nothing, and for the dry run that ends an interval.
+func (h *History) TriesLongScript() bool { return h.unchanged || h.streak > maxStreak }

@@ -28,3 +28,19 @@ func TestScriptsHaveTheirOwnHistories(t *testing.T) {
 		t.Error("the result of one script does not apply to exactly that script")
 	}
 }
+
+func TestLongScriptReturnsToReadsAfterAWrite(t *testing.T) {
+	var h History
+	logged := 0
+	for h.Record(true); h.SkipsDryRun() || !h.TriesLongScript(); logged++ {
+		if h.streak <= maxStreak { // the call has had a dry run
+			h.Record(true)
+		}
+	}
+	if limit := maxStreak + dryRunInterval; logged >= limit {
+		t.Errorf("%d calls are logged, want fewer than %d", logged, limit)
+	}
+	if h.Record(false); !h.TriesLongScript() {
+		t.Error("a long script that has changed nothing is not tried again")
+	}
+}

@@ -16,8 +16,8 @@
 // Every command is a request (request.go), and passes the same four stages. A rule for all commands belongs in one of them:
 //
 //	start.go    once           quota, argument rewriting, CLIENT REPLY; call count, MONITOR, audit log
-//	gate.go     each attempt   permissions, pause, route, slot; leadership for reads; checkWrite for all writes
-//	run*.go     one executor   the loop, a worker, a batch, or the leader (forward.go)
+//	gate*.go    each attempt   permissions, pause, route, slot; leadership for reads; checkWrite for all writes
+//	run*.go     one executor   the loop, a worker, a batch, or the leader (forward.go); internal/readplan chooses for reads
 //	finish.go   once           reply, errors, duration, slow log, lookups, keymiss events, hot keys, WAIT position
 //
 // A function that handles a request returns a step. After retry, the session keeps the request, and attempts it again when its
@@ -31,8 +31,9 @@
 //	command_*               the command table; parsing; commands on several shards
 //	route*                  acting on the decisions of package route; internal/stalemap helps cluster clients with an outdated map
 //	batch*                  the commands of one event loop iteration as one log entry
-//	read*                   reads: leadership confirmation, reads in batches, cold keys, long log entries, reads on replicas
-//	write_unchanged         writes that change nothing, and run as reads
+//	read*                   the driver of internal/readplan, and its executors, with internal/coldkeys, internal/batchreads and
+//	                        internal/viewread; the read lock, leadership confirmation, and the choice of a replica
+//	write_unchanged         writes that change nothing, and run as reads; internal/changes predicts them
 //	reply_*                 large replies; internal/replies has their order, and the limits on output
 //	wait*                   blocking; wait.go explains how to add a kind of wait; internal/timers has deadlines and polls, and
 //	                        internal/acks evaluates WAIT
@@ -40,7 +41,7 @@
 //	redelivery              tickets for pops; internal/tickets finds out whether their replies have reached the client
 //	worker_*                work that must not run on an event loop, in the pools of internal/workers
 //	transaction*            MULTI, EXEC and WATCH; internal/multi has the queue and its memory
-//	script_*                where scripts run; internal/scriptcache has their sources, and
+//	script_*                where scripts run; internal/scriptpace has their allowance in batches, internal/scriptcache their sources, and
 //	                        internal/audience the subscribers that their entries list
 //	forward*                forwarding commands to leaders, over internal/uplink and traced by internal/witness; the leader keeps
 //	                        the state of a forwarded client in internal/origin

@@ -314,3 +314,21 @@ func TestWaitBehindALostCallCountsNoDisk(t *testing.T) {
 		x.client.Want(c.want)
 	}
 }
+
+func TestReadOnlyTransactionsNeedNoEntry(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "io-threads 1")
+	c, e := ts.dial(), ts.host.Node.Sole().Engine
+	c.Must("SET a 1", "+OK\r\n")
+	const transactions = 50
+	before := e.AppliedIndex()
+	for range transactions {
+		c.Send(servertest.Pipeline("MULTI\nGET a\nEXEC"))
+		c.Want("+OK\r\n")
+		c.Want("+QUEUED\r\n")
+		c.Want("*1\r\n" + servertest.Bulk("1"))
+	}
+	if entries := e.AppliedIndex() - before; entries >= transactions { // the node logs a few entries of its own
+		t.Errorf("%d read-only transactions have taken %d entries", transactions, entries)
+	}
+}

@@ -2,7 +2,7 @@ package session
 
 import "testing"
 
-func TestCheckCountsRDBBackups(t *testing.T) {
+func TestRDBBackupsAreRecognized(t *testing.T) {
 	for _, c := range []struct {
 		command string
 		file    FileWishes

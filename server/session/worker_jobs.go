@@ -2,7 +2,6 @@ package session
 
 import (
 	"sync/atomic"
-	"time"
 
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
@@ -16,19 +15,6 @@ func (s *session) runOnWorker(do, finish func()) {
 	s.host.Workers.Run(func() {
 		do()
 		s.loop.transport.Post(func() { w.answer(finish) })
-	})
-}
-
-// runInPoolInto is runOnWorker for a job of the given pool that writes its reply to out. It resets out afterwards, even if the
-// client has disconnected. The job does not start once cancel is closed.
-func (s *session) runInPoolInto(pool *workers.Pool, cancel <-chan struct{}, out *resp.Writer, do, finish func()) {
-	w := s.block(forWork, nil)
-	pool.Go(cancel, func() {
-		do()
-		s.loop.transport.Post(func() {
-			w.answer(finish)
-			out.Reset()
-		})
 	})
 }
 
@@ -80,15 +66,20 @@ func Ask[T any](h *Host, collect func(l *Loop) T) []T {
 }
 
 // replyFromPool runs do on a worker of the given pool, and finishes the session's request with the reply that it writes. do gets
-// a copy of args, must not access the session or its loop, and adds the log positions of its writes to wrote.
+// a copy of args, must not access the session or its loop, and adds the log positions of its writes to wrote. It does not
+// start once cancel is closed.
 func (s *session) replyFromPool(pool *workers.Pool, cancel <-chan struct{}, args [][]byte, do func(args [][]byte, w *resp.Writer), wrote *[]logPosition) {
 	args = resp.CloneArgs(args)
 	s.req.args = args
 	w := s.host.newWriter(s.resp3)
-	var took time.Duration
-	s.runInPoolInto(pool, cancel, w, func() {
+	working := s.block(forWork, nil)
+	pool.Go(cancel, func() {
 		begun := node.Monotonic()
 		do(args, w)
-		took = node.Monotonic() - begun
-	}, func() { s.respond(&s.req, w, took, *wrote...) })
+		took := node.Monotonic() - begun
+		s.loop.transport.Post(func() {
+			working.answer(func() { s.respond(&s.req, w, took, *wrote...) })
+			w.Reset() // even if the client has disconnected
+		})
+	})
 }

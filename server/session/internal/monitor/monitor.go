@@ -93,8 +93,9 @@ func (l *Lines) HoldScripts(s *ScriptLines) {
 
 // FlushScripts adds the calls of scripts behind the lines so far.
 func (l *Lines) FlushScripts() {
-	l.text = append(l.text, l.scripts...)
-	l.scripts = nil
+	if len(l.scripts) > 0 {
+		l.text, l.scripts = append(l.text, l.scripts...), nil
+	}
 }
 
 // ScriptLines collects the calls of scripts on the goroutine that runs them. The zero value is empty.

@@ -22,7 +22,7 @@ type Input interface {
 // Timer times the responses of one connection. The zero value has no responses, and Init must precede Open.
 type Timer struct {
 	queue waits.Queue
-	loop  *Loop
+	loop  *Loop // nil until Init
 
 	throttled bool       // the client's unread replies have stopped the session
 	paced     bool       // a read has run as a task since the latest sample

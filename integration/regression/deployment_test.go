@@ -82,13 +82,17 @@ func (c *client) mustRunLines(lines ...string) {
 	c.mustRun(commands...)
 }
 
-// takeInvalidations waits for the invalidation of a barrier, and returns the other keys.
-func (c *client) takeInvalidations(barrier string) []string {
-	for !c.invalidated[barrier] {
+func (c *client) awaitInvalidation(key string) {
+	for !c.invalidated[key] {
 		if r, isInvalidation := c.receive(); !isInvalidation {
 			c.T.Fatalf("got %s, want an invalidation", format(r))
 		}
 	}
+}
+
+// takeInvalidations waits for the invalidation of a barrier, and returns the other keys.
+func (c *client) takeInvalidations(barrier string) []string {
+	c.awaitInvalidation(barrier)
 	c.mustRunLines("PING") // invalidations that are sent together have no order
 	defer clear(c.invalidated)
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.invalidated)), isAuxiliary)
@@ -293,6 +297,10 @@ func (d *deployment) takeNotifications() transcript {
 	result := transcript{invalidated: map[string][]string{}}
 	d.barriers++
 	barrier := barrierPrefix + strconv.Itoa(d.barriers)
+	// A follower that applies a flush late would forget that the trackers have read the barrier.
+	applied := barrier + "-applied"
+	d.control.mustRunLines("SET "+applied+" 1", "DEL "+applied)
+	d.trackers["broadcast"].awaitInvalidation(applied)
 	for _, c := range d.trackers {
 		c.mustRunLines("EXISTS " + barrier)
 	}

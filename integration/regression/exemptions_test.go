@@ -42,10 +42,11 @@ var masks = []struct {
 	{"DUMP", maskScalars},
 	// Each cluster draws its own random numbers.
 	{"SPOP SRANDMEMBER HRANDFIELD ZRANDMEMBER RANDOMKEY FCALL_RO OBJECT|FREQ", maskScalars},
-	// Each cluster orders the members of large collections by its own hash seed.
+	// Each cluster orders the members of large collections by its own hash seed, which also determines their leaves.
 	{"HKEYS HVALS SMEMBERS SINTER SUNION SDIFF", sortGroups(1)},
 	{"HGETALL", sortGroups(2)},
 	{"HSCAN SSCAN ZSCAN", maskPartialScan},
+	{"MEMORY|USAGE", maskPositiveIntegers},
 	// The counters of a Top-K sketch decay by chance.
 	{"TOPK.ADD TOPK.INCRBY TOPK.LIST TOPK.COUNT TOPK.QUERY", maskAll},
 }
@@ -121,10 +122,15 @@ func maskElements(masks []mask) mask {
 }
 
 // dropExtraInvalidations removes the invalidations of a follower that a single node does not send. A follower repeats invalidations
-// after a delay, and invalidates the keys of forwarded writes and scripts even if they have not changed.
+// after a delay, and invalidates the keys of forwarded writes and scripts even if they have not changed. If it applies a flush
+// after it has forwarded a later read, that flush replaces the invalidation of the read's key.
 func dropExtraInvalidations(follower, node transcript) {
 	for name, keys := range follower.invalidated {
-		follower.invalidated[name] = slices.DeleteFunc(keys, func(key string) bool { return !slices.Contains(node.invalidated[name], key) })
+		required := node.invalidated[name]
+		if slices.Contains(required, allKeys) {
+			required = []string{allKeys}
+		}
+		follower.invalidated[name] = slices.DeleteFunc(keys, func(key string) bool { return !slices.Contains(required, key) })
 	}
 }
 

@@ -198,7 +198,7 @@ func (b *bench) fillCluster(client *redis.ClusterClient) error {
 }
 
 // startBalanceLoad sends GET and SET for the busy keys, or for all keys if there are none.
-func (b *bench) startBalanceLoad(client *redis.ClusterClient, busy []string, writeShare float64) *pacedLoad {
+func (b *bench) startBalanceLoad(client *redis.ClusterClient, busy []string, writeShare float64) *closedLoop {
 	value := make([]byte, 1000)
 	randomize(rand.New(rand.NewPCG(2, 2)), value)
 	send := func(int) error {
@@ -214,9 +214,9 @@ func (b *bench) startBalanceLoad(client *redis.ClusterClient, busy []string, wri
 		}
 		return nil
 	}
-	var clients []*pacedClient
+	var clients []*loopClient
 	for range balanceClients {
-		clients = append(clients, &pacedClient{period: time.Second * balanceClients / balanceRate, send: send})
+		clients = append(clients, &loopClient{period: time.Second * balanceClients / balanceRate, send: send})
 	}
-	return startPaced(b.ctx, clients)
+	return startLoop(b.ctx, clients)
 }

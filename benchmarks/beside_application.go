@@ -99,7 +99,7 @@ func (r *besideRun) startApplication() (stop func() (applicationResult, error), 
 
 // runApplication is the main function of the application. It prints a newline after its warm-up, and the result at the end of its input.
 func runApplication(encodedConfig string) error {
-	a := application{generator: generator{ctx: context.Background(), protocol: respProtocol{}}}
+	a := application{generator: generator{ctx: context.Background()}}
 	if err := json.Unmarshal([]byte(encodedConfig), &a.applicationConfig); err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func runApplication(encodedConfig string) error {
 	if err := a.open(); err != nil {
 		return err
 	}
-	if _, err := a.record(func(elapsed time.Duration) bool { return elapsed >= applicationWarmUp }); err != nil {
+	if _, err := a.record(lasting(applicationWarmUp)); err != nil {
 		return err
 	}
 	var stopped atomic.Bool

@@ -21,8 +21,8 @@ var latencyTicks = []float64{0.1, 1, 10, 100, 1000}
 
 // plot returns an SVG document with the median and the range of each p99.
 func (r *besideReport) plot() []byte {
-	events := r.distinct(func(w besideRow) string { return w.Event })
-	servers := r.distinct(func(w besideRow) string { return w.Server })
+	events := distinct(r.Rows, func(w besideRow) string { return w.Event })
+	servers := distinct(r.Rows, func(w besideRow) string { return w.Server })
 	rowY := func(event string) float64 { return float64(firstEventY + eventHeight*slices.Index(events, event)) }
 	bottom := firstEventY + eventHeight*len(events)
 
@@ -47,16 +47,6 @@ func (r *besideReport) plot() []byte {
 	}
 	svg.WriteString("</svg>\n")
 	return svg.Bytes()
-}
-
-// distinct returns the values of a field, in the order of the rows.
-func (r *besideReport) distinct(field func(besideRow) string) (values []string) {
-	for _, w := range r.Rows {
-		if !slices.Contains(values, field(w)) {
-			values = append(values, field(w))
-		}
-	}
-	return values
 }
 
 // latencyAxis is a horizontal axis with latencyTicks. Values beyond them are drawn at its ends.

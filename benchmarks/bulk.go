@@ -13,8 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -344,18 +342,8 @@ func (s *bulkSession) measure(work, condition string, source *server, do func() 
 // startClients sends GET and SET of random keys at s.rate, and returns after a second, which is not recorded. stop may be
 // called repeatedly.
 func (s *bulkSession) startClients(source *server) (stop func() (*recording, error), err error) {
-	g, rng, value := &generator{ctx: s.ctx, protocol: respProtocol{}}, rand.New(rand.NewPCG(1, 5)), make([]byte, smallValueSize)
-	load := phase{rate: s.rate, finished: func(elapsed time.Duration) bool { return elapsed >= time.Second }}
-	load.next = func(c *loadConn, _ time.Time) {
-		key, write := rng.IntN(s.keys), rng.IntN(2) == 0
-		if write {
-			randomize(rng, value)
-			c.out = appendCommand(c.out, []byte("SET"), s.key(key), value)
-		} else {
-			c.out = g.protocol.appendGet(c.out, s.key(key))
-		}
-		c.expect(write, key)
-	}
+	g := &generator{ctx: s.ctx}
+	load := phase{rate: s.rate, finished: lasting(time.Second), next: getsAndSets(0.5, smallValueSize, func() []byte { return s.key(rand.IntN(s.keys)) })}
 	if err = g.connect(source.port, clients); err == nil {
 		_, err = g.run(load)
 	}
@@ -363,22 +351,7 @@ func (s *bulkSession) startClients(source *server) (stop func() (*recording, err
 		g.close()
 		return nil, err
 	}
-	var (
-		stopped atomic.Bool
-		running sync.WaitGroup
-		result  *recording
-		runErr  error
-	)
-	load.finished = func(time.Duration) bool { return stopped.Load() }
-	running.Go(func() {
-		defer g.close()
-		result, runErr = g.run(load)
-	})
-	return func() (*recording, error) {
-		stopped.Store(true)
-		running.Wait()
-		return result, runErr
-	}, nil
+	return g.runInBackground(load), nil
 }
 
 // summarize adds the rows of the data set to the report. A ratio pairs the samples of the same round.

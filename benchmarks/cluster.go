@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -65,6 +66,23 @@ func formCluster(c *cluster, n, voters int) (*cluster, error) {
 
 // addNode starts a node that joins the cluster, and waits until it responds.
 func (c *cluster) addNode() (*server, error) {
+	ports, err := nonEphemeralPorts(3)
+	if err != nil {
+		return nil, err
+	}
+	directives := []string{"--cluster-port", strconv.Itoa(ports[1]), "--admin-port", strconv.Itoa(ports[2])}
+	if len(c.nodes) > 0 {
+		directives = append(directives, "--cluster-join", c.nodes[0].addr())
+	}
+	s, err := c.launchNode(ports[0], directives...)
+	if err != nil {
+		return nil, err
+	}
+	return s, s.await(c.b.ctx, "PING\r\n", "+PONG")
+}
+
+// launchNode starts a node's process, and adds it to c.nodes.
+func (c *cluster) launchNode(port int, directives ...string) (*server, error) {
 	parent := c.b.dir
 	if len(c.nodes) == 0 && c.firstParent != "" {
 		parent = c.firstParent
@@ -73,22 +91,15 @@ func (c *cluster) addNode() (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	ports, err := nonEphemeralPorts(3)
-	if err != nil {
-		return nil, err
-	}
-	s := &server{name: fmt.Sprintf("node %d", len(c.nodes)+1), dir: dir, port: ports[0], cgroup: c.b.cgroup}
+	s := &server{name: fmt.Sprintf("node %d", len(c.nodes)+1), dir: dir, port: port, cgroup: c.b.cgroup}
 	s.args = append([]string{cmp.Or(c.program, c.b.larder), "server", "--bind", "127.0.0.1", "--dir", dir, "--loglevel", "warning",
-		"--port", strconv.Itoa(ports[0]), "--cluster-port", strconv.Itoa(ports[1]), "--admin-port", strconv.Itoa(ports[2])},
-		c.directives...)
-	if len(c.nodes) > 0 {
-		s.args = append(s.args, "--cluster-join", c.nodes[0].addr())
-	}
+		"--port", strconv.Itoa(port)}, c.directives...)
+	s.args = append(s.args, directives...)
 	if err := s.launch(); err != nil {
 		return nil, err
 	}
 	c.nodes = append(c.nodes, s)
-	return s, s.await(c.b.ctx, "PING\r\n", "+PONG")
+	return s, nil
 }
 
 // destroy kills the nodes and removes their data.
@@ -107,17 +118,21 @@ func (c *cluster) addrs() []string {
 }
 
 // nonEphemeralPorts returns free ports below the ephemeral range. An outgoing connection then cannot take the port of a stopped node,
-// or connect to itself when it dials that port.
-func nonEphemeralPorts(n int) ([]int, error) {
-	var ports []int
+// or connect to itself when it dials that port. The ports at the given offsets above each one are free too.
+func nonEphemeralPorts(n int, offsets ...int) (ports []int, _ error) {
+	offsets = append(offsets, 0)
 	for range 1000 {
-		port := 20000 + rand.IntN(12000)
-		listener, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-		if err != nil {
-			continue
+		port, free := 20000+rand.IntN(12000-slices.Max(offsets)), 0
+		for _, offset := range offsets {
+			if listener, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port+offset))); err == nil {
+				defer listener.Close() // kept open until return, so that the ports are distinct
+				free++
+			}
 		}
-		defer listener.Close() // kept open until return, so that the ports are distinct
-		if ports = append(ports, port); len(ports) == n {
+		if free == len(offsets) {
+			ports = append(ports, port)
+		}
+		if len(ports) == n {
 			return ports, nil
 		}
 	}

@@ -119,18 +119,18 @@ func (b *bench) measureFailovers(fault leaderFault) error {
 }
 
 // startWriters starts writers that are spread evenly over the nodes.
-func (c *cluster) startWriters() ([]*writer, *pacedLoad) {
-	writers, clients := make([]*writer, failoverWriters), make([]*pacedClient, failoverWriters)
+func (c *cluster) startWriters() ([]*writer, *closedLoop) {
+	writers, clients := make([]*writer, failoverWriters), make([]*loopClient, failoverWriters)
 	for i := range writers {
 		w := &writer{id: i, caller: failoverConn{ctx: c.b.ctx, addrs: c.addrs(), current: i % len(c.nodes)}}
-		writers[i], clients[i] = w, &pacedClient{period: failoverPeriod, skip: true, send: w.send}
+		writers[i], clients[i] = w, &loopClient{period: failoverPeriod, pacing: skipping, send: w.send}
 	}
-	return writers, startPaced(c.b.ctx, clients)
+	return writers, startLoop(c.b.ctx, clients)
 }
 
 // stopLeader stops the leader, and returns the times until the first writer and until all writers have a write acknowledged. It then
 // restarts the node and waits for it to catch up.
-func (c *cluster) stopLeader(fault leaderFault, load *pacedLoad) (first, all time.Duration, err error) {
+func (c *cluster) stopLeader(fault leaderFault, load *closedLoop) (first, all time.Duration, err error) {
 	leader, err := c.leader()
 	if err != nil {
 		return 0, 0, err

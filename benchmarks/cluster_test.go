@@ -195,8 +195,8 @@ func TestWriterFailsOverAndDetectsLostWrites(t *testing.T) {
 	addrs := []string{first.listener.Addr().String(), second.listener.Addr().String()}
 	w := &writer{id: 7, caller: failoverConn{ctx: t.Context(), addrs: addrs}}
 	defer w.caller.close()
-	p := &pacedClient{period: time.Millisecond, skip: true, send: w.send}
-	load := startPaced(t.Context(), []*pacedClient{p})
+	p := &loopClient{period: time.Millisecond, pacing: skipping, send: w.send}
+	load := startLoop(t.Context(), []*loopClient{p})
 	defer load.stop()
 	await := func(after time.Time) {
 		t.Helper()

@@ -53,14 +53,14 @@ func (w *keyWatcher) send(n int) error {
 }
 
 // watch starts a keyWatcher for each key, on a shared cluster client.
-func (c *cluster) watch(keys [][]byte) ([]*keyWatcher, *pacedLoad, func()) {
+func (c *cluster) watch(keys [][]byte) ([]*keyWatcher, *closedLoop, func()) {
 	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.addrs()})
-	all, clients := make([]*keyWatcher, len(keys)), make([]*pacedClient, len(keys))
+	all, clients := make([]*keyWatcher, len(keys)), make([]*loopClient, len(keys))
 	for i, key := range keys {
 		all[i] = &keyWatcher{ctx: c.b.ctx, client: client, key: string(key), acked: -1, sent: -1}
-		clients[i] = &pacedClient{period: watchPeriod, send: all[i].send}
+		clients[i] = &loopClient{period: watchPeriod, send: all[i].send}
 	}
-	load := startPaced(c.b.ctx, clients)
+	load := startLoop(c.b.ctx, clients)
 	return all, load, func() {
 		load.stop()
 		_ = client.Close() // no request is in flight
@@ -68,7 +68,7 @@ func (c *cluster) watch(keys [][]byte) ([]*keyWatcher, *pacedLoad, func()) {
 }
 
 // reportWatchers reports the errors between from and to, and all wrong reads.
-func (b *bench) reportWatchers(all []*keyWatcher, load *pacedLoad, from, to time.Time) {
+func (b *bench) reportWatchers(all []*keyWatcher, load *closedLoop, from, to time.Time) {
 	_, failed := latencies(load.events(), from, to)
 	var wrong []string
 	for _, w := range all {

@@ -8,6 +8,9 @@ import (
 	"sync"
 )
 
+// clients is the default number of connections.
+const clients = 50
+
 // respConn is a connection for synchronous requests and replies.
 type respConn struct {
 	net.Conn
@@ -70,10 +73,34 @@ func (t *connGroup) all(f func(i int, c *respConn) error) error {
 	group.Wait()
 	select {
 	case err := <-errs:
-		return fmt.Errorf("%s: %w; its output: %s", t.server.name, err, t.server.output.String())
+		return t.withOutput(err)
 	default:
 		return nil
 	}
+}
+
+// loop runs a plan with a client for each connection.
+func (t *connGroup) loop(ctx context.Context, plan loopPlan) (outcome, error) {
+	plan.clients = len(t.list)
+	o, err := plan.run(ctx)
+	return o, t.withOutput(err)
+}
+
+// withOutput adds the server's name and output to an error, unless it is nil.
+func (t *connGroup) withOutput(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w; its output: %s", t.server.name, err, t.server.output.String())
+}
+
+// exchange sends encoded commands, and consumes a number of replies, none of which may have an error or a null.
+func (c *respConn) exchange(commands []byte, replies int) error {
+	_, err := c.Write(commands)
+	for ; replies > 0 && err == nil; replies-- {
+		err = discardReply(c.in)
+	}
+	return err
 }
 
 // send sends a command.

@@ -6,19 +6,17 @@ import (
 	"os"
 )
 
-// diskReport has the results of the disk benchmark, with the samples of all rounds.
+// diskReport has the results of requests for data on disk, with the samples of all rounds.
 type diskReport struct {
-	Setup       string     `json:"setup"`
-	Servers     []string   `json:"servers"`
-	RandomReads []float64  `json:"disk_random_reads_per_second"`
-	Rows        []*diskRow `json:"workloads"`
+	Setup   string     `json:"setup"`
+	Servers []string   `json:"servers"`
+	Rows    []*diskRow `json:"workloads"`
 }
 
 // diskRow has the results of one workload on one data set.
 type diskRow struct {
-	Name      string                  `json:"name"`
-	ColdReads bool                    `json:"-"`       // the rate is compared with the disk's random reads
-	Samples   map[string][]diskSample `json:"samples"` // by server
+	Name    string                  `json:"name"`
+	Samples map[string][]diskSample `json:"samples"` // by server
 }
 
 // diskSample is the result of one workload on one server in one round.
@@ -35,8 +33,8 @@ type diskSample struct {
 	requests int
 }
 
-func (r *diskReport) addRow(name string, coldReads bool) *diskRow {
-	row := &diskRow{name, coldReads, map[string][]diskSample{}}
+func (r *diskReport) addRow(name string) *diskRow {
+	row := &diskRow{name, map[string][]diskSample{}}
 	r.Rows = append(r.Rows, row)
 	return row
 }
@@ -46,15 +44,12 @@ func (row *diskRow) add(server string, s diskSample) {
 	fmt.Fprintf(os.Stderr, "%s, %s: %s/s, longest %s ms, %s µs CPU\n", server, row.Name, number(s.Rate), number(s.LongestMillis), number(s.CPUMicros))
 }
 
-const diskTableHead = "| workload | server | requests per second | over Kvrocks, by round | over the disk's reads | longest request, ms | p99, ms " +
+const diskTableHead = "| workload | server | requests per second | over Kvrocks, by round | longest request, ms | p99, ms " +
 	"| CPU per request, µs | bytes read per request | bytes written per request | peak RSS, MiB | disk use, MiB |\n" +
-	"|---|---|---|---|---|---|---|---|---|---|---|---|\n"
+	"|---|---|---|---|---|---|---|---|---|---|---|\n"
 
 func (r *diskReport) print(out io.Writer) {
 	fmt.Fprintln(out, r.Setup)
-	if len(r.RandomReads) > 0 {
-		fmt.Fprintf(out, "The disk's random reads of 4 KiB per second, on one core: %s.\n", medianAndRange(r.RandomReads))
-	}
 	fmt.Fprint(out, "\n", diskTableHead)
 	for _, row := range r.Rows {
 		r.printRow(out, row)
@@ -69,16 +64,13 @@ func (r *diskReport) printRow(out io.Writer, row *diskRow) {
 			continue
 		}
 		rates := column(samples, func(s diskSample) float64 { return s.Rate })
-		var overPeer, overDisk []float64
+		var overPeer []float64
 		for i := 0; server != "kvrocks" && i < min(len(rates), len(peer)); i++ {
 			overPeer = append(overPeer, rates[i]/peer[i].Rate)
 		}
-		if row.ColdReads && len(r.RandomReads) > 0 {
-			overDisk = []float64{median(rates) / median(r.RandomReads)}
-		}
 		fmt.Fprintf(out, "| %s | %s |", row.Name, server)
 		for _, values := range [][]float64{
-			rates, overPeer, overDisk,
+			rates, overPeer,
 			column(samples, func(s diskSample) float64 { return s.LongestMillis }),
 			column(samples, func(s diskSample) float64 { return s.P99Millis }),
 			column(samples, func(s diskSample) float64 { return s.CPUMicros }),

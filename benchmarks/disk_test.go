@@ -28,8 +28,8 @@ func TestZipfKeyFollowsDistribution(t *testing.T) {
 }
 
 func TestDiskReportShowsMediansAndRatios(t *testing.T) {
-	r := diskReport{Servers: []string{"larder", "kvrocks"}, RandomReads: []float64{100, 200, 400}}
-	row := &diskRow{Name: "GET", ColdReads: true, Samples: map[string][]diskSample{}}
+	r := diskReport{Servers: []string{"larder", "kvrocks"}}
+	row := &diskRow{Name: "GET", Samples: map[string][]diskSample{}}
 	r.Rows = append(r.Rows, row)
 	for _, rate := range []float64{30, 90, 40} {
 		row.Samples["larder"] = append(row.Samples["larder"], diskSample{Rate: rate, LongestMillis: 2 * rate})
@@ -37,7 +37,7 @@ func TestDiskReportShowsMediansAndRatios(t *testing.T) {
 	}
 	var out strings.Builder
 	r.print(&out)
-	if want := "| GET | larder | 40 (30–90) | 0.80 (0.60–1.80) | 0.20 | 80 (60–180) |"; !strings.Contains(out.String(), want) {
+	if want := "| GET | larder | 40 (30–90) | 0.80 (0.60–1.80) | 80 (60–180) |"; !strings.Contains(out.String(), want) {
 		t.Errorf("the report lacks %q:\n%s", want, out.String())
 	}
 }

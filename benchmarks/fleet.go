@@ -5,8 +5,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -261,7 +261,8 @@ func (b *bench) fleetForwarding() error {
 	}
 	follower := c.nodes[(slices.Index(c.nodes, leader)+1)%voters]
 	requests := int(25_000 * b.sizes.seconds.Seconds())
-	var rates, micros [2][]float64 // on the leader, and through the follower
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // the load generator uses at most one core
+	var rates, micros [2][]float64                  // on the leader, and through the follower
 	var rateRatios, cpuRatios []float64
 	for round := range 2*b.fleetOptions.rounds - 1 {
 		for turn := range 2 {
@@ -270,7 +271,7 @@ func (b *bench) fleetForwarding() error {
 			if err != nil {
 				return err
 			}
-			rate, err := b.redisBenchmarkRate([]*server{leader, follower}[side], "-t", "get", "-n", strconv.Itoa(requests), "-r", strconv.Itoa(fleetKeys))
+			o, err := b.drive([]*server{leader, follower}[side], workload{keys: fleetKeys, valueSize: valueBytes, connections: clients, pipeline: 1, requests: requests})
 			if err != nil {
 				return err
 			}
@@ -278,7 +279,7 @@ func (b *bench) fleetForwarding() error {
 			if err != nil {
 				return err
 			}
-			rates[side], micros[side] = append(rates[side], rate), append(micros[side], (after-before).Seconds()*1e6/float64(requests))
+			rates[side], micros[side] = append(rates[side], o.rate()), append(micros[side], (after-before).Seconds()*1e6/float64(requests))
 		}
 		rateRatios, cpuRatios = append(rateRatios, rates[1][round]/rates[0][round]), append(cpuRatios, micros[1][round]/micros[0][round])
 	}

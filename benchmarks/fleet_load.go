@@ -105,17 +105,17 @@ func (f *fleet) connectAll() error {
 // the fleet.
 func (f *fleet) saturate(warmUp, length time.Duration) float64 {
 	var succeeded atomic.Int64
-	var workers sync.WaitGroup
-	for _, pool := range f.pools {
-		workers.Go(func() {
-			for f.ctx.Err() == nil {
-				if f.request(pool) == nil {
-					succeeded.Add(1)
-				}
+	clients := make([]*loopClient, len(f.pools))
+	for i, pool := range f.pools {
+		clients[i] = &loopClient{send: func(int) error {
+			err := f.request(pool)
+			if err == nil {
+				succeeded.Add(1)
 			}
-		})
+			return err
+		}}
 	}
-	defer workers.Wait()
+	defer startLoop(f.ctx, clients).stop()
 	defer f.close()
 	_ = f.target.b.sleep(warmUp) // the caller checks the context
 	before, began := succeeded.Load(), time.Now()

@@ -6,8 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -49,14 +47,14 @@ func (b *bench) growthPauses() error {
 		return err
 	}
 	var watchers []*keyWatcher
-	var clients []*pacedClient
+	var clients []*loopClient
 	for i := range watchedMoving {
 		client := redis.NewClient(&redis.Options{Addr: c.nodes[i%len(c.nodes)].addr(), MaxRetries: -1})
 		defer client.Close()
 		w := &keyWatcher{ctx: b.ctx, client: client, key: string(watchedKey(i)), acked: -1, sent: -1}
-		watchers, clients = append(watchers, w), append(clients, &pacedClient{period: watchPeriod, skip: true, send: w.send})
+		watchers, clients = append(watchers, w), append(clients, &loopClient{period: watchPeriod, pacing: skipping, send: w.send})
 	}
-	load, begun := startPaced(b.ctx, clients), time.Now()
+	load, begun := startLoop(b.ctx, clients), time.Now()
 	defer load.stop()
 	changes := []struct {
 		name, command string
@@ -119,37 +117,25 @@ func (c *cluster) directGroups() (groups []clientGroup, err error) {
 // runGroups sends SET or GET from growthClients connections without pipelining, and returns the number of replies. The requests
 // arrive at random times with the given total rate per second. With a rate of 0, each follows the previous reply at once.
 func (b *bench) runGroups(groups []clientGroup, command string, rate float64) (replies float64, err error) {
-	var count atomic.Int64
-	var running sync.WaitGroup
-	errs, value := make([]error, len(groups)), string(make([]byte, valueBytes))
-	deadline := time.Now().Add(b.sizes.seconds)
-	for i, g := range groups {
-		running.Go(func() {
-			conns, err := b.connect(g.node, growthClients/len(groups))
-			defer conns.close()
-			if err != nil {
-				errs[i] = err
-				return
-			}
-			errs[i] = conns.all(func(_ int, c *respConn) (err error) {
-				for due := time.Now(); err == nil && time.Now().Before(deadline); {
-					if rate > 0 {
-						due = due.Add(time.Duration(rand.ExpFloat64() * growthClients / rate * float64(time.Second)))
-						time.Sleep(time.Until(due))
-					}
-					args := []string{command, string(keyOf(g.keys[rand.IntN(len(g.keys))]))}
-					if command == "SET" {
-						args = append(args, value)
-					}
-					err = c.do(args...)
-					count.Add(1)
-				}
-				return err
-			})
-		})
+	var conns []*respConn
+	for _, g := range groups {
+		group, err := b.connect(g.node, growthClients/len(groups))
+		defer group.close()
+		if err != nil {
+			return 0, err
+		}
+		conns = append(conns, group.list...)
 	}
-	running.Wait()
-	return float64(count.Load()), errors.Join(errs...)
+	value := string(make([]byte, valueBytes))
+	o, err := loopPlan{clients: len(conns), rate: rate, pacing: poisson, duration: b.sizes.seconds, step: func(client, _ int) error {
+		keys := groups[client*len(groups)/len(conns)].keys
+		args := []string{command, string(keyOf(keys[rand.IntN(len(keys))]))}
+		if command == "SET" {
+			args = append(args, value)
+		}
+		return conns[client].do(args...)
+	}}.run(b.ctx)
+	return float64(o.requests), err
 }
 
 // startBalanced starts a cluster, and spreads database 0 if spreadOver is more than one shard.

@@ -1,12 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -126,29 +126,32 @@ func (r *invalidationRun) commitDelays(count int) ([]time.Duration, error) {
 	if err := errors.Join(r.cache.do(set...), subscriber.do("SUBSCRIBE", "__keyevent@0__:del"), subscriber.SetDeadline(time.Now().Add(invalidationTimeout))); err != nil {
 		return nil, err
 	}
-	sent, deleted, errs := make([]time.Time, count), make([]time.Time, count), make([]error, invalidationWriters+1)
-	began := time.Now()
-	var writers sync.WaitGroup
-	for w := range invalidationWriters {
-		writers.Go(func() {
-			for id := w; id < count && errs[w] == nil; id += invalidationWriters {
-				time.Sleep(time.Until(began.Add(time.Duration(id) * time.Second / invalidationCommitRate)))
-				sent[id] = time.Now()
-				_, errs[w] = r.db.Exec(r.ctx, "UPDATE users SET version = version + 1 WHERE id = $1", id)
+	sent, deleted, writeErr := make([]time.Time, count), make([]time.Time, count), make(chan error)
+	go func() {
+		_, err := loopPlan{clients: invalidationWriters, rate: invalidationCommitRate, step: func(writer, n int) error {
+			id := writer + n*invalidationWriters
+			if id >= count {
+				return errFinished
 			}
-			if errs[w] != nil {
-				subscribers.closeConns()
-			}
-		})
+			sent[id] = time.Now()
+			_, err := r.db.Exec(r.ctx, "UPDATE users SET version = version + 1 WHERE id = $1", id)
+			return err
+		}}.run(r.ctx)
+		if err != nil {
+			subscribers.closeConns()
+		}
+		writeErr <- err
+	}()
+	readErr := readDeletions(subscriber, deleted)
+	if err := cmp.Or(<-writeErr, readErr); err != nil {
+		return nil, err
 	}
-	errs[invalidationWriters] = readDeletions(subscriber, deleted)
-	writers.Wait()
 	delays := make([]time.Duration, count)
 	for id := range delays {
 		delays[id] = deleted[id].Sub(sent[id])
 	}
 	slices.Sort(delays)
-	return delays, errors.Join(errs...)
+	return delays, nil
 }
 
 // readDeletions reads one notification for each user, and records its time.

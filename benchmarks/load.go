@@ -3,20 +3,18 @@ package main
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"strconv"
-	"sync"
 	"time"
 )
 
+// valueBytes is the value size, except in benchmarks with more data than memory.
+const valueBytes = 64
+
 // keyOf returns the i-th key in redis-benchmark's format, which has 16 bytes.
 func keyOf(i int) []byte { return fmt.Appendf(nil, "key:%012d", i) }
-
-// shortKeyOf returns the i-th key of 11 bytes.
-func shortKeyOf(i int) []byte { return fmt.Appendf(nil, "%011d", i) }
 
 // The number of connections and the pipeline depth used to fill a server.
 const (
@@ -46,59 +44,43 @@ func randomize(rng *rand.Rand, value []byte) {
 	}
 }
 
-// runPipelined runs n commands in deep pipelines on several connections, and checks every reply.
+// runPipelined runs n commands in deep pipelines on several connections, and checks every reply. Each connection has a range of them.
 func (b *bench) runPipelined(s *server, n int, command func(out []byte, rng *rand.Rand, value []byte, i int) []byte,
 	size int, validReply func(reply []byte) bool) error {
-	var group sync.WaitGroup
-	errs := make(chan error, fillers)
-	for part := range fillers {
-		from, to := n*part/fillers, n*(part+1)/fillers
-		group.Go(func() {
-			if err := runPipelinedRange(b.ctx, s, from, to, command, size, validReply); err != nil {
-				errs <- err
-			}
-		})
-	}
-	group.Wait()
-	select {
-	case err := <-errs:
-		return fmt.Errorf("%s: %w; its output: %s", s.name, err, s.output.String())
-	default:
-		return nil
-	}
-}
-
-func runPipelinedRange(ctx context.Context, s *server, from, to int, command func([]byte, *rand.Rand, []byte, int) []byte,
-	size int, validReply func([]byte) bool) error {
-	conn, err := s.zone.dial(s.addr(), clusterTimeout)
+	conns, err := b.connect(s, min(fillers, max(n, 1)))
+	defer conns.close()
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	in := bufio.NewReaderSize(conn, 1<<16)
-	rng := rand.New(rand.NewPCG(uint64(from), uint64(to)))
-	value := make([]byte, size)
-	var out, reply []byte
-	for at := from; at < to; {
-		next := min(to, at+fillDepth)
-		out = out[:0]
-		for i := at; i < next; i++ {
-			out = command(out, rng, value, i)
-		}
-		if _, err := conn.Write(out); err != nil {
-			return err
-		}
-		for ; at < next; at++ {
-			if reply, err = readReply(in, reply[:0]); err != nil {
-				return err
-			}
-			if !validReply(reply) {
-				return fmt.Errorf("command %d: unexpected reply %.80q", at, reply)
-			}
-		}
+	type filler struct {
+		next, end         int
+		in                *bufio.Reader
+		rng               *rand.Rand
+		value, out, reply []byte
 	}
-	return nil
+	parts := make([]filler, len(conns.list))
+	for i, c := range conns.list {
+		from, to := n*i/len(parts), n*(i+1)/len(parts)
+		parts[i] = filler{next: from, end: to, in: bufio.NewReaderSize(c.Conn, 1<<16), rng: rand.New(rand.NewPCG(uint64(from), uint64(to))), value: make([]byte, size)}
+	}
+	_, err = conns.loop(b.ctx, loopPlan{step: func(client, _ int) (err error) {
+		f := &parts[client]
+		end := min(f.end, f.next+fillDepth)
+		if f.next == end {
+			return errFinished
+		}
+		f.out = f.out[:0]
+		for i := f.next; i < end; i++ {
+			f.out = command(f.out, f.rng, f.value, i)
+		}
+		for _, err = conns.list[client].Write(f.out); f.next < end && err == nil; f.next++ {
+			if f.reply, err = readReply(f.in, f.reply[:0]); err == nil && !validReply(f.reply) {
+				err = fmt.Errorf("command %d: unexpected reply %.80q", f.next, f.reply)
+			}
+		}
+		return err
+	}})
+	return err
 }
 
 func appendCommand(out []byte, args ...[]byte) []byte {

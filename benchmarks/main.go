@@ -3,24 +3,42 @@
 //
 //	go run ./benchmarks [-quick] [-rounds n] [-only name,…] [-json file]
 //
-// The part "peers" compares the workloads of applications with Valkey 9.1, in memory (peers.go). "writes" is its unpipelined SETs on three
-// nodes, and "profile" records CPU profiles of its workloads (profile.go). The part "disk" compares with Kvrocks (disk.go).
-// "memory" and "members" compare with the installed redis-server. The parts from "writes" to "transfer" run several Larder processes (cluster.go).
-// The part "search" measures FT.SEARCH beside hnswlib (search.go), and "steady" a full cache at a fixed request rate (steady.go).
-// The part "invalidation" measures larder invalidate beside PostgreSQL (invalidation.go).
-// The part "beside" measures the latency of an application beside heavy clients and background work (beside.go).
-// The part "bulk" measures backups and new replicas (bulk.go), and "scale" one large node (scale.go).
-// The part "reshard" measures the rate of slot migrations beside Kvrocks and Valkey (reshard.go).
-// The part "growth" measures several shards with plain clients (growth.go), and "balance" how auto-balance reacts to changes (balance.go).
-// The part "queues" counts the jobs that job frameworks lose or repeat in failovers (queues.go).
-// These, "transfer" (rollout.go), "profile" and "disk" run only if -only names them.
+// Each part has the file of its name, unless another is given. docs/performance.md has their methods and results.
 //
-// The part "slowdisk" measures a throttled device and slow syncs (slowdisk.go), "netdisk" cold keys on a disk with latency (netdisk.go),
-// "fleet" thousands of TLS clients under CPU quotas (fleet.go), "zones" an ordinary load in three zones (zones.go), "shared" an
-// application with one connection there (shared.go), and "idle-shards" shards without clients (zones_shards.go).
-// They need root, and also run only if -only names them.
+//	peers         the workloads of applications in memory, beside Valkey 9.1
+//	writes        its unpipelined SETs on three nodes (peers.go)
+//	memory        the memory per key and member, beside the installed redis-server
+//	standby       the lag of a standby
+//	failover      the pause after a leader's failure (cluster_failover.go)
+//	rollout       a rolling restart
 //
-// The part "cores" measures one shard on 1, 2, 4 … CPUs (cores.go).
+// These run only if -only names them:
+//
+//	cost          the CPU time and latency of an ordinary load on 1 to 9 nodes, beside a Valkey Cluster
+//	beside        the latency of an application beside heavy clients and background work
+//	steady        a full cache at a fixed request rate
+//	scale         one large node, beside Kvrocks
+//	bulk          backups and new replicas
+//	reshard       slot migrations, beside Kvrocks and Valkey
+//	growth        several shards with plain clients
+//	balance       how auto-balance reacts to changes
+//	transfer      the reads of a new leader (rollout.go)
+//	queues        the jobs that job frameworks lose or repeat in failovers
+//	search        FT.SEARCH
+//	invalidation  larder invalidate, beside PostgreSQL
+//	profile       CPU profiles of the workloads of peers
+//
+// These also need root:
+//
+//	zones         an ordinary load in three zones
+//	shared        an application with one connection there
+//	idle-shards   shards without clients there (zones_shards.go)
+//	slowdisk      a throttled device and slow syncs
+//	netdisk       cold keys on a disk with latency
+//	fleet         thousands of TLS clients under CPU quotas
+//
+// Loads come from two generators: open_loop.go sends on a schedule, whatever the replies, and each client of closed_loop.go waits for its
+// replies. The overloads of fleet and netdisk model connection pools, whose queues and timeouts are their subject.
 //
 // One server is measured at a time, after the others have become idle. All traffic is on the loopback interface or between private
 // network namespaces, the run has a time limit, and every process that it starts is stopped.
@@ -57,7 +75,7 @@ type bench struct {
 	peerOptions   peerOptions
 	besideOptions besideOptions
 	bulkOptions   bulkOptions
-	coresOptions  coresOptions
+	costOptions   costOptions
 	diskOptions   diskOptions
 	fleetOptions  fleetOptions
 	scaleOptions  scaleOptions
@@ -79,20 +97,17 @@ type bench struct {
 type sizes struct {
 	keys        int           // for benchmarks that fill a server with strings
 	seconds     time.Duration // approximate length of a throughput measurement
-	manyKeys    int           // for memory per key and restart time
+	manyItems   int           // for memory per key and per member
 	mix         time.Duration // length of the longer measurements
-	manyMembers int           // for memory per member
 	observation time.Duration // for observing background work
 	kills       int           // leader kills
 	workers     int           // idle clients
 }
 
-var fullSizes = sizes{keys: 1_000_000, seconds: 4 * time.Second, manyKeys: 3_000_000, mix: 10 * time.Second,
-	manyMembers: 3_000_000, observation: time.Minute,
+var fullSizes = sizes{keys: 1_000_000, seconds: 4 * time.Second, manyItems: 3_000_000, mix: 10 * time.Second, observation: time.Minute,
 	kills: 30, workers: 10_000}
 
-var quickSizes = sizes{keys: 100_000, seconds: time.Second, manyKeys: 300_000, mix: 3 * time.Second,
-	manyMembers: 300_000, observation: 5 * time.Second,
+var quickSizes = sizes{keys: 100_000, seconds: time.Second, manyItems: 300_000, mix: 3 * time.Second, observation: 5 * time.Second,
 	kills: 5, workers: 1000}
 
 // measurement is a benchmark that -only can select.
@@ -103,9 +118,8 @@ type measurement struct {
 
 var measurements = []measurement{
 	{"peers", (*bench).peers},
-	{"cores", (*bench).cores},
-	{"memory", (*bench).memoryAndRestart},
-	{"members", (*bench).members},
+	{"cost", (*bench).cost},
+	{"memory", (*bench).memory},
 	{"standby", (*bench).standby},
 	{"writes", (*bench).replicatedWrites},
 	{"failover", (*bench).failover},
@@ -119,7 +133,6 @@ var measurements = []measurement{
 	{"reshard", (*bench).reshard},
 	{"growth", (*bench).growth},
 	{"balance", (*bench).balance},
-	{"disk", (*bench).disk},
 	{"scale", (*bench).largeNode},
 	{"slowdisk", (*bench).slowDisk},
 	{"netdisk", (*bench).netDisk},
@@ -131,12 +144,8 @@ var measurements = []measurement{
 	{"profile", (*bench).profile},
 }
 
-// replacements maps the name of each removed benchmark to the benchmark that answers its question.
-var replacements = map[string]string{"tenfold": "scale", "smoothness": "steady", "backup": "bulk", "replication": "writes", "catchup": "bulk",
-	"collections": "peers", "eviction": "steady", "warmup": "transfer", "lease": "zones", "distance": "zones", "migration": "reshard"}
-
 // longMeasurements take long or need special setup, and run only if -only names them.
-var longMeasurements = []string{"queues", "transfer", "invalidation", "search", "beside", "bulk", "reshard", "growth", "balance", "disk", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "idle-shards", "shared", "profile"}
+var longMeasurements = []string{"cost", "queues", "transfer", "invalidation", "search", "beside", "bulk", "reshard", "growth", "balance", "scale", "slowdisk", "netdisk", "steady", "fleet", "zones", "idle-shards", "shared", "profile"}
 
 func isLong(name string) bool { return slices.Contains(longMeasurements, name) }
 
@@ -166,12 +175,12 @@ func runBenchmarks() error {
 	for _, m := range measurements {
 		names = append(names, m.name)
 	}
-	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 3 for balance, beside, bulk, disk, fleet, netdisk, scale, shared, slowdisk, steady and zones, or 1 with -quick")
+	rounds := flag.Int("rounds", 0, "number of interleaved rounds, whose median is reported; default 5, 3 for balance, beside, bulk, cost, fleet, netdisk, scale, shared, slowdisk, steady and zones, or 1 with -quick")
 	quick := flag.Bool("quick", false, "run one round with small sizes, as a smoke test")
 	only := flag.String("only", "", "comma-separated parts to run, of "+strings.Join(names, ", "))
 	jsonFile := flag.String("json", "", "file to write the results to, as JSON")
 	dataDir := flag.String("dir", "", "directory for the data, on the disk to measure; default: the system's temporary directory")
-	limit := flag.Duration("limit", 0, "time limit of the whole run; default 50m, or 4h with -only bulk, disk, scale, search or steady")
+	limit := flag.Duration("limit", 0, "time limit of the whole run; default 50m, or 4h with a part that runs only if -only names it")
 	program := flag.String("larder", "", "larder's binary; default: built from the sources here")
 	writesBaseline := flag.String("writes-baseline", "", "writes: another Larder binary to compare with, such as the last release")
 	profileDir := flag.String("profile-dir", "bin/profiles", "profile: directory for the CPU profiles")
@@ -179,8 +188,8 @@ func runBenchmarks() error {
 	disk.register()
 	var peers peerOptions
 	peers.register()
-	var cores coresOptions
-	cores.register()
+	var cost costOptions
+	cost.register()
 	var search searchOptions
 	search.register()
 	var steady steadyOptions
@@ -207,9 +216,12 @@ func runBenchmarks() error {
 	beside.register()
 	var balance balanceOptions
 	balance.register()
-	flag.Parse()
+	if err := parseFlags(flag.CommandLine, os.Args[1:]); err != nil {
+		return err
+	}
+	*only = replaceRetired("-only", *only)
 	if err := errors.Join(shared.complete(*quick), fleet.complete(*quick, *rounds), scale.complete(*quick), bulk.complete(*quick, *rounds), steady.complete(*quick, *rounds),
-		search.complete(*quick), peers.complete(*quick), cores.complete(*quick), disk.complete(*quick, *rounds), zones.complete(*quick), queues.complete(*quick),
+		search.complete(*quick), peers.complete(*quick), cost.complete(*quick), disk.complete(*quick, *rounds), zones.complete(*quick), queues.complete(*quick),
 		beside.complete(*quick, *rounds)); err != nil {
 		return err
 	}
@@ -223,7 +235,7 @@ func runBenchmarks() error {
 	defer cancel()
 
 	b := &bench{ctx: ctx, rounds: 5, sizes: fullSizes, larder: *program, writesBaseline: *writesBaseline, profileDir: *profileDir, peerOptions: peers, diskOptions: disk, searchOptions: search, steadyOptions: steady}
-	b.coresOptions, b.bulkOptions, b.scaleOptions, b.fleetOptions, b.zonesOptions, b.sharedOptions = cores, bulk, scale, fleet, zones, shared
+	b.costOptions, b.bulkOptions, b.scaleOptions, b.fleetOptions, b.zonesOptions, b.sharedOptions = cost, bulk, scale, fleet, zones, shared
 	b.slowDiskOptions, b.netDiskOptions, b.reshardOptions = slowDisk.complete(*quick), netDisk.complete(*quick), reshard.complete(*quick)
 	b.queuesOptions, b.besideOptions, b.balanceOptions = queues, beside, balance.complete(*quick)
 	if *quick {
@@ -232,7 +244,7 @@ func runBenchmarks() error {
 	if *rounds > 0 {
 		b.rounds = *rounds
 	}
-	if slices.Contains([]string{"balance", "beside", "bulk", "disk", "fleet", "netdisk", "scale", "shared", "slowdisk", "steady", "zones"}, *only) {
+	if slices.Contains([]string{"balance", "beside", "bulk", "cost", "fleet", "netdisk", "scale", "shared", "slowdisk", "steady", "zones"}, *only) {
 		b.rounds = disk.rounds
 	}
 	chosen, err := choose(*only)
@@ -275,12 +287,6 @@ func choose(only string) ([]measurement, error) {
 	}
 	var chosen []measurement
 	for _, name := range strings.Split(only, ",") {
-		if name == "throughput" { // the former name
-			name = "peers"
-		}
-		if replacement, removed := replacements[name]; removed {
-			return nil, fmt.Errorf("the part %q was removed; use %q instead", name, replacement)
-		}
 		before := len(chosen)
 		for _, m := range measurements {
 			if m.name == name {
@@ -304,9 +310,6 @@ func (b *bench) findPrograms(quick bool) error {
 	if b.redis, err = exec.LookPath("redis-server"); err != nil {
 		return errors.New("redis-server is not installed: make tools installs it")
 	}
-	if _, err = exec.LookPath("redis-benchmark"); err != nil {
-		return errors.New("redis-benchmark is not installed: make tools installs it")
-	}
 	if b.larder != "" {
 		return nil
 	}
@@ -329,13 +332,13 @@ func (b *bench) describeMachine() error {
 	if err != nil {
 		return err
 	}
-	sync, err := syncTime(b.dir)
+	syncLatency, err := syncTime(b.dir)
 	if err != nil {
 		return err
 	}
 	words := strings.Fields(string(version))
 	b.report.Machine = fmt.Sprintf("%d cores, fdatasync of 4 KiB %v, %s, redis-server %s, %d rounds unless stated",
-		runtime.NumCPU(), sync.Round(10*time.Microsecond), runtime.GOOS+"/"+runtime.GOARCH,
+		runtime.NumCPU(), syncLatency.Round(10*time.Microsecond), runtime.GOOS+"/"+runtime.GOARCH,
 		strings.TrimPrefix(words[min(2, len(words)-1)], "v="), b.rounds)
 	return nil
 }

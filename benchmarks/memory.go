@@ -2,85 +2,89 @@ package main
 
 import (
 	"fmt"
-	"time"
+	"math/rand/v2"
+	"strconv"
 )
 
-// maxStartSeconds is the target for the time from a start to the first reply.
-const maxStartSeconds = 1
+// Targets of the memory benchmark.
+const (
+	maxKeyOverheadBytes = 36
+	maxMemberBytesRatio = 0.6 // relative to redis-server
+)
 
-// keyBytes is the length of shortKeyOf's keys.
-const keyBytes = 11
+// shortKeyBytes is the length of shortKeyOf's keys.
+const shortKeyBytes = 11
 
-// memoryAndRestart fills both servers with small keys, and measures the memory per key and the restart time after a kill.
-func (b *bench) memoryAndRestart() error {
-	n := b.sizes.manyKeys
-	larder, err := b.startLarder("--appendfsync", "everysec")
-	defer larder.destroy()
-	if err != nil {
-		return err
-	}
-	ours, err := b.bytesPerKey(larder, n)
-	if err != nil {
-		return err
-	}
-	redis, err := b.startRedis("--appendfsync", "everysec")
-	defer redis.destroy()
-	if err != nil {
-		return err
-	}
-	theirs, err := b.bytesPerKey(redis, n)
-	if err != nil {
-		return err
-	}
-	b.report.value(fmt.Sprintf("memory per key over key and value, %s keys of %d + %d bytes",
-		number(float64(n)), keyBytes, valueBytes), "bytes", ours, theirs, 36)
+// shortKeyOf returns the i-th short key.
+func shortKeyOf(i int) []byte { return fmt.Appendf(nil, "%011d", i) }
 
-	oursRestart, err := b.restartTime(larder, n)
+// memberOf returns the i-th member, which has 16 bytes.
+func memberOf(i int) []byte { return fmt.Appendf(nil, "memb%012d", i) }
+
+// collectionKinds have the command that adds the i-th member to a collection.
+var collectionKinds = []struct {
+	name string
+	add  func(out []byte, i int) []byte
+}{
+	{"sorted set", func(out []byte, i int) []byte {
+		return appendCommand(out, []byte("ZADD"), []byte("z"), strconv.AppendInt(nil, int64(i), 10), memberOf(i))
+	}},
+	{"hash (16-byte fields and values)", func(out []byte, i int) []byte {
+		return appendCommand(out, []byte("HSET"), []byte("h"), memberOf(i), memberOf(i))
+	}},
+	{"set", func(out []byte, i int) []byte { return appendCommand(out, []byte("SADD"), []byte("s"), memberOf(i)) }},
+}
+
+// memory measures the growth of the resident size per key and per member, beside redis-server.
+func (b *bench) memory() error {
+	n := b.sizes.manyItems
+	ours, theirs, err := b.bytesPerItem(n, func(s *server) error { return b.fill(s, n, shortKeyOf, valueBytes) })
 	if err != nil {
 		return err
 	}
-	theirsRestart, err := b.restartTime(redis, n)
-	if err != nil {
-		return err
+	const payload = shortKeyBytes + valueBytes
+	b.report.value(fmt.Sprintf("memory per key over key and value, %s keys of %d + %d bytes", number(float64(n)), shortKeyBytes, valueBytes),
+		"bytes", ours-payload, theirs-payload, maxKeyOverheadBytes)
+	for _, kind := range collectionKinds {
+		scattered := func(out []byte, _ *rand.Rand, _ []byte, i int) []byte {
+			return kind.add(out, int(uint64(i)*2654435761%uint64(n)))
+		}
+		ours, theirs, err := b.bytesPerItem(n, func(s *server) error {
+			return b.runPipelined(s, n, scattered, 0, func(reply []byte) bool { return reply[0] == ':' })
+		})
+		if err != nil {
+			return err
+		}
+		b.report.ratio(fmt.Sprintf("resident bytes per member, %s of %s members of 16 bytes", kind.name, number(float64(n))),
+			"bytes", ours, theirs, maxMemberBytesRatio, true)
 	}
-	b.report.value(fmt.Sprintf("start to first answered GET after kill -9, %s keys", number(float64(n))), "s",
-		oursRestart.Seconds(), theirsRestart.Seconds(), maxStartSeconds)
 	return nil
 }
 
-// bytesPerKey returns the growth of the resident size per key, excluding the bytes of the key and value.
-func (b *bench) bytesPerKey(s *server, n int) (float64, error) {
-	before, err := s.resident()
-	if err != nil {
-		return 0, err
-	}
-	if err := b.fill(s, n, shortKeyOf, valueBytes); err != nil {
-		return 0, err
-	}
-	if err := b.awaitAllIdle(s); err != nil {
-		return 0, err
-	}
-	after, err := s.resident()
-	return float64(after-before)/float64(n) - keyBytes - valueBytes, err
-}
-
-// restartTime returns the median time to restart after a kill, with recent writes that are only in the log.
-func (b *bench) restartTime(s *server, n int) (time.Duration, error) {
-	var times []time.Duration
-	for range min(3, b.rounds) {
-		if err := b.fill(s, n/10, shortKeyOf, valueBytes); err != nil {
+// bytesPerItem returns by how much a new Larder and a new redis-server grow per item, while fill adds n items.
+func (b *bench) bytesPerItem(n int, fill func(*server) error) (larder, redis float64, err error) {
+	measure := func(start func(directives ...string) (*server, error)) (float64, error) {
+		s, err := start("--appendfsync", "everysec")
+		defer s.destroy()
+		if err != nil {
 			return 0, err
 		}
-		s.kill()
-		before := time.Now()
-		if err := s.launch(); err != nil {
+		before, err := s.resident()
+		if err != nil {
 			return 0, err
 		}
-		request := appendCommand(nil, []byte("GET"), shortKeyOf(n/2))
-		if err := s.await(b.ctx, string(request), fmt.Sprintf("$%d\r\n", valueBytes)); err != nil {
+		if err := fill(s); err != nil {
 			return 0, err
 		}
-		times = append(times, time.Since(before))
+		if err := b.awaitAllIdle(s); err != nil {
+			return 0, err
+		}
+		after, err := s.resident()
+		return float64(after-before) / float64(n), err
 	}
-	return median(times), nil
+	if larder, err = measure(b.startLarder); err != nil {
+		return 0, 0, err
+	}
+	redis, err = measure(b.startRedis)
+	return larder, redis, err
 }

@@ -103,10 +103,7 @@ func (p *impatientClients) exchange(request []byte) {
 	conn, err := p.takeConn()
 	if err == nil {
 		_ = conn.SetDeadline(sent.Add(peakClientTimeout)) // the write would fail too
-		if _, err = conn.Write(request); err == nil {
-			err = discardReply(conn.in)
-		}
-		if err != nil {
+		if err = conn.exchange(request, 1); err != nil {
 			_ = conn.Close()
 		}
 	}

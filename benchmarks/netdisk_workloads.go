@@ -83,11 +83,7 @@ func (b *bench) fillColdData(s *server) error {
 		for _, command := range commands {
 			pipeline = append(pipeline, encodeCommand(command...)...)
 		}
-		_, err := conns.list[0].Write(pipeline)
-		for i := 0; i < len(commands) && err == nil; i++ {
-			err = discardReply(conns.list[0].in)
-		}
-		if err != nil {
+		if err := conns.list[0].exchange(pipeline, len(commands)); err != nil {
 			return err
 		}
 	}
@@ -128,21 +124,31 @@ func (c *coldServers) drive(w coldWorkload) (coldSample, error) {
 	if err != nil {
 		return coldSample{}, err
 	}
+	type sender struct {
+		random   *rand.Rand
+		template *template
+		request  []byte
+	}
+	senders := make([]sender, len(conns.list))
+	for i, conn := range conns.list {
+		conn.in = bufio.NewReaderSize(conn.Conn, 64<<10)
+		random := rand.New(rand.NewPCG(rand.Uint64(), 0))
+		senders[i] = sender{random: random, template: newTemplate(w.command, coldValueSize, random)}
+	}
 	var replies atomic.Int64
 	var stop atomic.Bool
 	loadErr := make(chan error)
 	go func() {
-		loadErr <- conns.all(func(_ int, conn *respConn) (err error) {
-			random, in := rand.New(rand.NewPCG(rand.Uint64(), 0)), bufio.NewReaderSize(conn, 64<<10)
-			t, request := newTemplate(w.command, coldValueSize, random), []byte(nil)
-			for ; err == nil && !stop.Load(); replies.Add(1) {
-				request = t.appendRequest(request[:0], random, func() int { return random.IntN(c.netDiskOptions.keys / max(w.divisor, 1)) })
-				if _, err = conn.Write(request); err == nil {
-					err = discardReply(in)
-				}
+		_, err := conns.loop(c.ctx, loopPlan{step: func(client, _ int) error {
+			if stop.Load() {
+				return errFinished
 			}
-			return err
-		})
+			s := &senders[client]
+			s.request = s.template.appendRequest(s.request[:0], s.random, func() int { return s.random.IntN(c.netDiskOptions.keys / max(w.divisor, 1)) })
+			defer replies.Add(1)
+			return conns.list[client].exchange(s.request, 1)
+		}})
+		loadErr <- err
 	}()
 	time.Sleep(coldWarmup)
 	sample, err := c.observe(func() (int64, error) { return replies.Load(), nil }, func() error {

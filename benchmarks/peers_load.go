@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -129,25 +130,12 @@ func (b *bench) prepareLoad(d *deployment, w workloads.Workload) (l *application
 	return l, b.awaitBackgroundWork(d)
 }
 
-// run sends pipelines on all connections for a time. The outcome counts steps as requests.
-func (l *applicationLoad) run(duration time.Duration) (outcome, error) {
-	latencies := make([][]time.Duration, len(l.clients))
-	began := time.Now()
-	err := l.conns.all(func(i int, _ *respConn) error {
-		for {
-			sent := time.Now()
-			first := int(l.nextStep.Add(int64(l.depth))) - l.depth
-			if err := l.clients[i].RunPipeline(first, sent); err != nil {
-				return err
-			}
-			latencies[i] = append(latencies[i], time.Since(sent))
-			if time.Since(began) >= duration {
-				return nil
-			}
-		}
-	})
-	o := outcome{elapsed: time.Since(began), latencies: slices.Concat(latencies...)}
-	o.requests = len(o.latencies) * l.depth
-	slices.Sort(o.latencies)
+// run sends pipelines on all connections for a time. The outcome counts the workload's steps as requests.
+func (l *applicationLoad) run(ctx context.Context, duration time.Duration) (outcome, error) {
+	o, err := l.conns.loop(ctx, loopPlan{duration: duration, step: func(client, _ int) error {
+		first := int(l.nextStep.Add(int64(l.depth))) - l.depth
+		return l.clients[client].RunPipeline(first, time.Now())
+	}})
+	o.requests *= l.depth
 	return o, err
 }

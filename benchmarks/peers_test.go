@@ -64,17 +64,6 @@ func TestHighlightsNameWorkloads(t *testing.T) {
 	}
 }
 
-func TestRemovedBenchmarksNameTheirReplacements(t *testing.T) {
-	for name, replacement := range replacements {
-		if _, err := choose(name); err == nil || !strings.Contains(err.Error(), replacement) {
-			t.Errorf("-only %s: got %v, want an error that names %s", name, err, replacement)
-		}
-		if _, err := choose(replacement); err != nil {
-			t.Errorf("the replacement of %s: %v", name, err)
-		}
-	}
-}
-
 func TestRowShowsRange(t *testing.T) {
 	var r report
 	r.valueOfRounds("GET", "ms", []float64{30, 90, 40}, []float64{50}, 30)

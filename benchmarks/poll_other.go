@@ -9,7 +9,7 @@ import (
 )
 
 // pollSockets waits until a socket is ready, or the timeout has passed. It does not wait for less than a millisecond.
-func pollSockets(sockets []unix.PollFd, timeout time.Duration) error {
+func pollSockets(sockets []unix.PollFd, timeout time.Duration, _ bool) error {
 	_, err := unix.Poll(sockets, int(timeout.Milliseconds()))
 	return err
 }

@@ -60,7 +60,7 @@ func (b *bench) profileWorkload(d *deployment, w workloads.Workload, duration ti
 		name := fmt.Sprintf("%s-%d-of-%d.pprof", nonWordPattern.ReplaceAllString(w.Name, "-"), i+1, len(d.nodes))
 		group.Go(func() { errs[i] = b.saveProfile(s, duration, filepath.Join(b.profileDir, name)) })
 	}
-	_, err = l.run(duration)
+	_, err = l.run(b.ctx, duration)
 	group.Wait()
 	return errors.Join(append(errs, err)...)
 }

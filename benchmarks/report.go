@@ -18,7 +18,7 @@ type report struct {
 	Peers  []*peerReport `json:"peers,omitempty"`
 	Beside *besideReport `json:"beside,omitempty"`
 	Bulk   *bulkReport   `json:"bulk,omitempty"`
-	Disk   *diskReport   `json:"disk,omitempty"`
+	Cost   *costReport   `json:"cost,omitempty"`
 	Scale  *scaleReport  `json:"scale,omitempty"`
 	Search *searchReport `json:"search,omitempty"`
 	Steady *steadyReport `json:"steady,omitempty"`
@@ -142,9 +142,9 @@ func (r *report) print(w io.Writer) {
 		fmt.Fprintln(w)
 		r.Bulk.print(w)
 	}
-	if r.Disk != nil {
+	if r.Cost != nil {
 		fmt.Fprintln(w)
-		r.Disk.print(w)
+		r.Cost.print(w)
 	}
 	if r.NetDisk != nil {
 		fmt.Fprintln(w)
@@ -237,4 +237,14 @@ func verdict(met bool) string {
 		return "met"
 	}
 	return "**missed**"
+}
+
+// distinct returns the values of a field, in the order of the rows.
+func distinct[R any](rows []R, field func(R) string) (values []string) {
+	for _, w := range rows {
+		if !slices.Contains(values, field(w)) {
+			values = append(values, field(w))
+		}
+	}
+	return values
 }

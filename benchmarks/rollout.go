@@ -171,9 +171,9 @@ func (c *cluster) restartAll(s *service, failed *rolloutErrors, python *redisPyR
 }
 
 // startRolloutWriters starts the go-redis clients. The returned function stops and closes them.
-func (b *bench) startRolloutWriters(s *service, failed *rolloutErrors) (load *pacedLoad, stop func()) {
+func (b *bench) startRolloutWriters(s *service, failed *rolloutErrors) (load *closedLoop, stop func()) {
 	var connections []*redis.Client
-	var writers []*pacedClient
+	var writers []*loopClient
 	value := make([]byte, rolloutValue)
 	for i := range rolloutWriters {
 		o, count := &redis.Options{Dialer: s.dial}, &failed.withRetries
@@ -182,7 +182,7 @@ func (b *bench) startRolloutWriters(s *service, failed *rolloutErrors) (load *pa
 		}
 		client := redis.NewClient(o)
 		connections = append(connections, client)
-		writers = append(writers, &pacedClient{period: rolloutPeriod, skip: true, send: func(n int) error {
+		writers = append(writers, &loopClient{period: rolloutPeriod, pacing: skipping, send: func(n int) error {
 			err := client.Set(b.ctx, string(writtenKey(i, n)), value, 0).Err()
 			if err != nil {
 				count.Add(1)
@@ -193,7 +193,7 @@ func (b *bench) startRolloutWriters(s *service, failed *rolloutErrors) (load *pa
 			return err
 		}})
 	}
-	load = startPaced(b.ctx, writers)
+	load = startLoop(b.ctx, writers)
 	return load, func() {
 		load.stop()
 		for _, client := range connections {
@@ -244,33 +244,16 @@ func (b *bench) readsAfterTransfer() error {
 	if err := b.fill(c.nodes[0], keys, keyOf, transferValue); err != nil {
 		return err
 	}
-	trace := newZipf(keys, rand.New(rand.NewPCG(7, 7)))
-	// meanHitRatio sends reads to the leader for a period, and returns their hit ratio in percent during its last second.
-	meanHitRatio := func(period time.Duration) (leader *server, percent float64, err error) {
-		if leader, err = c.leader(); err != nil {
-			return nil, 0, err
-		}
-		var samples []float64
-		_, err = b.sampleHitRatio(leader, trace, transferRate, func(elapsed time.Duration, hitRatio float64) bool {
-			samples = append(samples, hitRatio)
-			return elapsed < period
-		})
-		samples = samples[max(len(samples)-int(time.Second/hitRatioStep), 0):]
-		for _, ratio := range samples {
-			percent += 100 * ratio / float64(len(samples))
-		}
-		return leader, percent, err
-	}
 	var before, after []float64
 	for range b.rounds {
-		leader, warm, err := meanHitRatio(transferUse)
+		leader, warm, err := c.hitRatioAfter(transferUse-time.Second, keys)
 		if err != nil {
 			return err
 		}
 		if err := leader.stop(); err != nil {
 			return err
 		}
-		_, first, err := meanHitRatio(time.Second)
+		_, first, err := c.hitRatioAfter(0, keys)
 		if err != nil {
 			return err
 		}
@@ -279,7 +262,35 @@ func (b *bench) readsAfterTransfer() error {
 			return err
 		}
 	}
-	b.report.valueOfRounds(fmt.Sprintf("a tenth in memory, Zipf %.1f: the leader's hit ratio before it stops", zipfExponent), "%", before, nil, 0)
+	b.report.valueOfRounds("a tenth in memory, Zipf: the leader's hit ratio before it stops", "%", before, nil, 0)
 	b.report.valueOfRounds("its successor's, in the first second", "%", after, nil, 0)
 	return nil
+}
+
+// hitRatioAfter sends Zipf reads to the leader for warmUp and one more second. It returns the percentage of that second's reads that
+// have not needed the store.
+func (c *cluster) hitRatioAfter(warmUp time.Duration, keys int) (leader *server, percent float64, err error) {
+	if leader, err = c.leader(); err != nil {
+		return nil, 0, err
+	}
+	g := &generator{ctx: c.b.ctx}
+	defer g.close()
+	if err := g.connect(leader.port, clients); err != nil {
+		return nil, 0, err
+	}
+	reads := phase{rate: transferRate, finished: lasting(warmUp), next: getsAndSets(0, 0, func() []byte { return keyOf(zipfKey(rand.Float64(), keys)) })}
+	if _, err := g.run(reads); err != nil {
+		return nil, 0, err
+	}
+	before, err := leader.info("front_misses")
+	if err != nil {
+		return nil, 0, err
+	}
+	reads.finished = lasting(time.Second)
+	r, err := g.run(reads)
+	if err != nil {
+		return nil, 0, err
+	}
+	after, err := leader.info("front_misses")
+	return leader, 100 * (1 - float64(after-before)/float64(r.sent)), errors.Join(err, r.failure())
 }

@@ -16,7 +16,7 @@ import (
 
 // The scale benchmark measures one large node beside Kvrocks, in memory cgroups. Each server is filled once, in steps, and a tenth of
 // its keys are overwritten (scale_fill.go). Copies of that directory then run with each amount of memory, Kvrocks only with the
-// middle one, and take turns as in the disk benchmark. Finally, each server gets a new replica (scale_replica.go).
+// middle one, and take turns (disk.go). Finally, each server gets a new replica (scale_replica.go).
 //
 // Memory is given for the reference size, and scaled with the data, so that a smaller run has the same ratios.
 
@@ -55,8 +55,7 @@ var scaleWorkloads = []scaleWorkload{
 	{"new", "new keys", workload{writeShare: 1, sequential: true}, minWritesOverKvrocks},
 }
 
-// scaleOptions are the flags of the scale benchmark. It also uses -kvrocks, and the flags of the disk benchmark that select servers and
-// set durations and cgroups.
+// scaleOptions are the flags of the scale benchmark. It also uses -kvrocks, and the flags of diskOptions.
 type scaleOptions struct {
 	keys, valueSize int
 	memory, runs    string
@@ -160,7 +159,7 @@ func (b *bench) largeNode() error {
 	for _, e := range engines {
 		s.Requests.Servers = append(s.Requests.Servers, e.name)
 	}
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(max(runtime.NumCPU()/4, 1))) // as in the disk benchmark
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(max(runtime.NumCPU()/4, 1))) // idle threads of the load generator would spin
 	if err := s.fillAll(); err != nil {
 		return err
 	}
@@ -214,7 +213,7 @@ func (s *scaleSession) measureRequests() (err error) {
 func (s *scaleSession) measureWorkload(w scaleWorkload, servers []*scaleServer) error {
 	memoryMB, rows, reads := s.scaleOptions.memoryMB, map[int]*diskRow{}, map[int][]float64{}
 	for _, mb := range memoryMB {
-		rows[mb] = s.Requests.addRow(fmt.Sprintf("%s, %d MiB", w.title, mb), false)
+		rows[mb] = s.Requests.addRow(fmt.Sprintf("%s, %d MiB", w.title, mb))
 	}
 	for round := range s.diskOptions.rounds {
 		for i := range servers {

@@ -36,7 +36,7 @@ func (s *scaleSession) fillAll() error {
 			if step > fillSteps {
 				name = "overwrites of a tenth of the keys, once"
 			}
-			rows = append(rows, s.Requests.addRow(name, false))
+			rows = append(rows, s.Requests.addRow(name))
 		}
 		if err := s.fillServer(e, rows); err != nil {
 			return fmt.Errorf("fill %s: %w", e.name, err)

@@ -18,7 +18,7 @@ import (
 	"github.com/larder-db/larder/internal/test/vectors"
 )
 
-// The search benchmark measures FT.SEARCH, and compares approximate vector search with hnswlib. Each index is loaded once, by a server
+// The search benchmark measures FT.SEARCH. Each index is loaded once, by a server
 // that may use all cores. Queries then go to a new server on the same directory, which runs on one core, with the load generator on another.
 
 // Values of -search-sets.
@@ -29,7 +29,7 @@ const (
 
 // Values of -search-parts. All but partDocuments run once for each data set.
 const (
-	partMemory    = "memory"    // HNSW in memory, beside hnswlib
+	partMemory    = "memory"    // HNSW in memory
 	partFilter    = "filter"    // HNSW with a tag that 1 % of the documents have
 	partTenth     = "tenth"     // HNSW with memory for a tenth of the vectors
 	partRestart   = "restart"   // the first search after kill -9
@@ -57,7 +57,6 @@ type searchOptions struct {
 	documents int
 	queries   int
 	duration  time.Duration
-	python    string
 	cacheDir  string
 	keepData  bool
 }
@@ -69,8 +68,7 @@ func (o *searchOptions) register() {
 	flag.IntVar(&o.documents, "search-documents", 0, "search: size of the parts flat and documents; default 100000, or 5000 with -quick")
 	flag.IntVar(&o.queries, "search-queries", 0, "search: number of distinct queries; default 1000, or 100 with -quick")
 	flag.DurationVar(&o.duration, "search-duration", 0, "search: length of each timed workload; default 2s, or 200ms with -quick")
-	flag.StringVar(&o.python, "search-python", "/usr/bin/python3", "search: a Python that has hnswlib, or none; packaged builds lack AVX, which pip install hnswlib enables")
-	flag.StringVar(&o.cacheDir, "search-cache", "", "search: directory that keeps exact neighbors and hnswlib's indexes between runs")
+	flag.StringVar(&o.cacheDir, "search-cache", "", "search: directory that keeps exact neighbors between runs")
 	flag.BoolVar(&o.keepData, "search-keep", false, "search: keep Larder's loaded data directories in -search-cache, and reuse those that exist")
 }
 
@@ -241,8 +239,7 @@ func (b *bench) shutDown(s *server) error {
 }
 
 // withPinnedServer starts Larder on a loaded directory and on one core, and calls measure on another core once the server is idle.
-// measure can use launcher to run a peer on the server's core.
-func (b *bench) withPinnedServer(c *corpus, dir string, directives []string, measure func(s *server, launcher []string) error) (err error) {
+func (b *bench) withPinnedServer(c *corpus, dir string, directives []string, measure func(s *server) error) (err error) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	launcher, unpin, err := pinLoadGenerator()
 	if err != nil {
@@ -257,7 +254,7 @@ func (b *bench) withPinnedServer(c *corpus, dir string, directives []string, mea
 	if err := b.awaitReady(s, c.size); err != nil {
 		return err
 	}
-	if err := measure(s, launcher); err != nil {
+	if err := measure(s); err != nil {
 		return err
 	}
 	return b.shutDown(s)

@@ -60,28 +60,21 @@ func (b *bench) writeDocuments(s *server, c *corpus, first, end int) error {
 		return err
 	}
 	var claimed atomic.Int64
-	return conns.all(func(_ int, conn *respConn) error {
-		var out []byte
-		for {
-			start := first + int(claimed.Add(loadPipeline)) - loadPipeline
-			count := min(loadPipeline, end-start)
-			if count <= 0 {
-				return nil
-			}
-			out = out[:0]
-			for i := range count {
-				out = c.appendHSET(out, start+i)
-			}
-			if _, err := conn.Write(out); err != nil {
-				return err
-			}
-			for range count {
-				if err := discardReply(conn.in); err != nil {
-					return err
-				}
-			}
+	buffers := make([][]byte, loadConnections)
+	_, err = conns.loop(b.ctx, loopPlan{step: func(client, _ int) error {
+		start := first + int(claimed.Add(loadPipeline)) - loadPipeline
+		count := min(loadPipeline, end-start)
+		if count <= 0 {
+			return errFinished
 		}
-	})
+		out := buffers[client][:0]
+		for i := range count {
+			out = c.appendHSET(out, start+i)
+		}
+		buffers[client] = out
+		return conns.list[client].exchange(out, count)
+	}})
+	return err
 }
 
 // indexStatus is the part of FT.INFO that the benchmark uses.
@@ -219,24 +212,16 @@ func (b *bench) searchRate(s *server, load *searchLoad) (sample searchSample, er
 	if err != nil {
 		return sample, err
 	}
-	sentBefore, start := load.sent.Load(), time.Now()
-	err = conns.all(func(_ int, conn *respConn) error {
-		for {
-			if _, err := conn.Write(load.requests[load.sent.Add(1)%int64(len(load.requests))]); err != nil {
-				return err
-			}
-			if err := discardReply(conn.in); err != nil || time.Since(start) >= b.searchOptions.duration {
-				return err
-			}
-		}
-	})
+	o, err := conns.loop(b.ctx, loopPlan{duration: b.searchOptions.duration, step: func(client, _ int) error {
+		return conns.list[client].exchange(load.requests[load.sent.Add(1)%int64(len(load.requests))], 1)
+	}})
 	if err != nil {
 		return sample, err
 	}
-	elapsed, queries := time.Since(start), float64(load.sent.Load()-sentBefore)
+	queries := float64(o.requests)
 	cpu, read, err := s.readCosts()
 	return searchSample{
-		rate:      queries / elapsed.Seconds(),
+		rate:      o.rate(),
 		cpuMicros: float64((cpu - cpuBefore).Microseconds()) / queries,
 		readKiB:   float64(read-readBefore) / 1024 / queries,
 	}, err

@@ -57,7 +57,7 @@ func (b *bench) searchDocuments() error {
 		return err
 	}
 	defer release()
-	return b.withPinnedServer(c, dir, nil, func(s *server, _ []string) error {
+	return b.withPinnedServer(c, dir, nil, func(s *server) error {
 		if err := b.measureProductQueries(s, products, filters, table, "TAG and NUMERIC range, first 10"); err != nil {
 			return err
 		}

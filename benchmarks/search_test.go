@@ -7,20 +7,6 @@ import (
 	"testing"
 )
 
-func TestSmallestEFFindsRecallThreshold(t *testing.T) {
-	for threshold := 1; threshold <= maxHnswlibEF+2; threshold++ {
-		var tried []int
-		got, err := smallestEF(float64(threshold), func(ef int) (float64, error) {
-			tried = append(tried, ef)
-			return float64(ef), nil
-		})
-		want := min(max(threshold, neighborCount), maxHnswlibEF)
-		if err != nil || got != want || !slices.Contains(tried, got) {
-			t.Fatalf("threshold %d: got %d, %v after trying %v; want %d", threshold, got, err, tried, want)
-		}
-	}
-}
-
 func TestParseSearchResult(t *testing.T) {
 	parse := func(text string) (searchResult, error) {
 		reply, err := readValue(bufio.NewReader(strings.NewReader(text)))

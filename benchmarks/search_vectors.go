@@ -19,7 +19,6 @@ const (
 	tagCount      = 100 // each document has one tag, so a filter by tag keeps 1 % of them
 
 	minRecall         = 0.95
-	minHnswlibRatio   = 0.5
 	minTenthRatio     = 0.2
 	maxRestartSeconds = 2
 
@@ -123,7 +122,7 @@ func (r *vectorRun) measureRecall(s *server, name string, requests [][]byte, tru
 
 // exact measures a FLAT index.
 func (r *vectorRun) exact() error {
-	return r.withPinnedServer(r.corpus, r.dataDir, nil, func(s *server, _ []string) error {
+	return r.withPinnedServer(r.corpus, r.dataDir, nil, func(s *server) error {
 		if _, err := r.measureRecall(s, "in memory", r.requests, r.truth, target{}); err != nil {
 			return err
 		}
@@ -135,9 +134,9 @@ func (r *vectorRun) exact() error {
 func (r *vectorRun) approximate() error {
 	o := &r.searchOptions
 	if o.wants(partMemory, partFilter) {
-		err := r.withPinnedServer(r.corpus, r.dataDir, nil, func(s *server, launcher []string) (err error) {
+		err := r.withPinnedServer(r.corpus, r.dataDir, nil, func(s *server) (err error) {
 			if o.wants(partMemory) {
-				err = r.inMemory(s, launcher)
+				err = r.inMemory(s)
 			}
 			if err == nil && o.wants(partFilter) {
 				err = r.filtered(s)
@@ -159,41 +158,20 @@ func (r *vectorRun) approximate() error {
 	return nil
 }
 
-// inMemory compares Larder with hnswlib in interleaved rounds.
-func (r *vectorRun) inMemory(s *server, launcher []string) error {
-	recall, err := r.measureRecall(s, "in memory", r.requests, r.truth, target{AtLeast: minRecall})
-	if err != nil {
+// inMemory measures queries with all data in memory.
+func (r *vectorRun) inMemory(s *server) error {
+	if _, err := r.measureRecall(s, "in memory", r.requests, r.truth, target{AtLeast: minRecall}); err != nil {
 		return err
 	}
-	baselines, stop, err := r.hnswlibBaselines(launcher, recall)
-	if err != nil {
-		return err
-	}
-	defer stop()
 	load := &searchLoad{requests: r.requests}
-	for round := range r.rounds {
-		rates := make([]float64, len(baselines)+1) // Larder's is last
-		for turn := range rates {
-			i := (round + turn) % len(rates)
-			if i < len(baselines) {
-				rates[i], err = baselines[i].measureRate()
-			} else {
-				var sample searchSample
-				sample, err = r.searchRate(s, load)
-				rates[i] = sample.rate
-				r.table.add("in memory: server CPU time per query, µs", sample.cpuMicros, target{})
-			}
-			if err != nil {
-				return err
-			}
+	for range r.rounds {
+		sample, err := r.searchRate(s, load)
+		if err != nil {
+			return err
 		}
-		rate := rates[len(baselines)]
-		r.memoryRates = append(r.memoryRates, rate)
-		r.table.add("in memory: queries/s", rate, target{})
-		for i, baseline := range baselines {
-			r.table.add(baseline.name+": queries/s", rates[i], target{})
-			r.table.add("Larder's rate over that of "+baseline.name, rate/rates[i], baseline.goal)
-		}
+		r.memoryRates = append(r.memoryRates, sample.rate)
+		r.table.add("in memory: server CPU time per query, µs", sample.cpuMicros, target{})
+		r.table.add("in memory: queries/s", sample.rate, target{})
 	}
 	peak, err := s.peakResidentMiB()
 	r.table.add("in memory: peak RSS, MiB", peak, target{})
@@ -226,7 +204,7 @@ func (r *vectorRun) withTenthOfMemory() error {
 		r.report.note("%s: a tenth of the vectors is too little memory for a server, so maxmemory is higher.", r.table.Title)
 	}
 	name := fmt.Sprintf("maxmemory %s MiB", number(float64(maxmemory)/(1<<20)))
-	return r.withPinnedServer(r.corpus, r.dataDir, []string{"--maxmemory", strconv.Itoa(maxmemory)}, func(s *server, _ []string) error {
+	return r.withPinnedServer(r.corpus, r.dataDir, []string{"--maxmemory", strconv.Itoa(maxmemory)}, func(s *server) error {
 		if _, err := r.measureRecall(s, name, r.requests, r.truth, target{AtLeast: minRecall}); err != nil {
 			return err
 		}

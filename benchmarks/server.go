@@ -352,3 +352,43 @@ func (s *server) query(command string) (string, error) {
 	reply, err := readReply(bufio.NewReader(conn), nil)
 	return string(reply), err
 }
+
+// infoCounters returns the numeric fields of INFO.
+func (b *bench) infoCounters(s *server) (map[string]float64, error) {
+	conns, err := b.connect(s, 1)
+	defer conns.close()
+	if err != nil {
+		return nil, err
+	}
+	info, err := conns.list[0].info("everything")
+	counters := map[string]float64{}
+	for line := range strings.Lines(info) {
+		name, text, _ := strings.Cut(strings.TrimSpace(line), ":")
+		if n, err := strconv.ParseFloat(text, 64); err == nil {
+			counters[name] = n
+		}
+	}
+	return counters, err
+}
+
+// threadDirs returns the directories of the server's threads in /proc.
+func (s *server) threadDirs() []string {
+	dirs, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", s.cmd.Process.Pid)) // the pattern is valid
+	return dirs
+}
+
+// schedulerCounts returns the CPU time and the context switches of the server's threads.
+func (s *server) schedulerCounts() (cpuMicros, switches float64, err error) {
+	for _, dir := range s.threadDirs() {
+		text, err := os.ReadFile(dir + "/schedstat")
+		if err != nil {
+			return 0, 0, err
+		}
+		var runNanos, waitNanos, slices float64
+		if _, err := fmt.Sscan(string(text), &runNanos, &waitNanos, &slices); err != nil {
+			return 0, 0, fmt.Errorf("%s/schedstat: %w", dir, err)
+		}
+		cpuMicros, switches = cpuMicros+runNanos/1000, switches+slices
+	}
+	return cpuMicros, switches, nil
+}

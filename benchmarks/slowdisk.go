@@ -148,22 +148,17 @@ func (b *bench) fillSlowDisk(s *server) error {
 
 // overwrite sets random keys on a fixed schedule until finished returns true. No write may fail.
 func (b *bench) overwrite(s *server, rate float64, connections int, finished func(elapsed time.Duration) bool) (*recording, error) {
-	g := &generator{ctx: b.ctx, protocol: respProtocol{}}
+	g := &generator{ctx: b.ctx}
 	defer g.close()
 	if err := g.connect(s.port, connections); err != nil {
 		return nil, err
 	}
-	random, value := rand.New(rand.NewPCG(rand.Uint64(), 0)), make([]byte, slowDiskValueSize)
-	r, err := g.run(phase{rate: rate, finished: finished, next: func(c *loadConn, _ time.Time) {
-		key := random.IntN(b.slowDiskOptions.keys)
-		randomize(random, value)
-		c.out = appendCommand(c.out, []byte("SET"), keyOf(key), value)
-		c.expect(true, key)
-	}})
-	if err == nil && r.failed > 0 {
-		err = fmt.Errorf("%d writes have failed, the first with %s", r.failed, r.firstError)
+	drawKey := func() []byte { return keyOf(rand.IntN(b.slowDiskOptions.keys)) }
+	r, err := g.run(phase{rate: rate, finished: finished, next: getsAndSets(1, slowDiskValueSize, drawKey)})
+	if err != nil {
+		return nil, err
 	}
-	return r, err
+	return r, r.failure()
 }
 
 // overwriteP99 returns a measurement of the p99 of overwrites at a rate per second, in milliseconds from their scheduled times.
@@ -172,7 +167,7 @@ func overwriteP99(rate float64) func(*bench, *server) (float64, error) {
 		var r *recording
 		for _, length := range []time.Duration{b.slowDiskOptions.duration / warmupDivisor, b.slowDiskOptions.duration} {
 			var err error
-			if r, err = b.overwrite(s, rate, slowDiskConnections, func(elapsed time.Duration) bool { return elapsed >= length }); err != nil {
+			if r, err = b.overwrite(s, rate, slowDiskConnections, lasting(length)); err != nil {
 				return 0, err
 			}
 		}

@@ -41,8 +41,13 @@ func (b *bench) standbyAge(interval int) error {
 		return err
 	}
 	defer follower.destroy()
-	load := b.startMix(standbyRate, b.sizes.keys, source.addr())
-	defer load.stop()
+	g := &generator{ctx: b.ctx}
+	if err := g.connect(source.port, clients); err != nil {
+		g.close()
+		return err
+	}
+	stopLoad := g.runInBackground(phase{rate: standbyRate, next: getsAndSets(0.5, valueBytes, func() []byte { return keyOf(rand.IntN(b.sizes.keys)) })})
+	defer stopLoad()
 	var ages []float64
 	time.Sleep(time.Duration(2*interval+5) * time.Second) // wait for the steady state
 	for end := time.Now().Add(max(b.sizes.observation, time.Duration(3*interval)*time.Second)); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
@@ -52,40 +57,12 @@ func (b *bench) standbyAge(interval int) error {
 		}
 		ages = append(ages, float64(age))
 	}
+	if _, err := stopLoad(); err != nil {
+		return err
+	}
 	slices.Sort(ages)
 	work := fmt.Sprintf("a standby while its source gets a million SETs a minute, backup-log-interval %d", interval)
 	b.report.value(work+": median age", "s", median(ages), 0, 0)
 	b.report.value(work+": maximum age", "s", ages[len(ages)-1], 0, 0)
 	return nil
-}
-
-// mixClient alternates GET and SET on random keys.
-type mixClient struct {
-	caller failoverConn
-	keys   int
-	rng    *rand.Rand
-	out    []byte
-	value  [valueBytes]byte
-}
-
-func (m *mixClient) send(n int) error {
-	key := keyOf(m.rng.IntN(m.keys))
-	if n%2 == 0 {
-		m.out = appendCommand(m.out[:0], []byte("GET"), key)
-	} else {
-		randomize(m.rng, m.value[:])
-		m.out = appendCommand(m.out[:0], []byte("SET"), key, m.value[:])
-	}
-	_, err := m.caller.do(m.out, 1)
-	return err
-}
-
-// startMix starts clients that send GET and SET at the given total rate.
-func (b *bench) startMix(rate float64, keys int, addrs ...string) *pacedLoad {
-	paceds := make([]*pacedClient, clients)
-	for i := range paceds {
-		m := &mixClient{caller: failoverConn{ctx: b.ctx, addrs: addrs}, keys: keys, rng: rand.New(rand.NewPCG(uint64(i), 5))}
-		paceds[i] = &pacedClient{period: time.Duration(clients / rate * float64(time.Second)), send: m.send}
-	}
-	return startPaced(b.ctx, paceds)
 }

@@ -1,13 +1,10 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
 	"flag"
 	"fmt"
-	"net"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -28,40 +25,32 @@ const (
 type steadyWorkload struct {
 	name, title string
 	peers       []string // the servers besides Larder that can do the work
-	traffic     func(o *steadyOptions, p cacheProtocol, dataBytes int) traffic
+	traffic     func(o *steadyOptions, dataBytes int) traffic
 	evicts      bool // the data is limited by maxdisk
 	overload    bool // the rate is twice the sustainable one
 	scale       int  // factor for memory and data; 0 means 1
-	// run replaces the measurement at a fixed rate.
-	run func(*steadySession) error
 }
 
-func cacheOf(minSize, maxSize int, insertsOnly bool) func(*steadyOptions, cacheProtocol, int) traffic {
-	return func(_ *steadyOptions, p cacheProtocol, dataBytes int) traffic {
-		return newCacheTraffic(newStringWriter(p, minSize, maxSize), dataBytes, insertsOnly)
+func cacheOf(minSize, maxSize int, insertsOnly bool) func(*steadyOptions, int) traffic {
+	return func(_ *steadyOptions, dataBytes int) traffic {
+		return newCacheTraffic(newStringWriter(minSize, maxSize), dataBytes, insertsOnly)
 	}
 }
 
 var steadyWorkloads = []steadyWorkload{
-	{name: "cache", title: "full cache, values of 50 to 250 bytes", peers: []string{"memcached"}, traffic: cacheOf(50, 250, false), evicts: true},
-	{name: "cache-1k", title: "full cache, values of 1000 bytes", peers: []string{"memcached"}, traffic: cacheOf(1000, 1000, false), evicts: true},
-	{name: "inserts", title: "full cache, only new keys", peers: []string{"memcached"}, traffic: cacheOf(50, 250, true), evicts: true},
-	{name: "churn", title: "inserts with a TTL, values of 150 to 250 bytes", peers: []string{"kvrocks", "memcached"},
-		traffic: func(o *steadyOptions, p cacheProtocol, _ int) traffic {
-			return &churnTraffic{stringWriter: newStringWriter(p, 150, 250), rate: o.rate, ttl: o.ttl}
+	{name: "cache", title: "full cache, values of 50 to 250 bytes", traffic: cacheOf(50, 250, false), evicts: true},
+	{name: "cache-1k", title: "full cache, values of 1000 bytes", traffic: cacheOf(1000, 1000, false), evicts: true},
+	{name: "inserts", title: "full cache, only new keys", traffic: cacheOf(50, 250, true), evicts: true},
+	{name: "churn", title: "inserts with a TTL, values of 150 to 250 bytes", peers: []string{"kvrocks"},
+		traffic: func(o *steadyOptions, _ int) traffic {
+			return &churnTraffic{stringWriter: newStringWriter(150, 250), rate: o.rate, ttl: o.ttl}
 		}},
-	{name: "sessions", title: "HGETALL, HSET and EXPIRE of small hashes", peers: []string{"kvrocks"},
-		traffic: func(_ *steadyOptions, _ cacheProtocol, dataBytes int) traffic { return newSessionTraffic(dataBytes) }},
-	{name: "queue", title: "a list and a stream with their backlog on disk", peers: []string{"kvrocks"},
-		traffic: func(_ *steadyOptions, _ cacheProtocol, dataBytes int) traffic { return newQueueTraffic(dataBytes) }},
 	{name: "overload", title: "full cache at twice the sustainable rate", traffic: cacheOf(50, 250, false), evicts: true, overload: true},
 	{name: "overload-inserts", title: "new keys at twice the sustainable rate", traffic: cacheOf(50, 250, true), evicts: true, overload: true},
 	{name: "tenfold", title: "full cache with ten times the data and memory", traffic: cacheOf(50, 250, false), evicts: true, scale: 10},
-	{name: "json", title: "disk use of JSON values of 400 bytes", peers: []string{"kvrocks"}, run: (*steadySession).jsonDiskUse},
-	{name: "soak", title: "full cache on three nodes, with a failover and a backup", traffic: cacheOf(50, 250, false), evicts: true, run: (*steadySession).soak},
 }
 
-var steadyServers = []string{"larder", baselineName, "kvrocks", "memcached"}
+var steadyServers = []string{"larder", baselineName, "kvrocks"}
 
 // steadyOptions are the flags of the steady benchmark.
 type steadyOptions struct {
@@ -69,7 +58,7 @@ type steadyOptions struct {
 	rate               float64
 	memoryMB           int
 	connections        int
-	duration, soak     time.Duration
+	duration           time.Duration
 	ttl, idleTimeout   time.Duration
 	directives         string
 	baseline           string
@@ -80,18 +69,15 @@ type steadyOptions struct {
 func (o *steadyOptions) register() {
 	var names []string
 	for _, w := range steadyWorkloads {
-		if w.name != "soak" {
-			names = append(names, w.name)
-		}
+		names = append(names, w.name)
 	}
-	flag.StringVar(&o.workloads, "steady-workloads", strings.Join(names, ","), "steady: comma-separated workloads; there is also soak")
+	flag.StringVar(&o.workloads, "steady-workloads", strings.Join(names, ","), "steady: comma-separated workloads")
 	flag.StringVar(&o.servers, "steady-servers", strings.Join(steadyServers, ","), "steady: comma-separated servers")
-	flag.StringVar(&o.baseline, "steady-baseline", "", "steady: another Larder binary to compare with, such as the last release; not for soak")
+	flag.StringVar(&o.baseline, "steady-baseline", "", "steady: another Larder binary to compare with, such as the last release")
 	flag.Float64Var(&o.rate, "steady-rate", 20_000, "steady: requests per second")
 	flag.IntVar(&o.memoryMB, "steady-memory", 16, "steady: memory of each server in MiB; the data is eight times as large")
 	flag.IntVar(&o.connections, "steady-connections", 32, "steady: number of connections")
 	flag.DurationVar(&o.duration, "steady-duration", 0, "steady: a run ends after this time, or after three turnovers of the data; default 40s, or 3s with -quick")
-	flag.DurationVar(&o.soak, "steady-soak", 20*time.Minute, "steady: length of the soak workload")
 	flag.DurationVar(&o.ttl, "steady-ttl", 30*time.Second, "steady: TTL of the churn workload")
 	flag.DurationVar(&o.idleTimeout, "steady-settle", 3*time.Second, "steady: longest wait for a server to become idle after the prefill")
 	flag.StringVar(&o.directives, "steady-directives", "", "steady: more arguments for larder server, separated by spaces")
@@ -104,9 +90,10 @@ func (o *steadyOptions) complete(quick bool, rounds int) error {
 		o.duration, rounds = cmp.Or(o.duration, 3*time.Second), cmp.Or(rounds, 1)
 	}
 	o.duration, o.rounds = cmp.Or(o.duration, 40*time.Second), cmp.Or(rounds, 3)
-	if !(o.rate >= 1) || o.connections < 1 || o.memoryMB < 8 || min(o.duration, o.soak, o.ttl) < time.Second {
-		return errors.New("-steady-rate and -steady-connections must be at least 1, -steady-memory at least 8, and -steady-duration, -steady-soak and -steady-ttl at least 1s")
+	if !(o.rate >= 1) || o.connections < 1 || o.memoryMB < 8 || min(o.duration, o.ttl) < time.Second {
+		return errors.New("-steady-rate and -steady-connections must be at least 1, -steady-memory at least 8, and -steady-duration and -steady-ttl at least 1s")
 	}
+	o.workloads, o.servers = replaceRetired("-steady-workloads", o.workloads), replaceRetired("-steady-servers", o.servers)
 	for name := range strings.SplitSeq(o.workloads, ",") {
 		if !slices.ContainsFunc(steadyWorkloads, func(w steadyWorkload) bool { return w.name == name }) {
 			return fmt.Errorf("-steady-workloads: there is no workload %q; -help lists them", name)
@@ -147,20 +134,13 @@ func (b *bench) steady() error {
 			continue
 		}
 		servers := slices.DeleteFunc(append([]string{"larder", baselineName}, w.peers...), func(name string) bool {
-			return programs[name] == "" || name == baselineName && w.name == "soak"
+			return programs[name] == ""
 		})
-		rounds, run := o.rounds, w.run
-		if w.name == "soak" {
-			rounds = 1
-		}
-		if run == nil {
-			run = (*steadySession).fixedRate
-		}
-		for round := range rounds {
+		for round := range o.rounds {
 			for i := range servers {
 				name := servers[(i+round)%len(servers)]
 				s := &steadySession{bench: b, steadyWorkload: &w, options: o, serverName: name, program: programs[name], round: round + 1}
-				err := run(s)
+				err := s.fixedRate()
 				s.server.destroy()
 				if err != nil {
 					return fmt.Errorf("%s on %s: %w", w.name, name, err)
@@ -176,7 +156,7 @@ func (b *bench) steadyPrograms() (map[string]string, error) {
 	programs := map[string]string{}
 	for name := range strings.SplitSeq(b.steadyOptions.servers, ",") {
 		program := map[string]string{"larder": b.larder, baselineName: b.steadyOptions.baseline,
-			"kvrocks": cmp.Or(b.diskOptions.kvrocks, "kvrocks"), "memcached": "memcached"}[name]
+			"kvrocks": cmp.Or(b.diskOptions.kvrocks, "kvrocks")}[name]
 		path, err := exec.LookPath(program)
 		switch {
 		case program == "":
@@ -194,13 +174,6 @@ func (b *bench) steadyPrograms() (map[string]string, error) {
 func (s *steadySession) memoryMB() int  { return s.options.memoryMB * max(s.scale, 1) }
 func (s *steadySession) dataBytes() int { return dataOverMemory * s.memoryMB() << 20 }
 
-func (s *steadySession) protocol() cacheProtocol {
-	if s.serverName == "memcached" {
-		return memcachedProtocol{}
-	}
-	return respProtocol{}
-}
-
 func (s *steadySession) larderDirectives() []string {
 	directives := []string{"--appendfsync", "everysec", "--maxmemory", fmt.Sprint(s.memoryMB(), "mb")}
 	if s.evicts {
@@ -214,56 +187,8 @@ func (s *steadySession) startServer() (err error) {
 	switch s.serverName {
 	case "kvrocks":
 		s.server, err = s.startKvrocks(s.program, s.memoryMB())
-	case "memcached":
-		s.server, err = s.startMemcached()
 	default:
 		s.server, err = s.start(s.serverName, append([]string{s.program, "server", "--admin-port", "-1"}, s.larderDirectives()...))
 	}
 	return err
-}
-
-// startMemcached starts memcached with extstore. Every key keeps a header in memory, so memory limits the number of small values.
-// Each size class keeps some megabytes free, so fewer classes (-f) leave more of a small memory for keys.
-func (s *steadySession) startMemcached() (*server, error) {
-	m, err := s.prepare("memcached", nil)
-	if err != nil {
-		return nil, err
-	}
-	m.args = []string{s.program, "-l", "127.0.0.1", "-p", strconv.Itoa(m.port), "-m", strconv.Itoa(s.memoryMB()), "-t", "2", "-f", "2", "-o",
-		fmt.Sprintf("ext_page_size=8,ext_wbuf_size=2,ext_item_size=128,ext_path=%s:%dM", filepath.Join(m.dir, "extstore"), s.dataBytes()>>20)}
-	if os.Geteuid() == 0 {
-		m.args = append(m.args, "-u", "root")
-	}
-	if err := m.launch(); err != nil {
-		return nil, err
-	}
-	return m, m.await(s.ctx, "mn\r\n", "MN")
-}
-
-// storedKeys returns the number of keys in a server, including expired ones that it has not removed. Kvrocks does not count its keys.
-func (s *steadySession) storedKeys(target *server) (int, error) {
-	request, prefix := "DBSIZE\r\n", ":"
-	switch s.serverName {
-	case "kvrocks":
-		return 0, errors.ErrUnsupported
-	case "memcached":
-		request, prefix = "stats\r\n", "STAT curr_items "
-	}
-	conn, err := net.DialTimeout("tcp", target.addr(), time.Second)
-	if err != nil {
-		return 0, err
-	}
-	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(time.Second)); err != nil {
-		return 0, err
-	}
-	if _, err := conn.Write([]byte(request)); err != nil {
-		return 0, err
-	}
-	for lines := bufio.NewScanner(conn); lines.Scan(); {
-		if count, ok := strings.CutPrefix(lines.Text(), prefix); ok {
-			return strconv.Atoi(count)
-		}
-	}
-	return 0, errors.New("the reply has no key count")
 }

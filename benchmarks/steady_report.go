@@ -85,10 +85,12 @@ func (r *steadyReport) samples(workload, name, server string) []float64 {
 func (r *steadyReport) addRatios() {
 	for _, t := range r.Tables {
 		for _, row := range t.Rows {
-			suffix, base, g := ", over Kvrocks's", row.Samples["kvrocks"], goal{}
+			var (
+				suffix string
+				base   []float64
+				g      goal
+			)
 			switch {
-			case t.Name == "json":
-				g = atMost(1.25, 1)
 			case t.Name == "cache" && row.Name == "reads, p99, ms":
 				suffix, base, g = ", over the baseline's", row.Samples[baselineName], atMost(0.5, 0.15)
 			case t.Name == "tenfold" && (row.Name == pauseRow || row.Name == cpuRow):

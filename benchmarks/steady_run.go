@@ -10,24 +10,21 @@ import (
 
 const samplePeriod = 100 * time.Millisecond
 
-// serverSample is the state of the servers at one point in time.
+// serverSample is the state of the server at one point in time.
 type serverSample struct {
 	at        time.Time
-	keys      float64 // NaN if unknown
-	diskBytes float64 // of the largest data directory, with the log
+	keys      float64 // with the expired ones that the server has not removed; NaN if unknown
+	diskBytes float64 // with the log
 }
 
-// sampler polls the servers during a run.
+// sampler polls the server during a run.
 type sampler struct {
-	session *steadySession
-	servers []*server
-	target  func() *server // the server whose keys are counted
+	server     *server
+	countsKeys bool // Kvrocks does not
 
-	samples  []serverSample
-	cpu      time.Duration // of all servers since the first sample
-	written  int64
-	peakRSS  int64
-	previous map[int]processCosts // by process ID, because a server may be restarted
+	samples     []serverSample
+	first, last processCosts
+	peakRSS     int64
 }
 
 type processCosts struct {
@@ -35,29 +32,25 @@ type processCosts struct {
 	written int64
 }
 
+// sample ignores errors, because the generator notices a server that is down.
 func (m *sampler) sample() {
 	sample := serverSample{keys: math.NaN()}
-	if keys, err := m.session.storedKeys(m.target()); err == nil {
-		sample.keys = float64(keys)
+	if m.countsKeys {
+		if keys, err := m.server.keys(); err == nil {
+			sample.keys = float64(keys)
+		}
 	}
 	sample.at = time.Now()
-	if m.previous == nil {
-		m.previous = map[int]processCosts{}
+	data, log := directoryUse(m.server.dir)
+	sample.diskBytes = float64(data + log)
+	if cpu, written, err := m.server.costs(); err == nil {
+		m.last = processCosts{cpu, written}
 	}
-	for _, s := range m.servers {
-		data, log := directoryUse(s.dir)
-		sample.diskBytes = max(sample.diskBytes, float64(data+log))
-		cpu, written, err := s.costs()
-		if err != nil {
-			continue // the server is down, which the generator notices
-		}
-		if before := m.previous[s.cmd.Process.Pid]; len(m.samples) > 0 {
-			m.cpu, m.written = m.cpu+cpu-before.cpu, m.written+written-before.written
-		}
-		m.previous[s.cmd.Process.Pid] = processCosts{cpu, written}
-		if rss, err := s.resident(); err == nil {
-			m.peakRSS = max(m.peakRSS, rss)
-		}
+	if len(m.samples) == 0 {
+		m.first = m.last
+	}
+	if rss, err := m.server.resident(); err == nil {
+		m.peakRSS = max(m.peakRSS, rss)
 	}
 	m.samples = append(m.samples, sample)
 }
@@ -78,8 +71,8 @@ func (s *steadySession) prefill(g *generator, t traffic, target *server) error {
 		if err != nil {
 			return fmt.Errorf("prefill: %w; the server's log: %s", err, target.output.String())
 		}
-		if r.failed > 0 && s.serverName != "memcached" { // memcached refuses writes while extstore is behind
-			return fmt.Errorf("prefill: %d requests failed, the first with %s", r.failed, r.firstError)
+		if err := r.failure(); err != nil {
+			return fmt.Errorf("prefill: %w", err)
 		}
 	}
 	fmt.Fprintf(os.Stderr, "%s, %s: prefilled in %.1f s\n", s.serverName, s.name, time.Since(began).Seconds())
@@ -94,9 +87,9 @@ func (s *steadySession) fixedRate() error {
 	if err := s.startServer(); err != nil {
 		return err
 	}
-	g := &generator{ctx: s.ctx, protocol: s.protocol()}
+	g := &generator{ctx: s.ctx}
 	defer g.close()
-	t := s.traffic(s.options, g.protocol, s.dataBytes())
+	t := s.traffic(s.options, s.dataBytes())
 	if err := s.prefill(g, t, s.server); err != nil {
 		return err
 	}
@@ -106,16 +99,16 @@ func (s *steadySession) fixedRate() error {
 		}}
 	if s.overload {
 		probe := p
-		probe.rate, probe.finished = 0, func(elapsed time.Duration) bool { return elapsed >= s.options.duration/4 }
+		probe.rate, probe.finished = 0, lasting(s.options.duration/4)
 		r, err := g.run(probe)
 		if err != nil {
 			return err
 		}
 		sustainable, _ := r.throughput()
-		p.rate, p.finished = 2*sustainable, func(elapsed time.Duration) bool { return elapsed >= s.options.duration*3/4 }
+		p.rate, p.finished = 2*sustainable, lasting(s.options.duration*3/4)
 		s.add("offered requests per second", p.rate, goal{})
 	}
-	m := &sampler{session: s, servers: []*server{s.server}, target: func() *server { return s.server }}
+	m := &sampler{server: s.server, countsKeys: s.serverName != "kvrocks"}
 	m.sample()
 	stop := every(samplePeriod, m.sample)
 	r, err := g.run(p)
@@ -124,7 +117,7 @@ func (s *steadySession) fixedRate() error {
 		return fmt.Errorf("%w; the server's log: %s", err, s.server.output.String())
 	}
 	s.addResults(t, r, m)
-	return s.writePlot(t, r, m.samples, nil)
+	return s.writePlot(t, r, m.samples)
 }
 
 // add records a result of the session, unless it is NaN.
@@ -140,7 +133,7 @@ func (s *steadySession) addResults(t traffic, r *recording, m *sampler) {
 	switch {
 	case s.overload:
 		pauseGoal, slowestGoal = atMost(250, 100), atLeast(0.5, 0.8)
-	case s.name == "soak" || s.scale > 1:
+	case s.scale > 1:
 		p99Goal, pauseGoal = goal{}, goal{}
 	}
 	mean, lowest := r.throughput()
@@ -161,8 +154,8 @@ func (s *steadySession) addResults(t traffic, r *recording, m *sampler) {
 	}
 	s.add(pauseRow, float64(r.longestPause)/float64(time.Millisecond), pauseGoal)
 	s.add("slowest second over the mean", lowest/mean, slowestGoal)
-	s.add(cpuRow, float64(m.cpu.Microseconds())/float64(r.sent), goal{})
-	s.add("bytes written per request", float64(m.written)/float64(r.sent), goal{})
+	s.add(cpuRow, float64((m.last.cpu-m.first.cpu).Microseconds())/float64(r.sent), goal{})
+	s.add("bytes written per request", float64(m.last.written-m.first.written)/float64(r.sent), goal{})
 	s.add("peak RSS, MiB", float64(m.peakRSS)/(1<<20), goal{})
 	peakDisk := slices.Max(knownValues(m.samples, func(x serverSample) float64 { return x.diskBytes }))
 	s.add("peak disk use, MiB", peakDisk/(1<<20), goal{})

@@ -1,10 +1,9 @@
 package main
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
+	"strconv"
 	"time"
 )
 
@@ -14,10 +13,6 @@ const (
 	// cachePrefill is the share of maxdisk that is written as keys and values before a run. With the store's overhead, it exceeds maxdisk.
 	cachePrefill = 0.9
 	longTTL      = time.Hour
-
-	sessionFields    = 6
-	sessionValueSize = 32
-	queueEntrySize   = 200
 )
 
 // traffic generates the requests of a steady-state workload.
@@ -38,14 +33,13 @@ func countedPhase(n int, next func(c *loadConn, i int)) phase {
 
 // stringWriter encodes GETs and SETs of incompressible values.
 type stringWriter struct {
-	protocol         cacheProtocol
 	minSize, maxSize int
 	random           *rand.Rand
 	key, value       []byte
 }
 
-func newStringWriter(protocol cacheProtocol, minSize, maxSize int) stringWriter {
-	return stringWriter{protocol, minSize, maxSize, rand.New(rand.NewPCG(1, 2)), keyOf(0), make([]byte, maxSize+8)}
+func newStringWriter(minSize, maxSize int) stringWriter {
+	return stringWriter{minSize, maxSize, rand.New(rand.NewPCG(1, 2)), keyOf(0), make([]byte, maxSize+8)}
 }
 
 // meanSize returns the mean size of a key with its value.
@@ -53,7 +47,7 @@ func (w *stringWriter) meanSize() int { return diskKeySize + (w.minSize+w.maxSiz
 
 func (w *stringWriter) get(c *loadConn, key int) {
 	putDigits(w.key[len(w.key)-numberDigits:], key)
-	c.out = w.protocol.appendGet(c.out, w.key)
+	c.out = appendCommand(c.out, []byte("GET"), w.key)
 	c.expect(false, key)
 }
 
@@ -61,7 +55,8 @@ func (w *stringWriter) set(c *loadConn, key int, ttl time.Duration) {
 	size := w.minSize + int(uint64(key)*0x9e3779b97f4a7c15>>33)%(w.maxSize-w.minSize+1)
 	putDigits(w.key[len(w.key)-numberDigits:], key)
 	randomize(w.random, w.value[:(size+7)&^7])
-	c.out = w.protocol.appendSet(c.out, w.key, w.value[:size], ttl)
+	var digits [20]byte
+	c.out = appendCommand(c.out, []byte("SET"), w.key, w.value[:size], []byte("PX"), strconv.AppendInt(digits[:0], max(ttl.Milliseconds(), 1), 10))
 	c.expect(true, key)
 }
 
@@ -206,79 +201,4 @@ func (t *churnTraffic) liveKeys(at time.Time) int {
 	written, _ := slices.BinarySearch(t.acks, at.Sub(t.origin))
 	expired, _ := slices.BinarySearch(t.deadlines, at.Sub(t.origin))
 	return max(written-expired, 0)
-}
-
-// commandTraffic repeats a sequence of steps.
-type commandTraffic struct {
-	random   *rand.Rand
-	setup    []phase
-	steps    [][]trafficCommand // the commands of a step are pipelined, and have the same key number
-	drawKey  func() int
-	dataSize int // in steps
-	done     int
-}
-
-type trafficCommand struct {
-	*template
-	write bool
-}
-
-func (t *commandTraffic) command(text string, valueSize int, write bool) trafficCommand {
-	return trafficCommand{newTemplate(text, valueSize, t.random), write}
-}
-
-func (t *commandTraffic) send(c *loadConn, key int, commands ...trafficCommand) {
-	for _, command := range commands {
-		c.out = command.appendRequest(c.out, t.random, func() int { return key })
-		c.expect(command.write, key)
-	}
-}
-
-func (t *commandTraffic) prefill() []phase                  { return t.setup }
-func (t *commandTraffic) answered(sentRequest, replyStatus) {}
-func (t *commandTraffic) turnovers() float64                { return float64(t.done) / float64(t.dataSize) }
-
-func (t *commandTraffic) next(c *loadConn, _ time.Time) {
-	t.send(c, t.drawKey(), t.steps[t.done%len(t.steps)]...)
-	t.done++
-}
-
-// newSessionTraffic reads a small hash, changes one field and renews its TTL. Sessions are drawn with a Zipf distribution.
-func newSessionTraffic(dataBytes int) *commandTraffic {
-	sessions := dataBytes / (len("session:") + numberDigits + sessionFields*(len("field0")+sessionValueSize))
-	t := &commandTraffic{random: rand.New(rand.NewPCG(1, 2)), dataSize: sessions}
-	t.drawKey = func() int { return zipfKey(t.random.Float64(), sessions) }
-	expire := t.command(fmt.Sprint("EXPIRE session:# ", longTTL.Seconds()), 0, true)
-	create := [][]byte{[]byte("HSET"), []byte("session:" + strings.Repeat("0", numberDigits))}
-	for i := range sessionFields {
-		create = append(create, fmt.Append(nil, "field", i), make([]byte, sessionValueSize))
-		t.steps = append(t.steps, []trafficCommand{t.command("HGETALL session:#", 0, false),
-			t.command(fmt.Sprintf("HSET session:# field%d VALUE", i), sessionValueSize, true), expire})
-	}
-	t.setup = []phase{countedPhase(sessions, func(c *loadConn, session int) {
-		putDigits(create[1][len("session:"):], session)
-		for i := 3; i < len(create); i += 2 {
-			randomize(t.random, create[i])
-		}
-		c.out = appendCommand(c.out, create...)
-		c.expect(true, session)
-		t.send(c, session, expire)
-	})}
-	return t
-}
-
-// newQueueTraffic adds entries to a list and to a stream, and consumes their oldest entries at the same rate.
-func newQueueTraffic(dataBytes int) *commandTraffic {
-	backlog := dataBytes / 2 / queueEntrySize
-	t := &commandTraffic{random: rand.New(rand.NewPCG(1, 2)), drawKey: func() int { return 0 }, dataSize: 4 * backlog}
-	push := t.command("RPUSH jobs VALUE", queueEntrySize, true)
-	add := t.command(fmt.Sprintf("XADD events MAXLEN %d * body VALUE", backlog+backlog/100), queueEntrySize, true)
-	push.freshBytes, add.freshBytes = queueEntrySize, queueEntrySize
-	t.steps = [][]trafficCommand{{push}, {t.command("LPOP jobs", 0, true)},
-		{add}, {t.command("XREADGROUP GROUP workers worker COUNT 1 NOACK STREAMS events >", 0, true)}}
-	t.setup = []phase{
-		countedPhase(1, func(c *loadConn, _ int) { t.send(c, 0, t.command("XGROUP CREATE events workers 0 MKSTREAM", 0, true)) }),
-		countedPhase(backlog, func(c *loadConn, _ int) { t.send(c, 0, push, add) }),
-	}
-	return t
 }

@@ -3,12 +3,12 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"fmt"
 	"io/fs"
 	"math"
 	"math/rand/v2"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -26,23 +26,12 @@ type workload struct {
 	sequential  bool          // keys are used in order
 	requests    int           // in all; 0: the workload runs for duration
 	duration    time.Duration // only if requests is 0
-	rate        float64       // requests per second; 0: as fast as the server replies
 	multiSet    bool          // the keys of a pipeline are set by one MSET
 	firstKey    int           // is added to the number of each key
 	scattered   bool          // keys are named by scatteredKeyOf
 	expiring    bool          // SETs have a TTL
 	absent      bool          // no read finds its key
 }
-
-// outcome is the result of a workload, as measured by the client.
-type outcome struct {
-	requests  int
-	elapsed   time.Duration
-	latencies []time.Duration // of whole pipelines, sorted
-}
-
-func (o outcome) rate() float64 { return float64(o.requests) / o.elapsed.Seconds() }
-func (o outcome) p99() float64  { return percentile(o.latencies, 99) }
 
 // zipfKey maps a uniform number in [0, 1) to one of n keys, by the inverse of the continuous distribution. A multiplication by a prime
 // scatters the popular keys, which would otherwise be neighbors in a store that is sorted by key.
@@ -61,41 +50,30 @@ func scatter(i int) int { return i * 2_147_483_647 % 1_000_000_000_000 }
 
 func scatteredKeyOf(i int) []byte { return keyOf(scatter(i)) }
 
-// drive runs a workload against a server.
+// drive runs a workload against a server. The outcome's latencies are those of whole pipelines.
 func (b *bench) drive(s *server, w workload) (o outcome, err error) {
 	conns, err := b.connect(s, w.connections)
 	defer conns.close()
 	if err != nil {
 		return o, err
 	}
-	var claimed, done atomic.Int64
-	latencies := make([][]time.Duration, w.connections)
-	began := time.Now()
-	err = conns.all(func(i int, c *respConn) error {
-		d := driver{workload: w, conn: c, in: bufio.NewReaderSize(c.Conn, 64<<10), value: make([]byte, (w.valueSize+7)&^7),
+	drivers := make([]driver, w.connections)
+	for i, c := range conns.list {
+		drivers[i] = driver{workload: w, conn: c, in: bufio.NewReaderSize(c.Conn, 64<<10), value: make([]byte, (w.valueSize+7)&^7),
 			random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
-		for {
-			first := int(claimed.Add(int64(w.pipeline))) - w.pipeline
-			count := w.pipeline
-			if w.requests > 0 {
-				count = min(count, w.requests-first)
-			}
-			if w.rate > 0 {
-				time.Sleep(time.Until(began.Add(time.Duration(float64(first) / w.rate * float64(time.Second)))))
-			}
-			if count <= 0 || w.requests == 0 && time.Since(began) >= w.duration {
-				return nil
-			}
-			latency, err := d.exchange(first, count)
-			if err != nil {
-				return err
-			}
-			latencies[i] = append(latencies[i], latency)
-			done.Add(int64(count))
+	}
+	var claimed atomic.Int64
+	o, err = conns.loop(b.ctx, loopPlan{duration: w.duration, step: func(client, _ int) error {
+		first, count := int(claimed.Add(int64(w.pipeline)))-w.pipeline, w.pipeline
+		if w.requests > 0 {
+			count = min(count, w.requests-first)
 		}
-	})
-	o = outcome{requests: int(done.Load()), elapsed: time.Since(began), latencies: slices.Concat(latencies...)}
-	slices.Sort(o.latencies)
+		if count <= 0 {
+			return errFinished
+		}
+		return drivers[client].exchange(first, count)
+	}})
+	o.requests = cmp.Or(w.requests, o.requests*w.pipeline)
 	return o, err
 }
 
@@ -121,7 +99,7 @@ func (d *driver) keyNumber(request int) int {
 }
 
 // exchange sends a pipeline of count requests, of which the first has the given number in the workload, and checks the replies.
-func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
+func (d *driver) exchange(first, count int) error {
 	d.out = d.out[:0]
 	key := []byte("key:000000000000")
 	replies := count
@@ -149,9 +127,8 @@ func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
 			d.out = appendCommand(d.out, []byte("GET"), key)
 		}
 	}
-	sent := time.Now()
 	if _, err := d.conn.Write(d.out); err != nil {
-		return 0, err
+		return err
 	}
 	var buffer [24]byte
 	valueHead := append(strconv.AppendInt(append(buffer[:0], '$'), int64(d.valueSize), 10), "\r\n"...)
@@ -165,10 +142,10 @@ func (d *driver) exchange(first, count int) (latency time.Duration, err error) {
 			err = fmt.Errorf("unexpected reply %.120q", line)
 		}
 		if err != nil {
-			return 0, err
+			return err
 		}
 	}
-	return time.Since(sent), nil
+	return nil
 }
 
 // costs returns the CPU time of the process, and the bytes that it has written to files.

@@ -27,12 +27,6 @@ type zoneNode struct {
 	syscallCounters []*os.File
 }
 
-// threadDirs returns the directories of the server's threads in /proc.
-func (n *zoneNode) threadDirs() []string {
-	dirs, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", n.cmd.Process.Pid)) // the pattern is valid
-	return dirs
-}
-
 // findSyscallTracepoint returns the ID of the tracepoint that every system call passes, if this process may count it.
 func findSyscallTracepoint() (uint64, error) {
 	text, err := os.ReadFile("/sys/kernel/tracing/events/raw_syscalls/sys_enter/id")
@@ -64,16 +58,8 @@ func (n *zoneNode) countSyscalls(tracepoint uint64) error {
 }
 
 func (n *zoneNode) counters() (c nodeCounters, err error) {
-	for _, dir := range n.threadDirs() {
-		text, err := os.ReadFile(dir + "/schedstat")
-		if err != nil {
-			return c, err
-		}
-		var runNanos, waitNanos, switches float64
-		if _, err := fmt.Sscan(string(text), &runNanos, &waitNanos, &switches); err != nil {
-			return c, fmt.Errorf("%s/schedstat: %w", dir, err)
-		}
-		c.cpuMicros, c.switches = c.cpuMicros+runNanos/1000, c.switches+switches
+	if c.cpuMicros, c.switches, err = n.schedulerCounts(); err != nil {
+		return c, err
 	}
 	for _, counter := range n.syscallCounters {
 		var calls uint64

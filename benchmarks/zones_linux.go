@@ -70,7 +70,7 @@ func routeZones() error {
 		if len(queue) > 0 {
 			timeout = max(0, time.Until(queue[0].due))
 		}
-		if err := pollSockets(inputs, timeout); err == unix.EINTR {
+		if err := pollSockets(inputs, timeout, false); err == unix.EINTR {
 			continue
 		} else if err != nil {
 			return err

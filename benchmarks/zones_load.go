@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 )
 
@@ -49,6 +48,9 @@ type zoneClient struct {
 	reader, writer *respConn // the same, unless the reader is one of Valkey's replicas
 	latencies      zoneLatencies
 	err            error
+
+	random         *rand.Rand
+	value, request []byte
 }
 
 // zoneLatencies are the times from sending each request to its reply.
@@ -65,7 +67,7 @@ func (d *zoneDeployment) connectClients(route zoneRoute) (clients zoneClients, e
 			if err != nil {
 				return clients, err
 			}
-			c := &zoneClient{home: home, reader: conn, writer: conn}
+			c := &zoneClient{home: home, reader: conn, writer: conn, random: rand.New(rand.NewPCG(rand.Uint64(), 0))}
 			clients = append(clients, c)
 			if d.name == zoneValkey && node != d.leader {
 				if conn, err = d.dial(home, d.leader); err != nil {
@@ -97,12 +99,16 @@ func (clients zoneClients) in(home *zoneNode) zoneClients {
 // run sends the load for some time, and returns the sorted latencies. A client stops at its first error or miss.
 func (clients zoneClients) run(ctx context.Context, load zoneLoad, length time.Duration) (all zoneLatencies, err error) {
 	defer context.AfterFunc(ctx, clients.close)()
-	end := time.Now().Add(length)
-	var group sync.WaitGroup
 	for _, c := range clients {
-		group.Go(func() { c.run(load, float64(len(clients))/load.rate*float64(time.Second), end) })
+		c.latencies, c.value = zoneLatencies{}, make([]byte, cmp.Or(load.valueBytes, zoneValueBytes))
 	}
-	group.Wait()
+	_, err = loopPlan{clients: len(clients), rate: load.rate, pacing: poisson, duration: length, step: func(i, _ int) error {
+		if clients[i].err != nil {
+			return errFinished
+		}
+		clients[i].sendRequest(load)
+		return nil
+	}}.run(ctx)
 	for _, c := range clients {
 		all = zoneLatencies{append(all.gets, c.latencies.gets...), append(all.sets, c.latencies.sets...), append(all.scripts, c.latencies.scripts...)}
 		err = cmp.Or(err, c.err)
@@ -112,32 +118,21 @@ func (clients zoneClients) run(ctx context.Context, load zoneLoad, length time.D
 	return all, err
 }
 
-func (c *zoneClient) run(load zoneLoad, meanIntervalNanos float64, end time.Time) {
-	c.latencies = zoneLatencies{}
-	rng := rand.New(rand.NewPCG(rand.Uint64(), 0))
-	value := make([]byte, cmp.Or(load.valueBytes, zoneValueBytes))
-	var request []byte
-	for due := time.Now(); c.err == nil && time.Now().Before(end); {
-		if due = due.Add(time.Duration(rng.ExpFloat64() * meanIntervalNanos)); due.After(end) {
-			return
-		}
-		time.Sleep(time.Until(due))
-		conn, latencies, key := c.writer, &c.latencies.sets, zipfKey(rng.Float64(), zoneKeys)
-		switch draw := rng.Float64(); {
-		case draw < load.writes:
-			randomize(rng, value)
-			request = appendZoneSet(request[:0], key, value)
-		case draw < load.writes+load.scripts:
-			latencies, request = &c.latencies.scripts, encodeCommand("EVAL", queueScript, "1", "{jobs}", string(keyOf(key)))
-		default:
-			conn, latencies, request = c.reader, &c.latencies.gets, appendCommand(request[:0], []byte("GET"), keyOf(key))
-		}
-		sent := time.Now()
-		if _, c.err = conn.Write(request); c.err == nil {
-			c.err = discardReply(conn.in)
-		}
-		*latencies = append(*latencies, time.Since(sent))
+// sendRequest sends a random request of the load, and records its latency and its error.
+func (c *zoneClient) sendRequest(load zoneLoad) {
+	conn, latencies, key := c.writer, &c.latencies.sets, zipfKey(c.random.Float64(), zoneKeys)
+	switch draw := c.random.Float64(); {
+	case draw < load.writes:
+		randomize(c.random, c.value)
+		c.request = appendZoneSet(c.request[:0], key, c.value)
+	case draw < load.writes+load.scripts:
+		latencies, c.request = &c.latencies.scripts, encodeCommand("EVAL", queueScript, "1", "{jobs}", string(keyOf(key)))
+	default:
+		conn, latencies, c.request = c.reader, &c.latencies.gets, appendCommand(c.request[:0], []byte("GET"), keyOf(key))
 	}
+	sent := time.Now()
+	c.err = conn.exchange(c.request, 1)
+	*latencies = append(*latencies, time.Since(sent))
 }
 
 // staleReads returns the fraction of GETs on reader that miss a SET which writer has just had acknowledged.

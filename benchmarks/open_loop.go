@@ -6,6 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -46,19 +49,54 @@ func (c *loadConn) expect(write bool, key int) {
 // phase is a period of load.
 type phase struct {
 	rate     float64                            // requests per second; 0: as fast as the server replies
+	poisson  bool                               // requests arrive at random times on random connections, instead of evenly and in turn
 	next     func(c *loadConn, due time.Time)   // appends one or more requests
 	answered func(r sentRequest, s replyStatus) // may be nil
 	finished func(elapsed time.Duration) bool   // reports whether to stop sending
 }
 
-// generator sends requests on a schedule that does not depend on the replies. It serves all connections from one goroutine with
+// lasting returns the phase.finished of a phase with a fixed length.
+func lasting(length time.Duration) func(time.Duration) bool {
+	return func(elapsed time.Duration) bool { return elapsed >= length }
+}
+
+// getsAndSets returns the phase.next of GETs and SETs of random values. drawKey returns the key of a request.
+func getsAndSets(writeShare float64, valueSize int, drawKey func() []byte) func(*loadConn, time.Time) {
+	random, value := rand.New(rand.NewPCG(rand.Uint64(), 0)), make([]byte, valueSize)
+	return func(c *loadConn, _ time.Time) {
+		write := random.Float64() < writeShare
+		if write {
+			randomize(random, value)
+			c.out = appendCommand(c.out, []byte("SET"), drawKey(), value)
+		} else {
+			c.out = appendCommand(c.out, []byte("GET"), drawKey())
+		}
+		c.expect(write, 0)
+	}
+}
+
+// poissonArrivals is a random schedule.
+type poissonArrivals struct {
+	number int // of the latest request whose time has been drawn
+	time   time.Duration
+}
+
+// timeOf returns the time of the n-th request. n must not decrease between calls.
+func (a *poissonArrivals) timeOf(n int, rate float64) time.Duration {
+	for ; a.number < n; a.number++ {
+		a.time += time.Duration(rand.ExpFloat64() / rate * float64(time.Second))
+	}
+	return a.time
+}
+
+// generator is the open-loop generator: it sends requests on a schedule that does not depend on the replies. It serves all connections from one goroutine with
 // plain system calls, because it shares the CPUs with the server.
 type generator struct {
-	ctx      context.Context
-	protocol cacheProtocol
-	trust    *tls.Config // nil without TLS
-	// findServer, if set, returns the port to continue with after a connection has failed.
-	findServer func() (port int, err error)
+	ctx   context.Context
+	trust *tls.Config // nil without TLS
+	// isAlone is set if no other goroutine has work during a phase. The generator then keeps its P while it waits, which saves the
+	// wake-ups of Go's other threads.
+	isAlone bool
 
 	conns    []*loadConn
 	sockets  []unix.PollFd
@@ -130,32 +168,40 @@ func (g *generator) run(p phase) (*recording, error) {
 			err = g.receive(p, r, wait)
 		}
 		if err != nil {
-			if err := g.reconnect(r, err); err != nil {
-				return nil, err
-			}
+			return nil, err
 		}
 	}
 	return r, nil
 }
 
-// reconnect continues after a connection has failed with cause, if the generator can find another server. The requests in flight fail.
-func (g *generator) reconnect(r *recording, cause error) error {
-	if g.findServer == nil {
-		return cause
+// runInBackground runs a phase until stop is called, and then closes the connections. stop may be called repeatedly.
+func (g *generator) runInBackground(p phase) (stop func() (*recording, error)) {
+	var (
+		stopped atomic.Bool
+		running sync.WaitGroup
+		result  *recording
+		err     error
+	)
+	p.finished = func(time.Duration) bool { return stopped.Load() }
+	running.Go(func() {
+		defer g.close()
+		result, err = g.run(p)
+	})
+	return func() (*recording, error) {
+		stopped.Store(true)
+		running.Wait()
+		return result, err
 	}
-	port, err := g.findServer()
-	if err != nil {
-		return errors.Join(cause, err)
-	}
-	r.abandonRequests()
-	return g.connect(port, len(g.conns))
 }
 
 // sendDue sends the requests whose time has come, at most one write per connection. It returns the time until more can be sent.
 func (g *generator) sendDue(p phase, r *recording, now time.Duration) (wait time.Duration, err error) {
 	scheduled := func() time.Duration {
-		if p.rate == 0 {
+		switch {
+		case p.rate == 0:
 			return now
+		case p.poisson:
+			return r.arrivals.timeOf(r.sent, p.rate)
 		}
 		return time.Duration(float64(r.sent) / p.rate * float64(time.Second)).Truncate(scheduleTick)
 	}
@@ -166,6 +212,9 @@ func (g *generator) sendDue(p phase, r *recording, now time.Duration) (wait time
 			return max(due-time.Since(r.began), 0), nil
 		}
 		i, batch := g.nextConn, 1
+		if p.poisson {
+			i = rand.IntN(len(g.conns))
+		}
 		c := g.conns[i]
 		g.nextConn = (i + 1) % len(g.conns)
 		if p.rate == 0 || now-due > lateAfter {
@@ -207,7 +256,7 @@ func (g *generator) flush(i int) error {
 
 // receive waits for at most wait, and serves the connections that are ready.
 func (g *generator) receive(p phase, r *recording, wait time.Duration) error {
-	if err := pollSockets(g.sockets, wait); err == unix.EINTR {
+	if err := pollSockets(g.sockets, wait, g.isAlone); err == unix.EINTR {
 		return nil
 	} else if err != nil {
 		return fmt.Errorf("poll: %w", err)
@@ -240,7 +289,7 @@ func (g *generator) readReplies(p phase, r *recording, c *loadConn) error {
 	c.in = append(c.in, g.buffer[:n]...)
 	data, now, answered := c.in, time.Since(r.began), 0
 	for _, request := range c.inFlight {
-		length, status := g.protocol.parseReply(data)
+		length, status := parseReply(data)
 		if length == 0 {
 			break
 		}

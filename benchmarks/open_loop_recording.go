@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"math"
 	"math/bits"
 	"slices"
@@ -52,6 +53,7 @@ type recording struct {
 	// longestPause is the longest time in which a write was in flight and no write was acknowledged.
 	longestPause time.Duration
 
+	arrivals                 poissonArrivals
 	inFlight, writesInFlight int
 	lastProgress             time.Duration // the last reply, or the request that ended an idle period
 	pauseStart               time.Duration
@@ -98,10 +100,12 @@ func (r *recording) recordReply(request sentRequest, status replyStatus, now tim
 	second.latencies.add(latency)
 }
 
-// abandonRequests counts the requests in flight as failed. A pause continues until the next write is acknowledged.
-func (r *recording) abandonRequests() {
-	r.failed += r.inFlight
-	r.inFlight, r.writesInFlight = 0, 0
+// failure returns an error if a request has failed.
+func (r *recording) failure() error {
+	if r.failed == 0 {
+		return nil
+	}
+	return fmt.Errorf("%d requests have failed, the first with %s", r.failed, r.firstError)
 }
 
 // throughput returns the mean and the lowest number of successful replies in the whole seconds during which requests were sent.

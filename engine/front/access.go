@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/internal/lookups"
 )
 
@@ -193,6 +194,7 @@ func (f *Front) swap(l *Loc, old uint32, size int, r Ref, n int) {
 }
 
 func (f *Front) setCell(l *Loc, r Ref) {
+	f.pins.checkUnprotected(l.Slot)
 	f.moves++
 	cells := f.cells(&f.segments[l.seg])
 	cells[l.cell] = makeCell(cellFP(cells[l.cell]), r)
@@ -201,6 +203,7 @@ func (f *Front) setCell(l *Loc, r Ref) {
 
 // add inserts an entry for a key that has none.
 func (f *Front) add(l *Loc, it Item, tag Tag, delta Delta, clock uint32) error {
+	f.pins.checkUnprotected(l.Slot)
 	f.saveAbsence(l, tag)
 	n, long := blockBytes(len(l.Key), len(it.Value), it.Expire)
 	r, err := f.arena.alloc(n)
@@ -267,6 +270,7 @@ func (l *Loc) countFields(was, is bool) {
 // Reserve presizes a nearly empty slot for n entries, so that inserting them does not grow or split its tables
 // repeatedly.
 func (f *Front) Reserve(sp *Space, slotNo uint16, n int) error {
+	f.pins.checkUnprotected(slotNo)
 	s := sp.slotFor(slotNo)
 	if s.seg < -1 || n == 0 || sp.nodes {
 		return nil
@@ -351,6 +355,7 @@ func (f *Front) RemoveStored(l *Loc, clock uint32) error {
 
 // dropEntry removes the entry at l from the front.
 func (f *Front) dropEntry(l *Loc) {
+	f.pins.checkUnprotected(l.Slot)
 	old := f.arena.meta(l.ref)
 	size := f.arena.blockLen(l.ref)
 	f.count(size, tagOf(old), -1)
@@ -435,6 +440,9 @@ func (f *Front) count(bytes int, t Tag, sign int64) {
 	if t != Clean {
 		f.dirtyBytes[t] += sign * int64(blockSize(bytes))
 		f.dirtyKeys[t] += sign
+		if invariants.Enabled {
+			invariants.Check(f.dirtyKeys[t] >= 0 && (f.dirtyKeys[t] == 0) == (f.dirtyBytes[t] == 0), "the dirty bytes disagree with the dirty keys")
+		}
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"os"
 	"sync/atomic"
 	"unsafe"
+
+	"github.com/larder-db/larder/internal/invariants"
 )
 
 // arena allocates the blocks for entries and tables from a single reservation of address space. The reservation is
@@ -266,6 +268,7 @@ func (a *arena) release(r Ref) {
 	}
 	c := &a.class[s.class]
 	i := (int64(r)<<3 - int64(si)*slabUnit) / int64(c.size)
+	invariants.Check(s.used > 0 && a.live >= int64(c.size), "more blocks are released than were allocated")
 	*a.word(r) = uint64(s.free) << 8 // a zero first byte marks a free block
 	s.free = uint16(i + 1)
 	s.used--

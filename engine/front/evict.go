@@ -335,6 +335,7 @@ func (f *Front) freeSome(sp *Space, maxCount int) bool {
 }
 
 func (f *Front) freeSegment(si int32) {
+	f.pins.checkNotInForce()
 	f.moves++
 	seg := &f.segments[si]
 	if seg.table != 0 {

@@ -312,6 +312,7 @@ func (w *Walk) End() {
 	case w == f.checkpoint:
 		f.checkpoint = nil
 		w.versions.clear(f.arena)
+		f.checkAccount()
 	case len(f.views) == 0:
 		f.clearViewVersions()
 	default:

@@ -6,6 +6,7 @@ import (
 
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/internal/sys/cpus"
 	"github.com/larder-db/larder/lock"
 )
@@ -62,6 +63,7 @@ type admission struct {
 
 func (ks *Keyspace) beginEntryLocked() {
 	a := &ks.admission
+	invariants.Check(!a.released && !ks.front.Pins().InForce(), "the previous entry has ended during a pause")
 	if s := ks.hub.subscribers.Load(); s != a.subscribers {
 		a.subscribers = s
 	}

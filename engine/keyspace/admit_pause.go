@@ -4,6 +4,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/internal/sys/cpus"
 )
 
@@ -68,6 +69,9 @@ func (h *PauseHook) pointsPerCheck() int {
 // pin records that the command may hold data of a slot.
 func (tx *Tx) pin(slot uint16) {
 	if tx.admitsReaders {
+		if invariants.Enabled {
+			invariants.Check(!tx.ks.admission.released, "a command looks up a key without the latch")
+		}
 		tx.ks.front.Pins().Add(slot)
 	}
 }
@@ -112,6 +116,9 @@ func (tx *Tx) beginPause() {
 	}
 	ks.longScripts.Polls.Add(1) // tells the watchdog that the entry is progressing
 	ks.front.Pins().SetInForce(true)
+	if last := &tx.lastFound.loc; invariants.Enabled && last.Space != nil {
+		invariants.Check(ks.front.Pins().Protects(last.Slot), "a command pauses, and its last key is not pinned")
+	}
 	ks.releaseLatch()
 }
 

@@ -59,14 +59,14 @@ func (tx *Tx) Recycle() {
 	tx.pause.allowed = false // feeds read values through another transaction, which pins nothing
 	tx.RecordChanges()
 	tx.pause.allowed = mayPause
-	switch tx.mode {
-	case Writing, Riding:
+	switch tx.source {
+	case fromBlocking:
 		if tx.ks.frontFull() {
 			tx.ks.makeRoomLocked()
 		}
 		tx.unpinAll()
 		tx.safePoint()
-	case Detached:
+	case fromView:
 		tx.dropUndeclaredCopies()
 	}
 }
@@ -202,21 +202,3 @@ func (tx *Tx) EndCommand() {
 
 // Scratch returns the scratch space in which the collection sorts its elements.
 func (h *collectionHome) Scratch() scratch.Space { return h.tx.Scratch() }
-
-// dropUndeclaredCopies releases a detached transaction's copies of undeclared keys, once there are many or the latest
-// one is large.
-func (tx *Tx) dropUndeclaredCopies() {
-	undeclared := tx.copies[min(tx.declaredCopies, len(tx.copies)):]
-	if len(undeclared) == 0 || len(undeclared) < maxUndeclaredCopies && len(undeclared[len(undeclared)-1].entry.Value) < maxBypassNode {
-		return
-	}
-	for i := range undeclared {
-		if v := undeclared[i].nodes; v != nil {
-			if err := v.close(); err != nil {
-				tx.fail(err)
-			}
-		}
-	}
-	clear(undeclared)
-	tx.copies, tx.copyIndexes = tx.copies[:len(tx.copies)-len(undeclared)], nil
-}

@@ -61,8 +61,8 @@ func (c *Capture) SetPace(pace func()) { c.options.Pace = pace }
 func (c *Capture) Run(brief bool, stop func() error, onDiskWait func(time.Duration), run func(tx *Tx)) error {
 	tx, o := &Tx{}, &c.options
 	tx.Begin(c.ks, Detached, o.DB, Moment(o.Now, o.Importer), o.Seed)
-	tx.noTouch, tx.stop, tx.diskTimer = o.NoTouch, stop, diskTimer{&c.ks.fills, onDiskWait, &tx.recentWaits}
-	tx.scanView, tx.fullView = c.keys, c.view
+	tx.noTouch, tx.stop, tx.view.diskTimer = o.NoTouch, stop, diskTimer{&c.ks.fills, onDiskWait, &tx.recentWaits}
+	tx.view.scan, tx.view.full = c.keys, c.view
 	if c.view != nil {
 		c.view.cold.declared, c.view.nodesLeft = o.Keys, nil
 		if brief {

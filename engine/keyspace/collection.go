@@ -17,7 +17,7 @@ import (
 // Kind returns the type of the value at key, or value.None if the key does not exist. It counts as an access of the
 // key.
 func (tx *Tx) Kind(db int, key []byte) value.Kind {
-	if tx.mode != Detached && !tx.noTouch {
+	if tx.source != fromView && !tx.noTouch {
 		if l, kind, _, _ := tx.findLast(db, key); l != nil {
 			tx.touch(l)
 			tx.lookups.count(l.Hash, true)
@@ -217,7 +217,7 @@ func (h *collectionHome) find() (l front.Loc, it front.Item, live bool) {
 func (h *collectionHome) Root() ([]byte, value.Encoding) {
 	var b []byte
 	var enc value.Encoding
-	if h.tx.mode == Detached {
+	if h.tx.source == fromView {
 		c := h.tx.findCopy(h.db, h.key)
 		if !c.exists {
 			return nil, 0
@@ -238,7 +238,7 @@ func (h *collectionHome) Root() ([]byte, value.Encoding) {
 	if enc == value.Large {
 		h.number = collection.Number(b)
 		h.isSplit = h.kind.IsWhole() && h.tx.level >= splitLevel && splitLength(b) > 0
-		if ks := h.tx.ks; h.tx.mode != Detached {
+		if ks := h.tx.ks; h.tx.source != fromView {
 			h.placement = ks.mu.placements.lookup(ks.mu.dbs[h.db], h.slot, h.key)
 		}
 	}
@@ -397,7 +397,7 @@ const maxReadingNodes = 256
 // findNode looks up a node and makes it resident. live reports whether the node exists.
 func (h *collectionHome) findNode(id uint32) (l *front.Loc, node []byte, live bool) {
 	l = h.locate(id)
-	if !l.Known() && !h.loadNode(l) {
+	if !l.Known() && !h.tx.fetchEntry(l) {
 		return l, nil, false
 	}
 	node, live = h.tx.ks.front.Value(l)
@@ -415,40 +415,23 @@ func (h *collectionHome) readNode(id uint32) (l *front.Loc, node []byte, live bo
 	tx := h.tx
 	switch l = h.locate(id); {
 	case l.Known():
-	case !l.Final() && tx.mayWait() && tx.ks.frontFull():
+	case !l.Final() && tx.source == fromBlocking && tx.ks.frontFull():
 		node, err := tx.readNodeBypassing(l)
 		if err != nil {
 			tx.fail(err)
 			return l, nil, false
 		}
 		return l, node, node != nil
-	case !h.loadNode(l):
+	case !tx.fetchEntry(l):
 		return l, nil, false
 	}
 	node, live = tx.ks.front.Value(l)
 	return l, node, live
 }
 
-// loadNode loads a cold node into the front and reports whether it now has an entry. A transaction that must not block
-// records a miss instead.
-func (h *collectionHome) loadNode(l *front.Loc) bool {
-	if l.Final() {
-		return false
-	}
-	if !h.tx.mayWait() {
-		h.tx.recordMiss(miss{space: l.Space, key: l.Key})
-		return false
-	}
-	if err := h.tx.load(l); err != nil {
-		h.tx.fail(err)
-		return false
-	}
-	return l.Known()
-}
-
 // Node implements collection.Home.
 func (h *collectionHome) Node(id uint32) []byte {
-	if h.tx.mode == Detached {
+	if h.tx.source == fromView {
 		node, err := h.detachedNode(id)
 		if err != nil {
 			h.tx.fail(err)
@@ -490,7 +473,7 @@ func (h *collectionHome) detachedNode(id uint32) ([]byte, error) {
 
 // RecycleLeaf is called by iterations over the collection.
 func (h *collectionHome) RecycleLeaf(id uint32) {
-	if h.tx.reusesBuffers && h.tx.mode == Detached {
+	if h.tx.reusesBuffers && h.tx.source == fromView {
 		h.keyCopy.nodes.recycle(h.placement.slot, front.NodeHash(h.number, id))
 	}
 }
@@ -571,7 +554,7 @@ func (h *collectionHome) AddNode(id uint32, n int) []byte {
 
 // HasNode implements collection.Home.
 func (h *collectionHome) HasNode(id uint32) bool {
-	if h.tx.mode == Detached {
+	if h.tx.source == fromView {
 		node, err := h.detachedNode(id)
 		if err != nil && !errors.Is(err, errNodeMissing) {
 			h.tx.fail(err)

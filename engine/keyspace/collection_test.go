@@ -505,15 +505,15 @@ func TestWarmForFetchesThePath(t *testing.T) {
 	h.dropCleanEntries()
 	h.want("h", func() string { v, _ := h.get("h"); return v }()) // loads only the root
 	change := func(tx *Tx) { tx.Hash(0, []byte("h")).Set([]byte("field77"), []byte("other")) }
-	var tx Tx
-	if err := h.runTrial(&tx, 0, 0, change); err != nil || len(tx.trialMisses) == 0 {
-		t.Fatalf("a trial missed %d nodes (%v), want at least 1", len(tx.trialMisses), err)
+	var tried trial
+	if err := h.runTrial(&tried, 0, 0, change); err != nil || len(tried.misses) == 0 {
+		t.Fatalf("a trial missed %d nodes (%v), want at least 1", len(tried.misses), err)
 	}
 	if err := h.WarmFor(0, 0, change); err != nil {
 		t.Fatal(err)
 	}
-	if err := h.runTrial(&tx, 0, 0, change); err != nil || len(tx.trialMisses) != 0 {
-		t.Fatalf("a trial after WarmFor missed %d nodes (%v), want 0", len(tx.trialMisses), err)
+	if err := h.runTrial(&tried, 0, 0, change); err != nil || len(tried.misses) != 0 {
+		t.Fatalf("a trial after WarmFor missed %d nodes (%v), want 0", len(tried.misses), err)
 	}
 	if s := h.Stats(); s.DirtyKeys != 0 {
 		t.Fatalf("trials dirtied %d entries, want 0", s.DirtyKeys)

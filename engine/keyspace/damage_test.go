@@ -97,14 +97,14 @@ func TestTrialsAreBounded(t *testing.T) {
 			l.Insert(i, fmt.Appendf(nil, "%032d", i))
 		}
 	})
-	var tx Tx
+	var tried trial
 	reached := 0
 	read := func(tx *Tx) {
 		for i := range tx.List(0, k).From(0) {
 			reached = i
 		}
 	}
-	if err := h.runTrial(&tx, 0, 0, read); err != nil || reached == n-1 {
+	if err := h.runTrial(&tried, 0, 0, read); err != nil || reached == n-1 {
 		t.Fatalf("a trial read up to element %d (%v), want it to stop early", reached, err)
 	}
 	h.checkpoint()
@@ -115,7 +115,7 @@ func TestTrialsAreBounded(t *testing.T) {
 			tx.List(0, k).At(i)
 		}
 	}
-	if err := h.runTrial(&tx, 0, 0, misses); err != nil || len(tx.trialMisses) > maxFillsPerCall {
-		t.Fatalf("a trial recorded %d missing nodes (%v), want at most %d", len(tx.trialMisses), err, maxFillsPerCall)
+	if err := h.runTrial(&tried, 0, 0, misses); err != nil || len(tried.misses) > maxFillsPerCall {
+		t.Fatalf("a trial recorded %d missing nodes (%v), want at most %d", len(tried.misses), err, maxFillsPerCall)
 	}
 }

@@ -33,31 +33,13 @@ type DetachOptions struct {
 	Pace       func()              // if set, it is called without the lock between the steps of a long read, and may sleep
 }
 
-// setPace implements DetachOptions.Pace. It is called after tx.stop has been set, which scripts poll.
-func (tx *Tx) setPace(pace func()) {
-	tx.pace = pace
-	if stop := tx.stop; stop != nil && pace != nil {
-		tx.stop = func() error {
-			pace()
-			return stop()
-		}
-	}
-}
-
-// endStep calls DetachOptions.Pace.
-func (tx *Tx) endStep() {
-	if tx.pace != nil {
-		tx.pace()
-	}
-}
-
 // DetachWith runs a read on the caller's goroutine without holding the lock during run. It copies small values in advance,
 // and otherwise reads from a view, for which it may wait. If due is returned, an expired key or hash field must be deleted first, and the result
 // of run must be discarded.
 func (ks *Keyspace) DetachWith(o DetachOptions, run func(tx *Tx)) (due bool, err error) {
 	tx := &Tx{}
 	tx.Begin(ks, Detached, o.DB, Moment(o.Now, o.Importer), o.Seed)
-	tx.noTouch, tx.stop, tx.diskTimer = true, o.Stop, diskTimer{&ks.fills, o.OnDiskWait, &tx.recentWaits} // copying the keys is no access
+	tx.noTouch, tx.stop, tx.view.diskTimer = true, o.Stop, diskTimer{&ks.fills, o.OnDiskWait, &tx.recentWaits} // copying the keys is no access
 	past, small := o.Past || o.Whole && !o.Strict, false
 	if !o.Whole && !o.ListsKeys {
 		if small, err = ks.warmIfSmall(tx, o.Keys); err != nil {
@@ -71,21 +53,21 @@ func (ks *Keyspace) DetachWith(o DetachOptions, run func(tx *Tx)) (due bool, err
 	defer func() { err = errors.Join(err, tx.closeViews()) }()
 	switch {
 	case o.Whole:
-		tx.fullView, err = ks.newFullView(!past)
+		tx.view.full, err = ks.newFullView(!past)
 	case o.ListsKeys:
-		tx.scanView, err = ks.newKeyView(o.DB)
+		tx.view.scan, err = ks.newKeyView(o.DB)
 	case small:
 		due, err = ks.copyKeys(tx, o.Keys, past)
 	default:
-		tx.fullView, err = ks.newFullView(true)
+		tx.view.full, err = ks.newFullView(true)
 	}
 	if err != nil || due && !past {
 		return due, err
 	}
-	if tx.fullView != nil {
-		tx.fullView.cold.declared = o.Keys
+	if tx.view.full != nil {
+		tx.view.full.cold.declared = o.Keys
 	}
-	tx.declaredCopies, tx.noTouch = len(tx.copies), o.NoTouch
+	tx.view.declared, tx.noTouch = len(tx.view.copies), o.NoTouch
 	tx.setPace(o.Pace)
 	tx.Guard(func() { run(tx) })
 	return tx.due && !past, tx.err
@@ -148,7 +130,7 @@ func (tx *Tx) warm(keys []Key) error {
 	if err := tx.ks.applyBacklog(keys); err != nil {
 		return err
 	}
-	return tx.ks.fetch(keys, false, tx.diskTimer)
+	return tx.ks.fetch(keys, false, tx.view.diskTimer)
 }
 
 // warmIfSmall reports whether the values of the keys are small enough to be copied in advance. It loads cold keys to
@@ -169,24 +151,6 @@ func (ks *Keyspace) warmIfSmall(tx *Tx, keys []Key) (small bool, err error) {
 		}
 	}
 	return true, nil
-}
-
-// closeViews releases the views, key copies and scratch files of a detached transaction.
-func (tx *Tx) closeViews() (err error) {
-	tx.EndCommand()
-	if tx.scanView != nil {
-		err = tx.scanView.close()
-	}
-	for i := range tx.copies {
-		if v := tx.copies[i].nodes; v != nil {
-			err = errors.Join(err, v.close())
-		}
-	}
-	if tx.fullView != nil {
-		err = errors.Join(err, tx.fullView.close())
-	}
-	tx.copies, tx.copyIndexes = nil, nil
-	return err
 }
 
 // copyKeys gives tx copies of the keys, all from the same point in time. due reports that one of them has expired and
@@ -212,7 +176,7 @@ func (ks *Keyspace) copyKeys(tx *Tx, keys []Key, ignoreExpired bool) (due bool, 
 	}
 	// There is a large collection, or memory is so scarce that fetched keys were evicted again. Both need the exclusive
 	// lock.
-	tx.copies = nil
+	tx.view.copies = nil
 	return tx.anyExpired(keys), ks.copyExclusive(tx, keys)
 }
 
@@ -232,12 +196,12 @@ func (tx *Tx) anyExpired(keys []Key) bool {
 // copyFrom replaces the transaction's copies with the keys as read sees them. It reports whether any is a large
 // collection.
 func (tx *Tx) copyFrom(read *Tx, keys []Key) (large bool) {
-	tx.copies = tx.copies[:0]
+	tx.view.copies = tx.view.copies[:0]
 	for _, k := range keys {
 		e, ok := read.Get(k.DB, k.Key)
 		large = large || e.Enc == value.Large
 		e.Value = bytes.Clone(e.Value)
-		tx.copies = append(tx.copies, keyCopy{Key: k, entry: e, exists: ok})
+		tx.view.copies = append(tx.view.copies, keyCopy{Key: k, entry: e, exists: ok})
 	}
 	return large
 }
@@ -257,7 +221,7 @@ func (ks *Keyspace) copyUndeclared(tx *Tx, k Key) error {
 	if read.err != nil || read.cold || e.Enc == value.Large {
 		return ks.copyExclusive(tx, []Key{k})
 	}
-	tx.copies = append(tx.copies, keyCopy{Key: k, entry: e, exists: ok})
+	tx.view.copies = append(tx.view.copies, keyCopy{Key: k, entry: e, exists: ok})
 	return nil
 }
 
@@ -280,9 +244,9 @@ func (ks *Keyspace) copyExclusive(tx *Tx, keys []Key) error {
 			if c.nodes, err = ks.newCollectionViewLocked(at.nodes, collection.Number(e.Value)); err != nil {
 				return err
 			}
-			c.nodes.diskTimer = tx.diskTimer
+			c.nodes.diskTimer = tx.view.diskTimer
 		}
-		tx.copies = append(tx.copies, c)
+		tx.view.copies = append(tx.view.copies, c)
 	}
 	tx.due = tx.due || read.due
 	return read.err
@@ -450,8 +414,8 @@ func (v *nodeView) close() error {
 // beginSingleKey makes tx a detached transaction over one key that was read from a view. nodes and slot locate the nodes
 // of a large collection.
 func (tx *Tx) beginSingleKey(ks *Keyspace, k Key, e Entry, nodes *nodeView, slot uint16) {
-	copies := tx.copies[:0]
+	copies := tx.view.copies[:0]
 	*tx = Tx{}
 	tx.Begin(ks, Detached, k.DB, 0, 0) // at time 0 nothing has expired
-	tx.copies = append(copies, keyCopy{Key: k, entry: e, exists: true, nodes: nodes, nodeSlot: slot})
+	tx.view.copies = append(copies, keyCopy{Key: k, entry: e, exists: true, nodes: nodes, nodeSlot: slot})
 }

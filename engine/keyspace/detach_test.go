@@ -25,8 +25,8 @@ func TestDetachedReadOfManyLargeValues(t *testing.T) {
 	due, err := h.Detach(keys, false, 0, h.now+2, 1, func(tx *Tx) {
 		for _, k := range keys[:len(keys)-1] {
 			h.set(string(k.Key), "new", 0)
-			if e, _ := tx.Get(0, k.Key); string(e.Value) != old || len(tx.copies) != 1 {
-				t.Errorf("%s is %.10q, among %d copies", k.Key, e.Value, len(tx.copies))
+			if e, _ := tx.Get(0, k.Key); string(e.Value) != old || len(tx.view.copies) != 1 {
+				t.Errorf("%s is %.10q, among %d copies", k.Key, e.Value, len(tx.view.copies))
 			}
 			tx.Recycle()
 		}

@@ -18,6 +18,8 @@
 // # Files
 //
 //	tx.go          transactions: a command's view of the state
+//	tx_source.go   where a transaction gets its data, and what happens to its misses
+//	tx_view.go     the copies of a transaction that holds no lock
 //	locks.go       the lock
 //	admit.go       reads and fills during a long log entry
 //	collection.go  access to collections and their nodes

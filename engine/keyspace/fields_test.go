@@ -109,15 +109,15 @@ func TestExpiryOfColdFieldsIsWarmed(t *testing.T) {
 		t.Fatal(err)
 	}
 	expire := func(tx *Tx) { tx.Expire(0, []byte("h")) }
-	var tx Tx
-	if err := h.runTrial(&tx, 0, 2001, expire); err != nil || len(tx.trialMisses) == 0 {
-		t.Fatalf("a trial missed %d nodes (%v), want at least 1", len(tx.trialMisses), err)
+	var tried trial
+	if err := h.runTrial(&tried, 0, 2001, expire); err != nil || len(tried.misses) == 0 {
+		t.Fatalf("a trial missed %d nodes (%v), want at least 1", len(tried.misses), err)
 	}
 	if err := h.WarmFor(0, 2001, expire); err != nil {
 		t.Fatal(err)
 	}
-	if err := h.runTrial(&tx, 0, 2001, expire); err != nil || len(tx.trialMisses) != 0 {
-		t.Fatalf("a trial after WarmFor missed %d nodes (%v), want 0", len(tx.trialMisses), err)
+	if err := h.runTrial(&tried, 0, 2001, expire); err != nil || len(tried.misses) != 0 {
+		t.Fatalf("a trial after WarmFor missed %d nodes (%v), want 0", len(tried.misses), err)
 	}
 	if n := h.storedFields("h"); n != 1+30*maxFieldsPerEntry {
 		t.Fatalf("trials removed %d fields, want 0", 1+30*maxFieldsPerEntry-n)
@@ -148,9 +148,9 @@ func TestWarmingForExpiryIsLimitedPerEntry(t *testing.T) {
 	}
 	h.fieldsToWarm = maxFieldsPerEntry
 	for i, k := range keys {
-		var tx Tx
-		if err := h.runTrial(&tx, 0, 2001, func(tx *Tx) { tx.Expire(k.DB, k.Key) }); err != nil || (len(tx.trialMisses) > 0) != (i > 0) {
-			t.Errorf("%s: a trial missed %d nodes (%v), want misses only for the second hash", k.Key, len(tx.trialMisses), err)
+		var tried trial
+		if err := h.runTrial(&tried, 0, 2001, func(tx *Tx) { tx.Expire(k.DB, k.Key) }); err != nil || (len(tried.misses) > 0) != (i > 0) {
+			t.Errorf("%s: a trial missed %d nodes (%v), want misses only for the second hash", k.Key, len(tried.misses), err)
 		}
 	}
 }

@@ -138,9 +138,9 @@ func (ks *Keyspace) collectCold(set *ColdSet, keys []Key, headsSuffice bool) {
 // any key. The transaction must be Reading.
 func (tx *Tx) CollectMisses(set *ColdSet, run func()) {
 	noTouch, err := tx.noTouch, tx.err
-	tx.collected, tx.noTouch = set, true
+	tx.collector, tx.noTouch = set, true
 	tx.untilTrialEnd(run)
-	tx.collected, tx.noTouch, tx.err = nil, noTouch, err // the read itself reports an error
+	tx.collector, tx.noTouch, tx.err = nil, noTouch, err // the read itself reports an error
 }
 
 // fillBuffers are a worker's buffers for one batch.

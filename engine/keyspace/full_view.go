@@ -73,10 +73,10 @@ func (w *fullView) close() error {
 // maxRetainedCopies is the number of key copies that are kept between commands. A script may access any number of keys.
 const maxRetainedCopies = 2 * maxLinearCopies
 
-// copyKey appends a copy of a key to tx.copies and returns it. The copy is valid for the current command. An expired
+// copyKey appends a copy of a key to tx.view.copies and returns it. The copy is valid for the current command. An expired
 // key is copied as absent, and makes tx Due if w.reportsDue is set.
 func (w *fullView) copyKey(tx *Tx, db int, key []byte) (*keyCopy, error) {
-	e, err := w.readEntry(db, key, tx.called, tx.diskTimer)
+	e, err := w.readEntry(db, key, tx.called, tx.view.diskTimer)
 	if err != nil {
 		return nil, err
 	}
@@ -88,14 +88,14 @@ func (w *fullView) copyKey(tx *Tx, db int, key []byte) (*keyCopy, error) {
 	if c.exists && e.Enc == value.Large {
 		at := w.placements.lookup(w.dbs[db], Slot(key), key)
 		c.nodeSlot = at.slot
-		c.nodes = &nodeView{ks: w.ks, space: at.nodes, walk: w.walk, store: w.store, fillsLeft: maxViewFills, shared: true, diskTimer: tx.diskTimer}
+		c.nodes = &nodeView{ks: w.ks, space: at.nodes, walk: w.walk, store: w.store, fillsLeft: maxViewFills, shared: true, diskTimer: tx.view.diskTimer}
 		c.nodes.nodesLeft = w.nodesLeft
 	}
-	tx.copies = append(tx.copies, c)
-	if last := len(tx.copies) - 1; tx.hasExpiredFields(c.entry.Kind, c.entry.Enc, c.entry.Value) && tx.allFieldsHaveExpired(db, key) {
-		tx.copies[last].entry, tx.copies[last].exists = Entry{}, false
+	tx.view.copies = append(tx.view.copies, c)
+	if last := len(tx.view.copies) - 1; tx.hasExpiredFields(c.entry.Kind, c.entry.Enc, c.entry.Value) && tx.allFieldsHaveExpired(db, key) {
+		tx.view.copies[last].entry, tx.view.copies[last].exists = Entry{}, false
 	}
-	return &tx.copies[len(tx.copies)-1], nil
+	return &tx.view.copies[len(tx.view.copies)-1], nil
 }
 
 // readEntry returns a key's entry as of the snapshot, even if it has expired. The kind is value.None if the key did not

@@ -33,14 +33,14 @@ type coldUse struct {
 
 // ViewReads returns the number of keys that a detached transaction has read from a snapshot of the store.
 func (tx *Tx) ViewReads() int {
-	if tx.fullView == nil {
+	if tx.view.full == nil {
 		return 0
 	}
-	return tx.fullView.cold.reads
+	return tx.view.full.cold.reads
 }
 
 // ReportsDue reports whether the result of a detached transaction is discarded once it is Due.
-func (tx *Tx) ReportsDue() bool { return tx.fullView != nil && tx.fullView.reportsDue }
+func (tx *Tx) ReportsDue() bool { return tx.view.full != nil && tx.view.full.reportsDue }
 
 // lookupLocked returns a key's entry in the front as of the snapshot, or a tombstone if the key is known to be absent. If isCold is
 // set, the store has to be read, and the item is empty or a head. The caller holds the shared lock.
@@ -146,7 +146,7 @@ func (w *fullView) noteReads(db, n int, began time.Duration, timer diskTimer) {
 
 // touchViewed is touch for a key that a detached transaction has found in its fullView.
 func (tx *Tx) touchViewed(db int, key []byte) {
-	ks, w := tx.ks, tx.fullView
+	ks, w := tx.ks, tx.view.full
 	if position, cold := tx.touchIfResident(db, key); cold {
 		w.cold.used, tx.countedHash = append(w.cold.used, coldUse{db, position}), position.Hash
 	}

@@ -27,10 +27,10 @@ func (ks *Keyspace) newListingLocked() *viewListing {
 
 // listing returns the viewListing of a captured read, or nil.
 func (tx *Tx) listing() *viewListing {
-	if tx.fullView == nil {
+	if tx.view.full == nil {
 		return nil
 	}
-	return tx.fullView.listing
+	return tx.view.full.listing
 }
 
 // readRange is Tx.readVisibleRange for the snapshot.

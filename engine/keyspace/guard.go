@@ -39,7 +39,7 @@ func (tx *Tx) afterUnwinding(mode Mode, cause any) {
 		tx.ks.stubs.scope, tx.pause.allowed = 0, false
 		tx.LongScripts().Current.Store(nil)
 	}
-	tx.wouldChange = tx.wouldChange || tx.triesWrites
+	tx.wouldChange = tx.wouldChange || tx.TriesWrites()
 	switch {
 	case cause == commandEnd{}:
 	case mode == Writing:

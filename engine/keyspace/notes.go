@@ -99,25 +99,6 @@ func decodeNote(it *front.Item) (n Note) {
 	return n
 }
 
-// fetchEntry reports whether the front has an entry or tombstone at l, after loading it if it is cold. A transaction
-// that must not block records a miss and returns false instead.
-func (tx *Tx) fetchEntry(l *front.Loc) bool {
-	switch {
-	case l.Known():
-		return true
-	case l.Final():
-		return false
-	case !tx.mayWait():
-		tx.recordMiss(miss{space: l.Space, key: l.Key})
-		return false
-	}
-	if err := tx.load(l); err != nil {
-		tx.fail(err)
-		return false
-	}
-	return l.Known()
-}
-
 // findNote looks up the note of the key at l, even if the note has expired. The key itself need not exist.
 func (tx *Tx) findNote(db int, l *front.Loc) (at front.Loc, it front.Item, found bool) {
 	tx.traceRead(notesDB(db), l.Key)
@@ -217,7 +198,7 @@ func (tx *Tx) keyLoc(key []byte) front.Loc {
 
 // Note returns the note of a key, or the zero Note if there is none or it has expired.
 func (tx *Tx) Note(db int, key []byte) Note {
-	if tx.mode == Detached {
+	if tx.source == fromView {
 		e := tx.findCopy(notesDB(db), key).entry
 		return decodeNote(&front.Item{Value: e.Value, Expire: e.Expire})
 	}
@@ -375,7 +356,7 @@ func (tx *Tx) CachedInPieces(db int, key []byte) (c Cached, ok bool) {
 
 // cached implements Cached and, if join is false, CachedInPieces.
 func (tx *Tx) cached(db int, key []byte, join bool) (c Cached, ok bool) {
-	if tx.mode == Detached {
+	if tx.source == fromView {
 		found := tx.findCopy(db, key).exists
 		tx.lookups.count(tx.ks.hash(key), found)
 		if found {

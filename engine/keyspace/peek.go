@@ -5,7 +5,7 @@ import "github.com/larder-db/larder/engine/front"
 // PeekNode implements collection.Peeker. In a detached transaction, it copies only the requested bytes of a resident
 // node. Node would copy the whole node, which costs far more than a lookup in a filter or sketch.
 func (h *collectionHome) PeekNode(dst []byte, id uint32, offset int) bool {
-	if h.tx.mode != Detached {
+	if h.tx.source != fromView {
 		return false
 	}
 	v, hash := h.keyCopy.nodes, front.NodeHash(h.number, id)

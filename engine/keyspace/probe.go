@@ -5,6 +5,7 @@ import (
 
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/invariants"
 )
 
 // A command that is about to be applied may need cold nodes of large collections, and only running it reveals which. So
@@ -20,43 +21,33 @@ const maxTrialNodes = 16 * maxReadingNodes
 
 // beforeWrite must be called before every change to the state. It ends a trial or a call of UntilChange.
 func (tx *Tx) beforeWrite() {
-	if tx.mode == Trying || tx.triesWrites {
+	if tx.endsAtChange {
 		panic(commandEnd{})
+	}
+	if invariants.Enabled {
+		invariants.Check(tx.mode == Writing, "a command outside the log changes the state")
 	}
 }
 
 // SetTriesWrites sets whether a Reading transaction runs writes, each of them through UntilChange.
-func (tx *Tx) SetTriesWrites(on bool) { tx.triesWrites = on }
+func (tx *Tx) SetTriesWrites(on bool) { tx.endsAtChange = on || tx.mode == Trying }
 
 // TriesWrites returns the setting of SetTriesWrites.
-func (tx *Tx) TriesWrites() bool { return tx.triesWrites }
+func (tx *Tx) TriesWrites() bool { return tx.endsAtChange && tx.mode != Trying }
 
 // UntilChange calls run in a transaction that tries writes. It ends run before its first change, and then sets WouldChange.
 func (tx *Tx) UntilChange(run func()) { tx.untilTrialEnd(run) }
 
-// recordMiss marks a transaction that must not block as Cold, and records the key or node for fetching. It ends a trial
-// that has reached maxFillsPerCall misses.
-func (tx *Tx) recordMiss(m miss) {
-	tx.cold = true
-	if tx.collected != nil && tx.collected.Len() < maxFillsPerCall {
-		tx.ks.addIfColdLocked(tx.collected, m)
-	}
-	if tx.speculation != nil {
-		tx.speculation.add(m)
-	} else if tx.mode == Trying {
-		if tx.trialMisses = append(tx.trialMisses, m.clone()); len(tx.trialMisses) >= maxFillsPerCall {
-			panic(commandEnd{})
-		}
-	}
+// trial is the transaction of a trial, and the misses of its last run.
+type trial struct {
+	tx     Tx
+	misses missList
 }
-
-// mayWait reports whether the transaction may block on the store.
-func (tx *Tx) mayWait() bool { return tx.mode != Reading && tx.mode != Trying }
 
 // Trials holds the misses of several trials until they are fetched together, and a transaction that all trials reuse. The zero
 // value is ready for use, by one goroutine.
 type Trials struct {
-	tx           Tx
+	last         trial
 	misses       []miss
 	waited       bool
 	fetchedBytes int64 // by FetchForRead, estimated
@@ -68,18 +59,23 @@ func (t *Trials) WaitedForDisk() bool { return t.waited }
 // Try runs the command handler run as a trial, and reports whether it missed keys or nodes. If so, the caller calls FetchMisses and
 // tries the command again. stamp is the timestamp of the command's log entry.
 func (ks *Keyspace) Try(t *Trials, db int, stamp int64, run func(tx *Tx)) (missed bool, err error) {
-	if err := ks.runTrial(&t.tx, db, stamp, run); err != nil {
+	if err := ks.runTrial(&t.last, db, stamp, run); err != nil {
 		return false, err
 	}
-	if t.tx.fieldsRemoved > 0 && len(t.tx.trialMisses) > 0 { // later trials need to know how much of fieldsToWarm this command uses
+	if t.last.tx.fieldsRemoved > 0 && len(t.last.misses) > 0 { // later trials need to know how much of fieldsToWarm this command uses
 		return false, ks.WarmFor(db, stamp, run)
 	}
-	ks.fieldsToWarm -= t.tx.fieldsRemoved
-	if len(t.misses)+len(t.tx.trialMisses) > maxFillsPerCall {
+	ks.fieldsToWarm -= t.last.tx.fieldsRemoved
+	return len(t.last.misses) > 0, ks.keepMisses(t)
+}
+
+// keepMisses adds the misses of the last trial to the earlier ones, which it fetches first if there would be too many.
+func (ks *Keyspace) keepMisses(t *Trials) (err error) {
+	if len(t.misses)+len(t.last.misses) > maxFillsPerCall {
 		err = ks.FetchMisses(t)
 	}
-	t.misses = append(t.misses, t.tx.trialMisses...)
-	return len(t.tx.trialMisses) > 0, err
+	t.misses = append(t.misses, t.last.misses...)
+	return err
 }
 
 // FetchMisses concurrently loads the keys and nodes that trials have missed since the last call, and waits for them.
@@ -118,20 +114,17 @@ func (ks *Keyspace) FetchForRead(t *Trials, onDiskWait func(time.Duration)) (com
 func (tx *Tx) YieldLock() {
 	if tx.mode == Trying {
 		tx.ks.mu.RUnlock()
-		tx.speculation.rLock(tx.ks)
+		tx.ks.rLockForTrial(tx.isInEntry)
 	}
 }
 
 // TryScript is Try for a script that continues past its writes (see TryKeys). It only guesses, so it reports no errors.
 func (ks *Keyspace) TryScript(t *Trials, db int, stamp int64, run func(tx *Tx)) (missed bool) {
-	if ks.runTrial(&t.tx, db, stamp, run) != nil {
+	if ks.runTrial(&t.last, db, stamp, run) != nil {
 		return false
 	}
-	if len(t.misses)+len(t.tx.trialMisses) > maxFillsPerCall {
-		_ = ks.FetchMisses(t) // Apply meets the error if the script needs that key
-	}
-	t.misses = append(t.misses, t.tx.trialMisses...)
-	return len(t.tx.trialMisses) > 0
+	_ = ks.keepMisses(t) // Apply meets the error if the script needs that key
+	return len(t.last.misses) > 0
 }
 
 // TryKeys records the misses of a write within a trial, without ending the trial. If one of the keys has cold nodes, it
@@ -143,9 +136,7 @@ func (tx *Tx) TryKeys(keys []Key, probe func()) {
 	if tx.ks.HasColdNodes(keys) {
 		tx.untilTrialEnd(probe)
 	}
-	if len(tx.trialMisses) >= maxFillsPerCall {
-		panic(commandEnd{})
-	}
+	tx.endIfCollectorIsFull()
 }
 
 // untilTrialEnd calls run, and returns when that does or ends the trial.
@@ -157,28 +148,30 @@ func (tx *Tx) untilTrialEnd(run func()) (completed bool) {
 // WarmFor alternates trials and fetches for a single command, up to maxFillAttempts times. It is not an error if data is still
 // cold after that; a failed read of the store is.
 func (ks *Keyspace) WarmFor(db int, stamp int64, run func(tx *Tx)) error {
-	var tx Tx
-	defer func() { ks.fieldsToWarm -= tx.fieldsRemoved }()
+	var t trial
+	defer func() { ks.fieldsToWarm -= t.tx.fieldsRemoved }()
 	for range maxFillAttempts {
-		if err := ks.runTrial(&tx, db, stamp, run); err != nil {
+		if err := ks.runTrial(&t, db, stamp, run); err != nil {
 			return err
 		}
-		if len(tx.trialMisses) == 0 {
+		if len(t.misses) == 0 {
 			return nil
 		}
-		if err := ks.fetchMisses(tx.trialMisses); err != nil {
+		if err := ks.fetchMisses(t.misses); err != nil {
 			return err
 		}
 	}
 	return nil // fetched nodes keep being evicted; Apply loads them synchronously
 }
 
-// runTrial resets tx and runs a command under the shared lock, up to its first write or a limit. It leaves the misses
-// in tx.trialMisses. It returns the transaction's error only if the command ran to its end.
-func (ks *Keyspace) runTrial(tx *Tx, db int, stamp int64, run func(tx *Tx)) error {
+// runTrial resets t and runs a command under the shared lock, up to its first write or a limit. It leaves the misses
+// in t.misses. It returns the transaction's error only if the command ran to its end.
+func (ks *Keyspace) runTrial(t *trial, db int, stamp int64, run func(tx *Tx)) error {
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
+	tx := &t.tx
 	tx.Begin(ks, Trying, db, max(stamp, ks.clock.Load()), 0)
+	t.misses, tx.collector = nil, &t.misses
 	if !tx.untilTrialEnd(func() { run(tx) }) {
 		return nil
 	}

@@ -68,7 +68,7 @@ func (tx *Tx) storedRecord(l *front.Loc) (record []byte, found bool, err error) 
 
 // MayBeCold implements collection.ReadAheader.
 func (h *collectionHome) MayBeCold() bool {
-	if h.tx.mode == Detached {
+	if h.tx.source == fromView {
 		return h.keyCopy != nil && h.keyCopy.nodes != nil && h.keyCopy.nodes.hasMissed
 	}
 	return h.placement.nodes != nil && !h.placement.nodes.Complete(h.placement.slot)
@@ -76,7 +76,7 @@ func (h *collectionHome) MayBeCold() bool {
 
 // IsCold implements collection.ReadAheader.
 func (h *collectionHome) IsCold(id uint32) bool {
-	if h.tx.mode == Detached {
+	if h.tx.source == fromView {
 		return h.keyCopy.nodes.isCold(h.lookupOf(id))
 	}
 	l := h.locate(id)
@@ -85,7 +85,7 @@ func (h *collectionHome) IsCold(id uint32) bool {
 
 // LoadedNode implements collection.ReadAheader.
 func (h *collectionHome) LoadedNode(id uint32) []byte {
-	if h.tx.mode == Detached {
+	if h.tx.source == fromView {
 		return nil
 	}
 	l := h.locate(id)
@@ -104,15 +104,15 @@ func (h *collectionHome) LoadedNode(id uint32) []byte {
 // LoadNodes implements collection.ReadAheader.
 func (h *collectionHome) LoadNodes(ids []uint32) {
 	tx := h.tx
-	if !tx.mayWait() && tx.mode != Trying && tx.collected == nil || !tx.ahead.hasRoom() {
+	if tx.source == fromResident && tx.collector == nil || !tx.ahead.hasRoom() {
 		return
 	}
 	lookups := h.coldLookups(ids)
 	switch {
 	case len(lookups) == 0:
-	case tx.mode == Detached:
+	case tx.source == fromView:
 		h.keyCopy.nodes.readAhead(lookups)
-	case tx.mayWait():
+	case tx.source == fromBlocking:
 		began := tx.ks.fills.now()
 		tx.readBatch(len(lookups), func() { tx.ahead.read(lookups, tx.ks.store.GetBatch) })
 		tx.ks.fills.recordLoads(h.placement.nodes, len(lookups), began)
@@ -154,7 +154,7 @@ func (h *collectionHome) coldLookups(ids []uint32) (lookups []store.Lookup) {
 
 func (h *collectionHome) lookupOf(id uint32) store.Lookup {
 	space := h.placement.nodes
-	if h.tx.mode == Detached {
+	if h.tx.source == fromView {
 		space = h.keyCopy.nodes.space
 	}
 	p := store.Position{Namespace: space.Number, Slot: h.placement.slot, Hash: front.NodeHash(h.number, id)}

@@ -34,8 +34,8 @@ func (ks *Keyspace) ReadImportingKey(key []byte, run func(tx *Tx)) (complete boo
 	if _, err := ks.copyKeys(tx, []Key{{IndexedDB, key}}, true); err != nil {
 		return false, err
 	}
-	tx.declaredCopies = len(tx.copies)
-	if tx.copies[0].entry.Enc == value.Large {
+	tx.view.declared = len(tx.view.copies)
+	if tx.view.copies[0].entry.Enc == value.Large {
 		defer func() { // a node of another version can have another layout; no lock is held
 			if p := recover(); p != nil {
 				if _, ok := p.(runtime.Error); !ok {

@@ -31,7 +31,7 @@ func (ks *Keyspace) CopyKey(key []byte, now int64, touch bool, run func(tx *Tx))
 		c.cold.entries, c.cold.keys = c.cold.entries[:0], c.cold.keys[:0]
 		ks.mu.RLock()
 		c.tx.Begin(ks, Reading, IndexedDB, now, uint64(now))
-		c.tx.noTouch, c.tx.collected = !touch, &c.cold
+		c.tx.noTouch, c.tx.collector = !touch, &c.cold
 		c.tx.Guard(func() { run(&c.tx) })
 		c.tx.EndCommand()
 		if c.tx.cold && c.cold.Len() == 0 {
@@ -57,7 +57,7 @@ func (ks *Keyspace) ReadKey(key []byte, now int64, touch bool, run func(tx *Tx))
 	if _, err := ks.copyKeys(tx, []Key{{IndexedDB, key}}, true); err != nil {
 		return err
 	}
-	tx.declaredCopies = len(tx.copies)
+	tx.view.declared = len(tx.view.copies)
 	tx.Guard(func() { run(tx) })
 	return tx.err
 }

@@ -203,7 +203,7 @@ func (tx *Tx) LFUPolicy() bool { return tx.ks.usage.lfu.Load() }
 // Recency returns a key's idle time in milliseconds and its logarithmic LFU counter (0–255). ok is false if the key
 // does not exist. The idle time of a cold key is a lower bound.
 func (tx *Tx) Recency(db int, key []byte) (idle int64, freq uint8, ok bool) {
-	if tx.mode == Detached {
+	if tx.source == fromView {
 		return tx.detachedRecency(db, key)
 	}
 	l, _, live := tx.find(db, key)

@@ -8,10 +8,10 @@ import "github.com/larder-db/larder/engine/store"
 // getDetached is Tx.get for a detached transaction. Walks over all keys count no accesses.
 func (tx *Tx) getDetached(db int, key []byte) (Entry, bool) {
 	e, ok := tx.detachedEntry(db, key)
-	servesCommand := tx.fullView != nil || tx.declaredCopies > 0
+	servesCommand := tx.view.full != nil || tx.view.declared > 0
 	switch {
 	case !ok || !servesCommand || tx.noTouch || tx.countedHash == tx.ks.hash(key):
-	case tx.fullView != nil:
+	case tx.view.full != nil:
 		tx.touchViewed(db, key)
 	default:
 		tx.touchCopied(db, key)

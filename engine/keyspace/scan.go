@@ -54,8 +54,8 @@ type scannedEntry struct {
 // skipped, but hashes whose fields have all expired are not. Scan loads no values: the entry's Kind and Expire are set,
 // but its Value is empty. visit must not use the transaction.
 func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e Entry)) (next uint64) {
-	if tx.scanView != nil {
-		return tx.scanView.scan(tx, count, visit)
+	if tx.view.scan != nil {
+		return tx.view.scan.scan(tx, count, visit)
 	}
 	slot, hash, ok := positionOf(cursor)
 	if !ok {
@@ -69,10 +69,10 @@ func (tx *Tx) Scan(db int, cursor uint64, count int, visit func(key []byte, e En
 	bits, last := tx.cursorGroupBits(), cursor
 	for n := 0; ; {
 		step := max(count-n, 1)
-		switch tx.mode {
-		case Detached:
+		switch tx.source {
+		case fromView:
 			step = min(step, detachedScanStep)
-		case Riding:
+		case fromBlocking:
 			step = min(step, appliedScanStep)
 		}
 		entries, to, err := tx.readVisibleRange(db, slot, hash, step, step)
@@ -172,7 +172,7 @@ func cursorAfter(p store.Position) uint64 {
 // readVisibleRange calls readRange for the keys of db, without values, and marks the keys of hidden slots absent.
 func (tx *Tx) readVisibleRange(db int, slot uint16, hash uint64, frontLimit, mergeLimit int) (list []scannedEntry, to front.Position, err error) {
 	if tx.listing() != nil {
-		return tx.fullView.readRange(db, slot, hash, frontLimit, mergeLimit, tx.diskTimer)
+		return tx.view.full.readRange(db, slot, hash, frontLimit, mergeLimit, tx.view.diskTimer)
 	}
 	tx.traceListing(db)
 	var slots *SlotTable
@@ -207,7 +207,7 @@ func (t *SlotTable) markHidden(list []scannedEntry) {
 func (tx *Tx) readRange(space func() *front.Space, slot uint16, hash uint64, frontLimit, mergeLimit int, values bool) (list []scannedEntry, to front.Position, err error) {
 	ks := tx.ks
 	unlock := func() {}
-	if tx.mode == Detached {
+	if tx.source == fromView {
 		ks.applyWholeBacklog()
 		ks.mu.RLock()
 		unlock = sync.OnceFunc(ks.mu.RUnlock)
@@ -726,11 +726,8 @@ func (tx *Tx) RandomKey(db int) (key []byte, ok bool) {
 // of keys, which is 0 if the database is empty.
 func (tx *Tx) randomSlotIndex(db int) (slot uint16, at int64, count uint32) {
 	ks := tx.ks
-	if tx.mode == Detached {
-		ks.applyWholeBacklog()
-		ks.mu.RLock()
-		defer ks.mu.RUnlock()
-	}
+	tx.lockCurrentState()
+	defer tx.unlockCurrentState()
 	tx.traceListing(db)
 	sp := ks.mu.dbs[db]
 	n := ks.visibleLen(db)

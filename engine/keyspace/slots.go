@@ -409,11 +409,8 @@ func slotsOf(ranges []SlotRange) func(yield func(uint16) bool) {
 
 // CountInSlot returns the number of keys of db in a slot, or 0 if the slot is importing or foreign.
 func (tx *Tx) CountInSlot(db int, slot uint16) int64 {
-	if tx.mode == Detached {
-		tx.ks.applyWholeBacklog()
-		tx.ks.mu.RLock()
-		defer tx.ks.mu.RUnlock()
-	}
+	tx.lockCurrentState()
+	defer tx.unlockCurrentState()
 	if tx.ks.SlotsOf(db).hidden(slot) {
 		return 0
 	}

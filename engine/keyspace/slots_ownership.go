@@ -133,8 +133,8 @@ func (ks *Keyspace) setOwnership(o *Ownership) {
 
 // Ownership returns the slot tables as the transaction sees them.
 func (tx *Tx) Ownership() *Ownership {
-	if tx.fullView != nil {
-		return tx.fullView.slots
+	if tx.view.full != nil {
+		return tx.view.full.slots
 	}
 	return tx.ks.Ownership()
 }

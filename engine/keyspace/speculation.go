@@ -63,7 +63,7 @@ func (tx *Tx) MayWaitFor(keys []Key) bool {
 	if !tx.mayWait() || ks.front.AllComplete() {
 		return false
 	}
-	if tx.mode == Detached {
+	if tx.source == fromView {
 		ks.mu.RLock()
 		defer ks.mu.RUnlock()
 	}
@@ -83,7 +83,7 @@ func (s *Speculation) IsFull() bool { return len(s.misses) >= s.limit }
 // Run calls trial, and loads up to limit of its misses for parent, which has just called Again. Apply admits readers in the
 // meantime. Run ignores errors: the script meets them again if it does need the data.
 func (s *Speculation) Run(parent *Tx, limit int, trial func(tx *Tx)) {
-	s.misses, s.limit, s.inEntry = s.misses[:0], limit, parent.mode != Detached
+	s.misses, s.limit, s.inEntry = s.misses[:0], limit, parent.source != fromView
 	s.heads = 0
 	if s.room > 0 {
 		s.limit = min(limit, 2*s.room)
@@ -93,9 +93,9 @@ func (s *Speculation) Run(parent *Tx, limit int, trial func(tx *Tx)) {
 	}
 	loaded := 0
 	switch ks := parent.ks; {
-	case parent.fullView != nil:
+	case parent.view.full != nil:
 		s.try(parent, trial)
-		loaded = parent.fullView.loadMisses(s.misses, parent.diskTimer)
+		loaded = parent.view.full.loadMisses(s.misses, parent.view.diskTimer)
 	case parent.admitsReaders && ks.trace == nil:
 		ks.stubs.beginScope()
 		ks.releaseLatch()
@@ -114,25 +114,28 @@ func (s *Speculation) Run(parent *Tx, limit int, trial func(tx *Tx)) {
 
 func (s *Speculation) try(parent *Tx, trial func(tx *Tx)) {
 	ks, tx := parent.ks, &s.tx
-	s.rLock(ks)
+	ks.rLockForTrial(s.inEntry)
 	defer ks.mu.RUnlock()
 	tx.Begin(ks, Trying, parent.db, Moment(parent.now, parent.importer), parent.randState)
-	tx.speculation, tx.noTouch, tx.admission = s, true, parent.admission
+	tx.collector, tx.isInEntry = s, s.inEntry
+	tx.noTouch, tx.admission = true, parent.admission
 	tx.untilTrialEnd(func() { trial(tx) })
 }
 
-// rLock takes the shared lock for a trial. s is nil for one that precedes its script.
-func (s *Speculation) rLock(ks *Keyspace) {
-	if s != nil && s.inEntry {
+// rLockForTrial takes the shared lock for a trial; see Tx.isInEntry.
+func (ks *Keyspace) rLockForTrial(isInEntry bool) {
+	if isInEntry {
 		ks.mu.rLockDuringEntry()
 	} else {
 		ks.mu.RLock()
 	}
 }
 
-// add records a miss, unless an earlier trial has had it.
-func (s *Speculation) add(m miss) {
-	ks := s.tx.ks
+// endsCommand returns false, because the script's trial checks IsFull between its commands.
+func (*Speculation) endsCommand() bool { return false }
+
+// collect records a miss, unless an earlier trial has had it.
+func (s *Speculation) collect(ks *Keyspace, m miss) {
 	if s.IsFull() || s.seen[ks.idOfMiss(m)] {
 		return
 	}

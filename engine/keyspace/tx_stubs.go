@@ -38,7 +38,7 @@ func (tx *Tx) stubOf(db int, key []byte) (l front.Loc, s stub, ok bool) {
 
 // usesStubs reports whether the transaction may encounter a cold key whose value is in a value file.
 func (tx *Tx) usesStubs() bool {
-	return tx.mode != Detached && !tx.ks.front.AllComplete() && tx.ks.store.HasValueFiles()
+	return tx.source != fromView && !tx.ks.front.AllComplete() && tx.ks.store.HasValueFiles()
 }
 
 // expired reports whether the key of s has expired for this transaction.

@@ -149,14 +149,16 @@ func (j *scriptJudge) onAbandoned() {
 }
 
 // rollBackAbandoned returns the state to the checkpoint if the stopped instance has abandoned a script, and waits if
-// that is postponed. It waits for all long reads, which must not end the process.
+// that is postponed. It interrupts the long reads that outlast Timeouts.Drain.
 func (g *Group) rollBackAbandoned(old *instance) error {
 	if !old.judge.abandoned.Load() {
 		return nil
 	}
 	err := g.rollBack()
-	for ; errors.Is(err, keyspace.ErrViewed) && g.context.Err() == nil; err = g.rollBack() {
-		g.opts.Logger.Warn("this replica cannot undo a long script until a long read, such as an RDB transfer, has ended", "shard", g.opts.Group)
+	for errors.Is(err, keyspace.ErrViewed) && g.context.Err() == nil {
+		g.opts.Logger.Warn("interrupting long reads, such as RDB transfers, in order to undo a long script", "shard", g.opts.Group)
+		g.opts.Repair.Engine.Keys().InterruptViews()
+		err = g.rollBack() // it waits for a read that has begun in between
 	}
 	if err != nil {
 		return fmt.Errorf("shard %d: undo a long script: %w", g.opts.Group, err)

@@ -34,7 +34,7 @@ type Walk struct {
 	counts [][]uint32 // checkpoint: live keys per slot of each space
 	cursor Position   // all earlier positions have been read
 	at     int        // index into spaces
-	done   bool
+	done   bool       // it has ended or been interrupted, so its namespaces may have been freed
 	refs   []found
 	scope  viewScope
 
@@ -110,7 +110,7 @@ func (w *Walk) Held() int64 { return w.saved.Bytes }
 // must not be called concurrently for one walk.
 func (w *Walk) Step(maxCount int, emit func(Record)) (from, to Position, more bool) {
 	from = w.cursor
-	if w.at >= len(w.spaces) {
+	if w.done || w.at >= len(w.spaces) {
 		return from, from, false
 	}
 	sp := w.spaces[w.at]
@@ -275,6 +275,9 @@ func (w *Walk) appendKept(sp *Space, refs []found, end Position) ([]found, Posit
 // false, the caller must consult its snapshot of the store, as it must for the value of a head. Lookup needs the
 // shared lock, and the item aliases the arena.
 func (w *Walk) Lookup(sp *Space, slotNo uint16, hash uint64, key []byte) (it Item, known bool) {
+	if w.done {
+		return it, false
+	}
 	if v, ok := w.versions.find(w.f.arena, address{sp.index, slotNo, hash}, key, w.number); ok {
 		if v.inStore {
 			return it, false
@@ -291,7 +294,7 @@ func (w *Walk) Lookup(sp *Space, slotNo uint16, hash uint64, key []byte) (it Ite
 // ProvesAbsent reports whether a key that Lookup does not know is missing from the reader's snapshot of the store too: the key has not
 // changed since the walk began, and is known to be absent now. The walk does not notice DropEntries, which the caller must rule out.
 func (w *Walk) ProvesAbsent(sp *Space, slotNo uint16, hash uint64, key []byte) bool {
-	if sp.dead {
+	if w.done || sp.dead {
 		return false
 	}
 	l := w.f.Find(sp, slotNo, hash, key)
@@ -448,6 +451,9 @@ func (w *Walk) stepOnce(maxCount int, emit func(Record)) (to Position) {
 // Range is Front.Range for the state in which a view began. The view must not have been advanced with Step. As with Lookup, the caller
 // consults its snapshot of the store for the entries that are not emitted.
 func (w *Walk) Range(sp *Space, slotNo uint16, hash uint64, maxCount int, emit func(Record)) (to Position) {
+	if w.done {
+		return Position{Space: sp.Number, Slot: Slots}
+	}
 	part := &Walk{f: w.f, spaces: []*Space{sp}, cursor: Position{sp.Number, slotNo, hash}, number: w.number, versions: w.versions, scope: w.scope}
 	return part.stepOnce(maxCount, emit)
 }
@@ -470,5 +476,5 @@ func (f *Front) checkpointing() bool { return f.checkpoint != nil }
 // Walked reports whether any walk is in progress.
 func (f *Front) Walked() bool { return f.checkpoint != nil || len(f.views) > 0 }
 
-// Err returns the error that occurred while saving old versions, if any. The walk's results are then invalid.
+// Err returns the error that occurred while saving old versions, or that has interrupted the view. The walk's results are then invalid.
 func (w *Walk) Err() error { return w.failed }

@@ -2,6 +2,7 @@ package front
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/larder-db/larder/engine/value"
@@ -9,6 +10,17 @@ import (
 
 // ErrViewLimit reports that more entries have changed during a view than its limit allows.
 var ErrViewLimit = errors.New("too many keys have changed during the read")
+
+var errInterrupted = fmt.Errorf("the view was interrupted: %w", ErrViewLimit)
+
+// InterruptViews ends all views without waiting for their readers. Those find no further entries, and get an ErrViewLimit from
+// Walk.Err.
+func (f *Front) InterruptViews() {
+	for _, w := range slices.Clone(f.views) {
+		w.fail(errInterrupted)
+		w.End()
+	}
+}
 
 // viewScope reduces the old versions that writers save for a view.
 type viewScope struct {

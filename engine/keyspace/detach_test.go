@@ -1,8 +1,10 @@
 package keyspace
 
 import (
+	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -36,5 +38,58 @@ func TestDetachedReadOfManyLargeValues(t *testing.T) {
 	})
 	if !due || err != nil {
 		t.Errorf("due: %t, error: %v", due, err)
+	}
+}
+
+// TestInterruptedViewsAllowAReplacement checks that each kind of view fails, although the front that it was reading has been freed.
+func TestInterruptedViewsAllowAReplacement(t *testing.T) {
+	onView := func(o DetachOptions, read func(tx *Tx)) func(*Keyspace, func()) error {
+		return func(ks *Keyspace, replace func()) error {
+			_, err := ks.DetachWith(o, func(tx *Tx) {
+				replace()
+				read(tx)
+			})
+			return err
+		}
+	}
+	for name, read := range map[string]func(ks *Keyspace, replace func()) error{
+		"lookup": onView(DetachOptions{Whole: true}, func(tx *Tx) { tx.Get(0, []byte("key1")) }),
+		"count":  onView(DetachOptions{Whole: true}, func(tx *Tx) { tx.Len(0) }),
+		"scan":   onView(DetachOptions{ListsKeys: true}, func(tx *Tx) { tx.Scan(0, 0, 10, func([]byte, Entry) {}) }),
+		"all keys": func(ks *Keyspace, replace func()) error {
+			replace = sync.OnceFunc(replace)
+			return ks.Each(func(*Tx, int, []byte, Entry) error {
+				replace()
+				return nil
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := open(t, vfs.NewMem())
+			defer h.close()
+			h.set("stored", "v", 0)
+			h.checkpoint()
+			for i := range 100 {
+				h.set(fmt.Sprint("key", i), "v", 0)
+			}
+			err := read(h.Keyspace, func() {
+				h.set("key1", "changed", 0)
+				keepStore := func() error { return nil }
+				if err := h.Replace(keepStore); !errors.Is(err, ErrViewed) {
+					t.Errorf("Replace beside a view: got %v, want %v", err, ErrViewed)
+				}
+				h.InterruptViews()
+				if err := h.Replace(keepStore); err != nil {
+					t.Errorf("Replace after the interruption: %v", err)
+				}
+			})
+			if !errors.Is(err, ErrViewLimit) {
+				t.Errorf("the read has ended with %v, want %v", err, ErrViewLimit)
+			}
+			var keys int64
+			if err := h.DetachWhole(0, h.now, 0, nil, func(tx *Tx) { keys = tx.Len(0) }); err != nil || keys != 1 {
+				t.Errorf("a later read counts %d keys (%v), want 1", keys, err)
+			}
+		})
 	}
 }

@@ -3,6 +3,7 @@ package keyspace
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/larder-db/larder/engine/front"
@@ -25,7 +26,8 @@ type fullView struct {
 	listing    *viewListing // nil unless the view is captured for a read that does not name its keys
 	nodesLeft  *int         // see nodeView.nodesLeft
 
-	reportsDue bool // an expired key makes the transaction Due, in addition to being absent
+	resets     uint64 // Keyspace.Anew at the time of the snapshot
+	reportsDue bool   // an expired key makes the transaction Due, in addition to being absent
 }
 
 // DetachWhole is DetachWith with DetachOptions.Whole.
@@ -47,7 +49,7 @@ func (ks *Keyspace) newFullViewLocked(reportsDue bool) (*fullView, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &fullView{ks: ks, store: sv, slots: ks.Ownership(), dropped: ks.mu.drops.all, reportsDue: reportsDue}
+	w := &fullView{ks: ks, store: sv, slots: ks.Ownership(), dropped: ks.mu.drops.all, resets: ks.Anew(), reportsDue: reportsDue}
 	w.placements = ks.mu.placements
 	var spaces []*front.Space
 	for db, sp := range ks.mu.dbs {
@@ -61,13 +63,17 @@ func (ks *Keyspace) newFullViewLocked(reportsDue bool) (*fullView, error) {
 	return w, nil
 }
 
-// close ends the walk and releases the store snapshot.
-func (w *fullView) close() error {
+// close ends the walk and releases the store snapshot. It fails if the state has been replaced in the meantime, because the read may
+// then have counted or listed the keys of an older one.
+func (w *fullView) close() (err error) {
 	w.ks.mu.Lock()
+	if w.resets != w.ks.Anew() {
+		err = w.walk.Err()
+	}
 	w.walk.End()
 	w.recordUsesLocked()
 	w.ks.mu.Unlock()
-	return w.store.Close()
+	return errors.Join(err, w.store.Close())
 }
 
 // maxRetainedCopies is the number of key copies that are kept between commands. A script may access any number of keys.

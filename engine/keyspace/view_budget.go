@@ -21,3 +21,11 @@ func (ks *Keyspace) ViewBudget() *viewbudget.Budget { return ks.viewBudget }
 
 // maxViewChanges returns the number of keys that may change during one view, or 0 for no limit.
 func (ks *Keyspace) maxViewChanges() int { return int(viewbudget.MaxVersions(ks.budget.Load())) }
+
+// InterruptViews makes the reads over views fail with ErrViewLimit, so that Replace need not wait for them. They keep their snapshots
+// of the store until they end.
+func (ks *Keyspace) InterruptViews() {
+	ks.mu.Lock()
+	defer ks.publishAndUnlock()
+	ks.front.InterruptViews()
+}

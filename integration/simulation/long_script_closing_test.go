@@ -45,9 +45,9 @@ func TestRecoveryOfAShardThatAwaitsAVerdict(t *testing.T) {
 	})
 }
 
-// TestAbandonedScriptWaitsForALongRead makes a former leader undo a script while it sends an RDB file to a slow client. The
-// node must not exit because of that.
-func TestAbandonedScriptWaitsForALongRead(t *testing.T) {
+// TestAbandonedScriptInterruptsALongRead makes a former leader undo a script while it sends an RDB file to a slow client. The
+// node must neither exit because of that, nor wait for the client.
+func TestAbandonedScriptInterruptsALongRead(t *testing.T) {
 	long.Costly(t, "runs a long script on three replicas")
 	simulate(t, func(t *testing.T) {
 		r := newScriptRegion(t, 3)
@@ -77,7 +77,9 @@ func TestAbandonedScriptWaitsForALongRead(t *testing.T) {
 		if leader.process.hasExited.Load() {
 			t.Fatal("the former leader has exited")
 		}
-		check(t, conn.Close())
+		if !strings.Contains(leader.output.String(), "interrupting long reads") {
+			t.Fatal("the former leader has not interrupted the transfer")
+		}
 		check(t, awaitSameData(r.Members))
 	})
 }

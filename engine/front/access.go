@@ -215,6 +215,7 @@ func (f *Front) add(l *Loc, it Item, tag Tag, delta Delta, clock uint32) error {
 		l.seg = f.firstSegment(l.Space, l.Slot, l.Hash)
 	}
 	if err := f.insert(l.seg, l.Hash, r); err != nil {
+		f.arena.release(r)
 		return err
 	}
 	f.entries++

@@ -20,7 +20,6 @@ type logStore struct {
 	engine           Engine
 	lastAtOpen       uint64
 	readAhead        readAhead
-	prefetcher       replayPrefetcher
 	cache            entryCache
 	verdicts         logVerdicts
 	disk             *diskwatch.Monitor
@@ -58,7 +57,6 @@ func newLogStore(o *Options) (*logStore, error) {
 	checkpoint, _, _, _, _ := o.Engine.Durable()
 	s.verdicts.init(o.Log, checkpoint)
 	s.readAhead.lastAtOpen = last
-	s.prefetcher.lastAtOpen, s.prefetcher.read = last, o.Log.GetLog
 	return s, nil
 }
 
@@ -177,7 +175,7 @@ func (s *logStore) getLog(index uint64, l *raft.Log) error {
 	case s.cache.get(index, l):
 	case index <= applied || s.damage.isHalted() || s.readAhead.isFull(applied):
 		err = s.readOrPlaceholder(index, l)
-	case !s.prefetcher.get(index, l):
+	default:
 		err = s.Log.GetLog(index, l)
 	}
 	if err != nil {
@@ -219,7 +217,6 @@ func (s *logStore) handleReadError(index uint64, l *raft.Log, err error) error {
 // range would leave a gap between store and log, and is rejected.
 func (s *logStore) DeleteRange(from, to uint64) error {
 	s.cache.invalidate()
-	s.prefetcher.invalidate()
 	durable, _, _, _, ok := s.engine.Durable()
 	switch {
 	case ok && to <= durable:

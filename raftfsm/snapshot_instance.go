@@ -48,7 +48,6 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 		return err
 	}
 	store.readAhead.limit = o.ReadAhead
-	store.prefetcher.spawn = g.tasks.Go
 	store.truncatePrefix = g.truncateLog
 	store.pacer = pacer
 	store.damage = &g.damage

@@ -300,44 +300,6 @@ func TestLargeStringsGrowInPlace(t *testing.T) {
 	e.close()
 }
 
-// TestWarmFetchesInSteps checks that Warm loads an entry's cold keys one at a time, so that each can be read as soon as
-// its step is done.
-func TestWarmFetchesInSteps(t *testing.T) {
-	e := openTest(t, vfs.NewMem())
-	defer e.close()
-	keys := []string{"a", "b", "c", "d"} // in different slots
-	for _, k := range keys {
-		e.do("SET", k, "1")
-	}
-	e.commit()
-	e.chill()
-	cold := func(key string) bool {
-		e.Keys().RLock()
-		defer e.Keys().RUnlock()
-		var tx keyspace.Tx
-		tx.Begin(e.Keys(), keyspace.Reading, 0, 1, 0)
-		tx.Get(0, []byte(key))
-		return tx.Cold()
-	}
-	b := Batch{}
-	b.AddWrite(command.Lookup([]byte("DEL")), 0, byteArgs("DEL", "a", "b"))
-	b.AddWrite(command.Lookup([]byte("SET")), 0, byteArgs("SET", "c", "2"))
-	entry := b.Seal(Header{})
-	steps := 0
-	e.Warm(entry, func() {
-		for i, k := range keys {
-			if cold(k) != (i > steps) {
-				t.Errorf("after step %d: %s is cold: %v", steps, k, cold(k))
-			}
-		}
-		steps++
-	})
-	if steps != 3 {
-		t.Fatalf("got %d steps, want 3", steps)
-	}
-	e.Warm(entry[:entryHeader-1], func() { t.Error("Warm made a step for a truncated entry") })
-}
-
 // FuzzDecodeEntry checks that decoding and prefetching arbitrary bytes as an entry neither panics nor yields more
 // arguments than there are bytes.
 func FuzzDecodeEntry(f *testing.F) {
@@ -358,7 +320,6 @@ func FuzzDecodeEntry(f *testing.F) {
 	f.Cleanup(e.close)
 	f.Fuzz(func(t *testing.T, entry []byte) {
 		e.Prefetch(entry)
-		e.Warm(entry, func() {})
 		_, rest, err := DecodeHeader(entry)
 		if err != nil {
 			return

@@ -53,7 +53,6 @@ type fakeEngine struct {
 
 	onApply    func(index uint64, b *engine.Batch) error // called before Apply changes anything
 	onPrefetch func(entry []byte)
-	onWarm     func() // called once per Warm, as its only step
 	onCommit   func(c *fakeCheckpoint) error
 	onInstall  func() error
 	installs   int
@@ -107,12 +106,7 @@ func (e *fakeEngine) Prefetch(entry []byte) {
 	}
 }
 
-func (e *fakeEngine) Warm(_ []byte, step func()) {
-	if e.onWarm != nil {
-		e.onWarm()
-	}
-	step()
-}
+func (*fakeEngine) Warm([]byte, func()) {}
 
 func (e *fakeEngine) AppliedIndex() uint64 {
 	e.mu.Lock()

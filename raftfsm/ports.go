@@ -18,8 +18,9 @@ type Engine interface {
 	// Prefetch starts loading the entry's declared keys into the front and returns immediately. It does not retain
 	// entry.
 	Prefetch(entry []byte)
-	// Warm loads the entry's declared keys one at a time, and calls step after each. It is called before Apply, on the
-	// same goroutine.
+	// Warm loads the entry's declared keys, and then calls step.
+	//
+	// Deprecated: It is not called.
 	Warm(entry []byte, step func())
 	// AppliedIndex returns the index of the last applied entry, or of the checkpoint with which the engine was opened.
 	AppliedIndex() uint64

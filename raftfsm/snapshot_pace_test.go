@@ -49,27 +49,22 @@ func TestThrottlingAfterAnInstallEndsForGood(t *testing.T) {
 	}
 }
 
-func TestPacedEntriesAreWarmedFirst(t *testing.T) {
+func TestPacerFollowsEachEntry(t *testing.T) {
 	e := openFakeEngine(&fakeDisk{})
 	e.onApply = func(index uint64, _ *engine.Batch) error {
 		e.events.add(fmt.Sprint("apply ", index))
 		return nil
 	}
-	paces := 0
-	e.onWarm = func() { e.events.add("warm") }
 	no := func() bool { return false }
-	p := &applyPacer{pace: func() { paces++ }, now: func() time.Duration { return 0 }, isLeader: no, stopped: no, deadline: maxApplyThrottle}
+	p := &applyPacer{pace: func() { e.events.add("pace") }, now: func() time.Duration { return 0 }, isLeader: no, stopped: no, deadline: maxApplyThrottle}
 	f := newFSM(&Options{Engine: e, Fatal: func(err error) { t.Error(err) }}, newInFlight(1), newGate(nil), 0)
 	f.pacer = p
 	b := engine.Batch{}
 	b.AddWrite(command.Lookup([]byte("SET")), 0, [][]byte{[]byte("SET"), []byte("k"), []byte("v")})
 	entry := b.Seal(engine.Header{})
 	f.ApplyBatch([]*raft.Log{{Index: 1, Data: entry}, {Index: 2, Data: entry}})
-	if got := e.events.take(); !slices.Equal(got, []string{"warm", "apply 1", "warm", "apply 2"}) {
+	if got := e.events.take(); !slices.Equal(got, []string{"apply 1", "pace", "apply 2", "pace"}) {
 		t.Errorf("%q", got)
-	}
-	if paces < 2 {
-		t.Errorf("paced %d times, want at least once per entry", paces)
 	}
 	p.finished.Store(true)
 	f.ApplyBatch([]*raft.Log{{Index: 3, Data: entry}})

@@ -104,14 +104,14 @@ func pointee(t types.Type) types.Type {
 	return types.Unalias(t)
 }
 
-// eachFunctionAboveEngine type-checks the package engine and the packages that depend on it, without their tests, and calls visit
-// for each function. Their imports are read from the build cache.
+// eachFunctionAboveEngine type-checks the package engine, the packages that depend on it, and the statistics of sessions, without their
+// tests, and calls visit for each function. Their imports are read from the build cache.
 func eachFunctionAboveEngine(t *testing.T, visit func(*token.FileSet, *types.Info, *ast.FuncDecl)) {
 	fset := token.NewFileSet()
 	packages, compiled := compiledPackages(t, fset)
 	config := types.Config{Importer: compiled}
 	for _, p := range packages {
-		if !slices.Contains(append(p.Deps, p.ImportPath), module+"/engine") {
+		if !slices.Contains(append(p.Deps, p.ImportPath), module+"/engine") && p.ImportPath != module+"/server/session/internal/stats" {
 			continue
 		}
 		var files []*ast.File

@@ -26,6 +26,9 @@ const (
 	replyTimeout = time.Minute
 )
 
+// unpolled replaces the descriptor of a connection without requests in flight, because each polled one costs CPU time.
+const unpolled = -1
+
 // sentRequest is an unanswered request.
 type sentRequest struct {
 	scheduled time.Duration // since the start of the phase
@@ -126,7 +129,7 @@ func (g *generator) addConn(port int) error {
 	}
 	unix.CloseOnExec(fd)
 	c := &loadConn{fd: fd}
-	g.conns, g.sockets = append(g.conns, c), append(g.sockets, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
+	g.conns, g.sockets = append(g.conns, c), append(g.sockets, unix.PollFd{Fd: unpolled})
 	err = errors.Join(unix.Connect(fd, &unix.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}),
 		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1), unix.SetNonblock(fd, true))
 	if err == nil && g.trust != nil {
@@ -247,7 +250,7 @@ func (g *generator) flush(i int) error {
 		return fmt.Errorf("write: %w", err)
 	}
 	c.out = c.out[:copy(c.out, c.out[max(n, 0):])]
-	g.sockets[i].Events = unix.POLLIN
+	g.sockets[i].Fd, g.sockets[i].Events = int32(c.fd), unix.POLLIN
 	if len(c.out) > 0 {
 		g.sockets[i].Events |= unix.POLLOUT
 	}
@@ -270,6 +273,9 @@ func (g *generator) receive(p phase, r *recording, wait time.Duration) error {
 		if socket.Revents&^unix.POLLOUT != 0 {
 			if err := g.readReplies(p, r, g.conns[i]); err != nil {
 				return err
+			}
+			if len(g.conns[i].inFlight) == 0 {
+				g.sockets[i].Fd = unpolled
 			}
 		}
 	}

@@ -35,7 +35,7 @@ func (s *session) read(r *request, ls *loopShard, form readplan.Form) step {
 func (s *session) describeRead(r *request, ls *loopShard, form readplan.Form) {
 	p, sh := &r.plan, ls.shard
 	p.Form, p.Order, p.Traits = form, readplan.Alone, 0
-	switch leads := !r.onFollower && sh.Leads(); {
+	switch leads := !r.onFollower && (s.confirmedShard == ls || sh.Leads()); {
 	case leads && sh.Engine.Keys().Following() == nil:
 		p.Role = readplan.Leader
 	case leads:

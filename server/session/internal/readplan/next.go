@@ -2,6 +2,18 @@ package readplan
 
 // Next returns the next action of a read, which it does not modify.
 func Next(r *Read) Action {
+	if r.isPlain() {
+		return Loop
+	}
+	return r.next()
+}
+
+// isPlain reports whether the read is a lone, ordinary command on the leader. It is a shortcut, and no rule.
+func (r *Read) isPlain() bool {
+	return uint8(r.Form)|uint8(r.Role)|uint8(r.Order)|uint8(r.Traits)|uint8(r.Last)|r.Tries.Expiries == 0
+}
+
+func (r *Read) next() Action {
 	switch {
 	case r.Role == Witness:
 		return r.loopOnce(ToLeader)

@@ -134,7 +134,7 @@ func TestActionsSuitTheirReads(t *testing.T) {
 		case AwaitCalls:
 			ok = r.Order == BehindCalls || r.has(BehindViews)
 		}
-		if !ok || r.Role == Follower && r.SkipsExpired() {
+		if !ok || a != r.next() || r.Role == Follower && r.SkipsExpired() {
 			t.Fatalf("the read %+v takes %s", r, actionNames[a])
 		}
 	}

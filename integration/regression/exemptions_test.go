@@ -121,6 +121,21 @@ func maskElements(masks []mask) mask {
 	}
 }
 
+// withMissesLast moves the events of key misses behind the others, and sorts them. A read outside the log reports its misses
+// when it is answered, which may be after later writes of its pipeline have been applied.
+func withMissesLast(events []string) (ordered []string) {
+	var misses []string
+	for _, event := range events {
+		if strings.HasSuffix(event, " keymiss") {
+			misses = append(misses, event)
+		} else {
+			ordered = append(ordered, event)
+		}
+	}
+	slices.Sort(misses)
+	return append(ordered, misses...)
+}
+
 // dropExtraInvalidations removes the invalidations of a follower that a single node does not send. A follower repeats invalidations
 // after a delay, and invalidates the keys of forwarded writes and scripts even if they have not changed. If it applies a flush
 // after it has forwarded a later read, that flush replaces the invalidation of the read's key.

@@ -114,6 +114,34 @@ func TestLoopServesOthersDuringASecondLongEntry(t *testing.T) {
 	}
 }
 
+// TestSeriesOfLongEntriesStarvesNoCommand begins each long entry as soon as the previous one has ended.
+func TestSeriesOfLongEntriesStarvesNoCommand(t *testing.T) {
+	t.Parallel()
+	const maxEntries = 100 // two suffice unless the loop gets no CPU time
+	for _, line := range []string{"EVAL_RO return(redis.call('GET','key')) 0", "CACHE.FETCH key"} {
+		t.Run(line, func(t *testing.T) {
+			t.Parallel()
+			ts := start(t, "io-threads 1")
+			c, other := ts.dial(), ts.dial()
+			other.Must("SET key old", "+OK\r\n")
+			keys := ts.host.Node.Sole().Engine.Keys()
+			beginLongEntry(keys, "key")
+			defer keys.Unlock()
+			c.Send(servertest.Line("CLIENT SETNAME waiting") + servertest.Line(line) + servertest.Line("CLIENT SETNAME answered"))
+			servertest.Eventually(t, "the loop has run the command", func() bool {
+				return strings.Contains(other.Do("CLIENT", "LIST"), "name=waiting")
+			})
+			for entries := 1; !strings.Contains(other.Do("CLIENT", "LIST"), "name=answered"); entries++ {
+				if entries == maxEntries {
+					t.Fatalf("the command has no reply after %d entries", entries)
+				}
+				keys.Unlock()
+				beginLongEntry(keys, "key")
+			}
+		})
+	}
+}
+
 // TestLoopServesOthersWhileALongEntryHasAnAwaitedKey covers a script that changes the key of a blocked client, and then runs on.
 func TestLoopServesOthersWhileALongEntryHasAnAwaitedKey(t *testing.T) {
 	t.Parallel()

@@ -155,7 +155,7 @@ func (tx *Tx) AdmitReaders() {
 func (ks *Keyspace) InLongEntry() bool { return ks.admission.inLongEntry.Load() }
 
 // AfterLongEntry arranges for wake to be called when the current long entry has ended. It returns false instead if there
-// is none. wake runs on the applying goroutine, and must not block.
+// is none. wake runs on the applying goroutine without the lock, and delays the next entry, so it may block only briefly.
 func (ks *Keyspace) AfterLongEntry(wake func()) bool {
 	a := &ks.admission
 	a.waiters.Lock()

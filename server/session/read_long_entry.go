@@ -10,12 +10,12 @@ import (
 // entry has not changed. Other commands that need the shard's lock must wait for the end of the entry. Their sessions
 // are blocked, so that the loop can serve its other clients.
 //
-// By the time a session resumes, the next long entry may have begun. A command is therefore blocked only once. After
-// that it queues for the lock, which is fair. It does so on a worker if it can. The loop itself waits only for a limited time,
-// because the entry may be an endless script, which the loop must be able to stop.
+// By the time a session resumes, the next long entry may have begun. A command that meets a second one continues on a worker if it
+// can, where it queues for the lock, which is fair. Otherwise Apply lets the loop resume it before the next entry begins. The loop
+// itself never waits for a long entry, which may be an endless script that the loop must be able to stop.
 
-// maxLoopWait is the time for which a loop waits for one long entry. Only a series of longer entries can starve a command.
-const maxLoopWait = time.Second
+// maxEntryDelay is the time for which Apply waits for a loop to resume such commands.
+const maxEntryDelay = 20 * time.Millisecond
 
 var forLongEntry = &waitKind{name: "entry", charged: waits.OtherCommand}
 
@@ -35,7 +35,7 @@ func (s *session) awaitLongEntry(r *request, ls *loopShard) step {
 	if !keys.InLongEntry() {
 		return proceed
 	}
-	if len(ls.awaitingEntry) == 0 && !keys.AfterLongEntry(func() { ls.loop.transport.Post(ls.resumeAfterEntry) }) {
+	if len(ls.awaitingEntry) == 0 && !keys.AfterLongEntry(ls.onLongEntryEnd) {
 		return proceed
 	}
 	r.plan.Tries.AwaitedEntry = true
@@ -43,37 +43,35 @@ func (s *session) awaitLongEntry(r *request, ls *loopShard) step {
 	return retry
 }
 
-// lockBetweenEntries takes the shard's read lock, and reports whether no long entry is in progress. It waits for the end of such an
-// entry, unless that has been too slow for another command already.
+// lockBetweenEntries takes the shard's read lock, and reports whether no long entry is in progress. If one is, the caller must call
+// awaitLongEntry, and then resumes ahead of the next entry.
 func (ls *loopShard) lockBetweenEntries() bool {
-	keys := ls.shard.Engine.Keys()
 	ls.loop.beginRead(ls)
-	if keys.InLongEntry() && !ls.entryIsSlow {
-		ls.queueForLock()
+	inLongEntry := ls.shard.Engine.Keys().InLongEntry()
+	if inLongEntry {
+		ls.delaysNextEntry.Store(true)
 	}
-	return !keys.InLongEntry()
+	return !inLongEntry
 }
 
-// queueForLock takes the shard's lock again, ahead of the next entry. After maxLoopWait it takes the lock during the current entry.
-func (ls *loopShard) queueForLock() {
-	ls.loop.endRead()
-	keys, ended, locked := ls.shard.Engine.Keys(), make(chan struct{}), make(chan struct{})
-	go keys.BetweenEntries(func() {
-		close(ended)
-		<-locked
+// onLongEntryEnd runs on the applying goroutine, between two entries.
+func (ls *loopShard) onLongEntryEnd() {
+	delays, resumed := ls.delaysNextEntry.Swap(false), make(chan struct{})
+	posted := ls.loop.transport.Post(func() {
+		ls.resumeAfterEntry()
+		close(resumed)
 	})
-	select {
-	case <-ended:
-	case <-time.After(maxLoopWait):
+	if posted && delays {
+		select {
+		case <-resumed:
+		case <-time.After(maxEntryDelay):
+		}
 	}
-	ls.loop.beginRead(ls)
-	close(locked)
-	ls.entryIsSlow = keys.InLongEntry()
 }
 
 // resumeAfterEntry resumes the sessions that awaitLongEntry has blocked.
 func (ls *loopShard) resumeAfterEntry() {
 	waits := ls.awaitingEntry
-	ls.awaitingEntry, ls.entryIsSlow = nil, false
+	ls.awaitingEntry = nil
 	endAll(waits)
 }

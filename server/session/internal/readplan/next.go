@@ -146,8 +146,8 @@ func (r *Read) afterDue() Action {
 	return Expire
 }
 
-// afterConflict waits for one entry only, because the next long one may have begun when the read restarts. The lock is fair, so the
-// read then waits for that instead, on a worker if it can.
+// afterConflict waits for one entry only, because the next long one may have begun when the read restarts. The read then queues
+// ahead of further entries, on a worker if it can.
 func (r *Read) afterConflict() Action {
 	switch {
 	case r.Form == Transaction:

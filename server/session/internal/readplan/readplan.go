@@ -128,7 +128,7 @@ type Action uint8
 
 const (
 	Loop       Action = iota // run it on the event loop, under the shard's read lock
-	Queue                    // the same, after waiting for the lock ahead of the next log entry; the outcome is never Conflict
+	Queue                    // the same, but ahead of the next log entry if it must wait for a long one; the outcome is never Conflict
 	View                     // run it on a worker, over a view
 	Batch                    // add it to the open batch, if the limits on reads allow that; it is not logged
 	ForceBatch               // the same, regardless of the limits

@@ -116,13 +116,6 @@ func (ks *Keyspace) RLock() { ks.mu.RLock() }
 // must check Unchanged before it reads a key.
 func (ks *Keyspace) RLockDuringEntry() { ks.mu.rLockDuringEntry() }
 
-// BetweenEntries waits for the end of the current log entry, and delays the next one until fn returns. fn must not take the lock.
-func (ks *Keyspace) BetweenEntries(fn func()) {
-	ks.mu.entry.RLock()
-	defer ks.mu.entry.RUnlock()
-	fn()
-}
-
 // TryRLock is like RLock, but returns false instead of blocking.
 func (ks *Keyspace) TryRLock() bool { return ks.mu.TryRLock() }
 

@@ -73,6 +73,27 @@ func TestTrailingReadsTakeOneRoundTripAfterAReset(t *testing.T) {
 	})
 }
 
+// A node that has no replica yet traces its calls at another follower. Its own replica must take over.
+func TestWritesOfANewFollowerTakeOneRoundTrip(t *testing.T) {
+	disableRaftDelays(t)
+	simulate(t, func(t *testing.T) {
+		leader, followers := startZones(t)
+		n := followers[0]
+		n.wipeAndRejoin(leader)
+		check(t, eventually("the new node accepts no write", func() error {
+			_, err := n.Command("SET", "k", "v")
+			return err
+		}))
+		client := n.session(t)
+		wantText(t, "SET", client("SET k v"), "OK")
+		check(t, n.cluster.AwaitHealthy())
+		time.Sleep(time.Second)
+		if got := roundTrips(func() { client("SET k v") }); got > 1.1 {
+			t.Errorf("a write takes %.2f round trips, want 1", got)
+		}
+	})
+}
+
 // A leader that is cut off still believes that it leads. The vouch of a follower that has elected another one must not confirm that.
 func TestForwardedReadsFollowANewLeader(t *testing.T) {
 	simulate(t, func(t *testing.T) {

@@ -92,6 +92,7 @@ type witnessReplica struct{ shard *node.Shard }
 func (r witnessReplica) Term() uint64        { return r.shard.Group.Term() }
 func (r witnessReplica) Leads() bool         { return r.shard.Leads() }
 func (r witnessReplica) Votes() bool         { return r.shard.Group.Votes() }
+func (r witnessReplica) IsCurrent() bool     { return r.shard.Group.IsCurrent() }
 func (r witnessReplica) EndLedger(id uint64) { r.shard.Internal().EndLedger(id) }
 func (r witnessReplica) RequestReleases()    { r.shard.Group.RequestReleases() }
 func (r witnessReplica) Resets() uint64      { return r.shard.Engine.Keys().Anew() }

@@ -4,6 +4,7 @@
 //
 //   - A ledger is opened only at a replica that follows the calls' leader, and is valid only in that term.
 //   - An event loop has at most one current ledger for each shard. A replaced one lasts until its last Stream has left.
+//   - A ledger at another node is replaced once the local replica is current, because only a local witness answers calls early.
 //   - Calls wait for a witness only briefly, unless a witness has contradicted their leader.
 package witness
 
@@ -39,6 +40,8 @@ type Replica interface {
 	Votes() bool
 	// CanFollow reports whether the replica can follow the log. With a stalled disk it knows the leader, but cannot store its term.
 	CanFollow() bool
+	// IsCurrent reports whether the replica is intact, and has applied all but the latest commits.
+	IsCurrent() bool
 	// OpenLedger returns nil if the replica is beyond term. onEnd may be called on any goroutine.
 	OpenLedger(id, term uint64, onEnd func()) *ledger.Ledger
 	EndLedger(id uint64)

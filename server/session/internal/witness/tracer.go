@@ -107,8 +107,7 @@ func (x *Tracers) tracerFor(shard uint32, leader string) *tracer {
 	if x.current == nil {
 		x.current = map[uint32]*tracer{}
 	}
-	now := x.Cluster.Now()
-	t = &tracer{owner: x, shard: shard, leader: leader, createdAt: now, usedAt: now}
+	t = x.newTracer(shard, leader)
 	x.current[shard], x.all = t, append(x.all, t)
 	if !t.openLocally() {
 		t.remote = &remoteWitness{tracer: t}
@@ -117,8 +116,30 @@ func (x *Tracers) tracerFor(shard uint32, leader string) *tracer {
 	return t
 }
 
+func (x *Tracers) newTracer(shard uint32, leader string) *tracer {
+	now := x.Cluster.Now()
+	return &tracer{owner: x, shard: shard, leader: leader, createdAt: now, usedAt: now}
+}
+
+// preferLocalWitnesses replaces the current tracers whose witness is remote, where this node's replica can take over. One that is
+// still behind may install a snapshot, which would lose its ledger.
+func (x *Tracers) preferLocalWitnesses() {
+	for _, t := range x.all {
+		if t.remote == nil || !t.isCurrent() {
+			continue
+		}
+		if r := x.Cluster.Replica(t.shard); r == nil || !r.IsCurrent() {
+			continue
+		}
+		if local := x.newTracer(t.shard, t.leader); local.openLocally() {
+			x.current[t.shard], x.all = local, append(x.all, local)
+		}
+	}
+}
+
 // Tick continues the work of the tracers, and releases those that are no longer used.
 func (x *Tracers) Tick() {
+	x.preferLocalWitnesses()
 	now := x.Cluster.Now()
 	x.all = slices.DeleteFunc(x.all, func(t *tracer) bool {
 		if t.streams > 0 {

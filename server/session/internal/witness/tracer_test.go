@@ -17,6 +17,7 @@ type fakeReplica struct {
 	term      uint64
 	leader    string
 	isDamaged bool
+	isBehind  bool
 	onEnd     func()
 	ledger    *ledger.Ledger
 }
@@ -26,6 +27,7 @@ func (r *fakeReplica) Leader() string   { return r.leader }
 func (r *fakeReplica) Leads() bool      { return false }
 func (r *fakeReplica) Votes() bool      { return true }
 func (r *fakeReplica) CanFollow() bool  { return !r.isDamaged }
+func (r *fakeReplica) IsCurrent() bool  { return !r.isBehind }
 func (r *fakeReplica) EndLedger(uint64) {}
 func (r *fakeReplica) RequestReleases() {}
 func (r *fakeReplica) Resets() uint64   { return 0 }
@@ -137,6 +139,41 @@ func TestRemoteWitness(t *testing.T) {
 	}
 	if k.reply("$0\r\n\r\n"); s.State() != dispatch.LedgerClosed || !k.closed {
 		t.Errorf("the state is %d after the outcomes, want a closed ledger and link", s.State())
+	}
+}
+
+func TestLedgerMovesToALocalReplicaOnceThatIsCurrent(t *testing.T) {
+	c := newCluster(nil)
+	c.stream(nil)
+	k := c.lastLink()
+	k.reply(":3\r\n")
+	remote, _ := c.stream(nil)
+	for name, r := range map[string]Replica{
+		"is missing":             nil,
+		"is behind":              &fakeReplica{term: 3, leader: "a", isBehind: true},
+		"is damaged":             &fakeReplica{term: 3, leader: "a", isDamaged: true},
+		"follows another leader": &fakeReplica{term: 2, leader: "b"},
+	} {
+		c.replica = r
+		c.Tick()
+		if s, _ := c.stream(remote); s != remote {
+			t.Fatalf("calls leave the remote witness although the replica %s", name)
+		}
+	}
+	c.replica = &fakeReplica{term: 3, leader: "a"}
+	c.Tick()
+	local, wait := c.stream(remote)
+	if wait || StreamOf(local).Replica() != c.replica {
+		t.Fatalf("got the witness %v and wait = %t, want the local replica at once", StreamOf(local).Replica(), wait)
+	}
+	c.Tick()
+	if k.closed || remote.State() != dispatch.LedgerOpen {
+		t.Fatal("the remote ledger ends while it has a stream")
+	}
+	remote.Leave()
+	c.Tick()
+	if !k.closed || len(c.all) != 1 || !StreamOf(local).IsCurrent() {
+		t.Errorf("%d ledgers remain, and closed = %t for the link, want only the local ledger", len(c.all), k.closed)
 	}
 }
 

@@ -37,7 +37,8 @@ const (
 	busySlices       = 20   // slices of background work in a sample that call for a spare P
 	busySyncFraction = 0.25 // fraction of a sample in syncs that does so
 
-	slowSyncThreshold   = 500 * time.Microsecond
+	// Shorter syncs delay reads less than further Ps do. Their measured time also grows with the load of the CPUs, which further Ps raise.
+	slowSyncThreshold   = 1500 * time.Microsecond
 	maxSlowSyncFraction = 0.1 // fraction of time in slow syncs above which all CPUs are used
 	slowSyncSmoothing   = 8   // smoothing factor of the moving average, in samples
 )

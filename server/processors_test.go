@@ -56,6 +56,7 @@ func TestCPULimiterDetectsSlowDisk(t *testing.T) {
 	}
 	sample(false, 0, 0, 100)
 	sample(false, 400, 200*time.Microsecond, 100) // many fast syncs
+	sample(false, 80, time.Millisecond, 100)      // a disk that several nodes share
 	sample(false, 1, 60*time.Millisecond, 1)      // a single slow one
 	sample(false, 400, 200*time.Microsecond, 20)
 	for range 10 { // one slow sync per second

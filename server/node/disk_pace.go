@@ -5,12 +5,22 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/aof"
+	"github.com/larder-db/larder/internal/sys/cpus"
 )
 
 // This file connects the node to package writepace.
 
 // paceDisk adapts the pace of the node's writes to its disk until ctx ends.
 func (n *Node) paceDisk(ctx context.Context) { n.pacer.disk.Run(ctx, paceHost{n}) }
+
+// beforeLogSync is the log's aof.Options.BeforeSync. On a replicated node, the goroutines that are ready usually answer reads and
+// probes, or append entries of other shards, which then share the sync.
+func (n *Node) beforeLogSync() {
+	if n.Replicated.Load() {
+		cpus.YieldBeforeBlocking()
+	}
+	n.pacer.disk.BeforeSync()
+}
 
 // logSynced is the log's aof.Options.Synced.
 func (n *Node) logSynced(took time.Duration) {

@@ -254,7 +254,7 @@ func (n *Node) openFiles() (err error) {
 	}
 	n.AOF, err = n.dir().OpenLog(aof.Options{NoRoom: n.space.Reserve.Release, NoRoomForLarge: n.space.Reserve.ReleaseForLargeAppend, BootID: n.options.BootID,
 		FS: n.services.health.Disk.Wrap(faults.WrapLog(n.files(), &n.DiskStall)), Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.space.SegmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
-		Synced: n.logSynced, BeforeSync: n.pacer.disk.BeforeSync, BeforeFill: n.pacer.disk.BeforeWrite, Rest: func() { time.Sleep(segmentFillDelay) }})
+		Synced: n.logSynced, BeforeSync: n.beforeLogSync, BeforeFill: n.pacer.disk.BeforeWrite, Rest: func() { time.Sleep(segmentFillDelay) }})
 	if err != nil {
 		return err
 	}

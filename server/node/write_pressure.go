@@ -61,9 +61,12 @@ func (sh *Shard) checkpointLags() bool {
 // upkeepLags reports whether clean entries are dropped more slowly than the front grows. The front cannot be compacted
 // during a checkpoint, so writes that reach the hard limit would wait for the checkpoint's end.
 func (sh *Shard) upkeepLags() bool {
+	if !sh.Runs(jobMemory) {
+		return false
+	}
 	keys := sh.Engine.Keys()
 	budget := keys.Stats().Budget
-	return sh.Runs(jobMemory) && keys.Used() > budget+budget/16
+	return keys.Used() > budget+budget/16
 }
 
 // WritePressure returns the highest pressure on any shard whose writes are being throttled.

@@ -34,6 +34,13 @@ func WakeMonitor() {
 	_ = syscall.Close(-1) // an ordinary system call without an effect
 }
 
+// YieldBeforeBlocking lets other goroutines run before a system call that would keep the only P.
+func YieldBeforeBlocking() {
+	if runtime.GOMAXPROCS(0) == 1 {
+		runtime.Gosched()
+	}
+}
+
 var (
 	longWork    = make(chan struct{}, 1)
 	hasLongWork atomic.Bool

@@ -25,19 +25,26 @@
 //	Conflict   AwaitEntry, View   AwaitEntry, Queue   AwaitEntry, Queue   View                AwaitEntry, View   Log
 //	Changes    Log                Log                 Log                 Log                 Log                Log
 //
-// "A, B" means A while it helps and its Tries last, and then B. The Leader runs a Transaction with ForceBatch instead of View.
-// A read that is OverLimit takes AwaitCalls if it is BehindCalls, and otherwise continues as if it were alone.
+// "A, B" means A up to its limit in Tries, and then B. The Leader runs a Transaction with ForceBatch instead of View.
+//
+//   - Unfetchable leads to View, DiskTimeout to Fail, and Abandoned to the first action again.
+//   - Missing and Aging lead to Lease. A Stale replica takes ToLeader and Reply respectively.
+//   - OverLimit leads to AwaitCalls for a read that is BehindCalls, and any other read continues as if it were alone. After
+//     ColdOverLimit, a read that is BehindCalls takes Fetch first.
 //
 // # Other roles
 //
-// A Follower takes ToLeader in place of any action that needs the log or grants a lease, and after any outcome of a tried form. It
+// Standby and Stale replicas treat expired keys as absent, so their reads are never Due.
+//
+// A Follower takes ToLeader after Due or Abandoned, in place of Log and Lease, and after any outcome of a tried form. It
 // uses View only for a Command, and for a Script that may need cold keys. A Witness, and a read InReadBatch, get one Loop, and then
 // ToLeader and Log respectively. A Deposed replica takes ToLeader once the earlier calls have ended.
 //
 // # Invariants
 //
 //   - Next accepts every Read, so the role and the order may change whenever a read waits.
-//   - Every read ends after a bounded number of actions. Only the gate, which may hold an action back, and a reset of the replica
+//   - Every read ends after a bounded number of actions. Only the session's rules for all commands, which may hold an action back,
+//     and a reset of the replica
 //     repeat one without a count in Tries.
 //   - Only the Leader takes Batch, ForceBatch and Expire. A Follower never treats an expired key as absent.
 //

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -77,17 +78,24 @@ func TestTrailingReadsTakeOneRoundTripAfterAReset(t *testing.T) {
 func TestWritesOfANewFollowerTakeOneRoundTrip(t *testing.T) {
 	disableRaftDelays(t)
 	simulate(t, func(t *testing.T) {
-		leader, followers := startZones(t)
-		n := followers[0]
-		n.wipeAndRejoin(leader)
-		check(t, eventually("the new node accepts no write", func() error {
-			_, err := n.Command("SET", "k", "v")
-			return err
-		}))
-		client := n.session(t)
-		wantText(t, "SET", client("SET k v"), "OK")
-		check(t, n.cluster.AwaitHealthy())
+		r, spare := startWithSpareNode(t)
+		r.Net.mu.Lock()
+		r.Net.baseDelay = time.Microsecond
+		r.Net.mu.Unlock()
+		for _, n := range r.Members {
+			defer r.setLinks(LinkState{Delay: zoneDelay}, r.links(n.index, r.others(n), true, false)...)()
+		}
+		client := spare.session(t)
+		if got := roundTrips(func() { wantText(t, "SET", client("SET k v"), "OK") }); got < 1.9 {
+			t.Fatalf("a write without a replica takes %.2f round trips, want 2", got)
+		}
+		follower := r.Members[slices.IndexFunc(r.Members, func(n *Node) bool { return n != spare && !n.IsLeader() })]
+		r.moveShard(follower, spare)
+		r.await("the replica has not moved", func() bool { return follower.info("shard1") == "" })
 		time.Sleep(time.Second)
+		if spare.IsLeader() {
+			t.Fatal("the new replica leads")
+		}
 		if got := roundTrips(func() { client("SET k v") }); got > 1.1 {
 			t.Errorf("a write takes %.2f round trips, want 1", got)
 		}

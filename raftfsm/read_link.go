@@ -27,18 +27,21 @@ type readLink struct {
 	closed chan struct{}
 	once   sync.Once
 
-	hasAnswers bool   // answer was called since the reading goroutine last flushed; it belongs to that goroutine
-	spare      []byte // the buffer that replaces mu.unsent; it belongs to the goroutine that has set mu.writing
+	hasAnswers bool // answer was called since the last writeAnswers; it belongs to the reading goroutine
+
+	// writeSlot is a semaphore that is held during a write. It guards the fields below.
+	writeSlot chan struct{}
+	spare     []byte // the buffer that replaces mu.unsent
+	failed    bool   // a write has failed, and no message may follow the lost ones
 
 	mu struct {
 		lock.Leaf
-		unsent  []byte
-		writing bool // a goroutine is in flush, and will send unsent
+		unsent []byte
 	}
 }
 
 func newReadLink(conn io.ReadWriteCloser) *readLink {
-	return &readLink{conn: conn, wake: make(chan struct{}, 1), closed: make(chan struct{})}
+	return &readLink{conn: conn, wake: make(chan struct{}, 1), closed: make(chan struct{}), writeSlot: make(chan struct{}, 1)}
 }
 
 // send queues a message. It never blocks.
@@ -90,8 +93,7 @@ func (l *readLink) run(handle func(reads.Message)) {
 			}
 			handle(m)
 			if l.hasAnswers && r.Buffered() == 0 {
-				l.hasAnswers = false
-				l.flush()
+				l.writeAnswers()
 			}
 		}
 	})
@@ -110,31 +112,36 @@ func (l *readLink) writeLoop() {
 		case <-l.closed:
 			open = false
 		}
+		l.writeSlot <- struct{}{}
 		l.flush()
 	}
 }
 
-// flush writes the queued messages, unless another goroutine is doing so. An error closes the link.
+// writeAnswers writes the queued messages on the reading goroutine, or leaves them to writeLoop if that is writing.
+func (l *readLink) writeAnswers() {
+	l.hasAnswers = false
+	select {
+	case l.writeSlot <- struct{}{}:
+		l.flush()
+	default:
+		wakeUp(l.wake)
+	}
+}
+
+// flush writes the queued messages, and releases writeSlot, which the caller has taken. An error closes the link.
 func (l *readLink) flush() {
+	defer func() { <-l.writeSlot }()
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.mu.writing {
-		return
-	}
-	l.mu.writing = true
-	for len(l.mu.unsent) > 0 {
-		out := l.mu.unsent
-		l.mu.unsent, l.spare = l.spare[:0], nil
-		l.mu.Unlock()
-		_, err := l.conn.Write(out)
-		l.mu.Lock()
-		if err != nil {
+	out := l.mu.unsent
+	l.mu.unsent, l.spare = l.spare[:0], nil
+	l.mu.Unlock()
+	if len(out) > 0 && !l.failed {
+		if _, err := l.conn.Write(out); err != nil {
+			l.failed = true
 			l.close()
-			return // writing stays set, so that no message follows the lost ones
-		}
-		if cap(out) <= maxIdleLinkBuffer {
-			l.spare = out
 		}
 	}
-	l.mu.writing = false
+	if cap(out) <= maxIdleLinkBuffer {
+		l.spare = out
+	}
 }

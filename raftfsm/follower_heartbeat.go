@@ -28,8 +28,9 @@ func (t *instanceTransport) sendHeartbeats(f *follower, to raft.ServerAddress, q
 	for repeated, previous := 0, g.Uptime(); ; repeated++ {
 		err := f.roundTrip(pathPlain, to, q, a)
 		now := g.Uptime()
-		if err != nil || now-previous >= g.opts.Timeouts.Heartbeat {
-			g.followers.endIdlePauses() // after a restart or a silence, the follower needs the commit index again
+		// After a restart or a silence, the follower needs the commit index again. Raft learns of a later term only from such a request.
+		if err != nil || !a.Success || now-previous >= g.opts.Timeouts.Heartbeat {
+			g.followers.endIdlePauses()
 		}
 		if err != nil || !a.Success || repeated == maxRepeatedHeartbeats || g.opts.Timeouts.Beat <= 0 {
 			return err

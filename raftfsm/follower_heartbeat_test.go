@@ -51,3 +51,22 @@ func TestIdleFollowerGetsRegularHeartbeats(t *testing.T) {
 		}
 	})
 }
+
+// TestIdleLeaderStepsDownForALaterTerm gives one follower a later term. Raft ignores the term in the response to a heartbeat, so that
+// follower has no leader until Raft repeats the commit index.
+func TestIdleLeaderStepsDownForALaterTerm(t *testing.T) {
+	const limit = defaultHeartbeat*2/5 + 2*defaultCommit
+	for idle := time.Second; idle < 2*time.Second; idle += 130 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			_, voters := diskVoters(t, fastSync, fastSync, fastSync)
+			time.Sleep(idle)
+			leader := voters[0].group.raft()
+			later := leader.CurrentTerm() + 1
+			must(t, voters[1].group.sentry.callRaft(&raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: later}))
+			time.Sleep(limit)
+			if synctest.Wait(); leader.State() == raft.Leader && leader.CurrentTerm() < later {
+				t.Errorf("after %v: the leader has kept its term for %v", idle, limit)
+			}
+		})
+	}
+}

@@ -7,8 +7,8 @@ import (
 
 // Catching up a follower is long-running work that competes with clients for CPUs. The leader reads, compresses and
 // sends a snapshot, and the follower decompresses and writes it. The entries after the snapshot then load nearly the
-// whole store into the follower's memory as they touch it. So this work is done in steps of at most about a
-// millisecond: one frame of the snapshot, or one slot that an entry touches. After each step the worker calls a function
+// whole store into the follower's memory as they touch it. So this work is done in short steps:
+// one frame of the snapshot, or one entry. After each step the worker calls a function
 // from Options.NewSendStep or NewCopyPace, which may sleep. The sender's pace also throttles the receiver.
 //
 // Throttling stops where it would harm the group. A snapshot is sent at full speed once the log retained for the follower

@@ -10,8 +10,6 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-const manyEntries = 20_000
-
 func sourceNumber(i int) (hash, source string) {
 	source = fmt.Sprintf("return redis.call('GET', 'user:%d')", i)
 	return script.Hash([]byte(source)), source

@@ -210,7 +210,8 @@ func TestOutputOfOneIterationIsLimited(t *testing.T) {
 			t.Error("the first check of an iteration pauses the client")
 		}
 		f.fill(maxIterationOutput + 1)
-		if !f.Pauses(1) || !f.Pauses(1) || len(f.posted) != 1 {
+		first, second := f.Pauses(1), f.Pauses(1)
+		if !first || !second || len(f.posted) != 1 {
 			t.Errorf("%d functions were posted, want a pause and one", len(f.posted))
 			return
 		}

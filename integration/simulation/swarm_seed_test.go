@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/cryptotest"
 	"time"
 
 	"github.com/larder-db/larder/integration/simulation/internal/replay"
@@ -69,6 +70,7 @@ func TestSeed(t *testing.T) {
 	if replay.Active() {
 		rng := newRand(j.Seed, "schedule")
 		dir = replay.WorkDir
+		cryptotest.SetGlobalRandom(t, uint64(j.Seed)) // a node that probes for TLS sends random bytes, which a plain port parses as commands
 		check(t, replay.Start(replay.Options{ShuffleOneIn: pick(rng, 0, 1, 10, 100), YieldOneIn: pick(rng, 0, 0, 30, 300), Trace: j.Trace, Sync: syncRealFile}))
 	}
 	size := sizeOf(j.Seed)

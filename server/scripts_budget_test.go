@@ -7,8 +7,10 @@ import (
 
 // TestScriptBudgetDirectives checks that script-max-steps and script-max-memory stop a script with an error that names the directive,
 // and that raising them at run time lets it finish.
+//
+// A script that reaches its memory limit waits for garbage collections of the whole process. Beside parallel tests those can take
+// a minute, so this test and the next run alone.
 func TestScriptBudgetDirectives(t *testing.T) {
-	t.Parallel()
 	c := start(t, "script-max-steps 1000000", "script-max-memory 2mb").dial()
 	const write = "redis.call('SET', 'begun', 1) "
 	wantStop := func(directive string, args ...string) {
@@ -39,7 +41,6 @@ func TestScriptBudgetDirectives(t *testing.T) {
 }
 
 func TestUnfinishedScriptsAreReported(t *testing.T) {
-	t.Parallel()
 	c := start(t, "script-max-steps 1000000", "script-max-memory 2mb").dial()
 	for _, body := range []string{"while true do end", "return ('x'):rep(3e6)"} {
 		for _, write := range []string{"", "redis.call('INCR', 'begun') "} {

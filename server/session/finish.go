@@ -8,6 +8,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/rights"
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
@@ -104,7 +105,7 @@ func (o *outcome) arguments() [][]byte {
 
 // finish records the outcome of a call and delivers its reply.
 func (s *session) finish(c *call, o *outcome) {
-	assert(!c.finished, "a request finishes twice")
+	invariants.Check(!c.finished, "a request finishes twice")
 	c.finished = true
 	for _, at := range o.wrote {
 		s.lastWrites.Record(at)

@@ -7,6 +7,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/acl"
@@ -180,7 +181,7 @@ func (s *session) attempt() step {
 		st = s.run(r)
 		s.home.shard = nil
 	}
-	assert(st != proceed && (st == finished) == r.finished, "the result of an attempt contradicts its request")
+	invariants.Check(st != proceed && (st == finished) == r.finished, "the result of an attempt contradicts its request")
 	if st == retry {
 		s.requeue()
 	} else if !r.announced {
@@ -194,7 +195,7 @@ func (s *session) attempt() step {
 
 // nextRequest returns the memory for the session's next request, which the caller overwrites.
 func (s *session) nextRequest() *request {
-	assert(!s.req.started || s.req.finished || s.req.delivery != afterCalls, "a request has not finished")
+	invariants.Check(!s.req.started || s.req.finished || s.req.delivery != afterCalls, "a request has not finished")
 	return &s.req
 }
 
@@ -223,13 +224,6 @@ func (s *session) issue(r *request) *call {
 
 // isExec reports whether the call is an EXEC.
 func (c *call) isExec() bool { return c.entry != nil && c.entry.Row.Name == execName }
-
-// assert checks an invariant in the builds that tests and the simulator use.
-func assert(holds bool, violation string) {
-	if lock.Checked && !holds {
-		panic("session: " + violation)
-	}
-}
 
 // trace calls Host.Trace.
 func (h *Host) trace(event string) {

@@ -35,6 +35,8 @@ func (s *session) followerMayAnswer(r *request, sh *node.Shard) bool {
 		return false
 	case s.watches.local != nil, s.watches.lost, s.upstreams.watch():
 		return false
+	case !s.host.Node.Internal().Health().DiskIsHealthy() && s.forwards() && !sh.Engine.Keys().AllWarm():
+		return false // Apply holds the shard's lock while it loads a key, so the loop would wait for the disk
 	}
 	isTried := r.mayWrite()
 	switch {

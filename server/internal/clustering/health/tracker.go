@@ -243,6 +243,9 @@ func (t *Tracker) logChanges(ctx context.Context) {
 // DiskIsStalled reports whether an operation on the disk is overdue.
 func (t *Tracker) DiskIsStalled() bool { return t.disk.Load().State == governor.DiskStalled }
 
+// DiskIsHealthy reports whether the disk is neither slow nor stalled.
+func (t *Tracker) DiskIsHealthy() bool { return t.diskState(t.disk.Load()) == governor.DiskHealthy }
+
 // StepsAside implements raftfsm.Options.Stalled.
 func (t *Tracker) StepsAside() bool { return t.stepsAside.Load() }
 

@@ -14,6 +14,8 @@ const (
 	heavyInterval = 700 * time.Millisecond
 	// heavyArguments makes a call count as about 0.1 ms of work. Its execution takes no simulated time.
 	heavyArguments = 1000
+	// heavyTransit is how long a pipeline may remain on the slowest link after its client has given up.
+	heavyTransit = 10 * time.Second
 )
 
 // heavyIncrement returns a command that increments a counter, and replies with the result as text.
@@ -33,6 +35,7 @@ type heavyClient struct {
 	*client
 	key        string
 	sent, last int
+	failedAt   time.Time // of the latest call without a result
 	err        error
 }
 
@@ -63,6 +66,7 @@ func (c *heavyClient) step() error {
 	for i, reply := range replies {
 		c.sent++
 		if errs[i] != nil {
+			c.failedAt = time.Now()
 			continue
 		}
 		count, _ := strconv.Atoi(reply.Text)
@@ -76,6 +80,9 @@ func (c *heavyClient) step() error {
 
 func (w *heavyClients) verify() (err error) {
 	defer w.clients[0].close()
+	for i := range w.clients {
+		time.Sleep(time.Until(w.clients[i].failedAt.Add(heavyTransit)))
+	}
 	w.dump, err = w.clients[0].dump("heavy:*")
 	return errors.Join(w.clients[0].err, w.clients[1].err, err)
 }

@@ -170,7 +170,7 @@ history)
   ;;
 simulation)
   use_memory_tmpdir
-  integration_test -timeout 25m ./integration/simulation ./integration/bounds ./integration/paths
+  integration_test -timeout 25m ./integration/simulation ./integration/simulation/internal/overlay ./integration/bounds ./integration/paths
   ;;
 integration)
   packages=$("$GO" list ./integration/... | grep -vxF "$module/integration/bounds")

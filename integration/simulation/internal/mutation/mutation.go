@@ -64,7 +64,7 @@ var All = []Mutation{
 		{"cluster/sizes.go", "return archives && s.Born", "@ && !MUTATED"},
 	}},
 	{"fence-not-asked", "recover-shard", []Edit{
-		{"server/internal/clustering/shardrecovery/fences.go", "addresses[:min(len(addresses), maxAskedNodes)]", "func() []string { if MUTATED { return nil }; return @ }()"},
+		{"server/internal/clustering/shardrecovery/fences.go", "visitMembers(ctx, func(address string) {", "if MUTATED { return };@"},
 	}},
 }
 

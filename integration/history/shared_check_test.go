@@ -140,6 +140,8 @@ func TestRulesOfSharedConnections(t *testing.T) {
 		{"message overtakes a write", "1 a=1; 1 @m; 9 <m; 2 a:0", cycle},
 		{"message overtakes a read", "1 a:1; 1 @m; 9 <m; 2 a=1", cycle},
 		{"read is repeated after a fault", "1 b=1; 1 a:1; 1 @m; 9 <m; 2 a=1; failover", ""},
+		{"read is repeated at a handover", "1 b=1; 1 a:1; 1 @m; 9 <m; 2 a=1; handover", ""},
+		{"read is repeated after a handover", "handover; 1 b=1; 1 a:1; 1 @m; 9 <m; 2 a=1", cycle},
 		{"logged message overtakes a read after a fault", "1 a:1; 1 b=1 @m; 9 <m; 2 a=1; failover", cycle},
 		{"message overtakes a write's read after a fault", "1 a:1; 1 b=1; 1 @m; 9 <m; 2 a=1; failover", cycle},
 		{"logged messages in the order of the log", "1 a=1 @m; 2 a=2 @n; 9 <m; 9 <n", ""},

@@ -207,8 +207,9 @@ func (c *sharedCheck) couldRecover(sub *subscription, r *request, overdueAt, end
 
 // executedByArrival returns the ticks by which the arrivals of messages show successful requests to have been executed.
 //
-// A message usually shows that for its own request. But a failed leader may have delivered an unlogged message whose reply was
-// lost. The requests since the connection's last logged one then run again, after the arrival (docs/guarantees.md).
+// A message usually shows that for its own request. But a former leader may have delivered an unlogged message whose reply was
+// lost, or was overtaken by the next leader's log. The requests since the connection's last logged one then run again, after the
+// arrival (docs/guarantees.md).
 func (c *sharedCheck) executedByArrival(arrivals map[requestID]int64) map[requestID]int64 {
 	ticks := map[requestID]int64{}
 	lastLogged := map[int64]*request{} // by connection
@@ -222,7 +223,7 @@ func (c *sharedCheck) executedByArrival(arrivals map[requestID]int64) map[reques
 		}
 		s := checked
 		if !r.isLogged() {
-			s = c.standingAtFailure(r, c.timeline.during(r.sentAt, r.answeredAt, r.node))
+			s = standingUnder(c.timeline.during(r.sentAt, r.answeredAt, r.node), mayLoseLinks, leaderChange)
 		}
 		executed := r
 		if !c.tally.count(arrivalRule, s) {

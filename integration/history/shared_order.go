@@ -13,8 +13,8 @@ import (
 // The successful requests of the shared connections must have one order that keeps these rules:
 //
 //   - A request follows the earlier ones of its connection.
-//   - A request follows those that were answered before it was sent, or whose message had arrived by then. After a failover,
-//     the arrival of an unlogged message only shows that its connection's earlier increments have run; see executedByArrival.
+//   - A request follows those that were answered before it was sent, or whose message had arrived by then. At a change of
+//     leader, the arrival of an unlogged message only shows that its connection's earlier increments have run; see executedByArrival.
 //   - A read of a version follows the write of that version, and precedes the writes of higher ones.
 //   - A logged request follows those whose messages a subscriber has received before its own.
 //

@@ -51,6 +51,7 @@ func startElected(t *testing.T) *elected {
 		t.Fatal(got)
 	}
 	for _, ts := range x.list {
+		ts.host.Node.Internal().HurryTransfers()
 		r := ts.host.Node.Routing.Load()
 		x.shards = append(x.shards, ts.host.Node.Shard(r.Owners[r.Slots[keyspace.Slot([]byte("a"))]].Shard))
 	}

@@ -15,3 +15,6 @@ func (sh *Shard) Internal() internalShard { return internalShard{sh} }
 
 // Joined reports whether the node has joined its cluster since it started.
 func (n internalNode) Joined() bool { return n.Member.core.Joined() }
+
+// HurryTransfers calls health.Tracker.HurryTransfers.
+func (n internalNode) HurryTransfers() { n.services.health.HurryTransfers() }

@@ -73,6 +73,7 @@ type Tracker struct {
 	stepsAside atomic.Bool // follows from disk; every read checks it
 	stopping   atomic.Bool
 	exiting    atomic.Bool  // see HandOverNow
+	hurries    atomic.Bool  // see HurryTransfers
 	mismatched atomic.Bool  // the latest result of Mismatched
 	trustedAt  atomic.Int64 // the end of restartHoldDown; 0 until the node serves clients
 	peers      atomic.Pointer[peerDisks]

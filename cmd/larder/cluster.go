@@ -454,7 +454,7 @@ func (c *clusterWaitCmd) unmetCondition(r *cluster.Report) string {
 		switch {
 		case g.Leader == "":
 			return fmt.Sprintf("group %d has no leader", g.Group)
-		case answer < c.Voters:
+		case answer < c.Voters, 2*answer <= g.Voters: // a leader that has lost its majority keeps its role for a few seconds
 			return fmt.Sprintf("group %d has %d voters, of which %d respond", g.Group, g.Voters, answer)
 		}
 	}

@@ -90,10 +90,14 @@ func TestWaitSaysWhatLacks(t *testing.T) {
 	} {
 		one := voter
 		v(&one)
-		r.Groups[1].Replicas = []cluster.ReplicaReport{leader, one}
+		r.Groups[1].Replicas = []cluster.ReplicaReport{leader, other, one}
 		if got := (&clusterWaitCmd{Voters: 1, Settled: true}).unmetCondition(&r); got != want {
 			t.Errorf("%q, not %q", got, want)
 		}
+	}
+	r.Groups[1].Replicas = []cluster.ReplicaReport{leader, voter, voter} // the leader has not stepped down yet
+	if got, want := (&clusterWaitCmd{Voters: 1}).unmetCondition(&r), "group 1 has 3 voters, of which 1 respond"; got != want {
+		t.Errorf("%q, not %q", got, want)
 	}
 	r.Groups[0].Leader = ""
 	if got := (&clusterWaitCmd{}).unmetCondition(&r); got != "group 0 has no leader" {

@@ -102,3 +102,26 @@ func TestSurvivorInThePreviousClusterIsNotGivenUp(t *testing.T) {
 		o.expectKeys()
 	})
 }
+
+// A node was down while its replica moved away. All later replicas are lost, so it has the only copy when it returns.
+func TestRecoveryFromAReplicaThatHasMovedAway(t *testing.T) {
+	long.Costly(t, "simulates seven nodes")
+	simulate(t, func(t *testing.T) {
+		o := newOutageTest(t, 7, 1, false)
+		voters, metaVoters := o.voters(1), o.voters(cluster.MetaGroup)
+		survivor, via := voters[0], voters[1]
+		to := o.Members[slices.IndexFunc(o.Members, func(n *Node) bool { return !slices.Contains(voters, n) && !slices.Contains(metaVoters, n) })]
+		o.lose(survivor)
+		check(t, via.call(http.MethodPost, "/v1/moves", cluster.StartMove{Shard: 1, From: survivor.addr(clientPort), To: to.addr(clientPort)}, nil))
+		o.await("the move ends", func() bool { status, err := via.status(); return err == nil && len(status.Moves) == 0 })
+		each([]*Node{voters[1], voters[2], to}, (*Node).Kill)
+		survivor.Start()
+		time.Sleep(15 * time.Second)
+
+		if plan := o.recover(cluster.RecoverRequest{Shards: []uint32{1}}); plan.Shards[0].Client != survivor.addr(clientPort) {
+			t.Errorf("the plan is %+v", plan)
+		}
+		o.expectKeys()
+		o.awaitRedundancy()
+	})
+}

@@ -20,7 +20,8 @@ import (
 
 // The cluster metadata determines which shards are open on this node. A shard is opened if the metadata lists this node
 // as a replica, or if it has a store directory here. A replica that is no longer listed is closed and deleted only
-// after it has left its Raft group, because until then the group may depend on its data.
+// after it has left its Raft group, because until then the group may depend on its data. It also stays while that group
+// has no leader, because a recovery may need it.
 
 // replicaPollInterval is how often the node checks whether its obsolete replicas have left their Raft groups.
 const replicaPollInterval = time.Second
@@ -269,12 +270,13 @@ func (m *Member) reportBorn(ctx context.Context, v *cluster.View) {
 // CloseGone closes and deletes the replicas that the cluster no longer needs. It confirms each removal with the meta
 // group, because a restarted node replays old versions of the metadata, so v may be outdated.
 func (m *Member) CloseGone(ctx context.Context, v *cluster.View) {
+	leaders := leaderStatuses{}
 	for _, sh := range m.node.Local() {
-		if !m.mayDrop(v, sh.ID) || !m.confirmDrop(ctx, sh) {
+		if !m.mayDrop(v, sh.ID) || !m.confirmDrop(ctx, sh, leaders) {
 			continue
 		}
 		m.node.log.Info("this node is no longer a replica of the shard: deleting its copy", "shard", sh.ID)
-		switch err := m.removeReplica(ctx, sh); {
+		switch err := m.removeReplica(ctx, sh, leaders); {
 		case err == nil || ctx.Err() != nil:
 		case aof.IsNoSpace(err): // the directory still exists, so OpenAll reopens the shard
 			m.node.log.Warn("the disk is full: the replica will be deleted later", "shard", sh.ID, "error", err)
@@ -291,18 +293,41 @@ func (m *Member) mayDrop(v *cluster.View, id uint32) bool {
 }
 
 // confirmDrop is like mayDrop, but reads the latest metadata from the meta group. It returns false if that fails, or if
-// the replica is fenced, because its files are then kept.
-func (m *Member) confirmDrop(ctx context.Context, sh *Shard) bool {
+// the replica is fenced, because its files are then kept. It also does unless the shard's leader serves: a node that was
+// down while its replica moved away may return with the last copy.
+func (m *Member) confirmDrop(ctx context.Context, sh *Shard, leaders leaderStatuses) bool {
 	latest, err := m.Meta.Load().Latest(Shortly(ctx, 5*time.Second))
-	return err == nil && m.mayDrop(latest, sh.ID) && (latest.Shard(sh.ID) == nil || sh.isAdmitted(latest))
+	if err != nil || !m.mayDrop(latest, sh.ID) {
+		return false
+	}
+	s := latest.Shard(sh.ID)
+	return s == nil || sh.isAdmitted(latest) && (!s.Born || m.leaderServes(ctx, s, leaders))
+}
+
+// leaderStatusTimeout is how long CloseGone waits for each node that leads shards.
+const leaderStatusTimeout = 2 * time.Second
+
+// leaderStatuses has the replicas of the nodes that one call of CloseGone has asked. A node that has not answered has none.
+type leaderStatuses map[cluster.NodeID][]cluster.ReplicaStatus
+
+// leaderServes reports whether the node that the metadata names as a shard's leader confirms that.
+func (m *Member) leaderServes(ctx context.Context, s *cluster.Shard, leaders leaderStatuses) bool {
+	if _, asked := leaders[s.Leader]; !asked && s.Leader != "" {
+		leaders[s.Leader] = nil
+		status, err := m.core.Client.Status(Shortly(ctx, leaderStatusTimeout), m.core.PeerAddress(s.Leader))
+		if err == nil && status.Node == s.Leader {
+			leaders[s.Leader] = status.Replicas
+		}
+	}
+	return slices.ContainsFunc(leaders[s.Leader], func(r cluster.ReplicaStatus) bool { return r.Group == s.ID && r.Serves })
 }
 
 // removeReplica closes a shard and deletes its log and store. If the cluster needs the replica again by the time it is
 // closed, nothing is deleted, and it is later reopened with all entries that it has acknowledged. The log is deleted
 // first: a store without a log is a valid state, but a log without its store would be corrupt. The term and vote are
 // kept, because other replicas rely on them.
-func (m *Member) removeReplica(ctx context.Context, sh *Shard) error {
-	return m.removeReplicaIf(ctx, sh, func() bool { return m.confirmDrop(ctx, sh) })
+func (m *Member) removeReplica(ctx context.Context, sh *Shard, leaders leaderStatuses) error {
+	return m.removeReplicaIf(ctx, sh, func() bool { return m.confirmDrop(ctx, sh, leaders) })
 }
 
 // removeReplicaIf is removeReplica with another condition, which is evaluated once the shard is closed.

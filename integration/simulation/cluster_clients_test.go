@@ -156,6 +156,20 @@ func TestUnnamedClientsAreForwardedOnlyToFollowAMove(t *testing.T) {
 	})
 }
 
+// A pipeline that also names a slot which the node has never held does not come from a slot map, whatever the order of its commands.
+func TestBroadcastOnAnOldConnectionRunsOnce(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := startTwoMasters(t, 3)
+		first, second := r.dialAs(r.Members[0], ""), r.dialAs(r.Members[1], "")
+		first.want("PING", "PONG")
+		r.migrate(1, 2, cluster.Range{From: 0, To: 4000}) // with b, but not c
+		time.Sleep(time.Second)
+		const pipeline = "INCR b; INCR c; INCR a"
+		first.want(pipeline, "MOVED 1 MOVED")
+		second.want(pipeline, "1 MOVED 1")
+	})
+}
+
 // Clients keep their connections, and send pipelines over all shards without ever following a redirection.
 func TestForwardedPipelinesRunOnceAndInOrder(t *testing.T) {
 	long.Costly(t, "moves leaders and slots under load")

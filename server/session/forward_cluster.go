@@ -120,7 +120,7 @@ func (s *session) surveyPipeline(x *route.State, p *route.Plan, r *request, rt *
 		earlier--
 	}
 	if s.pipeline.Examines() || earlier == 0 {
-		if otherSlotMayFollow := s.examinePipeline(rt, p.Slot); earlier == 0 && !otherSlotMayFollow {
+		if otherSlotMayFollow := s.examinePipeline(rt, policy, p.Slot); earlier == 0 && !otherSlotMayFollow {
 			return
 		}
 	}
@@ -136,7 +136,7 @@ func (s *session) surveyPipeline(x *route.State, p *route.Plan, r *request, rt *
 
 // examinePipeline notes the slots for which the rest of the input will get MOVED. It reports whether that rest names another slot than
 // the given one, or has not arrived completely.
-func (s *session) examinePipeline(rt *node.Routing, slot int) (otherSlotMayFollow bool) {
+func (s *session) examinePipeline(rt *node.Routing, policy stalemap.Policy, slot int) (otherSlotMayFollow bool) {
 	parsed, unparsedBytes := len(s.loop.following)+len(s.pendingCommands), s.conn.Parser.Buffered()
 	otherSlotMayFollow = unparsedBytes == 0 && s.conn.HasInput()
 	inMulti := false
@@ -149,7 +149,12 @@ func (s *session) examinePipeline(rt *node.Routing, slot int) (otherSlotMayFollo
 		switch other := namedSlot(e, args); {
 		case other != noSlot:
 			otherSlotMayFollow = otherSlotMayFollow || other != slot
-			if hasOtherLeader(rt, other) && (inMulti || s.host.isNeverForwarded(e, args, other)) {
+			if !hasOtherLeader(rt, other) {
+				continue
+			}
+			// A slot that the policy does not cover also ends the forwarding of the commands before it.
+			isUncovered := other != slot && !s.pipeline.Covers(policy, other, &s.host.slotHistory, s.host.Node.Member.Map)
+			if isUncovered || inMulti || s.host.isNeverForwarded(e, args, other) {
 				s.pipeline.NoteRedirection(other, s.loop.transport.Now())
 			}
 		case e != nil && e.Own != nil:

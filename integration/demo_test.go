@@ -27,7 +27,8 @@ func startDemo(t *testing.T, args ...string) *runningDemo {
 	t.Helper()
 	d := &runningDemo{t: t, tempDir: t.TempDir()}
 	cmd := exec.Command(larderProgram, append([]string{"demo"}, args...)...)
-	cmd.Env = append(os.Environ(), "TMPDIR="+d.tempDir)
+	// The variable stands for the configuration of a real server. If a node obeyed it, the file would remain.
+	cmd.Env = append(os.Environ(), "TMPDIR="+d.tempDir, "LARDER_CONF_LOGFILE="+filepath.Join(d.tempDir, "other.log"))
 	d.Process = nodes.StartProcess(t, cmd)
 	d.AwaitOutput(t, "An application now uses")
 	d.address = "127.0.0.1:" + strconv.Itoa(d.number(`redis-cli -p (\d+)`))

@@ -150,6 +150,8 @@ func (c *localCluster) launch(n *node) error {
 	}
 	cmd := exec.Command(c.program, "server", c.configFile(), "--dir", n.dir, "--port", strconv.Itoa(n.port))
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, childAttributes()
+	// The environment may configure a real server, whose sockets, files and backup location the nodes must not use.
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "LARDER_") })
 	if err := cmd.Start(); err != nil {
 		return errors.Join(fmt.Errorf("start node %d: %w", n.number, err), log.Close())
 	}

@@ -2,7 +2,6 @@ package front
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/larder-db/larder/engine/value"
@@ -11,13 +10,14 @@ import (
 // ErrViewLimit reports that more entries have changed during a view than its limit allows.
 var ErrViewLimit = errors.New("too many keys have changed during the read")
 
-var errInterrupted = fmt.Errorf("the view was interrupted: %w", ErrViewLimit)
+// ErrViewInterrupted reports that InterruptViews has ended a view.
+var ErrViewInterrupted = errors.New("the read was interrupted in order to undo a long script")
 
-// InterruptViews ends all views without waiting for their readers. Those find no further entries, and get an ErrViewLimit from
+// InterruptViews ends all views without waiting for their readers. Those find no further entries, and get ErrViewInterrupted from
 // Walk.Err.
 func (f *Front) InterruptViews() {
 	for _, w := range slices.Clone(f.views) {
-		w.fail(errInterrupted)
+		w.fail(ErrViewInterrupted)
 		w.End()
 	}
 }

@@ -83,8 +83,8 @@ func TestInterruptedViewsAllowAReplacement(t *testing.T) {
 					t.Errorf("Replace after the interruption: %v", err)
 				}
 			})
-			if !errors.Is(err, ErrViewLimit) {
-				t.Errorf("the read has ended with %v, want %v", err, ErrViewLimit)
+			if !errors.Is(err, ErrViewInterrupted) || errors.Is(err, ErrViewLimit) {
+				t.Errorf("the read has ended with %v, want only %v", err, ErrViewInterrupted)
 			}
 			var keys int64
 			if err := h.DetachWhole(0, h.now, 0, nil, func(tx *Tx) { keys = tx.Len(0) }); err != nil || keys != 1 {

@@ -8,6 +8,9 @@ import (
 // ErrViewLimit is returned by a read over a view if writers changed too many keys while it ran.
 var ErrViewLimit = front.ErrViewLimit
 
+// ErrViewInterrupted is returned by a read over a view that InterruptViews has ended.
+var ErrViewInterrupted = front.ErrViewInterrupted
+
 // SetViewBudget makes the keyspace's views share a budget with those of other shards. It must precede all reads.
 func (ks *Keyspace) SetViewBudget(b *viewbudget.Budget) {
 	ks.mu.Lock()
@@ -22,7 +25,7 @@ func (ks *Keyspace) ViewBudget() *viewbudget.Budget { return ks.viewBudget }
 // maxViewChanges returns the number of keys that may change during one view, or 0 for no limit.
 func (ks *Keyspace) maxViewChanges() int { return int(viewbudget.MaxVersions(ks.budget.Load())) }
 
-// InterruptViews makes the reads over views fail with ErrViewLimit, so that Replace need not wait for them. They keep their snapshots
+// InterruptViews makes the reads over views fail with ErrViewInterrupted, so that Replace need not wait for them. They keep their snapshots
 // of the store until they end.
 func (ks *Keyspace) InterruptViews() {
 	ks.mu.Lock()

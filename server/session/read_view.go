@@ -256,10 +256,16 @@ const Unreadable = gather.Unreadable
 // tooManyChanges is the error for a read over a view for which writers would have to save too many old versions.
 const tooManyChanges = "ERR too many keys were changed while the command was reading: use SCAN or smaller requests, or raise maxmemory"
 
+// interruptedRead is the error for a read whose view has delayed the return to a checkpoint.
+const interruptedRead = "TRYAGAIN the read was interrupted in order to undo a long script"
+
 // readFailure returns the error text for a read that failed on a worker, and logs unreadable data.
 func (h *Host) readFailure(command string, err error) string {
 	if errors.Is(err, keyspace.ErrViewLimit) {
 		return tooManyChanges
+	}
+	if errors.Is(err, keyspace.ErrViewInterrupted) {
+		return interruptedRead
 	}
 	if errors.Is(err, panics.Err) {
 		return panics.Reply

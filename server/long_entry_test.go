@@ -168,3 +168,46 @@ func TestLoopServesOthersWhileALongEntryHasAnAwaitedKey(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+// TestStreamReadOutlastsItsTimeoutDuringALongEntry checks that XREAD does not report a stream as empty which it has not read.
+func TestStreamReadOutlastsItsTimeoutDuringALongEntry(t *testing.T) {
+	t.Parallel()
+	ts := start(t, "io-threads 1")
+	c, other := ts.dial(), ts.dial()
+	c.Must("XADD stream 1-1 field value", servertest.Bulk("1-1"))
+	keys := ts.host.Node.Sole().Engine.Keys()
+	func() {
+		beginLongEntry(keys, "key")
+		defer keys.Unlock()
+		c.Send(servertest.Line("XREAD BLOCK 1 STREAMS stream 0") + servertest.Line("XREAD BLOCK 1 STREAMS stream 1-1"))
+		servertest.Eventually(t, "the loop has run the command", func() bool {
+			return strings.Contains(other.Do("CLIENT", "LIST"), "cmd=xread")
+		})
+		other.Must("XREAD BLOCK 1 STREAMS stream $", "*-1\r\n") // deadlines expire in order
+	}()
+	if got := c.Reply(); !strings.Contains(got, "1-1") {
+		t.Errorf("got %q, want the entry 1-1", got)
+	}
+	c.Want("*-1\r\n")
+}
+
+func TestLockTimeoutNamesTheHolderDuringALongEntry(t *testing.T) {
+	t.Parallel()
+	for written, want := range map[string]string{"key": servertest.Bulk("holder"), "lock": "$-1\r\n"} {
+		ts := start(t, "io-threads 1")
+		c, other := ts.dial(), ts.dial()
+		other.Must("SET lock holder", "+OK\r\n")
+		id := strings.Trim(c.Do("CLIENT", "ID"), ":\r\n")
+		c.Send(servertest.Line("CACHE.LOCK lock me 1000 WAIT 1000000"))
+		sh := ts.host.Node.Sole()
+		servertest.Eventually(t, "the client is blocked", sh.Waiters.Any)
+		func() {
+			beginLongEntry(sh.Engine.Keys(), written)
+			defer sh.Engine.Keys().Unlock()
+			other.Must("CLIENT UNBLOCK "+id+" TIMEOUT", ":1\r\n")
+			if got := c.Reply(); !strings.HasSuffix(got, want) {
+				t.Errorf("beside a write of %q: got %q, want the holder %q", written, got, want)
+			}
+		}()
+	}
+}

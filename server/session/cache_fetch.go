@@ -206,13 +206,13 @@ func (s *session) awaitLock(r *request) step {
 	return s.awaitKeys(r)
 }
 
-// writeLockHolder writes the timeout reply of CACHE.LOCK, which names the current holder if that is in memory.
+// writeLockHolder writes the timeout reply of CACHE.LOCK, which names the current holder if that is in memory, and no
+// long entry has changed it.
 func (x *keyWait) writeLockHolder(w *resp.Writer) {
 	s := x.session
 	if ls := s.loop.findShardState(x.shard); ls != nil {
-		s.loop.beginRead(ls)
 		outcome, err := engine.Cold, error(nil)
-		if !x.shard.Engine.Keys().InLongEntry() {
+		if !ls.lockedReader().Conflicts(x.entry.Row, x.DB, x.args) {
 			outcome, err = ls.read(new(x.caller.engineCall(x.entry.Row, command.AskLock(x.args))), false, w)
 		}
 		s.loop.endRead()

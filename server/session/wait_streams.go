@@ -21,6 +21,8 @@ import (
 // worker reads the streams. If there are no new entries, the client waits until a key changes, registers again and
 // reads again. Registering before reading ensures that no entry added in between is missed.
 //
+// The timeout can end the wait only after a read has found nothing, because its reply states that there are no entries.
+//
 // XREADGROUP modifies its consumer group, so it goes through the log, but only after a read has shown that entries are
 // available.
 
@@ -73,7 +75,10 @@ func (x *keyWait) startStreamRead() {
 		s.waits.kind = forStreamRead
 	} else {
 		s.keyWaits.current = x
-		x.wait = s.block(forStreamRead, x).until(x.until)
+		x.wait = s.block(forStreamRead, x)
+		if x.wantsOnlyLaterEntries() {
+			x.wait.until(x.until)
+		}
 	}
 	// the change that woke the client has ended the tracking of the key
 	if x.stream.foundNothing && x.stream.tracked && s.tracking.IsOn() {
@@ -104,6 +109,12 @@ func (x *keyWait) startStreamRead() {
 			complete()
 		}
 	})
+}
+
+// wantsOnlyLaterEntries reports whether all IDs are $, so that the first read can find no entries.
+func (x *keyWait) wantsOnlyLaterEntries() bool {
+	ids := x.args[len(x.args)-len(x.Wanted.Keys):]
+	return !slices.ContainsFunc(ids, func(id []byte) bool { return string(id) != "$" })
 }
 
 // streamRetryDelay follows a failed read. The next attempt may pass the gate and fail again: a leader refuses proposals while
@@ -230,6 +241,9 @@ func (x *keyWait) afterStreamRead(found *streamReply, err error) {
 			copy(ids, found.ids)
 		}
 		x.stream.foundNothing, x.stream.nextClaimIn = true, found.nextClaimIn
+		if !s.waits.hasTimeout && x.deferredReply == nil && !x.deferredClose {
+			x.wait.until(x.until)
+		}
 	}
 	switch nothing := again || err == nil && found.waits; {
 	case nothing && (x.deferredReply != nil || x.deferredClose):

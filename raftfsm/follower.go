@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -40,7 +41,8 @@ type follower struct {
 	id  raft.ServerID
 	set *followerSet
 
-	probe *probeState // guarded by confirmer.mu; nil before the first probe
+	probe           *probeState // guarded by confirmer.mu; nil before the first probe
+	heartbeatFailed atomic.Bool // the latest of Raft's heartbeats has ended with an error
 
 	mu struct {
 		lock.Leaf

@@ -32,7 +32,9 @@ func (t *instanceTransport) sendHeartbeats(f *follower, to raft.ServerAddress, q
 		if err != nil || !a.Success || now-previous >= g.opts.Timeouts.Heartbeat {
 			g.followers.endIdlePauses()
 		}
-		if err != nil || !a.Success || repeated == maxRepeatedHeartbeats || g.opts.Timeouts.Beat <= 0 {
+		// Raft's backoff grows with each failure until it sees a success.
+		followsFailure := f.heartbeatFailed.Swap(err != nil)
+		if err != nil || !a.Success || followsFailure || repeated == maxRepeatedHeartbeats || g.opts.Timeouts.Beat <= 0 {
 			return err
 		}
 		previous = now

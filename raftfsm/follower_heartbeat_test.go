@@ -70,3 +70,44 @@ func TestIdleLeaderStepsDownForALaterTerm(t *testing.T) {
 		})
 	}
 }
+
+// TestHeartbeatsResumeSoonAfterEachFailure fails one heartbeat per second, as a proxy that resets connections does. Raft's backoff
+// grows to half a timeout unless it learns of the successes in between.
+func TestHeartbeatsResumeSoonAfterEachFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newHookedGroup(t, Timeouts{})
+		g.electA()
+		began := time.Now()
+		var failsNext atomic.Bool
+		var failedAt, failures, longestGap atomic.Int64
+		g.transports["a"].set(func() {
+			g.transports["a"].appendEntry = func(to raft.ServerID, q *raft.AppendEntriesRequest, send func() error) error {
+				if to != "b" {
+					return send()
+				}
+				now := int64(time.Since(began))
+				if since := failedAt.Swap(0); since != 0 {
+					longestGap.Store(max(longestGap.Load(), now-since))
+				}
+				if isHeartbeat(q) && failsNext.Swap(false) {
+					failedAt.Store(now)
+					failures.Add(1)
+					return errUnreachable
+				}
+				return send()
+			}
+		})
+		const rounds = 20
+		time.Sleep(time.Second)
+		for range rounds {
+			failsNext.Store(true)
+			time.Sleep(time.Second)
+		}
+		if got := failures.Load(); got != rounds {
+			t.Errorf("%d heartbeats have failed, want %d", got, rounds)
+		}
+		if got, limit := time.Duration(longestGap.Load()), defaultHeartbeat/heartbeatsPerTimeout; got > limit {
+			t.Errorf("the follower got no message for %v after a failure, want at most %v", got, limit)
+		}
+	})
+}

@@ -70,6 +70,8 @@ type Options struct {
 	// OnRollback, if set, is called on a new leader whose group may have lost committed entries. It returns a batch that
 	// the leader commits before it serves, or nil (vote_rollback.go).
 	OnRollback func() *engine.Batch
+	// IsVacant, if set, reports whether no client depends on the group. Its elections are then not logged as failovers.
+	IsVacant func() bool
 	// Sync blocks until everything appended to the log is on stable storage.
 	Sync func() error
 

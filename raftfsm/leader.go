@@ -171,14 +171,16 @@ func (g *Group) watchLeadership(changes <-chan bool) {
 }
 
 // logElection logs that this replica has won an election among several voters. It was a failover if the previous leader
-// was declared lost, or had been silent for long enough to start one.
+// was declared lost, or had been silent for long enough to start one. The leader of a vacant group may merely have
+// learned of the group's removal first.
 func (g *Group) logElection(lost bool) {
 	if g.IsSoleVoter() {
 		return
 	}
 	r := g.raft()
 	heard := r.LastContact()
-	if silent := g.opts.Clock().Sub(heard); !heard.IsZero() && (lost || silent >= g.opts.Timeouts.Heartbeat) {
+	isVacant := g.opts.IsVacant != nil && g.opts.IsVacant()
+	if silent := g.opts.Clock().Sub(heard); !isVacant && !heard.IsZero() && (lost || silent >= g.opts.Timeouts.Heartbeat) {
 		g.opts.Logger.Info("this node has replaced an unresponsive leader", "event", "failover", "shard", g.opts.Group, "term", r.CurrentTerm(),
 			"silent_for", silent.Round(time.Millisecond))
 		return

@@ -221,13 +221,8 @@ func (r *release) failoversSince(start time.Time) (details []string) {
 		Kind, Details string
 	}
 	r.check(json.Unmarshal([]byte(r.sh("kubectl exec larder-0 -c larder -- sh -c '"+list+"'")), &events))
-	type group struct{ Group int }
-	var status struct{ Groups []group }
-	r.check(json.Unmarshal([]byte(r.sh("kubectl exec larder-0 -c larder -- /larder cluster status --json")), &status))
 	for _, e := range events {
-		// The leader of an empty shard may learn of its removal first, and the others then hold an election.
-		exists := slices.ContainsFunc(status.Groups, func(g group) bool { return strings.HasPrefix(e.Details, fmt.Sprintf("shard=%d,", g.Group)) })
-		if e.Kind == "failover" && e.Time >= start.UnixMilli() && exists {
+		if e.Kind == "failover" && e.Time >= start.UnixMilli() {
 			details = append(details, e.Details)
 		}
 	}

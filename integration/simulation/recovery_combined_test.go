@@ -110,7 +110,9 @@ func TestRecoveryFromAReplicaThatHasMovedAway(t *testing.T) {
 		o := newOutageTest(t, 7, 1, false)
 		voters, metaVoters := o.voters(1), o.voters(cluster.MetaGroup)
 		survivor, via := voters[0], voters[1]
-		to := o.Members[slices.IndexFunc(o.Members, func(n *Node) bool { return !slices.Contains(voters, n) && !slices.Contains(metaVoters, n) })]
+		spares := slices.DeleteFunc(slices.Clone(o.Members), func(n *Node) bool { return slices.Contains(voters, n) })
+		// At least one of the three lost nodes has no vote in the meta group, which therefore keeps its quorum.
+		to := spares[max(slices.IndexFunc(spares, func(n *Node) bool { return !slices.Contains(metaVoters, n) }), 0)]
 		o.lose(survivor)
 		check(t, via.call(http.MethodPost, "/v1/moves", cluster.StartMove{Shard: 1, From: survivor.addr(clientPort), To: to.addr(clientPort)}, nil))
 		o.await("the move ends", func() bool { status, err := via.status(); return err == nil && len(status.Moves) == 0 })

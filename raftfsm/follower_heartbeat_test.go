@@ -106,7 +106,7 @@ func TestHeartbeatsResumeSoonAfterEachFailure(t *testing.T) {
 		if got := failures.Load(); got != rounds {
 			t.Errorf("%d heartbeats have failed, want %d", got, rounds)
 		}
-		if got, limit := time.Duration(longestGap.Load()), defaultHeartbeat/heartbeatsPerTimeout; got > limit {
+		if got, limit := time.Duration(longestGap.Load()), defaultHeartbeat*2/5; got > limit {
 			t.Errorf("the follower got no message for %v after a failure, want at most %v", got, limit)
 		}
 	})

@@ -147,6 +147,25 @@ func TestExpiryOfAnIndexKeepsAConcurrentWrite(t *testing.T) {
 	})
 }
 
+// The expiry finds the documents during a long command, but can watch them only after it.
+func TestExpiryOfAnIndexKeepsAKeyThatIsNoLongerADocument(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 1, 1)
+		r.longCommands = true
+		r.start()
+		r.createTemporaryIndex()
+		time.Sleep(indexLifetime - 2*time.Second)
+		r.leader().prolongCommands(4 * time.Second)
+		r.sendLong(r.leader(), longWrite+" page:1 string")
+		time.Sleep(3 * time.Second)
+		if indexes := r.mustDo("FT._LIST").Elements; len(indexes) > 0 {
+			t.Fatal("the index has not expired")
+		}
+		r.expect("0", "EXISTS", "page:0", "page:2")
+		r.expect("string", "GET", "page:1")
+	})
+}
+
 // Nodes of earlier releases cannot parse the option, whatever its value.
 func TestTemporaryIndexNeedsAFinalizedUpgrade(t *testing.T) {
 	simulate(t, func(t *testing.T) {

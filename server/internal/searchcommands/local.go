@@ -286,22 +286,9 @@ func (s *Service) deleteDocuments(sh *node.Shard, req *request, name string, dea
 	if err := checkDeletion(sh, req, name); err != nil {
 		return nil, err
 	}
-	b := budget.New(&s.host.Node.QueryMemory, deadline, sh.Queries.Done())
-	defer b.Release()
-	results, err := sh.Search.Search(name, &replica.Query{Text: "*", Dialect: 2, Slop: -1, Limit: deletionKeys}, nil, sh.Group.Now, b)
+	calls, total, err := s.findDocuments(sh, name, nil, deadline)
 	if err != nil {
 		return nil, err
-	}
-	defer results.Close()
-	var calls [][][]byte
-	for size, more := 0, true; more && size < 1<<20; {
-		var hits []replica.Hit
-		if hits, more, err = results.Next(); err != nil {
-			return nil, err
-		}
-		for _, hit := range hits {
-			calls, size = append(calls, [][]byte{[]byte(hit.Key)}), size+len(hit.Key)
-		}
 	}
 	switch {
 	case len(calls) == 0:
@@ -310,7 +297,30 @@ func (s *Service) deleteDocuments(sh *node.Shard, req *request, name string, dea
 	default:
 		_, err = s.write(sh, req, "UNLINK", calls...)
 	}
-	return &response{Total: results.Total, Count: int64(len(calls))}, err
+	return &response{Total: total, Count: int64(len(calls))}, err
+}
+
+// findDocuments returns documents for one deletion, each as a call whose only argument is the key, and the number of all documents. If
+// among is not nil, it considers only those keys.
+func (s *Service) findDocuments(sh *node.Shard, name string, among []string, deadline time.Time) (calls [][][]byte, total int, err error) {
+	b := budget.New(&s.host.Node.QueryMemory, deadline, sh.Queries.Done())
+	defer b.Release()
+	q := &replica.Query{Text: "*", Dialect: 2, Slop: -1, Limit: deletionKeys, InKeys: among, HasInKeys: among != nil}
+	results, err := sh.Search.Search(name, q, nil, sh.Group.Now, b)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer results.Close()
+	for size, more := 0, true; more && (size < 1<<20 || among != nil); {
+		var hits []replica.Hit
+		if hits, more, err = results.Next(); err != nil {
+			return nil, 0, err
+		}
+		for _, hit := range hits {
+			calls, size = append(calls, [][]byte{[]byte(hit.Key)}), size+len(hit.Key)
+		}
+	}
+	return calls, results.Total, nil
 }
 
 // checkDeletion returns an error unless the user may delete every key that the index could have.

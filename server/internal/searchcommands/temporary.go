@@ -149,14 +149,12 @@ func (s *Service) checkIdle(sh *node.Shard, name string, deadline time.Time) err
 	return nil
 }
 
-// deleteIfIdle deletes documents of an idle index, whose keys are the only arguments of calls. It watches them, so that it deletes none
+// deleteIfIdle deletes documents of an idle index, which findDocuments has returned. It watches them, so that it deletes none
 // that a client writes in the meantime.
-func (s *Service) deleteIfIdle(sh *node.Shard, req *request, calls [][][]byte, deadline time.Time) error {
-	unlink := command.Lookup([]byte("UNLINK"))
-	keys := make([]keyspace.Key, len(calls))
-	for i, args := range calls {
-		keys[i] = keyspace.Key{DB: keyspace.IndexedDB, Key: args[0]}
-		calls[i] = [][]byte{[]byte(unlink.Name), args[0]}
+func (s *Service) deleteIfIdle(sh *node.Shard, req *request, found [][][]byte, deadline time.Time) error {
+	keys, names := make([]keyspace.Key, len(found)), make([]string, len(found))
+	for i, args := range found {
+		keys[i], names[i] = keyspace.Key{DB: keyspace.IndexedDB, Key: args[0]}, string(args[0])
 	}
 	watcher := sh.Watch(sh.Group.LeaderTerm())
 	defer watcher.Unwatch()
@@ -166,7 +164,16 @@ func (s *Service) deleteIfIdle(sh *node.Shard, req *request, calls [][][]byte, d
 	if err := s.checkIdle(sh, req.Index, deadline); err != nil {
 		return err
 	}
+	// A write before the watch has restarted the timer only if its key is still a document.
+	calls, _, err := s.findDocuments(sh, req.Index, names, deadline)
+	if err != nil || len(calls) == 0 {
+		return err
+	}
+	unlink := command.Lookup([]byte("UNLINK"))
+	for i, args := range calls {
+		calls[i] = [][]byte{[]byte(unlink.Name), args[0]}
+	}
 	var replies integerReplies
-	err := s.host.ProposeWatched(watcher, keyspace.IndexedDB, unlink, &replies, calls...)
+	err = s.host.ProposeWatched(watcher, keyspace.IndexedDB, unlink, &replies, calls...)
 	return cmp.Or(writeError(req, unlink.Name, err), replies.err)
 }

@@ -8,6 +8,7 @@ import (
 	"runtime/metrics"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -177,7 +178,7 @@ type meter interface{ event(size int) }
 // reads a file, changes a key or writes its reply. So the result does not depend on when the collector happens to run.
 type heapMeter struct {
 	running   atomic.Bool
-	sampling  atomic.Bool // guards the other fields
+	mu        sync.Mutex // guards the other fields, and stops concurrent readers, whose garbage would count as live
 	events    int
 	allocated int64 // in total, at the last sample
 	base      int64
@@ -202,18 +203,18 @@ func (m *heapMeter) start() {
 
 func (m *heapMeter) stop() (peak int64) {
 	m.running.Store(false)
-	for !m.sampling.CompareAndSwap(false, true) {
-		runtime.Gosched()
-	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	return m.peak
 }
 
 // event notes that the command handles size bytes, and takes a sample if one is due.
 func (m *heapMeter) event(size int) {
-	if !m.running.Load() || !m.sampling.CompareAndSwap(false, true) {
+	if !m.running.Load() {
 		return
 	}
-	defer m.sampling.Store(false)
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.events++
 	if m.events%32 != 1 && size < 16<<10 {
 		return

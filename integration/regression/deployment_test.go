@@ -311,6 +311,8 @@ func (d *deployment) takeNotifications() transcript {
 	for _, message := range d.messages.takeMessages(barrier + " 1") {
 		result.lines = append(result.lines, "message "+message)
 	}
+	// A follower invalidates the barrier when it forwards the write, but an expired key only when it applies the deletion.
+	d.onAllNodes("EXISTS " + barrierPrefix)
 	for name, c := range d.trackers {
 		result.invalidated[name] = c.takeInvalidations(barrier)
 	}

@@ -1,8 +1,8 @@
 // Package liveness determines whether the other end of a link is running now. Heartbeats take seconds to reveal a frozen
 // node, and every element that is popped for its clients in that time is lost.
 //
-// Any input is a sign of life. It counts for a few round trips, after which the state is Unknown until a probe has been
-// answered. Probes are sent only on demand, so an idle link costs nothing.
+// Any input except a heartbeat is a sign of life. It counts for a few round trips, after which the state is Unknown until a
+// probe has been answered. Probes are sent only on demand, so an idle link costs nothing.
 package liveness
 
 import (

@@ -125,11 +125,11 @@ func (k *Link) addChannel(id uint32) *Channel {
 // processInput handles the frames that the reader has received.
 func (k *Link) processInput() {
 	input, err := k.wire.takeInput(k.spareInput)
-	if len(input) > 0 {
-		k.peer.NoteInput()
+	fromLoop, violation := k.handleFrames(input)
+	if fromLoop {
 		defer k.peer.Notify()
 	}
-	if violation := k.handleFrames(input); violation != nil {
+	if violation != nil {
 		err = violation
 	}
 	k.spareInput = reusable(input)
@@ -138,18 +138,23 @@ func (k *Link) processInput() {
 	}
 }
 
-func (k *Link) handleFrames(input []byte) error {
+// handleFrames reports whether any of the frames was a sign of life of the peer's loop.
+func (k *Link) handleFrames(input []byte) (fromLoop bool, err error) {
 	for len(input) > 0 && !k.closed {
 		h, payload, rest, err := k.decoder.next(input)
-		if err == nil {
-			err = k.handleFrame(h, payload)
-		}
 		if err != nil {
-			return err
+			return fromLoop, err
+		}
+		if !fromLoop && h.isFromLoop() {
+			fromLoop = true
+			k.peer.NoteInput()
+		}
+		if err := k.handleFrame(h, payload); err != nil {
+			return fromLoop, err
 		}
 		input = rest
 	}
-	return nil
+	return fromLoop, nil
 }
 
 func (k *Link) handleFrame(h header, payload []byte) error {

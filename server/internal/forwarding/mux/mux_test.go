@@ -333,8 +333,10 @@ func FuzzFrames(f *testing.F) {
 					streams = append(streams, &testStream{channel: c, paused: c.id%2 == 0})
 					return streams[len(streams)-1]
 				}}}
+			k.monitorPeer()
 			for rest := input; len(rest) > 0 && !failed; rest = rest[min(pieceSize, len(rest)):] {
-				failed = k.handleFrames(rest[:min(pieceSize, len(rest))]) != nil
+				_, err := k.handleFrames(rest[:min(pieceSize, len(rest))])
+				failed = err != nil
 			}
 			if k.heldInHeap > len(streams)*window+k.loans.lent {
 				t.Errorf("%d channels hold %d bytes", len(streams), k.heldInHeap)

@@ -12,6 +12,9 @@ const (
 // Liveness returns the monitor of the node that has opened the channel. Any goroutine may call it.
 func (c *Channel) Liveness() *liveness.Monitor { return c.link.peer }
 
+// isFromLoop reports whether the peer's loop has sent the frame. Heartbeats come from its writer, and continue while the loop is stalled.
+func (h header) isFromLoop() bool { return h.kind != 0 && h != header{kind: framePing} }
+
 // monitorPeer creates the link's monitor.
 func (k *Link) monitorPeer() {
 	sendProbe := func() { k.sendPing(pingProbe) }

@@ -40,6 +40,24 @@ func TestProbesFindAStalledDialer(t *testing.T) {
 	})
 }
 
+// The dialer's writer sends heartbeats even while its loop is stalled.
+func TestHeartbeatsDoNotHideAStalledDialer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dialer, acceptor := startLink(t)
+		dialer.open()
+		peer := acceptor.accepted[0].channel.Liveness()
+		resume := make(chan struct{})
+		defer close(resume)
+		dialer.posted <- func() { <-resume }
+		time.Sleep(50 * time.Millisecond)
+		for began := time.Now(); time.Since(began) < 4*heartbeatInterval; time.Sleep(time.Millisecond) {
+			if got := peer.Await(); got != liveness.Silent {
+				t.Fatalf("after %v: got state %d, want Silent", time.Since(began), got)
+			}
+		}
+	})
+}
+
 func TestDialerOfAnEarlierReleaseIsNotProbed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, conn := net.Pipe()

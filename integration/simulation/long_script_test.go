@@ -153,8 +153,9 @@ func TestStoppedScriptIsTheSameEverywhere(t *testing.T) {
 				if count < c.min || count > c.max {
 					t.Errorf("%d rounds count, want %d to %d", count, c.min, c.max)
 				}
-				digest := r.mustDo("DEBUG", "DIGEST").Text
+				// DEBUG DIGEST reads one replica, which may still be running the script.
 				check(t, awaitSameData(r.Members))
+				digest := r.mustDo("DEBUG", "DIGEST").Text
 				r.broadcast("CONFIG", "SET", "script-max-steps", "0")
 				r.on(leader, "DEBUG", "RELOAD", "NOSAVE")
 				check(t, awaitSameData(r.Members))
@@ -164,8 +165,9 @@ func TestStoppedScriptIsTheSameEverywhere(t *testing.T) {
 				standby.expect(digest, "DEBUG", "DIGEST")
 				r.kill()
 				r.start()
-				r.expect(digest, "DEBUG", "DIGEST")
+				r.expect(strconv.Itoa(count), "GET", "rounds")
 				check(t, awaitSameData(r.Members))
+				r.expect(digest, "DEBUG", "DIGEST")
 
 				restored := newRegion(t, 1, 1, "--restore-from", location, "--restore-at", during.UTC().Format(time.RFC3339Nano))
 				restored.start()

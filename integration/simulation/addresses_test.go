@@ -147,6 +147,7 @@ func TestCopiesThatStartedInIsolationStayApart(t *testing.T) {
 				if output := production.Members[2].output.String(); copied == 2 && !strings.Contains(output, "runs on a copy") {
 					t.Error("the member that was not copied has refused no connection")
 				}
+				production.separate(staging) // the copies lose their leader while they stop, and would then ask production and exit
 			})
 		})
 	}

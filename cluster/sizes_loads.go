@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/larder-db/larder/cluster/internal/autobalance"
@@ -49,17 +50,24 @@ func (r *ReplicaSize) SetLoads(report slotstats.Report, slots int) {
 		slots = min(slots, maxBusySlots)
 	}
 	r.Loads = ReplicaLoads{}
-	slices.SortStableFunc(report.Loads, func(a, b slotstats.Load) int { return cmp.Compare(b.Reads+b.Writes, a.Reads+a.Writes) })
-	for i, l := range report.Loads {
-		load := SlotLoad{Slot: l.Slot, RequestRate: RequestRate{float32(l.Reads), float32(l.Writes)}}
+	limit := min(slots, maxSlotLoads)
+	var busiest []SlotLoad // in descending order; cheaper than sorting all slots for each status request
+	for _, l := range report.Loads {
+		load := SlotLoad{l.Slot, RequestRate{float32(l.Reads), float32(l.Writes)}, l.Tag}
+		rank := sort.Search(len(busiest), func(i int) bool { return busiest[i].total() < load.total() })
+		busiest = slices.Insert(busiest, rank, load)
+		if len(busiest) > limit {
+			r.Loads.Rest = r.Loads.Rest.plus(busiest[limit].RequestRate)
+			busiest = busiest[:limit]
+		}
+	}
+	for i, load := range busiest {
 		if i < maxBusySlots {
-			load.Tag = strings.ToValidUTF8(l.Tag, "?")
-		}
-		if i < min(slots, maxSlotLoads) {
-			r.Loads.Busiest = append(r.Loads.Busiest, load)
+			load.Tag = strings.ToValidUTF8(load.Tag, "?")
 		} else {
-			r.Loads.Rest = r.Loads.Rest.plus(load.RequestRate)
+			load.Tag = ""
 		}
+		r.Loads.Busiest = append(r.Loads.Busiest, load)
 	}
 	for _, db := range report.Databases {
 		r.Loads.OtherDatabases = r.Loads.OtherDatabases.plus(RequestRate{float32(db.Reads), float32(db.Writes)})

@@ -139,8 +139,11 @@ type Scope struct {
 
 // Report returns the loads of a shard. It leaves Bytes to the caller.
 func (m *Meter) Report(scope Scope, now time.Duration) (report Report) {
-	slots, databases := map[uint16]Load{}, map[int]DatabaseLoad{}
-	for _, e := range m.snapshot(scope, now) {
+	rates := m.snapshot(scope, now)
+	report.Loads = slices.Grow(report.Loads, len(rates))
+	databases := map[int]DatabaseLoad{}
+	for _, i := range orderBySlot(rates) {
+		e := &rates[i]
 		db, reads, writes := int(e.db), float64(e.reads), float64(e.writes)
 		if !scope.BySlot(db) {
 			databases[db] = DatabaseLoad{db, databases[db].Reads + reads, databases[db].Writes + writes}
@@ -149,13 +152,16 @@ func (m *Meter) Report(scope Scope, now time.Duration) (report Report) {
 		if e.slot == otherSlots {
 			continue
 		}
-		l := slots[e.slot]
+		if n := len(report.Loads); n == 0 || report.Loads[n-1].Slot != e.slot {
+			report.Loads = append(report.Loads, Load{Slot: e.slot})
+		}
+		l := &report.Loads[len(report.Loads)-1]
 		if reads+writes > l.Reads+l.Writes {
 			l.Tag = e.tag.String()
 		}
-		slots[e.slot] = Load{e.slot, l.Reads + reads, l.Writes + writes, l.Tag}
+		l.Reads += reads
+		l.Writes += writes
 	}
-	report.Loads = slices.SortedFunc(maps.Values(slots), func(a, b Load) int { return cmp.Compare(a.Slot, b.Slot) })
 	report.Databases = slices.SortedFunc(maps.Values(databases), func(a, b DatabaseLoad) int { return cmp.Compare(a.DB, b.DB) })
 	return report
 }
@@ -165,7 +171,7 @@ type locatedRate struct {
 	rate
 }
 
-// snapshot returns the current rates of a shard, sorted so that their sums do not depend on the order of a map.
+// snapshot returns the current rates of a shard, in no particular order.
 func (m *Meter) snapshot(scope Scope, now time.Duration) (list []locatedRate) {
 	part := make([]locatedRate, 0, maxLocations)
 	for i := range m.stripes {
@@ -176,6 +182,19 @@ func (m *Meter) snapshot(scope Scope, now time.Duration) (list []locatedRate) {
 			}
 		}
 	}
-	slices.SortFunc(list, func(a, b locatedRate) int { return cmp.Or(cmp.Compare(a.db, b.db), cmp.Compare(a.slot, b.slot)) })
 	return list
+}
+
+// orderBySlot returns the indexes of rates by slot and database, so that their sums do not depend on the order of a map.
+// Each status request sorts them, and integers sort several times faster than the rates themselves.
+func orderBySlot(rates []locatedRate) []uint64 {
+	order := make([]uint64, len(rates))
+	for i, r := range rates {
+		order[i] = uint64(r.slot)<<48 | uint64(r.db)<<32 | uint64(i)
+	}
+	slices.Sort(order)
+	for i := range order {
+		order[i] &= math.MaxUint32
+	}
+	return order
 }

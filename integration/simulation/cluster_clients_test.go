@@ -113,7 +113,7 @@ func TestClusterModeForwardsPipelines(t *testing.T) {
 			{"CLIENT TRACKING ON; GET a", "OK MOVED"},
 			{"EVAL " + source + " 1 b; EVALSHA " + hash + " 1 a", "1 1"},
 			{"GET b; EVAL return_redis.call('PUBLISH','news',1) 1 a", "1 MOVED"},
-			{"SET b 1; SET a 1; DBSIZE; WAIT 2 1; WAIT 0 1", "OK OK 1 ERR 2"},
+			{"SET b 1; SET a 1; DBSIZE; WAIT 2 1; WAIT 2 1000", "OK OK 1 ERR 2"},
 		} {
 			r.dialAs(n, oldIoredis).want(c[0], c[1])
 		}
@@ -338,6 +338,7 @@ func TestClusterClientsBesideADeadShard(t *testing.T) {
 			})
 		}
 		awaitState("cluster_state:ok", "cluster_size:3")
+		r.await("the first node has given up its replicas of the other shards", func() bool { return r.status().Settled })
 		r.Members[2].Kill()
 		awaitState("cluster_state:fail")
 		r.on(n, "CONFIG", "SET", "cluster-require-full-coverage", "no")

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"math"
 	"testing"
 	"time"
 )
@@ -29,16 +30,16 @@ func TestAllocations(t *testing.T) {
 			return err
 		}},
 	} {
-		for range 10 { // the first calls connect and load the value
-			if err := x.do(); err != nil {
-				t.Fatal(err)
-			}
+		// Connections are opened lazily or in the background, and each allocates about 4000 times. This DB has at most eight, so
+		// the cheapest round includes none.
+		got := math.Inf(1)
+		for range 10 {
+			got = min(got, testing.AllocsPerRun(50, func() {
+				if err := x.do(); err != nil {
+					t.Fatal(err)
+				}
+			}))
 		}
-		got := testing.AllocsPerRun(500, func() {
-			if err := x.do(); err != nil {
-				t.Error(err)
-			}
-		})
 		t.Logf("%s: %v allocations", x.name, got)
 		if got > x.maxAllocs {
 			t.Errorf("%s: %v allocations, want at most %v", x.name, got, x.maxAllocs)

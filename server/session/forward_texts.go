@@ -3,6 +3,7 @@ package session
 import (
 	"bytes"
 	"slices"
+	"time"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/node"
@@ -14,6 +15,16 @@ import (
 // maxWantedTexts limits loopShard.wantedTexts, and the texts that a batch adds for reads.
 const maxWantedTexts = 8
 
+// maxWantedTextAge limits how long a text waits for a write. Keyspace.PlanText reserves room for the text only temporarily, so a later
+// addition could evict a script that entries in flight name by its hash.
+const maxWantedTextAge = 5 * time.Second
+
+// wantedText is a command that adds a text to the state.
+type wantedText struct {
+	args      [][]byte
+	plannedAt time.Duration // monotonic
+}
+
 // abbreviateRead returns the arguments with which a read goes into a tag.
 func (ls *loopShard) abbreviateRead(row *command.Command, args [][]byte) [][]byte {
 	if row.Flags&command.RunsScript == 0 && row != command.Exec() || !ls.loop.host.Node.Internal().Supports(command.KeepTextsLevel) {
@@ -22,17 +33,22 @@ func (ls *loopShard) abbreviateRead(row *command.Command, args [][]byte) [][]byt
 	a := command.Abbreviator{Keys: ls.shard.Engine.Keys(), Now: node.Monotonic(), Limits: true}
 	args, keep := a.AbbreviateRead(row, args)
 	for _, c := range keep {
-		if len(ls.wantedTexts) < maxWantedTexts && !containsCommand(ls.wantedTexts, c) {
-			ls.wantedTexts = append(ls.wantedTexts, c)
+		isWanted := slices.ContainsFunc(ls.wantedTexts, func(t wantedText) bool { return slices.EqualFunc(t.args, c, bytes.Equal) })
+		if len(ls.wantedTexts) < maxWantedTexts && !isWanted {
+			ls.wantedTexts = append(ls.wantedTexts, wantedText{args: c, plannedAt: a.Now})
 		}
 	}
 	return args
 }
 
-// addWantedTexts appends the commands that reads have asked for, except those that the batch has already.
+// addWantedTexts appends the commands that reads have asked for, except stale ones and those that the batch has already.
 func (b *batch) addWantedTexts() {
-	for _, c := range b.owner.wantedTexts {
-		if len(b.keptTexts) < maxWantedTexts && !containsCommand(b.keptTexts, c) {
+	now := node.Monotonic()
+	for _, t := range b.owner.wantedTexts {
+		if now-t.plannedAt > maxWantedTextAge {
+			continue
+		}
+		if c := t.args; len(b.keptTexts) < maxWantedTexts && !containsCommand(b.keptTexts, c) {
 			b.keptTexts = append(b.keptTexts, c)
 			b.commands.AddWrite(command.Lookup(c[0]), 0, c)
 			b.pending = append(b.pending, pendingReply{call: call{session: b.loop.discard, slot: noSlot}, keepsText: true})

@@ -22,6 +22,8 @@ type ScrubStatus struct {
 	Problem      string `json:"problem,omitempty" doc:"The latest finding or failure"`
 
 	UnverifiedFiles int64 `json:"unverified_files,omitempty" doc:"Files that the last or current verification has skipped, because of an error that does not indicate damage"`
+
+	UncomparedShards int64 `json:"uncompared_shards,omitempty" doc:"Replicated shards that the node leads, and that have not been compared since a scrub was last requested"`
 }
 
 // DigestStep is a step of the comparison of a shard's replicas.

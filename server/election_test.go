@@ -80,16 +80,22 @@ func startElected(t *testing.T) *elected {
 // transfer transfers the leadership to the given node.
 func (x *elected) transfer(to int) {
 	x.t.Helper()
-	id := raft.ServerID(x.list[to].host.Node.Member.ID.Node)
-	servertest.Eventually(x.t, "the target is the leader", func() bool {
-		from := slices.IndexFunc(x.shards, (*node.Shard).Leads)
+	transferLeadership(x.t, x.list, x.shards, to)
+}
+
+// transferLeadership makes shards[to] the leader. shards has the replica of each node in list.
+func transferLeadership(t *testing.T, list []*testServer, shards []*node.Shard, to int) {
+	t.Helper()
+	id := raft.ServerID(list[to].host.Node.Member.ID.Node)
+	servertest.Eventually(t, "the target is the leader", func() bool {
+		from := slices.IndexFunc(shards, (*node.Shard).Leads)
 		if from >= 0 && from != to {
-			group := x.shards[from].Group
+			group := shards[from].Group
 			servers := group.Stats().Servers
 			i := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == id })
 			_ = group.TransferLeadership(id, servers[i].Address) // the node may have lost its leadership already
 		}
-		return x.shards[to].Leads()
+		return shards[to].Leads()
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -118,6 +120,28 @@ func TestScrubResultsSurviveARestart(t *testing.T) {
 	ts.end(true)
 	if after := start(t, dir).host.Node.ScrubStatus(); after != before || after.Verified == 0 {
 		t.Errorf("got %+v after the restart, want %+v", after, before)
+	}
+}
+
+// Each node compares the shards that it leads when the request reaches them, so a leadership that moves can escape all nodes.
+func TestScrubReportsAShardWhoseLeaderChanged(t *testing.T) {
+	long.Test(t, "moves the leadership among three nodes")
+	nodes := startThree(t, "cluster-enabled no")
+	nodes[0].dial().Must("SET key value", "+OK\r\n")
+	var shards []*node.Shard
+	for _, ts := range nodes {
+		shards = append(shards, ts.host.Node.Sole())
+	}
+	successor := (slices.IndexFunc(shards, (*node.Shard).Leads) + 1) % len(nodes)
+	scrub(t, nodes[successor])
+	servertest.Eventually(t, "the new leader reports the shard", func() bool {
+		transferLeadership(t, nodes, shards, successor)
+		return nodes[successor].host.Node.ScrubStatus().UncomparedShards == 1
+	})
+	for i, s := range scrub(t, nodes...) {
+		if s.UncomparedShards != 0 {
+			t.Errorf("node %d after another scrub: %+v, want no uncompared shard", i, s)
+		}
 	}
 }
 

@@ -20,6 +20,8 @@ const scrubPollInterval = 200 * time.Millisecond
 var (
 	errScrubFoundDamage = errors.New("the scrub has found problems: see docs/damage.md, and run it again once they are repaired")
 	errScrubIncomplete  = errors.New("the scrub is incomplete: run it again once the cause above has passed")
+
+	errScrubMissedShards = errors.New("the scrub has not compared the replicas of a shard, because its leader or members changed: run it again")
 )
 
 func (c *clusterScrubCmd) Run() error {
@@ -62,7 +64,7 @@ func (c *clusterScrubCmd) Run() error {
 func scrubError(nodes []cluster.NodeReport, skipped []cluster.NodeID) (err error) {
 	for _, n := range nodes {
 		switch s := n.Scrub; {
-		case s == nil || s.Running && s.Problem == "": // the latter has restarted, and continues at the scheduled pace
+		case s == nil || hasRestarted(s):
 			if !slices.Contains(skipped, n.ID) {
 				skipped = append(skipped, n.ID)
 			}
@@ -70,9 +72,16 @@ func scrubError(nodes []cluster.NodeReport, skipped []cluster.NodeID) (err error
 			err = errScrubFoundDamage
 		case s.Problem != "" && err == nil:
 			err = errScrubIncomplete
+		case s.UncomparedShards > 0 && err == nil:
+			err = errScrubMissedShards
 		}
 	}
 	return errors.Join(err, skippedError(skipped))
+}
+
+// hasRestarted reports whether a node has forgotten the request, and continues the scrub at the scheduled pace.
+func hasRestarted(s *cluster.ScrubStatus) bool {
+	return s.Running && s.Problem == "" && s.UncomparedShards == 0
 }
 
 // skippedError returns an error that lists the nodes, or nil if there are none.

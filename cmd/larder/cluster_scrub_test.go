@@ -15,6 +15,8 @@ func TestIncompleteScrubIsNotReportedAsDamage(t *testing.T) {
 	}{
 		"intact":                    {},
 		"handover":                  {first: handover, want: errScrubIncomplete},
+		"skipped by two leaders":    {first: cluster.ScrubStatus{UncomparedShards: 1}, want: errScrubMissedShards},
+		"continued by a new leader": {first: cluster.ScrubStatus{Running: true, UncomparedShards: 1}, want: errScrubMissedShards},
 		"damaged file and handover": {cluster.ScrubStatus{DamagedFiles: 1}, handover, errScrubFoundDamage},
 		"handover and mismatch":     {handover, cluster.ScrubStatus{Mismatches: 1}, errScrubFoundDamage},
 	} {

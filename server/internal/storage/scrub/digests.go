@@ -48,13 +48,21 @@ func (s *Scrubber) updateDigestPass(shard uint32, change func(*digestPass)) {
 	})
 }
 
+// comparesHere reports whether the shard has several replicas, and this node leads it.
+func comparesHere(sh *Shard) bool {
+	if !sh.Group.CanRead() {
+		return false
+	}
+	servers, _ := sh.Group.Configuration()
+	return len(servers) >= 2
+}
+
 // compareShards continues or starts the comparisons that are due or requested, of the shards that this node leads.
 func (s *Scrubber) compareShards(ctx context.Context, r *scrubRun) {
 	state, interval := s.state(), s.Config.Load().ScrubInterval
 	compare := func(sh *Shard) {
 		pass := s.digestPass(sh.ID)
-		servers, _ := sh.Group.Configuration()
-		if len(servers) < 2 || !sh.Group.CanRead() || !r.requested && !pass.isDue(time.Now(), state.firstDue(interval), interval) {
+		if !comparesHere(sh) || !r.requested && !pass.isDue(time.Now(), state.firstDue(interval), interval) {
 			return
 		}
 		c := &comparison{scrubRun: r, shard: sh, failures: map[raft.ServerID]int{}}

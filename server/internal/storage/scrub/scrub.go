@@ -95,8 +95,9 @@ type Scrubber struct {
 	mu     struct {
 		lock.Leaf
 		scrubState
-		savedAt time.Time
-		unsaved bool
+		savedAt     time.Time
+		unsaved     bool
+		requestedAt time.Time // of the last request since the node started
 	}
 }
 
@@ -182,6 +183,9 @@ func (s *Scrubber) saveScrub() {
 
 // Start starts a scrub of the node's files, and of the shards that it leads. One in progress starts over.
 func (s *Scrubber) Start() {
+	s.mu.Lock()
+	s.mu.requestedAt = time.Now()
+	s.mu.Unlock()
 	for _, r := range []*scrubRequests{&s.files, &s.digests} {
 		r.received.Add(1)
 		background.Signal(r.wake)
@@ -210,6 +214,9 @@ func (s *Scrubber) Status() cluster.ScrubStatus {
 		if status.Problem == "" {
 			status.Problem = pass.Problem
 		}
+		if comparesHere(sh) && s.isRequestedAfter(pass.Completed) {
+			status.UncomparedShards++
+		}
 		if at := pass.Completed.UnixMilli(); pass.Completed.IsZero() {
 			uncompared = true
 		} else if status.Compared == 0 || at < status.Compared {
@@ -220,6 +227,13 @@ func (s *Scrubber) Status() cluster.ScrubStatus {
 		status.Compared = 0
 	}
 	return status
+}
+
+// isRequestedAfter reports whether a scrub has been requested after t.
+func (s *Scrubber) isRequestedAfter(t time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.requestedAt.After(t)
 }
 
 // errScrubInterrupted ends a pass because of a newer request, or because scrubbing has been disabled.

@@ -10,7 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-const fastSync, slowSync = 200 * time.Microsecond, 300 * time.Microsecond
+// fastSync divides neither pauseStep nor maxPause. Otherwise a pause would check for a quorum at the instant at which two syncs end,
+// and the order of the goroutines would decide whether it finds one.
+const fastSync, slowSync = 199 * time.Microsecond, 300 * time.Microsecond
 
 // TestRoleInCommitDependsOnQuorum checks that a voter is spare only if a quorum has already acknowledged the entry.
 func TestRoleInCommitDependsOnQuorum(t *testing.T) {

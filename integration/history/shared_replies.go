@@ -12,6 +12,9 @@ import (
 // leaderTimeout is how long a node waits for a leader or for the log before it fails a request, less the granularity of its timers.
 const leaderTimeout = 4800 * time.Millisecond
 
+// clusterDownTimeout is how long a shard has no leader before a node in cluster mode refuses its commands.
+const clusterDownTimeout = 2 * time.Second
+
 // checkReplies checks the errors, the missing replies and the replies to WAIT.
 func (c *sharedCheck) checkReplies() {
 	for _, r := range c.requests {
@@ -50,6 +53,8 @@ func (c *sharedCheck) standingOfError(r *request, during conditions) standing {
 		return exempt
 	case c.clusterMode && during.hasAny(mayLackLeader) && c.mayHaveLackedLeader(r, r.burst.startedAt-leaderTimeout):
 		return uncovered // a node no longer waits for a shard that has had no leader for so long
+	case c.clusterMode && c.mayBeRefusedInOutage(r):
+		return uncovered
 	}
 	return checked
 }
@@ -72,6 +77,14 @@ func (c *sharedCheck) mayLackWitness(r *request) bool {
 // mayHaveLackedLeader reports whether a request's node may have reached no leader for leaderTimeout, between a time and the reply.
 func (c *sharedCheck) mayHaveLackedLeader(r *request, since time.Duration) bool {
 	return r.answeredAt-since >= leaderTimeout && c.timeline.totalWith(mayLackLeader, since, r.answeredAt, r.node) >= leaderTimeout-settleTime
+}
+
+// mayBeRefusedInOutage reports whether a request got CLUSTERDOWN when its node may have known no leader for clusterDownTimeout.
+func (c *sharedCheck) mayBeRefusedInOutage(r *request) bool {
+	if !strings.HasPrefix(r.err, "CLUSTERDOWN") {
+		return false
+	}
+	return c.timeline.totalWith(mayLackLeader, r.answeredAt-clusterDownTimeout, r.answeredAt, r.node) >= clusterDownTimeout-settleTime
 }
 
 // hasHung reports whether a request has been the oldest of its connection for too long while the cluster was healthy. A later

@@ -36,6 +36,11 @@ const (
 
 	// stepInterval is the time between steps in their arguments. The real time would make the requests depend on the machine.
 	stepInterval = 10 * time.Millisecond
+
+	// The server's periodic tasks allocate about twice per millisecond. That is negligible unless a busy machine delays the steps,
+	// so only the time beyond maxUndelayedStep is discounted.
+	maxUndelayedStep               = 200 * time.Microsecond
+	maxPeriodicAllocationsPerMilli = 3
 )
 
 var handlerRunCount atomic.Int64
@@ -131,7 +136,10 @@ func (s *testServer) measure(w workloads.Workload) (rounds []costs) {
 	}
 	runSteps(warmUpClient, 1, warmUpSteps)
 	for range warmUpRounds + countedRounds {
+		began := time.Now()
 		round := s.count(func() { runSteps(client, w.Depth, stepsPerRound) })
+		delay := max(time.Since(began)-stepsPerRound*maxUndelayedStep, 0)
+		round[allocations] = max(round[allocations]-float64(maxPeriodicAllocationsPerMilli*delay.Milliseconds()), 0)
 		for i := range round {
 			round[i] /= stepsPerRound
 		}

@@ -160,3 +160,28 @@ func (r *region) pushJobs(count int) {
 	}
 	r.expect(strconv.Itoa(count), push...)
 }
+
+// A node that restarts without a leader has only the settings of its checkpoints. It must still give a ticket to a pop that waits for
+// the leader, because the client may leave in that time.
+func TestJobsReturnAfterAnOutageSoonAfterRedeliverWasSet(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 3, 1)
+		r.start()
+		r.expect("OK", "DB.CONFIG", "0", "REDELIVER", "yes")
+		r.expect("2", "RPUSH", "jobs", "a", "b")
+		time.Sleep(time.Second) // until all nodes have the setting
+		each(r.Members, (*Node).Kill)
+		first := r.Members[0]
+		first.Start()
+		time.Sleep(4 * time.Second) // until the node accepts clients without a leader
+		conn, err := r.Dial(first.index)
+		check(t, err)
+		if replies, err := conn.Do(100*time.Millisecond, []string{"LPOP", "jobs"}); err == nil {
+			t.Fatalf("the client has received %v", replies)
+		}
+		check(t, conn.Close())
+		each(r.Members[1:], (*Node).Start)
+		time.Sleep(10 * time.Second)
+		r.awaitJobs(first, "a b")
+	})
+}

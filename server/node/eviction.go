@@ -85,6 +85,13 @@ func (h evictionHost) LocalLog(id uint32) cluster.ShardLog   { return h.Member.c
 func (h evictionHost) LeaderLog(id uint32) cluster.ShardLog  { return h.Member.core.LeaderLog(id) }
 func (h evictionHost) RefreshPolicy()                        { h.evictor.RefreshPolicy() }
 
+func (h evictionHost) SaveDocument() {
+	if meta := h.Member.metaShard.Load(); meta != nil && meta.Use() {
+		defer meta.Unuse()
+		_ = meta.freshCheckpoint() // it logs a failure, and the regular checkpoints follow
+	}
+}
+
 func (h evictionHost) Document() *cluster.Document {
 	if h.Member != nil {
 		if v := h.Member.View(); v != nil {

@@ -34,6 +34,8 @@ type Node interface {
 	LeaderLog(shard uint32) cluster.ShardLog
 	// RefreshPolicy applies the result of InForce, which may have changed.
 	RefreshPolicy()
+	// SaveDocument takes a checkpoint of the node's copy of the cluster metadata.
+	SaveDocument()
 }
 
 // Service keeps the settings of databases on one node.

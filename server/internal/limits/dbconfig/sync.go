@@ -81,6 +81,7 @@ func (svc *Service) SyncAtStartup(ctx context.Context) {
 
 // Sync keeps the cluster metadata up to date with this node's directives and shards, until ctx ends.
 func (svc *Service) Sync(ctx context.Context) {
+	var saved []int // the databases with REDELIVER at the last call of saveRedelivery
 	for warned, reported := false, false; ; {
 		attempt, cancel := context.WithTimeout(ctx, Timeout)
 		if err := svc.syncOnce(attempt); errors.Is(err, cluster.ErrRefused) && !warned {
@@ -92,12 +93,31 @@ func (svc *Service) Sync(ctx context.Context) {
 		}
 		cancel()
 		svc.Node.RefreshPolicy()
+		saved = svc.saveRedelivery(saved)
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(tick.Delay(syncInterval)):
 		}
 	}
+}
+
+// saveRedelivery returns the databases with REDELIVER, and saves the metadata if they differ from before. A node that restarts without
+// a leader has only its checkpoints, and decides by them whether a pop needs a ticket.
+func (svc *Service) saveRedelivery(before []int) (databases []int) {
+	d := svc.Node.Document()
+	if d == nil {
+		return before
+	}
+	for _, c := range d.Databases {
+		if c.Redeliver {
+			databases = append(databases, c.DB)
+		}
+	}
+	if !slices.Equal(databases, before) {
+		svc.Node.SaveDocument()
+	}
+	return databases
 }
 
 // reportOverriddenDirectives logs each db-config directive that differs from the settings of its database.

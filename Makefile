@@ -163,17 +163,3 @@ simulate:
 
 clean:
 	rm -rf bin
-
-# Former names of targets.
-.PHONY: checked histories installed integration modules once portable processes race simulated unit
-checked: build-test-server
-histories: test-client-and-history
-installed: test-deploy
-integration: test-integration test-bounds
-modules: test-client
-once: test-lockorder
-portable: vet-macos
-processes: test-processes
-race: test-race
-simulated: test-simulation
-unit: test-unit

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/larder-db/larder/internal/invariants"
 )
 
 const (
@@ -119,6 +121,7 @@ func (l *Log) currentLocked() *segment { return l.mu.segments[len(l.mu.segments)
 // writeLocked seals the records and writes them at the end of the current segment.
 func (l *Log) writeLocked(buf []byte) error {
 	s := l.currentLocked()
+	invariants.Check(s.base+s.end == l.mu.written, "the log's position is not the end of its last segment")
 	watermark := max(l.mu.synced-s.base, segmentHeaderSize)
 	seal(buf, s.end, s.incarnation, watermark)
 	if err := l.writeAtLocked(s, buf); err != nil {
@@ -241,6 +244,7 @@ func (s *segment) fresh() bool {
 // appends stall once per segment. No other sync may be in flight, because the operating system might report a failure
 // only to that sync.
 func (l *Log) rotateLocked() error {
+	invariants.Check(!l.mu.syncing, "the log rotates during a sync")
 	if err := l.syncCurrentLocked(); err != nil {
 		return err
 	}
@@ -273,6 +277,7 @@ func (l *Log) countSyncLocked(position int64, took time.Duration) {
 	if l.opts.Synced != nil {
 		l.opts.Synced(took)
 	}
+	invariants.Check(position <= l.mu.written, "the log has synced more than it has written")
 	l.mu.synced = position
 	l.changed.Broadcast()
 }
@@ -378,6 +383,7 @@ func (l *Log) release(out []freedEntries) {
 	defer l.mu.Unlock()
 	for _, f := range out {
 		f.segment.live -= f.count
+		invariants.Check(f.segment.live >= 0, "a segment has lost more entries than it had")
 	}
 	if first := l.mu.segments[0]; first.live == 0 && first != l.currentLocked() {
 		l.mu.retire = true

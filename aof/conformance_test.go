@@ -9,7 +9,7 @@ import (
 	boltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/larder-db/larder/aof"
-	"github.com/larder-db/larder/aof/storetest"
+	"github.com/larder-db/larder/internal/test/storetest"
 )
 
 // TestLogStoreConformance runs the storetest suite on a ShardLog and, to validate the suite, on two reference stores.

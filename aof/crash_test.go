@@ -3,6 +3,7 @@ package aof
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -11,7 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // tracker records, for each shard, the states that its log may have after a crash at the current point in time.
@@ -174,9 +174,7 @@ func TestCrashAtEveryOperationKeepsAcknowledgedEntries(t *testing.T) {
 		tr.freeze(func(allowed map[uint64][]state) {
 			points++
 			copied := make(map[uint64][]state)
-			for shard, states := range allowed {
-				copied[shard] = states
-			}
+			maps.Copy(copied, allowed)
 			for seed, percent := range []int{0, 100, 50, 50, 20, 80} {
 				crashes = append(crashes, crash{
 					fs:      mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rand.New(rand.NewPCG(uint64(points), uint64(seed)))}),
@@ -198,7 +196,7 @@ func TestCrashAtEveryOperationKeepsAcknowledgedEntries(t *testing.T) {
 		t.Fatal("the workload retires no segment")
 	}
 	must(t, l.Close())
-	for i := 0; i < len(crashes); i += long.Shrink(long.Or(race.Factor, 31), 127) {
+	for i := 0; i < len(crashes); i += long.Shrink(long.Or(long.RaceFactor, 31), 127) {
 		s := crashes[i]
 		if !t.Run(s.name, func(t *testing.T) { verifyRecovery(t, s.fs, s.allowed) }) {
 			return
@@ -211,7 +209,7 @@ func TestCrashAtEveryOperationKeepsAcknowledgedEntries(t *testing.T) {
 // or fail permanently and call Fatal once. In both cases, acknowledged entries survive a restart and a power loss.
 func TestIOErrorAtEveryOperationKeepsAcknowledgedEntries(t *testing.T) {
 	const tooMany = 10_000
-	for k := int32(0); k < tooMany; k += long.Or[int32](race.Factor, 23) {
+	for k := int32(0); k < tooMany; k += long.Or[int32](long.RaceFactor, 23) {
 		mem, tr := vfs.NewCrashableMem(), newTracker()
 		index := errorfs.OnIndex(k)
 		opts, fatal := testOptions(errorfs.Wrap(mem, index))

@@ -11,7 +11,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // smallLog builds a log of two segments and returns its files and the state of shard 1, which was truncated, cut and
@@ -79,7 +78,7 @@ func TestFlippedByteNeverLosesSyncedEntriesSilently(t *testing.T) {
 				if offset > segmentHeaderContent && offset < segmentHeaderSize && offset%512 != 0 || offset > int(tail)+3000 && offset%512 != 0 {
 					continue // test only a sample of the bytes that are never read
 				}
-				if race.Enabled && offset%16 != 4 || !long.All() && offset%long.Shrink(7, 37) != 4 {
+				if long.RaceEnabled && offset%16 != 4 || !long.All() && offset%long.Shrink(7, 37) != 4 {
 					continue
 				}
 				data[offset] ^= 0x40

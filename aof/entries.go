@@ -1,6 +1,10 @@
 package aof
 
-import "math"
+import (
+	"math"
+
+	"github.com/larder-db/larder/internal/invariants"
+)
 
 // entries is the in-memory index of a shard's live entries, whose Raft indexes are contiguous.
 type entries struct {
@@ -88,6 +92,8 @@ func (e *entries) canAppend(index uint64) bool {
 
 // push appends an entry.
 func (e *entries) push(index uint64, s *segment, p location) {
+	invariants.Check(e.empty() || index == e.lastIndex()+1, "the indexes of a shard's entries have a gap")
+	invariants.Check(p.segment == s.seq, "an entry is counted in another segment than its own")
 	if e.empty() {
 		e.first = index
 	}
@@ -97,6 +103,7 @@ func (e *entries) push(index uint64, s *segment, p location) {
 
 // carry moves an existing entry to a new location, where it is not damaged. It appends the freed original to out.
 func (e *entries) carry(index uint64, s *segment, p location, out []freedEntries) []freedEntries {
+	invariants.Check(e.has(index), "an entry is carried that the shard does not have")
 	old := e.locations.at(int(index - e.first))
 	out = e.subtractUsage(*old, 1, out)
 	*old = p
@@ -111,6 +118,7 @@ func (e *entries) subtractUsage(p location, count int, out []freedEntries) []fre
 	e.bytes -= p.size()
 	sh := e.bySegment[p.segment]
 	sh.live -= count
+	invariants.Check(sh.live >= 0 && e.bytes >= 0, "a shard has freed more entries than it had")
 	if sh.live == 0 {
 		delete(e.bySegment, p.segment)
 	}

@@ -40,6 +40,7 @@ func appendEntry(buf []byte, shard uint64, log *raft.Log) []byte {
 	if len(log.Data) > compressAbove {
 		data := len(buf)
 		buf = slices.Grow(buf, s2.MaxEncodedLen(len(log.Data)))
+		//lint:ignore SA1019 S2 is part of the format of the log
 		compressed := s2.Encode(buf[data:cap(buf)], log.Data)
 		if len(compressed) < len(log.Data) {
 			buf[start+46] |= flagCompressed

@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/aof/storetest"
+	"github.com/larder-db/larder/internal/test/storetest"
 )
 
 const fuzzIncarnation = 0x1234567890abcdef

@@ -1,6 +1,6 @@
 package aof
 
-import "github.com/larder-db/larder/lock"
+import "github.com/larder-db/larder/internal/lock"
 
 type (
 	policyLock  struct{} // Log.policyChange

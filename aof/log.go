@@ -10,8 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/sys/fsutil"
-	"github.com/larder-db/larder/lock"
 )
 
 // Log is the log of a node. All methods may be called concurrently.

@@ -16,9 +16,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/aof/storetest"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/storetest"
 )
 
 // TestEntriesSurviveReopen appends to three shards across several restarts. It also checks that a closed log returns
@@ -521,7 +520,7 @@ func TestOfflineToolsReportEntriesAndDamage(t *testing.T) {
 }
 
 func TestStoreLogsDoesNotAllocate(t *testing.T) {
-	if race.Enabled {
+	if long.RaceEnabled {
 		t.Skip("sync.Pool drops items at random under the race detector")
 	}
 	opts, _ := testOptions(vfs.NewMem())

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/larder-db/larder/internal/sys/fsutil"
 )
 
 // SyncPolicy determines when entries reach stable storage.
@@ -118,7 +120,7 @@ func (o *Options) EnsureDefaults() {
 		o.NoRoomForLarge = o.NoRoom
 	}
 	if o.BootID == "" {
-		o.BootID = systemBootID()
+		o.BootID = fsutil.BootID()
 	}
 	if o.Now == nil {
 		o.Now = time.Now

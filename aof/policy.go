@@ -26,13 +26,6 @@ func (l *Log) SetPolicy(policy SyncPolicy) error {
 	return nil
 }
 
-// Policy returns the current sync policy.
-func (l *Log) Policy() SyncPolicy {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.mu.policy
-}
-
 // setPolicyLocked changes the policy in memory, without recording it.
 func (l *Log) setPolicyLocked(policy SyncPolicy) {
 	l.mu.policy = policy

@@ -14,10 +14,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/aof/storetest"
 	"github.com/larder-db/larder/internal/sys/uncached"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/storetest"
 )
 
 // randomLog writes a closed log with three shards, all kinds of records and a restart, and returns the shards' states.
@@ -131,7 +130,7 @@ func usedSegments(t *testing.T, im image) []string {
 
 // TestFlippedBitDamagesAtMostOneEntry also checks that a flipped bit in a segment or record header damages no entry.
 func TestFlippedBitDamagesAtMostOneEntry(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	im, states := randomLog(t, 1, 30)
 	rng := rand.New(rand.NewPCG(1, 1))
 	for _, name := range usedSegments(t, im) {
@@ -165,7 +164,7 @@ func TestFlippedBitDamagesAtMostOneEntry(t *testing.T) {
 // TestLostPagesAndSegmentsDamageOnlyTheirEntries zeroes pages and removes or truncates segments. The log must still
 // open, know every index and term, and be repairable.
 func TestLostPagesAndSegmentsDamageOnlyTheirEntries(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	total := 0
 	for seed := range uint64(long.Or(40, 3)) {
 		im, states := randomLog(t, seed, 90)

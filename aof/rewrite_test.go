@@ -12,7 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/internal/test/writeback"
 )
 
@@ -20,7 +19,7 @@ import (
 // acknowledges afterwards, must survive a power failure.
 func TestFailedSyncThenRestartThenPowerFailure(t *testing.T) {
 	for _, policy := range []SyncPolicy{Always, EverySec} {
-		for n := int64(1); ; n += int64(long.Shrink(long.Or(1, 2), 7) * race.Factor) {
+		for n := int64(1); ; n += int64(long.Shrink(long.Or(1, 2), 7) * long.RaceFactor) {
 			var syncs atomic.Int64
 			mem := vfs.NewCrashableMem()
 			fs := writeback.New(mem, func() error {

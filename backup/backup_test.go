@@ -17,9 +17,8 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/engine/store/crashtest"
+	"github.com/larder-db/larder/internal/test/crashtest"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 func TestBucketsConform(t *testing.T) {
@@ -74,7 +73,7 @@ func faultAtEveryOperation(t *testing.T, encryptTo []string) {
 	from := newSource(t)
 	for _, fault := range []buckettest.Fault{buckettest.Fails, buckettest.Late, buckettest.Half} {
 		for _, faultCount := range []int{1, 1 << 30} {
-			for n := long.Or(0, int(fault)); ; n += long.Shrink(long.Or(1, 3), 11) * race.Factor {
+			for n := long.Or(0, int(fault)); ; n += long.Shrink(long.Or(1, 3), 11) * long.RaceFactor {
 				fired := false
 				b := &buckettest.Memory{Fault: func(at int, _ string) buckettest.Fault {
 					if at < n || at >= n+faultCount {
@@ -132,7 +131,7 @@ func TestBackupToDirectorySurvivesCrash(t *testing.T) {
 func TestBackupIsAtomicUnderFileErrors(t *testing.T) {
 	from := newSource(t)
 	for _, permanent := range []bool{false, true} {
-		for n := 0; ; n += long.Shrink(long.Or(1, 3), 13) * race.Factor {
+		for n := 0; ; n += long.Shrink(long.Or(1, 3), 13) * long.RaceFactor {
 			disk := vfs.NewMem()
 			fs, failed := crashtest.FailAt(disk, n)
 			if permanent {
@@ -338,7 +337,7 @@ func TestBackupRecordsTheFeatureLevelOfTheNodes(t *testing.T) {
 
 // TestOversizedManifestIsNotStored checks that a manifest larger than MaxObject, which could not be read back, is refused.
 func TestOversizedManifestIsNotStored(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	long.Test(t, "encodes a manifest of 64 MB")
 	b := &buckettest.Memory{}
 	m, err := backup.Take(context.Background(), newSource(t), b, options())

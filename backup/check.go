@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/snapshot"
 )
 
@@ -32,7 +32,7 @@ func (b *Backup) verifyShard(ctx context.Context, s *Shard) (err error) {
 	if err != nil {
 		return err
 	}
-	if _, err := engine.SummarizeState(h.State); err != nil {
+	if _, err := keyspace.SummarizeState(h.State); err != nil {
 		return err
 	}
 	same := h.Cluster == b.Cluster && h.Shard == s.ID && h.Index == s.Index && h.Term == s.Term && h.Seed == b.Manifest.Document.Seed &&

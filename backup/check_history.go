@@ -18,7 +18,7 @@ func (h *History) CheckEnd(ctx context.Context) error {
 		return nil
 	}
 	m, err := h.place.Complete(ctx, h.Cluster, time.UnixMilli(b.Manifest.Begun), time.UnixMilli(maxMarkTime))
-	if err != nil || m == nil || !m.follows(b.Manifest) {
+	if err != nil || m == nil || compareCuts(m.Shards, b.Manifest.snapshots().Shards) < 0 {
 		return err
 	}
 	if err := h.checkReached(ctx, m); err != nil && !errors.Is(err, ErrBranch) {
@@ -32,7 +32,7 @@ func (h *History) checkReached(ctx context.Context, m *Mark) error {
 	if h.CheckMark(ctx, m) == nil {
 		return nil
 	}
-	if err := h.listLog(ctx, nil, nil); err != nil {
+	if err := h.addWitness(ctx, m); err != nil {
 		return err
 	}
 	return h.CheckMark(ctx, m)
@@ -42,6 +42,9 @@ func (h *History) checkReached(ctx context.Context, m *Mark) error {
 // name of the cluster's predecessor. It needs a full History. The error lists the faults.
 func (h *History) Verify(ctx context.Context) error {
 	_, lineageErr := h.place.readPredecessor(ctx, h.Cluster)
+	if lineageErr == nil {
+		_, lineageErr = h.place.readOrigin(ctx, h.Cluster)
+	}
 	return errors.Join(h.verifyLog(ctx), h.verifyMarks(ctx), h.verifyCompletePoints(ctx), lineageErr)
 }
 
@@ -55,15 +58,7 @@ func (h *History) verifyLog(ctx context.Context) error {
 			continue
 		}
 		for _, shard := range h.shardsFrom(b.Manifest) {
-			s, r, err := h.newShardPlan(b.Manifest, shard)
-			if err != nil {
-				continue // the shard has no log to read
-			}
-			if from, ok := verifiedFrom[r]; ok {
-				s.Cut.Index = from
-			}
-			verifiedFrom[r] = min(s.State.Index, s.Cut.Index)
-			if err := h.readToCut(ctx, &s); err != nil {
+			if err := h.verifyShardLog(ctx, b, shard, verifiedFrom); err != nil {
 				faults = append(faults, fmt.Errorf("the log of shard %d after backup %s: %w", shard, b.Name, err))
 			}
 			if len(faults) == maxFaults {
@@ -72,6 +67,25 @@ func (h *History) verifyLog(ctx context.Context) error {
 		}
 	}
 	return errors.Join(faults...)
+}
+
+// verifyShardLog reads the runs that begin at a backup, and at the empty starts after it. verifiedFrom has the index after which each
+// run has been read already.
+func (h *History) verifyShardLog(ctx context.Context, b *Backup, shard uint32, verifiedFrom map[*run]uint64) error {
+	for upTo := uint64(math.MaxUint64); ; {
+		s, r, err := h.newShardPlan(b.Manifest, shard, upTo)
+		if err != nil {
+			return nil // the shard has no log to read
+		}
+		if from, ok := verifiedFrom[r]; ok {
+			s.Cut.Index = from
+		}
+		verifiedFrom[r] = min(s.State.Index, s.Cut.Index)
+		if err := h.readToCut(ctx, &s); err != nil || !s.StartsEmpty() {
+			return err
+		}
+		upTo = s.State.Index - 1
+	}
 }
 
 func (h *History) readToCut(ctx context.Context, s *ShardPlan) error {

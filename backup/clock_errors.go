@@ -8,8 +8,8 @@ import (
 )
 
 // ClockError describes log entries whose timestamps differed from the wall clock of the leader that archived them. One of the two
-// clocks was wrong, so a restore cannot tell which of the entries precede a time from From to To. It is stored as an
-// object whose name has all of it:
+// clocks was wrong, so a restore cannot tell which of the entries precede a time from From to To. Leaders below
+// feature level 9 have stored it as an object whose name has all of it:
 //
 //	<cluster>/clock/<shard>_<first>_<last>_<from>_<to>_<offset>
 type ClockError struct {
@@ -26,19 +26,6 @@ const (
 
 func (e *ClockError) name(clusterID string) string {
 	return path.Join(clusterID, clockErrorsDir, fmt.Sprintf(clockErrorFormat, e.Shard, e.First, e.Last, e.From, e.To, e.Offset))
-}
-
-// ReplaceClockError stores next, and then deletes old. Either may be nil.
-func (p *Place) ReplaceClockError(ctx context.Context, clusterID string, old, next *ClockError) error {
-	if next != nil {
-		if err := p.bucket.put(ctx, next.name(clusterID), []byte{'\n'}); err != nil {
-			return err
-		}
-	}
-	if old != nil && (next == nil || *old != *next) {
-		_ = p.bucket.remove(ctx, old.name(clusterID)) // a writer need not have the permission to delete
-	}
-	return nil
 }
 
 // listClockErrors returns a cluster's ClockErrors by shard.
@@ -60,12 +47,7 @@ func (p *Place) pruneClockErrors(ctx context.Context, clusterID string, backups 
 	if err != nil {
 		return err
 	}
-	var need logNeeds
-	for _, b := range backups {
-		if b.Manifest != nil {
-			need.keepAfter(b.Manifest)
-		}
-	}
+	need := needsOfAll(backups)
 	for shard, list := range all {
 		for _, e := range list {
 			if e.Last <= need.afterIndex[shard] {
@@ -75,5 +57,5 @@ func (p *Place) pruneClockErrors(ctx context.Context, clusterID string, backups 
 			}
 		}
 	}
-	return p.pruneCorrections(ctx, clusterID, &need)
+	return p.pruneCorrections(ctx, clusterID, need)
 }

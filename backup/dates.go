@@ -90,7 +90,7 @@ func (h *History) plausibleUntil(b *Backup) (until int64, limited bool) {
 	until = math.MaxInt64
 	for i := range b.Manifest.Shards {
 		base := &b.Manifest.Shards[i]
-		r, _ := h.runOf(base)
+		r := h.runOf(base)
 		if r == nil || slices.ContainsFunc(h.corrections[base.ID], func(c correction) bool { return c.index > base.Index }) { // that explains the dates
 			continue
 		}

@@ -108,7 +108,7 @@ func TestRestoreToATimeRespectsRecordedClockErrors(t *testing.T) {
 	from := p.now
 	p.advance(10, 0)
 	e := &backup.ClockError{Shard: 1, First: 6, Last: 10, From: from.Add(time.Minute).UnixMilli(), To: from.Add(8 * time.Minute).UnixMilli(), Offset: -180_000}
-	p.must(p.place.ReplaceClockError(t.Context(), p.cluster(), nil, e))
+	p.must(p.place.PutClockError(t.Context(), p.cluster(), e))
 	for minutes, fails := range map[time.Duration]bool{0: false, 1: true, 7: true, 8: false} {
 		if _, err := p.plan(backup.Target{At: from.Add(minutes * time.Minute)}); (err != nil) != fails {
 			t.Errorf("after %d minutes: got %v, want an error: %t", minutes, err, fails)

@@ -57,12 +57,6 @@ const (
 	Index             // the definition of one search index
 )
 
-// Gap is a range of a shard's entries that is not stored.
-type Gap struct {
-	Shard    uint32
-	From, To uint64
-}
-
 // maxChanges limits the memory that a Diff uses.
 const maxChanges = 1_000_000
 
@@ -87,14 +81,22 @@ func (h *History) Diff(ctx context.Context, after time.Time, match []byte) (*Dif
 	} else if from, at, err = h.startOfDiff(ctx, after); err != nil {
 		return nil, err
 	}
-	logs, err := h.place.allLogs(ctx, h.Cluster, from)
+	branches, err := h.place.listBranches(ctx, h.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	logs, err := h.place.allLogs(ctx, h.Cluster, from, branches)
 	if err != nil {
 		return nil, err
 	}
 	d := differ{match: match, changes: map[Changed]Change{}}
 	var ends []LogEnd
 	for _, shard := range slices.Sorted(maps.Keys(logs)) {
-		runs, _ := buildRuns(logs[shard])
+		c := planChain(shardObjects{log: logs[shard], branches: branches[shard]})
+		if mark != nil && c.abandons(from[shard]) {
+			return nil, fmt.Errorf("shard %d at %s: %w; specify a time before the last write that the source has kept", shard, Moment(mark.Time), ErrBranch)
+		}
+		runs := c.runs
 		if n := len(runs); n > 0 {
 			ends = append(ends, LogEnd{shard, runs[n-1].last.Index, runs[n-1].endClock})
 		}
@@ -128,25 +130,21 @@ func (h *History) startOfDiff(ctx context.Context, after time.Time) (from map[ui
 func (h *History) markOfBackup(at time.Time) *Mark {
 	for _, b := range h.Backups {
 		if b.isReadable() && b.Manifest.Marked == at.UnixMilli() {
-			mark := &Mark{Time: b.Manifest.Marked, Shards: map[uint32]Position{}}
-			for _, s := range b.Manifest.Shards {
-				mark.Shards[s.ID] = s.Mark
-			}
-			return mark
+			return &Mark{Time: b.Manifest.Marked, Shards: b.Manifest.markers()}
 		}
 	}
 	return nil
 }
 
 // allLogs lists each shard's log chunks from the given position on, including shards created after the last backup.
-func (p *Place) allLogs(ctx context.Context, clusterID string, from map[uint32]Position) (map[uint32][]Stretch, error) {
+func (p *Place) allLogs(ctx context.Context, clusterID string, from map[uint32]Position, branches map[uint32][]Branch) (map[uint32][]Stretch, error) {
 	shards, err := p.loggedShards(ctx, clusterID)
 	if err != nil {
 		return nil, err
 	}
 	logs := map[uint32][]Stretch{}
 	for _, shard := range shards {
-		if logs[shard], err = p.LogSince(ctx, clusterID, shard, from[shard].Index); err != nil {
+		if logs[shard], err = p.LogSince(ctx, clusterID, shard, lastSurviving(from[shard], branches[shard])); err != nil {
 			return nil, err
 		}
 	}
@@ -181,7 +179,7 @@ func (d *differ) addShard(ctx context.Context, p *Place, shard uint32, runs []ru
 		log := r.log[slices.IndexFunc(r.log, func(s Stretch) bool { return d.isLater(s.Last, s.Clock) }):]
 		read = max(read, log[0].First-1)
 		for e, err := range p.Entries(ctx, log, read, 0) {
-			if err == nil {
+			if err == nil && e.Index <= r.last.Index {
 				err = d.addEntry(e)
 			}
 			if err != nil {

@@ -15,8 +15,12 @@
 //	<cluster>/standby/<time>.json                   a complete restore point, with the ACL users (standby.go, users.go)
 //	<cluster>/clock/<description>                   entries that were stamped while a clock was wrong (clock_errors.go)
 //	<cluster>/corrections/<description>             corrections of a shard's clock (clock_corrections.go)
+//	<cluster>/branches/<description>                where a shard's log has continued without some entries (branch.go)
+//	<cluster>/gaps/<description>                    entries that were skipped or pruned (gaps.go)
 //	<cluster>/writers/<node>/<sequence>             the claim of the data directory that writes as this node (writer.go)
+//	<cluster>/replaced-by/<cluster>                 a standby that has been promoted in its place (replaced.go)
 //	<cluster>/predecessor                           the cluster from which this one was restored (lineage.go)
+//	<cluster>/origin.json                           the same, with the position of each shard (lineage.go)
 //
 // <cluster> is the cluster ID, 40 hexadecimal digits. A backup's name is its start time and four random hexadecimal
 // digits, such as 20261218T033657Z-7f3a. The parts of a shard, concatenated, form one stream in the format of package
@@ -32,11 +36,15 @@
 //	stretch.go            log chunks (Stretch)
 //	marks.go              restore points (Mark)
 //	order.go              the order of backups and restore points
+//	chain.go              the planner: which objects form a shard's history
 //	history.go, spans.go  which states can be restored
 //	timeline.go           the time of the whole cluster, across steps of its clock; see also timeline_origin.go
 //	resolve.go            the meaning of a target's date
 //	plan.go, plan_cuts.go how to restore a target; plan_points.go finds the restore points before it
 //	plan_skipped.go       whether a plan may skip a faulty backup
+//	plan_complete.go      whether a plan reaches its target
+//	plan_empty.go         shards that a recovery has emptied
+//	plan_shard.go         the plan for one shard of an existing cluster
 //	lineage.go            which cluster has replaced which; lineage_activity.go finds when one stopped
 //	read_result.go        absent, damaged and unreadable objects; cold.go detects cold storage
 //	topology.go           shards that were added or removed after a backup
@@ -48,6 +56,7 @@
 //	dates.go              wrong dates that no correction explains
 //	moment.go             formatting and parsing points in time
 //	check_history.go      verifying the archived log and the restore points
+//	omitted.go            databases with BACKUP no
 //	seal.go               encryption
 //	place.go, check.go    opening a location, and listing and verifying its backups
 //	pace.go, patient.go   rate limits and timeouts for buckets

@@ -33,3 +33,8 @@ func PutBackup(ctx context.Context, b Bucket, m *Manifest) error {
 func CreateWithoutBackoff(ctx context.Context, b Bucket) (*Place, error) {
 	return create(ctx, b, nil, 1)
 }
+
+// PutClockError stores e as a leader below feature level 9 did.
+func (p *Place) PutClockError(ctx context.Context, clusterID string, e *ClockError) error {
+	return p.bucket.put(ctx, e.name(clusterID), []byte{'\n'})
+}

@@ -13,9 +13,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/internal/sys/fsutil"
-	"github.com/larder-db/larder/lock"
 )
 
 // Folder is a Bucket that stores objects as files in a directory. Each object is written to a temporary file whose name

@@ -10,7 +10,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // The snapshots of different shards are taken at different times, possibly hours apart. A backup of several shards

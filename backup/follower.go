@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 const (
@@ -193,7 +193,7 @@ func (s *Search) hasOnlyRemovedShards(m *Mark) bool {
 // hasEntriesAfter reports whether the restore point includes an entry that s.Reached does not.
 func (s *Search) hasEntriesAfter(m *Mark) bool {
 	for shard, at := range m.Shards {
-		if reached, known := s.Reached[shard]; at.Index > reached.Index && (known || shard > s.LastShard) {
+		if reached, known := s.Reached[shard]; comparePositions(at, reached) > 0 && (known || shard > s.LastShard) {
 			return true
 		}
 	}
@@ -229,6 +229,10 @@ func (f *Follower) searchBetween(ctx context.Context, s Search, since, until int
 
 // searchAmong implements Search for the restore points with the given times. It modifies the list.
 func (f *Follower) searchAmong(ctx context.Context, s Search, times []int64) (found Found, err error) {
+	branches, err := f.Place.listBranches(ctx, f.Cluster)
+	if err != nil {
+		return Found{}, err
+	}
 	var logs *storedLogs
 	// Try the newest restore point first, then use binary search: logs that reach one also reach all earlier ones.
 	for len(times) > 0 {
@@ -237,7 +241,7 @@ func (f *Follower) searchAmong(ctx context.Context, s Search, times []int64) (fo
 			i = len(times) - 1
 		}
 		m, err := f.Mark(ctx, times[i])
-		if err == nil && !s.isAhead(m) {
+		if err == nil && (!s.isAhead(m) || isAbandonedBy(branches, m)) {
 			f.pass(m)
 			times = slices.Delete(times, i, i+1)
 			continue
@@ -251,7 +255,7 @@ func (f *Follower) searchAmong(ctx context.Context, s Search, times []int64) (fo
 			continue
 		}
 		if err == nil && logs == nil {
-			logs, err = f.listLogs(ctx, s, m, m.Time == found.Newest)
+			logs, err = f.listLogs(ctx, s, branches, m, m.Time == found.Newest)
 		}
 		if err == nil {
 			err = logs.checkReachable(ctx, m)
@@ -287,25 +291,26 @@ type storedLogs struct {
 	follower *Follower
 	search   Search
 	ends     map[uint32]Position // where each shard's listing stops; shards without an entry are listed to the end
-	runs     map[uint32][]run
+	branches map[uint32][]Branch
+	chains   map[uint32]*chain
 }
 
 // listLogs lists the logs needed to reach m. If isNewest is set, no later restore point will be examined, so the
 // listings stop at m.
-func (f *Follower) listLogs(ctx context.Context, s Search, m *Mark, isNewest bool) (*storedLogs, error) {
-	logs := &storedLogs{follower: f, search: s, runs: map[uint32][]run{}}
+func (f *Follower) listLogs(ctx context.Context, s Search, branches map[uint32][]Branch, m *Mark, isNewest bool) (*storedLogs, error) {
+	logs := &storedLogs{follower: f, search: s, branches: branches, chains: map[uint32]*chain{}}
 	if isNewest {
 		logs.ends = m.Shards
 	}
 	shards := logs.neededBy(m)
-	runs, faults := make([][]run, len(shards)), make([]error, len(shards))
+	chains, faults := make([]*chain, len(shards)), make([]error, len(shards))
 	var listing sync.WaitGroup
 	slots := make(chan struct{}, searchConcurrency)
 	for i, shard := range shards {
 		slots <- struct{}{}
 		listing.Go(func() {
 			defer func() { <-slots }()
-			runs[i], faults[i] = logs.listShard(ctx, shard)
+			chains[i], faults[i] = logs.listShard(ctx, shard)
 		})
 	}
 	listing.Wait()
@@ -313,7 +318,7 @@ func (f *Follower) listLogs(ctx context.Context, s Search, m *Mark, isNewest boo
 		if faults[i] != nil {
 			return nil, faults[i]
 		}
-		logs.runs[shard] = runs[i]
+		logs.chains[shard] = chains[i]
 	}
 	return logs, nil
 }
@@ -322,28 +327,28 @@ func (f *Follower) listLogs(ctx context.Context, s Search, m *Mark, isNewest boo
 func (l *storedLogs) neededBy(m *Mark) []uint32 {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(m.Shards)), func(shard uint32) bool {
 		at, led := l.search.Positions[shard]
-		return !led && shard <= l.search.LastShard || m.Shards[shard].Index <= at.Index
+		return !led && shard <= l.search.LastShard || comparePositions(m.Shards[shard], at) <= 0
 	})
 }
 
-// listShard lists a shard's log from the node's position and returns its runs.
-func (l *storedLogs) listShard(ctx context.Context, shard uint32) ([]run, error) {
+// listShard lists a shard's log from the node's position and returns its chain.
+func (l *storedLogs) listShard(ctx context.Context, shard uint32) (*chain, error) {
 	lastIndex := uint64(math.MaxUint64)
 	if end, bounded := l.ends[shard]; bounded {
 		lastIndex = end.Index
 	}
-	return l.follower.tail(shard).listRuns(ctx, l.search.Positions[shard].Index, lastIndex)
+	return l.follower.tail(shard).listChain(ctx, l.search.Positions[shard].Index, lastIndex, l.branches[shard])
 }
 
 // checkReachable returns nil if all needed logs are stored up to m. It lists any that are not listed yet.
 func (l *storedLogs) checkReachable(ctx context.Context, m *Mark) (err error) {
 	for _, shard := range l.neededBy(m) {
-		if _, listed := l.runs[shard]; !listed {
-			if l.runs[shard], err = l.listShard(ctx, shard); err != nil {
+		if _, listed := l.chains[shard]; !listed {
+			if l.chains[shard], err = l.listShard(ctx, shard); err != nil {
 				return err
 			}
 		}
-		if _, err := runBetween(l.runs[shard], shard, l.search.Positions[shard], m.Shards[shard]); err != nil {
+		if _, err := l.follower.tail(shard).runBetween(l.chains[shard], l.search.Positions[shard], m.Shards[shard]); err != nil {
 			return err
 		}
 	}
@@ -381,9 +386,9 @@ func (f *Follower) CheckBackups(ctx context.Context, m Mark, until int64, hasGap
 		}
 		for _, s := range Alone(b).Shards {
 			at, known := m.Shards[s.State.ID]
-			last, eras := max(s.State.Index, s.Cut.Index), erasOf(corrections[s.State.ID])
-			hasWrites := hasGap || eraIndex(eras, last) != eraIndex(eras, at.Index) || s.Clock > m.Time
-			if known && last > at.Index && hasWrites {
+			last, eras := s.End(), erasOf(corrections[s.State.ID])
+			hasWrites := hasGap || eraIndex(eras, last.Index) != eraIndex(eras, at.Index) || s.Clock > m.Time
+			if known && comparePositions(last, at) > 0 && hasWrites {
 				return fmt.Errorf("backup %s: %w", b.Name, ErrLaterBackup)
 			}
 		}

@@ -35,6 +35,7 @@ type slotStep struct {
 	name               string
 	migration, attempt uint64
 	before             logPoint // the preceding entry
+	clock              int64    // the date of its own entry
 }
 
 // readSlotSteps returns a shard's steps of migrations after an index, up to its cut.
@@ -59,7 +60,7 @@ func (p *Plan) readSlotSteps(ctx context.Context, s *ShardPlan, after uint64) (s
 			}
 			if migration, ok := command.SlotStepOf(args, string(args[1])); ok {
 				attempt, _ := strconv.ParseUint(string(args[3]), 10, 64)
-				steps = append(steps, slotStep{string(args[1]), migration, attempt, before})
+				steps = append(steps, slotStep{string(args[1]), migration, attempt, before, h.DateAfter(before.clock)})
 			}
 		}
 		before = logPoint{e.Index, h.DateAfter(before.clock)}
@@ -93,6 +94,24 @@ func handoversOf(steps []slotStep) map[uint64]handover {
 	return all
 }
 
+// endsRecovery reports whether the step is the last one with which a recovery prepares a shard.
+func (s slotStep) endsRecovery() bool { return s.name == recoveryEndStep }
+
+// recoveryEndStep is the name of that step.
+var recoveryEndStep = string(command.RaiseTokensArgs(0)[1])
+
+// lastRecovery returns the date at which the last recovery among the steps has ended, or -never. It has matched the shard's slots to the
+// metadata, whichever steps the shard had lost, so earlier steps need no counterpart.
+func lastRecovery(steps [][]slotStep) int64 {
+	date := int64(-never)
+	for _, s := range slices.Concat(steps...) {
+		if s.endsRecovery() {
+			date = max(date, s.clock)
+		}
+	}
+	return date
+}
+
 // findUnmatchedStep returns a step of a handover whose predecessor no shard has: the shard's index in steps, the migration,
 // and the entry before the step. ok is false if there is none.
 func findUnmatchedStep(steps [][]slotStep) (shard int, migration uint64, before logPoint, ok bool) {
@@ -104,12 +123,13 @@ func findUnmatchedStep(steps [][]slotStep) (shard int, migration uint64, before 
 			frozen[id], taken[id] = frozen[id] || h.frozen, taken[id] || h.taken != logPoint{}
 		}
 	}
+	recovered := lastRecovery(steps)
 	for i := range shards {
 		for id, h := range shards[i] {
 			switch {
-			case h.taken != logPoint{} && !frozen[id]:
+			case h.taken != logPoint{} && !frozen[id] && h.taken.clock > recovered:
 				return i, id, h.taken, true
-			case h.released != logPoint{} && !taken[id]:
+			case h.released != logPoint{} && !taken[id] && h.released.clock > recovered:
 				return i, id, h.released, true
 			}
 		}
@@ -122,7 +142,7 @@ func (p *Plan) alignHandovers(ctx context.Context, a *anchor) (err error) {
 	steps := make([][]slotStep, len(p.Shards))
 	for i := range p.Shards {
 		s := &p.Shards[i]
-		if steps[i], err = p.readSlotSteps(ctx, s, a.Shards[s.State.ID].Index); err != nil {
+		if steps[i], err = p.readSlotSteps(ctx, s, max(a.Shards[s.State.ID].Index, s.State.Index)); err != nil {
 			return fmt.Errorf("shard %d: %w", s.State.ID, err)
 		}
 	}
@@ -151,19 +171,7 @@ func (p *Plan) alignHandovers(ctx context.Context, a *anchor) (err error) {
 // Fault returns the damage that planning has found in the log, at which a restore would fail, or nil.
 func (p *Plan) Fault() error { return p.logFault }
 
-// Incomplete returns an error if the plan ends early because part of a log is missing, although the cluster has stored it.
-func (p *Plan) Incomplete() error {
-	for _, s := range p.Shards {
-		if s.EndsBefore != 0 && p.anchor.missed {
-			return fmt.Errorf("shard %d can be restored only up to %s, because the other side of migration %d is missing from the stored log",
-				s.State.ID, Moment(s.Clock), s.EndsBefore)
-		}
-	}
-	return nil
-}
-
-// checkHandovers aligns the handovers of a plan for a target. It fails if that moves the plan away from a requested entry
-// or, because of a gap, from a requested time.
+// checkHandovers aligns the handovers of a plan for a target. It fails if that moves the plan away from a requested entry.
 func (h *History) checkHandovers(ctx context.Context, p *Plan, t Target) error {
 	if p.anchor.Shards == nil || t.Index > 0 && len(h.shardsFrom(p.Backup.Manifest)) == 1 {
 		return nil
@@ -176,9 +184,6 @@ func (h *History) checkHandovers(ctx context.Context, p *Plan, t Target) error {
 	}
 	if t.Index > 0 && p.Shards[0].EndsBefore != 0 {
 		return fmt.Errorf("%s: %w: slots had migrated to another shard by then: specify a time or a restore point", t, ErrNoMoment)
-	}
-	if err := p.Incomplete(); err != nil && !t.At.IsZero() {
-		return fmt.Errorf("%s: %w: %w", t, ErrNoMoment, err)
 	}
 	return nil
 }

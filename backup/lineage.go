@@ -3,23 +3,30 @@ package backup
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"path"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/larder-db/larder/cluster"
 )
 
 // A restore or a recovery creates a cluster with a new ID, which usually backs up to the same location. It stores the
 // ID of the cluster that it came from there:
 //
 //	<cluster>/predecessor    40 hexadecimal digits
+//	<cluster>/origin.json    a cluster.Origin, if the shards have left the predecessor's logs before their ends
 //
 // A successor replaces its predecessor if it has a complete backup, and the predecessor had stopped by then. Otherwise
 // the two ran side by side, as after a trial restore, and only an operator knows which one matters.
 
-const predecessorName = "predecessor"
+const (
+	predecessorName = "predecessor"
+	originName      = "origin.json"
+)
 
 // overlapTolerance is how long a predecessor may seem to have outlived its successor's first backup, because of clock skew.
 const overlapTolerance = 2 * time.Minute
@@ -27,6 +34,35 @@ const overlapTolerance = 2 * time.Minute
 // PutPredecessor records from which cluster a cluster was created.
 func (p *Place) PutPredecessor(ctx context.Context, clusterID, predecessorID string) error {
 	return p.bucket.put(ctx, path.Join(clusterID, predecessorName), []byte(predecessorID))
+}
+
+// PutOrigin is PutPredecessor with the positions at which the shards have left the predecessor's logs.
+func (p *Place) PutOrigin(ctx context.Context, clusterID string, o cluster.Origin) error {
+	if o.Shards != nil {
+		text, err := json.Marshal(o)
+		if err == nil {
+			err = p.bucket.put(ctx, path.Join(clusterID, originName), text)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return p.PutPredecessor(ctx, clusterID, o.Cluster)
+}
+
+// readOrigin returns what PutOrigin has recorded, or the zero value.
+func (p *Place) readOrigin(ctx context.Context, clusterID string) (o cluster.Origin, err error) {
+	name := path.Join(clusterID, originName)
+	_, err = p.bucket.get(ctx, name, func(text []byte) error {
+		if err := json.Unmarshal(text, &o); err != nil || !clusterIDPattern.MatchString(o.Cluster) {
+			return fmt.Errorf("%w: %s does not name a cluster", ErrDamaged, name)
+		}
+		return nil
+	})
+	if resultOf(err) == objectAbsent {
+		o.Cluster, err = p.readPredecessor(ctx, clusterID)
+	}
+	return o, err
 }
 
 // clusterRecord summarizes one cluster's objects at a location.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/arch"
 )
 
@@ -70,6 +71,9 @@ type Shard struct {
 	Mark Position  `json:"mark,omitzero"`
 	Log  []LogPart `json:"log,omitempty"`
 }
+
+// position returns the last entry in the snapshot.
+func (s *Shard) position() Position { return Position{Index: s.Index, Term: s.Term} }
 
 // LogPart describes a log chunk that belongs to a backup.
 type LogPart struct {
@@ -200,7 +204,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	}
 	newer := versions.Format > Format || versions.Level > engine.FeatureLevel
 	for _, s := range versions.Shards {
-		newer = newer || s.State > engine.StateVersion
+		newer = newer || s.State > keyspace.StateVersion
 	}
 	if newer {
 		return nil, fmt.Errorf("%w: it was written by release %.40q; restore it with that one", ErrNewer, versions.Release)

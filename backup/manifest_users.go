@@ -7,19 +7,14 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-const (
-	// plainUsersFormat is the format of a manifest without SealedUsers, which earlier releases can read.
-	plainUsersFormat = 2
-	// sealedUsersLevel is the feature level from which all nodes can read a manifest with SealedUsers.
-	sealedUsersLevel = 6
-)
+// plainUsersFormat is the format of a manifest without SealedUsers.
+const plainUsersFormat = 2
 
 // sealUsers moves the ACL users of an encrypted backup from its Document to SealedUsers, because their password hashes
-// are unsalted. It also sets the manifest's format. While the cluster has nodes of an earlier release, the users stay
-// readable, so that those nodes can still use and restore the backup.
+// are unsalted. It also sets the manifest's format.
 func (k *keyring) sealUsers(m *Manifest) error {
 	m.Format = plainUsersFormat
-	if k.isPlaintext() || m.Document.Users == nil || cluster.NewView(&m.Document).Level < sealedUsersLevel {
+	if k.isPlaintext() || m.Document.Users == nil {
 		return nil
 	}
 	text, err := json.Marshal(m.Document.Users)

@@ -17,15 +17,13 @@ func TestEncryptedBackupHidesItsUsers(t *testing.T) {
 	users := &cluster.Users{Version: 3, List: []cluster.User{{Line: line, Born: 2}}, FromFiles: true}
 	for _, c := range []struct {
 		name              string
-		level             int
 		encrypted, sealed bool
 	}{
-		{"encrypted", 6, true, true},
-		{"not encrypted", 6, false, false},
-		{"with nodes of 0.5.0", 5, true, false},
+		{"encrypted", true, true},
+		{"not encrypted", false, false},
 	} {
 		ctx, from, bucket, o := t.Context(), newSource(t), &buckettest.Memory{}, options()
-		from.document.Users, from.document.Nodes[0].FeatureLevel = users, c.level
+		from.document.Users = users
 		if c.encrypted {
 			o.EncryptTo = []string{ourPublicKey(t)}
 		}

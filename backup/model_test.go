@@ -30,6 +30,7 @@ type modelCluster struct {
 	shards   map[uint32]*modelShard // including removed ones
 
 	now, clockError int64 // the true time, and by how much the wall clock is ahead of it, in milliseconds
+	lastStored      int64 // the true time of the last entry or restore point
 	users           string
 	migrations      uint64
 	lastPoint       backup.Mark
@@ -108,6 +109,7 @@ func (c *modelCluster) appendEntry(id uint32, correction int64, args [][]byte) {
 	}
 	s.offset, s.clockError = s.offset+correction, s.clockError+correction
 	h := engine.Header{Clock: c.now + s.clockError, Offset: s.offset, Correction: correction}
+	c.lastStored = c.now
 	s.log = append(s.log, backup.Entry{Index: index, Term: 1, Data: slices.Clone(b.Seal(h))})
 	s.dates, s.lastWrite = append(s.dates, h.Clock), append(s.lastWrite, lastWrite)
 }
@@ -161,7 +163,7 @@ func (c *modelCluster) storePoint() {
 		m = c.cut()
 	}
 	c.must(c.place.PutComplete(c.t.Context(), c.document.ClusterID, c.withUsers(m)))
-	c.lastPoint, c.pointUsers = m, c.users
+	c.lastPoint, c.pointUsers, c.lastStored = m, c.users, c.now
 }
 
 func (c *modelCluster) storeMark() {
@@ -353,6 +355,10 @@ func (s modelState) equals(other modelState) bool {
 func (c *modelCluster) check(target backup.Target, want modelState) (isRefused bool) {
 	c.t.Helper()
 	got, _, err := c.restore(target)
+	if errors.Is(err, backup.ErrIncomplete) && want.time > c.lastStored { // the time that it offers has the same state
+		c.must(target.ParseTime(acceptedTime.FindStringSubmatch(err.Error())[1]))
+		return c.check(target, modelState{writes: want.writes, users: want.users})
+	}
 	ambiguous, isRefused := errors.AsType[*backup.AmbiguousError](err)
 	if !isRefused {
 		if err != nil || !got.equals(want) {

@@ -62,10 +62,10 @@ func sortByPosition(list []*Backup) {
 	}
 }
 
-// follows reports whether the restore point is at or after all snapshots of a backup.
+// follows reports whether the restore point is at or after all snapshots of a backup, if both are on the trunk. A term of 0 matches any.
 func (m *Mark) follows(b *Manifest) bool {
 	for shard, at := range m.Shards {
-		if b.hasRemoved(shard) || b.startOf(shard).Index > at.Index {
+		if start := b.startOf(shard); b.hasRemoved(shard) || start.Index > at.Index || start.Term > at.Term && at.Term != 0 {
 			return false
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Pacer limits the combined average upload rate of the buckets that it wraps. Each object is sent at full speed, and

@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/larder-db/larder/internal/agekeys"
 )
 
 // Place is a backup location: a bucket that holds the backups and archived logs of one or more clusters.
@@ -98,7 +96,7 @@ func Create(ctx context.Context, b Bucket, encryptTo []string) (*Place, error) {
 
 // create is Create with a configurable initial retry delay.
 func create(ctx context.Context, b Bucket, encryptTo []string, pause time.Duration) (*Place, error) {
-	public, err := agekeys.ParsePublic(encryptTo)
+	public, err := ParsePublicKeys(encryptTo)
 	if err != nil {
 		return nil, err
 	}
@@ -191,11 +189,17 @@ func (b *Backup) findExpiredManifest() (name string, ended time.Time) {
 // List returns the backups of the clusters whose IDs begin with clusterID, ordered by cluster and then by log position. It
 // includes unfinished, damaged and expired backups; see Backup.Fault.
 func (p *Place) List(ctx context.Context, clusterID string) ([]*Backup, error) {
-	objects, err := p.backupObjects(ctx, clusterID)
-	if err != nil {
-		return nil, err
+	for attempt := 1; ; attempt++ {
+		objects, err := p.backupObjects(ctx, clusterID)
+		if err != nil {
+			return nil, err
+		}
+		list, err := p.backupsOf(ctx, objects)
+		wasPruned := func(b *Backup) bool { return errors.Is(b.Fault, ErrNotFound) } // its manifest was listed
+		if attempt == minAttempts || !slices.ContainsFunc(list, wasPruned) {
+			return list, err
+		}
 	}
-	return p.backupsOf(ctx, objects)
 }
 
 // backupsOf groups listed objects into backups, and reads their manifests.
@@ -320,12 +324,16 @@ func (b *Backup) Open(ctx context.Context, s *Shard) io.ReadCloser {
 	return readParts(ctx, b.place, backupDir(b.Cluster, b.Name), s)
 }
 
-// Remove deletes the backup. The manifest goes first, so that a partially deleted backup is never taken for complete.
+// Remove deletes the backup. The manifest goes first, so that a partially deleted backup is never taken for complete. An expired
+// manifest goes last, so that the backup is not taken for an interrupted one.
 func (b *Backup) Remove(ctx context.Context) error {
 	manifest := backupDir(b.Cluster, b.Name) + "/" + manifestName
 	names := make([]string, 0, len(b.objects))
+	var expired []string
 	for name := range b.objects {
-		if name != manifest {
+		if strings.HasSuffix(name, expiredSuffix) {
+			expired = append(expired, name)
+		} else if name != manifest {
 			names = append(names, name)
 		}
 	}
@@ -335,5 +343,8 @@ func (b *Backup) Remove(ctx context.Context) error {
 			return err
 		}
 	}
-	return b.place.bucket.remove(ctx, names...)
+	if err := b.place.bucket.remove(ctx, names...); err != nil || len(expired) == 0 {
+		return err
+	}
+	return b.place.bucket.remove(ctx, expired...)
 }

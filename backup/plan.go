@@ -8,6 +8,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/larder-db/larder/cluster"
 )
 
 // Target selects the state of a cluster to restore. The zero value selects the newest stored state.
@@ -21,8 +23,6 @@ type Target struct {
 	// which the restore begins.
 	KeepTTL bool
 	Now     time.Time
-	// AcceptOlder turns the error about a faulty backup with later writes into a warning, for a caller that has those elsewhere.
-	AcceptOlder bool
 }
 
 // String describes the target. The text is persisted as Goal.Target and compared when a restore resumes, so it must not
@@ -61,6 +61,7 @@ type Plan struct {
 
 	anchor      anchor // has no shards if the target is a restore point or a backup
 	logFault    error  // see Fault
+	shortfall   error  // see Shortfall
 	warnings    []string
 	listedToCut bool // the listing of the log stopped at the cut
 }
@@ -69,6 +70,8 @@ type Plan struct {
 type Goal struct {
 	Target string         `json:"target"` // Target.String of the request
 	Cuts   map[uint32]Cut `json:"cuts"`   // by shard
+	// Ends has the last entry of each shard, as far as the plan has found it. It is nil for a backup without the archived log.
+	Ends map[uint32]Position `json:"ends,omitempty"`
 	// Fixed is true once all shards have reached their cuts. Cuts then holds indexes, not times.
 	Fixed bool `json:"fixed,omitempty"`
 	// Later is the number of milliseconds by which expiry times are postponed.
@@ -83,7 +86,7 @@ type Goal struct {
 
 // ShardPlan is one shard's part of a Plan.
 type ShardPlan struct {
-	State *Shard // the snapshot in the backup; only an ID for a shard that was added later
+	State *Shard // the snapshot in the backup; it has no parts for a shard that was added or emptied later
 	// the chunks to replay
 	Log []Stretch
 	Cut Cut
@@ -95,6 +98,7 @@ type ShardPlan struct {
 	// EndsBefore is the ID of a migration if the cut was moved back to before its handover, and otherwise 0.
 	EndsBefore   uint64
 	untrimmedLog []Stretch // the listed chunks after the snapshot, including those beyond the cut
+	runEnd       uint64    // unless it is 0: the entries of the chunks after this index are abandoned
 	intactIndex  uint64    // if damage has kept the cut from getting an index: the last entry before that
 }
 
@@ -119,19 +123,21 @@ type request struct {
 	Target
 	mark *Mark    // nil unless Target.Mark is set
 	at   *instant // nil unless Target.At is set
+	// shard is the only shard to restore, or 0 for all.
+	shard uint32
 }
 
 // Plan determines how to restore the target. It reads no snapshot, and of the log only the part after the last
 // restore point. The error wraps ErrNoMoment if the stored data does not reach the target, an AmbiguousError if its date has several
 // meanings, and ErrLocked if the private key for the backup is missing. It also fails rather than omit the writes of a backup that
-// is damaged or unreadable (plan_skipped.go).
+// is damaged or unreadable (plan_skipped.go), or those after a hole in the log (plan_complete.go).
 func (h *History) Plan(ctx context.Context, t Target) (*Plan, error) {
 	h.points.listed = dateRange{}
 	q, err := h.lookUp(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	p, err := h.findPlan(ctx, q)
+	p, err := h.findConfirmedPlan(ctx, q)
 	if err == nil {
 		err = p.checkStorage(ctx)
 	}
@@ -144,6 +150,9 @@ func (h *History) Plan(ctx context.Context, t Target) (*Plan, error) {
 	if err == nil {
 		err = h.checkSkipped(ctx, p, q)
 	}
+	if err == nil {
+		err = h.checkComplete(ctx, p, q)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -151,11 +160,36 @@ func (h *History) Plan(ctx context.Context, t Target) (*Plan, error) {
 	for _, s := range p.Shards {
 		p.Goal.Cuts[s.State.ID] = s.Cut
 	}
+	if !t.isBackupAlone() {
+		p.Goal.Ends = p.Ends()
+	}
 	h.planTimes(p, q)
 	if err := h.planUsers(ctx, p, q); err != nil {
 		return nil, err
 	}
 	return p, nil
+}
+
+// findConfirmedPlan calls findPlan. If the listed logs do not reach a restore point, which may just be newer than the listing, it lists
+// them again. The restore point then proves that entries are missing, or that the plan has followed an abandoned branch.
+func (h *History) findConfirmedPlan(ctx context.Context, q request) (*Plan, error) {
+	p, err := h.findPlan(ctx, q)
+	if err != nil || p.anchor.missed == nil {
+		return p, err
+	}
+	if err := h.addWitness(ctx, p.anchor.missed); err != nil {
+		return nil, err
+	}
+	return h.findPlan(ctx, q)
+}
+
+// addWitness makes the chains allow for a restore point that is already stored.
+func (h *History) addWitness(ctx context.Context, m *Mark) error {
+	h.witnesses = append(h.witnesses, *m)
+	if h.partial { // findPlan lists what it needs
+		return nil
+	}
+	return h.listLog(ctx, nil, nil)
 }
 
 // lookUp reads the target's restore point, or resolves its date.
@@ -235,13 +269,18 @@ func (h *History) Resume(backup string, g Goal) (*Plan, error) {
 		return nil, err
 	}
 	p := Alone(b)
-	shards := slices.Sorted(maps.Keys(g.Cuts))
-	if len(shards) == 0 { // the goal of a release that restored only whole backups
-		shards = slices.Sorted(maps.Keys(p.Goal.Cuts))
+	isAlone := g.Ends == nil && (len(g.Cuts) == 0 || maps.Equal(g.Cuts, p.Goal.Cuts)) // the first releases stored no cuts
+	p.Goal = g
+	if isAlone {
+		return p, p.checkKeys()
 	}
-	p.Goal, p.Shards = g, nil
-	for _, shard := range shards {
-		s, r, err := h.newShardPlan(b.Manifest, shard)
+	p.Shards = nil
+	for _, shard := range slices.Sorted(maps.Keys(g.Cuts)) {
+		end := g.Ends[shard]
+		s, r, err := h.newShardPlan(b.Manifest, shard, end.Index)
+		if err == nil && end.Index > 0 {
+			err = s.cutAtEntry(end, r)
+		}
 		s.Cut = g.Cuts[shard]
 		if err == nil && s.Cut.Until > 0 { // the goal of an earlier release, or of a damaged log
 			err = s.cutAtTime(s.Cut, r)
@@ -262,6 +301,34 @@ func (p *Plan) checkKeys() error {
 		_, err = p.Document() // fail before any data is restored
 	}
 	return err
+}
+
+// Ends returns the last entry of each shard that the plan is known to include.
+func (p *Plan) Ends() map[uint32]Position {
+	ends := map[uint32]Position{}
+	for i := range p.Shards {
+		ends[p.Shards[i].State.ID] = p.Shards[i].End()
+	}
+	return ends
+}
+
+// Origin returns the origin of the cluster that the plan restores.
+func (p *Plan) Origin() cluster.Origin {
+	o := cluster.Origin{Cluster: p.Backup.Cluster, Shards: map[uint32]cluster.Position{}}
+	for shard, at := range p.Ends() {
+		o.Shards[shard] = cluster.Position(at)
+	}
+	return o
+}
+
+// End returns the last entry that the cut is known to include.
+func (s *ShardPlan) End() Position {
+	for _, chunk := range slices.Backward(s.Log) {
+		if s.State.Index < s.lastIndex() && chunk.First <= s.lastIndex() {
+			return Position{Index: s.lastIndex(), Term: chunk.Term}
+		}
+	}
+	return s.State.position()
 }
 
 // Clock returns the highest ShardPlan.Clock of the plan.
@@ -304,7 +371,10 @@ func (h *History) findPlan(ctx context.Context, q request) (*Plan, error) {
 		if !isUnsuitable(err) {
 			return p, err
 		}
-		if why == nil || errors.Is(why, errBeforeBackup) {
+		if errors.Is(err, ErrBranch) && q.mark == nil {
+			err = fmt.Errorf("%w; --backup %s restores it nevertheless", err, b.Name)
+		}
+		if why == nil || errors.Is(why, errBeforeBackup) || errors.Is(why, ErrBranch) && !errors.Is(err, errBeforeBackup) {
 			why = err
 		}
 	}
@@ -417,11 +487,11 @@ func Alone(b *Backup) *Plan {
 var ErrUnproven = errors.New("the backups cannot be compared")
 
 // Proof returns the newest intact backup, and a plan that rebuilds its snapshots from the previous intact backup and
-// the archived log. Comparing the two verifies the log.
+// the archived log. Comparing the two verifies the log. Abandoned backups do not count.
 func (h *History) Proof() (last *Backup, p *Plan, err error) {
 	var before *Backup
 	for _, b := range h.Backups {
-		if b.Whole() {
+		if b.Whole() && !h.isAbandoned(b.Manifest) {
 			before, last = last, b
 		}
 	}
@@ -452,9 +522,17 @@ func (p *Plan) Size() (n int64) {
 
 // Entries yields a shard's entries after index, up to the cut.
 func (p *Plan) Entries(ctx context.Context, s *ShardPlan, index uint64) iter.Seq2[Entry, error] {
+	return takeWhile(p.place.Entries(ctx, s.Log, index, s.State.Clock), func(e *Entry) bool { return s.survives(e) && s.Cut.includes(e) })
+}
+
+// survives reports whether an entry of the plan's chunks is on the trunk.
+func (s *ShardPlan) survives(e *Entry) bool { return s.runEnd == 0 || e.Index <= s.runEnd }
+
+// takeWhile yields errors, and the entries before the first one that isIncluded rejects.
+func takeWhile(entries iter.Seq2[Entry, error], isIncluded func(*Entry) bool) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
-		for e, err := range p.place.Entries(ctx, s.Log, index, s.State.Clock) {
-			if err == nil && !s.Cut.includes(&e) || !yield(e, err) {
+		for e, err := range entries {
+			if err == nil && !isIncluded(&e) || !yield(e, err) {
 				return
 			}
 		}
@@ -464,19 +542,16 @@ func (p *Plan) Entries(ctx context.Context, s *ShardPlan, index uint64) iter.Seq
 // Beyond is like Entries, but ignores the cut and continues to the end of the contiguous log.
 func (p *Plan) Beyond(ctx context.Context, s *ShardPlan, index uint64) iter.Seq2[Entry, error] {
 	if !p.listedToCut {
-		return p.place.Entries(ctx, s.untrimmedLog, index, s.State.Clock)
+		return takeWhile(p.place.Entries(ctx, s.untrimmedLog, index, s.State.Clock), s.survives)
 	}
 	log, err := p.place.LogSince(ctx, p.Backup.Cluster, s.State.ID, s.State.Index)
 	if err != nil {
 		return func(yield func(Entry, error) bool) { yield(Entry{}, err) }
 	}
 	whole := ShardPlan{State: s.State}
-	runs, _ := buildRuns(append(log, s.untrimmedLog...))
-	for _, r := range runs {
-		if r.contains(Position{Index: s.State.Index, Term: s.State.Term}) {
-			whole.Log = r.log
-		}
+	if r := planChain(shardObjects{log: append(log, s.untrimmedLog...)}).runOf(s.State.position()); r != nil {
+		whole.Log, whole.runEnd = r.log, r.last.Index
 	}
 	whole.trimLog()
-	return p.place.Entries(ctx, whole.untrimmedLog, index, s.State.Clock)
+	return takeWhile(p.place.Entries(ctx, whole.untrimmedLog, index, s.State.Clock), whole.survives)
 }

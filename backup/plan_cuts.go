@@ -12,9 +12,7 @@ import (
 //	target       the state that the user wants to restore: a date, an index, a restore point, or the newest state (Target)
 //	cut          the last entry of a shard's log that the restore replays, given by its index or at first by a time (Cut)
 //	chunk        a range of a shard's entries that is stored as one object (Stretch)
-//	run          a sequence of chunks without a gap (history.go)
-//	hole         the missing entries between two runs
-//	side branch  entries that the cluster lost and replaced with others at the same indexes
+//	run, hole    see chain.go
 //	anchor       the last state before the target whose shards are known: a restore point, or the backup (topology.go)
 //	instant      a point in the history of all shards, which no step of the clock makes ambiguous (resolve.go)
 
@@ -32,44 +30,36 @@ func (h *History) planFrom(ctx context.Context, b *Backup, q request) (*Plan, er
 		q.mark = &Mark{Shards: map[uint32]Position{b.Manifest.Shards[0].ID: {Index: q.Index}}}
 		p, err := h.planToMark(b, q)
 		if err == nil {
-			p.anchor, p.Exact = p.backupAnchor(), false
+			p.anchor, p.Exact = h.backupAnchor(p), false
 		}
 		return p, err
 	}
 	p, err := h.planToInstant(ctx, b, q)
-	if err == nil && q.at == nil {
-		err = h.stopAtHole(ctx, p)
-	}
 	if err != nil {
 		return nil, err
 	}
-	p.Exact = b.Manifest.Marked != 0 && !slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return s.Cut.Index != s.State.Mark.Index })
+	p.Exact = b.Manifest.Marked != 0 && !slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return s.End() != s.State.Mark })
 	return p, nil
-}
-
-// checkBranch returns an error if a backup's snapshot is on a side branch, unless the target names that backup.
-func checkBranch(b *Backup, q request, r *run) error {
-	if r.sideBranch && q.Backup == "" {
-		return fmt.Errorf("backup %s: %w", b.Name, ErrBranch)
-	}
-	return nil
 }
 
 // planToMark implements planFrom for a restore point.
 func (h *History) planToMark(b *Backup, q request) (*Plan, error) {
+	for _, shard := range q.mark.shardIDs() {
+		if at := q.mark.Shards[shard]; at.Term != 0 && h.chainOf(shard).abandons(at) {
+			return nil, unsuitableError{fmt.Errorf("shard %d: entry %d of term %d: %w", shard, at.Index, at.Term, ErrBranch)}
+		}
+	}
 	if !q.mark.follows(b.Manifest) {
 		return nil, unsuitableError{errBeforeBackup}
 	}
 	p := &Plan{Backup: b, place: b.place, Exact: true}
 	for _, shard := range q.mark.shardIDs() {
-		s, r, err := h.newShardPlan(b.Manifest, shard)
+		at := q.mark.Shards[shard]
+		s, r, err := h.newShardPlan(b.Manifest, shard, at.Index)
 		if err != nil {
 			return nil, unsuitableError{err}
 		}
-		if err = checkBranch(b, q, r); err == nil {
-			err = s.cutAtEntry(q.mark.Shards[shard], r)
-		}
-		if err != nil {
+		if err := s.cutAtEntry(at, r); err != nil {
 			return nil, unsuitableError{fmt.Errorf("shard %d: %w", shard, err)}
 		}
 		h.trimToIndex(&s)
@@ -95,12 +85,22 @@ func (h *History) planToInstant(ctx context.Context, b *Backup, q request) (p *P
 	p = &Plan{Backup: b, place: b.place}
 	faults := map[uint32]error{}
 	for _, shard := range h.shardsFrom(b.Manifest) {
-		s, r, err := h.newShardPlan(b.Manifest, shard)
+		start, err := h.findEmptyStart(ctx, b.Manifest.startOf(shard), q)
+		if err != nil {
+			return nil, fmt.Errorf("shard %d: %w", shard, err)
+		}
+		s, r, err := h.newShardPlan(b.Manifest, shard, start.index)
+		if errors.Is(err, ErrBranch) {
+			return nil, unsuitableError{err}
+		}
 		if err != nil {
 			continue // no anchor has a shard without a log
 		}
+		if start.index > 0 {
+			s.State.Clock = start.clock
+		}
 		whole := s
-		if err = checkBranch(b, q, r); err == nil && q.at != nil {
+		if q.at != nil {
 			if err = s.cutAtTime(h.timeline.cutAt(shard, *q.at), r); err == nil {
 				err = h.checkDates(s.State, r, q.Target, s.Cut)
 			}
@@ -138,39 +138,6 @@ func (q request) lastDate() int64 {
 	return q.at.date
 }
 
-// stopAtHole cuts all logs of a plan for the newest state at the earliest hole in one of them, but not before the anchor.
-func (h *History) stopAtHole(ctx context.Context, p *Plan) error {
-	hole := instant{time: never}
-	for _, s := range p.Shards {
-		r, newest := h.runOf(s.State)
-		if newest {
-			continue
-		}
-		p.warn("shard %d: the log has a gap after entry %d, written at %s, so later writes are not restored", s.State.ID, r.last.Index, Moment(r.endClock))
-		if end := h.endOf(s.State.ID, r); end.time < hole.time {
-			hole = end
-		}
-	}
-	for i := range p.Shards {
-		s := &p.Shards[i]
-		r, _ := h.runOf(s.State)
-		if h.endOf(s.State.ID, r).time <= hole.time {
-			continue
-		}
-		s.Cut, s.Newest = h.timeline.cutAt(s.State.ID, hole), false
-		s.Clock = s.Cut.Until
-		s.trimLog()
-		if err := p.findIndex(ctx, s); err != nil {
-			return err
-		}
-		if at := p.anchor.Shards[s.State.ID]; s.lastIndex() < at.Index {
-			s.Cut, s.Log, s.intactIndex = Cut{Index: at.Index}, r.log, 0
-			h.trimToIndex(s)
-		}
-	}
-	return nil
-}
-
 // findIndexes calls findIndex for the cuts that have a time.
 func (p *Plan) findIndexes(ctx context.Context) error {
 	for i := range p.Shards {
@@ -192,7 +159,7 @@ func (p *Plan) findIndex(ctx context.Context, s *ShardPlan) error {
 			break
 		}
 		isSuperseded := i+1 < len(s.Log) && s.Log[i+1].First <= l.Last
-		if l.Last > index && !isSuperseded {
+		if l.Last > index && !isSuperseded && l.Last <= s.runEnd {
 			index, clock = l.Last, l.Clock
 		}
 	}
@@ -225,7 +192,7 @@ func (s *ShardPlan) cutAtTime(cut Cut, r *run) error {
 	switch {
 	case cut.isBefore(s.State.Index, s.State.Clock):
 		return errBeforeBackup
-	case !cut.isBefore(r.last.Index, r.endClock+1) && !s.Newest:
+	case !cut.isBefore(r.last.Index, r.endClock+1) && !r.isComplete:
 		return fmt.Errorf("the log has a gap after entry %d, written at %s", r.last.Index, Moment(r.endClock))
 	}
 	if s.Cut, s.Clock = cut, r.endClock; cut.isBefore(r.last.Index, r.endClock) {

@@ -162,7 +162,7 @@ func (p *Plan) lastPositions() map[uint32]Position {
 type placement int
 
 const (
-	excluded  placement = iota // before the backup, after a cut, or on a side branch
+	excluded  placement = iota // before the backup, after a cut, or on an abandoned branch
 	included                   // between the backup and the cuts
 	unreached                  // after the end of a log that the plan replays in full
 )
@@ -170,20 +170,26 @@ const (
 // locate returns where a restore point lies in relation to a plan.
 func (h *History) locate(p *Plan, m *Mark) placement {
 	b, cuts, result := p.Backup.Manifest, p.lastPositions(), included
-	if len(m.Shards) == 0 || !m.follows(b) {
+	if len(m.Shards) == 0 || h.abandons(m.Shards) {
+		return excluded
+	}
+	if !m.follows(b) {
+		for shard, at := range m.Shards {
+			if h.chainOf(shard).endsBefore(at) { // it is on a later branch, which the listing has missed
+				return unreached
+			}
+		}
 		return excluded
 	}
 	for shard, at := range m.Shards {
 		cut, isPlanned := cuts[shard]
-		switch r, _ := h.runOf(b.startOf(shard)); {
+		switch _, r, _ := h.newShardPlan(b, shard, at.Index); {
 		case r == nil || !isPlanned && shard > p.Shards[len(p.Shards)-1].State.ID:
 			result = unreached
-		case isPlanned && cut.Index < min(at.Index, r.last.Index):
+		case isPlanned && cut.Index < min(at.Index, r.last.Index) && !h.chainOf(shard).endsBefore(at):
 			return excluded
-		case at.Index > r.last.Index:
-			result = unreached
 		case !r.contains(at):
-			return excluded
+			result = unreached
 		}
 	}
 	return result

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"time"
@@ -26,27 +27,41 @@ func (h *History) checkSkipped(ctx context.Context, p *Plan, q request) error {
 	if q.Backup != "" || q.Index > 0 || q.mark != nil { // the user has chosen the backup, or the cuts are exact
 		return nil
 	}
+	later, err := h.findLaterBackups(ctx, p, q)
+	if err != nil || len(later) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w\ncorrect that and try again, or accept older data: %s", p.skipError(later[0]), p.olderTargets(later[0]))
+}
+
+// findLaterBackups returns the faulty backups that may have writes which the plan lacks, newest first. It warns of the other faulty ones.
+func (h *History) findLaterBackups(ctx context.Context, p *Plan, q request) (later []*Backup, err error) {
 	for _, b := range slices.Backward(h.Backups) {
 		if !b.isFaulty() || q.at != nil && q.at.date <= p.safeUntil(b) {
 			continue
 		}
 		cut, isKnown := b.findCut(ctx)
+		if q.shard != 0 {
+			maps.DeleteFunc(cut, func(shard uint32, _ Position) bool { return shard != q.shard })
+		}
 		switch {
 		case ctx.Err() != nil:
-			return context.Cause(ctx)
+			return nil, context.Cause(ctx)
 		case isKnown && compareCuts(cut, p.Backup.Manifest.snapshots().Shards) < 0:
 		case isKnown && h.reaches(p, cut, q):
 			p.warn("backup %s is not used, but the restore has all its writes: %v", b.Name, b.Fault)
 		case !isKnown && b.latestStart() < p.Backup.Manifest.Begun:
 			p.warn("backup %s is not used, and is older by its date: %v", b.Name, b.Fault)
-		case q.AcceptOlder:
-			p.warn("backup %s is not used, and may have later writes: %v", b.Name, b.Fault)
 		default:
-			return fmt.Errorf("backup %s cannot be restored, and may have later writes than backup %s and the archived log: %w\n"+
-				"correct that and try again, or accept older data: %s", b.Name, p.Backup.Name, b.Fault, p.olderTargets(b))
+			later = append(later, b)
 		}
 	}
-	return nil
+	return later, nil
+}
+
+// skipError returns the error for a result of findLaterBackups.
+func (p *Plan) skipError(b *Backup) error {
+	return fmt.Errorf("backup %s cannot be restored, and may have later writes than backup %s and the archived log: %w", b.Name, p.Backup.Name, b.Fault)
 }
 
 // isFaulty reports whether the backup was completed and has not expired, but cannot be used.
@@ -81,8 +96,11 @@ func (h *History) reaches(p *Plan, cut map[uint32]Position, q request) bool {
 		}
 	}
 	for shard, at := range cut {
-		r, _ := h.runOf(p.Backup.Manifest.startOf(shard))
-		if r == nil {
+		if h.chainOf(shard).abandons(at) {
+			continue
+		}
+		_, r, err := h.newShardPlan(p.Backup.Manifest, shard, at.Index)
+		if err != nil {
 			return false
 		}
 		end := r.last
@@ -90,8 +108,7 @@ func (h *History) reaches(p *Plan, cut map[uint32]Position, q request) bool {
 			if q.at != nil && !s.Newest { // the log continues after the target
 				continue
 			}
-			end.Index = s.lastIndex()
-			end.Term, _ = r.termAt(end.Index)
+			end = s.End()
 		}
 		if comparePositions(end, at) < 0 {
 			return false

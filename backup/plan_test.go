@@ -58,7 +58,7 @@ func TestRestorePlanSelectsLogChunks(t *testing.T) {
 		"overlap":                   {[]string{"1-7 0 2 5", "3-8 2 2 10", "6-6 2 2 3", "7-12 2 2 30"}, backup.Target{}, "3 7", 0},
 		"an abandoned branch":       {[]string{"1-5 0 2 0", "6-9 2 2 20", "8-12 2 3 30"}, backup.Target{}, "6 8", 2},
 		"a longer abandoned branch": {[]string{"6-99 2 2 20", "8-12 2 3 30"}, backup.Target{}, "6 8", 2},
-		"a gap":                     {[]string{"6-8 2 2 10", "10-12 2 2 30"}, backup.Target{}, "6", 0},
+		"a gap":                     {[]string{"6-8 2 2 10", "10-12 2 2 30"}, backup.Target{}, `--at "2023-11-14 22:13:30.000 UTC"`, 0},
 		"after a gap":               {[]string{"6-8 2 2 10", "10-12 2 2 30"}, second(15), "gap after entry 8, written at 2023-11-14 22:13:30.000", 0},
 		"before a gap":              {[]string{"6-8 2 2 10", "10-12 2 2 30"}, second(9), "6", 0},
 	} {
@@ -111,7 +111,7 @@ func TestRestorePlanSelectsLogChunks(t *testing.T) {
 	}
 }
 
-// TestRestoreReassemblesSplitEntry checks that an entry larger than a chunk is restored intact, or that the log ends before it if a
+// TestRestoreReassemblesSplitEntry checks that an entry larger than a chunk is restored intact, or that the restore fails if a
 // piece is missing. The error for a damaged chunk names it and the latest restorable time.
 func TestRestoreReassemblesSplitEntry(t *testing.T) {
 	ctx, b := context.Background(), &buckettest.Memory{}
@@ -140,7 +140,7 @@ func TestRestoreReassemblesSplitEntry(t *testing.T) {
 		}
 		p, err := h.Plan(ctx, backup.Target{})
 		if err != nil {
-			t.Fatal(err)
+			return nil, err
 		}
 		for e, err := range p.Entries(ctx, &p.Shards[0], 5) {
 			if err != nil {
@@ -156,7 +156,7 @@ func TestRestoreReassemblesSplitEntry(t *testing.T) {
 	}
 	objects := b.Objects()
 	delete(objects, stored[1].Name())
-	if entries, err := read(objects); err != nil || len(entries) != 1 {
+	if entries, err := read(objects); !errors.Is(err, backup.ErrIncomplete) {
 		t.Errorf("without a piece: %d entries, %v", len(entries), err)
 	}
 	objects = b.Objects()
@@ -199,26 +199,24 @@ func TestChunkSizeCountsEntryHeaders(t *testing.T) {
 
 func TestLogThatAwaitsItsUploadIsNoGap(t *testing.T) {
 	p := newArchiveFixture(t)
-	check := func(when string, holes, warnings int) {
+	check := func(when string, holes int, wantErr error) {
 		t.Helper()
 		h, err := p.place.History(t.Context(), "", "")
 		p.must(err)
-		plan, err := h.Plan(t.Context(), backup.Target{})
-		p.must(err)
-		if len(h.Holes()) != holes || len(plan.Warnings()) != warnings {
-			t.Errorf("%s: got the gaps %+v and the warnings %q, want %d and %d", when, h.Holes(), plan.Warnings(), holes, warnings)
+		if _, err = h.Plan(t.Context(), backup.Target{}); len(h.Holes()) != holes || !errors.Is(err, wantErr) {
+			t.Errorf("%s: got the gaps %+v and the error %v, want %d and %v", when, h.Holes(), err, holes, wantErr)
 		}
 	}
 	p.step(1)
 	p.takeBackup(1)
 	p.write(3, 1)
 	p.takeBackup(2)
-	check("before the upload", 0, 0)
+	check("before the upload", 0, nil)
 	p.archive(1, false)
 	p.step(1)
-	check("with a gap before the backup", 1, 0)
+	check("with a gap before the backup", 1, nil)
 	p.write(3, 1)
 	p.archive(1, false)
 	p.step(1)
-	check("with a gap after the backup", 2, 1)
+	check("with a gap after the backup", 2, backup.ErrIncomplete)
 }

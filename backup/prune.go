@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,16 +13,17 @@ import (
 // The horizon is the current time minus the retention period. To allow a restore to any time since then, a location
 // keeps:
 //
-//   - the base, which is the newest intact backup completed before the horizon, and all later backups, intact or not;
+//   - the base, which is the newest intact backup on the trunk that was completed before the horizon, and all later backups, intact or not;
 //   - the log after the base;
 //   - each named restore point, the newest backup before it and the log between them;
 //   - in any case, the newest intact backup;
+//   - the last backup from before the finalization of an upgrade, until it is rollbackRetention old;
 //   - the complete restore points within all log that is kept, because only they have the users of their time.
 //
 // The order of backups is that of the log, and a wrong clock does not make a backup old (prune_dates.go).
 //
 // If a backup or restore point cannot be read, or needs a newer release, its dependencies are unknown and nothing is
-// deleted.
+// deleted. A damaged backup may have been misread, so it keeps what it would keep if it were intact (prune_damaged.go).
 //
 // A backup is deleted in two steps, so that a restore in progress has time to finish. First it is expired: its manifest
 // is renamed to record the time. A run at least a day later deletes its parts and the log that only it needed.
@@ -83,23 +85,71 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 	if err != nil {
 		return done, err
 	}
-	r := o.retention(backups, corrections)
-	logs := map[uint32][]Stretch{}
-	for _, shard := range shards {
-		if logs[shard], err = p.logRange(ctx, o.Cluster, shard, 0, prunableUntil(r, backups, shard)); err != nil {
-			return done, err
-		}
+	r, h := o.retention(backups, corrections), p.catalogOf(o.Cluster, backups)
+	logs, err := h.listPrunable(ctx, r, shards)
+	if err != nil {
+		return done, err
 	}
-	c := selectForPruning(o, r, backups, marks, logs)
+	c := selectForPruning(o, r, h, marks, logs)
 	if c.leftovers, err = p.filterInactive(ctx, o.Now, c.leftovers); err != nil {
 		return done, err
 	}
 	if done, err = p.deleteSelected(ctx, o, c); err == nil && !o.DryRun {
 		err = p.pruneComplete(ctx, o.Cluster, time.Time{}, o.Now, r.firstDate(c.base, corrections), c.keptDates)
-		err = errors.Join(err, p.pruneClockErrors(ctx, o.Cluster, backups))
+		if !slices.ContainsFunc(backups, (*Backup).hasDamagedManifest) {
+			err = errors.Join(err, p.pruneClockErrors(ctx, o.Cluster, backups), p.pruneBranches(ctx, o.Cluster, backups), p.pruneGaps(ctx, o.Cluster, backups))
+		}
 	}
 	done.Skipped = r.skipped
 	return done, err
+}
+
+// listPrunable lists the chunks of some shards that pruning may delete, and sets h.chains from them and the backups.
+func (h *History) listPrunable(ctx context.Context, r retention, shards []uint32) (map[uint32][]Stretch, error) {
+	branches, err := h.place.listBranches(ctx, h.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	logs := map[uint32][]Stretch{}
+	h.chains = map[uint32]*chain{}
+	for _, shard := range shards {
+		if logs[shard], err = h.place.logRange(ctx, h.Cluster, shard, 0, prunableUntil(r, h.Backups, shard)); err != nil {
+			return nil, err
+		}
+		objects := shardObjects{log: logs[shard], branches: branches[shard]}
+		for _, b := range h.Backups {
+			if b.Manifest != nil {
+				objects.logged = append(objects.logged, b.Manifest.startOf(shard).position())
+			}
+		}
+		h.chains[shard] = planChain(objects)
+	}
+	return logs, nil
+}
+
+// rollbackRetention is how long the last backup from before a finalization is kept. The previous release can read no later one.
+const rollbackRetention = 30 * 24 * time.Hour
+
+// rollbackBackups returns the last intact backup before each finalization, and the damaged ones that may be later, unless they are
+// older than rollbackRetention.
+func rollbackBackups(backups []*Backup, now time.Time) (list []*Backup) {
+	var candidates []*Backup // the last intact backup, and the damaged ones since
+	for _, b := range backups {
+		if b.isDamaged() {
+			candidates = append(candidates, b)
+		}
+		if !b.Whole() {
+			continue
+		}
+		for _, c := range candidates {
+			isFinalized := c.Manifest == nil || c.Manifest.FeatureLevel < b.Manifest.FeatureLevel
+			if isFinalized && now.Sub(c.startTime()) < rollbackRetention {
+				list = append(list, c)
+			}
+		}
+		candidates = []*Backup{b}
+	}
+	return list
 }
 
 // prunableUntil returns the isLast predicate that ends the listing of a shard's log. Nothing can be deleted after the
@@ -157,6 +207,9 @@ func (p *Place) deleteSelected(ctx context.Context, o PruneOptions, c pruneSelec
 		}
 		done.Backups = append(done.Backups, b.Name)
 	}
+	if !o.DryRun {
+		_ = p.mergeGaps(ctx, o.Cluster, c.gaps) // a full location would stay full if it blocked deletion
+	}
 	for some := range slices.Chunk(c.log, deleteBatchSize) {
 		names := make([]string, len(some))
 		for i := range some {
@@ -207,6 +260,7 @@ type pruneSelection struct {
 	leftovers []*Backup // expired or unfinished backups to delete entirely
 	marks     []Mark
 	log       []Stretch
+	gaps      []Gap       // the parts of log that follow a backup which is kept
 	keptDates []dateRange // of the log that is kept
 }
 
@@ -215,17 +269,16 @@ func (c *pruneSelection) keepDates(from *Manifest, until int64) {
 	c.keptDates = append(c.keptDates, dateRange{min(from.Begun, until) - dateTolerance.Milliseconds(), until})
 }
 
-// selectForPruning applies the retention rules at the top of this file. backups are the cluster's backups, oldest
-// first.
-func selectForPruning(o PruneOptions, r retention, backups []*Backup, marks []Mark, logs map[uint32][]Stretch) (c pruneSelection) {
-	needed := map[*Backup]bool{}
+// selectForPruning applies the retention rules at the top of this file.
+func selectForPruning(o PruneOptions, r retention, h *History, marks []Mark, logs map[uint32][]Stretch) (c pruneSelection) {
+	backups, needed := h.Backups, map[*Backup]bool{}
 	var base, last *Backup
 	for _, b := range backups {
 		if !b.Whole() {
 			continue
 		}
 		last = b
-		if r.isOld(b) && !b.isOnSideBranch(logs) {
+		if r.isOld(b) && !h.isAbandoned(b.Manifest) {
 			base = b
 		}
 	}
@@ -235,21 +288,25 @@ func selectForPruning(o PruneOptions, r retention, backups []*Backup, marks []Ma
 		after = after || base == nil || b == base
 		needed[b] = after || b == last || !b.Whole() && resultOf(b.Fault) != objectDamaged
 	}
+	for _, b := range rollbackBackups(backups, o.Now) {
+		needed[b] = true
+	}
 	need := logNeeds{}
 	for _, m := range marks {
-		if o.Marks && r.isOldMark(&m, base) {
+		if o.Marks && r.isOldMark(&m, base) && (base != nil && !m.follows(base.Manifest) || len(damagedAfter(backups, base)) == 0) {
 			c.marks = append(c.marks, m)
 			continue
 		}
-		if b := m.baseBackup(backups, logs); b != nil {
+		for _, b := range h.possibleBases(&m) {
+			from := cmp.Or(b.Manifest, &Manifest{}) // without a manifest, from the start of the log
 			needed[b] = true
-			need.keepBetween(b.Manifest, &m)
-			c.keepDates(b.Manifest, m.Time)
+			need.keepBetween(from, &m)
+			c.keepDates(from, m.Time)
 		}
 	}
 	var oldest *Manifest
-	after = base == nil
-	for _, b := range backups {
+	after, keepsAllLog := base == nil, false
+	for i, b := range backups {
 		after = after || b == base
 		over := !b.Ended.IsZero()
 		since := b.startTime()
@@ -263,22 +320,35 @@ func selectForPruning(o PruneOptions, r retention, backups []*Backup, marks []Ma
 		case !gone && !needed[b]:
 			c.toExpire = append(c.toExpire, b)
 		}
-		if b.Manifest != nil && (over || !needed[b] || after) {
-			if oldest == nil {
-				oldest = b.Manifest
+		switch {
+		case !over && needed[b] && !after:
+			if b.hasDamagedManifest() { // it might have expired now, and a restore from it may be in progress
+				next := backups[i+slices.IndexFunc(backups[i:], (*Backup).Whole)].Manifest // at the latest, the base
+				need.keepBetween(&Manifest{}, next.snapshots())
+				c.keepDates(&Manifest{}, next.Ended)
 			}
+		case b.Manifest != nil:
+			oldest = cmp.Or(oldest, b.Manifest)
 			need.keepAfter(b.Manifest)
 			c.keepDates(b.Manifest, never)
+		case b.hasDamagedManifest() && oldest == nil:
+			keepsAllLog = true
 		}
 	}
-	if oldest == nil {
+	if oldest == nil || keepsAllLog {
 		c.keptDates = []dateRange{{0, never}}
-		return c // without a backup there is no way to tell which chunks are needed
+		return c // without a manifest there is no way to tell which chunks are needed
 	}
+	first := slices.IndexFunc(backups, func(b *Backup) bool { return b.Whole() && needed[b] })
 	for _, shard := range slices.Sorted(maps.Keys(logs)) {
 		for _, s := range logs[shard] {
-			if !need.isNeeded(&s, oldest) {
-				c.log = append(c.log, s)
+			if need.isNeeded(&s, oldest) {
+				continue
+			}
+			c.log = append(c.log, s)
+			last := min(s.Last, h.chainOf(shard).lastIndexOf(s.Term))
+			if first >= 0 && last >= s.First && last > backups[first].Manifest.startOf(shard).Index {
+				c.gaps = append(c.gaps, Gap{shard, s.First, last})
 			}
 		}
 	}
@@ -297,18 +367,10 @@ func (b *Backup) startTime() time.Time {
 	return t
 }
 
-// isOnSideBranch reports whether the cluster lost entries that the backup contains and reused their indexes, so that
-// the log does not continue from it. Of several entries with one index, the one with the highest term is valid.
-func (b *Backup) isOnSideBranch(logs map[uint32][]Stretch) bool {
-	return slices.ContainsFunc(b.Manifest.Shards, func(s Shard) bool {
-		return slices.ContainsFunc(logs[s.ID], func(l Stretch) bool { return l.First <= s.Index && s.Index <= l.Last && l.Term > s.Term })
-	})
-}
-
-// baseBackup returns the newest intact backup that precedes the restore point and is not on a side branch, or nil.
-func (m *Mark) baseBackup(backups []*Backup, logs map[uint32][]Stretch) *Backup {
-	for _, b := range slices.Backward(backups) {
-		if b.Whole() && !b.isOnSideBranch(logs) && m.follows(b.Manifest) {
+// baseBackup returns the newest intact backup that precedes the restore point and is not abandoned, or nil.
+func (h *History) baseBackup(m *Mark) *Backup {
+	for _, b := range slices.Backward(h.Backups) {
+		if b.Whole() && !h.isAbandoned(b.Manifest) && m.follows(b.Manifest) {
 			return b
 		}
 	}
@@ -318,6 +380,7 @@ func (m *Mark) baseBackup(backups []*Backup, logs map[uint32][]Stretch) *Backup 
 // logNeeds accumulates the ranges of each shard's log that must be kept.
 type logNeeds struct {
 	afterIndex map[uint32]uint64      // all entries after this index are needed
+	minTerm    map[uint32]uint64      // entries of lower terms precede those backups, or are abandoned
 	markRanges map[uint32][][2]uint64 // ranges (low, high] needed for restore points
 	// number of calls of keepAfter
 	numBackups int
@@ -326,17 +389,30 @@ type logNeeds struct {
 // keepAfter marks the log after a backup as needed. Backups must be passed oldest first.
 func (n *logNeeds) keepAfter(m *Manifest) {
 	if n.afterIndex == nil {
-		n.afterIndex = map[uint32]uint64{}
+		n.afterIndex, n.minTerm = map[uint32]uint64{}, map[uint32]uint64{}
 	}
 	for _, s := range m.Shards {
 		switch from, known := n.afterIndex[s.ID]; {
-		case !known && n.numBackups > 0:
+		case known:
+			n.afterIndex[s.ID], n.minTerm[s.ID] = min(from, s.Index), min(n.minTerm[s.ID], s.Term)
+		case n.numBackups > 0:
 			n.afterIndex[s.ID] = 0 // the shard is newer than an earlier backup, so its whole log is needed
-		case !known || s.Index < from:
-			n.afterIndex[s.ID] = s.Index
+		default:
+			n.afterIndex[s.ID], n.minTerm[s.ID] = s.Index, s.Term
 		}
 	}
 	n.numBackups++
+}
+
+// needsOfAll returns the log that follows any backup with a manifest.
+func needsOfAll(backups []*Backup) *logNeeds {
+	need := &logNeeds{}
+	for _, b := range backups {
+		if b.Manifest != nil {
+			need.keepAfter(b.Manifest)
+		}
+	}
+	return need
 }
 
 // keepBetween marks the log from a backup to a restore point as needed.
@@ -360,7 +436,7 @@ func (n *logNeeds) isNeeded(s *Stretch, oldest *Manifest) bool {
 		return true
 	}
 	if from, known := n.afterIndex[s.Shard]; known {
-		return s.Last > from
+		return s.Last > from && s.Term >= n.minTerm[s.Shard]
 	}
 	return !oldest.hasRemoved(s.Shard) || s.Clock >= oldest.Begun-leftoverAge.Milliseconds()
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // archiveFixture simulates a cluster that archives its logs and backups. It keeps the true history to compare with.
@@ -26,6 +25,8 @@ type archiveFixture struct {
 	now      time.Time
 	logs     map[uint32][]fixtureEntry // the true log of each shard, starting at index 1
 	archived map[uint32]int            // number of entries already archived or skipped
+
+	featureLevel int // of the next backup
 }
 
 type fixtureEntry struct {
@@ -38,6 +39,7 @@ const day = 24 * time.Hour
 func newArchiveFixture(t *testing.T) *archiveFixture {
 	t.Helper()
 	p := &archiveFixture{t: t, bucket: &buckettest.Memory{}, source: newIdleSource(t), now: time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC), logs: map[uint32][]fixtureEntry{}, archived: map[uint32]int{}}
+	p.featureLevel = 1
 	var err error
 	if p.place, err = backup.CreateWithoutBackoff(context.Background(), p.bucket); err != nil {
 		t.Fatal(err)
@@ -94,7 +96,7 @@ func (p *archiveFixture) archive(shard uint32, store bool) {
 func (p *archiveFixture) takeBackup(random uint64) string {
 	p.t.Helper()
 	m := &backup.Manifest{
-		Format: 1, Release: "test", FeatureLevel: 1, Name: fmt.Sprintf("%s-%04x", p.now.Format("20060102T150405Z"), uint16(random)),
+		Format: 1, Release: "test", FeatureLevel: p.featureLevel, Name: fmt.Sprintf("%s-%04x", p.now.Format("20060102T150405Z"), uint16(random)),
 		Begun: p.now.UnixMilli(), Ended: p.now.UnixMilli(), Document: p.source.document,
 	}
 	for _, s := range p.source.document.Shards {
@@ -180,7 +182,7 @@ func (p *archiveFixture) indexesAt(clock int64) map[uint32]uint64 {
 // Every restore point, and every time within the retention period, that was restorable before a prune must be restorable after it. The
 // number of backups must stay bounded.
 func TestPruneKeepsEverythingRestorable(t *testing.T) {
-	for seed := range uint64(1 + long.Or(5, 1)/race.Factor) {
+	for seed := range uint64(1 + long.Or(5, 1)/long.RaceFactor) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			p := newArchiveFixture(t)
 			random := rand.New(rand.NewPCG(seed, 1))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -20,7 +21,6 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // objectStore is an in-process S3 server with fault injection.
@@ -44,9 +44,7 @@ func (s *objectStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "slow down", http.StatusServiceUnavailable)
 		return
 	}
-	for name, values := range response.Header() {
-		w.Header()[name] = values
-	}
+	maps.Copy(w.Header(), response.Header())
 	w.WriteHeader(response.Code)
 	body := response.Body.Bytes()
 	if fault == buckettest.Half && len(body) > 0 {
@@ -93,7 +91,7 @@ func TestBackupIsAtomicUnderS3Faults(t *testing.T) {
 	from := newSource(t)
 	for _, fault := range []buckettest.Fault{buckettest.Fails, buckettest.Late, buckettest.Half} {
 		for _, faultCount := range []int{1, 1 << 30} {
-			for n := long.Or(0, int(fault)); ; n += long.Shrink(long.Or(1, 5), 17) * race.Factor {
+			for n := long.Or(0, int(fault)); ; n += long.Shrink(long.Or(1, 5), 17) * long.RaceFactor {
 				s, location := startStore(t)
 				var fired atomic.Bool
 				fails := func(at int) buckettest.Fault {

@@ -8,8 +8,6 @@ import (
 	"os"
 
 	"filippo.io/age"
-
-	"github.com/larder-db/larder/internal/agekeys"
 )
 
 // Objects that contain data (snapshot parts and log chunks) can be encrypted, each as one age file
@@ -17,16 +15,13 @@ import (
 // their users, and object names are not encrypted, so listing backups and checking that they are complete needs
 // no key.
 
-// IdentityVariable is the environment variable that names the default file of private keys.
-const IdentityVariable = agekeys.IdentityVariable
-
 // ErrLocked is wrapped by errors about encrypted objects that the available keys cannot decrypt.
 var ErrLocked = errors.New("it is encrypted")
 
 const (
-	ageMagic = agekeys.Magic // no unencrypted part or log chunk begins with this
+	ageMagic = AgeMagic // no unencrypted part or log chunk begins with this
 	// maxEncryptionOverhead allows 16 bytes per 64 KiB of data, the keys, and 1 KiB for the rest of the header.
-	maxEncryptionOverhead = MaxObject>>16*16 + agekeys.MaxPublic*2<<10 + 1<<10
+	maxEncryptionOverhead = MaxObject>>16*16 + MaxPublicKeys*2<<10 + 1<<10
 )
 
 // keyring holds the keys that encrypt and decrypt a location's objects.
@@ -45,7 +40,7 @@ func (p *Place) Unlock(file string) error {
 	if file == "" {
 		return nil
 	}
-	private, err := agekeys.ReadPrivate(file)
+	private, err := ReadPrivateKeys(file)
 	if err != nil {
 		return err
 	}

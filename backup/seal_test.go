@@ -120,7 +120,7 @@ func partNames(objects map[string][]byte, shard uint32) (names []string) {
 // unrelatedKeyFile returns a file with a new key, for which nothing is encrypted.
 func unrelatedKeyFile(t *testing.T) string {
 	t.Helper()
-	key, err := age.GenerateX25519Identity()
+	key, err := age.GenerateHybridIdentity()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,20 +13,20 @@ type FoundEntry struct {
 	Entry
 }
 
-// Log yields the entries of the listed logs, shard by shard, skipping holes and side branches. It omits chunks that end
+// Log yields the entries of the listed logs, shard by shard, skipping holes and abandoned branches. It omits chunks that end
 // before since or begin after until, both in Unix milliseconds; it does not filter individual entries.
 func (h *History) Log(ctx context.Context, since, until int64) iter.Seq2[FoundEntry, error] {
 	return func(yield func(FoundEntry, error) bool) {
-		for _, shard := range slices.Sorted(maps.Keys(h.shards)) {
-			for _, r := range h.shards[shard] {
-				if r.sideBranch {
-					continue
-				}
+		for _, shard := range slices.Sorted(maps.Keys(h.chains)) {
+			for _, r := range h.chains[shard].runs {
 				log := chunksWithin(r.log, h.corrections[shard], since, until)
 				if len(log) == 0 {
 					continue
 				}
 				for e, err := range h.place.Entries(ctx, log, log[0].First-1, 0) {
+					if e.Index > r.last.Index {
+						break
+					}
 					if !yield(FoundEntry{shard, e}, err) || err != nil {
 						return
 					}
@@ -40,7 +40,7 @@ func (h *History) Log(ctx context.Context, since, until int64) iter.Seq2[FoundEn
 // chunks at a time, each group in order. It skips the rest of a group after an error.
 func (h *History) EntriesBefore(ctx context.Context, shard uint32, index uint64) iter.Seq[Entry] {
 	return func(yield func(Entry) bool) {
-		for _, r := range slices.Backward(h.shards[shard]) {
+		for _, r := range slices.Backward(h.chainOf(shard).runs) {
 			end := len(r.log)
 			for end > 0 && r.log[end-1].First > index {
 				end--
@@ -88,4 +88,4 @@ func datesOfChunk(log []Stretch, i int, corrections []correction) dateRange {
 }
 
 // Shards returns the number of shards that appear in the cluster's backups or were added after one. The log must have been listed.
-func (h *History) Shards() int { return len(h.shards) }
+func (h *History) Shards() int { return len(h.chains) }

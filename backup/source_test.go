@@ -54,6 +54,8 @@ const (
 	restorePointIndex = 9 // its term is 3
 )
 
+func (*fakeSource) EndLogLease(context.Context, string) {}
+
 // Cut implements backup.Source.
 func (s *fakeSource) Cut(context.Context) (cluster.Cut, error) {
 	at := cluster.Position{Index: restorePointIndex, Term: 3}

@@ -12,7 +12,7 @@ type Span struct {
 // one. A backup without a log yields a single point.
 func (h *History) Spans() (list []Span) {
 	for _, b := range h.Backups {
-		if !b.Whole() {
+		if !b.Whole() || h.isAbandoned(b.Manifest) {
 			continue
 		}
 		s := h.spanOf(b)
@@ -36,13 +36,14 @@ func (h *History) spanOf(b *Backup) Span {
 	s := Span{From: h.timeline.backupTime(b.Manifest), Backup: b.Name, Newest: true}
 	end, hole := int64(-never), int64(never)
 	for _, shard := range h.shardsFrom(b.Manifest) {
-		r, newest := h.runOf(b.Manifest.startOf(shard))
+		r := h.runOf(b.Manifest.startOf(shard))
 		if r == nil { // the shard was added later, and only a later backup has it
 			continue
 		}
+		r = h.chainOf(shard).lastRunFrom(r)
 		at := h.endOf(shard, r).time
 		end = max(end, at)
-		if !newest {
+		if !r.isComplete {
 			s.Newest, hole = false, min(hole, at)
 		}
 	}

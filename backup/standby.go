@@ -212,11 +212,11 @@ type Tail struct {
 // Entries returns the entries after position after, up to and including to. clock is the shard's clock at after. The
 // call only lists the bucket; the chunks are fetched as the sequence is consumed.
 func (t *Tail) Entries(ctx context.Context, after Position, clock int64, to Position) (iter.Seq2[Entry, error], error) {
-	runs, err := t.listRuns(ctx, after.Index, to.Index)
+	c, err := t.listChain(ctx, after.Index, to.Index, nil)
 	if err != nil {
 		return nil, err
 	}
-	r, err := runBetween(runs, t.Shard, after, to)
+	r, err := t.runBetween(c, after, to)
 	if err != nil {
 		return nil, err
 	}
@@ -226,8 +226,8 @@ func (t *Tail) Entries(ctx context.Context, after Position, clock int64, to Posi
 	return p.Entries(ctx, &s, after.Index), nil
 }
 
-// listRuns returns the runs that hold the entries between two indexes, and advances the start of the next listing.
-func (t *Tail) listRuns(ctx context.Context, after, to uint64) ([]run, error) {
+// listChain returns the chain of the entries between two indexes, and advances the start of the next listing.
+func (t *Tail) listChain(ctx context.Context, after, to uint64, branches []Branch) (*chain, error) {
 	isLast := func(s *Stretch) bool { return s.Last >= to }
 	var log []Stretch
 	var err error
@@ -240,25 +240,14 @@ func (t *Tail) listRuns(ctx context.Context, after, to uint64) ([]run, error) {
 		return nil, err
 	}
 	t.listed, t.listFrom = true, max(t.listFrom, overlapStart(log, after))
-	runs, _ := buildRuns(log)
-	return runs, nil
+	return planChain(shardObjects{log: log, branches: branches}), nil
 }
 
-// runBetween returns the run that contains both positions, or an error that wraps ErrLogShort, ErrLogHole or
-// ErrLogBranch.
-func runBetween(runs []run, shard uint32, after, to Position) (*run, error) {
-	why := ErrLogShort
-	if len(runs) > 0 && runs[len(runs)-1].first.Index > after.Index {
-		why = ErrLogHole
+// runBetween is chain.runBetween with an error that names the position.
+func (t *Tail) runBetween(c *chain, after, to Position) (*run, error) {
+	r, err := c.runBetween(after, to)
+	if err != nil {
+		return nil, fmt.Errorf("shard %d, entry %d: %w", t.Shard, after.Index, err)
 	}
-	for i := range runs {
-		term, known := runs[i].termAt(after.Index)
-		switch {
-		case known && term > after.Term:
-			why = ErrLogBranch
-		case known && term == after.Term && runs[i].contains(to):
-			return &runs[i], nil
-		}
-	}
-	return nil, fmt.Errorf("shard %d, entry %d: %w", shard, after.Index, why)
+	return r, nil
 }

@@ -29,10 +29,7 @@ type Source interface {
 	// Log returns a shard's entries in the given index range as a stream for cluster.DecodeLog. The stream may end
 	// early. The cluster retains the log after a snapshot for some minutes, and each request renews that period.
 	Log(ctx context.Context, shard uint32, from, to uint64) (io.ReadCloser, error)
-}
-
-// logLeaseSource is a Source that supports cluster.WithLogLease.
-type logLeaseSource interface {
+	// EndLogLease releases the log that was retained under cluster.WithLogLease.
 	EndLogLease(ctx context.Context, name string)
 }
 
@@ -124,8 +121,8 @@ func Take(ctx context.Context, from Source, to Bucket, o Options) (_ *Manifest, 
 		t.manifest.Name = NewName(begun, o.Random())
 	}
 	o.Begins(t.manifest.Name, len(d.Shards))
-	if source, ok := from.(logLeaseSource); ok && o.ReleaseLog {
-		defer source.EndLogLease(context.WithoutCancel(ctx), t.manifest.Name)
+	if o.ReleaseLog {
+		defer from.EndLogLease(context.WithoutCancel(ctx), t.manifest.Name)
 		ctx = cluster.WithLogLease(ctx, t.manifest.Name)
 	}
 	if err := t.run(ctx); err != nil {
@@ -225,6 +222,7 @@ func (t *backupJob) run(ctx context.Context) (err error) {
 	// The level of the cluster's entries only rises, so the one at the end covers the whole backup.
 	m.Document, m.FeatureLevel = d, cmp.Or(cluster.NewView(&d).Level, engine.FeatureLevel)
 	m.Ended = t.opts.Clock().UnixMilli()
+	m.Document.Definitions = nil // the snapshots have them, and a manifest is not encrypted
 	if err := t.place.keys.sealUsers(m); err != nil {
 		return err
 	}
@@ -337,7 +335,7 @@ func (t *backupJob) storeSnapshot(ctx context.Context, s cluster.Shard, stream i
 	}
 	defer r.Close()
 	h := r.Header()
-	state, err := engine.SummarizeState(h.State)
+	state, err := keyspace.SummarizeState(h.State)
 	if err != nil {
 		return nil, err
 	}

@@ -82,7 +82,7 @@ func (h *History) buildTimeline(ctx context.Context) error {
 		return nil
 	}
 	h.timeline = timeline{}
-	for _, shard := range slices.Sorted(maps.Keys(h.shards)) {
+	for _, shard := range slices.Sorted(maps.Keys(h.chains)) {
 		c := h.steadyClock(shard)
 		if c == nil {
 			continue
@@ -99,7 +99,7 @@ func (h *History) buildTimeline(ctx context.Context) error {
 
 // steadyClock returns a shard's clock in its own steady time, or nil if nothing of the shard is listed.
 func (h *History) steadyClock(shard uint32) *shardClock {
-	runs := slices.DeleteFunc(slices.Clone(h.shards[shard]), func(r run) bool { return r.last.Index == 0 })
+	runs := slices.DeleteFunc(slices.Clone(h.chains[shard].runs), func(r run) bool { return r.last.Index == 0 })
 	if len(runs) == 0 {
 		return nil
 	}

@@ -67,7 +67,7 @@ func (h *History) findOrigin(ctx context.Context, shard uint32, c *shardClock) (
 // has fewer shards if those entries are not stored.
 func (h *History) firstHandover(ctx context.Context, shard uint32) (map[uint32]markerEntry, error) {
 	markers := map[uint32]markerEntry{}
-	r, _ := h.runOf(&Shard{ID: shard})
+	r := h.runOf(&Shard{ID: shard})
 	if r == nil {
 		return markers, nil
 	}
@@ -80,7 +80,7 @@ func (h *History) firstHandover(ctx context.Context, shard uint32) (map[uint32]m
 	since, until := taken.before.clock-maxCorrectionDelay, taken.before.clock+maxCorrectionDelay
 	for _, older := range slices.Sorted(maps.Keys(h.timeline)) {
 		var near []Stretch
-		for _, r := range h.shards[older] {
+		for _, r := range h.chains[older].runs {
 			for i, chunk := range r.log {
 				if datesOfChunk(r.log, i, h.corrections[older]).overlaps(since, until) {
 					near = append(near, chunk)
@@ -126,7 +126,7 @@ type markerEntry struct {
 func (h *History) markersOf(m *Mark) map[uint32]markerEntry {
 	markers := map[uint32]markerEntry{}
 	for shard, at := range m.Shards {
-		if r, _ := h.runOf(&Shard{ID: shard, Index: at.Index, Term: at.Term}); r != nil && at.Index > r.first.Index {
+		if r := h.chainOf(shard).runOf(at); r != nil && at.Index > r.first.Index {
 			chunk := &r.log[r.chunkOf(at.Index)]
 			markers[shard] = markerEntry{at.Index, logPoint{chunk.Last, chunk.Clock}}
 		}

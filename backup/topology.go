@@ -47,8 +47,8 @@ func (m *Manifest) lastClock() (ms int64) {
 	return ms
 }
 
-// HasSnapshot reports whether the backup contains the shard. Otherwise the shard was added later, and starts empty.
-func (s *Shard) HasSnapshot() bool { return s.Index > 0 }
+// HasSnapshot reports whether the backup contains the shard. Otherwise the shard was added or emptied later, and starts empty.
+func (s *Shard) HasSnapshot() bool { return len(s.Parts) > 0 }
 
 // shardIDs returns the restore point's shards in ascending order.
 func (m *Mark) shardIDs() []uint32 { return slices.Sorted(maps.Keys(m.Shards)) }
@@ -88,7 +88,7 @@ func (h *History) addEmptyStates(ctx context.Context, states map[uint32][]Shard)
 
 // shardsFrom returns the shards of a backup, and those with a log that were added later, in ascending order.
 func (h *History) shardsFrom(b *Manifest) []uint32 {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(h.shards)), b.hasRemoved)
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(h.chains)), b.hasRemoved)
 }
 
 // backupWithout returns the first intact backup that was taken after the shard's removal, or nil.
@@ -106,26 +106,34 @@ type anchor struct {
 	Mark
 	// isComplete is true for a complete restore point, and false for the backup's own state.
 	isComplete bool
-	// missed is true if the stored logs do not reach a later restore point before the target.
-	missed bool
+	// missed is the last restore point before the target that the listed logs do not reach, or nil.
+	missed *Mark
 }
 
 // backupAnchor returns the backup's restore point if the plan's cuts include it, and otherwise its snapshots.
-func (p *Plan) backupAnchor() anchor {
+func (h *History) backupAnchor(p *Plan) anchor {
 	m := p.Backup.Manifest
 	a := anchor{Mark: *m.snapshots()}
-	if m.Marked != 0 && !slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return s.lastIndex() < s.State.Mark.Index }) {
-		for _, s := range m.Shards {
-			a.Shards[s.ID] = s.Mark
-		}
+	endsEarlier := func(s ShardPlan) bool { return s.lastIndex() < s.State.Mark.Index }
+	if m.Marked != 0 && !slices.ContainsFunc(p.Shards, endsEarlier) && !h.abandons(m.markers()) {
+		a.Shards = m.markers()
 	}
 	return a
+}
+
+// markers returns the positions of the backup's restore point, which are zero if it has none.
+func (m *Manifest) markers() map[uint32]Position {
+	positions := map[uint32]Position{}
+	for _, s := range m.Shards {
+		positions[s.ID] = s.Mark
+	}
+	return positions
 }
 
 // findAnchor returns the last complete restore point that the plan's cuts include, or else its backupAnchor. Restore points that
 // the logs do not reach are skipped in growing steps. until is the date of the cuts.
 func (h *History) findAnchor(ctx context.Context, p *Plan, until int64) (anchor, error) {
-	a := p.backupAnchor()
+	a := h.backupAnchor(p)
 	times, err := h.pointsUpTo(ctx, p, until)
 	if err != nil {
 		return a, err
@@ -140,10 +148,11 @@ func (h *History) findAnchor(ctx context.Context, p *Plan, until int64) (anchor,
 			a.Mark, a.isComplete = point.Mark, true
 			return a, nil
 		case unreached:
-			if a.missed {
+			if a.missed != nil {
 				skip *= 2
+			} else {
+				a.missed = &point.Mark
 			}
-			a.missed = true
 		}
 	}
 	return a, nil
@@ -157,7 +166,7 @@ func (h *History) anchorTime(a *anchor) int64 {
 	}
 	for shard, at := range a.Shards {
 		time := h.timeline.clusterTime(shard, at.Index, a.Time)
-		r, _ := h.runOf(&Shard{ID: shard, Index: at.Index, Term: at.Term})
+		r := h.chainOf(shard).runOf(at)
 		if i := r.chunkOf(at.Index); i >= 0 {
 			time = min(time, h.timeline.clusterTime(shard, r.log[i].Last, r.log[i].Clock))
 			if i > 0 && r.log[i-1].Last < at.Index {
@@ -174,11 +183,11 @@ func (h *History) shardsAfter(b *Manifest, a *anchor) []uint32 {
 	shards := a.shardIDs()
 	last, listedAt := max(b.lastShard(), shards[len(shards)-1]), h.anchorTime(a)
 	for _, shard := range h.shardsFrom(b) {
-		r, _ := h.runOf(&Shard{ID: shard})
+		r := h.runOf(&Shard{ID: shard})
 		if shard <= last || r == nil || len(r.log) == 0 {
 			continue
 		}
-		if h.endOf(shard, r).time > listedAt { // otherwise the shard was added and removed again
+		if h.endOf(shard, h.chainOf(shard).lastRunFrom(r)).time > listedAt { // otherwise the shard was added and removed again
 			shards = append(shards, shard)
 		}
 	}
@@ -190,12 +199,20 @@ func (h *History) endOf(shard uint32, r *run) instant {
 	return h.timeline.instantOf(shard, r.last.Index, r.endClock)
 }
 
-// newShardPlan returns the plan of a shard's whole stored log after a backup, and the run that holds this log.
-func (h *History) newShardPlan(b *Manifest, shard uint32) (ShardPlan, *run, error) {
-	state := b.startOf(shard)
-	r, newest := h.runOf(state)
-	if r == nil {
+// newShardPlan returns the plan of a shard's stored log after a backup, and the run that holds this log. It begins with the shard's
+// last empty start up to an index instead, if that follows the backup. The error wraps ErrBranch if the snapshot is abandoned.
+func (h *History) newShardPlan(b *Manifest, shard uint32, upTo uint64) (ShardPlan, *run, error) {
+	c, state := h.chainOf(shard), b.startOf(shard)
+	r := c.runOf(state.position())
+	if empty := c.emptyStartBetween(state.Index, upTo); empty != nil {
+		r, state = empty, &Shard{ID: shard, Index: empty.first.Index, Term: empty.first.Term, Clock: empty.log[0].Clock}
+	}
+	switch {
+	case c.abandons(state.position()):
+		return ShardPlan{}, nil, fmt.Errorf("shard %d of backup %s: %w", shard, b.Name, ErrBranch)
+	case r == nil:
 		return ShardPlan{}, nil, fmt.Errorf("shard %d was added after backup %s, and its log is not stored", shard, b.Name)
 	}
-	return ShardPlan{State: state, Log: r.log, Clock: r.endClock, Newest: newest, Cut: Cut{Index: r.last.Index}}, r, nil
+	s := ShardPlan{State: state, Log: r.log, Clock: r.endClock, Newest: c.isNewest(r), Cut: Cut{Index: r.last.Index}, runEnd: r.last.Index}
+	return s, r, nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 	"time"
 )
@@ -38,7 +39,7 @@ func parseTokenDate(token string) (date time.Time, ok bool) {
 
 // ErrOtherWriter reports that a copy of a node's data directory has stored a claim.
 var ErrOtherWriter = errors.New("another copy of this node's data directory has written there, and two histories must not mix: " +
-	"set backup-to to a new directory or prefix on this cluster")
+	"restart a single node, which then takes a new cluster ID; give a cluster a new directory or prefix in backup-to")
 
 // claimDir returns the directory of a node's claims, with a trailing slash.
 func claimDir(clusterID, nodeID string) string { return path.Join(clusterID, "writers", nodeID) + "/" }
@@ -98,11 +99,16 @@ func (h *History) CheckOverlaps(ctx context.Context) error {
 		if err == nil {
 			err = compareOverlap(&pair[0], first, second)
 		}
-		if err != nil && !errors.Is(err, ErrLocked) {
+		if err != nil && !errors.Is(err, ErrLocked) && !h.place.lacksAny(ctx, pair[0].Name(), pair[1].Name()) {
 			return err
 		}
 	}
 	return nil
+}
+
+// lacksAny reports whether one of some objects is certainly absent, as when it has been pruned since it was listed.
+func (p *Place) lacksAny(ctx context.Context, names ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return p.bucket.confirmAbsence(ctx, name) == nil })
 }
 
 // overlapsOf returns the pairs of chunks that have entries of the same index and term. log is in the order of first entries.

@@ -146,8 +146,7 @@ func (c *cluster) command(template []string, words ...string) ([]byte, error) {
 	args := append([]string{"cluster"}, expandTemplate(template, append(words, "ADDR", c.nodes[0].addr())...)...)
 	out, err := exec.CommandContext(ctx, c.b.larder, args...).Output()
 	if err != nil {
-		var exit *exec.ExitError
-		if errors.As(err, &exit) {
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 			err = fmt.Errorf("%w: %s", err, exit.Stderr)
 		}
 		return nil, fmt.Errorf("larder %s: %w; %s", strings.Join(args, " "), err, c.logs())

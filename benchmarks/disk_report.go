@@ -44,6 +44,11 @@ func (row *diskRow) add(server string, s diskSample) {
 	fmt.Fprintf(os.Stderr, "%s, %s: %s/s, longest %s ms, %s µs CPU\n", server, row.Name, number(s.Rate), number(s.LongestMillis), number(s.CPUMicros))
 }
 
+// rates returns the requests per second of a server, by round.
+func (row *diskRow) rates(server string) []float64 {
+	return column(row.Samples[server], func(s diskSample) float64 { return s.Rate })
+}
+
 const diskTableHead = "| workload | server | requests per second | over Kvrocks, by round | longest request, ms | p99, ms " +
 	"| CPU per request, µs | bytes read per request | bytes written per request | peak RSS, MiB | disk use, MiB |\n" +
 	"|---|---|---|---|---|---|---|---|---|---|---|\n"
@@ -63,7 +68,7 @@ func (r *diskReport) printRow(out io.Writer, row *diskRow) {
 		if len(samples) == 0 {
 			continue
 		}
-		rates := column(samples, func(s diskSample) float64 { return s.Rate })
+		rates := row.rates(server)
 		var overPeer []float64
 		for i := 0; server != "kvrocks" && i < min(len(rates), len(peer)); i++ {
 			overPeer = append(overPeer, rates[i]/peer[i].Rate)

@@ -23,6 +23,8 @@ type diskServer struct {
 	set    diskDataSet
 	cgroup *controlGroup
 	server *server
+
+	ioCgroup *controlGroup // see limitIOPS; may be nil
 }
 
 // start starts the server in a new cgroup. The caller calls close, also after an error.
@@ -49,7 +51,7 @@ func (d *diskServer) start(engine diskEngine) (err error) {
 
 func (d *diskServer) close() error {
 	d.server.destroy()
-	return d.cgroup.remove()
+	return errors.Join(d.cgroup.remove(), d.ioCgroup.remove())
 }
 
 // suspend stops the process, and syncs its files so that their writeback does not slow down the next server.

@@ -72,3 +72,19 @@ func TestWriteLimitsOfBothCgroupVersions(t *testing.T) {
 		}
 	}
 }
+
+func TestIOPSLimitsOfBothCgroupVersions(t *testing.T) {
+	for _, c := range []struct {
+		v2    bool
+		limit int
+		want  string
+	}{
+		{false, 3, "map[blkio.throttle.read_iops_device:7:1 3 blkio.throttle.write_iops_device:7:1 3]"},
+		{true, 3, "map[io.max:7:1 riops=3 wiops=3]"},
+		{true, 0, "map[io.max:7:1 riops=max wiops=max]"},
+	} {
+		if got := fmt.Sprint(iopsLimits(c.v2, "7:1", c.limit)); got != c.want {
+			t.Errorf("v2 %t: got %s, want %s", c.v2, got, c.want)
+		}
+	}
+}

@@ -216,10 +216,7 @@ func runBenchmarks() error {
 	beside.register()
 	var balance balanceOptions
 	balance.register()
-	if err := parseFlags(flag.CommandLine, os.Args[1:]); err != nil {
-		return err
-	}
-	*only = replaceRetired("-only", *only)
+	flag.Parse()
 	if err := errors.Join(shared.complete(*quick), fleet.complete(*quick, *rounds), scale.complete(*quick), bulk.complete(*quick, *rounds), steady.complete(*quick, *rounds),
 		search.complete(*quick), peers.complete(*quick), cost.complete(*quick), disk.complete(*quick, *rounds), zones.complete(*quick), queues.complete(*quick),
 		beside.complete(*quick, *rounds)); err != nil {
@@ -286,7 +283,7 @@ func choose(only string) ([]measurement, error) {
 		return slices.DeleteFunc(slices.Clone(measurements), func(m measurement) bool { return isLong(m.name) }), nil
 	}
 	var chosen []measurement
-	for _, name := range strings.Split(only, ",") {
+	for name := range strings.SplitSeq(only, ",") {
 		before := len(chosen)
 		for _, m := range measurements {
 			if m.name == name {

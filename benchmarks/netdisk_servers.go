@@ -179,7 +179,7 @@ func (c *coldServers) followerLag() (time.Duration, error) {
 	for _, s := range c.nodes {
 		follower := failoverConn{ctx: c.ctx, addrs: []string{s.addr()}}
 		err := c.poll(clusterTimeout, time.Millisecond, func() (bool, error) {
-			replies, err := follower.do([]byte("READONLY\r\nGET marker\r\n"), 2)
+			replies, err := follower.do([]byte("CONFIG SET linearizable-replica-reads no\r\nREADONLY\r\nGET marker\r\n"), 3)
 			return err == nil && strings.Contains(string(replies), marker), nil
 		})
 		if follower.close(); err != nil {

@@ -45,7 +45,7 @@ func (o *peerOptions) register() {
 	flag.StringVar(&o.valkey, "valkey", "", "peers, beside, cost, fleet, zones: the server binary of Valkey 9.1; default: $LARDER_VALKEY")
 	flag.StringVar(&o.baseline, "peers-baseline", "", "peers: another Larder binary to compare with, such as the last release")
 	flag.StringVar(&o.cores, "peers-cores", coresShared, "peers: shared, pinned (one node on one core, the load on another), or shared,pinned")
-	flag.StringVar(&o.match, "peers-match", "", "peers: run only the workloads whose name contains this text, or that send this command in upper case; separate several by |")
+	flag.StringVar(&o.match, "peers-match", "", "peers: run only the workloads whose name contains this text, or equals it after a leading =, or that send this command in upper case; separate several by |")
 	flag.StringVar(&o.syncPolicy, "peers-appendfsync", "", "peers: appendfsync of all servers; default everysec, or always with several nodes")
 	flag.IntVar(&o.nodes, "peers-nodes", 0, "peers: 1 node, which is the default, or 3 beside a primary with two replicas")
 	flag.IntVar(&o.keys, "peers-keys", 0, "peers: number of string keys, with which the other data is scaled; default 100000, or 5000 with -quick")
@@ -95,7 +95,7 @@ func (o *peerOptions) workloads() (selected []workloads.Workload) {
 		matches := func(text string) bool {
 			command, _, _ := strings.Cut(text, ",") // earlier releases had names such as "GET, pipeline 16"
 			command, _, _ = strings.Cut(command, " ")
-			return strings.Contains(w.Name, text) || w.Sends(command)
+			return strings.Contains(w.Name, text) || text == "="+w.Name || w.Sends(command)
 		}
 		if slices.ContainsFunc(strings.Split(o.match, "|"), matches) {
 			selected = append(selected, w.Scaled(o.keys))
@@ -112,6 +112,8 @@ type contender struct {
 	name     string
 	program  string
 	isLarder bool
+	// waitsForQuorum gives a primary Larder's durability: its clients end each pipeline that writes with waitForQuorum.
+	waitsForQuorum bool
 }
 
 // contenders returns Larder, the peers and the baseline. The first peer is Valkey if that is installed.
@@ -166,6 +168,10 @@ func (b *bench) runPeers(o *peerOptions) error {
 	contenders, err := b.contenders(o)
 	if err != nil {
 		return err
+	}
+	if peer := contenders[1]; o.nodes > 1 && o.appendfsync() == "always" && strings.HasPrefix(peer.name, "Valkey") {
+		peer.name, peer.waitsForQuorum = peer.name+" with WAITAOF", true
+		contenders = slices.Insert(contenders, 2, peer)
 	}
 	// Like redis-benchmark, the load generator uses at most one core.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))

@@ -45,6 +45,9 @@ func (b *bench) deploy(c contender, nodes int, launcher []string, directives ...
 	}
 	for range nodes {
 		args := []string{"--appendonly", "yes", "--save", "", "--repl-diskless-sync-delay", "0"}
+		if c.waitsForQuorum { // each rewrite of a log would delay the syncs for which clients wait
+			args = append(args, "--auto-aof-rewrite-percentage", "0")
+		}
 		if len(d.nodes) > 0 {
 			args = append(args, "--replicaof", "127.0.0.1", strconv.Itoa(d.nodes[0].port))
 		}
@@ -117,7 +120,11 @@ func (b *bench) prepareLoad(d *deployment, w workloads.Workload) (l *application
 	}
 	l = &applicationLoad{conns: conns, depth: w.Depth}
 	for i, c := range conns.list {
-		l.clients = append(l.clients, workloads.NewClient(c.Conn, w, uint64(i)))
+		client := workloads.NewClient(c.Conn, w, uint64(i))
+		if d.waitsForQuorum && mayWrite(w) {
+			client.EndPipelinesWith(waitForQuorum, checkQuorum)
+		}
+		l.clients = append(l.clients, client)
 	}
 	steps, err := l.clients[0].SetUp(time.Now())
 	if err != nil {

@@ -67,14 +67,8 @@ func formatRatios(ratios []float64) string {
 
 func (r *peerReport) print(out io.Writer) {
 	fmt.Fprintf(out, "%s\n", r.Setup)
-	printHeader(out, append([]string{"p99 of a pipeline, ms"}, r.Servers...))
-	for _, w := range r.Workloads {
-		cells := []string{w.Name}
-		for _, server := range r.Servers {
-			cells = append(cells, medianAndRange(column(w.Samples[server], peerSample.p99)))
-		}
-		fmt.Fprintln(out, tableRow(cells))
-	}
+	r.printByServer(out, "steps per second", peerSample.rate)
+	r.printByServer(out, "p99 of a pipeline, ms", peerSample.p99)
 
 	others := r.Servers[1:]
 	printComparisonHeader(out, others)
@@ -83,14 +77,36 @@ func (r *peerReport) print(out io.Writer) {
 	}
 	r.printSummary(out, others)
 
-	fmt.Fprint(out, "\nThe table of docs/performance.md:\n")
-	printComparisonHeader(out, others[:1])
-	for _, w := range r.Workloads {
-		if title, ok := highlightTitles[w.Name]; ok {
-			fmt.Fprintln(out, r.row(title, w, others[:1]))
+	fmt.Fprint(out, "\nFor docs/performance.md:\n")
+	for _, server := range others {
+		if server != baselineName {
+			r.printHighlights(out, server)
 		}
 	}
-	r.printSummary(out, others[:1])
+}
+
+// printByServer prints a table of one result, with a column for each server.
+func (r *peerReport) printByServer(out io.Writer, title string, field func(peerSample) float64) {
+	printHeader(out, append([]string{title}, r.Servers...))
+	for _, w := range r.Workloads {
+		cells := []string{w.Name}
+		for _, server := range r.Servers {
+			cells = append(cells, medianAndRange(column(w.Samples[server], field)))
+		}
+		fmt.Fprintln(out, tableRow(cells))
+	}
+}
+
+// printHighlights prints the manual's comparison with one peer.
+func (r *peerReport) printHighlights(out io.Writer, peer string) {
+	others := []string{peer}
+	printComparisonHeader(out, others)
+	for _, w := range r.Workloads {
+		if title, ok := highlightTitles[w.Name]; ok {
+			fmt.Fprintln(out, r.row(title, w, others))
+		}
+	}
+	r.printSummary(out, others)
 }
 
 func printComparisonHeader(out io.Writer, others []string) {
@@ -116,7 +132,7 @@ func (r *peerReport) row(title string, w *peerResult, others []string) string {
 }
 
 // printSummary prints two rows for each group: the geometric means of the median ratios, and the workload with the highest ratio of
-// CPU time to the main peer.
+// CPU time to the first of the others.
 func (r *peerReport) printSummary(out io.Writer, others []string) {
 	for _, group := range []workloads.Group{workloads.Tuned, workloads.Control} {
 		results := slices.DeleteFunc(slices.Clone(r.Workloads), func(w *peerResult) bool { return w.Group != group })

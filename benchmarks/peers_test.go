@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bytes"
+	"io"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -27,6 +29,7 @@ func TestPeerReportSummarizesGroups(t *testing.T) {
 	var out strings.Builder
 	r.print(&out)
 	for _, want := range []string{
+		"| queue | 100 | 400 | 200 |\n",
 		"| get | 400 (100–800) | 2.00 (1.00–8.00) | 1.00 (0.25–2.00) | 1.00 (0.50–4.00) | 2.00 (0.50–4.00) | 0.50 (0.25–2.00) |\n",
 		"| `GET`, pipeline 16 | 400 (100–800) | 2.00 (1.00–8.00) | 1.00 (0.25–2.00) | 1.00 (0.50–4.00) |\n",
 		"| the 2 tuned workloads, geometric mean | | | 0.50 | 2.00 |\n",
@@ -46,13 +49,57 @@ func TestMedianOfEvenNumberOfRatiosFavorsNeitherServer(t *testing.T) {
 }
 
 func TestPeersMatchNamesAndCommands(t *testing.T) {
-	o := peerOptions{match: "bitmap|HGET in one large hash|ZPOPMIN"}
+	o := peerOptions{match: "=set|bitmap|HGET in one large hash|ZPOPMIN"}
 	var got []string
 	for _, w := range o.workloads() {
 		got = append(got, w.Name)
 	}
-	if want := []string{"hash: field", "scheduler", "bitmap"}; !slices.Equal(got, want) {
+	if want := []string{"set", "hash: field", "scheduler", "bitmap"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestPipelineFailsUnlessQuorumHasSynced(t *testing.T) {
+	// The replies to WAIT and WAITAOF, and a part of the error.
+	for replies, want := range map[string]string{
+		":1 *2 :1 :1 ": "",
+		":2 *2 :1 :2 ": "",
+		":1 *2 :0 :2 ": "no primary has synced",
+		":2 *2 :1 :0 ": "no replica has synced",
+		":1 *2 :1 +1 ": "WAITAOF: unexpected reply",
+		":1 -ERR ":     "WAITAOF: unexpected reply",
+		"-ERR ":        "WAIT: unexpected reply",
+		":1 *2 :1 ":    "EOF",
+	} {
+		var requests bytes.Buffer
+		conn := struct {
+			io.Reader
+			io.Writer
+		}{strings.NewReader(strings.ReplaceAll("+OK "+replies, " ", "\r\n")), &requests}
+		client := workloads.NewClient(conn, workloads.Workload{Depth: 1, Size: 1, Step: "SET k v"}, 1)
+		client.EndPipelinesWith(waitForQuorum, checkQuorum)
+		err := client.RunPipeline(0, time.Time{})
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got the error %v, want %q", replies, err, want)
+		}
+		sent := slices.Concat(encodeCommand("SET", "k", "v"), encodeCommand("WAIT", "1", "0"), encodeCommand("WAITAOF", "1", "1", "0"))
+		if !bytes.Equal(requests.Bytes(), sent) {
+			t.Fatalf("got the requests %q, want %q", requests.Bytes(), sent)
+		}
+	}
+}
+
+func TestOnlyReadsOmitQuorum(t *testing.T) {
+	for step, want := range map[string]bool{
+		"GET k":                 false,
+		"HMGET h f; EXISTS k":   false,
+		"GET k; SET k v":        true,
+		"GETEX k EX 1":          true,
+		"EVALSHA {script} 1 k1": true,
+	} {
+		if got := mayWrite(workloads.Workload{Step: step}); got != want {
+			t.Errorf("%q: got %t, want %t", step, got, want)
+		}
 	}
 }
 

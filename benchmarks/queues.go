@@ -12,7 +12,7 @@ import (
 )
 
 // The queues benchmark runs a producer and a worker of each job framework while the leader of three nodes fails again and again.
-// One group of applications uses a follower that stays up. The other uses the leader through a load balancer, with REDELIVER.
+// One group of applications uses a follower that stays up. The other uses the leader through a load balancer. Nothing is configured.
 // The two other nodes lead and fail in turn, so that the balancer has always just moved its clients to the next victim.
 
 const (
@@ -63,7 +63,7 @@ func (b *bench) queues() error {
 	if err != nil {
 		return err
 	}
-	c, err := b.startCluster(voters, voters, "--unknown-outcome", "close")
+	c, err := b.startCluster(voters, voters)
 	if err != nil {
 		return err
 	}
@@ -79,9 +79,6 @@ func (b *bench) queues() error {
 		surviving = append(surviving, &queueApp{framework: f, addr: r.survivor.addr(), db: 1 + 2*i})
 		failing = append(failing, &queueApp{framework: f, addr: r.balancer.addr(), db: 2 + 2*i})
 		all = append(all, surviving[i], failing[i])
-		if err := r.victim.probe(fmt.Sprintf("DB.CONFIG %d REDELIVER yes\r\n", failing[i].db), "+OK"); err != nil {
-			return fmt.Errorf("DB.CONFIG: %w", err)
-		}
 	}
 	for _, app := range all {
 		defer app.stop()

@@ -66,10 +66,10 @@ func countStored(ctx context.Context, addr string, db int, jobs []string) (int, 
 		absent[job] = true
 	}
 	keys := client.Scan(ctx, 0, "", 1000).Iterator()
-	for keys.Next(ctx) {
-		values, err := valuesOf(ctx, client, keys.Val())
+	for key := range keys.Vals(ctx) {
+		values, err := valuesOf(ctx, client, key)
 		if err != nil {
-			return 0, fmt.Errorf("key %q: %w", keys.Val(), err)
+			return 0, fmt.Errorf("key %q: %w", key, err)
 		}
 		for _, job := range jobName.FindAllString(strings.Join(values, " "), -1) {
 			delete(absent, job)

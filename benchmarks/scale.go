@@ -16,7 +16,8 @@ import (
 
 // The scale benchmark measures one large node beside Kvrocks, in memory cgroups. Each server is filled once, in steps, and a tenth of
 // its keys are overwritten (scale_fill.go). Copies of that directory then run with each amount of memory, Kvrocks only with the
-// middle one, and take turns (disk.go). Finally, each server gets a new replica (scale_replica.go).
+// middle one, and take turns (disk.go). Sustained overwrites, a limited disk and restarts follow (scale_churn.go). Finally, each
+// server gets a new replica (scale_replica.go).
 //
 // Memory is given for the reference size, and scaled with the data, so that a smaller run has the same ratios.
 
@@ -68,6 +69,9 @@ func scaleRuns() string {
 	names := "fill"
 	for _, w := range scaleWorkloads {
 		names += "," + w.name
+	}
+	for _, r := range churnRuns {
+		names += "," + r.name
 	}
 	return names + ",replica-idle,replica-clients"
 }
@@ -179,13 +183,13 @@ type scaleServer struct {
 func (s *scaleSession) measureRequests() (err error) {
 	o := &s.scaleOptions
 	selected := slices.DeleteFunc(slices.Clone(scaleWorkloads), func(w scaleWorkload) bool { return !listHas(o.runs, w.name) })
-	if len(selected) == 0 {
+	if len(selected)+len(o.selectedChurnRuns()) == 0 {
 		return nil
 	}
 	var servers []*scaleServer
 	for _, mb := range o.memoryMB {
 		for _, e := range s.engines {
-			if e.program == "" && mb != o.usualDataSet().memoryMB {
+			if (e.program == "" || len(selected) == 0) && mb != o.usualDataSet().memoryMB {
 				continue // each copy needs the disk space of the data
 			}
 			d := &scaleServer{diskServer{bench: s.bench, name: e.name, set: o.dataSet(mb)}, o.keys}
@@ -206,7 +210,7 @@ func (s *scaleSession) measureRequests() (err error) {
 			return fmt.Errorf("%s: %w", w.title, err)
 		}
 	}
-	return nil
+	return s.measureChurn(servers)
 }
 
 // measureWorkload runs the interleaved rounds of one workload, and summarizes them.
@@ -227,9 +231,6 @@ func (s *scaleSession) measureWorkload(w scaleWorkload, servers []*scaleServer) 
 			}
 		}
 	}
-	rates := func(mb int, server string) []float64 {
-		return column(rows[mb].Samples[server], func(s diskSample) float64 { return s.Rate })
-	}
 	for i, mb := range memoryMB {
 		name, overMost := rows[mb].Name, target{}
 		switch {
@@ -240,13 +241,31 @@ func (s *scaleSession) measureWorkload(w scaleWorkload, servers []*scaleServer) 
 			overMost.AtLeast = minRateWithLeastMemory
 		}
 		if i > 0 {
-			s.summarize(fmt.Sprintf("%s: rate over that with %d MiB", name, memoryMB[0]), ratios(rates(mb, "larder"), rates(memoryMB[0], "larder")), overMost)
+			s.summarize(fmt.Sprintf("%s: rate over that with %d MiB", name, memoryMB[0]), ratios(rows[mb].rates("larder"), rows[memoryMB[0]].rates("larder")), overMost)
 		}
-		s.summarize(name+": rate over Kvrocks's", ratios(rates(mb, "larder"), rates(mb, "kvrocks")), target{AtLeast: w.overKvrocks})
-		s.summarize(name+": rate over the baseline's", ratios(rates(mb, "larder"), rates(mb, "baseline")), target{})
+		s.summarizeRates(rows[mb], w.overKvrocks)
 		s.summarize(name+": reads from files per cold lookup", reads[mb], target{})
 	}
 	return nil
+}
+
+// summarizeRates adds the ratios of Larder's rates in a row to those of the other servers.
+func (s *scaleSession) summarizeRates(row *diskRow, overKvrocks float64) {
+	s.summarize(row.Name+": rate over Kvrocks's", ratios(row.rates("larder"), row.rates("kvrocks")), target{AtLeast: overKvrocks})
+	s.summarize(row.Name+": rate over the baseline's", ratios(row.rates("larder"), row.rates("baseline")), target{})
+}
+
+// complete adds the server's data and the benchmark's clients to a workload.
+func (d *scaleServer) complete(w workload) workload {
+	w.keys, w.valueSize, w.expiring, w.scattered = d.set.keys, d.set.valueSize, true, true
+	w.connections, w.pipeline = clients, scalePipeline
+	if w.requests == 0 {
+		w.duration = d.bench.diskOptions.duration
+	}
+	if w.sequential {
+		w.firstKey = d.nextKey
+	}
+	return w
 }
 
 // runRound resumes the server for one round. readsPerLookup is 0 if the server does not report it.
@@ -254,11 +273,7 @@ func (d *scaleServer) runRound(w workload) (sample diskSample, readsPerLookup fl
 	if err := d.resume(); err != nil {
 		return sample, 0, err
 	}
-	w.keys, w.valueSize, w.expiring, w.scattered = d.set.keys, d.set.valueSize, true, true
-	w.connections, w.pipeline, w.duration = clients, scalePipeline, d.bench.diskOptions.duration
-	if w.sequential {
-		w.firstKey = d.nextKey
-	}
+	w = d.complete(w)
 	lookupsBefore, readsBefore := d.lookupCounts()
 	if sample, err = d.measure(w); err != nil {
 		return sample, 0, err

@@ -93,7 +93,6 @@ func (o *steadyOptions) complete(quick bool, rounds int) error {
 	if !(o.rate >= 1) || o.connections < 1 || o.memoryMB < 8 || min(o.duration, o.ttl) < time.Second {
 		return errors.New("-steady-rate and -steady-connections must be at least 1, -steady-memory at least 8, and -steady-duration and -steady-ttl at least 1s")
 	}
-	o.workloads, o.servers = replaceRetired("-steady-workloads", o.workloads), replaceRetired("-steady-servers", o.servers)
 	for name := range strings.SplitSeq(o.workloads, ",") {
 		if !slices.ContainsFunc(steadyWorkloads, func(w steadyWorkload) bool { return w.name == name }) {
 			return fmt.Errorf("-steady-workloads: there is no workload %q; -help lists them", name)

@@ -30,6 +30,7 @@ type workload struct {
 	firstKey    int           // is added to the number of each key
 	scattered   bool          // keys are named by scatteredKeyOf
 	expiring    bool          // SETs have a TTL
+	returnsOld  bool          // SETs have a TTL, and reply with the old value
 	absent      bool          // no read finds its key
 }
 
@@ -118,9 +119,12 @@ func (d *driver) exchange(first, count int) error {
 			d.out = appendArguments(d.out, key, d.value[:d.valueSize])
 		case d.random.Float64() < d.writeShare:
 			randomize(d.random, d.value)
-			if d.expiring {
+			switch {
+			case d.returnsOld:
+				d.out = appendCommand(d.out, []byte("SET"), key, d.value[:d.valueSize], []byte("EX"), keptTTL, []byte("GET"))
+			case d.expiring:
 				d.out = appendCommand(d.out, []byte("SET"), key, d.value[:d.valueSize], []byte("EX"), keptTTL)
-			} else {
+			default:
 				d.out = appendCommand(d.out, []byte("SET"), key, d.value[:d.valueSize])
 			}
 		default:

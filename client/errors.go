@@ -93,3 +93,13 @@ func isTemporary(err error) bool {
 	}
 	return false
 }
+
+// isPermanent reports whether the server has refused a command for a reason that lasts until an operator intervenes.
+func isPermanent(err error) bool {
+	reply, ok := errors.AsType[replyError](err)
+	if !ok || isTemporary(err) || errors.Is(err, ErrUnknown) {
+		return false
+	}
+	word, _, _ := strings.Cut(string(reply), " ")
+	return word != "MOVED" && word != "ASK" && word != "BUSY" && !strings.HasPrefix(string(reply), "max number of clients")
+}

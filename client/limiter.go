@@ -34,7 +34,7 @@ func Fixed(count int, period time.Duration) Limit {
 	return Limit{kind: "FIXED", count: count, period: period}
 }
 
-// OnError is a Limiter's policy while it cannot query the server.
+// OnError is a Limiter's policy while the server is unavailable.
 type OnError int
 
 const (
@@ -121,8 +121,9 @@ func (l *Limiter) Allow(ctx context.Context, id string) (Decision, error) {
 // AllowN decides whether n requests for id are allowed, all or none, and counts them if so. If n is 0, it checks
 // whether one request would be allowed, without counting it. A negative n refunds requests that were counted.
 //
-// If the server cannot be queried, the decision follows OnError and the error gives the reason. After a rejection,
-// calls for n or more requests are rejected locally until RetryAfter has passed.
+// If the server is unreachable or has no leader, the decision follows OnError and the error gives the reason. If it
+// refuses the call, as for a missing permission or a full database, the request is rejected. After a rejection by a
+// limit, calls for n or more requests are rejected locally until RetryAfter has passed.
 func (l *Limiter) AllowN(ctx context.Context, id string, n int) (Decision, error) {
 	d, err := l.decide(ctx, id, n)
 	l.db.telemetry.recordDecision(ctx, l.prefix, d, err)
@@ -144,12 +145,15 @@ func (l *Limiter) decide(ctx context.Context, id string, n int) (Decision, error
 		return r.decision, nil
 	}
 	a := l.sendLimit(ctx, key, n)
+	if isPermanent(a.err) {
+		return Decision{}, a.err
+	}
 	if a.err != nil {
 		return l.fallbackDecision(), a.err
 	}
 	parts := a.items(maxItems)
 	if parts == nil {
-		return l.fallbackDecision(), replyError("unexpected reply to CACHE.LIMIT")
+		return Decision{}, replyError("unexpected reply to CACHE.LIMIT")
 	}
 	var numbers [maxItems]int64
 	for i, part := range parts {

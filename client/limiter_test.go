@@ -111,6 +111,16 @@ func TestRefusalsAreCached(t *testing.T) {
 	})
 }
 
+func TestLimiterRejectsAfterAnErrorReply(t *testing.T) {
+	onEachServer(t, func(t *testing.T, s *server, prefix string) {
+		s.ask(t, "RPUSH", prefix+"list", "a")
+		d, err := NewLimiter(connect(t, s), prefix, Bucket(1, time.Hour, 1)).Allow(t.Context(), "list")
+		if err == nil || d.OK {
+			t.Errorf("got %v, %v, want an error and the request denied", d, err)
+		}
+	})
+}
+
 func TestLimiterFollowsOnErrorWithoutServer(t *testing.T) {
 	onDedicatedServers(t, func(t *testing.T, s *server) {
 		db := connect(t, s)

@@ -36,7 +36,7 @@ type Introduction struct {
 	Voters map[NodeID]string `json:"voters,omitempty"`
 }
 
-// Introduce sends self to the node at a cluster address, and returns that node's response. Releases up to 0.12.0 return an error.
+// Introduce sends self to the node at a cluster address, and returns that node's response.
 func (c *Client) Introduce(ctx context.Context, address string, self Presence) (other Introduction, err error) {
 	err = c.call(ctx, http.MethodPost, address, pathIntroduce, false, self, &other)
 	return other, err

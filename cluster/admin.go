@@ -13,7 +13,6 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
-	"github.com/larder-db/larder/cluster/internal/adminauth"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -117,7 +116,7 @@ func Admin(o AdminOptions) (http.Handler, error) {
 	if o.Debug != nil {
 		mux.Handle(debugPrefix, o.Debug)
 	}
-	return adminauth.Guard(&a.Access, isSensitivePath, mux), nil
+	return adminGuard(&a.Access, isSensitivePath, mux), nil
 }
 
 // admin implements the operations of the admin API.
@@ -271,7 +270,7 @@ type SetReplicas struct {
 // checked.
 func (a admin) setReplicas(ctx context.Context, in *body[SetReplicas]) (*body[Accepted], error) {
 	if n := in.Body.Replicas; n > 1 && VotersOf(n) == 1 && in.Body.OneVoter != nil && !*in.Body.OneVoter {
-		return nil, adminError(refuse("%d replicas have one voter: when its node is lost the shard stops, with no failover, and its last writes may be lost. "+
+		return nil, adminError(refuse("%d replicas have one voter: when its node is lost the shard stops, with no failover. "+
 			"Use 3, or confirm with --one-voter", n))
 	}
 	return a.apply(ctx, &SetReplicationFactor{in.Body.Replicas})
@@ -300,6 +299,7 @@ func (a admin) registerNodes() {
 		}
 	}
 	register(a, http.MethodPost, "/v1/nodes/{node}/drain", "drain-node", "Move a node's replicas to other nodes", a.drain)
+	register(a, http.MethodPost, "/v1/drain", "drain-nodes", "Drain several nodes, and merge the shards that the others do not need", a.drainNodes)
 	register(a, http.MethodPost, "/v1/nodes/{node}/undrain", "undrain-node", "Return a drained node to service",
 		about(func(id NodeID) Op { return &Undrain{id} }))
 	register(a, http.MethodDelete, "/v1/nodes/{node}", "remove-node", "Remove a node that has no replicas",

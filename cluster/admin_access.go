@@ -1,31 +1,6 @@
 package cluster
 
-import (
-	"strings"
-
-	"github.com/larder-db/larder/cluster/internal/adminauth"
-)
-
-// Package adminauth implements and documents these types.
-type (
-	// Access authorizes requests to the admin API.
-	Access = adminauth.Access
-	// Refusal is the HTTP status and the message with which a request is denied.
-	Refusal = adminauth.Refusal
-	// TokenFile lets root and the server's OS user call the admin API without a password.
-	TokenFile = adminauth.TokenFile
-)
-
-// TokenFileName is the name of the TokenFile in the data directory.
-const TokenFileName = adminauth.TokenFileName
-
-// WriteTokenFile atomically writes the token file into dir, for an API that listens at address.
-func WriteTokenFile(dir, address, token string) (*TokenFile, error) {
-	return adminauth.WriteTokenFile(dir, address, token)
-}
-
-// IsLoopbackHost reports whether host, with or without a port, is a loopback address or "localhost".
-func IsLoopbackHost(host string) bool { return adminauth.IsLoopbackHost(host) }
+import "strings"
 
 // debugPrefix begins the paths that AdminOptions.Debug serves.
 const debugPrefix = "/debug/"

@@ -12,8 +12,9 @@ const pathBusySlots = "/v1/busy-slots"
 
 // AutoBalanceRequest is a request to change automatic balancing.
 type AutoBalanceRequest struct {
-	Mode   string `json:"mode" enum:"on,off,once" doc:"With once, a single run starts now"`
-	DryRun bool   `json:"dry_run,omitempty" doc:"Check and return the plan, but change nothing"`
+	Mode      string `json:"mode" enum:"on,off,once" doc:"With once, a single run starts now"`
+	Databases bool   `json:"databases,omitempty" doc:"Also move whole databases to new shards"`
+	DryRun    bool   `json:"dry_run,omitempty" doc:"Check and return the plan, but change nothing"`
 }
 
 // BalancePlan lists what a run of automatic balancing would do, if the sizes and the loads stay as they are.
@@ -49,13 +50,18 @@ func (a admin) setAutoBalance(ctx context.Context, in *body[AutoBalanceRequest])
 	if err != nil {
 		return nil, adminError(err)
 	}
-	op := &SetAutoBalance{in.Body.Mode}
-	if _, err := op.Apply(*v.Document); err != nil {
+	op := &SetAutoBalance{Mode: in.Body.Mode, Databases: in.Body.Databases}
+	next, err := op.Apply(*v.Document)
+	if err != nil {
 		return nil, adminError(err)
 	}
 	plan := BalancePlan{Steps: []BalanceStep{}}
 	if op.Mode != balanceOff {
-		plan = a.planBalance(ctx, v.Document)
+		d := *v.Document
+		if consent := next.movesDatabases(); consent != d.movesDatabases() {
+			d = d.withAutoBalance(func(b *AutoBalance) { b.Databases, b.DatabasesOnce = consent, false })
+		}
+		plan = a.planBalance(ctx, &d)
 	}
 	if !in.Body.DryRun {
 		if _, err := a.apply(ctx, op); err != nil {

@@ -12,8 +12,6 @@ import (
 	"net/url"
 	"strings"
 	"sync/atomic"
-
-	"github.com/larder-db/larder/cluster/internal/adminauth"
 )
 
 // AdminClient is a client of the admin API. If it has no Token, User or Password and a node on the same machine demands
@@ -27,13 +25,13 @@ type AdminClient struct {
 	User, Password string
 	HTTP           *http.Client // defaults to http.DefaultClient
 
-	local atomic.Pointer[adminauth.LocalToken] // cached content of the TokenFile
+	local atomic.Pointer[localToken] // cached content of the TokenFile
 }
 
 // LocalAdminClient returns a client for the admin API of the server that runs on the data directory dir. It returns nil
 // if the directory has no readable TokenFile.
 func LocalAdminClient(dir string) *AdminClient {
-	t := adminauth.TokenIn(dir)
+	t := tokenIn(dir)
 	if t == nil {
 		return nil
 	}
@@ -86,8 +84,8 @@ func (c *AdminClient) send(ctx context.Context, method, path string, body any) (
 	if err != nil {
 		return nil, err
 	}
-	if file := answer.Header.Get(adminauth.TokenFileHeader); file != "" && !c.Secure && c.Token == "" && c.User == "" && c.Password == "" {
-		if t := adminauth.LoadToken(file, c.Address); t != nil && (shown == nil || *t != *shown) { // a restart changes the token
+	if file := answer.Header.Get(tokenFileHeader); file != "" && !c.Secure && c.Token == "" && c.User == "" && c.Password == "" {
+		if t := loadToken(file, c.Address); t != nil && (shown == nil || *t != *shown) { // a restart changes the token
 			_ = answer.Body.Close() // discard the refusal
 			c.local.Store(t)
 			if answer, err = c.sendOnce(ctx, method, path, text, t); err != nil {
@@ -107,7 +105,7 @@ func (c *AdminClient) send(ctx context.Context, method, path string, body any) (
 }
 
 // sendOnce sends a single HTTP request. If local is not nil, it supplies the address and the token.
-func (c *AdminClient) sendOnce(ctx context.Context, method, path string, body []byte, local *adminauth.LocalToken) (*http.Response, error) {
+func (c *AdminClient) sendOnce(ctx context.Context, method, path string, body []byte, local *localToken) (*http.Response, error) {
 	scheme, address := "http://", c.Address
 	if c.Secure {
 		scheme = "https://"

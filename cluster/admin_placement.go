@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/backoff"
 )
 
@@ -56,10 +57,10 @@ func (q *PlacementRequest) WatchTime() time.Duration {
 // PlacementPlan is the response to a move or a spread of databases.
 type PlacementPlan struct {
 	ReshardPlan
-	Requests  int64      `json:"requests" doc:"Number of requests in the databases that the findings are based on"`
-	Findings  []Finding  `json:"findings" doc:"The requests that would fail or lose atomicity; failures come first"`
-	Unwatched []string   `json:"unwatched,omitempty" doc:"Nodes that did not answer, so that the findings lack their clients"`
-	Splits    Dependency `json:"splits,omitempty" doc:"The widest class of transactions that the databases split afterwards"`
+	Requests  int64              `json:"requests" doc:"Number of requests in the databases that the findings are based on"`
+	Findings  []Finding          `json:"findings" doc:"The requests that would fail or lose atomicity; failures come first"`
+	Unwatched []string           `json:"unwatched,omitempty" doc:"Nodes that did not answer, so that the findings lack their clients"`
+	Splits    command.Dependency `json:"splits,omitempty" doc:"The widest class of transactions that the databases split afterwards"`
 }
 
 // Breaks reports whether requests would fail after the change.
@@ -99,7 +100,7 @@ func (a admin) changePlacement(ctx context.Context, q *PlacementRequest, newOp f
 	}
 	dryRun := q.DryRun || q.Check
 	plan, err := a.runReshard(ctx, newOp(), dryRun, func(before, after *Document, _ *sizeTable) error {
-		for _, class := range []Dependency{SimpleTransaction, DivisibleTransaction} {
+		for _, class := range []command.Dependency{command.SimpleTransaction, command.DivisibleTransaction} {
 			if _, spreads := newOp().(*SpreadDatabases); spreads && after.Splits(q.Databases.First(), class) {
 				out.Splits = class
 			}
@@ -145,8 +146,13 @@ func (a admin) watchTraffic(ctx context.Context, q *PlacementRequest, op Op, wai
 	return unwatched, err
 }
 
-// refuseFindings returns the refusal of a change that would make requests fail. It names the first few.
+// refuseFindings returns the refusal of a change that would make requests fail.
 func refuseFindings(list []Finding) error {
+	return refuse("the change would break clients: %s. --dry-run lists all. Change the clients and run --check again, or use --force", nameFailures(list))
+}
+
+// nameFailures describes the first few findings that fail, or returns "".
+func nameFailures(list []Finding) string {
 	const maxNamed = 3
 	var named []string
 	for i, f := range list {
@@ -166,5 +172,5 @@ func refuseFindings(list []Finding) error {
 		}
 		named = append(named, fmt.Sprintf("%s (%s)", who, f.Reason))
 	}
-	return refuse("the change would break clients: %s. --dry-run lists all. Change the clients and run --check again, or use --force", strings.Join(named, "; "))
+	return strings.Join(named, "; ")
 }

@@ -34,7 +34,7 @@ func (a admin) recoverShards(ctx context.Context, q *RecoverRequest) (plan Recov
 	defer cancel()
 	v, err := a.Meta.Latest(latest)
 	if err != nil {
-		return plan, fmt.Errorf("recover-shard needs a quorum of the meta group; if that is lost for good too, run larder cluster recover --keep-survivors first: %w", err)
+		return plan, fmt.Errorf("recover-shard needs a quorum of the meta group; if that is lost for good too, run larder cluster recover first: %w", err)
 	}
 	if a.Recoveries == nil {
 		return plan, errNoRecoveries
@@ -122,7 +122,7 @@ var errNotSearched = errors.New("backup-to has not been searched for this shard:
 // findBackups gives the planner the archived states of the dead shards.
 func (a admin) findBackups(ctx context.Context, p *recoveryPlanner) {
 	timeout := backupHintTimeout
-	if p.request.FromBackup {
+	if p.request.FromBackup || p.request.Empty && p.request.All {
 		timeout = backupSearchTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)

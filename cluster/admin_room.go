@@ -49,7 +49,7 @@ func (a admin) addShards(ctx context.Context, in *body[AddShards]) (*body[Accept
 	if err != nil {
 		return nil, err
 	}
-	if _, err := in.Body.Apply(*d); err != nil || a.Sizes == nil || d.nodeWithoutSizes() != nil {
+	if _, err := in.Body.Apply(*d); err != nil || a.Sizes == nil {
 		return a.apply(ctx, &in.Body)
 	}
 	return a.apply(ctx, &addShardsOn{d.chooseFounders(sizes, in.Body.Count)})
@@ -120,27 +120,4 @@ func (a admin) checkMigration(ctx context.Context, o *MigrateSlots, evict bool) 
 		}
 		return newRoom(d, sizes, evict).shortageForSlots(o.From, o.To, func(NodeID) Size { return size }, forRunning)
 	})
-}
-
-// drain drains a node, unless it is up and the others have no room for its replicas.
-func (a admin) drain(ctx context.Context, in *nodePath) (*body[Accepted], error) {
-	id, err := a.resolveNode(ctx, in.Node)
-	if err != nil {
-		return nil, err
-	}
-	err = a.checkRoom(ctx, &Drain{id}, replicaEvictOption, func(before, after *Document, sizes *sizeTable) *shortage {
-		if before.Node(id).State != NodeUp || sizes.nodes[id] == nil {
-			return nil
-		}
-		for _, short := range after.unplacedReplicas(sizes, a.planner()) {
-			if slices.Contains(after.Shard(short.shard).Replicas, id) {
-				return short
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	return a.apply(ctx, &Drain{id})
 }

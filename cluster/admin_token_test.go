@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/larder-db/larder/cluster/internal/adminauth"
 )
 
 // TestTokenIsSentOnlyToItsServer checks that the client sends the token from a token file only to the address recorded in that file,
@@ -18,7 +16,7 @@ func TestTokenIsSentOnlyToItsServer(t *testing.T) {
 	var sent []string
 	h := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		sent = append(sent, r.Header.Get("Authorization"))
-		w.Header().Set(adminauth.TokenFileHeader, filepath.Join(dir, TokenFileName))
+		w.Header().Set(tokenFileHeader, filepath.Join(dir, TokenFileName))
 		w.WriteHeader(http.StatusUnauthorized)
 	})
 	s := httptest.NewServer(h)

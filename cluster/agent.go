@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/internal/condition"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -33,6 +33,8 @@ type AgentOptions struct {
 	Successor func(ctx context.Context, group uint32, candidates []NodeID, optional bool) NodeID
 	// Sizes, if set, measures this node. Without it, the planner counts replicas, and a reshard makes no progress.
 	Sizes SizesFunc
+	// Traffic, if set, lets the agent check its moves of databases like those of an operator.
+	Traffic TrafficFunc
 	// EvictForReplicas, if set, reports whether keys may be evicted to make room for the replicas that shards lack.
 	EvictForReplicas func() bool
 	// BalanceAfter, if set, returns how long an imbalance must last before automatic balancing acts.
@@ -115,6 +117,7 @@ func StartAgent(o AgentOptions) (*Agent, error) {
 	if a.sizes = newSizeMonitor(&a.opts); a.sizes != nil {
 		a.loops.Go(a.reshardLoop)
 		a.loops.Go(a.balanceLoop)
+		a.loops.Go(a.mergeLoop)
 	}
 	a.loops.Go(a.planLoop)
 	a.loops.Go(a.membershipLoop)
@@ -159,7 +162,7 @@ func (a *Agent) planLoop() {
 			a.unplaced.Store(int64(len(v.Document.unplacedReplicas(sizes, a.planner()))))
 		}
 		_, err := a.opts.Meta.Update(a.ctx, func(d Document) (Document, error) {
-			return a.planner().plan(d, silence.withoutNewlyGone(v.Document, &d), sizes, now.UnixMilli()), nil
+			return a.planner().plan(d, silence.withoutNewlyGone(v.Document, &d), sizes, now.UnixMilli()).withCombined(sizes), nil
 		})
 		a.logError("plan", err)
 	}

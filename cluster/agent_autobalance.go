@@ -99,28 +99,29 @@ func (b *balanceDriver) noteChanges(d *Document, now time.Time) {
 
 func (b *balanceDriver) abandonStep(seen *Document, now time.Time) {
 	b.progressAt = now
-	if b.update(seen, Document.abandonStep) {
+	if b.updateIfSame(seen, Document.abandonStep) {
 		b.opts.Logger.Warn("a step of auto-balance makes no progress; it is canceled", "event", "balance")
 	}
 }
 
-// update applies a change unless the metadata has changed in a way that matters to it. It reports whether it did.
-func (b *balanceDriver) update(seen *Document, change func(Document) Document) (applied bool) {
-	_, err := b.opts.Meta.Update(b.ctx, func(d Document) (Document, error) {
+// updateIfSame applies a change unless the metadata has changed in a way that matters to it. It reports whether it did.
+func (a *Agent) updateIfSame(seen *Document, change func(Document) Document) (applied bool) {
+	_, err := a.opts.Meta.Update(a.ctx, func(d Document) (Document, error) {
 		applied = d.isSameForBalance(seen)
 		if !applied {
 			return d, nil
 		}
 		return change(d), nil
 	})
-	b.logError("balance", err)
+	a.logError("balance", err)
 	return applied && err == nil
 }
 
 // isSameForBalance reports whether a step that was chosen for other metadata applies to d too.
 func (d *Document) isSameForBalance(seen *Document) bool {
 	inputs := func(d *Document) []any {
-		return []any{d.Nodes, d.Shards, d.Placements, d.PinnedSlots, d.AutoBalance, d.Reshard, d.Migrations, d.LastShard, d.totalReplicas(), d.Source}
+		return []any{d.Nodes, d.Shards, d.Placements, d.PinnedSlots, d.AutoBalance, d.Reshard, d.Migrations, d.LastShard, d.totalReplicas(), d.Source,
+			d.Together, d.Merging, d.Databases}
 	}
 	return d.Version == seen.Version || reflect.DeepEqual(inputs(d), inputs(seen))
 }
@@ -152,7 +153,17 @@ func (b *balanceDriver) sample(d *Document, now time.Time) {
 	b.monitor.Interrupt()
 	b.nextSample = now.Add(minSampleInterval)
 	next, step := running.stepBalance(in, loadsSettled, now.UnixMilli())
-	applied := b.update(d, func(d Document) Document {
+	if next.Reshard.splitsShard() {
+		unwatched, err := b.checkTraffic(d, &next)
+		if len(unwatched) > 0 {
+			return
+		}
+		if err != nil {
+			b.opts.Logger.Warn("auto-balance leaves "+nameDatabases(next.Reshard.Databases)+" in place", "event", "balance", "reason", err)
+			next, step = running.withAutoBalance(func(run *AutoBalance) { run.Stage = step.Stage + 1 }), nil
+		}
+	}
+	applied := b.updateIfSame(d, func(d Document) Document {
 		d.Shards, d.AutoBalance, d.Reshard = next.Shards, next.AutoBalance, next.Reshard
 		return d
 	})

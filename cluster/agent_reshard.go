@@ -1,16 +1,55 @@
 package cluster
 
+import (
+	"errors"
+	"slices"
+)
+
 // reshardLoop executes the reshard while this node leads the meta group.
 func (a *Agent) reshardLoop() {
 	for v := range a.opts.Meta.Views(a.ctx, a.opts.Tick) {
 		d := v.Document
 		switch {
-		case d.Reshard == nil || d.Reshard.Paused || !a.opts.Meta.Leads():
+		case !a.opts.Meta.Leads():
+		case d.hasForbiddenMoves():
+			_, err := a.opts.Meta.Update(a.ctx, func(d Document) (Document, error) { return d.cancelForbiddenMoves(), nil })
+			a.logError("cancel a move out of the backups", err)
+		case d.Reshard == nil:
+			a.moveMisplacedDatabases(d)
+		case d.Reshard.Paused:
 		case len(d.Migrations) > 0:
 			a.guardPiece(d)
 		default:
 			a.stepReshard(d)
 		}
+	}
+}
+
+// moveMisplacedDatabases starts the first move that the setting NoBackup of a database requires, and that is possible now. The
+// status reports the others.
+func (a *Agent) moveMisplacedDatabases(seen *Document) {
+	for _, databases := range seen.misplacedGroups() {
+		if seen.checkMayReshard() != nil {
+			return
+		}
+		sizes := a.sizes.source.collect(a.ctx, seen, SizesRequest{SlotWeights: true, Databases: databases}, sizesTimeout)
+		if a.mayBeImporting(seen, databases, sizes) { // after the sizes, which show that the shards have leaders
+			continue
+		}
+		v, err := a.opts.Meta.Update(a.ctx, func(d Document) (Document, error) {
+			if !slices.Contains(d.misplacedGroups(), databases) || !d.SamePlacements(seen) { // the sizes are outdated
+				return d, nil
+			}
+			return d.beginBackupMove(databases, sizes, a.opts.Clock().UnixMilli())
+		})
+		if errors.Is(err, ErrRefused) {
+			continue
+		}
+		a.logError("move a database for its setting BACKUP", err)
+		if err == nil && v.Reshard != nil {
+			a.opts.Logger.Info("the setting BACKUP has changed: beginning "+v.Reshard.String(), "event", "reshard")
+		}
+		return
 	}
 }
 

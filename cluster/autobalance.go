@@ -21,6 +21,9 @@ func (d *Document) balanceObstacle() string {
 	if len(d.Migrations) > 0 {
 		return fmt.Sprintf("migration %d is in progress", d.Migrations[0].ID)
 	}
+	if len(d.Merging) > 0 {
+		return "shards are being merged"
+	}
 	if d.hasMixedReleases() {
 		return "the nodes run different releases"
 	}
@@ -98,7 +101,10 @@ func (d *Document) sizesObstacle(sizes *sizeTable) string {
 // accepts returns the function that checks a step against the ledger of the nodes' room.
 func (in *balanceInput) accepts(d *Document) func(*autobalance.Step) bool {
 	return func(step *autobalance.Step) bool {
-		_, err := in.apply(*d, step, 0).rehearseReshard(in.sizes)
+		next, err := in.apply(*d, step, 0)
+		if err == nil {
+			_, err = next.rehearseReshard(in.sizes)
+		}
 		return err == nil
 	}
 }
@@ -118,13 +124,14 @@ func (d Document) stepBalance(in *balanceInput, loadsSettled bool, now int64) (D
 	case step == nil:
 		return d.endBalancing(), nil
 	}
-	return in.apply(d, step, now), step
+	next, _ := in.apply(d, step, now) // accepts has tried it
+	return next, step
 }
 
 // apply returns the metadata in which a step has begun.
-func (in *balanceInput) apply(d Document, step *autobalance.Step, now int64) Document {
+func (in *balanceInput) apply(d Document, step *autobalance.Step, now int64) (_ Document, err error) {
 	d = d.Clone().withAutoBalance(func(b *AutoBalance) {
-		b.Stage, b.Retiring, b.Moves = step.Stage+1, step.Remove, nil
+		b.Stage, b.Retiring, b.Moves = step.NextStage(), step.Remove, nil
 		for _, m := range step.Moves {
 			b.Moves = append(b.Moves, BalanceMove{m.Shard, in.nodes[m.From], in.nodes[m.To]})
 		}
@@ -134,8 +141,12 @@ func (in *balanceInput) apply(d Document, step *autobalance.Step, now int64) Doc
 		at := slices.Index(replicas, in.nodes[leader.Node])
 		replicas[0], replicas[at] = replicas[at], replicas[0]
 	}
+	if len(step.Databases) > 0 {
+		d.Reshard, err = in.splitReshard(d, step, now)
+		return d, err
+	}
 	if len(step.Transfers)+len(step.Remove) == 0 {
-		return d
+		return d, nil
 	}
 	owners := map[int]bool{}
 	for _, slot := range step.Result.Slots {
@@ -150,7 +161,7 @@ func (in *balanceInput) apply(d Document, step *autobalance.Step, now int64) Doc
 		r.Transfers = append(r.Transfers, Transfer{t.From, t.To, rangesOf(t.Slots)})
 	}
 	d.Reshard = r
-	return d
+	return d, nil
 }
 
 // isBalanceStalled reports whether a run holds up a drain or manual changes, although its step copies nothing. backupPending may be nil.
@@ -169,6 +180,9 @@ func (d *Document) isBalanceStalled(backupPending func() bool) bool {
 
 // abandonStep gives up what a run has been waiting for in vain. The run then continues with its next stage.
 func (d Document) abandonStep() Document {
+	if d.Reshard.splitsShard() && d.AutoBalance.Stage > 0 { // its stage would repeat, unless the run has started over
+		d = d.withAutoBalance(func(b *AutoBalance) { b.Stage++ })
+	}
 	return d.cancelAutomaticReshard().withAutoBalance(func(b *AutoBalance) { b.Retiring, b.Moves = nil, nil })
 }
 
@@ -188,8 +202,8 @@ func (d *Document) plannedReplicas(shard uint32) []NodeID {
 // awaitsRetirement reports whether a shard's replicas stay on draining nodes, because the shard is about to be removed. A failure
 // of one of its nodes ends that.
 func (w *planning) awaitsRetirement(s *Shard) bool {
-	return w.d.isBalancing() && slices.Contains(w.d.AutoBalance.Retiring, s.ID) &&
-		w.all(s.Replicas, func(id NodeID) bool { return w.byID[id].State != NodeGone && w.isAlive(id) })
+	retires := w.d.isBalancing() && slices.Contains(w.d.AutoBalance.Retiring, s.ID) || slices.Contains(w.d.Merging, s.ID)
+	return retires && w.all(s.Replicas, func(id NodeID) bool { return w.byID[id].State != NodeGone && w.isAlive(id) })
 }
 
 // followPlan makes the moves that a run has chosen, as far as they are still possible.

@@ -10,9 +10,11 @@ import (
 // which are exact at once after a migration, whereas the sizes on disk lag.
 type balanceInput struct {
 	*autobalance.Cluster
-	nodes     []NodeID    // by index of Cluster.Nodes
-	databases DatabaseSet // of Cluster.Slots; empty for all
+	nodes     []NodeID            // by index of Cluster.Nodes
+	databases DatabaseSet         // of Cluster.Slots; empty for all
+	groups    map[int]DatabaseSet // by Database.ID, which is the first of the group
 	sizes     *sizeTable
+	hasLoads  bool
 	// diskPerByte converts its sizes to sizes on disk.
 	diskPerByte float64
 }
@@ -41,10 +43,14 @@ func (d *Document) newBalanceInput(sizes *sizeTable, movesLeaders bool) *balance
 	isAway := func(s Shard) bool {
 		return sizes.nodes[s.Replicas[0]] == nil || !sizes.nodes[s.Replicas[0]].Replicas[s.ID].Leads
 	}
-	if !movesLeaders || !slices.ContainsFunc(d.Shards, isAway) {
+	in.hasLoads = !movesLeaders || !slices.ContainsFunc(d.Shards, isAway)
+	if in.hasLoads {
 		for i := range d.Shards {
 			in.addLoads(d, i)
 		}
+	}
+	if d.movesDatabases() {
+		in.addDatabases(d)
 	}
 	return in
 }
@@ -121,7 +127,7 @@ func (in *balanceInput) addShard(d *Document, s *Shard, retiring bool) {
 	}
 	// An operator has given the shard to other databases, or to chosen slots.
 	free := without(d.SlotsIn(in.databases.First(), s), d.pinnedSlotsIn(in.databases))
-	shard.Closed = len(in.Slots) == 0 || len(free) == 0 && !d.DatabasesOn(s).IsZero()
+	shard.Closed = len(in.Slots) == 0 || len(free) == 0 && !d.DatabasesOn(s).IsZero() || !d.suits(s, in.databases)
 	in.Shards = append(in.Shards, shard)
 }
 
@@ -134,8 +140,7 @@ func (in *balanceInput) addLoads(d *Document, index int) {
 			continue
 		}
 		r := in.sizes.nodes[id].Replicas[s.ID]
-		// If every node has a replica, no plain client's reads are forwarded to the leader.
-		readsMove := r.Leads && !(in.PlainClients && len(in.Shards[index].Nodes) == len(in.Nodes))
+		readsMove := in.readsFollowLeader(index, &r)
 		if node := slices.Index(in.nodes, id); node >= 0 && !readsMove {
 			in.Nodes[node].Reads += float64(r.Loads.total().Reads)
 		}
@@ -159,6 +164,12 @@ func (in *balanceInput) addLoads(d *Document, index int) {
 			add(&in.Slots[slot].Usage, r.Loads.Rest, count)
 		}
 	}
+}
+
+// readsFollowLeader reports whether the reads of a replica count for the shard at an index, and not for the replica's node. If every
+// node has a replica, no plain client's reads are forwarded to the leader.
+func (in *balanceInput) readsFollowLeader(index int, r *ReplicaSize) bool {
+	return r.Leads && !(in.PlainClients && len(in.Shards[index].Nodes) == len(in.Nodes))
 }
 
 // nodeIDs translates indexes of nodes.

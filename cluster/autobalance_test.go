@@ -12,21 +12,20 @@ import (
 	"github.com/larder-db/larder/internal/slotstats"
 )
 
-// balancedCluster is a sizedCluster at autoBalanceLevel, with loads.
+// balancedCluster is a sizedCluster with loads.
 type balancedCluster struct {
 	*sizedCluster
 	plain      bool
 	capacities map[NodeID]int64
 	reads      map[uint16]float64
 	copied     int64
+	// databases, if set, replaces the data and the load of the slots. combined is reported by the first node.
+	databases map[int]databaseUse
+	combined  CombinedDatabases
 }
 
 func newBalancedCluster(t *testing.T, nodes, shards int, shardGB int64) *balancedCluster {
 	c := &balancedCluster{sizedCluster: newSizedCluster(t, nodes, shards), capacities: map[NodeID]int64{}, reads: map[uint16]float64{}}
-	c.d = c.d.Clone()
-	for i := range c.d.Nodes {
-		c.d.Nodes[i].FeatureLevel = autoBalanceLevel
-	}
 	c.fill(shardGB)
 	return c
 }
@@ -35,7 +34,7 @@ func newBalancedCluster(t *testing.T, nodes, shards int, shardGB int64) *balance
 func (c *balancedCluster) add(count int) {
 	for range count {
 		n := sizedNode(len(c.d.Nodes) + 1)
-		n.FeatureLevel = autoBalanceLevel
+		n.FeatureLevel = c.d.Level()
 		c.apply(Join{Node: n})
 	}
 }
@@ -52,12 +51,18 @@ func (c *balancedCluster) reports() *sizeTable {
 			n.Capacity.Disk = capacity
 		}
 		n.PlainClients = c.plain
+		if len(reports) == 0 {
+			n.Combined = c.combined.Groups()
+		}
 		for id, r := range n.Replicas {
 			var report slotstats.Report
 			for slot := range slotsIn(c.d.Shard(id).Slots) {
 				if r.Leads && c.reads[slot] > 0 {
 					report.Loads = append(report.Loads, slotstats.Load{Slot: slot, Reads: c.reads[slot], Tag: "tag"})
 				}
+			}
+			if c.databases != nil {
+				report = c.reportDatabases(c.d.Shard(id), &r)
 			}
 			r.Memory = 2 * r.Disk
 			r.SetLoads(report, maxSlotLoads)
@@ -71,7 +76,9 @@ func (c *balancedCluster) reports() *sizeTable {
 // plan runs the planner once.
 func (c *balancedCluster) plan() bool {
 	sizes := c.reports()
-	return c.change(func(d Document) (Document, error) { return c.planner.plan(d, c.silence, sizes, 0), nil })
+	return c.change(func(d Document) (Document, error) {
+		return c.planner.plan(d, c.silence, sizes, 0).withCombined(sizes), nil
+	})
 }
 
 // advance completes the moves and migrations in progress, or else takes one step. It reports whether anything has changed.
@@ -98,6 +105,15 @@ func (c *balancedCluster) advance() bool {
 	switch {
 	case c.d.Reshard != nil:
 		c.step(reshardInputs{sizes: sizes})
+	case c.d.mayMerge():
+		c.change(func(d Document) (Document, error) {
+			if s, _ := d.nextMerge(); s != nil {
+				if next, err := d.beginMerge(sizes, 0); err == nil {
+					return next, nil
+				}
+			}
+			return d.endMerge(), nil
+		})
 	case c.d.isBalancing() && c.d.balanceObstacle() == "" && c.d.sizesObstacle(sizes) == "":
 		c.change(func(d Document) (Document, error) {
 			next, _ := d.stepBalance(d.newBalanceInput(sizes, true), true, 0)
@@ -143,7 +159,7 @@ func TestAutoBalanceGrowsAndShrinks(t *testing.T) {
 	for _, plain := range []bool{false, true} {
 		c := newBalancedCluster(t, 3, 3, 2)
 		c.plain = plain
-		c.apply(SetAutoBalance{balanceOn})
+		c.apply(SetAutoBalance{Mode: balanceOn})
 		c.rest()
 		c.expectCopied(0)
 
@@ -167,7 +183,7 @@ func TestAutoBalanceGrowsAndShrinks(t *testing.T) {
 func TestAutoBalanceKeepsDatabasesWhole(t *testing.T) {
 	c := newBalancedCluster(t, 3, 1, 2)
 	c.plain = true
-	c.apply(SetAutoBalance{balanceOn})
+	c.apply(SetAutoBalance{Mode: balanceOn})
 	c.add(3)
 	c.rest()
 	if len(c.d.Shards) != 1 || c.copied > 0 || c.d.isBalancing() {
@@ -192,10 +208,10 @@ func TestRetiringShardMovesAfterAll(t *testing.T) {
 				c.d = c.d.abandonStep()
 			}
 		},
-		"off": func(c *balancedCluster) { c.apply(SetAutoBalance{balanceOff}) },
+		"off": func(c *balancedCluster) { c.apply(SetAutoBalance{Mode: balanceOff}) },
 	} {
 		c := newBalancedCluster(t, 6, 6, 1)
-		c.apply(SetAutoBalance{balanceOn})
+		c.apply(SetAutoBalance{Mode: balanceOn})
 		c.rest()
 		c.apply(Drain{id(6)})
 		shard := c.d.AutoBalance.Retiring[0]
@@ -215,7 +231,7 @@ func TestAutoBalanceWithZonesAndReadReplicas(t *testing.T) {
 	for _, readsOnly := range []bool{false, true} {
 		c := newBalancedCluster(t, 3, 3, 1)
 		c.apply(SetReadReplicas{1})
-		c.apply(SetAutoBalance{balanceOn})
+		c.apply(SetAutoBalance{Mode: balanceOn})
 		c.add(4)
 		c.d = c.d.Clone()
 		c.d.Nodes[6].ReadsOnly = readsOnly
@@ -237,7 +253,7 @@ func TestAutoBalanceWithZonesAndReadReplicas(t *testing.T) {
 
 func TestReturningNodeIsFilledAgain(t *testing.T) {
 	c := newBalancedCluster(t, 6, 6, 1)
-	c.apply(SetAutoBalance{balanceOn})
+	c.apply(SetAutoBalance{Mode: balanceOn})
 	c.rest()
 	c.silence[id(6)] = time.Hour
 	c.rest()
@@ -252,7 +268,7 @@ func TestReturningNodeIsFilledAgain(t *testing.T) {
 func TestFullCacheEvictsNothingForOneMoreNode(t *testing.T) {
 	c := newBalancedCluster(t, 3, 3, 1)
 	c.capacity = 3*gb + gb/10
-	c.apply(SetAutoBalance{balanceOn})
+	c.apply(SetAutoBalance{Mode: balanceOn})
 	c.add(1)
 	c.rest()
 	if advice := strings.Join(c.status().Balance.Advice, " "); len(c.d.Shards) != 3 || !strings.Contains(advice, "fewer shards than nodes") {
@@ -262,7 +278,7 @@ func TestFullCacheEvictsNothingForOneMoreNode(t *testing.T) {
 
 func TestUndrainKeepsTheShard(t *testing.T) {
 	c := newBalancedCluster(t, 6, 6, 1)
-	c.apply(SetAutoBalance{balanceOn})
+	c.apply(SetAutoBalance{Mode: balanceOn})
 	c.rest()
 	c.apply(Drain{id(6)})
 	for len(c.d.Migrations) == 0 && c.advance() {
@@ -274,7 +290,7 @@ func TestUndrainKeepsTheShard(t *testing.T) {
 
 func TestAutoBalanceWaitsForRepairsAndUpgrades(t *testing.T) {
 	c := newBalancedCluster(t, 3, 3, 1)
-	c.apply(SetAutoBalance{balanceOn})
+	c.apply(SetAutoBalance{Mode: balanceOn})
 	c.add(3)
 	c.silence[id(2)] = 10 * time.Second
 	c.rest()
@@ -291,7 +307,7 @@ func TestAutoBalanceWaitsForRepairsAndUpgrades(t *testing.T) {
 
 func TestStepThatHasBegunWaitsForRecovery(t *testing.T) {
 	c := newBalancedCluster(t, 3, 3, 1)
-	c.apply(SetAutoBalance{balanceOn})
+	c.apply(SetAutoBalance{Mode: balanceOn})
 	c.add(3)
 	for c.d.Reshard == nil && c.advance() {
 	}
@@ -307,7 +323,7 @@ func TestSingleRunRelievesSmallNodeForGood(t *testing.T) {
 	c.capacities[id(1)] = c.capacity / 5
 	c.rest()
 	c.expectCopied(0)
-	c.apply(SetAutoBalance{balanceOnce})
+	c.apply(SetAutoBalance{Mode: balanceOnce})
 	c.rest()
 	// Each zone has a copy of all data, so the small node's zone is at 1.24 at best.
 	if got := c.d.newBalanceInput(c.reports(), true).Imbalance(); got.Data > 1.35 || c.d.autoBalances() || c.d.isBalancing() {
@@ -330,7 +346,7 @@ func TestBusySlotsMoveUnlessPlacedManually(t *testing.T) {
 	if got := c.reports().busySlots(&c.d); len(got) != maxBusySlots || got[0] != (BusySlot{SlotLoad{6000, RequestRate{Reads: 200}, "tag"}, 1}) {
 		t.Errorf("the busiest slots are %+v", got)
 	}
-	c.apply(SetAutoBalance{balanceOnce})
+	c.apply(SetAutoBalance{Mode: balanceOnce})
 	c.rest()
 	if got := c.d.newBalanceInput(c.reports(), true).Imbalance(); got.Load > 1.15 || !overlap(c.d.Shard(1).Slots, c.d.PinnedSlots) {
 		t.Errorf("%+v, with the slots %v on shard 1", got, c.d.Shard(1).Slots)
@@ -410,7 +426,7 @@ func TestStatusNamesFullNodes(t *testing.T) {
 
 	c = newBalancedCluster(t, 3, 3, 30)
 	c.durable = true
-	c.apply(SetAutoBalance{balanceOn})
+	c.apply(SetAutoBalance{Mode: balanceOn})
 	c.rest()
 	if got := strings.Join(c.status().Warnings, " "); !strings.Contains(got, "needs another node") {
 		t.Errorf("with three nearly full nodes: %q", got)
@@ -431,22 +447,19 @@ func TestReshardAfterJoinsCopiesNothingTwice(t *testing.T) {
 }
 
 func TestSetAutoBalanceRefusals(t *testing.T) {
-	old := newSizedCluster(t, 3, 1).d
+	d := newSizedCluster(t, 3, 1).d
 	standby := newBalancedCluster(t, 3, 1, 0).d
 	standby.Source = clusterID
 	for _, c := range []struct {
 		d          Document
 		mode, want string
-	}{{old, balanceOn, "larder cluster finalize"}, {old, balanceOnce, "feature level 13"}, {standby, balanceOn, "standby"}, {old, "yes", "invalid mode"}} {
-		if _, err := (SetAutoBalance{c.mode}).Apply(c.d); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.want) {
+	}{{standby, balanceOn, "standby"}, {d, "yes", "invalid mode"}} {
+		if _, err := (SetAutoBalance{Mode: c.mode}).Apply(c.d); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", c.mode, err, c.want)
 		}
 	}
-	if got, err := (SetAutoBalance{balanceOff}).Apply(old); err != nil || !reflect.DeepEqual(got, old) {
-		t.Errorf("off has changed the metadata of an earlier level: %+v, %v", got, err)
-	}
-	if got := mustApply(t, newSizedCluster(t, 3, 2).d, MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 0}}}); got.PinnedSlots != nil {
-		t.Errorf("an earlier level has the pinned slots %v", got.PinnedSlots)
+	if got, err := (SetAutoBalance{Mode: balanceOff}).Apply(d); err != nil || !reflect.DeepEqual(got, d) {
+		t.Errorf("off has changed the metadata of a cluster that was never balanced: %+v, %v", got, err)
 	}
 }
 
@@ -475,7 +488,7 @@ func (c *balancedCluster) isSettled() bool {
 // An operator waits for a settled cluster before upgrading the next node, and a run waits for the end of the upgrade.
 func TestRunDoesNotHoldUpAnUpgrade(t *testing.T) {
 	c := newBalancedCluster(t, 3, 3, 1)
-	c.apply(SetAutoBalance{balanceOn})
+	c.apply(SetAutoBalance{Mode: balanceOn})
 	c.rest()
 	upgrade := func(node int) {
 		c.d = c.d.Clone()
@@ -500,7 +513,7 @@ func TestUndrainedNodeIsFilledWithAutoBalanceOff(t *testing.T) {
 	for _, modes := range [][]string{{balanceOnce}, {balanceOn, balanceOff}} {
 		c := newBalancedCluster(t, 6, 6, 1)
 		for _, mode := range modes {
-			c.apply(SetAutoBalance{mode})
+			c.apply(SetAutoBalance{Mode: mode})
 			c.rest()
 		}
 		c.apply(Drain{id(6)})

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"runtime"
 	"time"
 
 	"github.com/larder-db/larder/raftfsm"
@@ -20,6 +19,9 @@ type Dial func(ctx context.Context, address string) (net.Conn, error)
 
 // Client calls other nodes through the control API. It is safe for concurrent use.
 type Client struct {
+	// Progress, if set, returns the progress that probes report. It must be set before the first one.
+	Progress func() Progress
+
 	http *http.Client
 }
 
@@ -151,7 +153,6 @@ func (c *Client) send(ctx context.Context, method, address, path string, changes
 	if err != nil {
 		return fmt.Errorf("call node %s: %w", address, err)
 	}
-	request.Header.Set(headerArch, runtime.GOARCH)
 	response, err := c.http.Do(request)
 	if err != nil {
 		var u dialError
@@ -188,9 +189,9 @@ func (c *Client) send(ctx context.Context, method, address, path string, changes
 type Pong struct {
 	Node      NodeID `json:"node"`
 	ClusterID string `json:"cluster_id,omitempty"`
-	// Incarnation is a random ID of the node's process. Releases up to 0.7.0 have none.
+	// Incarnation is a random ID of the node's process.
 	Incarnation string `json:"incarnation,omitempty"`
-	// Client is the client address that the process announces. Releases up to 0.12.0 omit it.
+	// Client is the client address that the process announces.
 	Client string `json:"client,omitempty"`
 	// Leads is true if the node leads the meta group. Silent then lists the unresponsive nodes.
 	Leads  bool     `json:"leads,omitempty"`
@@ -199,8 +200,10 @@ type Pong struct {
 	Backups *BackupStatus `json:"backups,omitempty"`
 	// Settings are the node's values of the directives that all nodes share.
 	Settings []Setting `json:"settings,omitempty"`
-	// Upgrade is zero in releases up to 0.8.0.
+	// Upgrade is the node's position on the finalization.
 	Upgrade UpgradeWindow `json:"upgrade,omitzero"`
+	// HasDefaultUser is true if the metadata defines the default user, so that a new node gets its password.
+	HasDefaultUser bool `json:"has_default_user,omitempty"`
 }
 
 // Setting is the value that CONFIG SET has given a shared directive.

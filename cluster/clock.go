@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -82,13 +81,10 @@ func (c control) handleResetClocks(r *http.Request) (any, error) {
 	return c.Clocks.Reset(r.Context()), nil
 }
 
-// ReadClock returns the clocks of the node id at address. For a node of 0.7.0 or earlier, it returns nil and no error.
+// ReadClock returns the clocks of the node id at address.
 func (c *Client) ReadClock(ctx context.Context, address string, id NodeID) (*ClockReading, error) {
 	r := new(ClockReading)
 	err := c.call(ctx, http.MethodGet, address, pathClock, false, nil, r)
-	if e, ok := errors.AsType[statusError](err); ok && e.status == http.StatusNotFound {
-		return nil, nil
-	}
 	if err == nil && r.Node != id {
 		err = fmt.Errorf("%s is node %s, not %s", address, r.Node, id)
 	}

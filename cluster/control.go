@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -45,7 +46,7 @@ type ReplicaStatus struct {
 	Behind    bool         `json:"behind,omitempty"`   // the replica has not yet applied recently committed entries
 	Doubtful  bool         `json:"doubtful,omitempty"` // it may have lost entries, so its vote counts only if all agree
 	Members   []MemberInfo `json:"members"`
-	Condition string       `json:"condition,omitempty"` // a condition.Set; releases up to 0.7.0 report only the fields above
+	Condition string       `json:"condition,omitempty"` // a condition.Set
 	Stuck     []NodeID     `json:"stuck,omitempty"`     // followers that acknowledge no entries, if the replica leads
 
 	Damage        string `json:"damage,omitempty"`         // the error by which damage was found, until it is repaired
@@ -103,7 +104,8 @@ type Replica interface {
 	TransferLeadership(id raft.ServerID, address raft.ServerAddress) error
 	TransferToFurthest() error
 	ReadSettled(index uint64, bytes int, rest func()) (before uint64, entries []raft.Log, err error)
-	LendLog(index uint64)
+	RenewLogLease(name string, index uint64)
+	EndLogLease(name string)
 }
 
 // Replicas returns the replicas that are open on this node, including the meta group's, by group ID.
@@ -189,8 +191,8 @@ type ControlOptions struct {
 	Standby Standby
 	// Meet answers a node that is waiting to bootstrap a cluster.
 	Meet func(other Meeting) (Meeting, error)
-	// TakeUsers loads the latest users, and returns once they are in effect.
-	TakeUsers func(ctx context.Context) error
+	// TakeSettings serves Client.TakeSettings.
+	TakeSettings func(ctx context.Context, passwords [][]byte) error
 	// Markable returns this node's replica of a shard for creating restore points, or nil if it has none.
 	Markable func(shard uint32) *Markable
 	// SyncLog syncs the node's log, and returns the last entry of a shard that this covers.
@@ -211,8 +213,12 @@ type ControlOptions struct {
 	Health func(group uint32) Health
 	// Probed is called for each probe that another node sends.
 	Probed func(from NodeID)
+	// Progressed is called if that probe reports the node's progress.
+	Progressed func(from NodeID, p Progress)
 	// Reach probes nodes, and returns those that have answered; see Client.Reach.
 	Reach func(ctx context.Context, peers []NodeID, mutual bool) []NodeID
+	// Archive starts the upload of the log of a shard that this node leads, and waits briefly for it.
+	Archive func(ctx context.Context, shard uint32) (ArchiveProgress, error)
 	// UpgradeWindow returns Pong.Upgrade.
 	UpgradeWindow func() UpgradeWindow
 }
@@ -237,13 +243,14 @@ func Control(o ControlOptions) http.Handler {
 		"POST " + pathSync:     c.handleSync,
 		"POST " + pathMeet:     c.handleMeet,
 		"POST " + pathEvents:   c.handleEvents,
-		"POST " + pathUsers:    c.handleTakeUsers,
+		"POST " + pathUsers:    c.handleTakeSettings,
 		"POST " + pathBackups:  c.handleBackup,
 		"POST " + pathStandby:  c.handleHold,
 		"POST " + pathScrub:    c.handleScrub,
 		"POST " + pathDigest:   c.handleDigest,
 		"POST " + pathFences:   c.handleFences,
 		"POST " + pathRemains:  c.handleRemains,
+		"POST " + pathArchive:  c.handleArchive,
 
 		"POST " + pathLog + "{shard}": c.handlePropose,
 		"POST " + pathDeliveries:      c.handleDeliveries,
@@ -336,7 +343,11 @@ func (c control) handlePing(r *http.Request) (any, error) {
 		p.Settings = c.Hear(settings)
 	}
 	if m := c.Meta(); m != nil && m.View() != nil {
-		p.ClusterID = m.View().Document.ClusterID
+		d := m.View().Document
+		p.ClusterID = d.ClusterID
+		p.HasDefaultUser = d.Users != nil && slices.ContainsFunc(d.Users.List, func(u User) bool {
+			return bytes.HasPrefix(u.Line, []byte("default "))
+		})
 	}
 	if c.UpgradeWindow != nil {
 		p.Upgrade = c.UpgradeWindow()
@@ -406,11 +417,6 @@ func (c control) handleOp(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errInvalid, err)
 	}
-	if _, joins := o.(*Join); joins {
-		if err := checkArch(r, m); err != nil {
-			return nil, err
-		}
-	}
 	return m.Apply(r.Context(), o)
 }
 
@@ -418,9 +424,6 @@ func (c control) handleOp(r *http.Request) (any, error) {
 func (c control) handleJoin(r *http.Request) (any, error) {
 	m, err := c.meta()
 	if err != nil {
-		return nil, err
-	}
-	if err := checkArch(r, m); err != nil {
 		return nil, err
 	}
 	j, err := decodeBody[Join](r)

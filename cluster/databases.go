@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
@@ -14,23 +15,18 @@ type DatabaseConfig struct {
 	MaxBytes int64 `json:"max_bytes,omitempty"`
 	// Policy is a value of maxmemory-policy, or "" for that of each node.
 	Policy string `json:"policy,omitempty"`
-	// Redeliver keeps popped elements until their delivery is confirmed.
-	Redeliver bool `json:"redeliver,omitempty"`
+	// By default, only the elements of blocking pops are kept until their delivery is confirmed. At most one of these is set.
+	Redeliver    bool `json:"redeliver,omitempty"`     // those of all pops are
+	NoRedelivery bool `json:"no_redelivery,omitempty"` // none are
+	// NoBackup moves the database to shards whose keys backups omit (no_backup.go).
+	NoBackup bool `json:"no_backup,omitempty"`
 }
 
 // isDefault reports whether c has no effect. The metadata omits such entries.
 func (c DatabaseConfig) isDefault() bool { return c == DatabaseConfig{DB: c.DB} }
 
-// databaseConfigLevel is the feature level of the first release that supports Document.Databases.
-const databaseConfigLevel = 5
-
-// redeliveryLevel is the feature level of DatabaseConfig.Redeliver.
-const redeliveryLevel = 10
-
-// CheckRedeliverySupport returns a refusal if the cluster's feature level lacks DatabaseConfig.Redeliver.
-func (d *Document) CheckRedeliverySupport() error {
-	return d.RequireLevel(redeliveryLevel, "REDELIVER")
-}
+// RedeliversByDefault reports whether the cluster's feature level has DatabaseConfig.NoRedelivery.
+func (d *Document) RedeliversByDefault() bool { return d.Level() >= command.RedeliveryByDefaultLevel }
 
 // maxPolicyLength limits DatabaseConfig.Policy. The server interprets the name.
 const maxPolicyLength = 32
@@ -66,24 +62,18 @@ func (d *Document) validateDatabases(f *problems) {
 	d.validateDatabaseRevisions(f)
 }
 
-// CheckDatabaseSupport returns a refusal if a node's release has no settings per database.
-func (d *Document) CheckDatabaseSupport() error {
-	if old := find(d.Nodes, func(n *Node) bool { return n.FeatureLevel < databaseConfigLevel }); old != nil {
-		return refuse("limits and policies per database need version 0.5.0 or later on all nodes: upgrade node %s first", old.Client)
-	}
-	return nil
-}
-
 // WithDatabases returns d with exactly the given settings of databases.
 func (d Document) WithDatabases(list []DatabaseConfig) (Document, error) {
 	if slices.Equal(d.Databases, list) {
 		return d, nil
 	}
-	if err := d.CheckDatabaseSupport(); err != nil {
-		return d, err
+	if slices.ContainsFunc(list, func(c DatabaseConfig) bool { return c.NoRedelivery }) {
+		if err := d.RequireLevel(command.RedeliveryByDefaultLevel, "REDELIVER no"); err != nil {
+			return d, err
+		}
 	}
-	if slices.ContainsFunc(list, func(c DatabaseConfig) bool { return c.Redeliver }) {
-		if err := d.CheckRedeliverySupport(); err != nil {
+	if slices.ContainsFunc(list, func(c DatabaseConfig) bool { return c.NoBackup }) {
+		if err := d.RequireNoBackupLevel(); err != nil {
 			return d, err
 		}
 	}
@@ -101,10 +91,12 @@ func (d *Document) isStandby() bool { return d.Source != "" && d.Promoted == nil
 
 // ConfigureDatabase changes the settings of a database. A nil field keeps its value. It is refused on a standby.
 type ConfigureDatabase struct {
-	DB        int     `json:"db"`
-	MaxBytes  *int64  `json:"max_bytes,omitempty"`
-	Policy    *string `json:"policy,omitempty"`
-	Redeliver *bool   `json:"redeliver,omitempty"`
+	DB           int     `json:"db"`
+	MaxBytes     *int64  `json:"max_bytes,omitempty"`
+	Policy       *string `json:"policy,omitempty"`
+	Redeliver    *bool   `json:"redeliver,omitempty"`
+	NoRedelivery *bool   `json:"no_redelivery,omitempty"` // only together with Redeliver
+	NoBackup     *bool   `json:"no_backup,omitempty"`
 }
 
 // Apply implements Op.
@@ -120,34 +112,16 @@ func (o ConfigureDatabase) Apply(d Document) (Document, error) {
 		c.Policy = *o.Policy
 	}
 	if o.Redeliver != nil {
-		c.Redeliver = *o.Redeliver
+		c.Redeliver, c.NoRedelivery = *o.Redeliver, o.NoRedelivery != nil && *o.NoRedelivery && !*o.Redeliver
+	}
+	if o.NoBackup != nil {
+		c.NoBackup = *o.NoBackup
 	}
 	if c != d.databaseSetting(o.DB) {
 		c.Revision++
 	}
 	return d.withDatabaseSetting(c)
 }
-
-// SeedDatabases applies the settings in a starting node's configuration to the databases that have none. It has no
-// effect on a standby, or once the cluster supports OfferDirectives.
-type SeedDatabases struct {
-	Node      NodeID           `json:"node"`
-	Databases []DatabaseConfig `json:"databases"`
-}
-
-// Result returns the settings that d has after the operation.
-func (o SeedDatabases) Result(d *Document) []DatabaseConfig {
-	list := d.Databases
-	for _, c := range o.Databases {
-		if _, found := FindDatabase(d.Databases, c.DB); !found && !d.isStandby() && !d.ShardsLogDatabases() {
-			list = ReplaceDatabase(list, c)
-		}
-	}
-	return list
-}
-
-// Apply implements Op.
-func (o SeedDatabases) Apply(d Document) (Document, error) { return d.WithDatabases(o.Result(&d)) }
 
 // FollowDatabases gives a standby cluster the settings of its source's databases.
 type FollowDatabases struct {
@@ -161,11 +135,6 @@ func (o FollowDatabases) Apply(d Document) (Document, error) {
 	if !d.isStandby() {
 		return d, errNoStandby
 	}
-	if d.nodeWithoutSizes() == nil {
-		d.SplitTransactions = o.SplitTransactions
-	}
-	if d.Level() >= splitAllLevel {
-		d.SplitAllTransactions = o.SplitAllTransactions
-	}
+	d.SplitTransactions, d.SplitAllTransactions = o.SplitTransactions, o.SplitAllTransactions
 	return d.WithDatabases(o.Databases)
 }

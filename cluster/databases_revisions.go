@@ -15,20 +15,11 @@ import (
 // Revisions decide which is newer: a node's copy of the metadata may lag, and a restored or recovered cluster may have
 // shards that are ahead of its metadata.
 
-// databaseRevisionsLevel is the feature level from which settings have revisions, and shards log them.
-const databaseRevisionsLevel = 6
-
 // DatabaseRevision describes the history of a database's settings. It remains after they return to the defaults.
 type DatabaseRevision struct {
 	DB        int    `json:"db"`
 	Revision  uint64 `json:"revision,omitempty"`  // 0 for settings from before feature level 6
 	Directive string `json:"directive,omitempty"` // the last db-config directive; see OfferDirectives
-}
-
-// ShardsLogDatabases reports whether all nodes, including gone ones, support revisions. From then on, a change of
-// settings is complete only when all shards have logged it.
-func (d *Document) ShardsLogDatabases() bool {
-	return find(d.Nodes, func(n *Node) bool { return n.FeatureLevel < databaseRevisionsLevel }) == nil
 }
 
 // DatabaseSettings returns the settings of all databases that have ever had any, sorted by database.
@@ -45,7 +36,7 @@ func (d *Document) DatabaseSettings() []keyspace.DatabaseSetting {
 
 func (d *Document) databaseSetting(db int) keyspace.DatabaseSetting {
 	c, _ := FindDatabase(d.Databases, db)
-	s := keyspace.DatabaseSetting{DB: db, MaxBytes: c.MaxBytes, Policy: c.Policy, Redeliver: c.Redeliver}
+	s := keyspace.DatabaseSetting{DB: db, MaxBytes: c.MaxBytes, Policy: c.Policy, Redeliver: c.Redeliver, NoRedelivery: c.NoRedelivery, NoBackup: c.NoBackup}
 	if r := find(d.DatabaseRevisions, func(r *DatabaseRevision) bool { return r.DB == db }); r != nil {
 		s.Revision, s.Directive = r.Revision, r.Directive
 	}
@@ -54,13 +45,13 @@ func (d *Document) databaseSetting(db int) keyspace.DatabaseSetting {
 
 // ConfigOf returns s without its history.
 func ConfigOf(s keyspace.DatabaseSetting) DatabaseConfig {
-	return DatabaseConfig{DB: s.DB, MaxBytes: s.MaxBytes, Policy: s.Policy, Redeliver: s.Redeliver}
+	return DatabaseConfig{DB: s.DB, MaxBytes: s.MaxBytes, Policy: s.Policy, Redeliver: s.Redeliver, NoRedelivery: s.NoRedelivery, NoBackup: s.NoBackup}
 }
 
 // withDatabaseSetting returns d with s as the settings of its database.
 func (d Document) withDatabaseSetting(s keyspace.DatabaseSetting) (Document, error) {
 	next, err := d.WithDatabases(ReplaceDatabase(d.Databases, ConfigOf(s)))
-	if err != nil || !d.ShardsLogDatabases() || s == d.databaseSetting(s.DB) {
+	if err != nil || s == d.databaseSetting(s.DB) {
 		return next, err
 	}
 	list := slices.DeleteFunc(slices.Clone(d.DatabaseRevisions), func(r DatabaseRevision) bool { return r.DB == s.DB })
@@ -86,7 +77,7 @@ type AdoptDatabases struct {
 
 // Apply implements Op.
 func (o AdoptDatabases) Apply(d Document) (_ Document, err error) {
-	if d.isStandby() || !d.ShardsLogDatabases() {
+	if d.isStandby() {
 		return d, nil
 	}
 	for _, s := range o.Settings {
@@ -109,8 +100,6 @@ func (o AdoptDatabases) Apply(d Document) (_ Document, err error) {
 type OfferDirectives struct {
 	Node       NodeID           `json:"node"`
 	Directives []DatabaseConfig `json:"directives"`
-	// Seeded is set if SeedDatabases has applied the directives already, so that they are only recorded.
-	Seeded bool `json:"seeded,omitempty"`
 }
 
 // digests identifies the directive for each database.
@@ -129,6 +118,11 @@ func (c DatabaseConfig) directive() string {
 	text := fmt.Sprintf("%d %s", c.MaxBytes, c.Policy)
 	if c.Redeliver {
 		text += " redeliver"
+	} else if c.NoRedelivery {
+		text += " never"
+	}
+	if c.NoBackup {
+		text += " nobackup"
 	}
 	return text
 }
@@ -136,7 +130,7 @@ func (c DatabaseConfig) directive() string {
 // IsNew reports whether the operation would change d.
 func (o OfferDirectives) IsNew(d *Document) bool {
 	last, known := d.DirectiveDigests[o.Node]
-	return d.ShardsLogDatabases() && (known || len(o.Directives)+len(d.Databases) > 0) && (!known || !maps.Equal(last, o.digests()))
+	return (known || len(o.Directives)+len(d.Databases) > 0) && (!known || !maps.Equal(last, o.digests()))
 }
 
 // Apply implements Op.
@@ -166,9 +160,10 @@ func (o OfferDirectives) Apply(d Document) (_ Document, err error) {
 		s := d.databaseSetting(c.DB)
 		// Earlier releases kept no record, so DB.CONFIG may have replaced this very directive.
 		inherited := !known && s.Revision == 0 && !ConfigOf(s).isDefault()
-		if s.Directive != c.directive() && !inherited && !o.Seeded && !d.isStandby() {
+		if s.Directive != c.directive() && !inherited && !d.isStandby() {
 			s.Revision++
-			s.MaxBytes, s.Policy, s.Redeliver = c.MaxBytes, c.Policy, c.Redeliver
+			s.MaxBytes, s.Policy, s.Redeliver, s.NoRedelivery = c.MaxBytes, c.Policy, c.Redeliver, c.NoRedelivery
+			s.NoBackup = c.NoBackup
 		}
 		s.Directive = c.directive()
 		if d, err = d.withDatabaseSetting(s); err != nil {

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -16,12 +15,12 @@ type settingsCluster struct {
 }
 
 func newSettingsCluster(t *testing.T) *settingsCluster {
-	self := Node{ID: NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: databaseRevisionsLevel}
+	self := Node{ID: NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: MinLevel}
 	d, err := Found(strings.Repeat("c", 40), 7, self, 1, 3)
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.Nodes = append(d.Nodes, Node{ID: "x", FeatureLevel: databaseRevisionsLevel}, Node{ID: "y", FeatureLevel: databaseRevisionsLevel})
+	d.Nodes = append(d.Nodes, Node{ID: "x", FeatureLevel: MinLevel}, Node{ID: "y", FeatureLevel: MinLevel})
 	return &settingsCluster{t, d}
 }
 
@@ -83,20 +82,5 @@ func TestMetadataAdoptsNewerSettingsOfShards(t *testing.T) {
 	c.apply("same revision", adopt(5, 30), 30)
 	if got, want := c.d.DatabaseSettings(), []keyspace.DatabaseSetting{{DB: 1, Revision: 6, MaxBytes: 30, Directive: "7 "}}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
-	}
-}
-
-// Nodes of earlier releases reject metadata with unknown fields.
-func TestNoRevisionsDuringUpgrade(t *testing.T) {
-	c := newSettingsCluster(t)
-	c.d.Nodes[1].FeatureLevel--
-	c.apply("DB.CONFIG", setLimit(10), 10)
-	c.apply("directive", limitDirective("y", 20), 10)
-	if c.d.DatabaseRevisions != nil || c.d.DirectiveDigests != nil {
-		t.Errorf("got %v and %v", c.d.DatabaseRevisions, c.d.DirectiveDigests)
-	}
-	c.d.Nodes[1].FeatureLevel--
-	if _, err := setLimit(20).Apply(c.d); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "0.5.0") {
-		t.Errorf("with a node of 0.4.0: %v", err)
 	}
 }

@@ -9,20 +9,16 @@ import (
 
 // TestDatabaseOpsUpdateSettings checks the result or the refusal of each metadata operation on database settings.
 func TestDatabaseOpsUpdateSettings(t *testing.T) {
-	self := Node{ID: NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: databaseConfigLevel}
+	self := Node{ID: NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: MinLevel}
 	alone, err := Found(strings.Repeat("c", 40), 7, self, 1, 3)
 	if err != nil {
 		t.Fatal(err)
 	}
 	cache := DatabaseConfig{DB: 1, MaxBytes: 100, Policy: "allkeys-lru"}
 	alone.Databases = []DatabaseConfig{cache}
-	several, standby := alone.Clone(), alone.Clone()
-	several.Nodes = append(several.Nodes, Node{ID: "b", FeatureLevel: databaseConfigLevel})
-	mixed := several.Clone()
-	mixed.Nodes[1].FeatureLevel--
+	standby := alone.Clone()
 	standby.Source = strings.Repeat("d", 40)
 	size, negative := int64(7), int64(-1)
-	seed := SeedDatabases{self.ID, []DatabaseConfig{{DB: 1, MaxBytes: 5}, {DB: 0, MaxBytes: 6}}}
 
 	for name, c := range map[string]struct {
 		d       Document
@@ -30,18 +26,14 @@ func TestDatabaseOpsUpdateSettings(t *testing.T) {
 		want    []DatabaseConfig
 		refused bool
 	}{
-		"one option":         {d: alone, op: ConfigureDatabase{DB: 1, MaxBytes: &size}, want: []DatabaseConfig{{DB: 1, MaxBytes: 7, Policy: "allkeys-lru"}}},
-		"another database":   {d: alone, op: ConfigureDatabase{DB: 0, MaxBytes: &size}, want: []DatabaseConfig{{DB: 0, MaxBytes: 7, Policy: ""}, cache}},
-		"defaults":           {d: alone, op: ConfigureDatabase{DB: 1, MaxBytes: new(int64), Policy: new(string)}},
-		"negative limit":     {d: alone, op: ConfigureDatabase{DB: 1, MaxBytes: &negative}, refused: true},
-		"unknown database":   {d: alone, op: ConfigureDatabase{DB: 128, MaxBytes: &size}, refused: true},
-		"during an upgrade":  {d: mixed, op: ConfigureDatabase{DB: 1, MaxBytes: &size}, refused: true},
-		"on a standby":       {d: standby, op: ConfigureDatabase{DB: 1, MaxBytes: &size}, refused: true},
-		"seed a single node": {d: alone, op: seed, want: []DatabaseConfig{{DB: 0, MaxBytes: 6, Policy: ""}, cache}},
-		"seed a cluster":     {d: several, op: seed, want: []DatabaseConfig{{DB: 0, MaxBytes: 6, Policy: ""}, cache}},
-		"seed a standby":     {d: standby, op: seed, want: []DatabaseConfig{cache}},
-		"follow":             {d: standby, op: FollowDatabases{}},
-		"follow no source":   {d: alone, op: FollowDatabases{}, refused: true},
+		"one option":       {d: alone, op: ConfigureDatabase{DB: 1, MaxBytes: &size}, want: []DatabaseConfig{{DB: 1, MaxBytes: 7, Policy: "allkeys-lru"}}},
+		"another database": {d: alone, op: ConfigureDatabase{DB: 0, MaxBytes: &size}, want: []DatabaseConfig{{DB: 0, MaxBytes: 7, Policy: ""}, cache}},
+		"defaults":         {d: alone, op: ConfigureDatabase{DB: 1, MaxBytes: new(int64), Policy: new(string)}},
+		"negative limit":   {d: alone, op: ConfigureDatabase{DB: 1, MaxBytes: &negative}, refused: true},
+		"unknown database": {d: alone, op: ConfigureDatabase{DB: 128, MaxBytes: &size}, refused: true},
+		"on a standby":     {d: standby, op: ConfigureDatabase{DB: 1, MaxBytes: &size}, refused: true},
+		"follow":           {d: standby, op: FollowDatabases{}},
+		"follow no source": {d: alone, op: FollowDatabases{}, refused: true},
 	} {
 		next, err := c.op.Apply(c.d)
 		if errors.Is(err, ErrRefused) != c.refused || !c.refused && !slices.Equal(next.Databases, c.want) {

@@ -17,10 +17,11 @@ type DeliveryQuery struct {
 	Since uint64 `json:"since,omitempty"`
 }
 
-// DeliveryReport answers a DeliveryQuery. The tickets that it does not list will never be delivered.
+// DeliveryReport answers a DeliveryQuery. The tickets that are neither delivered nor pending will never be delivered.
 type DeliveryReport struct {
 	Delivered []uint64         `json:"delivered,omitempty"`
 	Pending   []uint64         `json:"pending,omitempty"`
+	Withheld  []uint64         `json:"withheld,omitempty"` // their replies have found no room
 	Changes   *DeliveryChanges `json:"changes,omitempty"`
 }
 

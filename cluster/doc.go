@@ -17,6 +17,7 @@
 //	view.go, figures.go       the metadata, indexed by node and shard ID; its read replicas and its imbalance
 //	placement.go, ranges.go   the slot maps of databases, and sets of slots
 //	databases*.go, users*.go  the limits of databases, and ACL users
+//	no_backup.go              the shards of databases with BACKUP no
 //	ops*.go                   the operations on the metadata
 //	meta*.go                  reading and updating the metadata through the meta group
 //
@@ -27,6 +28,8 @@
 //	sizes*.go, room.go        the nodes' reports on their capacity and data, and the ledger that keeps plans within it
 //	reshard.go                the steps that change the number of shards, and their rehearsal
 //	autobalance*.go           the steps of automatic balancing, which internal/autobalance chooses
+//	together.go               the databases that automatic balancing does not separate
+//	merge.go                  merging the shards that a shrinking cluster does not need
 //	ring.go                   consistent hashing for placing groups
 //	membership.go             the next step of a group towards its desired replicas
 //	fitness.go                the rule for leadership transfers, and the nodes' reports on their health
@@ -51,7 +54,7 @@
 //
 // The admin API for operators:
 //
-//	admin*.go                 its routes and its client; internal/adminauth has its access control
+//	admin*.go                 its routes, its client and its access control
 //	report*.go, progress.go   the status report, and estimates of progress
 //	outlook*.go, links.go     the sentences of the status: problems, bad links, and the effect of another failure
 //

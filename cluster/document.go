@@ -65,7 +65,7 @@ type Document struct {
 	Placements []Placement `json:"placements,omitempty"`
 	// SplitTransactions has the databases in which simple transactions across slots are split while they are spread.
 	SplitTransactions DatabaseSet `json:"split_transactions,omitzero"`
-	// SplitAllTransactions has those of them that split all divisible transactions. It is empty below splitAllLevel.
+	// SplitAllTransactions has those of them that split all divisible transactions.
 	SplitAllTransactions DatabaseSet `json:"split_all_transactions,omitzero"`
 	// Reshard is nil unless a reshard is in progress. It is never modified in place.
 	Reshard *Reshard `json:"reshard,omitempty"`
@@ -77,6 +77,10 @@ type Document struct {
 	// PinnedSlots has the slots that an operator has migrated since the last Rebalance or reshard. Automatic balancing leaves them
 	// in place. It is never modified in place.
 	PinnedSlots []Range `json:"pinned_slots,omitempty"`
+	// Together has the groups of databases that automatic balancing does not separate (together.go). Merging lists the shards that
+	// are being merged into others (merge.go). Both are empty below DatabaseBalanceLevel, and never modified in place.
+	Together []DatabaseSet `json:"together,omitempty"`
+	Merging  []uint32      `json:"merging,omitempty"`
 	// Databases has the databases with a limit or a policy, sorted by number. It is never modified in place.
 	Databases []DatabaseConfig `json:"databases,omitempty"`
 	// DatabaseRevisions is sorted by database. DirectiveDigests identifies the db-config directives that each node offered
@@ -95,6 +99,13 @@ type Document struct {
 	FinalizedOn string `json:"finalized_on,omitempty"`
 	// TokenLead is by how many milliseconds the fencing tokens of a shard that is being recovered must be ahead of the date.
 	TokenLead int64 `json:"token_lead,omitempty"`
+	// Origin is nil unless the cluster was restored or recovered at originLevel or later. It is never modified in place.
+	Origin *Origin `json:"origin,omitempty"`
+	// Definitions is sorted by database. It is empty below DefinitionsLevel, and never modified in place.
+	Definitions []Definitions `json:"definitions,omitempty"`
+	// Settings has the values of the directives that all nodes share, with "" for a directive's default. Each node keeps its own
+	// value of an absent directive. It is empty below SettingsLevel, and never modified in place.
+	Settings map[string]string `json:"settings,omitempty"`
 }
 
 // NodeState determines whether a node should hold replicas.
@@ -115,7 +126,7 @@ type Node struct {
 	Peer   string `json:"peer"`             // host:port for nodes
 	Admin  string `json:"admin,omitempty"`  // host:port of the admin API, if it has one
 	Zone   string `json:"zone,omitempty"`
-	// External replaces parts of Client and Secure for cluster clients. It is zero below ExternalAddressLevel.
+	// External replaces parts of Client and Secure for cluster clients.
 	External ExternalAddress `json:"external,omitzero"`
 	// ReadsOnly is set for a node that is meant for read replicas. It votes in a shard only while there are too few
 	// other nodes.
@@ -155,6 +166,8 @@ type Shard struct {
 	Fence uint64 `json:"fence,omitempty"`
 	// Recovery is nil unless Founder is still preparing that group. The shard is then not Born.
 	Recovery *Recovery `json:"recovery,omitempty"`
+	// OmitsKeys is set if backups omit the shard's keys (no_backup.go). It never changes once the shard has slots.
+	OmitsKeys bool `json:"omits_keys,omitempty"`
 }
 
 // Move records a change of a shard's replicas that is in progress. Shard.Replicas already shows the outcome. The move

@@ -14,7 +14,7 @@ func id(n int) NodeID { return NodeID(fmt.Sprintf("%040x", n)) }
 func makeNode(n int, zone string) Node {
 	return Node{
 		ID: id(n), Client: fmt.Sprintf("10.0.0.%d:6379", n), Peer: fmt.Sprintf("10.0.0.%d:16379", n),
-		Zone: zone, Release: "1.0", FeatureLevel: readReplicasLevel, State: NodeUp,
+		Zone: zone, Release: "1.0", FeatureLevel: MinLevel, State: NodeUp,
 	}
 }
 

@@ -5,9 +5,6 @@ import (
 	"net/netip"
 )
 
-// ExternalAddressLevel is the feature level from which the metadata may have Node.External.
-const ExternalAddressLevel = 13
-
 // ExternalAddress holds the parts of a node's address that differ for cluster clients. An empty part is that of Node.Client or
 // Node.Secure.
 type ExternalAddress struct {

@@ -8,17 +8,15 @@ import (
 
 func TestJoinChecksTheExternalAddress(t *testing.T) {
 	for _, c := range []struct {
-		level    int
 		external ExternalAddress
 		accepted bool
 	}{
-		{ExternalAddressLevel, ExternalAddress{IPv4: "192.0.2.1", IPv6: "2001:db8::1", Port: 7000}, true},
-		{ExternalAddressLevel - 1, ExternalAddress{Port: 7000}, false},
-		{ExternalAddressLevel, ExternalAddress{IPv4: "::1"}, false},
-		{ExternalAddressLevel, ExternalAddress{IPv6: "fe80::1%a b"}, false},
-		{ExternalAddressLevel, ExternalAddress{SecurePort: 65536}, false},
+		{ExternalAddress{IPv4: "192.0.2.1", IPv6: "2001:db8::1", Port: 7000}, true},
+		{ExternalAddress{IPv4: "::1"}, false},
+		{ExternalAddress{IPv6: "fe80::1%a b"}, false},
+		{ExternalAddress{SecurePort: 65536}, false},
 	} {
-		n := Node{ID: NodeID(strings.Repeat("1", 40)), Client: "10.0.0.1:6379", Peer: "10.0.0.1:16379", FeatureLevel: c.level}
+		n := Node{ID: NodeID(strings.Repeat("1", 40)), Client: "10.0.0.1:6379", Peer: "10.0.0.1:16379", FeatureLevel: MinLevel}
 		d, err := Found(strings.Repeat("c", 40), 1, n, 1, 3)
 		if err != nil {
 			t.Fatal(err)
@@ -26,7 +24,7 @@ func TestJoinChecksTheExternalAddress(t *testing.T) {
 		n.External = c.external
 		_, err = Join{ClusterID: d.ClusterID, Node: n}.Apply(d)
 		if c.accepted && err != nil || !c.accepted && !errors.Is(err, ErrRefused) {
-			t.Errorf("Join with %+v at level %d returned %v, want accepted = %t", c.external, c.level, err, c.accepted)
+			t.Errorf("Join with %+v returned %v, want accepted = %t", c.external, err, c.accepted)
 		}
 	}
 }

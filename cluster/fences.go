@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
@@ -81,6 +81,8 @@ type ArchivedState struct {
 	ShardState
 	Cluster string `json:"cluster" doc:"This cluster, or the one that it has replaced"`
 	Backup  string `json:"backup"`
+	// Shortfall keeps a request for all shards from using the state.
+	Shortfall string `json:"shortfall,omitempty" doc:"Why the state lacks writes that have been archived"`
 }
 
 var errNoRecoveries = errors.New("this node cannot recover shards")

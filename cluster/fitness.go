@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -95,8 +94,7 @@ const pathHealth = "/v1/health"
 // AllGroups stands for all of a node's groups in a request for its Health.
 const AllGroups = math.MaxUint32
 
-// Health returns the report of the node id at address, with its fitness to lead a group. For a node of 0.6.0 or earlier, it
-// returns nil and no error.
+// Health returns the report of the node id at address, with its fitness to lead a group.
 func (c *Client) Health(ctx context.Context, address string, id NodeID, group uint32) (*Health, error) {
 	return c.requestHealth(ctx, address, fmt.Sprintf("node=%s&group=%d", id, group), "")
 }
@@ -104,9 +102,6 @@ func (c *Client) Health(ctx context.Context, address string, id NodeID, group ui
 func (c *Client) requestHealth(ctx context.Context, address, query, padding string) (*Health, error) {
 	h := new(Health)
 	err := c.send(ctx, http.MethodGet, address, pathHealth+"?"+query, false, bytes.NewReader([]byte(padding)), h)
-	if e, ok := errors.AsType[statusError](err); ok && e.status == http.StatusNotFound {
-		return nil, nil
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -126,6 +121,9 @@ func (c control) handleHealth(r *http.Request) (any, error) {
 	}
 	if from := query.Get("from"); from != "" && c.Probed != nil {
 		c.Probed(NodeID(from))
+	}
+	if p := parseProgress(query.Get("progress")); p.Steps > 0 && c.Progressed != nil {
+		c.Progressed(NodeID(query.Get("from")), p)
 	}
 	return padHealth(r, c.Health(uint32(group)))
 }

@@ -51,9 +51,6 @@ func TestHealthRequests(t *testing.T) {
 	if h, err := ask(control, id(2)); err == nil {
 		t.Errorf("another node at the same address answers %v", h)
 	}
-	if h, err := ask(http.NewServeMux(), id(1)); h != nil || err != nil {
-		t.Errorf("a release without the path yields %v, %v", h, err)
-	}
 }
 
 func TestOutlookNamesUnhealthyDisks(t *testing.T) {

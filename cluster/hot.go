@@ -9,7 +9,7 @@ import (
 )
 
 // Followers fetch the list of hot keys that their leader maintains (server/internal/storage/warmup). It is streamed like a
-// snapshot. A node with an earlier release does not know the path.
+// snapshot.
 
 // pathHot is the control API's path for hot key lists, followed by a shard ID.
 const pathHot = "/v1/hot/"

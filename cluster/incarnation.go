@@ -28,7 +28,7 @@ func (o outdatedCopy) Is(target error) bool {
 // AnyGeneration is the Node.Generation with which a member joins even if its data directory is outdated.
 const AnyGeneration = -1
 
-const cloneAdvice = "To clone the cluster, restore a backup, or run larder cluster recover on the copy"
+const cloneAdvice = "To clone the cluster, restore a backup, or run larder cluster recover --clone on the copy"
 
 // checkGeneration refuses a member's new cluster address if the member has since been started from another data directory.
 // Generations only grow, so d need not be current.

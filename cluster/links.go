@@ -36,9 +36,31 @@ func (r *LinkReport) To(id NodeID) *Link {
 const maxProbePadding = 64 << 10
 
 // Probe is like Health for the meta group, but lengthens the request and the response by the given number of bytes. from is
-// the calling node. A node of 0.7.0 does not lengthen its response.
+// the calling node.
 func (c *Client) Probe(ctx context.Context, address string, from, id NodeID, padding int) (*Health, error) {
-	return c.requestHealth(ctx, address, fmt.Sprintf("node=%s&group=%d&from=%s", id, MetaGroup, from), strings.Repeat(" ", padding))
+	query := fmt.Sprintf("node=%s&group=%d&from=%s", id, MetaGroup, from)
+	if c.Progress != nil {
+		p := c.Progress()
+		query += "&progress=" + fmt.Sprintf(progressFormat, p.Generation, p.Steps)
+	}
+	return c.requestHealth(ctx, address, query, strings.Repeat(" ", padding))
+}
+
+// Progress says how far a node's data directory has advanced. A directory with fewer steps in the same generation is an older copy.
+type Progress struct {
+	Generation int64 `json:"generation,omitempty"` // see Node
+	Steps      int64 `json:"steps,omitempty"`      // 0 if the progress is unknown
+}
+
+// progressFormat is the form of a Progress in a probe.
+const progressFormat = "%d.%d"
+
+// parseProgress returns the zero Progress if a probe has none.
+func parseProgress(text string) (p Progress) {
+	if _, err := fmt.Sscanf(text, progressFormat, &p.Generation, &p.Steps); err != nil {
+		return Progress{}
+	}
+	return p
 }
 
 // padHealth returns the response to a request for h, as much longer as the request's body is long.

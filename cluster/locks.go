@@ -1,6 +1,6 @@
 package cluster
 
-import "github.com/larder-db/larder/lock"
+import "github.com/larder-db/larder/internal/lock"
 
 type documentLock struct{} // Meta.mu
 

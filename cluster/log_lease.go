@@ -10,7 +10,7 @@ import (
 
 // A node retains a shard's log for some minutes after it has served a snapshot or a part of the log, and a full cache
 // evicts keys to make room for that log. A backup therefore names its lease in each request, and ends the lease when it
-// has finished. Nodes and clients of earlier releases know no names, and their leases only expire.
+// has finished. A lease without a name only expires.
 
 const (
 	// headerLogLease carries the name of the lease, in the admin API and in the control API.
@@ -22,12 +22,6 @@ const (
 	// endLogLeaseTimeout is short, because an unreachable node delays the end of a backup by as much.
 	endLogLeaseTimeout = 2 * time.Second
 )
-
-// logLender is a Replica with named leases. raftfsm.Group implements it.
-type logLender interface {
-	RenewLogLease(name string, index uint64)
-	EndLogLease(name string)
-}
 
 type logLeaseKey struct{}
 
@@ -55,11 +49,7 @@ func setLogLeaseHeader(r *http.Request) {
 
 // lendLog retains a replica's log from index on, under the lease of ctx if it has one.
 func lendLog(ctx context.Context, r Replica, index uint64) {
-	if lender, ok := r.(logLender); ok {
-		lender.RenewLogLease(logLeaseOf(ctx), index)
-	} else {
-		r.LendLog(index)
-	}
+	r.RenewLogLease(logLeaseOf(ctx), index)
 }
 
 // openLeased opens a local snapshot, and assigns the log after it to the lease of ctx.
@@ -74,8 +64,8 @@ func (open Snapshots) openLeased(ctx context.Context, shard uint32, hot *HotQuer
 // endLogLease ends a lease on all replicas of this node.
 func endLogLease(replicas Replicas, name string) {
 	for _, r := range replicas() {
-		if lender, ok := r.(logLender); ok && len(name) <= maxLogLeaseName {
-			lender.EndLogLease(name)
+		if len(name) <= maxLogLeaseName {
+			r.EndLogLease(name)
 		}
 	}
 }

@@ -29,6 +29,9 @@ import (
 
 const maxLogResponseBytes = 64 << 20
 
+// emptyEntryBytes is what an entry without data counts towards that limit. A log without keys has hardly any others.
+const emptyEntryBytes = 64
+
 // logReadBytes is how much of the log is read at a time.
 const logReadBytes = 4 << 20
 
@@ -94,6 +97,7 @@ func (p *logStream) Write(ctx context.Context, to io.Writer) error {
 			last = Position{e.Index, e.Term}
 			if b = binary.AppendUvarint(b, e.Term); e.Type != raft.LogCommand {
 				b = append(b, 0)
+				size += emptyEntryBytes
 				continue
 			}
 			b = binary.AppendUvarint(b, uint64(len(e.Data))+1)

@@ -19,10 +19,10 @@ type Meeting struct {
 	Backs   NodeID `json:"backs,omitempty"`   // the node that it has accepted as the founder, or ""
 	Asks    bool   `json:"asks,omitempty"`    // the sender asks the receiver to back it
 
-	// These fields appear only in responses from nodes without a cluster, because older releases reject requests that
-	// contain them.
+	// These fields appear only in responses from nodes without a cluster.
 	Restores  string `json:"restores,omitempty"`  // restore-from and restore-at
 	Restoring bool   `json:"restoring,omitempty"` // the node is the founder, and is restoring a backup
+	Discarded string `json:"discarded,omitempty"` // ID of the empty cluster that the node has discarded at this start
 }
 
 // Meet sends self to the node at a cluster address, and returns that node's description.

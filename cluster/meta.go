@@ -16,8 +16,8 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/tick"
-	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 )
 

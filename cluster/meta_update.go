@@ -197,17 +197,8 @@ func (m *Meta) compareAndSet(now decoded, next *Document) (done bool, err error)
 
 // commandFor returns the log command that replaces the receiver by next.
 func (before *decoded) commandFor(next *Document) ([][]byte, error) {
-	if supportsEdits(before.Document) && supportsEdits(next) {
-		edits, err := before.editsTo(next)
-		return command.MetaEditArgs(before.Version, edits), err
-	}
-	text, err := next.Encode()
-	return command.MetaArgs(before.Version, text), err
-}
-
-// supportsEdits reports whether all nodes, including gone ones, can apply LARDER.META-EDIT.
-func supportsEdits(d *Document) bool {
-	return find(d.Nodes, func(n *Node) bool { return n.FeatureLevel < command.MetaEditLevel }) == nil
+	edits, err := before.editsTo(next)
+	return command.MetaEditArgs(before.Version, edits), err
 }
 
 // propose proposes a command to the meta group, and waits until it is applied, ctx ends or Meta is closed. done reports

@@ -1,15 +1,12 @@
 package cluster
 
 import (
-	"bytes"
 	"errors"
 	"reflect"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/raftfsm"
 )
@@ -84,43 +81,6 @@ func TestUncommittedUpdateDoesNotCauseRefusal(t *testing.T) {
 		for _, err := range errs {
 			if !errors.Is(err, raftfsm.ErrIndeterminate) {
 				t.Errorf("an isolated leader returned %v, want ErrIndeterminate", err)
-			}
-		}
-	})
-}
-
-// TestMetadataEditsAreLoggedOnlyAfterUpgrade checks that LARDER.META-EDIT is not logged while a member runs a release that cannot
-// apply it.
-func TestMetadataEditsAreLoggedOnlyAfterUpgrade(t *testing.T) {
-	inSimulatedTime(t, func(t *testing.T, w *testNetwork) {
-		old := makeNode(1, "")
-		old.FeatureLevel = 2
-		n := w.start(old)
-		n.bootstrap(1, 3)
-		w.eventually("the shard's own updates are in the log", func() bool {
-			s := n.document().Shard(1)
-			return s != nil && s.Born && s.Leader != ""
-		})
-		hasEdits := func() bool {
-			log := n.log.Shard(MetaGroup)
-			last, err := log.LastIndex()
-			w.check(err)
-			for i := range last {
-				var e raft.Log
-				w.check(log.GetLog(i+1, &e))
-				if bytes.Contains(e.Data, []byte("META-EDIT")) {
-					return true
-				}
-			}
-			return false
-		}
-		for _, c := range []struct {
-			op    Op
-			edits bool
-		}{{SetReplicationFactor{5}, false}, {Join{Node: makeNode(1, "")}, false}, {SetReplicationFactor{3}, true}} {
-			_, err := n.meta.Load().Do(t.Context(), c.op)
-			if w.check(err); hasEdits() != c.edits {
-				t.Errorf("after %+v the log has edits: %t", c.op, !c.edits)
 			}
 		}
 	})

@@ -20,8 +20,8 @@ import (
 //
 //	copying    the source owns the slots; if an earlier attempt left them frozen, it thaws them and copies again
 //	owned      the target has all data and must take the slots, which stay frozen at the source; this is irreversible
-//	flipped    the slot map names the target, and the source drops its copy; after a recovery without the source,
-//	           the target may first have to be told to take the slots
+//	flipped    the slot map names the target, and the source drops its copy once the target's log is archived; after a
+//	           recovery, the target may first have to get the slots again
 //	canceled   the source keeps the slots, and the target drops its copy
 //
 // The slots are frozen only from the time the last few changes are sent until the target owns them.
@@ -42,8 +42,12 @@ type MigratorOptions struct {
 	Seed   func() uint64
 	// ExportIn replaces Export if it is set. Migrations that name databases need it.
 	ExportIn func(databases DatabaseSet, ranges []keyspace.SlotRange) *keyspace.SlotExport
+	// Settings returns the settings of databases in the source's log. It may be nil if no shard has OmitsKeys.
+	Settings func() keyspace.DatabaseSettings
 	// Target returns the log of a target shard.
 	Target func(shard uint32) ShardLog
+	// Archive asks the leader of a target shard to archive its log. It is nil if the logs are not archived.
+	Archive func(ctx context.Context, shard uint32) (ArchiveProgress, error)
 
 	Part   int // bytes of records per command; default 64 KiB
 	Entry  int // bytes of records per entry, a few ms of apply time; default 512 KiB
@@ -56,8 +60,6 @@ type MigratorOptions struct {
 	Logger *slog.Logger
 
 	Clock func() time.Time
-	// Deprecated: Busy has no effect; use Pace.
-	Busy func() bool
 }
 
 // EnsureDefaults sets default values for unset options.
@@ -178,6 +180,9 @@ func (r *migrationRun) copyAndCommit(ctx context.Context) error {
 	if r.m.Paused {
 		return ErrPaused
 	}
+	if err := r.checkStillWanted(); err != nil {
+		return err
+	}
 	x, err := r.copyRecords(ctx)
 	if err != nil {
 		return err
@@ -195,7 +200,8 @@ func (r *migrationRun) copyAndCommit(ctx context.Context) error {
 	return r.freezeAndCommit(ctx, x)
 }
 
-// checkStillWanted returns an error if the migration was paused, canceled or taken over by a later attempt.
+// checkStillWanted returns an error if the migration was paused, canceled or taken over by a later attempt, or would take
+// keys out of the backups against their setting.
 func (r *migrationRun) checkStillWanted() error {
 	v := r.migrator.opts.Document.View()
 	m := v.Document.Migration(r.m.ID)
@@ -206,6 +212,10 @@ func (r *migrationRun) checkStillWanted() error {
 		return errors.New("the migration was canceled")
 	case m.Paused && m.State == MigrationCopying:
 		return ErrPaused
+	case m.State == MigrationCopying && v.Shard(m.To).OmitsKeys:
+		if needed := m.Databases.OrAll().Minus(r.migrator.opts.Settings().NoBackupDatabases()); !needed.IsZero() {
+			return fmt.Errorf("backups omit the keys of the target, but the source has not logged BACKUP no for %s", nameDatabases(needed))
+		}
 	}
 	return nil
 }
@@ -394,6 +404,9 @@ func (r *migrationRun) handOver(ctx context.Context) error {
 // cleanUpSource makes the source disown and drop the slots, and ends the migration.
 func (r *migrationRun) cleanUpSource(ctx context.Context) error {
 	if err := r.sourceStep(ctx, command.SlotsDisown); err != nil {
+		return err
+	}
+	if err := r.awaitArchive(ctx); err != nil {
 		return err
 	}
 	if err := r.dropSlots(ctx, r.migrator.opts.Source); err != nil {

@@ -5,11 +5,7 @@ import (
 	"fmt"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/engine/reply"
 )
-
-// timeShiftLevel is the feature level from which a migration converts times to the target's clock.
-const timeShiftLevel = 9
 
 // shardTime is a reading of a shard's clock, in milliseconds. Its date is the sum of the fields.
 type shardTime struct{ steady, offset int64 }
@@ -21,8 +17,6 @@ func (r *migrationRun) measureTimeShift(ctx context.Context) (int64, error) {
 	for i, log := range []ShardLog{r.migrator.opts.Source, r.target, r.migrator.opts.Source} {
 		replies, err := r.propose(ctx, log, command.SlotsArgs(command.SlotsClock, 0, 0, r.ranges[:1]))
 		switch {
-		case err != nil && err.Error() == reply.Syntax: // the target's leader runs 0.8.0 or earlier
-			return 0, nil
 		case err != nil:
 			return 0, fmt.Errorf("%s: %w", command.SlotsClock, err)
 		case len(replies[0].Numbers) < 2:
@@ -30,11 +24,7 @@ func (r *migrationRun) measureTimeShift(ctx context.Context) (int64, error) {
 		}
 		readings[i] = shardTime{replies[0].Numbers[0], replies[0].Numbers[1]}
 	}
-	shift := timeShift(readings[0], readings[1], readings[2])
-	if shift == 0 {
-		return 0, nil
-	}
-	return shift, r.migrator.opts.Document.View().Document.RequireLevel(timeShiftLevel, "a migration to a shard whose clock is "+describeOffset(shift))
+	return timeShift(readings[0], readings[1], readings[2]), nil
 }
 
 // timeShift compares a reading of the target's clock with readings of the source's from before and after it. If their dates agree,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -17,7 +18,6 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -285,7 +285,7 @@ func (m *migrationFixture) check() {
 // TestMigrationSurvivesFailures injects each kind of failure at each step. The migration must end with no increment lost or
 // duplicated.
 func TestMigrationSurvivesFailures(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	baseline := newMigrationFixture(t)
 	baseline.runToCompletion()
 	baseline.check()
@@ -293,7 +293,7 @@ func TestMigrationSurvivesFailures(t *testing.T) {
 	for fault := range numFailures {
 		t.Run(fmt.Sprint(fault), func(t *testing.T) {
 			for at := 1; ; at++ {
-				if at > 20 && at < baseline.requests-25 && at%(7*race.Factor) != 0 {
+				if at > 20 && at < baseline.requests-25 && at%(7*long.RaceFactor) != 0 {
 					continue
 				}
 				if !long.All() && (at+int(fault))%long.Shrink(3, 13) != 0 { // each step still meets several kinds of failure
@@ -384,7 +384,7 @@ func TestRecoveryWithoutTargetUnfreezesSource(t *testing.T) {
 // TestRecoveryEndsMigrations crashes a committed migration at each step, and recovers the cluster with only the source or only the
 // target. The migration must end, and the surviving shard must keep the data of the slots that it owns.
 func TestRecoveryEndsMigrations(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	for held := 1; held <= 2; held++ {
 		seen := map[MigrationState]int{}
 		for at := 1; ; at++ {
@@ -464,10 +464,8 @@ type busyLog struct {
 }
 
 func (s *busyLog) Propose(ctx context.Context, commands [][][]byte) ([]LogReply, error) {
-	for _, args := range commands {
-		if s.busy(args) {
-			return nil, Busy("it has one of three voters")
-		}
+	if slices.ContainsFunc(commands, s.busy) {
+		return nil, Busy("it has one of three voters")
 	}
 	return s.fixtureShard.Propose(ctx, commands)
 }

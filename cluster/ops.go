@@ -42,6 +42,7 @@ var ops = map[string]func() Op{
 	"join":                   func() Op { return &Join{} },
 	"finalize":               func() Op { return &finalize{} },
 	"drain":                  func() Op { return &Drain{} },
+	"drain-nodes":            func() Op { return &DrainNodes{} },
 	"undrain":                func() Op { return &Undrain{} },
 	"remove":                 func() Op { return &Remove{} },
 	"rebalance":              func() Op { return &Rebalance{} },
@@ -52,6 +53,7 @@ var ops = map[string]func() Op{
 	"set-born":               func() Op { return &SetBorn{} },
 	"recover-shards":         func() Op { return &recoverShards{} },
 	"end-recovery":           func() Op { return &EndRecovery{} },
+	"copy-definitions":       func() Op { return &CopyDefinitions{} },
 	"set-leader":             func() Op { return &SetLeader{} },
 	"move-replica":           func() Op { return &MoveReplica{} },
 	"prefer-leader":          func() Op { return &PreferLeader{} },
@@ -76,9 +78,9 @@ var ops = map[string]func() Op{
 	"set-auto-balance":       func() Op { return &SetAutoBalance{} },
 	"add-shards-on":          func() Op { return &addShardsOn{} },
 	"change-users":           func() Op { return &ChangeUsers{} },
+	"change-settings":        func() Op { return &ChangeSettings{} },
 	"seed-users":             func() Op { return &SeedUsers{} },
 	"configure-database":     func() Op { return &ConfigureDatabase{} },
-	"seed-databases":         func() Op { return &SeedDatabases{} },
 	"offer-directives":       func() Op { return &OfferDirectives{} },
 	"adopt-databases":        func() Op { return &AdoptDatabases{} },
 	"follow-databases":       func() Op { return &FollowDatabases{} },
@@ -236,7 +238,7 @@ func (o Rebalance) Apply(d Document) (Document, error) {
 	for i := range d.Shards {
 		d.Shards[i].Pinned = false
 	}
-	d.BalanceBytes = d.BalanceBytes || d.nodeWithoutSizes() == nil
+	d.BalanceBytes = true
 	d.PinnedSlots = nil
 	return d.rebalanced(), nil
 }
@@ -260,16 +262,10 @@ type SetReadReplicas struct {
 	Replicas int `json:"replicas"`
 }
 
-// readReplicasLevel is the feature level of the first release that supports read replicas.
-const readReplicasLevel = 3
-
 // Apply implements Op.
 func (o SetReadReplicas) Apply(d Document) (Document, error) {
 	if most := MaxReplicas - d.ReplicationFactor; o.Replicas < 0 || o.Replicas > most {
 		return d, refuse("invalid number of read replicas %d: must be from 0 to %d, because there are %d other replicas", o.Replicas, most, d.ReplicationFactor)
-	}
-	if old := find(d.Nodes, func(n *Node) bool { return n.FeatureLevel < readReplicasLevel }); old != nil {
-		return d, refuse("node %s does not support read replicas: upgrade it first", old.Client)
 	}
 	d.ReadReplicas, d.BoundedVoters = o.Replicas, d.BoundedVoters || o.Replicas > 0
 	return d, nil

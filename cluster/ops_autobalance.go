@@ -6,15 +6,15 @@ import (
 	"github.com/larder-db/larder/cluster/internal/autobalance"
 )
 
-// autoBalanceLevel is the feature level of the first release that supports Document.AutoBalance and Document.PinnedSlots.
-const autoBalanceLevel = 13
-
 // AutoBalance is the state of automatic balancing. While a Document has one, the planner moves a replica for balance only if
 // Moves lists it. After a single run, or with On reset, it stays until a node joins or returns, or an operator reshards or
 // rebalances. The planner would otherwise undo a placement by capacity or load at once.
 type AutoBalance struct {
 	// On lets runs start without an operator.
 	On bool `json:"on,omitempty"`
+	// Databases lets all runs move whole databases to new shards, and DatabasesOnce the run in progress. Both need DatabaseBalanceLevel.
+	Databases     bool `json:"databases,omitempty"`
+	DatabasesOnce bool `json:"databases_once,omitempty"`
 	// Goals has the reasons for the run in progress, and is 0 if there is none. Stage is the first stage that it has not passed.
 	// See package autobalance for both.
 	Goals uint8 `json:"goals,omitempty"`
@@ -60,7 +60,7 @@ func (d Document) startBalancing(goals autobalance.Goals) Document {
 
 // endBalancing ends the run, but not its moves and its reshard.
 func (d Document) endBalancing() Document {
-	return d.withAutoBalance(func(b *AutoBalance) { *b = AutoBalance{On: b.On} })
+	return d.withAutoBalance(func(b *AutoBalance) { *b = AutoBalance{On: b.On, Databases: b.Databases} })
 }
 
 // cancelAutomaticReshard cancels the reshard if a run has started it.
@@ -170,14 +170,21 @@ const (
 // the slots that have moved stay where they are.
 type SetAutoBalance struct {
 	Mode string `json:"mode"` // on, off or once
+	// Databases is the consent to move whole databases: with once for that run, and with on until it is set without this field.
+	Databases bool `json:"databases,omitempty"`
 }
 
 // Apply implements Op.
 func (o SetAutoBalance) Apply(d Document) (Document, error) {
+	if err := d.RequireLevel(DatabaseBalanceLevel, "auto-balance --databases"); err != nil && o.Databases {
+		return d, err
+	}
 	switch {
 	case o.Mode != balanceOn && o.Mode != balanceOff && o.Mode != balanceOnce:
 		return d, refuse("invalid mode %.20q: must be on, off or once", o.Mode)
-	case o.Mode == balanceOff && d.AutoBalance == nil, o.Mode == balanceOn && d.autoBalances():
+	case o.Mode == balanceOff && o.Databases:
+		return d, refuse("--databases needs the mode on or once")
+	case o.Mode == balanceOff && d.AutoBalance == nil, o.Mode == balanceOn && d.autoBalances() && d.AutoBalance.Databases == o.Databases:
 		return d, nil
 	case o.Mode == balanceOff:
 		d = d.cancelAutomaticReshard()
@@ -186,22 +193,24 @@ func (o SetAutoBalance) Apply(d Document) (Document, error) {
 	case d.Source != "":
 		return d, errStandbyShards
 	}
-	if err := d.RequireLevel(autoBalanceLevel, "auto-balance"); err != nil {
-		return d, err
-	}
 	if _, shards := d.spreadDatabases(); d.AutoBalance == nil && shards > 1 && len(d.Shards) < len(d.upNodes()) {
 		d = d.reverseBalancingMoves()
 	}
 	d.BalanceBytes = true
 	if o.Mode == balanceOnce {
-		return d.startBalancing(autobalance.ForAll), nil
+		return d.startBalancing(autobalance.ForAll).withAutoBalance(func(b *AutoBalance) { b.DatabasesOnce = b.DatabasesOnce || o.Databases }), nil
 	}
-	return d.startBalancing(autobalance.ForNodes).withAutoBalance(func(b *AutoBalance) { b.On = true }), nil
+	d = d.startBalancing(autobalance.ForNodes).withAutoBalance(func(b *AutoBalance) { b.On, b.Databases = true, o.Databases })
+	if d.Reshard.splitsShard() && !d.movesDatabases() {
+		d = d.cancelReshard()
+	}
+	return d, nil
 }
 
 // validateAutoBalance checks the limits of the lists. Their elements may name shards and nodes that no longer exist.
 func (d *Document) validateAutoBalance(f *problems) {
 	validateRanges(f, "the pinned slots", d.PinnedSlots)
+	f.check(len(d.Merging) <= MaxShards, "%d shards are being merged", len(d.Merging))
 	if b := d.AutoBalance; b != nil {
 		f.check(b.Stage >= 0 && len(b.Retiring) <= MaxShards && len(b.Moves) <= MaxMoves, "the state of auto-balance is invalid")
 	}

@@ -31,8 +31,11 @@ func (o MigrateSlots) Apply(d Document) (Document, error) {
 	if len(d.Placements) > 0 {
 		databases = keyspace.DatabasesOf(0)
 	}
+	if to := d.Shard(o.To); to != nil && !d.suits(to, databases) {
+		return d, refuseUnsuited(to)
+	}
 	next, err := o.start(d, databases)
-	if err == nil && d.Level() >= autoBalanceLevel {
+	if err == nil {
 		next.PinnedSlots = union(d.PinnedSlots, o.Slots)
 	}
 	return next, err
@@ -54,6 +57,8 @@ func (o MigrateSlots) start(d Document, databases DatabaseSet) (Document, error)
 		return d, refuse("shard %d has not been bootstrapped yet", o.From)
 	case !to.Born:
 		return d, refuse("shard %d has not been bootstrapped yet", o.To)
+	case d.forbids(o.To, databases):
+		return d, refuseUnsuited(to)
 	case len(o.Slots) == 0:
 		return d, refuse("no slots were specified")
 	case len(o.Slots) > Slots:

@@ -62,7 +62,7 @@ func (o Join) Apply(d Document) (Document, error) {
 	}
 	if known != nil {
 		n.State, n.Generation = known.State, max(n.Generation, known.Generation)
-		n.Directives = cmp.Or(n.Directives, known.Directives) // the node may not know of the finalization
+		n.Directives = cmp.Or(n.Directives, known.Directives) // the node may not have the metadata yet
 		*d.Node(n.ID) = n
 		return d, nil
 	}
@@ -70,21 +70,12 @@ func (o Join) Apply(d Document) (Document, error) {
 		return d, refuse("the cluster already has the maximum of %d nodes", MaxNodes)
 	}
 	d.Nodes = append(d.Nodes, n)
-	d.BalanceBytes = d.BalanceBytes || d.nodeWithoutSizes() == nil
+	d.BalanceBytes = true
 	return d.rebalanced(), nil
 }
 
-// checkCompatible returns a refusal if the node's release cannot apply the entries that the cluster may have written, or
-// uses a feature that a member lacks. Members may have any mix of levels, as in a rolling upgrade.
+// checkCompatible returns a refusal if the node's release cannot apply the entries that the cluster may have written.
 func (o Join) checkCompatible(d *Document) error {
-	if old := find(d.Nodes, func(n *Node) bool { return n.ID != o.Node.ID && n.FeatureLevel < readsOnlyLevel }); old != nil && o.Node.ReadsOnly {
-		return refuse("node %s does not support read-replica-node: upgrade it first", old.Client)
-	}
-	if o.Node.External != (ExternalAddress{}) {
-		if err := d.RequireLevel(ExternalAddressLevel, "an external address"); err != nil {
-			return err
-		}
-	}
 	if oldest := d.oldestNode(); oldest != nil && o.Node.FeatureLevel < oldest.FeatureLevel {
 		return refuse("the node's release %q has feature level %d, but the cluster already uses level %d: install release %q or a later one",
 			o.Node.Release, o.Node.SupportedLevel(), oldest.FeatureLevel, oldest.Release)
@@ -146,7 +137,7 @@ func (o Drain) Apply(d Document) (Document, error) {
 	return d.retireShardOf(o.Node), nil
 }
 
-// Undrain returns a draining node to service.
+// Undrain returns a draining node to service. No further shard is merged.
 type Undrain struct {
 	Node NodeID `json:"node"`
 }
@@ -162,6 +153,7 @@ func (o Undrain) Apply(d Document) (Document, error) {
 	}
 	d = d.Clone()
 	d.Node(o.Node).State = NodeUp
+	d.Merging = nil
 	return d.keepShards(), nil
 }
 

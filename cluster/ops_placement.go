@@ -6,7 +6,7 @@ import "slices"
 
 // MoveDatabases starts to put databases on one shard. Whole ones move in a single migration, so that they stay whole. Shards that
 // are left without slots are removed. The Op has no effect if the databases are there already, and resumes the same move. It does
-// not check that the data fits.
+// not check that the data fits. Automatic balancing then keeps the databases together.
 type MoveDatabases struct {
 	Databases DatabaseSet `json:"databases"`
 	To        uint32      `json:"to,omitempty"` // 0 for a new shard
@@ -16,6 +16,15 @@ type MoveDatabases struct {
 
 // Apply implements Op.
 func (o MoveDatabases) Apply(d Document) (Document, error) {
+	next, err := o.start(d)
+	if err != nil {
+		return d, err
+	}
+	return next.keepTogether(o.Databases), nil
+}
+
+// start is Apply for the moves that the cluster itself has chosen too.
+func (o MoveDatabases) start(d Document) (Document, error) {
 	if r := d.Reshard; r.continues(1, o.Databases) && (r.Transfers[0].To == o.To || o.To == 0 && r.Transfers[0].To >= r.FirstNew) {
 		return d.resumeReshard(o.Evict, o.Now)
 	}
@@ -44,6 +53,9 @@ func (o MoveDatabases) Apply(d Document) (Document, error) {
 	if err != nil {
 		return d, err
 	}
+	if s := d.Shard(to); s != nil && !d.suits(s, databases) {
+		return d, refuseUnsuited(s)
+	}
 	r := d.newReshard(1, databases, o.Evict, o.Now)
 	for _, from := range p.Shards() {
 		if from != to {
@@ -60,8 +72,7 @@ type SpreadDatabases struct {
 	Shards    int         `json:"shards"`
 	Evict     bool        `json:"evict,omitempty"`
 	Now       int64       `json:"now,omitempty"` // Unix milliseconds
-	// SplitTransactions, if set, adds the databases to Document.SplitTransactions, and from splitAllLevel on to
-	// Document.SplitAllTransactions.
+	// SplitTransactions, if set, adds the databases to Document.SplitTransactions and Document.SplitAllTransactions.
 	SplitTransactions bool `json:"split_transactions,omitempty"`
 }
 
@@ -70,15 +81,10 @@ func (o SpreadDatabases) Apply(d Document) (Document, error) {
 	next, err := o.start(d)
 	if err == nil && o.SplitTransactions {
 		next.SplitTransactions = next.SplitTransactions.Union(o.Databases)
-		if d.Level() >= splitAllLevel {
-			next.SplitAllTransactions = next.SplitAllTransactions.Union(o.Databases)
-		}
+		next.SplitAllTransactions = next.SplitAllTransactions.Union(o.Databases)
 	}
 	return next, err
 }
-
-// splitAllLevel is the feature level from which all leaders accept the parts of a DivisibleTransaction.
-const splitAllLevel = 9
 
 func (o SpreadDatabases) start(d Document) (Document, error) {
 	if o.Shards < 2 || o.Shards > MaxShards {
@@ -98,9 +104,12 @@ func (o SpreadDatabases) start(d Document) (Document, error) {
 		d.SplitTransactions, d.SplitAllTransactions = d.SplitTransactions.Minus(o.Databases), d.SplitAllTransactions.Minus(o.Databases)
 	}
 	r := d.newReshard(o.Shards, o.Databases, o.Evict, o.Now)
-	r.Remove = d.shardsToVacate(r, len(d.Shards)-o.Shards)
+	r.Remove = d.shardsToVacate(r)
 	r.Transfers = d.planTransfers(r)
 	r.Remove = slices.DeleteFunc(r.Remove, func(id uint32) bool { return len(p.Slots[id]) == 0 })
+	if len(r.Remove) == 0 {
+		r.Remove = nil // as it is decoded
+	}
 	if len(r.Transfers) > 0 {
 		d = d.beginReshard(r)
 	}

@@ -14,6 +14,8 @@ type Recover struct {
 	// KeepOthers keeps all nodes and shards instead, and only makes Self the sole voter of the meta group. The other nodes
 	// are gone until they answer in the new cluster.
 	KeepOthers bool
+	// Ends has the last entry of each held shard, unless KeepOthers is set.
+	Ends map[uint32]Position
 }
 
 // Apply implements Op.
@@ -24,8 +26,8 @@ func (o Recover) Apply(d Document) (Document, error) {
 	if d.ClusterID == o.ClusterID {
 		return d, nil
 	}
-	d = d.Clone()
-	d.ClusterID = o.ClusterID
+	d = d.Clone().WithOrigin(Origin{Cluster: d.ClusterID, Shards: o.Ends})
+	d.ClusterID, d.Merging = o.ClusterID, nil
 	if o.KeepOthers {
 		d.Voters = []NodeID{o.Self}
 		for i := range d.Nodes {
@@ -66,6 +68,7 @@ func Restored(d Document, clusterID string, self Node) (Document, error) {
 	d = d.Clone()
 	self.State = NodeUp
 	d.Source, d.Mark, d.Promoted, d.Users = "", nil, nil, withoutFollowed(d.Users)
+	d.Settings = restoredSettings(d.Settings)
 	d.Nodes = append(d.Nodes, self)
 	var held []uint32
 	for _, s := range d.Shards {
@@ -75,6 +78,7 @@ func Restored(d Document, clusterID string, self Node) (Document, error) {
 	if err != nil {
 		return d, err
 	}
+	d.Origin = nil
 	for i := range d.Shards {
 		d.Shards[i].Founder, d.Shards[i].Born, d.Shards[i].Term = self.ID, true, 0
 		d.Shards[i].Fence, d.Shards[i].Recovery = 0, nil

@@ -4,9 +4,6 @@ import "slices"
 
 // A recovery replaces the Raft group of a shard that has lost its quorum for good. DESIGN.md has the safety argument.
 
-// recoveryLevel is the feature level from which the metadata has fences.
-const recoveryLevel = 13
-
 // RecoverySource is where a recovered shard gets its data from.
 type RecoverySource string
 
@@ -40,9 +37,14 @@ const (
 	tokenMargin = 60_000
 )
 
-// EmptyIndex returns the index after which the log of an empty shard begins. The archive then shows a gap, and not a branch
-// that has replaced the whole earlier log.
+// EmptyIndex returns the index after which the log of an empty shard begins. In the archive, the new log then follows the earlier
+// one, instead of abandoning all of it.
 func (r *Recovery) EmptyIndex() uint64 { return r.Term / termsPerRecovery * entriesPerRecovery }
+
+// IsEmptyStart reports whether a position is the one after which the log of an empty shard begins.
+func IsEmptyStart(index, term uint64) bool {
+	return term > 0 && term%termsPerRecovery == 0 && index == (&Recovery{Term: term}).EmptyIndex()
+}
 
 // WasRecoveredBetween reports whether a recovery lies between two terms of a shard.
 func WasRecoveredBetween(earlier, later uint64) bool { return later >= earlier+termsPerRecovery }
@@ -80,9 +82,6 @@ type shardRecovery struct {
 
 // Apply implements Op.
 func (o recoverShards) Apply(d Document) (Document, error) {
-	if err := d.RequireLevel(recoveryLevel, "recover-shard"); err != nil {
-		return d, err
-	}
 	next := d.Clone()
 	next.NextID = max(next.NextID, o.KnownFence+1)
 	for _, one := range o.Shards {

@@ -140,7 +140,7 @@ func (o StartReshard) Apply(d Document) (Document, error) {
 			"use larder cluster move-database or spread-database for each", d.Placements[0].Databases.First())
 	}
 	r := d.newReshard(o.Shards, DatabaseSet{}, o.Evict, o.Now)
-	r.Remove = d.shardsToVacate(r, len(d.Shards)-o.Shards)
+	r.Remove = d.shardsToVacate(r)
 	r.Transfers = d.planTransfers(r)
 	if len(r.Transfers)+len(r.Remove) == 0 {
 		return d, nil
@@ -200,11 +200,9 @@ func (d Document) resumeReshard(evict bool, now int64) (Document, error) {
 
 // checkMayReshard returns a refusal if no reshard can start now.
 func (d *Document) checkMayReshard() error {
-	switch old := d.nodeWithoutSizes(); {
+	switch {
 	case d.Source != "":
 		return errStandbyShards
-	case old != nil:
-		return refuse("resharding needs version 0.8.0 or later on all nodes: upgrade or remove node %s first", old.Client)
 	case d.Reshard != nil:
 		return d.checkNoReshard()
 	case len(d.Migrations) > 0:
@@ -215,9 +213,10 @@ func (d *Document) checkMayReshard() error {
 	return nil
 }
 
-// shardsToVacate chooses n shards with few slots of a reshard's databases. Among those of equal size it takes the ones on the nodes
-// with the most replicas, so that the others end up spread over the nodes.
-func (d *Document) shardsToVacate(r *Reshard, n int) (remove []uint32) {
+// shardsToVacate chooses the shards that a reshard does not need: those that do not suit its databases, and then those with few of
+// their slots. Among those of equal size it takes the ones on the nodes with the most replicas, so that the others end up spread
+// over the nodes.
+func (d *Document) shardsToVacate(r *Reshard) (remove []uint32) {
 	type candidate struct {
 		*Shard
 		slots int
@@ -225,12 +224,21 @@ func (d *Document) shardsToVacate(r *Reshard, n int) (remove []uint32) {
 	var left []candidate
 	replicas := map[NodeID]int{}
 	for i := range d.Shards {
+		if !d.suits(&d.Shards[i], r.Databases) {
+			remove = append(remove, d.Shards[i].ID)
+			continue
+		}
 		left = append(left, candidate{&d.Shards[i], CountSlots(d.SlotsIn(r.Databases.First(), &d.Shards[i]))})
 		for _, id := range d.Shards[i].Replicas {
 			replicas[id]++
 		}
 	}
-	for len(remove) < n {
+	for i := range left {
+		if slices.Contains(d.Merging, left[i].ID) {
+			left[i].slots = -Slots // they go first
+		}
+	}
+	for len(left) > r.Shards {
 		fewest := slices.MinFunc(left, func(a, b candidate) int { return cmp.Compare(a.slots, b.slots) }).slots
 		best, bestCrowding := 0, -1
 		for i, c := range left {
@@ -331,7 +339,8 @@ func (o ResumeReshard) Apply(d Document) (Document, error) {
 }
 
 // CancelReshard cancels the reshard. The slots that have moved stay where they are. The record remains until the current piece
-// has ended, and a new shard without slots has been removed. A run of automatic balancing ends with its reshard.
+// has ended, and a new shard without slots has been removed. A run of automatic balancing ends with its reshard, and so do
+// the merges of shards.
 type CancelReshard struct{}
 
 // Apply implements Op.
@@ -342,6 +351,7 @@ func (CancelReshard) Apply(d Document) (Document, error) {
 	if d.Reshard.Automatic {
 		d = d.endBalancing()
 	}
+	d.Merging = nil
 	return d.cancelReshard(), nil
 }
 

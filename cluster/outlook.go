@@ -38,9 +38,6 @@ func (r *Report) findings() (all []string, tolerance string) {
 	o := r.outlook(links)
 	add(r.damageWarning(), r.nodeWarning(), r.networkWarning(links), r.absenceWarning(&o, links), r.recoveryWarning())
 	switch {
-	case len(o.oneShard) > 0:
-		add(fmt.Sprintf("%s, and so cannot serve commands while there are %d shards: merge them with larder cluster reshard 1.",
-			sentenceFor(o.oneShard, "has cluster-enabled no", "have cluster-enabled no"), len(r.Groups)-1))
 	case len(o.suspect) > 0:
 		add(sentenceFor(o.suspect, "cannot serve commands until all of its voters answer", "cannot serve commands until all of their voters answer") +
 			", because some may have lost writes, as in a power failure.")
@@ -78,7 +75,6 @@ type outlook struct {
 	fragile        []string // the shards that tolerate the fewest failures
 	tolerated      int      // number of node failures that every shard tolerates
 	soleVoter      string   // the only voter of all fragile shards, if there is such a node
-	oneShard       []string // nodes before 0.8.0 with cluster-enabled no in a cluster with several shards
 	metaLeaderless bool     // the meta group has no leader
 	metaStopped    bool     // it also lacks the voters to elect one
 }
@@ -135,13 +131,6 @@ func (r *Report) outlook(links map[[2]NodeID]string) (o outlook) {
 			o.soleVoter = r.nameOf(id)
 		}
 	}
-	if len(r.Groups) > 2 {
-		for _, n := range r.Nodes {
-			if n.OneShard && n.FeatureLevel < sizesLevel {
-				o.oneShard = append(o.oneShard, "node "+r.nameOf(n.ID))
-			}
-		}
-	}
 	return o
 }
 
@@ -191,7 +180,7 @@ func (r *Report) absenceWarning(o *outlook, links map[[2]NodeID]string) string {
 func (o *outlook) recoveryCommand() string {
 	switch {
 	case o.metaStopped:
-		return "larder cluster recover --keep-survivors"
+		return "larder cluster recover"
 	case len(o.stoppedIDs) > maxListed:
 		return "larder cluster recover-shard --all"
 	}

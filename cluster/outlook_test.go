@@ -35,8 +35,6 @@ func makeReport(nodes int, shards ...string) *Report {
 }
 
 func TestOutlookDescribesFaultTolerance(t *testing.T) {
-	mixed := makeReport(2, "1l 2n", "1l 2n")
-	mixed.Nodes[1].OneShard = true
 	leaderless := makeReport(3, "1l 2v 3v")
 	leaderless.Groups[MetaGroup].Leader = ""
 	for _, c := range []struct {
@@ -57,7 +55,6 @@ func TestOutlookDescribesFaultTolerance(t *testing.T) {
 		{makeReport(3, "1v 2v 3s"), "Node h:3 does not answer: start it again with the same data. " +
 			"Shard 1 cannot serve commands until it has elected a leader, for which enough voters answer. If that lasts, check their links and disks."},
 		{leaderless, "Any one node may be lost: the others continue, with all data. The meta group has no leader: the cluster cannot be changed until one is elected."},
-		{mixed, "Node h:2 has cluster-enabled no, and so cannot serve commands while there are 2 shards: merge them with larder cluster reshard 1."},
 		{makeReport(1, "1l", "1l", "1l", "1l", "1l", "1l"), "The loss of node h:1 stops shard 1, shard 2, shard 3 and 3 more, and its disk alone has all acknowledged writes: it is the only voter."},
 	} {
 		if got := c.r.Outlook(); got != c.want {

@@ -111,6 +111,7 @@ func (d *Document) SetPlacements(list []Placement) {
 	if d.Placements = nil; len(merged) > 1 {
 		d.Placements = merged[1:]
 	}
+	d.Together = d.splitByPlacement(d.Together)
 }
 
 // SamePlacements reports whether two documents have the same shards and slot maps.

@@ -6,9 +6,6 @@ import (
 	"slices"
 )
 
-// readsOnlyLevel is the feature level of the first release that supports Node.ReadsOnly.
-const readsOnlyLevel = 4
-
 // promoteReaders moves votes to non-voting replicas where that makes a shard safer. No data has to move.
 func (w *planning) promoteReaders() {
 	for i := range w.d.Shards {

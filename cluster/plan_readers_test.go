@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"errors"
 	"slices"
 	"testing"
 )
@@ -63,9 +62,4 @@ func TestReadOnlyNodesHoldReadReplicas(t *testing.T) {
 	check("a voter is gone", d, 1)
 	check("the voter is back", planUntilStable(t, d, Silence{id(2): 0}), 0)
 
-	reader := makeNode(1, "")
-	reader.ReadsOnly, reader.FeatureLevel = true, readsOnlyLevel
-	if _, err := (Join{Node: reader}).Apply(threeNodeCluster(t, 1)); !errors.Is(err, ErrRefused) {
-		t.Errorf("among nodes of an earlier release: %v", err)
-	}
 }

@@ -11,7 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // makeNodes returns n nodes spread over the given number of zones, or without zones if that is 0.
@@ -124,7 +124,7 @@ func leaderCounts(d Document) map[NodeID]int {
 // TestPlannerConverges checks that after random joins, drains and failures, the planner reaches valid metadata with as many replicas
 // as possible and evenly spread leaders.
 func TestPlannerConverges(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		d := oneNodeCluster(t, rapid.IntRange(1, 40).Draw(rt, "shards"), rapid.IntRange(1, 5).Draw(rt, "replicas"))
 		silence := Silence{}
@@ -155,7 +155,7 @@ func TestPlannerConverges(t *testing.T) {
 // TestRandomOpsKeepMetadataValid interleaves operations, planning and node failures with unfinished moves. The metadata must stay
 // valid, and the planner must converge once the moves end.
 func TestRandomOpsKeepMetadataValid(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		d := oneNodeCluster(t, rapid.IntRange(1, 8).Draw(rt, "shards"), rapid.IntRange(1, 5).Draw(rt, "replicas"))
 		p := Planner{ReplaceAfter: 1000, Seen: 10, MaxMoves: 3}
@@ -355,7 +355,7 @@ func TestMoveLimitIsPerNode(t *testing.T) {
 // TestSlotsAreBalanced checks that none of 100 nodes holds or leads more than 1.1 times the average number of slots after nodes have
 // joined.
 func TestSlotsAreBalanced(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	d := largeCluster(t, 90, 500)
 	for _, n := range makeNodes(91, 10, 3) {
 		d = mustApply(t, d, Join{Node: n})

@@ -52,13 +52,13 @@ func TestPlannerSpreadsMetaVotersOverZones(t *testing.T) {
 func inZones(t *testing.T, zones string, shards, replicas, readReplicas int) Document {
 	t.Helper()
 	d := oneNodeCluster(t, shards, replicas)
-	d.Nodes[0].Zone, d.Nodes[0].FeatureLevel = zones[:1], readsOnlyLevel
+	d.Nodes[0].Zone = zones[:1]
 	if readReplicas > 0 {
 		d = mustApply(t, d, SetReadReplicas{readReplicas})
 	}
 	for i := 1; i < len(zones); i++ {
 		n := makeNode(i+1, strings.ToLower(zones[i:i+1]))
-		n.FeatureLevel, n.ReadsOnly = readsOnlyLevel, n.Zone != zones[i:i+1]
+		n.ReadsOnly = n.Zone != zones[i:i+1]
 		d = planUntilStable(t, mustApply(t, d, Join{Node: n}), nil)
 	}
 	return d

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 )
@@ -24,13 +23,10 @@ type reachResponse struct {
 }
 
 // Reach makes the node id at address probe its peers now, and returns those that have answered. If mutual is set, their probes
-// of that node must succeed too. Only the first 256 peers are probed. A node of 0.10.0 or earlier yields errors.ErrUnsupported.
+// of that node must succeed too. Only the first 256 peers are probed.
 func (c *Client) Reach(ctx context.Context, address string, id NodeID, peers []NodeID, mutual bool) ([]NodeID, error) {
 	var response reachResponse
 	err := c.call(ctx, http.MethodPost, address, pathReach, false, reachRequest{id, peers[:min(len(peers), maxReachNodes)], mutual}, &response)
-	if e, ok := errors.AsType[statusError](err); ok && e.status == http.StatusNotFound {
-		return nil, errors.ErrUnsupported
-	}
 	return response.Reached, err
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/condition"
 )
 
@@ -15,7 +16,7 @@ type RecoverRequest struct {
 	Shards         []uint32 `json:"shards,omitempty" doc:"The shards, unless all is set"`
 	All            bool     `json:"all,omitempty" doc:"Recover every shard that has lost its quorum"`
 	FromBackup     bool     `json:"from_backup,omitempty" doc:"Restore the shards from backup-to; with all, only those without a survivor that is as recent"`
-	Empty          bool     `json:"empty,omitempty" doc:"Start the shards without keys; with all, only those without another source"`
+	Empty          bool     `json:"empty,omitempty" doc:"Start the shards without keys; with all, only those without a survivor or a backup"`
 	AcceptDataLoss bool     `json:"accept_data_loss,omitempty" doc:"Begin the recovery; otherwise only the plan is returned"`
 }
 
@@ -34,7 +35,7 @@ func (q *RecoverRequest) check(d *Document) error {
 			return refuse("there is no shard %d", id)
 		}
 	}
-	return d.RequireLevel(recoveryLevel, "recover-shard")
+	return nil
 }
 
 // RecoveryPlan describes a recovery of shards.
@@ -126,6 +127,9 @@ func (p *recoveryPlanner) checkDead(g *GroupReport) error {
 		}
 		return nil
 	}
+	if p.request.FromBackup && !p.request.All && g.hasOnlyDamagedData() {
+		return nil
+	}
 	if p.report.isLed(g) {
 		return refuse("shard %d has a quorum, and node %s leads it", g.Group, p.report.nameOf(g.Leader))
 	}
@@ -170,7 +174,7 @@ func (p *recoveryPlanner) checkUnreachable(lost []NodeID) error {
 		for _, id := range p.remains[n.ID].LeftBehind {
 			if slices.Contains(lost, id) {
 				return refuse("node %s still runs in the cluster from before the recovery: stop it, and keep its data with "+
-					"the larder cluster recover --join that --keep-survivors has printed", p.report.nameOf(id))
+					"the larder cluster recover --join that the recovery has printed", p.report.nameOf(id))
 			}
 		}
 	}
@@ -229,12 +233,14 @@ func (p *recoveryPlanner) planShard(shard uint32) PlannedRecovery {
 	if archive.err == nil {
 		one.Archive = &archive.state
 	}
-	archiveIsBetter := one.Archive != nil && (survivor == "" || best.Damaged || archive.state.isAfter(best.ShardState))
+	archiveHasKeys := !p.document.Shard(shard).OmitsKeys
+	archiveIsBetter := one.Archive != nil && (survivor == "" || archiveHasKeys && (best.Damaged || archive.state.isAfter(best.ShardState)))
+	hasNoBackup := errors.Is(archive.err, ErrRefused)
 	switch {
-	case q.FromBackup && one.Archive != nil && (archiveIsBetter || !q.All):
+	case q.FromBackup && one.Archive != nil && (!q.All || archiveIsBetter && archive.state.Shortfall == ""):
 		one.Source, one.Node, one.State = FromBackup, p.chooseFounder(FromBackup), archive.state.ShardState
 	case q.FromBackup && !q.All:
-	case q.Empty && (!q.All || survivor == "" && !p.awaitsArchive(archive)):
+	case q.Empty && (!q.All || survivor == "" && hasNoBackup):
 		one.Source, one.Node = FromNothing, p.chooseFounder(FromNothing)
 	case survivor != "":
 		one.Source, one.Node, one.State = FromSurvivor, survivor, best.ShardState
@@ -245,6 +251,8 @@ func (p *recoveryPlanner) planShard(shard uint32) PlannedRecovery {
 	}
 
 	switch {
+	case survivor == "" && one.Source == "" && q.Empty && !hasNoBackup:
+		note("no replica has survived, but backup-to may have the shard: restore it with --from-backup, or name the shard to empty it nevertheless")
 	case survivor == "" && one.Source == "":
 		note("no replica has survived: use --from-backup, or --empty")
 	case survivor == "":
@@ -253,21 +261,30 @@ func (p *recoveryPlanner) planShard(shard uint32) PlannedRecovery {
 	case one.Source != FromSurvivor && best.isAfter(one.State):
 		note("node %s has a more recent replica, which is set aside", p.report.nameOf(survivor))
 	}
+	switch {
+	case one.Source != FromNothing:
+	case p.document.Level() < DefinitionsLevel && (len(p.document.Placements) > 0 || !p.report.hasLiveReplica(one.Node)):
+		note("the upgrade is not finalized, so search indexes and feeds that no other shard has must be created again")
+	case p.document.DefinitionsOf(keyspace.IndexedDB).TooLarge:
+		note("the definitions of the search indexes exceed %d KB, so those that no other shard has must be created again", maxIndexCopyBytes>>10)
+	}
+	if one.Source == FromBackup && !archiveHasKeys {
+		note("its databases have BACKUP no, so it is restored without keys")
+	}
 	if one.Source == FromNothing && !p.report.hasLiveReplica(one.Node) {
-		note("no other shard has a leader, so functions, search indexes and feeds may have to be created again")
+		note("no other shard has a leader, so functions may have to be loaded again")
 	}
 	switch {
+	case one.Archive != nil && one.Archive.Shortfall != "" && one.Source == FromBackup:
+		note("the backup lacks archived writes: %s", one.Archive.Shortfall)
+	case one.Archive != nil && one.Archive.Shortfall != "" && archiveIsBetter:
+		note("name the shard with --from-backup to accept a backup that lacks archived writes: %s", one.Archive.Shortfall)
 	case archiveIsBetter && one.Source != FromBackup:
 		note("backup-to has a more recent or intact state, which --from-backup restores")
-	case archive.err != nil && q.FromBackup:
+	case archive.err != nil && (q.FromBackup || q.Empty && !hasNoBackup):
 		note("no backup can be used: %v", archive.err)
 	}
 	return one
-}
-
-// awaitsArchive reports whether the request prefers a backup to an empty shard, and the backup location may have one after all.
-func (p *recoveryPlanner) awaitsArchive(archive archiveResult) bool {
-	return p.request.FromBackup && archive.err != nil && !errors.Is(archive.err, ErrRefused)
 }
 
 // bestSurvivor returns the most recent replica of a shard that is intact, or else the most recent damaged one. Nothing could

@@ -41,6 +41,8 @@ func TestSourceOfARecovery(t *testing.T) {
 	damaged := ReplicaRemains{ShardState: ShardState{Index: 99, Term: 9}, Damaged: true}
 	archived := archiveResult{state: ArchivedState{ShardState: ShardState{Index: 50, Term: 3}, Cluster: strings.Repeat("c", 40)}}
 	none, unreachable := archiveResult{err: ErrNoBackups}, archiveResult{err: errors.New("timeout")}
+	short := archived
+	short.state.Shortfall = "a gap"
 	one := []uint32{1}
 	for name, c := range map[string]struct {
 		request   RecoverRequest
@@ -63,6 +65,11 @@ func TestSourceOfARecovery(t *testing.T) {
 		"nothing on request":          {RecoverRequest{Shards: one, Empty: true}, map[int]ReplicaRemains{1: at(10, 3)}, none, FromNothing, 0, "more recent replica"},
 		"no source":                   {RecoverRequest{All: true}, nil, none, "", 0, "no replica has survived"},
 		"nothing without a backup":    {RecoverRequest{All: true, FromBackup: true, Empty: true}, nil, none, FromNothing, 0, ""},
+		"nothing despite a backup":    {RecoverRequest{All: true, Empty: true}, nil, archived, "", 0, "name the shard"},
+		"nothing despite a timeout":   {RecoverRequest{All: true, Empty: true}, nil, unreachable, "", 0, "timeout"},
+		"nothing by name":             {RecoverRequest{Shards: one, Empty: true}, nil, archived, FromNothing, 0, "--from-backup"},
+		"an incomplete archive":       {RecoverRequest{All: true, FromBackup: true, Empty: true}, nil, short, "", 0, "a gap"},
+		"an incomplete one by name":   {RecoverRequest{Shards: one, FromBackup: true}, nil, short, FromBackup, 0, "a gap"},
 		"a backup may be unreachable": {RecoverRequest{All: true, FromBackup: true, Empty: true}, nil, unreachable, "", 0, "timeout"},
 	} {
 		p := deadShardPlanner(t, c.request, c.survivors)
@@ -106,6 +113,22 @@ func TestRecoveryIncludesALeaderThatHasNotSteppedDown(t *testing.T) {
 	}
 }
 
+// A damaged leader cannot send a snapshot, so its learner stays empty.
+func TestDamagedOnlyCopyHasAnExit(t *testing.T) {
+	for applied, hasExit := range []bool{true, false} {
+		p := deadShardPlanner(t, RecoverRequest{Shards: []uint32{1}, FromBackup: true}, map[int]ReplicaRemains{1: {}, 2: {}})
+		g := &p.report.Groups[1]
+		g.Leader, g.Voters, p.report.Backups = id(1), 1, &BackupStatus{}
+		g.Replicas = []ReplicaReport{{Node: id(1), Role: "leader", Answers: true, Damage: "bad"}, {Node: id(2), Role: "learner", Answers: true, Applied: uint64(applied)}}
+		if err := p.checkDead(g); (err == nil) != hasExit {
+			t.Errorf("with a learner at entry %d: got %v", applied, err)
+		}
+		if text := p.report.damageWarning(); strings.Contains(text, "larder repair") != hasExit || strings.Contains(text, "--from-backup") != hasExit {
+			t.Errorf("with a learner at entry %d, the status is %q", applied, text)
+		}
+	}
+}
+
 func TestMetadataFencesTheOldGroup(t *testing.T) {
 	p := deadShardPlanner(t, RecoverRequest{All: true}, map[int]ReplicaRemains{3: {ShardState: ShardState{Index: 5, Term: 7}}})
 	_, op, err := p.plan(0)
@@ -118,17 +141,14 @@ func TestMetadataFencesTheOldGroup(t *testing.T) {
 	if s.Leader != "" || !WasRecoveredBetween(7, s.Term) || LinkNumber(1, s.Fence) <= maxShardID+MaxShards || d.MayDrop(1, id(2)) || d.Node(id(1)).State != NodeGone {
 		t.Errorf("the recovery has left %+v", d)
 	}
-	old := before.Clone()
-	old.Nodes[0].FeatureLevel = recoveryLevel - 1
 	for name, c := range map[string]struct {
 		d  Document
 		op Op
 	}{
-		"a second operator":     {d, op},
-		"an election":           {mustApply(t, before, SetLeader{1, id(1), 8}), op},
-		"an unfinished upgrade": {old, op},
-		"a late bootstrap":      {d, SetBorn{1, id(3)}},
-		"another fence":         {d, EndRecovery{1, s.Fence + 1}},
+		"a second operator": {d, op},
+		"an election":       {mustApply(t, before, SetLeader{1, id(1), 8}), op},
+		"a late bootstrap":  {d, SetBorn{1, id(3)}},
+		"another fence":     {d, EndRecovery{1, s.Fence + 1}},
 	} {
 		if _, err := c.op.Apply(c.d); !errors.Is(err, ErrRefused) {
 			t.Errorf("%s: got %v, want a refusal", name, err)

@@ -29,6 +29,7 @@ type Report struct {
 	Migrations        []MigrationReport `json:"migrations"`
 	Placements        []Placement       `json:"placements,omitempty" doc:"The slot maps of all databases; absent if they have the same, which the groups show"`
 	Reshard           *ReshardReport    `json:"reshard,omitempty" doc:"Present while a reshard is in progress"`
+	Merging           []uint32          `json:"merging,omitempty" doc:"The shards that are being merged into others, because nodes are being removed"`
 	Balance           *BalanceReport    `json:"balance,omitempty" doc:"The status of automatic balancing"`
 	Warnings          []string          `json:"warnings,omitempty" doc:"Sentences about missing room and unreachable databases; the verdict includes them"`
 	Refusals          []RefusedRequests `json:"refusals,omitempty" doc:"Requests that have failed because databases were moved or spread, if the latest did so within a day"`
@@ -115,7 +116,7 @@ type ReplicaReport struct {
 // Votes reports whether the replica is a voter of its group.
 func (r *ReplicaReport) Votes() bool { return r.Role == "leader" || r.Role == "voter" }
 
-// condition returns the replica's condition. A report of a release up to 0.7.0 lacks the field of that name.
+// condition returns the replica's condition.
 func (r *ReplicaReport) condition() condition.Set {
 	return condition.Parse(r.Condition) | condition.Unresponsive.When(!r.Answers) | condition.Behind.When(r.Behind) |
 		condition.Repairing.When(r.Damage != "") | condition.Lagging.When(r.Lag > MaxBehind)
@@ -215,7 +216,7 @@ func (s *survey) report() Report {
 	d, answers, healths := s.document, s.answers, s.healths
 	r := Report{
 		ClusterID: d.ClusterID, Version: d.Version, Epoch: d.Epoch, ReplicationFactor: d.ReplicationFactor, ReadReplicas: d.ReadReplicas,
-		Settled:       len(d.Moves)+len(d.Migrations) == 0 && d.Reshard == nil && !d.awaitsBalance(),
+		Settled:       len(d.Moves)+len(d.Migrations)+len(d.Merging) == 0 && d.Reshard == nil && !d.awaitsBalance(),
 		Promoted:      d.Promoted,
 		Imbalance:     d.Imbalance(),
 		BackupsReport: BackupsReport{Logs: []ArchivedLog{}},
@@ -252,6 +253,9 @@ func (s *survey) report() Report {
 			}
 		}
 		r.Groups = append(r.Groups, g)
+		if slices.Contains(d.Merging, s.ID) {
+			r.Merging = append(r.Merging, s.ID)
+		}
 		leads[g.Leader]++
 		for _, id := range s.Replicas {
 			holds[id]++

@@ -17,11 +17,13 @@ type NodeShare struct {
 
 // BalanceReport is the status of automatic balancing.
 type BalanceReport struct {
-	On          bool     `json:"on"`
-	Running     bool     `json:"running" doc:"A run is in progress"`
-	Trouble     string   `json:"trouble,omitempty" doc:"Why balancing is waiting"`
-	PinnedSlots []Range  `json:"pinned_slots,omitempty" doc:"Slots that were placed manually, and that balancing does not move"`
-	Advice      []string `json:"advice,omitempty" doc:"Sentences about imbalances that balancing cannot remove"`
+	On          bool          `json:"on"`
+	Running     bool          `json:"running" doc:"A run is in progress"`
+	Databases   bool          `json:"databases,omitempty" doc:"Whole databases may move to new shards"`
+	Together    []DatabaseSet `json:"together,omitempty" doc:"The groups of databases that then stay on one shard"`
+	Trouble     string        `json:"trouble,omitempty" doc:"Why balancing is waiting"`
+	PinnedSlots []Range       `json:"pinned_slots,omitempty" doc:"Slots that were placed manually, and that balancing does not move"`
+	Advice      []string      `json:"advice,omitempty" doc:"Sentences about imbalances that balancing cannot remove"`
 }
 
 // BalanceStep describes a step of automatic balancing.
@@ -51,8 +53,15 @@ func (r *Report) addBalance(d *Document, sizes *sizeTable) {
 		}
 	}
 	r.Balance = &BalanceReport{On: d.autoBalances(), Running: d.isBalancing(), PinnedSlots: d.PinnedSlots}
-	if len(d.upNodes()) > 1 {
+	if d.movesDatabases() && d.Source == "" {
+		r.Balance.Databases, r.Balance.Together = true, d.Together
+	}
+	switch {
+	case len(d.upNodes()) < 2:
+	case !d.splitsHelp(sizes):
 		r.Balance.Advice = d.indivisibleLoads(sizes, load/float64(len(d.upNodes())))
+	case !d.movesDatabases():
+		r.Balance.Advice = []string{"Moving whole databases to new shards would even out the nodes: run larder cluster auto-balance on --databases."}
 	}
 	if !r.Balance.On && !r.Balance.Running {
 		return
@@ -124,6 +133,9 @@ func (in *balanceInput) describe(d *Document, step *autobalance.Step) BalanceSte
 			names = append(names, name(node))
 		}
 		add("add shard %d on %s", s.ID, joinWords(names))
+	}
+	if len(step.Databases) > 0 {
+		add("move %s to shard %d", nameDatabases(in.databasesOf(step)), step.Add[0].ID)
 	}
 	for _, leader := range step.Leaders {
 		add("let %s lead shard %d", name(leader.Node), leader.Shard)

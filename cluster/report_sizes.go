@@ -50,7 +50,7 @@ func (d *Document) statusRequest() SizesRequest {
 func (r *Report) addSizes(d *Document, sizes *sizeTable, p *Planner, now time.Time) {
 	room := newRoom(d, sizes, false)
 	for i := range r.Nodes {
-		if n := sizes.nodes[r.Nodes[i].ID]; n != nil && !n.legacy {
+		if n := sizes.nodes[r.Nodes[i].ID]; n != nil {
 			r.Nodes[i].Space = &NodeSpace{room.used[n.Node], room.usable(n, forRepair)}
 		}
 	}
@@ -66,7 +66,7 @@ func (r *Report) addSizes(d *Document, sizes *sizeTable, p *Planner, now time.Ti
 		r.Warnings = append(r.Warnings, fmt.Sprintf("Database %d has keys that no client can reach in cluster mode: "+
 			"restart the nodes with cluster-enabled no.", db))
 	}
-	for _, warning := range []string{d.fullNodesWarning(sizes), d.roomWarning(sizes, p)} {
+	for _, warning := range []string{d.fullNodesWarning(sizes), d.roomWarning(sizes, p), d.backupSettingWarning()} {
 		if warning != "" {
 			r.Warnings = append(r.Warnings, warning)
 		}

@@ -188,10 +188,10 @@ func (d Document) abandonNewShard() Document {
 	})
 }
 
-// withNewShard returns a copy of d with another shard, which has no slots.
+// withNewShard returns a copy of d with another shard for the reshard, which has no slots.
 func (d Document) withNewShard(replicas []NodeID) Document {
 	d.LastShard++
-	s := Shard{ID: d.LastShard, Slots: []Range{}, Replicas: slices.Clone(replicas)}
+	s := Shard{ID: d.LastShard, Slots: []Range{}, Replicas: slices.Clone(replicas), OmitsKeys: d.mayOmit(d.Reshard.Databases)}
 	if len(replicas) > 0 {
 		s.Founder = replicas[0]
 	}

@@ -11,8 +11,9 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // rehearse returns the plan of a reshard, without starting it.
@@ -143,11 +144,10 @@ func TestAcceptedReshardCompletes(t *testing.T) {
 }
 
 func TestReshardMovesFewestSlots(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		from, to := rapid.IntRange(1, 60).Draw(rt, "from"), rapid.IntRange(1, MaxShards).Draw(rt, "to")
 		d := oneNodeCluster(t, from, 1)
-		d.Nodes[0].FeatureLevel = sizesLevel
 		if d = mustApply(t, d, StartReshard{Shards: to}); d.Reshard == nil {
 			if from != to {
 				rt.Fatal("no reshard has started")
@@ -250,8 +250,7 @@ func TestUnderestimatedSlotIsNotRetriedForever(t *testing.T) {
 
 func TestReshardPreconditions(t *testing.T) {
 	for want, prepare := range map[string]func(*sizedCluster){
-		"upgrade or remove node 10.0.0.2": func(c *sizedCluster) { c.d.Nodes[1].FeatureLevel-- },
-		"standby":                         func(c *sizedCluster) { c.d.Source = clusterID },
+		"standby": func(c *sizedCluster) { c.d.Source = clusterID },
 		"is in progress: wait for its end": func(c *sizedCluster) {
 			c.apply(MigrateSlots{From: 1, To: 2, Slots: []Range{{From: 0, To: 0}}})
 		},
@@ -297,16 +296,12 @@ func TestReshardAvoidsAnUnresponsiveSpareNode(t *testing.T) {
 
 func TestOnlyANewRequestSplitsAllTransactions(t *testing.T) {
 	c := newSizedCluster(t, 3, 1)
-	for _, step := range []struct {
-		level      int
-		asks, want bool
-	}{{splitAllLevel - 1, true, false}, {splitAllLevel, false, false}, {splitAllLevel, true, true}} {
-		for i := range c.d.Nodes {
-			c.d.Nodes[i].FeatureLevel = step.level
-		}
-		c.apply(SpreadDatabases{Databases: keyspace.DatabasesOf(0), Shards: 2, SplitTransactions: step.asks})
-		if got := c.d.Splits(0, DivisibleTransaction); got != step.want || !c.d.Splits(0, SimpleTransaction) {
-			t.Errorf("%+v: got %v", step, got)
+	c.apply(SpreadDatabases{Databases: keyspace.DatabasesOf(0), Shards: 2, SplitTransactions: true})
+	c.d.SplitAllTransactions = DatabaseSet{} // as 0.8.0 has stored it
+	for _, asks := range []bool{false, true} {
+		c.apply(SpreadDatabases{Databases: keyspace.DatabasesOf(0), Shards: 2, SplitTransactions: asks})
+		if got := c.d.Splits(0, command.DivisibleTransaction); got != asks || !c.d.Splits(0, command.SimpleTransaction) {
+			t.Errorf("after a request with the option %t, Splits = %t", asks, got)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 const gb = 1 << 30
@@ -44,7 +44,6 @@ func newSizedCluster(t rapid.TB, nodes, shards int) *sizedCluster {
 
 func sizedNode(n int) Node {
 	node := makeNodes(n, 1, 3)[0]
-	node.FeatureLevel = sizesLevel
 	return node
 }
 
@@ -285,7 +284,7 @@ func TestBalanceHasHysteresisAndAvoidsUnfitNodes(t *testing.T) {
 
 // TestNoMoveOverfillsNode relies on the check in settle.
 func TestNoMoveOverfillsNode(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	rapid.Check(t, func(t *rapid.T) {
 		c := newSizedCluster(t, rapid.IntRange(3, 9).Draw(t, "nodes"), rapid.IntRange(1, 10).Draw(t, "shards"))
 		c.fill(rapid.SliceOfN(rapid.Int64Range(0, 50), 10, 10).Draw(t, "sizes")...)

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -12,10 +11,6 @@ import (
 )
 
 const pathSizes = "/v1/sizes"
-
-// sizesLevel is the feature level of the first release that reports NodeSizes, and supports Document.BalanceBytes and
-// Document.Reshard.
-const sizesLevel = 8
 
 // Size is an amount of live data, in bytes.
 type Size struct {
@@ -46,7 +41,7 @@ type NodeSizes struct {
 	Refuses      string `json:"refuses,omitempty"`       // the limit at which the node refuses writes now
 	PlainClients bool   `json:"plain_clients,omitempty"` // the node has cluster-enabled no
 
-	legacy bool // the node's release reports no sizes
+	Combined []DatabaseSet `json:"combined,omitempty"` // see CombinedDatabases
 }
 
 // ReplicaSize is a node's report on the data of one replica.
@@ -108,18 +103,6 @@ func (c control) handleSizes(r *http.Request) (any, error) {
 	return c.Sizes(r.Context(), q)
 }
 
-// SharesLimitsByUse reports whether the shards divide the limits of databases by their use. Until all nodes can, each shard
-// has a part in proportion to its slots.
-func (d *Document) SharesLimitsByUse() bool {
-	oldest := d.oldestNode()
-	return oldest != nil && oldest.FeatureLevel >= sizesLevel
-}
-
-// nodeWithoutSizes returns a node, possibly a gone one, that cannot decode the metadata of sizesLevel, or nil.
-func (d *Document) nodeWithoutSizes() *Node {
-	return find(d.Nodes, func(n *Node) bool { return n.FeatureLevel < sizesLevel })
-}
-
 // sizeSource asks nodes for their sizes.
 type sizeSource struct {
 	self   NodeID
@@ -137,9 +120,6 @@ func (s sizeSource) ask(ctx context.Context, n *Node, q SizesRequest, timeout ti
 		report, err = s.local(ctx, q)
 	} else {
 		err = s.client.call(ctx, http.MethodPost, n.Peer, pathSizes, false, q, &report)
-	}
-	if e, ok := errors.AsType[statusError](err); ok && e.status == http.StatusNotFound {
-		return &NodeSizes{Node: n.ID, legacy: true}
 	}
 	if err != nil || report.Node != n.ID {
 		return nil
@@ -206,10 +186,9 @@ func newSizeTable(d *Document, reports []*NodeSizes) *sizeTable {
 		s.Requests = requests[id]
 		t.shards[id] = s
 	}
-	isLegacy := func(id NodeID) bool { return t.nodes[id] != nil && t.nodes[id].legacy }
 	for i := range d.Shards {
 		s := &d.Shards[i]
-		if _, known := t.shards[s.ID]; !known && (!s.Born || slices.ContainsFunc(s.Replicas, isLegacy)) {
+		if _, known := t.shards[s.ID]; !known && !s.Born {
 			t.shards[s.ID] = shardSize{}
 		}
 	}
@@ -217,11 +196,11 @@ func newSizeTable(d *Document, reports []*NodeSizes) *sizeTable {
 }
 
 // awaitsArchive reports whether the removal of a shard could lose writes that a restore needs. The table must have been
-// collected with the shard in SizesRequest.Archive. Nodes of earlier releases cannot confirm anything, and prevent no removal.
+// collected with the shard in SizesRequest.Archive.
 func (t *sizeTable) awaitsArchive(s *Shard) bool {
 	archives := false
-	for id, n := range t.nodes {
-		if n.Replicas[s.ID].Archived || n.legacy && slices.Contains(s.Replicas, id) {
+	for _, n := range t.nodes {
+		if n.Replicas[s.ID].Archived {
 			return false
 		}
 		archives = archives || n.Archives

@@ -42,6 +42,8 @@ type ReplicaLoads struct {
 	Busiest        []SlotLoad  `json:"busiest,omitempty"`
 	Rest           RequestRate `json:"rest,omitzero"`
 	OtherDatabases RequestRate `json:"other_databases,omitzero"`
+	// Databases has the same requests by database.
+	Databases map[int]RequestRate `json:"databases,omitempty"`
 }
 
 // SetLoads sets r.Loads to a summary of bounded size. r.Leads must be set. slots is SizesRequest.SlotLoads.
@@ -71,6 +73,12 @@ func (r *ReplicaSize) SetLoads(report slotstats.Report, slots int) {
 	}
 	for _, db := range report.Databases {
 		r.Loads.OtherDatabases = r.Loads.OtherDatabases.plus(RequestRate{float32(db.Reads), float32(db.Writes)})
+	}
+	for _, db := range report.AllDatabases {
+		if r.Loads.Databases == nil {
+			r.Loads.Databases = map[int]RequestRate{}
+		}
+		r.Loads.Databases[db.DB] = RequestRate{float32(db.Reads), float32(db.Writes)}
 	}
 }
 

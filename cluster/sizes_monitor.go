@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 const (

@@ -53,6 +53,8 @@ type StandbyShard struct {
 	OtherSlots []DatabaseSlots `json:"other_slots,omitempty" doc:"The slots that it owns in the databases that differ from database 0"`
 	Imports    []StandbyImport `json:"imports,omitempty" doc:"The slots that were migrating to the shard at the source"`
 	LastID     uint64          `json:"last_id,omitempty" doc:"The highest migration ID that the shard knows"`
+
+	OmitsKeys bool `json:"omits_keys,omitempty" doc:"The source's backups omit the keys of the shard, so the standby lacks them"`
 }
 
 // Standby is a node's interface to its standby state.
@@ -62,6 +64,8 @@ type Standby interface {
 	// Hold makes the node search for a newer restore point until one search succeeds, and then stop searching. The hold
 	// expires after StandbyHoldsTime unless it is renewed.
 	Hold()
+	// StopSource records the promotion at the backup location of the source cluster, whose nodes then refuse writes.
+	StopSource(ctx context.Context, source string) error
 }
 
 // Promote is the Op that records a promotion, after which the shards stop following and the users copied from the
@@ -144,14 +148,15 @@ func IsCatchingUp(err error) bool {
 	return err != nil && strings.HasSuffix(err.Error(), catchingUpSuffix)
 }
 
-// promote turns a standby into a normal cluster, and waits until the promotion is complete. Without force, the standby
+// promote turns a standby into a normal cluster, and waits until the promotion is complete. Without q.Force, the standby
 // first applies all complete restore points at follow-from.
-func (a admin) promote(ctx context.Context, force bool) (*PromoteResult, error) {
+func (a admin) promote(ctx context.Context, q PromoteRequest) (*PromoteResult, error) {
 	timeout := time.NewTimer(promoteTimeout)
 	defer timeout.Stop()
 	ctx, cancel := context.WithTimeout(ctx, promoteTimeout+surveyTimeout+time.Second)
 	defer cancel()
 	var warnings []string
+	source := "" // the metadata drops it at the end
 	lastHealthy := a.Source.Clock()
 	for why := ""; ; {
 		v, err := a.waitView(ctx)
@@ -159,8 +164,16 @@ func (a admin) promote(ctx context.Context, force bool) (*PromoteResult, error) 
 			return nil, err
 		}
 		d := v.Document
+		source = cmp.Or(d.Source, source)
 		switch {
 		case d.Source == "" && d.Promoted != nil:
+			switch {
+			case q.KeepSource:
+			case source == "":
+				warnings = append(warnings, "an earlier request has promoted the cluster, and may not have stopped the source: check that it refuses writes")
+			default:
+				warnings = append(warnings, a.stopSource(ctx, source, q.Force)...)
+			}
 			return &PromoteResult{*d.Promoted, warnings}, nil
 		case d.Source == "":
 			return nil, errNoStandby
@@ -172,7 +185,7 @@ func (a admin) promote(ctx context.Context, force bool) (*PromoteResult, error) 
 			if why = unready; why == "" && !d.isCaughtUp(shards) {
 				why = "follow-from may have later writes"
 			}
-			if why == "" || force {
+			if why == "" || q.Force {
 				// if refused, the next iteration sees the new restore point
 				if _, err := a.Meta.Do(ctx, o); err != nil && !errors.Is(err, ErrRefused) {
 					return nil, err
@@ -196,6 +209,26 @@ func (a admin) promote(ctx context.Context, force bool) (*PromoteResult, error) 
 		}
 		return nil, fmt.Errorf("the cluster is not promoted yet: %s", why)
 	}
+}
+
+// These limit Standby.StopSource. Before a forced promotion, the location has usually not answered.
+const (
+	stopSourceTimeout       = 20 * time.Second
+	forcedStopSourceTimeout = 2 * time.Second
+)
+
+// stopSource calls Standby.StopSource, and returns a warning if that fails.
+func (a admin) stopSource(ctx context.Context, source string, isForced bool) (warnings []string) {
+	timeout := stopSourceTimeout
+	if isForced {
+		timeout = forcedStopSourceTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if err := a.Standby.StopSource(ctx, source); err != nil {
+		return []string{fmt.Sprintf("the source will accept writes if it runs, so keep its clients away: %v", err)}
+	}
+	return nil
 }
 
 // promoteOp returns the Op that would promote the cluster now. If the shards are not at a common restore point, unready
@@ -263,7 +296,8 @@ func (d *Document) promotionWarnings(shards map[uint32]StandbyShard) (warnings [
 
 // PromoteRequest is a request to promote a standby cluster.
 type PromoteRequest struct {
-	Force bool `json:"force,omitempty" doc:"Do not catch up, and do not wait until all shards are at the same restore point"`
+	Force      bool `json:"force,omitempty" doc:"Do not catch up, and do not wait until all shards are at the same restore point"`
+	KeepSource bool `json:"keep_source,omitempty" doc:"Let the source continue to accept writes, as in a drill"`
 }
 
 func (a admin) registerStandby() {
@@ -272,7 +306,7 @@ func (a admin) registerStandby() {
 			if a.Standby == nil {
 				return nil, adminError(errNoStandby)
 			}
-			p, err := a.promote(ctx, in.Body.Force)
+			p, err := a.promote(ctx, in.Body)
 			if err != nil {
 				return nil, adminError(err)
 			}

@@ -51,8 +51,8 @@ var (
 )
 
 // FollowMark is the Op that sets the next restore point for the shards of a standby cluster, and adds the shards that
-// are new in it. It is refused after a promotion, and unless Before is the time of the current restore point. From
-// StandbyStepLevel on, the new restore point may have an earlier date if it is later in the logs.
+// are new in it. It is refused after a promotion, and unless Before is the time of the current restore point. The
+// new restore point may have an earlier date if it is later in the logs.
 type FollowMark struct{ StandbyMark }
 
 // Apply implements Op.
@@ -76,12 +76,9 @@ func (o FollowMark) Apply(d Document) (_ Document, err error) {
 	return d, nil
 }
 
-// StandbyStepLevel is the feature level from which a standby follows its source through any step of the source's clock.
-const StandbyStepLevel = 10
-
 // follows reports whether the restore point is later than the current one of d.
 func (o FollowMark) follows(d *Document) bool {
-	if d.Level() < StandbyStepLevel || d.Mark == nil {
+	if d.Mark == nil {
 		return o.Time > o.Before
 	}
 	isAhead := len(d.Mark.Shards) == 0 || slices.Max(slices.Collect(maps.Keys(o.Shards))) > d.LastShard
@@ -139,6 +136,8 @@ type StandbyImport struct {
 type FollowShards struct {
 	Slots  map[uint32][]Range `json:"slots,omitempty"`
 	Remove []uint32           `json:"remove,omitempty"`
+	// OmitKeys lists the shards that get Shard.OmitsKeys, because they have it in their state.
+	OmitKeys []uint32 `json:"omit_keys,omitempty"`
 	// Placements replaces Document.Placements.
 	Placements []Placement `json:"placements,omitempty"`
 	// End is set when all shards have stopped following, and completes the promotion. Ended lists unfinished imports as
@@ -168,6 +167,9 @@ func (o FollowShards) Apply(d Document) (_ Document, err error) {
 	for i := range d.Shards {
 		if slots, changes := o.Slots[d.Shards[i].ID]; changes {
 			d.Shards[i].Slots = append([]Range{}, slots...)
+		}
+		if slices.Contains(o.OmitKeys, d.Shards[i].ID) {
+			d.Shards[i].OmitsKeys = true
 		}
 	}
 	d.Placements = o.Placements
@@ -210,6 +212,9 @@ func (d *Document) FollowShards(shards map[uint32]StandbyShard) *FollowShards {
 	next := d.Clone()
 	next.SetPlacements(placements)
 	for i, s := range d.Shards {
+		if shards[s.ID].OmitsKeys && !s.OmitsKeys {
+			o.OmitKeys = append(o.OmitKeys, s.ID)
+		}
 		switch owned := next.Shards[i].Slots; {
 		case !promoted && d.Mark.Lacks(s.ID):
 			o.Slots[s.ID], o.Remove = nil, append(o.Remove, s.ID)
@@ -223,7 +228,7 @@ func (d *Document) FollowShards(shards map[uint32]StandbyShard) *FollowShards {
 	if promoted {
 		o.endPromotion(shards)
 	}
-	if len(o.Slots)+len(o.Remove) == 0 && !o.End && equalPlacements(o.Placements, d.Placements) {
+	if len(o.Slots)+len(o.Remove)+len(o.OmitKeys) == 0 && !o.End && equalPlacements(o.Placements, d.Placements) {
 		return nil
 	}
 	return o

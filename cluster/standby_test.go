@@ -107,30 +107,28 @@ func TestForcedPromotionGivesEachSlotOneOwner(t *testing.T) {
 }
 
 func TestStandbyFollowsAClockThatWasSetBack(t *testing.T) {
-	for level, follows := range map[int]bool{StandbyStepLevel - 1: false, StandbyStepLevel: true} {
-		first := Node{ID: NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: level}
-		d, err := Found(strings.Repeat("b", 40), 1, first, 2, 1)
-		if err != nil {
-			t.Fatal(err)
+	first := Node{ID: NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: MinLevel}
+	d, err := Found(strings.Repeat("b", 40), 1, first, 2, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cut := func(time int64, index uint64) Cut {
+		return Cut{time, map[uint32]Position{1: {index, 1}, 2: {index, 1}}}
+	}
+	d.Source, d.Mark = strings.Repeat("c", 40), &StandbyMark{cut(100, 10), 90}
+	reports := map[uint32]StandbyShard{}
+	for i, s := range d.Shards {
+		if next := d.NextMark(reports); next != 0 {
+			t.Errorf("after %d reports, the next restore point is %d, want none", i, next)
 		}
-		cut := func(time int64, index uint64) Cut {
-			return Cut{time, map[uint32]Position{1: {index, 1}, 2: {index, 1}}}
-		}
-		d.Source, d.Mark = strings.Repeat("c", 40), &StandbyMark{cut(100, 10), 90}
-		reports := map[uint32]StandbyShard{}
-		for i, s := range d.Shards {
-			if next := d.NextMark(reports); next != 0 {
-				t.Errorf("after %d reports, the next restore point is %d, want none", i, next)
-			}
-			reports[s.ID] = StandbyShard{Shard: s.ID, Moment: 100, Next: 50, NextIsEarlier: true, Slots: s.Slots}
-		}
-		if next := d.NextMark(reports); next != 50 || d.isCaughtUp(reports) {
-			t.Errorf("the next restore point is %d and isCaughtUp is %t, want 50 and false", next, d.isCaughtUp(reports))
-		}
-		for index, want := range map[uint64]bool{9: false, 10: false, 11: follows} {
-			if _, err := (FollowMark{StandbyMark{cut(50, index), 100}}).Apply(d); (err == nil) != want {
-				t.Errorf("level %d, an earlier date at entry %d: got %v, want success: %t", level, index, err, want)
-			}
+		reports[s.ID] = StandbyShard{Shard: s.ID, Moment: 100, Next: 50, NextIsEarlier: true, Slots: s.Slots}
+	}
+	if next := d.NextMark(reports); next != 50 || d.isCaughtUp(reports) {
+		t.Errorf("the next restore point is %d and isCaughtUp is %t, want 50 and false", next, d.isCaughtUp(reports))
+	}
+	for index, want := range map[uint64]bool{9: false, 10: false, 11: true} {
+		if _, err := (FollowMark{StandbyMark{cut(50, index), 100}}).Apply(d); (err == nil) != want {
+			t.Errorf("an earlier date at entry %d: got %v, want success: %t", index, err, want)
 		}
 	}
 }

@@ -10,7 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/internal/dependency"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/backoff"
 )
 
 // While a watch lasts, each node counts the requests that depend on the placement of databases. It does not know the planned
@@ -19,40 +20,18 @@ import (
 
 const pathTraffic = "/v1/traffic"
 
-// Dependency is the way in which a request depends on the placement of databases.
-type Dependency = dependency.Kind
-
-// The kinds of dependencies, which package dependency describes.
-const (
-	SplitCommand         Dependency = dependency.SplitCommand
-	SimpleTransaction    Dependency = dependency.SimpleTransaction
-	DivisibleTransaction Dependency = dependency.DivisibleTransaction
-	CaughtScriptCall     Dependency = dependency.CaughtScriptCall
-	CrossSlotCommand     Dependency = dependency.CrossSlotCommand
-	CrossSlotExec        Dependency = dependency.CrossSlotExec
-	UndeclaredKeys       Dependency = dependency.UndeclaredKeys
-	KeyPatterns          Dependency = dependency.KeyPatterns
-	NestedWholeCommand   Dependency = dependency.NestedWholeCommand
-	ChangeFeed           Dependency = dependency.ChangeFeed
-	CrossDatabase        Dependency = dependency.CrossDatabase
-	NestedGlobalCommand  Dependency = dependency.NestedGlobalCommand
-	RedisReplica         Dependency = dependency.RedisReplica
-	RDBBackup            Dependency = dependency.RDBBackup
-	RunningImport        Dependency = dependency.RunningImport
-)
-
 // TrafficClass identifies the requests that share a counter.
 type TrafficClass struct {
-	Dependency Dependency `json:"dependency"`
-	DB         int        `json:"database"`
-	OtherDB    int        `json:"other_database,omitempty" doc:"For cross-database"`
-	Command    string     `json:"command,omitempty" doc:"For a feed, its name; absent if there were too many different ones"`
-	User       string     `json:"user,omitempty"`
+	Dependency command.Dependency `json:"dependency"`
+	DB         int                `json:"database"`
+	OtherDB    int                `json:"other_database,omitempty" doc:"For cross-database"`
+	Command    string             `json:"command,omitempty" doc:"For a feed, its name; absent if there were too many different ones"`
+	User       string             `json:"user,omitempty"`
 }
 
 // Concerns reports whether a change of some databases can affect the class.
 func (c TrafficClass) Concerns(databases DatabaseSet) bool {
-	return c.Dependency.NeedsOneShard() || databases.Has(c.DB) || c.Dependency == CrossDatabase && databases.Has(c.OtherDB)
+	return c.Dependency.NeedsOneShard() || databases.Has(c.DB) || c.Dependency == command.CrossDatabase && databases.Has(c.OtherDB)
 }
 
 // TrafficCount is the number of requests of a class.
@@ -108,6 +87,64 @@ type clusterTraffic struct {
 
 // askTraffic sends a request to all nodes that are not gone.
 func (a admin) askTraffic(ctx context.Context, d *Document, q TrafficRequest) clusterTraffic {
+	return trafficSource{a.Self, a.Traffic, a.Client}.ask(ctx, d, q)
+}
+
+// checkTraffic watches the traffic as before an operator's move or spread, and returns a refusal if requests would fail. before and
+// after are the metadata around the start of the reshard. unwatched lists the nodes that did not answer.
+func (a *Agent) checkTraffic(before, after *Document) (unwatched []string, err error) {
+	databases := after.Reshard.Databases
+	if a.opts.Traffic == nil {
+		return nil, nil
+	}
+	source := trafficSource{a.opts.Self, a.opts.Traffic, a.opts.Client}
+	if databases.IsZero() { // a reshard of all databases makes no request fail, but the slots of an import must not move
+		seen := source.ask(a.ctx, before, TrafficRequest{})
+		for c := range seen.counts {
+			if c.Dependency == command.DatabaseImport || c.Dependency == command.RunningImport {
+				return nil, refuse("an import is running")
+			}
+		}
+		return seen.missing, nil
+	}
+	unwatched = source.ask(a.ctx, before, TrafficRequest{Databases: databases, Watch: changeWatchTime}).missing
+	if err := backoff.Sleep(a.ctx, changeWatchTime); err != nil {
+		return nil, err
+	}
+	seen := source.ask(a.ctx, before, TrafficRequest{Databases: databases})
+	if failures := nameFailures(findings(before, after, databases, seen.counts)); failures != "" {
+		return nil, refuse("the change would break clients: %s", failures)
+	}
+	return append(unwatched, seen.missing...), nil
+}
+
+// mayBeImporting reports whether an import has one of some databases, or the whole server. They must not move until it ends. It
+// also returns true if a node has reported its sizes but does not answer, as while it starts.
+func (a *Agent) mayBeImporting(d *Document, databases DatabaseSet, sizes *sizeTable) bool {
+	if a.opts.Traffic == nil {
+		return false
+	}
+	source := trafficSource{a.opts.Self, a.opts.Traffic, a.opts.Client}
+	seen := source.ask(a.ctx, d, TrafficRequest{})
+	for c := range seen.counts {
+		if c.Dependency == command.RunningImport || c.Dependency == command.DatabaseImport && databases.Has(c.DB) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(d.Nodes, func(n Node) bool {
+		return sizes.nodes[n.ID] != nil && slices.Contains(seen.missing, cmp.Or(n.Client, string(n.ID)))
+	})
+}
+
+// trafficSource asks nodes for their traffic.
+type trafficSource struct {
+	self   NodeID
+	local  TrafficFunc
+	client *Client
+}
+
+// ask sends a request to all nodes that are not gone.
+func (s trafficSource) ask(ctx context.Context, d *Document, q TrafficRequest) clusterTraffic {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	answers, errs := make([]NodeTraffic, len(d.Nodes)), make([]error, len(d.Nodes))
@@ -115,10 +152,10 @@ func (a admin) askTraffic(ctx context.Context, d *Document, q TrafficRequest) cl
 	for i, n := range d.Nodes {
 		switch {
 		case n.State == NodeGone:
-		case n.ID == a.Self:
-			calls.Go(func() { answers[i], errs[i] = a.Traffic(q) })
+		case n.ID == s.self:
+			calls.Go(func() { answers[i], errs[i] = s.local(q) })
 		default:
-			calls.Go(func() { errs[i] = a.Client.call(ctx, http.MethodPost, n.Peer, pathTraffic, true, q, &answers[i]) })
+			calls.Go(func() { errs[i] = s.client.call(ctx, http.MethodPost, n.Peer, pathTraffic, true, q, &answers[i]) })
 		}
 	}
 	calls.Wait()
@@ -154,8 +191,8 @@ func (a admin) collectRefusals(ctx context.Context, d *Document) []RefusedReques
 }
 
 // Splits reports whether a database runs a class of requests in parts while it is spread. Otherwise it refuses them.
-func (d *Document) Splits(db int, class Dependency) bool {
-	return class == SplitCommand || d.SplitTransactions.Has(db) && (class == SimpleTransaction || class == DivisibleTransaction && d.SplitAllTransactions.Has(db))
+func (d *Document) Splits(db int, class command.Dependency) bool {
+	return class == command.SplitCommand || d.SplitTransactions.Has(db) && (class == command.SimpleTransaction || class == command.DivisibleTransaction && d.SplitAllTransactions.Has(db))
 }
 
 // Finding describes requests that a change would affect.
@@ -204,11 +241,13 @@ func isAffected(before, after *Document, databases DatabaseSet, c TrafficClass) 
 	switch {
 	case c.Dependency.NeedsOneShard():
 		return len(before.Shards) == 1
-	case c.Dependency == CrossDatabase:
+	case c.Dependency == command.DatabaseImport:
+		return databases.Has(c.DB)
+	case c.Dependency == command.CrossDatabase:
 		otherFrom, _ := before.WholeShard(c.OtherDB)
 		otherTo, _ := target(c.OtherDB)
 		return wasWhole && from == otherFrom && (!isWhole || to != otherTo)
-	case c.Dependency == UndeclaredKeys: // in a spread database, such a key may be on the script's shard by chance
+	case c.Dependency == command.UndeclaredKeys: // in a spread database, such a key may be on the script's shard by chance
 		return !isWhole
 	}
 	return wasWhole && !isWhole
@@ -217,37 +256,39 @@ func isAffected(before, after *Document, databases DatabaseSet, c TrafficClass) 
 // consequence describes what happens to a class of requests whose dependency is no longer met.
 func consequence(c TrafficClass, d *Document) (fails bool, reason string) {
 	switch c.Dependency {
-	case SplitCommand:
+	case command.SplitCommand:
 		return false, "is split by shard"
-	case CaughtScriptCall:
+	case command.CaughtScriptCall:
 		return false, "the call will fail, but the script catches its errors"
-	case RDBBackup:
+	case command.RDBBackup:
 		return len(d.upNodes()) > d.totalReplicas(), "an RDB file needs a node with all shards, and no migration: use larder export"
-	case SimpleTransaction, DivisibleTransaction:
+	case command.SimpleTransaction, command.DivisibleTransaction:
 		if d.Splits(c.DB, c.Dependency) {
 			return false, "the transaction is split by shard"
 		}
 		return true, "a transaction across slots, which --split-transactions would split"
-	case CrossSlotCommand:
+	case command.CrossSlotCommand:
 		return true, "its keys are in several slots"
-	case CrossSlotExec:
+	case command.CrossSlotExec:
 		return true, "the keys of the transaction, with the watched ones, are in several slots"
-	case UndeclaredKeys:
+	case command.UndeclaredKeys:
 		return true, "the script uses a key outside the slot of its declared keys"
-	case KeyPatterns:
+	case command.KeyPatterns:
 		return true, "BY and GET patterns read keys of other slots"
-	case NestedWholeCommand:
+	case command.NestedWholeCommand:
 		return true, "covers the whole database, inside a transaction or script"
-	case ChangeFeed:
+	case command.ChangeFeed:
 		return true, "the feed gets one stream per shard, and its consumers must read all"
-	case CrossDatabase:
+	case command.CrossDatabase:
 		return true, fmt.Sprintf("uses databases %d and %d together", c.DB, c.OtherDB)
-	case NestedGlobalCommand:
+	case command.NestedGlobalCommand:
 		return true, "covers all shards, inside a transaction or script"
-	case RedisReplica:
+	case command.RedisReplica:
 		return true, "a Redis replica needs a cluster with one shard"
-	case RunningImport:
-		return true, "an import from a running server needs a cluster with one shard"
+	case command.DatabaseImport:
+		return true, "the database is being imported: finish that first"
+	case command.RunningImport:
+		return true, "an import into the whole server needs a cluster with one shard"
 	}
 	return true, string(c.Dependency) // from a node of a later release
 }

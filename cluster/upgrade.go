@@ -19,47 +19,49 @@ import (
 // so the previous release can read all data, and may rejoin. The finalization raises the levels of all nodes in one step.
 
 const (
-	// RollbackLevel is the feature level of the previous release. A cluster stays at or below it until its upgrade is finalized.
-	RollbackLevel = 12
-	// LastAutomaticLevel is the highest feature level that a cluster reaches by the upgrade of its nodes alone, that of 0.8.0.
-	// Each later level needs a finalization.
-	LastAutomaticLevel = 8
+	// MinLevel is the feature level of the previous release, and the lowest at which a cluster serves. It stays there until its upgrade
+	// is finalized. Outside the state machine, no code checks for a level up to it.
+	MinLevel = engine.FeatureLevel - 1
+	// PreviousRelease is the only other release with which nodes mix, and to which they can return.
+	PreviousRelease = "0.13.0"
 )
-
-// rollbackReleases maps the level of a cluster that is not finalized to the releases to which its nodes can return.
-var rollbackReleases = map[int]string{
-	8:  "0.8.0, 0.9.0, 0.10.0, 0.11.0 or 0.12.0",
-	9:  "0.9.0, 0.10.0, 0.11.0 or 0.12.0",
-	10: "0.10.0, 0.11.0 or 0.12.0",
-	11: "0.11.0 or 0.12.0",
-	12: "0.12.0",
-}
 
 // releaseLevels has the first release of each level that a node may support without announcing it, newest first.
 var releaseLevels = []struct {
 	release [3]int
 	level   int
-}{{[3]int{0, 13, 0}, 13}, {[3]int{0, 12, 0}, 12}, {[3]int{0, 11, 0}, 11}, {[3]int{0, 10, 0}, 10}, {[3]int{0, 9, 0}, 9}}
+}{{[3]int{0, 14, 0}, 14}, {[3]int{0, 13, 0}, 13}}
 
 // SupportedLevel returns the highest feature level of the node's release, which exceeds FeatureLevel until an upgrade is
 // finalized. Until then it is only a hint, because the node may have returned to the previous release.
 func (n Node) SupportedLevel() int {
+	level, _ := levelOfRelease(n.Release)
+	return max(n.FeatureLevel, level)
+}
+
+// IsTooOld reports whether the node last ran a release before the previous one. It cannot return with that.
+func (n Node) IsTooOld() bool {
+	level, ok := levelOfRelease(n.Release)
+	return ok && level < MinLevel
+}
+
+// levelOfRelease returns the level of a version in releaseLevels, or 0 for an earlier one. ok is false if it is malformed.
+func levelOfRelease(version string) (level int, ok bool) {
 	var release [3]int
-	rest := n.Release
 	for i := range release {
 		var part string
 		var err error
-		part, rest, _ = strings.Cut(rest, ".")
+		part, version, _ = strings.Cut(version, ".")
 		if release[i], err = strconv.Atoi(part); err != nil {
-			return n.FeatureLevel
+			return 0, false
 		}
 	}
 	for _, r := range releaseLevels {
 		if slices.Compare(release[:], r.release[:]) >= 0 {
-			return max(n.FeatureLevel, r.level)
+			return r.level, true
 		}
 	}
-	return n.FeatureLevel
+	return 0, true
 }
 
 // Level returns the cluster's feature level, or 0 if all nodes are gone.
@@ -73,16 +75,13 @@ func (d *Document) Level() int {
 // RequireLevel returns a refusal if the cluster's feature level is lower than a feature needs. feature is the subject of
 // the message.
 func (d *Document) RequireLevel(level int, feature string) error {
-	switch {
-	case d.Level() >= level:
+	if d.Level() >= level {
 		return nil
-	case level <= LastAutomaticLevel:
-		return refuse("%s needs feature level %d: upgrade all nodes first", feature, level)
 	}
 	return refuse("%s needs feature level %d: upgrade all nodes, and then run larder cluster finalize", feature, level)
 }
 
-// NodeToUpgrade returns a node that runs an earlier release and is not gone, or nil.
+// NodeToUpgrade returns a node that is not upgraded yet and not gone, or nil.
 func (d *Document) NodeToUpgrade() *Node {
 	return find(d.Nodes, func(n *Node) bool { return n.State != NodeGone && n.SupportedLevel() < engine.FeatureLevel })
 }
@@ -104,7 +103,31 @@ func (o finalize) Apply(d Document) (Document, error) {
 		}
 	}
 	next.FinalizedOn = cmp.Or(d.FinalizedOn, o.Architecture)
+	if d.Level() < DatabaseBalanceLevel {
+		next = next.keepEarlierMoves()
+	}
 	return next, nil
+}
+
+// RaiseToMinLevel completes an upgrade with a full stop. This node must lead the meta group, which below MinLevel it can only do with the
+// votes of its own release. origin is the CPU architecture on which the cluster has run.
+func (m *Meta) RaiseToMinLevel(ctx context.Context, origin string) error {
+	_, err := m.Update(ctx, func(d Document) (Document, error) { return d.raisedToMinLevel(origin), nil })
+	return err
+}
+
+// raisedToMinLevel raises all nodes, including absent and gone ones. Unlike finalize, it waits for none: they keep their Release, by
+// which they are refused until they are upgraded.
+func (d Document) raisedToMinLevel(origin string) Document {
+	if d.Level() >= MinLevel {
+		return d
+	}
+	d = d.Clone()
+	for i := range d.Nodes {
+		d.Nodes[i].FeatureLevel = max(d.Nodes[i].FeatureLevel, MinLevel)
+	}
+	d.FinalizedOn = cmp.Or(d.FinalizedOn, origin)
+	return d
 }
 
 // UpgradeWindow is a node's position on the finalization.
@@ -112,7 +135,7 @@ type UpgradeWindow struct {
 	Level int `json:"level"` // the highest that the process supports
 	// Remaining is the part of the node's finalize-after that has not passed yet. It is negative for "never".
 	Remaining time.Duration `json:"remaining"`
-	// Elapsed is how long all nodes have had the node's release, by its count. It is zero in 0.9.0.
+	// Elapsed is how long all nodes have had the node's release, by its count.
 	Elapsed time.Duration `json:"elapsed,omitempty"`
 }
 
@@ -150,10 +173,7 @@ func (m *Meta) surveyUpgrade(ctx context.Context, v *View, own UpgradeWindow) *U
 
 // newUpgradeReport returns the status of an upgrade from level to target. The window of an unresponsive node is nil.
 func newUpgradeReport(level, target int, nodes []Node, windows []*UpgradeWindow) *UpgradeReport {
-	r := &UpgradeReport{Level: level, Summary: "The upgrade is not finalized"}
-	if releases, ok := rollbackReleases[level]; ok {
-		r.Summary += ", so nodes can return to " + releases
-	}
+	r := &UpgradeReport{Level: level, Summary: "The upgrade is not finalized, so nodes can return to " + PreviousRelease}
 	var remaining time.Duration
 	automatic := true
 	for i, w := range windows {

@@ -30,7 +30,7 @@ type ReplicaUsage struct {
 	FeedDisk   int64 `json:"feed_disk,omitempty"`
 }
 
-// Usage returns the report of the node at address. Nodes of 0.5.0 and earlier return an error.
+// Usage returns the report of the node at address.
 func (c *Client) Usage(ctx context.Context, address string) (u Usage, err error) {
 	err = c.call(ctx, http.MethodGet, address, pathUsage, false, nil, &u)
 	return u, err

@@ -17,8 +17,7 @@ type Users struct {
 	Version uint64 `json:"version"`
 	// List is sorted by name.
 	List []User `json:"list"`
-	// FromFiles is set if the users came from a node's configuration files. They are then deleted if a single-node
-	// cluster restarts without such files.
+	// FromFiles is set if SeedUsers has taken the users from configuration files.
 	FromFiles bool `json:"from_files,omitempty"`
 	// Followed holds the sorted names of the users that a standby has copied from its source, with U+FFFD for each byte that
 	// is not UTF-8.
@@ -37,8 +36,8 @@ type User struct {
 func userName(line []byte) string { return string(nameOf(line)) }
 
 func nameOf(line []byte) []byte {
-	if end := bytes.IndexByte(line, ' '); end >= 0 {
-		return line[:end]
+	if before, _, ok := bytes.Cut(line, []byte{' '}); ok {
+		return before
 	}
 	return line
 }
@@ -91,7 +90,7 @@ type ChangeUsers struct {
 	Version uint64   `json:"version"` // the version that the change is based on; 0 if there were no users
 	Set     [][]byte `json:"set,omitempty"`
 	Remove  []string `json:"remove,omitempty"`
-	// RemoveBinary has further names to remove, which JSON would alter because they are not UTF-8. Releases before 0.11.0 refuse it.
+	// RemoveBinary has further names to remove, which JSON would alter because they are not UTF-8.
 	RemoveBinary [][]byte `json:"remove_binary,omitempty"`
 }
 
@@ -123,7 +122,7 @@ func (o ChangeUsers) Apply(d Document) (Document, error) {
 	return d.replaceUsers(next, o.Set)
 }
 
-// SeedUsers sets the users from a starting node's configuration files. It takes effect only if the cluster has no users
+// SeedUsers sets the users from the configuration files of a starting node of 0.13.0. It takes effect only if the cluster has no users
 // yet, or consists of this node alone, which then obeys its files as redis-server does.
 type SeedUsers struct {
 	Node  NodeID   `json:"node"`

@@ -7,9 +7,6 @@ import (
 // A standby cluster has the users of its source, and may have users of its own with other names. Users.Followed
 // distinguishes them.
 
-// followedUsersLevel is the feature level of the first release that supports Users.Followed.
-const followedUsersLevel = 4
-
 // Lines returns the line of each user. u may be nil.
 func (u *Users) Lines() (lines [][]byte) {
 	if u == nil {
@@ -33,9 +30,6 @@ func (o FollowUsers) Apply(d Document) (Document, error) {
 	}
 	if d.Users == nil && len(o.Users) == 0 {
 		return d, nil
-	}
-	if old := find(d.Nodes, func(n *Node) bool { return n.FeatureLevel < followedUsersLevel }); old != nil {
-		return d, refuse("node %s has an earlier release: upgrade it", old.Client)
 	}
 	next := Users{Version: 1}
 	for _, line := range o.Users {

@@ -18,11 +18,6 @@ func TestStandbyMergesSourceUsersWithItsOwn(t *testing.T) {
 	}
 	d := oneNodeCluster(t, 1, 1)
 	d.Source = strings.Repeat("c", 40)
-	d.Nodes[0].FeatureLevel = followedUsersLevel - 1
-	if _, err := (FollowUsers{lines("a on")}).Apply(d); !errors.Is(err, ErrRefused) {
-		t.Errorf("with a node that cannot decode the result: %v", err)
-	}
-	d.Nodes[0].FeatureLevel = followedUsersLevel
 	for _, step := range []struct {
 		op   Op
 		want string
@@ -49,7 +44,7 @@ func TestStandbyMergesSourceUsersWithItsOwn(t *testing.T) {
 
 func TestStandbyDropsAUserWhoseNameIsNotUTF8(t *testing.T) {
 	d := oneNodeCluster(t, 1, 1)
-	d.Source, d.Nodes[0].FeatureLevel = strings.Repeat("c", 40), followedUsersLevel
+	d.Source = strings.Repeat("c", 40)
 	d, err := Decode(mustEncode(t, mustApply(t, d, FollowUsers{lines("a on", "j\xf6rg on")})))
 	if err != nil {
 		t.Fatal(err)

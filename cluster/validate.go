@@ -33,6 +33,7 @@ func (d *Document) Validate() error { return d.validateAfter(nil) }
 func (d *Document) validateAfter(validUsers []User) error {
 	var f problems
 	f.check(isHexID(d.ClusterID), "the cluster's ID %.50q is not 40 hexadecimal digits", d.ClusterID)
+	f.check(d.Origin == nil || isHexID(d.Origin.Cluster), "the cluster's origin names no cluster")
 	f.check(d.ReplicationFactor >= 1 && d.ReplicationFactor <= MaxReplicas,
 		"the replication factor %d is not between 1 and %d", d.ReplicationFactor, MaxReplicas)
 	f.check(d.ReadReplicas >= 0 && d.totalReplicas() <= MaxReplicas, "%d read replicas and %d other replicas exceed the maximum of %d", d.ReadReplicas, d.ReplicationFactor, MaxReplicas)
@@ -50,8 +51,10 @@ func (d *Document) validateAfter(validUsers []User) error {
 	d.validateMigrations(&f)
 	d.validateReshard(&f)
 	d.validateAutoBalance(&f)
+	d.validateTogether(&f)
 	validateUsers(&f, d.Users.list(), validUsers)
 	d.validateDatabases(&f)
+	validateSettings(&f, d.Settings)
 	return errors.Join(f...)
 }
 

@@ -65,7 +65,7 @@ groups:
         expr: max by (namespace, cluster, exported_cluster, shard) (larder_shard_read_replica_lag_entries) > 10000
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "A read replica of shard {{ $labels.shard }} is {{ $value }} log entries behind and returns stale values. The Cluster view of the console shows its node."}
+        annotations: {summary: "A read replica of shard {{ $labels.shard }} is {{ $value }} log entries behind, so its reads are slow, or stale if the configuration allows that. The Cluster view of the console shows its node."}
       - alert: LarderDatabaseIsFull
         expr: max by (namespace, cluster, exported_cluster, db) (larder_db_full) == 1
         for: 1m
@@ -78,11 +78,7 @@ groups:
       - alert: LarderScriptBlocksWrites
         expr: larder_busy_script_seconds > 30
         labels: {severity: critical}
-        annotations: {summary: "A script on {{ $labels.instance }} has blocked its shard for {{ $value | humanizeDuration }}. INFO stats names it. To stop it and keep its writes so far, run CONFIG SET script-max-steps 1000000 on the shard's leader."}
-      - alert: LarderScriptIsUnfinished
-        expr: increase(larder_unfinished_scripts_total[15m]) > 0
-        labels: {severity: critical}
-        annotations: {summary: "A limit has stopped a script on {{ $labels.instance }} after it had written, so its work is half done. The log names the script and the limit. Check its keys, and raise the limit."}
+        annotations: {summary: "A script on {{ $labels.instance }} has blocked its shard for {{ $value | humanizeDuration }}. INFO stats names it. To stop it and undo its writes, send SCRIPT KILL or FUNCTION KILL to the shard's leader."}
       - alert: LarderReplicaHasNoRoom
         expr: max by (namespace, cluster, exported_cluster) (larder_cluster_unplaced_replicas) > 0
         for: 1m
@@ -222,7 +218,7 @@ groups:
         expr: max by (namespace, cluster, slot, rule, remedy) (larder_invalidate_degraded) == 1
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "larder invalidate cannot delete single keys for the rule {{ $labels.rule }}, and purges its prefix instead. Remedy: {{ $labels.remedy }}"}
+        annotations: {summary: "larder invalidate cannot delete single keys for the rule {{ $labels.rule }}, and purges all of its keys instead. Remedy: {{ $labels.remedy }}"}
       - alert: LarderInvalidationRetainsWAL
         expr: max by (namespace, cluster, slot) (larder_invalidate_retained_wal_bytes) > 10e9
         for: 15m

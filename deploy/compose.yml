@@ -1,5 +1,6 @@
 # Three nodes that bootstrap one cluster. Clients need the password:
-#   LARDER_SECRET=change-me LARDER_PASSWORD=change-me-too docker compose -f deploy/compose.yml up
+#   printf 'LARDER_SECRET=%s\nLARDER_PASSWORD=%s\n' $(openssl rand -hex 32) $(openssl rand -hex 32) > deploy/.env
+#   docker compose -f deploy/compose.yml up
 # LARDER_CONF_ followed by a directive's name sets that directive. Unlike arguments, the environment is not shown by ps.
 x-node: &node
   build: ..
@@ -15,7 +16,7 @@ services:
   larder-1:
     <<: *node
     environment: {<<: *environment, LARDER_CONF_CLUSTER_ANNOUNCE_HOST: larder-1}
-    ports: ["6379:6379"]
+    ports: ["127.0.0.1:6379:6379"]
     volumes: ["data-1:/data"]
   larder-2:
     <<: *node

@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}
 cat LICENSE
-for licence in server/console/page/vendor/*.LICENSE.txt; do
+for licence in server/internal/console/page/vendor/*.LICENSE.txt; do
   name=${licence##*/}
   printf '\n%s, part of the console:\n\n' "${name%.LICENSE.txt}"
   cat "$licence"

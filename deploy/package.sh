@@ -71,7 +71,8 @@ cat >"$root/DEBIAN/postrm" <<'END'
 #!/bin/sh
 set -e
 if [ "$1" = purge ]; then
-  rm -f /etc/systemd/system/multi-user.target.wants/larder.service
+  rm -f /etc/systemd/system/multi-user.target.wants/larder.service /etc/systemd/system/larder.service.d/backups.conf \
+    /etc/systemd/system/larder.service.d/backups.env
   echo "The data stays in /var/lib/larder: remove it by hand."
 fi
 if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi

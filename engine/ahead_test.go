@@ -6,7 +6,6 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // run returns a random pipeline of reads.
@@ -60,7 +59,7 @@ func TestLookaheadDoesNotChangeReplies(t *testing.T) {
 		}
 		ahead := w.plain.NewReader()
 		answered, e := 0, w.plain
-		for i := range long.Or(150, 60) / race.Factor {
+		for i := range long.Or(150, 60) / long.RaceFactor {
 			for range w.g.r.IntN(8) {
 				w.apply()
 			}
@@ -105,7 +104,7 @@ func TestLookaheadDoesNotChangeReplies(t *testing.T) {
 				}
 			}
 		}
-		if answered < long.Or(200, 80)/race.Factor {
+		if answered < long.Or(200, 80)/long.RaceFactor {
 			t.Errorf("only %d reads were answered", answered)
 		}
 		w.plain.close()

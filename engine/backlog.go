@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -20,16 +21,18 @@ import (
 //
 //   - A deferred command sees the same inputs: its entry's clock, seed, index and term, and its slot after all earlier commands.
 //   - It uses no random numbers, allocates no collection number, and does not change slot states, libraries, scripts or feeds.
+//     For a write to a collection, that takes a hint (backlog_hints.go).
 //   - Before any other command or read runs, the backlog of its keys' slots is applied, or the whole backlog if it does not name
 //     its keys. Package keyspace does the same for its other operations (keyspace.Backlog).
 //
 // A checkpoint must contain every entry up to the applied index, so the backlog is drained before one begins.
 
-// backlog holds the deferred commands. The keyspace's lock guards all fields except the atomics, fullDrains and offsets.
+// backlog holds the deferred commands. The keyspace's lock guards all fields except the atomics, hints, fullDrains and offsets.
 type backlog struct {
 	engine *Engine
 	runner
 	allowed         atomic.Pointer[deferralLimit]
+	hints           ReplayHints     // of the previous process; not changed after the first entry
 	fullDrains      int             // number of entries that forced the whole backlog to be applied; used only by the caller of Apply
 	lastNotDeferred atomic.Bool     // the last entry passed to tryDefer could not be deferred
 	offsets         []commandOffset // of the current entry's commands, reused; used only by the caller of Apply
@@ -37,11 +40,16 @@ type backlog struct {
 
 	entries []deferredEntry
 	slots   [][]deferredCommand      // indexed by slot; nil if the backlog is empty
-	left    int                      // number of slots with deferred commands
+	left    int                      // number of slots with deferred commands, in memory or spilled
 	used    [keyspace.Databases]bool // databases that the deferred commands use
 	bytes   int64                    // memory charged for the entries
+	window  []deferredEntry          // buffer of applyLocked
 	fetched byte                     // keeps the compiler from eliminating the prefetching loads in apply
 	err     error                    // a deferred command has failed, so the state does not match the log
+
+	spill       *backlogSpill // nil unless the entries have exceeded their memory
+	spillFailed bool
+	spillBytes  atomic.Int64 // size of the spill's file
 }
 
 // deferralLimit defines which entries may be deferred: those with an index <= until whose Origin.Node differs from opening.
@@ -65,7 +73,7 @@ type commandOffset struct {
 type deferredCommand struct{ entry, at uint32 }
 
 const (
-	maxBacklogBytes  = 1 << 30 // limit on the size of the deferred entries
+	maxBacklogBytes  = 1 << 30 // limit on the size of the deferred entries in memory
 	backlogShare     = 8       // they are also limited to the front's budget divided by this
 	settleBatchSlots = 64      // number of slots whose keys are fetched together
 	settleStep       = 256     // number of commands applied per acquisition of the lock
@@ -94,17 +102,14 @@ func (e *Engine) Behind() bool { return e.backlog.waiting.Load() }
 func (e *Engine) Settle() error { return e.backlog.settleAll() }
 
 // isDeferrable reports whether a command may be deferred. Such a command has one key, uses no random numbers, and allocates no
-// collection number.
-func isDeferrable(args [][]byte) bool {
-	if len(args) < 2 {
+// collection number. keepsSmall is the result of ReplayHints.keepsSmall for its entry.
+func isDeferrable(args [][]byte, keepsSmall bool) bool {
+	cmd := command.Lookup(args[0])
+	if cmd == nil || len(args) < 2 || !cmd.ArityOK(len(args)) {
 		return false
 	}
-	cmd := command.Lookup(args[0])
-	switch {
-	case cmd == nil || !cmd.Has(command.Deferrable) || !cmd.ArityOK(len(args)):
+	if d := deferrabilityOf(cmd, args); d == notDeferrable || d == deferrableWithHint && !keepsSmall {
 		return false
-	case cmd.Keys[0].Last < 0: // all arguments are keys
-		return len(args) == 2
 	}
 	return !slices.ContainsFunc(args[1:], func(a []byte) bool { return len(a) > keyspace.MaxWholeString })
 }
@@ -118,27 +123,35 @@ func (e *Engine) tryDefer(index, term uint64, h Header, commands []byte) bool {
 		return false
 	}
 	b.offsets = b.offsets[:0]
+	keepsSmall := b.hints.keepsSmall(index)
 	feeds := e.keys.Feeds() // feed records must be written in log order
 	for rest := commands; len(rest) > 0; {
 		at := len(commands) - len(rest)
 		var db int
 		var err error
-		if db, e.args, rest, err = NextCommand(rest, e.args[:0]); err != nil || db >= keyspace.Databases || !isDeferrable(e.args) || feeds.Concerns(db, e.args[1]) {
+		if db, e.args, rest, err = NextCommand(rest, e.args[:0]); err != nil || db >= keyspace.Databases || !isDeferrable(e.args, keepsSmall) || feeds.Concerns(db, e.args[1]) {
 			return false
 		}
 		b.offsets = append(b.offsets, commandOffset{uint32(at), uint16(db), keyspace.Slot(e.args[1])})
 	}
 	e.keys.Lock()
 	defer e.keys.Unlock()
+	if e.keys.Feeds() != feeds { // they were read during reloadFromLog
+		return false
+	}
 	maxBytes := int64(maxBacklogBytes)
 	if budget := e.keys.Budget(); budget > 0 {
 		maxBytes = min(maxBytes, budget/backlogShare)
 	}
 	size := int64(len(commands) + entryOverhead + commandOverhead*len(b.offsets))
-	if !e.keys.MayWait() || b.err != nil || b.bytes+size > maxBytes {
+	if !e.keys.MayWait() || b.err != nil || size > maxBytes {
+		return false
+	}
+	if b.bytes+size > maxBytes && !b.spillLocked() {
 		return false
 	}
 	b.lastNotDeferred.Store(false)
+	e.hints.add(index, term, true)
 	now := e.advance(h)
 	if len(b.offsets) == 0 { // the entry has no commands, so there is nothing to apply
 		e.applied.Store(index)
@@ -150,11 +163,10 @@ func (e *Engine) tryDefer(index, term uint64, h Header, commands []byte) bool {
 		b.slots = make([][]deferredCommand, front.Slots)
 	}
 	for _, c := range b.offsets {
-		s := &b.slots[c.slot]
-		if len(*s) == 0 {
+		if !b.holdsSlot(c.slot) {
 			b.left++
 		}
-		*s = append(*s, deferredCommand{uint32(len(b.entries) - 1), c.at})
+		b.slots[c.slot] = append(b.slots[c.slot], deferredCommand{uint32(len(b.entries) - 1), c.at})
 		b.used[c.db] = true
 	}
 	e.done.bytes.Add(int64(len(commands)))
@@ -171,21 +183,64 @@ func (b *backlog) releaseIfEmptyLocked() {
 		return
 	}
 	b.entries, b.slots, b.bytes, b.used = nil, nil, 0, [keyspace.Databases]bool{}
+	b.spill.close()
+	b.spillBytes.Store(0)
+	b.spill, b.window = nil, nil
 	b.waiting.Store(false)
 	b.engine.keys.SetBacklog(nil)
 }
 
-// slotCommands returns the deferred commands of a slot.
-func (b *backlog) slotCommands(slot uint16) []deferredCommand {
-	if b.slots == nil {
+// holdsSlot reports whether a slot has deferred commands.
+func (b *backlog) holdsSlot(slot uint16) bool {
+	return b.slots != nil && (len(b.slots[slot]) > 0 || len(b.spill.loaded(slot)) > 0 || b.spill.hasUnloaded(slot))
+}
+
+// single returns the entry of a command, without the commands that precede it.
+func (b *backlog) single(c deferredCommand) deferredEntry {
+	x := b.entries[c.entry]
+	x.commands = x.commands[c.at:]
+	return x
+}
+
+// nextCommands returns the deferred commands of a slot in log order, up to the first that is only in the spill's file. Each is the
+// first of its deferredEntry.
+func (b *backlog) nextCommands(slot uint16) iter.Seq[deferredEntry] {
+	return func(yield func(deferredEntry) bool) {
+		for _, x := range b.spill.loaded(slot) {
+			if !yield(x) {
+				return
+			}
+		}
+		if b.slots == nil || b.spill.hasUnloaded(slot) {
+			return
+		}
+		for _, c := range b.slots[slot] {
+			if !yield(b.single(c)) {
+				return
+			}
+		}
+	}
+}
+
+// removeNext removes the first n of nextCommands.
+func (b *backlog) removeNext(slot uint16, n int) {
+	if loaded := b.spill.loaded(slot); len(loaded) > 0 {
+		b.spill.slots[slot].loaded, n = dropFirst(loaded, n), max(n-len(loaded), 0)
+	}
+	b.slots[slot] = dropFirst(b.slots[slot], n)
+}
+
+// dropFirst returns a list without its first n elements. An empty result is nil, and so keeps no memory.
+func dropFirst[T any](list []T, n int) []T {
+	if n >= len(list) {
 		return nil
 	}
-	return b.slots[slot]
+	return list[n:]
 }
 
 // Holds implements keyspace.Backlog.
 func (b *backlog) Holds(keys []keyspace.Key) bool {
-	return slices.ContainsFunc(keys, func(k keyspace.Key) bool { return len(b.slotCommands(keyspace.Slot(k.Key))) > 0 })
+	return slices.ContainsFunc(keys, func(k keyspace.Key) bool { return b.holdsSlot(keyspace.Slot(k.Key)) })
 }
 
 // SettleAll implements keyspace.Backlog.
@@ -209,7 +264,7 @@ func (b *backlog) Settle(keys []keyspace.Key) error {
 	var slots []uint16
 	b.engine.keys.RLock()
 	for _, k := range keys {
-		if slot := keyspace.Slot(k.Key); len(b.slotCommands(slot)) > 0 {
+		if slot := keyspace.Slot(k.Key); b.holdsSlot(slot) {
 			slots = append(slots, slot)
 		}
 	}
@@ -226,70 +281,93 @@ func (e *Engine) SettleSome() (more bool, err error) {
 	e.keys.RLock()
 	slots := make([]uint16, 0, 2*settleBatchSlots)
 	for slot := 0; slot < front.Slots && len(slots) < cap(slots); slot++ {
-		if len(b.slotCommands(uint16(slot))) > 0 {
+		if b.holdsSlot(uint16(slot)) {
 			slots = append(slots, uint16(slot))
 		}
 	}
 	now := min(len(slots), settleBatchSlots)
 	slots, then := slots[:now], slots[now:]
-	ahead := b.firstKeys(then)
+	ahead := b.firstKeys(then, e.keys.WouldDeferLookups())
 	e.keys.RUnlock()
 	e.keys.PrefetchForLog(ahead)
 	return len(then) > 0, b.settleSlots(slots)
 }
 
-// settleSlots applies all deferred commands of the given slots. It releases the lock between steps.
+// settleSlots applies all deferred commands of the given slots, and overwrites the list. It releases the lock between steps.
 func (b *backlog) settleSlots(slots []uint16) error {
-	if len(slots) == 0 {
-		return nil
-	}
 	ks := b.engine.keys
 	for chunk := range slices.Chunk(slots, settleBatchSlots) {
-		if err := b.fetch(chunk); err != nil {
-			return err
+		for len(chunk) > 0 {
+			if err := b.settleNext(chunk); err != nil {
+				return err
+			}
+			ks.RLock()
+			chunk = slices.DeleteFunc(chunk, func(slot uint16) bool { return !b.holdsSlot(slot) })
+			ks.RUnlock()
 		}
-		for _, slot := range chunk {
-			for more := true; more; {
-				var err error
-				ks.Lock()
-				more, err = b.applyLocked(slot)
-				ks.Unlock()
-				if err != nil {
-					return err
-				}
+	}
+	return nil
+}
+
+// settleNext applies the deferred commands of the slots, except spilled ones that exceed maxLoadedBytes, and those that follow them.
+func (b *backlog) settleNext(slots []uint16) error {
+	if err := b.loadSpilled(slots); err != nil {
+		return err
+	}
+	if err := b.fetch(slots); err != nil {
+		return err
+	}
+	ks := b.engine.keys
+	for _, slot := range slots {
+		for more := true; more; {
+			var err error
+			ks.Lock()
+			more, err = b.applyLocked(slot)
+			ks.Unlock()
+			if err != nil {
+				return err
 			}
 		}
 	}
 	return nil
 }
 
-// fetch loads the keys of the slots' deferred commands from the store. Slots that are small enough are loaded whole.
+// fetch loads the keys of the slots' next commands from the store. Slots that are small enough are loaded whole.
 func (b *backlog) fetch(slots []uint16) error {
 	ks := b.engine.keys
+	defers := ks.DefersLookups()
 	ks.RLock()
-	keys := b.firstKeys(slots)
+	keys := b.firstKeys(slots, defers)
 	ks.RUnlock()
 	if err := fetchAhead(ks.Fetch, keys); err != nil {
 		return err
 	}
-	keys = keys[:0]
+	var values, heads []keyspace.Key
 	ks.RLock()
 	for _, slot := range slots {
-		if !ks.HasSlot(slot, &b.used) { // it has too many keys, or memory is short
-			b.visit(slot, func(k keyspace.Key) bool {
-				keys = append(keys, k)
-				return true
-			})
+		if ks.HasSlot(slot, &b.used) { // otherwise it has too many keys, or memory is short
+			continue
 		}
+		b.visit(slot, defers, func(k keyspace.Key, isBlind bool) bool {
+			if isBlind {
+				heads = append(heads, k)
+			} else {
+				values = append(values, k)
+			}
+			return true
+		})
 	}
 	ks.RUnlock()
-	return fetchAhead(ks.FetchHeads, keys) // most commands overwrite; the others load a large value in place
+	if err := fetchAhead(ks.Fetch, values); err != nil {
+		return err
+	}
+	return fetchAhead(ks.FetchHeads, heads)
 }
 
-// firstKeys returns the key of each slot's first deferred command. The caller holds the shared lock.
-func (b *backlog) firstKeys(slots []uint16) (keys []keyspace.Key) {
+// firstKeys returns the key of each slot's next command. The caller holds the shared lock.
+func (b *backlog) firstKeys(slots []uint16, defersLookups bool) (keys []keyspace.Key) {
 	for _, slot := range slots {
-		b.visit(slot, func(k keyspace.Key) bool {
+		b.visit(slot, defersLookups, func(k keyspace.Key, _ bool) bool {
 			keys = append(keys, k)
 			return false
 		})
@@ -297,57 +375,69 @@ func (b *backlog) firstKeys(slots []uint16) (keys []keyspace.Key) {
 	return keys
 }
 
-// visit calls fn with the key of each deferred command of a slot, until fn returns false. The caller holds the shared lock.
-func (b *backlog) visit(slot uint16, fn func(k keyspace.Key) bool) {
+// visit calls fn with the key of each of nextCommands, until fn returns false. With defersLookups, it omits the keys that need not be
+// loaded. The caller holds the shared lock.
+func (b *backlog) visit(slot uint16, defersLookups bool, fn func(k keyspace.Key, isBlind bool) bool) {
 	var buf [8][]byte
-	for _, c := range b.slotCommands(slot) {
-		db, args, _, err := NextCommand(b.entries[c.entry].commands[c.at:], buf[:0])
-		if err != nil || !fn(keyspace.Key{DB: db, Key: args[1]}) {
-			return // err is not expected: tryDefer has decoded the command
+	for x := range b.nextCommands(slot) {
+		db, args, _, err := NextCommand(x.commands, buf[:0])
+		if err != nil {
+			return // not expected: tryDefer has decoded the command
+		}
+		cmd := command.Lookup(args[0])
+		if defersLookups && cmd.OnlyStores(args) && !b.engine.keys.NeedsOldRecord(db, slot) {
+			continue
+		}
+		if !fn(keyspace.Key{DB: db, Key: args[1]}, cmd.Blind(args)) {
+			return
 		}
 	}
 }
 
-// applyLocked applies the next settleStep or so deferred commands of a slot, and reports whether more remain.
+// applyLocked applies up to settleStep of nextCommands, and reports whether more of those may remain.
 func (b *backlog) applyLocked(slot uint16) (more bool, err error) {
-	if len(b.slotCommands(slot)) == 0 || b.err != nil {
+	if !b.holdsSlot(slot) || b.err != nil {
 		return false, b.err
 	}
-	s := &b.slots[slot]
+	b.window = b.window[:0]
+	for x := range b.nextCommands(slot) {
+		b.window = append(b.window, x)
+		if len(b.window) == settleStep {
+			break
+		}
+	}
 	b.tx.Begin(b.keys, keyspace.Writing, 0, 0, 0)
-	for left := settleStep; len(*s) > 0 && left > 0; {
-		chunk := (*s)[:min(len(*s), keyspace.Window)]
+	for chunk := range slices.Chunk(b.window, keyspace.Window) {
 		if b.err = b.apply(chunk); b.err != nil {
 			b.engine.broken.Store(true)
 			return false, b.err
 		}
-		*s, left = (*s)[len(chunk):], left-len(chunk)
 	}
-	if len(*s) > 0 {
-		return true, nil
+	b.removeNext(slot, len(b.window))
+	if b.holdsSlot(slot) {
+		return len(b.window) == settleStep, nil
 	}
-	*s = nil
 	b.left--
 	b.releaseIfEmptyLocked()
 	return false, nil
 }
 
-// apply executes up to keyspace.Window deferred commands of one slot.
-func (b *backlog) apply(chunk []deferredCommand) error {
+// apply executes the first command of each of up to keyspace.Window entries.
+func (b *backlog) apply(chunk []deferredEntry) error {
 	b.next, b.args, b.fetched = b.next[:0], b.args[:0], 0
-	for _, c := range chunk { // touch all commands first, so that their CPU cache misses overlap
-		b.fetched += b.entries[c.entry].commands[c.at]
+	for i := range chunk { // touch all commands first, so that their CPU cache misses overlap
+		b.fetched += chunk[i].commands[0]
 	}
-	for _, c := range chunk {
+	for i := range chunk {
 		u := queuedCommand{mode: keyspace.Writing}
-		if _, err := b.decode(&u, b.entries[c.entry].commands[c.at:]); err != nil {
+		if _, err := b.decode(&u, chunk[i].commands); err != nil {
 			return err
 		}
 		b.enqueue(u)
 	}
 	b.tx.Approach()
-	for i, c := range chunk {
-		x := &b.entries[c.entry]
+	for i := range chunk {
+		x := &chunk[i]
 		b.tx.Begin(b.keys, keyspace.Writing, 0, x.now, mixSeed(x.seed, x.index))
 		b.tx.SetTerm(x.term)
 		b.tx.SetIndex(x.index)

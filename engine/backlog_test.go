@@ -10,7 +10,6 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // TestDeferredReplayIsInvisible checks that an engine that defers commands while it replays the log after a crash gives the same replies
@@ -20,7 +19,7 @@ func TestDeferredReplayIsInvisible(t *testing.T) {
 	for seed := range long.Or[uint64](4, 2) {
 		w := newTwins(t, seed, []int{3000, 60, 800, 10}[seed])
 		w.g.short = true
-		for i := range long.Shrink(max(long.Or(24, 10)/race.Factor, 2), 2) {
+		for i := range long.Shrink(max(long.Or(24, 10)/long.RaceFactor, 2), 2) {
 			for range w.g.r.IntN(150) {
 				w.apply()
 			}

@@ -41,7 +41,7 @@ type Batch struct {
 	entry  []byte
 	calls  []Call
 	writes int
-	level  uint8    // importerLevel if one of the writes is an importer's
+	flags  uint8    // importerFlag if one of the writes is an importer's
 	args   [][]byte // the arguments of local calls, back to back
 	bytes  []byte   // backing storage of args
 
@@ -83,7 +83,7 @@ func (b *Batch) Add(c Call, args [][]byte) {
 	db := c.DB
 	if c.Importer {
 		db |= importerDB
-		b.level = importerLevel
+		b.flags = importerFlag
 	}
 	b.entry = appendCommand(b.entry, db, args)
 	b.calls = append(b.calls, c)
@@ -91,7 +91,10 @@ func (b *Batch) Add(c Call, args [][]byte) {
 }
 
 // Grow makes room for commands with n more bytes, so that adding them copies no earlier ones.
-func (b *Batch) Grow(n int) { b.entry = slices.Grow(b.entry, entryHeader+n+offsetSize) }
+func (b *Batch) Grow(n int) { b.entry = slices.Grow(b.entry, entryHeader+n+maxTrailerSize) }
+
+// GrowCalls makes room for n more calls.
+func (b *Batch) GrowCalls(n int) { b.calls = slices.Grow(b.calls, n) }
 
 // Omit removes the calls for whose index omit returns true. The entry must not have been proposed yet.
 func (b *Batch) Omit(omit func(i int) bool) {
@@ -212,15 +215,12 @@ func (b *Batch) Seal(h Header) []byte {
 		h.Level = FeatureLevel
 	}
 	extended := h.Level >= calltag.Level && !b.extension.IsEmpty()
-	h.Level |= b.level
-	putHeader(b.entry, h)
+	putHeader(b.entry, h, b.flags)
 	entry := b.entry
 	if extended {
 		entry = appendExtension(entry, &b.extension)
 	}
-	if h.hasOffset() {
-		entry = appendOffset(entry, h)
-	}
+	entry = appendTrailer(entry, h)
 	b.entry = entry[:len(b.entry)] // a recalled batch may get more commands
 	return entry
 }
@@ -232,7 +232,7 @@ func (b *Batch) Reset(keep int) {
 	clear(b.all)
 	clear(b.flat)
 	b.calls, b.args, b.all, b.flat, b.writes = b.calls[:0], b.args[:0], b.all[:0], b.flat[:0], 0
-	b.entry, b.bytes, b.refused, b.level = b.entry[:0], b.bytes[:0], nil, 0
+	b.entry, b.bytes, b.refused, b.flags = b.entry[:0], b.bytes[:0], nil, 0
 	b.batchTags.reset()
 	if cap(b.entry) > keep {
 		b.entry = nil

@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // A local read of a batch sees the state at its position between the writes. Apply runs it there as an event loop would: on resident
@@ -263,8 +263,8 @@ func (r *Reader) TotalBytes(cmd *command.Command, db int, args [][]byte) int64 {
 	return r.engine.keys.InMemory(r.finder.keys)
 }
 
-// Len returns the number of keys in a database. It is called between Begin and End.
-func (r *Reader) Len(db int) int64 { return r.tx.Len(db) }
+// Len returns an upper bound on the number of keys in a database. It is called between Begin and End.
+func (r *Reader) Len(db int) int64 { return r.tx.MaxLen(db) }
 
 // Rehearsal is the result of Reader.Rehearse.
 type Rehearsal struct {

@@ -101,10 +101,7 @@ func Extend(entry, fields []byte) []byte {
 	extended := slices.Concat(entry[:entryHeader], commands, extension, fields)
 	extended[extensionFlagAt] |= extensionFlag
 	extended = binary.LittleEndian.AppendUint32(extended, uint32(len(extension)+len(fields)))
-	if h.hasOffset() {
-		extended = appendOffset(extended, h)
-	}
-	return extended
+	return appendTrailer(extended, h)
 }
 
 // ExtensionOf returns the encoded extension of an entry, or nil if it has none or is malformed.

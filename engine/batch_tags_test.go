@@ -51,7 +51,7 @@ func TestExtensionIsHiddenFromReaders(t *testing.T) {
 		if err != nil || got != h || !bytes.Equal(commands, want) {
 			t.Errorf("got %+v, %q, %v; want %+v, %q", got, commands, err, h, want)
 		}
-		if has := ExtensionOf(entry) != nil; has != (h.Level >= calltag.Level) || len(entry) > b.EntrySize()+offsetSize {
+		if has := ExtensionOf(entry) != nil; has != (h.Level >= calltag.Level) || len(entry) > b.EntrySize()+maxTrailerSize {
 			t.Errorf("level %d: extension: %t; %d bytes with a bound of %d", h.Level, has, len(entry), b.EntrySize())
 		}
 	}

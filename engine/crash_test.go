@@ -11,9 +11,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/engine/store/crashtest"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/crashtest"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 func lookup(name string) *command.Command { return command.Lookup([]byte(name)) }
@@ -64,6 +64,7 @@ func newWorkload(t *testing.T) *workload {
 // entry returns a random entry. Every seventh one creates, deletes, renames, flushes and swaps large collections.
 func (w *workload) entry(g *generator, i int) []byte {
 	if i%7 != 1 {
+		g.stores = i%2 == 0
 		_, entry := g.batch()
 		return entry
 	}
@@ -113,6 +114,7 @@ func (w *workload) run(fs vfs.FS) (failed error) {
 		if err != nil {
 			return errors.Join(failed, err)
 		}
+		e.Keys().SetLookupPolicy(keyspace.DeferAlways)
 		err = w.round(e)
 		if cerr := e.Close(); err == nil {
 			err = cerr
@@ -175,6 +177,9 @@ func (w *workload) recover(t *testing.T, fs vfs.FS, committed, begun uint64, wha
 	if at < committed || at > begun {
 		t.Fatalf("E4: %s: at index %d, want %d to %d", what, at, committed, begun)
 	}
+	if got, want := e.Keys().Stats().Keys, countKeys(t, e); got != want {
+		t.Fatalf("%s: the checkpoint counts %v keys, but has %v", what, got, want)
+	}
 	if got := digest(t, e); got != w.digests[at] {
 		t.Fatalf("E4: %s: the digest does not match that of index %d", what, at)
 	}
@@ -201,7 +206,7 @@ func TestCrashAtEveryWrite(t *testing.T) {
 		t.Fatalf("checkpoint at %d of %d, %d crashes", now.committed, len(w.log), len(all))
 	}
 	t.Logf("%d crashes", len(all))
-	for i := 0; i < len(all); i += long.Shrink(long.Or(1, 13), 97) * race.Factor { // the stride visits every variant of a crash in turn
+	for i := 0; i < len(all); i += long.Shrink(long.Or(1, 13), 97) * long.RaceFactor { // the stride visits every variant of a crash in turn
 		w.recover(t, all[i].FS, all[i].Before.committed, all[i].After.begun, all[i].What)
 	}
 }
@@ -210,7 +215,7 @@ func TestCrashAtEveryWrite(t *testing.T) {
 // changes of a failed checkpoint must be in the next one (invariants E3 and E4).
 func TestErrorAtEveryOperation(t *testing.T) {
 	w := newWorkload(t)
-	for n := 0; ; n += long.Shrink(long.Or(1, 13), 53) * race.Factor {
+	for n := 0; ; n += long.Shrink(long.Or(1, 13), 53) * long.RaceFactor {
 		disk := vfs.NewCrashableMem()
 		fs, failed := crashtest.FailAt(disk, n)
 		w.mu.Lock()

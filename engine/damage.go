@@ -137,6 +137,8 @@ func (e *Engine) restartAt(index uint64) {
 	e.applied.Store(index)
 	e.saved.store(e.done.load())
 	e.backlog.allowed.Store(nil)
+	e.hints.restartAt(index)
+	e.keys.ForgetStoppedScripts()
 	e.broken.Store(false)
 }
 
@@ -157,12 +159,13 @@ func (e *Engine) Fork(ctx context.Context) (*Fork, error) {
 	}
 	o := optionsOf(e)
 	o.Store.Dir, o.Store.HoldCompactions, o.Store.Fatal, o.Store.Damaged, o.Store.Yield = dir, true, nil, func(error) {}, nil
-	o.Store.Steps = store.Steps{}
+	o.Store.Steps, o.PaceLookups = store.Steps{}, nil
 	o.Budget, o.Reserve, o.ScriptLog, o.Pace, o.Store.CheckpointYield = forkBudget, min(o.Reserve, forkReserve), nil, nil, nil
 	clone, err := Open(o)
 	if err != nil {
 		return nil, errors.Join(err, o.Store.FS.RemoveAll(dir))
 	}
+	clone.SetHistory(e.history())
 	return &Fork{clone}, nil
 }
 

@@ -17,7 +17,6 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // script records replies as text, one line for each part.
@@ -55,6 +54,7 @@ type testEngine struct {
 	index uint64
 	clock int64
 	out   script
+	kept  map[uint64][]byte // the applied entries by index; nil unless keepHistory was called
 }
 
 func tryOpen(fs vfs.FS) (*Engine, error) { return Open(testOptions(fs)) }
@@ -277,18 +277,18 @@ func TestLargeStringsGrowInPlace(t *testing.T) {
 	long.Costly(t, "writes a string of 64 MB")
 	fs := vfs.NewMem()
 	e := openTest(t, fs)
-	const size = 64 << 20 / race.Factor
+	const size = 64 << 20 / long.RaceFactor
 	e.want(fmt.Sprint(":", size), "SETRANGE", "s", fmt.Sprint(size-1), "x")
 	live := e.Keys().Stats().Live
-	for i := range 20_000 / race.Factor { // copying 64 MB each time would take minutes
+	for i := range 20_000 / long.RaceFactor { // copying 64 MB each time would take minutes
 		e.do("APPEND", "s", "0123456789")
 		e.do("SETRANGE", "s", fmt.Sprint(i*300), "y")
 	}
 	// Unwritten zeros use memory only if they are next to written bytes.
-	if grown := e.Keys().Stats().Live - live; grown > 20_000/race.Factor*300+1<<20 {
+	if grown := e.Keys().Stats().Live - live; grown > 20_000/long.RaceFactor*300+1<<20 {
 		t.Fatalf("the writes used %d bytes", grown)
 	}
-	e.want(fmt.Sprint(":", size+200_000/race.Factor), "STRLEN", "s")
+	e.want(fmt.Sprint(":", size+200_000/long.RaceFactor), "STRLEN", "s")
 	before := digest(t, e.Engine)
 	e.commit()
 	e.chill()

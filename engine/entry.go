@@ -14,8 +14,8 @@ import (
 
 // Layout of an entry, which is the payload of one Raft log record. Integers are little-endian.
 //
-//	level   1 byte    feature level: how a replica applies the entry (keyspace/level.go); plus importerLevel if it has an importer's commands,
-//	                  or followedLevel if it has another cluster's entries; plus oddResetsLevel and offsetLevel
+//	level   1 byte    the lower four bits: the feature level, which is how a replica applies the entry (keyspace/level.go), or levelFollows;
+//	                  the upper ones: entryFlags
 //	clock   8 bytes   the proposer's clock, Unix milliseconds
 //	seed    8 bytes   seed of the commands' random numbers
 //	origin 24 bytes   its proposer: node (8), loop (4), shard (4) and batch (8); from level 10, the shard's highest bit is extensionFlag
@@ -26,26 +26,33 @@ import (
 //	and with extensionFlag, after the commands:
 //	fields            the extension: tags (internal/calltag) and, outside the log, verdicts (internal/verdict)
 //	length  4 bytes   of the fields
-//	and with offsetLevel, at the end:
+//	and with offsetFlag:
 //	offset  8 bytes   Header.Offset
 //	change  8 bytes   Header.Correction
+//	and with levelFollows, at the end:
+//	level   1 byte    the feature level
 const (
 	// FeatureLevel is the highest level that this build can apply. Entries get this level once all nodes of the cluster support it.
 	FeatureLevel = keyspace.NewestLevel
 
-	// importerLevel marks an entry with an importer's commands, so that releases without importer support reject it. They can still
+	// importerFlag marks an entry with an importer's commands, so that releases without importer support reject it. They can still
 	// apply all other entries.
-	importerLevel = 0x80
+	importerFlag = 0x80
 
-	// followedLevel marks an entry with another cluster's entries (follow.go).
-	followedLevel = 0x40
+	// followedFlag marks an entry with another cluster's entries (follow.go).
+	followedFlag = 0x40
 
-	// oddResetsLevel marks an entry with Header.OddResets.
-	oddResetsLevel = 0x20
+	// oddResetsFlag marks an entry with Header.OddResets.
+	oddResetsFlag = 0x20
 
-	// offsetLevel marks an entry with Header.Offset or Header.Correction. They follow the commands, which are encoded first.
-	offsetLevel = 0x10
-	offsetSize  = 8 + 8
+	// offsetFlag marks an entry with Header.Offset or Header.Correction. They follow the commands, which are encoded first.
+	offsetFlag = 0x10
+	offsetSize = 8 + 8
+
+	entryFlags = importerFlag | followedFlag | oddResetsFlag | offsetFlag
+	levelMask  = 0x0f
+	// levelFollows stands in the first byte for itself and all higher levels. The last byte of the entry then has the level.
+	levelFollows = levelMask
 
 	// extensionFlag, in the byte at extensionFlagAt, marks an entry with an extension.
 	extensionFlag       = 0x80
@@ -60,6 +67,12 @@ const (
 
 	// MaxArgs bounds the arguments of one command in an entry.
 	MaxArgs = 1 << 20
+)
+
+// These do not compile if a flag takes a bit of the level, or if the newest level does not fit into its byte.
+const (
+	_ uint8 = -(entryFlags & levelMask)
+	_ uint8 = FeatureLevel
 )
 
 // ErrEntry is wrapped by every error about a malformed entry.
@@ -95,10 +108,14 @@ type Header struct {
 
 // Size returns the size of an entry with this header and no commands.
 func (h Header) Size() int {
+	size := entryHeader
 	if h.hasOffset() {
-		return entryHeader + offsetSize
+		size += offsetSize
 	}
-	return entryHeader
+	if h.Level >= levelFollows {
+		size++
+	}
+	return size
 }
 
 func (h Header) hasOffset() bool { return h.Offset != 0 || h.Correction != 0 }
@@ -111,15 +128,27 @@ func (h Header) DateAfter(before int64) int64 {
 	return max(before, h.Clock)
 }
 
-// appendOffset completes an entry whose header has an offset.
-func appendOffset(entry []byte, h Header) []byte {
-	entry[0] |= offsetLevel
-	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(entry, uint64(h.Offset)), uint64(h.Correction))
+// maxTrailerSize bounds what appendTrailer adds.
+const maxTrailerSize = offsetSize + 1
+
+// appendTrailer completes an entry with the parts of its header that follow the commands and the extension.
+func appendTrailer(entry []byte, h Header) []byte {
+	if h.hasOffset() {
+		entry[0] |= offsetFlag
+		entry = binary.LittleEndian.AppendUint64(entry, uint64(h.Offset))
+		entry = binary.LittleEndian.AppendUint64(entry, uint64(h.Correction))
+	}
+	if h.Level >= levelFollows {
+		entry = append(entry, h.Level)
+	}
+	return entry
 }
 
-func putHeader(b []byte, h Header) {
-	if b[0] = h.Level; h.OddResets {
-		b[0] |= oddResetsLevel
+// putHeader writes the start of an entry, with the given entryFlags.
+func putHeader(b []byte, h Header, flags uint8) {
+	b[0] = min(h.Level, levelFollows) | flags
+	if h.OddResets {
+		b[0] |= oddResetsFlag
 	}
 	binary.LittleEndian.PutUint64(b[1:], uint64(h.Clock))
 	binary.LittleEndian.PutUint64(b[9:], h.Seed)
@@ -137,13 +166,26 @@ func DecodeHeader(entry []byte) (h Header, commands []byte, err error) {
 
 // splitEntry is DecodeHeader, and also returns the encoded extension.
 func splitEntry(entry []byte) (h Header, commands, extension []byte, err error) {
+	return splitEntryUpTo(FeatureLevel, entry)
+}
+
+// splitEntryUpTo is splitEntry for a build whose highest feature level is maxLevel.
+func splitEntryUpTo(maxLevel uint8, entry []byte) (h Header, commands, extension []byte, err error) {
 	if len(entry) < entryHeader {
 		return h, nil, nil, fmt.Errorf("%w: %d bytes, the header alone has %d", ErrEntry, len(entry), entryHeader)
 	}
-	h.Level, h.followed = entry[0]&^(importerLevel|followedLevel|oddResetsLevel|offsetLevel), isFollowed(entry)
-	h.OddResets = entry[0]&oddResetsLevel != 0
-	if h.Level == 0 || h.Level > FeatureLevel {
-		return h, nil, nil, fmt.Errorf("%w: level %d, this build knows %d", ErrFeatureLevel, h.Level, FeatureLevel)
+	h.Level, h.followed = entry[0]&levelMask, isFollowed(entry)
+	h.OddResets = entry[0]&oddResetsFlag != 0
+	end := len(entry)
+	if h.Level == levelFollows {
+		end--
+		if end < entryHeader || entry[end] < levelFollows {
+			return h, nil, nil, fmt.Errorf("%w: the feature level is missing", ErrEntry)
+		}
+		h.Level = entry[end]
+	}
+	if h.Level == 0 || h.Level > maxLevel {
+		return h, nil, nil, fmt.Errorf("%w: level %d, this build knows %d", ErrFeatureLevel, h.Level, maxLevel)
 	}
 	h.Clock = int64(binary.LittleEndian.Uint64(entry[1:]))
 	h.Seed = binary.LittleEndian.Uint64(entry[9:])
@@ -153,8 +195,7 @@ func splitEntry(entry []byte) (h Header, commands, extension []byte, err error) 
 		Group: binary.LittleEndian.Uint32(entry[29:]),
 		Batch: binary.LittleEndian.Uint64(entry[33:]),
 	}
-	end := len(entry)
-	if entry[0]&offsetLevel != 0 {
+	if entry[0]&offsetFlag != 0 {
 		if end -= offsetSize; end < entryHeader {
 			return h, nil, nil, fmt.Errorf("%w: the clock's offset is missing", ErrEntry)
 		}

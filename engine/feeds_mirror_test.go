@@ -16,7 +16,6 @@ import (
 	"github.com/larder-db/larder/engine/value/document"
 	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // feedRecord is a record of a feed, by field name.
@@ -257,7 +256,7 @@ func TestFeedMirrorsRandomCommands(t *testing.T) {
 		for _, m := range mirrors[:1+seed%3%2] { // writes to a database without a feed may be deferred
 			w.applyWords(0, mirroredFeed(m.db)...)
 		}
-		for range long.Or(max(40/race.Factor, 16), 8) {
+		for range long.Or(max(40/long.RaceFactor, 16), 8) {
 			for range w.g.r.IntN(40) {
 				w.apply()
 			}
@@ -310,7 +309,7 @@ func TestFeedFollowsMigrations(t *testing.T) {
 			mirrors = append(mirrors, newMirror(t, db))
 		}
 		for id := range uint64(3) {
-			m.load(long.Or(max(1000/race.Factor, 150), 150))
+			m.load(long.Or(max(1000/long.RaceFactor, 150), 150))
 			m.migrate(id + 1)
 			m.source, m.target = m.target, m.source
 		}

@@ -241,18 +241,26 @@ func exceedMemoryInRead(key string) []string {
 	return words(withAllowance("redis.call('SET', 'a', 1) local t = {} for i = 1, 100 do t[i] = redis.call('GET', '"+key+"') end", 0))
 }
 
-// TestFeedContinuesAfterAbortedScript checks that a feed records both the writes of a script that is aborted at its memory limit and the
-// writes that follow it.
+// TestFeedContinuesAfterAbortedScript checks that a feed records the writes around a script that is aborted at its memory limit, and those
+// of the script only if they remain.
 func TestFeedContinuesAfterAbortedScript(t *testing.T) {
-	e := openWithFeed(t, testFeed("f", "a"))
-	e.do("SET", "big", strings.Repeat("v", 100_000))
-	exec := command.BeginExec(command.Guard{}, 2)
-	exec = command.AppendNested(exec, 0, byteArgs(exceedMemoryInRead("big")...))
-	exec = command.AppendNested(exec, 0, byteArgs("SET", "a", "2"))
-	if got := e.do(words(exec)...); !strings.Contains(got, "memory") {
-		t.Fatalf("got %.200q, want an error about the script's memory", got)
+	for level, values := range map[uint8]string{keyspace.UndoLevel - 1: "0 1 2", keyspace.UndoLevel: "0 2"} {
+		e := openUndoing(t)
+		e.want(":1", createFeed(testFeed("f", "a"))...)
+		e.do("SET", "big", strings.Repeat("v", 100_000))
+		exec := command.BeginExec(command.Guard{}, 3)
+		exec = command.AppendNested(exec, 0, byteArgs("SET", "a", "0"))
+		exec = command.AppendNested(exec, 0, byteArgs(exceedMemoryInRead("big")...))
+		exec = command.AppendNested(exec, 0, byteArgs("SET", "a", "2"))
+		if got := e.doAt(level, 0, words(exec)...); !strings.Contains(got, "memory") {
+			t.Fatalf("got %.200q, want an error about the script's memory", got)
+		}
+		var want []string
+		for v := range strings.FieldsSeq(values) {
+			want = append(want, "event=set key=a type=string value="+v)
+		}
+		e.wantRecords("f", want...)
 	}
-	e.wantRecords("f", "event=set key=a type=string value=1", "event=set key=a type=string value=2")
 }
 
 // TestFeedWithManyPrefixes checks that a feed with many overlapping prefixes records exactly the keys that match one of them.

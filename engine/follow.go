@@ -10,7 +10,7 @@ import (
 )
 
 // A shard of a standby cluster applies the entries of another cluster's log. They are wrapped in entries of the standby's own
-// log, so that all its replicas receive them. A wrapper entry has the followedLevel flag and one command:
+// log, so that all its replicas receive them. A wrapper entry has followedFlag and one command:
 //
 //	LARDER.FOLLOW after position [id entry]...
 //
@@ -43,13 +43,13 @@ func Follow(after uint64, entries []Foreign, to *keyspace.Followed) *Batch {
 	for _, x := range entries {
 		args = append(args, binary.AppendUvarint(binary.AppendUvarint(nil, x.Index), x.Term), x.Data)
 	}
-	b := &Batch{level: followedLevel}
+	b := &Batch{flags: followedFlag}
 	b.entry = appendCommand(make([]byte, entryHeader), 0, args)
 	return b
 }
 
 // isFollowed reports whether an entry wraps another cluster's entries.
-func isFollowed(entry []byte) bool { return len(entry) > 0 && entry[0]&followedLevel != 0 }
+func isFollowed(entry []byte) bool { return len(entry) > 0 && entry[0]&followedFlag != 0 }
 
 // followEntry is a decoded wrapper entry.
 type followEntry struct {
@@ -122,7 +122,7 @@ func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) er
 		h, rest, err := DecodeHeader(x.Data)
 		e.running.begin(index, rest, nil)
 		if err == nil && !locked {
-			err = errors.Join(e.settleFor(rest, nil), e.warmFor(e.stampOf(h), rest, nil))
+			err = e.warmFor(e.stampOf(h), rest, nil)
 		}
 		if err == nil {
 			lock()
@@ -149,8 +149,7 @@ func (e *Engine) follow(index uint64, h Header, commands []byte, locked bool) er
 	if err := e.tx.Err(); err != nil {
 		return fmt.Errorf("entry %d: %w", index, err)
 	}
-	e.done.bytes.Add(int64(len(commands)))
-	e.applied.Store(index)
+	e.finishEntry(index, len(commands))
 	return nil
 }
 

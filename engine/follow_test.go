@@ -8,7 +8,6 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // TestStandbyMatchesSource checks that a standby shard that applies its source's entries reaches the same state, although its own log
@@ -29,7 +28,7 @@ func TestStandbyMatchesSource(t *testing.T) {
 		}
 		at := &keyspace.Followed{Cluster: "source"}
 		apply(Follow(0, nil, at))
-		for range long.Shrink(long.Or(400, 100), 20) / race.Factor {
+		for range long.Shrink(long.Or(400, 100), 20) / long.RaceFactor {
 			var entries []Foreign
 			for range r.IntN(10) {
 				w.apply()

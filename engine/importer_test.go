@@ -60,8 +60,7 @@ func TestEntryMarksImporterCommands(t *testing.T) {
 			t.Errorf("database %d, importer %t, %q, %v; want %+v", db, importer, args, err, want)
 		}
 	}
-	entry[0]++
-	if _, _, err = DecodeHeader(entry); !errors.Is(err, ErrFeatureLevel) {
+	if _, _, err = DecodeHeader(mixed.Seal(Header{Level: FeatureLevel + 1})); !errors.Is(err, ErrFeatureLevel) {
 		t.Errorf("an entry of a later release with an importer's commands: %v", err)
 	}
 	mixed.Reset(1 << 10)

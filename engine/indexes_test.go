@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
-// The notifications about changes are tested in internal/search/replica.
+// The notifications about changes are tested in search/replica.
 
 // TestIndexDefinitions checks that search index definitions can be created and dropped, are not overwritten by a conflicting one,
 // survive SWAPDB and a restart, and are deleted by FLUSHALL.

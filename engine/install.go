@@ -42,14 +42,3 @@ func (e *Engine) install(ctx context.Context, r *store.Replacement, replace func
 	}
 	return nil
 }
-
-// Seed returns the hash seed in a checkpoint's state.
-func Seed(state []byte) (uint64, error) { return keyspace.StateSeed(state) }
-
-// SummarizeState returns a summary of the shard from a checkpoint's state. It fails if this build cannot open the state.
-func SummarizeState(state []byte) (keyspace.StateSummary, error) {
-	return keyspace.SummarizeState(state)
-}
-
-// StateVersion is the highest version of a checkpoint's state that this build opens.
-const StateVersion = keyspace.StateVersion

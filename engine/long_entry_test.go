@@ -16,7 +16,6 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // breakpoint is Lua code that runs long enough to admit readers, and then stops in a pausingWriter.
@@ -29,7 +28,8 @@ type pausingWriter struct {
 }
 
 func (w *pausingWriter) Begin(int) reply.Writer { return w }
-func (w *pausingWriter) Calling()               {}
+func (w *pausingWriter) Catching()              {}
+func (w *pausingWriter) Calling(int)            {}
 func (w *pausingWriter) ErrorAgain(msg string)  { w.Error(msg) }
 
 func (w *pausingWriter) Called(_ int, args [][]byte, _ bool, _ string) {
@@ -173,6 +173,8 @@ func TestReadsProceedDuringAScript(t *testing.T) {
 
 type ignoredEvents struct{}
 
+func (ignoredEvents) SubkeysChanged(int, []byte, keyspace.Event, [][]byte) {}
+
 func (ignoredEvents) Happened(int, []byte, keyspace.Event) {}
 
 // TestScriptsThatConflictWithAllReads checks that no read is admitted during a long script that has flushed or swapped a database, or
@@ -231,7 +233,7 @@ func TestAdmittedReadsSeeTheStateBeforeTheEntry(t *testing.T) {
 		return dumps
 	}
 	compared := 0
-	for range 600 / race.Factor {
+	for range 600 / long.RaceFactor {
 		before, b := dumpAll(), &Batch{}
 		var commands [][]string
 		for range 3 {
@@ -299,7 +301,7 @@ func TestReadersNeverSeePartOfAnEntry(t *testing.T) {
 			}
 		})
 	}
-	for version := 1; version <= long.Shrink(240, 50)/race.Factor && !t.Failed(); version++ {
+	for version := 1; version <= long.Shrink(240, 50)/long.RaceFactor && !t.Failed(); version++ {
 		group, text := version*7%groups, fmt.Sprint(version, padding)
 		if version%2 == 0 {
 			e.want("_", "EVAL", "for i = 2, #ARGV do redis.call('SET', ARGV[i], ARGV[1]) for j = 1, 15000 do end end", "0", text, keyOf(group, 0), keyOf(group, 1), keyOf(group, 2))

@@ -11,7 +11,6 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 var allSlots = []keyspace.SlotRange{{From: 0, To: keyspace.SlotCount - 1}}
@@ -33,7 +32,7 @@ func TestDatabasesMigrateSeparately(t *testing.T) {
 				m.target.crash(m.r)
 				m.check()
 			}
-			m.load(long.Shrink(long.Or(4000, 1000), 200) / race.Factor)
+			m.load(long.Shrink(long.Or(4000, 1000), 200) / long.RaceFactor)
 			migrate(1, 1, allSlots, func(db int, _ uint16) bool { return db == 1 })
 			migrate(2, 0, someSlots, func(db int, slot uint16) bool { return db == 1 || db == 0 && isSome(db, slot) })
 			m.source, m.target = m.target, m.source

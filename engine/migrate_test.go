@@ -13,7 +13,6 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // shard is an engine with a log that survives crashes.
@@ -52,7 +51,7 @@ func (s *shard) slots(step string, migration, attempt uint64, ranges []keyspace.
 // crash discards unsynced data, reopens the engine and replays the log. The sizes of the databases must be unchanged.
 func (s *shard) crash(r *rand.Rand) {
 	sizes := s.countedSizes()
-	image := s.fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: r.IntN(2) * 100, RNG: r})
+	image := crashImage(s.fs, r)
 	s.close()
 	s.fs = image
 	t := s.t
@@ -435,7 +434,7 @@ func TestSlotsMove(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := newMigrationTest(t, seed)
 			m.flushes = seed%2 == 1
-			m.load(long.Shrink(4000, 800) / race.Factor)
+			m.load(long.Shrink(4000, 800) / long.RaceFactor)
 			m.migrate(1)
 			m.load(200)
 			m.check()

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"slices"
 	"sync"
 
@@ -12,10 +13,13 @@ import (
 type needs struct {
 	values []keyspace.Key
 	heads  []keyspace.Key // of blind commands
-	finder keyFinder
+	// overwritten has the keys of commands that only replace them, if defersLookups is set. See addUndeferrable.
+	overwritten []keyspace.Key
+	finder      keyFinder
 
 	hasPatterns   bool // a command finds further keys by a pattern
 	hasScripts    bool
+	defersLookups bool // see keyspace.Keyspace.DefersLookups
 	setsTTLsAlone bool // see keyspace.Keyspace.SetsTTLsAlone
 	hasReplies    bool // this replica answers the commands
 }
@@ -27,21 +31,24 @@ var prefetchNeeds = sync.Pool{New: func() any { return new(needs) }}
 func (n *needs) recycle() {
 	clear(n.values)
 	clear(n.heads)
+	clear(n.overwritten)
 	clear(n.finder.args[:cap(n.finder.args)])
 	prefetchNeeds.Put(n)
 }
 
-func (n *needs) reset() {
-	n.values, n.heads, n.hasPatterns, n.hasScripts = n.values[:0], n.heads[:0], false, false
+func (n *needs) reset(defersLookups bool) {
+	n.values, n.heads, n.overwritten = n.values[:0], n.heads[:0], n.overwritten[:0]
+	n.hasPatterns, n.hasScripts, n.defersLookups = false, false, defersLookups
 }
 
 // ofEntry replaces the keys with those of an entry's commands. It fetches the values that feeds record as old ones.
-func (n *needs) ofEntry(commands []byte, ks *keyspace.Keyspace, hasReplies bool) {
-	n.reset()
+func (n *needs) ofEntry(commands []byte, ks *keyspace.Keyspace, hasReplies, defersLookups bool) {
+	n.reset(defersLookups)
 	n.setsTTLsAlone, n.hasReplies = ks.SetsTTLsAlone(), hasReplies
 	if feeds := ks.Feeds(); feeds != nil {
 		defer n.promoteOldValues(feeds)
 	}
+	defer n.addUndeferrable(ks)
 	for d := &n.finder; len(commands) > 0; {
 		var db int
 		var err error
@@ -51,6 +58,15 @@ func (n *needs) ofEntry(commands []byte, ks *keyspace.Keyspace, hasReplies bool)
 		if cmd := command.Lookup(d.args[0]); cmd != nil {
 			n.add(cmd, db, d.args)
 		}
+	}
+}
+
+// addUndeferrable adds those overwritten keys to heads whose old records are needed at once.
+func (n *needs) addUndeferrable(ks *keyspace.Keyspace) {
+	if len(n.overwritten) > 0 {
+		ks.RLockDuringEntry()
+		defer ks.RUnlock()
+		n.heads = ks.KeysNeedingRecords(n.heads, n.overwritten)
 	}
 }
 
@@ -74,10 +90,22 @@ func (n *needs) add(cmd *command.Command, db int, args [][]byte) {
 			}
 			return nil
 		})
+	case n.defersLookups && cmd.OnlyStores(args):
+		n.overwritten = n.finder.add(n.overwritten, cmd, db, args)
 	case cmd.Blind(args), n.setsTTLsAlone && cmd.SetsOnlyTTL(n.hasReplies):
 		n.heads = n.finder.add(n.heads, cmd, db, args)
 	default:
-		n.values, n.hasPatterns = n.finder.add(n.values, cmd, db, args), n.hasPatterns || cmd.HasKeyPatterns()
+		n.values = withoutRepeat(n.finder.add(n.values, cmd, db, args))
+		n.hasPatterns = n.hasPatterns || cmd.HasKeyPatterns()
 		n.hasScripts = n.hasScripts || cmd.Flags&command.RunsScript != 0
 	}
+}
+
+// withoutRepeat removes the last key if it equals the one before. Consecutive commands often name the same key.
+func withoutRepeat(keys []keyspace.Key) []keyspace.Key {
+	last := len(keys) - 1
+	if last > 0 && keys[last].DB == keys[last-1].DB && bytes.Equal(keys[last].Key, keys[last-1].Key) {
+		return slices.Delete(keys, last, last+1)
+	}
+	return keys
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // TestCacheNotesAreInvisible checks that ordinary commands treat a value stored by CACHE.FILL like one stored by SET with a TTL, and a
@@ -23,7 +22,7 @@ func TestCacheNotesAreInvisible(t *testing.T) {
 	for seed := range uint64(4) {
 		g := &generator{r: rand.New(rand.NewPCG(seed, 5)), clock: 1_000_000, keys: 40, portable: true}
 		cached, plain := openTest(t, vfs.NewMem()), openTest(t, vfs.NewMem())
-		for i := range long.Shrink(6000, 1500) / race.Factor {
+		for i := range long.Shrink(6000, 1500) / long.RaceFactor {
 			db, args := g.r.IntN(2), g.command()
 			same := args
 			if g.r.IntN(3) == 0 {

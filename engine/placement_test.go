@@ -9,7 +9,6 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // stateWithPlacements is the version of a checkpoint that has displaced collections.
@@ -96,7 +95,7 @@ func TestDisplacedCollectionsMatchCopiedOnes(t *testing.T) {
 	key := func() string { return string(rune('a' + r.IntN(3))) }
 	number := func(n int) string { return fmt.Sprint(r.IntN(n)) }
 	displaced := 0
-	for i := range long.Shrink(long.Or(3000/race.Factor, 240), 80) {
+	for i := range long.Shrink(long.Or(3000/long.RaceFactor, 240), 80) {
 		db, clock := r.IntN(2), int64(1+i)
 		choices := [][]string{
 			{"RENAME", key(), key()}, {"RENAME", key(), key()}, {"RENAMENX", key(), key()}, {"MOVE", key(), number(2)}, {"MOVE", key(), number(2)},
@@ -110,7 +109,12 @@ func TestDisplacedCollectionsMatchCopiedOnes(t *testing.T) {
 			}
 		}
 		words := choices[r.IntN(len(choices))]
-		if r.IntN(8) == 0 {
+		switch {
+		case i == 18: // so that even a short run has a checkpoint with a displaced collection
+			db, words = 0, largeValue(0, "d")
+		case i == 19:
+			db, words = 0, []string{"RENAME", "d", "a"}
+		case r.IntN(8) == 0:
 			words = largeValue(r.IntN(4), key())
 		}
 		if got, want := s.atLevel(9, clock, db, words...), model.atLevel(3, clock, db, words...); got != want {

@@ -118,7 +118,7 @@ func (r *Reader) do(cmd *command.Command, db int, args [][]byte, past bool, w re
 	if r.refusal, refused = r.finder.refused(r.engine.keys.Ownership(), cmd, db, args); refused {
 		return NotOwned, nil
 	}
-	if r.engine.Behind() && r.behind(cmd, db, args) || r.engine.broken.Load() {
+	if r.engine.Behind() && r.behind(cmd, db, args) || r.engine.broken.Load() || r.engine.keys.IsExposed() {
 		return Cold, nil
 	}
 	r.tx.Guard(func() { cmd.Answer(&r.tx, args, w) })
@@ -148,8 +148,9 @@ func (r *Reader) behind(cmd *command.Command, db int, args [][]byte) bool {
 // needs. It is called between Begin and End.
 func (r *Reader) CollectCold(set *keyspace.ColdSet, cmd *command.Command, db int, args [][]byte) {
 	before := set.Len()
-	r.needs.reset()
+	r.needs.reset(r.engine.keys.WouldDeferLookups())
 	r.needs.add(cmd, db, args)
+	r.needs.heads = r.engine.keys.KeysNeedingRecords(r.needs.heads, r.needs.overwritten)
 	r.engine.keys.CollectCold(set, r.needs.values)
 	r.engine.keys.CollectColdHeads(set, r.needs.heads)
 	cmd = cmd.Resolve(args)
@@ -161,27 +162,30 @@ func (r *Reader) CollectCold(set *keyspace.ColdSet, cmd *command.Command, db int
 	r.tx.CollectMisses(set, func() { cmd.Do(&r.tx, args, reply.Discard) })
 }
 
+// CollectColdAhead is CollectCold for a read that has no seed yet. It omits the nodes that the read chooses at random.
+func (r *Reader) CollectColdAhead(set *keyspace.ColdSet, cmd *command.Command, db int, args [][]byte) {
+	r.tx.SetEndsAtDraw(true)
+	defer r.tx.SetEndsAtDraw(false)
+	r.CollectCold(set, cmd, db, args)
+}
+
 // Refusal returns the reason for the last NotOwned outcome.
 func (r *Reader) Refusal() Refusal { return r.refusal }
 
-// Lookups returns the numbers of keys that the last read found and did not find.
-func (r *Reader) Lookups() (hits, misses int) { return r.tx.Lookups() }
-
 // Missed returns the keys that the last read did not find. They are collected only if a listener has subscribed to key misses.
 func (r *Reader) Missed() []keyspace.Key { return r.tx.Missed() }
-
-// Bulky reports whether any of a read's keys holds a large collection.
-//
-// Deprecated: Use TotalBytes or Rehearse, which judge a read by its work.
-func (r *Reader) Bulky(cmd *command.Command, db int, args [][]byte) bool {
-	r.finder.keys = r.finder.add(r.finder.keys[:0], cmd, db, args)
-	return r.engine.keys.AnyLarge(r.finder.keys)
-}
 
 // Bytes returns the size of those of a read's keys that are in memory. It must not be called between Begin and End.
 func (r *Reader) Bytes(cmd *command.Command, db int, args [][]byte) int {
 	r.finder.keys = r.finder.add(r.finder.keys[:0], cmd, db, args)
 	return r.engine.keys.Bytes(r.finder.keys)
+}
+
+// Weigh returns the size of the values of a command's keys: of those in memory, and with keyspace.Keyspace.Weigh's guess for the
+// others. It must not be called between Begin and End.
+func (r *Reader) Weigh(cmd *command.Command, db int, args [][]byte) (resident, withCold int64) {
+	r.finder.keys = r.finder.add(r.finder.keys[:0], cmd, db, args)
+	return r.engine.keys.InMemory(r.finder.keys), r.engine.keys.Weigh(r.finder.keys)
 }
 
 // minCheckedOffset is the offset into a string, in bytes, up to which Growth does not check the string's current length.
@@ -255,6 +259,9 @@ func (e *Engine) Read(c Call, o ReadOptions, w reply.Writer) (outcome Outcome, e
 	if due {
 		outcome = Due
 	}
+	if errors.Is(err, keyspace.ErrViewInterrupted) {
+		return Answered, err
+	}
 	return outcome, errors.Join(err, refusal, e.CheckIntact())
 }
 
@@ -262,18 +269,6 @@ func (e *Engine) Read(c Call, o ReadOptions, w reply.Writer) (outcome Outcome, e
 func (e *Engine) Detached(cmd *command.Command, db int, args [][]byte, now int64, seed uint64, w reply.Writer) (due bool, err error) {
 	outcome, err := e.Read(Call{Row: cmd, DB: db, Args: args}, ReadOptions{Now: now, Seed: seed}, w)
 	return outcome == Due, err
-}
-
-// DetachedPast is Read with ReadOptions.Past.
-func (e *Engine) DetachedPast(cmd *command.Command, db int, args [][]byte, now int64, seed uint64, w reply.Writer) error {
-	_, err := e.Read(Call{Row: cmd, DB: db, Args: args}, ReadOptions{Now: now, Seed: seed, Past: true}, w)
-	return err
-}
-
-// DetachedScript is Read with ReadOptions.Whole. changes reports the outcome Changes.
-func (e *Engine) DetachedScript(cmd *command.Command, db int, args [][]byte, now int64, seed uint64, stop func() error, w reply.Writer) (changes bool, err error) {
-	outcome, err := e.Read(Call{Row: cmd, DB: db, Args: args}, ReadOptions{Now: now, Seed: seed, Whole: true, Stop: stop}, w)
-	return outcome == Changes, err
 }
 
 // KeepsScript reports whether a later entry may refer to a script by its hash: the state has the script, and its source is in an

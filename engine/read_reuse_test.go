@@ -12,7 +12,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // Long reads on workers reuse the memory of the leaves and keys that they have passed. Their replies equal those of Apply, which
@@ -50,7 +50,7 @@ func TestLongReadsReuseTheirMemory(t *testing.T) {
 		}
 
 		// A scan takes its memory from a sync.Pool for each batch of keys. With the race detector, pools drop items at random.
-		if race.Enabled && (strings.HasPrefix(line, "SCAN") || strings.HasPrefix(line, "KEYS")) {
+		if long.RaceEnabled && (strings.HasPrefix(line, "SCAN") || strings.HasPrefix(line, "KEYS")) {
 			continue
 		}
 		least := uint64(math.MaxUint64)

@@ -17,18 +17,19 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // copying applies entries to one engine, and their effects, as a Recording produces them for Redis replicas, to a second one. As on a
 // Redis replica, keys never expire on their own there.
 type copying struct {
-	t        *testing.T
-	from, to *testEngine
-	effects  Batch
-	words    []string // the effects of the last entry
-	ends     int      // the number of its commands that had effects
-	lost     error
+	t          *testing.T
+	from, to   *testEngine
+	effects    Batch
+	words      []string // the effects of the last entry
+	ends       int      // the number of its commands that had effects
+	lost       error
+	endsAtLoss int
+	level      uint8 // of the entries of do; 0 for the newest
 }
 
 func newCopying(t *testing.T) *copying {
@@ -49,7 +50,7 @@ func (x *copying) Effect(db int, args ...[]byte) {
 func (x *copying) Applied() { x.ends++ }
 
 // Lost implements command.Effects.
-func (x *copying) Lost(why error) { x.lost = why }
+func (x *copying) Lost(why error) { x.lost, x.endsAtLoss = why, x.ends }
 
 func (x *copying) apply(h Header, entry []byte) {
 	x.t.Helper()
@@ -70,7 +71,7 @@ func (x *copying) do(clock int64, words ...string) []string {
 	x.t.Helper()
 	b := &Batch{}
 	addTo(b, 0, byteArgs(words...))
-	h := Header{Clock: clock, Seed: 3}
+	h := Header{Level: x.level, Clock: clock, Seed: 3}
 	x.apply(h, slices.Clone(b.Seal(h)))
 	return x.words
 }
@@ -131,7 +132,7 @@ func TestRecordingIsExact(t *testing.T) {
 	for seed := range uint64(6) {
 		x := newCopying(t)
 		g := &generator{r: rand.New(rand.NewPCG(seed, 77)), clock: 1_000_000, keys: 60, scripts: true, long: seed == 3, latest: seed > 3}
-		for i := range long.Shrink(long.Or(max(700/race.Factor, 100), 100), 25) {
+		for i := range long.Shrink(long.Or(max(700/long.RaceFactor, 100), 100), 25) {
 			_, entry := g.batch()
 			h, _, err := DecodeHeader(entry)
 			if err != nil {
@@ -272,10 +273,11 @@ func TestRecordingOfFields(t *testing.T) {
 }
 
 // TestRecordingContinuesAfterAbortedScript checks that after a script is aborted in the middle of a read, it and the next command are
-// each recorded as one unit for Redis replicas.
+// each recorded as one unit for Redis replicas, as long as its writes remain.
 func TestRecordingContinuesAfterAbortedScript(t *testing.T) {
 	for _, withFeed := range []bool{false, true} {
 		x := newCopying(t)
+		x.level = keyspace.UndoLevel - 1
 		if withFeed {
 			x.do(1000, createFeed(testFeed("changes"))...)
 		}
@@ -285,5 +287,15 @@ func TestRecordingContinuesAfterAbortedScript(t *testing.T) {
 				t.Errorf("%.40q is recorded as %d units with %q, want 1", args, x.ends, effects)
 			}
 		}
+	}
+}
+
+// Redis replicas must start over after an undone script, and learn that before its effects count as complete.
+func TestUndoneScriptEndsTheRecording(t *testing.T) {
+	x := newCopying(t)
+	x.from.keepHistory().do("SET", "big", strings.Repeat("v", 100_000))
+	x.from.do(exceedMemoryInRead("big")...)
+	if x.lost == nil || x.endsAtLoss != 1 {
+		t.Errorf("the recording has ended with %v after %d commands, want an error after the first", x.lost, x.endsAtLoss)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/reply"
 )
 
 // popWithTicket applies a pop that keeps its elements, and returns its reply.
@@ -215,5 +216,63 @@ func TestRedeliveryIsRecorded(t *testing.T) {
 	}
 	if all := strings.Join(effects.words, "\n"); len(effects.words) != 4 || !strings.Contains(all, `"rpop"`) || !strings.Contains(all, `"rpush"`) {
 		t.Errorf("want the records rpop and rpush, got\n%s", all)
+	}
+}
+
+// A blocking pop confirms all notes of the client's previous one, whichever key that had, and even if it finds nothing itself.
+func TestBlockingPopConfirmsThePreviousOne(t *testing.T) {
+	s := newShard(t, "queues")
+	s.fillQueues()
+	var previous command.KeptPop
+	for _, step := range []struct {
+		line      string
+		wantNotes int64
+	}{{"BLPOP list 0", 1}, {"BLMPOP 0 1 large LEFT COUNT 200", 5}, {"BZPOPMIN zset 0", 1}, {"BRPOP none 0", 0}} {
+		args := byteArgs(strings.Fields(step.line)...)
+		x, _ := command.Lookup(args[0]).Wants(args, reply.Discard)
+		x.Ticket, x.Confirms = keyspace.Ticket{Node: 1, Number: s.index + 1}, previous
+		b := &Batch{Replies: answerWriter{x.Answer(x.Keys[0], reply.Discard)}}
+		row, pop := x.Pop(x.Keys[0])
+		b.AddWrite(row, 0, pop)
+		s.index++
+		if err := s.Apply(s.index, 1, b.Seal(Header{Clock: s.clock}), b); err != nil {
+			t.Fatal(err)
+		}
+		if got := s.Keys().Stats().Notes; got != step.wantNotes || s.Keys().UnconfirmedCount() != got {
+			t.Errorf("%s leaves %d notes and %d index entries, want %d", step.line, got, s.Keys().UnconfirmedCount(), step.wantNotes)
+		}
+		previous = x.Kept
+	}
+}
+
+// answerWriter is the Replies of a batch with one pop.
+type answerWriter struct{ answer *command.Answer }
+
+func (w answerWriter) Begin(int) reply.Writer { return w.answer }
+func (w answerWriter) End(int)                {}
+
+func TestQueuesAreMarked(t *testing.T) {
+	s := newShard(t, "queues")
+	for db := range 5 {
+		s.run(db, "RPUSH list a b")
+	}
+	s.run(0, "LPOP list")
+	s.popWithTicket(1, "LPOP list")
+	s.run(2, "LMOVE list active LEFT RIGHT")
+	s.run(3, "XGROUP CREATE stream group 0 MKSTREAM")
+	s.run(3, "XADD stream * job a")
+	s.run(3, "XREADGROUP GROUP group consumer STREAMS stream >")
+	s.saveAll()
+	for _, step := range []struct {
+		line string
+		want []int
+	}{{"DEL active", []int{1, 2, 3}}, {"SWAPDB 1 4", []int{2, 3, 4}}, {"FLUSHDB", []int{3, 4}}} {
+		s.run(2, step.line)
+		for restarts := range 2 {
+			if got := s.Keys().Queues(); got != keyspace.DatabasesOf(step.want...) {
+				t.Errorf("after %s and %d restarts, the queues are in the databases %v, want %v", step.line, restarts, got, step.want)
+			}
+			s.crash(rand.New(rand.NewPCG(1, 2)))
+		}
 	}
 }

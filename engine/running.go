@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // running publishes the entry that is being applied, so that another goroutine can identify a slow command. It costs Apply two

@@ -17,6 +17,8 @@ type runningProbe struct {
 	seen   []string
 }
 
+func (*runningProbe) SubkeysChanged(int, []byte, keyspace.Event, [][]byte) {}
+
 func (p *runningProbe) Happened(int, []byte, keyspace.Event) {
 	first, _ := p.engine.Running(0)
 	entry, _ := p.engine.Running(first.Sequence)

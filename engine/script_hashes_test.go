@@ -31,7 +31,7 @@ func loggedCall(source, limits, key string, inTransaction bool) (*command.Comman
 // plan returns a batch with an abbreviated command.
 func (e *testEngine) plan(now time.Duration, cmd *command.Command, args [][]byte) *Batch {
 	e.t.Helper()
-	short, replaced := command.Abbreviator{Keys: e.Keys(), Now: now, Limits: true}.Abbreviate(cmd, args)
+	short, replaced := command.Abbreviator{Keys: e.Keys(), Now: now}.Abbreviate(cmd, args)
 	if !reflect.DeepEqual(replaced.Restore(short), args) {
 		e.t.Fatalf("restored %.40q from %.40q", replaced.Restore(short), args)
 	}

@@ -78,7 +78,7 @@ func TestPatternsAreBounded(t *testing.T) {
 	long.Costly(t, "matches patterns up to the limit of their work")
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
-	for _, c := range strings.Fields("a b c") {
+	for c := range strings.FieldsSeq("a b c") {
 		e.do("EVAL", "local name = ARGV[1]..('a'):rep(ARGV[2]) redis.call('SET',name,1) redis.call('SADD','S',name) redis.call('HSET','H',name,1) redis.call('ZADD','Z',1,name)",
 			"0", c, "60000")
 	}

@@ -166,7 +166,7 @@ FLUSHALL
 var notBenched = map[string]bool{"FUNCTION": true, "RESTORE-ASKING": true}
 
 func callsOf(line string) (lua string) {
-	for _, call := range strings.Split(line, "; ") {
+	for call := range strings.SplitSeq(line, "; ") {
 		words := strings.Fields(call)
 		for i, w := range words {
 			words[i] = fmt.Sprintf("%q", w)
@@ -217,7 +217,7 @@ func BenchmarkCallBudget(b *testing.B) {
 func TestBenchedCallsAreAllCommands(t *testing.T) {
 	called := map[string]bool{}
 	for _, line := range benchedCalls {
-		for _, call := range strings.Split(line, "; ") {
+		for call := range strings.SplitSeq(line, "; ") {
 			called[strings.Fields(call)[0]] = true
 		}
 	}

@@ -5,7 +5,9 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
 	lua "github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -14,7 +16,7 @@ import (
 // calls can block the shard.
 func TestScriptsPayForTheirCalls(t *testing.T) {
 	long.Costly(t, "spends the default budgets of scripts")
-	e := openTest(t, vfs.NewMem())
+	e := openTest(t, vfs.NewMem()).keepHistory()
 	defer e.close()
 	e.want("+OK", "SET", "large", strings.Repeat("v", 1<<20))
 	for _, c := range []struct{ what, body string }{
@@ -195,7 +197,7 @@ func TestScriptBudgetNeverInterruptsAWrite(t *testing.T) {
 		e.do("FLUSHALL")
 		e.want("$full", "EVAL", fill, "0")
 		// The remaining budget is smaller than the reply of the last command.
-		got := e.do("EVAL", "while collectgarbage('count') < 262144 - 100 do local v = string.rep('x', 1e4) end "+c.last, "0")
+		got := e.doAt(keyspace.UndoLevel-1, 0, "EVAL", "while collectgarbage('count') < 262144 - 100 do local v = string.rep('x', 1e4) end "+c.last, "0")
 		if !strings.Contains(got, "budget of bytes") {
 			t.Fatal(got)
 		}

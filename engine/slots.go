@@ -125,9 +125,3 @@ func (e *Engine) CountKeysInSlot(db int, slot uint16) int64 {
 	tx.Begin(e.keys, keyspace.Detached, db, 0, 0)
 	return tx.CountInSlot(db, slot)
 }
-
-// KeysInSlot returns up to limit keys of a database in a slot, without those that have expired at now. It may block on disk I/O.
-func (e *Engine) KeysInSlot(db int, slot uint16, limit int, now int64) (keys [][]byte, err error) {
-	_, err = e.keys.Detach(nil, false, db, now, 0, func(tx *keyspace.Tx) { keys = tx.KeysInSlot(db, slot, limit) })
-	return keys, err
-}

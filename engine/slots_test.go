@@ -13,7 +13,6 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // roundTrip repeatedly exports slots from a shard, and imports them again.
@@ -96,7 +95,7 @@ func TestTwinsMoveSlots(t *testing.T) {
 	for _, seed := range long.Or([]uint64{0, 1, 2}, []uint64{1}) {
 		w := newTwins(t, seed+100, []int{800, 60, 2000}[seed])
 		w.trip = &roundTrip{}
-		for i := range long.Shrink(max(long.Or(100, 12)/race.Factor, 6), 4) {
+		for i := range long.Shrink(max(long.Or(100, 12)/long.RaceFactor, 6), 4) {
 			for range w.g.r.IntN(60) {
 				w.apply()
 			}
@@ -230,7 +229,7 @@ func (e *testEngine) checkSeen(t *testing.T) {
 	seen := func(what, reply string) {
 		t.Helper()
 		var got []string
-		for _, l := range strings.Split(strings.TrimSpace(reply), "\n") {
+		for l := range strings.SplitSeq(strings.TrimSpace(reply), "\n") {
 			if strings.HasPrefix(l, "${") {
 				got = append(got, l[1:])
 			}
@@ -318,7 +317,7 @@ func FuzzImport(f *testing.F) {
 func TestSlotsAreCopiedWhileInUse(t *testing.T) {
 	m := newMigrationTest(t, 7)
 	source, target := m.source, m.target
-	m.load(long.Shrink(3000, 600) / race.Factor)
+	m.load(long.Shrink(3000, 600) / long.RaceFactor)
 	m.must(target.slots(command.SlotsBeginImport, 1, 1, m.ranges))
 	x := source.SlotExport(m.ranges)
 	defer x.Close()
@@ -412,7 +411,7 @@ func (m *migrationTest) trip(id uint64, from, to *shard) {
 // without losing data or running out of internal collection numbers.
 func TestRepeatedMigrationsDoNotExhaustCollectionNumbers(t *testing.T) {
 	m := newMigrationTest(t, 1)
-	m.load(long.Shrink(1500, 200) / race.Factor)
+	m.load(long.Shrink(1500, 200) / long.RaceFactor)
 	want := digest(t, m.source.Engine)
 	from, to := m.source, m.target
 	kept := digest(t, to.Engine)

@@ -27,6 +27,38 @@ type nodeWarmer struct {
 	args     [][]byte
 	pending  []queuedCommand // commands whose last trial missed nodes
 	listEnds []listEnd       // that the entry has probed; at most maxListEnds
+	added    addedElements
+}
+
+// addedElements counts the elements that the commands of an entry add to the keys that they have named most recently. A trim
+// closely follows the insertions that call for it.
+type addedElements struct {
+	keys [8]addedToKey
+	next int // the index that the next key takes
+}
+
+type addedToKey struct {
+	keyspace.Key
+	count int
+}
+
+// note adds the elements of a command, and returns those of the earlier commands on its first key.
+func (a *addedElements) note(c *queuedCommand) (before int) {
+	if c.cmd.FirstKey() != 1 || c.cmd.Group == "string" {
+		return 0
+	}
+	n := c.cmd.AddedElements(c.args)
+	for i := range a.keys {
+		if k := &a.keys[i]; k.count > 0 && k.DB == c.db && bytes.Equal(k.Key.Key, c.args[1]) {
+			k.count += n
+			return k.count - n
+		}
+	}
+	if n > 0 {
+		a.keys[a.next] = addedToKey{keyspace.Key{DB: c.db, Key: c.args[1]}, n}
+		a.next = (a.next + 1) % len(a.keys)
+	}
+	return 0
 }
 
 // listEnd identifies a push or pop. All trials of an entry see the same state, so one trial serves a pipeline of them.
@@ -57,6 +89,7 @@ func (w *nodeWarmer) repeats(c *queuedCommand) bool {
 // warm fetches the nodes for the encoded commands of an entry with the given timestamp.
 func (w *nodeWarmer) warm(ks *keyspace.Keyspace, stamp int64, commands []byte) error {
 	w.keyspace, w.stamp, w.pending, w.listEnds = ks, stamp, nil, w.listEnds[:0]
+	defer func() { w.added = addedElements{} }() // its keys alias the entry
 	if err := eachCommand(commands, &w.args, w.add); err != nil {
 		return err
 	}
@@ -104,6 +137,7 @@ func eachStep(c queuedCommand, visit func(queuedCommand) error) error {
 
 // add runs the first trial of a command.
 func (w *nodeWarmer) add(c queuedCommand) error {
+	c.pendingElements = w.added.note(&c)
 	if w.repeats(&c) || w.scripts.hasCredit(&c) {
 		return nil
 	}
@@ -124,6 +158,7 @@ func (w *nodeWarmer) try(c *queuedCommand) (missed bool, err error) {
 	}
 	return w.keyspace.Try(&w.trials, c.db, w.stamp, func(tx *keyspace.Tx) {
 		tx.SetImporter(c.importer)
+		tx.SetPendingElements(c.pendingElements)
 		c.cmd.Try(tx, c.args)
 	})
 }

@@ -1,5 +1,7 @@
 package engine
 
+import "slices"
+
 // The trials of one entry take a few rounds of reads, however few its commands are. Entries that are committed together
 // share those rounds: the entries of several event loops, of a replay, or of a follower that has fallen behind.
 
@@ -16,24 +18,25 @@ func (e *Engine) WarmTogether(entries [][]byte) (warmed int) {
 	if e.keys.AllWarm() || !e.keys.ReadsAreSlow() || e.isDeferring() {
 		return len(entries)
 	}
-	var commands []byte
+	var parts [][]byte
 	var stamp int64
-	count := 0
+	count, size := 0, 0
 	for _, entry := range entries {
 		h, rest, err := DecodeHeader(entry)
-		if err != nil || h.followed || len(commands)+len(rest) > maxBytesTogether {
+		if err != nil || h.followed || size+len(rest) > maxBytesTogether {
 			break
 		}
 		_ = eachCommand(rest, &e.warmer.args, func(queuedCommand) error { count++; return nil }) // never fails
 		if count > maxCommandsTogether {
 			break
 		}
-		commands, stamp, warmed = append(commands, rest...), e.stampOf(h), warmed+1
+		parts, size, stamp, warmed = append(parts, rest), size+len(rest), e.stampOf(h), warmed+1
 	}
 	if warmed < 2 {
 		return 1
 	}
-	e.needs.ofEntry(commands, e.keys, false)
+	commands := slices.Concat(parts...)
+	e.needs.ofEntry(commands, e.keys, false, e.keys.WouldDeferLookups())
 	if e.keys.Fetch(e.needs.values) == nil { // unlike Apply, this leaves the backlog alone
 		_ = e.runTrials(stamp, commands, nil)
 	}

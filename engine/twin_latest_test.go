@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // latestTypes returns a random command on a type or a kind of TTL that Redis 7 lacks.
@@ -61,7 +60,7 @@ func TestTwinsOfLatestTypes(t *testing.T) {
 	for seed := range uint64(seeds) {
 		w := newTwins(t, seed+300, 100)
 		w.trip, w.g.latest = &roundTrip{}, true
-		for i := 0; w.g.drawn < long.Or(1_000_000/race.Factor, 2_000)/seeds; i++ {
+		for i := 0; w.g.drawn < long.Or(1_000_000/long.RaceFactor, 2_000)/seeds; i++ {
 			for range w.g.r.IntN(long.Or(200, 40)) {
 				w.apply()
 			}

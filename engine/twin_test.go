@@ -19,7 +19,6 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	lua "github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // generator makes entries of random commands.
@@ -33,6 +32,7 @@ type generator struct {
 	short    bool // most entries have only commands that replay may defer
 	latest   bool // generate only commands that Redis 7 lacks
 	large    bool // generate only small changes and reads of large values
+	stores   bool // most commands overwrite, delete or count keys
 	drawn    int  // the number of commands generated so far
 }
 
@@ -197,6 +197,9 @@ func (g *generator) later(i int) (draw func(key string) []string, kind string) {
 func (g *generator) command() []string {
 	if g.latest {
 		return g.latestTypes()
+	}
+	if g.stores {
+		return g.overwriteOrCount()
 	}
 	if g.large {
 		return g.largeValues()
@@ -417,7 +420,7 @@ func (g *generator) batch() (*Batch, []byte) {
 		n = 0 // only reads
 	}
 	for n > 0 {
-		if args := byteArgs(g.command()...); !short || isDeferrable(args) {
+		if args := byteArgs(g.command()...); !short || isDeferrable(args, true) {
 			addAs(b, !g.portable && (g.clock+int64(n))%5 == 0, g.db(), args) // some come from an importer
 			g.drawn++
 			n--
@@ -438,10 +441,15 @@ type twins struct {
 	failing  *atomic.Bool
 	log      [][]byte // the entry with index i is at i-1
 	trip     *roundTrip
+	lookups  keyspace.LookupPolicy // of the troubled twin
+
+	chance *rand.Rand // for choices that must not change the commands
+	hints  []byte     // the last that the troubled twin has saved
 }
 
 func newTwins(t *testing.T, seed uint64, keys int) *twins {
 	w := &twins{t: t, g: &generator{r: rand.New(rand.NewPCG(seed, 9)), clock: 1_000_000, keys: keys, scripts: true}}
+	w.chance = rand.New(rand.NewPCG(seed, 10))
 	w.plain = openTest(t, vfs.NewMem())
 	w.fs, w.failing = vfs.NewCrashableMem(), &atomic.Bool{}
 	w.troubled = openTest(t, w.faulty())
@@ -464,6 +472,12 @@ func (w *twins) apply() {
 	if w.trip != nil && w.g.r.IntN(12) == 0 {
 		b, entry = w.trip.batch(w)
 	}
+	w.applyEntry(b, entry)
+	w.drawLookups()
+}
+
+// applyEntry applies a batch to both engines, and compares the replies.
+func (w *twins) applyEntry(b *Batch, entry []byte) {
 	w.log = append(w.log, slices.Clone(entry))
 	index := uint64(len(w.log))
 	var replies [2]string
@@ -553,12 +567,27 @@ func (w *twins) upkeep(steps int) {
 	}
 }
 
+// crashImage returns a copy of fs with all of its unsynced data, or none. CrashClone draws a number for each file and block, and those
+// depend on the progress of compactions, so it must not share r with the test's commands.
+func crashImage(fs *vfs.MemFS, r *rand.Rand) *vfs.MemFS {
+	return fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: r.IntN(2) * 100, RNG: rand.New(rand.NewPCG(0, 0))})
+}
+
 // crash discards the troubled twin's unsynced data, and replays the entries after its checkpoint.
 func (w *twins) crash() string {
-	image := w.fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: w.g.r.IntN(2) * 100, RNG: w.g.r})
+	image := crashImage(w.fs, w.g.r)
+	if w.hints == nil || w.chance.IntN(3) > 0 { // otherwise they are behind the log
+		w.hints = w.troubled.AppendReplayHints(nil)
+	}
 	w.troubled.close()
 	w.fs = image
 	w.troubled = openTest(w.t, w.faulty())
+	hints, err := w.troubled.DecodeReplayHints(w.hints)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.troubled.UseReplayHints(hints)
+	w.troubled.Keys().SetLookupPolicy(w.lookups)
 	if w.g.r.IntN(4) > 0 {
 		w.troubled.PutOff(uint64(len(w.log)), 1)
 		w.troubled.Keys().SetBudget(int64(w.g.r.IntN(3)) * 60_000) // the budget limits how much replay defers
@@ -696,7 +725,8 @@ func (w *twins) expire() {
 func TestTwins(t *testing.T) {
 	for seed := range uint64(3) {
 		w := newTwins(t, seed, []int{3000, 60, 800}[seed])
-		for i := range long.Shrink(max(long.Or(120, 18)/race.Factor, 6), 4) {
+		w.deferLookups()
+		for i := range long.Shrink(max(long.Or(120, 18)/long.RaceFactor, 6), 4) {
 			for range w.g.r.IntN(40) {
 				w.apply()
 			}

@@ -19,7 +19,7 @@ import (
 )
 
 // A cluster with auto-balance grows from three nodes to six, and shrinks again, while go-redis sends requests with its default
-// retries in cluster mode, and without retries otherwise. The operator only starts, drains and removes nodes.
+// retries in cluster mode, and without retries otherwise. The operator only starts and removes nodes.
 func TestClientsSeeNoErrorsDuringAutoBalance(t *testing.T) {
 	long.Test(t, "adds and removes nodes under load")
 	for _, c := range []balancedCase{
@@ -71,21 +71,59 @@ func (c balancedCase) run(t *testing.T) {
 	}
 	load.verify("on six nodes")
 
-	for _, n := range added {
-		mustClusterCLI(t, first, "drain", n.Addr())
-	}
-	if c.cache { // the shards may stay, because auto-balance evicts nothing
-		awaitBalanced(t, first, "the drained nodes are empty", func(r *cluster.Report) bool {
-			return !slices.ContainsFunc(r.Nodes, func(n cluster.NodeReport) bool { return n.State == cluster.NodeDraining && n.Replicas > 0 })
-		})
-	} else {
+	removeMembers(t, first, added)
+	if !c.cache { // otherwise the shards may stay, because a merge evicts nothing
 		awaitShardPerNode(t, first, 3)
 	}
-	load.verify("after the drains") // go-redis learns of the last moves only from a node that still runs
-	for _, n := range added {
-		mustClusterCLI(t, first, "remove", n.Addr())
-	}
 	load.verify("on three nodes")
+}
+
+// removeMembers removes nodes with one command, which it sends to via, and waits until they have exited.
+func removeMembers(t *testing.T, via *nodes.Server, leaving []*nodes.Server) {
+	t.Helper()
+	cli := nodes.CLI{Program: larderProgram}
+	out, err := cli.Run(3*waitTimeout, clusterArgs(via, append([]string{"remove"}, addrsOf(leaving)...))...)
+	if err != nil {
+		t.Fatalf("%v:\n%s", err, out)
+	}
+	t.Log(out)
+	for _, n := range leaving {
+		_ = n.Wait(t) // its exit status is not 0
+		wantContains(t, n.Output(), "was removed from the cluster")
+	}
+}
+
+// Three databases return to one shard, while clients without retries use them. The command talks to one of the nodes that it removes.
+func TestRemoveShrinksSixNodesToThree(t *testing.T) {
+	long.Test(t, "adds and removes nodes under load")
+	members := startMembers(t, 6)
+	first := members[0]
+	var loads []*balancedLoad
+	for db := range 3 {
+		load := &balancedLoad{t: t}
+		for _, n := range members[:3] {
+			client := redis.NewClient(&redis.Options{Addr: n.Addr(), DB: db, ReadTimeout: waitTimeout, MaxRetries: -1})
+			t.Cleanup(func() { _ = client.Close() })
+			load.clients = append(load.clients, client)
+		}
+		load.fill(members)
+		if db > 0 {
+			mustClusterCLI(t, first, "move-database", fmt.Sprint(db), "--to", "new", "--force", "--watch")
+		}
+		loads = append(loads, load)
+	}
+	for _, load := range loads {
+		defer load.start()()
+	}
+	wantContains(t, mustClusterCLI(t, first, append([]string{"remove", "--dry-run"}, addrsOf(members[3:])...)...), "merge shard")
+	if r := clusterStatus(t, first); slices.ContainsFunc(r.Nodes, func(n cluster.NodeReport) bool { return n.State != cluster.NodeUp }) {
+		t.Fatalf("the dry run has changed the nodes to %+v", r.Nodes)
+	}
+	removeMembers(t, members[3], members[3:])
+	awaitBalanced(t, first, "three nodes have one shard", func(r *cluster.Report) bool { return len(r.Nodes) == 3 && len(r.Groups) == 2 })
+	for _, load := range loads {
+		load.verify("on three nodes")
+	}
 }
 
 // connect returns a cluster client, or a plain client for each member.

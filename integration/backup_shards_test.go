@@ -125,6 +125,23 @@ func TestBackupOfShardsUnderLoad(t *testing.T) {
 	}
 }
 
+// A migration waits for the target's archive. A node without a cluster port cannot ask for that through the control API.
+func TestMigrationWithoutClusterPort(t *testing.T) {
+	t.Parallel()
+	s := newLarder(t, t.TempDir(), "--cluster-enabled", "yes", "--shards", "2", "--backup-to", filepath.Join(t.TempDir(), "backups"))
+	port, err := nodes.FreePort(s.Host)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Directives = append(s.Directives, "--admin-port", fmt.Sprint(port))
+	s.Start()
+	eventually(t, "the migration starts", func() bool {
+		_, err := clusterCLI(s, "migrate-slots", "--from", "1", "--to", "2", "--slots", "0-100")
+		return err == nil
+	})
+	eventually(t, "the migration ends", func() bool { return len(clusterStatus(t, s).Migrations) == 0 })
+}
+
 // Restore points are created while slots migrate between two shards. Each must contain all keys, and never the second write of a pair
 // without the first.
 func TestRestorePointsDuringMigration(t *testing.T) {

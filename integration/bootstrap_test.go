@@ -68,16 +68,22 @@ func TestBootstrapTogether(t *testing.T) {
 	}
 }
 
-// A node that was started before it was configured has bootstrapped its own cluster. It stays in that cluster, and logs a warning.
-func TestExistingSingleNodeClusterIgnoresJoin(t *testing.T) {
+// Nodes that were started before they were configured join the one that has data.
+func TestSingleNodesFormOneCluster(t *testing.T) {
 	t.Parallel()
-	s := startLarder(t)
-	s.Kill()
-	later := newBootstrapMembers(t, 3)[0]
-	later.Dir = s.Dir
-	later.Start()
-	later.AwaitOutput(t, "not joining the nodes in cluster-join")
-	later.AwaitOutput(t, s.Dir)
+	members := newBootstrapMembers(t, 3)
+	for i, member := range members {
+		single := startLarder(t)
+		if i == 1 {
+			mustSet(t, single, "k", "v")
+		}
+		single.Terminate()
+		member.Dir = single.Dir
+	}
+	startTogether(members)
+	for _, member := range members {
+		wantValue(t, member, "k", "v")
+	}
 }
 
 // Nodes that announce host names find each other after all of them restart with new IP addresses.

@@ -8,15 +8,14 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/test/testcert"
-	"github.com/larder-db/larder/server/certs/selfsigned"
 )
 
 // certAuthority signs certificates for tests.
-type certAuthority struct{ selfsigned.Signer }
+type certAuthority struct{ testcert.Signer }
 
 func newCertAuthority(t testing.TB) certAuthority {
 	t.Helper()
-	return certAuthority{selfsigned.Authority(t, "tests", time.Now().Add(time.Hour))}
+	return certAuthority{testcert.Authority(t, "tests", time.Now().Add(time.Hour))}
 }
 
 func (a certAuthority) write(t testing.TB, dir, name string) {
@@ -29,7 +28,7 @@ func (a certAuthority) write(t testing.TB, dir, name string) {
 // issue writes a server and client certificate for 127.0.0.1 to path.pem, and its key to path.key.
 func (a certAuthority) issue(t testing.TB, path string) {
 	t.Helper()
-	selfsigned.Write(t, a.Sign(t, a.Certificate.NotAfter), path+".pem", path+".key")
+	testcert.WriteSelfSigned(t, a.Sign(t, a.Certificate.NotAfter), path+".pem", path+".key")
 }
 
 // newTLSFiles creates a CA and a node certificate. It returns the directives that use them, and a matching client configuration.

@@ -39,7 +39,7 @@ func runGoRedis(t *testing.T, topology string, pipeline int, addrs []string, rep
 	var found atomic.Int64
 	if err := forEachMaster(func(ctx context.Context, c *redis.Client) error {
 		list := c.Scan(ctx, 0, "", 50).Iterator()
-		for list.Next(ctx) {
+		for range list.Vals(ctx) {
 			found.Add(1)
 		}
 		return list.Err()

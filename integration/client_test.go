@@ -159,11 +159,11 @@ func (r *clientSuite) scan(t *testing.T) {
 	_, err := pipe.Exec(ctx)
 	r.noError(err)
 	iter := c.ScanType(ctx, 0, "scan:*", 50, "string").Iterator()
-	for iter.Next(ctx) {
-		if !want[iter.Val()] {
-			t.Fatalf("SCAN returned %q, which is unknown or a duplicate", iter.Val())
+	for key := range iter.Vals(ctx) {
+		if !want[key] {
+			t.Fatalf("SCAN returned %q, which is unknown or a duplicate", key)
 		}
-		delete(want, iter.Val())
+		delete(want, key)
 	}
 	r.noError(iter.Err())
 	if len(want) > 0 {

@@ -87,9 +87,9 @@ func (a *goRedisApplication) scan(ctx context.Context) (string, error) {
 	var keys []string
 	err := a.scanner.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
 		found := master.Scan(ctx, 0, "item:*", 100).Iterator()
-		for found.Next(ctx) {
+		for key := range found.Vals(ctx) {
 			mu.Lock()
-			keys = append(keys, found.Val())
+			keys = append(keys, key)
 			mu.Unlock()
 		}
 		return found.Err()

@@ -23,8 +23,8 @@ func TestClusterAddPrintsTheSharedDirectives(t *testing.T) {
 	added := newMember(t, first)
 	added.Start()
 	wantContains(t, mustClusterCLI(t, first, "add", added.Addr()), "warning: the node has cluster-enabled no, and other nodes have yes")
-	wantContains(t, mustClusterCLI(t, first, "status"), added.Addr()+" lacks cluster-enabled yes",
-		"has maxmemory-policy noeviction, and other nodes have allkeys-lru")
+	wantContains(t, mustClusterCLI(t, first, "status"), added.Addr()+" lacks cluster-enabled yes")
+	connect(t, added).want(t, "*2\r\n"+bulk("maxmemory-policy")+bulk("allkeys-lru"), "CONFIG", "GET", "maxmemory-policy")
 }
 
 func TestMoveLeader(t *testing.T) {

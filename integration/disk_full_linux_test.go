@@ -155,6 +155,7 @@ func startOnSmallDisks(t *testing.T, sizes [3]string) (members []*nodes.Server) 
 func awaitKey(t *testing.T, s *nodes.Server, key string) {
 	conn := connect(t, s)
 	eventually(t, s.Addr()+" has caught up", func() bool {
+		conn.do(t, "CONFIG", "SET", "linearizable-replica-reads", "no")
 		conn.do(t, "READONLY")
 		return conn.do(t, "EXISTS", key) == ":1\r\n"
 	})

@@ -17,6 +17,7 @@ import (
 // newAgeKey returns a new key, and a file with its private part.
 func newAgeKey(t *testing.T) (*age.X25519Identity, string) {
 	t.Helper()
+	//lint:ignore SA1019 the age of Debian 12 knows only these keys
 	key, err := age.GenerateX25519Identity()
 	file := filepath.Join(t.TempDir(), "key.txt")
 	if err == nil {

@@ -231,7 +231,7 @@ func TestClusterClientsThroughMigrations(t *testing.T) {
 	workers.verify(func(text string) bool { return terms() != before && isFailoverError(text) })
 }
 
-// After READONLY, a connection reads from its own node, which may be stale. This also applies when nodes forward commands.
+// With linearizable-replica-reads no, a READONLY connection reads from its own node, also when nodes forward commands.
 func TestReadOnlyReadsFromLocalReplica(t *testing.T) {
 	long.Test(t, "waits for failovers")
 	t.Parallel()
@@ -241,6 +241,9 @@ func TestReadOnlyReadsFromLocalReplica(t *testing.T) {
 	mustSet(t, leader, "k", "v")
 	replica := newClient(t, others[0]).Conn()
 	defer replica.Close()
+	if err := replica.ConfigSet(ctx, "linearizable-replica-reads", "no").Err(); err != nil {
+		t.Fatal(err)
+	}
 	if err := replica.ReadOnly(ctx).Err(); err != nil {
 		t.Fatal(err)
 	}

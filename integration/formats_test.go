@@ -61,7 +61,7 @@ func TestMembersOfReleases(t *testing.T) {
 			regenerateData(t, format, "member", writeMember)
 			s := newMember(t, nil, "--cluster-enabled", "yes")
 			s.Dir = unpack(t, formatFile(format, "member.tar.gz"))
-			mustRunLarder(t, "cluster", "recover", "--dir", s.Dir, "--accept-data-loss")
+			mustRunLarder(t, "cluster", "recover", "--clone", "--dir", s.Dir, "--accept-data-loss")
 			checkReleaseData(t, s, formatFile(format, "member.txt"))
 			awaitSettled(t, s, 1)
 		})

@@ -135,7 +135,7 @@ SWAPDB 7 8`
 // runCommands runs each line as a command, and fails the test on an error reply.
 func runCommands(t testing.TB, conn *respConn, lines string) {
 	t.Helper()
-	for _, line := range strings.Split(lines, "\n") {
+	for line := range strings.SplitSeq(lines, "\n") {
 		times := 1
 		if space := strings.LastIndexByte(line, ' '); strings.Contains(line, "#") {
 			n, err := strconv.Atoi(line[space+1:])

@@ -14,6 +14,9 @@ func readLocalReplica(t *testing.T, n *nodes.Server, args ...any) string {
 	ctx := context.Background()
 	conn := newClient(t, n).Conn()
 	defer conn.Close()
+	if err := conn.ConfigSet(ctx, "linearizable-replica-reads", "no").Err(); err != nil {
+		return "-" + err.Error()
+	}
 	if err := conn.Do(ctx, "READONLY").Err(); err != nil {
 		return "-" + err.Error()
 	}

@@ -38,7 +38,7 @@ func TestImportAbortsWhenTargetIsFlushedOrClaimed(t *testing.T) {
 	// A flush before any data has arrived: nothing may be imported afterwards.
 	from.want(t, "+OK\r\n", "CONFIG", "SET", "repl-diskless-sync-delay", "5")
 	p := startLiveImport(t, old, larder)
-	awaitReplicationInfo(t, to, "master_sync_in_progress:1")
+	awaitReplicationInfo(t, to, "import_db0:state=copying")
 	to.want(t, "+OK\r\n", "FLUSHALL")
 	to.want(t, "+OK\r\n", "SET", "mine", "1")
 	wantAborted(p)
@@ -47,22 +47,19 @@ func TestImportAbortsWhenTargetIsFlushedOrClaimed(t *testing.T) {
 	from.want(t, "+OK\r\n", "CONFIG", "SET", "repl-diskless-sync-delay", "0")
 
 	p = startLiveImport(t, old, larder)
-	awaitReplicationInfo(t, to, "master_sync_in_progress:1")
+	awaitReplicationInfo(t, to, "import_db0:state=copying")
 	eventually(t, "the first keys arrive", func() bool { return to.do(t, "DBSIZE") != ":0\r\n" })
 	to.want(t, "+OK\r\n", "FLUSHALL")
 	wantAborted(p)
-	awaitReplicationInfo(t, to, "role:master")
 	to.want(t, "+OK\r\n", "FLUSHALL") // removes the keys that were in flight
 
 	first := startLiveImport(t, old, larder)
-	awaitReplicationInfo(t, to, "master_sync_in_progress:1")
+	awaitReplicationInfo(t, to, "import_db0:state=copying")
 	eventually(t, "the first keys arrive", func() bool { return to.do(t, "DBSIZE") != ":0\r\n" })
 	second := startLiveImport(t, old, larder)
 	wantAborted(first)
 	second.AwaitOutputWhile(t, "following", func() { from.do(t, "INCR", "counter") })
 	awaitMarker(t, from, to, "last")
-	if code := second.Interrupt(t); code != 0 {
-		t.Fatalf("the import exited with code %d, want 0: %s", code, second.Output())
-	}
+	finishLiveImport(t, second, larder)
 	awaitSameDigest(t, from, to)
 }

@@ -2,7 +2,10 @@ package integration
 
 import (
 	"os/exec"
+	"os/signal"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -13,7 +16,7 @@ import (
 // accept no more.
 func TestImportFinish(t *testing.T) {
 	t.Parallel()
-	old := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0")
+	old := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0", "--notify-keyspace-events", "Ex", "--maxmemory-policy", "allkeys-lfu")
 	from := connect(t, old)
 	larder := startLarder(t)
 	to := connect(t, larder)
@@ -52,7 +55,7 @@ func TestImportFinish(t *testing.T) {
 	var out string
 	var err error
 	eventually(t, "the import finishes", func() bool {
-		out, err = finish("--pause-source")
+		out, err = finish()
 		return err == nil || !strings.Contains(out, "did not catch up within") // after this timeout, the import continues unchanged
 	})
 	if err != nil || !strings.Contains(out, "has taken over") || !strings.Contains(out, "are paused until") {
@@ -68,4 +71,106 @@ func TestImportFinish(t *testing.T) {
 		t.Errorf("the target's counter is %q, want the source's %q", got, last)
 	}
 	to.want(t, "+OK\r\n", "SET", "mine", "1")
+	to.want(t, "*2\r\n"+bulk("notify-keyspace-events")+bulk("xE"), "CONFIG", "GET", "notify-keyspace-events")
+	to.want(t, "*2\r\n"+bulk("maxmemory-policy")+bulk("allkeys-lfu"), "CONFIG", "GET", "maxmemory-policy")
+}
+
+// A signal must not make the target writable, because the source may still accept writes. The exception is SIGINT for a scan.
+func TestSignalsLeaveAnImportUnfinished(t *testing.T) {
+	t.Parallel()
+	for by, signals := range map[string][]syscall.Signal{
+		"psync": {syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP},
+		"scan":  {syscall.SIGTERM}, // each further run waits for the previous one's claim
+	} {
+		t.Run(by, func(t *testing.T) {
+			t.Parallel()
+			old, larder := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0"), startLarder(t)
+			from, to := connect(t, old), connect(t, larder)
+			start := func() *nodes.Process {
+				from.do(t, "INCR", "counter")
+				p := startLiveImport(t, old, larder, "--by", by, "--existing", "replace")
+				p.AwaitOutput(t, "following")
+				return p
+			}
+			for _, sig := range signals {
+				if sig == syscall.SIGHUP && signal.Ignored(sig) { // the importer inherits that
+					continue
+				}
+				p := start()
+				p.Signal(t, sig)
+				if err := p.Wait(t); err == nil || !strings.Contains(p.Output(), "larder import cancel") {
+					t.Fatalf("%v: the import exited with %v, want an error with the remedy: %s", sig, err, p.Output())
+				}
+				wantContains(t, to.do(t, "INCR", "counter"), "-READONLY")
+			}
+			p := start()
+			awaitMarker(t, from, to, "marker")
+			if by == "psync" {
+				finishLiveImport(t, p, larder)
+			} else if code := p.Interrupt(t); code != 0 {
+				t.Fatalf("the import exited with code %d, want 0: %s", code, p.Output())
+			}
+			to.want(t, from.do(t, "INCR", "counter"), "INCR", "counter")
+		})
+	}
+}
+
+// The writes of a source that is a replica stop only if its master is paused.
+func TestImportFinishPausesMasterOfReplica(t *testing.T) {
+	t.Parallel()
+	master := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0")
+	replica := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0", "--replicaof", "127.0.0.1", strconv.Itoa(master.Port))
+	awaitReplicationInfo(t, connect(t, replica), "master_link_status:up")
+	from, larder := connect(t, master), startLarder(t)
+	p := startLiveImport(t, replica, larder)
+	p.AwaitOutputWhile(t, "following", func() { from.do(t, "INCR", "counter") })
+	last := from.do(t, "INCR", "counter")
+	code, out := 0, ""
+	eventually(t, "the import finishes", func() bool {
+		code, out = runImport(t, larder, "finish")
+		return !strings.Contains(out, "did not catch up within")
+	})
+	if code != 0 {
+		t.Fatalf("import finish exited with code %d: %s", code, out)
+	}
+	connect(t, larder).want(t, last, "INCRBY", "counter", "0")
+	from.enqueue("INCR", "counter")
+	if err := from.flush(); err != nil {
+		t.Fatal(err)
+	}
+	observer := connect(t, master)
+	eventually(t, "the master holds the write", func() bool {
+		return strings.Contains(observer.do(t, "INFO", "clients"), "blocked_clients:1")
+	})
+}
+
+// A source that refuses the pause keeps the import running, and one that is down needs no pause.
+func TestImportFinishWithoutPause(t *testing.T) {
+	t.Parallel()
+	for _, down := range []bool{false, true} {
+		old := nodes.StartRedis(t, "--repl-diskless-sync-delay", "0")
+		from, larder := connect(t, old), startLarder(t)
+		from.want(t, "+OK\r\n", "ACL", "SETUSER", "default", "-client|pause")
+		p := startLiveImport(t, old, larder)
+		p.AwaitOutputWhile(t, "following", func() { from.do(t, "INCR", "counter") })
+		to := connect(t, larder)
+		awaitMarker(t, from, to, "marker")
+		if code, out := runImport(t, larder, "finish"); code != 1 || !strings.Contains(out, "--no-pause-source") {
+			t.Fatalf("import finish exited with code %d, want 1 and the remedy: %s", code, out)
+		}
+		flags := []string{"--no-pause-source"}
+		if down {
+			old.Kill()
+			flags = nil
+		}
+		code, out := 0, ""
+		eventually(t, "the import is idle", func() bool {
+			code, out = runImport(t, larder, "finish", flags...)
+			return !strings.Contains(out, "still arriving")
+		})
+		if code != 0 {
+			t.Fatalf("import finish %v exited with code %d: %s", flags, code, out)
+		}
+		to.want(t, "+OK\r\n", "SET", "mine", "1")
+	}
 }

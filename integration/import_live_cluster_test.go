@@ -106,8 +106,8 @@ func (c *counterWorkload) run(n int) {
 				c.conns[c.rng.IntN(c.masters)].want(c.t, "+OK\r\n", []string{"FLUSHALL", "FLUSHDB"}[c.rng.IntN(2)])
 			}
 		case 9:
-			for _, m := range c.conns[:c.masters] {
-				m.do(c.t, "FUNCTION", "LOAD", "REPLACE", fmt.Sprintf("#!lua name=l\nredis.register_function('f', function() return %d end)", n))
+			for _, m := range c.conns[:c.masters] { // a resumed import refuses other code for a library of an earlier run
+				m.do(c.t, "FUNCTION", "LOAD", "REPLACE", fmt.Sprintf("#!lua name=l%[1]d\nredis.register_function('f%[1]d', function() return %[1]d end)", n))
 			}
 		}
 		for _, args := range commands {
@@ -278,9 +278,7 @@ func (c *redisCluster) checkMigrationAbortsImport(from int, seed *nodes.Server) 
 	other.want(t, "+OK\r\n", "FLUSHALL")
 	p = startLiveImport(t, seed, larder)
 	p.AwaitOutput(t, "following")
-	if code := p.Interrupt(t); code != 0 {
-		t.Fatalf("the import exited with code %d, want 0: %s", code, p.Output())
-	}
+	finishLiveImport(t, p, larder)
 	other.want(t, bulk("1"), "GET", "key")
 }
 

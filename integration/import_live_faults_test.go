@@ -94,9 +94,7 @@ func (i *liveImport) finish() {
 			t.Fatalf("the last change did not reach the target: %s", i.Output())
 		}
 	}
-	if code := i.Interrupt(t); code != 0 {
-		t.Fatalf("the import exited with code %d, want 0: %s", code, i.Output())
-	}
+	finishLiveImport(t, i.Process, i.to)
 	to.want(t, "*2\r\n"+bulk("import-mode")+bulk("no"), "CONFIG", "GET", "import-mode")
 	to.want(t, "$-1\r\n", "IMPORT.GET", keyspace.ProgressName(0))
 }

@@ -72,6 +72,22 @@ func startLiveImport(t *testing.T, from, to *nodes.Server, flags ...string) *nod
 	return nodes.StartProcess(t, exec.Command(larderProgram, append(args, flags...)...))
 }
 
+// finishLiveImport ends the import p, whose source receives no more writes.
+func finishLiveImport(t *testing.T, p *nodes.Process, to *nodes.Server) {
+	t.Helper()
+	code, out := 0, ""
+	eventually(t, "the initial copy ends", func() bool {
+		code, out = runImport(t, to, "finish", "--no-pause-source")
+		return !strings.Contains(out, "still being copied")
+	})
+	if code != 0 {
+		t.Fatalf("import finish exited with code %d: %s\nthe import: %s", code, out, p.Output())
+	}
+	if err := p.Wait(t); err != nil {
+		t.Fatalf("the import exited with %v: %s", err, p.Output())
+	}
+}
+
 // awaitMarker waits until the target has caught up. It writes marker, which must be a new value, to the source and polls the target.
 func awaitMarker(t *testing.T, from, to *respConn, marker string) {
 	t.Helper()
@@ -107,9 +123,7 @@ func TestLiveImport(t *testing.T) {
 	}
 	c.run(500)
 	awaitMarker(t, from, to, "last")
-	if code := p.Interrupt(t); code != 0 {
-		t.Fatalf("the import exited with code %d, want 0: %s", code, p.Output())
-	}
+	finishLiveImport(t, p, larder)
 	to.want(t, from.do(t, "GET", "counter"), "GET", "counter")
 	to.want(t, "*2\r\n"+bulk("import-mode")+bulk("no"), "CONFIG", "GET", "import-mode")
 	awaitSameDigest(t, from, to)

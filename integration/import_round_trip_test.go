@@ -114,7 +114,7 @@ func TestMigrationToLarderAndBack(t *testing.T) {
 		if !p.HasExited() {
 			return false
 		}
-		if strings.Contains(p.Output(), "empty the target with FLUSHALL and FUNCTION FLUSH, then import again") {
+		if strings.Contains(p.Output(), "empty its databases with FLUSHDB, then import again") {
 			return true
 		}
 		p.launch() // the import had failed to connect

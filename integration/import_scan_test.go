@@ -201,7 +201,7 @@ func TestImportByScanReportsUnsupportedData(t *testing.T) {
 	p := startLiveImport(t, service, full, "--existing", "replace", "--skip-unsupported")
 	p.AwaitOutput(t, "following")
 	if code := p.Interrupt(t); code != 3 || !strings.Contains(p.Output(), `1 × "TSDB-TYPE", the first is "doc"`) ||
-		!strings.Contains(p.Output(), "2 keys exist only on the target") {
+		!strings.Contains(p.Output(), "1 keys exist only on the target") { // database 1 is not part of the import
 		t.Errorf("the import exited with code %d, want 3 and counts of the skipped and extra keys: %s", code, p.Output())
 	}
 	connect(t, full).want(t, "*1\r\n"+bulk("a"), "LRANGE", "list", "0", "-1")
@@ -277,4 +277,79 @@ func TestImportByScanFromCluster(t *testing.T) {
 	if all < 200 || all >= 400 {
 		t.Errorf("the source has %d keys, want 200 to 399", all)
 	}
+}
+
+// The target of a scan rejects other clients' writes, which the final pass would undo. A killed scan can be repeated.
+func TestImportByScanRejectsOtherWriters(t *testing.T) {
+	t.Parallel()
+	old, larder := nodes.StartRedis(t), startLarder(t)
+	from, to := connect(t, old), connect(t, larder)
+	from.want(t, ":1\r\n", "INCR", "counter")
+	killed := exec.Command(larderProgram, "import", "redis://"+old.Addr(), "--to", larder.Addr(), "--by", "scan")
+	p := nodes.StartProcess(t, killed)
+	p.AwaitOutput(t, "following")
+	if got := to.do(t, "INCR", "counter"); !strings.HasPrefix(got, "-READONLY") {
+		t.Errorf("a write during the import returned %q, want READONLY", got)
+	}
+	if code, out := runImport(t, larder, "finish"); code != 1 || !strings.Contains(out, "Ctrl-C") {
+		t.Errorf("import finish exited with code %d, want 1 and the remedy: %s", code, out)
+	}
+	if err := killed.Process.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	from.want(t, ":2\r\n", "INCR", "counter")
+	again := startLiveImport(t, old, larder, "--by", "scan", "--existing", "replace")
+	again.AwaitOutput(t, "following")
+	if code := again.Interrupt(t); code != 0 {
+		t.Fatalf("the import exited with code %d, want 0: %s", code, again.Output())
+	}
+	to.want(t, ":3\r\n", "INCR", "counter")
+	to.want(t, "*2\r\n"+bulk("import-mode")+bulk("no"), "CONFIG", "GET", "import-mode")
+}
+
+// A scan whose target is emptied has lost its claim, and must not succeed.
+func TestImportByScanFailsWhenTargetIsFlushed(t *testing.T) {
+	t.Parallel()
+	old, larder := nodes.StartRedis(t), startLarder(t)
+	connect(t, old).want(t, ":1\r\n", "INCR", "counter")
+	p := startLiveImport(t, old, larder, "--by", "scan")
+	p.AwaitOutput(t, "following")
+	to := connect(t, larder)
+	to.want(t, "+OK\r\n", "FLUSHALL")
+	if err := p.Wait(t); err == nil || !strings.Contains(p.Output(), "the target was emptied") {
+		t.Errorf("the import exited with %v, want the loss of its claim: %s", err, p.Output())
+	}
+	to.want(t, "*2\r\n"+bulk("import-mode")+bulk("no"), "CONFIG", "GET", "import-mode")
+}
+
+// Kvrocks is scanned without any option. It has types of its own, and reports no keys in INFO.
+func TestImportFromKvrocks(t *testing.T) {
+	t.Parallel()
+	old := startKvrocks(t)
+	from, larder := connect(t, old), startLarder(t)
+	for _, write := range []string{
+		"SET s v EX 1000", "SET gone 1", "SETBIT bits 100 1", "HSET h f v", "RPUSH l a b", "SADD set a", "ZADD z 1.5 a", "JSON.SET j $ [1]",
+		"XADD x 1-1 f v", "XGROUP CREATE x g 0", "XREADGROUP GROUP g c STREAMS x >", "BF.ADD filter a", "PFADD visitors a",
+	} {
+		if got := from.do(t, strings.Fields(write)...); got[0] == '-' {
+			t.Fatalf("%s returned %q", write, got)
+		}
+	}
+	p := startLiveImport(t, old, larder, "--skip-unsupported")
+	p.AwaitOutput(t, "following")
+	from.want(t, ":1\r\n", "DEL", "gone")
+	if code := p.Interrupt(t); code != 3 || !strings.Contains(p.Output(), `"filter"`) || !strings.Contains(p.Output(), `"visitors"`) {
+		t.Fatalf("the import exited with code %d, want 3 and the two skipped keys: %s", code, p.Output())
+	}
+	to := connect(t, larder)
+	for _, read := range []string{
+		"GET s", "PEXPIRETIME s", "GET bits", "HGETALL h", "LRANGE l 0 -1", "SMEMBERS set", "ZSCORE z a", "JSON.GET j", "XRANGE x - +",
+	} {
+		words := strings.Fields(read)
+		to.want(t, from.do(t, words...), words...)
+	}
+	to.want(t, ":1\r\n", "XACK", "x", "g", "1-1")
+	to.want(t, ":8\r\n", "DBSIZE")
+	to.want(t, "+OK\r\n", "SELECT", "1")
+	to.want(t, ":0\r\n", "DBSIZE")
 }

@@ -57,8 +57,7 @@ func fillAllTypes(t *testing.T, s *nodes.Server, seed uint64, members int) {
 func runImport(t *testing.T, s *nodes.Server, file string, flags ...string) (code int, out string) {
 	t.Helper()
 	out, err := runTool(larderProgram, append([]string{"import", file, "--to", s.Addr()}, flags...)...)
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return exit.ExitCode(), out
 	}
 	if err != nil {
@@ -122,6 +121,8 @@ func TestImport(t *testing.T) {
 		to.want(t, from.do(t, query...), query...)
 	}
 
+	run(2, "already exist", file) // the library has the same code
+	to.want(t, bulk("adder"), "FUNCTION", "LOAD", "REPLACE", "#!lua name=adder\nredis.register_function('add', function() return 0 end)")
 	run(2, "adder", file)
 	to.want(t, "+OK\r\n", "FUNCTION", "FLUSH")
 	run(2, "already exist", file)

@@ -124,8 +124,7 @@ func (w *writer) writeWithGoRedis(addr string) error {
 		} else {
 			err = client.Set(ctx, key, value, 0).Err()
 		}
-		var serverErr redis.Error
-		if errors.As(err, &serverErr) {
+		if _, ok := errors.AsType[redis.Error](err); ok {
 			return fmt.Errorf("%s: %w", key, err)
 		}
 		if err != nil {

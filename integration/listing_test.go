@@ -3,12 +3,13 @@ package integration
 import (
 	"crypto/sha256"
 	"fmt"
-	"github.com/larder-db/larder/integration/nodes"
 	"net"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/larder-db/larder/integration/nodes"
 )
 
 // listing reads all data of a server, or of the nodes of a sharded cluster. Each key is read from its leader.
@@ -16,6 +17,8 @@ type listing struct {
 	t     testing.TB
 	conns []*respConn
 	addrs []string
+
+	isFirstRelease bool // the server lacks field TTLs, functions and users
 }
 
 func newListing(t testing.TB, members ...*nodes.Server) *listing {
@@ -24,6 +27,7 @@ func newListing(t testing.TB, members ...*nodes.Server) *listing {
 	for _, n := range members {
 		l.conns, l.addrs = append(l.conns, connect(t, n)), append(l.addrs, n.Addr())
 	}
+	l.isFirstRelease = !hasCommand(t, l.conns[0], "HPEXPIRETIME")
 	return l
 }
 
@@ -73,6 +77,9 @@ func (l *listing) String() string {
 		expiry := strings.Trim(l.query("PEXPIRETIME", key), ":\r\n")
 		fmt.Fprintf(&b, "%d %q %s %s %s\n", db, key, kind, expiry, abbreviate(l.contents(key, kind)))
 	})
+	if l.isFirstRelease {
+		return b.String()
+	}
 	if libraries := l.query("FUNCTION", "LIST"); libraries != "*0\r\n" {
 		fmt.Fprintf(&b, "functions %q\n", libraries)
 	}
@@ -91,7 +98,7 @@ func (l *listing) contents(key, kind string) (elements []string) {
 	case "hash":
 		elements = formatPairs(l.bulkStrings(l.query("HGETALL", key)))
 		for i, field := range l.bulkStrings(l.query("HKEYS", key)) {
-			if i == maxListedDeadlines {
+			if i == maxListedDeadlines || l.isFirstRelease {
 				break
 			}
 			if expiry := l.query("HPEXPIRETIME", key, "FIELDS", "1", field); expiry != "*1\r\n:-1\r\n" {

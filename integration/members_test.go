@@ -162,12 +162,7 @@ func TestGoneMemberIsRemoved(t *testing.T) {
 		r := clusterStatus(t, members[0])
 		return r.Nodes[2].State == cluster.NodeGone && r.Nodes[2].Replicas == 0 && len(r.Moves) == 0
 	})
-	wantClusterCLIError(t, members[0], "votes in the meta group: drain the node first", "remove", members[2].Addr())
-	mustClusterCLI(t, members[0], "drain", members[2].Addr())
-	eventually(t, "the node is removed", func() bool {
-		_, err := clusterCLI(members[0], "remove", members[2].Addr())
-		return err == nil
-	})
+	mustClusterCLI(t, members[0], "remove", members[2].Addr()) // it still votes in the meta group
 	awaitSettled(t, members[0], 1)
 	wantValue(t, members[1], "k", "v")
 }
@@ -193,20 +188,16 @@ func TestInvalidMembershipRequestsAreRefused(t *testing.T) {
 	third.Start()
 	awaitSettled(t, first, 3)
 
-	// A node with existing data stays in its cluster, whether cluster-join names that cluster or another one.
-	other := newMember(t, nil)
-	other.Start()
-	for _, n := range []*nodes.Server{second, other} {
-		before := clusterStatus(t, n)
-		n.Terminate()
-		n.JoinVia(third)
-		n.Start()
-		awaitSettled(t, n, min(len(before.Nodes), 3))
-		if after := clusterStatus(t, n); after.ClusterID != before.ClusterID || len(after.Nodes) != len(before.Nodes) {
-			t.Errorf("the status after the restart is %+v, want the same cluster and nodes as in %+v", after, before)
-		}
-		n.AwaitOutput(t, "already a cluster member")
+	// A member stays in its cluster if cluster-join names another member.
+	before := clusterStatus(t, second)
+	second.Terminate()
+	second.JoinVia(third)
+	second.Start()
+	awaitSettled(t, second, 3)
+	if after := clusterStatus(t, second); after.ClusterID != before.ClusterID || len(after.Nodes) != len(before.Nodes) {
+		t.Errorf("the status after the restart is %+v, want the same cluster and nodes as in %+v", after, before)
 	}
+	second.AwaitOutput(t, "already a cluster member")
 	awaitSettled(t, first, 3)
 
 	spare := newMember(t, first)
@@ -225,7 +216,7 @@ func TestInvalidMembershipRequestsAreRefused(t *testing.T) {
 	wantClusterCLIError(t, first, "has no replica", "move-shard", "--shard", "1", "--from", free, "--to", free)
 	wantClusterCLIError(t, first, "already has a replica of shard 1", "move-shard", "--shard", "1", "--from", holder, "--to", holder)
 	wantClusterCLIError(t, first, "there is no shard 7", "move-shard", "--shard", "7", "--from", holder, "--to", free)
-	wantClusterCLIError(t, first, "drain the node first", "remove", holder)
+	wantClusterCLIError(t, first, "2 nodes would be left", "remove", holder, free)
 	wantClusterCLIError(t, first, "is not a member", "remove", "127.0.0.1:1")
 	wantClusterCLIError(t, first, "invalid number of replicas 9", "replicas", "9")
 
@@ -266,7 +257,7 @@ func TestLostMajority(t *testing.T) {
 	})
 	recover := func(want string, flags ...string) {
 		t.Helper()
-		out, err := runTool(larderProgram, append([]string{"cluster", "recover", "--dir", survivor.Dir}, flags...)...)
+		out, err := runTool(larderProgram, append([]string{"cluster", "recover", "--clone", "--dir", survivor.Dir}, flags...)...)
 		if !strings.Contains(out, want) || (err == nil) != (len(flags) > 0) {
 			t.Fatalf("larder cluster recover %v: got %v and %q, want %q", flags, err, out, want)
 		}

@@ -26,7 +26,7 @@ func TestOfflineCommandsOfRootKeepTheOwner(t *testing.T) {
 		{"backup", "now", "--addr", source.Addr()},
 		{"restore", backups, "--dir", dir},
 		{"repair", "--dir", dir},
-		{"cluster", "recover", "--dir", dir, "--accept-data-loss"},
+		{"cluster", "recover", "--clone", "--dir", dir, "--accept-data-loss"},
 	} {
 		if out, err := exec.Command(larderProgram, args...).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", args, err, out)

@@ -61,7 +61,7 @@ EVAL "`+numbers+`for _, library in ipairs{math, bit} do for _, f in pairs(librar
 // TestPlatformsReplayOneLog lets one build write a log before and after the finalization, and another replay it from the data
 // directory and from a backup.
 func TestPlatformsReplayOneLog(t *testing.T) {
-	for _, name := range []string{"arm64", "newer-go"} {
+	for _, name := range []string{"arm64", "amd64-v3"} {
 		other := platformProgram(t, name)
 		t.Run("to "+name, func(t *testing.T) { testReplayByAnotherBuild(t, larderProgram, other) })
 		t.Run("from "+name, func(t *testing.T) { testReplayByAnotherBuild(t, other, larderProgram) })
@@ -72,12 +72,9 @@ func testReplayByAnotherBuild(t *testing.T, writer, reader string) {
 	location := filepath.Join(t.TempDir(), "backups")
 	s := newMember(t, nil, "--maxmemory", "256mb", "--backup-to", location, "--backup-log-interval", "1", "--backup-interval", "0")
 	s.StartTimeout = 5 * time.Minute // under emulation
-	for _, s.Program = range []string{nodes.BuildRelease(t, releasesWithBackups[lastUnportableRelease]), writer} {
-		s.Start()
-		s.Terminate()
-	}
-	s.Program = reader
-	wantContains(t, s.WantRefusal(), "CPU architecture", "larder cluster finalize")
+	s.Program = nodes.BuildRelease(t, releasesWithBackups[lastUnportableRelease])
+	s.Start()
+	s.Terminate()
 
 	s.Program = writer
 	s.Start()
@@ -105,15 +102,12 @@ func TestPlatformsRollingMove(t *testing.T) {
 	arm64 := platformProgram(t, "arm64")
 	members := startReleasedCluster(t, releasesWithBackups[lastUnportableRelease], "--maxmemory", "256mb")
 	runCommands(t, connect(t, members[0]), platformCommands("released:"))
-	for i, m := range members {
+	for _, m := range members {
 		m.Kill() // without a checkpoint, the log stays complete
-		m.Program = arm64
-		wantContains(t, m.WantRefusal(), "the same CPU architecture")
-		m.Program = larderProgram
-		m.Start()
-		awaitSettled(t, m, 3)
-		awaitUpgraded(t, m, i+1)
 	}
+	startWithProgram(t, larderProgram, members...)
+	awaitSettled(t, members[0], 3)
+	awaitUpgraded(t, members[0], 3)
 	mustClusterCLI(t, members[0], "finalize")
 	awaitLevel(t, engine.FeatureLevel, members...)
 
@@ -148,7 +142,7 @@ func TestPlatformsHaveNoImplicitFusion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, call := range strings.Fields(string(calls)) {
+	for call := range strings.FieldsSeq(string(calls)) {
 		explicit[filepath.Base(strings.TrimSuffix(call, ":math.FMA("))] = true
 	}
 	inexact := regexp.MustCompile(`^(FN?M(ADD|SUB)[SD] |CALL math\.(?i:(arch)?(exp|log|pow\(|a?sin|a?cos|a?tan|hypot|cbrt|erf|l?gamma)))`)

@@ -24,9 +24,19 @@ type productionPage struct {
 	dir      string // has the certificates, and the buckets of both regions
 	base     string // the common prefix of the ports
 	text     string
-	commands []string // the blocks of steps 3, 5 and 6
+	commands []string // the sh blocks
 	members  []*nodes.Process
 }
+
+// The indexes of productionPage.commands.
+const (
+	certificatesBlock = iota
+	initBlock
+	joinBlock
+	statusBlock
+	userBlock
+	productionBlocks
+)
 
 func newProductionPage(t *testing.T, dir string) *productionPage {
 	t.Helper()
@@ -34,8 +44,8 @@ func newProductionPage(t *testing.T, dir string) *productionPage {
 	spawn.Program(t, "redis-cli")
 	p := &productionPage{t: t, dir: dir, base: nodes.LocalPortPrefix(t)}
 	p.text = p.readPage("production.md")
-	if p.commands = p.blocks("sh"); len(p.commands) != 3 || len(p.blocks("conf")) != 1 {
-		t.Fatalf("the page has %d sh blocks and %d conf blocks, want 3 and 1", len(p.commands), len(p.blocks("conf")))
+	if p.commands = p.blocks("sh"); len(p.commands) != productionBlocks || len(p.blocks("conf")) != 1 {
+		t.Fatalf("the page has %d sh blocks and %d conf blocks, want %d and 1", len(p.commands), len(p.blocks("conf")), productionBlocks)
 	}
 	return p
 }
@@ -48,7 +58,7 @@ func (p *productionPage) readPage(name string) string {
 		p.t.Fatal(err)
 	}
 	return strings.NewReplacer(
-		"10.0.0.", "127.0.0.", "16379", "1"+p.base+"1", "6379", p.base+"1", "26380", p.base+"4", "6390", p.base+"2", "9121", p.base+"3",
+		"a-long-", "generated-", "10.0.0.", "127.0.0.", "16379", "1"+p.base+"1", "6379", p.base+"1", "26380", p.base+"4", "6390", p.base+"2", "9121", p.base+"3",
 		"s3://bucket/larder?region=eu-central-1", filepath.Join(p.dir, "backups"), "s3://other-bucket/larder?region=eu-west-1", filepath.Join(p.dir, "other"),
 	).Replace(string(page))
 }
@@ -64,7 +74,7 @@ func (p *productionPage) run(script string) string {
 	p.t.Helper()
 	cmd := exec.Command("bash", "-euo", "pipefail", "-c", script)
 	cmd.Dir = p.dir
-	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(larderProgram)+string(os.PathListSeparator)+os.Getenv("PATH"), "REDISCLI_AUTH=a-long-password")
+	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(larderProgram)+string(os.PathListSeparator)+os.Getenv("PATH"), "REDISCLI_AUTH=generated-password")
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		p.t.Fatalf("%s\n%v: %s", script, err, out)
@@ -75,7 +85,25 @@ func (p *productionPage) run(script string) string {
 // addr is the client address of the first node.
 func (p *productionPage) addr() string { return "127.0.0.1:" + p.base + "1" }
 
-// start follows steps 4 and 5, with more lines of configuration.
+// initAndJoin follows steps 4 and 5 with plain processes, and returns their PIDs.
+func (p *productionPage) initAndJoin() (pids []int) {
+	p.t.Helper()
+	for i := 1; i <= 3; i++ {
+		address, dir := fmt.Sprint("127.0.0.", i), filepath.Join(p.dir, fmt.Sprint("n", i))
+		command := p.commands[initBlock]
+		if i > 1 {
+			command = strings.NewReplacer("127.0.0.2", address, "-2", fmt.Sprint("-", i)).Replace(p.commands[joinBlock])
+		}
+		command = strings.ReplaceAll(strings.TrimSpace(command), "/var/log/larder/", dir+"-")
+		p.t.Cleanup(func() { stopDaemon(p.t, dir) })
+		p.run(fmt.Sprintf("%s --port %s1 --set tls-port=%[2]s2 --dir %s --set admin-bind=%s", command, p.base, dir, address))
+		pids = append(pids, daemonPID(dir))
+	}
+	p.checkStatus()
+	return pids
+}
+
+// start follows the section for deployment tools, with more lines of configuration.
 func (p *productionPage) start(more string) {
 	t := p.t
 	t.Helper()
@@ -92,17 +120,22 @@ func (p *productionPage) start(more string) {
 		p.members = append(p.members, nodes.StartProcess(t, exec.Command(larderProgram, "server", etc+"/larder.conf", "--dir", dir,
 			"--port", p.base+"1", "--bind", address, "--admin-bind", address)))
 	}
+	p.checkStatus()
+}
+
+func (p *productionPage) checkStatus() {
+	p.t.Helper()
 	member := " --addr " + p.addr()
-	out := p.run(strings.NewReplacer("cluster wait", "cluster wait"+member, "cluster status", "cluster status"+member).Replace(p.commands[1]))
+	out := p.run(strings.NewReplacer("cluster wait", "cluster wait"+member, "cluster status", "cluster status"+member).Replace(p.commands[statusBlock]))
 	if !strings.Contains(out, "3 replicas, settled") {
-		t.Errorf("the status is\n%s\nwant 3 replicas, settled", out)
+		p.t.Errorf("the status is\n%s\nwant 3 replicas, settled", out)
 	}
 }
 
 // addUser follows step 6.
 func (p *productionPage) addUser() {
 	p.t.Helper()
-	p.run(strings.ReplaceAll(p.commands[2], "redis-cli ", "redis-cli -h 127.0.0.1 -p "+p.base+"1 "))
+	p.run(strings.ReplaceAll(p.commands[userBlock], "redis-cli ", "redis-cli -h 127.0.0.1 -p "+p.base+"1 "))
 }
 
 // asShop runs commands as the user of step 6, over TLS.
@@ -120,19 +153,19 @@ func (p *productionPage) kill() {
 	}
 }
 
-// TestProductionPage takes certificates, configuration and commands from docs/production.md, starts the three nodes, and kills
+// TestProductionPage takes the commands from docs/production.md, starts the three nodes, and kills
 // their leader under the application's client. They have loopback addresses and free ports; the backups go to a directory.
 func TestProductionPage(t *testing.T) {
 	long.Test(t, "starts a cluster with production timeouts")
 	p := newProductionPage(t, t.TempDir())
-	p.run(p.commands[0])
-	p.start("")
+	p.run(p.commands[certificatesBlock])
+	pids := p.initAndJoin()
 	p.addUser()
 	if out := p.asShop("SET shop:1 apple", "GET shop:1", "SET other 1", "CONFIG GET dir"); !strings.Contains(out, "apple") || strings.Count(out, "NOPERM") != 2 {
 		t.Errorf("the application's user got\n%s\nwant apple and two NOPERM errors", out)
 	}
 
-	for i := range p.members {
+	for i := range pids {
 		cli := fmt.Sprintf("redis-cli -h 127.0.0.%d -p %s2 --tls --cacert ca.crt ", i+1, p.base)
 		wantContains(t, p.run(cli+"INFO server"), fmt.Sprintf("availability_zone:zone-%d", i+1))
 		eventually(t, fmt.Sprintf("node %d answers reads from its own data", i+1), func() bool {
@@ -155,10 +188,10 @@ func TestProductionPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.members[master[0][len(master[0])-1]-'1'].Kill() // the first drill of step 9
+	leader := int(master[0][len(master[0])-1] - '1')
+	p.run(fmt.Sprintf("kill -9 %d; rm n%d/pid", pids[leader], leader+1)) // the first drill of step 9
 	workers.awaitWrites("after the leader was killed")
 	workers.verify(isFailoverError)
-	p.kill()
 }
 
 // connectShop follows step 7 for a Sentinel client. It returns a connection to one Sentinel, and the application's client.
@@ -172,7 +205,7 @@ func (p *productionPage) connectShop() (*redis.SentinelClient, *redis.Client) {
 	secure.RootCAs.AppendCertsFromPEM(ca)
 	const user, password = "shop", "another-long-password"
 	var addrs []string
-	for i := range p.members {
+	for i := range 3 {
 		addrs = append(addrs, fmt.Sprintf("127.0.0.%d:%s4", i+1, p.base))
 	}
 	sentinel := redis.NewSentinelClient(&redis.Options{Addr: addrs[0], Username: user, Password: password, TLSConfig: secure})
@@ -186,7 +219,7 @@ func (p *productionPage) connectShop() (*redis.SentinelClient, *redis.Client) {
 func TestProductionAndStandbyPages(t *testing.T) {
 	long.Test(t, "starts two clusters with production timeouts")
 	first := newProductionPage(t, t.TempDir())
-	first.run(first.commands[0])
+	first.run(first.commands[certificatesBlock])
 	first.start("backup-log-interval 1\n")
 	eventually(t, "the first backup is complete", func() bool {
 		return strings.Contains(first.run("larder backup status --from backups && echo taken || true"), "taken")

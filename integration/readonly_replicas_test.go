@@ -14,11 +14,11 @@ import (
 	"github.com/larder-db/larder/server/servertest"
 )
 
-// After READONLY, a cluster replica serves read-only transactions and keyless reads, and accepts shard channel subscribers. Without
+// After READONLY with stale reads, a cluster replica serves read-only transactions and keyless reads, and accepts shard channel subscribers. Without
 // READONLY, it rejects or redirects reads.
 func TestReadOnlyOnClusterReplica(t *testing.T) {
 	t.Parallel()
-	c := startSharded(t, nodes.Options{Count: 3}, 1)
+	c := startSharded(t, nodes.Options{Count: 3, Directives: []string{"--linearizable-replica-reads", "no"}}, 1)
 	leader := awaitLeadingNode(t, c.Cluster, nil)
 	at := slices.IndexFunc(c.Nodes, func(n *nodes.Node) bool { return n != leader })
 	master, replica := dialNode(t, leader), dialNode(t, c.Nodes[at])

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/datadir"
 )
 
 // TestRecoverRecreatesShardThatHasMovedAway recovers a node that has deleted its replica of the only shard, but has kept
@@ -18,7 +18,7 @@ func TestRecoverRecreatesShardThatHasMovedAway(t *testing.T) {
 	survivor := newMember(t, nil, "--replicas", "1")
 	survivor.Start()
 	mustSet(t, survivor, "k", "old")
-	store := filepath.Join(survivor.Dir, node.ShardFolder(1))
+	store := filepath.Join(survivor.Dir, datadir.ShardName(1))
 	if _, err := os.Stat(store); err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +33,7 @@ func TestRecoverRecreatesShardThatHasMovedAway(t *testing.T) {
 	lost.Kill()
 	survivor.Kill()
 
-	args := []string{"cluster", "recover", "--dir", survivor.Dir, "--accept-data-loss"}
+	args := []string{"cluster", "recover", "--clone", "--dir", survivor.Dir, "--accept-data-loss"}
 	if out, err := runTool(larderProgram, args...); err == nil || !strings.Contains(out, "pass --drop-missing-shards") {
 		t.Fatalf("recover: got %v and %q, want an error that asks for --drop-missing-shards", err, out)
 	}

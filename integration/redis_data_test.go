@@ -1,16 +1,19 @@
 package integration
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/server/datadir"
 )
 
-// The server warns about Redis data files in its data directory, and larder import loads them.
+// The first start in a directory of Redis imports its files, and so does larder import.
 func TestImportRedisDataDirectory(t *testing.T) {
 	t.Parallel()
 	for name, appendOnly := range map[string]string{"dump.rdb": "no", "appendonlydir": "yes"} {
@@ -50,13 +53,16 @@ func TestImportRedisDataDirectory(t *testing.T) {
 			digest := digestOf(t, from)
 			old.Terminate()
 
-			larder := startLarderIn(t, old.Dir)
-			larder.AwaitOutput(t, "ignoring a redis-server data file")
-			larder.AwaitOutput(t, "name="+name)
+			larder := startLarderIn(t, old.Dir, "--appendonly", appendOnly, "--databases", "128")
+			connect(t, larder).want(t, digest, "DEBUG", "DIGEST")
+			larder.Kill()
+			larder.Start()
+			connect(t, larder).want(t, digest, "DEBUG", "DIGEST")
 			larder.Terminate()
 
+			imported := filepath.Join(old.Dir, name+".imported")
 			larder = startLarder(t, "--databases", "128")
-			if code, out := runImport(t, larder, filepath.Join(old.Dir, name)); code != 0 {
+			if code, out := runImport(t, larder, imported); code != 0 {
 				t.Fatalf("the import exited with code %d, want 0: %s", code, out)
 			}
 			to := connect(t, larder)
@@ -69,7 +75,7 @@ func TestImportRedisDataDirectory(t *testing.T) {
 			singleFile := filepath.Join(t.TempDir(), "appendonly.aof")
 			var all []byte
 			for _, pattern := range []string{"*.base.rdb", "*.incr.aof"} {
-				found, err := filepath.Glob(filepath.Join(old.Dir, name, pattern))
+				found, err := filepath.Glob(filepath.Join(imported, pattern))
 				if err != nil || len(found) != 1 {
 					t.Fatalf("%s matches %v (%v), want one file", pattern, found, err)
 				}
@@ -88,4 +94,109 @@ func TestImportRedisDataDirectory(t *testing.T) {
 			to.want(t, digest, "DEBUG", "DIGEST")
 		})
 	}
+}
+
+// redisDump returns an RDB file in which each key has the value 1.
+func redisDump(keys ...string) []byte {
+	dump := []byte("REDIS0009\xfe\x00")
+	for _, key := range keys {
+		dump = append(append(append(dump, 0, byte(len(key))), key...), 1, '1')
+	}
+	return append(dump, 0xff, 0, 0, 0, 0, 0, 0, 0, 0)
+}
+
+func writeDump(t *testing.T, s *nodes.Server, dump []byte) {
+	t.Helper()
+	if err := os.WriteFile(filepath.Join(s.Dir, "dump.rdb"), dump, 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestRedisFilesAreImportedOnlyIntoAnUnusedDatabase(t *testing.T) {
+	t.Parallel()
+	s := startLarder(t, "--cluster-enabled", "yes", "--shards", "2")
+	s.Terminate()
+	writeDump(t, s, redisDump("a", "b")[:15])
+	wantContains(t, s.WantRefusal(), "cannot import")
+
+	writeDump(t, s, redisDump("a", "b"))
+	s.Start()
+	wantValue(t, s, "a", "1")
+	wantValue(t, s, "b", "1")
+	mustSet(t, s, "a", "2")
+	s.Kill()
+
+	writeDump(t, s, redisDump("a", "c"))
+	s.Start()
+	wantValue(t, s, "a", "2")
+	connect(t, s).want(t, ":0\r\n", "EXISTS", "c")
+	if left, _ := filepath.Glob(filepath.Join(s.Dir, "dump.rdb*")); len(left) != 2 || filepath.Ext(left[0]) != ".ignored" {
+		t.Errorf("the directory has %v, want an ignored and an imported file", left)
+	}
+}
+
+// The last release rejects the identity of a directory whose import is unfinished.
+func TestFailedImportLeavesTheDirectoryAsItWas(t *testing.T) {
+	t.Parallel()
+	for _, wasStarted := range []bool{false, true} {
+		for _, length := range []int{10, len(redisDump("a", "b")) - 10} { // before the first key, and after it
+			s := newLarder(t, t.TempDir())
+			if wasStarted {
+				s.Start()
+				s.Terminate()
+			}
+			writeDump(t, s, redisDump("a", "b")[:length])
+			wantContains(t, s.WantRefusal(), "cannot import")
+			if id, exists, err := datadir.LoadIdentity(s.Dir); err != nil || id.Provisional || exists && !wasStarted {
+				t.Errorf("started before: %t; %d bytes: the identity is %+v, %v", wasStarted, length, id, err)
+			}
+			if err := os.Remove(filepath.Join(s.Dir, "dump.rdb")); err != nil {
+				t.Fatal(err)
+			}
+			s.Start()
+			connect(t, s).want(t, ":0\r\n", "DBSIZE")
+			s.Terminate()
+		}
+	}
+}
+
+func TestInterruptedImportAtTheFirstStartIsRepeated(t *testing.T) {
+	t.Parallel()
+	s := newLarder(t, t.TempDir(), "--requirepass", "secret")
+	s.Launch()
+	s.AwaitOutput(t, "Ready to accept")
+	c := connect(t, s)
+	c.want(t, "+OK\r\n", "AUTH", "secret")
+	c.want(t, "+OK\r\n", "SET", "partial", "1")
+	s.Kill()
+	id, _, err := datadir.LoadIdentity(s.Dir)
+	id.Provisional = true
+	if err := errors.Join(err, id.Save(s.Dir)); err != nil {
+		t.Fatal(err)
+	}
+	writeDump(t, s, redisDump("a"))
+	s.Launch()
+	s.AwaitOutput(t, "Ready to accept")
+	c = connect(t, s)
+	wantContains(t, c.do(t, "DBSIZE"), "NOAUTH") // the new cluster has the configuration's password too
+	c.want(t, "+OK\r\n", "AUTH", "secret")
+	c.want(t, "*2\r\n$1\r\n1\r\n$-1\r\n", "MGET", "a", "partial")
+}
+
+func TestOneOfTheExpectedNodesImports(t *testing.T) {
+	t.Parallel()
+	members := newBootstrapMembers(t, 3)
+	writeDump(t, members[2], redisDump("a"))
+	startTogether(members)
+	wantValue(t, members[0], "a", "1")
+}
+
+func TestDirectoryOfARunningRedisIsRefused(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("needs /proc")
+	}
+	t.Parallel()
+	redis := nodes.StartRedis(t)
+	connect(t, redis).want(t, "+OK\r\n", "SAVE")
+	wantContains(t, newLarder(t, redis.Dir).WantRefusal(), "a redis-server is running")
 }

@@ -10,8 +10,11 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// releasesWithBackups maps versions to their commits. 0.1.0 had no backups, and TestDataOfReleases covers its data.
-var releasesWithBackups = map[string]string{"0.2.0": "0156cee", "0.3.0": "1cb021de", "0.4.0": "416502cf", "0.5.0": "2e226dab", "0.6.0": "d12c8775", "0.7.0": "16cf45dc", "0.8.0": "062e92ce", "0.9.0": "e8007651", "0.10.0": "32381d18", "0.11.0": "d0028277", "0.12.0": nodes.LastRelease}
+// firstRelease is the commit of 0.1.0, which had no backups.
+const firstRelease = "dde43e7"
+
+// releasesWithBackups maps the later versions to their commits.
+var releasesWithBackups = map[string]string{"0.2.0": "0156cee", "0.3.0": "1cb021de", "0.4.0": "416502cf", "0.5.0": "2e226dab", "0.6.0": "d12c8775", "0.7.0": "16cf45dc", "0.8.0": "062e92ce", "0.9.0": "e8007651", "0.10.0": "32381d18", "0.11.0": "d0028277", "0.12.0": "86e78dfc", "0.13.0": nodes.LastRelease}
 
 // moduleCommands and laterModuleCommands add the types of moduleReads to commandsBeforeCheckpoint and commandsAfterCheckpoint.
 const (

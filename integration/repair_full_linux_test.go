@@ -14,13 +14,10 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// releaseWithoutPatches is 0.5.0, which sends only whole stores.
-const releaseWithoutPatches = "2e226dab"
-
 // startFullCache starts three nodes whose disks have no room for a second store, and writes until they evict. The first
 // leads.
-func startFullCache(t *testing.T, program string) []*nodes.Server {
-	members := newMembers(t, program, 3, "--maxmemory", "32mb", "--maxdisk", "96mb", "--maxmemory-policy", "allkeys-lru")
+func startFullCache(t *testing.T) []*nodes.Server {
+	members := newMembers(t, larderProgram, 3, "--maxmemory", "32mb", "--maxdisk", "96mb", "--maxmemory-policy", "allkeys-lru")
 	for _, m := range members {
 		m.Dir = filepath.Join(smallDisk(t, "120m"), "data")
 	}
@@ -62,23 +59,16 @@ func TestFullCacheIsRepaired(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		damage      func(t *testing.T, dir string)
-		oldSources  bool
 		copiesStore bool
 	}{
 		{name: "a value file", damage: flipLargest("*.val")},
 		{name: "a store that cannot be opened", damage: removeManifests, copiesStore: true},
-		{name: "sources of an earlier release", damage: flipLargest("*.val"), oldSources: true, copiesStore: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			program := larderProgram
-			if c.oldSources {
-				program = nodes.BuildRelease(t, releaseWithoutPatches)
-			}
-			members := startFullCache(t, program)
+			members := startFullCache(t)
 			damaged := members[2]
 			damaged.Terminate()
 			c.damage(t, filepath.Join(damaged.Dir, "shard-1"))
-			damaged.Program = larderProgram
 			damaged.Start()
 			conn := connect(t, damaged)
 			eventually(t, "the replica is repaired", func() bool {

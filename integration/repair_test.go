@@ -290,3 +290,33 @@ func readAndCount(t *testing.T, n *nodes.Node, counter string, keys, size int, s
 		}
 	}
 }
+
+// A restored node cannot send a snapshot of its damaged store, so its learner stays empty. The cluster has no backup of its own.
+func TestRepairOfTheOnlyVoterFromItsPredecessorsBackup(t *testing.T) {
+	long.Test(t, "starts servers many times")
+	t.Parallel()
+	original, backups, value := newMember(t, nil), t.TempDir(), incompressibleText(1, 400)
+	original.Start()
+	mustSet(t, original, "key", value)
+	mustRunLarder(t, "backup", "now", "--addr", original.Addr(), "--to", backups)
+	original.Kill()
+
+	voter := newMember(t, nil)
+	mustRunLarder(t, "restore", backups, "--dir", voter.Dir)
+	flipBitsInValues(t, voter.Dir, value)
+	voter.Start()
+	newMember(t, voter).Start()
+	eventually(t, "the status names the remedy", func() bool {
+		status := clusterStatus(t, voter)
+		return len(status.Groups[1].Replicas) == 2 && strings.Contains(status.Verdict, "larder repair")
+	})
+	voter.Terminate()
+	runRepair(t, voter, false, "--from "+backups, "--accept-older") // the entries since the restore are not archived
+	runRepair(t, voter, true, "--accept-older --from "+backups)
+	voter.Start()
+	wantValue(t, voter, "key", value)
+	eventually(t, "the learner has the data", func() bool {
+		replicas := clusterStatus(t, voter).Groups[1].Replicas
+		return len(replicas) == 2 && min(replicas[0].Applied, replicas[1].Applied) > 0
+	})
+}

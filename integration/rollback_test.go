@@ -42,34 +42,17 @@ func restoreLatest(t *testing.T, program, location, mark string, via *nodes.Serv
 	return restored
 }
 
-// rollbackTarget is a release to which nodes can return.
-type rollbackTarget struct {
-	version string
-	level   int    // of a cluster that it has created
-	refusal string // part of its message when it finds finalized data
-}
-
-var rollbackTargets = []rollbackTarget{
-	{"0.8.0", cluster.LastAutomaticLevel, "run the release that wrote it"},
-	{"0.9.0", 9, "install that release again"},
-	{"0.10.0", 10, "install that release again"},
-	{"0.11.0", 11, "install that release again"},
-	{"0.12.0", cluster.RollbackLevel, "install that release again"},
-}
-
-// TestRollback takes a cluster from an earlier release to this one, back, and forward again, while clients write through every
-// node. Each phase has checkpoints, a kill, and a backup that the earlier release restores.
+// TestRollback takes a cluster from the last release to this one, back, and forward again, while clients write through every
+// node. Each phase has checkpoints, a kill, and a backup that the last release restores.
 func TestRollback(t *testing.T) {
-	long.Test(t, "builds earlier releases, and restarts every node several times")
-	for _, target := range rollbackTargets {
-		for _, count := range []int{1, 3} {
-			t.Run(fmt.Sprintf("%s with %d nodes", target.version, count), func(t *testing.T) { testRollback(t, target, count) })
-		}
+	long.Test(t, "builds the last release, and restarts every node several times")
+	for _, count := range []int{1, 3} {
+		t.Run(fmt.Sprint(count, " nodes"), func(t *testing.T) { testRollback(t, count) })
 	}
 }
 
-func testRollback(t *testing.T, target rollbackTarget, count int) {
-	released, location := nodes.BuildRelease(t, releasesWithBackups[target.version]), filepath.Join(t.TempDir(), "backups")
+func testRollback(t *testing.T, count int) {
+	released, location := nodes.BuildRelease(t, nodes.LastRelease), filepath.Join(t.TempDir(), "backups")
 	members := formCluster(t, newMembers(t, released, count, "--election-timeout", "2000", "--checkpoint-log-bytes", "1mb",
 		"--backup-to", location, "--backup-log-interval", "1", "--backup-interval", "0"))
 	first := members[0]
@@ -100,7 +83,7 @@ func testRollback(t *testing.T, target rollbackTarget, count int) {
 		}
 		if program == larderProgram {
 			awaitUpgraded(t, first, count)
-			awaitLevel(t, target.level, members...)
+			awaitLevel(t, cluster.MinLevel, members...)
 			wantContains(t, mustClusterCLI(t, first, "status"), "The upgrade is not finalized", "It will be finalized in 2")
 		}
 		if phase == 0 {
@@ -132,12 +115,12 @@ func testRollback(t *testing.T, target rollbackTarget, count int) {
 	mustRunLarder(t, "backup", "now", "--addr", first.Addr())
 	behind := newMember(t, first)
 	behind.Program = released
-	wantContains(t, behind.WantRefusal(), fmt.Sprintf("has feature level %d, but the cluster already uses level %d", target.level, engine.FeatureLevel))
+	wantContains(t, behind.WantRefusal(), "it supports versions 2 to 2, and this node 1 to 1")
 	eventually(t, "the finalization is logged", func() bool { return strings.Contains(first.Output(), "the upgrade is finalized") })
 	for _, stop := range []func(){func() { first.Kill() }, first.Terminate} {
 		stop()
 		first.Program = released
-		wantContains(t, first.WantRefusal(), target.refusal)
+		wantContains(t, first.WantRefusal(), "install that release again")
 		first.Program = larderProgram
 		first.Start()
 		awaitSettled(t, first, count)
@@ -163,9 +146,9 @@ func TestRollbackIsAnnounced(t *testing.T) {
 	}
 }
 
-// Earlier releases start with a file that CONFIG REWRITE has written before the finalization, whichever directives it has.
+// The last release starts with a file that CONFIG REWRITE has written before the finalization, whichever directives it has.
 func TestRollbackAfterConfigRewrite(t *testing.T) {
-	long.Test(t, "builds earlier releases")
+	long.Test(t, "builds the last release")
 	file := filepath.Join(t.TempDir(), "larder.conf")
 	var text strings.Builder
 	for _, d := range config.Directives() {
@@ -188,43 +171,7 @@ func TestRollbackAfterConfigRewrite(t *testing.T) {
 	if err := c.Rewrite(); err != nil {
 		t.Fatal(err)
 	}
-	for _, target := range rollbackTargets {
-		mustRun(t, nodes.BuildRelease(t, releasesWithBackups[target.version]), "config", "check", file)
-	}
-}
-
-// A single node replaces its stored users with those of its aclfile at each start. 0.9.0, which lacks the flag worker, must be
-// able to read them.
-func TestRollbackAfterNewRuleInACLFile(t *testing.T) {
-	long.Test(t, "builds an earlier release")
-	file := filepath.Join(t.TempDir(), "users.acl")
-	writeUser := func(rules string) {
-		if err := os.WriteFile(file, []byte("user jobs "+rules+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	writeUser("on")
-	released := nodes.BuildRelease(t, releasesWithBackups["0.9.0"])
-	m := formCluster(t, newMembers(t, released, 1, "--aclfile", file))[0]
-	m.Terminate()
-
-	writeUser("on worker")
-	m.Program = larderProgram
-	wantContains(t, m.WantRefusal(), "user 'jobs'", "larder cluster finalize", "remove the rule")
-
-	writeUser("on")
-	m.Program = released
-	m.Start()
-	m.Terminate()
-	m.Program = larderProgram
-	m.Start()
-	awaitUpgraded(t, m, 1)
-	mustClusterCLI(t, m, "finalize")
-	m.Kill()
-
-	writeUser("on worker")
-	m.Start()
-	wantContains(t, replyText(t, m, "ACL", "GETUSER", "jobs"), "worker")
+	mustRun(t, nodes.BuildRelease(t, nodes.LastRelease), "config", "check", file)
 }
 
 // An upgrade is finalized once finalize-after has passed on all nodes, and they all answer.

@@ -67,7 +67,7 @@ func TestLogTools(t *testing.T) {
 	s := startLarder(t)
 	conn := connect(t, s)
 	fillKeys(t, conn, 1500)
-	for _, line := range strings.Split(`SET expiring x EX 100000
+	for line := range strings.SplitSeq(`SET expiring x EX 100000
 SET gone x PXAT 1
 INCRBYFLOAT number 10.5
 APPEND string "a\x00b\r\n"

@@ -111,43 +111,28 @@ func TestLimitsLocksAndFeedsOfReleases(t *testing.T) {
 	}
 }
 
-// During a rolling upgrade, every node leads once in each mixed state. No key of database 0 may be evicted, and the limit
+// After a full stop, every node leads once. No key of database 0 may be evicted, and the limit
 // of database 2 must hold.
-func TestRollingUpgradeKeepsLimits(t *testing.T) {
+func TestFullStopUpgradeKeepsLimits(t *testing.T) {
 	long.Test(t, "builds an earlier release and restarts every node of a cluster")
 	members := startReleasedCluster(t, releasesWithBackups[firstReleaseWithLimits], outdatedDirective...)
 	kilobyte := strings.Repeat("v", 1000)
 	eventually(t, "the directive applies", func() bool { return strings.Contains(replyText(t, members[0], "DB.CONFIG", 0), "65536") })
 	runCommands(t, connect(t, members[0]), "DB.CONFIG 0 MAXBYTES 1mb\nDB.CONFIG 2 MAXBYTES 100kb POLICY allkeys-lru\nSET key:# "+kilobyte+" 800")
-	for i, m := range members {
-		m.Terminate()
-		m.Program = larderProgram
-		m.Start()
-		awaitSettled(t, m, 3)
-		awaitUpgraded(t, m, i+1)
-		for j, leader := range members {
-			transferLeadership(t, members, leader)
-			conn := connect(t, leader)
-			runCommands(t, conn, fmt.Sprintf("DB.CONFIG 1 MAXBYTES %dmb\nSELECT 2\nSET %d:%d:# %s 200", 1+3*i+j, i, j, kilobyte))
-			eventually(t, "database 2 is within its limit", func() bool {
-				return regexp.MustCompile(`dbstat_2:keys=[89]\d,`).MatchString(replyText(t, leader, "INFO", "dbstats"))
-			})
-			if keys, settings := replyText(t, leader, "DBSIZE"), replyText(t, leader, "DB.CONFIG", 0); keys != "800" || !strings.Contains(settings, "1048576") {
-				t.Fatalf("with %d upgraded nodes, database 0 has %s keys and the settings %s, want 800 keys and a limit of 1048576", i+1, keys, settings)
-			}
-		}
+	for _, m := range members {
+		m.Kill()
 	}
-}
-
-func TestDatabaseConfigErrorNamesRequiredVersion(t *testing.T) {
-	long.Test(t, "builds an earlier release")
-	members := startReleasedCluster(t, releasesWithBackups["0.4.0"])
-	upgraded := members[2]
-	upgraded.Terminate()
-	upgraded.Program = larderProgram
-	upgraded.Start()
-	awaitSettled(t, upgraded, 3)
-	if got := replyText(t, upgraded, "DB.CONFIG", 0, "MAXBYTES", "1mb"); !strings.Contains(got, "need version "+firstReleaseWithLimits) {
-		t.Errorf("DB.CONFIG returned %q, want an error that names version %s", got, firstReleaseWithLimits)
+	startWithProgram(t, larderProgram, members...)
+	awaitSettled(t, members[0], 3)
+	for j, leader := range members {
+		transferLeadership(t, members, leader)
+		conn := connect(t, leader)
+		runCommands(t, conn, fmt.Sprintf("DB.CONFIG 1 MAXBYTES %dmb\nSELECT 2\nSET %d:# %s 200", 1+j, j, kilobyte))
+		eventually(t, "database 2 is within its limit", func() bool {
+			return regexp.MustCompile(`dbstat_2:keys=[89]\d,`).MatchString(replyText(t, leader, "INFO", "dbstats"))
+		})
+		if keys, settings := replyText(t, leader, "DBSIZE"), replyText(t, leader, "DB.CONFIG", 0); keys != "800" || !strings.Contains(settings, "1048576") {
+			t.Fatalf("under leader %d, database 0 has %s keys and the settings %s, want 800 keys and a limit of 1048576", j, keys, settings)
+		}
 	}
 }

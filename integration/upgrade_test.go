@@ -20,6 +20,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -236,7 +237,7 @@ func TestRollingUpgradeCopiesReplicas(t *testing.T) {
 			}
 		}
 		eventually(t, "the previous replica is deleted", func() bool {
-			_, err := os.Stat(filepath.Join(from.Dir, node.ShardFolder(1)))
+			_, err := os.Stat(filepath.Join(from.Dir, datadir.ShardName(1)))
 			return errors.Is(err, os.ErrNotExist)
 		})
 		from = to
@@ -248,7 +249,7 @@ func awaitUpgraded(t *testing.T, via *nodes.Server, upgraded int) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%d nodes report release %s", upgraded, node.Version), func() bool {
 		return upgraded == len(slices.DeleteFunc(clusterStatus(t, via).Nodes, func(n cluster.NodeReport) bool {
-			return n.Release != node.Version || n.FeatureLevel < cluster.LastAutomaticLevel
+			return n.Release != node.Version || n.FeatureLevel < cluster.MinLevel
 		}))
 	})
 }

@@ -13,7 +13,9 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/integration/nodes"
+	"github.com/larder-db/larder/internal/sys/fsutil"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/server/datadir"
 )
 
 // snapshotVolume copies the data directory of a running server, as consistently as a volume snapshot.
@@ -127,7 +129,7 @@ func TestCopiesStayOutWhileTheOriginalRestarts(t *testing.T) {
 	wantRefusedCopy(t, original, "an outdated copy")
 
 	// A refused copy can still become a cluster of its own.
-	if out, err := exec.Command(larderProgram, "cluster", "recover", "--dir", refused.Dir, "--accept-data-loss").CombinedOutput(); err != nil {
+	if out, err := exec.Command(larderProgram, "cluster", "recover", "--clone", "--dir", refused.Dir, "--accept-data-loss").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	refused.Start()
@@ -191,6 +193,42 @@ func TestCopyOfASingleNodeStarts(t *testing.T) {
 	wantValue(t, original, "order", "production")
 }
 
+// restoreFiles replaces the data directory of a stopped server with a copy of a snapshot.
+func restoreFiles(t *testing.T, s *nodes.Server, snapshot string) {
+	t.Helper()
+	if err := errors.Join(os.RemoveAll(s.Dir), os.CopyFS(s.Dir, os.DirFS(snapshot))); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// The third node is down from before the snapshot, so no running peer has a record that reveals the rollback.
+func TestMemberWithRestoredFilesIsSuspect(t *testing.T) {
+	long.Test(t, "waits for elections")
+	members := startMembers(t, 3, failover)
+	if fsutil.BirthTime(members[0].Dir) == 0 {
+		t.Skip("the file system has no birth times")
+	}
+	restored, lagging, snapshot := members[1], members[2], t.TempDir()
+	lagging.Terminate()
+	snapshotVolume(t, restored, snapshot)
+	eventually(t, "a write is acknowledged", func() bool { return newClient(t, restored).Set(t.Context(), "payment", "received", 0).Err() == nil })
+	members[0].Kill()
+	restored.Kill()
+	restoreFiles(t, restored, snapshot)
+	restored.Launch()
+	lagging.Launch()
+	restored.AwaitOutput(t, "its data directory is a copy")
+	lagging.AwaitOutput(t, "Ready to accept")
+	if got := connect(t, lagging).do(t, "GET", "payment"); got[0] != '-' {
+		t.Errorf("the nodes that lack the write reply %q", got)
+	}
+	members[0].Start()
+	eventually(t, "the write is served", func() bool { return newClient(t, lagging).Get(t.Context(), "payment").Val() == "received" })
+	if datadir.IsCopy(restored.Dir) {
+		t.Error("the next start would be suspect again")
+	}
+}
+
 func TestNewestOfRestoredVolumesExitsWithAdvice(t *testing.T) {
 	long.Test(t, "waits for an election")
 	members := startMembers(t, 3, failover)
@@ -208,7 +246,8 @@ func TestNewestOfRestoredVolumesExitsWithAdvice(t *testing.T) {
 	snapshotVolume(t, members[2], snapshots[2])
 	for i, m := range members {
 		m.Kill()
-		if err := errors.Join(os.RemoveAll(m.Dir), os.CopyFS(m.Dir, os.DirFS(snapshots[i]))); err != nil {
+		restoreFiles(t, m, snapshots[i])
+		if err := datadir.MarkOriginal(m.Dir); err != nil { // a snapshot of the volume preserves birth times
 			t.Fatal(err)
 		}
 	}

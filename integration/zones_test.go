@@ -35,9 +35,14 @@ func TestClusterClientsReadInTheirZone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for i, n := range c.Nodes {
 				conn := dialNode(t, n)
-				conn.Must("CONFIG RESETSTAT", "+OK\r\n")
-				read(t, c.Nodes[0].Addr(), fmt.Sprint("zone-", i))
-				if got, want := conn.Do("INFO", "commandstats"), fmt.Sprintf("cmdstat_get:calls=%d,", readsPerZone); !strings.Contains(got, want) {
+				var got string
+				eventually(t, "the node redirects no read", func() bool { // a replica that lags does, as can happen on a busy machine
+					conn.Must("CONFIG RESETSTAT", "+OK\r\n")
+					read(t, c.Nodes[0].Addr(), fmt.Sprint("zone-", i))
+					got = conn.Do("INFO", "commandstats", "errorstats")
+					return !strings.Contains(got, "errorstat_MOVED")
+				})
+				if want := fmt.Sprintf("cmdstat_get:calls=%d,", readsPerZone); !strings.Contains(got, want) {
 					t.Errorf("the node in zone-%d reports %s\nwant %s", i, got, want)
 				}
 			}

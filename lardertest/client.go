@@ -154,14 +154,10 @@ func (n *Node) do(words []string) (reply any, err error) {
 }
 
 func (c *client) exchange(words []string) (any, error) {
-	request := fmt.Appendf(nil, "*%d\r\n", len(words))
-	for _, word := range words {
-		request = fmt.Appendf(request, "$%d\r\n%s\r\n", len(word), word)
-	}
 	if err := c.conn.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return nil, err
 	}
-	if _, err := c.conn.Write(request); err != nil {
+	if _, err := c.conn.Write(replyio.AppendCommand(nil, words...)); err != nil {
 		return nil, err
 	}
 	return c.readReply()

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/embedded"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"runtime"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // reporter is the part of testing.TB that reports failures.

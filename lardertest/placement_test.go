@@ -173,16 +173,19 @@ func (c shardedCluster) checkCacheCommands(node int) {
 	for db := range 2 {
 		for i := range 12 {
 			c.do(node, db, "SET", fmt.Sprint("page:", i), "x")
+			c.do(node, db, "SET", fmt.Sprint("page:other", i), "x")
 			c.do(node, db, "CACHE.FETCH", fmt.Sprint("page:missing", i))
 		}
-		deleted := int64(0)
-		for cursor := any("0"); ; {
-			step := c.do(node, db, "CACHE.PURGE", cursor, "page:").([]any)
-			if cursor, deleted = step[0], deleted+step[1].(int64); cursor == "0" {
-				break
+		for _, options := range [][]any{{"LIKE", "page:{int}"}, {}} {
+			deleted := int64(0)
+			for cursor := any("0"); ; {
+				step := c.do(node, db, append([]any{"CACHE.PURGE", cursor, "page:"}, options...)...).([]any)
+				if cursor, deleted = step[0], deleted+step[1].(int64); cursor == "0" {
+					break
+				}
 			}
+			want(c.t, deleted, int64(12))
 		}
-		want(c.t, deleted, int64(12))
 	}
 	for i := range 12 {
 		c.do(node, i%2, "CACHE.LOCK", fmt.Sprint("lock", i), "owner", 600_000)

@@ -3,7 +3,7 @@ package lardertest
 import (
 	"net"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 const loopback = "127.0.0.1"

@@ -17,6 +17,7 @@ import (
 
 	"github.com/larder-db/larder/server"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -78,7 +79,7 @@ func (n *Node) loadConfig() (*config.Config, error) {
 		args = append(args, sentinelDirective, strconv.Itoa(n.sentinelPort.number))
 	}
 	text := strings.Join(append(lines, n.cluster.directives...), "\n")
-	c, warnings, err := config.Load(config.Options{Version: server.Version, Args: args, Stdin: strings.NewReader(text)})
+	c, warnings, err := config.Load(config.Options{Version: node.Version, Args: args, Stdin: strings.NewReader(text)})
 	if err != nil {
 		return nil, err
 	}

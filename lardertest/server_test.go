@@ -18,7 +18,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/lardertest"
 )
 
@@ -221,7 +220,7 @@ func TestParallelServersAreIndependentAndLeakNothing(t *testing.T) {
 	}
 	before, goroutines := state(), goleak.IgnoreCurrent()
 	servers := long.Shrink(long.Or(100, 20), 5)
-	if race.Enabled { // the detector's cost per operation grows with the number of goroutines
+	if long.RaceEnabled { // the detector's cost per operation grows with the number of goroutines
 		servers = 20
 	}
 	var tests, started sync.WaitGroup

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // keyFilter reports whether an entry in flight may change a key. It is a counting filter over the footprints of the

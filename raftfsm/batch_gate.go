@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // gate submits batches to Raft in rounds. Batches that arrive before the current round has reached the FSM are queued,

@@ -11,7 +11,7 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/calltag"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // The log settles the outcome of a batch that is bound to a term (Proposal.Term), because the batch can take effect only in
@@ -99,7 +99,7 @@ func (e *endedLedgers) has(id uint64) bool {
 
 // AcceptsLedger reports whether a ledger's calls, which were sent for the given term, may still be logged.
 func (g *Group) AcceptsLedger(id, term uint64) bool {
-	return term == g.Term() && g.opts.Level() >= calltag.Level && !g.inFlight.endedLedgers.has(id)
+	return term == g.Term() && !g.inFlight.endedLedgers.has(id)
 }
 
 // bindToTerm checks a proposal's term, withdraws its stale calls, and records the end of a ledger that it logs. level is that

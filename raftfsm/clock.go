@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // slewedClock is the shard's clock. Entries are stamped with it, and reads check TTLs against it. Normally it equals the wall

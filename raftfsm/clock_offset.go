@@ -24,20 +24,17 @@ type ClockCorrections interface {
 	IsStandby() bool
 	// Confirmed reports whether most nodes have agreed with the wall clock after the given reading of Options.Clock.
 	Confirmed(after time.Time) bool
-}
-
-// setbackRecorder is a ClockCorrections that knows more about earlier steps of the wall clock than the offset shows.
-type setbackRecorder interface {
 	// Setbacks returns by how much the wall clock was behind its earlier settings before the machine's last reboot.
 	Setbacks() []time.Duration
 }
 
 type noCorrections struct{}
 
-func (noCorrections) Offset() int64            { return 0 }
-func (noCorrections) Enabled() bool            { return false }
-func (noCorrections) IsStandby() bool          { return false }
-func (noCorrections) Confirmed(time.Time) bool { return false }
+func (noCorrections) Offset() int64             { return 0 }
+func (noCorrections) Setbacks() []time.Duration { return nil }
+func (noCorrections) Enabled() bool             { return false }
+func (noCorrections) IsStandby() bool           { return false }
+func (noCorrections) Confirmed(time.Time) bool  { return false }
 
 const (
 	// Offsets that differ by at most offsetJitter milliseconds measure the same step.
@@ -53,7 +50,7 @@ type offsetState struct {
 	host     ClockCorrections
 	tail     atomic.Pointer[logTail] // nil once it is replayed
 	proposed int64                   // the offset of the last correction; guarded by Group.proposeMu
-	setbacks []time.Duration         // the result of setbackRecorder.Setbacks
+	setbacks []time.Duration         // the result of ClockCorrections.Setbacks
 
 	// These change under slewState.mu.
 	seen      atomic.Int64              // the offset on which the state is based
@@ -90,9 +87,7 @@ func (g *Group) readLogTail() *logTail {
 func (c *slewedClock) useOffsets(host ClockCorrections, tail *logTail) {
 	o, s := &c.offsets, &c.state
 	o.host = host
-	if recorder, ok := host.(setbackRecorder); ok {
-		o.setbacks = recorder.Setbacks()
-	}
+	o.setbacks = host.Setbacks()
 	o.tail.Store(tail)
 	offset := o.current()
 	o.seen.Store(offset)

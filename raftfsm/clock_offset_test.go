@@ -17,6 +17,8 @@ type clockReplica struct {
 	standby         bool
 }
 
+func (*clockReplica) Setbacks() []time.Duration { return nil }
+
 func (r *clockReplica) Offset() int64            { return r.offset }
 func (r *clockReplica) Enabled() bool            { return true }
 func (r *clockReplica) IsStandby() bool          { return r.standby }

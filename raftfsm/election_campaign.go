@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Voters lose a leader at nearly the same time. Raft would let them all win their pre-votes, split the vote, and try again

@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/internal/patience"
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
@@ -36,12 +34,6 @@ type slowStable struct {
 func (s slowStable) SetUint64(key []byte, v uint64) error {
 	time.Sleep(time.Duration(s.process.syncTime.Load()))
 	return s.StableStore.SetUint64(key, v)
-}
-
-// actLikeRelease090 leaves all elections to Raft's timers. The replica then sends the same messages as that release.
-func (p *process) actLikeRelease090() {
-	p.group.watch.distrustsSilenceUntil.Store(math.MaxInt64)
-	p.group.watch.distrustsRefusalUntil.Store(math.MaxInt64)
 }
 
 // electionGroup is a group with an established leader.
@@ -90,7 +82,7 @@ func (g *electionGroup) start(self raft.Server, servers []raft.Server, change fu
 	o.Transport = NewNetwork(NetworkOptions{Endpoint: endpoint, Group: o.Group, Address: self.Address})
 	o.Stable = slowStable{o.Stable, p}
 	o.Uptime = func() time.Duration { return time.Since(began) }
-	o.Patience = patience.New(defaultHeartbeat, o.Uptime)
+	o.Patience = NewStarvationMeter(defaultHeartbeat, o.Uptime)
 	p.log.onStore = func([]*raft.Log) error {
 		time.Sleep(time.Duration(p.syncTime.Load()))
 		return nil
@@ -282,34 +274,6 @@ func TestSuccessorWaitsForPromises(t *testing.T) {
 	})
 }
 
-func TestElectionsWithRelease090(t *testing.T) {
-	t.Run("as the leader", func(t *testing.T) {
-		testElections(t, 3, nil, func(t *testing.T, g *electionGroup) {
-			g.leader.actLikeRelease090()
-			g.killLeader()
-			g.wantSuccessor(0, electionTime)
-		})
-	})
-	for rank := range 2 {
-		t.Run(fmt.Sprint("as the follower of rank ", rank, ", with a shorter log"), func(t *testing.T) {
-			testElections(t, 3, nil, func(t *testing.T, g *electionGroup) {
-				g.followers[rank].actLikeRelease090()
-				g.reject(g.followers[rank])
-				must(t, g.leader.propose("missed").wait(t))
-				g.killLeader()
-				g.wantSuccessor(0, raftTimerLimit*defaultHeartbeat+electionTime) // with its first request
-			})
-		})
-	}
-	t.Run("as a follower with the same log", func(t *testing.T) {
-		testElections(t, 3, nil, func(t *testing.T, g *electionGroup) {
-			g.followers[0].actLikeRelease090()
-			g.killLeader()
-			must(t, g.awaitLeader().propose("next").wait(t))
-		})
-	})
-}
-
 func TestResetOfAllLinksDeposesNoLeader(t *testing.T) {
 	testElections(t, 3, nil, func(t *testing.T, g *electionGroup) {
 		for range 5 {
@@ -324,19 +288,14 @@ func TestResetOfAllLinksDeposesNoLeader(t *testing.T) {
 }
 
 func TestFirewallBeforeOneFollowerDeposesNoLeader(t *testing.T) {
-	for _, old := range []bool{false, true} {
-		testElections(t, 3, nil, func(t *testing.T, g *electionGroup) {
-			rejected := g.followers[0]
-			if old {
-				g.followers[1].actLikeRelease090()
-			}
-			g.reject(rejected)
-			g.wantSameLeader()
-			g.net.setRejected(g.leader.name, rejected.name, false)
-			g.wantSameLeader()
-			eventually(t, "the follower catches up", rejected.stateIs("first", "still", "still"))
-		})
-	}
+	testElections(t, 3, nil, func(t *testing.T, g *electionGroup) {
+		rejected := g.followers[0]
+		g.reject(rejected)
+		g.wantSameLeader()
+		g.net.setRejected(g.leader.name, rejected.name, false)
+		g.wantSameLeader()
+		eventually(t, "the follower catches up", rejected.stateIs("first", "still", "still"))
+	})
 }
 
 // TestRefusalsAloneDeposeNoLeader closes the leader's port, while its own connections keep working.

@@ -21,7 +21,7 @@ import (
 // Safety depends on none of this: the election is an ordinary one.
 
 const (
-	// extensionWeight multiplies the extension of the timeout (package patience). From an extension of half a timeout on,
+	// extensionWeight multiplies the extension of the timeout (starvation.go). From an extension of half a timeout on,
 	// Raft's timer is due first.
 	extensionWeight = 4
 	// raftTimerLimit is the number of timeouts within which Raft's timer notices a silence.

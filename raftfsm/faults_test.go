@@ -20,9 +20,8 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
-	"github.com/larder-db/larder/lock"
 )
 
 var errInjected = errors.New("injected")
@@ -176,7 +175,7 @@ func randomFaults(t *testing.T) {
 	switch {
 	case lock.Checked:
 		steps = 2000 // simulated
-	case race.Enabled:
+	case long.RaceEnabled:
 		steps = 200
 	}
 	for i := range steps {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // follower is a leader's record of one other replica. It lasts as long as that replica is a member of the group.
@@ -153,8 +153,10 @@ func (f *follower) recordResponse(x *exchange, a *raft.AppendEntriesResponse) {
 	if assignsRole {
 		role = s.confirmer.roleInCommit(f.id, q.Term, lastIndexOf(q))
 	}
+	now := s.now()
 	f.updateInTerm(q.Term, func(p *progress) {
 		p.recordAck(q, x.sentAt, reportsSpaceShortage(a))
+		p.recordPace(q, x.sentAt, now)
 		if assignsRole {
 			if p.role == roleSpare && role != roleSpare {
 				wakeUp(x.pipeline.wake)
@@ -169,6 +171,7 @@ func (f *follower) recordResponse(x *exchange, a *raft.AppendEntriesResponse) {
 		s.lease.renew(q.Term)
 	}
 	s.confirmer.reloadVoters()
+	wakeUp(s.acknowledged)
 }
 
 // progress returns a copy of the follower's progress in the latest term in which this replica has led.

@@ -98,6 +98,8 @@ func (g *Group) mayAccumulate(f *follower, q *raft.AppendEntriesRequest) bool {
 	case role == roleSpare:
 		expedited := g.Uptime() < time.Duration(g.followers.noPauseUntil.Load())
 		return !expedited && !g.Pipelines() && sent < fullBatchEntries && totalEntryBytes(q.Entries) < fullBatchBytes
+	case f.progress().keepsUp && g.needsSecondCopy():
+		return false
 	case !g.isLogPinned(), sent >= maxCaughtUpLag && g.isCatchUpUrgent(q.PrevLogEntry):
 		return false
 	}

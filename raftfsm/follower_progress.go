@@ -44,6 +44,8 @@ type termProgress struct {
 	lastEchoed    time.Duration // likewise for probes on the read link, which Raft does not see
 	responses     uint64        // including rejections
 	shortOfSpace  bool          // see leader_space.go
+	keepsUp       bool          // see follower_second.go
+	idleRetryAt   time.Duration // likewise
 	promise       receivedPromise
 	sample        progressSample
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // followerSet holds a follower for each other member to which this replica has sent requests, and what they share.
@@ -22,7 +22,8 @@ type followerSet struct {
 	readServer *readServer     // nil without Options.Reads
 	stop       <-chan struct{} // closed when the transport is
 
-	skipWindow time.Duration // Timeouts.Beat
+	skipWindow   time.Duration // Timeouts.Beat
+	acknowledged chan struct{} // gets a signal after each acknowledgement
 
 	members      atomic.Pointer[[]*follower] // replaced under mu, never modified
 	noPauseUntil atomic.Int64                // uptime until which spare followers are sent entries without a pause
@@ -62,6 +63,8 @@ func newFollowerSet(g *Group) *followerSet {
 		transport:  o.Transport,
 		stop:       g.sentry.stop,
 		skipWindow: o.Timeouts.Beat,
+
+		acknowledged: make(chan struct{}, 1),
 	}
 }
 

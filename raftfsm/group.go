@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Group is this node's replica of one shard. It is safe for concurrent use.
@@ -171,9 +171,6 @@ func Open(o Options) (*Group, error) {
 // Now returns the shard's steady time in milliseconds, at which an entry proposed now would run. It is never behind an
 // applied entry, ignores steps of the wall clock (clock.go), and goes backward only when a reset or a correction is applied.
 func (g *Group) Now() int64 { return g.clock.millis() }
-
-// MaxInFlight returns the maximum number of batches in flight, across all event loops.
-func (g *Group) MaxInFlight() int { return g.opts.MaxInFlight }
 
 // WaitReady blocks until CanRead is true. It fails if the group closes or ctx ends first.
 func (g *Group) WaitReady(ctx context.Context) error {

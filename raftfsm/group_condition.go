@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/larder-db/larder/internal/condition"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // This file collects the replica's condition from the mechanisms that raise its flags. Package condition decides what

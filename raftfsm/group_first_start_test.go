@@ -14,9 +14,8 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/engine/store/crashtest"
+	"github.com/larder-db/larder/internal/test/crashtest"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // setKey commits a SET on a node with a real engine.
@@ -65,7 +64,7 @@ func TestCrashDuringFirstStartIsRecoverable(t *testing.T) {
 	if len(all) < 100 {
 		t.Fatalf("only %d crashes", len(all))
 	}
-	for i := 0; i < len(all); i += long.Shrink(1, 11) * race.Factor {
+	for i := 0; i < len(all); i += long.Shrink(1, 11) * long.RaceFactor {
 		c := all[i]
 		left := NewMemoryStable()
 		left.mu.records = c.Before.stable

@@ -11,7 +11,6 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/condition"
-	"github.com/larder-db/larder/internal/patience"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/internal/sys/diskwatch"
 )
@@ -67,11 +66,16 @@ type Options struct {
 	Transport Transport
 	// Forgot indicates that the log may have lost entries that this replica acknowledged (vote_memory.go).
 	Forgot bool
+	// RolledBack indicates that the replica's files may be an older copy; see Group.NoteRollback.
+	RolledBack bool
 	// OnRollback, if set, is called on a new leader whose group may have lost committed entries. It returns a batch that
 	// the leader commits before it serves, or nil (vote_rollback.go).
 	OnRollback func() *engine.Batch
 	// IsVacant, if set, reports whether no client depends on the group. Its elections are then not logged as failovers.
 	IsVacant func() bool
+	// IsReplicated, if set, reports whether the group is meant to have several copies of each write. Its only voter then waits
+	// for a learner (follower_second.go). It must not block.
+	IsReplicated func() bool
 	// Sync blocks until everything appended to the log is on stable storage.
 	Sync func() error
 
@@ -113,7 +117,7 @@ type Options struct {
 	Uptime func() time.Duration
 	// Patience measures the pauses of the process, and extends Timeouts.Heartbeat and Timeouts.Lease (leader_timeout.go). The
 	// default sees no pauses, and extends nothing.
-	Patience *patience.Meter
+	Patience *StarvationMeter
 	// NewCopyPace returns the pacing function of one task that copies data to another replica, or catches up on the log.
 	// The task calls it after each step, and it may sleep. NewExportPace does the same for an Export. By default nothing
 	// is throttled.
@@ -247,7 +251,7 @@ func (o *Options) EnsureDefaults() {
 		}
 	}
 	if o.Patience == nil {
-		o.Patience = patience.New(o.Timeouts.Heartbeat, o.Uptime)
+		o.Patience = NewStarvationMeter(o.Timeouts.Heartbeat, o.Uptime)
 	}
 	if o.LeaseClock == nil {
 		o.LeaseClock = o.Uptime

@@ -59,13 +59,9 @@ func Inspect(e Engine, log Log, stable raft.StableStore) (r Remains, err error) 
 	if err != nil {
 		return r, fmt.Errorf("last index of the log: %w", err)
 	}
-	read := log.GetLog
-	if h, ok := log.(headReader); ok {
-		read = h.GetHead
-	}
 	for i := max(first, r.Durable+1); i > 0 && i <= last; i++ {
 		var l raft.Log
-		if err := read(i, &l); err != nil {
+		if err := log.GetHead(i, &l); err != nil {
 			return r, fmt.Errorf("entry %d of the log: %w", i, err)
 		}
 		r.LastIndex, r.LastTerm = i, l.Term

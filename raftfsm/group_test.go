@@ -166,8 +166,7 @@ func TestBarrierOfEarlierTermDoesNotAllowReads(t *testing.T) {
 func TestEntryOfUnknownFeatureLevelIsFatal(t *testing.T) {
 	n := newNode(t, "a").open().ready()
 	n.close()
-	entry := (&engine.Batch{}).Seal(engine.Header{})
-	entry[0] = engine.FeatureLevel + 1
+	entry := (&engine.Batch{}).Seal(engine.Header{Level: engine.FeatureLevel + 1})
 	last, _ := n.log.LastIndex()
 	if err := n.log.StoreLog(&raft.Log{Index: last + 1, Term: 2, Data: entry}); err != nil {
 		t.Fatal(err)

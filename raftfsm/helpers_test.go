@@ -18,7 +18,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/snapshot"
 )
 
@@ -99,6 +99,8 @@ func (e *fakeEngine) Apply(index, _ uint64, entry []byte, b *engine.Batch) error
 	e.calls = append(e.calls, applyCall{index, b != nil})
 	return nil
 }
+
+func (e *fakeEngine) WarmTogether([][]byte) int { return 1 }
 
 func (e *fakeEngine) Prefetch(entry []byte) {
 	if e.onPrefetch != nil {
@@ -191,6 +193,8 @@ func (p *fakePinned) Write(to io.Writer) error {
 }
 
 func (p *fakePinned) WriteCompact(to io.Writer) error { return p.Write(to) }
+
+func (p *fakePinned) WriteWithoutKeys(to io.Writer) error { return p.Write(to) }
 
 func (p *fakePinned) Close() error { return nil }
 
@@ -335,6 +339,27 @@ func (m *memoryLog) StoreLogs(logs []*raft.Log) error {
 	m.events.add("store")
 	return m.InmemStore.StoreLogs(copies)
 }
+
+func (m *memoryLog) StoreLogsNotifying(logs []*raft.Log, _ func()) error { return m.StoreLogs(logs) }
+
+func (m *memoryLog) GetHead(index uint64, l *raft.Log) error { return m.GetLog(index, l) }
+
+func (m *memoryLog) GetSmallLog(index uint64, _ int, l *raft.Log) (complete bool, err error) {
+	return true, m.GetLog(index, l)
+}
+
+func (m *memoryLog) Span(after uint64, _ int, _ int64) uint64 { return after + stepLowWater }
+
+func (m *memoryLog) Term(index uint64) (uint64, error) {
+	var l raft.Log
+	err := m.GetLog(index, &l)
+	return l.Term, err
+}
+
+// A memoryLog is never damaged.
+func (m *memoryLog) NotifyDamage(func())                                  {}
+func (m *memoryLog) NextDamaged(uint64) (first, last uint64, cause error) { return 0, 0, nil }
+func (m *memoryLog) Repair([]*raft.Log) (int, error)                      { return 0, nil }
 
 func (m *memoryLog) CutBelow(index uint64) error {
 	m.events.add(fmt.Sprintf("cut below %d", index))

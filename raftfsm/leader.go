@@ -181,8 +181,12 @@ func (g *Group) logElection(lost bool) {
 	heard := r.LastContact()
 	isVacant := g.opts.IsVacant != nil && g.opts.IsVacant()
 	if silent := g.opts.Clock().Sub(heard); !isVacant && !heard.IsZero() && (lost || silent >= g.opts.Timeouts.Heartbeat) {
+		var previous raft.ServerID
+		if leader := g.sentry.lastLeader.Load(); leader != nil {
+			previous = leader.id
+		}
 		g.opts.Logger.Info("this node has replaced an unresponsive leader", "event", "failover", "shard", g.opts.Group, "term", r.CurrentTerm(),
-			"silent_for", silent.Round(time.Millisecond))
+			"lost_leader", string(previous), "silent_for", silent.Round(time.Millisecond))
 		return
 	}
 	g.opts.Logger.Info("this node is now the leader", "event", "election", "shard", g.opts.Group, "term", r.CurrentTerm())

@@ -91,14 +91,6 @@ func (g *Group) Successors() []Follower {
 	return list
 }
 
-// Furthest returns the first of Successors, or nil if there is none.
-func (g *Group) Furthest() *Follower {
-	if list := g.Successors(); len(list) > 0 {
-		return &list[0]
-	}
-	return nil
-}
-
 // checkEligible returns an error if the follower is a learner, or is receiving a snapshot or catching up after one.
 func (g *Group) checkEligible(f *Follower) error {
 	switch {

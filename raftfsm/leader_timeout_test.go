@@ -6,15 +6,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/larder-db/larder/internal/patience"
 )
 
 // TestPausedProcessesKeepTheirLeader stops all messages while the replicas' meter sees a pause, and then while it does not.
 func TestPausedProcessesKeepTheirLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		meter := patience.New(shortTimeouts.Heartbeat, func() time.Duration { return time.Since(start) })
+		meter := NewStarvationMeter(shortTimeouts.Heartbeat, func() time.Duration { return time.Since(start) })
 		net, leader, others := threeVoters(t, func(n *node) { n.opts.Patience = meter })
 		term := leader.group.Term()
 

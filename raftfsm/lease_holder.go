@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/reads"
-	"github.com/larder-db/larder/lock"
 )
 
 // leaseMarginPercent is the part of a promise that the leader does not use. Lease reads are linearizable as long as
@@ -25,8 +25,7 @@ const leaseMarginPercent = reads.MarginPercent
 //
 // There is no lease:
 //
-//   - unless every voter's latest response in this term had a promise. Voters of an older release, or without the
-//     option, make none.
+//   - unless every voter's latest response in this term had a promise. Voters without the option make none.
 //   - during a configuration change. Afterwards the lease is computed from the new voters.
 //   - for the rest of the term once TimeoutNow has been sent. That message releases the voters from their promises,
 //     and may arrive at any later time, even if the call has failed.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // promiseKeeper is the voter's side of read leases (lease_holder.go). With each heartbeat that it acknowledges, a

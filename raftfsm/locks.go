@@ -1,6 +1,6 @@
 package raftfsm
 
-import "github.com/larder-db/larder/lock"
+import "github.com/larder-db/larder/internal/lock"
 
 type (
 	restartLock     struct{} // Group.restartMu

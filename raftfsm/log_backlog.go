@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // backlog tracks how far a follower is behind in applying committed entries, and limits how many of them Raft queues at
@@ -100,19 +100,9 @@ const (
 	staleAfter    = 10 * time.Second
 )
 
-// spanner is an optional interface of a Log that can measure a range of entries without reading them.
-type spanner interface {
-	// Span returns the last index of the longest run of entries following after that stays within both limits. A single
-	// entry may exceed the byte limit. If no entry follows, Span returns after.
-	Span(after uint64, entries int, bytes int64) uint64
-}
-
 // stepEnd returns the last index of a step that begins after the given index.
 func (b *backlog) stepEnd(after uint64) uint64 {
-	if s, ok := b.opts.Log.(spanner); ok {
-		return s.Span(after, maxStepBatches*(b.opts.MaxInFlight+barrierSlots), maxStepBytes)
-	}
-	return after + stepLowWater
+	return b.opts.Log.Span(after, maxStepBatches*(b.opts.MaxInFlight+barrierSlots), maxStepBytes)
 }
 
 // noteLeaderMessage records the arrival of a leader's message and its commit index, which is 0 for a heartbeat. After a

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // A backup client first copies a shard's checkpoint and later requests the log after it, possibly after hours spent on
@@ -106,10 +106,8 @@ func (l *backupPins) lowest(now time.Duration) (index uint64, ok bool) {
 	return index, ok
 }
 
-// LendLog retains the entry at index and all later entries for the next LendTime.
-func (g *Group) LendLog(index uint64) { g.RenewLogLease("", index) }
-
-// RenewLogLease is LendLog for a named lease, whose earlier index it replaces. An empty name stands for a new lease.
+// RenewLogLease retains the entry at index and all later entries for the next LendTime. It replaces the earlier
+// index of a named lease. An empty name stands for a new lease.
 func (g *Group) RenewLogLease(name string, index uint64) {
 	now := g.opts.Uptime()
 	if lease := (logLease{index, now + LendTime}); name == "" || !g.backupPins.setNamedLease(now, name, lease) {

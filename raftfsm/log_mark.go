@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // A restore point is a consistent cut through the logs of several groups: if it includes a write, it includes every

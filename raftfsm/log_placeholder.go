@@ -14,11 +14,6 @@ import (
 // maxEagerBytes is the size up to which GetLog always reads the data of a command.
 const maxEagerBytes = 64 << 10
 
-// smallReader is an optional interface of a Log that can skip the data of large commands.
-type smallReader interface {
-	GetSmallLog(index uint64, maxSize int, l *raft.Log) (complete bool, err error)
-}
-
 // placeholderMark is the Extensions of a placeholder. It is recognized by its address, so no peer can send one.
 var placeholderMark = make([]byte, 1)
 
@@ -31,11 +26,10 @@ type entryLoader func(placeholder *raft.Log) (*raft.Log, error)
 
 // readOrPlaceholder reads an entry from the log, or sets l to a placeholder if the entry is a large command.
 func (s *logStore) readOrPlaceholder(index uint64, l *raft.Log) error {
-	small, ok := s.Log.(smallReader)
-	if !ok || index == s.unreadableIndex.Load() {
+	if index == s.unreadableIndex.Load() {
 		return s.Log.GetLog(index, l)
 	}
-	complete, err := small.GetSmallLog(index, maxEagerBytes, l)
+	complete, err := s.Log.GetSmallLog(index, maxEagerBytes, l)
 	if err == nil && !complete {
 		l.Extensions = placeholderMark
 	}

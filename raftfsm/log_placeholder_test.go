@@ -112,7 +112,7 @@ var errDamagedEntry = errors.New("damaged entry")
 func (damagedLog) GetLog(uint64, *raft.Log) error { return errDamagedEntry }
 
 func (l damagedLog) GetSmallLog(index uint64, maxSize int, to *raft.Log) (bool, error) {
-	return l.Log.(smallReader).GetSmallLog(index, maxSize, to)
+	return l.Log.GetSmallLog(index, maxSize, to)
 }
 
 // TestUnreadablePlaceholderFailsTheNextRead checks that GetLog reports an entry that failed to load. Otherwise Raft

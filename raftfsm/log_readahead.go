@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // readAhead limits the memory that log replay uses. At startup Raft's main goroutine reads the whole tail of the log

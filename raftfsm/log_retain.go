@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // How much log is retained below the last checkpoint:
@@ -139,11 +139,8 @@ func (g *Group) truncateLog(below, durable uint64) error {
 	return err
 }
 
-// CutLog removes the entries below the last checkpoint that need not be retained. Every checkpoint does this too.
-// Calling it for an idle shard also lets the log copy the retained entries forward, so that old files can be deleted.
-func (g *Group) CutLog() error { return g.CutLogTo(math.MaxInt64) }
-
-// CutLogTo is like CutLog, but keeps at most maxKeep bytes for lagging followers. Entries needed after a snapshot, by a
+// CutLogTo removes the entries below the last checkpoint that need not be retained, as every checkpoint does. On an idle shard,
+// that lets the log copy the retained entries forward, so that old files can be deleted. It keeps at most maxKeep bytes for lagging followers. Entries needed after a snapshot, by a
 // backup or by the archive are still retained.
 func (g *Group) CutLogTo(maxKeep int64) error {
 	durable, _, _, _, ok := g.opts.Engine.Durable()

@@ -140,11 +140,6 @@ func (s *logStore) prefetchKeys(l *raft.Log) {
 	}
 }
 
-// headReader is an optional interface of a Log that can read an entry without the data of a command.
-type headReader interface {
-	GetHead(index uint64, l *raft.Log) error
-}
-
 // GetLog reads an entry. Before the FSM starts, Raft only scans the tail for configurations, so the data of commands is
 // omitted. During replay GetLog blocks if it gets too far ahead of the FSM. A large command that is not about to be
 // applied is returned as a placeholder (log_placeholder.go).
@@ -164,8 +159,8 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 }
 
 func (s *logStore) getLog(index uint64, l *raft.Log) error {
-	if h, ok := s.Log.(headReader); ok && !s.readAhead.running.Load() {
-		if err := h.GetHead(index, l); err != nil && !s.damagedPlaceholder(index, l, err) {
+	if !s.readAhead.running.Load() {
+		if err := s.Log.GetHead(index, l); err != nil && !s.damagedPlaceholder(index, l, err) {
 			return err
 		}
 		return nil

@@ -19,6 +19,12 @@ type brokenLog struct {
 	read, store error
 }
 
+func (l *brokenLog) GetHead(index uint64, e *raft.Log) error { return l.GetLog(index, e) }
+
+func (l *brokenLog) GetSmallLog(index uint64, _ int, e *raft.Log) (complete bool, err error) {
+	return true, l.GetLog(index, e)
+}
+
 func (l *brokenLog) GetLog(index uint64, e *raft.Log) error {
 	if l.read != nil {
 		return l.read
@@ -217,6 +223,12 @@ type failingReadLog struct {
 	*memoryLog
 	index     atomic.Uint64
 	successes atomic.Int64
+}
+
+func (l *failingReadLog) GetHead(index uint64, e *raft.Log) error { return l.GetLog(index, e) }
+
+func (l *failingReadLog) GetSmallLog(index uint64, _ int, e *raft.Log) (complete bool, err error) {
+	return true, l.GetLog(index, e)
 }
 
 func (l *failingReadLog) GetLog(index uint64, e *raft.Log) error {

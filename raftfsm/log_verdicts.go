@@ -15,13 +15,13 @@ import (
 // or as they are stored. Older ones are read only if the archive, a backup or a repair needs them.
 type logVerdicts struct {
 	verdict.Table
-	log     raft.LogStore
+	log     Log
 	changed chan struct{} // signalled when a verdict is stored, or may have been committed
 	// The table has all verdicts on the entries after this index.
 	completeAfter atomic.Uint64
 }
 
-func (x *logVerdicts) init(log raft.LogStore, checkpoint uint64) {
+func (x *logVerdicts) init(log Log, checkpoint uint64) {
 	x.log, x.changed = log, make(chan struct{}, 1)
 	x.completeAfter.Store(checkpoint)
 }
@@ -78,18 +78,14 @@ func (x *logVerdicts) complete(after uint64) error {
 
 // scanVerdicts adds the verdicts with an index in (after, last] to t. It skips entries that the log no longer has, continues
 // past unreadable ones, and returns the first error.
-func scanVerdicts(t *verdict.Table, log raft.LogStore, after, last uint64) (failure error) {
-	read := log.GetLog
-	if h, ok := log.(headReader); ok {
-		read = h.GetHead
-	}
+func scanVerdicts(t *verdict.Table, log Log, after, last uint64) (failure error) {
 	first, err := log.FirstIndex()
 	if err != nil {
 		return err
 	}
 	for index := max(after+1, first); index <= last; index++ {
 		var l raft.Log
-		switch err := read(index, &l); {
+		switch err := log.GetHead(index, &l); {
 		case err == nil && isVerdict(&l):
 			addVerdict(t, &l)
 		case !errors.Is(err, raft.ErrLogNotFound):
@@ -108,7 +104,7 @@ func attachVerdicts(t *verdict.Table, l *raft.Log) {
 
 // ReplayReader returns a GetLog for applying the entries after an index without a Group. Each entry carries the verdicts that
 // stop its scripts. If some entry is unreadable, the function is returned together with that error, and a verdict may be missing.
-func ReplayReader(log raft.LogStore, after uint64) (read func(index uint64, l *raft.Log) error, err error) {
+func ReplayReader(log Log, after uint64) (read func(index uint64, l *raft.Log) error, err error) {
 	t := new(verdict.Table)
 	last, err := log.LastIndex()
 	if err == nil {
@@ -121,6 +117,23 @@ func ReplayReader(log raft.LogStore, after uint64) (read func(index uint64, l *r
 		attachVerdicts(t, l)
 		return nil
 	}, err
+}
+
+// HistoryOf returns the commands of a log as an engine's history.
+func HistoryOf(log Log) engine.History {
+	return func(from, to uint64, apply func(index, term uint64, entry []byte) error) error {
+		if from >= to {
+			return nil
+		}
+		read, err := ReplayReader(log, from)
+		for index := from + 1; index <= to && err == nil; index++ {
+			var l raft.Log
+			if err = read(index, &l); err == nil && l.Type == raft.LogCommand {
+				err = apply(l.Index, l.Term, l.Data)
+			}
+		}
+		return err
+	}
 }
 
 // verdictsToKeep removes the verdicts from an index on from the table, and returns those that concern earlier entries, as the

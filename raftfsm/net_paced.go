@@ -4,8 +4,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/sys/diskwatch"
-	"github.com/larder-db/larder/lock"
 )
 
 // pacedConn is an outbound connection that extends deadlines in proportion to message size. Raft's NetworkTransport

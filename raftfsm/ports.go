@@ -18,10 +18,8 @@ type Engine interface {
 	// Prefetch starts loading the entry's declared keys into the front and returns immediately. It does not retain
 	// entry.
 	Prefetch(entry []byte)
-	// Warm loads the entry's declared keys, and then calls step.
-	//
-	// Deprecated: It is not called.
-	Warm(entry []byte, step func())
+	// WarmTogether loads the cold data of the first entries, and returns their number.
+	WarmTogether(entries [][]byte) (warmed int)
 	// AppliedIndex returns the index of the last applied entry, or of the checkpoint with which the engine was opened.
 	AppliedIndex() uint64
 	// Durable returns the Raft position and configuration of the last completed checkpoint. ok is false if there is
@@ -47,6 +45,8 @@ type PinnedCheckpoint interface {
 	Write(to io.Writer) error
 	// WriteCompact is like Write, but produces a smaller stream for backups. Engine.Stage reads both.
 	WriteCompact(to io.Writer) error
+	// WriteWithoutKeys is like WriteCompact, but omits all keys.
+	WriteWithoutKeys(to io.Writer) error
 	Close() error
 }
 
@@ -85,6 +85,21 @@ type Log interface {
 	// Behind returns the lowest index such that the entries from there to index take at most about bytes. The result
 	// never exceeds index.
 	Behind(index uint64, bytes int64) uint64
+
+	// StoreLogsNotifying is StoreLogs, and calls beforeSync when the entries are written and only their sync remains.
+	StoreLogsNotifying(logs []*raft.Log, beforeSync func()) error
+	// GetHead reads an entry without the data of a command.
+	GetHead(index uint64, l *raft.Log) error
+	// GetSmallLog is GetLog, but skips the data of a command above maxSize.
+	GetSmallLog(index uint64, maxSize int, l *raft.Log) (complete bool, err error)
+	// Span returns the last index of the range after an index that stays within both limits. It reads no entries.
+	Span(after uint64, entries int, bytes int64) uint64
+
+	// These keep track of damaged entries; see aof.ShardLog.
+	NotifyDamage(notify func())
+	NextDamaged(index uint64) (first, last uint64, cause error)
+	Term(index uint64) (uint64, error)
+	Repair(copies []*raft.Log) (repaired int, err error)
 }
 
 // Transport carries the group's messages to other replicas. If it implements io.Closer, the group closes it, which must

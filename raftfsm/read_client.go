@@ -9,9 +9,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/internal/condition"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/reads"
-	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
@@ -176,9 +177,9 @@ func (c *readClient) startFollowing(leader *observedLeader) (stop func()) {
 	ctx, cancel := context.WithCancel(c.group.context)
 	var following sync.WaitGroup
 	following.Go(func() {
-		for delay := minRedialDelay; ctx.Err() == nil && leader.term >= c.term(); delay = min(2*delay, maxRedialDelay) {
+		for delay := minRedialDelay; ctx.Err() == nil && leader.term >= c.term(); delay = backoff.Next(delay, minRedialDelay, maxRedialDelay) {
 			conn, err := c.group.opts.Reads.Dial(ctx, string(leader.id), string(leader.address))
-			if errors.Is(err, peer.ErrUnknownService) { // the leader runs a release before 0.9.0, or has closed its replica
+			if errors.Is(err, peer.ErrUnknownService) { // the leader has closed its replica
 				return
 			}
 			if opened := c.group.Uptime(); err == nil {

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/reads"
-	"github.com/larder-db/larder/lock"
 )
 
 const (

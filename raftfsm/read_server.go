@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/reads"
-	"github.com/larder-db/larder/lock"
 )
 
 const (

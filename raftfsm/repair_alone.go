@@ -28,14 +28,14 @@ type failedEntry struct {
 	err     error
 }
 
-// isAlone reports whether the latest configuration consists of this replica.
-func (g *Group) isAlone() bool { return g.isOnlyMember() && g.IsSoleVoter() }
+// IsAlone reports whether the latest configuration consists of this replica.
+func (g *Group) IsAlone() bool { return g.isOnlyMember() && g.IsSoleVoter() }
 
 // resumeAlone continues after a failed entry if this replica is the only member: without the entry if it is pending,
 // and otherwise not at all.
 func (g *Group) resumeAlone() {
 	failed := g.damage.failed.Load()
-	if failed == nil || !g.isAlone() {
+	if failed == nil || !g.IsAlone() {
 		return
 	}
 	g.damage.failed.Store(nil)
@@ -81,7 +81,7 @@ const rollbackPollInterval = 5 * time.Millisecond
 // stopped.
 func (g *Group) truncateAndRollBack(old *instance, failed *failedEntry) error {
 	last, err := g.opts.Log.LastIndex()
-	if err == nil && !g.isAlone() {
+	if err == nil && !g.IsAlone() {
 		err = failed.err
 	}
 	if err == nil {

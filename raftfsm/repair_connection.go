@@ -28,7 +28,6 @@ type repairSource struct {
 	watch       *stallWatch   // runs while a reply is due
 	close       func()
 	index, term uint64 // of the checkpoint
-	patches     bool   // it knows the operations for patches
 
 	transferred *atomic.Int64
 	onRead      func()
@@ -93,7 +92,7 @@ func (r *repairAttempt) connect(ctx context.Context, replica raft.Server, op byt
 		s.close()
 		return fmt.Errorf("replica %s: %w", replica.ID, err)
 	}
-	s.index, s.term, s.patches = v.index, v.term, v.reason == knowsPatches
+	s.index, s.term = v.index, v.term
 	g.tasks.Go(func() { r.keepOpen(ctx, s) })
 	r.sources = append(r.sources, s)
 	return nil

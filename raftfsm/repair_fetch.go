@@ -44,7 +44,7 @@ func (r *repairAttempt) countReadTime(since time.Duration) {
 // run returns nil once the replica is intact.
 func (r *repairAttempt) run(ctx context.Context) error {
 	g := r.group
-	if g.isAlone() {
+	if g.IsAlone() {
 		return r.verifyAlone(ctx)
 	}
 	logPin := new(Export)

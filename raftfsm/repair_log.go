@@ -24,17 +24,9 @@ import (
 //
 // A leader removes an entry that was never committed, like any other.
 
-// repairableLog is an optional interface of a Log that keeps track of its damaged entries; see aof.ShardLog.
-type repairableLog interface {
-	NotifyDamage(notify func())
-	NextDamaged(index uint64) (first, last uint64, cause error)
-	Term(index uint64) (uint64, error)
-	Repair(copies []*raft.Log) (repaired int, err error)
-}
-
 // logDamage is the state of the repair of the log.
 type logDamage struct {
-	log repairableLog // nil if damage to the log is fatal
+	log Log // nil if damage to the log is fatal
 
 	cause       atomic.Pointer[error] // nil if no entry is damaged
 	lastFailure atomic.Pointer[error] // of the latest attempt to repair; nil before the first has ended
@@ -58,14 +50,10 @@ func (d *logDamage) after(index uint64) (uint64, error) {
 
 // termAt returns the term of an entry, which may be damaged, or raft.ErrLogNotFound.
 func termAt(log Log, index uint64) (uint64, error) {
-	read := log.GetLog
-	if h, ok := log.(headReader); ok {
-		read = h.GetHead
-	}
 	var l raft.Log
-	err := read(index, &l)
-	if r, ok := log.(repairableLog); ok && errors.Is(err, aof.ErrDamaged) {
-		return r.Term(index)
+	err := log.GetHead(index, &l)
+	if errors.Is(err, aof.ErrDamaged) {
+		return log.Term(index)
 	}
 	return l.Term, err
 }
@@ -73,7 +61,7 @@ func termAt(log Log, index uint64) (uint64, error) {
 // watchLog enables the repair of the log, if the options allow it.
 func (g *Group) watchLog() {
 	d := &g.damage.entries
-	if log, ok := g.opts.Log.(repairableLog); ok && g.opts.Repair != nil {
+	if log := g.opts.Log; g.opts.Repair != nil {
 		wake := make(chan struct{}, 1)
 		d.log, d.wake = log, wake
 		log.NotifyDamage(func() { wakeUp(wake) })
@@ -139,7 +127,7 @@ func (g *Group) runLogRepairs() {
 			if failures == 0 {
 				since = g.opts.Uptime()
 			}
-			err = g.repairLog(failures, g.opts.Uptime()-since > logRepairTimeout)
+			err = g.repairLog(g.opts.Uptime()-since > logRepairTimeout)
 		}
 		if d.waiting.Load() && g.neededDamage() == nil {
 			g.replaceInstance(g.running.Load(), "the log has all needed entries again; restarting Raft")
@@ -173,13 +161,8 @@ func (g *Group) noteLogRepairFailure(err error) {
 	}
 }
 
-// attemptsBeforeFallback is the number of attempts after which a peer that closes the connection counts as a release that
-// cannot send entries.
-const attemptsBeforeFallback = 3
-
-// repairLog makes one attempt to repair the log. failures is the number of earlier ones, and overdue reports that they have
-// taken logRepairTimeout.
-func (g *Group) repairLog(failures int, overdue bool) error {
+// repairLog makes one attempt to repair the log. overdue reports that the attempts have taken logRepairTimeout.
+func (g *Group) repairLog(overdue bool) error {
 	d := &g.damage.entries
 	f := g.fetchEntries(g.context)
 	if _, cause := d.after(0); cause == nil || g.context.Err() != nil {
@@ -202,7 +185,7 @@ func (g *Group) repairLog(failures int, overdue bool) error {
 		if g.damage.fatal.Load() == nil {
 			g.failAlone(cause)
 		}
-	case index <= f.truncatedThrough || f.unsupported && failures >= attemptsBeforeFallback:
+	case index <= f.truncatedThrough:
 		g.damage.minIndex.Store(index)
 		g.ReportDamage(cause)
 	}

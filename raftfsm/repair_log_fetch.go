@@ -19,7 +19,7 @@ import (
 //	          type (1), timestamp (8), extensions length (4), data length (4), extensions, data, CRC-32C (4);
 //	          then replyHave, whose index is the last one that the source has only in its checkpoint
 //
-// A request is as long as an offer, so that releases before 0.6.0 reject it at once.
+// A request is as long as an offer.
 
 const (
 	entriesVersion  = 9
@@ -124,7 +124,6 @@ type entryFetch struct {
 
 	failures         []error // of the peers that have not answered
 	truncatedThrough uint64  // a peer has the entries up to this index only in its checkpoint
-	unsupported      bool    // a peer has closed the connection without a reply
 }
 
 // fetchEntries replaces the damaged entries with the copies that the other replicas have.
@@ -211,9 +210,6 @@ func (f *entryFetch) receive(from io.Reader) error {
 	for {
 		v, err := readOfferReply(from)
 		switch {
-		case err == io.EOF:
-			f.unsupported = true
-			return errors.New("it has closed the connection; releases before 0.6.0 cannot send single entries")
 		case err != nil:
 			return err
 		case v.kind != replySend:

@@ -121,11 +121,6 @@ func (r *repairAttempt) connectForPatch(ctx context.Context) {
 			continue
 		}
 		r.reachedSource = true
-		if last := len(r.sources) - 1; !r.sources[last].patches {
-			r.refusals = append(r.refusals, fmt.Errorf("replica %s: %w: it runs release 0.5.0", peer.ID, store.ErrNotPatchable))
-			r.sources[last].close()
-			r.sources = r.sources[:last]
-		}
 	}
 	slices.SortStableFunc(r.sources, func(a, b *repairSource) int { return cmp.Compare(b.index, a.index) })
 }

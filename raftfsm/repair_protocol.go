@@ -15,8 +15,7 @@ import (
 //
 //	opPin     An intact source pins its last checkpoint, after taking one if that is below index.
 //	opFork    Any source does the same, but with a fork of its store, which can advance to later entries.
-//	          The reply to both is replyHave with the checkpoint's index and term. Its reason is knowsPatches, except
-//	          from release 0.5.0, which ignores the operations after opWait.
+//	          The reply to both is replyHave with the checkpoint's index and term. Its reason is knowsPatches.
 //	opRead    The source sends the records above the key in the argument, as of the entry with this index and term: any
 //	          number of replyWait, replySend, a part of a snapshot, and then replyHave if the part reaches the end or
 //	          else replyDamaged.
@@ -43,6 +42,7 @@ const (
 	opMatch
 )
 
+// knowsPatches is sent because 0.13.0 asks no other source for a patch.
 const knowsPatches = "patches"
 
 // Further kinds of offerReply.

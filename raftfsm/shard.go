@@ -57,6 +57,11 @@ func (p pinnedSnapshot) WriteCompact(to io.Writer) error {
 	return err
 }
 
+func (p pinnedSnapshot) WriteWithoutKeys(to io.Writer) error {
+	_, err := p.pinned.WriteWithoutKeys(to)
+	return err
+}
+
 func (p pinnedSnapshot) Close() error { return p.pinned.Close() }
 
 // stagedSnapshot adapts a snapshot.Staged to StagedCheckpoint.

@@ -19,10 +19,9 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/engine/store/crashtest"
 	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/internal/test/crashtest"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // replicaStorage is a replica's real engine and real log on one file system.
@@ -202,7 +201,7 @@ func TestSnapshotInstallIsAtomicAcrossCrashes(t *testing.T) {
 		t.Fatalf("only %d crashes", len(all))
 	}
 	seen := map[uint64]int{}
-	for i := 0; i < len(all); i += long.Shrink(1, 11) * race.Factor {
+	for i := 0; i < len(all); i += long.Shrink(1, 11) * long.RaceFactor {
 		seen[checkAfterCrash(t, all[i], before, wanted)]++
 	}
 	t.Logf("%d crashes leave the old state, %d the new one", seen[10], seen[50])

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/engine/keyspace"
 )
 
 // Raft drives a checkpoint through its snapshot interfaces (see runSnapshots and takeSnapshot in hashicorp/raft):
@@ -215,13 +217,16 @@ func (g *Group) snapshotInstance(i *instance) error {
 }
 
 // takeCheckpoint makes Raft take a checkpoint and waits for it. If Raft is restarted concurrently, it retries on the
-// new instance.
+// new instance. It also retries a checkpoint that the undo of a script has cancelled.
 func (g *Group) takeCheckpoint() error {
 	for {
 		i := g.running.Load()
 		err := g.snapshotInstance(i)
 		if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			return nil
+		}
+		if strings.HasSuffix(err.Error(), keyspace.ErrCancelled.Error()) && !i.checkpoints.isClosed() { // Raft keeps only the text
+			continue
 		}
 		if i.context.Err() != nil {
 			g.restartMu.Lock() // wait for the restart to finish

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/larder-db/larder/engine/keyspace"
 )
 
 // TestCheckpointSyncsCommitsAndCutsLogInOrder also checks the checkpoint's index, term and configuration.
@@ -88,6 +90,27 @@ func TestFailedCheckpointIsCancelled(t *testing.T) {
 	}
 	if err := n.group.Checkpoint(); err != nil || !n.disk.ok {
 		t.Fatal(err)
+	}
+}
+
+// The undo of a script cancels a checkpoint. A node that took that for a failure would refuse writes.
+func TestCancelledCheckpointIsRepeated(t *testing.T) {
+	n := newNode(t, "a")
+	commits := 0
+	n.engine.onCommit = func(*fakeCheckpoint) error {
+		commits++
+		if commits == 1 {
+			return keyspace.ErrCancelled
+		}
+		return nil
+	}
+	n.open().ready()
+	defer n.close()
+	if err := n.propose("x").wait(t); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.group.Checkpoint(); err != nil || !n.disk.ok || commits != 2 {
+		t.Errorf("got the error %v after %d commits, and a durable checkpoint: %t", err, commits, n.disk.ok)
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Export is the shard's last checkpoint, pinned so that it can be written to a destination other than a replica, such
@@ -72,6 +72,9 @@ func (x *Export) Write(ctx context.Context, w io.Writer) error {
 	p := &sendPacer{step: x.group.budget.newSendStep(true), hasSpareCPUs: x.group.budget.hasSpareCPUs}
 	return x.pinned.WriteCompact(exportWriter{ctx, x.context, w, p})
 }
+
+// WriteWithoutKeys is like Write, but omits all keys. The result is small, so it is not throttled.
+func (x *Export) WriteWithoutKeys(w io.Writer) error { return x.pinned.WriteWithoutKeys(w) }
 
 // WhenReplaced arranges for f to be called when a snapshot is about to replace the group's state. Calling stop cancels
 // that, as with context.AfterFunc.

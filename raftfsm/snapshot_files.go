@@ -10,13 +10,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/snapshot"
 )
 
 // A replica without data can take the files of the leader's store instead of its records (engine/store/transfer.go). It
-// says so in the reason of its replySend, which earlier releases ignore, and recognizes the files by their first byte.
+// says so in the reason of its replySend, and recognizes the files by their first byte.
 //
 //	sender    the files of its newest checkpoint, which may be later than the one that it has offered
 //	receiver  replyReopening; its owner then closes the group, replaces the store's directory, and opens the group again
@@ -214,7 +214,7 @@ func (g *Group) receiveFiles(from io.Reader, to io.Writer, o offer) error {
 			if meta = m; m.Index < o.index || m.Term > o.term {
 				return 0, fmt.Errorf("the files are at index %d, term %d, but index %d was offered in term %d", m.Index, m.Term, o.index, o.term)
 			}
-			_, stateErr := engine.SummarizeState(m.State)
+			_, stateErr := keyspace.SummarizeState(m.State)
 			_, configurationErr := decodeConfiguration(m.Configuration)
 			return snapshot.Header{State: m.State}.Keys(), errors.Join(stateErr, configurationErr)
 		}})

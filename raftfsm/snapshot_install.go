@@ -11,7 +11,7 @@ import (
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // A follower receives and verifies a whole snapshot next to its store while it keeps running. It then:

@@ -15,7 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // shortLog configures a node to retain almost no log below its checkpoint.
@@ -250,7 +250,7 @@ func TestTruncatedSnapshotStreamChangesNothing(t *testing.T) {
 	before, first := n.engine.commands(), firstLogIndex(n)
 	last, _ := n.log.LastIndex()
 	raftBefore := n.group.raft()
-	for at := 0; at < len(stream); at += 1 + (race.Factor-1)*7 {
+	for at := 0; at < len(stream); at += 1 + (long.RaceFactor-1)*7 {
 		here, there := net.Pipe()
 		served := make(chan struct{})
 		go func() { n.group.ServeSnapshot(there); close(served) }()

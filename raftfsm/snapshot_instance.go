@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/reads"
-	"github.com/larder-db/larder/lock"
 )
 
 // instance is one run of hashicorp/raft. Installing a snapshot requires Raft to release the log and the store, which it
@@ -67,6 +67,7 @@ func (g *Group) startInstance(applyFailed bool, pacer *applyPacer) error {
 	transport := &instanceTransport{sentry: g.sentry, group: g, instance: i, store: store}
 	i.fsm = newFSM(o, g.inFlight, &g.gate, store.lastAtOpen)
 	i.fsm.onFinished, i.fsm.afterEntry = g.batchFinished, o.OnApplied
+	i.fsm.beforeOwn = func(l *raft.Log) { g.awaitSecondCopy(l, i.context.Done()) }
 	i.fsm.onOwnLast = func(l *raft.Log, number uint64) { g.beginDirect(i, l, number) }
 	// If the replica has waited for an entry, that is why the previous instance stopped applying.
 	waited, waiting := g.damage.awaitsEntry(), g.neededDamage() != nil

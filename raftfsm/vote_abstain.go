@@ -38,7 +38,7 @@ var (
 	keyLogLost    = []byte("LogLost")
 )
 
-// Values of keyLogLost, which are the reasons to abstain. Release 0.6.0 treats all but 0 alike.
+// Values of keyLogLost, which are the reasons to abstain.
 const (
 	logDamaged = 1
 	logDeleted = 2 // the log was deleted on purpose, as when the replica left the group

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // lossGuard tracks whether this replica is suspect, meaning that it may have lost entries that it acknowledged to a
@@ -14,6 +14,7 @@ import (
 // replica becomes suspect:
 //
 //   - after a power loss or a failure of the volume, if entries were acknowledged before they were synced (Options.Forgot);
+//   - if its volume was rolled back (Options.RolledBack, Group.NoteRollback);
 //   - if its log ends before the store's checkpoint, up to which the log was synced;
 //   - if its log and store are empty and it is not bootstrapping the group (a new replica is not yet a voter anyway);
 //   - if a leader reports an acknowledged index beyond the end of its log.
@@ -172,7 +173,16 @@ const reasonEmpty = "it has neither a log nor a checkpoint"
 
 const reasonPowerLoss = "the machine restarted, or its volume failed or was mounted again, without a clean shutdown, and entries were acknowledged before they were synced"
 
-// detectLogLoss marks the replica as suspect if reconcile returned a lossReason, Options.Forgot is set, or the stable
+const reasonRolledBack = "its data directory is a copy, and the node may have run since that was made"
+
+// NoteRollback makes a running replica suspect because its files are an older copy. A sole voter has no peer to catch up with.
+func (g *Group) NoteRollback() {
+	if !g.IsSoleVoter() {
+		g.lossGuard.beginSuspicion(reasonRolledBack)
+	}
+}
+
+// detectLogLoss marks the replica as suspect if reconcile returned a lossReason, the options report a loss, or the stable
 // store records an earlier suspicion. It does nothing when Raft is restarted within an open group.
 func (g *Group) detectLogLoss(lossReason string) error {
 	if g.running.Load() != nil { // after a snapshot install the log is expected to end before the checkpoint
@@ -186,6 +196,8 @@ func (g *Group) detectLogLoss(lossReason string) error {
 	case g.abstention.isDamage():
 		lossReason = reasonLogLost
 	case lossReason != "":
+	case g.opts.RolledBack:
+		lossReason = reasonRolledBack
 	case g.opts.Forgot:
 		lossReason = reasonPowerLoss
 	case before != 0 || g.abstention.isActive():

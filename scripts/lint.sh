@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs gofmt, go vet, staticcheck and the tests of internal/lint, which check style, documents and the Go API.
+# Runs gofmt, go vet, staticcheck and the tests of internal/lint, which check style and documents.
 # It lints the lockorder build, which the other stages of make check use too, so that each package is compiled once.
 # "scripts/test-suite.sh deploy" lints deploy/test, in make test-all.
 set -euo pipefail
@@ -15,8 +15,8 @@ fi
 staticcheck=$("$GO" tool -n staticcheck)
 set -x
 "$GO" vet -tags lockorder ./...
-"$GO" vet ./lock
+"$GO" vet ./internal/lock
 "$staticcheck" -tags lockorder ./...
-"$staticcheck" ./lock
+"$staticcheck" ./internal/lock
 (cd client && "$GO" vet ./... && "$staticcheck" ./...)
 "$GO" test -vet=off -tags lockorder ./internal/lint

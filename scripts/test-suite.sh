@@ -3,7 +3,7 @@
 #
 # Runs one test suite. Use it through the Makefile's test-* targets, which build the server and set the environment.
 #
-# Most suites use the lockorder build, whose mutexes check their order (see lock/lock.go). Those of make test and most race-*
+# Most suites use the lockorder build, whose mutexes check their order (see internal/lock/lock.go). Those of make test and most race-*
 # suites use the production build.
 # Only builds with the race detector use cgo: releases do not, which changes where Pebble allocates memory.
 # Timeouts apply to each package. They only exist to end a hung test, so they are generous.
@@ -118,7 +118,7 @@ packages)
   use_quick_settings
   packages=$(unit_packages)
   quick_test -short $packages "$module/internal/lint"
-  quick_test -short -tags lockorder ./lock # has no tests without the tag
+  quick_test -short -tags lockorder ./internal/lock # has no tests without the tag
   ;;
 lockorder)
   # scripts/lint.sh tests internal/lint.
@@ -145,7 +145,7 @@ race-packages)
   record_results
   require_race_detector
   use_quick_settings
-  unraced='server(/certs|/config|/recovery)?|aof|cluster|backup|lardertest|snapshot|engine(/.*)?|internal/search/(vector|replica)|benchmarks|cmd/.*|internal/test/.*'
+  unraced='server(/certs|/config|/recovery)?|aof|cluster|backup|lardertest|snapshot|engine(/.*)?|search/(vector|replica)|benchmarks|cmd/.*|internal/test/.*'
   raced=$(concurrent_packages | grep -vxE "$module/($unraced)")
   go_test "${race_lockorder[@]}" -p 4 -timeout 20m $raced
   ;;
@@ -180,7 +180,7 @@ bounds)
   integration_test -timeout 180m ./integration/bounds
   ;;
 upgrade)
-  LARDER_TEST_ALL=1 integration_test -timeout 25m -v -run '^TestRollingUpgrade|^TestRollback|OfReleases$' ./integration
+  LARDER_TEST_ALL=1 integration_test -timeout 25m -v -run '^TestRollingUpgrade|^TestRollback|^TestFullStop|OfReleases$' ./integration
   ;;
 platforms)
   run scripts/build-platforms.sh

@@ -167,6 +167,46 @@ func boundClient(admin *servertest.Client, ts *testServer) *servertest.Client {
 	return c
 }
 
+func TestUserWithOneDatabaseStartsInIt(t *testing.T) {
+	t.Parallel()
+	_, ts := startPair(t) // a follower, which forwards the database
+	admin := ts.dial()
+	for db := range 4 {
+		dialIn(ts, db).Must(fmt.Sprint("SET db ", db), "+OK\r\n")
+	}
+	for _, user := range []string{"one db=1", "two db=2 (db=2 +ping)", "both db=1,2", "absent db=500", "all"} {
+		admin.Must("ACL SETUSER "+user+" on nopass ~* +@all", "+OK\r\n")
+	}
+	c := ts.dial()
+	wantIn := func(db string) {
+		t.Helper()
+		c.Must("GET db", servertest.Bulk(db))
+	}
+	c.Must("AUTH one any", "+OK\r\n")
+	wantIn("1")
+	admin.Must("ACL SETUSER one alldbs", "+OK\r\n")
+	c.Must("AUTH one any", "+OK\r\n")
+	wantIn("1")
+	admin.Must("ACL SETUSER one resetdbs db=1", "+OK\r\n")
+	c.Do("HELLO", "2", "AUTH", "two", "any")
+	wantIn("2")
+	for _, user := range []string{"both", "absent"} {
+		c.Must("AUTH "+user+" any", "+OK\r\n")
+		c.Must("GET db", noDatabase)
+	}
+	c.Must("AUTH all any", "+OK\r\n")
+	wantIn("0")
+	c.Must("SELECT 3", "+OK\r\n")
+	c.Must("AUTH one any", "+OK\r\n")
+	c.Must("GET db", noDatabase) // the client expects to be in database 3
+
+	admin.Must("ACL SETUSER default db=2", "+OK\r\n")
+	c.Must("RESET", "+RESET\r\n")
+	wantIn("2")
+	c = ts.dial()
+	wantIn("2")
+}
+
 // TestBoundUserCannotReachOtherDatabases checks that a user who is restricted to one database cannot reveal or change others through any
 // command. Denials are logged and counted, and losing access ends a MONITOR or a blocked BLPOP.
 func TestBoundUserCannotReachOtherDatabases(t *testing.T) {
@@ -180,7 +220,7 @@ func TestBoundUserCannotReachOtherDatabases(t *testing.T) {
 	} {
 		c.Must(command, noDatabase)
 	}
-	fresh := ts.dial() // still in database 0
+	fresh := dialIn(ts, 0)
 	fresh.Must("AUTH bound any", "+OK\r\n")
 	for _, command := range []string{"COPY secret mine DB 1", "MOVE secret 1", "RANDOMKEY", "SCAN 0", "BLPOP secret 0", "CACHE.FETCH secret", "MEMORY USAGE secret"} {
 		fresh.Must(command, noDatabase)

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"os"
@@ -10,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
-	"github.com/larder-db/larder/server/session"
 )
 
 // memberLines returns the directives of a node that keeps its directory and ports across restarts. join may be nil.
@@ -39,10 +38,6 @@ func TestWatchedACLFile(t *testing.T) {
 	first := start(t, memberLines(t, nil, "aclfile "+files[0], "aclfile-watch yes")...)
 	lines := memberLines(t, first, "aclfile "+files[1], "aclfile-watch yes")
 	second := start(t, lines...)
-	servertest.Eventually(t, "the second node has applied its file", func() bool {
-		_, err := os.Stat(filepath.Join(second.host.Config.Load().Dir, "aclfile-applied"))
-		return err == nil
-	})
 	intern := second.dial()
 	intern.Must("AUTH intern gone", "+OK\r\n")
 
@@ -93,57 +88,34 @@ func TestFaultyWatchedACLFileKeepsTheUsers(t *testing.T) {
 	}
 }
 
-// TestIgnoredUserDirectivesAreReported checks that a cluster member logs the names of the users whose user directives differ from the users
-// that the cluster stores, and logs nothing if all match.
-func TestIgnoredUserDirectivesAreReported(t *testing.T) {
+// TestIgnoredFilesAreReported checks that a joining node names the users and directives in which its files differ from the cluster.
+func TestIgnoredFilesAreReported(t *testing.T) {
 	t.Parallel()
 	const app, intern = "user app on >one ~* +@all", "user intern on >two"
-	first := start(t, memberLines(t, nil, app, intern)...)
-	member := start(t, memberLines(t, first, app, intern)...).host
-	for users, want := range map[string]string{
-		app + "\n" + intern:                     "",
-		app:                                     "users=intern ",
-		"user app on >new ~* +@all\n" + intern:  "users=app ",
-		app + "\n" + intern + "\nuser added on": "users=added ",
-		"":                                      `users="app intern" `,
+	first := start(t, memberLines(t, nil, app, intern, "requirepass secret")...)
+	for own, want := range map[string]string{
+		app + "\n" + intern + "\nrequirepass secret": "",
+		"user app on >new ~* +@all\nrequirepass old": `users="app intern default" `,
+		"maxmemory-policy allkeys-lru":               "directives=[maxmemory-policy]",
 	} {
-		c, _, err := config.Load(config.Options{Version: Version, Args: []string{"-"}, Stdin: strings.NewReader(users + "\n")})
+		text := strings.Join(memberLines(t, first, own, "maxmemory 256mb", "log-segment-size 4mb"), "\n")
+		c, _, err := config.Load(config.Options{Version: node.Version, Args: []string{"-"}, Stdin: strings.NewReader(text)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		var log strings.Builder
-		restarted := session.NewHost(c, slog.New(slog.NewTextHandler(&log, nil)), member.Table)
-		restarted.Node = member.Node
-		if err := restarted.SeedUsers(context.Background()); err != nil {
-			t.Fatal(err)
-		}
-		restarted.Close()
-		if got := log.String(); !strings.Contains(got, want) || (got == "") != (want == "") {
-			t.Errorf("with %q the log is %q, want %q", users, got, want)
-		}
-	}
-}
-
-// TestIgnoredPasswordIsReported checks that a node warns that its configured passwords have no effect if the cluster stores the default
-// user.
-func TestIgnoredPasswordIsReported(t *testing.T) {
-	t.Parallel()
-	ts := start(t)
-	ts.dial().Must("ACL SETUSER default >old", "+OK\r\n")
-	for password, warns := range map[string]bool{"old": false, "new": true} {
-		c, _, err := config.Load(config.Options{Version: Version, Args: []string{"--requirepass", password}})
+		log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		var log strings.Builder
-		restarted := session.NewHost(c, slog.New(slog.NewTextHandler(&log, nil)), ts.host.Table)
-		restarted.Node = ts.host.Node
-		if err := restarted.SeedUsers(context.Background()); err != nil {
+		defer log.Close()
+		srv, err := StartWith(t.Context(), c, slog.New(slog.NewTextHandler(log, nil)), Options{OneOfMany: true})
+		if err != nil {
 			t.Fatal(err)
 		}
-		restarted.Close()
-		if strings.Contains(log.String(), "ignoring requirepass") != warns {
-			t.Errorf("with requirepass %s the log is %q, want a warning: %t", password, &log, warns)
+		defer (&testServer{Server: srv, t: t}).end(false)
+		got, err := config.ReadText(log.Name())
+		if err != nil || !strings.Contains(got, want) || strings.Contains(got, "differ from this node's configuration") != (want != "") {
+			t.Errorf("with %q the log is %q, %v; want %q", own, got, err, want)
 		}
 	}
 }

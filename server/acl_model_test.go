@@ -11,7 +11,7 @@ import (
 
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -55,12 +55,12 @@ func (m *credentialModel) declare(complete bool) string {
 // edit changes the file of one node, and waits until the node has applied it. The files of the others become outdated.
 func (m *credentialModel) edit(complete bool) {
 	n := m.anyNode()
-	dir := n.host.Config.Load().Dir
-	before := datadir.AppliedUsers(dir)
+	applied := func() string { return n.host.Users.Applied.Load().Users[datadir.UsersItem] }
+	before := applied()
 	if err := config.ReplaceFile(n.file, m.declare(complete)); err != nil {
 		m.t.Fatal(err)
 	}
-	servertest.Eventually(m.t, "the file is applied", func() bool { return datadir.AppliedUsers(dir) != before })
+	servertest.Eventually(m.t, "the file is applied", func() bool { return applied() != before })
 }
 
 // join adds a node that has the oldest file, and waits until it has examined that.
@@ -77,7 +77,7 @@ func (m *credentialModel) join() {
 	n.testServer = start(m.t, n.directives...)
 	m.nodes = append(m.nodes, n)
 	servertest.Eventually(m.t, "the node has examined its file", func() bool {
-		return datadir.AppliedUsers(n.host.Config.Load().Dir) != "" && (len(m.files) == 1 || n.host.Accounts.FileDiffers())
+		return len(m.files) == 1 || n.host.Accounts.FileDiffers()
 	})
 }
 
@@ -173,7 +173,6 @@ func TestCredentialsAreTheirModel(t *testing.T) {
 	}
 }
 
-// A single node reloads its aclfile at each start, so ACL SAVE must keep the state of a rotation.
 func TestRotationSurvivesACLSave(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "users.acl")
@@ -196,18 +195,18 @@ func TestRotationSurvivesACLSave(t *testing.T) {
 	c.Must("AUTH new", "+OK\r\n")
 }
 
-// A new requirepass leaves no password valid that CONFIG GET does not show, and revives none from an outdated directive.
+// A new requirepass ends a rotation whose previous password the node does not know, and revives none from an outdated directive.
 func TestNewPasswordEndsAnUnfinishedRotation(t *testing.T) {
 	t.Parallel()
 	for _, shown := range []string{`""`, "revoked", "first"} {
-		dir := "dir " + t.TempDir()
-		ts := start(t, dir, "requirepass first")
+		directives := []string{"dir " + t.TempDir(), "requirepass initial", "requirepass-previous " + shown}
+		ts := start(t, directives...)
 		c := ts.dial()
-		for _, command := range []string{"AUTH first", "ACL SETUSER default -keys", "CONFIG SET requirepass second requirepass-previous first"} {
+		for _, command := range []string{"AUTH initial", "ACL SETUSER default -keys", "CONFIG SET requirepass second requirepass-previous first"} {
 			c.Must(command, "+OK\r\n")
 		}
 		ts.end(false)
-		c = start(t, dir, "requirepass second", "requirepass-previous "+shown).dial()
+		c = start(t, directives...).dial()
 		c.Must("AUTH second", "+OK\r\n")
 		c.Must("CONFIG SET requirepass third", "+OK\r\n")
 		for password, want := range map[string]bool{"revoked": false, "first": shown == "first", "second": false, "third": true} {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -70,7 +71,7 @@ func changeUsersAt(t *testing.T, list []*testServer, i int, c *servertest.Client
 				return false
 			}
 		}
-		return !slices.ContainsFunc(at.Node.Member.Map().Nodes, func(n node.ClusterNode) bool { return n.Down })
+		return !slices.ContainsFunc(at.Node.Member.Map().Nodes, func(n membership.ClusterNode) bool { return n.Down })
 	}
 	var begun time.Time
 	servertest.Eventually(t, "all nodes answer", func() bool {
@@ -179,7 +180,7 @@ func TestUsersSurviveRestart(t *testing.T) {
 	c.Must("AUTH new", "+OK\r\n")
 }
 
-// TestACLFileAndUserDirectives checks that a single node takes its users from aclfile or from user directives at each start, that ACL
+// TestACLFileAndUserDirectives checks that a single node takes its users from aclfile or from user directives when they change, that ACL
 // SAVE and ACL LOAD use the file, and that errors in it name the line.
 func TestACLFileAndUserDirectives(t *testing.T) {
 	t.Parallel()
@@ -240,7 +241,7 @@ func TestACLFileAndUserDirectives(t *testing.T) {
 }
 
 // TestConfigRewriteSavesUsers checks that CONFIG REWRITE writes the current users to the configuration file, as Redis does, and that a
-// restart with that file restores them.
+// restart with that file does not undo later changes.
 func TestConfigRewriteSavesUsers(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "larder.conf")
@@ -254,8 +255,8 @@ func TestConfigRewriteSavesUsers(t *testing.T) {
 	c.Must("ACL SETUSER bob on nopass (~b:* +get)", "+OK\r\n")
 	c.Must("ACL SETUSER alice -get +set", "+OK\r\n")
 	c.Must("CONFIG REWRITE", "+OK\r\n")
-	want := c.Do("ACL", "LIST")
 	c.Must("ACL SETUSER alice off", "+OK\r\n")
+	want := c.Do("ACL", "LIST")
 	ts.end(false)
 	after, err := os.ReadFile(file)
 	if err != nil {
@@ -495,4 +496,30 @@ func TestUsersAreNotOutdatedAfterARestart(t *testing.T) {
 	c = list[2].dial()
 	c.Must("AUTH old", wrongPass)
 	c.Must("AUTH new", "+OK\r\n")
+}
+
+// A node that starts without a quorum may accept a revoked password, so it serves no stale reads and no messages until it has one.
+func TestOutdatedUsersGetNoData(t *testing.T) {
+	long.Test(t, "waits for several elections")
+	t.Parallel()
+	list := startThree(t, "linearizable-replica-reads no")
+	for _, ts := range list {
+		servertest.Eventually(t, "the cluster metadata has three voters", func() bool {
+			return !slices.ContainsFunc(ts.host.Node.All(), func(sh *node.Shard) bool { return voters(sh) != 3 })
+		})
+	}
+	list[2].dial().Must("CONFIG SET requirepass secret", "+OK\r\n")
+	for _, ts := range list {
+		ts.end(false)
+	}
+	c := startFile(t, list[2].host.Config.File()).dial()
+	c.Must("PING", "-NOAUTH Authentication required.\r\n")
+	c.Must("AUTH secret", "+OK\r\n")
+	for _, command := range []string{"READONLY", "SUBSCRIBE news", "MONITOR"} {
+		if got := c.Do(strings.Fields(command)...); !strings.Contains(got, "its users may be outdated") {
+			t.Errorf("%s: got %q, want a refusal", command, got)
+		}
+	}
+	startFile(t, list[0].host.Config.File())
+	servertest.Eventually(t, "the users are current", func() bool { return c.Do("READONLY") == "+OK\r\n" })
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -29,7 +30,7 @@ func TestAnnouncedAddressIsListenedOn(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := node.AddressesOf(loaded.Load(), c.toMember).Peer; got != c.want {
+		if got := membership.AddressesOf(loaded.Load(), c.toMember).Peer; got != c.want {
 			t.Errorf("bind %s, reached from %s: %s, want %s", c.bind, c.toMember, got, c.want)
 		}
 	}
@@ -57,11 +58,11 @@ func TestClusterPortRequiresAuthentication(t *testing.T) {
 			t.Fatal(err)
 		}
 		v := loaded.Load()
-		if err := node.MayHavePeers(v); (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+		if err := membership.MayHavePeers(v); (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
 			t.Errorf("%s: %v", c.directives, err)
 		}
 		guarded := strings.Contains(c.directives, "secret") || strings.Contains(c.directives, "tls-cluster")
-		if a := node.AddressesOf(v, ""); (len(a.PeerBind) > 0) != guarded {
+		if a := membership.AddressesOf(v, ""); (len(a.PeerBind) > 0) != guarded {
 			t.Errorf("%s: the cluster port would listen on %q", c.directives, a.PeerBind)
 		}
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"encoding/base64"
 	"fmt"
 	"net/http"
 	"os"
@@ -120,4 +121,23 @@ func TestAdminTrustLoopback(t *testing.T) {
 	b.wants(http.StatusForbidden, "browsers", "GET", "/v1/status", "", "Larder-Console", "")
 	_, b = startWithConsole(t, "admin-token t", "admin-trust-loopback yes")
 	b.wants(http.StatusUnauthorized, "admin-token", "GET", "/v1/status", "", anonymous...)
+}
+
+// TestProxiedAdminCallsNeedCredentials checks that a server without a password does not take a request through a proxy for a local one.
+func TestProxiedAdminCallsNeedCredentials(t *testing.T) {
+	t.Parallel()
+	_, open := startWithConsole(t, "user ada on >secret ~* &* +@all")
+	_, trusting := startWithConsole(t, "admin-trust-loopback yes")
+	basic := func(credentials string) string {
+		return "Basic " + base64.StdEncoding.EncodeToString([]byte(credentials))
+	}
+	for _, header := range []string{"X-Forwarded-For", "Forwarded", "X-Real-IP"} {
+		proxied := []string{"Larder-Console", "", "Sec-Fetch-Site", "", header, "192.0.2.1"}
+		open.wants(http.StatusUnauthorized, "proxy", "GET", "/v1/document", "", proxied...)
+		open.wants(http.StatusOK, "", "GET", "/v1/document", "", append(proxied, "Authorization", basic("ada:secret"))...)
+		trusting.wants(http.StatusOK, "", "GET", "/v1/document", "", proxied...)
+		if status, _ := open.call("GET", "/v1/document", "", append(proxied, "Authorization", basic("default:"))...); status == http.StatusOK {
+			t.Errorf("with %s, a user without a password was admitted", header)
+		}
+	}
 }

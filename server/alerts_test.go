@@ -13,7 +13,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/metrics"
+	"github.com/larder-db/larder/server/internal/observe/metrics"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -171,7 +171,6 @@ func provokeAlerts(t *testing.T) []alertCase {
 		{alert: "LarderDatabaseIsFull", scrapes: []string{scrape(alone, "# Dbstats\r\n", "# Dbstats\r\ndbstat_9:full=1\r\n")}},
 		{alert: "LarderRefusesRequestsAcrossShards", scrapes: []string{healthy}, later: map[string]string{"larder_placement_refusals_total": "0+1x120"}},
 		{alert: "LarderScriptBlocksWrites", scrapes: []string{scrape(alone, "busy_script_seconds:0", "busy_script_seconds:60")}},
-		{alert: "LarderScriptIsUnfinished", scrapes: []string{healthy}, later: map[string]string{"larder_unfinished_scripts_total": "0x55 1x65"}},
 		{alert: "LarderReplicasAreUneven", scrapes: []string{scrape(alone, "replica_imbalance:1.00", "replica_imbalance:2.00")}},
 		{alert: "LarderReplicaHasNoRoom", scrapes: []string{scrape(alone, "unplaced_replicas:0", "unplaced_replicas:1")}},
 		{alert: "LarderNeedsAnotherNode", scrapes: []string{scrape(alone, "needs_node:0", "needs_node:1")}},

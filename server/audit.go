@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/larder-db/larder/server/audit"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/access/audit"
 )
 
 // openAudit opens the audit log, if the configuration asks for it.

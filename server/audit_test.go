@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/audit"
+	"github.com/larder-db/larder/server/internal/access/audit"
 	"github.com/larder-db/larder/server/servertest"
 )
 

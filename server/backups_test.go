@@ -21,7 +21,7 @@ import (
 func TestBackupTo(t *testing.T) {
 	location := filepath.Join(t.TempDir(), "place")
 	port := servertest.FreePort(t)
-	s := start(t, fmt.Sprintf("admin-port %d", port), "backup-to "+location, "enable-protected-configs yes")
+	s := start(t, fmt.Sprintf("admin-port %d", port), "admin-trust-loopback yes", "backup-to "+location, "enable-protected-configs yes")
 	c := s.dial()
 	info := func() map[string]string { return infoFields(c.Do("INFO", "persistence")) }
 	waitFor := func(what string, is func() bool) {
@@ -69,7 +69,7 @@ func TestBackupTo(t *testing.T) {
 // would evict keys to make room for retained log.
 func TestBackupReleasesTheLog(t *testing.T) {
 	port := servertest.FreePort(t)
-	s := start(t, fmt.Sprintf("admin-port %d", port), "enable-protected-configs yes")
+	s := start(t, fmt.Sprintf("admin-port %d", port), "admin-trust-loopback yes", "enable-protected-configs yes")
 	c, sh := s.dial(), s.host.Node.Sole()
 	api := &cluster.AdminClient{Address: fmt.Sprintf("127.0.0.1:%d", port)}
 	retainsLog := func() bool {

@@ -11,9 +11,9 @@ import (
 // TestOversizedCommandsAreRejectedBeforeTheLog checks that a command or transaction that exceeds the maximum entry size gets a definite
 // error, while smaller ones succeed even if together they exceed it.
 func TestOversizedCommandsAreRejectedBeforeTheLog(t *testing.T) {
-	before := node.MostEntry
-	t.Cleanup(func() { node.MostEntry = before })
-	node.MostEntry = 64 << 10
+	before := node.MaxEntry
+	t.Cleanup(func() { node.MaxEntry = before })
+	node.MaxEntry = 64 << 10
 	ts := start(t)
 	c := ts.dial()
 	half, oversized := strings.Repeat("h", 40<<10), strings.Repeat("w", 64<<10)

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/certs/selfsigned"
+	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/transport"
 )
@@ -35,7 +35,7 @@ func newWorkerPorts(t *testing.T) workerPorts {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux detects a close behind unread input")
 	}
-	id := selfsigned.New(t, "server")
+	id := testcert.NewIdentity(t, "server")
 	p := workerPorts{plain: servertest.FreePort(t), secure: servertest.FreePort(t), trust: id.Trust(t)}
 	p.directives = []string{fmt.Sprint("port ", p.plain), "admin-port -1", fmt.Sprint("tls-port ", p.secure), "tls-auth-clients no",
 		"tls-cert-file " + id.CertFile, "tls-key-file " + id.KeyFile}
@@ -128,6 +128,7 @@ func TestJobArrivesBeforeARecordIsDecrypted(t *testing.T) {
 			}
 			_ = worker.Close()
 			servertest.Eventually(t, "the worker's connection is closed", func() bool { return ts.host.Net.Connections() == 1 })
+			awaitUnconfirmed(t, producer, func(pops float64) bool { return pops == 0 }) // an unread job may return, and must precede DEL
 		}
 	}
 }

@@ -40,14 +40,8 @@ func TestBlockingCommandsThroughFollower(t *testing.T) {
 // client's pipelined commands then run.
 func TestClientUnblockThroughFollower(t *testing.T) {
 	t.Parallel()
-	for _, shared := range []bool{true, false} {
-		t.Run(fmt.Sprint("shared=", shared), func(t *testing.T) { testClientUnblockThroughFollower(t, shared) })
-	}
-}
-
-func testClientUnblockThroughFollower(t *testing.T, shared bool) {
 	leader, follower := startPair(t)
-	connectPeers(t, leader, follower, shared)
+	connectPeers(t, leader, follower)
 	a, b := follower.dial(), follower.dial()
 	id := strings.Trim(a.Do("CLIENT", "ID"), ":\r\n")
 	a.Send(servertest.Pipeline("BLPOP k 0\nRPUSH after 1"))

@@ -48,6 +48,11 @@ func (c *jobClient) dial() {
 	c.Client = servertest.NewClient(c.ts.t, conn)
 }
 
+func (c *jobClient) reconnect() {
+	_ = c.Close()
+	c.dial()
+}
+
 // next registers and returns the name of a new element, which the caller must add.
 func (c *jobClient) next() string {
 	c.number++
@@ -103,13 +108,13 @@ func (c *jobClient) move() {
 	if c.rng.IntN(2) == 0 {
 		line = "BLMOVEM " + from + " " + to + " LEFT RIGHT 0.02 " + []string{"COUNT", "EXACTLY"}[c.rng.IntN(2)] + " 3 BULK"
 	}
-	c.Send(servertest.Line(line))
 	if c.rng.IntN(2) == 0 {
-		_ = c.Close()
-		c.dial()
+		c.Do(strings.Fields(line)...)
 		return
 	}
-	c.Reply()
+	c.reconnect() // a close with an unread reply resets the connection, which may redeliver its latest pop
+	c.Send(servertest.Line(line))
+	c.reconnect()
 }
 
 // remove deletes a whole key.

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -29,7 +30,7 @@ func sharedHostConfig(t *testing.T, host string) *config.Config {
 	own, other := servertest.FreePort(t), servertest.FreePort(t)
 	args := fmt.Sprintf("--bind 127.0.0.1 --admin-port -1 --port %d --cluster-port %d --cluster-secret s --cluster-expect 2 --cluster-join %[4]s:%[1]d,%[4]s:%[3]d",
 		own, servertest.FreePort(t), other, host)
-	c, _, err := config.Load(config.Options{Version: Version, Args: append(strings.Fields(args), "--dir", t.TempDir())})
+	c, _, err := config.Load(config.Options{Version: node.Version, Args: append(strings.Fields(args), "--dir", t.TempDir())})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -79,6 +79,19 @@ func TestPurgeRemovesEveryKindOfEntry(t *testing.T) {
 	}
 }
 
+func TestPurgeWithShapesSparesOtherKeys(t *testing.T) {
+	t.Parallel()
+	c := start(t).dial()
+	c.Must("MSET user:1 v user:1:name v user:1:cart v user:next-id 2", "+OK\r\n")
+	c.Must("HSET user:2 f v", ":1\r\n")
+	c.Do("CACHE.LOCK", "user:3", "owner", "600000")
+	if deleted, _ := purgeAll(t, c, "user:", "LIKE", "user:{int}", "LIKE", "user:{int}:name"); deleted != 3 {
+		t.Errorf("got %d deleted keys, want 3", deleted)
+	}
+	c.Must("EXISTS user:1:cart user:next-id user:3", ":3\r\n")
+	c.Must("CACHE.PURGE 0 user: LIKE user:{id}", "-ERR invalid shape: a brace must belong to {int}, {uuid} or {text}, or be doubled\r\n")
+}
+
 // TestPurgeSparesOtherDatabasesAndFeeds checks that CACHE.PURGE deletes neither the keys of other databases nor a feed's stream, and
 // that the feed records the deletion.
 func TestPurgeSparesOtherDatabasesAndFeeds(t *testing.T) {

@@ -73,7 +73,7 @@ func (u fileUsage) available() int64 {
 // availableFiles returns how many more sockets the open file limit allows. It is negative if too many are open.
 func (srv *Server) availableFiles() int64 {
 	n := srv.host.Node
-	u := fileUsage{limit: srv.fileLimit.Load(), loops: n.Threads, tables: n.Tables, stores: int64(len(n.Local())) + 1, sockets: int64(srv.host.Net.Sockets() + srv.host.ForwardingSockets())}
+	u := fileUsage{limit: srv.fileLimit.Load(), loops: n.Threads, tables: n.Tables, stores: int64(len(n.Local())) + 1, sockets: int64(srv.host.Net.Sockets())}
 	if n.Replicated.Load() {
 		u.peers = int64(n.Peers.Load())
 	}

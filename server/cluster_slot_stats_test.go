@@ -111,7 +111,7 @@ func TestSlotReportHasTheLoadOfEachSlot(t *testing.T) {
 		c.Do("MULTI")
 		c.Do("INCR", "a")
 		c.Do("EXEC")
-		r := ts.host.Node.Local()[0].Internal().SlotReport(keyspace.AllDatabases())
+		r := ts.host.Node.Local()[0].SlotReport(keyspace.AllDatabases())
 		if len(r.Loads) < 2 {
 			return false
 		}

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/server/commands"
+	"github.com/larder-db/larder/server/internal/commands"
 	"github.com/larder-db/larder/server/servertest"
 )
 

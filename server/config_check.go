@@ -6,10 +6,10 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/certs"
-	"github.com/larder-db/larder/server/commands"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/access/tokens"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
+	"github.com/larder-db/larder/server/internal/commands"
 	"github.com/larder-db/larder/server/session"
 )
 
@@ -29,7 +29,7 @@ func CheckConfig(c *config.Config) error {
 	}
 	process := commands.NewProcess(func(bool) {})
 	defer process.Close()
-	errs := []error{node.MayHavePeers(&v), certs.Check(&v), tokens.Check(v.JWT), session.CheckUsers(c, newCommandTable(c, process))}
+	errs := []error{membership.MayHavePeers(&v), certs.Check(&v), tokens.Check(v.JWT), session.CheckUsers(c, newCommandTable(c, process))}
 	if v.Cluster.Shards > 1 && !v.Cluster.Enabled {
 		errs = append(errs, errors.New("more than one shard needs cluster-enabled yes"))
 	}

@@ -6,12 +6,12 @@ import (
 	"net/http"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/server/acl"
-	"github.com/larder-db/larder/server/audit"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/console"
-	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/session"
+	"github.com/larder-db/larder/server/internal/access/accounts"
+	"github.com/larder-db/larder/server/internal/access/acl"
+	"github.com/larder-db/larder/server/internal/access/admin"
+	"github.com/larder-db/larder/server/internal/access/audit"
+	"github.com/larder-db/larder/server/internal/console"
 )
 
 // openConsole starts the web console if the node has an admin port.
@@ -20,9 +20,9 @@ func (srv *Server) openConsole(v *config.Values) {
 	if n.Member.At.Admin == "" && v.TLS.AdminPort == 0 {
 		return
 	}
-	c := console.New(console.Options{Host: srv.host, Dial: srv.dialForward, Guarded: v.Cluster.AdminToken != "", Page: console.Page()})
+	c := console.New(console.Options{Host: srv.host, Dial: srv.dialForward, Token: v.Cluster.AdminToken, Page: console.Page()})
 	srv.console.Store(c)
-	handler := node.Console(c)
+	handler := admin.Console(c)
 	n.Console.Store(&handler)
 }
 
@@ -36,7 +36,7 @@ func (srv *Server) listenTLSAdmin(v *config.Values) error {
 		if err != nil {
 			return nil, err
 		}
-		srv.host.Node.Internal().ServeTLSAdmin(listener)
+		srv.host.Node.ServeTLSAdmin(listener)
 		return listener.Addr(), nil
 	}, func(address string, err error) {
 		srv.host.Log.Debug("not serving the admin API on an optional address", "addr", address, "error", err)
@@ -56,17 +56,27 @@ func (srv *Server) closeConsole() {
 }
 
 // installDefaultUserCheck installs the check for admin API calls without credentials. Like client connections, they get the
-// permissions of the default user, provided that it needs no password. With admin-trust-loopback, the check allows every call.
+// permissions of the default user, provided that it needs no password and no proxy has forwarded them. With admin-trust-loopback, the
+// check allows every call.
 func (srv *Server) installDefaultUserCheck() {
-	authorize := func(changes bool) *cluster.Refusal {
-		if srv.host.Config.Load().Cluster.AdminTrustLoopback {
+	authorize := func(r *http.Request, changes bool) *cluster.Refusal {
+		v := srv.host.Config.Load()
+		if v.Cluster.AdminTrustLoopback {
 			return nil // cluster.Access has already rejected remote hosts and browsers
+		}
+		if cluster.IsProxied(r) {
+			return &cluster.Refusal{Status: http.StatusUnauthorized, Why: "a request through a proxy needs credentials: set an admin-token, " +
+				"or authenticate as an ACL user with a password. If the proxy authenticates all callers, set admin-trust-loopback yes"}
 		}
 		u := srv.host.NewLogin().User()
 		if u == nil {
 			return &cluster.Refusal{Status: http.StatusUnauthorized, Why: "the default user has a password: authenticate as an ACL user (LARDER_ADMIN_USER and " +
 				"LARDER_ADMIN_PASSWORD for larder's commands), or run larder as root or the server's own user. " +
 				"To allow all local requests without credentials, set admin-trust-loopback yes"}
+		}
+		if !v.AdmitsLocalUsers() {
+			return &cluster.Refusal{Status: http.StatusUnauthorized, Why: "no client port is open to all local users, so the admin API needs credentials too: " +
+				"run larder as root or the server's own user, or authenticate as an ACL user with a password"}
 		}
 		if why := srv.host.ForbidsAdmin(u, changes); why != "" {
 			return &cluster.Refusal{Status: http.StatusForbidden, Why: why}
@@ -83,7 +93,7 @@ func (srv *Server) callerOf(r *http.Request) string {
 		return acl.DefaultName
 	}
 	if c := srv.console.Load(); c != nil {
-		return audit.Text(session.LoggedName(c.UserOf(r)))
+		return audit.Text(accounts.LoggedName(c.UserOf(r)))
 	}
 	return ""
 }

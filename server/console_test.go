@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/certs/selfsigned"
+	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -31,7 +31,8 @@ type browser struct {
 func startWithConsole(t testing.TB, directives ...string) (*testServer, *browser) {
 	t.Helper()
 	port := servertest.FreePort(t)
-	ts := start(t, append([]string{fmt.Sprint("admin-port ", port)}, directives...)...)
+	ports := []string{fmt.Sprint("admin-port ", port), fmt.Sprint("port ", servertest.FreePort(t)), "bind 127.0.0.1"}
+	ts := start(t, append(ports, directives...)...)
 	return ts, newBrowser(t, port)
 }
 
@@ -316,6 +317,24 @@ func TestConsoleBehindAToken(t *testing.T) {
 	g.wants(http.StatusOK, `"user":"ada"`, "POST", "/console/api/login", `{"user":"ada","password":"pw"}`, "Host", "example.com")
 }
 
+func TestConsoleAcceptsTheToken(t *testing.T) {
+	t.Parallel()
+	_, b := startWithConsole(t, "admin-token operator")
+	b.wants(http.StatusUnauthorized, "admin-token as the password", "POST", "/console/api/login", `{"user":"default","password":"other"}`)
+	b.logIn("default", "operator")
+	b.must("", `["PING"]`, `{"status":"PONG"}`)
+	b.wants(http.StatusOK, "", "GET", "/v1/document", "")
+}
+
+func TestAdminPortDoesNotBypassAUnixSocket(t *testing.T) {
+	t.Parallel()
+	for _, closed := range []string{`bind ""`, "port 0"} {
+		_, b := startWithConsole(t, closed)
+		b.wants(http.StatusUnauthorized, "no client port", "GET", "/v1/status", "", "Larder-Console", "", "Sec-Fetch-Site", "")
+		b.wants(http.StatusUnauthorized, "no client port", "POST", "/console/api/login", `{"user":"default"}`)
+	}
+}
+
 // TestConsoleLimits checks that the console rejects oversized and malformed requests, limits the size of replies, and evicts the oldest
 // logins when there are too many.
 func TestConsoleLimits(t *testing.T) {
@@ -421,7 +440,7 @@ func TestConsoleOfAFollower(t *testing.T) {
 // TestConsoleWhereClientsNeedTLS checks that the console works without a certificate when clients must use TLS.
 func TestConsoleWhereClientsNeedTLS(t *testing.T) {
 	t.Parallel()
-	id := selfsigned.New(t, "server")
+	id := testcert.NewIdentity(t, "server")
 	_, b := startWithConsole(t, fmt.Sprint("tls-port ", servertest.FreePort(t)), "tls-cert-file "+id.CertFile, "tls-key-file "+id.KeyFile, "tls-ca-cert-file "+id.CertFile, "unixsocket \"\"")
 	b.logIn("default", "")
 	b.must(withChanges, `["SET","k","v"]`, `{"status":"OK"}`)

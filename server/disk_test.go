@@ -10,7 +10,6 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -110,7 +109,7 @@ func TestCacheStaysFull(t *testing.T) {
 // maxdisk as live data.
 func TestLargeCacheStaysFull(t *testing.T) {
 	long.Test(t, "writes 2 GB")
-	if race.Enabled {
+	if long.RaceEnabled {
 		t.Skip("TestCacheStaysFull runs the same code with less data")
 	}
 	testCacheStaysFull(t, 512<<20, "256mb")
@@ -289,12 +288,14 @@ func TestBlockCacheShare(t *testing.T) {
 	}
 }
 
-// TestBlockCacheGrowsUnderColdReads checks that the block cache's budget grows under a workload of cold reads.
-func TestBlockCacheGrowsUnderColdReads(t *testing.T) {
+// TestBlockCacheGrowsUnderIterations checks that the block cache's budget grows while Pebble's iterators miss it on a node with a search
+// index. Plain cold reads do not use that cache.
+func TestBlockCacheGrowsUnderIterations(t *testing.T) {
 	long.Test(t, "reads for several seconds")
 	const keys = 150_000
 	c := start(t, "maxmemory 32mb", "appendfsync everysec").dial()
 	before := infoOf(c, "larder_cache_budget")
+	c.Do("FT.CREATE", "index", "PREFIX", "1", "document:", "SCHEMA", "name", "TAG")
 	for from := 0; from < keys; from += 100 {
 		var b strings.Builder
 		for i := from; i < from+100; i++ {
@@ -307,9 +308,11 @@ func TestBlockCacheGrowsUnderColdReads(t *testing.T) {
 			c.Want("+OK\r\n")
 		}
 	}
+	cursor := "0"
 	servertest.Eventually(t, "the block cache grows", func() bool {
-		from := rand.IntN(keys - 1000)
-		countPresent(c, "k", from, from+1000)
+		for range 10 {
+			cursor = strings.Split(c.Do("SCAN", cursor, "MATCH", "none*", "COUNT", "1000"), "\r\n")[2]
+		}
 		return infoOf(c, "larder_cache_budget") > before
 	})
 }

@@ -17,8 +17,9 @@ import (
 const (
 	// handOverPatience is how long failed leadership transfers are repeated while another voter is responsive.
 	handOverPatience = 2 * time.Second
-	// idleGrace is how long a connection must have been idle before it is closed, if there is a shutdown-delay. An active
-	// one is closed with its next reply instead, so that no command crosses the close.
+	// idleGrace is how long a connection must have been idle before it is closed, if there is a shutdown-delay, or if the node
+	// has handed over slots in cluster mode. An active one is closed with its next reply instead, so that no command crosses the
+	// close. In cluster mode that reply is MOVED, which is the only way in which some clients learn of the new master.
 	idleGrace = 500 * time.Millisecond
 	// maxArchiveTime limits step 4.
 	maxArchiveTime = 3 * time.Second
@@ -53,18 +54,27 @@ func (srv *Server) Wait() error {
 	if err == nil {
 		srv.host.Log.Info("stopped")
 	}
-	return err
+	return hideUserDataIn(err, srv.host.Config)
 }
 
 // drain runs steps 1 to 4. A step that fails is logged, and does not keep the server from stopping.
 func (srv *Server) drain() {
 	begun, v := time.Now(), srv.host.Config.Load()
+	n := srv.host.Node
+	led := len(n.Routing.Load().Led())
 	srv.handOver()
 	grace := min(idleGrace, v.ShutdownDelay)
+	if n.Clustered && len(n.Routing.Load().Led()) < led {
+		grace = idleGrace
+	}
 	select {
 	case <-time.After(v.ShutdownDelay - time.Since(begun)):
 	case <-srv.delaySkipped:
+	}
+	select {
+	case <-srv.delaySkipped:
 		grace = 0
+	default:
 	}
 	if err := srv.host.Net.StopAcceptingClients(); err != nil {
 		srv.host.Log.Warn("cannot close a client port", "error", err)
@@ -76,14 +86,14 @@ func (srv *Server) drain() {
 	}
 	archiving, cancel := context.WithTimeout(context.Background(), min(v.ShutdownTimeout, maxArchiveTime))
 	defer cancel()
-	srv.host.Node.Internal().ArchiveRest(archiving, begun)
+	n.ArchiveRest(archiving, begun)
 }
 
 // handOver makes the node unfit to lead, and transfers its leaderships. The node's health tracker keeps trying afterwards.
 func (srv *Server) handOver() {
 	ctx, cancel := context.WithTimeout(context.Background(), handOverPatience)
 	defer cancel()
-	if err := srv.host.Node.Internal().Health().HandOver(ctx); err != nil {
+	if err := srv.host.Node.Health().HandOver(ctx); err != nil {
 		srv.host.Log.Warn("cannot transfer leadership before stopping", "error", err)
 	}
 }

@@ -39,48 +39,67 @@ type elected struct {
 	list    []*testServer
 	at      int
 	shards  []*node.Shard // each node's replica of the shard of key a
-	before  int           // the previous leader
 	release func()
 }
 
+// startElected stalls both followers, and makes one of them the leader. Only a node that exits does not wait for them.
 func startElected(t *testing.T) *elected {
 	t.Helper()
-	t.Setenv(electionTimeout, "1000") // a transfer to a stalled node takes this long
+	t.Setenv(electionTimeout, "1000")
 	x := &elected{t: t, list: startThree(t)}
 	if got := follow(t, x.list, "SET a 1"); got != "+OK\r\n" {
 		t.Fatal(got)
 	}
 	for _, ts := range x.list {
-		ts.host.Node.Internal().HurryTransfers()
 		r := ts.host.Node.Routing.Load()
 		x.shards = append(x.shards, ts.host.Node.Shard(r.Owners[r.Slots[keyspace.Slot([]byte("a"))]].Shard))
 	}
 	servertest.Eventually(t, "a leader is elected", func() bool {
-		x.before = slices.IndexFunc(x.shards, (*node.Shard).Leads)
-		return x.before >= 0
+		x.at = slices.IndexFunc(x.shards, (*node.Shard).Leads)
+		return x.at >= 0
 	})
-	x.at = (x.before + 1) % len(x.list)
-	holds, release := make(chan struct{}), make(chan struct{})
-	var held sync.WaitGroup
-	held.Go(func() {
-		if _, err := x.shards[x.at].Engine.Keys().States(nil, 0, false, func([]keyspace.KeyState) { close(holds); <-release }); err != nil {
-			t.Error(err)
+	releases := map[int]func(){}
+	for i, sh := range x.shards {
+		if i != x.at {
+			releases[i] = stallApply(t, sh)
 		}
-	})
-	x.release = sync.OnceFunc(func() { close(release); held.Wait() })
-	t.Cleanup(x.release)
-	<-holds
-	if got := follow(t, x.list, "SET a 2"); got != "+OK\r\n" {
-		t.Fatal(got)
 	}
-	x.transfer(x.at)
+	x.list[x.at].dial().Must("SET a 2", "+OK\r\n")
+	x.handOver()
+	x.release = releases[x.at]
+	for i, release := range releases {
+		if i != x.at {
+			release()
+		}
+	}
 	return x
 }
 
-// transfer transfers the leadership to the given node.
-func (x *elected) transfer(to int) {
+// stallApply keeps a replica from applying entries until release is called.
+func stallApply(t *testing.T, sh *node.Shard) (release func()) {
+	holds, released := make(chan struct{}), make(chan struct{})
+	var held sync.WaitGroup
+	held.Go(func() {
+		if _, err := sh.Engine.Keys().States(nil, 0, false, func([]keyspace.KeyState) { close(holds); <-released }); err != nil {
+			t.Error(err)
+		}
+	})
+	release = sync.OnceFunc(func() { close(released); held.Wait() })
+	t.Cleanup(release)
+	<-holds
+	return release
+}
+
+// handOver makes the node x.at hand over as if it were about to exit, and sets x.at to its successor.
+func (x *elected) handOver() {
 	x.t.Helper()
-	transferLeadership(x.t, x.list, x.shards, to)
+	previous := x.at
+	servertest.Eventually(x.t, "another node is the leader", func() bool {
+		if x.at = slices.IndexFunc(x.shards, (*node.Shard).Leads); x.at == previous {
+			x.list[x.at].host.Node.HandOver()
+		}
+		return x.at >= 0 && x.at != previous
+	})
 }
 
 // transferLeadership makes shards[to] the leader. shards has the replica of each node in list.
@@ -127,7 +146,7 @@ func TestFanOutSkipsShardAfterLostLeadership(t *testing.T) {
 		c := x.list[x.at].dial()
 		c.Send(servertest.Line(question.command))
 		x.list[x.at].waitsFor("work", 1)
-		x.transfer(x.before)
+		x.handOver()
 		c.Want(question.want)
 		x.release()
 	}
@@ -141,7 +160,7 @@ func TestScanKeepsShardAfterLostLeadership(t *testing.T) {
 	c := x.list[x.at].dial()
 	c.Send(servertest.Line("SCAN 0 MATCH a COUNT 1000"))
 	x.list[x.at].waitsFor("work", 1)
-	x.transfer(x.before)
+	x.handOver()
 	x.release()
 	c.Want("*2\r\n$1\r\n0\r\n*1\r\n$1\r\na\r\n")
 }

@@ -21,10 +21,10 @@ type embeddedServer struct{ *Server }
 
 // CatchUp ends waits last, so that a client first gets the lock or lease that has expired during its wait.
 func (srv embeddedServer) CatchUp(ctx context.Context, d time.Duration) error {
-	if err := srv.host.Node.Internal().CatchUpWithClock(ctx); err != nil {
+	if err := srv.host.Node.CatchUpWithClock(ctx); err != nil {
 		return fmt.Errorf("deleting the expired keys: %w", err)
 	}
-	srv.search.TrimFeeds()
+	srv.search.FeedWatcher.Trim()
 	return srv.host.ShortenWaits(ctx, d)
 }
 

@@ -51,8 +51,7 @@ func TestServerDoesNotWaitForFailover(t *testing.T) {
 func TestServerDoesNotWaitForPopulate(t *testing.T) {
 	t.Parallel()
 	ts := start(t, "cluster-enabled yes", "enable-debug-command yes")
-	ts.host.Node.Member.Stop() // prevents other changes to the routing
-	ts.host.Node.Member.Following.Wait()
+	ts.freezeRouting()
 	r := servertest.WithRemoteShard(ts.host.Node.Routing.Load(), ts.host.Node.Sole(), "10.0.0.9:7009")
 	ts.host.Node.SetRouting(r)
 	ts.dial().Send(servertest.Line("DEBUG POPULATE 1000000000000000"))

@@ -77,7 +77,7 @@ SETRANGE missing 0 x
 FLUSHALL`
 	for _, mask := range []string{"KEA", "KEAmn", "K$", "Eg", "Kxg", "A", "E", "KEm", "KEn", "El", `""`} {
 		run := func(c *servertest.Client) {
-			for _, line := range strings.Split(commands, "\n") {
+			for line := range strings.SplitSeq(commands, "\n") {
 				c.Do(strings.Fields(line)...)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/server/internal/limits/eviction"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -454,7 +455,7 @@ func TestDiskBound(t *testing.T) {
 			t.Fatalf("SET %d: %q", i, reply)
 		}
 	}
-	if got := infoOf(c, "evicted_keys"); got > gone+node.EvictMost { // one eviction entry may have been in flight
+	if got := infoOf(c, "evicted_keys"); got > gone+eviction.MaxBatchKeys { // one eviction entry may have been in flight
 		t.Errorf("noeviction: %d keys were evicted", got-gone)
 	}
 }
@@ -490,4 +491,36 @@ func TestWorkersProceedWhenMemoryIsFull(t *testing.T) {
 	}
 	c.Must("XREADGROUP GROUP g worker STREAMS jobs >", "*1\r\n*2\r\n$4\r\njobs\r\n*1\r\n*2\r\n$3\r\n1-0\r\n*2\r\n$3\r\njob\r\n$1\r\na\r\n")
 	c.Must("XACK jobs g 1-0", ":1\r\n")
+}
+
+// Without any DB.CONFIG, a cache evicts neither a small database nor a queue, even if that is the largest and its workers have been away
+// since a restart.
+func TestCacheEvictsNoOtherDatabase(t *testing.T) {
+	t.Parallel()
+	directives := policy("allkeys-lru", "dir "+t.TempDir())
+	ts := start(t, directives...)
+	c := ts.dial()
+	const sessions, jobs = 100, 4500
+	c.Must("SELECT 1", "+OK\r\n")
+	fill(c, "session", 0, sessions)
+	c.Must("SELECT 2", "+OK\r\n")
+	c.Must("RPUSH jobs first", ":1\r\n")
+	c.Must("BRPOP jobs 0", arrayReply([]string{"jobs", "first"}))
+	c.Must("BRPOP jobs 0.001", "*-1\r\n")
+	awaitUnconfirmed(t, c, func(pops float64) bool { return pops == 0 })
+	fill(c, "job", 0, jobs)
+	c.Must("SAVE", "+OK\r\n")
+	ts.end(true)
+
+	ts = start(t, directives...)
+	c = ts.dial()
+	servertest.Eventually(t, "all keys are loaded", func() bool { return ts.host.Node.Sole().Engine.Keys().AllWarm() })
+	fill(c, "page", 0, 3*minSmallKeys)
+	if infoOf(c, "evicted_keys") == 0 {
+		t.Fatal("no key was evicted")
+	}
+	c.Must("SELECT 1", "+OK\r\n")
+	c.Must("DBSIZE", fmt.Sprintf(":%d\r\n", sessions))
+	c.Must("SELECT 2", "+OK\r\n")
+	c.Must("DBSIZE", fmt.Sprintf(":%d\r\n", jobs))
 }

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/certs/selfsigned"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/internal/test/testcert"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -33,7 +33,7 @@ func wantContains(t *testing.T, got string, parts ...string) {
 // always presents the node as a master, with and without TLS.
 func TestExtraPorts(t *testing.T) {
 	t.Parallel()
-	cert := selfsigned.New(t, "node")
+	cert := testcert.NewIdentity(t, "node")
 	ports := map[string]int{}
 	directives := []string{"bind 127.0.0.1", "admin-port -1", "tls-auth-clients no", "tls-cert-file " + cert.CertFile, "tls-key-file " + cert.KeyFile}
 	for _, name := range []string{"port", "tls-port", "sentinel-port", "tls-sentinel-port", "primary-port", "tls-primary-port"} {
@@ -41,7 +41,7 @@ func TestExtraPorts(t *testing.T) {
 		directives = append(directives, fmt.Sprint(name, " ", ports[name]))
 	}
 	f := newFakeTopology(1, 1)
-	f.change(func(m *node.ClusterMap) {
+	f.change(func(m *membership.ClusterMap) {
 		m.Shards[0].Leader = fakeID(2)
 		for i := range m.Nodes {
 			m.Nodes[i].Port, m.Nodes[i].TLSPort = 30001+i, 40001+i

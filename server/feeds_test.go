@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/recovery"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -152,7 +153,7 @@ func TestBoundUserSeesNoFeedsOfOtherDatabases(t *testing.T) {
 	if info := replyLine(c, "INFO everything"); strings.Contains(info, "payroll") || !strings.Contains(info, "feeds:1 feed0:name=jobs,") {
 		t.Errorf("got %s, want only the feed jobs", replyLine(c, "INFO feeds"))
 	}
-	fresh := ts.dial() // still in database 0
+	fresh := dialIn(ts, 0)
 	fresh.Must("AUTH bound any", "+OK\r\n")
 	for _, command := range []string{"FEED.LIST", "FEED.INFO payroll", "FEED.ALTER payroll MAXLEN 1", "BLESS SCAN 0 NO-EVICT"} {
 		fresh.Must(command, noDatabase)
@@ -168,7 +169,7 @@ func TestRecoveryResetsFeeds(t *testing.T) {
 	ts.end(false)
 	c, _, err := config.Load(config.Options{Args: []string{"--dir", dir, "--log-segment-size", "4mb"}})
 	if err == nil {
-		err = Recover(t.Context(), c, RecoverOptions{AcceptLoss: true, Out: io.Discard}, slog.New(slog.DiscardHandler))
+		err = recovery.Recover(t.Context(), c, recovery.RecoverOptions{AcceptLoss: true, Clone: true, Out: io.Discard}, slog.New(slog.DiscardHandler))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -191,6 +192,8 @@ func TestFeedPermissionsAndBlockedConsumer(t *testing.T) {
 		FEED.CREATE changes -> -NOPERM this feed needs permission to read all keys with the prefix ""
 		FEED.CREATE changes PREFIX user: PREFIX us -> -NOPERM this feed needs permission to read all keys with the prefix "us"
 		FEED.CREATE changes PREFIX user: MAXLEN 9 ONFULL REJECT -> -NOPERM this feed needs permission to read and write…
+		ACL SETUSER limited ~log -> +OK
+		FEED.CREATE log PREFIX user: ADOPT log{1} -> -NOPERM ADOPT needs permission…
 		FEED.CREATE changes PREFIX user: -> +OK
 		XGROUP CREATE changes workers 0 -> +OK`)
 	read := make(chan string)

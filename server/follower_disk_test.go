@@ -18,7 +18,7 @@ func TestFollowerWithABadDiskForwardsWithoutTheLock(t *testing.T) {
 		return c.Do("SET", "k", "v") == "+OK\r\n" && len(n.Local()) > 0 && n.Local()[0].Engine.Keys().Stats().Entries > 0
 	})
 
-	sh, health := n.Local()[0], n.Internal().Health()
+	sh, health := n.Local()[0], n.Health()
 	defer health.Disk.Begin(diskwatch.Read, 0).End()
 	servertest.Eventually(t, "the disk counts as stalled", health.DiskIsStalled)
 	keys := sh.Engine.Keys()

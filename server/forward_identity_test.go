@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/server/internal/forwarding/origin"
 	"github.com/larder-db/larder/server/servertest"
-	"github.com/larder-db/larder/server/session"
 )
 
 // dialAsNode returns a session of the kind that the console of another node opens for a client.
@@ -16,7 +16,7 @@ func (ts *testServer) dialAsNode(t *testing.T, user, addr string) *servertest.Cl
 	ts.host.Net.Adopt(there)
 	c := servertest.NewClient(t, here)
 	t.Cleanup(func() { _ = here.Close() })
-	c.Must(fmt.Sprint(session.OriginCommand, " user ", user, " addr ", addr), "+OK\r\n")
+	c.Must(fmt.Sprint(origin.Command, " user ", user, " addr ", addr), "+OK\r\n")
 	return c
 }
 

@@ -100,18 +100,16 @@ func TestBrokenLinkUnderBlockedClients(t *testing.T) {
 
 func TestBlockedCallsAreResentWithTheRemainingTimeout(t *testing.T) {
 	t.Parallel()
-	const unblocked = "-UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)\r\n"
 	for _, test := range []struct {
 		command   string
 		timeoutAt int
-		refusal   string
 	}{
-		{"BRPOP jobs 1000", 2, notLeader},
-		{"BLMPOP 1000 1 jobs LEFT", 1, unblocked},
-		{"XREADGROUP GROUP g c BLOCK 1000000 STREAMS s >", 5, unblocked},
-		{"XREAD BLOCK 1000000 STREAMS s 5-0", 2, notLeader},
-		{"CACHE.LOCK l me 1000 WAIT 50000", 5, notLeader},
-		{"CACHE.FETCH k WAIT 50000", 3, notLeader},
+		{"BRPOP jobs 1000", 2},
+		{"BLMPOP 1000 1 jobs LEFT", 1},
+		{"XREADGROUP GROUP g c BLOCK 1000000 STREAMS s >", 5},
+		{"XREAD BLOCK 1000000 STREAMS s 5-0", 2},
+		{"CACHE.LOCK l me 1000 WAIT 50000", 5},
+		{"CACHE.FETCH k WAIT 50000", 3},
 	} {
 		t.Run(test.command, func(t *testing.T) {
 			t.Parallel()
@@ -120,10 +118,10 @@ func TestBlockedCallsAreResentWithTheRemainingTimeout(t *testing.T) {
 			c.Send(servertest.Line(test.command))
 			up := l.accept()
 			up.gets(test.command)
-			up.answers(test.refusal) // the same node is dialed again after a delay, which counts against the timeout
+			up.answers(notLeader) // the same node is dialed again after a delay, which counts against the timeout
 			up = l.accept()
 			words, err := up.command()
-			if err == nil && words[0] == introducing {
+			for err == nil && (words[0] == introducing || words[0] == "LARDER.TICKET") {
 				words, err = up.command()
 			}
 			if err != nil {

@@ -84,19 +84,12 @@ func TestForwardingNeverRepeats(t *testing.T) {
 			t.Parallel()
 			m := &modelLeader{rand: rand.New(rand.NewPCG(seed, 1)), runs: make([]int, commands)}
 			ts := start(t, "io-threads 1")
-			var joined sync.WaitGroup
-			t.Cleanup(func() {
-				ts.end(false)
-				joined.Wait()
-			})
 			ts.forwardTo(&session.Forwarding{Leads: func() bool { return false }, Leader: func() string {
 				m.mu.Lock()
 				defer m.mu.Unlock()
 				return fmt.Sprint(m.active)
-			}, Dial: func(context.Context, string) (net.Conn, error) {
-				here, there := net.Pipe()
-				joined.Go(func() { m.serve(there) })
-				return here, nil
+			}, DialLink: func(context.Context, string) (net.Conn, error) {
+				return linkToFakeLeader(func(conn net.Conn) { go m.serve(conn) }), nil
 			}})
 			c := ts.dial()
 			read := rand.New(rand.NewPCG(seed, 2))

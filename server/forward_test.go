@@ -14,12 +14,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/session"
 )
 
-// fakeLeader accepts a server's forwarding connections, one per session as before 0.8.0, and lets a test control the replies.
+// fakeLeader accepts the channels of a server's forwarded sessions, and lets a test control the replies.
 type fakeLeader struct {
 	t      testing.TB
 	leads  atomic.Bool
@@ -32,8 +32,8 @@ type fakeLeader struct {
 type leaderConn struct {
 	*servertest.Client
 	node   string
-	before []int // for each unanswered command, the number of LARDER.CLIENT commands before it
-	met    int   // the number of LARDER.CLIENT commands since the last other command
+	before []int // for each unanswered command, the number of headers before it
+	met    int   // the number of headers since the last other command
 }
 
 // startForwarding starts a server that forwards to l.
@@ -41,14 +41,14 @@ func startForwarding(t testing.TB, directives ...string) (*testServer, *fakeLead
 	l := &fakeLeader{t: t, conns: make(chan *leaderConn, 16)}
 	l.leader.Store("a")
 	ts := start(t, append([]string{"io-threads 1"}, directives...)...)
-	ts.forwardTo(&session.Forwarding{Leads: l.leads.Load, Leader: func() string { return l.leader.Load().(string) }, Dial: l.dial})
+	ts.forwardTo(&session.Forwarding{Leads: l.leads.Load, Leader: func() string { return l.leader.Load().(string) }, DialLink: l.dial})
 	return ts, l
 }
 
 // forwardTo makes the server forward as f specifies, with timeouts that do not expire unless the test shortens them.
 func (ts *testServer) forwardTo(f *session.Forwarding) {
 	made := session.NewForwarding("self", slog.New(slog.DiscardHandler))
-	made.Leads, made.Leader, made.Dial, made.DialLink = f.Leads, f.Leader, f.Dial, f.DialLink
+	made.Leads, made.Leader, made.DialLink = f.Leads, f.Leader, f.DialLink
 	made.Patience, made.Drain, made.Leaderless = servertest.Timeout, servertest.Timeout, servertest.Timeout
 	ts.onLoop(func() { ts.host.Forwarding = made })
 }
@@ -57,9 +57,7 @@ func (l *fakeLeader) dial(_ context.Context, node string) (net.Conn, error) {
 	if node == "a" && l.deaf.Load() {
 		return nil, errors.New("connection refused")
 	}
-	here, there := net.Pipe()
-	l.conns <- &leaderConn{Client: servertest.NewClient(l.t, there), node: node}
-	return here, nil
+	return linkToFakeLeader(func(conn net.Conn) { l.conns <- &leaderConn{Client: servertest.NewClient(l.t, conn), node: node} }), nil
 }
 
 // accept returns the next connection.
@@ -83,7 +81,7 @@ func (c *leaderConn) command() ([]string, error) {
 	return servertest.Elements(b.String()), nil
 }
 
-// gets checks that the next command is want. It skips LARDER.CLIENT commands, which answers acknowledges.
+// gets checks that the next command is want. It skips the headers LARDER.CLIENT and LARDER.TICKET, which answers acknowledges.
 func (c *leaderConn) gets(want string) {
 	c.T.Helper()
 	for {
@@ -91,7 +89,7 @@ func (c *leaderConn) gets(want string) {
 		if err != nil {
 			c.T.Fatalf("waiting for %q: %v", want, err)
 		}
-		if words[0] == introducing {
+		if words[0] == introducing || words[0] == "LARDER.TICKET" {
 			c.met++
 			continue
 		}
@@ -275,7 +273,12 @@ func TestForwardingTimeoutRestartsOnRetry(t *testing.T) {
 		ts.onLoop(func() { ts.host.Forwarding.Patience = first })
 		c = ts.dial()
 		c.Send(servertest.Pipeline("XREAD BLOCK 0 STREAMS s $"))
-		if up = l.accept(); up.receivesWithin(first) {
+		select {
+		case up = <-l.conns:
+		case <-time.After(first):
+			up = nil
+		}
+		if up != nil && up.receivesWithin(first) {
 			break
 		}
 		if first > servertest.Timeout {
@@ -387,7 +390,7 @@ func TestForwardedTransactionWaitsAtTheLeader(t *testing.T) {
 	t.Parallel()
 	leader, follower := startPair(t)
 	f := newFakeTopology(1, 1)
-	f.setProgress(1, node.ShardProgress{Replicas: []node.ReplicaProgress{{Node: fakeID(2), Held: 1 << 40}, {Node: fakeID(3)}}})
+	f.setProgress(1, membership.ShardProgress{Replicas: []membership.ReplicaProgress{{Node: fakeID(2), Held: 1 << 40}, {Node: fakeID(3)}}})
 	leader.onLoop(func() { leader.host.Topology = f })
 	here := newFakeTopology(2, 1)
 	follower.onLoop(func() { follower.host.Topology = here })

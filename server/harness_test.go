@@ -119,7 +119,7 @@ func (ts *testServer) dial() *servertest.Client {
 // holdBatches keeps the shard's batches from being proposed until releaseBatches. It turns fairness off, because a session that
 // happens to count as heavy would wait for a held batch.
 func holdBatches(sh *node.Shard) {
-	sh.Node.Internal().SkipFairness()
+	sh.Node.SkipFairness()
 	sh.Watches.Holding.Add(1)
 }
 

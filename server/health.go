@@ -8,31 +8,53 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/access/admin"
-	"github.com/larder-db/larder/server/metrics"
+	"github.com/larder-db/larder/server/internal/observe/metrics"
 	"github.com/larder-db/larder/server/node"
 )
 
 // listenMetrics serves /metrics, /livez and /readyz on the metrics port of each bind address.
-func (srv *Server) listenMetrics(v *config.Values) error {
+func (srv *Server) listenMetrics(v *config.Values) (err error) {
+	srv.metrics, err = srv.serveMetricsPort(v, metrics.Handler(srv.metricsSource()), &srv.running)
+	return err
+}
+
+// openNode opens the node. While that waits for the upgrade of other nodes, the metrics port answers health checks.
+func (srv *Server) openNode(ctx context.Context, o node.Options) (*node.Node, error) {
+	var api *http.Server
+	var serving sync.WaitGroup
+	o.OnWait = func(reason string) (err error) {
+		api, err = srv.serveMetricsPort(srv.host.Config.Load(), metrics.WaitingHandler(reason), &serving)
+		return err
+	}
+	n, err := node.OpenWith(ctx, srv.host.Config, srv.host.Log, srv.fatal, o)
+	if api != nil {
+		_ = api.Close() // only closes sockets
+		serving.Wait()
+	}
+	return n, err
+}
+
+// serveMetricsPort returns nil if there is no such port. Otherwise the caller must close the result, even after an error.
+func (srv *Server) serveMetricsPort(v *config.Values, handler http.Handler, running *sync.WaitGroup) (*http.Server, error) {
 	if v.MetricsPort == 0 {
-		return nil
+		return nil, nil
 	}
 	api := &http.Server{
-		Handler:     metrics.Handler(srv.metricsSource()),
+		Handler:     handler,
 		ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 16 << 10,
 	}
 	admin.LimitConnections(api, node.WebFiles/4)
-	srv.metrics = api
-	return listenOnEach(v.Bind, v.MetricsPort, func(network, address string) (net.Addr, error) {
+	return api, listenOnEach(v.Bind, v.MetricsPort, func(network, address string) (net.Addr, error) {
 		listener, err := srv.listenHTTP(network, address)
 		if err != nil {
 			return nil, err
 		}
-		srv.running.Go(func() {
+		running.Go(func() {
 			if err := api.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 				srv.host.Log.Error("the metrics listener failed", "error", err)
 			}
@@ -68,7 +90,7 @@ const maxStalledScrape = 500 * time.Millisecond
 // metricsInfo returns the fields of INFO from which the metrics are derived. INFO needs locks whose holders may be waiting for
 // a stalled disk. The scrape then gets only the disk's health, so that the alert names the cause.
 func (srv *Server) metricsInfo() string {
-	health := srv.host.Node.Internal().Health()
+	health := srv.host.Node.Health()
 	if !health.DiskIsStalled() {
 		return srv.process.Figures(srv.host)
 	}
@@ -125,7 +147,7 @@ func (srv *Server) readiness() []metrics.Check {
 	}
 	var faults []string
 	for _, sh := range n.Local() {
-		if why := sh.Unready(); why != "" && !n.Internal().IsUnused(sh) {
+		if why := sh.Unready(); why != "" && !n.IsUnused(sh) {
 			faults = append(faults, fmt.Sprintf("shard %d %s", sh.ID, why))
 		}
 	}

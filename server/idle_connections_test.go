@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/certs/selfsigned"
+	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -17,7 +17,7 @@ func TestConnectionsReduceTheFrontsBudget(t *testing.T) {
 	long.Costly(t, "needs 400 TLS connections")
 	t.Parallel()
 	const count = 400
-	id, port := selfsigned.New(t, "server"), servertest.FreePort(t)
+	id, port := testcert.NewIdentity(t, "server"), servertest.FreePort(t)
 	ts := start(t, "maxmemory 64mb", fmt.Sprintf("tls-port %d", port), "tls-auth-clients no", "tls-cert-file "+id.CertFile, "tls-key-file "+id.KeyFile)
 	admin := ts.dial()
 	field := func(name string) int {

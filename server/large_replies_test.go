@@ -111,7 +111,7 @@ func TestLargeRepliesOfUnknownLength(t *testing.T) {
 			got := c.Do(strings.Fields(command)...)
 			elements, ok := strings.CutPrefix(got, head+"*1000\r\n")
 			seen := map[string]bool{}
-			for _, line := range strings.Split(elements, "\r\n") {
+			for line := range strings.SplitSeq(elements, "\r\n") {
 				seen[line] = true
 			}
 			for _, e := range d.elements {

@@ -19,7 +19,6 @@ import (
 
 	"github.com/larder-db/larder/internal/test/issuer"
 	"github.com/larder-db/larder/internal/test/testcert"
-	"github.com/larder-db/larder/server/certs/selfsigned"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -34,7 +33,7 @@ const (
 type loginServer struct {
 	*testServer
 	port, tlsPort      int
-	ca                 selfsigned.Identity // also the server's certificate
+	ca                 testcert.Identity // also the server's certificate
 	key                issuer.Key
 	logFile, auditFile string
 	elapsed            atomic.Int64
@@ -49,7 +48,7 @@ func startLoginServer(t *testing.T, directives ...string) *loginServer {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	s := &loginServer{port: servertest.FreePort(t), tlsPort: servertest.FreePort(t), ca: selfsigned.New(t, "ca"), key: issuer.NewKey("ES256", "k"),
+	s := &loginServer{port: servertest.FreePort(t), tlsPort: servertest.FreePort(t), ca: testcert.NewIdentity(t, "ca"), key: issuer.NewKey("ES256", "k"),
 		logFile: filepath.Join(dir, "server.log"), auditFile: filepath.Join(dir, "audit.log")}
 	lines := append([]string{
 		"dir " + dir, "unixsocket " + filepath.Join(dir, "s"), "bind 127.0.0.1", fmt.Sprint("port ", s.port), "admin-port -1", "io-threads 1",
@@ -219,14 +218,10 @@ func TestCertificateSelectsTheUser(t *testing.T) {
 	})
 }
 
-// TestLoginsRespectMaxConnections checks that logins by certificate and by token obey the user's max-connections, and that a
-// passwordless default user causes a warning at startup.
+// TestLoginsRespectMaxConnections checks that logins by certificate and by token obey the user's max-connections.
 func TestLoginsRespectMaxConnections(t *testing.T) {
 	t.Parallel()
 	s := startLoginServer(t, `requirepass ""`)
-	if log := s.read(s.logFile); !containsEach(log, "whose certificate names no user", "without a token gets its permissions") {
-		t.Errorf("no warnings about the default user:\n%s", log)
-	}
 	s.dialAs("unknown").Must("ACL WHOAMI", servertest.Bulk("default"))
 	s.admin.Must("ACL SETUSER jwt:web on +@all max-connections=1", replyOK)
 	s.dialAs("jwt:web").Must("ACL WHOAMI", servertest.Bulk("jwt:web"))
@@ -256,21 +251,7 @@ func TestResumedTLSSessionsAreCheckedAgain(t *testing.T) {
 		s.dialWith(client).Must("PING", replyNoAuth)
 
 		s.admin.Must("ACL SETUSER alice on", replyOK)
-		s.admin.Must("CONFIG SET tls-ca-cert-file "+selfsigned.New(t, "other").CertFile, replyOK)
+		s.admin.Must("CONFIG SET tls-ca-cert-file "+testcert.NewIdentity(t, "other").CertFile, replyOK)
 		s.dialWith(client).Must("PING", replyNoAuth) // the client does not offer a certificate from another CA
-	}
-}
-
-func TestACLFileThatLeavesTheServerOpenWarns(t *testing.T) {
-	t.Parallel()
-	for text, want := range map[string]bool{"": true, "user app on >secret\n": true, "user default on >secret +@all\n": false} {
-		file := filepath.Join(t.TempDir(), "users.acl")
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		s := startLoginServer(t, `requirepass ""`, "aclfile "+file)
-		if log := s.read(s.logFile); strings.Contains(log, "clients need not log in") != want {
-			t.Errorf("%q: want a warning = %v, got:\n%s", text, want, log)
-		}
 	}
 }

@@ -284,20 +284,31 @@ func TestGoRedisLogsInWithoutPasswords(t *testing.T) {
 			t.Fatal(err)
 		}
 		events := subscriber.ChannelWithSubscriptions()
+		var subscriberID int64
+		if _, err := fmt.Sscanf(fmt.Sprint(client.Do(ctx, "CLIENT", "LIST", "TYPE", "pubsub").Val()), "id=%d", &subscriberID); err != nil {
+			t.Fatal(err)
+		}
+		isRenewed := func(id int64) bool {
+			return strings.Count(s.read(s.auditFile), fmt.Sprintf(`"event":"login","user":"jwt:web","client":%d,`, id)) == 2
+		}
 
 		stream.renew(s.token("web", 2*time.Hour))
-		servertest.Eventually(t, "the pooled connection has logged in again", func() bool {
-			return client.Ping(ctx).Err() == nil && strings.Count(s.read(s.auditFile), fmt.Sprintf(`"event":"login","user":"jwt:web","client":%d,`, id)) == 2
+		servertest.Eventually(t, "both connections have logged in again", func() bool {
+			return client.Ping(ctx).Err() == nil && isRenewed(id) && isRenewed(subscriberID)
 		})
 		s.advance(time.Hour + time.Minute)
 		witness.WantEnd()
 		if got, err := client.ClientID(ctx).Result(); got != id {
 			t.Errorf("the renewed connection was replaced: ID %d instead of %d, %v", got, id, err)
 		}
+		client.Publish(ctx, "news", "later")
 		select {
-		case <-events: // it has resubscribed with the new token
+		case event := <-events:
+			if _, ok := event.(*goredis.Message); !ok {
+				t.Errorf("the subscriber got %v, want the message on its first connection", event)
+			}
 		case <-time.After(servertest.Timeout):
-			t.Fatal("the subscriber has not reconnected")
+			t.Fatal("the subscriber got no message")
 		}
 
 		stream.renew(s.token("web", 2*time.Hour)) // an idle connection does not send it

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/aof"
-	"github.com/larder-db/larder/engine/store/crashtest"
+	"github.com/larder-db/larder/internal/test/crashtest"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
 )

@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 const (
@@ -34,7 +34,7 @@ func (srv *Server) fitMaxBulkLen() error {
 // notification for that.
 func (srv *Server) followMemoryLimit(ctx context.Context) {
 	c := srv.host.Config
-	for range node.Every(ctx, memoryLimitInterval, nil) {
+	for range background.Every(ctx, memoryLimitInterval, nil) {
 		changed, err := c.RefreshMemory(os.DirFS("/"))
 		if changed {
 			srv.host.Log.Info("the memory limit has changed", "memory", c.Memory(), "maxmemory", c.Load().MaxMemory.Bytes)

@@ -29,7 +29,7 @@ func TestObservationDoesNotWaitForAShard(t *testing.T) {
 		sh.Engine.Keys().Lock()
 		defer sh.Engine.Keys().Unlock()
 		writer.Send(servertest.Line("SET second 2"))
-		servertest.Eventually(t, "the shard is busy", ts.host.Node.Internal().HasBusyShard)
+		servertest.Eventually(t, "the shard is busy", ts.host.Node.HasBusyShard)
 		checkInfo("keys=1,")
 		reader.Send(servertest.Line("GET first")) // blocks the event loop
 		for path, want := range map[string]string{"/metrics": `redis_db_keys{db="db0"} 1`, "/livez": "", "/readyz": ""} {
@@ -40,6 +40,6 @@ func TestObservationDoesNotWaitForAShard(t *testing.T) {
 	}()
 	writer.Want("+OK\r\n")
 	reader.Want(servertest.Bulk("1"))
-	servertest.Eventually(t, "the entry has ended", func() bool { return !ts.host.Node.Internal().HasBusyShard() })
+	servertest.Eventually(t, "the entry has ended", func() bool { return !ts.host.Node.HasBusyShard() })
 	checkInfo("keys=2,")
 }

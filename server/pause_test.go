@@ -10,7 +10,7 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -177,7 +177,7 @@ func TestPauseSuspendsEviction(t *testing.T) {
 	}
 
 	// A write that was admitted before the pause may wait for evictions, and the pause waits for that write.
-	if err := sh.Internal().AwaitWrites(t.Context()); err != nil || infoOf(c, "evicted_keys") == 0 {
+	if err := sh.AwaitWrites(t.Context()); err != nil || infoOf(c, "evicted_keys") == 0 {
 		t.Errorf("a stalled writer continues with the error %v and after %d evictions, want none and some", err, infoOf(c, "evicted_keys"))
 	}
 }

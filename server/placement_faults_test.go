@@ -104,6 +104,7 @@ func TestScriptsLoadWithoutTheShardOfAnotherDatabase(t *testing.T) {
 	ts := start(t)
 	changePlacement(t, []*testServer{ts}, moveOf(1, 0))
 	ts.onLoop(func() { ts.host.Forwarding.Patience = 50 * time.Millisecond })
+	ts.freezeRouting()
 	ts.host.Node.SetRouting(ts.host.Node.Routing.Load().Without(ts.ownerOf(1, "a").Local))
 	c, hash := ts.dial(), fmt.Sprintf("%x", sha1.Sum([]byte("return(1)")))
 	c.Must("SCRIPT LOAD return(1)", servertest.Bulk(hash))

@@ -152,6 +152,7 @@ func TestCommandsOnSeveralShards(t *testing.T) {
 		c.Must("SELECT 3", "+OK\r\n")
 		c.Must("FLUSHDB", "+OK\r\n")
 		ts.onLoop(func() { ts.host.Forwarding.Patience = 50 * time.Millisecond })
+		ts.freezeRouting()
 		rt := ts.host.Node.Routing.Load()
 		ts.host.Node.SetRouting(rt.Without(rt.OwnerByID(owner("a")).Local))
 		c.Must("MSET a 1 b 2", indeterminate)

@@ -8,8 +8,8 @@ import (
 
 	"github.com/larder-db/larder/internal/sys/cgroup"
 	"github.com/larder-db/larder/internal/sys/cpus"
-	"github.com/larder-db/larder/server/commands"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/commands"
+	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 // A command on a replicated shard passes through several goroutines on the leader and the followers: an event loop,
@@ -122,12 +122,12 @@ func (srv *Server) SpareProcessors(ctx context.Context) {
 	spread := srv.host.Config.Load().IOThreads == 0
 	current, prevCPU, prevStats := t.totalCPUs, cpuTime(), srv.host.Node.AOF.Stats()
 	prevTime, prevPolls := time.Now(), srv.scriptPolls()
-	currentSpare, prevSlices := 0, srv.host.Node.Internal().Scheduler().Slices()
+	currentSpare, prevSlices := 0, srv.host.Node.Scheduler().Slices()
 	var longWork <-chan struct{}
 	if t.totalCPUs > 1 {
 		longWork = cpus.LongWork()
 	}
-	for range node.Every(ctx, cpuSampleInterval, longWork) {
+	for range background.Every(ctx, cpuSampleInterval, longWork) {
 		replicated := srv.host.Node.Replicated.Load()
 		if spread {
 			loops := t.totalCPUs
@@ -137,13 +137,13 @@ func (srv *Server) SpareProcessors(ctx context.Context) {
 			srv.host.Net.Spread(loops)
 		}
 		polls := srv.scriptPolls()
-		longEntries := cpus.TakeLongWork() || srv.host.Node.Internal().HasBusyShard() || polls > prevPolls+longScriptPolls
+		longEntries := cpus.TakeLongWork() || srv.host.Node.HasBusyShard() || polls > prevPolls+longScriptPolls
 		prevPolls = polls
 		cpu, now, stats := cpuTime(), time.Now(), srv.host.Node.AOF.Stats()
 		interval := now.Sub(prevTime)
 		slow := t.recordSyncs(stats.Syncs-prevStats.Syncs, stats.SyncTime-prevStats.SyncTime, interval)
 		target := t.recordUsage(replicated && !slow && !longEntries && !srv.host.Node.MovesAsLeader(), (cpu-prevCPU)/interval.Seconds())
-		slices := srv.host.Node.Internal().Scheduler().Slices()
+		slices := srv.host.Node.Scheduler().Slices()
 		spare := t.recordFileWork(slices-prevSlices, (stats.SyncTime-prevStats.SyncTime).Seconds()/interval.Seconds())
 		prevCPU, prevTime, prevStats, prevSlices = cpu, now, stats, slices
 		if target != current || spare != currentSpare {

@@ -1,11 +1,18 @@
 package server
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"net"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -21,6 +28,30 @@ func startRedelivering(t *testing.T) (*testServer, func() (*servertest.Client, *
 		}
 		return servertest.NewClient(t, conn), conn
 	}
+}
+
+// roomyFS is a file system that reports a terabyte of free space.
+type roomyFS struct{ vfs.FS }
+
+func (roomyFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{AvailBytes: 1 << 40, TotalBytes: 1 << 40}, nil
+}
+
+// startWithAmpleSpace starts a server on a roomyFS. With little free space, any pop keeps its elements, in case its reply fits nowhere.
+func startWithAmpleSpace(t *testing.T) *testServer {
+	dir := t.TempDir()
+	c, _, err := config.Load(config.Options{Version: node.Version, Args: []string{"--dir", dir, "--port", "0", "--unixsocket", filepath.Join(dir, "s"),
+		"--maxmemory", "256mb", "--log-segment-size", "4mb"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	srv, err := StartWith(context.Background(), c, slog.New(slog.DiscardHandler), Options{OneOfMany: true, Files: roomyFS{vfs.Default}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ts := &testServer{Server: srv, t: t, path: c.Load().UnixSocket}
+	t.Cleanup(func() { ts.end(false) })
+	return ts
 }
 
 func awaitUnconfirmed(t *testing.T, c *servertest.Client, done func(pops float64) bool) {
@@ -86,8 +117,9 @@ func TestElementsOfAFailedReplyGoToTheNextWorker(t *testing.T) {
 // TestOnlyPlainPopsKeepElements leaves replies unread on a Unix socket, where that keeps them unacknowledged.
 func TestOnlyPlainPopsKeepElements(t *testing.T) {
 	t.Parallel()
-	ts, _ := startRedelivering(t)
+	ts := startWithAmpleSpace(t)
 	c, worker := ts.dial(), ts.dial()
+	c.Must("DB.CONFIG 0 REDELIVER yes", "+OK\r\n")
 	c.Must("RPUSH jobs 1 2 3 4 5 6", ":6\r\n")
 	worker.Send(servertest.Pipeline("MULTI\nLPOP jobs\nEXEC\nEVAL return(redis.call('LPOP','jobs')) 0\nLMOVE jobs active LEFT LEFT\nCLIENT REPLY SKIP\nLPOP jobs"))
 	servertest.Eventually(t, "four jobs are taken", func() bool { return c.Do("LLEN", "jobs") == ":2\r\n" })
@@ -95,13 +127,21 @@ func TestOnlyPlainPopsKeepElements(t *testing.T) {
 		t.Errorf("%v pops are unconfirmed, want 0", n)
 	}
 	c.Must("DB.CONFIG 0 REDELIVER no", "+OK\r\n")
-	c.Must("DB.CONFIG 0", databaseConfigReply(0, "default"))
-	worker.Send(servertest.Line("LPOP jobs"))
+	c.Must("DB.CONFIG 0", "*6\r\n"+strings.TrimPrefix(databaseConfigReply(0, "default"), "*4\r\n")+servertest.Bulk("redeliver")+servertest.Bulk("no"))
+	worker.Send(servertest.Line("BLPOP jobs 0"))
 	servertest.Eventually(t, "five jobs are taken", func() bool { return c.Do("LLEN", "jobs") == ":1\r\n" })
 	if n := infoNumber(t, c, "stats", "larder_unconfirmed_pops"); n != 0 {
-		t.Errorf("%v pops are unconfirmed without the setting", n)
+		t.Errorf("%v pops are unconfirmed with REDELIVER no", n)
 	}
-	c.Must("DB.CONFIG 0 REDELIVER maybe", "-ERR REDELIVER must be yes or no\r\n")
+	c.Must("DB.CONFIG 0 REDELIVER default", "+OK\r\n")
+	c.Must("DB.CONFIG 0", databaseConfigReply(0, "default"))
+	c.Must("RPUSH jobs 7", ":2\r\n")
+	worker.Send(servertest.Pipeline("LPOP jobs\nBLPOP jobs 0"))
+	servertest.Eventually(t, "all jobs are taken", func() bool { return c.Do("LLEN", "jobs") == ":0\r\n" })
+	if n := infoNumber(t, c, "stats", "larder_unconfirmed_pops"); n != 1 {
+		t.Errorf("%v pops are unconfirmed by default, want only the blocking one", n)
+	}
+	c.Must("DB.CONFIG 0 REDELIVER maybe", "-ERR REDELIVER must be yes, no or default\r\n")
 }
 
 // A forwarded reply arrives in frames. The last one may look like the reply of a pop that has found nothing.
@@ -111,7 +151,7 @@ func TestEndOfALongElementIsNoEmptyReply(t *testing.T) {
 	producer := list[0].dial()
 	producer.Must("DB.CONFIG 0 REDELIVER yes", "+OK\r\n")
 	for _, ts := range list {
-		servertest.Eventually(t, "the node issues tickets", func() bool { return ts.host.Node.Internal().Redelivers(0) })
+		servertest.Eventually(t, "the node issues tickets", func() bool { return ts.host.Node.DatabaseSettings(0).Redeliver })
 		worker := ts.dial()
 		for size := 64<<10 - 12; size < 64<<10-4; size++ {
 			job := strings.Repeat("j", size) + "_"
@@ -140,4 +180,63 @@ func TestResetBeforeTheAcknowledgementIsCounted(t *testing.T) {
 	if n := infoNumber(t, c, "stats", "larder_reset_pops"); n == 0 || n > jobs {
 		t.Errorf("%v pops are counted, want most of %d", n, jobs)
 	}
+}
+
+// However fast a worker takes jobs, from whichever keys and through whichever node, a crash could repeat only its latest one.
+func TestWorkerHasOneUnconfirmedJob(t *testing.T) {
+	t.Parallel()
+	list := startThree(t, "cluster-enabled no")
+	const jobs = 40
+	for _, ts := range list {
+		worker := ts.dial()
+		for _, key := range []string{"high", "low"} {
+			worker.Must("RPUSH "+key+strings.Repeat(" job", jobs/2), fmt.Sprintf(":%d\r\n", jobs/2))
+		}
+		for range jobs {
+			if got := worker.Do("BLPOP", "high", "low", "0"); !strings.HasSuffix(got, servertest.Bulk("job")) {
+				t.Fatalf("BLPOP returned %q", got)
+			}
+			for _, replica := range list {
+				if n := replica.host.Node.UnconfirmedPops(); n > 1 {
+					t.Fatalf("%d pops are unconfirmed", n)
+				}
+			}
+		}
+		for _, replica := range list {
+			c := replica.dial()
+			c.Must("EXISTS high low", ":0\r\n") // so that the replica has applied the pops
+			awaitUnconfirmed(t, c, func(pops float64) bool { return pops == 0 })
+		}
+		worker.Must("EXISTS high low", ":0\r\n")
+	}
+}
+
+// If the reply of a pop finds no room, its elements return, although the pop is not redelivered.
+func TestElementsOfALostReplyReturn(t *testing.T) {
+	t.Parallel()
+	list := startThree(t, "cluster-enabled no", smallSpool)
+	c := list[0].dial()
+	want := arrayReply(fillLarge(c).elements)
+	limitSpill := func(limit string) {
+		for _, ts := range list {
+			ts.dial().Must("CONFIG SET max-reply-spill "+limit, "+OK\r\n")
+		}
+	}
+	for _, step := range [][2]string{{"default", "LPOP list 1000"}, {"no", "BLMPOP 0 1 list RIGHT COUNT 1000"}} {
+		c.Must("DB.CONFIG 0 REDELIVER "+step[0], "+OK\r\n")
+		for _, ts := range list {
+			limitSpill("512kb")
+			if got := ts.dial().Do(strings.Fields(step[1])...); !strings.Contains(got, "no room for its reply") {
+				t.Fatalf("%s returned %.100q", step[1], got)
+			}
+			servertest.Eventually(t, "the elements return", func() bool { return c.Do("LLEN", "list") == ":1000\r\n" })
+			limitSpill("16gb")
+			wantLarge(t, "the list", c.Do("LRANGE", "list", "0", "-1"), want)
+		}
+	}
+	limitSpill("512kb")
+	c.Do("LPOP", "list")
+	c.Must("LLEN list", ":999\r\n") // so that the replica has applied the pop
+	awaitUnconfirmed(t, c, func(pops float64) bool { return pops == 0 })
+	c.Must("LLEN list", ":999\r\n")
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/aof"
-	"github.com/larder-db/larder/engine/store/crashtest"
+	"github.com/larder-db/larder/internal/test/crashtest"
 )
 
 // TestRepairThatDropsDataResetsFeeds checks that a consumer that has seen the lost records reads a reset record next.

@@ -21,7 +21,6 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/damage"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/recovery"
@@ -31,7 +30,7 @@ import (
 // repairOffline runs `larder repair --drop-lost`, and returns its report.
 func repairOffline(t *testing.T, dir string) string {
 	t.Helper()
-	c, _, err := config.Load(config.Options{Version: Version, Args: []string{"--dir", dir, "--log-segment-size", "1mb", "--maxmemory", "256mb"}})
+	c, _, err := config.Load(config.Options{Version: node.Version, Args: []string{"--dir", dir, "--log-segment-size", "1mb", "--maxmemory", "256mb"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -192,9 +191,13 @@ func (n *sweptNode) maxLost(file string, kind damage.Kind) int {
 // eachDamage runs test for each file and kind of damage, or for a few of them in a short run or with the race detector.
 func eachDamage(t *testing.T, files []string, test func(t *testing.T, file string, kind damage.Kind, rng *rand.Rand)) {
 	sample := regexp.MustCompile(`^(raft\.db|node\.json|shard-1/(MANIFEST-\d+|000005\.sst))$`)
+	all := long.All() && !long.RaceEnabled
+	if !all { // the number of the other files depends on timing, and must not select the damage
+		files = slices.DeleteFunc(slices.Clone(files), func(file string) bool { return !sample.MatchString(file) })
+	}
 	for i, file := range files {
 		for j, kind := range damage.Kinds {
-			if long.All() && !race.Enabled || sample.MatchString(file) && j == i%len(damage.Kinds) {
+			if all || j == i%len(damage.Kinds) {
 				t.Run(fmt.Sprint(kind, " ", file), func(t *testing.T) { test(t, file, kind, rand.New(rand.NewPCG(uint64(i), 3))) })
 			}
 		}

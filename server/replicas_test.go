@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -64,7 +65,7 @@ func TestOutdatedMetadataOpensExistingShard(t *testing.T) {
 	c.Must("SET a 1", "+OK\r\n")
 	m := ts.host.Node.Member
 	born := func(v *cluster.View) bool { return v.Shard(1).Born }
-	if _, err := m.Meta.Load().Wait(node.Shortly(t.Context(), servertest.Timeout), born); err != nil {
+	if _, err := m.Meta.Load().Wait(background.Shortly(t.Context(), servertest.Timeout), born); err != nil {
 		t.Fatal(err)
 	}
 	m.Stop()

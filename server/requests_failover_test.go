@@ -1,52 +1,21 @@
 package server
 
-import (
-	"bufio"
-	"context"
-	"net"
-	"sync/atomic"
+import "sync/atomic"
 
-	"github.com/larder-db/larder/server/servertest"
-)
-
-// addFormerLeader sets changeLeader. The former leader refuses a command, after which the second node learns of the real one.
+// addFormerLeader sets changeLeader. The first node then refuses one command as a former leader does, and leads again when the second
+// node resends it.
 func (m *matrixTarget) addFormerLeader() {
-	const former = "former"
-	var leads atomic.Bool
-	refuse := func(conn net.Conn) {
-		c := &leaderConn{Client: &servertest.Client{In: bufio.NewReader(conn)}}
-		for words, err := c.command(); err == nil; words, err = c.command() {
-			reply := "+OK\r\n"
-			if words[0] != introducing {
+	var hasResigned atomic.Bool
+	leader := m.nodes[0]
+	leader.onLoop(func() {
+		leads := leader.host.Forwarding.Leads
+		leader.host.Forwarding.Leads = func() bool {
+			if hasResigned.Swap(false) {
 				m.trace("refused")
-				leads.Store(false)
-				reply = notLeader
+				return false
 			}
-			_, _ = conn.Write([]byte(reply)) // if the connection is closed, the next read fails
-		}
-	}
-	ts := m.nodes[1]
-	f := ts.host.Forwarding
-	realLeader, realDialLink := f.Leader, f.DialLink
-	ts.onLoop(func() {
-		f.Drain = servertest.Timeout
-		f.Leader = func() string {
-			if leads.Load() {
-				return former
-			}
-			return realLeader()
-		}
-		f.Dial = func(context.Context, string) (net.Conn, error) {
-			ts.onLoop(func() { f.DialLink = realDialLink })
-			here, there := net.Pipe()
-			go refuse(there) // ends when the server closes its end
-			return here, nil
+			return leads()
 		}
 	})
-	m.changeLeader = func() {
-		ts.onLoop(func() { f.DialLink = nil }) // the former leader gets a socket
-		leads.Store(true)
-		ts.host.LeadershipMoved()
-		ts.onLoop(func() {})
-	}
+	m.changeLeader = func() { hasResigned.Store(true) }
 }

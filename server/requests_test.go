@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -397,7 +397,7 @@ func (c *matrixCell) provePath() {
 	if c.rule.has("refuses") && !strings.HasPrefix(c.want(), "none") {
 		takes = cmp.Or(c.path.one("refused"), takes)
 	}
-	for _, want := range strings.Fields(takes) {
+	for want := range strings.FieldsSeq(takes) {
 		if want == "log" && c.rule.has("unchanged") && slices.Contains(events, "loop") {
 			continue
 		}

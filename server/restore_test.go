@@ -16,7 +16,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/backup/buckettest"
-	"github.com/larder-db/larder/engine/store/crashtest"
+	"github.com/larder-db/larder/internal/test/crashtest"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
@@ -64,11 +64,11 @@ func restore(t *testing.T, b backup.Bucket, dir string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), servertest.Timeout)
 	defer cancel()
 	c, options := planRestore(t, b, dir)
-	return Restore(ctx, c, options, slog.New(slog.DiscardHandler))
+	return recovery.Restore(ctx, c, options, slog.New(slog.DiscardHandler))
 }
 
 // planRestore plans the restore of the newest state in a bucket into dir.
-func planRestore(t *testing.T, b backup.Bucket, dir string) (*config.Config, RestoreOptions) {
+func planRestore(t *testing.T, b backup.Bucket, dir string) (*config.Config, recovery.RestoreOptions) {
 	t.Helper()
 	ctx := t.Context()
 	location, err := backup.Open(ctx, b)
@@ -86,11 +86,11 @@ func planRestore(t *testing.T, b backup.Bucket, dir string) (*config.Config, Res
 	if err != nil {
 		t.Fatal(err)
 	}
-	plan, err := PlanRestore(ctx, c, history, backup.Target{})
+	plan, err := recovery.PlanRestore(ctx, c, history, backup.Target{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return c, RestoreOptions{Plan: plan, Out: io.Discard}
+	return c, recovery.RestoreOptions{Plan: plan, Out: io.Discard}
 }
 
 // holds starts a server twice on a restored directory, and checks its digest each time.

@@ -47,6 +47,12 @@ func (ts *testServer) split(list ...*node.Shard) {
 	ts.host.Node.SetRouting(r)
 }
 
+// freezeRouting stops following the metadata, whose next change would replace a routing that the test has set.
+func (ts *testServer) freezeRouting() {
+	ts.host.Node.Member.Stop()
+	ts.host.Node.Member.Following.Wait()
+}
+
 // lend routes a shard's slots to another node.
 func (ts *testServer) lend(sh *node.Shard, to string) {
 	ts.host.Node.SetRouting(servertest.WithRemoteShard(ts.host.Node.Routing.Load(), sh, to))

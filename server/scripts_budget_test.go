@@ -1,8 +1,12 @@
 package server
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestScriptBudgetDirectives checks that script-max-steps and script-max-memory stop a script with an error that names the directive,
@@ -40,16 +44,17 @@ func TestScriptBudgetDirectives(t *testing.T) {
 	wantStop("script-max-memory", "EVAL", "local m = ('x'):rep(1000) for i = 1, 1e4 do redis.call('PUBLISH', 'c', m) end", "0")
 }
 
-func TestUnfinishedScriptsAreReported(t *testing.T) {
+func TestStoppedScriptsAreUndoneAndReported(t *testing.T) {
 	c := start(t, "script-max-steps 1000000", "script-max-memory 2mb").dial()
 	for _, body := range []string{"while true do end", "return ('x'):rep(3e6)"} {
 		for _, write := range []string{"", "redis.call('INCR', 'begun') "} {
 			got := c.Do("EVAL", write+body, "0")
-			if !strings.Contains(got, "budget of") || strings.Contains(got, "writes remain") != (write != "") {
+			if !strings.Contains(got, "budget of") || strings.Contains(got, "writes were undone") != (write != "") {
 				t.Errorf("%s%s: %q", write, body, got)
 			}
 		}
 	}
+	c.Must("EXISTS begun", ":0\r\n")
 	if got := c.Do("INFO", "stats"); !strings.Contains(got, "larder_unfinished_scripts:2\r\n") {
 		t.Errorf("INFO does not count two scripts:\n%s", got)
 	}
@@ -81,4 +86,69 @@ func TestReplayReportsNoUnfinishedScriptAgain(t *testing.T) {
 		}
 		ts.end(false)
 	}
+}
+
+// A stopped script is refused with the same keys, and after a second stop with any, until its limit is raised.
+func TestStoppedScriptIsRefused(t *testing.T) {
+	t.Parallel()
+	const shortestRefusal = 10 * time.Second
+	for {
+		c := start(t, "script-max-steps 1000000").dial()
+		begun := time.Now()
+		err := checkScriptRefusals(c)
+		if err == nil {
+			return
+		}
+		if time.Since(begun) < shortestRefusal {
+			t.Fatal(err)
+		}
+		t.Logf("trying again, because a refusal may have ended: %v", err)
+	}
+}
+
+// checkScriptRefusals returns the first unexpected reply of TestStoppedScriptIsRefused.
+func checkScriptRefusals(c *servertest.Client) error {
+	call := func(key, rounds string) []string {
+		return []string{"EVAL", "local n = redis.call('INCR', KEYS[1]) for i = 1, ARGV[1] do end return n", "1", key, rounds}
+	}
+	for _, step := range []struct {
+		args []string
+		want string
+	}{
+		{call("a", "3e6"), "undone"},
+		{call("a", "3e6"), "refused"},
+		{call("b", "1"), ":1\r\n"},
+		{call("b", "3e6"), "undone"},
+		{call("c", "1"), "refused"},
+		{[]string{"MULTI"}, "+OK"},
+		{call("c", "1"), ""},
+		{[]string{"EXEC"}, "-EXECABORT"},
+		{[]string{"CONFIG", "SET", "script-max-steps", "10000000"}, "+OK"},
+		{call("b", "3e6"), ":2\r\n"},
+	} {
+		if got := c.Do(step.args...); !strings.Contains(got, step.want) {
+			return fmt.Errorf("%q: got %q, want %q", step.args, got, step.want)
+		}
+	}
+	return nil
+}
+
+func TestKilledScriptIsUndone(t *testing.T) {
+	t.Parallel()
+	ts := start(t)
+	c, other := ts.dial(), ts.dial()
+	c.Must("FT.CREATE docs ON HASH PREFIX 1 doc: SCHEMA tag TAG", "+OK\r\n")
+	c.Must("HSET doc:1 tag old", ":1\r\n")
+	c.Must("FEED.CREATE changes PREFIX doc:", "+OK\r\n")
+	records := c.Do("XLEN", "changes")
+	const source = "redis.call('HSET', 'doc:1', 'tag', 'new') redis.call('HSET', 'doc:2', 'tag', 'old') redis.call('FLUSHALL') while true do end"
+	c.Send(servertest.Encode("EVAL", source, "0"))
+	servertest.Eventually(t, "the script is killed", func() bool { return other.Do("SCRIPT", "KILL") == "+OK\r\n" })
+	if got := c.Reply(); !strings.Contains(got, "was killed; its writes were undone") {
+		t.Errorf("the script's reply is %q", got)
+	}
+	c.Must("XLEN changes", records)
+	servertest.Eventually(t, "the index has the old document", func() bool {
+		return c.Do("FT.SEARCH", "docs", "@tag:{old}", "NOCONTENT") == "*2\r\n:1\r\n"+servertest.Bulk("doc:1")
+	})
 }

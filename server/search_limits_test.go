@@ -227,3 +227,44 @@ func TestIdleCursorsYieldTheirMemory(t *testing.T) {
 		FT.CURSOR READ numbered `+ids[29]+` -> *2 *2 :300 …
 		FT.CURSOR READ numbered `+ids[1]+` -> -Cursor not found`)
 }
+
+func TestSearchFailsWhileADocumentIsTooLarge(t *testing.T) {
+	t.Parallel()
+	c := start(t).dial()
+	const failure = ` -> -ERR the results may be incomplete, because "large" is too large to be indexed: field v has more than 256 vectors…`
+	runExchanges(c, `FT.CREATE i ON JSON SCHEMA $.v AS v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2 -> +OK
+		JSON.SET large $ {"v":[`+strings.Repeat("[1],", 256)+`[1]]} -> +OK
+		FT.SEARCH i *`+failure+`
+		FT.AGGREGATE i *`+failure+`
+		FT.DROPINDEX i DD -> +OK`)
+	c.Must("EXISTS large", ":0\r\n")
+}
+
+func TestSearchFailsWhileAKeyIsTooLong(t *testing.T) {
+	t.Parallel()
+	c, key := start(t).dial(), strings.Repeat("k", 1<<20)
+	c.Must("FT.CREATE i SCHEMA n NUMERIC", "+OK\r\n")
+	c.Do("HSET", key, "n", "1")
+	if got := c.Do("FT.SEARCH", "i", "*"); !strings.Contains(got, "the name of the key has 1048576 bytes") || len(got) > 500 {
+		t.Errorf("got %.1000q, want a short error about the key", got)
+	}
+	c.Must("FT.DROPINDEX i DD", "+OK\r\n")
+	c.Must("DBSIZE", ":0\r\n")
+}
+
+func TestSearchFailsUntilADamagedDocumentIsDeleted(t *testing.T) {
+	t.Parallel()
+	ts, text := start(t, "enable-debug-command yes"), incompressibleText()
+	c := ts.dial()
+	c.Do("JSON.SET", "damaged", "$", `{"n":1,"text":"`+text+`"}`)
+	c.Do("JSON.SET", "intact", "$", `{"n":1}`)
+	c.Must("SAVE", "+OK\r\n")
+	flipBitIn(t, ts, "shard-1/*.val", text[99:120])
+	c.Must("DEBUG RELOAD NOSAVE", "+OK\r\n")
+	c.Must("FT.CREATE i ON JSON SCHEMA $.n AS n NUMERIC", "+OK\r\n")
+	if got := c.Do("FT.SEARCH", "i", "*"); !strings.Contains(got, `"damaged" cannot be read from disk`) {
+		t.Errorf("got %q, want an error about the damaged key", got)
+	}
+	c.Must("DEL damaged", ":1\r\n")
+	c.Must("FT.SEARCH i * NOCONTENT", "*2\r\n:1\r\n"+servertest.Bulk("intact"))
+}

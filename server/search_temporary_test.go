@@ -21,6 +21,10 @@ func TestDroppingATemporaryIndexDeletesItsDocuments(t *testing.T) {
 		FT.CREATE all TEMPORARY 1 SCHEMA n NUMERIC -> -NOPERM TEMPORARY needs permission…
 		FT.CREATE mine PREFIX 1 mine: TEMPORARY 3600 SCHEMA n NUMERIC -> +OK
 		FT.DROPINDEX docs -> -NOPERM dropping a temporary index needs permission…
+		ACL SETUSER reader on nopass ~* +@read +@search -@dangerous +auth (~mine:* +del) -> +OK
+		AUTH reader x -> +OK
+		FT.CREATE all TEMPORARY 1 SCHEMA n NUMERIC -> -NOPERM TEMPORARY deletes…
+		FT.CREATE own PREFIX 1 mine: TEMPORARY 3600 SCHEMA n NUMERIC -> +OK
 		AUTH default x -> +OK
 		FT.DROPINDEX docs -> +OK
 		KEYS * -> *1 other`)

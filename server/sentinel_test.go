@@ -9,7 +9,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -20,7 +20,7 @@ func TestSentinelClientFollows(t *testing.T) {
 	f := newFakeTopology(1, 1)
 	ports := []int{servertest.FreePort(t)}
 	ts := startFake(t, f, fmt.Sprint("port ", ports[0]), "bind 127.0.0.1")
-	f.change(func(m *node.ClusterMap) {
+	f.change(func(m *membership.ClusterMap) {
 		m.Nodes[0].Host, m.Nodes[0].Port = "127.0.0.1", ports[0]
 		m.Nodes[1].Host, m.Nodes[1].Port = "127.0.0.1", ports[0]
 	})
@@ -46,22 +46,22 @@ func TestSentinelClientFollows(t *testing.T) {
 	if m, err := s.CkQuorum(ctx, "mymaster").Result(); err != nil || !strings.HasPrefix(m, "OK 3 usable Sentinels") {
 		t.Error(m, err)
 	}
-	f.change(func(m *node.ClusterMap) { m.Shards[0].Voters, m.Nodes[1].Down = 1, true })
+	f.change(func(m *membership.ClusterMap) { m.Shards[0].Voters, m.Nodes[1].Down = 1, true })
 	if m, err := s.CkQuorum(ctx, "mymaster").Result(); err != nil || !strings.HasPrefix(m, "OK 1 usable Sentinels") {
 		t.Error("with one voter and two learners: ", m, err)
 	}
-	f.change(func(m *node.ClusterMap) { m.Shards[0].Voters, m.Nodes[2].Down = 3, true })
+	f.change(func(m *membership.ClusterMap) { m.Shards[0].Voters, m.Nodes[2].Down = 3, true })
 	if m, err := s.CkQuorum(ctx, "mymaster").Result(); err == nil || !strings.HasPrefix(err.Error(), "NOQUORUM 1 usable Sentinels") {
 		t.Error("with three voters: ", m, err)
 	}
-	f.change(func(m *node.ClusterMap) { m.Nodes[1].Down, m.Nodes[2].Down = false, false })
+	f.change(func(m *membership.ClusterMap) { m.Nodes[1].Down, m.Nodes[2].Down = false, false })
 	sub := s.Subscribe(ctx, "+switch-master")
 	defer sub.Close()
 	if _, err := sub.Receive(ctx); err != nil {
 		t.Fatal(err)
 	}
 	before := f.Map()
-	f.change(func(m *node.ClusterMap) { m.Shards[0].Leader = fakeID(3) })
+	f.change(func(m *membership.ClusterMap) { m.Shards[0].Leader = fakeID(3) })
 	after := f.Map()
 	ts.leaderChanged(before.Node(fakeID(1)), after.Node(fakeID(3)))
 	msg, err := sub.ReceiveTimeout(ctx, servertest.Timeout)
@@ -81,7 +81,7 @@ func TestSwitchMasterIsNotMissed(t *testing.T) {
 	alone := &Server{host: ts.host} // ts itself keeps announcing the real leader
 	setLeader := func(leader int, led bool) {
 		before := f.Map()
-		f.change(func(m *node.ClusterMap) { m.Shards[0].Leader, m.Shards[0].Led = fakeID(leader), led })
+		f.change(func(m *membership.ClusterMap) { m.Shards[0].Leader, m.Shards[0].Led = fakeID(leader), led })
 		alone.topologyChanged(before, f.Map())
 	}
 	setLeader(1, true)
@@ -104,7 +104,7 @@ func TestFailoverClient(t *testing.T) {
 	f := newFakeTopology(1, 1)
 	a, b := servertest.FreePort(t), servertest.FreePort(t)
 	first := startFake(t, f, fmt.Sprint("port ", a), "bind 127.0.0.1")
-	f.change(func(m *node.ClusterMap) {
+	f.change(func(m *membership.ClusterMap) {
 		m.Nodes[0].Host, m.Nodes[0].Port = "127.0.0.1", a
 		m.Nodes[1].Host, m.Nodes[1].Port = "127.0.0.1", b
 		m.Nodes[2].Host, m.Nodes[2].Port = "127.0.0.1", a
@@ -119,7 +119,7 @@ func TestFailoverClient(t *testing.T) {
 		t.Fatal(got)
 	}
 	before := f.Map()
-	f.change(func(m *node.ClusterMap) { m.Shards[0].Leader = fakeID(2) })
+	f.change(func(m *membership.ClusterMap) { m.Shards[0].Leader = fakeID(2) })
 	servertest.Eventually(t, "the client has switched to the new leader", func() bool {
 		first.leaderChanged(before.Node(fakeID(1)), before.Node(fakeID(2)))
 		time.Sleep(5 * time.Millisecond)
@@ -132,7 +132,7 @@ func TestFailoverClient(t *testing.T) {
 func TestSentinelRepliesOfNonMember(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(3, 1)
-	f.change(func(m *node.ClusterMap) { m.Nodes = m.Nodes[:2] })
+	f.change(func(m *membership.ClusterMap) { m.Nodes = m.Nodes[:2] })
 	c := startFake(t, f).dial()
 	if got := c.Do("SENTINEL", "SENTINELS", "mymaster"); !strings.HasPrefix(got, "*2\r\n") {
 		t.Errorf("SENTINEL SENTINELS: got %.20q, want two", got)

@@ -23,6 +23,7 @@
 //	embedded.go          the hooks of package lardertest
 //	health.go            the metrics port
 //	audit.go             the audit log
+//	log_user_data.go     hide-user-data-from-log
 //	diagnostics.go       profiles, INFO and the configuration on the admin port
 //	logins.go            setup of logins by token and by certificate
 //	console.go           console setup, admin API permissions, and tls-admin-port
@@ -47,10 +48,13 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/embedded"
 	"github.com/larder-db/larder/raftfsm/peer"
-	"github.com/larder-db/larder/server/audit"
-	"github.com/larder-db/larder/server/commands"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/console"
+	"github.com/larder-db/larder/server/datadir"
+	"github.com/larder-db/larder/server/internal/access/audit"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
+	"github.com/larder-db/larder/server/internal/clustering/settings"
+	"github.com/larder-db/larder/server/internal/commands"
+	"github.com/larder-db/larder/server/internal/console"
 	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/internal/searchcommands"
 	"github.com/larder-db/larder/server/node"
@@ -73,7 +77,7 @@ type Server struct {
 	audit     *audit.Log                      // nil if disabled
 	console   atomic.Pointer[console.Console] // nil if disabled
 
-	announcedLeader atomic.Pointer[node.ClusterNode] // the leader last announced to Sentinel clients
+	announcedLeader atomic.Pointer[membership.ClusterNode] // the leader last announced to Sentinel clients
 
 	cancelBackground context.CancelFunc // cancels the background goroutines
 	running          sync.WaitGroup
@@ -103,6 +107,9 @@ type stopRequest struct {
 type Options struct {
 	// Successor creates the importer that replicates from another server for REPLICAOF. If nil, REPLICAOF is rejected.
 	Successor func(srv *Server) session.Successor
+	// ImportFile loads a file of redis-server through Server.Dial, before the client ports open. If it is nil, a first start with such
+	// a file fails.
+	ImportFile func(srv *Server, path string) error
 	// Network carries all client and peer connections. Nil means the system's network.
 	Network transport.Network
 	// Files is the file system for the log and the stores. Nil means the system's file system.
@@ -115,6 +122,8 @@ type Options struct {
 	Late func(point node.Point)
 	// Paused, if set, makes logged commands pause at every safe point, and is called there. It may sleep. It is for simulations.
 	Paused func()
+	// ResolvesLookups is node.Options.ResolvesLookups. It is for simulations.
+	ResolvesLookups func() bool
 	// LeaseClock replaces the system's clock for lease reads. It is for simulations.
 	LeaseClock func() time.Duration
 	// TokenClock replaces the system's clock for the expiry of tokens. It is for tests.
@@ -148,6 +157,11 @@ func Start(ctx context.Context, c *config.Config, log *slog.Logger) (*Server, er
 
 // StartWith is Start with options.
 func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Options) (_ *Server, err error) {
+	log = HideUserData(log, c)
+	defer func() { err = hideUserDataIn(err, c) }()
+	if err := preloadSettings(c, log); err != nil {
+		return nil, err
+	}
 	v := c.Load()
 	if o.Exit == nil {
 		o.Exit = os.Exit
@@ -177,24 +191,24 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	}()
 	options := node.Options{Network: peerNetwork(o.Network), Files: o.Files, Restore: recovery.Together, Late: o.Late, Paused: o.Paused, LeaseClock: o.LeaseClock,
 		OneOfMany: o.OneOfMany || o.Embedded != nil, Embedded: o.Embedded, SmallFiles: o.SmallFiles, WrapBucket: o.WrapBucket, OpensPortsLater: true}
+	options.ResolvesLookups = o.ResolvesLookups
 	options.Debug, options.FeatureLevel, options.ClockError, options.BootID = srv.debugHandler(), o.FeatureLevel, o.ClockError, o.BootID
 	if err := recovery.First(ctx, c, options, log); err != nil {
 		return nil, err
 	}
-	if srv.host.Node, err = node.OpenWith(ctx, c, log, srv.fatal, options); err != nil {
+	if srv.host.Node, err = srv.openNode(ctx, options); err != nil {
 		return nil, err
 	}
 	if o.SkipFairness {
-		srv.host.Node.Internal().SkipFairness()
+		srv.host.Node.SkipFairness()
 	}
 	srv.host.Topology = srv.host.Node.Member
-	if err := background.LogIfSlow(log, "waiting for a quorum to store the ACL users of this node's files", func() error { return srv.host.SeedUsers(ctx) }); err != nil {
+	if err := background.LogIfSlow(log, "waiting for a quorum to store the ACL users of this node's files", func() error { return srv.host.StartUsers(ctx) }); err != nil {
 		closeCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		return nil, errors.Join(err, srv.host.Node.Close(closeCtx, false))
 	}
 	srv.installDefaultUserCheck()
-	srv.warnOfOpenDefault(v)
 	srv.host.Node.StartHeap, _ = node.GoMemory()
 	if err := srv.openAudit(v); err != nil {
 		closeCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -206,14 +220,14 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	if o.Successor != nil {
 		srv.host.Successor = o.Successor(srv)
 	}
-	if err := srv.listen(v); err != nil {
+	if err := srv.listen(ctx, v, o.ImportFile); err != nil {
 		closeCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		return nil, errors.Join(err, srv.close(closeCtx, false))
 	}
 	watchdogCtx, stopWatchdog := context.WithCancel(context.Background())
 	srv.watchdog, srv.stopWatchdog = newWatchdog(log, srv.watchdogSubjects, srv.exitDeadlocked), stopWatchdog
-	srv.watchdog.scriptPolls, srv.watchdog.awaitsDisk = srv.scriptPolls, srv.host.Node.Internal().Health().Disk.Waiting
+	srv.watchdog.scriptPolls, srv.watchdog.awaitsDisk = srv.scriptPolls, srv.host.Node.Health().Disk.Waiting
 	if o.Embedded != nil {
 		o.Embedded.Server = embeddedServer{srv}
 	} else { // the watchdog examines and ends the whole process
@@ -228,11 +242,7 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	srv.openConsole(v)
 	background, stop := context.WithCancel(context.Background())
 	srv.cancelBackground = stop
-	srv.running.Go(func() { srv.host.Node.Member.FollowUsers(background, srv.host.TakeUsers) })
-	srv.running.Go(func() { srv.host.RenewUsers(background) })
-	if v.ACLFileWatch {
-		srv.running.Go(func() { srv.host.WatchACLFile(background) })
-	}
+	srv.running.Go(func() { srv.host.FollowSettings(background) })
 	if !options.OneOfMany {
 		srv.running.Go(func() { srv.followMemoryLimit(background) })
 	}
@@ -247,11 +257,25 @@ func StartWith(ctx context.Context, c *config.Config, log *slog.Logger, o Option
 	return srv, nil
 }
 
+// preloadSettings puts the shared directives of the last run in force. It fails if their record is unreadable.
+func preloadSettings(c *config.Config, log *slog.Logger) error {
+	applied, err := datadir.OpenApplied(c.Load().Dir)
+	if err != nil {
+		return err
+	}
+	id, _, _ := datadir.LoadIdentity(c.Load().Dir) // opening the node reports an error
+	state, damaged := datadir.LoadMemberState(c.Load().Dir, id)
+	if err := settings.Preload(c, applied.Load(), damaged || len(state.Peers) > 0); err != nil {
+		log.Warn("cannot restore the shared directives that were in force", "error", err)
+	}
+	return nil
+}
+
 // markServing is called once all ports are open.
 func (srv *Server) markServing() {
 	srv.serving.Store(true)
-	srv.host.Node.Internal().Health().MarkServing()
-	srv.host.Node.Internal().ResumeScripts()
+	srv.host.Node.Health().MarkServing()
+	srv.host.Node.ResumeScripts()
 }
 
 // peerNetwork converts n to the network interface of package peer.
@@ -325,8 +349,8 @@ func (srv *Server) reloadTLS(_, new *config.Values) error {
 	return nil
 }
 
-// listen starts the event loops, search and forwarding, and opens all client ports.
-func (srv *Server) listen(v *config.Values) error {
+// listen starts the event loops, search and forwarding, imports Redis's data if that is due, and opens all client ports.
+func (srv *Server) listen(ctx context.Context, v *config.Values, importFile func(*Server, string) error) error {
 	var err error
 	var onSingleCalls func(error)
 	if v.IOUring {
@@ -367,7 +391,11 @@ func (srv *Server) listen(v *config.Values) error {
 	srv.host.Open(srv.host.Net)
 	srv.host.Net.Start()
 	srv.registerConfigHooks() // before any client is served, or CONFIG SET requirepass would change only the directive
+	srv.host.StartDirectives(ctx)
 	if err := srv.startForwarding(); err != nil {
+		return err
+	}
+	if err := srv.importRedisData(importFile); err != nil {
 		return err
 	}
 	// Open the plain port last, so that all other ports are open once it responds.
@@ -402,6 +430,22 @@ func (srv *Server) listen(v *config.Values) error {
 	return nil
 }
 
+// importRedisData performs the import that a first start in a directory of redis-server requires.
+func (srv *Server) importRedisData(importFile func(*Server, string) error) error {
+	member := srv.host.Node.Member
+	path := member.PendingImport()
+	if path == "" {
+		return nil
+	}
+	if importFile == nil {
+		return fmt.Errorf("this program cannot import %s: move it out of the data directory", path)
+	}
+	if err := importFile(srv, path); err != nil {
+		return err
+	}
+	return member.FinishImport()
+}
+
 // listenTCP listens on all bind addresses.
 func (srv *Server) listenTCP(bind []string, port int, listen func(network, addr string) (net.Addr, error)) error {
 	return listenOnEach(bind, port, func(network, address string) (net.Addr, error) {
@@ -428,7 +472,7 @@ func (srv *Server) accept(c *transport.Conn) (reply []byte, ok bool) {
 	}
 	srv.process.Accepted.Add(1)
 	v := srv.host.Config.Load()
-	if v.ProtectedMode && srv.host.Accounts.Default().AnyPassword() && !session.IsLocal(c.RemoteAddr()) {
+	if srv.host.Accounts.Default().AnyPassword() && !v.ProtectedMode.Admits(c.RemoteAddr()) {
 		srv.process.Refused.Add(1)
 		return []byte(protectedModeReply), false
 	}
@@ -465,7 +509,7 @@ func (srv *Server) fatal(err error) {
 func (srv *Server) close(ctx context.Context, save bool) error {
 	var err error
 	srv.host.Node.Pause.End()
-	srv.host.Node.Internal().AbandonScripts()
+	srv.host.Node.AbandonScripts()
 	srv.serving.Store(false)
 	srv.closeConsole()
 	srv.host.Tokens.Close() // before the workers, which may wait for keys

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/certs/selfsigned"
+	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -18,7 +18,7 @@ import (
 // prevents startup.
 func TestTLSKeyWithPassword(t *testing.T) {
 	t.Parallel()
-	id := selfsigned.New(t, "server")
+	id := testcert.NewIdentity(t, "server")
 	keyPEM, err := os.ReadFile(id.KeyFile)
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +61,7 @@ func (zeros) Read(p []byte) (int, error) {
 // TestTLSCiphers checks that tls-ciphers selects the cipher suite, can be changed at run time, and rejects unknown names.
 func TestTLSCiphers(t *testing.T) {
 	t.Parallel()
-	id := selfsigned.New(t, "server")
+	id := testcert.NewIdentity(t, "server")
 	port := servertest.FreePort(t)
 	ts := start(t, fmt.Sprintf("tls-port %d", port), "tls-auth-clients no", "tls-cert-file "+id.CertFile, "tls-key-file "+id.KeyFile,
 		"tls-protocols TLSv1.2", "tls-ciphers ECDHE-ECDSA-AES256-GCM-SHA384:ECDHE-RSA-AES256-GCM-SHA384")

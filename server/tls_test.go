@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/certs/selfsigned"
+	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -25,7 +25,7 @@ func dialTLS(t *testing.T, port int, c *tls.Config) (*servertest.Client, error) 
 // certificate and key.
 func TestTLS(t *testing.T) {
 	t.Parallel()
-	first, second := selfsigned.New(t, "first"), selfsigned.New(t, "second")
+	first, second := testcert.NewIdentity(t, "first"), testcert.NewIdentity(t, "second")
 	port := servertest.FreePort(t)
 	ts := start(t, fmt.Sprintf("tls-port %d", port), "tls-auth-clients no", "tls-cert-file "+first.CertFile, "tls-key-file "+first.KeyFile)
 	c, err := dialTLS(t, port, first.Trust(t))
@@ -65,7 +65,7 @@ func TestTLS(t *testing.T) {
 // TestTLSClientsMustShowCertificates checks that by default a TLS client is admitted only with a certificate from the configured CA.
 func TestTLSClientsMustShowCertificates(t *testing.T) {
 	t.Parallel()
-	id, stranger := selfsigned.New(t, "server"), selfsigned.New(t, "stranger")
+	id, stranger := testcert.NewIdentity(t, "server"), testcert.NewIdentity(t, "stranger")
 	port := servertest.FreePort(t)
 	start(t, fmt.Sprintf("tls-port %d", port), "tls-cert-file "+id.CertFile, "tls-key-file "+id.KeyFile, "tls-ca-cert-file "+id.CertFile)
 	known, err := dialTLS(t, port, id.Trust(t, id.Pair))

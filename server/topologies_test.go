@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/redistest"
@@ -257,9 +258,13 @@ func TestInfoHasThePolicyOfTheSelectedDatabase(t *testing.T) {
 func TestCheckPredictsTheRefusalsOfASpread(t *testing.T) {
 	t.Parallel()
 	ts := start(t)
-	ask := ts.host.Node.Serving().(interface {
-		Traffic(cluster.TrafficRequest) cluster.NodeTraffic
-	}).Traffic
+	ask := func(q cluster.TrafficRequest) cluster.NodeTraffic {
+		traffic, err := ts.host.Node.Serving().Traffic(q)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return traffic
+	}
 	const requests = `MGET a b; SUNION a b; SUNION {a}1 {a}2; SORT a BY w*; COPY a a DB 1; WATCH a b; UNWATCH; MULTI; GET a; GET b; EXEC
 		MULTI; DBSIZE; EXEC; MULTI; FLUSHALL; EXEC; EVAL "redis.call('set', 'b', 1)" 1 a; EVAL "redis.call('scan', 0)" 0
 		EVAL_RO "pcall(redis.call, 'get', 'b') redis.pcall('dbsize') redis.call('keys', '{a}*')" 1 a`
@@ -271,7 +276,7 @@ func TestCheckPredictsTheRefusalsOfASpread(t *testing.T) {
 	runPipeline(t, c, requests)
 	var predicted, refused []string
 	for _, x := range ask(q).Counts {
-		if x.Dependency != cluster.SplitCommand && x.Dependency != cluster.CaughtScriptCall {
+		if x.Dependency != command.SplitCommand && x.Dependency != command.CaughtScriptCall {
 			predicted = append(predicted, fmt.Sprint(x))
 		}
 	}

@@ -9,8 +9,10 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm/peer"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
+	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/internal/pubsub"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/session"
 )
 
@@ -75,7 +77,6 @@ func (srv *Server) servePeers() error {
 	}
 	srv.startRelay()
 	srv.search.Serve(m.Endpoint.Serve(peer.Service{Kind: peer.Search}))
-	// Shared links come first: a node that finds only the other service may take this one for an earlier release.
 	if err := srv.host.ServeLinks(m.Endpoint.Serve(peer.Service{Kind: peer.Link})); err != nil {
 		return err
 	}
@@ -88,7 +89,7 @@ func (srv *Server) servePeers() error {
 func (srv *Server) startRelay() {
 	m := srv.host.Node.Member
 	o := pubsub.RelayOptions{Dial: srv.dialForward, Counts: !srv.host.Node.Clustered, Log: srv.host.Log}
-	o.CatchUp = srv.host.Node.Internal().DeliverMissedMessages
+	o.CatchUp = srv.host.Node.DeliverMissedMessages
 	o.Sources = func() (list []string) {
 		if v := m.View(); v != nil {
 			for _, n := range v.Document.Nodes {
@@ -130,7 +131,7 @@ const leaderPollInterval = 50 * time.Millisecond
 // pollTopology polls the cluster map and notifies clients of changes until ctx is done.
 func (srv *Server) pollTopology(ctx context.Context, topology node.Topology) {
 	before := topology.Map()
-	for range node.Every(ctx, leaderPollInterval, nil) {
+	for range background.Every(ctx, leaderPollInterval, nil) {
 		after := topology.Map()
 		srv.topologyChanged(before, after)
 		before = after
@@ -139,7 +140,7 @@ func (srv *Server) pollTopology(ctx context.Context, topology node.Topology) {
 
 // topologyChanged notifies Sentinel's clients, and sessions that are forwarded or wait for a leader, that the map has changed. It may
 // be called from any goroutine.
-func (srv *Server) topologyChanged(before, after *node.ClusterMap) {
+func (srv *Server) topologyChanged(before, after *membership.ClusterMap) {
 	if len(before.Shards) == 0 || len(after.Shards) == 0 {
 		return
 	}
@@ -154,13 +155,13 @@ func (srv *Server) topologyChanged(before, after *node.ClusterMap) {
 		}
 		srv.leaderChanged(from, to)
 	}
-	if !slices.EqualFunc(before.Shards, after.Shards, func(a, b node.ClusterShard) bool { return a.Leader == b.Leader && a.Led == b.Led }) {
+	if !slices.EqualFunc(before.Shards, after.Shards, func(a, b membership.ClusterShard) bool { return a.Leader == b.Leader && a.Led == b.Led }) {
 		srv.host.LeadershipMoved()
 	}
 }
 
 // leaderChanged notifies Sentinel's clients that the shard has another leader. It may be called from any goroutine.
-func (srv *Server) leaderChanged(from, to *node.ClusterNode) {
+func (srv *Server) leaderChanged(from, to *membership.ClusterNode) {
 	if srv.host.Node.Clustered || from == nil || to == nil || from.ID == to.ID {
 		return
 	}
@@ -171,7 +172,7 @@ func (srv *Server) leaderChanged(from, to *node.ClusterNode) {
 	// node-redis misses +switch-master. It asks for the master again after this event, which a Sentinel sends next.
 	demoted := func(secure bool) []byte {
 		port := from.ClientPort(secure)
-		return fmt.Appendf(nil, "slave %s %s %d @ %s %s %d", node.HostPort(from.Host, port), from.Host, port, srv.host.Config.Load().Cluster.SentinelMasterName, to.Host, to.ClientPort(secure))
+		return fmt.Appendf(nil, "slave %s %s %d @ %s %s %d", membership.HostPort(from.Host, port), from.Host, port, srv.host.Config.Load().Cluster.SentinelMasterName, to.Host, to.ClientPort(secure))
 	}
 	srv.host.Messages.PublishHere([]byte("+slave"), demoted(false), demoted(true))
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -24,20 +24,20 @@ import (
 type fakeTopology struct {
 	mu struct {
 		sync.Mutex
-		m         *node.ClusterMap
-		progress  map[uint32]node.ShardProgress
+		m         *membership.ClusterMap
+		progress  map[uint32]membership.ShardProgress
 		transfers []string
 		refuse    error
 	}
 }
 
-func (f *fakeTopology) Map() *node.ClusterMap {
+func (f *fakeTopology) Map() *membership.ClusterMap {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.m
 }
 
-func (f *fakeTopology) Progress(shard uint32) node.ShardProgress {
+func (f *fakeTopology) Progress(shard uint32) membership.ShardProgress {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.progress[shard]
@@ -51,17 +51,17 @@ func (f *fakeTopology) Transfer(_ context.Context, shard uint32, to string) erro
 }
 
 // change changes the map.
-func (f *fakeTopology) change(change func(m *node.ClusterMap)) {
+func (f *fakeTopology) change(change func(m *membership.ClusterMap)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	next := *f.mu.m
-	next.Nodes = append([]node.ClusterNode(nil), next.Nodes...)
-	next.Shards = append([]node.ClusterShard(nil), next.Shards...)
+	next.Nodes = append([]membership.ClusterNode(nil), next.Nodes...)
+	next.Shards = append([]membership.ClusterShard(nil), next.Shards...)
 	change(&next)
 	f.mu.m = &next
 }
 
-func (f *fakeTopology) setProgress(shard uint32, p node.ShardProgress) {
+func (f *fakeTopology) setProgress(shard uint32, p membership.ShardProgress) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.progress[shard] = p
@@ -72,22 +72,22 @@ func fakeID(n int) string { return strings.Repeat(strconv.Itoa(n), 40) }
 // newFakeTopology returns a cluster of three nodes, in which self is the test's server. All nodes hold all shards, and
 // lead them round-robin.
 func newFakeTopology(self, shards int) *fakeTopology {
-	m := &node.ClusterMap{ID: strings.Repeat("c", 40), Epoch: 7, Self: fakeID(self)}
+	m := &membership.ClusterMap{ID: strings.Repeat("c", 40), Epoch: 7, Self: fakeID(self)}
 	var ids []string
 	for n := 1; n <= 3; n++ {
-		m.Nodes = append(m.Nodes, node.ClusterNode{ID: fakeID(n), Host: fmt.Sprint("10.0.0.", n), Port: 7000 + n, PeerPort: 17000 + n})
+		m.Nodes = append(m.Nodes, membership.ClusterNode{ID: fakeID(n), Host: fmt.Sprint("10.0.0.", n), Port: 7000 + n, PeerPort: 17000 + n})
 		ids = append(ids, fakeID(n))
 	}
 	f := &fakeTopology{}
-	f.mu.progress = map[uint32]node.ShardProgress{}
+	f.mu.progress = map[uint32]membership.ShardProgress{}
 	for i := range shards {
 		from, to := i*front.Slots/shards, (i+1)*front.Slots/shards-1
-		m.Shards = append(m.Shards, node.ClusterShard{ID: uint32(i + 1), Slots: []cluster.Range{{From: uint16(from), To: uint16(to)}},
+		m.Shards = append(m.Shards, membership.ClusterShard{ID: uint32(i + 1), Slots: []cluster.Range{{From: uint16(from), To: uint16(to)}},
 			Leader: fakeID(i%3 + 1), Led: true, Term: 5, Replicas: ids, Voters: 3})
-		p := node.ShardProgress{Applied: 100}
+		p := membership.ShardProgress{Applied: 100}
 		for n := 1; n <= 3; n++ {
 			if n != self {
-				p.Replicas = append(p.Replicas, node.ReplicaProgress{Node: fakeID(n), Held: uint64(90 + n), Synced: 90, Online: true})
+				p.Replicas = append(p.Replicas, membership.ReplicaProgress{Node: fakeID(n), Held: uint64(90 + n), Synced: 90, Online: true})
 			}
 		}
 		f.mu.progress[uint32(i+1)] = p
@@ -171,7 +171,7 @@ func TestClusterMapAsClientsReadIt(t *testing.T) {
 	if info := raw.Do("CLUSTER", "INFO"); !strings.Contains(info, "cluster_state:ok\r\n") || !strings.Contains(info, "cluster_size:3\r\n") || !strings.Contains(info, "cluster_slots_ok:16384\r\n") {
 		t.Error(info)
 	}
-	f.change(func(m *node.ClusterMap) { m.Shards[1].Led, m.Nodes[1].Down = false, true })
+	f.change(func(m *membership.ClusterMap) { m.Shards[1].Led, m.Nodes[1].Down = false, true })
 	if info := raw.Do("CLUSTER", "INFO"); !strings.Contains(info, "cluster_state:fail\r\n") {
 		t.Error(info)
 	}
@@ -194,9 +194,9 @@ func TestClusterMapAsClientsReadIt(t *testing.T) {
 func TestEveryNodeHasOneRole(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(4, 4)
-	f.change(func(m *node.ClusterMap) {
+	f.change(func(m *membership.ClusterMap) {
 		for n := 4; n <= 5; n++ {
-			m.Nodes = append(m.Nodes, node.ClusterNode{ID: fakeID(n), Host: fmt.Sprint("10.0.0.", n), Port: 7000 + n, PeerPort: 17000 + n})
+			m.Nodes = append(m.Nodes, membership.ClusterNode{ID: fakeID(n), Host: fmt.Sprint("10.0.0.", n), Port: 7000 + n, PeerPort: 17000 + n})
 		}
 		for i := range m.Shards {
 			m.Shards[i].Replicas = []string{fakeID(1), fakeID(2), fakeID(3), fakeID(4), fakeID(5)}
@@ -274,7 +274,7 @@ func TestClusterFollower(t *testing.T) {
 	f.mu.refuse = errors.New("it is behind")
 	f.mu.Unlock()
 	c.Must("CLUSTER FAILOVER FORCE", "-ERR the leadership could not be transferred: it is behind\r\n")
-	f.change(func(m *node.ClusterMap) { m.Shards[0].Leader = fakeID(3) })
+	f.change(func(m *membership.ClusterMap) { m.Shards[0].Leader = fakeID(3) })
 	c.Must("CLUSTER FAILOVER", "-ERR You should send CLUSTER FAILOVER to a replica\r\n")
 	for _, l := range []string{"MEET 1.2.3.4 5", "FORGET x", "ADDSLOTS 1", "DELSLOTS 1", "SETSLOT 1 STABLE", "RESET", "REPLICATE x", "ADDSLOTSRANGE 1 2", "BUMPEPOCH", "FLUSHSLOTS"} {
 		if got := c.Do(strings.Fields("CLUSTER " + l)...); !strings.HasPrefix(got, "-ERR CLUSTER "+strings.Fields(l)[0]+" ") || !strings.Contains(got, "larder cluster ") {
@@ -288,7 +288,7 @@ func TestClusterFollower(t *testing.T) {
 func TestLeaderWithoutMajority(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(1, 1)
-	f.change(func(m *node.ClusterMap) { m.Shards[0].Led = false })
+	f.change(func(m *membership.ClusterMap) { m.Shards[0].Led = false })
 	c := startFake(t, f, "cluster-enabled yes").dial()
 	c.Must("ROLE", "*5\r\n$5\r\nslave\r\n$1\r\n?\r\n:0\r\n$7\r\nconnect\r\n:100\r\n")
 	if info := c.Do("INFO", "replication"); !strings.Contains(info, "role:slave\r\nmaster_host:?\r\nmaster_port:0\r\nmaster_link_status:down\r\n") {
@@ -358,7 +358,7 @@ func TestRoleAndFailoverFollowTheTopology(t *testing.T) {
 		defer f.mu.Unlock()
 		return len(f.mu.transfers) == 1 && f.mu.transfers[0] == "1 "+fakeID(2)
 	})
-	f.change(func(m *node.ClusterMap) { m.Shards[0].Leader = fakeID(2) })
+	f.change(func(m *membership.ClusterMap) { m.Shards[0].Leader = fakeID(2) })
 	c.Must("ROLE", "*5\r\n$5\r\nslave\r\n$8\r\n10.0.0.2\r\n:7002\r\n$9\r\nconnected\r\n:100\r\n")
 	info = c.Do("INFO", "replication")
 	for _, want := range []string{"role:slave\r\n", "master_host:10.0.0.2\r\n", "master_port:7002\r\n", "master_link_status:up\r\n", "slave_repl_offset:100\r\n", "connected_slaves:0\r\n"} {
@@ -397,12 +397,12 @@ func TestWaitCoversTheShardsWrittenTo(t *testing.T) {
 	f := newFakeTopology(1, 3)
 	ts.onLoop(func() { ts.host.Topology = f })
 	leads := func(shard, leader int) {
-		f.change(func(m *node.ClusterMap) { m.Shards[shard-1].Leader = fakeID(leader) })
+		f.change(func(m *membership.ClusterMap) { m.Shards[shard-1].Leader = fakeID(leader) })
 	}
 	setHeld := func(shard uint32, held ...uint64) {
-		p := node.ShardProgress{Applied: 1 << 40}
+		p := membership.ShardProgress{Applied: 1 << 40}
 		for i, h := range held {
-			p.Replicas = append(p.Replicas, node.ReplicaProgress{Node: fakeID(i + 2), Held: h, Synced: h, Online: true})
+			p.Replicas = append(p.Replicas, membership.ReplicaProgress{Node: fakeID(i + 2), Held: h, Synced: h, Online: true})
 		}
 		f.setProgress(shard, p)
 	}
@@ -452,7 +452,7 @@ func TestWaitCountsFollowers(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(1, 1)
 	at := func(applied, a, b, synced uint64) {
-		f.setProgress(1, node.ShardProgress{Applied: applied, Replicas: []node.ReplicaProgress{
+		f.setProgress(1, membership.ShardProgress{Applied: applied, Replicas: []membership.ReplicaProgress{
 			{Node: fakeID(2), Held: a, Synced: synced, Online: true}, {Node: fakeID(3), Held: b, Synced: synced, Online: true}}})
 	}
 	ts := startFake(t, f)
@@ -476,7 +476,7 @@ func TestWaitCountsFollowers(t *testing.T) {
 	at(12, 10, 12, 10)
 	c.Send(servertest.Line("WAIT 2 0") + servertest.Line("PING"))
 	ts.waitsFor("replicas", 1)
-	f.change(func(m *node.ClusterMap) { m.Shards[0].Leader = fakeID(2) })
+	f.change(func(m *membership.ClusterMap) { m.Shards[0].Leader = fakeID(2) })
 	c.Want("-UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)\r\n")
 	c.Want("+PONG\r\n")
 	if got := c.Do("MULTI"); got != "+OK\r\n" {
@@ -488,13 +488,13 @@ func TestWaitCountsFollowers(t *testing.T) {
 func TestLearnersAreNotFailedOverTo(t *testing.T) {
 	t.Parallel()
 	f := newFakeTopology(1, 1)
-	learner := node.ReplicaProgress{Node: fakeID(2), Held: 100, Online: true, Learner: true}
-	f.setProgress(1, node.ShardProgress{Applied: 100, Replicas: []node.ReplicaProgress{learner, {Node: fakeID(3), Held: 100, Online: true}}})
+	learner := membership.ReplicaProgress{Node: fakeID(2), Held: 100, Online: true, Learner: true}
+	f.setProgress(1, membership.ShardProgress{Applied: 100, Replicas: []membership.ReplicaProgress{learner, {Node: fakeID(3), Held: 100, Online: true}}})
 	c := startFake(t, f).dial()
 	c.Must("FAILOVER TO 10.0.0.2 7002", "-ERR FAILOVER target HOST and PORT is not a replica.\r\n")
-	f.setProgress(1, node.ShardProgress{Applied: 100, Replicas: []node.ReplicaProgress{learner}})
+	f.setProgress(1, membership.ShardProgress{Applied: 100, Replicas: []membership.ReplicaProgress{learner}})
 	c.Must("FAILOVER", "-ERR FAILOVER requires connected replicas.\r\n")
-	f.change(func(m *node.ClusterMap) { m.Shards[0].Replicas, m.Shards[0].Voters = m.Shards[0].Replicas[:2], 1 })
+	f.change(func(m *membership.ClusterMap) { m.Shards[0].Replicas, m.Shards[0].Voters = m.Shards[0].Replicas[:2], 1 })
 	c.Must("SENTINEL FAILOVER mymaster", "-NOGOODSLAVE No suitable replica to promote\r\n")
 }
 
@@ -556,7 +556,7 @@ func TestClusterErrorsMatchRedis(t *testing.T) {
 	for _, mode := range []string{"no", "yes"} {
 		theirs := startRedis(t, "--cluster-enabled", mode, "--cluster-port", strconv.Itoa(servertest.FreePort(t))).dial()
 		ours := start(t, "cluster-enabled "+mode).dial()
-		for _, l := range strings.Split(strings.TrimSpace(clusterErrorLines), "\n") {
+		for l := range strings.SplitSeq(strings.TrimSpace(clusterErrorLines), "\n") {
 			words := strings.Fields(l)
 			if want, got := theirs.Do(words...), ours.Do(words...); got != want {
 				t.Errorf("cluster-enabled %s, %s:\n ours   %.600q\n theirs %.600q", mode, l, got, want)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm/peer"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/session"
 )
@@ -34,7 +34,7 @@ func TestClusterMapFromMetadata(t *testing.T) {
 		Migrations: []cluster.Migration{{From: 2, To: 1, Slots: []cluster.Range{{From: 100, To: 101}}, State: cluster.MigrationCopying},
 			{From: 1, To: 2, Slots: []cluster.Range{{From: 5, To: 5}}, State: cluster.MigrationFlipped}},
 	}
-	got := node.MapOf(cluster.NewView(d), id(1), node.Liveness{
+	got := membership.MapOf(cluster.NewView(d), id(1), membership.Liveness{
 		Leader: func(shard uint32) (cluster.NodeID, uint64) {
 			if shard == 1 {
 				return id(1), 5
@@ -43,20 +43,20 @@ func TestClusterMapFromMetadata(t *testing.T) {
 		},
 		Down: func(node cluster.NodeID) bool { return node == id(2) },
 	})
-	want := &node.ClusterMap{ID: d.ClusterID, Epoch: 9, Self: fakeID(1),
-		Nodes: []node.ClusterNode{{ID: fakeID(1), Host: "10.0.0.1", Port: 7001, TLSPort: 7101, PeerPort: 17001}, {ID: fakeID(2), Host: "::1", Port: 7002, PeerPort: 17002, Down: true},
+	want := &membership.ClusterMap{ID: d.ClusterID, Epoch: 9, Self: fakeID(1),
+		Nodes: []membership.ClusterNode{{ID: fakeID(1), Host: "10.0.0.1", Port: 7001, TLSPort: 7101, PeerPort: 17001}, {ID: fakeID(2), Host: "::1", Port: 7002, PeerPort: 17002, Down: true},
 			{ID: fakeID(3), Host: "c.example", Port: 7003, PeerPort: 17003, Down: true}},
-		Shards: []node.ClusterShard{
+		Shards: []membership.ClusterShard{
 			{ID: 1, Slots: []cluster.Range{{From: 0, To: 99}}, Leader: fakeID(1), Led: true, Term: 5, Replicas: []string{fakeID(1), fakeID(2)}, Voters: 1},
 			{ID: 2, Slots: []cluster.Range{{From: 100, To: 16383}}, Leader: fakeID(3), Term: 6, Replicas: []string{fakeID(2), fakeID(1), fakeID(3)}, Voters: 1},
 			{ID: 3, Leader: fakeID(2), Replicas: []string{fakeID(2)}, Voters: 1},
 		},
-		Moves: []node.SlotMove{{Slots: []cluster.Range{{From: 100, To: 101}}, From: 2, To: 1}},
+		Moves: []membership.SlotMove{{Slots: []cluster.Range{{From: 100, To: 101}}, From: 2, To: 1}},
 	}
 	if n := got.Node(fakeID(3)); n != &got.Nodes[2] || got.Node(fakeID(4)) != nil {
 		t.Errorf("looking up the third node returned %+v", n)
 	}
-	if got = (&node.ClusterMap{ID: got.ID, Epoch: got.Epoch, Self: got.Self, Nodes: got.Nodes, Shards: got.Shards, Moves: got.Moves}); !reflect.DeepEqual(got, want) {
+	if got = (&membership.ClusterMap{ID: got.ID, Epoch: got.Epoch, Self: got.Self, Nodes: got.Nodes, Shards: got.Shards, Moves: got.Moves}); !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
 }
@@ -77,7 +77,7 @@ func TestForwardOverThePeerPort(t *testing.T) {
 		ends = append(ends, e)
 		ts := start(t, "io-threads 1")
 		servers = append(servers, ts)
-		if err := ts.host.ServeForwarded(e.Serve(peer.Service{Kind: peer.Forward})); err != nil {
+		if err := ts.host.ServeLinks(e.Serve(peer.Service{Kind: peer.Link})); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -85,10 +85,10 @@ func TestForwardOverThePeerPort(t *testing.T) {
 		ts.forwardTo(&session.Forwarding{
 			Leads:  func() bool { return f.Map().Shards[0].Leads(fakeID(i + 1)) },
 			Leader: func() string { return f.Map().Shards[0].Leader },
-			Dial: func(ctx context.Context, node string) (net.Conn, error) {
+			DialLink: func(ctx context.Context, node string) (net.Conn, error) {
 				for n := range ends {
 					if node == fakeID(n+1) {
-						return ends[i].Dial(ctx, ends[n].Addr().String(), peer.Service{Kind: peer.Forward})
+						return ends[i].Dial(ctx, ends[n].Addr().String(), peer.Service{Kind: peer.Link})
 					}
 				}
 				return nil, fmt.Errorf("no node %s", node)
@@ -121,7 +121,7 @@ func TestForwardOverThePeerPort(t *testing.T) {
 		t.Errorf("%.100q", got)
 	}
 	before := f.Map()
-	f.change(func(m *node.ClusterMap) { m.Shards[0].Leader = fakeID(2) })
+	f.change(func(m *membership.ClusterMap) { m.Shards[0].Leader = fakeID(2) })
 	for _, ts := range servers {
 		ts.topologyChanged(before, f.Map())
 	}

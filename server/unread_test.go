@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/certs/selfsigned"
+	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -17,7 +17,7 @@ import (
 func TestPipelineBeforeReading(t *testing.T) {
 	long.Costly(t, "needs pipelines that exceed the buffers of sockets")
 	t.Parallel()
-	ca, port := selfsigned.New(t, "larder"), servertest.FreePort(t)
+	ca, port := testcert.NewIdentity(t, "larder"), servertest.FreePort(t)
 	ts := start(t, fmt.Sprintf("tls-port %d", port), "tls-auth-clients no", "tls-cert-file "+ca.CertFile, "tls-key-file "+ca.KeyFile)
 	_, follower := startPair(t)
 	overTLS, err := dialTLS(t, port, ca.Trust(t))

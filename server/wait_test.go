@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/raftfsm/peer"
-	"github.com/larder-db/larder/server/certs/selfsigned"
 	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/transport"
 )
@@ -77,9 +77,8 @@ func TestBlockedClientsAreShown(t *testing.T) {
 	}
 }
 
-// connectPeers makes the follower forward over real cluster port connections. Unless shared is set, the leader lacks shared
-// links, like a release before 0.8.0.
-func connectPeers(t *testing.T, leader, follower *testServer, shared bool) {
+// connectPeers makes the follower forward over real cluster port connections.
+func connectPeers(t *testing.T, leader, follower *testServer) {
 	t.Helper()
 	listen := func(name string) *peer.Endpoint {
 		e, err := peer.Listen(peer.Options{Bind: []string{"127.0.0.1"}, Secret: "a secret of this test",
@@ -94,10 +93,8 @@ func connectPeers(t *testing.T, leader, follower *testServer, shared bool) {
 	if err := leader.host.ServeForwarded(to.Serve(peer.Service{Kind: peer.Forward})); err != nil {
 		t.Fatal(err)
 	}
-	if shared {
-		if err := leader.host.ServeLinks(to.Serve(peer.Service{Kind: peer.Link})); err != nil {
-			t.Fatal(err)
-		}
+	if err := leader.host.ServeLinks(to.Serve(peer.Service{Kind: peer.Link})); err != nil {
+		t.Fatal(err)
 	}
 	dialer := func(kind byte) func(context.Context, string) (net.Conn, error) {
 		return func(ctx context.Context, node string) (net.Conn, error) {
@@ -106,9 +103,6 @@ func connectPeers(t *testing.T, leader, follower *testServer, shared bool) {
 	}
 	follower.onLoop(func() {
 		follower.host.Forwarding.Dial, follower.host.Forwarding.DialLink = dialer(peer.Forward), dialer(peer.Link)
-		if !shared {
-			follower.host.Forwarding.DialLink = nil
-		}
 	})
 }
 
@@ -116,13 +110,10 @@ func connectPeers(t *testing.T, leader, follower *testServer, shared bool) {
 // with or without pipelined commands, over TCP, a Unix socket, TLS and forwarding.
 func TestBlockedClientsThatDisconnectAreReleased(t *testing.T) {
 	t.Parallel()
-	id := selfsigned.New(t, "server")
+	id := testcert.NewIdentity(t, "server")
 	plain, open, secure := servertest.FreePort(t), servertest.FreePort(t), servertest.FreePort(t)
 	leader, follower := startPair(t, fmt.Sprint("port ", plain))
-	connectPeers(t, leader, follower, true)
-	unshared := servertest.FreePort(t)
-	oldLeader, oldFollower := startPair(t, fmt.Sprint("port ", unshared))
-	connectPeers(t, oldLeader, oldFollower, false)
+	connectPeers(t, leader, follower)
 	ts := start(t, fmt.Sprint("port ", open), fmt.Sprint("tls-port ", secure), "tls-auth-clients no", "tls-cert-file "+id.CertFile, "tls-key-file "+id.KeyFile)
 	dialPlain := func(port int) func() *servertest.Client {
 		return func() *servertest.Client {
@@ -146,7 +137,6 @@ func TestBlockedClientsThatDisconnectAreReleased(t *testing.T) {
 		waits, asks *testServer // the server where the client blocks, and the one that it is connected to
 	}{
 		{"plain", dialPlain(open), ts, ts}, {"unix", ts.dial, ts, ts}, {"tls", overTLS, ts, ts}, {"forwarded", dialPlain(plain), leader, follower},
-		{"forwarded without a shared link", dialPlain(unshared), oldLeader, oldFollower},
 	} {
 		for _, after := range []string{"", "PING\n", "GET a\n", "GET a\nPING\n"} {
 			for _, half := range []bool{false, true} {
@@ -177,15 +167,6 @@ func TestBlockedClientsThatDisconnectAreReleased(t *testing.T) {
 func TestHalfClosedClientGetsForwardedReplies(t *testing.T) {
 	t.Parallel()
 	ts, l := startForwarding(t)
-	ts.onLoop(func() {
-		ts.host.Forwarding.Dial = func(context.Context, string) (net.Conn, error) {
-			here, there, err := transport.Pair()
-			if err == nil {
-				l.conns <- &leaderConn{Client: servertest.NewClient(t, there)}
-			}
-			return here, err
-		}
-	})
 	c := ts.dial()
 	c.Send(servertest.Pipeline("GET a\nCLIENT GETNAME\nGET b"))
 	transport.EndWriting(c.Conn)

@@ -6,13 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // TestWallClockShiftsAndSkews checks that the fault-injection clock applies a fixed shift plus a drift that grows with elapsed time.
 func TestWallClockShiftsAndSkews(t *testing.T) {
 	at := time.Unix(1000, 0)
-	var c node.WallClock
+	var c process.WallClock
 	if got := c.Offset(at); got != 0 {
 		t.Errorf("without a fault: %v", got)
 	}

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 // watchdog exits the process when an event loop or a shard's apply loop is deadlocked. Otherwise clients would wait
@@ -65,7 +65,7 @@ func newWatchdog(log *slog.Logger, subjects func() []watchdogSubject, onDeadlock
 // run checks periodically until ctx is done or a deadlock is found.
 func (w *watchdog) run(ctx context.Context) {
 	last := time.Now()
-	for range node.Every(ctx, w.interval, nil) {
+	for range background.Every(ctx, w.interval, nil) {
 		now := time.Now()
 		if now.Sub(last) > 2*w.interval {
 			w.progress, w.blockedChecks = nil, 0

@@ -24,7 +24,7 @@ func TestWatchdogWaitsForTheDisk(t *testing.T) {
 		}
 		return stuck
 	}
-	disk := ts.host.Node.Internal().Health().Disk
+	disk := ts.host.Node.Health().Disk
 	read := disk.Begin(diskwatch.Read, 0)
 	if stuck := findDeadlock(); stuck != "" {
 		t.Errorf("%s counts as deadlocked during a read", stuck)
@@ -38,7 +38,7 @@ func TestWatchdogWaitsForTheDisk(t *testing.T) {
 func TestMetricsShowAStallThatBlocksInfo(t *testing.T) {
 	long.Test(t, "waits for a stall in real time")
 	ts := start(t)
-	health, keys := ts.host.Node.Internal().Health(), ts.host.Node.Sole().Engine.Keys()
+	health, keys := ts.host.Node.Health(), ts.host.Node.Sole().Engine.Keys()
 	defer health.Disk.Begin(diskwatch.Append, 0).End()
 	servertest.Eventually(t, "the disk is stalled", health.DiskIsStalled)
 	if info := ts.metricsInfo(); !strings.Contains(info, "larder_disk_stalled:1") {

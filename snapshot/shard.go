@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
 )
 
@@ -26,7 +27,7 @@ func Pin(e *engine.Engine, cluster string, shard uint32) (*Pinned, error) {
 	if !ok || m.Index == 0 {
 		return nil, errors.Join(errors.New("snapshot: the shard has no checkpoint"), view.Close())
 	}
-	seed, err := engine.Seed(m.State)
+	seed, err := keyspace.StateSeed(m.State)
 	if err != nil {
 		return nil, errors.Join(err, view.Close())
 	}
@@ -45,6 +46,20 @@ func (p *Pinned) Write(to io.Writer) (Totals, error) { return p.write(to, versio
 
 // WriteCompact writes the whole snapshot in the compact format.
 func (p *Pinned) WriteCompact(to io.Writer) (Totals, error) { return p.write(to, versionCompact) }
+
+// WriteWithoutKeys writes a snapshot that has no records, and the state of keyspace.StateWithoutKeys.
+func (p *Pinned) WriteWithoutKeys(to io.Writer) (_ Totals, err error) {
+	h := p.header
+	if h.State, err = keyspace.StateWithoutKeys(h.State); err != nil {
+		return Totals{}, err
+	}
+	w, err := newWriter(to, h, versionCompact)
+	if err != nil {
+		return Totals{}, err
+	}
+	defer w.frames.abandon()
+	return w.Close()
+}
 
 // newWriter begins a stream of the given version, or of its form with stamps if the store has those.
 func (p *Pinned) newWriter(to io.Writer, version byte) (*Writer, error) {
@@ -76,7 +91,7 @@ func (p *Pinned) Close() error { return p.view.Close() }
 
 // Keys returns the number of keys in the slots that the shard owns, or 0 if this release cannot read the state.
 func (h Header) Keys() (keys int64) {
-	state, _ := engine.SummarizeState(h.State)
+	state, _ := keyspace.SummarizeState(h.State)
 	for _, n := range state.Keys {
 		keys += n
 	}
@@ -102,7 +117,7 @@ func Stage(e *engine.Engine, cluster string, shard uint32, from io.Reader) (_ *S
 	if h.Cluster != cluster || h.Shard != shard {
 		return nil, fmt.Errorf("the snapshot belongs to shard %d of cluster %q, but this is shard %d of cluster %q", h.Shard, h.Cluster, shard, cluster)
 	}
-	if seed, err := engine.Seed(h.State); err != nil || seed != h.Seed {
+	if seed, err := keyspace.StateSeed(h.State); err != nil || seed != h.Seed {
 		return nil, errors.Join(fmt.Errorf("%w: the hash seeds of its state and its header differ", ErrCorrupt), err)
 	}
 	replacement, err := e.Store().NewReplacement()

@@ -31,9 +31,6 @@ type Writer struct {
 // NewWriter begins a snapshot on w.
 func NewWriter(w io.Writer, h Header) (*Writer, error) { return newWriter(w, h, versionPlain) }
 
-// NewCompactWriter begins a snapshot in the compact format (version 2), which older releases cannot read.
-func NewCompactWriter(w io.Writer, h Header) (*Writer, error) { return newWriter(w, h, versionCompact) }
-
 func newWriter(w io.Writer, h Header, version byte) (*Writer, error) {
 	header := h.append(nil)
 	if len(header) > maxHeaderSize {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 type record struct{ key, value string }
@@ -213,7 +212,7 @@ func TestDamagedStreamsAreTold(t *testing.T) {
 
 func damage(t *testing.T, records []record, step int) {
 	stream := written(t, testHeader, records)
-	for at := 0; at < len(stream); at += step * race.Factor {
+	for at := 0; at < len(stream); at += step * long.RaceFactor {
 		_, read, err := all(bytes.NewReader(stream[:at]))
 		if !errors.Is(err, ErrCorrupt) || !slices.Equal(read, records[:len(read)]) {
 			t.Fatalf("cut at %d: %v", at, err)

@@ -16,7 +16,7 @@ jobs:
     env:
       GOCACHE: /root/go-build
     container:
-      image: golang:1.26-bookworm # Debian 12 has the redis-server 7.0 that tests compare with.
+      image: golang:1.27-bookworm # Debian 12 has the redis-server 7.0 that tests compare with.
       options: --init --privileged # Tests mount file systems and create network interfaces.
     steps:
       - uses: actions/checkout@v4
@@ -36,7 +36,7 @@ jobs:
           key: go-${{ runner.arch }}-${{ steps.go.outputs.version }}-${{ hashFiles('**/go.sum', 'Makefile') }}
       - uses: actions/setup-node@v4
         with:
-          node-version: 22
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

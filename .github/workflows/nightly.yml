@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     container:
-      image: golang:1.26-bookworm # Debian 12 has the redis-server 7.0 that tests compare with.
+      image: golang:1.27-bookworm # Debian 12 has the redis-server 7.0 that tests compare with.
       options: --init --privileged # Tests mount file systems and create network interfaces.
     steps:
       - uses: actions/checkout@v4
@@ -23,7 +23,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-node@v4
         with:
-          node-version: 22
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
@@ -61,7 +61,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - run: make simulate T=2h
       - run: make simulate MUTATIONS=all
       - if: failure()

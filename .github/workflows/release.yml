@@ -41,7 +41,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false # Build releases only from the sources.
       - uses: azure/setup-helm@v4
       - uses: docker/setup-qemu-action@v3 # The image's RUN step needs the target's architecture.

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Fault is a failure to inject into an operation.

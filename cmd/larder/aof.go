@@ -13,7 +13,7 @@ import (
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/datadir"
 )
 
 type aofCmd struct {
@@ -28,7 +28,7 @@ type dirArg struct {
 }
 
 func (f *dirArg) path() string {
-	if in := node.LogFolder(vfs.Default, f.Dir); isDir(in) {
+	if in := datadir.LogPath(vfs.Default, f.Dir); isDir(in) {
 		return in
 	}
 	return f.Dir

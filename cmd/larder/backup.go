@@ -14,10 +14,12 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"golang.org/x/term"
+
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/plural"
-	"github.com/larder-db/larder/server"
+	"github.com/larder-db/larder/server/node"
 )
 
 type backupCmd struct {
@@ -63,7 +65,7 @@ func (c *backupNowCmd) Run() error {
 	begun := time.Now()
 	status := backupStatusLine{printed: begun}
 	m, err := backup.Take(ctx, client, to, backup.Options{
-		Release: server.Version, Clock: time.Now, Random: rand.Uint64, EncryptTo: c.EncryptTo, ReleaseLog: true,
+		Release: node.Version, Clock: time.Now, Random: rand.Uint64, EncryptTo: c.EncryptTo, ReleaseLog: true,
 		Progress: func(done float64) { status.print(cluster.NewEstimate(done, time.Since(begun))) },
 		Told: func(s *backup.Shard) {
 			status.clear()
@@ -90,7 +92,7 @@ func (l *backupStatusLine) print(e *cluster.Estimate) {
 	if e == nil || time.Since(l.printed) < time.Second {
 		return
 	}
-	if l.printed, l.visible = time.Now(), stderrIsTerminal(); l.visible {
+	if l.printed, l.visible = time.Now(), term.IsTerminal(int(os.Stderr.Fd())); l.visible {
 		printStatusLine("backing up: " + e.String())
 	}
 }
@@ -178,6 +180,16 @@ type listedBackup struct {
 	Keys    int64      `json:"keys"`
 	Bytes   int64      `json:"bytes"` // size in the backup location
 	Fault   string     `json:"fault,omitempty"`
+
+	Omitted cluster.DatabaseSet `json:"omitted_databases,omitzero"`
+}
+
+// describeWhole returns the state of an intact backup.
+func describeWhole(omitted cluster.DatabaseSet) string {
+	if omitted.IsZero() {
+		return "whole"
+	}
+	return "whole; " + backup.DescribeOmitted(omitted)
 }
 
 func (c *backupListCmd) Run() error {
@@ -200,6 +212,7 @@ func (c *backupListCmd) Run() error {
 		if m := b.Manifest; m != nil {
 			begun := m.Time()
 			l.Begun, l.Shards, l.Keys = &begun, len(m.Shards), m.Keys()
+			l.Omitted = m.Document.OmittedDatabases()
 		}
 		if err := b.CheckStorage(ctx); err != nil {
 			l.Fault = err.Error()
@@ -255,7 +268,7 @@ func printBackups(w io.Writer, list []listedBackup) error {
 	p := func(format string, args ...any) { _, _ = fmt.Fprintf(t, format, args...) } // Flush returns any error
 	p("BACKUP\tCLUSTER\tTAKEN\tSHARDS\tKEYS\tSIZE\tSTATE\n")
 	for _, b := range list {
-		taken, state := "-", "whole"
+		taken, state := "-", describeWhole(b.Omitted)
 		if b.Begun != nil {
 			taken = b.Begun.Format(time.DateTime + " UTC")
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,7 @@ import (
 	"os"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/server"
+	"github.com/larder-db/larder/server/recovery"
 )
 
 type backupCheckCmd struct {
@@ -54,7 +55,7 @@ func (c *backupCheckCmd) Run() error {
 				faulty++
 				fmt.Printf("%s: %v\n", b.Name, err)
 			} else {
-				fmt.Printf("%s: whole\n", b.Name)
+				fmt.Printf("%s: %s\n", b.Name, describeWhole(b.Manifest.Document.OmittedDatabases()))
 			}
 			if ctx.Err() != nil {
 				return ctx.Err()
@@ -71,10 +72,7 @@ func (c *backupCheckCmd) Run() error {
 		return err
 	}
 	for _, h := range histories {
-		err = errors.Join(err, printLogProblems(h), h.CheckOverlaps(ctx), checkPlan(ctx, h))
-		if c.Read {
-			err = errors.Join(err, verifyHistory(ctx, h))
-		}
+		err = errors.Join(err, printLogProblems(h), h.CheckOverlaps(ctx), checkPlan(ctx, h), c.checkHistory(ctx, h))
 		if c.Restore {
 			err = errors.Join(err, c.checkByRestore(ctx, h))
 		}
@@ -95,9 +93,14 @@ func checkPlan(ctx context.Context, h *backup.History) error {
 	switch {
 	case errors.Is(err, backup.ErrLocked), errors.Is(err, backup.ErrNoBackup): // the first needs --identity, and the second is reported already
 		err = nil
+	case errors.Is(err, backup.ErrIncomplete): // a restore's advice does not apply here
+		err = cmp.Or(h.CheckEnd(ctx), err)
 	case err == nil:
 		_, _, usersErr := plan.Users(ctx)
-		err = errors.Join(plan.Fault(), plan.Incomplete(), usersErr)
+		err = errors.Join(plan.Fault(), usersErr)
+		if omitted, _ := plan.OmittedDatabases(ctx); !omitted.IsZero() { // the error is that of the users
+			fmt.Printf("cluster %.8s, newest state: %s\n", h.Cluster, backup.DescribeOmitted(omitted))
+		}
 	}
 	if err == nil {
 		err = h.CheckEnd(ctx)
@@ -108,12 +111,18 @@ func checkPlan(ctx context.Context, h *backup.History) error {
 	return nil
 }
 
-// verifyHistory implements --read for everything but the backups.
-func verifyHistory(ctx context.Context, h *backup.History) error {
-	if err := h.Verify(ctx); err != nil {
+// checkHistory looks for lost log files, and with --read verifies everything but the backups.
+func (c *backupCheckCmd) checkHistory(ctx context.Context, h *backup.History) error {
+	err := h.CheckHoles(ctx)
+	if c.Read {
+		err = errors.Join(err, h.Verify(ctx))
+	}
+	if err != nil {
 		return fmt.Errorf("cluster %.8s: some points in time cannot be restored:\n%w", h.Cluster, err)
 	}
-	fmt.Printf("cluster %.8s: the stored log files and restore points have no damage\n", h.Cluster)
+	if c.Read {
+		fmt.Printf("cluster %.8s: the stored log files and restore points have no damage\n", h.Cluster)
+	}
 	return nil
 }
 
@@ -145,7 +154,7 @@ func printLogProblems(h *backup.History) (err error) {
 // checkByRestore implements --restore.
 func (c *backupCheckCmd) checkByRestore(ctx context.Context, h *backup.History) error {
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
-	return server.ProveBackups(ctx, c.Scratch, h, log, func(shard uint32, entries uint64) {
+	return recovery.Prove(ctx, c.Scratch, h, log, func(shard uint32, entries uint64) {
 		fmt.Printf("cluster %.8s, shard %d: the previous backup plus %d entries matches the last backup\n", h.Cluster, shard, entries)
 	})
 }

@@ -18,17 +18,19 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/textfile"
-	"github.com/larder-db/larder/server"
+	"github.com/larder-db/larder/server/node"
 )
 
-// clusterCmd groups the commands that use a node's admin API.
+// clusterCmd groups the commands that set up a node, or use its admin API.
 type clusterCmd struct {
+	Init           clusterInitCmd           `cmd:"" help:"Make the server on this machine the first node of a secure cluster, keeping its data."`
+	Join           clusterJoinCmd           `cmd:"" help:"Make the server on this machine a node of the cluster that a token names."`
 	Status         clusterStatusCmd         `cmd:"" help:"Show nodes, shards, moves and migrations."`
 	Wait           clusterWaitCmd           `cmd:"" help:"Wait until every shard has a leader and enough voters."`
 	Add            clusterAddCmd            `cmd:"" help:"Show how to add a node, or wait until one has joined."`
 	Drain          clusterDrainCmd          `cmd:"" help:"Move a node's replicas to other nodes."`
 	Undrain        clusterUndrainCmd        `cmd:"" help:"Return a drained node to service."`
-	Remove         clusterRemoveCmd         `cmd:"" help:"Remove a drained node."`
+	Remove         clusterRemoveCmd         `cmd:"" help:"Drain nodes, merge the shards that the others do not need, and remove the nodes."`
 	Replicas       clusterReplicasCmd       `cmd:"" help:"Set the number of replicas per shard."`
 	ReadReplicas   clusterReadersCmd        `cmd:"" help:"Set the number of additional, non-voting read replicas per shard."`
 	MoveDatabase   clusterMoveDatabaseCmd   `cmd:"" help:"Put a whole database on one shard, while its clients keep running."`
@@ -89,7 +91,7 @@ func (t adminTarget) client() (*cluster.AdminClient, error) {
 			}
 			own = append(own, cert)
 		}
-		_, told, err := server.Where(ctx, t.Addr, own...)
+		_, told, err := node.Where(ctx, t.Addr, own...)
 		if err != nil {
 			return nil, discoveryError(t.Addr, err)
 		}
@@ -188,7 +190,7 @@ func (s *clusterStatusCmd) Run() error {
 	}
 	var slots []cluster.BusySlot
 	if r.Balance == nil || s.call(http.MethodGet, "/v1/busy-slots", nil, &slots) != nil {
-		return nil // an earlier release, or a user who may not see the names of keys
+		return nil // the user may not see the names of keys
 	}
 	t := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)
 	_, _ = io.WriteString(t, formatBusySlots(slots)) // Flush returns any error
@@ -232,6 +234,9 @@ func printReport(w io.Writer, r *cluster.Report) error {
 	p("%s", formatBalance(r))
 	if r.Reshard != nil {
 		p("%s\n", reshardLine(r.Reshard))
+	}
+	for _, shard := range r.Merging {
+		p("shard %d is being merged into the others\n", shard)
 	}
 	if line := standbyLine(r, time.Now()); line != "" {
 		p("%s\n", line)

@@ -18,7 +18,7 @@ type clusterAddCmd struct {
 
 // Help is shown below the options.
 func (*clusterAddCmd) Help() string {
-	return "A node joins automatically when it is started with cluster-join. Without an address, this command prints instructions; with one, it waits for that node."
+	return "A node joins with larder cluster join, or when it is started with cluster-join. Without an address, this command prints instructions; with one, it waits for that node."
 }
 
 func (c *clusterAddCmd) Run() error {
@@ -56,7 +56,9 @@ func (c *clusterAddCmd) printInstructions(w io.Writer, options string) error {
 	if member == "" {
 		return errors.New("--addr is empty")
 	}
-	_, err := fmt.Fprintf(w, `A node joins automatically. Run this on its machine, with an empty data directory:
+	_, err := fmt.Fprintf(w, `Run larder cluster init on a member, and the larder cluster join that it prints on the new machine.
+
+To configure the node yourself instead, start it like this:
 
   larder server --dir DIR --port PORT --cluster-join %s --cluster-secret SECRET%s
 

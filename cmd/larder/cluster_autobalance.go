@@ -11,20 +11,22 @@ import (
 
 type clusterAutoBalanceCmd struct {
 	adminTarget
-	Mode   string `arg:"" enum:"on,off,once" help:"on, off, or once for a single run."`
-	DryRun bool   `help:"Print the plan for the present sizes and loads, but change nothing."`
-	Watch  bool   `help:"Wait until the run has ended, and print its progress."`
+	Mode      string `arg:"" enum:"on,off,once" help:"on, off, or once for a single run."`
+	Databases bool   `help:"Also move whole databases to new shards. MOVE, SWAPDB and COPY then fail between those that it has separated."`
+	DryRun    bool   `help:"Print the plan for the present sizes and loads, but change nothing."`
+	Watch     bool   `help:"Wait until the run has ended, and print its progress."`
 }
 
 // Help is shown below the options.
 func (*clusterAutoBalanceCmd) Help() string {
 	return "While it is on, a new node gets a shard and its share of the slots, and a drained node's shard is removed. " +
-		"A node that is much fuller or busier than the others for auto-balance-after seconds is relieved."
+		"A node that is much fuller or busier than the others for auto-balance-after seconds is relieved. " +
+		"--databases never spreads a database, nor separates two that requests have used together, or that were moved together."
 }
 
 func (c *clusterAutoBalanceCmd) Run() error {
 	var plan cluster.BalancePlan
-	if err := c.call(http.MethodPost, "/v1/auto-balance", cluster.AutoBalanceRequest{Mode: c.Mode, DryRun: c.DryRun}, &plan); err != nil {
+	if err := c.call(http.MethodPost, "/v1/auto-balance", cluster.AutoBalanceRequest{Mode: c.Mode, Databases: c.Databases, DryRun: c.DryRun}, &plan); err != nil {
 		return err
 	}
 	if c.Mode != "off" {
@@ -36,6 +38,8 @@ func (c *clusterAutoBalanceCmd) Run() error {
 		return nil
 	case c.Mode == "once":
 		fmt.Println("A run has started. larder cluster status shows its progress.")
+	case c.Databases:
+		fmt.Println("Auto-balance is on, also for whole databases.")
 	default:
 		fmt.Printf("Auto-balance is %s.\n", c.Mode)
 	}
@@ -103,6 +107,9 @@ func balanceLine(b *cluster.BalanceReport) string {
 	default:
 		return ""
 	}
+	if b.Databases {
+		line += ", also for whole databases"
+	}
 	if b.Trouble != "" {
 		line += ", waiting: " + b.Trouble
 	}
@@ -129,6 +136,9 @@ func formatBalance(r *cluster.Report) string {
 		if len(manual) > 0 {
 			fmt.Fprintf(&b, "placed manually, until larder cluster rebalance: %s\n", strings.Join(manual, ", "))
 		}
+	}
+	for _, group := range r.Balance.Together {
+		fmt.Fprintf(&b, "databases %v stay on one shard\n", group)
 	}
 	for _, advice := range r.Balance.Advice {
 		fmt.Fprintln(&b, advice)

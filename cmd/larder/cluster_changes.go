@@ -28,12 +28,6 @@ func (c *clusterUndrainCmd) Run() error {
 	return c.call(http.MethodPost, cluster.NodePath(c.Node, "/undrain"), nil, nil)
 }
 
-type clusterRemoveCmd struct{ nodeTarget }
-
-func (c *clusterRemoveCmd) Run() error {
-	return c.call(http.MethodDelete, cluster.NodePath(c.Node, ""), nil, nil)
-}
-
 type clusterReplicasCmd struct {
 	adminTarget
 	Count    int  `arg:"" help:"Replicas per shard, as far as there are enough nodes."`
@@ -46,8 +40,8 @@ func (c *clusterReplicasCmd) Run() error {
 		return err
 	}
 	if c.Count > 1 && cluster.VotersOf(c.Count) == 1 && !c.OneVoter {
-		fmt.Fprintf(os.Stderr, "larder: warning: %d replicas have one voter: if its node is lost, the shard stops without a failover, "+
-			"and its last writes may be lost. Use 3 replicas\n", c.Count)
+		fmt.Fprintf(os.Stderr, "larder: warning: %d replicas have one voter: if its node is lost, the shard stops without a failover. "+
+			"While the other node is down, writes are on one disk. Use 3 replicas\n", c.Count)
 	}
 	return nil
 }

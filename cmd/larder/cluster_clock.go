@@ -15,7 +15,7 @@ type clusterResetClockCmd struct {
 // Help is shown below the options.
 func (*clusterResetClockCmd) Help() string {
 	return "Shards correct their clocks automatically. This command does it at once, or reports what prevents it. " +
-		"See docs/clocks.md."
+		"See docs/failures.md#wrong-clocks."
 }
 
 func (c *clusterResetClockCmd) Run() error {

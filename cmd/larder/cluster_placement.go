@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
@@ -91,7 +92,7 @@ func printFindings(w io.Writer, plan *cluster.PlacementPlan) error {
 		}
 		if f.Fails {
 			result = "fails"
-		} else if f.Dependency == cluster.CaughtScriptCall {
+		} else if f.Dependency == command.CaughtScriptCall {
 			result = "caught"
 		}
 		p("%s\t%s\t%s\t%d\t%s\t%s\n", db, printable(f.Command), printable(f.User), f.Count, result, f.Reason)
@@ -137,9 +138,9 @@ shards may overlap, and other commands across slots fail. larder cluster move-da
 `
 
 // splitNotices describes the values of cluster.PlacementPlan.Splits.
-var splitNotices = map[cluster.Dependency]string{
-	cluster.DivisibleTransaction: "Transactions without WATCH are split by shard.\n",
-	cluster.SimpleTransaction: "Transactions that only set, expire or delete keys are split by shard. " +
+var splitNotices = map[command.Dependency]string{
+	command.DivisibleTransaction: "Transactions without WATCH are split by shard.\n",
+	command.SimpleTransaction: "Transactions that only set, expire or delete keys are split by shard. " +
 		"To split the others too, pass --split-transactions after larder cluster finalize.\n",
 }
 

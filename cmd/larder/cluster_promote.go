@@ -16,8 +16,9 @@ import (
 
 type clusterPromoteCmd struct {
 	adminTarget
-	Force   bool          `help:"Promote immediately, without catching up. Writes that are stored in follow-from may be lost, and shards may end at different points in time."`
-	Timeout time.Duration `help:"Maximum time to wait for the standby to catch up." default:"30m"`
+	Force      bool          `help:"Promote immediately, without catching up. Writes that are stored in follow-from may be lost, and shards may end at different points in time."`
+	KeepSource bool          `help:"Let the source continue to accept writes, as in a drill. By default, it refuses them within a minute."`
+	Timeout    time.Duration `help:"Maximum time to wait for the standby to catch up." default:"30m"`
 }
 
 // promoteProgressInterval is how often promote prints how far the standby has caught up.
@@ -44,7 +45,7 @@ func (c *clusterPromoteCmd) Run() error {
 // promote repeats the request for as long as the standby is catching up.
 func (c *clusterPromoteCmd) promote() (p cluster.PromoteResult, err error) {
 	for deadline := time.Now().Add(c.Timeout); ; {
-		err = c.call(http.MethodPost, "/v1/promote", cluster.PromoteRequest{Force: c.Force}, &p)
+		err = c.call(http.MethodPost, "/v1/promote", cluster.PromoteRequest{Force: c.Force, KeepSource: c.KeepSource}, &p)
 		if !cluster.IsCatchingUp(err) || time.Now().After(deadline) {
 			return p, err
 		}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/server"
+	"github.com/larder-db/larder/server/recovery"
 )
 
 type clusterRecoverShardCmd struct {
@@ -22,7 +22,7 @@ type clusterRecoverShardCmd struct {
 	Shards     []uint32 `arg:"" optional:"" name:"shard" help:"Numbers of the shards."`
 	All        bool     `help:"Recover every shard that has lost its quorum."`
 	FromBackup bool     `help:"Restore the shards from backup-to. With --all, only those without a surviving replica that is as recent."`
-	Empty      bool     `help:"Start the shards without keys. With --all, only those without another source."`
+	Empty      bool     `help:"Start the shards without keys. With --all, only those without a survivor or a backup."`
 	AcceptLoss bool     `name:"accept-data-loss" help:"Perform the recovery. Without this flag, only show what would be done and lost."`
 }
 
@@ -55,7 +55,7 @@ func (c *clusterRecoverShardCmd) Run() error {
 		return err
 	}
 	if !c.AcceptLoss {
-		return server.ErrNotAccepted
+		return recovery.ErrNotAccepted
 	}
 	fmt.Println("\nThe recovery has begun, and continues if this command is interrupted.")
 	return c.await(&plan)

@@ -18,7 +18,7 @@ type clusterScrubCmd struct {
 const scrubPollInterval = 200 * time.Millisecond
 
 var (
-	errScrubFoundDamage = errors.New("the scrub has found problems: see docs/damage.md, and run it again once they are repaired")
+	errScrubFoundDamage = errors.New("the scrub has found problems: see docs/failures.md#scrubbing, and run it again once they are repaired")
 	errScrubIncomplete  = errors.New("the scrub is incomplete: run it again once the cause above has passed")
 
 	errScrubMissedShards = errors.New("the scrub has not compared the replicas of a shard, because its leader or members changed: run it again")

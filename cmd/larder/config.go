@@ -8,6 +8,7 @@ import (
 
 	"github.com/larder-db/larder/server"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
 )
 
 type configCmd struct {
@@ -31,7 +32,7 @@ func (c *configCheckCmd) Run() error {
 		fmt.Print(configCheckUsage)
 		return nil
 	}
-	return checkConfig(config.Options{Version: server.Version, Args: c.Args, Stdin: os.Stdin, Environ: os.Environ()}, os.Stdout)
+	return checkConfig(config.Options{Version: node.Version, Args: c.Args, Stdin: os.Stdin, Environ: os.Environ()}, os.Stdout)
 }
 
 // checkConfig loads and checks a configuration, and prints the warnings and the verdict to out.

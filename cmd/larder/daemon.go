@@ -21,28 +21,42 @@ const readyPipeEnv = "LARDER_READY_PIPE"
 
 // startInBackground starts the server with the same arguments and standard input, and waits until it is ready.
 func startInBackground(stdin []byte) error {
-	program, err := os.Executable()
+	cmd, err := selfCommand(os.Args[1:]...)
 	if err != nil {
-		return fmt.Errorf("daemonize: %w", err)
+		return err
 	}
-	readEnd, writeEnd, err := os.Pipe()
-	if err != nil {
-		return fmt.Errorf("daemonize: %w", err)
-	}
-	defer readEnd.Close()
-	cmd := exec.Command(program, os.Args[1:]...)
 	cmd.Args[0] = os.Args[0]
-	cmd.Stderr = os.Stderr
 	if len(stdin) > 0 {
 		cmd.Stdin = bytes.NewReader(stdin)
 	}
-	cmd.ExtraFiles = []*os.File{writeEnd} // descriptor 3
-	cmd.Env = append(os.Environ(), readyPipeEnv+"=3")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	return startUntilReady(cmd)
+}
+
+// selfCommand returns a command that runs this program with the same environment and standard error.
+func selfCommand(args ...string) (*exec.Cmd, error) {
+	program, err := os.Executable()
+	if err != nil {
+		return nil, fmt.Errorf("cannot start a background server: %w", err)
+	}
+	cmd := exec.Command(program, args...)
+	cmd.Env, cmd.Stderr = os.Environ(), os.Stderr
+	return cmd, nil
+}
+
+// startUntilReady starts a server, and waits until it is ready or has exited.
+func startUntilReady(cmd *exec.Cmd) error {
+	readEnd, writeEnd, err := os.Pipe()
+	if err != nil {
+		return fmt.Errorf("cannot start a background server: %w", err)
+	}
+	defer readEnd.Close()
+	cmd.ExtraFiles = []*os.File{writeEnd} // descriptor 3
+	cmd.Env = append(cmd.Env, readyPipeEnv+"=3")
 	err = withOriginalSlack(cmd.Start)
 	_ = writeEnd.Close() // the child has its own copy
 	if err != nil {
-		return fmt.Errorf("daemonize: %w", err)
+		return fmt.Errorf("cannot start a background server: %w", err)
 	}
 	if n, _ := readEnd.Read(make([]byte, 1)); n == 1 {
 		return nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/replyio"
 )
 
 // exporter writes log entries as RESP commands. It rewrites them so that a Redis that runs them later ends up with the
@@ -55,25 +56,15 @@ func (x *exporter) writeEntry(l *raft.Log) error {
 				x.newer++
 			}
 			if db := command.DB; db >= 0 && x.selected != db {
-				if err := writeCommand(x.w, [][]byte{[]byte("SELECT"), []byte(strconv.Itoa(db))}); err != nil {
+				if _, err := x.w.Write(replyio.AppendCommand(nil, [][]byte{[]byte("SELECT"), []byte(strconv.Itoa(db))}...)); err != nil {
 					return err
 				}
 				x.selected = db
 			}
-			if err := writeCommand(x.w, command.Args); err != nil {
+			if _, err := x.w.Write(replyio.AppendCommand(nil, command.Args...)); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
-}
-
-func writeCommand(w io.Writer, args [][]byte) error {
-	b := append(strconv.AppendInt([]byte{'*'}, int64(len(args)), 10), '\r', '\n')
-	for _, a := range args {
-		b = append(strconv.AppendInt(append(b, '$'), int64(len(a)), 10), '\r', '\n')
-		b = append(append(b, a...), '\r', '\n')
-	}
-	_, err := w.Write(b)
-	return err
 }

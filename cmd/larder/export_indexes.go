@@ -6,7 +6,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/search/schema"
 )
 
 // indexChange returns the FT.* command to export for a logged command, or nil. Every shard logs such a change, but it is

@@ -9,8 +9,8 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/internal/search/schema"
 	"github.com/larder-db/larder/internal/test/redistest"
+	"github.com/larder-db/larder/search/schema"
 )
 
 func TestExportIndexCommands(t *testing.T) {

@@ -9,10 +9,14 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
-	"github.com/larder-db/larder/cmd/transfer"
+	"golang.org/x/term"
+
+	"github.com/larder-db/larder/cmd/internal/transfer"
+	"github.com/larder-db/larder/internal/psync"
 )
 
 // secureScheme is the URL scheme of a source with TLS, as in redis-cli -u.
@@ -37,7 +41,7 @@ func (c *importCmd) parseSource(source string) (*origin, error) {
 	from, err := url.Parse(source)
 	// err is dropped because it would show the password
 	if err != nil || from.Hostname() == "" || strings.Trim(from.Path, "/") != "" || from.RawQuery != "" || from.Fragment != "" {
-		return nil, exitError{errors.New("invalid source: expected redis://user:password@host:port, without a database, since all databases are copied. " +
+		return nil, exitError{errors.New("invalid source: expected redis://user:password@host:port, without a database: select those with --db. " +
 			"Pass a password that contains # / ? or @ in LARDER_FROM_AUTH"), exitRefused}
 	}
 	port := from.Port()
@@ -71,7 +75,7 @@ func (c *importCmd) targetDialer(o *origin) (transfer.Dialer, error) {
 	return to.dialer()
 }
 
-// follow imports from a running server until a signal or larder import finish ends the import.
+// follow imports from a running server until larder import finish ends the import, or a signal stops it.
 func (c *importCmd) follow() error {
 	from, err := c.parseSource(c.Source)
 	if err != nil {
@@ -82,32 +86,26 @@ func (c *importCmd) follow() error {
 		return err
 	}
 
-	finish, cancel := interruptible()
-	defer cancel()
-	if !signal.Ignored(syscall.SIGHUP) { // closing the terminal must not leave the target in import-mode
-		var hungUp context.CancelFunc
-		finish, hungUp = signal.NotifyContext(finish, syscall.SIGHUP)
-		defer hungUp()
-	}
-	abort, end := interruptedTwice(finish)
-	defer end()
+	signals, release := watchImportSignals()
+	defer release()
 	o := transfer.Follow{
 		Import: transfer.Import{
 			Path: from.String(), To: c.To, Dialer: dialer, Existing: transfer.Existing(c.Existing), SkipUnsupported: c.SkipUnsupported,
-			Progress: new(progress).printStep, Warn: printWarning,
+			Databases: c.DB, Scratch: c.Spool, Progress: new(progress).printStep, Warn: printWarning,
 		},
 		From: from.address, Source: from.Dialer, Spool: c.Spool, Room: c.SpoolSize << 30, Following: new(progress).printLag, Command: c.PsyncCommand,
+		NeedsFinish: true,
 	}
 	if c.By == "scan" {
-		return c.scan(from, &o, finish, abort)
+		return c.scan(from, &o, signals.stop, signals.abortScan)
 	}
-	done, err := o.Run(finish, abort)
-	if errors.Is(err, transfer.ErrForbidden) && c.By == "auto" {
+	done, err := o.Run(signals.stop, signals.abort)
+	if errors.Is(err, psync.ErrForbidden) && c.By == "auto" {
 		fmt.Fprintf(os.Stderr, "%s\nfalling back to --by scan: keys are copied one by one, and copied again when they change\n", err)
-		return c.scan(from, &o, finish, abort)
+		return c.scan(from, &o, signals.stop, signals.abortScan)
 	}
 	if done != nil {
-		if stderrIsTerminal() {
+		if term.IsTerminal(int(os.Stderr.Fd())) {
 			fmt.Fprintln(os.Stderr) // keep the progress line visible
 		}
 		copied := fmt.Sprintf("%d keys copied", done.Keys)
@@ -131,29 +129,51 @@ func (c *importCmd) follow() error {
 		return fmt.Errorf("the source's last writes may be missing, because it was unreachable at the end (%w); "+
 			"if it was shut down, compare the offset with its log or INFO replication", done.Missed)
 	}
-	if !done.Finished { // otherwise larder import finish copies them
-		c.copySettings(from, &dialer)
-	}
 	if done.LeftOut != "" {
 		done.Foreign += done.LeftOut
 	}
 	return reportSkipped(&done.Imported)
 }
 
-// interruptedTwice returns a context that is cancelled by the next signal after first is done.
-func interruptedTwice(first context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(context.Background())
-	context.AfterFunc(first, func() {
-		second, _ := interruptible()
-		context.AfterFunc(second, cancel)
+// importSignals has the contexts that SIGINT, SIGTERM and SIGHUP cancel during an import from a running server.
+type importSignals struct {
+	stop  context.Context // by the first signal
+	abort context.Context // by the second
+	// abortScan is also cancelled by a first signal other than SIGINT. A closed terminal or a restarted service does not mean
+	// that the source's writes have stopped.
+	abortScan context.Context
+}
+
+// watchImportSignals handles signals until release is called.
+func watchImportSignals() (_ importSignals, release func()) {
+	received := make(chan os.Signal, 2)
+	signal.Notify(received, os.Interrupt, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // as under nohup
+		signal.Notify(received, syscall.SIGHUP)
+	}
+	abort, cancelAbort := context.WithCancel(context.Background())
+	abortScan, cancelScan := context.WithCancel(abort)
+	stop, cancelStop := context.WithCancel(abortScan)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		if <-received != os.Interrupt {
+			cancelScan()
+		}
+		cancelStop()
+		<-received
+		cancelAbort()
 	})
-	return ctx, cancel
+	return importSignals{stop, abort, abortScan}, func() {
+		signal.Stop(received)
+		close(received)
+		watcher.Wait()
+	}
 }
 
 // printLag prints the replication lag: every second on a terminal, and otherwise every minute.
 func (p *progress) printLag(b transfer.Behind) {
 	took := time.Since(p.begun)
-	if !stderrIsTerminal() && took < time.Minute {
+	if !term.IsTerminal(int(os.Stderr.Fd())) && took < time.Minute {
 		return
 	}
 	rate := float64(b.Commands-p.commands) / took.Seconds()

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/server"
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
 )
 
 // healthCmd is a health check for containers.
@@ -108,7 +108,7 @@ func listenerOf(words, environ []string, fallback listener) listener {
 		return fallback
 	}
 	args, _ := argumentsOf(words)
-	c, _, err := config.Load(config.Options{Version: server.Version, Args: args[1:], Environ: environ})
+	c, _, err := config.Load(config.Options{Version: node.Version, Args: args[1:], Environ: environ})
 	if err != nil {
 		return fallback
 	}

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/certs/selfsigned"
+	"github.com/larder-db/larder/internal/test/testcert"
 )
 
 // TestHealthFindsTheServer: the port, the tls-port and the Unix socket are those of the container's first process.
@@ -76,7 +76,7 @@ func TestHealthFindsAServerBelowAShell(t *testing.T) {
 }
 
 func TestHealthAsksAnyListener(t *testing.T) {
-	id := selfsigned.New(t, "server")
+	id := testcert.NewIdentity(t, "server")
 	socket := filepath.Join(t.TempDir(), "s")
 	plain, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/larder-db/larder/server"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
 )
 
 // tuneMemory keeps the Go heap small relative to the fronts, which are off-heap. It sets the runtime's soft memory
@@ -35,7 +36,7 @@ func softHeapLimit(maxmemory, machine int64) int64 {
 	if maxmemory == 0 {
 		return math.MaxInt64
 	}
-	return cappedHeapTarget(maxmemory, server.HeapLimit(maxmemory, machine)+server.HeapGrowth(), readRuntimeMemory())
+	return cappedHeapTarget(maxmemory, server.HeapLimit(maxmemory, machine)+node.HeapGrowth(), readRuntimeMemory())
 }
 
 // cappedHeapTarget returns heapTarget, capped by budget as far as collections can meet it. A lower limit would free no

@@ -4,10 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
+	"golang.org/x/term"
+
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/cmd/transfer"
+	"github.com/larder-db/larder/cmd/internal/transfer"
 	"github.com/larder-db/larder/server"
 )
 
@@ -27,8 +30,7 @@ func (e exitError) Unwrap() error { return e.error }
 
 // exitCode returns the process's exit code for err.
 func exitCode(err error) int {
-	var e exitError
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[exitError](err); ok {
 		return e.code
 	}
 	if errors.Is(err, cluster.ErrRemoved) {
@@ -41,56 +43,59 @@ func exitCode(err error) int {
 }
 
 type importCmd struct {
-	Source          string `arg:"" help:"An RDB file, an appendonlydir, an append-only file, or a running server: redis://user:password@host:port (rediss:// for TLS)."`
-	To              string `help:"The target server, or any node of the target cluster." default:"127.0.0.1:6379" placeholder:"HOST:PORT"`
-	Existing        string `help:"Policy for keys that already exist on the target: ${enum}. With refuse, nothing is imported if any exists." enum:"refuse,keep,replace" default:"refuse"`
-	SkipUnsupported bool   `help:"Skip data that Larder does not support."`
-	FromPass        string `help:"Password of a running source, if it is not in the URL. Prefer the environment variable." env:"LARDER_FROM_AUTH" placeholder:"PASSWORD"`
-	Spool           string `help:"Directory for buffering data from a running source, and for replaying a log. Defaults to the temporary directory, or else the current one." placeholder:"DIR"`
-	SpoolSize       int64  `help:"Maximum size of the buffered commands, in addition to the source's snapshot." default:"16" placeholder:"GB"`
-	PauseSource     bool   `help:"With finish: pause writes on the source for a minute, so that none is lost."`
-	By              string `help:"How to import from a running source: ${enum}. With auto, scan is used if the source forbids PSYNC." enum:"auto,psync,scan" default:"auto"`
-	PsyncCommand    string `help:"Name of the PSYNC command on the source, if the service has renamed it." placeholder:"NAME"`
-	SourceShare     int    `help:"Maximum share of the source's time to use with --by scan." default:"50" placeholder:"PERCENT"`
-	Match           string `help:"Import only the keys of a file that match this glob pattern, such as cart:*" placeholder:"PATTERN"`
-	Identity        string `help:"File with the age private key for an encrypted RDB file. Defaults to the file named by LARDER_BACKUP_IDENTITY." placeholder:"FILE"`
-	Users           string `help:"Whether to copy the users and passwords of a running source at the end of the import: ${enum}." enum:"copy,leave" default:"copy"`
+	Source          string               `arg:"" help:"An RDB file, an appendonlydir, an append-only file, or a running server: redis://user:password@host:port (rediss:// for TLS). Or one of the words status, finish and cancel."`
+	To              string               `help:"The target server, or any node of the target cluster." default:"127.0.0.1:6379" placeholder:"HOST:PORT"`
+	DB              transfer.DatabaseMap `name:"db" help:"Import only these databases, and renumber them: 0:2,1:3 puts the source's 0 into 2, and its 1 into 3. With finish and cancel: a target database of the import." placeholder:"SOURCE[:TARGET],…"`
+	Existing        string               `help:"Policy for keys that already exist on the target: ${enum}. With refuse, nothing is imported if any exists." enum:"refuse,keep,replace" default:"refuse"`
+	SkipUnsupported bool                 `help:"Skip data that Larder does not support."`
+	FromPass        string               `help:"Password of a running source, if it is not in the URL. Prefer the environment variable." env:"LARDER_FROM_AUTH" placeholder:"PASSWORD"`
+	Spool           string               `help:"Directory for buffering data from a running source, for replaying a log, and for sorting large collections. Defaults to the temporary directory, or else the current one." placeholder:"DIR"`
+	SpoolSize       int64                `help:"Maximum size of the buffered commands, in addition to the source's snapshot." default:"16" placeholder:"GB"`
+	PauseSource     bool                 `help:"With finish: pause writes on the source, so that none is lost. Disable it only if they have stopped." default:"true" negatable:""`
+	By              string               `help:"How to import from a running source: ${enum}. With auto, scan is used if the source forbids PSYNC." enum:"auto,psync,scan" default:"auto"`
+	PsyncCommand    string               `help:"Name of the PSYNC command on the source, if the service has renamed it." placeholder:"NAME"`
+	SourceShare     int                  `help:"Maximum share of the source's time to use with --by scan." default:"50" placeholder:"PERCENT"`
+	Match           string               `help:"Import only the keys of a file that match this glob pattern, such as cart:*" placeholder:"PATTERN"`
+	Identity        string               `help:"File with the age private key for an encrypted RDB file. Defaults to the file named by LARDER_BACKUP_IDENTITY." placeholder:"FILE"`
+	Users           string               `help:"Whether to copy the users and passwords of a running source with finish, or at the end of a scan: ${enum}." enum:"copy,leave" default:"copy"`
 	clientFlags
 }
 
 func (c *importCmd) Help() string {
 	return `A file is read and validated completely before anything is changed.
 
-A running source is copied and then replicated: the target receives every write until Ctrl-C or SIGTERM ends
-the import. Writes received by then are applied first; a second signal aborts that too. The target server or
-cluster must be empty, and no other client should write to it. Its keys do not expire during the import; the
-source replicates their deletion. If the import is killed or the target is unreachable for long, run the same
+A running source is copied and then replicated: the target receives every write until larder import finish
+ends the import. The target's databases must be empty, and reject the writes of other clients. Their keys do not
+expire during the import; the source replicates their deletion. Other databases keep working, and other imports
+may run. Ctrl-C, SIGTERM and SIGHUP only suspend the import, after applying the writes received by then.
+After that, or if the import is killed or the target is unreachable for long, run the same
 command to resume; no write is applied twice. For a Redis Cluster, give any node: all masters are replicated.
 Slots must not move during the import.
 
-larder import finish ends such an import from another terminal. With --pause-source it first pauses writes on
-the source and waits for the target to catch up. If the source requires a user, put its URL in LARDER_FROM.
+larder import finish ends such an import from another terminal. It first pauses writes on the source, which
+stays paused, and waits for the target to catch up. If the source requires a user, put its URL in LARDER_FROM.
+larder import cancel abandons an import, and larder import status lists them. With several, choose one with --db.
 
 Some services forbid PSYNC, the replication command. Keys are then copied one by one, and copied again when
 they change. Stop all writes to the source before pressing Ctrl-C: a final pass compares all keys, which takes
-about 1.5 times as long as the copy. No other client may write to the target until the import has ended:
-Larder does not reject such writes in this mode, and the final pass undoes them.
+about 1.5 times as long as the copy. SIGTERM and SIGHUP leave such an import unfinished.
 
 Search indexes never stop an import. Those that cannot be created are listed: run FT.CREATE again for each.
 
 Exit codes: 0 everything was imported; 1 the import failed partway; 2 nothing was changed;
-3 the import finished, but skipped some data, which is listed.`
+3 the import finished, but some data was skipped or evicted, which is listed.`
 }
 
 func (c *importCmd) Run() error {
-	if c.Match != "" && (c.isServer() || c.Source == "finish") {
+	action := map[string]func() error{"finish": c.finish, "cancel": c.cancel, "status": c.status}[c.Source]
+	if c.Match != "" && (c.isServer() || action != nil) {
 		return exitError{errors.New("--match works only for files: use larder export to write one from a running server"), exitRefused}
 	}
 	if c.isServer() {
 		return c.follow()
 	}
-	if c.Source == "finish" {
-		return c.finish()
+	if action != nil {
+		return action()
 	}
 	dialer, err := c.dialer()
 	if err != nil {
@@ -98,7 +103,7 @@ func (c *importCmd) Run() error {
 	}
 	done, err := transfer.Import{
 		Path: c.Source, To: c.To, Dialer: dialer, Existing: transfer.Existing(c.Existing), SkipUnsupported: c.SkipUnsupported,
-		Match: c.Match, Identity: c.Identity, Scratch: c.Spool, Progress: new(progress).printStep,
+		Databases: c.DB, Match: c.Match, Identity: c.Identity, Scratch: c.Spool, Progress: new(progress).printStep,
 	}.Run()
 	if errors.Is(err, transfer.ErrRefused) {
 		return exitError{err, exitRefused}
@@ -141,7 +146,7 @@ func reportSkipped(done *transfer.Imported) error {
 	if done.Feeds > 0 {
 		fmt.Printf("%d change feeds were created\n", done.Feeds)
 	}
-	for _, text := range append(done.IndexWarnings, done.FeedWarnings...) {
+	for _, text := range slices.Concat(done.Evictions, done.IndexWarnings, done.FeedWarnings) {
 		fmt.Println(text)
 	}
 	if !done.Whole() {
@@ -181,21 +186,15 @@ func (p *progress) printStep(step string, read, size uint64, keys int64) {
 
 // printWarning writes a warning to standard error. Progress lines do not overwrite it.
 func printWarning(text string) {
-	if stderrIsTerminal() {
+	if term.IsTerminal(int(os.Stderr.Fd())) {
 		fmt.Fprint(os.Stderr, "\r\x1b[K")
 	}
 	fmt.Fprintln(os.Stderr, "warning:", text)
 }
 
-// stderrIsTerminal reports whether standard error is a character device, such as a terminal.
-func stderrIsTerminal() bool {
-	info, err := os.Stderr.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
-}
-
 // printStatusLine writes a line to standard error. On a terminal it overwrites the previous one.
 func printStatusLine(line string) {
-	if stderrIsTerminal() {
+	if term.IsTerminal(int(os.Stderr.Fd())) {
 		line = "\r" + line + "\x1b[K"
 	} else {
 		line += "\n"

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"os"
 	"strings"
-	"time"
 
-	"github.com/larder-db/larder/cmd/transfer"
+	"github.com/larder-db/larder/cmd/internal/transfer"
+	"github.com/larder-db/larder/engine/keyspace"
 )
 
 // finish ends an import from a running server that another process, or the target itself, is running.
@@ -16,16 +16,16 @@ func (c *importCmd) finish() error {
 	if err != nil {
 		return err
 	}
-	stage, err := transfer.Underway(&dialer, c.To)
+	running, err := c.findImport(&dialer)
 	if err != nil {
 		return err
 	}
-	if stage == nil {
-		return exitError{errors.New("no import from a running server is in progress at " + c.To), exitRefused}
+	if running.Stage == nil {
+		return exitError{errors.New("the import was partly cancelled: run larder import cancel again"), exitRefused}
 	}
 	url := os.Getenv("LARDER_FROM")
 	if url == "" {
-		url = stage.URL()
+		url = running.Source()
 	}
 	from, err := c.parseSource(url)
 	if err != nil {
@@ -36,36 +36,36 @@ func (c *importCmd) finish() error {
 	}
 	ctx, cancel := interruptible()
 	defer cancel()
-	until, err := transfer.Finish{
-		To: c.To, Dialer: dialer, Pause: c.PauseSource, From: from.address, Source: from.Dialer, Interrupted: ctx,
+	paused, err := transfer.Finish{
+		To: c.To, Dialer: dialer, Import: running, Pause: c.PauseSource, From: from.address, Source: from.Dialer, Interrupted: ctx,
 	}.Run()
-	if err != nil {
+	if err != nil && !errors.Is(err, transfer.ErrTakenOver) {
 		return err
 	}
 	fmt.Printf("%s has taken over from %s\n", c.To, from)
-	if !until.IsZero() {
-		what := "shut it down before then, or make it a replica with REPLICAOF"
-		if transfer.FromCluster(stage) {
-			what = "shut down all of its nodes before then"
-		}
-		fmt.Printf("writes on %s are paused until %s: %s\n", from, until.Format(time.TimeOnly), what)
+	if paused {
+		fmt.Printf("writes on %s are paused until it restarts or receives CLIENT UNPAUSE\n", from)
+	} else if err == nil && c.PauseSource {
+		printWarning(from.String() + " is unreachable: do not let it accept writes again, and create its users and settings yourself")
+		return nil
 	}
-	c.copySettings(from, &dialer)
+	c.copySettings(from, &dialer, running.Databases, running.Map())
 	for _, text := range transfer.CompareIndexes(&from.Dialer, from.address, &dialer, c.To) {
 		printWarning(text)
 	}
-	return nil
+	return err
 }
 
-// copySettings copies the source's users, and warns of settings that differ. The data is already imported, so a failure
-// is only a warning.
-func (c *importCmd) copySettings(from *origin, to *transfer.Dialer) {
-	if c.Users == "leave" {
-		return
-	}
-	s, err := transfer.CopySettings(&from.Dialer, from.address, to, c.To)
+// copySettings copies the source's settings and users. The data is already imported, so a failure is only
+// a warning.
+func (c *importCmd) copySettings(from *origin, to *transfer.Dialer, claimed keyspace.DatabaseSet, m transfer.DatabaseMap) {
+	scope := transfer.SettingsScope{Users: c.Users == "copy", Databases: claimed, Map: m}
+	s, err := transfer.CopySettings(&from.Dialer, from.address, to, c.To, scope)
 	if s != nil && len(s.Users) > 0 {
 		fmt.Printf("users copied, with their passwords: %s\n", strings.Join(s.Users, ", "))
+	}
+	if s != nil && len(s.Copied) > 0 {
+		fmt.Printf("settings copied: %s\n", strings.Join(s.Copied, ", "))
 	}
 	if s != nil {
 		for _, w := range s.Warnings {
@@ -73,6 +73,6 @@ func (c *importCmd) copySettings(from *origin, to *transfer.Dialer) {
 		}
 	}
 	if err != nil {
-		fmt.Fprintf(os.Stderr, "warning: could not finish copying users and comparing settings: %v; check ACL LIST on the source before switching applications over\n", err)
+		fmt.Fprintf(os.Stderr, "warning: could not finish copying users and settings: %v; check ACL LIST and CONFIG GET on the source before switching applications over\n", err)
 	}
 }

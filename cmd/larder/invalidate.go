@@ -32,7 +32,7 @@ type invalidateCmd struct {
 // Help is shown below the options.
 func (*invalidateCmd) Help() string {
 	return `A template starts with a literal prefix. {name} is the value of a column, and {{ and }} are literal braces.
-All keys with that prefix are deleted at the first start, and whenever changes may have been missed.
+All keys that fit the template are deleted at the first start, and whenever changes may have been missed.
 
 Together with CACHE.FETCH and CACHE.FILL, no outdated value stays in the cache; the manual lists the exceptions.
 For availability, run a second process with the same options: it takes over the slot when the first one fails.

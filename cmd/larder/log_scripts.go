@@ -13,9 +13,10 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/snapshot"
 )
 
@@ -124,7 +125,7 @@ func (d *logDecoder) search(hash string) string {
 	}
 	for o := range d.origins {
 		if o.state != nil {
-			if state, _ := engine.SummarizeState(o.state); state.Script(hash) != nil {
+			if state, _ := keyspace.SummarizeState(o.state); state.Script(hash) != nil {
 				return state.Script(hash).Source
 			}
 			continue
@@ -143,7 +144,7 @@ func localOrigins(logDir string) iter.Seq[scriptOrigin] {
 	return func(yield func(scriptOrigin) bool) {
 		dataDir := filepath.Join(logDir, "..")
 		names, _ := vfs.Default.List(dataDir) // the log may have been copied on its own
-		for _, name := range slices.DeleteFunc(names, func(name string) bool { return !node.IsData(name) }) {
+		for _, name := range slices.DeleteFunc(names, func(name string) bool { return !datadir.IsData(name) }) {
 			for m := range store.FindMetas(vfs.Default, filepath.Join(dataDir, name)) {
 				if !yield(scriptOrigin{state: m.State}) {
 					return

@@ -13,7 +13,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/datadir"
 )
 
 var longScript = "return redis.call('FLUSHDB') --" + strings.Repeat("-", 300)
@@ -31,7 +31,7 @@ func scriptEntry(options command.ScriptOptions) []byte {
 // openWithKeptScript returns the log directory of a running store whose checkpoint has longScript.
 func openWithKeptScript(t *testing.T) string {
 	dir := t.TempDir()
-	e, err := engine.Open(engine.Options{Store: store.Options{FS: vfs.Default, Dir: filepath.Join(dir, node.ShardFolder(1))}, Random: func() uint64 { return 1 }, Reserve: 1 << 30})
+	e, err := engine.Open(engine.Options{Store: store.Options{FS: vfs.Default, Dir: filepath.Join(dir, datadir.ShardName(1))}, Random: func() uint64 { return 1 }, Reserve: 1 << 30})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func openWithKeptScript(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return node.LogFolder(vfs.Default, dir)
+	return datadir.LogPath(vfs.Default, dir)
 }
 
 func TestReadersResolveScriptHashes(t *testing.T) {

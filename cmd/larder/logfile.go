@@ -9,7 +9,6 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -19,15 +18,14 @@ import (
 type logFile struct {
 	path string
 
-	mu struct {
-		lock.Leaf
-		file *os.File
-		info os.FileInfo // identifies the open file
-	}
+	// busy guards the fields below. It is outside the lock order, because a goroutine may log while it holds any lock.
+	busy chan struct{}
+	file *os.File
+	info os.FileInfo // identifies the open file
 }
 
 func openLogFile(path string) (*logFile, error) {
-	l := &logFile{path: path}
+	l := &logFile{path: path, busy: make(chan struct{}, 1)}
 	if err := l.openLocked(); err != nil {
 		return nil, fmt.Errorf("cannot open the log file: %w", err)
 	}
@@ -46,25 +44,25 @@ func (l *logFile) openLocked() error {
 		_ = f.Close()
 		return err
 	}
-	if l.mu.file != nil {
-		_ = l.mu.file.Close()
+	if l.file != nil {
+		_ = l.file.Close()
 	}
-	l.mu.file, l.mu.info = f, info
+	l.file, l.info = f, info
 	_ = debug.SetCrashOutput(f, debug.CrashOptions{}) // the report also goes to standard error
 	return nil
 }
 
 // Write implements io.Writer.
 func (l *logFile) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.busy <- struct{}{}
+	defer func() { <-l.busy }()
 	l.reopenIfRotatedLocked()
-	return l.mu.file.Write(b)
+	return l.file.Write(b)
 }
 
 // reopenIfRotatedLocked reopens the file if the path is missing or refers to a different file.
 func (l *logFile) reopenIfRotatedLocked() {
-	if info, err := os.Stat(l.path); err != nil || !os.SameFile(info, l.mu.info) {
+	if info, err := os.Stat(l.path); err != nil || !os.SameFile(info, l.info) {
 		_ = l.openLocked() // on failure, keep writing to the old file
 	}
 }
@@ -76,9 +74,9 @@ func (l *logFile) watchRotation(ended <-chan struct{}) {
 	for {
 		select {
 		case <-tick.C:
-			l.mu.Lock()
+			l.busy <- struct{}{}
 			l.reopenIfRotatedLocked()
-			l.mu.Unlock()
+			<-l.busy
 		case <-ended:
 			return
 		}

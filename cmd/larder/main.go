@@ -7,8 +7,8 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"github.com/larder-db/larder/cmd/rediscli"
-	"github.com/larder-db/larder/server"
+	"github.com/larder-db/larder/cmd/internal/rediscli"
+	"github.com/larder-db/larder/server/node"
 )
 
 type commands struct {
@@ -21,7 +21,7 @@ type commands struct {
 	Invalidate invalidateCmd `cmd:"" help:"Follow PostgreSQL, and delete the keys of rows that change."`
 	Cluster    clusterCmd    `cmd:"" help:"Inspect and change a cluster through a node's admin API."`
 	Backup     backupCmd     `cmd:"" help:"Take and manage backups of a cluster."`
-	Restore    restoreCmd    `cmd:"" help:"Restore a backup as a new cluster."`
+	Restore    restoreCmd    `cmd:"" help:"Restore a backup as a new cluster, or single databases into a running one."`
 	Repair     repairCmd     `cmd:"" help:"Find and repair damage in the data directory of a stopped single node."`
 	Snapshot   snapshotCmd   `cmd:"" help:"Inspect or verify a shard snapshot from a backup."`
 	Health     healthCmd     `cmd:"" help:"Check whether a server responds."`
@@ -37,7 +37,7 @@ func main() {
 	hideSecrets()
 	args, isClient := argumentsOf(os.Args)
 	if isClient {
-		os.Exit(rediscli.Main(args, server.Version))
+		os.Exit(rediscli.Main(args, node.Version))
 	}
 	if asksVersion(args) {
 		fmt.Println(versionLine())

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/larder-db/larder/server"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
 )
 
 // serverUserEnv is the environment variable with the UID:GID to switch to if the server is started as root. The
@@ -46,7 +46,7 @@ func dropRoot(args []string) error {
 
 // dataDir returns the dir directive from the server's arguments and configuration files.
 func dataDir(args []string) string {
-	if c, _, err := config.Load(config.Options{Version: server.Version, Args: args, Environ: os.Environ()}); err == nil {
+	if c, _, err := config.Load(config.Options{Version: node.Version, Args: args, Environ: os.Environ()}); err == nil {
 		return c.Load().Dir
 	}
 	return "." // the server reports the configuration error later

@@ -10,7 +10,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/cmd/internal/prestop"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/datadir"
 )
 
 // kubernetesFlags holds the flags for accessing the Kubernetes API from a pod.
@@ -37,7 +37,7 @@ func (*preStartCmd) Help() string {
 }
 
 func (c *preStartCmd) Run() error {
-	if id, _, err := node.LoadIdentity(c.Dir); err != nil || id.Cluster != "" {
+	if id, _, err := datadir.LoadIdentity(c.Dir); err != nil || id.Cluster != "" {
 		return nil // the server reports the error
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
@@ -95,7 +95,7 @@ func (c *preStopCmd) Run() error {
 		out = f
 	}
 	log := slog.New(slog.NewTextHandler(out, nil)).With("hook", "pre-stop")
-	id, known, err := node.LoadIdentity(c.Dir)
+	id, known, err := datadir.LoadIdentity(c.Dir)
 	if err != nil {
 		return err
 	}

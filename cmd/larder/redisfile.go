@@ -7,15 +7,16 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/cmd/transfer"
+	"github.com/larder-db/larder/cmd/internal/transfer"
 )
 
 type exportFileCmd struct {
-	File            string   `arg:"" help:"The RDB file to write. An existing file is replaced once the new one is complete."`
-	From            string   `help:"The server, or any node of a cluster." default:"127.0.0.1:6379" placeholder:"HOST:PORT"`
-	EncryptTo       []string `name:"encrypt-to" help:"Encrypt the file for these age public keys, or for the keys in these files." placeholder:"KEY"`
-	Format          string   `help:"The file's format: redis, or valkey for Valkey 9.0 or later, which needs it for TTLs of hash fields." enum:"redis,valkey" default:"redis"`
-	SkipUnsupported bool     `name:"skip-unsupported" help:"Omit the keys that the format cannot hold, instead of failing."`
+	File            string               `arg:"" help:"The RDB file to write. An existing file is replaced once the new one is complete."`
+	From            string               `help:"The server, or any node of a cluster." default:"127.0.0.1:6379" placeholder:"HOST:PORT"`
+	DB              transfer.DatabaseMap `name:"db" help:"Export only these databases. 2:0 writes database 2 as database 0." placeholder:"DB[:NUMBER],…"`
+	EncryptTo       []string             `name:"encrypt-to" help:"Encrypt the file for these age public keys, or for the keys in these files." placeholder:"KEY"`
+	Format          string               `help:"The file's format: redis, or valkey for Valkey 9.0 or later, which needs it for TTLs of hash fields." enum:"redis,valkey" default:"redis"`
+	SkipUnsupported bool                 `name:"skip-unsupported" help:"Omit the keys that the format cannot hold, instead of failing."`
 	clientFlags
 }
 
@@ -25,7 +26,7 @@ func (c *exportFileCmd) Run() error {
 		return err
 	}
 	done, err := transfer.Export{
-		Path: c.File, From: c.From, Dialer: dialer, EncryptTo: c.EncryptTo, Progress: new(progress).printStep,
+		Path: c.File, From: c.From, Dialer: dialer, Databases: c.DB, EncryptTo: c.EncryptTo, Progress: new(progress).printStep,
 		ForValkey: c.Format == "valkey", SkipUnsupported: c.SkipUnsupported,
 	}.Run()
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 	"os"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/server"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/recovery"
 )
 
@@ -25,7 +25,7 @@ type repairCmd struct {
 // Help is shown below the options.
 func (*repairCmd) Help() string {
 	return "This is for shards without other replicas; a cluster repairs damage automatically. Without --accept-older and --drop-lost, " +
-		"it lists the unreadable data, and repairs only if no write is lost. Run it as root, or as the user that runs the server. See docs/damage.md."
+		"it lists the unreadable data, and repairs only if no write is lost. Run it as root, or as the user that runs the server. See docs/failures.md#damage-on-a-single-node."
 }
 
 func (c *repairCmd) Run() error {
@@ -38,19 +38,13 @@ func (c *repairCmd) Run() error {
 	if c.Dir != "" {
 		args = append(args, "--dir", c.Dir)
 	}
-	conf, _, err := config.Load(config.Options{Version: server.Version, Args: args})
+	conf, _, err := config.Load(config.Options{Version: node.Version, Args: args})
 	if err != nil {
 		return fmt.Errorf("cannot use the configuration: %w", err)
 	}
 	o := recovery.RepairOptions{AcceptOlder: c.AcceptOlder, DropLost: c.DropLost, Out: os.Stdout}
 	if from := cmp.Or(c.From, conf.Load().Backup.To); from != "" && !c.NoBackup {
-		o.Backups = func(cluster string) (*backup.History, error) {
-			place, err := openLocation(ctx, from, &c.privateKeys)
-			if err != nil {
-				return nil, err
-			}
-			return place.Catalog(ctx, cluster, "")
-		}
+		o.Backups = func() (*backup.Place, error) { return openLocation(ctx, from, &c.privateKeys) }
 	}
 	return recovery.Repair(ctx, conf, o, slog.New(slog.DiscardHandler)) // the report and the error cover all damage
 }

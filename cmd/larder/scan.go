@@ -8,7 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/cmd/transfer"
+	"golang.org/x/term"
+
+	"github.com/larder-db/larder/cmd/internal/transfer"
 )
 
 // scan imports from a running server that does not allow replication.
@@ -17,13 +19,13 @@ func (c *importCmd) scan(from *origin, o *transfer.Follow, finish, abort context
 		Import: o.Import, From: o.From, Source: o.Source, Share: c.SourceShare, Scanning: new(progress).printScan,
 		Advise: func(text string) {
 			printStatusLine(text)
-			if stderrIsTerminal() {
+			if term.IsTerminal(int(os.Stderr.Fd())) {
 				fmt.Fprintln(os.Stderr) // keep the hint visible
 			}
 		},
 	}.Run(finish, abort)
 	if done != nil {
-		if stderrIsTerminal() {
+		if term.IsTerminal(int(os.Stderr.Fd())) {
 			fmt.Fprintln(os.Stderr) // keep the progress line visible
 		}
 		fmt.Printf("%d keys copied, %d copied again after changes, and %d function libraries\n", done.Keys, done.Reread, done.Libraries)
@@ -33,8 +35,6 @@ func (c *importCmd) scan(from *origin, o *transfer.Follow, finish, abort context
 		return exitError{err, exitRefused}
 	case err != nil:
 		return err
-	case done.Aborted:
-		return errors.New("aborted before all keys were compared: the latest changes may be missing")
 	}
 	fmt.Printf("the final pass repaired %d keys that differed from the source\n", done.Mended)
 	if done.Others > 0 {
@@ -43,7 +43,7 @@ func (c *importCmd) scan(from *origin, o *transfer.Follow, finish, abort context
 	if done.Secret != "" {
 		fmt.Printf("functions were not imported, because the source denies access to them: %s\n", done.Secret)
 	}
-	c.copySettings(from, &o.Dialer)
+	c.copySettings(from, &o.Dialer, done.Databases, c.DB)
 	if err := reportSkipped(&done.Imported); err != nil || done.Whole() {
 		return err
 	}
@@ -54,7 +54,7 @@ func (c *importCmd) scan(from *origin, o *transfer.Follow, finish, abort context
 // begins.
 func (p *progress) printScan(now transfer.Scanning) {
 	took, isNew := time.Since(p.begun), !strings.Contains(p.step, now.Step)
-	if !stderrIsTerminal() && took < time.Minute && !isNew {
+	if !term.IsTerminal(int(os.Stderr.Fd())) && took < time.Minute && !isNew {
 		return
 	}
 	rate := float64(now.Copied-p.commands) / took.Seconds()

@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/larder-db/larder/cmd/internal/setup"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -38,6 +39,9 @@ func withoutSecrets(words []string) []string {
 		if secret {
 			shown[i], secret = mask(word), false
 			continue
+		}
+		if rest, ok := strings.CutPrefix(word, setup.TokenPrefix); ok {
+			word = setup.TokenPrefix + mask(rest)
 		}
 		if strings.HasPrefix(word, "-") {
 			at := strings.IndexAny(word, "= ") // --name=value, or "--name value" as one argument

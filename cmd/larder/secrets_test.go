@@ -9,6 +9,7 @@ func TestSecretsAreHidden(t *testing.T) {
 	for line, want := range map[string]string{
 		"larder|server|--requirepass|secret|--port|7000":                                "larder|server|--requirepass|***|--port|7000",
 		"larder|server|--requirepass||--port|7000":                                      "larder|server|--requirepass||--port|7000",
+		"larder|cluster|join|larder-join-c2VjcmV0|--host|b":                             "larder|cluster|join|larder-join-***|--host|b",
 		"larder|a.conf|--requirepass pw|--cluster-secret=x|--admin-token|--port":        "larder|a.conf|--requirepass **|--cluster-secret=*|--admin-token|***",
 		"larder|--user|ada|on|>pw|~*|+@all|--user|bob on >a <b >c ~x":                   "larder|--user|ada|on|>**|~*|+@all|--user|bob on >* <* >* ~x",
 		"redis-cli|-a|pw|-h|host|get|k":                                                 "redis-cli|-a|**|-h|host|get|k",

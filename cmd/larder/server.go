@@ -14,9 +14,12 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/larder-db/larder/cmd/transfer"
+	"github.com/larder-db/larder/cmd/internal/transfer"
 	"github.com/larder-db/larder/server"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/datadir"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/recovery"
 )
 
 type serverCmd struct {
@@ -44,7 +47,7 @@ Common directives:
 See docs/configuration.md for all directives, and "larder --help" for the other commands.
 `
 
-// startTimeout is how long the server may take to become ready.
+// startTimeout is how long the server may go without progress before it is ready.
 const startTimeout = 10 * time.Minute
 
 func (s *serverCmd) Run() error {
@@ -58,10 +61,9 @@ func (s *serverCmd) Run() error {
 	// As in redis-server, neither a closed terminal nor a closed log pipe stops the server.
 	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
 	var typed bytes.Buffer
-	c, warnings, err := config.Load(config.Options{Version: server.Version, Args: s.Args, Stdin: io.TeeReader(os.Stdin, &typed), Environ: os.Environ()})
+	c, warnings, err := config.Load(config.Options{Version: node.Version, Args: s.Args, Stdin: io.TeeReader(os.Stdin, &typed), Environ: os.Environ()})
 	if err != nil {
-		var faults *config.LoadError
-		if errors.As(err, &faults) {
+		if _, ok := errors.AsType[*config.LoadError](err); ok {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -78,7 +80,7 @@ func (s *serverCmd) Run() error {
 		return startInBackground(typed.Bytes())
 	}
 	// From here on, relative paths are resolved against dir.
-	if err := server.MakeFolder(v.Dir); err != nil {
+	if err := datadir.Create(v.Dir); err != nil {
 		return fmt.Errorf("cannot create the data directory: %w", err)
 	}
 	if err := os.Chdir(v.Dir); err != nil {
@@ -97,7 +99,6 @@ func (s *serverCmd) Run() error {
 	for _, w := range warnings {
 		log.Warn("configuration", "note", w.String())
 	}
-	warnOfRedisData(c, log)
 	ended := make(chan struct{})
 	var following sync.WaitGroup
 	if file != nil {
@@ -128,15 +129,15 @@ func serve(c *config.Config, log *slog.Logger, pid pidFile, m manager, l *launch
 
 	started := make(chan *server.Server, 1)
 	handleSignals(c, started, pid.remove, log)
-	log.Info("starting larder", "version", server.Version, "pid", os.Getpid(), "dir", v.Dir, "appendfsync", v.AppendFsync.String(), "maxmemory", v.MaxMemory.Bytes)
+	log.Info("starting larder", "version", node.Version, "pid", os.Getpid(), "dir", v.Dir, "appendfsync", v.AppendFsync.String(), "maxmemory", v.MaxMemory.Bytes)
 	timeout := startTimeout
-	if server.RestoresFirst(c) {
+	if recovery.RestoresFirst(c) {
 		timeout = math.MaxInt64 // the duration of a restore depends on its size
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := server.WithStartTimeout(context.Background(), timeout)
 	defer cancel()
-	next := transfer.NewSuccessor(c, log)
-	srv, err := server.StartWith(ctx, c, log, server.Options{Successor: next.Attach, SpareProcessors: os.Getenv("GOMAXPROCS") == ""})
+	next := transfer.NewSuccessor(c, server.HideUserData(log, c))
+	srv, err := server.StartWith(ctx, c, log, server.Options{Successor: next.Attach, ImportFile: redisImporter(v, log), SpareProcessors: os.Getenv("GOMAXPROCS") == ""})
 	if err != nil {
 		log.Error("the server cannot start", "error", err)
 		return err

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/search/schema"
 	"github.com/larder-db/larder/snapshot"
 )
 
@@ -57,7 +57,7 @@ func (c *snapshotInspectCmd) Run() error {
 	}
 	defer r.Close()
 	h := r.Header()
-	state, err := engine.SummarizeState(h.State)
+	state, err := keyspace.SummarizeState(h.State)
 	if err != nil {
 		return err
 	}

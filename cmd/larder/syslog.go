@@ -9,7 +9,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/config"
 )
 

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/larder-db/larder/server"
+	"github.com/larder-db/larder/server/node"
 )
 
 type versionCmd struct{}
@@ -18,12 +19,12 @@ func (versionCmd) Run() error {
 
 // releaseLine returns the output of larder version. Scripts rely on the version being its second word.
 func releaseLine(commit string) string {
-	return fmt.Sprintf("larder %s (compatible with redis %s)%s", server.Version, server.RedisVersion, commit)
+	return fmt.Sprintf("larder %s (compatible with redis %s)%s", node.Version, server.RedisVersion, commit)
 }
 
 // commitSuffix describes the commit that the program was built from, or returns "" if that is unknown.
 func commitSuffix() string {
-	id, changed := server.Commit()
+	id, changed := node.Commit()
 	switch {
 	case id == "":
 		return ""
@@ -43,6 +44,6 @@ func asksVersion(args []string) bool {
 
 // versionLine returns the output of --version. It has the format of redis-server's, whose fields scripts parse.
 func versionLine() string {
-	id, _ := server.Commit()
-	return fmt.Sprintf("Larder server v=%s redis=%s sha=%s bits=%d go=%s", server.Version, server.RedisVersion, cmp.Or(id, "00000000"), strconv.IntSize, runtime.Version())
+	id, _ := node.Commit()
+	return fmt.Sprintf("Larder server v=%s redis=%s sha=%s bits=%d go=%s", node.Version, server.RedisVersion, cmp.Or(id, "00000000"), strconv.IntSize, runtime.Version())
 }

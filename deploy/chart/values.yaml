@@ -8,7 +8,7 @@ image:
 # Number of nodes; use an odd number. Change it to scale (see docs/kubernetes.md).
 replicas: 3
 
-# amd64 or arm64. Change it only while no upgrade awaits its finalization (see docs/upgrading.md).
+# amd64 or arm64. To change it, see docs/upgrading.md.
 architecture: amd64
 
 # For how many seconds after an upgrade "helm rollback" still works, or "never" to finalize upgrades by hand. The default is a day.
@@ -26,8 +26,11 @@ autoBalance: false
 followerLeases: false
 
 auth:
-  # Name of a Secret with the client password. Without one, any client that can reach the pods has full access.
+  # Name of a Secret with the client password. Without one, the chart generates a password for a new release, and keeps it in
+  # the Secret NAME-auth. Set this if manifests are rendered without access to the cluster, as in Argo CD.
   existingSecret: ""
+  # Generate no password. Any client that can reach the pods then has full access.
+  none: false
   # During a rotation, the Secret's key with the suffix "-previous" is accepted too (see docs/kubernetes.md). Likewise in "cluster".
   key: password
 
@@ -36,7 +39,7 @@ users:
   existingSecret: ""
   key: users.acl
 
-# If issuer is set, clients can log in with JSON Web Tokens, such as those of service accounts (see docs/security.md). Set auth too.
+# If issuer is set, clients can log in with JSON Web Tokens, such as those of service accounts (see docs/security.md).
 jwt:
   issuer: ""
   audience: larder
@@ -81,9 +84,10 @@ tls:
   existingSecret: ""
   # Whether clients must present a certificate signed by ca.crt: yes, no or optional.
   authClients: "no"
-  # Field of a client's certificate that names its ACL user: CN, URI or off. This needs authClients. Set auth too.
+  # Field of a client's certificate that names its ACL user: CN, URI or off. This needs authClients.
   authClientsUser: "off"
-  # Also use TLS between nodes. The certificate must be valid for both server and client authentication.
+  # Traffic between nodes is always encrypted. This makes them check each other's certificates too, which must be valid for both
+  # server and client authentication.
   # To change this in a running cluster, first roll out the value "optional".
   cluster: false
   # Name of a Secret with tls.crt and tls.key that nodes present to each other as clients. Set it if the certificate above is valid
@@ -92,7 +96,8 @@ tls:
 
 # Automatic backups (see docs/backup.md).
 backup:
-  # s3://BUCKET/PREFIX, optionally with the query parameters region and endpoint. Empty disables backups.
+  # s3://BUCKET/PREFIX, optionally with the query parameters region and endpoint. Empty means no backups.
+  # To end those of a running cluster, also put backup-to "" into config.
   to: ""
   # Name of a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   existingSecret: ""
@@ -193,6 +198,8 @@ podLabels: {}
 nodeSelector: {}
 tolerations: []
 affinity: {}
+# A pod waits for a machine without another pod, as long as there is one. With false, that is only a preference.
+spreadOverMachines: true
 priorityClassName: ""
 extraArgs: []
 extraEnv: []

@@ -3,11 +3,8 @@ package test
 import (
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"testing"
-
-	corev1 "k8s.io/api/core/v1"
 )
 
 func TestEachConfigurationHasItsConfigMap(t *testing.T) {
@@ -22,22 +19,11 @@ func TestEachConfigurationHasItsConfigMap(t *testing.T) {
 
 func TestOnlyThePodsOfTheValuesBootstrap(t *testing.T) {
 	m := render(t, "replicas: 2")
-	delete(m.bootstrap.Data, "larder.conf")
 	if want := map[string]string{"larder-0.conf": "cluster-expect 2", "larder-1.conf": "cluster-expect 2"}; !maps.Equal(m.bootstrap.Data, want) {
 		t.Errorf("got %v, want %v", m.bootstrap.Data, want)
 	}
 	if conf := m.config.Data["larder.conf"]; strings.Contains(conf, "cluster-expect") {
 		t.Errorf("every pod may bootstrap a cluster:\n%s", conf)
-	}
-}
-
-func TestChartSupportsEarlierImages(t *testing.T) {
-	for tag, isOld := range map[string]bool{`""`: false, "0.6.0": true, "v0.5.0-1": true, "0.6": true, "0.7.0": false, "0.60.0": false, "main": false} {
-		spec := render(t, "image: {tag: "+tag+"}").nodes.Spec.Template.Spec
-		delays := slices.Contains(spec.Containers[0].Env, corev1.EnvVar{Name: "LARDER_CONF_SHUTDOWN_DELAY", Value: "5"})
-		if delays == isOld || (len(spec.InitContainers) == 0) != isOld {
-			t.Errorf("tag %s: shutdown-delay is set: %v; %d init containers", tag, delays, len(spec.InitContainers))
-		}
 	}
 }
 

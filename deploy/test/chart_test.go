@@ -15,10 +15,11 @@ import (
 	"testing"
 	"time"
 
-	helmchart "helm.sh/helm/v3/pkg/chart"
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/engine"
+	"helm.sh/helm/v4/pkg/chart/common"
+	helmutil "helm.sh/helm/v4/pkg/chart/common/util"
+	helmchart "helm.sh/helm/v4/pkg/chart/v2"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
+	"helm.sh/helm/v4/pkg/engine"
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -38,6 +39,7 @@ type manifests struct {
 	policy    networkingv1.NetworkPolicy
 	idle      corev1.Pod // for maintenance
 	secret    corev1.Secret
+	password  corev1.Secret
 	budget    policyv1.PodDisruptionBudget
 	account   corev1.ServiceAccount
 	role      rbacv1.Role
@@ -60,7 +62,7 @@ func render(t *testing.T, values string) manifests {
 }
 
 // renderFor is like render, for a given version of Kubernetes.
-func renderFor(t *testing.T, values string, kubernetes *chartutil.Capabilities) manifests {
+func renderFor(t *testing.T, values string, kubernetes *common.Capabilities) manifests {
 	t.Helper()
 	return renderChart(t, loadChart(t), values, kubernetes)
 }
@@ -75,13 +77,13 @@ func loadChart(t *testing.T) *helmchart.Chart {
 }
 
 // renderChart is like renderFor, for a chart that the caller may have changed.
-func renderChart(t *testing.T, chart *helmchart.Chart, values string, kubernetes *chartutil.Capabilities) (m manifests) {
+func renderChart(t *testing.T, chart *helmchart.Chart, values string, kubernetes *common.Capabilities) (m manifests) {
 	t.Helper()
-	given, err := chartutil.ReadValues([]byte(values))
+	given, err := common.ReadValues([]byte(values))
 	if err != nil {
 		t.Fatal(err)
 	}
-	all, err := chartutil.ToRenderValues(chart, given, chartutil.ReleaseOptions{Name: "larder", Namespace: "caches", Revision: 1, IsInstall: true}, kubernetes)
+	all, err := helmutil.ToRenderValues(chart, given, common.ReleaseOptions{Name: "larder", Namespace: "caches", Revision: 1, IsInstall: true}, kubernetes)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,6 +112,9 @@ func renderChart(t *testing.T, chart *helmchart.Chart, values string, kubernetes
 			}[kind.Kind]
 			if kind.Kind == "ConfigMap" && kind.Name == "larder" {
 				into = &m.bootstrap
+			}
+			if kind.Kind == "Secret" && kind.Name == "larder-auth" {
+				into = &m.password
 			}
 			if filepath.Base(name) == "hooks.yaml" {
 				into = map[string]any{"Job": &m.job, "Role": &m.jobRole, "RoleBinding": &m.jobBinding}[kind.Kind]
@@ -309,7 +314,7 @@ extraVolumeMounts: [{name: more, mountPath: /more}]
 
 func TestChartFinalizeAfter(t *testing.T) {
 	for value, want := range map[string]string{`""`: "", "null": "", "0": "0", "2592000": "2592000", `"60"`: "60", "never": "never"} {
-		_, rest, _ := strings.Cut(render(t, "finalizeAfter: "+value).config.Data["larder.conf"], "\n#since-0.9.0 finalize-after ")
+		_, rest, _ := strings.Cut(render(t, "finalizeAfter: "+value).config.Data["larder.conf"], "\nfinalize-after ")
 		if got, _, _ := strings.Cut(rest, "\n"); got != want {
 			t.Errorf("finalizeAfter: %s sets the directive to %q, want %q", value, got, want)
 		}
@@ -412,11 +417,11 @@ func TestChartRefusesUnknownValues(t *testing.T) {
 	}
 	for _, values := range []string{"replica: 5", "replicas: many", "auth: {secret: x}", "backup: {interval: 1}", "architecture: x86", "finalizeAfter: 1h",
 		"tls: {cluster: maybe}", "storage: {whenDeleted: delete}", "securityContext: {runAsUser: me}", "extraArgs: [--maxdisk, 9007199254740993]"} {
-		given, err := chartutil.ReadValues([]byte(values))
+		given, err := common.ReadValues([]byte(values))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := chartutil.ToRenderValues(chart, given, chartutil.ReleaseOptions{Name: "larder", Namespace: "caches"}, nil); err == nil {
+		if _, err := helmutil.ToRenderValues(chart, given, common.ReleaseOptions{Name: "larder", Namespace: "caches"}, nil); err == nil {
 			t.Errorf("%s is accepted, want an error", values)
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"helm.sh/helm/v3/pkg/chartutil"
+	"helm.sh/helm/v4/pkg/chart/common"
 )
 
 func TestChartPrefersTheClientsZone(t *testing.T) {
@@ -16,7 +16,7 @@ func TestChartPrefersTheClientsZone(t *testing.T) {
 		{"v1.35.0", `service: {trafficDistribution: ""}`, ""},
 		{"v1.30.9", "service: {trafficDistribution: PreferClose}", "PreferClose"},
 	} {
-		m := renderFor(t, c.values, &chartutil.Capabilities{KubeVersion: chartutil.KubeVersion{Version: c.version}})
+		m := renderFor(t, c.values, &common.Capabilities{KubeVersion: common.KubeVersion{Version: c.version}})
 		if got := *cmp.Or(m.services["larder"].Spec.TrafficDistribution, new(string)); got != c.want {
 			t.Errorf("Kubernetes %s with %q: trafficDistribution is %q, want %q", c.version, c.values, got, c.want)
 		}
@@ -31,7 +31,7 @@ func TestChartAutoBalance(t *testing.T) {
 	}
 }
 
-// By default the directive is absent, because earlier images reject it.
+// By default the directive is absent.
 func TestChartFollowerLeases(t *testing.T) {
 	if conf := render(t, "").config.Data["larder.conf"]; strings.Contains(conf, "follower-leases") {
 		t.Errorf("the default configuration has follower-leases:\n%s", conf)

@@ -466,6 +466,7 @@ func TestLoginAndRestart(t *testing.T) {
 	b.fill("Password", "secret")
 	b.press("Log in")
 	b.until(`!document.querySelector(".login, .gone")`)
+	b.sees("Changes are off")
 	b.press("Keys")
 	b.sees("This database is empty.")
 }
@@ -581,6 +582,7 @@ func TestKeysOfAllNodes(t *testing.T) {
 			return first.do(set) == "+OK\r\n" || second.do(set) == "+OK\r\n"
 		})
 	}
+	b.sees("Requests/s counts the commands on a shard's keys")
 	b.press("Keys")
 	b.until(`document.querySelector("[role=treeitem]")?.textContent === "session:100"`)
 	b.fill("Pattern", "session:*")

@@ -51,9 +51,10 @@ func TestConsoleOfAFollower(t *testing.T) {
 }
 
 // startThree forms a cluster of three voters, and returns its leader and a follower.
-func startThree(t *testing.T) (leader, follower *server) {
+func startThree(t *testing.T, directives ...string) (leader, follower *server) {
 	t.Helper()
 	join := func(more ...string) *server {
+		more = append(more, directives...)
 		return start(t, append(more, "--cluster-secret", "test", "--cluster-port", freePort(t), "--loglevel", "warning")...)
 	}
 	leader = join()

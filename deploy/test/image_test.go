@@ -96,7 +96,7 @@ func TestImageServesAsRedisDoes(t *testing.T) {
 	if got := client("ping"); !strings.HasPrefix(got, "NOAUTH") {
 		t.Errorf("without the password: %q", got)
 	}
-	if got := client("-a", "a secret", "config", "get", "protected-mode"); got != "protected-mode\nno\n" {
+	if got := client("-a", "a secret", "config", "get", "protected-mode"); got != "protected-mode\nprivate\n" {
 		t.Errorf("arguments close the published port: %q", got)
 	}
 	proc := fmt.Sprint("/proc/", server.Process.Pid)

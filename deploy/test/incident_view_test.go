@@ -1,6 +1,7 @@
 package test
 
 import (
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -14,6 +15,7 @@ func TestOverviewShowsAFailover(t *testing.T) {
 	b.sees("Node 127.0.0.1:" + second.port)
 	b.sees("Any one node may be lost")
 	b.sees("Sum of 3 nodes")
+	b.until(`document.querySelector("main").textContent.includes("Leader127.0.0.1:` + leader.port + `")`)
 	b.sees("so they can fail together, which would stop the meta group and shard 1")
 	if n := b.count("All nodes and shards are working"); n != 0 {
 		t.Error("the overview shows its all-clear beside an alarm")
@@ -22,6 +24,7 @@ func TestOverviewShowsAFailover(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.sees("This node has replaced an unresponsive leader")
+	b.sees("lost_leader=127.0.0.1:" + leader.port)
 	b.sees("The loss of one more node may stop shard 1.")
 	b.until(`document.querySelector(".alarms").innerText.includes("does not answer")`)
 	if n := b.count("Node 127.0.0.1:" + leader.port); n != 1 {
@@ -55,4 +58,30 @@ func TestOverviewWarnsOfLimits(t *testing.T) {
 	b.sees("of 200 MiB")
 	b.press("Cluster")
 	b.sees("Scrub: files not verified yet")
+}
+
+// TestOverviewCountsTheKeysOfLedShards runs at a node that has replicas of three shards, and leads one.
+func TestOverviewCountsTheKeysOfLedShards(t *testing.T) {
+	longBrowserTest(t)
+	first, _ := startThree(t, "--cluster-enabled", "yes", "--shards", "3")
+	eventually(t, "each node leads a shard", func() bool {
+		return strings.Contains(first.do([]string{"CLUSTER", "INFO"}), "cluster_size:3")
+	})
+	for i := range 60 {
+		set := []string{"SET", fmt.Sprint("key:", i), "x"}
+		eventually(t, "the key's master has accepted it", func() bool {
+			reply := first.do(set)
+			if _, port, moved := strings.Cut(strings.TrimSpace(reply), "127.0.0.1:"); moved {
+				reply = (&server{t: t, port: port}).do(set)
+			}
+			return reply == "+OK\r\n"
+		})
+	}
+	_, rest, _ := strings.Cut(first.do([]string{"INFO", "keyspace"}), "db0:keys=")
+	keys, _, _ := strings.Cut(rest, ",")
+	if keys == "" || keys == "60" {
+		t.Fatalf("INFO has %q keys, want a part of 60", keys)
+	}
+	b := open(t, first, "overview", 1200)
+	b.until(`document.querySelector("main")?.textContent.includes("Keys` + keys + `in the shards that it leads")`)
 }

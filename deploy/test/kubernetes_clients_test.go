@@ -29,7 +29,7 @@ type connection struct {
 	in *bufio.Reader
 }
 
-// connect opens a connection and logs in. secure may be nil.
+// connect opens a connection, and logs in unless password is "". secure may be nil.
 func connect(address, password string, secure *tls.Config) (*connection, error) {
 	conn, err := net.DialTimeout("tcp", address, replyTimeout)
 	if err != nil {
@@ -39,6 +39,9 @@ func connect(address, password string, secure *tls.Config) (*connection, error) 
 		conn = tls.Client(conn, secure)
 	}
 	c := &connection{conn, bufio.NewReader(conn)}
+	if password == "" {
+		return c, nil
+	}
 	if _, err := c.do("AUTH", password); err != nil {
 		_ = c.Close()
 		return nil, fmt.Errorf("AUTH: %w", err)

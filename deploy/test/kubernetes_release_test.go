@@ -15,7 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"helm.sh/helm/v3/pkg/chartutil"
+	"helm.sh/helm/v4/pkg/chart/common"
+	helmutil "helm.sh/helm/v4/pkg/chart/common/util"
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 )
@@ -107,9 +108,9 @@ func (r *release) manual(heading string, blocks int) []string {
 // set merges values into values.yaml.
 func (r *release) set(values string) {
 	r.t.Helper()
-	more, err := chartutil.ReadValues([]byte(values))
+	more, err := common.ReadValues([]byte(values))
 	r.check(err)
-	r.values = chartutil.CoalesceTables(more, r.values)
+	r.values = helmutil.CoalesceTables(more, r.values)
 	text, err := yaml.Marshal(r.values)
 	r.check(err)
 	r.check(os.WriteFile(filepath.Join(r.dir, "values.yaml"), text, 0o600))

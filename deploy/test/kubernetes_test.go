@@ -24,11 +24,11 @@ const insideVariable = "LARDER_TEST_IN_KUBERNETES"
 
 // The upgrade scenarios start with the chart and the server of these versions.
 const (
-	lastVersion         = "0.12.0"
-	sharedConfigVersion = "0.6.0" // the last one in which the pods of all revisions read the same configuration file
+	lastVersion = "0.13.0"
+	oldVersion  = "0.6.0" // needs a full stop
 )
 
-var releaseCommits = map[string]string{lastVersion: "86e78dfc", sharedConfigVersion: "d12c8775"}
+var releaseCommits = map[string]string{lastVersion: "00257003", oldVersion: "d12c8775"}
 
 // releasedProgram returns the path of a release's server, or "" if the Git history lacks the release. Only the first call builds it.
 func releasedProgram(t *testing.T, version string) string {
@@ -38,6 +38,21 @@ func releasedProgram(t *testing.T, version string) string {
 		t.Fatalf("cannot build %s: %v\n%s", version, err, exit.Stderr)
 	}
 	return strings.TrimSpace(string(path))
+}
+
+// imageSource returns a directory with the Dockerfile of a release and the files that it copies. Any other tag gets this checkout.
+func imageSource(t *testing.T, tag string) string {
+	t.Helper()
+	commit, isRelease := releaseCommits[tag]
+	if !isRelease {
+		return "../.."
+	}
+	dir := t.TempDir()
+	const extract = `git -C ../.. archive "$1" Dockerfile deploy | tar -x -C "$2"`
+	if out, err := exec.Command("bash", "-o", "pipefail", "-c", extract, "bash", commit, dir).CombinedOutput(); err != nil {
+		t.Fatalf("cannot extract %s: %v\n%s", tag, err, out)
+	}
+	return dir
 }
 
 // TestKubernetes runs the chart on a real Kubernetes (kubernetes/cluster.sh). Each scenario has its own release.
@@ -54,16 +69,17 @@ func TestKubernetes(t *testing.T) {
 		if binary == "" {
 			continue
 		}
-		if out, err := exec.Command("python3", "kubernetes/image.py", "registry.test/larder:"+tag, binary, "../..").CombinedOutput(); err != nil {
+		if out, err := exec.Command("python3", "kubernetes/image.py", "registry.test/larder:"+tag, binary, imageSource(t, tag)).CombinedOutput(); err != nil {
 			t.Fatalf("cannot load the image %s: %v\n%s", tag, err, out)
 		}
 	}
 	for name, scenario := range map[string]func(*release){
 		"installation": installation, "small-pod": smallPod, "rollout": rollout, "degraded-rollout": degradedRollout,
-		"mistyped-directive": mistypedDirective, "upgrade": upgradeFromLast, "old-chart": upgradeFromSharedConfig, "lost-volume": lostVolumeDuringUpgrade,
+		"mistyped-directive": mistypedDirective, "upgrade": upgradeFromLast, "full-stop": upgradeWithFullStop, "lost-volume": lostVolumeDuringUpgrade,
 		"scaling": scaling, "auto-balance": autoBalance, "no-split": scalingDoesNotSplit, "tls": changeTLS,
 		"rotate-password": rotatePassword, "rotate-cluster-secret": rotateClusterSecret, "users": declaredUsers,
 		"lost-quorum": lostQuorum, "restore": restore,
+		"default-password": defaultPassword, "default-image": defaultImage, "default-upgrade": upgradeWithoutPassword,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -233,19 +249,13 @@ func upgradeFromLast(r *release) {
 	r.checkNoRestarts()
 }
 
-// upgradeFromSharedConfig first changes only the chart, as a values file with an image tag does. Pods of 0.6.0 do not drain, so clients may
-// see errors.
-func upgradeFromSharedConfig(r *release) {
-	r.installEarlier(sharedConfigVersion)
-	conf := r.get("configmap/larder", `.data.larder\.conf`)
-	r.underLoad(func() {
-		r.upgrade("config: maxmemory-policy allkeys-lru")
-		if got := r.get("configmap/larder", `.data.larder\.conf`); got != conf {
-			r.t.Errorf("the old pods' configuration has changed from\n%s\nto\n%s", conf, got)
-		}
-		r.await(3)
-		r.install(currentImage)
-	})
+// upgradeWithFullStop follows the manual from a release that cannot mix with this one.
+func upgradeWithFullStop(r *release) {
+	r.installEarlier(oldVersion)
+	r.write()
+	r.upgrade(currentImage)
+	r.sh(r.manual("Upgrade with a full stop", 1)[0])
+	r.await(3)
 	r.checkNoRestarts()
 }
 

@@ -17,6 +17,12 @@ func (c *Command) SetsOnlyTTL(hasReply bool) bool { return c.Has(setsTTL) && !(c
 // checked the arity.
 func (c *Command) Overwrites(args [][]byte) bool { return c.overwrites != nil && c.overwrites(args) }
 
+// OnlyStores reports whether the command stores its keys, and neither its reply nor its effect depends on their earlier state. Like
+// Blind, it is only a hint.
+func (c *Command) OnlyStores(args [][]byte) bool {
+	return c.Flags&DenyOOM != 0 && c.ArityOK(len(args)) && c.Overwrites(args)
+}
+
 // setIsBlind implements Blind for SET.
 func setIsBlind(args [][]byte) bool {
 	o, ok := parseSetOptions(args[min(3, len(args)):])

@@ -106,7 +106,10 @@ type Wanted struct {
 	Claims bool          // XREADGROUP has the CLAIM option
 	Idle   time.Duration // the minimum idle time for CLAIM
 
-	Ticket keyspace.Ticket // if set, the pop keeps its elements; see redelivery.go
+	// See redelivery.go.
+	Ticket   keyspace.Ticket // if set, the pop keeps its elements
+	Confirms KeptPop         // an earlier pop of the client, whose elements it has received
+	Kept     KeptPop         // set by the Answer of a pop that has kept elements
 
 	popArgs [][]byte // the arguments that follow the key in the command that Pop returns
 	spec    *blockingSpec
@@ -120,22 +123,28 @@ func (c *Command) Waits(args [][]byte) bool {
 // Wants parses the arguments of a blocking command. The caller has checked the arity. On failure it writes the error
 // and returns false.
 func (c *Command) Wants(args [][]byte, w reply.Writer) (x Wanted, ok bool) {
-	x = Wanted{Kind: c.blockSpec.kind, Most: 1, Gone: c.blockSpec.awaitsDelete, spec: c.blockSpec}
-	if x.TimeoutAt, ok = c.blockSpec.parse(&x, args, w); ok && x.Timeout == 0 {
+	ok = x.Parse(c, args, w)
+	return x, ok
+}
+
+// Parse sets x to the result of Command.Wants, without allocating one.
+func (x *Wanted) Parse(c *Command, args [][]byte, w reply.Writer) (ok bool) {
+	*x = Wanted{Kind: c.blockSpec.kind, Most: 1, Gone: c.blockSpec.awaitsDelete, spec: c.blockSpec}
+	if x.TimeoutAt, ok = c.blockSpec.parse(x, args, w); ok && x.Timeout == 0 {
 		x.Timeout, ok = timeoutArg(w, args[x.TimeoutAt])
 	}
-	return x, ok
+	return ok
 }
 
 // Pop returns the non-blocking command that serves the client from key. Its reply must be written to an Answer.
 func (x *Wanted) Pop(key []byte) (cmd *Command, args [][]byte) {
-	args = make([][]byte, 0, 3+len(x.popArgs))
+	args = make([][]byte, 0, 3+len(x.popArgs)) // which leaves room for a ticket, except with a number of keys
 	args = append(args, []byte(x.spec.popCommand))
 	if x.spec.hasNumKeys {
 		args = append(args, []byte("1"))
 	}
 	args = append(args, key)
-	return WithTicket(Lookup(args[0]), append(args, x.popArgs...), x.Ticket)
+	return withTicketAfter(Lookup(args[0]), append(args, x.popArgs...), x.Ticket, &x.Confirms)
 }
 
 // Moves reports whether the popped elements are pushed to another key.
@@ -250,7 +259,7 @@ func popWithoutBlocking(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			continue
 		case x.Kind:
 			cmd, args := x.Pop(key)
-			a := x.Answer(key, w)
+			a := AnswerIn(x.Form(), key, w)
 			if cmd.Run(tx, args, a); a.Nothing { // the key has too few elements
 				w.NullArray()
 			}
@@ -277,12 +286,13 @@ type Answer struct {
 
 	key      []byte
 	form     replyForm
-	arrayLen int // length of the array whose header formLock has withheld
+	arrayLen int      // length of the array whose header formLock has withheld
+	kept     *KeptPop // Wanted.Kept, or nil
 }
 
 // Answer returns the writer for the reply of Pop(key). It writes the converted reply to w.
 func (x *Wanted) Answer(key []byte, w reply.Writer) *Answer {
-	return &Answer{Writer: w, key: key, form: x.spec.form}
+	return &Answer{Writer: w, key: key, form: x.spec.form, kept: &x.Kept}
 }
 
 // Form identifies how Answer converts a reply. Its values are logged.

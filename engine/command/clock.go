@@ -2,7 +2,6 @@ package command
 
 import (
 	"errors"
-	"strconv"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
@@ -22,12 +21,6 @@ var clockCommands = []Command{
 		Name: ResetClock, Arity: 3, Flags: Write, Do: resetClock, record: byHandler,
 		Group: "server", Since: "8.0.0", Summary: "Sets the shard's clock, and moves all deadlines with it.",
 	},
-}
-
-// ResetClockArgs returns the command that resets a clock to a time in Unix milliseconds. resets is the result of
-// keyspace.Keyspace.ClockResets.
-func ResetClockArgs(resets uint64, to int64) [][]byte {
-	return [][]byte{[]byte(ResetClock), strconv.AppendUint(nil, resets, 10), strconv.AppendInt(nil, to, 10)}
 }
 
 var errClockReset = errors.New("the shard's clock was reset")

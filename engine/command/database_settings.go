@@ -21,9 +21,6 @@ const setDatabases = internalPrefix + "SETDATABASES"
 // It passes the size at which the selected database became full from the leader to the other replicas, and changes no state.
 const drainStart = internalPrefix + "DRAINSTART"
 
-// DrainStartLevel is the feature level from which replicas understand DrainStartArgs.
-const DrainStartLevel = 12
-
 var databaseSettingsCommands = []Command{
 	{
 		Name: setDatabases, Arity: 2, Flags: Write, Do: mergeDatabaseSettings,
@@ -39,6 +36,9 @@ var databaseSettingsCommands = []Command{
 func DatabaseSettingsArgs(s keyspace.DatabaseSettings) [][]byte {
 	return [][]byte{[]byte(setDatabases), s.Encode()}
 }
+
+// OmitKeysArgs returns the command that sets keyspace.DatabaseSettings.OmitsKeys. The shard must not have any key yet.
+func OmitKeysArgs() [][]byte { return DatabaseSettingsArgs(keyspace.DatabaseSettings{OmitsKeys: true}) }
 
 func mergeDatabaseSettings(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	s, err := keyspace.DecodeDatabaseSettings(args[1])

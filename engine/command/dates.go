@@ -3,7 +3,6 @@ package command
 import (
 	"iter"
 
-	"github.com/larder-db/larder/engine/internal/instant"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
@@ -31,13 +30,13 @@ func streamClock(tx *keyspace.Tx, s *collection.Stream) clock {
 }
 
 // date converts a stored time to Unix milliseconds, and stored does the reverse. Both leave values below 1 unchanged.
-func (c clock) date(stored int64) int64 { return instant.Shift(stored, c.offset) }
-func (c clock) stored(date int64) int64 { return instant.Shift(date, -c.offset) }
+func (c clock) date(stored int64) int64 { return value.ShiftInstant(stored, c.offset) }
+func (c clock) stored(date int64) int64 { return value.ShiftInstant(date, -c.offset) }
 
 // shiftDeadlines returns o with the deadlines of its fields or members later by the given milliseconds.
 func shiftDeadlines(o rdb.Object, by int64) rdb.Object {
 	if o.Timed != nil && by != 0 {
-		o.Timed, o.FirstDeadline = shiftedFields(o.Timed, by), min(instant.Shift(o.FirstDeadline, by), collection.LastDeadline)
+		o.Timed, o.FirstDeadline = shiftedFields(o.Timed, by), min(value.ShiftInstant(o.FirstDeadline, by), collection.LastDeadline)
 	}
 	return o
 }
@@ -45,7 +44,7 @@ func shiftDeadlines(o rdb.Object, by int64) rdb.Object {
 func shiftedFields(fields iter.Seq[value.Field], by int64) iter.Seq[value.Field] {
 	return func(yield func(value.Field) bool) {
 		for f := range fields {
-			if f.Deadline = min(instant.Shift(f.Deadline, by), collection.LastDeadline); !yield(f) {
+			if f.Deadline = min(value.ShiftInstant(f.Deadline, by), collection.LastDeadline); !yield(f) {
 				return
 			}
 		}

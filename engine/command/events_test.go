@@ -48,6 +48,8 @@ func (o *oracle) listenToOurs() {
 	o.space.keys.Listen(^(keyspace.ClassOverwritten | keyspace.ClassTypeChanged), &o.events)
 }
 
+func (*eventOracle) SubkeysChanged(int, []byte, keyspace.Event, [][]byte) {}
+
 // Happened implements keyspace.Listener.
 func (e *eventOracle) Happened(db int, key []byte, event keyspace.Event) {
 	e.ours = append(e.ours, strconv.Itoa(db)+" "+event.Name+" "+string(key))

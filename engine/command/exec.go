@@ -175,12 +175,16 @@ func CheckExec(args [][]byte) (n int, err error) {
 }
 
 // runExec implements LARDER.EXEC. It replies with a null array if the guard fails. A replica that discards the reply
-// skips the reads, because they change nothing.
+// skips the reads, because they change nothing. If one of its scripts is being undone, the reply continues after that script's.
 func runExec(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	g, n, rest, err := OpenExec(args)
 	if err != nil || !g.holds(tx) {
 		w.NullArray()
 		return
+	}
+	out, isRedoing := w, tx.IsRedoing()
+	if isRedoing {
+		w = reply.Discard
 	}
 	w.Array(n)
 	parts, _ := w.(reply.Parts)
@@ -191,6 +195,11 @@ func runExec(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		if c, rest, err = NextNested(rest); err != nil {
 			return // unreachable after CheckExec
 		}
+		if isRedoing && !tx.IsRedoing() {
+			w, isRedoing = out, false
+			parts, _ = w.(reply.Parts)
+		}
+		tx.SetPart(i)
 		if parts != nil {
 			parts.Part(i)
 		}

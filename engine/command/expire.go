@@ -238,12 +238,12 @@ func replyKeyExpiry(tx *keyspace.Tx, key []byte, w reply.Writer, unit expiryUnit
 // deleteExpired implements LARDER.EXPIRE. It removes the named keys, or their hash fields, if they have expired, and
 // replies with the number of keys removed. A key whose TTL was extended after the command was proposed survives.
 func deleteExpired(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	before := tx.Len(tx.DB())
+	before := tx.MaxLen(tx.DB())
 	for _, key := range args[1:] {
 		if tx.Owns(key) {
 			tx.Expire(tx.DB(), key)
 			tx.RecordChanges()
 		}
 	}
-	w.Int(before - tx.Len(tx.DB()))
+	w.Int(before - tx.MaxLen(tx.DB()))
 }

@@ -22,7 +22,7 @@ func TestFeedings(t *testing.T) {
 		"EVAL script 3 same a same": "same:2 a:1",
 	} {
 		var args [][]byte
-		for _, word := range strings.Fields(line) {
+		for word := range strings.FieldsSeq(line) {
 			args = append(args, []byte(word))
 		}
 		var got []string
@@ -50,7 +50,7 @@ func TestFeedingsOfTransactions(t *testing.T) {
 		exec := BeginExec(c.guard, strings.Count(c.lines, "\n")+1)
 		for line := range strings.Lines(c.lines) {
 			var args [][]byte
-			for _, word := range strings.Fields(line) {
+			for word := range strings.FieldsSeq(line) {
 				args = append(args, []byte(word))
 			}
 			exec = AppendNested(exec, 0, args)

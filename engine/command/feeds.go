@@ -33,35 +33,35 @@ const (
 
 var feedCommands = []Command{
 	{
-		Name: CreateFeed, Arity: 2, Flags: Write | DenyOOM | TouchesAll, Do: createFeed, Traits: Drains, // consumers run it at each start
+		Name: CreateFeed, Arity: 2, Flags: Write | DenyOOM | TouchesAll, Do: createFeed, Traits: Drains | ignoresSelection, // consumers run it at each start
 		Group: "stream", Since: "8.0.0", Summary: "Stores the definition of a change feed, and creates its stream.",
 	},
 	{
-		Name: DropFeed, Arity: 3, Flags: Write | TouchesAll, Do: dropFeed, Traits: FreesSpace,
+		Name: DropFeed, Arity: 3, Flags: Write | TouchesAll, Do: dropFeed, Traits: FreesSpace | ignoresSelection,
 		Group: "stream", Since: "8.0.0", Summary: "Removes a change feed and its streams.",
 	},
 	{
-		Name: TrimFeeds, Arity: 1, Flags: Write, Do: trimFeeds,
+		Name: TrimFeeds, Arity: 1, Flags: Write, Do: trimFeeds, Traits: ignoresSelection,
 		Group: "stream", Since: "8.0.0", Summary: "Removes the records that change feeds no longer retain.",
 	},
 	{
-		Name: AdoptFeed, Arity: -3, Flags: Write | DenyOOM | TouchesAll, Do: createFeed,
+		Name: AdoptFeed, Arity: -3, Flags: Write | DenyOOM | TouchesAll, Do: createFeed, Traits: ignoresSelection,
 		Group: "stream", Since: "8.0.0", Summary: "Stores the definition of a change feed that continues existing streams.",
 	},
 	{
-		Name: AlterFeed, Arity: 2, Flags: Write, Do: alterFeed, Traits: FreesSpace,
+		Name: AlterFeed, Arity: 2, Flags: Write, Do: alterFeed, Traits: FreesSpace | ignoresSelection,
 		Group: "stream", Since: "8.0.0", Summary: "Changes the limits of a change feed.",
 	},
 	{
-		Name: ShrinkFeed, Arity: 4, Flags: Write, Do: shrinkFeed,
+		Name: ShrinkFeed, Arity: 4, Flags: Write, Do: shrinkFeed, Traits: ignoresSelection,
 		Group: "stream", Since: "8.0.0", Summary: "Removes the oldest records of a change feed that exceeds its quota.",
 	},
 	{
-		Name: LimitFeeds, Arity: 4, Flags: Write, Do: limitFeeds,
+		Name: LimitFeeds, Arity: 4, Flags: Write, Do: limitFeeds, Traits: ignoresSelection,
 		Group: "stream", Since: "8.0.0", Summary: "Sets the share of the node's limit that each change feed of a database may take.",
 	},
 	{
-		Name: ResetFeeds, Arity: 2, Flags: Write, Do: resetFeeds,
+		Name: ResetFeeds, Arity: 2, Flags: Write, Do: resetFeeds, Traits: ignoresSelection,
 		Group: "stream", Since: "8.0.0", Summary: "Appends a reset record to all change feeds.",
 	},
 }

@@ -196,12 +196,12 @@ func elementsAfter(keyword string, step int) elementsFunc {
 	}
 }
 
-// RecordAppended implements keyspace.FeedRecorder.
+// RecordAppended implements keyspace.Recorder.
 func (r *Recording) RecordAppended(db int, key []byte, id value.EntryID, fields [][]byte) {
 	r.effect(db, append([][]byte{[]byte("XADD"), key, id.AppendText(nil)}, fields...)...)
 }
 
-// RecordsTrimmed implements keyspace.FeedRecorder.
+// RecordsTrimmed implements keyspace.Recorder.
 func (r *Recording) RecordsTrimmed(db int, key []byte, length int) {
 	r.effect(db, []byte("XTRIM"), key, []byte("MAXLEN"), []byte("="), decimal(length))
 }

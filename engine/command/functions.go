@@ -117,6 +117,9 @@ func callFunction(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool
 		}
 		tx.Again(keyspace.Riding, tx.DB())
 	}
+	if !mayRunScript(tx, f.Name, w) {
+		return
+	}
 	r := newScriptRunner(tx, o, flags, readOnly, w)
 	r.isFunction, r.name = true, f.Name
 	if len(keys) > 0 {
@@ -127,7 +130,7 @@ func callFunction(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool
 	err := r.state.RunFunction(proto, f.Name, keys, rest, r.selectLimits(), w)
 	r.requireLogAfterChance(nil, rest, err)
 	if r.finish(err) {
-		r.replyStopped(err, f.Name)
+		r.replyStopped(err, keys)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 var hashCommands = []Command{
 	{
 		Name: "HDEL", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: hDel, Event: "hdel",
-		Traits: FreesSpace, record: verbatimOrUnlink, elements: elementsFrom(2, 1),
+		Traits: DeferrableIfSmall | FreesSpace, record: verbatimOrUnlink, elements: elementsFrom(2, 1),
 		Group: "hash", Since: "2.0.0", Summary: "Deletes fields from a hash. Deletes the key when the hash becomes empty.",
 		Syntax: "key field...", Complexity: "O(M*log(N))",
 	},
@@ -33,7 +33,7 @@ var hashCommands = []Command{
 	},
 	{
 		Name: "HINCRBY", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: hIncrBy, Event: "hincrby",
-		record: byField, elements: elementsFrom(2, 2),
+		Traits: DeferrableIfSmall, record: byField, elements: elementsFrom(2, 2),
 		Group: "hash", Since: "2.0.0", Summary: "Increments the integer in a hash field by a given amount.",
 		Syntax: "key field increment", Complexity: "O(log(N))",
 	},
@@ -61,7 +61,7 @@ var hashCommands = []Command{
 	},
 	{
 		Name: "HMSET", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: hMSet, Event: "hset",
-		record: verbatim, elements: elementsFrom(2, 2),
+		Traits: DeferrableIfSmall, record: verbatim, elements: elementsFrom(2, 2),
 		Group: "hash", Since: "2.0.0", Summary: "Sets multiple hash fields. Superseded by HSET.",
 		Syntax: "key field_value(field value)...", Complexity: "O(M*log(N))",
 	},
@@ -79,13 +79,13 @@ var hashCommands = []Command{
 	},
 	{
 		Name: "HSET", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: hSet, Event: "hset",
-		record: verbatim, elements: elementsFrom(2, 2),
+		Traits: DeferrableIfSmall, record: verbatim, elements: elementsFrom(2, 2),
 		Group: "hash", Since: "2.0.0", Summary: "Sets hash fields, creating the hash if needed.",
 		Syntax: "key field_value(field value)...", Complexity: "O(M*log(N))",
 	},
 	{
 		Name: "HSETNX", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: hSetNX, Event: "hset",
-		record: byField, elements: elementsFrom(2, 2),
+		Traits: DeferrableIfSmall, record: byField, elements: elementsFrom(2, 2),
 		Group: "hash", Since: "2.0.0", Summary: "Sets a hash field unless it already exists.",
 		Syntax: "key field value", Complexity: "O(log(N))",
 	},

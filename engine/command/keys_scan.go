@@ -100,6 +100,16 @@ func newKeyPattern(arg []byte) keyPattern {
 	return arg
 }
 
+// slot returns the slot of all keys that match, if the pattern has a hash tag before its first special character.
+func (p keyPattern) slot() (slot int, ok bool) {
+	prefix := []byte(p)
+	if i := bytes.IndexAny(prefix, `*?[\`); i >= 0 {
+		prefix = prefix[:i]
+	}
+	_, rest, _ := bytes.Cut(prefix, []byte("{"))
+	return int(keyspace.Slot(prefix)), bytes.IndexByte(rest, '}') > 0
+}
+
 func keys(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	match := newGlobMatcher(tx, newKeyPattern(args[1]))
 	found := reply.NewList(w)
@@ -141,12 +151,21 @@ func scan(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	found := reply.NewList(w)
 	defer found.Close()
 	match := newGlobMatcher(tx, o.pattern)
+	first, last := 0, keyspace.SlotCount-1
+	if slot, ok := o.pattern.slot(); ok && tx.Level() >= levelTaggedScans {
+		first, last = slot, slot
+	}
+	visit := func(key []byte, e keyspace.Entry) {
+		if match.matches(key) && (o.kind == nil || bytes.EqualFold(o.kind, []byte(e.Kind.String()))) {
+			found.Add(key)
+		}
+	}
 	next := match.scan(cursor, o.count, func(cursor uint64, count int) uint64 {
-		return tx.Scan(tx.DB(), cursor, count, func(key []byte, e keyspace.Entry) {
-			if match.matches(key) && (o.kind == nil || bytes.EqualFold(o.kind, []byte(e.Kind.String()))) {
-				found.Add(key)
-			}
-		})
+		next := tx.Scan(tx.DB(), max(cursor, keyspace.SlotCursor(first)), count, visit)
+		if keyspace.CursorSlot(next) > last {
+			return 0
+		}
+		return next
 	})
 	if !match.replyIfFailed(w) {
 		replyScan(tx, &found, next, w)

@@ -171,7 +171,7 @@ func TestKeyPositions(t *testing.T) {
 		{sort, "SORT k GET STORE GET", "[1]"},
 	} {
 		var args [][]byte
-		for _, word := range strings.Fields(c.line) {
+		for word := range strings.FieldsSeq(c.line) {
 			args = append(args, []byte(word))
 		}
 		got, err := c.row.KeyPositions(args, nil)

@@ -72,6 +72,8 @@ const (
 	levelProtectedLocks = 6
 	// levelAtomicRefusals: a full feed refuses all writes of a transaction or script, or none.
 	levelAtomicRefusals = 6
+	// levelTaggedScans: SCAN visits only one slot if its pattern determines that, which changes its cursors and the script cost.
+	levelTaggedScans = 14
 	// levelTokenLead: LARDER.SLOTS has the step TOKENS.
 	levelTokenLead = 13
 	// levelGeneration6: commands of generation 6 may be logged, and scripts can call them.
@@ -91,4 +93,6 @@ const (
 	levelPlainDifferences = 12
 	// levelMergedSets: SUNION, SDIFF and their variants merge large sets instead of searching them, which changes the script cost.
 	levelMergedSets = 12
+	// RedeliveryByDefaultLevel: blocking pops keep their elements unless their database has REDELIVER no, and confirm their client's previous pop.
+	RedeliveryByDefaultLevel = 14
 )

@@ -49,7 +49,7 @@ var listCommands = []Command{
 	},
 	{
 		Name: "LPUSH", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: lPush, probe: leftEnd.probePush, Event: "lpush",
-		Traits: onlyAdds, record: verbatim,
+		Traits: DeferrableIfSmall | onlyAdds, record: verbatim,
 		Group: "list", Since: "1.0.0", Summary: "Pushes elements to the head of a list, creating the list if needed.",
 		Syntax: "key element...", Complexity: "O(M*log(N))",
 	},
@@ -74,8 +74,8 @@ var listCommands = []Command{
 		Syntax: "key index element", Complexity: "O(log(N))",
 	},
 	{
-		Name: "LTRIM", Arity: 4, Flags: Write, Keys: oneKey(RW | Delete), Do: lTrim, Event: "ltrim",
-		Traits: FreesSpace, record: verbatim,
+		Name: "LTRIM", Arity: 4, Flags: Write, Keys: oneKey(RW | Delete), Do: lTrim, probe: probeLTrim, Event: "ltrim",
+		Traits: DeferrableIfSmall | FreesSpace, record: verbatim,
 		Group: "list", Since: "1.0.0", Summary: "Trims a list to an index range.",
 		Syntax: "key start stop", Complexity: "O(N)",
 	},
@@ -92,7 +92,7 @@ var listCommands = []Command{
 	},
 	{
 		Name: "RPUSH", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: rPush, probe: rightEnd.probePush, Event: "rpush",
-		Traits: onlyAdds, record: verbatim,
+		Traits: DeferrableIfSmall | onlyAdds, record: verbatim,
 		Group: "list", Since: "1.0.0", Summary: "Pushes elements to the tail of a list, creating the list if needed.",
 		Syntax: "key element...", Complexity: "O(M*log(N))",
 	},

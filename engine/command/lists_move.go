@@ -57,6 +57,7 @@ func moveElement(tx *keyspace.Tx, source, destination []byte, from, to listEnd, 
 	from.drop(s, 1)
 	to.push(d, v)
 	tx.NoteDequeued()
+	tx.NoteQueue()
 	emitMoveEvents(tx, source, destination, from, to, left == 0)
 	w.Bulk(v)
 }

@@ -87,6 +87,15 @@ func (c *Command) databasePositions(args [][]byte) []int {
 	return nil
 }
 
+// DatabaseArgs returns the positions of the database numbers in a call of MOVE, COPY or SWAPDB with a valid arity. The caller must
+// not modify them.
+func (c *Command) DatabaseArgs(args [][]byte) []int {
+	if c.databaseArgs == nil {
+		return nil
+	}
+	return c.databaseArgs(args)
+}
+
 // argsAt returns the databaseArgs of a command whose database numbers have fixed positions.
 func argsAt(positions ...int) func([][]byte) []int {
 	return func([][]byte) []int { return positions }

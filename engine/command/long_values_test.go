@@ -223,7 +223,7 @@ func TestOldScriptsPayTheSame(t *testing.T) {
 		{"TOPK.INFO top", 10150},
 	} {
 		var args [][]byte
-		for _, word := range strings.Fields(c.line) {
+		for word := range strings.FieldsSeq(c.line) {
 			args = append(args, []byte(word))
 		}
 		o.space.write(o.now(), 0, func(tx *keyspace.Tx) {

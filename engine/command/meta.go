@@ -33,9 +33,6 @@ var metaCommands = []Command{
 	},
 }
 
-// MetaEditLevel is the feature level that all nodes must support before LARDER.META-EDIT may be logged.
-const MetaEditLevel = levelGatedCommands
-
 // MaxMeta is the maximum size of the cluster metadata, in bytes.
 const MaxMeta = 8 << 20
 

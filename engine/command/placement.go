@@ -8,10 +8,6 @@ import (
 // Without cluster mode, a database is either whole, on one shard, or spread over several by slots. This file has the errors of
 // the commands that this rules out.
 
-// SpreadLevel is the feature level from which a script without InCluster may have SeveralShards, which then means that its database
-// is spread. The slot tables do not show that if the cluster got its shards in cluster mode.
-const SpreadLevel = 8
-
 // StaysInDatabase reports whether the command reads or deletes all keys of the selected database, and no others.
 func (c *Command) StaysInDatabase() bool { return c.Has(coversKeyspace) && !c.Has(usesAllDatabases) }
 

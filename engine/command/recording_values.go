@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	errReplaced   = errors.New("the data was replaced by a leader's")
+	errReplaced   = errors.New("the data was replaced by a leader's, or a script was undone")
 	errSlotsLeave = errors.New("keys are moving to another shard")
 )
 

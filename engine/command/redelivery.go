@@ -4,13 +4,14 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+	"sync"
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/value"
 )
 
-// In a database with redelivery, a client's pop is logged with a ticket, for example as
+// A client's pop that may be redelivered is logged with a ticket, for example as
 //
 //	LARDER.RPOP key [count] ticket
 //
@@ -20,7 +21,9 @@ import (
 //	LARDER.CONFIRM key receipt...      deletes the kept elements, and replies with the number of their notes
 //	LARDER.REDELIVER key receipt...    moves them back to the key, and replies with their number
 //
-// Both skip unknown receipts, so they can be repeated. The data of a note is
+// Both skip unknown receipts, so they can be repeated. From RedeliveryByDefaultLevel, the ticket of a blocking pop may be followed, in
+// the same argument, by the receipt and the key of the client's previous pop, which it then confirms. A ticket with AtMostOnce is followed
+// by the byte 1 instead. The data of a note is
 //
 //	origin (1 byte)   remaining TTL of the key in milliseconds, or 0 (uvarint)   elements in the order of the pop
 //
@@ -64,7 +67,7 @@ func ticketedCommands(commands []Command) (list []Command) {
 			continue
 		}
 		logged := plain.loggedForm(internalPrefix)
-		logged.Traits |= hasTicket
+		logged.Traits |= hasTicket | plain.Traits&FreesSpace
 		logged.Arity = plain.Arity - 1
 		logged.Do = plain.popAndKeep
 		logged.probe = func(tx *keyspace.Tx, args [][]byte) { plain.Try(tx, args[:len(args)-1]) }
@@ -81,13 +84,67 @@ func (c *Command) TakesTicket() bool {
 	return slices.Contains(ticketedPops, c.Name)
 }
 
+// TakesJobs reports whether a command is one with which a worker waits for jobs: a blocking pop or move, or XREADGROUP.
+func (c *Command) TakesJobs() bool {
+	return c.Flags&(Blocking|Write) == Blocking|Write && !c.Tried && !c.Builds
+}
+
+// KeptPop identifies the notes of one pop in a database. The zero value identifies none.
+type KeptPop struct {
+	Key     []byte
+	Receipt keyspace.Receipt // of the first note
+}
+
 // WithTicket returns the logged form of a non-blocking pop that keeps its elements. Without a ticket, it returns its arguments.
 func WithTicket(c *Command, args [][]byte, t keyspace.Ticket) (*Command, [][]byte) {
 	if t == (keyspace.Ticket{}) {
 		return c, args
 	}
-	name := []byte(internalPrefix + c.Name)
-	return Lookup(name), slices.Concat([][]byte{name}, args[1:], [][]byte{t.Append(nil)})
+	return withTicketAfter(c, append(make([][]byte, 0, len(args)+1), args...), t, &KeptPop{})
+}
+
+// withTicketAfter is WithTicket for a pop that also confirms a previous one. It reuses the memory of args.
+func withTicketAfter(c *Command, args [][]byte, t keyspace.Ticket, previous *KeptPop) (*Command, [][]byte) {
+	if t == (keyspace.Ticket{}) {
+		return c, args
+	}
+	text := make([]byte, 0, len(internalPrefix)+len(c.Name)+keyspace.TicketSize+len(previous.Receipt)+len(previous.Key))
+	text = append(append(text, internalPrefix...), c.Name...)
+	name := slices.Clip(text)
+	ticket := t.Append(text[len(name):])
+	if t.AtMostOnce {
+		ticket = append(ticket, 1)
+	} else if previous.Receipt != (keyspace.Receipt{}) {
+		ticket = append(append(ticket, previous.Receipt[:]...), previous.Key...)
+	}
+	args[0] = name
+	return Lookup(name), append(args, ticket)
+}
+
+// parseTicketArg decodes the last argument of a result of withTicketAfter.
+func parseTicketArg(arg []byte) (t keyspace.Ticket, previous KeptPop, ok bool) {
+	if len(arg) == keyspace.TicketSize+1 {
+		t, _ = keyspace.ParseTicket(arg[:keyspace.TicketSize])
+		t.AtMostOnce = true
+		return t, previous, arg[keyspace.TicketSize] == 1
+	}
+	if keyAt := keyspace.TicketSize + len(previous.Receipt); len(arg) >= keyAt {
+		previous = KeptPop{Key: arg[keyAt:], Receipt: keyspace.Receipt(arg[keyspace.TicketSize:])}
+		arg = arg[:keyspace.TicketSize]
+	}
+	t, ok = keyspace.ParseTicket(arg)
+	return t, previous, ok
+}
+
+// confirm deletes the notes of the pop, unless another shard is taking over its key.
+func (p *KeptPop) confirm(tx *keyspace.Tx) {
+	if p.Receipt == (keyspace.Receipt{}) || !tx.Owns(p.Key) {
+		return
+	}
+	note := keyspace.Unconfirmed{DB: tx.DB(), Key: string(p.Key), Receipt: p.Receipt}
+	for tx.DeleteUnconfirmed(note) >= maxNoteBytes { // a shorter note is the last one
+		note.Receipt = note.Receipt.Next()
+	}
 }
 
 // ConfirmArgs returns the command that deletes kept elements of a key.
@@ -111,29 +168,53 @@ func receiptArgs(name, key string, receipts []keyspace.Receipt) [][]byte {
 
 // popAndKeep is the handler of the logged form of the pop c.
 func (c *Command) popAndKeep(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-	ticket, ok := keyspace.ParseTicket(args[len(args)-1])
+	ticket, previous, ok := parseTicketArg(args[len(args)-1])
 	if !ok {
 		w.Error(reply.Syntax)
 		return
 	}
+	previous.confirm(tx)
 	args = args[:len(args)-1]
 	key, ttl := c.popSource(tx, args)
-	popped := &popRecorder{Writer: w, elements: newListInOrder(tx), skipsKey: c.Flags&MovableKeys != 0, scored: c.Group == "sorted-set"}
+	popped := popRecorders.Get().(*popRecorder)
+	defer popped.recycle()
+	popped.Writer, popped.tx, popped.skipsKey, popped.scored = w, tx, c.Flags&MovableKeys != 0, c.Group == "sorted-set"
+	popped.first = binary.AppendUvarint(popped.room[:1], uint64(ttl))
+	headerSize := len(popped.first)
 	c.Do(tx, args, popped)
-	if popped.elements.Len() == 0 {
+	if len(popped.first) == headerSize {
 		return
 	}
-	header := binary.AppendUvarint([]byte{byte(c.popOrigin(args))}, uint64(ttl))
-	data, part, left := slices.Clone(header), uint32(0), popped.elements.Len()
-	for element, score := range popped.elements.all() {
-		data = binary.LittleEndian.AppendUint64(data, math.Float64bits(score))
-		data = append(binary.AppendUvarint(data, uint64(len(element))), element...)
+	if !ticket.AtMostOnce {
+		tx.NoteQueue()
+	}
+	note := keyspace.Unconfirmed{DB: tx.DB(), Key: string(key), Receipt: tx.NewReceipt(ticket, 0)}
+	if a, ok := w.(*Answer); ok && a.kept != nil {
+		*a.kept = KeptPop{Key: a.key, Receipt: note.Receipt}
+	}
+	data := popped.first
+	data[0] = byte(c.popOrigin(args))
+	tx.PutUnconfirmed(note, data)
+	if popped.rest == nil {
+		return
+	}
+	data = data[:headerSize]
+	left := popped.rest.Len()
+	for element, score := range popped.rest.all() {
+		data = appendPopped(data, element, score)
 		left--
 		if left == 0 || len(data) >= maxNoteBytes {
-			tx.PutUnconfirmed(keyspace.Unconfirmed{DB: tx.DB(), Key: string(key), Receipt: tx.NewReceipt(ticket, part)}, data)
-			data, part = data[:len(header)], part+1
+			note.Receipt = note.Receipt.Next()
+			tx.PutUnconfirmed(note, data)
+			data = data[:headerSize]
 		}
 	}
+}
+
+// appendPopped appends an element to the data of a note.
+func appendPopped(data, element []byte, score float64) []byte {
+	data = binary.LittleEndian.AppendUint64(data, math.Float64bits(score))
+	return append(binary.AppendUvarint(data, uint64(len(element))), element...)
 }
 
 // popSource returns the key from which a pop will take elements, and its remaining TTL, or 0.
@@ -170,10 +251,31 @@ func (c *Command) popOrigin(args [][]byte) popOrigin {
 // the front.
 type popRecorder struct {
 	reply.Writer
-	elements scoredList
-	skipsKey bool   // the next string is the key
-	scored   bool   // a score follows each string
-	member   []byte // waits for its score
+	tx       *keyspace.Tx
+	first    []byte      // the data of the first note
+	room     [2048]byte  // holds it if it is short
+	rest     *scoredList // the elements of the other notes; nil if there are none
+	skipsKey bool        // the next string is the key
+	scored   bool        // a score follows each string
+	member   []byte      // waits for its score
+}
+
+var popRecorders = sync.Pool{New: func() any { return new(popRecorder) }}
+
+func (p *popRecorder) recycle() {
+	p.Writer, p.tx, p.first, p.rest, p.member = nil, nil, nil, nil, nil
+	popRecorders.Put(p)
+}
+
+func (p *popRecorder) add(element []byte, score float64) {
+	if len(p.first) < maxNoteBytes {
+		p.first = appendPopped(p.first, element, score)
+		return
+	}
+	if p.rest == nil {
+		p.rest = new(newListInOrder(p.tx))
+	}
+	p.rest.add(element, score)
 }
 
 // Bulk implements reply.Writer.
@@ -184,14 +286,14 @@ func (p *popRecorder) Bulk(b []byte) {
 	case p.scored:
 		p.member = append(p.member[:0], b...)
 	default:
-		p.elements.add(b, 0)
+		p.add(b, 0)
 	}
 	p.Writer.Bulk(b)
 }
 
 // Double implements reply.Writer.
 func (p *popRecorder) Double(score float64) {
-	p.elements.add(p.member, score)
+	p.add(p.member, score)
 	p.Writer.Double(score)
 }
 
@@ -213,7 +315,7 @@ func namedNotes(tx *keyspace.Tx, args [][]byte) (notes []keyspace.Unconfirmed) {
 func confirm(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	deleted := 0
 	for _, note := range namedNotes(tx, args) {
-		if tx.DeleteUnconfirmed(note) {
+		if tx.DeleteUnconfirmed(note) > 0 {
 			deleted++
 		}
 		tx.Recycle()

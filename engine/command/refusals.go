@@ -82,6 +82,7 @@ func (r *scriptRunner) renewsLock(cmd *Command, args [][]byte) bool {
 		return true
 	}
 	r.tx.Again(r.mode, r.db)
+	r.tx.SetOnlyReads() // the command may yet be refused because of a claim
 	e, found := r.tx.Peek(r.db, args[1])
 	return found && e.Kind == value.String && e.Expire != 0 && !e.Long() && bytes.Equal(e.Value, args[2])
 }

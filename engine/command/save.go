@@ -8,7 +8,30 @@ import (
 // Save writes a point-in-time snapshot of a shard's keys to an RDB file. Expired keys that have not been deleted yet
 // are included, with their expiry.
 func Save(ks *keyspace.Keyspace, f *rdb.FileWriter) error {
-	return ks.Each(func(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) error {
+	return SaveIn(ks, keyspace.AllDatabases(), f)
+}
+
+// SaveIn is Save for some databases.
+func SaveIn(ks *keyspace.Keyspace, databases keyspace.DatabaseSet, f *rdb.FileWriter) error {
+	return ks.EachIn(databases, func(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) error {
+		return f.Key(db, key, tx.Date(e.Expire), objectAt(tx, db, key, e))
+	})
+}
+
+// SaveDatabases is Save for the keys in the owned slots of some databases, with their protection from eviction. It stops once
+// interrupted returns an error.
+func SaveDatabases(ks *keyspace.Keyspace, databases keyspace.DatabaseSet, f *rdb.FileWriter, interrupted func() error) error {
+	kept, err := ks.KeptKeys(databases)
+	if err != nil {
+		return err
+	}
+	return ks.EachIn(databases, func(tx *keyspace.Tx, db int, key []byte, e keyspace.Entry) error {
+		if err := interrupted(); err != nil || ks.SlotsOf(db).State(keyspace.Slot(key)) != keyspace.Owned {
+			return err
+		}
+		if kept[db][string(key)] {
+			return f.ProtectedKey(db, key, tx.Date(e.Expire), objectAt(tx, db, key, e))
+		}
 		return f.Key(db, key, tx.Date(e.Expire), objectAt(tx, db, key, e))
 	})
 }

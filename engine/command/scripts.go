@@ -106,6 +106,9 @@ func runScript(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool, w
 		w.Error(errMsg)
 		return
 	}
+	if !mayRunScript(tx, p.Hash, w) {
+		return
+	}
 	r := newScriptRunner(tx, o, p.Flags, readOnly, w)
 	r.name = p.Hash
 	if len(keys) > 0 {
@@ -113,14 +116,12 @@ func runScript(tx *keyspace.Tx, args [][]byte, o scriptContext, readOnly bool, w
 	}
 	traceScript(tx, p.Proto, rest)
 	err := r.state.Run(p.Proto, p.Hash, keys, rest, r.selectLimits(), w)
-	if wrote := r.wrote || r.published; r.mode == keyspace.Writing && (r.hasClient || wrote) {
-		p.Ran(wrote)
-	} else if tx.WouldChange() {
-		p.Ran(true)
+	if wrote := r.wrote || r.published; r.mode == keyspace.Writing && wrote || tx.WouldChange() {
+		p.MarkWritten()
 	}
 	r.requireLogAfterChance(p, rest, err)
 	if r.finish(err) {
-		r.replyStopped(err, p.Hash)
+		r.replyStopped(err, keys)
 	}
 }
 

@@ -59,7 +59,7 @@ func (a Audience) With(kind SubscriptionKind, name string, subscribers int) (_ A
 }
 
 // SetAudience stores a in a command that LoggedScript returned, in place of any earlier one. It modifies args, but not
-// the bytes of its elements. All nodes must support ScriptNodeStateLevel.
+// the bytes of its elements.
 func SetAudience(args [][]byte, a Audience) {
 	if extraScriptArgs(args[0]) > 0 {
 		args[1] = slices.Concat(optionDigits(args[1]), []byte(":"), a)

@@ -39,8 +39,8 @@ const (
 	// minReaderSteps is the minimum step budget of a read-only script that SCRIPT KILL can stop. Such a script delays
 	// only its own client.
 	minReaderSteps = 5_000_000_000
-	// writerSteps is the step budget of a script with FinishesWrites that has written. Stopping it would leave its work half
-	// done, so the budget exceeds what Valkey does in a minute. Changing it needs a feature level.
+	// writerSteps is the step budget of a script with FinishesWrites that has written. Stopping it wastes its
+	// work, so the budget exceeds what Valkey does in a minute. Changing it needs a feature level.
 	writerSteps = 50_000_000_000
 	// maxScriptWrites limits the total size in bytes of the arguments of a script's write commands. It applies to
 	// scripts with a logged budget.
@@ -117,16 +117,24 @@ func (r *scriptRunner) chargeWrite(size int) {
 	}
 }
 
-// replyStopped replies for a script that was stopped, and reports one whose work is half done.
-func (r *scriptRunner) replyStopped(err error, label string) {
+// replyStopped replies for a script that was stopped. If Larder has stopped it after a write, it has the writes undone.
+func (r *scriptRunner) replyStopped(err error, keys [][]byte) {
 	text := "ERR " + r.describeStop(err)
-	if r.wrote && r.mode == keyspace.Writing {
-		r.tx.ReportUnfinishedScript(label, r.describeStop(err))
-		if r.tx.Level() >= FinishesWritesLevel { // replicas of 0.11.0 must compute the same reply
+	switch {
+	case !r.wrote || r.mode != keyspace.Writing:
+	case r.isUndone(err):
+		r.tx.ReportUnfinishedScript(r.name, r.describeStop(err))
+		r.tx.UndoScript(keyspace.StoppedScript{Function: r.isFunction, Name: r.name, Keys: digestKeys(r.firstDB, keys)})
+		text += "; its writes were undone."
+	default:
+		if !r.tx.UndoesScripts() {
+			r.tx.ReportUnfinishedScript(r.name, r.describeStop(err))
+		}
+		if r.tx.Level() >= FinishesWritesLevel { // older entries replay with their own reply
 			text += "; its earlier writes remain."
 		}
 	}
-	r.out.Error(text + " script: " + label)
+	r.out.Error(text + " script: " + r.name)
 }
 
 // describeStop returns the reason why a script was stopped. It names the directive if the exceeded limit is configurable.
@@ -136,6 +144,9 @@ func (r *scriptRunner) describeStop(err error) string {
 		switch budget.What {
 		case "steps":
 			text += " (see script-max-steps)"
+			if r.verdict.stopped && r.tx.Level() >= keyspace.UndoLevel {
+				text += ", or was killed"
+			}
 		case "memory":
 			text += " (see script-max-memory)"
 		default:

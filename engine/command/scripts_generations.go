@@ -8,6 +8,8 @@ package command
 // of the last release before the scheme. Entries of still earlier releases do not record which commands they lacked.
 // Older releases ignore the generation and use the commands that they have.
 
+import "slices"
+
 // generations lists the commands that each generation added. Add a new command to the last generation if that is
 // unreleased, and otherwise to a new one. Write a subcommand with its container, as in "XINFO|STREAM".
 var generations = [][]string{
@@ -79,10 +81,8 @@ func (c *Command) initGeneration() {
 // generationOf returns the generation that added the named command, or 0 if it is not listed.
 func generationOf(name string) ScriptOptions {
 	for g, names := range generations {
-		for _, n := range names {
-			if n == name {
-				return ScriptOptions(g)
-			}
+		if slices.Contains(names, name) {
+			return ScriptOptions(g)
 		}
 	}
 	return 0

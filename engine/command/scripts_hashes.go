@@ -18,9 +18,6 @@ const (
 	hashedLimitsPrefix = '#' // the hash of a text in the state follows
 )
 
-// HashedLimitsLevel is the feature level from which replicas understand these prefixes.
-const HashedLimitsLevel = 10
-
 // minKeptLimitsBytes is the size from which permissions are worth retaining.
 const minKeptLimitsBytes = 64
 
@@ -46,9 +43,8 @@ func loggedLimits(tx *keyspace.Tx, arg []byte) *rights.Limits {
 
 // Abbreviator replaces the constants of scripts by their hashes, just before a command is added to an entry.
 type Abbreviator struct {
-	Keys   *keyspace.Keyspace // of the shard, which this node leads
-	Now    time.Duration      // monotonic
-	Limits bool               // all nodes support HashedLimitsLevel
+	Keys *keyspace.Keyspace // of the shard, which this node leads
+	Now  time.Duration      // monotonic
 
 	args     [][]byte
 	replaced Abbreviations
@@ -92,7 +88,7 @@ func (a *Abbreviator) abbreviateScript(cmd *Command, at int) {
 		return
 	}
 	extra := extraScriptArgs(a.args[at])
-	if extra == 2 && a.Limits {
+	if extra == 2 {
 		a.abbreviateLimits(at + 2)
 	}
 	if extra > 0 && strings.HasPrefix(cmd.PlainName(), "EVAL") {

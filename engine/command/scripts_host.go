@@ -57,6 +57,7 @@ type scriptRunner struct {
 	admittedAt int                  // the script's steps when it last admitted readers
 
 	verdict verdictState
+	held    []heldMessage // see scripts_undo.go
 }
 
 // newScriptRunner returns a runner for a script with flags f, and borrows a Lua state for it. The caller must call
@@ -97,6 +98,7 @@ func (r *scriptRunner) finish(err error) (mustReply bool) {
 	if r.ahead != nil {
 		r.ahead.End(r.tx)
 	}
+	r.releaseMessages(err)
 	switch {
 	case r.endInApply(err):
 		return false
@@ -136,11 +138,9 @@ func (r *scriptRunner) Call(args [][]byte, to reply.Writer) {
 		return
 	}
 	r.callRan = false
-	r.calls.Calling()
+	r.calls.Calling(r.db)
 	if r.state.Catches() {
-		if w, ok := r.calls.(interface{ Catching() }); ok {
-			w.Catching()
-		}
+		r.calls.Catching()
 	}
 	r.call(args, to)
 	if original, ok := r.resolveRenamed(args); ok {
@@ -189,6 +189,9 @@ func (r *scriptRunner) call(args [][]byte, to reply.Writer) {
 		r.maybeLookAhead(cmd, args)
 	}
 	r.tx.SetCalled()
+	if cmd.Flags&Write == 0 {
+		r.tx.SetOnlyReads()
+	}
 	if r.trial == nil && r.mode == keyspace.Trying && cmd.Flags&Write != 0 {
 		r.probeCall(cmd, args)
 		r.abortToRerun() // unlike the panic of the write itself, this returns the Lua state to its pool
@@ -274,7 +277,7 @@ const (
 )
 
 // checkCall returns the error that prevents the script from running a command, or "". It checks the arity, whether
-// scripts may call the command, the user's permissions, and then checkState and checkCoverage.
+// scripts may call the command, the user's permissions, and then checkState, checkClaims and checkCoverage.
 func (r *scriptRunner) checkCall(cmd *Command, args [][]byte) string {
 	switch {
 	case !cmd.ArityOK(len(args)) || cmd.Do == nil:
@@ -288,6 +291,9 @@ func (r *scriptRunner) checkCall(cmd *Command, args [][]byte) string {
 		}
 	}
 	if errMsg := r.checkState(cmd, args); errMsg != "" {
+		return errMsg
+	}
+	if errMsg := r.checkClaims(cmd, args); errMsg != "" {
 		return errMsg
 	}
 	return r.checkCoverage(cmd, args)
@@ -524,9 +530,7 @@ func (r *scriptRunner) publish(shard bool, args [][]byte, to reply.Writer) {
 		receivers = r.audience.receivers(shard, args[1], r.spendSteps)
 	}
 	r.published = true
-	if r.messages != nil {
-		r.messages.Publish(shard, args[1], args[2])
-	}
+	r.sendMessage(shard, args[1], args[2])
 	to.Int(receivers)
 }
 

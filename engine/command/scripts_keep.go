@@ -14,9 +14,6 @@ import (
 // the tags of entries can then name its constants by their hashes too (calltag.Tag.Reads).
 const keepTexts = internalPrefix + "KEEPTEXTS"
 
-// KeepTextsLevel is the feature level from which replicas understand the commands of Abbreviator.AbbreviateRead.
-const KeepTextsLevel = 13
-
 var keepTextsCommands = []Command{
 	{
 		Name: keepTexts, Arity: 3, Flags: Write, Do: keepScriptTexts,

@@ -45,9 +45,6 @@ const (
 	MayDrain
 )
 
-// DrainLevel is the feature level from which replicas understand MayDrain.
-const DrainLevel = 6
-
 // SeveralShards means that the node serves other shards too, whose keys a command on the whole keyspace would miss. Its
 // bit lies above the allowance.
 const SeveralShards ScriptOptions = 1 << 30
@@ -91,9 +88,6 @@ func newLoggedArgs(options int64) (args [][]byte, digits []byte) {
 	})
 	return b.args[:0], strconv.AppendInt(b.digits[:0], options, 10)
 }
-
-// DatabaseFullLevel is the feature level from which replicas understand NoDatabaseRoom.
-const DatabaseFullLevel = 5
 
 // DatabaseFull returns the error for commands that add data to a database that has reached its limit.
 func DatabaseFull(db int) string {

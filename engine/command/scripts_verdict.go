@@ -13,6 +13,7 @@ import (
 type verdictState struct {
 	nextCheck int  // the steps from which the script asks again; 0 once it has been stopped
 	isLong    bool // it has asked, so its end needs the verdict too
+	stopped   bool // by its verdict
 }
 
 // checkVerdict returns the error with which the script must stop, or nil. It is called between commands, and may block.
@@ -24,7 +25,7 @@ func (r *scriptRunner) checkVerdict() error {
 	r.admitReaders()
 	switch r.tx.CheckLongScript(int64(steps), false) {
 	case verdict.Stop:
-		*v = verdictState{}
+		*v = verdictState{stopped: true}
 		return &script.BudgetError{What: "steps"}
 	case verdict.Abandon:
 		*v = verdictState{}

@@ -13,7 +13,7 @@ import (
 var setCommands = []Command{
 	{
 		Name: "SADD", Arity: -3, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Insert), Do: sAdd, Event: "sadd",
-		record: verbatim, elements: elementsFrom(2, 1),
+		Traits: DeferrableIfSmall, record: verbatim, elements: elementsFrom(2, 1),
 		Group: "set", Since: "1.0.0", Summary: "Adds members to a set, creating the set if needed.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
 	},
@@ -86,7 +86,7 @@ var setCommands = []Command{
 	},
 	{
 		Name: "SREM", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: sRem, Event: "srem",
-		Traits: FreesSpace, record: verbatimOrUnlink, elements: elementsFrom(2, 1),
+		Traits: DeferrableIfSmall | FreesSpace, record: verbatimOrUnlink, elements: elementsFrom(2, 1),
 		Group: "set", Since: "1.0.0", Summary: "Removes members from a set. Deletes the key when the set becomes empty.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
 	},

@@ -10,14 +10,14 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 )
 
-// slotCommands are logged by the source and target shards of a slot migration; see keyspace.Tx.StepSlots. A range of
+// slotCommands are logged by the source and target shards of a slot migration; see keyspace.Tx.StepSlotsIn. A range of
 // slots is written from-to, inclusive.
 //
 //	LARDER.SLOTS step migration attempt [DB:databases] range [range ...]
 //	LARDER.IMPORT migration attempt entry seed records
 //
 // Without DB, a step changes all databases. LARDER.SLOTS replies OK, except for three steps. CLOCK changes nothing, and replies with the
-// shard's steady time and offset; 0.8.0 answers it with a syntax error. STATE replies with the numbers of slots that are owned, frozen by this
+// shard's steady time and offset. STATE replies with the numbers of slots that are owned, frozen by this
 // migration, importing for it, foreign, and in any other state. DROP replies with the number of keys and collection
 // nodes that it removed, which is 0 once none are left. LARDER.IMPORT replies with the number of collections that
 // remain to be removed.

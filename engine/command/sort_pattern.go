@@ -60,8 +60,8 @@ func (s *sorter) lookup(tx *keyspace.Tx, p *sortPattern, element []byte) (v []by
 
 // untilNUL returns b up to its first NUL byte.
 func untilNUL(b []byte) []byte {
-	if i := bytes.IndexByte(b, 0); i >= 0 {
-		return b[:i]
+	if before, _, ok := bytes.Cut(b, []byte{0}); ok {
+		return before
 	}
 	return b
 }

@@ -48,7 +48,7 @@ var streamCommands = []Command{
 		Complexity: "O(log(N))",
 	},
 	{
-		Name: "XTRIM", Arity: -4, Flags: Write, Keys: oneKey(RW | Delete), Do: xTrim, Event: "xtrim",
+		Name: "XTRIM", Arity: -4, Flags: Write, Keys: oneKey(RW | Delete), Do: xTrim, probe: probeXTrim, Event: "xtrim",
 		Traits: FreesSpace, record: byLength,
 		Group: "stream", Since: "5.0.0", Summary: "Deletes the oldest entries of a stream, by maximum length or minimum ID.",
 		Syntax: "key " + trimSyntax + " [" + refsSyntax + "]", Complexity: "O(log(N)+M)", Tips: []string{"nondeterministic_output"},

@@ -229,6 +229,9 @@ func readStreams(tx *keyspace.Tx, args [][]byte, grouped bool, w reply.Writer) {
 			if p.found {
 				found++
 			}
+			if grouped && p.found && p.newOnly {
+				tx.NoteQueue()
+			}
 		}
 	}
 	if found == 0 {

@@ -84,7 +84,7 @@ func (c *Command) Categories() []string {
 	if g := groups[c.Group].category; g != "" && c.Sub == nil {
 		has[g] = true
 	}
-	for _, word := range strings.Fields(c.Extra) {
+	for word := range strings.FieldsSeq(c.Extra) {
 		word, without := strings.CutPrefix(word, "-")
 		has[word] = !without
 	}

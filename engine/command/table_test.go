@@ -26,7 +26,7 @@ func TestTableIsSound(t *testing.T) {
 		if c.Group == "" || c.Since == "" || !strings.HasSuffix(c.Summary, ".") || c.Arity == 0 {
 			t.Errorf("%s: group, since, summary or arity is missing", name)
 		}
-		for _, word := range strings.Fields(c.Extra) {
+		for word := range strings.FieldsSeq(c.Extra) {
 			if !slices.Contains(rights.Categories, strings.TrimPrefix(word, "-")) {
 				t.Errorf("%s: unknown category %s", name, word)
 			}
@@ -307,7 +307,7 @@ func BenchmarkKeyPositions(b *testing.B) {
 	for _, line := range []string{"GET a", "DEL a b c d"} {
 		b.Run(line[:3], func(b *testing.B) {
 			var args [][]byte
-			for _, word := range strings.Fields(line) {
+			for word := range strings.FieldsSeq(line) {
 				args = append(args, []byte(word))
 			}
 			row, dst := Lookup(args[0]), make([]int, 0, 8)

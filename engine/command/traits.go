@@ -10,6 +10,8 @@ const (
 	// Deferrable marks a write that a restart may replay out of order with those of other slots. It must use no random
 	// numbers and allocate no collection number. Only calls with one key are deferred.
 	Deferrable Traits = 1 << iota
+	// DeferrableIfSmall is Deferrable for a write that has one key, and allocates a number only for a large collection.
+	DeferrableIfSmall
 
 	Renames             // moves a value to another key or database
 	CrossesDatabases    // may write a key in another database than the selected one
@@ -30,6 +32,7 @@ const (
 	hasTicket        // a logged form whose last argument is a keyspace.Ticket
 	dependsOnNode    // its reply differs between replicas, so scripts cannot call it
 	usesAllDatabases // needs permission for every database
+	ignoresSelection // names its databases in another way, whichever is selected
 	readsPatterns    // reads the keys that its BY and GET patterns yield
 	readsStreams     // has the options of XREAD, or of XREADGROUP if it is a write
 	onlyAdds         // never removes elements that a blocked client waits for

@@ -8,9 +8,9 @@ func TestDescriptorsAreConsistent(t *testing.T) {
 	check = func(name string, c *Command) {
 		write := c.Flags&Write != 0
 		for rule, holds := range map[string]bool{
-			"these traits describe writes":            write || !c.Has(Deferrable|Renames|CrossesDatabases|FreesSpace|AllowedDuringImport|onlyAdds|producesStream),
+			"these traits describe writes":            write || !c.Has(Deferrable|DeferrableIfSmall|Renames|CrossesDatabases|FreesSpace|AllowedDuringImport|onlyAdds|producesStream),
 			"only writes are recorded or overwrite":   write || c.elements == nil && c.overwrites == nil && (c.record == byValue || len(c.Sub) > 0 || name != c.Name),
-			"a deferrable command starts with a key":  !c.Has(Deferrable) || len(c.Keys) == 1 && c.Keys[0].First == 1,
+			"a deferrable command starts with a key":  !c.Has(Deferrable|DeferrableIfSmall) || len(c.Keys) == 1 && c.Keys[0].First == 1,
 			"a command that frees space adds no data": !c.Has(FreesSpace) || c.Flags&DenyOOM == 0,
 			"a command that overwrites is blind":      c.overwrites == nil || c.blind != nil,
 			"offset goes with GrowsToOffset":          (c.offset != nil) == (c.Grows == GrowsToOffset),

@@ -14,7 +14,7 @@ import (
 var zsetCommands = []Command{
 	{
 		Name: "ZADD", Arity: -4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Update), Do: zAdd, probe: probeZAdd,
-		Traits: onlyAdds, record: verbatim, elements: zAddElements,
+		Traits: DeferrableIfSmall | onlyAdds, record: verbatim, elements: zAddElements,
 		Group: "sorted-set", Since: "1.2.0", Summary: "Adds members to a sorted set or updates their scores, creating the key if needed.",
 		Syntax: "key [condition{NX|XX}@3.0.2] [comparison{GT|LT}@6.2.0] [change=CH@3.0.2] [increment=INCR@3.0.2] score_member(score member)...", Complexity: "O(M*log(N))",
 	},
@@ -25,7 +25,7 @@ var zsetCommands = []Command{
 	},
 	{
 		Name: "ZINCRBY", Arity: 4, Flags: Write | DenyOOM | Fast, Keys: oneKey(RW | Access | Update), Do: zIncrBy, probe: probeZIncrBy, Event: "zincr",
-		Traits: onlyAdds, record: verbatim, elements: elementsFrom(3, 1),
+		Traits: DeferrableIfSmall | onlyAdds, record: verbatim, elements: elementsFrom(3, 1),
 		Group: "sorted-set", Since: "1.2.0", Summary: "Increments the score of a sorted set member. A new member starts at 0.",
 		Syntax: "key increment member", Complexity: "O(log(N))",
 	},
@@ -47,7 +47,7 @@ var zsetCommands = []Command{
 	},
 	{
 		Name: "ZREM", Arity: -3, Flags: Write | Fast, Keys: oneKey(RW | Delete), Do: zRem, Event: "zrem",
-		Traits: FreesSpace, record: verbatim, elements: elementsFrom(2, 1),
+		Traits: DeferrableIfSmall | FreesSpace, record: verbatim, elements: elementsFrom(2, 1),
 		Group: "sorted-set", Since: "1.2.0", Summary: "Removes members from a sorted set and returns the number removed.",
 		Syntax: "key member...", Complexity: "O(M*log(N))",
 	},

@@ -45,14 +45,14 @@ var zsetRangeCommands = []Command{
 		Syntax: "key min max", Complexity: "O(log(N)+M)",
 	},
 	{
-		Name: "ZREMRANGEBYRANK", Arity: 4, Flags: Write, Keys: oneKey(RW | Delete), Do: zRemRangeByRank, Event: "zremrangebyrank",
-		Traits: FreesSpace, record: verbatim,
+		Name: "ZREMRANGEBYRANK", Arity: 4, Flags: Write, Keys: oneKey(RW | Delete), Do: zRemRangeByRank, probe: probeZRemRangeByRank, Event: "zremrangebyrank",
+		Traits: DeferrableIfSmall | FreesSpace, record: verbatim,
 		Group: "sorted-set", Since: "2.0.0", Summary: "Removes the members of a sorted set in a rank range.",
 		Syntax: "key start stop", Complexity: "O(log(N)+M)",
 	},
 	{
 		Name: "ZREMRANGEBYSCORE", Arity: 4, Flags: Write, Keys: oneKey(RW | Delete), Do: zRemRangeByScore, Event: "zremrangebyscore",
-		Traits: FreesSpace, record: verbatim,
+		Traits: DeferrableIfSmall | FreesSpace, record: verbatim,
 		Group: "sorted-set", Since: "1.2.0", Summary: "Removes the members of a sorted set in a score range.",
 		Syntax: "key min:double max:double", Complexity: "O(log(N)+M)",
 	},

@@ -19,7 +19,7 @@ func (s *space) call(args [][]byte) {
 }
 
 func arguments(line string) (args [][]byte) {
-	for _, word := range strings.Fields(line) {
+	for word := range strings.FieldsSeq(line) {
 		args = append(args, []byte(word))
 	}
 	return args

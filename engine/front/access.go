@@ -5,7 +5,6 @@ import (
 
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/internal/invariants"
-	"github.com/larder-db/larder/internal/lookups"
 )
 
 // Loc is the location of a key's entry, or of its insertion point. It is valid until the front is next modified.
@@ -49,8 +48,8 @@ func (f *Front) Find(sp *Space, slotNo uint16, hash uint64, key []byte) Loc {
 
 // countLookup records the search for a key, if a test counts them.
 func (sp *Space) countLookup() {
-	if lookups.Counter != nil && !sp.nodes {
-		lookups.Counter.Add(1)
+	if LookupCounter != nil && !sp.nodes {
+		LookupCounter.Add(1)
 	}
 }
 
@@ -221,14 +220,17 @@ func (f *Front) add(l *Loc, it Item, tag Tag, delta Delta, clock uint32) error {
 	f.entries++
 	f.count(n, tag, 1)
 	f.countTombstone(it.Tombstone, n, 1)
-	if tag != Clean {
-		si := f.segmentOf(l.Space, l.slot, l.Hash)
-		f.markDirty(si, l.Hash)
-		f.noteDeadline(si, it.Due())
-		l.countLive(!it.Tombstone, it.Expire != 0, 1)
-		l.countFields(false, it.timedFields())
-		f.grow(l.Space, l.Space.liveBytes(it.Tombstone, n, long))
+	si := f.segmentOf(l.Space, l.slot, l.Hash)
+	if tag == Clean {
+		seg := &f.segments[si]
+		seg.allDirty &^= partOf(seg.fingerprint(l.Hash))
+		return nil
 	}
+	f.markDirty(si, l.Hash)
+	f.noteDeadline(si, it.Due())
+	l.countLive(!it.Tombstone, it.Expire != 0, 1)
+	l.countFields(false, it.timedFields())
+	f.grow(l.Space, l.Space.liveBytes(it.Tombstone, n, long))
 	return nil
 }
 

@@ -42,9 +42,12 @@ func (f *Front) countBlocks() account {
 		}
 		sum.live += int64(blockSize(tableHeader + cellsOf(seg.homes)*8))
 		for _, c := range f.cells(seg) {
-			if c != 0 {
-				sum.addEntry(f.arena, cellRef(c))
+			if c == 0 {
+				continue
 			}
+			sum.addEntry(f.arena, cellRef(c))
+			isHidden := seg.allDirty&partOf(cellFP(c)) != 0 && tagOf(f.arena.meta(cellRef(c))) == Clean
+			invariants.Check(!isHidden, "eviction skips a clean entry")
 		}
 	}
 	return sum

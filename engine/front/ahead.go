@@ -64,6 +64,11 @@ func (f *Front) FindTogether(keys []Loc) (sum uint64) {
 		}
 	}
 	for i := range keys {
+		if k := &keys[i]; k.cell < 0 && k.slot != nil && !k.slot.complete { // for Loc.Final
+			sum += k.Space.prefetchFilter(k.Slot, k.Hash)
+		}
+	}
+	for i := range keys {
 		switch k := &keys[i]; {
 		case k.cell < 0:
 		case string(f.arena.key(k.ref)) != string(k.Key): // fingerprint collision

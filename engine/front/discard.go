@@ -1,6 +1,6 @@
 package front
 
-import "github.com/larder-db/larder/lock"
+import "github.com/larder-db/larder/internal/lock"
 
 // Returning pages to the operating system is slow, and can take seconds for a value of several gigabytes. So a freed
 // range is only recorded, and Discard returns its pages without holding the owner's lock. A range that Freed hands

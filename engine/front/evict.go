@@ -2,6 +2,7 @@ package front
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"sync/atomic"
 )
@@ -23,13 +24,13 @@ type evictHand struct {
 	sampleAt int // the segment that was sampled last
 	sample   []rankedUse
 
-	victims Victims // used by Evict
+	victims    Victims // used by Evict
+	candidates []cell  // buffer of candidatesOf
 }
 
 type rankedUse struct{ rank, use uint32 }
 
 const (
-	droppedPart       = 4 // a cycle drops 1/droppedPart of the clean entries
 	sampleSize        = 128
 	maxSampleEntries  = 1024      // that are examined for a sample, dirty and spilled ones included
 	maxSampleSegments = 1 << 15   // likewise, empty ones included
@@ -82,7 +83,8 @@ func (f *Front) ChooseVictims(v *Victims, want int64, segments int, rank func(us
 	f.choose(v, want, segments*emptySegments, rank)
 }
 
-// choose moves the hand by at most one cycle, and returns how many of the steps remain. An empty segment costs one step.
+// choose moves the hand by at most one cycle, and returns how many of the steps remain. A segment that is empty or known to be dirty
+// costs one step.
 func (f *Front) choose(v *Victims, want int64, steps int, rank func(use uint32) uint32) (stepsLeft int) {
 	v.Reset()
 	for visits := len(f.segments); visits > 0 && steps > 0 && v.bytes < want; visits-- {
@@ -90,7 +92,7 @@ func (f *Front) choose(v *Victims, want int64, steps int, rank func(use uint32) 
 			f.hand.next = 0
 		}
 		f.hand.idle++
-		if f.segments[f.hand.next].table == 0 {
+		if seg := &f.segments[f.hand.next]; seg.table == 0 || seg.allDirty == math.MaxUint32 {
 			steps--
 		} else {
 			steps -= emptySegments
@@ -112,23 +114,30 @@ func (f *Front) chooseFrom(v *Victims, si int32, rank func(use uint32) uint32) {
 		if h.validFor <= 0 {
 			f.renewThreshold(rank)
 		}
-		h.validFor -= int64(seg.n)
 		limit = rank(h.threshold)
 	}
-	cells := f.cells(seg)
+	cells := h.candidatesOf(seg, f.cells(seg))
 	for _, c := range cells { // without branches on the loaded words, the cache misses overlap
 		if r := cellRef(c); !f.arena.isSpilled(r) {
-			v.prefetch += uint64(f.arena.meta(r)) // an empty cell refers to the arena's unused first word
+			v.prefetch += uint64(f.arena.meta(r))
 		}
 	}
+	if rank != nil {
+		h.validFor -= int64(len(cells))
+	}
 	sp := f.spaces[seg.space]
+	seg.allDirty = math.MaxUint32
 	for _, c := range slices.Backward(cells) {
 		r := cellRef(c)
-		if c == 0 || f.arena.isSpilled(r) {
+		if !f.arena.isSpilled(r) && tagOf(f.arena.meta(r)) != Clean {
+			continue
+		}
+		seg.allDirty &^= partOf(cellFP(c))
+		if f.arena.isSpilled(r) {
 			continue
 		}
 		m, use := f.arena.meta(r), atomic.LoadUint32(f.arena.recency(r))
-		if tagOf(m) != Clean || rank == nil && blockType(m) != blockTombstone || rank != nil && !h.drops(rank(use), limit) {
+		if rank == nil && blockType(m) != blockTombstone || rank != nil && !h.drops(rank(use), limit) {
 			continue
 		}
 		v.list = append(v.list, victim{cell: c, seg: si, use: use})
@@ -138,16 +147,23 @@ func (f *Front) chooseFrom(v *Victims, si int32, rank func(use uint32) uint32) {
 	}
 }
 
+// candidatesOf returns those of a segment's cells whose entries may be clean. The result is valid until the next call.
+func (h *evictHand) candidatesOf(seg *segment, cells []cell) []cell {
+	h.candidates = slices.Grow(h.candidates[:0], len(cells))
+	list, n := h.candidates[:len(cells)], 0
+	for _, c := range cells {
+		list[n] = c // even if it is skipped, which saves a branch that cannot be predicted
+		isUsed := int((c | -c) >> 63)
+		n += isUsed &^ int(seg.allDirty>>partIndex(cellFP(c)))
+	}
+	return list[:n]
+}
+
 // prefetchColdRecords loads the cache lines that record the key at l once it is cold.
 func (f *Front) prefetchColdRecords(l *Loc) uint64 {
 	age, _ := f.ColdAge(l)
 	use, _ := f.PastUse(l)
-	sum := uint64(age + use + l.Space.Epoch(l.Slot))
-	if filter := l.Space.filters[l.Slot/pageSlots].current; filter != nil {
-		block, _ := filter.locate(l.Slot, l.Hash)
-		sum += block[0]
-	}
-	return sum
+	return uint64(age+use+l.Space.Epoch(l.Slot)) + l.Space.prefetchFilter(l.Slot, l.Hash)
 }
 
 // PrefetchBlocks loads the blocks of the last n victims into the CPU's cache, for a caller that adds n entries right after
@@ -221,11 +237,21 @@ func (h *evictHand) drops(rank, limit uint32) bool {
 	return true
 }
 
+// droppedPart returns n such that a cycle drops 1/n of the clean entries. If many entries are dirty, writes displace most of the clean
+// ones before the next checkpoint anyway, and a cycle costs as much for fewer of them.
+func (f *Front) droppedPart() int {
+	if 3*f.DirtyKeys() > f.entries {
+		return 2
+	}
+	return 4
+}
+
 // renewThreshold sets the threshold from a new sample.
 func (f *Front) renewThreshold(rank func(use uint32) uint32) {
 	h := &f.hand
 	f.sampleClean(rank)
-	h.validFor = min(f.entries/droppedPart+1, maxThresholdUses)
+	droppedPart := f.droppedPart()
+	h.validFor = min(f.entries/int64(droppedPart)+1, maxThresholdUses)
 	if h.dropsAll = len(h.sample) == 0; h.dropsAll {
 		return
 	}
@@ -264,6 +290,9 @@ func (f *Front) sampleClean(rank func(use uint32) uint32) {
 				continue
 			}
 			examined++
+			if seg.allDirty&partOf(cellFP(c)) != 0 {
+				continue
+			}
 			if r := cellRef(c); !f.arena.isSpilled(r) && tagOf(f.arena.meta(r)) == Clean {
 				use := atomic.LoadUint32(f.arena.recency(r))
 				h.sample = append(h.sample, rankedUse{rank(use), use})

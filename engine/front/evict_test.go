@@ -1,6 +1,7 @@
 package front
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/larder-db/larder/engine/value"
@@ -130,5 +131,42 @@ func TestVictimsThatChangeAreKept(t *testing.T) {
 	f.Clear()
 	if freed := f.DropVictims(&v, rank); freed != 0 {
 		t.Errorf("%d bytes were freed in an empty front", freed)
+	}
+}
+
+// BenchmarkEvictAmongDirtyEntries measures the eviction of an entry from a front in which a load has left few clean ones.
+func BenchmarkEvictAmongDirtyEntries(b *testing.B) {
+	const entries = 1 << 20
+	for _, percent := range []int{5, 25, 100} {
+		b.Run(fmt.Sprint(percent, "% clean"), func(b *testing.B) {
+			f, err := New(Options{Reserve: 8 << 30, Hash: strongHash, Slot: spreadSlot})
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer f.Close()
+			sp, it := f.AddSpace(0, nil, 0), Item{Kind: value.String, Value: make([]byte, 100)}
+			next := 0
+			add := func(insert func(*Loc, Item, uint32) error) {
+				next++
+				l := locate(f, sp, number(next))
+				if err := insert(&l, it, FreshUse(uint32(next>>12))); err != nil {
+					b.Fatal(err)
+				}
+			}
+			for i := range entries {
+				if i%100 < percent {
+					add(f.Fill)
+				} else {
+					add(f.Put)
+				}
+			}
+			rank := func(use uint32) uint32 { return Idle(use, uint32(next>>12)) }
+			for b.Loop() {
+				add(f.Fill)
+				for f.Stats().Entries > entries {
+					f.Evict(16<<10, 64, rank)
+				}
+			}
+		})
 	}
 }

@@ -89,6 +89,16 @@ func (sp *Space) filterExcludes(slot uint16, hash uint64) bool {
 	return filter != nil && !filter.mayContain(slot, hash)
 }
 
+// prefetchFilter loads the filter's cache line for a position. The result is like that of FindTogether.
+func (sp *Space) prefetchFilter(slot uint16, hash uint64) uint64 {
+	filter := sp.filters[slot/pageSlots].current
+	if filter == nil {
+		return 0
+	}
+	block, _ := filter.locate(slot, hash)
+	return block[0]
+}
+
 // markCold records that the live, clean entry at l is about to leave the front.
 func (f *Front) markCold(l *Loc) {
 	f.setComplete(l.Space, l.slot, false)

@@ -11,17 +11,22 @@ type Growth struct {
 // Net returns the bytes added minus the bytes removed.
 func (g Growth) Net() int64 { return g.Added - g.Removed }
 
+// Add records a change by the given bytes, which may be negative.
+func (g *Growth) Add(bytes int64) {
+	if bytes >= 0 {
+		g.Added += bytes
+	} else {
+		g.Removed -= bytes
+	}
+}
+
 // Growth returns the totals since the front was created.
 func (f *Front) Growth() Growth { return f.growth }
 
 // grow records a change in the size of a namespace's live data.
 func (f *Front) grow(sp *Space, bytes int64) {
 	sp.growth += bytes
-	if bytes >= 0 {
-		f.growth.Added += bytes
-	} else {
-		f.growth.Removed -= bytes
-	}
+	f.growth.Add(bytes)
 }
 
 // liveBytes returns the size with which a block of the namespace counts in Growth, or 0 for a tombstone. Every node counts

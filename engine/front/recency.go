@@ -40,9 +40,6 @@ func counter(use uint32) uint32 {
 // FreshUse returns the recency word of an entry that is first used at now, in seconds.
 func FreshUse(now uint32) uint32 { return now<<secondsShift | NewFrequency }
 
-// UsedAt returns use with the time of last use set to now and the counter unchanged.
-func UsedAt(use, now uint32) uint32 { return now<<secondsShift | counter(use) }
-
 // WithFrequency returns the recency word with the given time of last use and counter.
 func WithFrequency(now uint32, frequency uint8) uint32 {
 	if frequency == unusedMark {

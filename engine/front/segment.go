@@ -28,7 +28,10 @@ type segment struct {
 	slot  uint16
 	space uint32 // the namespace's index in Front.spaces
 	dirty dirtyParts
-	due   int64 // lower bound of the dirty entries' deadlines in Unix milliseconds; 0 if they have none (due.go)
+	// allDirty has the bits (see dirtyParts) of parts that are known to have no clean entry. Only the eviction hand sets them, and it
+	// skips those parts.
+	allDirty uint32
+	due      int64 // lower bound of the dirty entries' deadlines in Unix milliseconds; 0 if they have none (due.go)
 }
 
 // dirtyParts has a bitmap for each dirty tag, whose bits stand for 32 equal parts of a segment's range. A bit is set if
@@ -36,7 +39,9 @@ type segment struct {
 type dirtyParts [2]uint32
 
 // partOf returns the bit of a fingerprint.
-func partOf(fp uint32) uint32 { return 1 << (fp >> (fpBits - 5)) }
+func partOf(fp uint32) uint32 { return 1 << partIndex(fp) }
+
+func partIndex(fp uint32) uint32 { return fp >> (fpBits - 5) & 31 }
 
 // spread returns the bitmaps for a segment with another range, which takes over some of the entries.
 func (d dirtyParts) spread() dirtyParts {
@@ -241,7 +246,7 @@ func (f *Front) split(si int32, hash uint64) (int32, error) {
 		f.releaseTable(low)
 		return 0, err
 	}
-	s.dirty = s.dirty.spread()
+	s.dirty, s.allDirty = s.dirty.spread(), 0
 	ni := f.newSegment(segment{table: high, homes: highHomes, lo: mid, bits: s.bits - 1, slot: s.slot, space: s.space, dirty: s.dirty, due: s.due})
 	f.setTableOwner(high, ni)
 	f.setTableOwner(low, si)

@@ -1,6 +1,6 @@
 package front
 
-import "github.com/tidwall/btree"
+import "github.com/tidwall/btree/v2"
 
 // address is a Position with the index of its namespace. After Clear, a view can hold a namespace whose number is in use again.
 type address struct {
@@ -59,33 +59,32 @@ func versionLess(a, b version) bool {
 type versionTree interface {
 	Set(version) (replaced version, ok bool)
 	Delete(version) (deleted version, ok bool)
-	Ascend(from version, visit func(version) bool)
+	ascend(from version, visit func(version) bool)
 	// atOrAfter and atOrBefore return the nearest version, and whether it has the same address. They do not allocate.
 	atOrAfter(version) (version, bool)
 	atOrBefore(version) (version, bool)
 }
 
-type versionBTree struct{ *btree.BTreeG[version] }
+type versionBTree struct{ *btree.Table[version] }
 
 // newVersionTree is not inlined, for the same reason.
 //
 //go:noinline
 func newVersionTree() versionTree {
-	return versionBTree{btree.NewBTreeGOptions(versionLess, btree.Options{NoLocks: true})}
+	return versionBTree{btree.NewTableOptions(btree.TableOptions[version]{Less: versionLess})}
 }
 
-func (t versionBTree) atOrAfter(from version) (nearest version, ok bool) {
-	t.Ascend(from, func(v version) bool {
-		nearest, ok = v, v.address() == from.address()
-		return false
-	})
-	return nearest, ok
+func (t versionBTree) ascend(from version, visit func(version) bool) { t.Ascend(from)(visit) }
+
+func (t versionBTree) atOrAfter(from version) (version, bool) {
+	v, ok := t.Seek(from)
+	return v, ok && v.address() == from.address()
 }
 
-func (t versionBTree) atOrBefore(from version) (nearest version, ok bool) {
-	t.Descend(from, func(v version) bool {
-		nearest, ok = v, v.address() == from.address()
-		return false
-	})
-	return nearest, ok
+func (t versionBTree) atOrBefore(from version) (version, bool) {
+	v, ok := t.Lookup(from)
+	if !ok {
+		v, ok = t.SeekPrev(from)
+	}
+	return v, ok && v.address() == from.address()
 }

@@ -3,8 +3,6 @@ package front
 import (
 	"bytes"
 	"math"
-
-	"github.com/larder-db/larder/internal/viewbudget"
 )
 
 // All views of a front share one set of old versions. Views are numbered as they begin. Before a key changes, its state is saved once for
@@ -17,15 +15,15 @@ import (
 // versionSet holds old versions.
 type versionSet struct {
 	tree   versionTree // nil until a version is added
-	usage  viewbudget.Usage
-	budget *viewbudget.Budget // may be nil
+	usage  ViewUsage
+	budget *ViewBudget // may be nil
 }
 
 // SetViewBudget charges the old versions of the front's views to b. No view may be open.
-func (f *Front) SetViewBudget(b *viewbudget.Budget) { f.viewVersions.budget = b }
+func (f *Front) SetViewBudget(b *ViewBudget) { f.viewVersions.budget = b }
 
-func (a *arena) usageOf(v version) viewbudget.Usage {
-	u := viewbudget.Usage{Versions: 1, Bytes: int64(blockSize(a.blockLen(v.ref)))}
+func (a *arena) usageOf(v version) ViewUsage {
+	u := ViewUsage{Versions: 1, Bytes: int64(blockSize(a.blockLen(v.ref)))}
 	if v.has(versionRepeated) {
 		u.RepeatedBytes = u.Bytes
 	}
@@ -36,7 +34,7 @@ func (a *arena) usageOf(v version) viewbudget.Usage {
 }
 
 // add inserts a version, and returns its size.
-func (s *versionSet) add(a *arena, v version) viewbudget.Usage {
+func (s *versionSet) add(a *arena, v version) ViewUsage {
 	if s.tree == nil {
 		s.tree = newVersionTree()
 	}
@@ -59,7 +57,7 @@ func (a *arena) releaseVersion(v version) {
 
 // remove frees the given versions.
 func (s *versionSet) remove(a *arena, list []version) {
-	var freed viewbudget.Usage
+	var freed ViewUsage
 	for _, v := range list {
 		freed.Add(a.usageOf(v), 1)
 		s.tree.Delete(v)
@@ -74,7 +72,7 @@ func (s *versionSet) clear(a *arena) {
 	if s.tree == nil {
 		return
 	}
-	s.tree.Ascend(version{}, func(v version) bool {
+	s.tree.ascend(version{}, func(v version) bool {
 		a.releaseVersion(v)
 		return true
 	})

@@ -2,8 +2,6 @@ package front
 
 import (
 	"sort"
-
-	"github.com/larder-db/larder/internal/viewbudget"
 )
 
 // The last view frees all old versions when it ends. While views overlap, a sweep frees those that none of them sees. It begins once
@@ -20,7 +18,7 @@ const (
 
 // versionSweep is the state of the sweep.
 type versionSweep struct {
-	abandoned viewbudget.Usage // the sum of the views that have ended or failed since the last sweep began
+	abandoned ViewUsage // the sum of the views that have ended or failed since the last sweep began
 	isRunning bool
 	next      version
 	saves     int // since the last step of a writer
@@ -34,7 +32,7 @@ func (w *Walk) fail(err error) {
 
 func (w *Walk) abandonVersions() {
 	w.f.sweep.abandoned.Add(w.saved, 1)
-	w.saved, w.savedUnchanged = viewbudget.Usage{}, 0
+	w.saved, w.savedUnchanged = ViewUsage{}, 0
 }
 
 func (f *Front) clearViewVersions() {
@@ -92,7 +90,7 @@ func (f *Front) sweepVersions(maxCount int) (more bool) {
 	var garbage []version
 	examined := 0
 	s.isRunning = false
-	f.viewVersions.tree.Ascend(s.next, func(v version) bool {
+	f.viewVersions.tree.ascend(s.next, func(v version) bool {
 		if examined >= maxCount {
 			s.next, s.isRunning = v, true
 			return false

@@ -10,7 +10,6 @@ import (
 
 	"github.com/larder-db/larder/internal/test/heapsize"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/viewbudget"
 )
 
 // lookupView is a sparse view with copies of the model's state at its start.
@@ -67,7 +66,7 @@ func (m *model) checkLookupView(v *lookupView) {
 func TestOverlappingViewsMatchModel(t *testing.T) {
 	for seed, hash := range []func([]byte) uint64{strongHash, weakHash} {
 		m := newModel(t, rand.New(rand.NewPCG(uint64(seed), 2)).IntN, 30, hash)
-		var budget viewbudget.Budget
+		var budget ViewBudget
 		m.f.SetViewBudget(&budget)
 		var views [20]*lookupView
 		for range long.Shrink(4000, 1000) {
@@ -100,7 +99,7 @@ type viewedFront struct {
 	sp *Space
 }
 
-func newViewedFront(t *testing.T, b *viewbudget.Budget) viewedFront {
+func newViewedFront(t *testing.T, b *ViewBudget) viewedFront {
 	f := newFront(t, strongHash, oneSlot)
 	f.SetViewBudget(b)
 	return viewedFront{f, t, f.AddSpace(0, nil, 0)}
@@ -121,7 +120,7 @@ func TestViewsShareTheirVersions(t *testing.T) {
 	for range 50 {
 		defer f.view().End()
 	}
-	indexBytes := func() int64 { return f.viewVersions.usage.Versions * viewbudget.IndexBytes }
+	indexBytes := func() int64 { return f.viewVersions.usage.Versions * VersionIndexBytes }
 	heapsize.Check(t, indexBytes, func() { f.write(keys, "new") })
 	if got := f.viewVersions.usage; got.Versions != keys || got.RepeatedBytes != 0 {
 		t.Errorf("the views have %+v, want one version for each of %d keys", got, keys)
@@ -152,9 +151,9 @@ func TestVersionsOfEndedViewsAreFreedBesideAnOldView(t *testing.T) {
 
 func TestOverdrawnBudgetFailsTheLargestView(t *testing.T) {
 	const room = 4 * minFailedVersions
-	var budget viewbudget.Budget
+	var budget ViewBudget
 	budget.SetMemory(1)
-	budget.Charge(viewbudget.Usage{Versions: 2*viewbudget.MaxVersions(1) - room})
+	budget.Charge(ViewUsage{Versions: 2*MaxVersions(1) - room})
 	busy, quiet := newViewedFront(t, &budget), newViewedFront(t, &budget)
 	large := busy.view()
 	busy.write(room, "old")
@@ -174,9 +173,9 @@ func TestOverdrawnBudgetFailsTheLargestView(t *testing.T) {
 }
 
 func TestOverdrawnBudgetSparesViewsOfFewSlots(t *testing.T) {
-	var budget viewbudget.Budget
+	var budget ViewBudget
 	budget.SetMemory(1)
-	budget.Charge(viewbudget.Usage{Versions: 2 * viewbudget.MaxVersions(1)})
+	budget.Charge(ViewUsage{Versions: 2 * MaxVersions(1)})
 	f := newViewedFront(t, &budget)
 	w := f.view()
 	w.LimitToSlots([]uint16{oneSlot(nil)})
@@ -187,11 +186,11 @@ func TestOverdrawnBudgetSparesViewsOfFewSlots(t *testing.T) {
 }
 
 func TestUnlimitedViewDoesNotFailOtherViews(t *testing.T) {
-	var budget viewbudget.Budget
+	var budget ViewBudget
 	budget.SetMemory(1)
 	f := newViewedFront(t, &budget)
 	export := f.BeginView([]*Space{f.sp})
-	f.write(2*int(viewbudget.MaxVersions(1))+1, "old")
+	f.write(2*int(MaxVersions(1))+1, "old")
 	if budget.IsFull() || budget.ExcessHeap() == 0 {
 		t.Errorf("the budget is full: %t, with %d bytes of excess heap; want only the excess", budget.IsFull(), budget.ExcessHeap())
 	}
@@ -202,7 +201,7 @@ func TestUnlimitedViewDoesNotFailOtherViews(t *testing.T) {
 	}
 	export.End()
 	read.End()
-	budget.Charge(viewbudget.Usage{Versions: viewbudget.MaxVersions(1) + 1})
+	budget.Charge(ViewUsage{Versions: MaxVersions(1) + 1})
 	if !budget.IsExhausted() {
 		t.Error("freeing exempt versions has raised the limit")
 	}

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-
-	"github.com/larder-db/larder/internal/viewbudget"
 )
 
 // Position is a point in the front's key order: namespace, slot, hash.
@@ -38,11 +36,13 @@ type Walk struct {
 	refs   []found
 	scope  viewScope
 
+	nextKept Position // during a step, no old version lies between the cursor and this position
+
 	fetched uint64 // keeps the compiler from eliminating the prefetching loads
 
-	number   uint64           // of a view, from 1
-	versions *versionSet      // nil for a walk over the current state
-	saved    viewbudget.Usage // the versions that it sees
+	number   uint64      // of a view, from 1
+	versions *versionSet // nil for a walk over the current state
+	saved    ViewUsage   // the versions that it sees
 
 	savedUnchanged int64 // those of the saved versions whose keys have left the front without a change
 
@@ -116,6 +116,7 @@ func (w *Walk) Step(maxCount int, emit func(Record)) (from, to Position, more bo
 	sp := w.spaces[w.at]
 	n := 0
 	budget := stepBytes
+	w.nextKept = from // writers have saved more versions
 	prefetches, prefetchedTo := w.old == Clean && maxCount >= maxWalkPrefetch, uint16(0)
 	for visited := 0; n < maxCount && budget > 0 && visited < 1024; visited++ {
 		if prefetches && w.cursor.Slot >= prefetchedTo {
@@ -186,6 +187,7 @@ func (w *Walk) emitRange(sp *Space, si int32, end Position, budget *int, emit fu
 			parts = seg.dirty[w.old-1]
 		}
 		if seg.table != 0 && parts != 0 {
+			w.prefetchParts(seg, parts)
 			for _, c := range f.cells(seg) {
 				if c == 0 || parts&partOf(cellFP(c)) == 0 {
 					continue
@@ -201,7 +203,7 @@ func (w *Walk) emitRange(sp *Space, si int32, end Position, budget *int, emit fu
 			}
 		}
 	}
-	if w.versions != nil && w.versions.usage.Versions > 0 {
+	if w.versions != nil && w.versions.usage.Versions > 0 && w.nextKept.compare(end) < 0 {
 		w.refs, end = w.appendKept(sp, w.refs, end)
 	}
 	less := func(a, b found) int {
@@ -234,6 +236,18 @@ func (w *Walk) emitRange(sp *Space, si int32, end Position, budget *int, emit fu
 	return n, end
 }
 
+// prefetchParts loads the headers of the entries in some parts of a segment (see dirtyParts), so that their cache misses overlap.
+func (w *Walk) prefetchParts(seg *segment, parts uint32) {
+	if w.old == Clean { // see prefetchSlots
+		return
+	}
+	for _, c := range w.f.cells(seg) {
+		if r := cellRef(c); c != 0 && parts&partOf(cellFP(c)) != 0 && !w.f.arena.isSpilled(r) {
+			w.fetched += uint64(w.f.arena.meta(r))
+		}
+	}
+}
+
 // maxKeptPerStep bounds the old versions that one step examines. A deleted collection leaves all of its nodes in one range.
 const maxKeptPerStep = 1024
 
@@ -242,9 +256,14 @@ const maxKeptPerStep = 1024
 func (w *Walk) appendKept(sp *Space, refs []found, end Position) ([]found, Position) {
 	examined, lastHash := 0, uint64(0)
 	sameHash := len(refs) // the index of the first version with lastHash
-	w.versions.tree.Ascend(versionAt(address{sp.index, w.cursor.Slot, w.cursor.Hash}, 0), func(v version) bool {
+	w.nextKept = Position{Space: sp.Number, Slot: Slots}
+	w.versions.tree.ascend(versionAt(address{sp.index, w.cursor.Slot, w.cursor.Hash}, 0), func(v version) bool {
 		p := Position{sp.Number, v.slot, v.hash}
-		if v.space != sp.index || p.compare(end) >= 0 {
+		if v.space != sp.index {
+			return false
+		}
+		w.nextKept = p
+		if p.compare(end) >= 0 {
 			return false
 		}
 		if v.hash != lastHash {
@@ -322,7 +341,7 @@ func (w *Walk) End() {
 		w.abandonVersions()
 		f.sweepVersions(sweepStep)
 	}
-	w.saved = viewbudget.Usage{}
+	w.saved = ViewUsage{}
 	f.arena.spill.needsPass = true // a checkpoint has made entries clean
 }
 
@@ -384,6 +403,7 @@ func (w *Walk) settleSlot(durable bool) (n int) {
 			continue
 		}
 		seg.dirty[w.old-1] = 0
+		seg.allDirty &^= parts
 		n += w.settleSegment(sp, si, parts, durable)
 	}
 	w.endCleanedSlot(sp)
@@ -393,6 +413,7 @@ func (w *Walk) settleSlot(durable bool) (n int) {
 func (w *Walk) settleSegment(sp *Space, si int32, parts uint32, durable bool) (n int) {
 	f := w.f
 	var gone []Ref
+	w.prefetchParts(&f.segments[si], parts)
 	for _, c := range f.cells(&f.segments[si]) {
 		if c == 0 || parts&partOf(cellFP(c)) == 0 {
 			continue

@@ -11,7 +11,7 @@ import (
 var ErrViewLimit = errors.New("too many keys have changed during the read")
 
 // ErrViewInterrupted reports that InterruptViews has ended a view.
-var ErrViewInterrupted = errors.New("the read was interrupted in order to undo a long script")
+var ErrViewInterrupted = errors.New("the read was interrupted in order to undo a script")
 
 // InterruptViews ends all views without waiting for their readers. Those find no further entries, and get ErrViewInterrupted from
 // Walk.Err.

@@ -7,8 +7,8 @@ import (
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/internal/invariants"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/sys/cpus"
-	"github.com/larder-db/larder/lock"
 )
 
 // A long log entry admits readers and fills: it releases the latch between commands, and while a script computes. It

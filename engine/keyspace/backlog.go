@@ -46,7 +46,20 @@ func (ks *Keyspace) Behind(keys []Key) bool {
 // MayWait reports whether the state allows single-key commands to be deferred to a backlog. It does not while any hash
 // field or set member has a TTL, because the number of expired fields that are removed is limited per log entry, or
 // while there are search indexes, which follow the changes in log order. The caller holds the lock.
-func (ks *Keyspace) MayWait() bool { return len(ks.mu.indexes) == 0 && !ks.timedFieldsLocked() }
+func (ks *Keyspace) MayWait() bool { return len(ks.catalog().indexes) == 0 && !ks.timedFieldsLocked() }
+
+// HasIndexesOrFeeds reports whether the shard has something that follows its changes in log order. It needs no lock.
+func (ks *Keyspace) HasIndexesOrFeeds() bool {
+	c := ks.catalog()
+	return len(c.indexes) > 0 || c.feeds != nil
+}
+
+// LargeCollectionChanges returns a number that rises when a large collection is created, or one of its nodes changes. The caller holds
+// the lock.
+func (ks *Keyspace) LargeCollectionChanges() uint64 { return ks.mu.lastCollection + ks.mu.nodeChanges }
+
+// ExceedsBudget reports whether the data did not fit into the front at the last call of Measure. It needs no lock.
+func (ks *Keyspace) ExceedsBudget() bool { return ks.memory.exceedsBudget.Load() }
 
 // Budget returns the memory budget of the front in bytes, or 0 if it is unlimited.
 func (ks *Keyspace) Budget() int64 { return ks.budget.Load() }

@@ -82,8 +82,3 @@ func (c *Capture) Close() error {
 	}
 	return c.view.close()
 }
-
-// AnyLargeLocked is AnyLarge for a caller that holds the lock.
-//
-// Deprecated: It is not used.
-func (ks *Keyspace) AnyLargeLocked(keys []Key) bool { return ks.anyLargeLocked(keys, false) }

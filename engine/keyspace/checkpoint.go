@@ -29,12 +29,15 @@ type Checkpoint struct {
 	trimBound        int64
 	earliestDeadline int64 // of the records that the checkpoint adds to that index
 	stored           StoredData
-	isRetry          bool // the previous checkpoint has failed, possibly on a full disk
-	ended            bool
-	failed           bool   // Commit has failed without an interruption
-	Pace             func() // if not nil, called between bounded steps of work to throttle the checkpoint
+	lookups          lookupTally // they correct state, stored and the counts of walk
+	isRetry          bool        // the previous checkpoint has failed, possibly on a full disk
+	failed           bool        // Commit has failed without an interruption
+	Pace             func()      // if not nil, called between bounded steps of work to throttle the checkpoint
+	PaceLookups      func()      // likewise for the goroutine that resolves its deferred lookups
 
+	claimed     atomic.Bool // Commit or Cancel has been called, and ends the checkpoint
 	interrupted atomic.Bool
+	done        chan struct{} // closed when it has ended
 }
 
 const (
@@ -49,6 +52,9 @@ var ErrCheckpointing = errors.New("a checkpoint is in progress")
 // ErrInterrupted is returned by Commit after Interrupt.
 var ErrInterrupted = errors.New("the checkpoint was interrupted")
 
+// ErrCancelled is returned by Commit after Cancel.
+var ErrCancelled = errors.New("the checkpoint was cancelled")
+
 // BeginCheckpoint starts a new dirty epoch and returns a checkpoint of all changes made so far. It must be called
 // between log entries, and takes microseconds unless it waits for Reload. It returns ErrCheckpointing if another
 // checkpoint is in progress.
@@ -61,12 +67,14 @@ func (ks *Keyspace) BeginCheckpoint() (*Checkpoint, error) {
 	}
 	ks.checkpointProgress.begin(ks.front.Stats().DirtyKeys)
 	c := &Checkpoint{ks: ks, walk: ks.front.BeginCheckpoint(), state: ks.captureStateLocked(), droppedSpaces: ks.mu.droppedSpaces, trimBound: ks.due.progress().trim}
-	c.stored, c.earliestDeadline = ks.measureStoredLocked(), math.MaxInt64
+	c.stored, c.earliestDeadline, c.done = ks.measureStoredLocked(), math.MaxInt64, make(chan struct{})
+	ks.mu.checkpoint = c
 	c.droppedCollections, c.deadCollections = ks.mu.toDrop, maps.Clone(ks.mu.dead)
 	ks.mu.droppedSpaces, ks.mu.toDrop = nil, nil
 	ks.mu.lastStoredCollection, c.isRetry = ks.mu.lastCollection, ks.mu.commitFailed
 	c.drops, ks.mu.drops = ks.mu.drops, rangeDrops{all: ks.mu.drops.all}
 	c.emptiedSpaces = ks.emptiedSpacesLocked()
+	c.claimLookupsLocked()
 	return c, nil
 }
 
@@ -88,12 +96,10 @@ func (ks *Keyspace) emptiedSpacesLocked() (numbers []uint32) {
 // Commit writes the changes to the store and atomically makes them durable as the state at index. If it fails, the
 // store is unchanged and the entries are dirty again.
 func (c *Checkpoint) Commit(index, term uint64, configuration []byte, configurationIndex uint64) error {
-	if c.ended {
-		return errors.New("the checkpoint has already ended")
+	if c.claimed.Swap(true) {
+		return ErrCancelled
 	}
-	spaces, counts := c.walk.Counts()
-	m := store.Meta{Index: index, Term: term, Configuration: configuration, ConfigurationIndex: configurationIndex, State: c.state.encode(spaces, counts)}
-	err := c.write(m)
+	err := c.write(store.Meta{Index: index, Term: term, Configuration: configuration, ConfigurationIndex: configurationIndex})
 	if err == nil {
 		c.ks.storedKeys.Store(c.state.keys)
 		c.ks.publishStored(index, c.stored)
@@ -110,15 +116,16 @@ func (c *Checkpoint) Interrupt() {
 	c.ks.store.InterruptCollection()
 }
 
-// Cancel abandons the checkpoint and marks its entries dirty again. After Commit it does nothing.
+// Cancel abandons the checkpoint and marks its entries dirty again. Once Commit has begun it does nothing. It may be called
+// from any goroutine.
 func (c *Checkpoint) Cancel() {
-	if !c.ended {
+	if !c.claimed.Swap(true) {
 		c.finish(false)
 	}
 }
 
 // write copies the checkpoint's deletions and dirty entries to a store checkpoint, and commits that with the metadata
-// m.
+// m, to which it adds the state.
 func (c *Checkpoint) write(m store.Meta) (err error) {
 	out, err := c.ks.store.NewCheckpoint()
 	if err != nil {
@@ -146,9 +153,20 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 	if c.trimBound > 0 {
 		out.TrimDue(c.trimBound)
 	}
+	if err := c.resolveBeside(func() error { return c.writeEntries(out, deletions) }); err != nil {
+		return err
+	}
+	out.ExpectDue(len(c.walk.Superseded()))
 	for _, d := range c.walk.Superseded() {
 		out.DeleteDue(store.DueKey{At: d.At, Position: store.Position{Namespace: d.Space, Slot: d.Slot, Hash: d.Hash}})
 	}
+	out.NoteNewKeys(c.state.keys - c.ks.storedKeys.Load())
+	m.State = c.state.encode(c.walk.Counts())
+	return out.Commit(m)
+}
+
+// writeEntries copies the dirty entries to a store checkpoint, merged with the deletions of nodes.
+func (c *Checkpoint) writeEntries(out *store.Checkpoint, deletions *nodeDeletions) error {
 	batch := recordBatch{dead: c.deadCollections, emptied: c.emptiedSpaces}
 	for more := true; more; {
 		if c.interrupted.Load() {
@@ -157,7 +175,7 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 		batch.reset()
 		c.ks.mu.RLock()
 		_, _, more = c.walk.Step(walkStep, batch.add)
-		err = c.walk.Err()
+		err := c.walk.Err()
 		aside := c.walk.Held()
 		c.ks.mu.RUnlock()
 		if err != nil {
@@ -174,11 +192,7 @@ func (c *Checkpoint) write(m store.Meta) (err error) {
 		c.ks.checkpointProgress.addStep(len(batch.list), aside)
 		c.pause()
 	}
-	if err := deletions.writeBefore(out, store.Position{Namespace: math.MaxUint32}); err != nil {
-		return err
-	}
-	out.NoteNewKeys(c.state.keys - c.ks.storedKeys.Load())
-	return out.Commit(m)
+	return deletions.writeBefore(out, store.Position{Namespace: math.MaxUint32})
 }
 
 // step pauses, and then returns ErrInterrupted if the checkpoint must stop.
@@ -201,10 +215,10 @@ func (c *Checkpoint) pause() {
 // begin. Like the walk, it pauses between steps, because retaking the lock immediately would starve Apply. An
 // interruption only ends the pauses.
 func (c *Checkpoint) finish(durable bool) {
-	c.ended = true
 	ks := c.ks
 	for more := true; more; {
 		ks.mu.Lock()
+		c.releaseLookupsLocked()
 		if !durable {
 			ks.mu.droppedSpaces = append(c.droppedSpaces, ks.mu.droppedSpaces...)
 			ks.mu.toDrop = append(c.droppedCollections, ks.mu.toDrop...)
@@ -227,7 +241,20 @@ func (c *Checkpoint) finish(durable bool) {
 		ks.pruneDead(c.droppedCollections)
 		ks.due.added(c.earliestDeadline)
 	}
+	ks.mu.Lock()
+	ks.mu.checkpoint = nil
 	ks.checkpointing.Store(false)
+	ks.mu.Unlock()
+	close(c.done)
+}
+
+// Done returns a channel that is closed when the checkpoint has ended.
+func (c *Checkpoint) Done() <-chan struct{} { return c.done }
+
+// CheckpointInProgress returns the checkpoint in progress, or nil. The caller is applying an entry.
+func (ks *Keyspace) CheckpointInProgress() *Checkpoint {
+	ks.retakeLatch()
+	return ks.mu.checkpoint
 }
 
 // Checkpointing reports whether a checkpoint is in progress.
@@ -268,6 +295,9 @@ func (r *recordBatch) add(x front.Record) {
 		}
 	}
 	at := len(r.buf)
+	if size := len(x.Key) + store.MaxHeadSize + len(x.Value); size > cap(r.buf)-at {
+		r.buf = slices.Grow(r.buf, max(size, at)) // append grows a long slice in smaller steps, which leaves more garbage
+	}
 	r.buf = append(r.buf, x.Key...)
 	if !x.Tombstone {
 		r.buf = appendRecord(r.buf, x.Item)

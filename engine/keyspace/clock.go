@@ -26,18 +26,6 @@ func (ks *Keyspace) ClockResets() uint64 { return ks.clockResets.Load() }
 // ClockResets calls Keyspace.ClockResets.
 func (tx *Tx) ClockResets() uint64 { return tx.ks.ClockResets() }
 
-// ClockResetKeys returns the number of keys that a reset of the clock would visit.
-func (ks *Keyspace) ClockResetKeys() (n int64) {
-	ks.mu.RLock()
-	defer ks.mu.RUnlock()
-	for db, sp := range ks.mu.dbs {
-		if ks.mayHaveTimesLocked(db) {
-			n += sp.Len()
-		}
-	}
-	return n
-}
-
 // mayHaveTimesLocked reports whether a database, which may be a hidden one, can have data that a reset changes.
 func (ks *Keyspace) mayHaveTimesLocked(db int) bool {
 	sp := ks.mu.dbs[db]
@@ -54,7 +42,7 @@ const resetStep = 512
 func (tx *Tx) ResetClock(to int64, changed func()) error {
 	tx.beforeWrite()
 	ks, by := tx.ks, to-tx.now
-	if ks.Importing() || ks.Ownership().Any(Frozen) || ks.Ownership().Any(Importing) {
+	if ks.Importing() || tx.hasClaimsInFirstSlot() || ks.Ownership().Any(Frozen) || ks.Ownership().Any(Importing) {
 		return ErrClockInUse
 	}
 	ks.invalidateExports(AllDatabases())

@@ -2,7 +2,6 @@ package keyspace
 
 import (
 	"github.com/larder-db/larder/engine/front"
-	"github.com/larder-db/larder/engine/internal/instant"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
 	"github.com/larder-db/larder/engine/value/limiter"
@@ -29,7 +28,7 @@ func (ks *Keyspace) SetClockOffset(offset int64) {
 func (tx *Tx) ClockOffset() int64 { return tx.ks.ClockOffset() }
 
 // Date converts a steady time to Unix milliseconds. 0 stays 0.
-func (tx *Tx) Date(steady int64) int64 { return instant.Shift(steady, tx.ClockOffset()) }
+func (tx *Tx) Date(steady int64) int64 { return value.ShiftInstant(steady, tx.ClockOffset()) }
 
 // TimeShift calls s.TimeShift without charging a script for it, which would change the results of logged scripts.
 func (tx *Tx) TimeShift(s *collection.Stream) int64 {
@@ -60,7 +59,7 @@ func (x *SlotExport) packTokenShift(p *packer) bool {
 // shiftTimes returns the item of a key with all its points in time later by the given milliseconds. It does not modify the
 // original. A corrupt value is left as it is, and the target rejects it.
 func shiftTimes(it front.Item, by int64) front.Item {
-	it.Expire = instant.Shift(it.Expire, by)
+	it.Expire = value.ShiftInstant(it.Expire, by)
 	switch {
 	case it.Kind == value.Stream || value.HasDeadlines(it.Kind, it.Enc, len(it.Value)):
 		if checkValue(it) == nil {

@@ -4,10 +4,11 @@ import (
 	"bytes"
 	"errors"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
-	"github.com/zeebo/xxh3"
 )
 
 // The kind that Tx.Kind returns for a key determines which method may open it: the method of that kind, or any method
@@ -61,8 +62,7 @@ func (tx *Tx) LongString(db int, key []byte) *collection.String {
 // putLongString stores e at l in pieces. The caller has already released the nodes of the old value.
 func (tx *Tx) putLongString(l *front.Loc, db int, key []byte, e Entry) {
 	it := front.Item{Kind: e.Kind, Enc: value.Large, Expire: e.Expire, Value: collection.NoRoot}
-	if err := tx.ks.front.Put(l, it, tx.freshUse()); err != nil {
-		tx.fail(err)
+	if !tx.putEntry(l, it, tx.freshUse()) {
 		return
 	}
 	s := tx.LongString(db, key)
@@ -83,8 +83,7 @@ func (tx *Tx) LengthenNew(db int, key []byte) *collection.String { return tx.len
 // lengthen implements Lengthen. If keepsProtection is false, converting an existing string removes its eviction
 // protection.
 func (tx *Tx) lengthen(db int, key []byte, keepsProtection bool) *collection.String {
-	tx.beforeWrite()
-	tx.beforeChange(db, key)
+	tx.begin(db, key, modifies)
 	l, it, live := tx.find(db, key)
 	var e Entry
 	if live {
@@ -173,7 +172,7 @@ func (p *collectionPool[T]) reset() {
 
 // openCollection takes a handle from p and binds it to key by calling into.
 func openCollection[T any](tx *Tx, p *collectionPool[T], db int, key []byte, kind value.Kind, into func(*T, collection.Home)) *T {
-	tx.beforeChange(db, key)
+	tx.begin(db, key, opens)
 	if p.used == len(p.all) {
 		p.all = append(p.all, &pooledCollection[T]{})
 	}
@@ -248,25 +247,20 @@ func (h *collectionHome) Root() ([]byte, value.Encoding) {
 
 // ResizeRoot implements collection.Home.
 func (h *collectionHome) ResizeRoot(n int, enc value.Encoding) []byte {
-	h.tx.reportChange(h.db, h.key)
+	h.tx.end(h.db, h.key, modified)
 	if h.kind == value.Set && value.HasDeadlines(h.kind, enc, n) {
 		h.tx.StoresLater()
 	}
-	f := h.tx.ks.front
 	if l, _, _, _ := h.tx.findLast(h.db, h.key); l != nil {
 		h.slot = l.Slot
-		b, err := h.tx.growEntry(l, n, enc, h.tx.useAfterWrite(l, true))
-		if err != nil {
-			return h.failWithBuffer(err, n)
-		}
-		return b
+		return h.tx.growEntry(l, n, enc, h.tx.useAfterWrite(l, true))
 	}
 	l, _, live := h.find()
 	if !live {
 		h.tx.notifyCreated(h.db, h.key)
 		h.tx.ks.mu.hasStreams = h.tx.ks.mu.hasStreams || h.kind == value.Stream
-		if err := f.Put(&l, front.Item{Kind: h.kind, Enc: enc, Value: emptyValue}, h.tx.useAfterWrite(&l, false)); err != nil {
-			return h.failWithBuffer(err, n)
+		if !h.tx.putEntry(&l, front.Item{Kind: h.kind, Enc: enc, Value: emptyValue}, h.tx.useAfterWrite(&l, false)) {
+			return make([]byte, n)
 		}
 		h.tx.deleteNoteOf(h.db, &l)
 		h.exists = true // the new entry has no nodes yet, so its fields cannot be checked
@@ -274,11 +268,7 @@ func (h *collectionHome) ResizeRoot(n int, enc value.Encoding) []byte {
 			return h.failWithBuffer(errNodeMissing, n)
 		}
 	}
-	b, err := f.Grow(&l, n, enc, h.tx.useAfterWrite(&l, true))
-	if err != nil {
-		return h.failWithBuffer(err, n)
-	}
-	return b
+	return h.tx.resizeEntry(&l, n, enc, h.tx.useAfterWrite(&l, true))
 }
 
 // failWithBuffer records err, typically an allocation failure, and returns a throwaway buffer of n bytes so that the
@@ -308,8 +298,7 @@ func (h *collectionHome) Drop() {
 	h.tx.beforeWrite()
 	if l, _, live := h.find(); live {
 		h.tx.remove(h.db, &l)
-		h.tx.reportChange(h.db, h.key)
-		h.tx.notify.lastChange = keyRemoved
+		h.tx.end(h.db, h.key, removed)
 	}
 }
 
@@ -370,12 +359,12 @@ func (tx *Tx) locateNode(sp *front.Space, slot uint16, hash uint64) *nodeCacheEn
 	return n
 }
 
-// growEntry calls front.Grow for a location in the node cache or in lastFound. Grow updates l and moves no other entry,
+// growEntry is resizeEntry for a location in the node cache or in lastFound. That updates l and moves no other entry,
 // so growEntry keeps the transaction's cached locations valid.
-func (tx *Tx) growEntry(l *front.Loc, n int, enc value.Encoding, use uint32) ([]byte, error) {
+func (tx *Tx) growEntry(l *front.Loc, n int, enc value.Encoding, use uint32) []byte {
 	f := tx.ks.front
 	before := f.Moves()
-	b, err := f.Grow(l, n, enc, use)
+	b := tx.resizeEntry(l, n, enc, use)
 	if now := f.Moves(); now != before {
 		if tx.nodeCache != nil && tx.nodeCache.moves == before {
 			tx.nodeCache.moves = now
@@ -387,7 +376,7 @@ func (tx *Tx) growEntry(l *front.Loc, n int, enc value.Encoding, use uint32) ([]
 			tx.lookahead.moves = now
 		}
 	}
-	return b, err
+	return b
 }
 
 // maxReadingNodes is the number of nodes, about a megabyte, that a read may visit on an event loop under the shared
@@ -480,17 +469,12 @@ func (h *collectionHome) RecycleLeaf(id uint32) {
 
 // WriteNode implements collection.Home.
 func (h *collectionHome) WriteNode(id uint32) []byte {
-	h.tx.reportChange(h.db, h.key)
-	h.trackNodeChange(id)
+	h.endNode(id)
 	l, node, live := h.findNode(id)
 	if !live {
 		return h.failWithBuffer(errNodeMissing, dummyNodeSize)
 	}
-	b, err := h.tx.growEntry(l, len(node), value.Natural, h.tx.freshUse())
-	if err != nil {
-		return h.failWithBuffer(err, len(node))
-	}
-	return b
+	return h.tx.growEntry(l, len(node), value.Natural, h.tx.freshUse())
 }
 
 // dummyNodeSize is the size of the throwaway buffer that stands in for a missing node. Any node fits into it.
@@ -499,18 +483,13 @@ const dummyNodeSize = 8 << 10
 // ResizeNode implements collection.Home.
 func (h *collectionHome) ResizeNode(id uint32, n int) []byte {
 	h.chargeVisit(effortOfNode)
-	h.tx.reportChange(h.db, h.key)
-	h.trackNodeChange(id)
+	h.endNode(id)
 	l, node, live := h.findNode(id)
 	if !live {
 		return h.failWithBuffer(errNodeMissing, n)
 	}
 	h.chargeKey(int64(n - len(node)))
-	b, err := h.tx.growEntry(l, n, value.Natural, h.tx.freshUse())
-	if err != nil {
-		return h.failWithBuffer(err, n)
-	}
-	return b
+	return h.tx.growEntry(l, n, value.Natural, h.tx.freshUse())
 }
 
 // reservedCollectionNumbers is the number of collection numbers that remain when commands that add data start being
@@ -543,10 +522,9 @@ func (h *collectionHome) AddNode(id uint32, n int) []byte {
 	h.tx.pause.pointsLeft -= n / bytesPerPoint
 	h.tx.safePoint()
 	h.trackNodeChange(id)
-	ks := h.tx.ks
 	l := *h.locate(id)
-	if err := ks.front.Put(&l, front.Item{Value: emptyValue}, h.tx.freshUse()); err != nil {
-		return h.failWithBuffer(err, n)
+	if !h.tx.putEntry(&l, front.Item{Value: emptyValue}, h.tx.freshUse()) {
+		return make([]byte, n)
 	}
 	h.chargeKey(front.NodeDataBytes(1, 0))
 	return h.ResizeNode(id, n)
@@ -562,7 +540,15 @@ func (h *collectionHome) HasNode(id uint32) bool {
 		return node != nil
 	}
 	h.tx.safePoint()
+	l := h.locate(id)
+	if h.tx.isKnownHole(l) {
+		return false
+	}
+	position, wasCold := storePosition(l), !l.Known() && !l.Final()
 	_, _, live := h.readNode(id)
+	if !live && wasCold && h.kind.IsWhole() && h.tx.mayWait() {
+		h.tx.noteHole(position)
+	}
 	return live
 }
 
@@ -573,8 +559,7 @@ func (h *collectionHome) RemoveNode(id uint32) { h.RemoveUnreadNode(id) }
 func (h *collectionHome) RemoveUnreadNode(id uint32) (size int) {
 	h.tx.safePoint()
 	h.chargeVisit(effortOfNode)
-	h.tx.reportChange(h.db, h.key)
-	h.trackNodeChange(id)
+	h.endNode(id)
 	f, l := h.tx.ks.front, *h.locate(id)
 	live := h.placement.nodes.SlotLen(h.placement.slot) > 0
 	if l.Known() {
@@ -589,11 +574,10 @@ func (h *collectionHome) RemoveUnreadNode(id uint32) (size int) {
 	case !live:
 		err = errNodeMissing
 	case l.Known():
-		err = f.Remove(&l, h.tx.freshUse())
+		h.tx.removeEntry(&l)
 	default:
 		if size, err = h.tx.storedNodeSize(&l); err == nil {
-			f.NoteRemoved(l.Space, front.NodeDataBytes(1, int64(size)))
-			err = f.RemoveStored(&l, h.tx.freshUse())
+			h.tx.removeColdNode(&l, size)
 		}
 	}
 	if err != nil {
@@ -640,7 +624,9 @@ func (h *collectionHome) Unread(nodes int, size int64) {
 func (h *collectionHome) Hash(member []byte) uint64 { return h.tx.ks.hashMember(member) }
 
 // hashMember returns the seeded 62-bit hash that orders the members of large hashes and sets.
-func (ks *Keyspace) hashMember(member []byte) uint64 { return xxh3.HashSeed(member, ks.mu.seed) >> 2 }
+func (ks *Keyspace) hashMember(member []byte) uint64 { return memberHashOf(member, ks.mu.seed) }
+
+func memberHashOf(member []byte, seed uint64) uint64 { return xxh3.HashSeed(member, seed) >> 2 }
 
 // Copy copies the value at from to the key to, replacing any existing value. expire is the copy's expiry time in Unix
 // milliseconds, or 0 for none. The source must exist and differ from the destination, which is deleted first.
@@ -669,8 +655,7 @@ func (tx *Tx) Copy(fromDB int, from []byte, toDB int, to []byte, expire int64) {
 // Move renames a key, keeping its TTL and replacing any value at the destination. It does nothing if the key does not
 // exist. If possible, the nodes of a large collection stay where they are (placement.go).
 func (tx *Tx) Move(fromDB int, from []byte, toDB int, to []byte) {
-	tx.beforeWrite()
-	tx.beforeReplace(fromDB, from)
+	tx.begin(fromDB, from, takes)
 	l, it, live := tx.find(fromDB, from)
 	if !live {
 		return
@@ -691,14 +676,12 @@ func (tx *Tx) Move(fromDB int, from []byte, toDB int, to []byte) {
 	}
 	e := entryOf(it)
 	e.Value = bytes.Clone(e.Value)
-	tx.reportChange(fromDB, from)
+	tx.end(fromDB, from, modified)
 	at := tx.ks.takePlacementLocked(&l)
 	if fromDB != toDB {
 		l.Space.TransferSize(tx.ks.mu.dbs[toDB], tx.ks.collectionBytesLocked(at, e.Value, l.Space, tx.ks.mu.dbs[toDB]))
 	}
-	if err := tx.ks.front.Remove(&l, tx.freshUse()); err != nil { // remove the root only
-		tx.fail(err)
-	}
+	tx.removeEntry(&l) // the root only
 	if tx.level >= displacingLevel {
 		tx.deleteNoteOf(fromDB, &l)
 	}

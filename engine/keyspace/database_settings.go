@@ -13,9 +13,25 @@ import (
 //
 // The encoding consists of uvarints, and of texts that are prefixed with their length:
 //
-//	1 if the default policy evicts, else 0; number of databases; for each: number, revision, limit, policy, directive
+//	flags; number of databases; for each: number, revision, limit, policy, directive
 //
-// If any database has redelivery, the number and the list of such databases follow.
+// If any database has an option, the number and the list of the options follow. Each is option*Databases + database.
+
+// The flags of encoded settings.
+const (
+	flagDefaultEvicts = 1 << iota
+	flagOmitsKeys     // from NoBackupLevel
+)
+
+// The options of a database.
+const (
+	optionRedeliver    = iota
+	optionNoRedelivery // from feature level 14
+	optionNoBackup     // from NoBackupLevel
+)
+
+// NoBackupLevel is the feature level that DatabaseSetting.NoBackup and DatabaseSettings.OmitsKeys need.
+const NoBackupLevel = 14
 
 // DatabaseSetting is one revision of the settings of a database.
 type DatabaseSetting struct {
@@ -24,13 +40,19 @@ type DatabaseSetting struct {
 	MaxBytes  int64  `json:"max_bytes,omitempty"` // in all shards together; 0 for no limit
 	Policy    string `json:"policy,omitempty"`    // a value of maxmemory-policy, or "" for the default
 	Directive string `json:"directive,omitempty"` // the last db-config directive for the database, in the server's notation
-	Redeliver bool   `json:"redeliver,omitempty"` // popped elements are kept until their delivery is confirmed
+	// By default, only the elements of blocking pops are kept until their delivery is confirmed. At most one of these is set.
+	Redeliver    bool `json:"redeliver,omitempty"`     // those of all pops are
+	NoRedelivery bool `json:"no_redelivery,omitempty"` // none are
+	// NoBackup allows the database to move to shards with DatabaseSettings.OmitsKeys.
+	NoBackup bool `json:"no_backup,omitempty"`
 }
 
 // DatabaseSettings has the settings of all databases that have ever had any. It is immutable.
 type DatabaseSettings struct {
 	List          []DatabaseSetting // sorted by database
 	DefaultEvicts bool              // the leader's maxmemory-policy is not noeviction
+	// OmitsKeys is set if backups and the archived log omit the shard's keys. It is set before the shard has any, and stays set.
+	OmitsKeys bool
 }
 
 // MaxSettingText limits the length of DatabaseSetting.Policy and DatabaseSetting.Directive.
@@ -65,49 +87,76 @@ func (s DatabaseSettings) Version() (sum uint64) {
 
 // Encode returns the form in which the settings are logged and stored.
 func (s DatabaseSettings) Encode() []byte {
-	if s.redelivering().IsZero() {
+	if !s.hasOptions() {
 		return s.encodeLimits()
 	}
-	return s.appendRedelivering(s.encodeLimits())
+	return s.appendOptions(s.encodeLimits())
 }
 
-// redelivering returns the databases with redelivery.
-func (s DatabaseSettings) redelivering() (set DatabaseSet) {
+// Of returns the settings of a database.
+func (s DatabaseSettings) Of(db int) DatabaseSetting {
+	if i, found := findSetting(s.List, db); found {
+		return s.List[i]
+	}
+	return DatabaseSetting{DB: db}
+}
+
+// NoBackupDatabases returns the databases with NoBackup.
+func (s DatabaseSettings) NoBackupDatabases() (databases DatabaseSet) {
 	for _, d := range s.List {
-		if d.Redeliver {
-			set = set.Union(DatabasesOf(d.DB))
+		if d.NoBackup {
+			databases = databases.Union(DatabasesOf(d.DB))
 		}
 	}
-	return set
+	return databases
 }
 
-func (s DatabaseSettings) appendRedelivering(b []byte) []byte {
-	set := s.redelivering()
-	b = appendNumbers(b, uint64(set.Len()))
-	for db := range set.All() {
-		b = appendNumbers(b, uint64(db))
+// options returns the encoded options of all databases.
+func (s DatabaseSettings) options() (numbers []uint64) {
+	for _, d := range s.List {
+		for option, isSet := range [...]bool{optionRedeliver: d.Redeliver, optionNoRedelivery: d.NoRedelivery, optionNoBackup: d.NoBackup} {
+			if isSet {
+				numbers = append(numbers, uint64(option*Databases+d.DB))
+			}
+		}
 	}
-	return b
+	return numbers
 }
 
-// redelivering decodes the output of appendRedelivering into s.
-func (r *stateReader) redelivering(s *DatabaseSettings) {
+// hasOptions reports whether any database has an option.
+func (s DatabaseSettings) hasOptions() bool { return len(s.options()) > 0 }
+
+func (s DatabaseSettings) appendOptions(b []byte) []byte {
+	numbers := s.options()
+	return appendNumbers(appendNumbers(b, uint64(len(numbers))), numbers...)
+}
+
+// databaseOptions decodes the output of appendOptions into s.
+func (r *stateReader) databaseOptions(s *DatabaseSettings) {
 	for n := r.uvarint(); n > 0 && r.ok; n-- {
-		i, found := findSetting(s.List, int(r.uvarint()))
-		r.ok = r.ok && found
-		if r.ok {
-			s.List[i].Redeliver = true
+		number := r.uvarint()
+		i, found := findSetting(s.List, int(number%Databases))
+		switch option := number / Databases; {
+		case !r.ok || !found || option > optionNoBackup:
+			r.ok = false
+		case option == optionNoBackup:
+			s.List[i].NoBackup = true
+		default:
+			s.List[i].Redeliver, s.List[i].NoRedelivery = option == optionRedeliver, option == optionNoRedelivery
 		}
 	}
 }
 
-// encodeLimits encodes all settings except redelivery.
+// encodeLimits encodes all settings except the options.
 func (s DatabaseSettings) encodeLimits() []byte {
-	evicts := uint64(0)
+	var flags uint64
 	if s.DefaultEvicts {
-		evicts = 1
+		flags |= flagDefaultEvicts
 	}
-	b := appendNumbers(nil, evicts, uint64(len(s.List)))
+	if s.OmitsKeys {
+		flags |= flagOmitsKeys
+	}
+	b := appendNumbers(nil, flags, uint64(len(s.List)))
 	for _, d := range s.List {
 		b = appendText(appendText(appendNumbers(b, uint64(d.DB), d.Revision, uint64(d.MaxBytes)), d.Policy), d.Directive)
 	}
@@ -119,7 +168,7 @@ func DecodeDatabaseSettings(b []byte) (DatabaseSettings, error) {
 	r := stateReader{b: b, ok: true}
 	s := r.databaseSettings()
 	if len(r.b) > 0 {
-		r.redelivering(&s)
+		r.databaseOptions(&s)
 	}
 	if !r.ok || len(r.b) > 0 {
 		return s, errors.New("malformed settings of databases")
@@ -128,7 +177,8 @@ func DecodeDatabaseSettings(b []byte) (DatabaseSettings, error) {
 }
 
 func (r *stateReader) databaseSettings() DatabaseSettings {
-	s := DatabaseSettings{DefaultEvicts: r.uvarint() > 0}
+	flags := r.uvarint()
+	s := DatabaseSettings{DefaultEvicts: flags&flagDefaultEvicts != 0, OmitsKeys: flags&flagOmitsKeys != 0}
 	for n, last := r.uvarint(), -1; n > 0 && r.ok; n-- {
 		d := DatabaseSetting{DB: int(r.uvarint()), Revision: r.uvarint(), MaxBytes: int64(r.uvarint()), Policy: r.text(), Directive: r.text()}
 		r.ok = r.ok && d.DB > last && d.DB < Databases && d.MaxBytes >= 0 && max(len(d.Policy), len(d.Directive)) <= MaxSettingText
@@ -137,26 +187,20 @@ func (r *stateReader) databaseSettings() DatabaseSettings {
 	return s
 }
 
-// decodeDatabaseSettings decodes the settings section of an encoded state.
-func (ks *Keyspace) decodeDatabaseSettings(r *stateReader, version byte) error {
+// storedSettings decodes the settings section of an encoded state.
+func (r *stateReader) storedSettings(version byte) (DatabaseSettings, error) {
 	s := r.databaseSettings()
 	if version >= stateWithRedelivery {
-		r.redelivering(&s)
+		r.databaseOptions(&s)
 	}
 	if !r.ok {
-		return fmt.Errorf("%w: bad settings of databases", ErrState)
+		return s, fmt.Errorf("%w: bad settings of databases", ErrState)
 	}
-	ks.settings.Store(&s)
-	return nil
+	return s, nil
 }
 
 // DatabaseSettings returns the settings that the shard has logged. It needs no lock.
-func (ks *Keyspace) DatabaseSettings() DatabaseSettings {
-	if s := ks.settings.Load(); s != nil {
-		return *s
-	}
-	return DatabaseSettings{}
-}
+func (ks *Keyspace) DatabaseSettings() DatabaseSettings { return ks.catalog().settings }
 
 // DatabaseSettings calls Keyspace.DatabaseSettings.
 func (tx *Tx) DatabaseSettings() DatabaseSettings { return tx.ks.DatabaseSettings() }
@@ -164,8 +208,10 @@ func (tx *Tx) DatabaseSettings() DatabaseSettings { return tx.ks.DatabaseSetting
 // MergeDatabaseSettings adopts those of the given settings that are newer than the shard's.
 func (tx *Tx) MergeDatabaseSettings(s DatabaseSettings) {
 	tx.beforeWrite()
-	if s.List = MergeSettings(tx.DatabaseSettings().List, s.List); len(s.List) > 0 {
-		tx.ks.settings.Store(&s)
+	old := tx.DatabaseSettings()
+	s.List, s.OmitsKeys = MergeSettings(old.List, s.List), old.OmitsKeys || s.OmitsKeys
+	if len(s.List) > 0 || s.OmitsKeys {
+		tx.ks.changeCatalogLocked(func(c *catalog) { c.settings = s })
 	}
 }
 
@@ -186,9 +232,6 @@ func (ks *Keyspace) DatabaseLimit(db int) DatabaseLimit {
 	d := &s.List[i]
 	return DatabaseLimit{d.MaxBytes, ShareOfLimit(d.MaxBytes, ks.SlotsOf(db).Served()), d.Policy != "noeviction" && (d.Policy != "" || s.DefaultEvicts)}
 }
-
-// DatabaseLimit calls Keyspace.DatabaseLimit.
-func (tx *Tx) DatabaseLimit(db int) DatabaseLimit { return tx.ks.DatabaseLimit(db) }
 
 // Served returns the number of slots that are owned or frozen.
 func (t *SlotTable) Served() int {

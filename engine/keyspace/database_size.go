@@ -56,10 +56,11 @@ func (ks *Keyspace) DatabaseSizes() []DatabaseSize {
 
 func (ks *Keyspace) databaseSizeLocked(db int) DatabaseSize {
 	sp, notes := ks.mu.dbs[db], ks.mu.dbs[notesDB(db)]
-	s := DatabaseSize{Keys: sp.Len(), Timed: sp.Timed(), Remnants: notes.Timed(), Owned: 1, Slots: ks.SlotsOf(db).Served()}
+	s := DatabaseSize{Remnants: notes.Timed(), Owned: 1, Slots: ks.SlotsOf(db).Served()}
+	s.Keys, s.Timed = ks.estimatedCountsLocked(sp, sp.Len())
 	s.Bytes, s.Accuracy = ks.databaseBytesLocked(db)
 	if s.Migrating = ks.hasHiddenDataLocked(db); s.Migrating && s.Keys > 0 {
-		s.Owned = float64(ks.visibleLen(db)) / float64(s.Keys)
+		s.Owned = float64(ks.visibleLen(db)) / float64(sp.Len())
 	}
 	return s
 }
@@ -86,11 +87,14 @@ func (ks *Keyspace) databaseBytesLocked(db int) (int64, front.Accuracy) {
 	return keys + notes, min(keysAccuracy, notesAccuracy)
 }
 
-// WatchSizes sets the databases for which WatchedBytes is kept current. The keyspace retains the slice.
+// WatchSizes sets the databases for which WatchedBytes is kept current, and whose writes defer no lookups. The keyspace retains the slice.
 func (ks *Keyspace) WatchSizes(databases []int) {
 	ks.mu.Lock()
-	defer ks.publishAndUnlock()
 	ks.watched.databases = databases
+	ks.publishAndUnlock()
+	if len(databases) > 0 {
+		_ = ks.ResolveLookups(ks.yield) // the store reports damage, and the background job tries again
+	}
 }
 
 // WatchedBytes returns the size of a database that was passed to WatchSizes, or 0 until it is counted. It needs no lock.

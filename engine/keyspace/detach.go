@@ -35,8 +35,27 @@ type DetachOptions struct {
 
 // DetachWith runs a read on the caller's goroutine without holding the lock during run. It copies small values in advance,
 // and otherwise reads from a view, for which it may wait. If due is returned, an expired key or hash field must be deleted first, and the result
-// of run must be discarded.
+// of run must be discarded. It fails with ErrViewInterrupted if run may have seen the writes of a stopped script.
 func (ks *Keyspace) DetachWith(o DetachOptions, run func(tx *Tx)) (due bool, err error) {
+	for {
+		exposures, hasBegun := ks.AwaitUndo(), false
+		due, err = ks.detach(o, func(tx *Tx) {
+			hasBegun = ks.Exposures() == exposures
+			if hasBegun {
+				run(tx)
+			}
+		})
+		switch {
+		case ks.Exposures() == exposures:
+			return due, err
+		case hasBegun:
+			return false, ErrViewInterrupted
+		}
+	}
+}
+
+// detach is DetachWith without regard to stopped scripts.
+func (ks *Keyspace) detach(o DetachOptions, run func(tx *Tx)) (due bool, err error) {
 	tx := &Tx{}
 	tx.Begin(ks, Detached, o.DB, Moment(o.Now, o.Importer), o.Seed)
 	tx.noTouch, tx.stop, tx.view.diskTimer = true, o.Stop, diskTimer{&ks.fills, o.OnDiskWait, &tx.recentWaits} // copying the keys is no access
@@ -265,6 +284,7 @@ type nodeView struct {
 	fillsLeft      int    // cold nodes that may still be loaded into the front
 	nodesLeft      *int   // if not nil, the nodes that the read may still visit
 	ahead          nodesAhead
+	pieces         pieceLists
 	diskTimer      diskTimer
 	hasMissed      bool // a node has been read from the store
 
@@ -374,6 +394,9 @@ func (v *nodeView) recycle(slot uint16, hash uint64) {
 // readStored reads a node from the store snapshot. Within the view's limits, it also starts a fill of the node.
 func (v *nodeView) readStored(slot uint16, hash uint64, key []byte) ([]byte, error) {
 	position := store.Position{Namespace: v.space.Number, Slot: slot, Hash: hash}
+	if v.pieces.excludes(position) {
+		return nil, errNodeMissing
+	}
 	record, announced := v.ahead.take(position)
 	found := announced
 	if v.hasMissed = true; !announced {
@@ -385,6 +408,7 @@ func (v *nodeView) readStored(slot uint16, hash uint64, key []byte) ([]byte, err
 		}
 	}
 	if !found {
+		v.noteHole(position)
 		return nil, errNodeMissing
 	}
 	it, err := decodeRecord(record)

@@ -70,7 +70,11 @@ type RangeCapture struct {
 	view     *store.View // nil if the whole range is resident
 	slots    *SlotTable
 	dead     map[collectionID]struct{}
-	counts   uint64 // digest of the databases' sizes
+
+	ks      *Keyspace
+	spaces  [totalDatabases]*front.Space
+	lens    [totalDatabases]int64
+	lookups lookupTally // corrects lens
 }
 
 type residentSum struct {
@@ -113,8 +117,9 @@ func (ks *Keyspace) CaptureRange(from DigestPosition) (c *RangeCapture, err erro
 	if from.Space%2 == 1 {
 		c.dead = maps.Clone(ks.mu.dead)
 	}
-	for _, db := range ks.mu.dbs {
-		c.counts = c.counts*31 + uint64(db.Len())
+	c.ks, c.spaces, c.lookups = ks, ks.mu.dbs, ks.deferred.sealLocked(nil)
+	for db, sp := range c.spaces {
+		c.lens[db] = sp.Len()
 	}
 	c.end = ks.front.Range(sp, from.Slot, from.Hash, digestResidentEntries, func(r front.Record) {
 		position := store.Position{Namespace: r.Space, Slot: r.Slot, Hash: r.Hash}
@@ -169,7 +174,13 @@ func (c *RangeCapture) add(d *RangeDigest, p store.Position, sum uint64) {
 
 // Digest reads the cold records of the range, or of its beginning if they are many. It changes no cache.
 func (c *RangeCapture) Digest() (d RangeDigest, err error) {
-	d.Counts, d.End = c.counts, DigestPosition{c.from.Space, c.end.Slot, c.end.Hash}
+	if err := c.ks.resolve(c.lookups, c.ks.yield); err != nil {
+		return d, err
+	}
+	for db, sp := range c.spaces {
+		d.Counts = d.Counts*31 + uint64(c.lens[db]-c.lookups.excess(sp, allSlots))
+	}
+	d.End = DigestPosition{c.from.Space, c.end.Slot, c.end.Hash}
 	if c.end.Slot >= front.Slots {
 		d.End = DigestPosition{Space: c.from.Space + 1}
 	}

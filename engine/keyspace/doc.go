@@ -18,6 +18,7 @@
 // # Files
 //
 //	tx.go          transactions: a command's view of the state
+//	write.go       the one path of all changes, and their notifications
 //	tx_source.go   where a transaction gets its data, and what happens to its misses
 //	tx_view.go     the copies of a transaction that holds no lock
 //	locks.go       the lock
@@ -26,9 +27,12 @@
 //	detach.go      reads on workers, over snapshots
 //	fill*.go       loading cold keys into the front, in batches
 //	stubs.go       type, TTL and size of cold keys, without their values
+//	deferred*.go   overwrites that look up the old record later
+//	pieces.go      the holes of sparse strings
 //	ttl.go         changes of TTLs that leave the value alone
 //	split.go       storing values in pieces after a partial write
 //	probe.go       trial runs that find the cold nodes of a write
+//	sole_leaves.go fetching the nodes of barely large collections without a trial
 //	checkpoint.go  writing the front's changes to the store
 //	state.go       the format of the state that a checkpoint stores beside the keys
 //	scan.go        iterating over keys in position order
@@ -49,6 +53,7 @@
 //	slots.go       slot ownership and the steps of a migration
 //	export.go      copying slots to another shard
 //	import.go      receiving slots from another shard
+//	catalog.go     the slot tables, libraries, scripts, indexes, feeds and settings, as one value
 //	libraries.go   function libraries
 //	scripts*.go    scripts that the log refers to by hash
 //	indexes.go     definitions of search indexes, and notifications for their contents

@@ -6,17 +6,12 @@ import (
 	"github.com/larder-db/larder/engine/front"
 )
 
-// emptyingCursor is the position at which EmptySlots resumes within a slot, so that it does not rescan the tombstones
+// emptyingCursor is the position at which EmptySlotsIn resumes within a slot, so that it does not rescan the tombstones
 // before it. It is only a hint, and not part of the replicated state.
 type emptyingCursor struct {
 	space uint32
 	slot  uint16
 	hash  uint64
-}
-
-// EmptySlots is EmptySlotsIn for all databases.
-func (tx *Tx) EmptySlots(id, attempt uint64, ranges []SlotRange, limit int) (n int, err error) {
-	return tx.EmptySlotsIn(AllDatabases(), id, attempt, ranges, limit)
 }
 
 // usedSpace is a namespace of keys that is not empty, and its slot table.
@@ -48,6 +43,7 @@ func (tx *Tx) EmptySlotsIn(databases DatabaseSet, id, attempt uint64, ranges []S
 	}
 	m.sealed = false
 	defer tx.ks.resetImportsIfEmptyLocked()
+	tx.ks.forgetClaims(databases, ranges)
 	var used []usedSpace // usually only a few databases are in use
 	for db, sp := range tx.ks.mu.dbs {
 		if databases.Has(db) && sp.Len()+sp.Nodes.Len() > 0 {

@@ -10,12 +10,6 @@ import (
 // overwritten, and which fields of a hash changed. Only a leader has listeners, so this code must not change the state
 // or the effort of a transaction.
 
-// SubkeyListener is a Listener that also receives the affected fields of hashes, if it subscribed to ClassSubkeys.
-type SubkeyListener interface {
-	// SubkeysChanged is called after the event e of a hash. The bytes are valid until it returns.
-	SubkeysChanged(db int, key []byte, e Event, subkeys [][]byte)
-}
-
 // maxSubkeysPerEvent is the maximum number of expired fields in one notification.
 const maxSubkeysPerEvent = 1000
 
@@ -26,15 +20,15 @@ func (tx *Tx) AddSubkey(field []byte) {
 	}
 }
 
-// notifySubkeys passes the fields affected by e to the SubkeyListeners that subscribed to its class.
+// notifySubkeys passes the fields affected by e to the Listeners that subscribed to its class.
 func (tx *Tx) notifySubkeys(db int, key []byte, e Event, subkeys [][]byte) {
 	if len(subkeys) == 0 || tx.notify.classes&e.Class == 0 {
 		return
 	}
 	for _, m := range tx.notify.subscribers.listeners {
-		if l, ok := m.listener.(SubkeyListener); ok && m.classes&e.Class != 0 && m.classes&ClassSubkeys != 0 {
+		if m.classes&e.Class != 0 && m.classes&ClassSubkeys != 0 {
 			tx.ks.front.NoteAllChanged() // see admit.go
-			l.SubkeysChanged(db, key, e, subkeys)
+			m.listener.SubkeysChanged(db, key, e, subkeys)
 		}
 	}
 }
@@ -49,7 +43,7 @@ func (tx *Tx) recordExpiredField(db int, key, field []byte) {
 	t.expiredFields = append(t.expiredFields, bytes.Clone(field))
 }
 
-// flushExpiredFields passes the buffered expired fields to the SubkeyListeners, and empties the buffer. It does not
+// flushExpiredFields passes the buffered expired fields to the Listeners, and empties the buffer. It does not
 // emit the ExpiredFields event itself.
 func (tx *Tx) flushExpiredFields(db int, key []byte) {
 	tx.notifySubkeys(db, key, ExpiredFields, tx.notify.expiredFields)

@@ -38,6 +38,8 @@ type evictionPlan struct {
 	takesLimiters bool
 	// the sampled keys that may be chosen, in the order of databases and positions
 	targets []sampledKey
+	// the keys through which the hand moves, or nil for all keys (evict_timed.go)
+	timed *timedKeys
 	// the average size of a sampled key, in bytes
 	keyBytes float64
 
@@ -47,7 +49,6 @@ type evictionPlan struct {
 
 	madeAt  uint32 // by the recency clock
 	scanned int    // records that have been examined under this plan
-	fixed   bool   // the plan is never renewed
 }
 
 const (
@@ -96,8 +97,9 @@ type Choice struct {
 }
 
 // Next chooses keys that take about want bytes, but at most maxKeys, and fewer after a bounded amount of work. They are
-// among the given share of all stored bytes that the rule rates worst. A smaller share follows the rule more closely,
-// and a larger one frees more space per compaction. The caller evicts the keys before it calls Next again.
+// among the given share of all stored bytes that the rule rates worst, and among twice that share of the bytes that it may
+// evict. A smaller share follows the rule more closely, and a larger one frees more space per compaction. The caller evicts
+// the keys before it calls Next again.
 func (h *Hand) Next(rule EvictionRule, share float64, want int64, maxKeys int) (c Choice, err error) {
 	h.victims.ks.applyWholeBacklog()
 	v, p := h.victims, &h.plan
@@ -106,7 +108,7 @@ func (h *Hand) Next(rule EvictionRule, share float64, want int64, maxKeys int) (
 	}
 	age := v.ks.usage.clock.Load() - p.madeAt
 	stale := p.scanned >= planRecords || age >= planSeconds || p.takesLimiters && age >= limiterPlanSeconds
-	if !p.fixed && (stale || p.rule != rule || p.share != share || len(p.targets) == 0) {
+	if stale || p.rule != rule || p.share != share || len(p.targets) == 0 {
 		if err := h.makePlan(rule, share, false); err != nil {
 			return c, err
 		}
@@ -126,7 +128,11 @@ func (h *Hand) Next(rule EvictionRule, share float64, want int64, maxKeys int) (
 	var left int64
 	c.Keys, left = v.chooseNotes(want, maxKeys)
 	c.Bytes = want - left
-	for step := 0; step < maxHandSteps && c.Bytes < want && len(c.Keys) < maxKeys; step++ {
+	steps := maxHandSteps
+	if p.timed != nil {
+		steps = min(steps, 2+p.timed.count/handStep) // about one turn
+	}
+	for step := 0; step < steps && c.Bytes < want && len(c.Keys) < maxKeys; step++ {
 		if err := h.step(&c, want, maxKeys); err != nil {
 			return c, err
 		}
@@ -137,29 +143,54 @@ func (h *Hand) Next(rule EvictionRule, share float64, want int64, maxKeys int) (
 	return c, nil
 }
 
-// makePlan samples the stored keys, and sets the threshold above which the given share of their bytes lies.
-func (h *Hand) makePlan(rule EvictionRule, share float64, takesLimiters bool) error {
+// sample returns scored samples of the stored keys. If it has listed the keys with a TTL, it returns that list too.
+func (h *Hand) sample() (sample []sampledKey, timed *timedKeys, err error) {
 	v := h.victims
-	v.takesLimiters = takesLimiters
-	sample := make([]sampledKey, 0, sampleRuns*coldRunLength)
-	for range sampleRuns {
-		db := v.randomDB()
-		list, err := v.sampleStored(&h.reader, db, coldRunLength)
-		if err != nil {
-			return err
-		}
+	sample = make([]sampledKey, 0, sampleRuns*coldRunLength)
+	add := func(db int, list []storedRecord) {
 		h.scored = h.appendScored(h.scored[:0], db, list)
 		for _, r := range h.scored {
 			sample = append(sample, sampledKey{db, r.position, r.bytes, r.score})
 		}
 	}
-	slices.SortFunc(sample, func(a, b sampledKey) int { return cmp.Compare(b.score, a.score) })
-	p := evictionPlan{rule: rule, share: share, takesLimiters: takesLimiters, madeAt: v.ks.usage.clock.Load(), tieCredit: 0.5}
-	var want float64
-	for _, r := range sample {
-		want += float64(share * float64(r.bytes))
-		p.keyBytes += float64(r.bytes) / float64(len(sample))
+	runs, prefersIndex := v.sampleSize()
+	if prefersIndex {
+		timed, _ = h.listTimedKeys() // if the index is damaged, the keys may still be readable
 	}
+	if timed != nil {
+		err := h.sampleTimedKeys(timed, add)
+		return sample, timed, err
+	}
+	for range runs {
+		db := v.randomDB()
+		list, err := v.sampleStored(&h.reader, db, coldRunLength)
+		if err != nil {
+			return nil, nil, err
+		}
+		add(db, list)
+	}
+	return sample, nil, nil
+}
+
+// makePlan samples the stored keys, and sets the threshold above which the given share of their bytes lies.
+func (h *Hand) makePlan(rule EvictionRule, share float64, takesLimiters bool) error {
+	v := h.victims
+	v.takesLimiters = takesLimiters
+	sample, timed, err := h.sample()
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(sample, func(a, b sampledKey) int { return cmp.Compare(b.score, a.score) })
+	p := evictionPlan{rule: rule, share: share, takesLimiters: takesLimiters, timed: timed, madeAt: v.ks.usage.clock.Load(), tieCredit: 0.5}
+	var all, evictable int64
+	for _, r := range sample {
+		all += r.bytes
+		if r.score != keepScore {
+			evictable += r.bytes
+		}
+	}
+	p.keyBytes = float64(all) / float64(max(len(sample), 1))
+	want := float64(share * float64(min(all, 2*evictable)))
 	chosen := 0
 	for chosen < len(sample) && sample[chosen].score != keepScore && want > 0 {
 		p.threshold = sample[chosen].score
@@ -179,7 +210,7 @@ func (h *Hand) makePlan(rule EvictionRule, share float64, takesLimiters bool) er
 }
 
 func compareTargets(a, b sampledKey) int {
-	return cmp.Or(cmp.Compare(a.db, b.db), cmp.Compare(a.position.Slot, b.position.Slot), cmp.Compare(a.position.Hash, b.position.Hash))
+	return cmp.Or(cmp.Compare(a.db, b.db), compareInNamespace(a.position, b.position))
 }
 
 // nextTarget returns the position of the first sampled victim of a database at or after its cursor, or else that of its
@@ -202,18 +233,13 @@ func (h *Hand) step(c *Choice, want int64, maxKeys int) error {
 	if h.fruitless[db] {
 		*cursor = h.nextTarget(db)
 	}
-	v.ks.mu.RLock()
-	cursor.Namespace = v.ks.mu.dbs[db].Number
-	v.ks.mu.RUnlock()
 	stored := v.ks.stored.Load()
-	list, err := h.reader.readForEviction(v.ks, db, *cursor, handStep+1)
+	list, next, err := h.readStep(db, *cursor)
 	if err != nil {
 		*cursor = store.Position{Slot: (cursor.Slot + front.Slots/64) % front.Slots} // get past a damaged block
 		return err
 	}
-	if *cursor = (store.Position{}); len(list) > handStep {
-		*cursor, list = list[handStep].position, list[:handStep]
-	}
+	*cursor = next
 	p.scanned += len(list)
 	h.scored = h.appendScored(h.scored[:0], db, list)
 	chosen := h.scored[:0]
@@ -236,6 +262,30 @@ func (h *Hand) step(c *Choice, want int64, maxKeys int) error {
 	h.fruitless[db] = h.fruitless[db] && len(chosen)*fruitlessRatio < handStep
 	v.ks.keepHeads(chosen, stored)
 	return nil
+}
+
+// readStep returns the stored keys of one step, and the position of the next one, which is zero after the last.
+func (h *Hand) readStep(db int, from store.Position) (list []storedRecord, next store.Position, err error) {
+	ks := h.victims.ks
+	ks.mu.RLock()
+	from.Namespace = ks.mu.dbs[db].Number
+	ks.mu.RUnlock()
+	if h.plan.timed == nil {
+		list, err = h.reader.readForEviction(ks, db, from, handStep+1)
+		if len(list) > handStep {
+			list, next = list[:handStep], list[handStep].position
+		}
+		return list, next, err
+	}
+	positions := h.plan.timed.from(db, from, handStep+1)
+	if len(positions) == 0 || positions[0].Namespace != from.Namespace { // the database may have been flushed or swapped
+		return nil, next, nil
+	}
+	if len(positions) > handStep {
+		positions, next = positions[:handStep], positions[handStep]
+	}
+	list, err = h.reader.readAt(ks, db, positions)
+	return list, next, err
 }
 
 // keepHeads keeps the heads of cold keys in memory, so that their eviction need not read them again. stored is the value

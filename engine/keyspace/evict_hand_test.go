@@ -13,24 +13,33 @@ import (
 	"github.com/larder-db/larder/internal/test/long"
 )
 
-// sweep deletes the keys that a sweep chooses, and returns their numbers.
+// sweep lets a hand evict the given share of the stored bytes, and returns the numbers of the evicted keys.
 func (h *testKeyspace) sweep(rule EvictionRule, share float64) (numbers []int) {
 	h.t.Helper()
-	s, err := newVictims(h).NewSweep(rule, share)
-	for more := s != nil; more && err == nil; {
-		var keys []Key
-		keys, more, err = s.Next(512)
+	victims := newVictims(h)
+	victims.rule = rule
+	hand := victims.NewHand()
+	if err := hand.makePlan(rule, share, false); err != nil {
+		h.t.Fatal(err)
+	}
+	for left := int64(share * hand.plan.keyBytes * float64(h.Stored())); left > 0; {
+		hand.plan.scanned = 0 // a new plan would aim at a share of the remaining keys
+		chosen, err := hand.Next(rule, share, left, 512)
+		if err != nil {
+			h.t.Fatal(err)
+		}
+		if len(chosen.Keys) == 0 {
+			break
+		}
+		left -= chosen.Bytes
 		h.write(func(tx *Tx) {
-			for _, k := range keys {
+			for _, k := range chosen.Keys {
 				if !tx.Delete(k.DB, k.Key) {
 					h.t.Fatalf("the chosen key %q does not exist", k.Key)
 				}
 				numbers = append(numbers, numberOf(string(k.Key)))
 			}
 		})
-	}
-	if err != nil {
-		h.t.Fatal(err)
 	}
 	return numbers
 }

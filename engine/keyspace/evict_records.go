@@ -36,30 +36,50 @@ const (
 
 // read returns up to maxKeys keys of a namespace, starting at from. It reads no value file.
 func (r *runReader) read(ks *Keyspace, from store.Position, maxKeys int) (_ []storedRecord, err error) {
-	if r.list, r.buffer = slices.Grow(r.list[:0], maxKeys), r.buffer[:0]; cap(r.buffer) > maxReaderBuffer {
-		r.buffer = nil
-	}
+	r.reset(maxKeys)
 	scanErr := ks.store.ScanHeads(store.InNamespace(from.Namespace).From(from), func(p store.Position, key []byte, head store.Head) bool {
-		var it front.Item
-		var valueSize int
-		if it, valueSize, err = decodeHead(head); err != nil {
+		if err = r.add(p, key, head); err != nil {
 			return false
 		}
-		record := storedRecord{key: r.clone(key), position: p, expire: it.Expire, limiter: isLimiter(&it)}
-		record.bytes = front.EntryBytes(len(key), valueSize, it.Expire)
-		if it.Enc == value.Large && head.Complete() {
-			record.bytes += storedNodeBytes(head.Bytes)
-		} else {
-			record.partial = it.Enc == value.Large
-		}
-		record.head = head
-		record.head.Bytes = r.clone(head.Bytes[:min(len(head.Bytes), maxKeptHead)])
-		if r.list = append(r.list, record); r.pace != nil && len(r.list)%recordsPerPace == 1 {
-			r.pace()
+		if len(r.list)%recordsPerPace == 1 {
+			r.pause()
 		}
 		return len(r.list) < maxKeys
 	})
 	return r.list, cmp.Or(scanErr, err)
+}
+
+// reset empties the list, and makes room for n records.
+func (r *runReader) reset(n int) {
+	r.list, r.buffer = slices.Grow(r.list[:0], n), r.buffer[:0]
+	if cap(r.buffer) > maxReaderBuffer {
+		r.buffer = nil
+	}
+}
+
+// add appends a copy of a record to the list.
+func (r *runReader) add(p store.Position, key []byte, head store.Head) error {
+	it, valueSize, err := decodeHead(head)
+	if err != nil {
+		return err
+	}
+	record := storedRecord{key: r.clone(key), position: p, expire: it.Expire, limiter: isLimiter(&it)}
+	record.bytes = front.EntryBytes(len(key), valueSize, it.Expire)
+	if it.Enc == value.Large && head.Complete() {
+		record.bytes += storedNodeBytes(head.Bytes)
+	} else {
+		record.partial = it.Enc == value.Large
+	}
+	record.head = head
+	record.head.Bytes = r.clone(head.Bytes[:min(len(head.Bytes), maxKeptHead)])
+	r.list = append(r.list, record)
+	return nil
+}
+
+func (r *runReader) pause() {
+	if r.pace != nil {
+		r.pace()
+	}
 }
 
 func (r *runReader) clone(b []byte) []byte {

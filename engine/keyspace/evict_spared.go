@@ -2,7 +2,6 @@ package keyspace
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 
 	"github.com/larder-db/larder/engine/front"
@@ -62,26 +61,36 @@ const maxNotesPerKey = 4
 // the same order as their keys, so that takes one more short scan.
 func (r *runReader) readForEviction(ks *Keyspace, db int, from store.Position, maxKeys int) ([]storedRecord, error) {
 	list, err := r.read(ks, from, maxKeys)
-	ks.mu.RLock()
-	notes := ks.mu.dbs[notesDB(db)]
-	hasCold := notes.Len() > 0 && !notes.AllComplete()
-	ks.mu.RUnlock()
+	notes, hasCold := ks.coldNotesOf(db)
 	if err != nil || len(list) == 0 || !hasCold {
 		return list, err
 	}
-	from.Namespace = notes.Number
+	from.Namespace = notes
 	rest, left := list, maxNotesPerKey*maxKeys
-	err = ks.store.ScanHeads(store.InNamespace(notes.Number).From(from), func(p store.Position, key []byte, head store.Head) bool {
+	err = ks.store.ScanHeads(store.InNamespace(notes).From(from), func(p store.Position, key []byte, head store.Head) bool {
 		i, found := slices.BinarySearchFunc(rest, p, func(r storedRecord, p store.Position) int {
-			return cmp.Or(cmp.Compare(r.position.Slot, p.Slot), cmp.Compare(r.position.Hash, p.Hash))
+			return compareInNamespace(r.position, p)
 		})
 		if rest = rest[i:]; found && bytes.Equal(rest[0].key, key) {
-			it, _ := decodeRecord(head.Bytes) // Apply reports a malformed note
-			n := decodeNote(&it)
-			rest[0].protected = n.protects()
+			rest[0].protected = isProtectingNote(head)
 		}
 		left--
 		return len(rest) > 0 && left > 0
 	})
 	return list, err
+}
+
+// coldNotesOf returns the namespace of a database's notes, and whether some of them are cold.
+func (ks *Keyspace) coldNotesOf(db int) (namespace uint32, hasCold bool) {
+	ks.mu.RLock()
+	defer ks.mu.RUnlock()
+	notes := ks.mu.dbs[notesDB(db)]
+	return notes.Number, notes.Len() > 0 && !notes.AllComplete()
+}
+
+// isProtectingNote reports whether a stored note protects its key from eviction.
+func isProtectingNote(head store.Head) bool {
+	it, _ := decodeRecord(head.Bytes) // Apply reports a malformed note
+	n := decodeNote(&it)
+	return n.protects()
 }

@@ -18,7 +18,7 @@ func (ks *Keyspace) Due(now int64, limit, segments int) (keys []Key, err error) 
 // name. more reports that the next call should follow at once. pace is called between bounded steps. Calls must not
 // overlap.
 //
-// A key that cannot be read is skipped: the error is returned together with the other keys.
+// Claimed databases are skipped. So is a key that cannot be read: the error is returned together with the other keys.
 func (ks *Keyspace) FindExpired(now int64, limit, segments int, pace func()) (keys []Key, more bool, err error) {
 	search := indexSearch{ks: ks, limit: limit, pace: pace}
 	more = search.run(now - 1) // a key expires after its deadline, not at it
@@ -76,7 +76,7 @@ func (ks *Keyspace) findDueResident(db int, now int64, keys []Key) (_ []Key, mor
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
 	sp, next := ks.mu.dbs[db], &ks.due.nextSlots[db]
-	if sp.Timed()+sp.TimedFields() == 0 {
+	if sp.Timed()+sp.TimedFields() == 0 || ks.Claimed().Has(db) {
 		return keys, false
 	}
 	*next = ks.front.Due(sp, *next, now, dueStep, func(slot uint16, key []byte) bool {

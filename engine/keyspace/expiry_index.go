@@ -8,7 +8,7 @@ import (
 
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Two cursors move through the store's expiry index. The first finds expired keys. The second follows it and verifies
@@ -260,7 +260,7 @@ func (s *indexSearch) decideResidentLocked(c *dueCandidate, l *front.Loc) {
 // collect records that key has the deadline of the candidate.
 func (s *indexSearch) collect(c *dueCandidate, key []byte) {
 	c.live = true
-	if s.ks.SlotsOf(c.db).State(c.Slot) == Owned {
+	if s.ks.SlotsOf(c.db).State(c.Slot) == Owned && !s.ks.Claimed().Has(c.db) {
 		s.keys = append(s.keys, Key{c.db % Databases, key})
 	}
 }

@@ -112,7 +112,7 @@ func (ks *Keyspace) ExportSlotsIn(databases DatabaseSet, ranges []SlotRange) *Sl
 	}
 	x.libraries = ks.Libraries().All()
 	if databases.Has(IndexedDB) {
-		x.indexes = ks.mu.indexes
+		x.indexes = ks.catalog().indexes
 	}
 	ks.mu.exports = append(ks.mu.exports, x)
 	return x

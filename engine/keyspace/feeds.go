@@ -181,7 +181,7 @@ func newFeedSet(all []*feed) *FeedSet {
 }
 
 // Feeds returns the shard's feeds, or nil if it has none. It needs no lock.
-func (ks *Keyspace) Feeds() *FeedSet { return ks.feeds.Load() }
+func (ks *Keyspace) Feeds() *FeedSet { return ks.catalog().feeds }
 
 // Feeds returns the shard's feeds, or nil if it has none.
 func (tx *Tx) Feeds() *FeedSet { return tx.ks.Feeds() }
@@ -261,7 +261,7 @@ func (s *FeedSet) search(db int, name string) (i int, found bool) {
 func (tx *Tx) setFeeds(all []*feed) {
 	tx.RecordChanges() // pending changes and tails refer to feeds by index
 	tx.CommitRecords()
-	tx.ks.feeds.Store(newFeedSet(all))
+	tx.ks.changeCatalogLocked(func(c *catalog) { c.feeds = newFeedSet(all) })
 	tx.trackChanges()
 }
 

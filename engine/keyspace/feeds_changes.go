@@ -220,20 +220,6 @@ func (t *feedTracker) noteStreams(feeds feedMask) {
 	t.noted |= feeds
 }
 
-// beforeChange is called before a key may be modified in place, and captures its old value if a feed needs it.
-func (tx *Tx) beforeChange(db int, key []byte) {
-	if tx.feeds != nil {
-		tx.feeds.open(db, key, false)
-	}
-}
-
-// beforeReplace is beforeChange for a key that is replaced or removed as a whole.
-func (tx *Tx) beforeReplace(db int, key []byte) {
-	if tx.feeds != nil {
-		tx.feeds.open(db, key, true)
-	}
-}
-
 // open returns the change of a key, which it starts if necessary, or nil if no feed matches the key.
 func (t *feedTracker) open(db int, key []byte, whole bool) *change {
 	if t.set.candidates(db, key) == 0 || t.tx.mode != Writing {
@@ -285,7 +271,7 @@ func (t *feedTracker) event(db int, key []byte, e Event) {
 	}
 }
 
-// beforeExpiry is beforeReplace for an expired key that a lookup is about to remove. It updates l and returns the key's
+// beforeExpiry is begin for an expired key that a lookup is about to remove. It updates l and returns the key's
 // item, because capturing the value may load nodes, which moves entries.
 func (tx *Tx) beforeExpiry(db int, l *front.Loc) front.Item {
 	if tx.feeds.open(db, l.Key, true) != nil {

@@ -105,7 +105,7 @@ func (t *feedTracker) trim(f *feed, s *collection.Stream, n int) {
 		return
 	}
 	s.Trim(n)
-	if r, ok := t.tx.notify.recorder.(FeedRecorder); ok {
+	if r := t.tx.notify.recorder; r != nil {
 		r.RecordsTrimmed(f.DB, t.streamKey, s.Len())
 	}
 	t.notifyStream(f.DB, t.streamKey, eventTrimmed)

@@ -122,7 +122,7 @@ func (r *stateReader) feed() *feed {
 	return f
 }
 
-// hasByteLimits reports whether the encoding has fields that release 0.5.0 cannot read.
+// hasByteLimits reports whether the encoding has fields that need state 13.
 func (s *FeedSet) hasByteLimits() bool {
 	return slices.ContainsFunc(s.list(), func(f *feed) bool { return f.MaxBytes != 0 || f.nodeQuota.Whole != 0 })
 }
@@ -136,15 +136,14 @@ func (s *FeedSet) append(b []byte) []byte {
 	return b
 }
 
-// decodeFeeds decodes the output of FeedSet.append.
-func (ks *Keyspace) decodeFeeds(r *stateReader) error {
+// feeds decodes the output of FeedSet.append.
+func (r *stateReader) feeds() (*FeedSet, error) {
 	var all []*feed
 	for n := r.uvarint(); n > 0 && r.ok; n-- {
 		all = append(all, r.feed())
 	}
 	if !r.ok || len(all) > MaxFeeds {
-		return fmt.Errorf("%w: bad feeds", ErrState)
+		return nil, fmt.Errorf("%w: bad feeds", ErrState)
 	}
-	ks.feeds.Store(newFeedSet(all))
-	return nil
+	return newFeedSet(all), nil
 }

@@ -10,12 +10,6 @@ import (
 	"github.com/larder-db/larder/engine/value/collection"
 )
 
-// FeedRecorder is a Recorder that is told how a feed changes its stream. It gets no call of Touched for these changes.
-type FeedRecorder interface {
-	RecordAppended(db int, key []byte, id value.EntryID, fields [][]byte)
-	RecordsTrimmed(db int, key []byte, length int)
-}
-
 var (
 	eventAppended = Event{ClassStream, "xadd"}
 	eventTrimmed  = Event{ClassStream, "xtrim"}
@@ -125,7 +119,7 @@ func (t *feedTracker) afterAppend(db int, key []byte, id value.EntryID, fields [
 	for _, text := range fields {
 		t.tx.effort += effortOfWriting * len(text)
 	}
-	if r, ok := t.tx.notify.recorder.(FeedRecorder); ok {
+	if r := t.tx.notify.recorder; r != nil {
 		r.RecordAppended(db, key, id, fields)
 	}
 	t.notifyStream(db, key, eventAppended)
@@ -138,7 +132,7 @@ func (t *feedTracker) afterAppend(db int, key []byte, id value.EntryID, fields [
 func (t *feedTracker) notifyStream(db int, key []byte, e Event) {
 	n := &t.tx.notify
 	for _, o := range n.subscribers.observers {
-		if _, isRecorder := o.(FeedRecorder); !isRecorder {
+		if _, isRecorder := o.(Recorder); !isRecorder {
 			o.Touched(db, key)
 		}
 	}

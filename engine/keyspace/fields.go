@@ -78,16 +78,16 @@ func (tx *Tx) hasExpiredFields(kind value.Kind, enc value.Encoding, v []byte) bo
 // counts as absent, and a Writing transaction deletes it.
 func (tx *Tx) findWithExpiredFields(db int, key []byte) (l front.Loc, it front.Item, live bool) {
 	allExpired := tx.allFieldsHaveExpired(db, key)
-	if allExpired && tx.mode == Writing {
+	if allExpired && tx.deletesExpired(db) {
 		tx.recordAllFieldsExpired(db, key)
-		tx.beforeReplace(db, key)
+		tx.begin(db, key, takes)
 	}
 	l, it, live = tx.findIgnoringFields(db, key)
 	switch {
 	case !live:
 	case !allExpired && !tx.cold && tx.lastFound.matches(tx.ks.front, l.Space, key):
 		tx.lastFound.liveAt = tx.fieldsNow
-	case allExpired && tx.mode == Writing:
+	case allExpired && tx.deletesExpired(db):
 		tx.remove(db, &l)
 		tx.notifyExpiredFields(db, key, it.Kind, true)
 		tx.afterExpiry(db, key)

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"sync"
 
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/store"
@@ -58,7 +59,7 @@ func (ks *Keyspace) addColdLocked(set *ColdSet, l *front.Loc) {
 		room = firstColdKeys
 	}
 	if len(set.entries) == cap(set.entries) {
-		set.entries = slices.Grow(set.entries, room)
+		set.entries = slices.Grow(set.entries, max(room, len(set.entries)))
 	}
 	if cap(set.keys)-len(set.keys) < len(l.Key) {
 		set.keys = make([]byte, 0, max(len(l.Key), min(len(l.Key), 256)*room))
@@ -116,20 +117,45 @@ func (ks *Keyspace) prefetchMisses(list []miss) {
 // CollectCold adds the cold keys among keys to a set, and likewise their cold notes. The caller holds the shared lock.
 func (ks *Keyspace) CollectCold(set *ColdSet, keys []Key) { ks.collectCold(set, keys, false) }
 
+// minKeysTogether is the number of keys from which it pays to overlap the CPU cache misses of their lookups.
+const minKeysTogether = 4
+
 func (ks *Keyspace) collectCold(set *ColdSet, keys []Key, headsSuffice bool) {
+	if len(keys) >= minKeysTogether {
+		ks.collectColdTogether(set, keys, headsSuffice)
+		return
+	}
 	for _, k := range keys {
-		slot, hash := Slot(k.Key), ks.hash(k.Key)
-		for i, sp := range [...]*front.Space{ks.mu.dbs[k.DB], ks.mu.dbs[notesDB(k.DB)]} {
-			if i > 0 && sp.SlotLen(slot) == 0 { // the common case: the slot has no notes
-				break
-			}
-			switch l := ks.front.Find(sp, slot, hash, k.Key); {
-			case l.Known() || l.Final():
-			case headsSuffice && i == 0 && k.DB < Databases: // notes are loaded whole
-				ks.addColdHeadLocked(set, &l)
-			default:
-				ks.addColdLocked(set, &l)
-			}
+		l := ks.front.Find(ks.mu.dbs[k.DB], Slot(k.Key), ks.hash(k.Key), k.Key)
+		ks.collectColdAt(set, k.DB, &l, headsSuffice)
+	}
+}
+
+func (ks *Keyspace) collectColdTogether(set *ColdSet, keys []Key, headsSuffice bool) {
+	var window [front.Window]front.Loc
+	for part := range slices.Chunk(keys, len(window)) {
+		for i, k := range part {
+			window[i] = front.Loc{Space: ks.mu.dbs[k.DB], Slot: Slot(k.Key), Hash: ks.hash(k.Key), Key: k.Key}
+		}
+		ks.front.FindTogether(window[:len(part)])
+		for i, k := range part {
+			ks.collectColdAt(set, k.DB, &window[i], headsSuffice)
+		}
+	}
+}
+
+// collectColdAt adds the key at l and its note to a set, as far as they are cold.
+func (ks *Keyspace) collectColdAt(set *ColdSet, db int, l *front.Loc, headsSuffice bool) {
+	switch {
+	case l.Known() || l.Final():
+	case headsSuffice && db < Databases: // notes are loaded whole
+		ks.addColdHeadLocked(set, l)
+	default:
+		ks.addColdLocked(set, l)
+	}
+	if notes := ks.mu.dbs[notesDB(db)]; notes.SlotLen(l.Slot) > 0 { // most slots have no notes
+		if note := ks.front.Find(notes, l.Slot, l.Hash, l.Key); !note.Known() && !note.Final() {
+			ks.addColdLocked(set, &note)
 		}
 	}
 }
@@ -152,6 +178,9 @@ type fillBuffers struct {
 
 	settleSteps uint64 // Keyspace.mu.settleSteps before the lookups
 }
+
+// fillBufferPool has the buffers of workers that have exited, as most do between two log entries.
+var fillBufferPool = sync.Pool{New: func() any { return new(fillBuffers) }}
 
 // fillRead is the lookup of one entry in the store.
 type fillRead struct {
@@ -220,6 +249,9 @@ func (ks *Keyspace) readRecords(b *fillBuffers) error {
 	err := ks.store.GetBatch(b.lookups, func(i int, record []byte) error {
 		r := &b.reads[i]
 		r.found, r.from = true, len(b.records)
+		if len(record) > cap(b.records)-r.from { // append grows a long slice in smaller steps, which leaves more garbage
+			b.records = slices.Grow(b.records, max(len(record), min(r.from, maxBatchBytes/2)))
+		}
 		b.records = append(b.records, record...)
 		r.to = len(b.records)
 		if found++; len(b.records) >= maxBatchBytes && found < len(b.lookups) {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/front"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/sys/cpus"
-	"github.com/larder-db/larder/lock"
 )
 
 // Fills run in batches on a pool of workers. A batch costs one goroutine switch, one iterator, and one acquisition of
@@ -310,7 +310,8 @@ func (ks *Keyspace) addFillWorkerLocked(limit int) {
 
 func (ks *Keyspace) runFillWorker() {
 	f := &ks.fills
-	var buffers fillBuffers
+	buffers := fillBufferPool.Get().(*fillBuffers)
+	defer fillBufferPool.Put(buffers)
 	for {
 		b := ks.nextFillBatch()
 		if b == nil {
@@ -318,7 +319,7 @@ func (ks *Keyspace) runFillWorker() {
 		}
 		var err error
 		if !b.dropped {
-			err = ks.fillBatch(b.entries, &buffers)
+			err = ks.fillBatch(b.entries, buffers)
 		}
 		if f.finish(b, err) {
 			runtime.Gosched() // let the waiters run on this CPU before the next batch

@@ -60,7 +60,13 @@ func (tx *Tx) IsStandby() bool { return tx.ks.Following() != nil }
 // MayFollow reports whether a shard that is not a standby yet may start following at f. To start at the beginning of a
 // log, it must have no keys.
 func (tx *Tx) MayFollow(f *Followed) bool {
-	return f != nil && (f.Index > 0 || !slices.ContainsFunc(tx.ks.mu.dbs[:Databases], func(sp *front.Space) bool { return sp.Len() > 0 }))
+	if f == nil || f.Index > 0 {
+		return f != nil
+	}
+	for db := range Databases {
+		tx.resolveCounts(db)
+	}
+	return !slices.ContainsFunc(tx.ks.mu.dbs[:Databases], func(sp *front.Space) bool { return sp.Len() > 0 })
 }
 
 // SetFollowed stores the shard's position in the source's log. A nil position ends standby mode. The caller holds the

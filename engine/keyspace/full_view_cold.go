@@ -31,14 +31,6 @@ type coldUse struct {
 	position store.Position
 }
 
-// ViewReads returns the number of keys that a detached transaction has read from a snapshot of the store.
-func (tx *Tx) ViewReads() int {
-	if tx.view.full == nil {
-		return 0
-	}
-	return tx.view.full.cold.reads
-}
-
 // ReportsDue reports whether the result of a detached transaction is discarded once it is Due.
 func (tx *Tx) ReportsDue() bool { return tx.view.full != nil && tx.view.full.reportsDue }
 

@@ -12,11 +12,14 @@ import (
 // viewListing is the part of such a snapshot that writers do not preserve.
 type viewListing struct {
 	lens      [Databases]int64
+	spaces    [Databases]*front.Space
+	lookups   lookupTally // corrects lens
 	libraries *Libraries
 }
 
 func (ks *Keyspace) newListingLocked() *viewListing {
-	x := &viewListing{libraries: ks.Libraries()}
+	x := &viewListing{libraries: ks.Libraries(), lookups: ks.deferred.sealLocked(nil)}
+	copy(x.spaces[:], ks.mu.dbs[:])
 	for db := range x.lens {
 		if ks.mu.dbs[db].Len() > 0 {
 			x.lens[db] = ks.visibleLen(db)

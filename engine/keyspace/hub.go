@@ -27,7 +27,7 @@ const (
 	ClassModule                        // d: JSON documents, filters and sketches, which are modules in Redis
 	ClassOverwritten                   // o: the whole value of a key was replaced
 	ClassTypeChanged                   // c: a value was replaced by one of another type
-	ClassSubkeys                       // S, T, I, V: no events of its own; see SubkeyListener
+	ClassSubkeys                       // S, T, I, V: no events of its own; see Listener.SubkeysChanged
 )
 
 // Event is a keyspace event, with the name that Redis uses.
@@ -51,6 +51,9 @@ var (
 type Listener interface {
 	// Happened reports an event of a key. The key's bytes are valid until it returns.
 	Happened(db int, key []byte, e Event)
+	// SubkeysChanged follows the event e of a hash with the affected fields, if the listener has subscribed to
+	// ClassSubkeys. The bytes are valid until it returns.
+	SubkeysChanged(db int, key []byte, e Event, subkeys [][]byte)
 }
 
 // hub holds the observers and listeners of a keyspace.
@@ -182,7 +185,7 @@ func (t *notifyState) begin(ks *Keyspace, mode Mode) {
 		t.collectMisses = a != nil && a.classes&ClassMiss != 0
 		return
 	}
-	if a != nil {
+	if a != nil && !ks.undo.redoing {
 		t.subscribers = a
 		if !ks.mu.replaying {
 			t.classes, t.recorder = a.classes, a.recorder

@@ -12,6 +12,8 @@ import (
 // eventRecorder records the events that it receives as a listener, and the changes that it receives as an observer.
 type eventRecorder struct{ list []string }
 
+func (*eventRecorder) SubkeysChanged(int, []byte, Event, [][]byte) {}
+
 func (h *eventRecorder) Happened(_ int, key []byte, e Event) {
 	h.list = append(h.list, e.Name+" "+string(key))
 }

@@ -51,7 +51,7 @@ func (tx *Tx) Import(h ImportHead, records []byte) (left int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		if s.kind == recordLibrary || s.kind == recordIndex || s.kind == recordFeed || s.kind == recordTokenShift {
+		if s.isDefinition() {
 			continue
 		}
 		if t := o.Of(s.db); t.State(s.slot) != Importing || t.migration[s.slot] != h.Migration {
@@ -104,7 +104,8 @@ func (tx *Tx) importRecord(m *migration, s *slotRecord) {
 		if s.db >= Databases {
 			n := decodeNote(&s.item)
 			tx.ks.mu.lastToken = max(tx.ks.mu.lastToken, n.Token)
-			if n.Kind == ImportedSoFar {
+			tx.ks.claims.noteStored(s.db-Databases, s.key, &n)
+			if n.Kind == ImportedSoFar && !IsClaimName(s.key) {
 				tx.ks.importCount.Add(1)
 			}
 			tx.ks.indexNote(s.db-Databases, s.key)
@@ -113,6 +114,9 @@ func (tx *Tx) importRecord(m *migration, s *slotRecord) {
 		tx.putRaw(l, s.item, tx.ks.importRecencyLocked(&l, s.recency))
 	case recordDeletedKey:
 		tx.removeRaw(f.Find(sp, s.slot, tx.ks.hash(s.key), s.key))
+		if s.db >= Databases {
+			tx.ks.claims.noteStored(s.db-Databases, s.key, nil)
+		}
 		tx.ks.resetImportsIfEmptyLocked() // the key may have been the last progress note
 	case recordNode, recordDeletedNode:
 		hash := s.hash + m.numberOffset<<value.NodeBits
@@ -150,9 +154,7 @@ func (tx *Tx) putRaw(l front.Loc, it front.Item, use uint32) {
 	if tx.ensureLoaded(&l); tx.err != nil {
 		return
 	}
-	if err := tx.ks.front.Put(&l, it, use); err != nil {
-		tx.fail(err)
-	}
+	tx.putEntry(&l, it, use)
 }
 
 // removeRaw removes a key or node if it exists, without notifications, and without removing the nodes of the key's
@@ -161,9 +163,7 @@ func (tx *Tx) removeRaw(l front.Loc) {
 	if tx.ensureLoaded(&l); tx.err != nil || !l.Known() || tx.ks.front.Item(&l).Tombstone {
 		return
 	}
-	if err := tx.ks.front.Remove(&l, tx.freshUse()); err != nil {
-		tx.fail(err)
-	}
+	tx.removeEntry(&l)
 }
 
 // removeNodes removes about limit nodes of a deleted collection. It returns the number removed, and whether more may

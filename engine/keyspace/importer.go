@@ -19,7 +19,7 @@ func (tx *Tx) SetImporter(on bool) {
 	}
 	tx.expiryClock, tx.fieldsNow, tx.fieldsLogClock = 0, 0, 0
 	tx.lastFound.liveAt = 0 // a hash can now lose its last unexpired field and still exist
-	if tx.index != 0 {
+	if tx.index != 0 && !tx.ks.Claimed().Has(tx.DB()) {
 		tx.ks.lastImportAt.Store(tx.now)
 	}
 }
@@ -55,6 +55,9 @@ func (tx *Tx) Ends(at int64) (until int64, over bool) {
 	return at, at <= tx.now
 }
 
-// Imported returns the log's clock, in Unix milliseconds, when an importer's command was last applied, or 0 if none has
-// been since Open.
+// Imported returns the log's clock, in Unix milliseconds, when an importer's command was last applied outside a claimed
+// database, or 0 if none has been since Open.
 func (ks *Keyspace) Imported() int64 { return ks.lastImportAt.Load() }
+
+// HashSeed returns the seed with which a Keyspace orders keys and elements. Clients that know it can provoke collisions.
+func (tx *Tx) HashSeed() uint64 { return tx.ks.mu.seed }

@@ -44,10 +44,6 @@ type IndexListener interface {
 	DefinitionsChanged(entry uint64, all []IndexDefinition)
 	// AllChanged reports that any key may have changed. entry is Installed if the whole state has been replaced.
 	AllChanged(entry uint64)
-}
-
-// RewindListener is an IndexListener that can follow a Rewind without treating all keys as changed.
-type RewindListener interface {
 	// Rewound reports that the state has returned to the checkpoint at index, and that unreadable keys may have become
 	// readable. The later entries will cause their notifications again.
 	Rewound(index uint64)
@@ -62,23 +58,23 @@ func (ks *Keyspace) SetIndexListener(l IndexListener) []IndexDefinition {
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	ks.mu.indexListener = l
-	return ks.mu.indexes
+	return ks.catalog().indexes
 }
 
 // Indexes returns the definitions, sorted by name. The caller must not modify the slice.
 func (ks *Keyspace) Indexes() []IndexDefinition {
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
-	return ks.mu.indexes
+	return ks.catalog().indexes
 }
 
 // Index returns the specification of the named index, and whether it exists. The caller holds the lock.
 func (tx *Tx) Index(name string) (spec string, exists bool) {
-	i, exists := searchIndexes(tx.ks.mu.indexes, name)
+	i, exists := searchIndexes(tx.ks.catalog().indexes, name)
 	if !exists {
 		return "", false
 	}
-	return tx.ks.mu.indexes[i].Spec, true
+	return tx.ks.catalog().indexes[i].Spec, true
 }
 
 func searchIndexes(all []IndexDefinition, name string) (i int, found bool) {
@@ -88,7 +84,7 @@ func searchIndexes(all []IndexDefinition, name string) (i int, found bool) {
 // CreateIndex adds a definition. It fails with ErrIndexExists or ErrTooManyIndexes.
 func (tx *Tx) CreateIndex(d IndexDefinition) error {
 	tx.beforeWrite()
-	if _, exists := searchIndexes(tx.ks.mu.indexes, d.Name); exists {
+	if _, exists := searchIndexes(tx.ks.catalog().indexes, d.Name); exists {
 		return ErrIndexExists
 	}
 	return tx.ReplaceIndex(d)
@@ -97,7 +93,7 @@ func (tx *Tx) CreateIndex(d IndexDefinition) error {
 // ReplaceIndex adds a definition, or replaces the one of that name. It fails with ErrTooManyIndexes.
 func (tx *Tx) ReplaceIndex(d IndexDefinition) error {
 	tx.beforeWrite()
-	all := slices.Clone(tx.ks.mu.indexes)
+	all := slices.Clone(tx.ks.catalog().indexes)
 	if i, exists := searchIndexes(all, d.Name); exists {
 		all[i] = d
 	} else {
@@ -117,9 +113,9 @@ func (tx *Tx) ReplaceIndex(d IndexDefinition) error {
 // DropIndex removes a definition and its aliases, and reports whether it existed.
 func (tx *Tx) DropIndex(name string) bool {
 	tx.beforeWrite()
-	_, exists := searchIndexes(tx.ks.mu.indexes, name)
+	_, exists := searchIndexes(tx.ks.catalog().indexes, name)
 	if exists {
-		tx.setIndexes(slices.DeleteFunc(slices.Clone(tx.ks.mu.indexes), func(d IndexDefinition) bool {
+		tx.setIndexes(slices.DeleteFunc(slices.Clone(tx.ks.catalog().indexes), func(d IndexDefinition) bool {
 			_, index, isAlias := ParseAlias(d.Spec)
 			return d.Name == name || isAlias && index == name
 		}))
@@ -160,7 +156,7 @@ func (tx *Tx) importIndex(d IndexDefinition) {
 // from an abandoned import, and the source sends the current ones.
 func (tx *Tx) dropUnusedIndexes(id uint64) {
 	t := tx.ks.SlotsOf(IndexedDB)
-	if t.OwnsAny() || len(tx.ks.mu.indexes) == 0 {
+	if t.OwnsAny() || len(tx.ks.catalog().indexes) == 0 {
 		return
 	}
 	for _, other := range t.migration {
@@ -173,7 +169,7 @@ func (tx *Tx) dropUnusedIndexes(id uint64) {
 
 // setIndexes replaces the definitions. Running exports have sent the old ones, and must restart.
 func (tx *Tx) setIndexes(all []IndexDefinition) {
-	tx.ks.mu.indexes = all
+	tx.ks.changeCatalogLocked(func(c *catalog) { c.indexes = all })
 	tx.ks.invalidateExports(DatabasesOf(IndexedDB))
 	if l := tx.ks.indexListenerLocked(); l != nil {
 		l.DefinitionsChanged(tx.index, all)
@@ -182,7 +178,7 @@ func (tx *Tx) setIndexes(all []IndexDefinition) {
 
 // indexListenerLocked returns the listener to notify, or nil.
 func (ks *Keyspace) indexListenerLocked() IndexListener {
-	if ks.mu.replaying {
+	if ks.mu.replaying || ks.undo.redoing {
 		return nil
 	}
 	return ks.mu.indexListener
@@ -195,7 +191,7 @@ func (tx *Tx) keyChanged(db int, key []byte) {
 	if tx.feeds != nil {
 		tx.feeds.keyChanged(db, key, tx.notify.streamChange != changesAnything)
 	}
-	if len(tx.ks.mu.indexes) == 0 || db != IndexedDB {
+	if len(tx.ks.catalog().indexes) == 0 || db != IndexedDB {
 		return
 	}
 	if l := tx.ks.indexListenerLocked(); l != nil {

@@ -14,9 +14,7 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
-	"github.com/larder-db/larder/internal/popindex"
-	"github.com/larder-db/larder/internal/viewbudget"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Databases is the number of databases. It is a constant because Apply must not depend on the configuration, which may
@@ -66,15 +64,14 @@ type Keyspace struct {
 	front  *front.Front // guarded by mu
 	budget atomic.Int64
 
-	viewBudget *viewbudget.Budget // may be nil
+	viewBudget *front.ViewBudget // may be nil
 	spillDir   string
 
 	scriptLog func(level int, message string) // may be nil
 	logger    *slog.Logger
 	origin    string // Options.Origin
 
-	shortCursors func() bool // see SetShortCursors; may be nil
-	longScripts  LongScripts
+	longScripts LongScripts
 
 	directories collection.Directories // see directories.go
 
@@ -98,12 +95,12 @@ type Keyspace struct {
 		dead                 map[collectionID]struct{} // deleted collections with nodes left in the front or store
 		toDrop               []deadCollection          // those that the next checkpoint removes from the store
 		toFree               []deadCollection          // those that remain to be freed in the front
+		nodeChanges          uint64                    // see LargeCollectionChanges
 		freedCollections     int64                     // count of those that have been freed
 
 		placements placements // collections that RENAME and MOVE have displaced
 
-		indexes       []IndexDefinition // sorted by name; replaced, never modified
-		indexListener IndexListener     // may be nil
+		indexListener IndexListener // may be nil
 
 		feedTracker *feedTracker // nil until there is a feed
 
@@ -118,12 +115,12 @@ type Keyspace struct {
 		maxKind        value.Kind // highest kind of value that has been stored
 		// scriptUses is the counter behind KeptScript.lastUse.
 		scriptUses       uint64
-		lastToken        uint64 // most recent fencing token; 0 if none has been issued
-		tokenShift       int64  // milliseconds by which the time in tokens is ahead of the clock, after corrections or migrations
-		followNoteLifted bool   // a standby is in the middle of applying source entries (following.go)
+		lastToken        uint64      // most recent fencing token; 0 if none has been issued
+		tokenShift       int64       // milliseconds by which the time in tokens is ahead of the clock, after corrections or migrations
+		checkpoint       *Checkpoint // the one in progress, or nil
+		followNoteLifted bool        // a standby is in the middle of applying source entries (following.go)
 	}
-	slots atomic.Pointer[Ownership] // written under the exclusive lock; nil if all slots are owned
-	clock atomic.Int64              // highest timestamp applied, Unix milliseconds
+	clock atomic.Int64 // highest timestamp applied, Unix milliseconds
 
 	clockOffset        atomic.Int64           // see clock_offset.go
 	clockResets        atomic.Uint64          // see clock.go
@@ -132,13 +129,10 @@ type Keyspace struct {
 	importCount        atomic.Int64           // upper bound on the progress notes; written under the exclusive lock
 	shownProgress      atomic.Pointer[string] // see ShownProgress
 	following          atomic.Pointer[Followed]
+	claims             claimIndex
 	fieldsToWarm       int // expired fields for which the next entry's trials may still fetch nodes; used only by Apply
 
-	libraries atomic.Pointer[Libraries]   // written under the exclusive lock; nil if there are none
-	scripts   atomic.Pointer[keptScripts] // likewise
-	feeds     atomic.Pointer[FeedSet]     // likewise
-
-	settings atomic.Pointer[DatabaseSettings] // written under the exclusive lock; nil if none have been logged
+	currentCatalog atomic.Pointer[catalog] // written under the exclusive lock; never nil
 
 	admission          admission
 	yieldCPU           func()                   // Options.YieldCPU
@@ -147,6 +141,7 @@ type Keyspace struct {
 	memory             memoryState
 	fills              fillScheduler
 	stubs              stubTable
+	deferred           deferredLookups
 	texts              textPlanner
 	hub                hub
 	copiers            sync.Pool // of *keyCopier
@@ -157,9 +152,12 @@ type Keyspace struct {
 	stored             atomic.Pointer[StoredData]
 	watched            watchedSizes
 	slotAverages       slotAverages
-	unconfirmed        popindex.Index
+	unconfirmed        PopIndex
 	drainStarts        [Databases]atomic.Pointer[loggedDrainStart]
 	dequeuedAt         [Databases]atomic.Int64
+	queues             queueMarks
+	undo               undoState
+	exposure           exposure
 
 	checkpointing atomic.Bool
 	setsTTLsAlone atomic.Bool // see SetsTTLsAlone
@@ -171,8 +169,10 @@ func Open(o Options) (*Keyspace, error) {
 		o.Workers = DefaultFillWorkers
 	}
 	ks := &Keyspace{store: o.Store, scriptLog: o.ScriptLog, logger: cmp.Or(o.Logger, slog.Default()), origin: o.Origin, spillDir: o.SpillDir}
+	ks.currentCatalog.Store(&catalog{})
 	ks.fills.init(o.Workers, o.Clock)
 	ks.mu.clock = o.Clock
+	ks.deferred.turn = make(chan struct{}, 1)
 	ks.yieldCPU = func() {}
 	if o.YieldCPU != nil {
 		ks.yieldCPU = o.YieldCPU
@@ -209,9 +209,7 @@ func (ks *Keyspace) bootstrap() error {
 // checkpoint, and it creates an empty state.
 func (ks *Keyspace) rebuild(m store.Meta, ok bool) error {
 	ks.mu.droppedSpaces, ks.mu.toDrop, ks.mu.toFree, ks.mu.placements = nil, nil, nil, nil
-	ks.mu.dead, ks.mu.indexes, ks.mu.drops = map[collectionID]struct{}{}, nil, rangeDrops{}
-	ks.feeds.Store(nil)
-	ks.settings.Store(nil)
+	ks.mu.dead, ks.mu.drops = map[collectionID]struct{}{}, rangeDrops{}
 	ks.unconfirmed.RemoveIf(func(int, uint16) bool { return true })
 	ks.mu.migrations, ks.mu.lastForgotten, ks.mu.emptyingCursor = nil, 0, emptyingCursor{}
 	if ok {
@@ -220,22 +218,24 @@ func (ks *Keyspace) rebuild(m store.Meta, ok bool) error {
 		}
 		ks.mu.lastStoredCollection = ks.mu.lastCollection
 		ks.publishStored(m.Index, ks.measureStoredLocked())
-		return errors.Join(ks.loadProgress(), ks.loadFollowed())
+		return errors.Join(ks.loadProgress(), ks.loadFollowed(), ks.loadClaims())
 	}
 	ks.importCount.Store(0)
+	for db := range Databases {
+		ks.claims.forget(db, func(uint16) bool { return true })
+	}
+	ks.queues.reset(DatabaseSet{})
 	ks.following.Store(nil)
 	ks.setShownProgress(nil)
 	ks.mu.nextSpace, ks.mu.lastCollection, ks.mu.hasStreams, ks.mu.lastToken = 0, 0, false, 0
 	ks.mu.maxKind, ks.mu.tokenShift, ks.mu.lastStoredCollection = value.None, 0, 0
 	ks.clockResets.Store(0)
 	ks.clockOffset.Store(0)
-	ks.slots.Store(nil)
-	ks.libraries.Store(nil)
-	ks.scripts.Store(nil)
 	for db := range FirstDatabases {
 		ks.mu.dbs[db] = ks.newSpace()
 	}
 	ks.addDefaultSpaces(FirstDatabases)
+	ks.replaceCatalogLocked(&catalog{})
 	return nil
 }
 
@@ -312,7 +312,7 @@ func (ks *Keyspace) Replace(swap func() error) error {
 	return ks.resetState(swap, func() error {
 		if l := ks.mu.indexListener; l != nil {
 			l.AllChanged(Installed)
-			l.DefinitionsChanged(Installed, ks.mu.indexes)
+			l.DefinitionsChanged(Installed, ks.catalog().indexes)
 		}
 		return nil
 	})
@@ -322,26 +322,18 @@ func (ks *Keyspace) Replace(swap func() error) error {
 // only restore records of that checkpoint that were unreadable.
 func (ks *Keyspace) Rewind(index uint64, swap func() error) error {
 	return ks.resetState(swap, func() error {
-		l := ks.mu.indexListener
-		if r, ok := l.(RewindListener); ok {
-			r.Rewound(index)
-		} else if l != nil {
-			l.AllChanged(Installed)
-		}
-		if l != nil {
-			l.DefinitionsChanged(Installed, ks.mu.indexes)
+		if l := ks.mu.indexListener; l != nil {
+			l.Rewound(index)
+			l.DefinitionsChanged(Installed, ks.catalog().indexes)
 		}
 		return nil
 	})
 }
 
 // CheckState returns an error if a store with this encoded state could not be opened.
-func CheckState(state []byte) (err error) {
-	ks := &Keyspace{}
-	if ks.front, err = front.New(front.Options{Reserve: checkReserve, Hash: ks.hash, Slot: Slot}); err != nil {
-		return err
-	}
-	return errors.Join(ks.decodeState(state), ks.front.Close())
+func CheckState(state []byte) error {
+	_, err := SummarizeState(state)
+	return err
 }
 
 // checkReserve is the address space for a temporary front that holds no entries.
@@ -363,21 +355,42 @@ func (ks *Keyspace) resetState(before, after func() error) error {
 	if err := before(); err != nil {
 		return err
 	}
+	return ks.resetStateLocked(after)
+}
+
+// ReloadLocked is Reload for a backlog that has lost commands, and so cannot be applied first. It interrupts the views. The caller
+// has called Lock, and no checkpoint is in progress.
+func (ks *Keyspace) ReloadLocked(replay func() error) error {
+	ks.front.InterruptViews()
+	return ks.resetStateLocked(replay)
+}
+
+// resetStateLocked rebuilds the state from the store, and calls after.
+func (ks *Keyspace) resetStateLocked(after func() error) error {
+	if err := ks.returnToCheckpointLocked(); err != nil {
+		return err
+	}
+	defer ks.hub.notifyReplaced()
+	ks.mu.replaying = true
+	defer func() { ks.mu.replaying = false }()
+	return after()
+}
+
+// returnToCheckpointLocked discards the front, and rebuilds the state from the store.
+func (ks *Keyspace) returnToCheckpointLocked() error {
 	m, ok := ks.store.Meta()
 	ks.due.reset() // keys whose deletion will be replayed exist again
 	ks.clock.Store(0)
 	ks.invalidateExports(AllDatabases())
 	ks.stubs = stubTable{}
+	ks.deferred.discardLocked()
 	ks.front.Clear()
 	if err := ks.rebuild(m, ok); err != nil {
 		return err
 	}
-	defer ks.hub.notifyReplaced()
 	ks.memory.resets.Add(1)
 	ks.directories.Clear()
-	ks.mu.replaying = true
-	defer func() { ks.mu.replaying = false }()
-	return after()
+	return nil
 }
 
 // ErrViewed is returned by Reload and Replace while a long-running read holds a view. Nothing has been changed.

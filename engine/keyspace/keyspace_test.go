@@ -20,7 +20,6 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -735,7 +734,7 @@ func TestDetachPastSkipsExpiredKeys(t *testing.T) {
 	})
 	defer joined.Wait()
 	defer close(stop)
-	for range 20_000 / race.Factor {
+	for range 20_000 / long.RaceFactor {
 		var live, due bool
 		err := h.DetachPast([]Key{{0, []byte("due")}, {0, []byte("live")}}, false, 0, 2001, 1, func(tx *Tx) {
 			_, due = tx.Get(0, []byte("due"))

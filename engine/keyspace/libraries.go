@@ -178,7 +178,7 @@ func (x *Libraries) Without(name string) *Libraries {
 }
 
 // Libraries returns the shard's libraries as of the last applied entry. It needs no lock.
-func (ks *Keyspace) Libraries() *Libraries { return ks.libraries.Load() }
+func (ks *Keyspace) Libraries() *Libraries { return ks.catalog().libraries }
 
 // Libraries returns the shard's libraries.
 func (tx *Tx) Libraries() *Libraries {
@@ -191,7 +191,8 @@ func (tx *Tx) Libraries() *Libraries {
 // SetLibraries replaces the shard's libraries. If they change, running exports of databases have the old ones, and must restart.
 func (tx *Tx) SetLibraries(x *Libraries) {
 	tx.beforeWrite()
-	old := tx.ks.libraries.Swap(x)
+	old := tx.ks.Libraries()
+	tx.ks.changeCatalogLocked(func(c *catalog) { c.libraries = x })
 	for _, export := range tx.ks.mu.exports {
 		if export.databases != AllDatabases() && !slices.EqualFunc(old.All(), x.All(), func(a, b *Library) bool { return bytes.Equal(a.Source, b.Source) }) {
 			export.invalidate()

@@ -14,12 +14,14 @@ type LongScripts struct {
 	Current atomic.Pointer[LongScript] // the script that is running; nil if there is none, or it has only just started
 	Polls   atomic.Uint64              // increases while a script runs
 	Yields  atomic.Uint64              // number of scripts that have yielded
+	Stops   atomic.Uint64              // number of scripts that CheckLongScript has stopped
 
 	Unfinished atomic.Int64 // number of scripts that a limit has stopped after a write
 	// UnfinishedAt is the log index of the last such script. Those up to ReportedUpTo are being replayed, and are not reported again.
 	UnfinishedAt, ReportedUpTo atomic.Uint64
 
 	Verdicts verdict.Tracker
+	undone   []StoppedScript // see TakeUndone
 }
 
 // LongScript describes a script that runs inside Apply.
@@ -43,6 +45,7 @@ func (tx *Tx) CheckLongScript(steps int64, ended bool) verdict.Action {
 	scripts := &tx.ks.longScripts
 	if tx.mode != Writing {
 		if scripts.Verdicts.StopsRead(steps) {
+			scripts.Stops.Add(1)
 			return verdict.Stop
 		}
 		return verdict.Continue
@@ -51,8 +54,11 @@ func (tx *Tx) CheckLongScript(steps int64, ended bool) verdict.Action {
 	for ; action == verdict.Wait; action = scripts.Verdicts.Check(steps, ended) {
 		scripts.Polls.Add(1)
 	}
-	if action == verdict.Abandon {
+	switch action {
+	case verdict.Abandon:
 		tx.fail(verdict.ErrAbandoned)
+	case verdict.Stop:
+		scripts.Stops.Add(1)
 	}
 	return action
 }
@@ -71,8 +77,11 @@ func (tx *Tx) ReportUnfinishedScript(name, reason string) {
 	}
 	scripts.Unfinished.Add(1)
 	scripts.UnfinishedAt.Store(tx.index)
-	cmp.Or(tx.ks.logger, slog.Default()).Warn("a script was stopped after it had written, and its writes remain",
-		"script", name, "reason", reason, "db", tx.db, "index", tx.index)
+	message := "a script was stopped, and its writes are undone by a replay of the log"
+	if !tx.UndoesScripts() {
+		message = "a script was stopped after it had written, and its writes remain, because the upgrade is not finalized"
+	}
+	cmp.Or(tx.ks.logger, slog.Default()).Warn(message, "script", name, "reason", reason, "db", tx.db, "index", tx.index)
 }
 
 // SetYielded records that a script of the current log entry has yielded.

@@ -52,6 +52,7 @@ func (ks *Keyspace) Measure() {
 	for _, sp := range ks.mu.dbs {
 		all += sp.Len() + sp.Nodes.Len()
 	}
+	lookupFailed := ks.deferred.retryAt != 0
 	ks.mu.RUnlock()
 	entry := ks.memory.avgEntrySize.Load()
 	if s.Entries > 0 && s.Entries >= min(minSampleEntries, all) {
@@ -63,6 +64,7 @@ func (ks *Keyspace) Measure() {
 		size = ks.store.Metrics().LiveBytes
 	}
 	ks.memory.exceedsBudget.Store(budget > 0 && withSlack(size) > budget)
+	ks.deferred.meetsDamage.Store(lookupFailed || ks.store.KnownDamage() != nil)
 }
 
 // Fits reports whether all data is estimated to fit into the budget, and the front has room to load more. Without a

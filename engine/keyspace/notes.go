@@ -18,7 +18,7 @@ import (
 //	stale   instead of a key: its last value, and until when that may be served
 //	absent  instead of a key: until when the key is known to have no value
 //
-// Imports use another kind of note, which belongs to no key (progress.go). So does redelivery (unconfirmed.go).
+// Imports use another kind of note, which belongs to no key (progress.go, claims.go). So does redelivery (unconfirmed.go).
 //
 // Any note may also protect its key from eviction, and a note may exist for that purpose alone (see Keep).
 //
@@ -170,9 +170,8 @@ func (tx *Tx) ScanNotes(db int, cursor uint64, count int, visit func(key []byte)
 // removeNote removes a note, given its location as returned by findNote.
 func (tx *Tx) removeNote(db int, at *front.Loc) {
 	tx.beforeWrite()
-	if err := tx.ks.front.Remove(at, tx.freshUse()); err != nil {
-		tx.fail(err)
-	}
+	tx.ks.claims.noteStored(db, at.Key, nil)
+	tx.removeEntry(at)
 	tx.ks.trackKeyChange(notesDB(db), at.Key)
 }
 
@@ -185,9 +184,8 @@ func (tx *Tx) putNote(db int, l *front.Loc, n *Note) {
 		return
 	}
 	it := front.Item{Kind: value.String, Expire: n.Until, Value: tx.noteBuf}
-	if err := tx.ks.front.Put(&at, it, tx.freshUse()); err != nil {
-		tx.fail(err)
-	}
+	tx.ks.claims.noteStored(db, l.Key, n)
+	tx.putEntry(&at, it, tx.freshUse())
 	tx.ks.trackKeyChange(notesDB(db), l.Key)
 }
 
@@ -242,8 +240,7 @@ func (tx *Tx) expireKey(db int, l *front.Loc, it *front.Item, expiredAt int64) {
 
 // Lapse expires a key immediately, which starts any grace period. It reports whether the key existed.
 func (tx *Tx) Lapse(db int, key []byte) bool {
-	tx.beforeWrite()
-	tx.beforeReplace(db, key)
+	tx.begin(db, key, takes)
 	if tx.ks.mu.dbs[notesDB(db)].SlotLen(Slot(key)) == 0 { // only a grace period needs the value
 		tx.skipValue(db, key)
 	}
@@ -252,8 +249,7 @@ func (tx *Tx) Lapse(db int, key []byte) bool {
 		return false
 	}
 	tx.expireKey(db, &l, &it, tx.now)
-	tx.Touched(db, key)
-	tx.notify.lastChange = keyRemoved
+	tx.end(db, key, removed)
 	return true
 }
 
@@ -288,7 +284,23 @@ func (ks *Keyspace) databasesWithTTL() int {
 
 // EachNote calls visit for every note, as Each does for keys. The value's first byte is the note's kind.
 func (ks *Keyspace) EachNote(visit func(db int, key []byte, e Entry) error) error {
-	return ks.each(Databases, nil, func(_ *Tx, db int, key []byte, e Entry) error { return visit(db, key, e) })
+	return ks.each(Databases, AllDatabases(), nil, func(_ *Tx, db int, key []byte, e Entry) error { return visit(db, key, e) })
+}
+
+// KeptKeys returns the names of the keys in some databases that are protected from eviction, by database.
+func (ks *Keyspace) KeptKeys(databases DatabaseSet) (map[int]map[string]bool, error) {
+	kept := map[int]map[string]bool{}
+	err := ks.each(Databases, databases, nil, func(_ *Tx, db int, key []byte, e Entry) error {
+		if !decodeNote(&front.Item{Value: e.Value}).Kept {
+			return nil
+		}
+		if kept[db] == nil {
+			kept[db] = map[string]bool{}
+		}
+		kept[db][string(key)] = true
+		return nil
+	})
+	return kept, err
 }
 
 // tokenEpoch is the origin of fencing tokens: the start of 2025, in Unix milliseconds.

@@ -60,6 +60,9 @@ type Recorder interface {
 	FieldEnded(db int, key, field []byte)
 	// MemberEnded is like FieldEnded for a member of a set.
 	MemberEnded(db int, key, member []byte)
+	// RecordAppended and RecordsTrimmed report how a feed changes its stream. Touched is not called for that.
+	RecordAppended(db int, key []byte, id value.EntryID, fields [][]byte)
+	RecordsTrimmed(db int, key []byte, length int)
 }
 
 // Recorder returns the subscribed Recorder. It returns nil if there is none, and for entries that Reload replays.
@@ -71,19 +74,14 @@ type Look func(db int, key []byte) (exists, due bool)
 // Touched notifies observers and exports that a command changed a key. The transaction's write methods call it
 // automatically. A handler calls it only where Redis counts a change although nothing changed.
 func (tx *Tx) Touched(db int, key []byte) {
-	tx.reportChange(db, key)
+	tx.end(db, key, modified)
 	if tx.admitsReaders {
 		tx.ks.front.NoteKeyChanged(tx.ks.hash(key))
 	}
 }
 
-// reportChange is Touched for a change that reaches the front before the next safe point.
-func (tx *Tx) reportChange(db int, key []byte) {
-	tx.beforeWrite()
-	tx.keyChanged(db, key)
-	if tx.expiringFields { // observers get Reaped instead
-		return
-	}
+// notifyObservers records that the command has changed a key, and notifies the observers.
+func (tx *Tx) notifyObservers(db int, key []byte) {
 	tx.notify.lastChange, tx.changes.touched = keyModified, true
 	if a := tx.notify.subscribers; a != nil {
 		if tx.notify.streamChange != changesAnything {
@@ -193,11 +191,11 @@ type KeyState struct {
 // A later read may still see a field that expired less than fieldExpiryLag before now, so such a field counts as not
 // expired yet.
 func (ks *Keyspace) States(keys []Key, now int64, wait bool, see func(states []KeyState)) (done bool, err error) {
-	mode, unlock, err := ks.lockForInspection(keys, wait)
-	if unlock == nil {
+	mode, locked, err := ks.lockForInspection(keys, wait)
+	if !locked {
 		return false, err
 	}
-	defer unlock()
+	defer ks.unlockAfterInspection(mode)
 	var tx Tx
 	tx.Begin(ks, mode, 0, 0, 0) // at time 0 nothing has expired
 	tx.fieldsNow = max(now-fieldExpiryLag, ks.clock.Load())

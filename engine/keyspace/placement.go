@@ -159,9 +159,7 @@ func (tx *Tx) relocate(k displacedKey) (size int64) {
 		return 0
 	}
 	ks.abandonNodesLocked(&l)
-	if err := ks.front.Put(&l, it, ks.front.Recency(&l)); err != nil {
-		tx.fail(err)
-	}
+	tx.putEntry(&l, it, ks.front.Recency(&l))
 	return size
 }
 
@@ -180,9 +178,7 @@ func (tx *Tx) copyNodes(from placement, fromNumber uint64, to placement, toNumbe
 			}
 			copyHash := toNumber<<value.NodeBits | s.position.Hash&(1<<value.NodeBits-1)
 			l := f.Find(to.nodes, to.slot, copyHash, front.AppendNodeKey(nil, to.slot, copyHash))
-			if err := f.Put(&l, front.Item{Value: s.entry.Value}, tx.freshUse()); err != nil {
-				tx.fail(err)
-			}
+			tx.putEntry(&l, front.Item{Value: s.entry.Value}, tx.freshUse())
 		}
 		if next.Slot != from.slot || next.Hash >= end {
 			return
@@ -226,6 +222,9 @@ func (tx *Tx) abandonDisplaced(k displacedKey) {
 // FlushAll removes every key of every database.
 func (tx *Tx) FlushAll() {
 	tx.beforeWrite()
+	for db := range Databases {
+		tx.resolveEmptiness(db) // before the first change, because it may let readers in
+	}
 	for _, k := range tx.ks.mu.placements.sortedKeys() { // first, so that Flush does not relocate any
 		tx.abandonDisplaced(k)
 	}

@@ -4,8 +4,6 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/front"
-	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/internal/invariants"
 )
 
 // A command that is about to be applied may need cold nodes of large collections, and only running it reveals which. So
@@ -19,21 +17,17 @@ import (
 // maxTrialNodes is the number of nodes that a trial may visit.
 const maxTrialNodes = 16 * maxReadingNodes
 
-// beforeWrite must be called before every change to the state. It ends a trial or a call of UntilChange.
-func (tx *Tx) beforeWrite() {
-	if tx.endsAtChange {
-		panic(commandEnd{})
-	}
-	if invariants.Enabled {
-		invariants.Check(tx.mode == Writing, "a command outside the log changes the state")
-	}
-}
-
 // SetTriesWrites sets whether a Reading transaction runs writes, each of them through UntilChange.
 func (tx *Tx) SetTriesWrites(on bool) { tx.endsAtChange = on || tx.mode == Trying }
 
 // TriesWrites returns the setting of SetTriesWrites.
 func (tx *Tx) TriesWrites() bool { return tx.endsAtChange && tx.mode != Trying }
+
+// SetPendingElements sets the result of PendingElements, until the next Begin.
+func (tx *Tx) SetPendingElements(n int) { tx.pendingElements = n }
+
+// PendingElements returns the number of elements that earlier commands of a trial's log entry add to the command's first key.
+func (tx *Tx) PendingElements() int { return tx.pendingElements }
 
 // UntilChange calls run in a transaction that tries writes. It ends run before its first change, and then sets WouldChange.
 func (tx *Tx) UntilChange(run func()) { tx.untilTrialEnd(run) }
@@ -215,15 +209,7 @@ func (ks *Keyspace) anyLarge(keys []Key, onlyCold bool) bool {
 // nodes may be cold count.
 func (ks *Keyspace) anyLargeLocked(keys []Key, onlyCold bool) bool {
 	for _, k := range keys {
-		sp := ks.mu.dbs[k.DB]
-		if sp.Nodes.Len() == 0 && len(ks.mu.placements) == 0 {
-			continue
-		}
-		slot, hash := ks.front.Place(sp, k.Key)
-		if at := ks.mu.placements.lookup(sp, slot, k.Key); onlyCold && at.nodes.Complete(at.slot) {
-			continue
-		}
-		if l := ks.front.Find(sp, slot, hash, k.Key); l.Known() && ks.front.Item(&l).Enc == value.Large {
+		if _, _, found := ks.findLargeLocked(k, onlyCold); found {
 			return true
 		}
 	}

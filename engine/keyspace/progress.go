@@ -5,7 +5,6 @@ import (
 	"sync"
 
 	"github.com/larder-db/larder/engine/front"
-	"github.com/larder-db/larder/engine/store"
 )
 
 // An import from a running server can last for days, and must be able to resume after any crash. It therefore stores
@@ -15,10 +14,14 @@ import (
 //
 // While a progress note exists, the import counts as unfinished, even if the importer has died or the server has
 // restarted. Expired keys are then not deleted in the background (see Keyspace.Importing).
+//
+// These notes concern the whole shard. An import into some of its databases uses claims instead (claims.go).
 
 // progressDB is the database whose hidden database holds the progress notes. They survive a FLUSHDB of any other
 // database, but not FLUSHALL.
 const progressDB = Databases - 1
+
+const progressPrefix = "larder:import"
 
 // ProgressName returns the name of the import progress note in a slot.
 func ProgressName(slot uint16) string { return progressNames()[slot] }
@@ -28,7 +31,7 @@ var progressNames = sync.OnceValue(func() []string {
 	for n, left := 0, len(names); left > 0; n++ {
 		tag := strconv.Itoa(n)
 		if slot := Slot([]byte(tag)); names[slot] == "" {
-			names[slot] = "larder:import{" + tag + "}"
+			names[slot] = progressPrefix + "{" + tag + "}"
 			left--
 		}
 	}
@@ -131,18 +134,11 @@ func (ks *Keyspace) loadProgress() error {
 	ks.setShownProgress(nil)
 	sp := ks.mu.dbs[notesDB(progressDB)]
 	for _, name := range ks.progressNamesLocked() {
-		record, found, err := ks.store.Get(store.Position{Namespace: sp.Number, Slot: Slot(name), Hash: ks.hash(name)}, name, nil)
+		n, err := ks.storedNote(sp, name)
 		if err != nil {
 			return err
 		}
-		if !found {
-			continue
-		}
-		it, err := decodeRecord(record)
-		if err != nil {
-			return err
-		}
-		if n := decodeNote(&it); n.Kind == ImportedSoFar {
+		if n.Kind == ImportedSoFar {
 			ks.importCount.Add(1)
 			if string(name) == ProgressName(0) {
 				ks.setShownProgress(n.Value)

@@ -80,7 +80,10 @@ func (h *collectionHome) IsCold(id uint32) bool {
 		return h.keyCopy.nodes.isCold(h.lookupOf(id))
 	}
 	l := h.locate(id)
-	return !l.Known() && !l.Final() && h.tx.ahead.records[storePosition(l)] == nil && h.tx.bypassCache.recordOf(l) == nil
+	if l.Known() || l.Final() || h.tx.isKnownHole(l) {
+		return false
+	}
+	return h.tx.ahead.records[storePosition(l)] == nil && h.tx.bypassCache.recordOf(l) == nil
 }
 
 // LoadedNode implements collection.ReadAheader.
@@ -163,7 +166,7 @@ func (h *collectionHome) lookupOf(id uint32) store.Lookup {
 
 // isCold reports whether the view would have to read a node from the store.
 func (v *nodeView) isCold(l store.Lookup) bool {
-	if v.ahead.records[l.Position] != nil {
+	if v.ahead.records[l.Position] != nil || v.pieces.excludes(l.Position) {
 		return false
 	}
 	v.ks.mu.RLock()

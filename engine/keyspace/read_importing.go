@@ -60,7 +60,7 @@ func (ks *Keyspace) ImportCatchesUp(id uint64) bool {
 // notifyImported reports validated records of migration m to the index listener.
 func (tx *Tx) notifyImported(m *migration, records []byte) {
 	l := tx.ks.indexListenerLocked()
-	if l == nil || len(tx.ks.mu.indexes) == 0 {
+	if l == nil || len(tx.ks.catalog().indexes) == 0 {
 		return
 	}
 	var slots []SlotRange

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/larder-db/larder/engine/front"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // usageTracker holds the clock and the parameters for tracking key accesses. It is local to the replica: no state

@@ -214,18 +214,6 @@ func (s *Salvage) setDoubt(k displacedKey, d doubt) {
 	}
 }
 
-// IsLost reports whether a key of now, a keyspace that continues from the salvaged checkpoint, may have a lost value.
-func (s *Salvage) IsLost(now *Keyspace, k Key) bool { return s.doubtOf(now, k) >= suspect }
-
-// SetLost records whether the value of a key of now is unknown from here on.
-func (s *Salvage) SetLost(now *Keyspace, k Key, isLost bool) {
-	d := certain
-	if isLost {
-		d = lost
-	}
-	s.setDoubt(displacedKey{now.mu.dbs[k.DB].Number, string(k.Key)}, d)
-}
-
 // LostIn returns the keys of now that are lost by name, in order.
 func (s *Salvage) LostIn(now *Keyspace) []Key {
 	return s.keysIn(now, func(d doubt, exists func() bool) bool { return d == lost || d == suspect && exists() })

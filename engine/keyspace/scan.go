@@ -593,21 +593,30 @@ func (v *scanView) scan(tx *Tx, count int, visit func([]byte, Entry)) uint64 {
 // entries are copies. tx is a detached transaction over the current key only, with which visit can open a collection.
 // Keys and hash fields that have expired but have not been deleted yet are included.
 func (ks *Keyspace) Each(visit func(tx *Tx, db int, key []byte, e Entry) error) (err error) {
-	return ks.each(0, nil, visit)
+	return ks.EachIn(AllDatabases(), visit)
+}
+
+// EachIn is Each for some databases. It reads nothing of the others.
+func (ks *Keyspace) EachIn(databases DatabaseSet, visit func(tx *Tx, db int, key []byte, e Entry) error) error {
+	return ks.each(0, databases, nil, visit)
 }
 
 // EachSince is like Each, but calls begin under the exclusive lock when it takes the snapshot. An observer that begin
 // adds is notified of every change that the snapshot lacks.
 func (ks *Keyspace) EachSince(begin func(), visit func(tx *Tx, db int, key []byte, e Entry) error) (err error) {
-	return ks.each(0, begin, visit)
+	return ks.each(0, AllDatabases(), begin, visit)
 }
 
-// each implements EachSince for the Databases databases that start at first: 0 for keys, or Databases for notes.
-func (ks *Keyspace) each(first int, begin func(), visit func(tx *Tx, db int, key []byte, e Entry) error) (err error) {
+// each implements EachSince for some databases. first is 0 for their keys, or Databases for their notes.
+func (ks *Keyspace) each(first int, databases DatabaseSet, begin func(), visit func(tx *Tx, db int, key []byte, e Entry) error) (err error) {
 	ks.applyWholeBacklog()
-	ks.mu.Lock()
+	ks.lockUnexposed()
 	dbs := slices.Clone(ks.mu.dbs[first : first+Databases])
-	sorted := slices.SortedFunc(slices.Values(dbs), func(a, b *front.Space) int { return int(a.Number) - int(b.Number) })
+	var sorted []*front.Space
+	for db := range databases.All() {
+		sorted = append(sorted, dbs[db])
+	}
+	slices.SortFunc(sorted, func(a, b *front.Space) int { return int(a.Number) - int(b.Number) })
 	v, err := ks.newViewLocked(sorted, true)
 	nodes, placed := map[*front.Space]*nodeView{}, ks.mu.placements
 	for _, sp := range sorted {
@@ -674,6 +683,9 @@ const scansForRandomKeyLevel = 12
 // RandomKey returns a random unexpired key of db. In very large slots the distribution is only roughly uniform. ok is
 // false if db has no such key, or if the transaction fails or becomes Cold. If nearly all keys have expired, it scans for one.
 func (tx *Tx) RandomKey(db int) (key []byte, ok bool) {
+	if tx.resolveCounts(db); tx.cold || tx.err != nil {
+		return nil, false
+	}
 	metExpired := false
 	for range maxRandomTries {
 		slot, at, count := tx.randomSlotIndex(db)

@@ -7,8 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/internal/viewbudget"
 )
 
 func TestScansTakeStepsAndReuseTheirMemory(t *testing.T) {
@@ -63,7 +63,7 @@ func TestExportKeepsNoEvictedEntries(t *testing.T) {
 	const keys = 4 * scanStep
 	h := open(t, vfs.NewMem())
 	defer h.close()
-	var views viewbudget.Budget
+	var views front.ViewBudget
 	h.SetViewBudget(&views)
 	setAll := func(v string) {
 		h.write(func(tx *Tx) {

@@ -13,20 +13,12 @@ const (
 	maxShortCursor   = 1<<(62-groupBits) - 1
 )
 
-// SetShortCursors sets the function that reports whether reads return short cursors. While some nodes lack them, reads
-// must return the same kind of cursor as logged scripts. It must be called before the first read.
-func (ks *Keyspace) SetShortCursors(enabled func() bool) { ks.shortCursors = enabled }
-
 // cursorGroupBits returns the number of low bits that the transaction's cursors omit.
 func (tx *Tx) cursorGroupBits() uint {
-	short := tx.level >= shortCursorLevel
-	if tx.mode != Writing && tx.ks.shortCursors != nil {
-		short = tx.ks.shortCursors()
+	if tx.mode == Writing && tx.level < shortCursorLevel {
+		return 0
 	}
-	if short {
-		return groupBits
-	}
-	return 0
+	return groupBits
 }
 
 // CursorGroupBits lets a collection end its pages between groups.

@@ -77,11 +77,5 @@ func TestOldLevelsKeepTheirCursors(t *testing.T) {
 	if got := h.scanPage(Writing, 4, 1, &keys); got != want || len(keys) != 1 {
 		t.Errorf("an entry of level 4 gets cursor %d and keys %q, want %d and one key", got, keys, want)
 	}
-	h.set("b", "v", 0)
-	h.checkpoint()
-	h.reopen()
-	h.SetShortCursors(func() bool { return false })
-	if got := h.scanPage(Detached, 5, 0, &keys); got <= maxShortCursor {
-		t.Errorf("a read gets the short cursor %d although some nodes lack them", got)
-	}
+
 }

@@ -35,7 +35,7 @@ const (
 // KeptScript returns the script with the given hash, or nil if it is not kept. In a Writing transaction, it marks the
 // script as recently used.
 func (tx *Tx) KeptScript(hash []byte) *KeptScript {
-	x := tx.ks.scripts.Load()
+	x := tx.ks.catalog().scripts
 	if x == nil {
 		return nil
 	}
@@ -57,7 +57,7 @@ func (ks *Keyspace) useScript(s *KeptScript) {
 func (tx *Tx) KeepScript(hash, source string) {
 	tx.beforeWrite()
 	ks := tx.ks
-	x := ks.scripts.Load()
+	x := ks.catalog().scripts
 	if x != nil && x.byHash[hash] != nil && x.byHash[hash].Source == source {
 		s := x.byHash[hash]
 		s.loggedIndex.Store(tx.index)
@@ -67,7 +67,7 @@ func (tx *Tx) KeepScript(hash, source string) {
 	s := &KeptScript{Hash: hash, Source: source}
 	s.loggedIndex.Store(tx.index)
 	ks.useScript(s)
-	ks.scripts.Store(x.with(s))
+	ks.changeCatalogLocked(func(c *catalog) { c.scripts = x.with(s) })
 }
 
 // with returns a copy of the set that includes s. If that exceeds a limit, the least recently used scripts are evicted
@@ -119,7 +119,7 @@ func (x *keptScripts) list() []*KeptScript {
 // KeepsScript reports whether the state keeps a script, and a log entry with an index above after contained its source.
 // It needs no lock.
 func (ks *Keyspace) KeepsScript(hash string, after uint64) bool {
-	x := ks.scripts.Load()
+	x := ks.catalog().scripts
 	return x != nil && x.byHash[hash] != nil && x.byHash[hash].loggedIndex.Load() > after
 }
 

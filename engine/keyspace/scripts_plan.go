@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // The leader plans how each log entry carries its texts. These are the terms:
@@ -60,9 +60,9 @@ var fingerprintSeed = maphash.MakeSeed()
 // willRepeat is set, because some clients generate a new source for each call. now is a monotonic time. It needs no lock.
 func (ks *Keyspace) PlanText(hash string, size int, willRepeat bool, now time.Duration) TextForm {
 	p := &ks.texts
-	switch s := ks.scripts.Load().orEmpty().byHash[hash]; {
+	switch s := ks.catalog().scripts.orEmpty().byHash[hash]; {
 	case s == nil:
-		return p.planNew(&ks.scripts, hash, size, willRepeat, now)
+		return p.planNew(&ks.currentCatalog, hash, size, willRepeat, now)
 	case s.loggedIndex.Load() <= ks.stored.Load().Index: // as for KeepsScript
 		return InFullToKeep
 	case int64(now) < p.crowdedUntil.Load():
@@ -72,13 +72,13 @@ func (ks *Keyspace) PlanText(hash string, size int, willRepeat bool, now time.Du
 }
 
 // planNew is PlanText for a text that the state lacks.
-func (p *textPlanner) planNew(state *atomic.Pointer[keptScripts], hash string, size int, willRepeat bool, now time.Duration) TextForm {
+func (p *textPlanner) planNew(state *atomic.Pointer[catalog], hash string, size int, willRepeat bool, now time.Duration) TextForm {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.noteUseLocked(hash) && !willRepeat {
 		return InFull
 	}
-	if p.reserveLocked(state.Load().orEmpty(), hash, size, now) { // loaded under the lock, so that it has the texts that have left added
+	if p.reserveLocked(state.Load().scripts.orEmpty(), hash, size, now) { // loaded under the lock, so that it has the texts that have left added
 		return InFullToKeep
 	}
 	if int64(now) >= p.crowdedUntil.Load() {

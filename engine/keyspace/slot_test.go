@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/larder-db/larder/engine/front"
@@ -38,12 +39,7 @@ func TestSlotIsCRC16(t *testing.T) {
 }
 
 func hasBrace(key []byte) bool {
-	for _, b := range key {
-		if b == '}' {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(key, '}')
 }
 
 func BenchmarkSlot(b *testing.B) {

@@ -162,19 +162,15 @@ func (step SlotStep) nextState(s SlotState, sameMigration bool) (SlotState, bool
 	return s, false
 }
 
-// StepSlots is StepSlotsIn for all databases.
-func (tx *Tx) StepSlots(step SlotStep, id, attempt uint64, ranges []SlotRange) error {
-	return tx.StepSlotsIn(DatabaseSet{}, step, id, attempt, ranges)
-}
-
 // StepSlotsIn applies a migration step to all of the slots, or to none. If named is not empty, it changes only those databases.
 // Steps are idempotent. Migration 0 is used to
 // bootstrap a shard: it is not fenced by attempts, and may own foreign slots and disown empty owned slots.
 //
 // The caller may not know the outcome of its previous request, which may still arrive late. So an attempt begins at
-// most one import, and never removes that import's data; see EmptySlots.
+// most one import, and never removes that import's data; see EmptySlotsIn.
 func (tx *Tx) StepSlotsIn(named DatabaseSet, step SlotStep, id, attempt uint64, ranges []SlotRange) error {
 	tx.beforeWrite()
+	tx.resolveNow(nil) // only owned slots may have deferred lookups
 	databases := named.OrAll()
 	m, err := tx.ks.registerAttemptLocked(id, attempt)
 	if err == nil && id != 0 && tx.relocateSome() {
@@ -408,15 +404,7 @@ func slotsOf(ranges []SlotRange) func(yield func(uint16) bool) {
 }
 
 // CountInSlot returns the number of keys of db in a slot, or 0 if the slot is importing or foreign.
-func (tx *Tx) CountInSlot(db int, slot uint16) int64 {
-	tx.lockCurrentState()
-	defer tx.unlockCurrentState()
-	if tx.ks.SlotsOf(db).hidden(slot) {
-		return 0
-	}
-	tx.traceListing(db)
-	return int64(tx.ks.mu.dbs[db].SlotLen(slot))
-}
+func (tx *Tx) CountInSlot(db int, slot uint16) int64 { return tx.count(db, int(slot)) }
 
 // KeysInSlot returns up to limit unexpired keys of db in a slot, in position order.
 func (tx *Tx) KeysInSlot(db int, slot uint16, limit int) (keys [][]byte) {
@@ -434,13 +422,8 @@ func (tx *Tx) KeysInSlot(db int, slot uint16, limit int) (keys [][]byte) {
 	return keys
 }
 
-// CountStates counts the given slots of database 0 by state. Slots that a migration other than id has frozen or is importing are
+// CountStatesIn counts the given slots of a database by state. Slots that a migration other than id has frozen or is importing are
 // counted in the last element instead.
-func (tx *Tx) CountStates(id uint64, ranges []SlotRange) (n [slotStates + 1]int) {
-	return tx.CountStatesIn(0, id, ranges)
-}
-
-// CountStatesIn is CountStates for any database.
 func (tx *Tx) CountStatesIn(db int, id uint64, ranges []SlotRange) (n [slotStates + 1]int) {
 	t := tx.ks.SlotsOf(db)
 	for slot := range slotsOf(ranges) {

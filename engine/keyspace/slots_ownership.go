@@ -111,22 +111,27 @@ func (t *SlotTable) counted() *SlotTable {
 }
 
 // Ownership returns the current slot tables. It needs no lock. They are replaced only under the exclusive lock.
-func (ks *Keyspace) Ownership() *Ownership { return ks.slots.Load() }
+func (ks *Keyspace) Ownership() *Ownership { return ks.catalog().slots }
 
 // SlotsOf returns the current slot table of a database, which is nil if the shard owns all its slots. It needs no lock.
-func (ks *Keyspace) SlotsOf(db int) *SlotTable { return ks.slots.Load().Of(db) }
+func (ks *Keyspace) SlotsOf(db int) *SlotTable { return ks.catalog().slots.Of(db) }
 
 // Slots returns SlotsOf(0). Cluster mode and search indexes have only that database.
 func (ks *Keyspace) Slots() *SlotTable { return ks.SlotsOf(0) }
 
 // setOwnership installs new slot tables.
 func (ks *Keyspace) setOwnership(o *Ownership) {
+	ks.beforeOwnershipChange(o)
+	ks.changeCatalogLocked(func(c *catalog) { c.slots = o })
+}
+
+// beforeOwnershipChange discards what has been derived from the slot tables that o replaces.
+func (ks *Keyspace) beforeOwnershipChange(o *Ownership) {
 	for db := range Databases {
 		if o.Of(db) != ks.SlotsOf(db) {
 			ks.watched.cleanSlots[db].Store(nil) // the database may get that table again, from another one
 		}
 	}
-	ks.slots.Store(o)
 	ks.front.NoteAllChanged()
 	ks.front.Unsettle() // invalidate cached key locations, which skip the check for hidden slots
 }
@@ -138,9 +143,6 @@ func (tx *Tx) Ownership() *Ownership {
 	}
 	return tx.ks.Ownership()
 }
-
-// Slots returns the slot table of the selected database.
-func (tx *Tx) Slots() *SlotTable { return tx.Ownership().Of(tx.DB()) }
 
 // OwnsAll reports whether the shard owns every slot of every database.
 func (tx *Tx) OwnsAll() bool { return tx.Ownership() == nil }

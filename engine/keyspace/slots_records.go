@@ -67,6 +67,11 @@ type slotRecord struct {
 	tokenShift int64
 }
 
+// isDefinition reports whether the record belongs to the whole shard or database, and not to a slot.
+func (s *slotRecord) isDefinition() bool {
+	return s.kind == recordLibrary || s.kind == recordIndex || s.kind == recordFeed || s.kind == recordTokenShift
+}
+
 // append appends the encoded record to b.
 func (s *slotRecord) append(b []byte) []byte {
 	b = append(b, s.kind, byte(s.db))

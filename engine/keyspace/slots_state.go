@@ -97,8 +97,8 @@ func (r *stateReader) slotTable() *SlotTable {
 	return t.counted()
 }
 
-// decodeSlots decodes the output of appendSlots, and installs the slot tables and the migrations.
-func (ks *Keyspace) decodeSlots(r *stateReader, version byte) error {
+// decodeSlots decodes the output of appendSlots, installs the migrations, and returns the slot tables.
+func (ks *Keyspace) decodeSlots(r *stateReader, version byte) (*Ownership, error) {
 	groups, byDatabase := []SlotGroup{{AllDatabases(), r.slotTable()}}, false
 	if version > stateWithOneSlotTable {
 		byDatabase = r.uvarint() > 0
@@ -110,9 +110,8 @@ func (ks *Keyspace) decodeSlots(r *stateReader, version byte) error {
 		}
 	}
 	if !r.ok {
-		return fmt.Errorf("%w: bad states of slots", ErrState)
+		return nil, fmt.Errorf("%w: bad states of slots", ErrState)
 	}
-	ks.setOwnership(newOwnership(groups, byDatabase))
 	ks.mu.lastForgotten = r.uvarint()
 	ks.mu.migrations = nil
 	for n := r.uvarint(); n > 0; n-- {
@@ -132,7 +131,7 @@ func (ks *Keyspace) decodeSlots(r *stateReader, version byte) error {
 		ks.mu.migrations = append(ks.mu.migrations, m)
 	}
 	if !r.ok {
-		return fmt.Errorf("%w: bad migrations", ErrState)
+		return nil, fmt.Errorf("%w: bad migrations", ErrState)
 	}
-	return nil
+	return newOwnership(groups, byDatabase), nil
 }

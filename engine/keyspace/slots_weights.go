@@ -36,9 +36,6 @@ type slotAverage struct {
 	bytes float32
 }
 
-// SlotWeights is SlotWeightsIn for all databases.
-func (ks *Keyspace) SlotWeights() []int64 { return ks.SlotWeightsIn(AllDatabases()) }
-
 // SlotWeightsIn estimates the size of each slot of some databases before compression. It assumes that the keys of slots that
 // MeasureSlots has not seen have their database's average size. Importing and foreign slots have the weight 0. It does no I/O.
 func (ks *Keyspace) SlotWeightsIn(databases DatabaseSet) []int64 {

@@ -34,8 +34,11 @@ import (
 //	indexes     see indexes.go (from version 11)
 //	feeds       see feeds_state.go (from version 12)
 //	settings    see database_settings.go (from version 13)
+//	redelivery  see unconfirmed.go (from version 18)
+//	queues      see queues.go (from version 19)
 //
-// A checkpoint uses the lowest version that can represent the state, so that older releases can open it where possible.
+// A checkpoint uses the lowest version that can represent the state. That makes the encoding canonical across releases, which repairs
+// need: they compare a state byte for byte with that of another replica, or with one that they have rebuilt from a backup.
 // Versions 1 and 2 are only read. The others are written in these cases:
 //
 //	3   none of the following applies
@@ -52,9 +55,11 @@ import (
 //	14  the clock has been reset, or slots have come from a shard whose clock has
 //	15  databases have migrated separately
 //	16  the clock has an offset
-//	18  a database has redelivery, or popped elements are unconfirmed
+//	18  a database has an option such as redelivery, or popped elements are unconfirmed
+//	19  a database is marked as a queue
 const (
-	stateVersion            = stateWithRedelivery
+	stateVersion            = stateWithQueues
+	stateWithQueues         = 19
 	stateWithRedelivery     = 18
 	stateWithOffset         = 16
 	stateWithoutOffset      = 15
@@ -74,6 +79,9 @@ const (
 
 // checkpointState is the part of the state that BeginCheckpoint captures under the lock.
 type checkpointState struct {
+	catalog
+	scriptsByUse []*KeptScript // Apply changes the order without replacing the catalog
+
 	seed        uint64
 	clock       int64
 	clockResets uint64
@@ -91,17 +99,12 @@ type checkpointState struct {
 	lastCollection uint64
 	lastToken      uint64
 	placements     placements
-	indexes        []IndexDefinition
-	feeds          *FeedSet
-	settings       DatabaseSettings
 
 	unconfirmedSlots []uint64
+	queues           DatabaseSet
 
-	slots         *Ownership
 	migrations    []migration
 	lastForgotten uint64
-	libraries     *Libraries
-	scripts       []*KeptScript
 	hasStreams    bool
 	maxKind       value.Kind
 }
@@ -109,12 +112,12 @@ type checkpointState struct {
 // captureStateLocked returns the parts of the current state that a checkpoint stores as metadata.
 func (ks *Keyspace) captureStateLocked() checkpointState {
 	t := checkpointState{seed: ks.mu.seed, clock: ks.clock.Load(), nextSpace: ks.mu.nextSpace, dbs: ks.mu.dbs, lastCollection: ks.mu.lastCollection}
-	t.slots, t.migrations, t.lastForgotten = ks.Ownership(), cloneMigrations(ks.mu.migrations), ks.mu.lastForgotten
-	t.usedDBs, t.libraries, t.scripts = FirstDatabases, ks.Libraries(), ks.scripts.Load().list()
+	t.catalog = *ks.catalog()
+	t.scriptsByUse = t.scripts.list()
+	t.usedDBs, t.migrations, t.lastForgotten = FirstDatabases, cloneMigrations(ks.mu.migrations), ks.mu.lastForgotten
 	t.hasStreams, t.maxKind, t.lastToken, t.placements = ks.mu.hasStreams, ks.mu.maxKind, ks.mu.lastToken, ks.mu.placements
 	t.clockResets, t.clockOffset, t.tokenShift = ks.ClockResets(), ks.ClockOffset(), ks.mu.tokenShift
-	t.indexes, t.feeds, t.settings = ks.mu.indexes, ks.Feeds(), ks.DatabaseSettings()
-	t.unconfirmedSlots = ks.unconfirmedSlots()
+	t.unconfirmedSlots, t.queues = ks.unconfirmedSlots(), ks.queues.stored.load()
 	for db, sp := range t.dbs {
 		t.keysWithTTL[db], t.keysWithFieldTTLs[db] = sp.Timed(), sp.TimedFields()
 		t.totalWithFieldTTLs += t.keysWithFieldTTLs[db]
@@ -133,6 +136,8 @@ func (ks *Keyspace) captureStateLocked() checkpointState {
 func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byte {
 	b := []byte{stateWithFirstDatabases}
 	switch {
+	case !t.queues.IsZero():
+		b[0] = stateWithQueues
 	case t.usesRedelivery():
 		b[0] = stateWithRedelivery
 	case t.clockOffset != 0:
@@ -141,7 +146,7 @@ func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byt
 		b[0] = stateWithoutOffset
 	case t.clockResets > 0 || t.tokenShift > 0:
 		b[0] = stateWithOneSlotTable
-	case len(t.settings.List) > 0 || t.feeds.hasByteLimits():
+	case len(t.settings.List) > 0 || t.settings.OmitsKeys || t.feeds.hasByteLimits():
 		b[0] = stateWithoutResets
 	case t.feeds != nil:
 		b[0] = stateWithoutSettings
@@ -157,7 +162,7 @@ func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byt
 		b[0] = stateWithoutNotes
 	case t.hasStreams:
 		b[0] = stateWithoutFields
-	case t.libraries != nil || len(t.scripts) > 0:
+	case t.libraries != nil || len(t.scriptsByUse) > 0:
 		b[0] = stateWithoutStreams
 	case t.usedDBs > FirstDatabases:
 		b[0] = stateWithoutLibraries
@@ -204,7 +209,7 @@ func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byt
 	}
 	b = t.appendSlots(b, b[0])
 	if b[0] >= stateWithoutStreams {
-		b = appendScripts(t.libraries.append(b), t.scripts)
+		b = appendScripts(t.libraries.append(b), t.scriptsByUse)
 	}
 	if b[0] > stateWithoutPlacements {
 		b = t.placements.append(b)
@@ -220,6 +225,9 @@ func (t *checkpointState) encode(spaces []*front.Space, counts [][]uint32) []byt
 	}
 	if b[0] >= stateWithRedelivery {
 		b = t.appendRedelivery(b)
+	}
+	if b[0] >= stateWithQueues {
+		b = appendNumbers(b, t.queues.low, t.queues.high)
 	}
 	return b
 }
@@ -350,46 +358,43 @@ func (ks *Keyspace) decodeState(b []byte) error {
 		}
 	}
 	ks.addDefaultSpaces(int(used))
-	if b[0] <= 2 {
-		ks.slots.Store(nil)
-	} else if err := ks.decodeSlots(r, b[0]); err != nil {
+	c, err := ks.decodeSections(r, b[0])
+	if err != nil {
 		return err
 	}
-	return ks.decodeSections(r, b[0])
+	ks.replaceCatalogLocked(c)
+	if b[0] >= stateWithRedelivery {
+		if err := ks.decodeUnconfirmed(r); err != nil {
+			return err
+		}
+	}
+	return ks.decodeQueues(r, b[0])
 }
 
-// decodeSections decodes the parts of an encoded state that follow the slots.
-func (ks *Keyspace) decodeSections(r *stateReader, version byte) (err error) {
-	var libraries *Libraries
-	var scripts *keptScripts
-	if version > stateWithoutLibraries {
-		if libraries, err = r.libraries(); err != nil {
-			return err
-		}
-		if len(r.b) > 0 { // the earliest states with libraries have no scripts section
-			if scripts, err = r.scripts(ks); err != nil {
-				return err
-			}
-		}
+// decodeSections decodes the sections from the slots to the settings. It installs the migrations and the placements, and returns
+// the rest.
+func (ks *Keyspace) decodeSections(r *stateReader, version byte) (c *catalog, err error) {
+	c = &catalog{}
+	if version >= stateWithFirstDatabases {
+		c.slots, err = ks.decodeSlots(r, version)
 	}
-	ks.libraries.Store(libraries)
-	ks.scripts.Store(scripts)
-	if version > stateWithoutPlacements {
-		if err := ks.decodePlacements(r); err != nil {
-			return err
-		}
+	if version > stateWithoutLibraries && err == nil {
+		c.libraries, err = r.libraries()
 	}
-	if version > stateWithoutIndexes {
-		ks.mu.indexes, err = r.indexes()
+	if version > stateWithoutLibraries && err == nil && len(r.b) > 0 { // the earliest states with libraries have no scripts section
+		c.scripts, err = r.scripts(ks)
+	}
+	if version > stateWithoutPlacements && err == nil {
+		err = ks.decodePlacements(r)
+	}
+	if version > stateWithoutIndexes && err == nil {
+		c.indexes, err = r.indexes()
 	}
 	if version > stateWithoutFeeds && err == nil {
-		err = ks.decodeFeeds(r)
+		c.feeds, err = r.feeds()
 	}
 	if version > stateWithoutSettings && err == nil {
-		err = ks.decodeDatabaseSettings(r, version)
+		c.settings, err = r.storedSettings(version)
 	}
-	if version >= stateWithRedelivery && err == nil {
-		err = ks.decodeUnconfirmed(r)
-	}
-	return err
+	return c, err
 }

@@ -2,7 +2,7 @@ package keyspace
 
 import (
 	"github.com/larder-db/larder/engine/front"
-	"github.com/larder-db/larder/engine/internal/instant"
+	"github.com/larder-db/larder/engine/value"
 )
 
 // Stored returns the approximate number of keys in the store.
@@ -40,15 +40,14 @@ type Stats struct {
 	Cold    bool  // some keys may be cold
 }
 
-// Len returns the number of keys in a database, excluding importing and foreign slots.
+// Len returns the number of keys in a database, excluding importing and foreign slots. It may read the store, and returns 0 if that fails.
 func (ks *Keyspace) Len(db int) int64 {
-	ks.applyWholeBacklog()
-	ks.mu.RLock()
-	defer ks.mu.RUnlock()
-	return ks.visibleLen(db)
+	var tx Tx
+	tx.Begin(ks, Detached, db, 0, 0)
+	return tx.Len(db)
 }
 
-// Stats returns the keyspace's statistics. They do not include the backlog.
+// Stats returns the keyspace's statistics. They do not include the backlog, and assume that deferred lookups will find their keys.
 func (ks *Keyspace) Stats() Stats {
 	ks.mu.RLock()
 	defer ks.mu.RUnlock()
@@ -57,10 +56,11 @@ func (ks *Keyspace) Stats() Stats {
 		s.Notes += sp.Len()
 	}
 	for db, sp := range ks.mu.dbs[:Databases] {
-		s.Keys[db], s.Timed[db], s.Fields[db] = ks.visibleLen(db), sp.Timed(), sp.TimedFields()
+		s.Keys[db], s.Timed[db] = ks.estimatedCountsLocked(sp, ks.visibleLen(db))
+		s.Fields[db] = sp.TimedFields()
 		s.Nodes += sp.Nodes.Len()
 		d := &ks.due.ttlStats[db]
-		s.Due[db] = instant.Shift(d.meanDeadline.Load(), ks.ClockOffset())
+		s.Due[db] = value.ShiftInstant(d.meanDeadline.Load(), ks.ClockOffset())
 		s.Stale += d.lastExpired.Load()
 		s.Looked += d.lastSeen.Load()
 	}

@@ -31,8 +31,7 @@ func (ks *Keyspace) SetsTTLsAlone() bool { return ks.setsTTLsAlone.Load() }
 // SetExpire sets the expiry time of a key in Unix milliseconds, or removes its TTL if at is 0. It reports whether the
 // key exists.
 func (tx *Tx) SetExpire(db int, key []byte, at int64) bool {
-	tx.beforeWrite()
-	tx.beforeChange(db, key)
+	tx.begin(db, key, modifies)
 	if tx.setColdExpire(db, key, at) {
 		return true
 	}
@@ -44,9 +43,7 @@ func (tx *Tx) SetExpire(db int, key []byte, at int64) bool {
 	if it.Expire == at {
 		return true
 	}
-	if err := tx.ks.front.SetExpire(&l, at, tx.ks.SetsTTLsAlone() && len(it.Value) >= minSparedValue); err != nil {
-		tx.fail(err)
-	}
+	tx.setEntryExpire(&l, at, tx.ks.SetsTTLsAlone() && len(it.Value) >= minSparedValue)
 	return true
 }
 
@@ -73,8 +70,6 @@ func (tx *Tx) setColdExpire(db int, key []byte, at int64) bool {
 	}
 	hint := binary.AppendUvarint(make([]byte, 0, binary.MaxVarintLen64), s.file)
 	current := front.Item{Kind: s.kind, Enc: s.enc, Expire: s.expire, ColdSize: uint32(s.size), Value: hint}
-	if err := f.SetColdExpire(&l, current, at, use); err != nil {
-		tx.fail(err)
-	}
+	tx.setHeadExpire(&l, current, at, use)
 	return true
 }

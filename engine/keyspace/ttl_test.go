@@ -91,19 +91,18 @@ func TestStampsWaitForTheirLevel(t *testing.T) {
 // flipBit changes a bit in a data block of each of the tables that still exists and is not small.
 func (h *testKeyspace) flipBit(tables []string) {
 	for _, path := range tables {
-		info, err := h.fs.Stat(path)
-		if err != nil || info.Size() < 32<<10 {
+		// Pebble deletes obsolete tables in the background, so each is read only once.
+		table := damage.Contents(h.fs, []string{path})
+		if len(table) < 32<<10 {
 			continue
 		}
 		file, err := h.fs.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 		if err != nil {
 			h.t.Fatal(err)
 		}
-		b := []byte{0}
-		_, readErr := file.ReadAt(b, info.Size()/4)
-		b[0] ^= 1
-		_, writeErr := file.WriteAt(b, info.Size()/4)
-		if err := errors.Join(readErr, writeErr, file.Close()); err != nil {
+		at := len(table) / 4
+		_, err = file.WriteAt([]byte{table[at] ^ 1}, int64(at))
+		if err := errors.Join(err, file.Close()); err != nil {
 			h.t.Fatal(err)
 		}
 	}

@@ -79,7 +79,7 @@ func (tx *Tx) peekStub(db int, key []byte) (e Entry, size int, live, done bool) 
 		return e, 0, false, false
 	}
 	live = !tx.expired(&s)
-	if !live && tx.mode == Writing {
+	if !live && tx.deletesExpired(db) {
 		tx.insertPlaceholder(&l, &s) // the usual lookup removes it
 		return e, 0, false, false
 	}

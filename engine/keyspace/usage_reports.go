@@ -8,7 +8,7 @@ import (
 
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // The leader chooses the keys to evict and lists the hot ones, so it must know of the reads that its followers answer. A

@@ -2,7 +2,6 @@ package keyspace
 
 import (
 	"github.com/larder-db/larder/engine/front"
-	"github.com/larder-db/larder/internal/viewbudget"
 )
 
 // ErrViewLimit is returned by a read over a view if writers changed too many keys while it ran.
@@ -12,7 +11,7 @@ var ErrViewLimit = front.ErrViewLimit
 var ErrViewInterrupted = front.ErrViewInterrupted
 
 // SetViewBudget makes the keyspace's views share a budget with those of other shards. It must precede all reads.
-func (ks *Keyspace) SetViewBudget(b *viewbudget.Budget) {
+func (ks *Keyspace) SetViewBudget(b *front.ViewBudget) {
 	ks.mu.Lock()
 	defer ks.mu.Unlock()
 	ks.viewBudget = b
@@ -20,10 +19,10 @@ func (ks *Keyspace) SetViewBudget(b *viewbudget.Budget) {
 }
 
 // ViewBudget returns that budget, or nil.
-func (ks *Keyspace) ViewBudget() *viewbudget.Budget { return ks.viewBudget }
+func (ks *Keyspace) ViewBudget() *front.ViewBudget { return ks.viewBudget }
 
 // maxViewChanges returns the number of keys that may change during one view, or 0 for no limit.
-func (ks *Keyspace) maxViewChanges() int { return int(viewbudget.MaxVersions(ks.budget.Load())) }
+func (ks *Keyspace) maxViewChanges() int { return int(front.MaxVersions(ks.budget.Load())) }
 
 // InterruptViews makes the reads over views fail with ErrViewInterrupted, so that Replace need not wait for them. They keep their snapshots
 // of the store until they end.

@@ -6,13 +6,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/internal/viewbudget"
+	"github.com/larder-db/larder/engine/front"
 )
 
 func TestExhaustedBudgetCapturesOnlyNamedKeys(t *testing.T) {
-	var budget viewbudget.Budget
+	var budget front.ViewBudget
 	budget.SetMemory(1)
-	budget.Charge(viewbudget.Usage{Versions: viewbudget.MaxVersions(1)})
+	budget.Charge(front.ViewUsage{Versions: front.MaxVersions(1)})
 	h := open(t, vfs.NewMem())
 	defer h.close()
 	h.SetViewBudget(&budget)

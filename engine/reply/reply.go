@@ -69,8 +69,10 @@ type Publisher interface {
 
 // Calls is implemented by a Writer that observes the commands that scripts call.
 type Calls interface {
-	// Calling is called before a script calls a command.
-	Calling()
+	// Calling is called before a script calls a command, with the database that it has selected so far.
+	Calling(db int)
+	// Catching follows Calling if the script handles the errors of the command.
+	Catching()
 	// Called records the outcome of the call. ran is false if the command was rejected before it ran. failure is the
 	// error that the script received, or "". args has the command's original name, even if it was renamed. Called does
 	// not retain its arguments.

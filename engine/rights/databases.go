@@ -163,3 +163,19 @@ func (l *Limits) ReadsAllIn(db int, name string, args [][]byte) bool {
 func (d Denial) outranks(other Denial) bool {
 	return d != DeniedDatabase && (other == DeniedDatabase || d > other)
 }
+
+// SoleDatabase returns the only database that the selectors allow, if there is exactly one.
+func (r *Rights) SoleDatabase() (db int, ok bool) {
+	for _, s := range r.selectors {
+		if !s.databases.restricted {
+			return 0, false
+		}
+		for _, allowed := range s.databases.list {
+			if ok && allowed != db {
+				return 0, false
+			}
+			db, ok = allowed, true
+		}
+	}
+	return db, ok
+}

@@ -20,8 +20,6 @@ import (
 //
 // The rule =old|new records a rename-command on the client's node, and =old| a disabled command. The rule @alice gives the
 // user's name. Releases that do not know these rules ignore them.
-//
-// A line has db= or resetdbs only if all nodes have feature level 5, because earlier releases would ignore those rules too.
 type Limits struct {
 	text      string
 	hash      string
@@ -222,11 +220,6 @@ func (l *Limits) Check(name string, call *Call) (denied Denial, at int) {
 		}
 	}
 	return denied, at
-}
-
-// ReadsAll is like Rights.ReadsAll.
-func (l *Limits) ReadsAll(name string, args [][]byte) bool {
-	return slices.ContainsFunc(l.selectors, func(s selectorLimits) bool { return s.allowsReadingAllKeys() && s.allowsCommand(name, args) })
 }
 
 // AllowsPrefix reports whether the named command may access every key that starts with prefix. It recognizes only

@@ -107,12 +107,6 @@ func (r *Rights) AllowsKey(c *Command, key []byte, access Access) bool {
 	return false
 }
 
-// MayKnow reports whether the user may read or write a key with any command, and therefore may see its name.
-func (r *Rights) MayKnow(key []byte) bool {
-	budget := maxComparisons
-	return slices.ContainsFunc(r.selectors, func(s *Selector) bool { return s.allowsKey(key, 0, &budget) })
-}
-
 // allowsCommand reports whether the selector allows a command, regardless of its keys.
 func (s *Selector) allowsCommand(c *Command, args [][]byte) bool {
 	if c.Free || s.allowed.has(c.id) {

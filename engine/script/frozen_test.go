@@ -40,7 +40,7 @@ func compareFrozen(t *testing.T, file string, limits Limits) {
 		t.Fatal(err)
 	}
 	known := map[string]string{}
-	for _, line := range strings.Split(strings.TrimSpace(string(content)), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(string(content)), "\n") {
 		program, answer, _ := strings.Cut(line, " ")
 		known[program] = answer
 	}

@@ -19,7 +19,7 @@ func TestLibrariesMatchRedis(t *testing.T) {
 	}
 	r := startRedis(t)
 	s := NewState(r)
-	for _, source := range strings.Split(strings.TrimSpace(string(content)), "\n") {
+	for source := range strings.SplitSeq(strings.TrimSpace(string(content)), "\n") {
 		r.Do("FUNCTION", "FLUSH")
 		want := r.Do("FUNCTION", "LOAD", "#!lua name=lib\n"+source)
 		got := "$3\r\nlib\r\n"

@@ -24,7 +24,7 @@ func programsOf(t testing.TB) []string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, program := range strings.Split(strings.ReplaceAll(string(content), "\n ", "\x00"), "\n") {
+		for program := range strings.SplitSeq(strings.ReplaceAll(string(content), "\n ", "\x00"), "\n") {
 			if program != "" && !strings.HasPrefix(program, "--") {
 				all = append(all, strings.ReplaceAll(program, "\x00", "\n"))
 			}

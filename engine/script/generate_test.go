@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // generator writes random terminating programs. Most operations have operands of any type, so that errors and their messages are compared
@@ -345,7 +345,7 @@ func program(seed uint64) string {
 
 // Runs the same random programs here and in redis-server.
 func TestRandomProgramsMatchRedis(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	r := startRedis(t)
 	s := NewState(r)
 	mismatches := 0

@@ -35,7 +35,7 @@ func SplitScript(source string) (flags []string, has bool, body string, err erro
 		if list == "" {
 			continue
 		}
-		for _, flag := range strings.Split(list, ",") {
+		for flag := range strings.SplitSeq(list, ",") {
 			if !slices.Contains(flagNames, flag) {
 				return nil, false, "", Error("Unexpected flag in script shebang: " + flag)
 			}

@@ -113,8 +113,8 @@ func (l *lexer) unexpected(message string) {
 
 // cString returns s up to its first zero byte, where a C string would end.
 func cString(s string) string {
-	if end := strings.IndexByte(s, 0); end >= 0 {
-		return s[:end]
+	if before, _, ok := strings.Cut(s, "\x00"); ok {
+		return before
 	}
 	return s
 }

@@ -20,6 +20,10 @@ const poolBytes = 64 << 10
 // Short ones may share an address or not, depending on the version of Go.
 const maxCountedTwice = 256
 
+// minCollectedBytes is the memory that a script must hold before it runs the garbage collector, which all writes of its shard wait
+// for. Below that, the growth of the heap between Go's own collections is small.
+const minCollectedBytes = 8 << 20
+
 // stepsPerObject is the cost of allocating and collecting a table, function or coroutine outside the pools.
 const stepsPerObject = 24
 
@@ -70,7 +74,7 @@ func (s *State) overdrawn(n int) {
 		n = s.allocated() - m.buildStart
 	}
 	held := n + m.retained + m.suspended + s.census()
-	if held > limit/4 && s.allocated()-m.collectedAt > limit/2 {
+	if held > max(limit/4, minCollectedBytes) && s.allocated()-m.collectedAt > limit/2 {
 		// Go would let the heap grow to a multiple of the memory that the script holds. Collecting changes no result.
 		m.collectedAt = s.allocated()
 		runtime.GC()

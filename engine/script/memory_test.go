@@ -3,6 +3,7 @@ package script
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"testing"
 )
 
@@ -27,6 +28,22 @@ func TestGarbageIsNotCounted(t *testing.T) {
 		var w wire
 		if err := s.Run(mustCompile(t, source+" return 1"), "label", nil, nil, reclaiming, &w); err != nil || w.String() != ":1\r\n" {
 			t.Errorf("%s: %q, %v", source, w.String(), err)
+		}
+	}
+}
+
+// All writes of a shard wait for a collection that a script forces, so only a script that holds much memory may do that.
+func TestOnlyLargeScriptsForceCollections(t *testing.T) {
+	limits := reclaiming
+	limits.Budget.Bytes = 16 << 20
+	for megabytes, forces := range map[int]bool{5: false, 10: true} {
+		source := fmt.Sprintf("local kept = ('x'):rep(%de6) for i = 1, 40 do local s = ('y'):rep(1e6) end return 1", megabytes)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		err := NewState(stubHost{}).Run(mustCompile(t, source), "label", nil, nil, limits, new(wire))
+		runtime.ReadMemStats(&after)
+		if forced := after.NumForcedGC - before.NumForcedGC; err != nil || (forced > 0) != forces {
+			t.Errorf("a script that holds %d MB has forced %d collections: %v", megabytes, forced, err)
 		}
 	}
 }

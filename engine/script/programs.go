@@ -8,8 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/tables"
-	"github.com/larder-db/larder/lock"
 )
 
 // Program is a compiled script or function library. Any number of States may run it concurrently.
@@ -20,41 +20,18 @@ type Program struct {
 	Wrong string // the error reply if the source is invalid, otherwise empty
 	Flags Flags  // the flags in a script's shebang line
 
-	source            string
-	size              int // estimated memory, in bytes
-	mentionsPubSub    bool
-	runsUntilReadOnly atomic.Int32
-	hasWritten        atomic.Bool
+	source         string
+	size           int // estimated memory, in bytes
+	mentionsPubSub bool
+	hasWritten     atomic.Bool
 }
 
-// readOnlyStreak is the number of consecutive runs without a write after which the next run is expected not to write.
-const readOnlyStreak = 16
-
-// Ran records whether a run of the program has modified data.
-func (p *Program) Ran(changed bool) {
-	if changed {
-		p.ExpectWrites()
-		if !p.hasWritten.Load() {
-			p.hasWritten.Store(true)
-		}
-	} else if n := p.runsUntilReadOnly.Load(); n > 0 {
-		p.runsUntilReadOnly.CompareAndSwap(n, n-1)
+// MarkWritten records that a run of the program has modified data, or has attempted that.
+func (p *Program) MarkWritten() {
+	if !p.hasWritten.Load() { // the load keeps the cache line shared
+		p.hasWritten.Store(true)
 	}
 }
-
-// ExpectWrites makes Reads return false for the next runs.
-//
-// Deprecated: Use Ran. The server does not call Reads.
-func (p *Program) ExpectWrites() {
-	if p.runsUntilReadOnly.Load() != readOnlyStreak {
-		p.runsUntilReadOnly.Store(readOnlyStreak)
-	}
-}
-
-// Reads reports whether the script is likely to be read-only: it has never written, or not in its recent runs.
-//
-// Deprecated: Use HasWritten. The server predicts the changes of scripts as it does those of commands.
-func (p *Program) Reads() bool { return p.runsUntilReadOnly.Load() == 0 }
 
 // HasWritten reports whether any run of the program is known to have modified data, or to have attempted that.
 func (p *Program) HasWritten() bool { return p.hasWritten.Load() }

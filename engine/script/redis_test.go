@@ -12,7 +12,6 @@ import (
 
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/internal/test/redistest"
 )
 
@@ -170,13 +169,13 @@ func programs() int {
 	if n, err := strconv.Atoi(os.Getenv("LARDER_PROGRAMS")); err == nil {
 		return n
 	}
-	return long.Shrink(long.Or(3000, 800), 200) / race.Factor
+	return long.Shrink(long.Or(3000, 800), 200) / long.RaceFactor
 }
 
 // Runs every program of testdata here and in redis-server. Each line is a program; a line that starts with a space continues the previous
 // one.
 func TestScriptsMatchRedis(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	r := startRedis(t)
 	s := NewState(r)
 	r.state = s
@@ -194,7 +193,7 @@ func TestScriptsMatchRedis(t *testing.T) {
 
 // Calls each library function with every combination of up to three arguments from a list, and compares the results with redis-server's.
 func TestLibraryFunctionsWithArbitraryArguments(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	const program = `
 		local name, count = ARGV[1], tonumber(ARGV[2])
 		local f = loadstring("return " .. name)()
@@ -239,7 +238,7 @@ func TestLibraryFunctionsWithArbitraryArguments(t *testing.T) {
 		return out`
 	r := startRedis(t)
 	s := NewState(r)
-	for _, name := range strings.Fields(functions) {
+	for name := range strings.FieldsSeq(functions) {
 		for count := range long.Shrink(long.Or(4, 3), 2) {
 			args := []string{name, strconv.Itoa(count)}
 			t.Log(name, count)

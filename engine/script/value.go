@@ -108,7 +108,7 @@ func constant(s string) Value { return text(s).hashed() }
 // compares only pointers.
 var names = func() map[string]Value {
 	all := map[string]Value{}
-	for _, s := range strings.Fields(`redis call pcall error_reply status_reply sha1hex KEYS ARGV ok err
+	for s := range strings.FieldsSeq(`redis call pcall error_reply status_reply sha1hex KEYS ARGV ok err
 		tonumber tostring type pairs ipairs next unpack error select string table math cjson cmsgpack bit struct
 		sub len rep find match gmatch gsub format byte char lower upper insert remove concat getn sort
 		floor ceil max min abs random encode decode pack null`) {

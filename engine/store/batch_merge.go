@@ -49,7 +49,11 @@ func mergeFirst(reads []fileRead) (n int, size uint64) {
 // startDeferred starts the buffered reads that have been collected for merging.
 func (b *batch) startDeferred() error {
 	reads := b.reads.deferred
-	b.reads.deferred = nil
+	b.reads.deferred, b.reads.spare = b.reads.spare, nil // a read may defer another one
+	defer func() {
+		clear(reads)
+		b.reads.spare = reads[:0]
+	}()
 	sortReads(reads)
 	for rest := reads; len(rest) > 0; {
 		n, size := mergeFirst(rest)

@@ -34,6 +34,7 @@ type batchReads struct {
 	direct    []fileRead // not submitted yet
 	buffered  []fileRead // on their way to the page cache
 	deferred  []fileRead // buffered reads that have not started, so that they can be merged (batch_merge.go)
+	spare     []fileRead // empty; the next buffer of deferred
 	hits      [fileKinds]hitCount
 }
 
@@ -226,5 +227,6 @@ func (b *batch) closeReads() {
 	}
 	clear(reads.direct)
 	clear(reads.buffered)
-	*reads = batchReads{direct: reads.direct[:0], buffered: reads.buffered[:0]}
+	clear(reads.deferred)
+	*reads = batchReads{direct: reads.direct[:0], buffered: reads.buffered[:0], deferred: reads.deferred[:0], spare: reads.spare}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 )
 
 var errCheckpointClosed = errors.New("store: the checkpoint is closed")
@@ -97,11 +98,6 @@ func (c *Checkpoint) DropNamespace(ns uint32) {
 	}
 }
 
-// DropSlot is like DropNamespace, for one slot of a namespace.
-func (c *Checkpoint) DropSlot(ns uint32, slot uint16) {
-	c.dropInSlots(ns, slot, slot, InSlot(ns, slot))
-}
-
 // DropRun is like DropNamespace, for the records of one slot whose hashes are in [from, to).
 func (c *Checkpoint) DropRun(ns uint32, slot uint16, from, to uint64) {
 	c.dropInSlots(ns, slot, slot, InRun(ns, slot, from, to))
@@ -165,8 +161,18 @@ func (c *Checkpoint) TrimDue(until int64) {
 // called at any time before Commit.
 func (c *Checkpoint) DeleteDue(k DueKey) {
 	if !c.trim || k.At > c.trimTo {
-		c.due = append(c.due, newDueRecord(k.At, k.Position, true))
+		c.addDue(newDueRecord(k.At, k.Position, true))
 	}
+}
+
+// ExpectDue announces the number of further calls of DeleteDue. It is only a hint.
+func (c *Checkpoint) ExpectDue(n int) { c.due = slices.Grow(c.due, n) }
+
+func (c *Checkpoint) addDue(r dueRecord) {
+	if n := len(c.due); n == cap(c.due) { // append grows a long slice in smaller steps, which leaves more garbage
+		c.due = slices.Grow(c.due, n)
+	}
+	c.due = append(c.due, r)
 }
 
 // Set stores a key's record. If expire (Unix milliseconds) is not 0, it also adds the key to the deadline index. The key and the
@@ -176,7 +182,7 @@ func (c *Checkpoint) Set(p Position, key, value []byte, expire int64) error {
 		return err
 	}
 	if expire != 0 {
-		c.due = append(c.due, newDueRecord(expire, p, false))
+		c.addDue(newDueRecord(expire, p, false))
 	}
 	c.stored = appendRecordKey(c.stored[:0], p, key)
 	c.changedBytes += int64(len(key) + len(value))
@@ -290,7 +296,7 @@ func (c *Checkpoint) commit(m Meta) error {
 	s.space.noteCheckpoint(c.deletions, c.changedBytes, c.tables.bytes+valueBytes)
 	s.chargeCollector(valueBytes)
 	s.collector.noteCommit(&c.changes)
-	s.noteChanges(max(c.changed-c.newKeys, 0))
+	s.noteChanges(max(c.changed-c.newKeys, 0), len(c.changes.dropped) > 0)
 	return s.publishMeta(m)
 }
 

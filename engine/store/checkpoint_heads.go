@@ -94,7 +94,7 @@ func (c *Checkpoint) SetHead(p Position, key []byte, v StoredValue, head []byte,
 	}
 	c.changed-- // no record becomes garbage
 	if expire != 0 {
-		c.due = append(c.due, newDueRecord(expire, p, false))
+		c.addDue(newDueRecord(expire, p, false))
 	}
 	c.stored = appendRecordKey(c.stored[:0], p, key)
 	c.changedBytes += int64(len(key) + len(head))

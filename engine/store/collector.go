@@ -9,24 +9,12 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/larder-db/larder/lock"
-)
-
-// Shares of garbage in value files.
-const (
-	// targetGarbage is the share in all files above which the collector runs. Under uniformly random overwrites, its victims then
-	// have about as much garbage as live data.
-	targetGarbage = 0.26
-	// maxGarbage is the share in all files above which the collector must free as much as checkpoints add.
-	maxGarbage = 0.28
-	// cheapGarbage is the share in one file at which the file is collected in any case.
-	cheapGarbage = 0.875
+	"github.com/larder-db/larder/internal/lock"
 )
 
 const (
 	maxVictims      = 64 // files that one pass merges
-	minSurveyFiles  = 16 // files whose garbage is estimated after every checkpoint
-	surveysPerCycle = 48 // times that each file is estimated while as many keys change as the files have records
+	minSurveyFiles  = 16 // files whose garbage is estimated after every checkpoint, if space is short
 	lookupsPerYield = 32
 
 	// pointerRecordSize is roughly the size of a key and its pointer in a table, in bytes.
@@ -48,6 +36,7 @@ type collector struct {
 	checkpointBytes atomic.Int64 // of the value files of the last checkpoint
 	passes          atomic.Int64
 	copiedBytes     atomic.Int64
+	room            atomic.Uint64 // the bits of a float64; see SetRoom
 
 	lastSurveyed uint64 // a file's number; belongs to the goroutine
 	debt         collectorDebt
@@ -136,13 +125,13 @@ func (s *Store) collectorRound(ctx context.Context) (more bool, err error) {
 	if err := s.survey(ctx); err != nil {
 		return false, err
 	}
-	best := s.pickVictims(targetGarbage, math.MaxUint64)
+	best := s.pickVictims(c.targetGarbage(), math.MaxUint64)
 	if len(best) == 0 {
 		c.debt.pay(math.MaxInt64)
 		return c.surveyCredit.Load() > 0, nil
 	}
 	if s.runsUnlocked(best) {
-		_, err := s.collectBest(ctx, targetGarbage)
+		_, err := s.collectBest(ctx, c.targetGarbage())
 		return err == nil, err
 	}
 	if err := s.lockCommits(ctx, false); err != nil {
@@ -153,7 +142,7 @@ func (s *Store) collectorRound(ctx context.Context) (more bool, err error) {
 	// any rate of writes.
 	interrupts := c.interrupts.Load()
 	for owed := c.checkpointBytes.Load() * 5 / 4; ; {
-		victims := s.pickVictims(targetGarbage, math.MaxUint64)
+		victims := s.pickVictims(c.targetGarbage(), math.MaxUint64)
 		if len(victims) == 0 || s.runsUnlocked(victims) {
 			return true, nil
 		}
@@ -163,7 +152,7 @@ func (s *Store) collectorRound(ctx context.Context) (more bool, err error) {
 		}
 		owed -= freed
 		garbage, total := s.values.current.Load().garbage()
-		if owed <= 0 || float64(garbage) <= maxGarbage*float64(total) || c.interrupts.Load() != interrupts {
+		if owed <= 0 || float64(garbage) <= c.maxGarbage()*float64(total) || c.interrupts.Load() != interrupts {
 			return true, nil
 		}
 	}
@@ -181,16 +170,20 @@ func (s *Store) passSize(total int64) int64 {
 }
 
 // noteChanges schedules new estimates after a checkpoint that changed about so many keys. Any of them may have made a record garbage.
-func (s *Store) noteChanges(keys int64) {
+func (s *Store) noteChanges(keys int64, hasDrops bool) {
 	files, records := s.values.current.Load().files, uint64(1)
 	for _, f := range files {
 		records += f.records
 	}
-	share := min(1, surveysPerCycle*float64(keys)/float64(records))
+	share := min(1, s.collector.surveysPerCycle()*float64(keys)/float64(records))
 	// The garbage of value files matters less if they are a small part of the store.
 	values := float64(s.values.current.Load().bytes)
 	weight := min(1, 2*values/(values+float64(s.space.tableBytes.Load())+1))
-	s.collector.surveyCredit.Add(1 + int64(weight*(minSurveyFiles+share*float64(len(files)))))
+	minFiles := minSurveyFiles * s.collector.surveysPerCycle() / tightSurveys
+	if hasDrops { // see estimateKeys
+		minFiles = minSurveyFiles
+	}
+	s.collector.surveyCredit.Add(1 + int64(weight*(minFiles+share*float64(len(files)))))
 }
 
 // survey estimates the garbage of as many files as checkpoints have asked for, in rotation.
@@ -265,7 +258,7 @@ func (s *Store) pickVictims(target float64, maxNumber uint64) (victims []*valueF
 }
 
 // CollectGarbage estimates the garbage in all value files, and rewrites those with the most until its share is at most target. The
-// store does the same in the background for a share of about a quarter. Space that an open view needs returns when the view is closed.
+// store does the same in the background; see SetRoom. Space that an open view needs returns when the view is closed.
 func (s *Store) CollectGarbage(ctx context.Context, target float64) error {
 	if err := s.usable(); err != nil {
 		return err

@@ -1,6 +1,6 @@
 package store
 
-import "github.com/larder-db/larder/lock"
+import "github.com/larder-db/larder/internal/lock"
 
 // A large pass takes seconds, so writers must not wait for its end. The store instead reports how far the collector lags behind the
 // checkpoints, and its owner slows writes down. Only if that fails, as it may on a follower, do large passes exclude commits.
@@ -52,7 +52,7 @@ func (s *Store) chargeCollector(valueBytes int64) {
 	c.checkpointBytes.Store(valueBytes)
 	garbage, total := s.values.current.Load().garbage()
 	lag, _ := s.CollectionLag() // estimates are not updated during a pass, so the share of garbage only seems to fall
-	if (lag > 0 || float64(garbage) > maxGarbage*float64(total-valueBytes)) && c.isActive() {
+	if (lag > 0 || float64(garbage) > c.maxGarbage()*float64(total-valueBytes)) && c.isActive() {
 		c.debt.add(valueBytes, s.passSize(total))
 	}
 }

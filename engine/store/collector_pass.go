@@ -29,8 +29,7 @@ func (s *Store) collectWith(ctx context.Context, victims []*valueFile, run func(
 	if errors.Is(err, errCollectionInterrupted) {
 		return 0, nil
 	}
-	var damage *victimDamage
-	if errors.As(err, &damage) {
+	if damage, ok := errors.AsType[*victimDamage](err); ok {
 		damage.file.damaged.Store(true)
 		s.reportDamage(damage.file, damage.error)
 		return 0, nil

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/internal/varint"
 )
 
@@ -37,13 +38,11 @@ func (c *change) finishValues() error {
 
 // finishTables writes the meta record and makes the tables durable. The record lists the change's value files, and those in kept.
 func (c *change) finishTables(m Meta, kept []*valueFile) error {
-	var prefix []byte
+	prefix := []byte{metaVersionFinalized}
 	if c.store.hasStamps.Load() {
 		prefix = varint.Append([]byte{metaVersionStamps}, c.store.values.lastNumber.Load())
 	} else if c.store.hasReplacedHeads.Load() {
 		prefix = []byte{metaVersionReplacedHeads}
-	} else if finalized := c.store.options.Finalized; finalized != nil && finalized() {
-		prefix = []byte{metaVersionFinalized}
 	}
 	if err := c.tables.set(metaKey, appendMeta(prefix, m, joinFiles(kept, c.values.files)...)); err != nil {
 		return err
@@ -55,6 +54,7 @@ func (c *change) finishTables(m Meta, kept []*valueFile) error {
 // become obsolete. The caller holds the commit lock.
 func (c *change) apply(kept []*valueFile, ingest func(paths []string) error) error {
 	s := c.store
+	invariants.Check(len(s.commitLock) == 1, "a change is applied without the commit lock")
 	before, added := s.values.current.Load().files, c.values.disown()
 	s.publishSet(&fileSet{files: joinFiles(before, added), uncommitted: true})
 	if err := ingest(c.tables.paths); err != nil {

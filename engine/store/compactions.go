@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // compactions implements pebble.CompactionScheduler. It allows as many concurrent compactions as Pebble's backlog requires, but

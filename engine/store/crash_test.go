@@ -12,9 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/engine/store/crashtest"
+	"github.com/larder-db/larder/internal/test/crashtest"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/internal/test/writeback"
 )
 
@@ -256,7 +255,7 @@ func TestCrashEverywhere(t *testing.T) {
 		t.Fatalf("only %d crashes", len(all))
 	}
 	t.Logf("%d crashes", len(all))
-	for i := 0; i < len(all); i += long.Shrink(long.Or(1, 3), 23) * race.Factor {
+	for i := 0; i < len(all); i += long.Shrink(long.Or(1, 3), 23) * long.RaceFactor {
 		w.recover(t, all[i].FS, all[i].Before.committed, all[i].After.begun, all[i].What)
 	}
 }
@@ -265,7 +264,7 @@ func TestCrashEverywhere(t *testing.T) {
 // truncated up to it.
 func TestFailedSyncThenRestartThenPowerFailure(t *testing.T) {
 	states := reference(t).states
-	for n := int64(1); ; n += int64(long.Or(1, 3) * race.Factor) {
+	for n := int64(1); ; n += int64(long.Or(1, 3) * long.RaceFactor) {
 		var syncs atomic.Int64
 		cache := vfs.NewCrashableMem()
 		fs := writeback.New(cache, func() error {
@@ -301,7 +300,7 @@ func TestFailedSyncThenRestartThenPowerFailure(t *testing.T) {
 // E4: an error at every file operation in turn, reads included; then the machine crashes.
 func TestErrorEverywhere(t *testing.T) {
 	states := reference(t).states
-	for n := 0; ; n += long.Shrink(long.Or(1, 11), 53) * race.Factor {
+	for n := 0; ; n += long.Shrink(long.Or(1, 11), 53) * long.RaceFactor {
 		disk := vfs.NewCrashableMem()
 		fs, failed := crashtest.FailAt(disk, n)
 		w := &workload{states: states}

@@ -106,11 +106,6 @@ func (s *Store) createMissingTables(damage error) error {
 	return nil
 }
 
-// RecordsAfter is Records for the stored keys above after. If after is empty, it begins with the first record.
-func (v *View) RecordsAfter(after []byte, fn func(stored, value []byte) error) error {
-	return v.StampedRecords(after, func(stored, value []byte, _ uint64) error { return fn(stored, value) })
-}
-
 // AllowOlder lets the replacement have a lower index than the store. The caller must still have the log in between.
 func (r *Replacement) AllowOlder() { r.mayBeOlder = true }
 

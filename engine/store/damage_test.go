@@ -258,9 +258,7 @@ func TestOpenTwice(t *testing.T) {
 
 func mapWith(files map[string][]byte, name string, data []byte) map[string][]byte {
 	m := make(map[string][]byte, len(files))
-	for n, d := range files {
-		m[n] = d
-	}
+	maps.Copy(m, files)
 	m[name] = data
 	return m
 }

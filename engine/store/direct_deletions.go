@@ -40,10 +40,16 @@ func (d *deletedRanges) bound(i int) []byte {
 	return d.bounds[d.ends[i-1]:d.ends[i]]
 }
 
-// contains reports whether a stored key is in one of the ranges.
+// contains reports whether a key that begins with stored is in one of the ranges. A compaction may split a range at the key of a record,
+// and so within that record's position.
 func (d *deletedRanges) contains(stored []byte) bool {
 	passed := sort.Search(len(d.ends), func(i int) bool { return bytes.Compare(d.bound(i), stored) > 0 })
-	return passed%2 == 1
+	return passed%2 == 1 || passed < len(d.ends) && bytes.HasPrefix(d.bound(passed), stored)
+}
+
+// mayCoverKeys reports whether a range begins below the deadline index.
+func (d *deletedRanges) mayCoverKeys() bool {
+	return len(d.ends) > 0 && bytes.Compare(d.bound(0), []byte{kindDue}) < 0
 }
 
 // bytes returns the memory in use.

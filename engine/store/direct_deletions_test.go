@@ -39,6 +39,18 @@ func TestLookupsBetweenRangeDeletionsStayDirect(t *testing.T) {
 	}
 }
 
+// A compaction that ends a table at a key leaves the rest of a range deletion to the next table.
+func TestDeletedRangeBeginsWithinAPosition(t *testing.T) {
+	at := func(hash uint64) Position { return Position{1, 7, hash} }
+	var d deletedRanges
+	d.add(appendRecordKey(nil, at(10), []byte("key")), appendPosition(nil, at(20)))
+	for hash, want := range map[uint64]bool{9: false, 10: true, 19: true, 20: false} {
+		if got := d.contains(appendPosition(nil, at(hash))); got != want {
+			t.Errorf("the range contains position %d: %v, want %v", hash, got, want)
+		}
+	}
+}
+
 func TestDeletedRangesAreBounded(t *testing.T) {
 	const slots, perSlot = 8, maxExactDeletions / 2
 	key := func(slot uint16, hash uint64) []byte { return appendPosition(nil, Position{Nodes, slot, hash}) }

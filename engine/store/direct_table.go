@@ -183,15 +183,20 @@ var blockReaders = sync.Pool{New: func() any {
 	return r
 }}
 
+// load prepares r.iter for a data block, which is given as it is stored. It reports whether the block is intact.
+func (r *blockReader) load(stored []byte) bool {
+	data, err := r.decodeCopy(stored)
+	if err != nil {
+		return false
+	}
+	r.decoder.Init(&keySchema, data)
+	return r.iter.Init(&r.decoder, block.NoTransforms) == nil
+}
+
 // seek returns the newest version of the first key at or above target in a data block, which is given as it is stored. ok is
 // false if the lookup is left to Pebble.
 func (r *blockReader) seek(stored, target []byte) (e tableEntry, ok bool) {
-	data, err := r.decodeCopy(stored)
-	if err != nil {
-		return e, false
-	}
-	r.decoder.Init(&keySchema, data)
-	if r.iter.Init(&r.decoder, block.NoTransforms) != nil {
+	if !r.load(stored) {
 		return e, false
 	}
 	kv := r.iter.SeekGE(target, 0)

@@ -7,9 +7,14 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -81,6 +86,7 @@ func (f *directFixture) checkpoint(drops []uint16, change func(i int) (value []b
 // verify reads all keys in each way that has direct lookups.
 func (f *directFixture) verify() {
 	f.tb.Helper()
+	f.verifySweep()
 	const batch = 50
 	for from := 0; from < len(f.keys); from += batch {
 		lookups, want := f.keys[from:from+batch], f.values[from:from+batch]
@@ -108,6 +114,83 @@ func (f *directFixture) verify() {
 			if !bytes.Equal(values[i], want[i]) || sizes[i] != len(want[i]) || sizesByPosition[i] != len(want[i]) {
 				f.tb.Fatalf("at index %d, %s is %q, with heads of %d and %d bytes; want %q", f.index, lookups[i].Key, values[i], sizes[i], sizesByPosition[i], want[i])
 			}
+		}
+	}
+}
+
+// verifySweep looks up all keys with one sweep.
+func (f *directFixture) verifySweep() {
+	f.tb.Helper()
+	sizes := make([]int, len(f.keys))
+	request := HeadSweep{
+		IsWanted: func(i int, key []byte) bool { return bytes.Equal(key, f.keys[i].Key) },
+		OnHead:   func(i int, _ []byte, head Head) error { sizes[i] += head.Size; return nil },
+		Pace:     func() {},
+	}
+	for _, l := range f.keys {
+		request.Positions = append(request.Positions, l.Position)
+	}
+	if err := f.store.SweepHeads(request); err != nil {
+		f.tb.Fatal(err)
+	}
+	for i, want := range f.values {
+		if sizes[i] != len(want) {
+			f.tb.Fatalf("at index %d, a sweep finds %d bytes for %s, want %d", f.index, sizes[i], f.keys[i].Key, len(want))
+		}
+	}
+}
+
+// A sweep tells keys with the same hash apart, and reads adjacent blocks with one request.
+func TestSweepOfCollidingKeys(t *testing.T) {
+	const keys = 20_000
+	var reads atomic.Int64
+	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileReadAt && !isCalledBy(statsCollector) {
+			reads.Add(1)
+		}
+		return nil
+	}))
+	f := newDirectFixture(t, Options{FS: fs, Dir: "db", HoldCompactions: true}, keys)
+	f.checkpoint(nil, func(i int) ([]byte, bool) { return noise(i, 1, 100), true })
+	f.verifySweep() // loads the index
+	reads.Store(0)
+	f.verifySweep()
+	if blocks := int64(keys * 100 / blockSize); reads.Load() > blocks/4 {
+		t.Errorf("a sweep of %d blocks has made %d reads", blocks, reads.Load())
+	}
+
+	f = newDirectFixture(t, Options{FS: vfs.NewMem(), Dir: "db"}, 1000)
+	for i := range f.keys {
+		f.keys[i].Position = f.keys[i/4*4].Position
+	}
+	slices.SortFunc(f.keys, Lookup.Compare)
+	for round := range 4 {
+		f.checkpoint(nil, func(i int) ([]byte, bool) {
+			if i%5 == round {
+				return nil, true
+			}
+			return noise(i, 1, 20+round+10*(i%4)), i%3 >= round
+		})
+		f.verifySweep()
+	}
+}
+
+func TestNarrowingAgreesWithPebblesFilters(t *testing.T) {
+	const keys = 2000
+	for _, size := range []int{positionSize, nodeSize} {
+		writer := bloom.FilterPolicy(filterBits).NewWriter(pebble.TableFilter)
+		var hashes []uint32
+		var lookups []int32
+		for i := range 2 * keys {
+			prefix := noise(i, 1, size)
+			if i < keys {
+				writer.AddKey(prefix)
+			}
+			hashes, lookups = append(hashes, filterHash(prefix)), append(lookups, int32(i))
+		}
+		kept := narrowByFilter(writer.Finish(nil), hashes, lookups)
+		if len(kept) < keys || kept[keys-1] != keys-1 || len(kept) > keys+keys/4 {
+			t.Errorf("%d of %d prefixes of %d bytes are kept, want the first %d and few others", len(kept), 2*keys, size, keys)
 		}
 	}
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/sys/fsutil"
-	"github.com/larder-db/larder/lock"
 )
 
 // files wraps the file system that Pebble uses. It mirrors the MANIFEST (manifest.go), copies the vital parts of tables

@@ -4,7 +4,7 @@ import (
 	"math"
 	"sync/atomic"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // The location cache maps keys to their records in value files, so that a read needs no seek in Pebble. It keeps a fingerprint of each

@@ -41,7 +41,9 @@ func (s *Store) get(view *View, p Position, key, buf []byte) (value []byte, foun
 
 // seek moves the iterator to a stored key, and reports whether the key exists.
 func (r reader) seek(stored []byte) (found bool, err error) {
-	r.files.store.cache.lookups.inPebble.Add(1)
+	if sweep, ok := r.it.(*sweepIterator); !ok || sweep.state == sweepThroughPebble {
+		r.files.store.cache.lookups.inPebble.Add(1)
+	}
 	var valid bool
 	if r.unfiltered {
 		// The limit keeps the seek from walking over the deleted keys that follow.

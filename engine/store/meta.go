@@ -26,7 +26,7 @@ type Meta struct {
 //	state: the rest
 //
 // A store without value files has version 1, and one without dictionaries version 2. Releases refuse the versions that they do not know.
-// Versions 4 (Options.Finalized), 5 (checkpoint_heads.go) and 6 (stamps.go) are only a prefix to a record of version 1 to 3. Each implies
+// Versions 4 (the lowest that is written), 5 (checkpoint_heads.go) and 6 (stamps.go) are only a prefix to a record of version 1 to 3. Each implies
 // the lower ones. The prefix of version 6 also has the last number of a file or a stamp.
 const (
 	metaVersion              = 1

@@ -57,8 +57,6 @@ type Options struct {
 	ValueFileSize int64
 	// CopyAll keeps all tables and value files twice, and makes Open verify them. It is for small stores that others depend on.
 	CopyAll bool
-	// Finalized, if set, is called for each commit, and reports whether releases up to 0.8.0 must refuse the store.
-	Finalized func() bool
 	// MaxSublevels is how many sublevels of level 0 make the store Busy.
 	MaxSublevels int
 	// HoldCompactions delays compactions and garbage collection until AllowCompactions is called, which leaves the CPU to log replay
@@ -86,7 +84,6 @@ type settings struct {
 	MinValueSize  int
 	ValueFileSize int64
 	CopyAll       bool
-	Finalized     func() bool
 	MaxSublevels  int
 	Steps         Steps
 }
@@ -104,7 +101,6 @@ func newSettings(o Options) settings {
 		MinValueSize:  o.MinValueSize,
 		ValueFileSize: o.ValueFileSize,
 		CopyAll:       o.CopyAll,
-		Finalized:     o.Finalized,
 		MaxSublevels:  o.MaxSublevels,
 		Steps:         o.steps(),
 	}

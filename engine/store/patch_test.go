@@ -9,11 +9,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/larder-db/larder/engine/store/crashtest"
 	"github.com/larder-db/larder/internal/sys/fsutil"
+	"github.com/larder-db/larder/internal/test/crashtest"
 	"github.com/larder-db/larder/internal/test/damage"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // viewSource is a PatchSource that asks views in turn, and counts the bytes of queries and answers.
@@ -168,7 +167,7 @@ func TestPatchRepairsAnyFileWithLittleTransfer(t *testing.T) {
 			want, size := state(t, intact), int(intact.Metrics().LiveBytes)
 			paths := damage.Files(disk, "shard", "*.sst", "*.val")
 			rng := rand.New(rand.NewPCG(1, 2))
-			for n := range long.Shrink(long.Or(20*len(paths)/race.Factor, 6), 2) {
+			for n := range long.Shrink(long.Or(20*len(paths)/long.RaceFactor, 6), 2) {
 				path, kind := paths[rng.IntN(len(paths))], damage.Kinds[max(n%6-3, 0)]
 				if tables := damage.Files(disk, "shard", "*.sst"); n%2 == 0 {
 					path = tables[rng.IntN(len(tables))]
@@ -359,7 +358,7 @@ func TestRepairContinuesAfterACrashAtAnyWrite(t *testing.T) {
 			}
 			closeStore(t, s)
 			for i, crash := range crashes.All() {
-				if i%long.Shrink(long.Or(race.Factor, 23), 101) != 0 {
+				if i%long.Shrink(long.Or(long.RaceFactor, 23), 101) != 0 {
 					continue
 				}
 				s := openWith(t, patchOptions(crash.FS))

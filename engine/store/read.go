@@ -42,15 +42,7 @@ func (s *Store) LoadSlot(ns uint32, slot uint16, max int, fn func(hash uint64, k
 	return err == nil, err
 }
 
-// KeyAt calls fn for each record at a position. There are several if hashes collide. The rules for fn are those of LoadSlot.
-func (s *Store) KeyAt(p Position, fn func(key, value []byte) error) error {
-	from := appendPosition(nil, p)
-	return s.walk(nil, Range{from: from, to: upperBound(from)}, func(stored, value []byte) error {
-		return fn(keyOf(stored), value)
-	})
-}
-
-// HeadsAt is KeyAt for the heads of values. It reads no value file.
+// HeadsAt calls fn with the head of each value at a position. There are several if hashes collide. It reads no value file.
 func (s *Store) HeadsAt(p Position, fn func(key []byte, head Head) error) (err error) {
 	if err := s.usable(); err != nil {
 		return err
@@ -75,7 +67,7 @@ func (s *Store) HeadsAt(p Position, fn func(key []byte, head Head) error) (err e
 }
 
 // KeysAt calls fn, in order, for each record at the positions in list, which must be ascending. i is the position's index in
-// list. All records are read at one point in time. It is cheaper than calling KeyAt for each position, especially if the
+// list. All records are read at one point in time. It is cheaper than reading each position, especially if the
 // positions are close together.
 func (s *Store) KeysAt(list []Position, fn func(i int, key, value []byte) error) (err error) {
 	if err := s.usable(); err != nil {

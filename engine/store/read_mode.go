@@ -4,8 +4,8 @@ import (
 	"errors"
 	"sync/atomic"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/sys/aio"
-	"github.com/larder-db/larder/lock"
 )
 
 // A read that hits the page cache is the cheapest. A miss costs about three times the CPU time of direct I/O, because the
@@ -106,6 +106,14 @@ func (m *readModes) isDirect(kind fileKind, probe bool) bool {
 	k := &m.kinds[kind]
 	mode := ReadMode(k.configured.Load())
 	return (mode == ReadDirect || mode == ReadAuto && !probe && k.prefersDirect()) && m.unavailable.Load() == nil
+}
+
+// sweepsDirectly reports whether a sweep uses direct I/O. It cannot measure its hits, because the kernel reads ahead. So it also does
+// if the tables are not expected to fit into the page cache, from which it would only evict other data.
+func (m *readModes) sweepsDirectly() bool {
+	k := &m.kinds[tableKind]
+	exceedsCache := ReadMode(k.configured.Load()) == ReadAuto && k.warmUpMisses.Load() == 0
+	return m.isDirect(tableKind, false) || exceedsCache && m.unavailable.Load() == nil
 }
 
 // chooseForBatch returns the kinds of files that the next batch reads with direct I/O.

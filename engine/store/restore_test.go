@@ -17,7 +17,6 @@ import (
 
 	"github.com/larder-db/larder/internal/test/damage"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // layeredOptions are those of the store that writeLayers fills.
@@ -147,7 +146,7 @@ func TestLossIsProportionalToTheDamage(t *testing.T) {
 		}
 		check(name+" truncated", mapWith(files, name, data[:len(data)/2]), limit)
 		offsets := []int{len(data) / 3, max(len(data)-20, 0)}
-		for at := 0; at < len(data) && long.All() && !race.Enabled; at += 1 + len(data)/20 {
+		for at := 0; at < len(data) && long.All() && !long.RaceEnabled; at += 1 + len(data)/20 {
 			offsets = append(offsets, at)
 		}
 		for _, at := range offsets {

@@ -46,7 +46,7 @@ func (v *valueFiles) raiseLastNumber(n uint64) {
 // HasStamps reports whether the store writes stamps of their own to pointers. Its copies should then get them too.
 func (v *View) HasStamps() bool { return v.store.hasStamps.Load() }
 
-// StampedRecords is RecordsAfter with the stamp of each value, which is 0 if the value is inline.
+// StampedRecords is Records for the stored keys above after, or for all if that is empty. It adds the stamp of each value, which is 0 if the value is inline.
 func (v *View) StampedRecords(after []byte, fn func(stored, value []byte, stamp uint64) error) error {
 	from := []byte{kindKeys}
 	if len(after) > 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
 
 	"github.com/larder-db/larder/internal/kv"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // ingestDirName is the subdirectory for the tables of the open checkpoint. It must be on the store's file system, because

@@ -21,9 +21,6 @@ type Usage struct {
 // Live returns the size that the store would have without garbage.
 func (u Usage) Live() int64 { return u.LiveTables + u.LiveValues }
 
-// Garbage returns the bytes that compactions and garbage collection can free, once no view needs them.
-func (u Usage) Garbage() int64 { return u.TableGarbage + u.ValueGarbage }
-
 // Usage estimates the live data and the garbage of the store, given the number of its keys and nodes. It does no I/O.
 // ok is false if a checkpoint is being committed.
 //

@@ -34,6 +34,11 @@ const (
 	// After maxDictionaryFailures consecutive entries that do not shrink, dictionaryPause entries are skipped.
 	maxDictionaryFailures = 16
 	dictionaryPause       = 512
+
+	// If matches save less than 1/minMatchDivisor on trial, as in encoded binary data, entries get only the Huffman code. One in
+	// matchProbeInterval is still searched for matches.
+	minMatchDivisor    = 32
+	matchProbeInterval = 64
 )
 
 // Bytes randomStart to randomEnd of a stored key are its slot and its hash, which do not compress.
@@ -67,6 +72,11 @@ type dictionaryEncoder struct {
 	failures int
 	skip     int // entries to be ignored
 
+	skipsMatches bool
+	unmatched    int // entries since skipsMatches was set
+
+	probedBytes, probedOutput int // of the probes among those: before and after compression
+
 	entry, output, payload []byte
 }
 
@@ -86,8 +96,32 @@ func (e *dictionaryEncoder) accepts(size uint64) bool {
 
 func (e *dictionaryEncoder) compressEntry(stored, value []byte) []byte {
 	e.entry = appendEntry(e.entry[:0], stored, value)
+	//lint:ignore SA1019 S2 is part of the format of value files
 	e.output = e.dict.Encode(e.output[:cap(e.output)], e.entry)
 	return e.output
+}
+
+// matchEntry is compressEntry, without the search for matches while that finds too few. It takes most of the CPU time.
+func (e *dictionaryEncoder) matchEntry(stored, value []byte) []byte {
+	if !e.skipsMatches {
+		return e.compressEntry(stored, value)
+	}
+	if e.unmatched++; e.unmatched%matchProbeInterval == 0 {
+		output := e.compressEntry(stored, value)
+		e.probedBytes, e.probedOutput = e.probedBytes+len(e.entry), e.probedOutput+len(output)
+		e.skipsMatches = e.probedBytes < e.size || !savesEnough(e.probedOutput, e.probedBytes)
+		return output
+	}
+	e.entry = appendEntry(e.entry[:0], stored, value)
+	e.output = appendLiteralBlock(e.output[:0], e.entry)
+	return e.output
+}
+
+// appendLiteralBlock appends an S2 block that consists of one literal, which must have 1 to 65 536 bytes.
+func appendLiteralBlock(b, literal []byte) []byte {
+	const tagOfTwoByteLength = 61 << 2
+	b = append(varint.Append(b, uint64(len(literal))), tagOfTwoByteLength)
+	return append(binary.LittleEndian.AppendUint16(b, uint16(len(literal)-1)), literal...)
 }
 
 // encode returns the payload for a key and its value, unless the encoder is not active or saves too little.
@@ -95,7 +129,7 @@ func (e *dictionaryEncoder) encode(stored, value []byte) (codec byte, payload []
 	if !e.active {
 		return 0, nil, false
 	}
-	codec, payload = codecDictionary, e.compressEntry(stored, value)
+	codec, payload = codecDictionary, e.matchEntry(stored, value)
 	if e.huffman != nil {
 		if coded, _, err := huff0.Compress1X(payload, e.huffman); err == nil { // it fails if the payload does not shrink
 			codec, payload = codecDictionaryHuffman, coded
@@ -143,6 +177,7 @@ func (e *dictionaryEncoder) finishTrial() {
 		huffman.Reuse = huff0.ReusePolicyMust
 		e.huffman, e.table = huffman, slices.Clone(huffman.OutTable)
 	}
+	e.skipsMatches = len(e.trialOutput) > e.trialBytes-e.trialBytes/minMatchDivisor
 	if e.active = savesEnough(size, e.trialBaseline); !e.active {
 		e.reset(e.size)
 		e.skip = trainingPause

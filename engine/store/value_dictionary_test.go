@@ -76,7 +76,8 @@ func TestDictionaries(t *testing.T) {
 				}))}
 			s := openWith(t, o)
 			setValues(t, s, 1, keys, c.value)
-			m, record := s.Metrics(), metaRecord(t, s)
+			m := s.Metrics()
+			record, _ := splitVersionPrefix(metaRecord(t, s))
 			if wanted := c.maxShare > 0; wanted != (record[0] == metaVersionDictionaries) || wanted && float64(m.ValueBytes) > c.maxShare*float64(m.CheckpointedBytes) {
 				t.Errorf("meta version %d, and %d bytes of value files for %d; want a share of at most %v", record[0], m.ValueBytes, m.CheckpointedBytes, c.maxShare)
 			}
@@ -177,5 +178,44 @@ func fuzzDictionary(b []byte) {
 	if d, err := decodeDictionary(sealed, 1); err == nil {
 		_, _ = d.decode(codecDictionary, b[len(b)/2:], new(readBuffers))
 		_, _ = d.decode(codecDictionaryHuffman, b[len(b)/2:], new(readBuffers))
+	}
+}
+
+// Entries without matches get only the Huffman code, until entries with matches follow.
+func TestDictionarySkipsUselessMatches(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	letters := func() []byte {
+		b := make([]byte, 1000)
+		for i := range b {
+			b[i] = byte('a' + random.IntN(26))
+		}
+		return b
+	}
+	var e dictionaryEncoder
+	e.reset(maxDictionarySize)
+	stored := appendRecordKey(nil, Position{Hash: 1}, []byte("key"))
+	for range 20 {
+		e.train(stored, letters(), 1000)
+	}
+	if !e.active || !e.skipsMatches {
+		t.Fatalf("after random letters, the encoder is active: %t, and skips matches: %t", e.active, e.skipsMatches)
+	}
+	d, err := decodeDictionary(marshalDictionary(1, e.table, e.content), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range 40 * matchProbeInterval {
+		value := letters()
+		if i >= 2*matchProbeInterval {
+			value = bytes.Repeat(value[:100], 10)
+		}
+		codec, payload, ok := e.encode(stored, value)
+		got, err := d.decode(codec, payload, new(readBuffers))
+		if !ok || err != nil || !bytes.Equal(got, slices.Concat(stored, value)) {
+			t.Fatalf("entry %d is encoded: %t, and decodes to %.40q, %v", i, ok, got, err)
+		}
+	}
+	if e.skipsMatches {
+		t.Error("the encoder ignores the matches of repetitive values")
 	}
 }

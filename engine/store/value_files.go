@@ -9,8 +9,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/internal/kv"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // valueFile describes a complete value file.
@@ -60,7 +61,9 @@ func (set *fileSet) find(number uint64) *valueFile {
 
 // release drops a reference. It does no I/O: the collector removes the files that become obsolete.
 func (set *fileSet) release() {
-	if set.refs.Add(-1) > 0 {
+	refs := set.refs.Add(-1)
+	invariants.Check(refs >= 0, "a set of value files is released twice")
+	if refs > 0 {
 		return
 	}
 	var obsolete []*valueFile
@@ -114,7 +117,8 @@ func (s *Store) publish(files []*valueFile) { s.publishSet(&fileSet{files: files
 func (s *Store) publishSet(set *fileSet) {
 	set.store = s
 	set.refs.Store(1)
-	for _, f := range set.files {
+	for i, f := range set.files {
+		invariants.Check(i == 0 || set.files[i-1].number <= f.number, "the value files of a set are out of order")
 		if f.sets.Add(1) == 1 {
 			s.values.diskBytes.Add(f.size())
 		}
@@ -142,7 +146,8 @@ func (s *Store) newReader(view *View, options *pebble.IterOptions) (reader, erro
 		if err != nil {
 			return reader{}, s.explain("read", err)
 		}
-		view.files.refs.Add(1)
+		refs := view.files.refs.Add(1)
+		invariants.Check(refs > 1, "a view is read after its value files were released")
 		return reader{it: it, files: view.files}, nil
 	}
 	for {
@@ -221,6 +226,7 @@ func (s *Store) removeObsolete() (err error) {
 	v.mu.obsolete = nil
 	v.mu.Unlock()
 	for _, f := range files {
+		invariants.Check(f.sets.Load() == 0, "a value file is removed while a set has it")
 		v.handles.evict(f)
 		if removeErr := s.fs.removeFile(f.path); removeErr != nil && !isNotExist(removeErr) {
 			err = errors.Join(err, fmt.Errorf("store: remove an obsolete value file: %w", removeErr))

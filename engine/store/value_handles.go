@@ -8,8 +8,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/internal/invariants"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/sys/aio"
-	"github.com/larder-db/larder/lock"
 )
 
 // handleCache keeps the most recently read files open. Each read in flight may hold one more.
@@ -49,7 +50,12 @@ type handle struct {
 }
 
 func (h *handle) release() {
-	if h != nil && h.refs.Add(-1) == 0 {
+	if h == nil {
+		return
+	}
+	refs := h.refs.Add(-1)
+	invariants.Check(refs >= 0, "the handle of a value file is released twice")
+	if refs == 0 {
 		_ = h.file.Close() // it was only read
 	}
 }

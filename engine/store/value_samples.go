@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"math/rand/v2"
+	"slices"
 )
 
 // maxSamples is twice the number of samples that a value file has at least, unless it has few records.
@@ -53,17 +54,13 @@ func (s *sampler) result() (samples []sample) {
 }
 
 // estimateGarbage looks up the samples of a value file, and updates the file's estimate.
-func (s *Store) estimateGarbage(f *valueFile) (err error) {
+func (s *Store) estimateGarbage(f *valueFile) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
-	defer s.recovered("estimate garbage", &err)
-	r, err := s.newLookupReader(nil)
-	if err != nil {
-		return err
-	}
-	defer r.close(&err)
-	if r.files.find(f.number) == nil || f.damaged.Load() {
+	files := s.values.acquire()
+	defer files.release()
+	if files.find(f.number) == nil || f.damaged.Load() {
 		return nil
 	}
 	samples, err := s.readSamples(f)
@@ -76,22 +73,42 @@ func (s *Store) estimateGarbage(f *valueFile) (err error) {
 	if err != nil {
 		return err
 	}
-	var dead, total uint64
-	for i, sample := range samples {
-		_, live, err := r.pointsTo(sample.stored, f, sample.offset)
+	var live, total uint64
+	for _, sample := range samples {
+		total += sample.weight
+	}
+	for part := range slices.Chunk(samples, lookupsPerYield) {
+		s.yieldInCollection(0)
+		weight, err := s.liveWeight(f, part)
 		if err != nil {
 			return err
 		}
-		total += sample.weight
-		if !live {
-			dead += sample.weight
-		}
-		if i%lookupsPerYield == 0 {
-			s.yieldInCollection(0)
-		}
+		live += weight
 	}
-	f.garbage.Store(max(f.dataSize*dead/max(total, 1), f.superseded))
+	f.garbage.Store(max(f.dataSize*(total-live)/max(total, 1), f.superseded))
 	return nil
+}
+
+// liveWeight returns the weight of those samples of a file that their keys point to. Its lookups avoid the block cache, whose misses
+// would take memory from the front.
+func (s *Store) liveWeight(f *valueFile, samples []sample) (weight uint64, err error) {
+	lookups := make([]Lookup, len(samples))
+	for i, sample := range samples {
+		if !wellFormed(sample.stored) {
+			return 0, f.corrupt(f.dataSize, errKey)
+		}
+		lookups[i] = Lookup{Position: decodePosition(sample.stored), Key: keyOf(sample.stored)}
+	}
+	err = s.runBatch(nil, batchRequest{lookups: lookups, buffered: true, onRaw: func(i int, raw []byte) error {
+		if !isPointer(raw) {
+			return nil
+		}
+		if p, err := decodePointer(raw); err == nil && p.file == f.number && p.offset == samples[i].offset {
+			weight += samples[i].weight
+		}
+		return nil
+	}})
+	return weight, err
 }
 
 func (s *Store) readSamples(f *valueFile) ([]sample, error) {

@@ -19,7 +19,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // smallOptions make tables and value files of a few KiB, and separate values from 48 bytes on.
@@ -146,7 +145,7 @@ func (s *Store) runPassLocked(victims []*valueFile) (freed int64, err error) {
 	return s.collect(context.Background(), victims)
 }
 
-// Earlier releases know only version 1 of the meta record: they open a store exactly if it has no value files.
+// Releases up to 0.8.0 refuse the prefix of every store. The record after it lists value files only if there are any.
 func TestMetaVersionFollowsValueFiles(t *testing.T) {
 	s := openWith(t, smallOptions(vfs.NewMem()))
 	defer closeStore(t, s)
@@ -156,11 +155,9 @@ func TestMetaVersionFollowsValueFiles(t *testing.T) {
 	}{{20, 1}, {200, 2}, {20, 1}} {
 		setNoise(t, s, uint64(index+1), 10, c.size, nil)
 		awaitCollector(s)
-		record, closer, err := s.db.Get(metaKey)
-		if err != nil || record[0] != c.version {
-			t.Fatalf("values of %d bytes: meta record %x, want version %d (%v)", c.size, record, c.version, err)
+		if record := metaRecord(t, s); record[0] != metaVersionFinalized || record[1] != c.version {
+			t.Fatalf("values of %d bytes: meta record %x, want the versions %d and %d", c.size, record, metaVersionFinalized, c.version)
 		}
-		closer.Close()
 	}
 }
 
@@ -397,7 +394,7 @@ func TestLargeValuesNeedLittleMemory(t *testing.T) {
 		if got, _, err := s.Get(l.Position, l.Key, nil); err != nil || !bytes.Equal(got, value) {
 			t.Fatal(len(got), err)
 		}
-	}); n > size*5/4 && !race.Enabled { // with the race detector, slices.Grow allocates twice
+	}); n > size*5/4 && !long.RaceEnabled { // with the race detector, slices.Grow allocates twice
 		t.Errorf("a read allocated %d bytes", n)
 	}
 }

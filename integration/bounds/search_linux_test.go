@@ -171,10 +171,16 @@ func TestResidentSizeOfLargeDocuments(t *testing.T) {
 	} {
 		s.step(t, x.name, func(t *testing.T) {
 			c.must(t, x.write)
-			c.awaitIndex(t, x.index, x.indexed)
+			if x.indexed > 0 {
+				c.awaitIndex(t, x.index, x.indexed)
+			} else if r, err := c.try([]string{"FT.SEARCH", x.index, "*"}); err != nil || !strings.Contains(r.err, "too large to be indexed") {
+				t.Errorf("got %q, %v; want an error about the document", r.err, err)
+			}
 		})
 		s.step(t, x.name+"/queries", func(t *testing.T) {
-			s.queryLargeDocument(t, x.index)
+			if x.indexed > 0 {
+				s.queryLargeDocument(t, x.index)
+			}
 			c.do(t, "DEL big")
 			c.awaitIndex(t, x.index, 0)
 		})

@@ -94,6 +94,8 @@ func checkWaiters(ops []*Op, periods timeline) []string {
 	switch ops[0].Kind {
 	case Lock:
 		return append(checkLockFairness(ops, periods), checkIdleWaits(ops, periods, (*Op).timedOutOnFreeLock)...)
+	case Jobs:
+		return checkRepeats(ops, periods)
 	case Cached:
 		return append(checkSingleBuilder(ops, periods), checkIdleWaits(ops, periods, timedOutWithoutBuilder(ops))...)
 	}

@@ -68,7 +68,7 @@ const commandsPerMigration = 5000
 
 // redirectLocked returns a MOVED reply and true if the other node owns the command's key.
 func (f *fake) redirectLocked(node int, args []string) (nodes.Reply, bool) {
-	if !f.sharded || len(args) < 2 || args[0] == "ECHO" || args[0] == "INFO" {
+	if !f.sharded || len(args) < 2 || args[0] == "ECHO" || args[0] == "INFO" || args[0] == "DB.CONFIG" {
 		return nodes.Reply{}, false
 	}
 	keys, _ := splitKeys(args)
@@ -163,6 +163,8 @@ func (c *fakeConn) command(args []string) nodes.Reply {
 		return reply
 	}
 	switch {
+	case args[0] == "DB.CONFIG":
+		return statusReply("OK")
 	case args[0] == "EXEC":
 		return c.execLocked()
 	case args[0] == "MULTI":
@@ -411,6 +413,7 @@ func recordHistory(t *testing.T, system System) *History {
 	h := New()
 	w := &Workload{System: system, History: h, Clients: 8, Seed: 1, Timeout: time.Second}
 	f, isFake := system.(*fake)
+	w.AtMostOnce = isFake && !f.sharded
 	if isFake && f.flaw == "keeps expired keys" {
 		w.Pause = 3 * clientPause // so that keys are still in use when they should expire
 	}

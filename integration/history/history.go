@@ -27,7 +27,8 @@ const (
 	Counter   Kind = "counter"
 	List      Kind = "list"
 	Set       Kind = "set"
-	Queue     Kind = "queue"
+	Queue     Kind = "queue" // a list whose blocking pops are not redelivered
+	Jobs      Kind = "jobs"  // a list whose blocking pops may be
 	Stream    Kind = "stream"
 	Bank      Kind = "bank"      // accounts under one hash tag, whose balances sum to 0
 	Lock      Kind = "lock"      // CACHE.LOCK

@@ -20,6 +20,8 @@ func checkInvariants(kind Kind, ops []*Op) []string {
 		return checkSet(ops)
 	case Queue:
 		return checkQueue(ops)
+	case Jobs:
+		return checkJobs(ops)
 	case Stream:
 		return checkStream(ops)
 	case Bank:

@@ -25,6 +25,7 @@ var models = map[Kind]struct {
 	List:      {"", stepList},
 	Set:       {"", stepSet},
 	Queue:     {"", stepQueue},
+	Jobs:      {jobsState(nil, nil), stepJobs},
 	Stream:    {"", stepStream},
 	Bank:      {strings.Repeat("0 ", accounts-1) + "0", stepBank},
 	RateLimit: {"", func(string, *Op) (bool, string) { return true, "" }}, // any order is valid; see checkRateLimits

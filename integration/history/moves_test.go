@@ -146,14 +146,14 @@ func removeNode(c *nodes.Cluster, s Step) (string, func() error, error) {
 	if err := c.AwaitHealthy(); err != nil {
 		return description, noUndo, err
 	}
-	clusterCommand := func(description string) error {
-		_, err := c.RunCLI(cliTimeout, "cluster", description, n.Addr(), "--addr", through.Addr())
+	clusterCommand := func(description string, flags ...string) error {
+		_, err := c.RunCLI(cliTimeout, append([]string{"cluster", description, n.Addr(), "--addr", through.Addr()}, flags...)...)
 		return err
 	}
 	refused := clusterCommand("drain")
 	for deadline := time.Now().Add(drainTimeout); refused == nil; time.Sleep(100 * time.Millisecond) {
 		n.SetLeaving(true)
-		err := clusterCommand("remove")
+		err := clusterCommand("remove", "--timeout", "0s") // this loop does the waiting
 		if err == nil {
 			return description + ", which joins again", c.AwaitHealthy, errors.Join(n.Wipe(), n.Start())
 		}

@@ -35,7 +35,10 @@ return all`)
 
 // nextMessageOp chooses a random operation on a queue or a stream. Consumers outpace producers, so that clients block.
 func (w *Workload) nextMessageOp(rng *rand.Rand) *Op {
-	kind := []Kind{Queue, Stream}[rng.IntN(2)]
+	kind := []Kind{Jobs, Stream}[rng.IntN(2)]
+	if kind == Jobs && w.AtMostOnce {
+		kind = Queue
+	}
 	o := &Op{Kind: kind, Key: w.useKey(keySlot{kind, rng.IntN(activeKeysPerKind)})}
 	names := []string{"push", "push", "evalsha-push", "blpop", "blpop", "blpop", "brpop", "rotate", "range"}
 	if kind == Stream {
@@ -191,24 +194,37 @@ func stepStream(state string, o *Op) (bool, string) {
 	return false, state
 }
 
-// checkQueue checks that each element reaches at most one client, and that no more acknowledged elements are missing than pops
-// have unknown outcomes.
-func checkQueue(ops []*Op) (violations []string) {
+// checkQueue checks that each element reaches at most one client, and that none is lost.
+func checkQueue(ops []*Op) []string {
+	var popped []string
+	for _, o := range ops {
+		if o.hasPopped() {
+			popped = append(popped, o.Out[0])
+		}
+	}
+	return append(checkDuplicates(popped), checkPopped(ops)...)
+}
+
+func (o *Op) isPop() bool { return o.Name == "blpop" || o.Name == "brpop" }
+
+// hasPopped reports whether o is a pop that has returned an element.
+func (o *Op) hasPopped() bool { return o.isPop() && o.Outcome == OK && !o.timedOut() }
+
+// checkPopped checks that popped elements were pushed, and that no more acknowledged elements are missing than pops have unknown
+// outcomes. Such a pop's reply may have reached the client's kernel, so that holds with redelivery too.
+func checkPopped(ops []*Op) (violations []string) {
 	pushes := opsByArgument(ops, "push", "evalsha-push")
 	last := lastRead(ops, "range")
 	var popped []string
 	unanswered := 0
 	for _, o := range ops {
-		if o.Name != "blpop" && o.Name != "brpop" {
-			continue
-		}
-		if o.Outcome == Unknown {
+		if o.isPop() && o.Outcome == Unknown {
 			unanswered++
-		} else if o.Outcome == OK && o.Out[0] != Missing {
+		} else if o.hasPopped() {
 			popped = append(popped, o.Out[0])
 		}
 	}
-	violations = append(checkDuplicates(popped), checkOrigins(popped, pushes)...)
+	violations = checkOrigins(popped, pushes)
 	if last == nil {
 		return violations
 	}

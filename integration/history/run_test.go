@@ -80,7 +80,8 @@ func runAndCheck(t *testing.T, r *Run, dir string) *History {
 		t.Errorf("the linearizability check timed out for %d of %d keys", len(v.Undecided), v.Keys)
 	}
 	for kind := range finalReadOps {
-		if counts[kind][OK] == 0 {
+		isOtherQueue := kind == Queue && !r.popsAtMostOnce() || kind == Jobs && r.popsAtMostOnce()
+		if counts[kind][OK] == 0 && !isOtherQueue {
 			t.Errorf("no operation on a key of kind %s succeeded", kind)
 		}
 	}
@@ -247,7 +248,7 @@ func checkFaultsDocumented(t *testing.T, c *nodes.Cluster, faults []Fault) {
 	if c.Net == nil || !c.HasPrivateDisks() || !c.CanFailReads() {
 		return
 	}
-	for _, line := range strings.Split(table, "\n") {
+	for line := range strings.SplitSeq(table, "\n") {
 		for i, name := range strings.Split(strings.Split(line+"||", "|")[1], "`") {
 			if i%2 == 1 && !exists[name] {
 				t.Errorf("integration/README.md lists the unknown fault %s", name)

@@ -107,6 +107,11 @@ const libraryProbes = 50
 
 // Setup loads the function library on every shard that lacks it and, with w.Documents, writes the documents. Call it before Run.
 func (w *Workload) Setup(timeout time.Duration) error {
+	if w.AtMostOnce {
+		if err := w.turnOffRedelivery(timeout); err != nil {
+			return err
+		}
+	}
 	for deadline := time.Now().Add(timeout); ; time.Sleep(retryDelay) {
 		failedProbe := w.probeLibrary()
 		if failedProbe == nil && w.Documents {

@@ -31,8 +31,6 @@ type SharedConnections struct {
 	// Interval is the time between a client's bursts of requests. All clients begin theirs together.
 	Interval time.Duration
 	Layout   Layout
-	// OldNodes is the number of the first nodes that run an earlier release. Their clients have fewer guarantees.
-	OldNodes int
 	// Deep makes the bursts longer, and adds more long reads.
 	Deep bool
 	// Excuses reports whether a fault explains an error that a correct server does not send otherwise. It may be nil.

@@ -3,7 +3,6 @@ package history
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 )
@@ -31,11 +30,11 @@ type sharedCheck struct {
 
 	nodeCount   int
 	clusterMode bool
-	oldNodes    int
 	maxSilence  time.Duration // of a healthy cluster toward a waiting client
 
 	tally           Tally
-	violationCounts map[string]int // by rule
+	outagePolls     map[outagePoll]bool // see standingInOutage
+	violationCounts map[string]int      // by rule
 	violations      []error
 }
 
@@ -50,7 +49,6 @@ func (s *SharedConnections) Check() (Tally, error) {
 		timeline:      s.History.timeline(),
 		nodeCount:     s.System.NodeCount(),
 		clusterMode:   s.Layout == ClusterMode,
-		oldNodes:      s.OldNodes,
 		maxSilence:    s.Timeout / 2,
 	}
 	return c.run()
@@ -60,6 +58,7 @@ func (c *sharedCheck) run() (Tally, error) {
 	c.shards = c.timeline.byShard()
 	c.tally = Tally{}
 	c.violationCounts = map[string]int{}
+	c.outagePolls = map[outagePoll]bool{}
 	for i, r := range c.requests {
 		r.id = requestID(i)
 	}
@@ -69,9 +68,6 @@ func (c *sharedCheck) run() (Tally, error) {
 	}
 	return c.tally, errors.Join(append(c.violations, c.tally.Err())...)
 }
-
-// isOld reports whether any of the nodes runs an earlier release.
-func (c *sharedCheck) isOld(nodes ...int) bool { return slices.Min(nodes) < c.oldNodes }
 
 // report records a violation of a rule.
 func (c *sharedCheck) report(rule, format string, args ...any) {

@@ -16,7 +16,7 @@ import (
 //	9 <m        subscriber 9 receives m
 //	failover    a condition has held up to now
 //	+5s         time passes
-//	old node    the node of all clients runs an earlier release; likewise "cluster mode"
+//	cluster mode  the cluster runs in that mode
 func parseEvents(events string) *sharedCheck {
 	c := &sharedCheck{nodeCount: 3, maxSilence: 20 * time.Second, subscriptions: []*subscription{{}, {}}}
 	named := map[string]conditions{}
@@ -38,8 +38,6 @@ func parseEvents(events string) *sharedCheck {
 			c.timeline.add(named[event], allNodes, 0, now)
 		case event == "cluster mode":
 			c.clusterMode = true
-		case event == "old node":
-			c.oldNodes = 1
 		case event[0] == '+':
 			pause, _ := time.ParseDuration(event)
 			now += pause
@@ -169,7 +167,6 @@ func TestRulesOfSharedConnections(t *testing.T) {
 		{"unknown outcome long after a failover", "1 a=1 INDETERMINATE; +1s; failover; +4s", errorsRule},
 		{"unknown outcome after a slow handover", "1 a=1 INDETERMINATE; +5s; handover", errorsRule},
 		{"unknown outcome while a follower is down", "1 a=1 INDETERMINATE; +5s; node fault", errorsRule},
-		{"unknown outcome on an old node", "old node; 1 a=1 INDETERMINATE; failover", ""},
 		{"refusal in cluster mode after a long outage", "cluster mode; +5s; 1 a=1 CLUSTERDOWN; failover", ""},
 		{"refusal in cluster mode during a short outage", "cluster mode; +1s; 1 a=1 CLUSTERDOWN; failover", errorsRule},
 		{"refusal in cluster mode after two seconds", "cluster mode; +2s; 1 a=1 CLUSTERDOWN; failover", ""},
@@ -191,6 +188,18 @@ func TestRulesOfSharedConnections(t *testing.T) {
 		}
 		if !strings.Contains(got, c.wantErr) || c.wantErr == "" && got != "" {
 			t.Errorf("%s: got the error %q, want %q", c.name, got, c.wantErr)
+		}
+	}
+}
+
+func TestOutagesOfDifferentShardsExcuseNoRefusal(t *testing.T) {
+	for second, isExcused := range map[shardID]bool{1: true, 2: false} {
+		c := parseEvents("cluster mode; +2s; 1 a=1 CLUSTERDOWN")
+		end := c.requests[0].answeredAt
+		c.timeline.addIn(1, failover, allNodes, end-2*time.Second, end-time.Second)
+		c.timeline.addIn(second, failover, allNodes, end-time.Second, end)
+		if tally, err := c.run(); (err == nil) != isExcused || (tally[errorsRule][exempt] == 1) != isExcused {
+			t.Errorf("with a second outage in shard %d: got %v and %v", second, tally, err)
 		}
 	}
 }

@@ -110,7 +110,7 @@ func (c *sharedCheck) checkMessageOrder(sub *subscription, deliveries []delivery
 				nodeName(sub.node), previous, r, d.at, during)
 		}
 		latest[source] = r
-		if r.isLogged() && !c.isOld(r.node, sub.node) {
+		if r.isLogged() {
 			logOrder = append(logOrder, r)
 		}
 	}
@@ -140,7 +140,7 @@ func (c *sharedCheck) standingOfOrder(sub *subscription, d delivery, during cond
 		return uncovered // either shard may publish it
 	case during.hasAny(sharded) && during.hasAny(linkFault|stalled):
 		return uncovered // its slot may move to a shard whose messages are not delayed
-	case r.isLogged() && !c.isOld(r.node, sub.node) && !during.hasAny(lacksEntries):
+	case r.isLogged() && !during.hasAny(lacksEntries):
 		return standingUnder(during, otherFault|down, 0)
 	}
 	return standingUnder(during, mayLoseLinks, leaderChange)
@@ -153,15 +153,6 @@ func (d delivery) isFarBehind(during conditions) bool {
 		limit = messageRetention
 	}
 	return during.hasAny(linkFault|stalled) && d.at-d.publisher.sentAt > limit
-}
-
-// standingAtFailure returns the standing under a rule whose exceptions are a failed leader and a lost link.
-func (c *sharedCheck) standingAtFailure(r *request, during conditions) standing {
-	failures := failover
-	if c.isOld(r.node) {
-		failures = leaderChange
-	}
-	return standingUnder(during, mayLoseLinks, failures)
 }
 
 // checkCompleteness checks that a subscription has every message that was published before a logged one that it has.
@@ -183,9 +174,9 @@ func (c *sharedCheck) checkCompleteness(sub *subscription, deliveries []delivery
 			continue
 		}
 		during := c.timeline.during(r.sentAt, markers[next].at, r.node, sub.node)
-		s := c.standingAtFailure(r, during)
+		s := standingUnder(during, mayLoseLinks, failover)
 		mayBeInFlight := during.hasAny(sharded) && markers[len(markers)-1].at < r.answeredAt+maxRecoveryDelay // from another shard
-		if c.isOld(r.node, sub.node) || mayBeInFlight {
+		if mayBeInFlight {
 			s = uncovered // a later message is no evidence
 		} else if r.isLogged() && c.couldRecover(sub, r, markers[next].at, markers[len(markers)-1].at) {
 			s = checked

@@ -45,18 +45,42 @@ func (c *sharedCheck) standingOfError(r *request, during conditions) standing {
 	switch {
 	case during.hasAny(otherFault | down):
 		return uncovered
-	case c.isOld(r.node) && during.hasAny(mayLoseReplies):
-		return uncovered
 	case during.hasAny(lacksEntries) && c.mayLackWitness(r):
 		return uncovered
 	case c.mayHaveLackedLeader(r, r.burst.startedAt):
 		return exempt
 	case c.clusterMode && during.hasAny(mayLackLeader) && c.mayHaveLackedLeader(r, r.burst.startedAt-leaderTimeout):
-		return uncovered // a node no longer waits for a shard that has had no leader for so long
+		return c.standingInOutage(r) // a node no longer waits for a shard that has had no leader for so long
 	case c.clusterMode && c.mayBeRefusedInOutage(r):
-		return uncovered
+		return c.standingInOutage(r)
 	}
 	return checked
+}
+
+// outagePoll identifies one poll interval of a node.
+type outagePoll struct {
+	node   int
+	number time.Duration
+}
+
+// standingInOutage exempts one request for each node and poll interval of an outage. A node refuses at once, so the number of
+// refusals says little. The Tally then notices if outages excuse most of a run.
+func (c *sharedCheck) standingInOutage(r *request) standing {
+	poll := outagePoll{r.node, r.answeredAt / pollInterval}
+	if c.outagePolls[poll] {
+		return uncovered
+	}
+	c.outagePolls[poll] = true
+	return exempt
+}
+
+// longestOutage returns the most time within an interval for which a node may have reached no leader of one shard. The outages of
+// different shards do not add up.
+func (c *sharedCheck) longestOutage(from, to time.Duration, node int) (longest time.Duration) {
+	for _, t := range c.shards {
+		longest = max(longest, t.totalWith(mayLackLeader, from, to, node))
+	}
+	return longest
 }
 
 const (
@@ -84,7 +108,7 @@ func (c *sharedCheck) mayBeRefusedInOutage(r *request) bool {
 	if !strings.HasPrefix(r.err, "CLUSTERDOWN") {
 		return false
 	}
-	return c.timeline.totalWith(mayLackLeader, r.answeredAt-clusterDownTimeout, r.answeredAt, r.node) >= clusterDownTimeout-settleTime
+	return c.longestOutage(r.answeredAt-clusterDownTimeout, r.answeredAt, r.node) >= clusterDownTimeout-settleTime
 }
 
 // hasHung reports whether a request has been the oldest of its connection for too long while the cluster was healthy. A later
@@ -99,7 +123,7 @@ func (r *request) awaitsReplica() bool { return slices.Equal(r.steps[0].args, wa
 func (c *sharedCheck) checkWait(wait *request, during conditions) {
 	s := standingUnder(during, otherFault|down|lacksEntries, 0)
 	for _, r := range wait.burst.requests {
-		if s == checked && r.position < wait.position && r.isLost() && (r.mayWrite() || c.isOld(wait.node)) {
+		if s == checked && r.position < wait.position && r.isLost() && r.mayWrite() {
 			s = exempt
 		}
 	}

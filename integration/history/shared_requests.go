@@ -377,7 +377,7 @@ func (c *sharedClient) writeAndPublish() []step {
 
 func (c *sharedClient) readAndPublish() []step {
 	message := c.publish()
-	message.logged = c.node >= c.OldNodes
+	message.logged = true
 	return []step{c.quickRead(c.randomKey()), message}
 }
 

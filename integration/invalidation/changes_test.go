@@ -85,7 +85,7 @@ func TestUnchangedToastValueIsTakenFromOldRow(t *testing.T) {
 	)
 	s.flush()
 	s.expect(true, "page:other", "user:other")
-	s.checkChanges(change{"UPDATE users SET email = repeat('x', 100000) WHERE id = 2", "user:other", "page:other"})
+	s.checkChanges(change{"UPDATE users SET email = repeat('x', 100000) WHERE id = 2", "user:3:other", "page:other user:other"})
 	f.awaitPurge("unknown_key")
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -114,11 +115,12 @@ func TestProblemCostsOnlyItsRule(t *testing.T) {
 			s.exec("CREATE TABLE items (id int PRIMARY KEY); ALTER PUBLICATION larder ADD TABLE items")
 			s.rules = append(s.rules, rule)
 			f := s.follow()
-			s.set("user:9")
+			s.set("user:9", "item:1:cart")
 			s.exec(c.sql)
 			f.awaitDegraded(rule)
 			s.flush()
 			s.checkChanges(change{c.write, "item:1", ""}, change{"UPDATE users SET version = 1 WHERE id = 1", "user:1", ""})
+			s.expect(c.name != "type changed", "item:1:cart") // a type that templates do not support may be any text
 
 			f.kill()
 			s.launch("--delete", "items=new:{missing}").awaitExit(2)
@@ -219,4 +221,16 @@ func TestChangedRulesAndOldPositionsKeepOtherKeys(t *testing.T) {
 	s.follow().awaitPurge("new_rules")
 	s.expect(false, "profile:1")
 	s.expect(true, "user:1", "orders-of:1")
+}
+
+// The last release can purge only whole prefixes.
+func TestPurgeWaitsForAnUpgradeOfLarder(t *testing.T) {
+	long.Test(t, "runs the last release")
+	t.Parallel()
+	s := newSetup(t, nil)
+	s.larder = nodes.Start(t, nodes.Options{Binary: larderBinary, Count: 1, OldNodes: 1})
+	s.connectCache(s.larder.Nodes[0])
+	s.set("user:1:cart")
+	s.launch().awaitLog("upgrade all nodes")
+	s.expect(true, "user:1:cart")
 }

@@ -110,11 +110,15 @@ func TestMissedChangesPurge(t *testing.T) {
 			s := newSetup(t, nil).startLarder(1)
 			s.follow().kill()
 			s.awaitSQL("SELECT NOT active FROM pg_replication_slots WHERE slot_name = '" + s.name + "'")
-			s.set("user:1", "other:1")
+			s.set("user:1", "user:1:profile", "other:1")
 			c.miss(s)
 			s.follow().awaitPurge(c.cause)
-			s.expect(false, "user:1")
-			s.expect(true, "other:1")
+			purged, kept := "user:1", "user:1:profile"
+			if c.cause == "new_rules" {
+				purged, kept = kept, purged
+			}
+			s.expect(false, purged)
+			s.expect(true, kept, "other:1")
 		})
 	}
 }

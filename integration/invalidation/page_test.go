@@ -61,7 +61,7 @@ func TestInvalidationPage(t *testing.T) {
 	root, err := filepath.Abs("../..")
 	must(t, err)
 	for name, text := range map[string]string{
-		"main.go": block("go", 0), "main.py": block("python", 0), "go.work": fmt.Sprintf("go 1.26.0\nuse %q\nuse %q\n", root, filepath.Join(root, "client")),
+		"main.go": block("go", 0), "main.py": block("python", 0), "go.work": fmt.Sprintf("go 1.27.0\nuse %q\nuse %q\n", root, filepath.Join(root, "client")),
 	} {
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/postgres"
-	"github.com/larder-db/larder/server/certs/selfsigned"
+	"github.com/larder-db/larder/internal/test/testcert"
 )
 
 func TestSchemaPublicationAndIdentityIndexAreAccepted(t *testing.T) {
@@ -111,10 +111,10 @@ func TestTLSAndPasswords(t *testing.T) {
 	long.Test(t, "starts PostgreSQL")
 	t.Parallel()
 	const postgresPassword, larderPassword = "p@ss/word#1", "larder-secret"
-	id := selfsigned.New(t, "localhost")
+	id := testcert.NewIdentity(t, "localhost")
 	s := newSetup(t, ownPostgres(t))
 	passwordFile := filepath.Join(t.TempDir(), "pgpass")
-	install := func(from selfsigned.Identity, password string) {
+	install := func(from testcert.Identity, password string) {
 		for target, source := range map[string]string{
 			filepath.Join(s.server.Dir, "server.crt"): from.CertFile, filepath.Join(s.server.Dir, "server.key"): from.KeyFile, id.CertFile: from.CertFile, id.KeyFile: from.KeyFile,
 		} {
@@ -140,7 +140,7 @@ func TestTLSAndPasswords(t *testing.T) {
 	_, rule, _ := strings.Cut(readPage(t), "ACL SETUSER ")
 	rule, _, _ = strings.Cut(strings.Replace(rule, "PASSWORD", larderPassword, 1), "\n")
 	command := []any{"ACL", "SETUSER"}
-	for _, word := range strings.Fields(rule) {
+	for word := range strings.FieldsSeq(rule) {
 		command = append(command, word)
 	}
 	s.do(command...)
@@ -156,7 +156,7 @@ func TestTLSAndPasswords(t *testing.T) {
 	s.flush()
 	s.checkChanges(change{"UPDATE users SET version = 1 WHERE id = 1", "user:1", "user:2"}, change{"TRUNCATE users", "user:2", "other:1"})
 
-	renewed := selfsigned.New(t, "renewed")
+	renewed := testcert.NewIdentity(t, "renewed")
 	install(renewed, postgresPassword+"2")
 	s.exec("SELECT pg_reload_conf()")
 	eventually(t, func() error {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Build returns the path of the larder binary for tests. If LARDER_PROGRAM is set, it is that absolute path. Otherwise Build
@@ -50,8 +50,8 @@ func Main(m *testing.M, program *string) int {
 	return m.Run()
 }
 
-// LastRelease is the commit of the last release, 0.12.0.
-const LastRelease = "86e78dfc"
+// LastRelease is the commit of the last release, 0.13.0.
+const LastRelease = "00257003"
 
 // BuildRelease returns the server binary of a release. It skips the test if the Git history lacks its commit.
 // If LARDER_LAST_RELEASE is set, it is the absolute path of the binary of LastRelease.

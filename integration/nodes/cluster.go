@@ -166,9 +166,6 @@ func loopbackHost(index int) string {
 // HasPrivateDisks reports whether each node has its own file system, which Node.FillDisk needs.
 func (c *Cluster) HasPrivateDisks() bool { return c.options.DiskSize > 0 }
 
-// OldNodes returns the number of the first nodes that run LastRelease.
-func (c *Cluster) OldNodes() int { return c.options.OldNodes }
-
 // directives returns a node's Server.Directives.
 func (c *Cluster) directives(n *Node) []string {
 	args := WithTestDefaults("--protected-mode", "no", "--checkpoint-log-bytes", "4mb")

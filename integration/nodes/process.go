@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/invariants"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/test/spawn"
-	"github.com/larder-db/larder/lock"
 )
 
 // Timeout ends every wait for a process. It is long because test machines can be slow; no test depends on how long a wait takes.

@@ -73,7 +73,13 @@ func WithTestDefaults(directives ...string) []string {
 // StartRedis starts a redis-server without persistence.
 func StartRedis(t testing.TB, directives ...string) *Server {
 	t.Helper()
-	s := NewServer(t, spawn.Program(t, "redis-server"), t.TempDir(), append([]string{"--save", "", "--appendonly", "no"}, directives...)...)
+	return StartRedisProgram(t, spawn.Program(t, "redis-server"), directives...)
+}
+
+// StartRedisProgram is StartRedis for another program with the same options, such as Valkey.
+func StartRedisProgram(t testing.TB, program string, directives ...string) *Server {
+	t.Helper()
+	s := NewServer(t, program, t.TempDir(), append([]string{"--save", "", "--appendonly", "no"}, directives...)...)
 	s.isRedis = true
 	s.Start()
 	return s

@@ -10,7 +10,6 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // outcome is everything that a run can affect.
@@ -41,7 +40,7 @@ var neverSucceeding = map[string]string{
 // TestEnginePaths runs every call in every combination. It compares each outcome with that of an entry on resident data, and those
 // outcomes between forms, and between a split value and the same value in one piece.
 func TestEnginePaths(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	calls := allCalls(t)
 	gcPercent := debug.SetGCPercent(1000) // the heap is small, and each reset allocates
 	t.Cleanup(func() { debug.SetGCPercent(gcPercent) })
@@ -64,7 +63,7 @@ func TestEnginePaths(t *testing.T) {
 
 // TestEveryCommandSucceeds checks that the calls get past the parsing of their arguments.
 func TestEveryCommandSucceeds(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	calls, succeeded := allCalls(t), map[*command.Command]bool{}
 	for _, r := range representations {
 		s := openShard(t, r)

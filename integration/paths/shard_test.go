@@ -130,6 +130,8 @@ type changeLog struct {
 	modified map[string]bool // as WATCH and client-side caches see it
 }
 
+func (*changeLog) SubkeysChanged(int, []byte, keyspace.Event, [][]byte) {}
+
 func (l *changeLog) Happened(db int, key []byte, e keyspace.Event) {
 	switch {
 	case e == keyspace.Missed:

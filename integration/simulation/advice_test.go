@@ -79,33 +79,6 @@ func TestAdviceAfterALossOfQuorumWorks(t *testing.T) {
 	})
 }
 
-// A restarted member replays old versions of the cluster metadata, the first of which has one node.
-func TestOnlyASingleNodeIsWarnedThatItDoesNotJoin(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		const warning = "not joining the nodes in cluster-join"
-		r := newRegion(t, 3, 1, "--replace-after", "0")
-		first := r.Members[0]
-		first.Start()
-		r.eventuallyOn(first, "SET", "key", "value")
-		first.Stop()
-		first.joinVia = r.Members[1]
-		first.Start()
-		r.eventuallyOn(first, "PING")
-		if got := r.countLogLines(warning); got != 1 {
-			t.Fatalf("a single node has logged %d warnings, want 1", got)
-		}
-		r.compact()
-		r.start()
-		for _, n := range r.Members {
-			n.Kill()
-			r.start()
-		}
-		if got := r.countLogLines(warning) - 1; got > 0 {
-			t.Errorf("members of a cluster of three nodes logged %d warnings that they are alone, want 0", got)
-		}
-	})
-}
-
 // A restarted replica learns only from a leader which configuration is committed.
 func TestStatusKnowsTheVotersAfterAnOutage(t *testing.T) {
 	simulate(t, func(t *testing.T) {

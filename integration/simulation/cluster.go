@@ -50,9 +50,13 @@ type Cluster struct {
 	latency *latencies
 	shards  int // with more than one, the servers run in cluster mode
 
-	voters        int  // per shard, if more than three
-	leaseReads    bool // the servers run with lease-reads yes
-	longCommands  bool // commands can take time; see Node.prolongCommands
+	voters       int  // per shard, if more than three
+	leaseReads   bool // the servers run with lease-reads yes
+	longCommands bool // commands can take time; see Node.prolongCommands
+
+	lookupSeed  uint64       // if not 0, overwrites defer their lookups; see Node.lookupsHook
+	lookupPolls atomic.Int64 // that have found deferred lookups
+
 	hostNames     bool // the servers announce host names
 	reshards      bool // the number of shards may change
 	hasNodeLimit  bool // the servers run with maxdisk, or with overflow no
@@ -60,8 +64,6 @@ type Cluster struct {
 
 	subnets         int      // the number of further subnets to which nodes have moved
 	formerAddresses sync.Map // the indexes of those nodes, by their earlier client addresses
-
-	previousLevel int32 // the feature level at which an upgrade begins, or 0 without one
 
 	damaged        *Node       // the only node whose files may be damaged, or nil
 	severalDamaged atomic.Bool // any node's files may be damaged, but each record has an intact copy
@@ -86,6 +88,7 @@ type Node struct {
 	joinVia    *Node       // nil for the first node
 	generation int         // the number of times that its disk was erased
 	leaving    atomic.Bool // it is being removed, and may exit
+	unwanted   atomic.Bool // it has a database of its own, and may exit
 	output     logBuffer
 	extraArgs  []string
 	leaseClock driftingClock
@@ -106,6 +109,8 @@ type process struct {
 	disk *disk
 	stop context.CancelFunc // starts a graceful shutdown
 	done chan struct{}
+
+	config atomic.Pointer[config.Config] // nil until it is loaded
 
 	savesAtStop atomic.Bool // its shutdown takes a checkpoint
 	hasExited   atomic.Bool
@@ -246,13 +251,14 @@ func (p *process) run(ctx context.Context) {
 }
 
 func (p *process) start(ctx context.Context) (*server.Server, error) {
-	c, _, err := config.Load(config.Options{Version: server.Version, Args: p.node.arguments(), Memory: 4 << 30})
+	c, _, err := config.Load(config.Options{Version: node.Version, Args: p.node.arguments(), Memory: 4 << 30})
 	if err != nil {
 		return nil, err
 	}
 	c.Load().LogSegmentSize = segmentSize // no server is reading the configuration yet
+	p.config.Store(c)
 	return server.StartWith(ctx, c, slog.New(suspendedLog{Handler: slog.NewTextHandler(&p.node.output, nil), suspension: &p.node.suspension}),
-		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.late, Paused: p.node.pauseHook(), LeaseClock: p.node.leaseClock.now,
+		server.Options{Network: p.host, Files: p.disk, Exit: p.exit, Late: p.late, Paused: p.node.pauseHook(), ResolvesLookups: p.node.lookupsHook(), LeaseClock: p.node.leaseClock.now,
 			ClockError: time.Duration(p.node.clockError.Load()), BootID: strconv.Itoa(p.disk.boots),
 			FeatureLevel: int(p.node.featureLevel.Load()), OneOfMany: true, SmallFiles: true, WrapBucket: func(b backup.Bucket) backup.Bucket { return hostBucket{b, p.host} }})
 }
@@ -275,7 +281,7 @@ func (p *process) exit(status int) {
 	output = output[max(strings.LastIndex(output, "exiting after a fatal error"), 0):]
 	p.outOfSpace.Store(outOfSpaceExit.MatchString(output))
 	p.metDamage.Store(nodes.ExitedOnUnreadableLog(output) || strings.Contains(output, "reloading the store and the log"))
-	if p.disk.isFaulty() || p.metDamage.Load() || status == server.ExitRemoved && p.node.leaving.Load() {
+	if p.disk.isFaulty() || p.metDamage.Load() || p.node.unwanted.Load() || status == server.ExitRemoved && p.node.leaving.Load() {
 		return // the exit is expected
 	}
 	p.node.cluster.fail(fmt.Errorf("%s has exited unexpectedly with status %d", p.node.name(), status))

@@ -1,26 +1,19 @@
 package simulation
 
 import (
-	"crypto/sha1"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/internal/test/long"
 )
 
 // With two shards, the keys b and c are in shard 1, and a and d in shard 2. Each has its own slot.
-
-// oldIoredis is a library whose pipelines are forwarded.
-const oldIoredis = "ioredis 5.11.1"
 
 // appoint makes a node the leader of a shard, and waits until all nodes know that.
 func (r *region) appoint(shard int, n *Node) {
@@ -30,15 +23,6 @@ func (r *region) appoint(shard int, n *Node) {
 	r.call(http.MethodPut, fmt.Sprintf("/v1/shards/%d/leader", shard), map[string]any{"node": id}, nil)
 	r.await("the leader has changed", func() bool { return r.status().Groups[shard].Leader == id })
 	time.Sleep(300 * time.Millisecond)
-}
-
-// dialAs connects a client that names a library, such as "ioredis 5.11.1", or none for "".
-func (r *region) dialAs(n *Node, library string) *strictConn {
-	c := r.dialStrict(n, library)
-	if name, version, named := strings.Cut(library, " "); named {
-		c.do("CLIENT SETINFO LIB-NAME " + name + "; CLIENT SETINFO LIB-VER " + version)
-	}
-	return c
 }
 
 // parsePipeline splits commands at semicolons, and their arguments at spaces. In a script, _ stands for a space.
@@ -81,199 +65,142 @@ func startTwoMasters(t *testing.T, count int, directives ...string) *region {
 	return r
 }
 
-func TestClusterModeForwardsPipelines(t *testing.T) {
+// wantClosed sends a pipeline, and checks that the node closes the connection without a reply.
+func (c *strictConn) wantClosed(pipeline string) {
+	c.t.Helper()
+	if replies, err := c.Do(busyTimeout, parsePipeline(pipeline)...); err == nil || len(appendTexts(nil, replies...)) > 0 && replies[0].Text != "" {
+		c.t.Errorf("%s: %s returned %v and error %v, want a closed connection", c.name, pipeline, replies, err)
+	}
+}
+
+// A program may send the same pipeline to every master, and rely on MOVED from all but one.
+func TestPipelineToEveryMasterRunsOnce(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := startTwoMasters(t, 3)
+		first, second := r.dialStrict(r.Members[0], "first"), r.dialStrict(r.Members[1], "second")
+		first.do("CLIENT SETINFO LIB-NAME ioredis; CLIENT SETINFO LIB-VER 5.4.1")
+		const pipeline = "INCR b; INCR c; INCR a"
+		first.want(pipeline, "1 1 MOVED")
+		second.want(pipeline, "MOVED MOVED 1")
+
+		r.migrate(1, 2, cluster.Range{From: 0, To: 4000}) // with b, but not c
+		for i := 2; i < 15; i++ {
+			time.Sleep(1100 * time.Millisecond)
+			first.want(pipeline, fmt.Sprintf("MOVED %d MOVED", i))
+			second.want(pipeline, fmt.Sprintf("%d MOVED %[1]d", i))
+		}
+	})
+}
+
+func TestClientThatIgnoresMovedLosesItsConnection(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := startTwoMasters(t, 3)
 		n := r.Members[0]
-		const mixed, forwarded, redirected = "SET a 1; SET b 1; INCR d; DEL d", "OK OK 1 1", "MOVED OK MOVED MOVED"
-		for library, want := range map[string]string{
-			"": redirected, oldIoredis: forwarded, "ioredis(tag) 6.0.0": forwarded, "iovalkey 0.3.3": forwarded,
-			"ioredis 6.1.0": redirected, "ioredis 10.0.0": redirected, "go-redis(,go1.26) 9.23.0": redirected, "other 1": redirected,
-		} {
-			r.dialAs(n, library).want(mixed, want)
-		}
-		r.on(n, "CONFIG", "SET", "cluster-forward-pipelines", "yes")
-		r.dialAs(n, "other 1").want(mixed, forwarded)
-		r.on(n, "CONFIG", "SET", "cluster-forward-pipelines", "no")
-		r.dialAs(n, oldIoredis).want(mixed, redirected)
-		r.on(n, "CONFIG", "SET", "cluster-forward-pipelines", "auto")
+		r.appoint(2, n)
+		stubborn, learner, bystander := r.dialStrict(n, "stubborn"), r.dialStrict(n, "learner"), r.dialStrict(r.Members[2], "bystander")
+		const pipeline = "INCR b; INCR a"
+		stubborn.want(pipeline, "1 1")
+		learner.want("PING", "PONG")
+		bystander.want("PING", "PONG")
 
-		const source = "return_redis.call('GET',KEYS[1])"
-		hash := fmt.Sprintf("%x", sha1.Sum([]byte(strings.ReplaceAll(source, "_", " "))))
-		for _, c := range [][2]string{
-			{"GET a", "MOVED"},
-			{"SET a 2; GET a; MULTI; INCR a; EXEC; INCR a", "MOVED MOVED OK MOVED EXECABORT MOVED"},
-			{"MULTI; INCR a; EXEC; INCR a; GET b", "OK MOVED EXECABORT MOVED 1"},
-			{"GET b; INCR a; MULTI; INCR a; EXEC; EXISTS d", "1 MOVED OK MOVED EXECABORT 0"},
-			{"GET b; INCR a; BLPOP {a}list 1", "1 MOVED MOVED"},
-			{"GET b; EXISTS a; MULTI; GET b; EXEC; EXISTS a", "1 1 OK QUEUED 1 1"},
-			{"GET b; GET a; MGET a b", "1 1 CROSSSLOT"},
-			{"GET b; BLPOP {a}list 1; SET a 2; EXISTS d", "1 MOVED MOVED 0"},
-			{"WATCH b; GET a", "OK MOVED"},
-			{"CLIENT TRACKING ON; GET a", "OK MOVED"},
-			{"EVAL " + source + " 1 b; EVALSHA " + hash + " 1 a", "1 1"},
-			{"GET b; EVAL return_redis.call('PUBLISH','news',1) 1 a", "1 MOVED"},
-			{"SET b 1; SET a 1; DBSIZE; WAIT 2 1; WAIT 2 1000", "OK OK 1 ERR 2"},
-		} {
-			r.dialAs(n, oldIoredis).want(c[0], c[1])
-		}
-
-		c := r.dialAs(n, oldIoredis)
-		c.want("GET a", "MOVED")
-		c.want("GET a; GET b; EXISTS d", "MOVED 1 0")
+		r.appoint(2, r.Members[1])
+		stubborn.want(pipeline, "2 MOVED")
+		stubborn.want(pipeline, "3 MOVED") // it may be reloading its map
+		learner.want("GET b; GET a", "3 MOVED")
+		bystander.want(pipeline, "MOVED MOVED") // ioredis picks any node for the slots of one whose connection it has lost
 		time.Sleep(time.Second)
-		c.want("GET a; GET b", "1 1")
-		c.want("GET a", "MOVED")
+		stubborn.want("GET a", "MOVED")
+		stubborn.wantClosed(pipeline)
+		bystander.wantClosed(pipeline)
+		learner.want("GET b; GET c", "3")
 
-		// The node receives these in several parts.
-		large := strings.Repeat("x", 1<<20)
-		r.dialAs(n, oldIoredis).want("SET a 1; SET {a}2 "+large+"; SET b "+large+"; SET d 1", "OK OK OK OK")
-
-		subscriber := r.dialAs(r.Members[1], "")
-		subscriber.want("SSUBSCRIBE a", "ssubscribe a 1")
-		r.dialAs(n, oldIoredis).want("SET b 1; SPUBLISH a text", "OK 0")
+		// A client that follows MOVED without ever changing its map is interrupted only once.
+		again := r.dialStrict(n, "again")
+		again.want(pipeline, "4 MOVED")
 		time.Sleep(time.Second)
-		subscriber.want("PING", "smessage a text")
+		again.want(pipeline, "5 MOVED")
+
+		// An earlier redirection does not count for a later move.
+		r.appoint(2, n)
+		r.appoint(2, r.Members[1])
+		learner.want("GET b; GET a", "5 MOVED")
 	})
 }
 
-// A client without a name may be an old version of ioredis, or a program that sends the same commands to every master.
-func TestUnnamedClientsAreForwardedOnlyToFollowAMove(t *testing.T) {
+// ioredis 5 reloads its map only if the errors of a pipeline are equal.
+func TestFirstPipelineAfterAMoveGetsEqualErrors(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := startTwoMasters(t, 3)
-		first, second := r.Members[0], r.Members[1]
-		const pipeline = "INCR a; INCR b"
-		broadcaster, mapUser := r.dialAs(first, ""), r.dialAs(first, "")
-		broadcaster.want(pipeline, "MOVED 1")
-		r.dialAs(second, "").want(pipeline, "1 MOVED")
-
-		r.appoint(2, first)
-		r.appoint(1, second)
-		time.Sleep(time.Second)
-		mapUser.want(pipeline, "2 2")
-		broadcaster.want(pipeline, "3 MOVED")
-		r.dialAs(first, "").want(pipeline, "4 MOVED")
+		c := r.dialStrict(r.Members[0], "client")
+		const pipeline = "INCR b; INCR c"
+		c.want(pipeline, "1 1")
+		r.appoint(1, r.Members[2])
+		for _, slots := range [][]int{{3300, 3300}, {3300, 7365}} {
+			replies, err := c.Do(busyTimeout, parsePipeline(pipeline)...)
+			check(t, err)
+			for i, slot := range slots {
+				wantText(t, "the redirection", replies[i].Text, fmt.Sprint("MOVED ", slot, " ", r.Members[2].addr(clientPort)))
+			}
+		}
 	})
 }
 
-// A pipeline that also names a slot which the node has never held does not come from a slot map, whatever the order of its commands.
-func TestBroadcastOnAnOldConnectionRunsOnce(t *testing.T) {
+// node-redis 4 and 5 learn of a new master only from MOVED.
+func TestStoppingMasterRedirectsItsActiveClients(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := startTwoMasters(t, 3)
-		first, second := r.dialAs(r.Members[0], ""), r.dialAs(r.Members[1], "")
-		first.want("PING", "PONG")
-		r.migrate(1, 2, cluster.Range{From: 0, To: 4000}) // with b, but not c
-		time.Sleep(time.Second)
-		const pipeline = "INCR b; INCR c; INCR a"
-		first.want(pipeline, "MOVED 1 MOVED")
-		second.want(pipeline, "1 MOVED 1")
+		n := r.Members[0]
+		c := r.dialStrict(n, "client")
+		c.want("INCR b", "1")
+		var stopping sync.WaitGroup
+		defer stopping.Wait()
+		stopping.Go(n.Stop)
+		time.Sleep(300 * time.Millisecond)
+		c.want("INCR b", "MOVED")
 	})
-}
-
-// Clients keep their connections, and send pipelines over all shards without ever following a redirection.
-func TestForwardedPipelinesRunOnceAndInOrder(t *testing.T) {
-	long.Costly(t, "moves leaders and slots under load")
-	simulate(t, func(t *testing.T) {
-		r := startTwoMasters(t, 4)
-		var stopped atomic.Bool
-		var clients sync.WaitGroup
-		defer clients.Wait()
-		defer stopped.Store(true)
-		failing := r.Members[1]
-		for _, n := range r.withoutNode(failing) {
-			c := r.dialAs(n, oldIoredis)
-			clients.Go(func() {
-				for i := 0; !stopped.Load() && !t.Failed(); i += 2 {
-					c.want(countingPipeline(n, i))
-					time.Sleep(rand.N(40 * time.Millisecond))
-				}
-			})
-		}
-		for range long.Or(10, 1) {
-			r.appoint(2, r.Members[0])
-			r.appoint(1, failing)
-			r.migrate(1, 2, cluster.Range{From: 0, To: 4000})
-			r.migrate(2, 1, cluster.Range{From: 0, To: 4000})
-			r.appoint(2, failing)
-			r.appoint(1, r.Members[0])
-			failing.Stop()
-			r.start()
-			r.appoint(2, failing)
-			failing.Kill()
-			r.start()
-		}
-		if sumInfo(r.Members, "larder_forwarded_calls") == 0 {
-			t.Error("no call was forwarded")
-		}
-	})
-}
-
-// countingPipeline returns a pipeline that adds 2 to each of a node's counters, and its replies.
-func countingPipeline(n *Node, count int) (pipeline, replies string) {
-	var commands, texts []string
-	for _, command := range []string{"INCR", "GET", "INCR"} {
-		if command == "INCR" {
-			count++
-		}
-		for _, tag := range []string{"a", "b", "c", "d"} {
-			commands = append(commands, fmt.Sprintf("%s {%s}%s", command, tag, n.name()))
-			texts = append(texts, strconv.Itoa(count))
-		}
-	}
-	return strings.Join(commands, ";"), strings.Join(texts, " ")
 }
 
 func TestShardSubscribersAfterAMove(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := startTwoMasters(t, 4)
 		first, former := r.Members[0], r.Members[1]
-		const kept, notified, closed = "smessage a text", "sunsubscribe a 0", "EOF"
-		cases := []struct{ library, onReplica, withoutReplica string }{
-			{"", kept, notified},
-			{"go-redis(,go1.26) 9.23.0", kept, kept},
-			{"redis-py 7.4.0", kept, kept},
-			{"node-redis 6.4.0", notified, ""},
-			{"ioredis 6.2.0", notified, ""},
-			{"ioredis 5.11.1", closed, ""},
+		subscribe := func(n *Node, name string) *strictConn {
+			c := r.dialStrict(n, name)
+			c.want("SSUBSCRIBE a", "ssubscribe a 1")
+			return c
 		}
-		subscribers := map[string]*strictConn{}
-		for _, c := range cases {
-			subscribers[c.library] = r.dialAs(former, c.library)
-			subscribers[c.library].want("SSUBSCRIBE a", "ssubscribe a 1")
-		}
-		publish := func() {
+		expect := func(want string, subscribers ...*strictConn) {
+			t.Helper()
 			time.Sleep(2 * time.Second)
 			r.mustDo("SPUBLISH", "a", "text")
-		}
-		expectPush := func(library, want string) {
-			t.Helper()
-			reply, err := subscribers[library].Receive()
-			got := strings.Join(appendTexts(nil, reply), " ")
-			if err != nil {
-				got = err.Error()
+			for _, c := range subscribers {
+				reply, err := c.Receive()
+				got := strings.Join(appendTexts(nil, reply), " ")
+				if err != nil {
+					got = err.Error()
+				}
+				if got != want {
+					t.Errorf("%s has received %q, want %q", c.name, got, want)
+				}
 			}
-			if got != want {
-				t.Errorf("the subscriber of %q has received %q, want %q", library, got, want)
-			}
 		}
+		const message = "smessage a text"
+		old := subscribe(former, "the first subscriber")
 		r.appoint(2, first)
-		publish()
-		for _, c := range cases {
-			expectPush(c.library, c.onReplica)
-		}
-		r.dialAs(former, "").want("SSUBSCRIBE a; SUNSUBSCRIBE a", "ssubscribe a 1 sunsubscribe a 0")
+		r.appoint(1, former)
+		expect(message, old)
+
+		// This may be the same client, which has reloaded its map and would get each message twice.
+		moved := subscribe(first, "the subscriber at the new master")
+		expect("EOF", old)
+		returned := subscribe(former, "the subscriber that has reconnected")
+		anywhere := subscribe(r.Members[3], "the subscriber at a node without a replica")
+		expect(message, moved, returned, anywhere)
 
 		r.call(http.MethodPost, "/v1/nodes/"+former.addr(clientPort)+"/drain", nil, nil)
 		r.await("the node has no replica", func() bool { return former.info("shards") == "0" })
-		publish()
-		for _, c := range cases {
-			if c.withoutReplica != "" {
-				expectPush(c.library, c.withoutReplica)
-			}
-		}
-		r.dialAs(former, "").want("SSUBSCRIBE a", "MOVED")
-		r.dialAs(first, "").want("SSUBSCRIBE a b", "CROSSSLOT")
-		r.dialAs(former, "redis-py 7.4.0").want("SSUBSCRIBE a b", "ssubscribe a 1")
+		expect(message, returned, anywhere)
+		r.dialStrict(former, "several slots").want("SSUBSCRIBE a b", "ssubscribe a 1")
 	})
 }
 
@@ -282,15 +209,21 @@ func TestClientsLearnOfANewMaster(t *testing.T) {
 		r := startTwoMasters(t, 3)
 		first, second := r.Members[0], r.Members[1]
 		r.appoint(2, first)
-		const library = "redis-py 7.4.0"
-		scanner, counter, other := r.dialAs(first, library), r.dialAs(first, library), r.dialAs(first, "go-redis 9.23.0")
+		dial := func(name string) *strictConn {
+			c := r.dialStrict(first, name)
+			c.want("PING", "PONG")
+			return c
+		}
+		scanner, counter, flusher, informed := dial("scanner"), dial("counter"), dial("flusher"), dial("informed")
 		scanner.want("SCAN 0", "0")
 
 		r.appoint(2, second)
 		scanner.want("SCAN 1; SCAN 0; SCAN 0", "0 CLUSTERDOWN 0")
 		counter.want("SCRIPT FLUSH; DBSIZE; DBSIZE", "OK CLUSTERDOWN 0")
-		other.want("SCAN 0", "0")
-		r.dialAs(first, library).want("SCAN 0", "0")
+		flusher.want("FLUSHALL; FLUSHALL", "CLUSTERDOWN OK")
+		informed.do("CLUSTER SLOTS")
+		informed.want("SCAN 0", "0")
+		dial("new").want("SCAN 0", "0")
 
 		r.migrate(1, 2, cluster.Range{From: 0, To: 100}) // to a node that is on the client's list
 		scanner.want("SCAN 0", "0")
@@ -346,32 +279,8 @@ func TestClusterClientsBesideADeadShard(t *testing.T) {
 		if metric := "\nredis_cluster_state 0\n"; !strings.Contains(r.scrape(n), metric) {
 			t.Errorf("the metrics lack %q", metric)
 		}
-
-		// Only the first pipeline waits for the dead shard. With three shards, each has one of these keys.
-		const pipeline = "SET a 1; SET b 1; SET c 1"
-		countOf := func(prefix string) (count int) {
-			replies, err := r.dialAs(n, oldIoredis).Do(busyTimeout, parsePipeline(pipeline)...)
-			check(t, err)
-			for _, reply := range replies {
-				if strings.HasPrefix(reply.Text, prefix) {
-					count++
-				}
-			}
-			return count
-		}
-		if got := countOf("CLUSTERDOWN"); got != 1 {
-			t.Errorf("%d commands of the first pipeline got CLUSTERDOWN, want 1", got)
-		}
-		for _, delay := range []time.Duration{0, 61 * time.Second} {
-			time.Sleep(delay)
-			if got := countOf("MOVED"); got != 1 {
-				t.Errorf("%d commands got MOVED after %v, want 1", got, delay)
-			}
-		}
 		r.Members[2].Start()
 		awaitState("cluster_slots_fail:0")
-		time.Sleep(3 * time.Second)
-		r.dialAs(n, oldIoredis).want(pipeline, "OK OK OK")
 	})
 }
 
@@ -387,7 +296,7 @@ func TestClusterClientsGetExternalAddresses(t *testing.T) {
 		awaitReply := func(want string, command ...string) {
 			t.Helper()
 			r.await(fmt.Sprintf("the reply to %v has %q", command, want), func() bool {
-				replies, _ := r.dialAs(first, "").Do(busyTimeout, command)
+				replies, _ := r.dialStrict(first, "client").Do(busyTimeout, command)
 				return strings.Contains(strings.Join(appendTexts(nil, replies...), " "), want)
 			})
 		}
@@ -400,10 +309,9 @@ func TestClusterClientsGetExternalAddresses(t *testing.T) {
 		awaitReply("MOVED 15495 192.0.2.2:7002", "GET", "a")
 		awaitReply(fmt.Sprint(" 192.0.2.2:7002@", peerPort), "CLUSTER", "NODES")
 		awaitReply("port 7002 ip 192.0.2.2 endpoint 192.0.2.2", "CLUSTER", "SHARDS")
-		r.dialAs(first, oldIoredis).want("SET b 1; SET a 1", "OK OK") // nodes keep using their own addresses
 
 		r.on(second, "CONFIG", "SET", "cluster-announce-client-port", "0", "cluster-announce-client-ipv4", "")
 		awaitReply("MOVED 15495 "+second.addr(clientPort), "GET", "a")
-		r.dialAs(second, "").want("CONFIG SET cluster-announce-client-ipv4 ::1; CONFIG SET cluster-announce-client-ipv6 host", "ERR ERR")
+		r.dialStrict(second, "client").want("CONFIG SET cluster-announce-client-ipv4 ::1; CONFIG SET cluster-announce-client-ipv6 host", "ERR ERR")
 	})
 }

@@ -72,7 +72,7 @@ func (r *Run) openBackupLocation() (*backup.Place, error) {
 	return backup.Open(context.Background(), bucket)
 }
 
-// planRestore returns an error unless the backup location can be restored to a point in time.
+// planRestore returns an error unless the backup location can be restored to the present.
 func (r *Run) planRestore(at time.Time) error {
 	ctx := context.Background()
 	location, err := r.openBackupLocation()
@@ -82,6 +82,9 @@ func (r *Run) planRestore(at time.Time) error {
 	catalog, err := location.Catalog(ctx, "", "")
 	if err == nil {
 		_, _, err = planTrueTime(catalog, backup.Target{At: at, Now: at})
+	}
+	if errors.Is(err, backup.ErrIncomplete) { // no restore point has followed the time yet
+		_, err = catalog.Plan(ctx, backup.Target{})
 	}
 	return err
 }
@@ -188,7 +191,7 @@ func (r *Run) promoteStandby() error {
 		return fmt.Errorf("standby: %w", err)
 	}
 	return eventually("the standby cannot be promoted", func() error {
-		return r.standby.Members[0].call(http.MethodPost, "/v1/promote", cluster.PromoteRequest{}, nil)
+		return r.standby.Members[0].call(http.MethodPost, "/v1/promote", cluster.PromoteRequest{KeepSource: true}, nil)
 	})
 }
 
@@ -241,6 +244,9 @@ func (r *Run) verifyArchive() error {
 		return err
 	}
 	if err := h.CheckEnd(context.Background()); err != nil && len(h.Holes()) == 0 {
+		return err
+	}
+	if err := h.CheckHoles(context.Background()); err != nil {
 		return err
 	}
 	if r.Features.hasAny("clock", "wrong-start", "reset-clock", "clock-offset", "ordinary-day") { // a date may then be ambiguous

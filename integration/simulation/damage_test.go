@@ -334,8 +334,14 @@ func TestIndexCountsADamagedDocumentAsAFailure(t *testing.T) {
 		r.expect("OK", "SAVE")
 		r.flip(r.Members[0], 1)
 		r.expect("OK", "FT.CREATE", "docs", "PREFIX", "1", "doc:", "SCHEMA", "n", "NUMERIC")
-		r.await("the other documents are indexed", func() bool {
-			found, err := r.do("FT.SEARCH", "docs", "@n:[1 1]", "NOCONTENT")
+		search := []string{"FT.SEARCH", "docs", "@n:[1 1]", "NOCONTENT"}
+		r.await("the search names the damaged document", func() bool {
+			_, err := r.do(search...)
+			return strings.Contains(fmt.Sprint(err), `"doc:1" cannot be read from disk`)
+		})
+		r.eventuallyOn(r.Members[0], "DEL", "doc:1")
+		r.await("the other documents are found", func() bool {
+			found, err := r.do(search...)
 			return err == nil && found.Elements[0].Text == "2"
 		})
 		info := r.mustDo("FT.INFO", "docs").Elements

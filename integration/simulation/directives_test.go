@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -86,29 +85,5 @@ func TestLeadershipFollowsARollingChangeToClusterMode(t *testing.T) {
 		r.await("no node differs", func() bool {
 			return !slices.ContainsFunc(r.status().Directives, func(d cluster.DirectiveReport) bool { return len(d.Differing) > 0 })
 		})
-	})
-}
-
-// The previous release could not decode the directives in the metadata.
-func TestDirectivesAreRecordedOnlyAfterTheFinalization(t *testing.T) {
-	long.Test(t, "simulates a cluster")
-	simulate(t, func(t *testing.T) {
-		r := newRegion(t, 3, 1)
-		each(r.Members, func(n *Node) { n.featureLevel.Store(12) })
-		r.start()
-		for _, n := range r.Members {
-			n.Stop()
-			n.featureLevel.Store(engine.FeatureLevel)
-			r.start()
-		}
-		countRecorded := func() int {
-			return len(slices.DeleteFunc(r.status().Nodes, func(n cluster.NodeReport) bool { return n.Directives == "" }))
-		}
-		time.Sleep(5 * time.Second)
-		if count := countRecorded(); count > 0 {
-			t.Errorf("%d nodes have recorded their directives before the finalization", count)
-		}
-		r.call(http.MethodPost, "/v1/finalize", nil, nil)
-		r.await("all nodes have recorded their directives", func() bool { return countRecorded() == 3 })
 	})
 }

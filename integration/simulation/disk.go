@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/larder-db/larder/engine/store/crashtest"
 	"github.com/larder-db/larder/integration/simulation/internal/replay"
+	"github.com/larder-db/larder/internal/test/crashtest"
 	"github.com/larder-db/larder/internal/test/writeback"
 )
 

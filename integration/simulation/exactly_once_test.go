@@ -304,14 +304,15 @@ func TestCallsRunExactlyOnce(t *testing.T) {
 	}
 }
 
-// A node that is cut off reports an unknown outcome as unknown-outcome demands.
+// A node that is cut off closes the connection of a worker whose write has an unknown outcome. Other clients get an error, whatever
+// the directive unknown-outcome says.
 func TestUnknownOutcome(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 3, 1, "--replace-after", "0")
 		r.start()
 		leader := r.leader()
 		follower := r.withoutNode(leader)[0]
-		_, err := follower.Command("CONFIG", "SET", "unknown-outcome", "close")
+		_, err := leader.Command("CONFIG", "SET", "unknown-outcome", "close")
 		check(t, err)
 		var clients sync.WaitGroup
 		cut := make(chan struct{})
@@ -320,6 +321,10 @@ func TestUnknownOutcome(t *testing.T) {
 			check(t, err)
 			_, err = conn.Do(busyTimeout, []string{"INCR", "k"})
 			check(t, err)
+			if n == follower {
+				_, err = conn.Do(busyTimeout, []string{"BRPOP", "jobs", "0.01"})
+				check(t, err)
+			}
 			clients.Go(func() {
 				defer conn.Close()
 				<-cut

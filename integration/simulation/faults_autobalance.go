@@ -11,5 +11,6 @@ import (
 // switchAutoBalance mostly turns automatic balancing on. A sharded cluster starts with fewer shards than nodes, so a run has work to do.
 func switchAutoBalance(c *Cluster, s history.Step, rng *rand.Rand) error {
 	mode := pick(rng, "on", "on", "on", "once", "once", "off")
-	return c.adminNode(s).call(http.MethodPost, "/v1/auto-balance", cluster.AutoBalanceRequest{Mode: mode}, nil)
+	q := cluster.AutoBalanceRequest{Mode: mode, Databases: mode != "off" && rng.IntN(2) == 0}
+	return c.adminNode(s).call(http.MethodPost, "/v1/auto-balance", q, nil)
 }

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/integration/history"
 )
 
@@ -69,27 +68,10 @@ func (c *Cluster) stepClocks(d time.Duration) {
 	}
 }
 
-// mayHaveUncorrectedClocks reports whether the cluster may be at a feature level at which shards do not follow steps of the clocks.
-func (c *Cluster) mayHaveUncorrectedClocks() bool {
-	r, err := c.Members[0].status()
-	if err != nil {
-		return true
-	}
-	if r.Upgrade != nil {
-		return r.Upgrade.Level <= cluster.LastAutomaticLevel
-	}
-	return c.Members[0].featureLevel.Load() == cluster.LastAutomaticLevel
-}
-
 // stepAllClocks makes the clocks of all nodes wrong, and then corrects them.
 func stepAllClocks(c *Cluster, _ history.Step, rng *rand.Rand) (string, func()) {
 	wrong := pick(rng, 5*time.Second, time.Minute, 2*time.Hour, year) * pick[time.Duration](rng, 1, -1)
-	if c.mayHaveUncorrectedClocks() {
-		wrong = max(wrong.Abs(), time.Minute) // the shards do not follow, and a step back would slow them
-		c.setClockErrors(wrong)
-	} else {
-		c.stepClocks(wrong)
-	}
+	c.stepClocks(wrong)
 	return fmt.Sprintf("all clocks step to %v ahead", wrong), func() { c.stepClocks(0) }
 }
 
@@ -97,7 +79,7 @@ func stepAllClocks(c *Cluster, _ history.Step, rng *rand.Rand) (string, func()) 
 // whole run, unlike those that are added later.
 func (r *Run) startSource() error {
 	c := r.source
-	if !r.Features["clock-offset"] || r.Features["upgrade"] {
+	if !r.Features["clock-offset"] {
 		return c.start()
 	}
 	c.setClockErrors(-10 * time.Minute)

@@ -11,7 +11,7 @@ import (
 	"github.com/larder-db/larder/internal/verdict"
 )
 
-// roundsScript runs ARGV[1] rounds of about roundSteps steps, and counts them in its key. The count shows where it was stopped.
+// roundsScript runs ARGV[1] rounds of about roundSteps steps, and counts them in its key. A stopped script leaves none.
 const roundsScript = `for round = 1, ARGV[1] do
 	redis.call('INCR', KEYS[1])
 	for i = 1, 100000 do end
@@ -44,7 +44,7 @@ func stopScript(r *Run, s history.Step, rng *rand.Rand) (err error) {
 	return err
 }
 
-// isStopped reports whether err is the reply of a script that has exceeded script-max-steps.
+// isStopped reports whether err is the reply of a script that has exceeded script-max-steps, or is refused because of that.
 func isStopped(err error) bool {
-	return err != nil && strings.Contains(err.Error(), "used up its budget of steps")
+	return err != nil && (strings.Contains(err.Error(), "used up its budget of steps") || strings.Contains(err.Error(), "stopped at a limit"))
 }

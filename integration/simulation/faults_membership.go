@@ -66,10 +66,16 @@ func moveReplica(c *Cluster, s history.Step, rng *rand.Rand) error {
 		cluster.StartMove{Shard: shard, From: from, To: to}, nil)
 }
 
-// drain drains a node, and undrains it at the end of the step.
-func drain(c *Cluster, s history.Step, _ *rand.Rand) error {
+// drain drains a node, and undrains it at the end of the step. If the run's shards come and go, it may also merge some.
+func drain(c *Cluster, s history.Step, rng *rand.Rand) error {
 	n := c.Members[s.Nodes[0]].addr(clientPort)
-	err := c.adminNode(s).call(http.MethodPost, cluster.NodePath(n, "/drain"), nil, nil)
+	keepShards := !c.reshards || rng.IntN(2) == 0
+	var err error
+	if keepShards {
+		err = c.adminNode(s).call(http.MethodPost, cluster.NodePath(n, "/drain"), nil, nil)
+	} else {
+		err = c.adminNode(s).call(http.MethodPost, "/v1/drain", cluster.DrainRequest{Nodes: []string{n}}, nil)
+	}
 	time.Sleep(s.Duration)
 	return errors.Join(err, c.adminNode(s).call(http.MethodPost, cluster.NodePath(n, "/undrain"), nil, nil))
 }

@@ -17,7 +17,7 @@ import (
 const ordinaryWindow = 3 * time.Second
 
 // growingData lists the features that could fill the nodes during an ordinary day.
-var growingData = append([]string{"histories", "queues", "huge-collection", "cold-scripts", "shared-connections", "heavy-clients", "shards", "databases"}, otherLimits...)
+var growingData = append([]string{"histories", "queues", "huge-collection", "cold-scripts", "shared-connections", "heavy-clients", "deferred-lookups", "shards", "databases"}, otherLimits...)
 
 // ordinaryEvent is one event of an ordinary day.
 type ordinaryEvent struct {

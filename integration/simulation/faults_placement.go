@@ -34,6 +34,9 @@ func (r *Run) spreadableDatabases() []int {
 	if r.Features["shared-connections"] {
 		list = append(list, sharedDB)
 	}
+	if r.Features["no-backup"] {
+		list = append(list, omittedDB, omittedDB)
+	}
 	if r.Features["histories"] {
 		list = append(list, 0)
 	}
@@ -43,7 +46,7 @@ func (r *Run) spreadableDatabases() []int {
 // moveDatabase is the operation that puts a database, or sometimes several, on a random or a new shard.
 func moveDatabase(r *Run, s history.Step, rng *rand.Rand) error {
 	used := r.spreadableDatabases()
-	for name, db := range map[string]int{"queues": queueDB, "huge-collection": hugeDB, "forwarding": forwardingDB, "cold-scripts": coldDB, "redelivery": redeliveryDB} {
+	for name, db := range map[string]int{"queues": queueDB, "huge-collection": hugeDB, "forwarding": forwardingDB, "cold-scripts": coldDB, "redelivery": redeliveryDB, "deferred-lookups": overwritesDB} {
 		if r.Features[name] {
 			used = append(used, db, db)
 		}

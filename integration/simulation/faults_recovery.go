@@ -48,7 +48,8 @@ func recoverShards(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) 
 	if err = via.awaitCaughtUp(); err == nil {
 		lost[1].Kill()
 		time.Sleep(time.Second + randomDuration(rng, 2*time.Second))
-		plan, err = via.recoverShards(cluster.RecoverRequest{All: true, Empty: true, AcceptDataLoss: true}) // a new shard may lose its only voter
+		// A new shard may lose its only voter.
+		plan, err = via.recoverShards(cluster.RecoverRequest{All: true, FromBackup: true, Empty: true, AcceptDataLoss: true})
 	}
 	if err != nil || len(plan.Shards) == 0 {
 		return fmt.Sprintf("%s %s: %v", skipped, description, err), restart

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/integration/history"
+	"github.com/larder-db/larder/server/config"
 )
 
 // remountVolume makes one node lose acknowledged entries without a reboot. No write may be lost.
@@ -24,16 +25,25 @@ func remountVolume(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) 
 // loseVolumeAfter calls write while a minority is down, and while the node acknowledges entries before it syncs them. The node
 // then loses those entries, and restarts with that minority. The nodes that have the entries are left down.
 func (n *Node) loseVolumeAfter(write func()) {
-	others := slices.DeleteFunc(slices.Clone(n.cluster.Members), func(m *Node) bool { return m == n })
-	minority := others[:n.cluster.replicas()/2]
-	if _, err := n.Command("CONFIG", "SET", "appendfsync", "everysec"); err != nil { // it lasts until the restart
+	// Unlike CONFIG SET, this changes only one node, and only until its restart.
+	if c := n.process.config.Load(); c == nil || c.Set([]config.Pair{{Name: "appendfsync", Value: "everysec"}}, true) != nil {
 		return
 	}
+	n.returnWithMinority(write, func() {
+		boots := n.disk.boots
+		n.crash(0, 0)
+		n.disk.boots = boots
+	})
+}
+
+// returnWithMinority calls write while a minority is down, and then forget, which stops the node. Only the node and that minority
+// are running afterwards.
+func (n *Node) returnWithMinority(write, forget func()) {
+	others := slices.DeleteFunc(slices.Clone(n.cluster.Members), func(m *Node) bool { return m == n })
+	minority := others[:n.cluster.replicas()/2]
 	each(minority, (*Node).Kill)
 	write()
-	boots := n.disk.boots
-	n.crash(0, 0)
-	n.disk.boots = boots
+	forget()
 	each(others, (*Node).Kill)
 	n.Start()
 	each(minority, (*Node).Start)

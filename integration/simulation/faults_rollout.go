@@ -35,21 +35,17 @@ func drainAndStop(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
 	return fmt.Sprintf("drain and stop %s with a delay of %d s", names, delay), func() { each(chosen, (*Node).Start) }
 }
 
-// startAtPreviousLevel makes the nodes announce the feature level of an earlier release, until upgradeAndWipe. Half of the seeds
-// skip up to four releases.
-func (c *Cluster) startAtPreviousLevel(seed uint64) {
-	const last = cluster.RollbackLevel
-	levels := []int32{cluster.LastAutomaticLevel, last - 3, last - 2, last - 1, last, last, last, last}
-	c.previousLevel = levels[seed%uint64(len(levels))]
+// startAtPreviousLevel makes the nodes announce the feature level of the previous release, until upgradeAndWipe.
+func (c *Cluster) startAtPreviousLevel() {
 	for _, n := range c.Members {
-		n.featureLevel.Store(c.previousLevel)
+		n.featureLevel.Store(cluster.MinLevel)
 	}
 }
 
 // upgradeAndWipe upgrades the nodes in turn. On the way, while their feature levels differ, a node loses its disk and returns
 // with either release. Some nodes may then go back and forward again, and the upgrade is usually finalized.
 func upgradeAndWipe(c *Cluster, s history.Step, rng *rand.Rand) (string, func()) {
-	if c.previousLevel == 0 || c.Members[0].featureLevel.Load() != c.previousLevel {
+	if c.Members[0].featureLevel.Load() != cluster.MinLevel {
 		return skipped + " upgrade", noUndo
 	}
 	restart := func(list []int, level int32) {
@@ -66,7 +62,7 @@ func upgradeAndWipe(c *Cluster, s history.Step, rng *rand.Rand) (string, func())
 	early := 1 + rng.IntN(len(s.Nodes)-1)
 	upgrade(s.Nodes[:early])
 	at := rng.IntN(len(s.Nodes))
-	lost, level := s, pick(rng, engine.FeatureLevel, c.previousLevel)
+	lost, level := s, pick[int32](rng, engine.FeatureLevel, cluster.MinLevel)
 	lost.Nodes = []int{s.Nodes[at], s.Nodes[(at+1)%len(s.Nodes)]}
 	c.Members[lost.Nodes[0]].featureLevel.Store(level)
 	description, awaitReturn := wipe(c, lost, rng)
@@ -75,7 +71,7 @@ func upgradeAndWipe(c *Cluster, s history.Step, rng *rand.Rand) (string, func())
 		upgrade(lost.Nodes[:1])
 	}
 	if rng.IntN(2) == 0 {
-		restart(s.Nodes[:early], c.previousLevel)
+		restart(s.Nodes[:early], cluster.MinLevel)
 		upgrade(s.Nodes[:early])
 	}
 	if rng.IntN(4) > 0 {

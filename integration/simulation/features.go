@@ -186,16 +186,23 @@ var features = []feature{
 	{name: "link-compression", percent: 40, replicated: true},
 	{name: "redelivery", percent: 60, workload: newRedelivery},
 	{name: "remount", percent: 50, replicated: true, exclusive: true, targetsLeader: true, inject: inSource(remountVolume)},
+	{name: "shared-settings", percent: 30, workload: newSharedSettings},
 	{name: "heavy-clients", percent: 50, workload: newHeavyClients},
 	{name: "planned-hand-over", percent: 40, replicated: true, weight: 4, impact: history.HandsOver, inject: inSource(plannedHandOver)},
 	{name: "comeback", percent: 30, replicated: true, weight: 3, targetsLeader: true, impact: history.StopsNodes, inject: inSource(comeback)},
 	{name: "recover-shard", percent: 40, needs: []string{"shards"}, exclusive: true, inject: inSource(recoverShards)},
 	{name: "recover-database", percent: 40, needs: []string{"databases"}, exclusive: true, inject: inSource(recoverShards)},
+	{name: "branches", percent: 25}, // recoveries that lose writes, with restores, standbys and pruning, in a further cluster
 	{name: "long-commands", percent: 40, weight: 6, inject: inSource(longCommands)},
 	{name: "new-addresses", percent: 40, replicated: true, weight: 1, exclusive: true, impact: history.DisturbsLinks, inject: inSource(changeAddresses)},
 	{name: "auto-balance", percent: 50, needs: []string{"shards"}, weight: 3, operation: onSource(switchAutoBalance)},
 	{name: "auto-balance-databases", percent: 50, needs: []string{"databases", "spread-database"}, weight: 3, operation: onSource(switchAutoBalance)},
 	{name: "stop-script", percent: 70, needs: []string{"cold-scripts"}, weight: 3, impact: history.Harmless, operation: stopScript},
+	{name: "emptied-volume", percent: 25, replicated: true, exclusive: true, targetsLeader: true, inject: inSource(emptyVolume)},
+	{name: "rolled-back-volume", percent: 60, replicated: true, exclusive: true, targetsLeader: true, inject: inSource(rollBackVolume)},
+	{name: "deferred-lookups", percent: 50, workload: newOverwrites},
+	{name: "no-backup", percent: 70, needs: []string{"databases", "archive"}, workload: newOmitted},
+	{name: "unmounted-volume", percent: 80, needs: []string{"single-node", "archive"}, exclusive: true, inject: inSource(unmountVolume)},
 }
 
 // otherLimits lists the features that explain evictions and refused writes in a cache that is below the limit of its nodes.
@@ -205,25 +212,40 @@ var otherLimits = []string{"db-limit", "feeds"}
 var conflicts = func() [][]string {
 	// The server rules these out. In cluster mode it has one database and redirects; without overflow, all keys are in memory.
 	sets := [][]string{{"shards", "databases"}, {"shards", "forwarding"}, {"no-overflow", "huge-collection"}, {"no-overflow", "cold-scripts"}}
-	sets = append(sets, []string{"no-overflow", "shared-connections"})
+	sets = append(sets, []string{"no-overflow", "shared-connections"}, []string{"no-overflow", "deferred-lookups"})
 	// An outcome may be unknown before the finalization, and in a new shard without followers.
 	for _, name := range []string{"lone-failover", "cut-link", "nameless-failover"} {
 		sets = append(sets, []string{name, "upgrade"}, []string{name, "databases"})
 	}
 	// Redelivery needs a database of its own, and a finalized cluster.
-	sets = append(sets, []string{"redelivery", "shards"}, []string{"redelivery", "upgrade"})
+	sets = append(sets, []string{"redelivery", "shards"})
+	// So does BACKUP no, whose moves also need room.
+	for _, name := range []string{"upgrade", "maxdisk", "no-overflow"} {
+		sets = append(sets, []string{"no-backup", name})
+	}
 	// A new shard has a single voter, which a remount would cost acknowledged writes.
 	sets = append(sets, []string{"remount", "shards"}, []string{"remount", "databases"})
+	// So would a rollback, after which a node also lacks its claim to the backup location.
+	for _, name := range []string{"shards", "databases", "archive"} {
+		sets = append(sets, []string{"rolled-back-volume", name})
+	}
 	// A recovery needs a finalized cluster, and the loss of two nodes must stop a shard.
 	for _, name := range recoveryFeatures {
 		sets = append(sets, []string{name, "upgrade"}, []string{name, "five-voters"}, []string{name, "read-replica"})
-		sets = append(sets, []string{name, "maxdisk"}, []string{name, "no-overflow"}) // full nodes have no room for the new replicas
+	}
+	// Full nodes must evict keys for the replicas of a recovered shard. Feeds and durable databases allow that only in part, and
+	// the other features check that nothing is evicted.
+	for _, limit := range []string{"maxdisk", "no-overflow"} {
+		sets = append(sets, []string{"recover-database", limit})
+		for _, name := range []string{"feeds", "ordinary-day", "move-near-maxdisk", "move-near-maxmemory"} {
+			sets = append(sets, []string{"recover-shard", limit, name})
+		}
 	}
 	// Only one fault can be early; slow-disks, bad-links and bridge combine freely.
 	sets = append(sets, []string{"degraded-disk", "degraded-links"}, []string{"degraded-disk", "cut-link"}, []string{"degraded-links", "cut-link"})
 	// In cluster mode there is only one database, so these workloads would lose keys to the cache's limit. The cache's own
 	// checks cover limits in cluster mode, and the feature databases has these workloads with limits and several shards.
-	for _, durable := range []string{"histories", "replica-reads", "queues", "huge-collection", "ledger", "cold-scripts", "tracking", "shared-connections", "heavy-clients"} {
+	for _, durable := range []string{"histories", "replica-reads", "queues", "huge-collection", "ledger", "cold-scripts", "tracking", "shared-connections", "heavy-clients", "deferred-lookups"} {
 		for _, limit := range []string{"db-limit", "maxdisk", "no-overflow"} {
 			sets = append(sets, []string{"shards", durable, limit})
 		}

@@ -69,7 +69,7 @@ var seedSizes = []seedSize{
 }
 
 // costlyFeatures add nodes or much data. Each about doubles the CPU time of a small seed.
-var costlyFeatures = []string{"five-voters", "read-replica", "standby", "maxdisk", "no-overflow", "huge-collection", "cold-scripts"}
+var costlyFeatures = []string{"five-voters", "read-replica", "standby", "maxdisk", "no-overflow", "huge-collection", "cold-scripts", "branches"}
 
 // cheapFeatures add checks at little cost, and excuse no failure.
 var cheapFeatures = []string{"replica-reads", "expiry", "field-ttls", "scripts", "grace", "locks", "rate-limits", "blackout"}
@@ -100,7 +100,7 @@ func (s seedSize) draws(seed uint64, f feature) bool {
 // excludes all that are not forced.
 func DrawFeatures(seed uint64, filter string) (FeatureSet, error) {
 	set, excluded := FeatureSet{}, FeatureSet{}
-	for _, word := range strings.Fields(filter) {
+	for word := range strings.FieldsSeq(filter) {
 		name, exclude := strings.CutPrefix(word, "-")
 		if _, known := lookupFeature(name); !known && word != "only" {
 			return nil, fmt.Errorf("unknown feature %q: integration/simulation/features.go lists the features", name)

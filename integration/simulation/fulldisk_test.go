@@ -18,7 +18,7 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/integration/history"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/datadir"
 )
 
 // A node's disk fills up just as the node removes a replica. The node keeps running, and deletes the replica's files once
@@ -44,7 +44,7 @@ func TestReplicaLeavesAFullDisk(t *testing.T) {
 		n.disk.free()
 		for _, shard := range []uint32{1, 2} {
 			r.await("the directory is removed", func() bool {
-				_, err := n.disk.files.Stat(filepath.Join(n.dir, "0", node.ShardFolder(shard)))
+				_, err := n.disk.files.Stat(filepath.Join(n.dir, "0", datadir.ShardName(shard)))
 				return errors.Is(err, fs.ErrNotExist)
 			})
 		}

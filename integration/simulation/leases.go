@@ -127,7 +127,7 @@ func (r *Run) configureReads(c *Cluster) (directives []string) {
 		c.useLeaseReads(r.Seed)
 	}
 	for _, d := range [][3]string{
-		{"follower-leases", "--follower-leases", "yes"}, {"replica-reads", "--linearizable-replica-reads", "yes"}, {"read-replica", "--read-replicas", "1"},
+		{"follower-leases", "--follower-leases", "yes"}, {"read-replica", "--read-replicas", "1"},
 		{"link-compression", "--link-compression", "yes"},
 	} {
 		if r.Features[d[0]] {

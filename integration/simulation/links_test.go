@@ -163,7 +163,7 @@ func TestStatusNamesAFollowerThatDoesNotAdvance(t *testing.T) {
 		r := newRegion(t, 3, 1)
 		r.start()
 		leader, follower := r.leader(), r.Members[2]
-		defer r.setLinks(LinkState{MaxPacket: 32 << 10}, [2]string{leader.ip, follower.ip})() // probes pass
+		defer r.setLinks(LinkState{MaxPacket: 8 << 10}, [2]string{leader.ip, follower.ip})() // probes pass
 		r.expect("OK", "SET", "large", strings.Repeat("x", 50<<10))
 		time.Sleep(6 * time.Second)
 		r.expectOutlook(follower, "Node "+follower.addr(clientPort)+" in shard 1 (led by "+leader.addr(clientPort)+") acknowledges no entries", "The loss of one more node")

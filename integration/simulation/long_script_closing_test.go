@@ -96,12 +96,12 @@ func TestOfflineRecoveryStopsAScript(t *testing.T) {
 		r.speedUp()
 		directives := n.extraArgs
 		n.extraArgs = append([]string{"--script-max-steps", "1000000"}, directives...)
-		_, err := n.recoverOffline(recovery.RecoverOptions{})
+		_, err := n.recoverOffline(recovery.RecoverOptions{Clone: true})
 		check(t, err)
 		n.extraArgs = directives
 		r.start()
-		if got := r.awaitCount("rounds"); got < longRounds || got > longRounds+1 {
-			t.Errorf("the script has run %d rounds, want about %d", got, longRounds)
+		if got := r.awaitCount("rounds"); got != 0 {
+			t.Errorf("%d rounds of the script count, want none", got)
 		}
 	})
 }

@@ -85,17 +85,17 @@ func (r *region) wantStopped(reply nodes.Reply) {
 }
 
 // TestStoppedScriptIsTheSameEverywhere ends a long script beside a fault. All replicas, their replays, a standby, and a restore to a time
-// between the script's entry and its verdict must then have the same data.
+// between the script's entry and its verdict must then have the same data, which is that from before the script if it was stopped.
 func TestStoppedScriptIsTheSameEverywhere(t *testing.T) {
 	const overrunRounds = longRounds + 20 // those of the first leader before the fault
 	cases := []struct {
-		name     string
-		nodes    int
-		rounds   int
-		min, max int // of the rounds that count
-		end      func(r *region, leader *Node, result func() nodes.Reply)
+		name   string
+		nodes  int
+		rounds int
+		want   int // the rounds that count
+		end    func(r *region, leader *Node, result func() nodes.Reply)
 	}{
-		{"the leader is cut off", 3, endlessRounds, longRounds, overrunRounds - 10, func(r *region, leader *Node, _ func() nodes.Reply) {
+		{"the leader is cut off", 3, endlessRounds, 0, func(r *region, leader *Node, _ func() nodes.Reply) {
 			undo := r.setLinks(LinkState{Cut: true}, r.links(leader.index, r.others(leader), true, true)...)
 			r.awaitNextLeader(leader)
 			r.lowerLimit()
@@ -103,26 +103,27 @@ func TestStoppedScriptIsTheSameEverywhere(t *testing.T) {
 			undo()
 			r.await("the former leader undoes its rounds", func() bool { return strings.Contains(leader.output.String(), "given up a long script") })
 		}},
-		{"a single node restarts", 1, endlessRounds, longRounds, overrunRounds - 10, func(r *region, n *Node, _ func() nodes.Reply) {
+		{"a single node restarts", 1, endlessRounds, 0, func(r *region, n *Node, _ func() nodes.Reply) {
 			n.Kill()
 			n.Start()
 			r.await("INFO names the script", func() bool { return n.info("larder_busy_script") == script.Hash([]byte(roundsScript)) })
 			r.lowerLimit()
 		}},
-		{"no fault", 3, endlessRounds, overrunRounds - 1, overrunRounds + 5, stopAtOnce},
-		{"no fault on a single node", 1, endlessRounds, overrunRounds - 1, overrunRounds + 5, stopAtOnce},
-		{"the leader is killed", 3, endlessRounds, longRounds, overrunRounds - 10, func(r *region, leader *Node, _ func() nodes.Reply) {
+		{"SCRIPT KILL", 3, endlessRounds, 0, killScript},
+		{"no fault", 3, endlessRounds, 0, stopAtOnce},
+		{"no fault on a single node", 1, endlessRounds, 0, stopAtOnce},
+		{"the leader is killed", 3, endlessRounds, 0, func(r *region, leader *Node, _ func() nodes.Reply) {
 			leader.Kill()
 			r.awaitNextLeader(leader)
 			r.lowerLimit()
 			leader.Start()
 			r.eventuallyOn(leader, "PING")
 		}},
-		{"the next leader lets it finish", 3, overrunRounds + 30, overrunRounds + 30, overrunRounds + 30, func(r *region, leader *Node, _ func() nodes.Reply) {
+		{"the next leader lets it finish", 3, overrunRounds + 30, overrunRounds + 30, func(r *region, leader *Node, _ func() nodes.Reply) {
 			r.freeze(leader)
 			r.speedUp()
 		}},
-		{"a single node is shut down", 1, endlessRounds, longRounds, overrunRounds - 10, func(r *region, n *Node, _ func() nodes.Reply) {
+		{"a single node is shut down", 1, endlessRounds, 0, func(r *region, n *Node, _ func() nodes.Reply) {
 			n.process.savesAtStop.Store(true)
 			n.Stop()
 			r.speedUp()
@@ -142,6 +143,8 @@ func TestStoppedScriptIsTheSameEverywhere(t *testing.T) {
 				standby.start()
 
 				leader := r.leader()
+				r.mustDo("SET", "rounds", "0")
+				before := r.mustDo("DEBUG", "DIGEST").Text
 				r.slowDown()
 				result, _ := r.send(leader, runRounds("rounds", c.rounds))
 				time.Sleep(time.Second)
@@ -150,8 +153,8 @@ func TestStoppedScriptIsTheSameEverywhere(t *testing.T) {
 				c.end(r, leader, result)
 
 				count := r.awaitCount("rounds")
-				if count < c.min || count > c.max {
-					t.Errorf("%d rounds count, want %d to %d", count, c.min, c.max)
+				if count != c.want {
+					t.Errorf("%d rounds count, want %d", count, c.want)
 				}
 				// DEBUG DIGEST reads one replica, which may still be running the script.
 				check(t, awaitSameData(r.Members))
@@ -172,6 +175,9 @@ func TestStoppedScriptIsTheSameEverywhere(t *testing.T) {
 				restored := newRegion(t, 1, 1, "--restore-from", location, "--restore-at", during.UTC().Format(time.RFC3339Nano))
 				restored.start()
 				restored.expect("0", "EXISTS", "after")
+				if c.want == 0 {
+					restored.expect(before, "DEBUG", "DIGEST")
+				}
 				restored.mustDo("SET", "after", "1")
 				restored.expect(digest, "DEBUG", "DIGEST")
 			})
@@ -179,13 +185,16 @@ func TestStoppedScriptIsTheSameEverywhere(t *testing.T) {
 	}
 }
 
+func killScript(r *region, leader *Node, result func() nodes.Reply) {
+	r.on(leader, "SCRIPT", "KILL")
+	r.speedUp()
+	r.wantStopped(result())
+}
+
 // stopAtOnce stops the script although another change of the configuration waits for its end.
 func stopAtOnce(r *region, leader *Node, result func() nodes.Reply) {
 	r.send(leader, []string{"CONFIG", "SET", "maxmemory", "65mb"})
 	time.Sleep(maxPause)
-	if _, err := leader.Command("SCRIPT", "KILL"); err == nil || !strings.Contains(err.Error(), "CONFIG SET script-max-steps") {
-		r.t.Errorf("SCRIPT KILL: %v, want an error that names the exit", err)
-	}
 	r.lowerLimit()
 	r.wantStopped(result())
 }
@@ -204,7 +213,6 @@ func TestArchiveCarriesVerdictsFromBeforeARestart(t *testing.T) {
 		time.Sleep(time.Second)
 		r.lowerLimit()
 		r.wantStopped(result())
-		count := r.awaitCount("rounds")
 		r.mustDo("SAVE")
 		n.Kill()
 		r.start()
@@ -212,7 +220,7 @@ func TestArchiveCarriesVerdictsFromBeforeARestart(t *testing.T) {
 
 		restored := newRegion(t, 1, 1, "--restore-from", location)
 		restored.start()
-		restored.expect(strconv.Itoa(count), "GET", "rounds")
+		restored.expect("0", "EXISTS", "rounds")
 	})
 }
 
@@ -277,8 +285,8 @@ func TestEachScriptOfATransactionHasAVerdict(t *testing.T) {
 			r.wantStopped(replies[2])
 			r.on(leader, "DEBUG", "RELOAD", "NOSAVE")
 			r.expect(strconv.Itoa(longRounds+10), "GET", "first")
-			if got := r.awaitCount("second"); got > longRounds+1 {
-				t.Errorf("the second script has run %d rounds, want about %d", got, longRounds)
+			if got := r.awaitCount("second"); got != 0 {
+				t.Errorf("%d rounds of the second script count, want none", got)
 			}
 			check(t, awaitSameData(r.Members))
 		})

@@ -10,9 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/integration/nodes"
-	"github.com/larder-db/larder/internal/calltag"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/redistest"
 )
@@ -129,12 +127,9 @@ func (r *region) killAndReset(n *Node) func(leader *Node) {
 }
 
 // startForwarder starts a cluster, and returns a node that does not lead. That is no voter if there is such a node.
-func startForwarder(t *testing.T, count, voters int, level int32, directives ...string) (*region, *Node) {
+func startForwarder(t *testing.T, count, voters int, directives ...string) (*region, *Node) {
 	r := newRegion(t, count, 1, append(directives, "--replace-after", "0", "--follower-reads", "no")...)
 	r.voters = voters
-	for _, n := range r.Members {
-		n.featureLevel.Store(level)
-	}
 	r.start()
 	others := r.withoutNode(r.awaitNextLeader(nil))
 	voting, _ := r.roles()
@@ -154,7 +149,7 @@ func TestOvertakenReadsSurviveTheLeader(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
-				r, n := startForwarder(t, c.nodes, c.voters, 0, "--read-replicas", strconv.Itoa(c.readers))
+				r, n := startForwarder(t, c.nodes, c.voters, "--read-replicas", strconv.Itoa(c.readers))
 				r.await("the read replicas exist", func() bool { _, readers := r.roles(); return len(readers) == c.readers })
 				var clients []func()
 				for name, pipeline := range overtakenReads {
@@ -180,7 +175,7 @@ func TestOvertakenRepliesMayExceedTheHeap(t *testing.T) {
 	long.Costly(t, "keeps 20 MB of replies")
 	for _, count := range []int{3, 4} {
 		simulate(t, func(t *testing.T) {
-			r, n := startForwarder(t, count, 3, 0)
+			r, n := startForwarder(t, count, 3)
 			var clients []func()
 			for i := range 4 { // 5 MB each
 				pipeline := "INCR @n" + strings.Repeat("; LRANGE @list 0 99; LPOP @list", 50)
@@ -194,7 +189,7 @@ func TestOvertakenRepliesMayExceedTheHeap(t *testing.T) {
 func TestInterruptedReplyIsReplaced(t *testing.T) {
 	for _, pipeline := range []string{"LRANGE @list 0 -1; DEL @list", "LRANGE @list 0 -1"} {
 		simulate(t, func(t *testing.T) {
-			r, n := startForwarder(t, 4, 3, 0)
+			r, n := startForwarder(t, 4, 3)
 			client := r.newPipelineClient(n, "").rehearse(pipeline, pipeline)
 			r.whileRepliesAreHeld(n, LinkState{Rate: 1 << 20}, r.killAndReset(n), client)
 		})
@@ -205,7 +200,7 @@ func TestInterruptedReplyIsReplaced(t *testing.T) {
 func TestHugeReplyOfAWriteIsCompleted(t *testing.T) {
 	long.Costly(t, "sends replies of 12 MB")
 	simulate(t, func(t *testing.T) {
-		r, n := startForwarder(t, 4, 3, 0)
+		r, n := startForwarder(t, 4, 3)
 		const script = "EVAL return(string.rep(redis.call('GETDEL',KEYS[1])..'.',12000)) 1 @text"
 		r.whileRepliesAreHeld(n, LinkState{Rate: 10 << 20}, func(leader *Node) {
 			time.Sleep(850 * time.Millisecond)
@@ -215,41 +210,10 @@ func TestHugeReplyOfAWriteIsCompleted(t *testing.T) {
 	})
 }
 
-// Until an upgrade is finalized, only the leader can answer DUMP.
-func TestFormerLeaderAnswersOvertakenReads(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		r, n := startForwarder(t, 3, 3, calltag.ReadsLevel-1)
-		client := r.newPipelineClient(n, "").rehearse("a slow reply", "INCR @n; MGET"+strings.Repeat(" @text", 1500)+"; DUMP @text; DEL @text")
-		r.whileRepliesAreHeld(n, LinkState{Rate: 1 << 20}, func(leader *Node) {
-			r.transferLeadership(r.Members[3-leader.index-n.index])
-			r.awaitNextLeader(leader)
-			time.Sleep(2 * time.Second)
-		}, client)
-	})
-}
-
-func TestWaitIgnoresFailedReads(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		r, n := startForwarder(t, 3, 3, calltag.ReadsLevel-1)
-		var clients []func()
-		for _, name := range []string{"DUMP", "script in a transaction"} {
-			c := r.newPipelineClient(n, fmt.Sprint(len(clients), ":"))
-			c.createKeys()
-			clients = append(clients, func() {
-				got := c.do(overtakenReads[name] + "; WAIT 1 0")
-				if tail := fmt.Sprintf("%.11s", got[max(len(got)-3, 0):]); tail != "[CLUSTERDOWN 1 1]" {
-					t.Errorf("%s: got %s, want a failed read, a deleted key and one replica", name, tail)
-				}
-			})
-		}
-		r.loseReplies(n, clients...)
-	})
-}
-
 // The leader's last replies arrive while the follower knows no leader.
 func TestWaitCountsTheQuorumDuringAHandover(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		r, n := startForwarder(t, 3, 3, 0)
+		r, n := startForwarder(t, 3, 3)
 		client := r.newPipelineClient(n, "").rehearse("WAIT", "INCR @n; WAIT 1 0")
 		r.whileRepliesAreHeld(n, LinkState{Cut: true}, func(leader *Node) {
 			next := r.Members[3-leader.index-n.index]
@@ -263,7 +227,7 @@ func TestWaitCountsTheQuorumDuringAHandover(t *testing.T) {
 // A starting node refuses shared links for a while, as a release before 0.8.0 does.
 func TestRestartedLeaderKeepsExactlyOnce(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		r, n := startForwarder(t, 3, 3, 0)
+		r, n := startForwarder(t, 3, 3)
 		c := r.newPipelineClient(n, "")
 		c.do("INCR @n")
 		restarted := r.Members[3-r.awaitNextLeader(nil).index-n.index]
@@ -282,7 +246,7 @@ func TestRestartedLeaderKeepsExactlyOnce(t *testing.T) {
 
 func TestKillOnTheLeaderDisconnectsForwardedClients(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		r, n := startForwarder(t, 3, 3, 0)
+		r, n := startForwarder(t, 3, 3)
 		idle, unread := r.newPipelineClient(n, "idle:"), r.newPipelineClient(n, "unread:")
 		idle.do("INCR @n")
 		unread.createKeys()
@@ -296,7 +260,7 @@ func TestKillOnTheLeaderDisconnectsForwardedClients(t *testing.T) {
 // A client that has left needs no replies, so its writes wait for no receipt.
 func TestWritesOfADepartedClientNeedNoReceipt(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		r, n := startForwarder(t, 3, 3, 0)
+		r, n := startForwarder(t, 3, 3)
 		leaving, observer := r.newPipelineClient(n, ""), r.newPipelineClient(n, "")
 		leaving.createKeys()
 		id := leaving.do("CLIENT ID")[0]
@@ -317,17 +281,10 @@ func TestTaggedScriptsAreLoggedOnce(t *testing.T) {
 	_, _ = rand.NewChaCha8([32]byte{}).Read(comment)
 	script := fmt.Sprintf("EVAL_RO return(redis.call('GET',KEYS[1]))--%x 1 @text", comment)
 	pipeline := "SET @text a; " + script + "; SET @text b; MULTI; " + script + "; EXEC; DEL @text"
-	for name, c := range map[string]struct {
-		nodes int
-		level int32
-	}{
-		"three voters":         {3, command.KeepTextsLevel},
-		"no replica":           {4, command.KeepTextsLevel},
-		"before the new level": {3, command.KeepTextsLevel - 1},
-	} {
+	for name, count := range map[string]int{"three voters": 3, "no replica": 4} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
-				r, n := startForwarder(t, c.nodes, 3, c.level)
+				r, n := startForwarder(t, count, 3)
 				leader, client := []*Node{r.awaitNextLeader(nil)}, r.newPipelineClient(n, "")
 				r.expect("OK", "ACL", "SETUSER", "app", "on", "nopass", "~*", "+@read", "+@write", "+@scripting", "+@transaction")
 				client.do("AUTH app x")
@@ -338,8 +295,8 @@ func TestTaggedScriptsAreLoggedOnce(t *testing.T) {
 					run()
 				}
 				perRound := (sumInfo(leader, "aof_current_size") - before) / rounds
-				if want := c.level >= command.KeepTextsLevel; (perRound <= maxBytesPerRound) != want {
-					t.Errorf("a pipeline adds %d bytes to the log; want at most %d: %t", perRound, maxBytesPerRound, want)
+				if perRound > maxBytesPerRound {
+					t.Errorf("a pipeline adds %d bytes to the log; want at most %d", perRound, maxBytesPerRound)
 				}
 				t.Logf("%d bytes per pipeline", perRound)
 				r.loseReplies(n, run)

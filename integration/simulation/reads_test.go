@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -153,10 +154,10 @@ func TestReadsTakeAtMostOneRoundTrip(t *testing.T) {
 	})
 }
 
-func TestReadOnlyReadsCanBeLinearizable(t *testing.T) {
+func TestReadOnlyReadsAreLinearizable(t *testing.T) {
 	disableRaftDelays(t) // a replica that lags by 30 ms replies with MOVED
 	simulate(t, func(t *testing.T) {
-		r, leader, follower := startReaders(t, "--cluster-enabled", "yes", "--linearizable-replica-reads", "yes")
+		r, leader, follower := startReaders(t, "--cluster-enabled", "yes")
 		write, read := leader.session(t), follower.session(t)
 		wantText(t, "without READONLY", read("GET n")[:5], "MOVED")
 		read("READONLY")
@@ -165,13 +166,62 @@ func TestReadOnlyReadsCanBeLinearizable(t *testing.T) {
 			wantText(t, "GET", read("GET n"), want)
 			want = write("INCR n")
 			wantText(t, "EXEC", read("MULTI", "GET n", "EXEC"), want)
+			want = write("SET key"+want+" v", "DBSIZE")
+			wantText(t, "DBSIZE", read("DBSIZE"), want)
 		}
 		defer r.setLinks(LinkState{Cut: true}, r.links(follower.index, r.others(follower), true, true)...)()
 		write("INCR n")
-		if got := read("GET n"); !strings.HasPrefix(got, "MOVED") && !strings.HasPrefix(got, "CLUSTERDOWN") {
-			t.Errorf("GET on an isolated replica = %q, want an error", got)
+		wantErrors := func(when string) {
+			t.Helper()
+			for _, command := range []string{"GET n", "DBSIZE", "SCAN 0"} {
+				if got := read(command); !strings.HasPrefix(got, "MOVED") && !strings.HasPrefix(got, "CLUSTERDOWN") {
+					t.Errorf("%s: %s on an isolated replica = %q, want an error", when, command, got)
+				}
+			}
 		}
-		wantText(t, "without the directive", read("CONFIG SET linearizable-replica-reads no", "GET n"), "40")
+		wantErrors("by default")
+		wantText(t, "a stale read", read("CONFIG SET linearizable-replica-reads no", "GET n"), "40")
+		read("CONFIG SET replica-serve-stale-data no")
+		wantErrors("with replica-serve-stale-data no")
+		read("CONFIG SET replica-serve-stale-data yes")
+		time.Sleep(15 * time.Second)
+		wantErrors("after 15 s")
+	})
+}
+
+// The console shows the rate of the status as "Requests/s".
+func TestRequestRateOfAShardCountsEachRequestOnce(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r, _, _ := startReaders(t)
+		const perNode, interval = 40, time.Second / 20 // two requests at a time
+		stop := make(chan struct{})
+		var clients sync.WaitGroup
+		for _, n := range r.Members {
+			do := n.session(t)
+			clients.Go(func() {
+				ticks := time.NewTicker(interval)
+				defer ticks.Stop()
+				for {
+					select {
+					case <-ticks.C:
+						do("SET k v")
+						do("GET k")
+					case <-stop:
+						return
+					}
+				}
+			})
+		}
+		time.Sleep(5 * time.Second)
+		got, info := int(r.status().Groups[1].Load.Requests), sumInfo(r.Members, "instantaneous_ops_per_sec")
+		close(stop)
+		clients.Wait()
+		const want = 3 * perNode
+		for name, rate := range map[string]int{"the status": got, "INFO": info} {
+			if rate < want*85/100 || rate > want*115/100 {
+				t.Errorf("%s has %d requests per second, want about %d", name, rate, want)
+			}
+		}
 	})
 }
 

@@ -84,7 +84,7 @@ func TestSurvivorInThePreviousClusterIsNotGivenUp(t *testing.T) {
 		survivors := []*Node{holder, other}
 		o.lose(slices.DeleteFunc(slices.Clone(o.Members), func(n *Node) bool { return slices.Contains(survivors, n) })...)
 		each(survivors, (*Node).Stop)
-		printed, err := other.recoverOffline(recovery.RecoverOptions{KeepSurvivors: true})
+		printed, err := other.recoverOffline(recovery.RecoverOptions{})
 		check(t, err)
 		each(survivors, (*Node).Start)
 		time.Sleep(10 * time.Second)

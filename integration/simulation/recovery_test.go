@@ -19,8 +19,8 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/recovery"
 )
 
@@ -363,8 +363,8 @@ func TestRecoveryIsARollback(t *testing.T) {
 	})
 }
 
-// A shard without a survivor returns from its backup and archived log, or empty. Both the latest state and one from
-// before the loss can be restored afterwards.
+// A shard without a survivor returns from its backup and archived log, or empty. The latest state, one from before the loss
+// and one from the outage can be restored afterwards.
 func TestRecoveryWithoutASurvivor(t *testing.T) {
 	long.Costly(t, "takes and restores backups")
 	for _, spread := range []bool{false, true} {
@@ -405,8 +405,12 @@ func testRecoveryWithoutASurvivor(t *testing.T, spread bool, source cluster.Reco
 	defer stop()
 
 	o.expectRefusal(cluster.RecoverRequest{All: true}, "no replica has survived")
-	begun := time.Now()
-	plan := o.recover(cluster.RecoverRequest{All: true, FromBackup: source == cluster.FromBackup, Empty: source == cluster.FromNothing})
+	o.expectRefusal(cluster.RecoverRequest{All: true, Empty: true}, "backup-to may have the shard")
+	begun, q := time.Now(), cluster.RecoverRequest{All: true, FromBackup: true}
+	if source == cluster.FromNothing {
+		q = cluster.RecoverRequest{Shards: dead, Empty: true}
+	}
+	plan := o.recover(q)
 	if len(plan.Shards) != len(dead) || plan.Shards[0].Source != source {
 		t.Errorf("the plan is %+v", plan)
 	}
@@ -424,10 +428,13 @@ func testRecoveryWithoutASurvivor(t *testing.T, spread bool, source cluster.Reco
 	o.awaitBackup(begun)
 	o.kill()
 
-	for _, at := range []time.Time{{}, earlier} {
+	for _, at := range []time.Time{{}, earlier, begun} {
 		directives, keys, emptied := []string{"--restore-from", location}, o.keys, dead
 		if !at.IsZero() {
 			directives, keys, emptied = append(directives, "--restore-at", at.UTC().Format(time.RFC3339Nano)), earlierKeys, nil
+		}
+		if at.Equal(begun) { // during the outage
+			keys = o.keys
 		}
 		restored := &outageTest{region: newRegion(t, 1, o.shards, directives...), keys: keys}
 		restored.reshards = true
@@ -550,11 +557,11 @@ func testRecoveryOfTheMetaGroup(t *testing.T, spread bool) {
 	time.Sleep(3 * time.Second)
 	lost := o.voters(1)
 	o.lose(lost...)
-	o.expectRefusal(cluster.RecoverRequest{All: true}, "--keep-survivors")
+	o.expectRefusal(cluster.RecoverRequest{All: true}, "larder cluster recover first")
 	survivors := o.running()
 	each(survivors, (*Node).Stop)
 
-	printed, err := survivors[0].recoverOffline(recovery.RecoverOptions{KeepSurvivors: true})
+	printed, err := survivors[0].recoverOffline(recovery.RecoverOptions{})
 	check(t, err)
 	ticket := regexp.MustCompile(`--join (\S+)-\d+`).FindStringSubmatch(printed)
 	if _, err := survivors[1].recoverOffline(recovery.RecoverOptions{Join: ticket[1] + "-1"}); err == nil || !strings.Contains(err.Error(), "had only version 1") {
@@ -583,7 +590,7 @@ func testRecoveryOfTheMetaGroup(t *testing.T, spread bool) {
 
 // recoverOffline runs larder cluster recover on a stopped node, and returns its output.
 func (n *Node) recoverOffline(o recovery.RecoverOptions) (string, error) {
-	c, _, err := config.Load(config.Options{Version: server.Version, Args: n.arguments(), Memory: 4 << 30})
+	c, _, err := config.Load(config.Options{Version: node.Version, Args: n.arguments(), Memory: 4 << 30})
 	if err != nil {
 		return "", err
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -51,6 +52,25 @@ func TestJobsReturnWhenTheWorkersNodeDies(t *testing.T) {
 				r.awaitJobs(survivor, "a b c")
 				wantText(t, "the metric", r.leader().info("larder_redelivered_elements"), "2")
 			})
+		})
+	}
+}
+
+// Celery and Huey drop a job if their next command fails. It returns if the node dies in that time, but not long after.
+func TestJobReturnsWhenTheNodeDiesRightAfterItsReply(t *testing.T) {
+	for delay, want := range map[time.Duration]string{500 * time.Millisecond: "a b", 2 * time.Second: "b"} {
+		simulate(t, func(t *testing.T) {
+			r := newRegion(t, 3, 1)
+			r.start()
+			leader, victim := r.leader(), r.follower()
+			worker := victim.session(t)
+			worker("RPUSH jobs a b")
+			wantText(t, "the pop", worker("BLPOP jobs 0"), "jobs a")
+			worker("HGET revoked a")
+			time.Sleep(delay)
+			victim.Kill()
+			time.Sleep(15 * time.Second)
+			wantText(t, fmt.Sprint("after a crash ", delay, " later"), leader.session(t)("LRANGE jobs 0 -1"), want)
 		})
 	}
 }
@@ -161,8 +181,8 @@ func (r *region) pushJobs(count int) {
 	r.expect(strconv.Itoa(count), push...)
 }
 
-// A node that restarts without a leader has only the settings of its checkpoints. It must still give a ticket to a pop that waits for
-// the leader, because the client may leave in that time.
+// A node that restarts without a leader has only the settings of its checkpoints. A pop that waits for the leader must still get a ticket,
+// because the client may leave in that time.
 func TestJobsReturnAfterAnOutageSoonAfterRedeliverWasSet(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newRegion(t, 3, 1)
@@ -183,5 +203,104 @@ func TestJobsReturnAfterAnOutageSoonAfterRedeliverWasSet(t *testing.T) {
 		each(r.Members[1:], (*Node).Start)
 		time.Sleep(10 * time.Second)
 		r.awaitJobs(first, "a b")
+	})
+}
+
+// Without any setting, a crash of the workers' node loses no job, and repeats at most one for each worker.
+func TestCrashRepeatsOneJobPerWorker(t *testing.T) {
+	for name, choose := range map[string]func(*region) *Node{"leader": (*region).leader, "follower": (*region).follower} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				const jobs, workers = 400, 4
+				r := newRegion(t, 3, 1)
+				r.start()
+				r.pushJobs(jobs)
+				victim := choose(r)
+				taken := make(chan string, jobs)
+				var running sync.WaitGroup
+				for range workers {
+					conn, err := r.Dial(victim.index)
+					check(t, err)
+					running.Go(func() {
+						defer conn.Close()
+						for {
+							replies, err := conn.Do(time.Second, []string{"BLPOP", "jobs", "0"})
+							if err != nil {
+								return
+							}
+							taken <- replies[0].Elements[1].Text
+						}
+					})
+				}
+				counts := map[string]int{}
+				for range jobs / 2 {
+					counts[<-taken]++
+				}
+				victim.Kill()
+				running.Wait()
+				close(taken)
+				for job := range taken {
+					counts[job]++
+				}
+				time.Sleep(15 * time.Second)
+				left := strings.Fields(r.Members[(victim.index+1)%3].session(t)("LRANGE jobs 0 -1"))
+				repeats := len(counts) + len(left) - jobs
+				for _, job := range left {
+					counts[job]++
+				}
+				if len(counts) != jobs || repeats > workers {
+					t.Errorf("%d jobs are lost, and %d are repeated", jobs-len(counts), repeats)
+				}
+			})
+		})
+	}
+}
+
+// The leader asks for a ticket if the client's node has not learned of the setting yet.
+func TestRedeliverCoversTheFirstPopOfEveryNode(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 3, 1)
+		r.start()
+		victim, leader := r.follower(), r.leader().session(t)
+		wantText(t, "RPUSH", leader("RPUSH jobs a b"), "2")
+		conn, err := r.Dial(victim.index)
+		check(t, err)
+		defer conn.Close()
+		_, err = conn.Do(time.Second, []string{"PING"})
+		check(t, err)
+		r.setLinks(LinkState{Cut: true}, [2]string{victim.ip, clientIP})
+		wantText(t, "DB.CONFIG", leader("DB.CONFIG 0 REDELIVER yes"), "OK")
+		if replies, err := conn.Do(2*time.Second, []string{"LPOP", "jobs"}); err == nil {
+			t.Fatalf("the client has received %v", replies)
+		}
+		wantText(t, "while the reply is pending", leader("LRANGE jobs 0 -1"), "b")
+		victim.Kill()
+		r.awaitJobs(r.leader(), "a b")
+	})
+}
+
+// A pop gets a ticket when it is sent to the next leader. By default, that must not make a non-blocking one redeliverable.
+func TestResentPlainPopIsNotRedelivered(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newRegion(t, 3, 1)
+		r.start()
+		leader, victim := r.leader(), r.follower()
+		conn, err := r.Dial(victim.index)
+		check(t, err)
+		defer conn.Close()
+		_, err = conn.Do(time.Second, []string{"RPUSH", "jobs", "a", "b"})
+		check(t, err)
+		r.setLinks(LinkState{Cut: true}, [2]string{victim.ip, clientIP})
+		reconnect := r.cutOff(leader)
+		if replies, err := conn.Do(time.Second, []string{"LPOP", "jobs"}); err == nil {
+			t.Fatalf("the client has received %v", replies)
+		}
+		time.Sleep(10 * time.Second)
+		reconnect()
+		time.Sleep(5 * time.Second)
+		r.awaitJobs(leader, "b")
+		victim.Kill()
+		time.Sleep(15 * time.Second)
+		wantText(t, "after the crash", leader.session(t)("LRANGE jobs 0 -1"), "b")
 	})
 }

@@ -196,6 +196,7 @@ func (r *Run) run(steps []history.Step) error {
 		func() error { return awaitSameData(r.source.Members) },
 		r.checkBlackout,
 		func() error { return r.verifyCopies(restoreAt) },
+		r.checkBranches,
 		r.checkNoDamage,
 	} {
 		if err := check(); err != nil || r.source.runHasFailed() {
@@ -282,13 +283,16 @@ func (r *Run) newCluster(name string, nodes int, directives ...string) *Cluster 
 	c := newCluster(r.Seed, nodes, shards, filepath.Join(r.Dir, name))
 	c.reshards = r.Features.hasAny("databases", "reshard", "ledger", "move-near-maxdisk", "move-near-maxmemory", "auto-balance")
 	c.longCommands = r.Features["long-commands"]
+	if r.Features["deferred-lookups"] {
+		c.lookupSeed = r.Seed + 1
+	}
 	c.hostNames = r.Features["host-names"]
 	directives = slices.Concat(r.configureReads(c), directives)
 	if r.Features.hasAny("auto-balance", "auto-balance-databases") {
 		directives = append(directives, "--auto-balance-after", "1")
 	}
 	if r.Features["upgrade"] && name == "source" {
-		c.startAtPreviousLevel(r.Seed)
+		c.startAtPreviousLevel()
 	}
 	for _, n := range c.Members {
 		n.extraArgs = slices.Concat(r.settings.directives(), directives)

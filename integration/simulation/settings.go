@@ -83,8 +83,9 @@ func (s *cacheSettings) roomyLimit() int {
 }
 
 func (s *cacheSettings) randomPolicy(rng *rand.Rand) string {
-	// At a node's limit, other policies would leave no room for the clients of the histories, which must be served.
-	if rng.IntN(10) < 6 || s.hasNodeLimit() && s.run.Features["histories"] {
+	// At a node's limit, other policies would leave no room for the clients of the histories, which must be served, or
+	// for the replicas of a recovered shard.
+	if rng.IntN(10) < 6 || s.hasNodeLimit() && s.run.Features.hasAny("histories", "recover-shard") {
 		return pick(rng, allKeysPolicies...)
 	}
 	return pick(rng, append([]string{"noeviction", "noeviction"}, volatilePolicies...)...)
@@ -117,6 +118,9 @@ func (s *cacheSettings) nodeLimits() (args []string) {
 	}
 	if s.run.Features["no-overflow"] {
 		args = append(args, "--overflow", "no", "--maxmemory", strconv.Itoa(maxMemoryBytes))
+	}
+	if s.hasNodeLimit() && s.run.Features["recover-shard"] {
+		args = append(args, "--evict-for-replicas", "yes")
 	}
 	return args
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/integration/simulation/internal/replay"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/lock"
 )
 
 // TestMain lets simulated time advance while a server's goroutine waits for a lock, such as that of a log on a stalled disk.

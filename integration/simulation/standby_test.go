@@ -50,7 +50,7 @@ func (r *region) catchUp() {
 
 func (r *region) promote(force bool) (p cluster.Promotion) {
 	r.t.Helper()
-	r.call(http.MethodPost, "/v1/promote", cluster.PromoteRequest{Force: force}, &p)
+	r.call(http.MethodPost, "/v1/promote", cluster.PromoteRequest{Force: force, KeepSource: true}, &p)
 	return p
 }
 

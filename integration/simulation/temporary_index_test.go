@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -163,18 +162,5 @@ func TestExpiryOfAnIndexKeepsAKeyThatIsNoLongerADocument(t *testing.T) {
 		}
 		r.expect("0", "EXISTS", "page:0", "page:2")
 		r.expect("string", "GET", "page:1")
-	})
-}
-
-// Nodes of earlier releases cannot parse the option, whatever its value.
-func TestTemporaryIndexNeedsAFinalizedUpgrade(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		r, _ := startForwarder(t, 3, 3, 12)
-		for _, seconds := range []string{"5", "-1"} {
-			_, err := r.do("FT.CREATE", "pages", "TEMPORARY", seconds, "SCHEMA", "n", "NUMERIC")
-			if !strings.Contains(fmt.Sprint(err), "larder cluster finalize") {
-				t.Errorf("TEMPORARY %s returns %v, want a refusal", seconds, err)
-			}
-		}
 	})
 }

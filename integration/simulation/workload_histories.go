@@ -37,6 +37,7 @@ func (h *histories) setup() error {
 	}
 	h.clients = &history.Workload{System: r.source, History: r.history, Clients: historyClients, Readers: r.nodeCount(), Seed: r.Seed,
 		Timeout: clientTimeout, Pause: historyPause, Documents: true, Indexed: r.Features["search"]}
+	h.clients.AtMostOnce = r.Seed%3 == 0 && !r.Features["upgrade"] // the setting needs a finalized cluster
 	return h.clients.Setup(recoveryTimeout)
 }
 
@@ -60,6 +61,9 @@ func (h *histories) run(stop <-chan struct{}) {
 func (h *histories) verify() (err error) {
 	if h.unserved != nil {
 		return h.unserved
+	}
+	if err := h.owner.source.awaitConfirmedPops(); err != nil { // an element that returned later would be missing from the dump
+		return err
 	}
 	if err := h.clients.ReadAll(recoveryTimeout); err != nil {
 		return err

@@ -115,12 +115,9 @@ func (l *ledger) scan(c *client, node int) {
 		return []string{"SCAN", cursor, "MATCH", "ledger:*", "COUNT", strconv.Itoa(size/scanPages + 1)}
 	}
 	begun := time.Now()
-	// A node forwards the pipelines of an unnamed library, which would hide the keys that it does not serve.
-	introduce := []string{"CLIENT", "SETINFO", "LIB-NAME", "larder"}
-	if replies, err = c.send(node, slices.Concat([][]string{introduce}, probes, [][]string{page("0")}, probes)); err != nil {
+	if replies, err = c.send(node, slices.Concat(probes, [][]string{page("0")}, probes)); err != nil {
 		return
 	}
-	replies = replies[1:]
 	missing := map[string]bool{}
 	for key := range ledgerKeys {
 		if !replies[key].IsError() && !replies[ledgerKeys+1+key].IsError() {

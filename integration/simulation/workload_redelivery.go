@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/integration/history"
+	"github.com/larder-db/larder/integration/nodes"
 )
 
 const (
@@ -19,16 +20,20 @@ const (
 // destructivePops are the ways in which a worker takes jobs without leaving a copy.
 var destructivePops = [][]string{
 	{"BRPOP", poppedList, "0.3"},
-	{"RPOP", poppedList, "3"},
 	{"BZPOPMIN", poppedSet, "0.3"},
 	{"BLMPOP", "0.3", "1", poppedList, "RIGHT", "COUNT", "2"},
+	{"RPOP", poppedList, "3"},
 	{"ZPOPMIN", poppedSet, "3"},
 }
 
-// redelivery has a producer, and a worker on every node, in a database with REDELIVER. Whatever happens to the workers' nodes
+// blockingPops is the number of destructivePops that are redelivered by default.
+const blockingPops = 3
+
+// redelivery has a producer, and a worker on every node. Odd seeds have REDELIVER yes, and even ones only blocking pops. Whatever happens to the workers' nodes
 // and connections, each acknowledged job reaches a worker.
 type redelivery struct {
 	owner  *Run
+	pops   [][]string
 	pushes []history.Outcome // by job
 	dump   map[string]string
 
@@ -43,8 +48,12 @@ func jobName(i int) string { return "job" + strconv.Itoa(i) }
 func (d *redelivery) setup() error {
 	c := d.owner.source.newClient(redeliveryDB)
 	defer c.close()
-	_, err := c.retry("DB.CONFIG", strconv.Itoa(redeliveryDB), "POLICY", "noeviction", "REDELIVER", "yes")
-	time.Sleep(time.Second) // until all nodes have the setting
+	setting := "yes"
+	d.pops = destructivePops
+	if d.owner.Seed%2 == 0 {
+		setting, d.pops = "default", destructivePops[:blockingPops]
+	}
+	_, err := c.retry("DB.CONFIG", strconv.Itoa(redeliveryDB), "POLICY", "noeviction", "REDELIVER", setting)
 	return err
 }
 
@@ -56,7 +65,7 @@ func (d *redelivery) run(stop <-chan struct{}) {
 			defer c.close()
 			every(redeliveryInterval, stop, func() {
 				c.node, pops = node, pops+1
-				_ = d.pop(c, destructivePops[pops%len(destructivePops)]) // a failed pop must lose nothing
+				_ = d.pop(c, d.pops[pops%len(d.pops)]) // a failed pop must lose nothing
 			})
 		})
 	}
@@ -79,27 +88,34 @@ func (d *redelivery) pop(c *client, command []string) error {
 	reply, err := c.do(command...)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, e := range reply.Elements {
-		d.received[e.Text] = true
-		for _, inner := range e.Elements {
-			d.received[inner.Text] = true
-		}
-	}
+	d.record(reply)
 	return err
 }
 
-func (d *redelivery) verify() error {
-	source := d.owner.source
-	c := source.newClient(redeliveryDB)
-	defer c.close()
-	err := eventually("pops remain unconfirmed", func() error {
-		for _, n := range source.Members {
+// record adds all strings of a reply to received.
+func (d *redelivery) record(reply nodes.Reply) {
+	d.received[reply.Text] = true
+	for _, e := range reply.Elements {
+		d.record(e)
+	}
+}
+
+// awaitConfirmedPops waits until all popped elements are confirmed, or have returned.
+func (c *Cluster) awaitConfirmedPops() error {
+	return eventually("pops remain unconfirmed", func() error {
+		for _, n := range c.Members {
 			if count := n.info("larder_unconfirmed_pops"); count != "0" && count != "" {
 				return fmt.Errorf("%s has %s", n.name(), count)
 			}
 		}
 		return nil
 	})
+}
+
+func (d *redelivery) verify() error {
+	c := d.owner.source.newClient(redeliveryDB)
+	defer c.close()
+	err := d.owner.source.awaitConfirmedPops()
 	if err == nil {
 		d.dump, err = c.dump("popped:*")
 	}
@@ -111,7 +127,7 @@ func (d *redelivery) checkLiveness() error {
 	defer c.close()
 	all := strconv.Itoa(len(d.pushes) + 1)
 	return eventually("a job is lost", func() error {
-		for _, command := range [][]string{{"RPOP", poppedList, all}, {"ZPOPMIN", poppedSet, all}} {
+		for _, command := range [][]string{{"BLMPOP", "0.01", "1", poppedList, "RIGHT", "COUNT", all}, {"BZMPOP", "0.01", "1", poppedSet, "MIN", "COUNT", all}} {
 			if err := d.pop(c, command); err != nil {
 				return err
 			}

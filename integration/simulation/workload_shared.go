@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/integration/history"
-	"github.com/larder-db/larder/internal/calltag"
 	"github.com/larder-db/larder/server/session"
 )
 
@@ -37,9 +36,6 @@ func (w *sharedConnections) setup() error {
 	w.clients = &history.SharedConnections{System: w.database, History: r.history, Seed: r.Seed, Prefix: sharedPrefix,
 		Timeout: sharedTimeout, Interval: sharedInterval, Layout: r.layout(),
 		Excuses: func(text string) bool { return text == session.Unreadable && r.source.severalDamaged.Load() }}
-	if r.Features["upgrade"] && r.source.previousLevel < calltag.ReadsLevel { // no node has all guarantees before the finalization
-		w.clients.OldNodes = len(r.source.Members)
-	}
 	return w.clients.Setup(recoveryTimeout)
 }
 

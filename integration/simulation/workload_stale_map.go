@@ -1,7 +1,6 @@
 package simulation
 
 import (
-	"errors"
 	"fmt"
 	"sync"
 )
@@ -10,7 +9,8 @@ import (
 var staleMapKeys = []string{"stale-map:{a}", "stale-map:{b}", "stale-map:{c}"}
 
 // staleMap has a client on every node in cluster mode that never follows a redirection. Its pipelines push tokens to lists in
-// several shards, so its node forwards some of the commands. Each list must meet the rules of the forwarding workload.
+// several shards, so its node runs some commands, redirects others, and may close the connection. Each list
+// must meet the rules of the forwarding workload.
 type staleMap struct {
 	owner *Run
 	lists []forwarding // one for each of staleMapKeys
@@ -44,12 +44,6 @@ func (s *staleMap) run(stop <-chan struct{}) {
 	clients.Wait()
 }
 
-// sendToBeForwarded sends a pipeline in the name of a library that cannot follow MOVED, and returns the errors of its commands.
-func sendToBeForwarded(c *client, commands [][]string) []error {
-	_, errs := c.pipeline(append([][]string{{"CLIENT", "SETINFO", "LIB-NAME", "iovalkey"}}, commands...)...)
-	return errs[1:]
-}
-
 // push sends one pipeline, which pushes to each list in turn.
 func (s *staleMap) push(c *client, node int) {
 	var commands [][]string
@@ -61,7 +55,7 @@ func (s *staleMap) push(c *client, node int) {
 			producers = append(producers, p)
 		}
 	}
-	errs := sendToBeForwarded(c, commands)
+	_, errs := c.pipeline(commands...)
 	for i, p := range producers {
 		p.outcomes = append(p.outcomes, s.owner.outcomeOf(commands[i], errs[i]))
 	}
@@ -87,23 +81,12 @@ func (s *staleMap) verify() (err error) {
 	return err
 }
 
-// checkLiveness checks that every node serves a pipeline over all lists.
+// checkLiveness checks that a client which follows redirections reaches all lists.
 func (s *staleMap) checkLiveness() error {
-	if s.owner.Features["upgrade"] { // nothing is forwarded before the finalization
-		return nil
-	}
-	var commands [][]string
+	c := s.owner.source.newClient(0)
+	defer c.close()
 	for _, key := range staleMapKeys {
-		commands = append(commands, []string{"LLEN", key})
-	}
-	for node := range s.lists[0].producers {
-		err := eventually(fmt.Sprintf("node %d does not forward pipelines", node+1), func() error {
-			c := s.owner.source.newClient(0)
-			defer c.close()
-			c.node = node
-			return errors.Join(sendToBeForwarded(c, commands)...)
-		})
-		if err != nil {
+		if _, err := c.retry("LLEN", key); err != nil {
 			return err
 		}
 	}

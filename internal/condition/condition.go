@@ -9,7 +9,7 @@
 //
 //   - Only the voters of a group vote and campaign. Learners and read replicas do neither, but may be available.
 //   - A voter campaigns when it has had no leader for the election timeout, which grows after the process has been paused
-//     (package patience). It wins only if its log is at least as recent as those of a majority. A sole voter does not wait:
+//     (raftfsm/starvation.go). It wins only if its log is at least as recent as those of a majority. A sole voter does not wait:
 //     it elects itself whenever it MayServe, and never hands over or steps aside.
 //   - With lease reads, a voter promises its leader not to vote for the length of the lease, and delays its vote until then.
 //   - A leader serves once it has applied the entries of earlier terms, and steps down when it loses contact with a

@@ -30,7 +30,7 @@ type Bundle struct {
 type bundleFile struct {
 	name, route string
 	duration    time.Duration // for which the server records before it answers
-	// redact hides keys and values. It also covers the servers of earlier releases, and may be nil.
+	// redact hides keys and values. It may be nil.
 	redact func([]byte) []byte
 }
 

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // TestModulesAgreeOnVersions keeps the tests from compiling a library twice.

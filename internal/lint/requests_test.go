@@ -20,7 +20,7 @@ func TestRequestRulesHaveOnePlace(t *testing.T) {
 	counts := []string{"stats.CommandStat.Calls", "session.callState.commandCount"}
 	outcomes := []string{"stats.CommandStat.Failed", "stats.CommandStat.Spent", "stats.CommandStat.Histogram"}
 	reads := []string{"engine.Reader.Do", "engine.Reader.DoPast", "engine.Engine.Read"}
-	wrappers := []string{"engine.Engine.Detached", "engine.Engine.DetachedPast", "engine.Engine.DetachedScript"} // of Engine.Read
+	wrappers := []string{"engine.Engine.Detached"} // of Engine.Read
 
 	used, recorders, readers := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	eachFunctionAboveEngine(t, func(fset *token.FileSet, info *types.Info, f *ast.FuncDecl) {
@@ -111,7 +111,7 @@ func eachFunctionAboveEngine(t *testing.T, visit func(*token.FileSet, *types.Inf
 	packages, compiled := compiledPackages(t, fset)
 	config := types.Config{Importer: compiled}
 	for _, p := range packages {
-		if !slices.Contains(append(p.Deps, p.ImportPath), module+"/engine") && p.ImportPath != module+"/server/session/internal/stats" {
+		if !slices.Contains(append(p.Deps, p.ImportPath), module+"/engine") && p.ImportPath != module+"/server/internal/observe/stats" {
 			continue
 		}
 		var files []*ast.File

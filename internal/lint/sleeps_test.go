@@ -15,18 +15,18 @@ var sleepingFiles = map[string][]string{
 	"letting a waiting goroutine run": {"backup/object.go", "engine/keyspace/fill_queue.go", "server/transport/ring_linux.go", "server/watchdog.go"},
 	"back-pressure":                   {"raftfsm/log_readahead.go", "server/node/background_upkeep.go", "server/node/shard_import_pace.go", "server/session/reply_feed.go"},
 	"retries": {
-		"engine/store/compactions.go", "engine/store/pebble.go", "internal/search/index/store.go", "raftfsm/peer/endpoint.go", "raftfsm/vote_stable_file.go",
-		"server/internal/limits/reserve/compactions.go", "server/session/cache_purge.go", "server/session/run_worker.go",
+		"engine/store/compactions.go", "engine/store/pebble.go", "search/index/store.go", "raftfsm/peer/endpoint.go", "raftfsm/vote_stable_file.go",
+		"server/internal/limits/diskspace/reserve_compactions.go", "server/session/cache_purge.go", "server/session/run_worker.go",
 	},
 	"polling for a rare event": {
-		"aof/log.go", "raftfsm/repair_alone.go", "server/node/shard_reload.go", "server/pubsub/link.go", "server/session/script_kill.go", "server/session/wait_pause.go",
+		"aof/log.go", "raftfsm/repair_alone.go", "server/node/shard_reload.go", "server/internal/pubsub/link.go", "server/session/script_kill.go", "server/session/wait_pause.go",
 	},
-	"tests": {"engine/store/crashtest/folder.go", "server/commands/debug.go", "server/internal/platform/faults/disk.go", "server/servertest/servertest.go"},
+	"tests": {"internal/test/crashtest/folder.go", "server/internal/commands/debug.go", "server/internal/platform/process/fault_disk.go", "server/servertest/servertest.go"},
 }
 
 // TestSleepsAreListed keeps background work from pacing itself.
 func TestSleepsAreListed(t *testing.T) {
-	serverDirs := []string{"server", "engine", "aof", "raftfsm", "snapshot", "cluster", "backup", "internal/search"}
+	serverDirs := []string{"server", "engine", "aof", "raftfsm", "snapshot", "cluster", "backup", "search"}
 	listed := slices.Concat(slices.Collect(maps.Values(sleepingFiles))...)
 	for _, s := range sources(t) {
 		if s.isTest || !slices.ContainsFunc(serverDirs, func(dir string) bool { return under(s.path, dir) }) {

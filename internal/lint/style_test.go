@@ -42,62 +42,65 @@ type layer struct {
 // layers encodes the import rules of docs/architecture.md. The first entry that matches a package applies. No other layer
 // may import integration, benchmarks or cmd. Every package may also import those in leafPackages.
 var layers = []layer{
-	{dir: "cmd", imports: []string{"lardertest", "server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "psync", "client", "internal/diagnostics", "internal/search/schema"}, within: true},
+	{dir: "cmd", imports: []string{"lardertest", "server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "internal/psync", "client", "internal/diagnostics", "search/schema"}, within: true},
 	{dir: "lardertest", imports: []string{"server"}, within: true},
-	{dir: "server/commands", imports: []string{"server/internal/work", "server/internal/waits", "server/internal/searchcommands", "server/internal/access/tokens", "server/acl", "server/session", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "psync"}},
-	{dir: "server/internal/searchcommands", imports: []string{"server/session", "server/internal/forwarding/gather", "server/internal/forwarding/route", "server/node", "server/resp", "internal/search", "cluster", "raftfsm", "engine"}},
-	{dir: "server/console", imports: []string{"server/internal/waits", "server/acl", "server/session", "server/node", "server/waiting", "server/transport", "cluster", "engine/command"}},
-	{dir: "server/audit"},
+	{dir: "server/internal/commands", imports: []string{"server/internal/feeds", "server/internal/clustering/membership", "server/internal/storage/standby", "server/internal/platform/process", "server/internal/access/accounts", "server/internal/forwarding/origin", "server/internal/observe/stats", "server/internal/platform/workers", "server/internal/scriptcache", "server/internal/tracking", "server/internal/work", "server/internal/observe/waits", "server/internal/searchcommands", "server/internal/access/tokens", "server/internal/access/acl", "server/session", "server/internal/pubsub", "server/node", "server/internal/waiting", "server/internal/observe/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "internal/psync"}},
+	{dir: "server/internal/searchcommands", imports: []string{"server/internal/feeds", "server/internal/access/accounts", "server/internal/observe/stats", "server/internal/platform/workers", "server/session", "server/internal/forwarding/gather", "server/internal/forwarding/route", "server/node", "server/resp", "search", "cluster", "raftfsm", "engine"}},
+	{dir: "server/internal/feeds", imports: []string{"server/internal/platform/background", "server/node", "engine"}},
+	{dir: "server/internal/console", imports: []string{"server/internal/access/accounts", "server/internal/observe/stats", "server/internal/platform/workers", "server/internal/observe/waits", "server/internal/access/acl", "server/session", "server/node", "server/internal/waiting", "server/transport", "cluster", "engine/command"}},
+	{dir: "server/internal/access/audit"},
 	{dir: "server/session/internal/tickets", imports: []string{"server/session/internal/replies", "server/internal/forwarding/redelivery", "engine"}},
-	{dir: "server/session", within: true, imports: []string{"server/internal/work", "server/internal/waits", "server/internal/limits/fairness", "server/internal/platform/process", "server/acl", "server/audit", "server/certs", "server/internal/access/tokens", "server/pubsub", "server/node", "server/waiting", "server/hotkeys", "server/config", "server/internal/platform/background", "server/internal/storage/datadir", "server/internal/limits/governor", "server/internal/forwarding/liveness", "server/internal/forwarding/mux", "server/internal/limits/spool", "server/internal/forwarding/traffic", "server/internal/forwarding/route", "server/internal/forwarding/gather", "server/internal/forwarding/dispatch", "server/internal/forwarding/ledger", "server/internal/local", "internal/search", "server/transport", "server/resp", "server/servertest", "cluster", "raftfsm", "engine"}},
-	{dir: "server/pubsub", imports: []string{"server/resp", "engine/value"}},
+	{dir: "server/session", within: true, imports: []string{"server/internal/clustering/settings", "server/internal/clustering/membership", "server/internal/access/accounts", "server/internal/forwarding/origin", "server/internal/observe/stats", "server/internal/platform/workers", "server/internal/scriptcache", "server/internal/tracking", "server/internal/work", "server/internal/observe/waits", "server/internal/limits/fairness", "server/internal/platform/process", "server/internal/access/acl", "server/internal/access/audit", "server/certs", "server/internal/access/tokens", "server/internal/pubsub", "server/node", "server/internal/waiting", "server/internal/observe/hotkeys", "server/config", "server/internal/platform/background", "server/datadir", "server/internal/limits/governor", "server/internal/forwarding/mux", "server/internal/limits/spool", "server/internal/forwarding/traffic", "server/internal/forwarding/route", "server/internal/forwarding/gather", "server/internal/forwarding/dispatch", "server/internal/forwarding/ledger", "server/internal/local", "search", "server/transport", "server/resp", "server/servertest", "cluster", "raftfsm", "engine"}},
+	{dir: "server/internal/clustering/settings", imports: []string{"server/internal/platform/background", "server/config", "server/datadir", "cluster"}},
+	{dir: "server/internal/access/accounts", imports: []string{"server/internal/access/acl", "server/internal/access/audit", "server/internal/access/tokens", "server/internal/platform/background", "server/config", "server/datadir", "cluster", "raftfsm", "engine"}},
+	{dir: "server/internal/forwarding/origin", imports: []string{"server/internal/forwarding/dispatch", "server/internal/forwarding/gather", "server/internal/forwarding/route", "raftfsm", "engine"}},
+	{dir: "server/internal/observe/stats", imports: []string{"server/internal/observe/waits", "server/config", "server/transport", "engine"}},
+	{dir: "server/internal/platform/workers", imports: []string{"engine"}},
+	{dir: "server/internal/scriptcache", imports: []string{"engine"}},
+	{dir: "server/internal/tracking", imports: []string{"server/internal/access/acl", "server/resp", "engine"}},
+	{dir: "server/internal/pubsub", imports: []string{"server/resp", "engine/value"}},
 	{dir: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // used only by tests
-	{dir: "server/hotkeys", imports: []string{"engine"}},
-	{dir: "server/waiting", imports: []string{"server/internal/forwarding/liveness", "raftfsm", "engine"}},
-	{dir: "server/node", imports: []string{"server/internal/clustering/shardrecovery", "server/internal/work", "server/internal/waits", "server/internal/limits/fairness", "server/internal/access/admin", "server/internal/clustering/clock", "server/internal/clustering/events", "server/internal/clustering/health", "server/internal/limits/dbconfig", "server/internal/limits/writepace", "server/internal/limits/diskspace", "server/internal/limits/eviction", "server/internal/limits/memory", "server/internal/platform/faults", "server/internal/forwarding/ledger", "server/internal/local", "server/internal/platform/process", "server/internal/forwarding/redelivery", "server/internal/storage/warmup", "internal/search", "server/internal/limits/governor", "server/internal/storage/datadir", "server/internal/clustering/membership", "server/internal/storage/scrub", "server/internal/platform/background", "server/internal/storage/archiver", "server/internal/storage/standby", "server/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
-	{dir: "server/recovery", imports: []string{"server/internal/clustering/shardrecovery", "server/internal/storage/replay", "server/node", "server/internal/storage/datadir", "server/internal/storage/standby", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
-	{dir: "server/internal/storage/datadir", imports: []string{"server/config", "backup", "cluster", "raftfsm", "aof", "engine"}},
-	{dir: "server/internal/clustering/membership", imports: []string{"server/internal/work", "server/internal/platform/background", "server/internal/storage/datadir", "server/internal/local", "server/certs", "server/config", "cluster", "raftfsm", "engine"}},
-	{dir: "server/internal/clustering/shardrecovery", imports: []string{"server/internal/work", "server/internal/platform/background", "server/internal/storage/datadir", "server/internal/storage/replay", "server/internal/local", "backup", "cluster", "raftfsm", "aof", "engine"}},
-	{dir: "server/internal/storage/replay", imports: []string{"backup", "snapshot", "engine"}},
-	{dir: "server/internal/storage/scrub", imports: []string{"server/internal/work", "server/internal/platform/background", "server/internal/storage/datadir", "server/internal/local", "server/config", "cluster", "raftfsm", "engine"}},
+	{dir: "server/internal/observe/hotkeys", imports: []string{"engine"}},
+	{dir: "server/internal/waiting", imports: []string{"server/internal/forwarding/mux", "raftfsm", "engine"}},
+	{dir: "server/node", imports: []string{"server/internal/clustering/startup", "server/internal/clustering/shardrecovery", "server/internal/work", "server/internal/observe/waits", "server/internal/limits/fairness", "server/internal/access/admin", "server/internal/clustering/clock", "server/internal/clustering/events", "server/internal/clustering/health", "server/internal/limits/eviction", "server/internal/limits/writepace", "server/internal/limits/diskspace", "server/internal/limits/memory", "server/internal/platform/process", "server/internal/forwarding/ledger", "server/internal/local", "server/internal/forwarding/redelivery", "server/internal/storage/warmup", "search", "server/internal/limits/governor", "server/datadir", "server/internal/clustering/membership", "server/internal/storage/scrub", "server/internal/platform/background", "server/internal/storage/archiver", "server/internal/storage/standby", "server/internal/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/recovery", imports: []string{"server/internal/clustering/membership", "server/internal/limits/governor", "server/internal/clustering/shardrecovery", "backup", "server/node", "server/datadir", "server/internal/storage/archiver", "server/internal/storage/standby", "server/config", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
+	{dir: "server/datadir", imports: []string{"server/config", "backup", "cluster", "raftfsm", "aof", "engine"}},
+	{dir: "server/internal/clustering/startup", imports: []string{"server/config"}},
+	{dir: "server/internal/clustering/membership", imports: []string{"server/internal/clustering/startup", "server/internal/work", "server/internal/platform/background", "server/datadir", "server/internal/local", "server/certs", "server/config", "cluster", "raftfsm", "engine"}},
+	{dir: "server/internal/clustering/shardrecovery", imports: []string{"server/internal/work", "server/internal/platform/background", "server/datadir", "backup", "server/internal/local", "cluster", "raftfsm", "aof", "engine"}},
+	{dir: "server/internal/storage/scrub", imports: []string{"server/internal/work", "server/internal/platform/background", "server/datadir", "server/internal/local", "server/config", "cluster", "raftfsm", "engine"}},
 	{dir: "server/internal/storage/archiver", imports: []string{"server/internal/work", "server/internal/limits/governor", "server/internal/platform/background", "server/config", "backup", "cluster", "raftfsm", "snapshot", "engine"}},
 	{dir: "server/internal/access/tokens", imports: []string{"server/internal/platform/background", "server/config"}},
 	{dir: "server/internal/storage/standby", imports: []string{"server/internal/work", "server/internal/platform/background", "server/certs", "server/config", "backup", "cluster", "raftfsm/peer", "engine"}},
-	{dir: "server/internal/forwarding/gather", imports: []string{"server/internal/forwarding/route", "internal/search", "server/resp", "engine"}},
+	{dir: "server/internal/forwarding/gather", imports: []string{"server/internal/forwarding/route", "search", "server/resp", "engine"}},
 	{dir: "server/internal/forwarding/dispatch", imports: []string{"server/internal/limits/spool", "server/resp"}},
 	{dir: "server/internal/forwarding/ledger", imports: []string{"server/internal/limits/spool", "server/resp", "engine"}},
 	{dir: "server/internal/forwarding/route", imports: []string{"engine"}},
-	{dir: "server/internal/forwarding/traffic", imports: []string{"cluster", "engine"}},
+	{dir: "server/internal/forwarding/traffic", imports: []string{"server/internal/forwarding/route", "cluster", "engine"}},
 	{dir: "server/internal/clustering/events", imports: []string{"server/internal/platform/background", "cluster"}},
 	{dir: "server/internal/access/admin", imports: []string{"server/config", "cluster", "raftfsm/peer"}},
-	{dir: "server/internal/limits/memory", imports: shardComponent("server/internal/limits/eviction", "internal/search")},
-	{dir: "server/internal/limits/eviction", imports: shardComponent("server/internal/limits/diskspace", "server/internal/limits/dbconfig")},
+	{dir: "server/internal/limits/memory", imports: shardComponent("server/internal/limits/eviction", "search")},
+	{dir: "server/internal/limits/eviction", imports: shardComponent("server/internal/limits/diskspace")},
 	{dir: "server/internal/clustering/clock", imports: shardComponent("server/internal/platform/process")},
-	{dir: "server/internal/limits/diskspace", imports: shardComponent("server/internal/limits/reserve", "server/internal/storage/datadir", "aof")},
+	{dir: "server/internal/limits/diskspace", imports: shardComponent("server/datadir", "aof")},
 	{dir: "server/internal/limits/writepace", imports: []string{"server/internal/limits/governor", "server/internal/platform/background", "server/internal/platform/process", "engine/store"}},
-	{dir: "server/internal/limits/reserve", imports: []string{"server/internal/limits/governor", "server/internal/storage/datadir", "aof", "engine/store"}},
-	{dir: "server/internal/limits/dbconfig", imports: shardComponent()},
 	{dir: "server/internal/forwarding/redelivery", imports: shardComponent()},
 	{dir: "server/internal/clustering/health", imports: shardComponent()},
 	{dir: "server/internal/storage/warmup", imports: shardComponent()},
-	{dir: "server/internal/local", imports: []string{"server/internal/platform/background", "internal/search/replica", "cluster", "raftfsm", "aof", "engine"}},
-	{dir: "server/internal/platform/faults", imports: []string{"server/internal/platform/process"}},
+	{dir: "server/internal/local", imports: []string{"server/internal/platform/background", "search/replica", "cluster", "raftfsm", "aof", "engine"}},
 	{dir: "server/internal/platform/process", imports: []string{"server/internal/platform/background"}},
 	{dir: "server/internal/platform/background"},
 	{dir: "server/internal/limits/fairness"},
 	{dir: "server/internal/limits/governor", imports: []string{"engine/command"}},
-	{dir: "server/acl", imports: []string{"engine/rights"}},
-	{dir: "server/certs/selfsigned", imports: []string{"internal/test/testcert"}}, // used only by tests
+	{dir: "server/internal/access/acl", imports: []string{"engine/rights"}},
 	{dir: "server/certs", imports: []string{"server/config"}, within: true},
-	{dir: "server/config", imports: []string{"server/escapes"}},
+	{dir: "server/config", imports: []string{"internal/replyio"}},
 	{dir: "server/internal/limits/spool"},
-	{dir: "server/internal/forwarding/liveness"},
-	{dir: "server/internal/forwarding/mux", imports: []string{"server/internal/forwarding/liveness", "server/internal/limits/spool"}},
-	{dir: "server/transport", imports: []string{"server/resp", "server/internal/limits/governor", "server/internal/forwarding/liveness", "server/internal/forwarding/mux", "server/internal/limits/spool"}},
-	{dir: "server/resp", imports: []string{"server/escapes", "server/internal/limits/spool", "engine/reply"}},
-	{dir: "server/escapes"},
-	{dir: "server/internal/waits", imports: []string{"server/internal/work"}},
+	{dir: "server/internal/forwarding/mux", imports: []string{"server/internal/limits/spool"}},
+	{dir: "server/transport", imports: []string{"server/resp", "server/internal/limits/governor", "server/internal/forwarding/mux", "server/internal/limits/spool"}},
+	{dir: "server/resp", imports: []string{"internal/replyio", "server/internal/limits/spool", "engine/reply"}},
+	{dir: "internal/replyio"},
+	{dir: "server/internal/observe/waits", imports: []string{"server/internal/work"}},
 	{dir: "server/internal/work", imports: []string{"server/internal/limits/governor"}},
 	{dir: "server", imports: []string{"backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "internal/diagnostics"}, within: true},
 	{dir: "backup", imports: []string{"cluster", "snapshot", "engine"}, within: true},
@@ -105,7 +108,7 @@ var layers = []layer{
 	{dir: "raftfsm", imports: []string{"snapshot", "aof", "engine"}, within: true},
 	{dir: "snapshot", imports: []string{"aof", "engine"}, within: true},
 	{dir: "aof", within: true},
-	{dir: "psync"},
+	{dir: "internal/psync"},
 	{dir: "client", within: true},
 	{dir: "engine/script", imports: []string{"engine/value", "engine/reply"}},
 	{dir: "engine/rights", imports: []string{"engine/value"}},
@@ -119,7 +122,7 @@ var layers = []layer{
 	{dir: "engine", imports: []string{"engine/command", "engine/keyspace", "engine/front", "engine/store", "engine/value", "engine/reply"}},
 	{dir: "integration", imports: []string{"aof", "backup", "cluster", "engine", "server", "internal/test"}, within: true},
 	{dir: "benchmarks", imports: []string{"internal/test/pagecache", "internal/test/postgres", "internal/test/testcert", "internal/test/vectors", "internal/test/workloads"}, within: true},
-	{dir: "internal/search", imports: []string{"engine"}, within: true},
+	{dir: "search", imports: []string{"engine"}, within: true},
 	{dir: "internal/test", within: true},
 }
 
@@ -129,13 +132,13 @@ func shardComponent(imports ...string) []string {
 }
 
 // leafPackages lists the small packages that every layer may import.
-var leafPackages = []string{"lock", "internal/agekeys", "internal/sys/aio", "internal/arch", "internal/backoff", "internal/calltag", "internal/sys/cgroup", "internal/condition", "internal/sys/cpus", "internal/dependency", "internal/sys/diskwatch", "internal/embedded", "internal/sys/fsutil", "internal/invariants", "internal/kv", "internal/lookups", "internal/sys/nonblock", "internal/panics", "internal/patience", "internal/popindex", "internal/reads", "internal/plural", "internal/redact", "internal/replyio", "internal/slotstats", "internal/tables", "internal/textfile", "internal/tick", "internal/sys/uncached", "internal/unicode15", "internal/varint", "internal/verdict", "internal/viewbudget"}
+var leafPackages = []string{"internal/lock", "internal/keyshape", "internal/sys/aio", "internal/arch", "internal/backoff", "internal/calltag", "internal/sys/cgroup", "internal/condition", "internal/sys/cpus", "internal/sys/diskwatch", "internal/embedded", "internal/sys/fsutil", "internal/invariants", "internal/kv", "internal/sys/nonblock", "internal/panics", "internal/reads", "internal/plural", "internal/redact", "internal/replyio", "internal/slotstats", "internal/tables", "internal/textfile", "internal/tick", "internal/sys/uncached", "internal/unicode15", "internal/varint", "internal/verdict"}
 
 // testSupport lists the packages that every test may import. They import no production code.
-var testSupport = []string{"internal/test/testcert", "internal/test/damage", "internal/test/heapsize", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/race", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors", "internal/test/workloads", "internal/test/writeback"}
+var testSupport = []string{"internal/test/crashtest", "internal/test/storetest", "internal/test/testcert", "internal/test/damage", "internal/test/heapsize", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors", "internal/test/workloads", "internal/test/writeback"}
 
 // deterministicDirs must have their clocks and random sources injected, so that a replay repeats the original run.
-var deterministicDirs = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup", "server/internal/limits/governor", "server/internal/waits"}
+var deterministicDirs = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup", "server/internal/limits/governor", "server/internal/observe/waits"}
 
 // longFunctions is the number of functions with more than longFunction lines. It must never increase.
 const (
@@ -311,7 +314,7 @@ func TestClocksAndChanceAreHandedIn(t *testing.T) {
 
 // unchecked lists the directories that may use the mutexes of package sync: package lock itself, the Go client (a separate
 // module that never nests locks), and code that only tests and benchmarks use.
-var unchecked = []string{"lock", "client", "engine/store/crashtest", "internal/test/writeback", "integration", "benchmarks"}
+var unchecked = []string{"internal/lock", "client", "internal/test/crashtest", "internal/test/writeback", "integration", "benchmarks"}
 
 // TestMutexesAreOfPackageLock rejects the mutexes of package sync, because the lockorder build cannot check their order.
 func TestMutexesAreOfPackageLock(t *testing.T) {

@@ -142,9 +142,6 @@ func (l Leader) Decide(request Message) Verdict {
 	return Wait
 }
 
-// VouchLevel is the feature level from which forwarded reads carry their follower's term (Q4).
-const VouchLevel = 11
-
 // AcceptsVouch reports whether the leader may answer a forwarded read at once, if its sender was in the given term when the read
 // had arrived there.
 func (l Leader) AcceptsVouch(term uint64) bool {

@@ -1,6 +1,6 @@
 // Package replyio reads the parts of RESP replies from a blocking connection: lines, headers and the bodies of bulk
 // strings. Callers decide which types, sizes and depths they accept. Code that must not block, or that forwards replies
-// unparsed, uses resp.ReplyScanner instead.
+// unparsed, uses resp.ReplyScanner instead. The package also encodes commands, and parses the escapes of inline ones.
 package replyio
 
 import (

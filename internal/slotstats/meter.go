@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 const (
@@ -145,11 +145,8 @@ func (m *Meter) Report(scope Scope, now time.Duration) (report Report) {
 	for _, i := range orderBySlot(rates) {
 		e := &rates[i]
 		db, reads, writes := int(e.db), float64(e.reads), float64(e.writes)
-		if !scope.BySlot(db) {
-			databases[db] = DatabaseLoad{db, databases[db].Reads + reads, databases[db].Writes + writes}
-			continue
-		}
-		if e.slot == otherSlots {
+		databases[db] = DatabaseLoad{db, databases[db].Reads + reads, databases[db].Writes + writes}
+		if !scope.BySlot(db) || e.slot == otherSlots {
 			continue
 		}
 		if n := len(report.Loads); n == 0 || report.Loads[n-1].Slot != e.slot {
@@ -162,7 +159,12 @@ func (m *Meter) Report(scope Scope, now time.Duration) (report Report) {
 		l.Reads += reads
 		l.Writes += writes
 	}
-	report.Databases = slices.SortedFunc(maps.Values(databases), func(a, b DatabaseLoad) int { return cmp.Compare(a.DB, b.DB) })
+	report.AllDatabases = slices.SortedFunc(maps.Values(databases), func(a, b DatabaseLoad) int { return cmp.Compare(a.DB, b.DB) })
+	for _, load := range report.AllDatabases {
+		if !scope.BySlot(load.DB) {
+			report.Databases = append(report.Databases, load)
+		}
+	}
 	return report
 }
 

@@ -12,6 +12,8 @@ type Report struct {
 	Bytes []Size
 	// Databases has the load of the databases that Loads and Bytes do not cover, in ascending order.
 	Databases []DatabaseLoad
+	// AllDatabases has the load of every database, in ascending order.
+	AllDatabases []DatabaseLoad
 }
 
 // DatabaseLoad is the sum of the loads of a database's slots.

@@ -1,5 +1,7 @@
 package tables
 
+import "maps"
+
 // minShrunkMap is the size up to which a map is not worth replacing.
 const minShrunkMap = 64
 
@@ -17,8 +19,6 @@ func Delete[K comparable, V any](m *map[K]V, peak *Peak, key K) {
 		return
 	}
 	smaller := make(map[K]V, len(*m))
-	for k, v := range *m {
-		smaller[k] = v
-	}
+	maps.Copy(smaller, *m)
 	*m, *peak = smaller, 0
 }

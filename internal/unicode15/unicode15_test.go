@@ -1,35 +1,28 @@
 package unicode15
 
 import (
-	"slices"
-	"strconv"
+	"crypto/sha256"
+	"fmt"
 	"testing"
 	"unicode"
 )
 
+// TestTablesMatchUnicode15 compares a checksum of all runes with that of the standard library of Go 1.26, which has Unicode 15.0.
+// There, the columns are unicode.ToLower, unicode.ToUpper, the sorted rest of the orbit of unicode.SimpleFold, and these sets:
+//
+//	Unspaced    Han, Hiragana, Katakana
+//	Separators  P, S, Z, Cc, Cf, Variation_Selector
+//	Modifiers   M, Cf
+//	printable   strconv.IsPrint
 func TestTablesMatchUnicode15(t *testing.T) {
-	if unicode.Version != "15.0.0" {
-		t.Skipf("this version of Go has Unicode %s", unicode.Version)
-	}
+	h := sha256.New()
 	for r := range rune(unicode.MaxRune + 1) {
-		var others []rune
-		for other := unicode.SimpleFold(r); other != r; other = unicode.SimpleFold(other) {
-			others = append(others, other)
-		}
-		slices.Sort(others)
-		if ToLower(r) != unicode.ToLower(r) || ToUpper(r) != unicode.ToUpper(r) || !slices.Equal(OtherCases(r, r), others) {
-			t.Fatalf("%U: got %U, %U and %U; want %U, %U and %U", r, ToLower(r), ToUpper(r), OtherCases(r, r), unicode.ToLower(r), unicode.ToUpper(r), others)
-		}
-		got := [...]bool{Unspaced.Contains(r), Separators.Contains(r), Modifiers.Contains(r), printable.Contains(r)}
-		want := [...]bool{
-			unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana),
-			unicode.In(r, unicode.P, unicode.S, unicode.Z, unicode.Cc, unicode.Cf, unicode.Variation_Selector),
-			unicode.In(r, unicode.M, unicode.Cf),
-			strconv.IsPrint(r),
-		}
-		if got != want {
-			t.Fatalf("%U is in the sets %v, want %v", r, got, want)
-		}
+		fmt.Fprintln(h, ToLower(r), ToUpper(r), OtherCases(r, r),
+			Unspaced.Contains(r), Separators.Contains(r), Modifiers.Contains(r), printable.Contains(r))
+	}
+	const want = "be36d52a30e96210621f973edcb66f90913819a869fb3a26e1f87b627c6f51a9"
+	if got := fmt.Sprintf("%x", h.Sum(nil)); got != want {
+		t.Errorf("the checksum of the tables is %s, want %s", got, want)
 	}
 }
 

@@ -33,7 +33,7 @@ const (
 	Continue Action = iota
 	Wait            // and then ask again
 	Propose         // the verdict that Progress.Verdict returns, and then wait
-	Stop            // the script fails, and its writes remain
+	Stop            // the script fails
 	Abandon         // the entry fails with ErrAbandoned
 )
 

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Logged is a verdict with its own index in the log.

@@ -71,6 +71,12 @@ func (e *trackedEntry) decide(p Progress) Action {
 	return Continue
 }
 
+// NextScript returns the number of the long scripts that have ended in the current entry.
+func (t *Tracker) NextScript() uint64 { return t.entry.script.Script }
+
+// SkipTo accounts for a script that does not run again. next is the result of NextScript after it had run.
+func (t *Tracker) SkipTo(next uint64) { t.entry.script.Script = next }
+
 // StopsRead reports whether a read-only script within the entry must stop. No other replica depends on it, so it needs no verdict.
 func (t *Tracker) StopsRead(steps int64) bool {
 	return t.entry.judge != nil && Exceeds(steps, t.entry.judge.MaxSteps())

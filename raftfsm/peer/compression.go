@@ -10,8 +10,8 @@ type Compression uint8
 
 // The values of Compression.
 const (
-	// CompressAuto compresses connections without TLS between different zones. The lengths of compressed messages reveal
-	// something about their contents, which TLS does not hide.
+	// CompressAuto compresses connections between different zones, unless Options.TLS is set. That marks a network as hostile,
+	// and the lengths of compressed messages reveal something about their contents.
 	CompressAuto Compression = iota
 	CompressAlways
 	CompressNever
@@ -31,6 +31,15 @@ func (o *Options) compressionOffer() compressionOffer {
 	if o.Zone != "" {
 		sum := sha256.Sum256([]byte(o.Zone))
 		offer.zone = binary.BigEndian.Uint64(sum[:]) | 1
+	}
+	return offer
+}
+
+// compressionOver returns the endpoint's offer for a connection.
+func (e *Endpoint) compressionOver(c channel) compressionOffer {
+	offer := e.compression
+	if offer.mode == CompressAuto && e.opts.TLS != nil && c.isEncrypted() {
+		offer.mode = CompressNever
 	}
 	return offer
 }

@@ -77,6 +77,22 @@ func TestCompressionIsNegotiated(t *testing.T) {
 }
 
 func TestTLSIsCompressedOnlyOnRequest(t *testing.T) {
+	for _, hasAuthority := range []bool{false, true} {
+		oa, ob, s := options("a"), options("b"), Service{Raft, 1}
+		oa.Zone, ob.Zone = "east", "west"
+		if ours := newAuthority(t); hasAuthority {
+			oa.TLS, ob.TLS = always(ours.config(t, ours)), always(ours.config(t, ours))
+		}
+		b := listen(t, ob)
+		b.Serve(s)
+		c, err := dial(t, listen(t, oa), b, s)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, compressed := c.(*Conn).writer.(*frameWriter); compressed == hasAuthority {
+			t.Errorf("with an authority: %t, compressed: %t", hasAuthority, compressed)
+		}
+	}
 	auto, always := compressionOffer{true, CompressAuto, 1}, compressionOffer{true, CompressAlways, 3}
 	if auto.allows(always, true) || !always.allows(auto, true) {
 		t.Errorf("auto allows it: %t, yes allows it: %t", auto.allows(always, true), always.allows(auto, true))

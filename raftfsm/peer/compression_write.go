@@ -10,7 +10,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 const (
@@ -32,9 +32,16 @@ const (
 
 // encoder is a Zstandard stream, which belongs to one connection at a time.
 type encoder struct {
-	stream *zstd.Encoder // nil until its first use
+	stream zstdWriter // nil until its first use
 	out    bytes.Buffer
 	owner  *frameWriter // guarded by encoderPool.mu
+}
+
+// zstdWriter is a *zstd.Encoder. That has fields of generic types, whose cost package kv explains.
+type zstdWriter interface {
+	io.Writer
+	Flush() error
+	Reset(io.Writer)
 }
 
 // encoderPool has the encoders of an endpoint.
@@ -94,11 +101,12 @@ func (p *encoderPool) forget(w *frameWriter) {
 func (e *encoder) encode(data []byte, continues bool) (blocks []byte, err error) {
 	e.out.Reset()
 	if e.stream == nil {
-		e.stream, err = zstd.NewWriter(&e.out, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(windowSize),
+		stream, err := zstd.NewWriter(&e.out, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(windowSize),
 			zstd.WithEncoderConcurrency(1), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
 		if err != nil {
 			return nil, err
 		}
+		e.stream = stream
 	} else if !continues {
 		e.stream.Reset(&e.out)
 	}

@@ -9,8 +9,8 @@ import (
 
 // Conn is a mutually authenticated connection to another node.
 type Conn struct {
-	net.Conn
-	raw      net.Conn // the connection beneath TLS; the key in Endpoint.mu.conns
+	net.Conn          // beneath TLS and compression: for deadlines, addresses and closing, but not for data
+	raw      net.Conn // the key in Endpoint.mu.conns
 	endpoint *Endpoint
 	node     string
 	cluster  string
@@ -18,14 +18,20 @@ type Conn struct {
 	version  uint16
 	reader   io.Reader
 	writer   io.Writer // a *frameWriter if the connection is compressed
-	once     sync.Once
+	// writing is held during Write. Unlike the mutex of a tls.Conn, it lets simulated time pass while a second writer waits.
+	writing chan struct{}
+	once    sync.Once
 }
 
 // Read reads from the connection.
 func (c *Conn) Read(b []byte) (n int, err error) { return c.reader.Read(b) }
 
 // Write writes to the connection. After an error, the connection can only be closed.
-func (c *Conn) Write(b []byte) (n int, err error) { return c.writer.Write(b) }
+func (c *Conn) Write(b []byte) (n int, err error) {
+	c.writing <- struct{}{}
+	defer func() { <-c.writing }()
+	return c.writer.Write(b)
+}
 
 // RemoteNode returns the ID of the node at the other end.
 func (c *Conn) RemoteNode() string { return c.node }

@@ -2,11 +2,8 @@ package peer
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"time"
 
@@ -36,9 +33,9 @@ func (e *Endpoint) DialNode(ctx context.Context, addr, node string, s Service) (
 
 // connect dials addr with each of the credentials that the peer may expect.
 func (e *Endpoint) connect(ctx context.Context, addr, node string, s Service) (*Conn, error) {
-	using := credentials{secret: e.opts.Secret, tls: e.opts.TLS != nil}
+	using := credentials{secret: e.opts.Secret, tls: true}
 	c, err := e.dial(ctx, addr, node, s, using)
-	if e.opts.TLSOptional && errors.Is(err, errNoTLS) {
+	if errors.Is(err, errNoTLS) && e.mayDialPlaintext() {
 		using.tls = false
 		c, err = e.dial(ctx, addr, node, s, using)
 	}
@@ -89,22 +86,30 @@ func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline tim
 	if err != nil {
 		return nil, err
 	}
-	self.service, self.presence = s, e.localPresence()
+	self.service, self.presence = s, e.localPresence(node)
 	if err := raw.SetDeadline(deadline); err != nil {
 		return nil, err
 	}
 	interrupted := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
-	c, binding, err := e.clientTLS(nonblock.Wrap(raw), using.tls)
+	c, err := e.dialChannel(nonblock.Wrap(raw), using.tls)
 	if err != nil {
 		interrupted()
 		return nil, err
 	}
-	t := transcript{secret: using.secret, binding: binding}
-	peer, err := t.dial(c, e.opts.Random, self)
+	self.compression = e.compressionOver(c)
+	t := transcript{secret: using.secret, binding: c.binding, omitsNonces: c.isShort}
+	peer, err := t.dial(c.stream, e.opts.Random, self)
+	if isAlert(err) {
+		err = fmt.Errorf("%w: %w", errAuthority, err)
+	}
+	if err == nil && c.isDowngraded(peer) {
+		err = errPlaintext
+	}
 	if err == nil {
 		err = verdictError(self, peer)
 	}
 	if err == nil {
+		self.minVersion = e.minVersionFor(peer.node)
 		err = checkAcceptor(self, peer)
 	}
 	if err == nil && node != "" && peer.node != node {
@@ -116,7 +121,7 @@ func (e *Endpoint) dialHandshake(ctx context.Context, raw net.Conn, deadline tim
 	if err != nil {
 		return nil, err
 	}
-	if err := c.SetDeadline(time.Time{}); err != nil {
+	if err := raw.SetDeadline(time.Time{}); err != nil {
 		return nil, err
 	}
 	if s.Kind == Snapshot {
@@ -139,113 +144,16 @@ func checkAcceptor(self, peer statement) error {
 	return verdictError(self, peer)
 }
 
-func (e *Endpoint) newConn(raw, c net.Conn, self, peer statement, s Service) *Conn {
-	wire := c
+func (e *Endpoint) newConn(raw net.Conn, c channel, self, peer statement, s Service) *Conn {
+	wire := c.stream
 	if s.isReplication() {
-		wire = countedConn{c, &e.traffic}
+		wire = countedConn{wire, &e.traffic}
 	}
-	conn := &Conn{Conn: c, raw: raw, endpoint: e, node: peer.node, cluster: peer.cluster, presence: peer.presence,
-		version: min(self.maxVersion, peer.maxVersion), reader: wire, writer: wire}
-	_, hasTLS := c.(*tls.Conn)
+	conn := &Conn{Conn: c.socket, raw: raw, endpoint: e, node: peer.node, cluster: peer.cluster, presence: peer.presence,
+		version: min(self.maxVersion, peer.maxVersion), reader: wire, writer: wire, writing: make(chan struct{}, 1)}
+	hasTLS := c.isEncrypted() && !c.isShort // the previous release does not adjust its offer
 	if s.isCompressible() && self.compression.allows(peer.compression, hasTLS) && peer.compression.allows(self.compression, hasTLS) {
 		conn.reader, conn.writer = newFrameReader(wire), newFrameWriter(wire, &e.encoders)
 	}
 	return conn
-}
-
-var errNoTLS = errors.New("the peer closed the connection during the TLS handshake (check that tls-cluster is the same on both nodes)")
-
-var errNoKeyingMaterial = errors.New("the TLS session offers no keying material: both nodes must use TLS 1.3")
-
-// channelBinding exports keying material that only the two ends of the TLS session know.
-func channelBinding(c *tls.Conn) ([]byte, error) {
-	state := c.ConnectionState()
-	b, err := state.ExportKeyingMaterial("EXPORTER-larder-peer", nil, 32)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errNoKeyingMaterial, err)
-	}
-	return b, nil
-}
-
-// serverTLS runs the TLS handshake on an accepted connection, requiring a client certificate. It returns the TLS
-// connection and its channel binding, or raw and nil if TLS is not configured.
-func (e *Endpoint) serverTLS(raw net.Conn) (net.Conn, []byte, error) {
-	if e.opts.TLS == nil {
-		return raw, nil, nil
-	}
-	if e.opts.TLSOptional {
-		var first [1]byte
-		if _, err := io.ReadFull(raw, first[:]); err != nil {
-			return nil, nil, err
-		}
-		if raw = (&peekedConn{raw, first[:]}); first[0] == greeting[0] { // a TLS handshake starts with 0x16
-			return raw, nil, nil
-		}
-	}
-	config := e.opts.TLS().Clone()
-	config.MinVersion = tls.VersionTLS13
-	config.ClientAuth = tls.RequireAndVerifyClientCert
-	if config.ClientCAs == nil {
-		config.ClientCAs = config.RootCAs
-	}
-	c := tls.Server(raw, config)
-	if err := c.Handshake(); err != nil {
-		return nil, nil, err
-	}
-	b, err := channelBinding(c)
-	return c, b, err
-}
-
-// clientTLS is like serverTLS for a dialed connection. It checks the certificate's host name only if ServerName is set,
-// because nodes change addresses. They are identified by the secret and by their certificate authority instead.
-func (e *Endpoint) clientTLS(raw net.Conn, secure bool) (net.Conn, []byte, error) {
-	if !secure {
-		return raw, nil, nil
-	}
-	config := e.opts.TLS().Clone()
-	config.MinVersion = tls.VersionTLS13
-	if config.ServerName == "" {
-		config.InsecureSkipVerify = true // VerifyConnection checks everything except the host name
-		config.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(config, s.PeerCertificates) }
-	}
-	c := tls.Client(raw, config)
-	if err := c.Handshake(); errors.Is(err, io.EOF) || isReset(err) {
-		return nil, nil, fmt.Errorf("%w: %w", errNoTLS, err)
-	} else if err != nil {
-		return nil, nil, err
-	}
-	b, err := channelBinding(c)
-	return c, b, err
-}
-
-// verifyChain verifies a server's certificate chain against config.RootCAs, ignoring the host name.
-func verifyChain(config *tls.Config, chain []*x509.Certificate) error {
-	if len(chain) == 0 {
-		return errors.New("the peer presented no certificate")
-	}
-	o := x509.VerifyOptions{Roots: config.RootCAs, Intermediates: x509.NewCertPool(),
-		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
-	if config.Time != nil {
-		o.CurrentTime = config.Time()
-	}
-	for _, c := range chain[1:] {
-		o.Intermediates.AddCert(c)
-	}
-	_, err := chain[0].Verify(o)
-	return err
-}
-
-// peekedConn is a connection whose first bytes have been read already.
-type peekedConn struct {
-	net.Conn
-	peeked []byte
-}
-
-func (c *peekedConn) Read(b []byte) (int, error) {
-	if len(c.peeked) == 0 {
-		return c.Conn.Read(b)
-	}
-	n := copy(b, c.peeked)
-	c.peeked = c.peeked[n:]
-	return n, nil
 }

@@ -1,7 +1,8 @@
 // Package peer connects the nodes of a cluster. A single port carries all services that a node offers to the others.
 // Both ends of a connection prove that they know the cluster's secret before any other data is exchanged.
 //
-// The handshake between dialer D and acceptor A is as follows. Sizes are in bytes, and numbers are big-endian.
+// Connections are encrypted with TLS 1.3 (tls.go), inside which dialer D and acceptor A run the following handshake. Its first
+// two messages are exchanged only with the previous release. Sizes are in bytes, and numbers are big-endian.
 //
 //	D → A   "LRDP", 1, nonce of D                 5 + 32 bytes
 //	A → D   nonce of A                            32 bytes
@@ -10,8 +11,8 @@
 //
 //	statement of D    minimum and maximum version (2 + 2), service kind (1), group (4), cluster ID, node ID, offer, presence
 //	statement of A    minimum and maximum version (2 + 2), verdict (1), cluster ID, node ID, offer
-//	offer             mode of compression (1), hash of the zone (8); since 0.10.0 (compression.go)
-//	presence          length (2), Options.Presence; optional, since 0.13.0
+//	offer             mode of compression (1), hash of the zone (8); see compression.go
+//	presence          length (2), Options.Presence; optional
 //
 // Each ID is prefixed with its length (1 byte). Bytes after a statement's last field are reserved for later versions and ignored.
 // The MAC is HMAC-SHA256 keyed with the secret. Over TLS it also covers keying material from the TLS session, which
@@ -20,17 +21,16 @@
 //
 // Invariants:
 //
-//   - A sends nothing before D's first message, and only its nonce before D is authenticated. If authentication fails,
+//   - A sends nothing before D's first message, and only its part of the TLS handshake and its nonce before D is authenticated.
+//     If authentication fails,
 //     A closes the connection without a reply.
-//   - Each MAC covers the verifier's nonce and the sender's role, so neither a replayed nor a reflected message is
+//   - Each MAC covers the sender's role, and the TLS session or the verifier's nonce,
+//     so neither a replayed nor a reflected message is
 //     accepted.
 //   - A connection is returned only if both ends are authenticated, share a protocol version and, except for the
 //     Control service, are members of the same cluster.
 //   - The resources that an unauthenticated peer can consume are limited: the number and duration of handshakes, and
 //     the size of each message. When there are too many handshakes, the host with the most loses one (strangers.go).
-//
-// The handshake only authenticates the peers. Later traffic is neither encrypted nor authenticated unless TLS is
-// configured.
 //
 // Peers with host names stay reachable while the name server is not (names.go).
 //

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -13,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/sys/nonblock"
-	"github.com/larder-db/larder/lock"
 )
 
 // Endpoint accepts and dials all of a node's connections to other nodes. It is safe for concurrent use.
@@ -31,6 +32,7 @@ type Endpoint struct {
 	traffic        traffic
 	encoders       encoderPool
 	compression    compressionOffer
+	throwaway      *tls.Config // for connections without Options.TLS
 	// minVersion and maxVersion are the protocol versions that the endpoint offers. Tests override them.
 	minVersion, maxVersion uint16
 
@@ -53,7 +55,12 @@ func Listen(o Options) (*Endpoint, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
+	throwaway, err := newThrowawayConfig(o.Random)
+	if err != nil {
+		return nil, err
+	}
 	e := &Endpoint{
+		throwaway:      throwaway,
 		opts:           o,
 		network:        o.network(),
 		resolver:       o.resolver(),
@@ -281,7 +288,7 @@ func (e *Endpoint) logRefusal(addr net.Addr, err error) {
 
 // refusalReason returns the text of the sentinel error that err wraps, or "", for use as a rate-limiting key.
 func refusalReason(err error) string {
-	for _, known := range []error{ErrSecret, ErrOtherCluster, ErrVersion, ErrNotMember, errNotAdmitted} {
+	for _, known := range []error{ErrSecret, ErrOtherCluster, ErrVersion, ErrNotMember, errNotAdmitted, errPlaintext, errAuthority} {
 		if errors.Is(err, known) {
 			return known.Error()
 		}
@@ -295,16 +302,25 @@ func (e *Endpoint) acceptHandshake(raw net.Conn) (*Conn, Service, error) {
 	if err := raw.SetDeadline(e.opts.Clock().Add(e.opts.HandshakeTimeout)); err != nil {
 		return nil, Service{}, err
 	}
-	c, binding, err := e.serverTLS(nonblock.Wrap(raw))
+	c, err := e.acceptChannel(nonblock.Wrap(raw))
 	if err != nil {
 		return nil, Service{}, err
 	}
-	t := transcript{secret: e.opts.Secret, previousSecret: e.opts.PreviousSecret, binding: binding}
+	t := transcript{secret: e.opts.Secret, previousSecret: e.opts.PreviousSecret, binding: c.binding, omitsNonces: c.isShort}
 	self, err := e.localStatement()
 	if err != nil {
 		return nil, Service{}, err
 	}
-	peer, v, err := t.accept(c, e.opts.Random, self, func(peer statement) verdict { return e.checkDialer(self, peer) })
+	self.compression = e.compressionOver(c)
+	peer, v, err := t.accept(c.stream, e.opts.Random, &self, func(peer statement) verdict {
+		if c.isDowngraded(peer) {
+			return verdictPlaintext
+		}
+		if peer.presence == "" && peer.cluster != "" { // a new node learns the reason from the refusal of its join
+			self.minVersion = self.maxVersion
+		}
+		return e.checkDialer(self, peer)
+	})
 	if err != nil {
 		return nil, Service{}, err
 	}
@@ -312,7 +328,7 @@ func (e *Endpoint) acceptHandshake(raw net.Conn) (*Conn, Service, error) {
 		self.service, peer.verdict = peer.service, v
 		return nil, Service{}, verdictError(self, peer)
 	}
-	if err := c.SetDeadline(time.Time{}); err != nil {
+	if err := raw.SetDeadline(time.Time{}); err != nil {
 		return nil, Service{}, err
 	}
 	return e.newConn(raw, c, self, peer, peer.service), peer.service, nil
@@ -320,15 +336,26 @@ func (e *Endpoint) acceptHandshake(raw net.Conn) (*Conn, Service, error) {
 
 // localStatement returns this node's versions and current IDs.
 func (e *Endpoint) localStatement() (statement, error) {
-	s := statement{minVersion: e.minVersion, maxVersion: e.maxVersion, cluster: e.opts.ClusterID(), node: e.opts.NodeID(), compression: e.compression}
+	s := statement{minVersion: e.minVersionFor(""), maxVersion: e.maxVersion, cluster: e.opts.ClusterID(), node: e.opts.NodeID(), compression: e.compression}
 	if len(s.cluster) > maxIDLength || len(s.node) > maxIDLength {
 		return s, fmt.Errorf("the ID of this node or of its cluster is longer than %d bytes", maxIDLength)
 	}
 	return s, nil
 }
 
+// minVersionFor returns the lowest protocol version that a node may have. node is "" if it is not known yet.
+func (e *Endpoint) minVersionFor(node string) uint16 {
+	if e.opts.MayRunPrevious != nil && !e.opts.MayRunPrevious(node) {
+		return e.maxVersion
+	}
+	return e.minVersion
+}
+
 // checkDialer returns the verdict on an authenticated dialer.
 func (e *Endpoint) checkDialer(self, peer statement) verdict {
+	if peer.cluster != "" && peer.cluster != self.cluster && e.opts.Foreign != nil {
+		e.opts.Foreign(peer.service, peer.presence)
+	}
 	switch {
 	case peer.maxVersion < self.minVersion || peer.minVersion > self.maxVersion:
 		return verdictOtherVersion
@@ -345,17 +372,17 @@ func (e *Endpoint) checkDialer(self, peer statement) verdict {
 	}
 }
 
-// admits applies Options.Admit. Releases up to 0.12.0 send no presence.
+// admits applies Options.Admit.
 func (e *Endpoint) admits(presence string) bool {
 	return presence == "" || e.opts.Admit == nil || e.opts.Admit(presence)
 }
 
 // localPresence returns Options.Presence, or "" if that is unset or too long.
-func (e *Endpoint) localPresence() string {
+func (e *Endpoint) localPresence(acceptor string) string {
 	if e.opts.Presence == nil {
 		return ""
 	}
-	if presence := e.opts.Presence(); len(presence) <= maxPresenceSize {
+	if presence := e.opts.Presence(acceptor); len(presence) <= maxPresenceSize {
 		return presence
 	}
 	return ""

@@ -51,12 +51,14 @@ func verdictError(self, peer statement) error {
 	case verdictOtherCluster:
 		return otherClusterError{peer.cluster, self.cluster}
 	case verdictOtherVersion:
-		return fmt.Errorf("%w: it supports versions %d to %d, and this node %d to %d", ErrVersion,
+		return fmt.Errorf("%w: it supports versions %d to %d, and this node %d to %d; upgrade the older node", ErrVersion,
 			peer.minVersion, peer.maxVersion, self.minVersion, self.maxVersion)
 	case verdictUnknownService:
 		return fmt.Errorf("%w: %v", ErrUnknownService, self.service)
 	case verdictNotMember:
 		return fmt.Errorf("%w: its cluster is %q, this node's %q", ErrNotMember, peer.cluster, self.cluster)
+	case verdictPlaintext:
+		return errPlaintext
 	case verdictNotAdmitted:
 		return errNotAdmitted
 	default:

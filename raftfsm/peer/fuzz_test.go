@@ -43,7 +43,7 @@ func FuzzAccept(f *testing.F) {
 		rw := &scriptedConn{Reader: &input}
 		h := transcript{secret: "s"}
 		judged := false
-		peer, v, err := h.accept(rw, bytes.NewReader(make([]byte, nonceSize)), s, func(statement) verdict {
+		peer, v, err := h.accept(rw, bytes.NewReader(make([]byte, nonceSize)), &s, func(statement) verdict {
 			judged = true
 			return verdictOtherCluster
 		})

@@ -9,10 +9,11 @@ import (
 	"io"
 )
 
-// The range of protocol versions that this release supports after the handshake.
+// The protocol versions of the previous release, and of this one. Each release raises both. All releases before 0.13.0 have its version,
+// but are not accepted: see Options.MayRunPrevious.
 const (
 	minProtocolVersion = 1
-	maxProtocolVersion = 1
+	maxProtocolVersion = 2
 )
 
 const (
@@ -35,6 +36,7 @@ const (
 	verdictUnknownService
 	verdictNotMember
 	verdictNotAdmitted
+	verdictPlaintext
 )
 
 // statement is the handshake message in which one end identifies itself. Only the dialer sends service and presence, and
@@ -133,6 +135,7 @@ type transcript struct {
 	secret                     string
 	previousSecret             string // accept switches to it if the dialer has used it; "" for none
 	binding                    []byte // TLS channel binding; nil without TLS
+	omitsNonces                bool   // see shortHandshake; the nonces are then zero
 	dialerNonce, acceptorNonce nonce
 }
 
@@ -194,17 +197,11 @@ func readStatement(r io.Reader) (s, mac []byte, err error) {
 	return b[:n], b[n:], nil
 }
 
-// accept runs the acceptor's side of the handshake. Once the dialer is authenticated, it calls decide and sends the
-// verdict. A dialer that fails authentication receives nothing but the nonce.
-func (t *transcript) accept(rw io.ReadWriter, random io.Reader, self statement, decide func(statement) verdict) (
+// accept runs the acceptor's side of the handshake. Once the dialer is authenticated, it calls decide, which may narrow
+// the versions in self, and sends the verdict. A dialer that fails authentication receives nothing but the nonce.
+func (t *transcript) accept(rw io.ReadWriter, random io.Reader, self *statement, decide func(statement) verdict) (
 	theirs statement, v verdict, err error) {
-	if t.dialerNonce, err = readGreeting(rw); err != nil {
-		return theirs, v, err
-	}
-	if _, err = io.ReadFull(random, t.acceptorNonce[:]); err != nil {
-		return theirs, v, fmt.Errorf("generate a nonce: %w", err)
-	}
-	if _, err = rw.Write(t.acceptorNonce[:]); err != nil {
+	if err = t.acceptNonce(rw, random); err != nil {
 		return theirs, v, err
 	}
 	received, mac, err := readStatement(rw)
@@ -227,16 +224,7 @@ func (t *transcript) accept(rw io.ReadWriter, random io.Reader, self statement, 
 
 // dial runs the dialer's side of the handshake and returns the acceptor's authenticated statement.
 func (t *transcript) dial(rw io.ReadWriter, random io.Reader, self statement) (theirs statement, err error) {
-	if _, err = io.ReadFull(random, t.dialerNonce[:]); err != nil {
-		return theirs, fmt.Errorf("generate a nonce: %w", err)
-	}
-	if _, err = rw.Write(append([]byte(greeting), t.dialerNonce[:]...)); err != nil {
-		return theirs, err
-	}
-	if _, err = io.ReadFull(rw, t.acceptorNonce[:]); err != nil {
-		if errors.Is(err, io.EOF) || isReset(err) {
-			err = fmt.Errorf("the peer closed the connection without a reply (check that tls-cluster is the same on both nodes): %w", err)
-		}
+	if err = t.offerNonce(rw, random); err != nil {
 		return theirs, err
 	}
 	own := self.encodeDialer()
@@ -254,4 +242,37 @@ func (t *transcript) dial(rw io.ReadWriter, random io.Reader, self statement) (t
 		return theirs, ErrSecret
 	}
 	return decodeAcceptor(received)
+}
+
+// offerNonce runs the dialer's side of the exchange of nonces, unless that is omitted.
+func (t *transcript) offerNonce(rw io.ReadWriter, random io.Reader) error {
+	if t.omitsNonces {
+		return nil
+	}
+	if _, err := io.ReadFull(random, t.dialerNonce[:]); err != nil {
+		return fmt.Errorf("generate a nonce: %w", err)
+	}
+	if _, err := rw.Write(append([]byte(greeting), t.dialerNonce[:]...)); err != nil {
+		return err
+	}
+	_, err := io.ReadFull(rw, t.acceptorNonce[:])
+	if errors.Is(err, io.EOF) || isReset(err) {
+		return fmt.Errorf("the peer closed the connection without a reply (check that tls-cluster is the same on both nodes): %w", err)
+	}
+	return err
+}
+
+// acceptNonce is the counterpart of offerNonce.
+func (t *transcript) acceptNonce(rw io.ReadWriter, random io.Reader) (err error) {
+	if t.omitsNonces {
+		return nil
+	}
+	if t.dialerNonce, err = readGreeting(rw); err != nil {
+		return err
+	}
+	if _, err = io.ReadFull(random, t.acceptorNonce[:]); err != nil {
+		return fmt.Errorf("generate a nonce: %w", err)
+	}
+	_, err = rw.Write(t.acceptorNonce[:])
+	return err
 }

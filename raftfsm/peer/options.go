@@ -22,13 +22,12 @@ type Options struct {
 	Secret string
 	// PreviousSecret, if set, is accepted too, and is tried if a peer rejects Secret.
 	PreviousSecret string
-	// TLS, if set, returns the TLS configuration for inbound and outbound connections. It is called for each handshake,
+	// TLS, if set, returns the certificates and authorities that replace the throwaway ones. It is called for each handshake,
 	// so a renewed certificate takes effect immediately. The certificate is used as both server and client certificate.
 	// An acceptor is verified against RootCAs, and a dialer against ClientCAs, which defaults to RootCAs. Host names
 	// are verified only if ServerName is set.
 	TLS func() *tls.Config
-	// TLSOptional makes an endpoint with TLS also accept connections without it, and dial without it if the peer closes
-	// the connection during the TLS handshake. It requires Secret.
+	// TLSOptional makes an endpoint with TLS also talk to peers that have only a throwaway certificate. It requires Secret.
 	TLSOptional bool
 
 	// Compression selects the connections to compress. Zone is this node's zone, or "" if it has none.
@@ -39,11 +38,18 @@ type Options struct {
 	NodeID func() string
 	// ClusterID returns the cluster's ID, of at most 255 bytes, or "" until the node has joined a cluster.
 	ClusterID func() string
-	// Presence, if set, returns up to 400 bytes that describe this process to the nodes that it dials.
-	Presence func() string
+	// Presence, if set, returns up to 400 bytes that describe this process to a node that it dials. acceptor is the ID that
+	// DialNode was given, or "".
+	Presence func(acceptor string) string
 	// Admit, if set, reports whether an authenticated dialer may use a service other than Control. It may block briefly. It is
 	// not called for a dialer without a presence.
 	Admit func(presence string) bool
+	// Foreign, if set, is called for each authenticated dialer whose cluster this node is not in. It must not block.
+	Foreign func(s Service, presence string)
+
+	// MayRunPrevious, if set, reports whether a peer may have the previous release. It gets the ID of a node that was dialed, or "" for
+	// any node. A dialer's release needs no lookup: those before the previous one send no presence.
+	MayRunPrevious func(node string) bool
 
 	// HandshakeTimeout limits the duration of a handshake, including TLS.
 	HandshakeTimeout time.Duration
@@ -58,7 +64,7 @@ type Options struct {
 
 	// Clock is the wall clock, for deadlines.
 	Clock func() time.Time
-	// Random is the source of nonces. It must be cryptographically secure.
+	// Random is the source of nonces and of the throwaway key. It must be cryptographically secure.
 	Random io.Reader
 	Logger *slog.Logger
 }

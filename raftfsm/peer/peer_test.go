@@ -140,17 +140,51 @@ var errAny = errors.New("any error")
 func TestHandshakeRequiresCommonProtocolVersion(t *testing.T) {
 	a, b := listen(t, options("a")), listen(t, options("b"))
 	b.Serve(Service{Raft, 1})
-	for _, v := range [][2]uint16{{0, 0}, {2, 9}} {
+	for _, v := range [][2]uint16{{0, 0}, {maxProtocolVersion + 1, 9}} {
 		a.minVersion, a.maxVersion = v[0], v[1]
 		_, err := dial(t, a, b, Service{Raft, 1})
-		if !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "it supports versions 1 to 1") {
+		if !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "it supports versions ") {
 			t.Fatal(err)
 		}
 	}
 	a.minVersion, a.maxVersion = 0, 9
 	c, err := dial(t, a, b, Service{Raft, 1})
-	if err != nil || c.(*Conn).Version() != 1 {
+	if err != nil || c.(*Conn).Version() != maxProtocolVersion {
 		t.Fatal(err)
+	}
+}
+
+// The previous release and all before it have the same protocol version.
+func TestOnlyThePreviousReleaseMixes(t *testing.T) {
+	for name, c := range map[string]struct {
+		hasPresence       bool
+		mayRunPrevious    func(node string) bool
+		inbound, outbound bool
+	}{
+		"the previous release":     {true, func(string) bool { return true }, true, true},
+		"an older one":             {false, func(node string) bool { return node != "old" }, false, false},
+		"an outdated record":       {true, func(node string) bool { return node != "old" }, true, false},
+		"below the required level": {true, func(string) bool { return false }, false, false},
+	} {
+		current, previous := options("new"), options("old")
+		current.MayRunPrevious = c.mayRunPrevious
+		if c.hasPresence {
+			previous.Presence = func(string) string { return "here" }
+		}
+		upgraded, other, old := listen(t, current), listen(t, options("other")), listen(t, previous)
+		old.maxVersion = minProtocolVersion
+		for _, e := range []*Endpoint{upgraded, other, old} {
+			e.Serve(Service{Raft, 1})
+		}
+		check := func(direction string, from, to *Endpoint, accepted bool) {
+			if _, err := dial(t, from, to, Service{Raft, 1}); accepted && err != nil || !accepted && !errors.Is(err, ErrVersion) {
+				t.Errorf("%s, %s: got %v, want accepted = %t", name, direction, err, accepted)
+			}
+		}
+		check("inbound", old, upgraded, c.inbound)
+		check("outbound", upgraded, old, c.outbound)
+		check("from the same release", other, upgraded, true)
+		check("to the same release", upgraded, other, true)
 	}
 }
 
@@ -255,6 +289,7 @@ func (l *lineCounter) Write(b []byte) (int, error) {
 // dialer's own messages.
 func TestDialRejectsListenerWithoutSecret(t *testing.T) {
 	e := listen(t, options("a"))
+	plaintext := credentials{secret: e.opts.Secret}
 	for name, answer := range map[string]func(hello, received []byte) []byte{
 		"nothing":    func([]byte, []byte) []byte { return nil },
 		"reflection": func(_, received []byte) []byte { return received },
@@ -287,7 +322,7 @@ func TestDialRejectsListenerWithoutSecret(t *testing.T) {
 			_ = writeStatement(&received, statement, proof)
 			_, _ = c.Write(answer(hello, received.Bytes()))
 		}()
-		_, err = e.Dial(context.Background(), l.Addr().String(), Service{Raft, 1})
+		_, err = e.dial(context.Background(), l.Addr().String(), "", Service{Raft, 1}, plaintext)
 		if !errors.Is(err, ErrSecret) && !errors.Is(err, errMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -388,22 +423,14 @@ func TestDialStopsWhenContextIsCancelled(t *testing.T) {
 	defer func() { _ = l.Close() }()
 	ctx, cancel := context.WithCancelCause(context.Background())
 	reason := errors.New("enough")
-	var dialed atomic.Bool
-	o := e.opts.Random
-	e.opts.Random = readerFunc(func(b []byte) (int, error) { // read once the TCP connection is established
-		if dialed.CompareAndSwap(false, true) {
-			cancel(reason)
-		}
-		return o.Read(b)
-	})
+	e.opts.Presence = func(string) string { // called once the TCP connection is established
+		cancel(reason)
+		return ""
+	}
 	if _, err := e.Dial(ctx, l.Addr().String(), Service{Raft, 1}); !errors.Is(err, reason) {
 		t.Fatal(err)
 	}
 }
-
-type readerFunc func([]byte) (int, error)
-
-func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
 
 func TestRefusedDialerMayUseOnlyControl(t *testing.T) {
 	o := options("b")
@@ -413,7 +440,7 @@ func TestRefusedDialerMayUseOnlyControl(t *testing.T) {
 	b.Serve(Service{Control, 0})
 	for presence, want := range map[string]error{"original": nil, "copy": errNotAdmitted, "": nil} {
 		o := options("a")
-		o.Presence = id(presence)
+		o.Presence = func(string) string { return presence }
 		a := listen(t, o)
 		if _, err := dial(t, a, b, Service{Raft, 1}); !errors.Is(err, want) {
 			t.Errorf("Raft with the presence %q: got %v, want %v", presence, err, want)

@@ -3,7 +3,7 @@ package peer
 import (
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Quiet rate-limits recurring log messages to one per key every ten seconds. The zero value is ready to use.

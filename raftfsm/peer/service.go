@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Service identifies the purpose of a connection: a kind and, for Raft, Snapshot and Reads, a Raft group.
@@ -17,9 +17,9 @@ type Service struct {
 const (
 	Raft     byte = 'r' // Raft messages of one group
 	Snapshot byte = 's' // snapshot transfers of one group
-	Reads    byte = 'i' // read indexes and leases of one group, since 0.9.0
-	Forward  byte = 'f' // one forwarded client session
-	Link     byte = 'l' // many forwarded client sessions, since 0.8.0
+	Reads    byte = 'i' // read indexes and leases of one group
+	Forward  byte = 'f' // one session of the node itself, or of its console
+	Link     byte = 'l' // many forwarded client sessions
 	Search   byte = 'q' // search requests to the leaders of shards
 	Control  byte = 'c' // cluster management requests; the only kind open to non-members
 )

@@ -117,7 +117,7 @@ func TestMutualTLSVerifiesBothEnds(t *testing.T) {
 	}
 }
 
-// TestOptionalTLS connects every pair of modes. Neighboring modes must interoperate, with TLS if both ends have it.
+// TestOptionalTLS connects every pair of modes. Neighboring modes must interoperate, and all connections are encrypted.
 func TestOptionalTLS(t *testing.T) {
 	ours, s := newAuthority(t), Service{Raft, 1}
 	endpoint := func(mode string, signer *authority) *Endpoint {
@@ -136,6 +136,9 @@ func TestOptionalTLS(t *testing.T) {
 			if want := max(i-j, j-i) < 2; (err == nil) != want {
 				t.Fatalf("%s to %s: error %v, want success = %v", from, to, err, want)
 			} else if !want {
+				if !errors.Is(err, errAuthority) {
+					t.Errorf("%s to %s: got %v, want %v", from, to, err, errAuthority)
+				}
 				continue
 			}
 			accepted, err := l.Accept()
@@ -143,8 +146,8 @@ func TestOptionalTLS(t *testing.T) {
 				t.Fatal(err)
 			}
 			checkRoundTrip(t, dialed, accepted)
-			if _, secure := dialed.(*Conn).Conn.(*tls.Conn); secure != (i > 0 && j > 0) {
-				t.Errorf("%s to %s: TLS = %v", from, to, secure)
+			if _, secure := dialed.(*Conn).reader.(countedConn).ReadWriter.(*tls.Conn); !secure {
+				t.Errorf("%s to %s: the connection is not encrypted", from, to)
 			}
 		}
 	}

@@ -1,7 +1,7 @@
 package peer
 
 import (
-	"net"
+	"io"
 	"sync/atomic"
 )
 
@@ -35,18 +35,18 @@ func (s Service) isReplication() bool { return s.Kind == Raft || s.Kind == Snaps
 
 // countedConn counts the bytes that pass a connection.
 type countedConn struct {
-	net.Conn
+	io.ReadWriter
 	traffic *traffic
 }
 
 func (c countedConn) Read(b []byte) (n int, err error) {
-	n, err = c.Conn.Read(b)
+	n, err = c.ReadWriter.Read(b)
 	c.traffic.in.Add(int64(n))
 	return n, err
 }
 
 func (c countedConn) Write(b []byte) (n int, err error) {
-	n, err = c.Conn.Write(b)
+	n, err = c.ReadWriter.Write(b)
 	c.traffic.out.Add(int64(n))
 	return n, err
 }

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/certs/selfsigned"
+	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -99,7 +99,7 @@ func FuzzEncryptedKeys(f *testing.F) {
 }
 
 func TestSettingsThatCannotBe(t *testing.T) {
-	id := selfsigned.New(t, "server")
+	id := testcert.NewIdentity(t, "server")
 	base := config.TLS{Port: 1, CertFile: id.CertFile, KeyFile: id.KeyFile, AuthClients: config.TLSAuthNo}
 	for _, c := range []struct {
 		change func(t *config.TLS)
@@ -140,7 +140,7 @@ func TestSettingsThatCannotBe(t *testing.T) {
 
 // TestAuthoritiesOfAFolder: a folder as Kubernetes mounts a Secret has links to a folder beside the links to its files.
 func TestAuthoritiesOfAFolder(t *testing.T) {
-	id := selfsigned.New(t, "authority")
+	id := testcert.NewIdentity(t, "authority")
 	text, err := os.ReadFile(id.CertFile)
 	if err != nil {
 		t.Fatal(err)

@@ -21,9 +21,6 @@ import (
 	"github.com/larder-db/larder/server/config"
 )
 
-// Own loads the node's certificate and private key from tls-cert-file and tls-key-file.
-func Own(t config.TLS) (tls.Certificate, error) { return serverFiles(t).loadAlone(t) }
-
 // AsClient loads the certificate that the node presents when it connects to a server: that of tls-client-cert-file, or
 // else its own. The list is empty if neither is configured.
 func AsClient(t config.TLS) ([]tls.Certificate, error) {

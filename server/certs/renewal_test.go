@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/certs/selfsigned"
+	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/server/config"
 )
 
@@ -40,7 +40,7 @@ func copyFile(t *testing.T, from, to string) {
 
 // TestFilesAreReadAgain has a certificate renewed in place, its key a moment later, and then the authority's.
 func TestFilesAreReadAgain(t *testing.T) {
-	before, after := selfsigned.New(t, "before"), selfsigned.New(t, "after")
+	before, after := testcert.NewIdentity(t, "before"), testcert.NewIdentity(t, "after")
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	copyFile(t, before.CertFile, ca)
 	v := &config.Values{TLS: config.TLS{Port: 1, CertFile: before.CertFile, KeyFile: before.KeyFile, CACertFile: ca}}
@@ -77,7 +77,7 @@ func TestFilesAreReadAgain(t *testing.T) {
 
 // TestLoadRefusesWhole: settings that cannot be used change nothing.
 func TestLoadRefusesWhole(t *testing.T) {
-	id := selfsigned.New(t, "node")
+	id := testcert.NewIdentity(t, "node")
 	v := config.Values{TLS: config.TLS{Port: 1, CertFile: id.CertFile, KeyFile: id.KeyFile, CACertFile: id.CertFile}}
 	v.Cluster.TLS = true
 	var s Settings
@@ -101,9 +101,9 @@ func TestLoadRefusesWhole(t *testing.T) {
 func TestEndOfACertificate(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
 	day := 24 * time.Hour
-	short, long := selfsigned.Authority(t, "ca", now.Add(day)), selfsigned.Authority(t, "ca", now.Add(9*day))
+	short, long := testcert.Authority(t, "ca", now.Add(day)), testcert.Authority(t, "ca", now.Add(9*day))
 	own := short.Sign(t, now.Add(5*day))
-	list := func(of ...selfsigned.Signer) (certs []*x509.Certificate) {
+	list := func(of ...testcert.Signer) (certs []*x509.Certificate) {
 		for _, a := range of {
 			certs = append(certs, a.Certificate)
 		}

@@ -7,18 +7,6 @@ import (
 	"net/netip"
 )
 
-// ForwardPipelines is the value of cluster-forward-pipelines.
-type ForwardPipelines uint8
-
-// The values of cluster-forward-pipelines.
-const (
-	ForwardPipelinesAuto ForwardPipelines = iota
-	ForwardPipelinesNo
-	ForwardPipelinesYes
-)
-
-var forwardPipelinesKind = choice[ForwardPipelines]{{"auto", ForwardPipelinesAuto}, {"no", ForwardPipelinesNo}, {"yes", ForwardPipelinesYes}}
-
 // Valkey's errors for the addresses of cluster-announce-client-ipv4 and cluster-announce-client-ipv6.
 const (
 	invalidIPv4 = "Invalid IPv4 address"

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Config is a server's configuration. All methods may be called from any goroutine.
@@ -15,6 +15,11 @@ type Config struct {
 	memory   atomic.Int64
 	startDir string // working directory at startup
 	values   atomic.Pointer[Values]
+	declared atomic.Pointer[Values] // see Declared
+	// overridden has the directives that a source after the file has set. It is immutable.
+	overridden map[string]bool
+	// inherited has the values from the environment that Rewrite keeps out of the file. It is immutable.
+	inherited map[*Directive]string
 
 	allowsRollback atomic.Bool // see AllowRollback
 
@@ -160,7 +165,7 @@ func (c *Config) Alone(change func(set func(pairs []Pair, local bool) error)) {
 
 // Check validates the pairs as Set does, without calling hooks or changing anything.
 func (c *Config) Check(pairs []Pair, local bool) error {
-	_, _, err := c.withChanges(c.Load(), pairs, local)
+	_, err := c.Preview(pairs, local)
 	return err
 }
 
@@ -171,11 +176,16 @@ func (c *Config) withChanges(old *Values, pairs []Pair, local bool) (targets []*
 	}
 	next = old.clone()
 	next.machineMemory = c.Memory()
+	next.AppendOnly = true
 	for i, d := range targets {
 		err := d.setFromCommand(next, pairs[i].Value, c.Memory())
 		if _, ignored := err.(warning); err != nil && !ignored {
 			return nil, nil, &SetError{strings.ToLower(pairs[i].Name), err}
 		}
+	}
+	resolveAppendOnlyChange(old, next)
+	if name := next.exampleSecret(); name != "" {
+		return nil, nil, &SetError{name, errExampleSecret}
 	}
 	return targets, next, nil
 }
@@ -186,6 +196,11 @@ func (c *Config) setLocked(pairs []Pair, local bool) error {
 	if err != nil {
 		return err
 	}
+	return c.commitLocked(targets, old, next)
+}
+
+// commitLocked publishes next, in which the targets were set, unless a hook fails.
+func (c *Config) commitLocked(targets []*Directive, old, next *Values) error {
 	if err := c.applyLocked(targets, old, next); err != nil {
 		return err
 	}

@@ -231,11 +231,11 @@ func TestDebianFile(t *testing.T) {
 	for _, w := range warnings {
 		about = append(about, w.Name)
 	}
-	if want := []string{"appendonly", "appendfsync"}; !slices.Equal(about, want) {
+	if want := []string{"appendonly"}; !slices.Equal(about, want) {
 		t.Errorf("warnings about %q, want %q", about, want)
 	}
 	v := c.Load()
-	if !v.Daemonize || !v.AppendOnly || v.AppendFsync != FsyncEverySec || v.Dir != "/var/lib/redis" ||
+	if !v.Daemonize || v.AppendFsync != FsyncAlways || v.Dir != "/var/lib/redis" ||
 		!slices.Equal(v.Bind, []string{"127.0.0.1", "-::1"}) {
 		t.Errorf("%+v", v)
 	}

@@ -10,17 +10,21 @@ import (
 
 // DatabaseSettings holds the options of db-config and DB.CONFIG. A nil field was not given.
 type DatabaseSettings struct {
-	MaxBytes  *int64  // 0 for no limit
-	Policy    *string // the name of a Policy, or "" for the node's maxmemory-policy
-	Redeliver *bool
+	MaxBytes *int64  // 0 for no limit
+	Policy   *string // the name of a Policy, or "" for the node's maxmemory-policy
+	// REDELIVER sets both: yes makes the first true, no the second, and default neither.
+	Redeliver, NoRedelivery *bool
+	NoBackup                *bool
 }
 
 // Database is one db-config directive.
 type Database struct {
-	DB        int
-	MaxBytes  int64
-	Policy    string
-	Redeliver bool
+	DB           int
+	MaxBytes     int64
+	Policy       string
+	Redeliver    bool
+	NoRedelivery bool
+	NoBackup     bool
 }
 
 const (
@@ -38,12 +42,12 @@ func ParsePolicy(name string) (Policy, bool) {
 	return p, err == nil
 }
 
-// ParseDatabaseSettings parses pairs of an option, MAXBYTES, POLICY or REDELIVER, and its value.
+// ParseDatabaseSettings parses pairs of an option, MAXBYTES, POLICY, REDELIVER or BACKUP, and its value.
 func ParseDatabaseSettings(args []string) (s DatabaseSettings, err error) {
 	for pair := range slices.Chunk(args, 2) {
 		switch option := strings.ToUpper(pair[0]); {
-		case option != "MAXBYTES" && option != "POLICY" && option != "REDELIVER":
-			return s, fmt.Errorf("unknown option %.50q: use MAXBYTES, POLICY or REDELIVER", pair[0])
+		case !slices.Contains([]string{"MAXBYTES", "POLICY", "REDELIVER", "BACKUP"}, option):
+			return s, fmt.Errorf("unknown option %.50q: use MAXBYTES, POLICY, REDELIVER or BACKUP", pair[0])
 		case len(pair) < 2:
 			return s, fmt.Errorf("%s needs a value", option)
 		case option == "MAXBYTES" && s.MaxBytes == nil:
@@ -51,7 +55,9 @@ func ParseDatabaseSettings(args []string) (s DatabaseSettings, err error) {
 		case option == "POLICY" && s.Policy == nil:
 			s.Policy, err = parseDatabasePolicy(pair[1])
 		case option == "REDELIVER" && s.Redeliver == nil:
-			s.Redeliver, err = parseRedeliver(pair[1])
+			s.Redeliver, s.NoRedelivery, err = parseRedeliver(pair[1])
+		case option == "BACKUP" && s.NoBackup == nil:
+			s.NoBackup, err = parseNoBackup(pair[1])
 		default:
 			return s, fmt.Errorf("%s is given twice", option)
 		}
@@ -82,12 +88,20 @@ func parseDatabasePolicy(s string) (*string, error) {
 	return &name, nil
 }
 
-func parseRedeliver(s string) (*bool, error) {
-	on := strings.EqualFold(s, "yes")
-	if !on && !strings.EqualFold(s, "no") {
-		return nil, errors.New("REDELIVER must be yes or no")
+func parseRedeliver(s string) (all, none *bool, err error) {
+	word := strings.ToLower(s)
+	if word != "yes" && word != "no" && word != "default" {
+		return nil, nil, errors.New("REDELIVER must be yes, no or default")
 	}
-	return &on, nil
+	return new(word == "yes"), new(word == "no"), nil
+}
+
+func parseNoBackup(s string) (*bool, error) {
+	word := strings.ToLower(s)
+	if word != "yes" && word != "no" {
+		return nil, errors.New("BACKUP must be yes or no")
+	}
+	return new(word == "no"), nil
 }
 
 // databaseList is the kind of db-config. A later line for the same database replaces an earlier one.
@@ -101,7 +115,7 @@ func (databaseList) parse(old []Database, in input) ([]Database, error) {
 		args = strings.Fields(args[0])
 	}
 	if len(args) < 2 {
-		return nil, errors.New("expected a database number, followed by any of MAXBYTES size, POLICY name and REDELIVER yes")
+		return nil, errors.New("expected a database number, followed by any of MAXBYTES size, POLICY name, REDELIVER yes or no, and BACKUP yes or no")
 	}
 	db, err := strconv.Atoi(args[0])
 	if err != nil || db < 0 || db >= maxDatabases {
@@ -111,7 +125,10 @@ func (databaseList) parse(old []Database, in input) ([]Database, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := Database{DB: db, Redeliver: s.Redeliver != nil && *s.Redeliver}
+	d := Database{DB: db, NoBackup: s.NoBackup != nil && *s.NoBackup}
+	if s.Redeliver != nil {
+		d.Redeliver, d.NoRedelivery = *s.Redeliver, *s.NoRedelivery
+	}
 	if s.MaxBytes != nil {
 		d.MaxBytes = *s.MaxBytes
 	}
@@ -132,7 +149,21 @@ func (databaseList) file(v []Database) []string {
 		}
 		if d.Redeliver {
 			lines[i] += " redeliver yes"
+		} else if d.NoRedelivery {
+			lines[i] += " redeliver no"
+		}
+		if d.NoBackup {
+			lines[i] += " backup no"
 		}
 	}
 	return lines
+}
+
+// checkOmittedDatabases refuses BACKUP no in cluster mode, as DB.CONFIG does.
+func (l *loader) checkOmittedDatabases() {
+	if v := l.values; v.Cluster.Enabled && slices.ContainsFunc(v.DatabaseConfigs, func(d Database) bool { return d.NoBackup }) {
+		at := l.setAt["cluster-enabled"]
+		at.Reason = "db-config with backup no would omit the only database of cluster mode: remove backup-to instead"
+		l.addFault(at)
+	}
 }

@@ -22,3 +22,12 @@ func TestTooManyDatabasesAreLoweredWithAWarning(t *testing.T) {
 		t.Error("databases 0 was accepted")
 	}
 }
+
+func TestClusterModeKeepsItsDatabaseInTheBackups(t *testing.T) {
+	if _, _, err := loadText("db-config 0 backup no"); err != nil {
+		t.Error(err)
+	}
+	if _, _, err := loadText("db-config 0 backup no\ncluster-enabled yes"); err == nil || !strings.Contains(err.Error(), "the only database") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}

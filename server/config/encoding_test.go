@@ -18,20 +18,16 @@ func inUTF16(text string, order binary.AppendByteOrder) string {
 
 // saved are the ways in which editors save a text.
 var saved = map[string]func(string) string{
-	"as it is":          func(s string) string { return s },
-	"with a mark":       func(s string) string { return "\ufeff" + s },
-	"with CRLF":         func(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") },
-	"with CR":           func(s string) string { return strings.ReplaceAll(s, "\n", "\r") },
-	"UTF-16LE":          func(s string) string { return inUTF16("\ufeff"+s, binary.LittleEndian) },
-	"UTF-16BE":          func(s string) string { return inUTF16("\ufeff"+s, binary.BigEndian) },
-	"UTF-16LE, no mark": func(s string) string { return inUTF16(s, binary.LittleEndian) },
-	"UTF-16BE, no mark": func(s string) string { return inUTF16(s, binary.BigEndian) },
+	"as it is":    func(s string) string { return s },
+	"with a mark": func(s string) string { return "\ufeff" + s },
+	"with CRLF":   func(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") },
+	"UTF-16LE":    func(s string) string { return inUTF16("\ufeff"+s, binary.LittleEndian) },
+	"UTF-16BE":    func(s string) string { return inUTF16("\ufeff"+s, binary.BigEndian) },
 	"UTF-16LE with CRLF": func(s string) string {
 		return inUTF16("\ufeff"+strings.ReplaceAll(s, "\n", "\r\n"), binary.LittleEndian)
 	},
 	"no newline at end":   func(s string) string { return strings.TrimSuffix(s, "\n") },
 	"blanks at line ends": func(s string) string { return strings.ReplaceAll(s, "\n", " \t \n") },
-	"two files in a row":  func(s string) string { return "\ufeff# the first\n\ufeff" + s },
 }
 
 // TestSavedFiles: a configuration means the same however it is saved, included files and CONFIG REWRITE too.
@@ -76,10 +72,11 @@ func TestSavedFiles(t *testing.T) {
 // TestUnreadableEncodings: a file whose encoding cannot be told says so, not that its first directive is unknown.
 func TestUnreadableEncodings(t *testing.T) {
 	for text, want := range map[string]string{
-		"\xff\xfe\x00\x00p\x00\x00\x00":      "UTF-32",
-		"\x00\x00\xfe\xff\x00\x00\x00p":      "UTF-32",
-		"port 7001\nlogfile \x00\n":          "neither UTF-8 nor UTF-16",
-		"\xff\xfep\x00o\x00r\x00t\x00 \x007": "neither UTF-8 nor UTF-16",
+		"\xff\xfe\x00\x00p\x00\x00\x00":                        "save it as UTF-8",
+		"\x00\x00\xfe\xff\x00\x00\x00p":                        "save it as UTF-8",
+		"port 7001\nlogfile \x00\n":                            "save it as UTF-8",
+		inUTF16("# comment\nport 7001\n", binary.LittleEndian): "save it as UTF-8",
+		"# comment\rrequirepass secret\r":                      "save it with LF or CRLF",
 	} {
 		_, _, err := Load(Options{Args: []string{writeFile(t, t.TempDir(), "a.conf", text)}, Memory: testMemory})
 		if err == nil || !strings.Contains(err.Error(), want) {

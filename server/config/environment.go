@@ -31,6 +31,19 @@ func (l *loader) loadEnvironment(variables []string) {
 	}
 }
 
+// inheritedValues returns the secrets and the shared directives that loadEnvironment has set. A copy in the configuration file would
+// override their next change, and would expose the secrets.
+func (l *loader) inheritedValues() map[*Directive]string {
+	values := map[*Directive]string{}
+	for _, d := range directives {
+		isSecret := d.Flags&Sensitive != 0 && !d.setting.isList()
+		if (isSecret || IsShared(d.Name)) && !d.equal(l.values, defaults) {
+			values[d] = d.setting.get(l.values)
+		}
+	}
+	return values
+}
+
 // loadVariable sets the directive that one environment variable names.
 func (l *loader) loadVariable(loadVariable, value string) {
 	at := Fault{Source: environmentSource, Text: loadVariable}

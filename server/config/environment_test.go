@@ -30,10 +30,10 @@ func TestEnvironmentSetsDefaults(t *testing.T) {
 		return c.Load()
 	}
 	v := load()
-	if v.ProtectedMode || v.MetricsPort != 9121 || v.RequirePass != "a \"b" || v.Cluster.Secret != "x 'y" || len(v.Bind) != 2 || v.TLS.CertFile != "cert.pem" || v.Port != 6379 {
+	if v.ProtectedMode != AdmitAll || v.MetricsPort != 9121 || v.RequirePass != "a \"b" || v.Cluster.Secret != "x 'y" || len(v.Bind) != 2 || v.TLS.CertFile != "cert.pem" || v.Port != 6379 {
 		t.Errorf("%+v", v)
 	}
-	if v = load(file, "--requirepass", "other"); v.MetricsPort != 9122 || v.RequirePass != "other" || v.ProtectedMode || len(v.Save) != 1 {
+	if v = load(file, "--requirepass", "other"); v.MetricsPort != 9122 || v.RequirePass != "other" || v.ProtectedMode != AdmitAll || len(v.Save) != 1 {
 		t.Errorf("%+v", v)
 	}
 	_, _, err := Load(Options{Environ: []string{"LARDER_CONF_NO_SUCH=1", "LARDER_CONF_PORT=x", "LARDER_CONF_REQUIREPASS_FILE=/no/such", "LARDER_CONF_ADMIN_TOKEN=hidden"}, Memory: 1 << 30})

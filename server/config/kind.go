@@ -291,8 +291,6 @@ func (textList) file(v []string) []string { return []string{wordsLine(v)} }
 type fixedValue[T any] struct {
 	kind[T]
 	value, reason string
-	// lenient ignores other values, with a warning.
-	lenient bool
 }
 
 func (k fixedValue[T]) parse(old T, in input) (T, error) {
@@ -302,9 +300,6 @@ func (k fixedValue[T]) parse(old T, in input) (T, error) {
 	}
 	if k.kind.show(v) == k.value {
 		return v, nil
-	}
-	if k.lenient {
-		return old, warning(k.reason)
 	}
 	return v, errors.New(k.reason)
 }

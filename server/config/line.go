@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/larder-db/larder/server/escapes"
+	"github.com/larder-db/larder/internal/replyio"
 )
 
 var errUnbalancedQuotes = errors.New("Unbalanced quotes in configuration line")
@@ -40,7 +40,7 @@ func nextWord(line string) (word, rest string, err error) {
 		case '"', '\'':
 			n, ok := unquote(&b, line[i+1:], c)
 			i += 1 + n
-			if !ok || i < len(line) && !escapes.IsSpace(line[i]) {
+			if !ok || i < len(line) && !replyio.IsSpace(line[i]) {
 				return "", "", errUnbalancedQuotes
 			}
 			return b.String(), line[i:], nil
@@ -55,7 +55,7 @@ func nextWord(line string) (word, rest string, err error) {
 // unquote unescapes s into b up to the closing quote, and returns the bytes consumed, including that quote.
 func unquote(b *strings.Builder, s string, quote byte) (used int, ok bool) {
 	for i := 0; i < len(s); {
-		if c, n := escapes.Read(s[i:]); n > 0 && quote == '"' {
+		if c, n := replyio.ReadEscape(s[i:]); n > 0 && quote == '"' {
 			b.WriteByte(c)
 			i += n
 			continue

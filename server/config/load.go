@@ -46,6 +46,7 @@ func Load(o Options) (*Config, []Warning, error) {
 		return nil, nil, err
 	}
 	l.loadEnvironment(o.Environ)
+	inherited := l.inheritedValues()
 	if file != "" {
 		if file, err = filepath.Abs(file); err != nil {
 			return nil, nil, fmt.Errorf("cannot determine the working directory: %w", err)
@@ -67,7 +68,9 @@ func Load(o Options) (*Config, []Warning, error) {
 	l.checkUsers()
 	l.checkExtraPorts()
 	l.checkTLSAdminPort()
+	l.checkOmittedDatabases()
 	l.checkJWT()
+	l.checkExampleSecrets()
 	if o.Memory <= 0 && !l.seen["maxmemory"] {
 		return nil, nil, fmt.Errorf("%w: set maxmemory", errUnknownMemory)
 	}
@@ -75,11 +78,14 @@ func Load(o Options) (*Config, []Warning, error) {
 		return nil, nil, &LoadError{Version: o.Version, Faults: l.faults, Dropped: l.dropped}
 	}
 	l.resolveFilePaths()
+	l.resolveAppendOnly()
 	l.warnCombinations()
-	c := &Config{file: file, startDir: start}
+	l.values.stated = l.statedDirectives()
+	c := &Config{file: file, startDir: start, inherited: inherited, overridden: l.overridingDirectives()}
 	c.memory.Store(o.Memory)
 	c.mu.configured, c.mu.memoryWatch = map[*Directive]int64{}, memoryWatch{ceiling: ceiling, handled: o.Memory}
 	c.values.Store(l.values)
+	c.declared.Store(l.values)
 	return c, l.warnings, nil
 }
 
@@ -168,7 +174,10 @@ func readBounded(r io.Reader) (string, error) {
 	if len(b) > maxLoadBytes {
 		return "", errTooLarge
 	}
-	return textfile.Decode(b)
+	if b, err = textfile.Decode(b); err != nil {
+		return "", err
+	}
+	return string(b), checkLines(b)
 }
 
 // load parses a text line by line. It continues after faults, so that all are reported together.
@@ -224,6 +233,9 @@ func (l *loader) loadDirective(at Fault, name string, args []string, depth int) 
 		args = []string{l.nearestPolicy(at, args[0])}
 	}
 	d := Lookup(name)
+	if name == "bf.bloom-fp-rate" && len(args) == 1 && l.refuseErrorRate(at, args[0]) {
+		return
+	}
 	if reason := moduleSetting(name); d == nil && reason != "" {
 		l.warn(at, name, "no effect: "+reason)
 		return
@@ -248,7 +260,6 @@ func (l *loader) loadDirective(at Fault, name string, args []string, depth int) 
 		return
 	}
 	if n := len(l.values.Users); name == "user" && n > 0 {
-		l.values.UserLines = true
 		l.values.Users[n-1].At = at.location()
 	}
 	if d.Name == "databases" && args[0] != d.setting.get(l.values) {
@@ -346,8 +357,7 @@ func (l *loader) warnCombinations() {
 
 // underlyingError strips the operation and the path from a file system error, like C's strerror.
 func underlyingError(err error) error {
-	var pathError *os.PathError
-	if errors.As(err, &pathError) {
+	if pathError, ok := errors.AsType[*os.PathError](err); ok {
 		return pathError.Err
 	}
 	return err

@@ -1,6 +1,6 @@
 package config
 
-import "github.com/larder-db/larder/lock"
+import "github.com/larder-db/larder/internal/lock"
 
 type setLock struct{} // Config.mu
 

@@ -15,13 +15,25 @@ var builtInModules = []string{"rejson", "redisjson", "json", "valkey_json", "val
 func (l *loader) loadModule(at Fault, file string, args []string) {
 	name, _, _ := strings.Cut(strings.ToLower(path.Base(file)), ".")
 	name = strings.ReplaceAll(strings.TrimPrefix(name, "lib"), "-", "_")
+	rate := slices.IndexFunc(args, func(arg string) bool { return strings.EqualFold(arg, "ERROR_RATE") }) + 1
 	switch {
 	case !slices.Contains(builtInModules, name):
 		at.Reason = "Larder loads no modules, and only those for JSON, Bloom filters and search are built in: remove the line if no application uses this module"
 		l.addFault(at)
+	case rate > 0 && rate < len(args) && l.refuseErrorRate(at, args[rate]):
 	case len(args) > 0:
 		l.warn(at, "loadmodule", "no effect: the module is built in, and takes no arguments")
 	}
+}
+
+// refuseErrorRate records a fault and returns true if a module's setting asks for an error rate that Bloom filters would not have.
+func (l *loader) refuseErrorRate(at Fault, rate string) bool {
+	err := checkErrorRate(rate)
+	if err != nil {
+		at.Reason = err.Error()
+		l.addFault(at)
+	}
+	return err != nil
 }
 
 // moduleSetting returns why a directive that belongs to a module has no effect, or "" if the name has no module's prefix.

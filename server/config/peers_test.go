@@ -21,8 +21,8 @@ func TestStockFileOfRedis8(t *testing.T) {
 		t.Skipf("this installation of Redis has no stock file: %v", err)
 	}
 	_, warnings, err := Load(Options{Args: []string{file}, Memory: testMemory})
-	if err != nil || len(warnings) != 2 || warnings[0].Name != "appendonly" || warnings[1].Name != "appendfsync" {
-		t.Errorf("got %v, %v; want only warnings about appendonly and appendfsync", warnings, err)
+	if err != nil || len(warnings) != 1 || warnings[0].Name != "appendonly" {
+		t.Errorf("got %v, %v; want only a warning about appendonly", warnings, err)
 	}
 }
 
@@ -69,14 +69,14 @@ func TestModuleDirectives(t *testing.T) {
 		"loadmodule /usr/lib/redis/modules/rejson.so":     "accepted",
 		"loadmodule ./modules/redisbloom/redisbloom.so":   "accepted",
 		"loadmodule /usr/lib/valkey/libvalkey_bloom.so":   "accepted",
-		"loadmodule redisbloom.so ERROR_RATE 0.001":       "warning",
+		"loadmodule redisbloom.so ERROR_RATE 0.1":         "warning",
 		"loadmodule /usr/lib/redis/modules/redisearch.so": "accepted",
 		"loadmodule /usr/lib/valkey/libsearch.so":         "accepted",
 		"loadmodule redisearch.so MAXDOCTABLESIZE 1000":   "warning",
 		"loadmodule redistimeseries.so":                   "refused",
 		"loadmodule":                                      "refused",
 		"bf-error-rate 0.01":                              "accepted",
-		"bf-error-rate 0.001":                             "warning",
+		"bf-error-rate 0.1":                               "warning",
 		"bf-error-rate 2":                                 "refused",
 		"cf-bucket-size 4":                                "warning",
 		"search-timeout 500":                              "accepted",

@@ -55,7 +55,14 @@ func (c *Config) rewriteLocked() error {
 	if err != nil {
 		return err
 	}
-	return ReplaceFile(path, after)
+	written, err := c.evaluate(after)
+	if err != nil {
+		return err
+	}
+	if err := ReplaceFile(path, after); err != nil {
+		return err
+	}
+	return c.declareLocked(written)
 }
 
 // rewriteTextLocked returns the file's new text, with the line ends of the old one.
@@ -78,8 +85,12 @@ func (c *Config) updateTextLocked(text string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	text = replaceInPlace(text, current, loaded.values.RequirePass, func(d *Directive) bool {
-		return !d.equal(loaded.values, current) && !loaded.included[d.Name]
+	isStale := func(d *Directive) bool { return !d.equal(loaded.values, current) && !loaded.included[d.Name] }
+	text = replaceInPlace(text, loaded.values.RequirePass, isStale, func(d *Directive) []string {
+		if value, ok := c.inherited[d]; ok && value == d.setting.get(current) {
+			return nil
+		}
+		return d.fileLines(current)
 	})
 	if loaded, err = c.evaluate(text); err != nil {
 		return "", err
@@ -96,11 +107,16 @@ func (c *Config) updateTextLocked(text string) (string, error) {
 	return text, nil
 }
 
-// evaluate loads text and its includes, without the environment or the command line.
+// evaluate loads text and its includes on top of the inherited values, without the rest of the environment or the command line.
 func (c *Config) evaluate(text string) (*loader, error) {
 	l, err := newLoader(c.Memory(), c.startDir)
 	if err != nil {
 		return nil, err
+	}
+	for d, value := range c.inherited {
+		if err := d.setFromCommand(l.values, value, c.Memory()); err != nil {
+			return nil, fmt.Errorf("%s from the environment: %w", d.Name, err)
+		}
 	}
 	l.load("", text, 0)
 	l.checkUsers()
@@ -109,12 +125,13 @@ func (c *Config) evaluate(text string) (*loader, error) {
 		return nil, fmt.Errorf("the file no longer loads: line %d: %s", f.Line, f.Reason)
 	}
 	l.resolveFilePaths()
+	l.resolveAppendOnly()
 	return l, nil
 }
 
-// replaceInPlace rewrites the lines of each stale directive with its current value, line for line. Surplus lines are
+// replaceInPlace rewrites the lines of each stale directive with the result of linesOf, line for line. Surplus lines are
 // dropped, and additional lines follow the last one. password is the text's requirepass.
-func replaceInPlace(text string, current *Values, password string, stale func(*Directive) bool) string {
+func replaceInPlace(text, password string, stale func(*Directive) bool, linesOf func(*Directive) []string) string {
 	lines := strings.Split(text, "\n")
 	owner := make([]*Directive, len(lines))
 	last := make(map[*Directive]int)
@@ -127,7 +144,7 @@ func replaceInPlace(text string, current *Values, password string, stale func(*D
 	out := make([]string, 0, len(lines))
 	pending := make(map[*Directive][]string, len(last))
 	for d := range last {
-		pending[d] = d.fileLines(current)
+		pending[d] = linesOf(d)
 	}
 	for i, line := range lines {
 		d := owner[i]
@@ -195,7 +212,7 @@ func (d *Directive) fileLines(v *Values) []string {
 }
 
 // ReplaceFile atomically replaces the file at path with text: it writes and syncs a temporary file, renames it, and
-// syncs the directory. Mode and owner are preserved.
+// syncs the directory. Mode and owner are preserved. Only the owner may read a new file.
 func ReplaceFile(path, text string) error {
 	old, err := os.Stat(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -217,7 +234,7 @@ func ReplaceFile(path, text string) error {
 
 // writeAndSync writes text to f and syncs it. f gets the mode and owner of old, unless old is nil.
 func writeAndSync(f *os.File, text string, old fs.FileInfo) error {
-	mode := fs.FileMode(0o644)
+	mode := fs.FileMode(0o600)
 	if old != nil {
 		mode = old.Mode().Perm()
 		if err := keepOwner(f, old); err != nil {

@@ -2,48 +2,33 @@ package config
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"time"
 )
 
 // A release does not start with a directive that it does not know. While an upgrade can be undone, Rewrite therefore writes
-// newDirectives after the prefix of their release, which makes them comments for earlier releases.
-const (
-	since09  = "#since-0.9.0 "
-	since010 = "#since-0.10.0 "
-	since012 = "#since-0.12.0 "
-	since013 = "#since-0.13.0 "
-)
+// newDirectives after the prefix since014, which makes them comments for the previous release.
+const since014 = "#since-0.14.0 "
 
-// newDirectives has the prefix of each directive that 0.8.0, the oldest release to which a node can return, lacks.
-var newDirectives = map[string]string{
-	"cluster-accept-copy":        since09,
-	"finalize-after":             since09,
-	"follower-leases":            since09,
-	"follower-reads":             since09,
-	"linearizable-replica-reads": since09,
+// releasePrefixes has the prefixes that any release has written. The directives after them remain in force.
+var releasePrefixes = []string{"#since-0.9.0 ", "#since-0.10.0 ", "#since-0.12.0 ", "#since-0.13.0 ", since014}
 
-	"link-compression": since010,
-	"unknown-outcome":  since010,
-
-	"auto-balance":       since013,
-	"auto-balance-after": since013,
-
-	"cluster-forward-pipelines": since013,
-}
-
-// newValues has the values that earlier releases reject although they know the directive.
+// newValues has the values that the previous release rejects although it knows the directive.
 var newValues = map[string]struct{ value, prefix string }{
-	"script-max-steps": {"0", since012},
+	"protected-mode": {"private", since014},
 }
 
-// AllowRollback sets whether earlier releases must be able to read the lines that Rewrite writes.
+// newDirectives has the prefix of each directive that the previous release lacks.
+var newDirectives = map[string]string{}
+
+// AllowRollback sets whether the previous release must be able to read the lines that Rewrite writes.
 func (c *Config) AllowRollback(allow bool) { c.allowsRollback.Store(allow) }
 
 // trimLine returns a line of a file without surrounding space and without the prefix of a release.
 func trimLine(line string) string {
 	line = strings.Trim(line, " \t\r\n")
-	for _, prefix := range []string{since09, since010, since012, since013} {
+	for _, prefix := range releasePrefixes {
 		if rest, ok := strings.CutPrefix(line, prefix); ok {
 			return rest
 		}
@@ -51,30 +36,30 @@ func trimLine(line string) string {
 	return line
 }
 
-// releasePrefix returns the prefix that hides a line from the releases that reject it, or "" if all accept it.
-func releasePrefix(line string) string {
-	d := directiveOfLine(line, "")
-	if d == nil {
-		return ""
-	}
+// releasePrefix returns the prefix that hides a line of the directive d from the previous release, or "" if that accepts it.
+func releasePrefix(d *Directive, line string) string {
 	args, _ := SplitArgs(trimLine(line)) // directiveOfLine has checked the syntax
 	if v, ok := newValues[d.Name]; ok && len(args) == 2 && args[1] == v.value {
 		return v.prefix
 	}
+	isBackupOption := func(arg string) bool { return slices.Contains(strings.Fields(strings.ToLower(arg)), "backup") }
+	if d.Name == "db-config" && slices.ContainsFunc(args, isBackupOption) {
+		return since014
+	}
 	return newDirectives[d.Name]
 }
 
-// markNewDirectives adds the prefixes to the lines of newDirectives and newValues, or removes them if marked is false.
+// markNewDirectives adds the prefixes to the lines of newDirectives and newValues if marked is true, and removes all other prefixes.
 func markNewDirectives(text string, marked bool) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
-		prefix := releasePrefix(line)
-		if prefix == "" {
-			continue
-		}
-		lines[i] = trimLine(line)
-		if marked {
-			lines[i] = prefix + lines[i]
+		d := directiveOfLine(line, "")
+		switch {
+		case d == nil:
+		case marked && releasePrefix(d, line) != "":
+			lines[i] = releasePrefix(d, line) + trimLine(line)
+		case trimLine(line) != strings.TrimSpace(line):
+			lines[i] = trimLine(line)
 		}
 	}
 	return strings.Join(lines, "\n")

@@ -11,8 +11,10 @@ func TestRewriteHidesNewDirectivesUntilTheFinalization(t *testing.T) {
 	if err := os.WriteFile(file, []byte("port 7000\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	newDirectives["finalize-after"] = since014
+	defer delete(newDirectives, "finalize-after")
 	previous := "86400"
-	for _, step := range []struct{ value, prefix string }{{"never", since09}, {"5", since09}, {"5", ""}} {
+	for _, step := range []struct{ value, prefix string }{{"never", since014}, {"5", since014}, {"5", ""}} {
 		c, _, err := Load(Options{Args: []string{file}, Memory: 1 << 30})
 		if err != nil {
 			t.Fatal(err)
@@ -51,33 +53,37 @@ func TestLinesOfLaterReleasesAreComments(t *testing.T) {
 	}
 }
 
-func TestRewriteHidesNewValuesFromEarlierReleases(t *testing.T) {
+func TestRewriteRemovesThePrefixesOfEarlierReleases(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "larder.conf")
-	if err := os.WriteFile(file, []byte("script-max-steps 5\n"), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte("#since-0.9.0 finalize-after never\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c, _, err := Load(Options{Args: []string{file}, Memory: 1 << 30})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, step := range []struct {
-		allowsRollback bool
-		value, want    string
+	c.AllowRollback(true)
+	if err := c.Rewrite(); err != nil {
+		t.Fatal(err)
+	}
+	const want = "finalize-after never\n"
+	if got, err := os.ReadFile(file); string(got) != want {
+		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+}
+
+func TestRewriteHidesNewValuesFromThePreviousRelease(t *testing.T) {
+	for _, c := range []struct {
+		line   string
+		marked bool
+		want   string
 	}{
-		{true, "0", "#since-0.12.0 script-max-steps 0\n"},
-		{true, "7", "script-max-steps 7\n"},
-		{true, "0", "#since-0.12.0 script-max-steps 0\n"},
-		{false, "0", "script-max-steps 0\n"},
+		{"protected-mode private", true, since014 + "protected-mode private"},
+		{since014 + "protected-mode yes", true, "protected-mode yes"},
+		{since014 + "protected-mode private", false, "protected-mode private"},
 	} {
-		c.AllowRollback(step.allowsRollback)
-		if err := c.Set([]Pair{{Name: "script-max-steps", Value: step.value}}, true); err != nil {
-			t.Fatal(err)
-		}
-		if err := c.Rewrite(); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := os.ReadFile(file); string(got) != step.want {
-			t.Errorf("got %q, %v; want %q", got, err, step.want)
+		if got := markNewDirectives(c.line, c.marked); got != c.want {
+			t.Errorf("%q with marked = %t: got %q, want %q", c.line, c.marked, got, c.want)
 		}
 	}
 }

@@ -317,7 +317,7 @@ func checkBind(addresses []string) error {
 var tlsVersions = []string{"TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"}
 
 func checkTLSProtocols(s string) error {
-	for _, name := range strings.Fields(s) {
+	for name := range strings.FieldsSeq(s) {
 		if !slices.ContainsFunc(tlsVersions, func(v string) bool { return strings.EqualFold(v, name) }) {
 			return errors.New("Invalid tls-protocols specified. Use a combination of TLSv1, TLSv1.1, TLSv1.2 and TLSv1.3")
 		}

@@ -62,10 +62,10 @@ func TestStockFiles(t *testing.T) {
 				t.Errorf("%s %s: %v", []string{"Redis", "Valkey"}[column], release, err)
 				continue
 			}
-			if len(warnings) != 2 || warnings[0].Name != "appendonly" || warnings[1].Name != "appendfsync" {
+			if len(warnings) != 1 || warnings[0].Name != "appendonly" {
 				t.Errorf("%s %s: %v", []string{"Redis", "Valkey"}[column], release, warnings)
 			}
-			if v := c.Load(); v.Port != 6379 || v.Databases != 16 || v.AppendFsync != FsyncEverySec || v.SlowlogMaxLen != 128 {
+			if v := c.Load(); v.Port != 6379 || v.Databases != 16 || v.AppendFsync != FsyncAlways || v.SlowlogMaxLen != 128 {
 				t.Errorf("%s %s: %+v", []string{"Redis", "Valkey"}[column], release, v)
 			}
 		}
@@ -81,7 +81,7 @@ func TestStockFilesMatchRedis(t *testing.T) {
 			text += "port 0\nsave \"\"\nlogfile \"\"\npidfile \"\"\ndir " + dir + "\nunixsocket " + filepath.Join(dir, "s") + "\n"
 			file := writeFile(t, dir, "redis.conf", text)
 			client := clientOf(t, redistest.StartWithArgs(t, filepath.Join(dir, "s"), file))
-			sameAsRedis(t, client, load(t, file), "appendonly", "bind", "io-threads", "maxmemory")
+			sameAsRedis(t, client, load(t, file), "appendfsync", "appendonly", "bind", "io-threads", "maxmemory")
 		})
 	}
 }

@@ -49,6 +49,9 @@ var inertTable = []struct {
 		{"jemalloc-bg-thread", "yes", Mutable, bools, nil},
 		{"maxmemory-eviction-tenacity", "10", Mutable, upTo(100), nil},
 	}},
+	{"Larder closes the connections of workers, and replies INDETERMINATE to other clients", []inertRow{
+		{"unknown-outcome", "error", Mutable, text(choice[bool]{{"error", false}, {"close", true}}), nil},
+	}},
 	{"Larder compacts its memory automatically", []inertRow{
 		{"activedefrag", "no", Mutable, bools, nil},
 		{"active-defrag-cycle-max", "25", Mutable, text(number[int64]{1, 99, 1}), nil},
@@ -114,7 +117,6 @@ var inertTable = []struct {
 		{"extended-redis-compatibility", "no", Mutable, bools, nil},
 	}},
 	{"only log-format controls the format of Larder's server log", []inertRow{
-		{"hide-user-data-from-log", "no", Mutable, bools, nil},
 		{"log-timestamp-format", "legacy", Mutable, text(words("legacy", "iso8601", "milliseconds")), nil},
 	}},
 	{"Larder serves clients over TCP, TLS and Unix sockets only", []inertRow{
@@ -127,6 +129,9 @@ var inertTable = []struct {
 	}},
 	{scriptLimitReason, []inertRow{
 		{"lua-replicate-commands", "yes", FileOnly, anyWord, nil},
+	}},
+	{"in cluster mode, Larder redirects all clients and forwards no commands", []inertRow{
+		{"cluster-forward-pipelines", "auto", Mutable, text(words("auto", "no", "yes")), nil},
 	}},
 	{"Larder loads no modules", []inertRow{
 		{"enable-module-command", "no", 0, text(words("no", "yes", "local")), nil},
@@ -149,8 +154,8 @@ var inertTable = []struct {
 		{"cf-max-expansions", "32", Mutable, between(1, 65536), nil},
 	}},
 	{"the defaults for streams are fixed: pass other values to XCFGSET", []inertRow{
-		{"stream-idmp-duration", "100", Mutable, between(1, 86400), nil},
-		{"stream-idmp-maxsize", "100", Mutable, between(1, 10000), nil},
+		{"stream-idmp-duration", "100", Mutable, text[int64](deduplicationLimit{number[int64]{1, 86400, 1}}), nil},
+		{"stream-idmp-maxsize", "100", Mutable, text[int64](deduplicationLimit{number[int64]{1, 10000, 1}}), nil},
 	}},
 	{"Larder has no arrays, vector sets or histograms of key sizes", []inertRow{
 		{"array-slice-size", "4096", Mutable, between(256, 65536), nil},
@@ -204,7 +209,6 @@ var replicationRows = []inertRow{
 	{"replica-lazy-flush", "no", Mutable, bools, []string{"slave-lazy-flush"}},
 	{"replica-priority", "100", Mutable, count, []string{"slave-priority"}},
 	{"replica-read-only", "yes", Mutable, bools, []string{"slave-read-only"}},
-	{"replica-serve-stale-data", "yes", Mutable, bools, []string{"slave-serve-stale-data"}},
 	{"propagation-error-behavior", "ignore", Mutable, text(words("ignore", "panic", "panic-on-replicas")), nil},
 	{"repl-mptcp", "no", 0, bools, nil},
 }
@@ -242,7 +246,6 @@ var otherDefaults = map[string]string{
 	"always-show-logo":             "yes",
 	"aof-use-rdb-preamble":         "no",
 	"extended-redis-compatibility": "yes",
-	"hide-user-data-from-log":      "yes",
 	"lazyfree-lazy-eviction":       "yes",
 	"lazyfree-lazy-expire":         "yes",
 	"lazyfree-lazy-server-del":     "yes",
@@ -299,9 +302,30 @@ func checkFileName(s string) error {
 	return nil
 }
 
+// A directive without effect refuses the values that would promise more protection than Larder's fixed one.
+const (
+	fixedErrorRate          = 0.01 // of Bloom filters
+	fixedDeduplicationLimit = 100  // seconds, and IDs per producer of a stream
+)
+
 func checkErrorRate(s string) error {
-	if rate, err := strconv.ParseFloat(s, 64); err != nil || !(rate > 0 && rate < 1) {
+	rate, err := strconv.ParseFloat(s, 64)
+	switch {
+	case err != nil || !(rate > 0 && rate < 1):
 		return errors.New("argument must be a number between 0 and 1")
+	case rate < fixedErrorRate:
+		return errors.New("Larder's default error rate is fixed at 0.01: remove the setting, and pass the rate to BF.RESERVE")
 	}
 	return nil
+}
+
+// deduplicationLimit is the kind of stream-idmp-duration and stream-idmp-maxsize.
+type deduplicationLimit struct{ kind[int64] }
+
+func (k deduplicationLimit) parse(old int64, in input) (int64, error) {
+	limit, err := k.kind.parse(old, in)
+	if err == nil && limit > fixedDeduplicationLimit {
+		return old, errors.New("Larder's default is fixed at 100: remove the directive, and set the limit of each stream with XCFGSET")
+	}
+	return limit, err
 }

@@ -85,6 +85,9 @@ func withoutRedundantDefault(list []User, requirePass string) []User {
 // checkUsers drops a user directive that only repeats requirepass, and rejects directives that conflict with aclfile.
 func (l *loader) checkUsers() {
 	v := l.values
+	if i := slices.IndexFunc(v.Users, func(u User) bool { return repeatsPassword(u, v.RequirePass) }); i >= 0 {
+		v.RedundantUser = &v.Users[i]
+	}
 	v.Users = withoutRedundantDefault(v.Users, v.RequirePass)
 	if v.ACLFileWatch && v.ACLFile == "" {
 		l.addFault(Fault{Text: "aclfile-watch", Reason: "it needs an aclfile"})

@@ -16,7 +16,7 @@ type Values struct {
 	Port                   int
 	MetricsPort            int      // 0: none
 	Bind                   []string // a leading "-" marks an address that may be missing; "*" and "::*" are any; none: no TCP
-	ProtectedMode          bool
+	ProtectedMode          Protection
 	UnixSocket             string // "" is none
 	UnixSocketPerm         uint32 // 0 leaves the mode to the umask
 	Timeout                time.Duration
@@ -50,7 +50,7 @@ type Values struct {
 	ACLLogMaxLen           int64
 	ACLPubSubDefault       string   // "allchannels" or "resetchannels": channel permissions of new users
 	Users                  []User   // in the file's order
-	UserLines              bool     // user directives exist, even if they only repeat requirepass
+	RedundantUser          *User    // a user directive that only repeats requirepass, or nil; Users lacks it
 	RenameCommands         []Rename // in the file's order
 	EnableDebugCommand     Access
 	EnableProtectedConfigs Access
@@ -85,7 +85,8 @@ type Values struct {
 
 	// Log and checkpoints.
 	AppendFsync             Fsync
-	AppendOnly              bool // always true
+	AppendOnly              bool // if false, AppendFsync is FsyncAlways; see appendonly.go
+	HasAppendOnly           bool // the loaded configuration sets appendonly
 	Save                    []SavePoint
 	ScrubInterval           time.Duration
 	CheckpointInterval      time.Duration
@@ -97,6 +98,7 @@ type Values struct {
 	LogLevel                  LogLevel
 	LogFile                   string // "" is standard output
 	LogFormat                 LogFormat
+	HideUserDataFromLog       bool
 	Syslog                    Syslog
 	AuditLog                  string // "" disables the audit log
 	AuditCommands             string
@@ -133,6 +135,8 @@ type Values struct {
 
 	// inert holds the directives without effect, by name, as CONFIG GET shows them.
 	inert map[string]string
+	// stated has the directives that the sources set, see Omits. It is immutable.
+	stated map[string]bool
 }
 
 // Syslog holds the syslog-* directives.
@@ -165,50 +169,49 @@ type TLS struct {
 
 // Cluster holds the cluster and replication directives.
 type Cluster struct {
-	Enabled               bool
-	Join                  string // comma-separated client addresses of members; "" bootstraps a cluster
-	Expect                int    // number of nodes that bootstrap together; 0 if Join names an existing cluster
-	Port                  int    // 0: Values.Port + 10000; -1: none
-	Secret                string
-	PreviousSecret        string
-	TLS                   bool
-	TLSOptional           bool
-	Rejoin                bool
-	AcceptCopy            string
-	Zone                  string
-	AvailabilityZone      string // for clients; "" means Zone
-	AnnounceIP            string // "" means detected automatically
-	AnnouncePort          int    // 0: Values.Port
-	AnnounceBusPort       int    // 0: Port
-	Shards                int    // of a new cluster
-	Replicas              int    // of a new cluster
-	ReadReplicas          int    // of a new cluster
-	ReadReplicaNode       bool
-	LocalReads            bool
-	ElectionTimeout       time.Duration
-	LeaseReads            bool
-	FollowerLeases        bool
-	FollowerReads         bool
-	LinkCompression       LinkCompression
-	CloseOnUnknownOutcome bool // unknown-outcome
-	LinearizableReads     bool
-	LeaderBalancing       bool
-	EvictForReplicas      bool
-	AutoBalance           bool
-	AutoBalanceAfter      time.Duration
-	FinalizeAfter         time.Duration // negative for never
-	ReplaceAfter          time.Duration
-	AdminPort             int // 0: Values.Port + 1000; -1: none
-	AdminBind             string
-	AdminToken            string
-	AdminTrustLoopback    bool
-	SentinelMasterName    string
+	Enabled            bool
+	Join               string // comma-separated client addresses of members; "" bootstraps a cluster
+	Expect             int    // number of nodes that bootstrap together; 0 if Join names an existing cluster
+	Port               int    // 0: Values.Port + 10000; -1: none
+	Secret             string
+	PreviousSecret     string
+	TLS                bool
+	TLSOptional        bool
+	Rejoin             bool
+	AcceptCopy         string
+	Zone               string
+	AvailabilityZone   string // for clients; "" means Zone
+	AnnounceIP         string // "" means detected automatically
+	AnnouncePort       int    // 0: Values.Port
+	AnnounceBusPort    int    // 0: Port
+	Shards             int    // of a new cluster
+	Replicas           int    // of a new cluster
+	ReadReplicas       int    // of a new cluster
+	ReadReplicaNode    bool
+	LocalReads         bool
+	ElectionTimeout    time.Duration
+	LeaseReads         bool
+	FollowerLeases     bool
+	FollowerReads      bool
+	LinkCompression    LinkCompression
+	LinearizableReads  bool
+	ServeStaleData     bool
+	LeaderBalancing    bool
+	EvictForReplicas   bool
+	AutoBalance        bool
+	AutoBalanceAfter   time.Duration
+	FinalizeAfter      time.Duration // negative for never
+	ReplaceAfter       time.Duration
+	AdminPort          int // 0: Values.Port + 1000; -1: none
+	AdminBind          string
+	AdminToken         string
+	AdminTrustLoopback bool
+	SentinelMasterName string
 
 	AnnounceClientIPv4    string // for cluster clients; "" means AnnounceIP
 	AnnounceClientIPv6    string
 	AnnounceClientPort    int // 0: AnnouncePort
 	AnnounceClientTLSPort int // 0: TLS.Port
-	ForwardPipelines      ForwardPipelines
 	RequireFullCoverage   bool
 }
 
@@ -365,7 +368,6 @@ var (
 	facilityKind = choice[int]{
 		{"user", 1}, {"local0", 16}, {"local1", 17}, {"local2", 18}, {"local3", 19}, {"local4", 20}, {"local5", 21}, {"local6", 22}, {"local7", 23},
 	}
-	unknownOutcomeKind  = choice[bool]{{"error", false}, {"close", true}}
 	directReadsKind     = choice[DirectReads]{{"auto", DirectReadsAuto}, {"no", DirectReadsNo}, {"yes", DirectReadsYes}}
 	linkCompressionKind = choice[LinkCompression]{{"auto", LinkCompressionAuto}, {"no", LinkCompressionNo}, {"yes", LinkCompressionYes}}
 	tlsAuthKind         = choice[TLSAuth]{{"no", TLSAuthNo}, {"yes", TLSAuthYes}, {"optional", TLSAuthOptional}}
@@ -384,7 +386,7 @@ func (t TLS) Listens() bool { return t.Port != 0 || t.AdminPort != 0 }
 func (t TLS) Versions() []string {
 	var versions []string
 	for _, known := range tlsVersions {
-		for _, word := range strings.Fields(t.Protocols) {
+		for word := range strings.FieldsSeq(t.Protocols) {
 			if strings.EqualFold(word, known) {
 				versions = append(versions, known)
 				break

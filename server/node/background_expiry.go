@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/tick"
 	"github.com/larder-db/larder/server/internal/local"
+	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/internal/work"
 )
 
@@ -53,7 +54,7 @@ func (n *Node) expireKeys(ctx context.Context) {
 				}
 				return
 			}
-			begun := Monotonic()
+			begun := process.Uptime()
 			if keys, more := sh.findExpired(n.newTask(work.Expiry).Step); len(keys) > 0 || more {
 				sh.expiry.emptySearches.Store(0)
 				sh.startJob(jobExpire, func(ctx context.Context) { sh.deleteExpired(ctx, keys, more, begun) })
@@ -89,7 +90,7 @@ type expiry struct {
 	searchNow chan struct{} // wakes expireKeys
 
 	importsCancelled atomic.Bool  // the last CONFIG SET of import-mode since startup was "no"; see shard_import.go
-	importModeSetAt  atomic.Int64 // the value of Monotonic at that CONFIG SET, in milliseconds
+	importModeSetAt  atomic.Int64 // the value of process.Uptime at that CONFIG SET, in milliseconds
 }
 
 // expirySuspended reports whether an operator has suspended active expiry.
@@ -119,7 +120,7 @@ func (b *expiryBacklog) clear() {
 
 // measureExpiryBacklog updates the backlog after a search. more reports whether the search has left keys behind.
 func (sh *Shard) measureExpiryBacklog(more bool) {
-	b, now := &sh.expiry, Monotonic()
+	b, now := &sh.expiry, process.Uptime()
 	if !more {
 		b.clear()
 	}
@@ -154,10 +155,10 @@ func (sh *Shard) Due() (keys []keyspace.Key, err error) {
 
 // searchExpired is Due with a pacing function. more reports whether the next search should follow at once.
 func (sh *Shard) searchExpired(pace func()) (keys []keyspace.Key, more bool, err error) {
-	begun, x := Monotonic(), &sh.Node.Expiry
+	begun, x := process.Uptime(), &sh.Node.Expiry
 	segments := expireSegments * sh.Node.config.Load().ActiveExpireEffort
 	keys, more, err = sh.Engine.Keys().FindExpired(sh.Group.Now(), expireBatchKeys, segments, pace)
-	x.Spent.Add(int64(Monotonic() - begun))
+	x.Spent.Add(int64(process.Uptime() - begun))
 	if more {
 		x.Capped.Add(1)
 	}
@@ -179,7 +180,7 @@ func (sh *Shard) findExpired(pace func()) (keys []keyspace.Key, more bool) {
 func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, more bool, begun time.Duration) {
 	n := sh.Node
 	row, pace := command.Lookup([]byte(ExpireCommand)), n.newTask(work.Expiry).Step
-	defer func() { n.Delayed(EventExpireCycle, Monotonic()-begun) }()
+	defer func() { n.Delayed(EventExpireCycle, process.Uptime()-begun) }()
 	var batch engine.Batch
 	for {
 		// A hash with many expired fields takes several entries.
@@ -189,7 +190,7 @@ func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, more bo
 					return
 				}
 			}
-			keys = sh.Engine.Keys().StillDue(keys, sh.Engine.Clock())
+			keys = sh.Engine.Keys().Unclaimed(sh.Engine.Keys().StillDue(keys, sh.Engine.Clock()))
 		}
 		if !more || ctx.Err() != nil || !sh.core.AdmitsBackgroundWrites() {
 			return
@@ -203,7 +204,7 @@ func (sh *Shard) expiredKeysPerEntry() int {
 	if sh.expiry.outrun.Load() || sh.Node.upkeepIsUrgent() {
 		return expireBatchKeys
 	}
-	return int(min(sh.throttle.gate.Window(Monotonic())/expireKeyWork, expireBatchKeys))
+	return int(min(sh.throttle.gate.Window(process.Uptime())/expireKeyWork, expireBatchKeys))
 }
 
 // proposeExpiry deletes expired keys through the log and waits until the entry is applied. row is the descriptor of

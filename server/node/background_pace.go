@@ -7,6 +7,8 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/server/internal/limits/writepace"
+	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/internal/work"
 )
 
@@ -30,7 +32,7 @@ func (n *Node) initPacer() {
 // workHost implements work.Node, which documents its methods.
 type workHost struct{ node *Node }
 
-func (h workHost) Uptime() time.Duration   { return Monotonic() }
+func (h workHost) Uptime() time.Duration   { return process.Uptime() }
 func (h workHost) IsMoving() bool          { return h.node.Moving.Load() }
 func (h workHost) WritesAwaitUpkeep() bool { return h.node.upkeepIsUrgent() }
 
@@ -39,15 +41,15 @@ func (h workHost) OperatorAwaitsUpkeep() bool {
 }
 
 // Scheduler returns the scheduler of the node's background work.
-func (n internalNode) Scheduler() *work.Scheduler { return n.pacer.cpu }
+func (n *Node) Scheduler() *work.Scheduler { return n.pacer.cpu }
 
 // NewViewTask returns a task that reads from a view. It hurries when the old versions of views take much memory.
-func (n internalNode) NewViewTask(kind work.Kind) *work.Task {
+func (n *Node) NewViewTask(kind work.Kind) *work.Task {
 	return n.pacer.cpu.NewTask(kind, n.pacer.viewUrgency)
 }
 
 // NewReadTask returns the task of a command that runs on a worker.
-func (n internalNode) NewReadTask(row *command.Command) *work.Task {
+func (n *Node) NewReadTask(row *command.Command) *work.Task {
 	if row == scanCommand || row == keysCommand {
 		return n.NewViewTask(work.Scan)
 	}
@@ -55,7 +57,7 @@ func (n internalNode) NewReadTask(row *command.Command) *work.Task {
 }
 
 // NewWitnessStep returns the step function of a witness's read. It never sleeps, because a failover waits only briefly for the reply.
-func (n internalNode) NewWitnessStep(row *command.Command) func() {
+func (n *Node) NewWitnessStep(row *command.Command) func() {
 	task := n.NewReadTask(row)
 	return func() { task.StepWith(0, work.Urgent) }
 }
@@ -102,4 +104,7 @@ func (sh *Shard) entryApplied() {
 	sh.Node.pacer.cpu.NoteEntry()
 	sh.noteMemoryChange()
 	sh.Waiters.Serve()
+	if sh.Engine.HasUnsavedHints() {
+		background.Signal(sh.replayHintsDue)
+	}
 }

@@ -50,6 +50,7 @@ func (n *Node) manageMemory(ctx context.Context) {
 			n.Each(func(sh *Shard) {
 				sh.Engine.Keys().SetRecencyClock(now)
 				sh.Engine.Keys().Measure()
+				sh.Engine.Keys().SetSoleReplica(sh.Group.IsAlone())
 			})
 			n.refreshSummaries()
 			n.memory.Divide()
@@ -114,6 +115,9 @@ func (sh *Shard) manageMemory() {
 	if keys.NeedsFilters() && !sh.Engine.Behind() {
 		sh.startJob(jobFilter, sh.buildFilters)
 	}
+	if !sh.Runs(jobLookups) && sh.lookupsAreDue() {
+		sh.startJob(jobLookups, sh.resolveLookups)
+	}
 	p, hold := keys.Pressure(), false
 	if p != keyspace.Easy {
 		n.wakeCheckpointer()
@@ -151,6 +155,20 @@ func (sh *Shard) buildFilters(ctx context.Context) {
 		if more, err = sh.Engine.Keys().BuildFilter(func() bool { task.Step(); return ctx.Err() == nil }); err != nil {
 			sh.Node.log.Debug("a filter of cold keys could not be built; lookups read the store instead", "shard", sh.ID, "error", err)
 		}
+	}
+}
+
+// lookupsAreDue reports whether resolveLookups should start.
+func (sh *Shard) lookupsAreDue() bool {
+	keys, draw := sh.Engine.Keys(), sh.Node.options.ResolvesLookups
+	return keys.NeedsResolving() || draw != nil && keys.DeferredLookups() > 0 && draw()
+}
+
+// resolveLookups reads the old records of overwritten keys, which the next checkpoint would otherwise have to do.
+func (sh *Shard) resolveLookups(ctx context.Context) {
+	task := sh.newMemoryTask(work.Checkpoint)
+	if err := sh.Engine.Keys().ResolveLookups(func() bool { task.Step(); return ctx.Err() == nil }); err != nil {
+		sh.Node.log.Error("the old records of overwritten keys could not be read; checkpoints fail until they can", "shard", sh.ID, "error", err)
 	}
 }
 

@@ -8,8 +8,9 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm/peer"
+	"github.com/larder-db/larder/server/datadir"
+	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/internal/storage/archiver"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
 	"github.com/larder-db/larder/server/internal/storage/standby"
 	"github.com/larder-db/larder/server/internal/work"
 )
@@ -19,17 +20,8 @@ import (
 // OpenBucket opens the bucket for a backup location. Tests replace it. Relative paths are rejected.
 var OpenBucket = archiver.OpenBucket
 
-// ErrNoBackupTo is returned when an operation needs a backup location and none is configured.
-var ErrNoBackupTo = archiver.ErrNoLocation
-
-// ArchivedLog is the archiving status of a shard that this node leads.
-type ArchivedLog = archiver.ArchivedLog
-
-// StandbyFigures is the status of a standby cluster, as seen by this node.
-type StandbyFigures = standby.Status
-
 // ArchivedLogs returns the archiving status of the shards that this node leads, or nil if archiving is disabled.
-func (n *Node) ArchivedLogs() []ArchivedLog { return n.services.backups.ArchivedLogs() }
+func (n *Node) ArchivedLogs() []archiver.ArchivedLog { return n.services.backups.ArchivedLogs() }
 
 // ArchiveFigures returns the archive fields of INFO: the age in seconds of the oldest unarchived write (-1 if archiving
 // is disabled), and the error of a shard whose last upload failed.
@@ -58,26 +50,31 @@ func (n *Node) BackupFigures() (age int64, failed string, taking bool) {
 }
 
 // Standby returns the node's standby status, or nil if no local shard follows another cluster.
-func (n *Node) Standby() *StandbyFigures { return n.services.standby.Status() }
+func (n *Node) Standby() *standby.Status { return n.services.standby.Status() }
 
 // serviceHost implements archiver.Node and standby.Node, which document its methods.
 type serviceHost struct{ node *Node }
 
-func (h serviceHost) ID() string        { return h.node.Member.ID.Node }
-func (h serviceHost) ClusterID() string { return h.node.Member.ClusterID() }
-func (h serviceHost) Predecessor() string {
-	return datadir.LoadPredecessor(h.node.config.Load().Dir, h.ClusterID())
-}
+func (h serviceHost) ID() string                           { return h.node.Member.ID.Node }
+func (h serviceHost) ClusterID() string                    { return h.node.Member.ClusterID() }
 func (h serviceHost) Now() time.Time                       { return h.node.services.clock.Now() }
-func (h serviceHost) NewToken() string                     { return RandomHex() }
+func (h serviceHost) NewToken() string                     { return datadir.RandomHex() }
 func (h serviceHost) View() *cluster.View                  { return h.node.Member.View() }
 func (h serviceHost) Meta() *cluster.Meta                  { return h.node.Member.Meta.Load() }
 func (h serviceHost) Source() cluster.Source               { return h.node.Member.backupSource() }
-func (h serviceHost) LeaderLog(id uint32) cluster.ShardLog { return h.node.Member.core.LeaderLog(id) }
+func (h serviceHost) LeaderLog(id uint32) cluster.ShardLog { return h.node.Member.LeaderLog(id) }
 func (h serviceHost) NewTask(k work.Kind) *work.Task       { return h.node.newTask(k) }
 func (h serviceHost) Network() peer.Network                { return h.node.options.Network }
-func (h serviceHost) Uptime() time.Duration                { return Monotonic() }
+func (h serviceHost) Uptime() time.Duration                { return process.Uptime() }
 func (h serviceHost) UnarchivedLogLimit() int64            { return h.node.unarchivedLogLimit() }
+
+func (h serviceHost) Origin() cluster.Origin {
+	var d *cluster.Document
+	if v := h.View(); v != nil {
+		d = v.Document
+	}
+	return d.KnownOrigin(datadir.LoadOrigin(h.node.config.Load().Dir, h.ClusterID()))
+}
 
 func (h serviceHost) OpenBucket(location string) (backup.Bucket, error) {
 	bucket, err := OpenBucket(location)
@@ -104,7 +101,7 @@ func (h serviceHost) LatestView(ctx context.Context) (*cluster.View, error) {
 }
 
 func (h serviceHost) Statuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus {
-	return h.node.Member.core.CollectStatuses(ctx, v)
+	return h.node.Member.CollectStatuses(ctx, v)
 }
 
 func (h serviceHost) RequestBackup(ctx context.Context) error {
@@ -130,5 +127,3 @@ func (s standbyShard) ID() uint32                 { return s.Shard.ID }
 func (s standbyShard) Keys() *keyspace.Keyspace   { return s.Engine.Keys() }
 func (s standbyShard) Leadership() (uint64, bool) { return s.Group.Leadership() }
 func (s standbyShard) Context() context.Context   { return s.Ctx }
-
-func (s standbyShard) AwaitWrites(ctx context.Context) error { return s.Internal().AwaitWrites(ctx) }

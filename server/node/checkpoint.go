@@ -9,7 +9,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/limits/governor"
@@ -43,7 +43,7 @@ const (
 // scheduleCheckpoints starts the checkpoints that are due (see checkpointDue), and updates the pace of background work,
 // until ctx ends.
 func (n *Node) scheduleCheckpoints(ctx context.Context) {
-	for range Every(ctx, checkpointPollInterval, n.checkNow) {
+	for range background.Every(ctx, checkpointPollInterval, n.checkNow) {
 		hurry, pinned := false, n.space.PinningShards()
 		for _, sh := range n.All() {
 			if sh.skipIdleCheck() {
@@ -100,7 +100,7 @@ func (sh *Shard) checkpointDue(now time.Time, pinned bool) bool {
 	if failed && now.Sub(begun) < checkpointRetryDelay || sh.Engine.Behind() {
 		return false
 	}
-	if failed {
+	if failed || writes < sh.scripts.undoneAt.Load() { // or a restart would run and undo that script again
 		return true
 	}
 	keys := sh.Engine.Keys()
@@ -143,7 +143,7 @@ func saveDue(points []config.SavePoint, changed int64, since time.Duration) bool
 // checkpointIsUrgent reports whether writes have outrun checkpoints so far that checkpoints must run unpaced.
 func (sh *Shard) checkpointIsUrgent() bool {
 	commands, _ := sh.Engine.ReplayCost()
-	return commands > governor.UrgentReplayTime
+	return commands > governor.UrgentReplayTime || sh.Engine.AwaitsCheckpoint()
 }
 
 // errCheckpointInProgress is returned when a client requests a checkpoint while another requested one is running.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"path/filepath"
 	"time"
 
 	"github.com/larder-db/larder/cluster"
@@ -19,10 +18,10 @@ import (
 // This file connects the node to package clock.
 
 // Clocks returns the component that watches the clocks of the node and its shards.
-func (n internalNode) Clocks() *clock.Monitor { return n.services.clock }
+func (n *Node) Clocks() *clock.Monitor { return n.services.clock }
 
 func (n *Node) newClockMonitor(log *slog.Logger) *clock.Monitor {
-	if !n.options.OneOfMany { // see bootTimeFile
+	if !n.options.OneOfMany { // see clockDir
 		n.clock.CountSuspensions(process.Suspended)
 	}
 	return clock.New(clockHost{n}, &n.clock, n.Wall.Offset, log)
@@ -44,20 +43,19 @@ func (n *Node) conditionFor(isMeta bool) func() condition.Set {
 	}
 }
 
-// bootTimeFile returns the file for clock.Monitor.Resume. A node that shares its process has none, because its time may be
+// clockDir returns the directory for clock.Monitor.Resume. A node that shares its process has none, because its time may be
 // simulated.
-func (n *Node) bootTimeFile() string {
+func (n *Node) clockDir() string {
 	if n.options.OneOfMany {
 		return ""
 	}
-	return filepath.Join(n.config.Load().Dir, "boot-time")
+	return n.config.Load().Dir
 }
 
 // clockHost implements clock.Node, which documents its methods.
 type clockHost struct{ node *Node }
 
 func (h clockHost) ID() cluster.NodeID     { return cluster.NodeID(h.node.Member.ID.Node) }
-func (h clockHost) Level() uint8           { return h.node.featureLevel() }
 func (h clockHost) View() *cluster.View    { return h.node.Member.View() }
 func (h clockHost) Skipped() time.Duration { return h.node.options.Embedded.Skipped() }
 
@@ -78,6 +76,6 @@ func (h clockHost) EachShard(visit func(*local.Shard)) {
 }
 
 func (h clockHost) ReadClock(ctx context.Context, address string, id cluster.NodeID) (*cluster.ClockReading, error) {
-	core := h.node.Member.core
+	core := h.node.Member.Member
 	return core.Client.ReadClock(ctx, cmp.Or(core.PeerAddress(id), address), id)
 }

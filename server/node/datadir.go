@@ -10,62 +10,22 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/storage/archiver"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
 	"github.com/larder-db/larder/server/internal/storage/standby"
 	"github.com/larder-db/larder/server/internal/storage/warmup"
 )
 
-// This file connects the node to package datadir, which documents the names that are forwarded here.
-
-// Identity is the content of node.json. It identifies the node for the lifetime of its data directory.
-type Identity = datadir.Identity
-
-// LogLoss describes the entries of a group that remain in a damaged log.
-type LogLoss = datadir.LogLoss
-
-// MakeFolder durably creates the data directory and any missing parents.
-func MakeFolder(path string) error { return datadir.Create(path) }
-
-// LockFolder locks a data directory against other processes. Closing the result releases the lock.
-func LockFolder(dir string) (io.Closer, error) { return datadir.Lock(dir) }
-
-// EmptyFolder removes all data from a data directory. The caller holds its lock.
-func EmptyFolder(dir string) error { return datadir.Empty(dir) }
-
-// LogFolder returns the path of the log directory within the data directory dir.
-func LogFolder(on vfs.FS, dir string) string { return datadir.LogPath(on, dir) }
-
-// ShardFolder returns the name of a shard's store directory.
-func ShardFolder(id uint32) string { return datadir.ShardName(id) }
-
-// IsData reports whether the named entry of a data directory belongs to the node's data.
-func IsData(name string) bool { return datadir.IsData(name) }
-
-// IsStartFile reports whether a starting node creates the named file before it has any data.
-func IsStartFile(name string) bool { return datadir.IsStartFile(name) }
-
-// LoadIdentity reads the identity of a data directory. ok is false if it has none.
-func LoadIdentity(dir string) (id Identity, ok bool, err error) { return datadir.LoadIdentity(dir) }
-
-// SavePredecessor records in a data directory from which cluster its cluster was created.
-func SavePredecessor(dir, clusterID, predecessorID string) error {
-	return datadir.SavePredecessor(dir, clusterID, predecessorID)
-}
-
-// RandomHex returns a random ID of 40 hexadecimal digits.
-func RandomHex() string { return datadir.RandomHex() }
+// This file connects the node to package datadir.
 
 // RandomID returns a random 64-bit number.
 func RandomID() uint64 { return rand.Uint64() }
 
 // RepairLog reads the damaged log of a stopped node, and returns what remains for each group that has no other voter.
 // With replace, it replaces the log by those entries. The caller holds the directory's lock.
-func RepairLog(c *config.Config, log *slog.Logger, replace bool) ([]LogLoss, error) {
+func RepairLog(c *config.Config, log *slog.Logger, replace bool) ([]datadir.LogLoss, error) {
 	return newNode(c, log, nil).dir().RepairLog(replace)
 }
 
@@ -74,6 +34,7 @@ type dataDir struct {
 	lock          io.Closer
 	stable        *raftfsm.StableFile
 	offline       bool          // no replica can be repaired, so no file is set aside
+	rolledBack    bool          // see SuspectReplicas; guarded by Node.Opening
 	everDamaged   atomic.Bool   // some replica has been damaged since startup
 	repaired      chan struct{} // wakes removeDamagedFiles
 	usedDatabases atomic.Int32  // see HiddenDatabases

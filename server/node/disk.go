@@ -17,6 +17,9 @@ func FreeOnDisk(dir string) int64 {
 	return int64(u.AvailBytes)
 }
 
+// FreeOnVolume returns the free bytes of the node's volume as they were last measured.
+func (n *Node) FreeOnVolume() (bytes int64, known bool) { return n.space.Free() }
+
 // DiskUsage returns the bytes that the stores, the search indexes and the log occupy.
 func (n *Node) DiskUsage() int64 { return n.space.Usage() }
 

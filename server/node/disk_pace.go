@@ -29,7 +29,7 @@ func (n *Node) logSynced(took time.Duration) {
 }
 
 // DiskLimits returns the bytes per second to which background writes are paced, and the syncs per second of the log. 0 means no limit.
-func (n internalNode) DiskLimits() (bytes, syncs float64) { return n.pacer.disk.Limits() }
+func (n *Node) DiskLimits() (bytes, syncs float64) { return n.pacer.disk.Limits() }
 
 // paceHost implements writepace.Node, which documents its methods.
 type paceHost struct{ node *Node }

@@ -5,31 +5,24 @@ import (
 	"time"
 )
 
-// batchWaiter is implemented by Sessions that support HoldsCommands.
-type batchWaiter interface {
-	// AwaitBatches waits until the event loops have no batches for the shard, or ctx ends.
-	AwaitBatches(ctx context.Context, sh *Shard) error
-}
-
 // holdCommands implements raftfsm.Options.HoldCommands. In cluster mode and with several shards nothing is held, because sessions
 // redirect or forward the calls of a batch that the transfer has rejected.
 func (sh *Shard) holdCommands(ctx context.Context) (release func()) {
 	n := sh.Node
-	sessions, ok := n.Serving().(batchWaiter)
-	if !ok || n.Clustered || n.Routing.Load().Sole != sh {
+	if n.Clustered || n.Routing.Load().Sole != sh {
 		return func() {}
 	}
 	n.sessions.commandHolds.Add(1)
-	_ = sessions.AwaitBatches(ctx, sh) // after a timeout, the remaining batches fail without effect
+	_ = n.Serving().AwaitBatches(ctx, sh) // after a timeout, the remaining batches fail without effect
 	return func() { n.sessions.commandHolds.Add(-1) }
 }
 
 // HoldsCommands reports whether commands for the leader must wait, because this node is transferring its leadership.
-func (n internalNode) HoldsCommands() bool { return n.sessions.commandHolds.Load() > 0 }
+func (n *Node) HoldsCommands() bool { return n.sessions.commandHolds.Load() > 0 }
 
 // ArchiveRest uploads the log entries that no other node is sure to archive, until ctx ends: those of the shards that this
 // node has led since the given time, or that have no leader.
-func (n internalNode) ArchiveRest(ctx context.Context, since time.Time) {
+func (n *Node) ArchiveRest(ctx context.Context, since time.Time) {
 	n.services.backups.FlushArchives(ctx, since, func(shard uint32) bool {
 		sh := n.Shard(shard)
 		if sh == nil {

@@ -7,22 +7,11 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/limits/dbconfig"
 	"github.com/larder-db/larder/server/internal/limits/eviction"
-	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/internal/work"
 )
 
-// This file connects the node to packages eviction and dbconfig.
-
-// EvictMost is the maximum number of keys evicted by one log entry.
-const EvictMost = eviction.MaxBatchKeys
-
-// RemovedKeys counts keys that the server has deleted by itself, by database.
-type RemovedKeys = local.RemovedKeys
-
-// DatabaseUsage describes a database's data in the shards that this node has.
-type DatabaseUsage = eviction.DatabaseUsage
+// This file connects the node to package eviction.
 
 // SetEviction applies the memory and eviction directives in v to the node and all its shards.
 func (n *Node) SetEviction(v *config.Values) { n.evictor.SetPolicy(v) }
@@ -37,12 +26,14 @@ func (n *Node) ResetEvictions() { n.evictor.ResetStats() }
 func (n *Node) Databases() []cluster.DatabaseConfig { return n.databases.Databases() }
 
 // DatabaseUsage returns the usage of all databases. It does not wait for long log entries.
-func (n *Node) DatabaseUsage() [keyspace.Databases]DatabaseUsage { return n.databaseUsage.Get() }
+func (n *Node) DatabaseUsage() [keyspace.Databases]eviction.DatabaseUsage {
+	return n.databaseUsage.Get()
+}
 
 // ConfigureDatabase changes the settings of a database for the whole cluster. When it returns, no shard evicts by the
 // earlier settings, and the new ones apply on this node.
 func (n *Node) ConfigureDatabase(ctx context.Context, db int, s config.DatabaseSettings) error {
-	ctx, cancel := context.WithTimeout(ctx, dbconfig.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, eviction.SettingsTimeout)
 	defer cancel()
 	err := n.databases.Configure(ctx, db, s)
 	if err == nil {
@@ -61,36 +52,29 @@ func (sh *Shard) IsDatabaseFull(db int) bool { return sh.eviction.IsDatabaseFull
 func (sh *Shard) HasDatabaseLimits() bool { return sh.eviction.HasDatabaseLimits() }
 
 // FeedQuotas returns the quota that each feed of a database has from the node's limit.
-func (sh internalShard) FeedQuotas(feeds []keyspace.FeedStatus) map[int]keyspace.FeedQuota {
+func (sh *Shard) FeedQuotas(feeds []keyspace.FeedStatus) map[int]keyspace.FeedQuota {
 	return sh.eviction.FeedQuotas(feeds)
 }
 
 // CountRequests adds to the number of requests that clients have sent to the shard.
-func (sh internalShard) CountRequests(n int64) { sh.eviction.CountRequests(n) }
+func (sh *Shard) CountRequests(n int64) { sh.eviction.CountRequests(n) }
 
 // FeedNeighbors lists the shards of each other node on which the shard's feeds must stay within the node's quota.
-func (sh internalShard) FeedNeighbors() [][]uint32 { return sh.eviction.FeedNeighbors() }
+func (sh *Shard) FeedNeighbors() [][]uint32 { return sh.eviction.FeedNeighbors() }
 
-// evictionHost implements eviction.Node and dbconfig.Node, which document its methods.
+// evictionHost implements eviction.Node and eviction.SettingsNode, which document its methods.
 type evictionHost struct{ *Node }
 
 func (h evictionHost) ReleaseEndedHolds()                    { h.releaseEndedHolds() }
 func (h evictionHost) NewTask(k work.Kind) *work.Task        { return h.newTask(k) }
 func (h evictionHost) DivideMemory()                         { h.memory.Divide() }
 func (h evictionHost) PolicyChanged(old, p *eviction.Policy) { h.memory.ApplyPolicy(old, p) }
-func (h evictionHost) Neighbors() eviction.Neighbors         { return h.Member.core }
+func (h evictionHost) Neighbors() eviction.Neighbors         { return h.Member.Member }
 func (h evictionHost) ID() string                            { return h.Member.ID.Node }
 func (h evictionHost) Meta() *cluster.Meta                   { return h.Member.Meta.Load() }
-func (h evictionHost) LocalLog(id uint32) cluster.ShardLog   { return h.Member.core.LocalLog(id) }
-func (h evictionHost) LeaderLog(id uint32) cluster.ShardLog  { return h.Member.core.LeaderLog(id) }
+func (h evictionHost) LocalLog(id uint32) cluster.ShardLog   { return h.Member.LocalLog(id) }
+func (h evictionHost) LeaderLog(id uint32) cluster.ShardLog  { return h.Member.LeaderLog(id) }
 func (h evictionHost) RefreshPolicy()                        { h.evictor.RefreshPolicy() }
-
-func (h evictionHost) SaveDocument() {
-	if meta := h.Member.metaShard.Load(); meta != nil && meta.Use() {
-		defer meta.Unuse()
-		_ = meta.freshCheckpoint() // it logs a failure, and the regular checkpoints follow
-	}
-}
 
 func (h evictionHost) Document() *cluster.Document {
 	if h.Member != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 // Health returns the component that judges the node's disk and its fitness to lead.
-func (n internalNode) Health() *health.Tracker { return n.services.health }
+func (n *Node) Health() *health.Tracker { return n.services.health }
 
 // handOverRetryTime is for how long HandOver repeats a transfer that has failed.
 const handOverRetryTime = 500 * time.Millisecond
@@ -37,7 +37,7 @@ func (n *Node) newHealthTracker() *health.Tracker {
 type healthHost struct{ node *Node }
 
 func (h healthHost) View() *cluster.View            { return h.node.Member.View() }
-func (h healthHost) Unresponsive() []cluster.NodeID { return h.node.Member.core.Unresponsive() }
+func (h healthHost) Unresponsive() []cluster.NodeID { return h.node.Member.Unresponsive() }
 
 func (h healthHost) Groups() (list []*local.Shard) {
 	for _, sh := range h.node.All() {

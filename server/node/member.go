@@ -18,6 +18,7 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/access/admin"
 	eventlog "github.com/larder-db/larder/server/internal/clustering/events"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
@@ -25,18 +26,12 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/redelivery"
 	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/internal/platform/process"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
 )
 
 // Member is this node's membership in its cluster. To the membership.Member, it adds the node's replica of the meta
 // group, the HTTP servers, and the goroutines that open and close shards as the metadata demands (member_replicas.go).
 type Member struct {
-	core *membership.Member
-	// core maintains these fields.
-	ID       Identity
-	At       addresses
-	Endpoint *peer.Endpoint // the cluster port; nil if it is closed
-	Meta     atomic.Pointer[cluster.Meta]
+	*membership.Member
 
 	node      *Node
 	control   *http.Server
@@ -63,9 +58,10 @@ type Member struct {
 
 func newMember(n *Node) *Member {
 	m := &Member{node: n, wakeReplicas: make(chan struct{}, 1), elected: make(chan struct{}, 1)}
-	m.core = membership.New(memberHost{n}, membership.Shared{ID: &m.ID, At: &m.At, Meta: &m.Meta}, n.config, n.log, n.options.Network, Version)
+	m.Member = membership.New(memberHost{n}, n.config, n.log, n.options.Network, Version)
 	m.recovery = shardrecovery.New(recoveryHost{serviceHost{n}}, n.log)
-	m.core.FeatureLevel = cmp.Or(n.options.FeatureLevel, m.core.FeatureLevel)
+	m.FeatureLevel = cmp.Or(n.options.FeatureLevel, m.FeatureLevel)
+	m.HasNewSecret = n.options.Embedded != nil
 	return m
 }
 
@@ -74,7 +70,8 @@ func newMember(n *Node) *Member {
 func (n *Node) openMember(ctx context.Context) error {
 	m, v := newMember(n), n.config.Load()
 	n.Member = m
-	if err := m.core.Prepare(v); err != nil {
+	alone := raftfsm.StoredMembership(n.data.stable.Group(cluster.MetaGroup)) <= raftfsm.Alone
+	if err := m.Prepare(ctx, v, alone); err != nil {
 		return err
 	}
 	if err := n.Certificates.Load(v); err != nil {
@@ -83,28 +80,31 @@ func (n *Node) openMember(ctx context.Context) error {
 	keeping, end := context.WithCancel(context.Background())
 	m.stopCertReload = end
 	m.running.Go(func() { n.Certificates.Keep(keeping, n.log) })
-	if err := m.core.Listen(v, &n.Certificates); err != nil {
+	if err := m.Listen(v, &n.Certificates); err != nil {
 		return err
 	}
-	m.Endpoint = m.core.Endpoint
-	n.services.events.Connect(eventlog.Peers{Self: cluster.NodeID(m.ID.Node), View: m.View, Exchange: m.core.Client.ExchangeEvents})
+	n.services.events.Connect(eventlog.Peers{Self: cluster.NodeID(m.ID.Node), View: m.View, Exchange: m.Client.ExchangeEvents})
 	n.deliveries.outbox = redelivery.NewOutbox(cluster.NodeID(m.ID.Node), n.Random())
 	m.serveControl()
-	if raftfsm.StoredMembership(n.data.stable.Group(cluster.MetaGroup)) > raftfsm.Alone {
-		if err := m.core.CheckNotCopy(ctx); err != nil {
+	if !alone {
+		if err := m.CheckNotCopy(ctx); err != nil {
 			return err
 		}
 	}
-	if err := m.core.BootstrapOrJoin(ctx, v); err != nil {
+	if err := m.BootstrapOrJoin(ctx, v); err != nil {
 		return err
 	}
-	n.services.health.Mismatched = m.core.IsMismatched
-	if n.services.health.Start(m.core.Client, cluster.NodeID(m.ID.Node), m.core.Restarted()); !n.options.OpensPortsLater {
+	n.services.health.Mismatched = m.IsMismatched
+	if n.services.health.Start(m.Client, cluster.NodeID(m.ID.Node), m.Restarted()); !n.options.OpensPortsLater {
 		n.services.health.MarkServing()
 	}
 	if err := background.LogIfSlow(n.log, "loading the cluster metadata", func() error { return m.loadMetadataAndFences(ctx, v) }); err != nil {
 		return err
 	}
+	if err := m.AwaitMinLevel(ctx, n.reportWait); err != nil {
+		return err
+	}
+	m.RecordOrigin()
 	m.lackedMetadata = m.View() == nil
 	if err := n.services.standby.GuardFollowFrom(); err != nil {
 		return err
@@ -114,7 +114,6 @@ func (n *Node) openMember(ctx context.Context) error {
 	if err := background.LogIfSlow(n.log, "opening the shards and replaying their logs", func() error { return m.openInitialReplicas(ctx) }); err != nil {
 		return err
 	}
-	m.core.WarnIfAlone()
 	return m.start()
 }
 
@@ -123,8 +122,9 @@ func (m *Member) serveControl() {
 	if m.Endpoint == nil {
 		return
 	}
-	n, o := m.node, m.core.ControlOptions()
+	n, o := m.node, m.ControlOptions()
 	o.Replicas, o.Snapshots, o.Markable, o.OneShard = m.replicas, m.openSnapshot, m.markable, !n.Clustered
+	o.Archive = n.archiveShard
 	o.Backups, o.Standby, o.Scrubber, o.Usage = n.services.backups, n.services.standby, n.services.scrubber, n.evictor.ReportUsage
 	o.Health, o.Probed, o.Sizes = n.services.health.Report, n.services.health.NoteProbe, m.reportSizes
 	o.Reach = n.services.health.Reach
@@ -148,20 +148,17 @@ func (m *Member) loadMetadataAndFences(ctx context.Context, v *config.Values) er
 	}
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	if m.Endpoint != nil && m.core.Restarted() {
-		asking.Go(func() { m.recovery.AskForFences(ctx, m.core.VisitMembers) })
+	if m.Endpoint != nil && m.Restarted() {
+		asking.Go(func() { m.recovery.AskForFences(ctx, m.VisitMembers) })
 	}
 	return m.openMetaShard(ctx, v)
 }
 
 // openMetaShard opens this node's replica of the meta group, and loads the cluster metadata from it.
 func (m *Member) openMetaShard(ctx context.Context, v *config.Values) error {
-	if err := m.core.LoadUpgradeState(); err != nil {
-		return err
-	}
 	var first []raft.Server
 	if m.ID.Founder {
-		first = []raft.Server{{ID: raft.ServerID(m.ID.Node), Address: raft.ServerAddress(m.core.Self().Peer)}}
+		first = []raft.Server{{ID: raft.ServerID(m.ID.Node), Address: raft.ServerAddress(m.Self().Peer)}}
 	}
 	o := ShardOptions{ID: cluster.MetaGroup, dirName: datadir.MetaName, isMeta: true, Self: raft.ServerID(m.ID.Node), Bootstrap: first, Seed: m.Seed}
 	m.attachTransport(&o)
@@ -170,17 +167,13 @@ func (m *Member) openMetaShard(ctx context.Context, v *config.Values) error {
 		o.closeTransport()
 		return err
 	}
-	m.metaShard.Store(sh)
 	sh.Engine.Store().AllowCompactions()
-	if err := m.core.LoadMetadata(ctx, v, sh.Group, sh.Engine); err != nil {
-		return err
-	}
-	return m.core.RecordOrigin(ctx)
+	return m.LoadMetadata(ctx, v, sh.Group, sh.Engine)
 }
 
 // attachTransport sets the Raft transport and the snapshot connections in a shard's options.
 func (m *Member) attachTransport(o *ShardOptions) {
-	address := raft.ServerAddress(m.core.Self().Peer)
+	address := raft.ServerAddress(m.Self().Peer)
 	if m.Endpoint == nil {
 		o.Transport = raftfsm.NewLoopback(address)
 		return
@@ -211,7 +204,7 @@ func (o *ShardOptions) closeTransport() {
 
 // resolveAddress returns a node's current cluster address, or "" if it is unknown.
 func (m *Member) resolveAddress(id raft.ServerID) raft.ServerAddress {
-	return raft.ServerAddress(m.core.PeerAddress(cluster.NodeID(id)))
+	return raft.ServerAddress(m.PeerAddress(cluster.NodeID(id)))
 }
 
 // replicas returns the Raft groups that are open here, including the meta group, by ID.
@@ -223,7 +216,7 @@ func (m *Member) replicas() map[uint32]cluster.Replica {
 	v := m.View()
 	for _, sh := range m.node.Local() {
 		if !sh.isFenced(v) { // it is about to close, and must not act on the plans for its successor
-			list[sh.ID] = sh.Group
+			list[sh.ID] = sh.backupLog
 		}
 	}
 	return list
@@ -233,11 +226,12 @@ func (m *Member) replicas() map[uint32]cluster.Replica {
 func (m *Member) start() (err error) {
 	meta := m.Meta.Load()
 	m.agent, err = cluster.StartAgent(cluster.AgentOptions{
-		Self: cluster.NodeID(m.ID.Node), Meta: meta, Client: m.core.Client, Replicas: m.replicas,
+		Self: cluster.NodeID(m.ID.Node), Meta: meta, Client: m.Client, Replicas: m.replicas,
 		ReplaceAfter: func() time.Duration { return m.node.config.Load().Cluster.ReplaceAfter },
 		Balance:      m.balancesLeaders,
 		BalanceAfter: func() time.Duration { return m.node.config.Load().Cluster.AutoBalanceAfter },
 		Successor:    m.node.services.health.Successor,
+		Traffic:      m.node.reportTraffic,
 		Sizes:        m.reportSizes, EvictForReplicas: m.evictsForReplicas, BackupPending: m.node.services.backups.Pending,
 		Elected: m.elected, Clock: time.Now, Logger: m.node.log,
 	})
@@ -251,10 +245,11 @@ func (m *Member) start() (err error) {
 	m.Stop = stop
 	m.Following.Go(func() { m.reconcileReplicas(ctx) })
 	m.Following.Go(func() { m.watchRouting(ctx) })
-	m.running.Go(func() { m.core.Run(ctx) })
+	m.running.Go(func() { m.Run(ctx) })
+	m.running.Go(func() { m.recovery.CopyDefinitions(ctx) })
 	m.running.Go(func() { m.node.services.events.Spread(ctx) })
-	m.running.Go(func() { m.node.services.backups.ScheduleBackups(ctx) })
-	m.running.Go(func() { m.node.services.backups.CreateRestorePoints(ctx) })
+	m.running.Go(func() { m.node.afterImport(m.node.services.backups.ScheduleBackups)(ctx) })
+	m.running.Go(func() { m.node.afterImport(m.node.services.backups.CreateRestorePoints)(ctx) })
 	m.running.Go(func() { m.node.services.standby.Coordinate(ctx) })
 	m.running.Go(func() { m.node.services.standby.WatchMetadata(ctx) })
 	if m.lackedMetadata {
@@ -276,6 +271,7 @@ func (m *Member) reportSizes(ctx context.Context, q cluster.SizesRequest) (clust
 	h := m.node.services.health.Report(cluster.AllGroups)
 	s.Node, s.Unfit = cluster.NodeID(m.ID.Node), h.Disk != "healthy" || h.Fitness == cluster.UnfitStopping
 	s.PlainClients, s.Refuses = !m.node.Clustered, m.node.exhaustedLimit()
+	s.Combined = m.node.Combined.Groups()
 	s.Archives = m.node.services.backups.ArchivesLogs()
 	for _, id := range m.node.archiveReleasedShards(ctx, q.Archive) {
 		r := s.Replicas[id]
@@ -290,20 +286,17 @@ func (m *Member) evictsForReplicas() bool { return m.node.config.Load().Cluster.
 func (m *Member) balancesLeaders() bool { return m.node.config.Load().Cluster.LeaderBalancing }
 
 // NeedsNode calls cluster.Agent.NeedsNode.
-func (n internalNode) NeedsNode() bool {
+func (n *Node) NeedsNode() bool {
 	return n.Member != nil && n.Member.agent != nil && n.Member.agent.NeedsNode()
 }
 
 // UnplacedReplicas calls cluster.Agent.UnplacedReplicas.
-func (n internalNode) UnplacedReplicas() int {
+func (n *Node) UnplacedReplicas() int {
 	if n.Member == nil || n.Member.agent == nil {
 		return 0
 	}
 	return n.Member.agent.UnplacedReplicas()
 }
-
-// Console is the web console, which is served on the admin port.
-type Console = admin.Console
 
 // openAdmin serves the admin API and the console.
 func (m *Member) openAdmin() error {
@@ -313,12 +306,12 @@ func (m *Member) openAdmin() error {
 		Network: n.network(), Log: n.log, MaxConns: WebFiles - WebFiles/4, Address: m.At.Admin,
 	}
 	err := m.admin.Open(n.config.Load(), cluster.AdminOptions{
-		Source: m.backupSource(), Drives: m.core.MigrationStatus, OneShard: !n.Clustered, Release: Version, Debug: n.options.Debug,
+		Source: m.backupSource(), Drives: m.MigrationStatus, OneShard: !n.Clustered, Release: Version, Debug: n.options.Debug,
 		Marks: n.services.backups.RestorePoints(), Backups: n.services.backups, Standby: n.services.standby, Scrubber: n.services.scrubber,
 		Health: n.services.health.Report, Clocks: n.services.clock, Traffic: n.reportTraffic,
 		Sizes: m.reportSizes, Balance: m.balancesLeaders, EvictForReplicas: m.evictsForReplicas, Recoveries: m.recovery,
-		Machine: process.Machine(), Events: n.services.events.Collect, UpgradeWindow: m.core.UpgradeWindow,
-		Directives: m.core.Directives,
+		Machine: process.Machine(), Events: n.services.events.Collect, UpgradeWindow: m.UpgradeWindow,
+		Directives: m.Directives,
 	})
 	if m.admin.Address != m.At.Admin {
 		m.At.Admin = m.admin.Address
@@ -327,13 +320,13 @@ func (m *Member) openAdmin() error {
 }
 
 // ServeTLSAdmin serves the admin API and the console on a listener for tls-admin-port, which is closed with the node.
-func (n internalNode) ServeTLSAdmin(on net.Listener) {
+func (n *Node) ServeTLSAdmin(on net.Listener) {
 	n.Member.admin.ServeTLS(on, n.Certificates.Listening())
 }
 
 // backupSource returns the access to the cluster's shards and metadata that backups read from.
 func (m *Member) backupSource() cluster.Source {
-	return cluster.Source{Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load(), Client: m.core.Client, Replicas: m.replicas, Snapshots: m.openSnapshot, Markable: m.markable, Clock: m.node.services.clock.Now}
+	return cluster.Source{Self: cluster.NodeID(m.ID.Node), Meta: m.Meta.Load(), Client: m.Client, Replicas: m.replicas, Snapshots: m.openSnapshot, Markable: m.markable, Clock: m.node.services.clock.Now}
 }
 
 // close stops the member's goroutines and HTTP servers. The Node closes the shards.
@@ -357,7 +350,7 @@ func (m *Member) close() {
 	m.Following.Wait()
 	m.recovery.Wait()
 	m.running.Wait()
-	m.core.CloseClient()
+	m.CloseClient()
 }
 
 // closeEndpoint closes the cluster port. It is called last, after all Raft groups are closed.
@@ -370,5 +363,5 @@ func (m *Member) closeEndpoint() error {
 
 // FolderOf returns the path of a shard's store directory.
 func (m *Member) FolderOf(id uint32) string {
-	return filepath.Join(m.node.config.Load().Dir, ShardFolder(id))
+	return filepath.Join(m.node.config.Load().Dir, datadir.ShardName(id))
 }

@@ -12,9 +12,10 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/datadir"
+	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/internal/platform/background"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
 )
 
 // This file connects the node to package shardrecovery.
@@ -42,8 +43,8 @@ func admittedShards(v *cluster.View, list []*Shard) []*Shard {
 // recoveryHost implements shardrecovery.Node, which documents its methods.
 type recoveryHost struct{ serviceHost }
 
-func (h recoveryHost) Self() cluster.Node                   { return h.node.Member.core.Self() }
-func (h recoveryHost) Client() *cluster.Client              { return h.node.Member.core.Client }
+func (h recoveryHost) Self() cluster.Node                   { return h.node.Member.Self() }
+func (h recoveryHost) Client() *cluster.Client              { return h.node.Member.Client }
 func (h recoveryHost) Dir() datadir.Dir                     { return h.node.dir() }
 func (h recoveryHost) Log() *aof.Log                        { return h.node.AOF }
 func (h recoveryHost) Stable(group uint32) raft.StableStore { return h.node.data.stable.Group(group) }
@@ -66,7 +67,7 @@ const (
 
 func (h recoveryHost) WithEngine(name string, work func(*engine.Engine) error) error {
 	n := h.node
-	front := min(max(n.config.Load().MaxMemory.Bytes/recoveryFrontDivisor, LeastFront), maxRecoveryFront)
+	front := min(max(n.config.Load().MaxMemory.Bytes/recoveryFrontDivisor, governor.MinFront), maxRecoveryFront)
 	return n.withEngineIn(name, front, n.Member.Seed, func(error) {}, work) // a replica reports its damage once it is open
 }
 

@@ -14,8 +14,10 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/datadir"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/internal/clustering/shardrecovery"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
+	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 // The cluster metadata determines which shards are open on this node. A shard is opened if the metadata lists this node
@@ -73,7 +75,7 @@ func (m *Member) OpenAll(ctx context.Context, v *cluster.View) error {
 			if !m.mustBootstrap(now.Shard(s.ID)) {
 				continue
 			}
-			if err := m.node.CloseShard(Shortly(ctx, closeShardTimeout), open); err != nil {
+			if err := m.node.CloseShard(background.Shortly(ctx, closeShardTimeout), open); err != nil {
 				return fmt.Errorf("shard %d cannot be closed for its bootstrap: %w", s.ID, err)
 			}
 		}
@@ -96,7 +98,7 @@ func (m *Member) latestView(ctx context.Context) *cluster.View {
 	for {
 		sole, asking := m.metaShard.Load().Group.IsSoleVoter(), ctx
 		if !sole {
-			asking = Shortly(ctx, latestViewTimeout)
+			asking = background.Shortly(ctx, latestViewTimeout)
 		}
 		latest, err := m.Meta.Load().Latest(asking)
 		switch {
@@ -158,7 +160,7 @@ func (m *Member) openReplica(v *cluster.View, id uint32) error {
 	if v != nil {
 		o.shardCount = len(v.Document.Shards)
 		if m.mustBootstrap(v.Shard(id)) {
-			o.Bootstrap = []raft.Server{{ID: o.Self, Address: raft.ServerAddress(m.core.Self().Peer)}}
+			o.Bootstrap = []raft.Server{{ID: o.Self, Address: raft.ServerAddress(m.Self().Peer)}}
 			m.Founding.Store(id, true)
 		}
 	}
@@ -256,10 +258,10 @@ func (m *Member) reportBorn(ctx context.Context, v *cluster.View) {
 		room <- struct{}{}
 		reports.Go(func() {
 			defer func() { <-room }()
-			if !sh.Group.CanRead() || m.Endow(Shortly(ctx, 5*time.Second), sh, s) != nil {
+			if !sh.Group.CanRead() || m.Endow(background.Shortly(ctx, 5*time.Second), sh, s) != nil {
 				return
 			}
-			if _, err := m.Meta.Load().Do(Shortly(ctx, 5*time.Second), cluster.SetBorn{Shard: id, Node: cluster.NodeID(m.ID.Node)}); err == nil {
+			if _, err := m.Meta.Load().Do(background.Shortly(ctx, 5*time.Second), cluster.SetBorn{Shard: id, Node: cluster.NodeID(m.ID.Node)}); err == nil {
 				m.Founding.Delete(key)
 			}
 		})
@@ -296,7 +298,7 @@ func (m *Member) mayDrop(v *cluster.View, id uint32) bool {
 // the replica is fenced, because its files are then kept. It also does unless the shard's leader serves: a node that was
 // down while its replica moved away may return with the last copy.
 func (m *Member) confirmDrop(ctx context.Context, sh *Shard, leaders leaderStatuses) bool {
-	latest, err := m.Meta.Load().Latest(Shortly(ctx, 5*time.Second))
+	latest, err := m.Meta.Load().Latest(background.Shortly(ctx, 5*time.Second))
 	if err != nil || !m.mayDrop(latest, sh.ID) {
 		return false
 	}
@@ -314,7 +316,7 @@ type leaderStatuses map[cluster.NodeID][]cluster.ReplicaStatus
 func (m *Member) leaderServes(ctx context.Context, s *cluster.Shard, leaders leaderStatuses) bool {
 	if _, asked := leaders[s.Leader]; !asked && s.Leader != "" {
 		leaders[s.Leader] = nil
-		status, err := m.core.Client.Status(Shortly(ctx, leaderStatusTimeout), m.core.PeerAddress(s.Leader))
+		status, err := m.Client.Status(background.Shortly(ctx, leaderStatusTimeout), m.PeerAddress(s.Leader))
 		if err == nil && status.Node == s.Leader {
 			leaders[s.Leader] = status.Replicas
 		}
@@ -357,7 +359,7 @@ func (m *Member) removeReplicaIf(ctx context.Context, sh *Shard, confirm func() 
 	if err != nil {
 		return fmt.Errorf("shard %d cannot be removed: %w", sh.ID, err)
 	}
-	m.node.dir().RemoveSetAside(ShardFolder(sh.ID))
+	m.node.dir().RemoveSetAside(datadir.ShardName(sh.ID))
 	return nil
 }
 
@@ -375,6 +377,7 @@ func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
 	if n := len(commands); n > 1 && command.Imports(commands[n-1]) { // a bulk entry, and not the last one of frozen slots
 		sh.yieldImport()
 	}
+	sh.Engine.Keys().PrepareMigrationStep()
 	for _, args := range commands {
 		if command.Imports(args) {
 			if sh.HoldWrites() {
@@ -407,10 +410,13 @@ func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
 	return nil
 }
 
-// Endow makes a newly bootstrapped shard disown all slots that the metadata s does not assign to it. It is called
-// before the shard is reported as born, and is idempotent.
+// Endow makes a newly bootstrapped shard disown all slots that the metadata s does not assign to it, and logs
+// s.OmitsKeys. It is called before the shard is reported as born, and is idempotent.
 func (m *Member) Endow(ctx context.Context, sh *Shard, s *cluster.Shard) error {
 	var steps [][][]byte
+	if s.OmitsKeys {
+		steps = append(steps, command.OmitKeysArgs())
+	}
 	if v := m.View(); v != nil && len(v.Document.Placements) > 0 && !v.Document.DatabasesOn(s).IsZero() { // a recovery has lost its data
 		for _, p := range v.Document.AllPlacements() {
 			if foreign := (&cluster.Shard{Slots: p.Slots[s.ID]}).Foreign(); len(foreign) > 0 {
@@ -423,7 +429,7 @@ func (m *Member) Endow(ctx context.Context, sh *Shard, s *cluster.Shard) error {
 	if len(steps) == 0 {
 		return nil
 	}
-	replies, err := cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop}.Propose(ctx, steps)
+	replies, err := cluster.GroupLog{Group: sh.Group, Loop: membership.MigrationLoop}.Propose(ctx, steps)
 	for _, r := range replies {
 		err = errors.Join(err, r.Err())
 	}

@@ -9,16 +9,12 @@ import (
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/tables"
-	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/limits/memory"
 	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/internal/work"
 )
 
 // This file connects the node to package memory, and reports the memory usage.
-
-// LeastFront is the minimum budget of the fronts, in bytes.
-const LeastFront = governor.MinFront
 
 // HeapGrowth returns by how many bytes the Go heap may currently exceed its limit, because other budgets cover them.
 func HeapGrowth() int64 { return memory.HeapGrowth() }
@@ -27,16 +23,13 @@ func HeapGrowth() int64 { return memory.HeapGrowth() }
 func (n *Node) CacheSize() int64 { return n.memory.CacheSize() }
 
 // ReadMetrics describes how the node's stores read cold keys.
-func (n internalNode) ReadMetrics() store.ReadMetrics { return n.memory.Cache.ReadMetrics() }
+func (n *Node) ReadMetrics() store.ReadMetrics { return n.memory.Cache.ReadMetrics() }
 
 // LookupStats describes the cost of the node's lookups of cold keys.
-func (n internalNode) LookupStats() memory.LookupStats { return n.memory.LookupStats() }
-
-// SearchUsage describes the search indexes of a node.
-type SearchUsage = memory.SearchUsage
+func (n *Node) LookupStats() memory.LookupStats { return n.memory.LookupStats() }
 
 // SearchUsage sums the usage of the local replicas. Indexes and Building are those of the replica that has the most.
-func (n *Node) SearchUsage() SearchUsage { return n.memory.SearchUsage() }
+func (n *Node) SearchUsage() memory.SearchUsage { return n.memory.SearchUsage() }
 
 // freeMemory returns unused Go heap memory to the OS immediately, unless the process hosts several nodes.
 func (n *Node) freeMemory() {
@@ -58,21 +51,14 @@ type memoryHost struct{ *Node }
 func (h memoryHost) UnreadReplies() int64           { return h.Serving().Unread() }
 func (h memoryHost) NewTask(k work.Kind) *work.Task { return h.newTask(k) }
 
-func (h memoryHost) ConnectionMemory() int64 {
-	if s, ok := h.Serving().(interface{ ConnectionMemory() int64 }); ok { // Sessions is released, and gets no new methods
-		return s.ConnectionMemory()
-	}
-	return 0
-}
+func (h memoryHost) ConnectionMemory() int64 { return h.Serving().ConnectionMemory() }
 
 func (h memoryHost) Tables() []tables.Table {
 	list := []tables.Table{{Kind: tables.UnconfirmedPops, Bytes: h.unconfirmedBytes()}}
 	for _, sh := range h.Local() {
 		list = append(list, sh.Leases.Table(), sh.Watches.Table(), sh.Waiters.Table())
 	}
-	if s, ok := h.Serving().(interface{ Tables() []tables.Table }); ok {
-		list = append(list, s.Tables()...)
-	}
+	list = append(list, h.Serving().Tables()...)
 	if !h.options.OneOfMany { // the nodes of a process share the compiled scripts
 		list = append(list, script.CacheTables()...)
 	}
@@ -80,17 +66,17 @@ func (h memoryHost) Tables() []tables.Table {
 }
 
 // TableUsage describes the tables that clients can grow.
-func (n internalNode) TableUsage() memory.TableUsage { return n.memory.TableUsage() }
+func (n *Node) TableUsage() memory.TableUsage { return n.memory.TableUsage() }
 
 // FlushCompiledScripts drops the compiled scripts, unless other nodes of the process share them.
-func (n internalNode) FlushCompiledScripts() {
+func (n *Node) FlushCompiledScripts() {
 	if !n.options.OneOfMany {
 		script.FlushCompiled()
 	}
 }
 
 // ViewBytes returns the size of the old versions that are saved for long reads.
-func (n internalNode) ViewBytes() int64 { return n.memory.Views.Bytes() }
+func (n *Node) ViewBytes() int64 { return n.memory.Views.Bytes() }
 
 // MemoryFigures is a breakdown of the node's memory usage. Sizes are in bytes.
 type MemoryFigures struct {

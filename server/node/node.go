@@ -15,30 +15,31 @@ import (
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/search/budget"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/slotstats"
+	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/internal/tick"
-	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/search/budget"
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/datadir"
+	"github.com/larder-db/larder/server/internal/access/admin"
 	"github.com/larder-db/larder/server/internal/clustering/clock"
 	eventlog "github.com/larder-db/larder/server/internal/clustering/events"
 	"github.com/larder-db/larder/server/internal/clustering/health"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
-	"github.com/larder-db/larder/server/internal/limits/dbconfig"
 	"github.com/larder-db/larder/server/internal/limits/diskspace"
 	"github.com/larder-db/larder/server/internal/limits/eviction"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/limits/memory"
+	"github.com/larder-db/larder/server/internal/local"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/internal/platform/background"
-	"github.com/larder-db/larder/server/internal/platform/faults"
 	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/internal/storage/archiver"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
 	"github.com/larder-db/larder/server/internal/storage/scrub"
 	"github.com/larder-db/larder/server/internal/storage/standby"
-	"github.com/larder-db/larder/server/internal/waits"
 )
 
 // Node owns a data directory: the shared log, Raft's stable store, and the shard replicas, which open and close while
@@ -58,14 +59,15 @@ type Node struct {
 
 	ledgers      ledger.Node
 	slotCounters slotstats.Counters
+	Combined     cluster.CombinedDatabases
 
 	Member       *Member
 	Certificates certs.Settings
 	AdminCalled  atomic.Pointer[func(r *http.Request, status int)] // called after each admin API request, if set
 
-	Console atomic.Pointer[Console] // nil while the server is starting or stopping
+	Console atomic.Pointer[admin.Console] // nil while the server is starting or stopping
 	// DefaultMayCall is cluster.Access.Default; nil until the users are known.
-	DefaultMayCall atomic.Pointer[func(changes bool) *cluster.Refusal]
+	DefaultMayCall atomic.Pointer[func(r *http.Request, changes bool) *cluster.Refusal]
 
 	scripts scriptControl
 
@@ -77,16 +79,15 @@ type Node struct {
 	Peers       atomic.Int32 // number of other nodes in the cluster
 	Moving      atomic.Bool  // slots or replicas are moving between nodes, so background work slows down
 	WriteDelays WriteDelays
-	Disk        disk
 	Expiry      expiry
 	Expired     atomic.Int64 // number of keys deleted by active expiry
 
-	ExpiredIn, EvictedIn RemovedKeys
+	ExpiredIn, EvictedIn local.RemovedKeys
 
 	Evicted   atomic.Int64 // number of keys evicted
 	StartHeap int64        // size of the Go heap after the data was opened
 	Latency   LatencyMonitor
-	Wall      WallClock
+	Wall      process.WallClock
 	DiskStall diskStall
 	Pause     pause
 
@@ -112,8 +113,8 @@ type Node struct {
 	memory  *memory.Manager
 	evictor *eviction.Evictor
 	// for observers; the evictor itself reads current sizes
-	databaseUsage background.Published[[keyspace.Databases]DatabaseUsage]
-	databases     *dbconfig.Service
+	databaseUsage background.Published[[keyspace.Databases]eviction.DatabaseUsage]
+	databases     *eviction.Settings
 	services      services
 }
 
@@ -147,10 +148,10 @@ func newNode(c *config.Config, log *slog.Logger, fatal func(error)) *Node {
 	log = recent.Logger(log)
 	n := &Node{config: c, log: log, Fatal: fatal, Threads: eventLoopCount(c.Load()), Clustered: c.Load().Cluster.Enabled, checkNow: make(chan struct{}, 1)}
 	n.initPacer()
-	n.space = diskspace.New(diskHost{n}, diskspace.Options{Config: c, Log: log, Full: &n.Disk.Full, Planned: n.releaseEndedHolds})
-	n.databases = &dbconfig.Service{Node: evictionHost{n}, Config: c, Log: log}
+	n.space = diskspace.New(diskHost{n}, diskspace.Options{Config: c, Log: log, Planned: n.releaseEndedHolds})
+	n.databases = &eviction.Settings{Node: evictionHost{n}, Config: c, Log: log}
 	n.evictor = eviction.New(evictionHost{n}, eviction.Options{Config: c, Log: log, Space: n.space, Settings: n.databases, Activity: &n.activity, Evicted: &n.Evicted, EvictedIn: &n.EvictedIn})
-	n.databaseUsage.Init(n.evictor.DatabaseUsage, n.Internal().HasBusyShard)
+	n.databaseUsage.Init(n.evictor.DatabaseUsage, n.HasBusyShard)
 	n.memory = &memory.Manager{Node: memoryHost{n}, Config: c, Policy: n.evictor.Policy, QueryMemory: &n.QueryMemory, Log: log}
 	n.services.backups, n.services.standby = archiver.New(serviceHost{n}, c, log, Version), standby.New(serviceHost{n}, c, log)
 	n.services.health = n.newHealthTracker()
@@ -179,6 +180,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	if n.options = o; o.Late != nil {
 		n.DiskStall.BeforeVote = func() { o.Late(PointVote) }
 	}
+	n.space.LookupPolicy = o.lookupPolicy()
 	if err := n.chooseLeaseClock(); err != nil {
 		return nil, err
 	}
@@ -196,7 +198,9 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	n.SetEviction(c.Load())
 	n.openScrubber()
 	n.Wall.Set(time.Now(), o.ClockError, 0)
-	n.services.clock.Resume(n.bootTimeFile())
+	if err := n.services.clock.Resume(ctx, n.clockDir()); err != nil {
+		return nil, err
+	}
 	if err := n.openMember(ctx); err != nil {
 		return nil, err
 	}
@@ -208,6 +212,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 	if err := n.AOF.ClearForgotten(); err != nil { // each replica has recorded the possible loss by now
 		return nil, err
 	}
+	n.markOriginal()
 	if !slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.Engine.Behind() }) {
 		n.freeMemory() // garbage from the replay
 	}
@@ -217,7 +222,8 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 		n.manageMemory, n.memory.AdaptCache, n.returnIdleMemory, n.memory.KeepAllInMemory, n.saveHotListsPeriodically,
 		n.space.WatchUsage, n.space.WatchFreeSpace, n.space.FreeGarbage, n.space.ServeCompactions,
 		n.evictor.EvictForMemory, n.evictor.EvictForDisk, n.evictor.RenewCeilings, n.evictor.LimitDatabases, n.evictor.MeasureShards, n.databases.Sync,
-		n.services.scrubber.VerifyFiles, n.services.scrubber.CompareReplicas, n.services.backups.ArchiveLogs, n.services.backups.RenewClaims, n.services.standby.Follow,
+		n.services.scrubber.CompareReplicas, n.services.standby.Follow,
+		n.afterImport(n.services.scrubber.VerifyFiles), n.afterImport(n.services.backups.ArchiveLogs), n.afterImport(n.services.backups.RenewClaims),
 	)
 	return n, nil
 }
@@ -226,7 +232,7 @@ func OpenWith(ctx context.Context, c *config.Config, log *slog.Logger, fatal fun
 // log, raft.db and the block cache.
 func (n *Node) openFiles() (err error) {
 	v := n.config.Load()
-	if err := MakeFolder(v.Dir); err != nil {
+	if err := datadir.Create(v.Dir); err != nil {
 		return fmt.Errorf("the data directory cannot be created: %w", err)
 	}
 	if n.options.Files != nil {
@@ -236,7 +242,7 @@ func (n *Node) openFiles() (err error) {
 	}
 	n.space.Measure(v.Dir, n.options.Files)
 	if n.data.lock == nil {
-		if n.data.lock, err = LockFolder(v.Dir); err != nil {
+		if n.data.lock, err = datadir.Lock(v.Dir); err != nil {
 			return err
 		}
 		n.dir().RemoveTemporaryFiles(describesData)
@@ -247,13 +253,13 @@ func (n *Node) openFiles() (err error) {
 	if !n.options.OneOfMany {
 		n.space.OpenReserve(v.Dir)
 	}
-	logDir := LogFolder(n.files(), v.Dir)
+	logDir := datadir.LogPath(n.files(), v.Dir)
 	allocate := diskspace.AllocateSegment
 	if n.options.Files != nil {
 		allocate = nil
 	}
 	n.AOF, err = n.dir().OpenLog(aof.Options{NoRoom: n.space.Reserve.Release, NoRoomForLarge: n.space.Reserve.ReleaseForLargeAppend, BootID: n.options.BootID,
-		FS: n.services.health.Disk.Wrap(faults.WrapLog(n.files(), &n.DiskStall)), Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.space.SegmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
+		FS: n.services.health.Disk.Wrap(process.WrapLog(n.files(), &n.DiskStall)), Dir: logDir, Policy: LogPolicy(v.AppendFsync), SegmentSize: n.space.SegmentSize(v), Logger: n.log, Fatal: n.Fatal, Allocate: allocate,
 		Synced: n.logSynced, BeforeSync: n.beforeLogSync, BeforeFill: n.pacer.disk.BeforeWrite, Rest: func() { time.Sleep(segmentFillDelay) }})
 	if err != nil {
 		return err
@@ -357,6 +363,18 @@ type Sessions interface {
 	Unread() int64
 	// Mapped returns how many of those bytes are outside the Go heap.
 	Mapped() int64
+	// AwaitBatches waits until the event loops have no batches for the shard, or ctx ends.
+	AwaitBatches(ctx context.Context, sh *Shard) error
+	// RoutingChanged is called after a Sharded routing was installed or replaced. It must not block.
+	RoutingChanged()
+	// ConnectionMemory returns the bytes that the connections use.
+	ConnectionMemory() int64
+	// Tables returns the tables that grow with the clients' requests.
+	Tables() []tables.Table
+	// NeedsAllReads reports whether every read must reach the leader's sessions.
+	NeedsAllReads() bool
+	// Traffic counts the requests that depend on the placement of databases.
+	Traffic(q cluster.TrafficRequest) (cluster.NodeTraffic, error)
 }
 
 // sessionLink is the node's connection to its Sessions.
@@ -369,12 +387,22 @@ type sessionLink struct {
 // noSessions is the no-op Sessions that a node uses until the server calls Serve.
 type noSessions struct{}
 
-func (noSessions) Forget(*Shard) {}
-func (noSessions) Room()         {}
-func (noSessions) Wake(*Shard)   {}
-func (noSessions) Idle() bool    { return true }
-func (noSessions) Unread() int64 { return 0 }
-func (noSessions) Mapped() int64 { return 0 }
+func (noSessions) Forget(*Shard)           {}
+func (noSessions) Room()                   {}
+func (noSessions) Wake(*Shard)             {}
+func (noSessions) Idle() bool              { return true }
+func (noSessions) Unread() int64           { return 0 }
+func (noSessions) Mapped() int64           { return 0 }
+func (noSessions) RoutingChanged()         {}
+func (noSessions) ConnectionMemory() int64 { return 0 }
+func (noSessions) Tables() []tables.Table  { return nil }
+func (noSessions) NeedsAllReads() bool     { return false }
+
+func (noSessions) AwaitBatches(context.Context, *Shard) error { return nil }
+
+func (noSessions) Traffic(cluster.TrafficRequest) (cluster.NodeTraffic, error) {
+	return cluster.NodeTraffic{}, errors.New("the node does not serve clients yet")
+}
 
 // Serve sets the layer that serves clients.
 func (n *Node) Serve(s Sessions) { n.sessions.Store(&s) }
@@ -384,10 +412,6 @@ func (n *Node) Serving() Sessions { return *n.sessions.Load() }
 
 // Random returns a random number. It is the random source that the node passes to lower layers.
 func (n *Node) Random() uint64 { return rand.Uint64() }
-
-// Monotonic returns the time since the process started. It costs half as much as time.Now. Leadership
-// confirmations use this clock.
-func Monotonic() time.Duration { return process.Uptime() }
 
 // Close stops the background work, transfers leaderships, and closes the shards and files. If save is true, it first
 // checkpoints each shard so that the next start has nothing to replay, unless that takes longer than maxStopCheckpoint.
@@ -431,6 +455,9 @@ func (n *Node) Close(ctx context.Context, save bool) (err error) {
 			err = errors.Join(err, n.CloseShard(ctx, system))
 		}
 		err = errors.Join(err, n.Member.closeEndpoint())
+	}
+	if err == nil {
+		err = n.abandonImport()
 	}
 	err = errors.Join(err, n.closeFiles())
 	if n.data.lock != nil {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Names of the events that LATENCY reports. Events that also exist in Redis have the same name.

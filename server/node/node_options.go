@@ -11,10 +11,11 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/embedded"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/platform/faults"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
@@ -29,11 +30,14 @@ type Options struct {
 	// cluster-expect. id is the node's current identity, and self its entry for the cluster metadata. Restore returns
 	// the identity of the new cluster's first node, with Restoring still set. It is called with the directory locked
 	// and the node's files closed. If it is nil, such a bootstrap fails.
-	Restore func(ctx context.Context, c *config.Config, o Options, id Identity, self cluster.Node, log *slog.Logger) (Identity, error)
+	Restore func(ctx context.Context, c *config.Config, o Options, id datadir.Identity, self cluster.Node, log *slog.Logger) (datadir.Identity, error)
 	// Late, if set, is called at each Point. Tests sleep in it to inject delays.
 	Late func(Point)
 	// Paused, if set, makes logged commands pause at every safe point, and is called there. It may sleep. It is for simulations.
 	Paused func()
+	// ResolvesLookups, if set, makes overwrites defer every lookup that they can. One goroutine calls it for each poll of a shard that
+	// has deferred lookups, and resolves them if it returns true. It is for simulations.
+	ResolvesLookups func() bool
 	// LeaseClock replaces the system's clock for lease reads. It is for simulations.
 	LeaseClock func() time.Duration
 	// OneOfMany indicates that the process hosts several nodes. The node then forces no garbage collections, keeps no
@@ -53,8 +57,18 @@ type Options struct {
 	BootID string
 	// OpensPortsLater indicates that the node is unfit to lead until its server reports that it accepts clients.
 	OpensPortsLater bool
+	// OnWait, if set, is called once if the node cannot open before other nodes are upgraded. An error ends the start.
+	OnWait func(reason string) error
 	// Debug, if set, serves the admin API's paths under /debug/.
 	Debug http.Handler
+}
+
+// lookupPolicy returns the policy of the shards while no limit is near.
+func (o *Options) lookupPolicy() keyspace.LookupPolicy {
+	if o.ResolvesLookups != nil {
+		return keyspace.DeferAlways
+	}
+	return keyspace.DeferIfWorthwhile
 }
 
 // chooseLeaseClock sets Options.LeaseClock to the system's clock if lease reads are on and no other clock was given.
@@ -77,10 +91,7 @@ const (
 	PointPeers Point = "peers" // a starting node, whose cluster port is open, is about to serve the clients of other nodes
 )
 
-// WallClock is the offset that the shards add to the machine's wall clock. DEBUG LARDER-CLOCK sets it.
-type WallClock = faults.WallClock
-
-type diskStall = faults.DiskStall
+type diskStall = process.DiskStall
 
 // osNetwork is the real network.
 var osNetwork peer.Network = new(peer.System)

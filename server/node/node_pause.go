@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Modes of CLIENT PAUSE. A higher mode includes the lower ones.

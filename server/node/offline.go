@@ -17,8 +17,10 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/datadir"
+	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/limits/memory"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
+	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 // Offline gives access to a data directory on which no server is running. Package recovery uses it to restore a backup,
@@ -53,7 +55,7 @@ func (o *Offline) Close(ctx context.Context) error { return o.node.Close(ctx, fa
 
 // SetIdentity sets the node's identity, and the address that it has in the groups that it takes over. It must be called
 // before a group is opened.
-func (o *Offline) SetIdentity(id Identity, address string) {
+func (o *Offline) SetIdentity(id datadir.Identity, address string) {
 	o.node.Member, o.address = newMember(o.node), raft.ServerAddress(address)
 	o.node.Member.ID = id
 }
@@ -129,8 +131,8 @@ func (o *Offline) OpenMeta(ctx context.Context, shards int, first []raft.Server)
 	if err != nil {
 		return nil, fmt.Errorf("the meta group: %w", err)
 	}
-	m.core.Client = cluster.NewClient(nil) // never contacts another node
-	return m.core.OpenMeta(sh.Group, sh.Engine)
+	m.Client = cluster.NewClient(nil) // never contacts another node
+	return m.OpenMeta(sh.Group, sh.Engine)
 }
 
 // open opens a group of which this node is, or becomes, the only voter, and waits until it is ready.
@@ -141,16 +143,14 @@ func (o *Offline) open(ctx context.Context, s ShardOptions) (*Shard, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.isMeta {
-		m.metaShard.Store(sh)
-	}
+	defer background.WatchProgress(ctx, sh.Engine.AppliedIndex)()
 	return sh, sh.WaitReady(ctx)
 }
 
 // WithDamagedEngine is WithEngine for a store whose files may be missing or truncated. damaged is called for each error
 // about damage, possibly concurrently.
 func (o *Offline) WithDamagedEngine(group uint32, damaged func(error), work func(*engine.Engine) error) error {
-	return o.node.withEngineIn(datadir.GroupName(group), LeastFront, o.node.Member.Seed, damaged, work)
+	return o.node.withEngineIn(datadir.GroupName(group), governor.MinFront, o.node.Member.Seed, damaged, work)
 }
 
 // WithScratchEngine calls work with an empty engine in the scratch directory of the given name. If work returns no error

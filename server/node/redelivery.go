@@ -9,7 +9,6 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/popindex"
 	"github.com/larder-db/larder/server/internal/forwarding/redelivery"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
@@ -25,17 +24,19 @@ type deliveries struct {
 	returned atomic.Int64 // elements
 }
 
-// Redelivers reports whether the pops of this node's clients in a database need tickets.
-func (n internalNode) Redelivers(db int) bool { return n.evictor.Policy().Redelivers(db) }
+// DatabaseSettings returns the settings of a database, which may be outdated by a second, or more if the node lags. It needs no lock.
+func (n *Node) DatabaseSettings(db int) cluster.DatabaseConfig {
+	return n.evictor.Policy().Settings(db)
+}
 
 // Outbox returns the record of the tickets that this process has issued.
-func (n internalNode) Outbox() *redelivery.Outbox { return n.deliveries.outbox }
+func (n *Node) Outbox() *redelivery.Outbox { return n.deliveries.outbox }
 
 // Redelivered is the number of elements that this node has returned to their keys.
-func (n internalNode) Redelivered() *atomic.Int64 { return &n.deliveries.returned }
+func (n *Node) Redelivered() *atomic.Int64 { return &n.deliveries.returned }
 
 // UnconfirmedPops returns the number of unconfirmed pops in the node's shards. A large pop counts once for each 64 KB.
-func (n internalNode) UnconfirmedPops() (count int64) {
+func (n *Node) UnconfirmedPops() (count int64) {
 	for _, sh := range n.Local() {
 		count += sh.Engine.Keys().UnconfirmedCount()
 	}
@@ -77,7 +78,7 @@ func (n *Node) askForDeliveries(ctx context.Context, q cluster.DeliveryQuery) (c
 	if v := m.View(); v != nil && m.Endpoint != nil {
 		for _, other := range v.Document.Nodes {
 			if redelivery.NodeHash(other.ID) == q.Node {
-				return m.core.Client.Deliveries(ctx, m.core.PeerAddress(other.ID), q)
+				return m.Client.Deliveries(ctx, m.PeerAddress(other.ID), q)
 			}
 		}
 	}
@@ -91,18 +92,13 @@ func (h resolverHost) MayResolve() bool {
 	return h.shard.core.AdmitsBackgroundWrites() && !h.shard.Engine.Keys().Importing()
 }
 
-// deliveryChangesLevel is the feature level of cluster.DeliveryQuery.Since.
-const deliveryChangesLevel = 11
+func (h resolverHost) Index() *keyspace.PopIndex { return h.shard.Engine.Keys().UnconfirmedIndex() }
 
-func (h resolverHost) MayPark() bool { return h.shard.Node.featureLevel() >= deliveryChangesLevel }
-
-func (h resolverHost) Index() *popindex.Index { return h.shard.Engine.Keys().UnconfirmedIndex() }
-
-func (h resolverHost) Owns(db int, slot uint16) bool {
-	return h.shard.Engine.Keys().SlotsOf(db).State(slot) == keyspace.Owned
+func (h resolverHost) Previous(at *keyspace.PopCursor, limit int) []keyspace.PopNote {
+	return h.shard.Engine.Keys().PreviousUnconfirmed(at, limit)
 }
 
-func (h resolverHost) Fetch(notes []popindex.Note) {
+func (h resolverHost) Fetch(notes []keyspace.PopNote) {
 	_ = h.shard.Engine.Keys().FetchUnconfirmed(notes) // Apply reports the errors
 }
 

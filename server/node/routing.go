@@ -9,7 +9,6 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/raftfsm"
@@ -103,48 +102,25 @@ func (n *Node) updateRouting(view func() *cluster.View, self cluster.NodeID) {
 		}
 		r.View, r.List, r.version = v, list, now.version+1
 		if n.Routing.CompareAndSwap(now, r) {
-			if w, ok := n.Serving().(routingWatcher); ok && (r.Sharded() || now.Sharded()) {
-				w.RoutingChanged()
+			if r.Sharded() || now.Sharded() {
+				n.Serving().RoutingChanged()
 			}
 			return
 		}
 	}
 }
 
-// routingWatcher is implemented by Sessions whose waiting clients follow their databases to other shards.
-type routingWatcher interface {
-	// RoutingChanged is called after a Sharded routing was installed or replaced. It must not block.
-	RoutingChanged()
-}
-
 // featureLevel returns the feature level at which this node writes entries: the highest one that all nodes of the
-// cluster can apply. It is 1 until the node has the cluster metadata.
+// cluster can apply. It is cluster.MinLevel until the node has the cluster metadata.
 func (n *Node) featureLevel() uint8 {
-	if r := n.Routing.Load(); r != nil && r.View != nil && r.View.Level > 0 {
+	if r := n.Routing.Load(); r != nil && r.View != nil && r.View.Level > cluster.MinLevel {
 		return uint8(min(r.View.Level, engine.FeatureLevel))
 	}
-	return 1
+	return cluster.MinLevel
 }
 
 // Supports reports whether all nodes of the cluster can apply entries of a feature level.
-func (n internalNode) Supports(level uint8) bool { return n.featureLevel() >= level }
-
-// ShortCursors reports whether reads return the scan cursors of feature level 5. They do unless the cluster is known to
-// have a node that would misread them.
-func (n *Node) ShortCursors() bool {
-	r := n.Routing.Load()
-	return r == nil || r.View == nil || r.View.Level >= 5
-}
-
-// allNodesSupport reports whether all nodes of the cluster can apply a command. A node with an older release would stop
-// at an unknown one.
-func (n *Node) allNodesSupport(row *command.Command) bool {
-	if row.Level() <= 1 {
-		return true
-	}
-	r := n.Routing.Load()
-	return r == nil || r.View == nil || n.featureLevel() >= row.Level()
-}
+func (n *Node) Supports(level uint8) bool { return n.featureLevel() >= level }
 
 // ViewRouting builds a cluster mode routing from the metadata and the open shards.
 func ViewRouting(v *cluster.View, local []*Shard, self cluster.NodeID) *Routing {
@@ -287,11 +263,11 @@ func followerUnreadyReason(s *raftfsm.Stats, self string, mustVote bool) string 
 // the node is a read replica of the only shard. A new replica forwards reads until it has received the shard's data.
 func (n *Node) ServesLocalReads() bool {
 	r := n.Routing.Load()
-	return r != nil && r.Sole != nil && r.Sole.Internal().ServesLocalReads()
+	return r != nil && r.Sole != nil && r.Sole.ServesLocalReads()
 }
 
 // ServesLocalReads is Node.ServesLocalReads for one of several shards.
-func (sh internalShard) ServesLocalReads() bool {
+func (sh *Shard) ServesLocalReads() bool {
 	return sh.Node.config.Load().Cluster.LocalReads && sh.Engine.AppliedIndex() > 0 && sh.isReadReplica(sh.Node.Routing.Load().View)
 }
 

@@ -99,9 +99,6 @@ func (r *Routing) Generation() uint64 {
 	return r.version
 }
 
-// Version distinguishes the routings that a node has built, in any mode.
-func (r *Routing) Version() uint64 { return r.version }
-
 // IsWhole reports whether one shard has all keys of a database, and will keep them together. Otherwise the database is spread.
 func (r *Routing) IsWhole(db int) bool {
 	if r.Sharded() {
@@ -153,11 +150,6 @@ func (r *Routing) OwnerByID(shard uint32) *Owner {
 		}
 	}
 	return nil
-}
-
-// SplitsTransactions reports whether simple transactions in a spread database may run in parts.
-func (r *Routing) SplitsTransactions(db int) bool {
-	return r.Sharded() && r.View.Document.SplitTransactions.Has(db)
 }
 
 // SlotsDigest identifies the slots that a shard has in some databases. The routing must be Sharded.

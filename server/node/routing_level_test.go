@@ -19,11 +19,12 @@ func TestEntriesHaveALevelThatAllNodesKnow(t *testing.T) {
 		nodes []cluster.Node
 		want  uint8
 	}{
-		{"no document yet", nil, 1},
-		{"one node is upgraded", []cluster.Node{node(engine.FeatureLevel, up), node(1, up), node(1, up)}, 1},
-		{"one node is left", []cluster.Node{node(engine.FeatureLevel, up), node(engine.FeatureLevel, up), node(1, up)}, 1},
+		{"no document yet", nil, cluster.MinLevel},
+		{"an old document is replayed", []cluster.Node{node(1, up)}, cluster.MinLevel},
+		{"one node is upgraded", []cluster.Node{node(engine.FeatureLevel, up), node(cluster.MinLevel, up), node(cluster.MinLevel, up)}, cluster.MinLevel},
+		{"one node is left", []cluster.Node{node(engine.FeatureLevel, up), node(engine.FeatureLevel, up), node(cluster.MinLevel, up)}, cluster.MinLevel},
 		{"all are upgraded", []cluster.Node{node(engine.FeatureLevel, up), node(engine.FeatureLevel, up)}, engine.FeatureLevel},
-		{"the old one is gone", []cluster.Node{node(1, gone), node(engine.FeatureLevel, up)}, engine.FeatureLevel},
+		{"the old one is gone", []cluster.Node{node(cluster.MinLevel, gone), node(engine.FeatureLevel, up)}, engine.FeatureLevel},
 		{"others know more", []cluster.Node{node(engine.FeatureLevel+1, up)}, engine.FeatureLevel},
 	} {
 		n := new(Node)
@@ -33,10 +34,8 @@ func TestEntriesHaveALevelThatAllNodesKnow(t *testing.T) {
 		if got := n.featureLevel(); got != c.want {
 			t.Errorf("%s: entries have level %d, want %d", c.name, got, c.want)
 		}
-		for name, want := range map[string]bool{"SADD": true, "HSETEX": true, "BF.ADD": c.nodes == nil || c.want >= 3, "SADDEX": c.nodes == nil || c.want >= 3} {
-			if got := n.allNodesSupport(command.Lookup([]byte(name))); got != want {
-				t.Errorf("%s: all nodes know %s: %v", c.name, name, got)
-			}
+		if why := n.RefuseUnsupported(command.Lookup([]byte("BF.ADD")), "BF.ADD"); why != "" {
+			t.Errorf("%s: a command of an earlier release is refused: %s", c.name, why)
 		}
 	}
 }

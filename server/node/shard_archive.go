@@ -2,26 +2,60 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
 )
 
 // openArchive sets up log archiving for a shard that is being opened.
 func (sh *Shard) openArchive() {
-	sh.archive = sh.Node.services.backups.OpenArchive(sh.Ctx, sh.Node.Member.ID.Cluster, sh.ID, datedLog{sh.Group},
-		func() (unuse func(), ok bool) { return sh.Unuse, sh.Use() },
-		func() (time.Duration, uint64) {
-			return sh.Node.services.clock.LastingOffset(sh.Group), sh.Engine.Keys().ClockResets()
-		})
+	sh.backupLog = &backupLog{sh.Group, sh.Engine}
+	sh.archive = sh.Node.services.backups.OpenArchive(sh.Ctx, sh.Node.Member.ID.Cluster, sh.ID, archivedLog{sh.Group, sh.Engine},
+		func() (unuse func(), ok bool) { return sh.Unuse, sh.Use() })
 }
 
-// datedLog is a shard's log for archiving, which uses dates instead of steady times.
-type datedLog struct{ *raftfsm.Group }
+// backupLog is a shard's Raft group with the log that backups and directly following standbys get.
+type backupLog struct {
+	*raftfsm.Group
+	engine *engine.Engine
+}
 
-func (l datedLog) Now() int64 { return l.Date() }
+// ReadSettled calls raftfsm.Group.ReadSettled, and removes the keys from the entries if backups omit them.
+func (l *backupLog) ReadSettled(index uint64, bytes int, pace func()) (before uint64, entries []raft.Log, err error) {
+	before, entries, err = l.Group.ReadSettled(index, bytes, pace)
+	if err != nil || !l.engine.Keys().OmitsKeys() { // settled entries are applied, and the flag precedes the first key
+		return before, entries, err
+	}
+	for i := range entries {
+		e := &entries[i]
+		if e.Type != raft.LogCommand {
+			continue
+		}
+		if e.Data, err = engine.WithoutKeys(e.Data); err != nil {
+			return 0, nil, fmt.Errorf("entry %d: %w", e.Index, err)
+		}
+		if e.Data == nil {
+			e.Type = raft.LogNoop
+		}
+	}
+	return before, entries, nil
+}
+
+// archivedLog is a shard's log for archiving, which uses dates instead of steady times.
+type archivedLog struct {
+	*raftfsm.Group
+	engine *engine.Engine
+}
+
+func (l archivedLog) Now() int64 { return l.Date() }
+
+func (l archivedLog) OmitsKeys() bool { return l.engine.Keys().OmitsKeys() }
 
 // unarchivedLogLimit returns how many bytes of each shard's log may be retained for archiving.
 func (n *Node) unarchivedLogLimit() int64 {
@@ -55,6 +89,17 @@ func (n *Node) archiveReleasedShards(ctx context.Context, shards []uint32) (arch
 		}
 	}
 	return archived
+}
+
+// archiveShard implements cluster.ControlOptions.Archive.
+func (n *Node) archiveShard(ctx context.Context, id uint32) (cluster.ArchiveProgress, error) {
+	sh := n.Shard(id)
+	if sh == nil || !sh.Group.CanRead() || !sh.isAdmitted(n.Member.View()) {
+		return cluster.ArchiveProgress{}, raftfsm.ErrNotLeader
+	}
+	ctx, cancel := context.WithTimeout(ctx, releasedArchiveTimeout)
+	defer cancel()
+	return n.services.backups.Progress(ctx, sh.archive), nil
 }
 
 // holdsSlots reports whether the shard owns a slot of any database, or has one frozen.

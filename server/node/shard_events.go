@@ -2,7 +2,7 @@ package node
 
 import (
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // events attaches the node's keyspace event listener and key observers to every open shard.
@@ -101,9 +101,9 @@ func (l leaderEvents) Happened(db int, key []byte, e keyspace.Event) {
 	}
 }
 
-// SubkeysChanged implements keyspace.SubkeyListener.
+// SubkeysChanged implements keyspace.Listener.
 func (l leaderEvents) SubkeysChanged(db int, key []byte, e keyspace.Event, subkeys [][]byte) {
-	if to, ok := l.to.(keyspace.SubkeyListener); ok && l.shard.Group.CanRead() {
-		to.SubkeysChanged(db, key, e, subkeys)
+	if l.shard.Group.CanRead() {
+		l.to.SubkeysChanged(db, key, e, subkeys)
 	}
 }

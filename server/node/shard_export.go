@@ -34,13 +34,19 @@ func (m *Member) openSnapshot(ctx context.Context, id uint32, hot *cluster.HotQu
 		sh.Unuse()
 		return nil, cluster.Busy("%d snapshots are already being exported from this node", maxExports)
 	}
+	keys := sh.Engine.Keys()
+	isStandby := keys.Following() != nil
 	x, err := sh.export(ctx)
+	if err == nil && keys.OmitsKeys() && isStandby != (keys.Following() != nil) { // it is unknown which state the checkpoint has
+		err = errors.Join(raftfsm.ErrNotLeader, x.Close())
+	}
 	if err != nil {
 		m.exports.Add(-1)
 		sh.Unuse()
 		return nil, err
 	}
-	return &heldSnapshot{x, sh}, nil
+	// A standby has no keys to omit, and its log continues only from the stored position in its source's.
+	return &heldSnapshot{Export: x, shard: sh, omitsKeys: keys.OmitsKeys() && !isStandby}, nil
 }
 
 // export returns an up-to-date checkpoint for export. It first commits an empty entry, which confirms leadership and
@@ -85,11 +91,15 @@ func (sh *Shard) export(ctx context.Context) (*raftfsm.Export, error) {
 // heldSnapshot is an exported checkpoint. It keeps its shard open until Close.
 type heldSnapshot struct {
 	*raftfsm.Export
-	shard *Shard
+	shard     *Shard
+	omitsKeys bool
 }
 
 // Write implements cluster.Snapshot.
 func (s *heldSnapshot) Write(ctx context.Context, to io.Writer) error {
+	if s.omitsKeys {
+		return s.Export.WriteWithoutKeys(to)
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(s.shard.Ctx, func() { cancel(raftfsm.ErrClosed) })()

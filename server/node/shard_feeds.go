@@ -16,7 +16,7 @@ import (
 func (sh *Shard) feedReset(cause string) *engine.Batch {
 	name := []byte(command.ResetFeeds)
 	row := command.Lookup(name)
-	if keys := sh.Engine.Keys(); keys.Feeds() == nil || keys.Following() != nil || !sh.Node.allNodesSupport(row) {
+	if keys := sh.Engine.Keys(); keys.Feeds() == nil || keys.Following() != nil {
 		return nil
 	}
 	b := &engine.Batch{Replies: discardedReplies{}}
@@ -29,13 +29,7 @@ func (sh *Shard) rollbackReporter(takeOver bool) func() *engine.Batch {
 	if takeOver {
 		return nil
 	}
-	return func() *engine.Batch {
-		// The routing, by which feedReset knows the cluster's level, has no metadata yet while the node starts.
-		if v := sh.Node.Member.View(); v != nil && v.Level > 0 && v.Level < int(command.Lookup([]byte(command.ResetFeeds)).Level()) {
-			return nil
-		}
-		return sh.feedReset(keyspace.ResetByRecovery)
-	}
+	return func() *engine.Batch { return sh.feedReset(keyspace.ResetByRecovery) }
 }
 
 // resetFeeds notifies the consumers of a shard's feeds that it has been restored or recovered.

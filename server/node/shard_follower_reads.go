@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"io"
-	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -15,11 +14,10 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 )
 
-// readHost implements reads.Host. A usage report is the number of reads as a uvarint, followed by the keyspace's report.
+// readHost implements reads.Host. A usage report is a uvarint that is ignored, followed by the keyspace's report.
 type readHost struct {
-	shard      *Shard
-	keys       *keyspace.UsageReports
-	unreported atomic.Int64 // reads
+	shard *Shard
+	keys  *keyspace.UsageReports
 }
 
 // readOptions returns the options with which a shard's followers answer reads, or nil if it can have no such followers.
@@ -48,13 +46,7 @@ func (n *Node) usesLeases() bool {
 	return c.LeaseReads || c.FollowerLeases
 }
 
-// CountFollowerReads adds reads that this follower has answered to the request rate at the shard's leader.
-func (sh internalShard) CountFollowerReads(n int64) { sh.readHost.unreported.Add(n) }
-
-func (h *readHost) NeedsAllReads() bool {
-	s, ok := h.shard.Node.Serving().(interface{ NeedsAllReads() bool })
-	return ok && s.NeedsAllReads()
-}
+func (h *readHost) NeedsAllReads() bool { return h.shard.Node.Serving().NeedsAllReads() }
 
 // NeedsAllWrites reports whether a write might be held back or refused, or might void the lease of a CACHE.FETCH.
 func (h *readHost) NeedsAllWrites() bool {
@@ -77,8 +69,7 @@ func (sh *Shard) hasFullDatabase() bool {
 func (h *readHost) CollectUsage(on bool) { h.keys.Collect(on) }
 
 func (h *readHost) TakeUsage() []byte {
-	n := h.unreported.Swap(0)
-	if report := h.keys.Append(binary.AppendUvarint(nil, uint64(n))); n > 0 || len(report) > 1 {
+	if report := h.keys.Append([]byte{0}); len(report) > 1 {
 		return report
 	}
 	return nil
@@ -86,12 +77,11 @@ func (h *readHost) TakeUsage() []byte {
 
 func (h *readHost) ApplyUsage(report []byte) {
 	sh := h.shard
-	n, size := binary.Uvarint(report)
+	_, size := binary.Uvarint(report)
 	if size <= 0 || !sh.Use() {
 		return
 	}
 	defer sh.Unuse()
-	sh.eviction.CountRequests(int64(n))
 	if err := h.keys.Apply(report[size:], sh.Node.Random()); err != nil { // the store has reported any damage
 		sh.Node.log.Debug("cannot load the keys that a follower reads often", "shard", sh.ID, "error", err)
 	}

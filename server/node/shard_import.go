@@ -5,8 +5,10 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/local"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // While data is imported from another server (import-mode), expired keys are not deleted, because the importer's next
@@ -21,6 +23,8 @@ import (
 // restart with other values in their configuration files. Nothing expires until that importer ends the import, or
 // CONFIG SET import-mode no cancels it. Cancelling deletes the stored progress before any key expires, so that no
 // importer resumes on incomplete data.
+//
+// An import that claims its databases (keyspace.Claimed) needs none of this, and import-mode does not affect it.
 
 // importGraceMillis is how long expiry stays suspended after an importer's command, by the shard's clock.
 const importGraceMillis = 3000
@@ -28,7 +32,7 @@ const importGraceMillis = 3000
 // watchImports records every CONFIG SET of import-mode, even one that does not change the value.
 func (n *Node) watchImports() {
 	n.config.OnSet(func(v *config.Values) {
-		n.Expiry.importModeSetAt.Store(Monotonic().Milliseconds())
+		n.Expiry.importModeSetAt.Store(process.Uptime().Milliseconds())
 		n.Expiry.importsCancelled.Store(!v.ImportMode)
 	}, "import-mode")
 }
@@ -40,7 +44,7 @@ func (sh *Shard) importCancelled() bool {
 	if !e.importsCancelled.Load() {
 		return false
 	}
-	sinceCancel := Monotonic().Milliseconds() - e.importModeSetAt.Load()
+	sinceCancel := process.Uptime().Milliseconds() - e.importModeSetAt.Load()
 	return sh.Group.Now()-sh.Engine.Keys().Imported() >= min(sinceCancel-1, importGraceMillis) // the two clocks round differently
 }
 
@@ -51,6 +55,12 @@ func (n *Node) ImportGivenUp() (givenUp bool) {
 		n.Each(func(sh *Shard) { givenUp = givenUp || sh.Engine.Keys().ShownProgress() != "" })
 	}
 	return givenUp
+}
+
+// Claimed returns the databases that imports have claimed in the node's shards.
+func (n *Node) Claimed() (claimed keyspace.DatabaseSet) {
+	n.Each(func(sh *Shard) { claimed = claimed.Union(sh.Engine.Keys().Claimed()) })
+	return claimed
 }
 
 // KeepsDue reports whether the deletion of expired keys is suspended, for an import, because a full disk leaves no

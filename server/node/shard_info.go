@@ -22,9 +22,17 @@ type ShardFigures struct {
 	ExclusiveTime time.Duration // see keyspace.Keyspace.ExclusiveTime
 }
 
-// replayCost is the estimated replay time after a restart: of the commands alone, and including the cold reads that
-// they cause.
-type replayCost struct{ Commands, All time.Duration }
+// replayCost has the estimates for a restart.
+type replayCost struct {
+	Commands   time.Duration // to execute all commands since the last checkpoint, without their cold reads
+	FirstReply time.Duration
+}
+
+// Estimated costs of a start apart from the replay: once, and for each byte of the log that it verifies.
+const (
+	startCost        = 250 * time.Millisecond
+	verifiedByteCost = 2 * time.Nanosecond
+)
 
 // ShardFigures returns the metrics of all open shards except the meta group.
 func (n *Node) ShardFigures() (list []ShardFigures) {
@@ -33,7 +41,9 @@ func (n *Node) ShardFigures() (list []ShardFigures) {
 		f := ShardFigures{ID: sh.ID, Raft: sh.Group.Stats(), Store: sh.Engine.Store().Metrics(), Keys: summary.KeyCount(), Budget: summary.Stats.Budget}
 		f.Store.DiskBytes += sh.Search.DiskBytes()
 		f.ColdReads, f.ExclusiveTime = sh.Engine.Keys().ColdReads(), sh.Engine.Keys().ExclusiveTime()
-		f.restart.Commands, f.restart.All = sh.Engine.ReplayCost()
+		f.restart.Commands, _ = sh.Engine.ReplayCost()
+		defers := sh.Group.IsSoleVoter() && summary.Stats.Fields == [keyspace.Databases]int64{}
+		f.restart.FirstReply = sh.Engine.RestartCost(defers) + time.Duration(f.Raft.LogBytes)*verifiedByteCost
 		list = append(list, f)
 	})
 	return list
@@ -60,6 +70,7 @@ func SumStats(list []ShardFigures) (sum raftfsm.Stats) {
 
 // SumStores sums the shards' store metrics and replay costs. For sublevels it takes the maximum.
 func SumStores(list []ShardFigures) (sum store.Metrics, restart replayCost) {
+	restart.FirstReply = startCost
 	for i := range list {
 		m := &list[i].Store
 		sum.DiskBytes += m.DiskBytes
@@ -74,7 +85,7 @@ func SumStores(list []ShardFigures) (sum store.Metrics, restart replayCost) {
 		sum.Compactions += m.Compactions
 		sum.Compacting = sum.Compacting || m.Compacting
 		restart.Commands += list[i].restart.Commands
-		restart.All += list[i].restart.All
+		restart.FirstReply += list[i].restart.FirstReply
 	}
 	return sum, restart
 }
@@ -126,10 +137,10 @@ func (n *Node) refreshSummaries() {
 }
 
 // HasBusyShard reports whether any shard is applying a long entry; see local.Shard.IsBusy.
-func (n internalNode) HasBusyShard() (busy bool) {
+func (n *Node) HasBusyShard() (busy bool) {
 	n.Each(func(sh *Shard) { busy = sh.core.IsBusy() || busy })
 	return busy
 }
 
 // Summary returns statistics for display. It does not wait for a long log entry.
-func (sh internalShard) Summary() local.Summary { return sh.core.Summary.Get() }
+func (sh *Shard) Summary() local.Summary { return sh.core.Summary.Get() }

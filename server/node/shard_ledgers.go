@@ -4,7 +4,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/internal/calltag"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 	"github.com/larder-db/larder/server/internal/local"
@@ -12,10 +11,10 @@ import (
 )
 
 // Ledgers returns the state that the ledgers of all shards share.
-func (n internalNode) Ledgers() *ledger.Node { return &n.ledgers }
+func (n *Node) Ledgers() *ledger.Node { return &n.ledgers }
 
 // Ledgers returns the ledgers of which this replica is the witness.
-func (sh internalShard) Ledgers() *ledger.Book { return sh.ledgers }
+func (sh *Shard) Ledgers() *ledger.Book { return sh.ledgers }
 
 // attachLedgers connects the book of a data shard to its Raft group, which has started. last is the last index that its log had.
 func (sh *Shard) attachLedgers(last uint64) {
@@ -33,32 +32,32 @@ func (sh *Shard) announceTerm(leads bool) {
 	if m := sh.Node.Member; leads && m != nil { // nodes without a replica find the leader in the metadata
 		background.Signal(m.elected)
 	}
-	if !leads || !sh.attached.Load() || !sh.Node.Internal().Supports(calltag.Level) {
+	if !leads || !sh.attached.Load() {
 		return
 	}
 	if servers, _ := sh.Group.Configuration(); len(servers) > 1 {
-		sh.Internal().EndLedger(0)
+		sh.EndLedger(0)
 	}
 }
 
 // EndLedger proposes the end of a ledger, or an empty entry for the ID 0. It does not wait for the outcome.
-func (sh internalShard) EndLedger(id uint64) {
+func (sh *Shard) EndLedger(id uint64) {
 	b := new(engine.Batch)
 	b.Extension().EndedLedger = id
 	sh.Group.Propose(&raftfsm.Proposal{Batch: b, Loop: local.BackgroundLoop, Done: func(*raftfsm.Proposal, error) {}})
 }
 
 // ProposalTerm returns raftfsm.Proposal.Term for a batch of clients' calls. It is 0 if no other leader can settle the batch.
-func (sh internalShard) ProposalTerm() uint64 {
+func (sh *Shard) ProposalTerm() uint64 {
 	alone := sh.Group.ServesAlone() || !sh.Group.CanRead() && sh.Group.IsSoleVoter()
-	if alone || !sh.Node.Internal().Supports(calltag.Level) {
+	if alone {
 		return 0
 	}
 	return sh.Group.Term()
 }
 
 // ProposeForClients proposes a batch of clients' calls, whose outcome the log settles if the leadership is lost.
-func (sh internalShard) ProposeForClients(p *raftfsm.Proposal) {
+func (sh *Shard) ProposeForClients(p *raftfsm.Proposal) {
 	p.Term = sh.ProposalTerm()
 	sh.Group.Propose(p)
 }

@@ -16,6 +16,12 @@ func (sh *Shard) stateMachine() raftfsm.Engine {
 	return dataMachine{e, sh}
 }
 
+// prepareStateMachine is called before a data shard replays its log, which ends at lastIndex.
+func (sh *Shard) prepareStateMachine(lastIndex uint64) {
+	sh.restoreUnfinishedScripts(lastIndex)
+	sh.Engine.SetHistory(sh.replay)
+}
+
 // dataMachine is the state machine of a data shard: the engine, and the components that follow its log.
 type dataMachine struct {
 	raftfsm.Engine
@@ -33,6 +39,7 @@ func (e dataMachine) Apply(index, term uint64, entry []byte, b *engine.Batch) er
 		return err
 	}
 	e.shard.scrub.CaptureIfMarker(index, entry)
+	e.shard.noteUndoneScripts()
 	e.shard.saveUnfinishedScripts()
 	return nil
 }

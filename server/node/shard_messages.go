@@ -18,7 +18,7 @@ const (
 
 // DeliverMissedMessages takes the messages that another node has published so far from the local replicas of the shards that it
 // leads, and delivers those that this node's subscribers lack.
-func (n internalNode) DeliverMissedMessages(ctx context.Context, source string) {
+func (n *Node) DeliverMissedMessages(ctx context.Context, source string) {
 	ctx, cancel := context.WithTimeout(ctx, messageCatchUpTimeout)
 	defer cancel()
 	var shards sync.WaitGroup

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
@@ -58,24 +56,5 @@ func (sh *Shard) reload() error {
 
 // replay calls apply for each command entry in the log with an index in (from, to].
 func (sh *Shard) replay(from, to uint64, apply func(index, term uint64, entry []byte) error) error {
-	if from >= to {
-		return nil
-	}
-	read, err := raftfsm.ReplayReader(sh.raftLog, from)
-	if err != nil {
-		return err
-	}
-	var l raft.Log
-	for i := from + 1; i <= to; i++ {
-		if err := read(i, &l); err != nil {
-			return err
-		}
-		if l.Type != raft.LogCommand {
-			continue
-		}
-		if err := apply(l.Index, l.Term, l.Data); err != nil {
-			return err
-		}
-	}
-	return nil
+	return raftfsm.HistoryOf(sh.raftLog)(from, to, apply)
 }

@@ -9,10 +9,11 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // A long script holds its shard's lock, which a node needs in order to start and to stop. The script gives way in both cases,
-// and runs again later. An operator can then always reach the node, and stop the script by lowering script-max-steps.
+// and runs again later. An operator can then always reach the node, and stop the script with SCRIPT KILL, or by lowering script-max-steps.
 
 // busyScriptTime is how long a script runs before its shard counts as busy with it. It is Redis's default busy-reply-threshold.
 const busyScriptTime = 5 * time.Second
@@ -25,21 +26,21 @@ type scriptControl struct {
 }
 
 // ResumeScripts is called once, when the server has opened its ports. Postponed scripts then run again.
-func (n internalNode) ResumeScripts() { close(n.scripts.portsOpen) }
+func (n *Node) ResumeScripts() { close(n.scripts.portsOpen) }
 
 // AbandonScripts makes the shards give up their long scripts, which would delay a shutdown.
-func (n internalNode) AbandonScripts() { n.scripts.abandons.Store(true) }
+func (n *Node) AbandonScripts() { n.scripts.abandons.Store(true) }
 
 // AnnounceScriptLimit replaces script-max-steps for running scripts, until withdraw is called.
-func (n internalNode) AnnounceScriptLimit(steps int64) (withdraw func()) {
+func (n *Node) AnnounceScriptLimit(steps int64) (withdraw func()) {
 	n.scripts.announcedLimit.Store(steps)
 	return func() { n.scripts.announcedLimit.CompareAndSwap(steps, 0) }
 }
 
 // BusyScript returns the script that has blocked the shard for busyScriptTime, or nil.
-func (sh internalShard) BusyScript() *keyspace.LongScript {
+func (sh *Shard) BusyScript() *keyspace.LongScript {
 	script := sh.Engine.Keys().LongScripts().Current.Load()
-	if script == nil || Monotonic()-script.Since < busyScriptTime {
+	if script == nil || process.Uptime()-script.Since < busyScriptTime {
 		return nil
 	}
 	return script
@@ -50,6 +51,9 @@ type scriptHost struct{ shard *Shard }
 
 func (h scriptHost) MaxScriptSteps() int64 {
 	const unit = 1_000_000 // as in a logged budget
+	if s := h.shard.scripts.killed.Load(); s != nil && s == h.shard.Engine.Keys().LongScripts().Current.Load() {
+		return unit
+	}
 	n := h.shard.Node
 	steps := cmp.Or(n.scripts.announcedLimit.Load(), n.config.Load().ScriptMaxSteps)
 	return (steps + unit - 1) / unit * unit
@@ -67,7 +71,7 @@ func (h scriptHost) PostponeScript() (until <-chan struct{}) {
 		return nil
 	default:
 	}
-	script := sh.Internal().BusyScript()
+	script := sh.BusyScript()
 	if script == nil || !n.options.OpensPortsLater {
 		return nil
 	}
@@ -79,6 +83,7 @@ func (h scriptHost) PostponeScript() (until <-chan struct{}) {
 
 // waitReadyOrPostponed is WaitReady, but leaves the wait to the background if the replay is postponed because of a script.
 func (sh *Shard) waitReadyOrPostponed(ctx context.Context) error {
+	defer background.WatchProgress(ctx, sh.Engine.AppliedIndex)()
 	ready := make(chan error, 1)
 	sh.serving.Go(func() { ready <- sh.WaitReady(sh.Ctx) })
 	select {

@@ -4,8 +4,8 @@ import (
 	"context"
 	"path/filepath"
 
-	"github.com/larder-db/larder/internal/search/replica"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/search/replica"
 	"github.com/larder-db/larder/server/internal/work"
 )
 

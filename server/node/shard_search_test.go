@@ -12,8 +12,8 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/internal/search/replica"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/search/replica"
 )
 
 // Raft commits a checkpoint only after its main goroutine has queued all committed entries, which on a new leader takes

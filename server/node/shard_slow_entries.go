@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 const (
@@ -22,7 +23,7 @@ func logSlowEntries(ctx context.Context, log *slog.Logger, shard uint32, running
 	var sequence uint64
 	var firstSeen time.Time
 	var next time.Duration
-	for range Every(ctx, slowEntryPollInterval, nil) {
+	for range background.Every(ctx, slowEntryPollInterval, nil) {
 		entry, ok := running(sequence)
 		switch elapsed := time.Since(firstSeen); {
 		case !ok:

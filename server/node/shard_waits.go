@@ -8,19 +8,20 @@ import (
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/observe/waits"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // This file connects the node to package waits.
 
 // Waits returns the node's response times and periods of slow requests.
-func (n internalNode) Waits() *waits.Recorder { return &n.waits }
+func (n *Node) Waits() *waits.Recorder { return &n.waits }
 
 // Stages returns the stopwatches of the replica's work on its log.
-func (sh internalShard) Stages() *waits.Stages { return &sh.stages }
+func (sh *Shard) Stages() *waits.Stages { return &sh.stages }
 
 // HoldCause names the reason for which the shard holds writes back.
-func (sh internalShard) HoldCause() string {
+func (sh *Shard) HoldCause() string {
 	if why, _ := sh.holdReason(); why != "" {
 		return string(why)
 	}
@@ -33,10 +34,10 @@ func (sh internalShard) HoldCause() string {
 const minRunningTime = 100 * time.Millisecond
 
 // RunningCommands returns the current command of each shard whose entry has been running for minRunningTime. It takes no shard's lock.
-func (n internalNode) RunningCommands() (list []waits.LongCommand) {
+func (n *Node) RunningCommands() (list []waits.LongCommand) {
 	n.Each(func(sh *Shard) {
 		first, _ := sh.Engine.Running(0)
-		took := sh.stages.Applying(Monotonic())
+		took := sh.stages.Applying(process.Uptime())
 		if took < minRunningTime {
 			return
 		}
@@ -58,9 +59,9 @@ type timedLog struct {
 func (l timedLog) StoreLogs(logs []*raft.Log) error { return l.StoreLogsNotifying(logs, nil) }
 
 func (l timedLog) StoreLogsNotifying(logs []*raft.Log, beforeSync func()) error {
-	l.sync.Start(Monotonic())
+	l.sync.Start(process.Uptime())
 	err := l.ShardLog.StoreLogsNotifying(logs, beforeSync)
-	l.sync.Stop(Monotonic())
+	l.sync.Stop(process.Uptime())
 	return err
 }
 
@@ -79,18 +80,18 @@ func (sh *Shard) timedMachine(isMeta bool) raftfsm.Engine {
 }
 
 func (e timedEngine) Apply(index, term uint64, entry []byte, b *engine.Batch) error {
-	e.shard.stages.BeginApply(Monotonic(), !e.shard.Engine.Keys().AllWarm())
+	e.shard.stages.BeginApply(process.Uptime(), !e.shard.Engine.Keys().AllWarm())
 	err := e.Engine.Apply(index, term, entry, b)
-	e.shard.stages.EndApply(Monotonic())
+	e.shard.stages.EndApply(process.Uptime())
 	return err
 }
 
 // WarmTogether passes on an optional method of the engine, which the embedded interface would hide.
 func (e timedEngine) WarmTogether(entries [][]byte) int {
 	stages := &e.shard.stages
-	stages.BeginApply(Monotonic(), !e.shard.Engine.Keys().AllWarm())
+	stages.BeginApply(process.Uptime(), !e.shard.Engine.Keys().AllWarm())
 	warmed := e.shard.Engine.WarmTogether(entries)
-	now := Monotonic()
+	now := process.Uptime()
 	stages.Loaded(now)
 	stages.EndApply(now)
 	return warmed

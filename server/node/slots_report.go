@@ -7,19 +7,19 @@ import (
 )
 
 // FlushSlotSamples adds an event loop's samples to the node's estimates of each slot's load.
-func (n internalNode) FlushSlotSamples(s *slotstats.Sampler) {
+func (n *Node) FlushSlotSamples(s *slotstats.Sampler) {
 	s.Flush(n.evictor.SlotLoads(), process.Uptime())
 }
 
 // SlotCounters returns the counters of CLUSTER SLOT-STATS.
-func (n internalNode) SlotCounters() *slotstats.Counters { return &n.slotCounters }
+func (n *Node) SlotCounters() *slotstats.Counters { return &n.slotCounters }
 
 // SlotReport returns the replica's estimates for the slots of some databases.
-func (sh internalShard) SlotReport(databases keyspace.DatabaseSet) slotstats.Report {
+func (sh *Shard) SlotReport(databases keyspace.DatabaseSet) slotstats.Report {
 	return sh.eviction.SlotReport(databases)
 }
 
 // SlotWeights estimates the size of each slot of some databases.
-func (sh internalShard) SlotWeights(databases keyspace.DatabaseSet) []int64 {
+func (sh *Shard) SlotWeights(databases keyspace.DatabaseSet) []int64 {
 	return sh.eviction.SlotWeights(databases)
 }

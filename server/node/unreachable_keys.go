@@ -5,11 +5,6 @@ import "fmt"
 // A node's directives can hide keys that were written under other directives, through another node, or before a
 // restore. The keys are not lost.
 
-// RoutingFault returns "".
-//
-// Deprecated: A node serves any number of shards, with or without cluster mode.
-func (n *Node) RoutingFault() string { return "" }
-
 // HiddenDatabases describes keys in databases that clients of this node cannot select, or returns "" if there are none.
 // It reports the state at the last call of NoteDatabases.
 func (n *Node) HiddenDatabases() string {

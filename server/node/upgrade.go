@@ -1,30 +1,23 @@
 package node
 
 import (
-	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
+	"github.com/larder-db/larder/server/datadir"
 )
 
 // ClusterLevel returns the highest feature level that the cluster is known to have, or 0.
-func (n internalNode) ClusterLevel() int {
-	if n.Member == nil || n.Member.core == nil {
+func (n *Node) ClusterLevel() int {
+	if n.Member == nil || n.Member.Member == nil {
 		return 0
 	}
-	return n.Member.core.ClusterLevel()
-}
-
-// wasEverFinalized reports whether the cluster is known to have left 0.8.0 for good. Later releases learn of a finalization from
-// datadir.UpgradeState.
-func (n *Node) wasEverFinalized() bool {
-	return n.Internal().ClusterLevel() > cluster.LastAutomaticLevel
+	return n.Member.ClusterLevel()
 }
 
 // origin returns engine.Options.Origin.
 func (n *Node) origin() string {
-	if n.data.offline || n.Member == nil || n.Member.core == nil {
+	if n.data.offline || n.Member == nil || n.Member.Member == nil {
 		return datadir.LoadUpgradeState(n.config.Load().Dir).Origin
 	}
-	return n.Member.core.Origin()
+	return n.Member.Origin()
 }
 
 // CheckpointMeta implements membership.Node.
@@ -34,4 +27,12 @@ func (h memberHost) CheckpointMeta() bool {
 		h.node.log.Debug("no checkpoint of the meta group after a step of the upgrade", "error", err)
 	}
 	return err == nil
+}
+
+// reportWait calls Options.OnWait, if that is set.
+func (n *Node) reportWait(reason string) error {
+	if n.options.OnWait == nil {
+		return nil
+	}
+	return n.options.OnWait(reason)
 }

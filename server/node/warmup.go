@@ -9,6 +9,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/internal/storage/warmup"
 	"github.com/larder-db/larder/server/internal/work"
 )
@@ -27,7 +28,7 @@ func (n *Node) Warmup() (running bool, loaded, total int64) {
 
 // saveHotListsPeriodically calls NoteHot every warmup.SaveInterval until ctx ends.
 func (n *Node) saveHotListsPeriodically(ctx context.Context) {
-	for range Every(ctx, warmup.SaveInterval, nil) {
+	for range background.Every(ctx, warmup.SaveInterval, nil) {
 		n.NoteHot()
 	}
 }
@@ -62,5 +63,5 @@ func (h warmupHost) FetchHotFile(ctx context.Context, from cluster.NodeID, shard
 	if address == "" {
 		return raftfsm.ErrNotLeader
 	}
-	return m.core.Client.Hot(ctx, string(address), shard, known, to)
+	return m.Client.Hot(ctx, string(address), shard, known, to)
 }

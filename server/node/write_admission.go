@@ -25,6 +25,9 @@ func (sh *Shard) observe() (d *governor.Decision, s governor.Shard) {
 
 // Refuse returns the error reply for a write command that cannot be accepted now, or "".
 func (sh *Shard) Refuse(row *command.Command) string {
+	if text := sh.Node.services.backups.Refusal(); text != "" && row.Flags&command.Write != 0 {
+		return text
+	}
 	d, s := sh.observe()
 	w := governor.Write{Command: row}
 	if row.Flags&command.DenyOOM != 0 && !s.OutOfMemory() {
@@ -47,7 +50,7 @@ func (sh *Shard) Refuse(row *command.Command) string {
 }
 
 // RefusalCause names the limit at which some shard of the node would refuse a SET, or returns "".
-func (n internalNode) RefusalCause() string {
+func (n *Node) RefusalCause() string {
 	for _, sh := range n.Local() {
 		if why := sh.refusalCause(); why != "" {
 			return string(why)
@@ -58,7 +61,7 @@ func (n internalNode) RefusalCause() string {
 
 // exhaustedLimit is RefusalCause if that is a limit of the node's own size, and otherwise "".
 func (n *Node) exhaustedLimit() string {
-	switch why := governor.Reason(n.Internal().RefusalCause()); why {
+	switch why := governor.Reason(n.RefusalCause()); why {
 	case governor.MaxMemory, governor.MaxDisk, governor.DiskFull:
 		return string(why)
 	}
@@ -75,6 +78,9 @@ func (sh *Shard) refusalCause() governor.Reason {
 // ScriptOptions returns the flags that tell a script which writes the shard currently refuses.
 func (sh *Shard) ScriptOptions() command.ScriptOptions {
 	d, s := sh.observe()
+	if sh.Node.services.backups.Refusal() != "" {
+		return d.ScriptOptions(&s) | command.NoSaving
+	}
 	return d.ScriptOptions(&s)
 }
 
@@ -131,7 +137,7 @@ func (n *Node) releaseEndedHolds() {
 func (sh *Shard) pausesBackgroundWrites() bool { return sh.Node.Pause.isActive() && !sh.stalled.Load() }
 
 // AwaitWrites waits until HoldWrites is false or the shard closes. It returns an error if ctx ends first.
-func (sh internalShard) AwaitWrites(ctx context.Context) error {
+func (sh *Shard) AwaitWrites(ctx context.Context) error {
 	for {
 		resumed := sh.Node.sessions.nextResumption()
 		if !sh.HoldWrites() {
@@ -150,7 +156,7 @@ func (sh internalShard) AwaitWrites(ctx context.Context) error {
 // ScriptOptionsIn is ScriptOptions for a script that starts in the given database.
 func (sh *Shard) ScriptOptionsIn(db int) command.ScriptOptions {
 	o := sh.ScriptOptions()
-	if o&command.NoRoom == 0 && sh.IsDatabaseFull(db) && sh.Node.featureLevel() >= command.DatabaseFullLevel {
+	if o&command.NoRoom == 0 && sh.IsDatabaseFull(db) {
 		o |= command.NoRoom | command.NoDatabaseRoom
 	}
 	return o

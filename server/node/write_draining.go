@@ -134,7 +134,7 @@ func (sh *Shard) endDatabaseDraining(db int) {
 }
 
 // DatabaseRefuses reports whether the limit of a database refuses a command that may add data to it.
-func (sh internalShard) DatabaseRefuses(db int, row *command.Command) bool {
+func (sh *Shard) DatabaseRefuses(db int, row *command.Command) bool {
 	if !sh.IsDatabaseFull(db) {
 		sh.endDatabaseDraining(db)
 		return false
@@ -157,13 +157,13 @@ func (sh *Shard) mayDrainDisk() bool {
 }
 
 // DrainOption returns command.MayDrain if the limits in o, the result of ScriptOptionsIn, still admit draining.
-func (sh internalShard) DrainOption(db int, o command.ScriptOptions) command.ScriptOptions {
+func (sh *Shard) DrainOption(db int, o command.ScriptOptions) command.ScriptOptions {
 	if o&command.NoRoom == 0 {
 		sh.endDatabaseDraining(db)
 		sh.draining.disk.reset()
 		return 0
 	}
-	if o&(command.NoDisk|command.NoDatabaseRoom) == 0 || sh.Node.featureLevel() < command.DrainLevel ||
+	if o&(command.NoDisk|command.NoDatabaseRoom) == 0 ||
 		o&command.NoDisk != 0 && !sh.mayDrainDisk() || sh.IsDatabaseFull(db) && !sh.mayDrainDatabase(db) {
 		return 0
 	}

@@ -34,8 +34,7 @@ func (sh *Shard) takeLoggedStart(db int) (bytes int64, isNew bool) {
 
 // mayLogDrainStarts reports whether this replica is a leader that has applied the starts of its predecessors, and may have a successor.
 func (sh *Shard) mayLogDrainStarts() bool {
-	return sh.core.AdmitsBackgroundWrites() && !sh.Group.IsSoleVoter() && sh.Engine.Keys().Following() == nil &&
-		sh.Node.featureLevel() >= command.DrainStartLevel
+	return sh.core.AdmitsBackgroundWrites() && !sh.Group.IsSoleVoter() && sh.Engine.Keys().Following() == nil
 }
 
 // logDrainStart begins to log the start of a full database, once it no longer rises.

@@ -8,9 +8,6 @@ import (
 	"github.com/larder-db/larder/server/internal/limits/governor"
 )
 
-// WritePressure describes how far background work has fallen behind a shard's writes.
-type WritePressure = governor.Pressure
-
 // Shares of dirty entries in the front's budget.
 const (
 	hurryDirtyShare = 0.45 // a checkpoint lags, and no longer sleeps
@@ -22,10 +19,10 @@ const throttleExpiryLag = 3 * time.Second
 
 // writePressure returns the highest pressure among all causes. There is none while checkpoints fail or the log is still
 // being replayed, because delaying writes would not help.
-func (sh *Shard) writePressure() WritePressure {
+func (sh *Shard) writePressure() governor.Pressure {
 	d, s := sh.observe()
 	if s.CheckpointsFail || sh.Engine.Behind() {
-		return WritePressure{}
+		return governor.Pressure{}
 	}
 	b := governor.Backlog{
 		Sublevels:        sh.sublevels.Load(),
@@ -70,7 +67,7 @@ func (sh *Shard) upkeepLags() bool {
 }
 
 // WritePressure returns the highest pressure on any shard whose writes are being throttled.
-func (n *Node) WritePressure() (p WritePressure) {
+func (n *Node) WritePressure() (p governor.Pressure) {
 	for _, sh := range n.Local() {
 		if limit := sh.throttle.limit.Load(); limit != nil && limit.pressure.Level > p.Level {
 			p = limit.pressure

@@ -9,6 +9,7 @@ import (
 	"github.com/larder-db/larder/internal/tick"
 	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 const (
@@ -41,7 +42,7 @@ type rateLimit struct {
 	from     time.Duration // uptime
 	spent    time.Duration // value of writeThrottle.spent that was paid for at that time
 	rate     float64
-	pressure WritePressure // that has led to the limit
+	pressure governor.Pressure // that has led to the limit
 }
 
 // overspent returns by how much the total cost spent exceeds the cost that the limit allows until now.
@@ -63,11 +64,11 @@ func (n *Node) admitWrites(ctx context.Context) {
 		n.Each(func(sh *Shard) {
 			b := &sh.throttle
 			if b.limit.Load() == nil && time.Duration(b.spent.Load()) == b.spentThen {
-				sh.updateThrottle(WritePressure{}) // the measured rate must span the gaps between large writes
+				sh.updateThrottle(governor.Pressure{}) // the measured rate must span the gaps between large writes
 				return
 			}
 			pressure, cost := sh.writePressure(), time.Duration(b.spent.Load())-b.spentThen
-			isLight := pressure.Level == 0 && cost*lightLoadDivisor < Monotonic()-b.updatedAt
+			isLight := pressure.Level == 0 && cost*lightLoadDivisor < process.Uptime()-b.updatedAt
 			sh.updateThrottle(pressure)
 			pressed = pressed || b.limit.Load() != nil
 			if pressed || !isLight {
@@ -80,9 +81,9 @@ func (n *Node) admitWrites(ctx context.Context) {
 }
 
 // updateThrottle sets or removes the shard's write rate limit.
-func (sh *Shard) updateThrottle(pressure WritePressure) {
+func (sh *Shard) updateThrottle(pressure governor.Pressure) {
 	b := &sh.throttle
-	old, now, spent := b.limit.Load(), Monotonic(), time.Duration(b.spent.Load())
+	old, now, spent := b.limit.Load(), process.Uptime(), time.Duration(b.spent.Load())
 	rate := b.controller.Update(pressure.Level, now-b.updatedAt, spent-b.spentThen, b.delayed.Swap(false))
 	b.updatedAt, b.spentThen = now, spent
 	if rate == 0 {
@@ -111,7 +112,7 @@ func (sh *Shard) isThrottled() bool {
 	if p == nil {
 		return false
 	}
-	now := Monotonic()
+	now := process.Uptime()
 	over := p.overspent(time.Duration(b.spent.Load()), now)
 	if over > 0 {
 		b.exhaustedAt.Store(int64(now))
@@ -125,18 +126,18 @@ func (sh *Shard) isThrottled() bool {
 func (sh *Shard) HoldBatch(int) bool { return sh.stallsWriter() }
 
 // Gate returns the gate through which the calls of connections enter the shard's batches.
-func (sh internalShard) Gate() *fairness.Gate { return sh.throttle.gate }
+func (sh *Shard) Gate() *fairness.Gate { return sh.throttle.gate }
 
 // SkipFairness lets all later calls of connections bypass the gates, with their rate limits, and ends the turns of event loops. Both
 // split pipelines at points that depend on real time. It is for tests that hold batches back, or count the costs of a pipeline.
-func (n internalNode) SkipFairness() { n.skipsFairness.Store(true) }
+func (n *Node) SkipFairness() { n.skipsFairness.Store(true) }
 
 // SkipsFairness reports whether SkipFairness has been called.
-func (n internalNode) SkipsFairness() bool { return n.skipsFairness.Load() }
+func (n *Node) SkipsFairness() bool { return n.skipsFairness.Load() }
 
 // DelayCause reports whether a wait at the gate that began at the given uptime was for background work, rather than only for other
 // clients, and names that work if it is still behind.
-func (sh internalShard) DelayCause(begun time.Duration) (cause string, delayed bool) {
+func (sh *Shard) DelayCause(begun time.Duration) (cause string, delayed bool) {
 	b := &sh.throttle
 	if b.nearHoldAt.Load() >= int64(begun) {
 		return "memory", true
@@ -156,9 +157,9 @@ func (l gateLimit) IsNearHold() bool {
 	isFreeing := keys.Checkpointing() || l.shard.Runs(jobMemory)
 	switch limit := b.limit.Load(); {
 	case isFreeing && keys.IsNearHardLimit():
-		b.nearHoldAt.Store(int64(Monotonic()))
+		b.nearHoldAt.Store(int64(process.Uptime()))
 	case limit != nil && governor.IsSevere(limit.pressure):
-		b.exhaustedAt.Store(int64(Monotonic()))
+		b.exhaustedAt.Store(int64(process.Uptime()))
 	default:
 		return false
 	}
@@ -176,7 +177,7 @@ func (l gateLimit) Rate() float64 {
 // resumeThrottled lets the writers that wait for the rate limit check it again.
 func (sh *Shard) resumeThrottled() {
 	sh.Node.resumeProposals()
-	sh.throttle.gate.Release(0, Monotonic())
+	sh.throttle.gate.Release(0, process.Uptime())
 }
 
 // scheduleRetry wakes the writers after the given time, or when the limit is next updated.

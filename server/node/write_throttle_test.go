@@ -11,6 +11,8 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/limits/governor"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // roomHeard counts how often loops are told that there is room.
@@ -47,7 +49,7 @@ func TestBrake(t *testing.T) {
 	if sh.isThrottled() {
 		t.Error("writes wait without any pressure")
 	}
-	sh.throttle.limit.Store(&rateLimit{from: Monotonic(), spent: time.Duration(sh.throttle.spent.Load()), rate: 1e-6})
+	sh.throttle.limit.Store(&rateLimit{from: process.Uptime(), spent: time.Duration(sh.throttle.spent.Load()), rate: 1e-6})
 	if sh.isThrottled() {
 		t.Error("writes wait although nothing has been written under the limit")
 	}
@@ -60,7 +62,7 @@ func TestBrake(t *testing.T) {
 			t.Fatal("no loop was woken")
 		}
 	}
-	sh.updateThrottle(WritePressure{})
+	sh.updateThrottle(governor.Pressure{})
 	if sh.throttle.limit.Load() != nil {
 		t.Error("the limit stays without any pressure")
 	}

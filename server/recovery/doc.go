@@ -5,6 +5,7 @@
 //	restore_log.go         replays the archived log up to a later point in time
 //	restore_slots.go       assigns one owner to each slot that was migrating at that point
 //	restore_deadlines.go   postpones expiry times to preserve the remaining TTLs
+//	restore_databases.go   writes single databases of a restore to an RDB file
 //	first.go               restores at a server's first start (restore-from)
 //	standby.go             initializes a standby cluster from its source's backup
 //	prove.go               verifies the archived log by rebuilding one backup from the previous one

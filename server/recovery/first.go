@@ -14,6 +14,8 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/datadir"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/internal/storage/standby"
 	"github.com/larder-db/larder/server/node"
 )
@@ -24,24 +26,25 @@ import (
 // RestoresFirst reports whether starting the server with this configuration restores a backup, which can take long.
 func RestoresFirst(c *config.Config) bool {
 	v := c.Load()
-	if v.Backup.Founding() == "" || v.Cluster.Join != "" && !node.RestoresForAll(v) {
+	if v.Backup.Founding() == "" || v.Cluster.Join != "" && !membership.RestoresForAll(v) {
 		return false
 	}
-	id, known, err := node.LoadIdentity(v.Dir)
+	id, known, err := datadir.LoadIdentity(v.Dir)
 	return err == nil && (!known || id.Restoring != "" || id.Cluster == "")
 }
 
 // First restores the configured backup into an empty data directory, or resumes an interrupted restore. It is called
-// before the server opens its node, and does nothing if no restore is due or Together will perform it.
+// before the server opens its node, and restores nothing if no restore is due or Together will perform it. For a node
+// with data, it calls leaveOtherHistory.
 func First(ctx context.Context, c *config.Config, o node.Options, log *slog.Logger) error {
 	v := c.Load()
 	if !RestoresFirst(c) {
 		if v.Backup.RestoreFrom != "" {
 			log.Info("restore-from has no effect: the data directory has data, or the node joins a cluster")
 		}
-		return nil
+		return leaveOtherHistory(ctx, c, o, log)
 	}
-	if node.RestoresForAll(v) {
+	if membership.RestoresForAll(v) {
 		return nil // one of the nodes restores later, in Together
 	}
 	ctx = withRetries(ctx, log)
@@ -58,7 +61,7 @@ func First(ctx context.Context, c *config.Config, o node.Options, log *slog.Logg
 
 // Together implements node.Options.Restore. When several nodes bootstrap a cluster together, it restores the configured
 // backup on the one chosen as founder. It returns the node's new identity, in which Restoring is still set.
-func Together(ctx context.Context, c *config.Config, o node.Options, id node.Identity, self cluster.Node, log *slog.Logger) (node.Identity, error) {
+func Together(ctx context.Context, c *config.Config, o node.Options, id datadir.Identity, self cluster.Node, log *slog.Logger) (datadir.Identity, error) {
 	dir, before := c.Load().Dir, id
 	ctx = withRetries(ctx, log)
 	p, err := planInitialRestore(ctx, c, o.Network, log)
@@ -68,7 +71,7 @@ func Together(ctx context.Context, c *config.Config, o node.Options, id node.Ide
 	if id.Restoring != "" {
 		id, err = identityForRestore(dir, p, true)
 	} else { // keep the node ID, under which the other nodes chose this one
-		id = node.Identity{Node: id.Node, Cluster: node.RandomHex(), Seed: p.Backup.Manifest.Document.Seed, Founder: true, Restoring: p.Backup.Name, Goal: &p.Goal}
+		id = datadir.Identity{Node: id.Node, Cluster: datadir.RandomHex(), Seed: p.Backup.Manifest.Document.Seed, Founder: true, Restoring: p.Backup.Name, Goal: &p.Goal}
 	}
 	if err == nil {
 		err = checkDiskSpace(dir, p)
@@ -77,8 +80,8 @@ func Together(ctx context.Context, c *config.Config, o node.Options, id node.Ide
 		return id, fmt.Errorf("%s: %w", c.Load().Backup.FoundingName(), err)
 	}
 	if err := restoreAs(ctx, c, id, self, RestoreOptions{Plan: p, Out: logWriter{log}, Starting: true, Files: o.Files}, log); err != nil {
-		if _, known, e := node.LoadIdentity(dir); !known && e == nil { // the backup is damaged, and the directory was emptied
-			err = errors.Join(err, node.Identity{Node: before.Node}.Save(dir)) // keep the node ID that the other nodes know
+		if _, known, e := datadir.LoadIdentity(dir); !known && e == nil { // the backup is damaged, and the directory was emptied
+			err = errors.Join(err, datadir.Identity{Node: before.Node}.Save(dir)) // keep the node ID that the other nodes know
 		}
 		return id, fmt.Errorf("%s: backup %s was not restored: %w", c.Load().Backup.FoundingName(), p.Backup.Name, err)
 	}
@@ -127,7 +130,7 @@ func findInitialPlan(ctx context.Context, c *config.Config, network peer.Network
 	if err != nil {
 		return nil, err
 	}
-	id, _, err := node.LoadIdentity(v.Dir)
+	id, _, err := datadir.LoadIdentity(v.Dir)
 	if err != nil {
 		return nil, err
 	}

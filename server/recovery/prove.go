@@ -10,8 +10,7 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/server/internal/storage/replay"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/datadir"
 )
 
 // ErrDiffers means that replaying the archived log on one backup does not reproduce the next backup.
@@ -19,27 +18,30 @@ var ErrDiffers = errors.New("the log does not lead from one backup to the next")
 
 // Prove rebuilds the newest intact backup from the previous one and the archived log, and compares the digests of the
 // client-visible data. It processes one shard at a time in temporary directories below dir. It calls onVerified for
-// each shard that matches, with the number of entries replayed.
+// each shard that matches, with the number of entries replayed. A shard whose keys are omitted is only replayed.
 func Prove(ctx context.Context, dir string, h *backup.History, log *slog.Logger, onVerified func(shard uint32, entries uint64)) (err error) {
 	last, p, err := h.Proof()
 	if err != nil {
 		return err
 	}
-	if err := node.MakeFolder(dir); err != nil {
+	if err := datadir.Create(dir); err != nil {
 		return err
 	}
 	for i := range p.Shards {
 		s, want := &p.Shards[i], &last.Manifest.Shards[i]
 		rebuilt, err := scratchDigest(ctx, dir, last.Manifest, log, func(e *engine.Engine) error {
-			if err := replay.InstallSnapshot(ctx, e, p.Backup, s.State); err != nil {
+			if err := backup.InstallSnapshot(ctx, e, p.Backup, s.State); err != nil {
 				return err
 			}
-			return replay.ApplyEntries(e, p.Entries(ctx, s, s.State.Index), nil)
+			return backup.ApplyEntries(e, p.PlannedEntries(ctx, s), nil)
 		})
 		if err != nil {
 			return fmt.Errorf("backup %s, shard %d: %w", p.Backup.Name, s.State.ID, err)
 		}
-		stored, err := scratchDigest(ctx, dir, last.Manifest, log, func(e *engine.Engine) error { return replay.InstallSnapshot(ctx, e, last, want) })
+		if last.Manifest.Document.Shard(want.ID).OmitsKeys { // only the replay creates the streams of feeds
+			continue
+		}
+		stored, err := scratchDigest(ctx, dir, last.Manifest, log, func(e *engine.Engine) error { return backup.InstallSnapshot(ctx, e, last, want) })
 		if err != nil {
 			return fmt.Errorf("backup %s, shard %d: %w", last.Name, s.State.ID, err)
 		}

@@ -17,14 +17,15 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/clustering/shardrecovery"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
+	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/node"
 )
 
 // A cluster whose meta group has permanently lost its majority cannot make any change, not even to its membership.
 // Recover creates a new cluster from the data directory of one stopped survivor, which becomes the only voter of the
-// meta group and of each shard that it holds.
+// meta group and, in a clone, of each shard that it holds.
 //
 // The lost nodes may return, and would still form a majority of the old cluster. The new cluster therefore has a new
 // ID, which every peer handshake checks. No node of the old cluster can join it, or be mistaken for a member, until its
@@ -42,15 +43,18 @@ import (
 type RecoverOptions struct {
 	// AcceptLoss confirms the recovery. Without it, Recover only prints its plan and returns ErrNotAccepted.
 	AcceptLoss bool
-	// DropMissing allows shards of which this node has no replica to start empty.
+	// Clone makes the node the only member of the new cluster. Otherwise Recover replaces only the meta group, and prints a ticket
+	// for the other survivors (recover_survivors.go).
+	Clone bool
+	// DropMissing allows the shards of which a clone has no replica to start empty.
 	DropMissing bool
 	Out         io.Writer
-	// KeepSurvivors recovers only the meta group, and prints a ticket for the other survivors (recover_survivors.go).
-	KeepSurvivors bool
-	// Join is that ticket, on one of those.
+	// Join is the ticket, on one of the other survivors.
 	Join string
 	// Files is as in RestoreOptions.
 	Files vfs.FS
+
+	onlyAlone bool // fail with errNotAlone if the cluster has other nodes
 }
 
 // Reasons why Recover made no change.
@@ -59,10 +63,10 @@ var (
 	ErrMissingShards = errors.New("this node has no replica of some shards: recover another node, or pass --drop-missing-shards to start them empty")
 )
 
-// Recover turns the stopped node in the configured data directory into the only node of a new cluster. It first prints
+// Recover turns the stopped node in the configured data directory into the first node of a new cluster. It first prints
 // its plan to o.Out.
 func Recover(ctx context.Context, c *config.Config, o RecoverOptions, log *slog.Logger) (err error) {
-	id, known, err := node.LoadIdentity(c.Load().Dir)
+	id, known, err := datadir.LoadIdentity(c.Load().Dir)
 	if err != nil {
 		return err
 	}
@@ -75,12 +79,18 @@ func Recover(ctx context.Context, c *config.Config, o RecoverOptions, log *slog.
 		return err
 	}
 	defer func() { err = errors.Join(err, n.Close(ctx)) }()
-	r := &recoveryJob{config: c, node: n, id: id, out: o.Out, keepsSurvivors: o.KeepSurvivors}
+	r := &recoveryJob{config: c, node: n, id: id, out: o.Out, keepsSurvivors: !o.Clone}
 	if o.Join != "" {
 		return r.join(ctx, o)
 	}
+	if o.onlyAlone && raftfsm.StoredMembership(n.Stable(cluster.MetaGroup)) > raftfsm.Alone {
+		return errNotAlone // inspect would fail at damage that the running node repairs
+	}
 	if err := r.inspect(); err != nil {
 		return err
+	}
+	if o.onlyAlone && len(r.oldMetadata.Nodes) > 1 {
+		return errNotAlone
 	}
 	if err := r.printPlan(); err != nil {
 		return err
@@ -98,7 +108,7 @@ func Recover(ctx context.Context, c *config.Config, o RecoverOptions, log *slog.
 type recoveryJob struct {
 	config        *config.Config
 	node          *node.Offline
-	id            node.Identity
+	id            datadir.Identity
 	out           io.Writer
 	oldMetadata   cluster.Document
 	replicas      []replicaState // the meta group, followed by the shards that this node holds
@@ -162,7 +172,7 @@ func (r *recoveryJob) inspect() error {
 // inspectGroup appends the state of one group's replica to r.replicas. It then calls more, if set, while the engine is
 // still open.
 func (r *recoveryJob) inspectGroup(group uint32, more func(*engine.Engine) error) error {
-	return r.node.WithEngine(group, node.LeastFront, node.RandomID, func(e *engine.Engine) error {
+	return r.node.WithEngine(group, governor.MinFront, node.RandomID, func(e *engine.Engine) error {
 		found, err := raftfsm.Inspect(raftfsm.ForEngine(e, r.id.Cluster, group), r.node.Log(group), r.node.Stable(group))
 		if err != nil {
 			return err
@@ -216,7 +226,7 @@ func (r *recoveryJob) printPlan() error {
 	}
 	p("\nTHIS MAY LOSE ACKNOWLEDGED WRITES: any that the other voters of a shard acknowledged after this node's last entry.\n")
 	p("If another node has survived, check it too, and recover the one whose shards end at the higher term, then at the higher entry.\n")
-	p("To keep the data of all survivors instead, use --keep-survivors.\n")
+	p("To keep the data of all survivors instead, omit --clone.\n")
 	p("Nodes of the old cluster can join the new one only with empty data directories. Keep their data until you have checked the new cluster's.\n")
 	return t.Flush()
 }
@@ -225,16 +235,20 @@ func (r *recoveryJob) printPlan() error {
 func (r *recoveryJob) run(ctx context.Context) error {
 	n, dir := r.node, r.config.Load().Dir
 	if !r.id.Recovering {
-		if err := r.beginIdentity(node.RandomHex(), r.keepsSurvivors); err != nil {
+		if err := r.beginIdentity(datadir.RandomHex(), r.keepsSurvivors); err != nil {
 			return err
 		}
 	}
 	if r.oldMetadata.ClusterID != r.id.Cluster { // otherwise an interrupted recovery has got further
-		if err := node.SavePredecessor(dir, r.id.Cluster, r.oldMetadata.ClusterID); err != nil {
+		if err := datadir.SavePredecessor(dir, r.id.Cluster, r.oldMetadata.ClusterID); err != nil {
 			return err
 		}
 	}
 	n.SetIdentity(r.id, r.oldMetadata.Node(cluster.NodeID(r.id.Node)).Peer)
+	ends, err := r.recordEnds(dir)
+	if err != nil {
+		return err
+	}
 	var held []uint32
 	for _, g := range r.replicas {
 		if g.group == cluster.MetaGroup {
@@ -258,7 +272,7 @@ func (r *recoveryJob) run(ctx context.Context) error {
 		return err
 	}
 	self := cluster.NodeID(r.id.Node)
-	if _, err := meta.Update(ctx, cluster.Recover{ClusterID: r.id.Cluster, Self: self, Held: held, KeepOthers: r.keepsSurvivors}.Apply); err != nil {
+	if _, err := meta.Update(ctx, cluster.Recover{ClusterID: r.id.Cluster, Self: self, Held: held, KeepOthers: r.keepsSurvivors, Ends: ends}.Apply); err != nil {
 		return fmt.Errorf("the cluster metadata: %w", err)
 	}
 	r.id.Recovering = false
@@ -270,6 +284,24 @@ func (r *recoveryJob) run(ctx context.Context) error {
 	}
 	_, err = fmt.Fprintf(r.out, "\nThis node is now the only one of cluster %s, which replaces %s.\nStart it, and join nodes with empty data directories to it.\n", r.id.Cluster, r.oldMetadata.ClusterID)
 	return err
+}
+
+// recordEnds returns the last entry that each shard of a clone takes over, or nil for other recoveries. It stores them before the
+// logs change, so a repeated recovery has the same result.
+func (r *recoveryJob) recordEnds(dir string) (map[uint32]cluster.Position, error) {
+	if r.keepsSurvivors {
+		return nil, nil
+	}
+	if ends := datadir.LoadOrigin(dir, r.id.Cluster).Shards; ends != nil {
+		return ends, nil
+	}
+	ends := map[uint32]cluster.Position{}
+	for _, g := range r.replicas {
+		if g.group != cluster.MetaGroup {
+			ends[g.group] = cluster.Position{Index: g.LastIndex, Term: g.LastTerm}
+		}
+	}
+	return ends, datadir.SaveOriginPositions(dir, r.id.Cluster, ends)
 }
 
 // matchFences makes the node forget the recoveries of shards that its metadata lacks. If it becomes the only node, its

@@ -9,12 +9,11 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/clustering/shardrecovery"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
-	"github.com/larder-db/larder/server/node"
 )
 
-// With RecoverOptions.KeepSurvivors, a recovery replaces only the meta group. The shards keep their Raft groups, so those with a
+// Without RecoverOptions.Clone, a recovery replaces only the meta group. The shards keep their Raft groups, so those with a
 // quorum among the survivors resume, and recover-shard handles the others. The cluster still gets a new ID, which keeps the lost
 // nodes out. Each other survivor therefore has to take that ID offline (RecoverOptions.Join). It sets its replica of the meta
 // group aside, and receives the new one like a new node.
@@ -39,7 +38,7 @@ func parseTicket(text string) (t ticket, err error) {
 		t.version, err = strconv.ParseUint(parts[2], 10, 64)
 	}
 	if err != nil || len(t.cluster) != 40 || len(t.predecessor) != predecessorDigits || strings.Trim(t.cluster+t.predecessor, "0123456789abcdef") != "" {
-		return t, fmt.Errorf("--join %.100q is not what larder cluster recover --keep-survivors has printed", text)
+		return t, fmt.Errorf("--join %.100q is not what larder cluster recover has printed", text)
 	}
 	return t, nil
 }
@@ -123,7 +122,7 @@ func (r *recoveryJob) checkTicket(t ticket) error {
 	// The shards may have taken steps of which the earlier version does not know.
 	if own := r.oldMetadata.Version; own > t.version {
 		return fmt.Errorf("this node has version %d of the cluster metadata, and the recovered node had only version %d: "+
-			"put the copies of the other survivors' data directories back, and run --keep-survivors on this node instead", own, t.version)
+			"put the copies of the other survivors' data directories back, and recover this node instead", own, t.version)
 	}
 	return nil
 }
@@ -132,7 +131,7 @@ func (r *recoveryJob) checkTicket(t ticket) error {
 // addresses of the others, and its generation.
 func (r *recoveryJob) beginIdentity(clusterID string, keepsPeers bool) error {
 	dir, old := r.config.Load().Dir, r.id
-	if err := node.SavePredecessor(dir, clusterID, old.Cluster); err != nil {
+	if err := datadir.SavePredecessor(dir, clusterID, old.Cluster); err != nil {
 		return err
 	}
 	if state, _ := datadir.LoadMemberState(dir, old); keepsPeers && state.Node != "" {
@@ -141,7 +140,7 @@ func (r *recoveryJob) beginIdentity(clusterID string, keepsPeers bool) error {
 			return err
 		}
 	}
-	r.id = node.Identity{Node: old.Node, Cluster: clusterID, Seed: old.Seed, Recovering: true}
+	r.id = datadir.Identity{Node: old.Node, Cluster: clusterID, Seed: old.Seed, Recovering: true}
 	if keepsPeers {
 		r.id.Members = old.Members
 	}

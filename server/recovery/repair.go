@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
@@ -19,12 +20,14 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
+	"github.com/larder-db/larder/server/datadir"
+	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/node"
 )
 
-// A repair works on a stopped node, and only on the groups of which that node is the only member. Other replicas repair
-// themselves while they run (raftfsm/repair.go). For each damaged store it builds a new one:
+// A repair works on a stopped node, and only on the groups of which that node is the only voter. Other replicas repair
+// themselves while they run (raftfsm/repair.go). Learners do not count, because they stay empty if the voter cannot send a snapshot.
+// For each damaged store it builds a new one:
 //
 //   - If a backup and the logs after it lead exactly to the store's checkpoint, the lost records come from there, and
 //     nothing changes for clients.
@@ -35,8 +38,8 @@ import (
 
 // RepairOptions configures Repair.
 type RepairOptions struct {
-	// Backups returns the backups of the cluster with the given ID. It is nil if there is no backup location.
-	Backups func(cluster string) (*backup.History, error)
+	// Backups opens the backup location. It is nil if there is none.
+	Backups func() (*backup.Place, error)
 	// AcceptOlder allows a lost key to get its value from a backup that may lack later writes.
 	AcceptOlder bool
 	// DropLost allows keys and log entries to be dropped if they cannot be restored.
@@ -52,7 +55,8 @@ type repairJob struct {
 	RepairOptions
 	lostLog bool // the log has been cut, so every shard may have lost its latest writes
 	node    *node.Offline
-	id      node.Identity
+	id      datadir.Identity
+	dir     string
 }
 
 // say prints a line of the report, which is best effort.
@@ -61,20 +65,20 @@ func (r *repairJob) say(format string, args ...any) { _, _ = fmt.Fprintf(r.Out, 
 // Repair verifies the log and the stores in the configured data directory, reports the damage to o.Out, and repairs it
 // as far as the options allow.
 func Repair(ctx context.Context, c *config.Config, o RepairOptions, log *slog.Logger) (err error) {
-	id, known, err := node.LoadIdentity(c.Load().Dir)
+	id, known, err := datadir.LoadIdentity(c.Load().Dir)
 	if err != nil {
 		return err
 	}
 	if !known || id.Cluster == "" || id.Restoring != "" || id.Recovering {
 		return fmt.Errorf("%s is not the data directory of a server", c.Load().Dir)
 	}
-	dirLock, err := node.LockFolder(c.Load().Dir)
+	dirLock, err := datadir.Lock(c.Load().Dir)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, dirLock.Close()) }()
 	defer datadir.KeepOwner(c.Load().Dir, o.Out)
-	r := &repairJob{RepairOptions: o, id: id}
+	r := &repairJob{RepairOptions: o, id: id, dir: c.Load().Dir}
 	if err := r.repairNodeFiles(c, log); err != nil {
 		return err
 	}
@@ -93,9 +97,12 @@ func Repair(ctx context.Context, c *config.Config, o RepairOptions, log *slog.Lo
 		return err
 	}
 	for _, group := range append([]uint32{cluster.MetaGroup}, shards...) {
-		if raftfsm.StoredMembership(r.node.Stable(group)) > raftfsm.Alone {
+		if membership := raftfsm.StoredMembership(r.node.Stable(group)); membership == raftfsm.HasVoters {
 			r.say("%s: it has other replicas, from which the running server repairs it", groupName(group))
 		} else if failure := r.repairGroup(ctx, group); failure != nil {
+			if membership == raftfsm.HasLearners {
+				failure = fmt.Errorf("%w; if another replica has the data, start the server instead, which repairs itself from that", failure)
+			}
 			err = errors.Join(err, fmt.Errorf("%s: %w", groupName(group), failure))
 			if errors.Is(failure, raftfsm.ErrVotesLost) { // a rebuilt store would make this node its shard's only member
 				break
@@ -193,7 +200,7 @@ func (r *repairJob) repairGroup(ctx context.Context, group uint32) error {
 			return replace, err
 		}
 		r.say("%s: the store cannot be used: %v", groupName(group), cause)
-		if err := r.rebuild(ctx, group, repaired); err != nil {
+		if dropped, err = r.rebuild(ctx, group, repaired); err != nil {
 			return false, err
 		}
 		return true, r.restoreStable(group, repaired)
@@ -208,7 +215,7 @@ func (r *repairJob) repairGroup(ctx context.Context, group uint32) error {
 	if err != nil || !dropped {
 		return err
 	}
-	return r.node.WithEngine(group, node.LeastFront, node.RandomID, func(e *engine.Engine) error {
+	return r.node.WithEngine(group, governor.MinFront, node.RandomID, func(e *engine.Engine) error {
 		return raftfsm.Adopt(raftfsm.ForEngine(e, r.id.Cluster, group), r.node.Log(group), r.node.Stable(group), r.node.SyncLog)
 	})
 }
@@ -232,26 +239,40 @@ func (r *repairJob) checkContinues(e *engine.Engine, group uint32) error {
 	return err
 }
 
-// rebuild fills an empty engine with the whole shard, from a backup and the logs.
-func (r *repairJob) rebuild(ctx context.Context, group uint32, e *engine.Engine) error {
+// rebuild fills an empty engine with the whole shard, from a backup and the logs. It reports whether the keys are
+// dropped, because the backup omits them.
+func (r *repairJob) rebuild(ctx context.Context, group uint32, e *engine.Engine) (dropped bool, err error) {
 	last, err := r.node.Log(group).LastIndex()
 	if err != nil {
-		return err
+		return false, err
 	}
 	// raft.db may be lost, but the log can still show other members. A damaged entry is no obstacle to using a backup.
 	if held, _ := raftfsm.Inspect(raftfsm.ForEngine(e, r.id.Cluster, group), r.node.Log(group), r.node.Stable(group)); len(held.Servers) > 1 &&
 		raftfsm.StoredMembership(r.node.Stable(group)) == raftfsm.Unrecorded {
-		return raftfsm.ErrVotesLost
+		return false, raftfsm.ErrVotesLost
 	}
-	if err := r.restoreUpTo(ctx, group, e, last); err != nil {
-		return err
+	end := backup.Position{Index: last, Term: math.MaxInt64} // any term, if the entry is damaged
+	if term, err := r.node.Log(group).Term(last); err == nil {
+		end.Term = term
+	}
+	if dropped, err = r.restoreUpTo(ctx, group, e, end); err != nil {
+		return false, err
 	}
 	index, term, _, _, _ := e.Durable()
 	if index < last || last == 0 {
-		return fmt.Errorf("no backup reaches the start of the log, so the store cannot be rebuilt: name a backup location with --from, or %s", raftfsm.ReplaceDataDirectory)
+		return false, fmt.Errorf("no backup reaches the start of the log, so the store cannot be rebuilt: name a backup location with --from, or %s", raftfsm.ReplaceDataDirectory)
 	}
-	r.say("%s: rebuilt up to entry %d; no write is lost", groupName(group), index)
-	return r.checkpointAlone(e, backup.Position{Index: index, Term: term})
+	switch {
+	case !dropped:
+		r.say("%s: rebuilt up to entry %d; no write is lost", groupName(group), index)
+	case r.DropLost:
+		r.say("%s: rebuilt without keys, because its databases have BACKUP no; take a new backup", groupName(group))
+		index++ // see replayWithoutLost
+	default:
+		r.say("%s: all keys are lost, because its databases have BACKUP no", groupName(group))
+		return false, ErrDataLost
+	}
+	return dropped, r.checkpointAlone(e, backup.Position{Index: index, Term: term})
 }
 
 // salvage fills the empty engine repaired from a damaged one. It reports whether that has replayed the log.
@@ -306,8 +327,13 @@ func (r *repairJob) printLosses(group uint32, s *keyspace.Salvage) {
 func (r *repairJob) useBackup(ctx context.Context, group uint32, s *keyspace.Salvage, damaged, earlier *engine.Engine, to *store.Replacement) (complete bool, err error) {
 	want, _ := damaged.Store().Meta()
 	if len(s.Losses()) > 0 {
-		if err := r.restoreUpTo(ctx, group, earlier, want.Index); err != nil {
+		isEmptied, err := r.restoreUpTo(ctx, group, earlier, backup.Position{Index: want.Index, Term: want.Term})
+		if err != nil {
 			return false, err
+		}
+		if isEmptied {
+			r.say("%s: the backup lacks its keys, because its databases have BACKUP no", groupName(group))
+			return false, nil
 		}
 	}
 	view, err := earlier.Store().View()

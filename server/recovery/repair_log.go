@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -15,67 +14,102 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/internal/storage/replay"
+	"github.com/larder-db/larder/server/datadir"
 )
 
-// restoreUpTo brings an empty engine as close to an index as the newest backup, the archived log and the node's log
-// allow.
-func (r *repairJob) restoreUpTo(ctx context.Context, group uint32, e *engine.Engine, target uint64) error {
+// restoreUpTo brings an empty engine as close to an entry as the newest backup, the archived log and the node's log
+// allow. isEmptied reports that the result lacks all keys, because the backup omits them.
+func (r *repairJob) restoreUpTo(ctx context.Context, group uint32, e *engine.Engine, last backup.Position) (isEmptied bool, err error) {
+	target := last.Index
 	first, err := r.node.Log(group).FirstIndex()
 	if err != nil {
-		return err
+		return false, err
 	}
 	for from := first; from <= target; from = first { // the entries before a damaged one are of no use
-		damaged, last, cause := r.node.Log(group).NextDamaged(from)
+		damaged, end, cause := r.node.Log(group).NextDamaged(from)
 		if cause == nil || damaged > target {
 			break
 		}
-		first = last + 1
+		first = end + 1
 	}
 	if first != 1 && r.Backups != nil && group != cluster.MetaGroup {
-		if err := r.loadBackup(ctx, group, e, target); err != nil {
-			return fmt.Errorf("the backup cannot be used; --no-backup continues without it: %w", err)
+		if err := r.loadBackup(ctx, group, e, last); err != nil {
+			return false, fmt.Errorf("the backup cannot be used; --no-backup continues without it: %w", err)
+		}
+		isEmptied = e.Keys().OmitsKeys()
+	}
+	index, term, _, _, _ := e.Durable()
+	if first == 0 || first > index+1 {
+		return isEmptied, nil
+	}
+	if own, err := r.node.Log(group).Term(index); err == nil && own != term {
+		return false, fmt.Errorf("the backup cannot be used; --no-backup continues without it: entry %d of term %d: %w", index, term, backup.ErrBranch)
+	}
+	entries := r.localEntries(ctx, group, target)
+	if isEmptied { // later writes would turn into wrong values without the earlier ones
+		entries = withoutKeys(entries)
+	}
+	return isEmptied, backup.ApplyEntries(e, entries, nil)
+}
+
+// withoutKeys passes entries through engine.WithoutKeys.
+func withoutKeys(entries backup.EntriesAfter) backup.EntriesAfter {
+	return func(after uint64) iter.Seq2[backup.Entry, error] {
+		return func(yield func(backup.Entry, error) bool) {
+			for e, err := range entries(after) {
+				if err == nil && e.Data != nil {
+					e.Data, err = engine.WithoutKeys(e.Data)
+				}
+				if !yield(e, err) {
+					return
+				}
+			}
 		}
 	}
-	if index, _, _, _, _ := e.Durable(); first > 0 && first <= index+1 {
-		return replay.ApplyEntries(e, r.localEntries(ctx, group, index, target), nil)
-	}
-	return nil
 }
 
 // loadBackup installs the shard's snapshot from the newest backup, and applies the archived log up to target.
-func (r *repairJob) loadBackup(ctx context.Context, group uint32, e *engine.Engine, target uint64) error {
-	history, err := r.Backups(r.id.Cluster)
+func (r *repairJob) loadBackup(ctx context.Context, group uint32, e *engine.Engine, target backup.Position) error {
+	place, err := r.Backups()
 	if err != nil {
 		return err
 	}
-	plan, err := history.Plan(ctx, backup.Target{AcceptOlder: true}) // the node's own log may have the rest
+	t := backup.ShardTarget{Cluster: r.id.Cluster, Shard: group, Origin: r.origin(), Seed: r.id.Seed, Limit: target}
+	plan, err := place.PlanShard(ctx, t) // the node's own log may have the rest
 	if err != nil {
 		return err
 	}
 	for _, warning := range plan.Warnings() {
 		r.say("warning: %s", warning)
 	}
-	i := slices.IndexFunc(plan.Shards, func(s backup.ShardPlan) bool { return s.State.ID == group })
-	if i < 0 || plan.Shards[i].State.Index > target {
-		return fmt.Errorf("backup %s does not have the shard as of entry %d or earlier", plan.Backup.Name, target)
-	}
-	s := &plan.Shards[i]
+	s := &plan.Shards[0]
 	r.say("%s: reading backup %s", groupName(group), plan.Backup.Name)
-	if err := replay.InstallSnapshot(ctx, e, plan.Backup, s.State); err != nil {
+	if err := backup.InstallSnapshot(ctx, e, plan.Backup, s.State); err != nil {
 		return err
 	}
-	return replay.ApplyEntries(e, func(yield func(backup.Entry, error) bool) {
-		for entry, err := range plan.Beyond(ctx, s, s.State.Index) {
-			if err == nil && entry.Index > target || !yield(entry, err) {
-				return
-			}
-		}
-	}, nil)
+	return backup.ApplyEntries(e, plan.PlannedEntries(ctx, s), nil)
 }
 
-// localEntries yields the entries of the node's log after an index, up to and including last.
-func (r *repairJob) localEntries(ctx context.Context, group uint32, after, last uint64) iter.Seq2[backup.Entry, error] {
+// origin returns the cluster's origin. The metadata may be damaged too, and the backup location then has to supply the positions.
+func (r *repairJob) origin() cluster.Origin {
+	var d *cluster.Document
+	_ = r.node.WithDamagedEngine(cluster.MetaGroup, func(error) {}, func(e *engine.Engine) error {
+		if err := r.node.CatchUp(e, cluster.MetaGroup); err != nil {
+			return err
+		}
+		read, err := cluster.Read(e)
+		d = &read
+		return err
+	})
+	return d.KnownOrigin(datadir.LoadOrigin(r.dir, r.id.Cluster))
+}
+
+// localEntries returns the entries of the node's log, up to and including last.
+func (r *repairJob) localEntries(ctx context.Context, group uint32, last uint64) backup.EntriesAfter {
+	return func(after uint64) iter.Seq2[backup.Entry, error] { return r.localEntriesAfter(ctx, group, after, last) }
+}
+
+func (r *repairJob) localEntriesAfter(ctx context.Context, group uint32, after, last uint64) iter.Seq2[backup.Entry, error] {
 	return func(yield func(backup.Entry, error) bool) {
 		read, _ := raftfsm.ReplayReader(r.node.Log(group), after) // an unreadable entry fails the replay only if that reaches it
 		for index := after + 1; index <= last; index++ {
@@ -101,9 +135,8 @@ func (r *repairJob) replayWithoutLost(ctx context.Context, group uint32, s *keys
 	if err != nil {
 		return err
 	}
-	index, _, _, _, _ := e.Durable()
 	s.Trace(e.Keys())
-	if err := replay.ApplyEntries(e, r.localEntries(ctx, group, index, last), nil); err != nil {
+	if err := backup.ApplyEntries(e, r.localEntries(ctx, group, last), nil); err != nil {
 		return err
 	}
 	lost, del, b := s.LostIn(e.Keys()), []byte("DEL"), &engine.Batch{}
@@ -122,7 +155,7 @@ func (r *repairJob) replayWithoutLost(ctx context.Context, group uint32, s *keys
 	index, term, _, _, _ := e.Durable()
 	// The ID of a reset record must exceed those of the records that a damaged log has lost.
 	// The upgrade may not be finalized.
-	if err := e.Apply(index+1, term, b.Seal(engine.Header{Level: cluster.LastAutomaticLevel, Clock: time.Now().UnixMilli(), Offset: e.Keys().ClockOffset(), OddResets: e.Keys().ClockResets()%2 == 1}), nil); err != nil {
+	if err := e.Apply(index+1, term, b.Seal(engine.Header{Level: cluster.MinLevel, Clock: time.Now().UnixMilli(), Offset: e.Keys().ClockOffset(), OddResets: e.Keys().ClockResets()%2 == 1}), nil); err != nil {
 		return err
 	}
 	r.say("%s: repaired; take a new backup", groupName(group))

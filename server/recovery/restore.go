@@ -18,13 +18,11 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/internal/arch"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/plural"
-	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
-	"github.com/larder-db/larder/server/internal/storage/replay"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/snapshot"
 )
@@ -54,6 +52,8 @@ type RestoreOptions struct {
 	Starting bool
 	// Files is the file system for the log and the stores, as in node.Options. The default is the operating system's.
 	Files vfs.FS
+
+	extract *extractJob // if it is set, it replaces the steps that create a cluster
 }
 
 // ErrNotEmpty means that the target directory of a restore is not empty.
@@ -62,7 +62,7 @@ var ErrNotEmpty = errors.New("it is not empty: a backup is restored into a new d
 // PlanRestore plans a restore into the configured data directory. If a restore was interrupted there, it returns the
 // plan that resumes it, or an error if the targets differ.
 func PlanRestore(ctx context.Context, c *config.Config, h *backup.History, t backup.Target) (*backup.Plan, error) {
-	id, known, err := node.LoadIdentity(c.Load().Dir)
+	id, known, err := datadir.LoadIdentity(c.Load().Dir)
 	switch {
 	case err != nil:
 		return nil, err
@@ -102,8 +102,8 @@ var volumeDirs = []string{"lost+found", ".snapshot"}
 
 // identityForRestore returns a new random identity for the restored node, or the saved one of an interrupted restore.
 // It fails if dir is not empty or holds a different restore. starting is RestoreOptions.Starting.
-func identityForRestore(dir string, p *backup.Plan, starting bool) (id node.Identity, err error) {
-	id, known, err := node.LoadIdentity(dir)
+func identityForRestore(dir string, p *backup.Plan, starting bool) (id datadir.Identity, err error) {
+	id, known, err := datadir.LoadIdentity(dir)
 	switch {
 	case err != nil:
 		return id, err
@@ -124,11 +124,11 @@ func identityForRestore(dir string, p *backup.Plan, starting bool) (id node.Iden
 	}
 	for _, e := range left {
 		ofVolume := e.IsDir() && slices.Contains(volumeDirs, e.Name())
-		if !node.IsStartFile(e.Name()) && !ofVolume && (!starting || node.IsData(e.Name())) {
+		if !datadir.IsStartFile(e.Name()) && !ofVolume && (!starting || datadir.IsData(e.Name())) {
 			return id, fmt.Errorf("%s: %w; it contains %s", dir, ErrNotEmpty, e.Name())
 		}
 	}
-	return node.Identity{Node: node.RandomHex(), Cluster: node.RandomHex(), Seed: p.Backup.Manifest.Document.Seed, Founder: true, Restoring: p.Backup.Name, Goal: &p.Goal}, nil
+	return datadir.Identity{Node: datadir.RandomHex(), Cluster: datadir.RandomHex(), Seed: p.Backup.Manifest.Document.Seed, Founder: true, Restoring: p.Backup.Name, Goal: &p.Goal}, nil
 }
 
 // Restore runs a plan in the configured data directory, which it creates and locks.
@@ -140,10 +140,10 @@ func Restore(ctx context.Context, c *config.Config, o RestoreOptions, log *slog.
 	if err := checkDiskSpace(dir, o.Plan); err != nil {
 		return err
 	}
-	if err := node.MakeFolder(dir); err != nil {
+	if err := datadir.Create(dir); err != nil {
 		return fmt.Errorf("the data directory cannot be created: %w", err)
 	}
-	dirLock, err := node.LockFolder(dir)
+	dirLock, err := datadir.Lock(dir)
 	if err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func Restore(ctx context.Context, c *config.Config, o RestoreOptions, log *slog.
 	self := cluster.Node{ID: cluster.NodeID(id.Node), Client: placeholderAddress, Peer: placeholderAddress, Release: node.Version, FeatureLevel: engine.FeatureLevel}
 	if err := restoreAs(ctx, c, id, self, o, log); err != nil {
 		// only the lock file is left; remove it too
-		if left, _ := os.ReadDir(dir); len(left) == 1 && node.IsStartFile(left[0].Name()) {
+		if left, _ := os.ReadDir(dir); len(left) == 1 && datadir.IsStartFile(left[0].Name()) {
 			err = errors.Join(err, os.Remove(filepath.Join(dir, left[0].Name())))
 		}
 		return err
@@ -167,13 +167,13 @@ func Restore(ctx context.Context, c *config.Config, o RestoreOptions, log *slog.
 
 // restoreAs runs all steps except the last under the given identity, so "restoring" is still set when it succeeds. If
 // the backup turns out to be unusable, it empties the directory. The caller holds the directory's lock.
-func restoreAs(ctx context.Context, c *config.Config, id node.Identity, self cluster.Node, o RestoreOptions, log *slog.Logger) error {
+func restoreAs(ctx context.Context, c *config.Config, id datadir.Identity, self cluster.Node, o RestoreOptions, log *slog.Logger) error {
 	dir := c.Load().Dir
 	if err := id.Save(dir); err != nil {
 		return err
 	}
 	if c.Load().Backup.FollowFrom == "" { // a standby does not replace its source
-		if err := node.SavePredecessor(dir, id.Cluster, o.Plan.Backup.Cluster); err != nil {
+		if err := datadir.SavePredecessor(dir, id.Cluster, o.Plan.Backup.Cluster); err != nil {
 			return err
 		}
 	}
@@ -182,12 +182,12 @@ func restoreAs(ctx context.Context, c *config.Config, id node.Identity, self clu
 	}
 	n, err := node.OpenOffline(c, log, true, o.Files)
 	if err == nil {
-		r := &restoreJob{config: c, node: n, id: id, self: self, plan: o.Plan, out: o.Out}
+		r := &restoreJob{config: c, node: n, id: id, self: self, plan: o.Plan, out: o.Out, extract: o.extract}
 		err = errors.Join(r.run(ctx), n.Close(ctx))
 	}
 	if isPermanent(err) && o.Plan.Backup.Reachable(ctx) == nil {
 		// the location is reachable, so the data is at fault; allow another restore here
-		err = errors.Join(err, node.EmptyFolder(dir))
+		err = errors.Join(err, datadir.Empty(dir))
 	}
 	return err
 }
@@ -199,12 +199,13 @@ func isPermanent(err error) bool {
 
 // restoreJob is the state of one call of Restore.
 type restoreJob struct {
-	config *config.Config
-	node   *node.Offline
-	id     node.Identity
-	self   cluster.Node // this node's record for the cluster metadata
-	plan   *backup.Plan
-	out    io.Writer
+	config  *config.Config
+	node    *node.Offline
+	id      datadir.Identity
+	self    cluster.Node // this node's record for the cluster metadata
+	plan    *backup.Plan
+	out     io.Writer
+	extract *extractJob // see RestoreOptions
 }
 
 // run performs steps 2 to 5 of a restore.
@@ -218,11 +219,17 @@ func (r *restoreJob) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if r.extract != nil {
+		return r.extract.run(ctx, r, document)
+	}
 	for i := range r.plan.Shards {
 		s := &r.plan.Shards[i]
 		if err := r.takeOverShard(ctx, s); err != nil {
 			return err
 		}
+	}
+	if omitted := document.OmittedDatabases(); !omitted.IsZero() {
+		_, _ = fmt.Fprintln(r.out, backup.DescribeOmitted(omitted)) // progress output is best effort
 	}
 	if err := ctx.Err(); err != nil { // the last step may finish before it notices an interrupt
 		return err
@@ -244,7 +251,7 @@ func (r *restoreJob) takeOverShard(ctx context.Context, s *backup.ShardPlan) err
 		}
 		begun, err := r.setSourcePosition(e)
 		if index, term, _, _, _ := e.Durable(); err == nil && (forgotten || begun) {
-			err = replay.CheckpointAt(e, backup.Position{Index: index + 1, Term: term})
+			err = backup.CheckpointAt(e, backup.Position{Index: index + 1, Term: term})
 		}
 		if err != nil {
 			return err
@@ -327,7 +334,7 @@ func (r *restoreJob) loadShards(ctx context.Context) (slotOwners, error) {
 func (r *restoreJob) loadShard(ctx context.Context, e *engine.Engine, s *backup.ShardPlan) error {
 	index, _, _, _, ok := e.Durable()
 	if !ok || index < s.State.Index {
-		if err := replay.InstallSnapshot(ctx, e, r.plan.Backup, s.State); err != nil {
+		if err := backup.InstallSnapshot(ctx, e, r.plan.Backup, s.State); err != nil {
 			return err
 		}
 	}
@@ -340,8 +347,9 @@ func (r *restoreJob) createMetaGroup(ctx context.Context, before *cluster.Docume
 	if err != nil {
 		return fmt.Errorf("the cluster metadata: %w", err)
 	}
-	if d.Level() >= arch.PortableLevel {
-		d.FinalizedOn = r.plan.Backup.Manifest.Origin()
+	d.FinalizedOn = r.plan.Backup.Manifest.Origin()
+	if r.config.Load().Backup.FollowFrom == "" { // the log of a standby has other positions
+		d = d.WithOrigin(r.plan.Origin())
 	}
 	if d, err = r.withRestoredDatabases(ctx, d); err != nil {
 		return fmt.Errorf("the limits and policies of databases: %w", err)
@@ -350,9 +358,12 @@ func (r *restoreJob) createMetaGroup(ctx context.Context, before *cluster.Docume
 		return err
 	}
 	if v := r.config.Load(); v.Backup.FollowFrom != "" {
-		if d, err = asStandby(d, r.plan.Backup, &v.Cluster); err != nil {
+		if d, err = asStandby(d, r.plan.Backup, v); err != nil {
 			return err
 		}
+	}
+	if err := datadir.MarkNothingApplied(r.config.Load().Dir); err != nil {
+		return err
 	}
 	meta, err := r.node.OpenMeta(ctx, len(r.plan.Shards), []raft.Server{{ID: raft.ServerID(r.id.Node), Address: raft.ServerAddress(r.self.Peer)}})
 	if err != nil {
@@ -416,7 +427,7 @@ func checkDiskSpace(dir string, p *backup.Plan) error {
 		}
 		dir = filepath.Dir(dir)
 	}
-	free, need := node.FreeOnDisk(dir), replay.SpaceFor(p)
+	free, need := node.FreeOnDisk(dir), backup.SpaceForReplay(p)
 	if free >= 0 && free+used < need {
 		return fmt.Errorf("the disk of %s has %d MB free, but the backup needs %d MB: free up space, or choose a directory on another disk", dir, free>>20, need>>20)
 	}

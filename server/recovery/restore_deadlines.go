@@ -12,7 +12,6 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/engine/value/collection"
-	"github.com/larder-db/larder/server/internal/storage/replay"
 )
 
 // Expiry times are absolute, so restored keys and hash fields may already have expired. On request, all expiry times
@@ -75,8 +74,8 @@ func (r *restoreJob) postponeExpiries(ctx context.Context, e *engine.Engine, sha
 			if err := flush(); err != nil {
 				return err
 			}
-			if size >= replay.CheckpointLogBytes || replay.NeedsCheckpoint(e) {
-				if err := replay.CheckpointAt(e, backup.Position{Index: at, Term: term}); err != nil {
+			if size >= backup.CheckpointLogBytes || backup.NeedsCheckpoint(e) {
+				if err := backup.CheckpointAt(e, backup.Position{Index: at, Term: term}); err != nil {
 					return err
 				}
 				size = 0
@@ -107,5 +106,5 @@ func (r *restoreJob) postponeExpiries(ctx context.Context, e *engine.Engine, sha
 	if err != nil {
 		return fmt.Errorf("postpone expiry times: %w", err)
 	}
-	return replay.CheckpointAt(e, backup.Position{Index: last, Term: term})
+	return backup.CheckpointAt(e, backup.Position{Index: last, Term: term})
 }

@@ -18,20 +18,19 @@ import (
 	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/engine/store/crashtest"
+	"github.com/larder-db/larder/internal/test/crashtest"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/storage/replay"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/node"
 )
 
 // logged is a cluster with two backups and a log of several stretches, and small steps between checkpoints.
 func logged(t *testing.T, bucket backup.Bucket) *lived {
 	t.Helper()
-	before := replay.CheckpointLogBytes
-	replay.CheckpointLogBytes = 3000
-	t.Cleanup(func() { replay.CheckpointLogBytes = before })
+	before := backup.CheckpointLogBytes
+	backup.CheckpointLogBytes = 3000
+	t.Cleanup(func() { backup.CheckpointLogBytes = before })
 	l := live(t, bucket, 1)
 	s := l.shards[1]
 	for part := range 4 {
@@ -82,7 +81,7 @@ func TestRestoreGoesOnInItsLog(t *testing.T) {
 			t.Fatalf("the bucket is away from operation %d on: %v", n, err)
 		}
 		for _, dir := range []string{whole, left} {
-			if id, known, err := node.LoadIdentity(dir); err != nil || known && id.Restoring == "" {
+			if id, known, err := datadir.LoadIdentity(dir); err != nil || known && id.Restoring == "" {
 				t.Fatalf("interrupted at operation %d, it passes for whole: %v", n, err)
 			} else if known {
 				begun++
@@ -197,7 +196,7 @@ func (f *filling) on(t *testing.T, fs vfs.FS) (sum string, err error) {
 	if err != nil {
 		return "", err
 	}
-	r := &restoreJob{plan: f.plan, id: node.Identity{Goal: &f.plan.Goal}}
+	r := &restoreJob{plan: f.plan, id: datadir.Identity{Goal: &f.plan.Goal}}
 	if err = r.loadShard(t.Context(), e, &f.plan.Shards[0]); err == nil {
 		sum, err = sumOf(e)
 	}
@@ -208,7 +207,7 @@ func (f *filling) on(t *testing.T, fs vfs.FS) (sum string, err error) {
 func TestErrorInALog(t *testing.T) {
 	f := newFilling(t)
 	ended := 0
-	for n := 0; ; n += long.Or(race.Factor, 9) {
+	for n := 0; ; n += long.Or(long.RaceFactor, 9) {
 		disk := vfs.NewCrashableMem()
 		fs, failed := crashtest.FailAt(disk, n)
 		got, err := f.on(t, fs)
@@ -227,7 +226,7 @@ func TestErrorInALog(t *testing.T) {
 			t.Fatalf("after %s another run ends with %v, the digest %s instead of %s", failed(), err, got, f.want)
 		}
 	}
-	if ended < long.Or(20/race.Factor, 4) {
+	if ended < long.Or(20/long.RaceFactor, 4) {
 		t.Errorf("only %d errors ended the restore", ended)
 	}
 }
@@ -251,7 +250,7 @@ func TestCrashInALog(t *testing.T) {
 	if len(all) < 20 {
 		t.Errorf("only %d crashes", len(all))
 	}
-	for i := 0; i < len(all); i += max(3, long.Shrink(long.Or(race.Factor, 13), 41)) { // a sample of the operations, and of what was not synced
+	for i := 0; i < len(all); i += max(3, long.Shrink(long.Or(long.RaceFactor, 13), 41)) { // a sample of the operations, and of what was not synced
 		c := all[i]
 		if got := fill(c.FS); got != f.want {
 			t.Fatalf("%s: the digest is %s instead of %s", c.What, got, f.want)

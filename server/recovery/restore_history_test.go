@@ -24,6 +24,7 @@ import (
 	"github.com/larder-db/larder/engine/store"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/snapshot"
 )
@@ -174,6 +175,8 @@ func (l *lived) Snapshot(_ context.Context, shard uint32) (io.ReadCloser, error)
 	return io.NopCloser(&out), err
 }
 
+func (*lived) EndLogLease(context.Context, string) {}
+
 // Cut implements backup.Source. Nothing is written meanwhile.
 func (l *lived) Cut(context.Context) (cluster.Cut, error) {
 	cut := cluster.Cut{Time: l.now, Shards: map[uint32]cluster.Position{}}
@@ -250,7 +253,7 @@ func sumOf(e *engine.Engine) (string, error) {
 
 func restoredShard(t *testing.T, dir string, shard uint32) *engine.Engine {
 	t.Helper()
-	return openLived(t, vfs.Default, filepath.Join(dir, node.ShardFolder(shard)))
+	return openLived(t, vfs.Default, filepath.Join(dir, datadir.ShardName(shard)))
 }
 
 // TestEveryMomentIsItsModel writes ten thousand times, under twenty leaders of whom each keeps the log. Restored to random moments

@@ -18,10 +18,10 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
-	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -109,8 +109,8 @@ func newReplacedLocation(t *testing.T, shards, archivedRounds int) *replacedLoca
 	l.predecessor = l.document.ClusterID
 	l.writeRound()
 	l.back()
-	must(t, place.PutClaim(ctx, l.predecessor, "new", backup.Claim{Sequence: 1, Token: backup.DatedToken(time.UnixMilli(l.now), node.RandomHex())}))
-	must(t, place.PutClaim(ctx, l.predecessor, "old", backup.Claim{Sequence: 1, Token: node.RandomHex()}))
+	must(t, place.PutClaim(ctx, l.predecessor, "new", backup.Claim{Sequence: 1, Token: backup.DatedToken(time.UnixMilli(l.now), datadir.RandomHex())}))
+	must(t, place.PutClaim(ctx, l.predecessor, "old", backup.Claim{Sequence: 1, Token: datadir.RandomHex()}))
 
 	l.document.ClusterID = strings.Repeat("b", 40)
 	must(t, place.PutPredecessor(ctx, l.document.ClusterID, l.predecessor))
@@ -195,7 +195,7 @@ func (l *replacedLocation) planCommand(ctx context.Context, b backup.Bucket, tar
 
 // TestRestoreGivesTheLatestStateOrAnError injects each kind of fault into each request of a restore, with shuffled modification times.
 func TestRestoreGivesTheLatestStateOrAnError(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	openBucket := node.OpenBucket
 	defer func() { node.OpenBucket = openBucket }()
 	for shards := long.Shrink(1, 2); shards <= 2; shards++ {
@@ -209,7 +209,7 @@ func TestRestoreGivesTheLatestStateOrAnError(t *testing.T) {
 					return findInitialPlan(ctx, c, nil, slog.New(slog.DiscardHandler))
 				},
 				"--at": func(ctx context.Context, b backup.Bucket) (*backup.Plan, error) {
-					return l.planCommand(ctx, b, backup.Target{At: time.UnixMilli(l.now)})
+					return l.planCommand(ctx, b, backup.Target{At: time.UnixMilli(l.shards[uint32(shards)].clock)})
 				},
 			}
 			if l.users != "" {
@@ -278,7 +278,7 @@ func TestRestoreSkipsAFaultyBackup(t *testing.T) {
 				_, offered, _ := strings.Cut(err.Error(), "restore-at ")
 				at, err := backup.ParseMoment(strings.Trim(offered, `"`))
 				must(t, err)
-				for _, target := range []backup.Target{{Backup: older}, {Backup: older, At: at}, {At: at}, {AcceptOlder: true}} {
+				for _, target := range []backup.Target{{Backup: older}, {Backup: older, At: at}, {At: at}} {
 					if _, err := l.planCommand(t.Context(), l.bucket, target); err != nil {
 						t.Errorf("%s, %d rounds, %s: %v", object, archivedRounds, target, err)
 					}

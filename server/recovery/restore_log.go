@@ -6,7 +6,6 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/server/internal/storage/replay"
 )
 
 // restoreFrontBytes bounds the memory for the keys of a shard that is being restored.
@@ -20,7 +19,7 @@ func (r *restoreJob) replayLog(ctx context.Context, e *engine.Engine, s *backup.
 	if r.id.Goal.Fixed || cut.Index > 0 && index >= cut.Index || cut.Index == 0 && len(s.Log) == 0 {
 		return nil
 	}
-	if err := replay.ApplyEntries(e, r.plan.Entries(ctx, s, index), nil); err != nil {
+	if err := backup.ApplyEntries(e, r.plan.PlannedEntries(ctx, s), nil); err != nil {
 		return err
 	}
 	if index, _, _, _, _ = e.Durable(); index < cut.Index {

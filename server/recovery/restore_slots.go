@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/larder-db/larder/backup"
@@ -12,7 +13,6 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/server/internal/storage/replay"
 )
 
 // A slot may have been migrating between two shards at their cuts. The shards' slot states determine its owner
@@ -39,11 +39,13 @@ type shardSlots struct {
 	lastMigration uint64 // the highest migration ID that the shard has seen
 	index         uint64 // of the checkpoint
 	hasLeftovers  bool   // the shard had not finished dropping the slots that it has released
+	omitsKeys     bool   // see cluster.Shard.OmitsKeys
 }
 
 func readShardSlots(e *engine.Engine) *shardSlots {
 	index, _, _, _, _ := e.Durable()
-	return &shardSlots{slots: e.Keys().Ownership(), lastMigration: e.Keys().LastMigration(), index: index, hasLeftovers: e.Keys().HasForeignKeys()}
+	keys := e.Keys()
+	return &shardSlots{slots: keys.Ownership(), lastMigration: keys.LastMigration(), index: index, hasLeftovers: keys.HasForeignKeys(), omitsKeys: keys.OmitsKeys()}
 }
 
 // ownerOf returns the shard that owns a slot of a database or else has it frozen, and the shard that is importing it. Either is 0
@@ -135,7 +137,7 @@ func (r *restoreJob) assignSlots(ctx context.Context, o slotOwners) (*cluster.Do
 	d.Migrations, d.Moves, d.Shards = nil, nil, nil // cluster.Restored places the shards
 	for i := range r.plan.Shards {
 		id := r.plan.Shards[i].State.ID
-		d.Shards = append(d.Shards, cluster.Shard{ID: id})
+		d.Shards = append(d.Shards, cluster.Shard{ID: id, OmitsKeys: o[id].omitsKeys})
 		d.LastShard, d.NextID = max(d.LastShard, id), max(d.NextID, o[id].lastMigration+1)
 	}
 	var placements []cluster.Placement
@@ -164,7 +166,10 @@ func (r *restoreJob) replayUntilOwned(ctx context.Context, o slotOwners, shard u
 	s := &r.plan.Shards[i]
 	return r.withEngine(s, func(e *engine.Engine) error {
 		isOwned := func() bool { return e.SlotStateIn(db, slot) == keyspace.Owned }
-		if err := replay.ApplyEntries(e, r.plan.Beyond(ctx, s, o[shard].index), isOwned); err != nil {
+		beyond := func(index uint64) iter.Seq2[backup.Entry, error] {
+			return r.plan.Beyond(ctx, s, max(index, o[shard].index))
+		}
+		if err := backup.ApplyEntries(e, beyond, isOwned); err != nil {
 			return err
 		}
 		if !isOwned() {
@@ -216,7 +221,7 @@ func (r *restoreJob) endMigrations(s *backup.ShardPlan, o slotOwners, slotMaps [
 				return err
 			}
 		}
-		return replay.CheckpointAt(e, at)
+		return backup.CheckpointAt(e, at)
 	})
 }
 

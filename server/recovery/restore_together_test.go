@@ -15,6 +15,7 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -96,7 +97,7 @@ func TestRestoreLeavesAFolderInUseAlone(t *testing.T) {
 	l.do(l.shards[1], words("INCR", "n"))
 	l.back()
 	dir := t.TempDir()
-	lock, err := node.LockFolder(dir)
+	lock, err := datadir.Lock(dir)
 	must(t, err)
 	if err := l.restore(dir, backup.Target{}); err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Errorf("it is restored: %v", err)

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -197,10 +198,13 @@ func TestAddedShardWithoutTheStartOfItsLog(t *testing.T) {
 	c.archive(2, 4, 6)
 	m := backup.Mark{Time: c.now, Shards: map[uint32]backup.Position{1: {Index: 6, Term: 2}, 2: {Index: 6, Term: 2}}}
 	must(t, c.place.PutComplete(ctx, c.document.ClusterID, m))
-	c.checkRestore(t, backup.Target{})
-	if p, _ := c.plan(backup.Target{}); p.Incomplete() == nil {
-		t.Error("the plan does not report that it ends early")
+	_, err := c.plan(backup.Target{})
+	if !errors.Is(err, backup.ErrIncomplete) {
+		t.Fatalf("a plan for the newest state returned %v, want ErrIncomplete", err)
 	}
+	var older backup.Target
+	must(t, older.ParseTime(strings.Split(err.Error(), `"`)[1]))
+	c.checkRestore(t, older)
 	if _, err := c.plan(backup.Target{At: time.UnixMilli(c.now + 10_000)}); !errors.Is(err, backup.ErrNoMoment) {
 		t.Errorf("a plan for a time after the gap returned %v, want ErrNoMoment", err)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/storage/standby"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -53,14 +54,15 @@ func backupTime(b *backup.Backup) int64 { return cmp.Or(b.Manifest.Marked, b.Man
 
 // asStandby converts restored cluster metadata into that of a standby of the backup's cluster. The replica counts come
 // from the local configuration, since the standby has different nodes than its source.
-func asStandby(d cluster.Document, b *backup.Backup, own *config.Cluster) (cluster.Document, error) {
+func asStandby(d cluster.Document, b *backup.Backup, v *config.Values) (cluster.Document, error) {
+	own := &v.Cluster
 	d.Source, d.Mark = b.Cluster, &cluster.StandbyMark{Cut: cluster.Cut{Time: backupTime(b)}, Before: backupTime(b)}
 	d.ReplicationFactor = own.Replicas
 	d, err := cluster.SetReadReplicas{Replicas: own.ReadReplicas}.Apply(d)
 	if err != nil {
 		return d, fmt.Errorf("read-replicas: %w", err)
 	}
-	users := cluster.FollowUsers{Users: d.Users.Lines()}
+	users := cluster.FollowUsers{Users: standby.UsersToFollow(d.Users.Lines(), v, nil)}
 	d.Users = nil // discard whether the users came from the source's files
 	return users.Apply(d)
 }

@@ -3,7 +3,7 @@ package resp
 import (
 	"bytes"
 
-	"github.com/larder-db/larder/server/escapes"
+	"github.com/larder-db/larder/internal/replyio"
 )
 
 // parseInline parses an inline command, which is one line of words, and appends the words to p.argv. ok is false if the
@@ -44,7 +44,7 @@ func (p *Parser) parseInline(lim *Limits) (ok bool, err error) {
 func splitWords(argv [][]byte, line []byte) (words [][]byte, ok bool) {
 	r := 0
 	for {
-		for r < len(line) && escapes.IsSpace(line[r]) {
+		for r < len(line) && replyio.IsSpace(line[r]) {
 			r++
 		}
 		if r == len(line) {
@@ -76,11 +76,11 @@ func splitWords(argv [][]byte, line []byte) (words [][]byte, ok bool) {
 func unquote(line []byte, r, w int, quote byte) (nextR, nextW int, ok bool) {
 	for r < len(line) {
 		c := line[r]
-		escaped, n := escapes.Read(line[r:])
+		escaped, n := replyio.ReadEscape(line[r:])
 		switch {
 		case c == quote:
 			r++
-			return r, w, r == len(line) || escapes.IsSpace(line[r])
+			return r, w, r == len(line) || replyio.IsSpace(line[r])
 		case n > 0 && quote == '"':
 			c = escaped
 			r += n

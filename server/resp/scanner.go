@@ -105,27 +105,3 @@ func (s *ReplyScanner) endElement() bool {
 	}
 	return true
 }
-
-// ReplyLength returns the length of the first reply in b. ok is false if that reply is incomplete or malformed.
-func ReplyLength(b []byte) (n int, ok bool) {
-	var s ReplyScanner
-	for n < len(b) {
-		lineEnd := n + 1
-		for lineEnd < len(b) && b[lineEnd-1] != '\n' {
-			lineEnd++
-		}
-		step := lineEnd - n
-		if s.remainingBytes > 0 {
-			step = int(min(s.remainingBytes, int64(len(b)-n)))
-		}
-		ends, err := s.Feed(b[n:n+step], nil)
-		n += step
-		if err != nil {
-			return 0, false
-		}
-		if len(ends) > 0 {
-			return n, true
-		}
-	}
-	return 0, false
-}

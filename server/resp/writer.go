@@ -41,7 +41,8 @@ type Writer struct {
 
 // Calls receives the notifications of reply.Calls: Calling before a script calls a command, and Called afterwards.
 type Calls interface {
-	Calling()
+	Calling(db int)
+	Catching()
 	Called(db int, args [][]byte, ran bool, failure string)
 }
 
@@ -99,16 +100,16 @@ func (w *Writer) DropNotes() {
 }
 
 // Calling implements reply.Calls.
-func (w *Writer) Calling() {
+func (w *Writer) Calling(db int) {
 	if w.Calls != nil {
-		w.Calls.Calling()
+		w.Calls.Calling(db)
 	}
 }
 
-// Catching follows Calling if the script handles the errors of the command. It notifies Calls, if that has such a method.
+// Catching implements reply.Calls.
 func (w *Writer) Catching() {
-	if calls, ok := w.Calls.(interface{ Catching() }); ok {
-		calls.Catching()
+	if w.Calls != nil {
+		w.Calls.Catching()
 	}
 }
 

@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"bytes"
 	"strconv"
 
 	"github.com/larder-db/larder/engine/reply"
@@ -47,13 +48,20 @@ func (w *Writer) Reset() {
 	w.Buf, w.spoolState = w.Buf[:0], spoolState{}
 }
 
+// noRoomError begins the error that replaces a reply for which the spool has no room.
+const noRoomError = "ERR the command was executed, but there is no room for its reply: "
+
+// IsLost reports whether r is the error with which EndReply has replaced a reply, on any node.
+func (r Reply) IsLost() bool {
+	return bytes.HasPrefix(r.Prefix(1+len(noRoomError)), []byte("-"+noRoomError))
+}
+
 // EndReply completes a reply. If the spool had no room for the reply, EndReply replaces it with an error and returns the cause.
 func (w *Writer) EndReply() (err error) {
 	if err = w.spoolErr; err != nil {
 		w.spoolErr = nil
 		w.Truncate(w.replyStart)
-		w.Error("ERR the command was executed, but there is no room for its reply: " + err.Error() +
-			". Request less at a time, raise max-reply-spill, or free disk space")
+		w.Error(noRoomError + err.Error() + ". Request less at a time, raise max-reply-spill, or free disk space")
 	}
 	w.replyStart = w.Len()
 	return err

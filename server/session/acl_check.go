@@ -3,17 +3,17 @@ package session
 import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/rights"
-	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/internal/access/accounts"
+	"github.com/larder-db/larder/server/internal/access/acl"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
-	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/internal/pubsub"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/multi"
-	"github.com/larder-db/larder/server/session/internal/permissions"
 )
 
-// permissionCall describes a command of u to package permissions. db is the selected database.
-func (h *Host) permissionCall(u *acl.User, db int, e *Entry, args [][]byte) permissions.Call {
-	return permissions.Call{Command: &e.permissions, Args: args, User: u, DB: db, Databases: h.Config.Load().Databases}
+// permissionCall describes a command of u to accounts.Checker. db is the selected database.
+func (h *Host) permissionCall(u *acl.User, db int, e *Entry, args [][]byte) accounts.Call {
+	return accounts.Call{Command: &e.permissions, Args: args, User: u, DB: db, Databases: h.Config.Load().Databases}
 }
 
 // checkPermissions returns the error text if u may not run the command with db selected, or "". It records denials in
@@ -42,7 +42,7 @@ func (h *Host) Forbids(u *acl.User, args [][]byte) (why string) {
 		return ""
 	}
 	call := h.permissionCall(u, 0, e, args)
-	why, _ = call.Explain(new(permissions.Checker).Check(&call))
+	why, _ = call.Explain(new(accounts.Checker).Check(&call))
 	return why
 }
 

@@ -2,9 +2,8 @@ package session
 
 import (
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/acl"
-	"github.com/larder-db/larder/server/session/internal/origin"
-	"github.com/larder-db/larder/server/session/internal/permissions"
+	"github.com/larder-db/larder/server/internal/access/accounts"
+	"github.com/larder-db/larder/server/internal/forwarding/origin"
 )
 
 // nextDB returns the database in which the client's next command runs, taking queued SELECTs into account.
@@ -13,6 +12,27 @@ func (s *session) nextDB() int {
 		return s.multi.DB
 	}
 	return s.db
+}
+
+// afterLogin adapts the session to its user, who may have changed. Until the client selects a database, it is in its user's only
+// one, or else in database 0. Within a transaction nothing changes, because the databases of its commands are already fixed.
+func (s *session) afterLogin() {
+	s.limits.Authenticated = !s.identity.MustLogIn()
+	isInternal := s.origin != nil || s.identity.SharesLogin() // other nodes and the console name the database themselves
+	if !s.limits.Authenticated || s.hasSelected || isInternal || s.runningExec != nil {
+		return
+	}
+	user := s.identity.User()
+	if user.Name == s.placedUser { // a renewed or failed login keeps the database, even if the rights have changed
+		return
+	}
+	s.placedUser = user.Name
+	db, ok := user.Rights.SoleDatabase()
+	if !ok || db >= s.host.Config.Load().Databases || s.host.Node.Clustered {
+		db = 0
+	}
+	s.needsNewProof = s.needsNewProof || db != s.db // it may be in another shard; see noteSelect
+	s.db = db
 }
 
 // selectedAfter returns the selected database after a queued command, given the one before it.
@@ -25,11 +45,8 @@ func (h *Host) selectedAfter(db int, q *queuedCommand, duties origin.Duties) int
 	return db
 }
 
-// HidesChannel reports whether a channel carries the notifications of a database that u may not access.
-func HidesChannel(u *acl.User, channel string) bool { return permissions.HidesChannel(u, channel) }
-
 // Hides implements pubsub.Screen.
 func (s subscriber) Hides(channel []byte) bool {
 	u := s.identity.User()
-	return u.Rights.Bound() && HidesChannel(u, string(channel))
+	return u.Rights.Bound() && accounts.HidesChannel(u, string(channel))
 }

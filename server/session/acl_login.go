@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/server/certs"
+	"github.com/larder-db/larder/server/internal/access/accounts"
 	"github.com/larder-db/larder/server/internal/access/tokens"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/accounts"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -18,26 +18,18 @@ func (c loggedClient) InTransaction() bool { return c.s.multi != nil || c.s.runn
 func (c loggedClient) Commands() uint64    { return c.s.commandCount }
 
 // NewLogin returns a Login that has not authenticated yet. Connections join it through Conn.User.
-func (h *Host) NewLogin() *Login { return h.Accounts.NewLogin() }
+func (h *Host) NewLogin() *accounts.Login { return h.Accounts.NewLogin() }
 
 // OwnLogin returns a Login with all permissions, for the server's internal connections.
-func (h *Host) OwnLogin() *Login { return h.Accounts.OwnLogin() }
-
-// LoggedName returns a user name from a client as logs may show it: a token in place of the name is hidden.
-func LoggedName(name string) string { return accounts.LoggedName(name) }
+func (h *Host) OwnLogin() *accounts.Login { return h.Accounts.OwnLogin() }
 
 // IsToken reports whether a password is checked as a token, and only as that.
 func (h *Host) IsToken(password []byte) bool {
 	return h.Tokens != nil && h.Tokens.Enabled() && tokens.IsToken(password)
 }
 
-// LogIn authenticates the client as the named user. It returns false if the user is unknown or disabled, or the
-// password is wrong. by is the command name to record in ACL LOG.
-func (c Client) LogIn(name, password, by []byte) bool {
-	return c.Authenticate(name, password, by) == ""
-}
-
-// Authenticate is like LogIn, but returns the error text, or "". It also fails if the user has too many connections.
+// Authenticate logs the client in as the named user, and returns the error text, or "". It fails if the user is unknown, is disabled
+// or has too many connections, or if the password is wrong. by is the command name to record in ACL LOG.
 // Both reject tokens, which need LogInThen.
 func (c Client) Authenticate(name, password, by []byte) (errText string) {
 	s := c.s
@@ -45,7 +37,7 @@ func (c Client) Authenticate(name, password, by []byte) (errText string) {
 		return s.host.Accounts.RefuseToken(loggedClient{c}, string(by))
 	}
 	errText = s.identity.LogIn(loggedClient{c}, string(name), password, string(by))
-	s.limits.Authenticated = !s.identity.MustLogIn()
+	s.afterLogin()
 	return errText
 }
 
@@ -75,7 +67,7 @@ func (c Client) LogInThen(name, password, by []byte, w *resp.Writer, answer func
 				if reason != "" {
 					s.host.Log.Debug("rejected a token", "addr", c.Addr(), "reason", reason)
 				}
-				s.limits.Authenticated = !s.identity.MustLogIn()
+				s.afterLogin()
 				s.loop.loginDeadlines.Note(s.identity.Deadline())
 				reply(w, errText)
 			})
@@ -83,7 +75,7 @@ func (c Client) LogInThen(name, password, by []byte, w *resp.Writer, answer func
 	})
 }
 
-// Certified implements transport.CertificateHandler. Under tls-auth-clients-user, it logs the client in as the first
+// Certified implements transport.Handler. Under tls-auth-clients-user, it logs the client in as the first
 // enabled user that its certificate names.
 func (s *session) Certified(c *transport.Conn, cert *x509.Certificate) {
 	names := certs.UserNames(cert, s.host.Config.Load().TLS.AuthClientsUser)
@@ -94,7 +86,7 @@ func (s *session) Certified(c *transport.Conn, cert *x509.Certificate) {
 		c.Write(encodeError(errText)) // as for maxclients; it must not continue as the default user
 		c.CloseAfterFlush()
 	}
-	s.limits.Authenticated = !s.identity.MustLogIn()
+	s.afterLogin()
 }
 
 // expireLogins ends the sessions whose login deadlines have passed.

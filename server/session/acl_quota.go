@@ -4,15 +4,15 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/acl"
-	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/session/internal/accounts"
+	"github.com/larder-db/larder/server/internal/access/accounts"
+	"github.com/larder-db/larder/server/internal/access/acl"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // forRate is the kind of wait for the user's rate limit. It is polled, because timeouts are handled in groups, which
 // would release the commands in bursts.
 var forRate = &waitKind{name: "rate", blocked: true, poll: func(s *session, _ any, _ time.Time) bool {
-	return s.identity.DelayIsOver(node.Monotonic())
+	return s.identity.DelayIsOver(process.Uptime())
 }}
 
 // outlivesClient reports whether a wait continues after the client has hung up, although it counts as blocked. A client that
@@ -30,7 +30,7 @@ func checkQuota(id *accounts.Identity, u *acl.User, e *Entry) verdict {
 	if e != nil && e.Row.Flags&command.NoAuth != 0 {
 		return verdict{}
 	}
-	refusal, delayed := id.TakeTurn(u.Quota.Rate, node.Monotonic)
+	refusal, delayed := id.TakeTurn(u.Quota.Rate, process.Uptime)
 	if delayed {
 		return verdict{wait: forRate}
 	}
@@ -39,7 +39,7 @@ func checkQuota(id *accounts.Identity, u *acl.User, e *Entry) verdict {
 
 // UserUsage returns the statistics of the default user and of all users that have had clients, sorted by name. It must
 // not be called on a loop.
-func (h *Host) UserUsage() []UserUsage {
+func (h *Host) UserUsage() []accounts.Usage {
 	h.observed.usageFlush.Get()
 	return h.Accounts.Usage()
 }

@@ -5,26 +5,24 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/rights"
-	"github.com/larder-db/larder/server/acl"
-	"github.com/larder-db/larder/server/audit"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/access/accounts"
+	"github.com/larder-db/larder/server/internal/access/acl"
+	"github.com/larder-db/larder/server/internal/access/audit"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/accounts"
-	"github.com/larder-db/larder/server/session/internal/permissions"
 )
 
 // This file connects package accounts to the node and to the handlers of ACL and CONFIG.
 
 // newAccounts returns the registry for a command table. It also sets Entry.permissions.
-func newAccounts(c *config.Config, t *Table, opened func()) *Accounts {
+func newAccounts(c *config.Config, t *Table, opened func()) *accounts.Registry {
 	var list []*rights.Command
 	for _, e := range slices.SortedFunc(maps.Values(t.byOriginalName), func(a, b *Entry) int { return a.ID - b.ID }) {
-		e.permissions = permissions.Describe(e.Name, e.Row, e.Categories())
+		e.permissions = accounts.DescribeCommand(e.Name, e.Row, e.Categories())
 		for _, sub := range e.subs {
-			sub.permissions = permissions.Describe(sub.Name, sub.Row, sub.Categories())
+			sub.permissions = accounts.DescribeCommand(sub.Name, sub.Row, sub.Categories())
 			e.permissions.Rule.Subs = append(e.permissions.Rule.Subs, sub.permissions.Rule)
 		}
 		list = append(list, e.permissions.Rule)
@@ -69,40 +67,8 @@ func (h *Host) SetAudit(log *audit.Log, words []string) error {
 	return err
 }
 
-func (h *Host) users() *accounts.Manager {
-	member := h.Node.Member
-	return &accounts.Manager{Accounts: h.Accounts, Cluster: member, Self: member.ID.Node, Log: h.Log, Enforce: h.enforceUsers}
-}
-
 // Rules returns the parser for ACL rules under the current configuration.
 func (h *Host) Rules() acl.Rules { return h.Accounts.Rules() }
-
-// SeedUsers runs at startup. It offers the users of the aclfile or the user directives to the cluster, which may adopt
-// them, and then installs the cluster's users.
-func (h *Host) SeedUsers(ctx context.Context) error {
-	return h.users().Seed(ctx, h.Node.Internal().Joined())
-}
-
-// RenewUsers installs the latest users if those from startup may be outdated. It retries until it succeeds or ctx ends.
-func (h *Host) RenewUsers(ctx context.Context) { h.users().Renew(ctx) }
-
-// TakeUsers installs newer users from the cluster metadata and enforces them on connected clients. It must not be
-// called on a loop.
-func (h *Host) TakeUsers(users *cluster.Users) { h.users().Take(users) }
-
-// WatchACLFile applies the aclfile whenever it changes, until ctx ends.
-func (h *Host) WatchACLFile(ctx context.Context) { h.users().WatchACLFile(ctx) }
-
-// ReadUsers reads and parses the aclfile, without installing its users.
-func (h *Host) ReadUsers() ([]*acl.User, error) { return h.Accounts.ReadUsers() }
-
-// WriteUsers replaces the aclfile with the current users.
-func (h *Host) WriteUsers() error { return h.Accounts.WriteUsers() }
-
-// SetConfig implements CONFIG SET, which can change the passwords of the default user on all nodes.
-func (h *Host) SetConfig(pairs []config.Pair, local bool) error {
-	return h.users().SetConfig(pairs, local)
-}
 
 // SetPassword applies a changed requirepass or requirepass-previous on this node.
 func (h *Host) SetPassword(v *config.Values) {
@@ -110,26 +76,27 @@ func (h *Host) SetPassword(v *config.Values) {
 	h.ApplyLimits(v)
 }
 
-// ChangeUsers modifies the cluster's ACL users. change receives all users, sorted by name, and returns the complete new
-// list. It runs on a worker, and runs again after a conflict with a concurrent change. answer writes
+// ChangeUsers modifies the cluster's ACL users. change receives those with the given names, sorted by name, and returns their
+// replacements. It runs on a worker, and runs again after a conflict with a concurrent change. answer writes
 // the reply once the change is in effect on this node and on all reachable nodes. If the change fails, the client gets
 // the error instead.
-func (c Client) ChangeUsers(change func([]*acl.User) ([]*acl.User, error), answer func(w *resp.Writer)) {
-	c.changeUsers(c.s.host.Accounts.List, change, answer)
+func (c Client) ChangeUsers(names []string, change func([]*acl.User) ([]*acl.User, error), answer func(w *resp.Writer)) {
+	h := c.s.host
+	list := func() []*acl.User { return h.Accounts.ListNamed(names) }
+	c.changeUsers(func() error { return h.Users.Change(context.Background(), list, change) }, answer)
 }
 
-// ChangeNamedUsers is like ChangeUsers, but change receives and replaces only the users with the given names. It takes less time
-// among many users.
-func (c Client) ChangeNamedUsers(names []string, change func([]*acl.User) ([]*acl.User, error), answer func(w *resp.Writer)) {
-	registry := c.s.host.Accounts
-	c.changeUsers(func() []*acl.User { return registry.ListNamed(names) }, change, answer)
+// LoadUsers is like ChangeUsers, but replaces all users with those of the aclfile.
+func (c Client) LoadUsers(answer func(w *resp.Writer)) {
+	h := c.s.host
+	c.changeUsers(func() error { return h.Users.LoadFile(context.Background()) }, answer)
 }
 
-func (c Client) changeUsers(list func() []*acl.User, change func([]*acl.User) ([]*acl.User, error), answer func(w *resp.Writer)) {
+func (c Client) changeUsers(change func() error, answer func(w *resp.Writer)) {
 	s := c.s
 	s.changingUsers = true
 	var err error
-	c.Work(func() { err = s.host.users().Change(context.Background(), list, change) }, func(w *resp.Writer) {
+	c.Work(func() { err = change() }, func(w *resp.Writer) {
 		s.changingUsers = false
 		if err != nil {
 			w.Error("ERR " + err.Error())

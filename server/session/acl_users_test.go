@@ -9,13 +9,22 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/internal/access/acl"
 )
+
+func startWithUsers(t *testing.T) *testServer {
+	t.Helper()
+	ts := start(t)
+	if err := ts.host.StartUsers(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return ts
+}
 
 // A change of users first picks up the changes of other nodes. These disconnect deleted users even if the change itself fails.
 func TestFailedUserChangeDisconnectsDeletedUsers(t *testing.T) {
-	ts := start(t)
-	err := ts.host.users().Change(t.Context(), ts.host.Accounts.List, func(users []*acl.User) ([]*acl.User, error) {
+	ts := startWithUsers(t)
+	err := ts.host.Users.Change(t.Context(), ts.host.Accounts.List, func(users []*acl.User) ([]*acl.User, error) {
 		bob, err := ts.host.Rules().Apply(ts.host.Rules().New("bob"), []string{"on", "nopass", "+@all"})
 		return append([]*acl.User{bob}, users...), err
 	})
@@ -38,7 +47,7 @@ func TestFailedUserChangeDisconnectsDeletedUsers(t *testing.T) {
 		t.Fatal(err)
 	}
 	errInjected := errors.New("injected error")
-	if err := ts.host.users().Change(t.Context(), ts.host.Accounts.List, func([]*acl.User) ([]*acl.User, error) { return nil, errInjected }); !errors.Is(err, errInjected) {
+	if err := ts.host.Users.Change(t.Context(), ts.host.Accounts.List, func([]*acl.User) ([]*acl.User, error) { return nil, errInjected }); !errors.Is(err, errInjected) {
 		t.Errorf("changeUsers returned %v, want the injected error", err)
 	}
 	c.WantEnd()
@@ -48,7 +57,7 @@ func TestFailedUserChangeDisconnectsDeletedUsers(t *testing.T) {
 // the lists of users are copied, with about 90 bytes per user. One copy of the encoded metadata would add 180.
 func TestChangeOfOneUserCopiesNoOthers(t *testing.T) {
 	const few, many, maxBytesPerUser = 200, 2000, 200
-	h := start(t).host
+	h := startWithUsers(t).host
 	user := func(name string) *acl.User {
 		u, err := h.Rules().Apply(h.Rules().New(name), []string{"on", ">" + name, "~" + name + ":*", "+@all"})
 		if err != nil {
@@ -57,7 +66,7 @@ func TestChangeOfOneUserCopiesNoOthers(t *testing.T) {
 		return u
 	}
 	replace := func(list func() []*acl.User, users ...*acl.User) {
-		if err := h.users().Change(t.Context(), list, func([]*acl.User) ([]*acl.User, error) { return users, nil }); err != nil {
+		if err := h.Users.Change(t.Context(), list, func([]*acl.User) ([]*acl.User, error) { return users, nil }); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/server/internal/limits/fairness"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -66,7 +66,7 @@ func TestHeavyWriteKeepsItsTurnForMemory(t *testing.T) {
 		return waits
 	})
 	onLoop(ts, func(s *session) {
-		now := node.Monotonic()
+		now := process.Uptime()
 		ls.gate.NoteLight(new(fairness.Flow), now+time.Hour)
 		window, _ := ls.gate.Admit(new(fairness.Flow), fairness.Cost{Work: time.Second}, now)
 		defer ls.returnShare(window)

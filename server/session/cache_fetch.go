@@ -10,10 +10,11 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
+	"github.com/larder-db/larder/server/internal/platform/process"
+	"github.com/larder-db/larder/server/internal/waiting"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/readplan"
-	"github.com/larder-db/larder/server/waiting"
 )
 
 // CACHE.FETCH is an ordinary read. If the value is missing or due for a refresh, the shard's waiting.Leases decide
@@ -33,7 +34,7 @@ type buildWait struct {
 
 var forValue = &waitKind{name: "value", blocked: true, timeout: writeBuildTimeout, tryCancel: func(s *session, _ any, _ func(*session, any, *resp.Writer)) bool {
 	s.leases.cancelWait()
-	s.req.begun = node.Monotonic() // time spent blocked is not execution time
+	s.req.begun = process.Uptime() // time spent blocked is not execution time
 	return true
 }}
 
@@ -127,7 +128,7 @@ func (s *session) finishCacheFetch(r *request, ls *loopShard, asks bool) step {
 func (c *call) leaseRequest(sh *node.Shard, args [][]byte, offer resp.Offer, term uint64) (waiting.Request, command.Fetch) {
 	f, _ := command.ParseFetch(args) // the command has validated the arguments
 	ask := waiting.Request{DB: c.db, Key: args[1], Term: term, Seen: offer.Ends, Lease: time.Duration(f.Lease) * time.Millisecond, Owner: c.session}
-	if sh.Engine.Keys().Importing() && !c.importer { // on a standby or during an import, CACHE.FILL would be refused
+	if sh.Engine.Keys().ImportsInto(c.db) && !c.importer { // on a standby or during an import, CACHE.FILL would be refused
 		ask.Lease = 0
 	}
 	return ask, f
@@ -196,7 +197,7 @@ func (s *session) awaitLock(r *request) step {
 		return st
 	}
 	if outcome == engine.Cold && !r.plan.Tries.Loaded { // the client may be the holder
-		return s.loadAndRetry(r, ls.shard, ls.firstKeyLoader(r))
+		return s.loadAndRetry(r, ls.shard, ls.firstKeyLoader(r), func() { r.plan.Restart(readplan.Load) })
 	}
 	own := &resp.Writer{}
 	own.Bulk(r.args[2])

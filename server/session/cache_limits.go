@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // limitRefusals records the keys whose rate limits have recently refused requests on one loop. Only the loop's
@@ -86,7 +86,7 @@ func (r *limitRefusals) evictOldest() {
 
 // Refused returns the keys whose rate limits have recently refused requests on this loop. It must run on the loop.
 func (l *Loop) Refused() (list []Refused) {
-	now := node.Monotonic()
+	now := process.Uptime()
 	for k, x := range l.refusals.byKey {
 		list = append(list, Refused{k.db, k.key, x.count, now - x.at})
 	}

@@ -3,6 +3,7 @@ package session
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/keyshape"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
@@ -39,6 +41,8 @@ const (
 type PurgeStep struct {
 	Cursor uint64
 	Prefix []byte
+	// Shapes, if there are any, restrict the step to the keys that have one of them and are no locks. See package keyshape.
+	Shapes []string
 	Count  int // how many keys to examine, approximately
 	// AllNodes redirects the client if another node has the cursor's slot. Otherwise such slots are skipped, as by SCAN.
 	AllNodes bool
@@ -120,7 +124,7 @@ func (h *Host) PurgeShard(sh *node.Shard, db int, importer bool, step PurgeStep)
 // A frozen slot may already take fills in another shard, so the range has only slots that sh owns.
 func (p *purgeRun) purgeRange(sh *node.Shard) []byte {
 	del := command.Lookup([]byte("DEL"))
-	if why := WriteRefusal(sh, del, p.importer); why != "" {
+	if why := WriteRefusal(sh, p.db, del, p.importer); why != "" {
 		return encodeError(why)
 	}
 	table, first := sh.Engine.Keys().SlotsOf(p.db), gather.CursorSlot(p.Cursor)
@@ -131,11 +135,19 @@ func (p *purgeRun) purgeRange(sh *node.Shard) []byte {
 	if end == first {
 		return nil
 	}
+	var shapes *keyshape.Set
 	leased := sh.Leases.KeysWithPrefix(p.db, p.Prefix)
+	if len(p.Shapes) > 0 {
+		var err error
+		if shapes, err = keyshape.Compile(p.Shapes); err != nil {
+			return encodeError("ERR invalid shape: " + err.Error())
+		}
+		leased = slices.DeleteFunc(leased, func(key []byte) bool { return !shapes.Matches(key) })
+	}
 	if err := sh.ProposeAndWait(context.Background(), &engine.Batch{}); err != nil {
 		return noLeaderReply
 	}
-	keys, next, err := p.collectKeys(sh, end)
+	keys, next, err := p.collectKeys(sh, end, shapes)
 	if err != nil {
 		return encodeError(p.host.readFailure("CACHE.PURGE", fmt.Errorf("shard %d: %w", sh.ID, err)))
 	}
@@ -154,13 +166,23 @@ func (p *purgeRun) purgeRange(sh *node.Shard) []byte {
 }
 
 // collectKeys returns the matching keys and notes from the cursor on, and the cursor up to which the list is complete.
-// That cursor is at most at the start of the slot end. The streams of feeds are omitted, because DEL refuses them.
-func (p *purgeRun) collectKeys(sh *node.Shard, end int) (keys [][]byte, next uint64, err error) {
+// That cursor is at most at the start of the slot end. The streams of feeds are omitted, because DEL refuses them. shapes may be nil.
+func (p *purgeRun) collectKeys(sh *node.Shard, end int, shapes *keyshape.Set) (keys [][]byte, next uint64, err error) {
+	for {
+		keys, next, err = p.scanKeys(sh, end, shapes)
+		if !errors.Is(err, keyspace.ErrViewInterrupted) {
+			return keys, next, err
+		}
+	}
+}
+
+// scanKeys is collectKeys, except that the undo of a script can interrupt it.
+func (p *purgeRun) scanKeys(sh *node.Shard, end int, shapes *keyshape.Set) (keys [][]byte, next uint64, err error) {
 	view := keyspace.DetachOptions{Past: true, DB: p.db, Now: sh.Group.Now(), Importer: p.importer}
 	_, err = sh.Engine.Keys().DetachWith(view, func(tx *keyspace.Tx) {
 		size := 0
 		visit := func(key []byte) {
-			if bytes.HasPrefix(key, p.Prefix) && !tx.Feeds().IsStream(p.db, key) {
+			if bytes.HasPrefix(key, p.Prefix) && !tx.Feeds().IsStream(p.db, key) && (shapes == nil || shapes.Matches(key)) {
 				keys, size = append(keys, bytes.Clone(key)), size+len(key)
 			}
 		}
@@ -182,6 +204,9 @@ func (p *purgeRun) collectKeys(sh *node.Shard, end int) (keys [][]byte, next uin
 			limit = at
 		}
 		next = tx.EncodeCursor(limit)
+		if shapes != nil {
+			keys = slices.DeleteFunc(keys, func(key []byte) bool { return tx.IsLock(p.db, key) })
+		}
 	})
 	return keys, next, err
 }

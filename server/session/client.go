@@ -7,11 +7,11 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/rights"
-	"github.com/larder-db/larder/server/internal/forwarding/mux"
+	"github.com/larder-db/larder/server/internal/forwarding/origin"
+	"github.com/larder-db/larder/server/internal/platform/process"
+	"github.com/larder-db/larder/server/internal/pubsub"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/origin"
 )
 
 // Client is the view of a session that handlers of server commands get. A handler runs on its client's event loop and
@@ -65,7 +65,7 @@ func (c Client) Select(arg []byte) (errText string) {
 	n, errText := c.s.host.parseDBIndex(arg, c.s.duties)
 	if errText == "" {
 		c.s.noteSelect(c.s.host.Node.Routing.Load(), c.s.db, n)
-		c.s.db = n
+		c.s.db, c.s.hasSelected = n, true
 	}
 	return errText
 }
@@ -165,7 +165,7 @@ func (c Client) Begin(args [][]byte) (end func(reply *resp.Writer, then func()))
 		s.loop.transport.Post(func() {
 			w.answer(func() {
 				then()
-				s.respond(&s.req, reply, node.Monotonic()-s.req.begun)
+				s.respond(&s.req, reply, process.Uptime()-s.req.begun)
 			})
 		})
 	}
@@ -225,14 +225,14 @@ func (l *Loop) CloseClients(matches func(Client) bool) (count int64) {
 }
 
 // kill closes the session. A forwarding node would take that for a lost link, and open another one, so it is told to disconnect
-// the client. Before mux.SignalLevel, only a blocked session without pending output can tell it.
+// the client. A blocked session without pending output tells it in its reply, and any other with a signal.
 func (s *session) kill() {
 	mayNotify := s.origin != nil && s.unfinished() == 0 && s.conn.OutputBuffered() == 0
 	if mayNotify && !s.conn.Closing() && s.cancelForClose() {
 		s.closeBlocked()
 		return
 	}
-	if ch := s.conn.Channel(); ch != nil && s.host.Node.Internal().Supports(mux.SignalLevel) {
+	if ch := s.conn.Channel(); ch != nil {
 		ch.Kill()
 	}
 	s.conn.Close()

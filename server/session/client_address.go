@@ -3,6 +3,7 @@ package session
 import (
 	"net/netip"
 
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -30,7 +31,7 @@ func (c addressChoice) of(a node.Reach) string {
 }
 
 // ClusterMap returns the topology with the addresses at which the client reaches the nodes in cluster mode.
-func (c Client) ClusterMap() *node.ClusterMap {
+func (c Client) ClusterMap() *membership.ClusterMap {
 	m, choice := c.s.host.Topology.Map(), c.s.addressChoice()
 	if !choice.external {
 		return m

@@ -4,9 +4,9 @@ import (
 	"net"
 	"unsafe"
 
-	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/internal/forwarding/origin"
+	"github.com/larder-db/larder/server/internal/pubsub"
 	"github.com/larder-db/larder/server/session/internal/clientinfo"
-	"github.com/larder-db/larder/server/session/internal/origin"
 	"github.com/larder-db/larder/server/transport"
 )
 

@@ -3,8 +3,8 @@ package session
 import (
 	"time"
 
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/session/internal/clientinfo"
 )
 
 // Traits holds the per-connection settings that CLIENT and REPLCONF set.
@@ -12,6 +12,7 @@ type Traits struct {
 	Name, LibName, LibVer string
 	NoEvict, NoTouch      bool // CLIENT NO-EVICT and CLIENT NO-TOUCH
 	ImportSource          bool // CLIENT IMPORT-SOURCE; see isImporter
+	ClaimsDatabases       bool // its argument was DATABASES
 	Debugs                bool // SCRIPT DEBUG is on, so the next script is refused
 
 	File FileWishes // REPLCONF options for SYNC
@@ -37,19 +38,16 @@ type FileWishes struct {
 	Functions bool // "rdb-filter-only functions": the file has no keys
 
 	Shard uint32 // "rdb-shard": the file has only this shard, which the node must lead; 0 for all
+	// Databases is "rdb-databases": the file has only their keys. It is empty for all.
+	Databases keyspace.DatabaseSet
 
 	Port int // "listening-port" of a Redis replica
 }
 
 // isImporter reports whether the client is an importer, for which keys never expire (keyspace.Tx.SetImporter). That
-// requires CLIENT IMPORT-SOURCE and import-mode. For a forwarded client, the forwarding node has checked import-mode.
+// requires CLIENT IMPORT-SOURCE, and with ON also import-mode. For a forwarded client, the forwarding node has checked that.
 func (t *Traits) isImporter(forwarded bool, c *config.Config) bool {
-	return t.ImportSource && (forwarded || c.Load().ImportMode)
-}
-
-// library returns the traits of the client's library.
-func (t *Traits) library() clientinfo.Library {
-	return clientinfo.LibraryOf(t.LibName, t.LibVer, t.Name)
+	return t.ImportSource && (forwarded || t.ClaimsDatabases || c.Load().ImportMode)
 }
 
 // isBackup reports whether a command with the given name asks for one RDB file of all shards. A SYNC without options does so too.

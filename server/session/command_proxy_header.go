@@ -4,7 +4,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // proxyWarningInterval limits the warnings about PROXY protocol headers, because every client of such a load balancer keeps reconnecting.
@@ -22,7 +22,7 @@ func isProxyHeader(args [][]byte) bool {
 
 // logProxyHeader warns about a connection that is closed for its PROXY protocol header, at most once per proxyWarningInterval.
 func (h *Host) logProxyHeader(from net.Addr) {
-	now, next := node.Monotonic(), h.nextProxyWarning.Load()
+	now, next := process.Uptime(), h.nextProxyWarning.Load()
 	if int64(now) < next || !h.nextProxyWarning.CompareAndSwap(next, int64(now+proxyWarningInterval)) {
 		return
 	}

@@ -32,7 +32,7 @@ func newSplit(c *forwardedCall, rt *node.Routing, p *route.Plan, calls []route.C
 	x := &split{Split: gather.Split{Calls: calls, Transaction: c.isExec(), Writes: c.Write}, call: c, routing: rt}
 	if p.Keyless {
 		x.Shards = x.shards
-		x.Scan = gather.Scan{ShardOf: func(slot int) uint32 { return rt.OwnerIn(c.db, slot).Shard }, Short: c.session.host.Node.ShortCursors()}
+		x.Scan = gather.Scan{ShardOf: func(slot int) uint32 { return rt.OwnerIn(c.db, slot).Shard }}
 	} else {
 		x.Divide(routingTable{rt})
 	}

@@ -39,7 +39,7 @@ const maxScanSteps = 64
 // splitLocally starts the worker for a request.
 func (s *session) splitLocally(r *request) step {
 	s.loop.endRead()
-	if s.host.mustReloadMasters(r.entry.callIn(r.db, r.args), s.client.library(), &s.pipeline.Known) {
+	if s.mustReloadMasters(r.entry.callIn(r.db, r.args)) {
 		return s.reject(r, mastersChanged)
 	}
 	x, e, readOnly := &localSplit{master: master{host: s.host}, caller: r.caller}, r.entry, s.readOnly
@@ -56,7 +56,7 @@ func (s *session) splitLocally(r *request) step {
 // begin determines the slots that a command must cover. It returns an error text if the node or any shard refuses it now, or "".
 func (x *localSplit) begin(c route.Call, readOnly bool) (why string) {
 	x.Split = gather.Split{Calls: []route.Call{c}, Writes: !c.Row.IsRead(), Shards: x.shards}
-	x.Scan = gather.Scan{ShardOf: x.shardOf, Short: x.host.Node.ShortCursors(), Steps: maxScanSteps}
+	x.Scan = gather.Scan{ShardOf: x.shardOf, Steps: maxScanSteps}
 	x.flushes, why = x.Writes && c.Scope != route.Shards, x.selectShards(!x.Writes, readOnly)
 	if c.Scope == route.Cursor && why == "" {
 		x.beginScan(c)
@@ -66,7 +66,7 @@ func (x *localSplit) begin(c route.Call, readOnly bool) (why string) {
 	}
 	for _, sh := range x.replicas {
 		if sh.covered && x.Writes && why == "" && sh.Use() {
-			why = WriteRefusal(sh.Shard, c.Row, x.importer)
+			why = WriteRefusal(sh.Shard, c.DB, c.Row, x.importer)
 			sh.Unuse()
 		}
 		if sh.covered && x.flushes {
@@ -159,9 +159,12 @@ func (x *localSplit) runPart(sh localReplica, args [][]byte) resp.Reply {
 	if past && sh.covered && x.followed == nil && !x.resumed || !sh.covered && !hasItsData(sh.Shard) {
 		return encoded(noLeaderReply)
 	}
+	if x.followed != nil && !x.resumed && !x.host.awaitCurrent(sh.Shard) {
+		return encoded(noLeaderReply)
+	}
 	w, row := x.host.newWriter(x.resp3), command.Lookup(args[0]).Resolve(args)
 	defer w.Reset()
-	switch _, err := sh.Internal().ReadSince(resets, x.engineCall(row, args), engine.ReadOptions{Past: past}, w); {
+	switch _, err := sh.ReadSince(resets, x.engineCall(row, args), engine.ReadOptions{Past: past}, w); {
 	case err == node.ErrShardGone:
 		x.Outdated = true
 		return encoded(noLeaderReply)

@@ -8,11 +8,12 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/rights"
-	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/internal/access/accounts"
+	"github.com/larder-db/larder/server/internal/access/acl"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/permissions"
 	"github.com/larder-db/larder/server/session/internal/responses"
 )
 
@@ -84,12 +85,14 @@ type Entry struct {
 	quickRead bool
 	// class is the class of its responses.
 	class waits.Class
-	// takesTicket marks a pop whose elements a database with redelivery keeps.
+	// takesTicket marks a pop whose elements can be redelivered.
 	takesTicket bool
+	// takesJobs marks a command with which workers wait for jobs.
+	takesJobs bool
 	// pairsEntry is set for HIMPORT SET, and is the command that replaces it; see package fieldsets.
 	pairsEntry *Entry
 	// permissions is set by newAccounts, except for internal commands.
-	permissions permissions.Command
+	permissions accounts.Command
 }
 
 // Table looks up commands by name, taking rename-command into account.
@@ -103,7 +106,7 @@ type Table struct {
 }
 
 // WriteCalls returns the number of calls of write commands in statistics that are indexed by Entry.ID.
-func (t *Table) WriteCalls(stats []CommandStat) (calls uint64) {
+func (t *Table) WriteCalls(stats []stats.CommandStat) (calls uint64) {
 	for row, e := range t.byRow {
 		if row.Flags&command.Write != 0 {
 			calls += stats[e.ID].Calls
@@ -124,7 +127,7 @@ func NewTable(renames func(name string) (string, bool), thresholds func() comman
 		e.namesDatabases = e.Row.NamesDatabases()
 		e.rewritable = e.namesDatabases || e.Row.Builds || name == "himport|set"
 		e.class = responses.ClassOf(e.Row.Flags)
-		e.takesTicket = e.Row.TakesTicket()
+		e.takesTicket, e.takesJobs = e.Row.TakesTicket(), e.Row.TakesJobs()
 		e.route = describeRoute(e)
 		e.quickRead = e.Own == nil && !e.Container() && e.Row.Flags&(command.Write|command.LongRead|command.RunsScript) == 0
 	}

@@ -3,7 +3,7 @@ package session
 import (
 	"fmt"
 
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -23,7 +23,7 @@ func (s *session) runUnlisted(r *request) step {
 	case isProxyHeader(args): // an error reply would be taken for the reply of the client's first command
 		s.host.logProxyHeader(s.conn.RemoteAddr())
 		s.conn.Close()
-	case resp.IsWord(name, node.WhereCommand) && len(args) == 1:
+	case resp.IsWord(name, membership.WhereCommand) && len(args) == 1:
 		s.host.writeWhere(w)
 	default:
 		return s.reject(r, unknownCommandError(args))

@@ -33,24 +33,24 @@
 //	batch*                  the commands of one event loop iteration as one log entry
 //	read*                   the driver of internal/readplan, and its executors, with internal/coldkeys, internal/batchreads and
 //	                        internal/viewread; the read lock, leadership confirmation, and the choice of a replica
-//	write_unchanged         writes that change nothing, and run as reads; internal/changes predicts them
+//	write_unchanged         writes that change nothing, and run as reads; internal/readplan predicts them
 //	reply_*                 large replies; internal/replies has their order, and the limits on output
 //	wait*                   blocking; wait.go explains how to add a kind of wait; internal/timers has deadlines and polls, and
 //	                        internal/acks evaluates WAIT
 //	drain                   closing connections between commands when the server stops
 //	redelivery              tickets for pops; internal/tickets finds out whether their replies have reached the client
-//	worker_*                work that must not run on an event loop, in the pools of internal/workers
+//	worker_*                work that must not run on an event loop, in the pools of package workers
 //	transaction*            MULTI, EXEC and WATCH; internal/multi has the queue and its memory
-//	script_*                where scripts run; internal/scriptpace has their allowance in batches, internal/scriptcache their sources, and
-//	                        internal/audience the subscribers that their entries list
+//	script_*                where scripts run; internal/readplan has their allowance in batches, package scriptcache their sources, and
+//	                        internal/push the subscribers that their entries list
 //	forward*                forwarding commands to leaders, over internal/uplink and traced by internal/witness; the leader keeps
-//	                        the state of a forwarded client in internal/origin
-//	acl_*                   applying internal/accounts (users, logins, quotas, the audit log) and internal/permissions
+//	                        the state of a forwarded client in package origin
+//	acl_*                   applying package accounts: users, logins, permissions, quotas and the audit log
 //	cache_*                 leases, locks and rate limits of the CACHE commands
 //	pubsub_*                messages; internal/outbox has their order, and internal/push the subscriptions and keyspace notifications
-//	tracking*               client-side caching, with internal/tracking
+//	tracking*               client-side caching, with package tracking
 //	replication_*           replication to and from Redis
-//	stats_*                 feeding internal/stats (INFO), internal/commandlog (SLOWLOG, COMMANDLOG), internal/responses (response
+//	stats_*                 feeding package stats (INFO, SLOWLOG, COMMANDLOG), internal/responses (response
 //	                        times and their waits), HOTKEYS and the load of slots
-//	monitor*, traffic       MONITOR, with internal/monitor; the check before a move, with internal/trafficprobe
+//	monitor*, traffic       MONITOR, with internal/push; the check before a move, with package traffic
 package session

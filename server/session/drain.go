@@ -32,7 +32,7 @@ type drainPhase struct {
 // returns when all are closed, or with an error when ctx ends. No new clients may be accepted.
 func (h *Host) Drain(ctx context.Context, idleGrace time.Duration) error {
 	err := h.closeSessions(ctx, directClient, idleGrace)
-	h.Node.Internal().Outbox().AwaitConfirmed(ctx)
+	h.Node.Outbox().AwaitConfirmed(ctx)
 	if err != nil || h.Forwarding == nil {
 		return err
 	}

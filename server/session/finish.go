@@ -10,11 +10,12 @@ import (
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/internal/reads"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/multi"
-	"github.com/larder-db/larder/server/session/internal/stats"
+	"github.com/larder-db/larder/server/session/internal/tickets"
 )
 
 // The last stage has the rules that apply to the outcome of a request. Every executor ends in finish, exactly once per request.
@@ -32,7 +33,7 @@ type result struct {
 // notes are the rare parts of a result.
 type notes struct {
 	failed, yielded bool
-	errorCode       string // for INFO errorstats; see ErrorCounts.Count
+	errorCode       string // for INFO errorstats; see stats.ErrorCounts.Count
 	missed          []resp.Missed
 	denied          []resp.Denied
 	messages        []resp.Message // published by scripts
@@ -143,7 +144,8 @@ func (s *session) finish(c *call, o *outcome) {
 		s.replies.Send(reply)
 	}
 	if c.ticket != nil {
-		s.tickets.Answered(c.ticket, c.callsUntilSent(s.replies.Issued()), o.hasElements())
+		c.ticket.Source = tickets.Source{DB: int16(c.db), Slot: int16(c.slot)}
+		s.tickets.Answered(c.ticket, c.callsUntilSent(s.replies.Issued()), o.ofPop())
 	}
 }
 

@@ -9,9 +9,9 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
+	"github.com/larder-db/larder/server/internal/observe/stats"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/multi"
-	"github.com/larder-db/larder/server/session/internal/stats"
 	"github.com/larder-db/larder/server/session/internal/uplink"
 	"github.com/larder-db/larder/server/session/internal/witness"
 )
@@ -19,7 +19,6 @@ import (
 // Without cluster mode (cluster-enabled no), a follower forwards its clients' commands to the leader. Each session has
 // an upstream for each shard (forward_upstream.go), whose uplink (package uplink) the leader serves with an ordinary session
 // (forward_origin.go). route.go chooses among them, and package dispatch decides what happens to each call from then on.
-// In cluster mode, only some pipelined commands take that path (forward_cluster.go).
 // Invariants:
 //
 //   - The client gets its replies in command order. A forwarded call counts among the session's unfinished calls, like
@@ -36,14 +35,8 @@ type Forwarding struct {
 	Leader func() string // returns the last known leader of the shard with slot 0 of database 0, or ""
 	// Candidates returns the other nodes that may become the leader. Links to them are kept open. It may be nil.
 	Candidates func() []string
-	// DialLink opens a shared link. If it is nil, each session connects with Dial. So it does after peer.ErrUnknownService, if
-	// the cluster may have a node before 0.8.0.
+	// DialLink opens a shared link, and Dial a connection for a single request of this node.
 	DialLink, Dial func(ctx context.Context, node string) (net.Conn, error)
-
-	// Deprecated: Pair and Adopt are not used.
-	Pair func() (a, b net.Conn, err error)
-	// Deprecated: see Pair.
-	Adopt func(conn net.Conn)
 
 	self    string
 	log     *slog.Logger
@@ -135,15 +128,13 @@ func (l *Loop) newForwardedExec(x *execution) *forwardedCall {
 	return c
 }
 
-// watchedMessagesLevel is the feature level from which every leader logs a forwarded transaction that watches keys and publishes.
-const watchedMessagesLevel = 12
-
-// describeWatchedMessages completes the description of such a transaction. It is never sent again. A standby does not log it.
+// describeWatchedMessages completes the description of a transaction that watches keys and publishes. It is never sent again.
+// Every leader logs it, except on a standby.
 func (c *forwardedCall) describeWatchedMessages(n *node.Node) {
 	if c.Effect == dispatch.Message {
 		c.Effect = dispatch.Logged
 	}
-	if !c.WritesKeys && n.Internal().Supports(watchedMessagesLevel) {
+	if !c.WritesKeys {
 		c.WritesKeys = n.Standby() == nil
 	}
 }
@@ -163,15 +154,6 @@ func (s *session) sendCall(issued *call, c *forwardedCall, rt *node.Routing, u *
 		s.loop.metrics.Reads.Forwarded++
 	}
 	c.generation = s.flight.Generation()
-	if s.inCluster() {
-		c.generation = s.host.callGeneration(rt)
-		shard := rt.OwnerIn(0, issued.slot).Shard
-		s.loop.leaderless.End(shard)
-		s.streak.Add(shard, issued.slot, issued.seq)
-		if issued.mayChangeData() {
-			s.pipeline.NoteForwardedWrite()
-		}
-	}
 	if u == nil {
 		s.dispatch(c, rt)
 	} else {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/replyio"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -61,7 +62,7 @@ func (c *forwardedCall) shortenTimeout(now time.Time) {
 	if x := c.wait; x.Timeout > 0 && x.HasBegun() {
 		args := c.args()
 		args[x.timeoutAt] = encodeTimeout(x.Timeout-now.Sub(x.Since), x.inSeconds)
-		c.Request = appendCommand(c.Request[:0], args)
+		c.Request = replyio.AppendCommand(c.Request[:0], args...)
 	}
 }
 
@@ -69,7 +70,7 @@ func (c *forwardedCall) shortenTimeout(now time.Time) {
 func (c *forwardedCall) resolveIDs(ids [][]byte) {
 	args := c.args()
 	copy(args[max(len(args)-len(ids), 1):], ids)
-	c.Request = appendCommand(c.Request[:0], args)
+	c.Request = replyio.AppendCommand(c.Request[:0], args...)
 }
 
 // blockedCall returns the call that may be blocked at the leader, such as BLPOP, or nil. u may be nil.

@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/replyio"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/resp"
@@ -18,6 +19,7 @@ type forwardedCall struct {
 	scripts      forwardedScripts
 	reportsReads bool           // the leader must collect the keys that the call's scripts read
 	leaderCounts bool           // the session to which it was last sent counts it; see stats.Tally
+	wasSent      bool           // set only for pops
 	onReply      func([]byte)   // receives the reply of a hidden call; may be nil
 	wait         *forwardedWait // set if the command may block
 	generation   uint64         // of the routing under which it was placed
@@ -50,7 +52,7 @@ func (c *forwardedCall) describe() *dispatch.Call {
 
 // newHiddenCall returns an internal call, whose reply the client does not get.
 func newHiddenCall(from caller, args ...string) *forwardedCall {
-	return &forwardedCall{call: call{caller: from}, Call: dispatch.Call{Request: dispatch.AppendCommand(nil, args), Hidden: true}}
+	return &forwardedCall{call: call{caller: from}, Call: dispatch.Call{Request: replyio.AppendCommand(nil, args...), Hidden: true}}
 }
 
 // Calls are reused, up to maxFreeCalls per loop, with request buffers of up to maxFreeRequest bytes.
@@ -80,9 +82,6 @@ func (l *Loop) freeForwardedCall(c *forwardedCall) {
 
 // args returns the arguments of the call's first command.
 func (c *forwardedCall) args() [][]byte { return c.commands()[0] }
-
-// appendCommand appends the RESP encoding of a command.
-func appendCommand(b []byte, args [][]byte) []byte { return dispatch.AppendCommand(b, args) }
 
 // Replies to calls that the leader did not answer.
 var (
@@ -115,9 +114,6 @@ func (l *Loop) decidedOutcome(c *forwardedCall) outcome {
 		if c.Wait.HasBegun() {
 			reply = c.timeoutReply()
 		}
-	}
-	if l.host.Node.Clustered && !c.Hidden && (c.Status == dispatch.Leaderless || c.Status == dispatch.Unsettled) {
-		l.noteOutage(c.slot)
 	}
 	o := outcomeOf(encoded(reply))
 	if o.failed() { // no leader has seen this error

@@ -2,6 +2,7 @@ package session
 
 import (
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/replyio"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 )
@@ -12,7 +13,7 @@ import (
 
 // setCommand makes a command the request of an empty call.
 func (c *forwardedCall) setCommand(e *Entry, args [][]byte) {
-	c.Request = appendCommand(c.Request, args)
+	c.Request = replyio.AppendCommand(c.Request, args...)
 	c.Write, c.Watch, c.Effect = hasSideEffects(e), e.Row.Name == watchName, effectOf(e, args)
 	c.Publishes = c.Effect == dispatch.Message
 }
@@ -33,7 +34,7 @@ func (c *forwardedCall) beginTransaction() transactionBuilder {
 func (b *transactionBuilder) add(e *Entry, args [][]byte) {
 	c, isData := b.call, e.Own == nil
 	b.hasData = b.hasData || isData
-	c.Request = appendCommand(c.Request, args)
+	c.Request = replyio.AppendCommand(c.Request, args...)
 	c.Effect = effectWith(c.Effect, e, args)
 	c.Write = c.Write || hasSideEffects(e)
 	c.WritesKeys = c.WritesKeys || isData && e.Row.Flags&command.Write != 0

@@ -3,9 +3,9 @@ package session
 import (
 	"slices"
 
-	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/internal/access/acl"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
-	"github.com/larder-db/larder/server/session/internal/origin"
+	"github.com/larder-db/larder/server/internal/forwarding/origin"
 )
 
 // streamHost implements dispatch.Host. The methods that concern ledgers are in forward_settle.go.
@@ -18,7 +18,7 @@ type leaderSession struct {
 	namedShard    uint32           // origin.Introduction.Shard
 	vouchedTerm   uint64           // dispatch.Vouch.Term
 	vouchedInput  uint64           // session.inputs when that was last checked
-	era           int64            // the Scripts.Era of the link
+	era           int64            // the scriptcache.Cache.Era of the link
 	loadedScripts map[string]int64 // by hash, the localRuns at which a script was last sent
 }
 
@@ -29,7 +29,7 @@ func (h streamHost) Config() dispatch.Config {
 	f := h.u.session.host.Forwarding
 	return dispatch.Config{
 		Self: f.self, Patience: f.Patience, Drain: f.Drain, Leaderless: f.Leaderless,
-		Collected: maxCollectedBytes, Receipts: h.u.session.host.protectsReads(),
+		Collected: maxCollectedBytes,
 	}
 }
 
@@ -42,7 +42,7 @@ func (h streamHost) Leader() string { return h.u.leader() }
 
 func (h streamHost) Outdated(calls []*dispatch.Call) bool {
 	rt := h.u.session.host.Node.Routing.Load()
-	gone, generation := rt.OwnerByID(h.u.shard) == nil, h.u.session.host.callGeneration(rt)
+	gone, generation := rt.OwnerByID(h.u.shard) == nil, rt.Generation()
 	return h.u.pinned == "" && slices.ContainsFunc(calls, func(c *dispatch.Call) bool {
 		return c.Status == dispatch.Unsent && (gone || !c.Hidden && callOf(c).generation != generation)
 	})
@@ -86,8 +86,8 @@ func (h streamHost) Prepare(call *dispatch.Call) (p dispatch.Preamble) {
 	}
 	p.Vouch = u.renewVouch()
 	p.Scripts = u.scriptsToLoad(c)
-	if c.ticket != nil {
-		p.Ticket = c.ticket.Append(nil)
+	if c.entry != nil && c.entry.takesTicket {
+		p.Ticket = s.ticketHeader(c)
 	}
 	p.Reads = c.reportsReads
 	if c.part != nil {
@@ -111,13 +111,11 @@ func (h streamHost) MayRelay(call *dispatch.Call) bool {
 func (s *session) introduce(st caller, shard uint32) [][]byte {
 	x := origin.Introduction{
 		Addr: s.clientAddr(), Name: s.client.Name, DB: st.db, RESP3: st.resp3, NoTouch: st.noTouch, Limits: s.host.Table.ScriptLimits(st.user),
-		Importer: st.importer, Worker: st.worker, Shard: shard, InCluster: s.inCluster(),
+		Importer: st.importer, Worker: st.worker, Shard: shard,
 	}
 	if st.user.Name != acl.DefaultName {
 		x.User = st.user.Name
 	}
-	if s.host.describesClients() {
-		x.LocalAddr, x.Age, x.Role = localAddr(s.conn, s.origin), s.client.age(s.loop.transport.Now()), s.role()
-	}
+	x.LocalAddr, x.Age, x.Role = localAddr(s.conn, s.origin), s.client.age(s.loop.transport.Now()), s.role()
 	return x.Encode()
 }

@@ -3,10 +3,9 @@ package session
 import (
 	"time"
 
-	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/internal/access/acl"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
-	"github.com/larder-db/larder/server/internal/forwarding/mux"
-	"github.com/larder-db/larder/server/session/internal/origin"
+	"github.com/larder-db/larder/server/internal/forwarding/origin"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -67,16 +66,13 @@ type clientProfile struct {
 	role       origin.Role
 }
 
-// describesClients reports whether all nodes accept an introduction with a profile. Those that can kill idle forwarded clients do.
-func (h *Host) describesClients() bool { return h.Node.Internal().Supports(mux.SignalLevel) }
-
 // renewIntroduction tells an idle session of the leader that the client's profile has changed. Otherwise the next call does that.
 func (u *upstream) renewIntroduction() {
 	if u.Len() > 0 || u.State() != dispatch.Ready || u.remote.profile.user == "" {
 		return
 	}
 	s := u.session
-	if profile := (clientProfile{s.identity.User().Name, s.client.Name, s.role()}); profile != u.remote.profile && s.host.describesClients() {
+	if profile := (clientProfile{s.identity.User().Name, s.client.Name, s.role()}); profile != u.remote.profile {
 		u.enqueue(newHiddenCall(s.caller(), dispatch.ReadsCommand, "END")) // it has no effect, but a preamble
 	}
 }

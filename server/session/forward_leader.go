@@ -1,7 +1,7 @@
 package session
 
 import (
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -66,7 +66,7 @@ func (h *Host) leaderOf(rt *node.Routing, shard uint32) string {
 		return ""
 	case reported != "":
 		return reported
-	case rt.Sharded(), h.Node.Clustered:
+	case rt.Sharded():
 		return o.LeaderID()
 	}
 	return h.Forwarding.Leader()

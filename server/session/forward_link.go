@@ -9,17 +9,13 @@ import (
 
 // Package uplink has a loop's connections to other nodes. This file tells it how to reach them.
 
-const (
-	// sharedLinksLevel is the feature level from which all nodes have shared links.
-	sharedLinksLevel = 8
-	// linkCheckTicks is the number of ticks between runs of maintainLinks.
-	linkCheckTicks = 5
-)
+// linkCheckTicks is the number of ticks between runs of maintainLinks.
+const linkCheckTicks = 5
 
 // routeTo returns the way to a node, which may be this one.
 func (h *Host) routeTo(node string) uplink.Route {
 	f := h.Forwarding
-	r := uplink.Route{Group: f.uplinks, Sockets: &h.uplinkSockets, DialLink: f.DialLink, DialSocket: f.Dial, MayBeOld: !h.Node.Internal().Supports(sharedLinksLevel)}
+	r := uplink.Route{Group: f.uplinks, DialLink: f.DialLink}
 	if node == f.self {
 		r.DialLink = h.dialSelf
 	}
@@ -48,6 +44,3 @@ func (l *Loop) maintainLinks() {
 	}
 	l.uplinks.Maintain(candidates)
 }
-
-// ForwardingSockets returns the number of connections that sessions have to nodes of earlier releases.
-func (h *Host) ForwardingSockets() int { return int(h.uplinkSockets.Load()) }

@@ -2,26 +2,22 @@ package session
 
 import (
 	"net"
-	"time"
 
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/internal/access/accounts"
+	"github.com/larder-db/larder/server/internal/access/acl"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
+	"github.com/larder-db/larder/server/internal/forwarding/origin"
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/internal/pubsub"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/accounts"
-	"github.com/larder-db/larder/server/session/internal/origin"
-	"github.com/larder-db/larder/server/session/internal/stats"
 	"github.com/larder-db/larder/server/session/internal/uplink"
 	"github.com/larder-db/larder/server/session/internal/witness"
 	"github.com/larder-db/larder/server/transport"
 )
 
 // Package origin has the state of a forwarded client. This file connects it to the session that runs the client's commands.
-
-// OriginCommand describes a forwarded client to the leader. A node sends it before the client's first command and after each change.
-const OriginCommand = origin.Command
 
 // Introduce returns the OriginCommand for a connection on which another node runs commands for u, who has authenticated
 // on this node. Those commands must have passed Forbids and been translated by Table.Original.
@@ -33,18 +29,12 @@ func (t *Table) Introduce(u *acl.User, addr, name string, db int) [][]byte {
 	return x.Encode()
 }
 
-// originNode implements origin.Node.
-type originNode struct{ loop *Loop }
-
-func (n originNode) Now() time.Time      { return n.loop.transport.Now() }
-func (n originNode) ProtectsReads() bool { return n.loop.host.protectsReads() }
-
 // newOrigin returns the client whose commands a connection carries, or nil if the client has connected itself.
 func (l *Loop) newOrigin(c *transport.Conn) *origin.Client {
 	if !c.Trusted() {
 		return nil
 	}
-	return origin.New(originNode{l}, origin.Link{Addr: c.RemoteAddr(), Shared: c.Multiplexed(), InCluster: l.host.Node.Clustered})
+	return origin.New(origin.Link{Addr: c.RemoteAddr(), Shared: c.Multiplexed(), InCluster: l.host.Node.Clustered})
 }
 
 // serveNode runs a command that only other nodes may send. It returns proceed for any other name, and disconnects a peer that sends
@@ -60,7 +50,7 @@ func (s *session) serveNode(r *request) step {
 			s.confirmedShard = nil // the previous vouch may have confirmed it
 		}
 		w.Simple(reply.OK)
-	case name == OriginCommand:
+	case name == origin.Command:
 		s.acceptIntroduction(args, w)
 	case name == pubsub.HearCommand:
 		s.origin.AdmitNode()

@@ -5,13 +5,13 @@ import (
 	"slices"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/internal/calltag"
+	"github.com/larder-db/larder/internal/replyio"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/forwarding/origin"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/multi"
-	"github.com/larder-db/larder/server/session/internal/origin"
 	"github.com/larder-db/larder/server/session/internal/replies"
 )
 
@@ -19,9 +19,6 @@ import (
 // calls to it.
 
 var forReceipt = &waitKind{name: "receipt", charged: waits.ClientOutput}
-
-// protectsReads reports whether all nodes know receipts, and the reads in tags.
-func (h *Host) protectsReads() bool { return h.Node.Internal().Supports(calltag.ReadsLevel) }
 
 // isWitnessedRead reports whether the client's node passes a traced request to the witness. Both nodes must come to the same result.
 func (r *request) isWitnessedRead(multi *transaction, watches bool) bool {
@@ -37,7 +34,6 @@ func (r *request) isWitnessedRead(multi *transaction, watches bool) bool {
 // protectBatchedRead protects a traced call that joins a batch as a read. A write may follow before it has its reply.
 func (c *call) protectBatchedRead(ls *loopShard, row *command.Command, args [][]byte) {
 	switch {
-	case !ls.loop.host.protectsReads():
 	case c.witnessed:
 		c.stream.NoteWitnessedRead()
 	case c.importer, c.exec != nil && c.exec.serverSteps != multi.NoServerSteps:
@@ -49,7 +45,7 @@ func (c *call) protectBatchedRead(ls *loopShard, row *command.Command, args [][]
 			return
 		}
 		c.witnessed = true
-		read := ledger.Read{Seq: c.streamSeq, DB: c.db, RESP3: c.resp3, Prepared: true, Request: appendCommand(nil, args)}
+		read := ledger.Read{Seq: c.streamSeq, DB: c.db, RESP3: c.resp3, Prepared: true, Request: replyio.AppendCommand(nil, args...)}
 		c.stream.TagReads(read.Append(nil))
 	}
 }
@@ -67,7 +63,7 @@ func (c *call) protectReply(o *outcome, reply resp.Reply) {
 	if logged || c.entry == nil {
 		return
 	}
-	if c.witnessed && c.session.host.protectsReads() {
+	if c.witnessed {
 		if c.delivery != inSequence { // otherwise protectBatchedRead has counted it
 			c.stream.NoteWitnessedRead()
 		}
@@ -96,7 +92,7 @@ func (c *call) hasUnrepeatableReply(reply []byte) bool {
 	case e.Name == "unwatch": // no client gets the reply
 		return false
 	case c.exec != nil && c.exec.serverSteps == multi.PublishingSteps && !c.exec.dataSteps:
-		return !c.session.host.protectsReads() // it is sent again like a PUBLISH, except by 0.11.0
+		return false // it is sent again like a PUBLISH
 	case e.Own != nil:
 		return c.isExec() || !e.Own.InMulti && !e.Own.Publishes
 	case e.Row.Flags&command.Blocking != 0: // idle workers get null replies all the time
@@ -140,7 +136,7 @@ func (s *session) awaitReceipts(r *request) step {
 
 // waiveReceipts lets the leader run the remaining writes of a client that has left, and so needs no replies.
 func (u *upstream) waiveReceipts() {
-	if ch := u.link.Channel(); ch != nil && u.Len() > 0 && u.session.host.protectsReads() {
+	if ch := u.link.Channel(); ch != nil && u.Len() > 0 {
 		ch.WaiveReceipts()
 	}
 }

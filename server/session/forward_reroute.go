@@ -8,9 +8,9 @@ import (
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
+	"github.com/larder-db/larder/server/internal/forwarding/traffic"
+	"github.com/larder-db/larder/server/internal/observe/stats"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/session/internal/stats"
-	"github.com/larder-db/larder/server/session/internal/trafficprobe"
 )
 
 // A call that a shard has refused follows its keys. It is planned again from its encoded request, so it may go to another
@@ -19,7 +19,7 @@ import (
 // dispatch adds a call to the upstream of its shard, splits it, or answers it with an error. It returns the upstream, or nil.
 // Calls that must keep their order need the same rt: under a newer one, a call would overtake those that still go to the old shard.
 func (s *session) dispatch(c *forwardedCall, rt *node.Routing) *upstream {
-	c.generation, c.leaderCounts = s.host.callGeneration(rt), false
+	c.generation, c.leaderCounts = rt.Generation(), false
 	if c.part != nil && c.part.ForShard {
 		c.part.split.resend(c, rt)
 		return nil
@@ -37,7 +37,7 @@ func (s *session) dispatch(c *forwardedCall, rt *node.Routing) *upstream {
 	case c.Watched: // the keys were watched through a link that is gone
 		s.finishForwarded(c, outcomeOf(encoded(c.nullReply())))
 	case p.Refusal != "":
-		trafficprobe.CountRefusal(&s.host.traffic, s.identity.UserName(), &c.entry.route, &p)
+		traffic.CountRefusal(&s.host.traffic, s.identity.UserName(), &c.entry.route, &p)
 		s.finishForwarded(c, outcomeOf(encoded(encodeError(p.Refusal))))
 	case p.Split:
 		newSplit(c, rt, &p, calls).advance()
@@ -122,12 +122,12 @@ func (s refusedCalls) poll(now time.Time) (done bool) {
 	if len(s.refusedCalls) > 0 && s.forwards() {
 		s.refuseHeldPublishes(rt)
 	}
-	list, forwards := s.refusedCalls, s.forwards() || s.forwardsRefused(rt)
+	list := s.refusedCalls
 	s.refusedCalls = nil
 	for i, c := range list {
 		switch {
 		case s.closed:
-		case forwards:
+		case s.forwards():
 			c.tally = stats.TalliedHere // when it joined its batch
 			s.sendCall(&c.call, c.encode(), rt, nil)
 			s.routeState.afterReroute(s.upstreams)

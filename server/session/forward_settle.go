@@ -26,11 +26,10 @@ func (u *upstream) traceIsOutdated() bool {
 	return streamHost{u}.Traces() && !u.session.loop.tracers.HasGivenUp(u.shard)
 }
 
-// Traces is false for a link to this node, which cannot fail, and whose batches settle themselves. It is also false for a socket,
-// whose node predates ledgers.
+// Traces is false for a link to this node, which cannot fail, and whose batches settle themselves.
 func (h streamHost) Traces() bool {
 	u, host := h.u, h.u.session.host
-	return !u.link.HasSocket() && u.pinned == "" && u.Node() != host.Forwarding.self && host.tracesCalls()
+	return u.pinned == "" && u.Node() != host.Forwarding.self
 }
 
 func (h streamHost) LedgerFor(current dispatch.Ledger) (next dispatch.Ledger, wait bool) {

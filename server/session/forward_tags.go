@@ -10,8 +10,8 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
+	"github.com/larder-db/larder/server/internal/pubsub"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -125,6 +125,6 @@ func (x *keyWait) TagPop(b *engine.Batch) {
 // leadership has changed, they may fail, and a later call must not overtake them.
 func (ls *loopShard) bindTerm() {
 	if ls.term == 0 || ls.inFlight == 0 && ls.open == nil {
-		ls.term = ls.shard.Internal().ProposalTerm()
+		ls.term = ls.shard.ProposalTerm()
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // A read-only script in a tag names its source and its user's permissions by their hashes, if the replicated state has them. If
@@ -27,10 +27,10 @@ type wantedText struct {
 
 // abbreviateRead returns the arguments with which a read goes into a tag.
 func (ls *loopShard) abbreviateRead(row *command.Command, args [][]byte) [][]byte {
-	if row.Flags&command.RunsScript == 0 && row != command.Exec() || !ls.loop.host.Node.Internal().Supports(command.KeepTextsLevel) {
+	if row.Flags&command.RunsScript == 0 && row != command.Exec() {
 		return args
 	}
-	a := command.Abbreviator{Keys: ls.shard.Engine.Keys(), Now: node.Monotonic(), Limits: true}
+	a := command.Abbreviator{Keys: ls.shard.Engine.Keys(), Now: process.Uptime()}
 	args, keep := a.AbbreviateRead(row, args)
 	for _, c := range keep {
 		isWanted := slices.ContainsFunc(ls.wantedTexts, func(t wantedText) bool { return slices.EqualFunc(t.args, c, bytes.Equal) })
@@ -43,7 +43,7 @@ func (ls *loopShard) abbreviateRead(row *command.Command, args [][]byte) [][]byt
 
 // addWantedTexts appends the commands that reads have asked for, except stale ones and those that the batch has already.
 func (b *batch) addWantedTexts() {
-	now := node.Monotonic()
+	now := process.Uptime()
 	for _, t := range b.owner.wantedTexts {
 		if now-t.plannedAt > maxWantedTextAge {
 			continue

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/script"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -16,7 +16,7 @@ func TestStaleWantedTextsAreDropped(t *testing.T) {
 	c, sh := ts.dial(), ts.host.Node.Routing.Load().Sole
 	c.Must("SET a 0", "+OK\r\n")
 	stale, fresh := "return 1 --"+strings.Repeat("x", 500), "return 2 --"+strings.Repeat("x", 500)
-	now := node.Monotonic()
+	now := process.Uptime()
 	ts.onLoop(func() {
 		ts.host.loops[0].shardState(sh).wantedTexts = []wantedText{
 			{args: servertest.Args("LARDER.KEEPTEXTS", stale, ""), plannedAt: now - time.Minute},

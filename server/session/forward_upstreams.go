@@ -4,8 +4,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
-	"github.com/larder-db/larder/server/node"
 )
 
 // upstreams are the upstreams of a session, at most one for each shard.
@@ -37,7 +37,7 @@ func (s *session) upstreamTo(shard uint32) *upstream {
 func (h *Host) responsiveNodes() []string {
 	nodes, m := []string{h.Forwarding.self}, h.Topology.Map()
 	for _, n := range m.Nodes {
-		if n.ID != nodes[0] && (!n.Down || slices.ContainsFunc(m.Shards, func(sh node.ClusterShard) bool { return sh.Led && sh.Leader == n.ID })) {
+		if n.ID != nodes[0] && (!n.Down || slices.ContainsFunc(m.Shards, func(sh membership.ClusterShard) bool { return sh.Led && sh.Leader == n.ID })) {
 			nodes = append(nodes, n.ID)
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/internal/calltag"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/uplink"
@@ -16,14 +15,14 @@ import (
 
 // serveLedgers connects the node's ledgers to the spool, the hub and the scheduler.
 func (h *Host) serveLedgers() {
-	n := h.Node.Internal()
+	n := h.Node
 	n.Ledgers().Serve(ledger.Host{Spool: h.Spool, Hub: h.Messages.Once(), NewReadStep: n.NewWitnessStep})
 }
 
 // newTracers returns the loop's tracers.
 func (l *Loop) newTracers() witness.Tracers {
 	h := l.host
-	return witness.Tracers{Cluster: witnessCluster{l}, Ledgers: h.Node.Internal().Ledgers(), Spool: h.Spool, Random: h.Node.Random, Changed: l.pollUpstreams}
+	return witness.Tracers{Cluster: witnessCluster{l}, Ledgers: h.Node.Ledgers(), Spool: h.Spool, Random: h.Node.Random, Changed: l.pollUpstreams}
 }
 
 // maintainTracers is called on each tick.
@@ -31,7 +30,7 @@ func (l *Loop) maintainTracers() {
 	l.tracers.Tick()
 	if l.id == 0 {
 		for _, sh := range l.host.Node.Local() {
-			sh.Internal().Ledgers().ExpireMessages()
+			sh.Ledgers().ExpireMessages()
 		}
 	}
 }
@@ -39,9 +38,8 @@ func (l *Loop) maintainTracers() {
 // witnessCluster implements witness.Cluster.
 type witnessCluster struct{ loop *Loop }
 
-func (c witnessCluster) Now() time.Time      { return c.loop.transport.Now() }
-func (c witnessCluster) Post(f func()) bool  { return c.loop.transport.Post(f) }
-func (c witnessCluster) ProtectsReads() bool { return c.loop.host.protectsReads() }
+func (c witnessCluster) Now() time.Time     { return c.loop.transport.Now() }
+func (c witnessCluster) Post(f func()) bool { return c.loop.transport.Post(f) }
 
 func (c witnessCluster) Dial(node string, user uplink.User) witness.Link {
 	return c.loop.uplinks.Open(node, user)
@@ -93,7 +91,7 @@ func (r witnessReplica) Term() uint64        { return r.shard.Group.Term() }
 func (r witnessReplica) Leads() bool         { return r.shard.Leads() }
 func (r witnessReplica) Votes() bool         { return r.shard.Group.Votes() }
 func (r witnessReplica) IsCurrent() bool     { return r.shard.Group.IsCurrent() }
-func (r witnessReplica) EndLedger(id uint64) { r.shard.Internal().EndLedger(id) }
+func (r witnessReplica) EndLedger(id uint64) { r.shard.EndLedger(id) }
 func (r witnessReplica) RequestReleases()    { r.shard.Group.RequestReleases() }
 func (r witnessReplica) Resets() uint64      { return r.shard.Engine.Keys().Anew() }
 
@@ -103,12 +101,9 @@ func (r witnessReplica) Leader() string {
 }
 
 func (r witnessReplica) CanFollow() bool {
-	return !r.shard.Group.IsDamaged() && !r.shard.Node.Internal().Health().StepsAside()
+	return !r.shard.Group.IsDamaged() && !r.shard.Node.Health().StepsAside()
 }
 
 func (r witnessReplica) OpenLedger(id, term uint64, onEnd func()) *ledger.Ledger {
-	return r.shard.Internal().Ledgers().Open(id, term, onEnd)
+	return r.shard.Ledgers().Open(id, term, onEnd)
 }
-
-// tracesCalls reports whether all nodes understand ledgers and message IDs.
-func (h *Host) tracesCalls() bool { return h.Node.Internal().Supports(calltag.Level) }

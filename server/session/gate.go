@@ -42,7 +42,7 @@ func (s *session) admit(r *request, e *Entry, args [][]byte) step {
 	if s.host.isPausing() && s.isPaused(e, args) && !(r.part != nil && e.route.Scope == route.Nodes) { // the master has admitted it
 		return s.obey(r, verdict{wait: forPause})
 	}
-	if s.host.Node.Internal().HoldsCommands() && (e.AtLeader() || r.isExec()) {
+	if s.host.Node.HoldsCommands() && (e.AtLeader() || r.isExec()) {
 		return s.obey(r, verdict{wait: forTransfer})
 	}
 	s.client.lastCommand = e
@@ -68,6 +68,9 @@ func (s *session) checkCommand(e *Entry, args [][]byte, mayWrite bool) string {
 func (s *session) checkAccess(r *request, e *Entry, args [][]byte) string {
 	if s.identity.MustLogIn() && e.Row.Flags&command.NoAuth == 0 {
 		return "NOAUTH Authentication required."
+	}
+	if why := s.checkUsersAreCurrent(e); why != "" {
+		return why
 	}
 	if !r.user.Rights.Unlimited {
 		if why := s.checkPermissions(r.user, s.nextDB(), e, args); why != "" {
@@ -183,7 +186,7 @@ func (s *session) admitBlocking(r *request) (ls *loopShard, term uint64, st step
 	if st != proceed {
 		return nil, 0, st
 	}
-	if entrySize(r.args) > node.MostEntry {
+	if entrySize(r.args) > node.MaxEntry {
 		return nil, 0, s.reject(r, tooLarge)
 	}
 	if term = ls.shard.Group.LeaderTerm(); term == 0 { // a new leader may not have applied all entries of earlier terms yet
@@ -230,8 +233,11 @@ func checkWrite(sh *node.Shard, c *caller, row *command.Command, args [][]byte) 
 	default:
 		v.refusal = sh.Refuse(row) // memory, disk and feature level
 	}
+	if claimed := keys.Claimed(); v.refusal == "" && !claimed.IsZero() && !c.importer {
+		v.refusal = row.ClaimRefusal(args, c.db, claimed.Has)
+	}
 	if v.refusal == "" && args != nil && sh.HasDatabaseLimits() {
-		if db, grows := growingDatabase(row, c.db, args); grows && sh.Internal().DatabaseRefuses(db, row) {
+		if db, grows := growingDatabase(row, c.db, args); grows && sh.DatabaseRefuses(db, row) {
 			v.refusal = command.DatabaseFull(db)
 		}
 	}
@@ -254,9 +260,9 @@ func (h *Host) admitOffLoop(sh *node.Shard, c *caller, row *command.Command, arg
 
 func (h *Host) releaseOffLoop() { h.offLoopWrites.Add(-1) }
 
-// WriteRefusal returns the error text if sh cannot accept a write now, or "". It is checkWrite for server commands.
-func WriteRefusal(sh *node.Shard, row *command.Command, importer bool) string {
-	return checkWrite(sh, new(callerIn(0, importer)), row, nil).refusal
+// WriteRefusal returns the error text if sh cannot accept a write to db now, or "". It is checkWrite for server commands.
+func WriteRefusal(sh *node.Shard, db int, row *command.Command, importer bool) string {
+	return checkWrite(sh, new(callerIn(db, importer)), row, nil).refusal
 }
 
 // checkCall calls checkWrite for a command, or for each write of a transaction.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -75,14 +75,14 @@ func TestRetriedCallsPassTheGate(t *testing.T) {
 func TestPipelinesDoNotAllocate(t *testing.T) {
 	const commands = 1000
 	ts := start(t, "io-threads 1", "appendfsync no")
-	ts.host.Node.Internal().SkipFairness()
+	ts.host.Node.SkipFairness()
 	c := ts.dial()
 	for _, test := range []struct {
 		command, reply string
 		maxAllocs      float64
 	}{{"SET k v", "+OK\r\n", 50}, {"GET k", servertest.Bulk("v"), 5}} {
 		request, replies := []byte(strings.Repeat(servertest.Line(test.command), commands)), make([]byte, commands*len(test.reply))
-		if race.Enabled { // every attempt can then last long enough to include the server's periodic work
+		if long.RaceEnabled { // every attempt can then last long enough to include the server's periodic work
 			test.maxAllocs += commands / 10
 		}
 		minAllocs := math.Inf(1) // the counts include background work, of which a busy machine adds more

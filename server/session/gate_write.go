@@ -62,9 +62,10 @@ func (s *session) admitWrite(r *request, ls *loopShard, w *write) (p permit, b *
 		return p, nil, st
 	}
 	// A logged write that meets damage halts the replica, and fails the writes of other clients with it.
-	if sh := ls.shard; sh.Group.IsDamaged() && !r.plan.Tries.Loaded && sh.Engine.NeedsStore(w.row, r.db, w.args) {
+	if sh := ls.shard; sh.Group.IsDamaged() && !r.write.checkedStore && sh.Engine.NeedsStore(w.row, r.db, w.args) {
 		row, db, args := w.row, r.db, resp.CloneArgs(w.args)
-		return p, nil, s.loadAndRetry(r, sh, func() error { return sh.Engine.CheckReadable(row, db, args) })
+		check := func() error { return sh.Engine.CheckReadable(row, db, args) }
+		return p, nil, s.loadAndRetry(r, sh, check, func() { r.write.checkedStore = true })
 	}
 	var held time.Duration
 	if !r.awaitedGrowth { // otherwise light clients would take that memory during each further wait
@@ -94,7 +95,7 @@ func (s *session) admitWrite(r *request, ls *loopShard, w *write) (p permit, b *
 // checkEntry is checkCall with the rules for a write in its logged form.
 func (ls *loopShard) checkEntry(r *request, w *write) verdict {
 	v := ls.checkCall(w.call, r.args)
-	if v.refusal == "" && w.size > node.MostEntry {
+	if v.refusal == "" && w.size > node.MaxEntry {
 		v.refusal = tooLarge
 	}
 	if v.wait == nil && ls.loop.host.events.Lags() {
@@ -107,7 +108,7 @@ func (ls *loopShard) checkEntry(r *request, w *write) verdict {
 func (s *session) awaitPreload(r *request, ls *loopShard, w *write) step {
 	e, now := ls.shard.Engine, s.loop.now()
 	switch {
-	case !ls.gate.IsShared(&s.flow, now), e.Keys().AllWarm(), r.plan.Tries.Fetches > 0, s.host.skipsFairness():
+	case !ls.gate.IsShared(&s.flow, now), e.Keys().AllWarm(), r.write.preloaded, s.host.skipsFairness():
 		return proceed
 	case !s.cold.ChecksWrite(len(w.args), s.replies.Issued(), s.flow.IsHeavy(now)) || e.Behind():
 		return proceed
@@ -119,7 +120,7 @@ func (s *session) awaitPreload(r *request, ls *loopShard, w *write) step {
 		return proceed
 	}
 	ls.cold.Drop(ls.cold.MaxKeys())
-	r.plan.Tries.Fetches++
+	r.write.preloaded = true
 	s.cold.Wait(ls.cold.Await(s.block(forColdKeys, ls)))
 	return retry
 }

@@ -111,7 +111,7 @@ func (ts *testServer) onLoop(fn func()) {
 // holdBatches keeps the shard's batches from being proposed until releaseBatches. It turns fairness off, because a session that
 // happens to count as heavy would wait for a held batch.
 func holdBatches(sh *node.Shard) {
-	sh.Node.Internal().SkipFairness()
+	sh.Node.SkipFairness()
 	sh.Watches.Holding.Add(1)
 }
 

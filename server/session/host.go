@@ -10,14 +10,17 @@ import (
 	"github.com/larder-db/larder/internal/embedded"
 	"github.com/larder-db/larder/internal/tables"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/hotkeys"
+	"github.com/larder-db/larder/server/internal/access/accounts"
 	"github.com/larder-db/larder/server/internal/access/tokens"
+	"github.com/larder-db/larder/server/internal/forwarding/origin"
 	"github.com/larder-db/larder/server/internal/forwarding/traffic"
 	"github.com/larder-db/larder/server/internal/limits/spool"
+	"github.com/larder-db/larder/server/internal/observe/hotkeys"
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/internal/platform/workers"
+	"github.com/larder-db/larder/server/internal/pubsub"
+	"github.com/larder-db/larder/server/internal/scriptcache"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/pubsub"
-	"github.com/larder-db/larder/server/session/internal/monitor"
-	"github.com/larder-db/larder/server/session/internal/origin"
 	"github.com/larder-db/larder/server/session/internal/push"
 	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/session/internal/stalemap"
@@ -28,6 +31,8 @@ import (
 
 // Host is the state that all sessions of a process share.
 type Host struct {
+	sharedSettings
+
 	Started    time.Time
 	Config     *config.Config
 	Log        *slog.Logger
@@ -36,20 +41,20 @@ type Host struct {
 	Table      *Table
 	Net        *transport.Server
 	Spool      *spool.Pool // holds large and unread replies
-	Workers    *Workers
+	Workers    *workers.Pools
 	Forwarding *Forwarding // nil if commands are never forwarded
-	Errors     ErrorCounts
-	Scripts    Scripts
+	Errors     stats.ErrorCounts
+	Scripts    scriptcache.Cache
 	Running    Running
 	Messages   *pubsub.Hub
 	Tracking   *Tracking
-	Slow       SlowLog
+	Slow       stats.SlowLog
 	HotKeys    hotkeys.Settings
-	Accounts   *Accounts
+	Accounts   *accounts.Registry
 	Tokens     *tokens.Verifier // may be nil; set before clients connect
 	Successor  Successor        // may be nil; set before clients connect
 
-	LargeRequests, LargeReplies SlowLog // the other logs of COMMANDLOG
+	LargeRequests, LargeReplies stats.SlowLog // the other logs of COMMANDLOG
 
 	// PurgeOn runs PurgeShard on the leader of a shard. It is set before clients connect.
 	PurgeOn func(shard uint32, db int, importer bool, step PurgeStep) (reply []byte, done bool)
@@ -68,16 +73,16 @@ type Host struct {
 	LostReplies  atomic.Int64  // replies replaced by an error because the spool was full
 	ReadPatience time.Duration // how long a throttled client may read nothing; set before clients connect
 
-	audit          *Audit // Accounts.Audit, which each request checks
+	audit          *accounts.Audit // accounts.Registry.Audit, which each request checks
 	traffic        traffic.Recorder
 	scanScopes     stalemap.ScanScopes
 	slotHistory    stalemap.History
 	fieldsetMemory tables.Meter
-	lastLed        atomic.Int64  // see node.Monotonic; 0 if the node has never led a shard
+	lastLed        atomic.Int64  // see process.Uptime; 0 if the node has never led a shard
 	retryTimeout   time.Duration // how long commands wait for a slot or a leader before they fail
 	relay          *pubsub.Relay // receives messages from other nodes; may be nil
 	loops          []*Loop
-	monitors       monitor.Hub
+	monitors       push.MonitorHub
 	observed       observedStats
 	events         push.Events
 	syncAlways     atomic.Bool // appendfsync always
@@ -85,16 +90,15 @@ type Host struct {
 	expireEntry    *Entry
 
 	settledCalls     settledCalls
-	uplinkSockets    atomic.Int64 // see ForwardingSockets
 	pausedNodes      atomic.Bool  // this node has sent CLIENT PAUSE to all nodes, and no CLIENT UNPAUSE since
 	offLoopWrites    atomic.Int64 // see admitOffLoop
-	slowScriptsUntil atomic.Int64 // node.Monotonic until which scripts count as slow (loop_latency.go)
-	nextProxyWarning atomic.Int64 // node.Monotonic before which logProxyHeader is silent
+	slowScriptsUntil atomic.Int64 // process.Uptime until which scripts count as slow (loop_latency.go)
+	nextProxyWarning atomic.Int64 // process.Uptime before which logProxyHeader is silent
 }
 
 // NewHost returns a Host without event loops. The caller must set Node and then call Open.
 func NewHost(c *config.Config, log *slog.Logger, table *Table) *Host {
-	h := &Host{Started: time.Now(), Config: c, Log: log, Table: table, Workers: NewWorkers(), retryTimeout: defaultRetryTimeout, ReadPatience: replies.DefaultReadTimeout}
+	h := &Host{Started: time.Now(), Config: c, Log: log, Table: table, Workers: workers.New(), retryTimeout: defaultRetryTimeout, ReadPatience: replies.DefaultReadTimeout}
 	h.observed.init(h)
 	h.Spool = spool.NewPool(c.Load().Dir)
 	h.limitSpool(c.Load())
@@ -130,15 +134,15 @@ func (h *Host) Open(net *transport.Server) {
 			loopForwarding: loopForwarding{forwarded: map[*upstream]struct{}{}, uplinks: uplink.NewPool(tl, h.routeTo)},
 		}
 		l.parsed, l.growthByScript = make([]parsedCommand, 0, keyspace.Window), map[string]int64{}
-		l.metrics.Commands, l.hotKeys = make([]CommandStat, len(h.Table.Names)), hotkeys.NewCounter(&h.HotKeys, tl.Now)
+		l.metrics.Commands, l.hotKeys = make([]stats.CommandStat, len(h.Table.Names)), hotkeys.NewCounter(&h.HotKeys, tl.Now)
 		l.subscribers, l.monitors = h.Messages.Index(i), map[*session]remoteMonitors{}
 		l.scriptCalls.host, l.out.Calls, l.out.Spool = h, &l.scriptCalls, h.Spool
 		l.deliverMessages, l.runAfterIteration = l.subscribers.Hear, tl.RunAfterTurn
 		l.tracers = l.newTracers()
 		l.scheduler.Init(budget, tl.Post)
-		l.timing.Init(timedLoop{l}, h.Node.Internal().Waits().NewMeter())
+		l.timing.Init(timedLoop{l}, h.Node.Waits().NewMeter())
 		l.updateShare()
-		l.ticketPoller = tickets.NewPoller(h.Node.Internal().Outbox(), tl.Post)
+		l.ticketPoller = tickets.NewPoller(h.Node.Outbox(), tl.Post)
 		l.deadlines.Init(tl.Post, wait.expire)
 		l.poller.Init(tl.Post, func() { l.acks = nil })
 		h.loops = append(h.loops, l)

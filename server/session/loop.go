@@ -5,25 +5,21 @@ import (
 
 	"github.com/larder-db/larder/internal/slotstats"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/hotkeys"
+	"github.com/larder-db/larder/server/internal/access/accounts"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
+	"github.com/larder-db/larder/server/internal/observe/hotkeys"
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/internal/pubsub"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/accounts"
 	"github.com/larder-db/larder/server/session/internal/acks"
-	"github.com/larder-db/larder/server/session/internal/changes"
 	"github.com/larder-db/larder/server/session/internal/coldkeys"
-	"github.com/larder-db/larder/server/session/internal/commandlog"
-	"github.com/larder-db/larder/server/session/internal/monitor"
 	"github.com/larder-db/larder/server/session/internal/multi"
-	"github.com/larder-db/larder/server/session/internal/permissions"
+	"github.com/larder-db/larder/server/session/internal/push"
+	"github.com/larder-db/larder/server/session/internal/readplan"
 	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/session/internal/responses"
-	"github.com/larder-db/larder/server/session/internal/scriptpace"
-	"github.com/larder-db/larder/server/session/internal/stalemap"
-	"github.com/larder-db/larder/server/session/internal/stats"
 	"github.com/larder-db/larder/server/session/internal/tickets"
 	"github.com/larder-db/larder/server/session/internal/timers"
 	"github.com/larder-db/larder/server/session/internal/uplink"
@@ -65,14 +61,12 @@ type loopBatches struct {
 	awaitsRoom     atomic.Bool      // see expectRoom; any goroutine may use it
 	growthByScript map[string]int64 // recent memory growth in bytes by script hash; "" for all functions
 
-	scriptRatings scriptpace.Ratings
-	changes       changes.Table
+	scriptRatings readplan.ScriptRatings
+	changes       readplan.ChangeTable
 }
 
 // loopForwarding is a loop's state for forwarding commands to the leader.
 type loopForwarding struct {
-	outages stalemap.Outages // in cluster mode
-
 	forwarded    map[*upstream]struct{} // of the sessions that forward
 	uplinks      *uplink.Pool
 	tracers      witness.Tracers
@@ -91,7 +85,7 @@ type loopCommand struct {
 	peekedArgs  [16][]byte      // scratch space for peekCommands
 	keyCells    [16]uint16      // scratch space for addReadKeys
 	offer       resp.Offer      // see takeOffer
-	checker     permissions.Checker
+	checker     accounts.Checker
 	scriptCalls scriptCalls // commands called by scripts that run on the loop
 }
 
@@ -106,7 +100,7 @@ type loopWaits struct {
 
 // loopCounts holds a loop's statistics.
 type loopCounts struct {
-	thresholds commandlog.Limits // see logLimits
+	thresholds stats.LogLimits // see logLimits
 	timing     responses.Loop
 	metrics    stats.Counters
 	refusals   limitRefusals
@@ -132,7 +126,7 @@ type loopOutput struct {
 // loopMonitors is a loop's state for MONITOR.
 type loopMonitors struct {
 	monitors map[*session]remoteMonitors
-	lines    monitor.Lines
+	lines    push.MonitorLines
 }
 
 // shardState returns the loop's state for an open shard, creating it if necessary.
@@ -157,7 +151,7 @@ func (l *Loop) createShardState(sh *node.Shard) *loopShard {
 	for len(l.shards) <= sh.Place {
 		l.shards = append(l.shards, nil)
 	}
-	ls := &loopShard{loop: l, shard: sh, reader: sh.Engine.NewReader(), gate: sh.Internal().Gate()}
+	ls := &loopShard{loop: l, shard: sh, reader: sh.Engine.NewReader(), gate: sh.Gate()}
 	ls.cold = coldkeys.NewSet(sh.Engine.Keys(), l.resumeAfterFetch)
 	l.shards[sh.Place] = ls
 	return ls
@@ -189,14 +183,10 @@ func (l *Loop) endIteration() {
 			ls.seal()
 			ls.cold.Start() // sealing may have resumed sessions
 			if ls.requests > 0 {
-				ls.shard.Internal().CountRequests(ls.requests)
+				ls.shard.CountRequests(ls.requests)
 				ls.requests = 0
 			}
 			ls.reportLightRequests()
-			if ls.followerReads > 0 {
-				ls.shard.Internal().CountFollowerReads(ls.followerReads)
-				ls.followerReads = 0
-			}
 		}
 	}
 	l.endingIteration = false
@@ -245,7 +235,7 @@ func (l *Loop) tick() {
 	for s, remote := range l.monitors {
 		remote.poll(s)
 	}
-	l.unsubscribeMovedChannels()
+	l.checkMovedChannels()
 	l.checkKeyWaits()
 	l.sampleRates()
 	l.reportActivity()

@@ -3,7 +3,7 @@ package session
 import (
 	"time"
 
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -47,7 +47,7 @@ func (ls *loopShard) mayCommitInline(b *batch) bool {
 	switch {
 	case !l.endingIteration || !ls.shard.Engine.Keys().AllWarm(): // cold keys would be read from the disk
 		return false
-	case ls.shard.Engine.Keys().InLongEntry(), b.hasScripts && int64(node.Monotonic()) < l.host.slowScriptsUntil.Load():
+	case ls.shard.Engine.Keys().InLongEntry(), b.hasScripts && int64(process.Uptime()) < l.host.slowScriptsUntil.Load():
 		return false
 	case l.host.SyncsAlways(): // the loop would serve no other request during the sync
 		return len(b.pending) == 1 && b.pending[0].session.unfinished() == 1 && b.commands.EntrySize() <= maxInlineBytes &&

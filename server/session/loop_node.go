@@ -4,9 +4,9 @@ import (
 	"sync"
 
 	"github.com/larder-db/larder/internal/tables"
+	"github.com/larder-db/larder/server/internal/scriptcache"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/replies"
-	"github.com/larder-db/larder/server/session/internal/scriptcache"
 )
 
 // nodeSessions gives the node access to the event loops. It implements node.Sessions.

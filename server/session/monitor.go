@@ -4,12 +4,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/server/session/internal/monitor"
+	"github.com/larder-db/larder/server/session/internal/push"
 	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/transport"
 )
 
-// This file connects sessions and loops to package monitor. MONITOR shows the commands of this node's clients.
+// This file connects sessions and loops to push.MonitorHub. MONITOR shows the commands of this node's clients.
 
 // IsMonitored reports whether any client is running MONITOR.
 func (h *Host) IsMonitored() bool { return h.monitors.Any() }
@@ -79,10 +79,10 @@ func monitorSource(c *transport.Conn, addr string) string {
 // monitorArgs formats a command's arguments for MONITOR, with secrets redacted. It returns nil for commands that
 // MONITOR hides, such as administrative ones.
 func monitorArgs(e *Entry, args [][]byte) []byte {
-	if monitor.Hides(e.Row.Flags) {
+	if push.HiddenFromMonitor(e.Row.Flags) {
 		return nil
 	}
-	return monitor.Quote(redact(e, args))
+	return push.Quote(redact(e, args))
 }
 
 // broadcastMonitorLines posts the MONITOR lines of this iteration to all loops.
@@ -107,7 +107,7 @@ func (s *session) sendMonitorLines(lines []byte, lost bool) {
 	switch {
 	case s.client.replyOff: // as in Redis, MONITOR lines count as replies
 	case lost:
-		s.replies.CloseSlow(monitor.MaxPendingBytes)
+		s.replies.CloseSlow(push.MaxMonitorBytes)
 	case s.runningExec == nil:
 		s.replies.Queue(encoded(lines))
 		s.replies.EnforceOnPush(s.outputLimit(), s.listener.DelayedBytes())

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/replyio"
 	"github.com/larder-db/larder/server/session/internal/uplink"
 )
 
@@ -44,7 +45,7 @@ func (list remoteMonitors) poll(s *session) {
 }
 
 func (x *remoteMonitor) UplinkConnected() {
-	x.link.Send(appendCommand(appendCommand(nil, x.session.introduce(x.session.caller(), 0)), [][]byte{[]byte("MONITOR")}))
+	x.link.Send(replyio.AppendCommand(replyio.AppendCommand(nil, x.session.introduce(x.session.caller(), 0)...), [][]byte{[]byte("MONITOR")}...))
 }
 
 func (x *remoteMonitor) UplinkReceived(b []byte, ends []int) {

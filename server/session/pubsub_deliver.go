@@ -3,7 +3,7 @@ package session
 import (
 	"slices"
 
-	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/internal/pubsub"
 )
 
 const (

@@ -13,7 +13,7 @@ func (h *Host) SetEvents(asked config.NotifyClass) {
 // Happened implements keyspace.Listener. It publishes an event on the keyspace and keyevent channels.
 func (h *Host) Happened(db int, key []byte, e keyspace.Event) { h.events.Happened(db, key, e) }
 
-// SubkeysChanged implements keyspace.SubkeyListener. It publishes an event on the subkey channels.
+// SubkeysChanged implements keyspace.Listener. It publishes an event on the subkey channels.
 func (h *Host) SubkeysChanged(db int, key []byte, e keyspace.Event, subkeys [][]byte) {
 	h.events.SubkeysChanged(db, key, e, subkeys)
 }

@@ -5,9 +5,10 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/observe/waits"
+	"github.com/larder-db/larder/server/internal/platform/process"
+	"github.com/larder-db/larder/server/internal/pubsub"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/pubsub"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -30,9 +31,9 @@ func (e *Entry) publishes() bool { return e.Own != nil && e.Own.Publishes }
 
 // publish runs PUBLISH or SPUBLISH, on any goroutine. id may be 0.
 func (h *Host) publish(id uint64, e *Entry, args [][]byte) publication {
-	begun := node.Monotonic()
+	begun := process.Uptime()
 	receivers := h.Messages.Once().Publish(id, publishedKind(e), args[1], args[2])
-	return publication{done: true, receivers: int32(receivers), took: node.Monotonic() - begun}
+	return publication{done: true, receivers: int32(receivers), took: process.Uptime() - begun}
 }
 
 // publishCall publishes the messages of call i, which has just run, and the unlogged ones that have waited for it.
@@ -54,7 +55,7 @@ func (b *batch) publishCall(i int) {
 		return
 	}
 	outbox.NoteExecuted(n.seq)
-	b.lastCallEnd = node.Monotonic() // the next call's duration excludes the messages
+	b.lastCallEnd = process.Uptime() // the next call's duration excludes the messages
 }
 
 // mayRunAgain reports whether the shard has refused call i, or its script has yielded.
@@ -160,7 +161,7 @@ func (x *execution) answerPublishingSteps(w *resp.Writer, data resp.Reply) {
 // logsMessages reports whether a transaction that reads and publishes is logged, so that the next leader knows its reply and its
 // messages. It is not if there can be no other leader, or if the log has no room.
 func (ls *loopShard) logsMessages() bool {
-	return ls.shard.Internal().ProposalTerm() != 0 && ls.shard.Refuse(command.Exec()) == ""
+	return ls.shard.ProposalTerm() != 0 && ls.shard.Refuse(command.Exec()) == ""
 }
 
 // messagesMayOvertake reports whether a script or a transaction must wait in cluster mode, because its commit could publish messages

@@ -1,12 +1,10 @@
 package session
 
 import (
-	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/internal/pubsub"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/clientinfo"
 	"github.com/larder-db/larder/server/session/internal/push"
 )
 
@@ -31,37 +29,9 @@ func (s *session) serveRelaySubscription(args [][]byte, w *resp.Writer) {
 	case push.ErrFull:
 		s.host.Log.Warn("too many subscriptions: the clients of another node will miss the messages of a channel", "channel", string(args[2]))
 	}
+	if len(args) == 4 && string(args[1]) == pubsub.Kinds[pubsub.ShardChannel] {
+		s.host.noteRemoteSubscriber(args[2])
+	}
 	s.resp3 = true
 	w.Simple(reply.OK)
-}
-
-// slotCheckTicks is the number of ticks between checks for shard channels and blocked keys whose slots have moved.
-const slotCheckTicks = 10
-
-// unsubscribeMovedChannels applies the subscriberPolicy of each client to the shard channels that another node now leads. It is called
-// on each tick, and acts every slotCheckTicks.
-func (l *Loop) unsubscribeMovedChannels() {
-	if l.ticks++; l.ticks%slotCheckTicks != 0 || !l.host.Node.Clustered {
-		return
-	}
-	r := l.host.Node.Routing.Load()
-	for _, name := range l.subscribers.Names(pubsub.ShardChannel) {
-		slot := int(keyspace.Slot([]byte(name)))
-		if !hasOtherLeader(r, slot) {
-			continue
-		}
-		l.subscribers.Expel(name, func(who pubsub.Subscriber) (keep bool) {
-			c, ok := who.(subscriber)
-			if !ok {
-				return false
-			}
-			policy := c.client.library().Subscriber
-			keep = policy.KeepsMovedChannel(replicaOfSlot(r, slot) != nil, c.readOnly)
-			if !keep && policy == clientinfo.CloseSubscriber {
-				c.conn.CloseAfterFlush()
-				return true // it needs no sunsubscribe
-			}
-			return keep
-		})
-	}
 }

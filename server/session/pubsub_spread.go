@@ -1,6 +1,6 @@
 package session
 
-import "github.com/larder-db/larder/server/session/internal/stats"
+import "github.com/larder-db/larder/server/internal/observe/stats"
 
 // In a spread database, a message must follow the earlier calls of its connection on all shards, which no leader can see.
 //

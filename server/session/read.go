@@ -99,7 +99,7 @@ func (s *session) takeAction(r *request, ls *loopShard, action readplan.Action) 
 	case readplan.Batch, readplan.ForceBatch, readplan.Expire:
 		return s.readInBatch(r, ls, action)
 	case readplan.Load:
-		return s.loadAndRetry(r, ls.shard, ls.firstKeyLoader(r))
+		return s.loadAndRetry(r, ls.shard, ls.firstKeyLoader(r), func() { r.plan.Restart(readplan.Load) })
 	case readplan.AwaitCalls:
 		p.Restart(action)
 		return retry
@@ -136,10 +136,13 @@ func (s *session) engineForm(r *request, ls *loopShard) (*command.Command, [][]b
 	}
 }
 
-// skipsExpired reports whether a read treats expired keys as absent instead of having them deleted. Beside the plan, the shard may
+// skipsExpired reports whether a read that starts in db treats expired keys as absent instead of having them deleted. Beside the plan, the shard may
 // demand that, as during an import.
-func (ls *loopShard) skipsExpired(p *readplan.Read) bool {
-	return p.SkipsExpired() || p.Role == readplan.Leader && ls.shard.KeepsDue()
+func (ls *loopShard) skipsExpired(p *readplan.Read, db int) bool {
+	claimed := ls.shard.Engine.Keys().Claimed()
+	staysInDatabase := p.Form == readplan.Command || p.Form == readplan.CacheFetch
+	mayReadClaimed := claimed.Has(db) || !staysInDatabase && !claimed.IsZero()
+	return p.SkipsExpired() || p.Role == readplan.Leader && (mayReadClaimed || ls.shard.KeepsDue())
 }
 
 // outcomeOfRun returns the planner's term for a run of the engine that has not answered a read.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // A read that has to wait examines the later commands of its pipeline, so that the pipeline waits only once:
@@ -79,7 +79,7 @@ func (s *session) lookAhead() {
 		defer func() { s.cold.Wait(own.cold.EndLookAhead(s.cold.Fetch())) }()
 	case s.waits.kind == forConfirmation && s.forwards() && !s.host.Node.Routing.Load().IsWhole(s.db):
 		left = maxProofLookAhead
-		s.arrivedAt = min(s.arrivedAt, node.Monotonic())
+		s.arrivedAt = min(s.arrivedAt, process.Uptime())
 	}
 	if left == 0 || s.multi != nil {
 		return

@@ -12,10 +12,10 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/engine/value/collection"
+	"github.com/larder-db/larder/server/internal/platform/workers"
 	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/session/internal/batchreads"
-	"github.com/larder-db/larder/server/session/internal/scriptpace"
-	"github.com/larder-db/larder/server/session/internal/workers"
+	"github.com/larder-db/larder/server/session/internal/readplan"
 	"github.com/larder-db/larder/server/transport"
 )
 
@@ -27,7 +27,9 @@ func (x *pipelineTest) loadScript(source string) string {
 	x.client.Send(servertest.Line("INCR loaded") + servertest.Encode("EVAL_RO", source, "0"))
 	x.client.Reply()
 	x.client.Reply()
-	x.onLoop(func() { x.host.loops[0].scriptRatings.Rate(scriptpace.Name{Text: script.Hash([]byte(source))}, true) })
+	x.onLoop(func() {
+		x.host.loops[0].scriptRatings.Rate(readplan.ScriptName{Text: script.Hash([]byte(source))}, true)
+	})
 	return "EVALSHA_RO " + script.Hash([]byte(source)) + " 0"
 }
 
@@ -129,7 +131,7 @@ func TestCapturedFunctionsOutliveTheirLibrary(t *testing.T) {
 	t.Parallel()
 	x := startPipelineTest(t)
 	x.client.Do("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='f', flags={'no-writes'}, callback=function() "+busyLoop+"return 7 end}")
-	x.onLoop(func() { x.host.loops[0].scriptRatings.Rate(scriptpace.Name{Function: true, Text: "f"}, true) })
+	x.onLoop(func() { x.host.loops[0].scriptRatings.Rate(readplan.ScriptName{Function: true, Text: "f"}, true) })
 	release := x.occupyWorkers()
 	x.send([]string{"SET a 1", "FCALL_RO f 0", "FUNCTION DELETE l"})
 	x.client.Want("+OK\r\n")

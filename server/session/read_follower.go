@@ -1,14 +1,13 @@
 package session
 
 import (
-	"slices"
-
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/multi"
+	"github.com/larder-db/larder/server/session/internal/readplan"
 )
 
 // A follower answers a linearizable read on the same path as a leader, once its Raft group admits the read (read_confirm.go).
@@ -28,64 +27,111 @@ type followerState struct {
 	lastWrite uint64
 }
 
-// followerMayAnswer reports whether the follower sh should try to answer a request as a linearizable read.
-func (s *session) followerMayAnswer(r *request, sh *node.Shard) bool {
+// followerTakes reports whether the follower sh tries to answer a request as a linearizable read. Package readplan has the rules.
+func (s *session) followerTakes(r *request, sh *node.Shard) bool {
+	offer := s.offerOf(r, sh)
+	if !offer.IsEligible() {
+		return false
+	}
+	offer.Commands = s.commandKinds(r)
+	checks := offer.Checks()
+	if checks&readplan.Refuse != 0 {
+		return false
+	}
+	ls := s.loop.shardState(sh)
 	switch {
-	case !s.forwards() && !(s.inCluster() && s.readOnly), r.importer, !s.host.Config.Load().Cluster.FollowerReads:
+	case checks&readplan.Unchanged != 0 && !s.expectsNoChange(r, ls):
 		return false
-	case s.watches.local != nil, s.watches.lost, s.upstreams.watch():
+	case checks&readplan.NoLaterWrite != 0 && s.joinsLaterWrite(r, ls):
 		return false
-	case !s.host.Node.Internal().Health().DiskIsHealthy() && s.forwards() && !sh.Engine.Keys().AllWarm():
-		return false // Apply holds the shard's lock while it loads a key, so the loop would wait for the disk
-	}
-	isTried := r.mayWrite()
-	switch {
-	case isTried && (!s.forwards() || s.inCluster() || s.multi != nil && !r.isExec()):
-		return false
-	case !r.isExec():
-		if !s.runsOnFollower(r.entry, r.args) {
-			return false
-		}
-	case s.multi.ServerSteps != multi.NoServerSteps, s.multi.Flags&command.LongRead != 0, !isTried && s.multi.Flags&command.Blocking != 0,
-		slices.ContainsFunc(s.multi.Commands, func(q queuedCommand) bool { return !s.runsOnFollower(q.Entry, q.Args) }):
-		return false
-	}
-	switch ls := s.loop.shardState(sh); {
-	case isTried:
-		return s.expectsNoChange(r, ls) && !s.joinsLaterWrite(r, ls)
-	case !s.forwards():
-		return true
-	case s.unfinished() == 0:
-		return !s.joinsLaterWrite(r, ls)
-	}
-	// The read would have to wait for the unfinished calls, so following them to the leader is faster. A busy connection
-	// must return to this node at some point, however, so new input waits for forwarded reads.
-	arrived := reads.JustArrived
-	return !s.inputForwarded && s.replies.Finished() >= s.lastWrite && s.localCalls() == 0 &&
-		sh.Group.AdmitRead(&arrived, &s.loop.shardState(sh).evidence, &reads.Keys{}) != reads.Refused
-}
-
-// runsOnFollower reports whether a follower can answer a command, or try it if it is a write. A script first runs once at the
-// leader, whose cache the clients of other nodes rely on.
-func (s *session) runsOnFollower(e *Entry, args [][]byte) bool {
-	switch row := e.Row; {
-	case e.Own != nil:
-		return false
-	case row.Flags&(command.RunsScript|command.Write) == 0:
-		return row.RunsOnFollower(args)
-	case row.Flags&command.RunsScript == 0:
-		return !row.MayBlock(args)
-	case row.ByFunction() || s.inCluster():
-		return true
-	}
-	scripts, p := &s.host.Scripts, s.program(e.Row, args)
-	if p == nil || scripts.Peek(p.Hash).Era <= scripts.Era() {
-		return false
-	}
-	if e.Row.HasSource() {
-		scripts.NoteLocalRun(p.Hash)
+	case checks&readplan.Admitted != 0:
+		arrived := reads.JustArrived
+		return sh.Group.AdmitRead(&arrived, &ls.evidence, &reads.Keys{}) != reads.Refused
 	}
 	return true
+}
+
+// offerOf describes a request that has arrived at the follower sh, except for its commands.
+func (s *session) offerOf(r *request, sh *node.Shard) (o readplan.Offer) {
+	switch {
+	case r.importer, !s.host.Config.Load().Cluster.FollowerReads:
+		return o
+	case s.forwards():
+		o.Client = readplan.Forwarded
+	case s.inCluster() && s.readOnly:
+		o.Client = readplan.ClusterReadOnly
+	default:
+		return o
+	}
+	if r.mayWrite() {
+		o.Facts |= readplan.MayWrite
+	}
+	if s.multi != nil && !r.isExec() {
+		o.Facts |= readplan.Queued
+	}
+	if s.watches.local != nil || s.watches.lost || s.upstreams.watch() {
+		o.Facts |= readplan.Watching
+	}
+	if !s.host.Node.Health().DiskIsHealthy() && !sh.Engine.Keys().AllWarm() {
+		o.Facts |= readplan.SlowDisk
+	}
+	if s.unfinished() > 0 {
+		o.Facts |= readplan.HasCalls
+		if s.inputForwarded || s.replies.Finished() < s.lastWrite || s.localCalls() > 0 {
+			o.Facts |= readplan.HasRecentCall
+		}
+	}
+	return o
+}
+
+// commandKinds classifies a request's command, or those of its transaction.
+func (s *session) commandKinds(r *request) (kinds readplan.Commands) {
+	if !r.isExec() {
+		return s.commandKind(r.entry, r.args)
+	}
+	if s.multi.ServerSteps != multi.NoServerSteps || s.multi.Flags&command.LongRead != 0 {
+		return readplan.LongTransaction
+	}
+	if s.multi.Flags&command.Blocking != 0 {
+		kinds |= readplan.BlockingTransaction
+	}
+	for _, q := range s.multi.Commands {
+		kinds |= s.commandKind(q.Entry, q.Args)
+	}
+	return kinds
+}
+
+func (s *session) commandKind(e *Entry, args [][]byte) readplan.Commands {
+	var needsLeader bool
+	switch row := e.Row; {
+	case e.Own != nil:
+		needsLeader = true
+	case row.Flags&command.RunsScript != 0:
+		return s.scriptKind(row, args)
+	case row.Flags&command.Write != 0:
+		needsLeader = row.MayBlock(args)
+	default:
+		needsLeader = !row.RunsOnFollower(args)
+	}
+	if needsLeader {
+		return readplan.NeedsLeader
+	}
+	return 0
+}
+
+// scriptKind classifies a script. It records the use of one that the leader has, and will not see this time.
+func (s *session) scriptKind(row *command.Command, args [][]byte) readplan.Commands {
+	if row.ByFunction() || s.inCluster() {
+		return 0
+	}
+	scripts, p := &s.host.Scripts, s.program(row, args)
+	if p == nil || scripts.Peek(p.Hash).Era <= scripts.Era() {
+		return readplan.NewScript
+	}
+	if row.HasSource() {
+		scripts.NoteLocalRun(p.Hash)
+	}
+	return 0
 }
 
 // noteSelect records a switch between two databases. The session's proofs remain valid if those are in the same shard.

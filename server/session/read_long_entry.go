@@ -3,7 +3,7 @@ package session
 import (
 	"time"
 
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 )
 
 // While a shard applies a long log entry, such as a slow script, the loops continue to answer reads of the keys that the

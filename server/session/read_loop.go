@@ -81,7 +81,7 @@ func (s *session) runResident(r *request, ls *loopShard, row *command.Command, a
 	var err error
 	if tries {
 		outcome, err = ls.try(&c, r.beginReply(w))
-	} else if outcome, err = ls.read(&c, false, r.beginReply(w)); outcome == engine.Due && ls.skipsExpired(&r.plan) {
+	} else if outcome, err = ls.read(&c, false, r.beginReply(w)); outcome == engine.Due && ls.skipsExpired(&r.plan, r.db) {
 		outcome, err = ls.read(&c, true, r.beginReply(s.writer()))
 	}
 	if err == nil && outcome != engine.NotOwned {

@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/internal/panics"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
+	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/readplan"
@@ -48,7 +49,7 @@ func (s *session) readOverView(r *request, ls *loopShard) step {
 	}
 	p := &r.plan
 	isLongTransaction := p.Form == readplan.Transaction && p.Traits&readplan.Long != 0
-	o := engine.ReadOptions{Past: ls.skipsExpired(p), Whole: isLongTransaction, Strict: r.onFollower}
+	o := engine.ReadOptions{Past: ls.skipsExpired(p, r.db), Whole: isLongTransaction, Strict: r.onFollower}
 	if p.UsesLogClock() {
 		o.Now, p.Tries.Expiries = ls.shard.Engine.Clock(), 0 // a further attempt would be too late for that clock
 	}
@@ -112,7 +113,7 @@ func (v *viewRead) start(sent [][]byte, complete func(error)) {
 			s.host.Running.remove(v.running)
 		}
 		if v.captured != nil {
-			err = cmp.Or(err, v.shard.Internal().WhileOpen(v.captured.captured.Close))
+			err = cmp.Or(err, v.shard.WhileOpen(v.captured.captured.Close))
 		}
 		if err == viewread.ErrClosed {
 			err = node.ErrShardGone
@@ -129,8 +130,8 @@ func (v *viewRead) start(sent [][]byte, complete func(error)) {
 func (v *viewRead) Run(o viewread.Options) (err error) {
 	host, args := v.session.host, v.args
 	host.trace("worker")
-	begun, task := node.Monotonic(), host.Node.Internal().NewReadTask(v.row)
-	defer func() { v.took, v.paced = node.Monotonic()-begun, task.HasPaused() }()
+	begun, task := process.Uptime(), host.Node.NewReadTask(v.row)
+	defer func() { v.took, v.paced = process.Uptime()-begun, task.HasPaused() }()
 	if o.MemoryShare > 0 {
 		limits := host.Config.Load()
 		args = command.WithScriptBudget(args, limits.ScriptSteps(), limits.ScriptMemory()/o.MemoryShare)
@@ -147,11 +148,11 @@ func (v *viewRead) Run(o viewread.Options) (err error) {
 	if x := v.captured; x != nil {
 		calls.viewTime = x.capturedAt
 		options := engine.CaptureOptions{Brief: o.Brief, Args: args, Stop: o.Stop, OnDiskWait: onDiskWait, Pace: task.Step}
-		return v.shard.Internal().WhileOpen(func() error { return x.captured.Run(w, options) })
+		return v.shard.WhileOpen(func() error { return x.captured.Run(w, options) })
 	}
 	options := v.options
 	options.Stop, options.OnDiskWait, options.Pace = o.Stop, onDiskWait, task.Step
-	v.outcome, err = v.shard.Internal().Read(v.engineCall(v.row, args), options, w)
+	v.outcome, err = v.shard.Read(v.engineCall(v.row, args), options, w)
 	return err
 }
 

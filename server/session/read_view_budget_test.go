@@ -3,7 +3,7 @@ package session
 import (
 	"testing"
 
-	"github.com/larder-db/larder/internal/viewbudget"
+	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -12,7 +12,7 @@ func TestReadsSucceedWhileTheBudgetOfViewsIsExhausted(t *testing.T) {
 	ts := start(t, "io-threads 1", "maxmemory 64mb")
 	x := &pipelineTest{ts, ts.dial()}
 	sh := x.host.Node.Sole()
-	budget, usage := sh.Engine.Keys().ViewBudget(), viewbudget.Usage{Versions: viewbudget.MaxVersions(1) + 1}
+	budget, usage := sh.Engine.Keys().ViewBudget(), front.ViewUsage{Versions: front.MaxVersions(1) + 1}
 	commands := []string{"SET k v", "KEYS *", "DEL k"}
 	replies := []string{"+OK\r\n", "*1\r\n$1\r\nk\r\n", ":1\r\n"}
 

@@ -2,45 +2,157 @@ package session
 
 import (
 	"fmt"
-	"slices"
 
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/internal/forwarding/origin"
+	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/tickets"
 )
 
-// In a database with REDELIVER, the client's node gives each pop a ticket (package tickets). A forwarded pop is preceded by
-// dispatch.TicketCommand.
+// The client's node gives a ticket to each pop that may be redelivered (package tickets). A forwarded pop is preceded by
+// dispatch.TicketCommand. That node's settings may be outdated, so the leader decides by those of the shard. It refuses a pop that
+// lacks a ticket, and the client's node sends it again with one.
+//
+// A ticket names the client's latest pop whose reply has arrived. If that is the previous blocking pop of the leader's session, the next one
+// confirms it in the same command. A worker therefore has at most one unconfirmed job.
+//
+// Any other pop gets a ticket if its reply may fit nowhere (redelivery_room.go).
 
-var tooManyTickets = fmt.Sprintf("ERR the client has not read the replies to %d pops in a database with REDELIVER: send shorter pipelines", tickets.MaxOpen)
+var tooManyTickets = fmt.Sprintf("ERR the client has not read the replies to %d pops that may be redelivered: send shorter pipelines", tickets.MaxOpen)
 
-// assignTicket gives a pop its ticket, if it needs one.
-func (s *session) assignTicket(r *request) step {
-	if s.origin != nil {
-		if ticket := s.origin.TakeTicket(); ticket != nil {
-			r.ticket = &tickets.Ticket{Ticket: *ticket}
+// startPop is the part of start for a command that takes jobs or a ticket.
+func (s *session) startPop(r *request) step {
+	s.takesJobs = s.takesJobs || r.entry.takesJobs
+	switch {
+	case !r.entry.takesTicket:
+	case s.origin != nil:
+		if h, ok := s.origin.TakeTicket(); ok {
+			r.ticket = &tickets.Ticket{Ticket: h.Ticket, LastDelivered: h.LastDelivered}
 		}
-		return proceed
+	case s.multi == nil:
+		d := s.host.Node.DatabaseSettings(r.db)
+		if !d.NoRedelivery && s.needsTicket(r, d.Redeliver) || s.mayKeepForReply(r) && s.host.isShortOfReplyRoom() {
+			return s.assignTicket(r)
+		}
 	}
-	node := s.host.Node.Internal()
-	if s.multi != nil || r.silent || r.importer || !node.Redelivers(r.db) {
-		return proceed
-	}
+	return proceed
+}
+
+// needsTicket reports whether a pop may be redelivered, unless its database has REDELIVER no. allPops is set for REDELIVER yes.
+func (s *session) needsTicket(r *request, allPops bool) bool {
+	return r.mayHaveTicket() && (allPops || r.entry.takesJobs && s.host.redeliversByDefault())
+}
+
+// redeliversByDefault reports whether the cluster has reached command.RedeliveryByDefaultLevel.
+func (h *Host) redeliversByDefault() bool { return h.Node.Supports(command.RedeliveryByDefaultLevel) }
+
+// mayHaveTicket reports whether a pop has a reply that its client waits for.
+func (c *call) mayHaveTicket() bool { return !c.silent && !c.importer }
+
+// issueTicket returns a ticket for a pop of a direct client, or nil if too many are open.
+func (s *session) issueTicket(c *call) *tickets.Ticket {
 	if s.tickets == nil {
 		s.tickets = s.loop.ticketPoller.NewQueue(s.conn, &s.replies)
 	}
-	r.ticket = s.tickets.Issue()
+	if c.entry.takesJobs && s.host.redeliversByDefault() {
+		return s.tickets.IssueNext()
+	}
+	return s.tickets.Issue()
+}
+
+// assignTicket gives a request a ticket, or rejects it.
+func (s *session) assignTicket(r *request) step {
+	r.ticket = s.issueTicket(&r.call)
 	if r.ticket == nil {
 		return s.reject(r, tooManyTickets)
 	}
 	return proceed
 }
 
-// emptyReplies lists the replies of pops that have found nothing.
-var emptyReplies = []string{"$-1\r\n", "*-1\r\n", "_\r\n", "*0\r\n"}
+// ticketHeader returns the argument of dispatch.TicketCommand for a pop that is about to be forwarded, or nil. A pop that is sent
+// again gets a ticket, because the leader may have refused it for the lack of one.
+func (s *session) ticketHeader(c *forwardedCall) []byte {
+	if c.wasSent && c.ticket == nil && c.mayHaveTicket() && !s.closed && s.host.redeliversByDefault() {
+		c.ticket = s.issueTicket(&c.call)
+	}
+	c.wasSent = true
+	switch {
+	case c.ticket != nil:
+		return origin.TicketHeader{Ticket: c.ticket.Ticket, LastDelivered: c.ticket.LastDelivered}.Encode()
+	case c.silent:
+		return origin.TicketHeader{}.Encode()
+	}
+	return nil
+}
 
-// hasElements reports whether a pop has taken elements.
-func (o *outcome) hasElements() bool {
-	isEmpty := !o.isTail && o.reply.Spooled == nil && slices.Contains(emptyReplies, string(o.reply.Bytes))
-	return !isEmpty && !o.failed()
+// ticketToLog returns the ticket with which the leader of a shard logs a pop. The zero value makes it a plain one.
+func (s *session) ticketToLog(r *request, ls *loopShard) (keyspace.Ticket, step) {
+	redelivers, st := s.redelivers(r, ls.shard), proceed
+	switch {
+	case !redelivers && !s.keepsForReply(r, ls):
+		return keyspace.Ticket{}, proceed
+	case r.ticket != nil:
+	case s.origin == nil:
+		st = s.assignTicket(r)
+	case s.host.redeliversByDefault(): // an earlier release would never add a ticket
+		st = s.refuseForwarded(r)
+	}
+	t := r.ticket.Value()
+	t.AtMostOnce = !redelivers && t.Number != 0
+	return t, st
+}
+
+// redelivers reports whether the elements of a pop return to their key unless the client is known to have them. The settings of a
+// new shard may lag, so this node's count too.
+func (s *session) redelivers(r *request, sh *node.Shard) bool {
+	logged, own := sh.Engine.Keys().DatabaseSettings().Of(r.db), s.host.Node.DatabaseSettings(r.db)
+	switch {
+	case logged.NoRedelivery, own.NoRedelivery && logged.Revision == 0:
+		return false
+	case r.ticket == nil:
+		return s.needsTicket(r, logged.Redeliver)
+	}
+	// Before RedeliveryByDefaultLevel, only REDELIVER yes gives a pop a ticket.
+	return r.entry.takesJobs || logged.Redeliver || own.Redeliver || !s.host.redeliversByDefault()
+}
+
+// keptPop is a blocking pop that this node has run as the leader of a shard.
+type keptPop struct {
+	command.KeptPop
+	db    int
+	shard uint32
+}
+
+// confirmedBy returns the pop if the given one can confirm it, and otherwise the zero value.
+func (p *keptPop) confirmedBy(next *request, sh *node.Shard) command.KeptPop {
+	if t := next.ticket; t != nil && p.db == next.db && p.shard == sh.ID {
+		if p.Receipt.Ticket() == (keyspace.Ticket{Node: t.Node, Number: t.LastDelivered}) {
+			return p.KeptPop
+		}
+	}
+	return command.KeptPop{}
+}
+
+// isEmptyReply reports whether a pop has found nothing.
+func isEmptyReply(reply []byte) bool {
+	switch string(reply) {
+	case "$-1\r\n", "*-1\r\n", "_\r\n", "*0\r\n":
+		return true
+	}
+	return false
+}
+
+// ofPop classifies the reply of a pop.
+func (o *outcome) ofPop() tickets.Outcome {
+	isEmpty := !o.isTail && o.reply.Spooled == nil && isEmptyReply(o.reply.Bytes)
+	switch {
+	case !isEmpty && !o.failed():
+		return tickets.HasElements
+	case !isEmpty && !o.isTail && o.reply.IsLost():
+		return tickets.IsLost
+	}
+	return tickets.HasNone
 }
 
 // callsUntilSent returns how many of the session's calls must have finished for the reply to be in the output. issued is their number.
@@ -53,7 +165,7 @@ func (c *call) callsUntilSent(issued uint64) uint64 {
 
 // reportReset reports pops that may have been read although they return.
 func (s *session) reportReset(pops int) {
-	if s.host.Node.Internal().Outbox().NoteReset(pops, s.loop.transport.Now()) {
+	if s.host.Node.Outbox().NoteReset(pops, s.loop.transport.Now()) {
 		s.host.Log.Warn("a client has reset its connection before it acknowledged popped elements, so they return to their keys; if it has read them, it should keep its connection or send PING before closing",
 			"addr", s.clientAddr(), "name", s.client.Name, "user", s.identity.UserName(), "library", s.client.LibName, "pops", pops)
 	}

@@ -36,9 +36,6 @@ func (c Client) Follow(ends func() bool, send func(to *Stream) error) bool {
 	return true
 }
 
-// Follows reports whether the client is a Redis replica.
-func (c Client) Follows() bool { return c.s.listener.IsReplica() }
-
 // Gone returns a channel that is closed when the replica disconnects.
 func (x *Stream) Gone() <-chan struct{} { return x.closed }
 

@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/resp"
 )
 

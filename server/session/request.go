@@ -8,17 +8,16 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/internal/invariants"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/reads"
-	"github.com/larder-db/larder/lock"
-	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/internal/access/acl"
+	"github.com/larder-db/larder/server/internal/forwarding/origin"
+	"github.com/larder-db/larder/server/internal/forwarding/traffic"
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/internal/tracking"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/changes"
-	"github.com/larder-db/larder/server/session/internal/origin"
 	"github.com/larder-db/larder/server/session/internal/readplan"
-	"github.com/larder-db/larder/server/session/internal/stats"
 	"github.com/larder-db/larder/server/session/internal/tickets"
-	"github.com/larder-db/larder/server/session/internal/tracking"
-	"github.com/larder-db/larder/server/session/internal/trafficprobe"
 )
 
 // caller is the state of a client on which the result of a command depends. Every executor gets it, on any node.
@@ -64,7 +63,7 @@ type call struct {
 	entry     *Entry                // the command or subcommand; nil if the name is unknown
 	exec      *execution            // the transaction that it executes, or nil
 	reads     *tracking.ScriptReads // tracks the keys that its scripts read in a batch, or nil
-	probe     *trafficprobe.Probe   // examines the calls of its scripts, or nil
+	probe     *traffic.Probe        // examines the calls of its scripts, or nil
 	stale     *tracking.Stale       // the cached keys that it may change, or nil
 	ticket    *tickets.Ticket       // see redelivery.go; may be nil
 	stream    *origin.Stream        // the stream of a forwarded call that a ledger traces, or nil
@@ -134,21 +133,28 @@ type request struct {
 	retries
 }
 
+// writeTries records the waits after which a write has restarted. Each happens at most once.
+type writeTries struct {
+	checkedStore bool // its keys were read from a damaged store
+	preloaded    bool
+}
+
 // retries holds the findings of a request's earlier attempts, and limits the further ones.
 type retries struct {
-	plan          readplan.Read // of a read; other requests use only its Tries
-	slotDeadline  time.Time     // for all slot waits together
+	plan          readplan.Read // of a read
+	write         writeTries
+	slotDeadline  time.Time // for all slot waits together
 	scriptRoute   scriptRoute
-	guess         guess            // see write_unchanged.go
-	presumed      *changes.History // set if no dry run has confirmed the guess
-	stepsToWrite  int64            // steps that the script took on a worker before it attempted a write
-	awaitedGrowth bool             // the write has had its share, and then waited for memory
-	counted       bool             // it is included in the request rate of a shard
-	awaitedRelay  bool             // CLIENT TRACKING has waited for the relay of changes
-	needsWorker   bool             // it will run on a worker, and so on a later state than it is admitted for
-	needsLeader   bool             // a replica could not answer it
-	fetchedScript bool             // see fetchScript
-	yielded       bool             // the script has yielded in a batch, and continues on a worker
+	guess         guess                   // see write_unchanged.go
+	presumed      *readplan.ChangeHistory // set if no dry run has confirmed the guess
+	stepsToWrite  int64                   // steps that the script took on a worker before it attempted a write
+	awaitedGrowth bool                    // the write has had its share, and then waited for memory
+	counted       bool                    // it is included in the request rate of a shard
+	awaitedRelay  bool                    // CLIENT TRACKING has waited for the relay of changes
+	needsWorker   bool                    // it will run on a worker, and so on a later state than it is admitted for
+	needsLeader   bool                    // a replica could not answer it
+	fetchedScript bool                    // see fetchScript
+	yielded       bool                    // the script has yielded in a batch, and continues on a worker
 }
 
 // step is the result of a stage for one attempt at a request.

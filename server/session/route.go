@@ -9,11 +9,10 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/forwarding/traffic"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/outbox"
-	"github.com/larder-db/larder/server/session/internal/stalemap"
-	"github.com/larder-db/larder/server/session/internal/trafficprobe"
 )
 
 // Package route decides where a request runs. session.route collects its inputs (route_inputs.go), and acts on the result.
@@ -32,7 +31,7 @@ type routeState struct {
 	flight      route.Flight                // describes the unfinished calls
 	messages    outbox.Line[*forwardedCall] // the calls of PUBLISH that are not forwarded yet
 	wroteIn     keyspace.DatabaseSet        // for WAIT
-	pipeline    stalemap.Pipeline           // in cluster mode
+	mapState                                // in cluster mode
 }
 
 // home is the local shard in which the current attempt runs.
@@ -85,16 +84,13 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 	case route.Wait:
 		return retry
 	case route.Refuse:
-		trafficprobe.CountRefusal(&s.host.traffic, s.identity.UserName(), &r.entry.route, &p)
+		traffic.CountRefusal(&s.host.traffic, s.identity.UserName(), &r.entry.route, &p)
 		return s.redirect(r, DenialText(cmp.Or(p.Refusal, p.Forbidden)))
 	case route.Redirect:
 		r.slot = p.Slot
 		return s.redirect(r, s.notLeaderError(p.Slot))
 	case route.Forward:
 		u = s.upstreamTo(o.Shard)
-		if s.inCluster() {
-			r.slot = p.Slot
-		}
 	case route.Split:
 		if s.inCluster() {
 			return s.splitLocally(r)
@@ -134,7 +130,7 @@ func (s *session) joinFlight(rt *node.Routing, p *route.Plan) bool {
 	if rt.Generation() == 0 && s.flight.Generation() != 0 { // the keys may have moved since they were written
 		s.lastWrites.Forget()
 	}
-	s.flight.Begin(p, rt.Generation(), rt.Version())
+	s.flight.Begin(p, rt.Generation())
 	return true
 }
 
@@ -209,7 +205,9 @@ func (s *session) redirect(r *request, why error) step {
 		s.block(forRoute, nil)
 		return retry
 	case isMoved(why):
-		s.pipeline.NoteRedirection(r.slot, s.loop.transport.Now())
+		if shared := s.noteRedirection(why); !r.isExec() {
+			why = shared
+		}
 		s.loop.leaderless.End(s.host.Node.Routing.Load().OwnerIn(0, r.slot).Shard)
 	}
 	s.markRefused(r)

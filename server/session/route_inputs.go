@@ -7,11 +7,10 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/internal/forwarding/origin"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/session/internal/clientinfo"
 	"github.com/larder-db/larder/server/session/internal/multi"
-	"github.com/larder-db/larder/server/session/internal/origin"
 )
 
 const (
@@ -23,7 +22,7 @@ const (
 // inCluster reports whether cluster mode is on.
 func (s *session) inCluster() bool { return s.host.Node.Clustered }
 
-// forwards reports whether the session may send any command to other nodes. See forward_cluster.go for cluster mode.
+// forwards reports whether the session may send any command to other nodes.
 func (s *session) forwards() bool { return s.host.forwardsAll() && s.duties.Routes }
 
 // forwardsAll reports whether the node serves the keys of all shards.
@@ -34,7 +33,7 @@ type routingTable struct{ *node.Routing }
 
 func (t routingTable) ShardOf(db, slot int) uint32 { return t.OwnerIn(db, slot).Shard }
 
-func (t routingTable) Splits(db int, class cluster.Dependency) bool {
+func (t routingTable) Splits(db int, class command.Dependency) bool {
 	return t.View.Document.Splits(db, class)
 }
 
@@ -82,7 +81,7 @@ func (s *session) staysHere(r *request, rt *node.Routing) bool {
 	case r.isExec() || e.Row.Name == watchName:
 		return s.watches.lost // EXEC aborts in any case
 	case e.route.Scope == route.ChannelNode:
-		return s.client.library().Subscriber == clientinfo.KeepAnywhere
+		return true // nodes relay the messages of all slots
 	case e.route.Scope == route.Nodes:
 		isMaster := s.host.leads(rt, rt.OwnerIn(0, 0).Local) || e.Name == "client|unpause" && s.host.pausedNodes.Load()
 		return !s.forwards() || !rt.Sharded() || !isMaster || len(rt.View.Document.Nodes) == 1
@@ -125,7 +124,7 @@ func (s *session) plan(p *route.Plan, r *request, rt *node.Routing) {
 func (s *session) survey(p *route.Plan, r *request, rt *node.Routing, o *node.Owner) (sh *node.Shard, x route.State) {
 	x.Forwards, x.Unfinished = s.forwards(), s.unfinished() > 0
 	if p.Split || p.Anywhere || p.Refusal != "" {
-		x.Batched = s.localCalls() > 0 || s.inCluster() && s.remoteCalls > 0
+		x.Batched = s.localCalls() > 0
 		return nil, x
 	}
 	if sh = o.Local; s.inCluster() && !s.origin.ReturnsCalls() {
@@ -134,14 +133,8 @@ func (s *session) survey(p *route.Plan, r *request, rt *node.Routing, o *node.Ow
 	x.Leads = s.host.leads(rt, sh)
 	switch {
 	case x.Leads:
-	case r.entry.route.Scope == route.ChannelNode:
-		x.Replica = sh != nil // as in Redis, a subscriber needs no READONLY
 	case sh != nil:
 		x.Replica = s.replicaMayAnswer(r, sh)
-	}
-	if s.inCluster() {
-		s.surveyPipeline(&x, p, r, rt, o)
-		return sh, x
 	}
 	if !x.Forwards {
 		return sh, x

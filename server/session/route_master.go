@@ -9,12 +9,12 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/search/index"
+	"github.com/larder-db/larder/search/index"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
+	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/session/internal/clientinfo"
-	"github.com/larder-db/larder/server/session/internal/stalemap"
 )
 
 // master is the set of shards that a command without keys covers in cluster mode: as on a node of Redis Cluster, those that
@@ -165,10 +165,10 @@ const (
 
 // TrackLeading records when the node has last led a shard, and when it loses slots, until ctx ends.
 func (h *Host) TrackLeading(ctx context.Context) {
-	for range node.Every(ctx, leadingPollInterval, nil) {
-		h.slotHistory.Observe(h.Node.Member.Map())
+	for range background.Every(ctx, leadingPollInterval, nil) {
+		h.observeSlots()
 		if len(h.Node.Routing.Load().Led()) > 0 {
-			h.lastLed.Store(max(int64(node.Monotonic()), 1))
+			h.lastLed.Store(max(int64(process.Uptime()), 1))
 		}
 	}
 }
@@ -176,7 +176,7 @@ func (h *Host) TrackLeading(ctx context.Context) {
 // ledRecently reports whether the node has led a shard within formerMasterTime.
 func (h *Host) ledRecently() bool {
 	at := time.Duration(h.lastLed.Load())
-	return at != 0 && node.Monotonic()-at < formerMasterTime
+	return at != 0 && process.Uptime()-at < formerMasterTime
 }
 
 // scanInterrupted is the error of an iteration that cannot cover its scope.
@@ -197,10 +197,9 @@ func (m *master) scanScope(cursor uint64) (scope *index.Slots, position uint64) 
 // new master, and gets no redirection that would correct the list.
 const mastersChanged = "CLUSTERDOWN slots of this node have moved to a new master: get the list of masters again, and retry"
 
-// mustReloadMasters reports whether a command for all shards of this node gets mastersChanged. It does so once for each change, and
-// only if the client's library then lists the masters again and repeats the command. Other libraries would only report the error.
-func (h *Host) mustReloadMasters(c route.Call, library clientinfo.Library, known *stalemap.Epoch) bool {
-	if c.Scope == route.Shards || !library.ReloadsMasters { // a change of functions cannot be repeated
+// mustReloadMasters reports whether a command for all shards of this node gets mastersChanged. It does so once for each change.
+func (s *session) mustReloadMasters(c route.Call) bool {
+	if c.Scope == route.Shards || s.client.Name == ConsoleName { // a change of functions cannot be repeated; the console lists the nodes first
 		return false
 	}
 	if c.Scope == route.Cursor {
@@ -208,5 +207,5 @@ func (h *Host) mustReloadMasters(c route.Call, library clientinfo.Library, known
 			return false
 		}
 	}
-	return h.slotHistory.TakeHandover(known, h.Node.Member.Map())
+	return s.host.observeSlots().TakeHandover(&s.knownEpoch)
 }

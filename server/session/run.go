@@ -21,6 +21,9 @@ func (s *session) run(r *request) step {
 	if s.multi != nil && (e.Own == nil || !e.Own.InMulti) {
 		return s.enqueue(r)
 	}
+	if e.namesDatabases || s.multi != nil {
+		s.noteCombined(r)
+	}
 	if e.Own != nil && s.awaitChangeRelay(r) {
 		return retry
 	}

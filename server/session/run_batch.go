@@ -13,8 +13,12 @@ func (s *session) write(r *request, ls *loopShard) step {
 	}
 	e := r.entry
 	w := write{call: &r.call, row: e.Row, args: s.host.Table.loggedArgs(e, r.args), program: r.program}
-	if r.ticket != nil {
-		w.row, w.args = command.WithTicket(w.row, w.args, r.ticket.Ticket)
+	if e.takesTicket {
+		ticket, st := s.ticketToLog(r, ls)
+		if st != proceed {
+			return st
+		}
+		w.row, w.args = command.WithTicket(w.row, w.args, ticket)
 	}
 	if w.row.Fills {
 		w.row, w.args, w.fills = w.row.Leased(w.args)

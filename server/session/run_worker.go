@@ -9,25 +9,24 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/local"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/readplan"
 	"github.com/larder-db/larder/server/session/internal/timers"
 )
 
-// loadAndRetry calls load on a worker to bring a request's records into memory, and then requeues the request. It waits for the
-// session's unfinished calls first, which may replace the records.
-func (s *session) loadAndRetry(r *request, sh *node.Shard, load func() error) step {
+// loadAndRetry calls load on a worker to bring a request's records into memory, calls loaded, and requeues the request. It waits
+// for the session's unfinished calls first, which may replace the records.
+func (s *session) loadAndRetry(r *request, sh *node.Shard, load func() error, loaded func()) step {
 	if s.unfinished() > 0 {
 		return retry
 	}
 	r.keepArgs()
 	var err error
-	s.runOnWorker(func() { err = sh.Internal().WhileOpen(load) }, func() {
+	s.runOnWorker(func() { err = sh.WhileOpen(load) }, func() {
 		switch err {
 		case nil:
-			r.plan.Restart(readplan.Load)
+			loaded()
 			s.requeue()
 		case node.ErrShardGone:
 			s.requeue()
@@ -112,7 +111,7 @@ func proposeEntry(v verdict, sh *node.Shard, db int, row *command.Command, to en
 	done := make(chan error, 1)
 	p := &raftfsm.Proposal{Batch: b, Loop: local.BackgroundLoop, Done: func(_ *raftfsm.Proposal, err error) { done <- err }}
 	if propose == nil {
-		sh.Internal().ProposeForClients(p)
+		sh.ProposeForClients(p)
 	} else if err := propose(p); err != nil {
 		return err
 	}

@@ -3,14 +3,14 @@ package session
 import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/server/internal/pubsub"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/pubsub"
-	"github.com/larder-db/larder/server/session/internal/audience"
+	"github.com/larder-db/larder/server/session/internal/push"
 )
 
 // audienceOf describes the current subscribers for a script command in a shard. p is nil for a function.
 func audienceOf(hub *pubsub.Hub, sh *node.Shard, row *command.Command, args [][]byte, p *script.Program) command.Audience {
-	return audience.Of(hub, args[3:], func() bool { return mayUsePubSub(sh, row, args, p) })
+	return push.AudienceOf(hub, args[3:], func() bool { return mayUsePubSub(sh, row, args, p) })
 }
 
 // mayUsePubSub reports whether a script's source or arguments name PUBLISH, SPUBLISH or PUBSUB.
@@ -18,7 +18,7 @@ func mayUsePubSub(sh *node.Shard, row *command.Command, args [][]byte, p *script
 	if row.ByFunction() {
 		p = command.FunctionLibrary(sh.Engine.Keys().Libraries(), args[1])
 	}
-	return audience.MentionsPubSub(p, args[3:])
+	return push.MentionsPubSub(p, args[3:])
 }
 
 // mayPublish reports whether a command runs a script that may publish messages. sh is the local replica of its shard, or nil.

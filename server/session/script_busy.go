@@ -1,13 +1,14 @@
 package session
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/script"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -17,6 +18,10 @@ import (
 // busyScriptReply is the reply to a dropped call, which a client that has only half-closed its connection still reads.
 const busyScriptReply = "BUSY An earlier call of this script is still running, and the connection was closed. This call had no effect."
 
+// stoppedScriptReply is the reply to a call that node.Shard.ScriptRefusal refuses.
+const stoppedScriptReply = "ERR An earlier call of this script was stopped at a limit, so it is refused for another %d seconds. " +
+	"This call had no effect. Split its work, or raise script-max-steps or script-max-memory."
+
 // busyScriptWait is the state of a wait for the end of a script.
 type busyScriptWait struct {
 	shard  *node.Shard
@@ -25,14 +30,18 @@ type busyScriptWait struct {
 
 var forBusyScript = &waitKind{name: "script", charged: waits.OtherCommand, poll: func(s *session, state any, _ time.Time) bool {
 	x := state.(busyScriptWait)
-	return s.hungUp || x.shard.Internal().BusyScript() != x.script
+	return s.hungUp || x.shard.BusyScript() != x.script
 }}
 
-// awaitBusyScript holds back or drops a write that calls the script with which its shard is busy.
+// awaitBusyScript holds back or drops a write that calls the script with which its shard is busy. It refuses one that calls a
+// script which the shard has just undone.
 func (s *session) awaitBusyScript(r *request, ls *loopShard) step {
-	busy := ls.shard.Internal().BusyScript()
+	if left := ls.shard.ScriptRefusal(r.callsStopped); left > 0 {
+		return s.reject(r, fmt.Sprintf(stoppedScriptReply, (left+time.Second-1)/time.Second))
+	}
+	busy := ls.shard.BusyScript()
 	switch {
-	case busy == nil || !r.calls(busy):
+	case busy == nil || !r.calls(busy.Function, busy.Name, nil):
 		return proceed
 	case s.hungUp:
 		return s.reject(r, busyScriptReply)
@@ -41,16 +50,26 @@ func (s *session) awaitBusyScript(r *request, ls *loopShard) step {
 	return retry
 }
 
-// calls reports whether the request, or a command of its transaction, calls the given script or function.
-func (r *request) calls(running *keyspace.LongScript) bool {
-	matches := func(row *command.Command, args [][]byte, p *script.Program) bool {
+// callsStopped is calls for a script that has been undone.
+func (r *request) callsStopped(s *keyspace.StoppedScript, anyKeys bool) bool {
+	if anyKeys {
+		return r.calls(s.Function, s.Name, nil)
+	}
+	return r.calls(s.Function, s.Name, &s.Keys)
+}
+
+// calls reports whether the request, or a command of its transaction, calls the given script or function. keys is the
+// command.ScriptKeysDigest that the call must have, or nil.
+func (r *request) calls(function bool, name string, keys *uint64) bool {
+	matches := func(row *command.Command, db int, args [][]byte, p *script.Program) bool {
+		isNamed := !function && p != nil && p.Hash == name
 		if row.ByFunction() {
-			return running.Function && string(args[1]) == running.Name
+			isNamed = function && string(args[1]) == name
 		}
-		return !running.Function && p != nil && p.Hash == running.Name
+		return isNamed && (keys == nil || *keys == command.ScriptKeysDigest(db, args))
 	}
 	if r.exec == nil {
-		return matches(r.entry.Row, r.args, r.program)
+		return matches(r.entry.Row, r.db, r.args, r.program)
 	}
-	return slices.ContainsFunc(r.exec.steps, func(q execStep) bool { return matches(q.Entry.Row, q.Args, q.Program) })
+	return slices.ContainsFunc(r.exec.steps, func(q execStep) bool { return matches(q.Entry.Row, q.db, q.Args, q.Program) })
 }

@@ -3,12 +3,13 @@ package session
 import (
 	"time"
 
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/internal/forwarding/traffic"
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/internal/platform/process"
+	"github.com/larder-db/larder/server/internal/tracking"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/commandlog"
-	"github.com/larder-db/larder/server/session/internal/monitor"
-	"github.com/larder-db/larder/server/session/internal/tracking"
-	"github.com/larder-db/larder/server/session/internal/trafficprobe"
+	"github.com/larder-db/larder/server/session/internal/push"
 )
 
 // scriptCalls collects the commands that scripts call, for INFO, SLOWLOG and MONITOR on the node that replies. The
@@ -16,28 +17,29 @@ import (
 type scriptCalls struct {
 	host     *Host
 	begun    time.Duration         // start of the current command
+	db       int                   // selected before the current command
 	caught   bool                  // see Catching
 	reads    *tracking.ScriptReads // tracks the keys that are read, or nil
-	probe    *trafficprobe.Probe   // examines the calls, or nil
+	probe    *traffic.Probe        // examines the calls, or nil
 	viewTime time.Duration         // see tracking.ScriptReads.Add
-	stats    map[*Entry]*CommandStat
+	stats    map[*Entry]*stats.CommandStat
 	codes    []string // error codes
-	slow     []SlowEntry
-	lines    monitor.ScriptLines
+	slow     []stats.SlowEntry
+	lines    push.ScriptLines
 }
 
 // maxCallCodes limits the error codes that are collected for one reply.
 const maxCallCodes = 1 << 16
 
 // Calling implements resp.Calls.
-func (c *scriptCalls) Calling() { c.begun, c.caught = node.Monotonic(), false }
+func (c *scriptCalls) Calling(db int) { c.begun, c.db, c.caught = process.Uptime(), db, false }
 
 // Catching records that the script handles the errors of the current command.
 func (c *scriptCalls) Catching() { c.caught = true }
 
 // Called implements resp.Calls.
 func (c *scriptCalls) Called(db int, args [][]byte, ran bool, failure string) {
-	took := node.Monotonic() - c.begun
+	took := process.Uptime() - c.begun
 	if failure != "" && len(c.codes) < maxCallCodes {
 		c.codes = append(c.codes, resp.ErrorCodeOf(failure))
 	}
@@ -58,27 +60,30 @@ func (c *scriptCalls) Called(db int, args [][]byte, ran bool, failure string) {
 		stat.Rejected++
 		return
 	}
+	if e.namesDatabases {
+		c.host.Node.Combined.Add(traffic.DatabasesOf(e.callIn(c.db, args)).Union(keyspace.DatabasesOf(c.db)))
+	}
 	if c.reads != nil {
 		c.reads.Add(e.Row, args, c.viewTime)
 	}
 	stat.Calls++
 	stat.Record(took, failure != "")
-	if v := c.host.Config.Load(); commandlog.IsSlow(took, v) {
+	if v := c.host.Config.Load(); stats.IsSlow(took, v) {
 		// the address that redis-server reports
-		c.recordSlow(SlowEntry{At: time.Now(), Took: took, Args: commandlog.Truncate(args, v), Addr: "?:0"})
+		c.recordSlow(stats.SlowEntry{At: time.Now(), Took: took, Args: stats.TruncateArgs(args, v), Addr: "?:0"})
 	}
 	if c.host.monitors.Any() && c.lines.HasRoom() {
 		c.lines.Add(time.Now(), db, monitorArgs(e, args))
 	}
 }
 
-func (c *scriptCalls) statOf(e *Entry) *CommandStat {
+func (c *scriptCalls) statOf(e *Entry) *stats.CommandStat {
 	stat := c.stats[e]
 	if stat == nil {
 		if c.stats == nil {
-			c.stats = map[*Entry]*CommandStat{}
+			c.stats = map[*Entry]*stats.CommandStat{}
 		}
-		stat = &CommandStat{}
+		stat = &stats.CommandStat{}
 		c.stats[e] = stat
 	}
 	return stat
@@ -97,8 +102,8 @@ func (c *scriptCalls) add(other *scriptCalls) {
 }
 
 // recordSlow collects a slow command. It discards old ones that would not fit into the slow log.
-func (c *scriptCalls) recordSlow(e SlowEntry) {
-	if most := commandlog.Capacity(c.host.Config.Load().SlowlogMaxLen); len(c.slow) >= 2*max(most, 1) {
+func (c *scriptCalls) recordSlow(e stats.SlowEntry) {
+	if most := stats.LogCapacity(c.host.Config.Load().SlowlogMaxLen); len(c.slow) >= 2*max(most, 1) {
 		c.slow = append(c.slow[:0], c.slow[len(c.slow)-most:]...)
 	}
 	c.slow = append(c.slow, e)

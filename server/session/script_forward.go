@@ -7,8 +7,8 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/script"
-	"github.com/larder-db/larder/server/internal/waits"
-	"github.com/larder-db/larder/server/session/internal/scriptcache"
+	"github.com/larder-db/larder/server/internal/observe/waits"
+	"github.com/larder-db/larder/server/internal/scriptcache"
 )
 
 // Each node has its own script cache. A client whose server fails loses its connection and then loads its scripts
@@ -47,7 +47,7 @@ func (x *forwardedScripts) record(h *Host, e *Entry, args [][]byte) {
 		x.addSource(h, args[2], scriptcache.Loaded)
 	case e.Name == "script|flush":
 		h.Scripts.Flush()
-		h.Node.Internal().FlushCompiledScripts()
+		h.Node.FlushCompiledScripts()
 	}
 }
 

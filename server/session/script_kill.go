@@ -11,8 +11,8 @@ type KillOutcome int
 
 const (
 	NotBusy    KillOutcome = iota // no script was running, or it ended by itself
-	Killed                        // a script was stopped before its first write
-	Unkillable                    // a script has written or is part of a transaction, and is still running
+	Killed                        // a script was stopped, and has no effect
+	Unkillable                    // a script is still running, because this node cannot stop it
 )
 
 const (
@@ -28,7 +28,7 @@ func (h *Host) KillInLog(functions bool) (wait func() KillOutcome) {
 	var waits []func() KillOutcome
 	for _, sh := range h.Node.Local() {
 		progress := sh.Engine.Keys().LongScripts()
-		yields := progress.Yields.Load()
+		yields := progress.Yields.Load() + progress.Stops.Load()
 		if current := progress.Current.Load(); current != nil && current.Function == functions {
 			waits = append(waits, func() KillOutcome { return h.awaitYield(sh, yields) })
 		}
@@ -48,17 +48,17 @@ func (h *Host) KillInLog(functions bool) (wait func() KillOutcome) {
 	}
 }
 
-// awaitYield waits until the script that a shard is applying yields, writes or ends. yields is the shard's number of
-// yields from before the script was seen.
+// awaitYield waits until the script that a shard is applying yields or ends, and stops it if it cannot yield. yields is the shard's
+// number of yields and stops from before the script was seen.
 func (h *Host) awaitYield(sh *node.Shard, yields uint64) KillOutcome {
 	progress := sh.Engine.Keys().LongScripts()
 	for end := time.Now().Add(killTimeout); ; time.Sleep(killPollInterval) {
 		switch current := progress.Current.Load(); {
-		case progress.Yields.Load() != yields:
+		case progress.Yields.Load()+progress.Stops.Load() != yields:
 			return Killed
 		case current == nil:
 			return NotBusy
-		case !current.MayYield || h.Workers.Ending() || time.Now().After(end):
+		case !current.MayYield && !sh.KillScript(current) || h.Workers.Ending() || time.Now().After(end):
 			return Unkillable
 		}
 	}

@@ -3,7 +3,7 @@ package session
 import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/script"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // loggedScript rewrites a script command into its form in the log: with the source in place of the hash, and with this
@@ -14,23 +14,21 @@ func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args
 		return row, args
 	}
 	o := options | ls.shard.ScriptOptionsIn(db)
-	o = withHeadroom(o|ls.shard.Internal().DrainOption(db, o), s.identity.IsWorker())
+	o = withHeadroom(o|ls.shard.DrainOption(db, o), s.identity.IsWorker())
 	if s.inCluster() {
 		o |= command.InCluster
-		if s.host.Node.Internal().Supports(command.ScriptNodeStateLevel) && s.host.servesOtherShards(ls.shard) {
+		if s.host.servesOtherShards(ls.shard) {
 			o |= command.SeveralShards
 		}
-	} else if !s.host.Node.Routing.Load().IsWhole(db) && s.host.Node.Internal().Supports(command.SpreadLevel) {
+	} else if !s.host.Node.Routing.Load().IsWhole(db) {
 		o |= command.SeveralShards
 	}
 	v := s.host.Config.Load()
-	if v.ScriptMaxSteps == 0 && s.host.Node.Internal().Supports(command.FinishesWritesLevel) {
+	if v.ScriptMaxSteps == 0 {
 		o |= command.FinishesWrites
 	}
 	loggedRow, logged := command.LoggedScriptWithBudget(row, args, p, o, s.identity.ScriptLimits(), v.ScriptSteps(), v.ScriptMemory())
-	if s.host.Node.Internal().Supports(command.ScriptNodeStateLevel) {
-		command.SetAudience(logged, audienceOf(s.host.Messages, ls.shard, row, args, p))
-	}
+	command.SetAudience(logged, audienceOf(s.host.Messages, ls.shard, row, args, p))
 	return loggedRow, logged
 }
 
@@ -52,6 +50,6 @@ func (ls *loopShard) abbreviate(w *write) ([][]byte, command.Abbreviations) {
 	if w.row.Flags&command.RunsScript == 0 && w.row != command.Exec() {
 		return w.args, nil
 	}
-	a := command.Abbreviator{Keys: ls.shard.Engine.Keys(), Now: node.Monotonic(), Limits: ls.loop.host.Node.Internal().Supports(command.HashedLimitsLevel)}
+	a := command.Abbreviator{Keys: ls.shard.Engine.Keys(), Now: process.Uptime()}
 	return a.Abbreviate(w.row, w.args)
 }

@@ -5,7 +5,7 @@ import (
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/scriptpace"
+	"github.com/larder-db/larder/server/session/internal/readplan"
 )
 
 // On a node of Redis Cluster, a script that declares no keys may use any slot that the node serves. If this node serves
@@ -45,7 +45,7 @@ func (s *session) locateScript(r *request) bool {
 	}
 	probe.Args = resp.CloneArgs(probe.Args)
 	v, workers, w := s.host.Config.Load(), s.host.Workers, s.block(forWork, nil)
-	budget := script.Budget{Steps: int(min(v.ScriptSteps(), scriptpace.UsualAllowance)), Bytes: int(v.ScriptMemory() / int64(workers.LongScripts.Size()))}
+	budget := script.Budget{Steps: int(min(v.ScriptSteps(), readplan.UsualAllowance)), Bytes: int(v.ScriptMemory() / int64(workers.LongScripts.Size()))}
 	workers.LongScripts.Go(nil, func() {
 		slot, _ := probe.FirstSlot(budget)
 		s.loop.transport.Post(func() { w.answer(func() { r.scriptRoute = scriptRoute{slot >= 0, slot, true} }) })
@@ -63,7 +63,7 @@ func (s *session) newProbe(row *command.Command, args [][]byte, p *script.Progra
 	if ls == nil || r.Sole != nil || !s.readOnly && !s.host.servesOtherShards(ls.shard) {
 		return nil
 	}
-	probe := &command.Probe{Program: p, Args: args[3:], Limits: s.identity.ScriptLimits(), Now: s.host.Node.Internal().Now().UnixMilli()}
+	probe := &command.Probe{Program: p, Args: args[3:], Limits: s.identity.ScriptLimits(), Now: s.host.Node.Now().UnixMilli()}
 	if row.ByFunction() {
 		probe.Program, probe.Function = command.FunctionLibrary(ls.shard.Engine.Keys().Libraries(), args[1]), string(args[1])
 	}

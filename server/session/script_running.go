@@ -7,7 +7,8 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/script"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
+	"github.com/larder-db/larder/server/internal/platform/workers"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -27,7 +28,7 @@ type RunningScript struct {
 	Args     [][]byte // as sent by the client
 	Begun    time.Time
 
-	workers    *Workers
+	workers    *workers.Pools
 	shard      *node.Shard
 	stopReason atomic.Pointer[error]
 }

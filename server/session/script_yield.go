@@ -7,13 +7,13 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/scriptpace"
+	"github.com/larder-db/larder/server/session/internal/readplan"
 )
 
 // A script in a batch yields if it runs long before its first write (engine/command/scripts_yield.go). Its session then
 // runs it on a worker. If it attempts a write there, it returns to the log with an allowance that is large enough.
 //
-// Package scriptpace decides the allowance, and whether later commands wait. If a script yields after they have overtaken it, its
+// Package readplan decides the allowance, and whether later commands wait. If a script yields after they have overtaken it, its
 // client gets TRYAGAIN.
 
 // batchedScript is a session's state for the script that it last added to a batch.
@@ -22,19 +22,19 @@ type batchedScript struct {
 	commandCount uint64  // the session's commandCount, including the script
 	kills        uint64  // Running.killRequests when the script was added
 	commandName  []byte  // as sent by the client
-	pace         scriptpace.Client
+	pace         readplan.ScriptClient
 }
 
 // scriptName returns the name of the script or function that the request runs.
-func (r *request) scriptName() scriptpace.Name {
+func (r *request) scriptName() readplan.ScriptName {
 	if r.entry.Row.ByFunction() {
-		return scriptpace.Name{Function: true, Text: string(r.args[1])}
+		return readplan.ScriptName{Function: true, Text: string(r.args[1])}
 	}
-	return scriptpace.Name{Text: hashOf(r.program)}
+	return readplan.ScriptName{Text: hashOf(r.program)}
 }
 
 // noteBatchedScript records a script that has become the session's latest call.
-func (s *session) noteBatchedScript(r *request, plan scriptpace.Plan) {
+func (s *session) noteBatchedScript(r *request, plan readplan.ScriptPlan) {
 	if r.delivery != inSequence { // the attempt has not reached a batch
 		return
 	}
@@ -56,12 +56,12 @@ func (b *batch) handleYield(i int) bool {
 	n := &b.pending[i]
 	s, row := n.session, n.entry.Row
 	args := resp.CloneArgs(command.Unlogged(b.argsOf(i)))
-	name := scriptpace.Name{Function: row.ByFunction(), Text: string(args[1])}
+	name := readplan.ScriptName{Function: row.ByFunction(), Text: string(args[1])}
 	if !name.Function && !strings.HasPrefix(string(args[0]), "EVALSHA") {
 		name.Text = script.Hash(args[1])
 	}
 	b.loop.scriptRatings.Rate(name, false)
-	if n.stream != nil && !s.closed && s.host.protectsReads() { // the call's tag has not protected the earlier replies
+	if n.stream != nil && !s.closed { // the call's tag has not protected the earlier replies
 		n.stream.RequireReceipt()
 	}
 	if s.closed || s.script.request.seq != n.seq || s.commandCount > s.script.commandCount {

@@ -8,15 +8,15 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/access/accounts"
+	"github.com/larder-db/larder/server/internal/forwarding/origin"
+	"github.com/larder-db/larder/server/internal/forwarding/traffic"
 	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/accounts"
 	"github.com/larder-db/larder/server/session/internal/acks"
 	"github.com/larder-db/larder/server/session/internal/coldkeys"
 	"github.com/larder-db/larder/server/session/internal/fieldsets"
-	"github.com/larder-db/larder/server/session/internal/origin"
 	"github.com/larder-db/larder/server/session/internal/responses"
-	"github.com/larder-db/larder/server/session/internal/trafficprobe"
 	"github.com/larder-db/larder/server/session/internal/witness"
 	"github.com/larder-db/larder/server/transport"
 )
@@ -32,11 +32,14 @@ type session struct {
 	loop *Loop
 	host *Host
 
-	db       int
-	resp3    bool
-	readOnly bool // READONLY: replicas may answer
-	port     PortKind
-	duties   origin.Duties // as origin has determined them
+	db          int
+	hasSelected bool   // SELECT has chosen db; see afterLogin
+	placedUser  string // the user for whom afterLogin has chosen db
+	resp3       bool
+	readOnly    bool // READONLY: replicas may answer
+	takesJobs   bool // it has sent a command with which workers wait for jobs
+	port        PortKind
+	duties      origin.Duties // as origin has determined them
 
 	// These parts are defined in session_state.go. The first ones are used by every command.
 	identityState    // authentication
@@ -59,7 +62,7 @@ type session struct {
 	flow       fairness.Flow
 	client     Traits
 
-	traffic   trafficprobe.Observer
+	traffic   traffic.Observer
 	fieldsets fieldsets.Table
 	limits    resp.Limits
 }
@@ -76,17 +79,31 @@ func (h *Host) newSession(c *transport.Conn) *session {
 	s.port = portKindOf(c, v.ExtraPorts)
 	s.commands = l.finders.of(h.Table, s.port, !s.duties.Translates)
 	s.listener.Init(l.subscribers, subscriber{s}, s.port == SentinelPort)
-	login, _ := c.User.(*Login)
+	login, _ := c.User.(*accounts.Login)
 	if login == nil && s.port == SentinelPort && h.Embedded.HasOpenSentinel() {
 		login = h.OwnLogin()
 	}
-	s.identity = h.Accounts.Connect(c.Trusted(), login)
+	s.identity = h.Accounts.Connect(loginOrigin(c), login)
 	s.timing.Init(&l.timing, timedClient{s}, c.Trusted())
 	s.limits = parserLimits(v, &s.identity)
+	s.afterLogin()
 	s.client.connectedAt = c.Loop().Now()
-	s.pipeline.Known = h.slotHistory.Now()
+	if h.Node.Clustered {
+		s.knownEpoch = h.observeSlots().Now()
+	}
 	l.sessions[c.ID()] = s
 	return s
+}
+
+// loginOrigin returns where a connection comes from.
+func loginOrigin(c *transport.Conn) accounts.Origin {
+	switch {
+	case c.Trusted():
+		return accounts.Peer
+	case IsLocal(c.RemoteAddr()):
+		return accounts.ThisMachine
+	}
+	return accounts.OtherMachine
 }
 
 // parserLimits returns the limits on the input of a client.
@@ -127,12 +144,12 @@ func (s *session) reset() {
 	s.tracking.TurnOff()
 	s.endMonitor()
 	s.db, s.resp3, s.readOnly, s.needsNewProof = 0, false, false, true
-	s.client.Name = ""
+	s.client.Name, s.takesJobs, s.hasSelected, s.placedUser = "", false, false, ""
 	s.fieldsets.Clear()
 	s.client.replyOff, s.client.silent, s.client.skipNext = false, false, false
 	s.client.NoEvict, s.client.NoTouch, s.client.ImportSource, s.client.Debugs = false, false, false, false
 	s.identity.Reset(s.commandCount)
-	s.limits.Authenticated = !s.identity.MustLogIn()
+	s.afterLogin()
 }
 
 // Data implements transport.Handler.
@@ -140,19 +157,21 @@ func (s *session) Data(c *transport.Conn) {
 	s.loop.noteInput(c)
 	s.arrivedAt, s.inputForwarded = reads.JustArrived, false
 	s.inputs++
-	s.pipeline.NoteInput(s.commandCount, len(s.pendingCommands) == 0 && s.unfinished() == 0)
+	if s.redirections.Any() {
+		s.examineInput()
+	}
 	s.timing.Open(s.conn)
 	s.resumeCommands()
 }
 
-// EOF implements transport.EOFHandler. Commands that were already received are still answered.
+// EOF implements transport.Handler. Commands that were already received are still answered.
 func (s *session) EOF(*transport.Conn) {
 	s.inputEnded, s.hungUp = true, true
 	s.upstreams.blocked().halfCloseIfBlocked()
 	s.resumeCommands()
 }
 
-// HungUp implements transport.HangUpHandler.
+// HungUp implements transport.Handler.
 func (s *session) HungUp(*transport.Conn) {
 	s.hungUp = true
 	s.upstreams.blocked().halfCloseIfBlocked()
@@ -166,7 +185,7 @@ func (s *session) WorksOnlyForReply() bool {
 	return isPending && !r.silent && !r.mayChangeData() && !s.outlivesClient()
 }
 
-// Drained implements transport.DrainHandler. A client that has used up its output quota resumes only in the next event
+// Drained implements transport.Handler. A client that has used up its output quota resumes only in the next event
 // loop iteration, however quickly it reads.
 func (s *session) Drained(*transport.Conn) {
 	if !s.replies.IsDeferred() {
@@ -243,7 +262,7 @@ func (s *session) resumeCommands() {
 	s.loop.pauseFlow(&s.flow, len(s.pendingCommands) > 0 || s.conn.Parser.Buffered() > 0)
 	s.resuming = false
 	s.conn.Parser.Release() // the transport does this only after Data
-	s.pipeline.SetHasInput(s.conn.Parser.Buffered() > 0)
+	s.hasPartialInput = s.conn.Parser.Buffered() > 0
 	if s.conn.Closing() {
 		return
 	}

@@ -4,13 +4,13 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/reads"
-	"github.com/larder-db/larder/server/session/internal/accounts"
+	"github.com/larder-db/larder/server/internal/access/accounts"
+	"github.com/larder-db/larder/server/internal/tracking"
 	"github.com/larder-db/larder/server/session/internal/batchreads"
 	"github.com/larder-db/larder/server/session/internal/outbox"
 	"github.com/larder-db/larder/server/session/internal/push"
 	"github.com/larder-db/larder/server/session/internal/replies"
 	"github.com/larder-db/larder/server/session/internal/tickets"
-	"github.com/larder-db/larder/server/session/internal/tracking"
 	"github.com/larder-db/larder/server/session/internal/viewread"
 )
 

@@ -7,12 +7,12 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/rights"
-	"github.com/larder-db/larder/server/acl"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/access/accounts"
+	"github.com/larder-db/larder/server/internal/access/acl"
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/accounts"
 	"github.com/larder-db/larder/server/session/internal/responses"
-	"github.com/larder-db/larder/server/session/internal/stats"
 )
 
 // The first stage has the rules that apply once to a request, however often it is attempted. start precedes the first attempt.
@@ -39,7 +39,7 @@ func (s *session) start(r *request) step {
 	if s.origin != nil {
 		r.takeHeaders(s.origin, s.multi, s.watches.local != nil)
 	}
-	if r.entry != nil && r.entry.takesTicket && s.assignTicket(r) == finished {
+	if e := r.entry; e != nil && (e.takesJobs || e.takesTicket) && s.startPop(r) == finished {
 		return finished
 	}
 	if r.user.Quota != (acl.Quota{}) {

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/waits"
-	"github.com/larder-db/larder/server/session/internal/commandlog"
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 )
 
 // This file fills the logs of COMMANDLOG. They omit server commands that use Gather or Client.Work, such as CLIENT LIST and CONFIG SET.
@@ -15,8 +15,11 @@ import (
 // ConsoleName is the client name of the console's connections. It also reaches the leader with forwarded commands.
 const ConsoleName = "console"
 
-// consoleScans are the commands with which the console browses keys and asks other nodes. They would push the applications' commands out of the slow log.
-var consoleScans = map[string]bool{"scan": true, "hscan": true, "sscan": true, "randomkey": true, "dbsize": true, "memory|usage": true, "latency|doctor": true}
+// consoleScans are the commands with which the console browses keys and polls the nodes. They would push the applications' commands out of the slow log.
+var consoleScans = map[string]bool{
+	"scan": true, "hscan": true, "sscan": true, "randomkey": true, "dbsize": true, "memory|usage": true,
+	"info": true, "latency|doctor": true, "slowlog|get": true, "client|list": true, "acl|list": true, "acl|log": true,
+}
 
 // isConsoleScan reports whether a command of the client with a name is one of consoleScans.
 func isConsoleScan(client string, e *Entry) bool {
@@ -24,19 +27,19 @@ func isConsoleScan(client string, e *Entry) bool {
 }
 
 // logLimits updates and returns the thresholds of the logs. It is called before a session runs commands, and after each command.
-func (l *Loop) logLimits() *commandlog.Limits {
+func (l *Loop) logLimits() *stats.LogLimits {
 	if v := l.host.Config.Load(); v != l.thresholds.Config {
-		l.thresholds = commandlog.LimitsOf(v)
+		l.thresholds = stats.LogLimitsOf(v)
 	}
 	return &l.thresholds
 }
 
 // logIfLarge adds a request to the log of large requests if it belongs there. The client's node logs it on arrival.
-func (s *session) logIfLarge(r *request, limits *commandlog.Limits) {
+func (s *session) logIfLarge(r *request, limits *stats.LogLimits) {
 	if r.entry == nil || r.entry.Container() || r.isExec() || !r.entry.Row.ArityOK(len(r.args)) || !s.duties.Reports || s.identity.MustLogIn() {
 		return
 	}
-	if size := commandlog.EncodedSize(r.args); size >= limits.LargeRequest {
+	if size := stats.EncodedSize(r.args); size >= limits.LargeRequest {
 		entry := r.entry.logEntry(r.args, Client{s}.Addr(), s.client.Name, limits.Config)
 		entry.Bytes = size
 		s.host.LargeRequests.Add(entry, limits.Config.LargeRequestMaxLen)
@@ -45,7 +48,7 @@ func (s *session) logIfLarge(r *request, limits *commandlog.Limits) {
 
 // logOutlier adds a command that has ended to the slow log and the log of large replies, as far as it belongs there. late is its
 // response if that needs a diagnosis, and otherwise nil.
-func (s *session) logOutlier(c *call, o *outcome, late *waits.Response, replyBytes int64, limits *commandlog.Limits) {
+func (s *session) logOutlier(c *call, o *outcome, late *waits.Response, replyBytes int64, limits *stats.LogLimits) {
 	var waited slowWait
 	if late != nil {
 		waited = s.diagnose(late, c, o, limits.Waits)
@@ -86,12 +89,12 @@ func (x *execution) hasReplyOf(bytes int64) bool {
 }
 
 // logEntry describes a command of a client, with secrets redacted. Without args, the entry has only the command's name.
-func (e *Entry) logEntry(args [][]byte, addr, name string, v *config.Values) SlowEntry {
-	entry := SlowEntry{At: time.Now(), Addr: addr, Name: name}
+func (e *Entry) logEntry(args [][]byte, addr, name string, v *config.Values) stats.SlowEntry {
+	entry := stats.SlowEntry{At: time.Now(), Addr: addr, Name: name}
 	if args == nil || e.Row.Name == execName {
 		entry.Args = strings.Split(strings.ToUpper(e.Name), "|")
 	} else {
-		entry.Args = commandlog.Truncate(redact(e, args), v)
+		entry.Args = stats.TruncateArgs(redact(e, args), v)
 	}
 	return entry
 }

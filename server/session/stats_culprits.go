@@ -6,8 +6,8 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/waits"
-	"github.com/larder-db/larder/server/session/internal/commandlog"
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 )
 
 // This file reports the commands and the clients that may have delayed others.
@@ -15,8 +15,8 @@ import (
 // reportActivity is called on each tick.
 func (l *Loop) reportActivity() {
 	activity := l.timing.TakeActivity()
-	activity.Tasks = l.host.Node.Internal().Scheduler().TakeActive()
-	l.host.Node.Internal().Waits().NoteActivity(activity, l.readClock())
+	activity.Tasks = l.host.Node.Scheduler().TakeActive()
+	l.host.Node.Waits().NoteActivity(activity, l.readClock())
 }
 
 // summarize describes a call with the given arguments, which may be nil. For a transaction, it adds the slowest command.
@@ -27,7 +27,7 @@ func (c *call) summarize(args [][]byte, client waits.Client, v *config.Values) w
 		summary.Name += " with " + strings.ToUpper(step.Entry.Name)
 		summary.DB, row, args = step.db, step.Entry.Row, step.Args
 	}
-	commandlog.Summarize(&summary, row, args, v)
+	stats.Summarize(&summary, row, args, v)
 	return summary
 }
 
@@ -69,6 +69,6 @@ func (b *batch) reportLongestCall() {
 	}
 	if took >= waits.MinLongCommand {
 		summary := n.summarize(command.Unlogged(b.argsOf(longest)), timedClient{n.session}.Identify(), b.loop.host.Config.Load())
-		b.loop.host.Node.Internal().Waits().NoteCommand(waits.LongCommand{Command: summary, Took: took, Ended: ended, Alongside: max(inLongCalls-n.took, 0), InLog: true})
+		b.loop.host.Node.Waits().NoteCommand(waits.LongCommand{Command: summary, Took: took, Ended: ended, Alongside: max(inLongCalls-n.took, 0), InLog: true})
 	}
 }

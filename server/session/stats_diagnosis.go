@@ -15,9 +15,9 @@ import (
 
 	"github.com/larder-db/larder/internal/replyio"
 	"github.com/larder-db/larder/internal/sys/cgroup"
-	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
-	"github.com/larder-db/larder/server/internal/waits"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
+	"github.com/larder-db/larder/server/internal/observe/waits"
+	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/resp"
 )
 
@@ -33,7 +33,7 @@ func (s *session) diagnose(r *waits.Response, c *call, o *outcome, limits waits.
 	if !accessesData || r.Class == waits.Other || c.status == queued {
 		return slowWait{}
 	}
-	now, recorder := s.loop.now(), s.host.Node.Internal().Waits()
+	now, recorder := s.loop.now(), s.host.Node.Waits()
 	summarize := func() waits.Command {
 		return c.summarize(o.arguments(), timedClient{s}.Identify(), s.host.Config.Load())
 	}
@@ -78,9 +78,9 @@ func (c Client) MayUseSlowLog(subcommand string) bool {
 }
 
 func (h *Host) diagnosis(private, askLeaders bool) string {
-	n := h.Node.Internal()
+	n := h.Node
 	report := waits.Report{
-		Now: time.Now(), Stats: n.Waits().Stats(), Periods: n.Waits().Periods(node.Monotonic()), Running: n.RunningCommands(),
+		Now: time.Now(), Stats: n.Waits().Stats(), Periods: n.Waits().Periods(process.Uptime()), Running: n.RunningCommands(),
 		Scheduling: waits.SchedulingLatency(), Throttled: cgroup.ThrottledTime(os.DirFS("/")), Private: private,
 	}
 	if askLeaders && h.Forwarding != nil && slices.ContainsFunc(report.Periods, waits.Period.NeedsLeader) {
@@ -90,7 +90,7 @@ func (h *Host) diagnosis(private, askLeaders bool) string {
 }
 
 const (
-	// periodsCommand asks another node for its periods of slow requests. Releases before 0.12.0 close the connection.
+	// periodsCommand asks another node for its periods of slow requests.
 	periodsCommand = "LARDER.PERIODS"
 	periodsTimeout = 500 * time.Millisecond
 	maxPeriodBytes = 1 << 20
@@ -98,9 +98,9 @@ const (
 
 // servePeriods runs periodsCommand.
 func (h *Host) servePeriods(w *resp.Writer) {
-	n := h.Node.Internal()
+	n := h.Node
 	running := n.RunningCommands() // first, so that a command that ends now is in one of the lists
-	periods := n.Waits().Periods(node.Monotonic())
+	periods := n.Waits().Periods(process.Uptime())
 	for _, c := range running {
 		periods = append(periods, c.Period())
 	}
@@ -117,8 +117,8 @@ func (h *Host) periodsOfLeaders() []waits.LeaderPeriods {
 	ctx, cancel := context.WithTimeout(h.Forwarding.uplinks.Context(), periodsTimeout)
 	defer cancel()
 	m := h.Topology.Map()
-	leaders := slices.DeleteFunc(slices.Clone(m.Nodes), func(n node.ClusterNode) bool {
-		leads := slices.ContainsFunc(m.Shards, func(sh node.ClusterShard) bool { return sh.Led && sh.Leader == n.ID })
+	leaders := slices.DeleteFunc(slices.Clone(m.Nodes), func(n membership.ClusterNode) bool {
+		leads := slices.ContainsFunc(m.Shards, func(sh membership.ClusterShard) bool { return sh.Led && sh.Leader == n.ID })
 		return !leads || n.ID == h.Forwarding.self
 	})
 	results := make([]waits.LeaderPeriods, len(leaders))
@@ -137,7 +137,7 @@ func (h *Host) fetchPeriods(ctx context.Context, nodeID string) (periods []waits
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { _ = conn.Close() }) // the caller cancels ctx in any case
-	if _, err := conn.Write(dispatch.AppendCommand(nil, []string{periodsCommand})); err != nil {
+	if _, err := conn.Write(replyio.AppendCommand(nil, periodsCommand)); err != nil {
 		return nil, err
 	}
 	in := bufio.NewReader(conn)

@@ -5,8 +5,8 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/hotkeys"
-	"github.com/larder-db/larder/server/session/internal/commandlog"
+	"github.com/larder-db/larder/server/internal/observe/hotkeys"
+	"github.com/larder-db/larder/server/internal/observe/stats"
 )
 
 // ConfigureHotKeys applies the hotkeys directives.
@@ -25,7 +25,7 @@ func (l *Loop) countKeys(counts uint32, db int, e *Entry, args [][]byte, took ti
 	if !whole {
 		return
 	}
-	l.hotKeys.Add(counts, db, args, places, hotkeys.Cost{Time: took, Bytes: uint64(commandlog.EncodedSize(args)) + uint64(reply)})
+	l.hotKeys.Add(counts, db, args, places, hotkeys.Cost{Time: took, Bytes: uint64(stats.EncodedSize(args)) + uint64(reply)})
 }
 
 // HotKeysWindow returns the loop's last window of key counts. It must run on the loop.

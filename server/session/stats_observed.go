@@ -1,22 +1,23 @@
 package session
 
 import (
-	"github.com/larder-db/larder/server/hotkeys"
+	"github.com/larder-db/larder/server/internal/observe/hotkeys"
+	"github.com/larder-db/larder/server/internal/observe/stats"
 	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/resp"
 )
 
 // observedStats has the statistics that INFO and the metrics need from all event loops. A loop may be waiting for a shard.
 type observedStats struct {
-	totals     background.Published[Totals]
+	totals     background.Published[stats.Totals]
 	hotKeys    background.Published[[]hotkeys.Window]
 	usageFlush background.Published[[]struct{}] // its results are in the accounts
 }
 
 func (o *observedStats) init(h *Host) {
-	busy := func() bool { return h.Node.Internal().HasBusyShard() }
+	busy := func() bool { return h.Node.HasBusyShard() }
 	o.totals.Init(h.Totals, busy)
-	o.totals.Set(Totals{Stats: make([]CommandStat, len(h.Table.Names))})
+	o.totals.Set(stats.Totals{Stats: make([]stats.CommandStat, len(h.Table.Names))})
 	o.usageFlush.Init(h.flushUsage, busy)
 	o.hotKeys.Init(func() []hotkeys.Window { return Ask(h, (*Loop).HotKeysWindow) }, busy)
 }
@@ -28,7 +29,7 @@ func (o *observedStats) close() {
 }
 
 // ObservedTotals is like Totals, but returns the last result instead of waiting for a busy shard.
-func (h *Host) ObservedTotals() Totals { return h.observed.totals.Get() }
+func (h *Host) ObservedTotals() stats.Totals { return h.observed.totals.Get() }
 
 // ObservedHotKeys returns the last window of key counts of each loop, without waiting for a busy shard.
 func (h *Host) ObservedHotKeys() []hotkeys.Window { return h.observed.hotKeys.Get() }

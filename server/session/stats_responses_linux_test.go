@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -28,7 +28,7 @@ func TestResponseTimesIncludeTheSocket(t *testing.T) {
 		time.Sleep(blocked)
 	})
 	c.Want("$-1\r\n")
-	stats := ts.host.Node.Internal().Waits().Stats()
+	stats := ts.host.Node.Waits().Stats()
 	if reads := stats.Responses[waits.Read].Count(); reads != 2 || stats.Waited[waits.CPU] < blocked.Seconds()/2 {
 		t.Errorf("%d reads have waited for %v s, want 2 and at least %v for the loop", reads, stats.Waited, blocked/2)
 	}

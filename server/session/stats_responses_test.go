@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/servertest"
 )
 

@@ -3,7 +3,7 @@ package session
 import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/slotstats"
-	"github.com/larder-db/larder/server/session/internal/commandlog"
+	"github.com/larder-db/larder/server/internal/observe/stats"
 )
 
 // sampleSlot passes a request to the estimates of each slot's load. One key, chosen at random, stands for the whole request.
@@ -22,7 +22,7 @@ func (l *Loop) sampleSlot(r *request) {
 	l.slotSampler.Add(r.db, keyspace.Slot(key), key, e.Own == nil && !e.Row.IsRead())
 }
 
-func (l *Loop) flushSlotSamples() { l.host.Node.Internal().FlushSlotSamples(&l.slotSampler) }
+func (l *Loop) flushSlotSamples() { l.host.Node.FlushSlotSamples(&l.slotSampler) }
 
 // countSlot adds a command that has run on this node to the counters of CLUSTER SLOT-STATS.
 func (l *Loop) countSlot(e *Entry, o *outcome, replyBytes int) {
@@ -44,9 +44,9 @@ func (l *Loop) countSlot(e *Entry, o *outcome, replyBytes int) {
 		u.CPU = max(o.took, 0)
 	}
 	if metrics&slotstats.Network != 0 {
-		u.BytesIn, u.BytesOut = commandlog.EncodedSize(args), int64(replyBytes)
+		u.BytesIn, u.BytesOut = stats.EncodedSize(args), int64(replyBytes)
 	}
-	l.host.Node.Internal().SlotCounters().Add(keyspace.Slot(key), u)
+	l.host.Node.SlotCounters().Add(keyspace.Slot(key), u)
 }
 
 // forgetDepartedSlots resets the counters of the slots of which this node no longer has a replica.
@@ -56,5 +56,5 @@ func (l *Loop) forgetDepartedSlots() {
 		return
 	}
 	l.countedRouting = rt
-	l.host.Node.Internal().SlotCounters().Reset(func(slot uint16) bool { return replicaOfSlot(rt, int(slot)) == nil })
+	l.host.Node.SlotCounters().Reset(func(slot uint16) bool { return replicaOfSlot(rt, int(slot)) == nil })
 }

@@ -1,24 +1,24 @@
 package session
 
 import (
-	"github.com/larder-db/larder/server/pubsub"
-	"github.com/larder-db/larder/server/session/internal/stats"
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/internal/pubsub"
 )
 
 // sampleRates records the loop's counters. It is called on each tick.
 func (l *Loop) sampleRates() {
 	t := l.transport.Traffic()
-	now := stats.Rated{RatedIn: t.In, RatedOut: t.Out, RatedTurns: t.Turns, RatedBusy: uint64(t.Busy)}
+	now := stats.Rated{stats.RatedIn: t.In, stats.RatedOut: t.Out, stats.RatedTurns: t.Turns, stats.RatedBusy: uint64(t.Busy)}
 	if l.id == 0 {
 		p := l.host.Node.Member.Traffic()
-		now[RatedPeersIn], now[RatedPeersOut] = uint64(p.In), uint64(p.Out)
+		now[stats.RatedPeersIn], now[stats.RatedPeersOut] = uint64(p.In), uint64(p.Out)
 	}
 	l.metrics.SampleRates(l.transport.Now(), now)
 }
 
 // Totals returns the statistics summed over all loops, which the caller must not modify. It must not be called on a loop.
-func (h *Host) Totals() Totals {
-	t := Totals{Stats: make([]CommandStat, len(h.Table.Names))}
+func (h *Host) Totals() stats.Totals {
+	t := stats.Totals{Stats: make([]stats.CommandStat, len(h.Table.Names))}
 	c := &t.Clients
 	c.Channels, c.Patterns, c.ShardChannels = h.Messages.Count(pubsub.Channel), h.Messages.Count(pubsub.Pattern), h.Messages.Count(pubsub.ShardChannel)
 	for i, l := range Ask(h, (*Loop).Totals) {
@@ -33,7 +33,7 @@ func (h *Host) Totals() Totals {
 }
 
 // Totals returns the loop's statistics. It must run on the loop.
-func (l *Loop) Totals() Totals {
+func (l *Loop) Totals() stats.Totals {
 	t := l.metrics.Totals()
 	t.Traffic, t.Responses = l.transport.Traffic(), l.timing.Sampled()
 	c := &t.Clients

@@ -3,10 +3,10 @@ package session
 import (
 	"time"
 
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/internal/platform/process"
-	"github.com/larder-db/larder/server/internal/waits"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/session/internal/commandlog"
 )
 
 // This file connects sessions, loops and batches to package responses.
@@ -14,11 +14,11 @@ import (
 // timedLoop adapts a loop to responses.Host.
 type timedLoop struct{ l *Loop }
 
-func (timedLoop) ReadClock() time.Duration   { return node.Monotonic() }
+func (timedLoop) ReadClock() time.Duration   { return process.Uptime() }
 func (t timedLoop) TurnStart() time.Duration { return process.UptimeAt(t.l.transport.Now()) }
 
 func (t timedLoop) NoteResponses(took time.Duration, count uint64) {
-	t.l.host.Node.Internal().Scheduler().NoteResponses(t.l.id, took, count)
+	t.l.host.Node.Scheduler().NoteResponses(t.l.id, took, count)
 }
 
 // now returns the latest time that the loop knows without reading the clock.
@@ -28,13 +28,13 @@ func (l *Loop) now() time.Duration { return l.timing.Now() }
 func (l *Loop) readClock() time.Duration { return l.timing.ReadClock() }
 
 // lap returns the time since the previous lap or the start of the current reads, and starts a new lap.
-func (l *Loop) lap() time.Duration { return l.timing.Lap(node.Monotonic()) }
+func (l *Loop) lap() time.Duration { return l.timing.Lap(process.Uptime()) }
 
 // timedClient adapts a session to responses.Client.
 type timedClient struct{ s *session }
 
 func (c timedClient) Identify() waits.Client {
-	return commandlog.Identify(Client(c).Addr(), c.s.client.Name)
+	return stats.Identify(Client(c).Addr(), c.s.client.Name)
 }
 
 func (c timedClient) InLongEntries(w waits.Wait, from, to time.Duration) (longest time.Duration) {
@@ -42,7 +42,7 @@ func (c timedClient) InLongEntries(w waits.Wait, from, to time.Duration) (longes
 	awaited, _ := s.waits.state.(*node.Shard)
 	for _, sh := range s.host.Node.Local() {
 		if w == waits.CPU || sh == awaited { // a proof includes the application of earlier entries
-			longest = max(longest, sh.Internal().Stages().InLongEntries(from, to))
+			longest = max(longest, sh.Stages().InLongEntries(from, to))
 		}
 	}
 	return longest
@@ -64,7 +64,7 @@ type batchTiming struct {
 	loading   time.Duration // for how long Apply had loaded cold data by then
 }
 
-func (b *batch) stages() *waits.Stages { return b.owner.shard.Internal().Stages() }
+func (b *batch) stages() *waits.Stages { return b.owner.shard.Stages() }
 
 // noteFirstCall is called when the first call of the batch begins.
 func (b *batch) noteFirstCall(now time.Duration) {

@@ -4,8 +4,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/internal/platform/process"
+	"github.com/larder-db/larder/server/internal/tracking"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/session/internal/tracking"
 )
 
 // Package tracking implements CLIENT TRACKING. This file connects its table to the shards and the event loops, tracking_client.go
@@ -20,7 +21,7 @@ type Tracking struct {
 }
 
 func newTracking(h *Host, loops int) *Tracking {
-	return &Tracking{host: h, table: tracking.NewTable(trackingHost{h}, loops, node.Monotonic)}
+	return &Tracking{host: h, table: tracking.NewTable(trackingHost{h}, loops, process.Uptime)}
 }
 
 // Figures returns the number of tracking clients, tracked keys, pairs of a key and a client, and BCAST prefixes.

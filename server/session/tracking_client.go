@@ -4,25 +4,19 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
-	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/session/internal/tracking"
+	"github.com/larder-db/larder/server/internal/platform/process"
+	"github.com/larder-db/larder/server/internal/tracking"
 )
-
-// TrackingOptions are the options of CLIENT TRACKING ON.
-type TrackingOptions = tracking.Options
-
-// RedirectedInvalidations is the channel on which RESP2 clients receive invalidations.
-const RedirectedInvalidations = tracking.RedirectChannel
 
 // Tracking returns the client's tracking options, whether CLIENT CACHING applies to its next command, and whether its
 // REDIRECT target has disconnected. ok is false if tracking is off.
-func (c Client) Tracking() (o TrackingOptions, caching, broken, ok bool) {
+func (c Client) Tracking() (o tracking.Options, caching, broken, ok bool) {
 	t := &c.s.tracking
 	return t.Options(), t.IsCaching(), t.IsRedirectBroken(), t.IsOn()
 }
 
 // Track turns tracking on, or replaces its options. Prefixes are added to the existing ones.
-func (c Client) Track(o TrackingOptions) {
+func (c Client) Track(o tracking.Options) {
 	c.s.tracking.TurnOn(c.s.host.Tracking.table, subscriber{c.s}, o)
 }
 
@@ -31,11 +25,6 @@ func (c Client) Untrack() { c.s.tracking.TurnOff() }
 
 // SetCaching implements CLIENT CACHING: it inverts the OPTIN or OPTOUT default for the next command.
 func (c Client) SetCaching() { c.s.tracking.SetCaching(true) }
-
-// OverlappingPrefix returns the first of others that is a prefix of prefix or starts with it, and whether there is one.
-func OverlappingPrefix(prefix string, others []string) (string, bool) {
-	return tracking.FindOverlap(prefix, others)
-}
 
 // Identity implements tracking.Conn.
 func (s subscriber) Identity() tracking.Identity {
@@ -109,7 +98,7 @@ func (u *upstream) submit(c *forwardedCall) {
 	if u.enqueue(c); reads == nil || known || !u.isOpen() {
 		return
 	}
-	sentAt := node.Monotonic()
+	sentAt := process.Uptime()
 	report := newHiddenCall(state, dispatch.ReadsCommand, "END")
 	report.onReply = func(answer []byte) { u.session.tracking.TrackReported(reads, answer, sentAt) }
 	u.enqueue(report)

@@ -9,7 +9,8 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/internal/replyio"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/uplink"
@@ -155,10 +156,10 @@ func (x *shardChanges) unsubscribe() {
 
 // UplinkConnected implements uplink.User.
 func (x *shardChanges) UplinkConnected() {
-	x.link.Send(appendCommand(nil, [][]byte{[]byte(changesCommand), strconv.AppendUint(nil, uint64(x.shard), 10)}))
+	x.link.Send(replyio.AppendCommand(nil, [][]byte{[]byte(changesCommand), strconv.AppendUint(nil, uint64(x.shard), 10)}...))
 }
 
-// UplinkLost implements uplink.User. A leader of a release before 0.8.0 closes the uplink.
+// UplinkLost implements uplink.User.
 func (x *shardChanges) UplinkLost(error) {
 	x.unsubscribe()
 	x.loop.pollChangeRelay()

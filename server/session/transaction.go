@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/internal/access/acl"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/multi"
@@ -88,7 +88,7 @@ func (s *session) enqueue(r *request) step {
 	if e.Own != nil && e.Own.AccessesData != nil && e.Own.AccessesData(args) {
 		d.DataAccess = row
 	}
-	q := m.Add(e, args, r.program, &d, multi.Limits{Entry: node.MostEntry, Arguments: s.limits.QueryBuffer})
+	q := m.Add(e, args, r.program, &d, multi.Limits{Entry: node.MaxEntry, Arguments: s.limits.QueryBuffer})
 	if q == nil {
 		return s.reject(r, "ERR the transaction is too large: see client-query-buffer-limit")
 	}
@@ -119,7 +119,7 @@ func (s *session) routeQueued(r *request) (ls *loopShard, why error) {
 			why = DenialText(cmp.Or(p.Refusal, p.Forbidden))
 		case action == route.Redirect && !s.watches.isSpoilt(false): // otherwise EXEC aborts, which is clearer
 			why = s.notLeaderError(p.Slot)
-			noteRedirection(&s.pipeline, p.Slot, why, s.loop.transport.Now())
+			_ = s.noteRedirection(why)
 		}
 		if why != nil || !x.Leads {
 			return nil, why

@@ -106,7 +106,7 @@ func execCommand(s *session, r *request) step {
 		return s.fail(r, "ERR EXEC without MULTI")
 	case m.Failed:
 		return s.fail(r, "EXECABORT Transaction discarded because of previous errors.")
-	case m.EntrySize() > node.MostEntry: // new permissions have made its scripts larger
+	case m.EntrySize() > node.MaxEntry: // new permissions have made its scripts larger
 		return s.fail(r, tooLarge)
 	}
 	if m.NeedsLeader || s.inCluster() || s.upstreams.watch() {

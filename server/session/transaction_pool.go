@@ -3,7 +3,7 @@ package session
 import (
 	"sync"
 
-	"github.com/larder-db/larder/server/acl"
+	"github.com/larder-db/larder/server/internal/access/acl"
 	"github.com/larder-db/larder/server/session/internal/multi"
 )
 

@@ -3,10 +3,10 @@ package session
 import (
 	"time"
 
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/internal/platform/process"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/multi"
-	"github.com/larder-db/larder/server/session/internal/stats"
 )
 
 // partsWriter writes the reply of a transaction and records the offsets, duration and outcome of each data command.
@@ -22,7 +22,7 @@ type partsWriter struct {
 
 // beginReply returns a writer that appends the transaction's reply to w.
 func (x *execution) beginReply(w *resp.Writer) *partsWriter {
-	x.out.Writer, x.out.start, x.out.stepIndex, x.out.stepStart = w, w.Len(), -1, node.Monotonic()
+	x.out.Writer, x.out.start, x.out.stepIndex, x.out.stepStart = w, w.Len(), -1, process.Uptime()
 	x.replyLost, x.out.begun = false, false
 	return &x.out
 }
@@ -50,7 +50,7 @@ func (p *partsWriter) finishStep() {
 	}
 	s := &p.x.steps[p.stepIndex]
 	s.to = p.Len() - p.start
-	now := node.Monotonic()
+	now := process.Uptime()
 	s.result, p.stepStart = takeResult(p.Writer, now-p.stepStart), now
 }
 

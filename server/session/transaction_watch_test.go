@@ -3,9 +3,9 @@ package session
 import (
 	"testing"
 
+	"github.com/larder-db/larder/server/internal/waiting"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/waiting"
 )
 
 // WATCH checks only the slots of the keys that it adds. If it checked all watched keys, a pipeline of thousands would take quadratic time.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/internal/invariants"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/timers"
 )

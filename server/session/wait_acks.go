@@ -44,7 +44,6 @@ func (c Client) Writes() (x Writes, ok bool) {
 	switch {
 	case s.home.shard != nil && s.isPlaced(): // the client's keys may have come from another shard, or through another session
 		x.positions, ok = []logPosition{writtenTo(s.home.shard)}, true
-	case s.pipeline.TakeForwardedWrite():
 	case s.isPlaced():
 		x.positions, ok = x.progress.Current()
 	default:

@@ -30,7 +30,7 @@ func TestCommandsWaitForALeader(t *testing.T) {
 	}{
 		{"SET b 2", []string{"+OK\r\n"}, []string{movedB}},
 		{"GET b", []string{servertest.Bulk("2")}, []string{movedB}},
-		{"SET c 1\nINCR b\nGET b\nGET a", []string{"+OK\r\n", ":3\r\n", servertest.Bulk("3"), "$-1\r\n"}, []string{"-MOVED 7365 there:2\r\n", movedB, movedB, "$-1\r\n"}},
+		{"SET {b}c 1\nINCR b\nGET b\nGET a", []string{"+OK\r\n", ":3\r\n", servertest.Bulk("3"), "$-1\r\n"}, []string{movedB, movedB, movedB, "$-1\r\n"}},
 		{"MULTI\nINCR b\nEXEC", []string{"+OK\r\n", "+QUEUED\r\n", "*1\r\n:4\r\n"},
 			[]string{"+OK\r\n", movedB, "-EXECABORT Transaction discarded because of previous errors.\r\n"}},
 		{"WATCH b\nUNWATCH", []string{"+OK\r\n", "+OK\r\n"}, []string{movedB, "+OK\r\n"}},

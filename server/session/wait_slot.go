@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/invariants"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/batchreads"
@@ -170,7 +170,9 @@ func (s *session) rebatch(c *refusedCall, rt *node.Routing, now time.Time) bool 
 	case v.wait != nil, (why == NoLeader || why == TryAgain) && now.Before(c.until):
 		return false
 	case why != nil:
-		noteRedirection(&s.pipeline, int(c.awaited), why, s.loop.transport.Now())
+		if shared := s.noteRedirection(why); c.exec == nil {
+			why = shared
+		}
 		c.fail(why)
 		return true
 	}

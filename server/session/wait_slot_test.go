@@ -16,6 +16,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
 )
@@ -91,7 +92,7 @@ func (x *twoShards) step(sh *node.Shard, step, key string) {
 	x.t.Helper()
 	slot := keyspace.Slot([]byte(key))
 	args := command.SlotsArgs(step, 7, 1, []keyspace.SlotRange{{From: slot, To: slot}})
-	replies, err := cluster.GroupLog{Group: sh.Group, Loop: node.MigrationLoop}.Propose(x.t.Context(), [][][]byte{args})
+	replies, err := cluster.GroupLog{Group: sh.Group, Loop: membership.MigrationLoop}.Propose(x.t.Context(), [][][]byte{args})
 	if err == nil {
 		err = replies[0].Err()
 	}
@@ -120,7 +121,7 @@ func (x *twoShards) migrate(from int, slots cluster.Range) error {
 		return err
 	}
 	log := func(id uint32) cluster.ShardLog {
-		return cluster.GroupLog{Group: x.shards[id-1].Group, Loop: node.MigrationLoop}
+		return cluster.GroupLog{Group: x.shards[id-1].Group, Loop: membership.MigrationLoop}
 	}
 	source := x.shards[from]
 	return cluster.NewMigrator(cluster.MigratorOptions{

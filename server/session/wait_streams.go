@@ -11,10 +11,11 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
-	"github.com/larder-db/larder/server/internal/forwarding/liveness"
+	"github.com/larder-db/larder/server/internal/forwarding/mux"
+	"github.com/larder-db/larder/server/internal/platform/process"
+	"github.com/larder-db/larder/server/internal/waiting"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/waiting"
 )
 
 // XREAD and XREADGROUP with BLOCK do not claim elements. The client is registered as a waiter of its keys, and then a
@@ -96,9 +97,9 @@ func (x *keyWait) startStreamRead() {
 		if sh.Use() {
 			var how waiting.Entered
 			if how, _, err = sh.Waiters.Add(&x.Waiter, sh.Group.Now(), true); err == nil && how != waiting.Left {
-				begun := node.Monotonic()
+				begun := process.Uptime()
 				err = x.readStreams(found)
-				found.took = node.Monotonic() - begun
+				found.took = process.Uptime() - begun
 			}
 			sh.Unuse()
 		}
@@ -172,7 +173,7 @@ func (r *streamReply) End(int) {}
 func (x *keyWait) readStreams(to *streamReply) error {
 	sh, row := x.shard, x.entry.Row
 	read := func(row *command.Command, w reply.Writer) error {
-		_, err := sh.Internal().ReadSince(x.stream.resets, x.caller.engineCall(row, x.args), engine.ReadOptions{Past: true}, w)
+		_, err := sh.ReadSince(x.stream.resets, x.caller.engineCall(row, x.args), engine.ReadOptions{Past: true}, w)
 		return err
 	}
 	if row.Flags&command.Write == 0 {
@@ -191,7 +192,7 @@ func (x *keyWait) readStreams(to *streamReply) error {
 		to.Waits(nil)
 		return nil
 	}
-	if x.link.Await() == liveness.Silent {
+	if x.link.Await() == mux.Silent {
 		to.Waits(nil)
 		sh.Waiters.Recheck(x.DB, x.Wanted.Keys) // wakes another consumer, and this one when its node responds
 		return nil
@@ -266,7 +267,7 @@ func (x *keyWait) afterStreamRead(found *streamReply, err error) {
 		return
 	}
 	x.wait.answer(func() {
-		switch s.req.begun = node.Monotonic(); {
+		switch s.req.begun = process.Uptime(); {
 		case again:
 			x.runAgain()
 		case err != nil && found.wrote:
@@ -332,7 +333,7 @@ func (x *keyWait) scheduleClaimCheck(next time.Duration) {
 // finishDeferredCancel ends a wait that timed out or was cancelled during a read which then found nothing.
 func (x *keyWait) finishDeferredCancel() {
 	s := x.session
-	s.keyWaits.current, s.req.begun = nil, node.Monotonic()
+	s.keyWaits.current, s.req.begun = nil, process.Uptime()
 	x.shard.Waiters.Leave(&x.Waiter)
 	x.wakeNextConsumer()
 	if x.deferredClose {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -12,7 +12,7 @@ import (
 // batch is proposed. During a leadership transfer, commands therefore wait before they are routed, and the transfer waits
 // for the existing batches. The commands then run here if the transfer has failed, and are otherwise forwarded.
 
-var forTransfer = &waitKind{name: "transfer", charged: waits.Leader, poll: func(s *session, _ any, _ time.Time) bool { return !s.host.Node.Internal().HoldsCommands() }}
+var forTransfer = &waitKind{name: "transfer", charged: waits.Leader, poll: func(s *session, _ any, _ time.Time) bool { return !s.host.Node.HoldsCommands() }}
 
 // AwaitBatches waits until no loop has calls for the shard in a batch or a lane, or ctx ends. The node calls it after it has
 // begun to hold commands.

@@ -3,9 +3,9 @@ package session
 import (
 	"sync/atomic"
 
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/platform/process"
+	"github.com/larder-db/larder/server/internal/platform/workers"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/session/internal/workers"
 )
 
 // runOnWorker blocks the session, runs do on a worker, and then runs finish on the loop unless the client has
@@ -22,7 +22,7 @@ func (s *session) runOnWorker(do, finish func()) {
 func (s *session) respondAfterWait(answer func(w *resp.Writer)) {
 	w := s.writer()
 	answer(w)
-	s.respond(&s.req, w, node.Monotonic()-s.req.begun)
+	s.respond(&s.req, w, process.Uptime()-s.req.begun)
 }
 
 // Gather answers the running command with data from all event loops. collect runs on each loop. answer then runs on the
@@ -74,9 +74,9 @@ func (s *session) replyFromPool(pool *workers.Pool, cancel <-chan struct{}, args
 	w := s.host.newWriter(s.resp3)
 	working := s.block(forWork, nil)
 	pool.Go(cancel, func() {
-		begun := node.Monotonic()
+		begun := process.Uptime()
 		do(args, w)
-		took := node.Monotonic() - begun
+		took := process.Uptime() - begun
 		s.loop.transport.Post(func() {
 			working.answer(func() { s.respond(&s.req, w, took, *wrote...) })
 			w.Reset() // even if the client has disconnected

@@ -25,7 +25,7 @@ func (h *Host) ProposeWatched(w *node.Watcher, db int, row *command.Command, to 
 // proposeIfUnchanged proposes p once no entry in flight can change a watched key. If one can, it holds other writes back.
 func (h *Host) proposeIfUnchanged(w *node.Watcher, p *raftfsm.Proposal) error {
 	sh, footprint := w.Shard, p.Batch.Footprint()
-	p.Term = sh.Internal().ProposalTerm()
+	p.Term = sh.ProposalTerm()
 	hasChanged := false
 	admit := func(a *raftfsm.Admission) bool {
 		isFree := a.Free(w.Cells)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/larder-db/larder/server/internal/forwarding/liveness"
 	"github.com/larder-db/larder/server/internal/forwarding/mux"
 )
 
@@ -113,7 +112,7 @@ func (c *Conn) Channel() *mux.Channel {
 }
 
 // Liveness returns the monitor of the node at the other end of a multiplexed connection, and otherwise nil.
-func (c *Conn) Liveness() *liveness.Monitor {
+func (c *Conn) Liveness() *mux.LivenessMonitor {
 	if k, ok := c.link.(*channel); ok {
 		return k.ch.Liveness()
 	}

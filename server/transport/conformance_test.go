@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -293,6 +295,25 @@ func TestRefusedConnections(t *testing.T) {
 		}
 	}, func(_ *house, o *Options) {
 		o.Accept = func(*Conn) ([]byte, bool) { return []byte(refusal), admitted.Add(1) == 1 }
+	})
+}
+
+// A connection that ends without a handler and without output, as at a shutdown, may still have a read in progress.
+func TestReadFailsWithoutHandler(t *testing.T) {
+	for _, cause := range []error{net.ErrClosed, syscall.ECONNRESET} {
+		if got, want := new(Conn).isHarmlessReset(cause), cause == syscall.ECONNRESET; got != want {
+			t.Errorf("%v: harmless is %t", cause, got)
+		}
+	}
+	eachTransport(t, func(t *testing.T, h *house) {
+		for range 20 {
+			if conn, err := h.dial(); err == nil { // a TLS handshake may be cut short
+				_, _ = io.Copy(io.Discard, conn) // until the server closes, in order or not
+				conn.Close()
+			}
+		}
+	}, func(_ *house, o *Options) {
+		o.Accept = func(*Conn) ([]byte, bool) { return nil, false }
 	})
 }
 

@@ -3,7 +3,6 @@ package transport
 import (
 	"crypto/x509"
 	"errors"
-	"io"
 	"net"
 	"sync/atomic"
 	"syscall"
@@ -23,7 +22,7 @@ type Conn struct {
 	id      uint64
 	loop    *Loop
 	link    link
-	handler Handler
+	handler Handler // nil if the connection was rejected
 	remote  net.Addr
 	local   net.Addr
 	secure  bool
@@ -119,13 +118,6 @@ func (c *Conn) Traffic() (received, sent uint64) {
 
 // LastInteraction returns when bytes last arrived.
 func (c *Conn) LastInteraction() time.Time { return c.lastRead }
-
-// Out returns the buffer to append output to, and schedules a flush at the end of the turn. The pointer is valid until
-// the next call of any method.
-func (c *Conn) Out() *[]byte {
-	c.markDirty()
-	return c.out.writableTail()
-}
 
 // Write appends a copy of p to the output, to be flushed at the end of the turn.
 func (c *Conn) Write(p []byte) {
@@ -245,10 +237,10 @@ func (c *Conn) markDirty() {
 	}
 }
 
-// handleCertificate passes the peer's verified certificate to a CertificateHandler.
+// handleCertificate passes the peer's verified certificate to the handler.
 func (c *Conn) handleCertificate(cert *x509.Certificate) {
-	if h, ok := c.handler.(CertificateHandler); ok && !c.Closing() {
-		h.Certified(c, cert)
+	if !c.Closing() {
+		c.handler.Certified(c, cert)
 	}
 }
 
@@ -283,27 +275,15 @@ func (c *Conn) handleEOF() {
 	}
 	c.sawEOF = true
 	c.markDirty()
-	if h, ok := c.handler.(EOFHandler); ok {
-		h.EOF(c)
-		return
-	}
-	c.closeErr = io.EOF
-	c.closeAfterFlush = true
+	c.handler.EOF(c)
 }
 
 // hasOutput reports whether the handler has ever written to the connection.
 func (c *Conn) hasOutput() bool { return c.sent > 0 || c.out.size() > 0 }
 
-// replyingHandler is implemented by handlers whose work may be useless without a peer that reads.
-type replyingHandler interface {
-	// WorksOnlyForReply reports whether the handler is busy with a request that has no effect but its reply.
-	WorksOnlyForReply() bool
-}
-
 // needsReader reports whether the connection should fail as soon as its peer can no longer read.
 func (c *Conn) needsReader() bool {
-	h, ok := c.handler.(replyingHandler)
-	return ok && h.WorksOnlyForReply()
+	return c.handler != nil && c.handler.WorksOnlyForReply()
 }
 
 // isHarmlessReset reports whether a read error counts as EOF. A client that wants no replies reads nothing, so its close
@@ -318,9 +298,7 @@ func (c *Conn) handleHangUp() {
 		return
 	}
 	c.hungUp = true
-	if h, ok := c.handler.(HangUpHandler); ok {
-		h.HungUp(c)
-	}
+	c.handler.HungUp(c)
 }
 
 // fail closes the connection because of err.
@@ -357,10 +335,8 @@ func (c *Conn) finishTurn() {
 		c.loop.traffic.recentOut.record(c.loop.now, c.OutputBuffered())
 	case c.backedUp || c.paused && wrote:
 		c.backedUp = false
-		if h, ok := c.handler.(DrainHandler); ok {
-			c.loop.needsTurn = true
-			h.Drained(c)
-		}
+		c.loop.needsTurn = true
+		c.handler.Drained(c)
 	}
 }
 

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -15,8 +16,10 @@ func unreadInKernel(fd int) int {
 // unacknowledgedInKernel returns the number of bytes written to a socket that the peer has not acknowledged. For a Unix socket,
 // it is the memory of the bytes that the peer has not read.
 func unacknowledgedInKernel(fd int) (bytes uint64, ok bool) {
-	n, err := unix.IoctlGetUint32(fd, unix.SIOCOUTQ)
-	return uint64(n), err == nil
+	var n uint32
+	// The call never blocks, and each job of a worker needs one.
+	_, _, errno := unix.RawSyscall(unix.SYS_IOCTL, uintptr(fd), unix.SIOCOUTQ, uintptr(unsafe.Pointer(&n)))
+	return uint64(n), errno == 0
 }
 
 // kernelHidesAcks reports whether unacknowledgedInKernel fails or always returns 0, as it does under gVisor.

@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/sys/cpus"
-	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 )
 

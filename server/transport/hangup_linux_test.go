@@ -3,6 +3,7 @@ package transport
 import (
 	"bufio"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"io"
 	"net"
@@ -28,8 +29,12 @@ func (s *silentSession) Data(c *Conn) {
 	c.PauseReading()
 }
 
-func (s *silentSession) EOF(*Conn)                 { s.sawEOF = true }
-func (s *silentSession) Closed(_ *Conn, err error) { s.closed <- err }
+func (s *silentSession) EOF(*Conn)                        { s.sawEOF = true }
+func (*silentSession) Certified(*Conn, *x509.Certificate) {}
+func (*silentSession) HungUp(*Conn)                       {}
+func (*silentSession) Drained(*Conn)                      {}
+func (*silentSession) WorksOnlyForReply() bool            { return false }
+func (s *silentSession) Closed(_ *Conn, err error)        { s.closed <- err }
 
 // awaitTurns returns after the connection's loop has polled its sockets.
 func awaitTurns(t *testing.T, h *house, c *Conn) {

@@ -120,6 +120,11 @@ func (s *session) resume(c *Conn) {
 	s.commands(c)
 }
 
+func (*session) EOF(c *Conn) {
+	c.closeErr = io.EOF
+	c.CloseAfterFlush()
+}
+
 func (s *session) HungUp(c *Conn) {
 	if !c.ReadingPaused() {
 		s.h.t.Error("HungUp while reading is not paused")
@@ -134,6 +139,8 @@ func (s *session) Drained(c *Conn) {
 	}
 }
 
+func (*session) Certified(*Conn, *x509.Certificate) {}
+func (*session) WorksOnlyForReply() bool            { return false }
 func (s *session) Closed(c *Conn, err error) {
 	if s.last {
 		s.h.t.Error("Closed called twice")

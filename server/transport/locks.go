@@ -1,6 +1,6 @@
 package transport
 
-import "github.com/larder-db/larder/lock"
+import "github.com/larder-db/larder/internal/lock"
 
 type (
 	serverLock struct{} // Server.mu

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/internal/forwarding/mux"
 )
 

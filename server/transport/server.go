@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/tick"
-	"github.com/larder-db/larder/lock"
 )
 
 // keepAliveProbes is how many probes an unresponsive peer may miss. As in Redis, they are a third of the idle time
@@ -137,11 +137,9 @@ func (s *Server) Start() {
 
 // goFunc starts a goroutine that Close waits for.
 func (s *Server) goFunc(fn func()) {
-	s.goroutines.Add(1)
-	go func() {
-		defer s.goroutines.Done()
+	s.goroutines.Go(func() {
 		fn()
-	}()
+	})
 }
 
 func (s *Server) runTicker() {

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 const (

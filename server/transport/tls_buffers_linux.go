@@ -16,7 +16,7 @@ import (
 // them differently, and one client could then get the input of another. With an untested release, connections keep their buffers.
 
 // testedGoReleases are the releases whose use of the buffers has been reviewed, and with which this package's tests pass.
-var testedGoReleases = []string{"go1.26"}
+var testedGoReleases = []string{"go1.27"}
 
 // goRelease is the release that has built this program, without its patch level and experiments.
 var goRelease = version.Lang(strings.Fields(runtime.Version())[0])

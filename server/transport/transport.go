@@ -56,35 +56,20 @@ type Handler interface {
 	// Closed is called after the connection has closed and its output and input have been discarded. err is nil if the
 	// handler requested the close, io.EOF if the peer closed, and otherwise the cause.
 	Closed(c *Conn, err error)
-}
-
-// CertificateHandler is implemented by handlers that use the certificates of TLS clients.
-type CertificateHandler interface {
 	// Certified is called once, before any input, if the peer has presented a certificate and it was verified. For a
 	// resumed TLS session, that is the certificate of the original handshake.
 	Certified(c *Conn, cert *x509.Certificate)
-}
-
-// EOFHandler is implemented by handlers that may still send replies after the peer has closed its write side.
-type EOFHandler interface {
 	// EOF is called at the end of the input. The handler must call CloseAfterFlush, immediately or when it is done.
-	// Without this method, the connection is closed once its output has been flushed.
 	EOF(c *Conn)
-}
-
-// HangUpHandler is implemented by handlers that may pause reading for a long time.
-type HangUpHandler interface {
 	// HungUp is called when the peer has closed its write side, possibly with input still unread. It is called at most
 	// once, and only while reading is paused; otherwise EOF follows the last input. Behind unread input, only Linux
 	// detects a hang-up, and a TLS alert only behind less than 64 KB.
 	HungUp(c *Conn)
-}
-
-// DrainHandler is implemented by handlers that throttle their output while the peer reads slowly.
-type DrainHandler interface {
 	// Drained is called when all output has been handed to the kernel, if output had backed up or reading is paused. It
 	// is called at the end of a turn, after OnTurnEnd; another turn follows immediately.
 	Drained(c *Conn)
+	// WorksOnlyForReply reports whether the handler is busy with a request that has no effect but its reply.
+	WorksOnlyForReply() bool
 }
 
 // ErrServerClosed is passed to Closed for connections that Server.Close closes, and returned by Listen afterwards.

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"crypto/x509"
 	"fmt"
 	"net"
 	"os"
@@ -30,13 +31,11 @@ type committer struct {
 func newCommitter(l *Loop) *committer {
 	m := &committer{loop: l, hand: make(chan []*benchSession, 1)}
 	m.done = m.complete
-	m.wg.Add(1)
-	go func() {
-		defer m.wg.Done()
+	m.wg.Go(func() {
 		for range m.hand {
 			l.Post(m.done)
 		}
-	}()
+	})
 	return m
 }
 
@@ -92,7 +91,12 @@ func (s *benchSession) Data(c *Conn) {
 	}
 }
 
-func (s *benchSession) Closed(*Conn, error) {}
+func (*benchSession) Certified(*Conn, *x509.Certificate) {}
+func (*benchSession) EOF(c *Conn)                        { c.CloseAfterFlush() }
+func (*benchSession) HungUp(*Conn)                       {}
+func (*benchSession) Drained(*Conn)                      {}
+func (*benchSession) WorksOnlyForReply() bool            { return false }
+func (s *benchSession) Closed(*Conn, error)              {}
 
 // TestTurnsUnderLoad prints what redis-benchmark measures of a server that does nothing; it is run by hand:
 // LARDER_TRANSPORT_BENCH=1 go test -run TurnsUnderLoad -v

@@ -8,6 +8,8 @@ type Cluster struct {
 	Shards []Shard
 	// Slots is the slot map of the databases whose slots may move. It is empty if there are none.
 	Slots []Slot
+	// Databases has the whole databases that may move to new shards. It is empty without the operator's consent.
+	Databases []Database
 
 	// Replicas is the number of replicas of a new shard, and Voters the number of those that vote.
 	Replicas, Voters int
@@ -17,7 +19,7 @@ type Cluster struct {
 
 	// FixedLeaders forbids moves of leaderships.
 	FixedLeaders bool
-	// PlainClients is set if clients stay on their nodes, so that their reads do not follow a leadership.
+	// PlainClients is set if clients stay on their nodes, so that only forwarded reads follow a leadership.
 	PlainClients bool
 }
 
@@ -54,6 +56,15 @@ type Slot struct {
 	Resting bool // it has moved recently, and does not move again for its load
 }
 
+// Database is a whole database, or several that must stay on one shard.
+type Database struct {
+	ID    int
+	Shard int // index of Cluster.Shards
+	// Usage is a part of the shard's. LocalReads is a part of the Reads of the shard's nodes.
+	Usage
+	LocalReads float64
+}
+
 // Usage is the size and the load of some data. Reads are those that its leader serves.
 type Usage struct{ Bytes, Reads, Writes float64 }
 
@@ -78,6 +89,7 @@ func (u Usage) LoadOn(leader bool) float64 {
 func (c *Cluster) Clone() *Cluster {
 	next := *c
 	next.Nodes, next.Shards, next.Slots = slices.Clone(c.Nodes), slices.Clone(c.Shards), slices.Clone(c.Slots)
+	next.Databases = slices.Clone(c.Databases)
 	for i := range next.Shards {
 		next.Shards[i].Nodes = slices.Clone(next.Shards[i].Nodes)
 	}

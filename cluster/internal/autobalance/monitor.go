@@ -9,8 +9,10 @@ import (
 
 // Monitor follows a cluster over time, and decides when a run starts. Its zero value is ready for use.
 type Monitor struct {
-	loads     []Usage // by slot, smoothed
-	sampledAt time.Time
+	// The smoothed loads of the slots, and those of the nodes, shards and databases.
+	slotLoads, otherLoads averages
+	databases             []int // the IDs in otherLoads
+	sampledAt             time.Time
 
 	periods map[imbalance]period
 	// mayCorrect is set after a run for the load, unless that was itself a correction. Until correctionEnd, which is zero before the
@@ -42,10 +44,10 @@ const (
 )
 
 // Interrupt restarts the timing and the smoothing, because the cluster is changing or its estimates are missing.
-func (o *Monitor) Interrupt() { o.periods, o.loads = nil, nil }
+func (o *Monitor) Interrupt() { o.periods, o.slotLoads, o.otherLoads = nil, nil, nil }
 
 // Observe takes a sample, and returns the goals of a run that should start now, or 0. An imbalance must have lasted for delay, and
-// the run must relieve it clearly. Observe replaces the loads of the slots in c by their averages, and calls MarkResting.
+// the run must relieve it clearly. Observe replaces the loads in c by their averages, and calls MarkResting.
 func (o *Monitor) Observe(c *Cluster, now time.Time, delay time.Duration, accept func(*Step) bool) (goals Goals) {
 	if len(c.Nodes) == 0 {
 		return 0
@@ -108,20 +110,47 @@ func (o *Monitor) timeImbalances(m *model, now time.Time, delay time.Duration) m
 	return lasting
 }
 
-// smooth replaces the loads of the slots by their exponential averages with a time constant.
+// smooth replaces the loads by their exponential averages with a time constant.
 func (o *Monitor) smooth(c *Cluster, now time.Time, constant time.Duration) {
 	weight := 1.0
-	if len(o.loads) != len(c.Slots) {
-		o.loads = make([]Usage, len(c.Slots))
-	} else if constant > 0 {
+	if constant > 0 {
 		weight = -math.Expm1(-float64(max(now.Sub(o.sampledAt), 0)) / float64(constant))
 	}
 	o.sampledAt = now
+	loads := make([]*float64, 0, 2*len(c.Slots))
 	for i := range c.Slots {
-		slot, average := &c.Slots[i], &o.loads[i]
-		average.Reads += weight * (slot.Reads - average.Reads)
-		average.Writes += weight * (slot.Writes - average.Writes)
-		slot.Reads, slot.Writes = average.Reads, average.Writes
+		loads = append(loads, &c.Slots[i].Reads, &c.Slots[i].Writes)
+	}
+	o.slotLoads.update(loads, weight)
+	loads = loads[:0]
+	for i := range c.Nodes {
+		loads = append(loads, &c.Nodes[i].Reads)
+	}
+	for i := range c.Shards {
+		loads = append(loads, &c.Shards[i].Reads, &c.Shards[i].Writes)
+	}
+	ids := make([]int, len(c.Databases))
+	for i := range c.Databases {
+		db := &c.Databases[i]
+		loads, ids[i] = append(loads, &db.Reads, &db.Writes, &db.LocalReads), db.ID
+	}
+	if !slices.Equal(ids, o.databases) {
+		o.databases, o.otherLoads = ids, nil
+	}
+	o.otherLoads.update(loads, weight)
+}
+
+// averages has the exponential averages of a list of values.
+type averages []float64
+
+// update adds a sample with a weight, and replaces its values by the averages. A list of another length starts them again.
+func (a *averages) update(values []*float64, weight float64) {
+	if len(*a) != len(values) {
+		*a, weight = make(averages, len(values)), 1
+	}
+	for i, value := range values {
+		(*a)[i] += weight * (*value - (*a)[i])
+		*value = (*a)[i]
 	}
 }
 

@@ -23,9 +23,13 @@ func (m *model) moveReplicas(e *measure) {
 				continue
 			}
 			amount, bytes := e.on(m.totals[shard], s.isLedBy(from)), m.totals[shard].Bytes
+			arriving := amount
+			if forLoad && !s.isLedBy(from) { // a new follower serves the reads that its node has forwarded
+				arriving += m.uncertainReads(shard)
+			}
 			for to := range m.Nodes {
 				needed := e.ratio(from) > goalRatio || !forLoad && e.ratio(to) < emptyRatio
-				if !needed || e.ratioWith(to, amount) > e.ratio(from)-minMargin {
+				if !needed || e.ratioWith(to, arriving) > e.ratio(from)-minMargin {
 					continue
 				}
 				gain := e.gain(from, -amount) + e.gain(to, amount)
@@ -33,7 +37,7 @@ func (m *model) moveReplicas(e *measure) {
 				if gain < amount*amount/max(e.fair[from], e.fair[to])/2 || gain/bytes <= best {
 					continue
 				}
-				if m.mayMoveReplica(shard, from, to) && (!forLoad || m.data.amounts[to]+bytes <= m.maxBytes[to]) {
+				if m.mayMoveReplica(shard, from, to) && (!forLoad || m.keepsDataEven(bytes, from, to)) {
 					best, bestShard, bestTo = gain/bytes, shard, to
 				}
 			}
@@ -44,6 +48,13 @@ func (m *model) moveReplicas(e *measure) {
 		m.changeNodes(bestShard, func(nodes []int) { nodes[slices.Index(nodes, from)] = bestTo })
 		return true
 	})
+}
+
+// keepsDataEven reports whether a move leaves its receiver within maxBytes, or no fuller than its sender was. No run for the data
+// would reverse it.
+func (m *model) keepsDataEven(bytes float64, from, to int) bool {
+	const tolerance = 0.01
+	return m.data.amounts[to]+bytes <= m.maxBytes[to] || m.data.ratioWith(to, bytes) <= m.data.ratio(from)+tolerance
 }
 
 // mayMoveReplica reports whether a move fits, and keeps the spread of the shard over zones and that of the leaders over nodes.
@@ -104,11 +115,14 @@ func (m *model) moveLeaders() {
 func (m *model) leaderMoves(from int) (moves []leaderMove) {
 	const minRelief = 0.1
 	add := func(shard, to, returned int) {
-		amount := m.leaderLoad(shard)
+		amount, returnedReads := m.leaderLoad(shard), 0.0
 		if returned != noShard {
 			amount -= m.leaderLoad(returned)
+			returnedReads = m.uncertainReads(returned)
 		}
-		if max(m.load.ratioWith(from, -amount), m.load.ratioWith(to, amount)) <= m.load.ratio(from)-minRelief {
+		sender := m.load.ratioWith(from, returnedReads-amount)
+		receiver := m.load.ratioWith(to, amount+m.uncertainReads(shard))
+		if max(sender, receiver) <= m.load.ratio(from)-minRelief {
 			moves = append(moves, leaderMove{shard, to, returned, m.load.gain(from, -amount) + m.load.gain(to, amount)})
 		}
 	}
@@ -138,21 +152,24 @@ func (m *model) mayPassLeadership(shard, from, to int) bool {
 	return s.isLedBy(from) && !s.Pinned && !s.Resting && m.Nodes[to].MayLead && slices.Index(s.Nodes[:s.Voters], to) > 0
 }
 
-// leaderLoad returns the load that moves with the leadership of a shard.
-func (m *model) leaderLoad(shard int) float64 {
-	u := m.totals[shard]
+// uncertainReads returns the reads of a shard's leader that may either stay or move. Those of the leader's own plain clients stay,
+// and those that nodes without a replica forward move. A change must help in both cases, or it could be repeated forever.
+func (m *model) uncertainReads(shard int) float64 {
 	if m.PlainClients {
-		u.Reads = 0
+		return m.totals[shard].Reads
 	}
-	return u.LoadOn(true) - u.LoadOn(false)
+	return 0
 }
 
+// leaderLoad returns the load that is certain to move with the leadership of a shard.
+func (m *model) leaderLoad(shard int) float64 {
+	u := m.totals[shard]
+	return u.LoadOn(true) - u.LoadOn(false) - m.uncertainReads(shard)
+}
+
+// setLeader moves a leadership. Its uncertain reads then count on both nodes.
 func (m *model) setLeader(shard, node int) {
-	if m.PlainClients { // the reads stay where they are
-		reads := m.totals[shard].Reads
-		m.load.amounts[m.Shards[shard].Nodes[0]] += reads
-		m.load.amounts[node] -= reads
-	}
+	m.load.amounts[m.Shards[shard].Nodes[0]] += m.uncertainReads(shard)
 	m.changeNodes(shard, func(nodes []int) {
 		at := slices.Index(nodes, node)
 		nodes[0], nodes[at] = nodes[at], nodes[0]

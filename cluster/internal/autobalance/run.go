@@ -37,17 +37,38 @@ var stages = []stage{
 	{ForNodes | ForData, "a node is much fuller than the others", func(m *model, _ Goals) bool {
 		return relieves(&m.data, m.data.nodesAbove(toleratedRatio), func() { m.moveSlots(&m.data) })
 	}},
-	{ForLoad, "a node is much busier than the others", func(m *model, _ Goals) bool {
-		return relieves(&m.load, m.busyNodes(toleratedRatio), func() {
-			m.moveLeaders()
-			if len(m.busyNodes(toleratedRatio)) > 0 {
-				m.moveSlots(&m.load)
-			}
-		})
-	}},
-	{ForLoad, "a node has the replicas of several busy databases", func(m *model, _ Goals) bool {
-		return relieves(&m.load, m.busyNodes(toleratedRatio), func() { m.moveReplicas(&m.load) })
-	}},
+	{ForLoad, "a node is much busier than the others", relieveBusyNodes},
+	{ForLoad, "a node has the replicas of several busy databases", separateBusyReplicas},
+	// Separating databases has a price for clients, so it comes last. The smaller shards may then be placed better.
+	{ForNodes | ForData, "whole databases fill some nodes much more than others", func(m *model, _ Goals) bool { return m.splitShard(false) }},
+	{ForNodes | ForData, "the replicas are uneven", withDatabases(evenReplicas)},
+	{ForLoad, "whole databases load some nodes much more than others", func(m *model, _ Goals) bool { return m.splitShard(true) }},
+	{ForLoad, "a node is much busier than the others", withDatabases(relieveBusyNodes)},
+	{ForLoad, "a node has the replicas of several busy databases", withDatabases(separateBusyReplicas)},
+}
+
+func relieveBusyNodes(m *model, _ Goals) bool {
+	return relieves(&m.load, m.busyNodes(toleratedRatio), func() {
+		m.moveLeaders()
+		if len(m.busyNodes(toleratedRatio)) > 0 {
+			m.moveSlots(&m.load)
+		}
+	})
+}
+
+func separateBusyReplicas(m *model, _ Goals) bool {
+	return relieves(&m.load, m.busyNodes(toleratedRatio), func() { m.moveReplicas(&m.load) })
+}
+
+// withDatabases restricts a stage to the clusters in which databases may move.
+func withDatabases(try func(*model, Goals) bool) func(*model, Goals) bool {
+	return func(m *model, goals Goals) bool { return len(m.Databases) > 0 && try(m, goals) }
+}
+
+// SplitsHelp reports whether moving databases to new shards would clearly lower the highest ratio of the data or the load.
+func (c *Cluster) SplitsHelp() bool {
+	m := newModel(c)
+	return m.splitShard(false) || m.splitShard(true)
 }
 
 // FirstLoadStage is the index of the first stage that depends on loads.
@@ -72,15 +93,17 @@ func relieves(e *measure, nodes []int, change func()) bool {
 	return isRelieved(&before, e, nodes)
 }
 
-// isRelieved reports whether the ratio of one of some nodes has fallen by enough to justify a change.
+// minGain is the part of a node's ratio whose removal justifies a change.
+const minGain = 0.07
+
+// isRelieved reports whether the ratio of one of some nodes has fallen by minGain.
 func isRelieved(before, after *measure, nodes []int) bool {
-	const minGain = 0.07
 	return slices.ContainsFunc(nodes, func(node int) bool { return after.ratio(node) <= before.ratio(node)*(1-minGain) })
 }
 
 // Step is a set of changes that are made together. Nodes are indexes of Cluster.Nodes, and shards are IDs.
 type Step struct {
-	// Stage is the index of the stage. The run continues with the next one.
+	// Stage is the index of the stage.
 	Stage  int
 	Reason string
 
@@ -89,12 +112,22 @@ type Step struct {
 	Remove    []uint32
 	Moves     []Move
 	Leaders   []Leader
+	// Databases has the IDs of the databases that move to the only new shard. The step then has no other changes.
+	Databases []int
 
 	// Bytes is the size of the copies on all replicas.
 	Bytes         float64
 	Before, After Imbalance
 	// Result is the cluster after the step.
 	Result *Cluster
+}
+
+// NextStage returns the stage with which the run continues. A step moves databases to a single shard, so its stage repeats.
+func (step *Step) NextStage() int {
+	if len(step.Databases) > 0 {
+		return step.Stage
+	}
+	return step.Stage + 1
 }
 
 // NewShard is a shard that a step adds. Its first node leads.
@@ -134,7 +167,7 @@ func Next(c *Cluster, goals Goals, firstStage int, accept func(*Step) bool) *Ste
 		}
 		step := m.stepFrom(c)
 		step.Stage, step.Reason = i, stages[i].reason
-		if len(step.Transfers)+len(step.Remove)+len(step.Moves)+len(step.Leaders) > 0 && accept(step) {
+		if len(step.Transfers)+len(step.Remove)+len(step.Moves)+len(step.Leaders)+len(step.Databases) > 0 && accept(step) {
 			return step
 		}
 	}
@@ -143,7 +176,7 @@ func Next(c *Cluster, goals Goals, firstStage int, accept func(*Step) bool) *Ste
 
 // Plan returns the remaining steps of a run, if the estimates stay as they are. accept is asked only about the first.
 func Plan(c *Cluster, goals Goals, firstStage int, accept func(*Step) bool) (steps []*Step) {
-	for step := Next(c, goals, firstStage, accept); step != nil; step = Next(step.Result, goals, step.Stage+1, AcceptAll) {
+	for step := Next(c, goals, firstStage, accept); step != nil; step = Next(step.Result, goals, step.NextStage(), AcceptAll) {
 		steps = append(steps, step)
 	}
 	return steps
@@ -187,6 +220,13 @@ func (m *model) stepFrom(c *Cluster) *Step {
 			step.Remove = append(step.Remove, after.ID)
 		}
 	}
+	for i, before := range c.Databases {
+		if to := m.Databases[i].Shard; to != before.Shard {
+			step.Databases = append(step.Databases, before.ID)
+			step.Bytes += before.Bytes * float64(len(m.Shards[to].Nodes))
+			step.Result.Shards[before.Shard].Usage = step.Result.Shards[before.Shard].minus(before.Usage)
+		}
+	}
 	step.Result.removeShards(step.Remove)
 	step.After = step.Result.Imbalance()
 	return step
@@ -219,6 +259,9 @@ func (c *Cluster) removeShards(ids []uint32) {
 	}
 	for i := range c.Slots {
 		c.Slots[i].Shard = indexes[c.Slots[i].Shard]
+	}
+	for i := range c.Databases {
+		c.Databases[i].Shard = indexes[c.Databases[i].Shard]
 	}
 	c.Shards = kept
 }

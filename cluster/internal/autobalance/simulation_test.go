@@ -272,3 +272,32 @@ func TestRunForLoadIsCorrectedOnce(t *testing.T) {
 		t.Errorf("runs at %v have left a load of %.2f, want two runs and at most %v", runs, corrected, toleratedRatio)
 	}
 }
+
+// Plain clients are divided evenly among the nodes, and those without a replica forward their reads to the leader. Every placement of
+// a single shard is then as good as any other.
+func TestSingleShardWithPlainClientsRests(t *testing.T) {
+	const readsPerNode = 400
+	for nodes := 3; nodes <= 9; nodes++ {
+		for _, writes := range []float64{0, 100, 400, 1600} {
+			w := newWorld(t, nodes, 1, 3, 1, gb)
+			w.Slots, w.PlainClients = nil, true
+			w.Shards[0].Usage = Usage{Bytes: gb, Reads: readsPerNode * float64(nodes-2), Writes: writes}
+			w.Nodes[1].Reads, w.Nodes[2].Reads = readsPerNode, readsPerNode
+			if steps := w.run(ForLoad); len(steps) > 0 {
+				t.Errorf("%d nodes, %v writes: want no steps, got:\n%s", nodes, writes, describeSteps(steps))
+			}
+		}
+	}
+}
+
+func TestLeadershipMovesForTheWritesOfPlainClients(t *testing.T) {
+	w := newWorld(t, 4, 2, 3, 1, gb)
+	w.Slots, w.PlainClients = nil, true
+	for i := range w.Shards {
+		w.Shards[i].Nodes, w.Shards[i].Usage = []int{0, 1, 2}, Usage{Bytes: gb, Reads: 100, Writes: 1000}
+	}
+	steps := w.run(ForLoad)
+	if len(steps) == 0 || len(steps[0].Leaders) != 1 || steps[0].After.Load >= steps[0].Before.Load {
+		t.Errorf("want a move of one leadership that lowers the highest load, got:\n%s", describeSteps(steps))
+	}
+}

@@ -119,8 +119,18 @@ func (w *world) execute(step *Step) {
 	before, bytesBefore := w.Clone(), w.allBytes()
 	index := func(id uint32) int { return slices.IndexFunc(w.Shards, func(s Shard) bool { return s.ID == id }) }
 	for _, s := range step.Add {
-		w.Shards = append(w.Shards, Shard{ID: s.ID, Nodes: slices.Clone(s.Nodes), Voters: w.Voters})
+		w.Shards = append(w.Shards, Shard{ID: s.ID, Nodes: slices.Clone(s.Nodes), Voters: w.Voters, Closed: len(step.Databases) > 0})
 		w.NextShard = s.ID + 1
+	}
+	for _, id := range step.Databases {
+		db, to := &w.Databases[id], index(step.Add[0].ID)
+		for _, node := range w.Shards[to].Nodes {
+			if bytesBefore[node]+db.Bytes > w.Nodes[node].Capacity {
+				w.t.Fatalf("%s: node %s has no room for a copy of database %d", step.Reason, w.Nodes[node].Name, id)
+			}
+		}
+		w.Shards[db.Shard].Usage, w.Shards[to].Usage = w.Shards[db.Shard].minus(db.Usage), w.Shards[to].plus(db.Usage)
+		db.Shard = to
 	}
 	for _, t := range step.Transfers {
 		from, to := index(t.From), index(t.To)
@@ -172,7 +182,7 @@ func (w *world) checkShards(step *Step) {
 			zones[w.Nodes[node].Zone] = true
 		}
 		distinct := len(slices.Compact(slices.Sorted(slices.Values(s.Nodes))))
-		if distinct != w.Replicas || len(zones) < min(w.zones, w.Replicas) || len(w.Slots) > 0 && len(m.owned[i]) == 0 {
+		if distinct != w.Replicas || len(zones) < min(w.zones, w.Replicas) || len(w.Slots) > 0 && !s.Closed && len(m.owned[i]) == 0 {
 			w.t.Fatalf("%s: shard %d has %d slots, and the nodes %v in %d zones", step.Reason, s.ID, len(m.owned[i]), s.Nodes, len(zones))
 		}
 	}

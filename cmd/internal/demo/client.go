@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/tidwall/redcon"
+
+	"github.com/larder-db/larder/internal/replyio"
 )
 
 // replyTimeout exceeds the five seconds for which a node waits for a leader.
@@ -52,11 +54,7 @@ func (c *client) exchange(ctx context.Context, args ...string) (redcon.RESP, err
 		return redcon.RESP{}, err
 	}
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	request := redcon.AppendArray(nil, len(args))
-	for _, arg := range args {
-		request = redcon.AppendBulkString(request, arg)
-	}
-	_, err := conn.Write(request)
+	_, err := conn.Write(replyio.AppendCommand(nil, args...))
 	var input []byte
 	for chunk := make([]byte, 4<<10); err == nil; {
 		var n int

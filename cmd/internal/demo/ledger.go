@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // jobSet is a set of job numbers, in the layout of a Redis bitmap.

@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/larder-db/larder/internal/keyshape"
 )
 
 // catalog is the follower's view of the tables that its rules name. It is immutable.
@@ -195,6 +197,7 @@ func (s *session) readCatalog(ctx context.Context) (c *catalog, err error) {
 		r.origin = fmt.Sprint(facts[0], " ", r.root)
 		r.digest = r.digestOf(func(uint32) bool { return true })
 		r.unpublished = r.root == 0 || slices.ContainsFunc(r.tables, func(t *table) bool { return t.unpublished && !t.vacant })
+		r.learnPlaceholders()
 		c.rules = append(c.rules, r)
 		for _, t := range r.leaves() {
 			facts = append(facts, t.facts()...)
@@ -352,4 +355,45 @@ func (r *ruleTables) exampleKey() string {
 		values = append(values, value)
 	}
 	return r.rule.key(values)
+}
+
+// placeholders has the shape of the values of each output function that gives more than arbitrary text.
+var placeholders = map[string]string{"int2out": keyshape.Int, "int4out": keyshape.Int, "int8out": keyshape.Int, "uuid_out": keyshape.UUID}
+
+// learnPlaceholders updates the placeholders of the rule. A column that no table has, as during a migration, keeps its last one.
+func (r *ruleTables) learnPlaceholders() {
+	if r.rule.placeholders == nil {
+		r.rule.placeholders = map[string]string{}
+	}
+	for _, name := range r.rule.columns {
+		var found []string
+		for _, t := range r.leaves() {
+			if c := t.column(name); c != nil {
+				found = append(found, placeholders[c.Output])
+			}
+		}
+		if found = slices.Compact(found); len(found) == 1 {
+			r.rule.placeholders[name] = found[0]
+		} else if len(found) > 1 {
+			r.rule.placeholders[name] = keyshape.Text
+		}
+	}
+}
+
+// shape describes the keys that the rule can give. A column whose type is unknown may be any text.
+func (r *Rule) shape() string {
+	shape := keyshape.Literal(r.prefix())
+	for i, name := range r.columns {
+		shape += cmp.Or(r.placeholders[name], keyshape.Text) + keyshape.Literal(r.literals[i+1])
+	}
+	return shape
+}
+
+// shapesOf returns the shapes of the rules that have made requests.
+func shapesOf(requests []purgeRequest) (shapes []string) {
+	for _, r := range requests {
+		shapes = append(shapes, r.rule.shape())
+	}
+	slices.Sort(shapes)
+	return slices.Compact(shapes)
 }

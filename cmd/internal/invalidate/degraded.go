@@ -103,11 +103,6 @@ func (s *session) logRules() {
 		if doubt := r.rule.doubt(); doubt != "" {
 			s.Log.Warn("check that the application's keys look like the example: "+doubt, "rule", r.rule, "example", r.exampleKey())
 		}
-		for _, other := range s.catalog.rules {
-			if other.root != r.root && other.rule.template != r.rule.template && strings.HasPrefix(other.rule.prefix(), r.rule.prefix()) {
-				s.Log.Warn("prefixes overlap, so a purge of this rule also deletes the keys of another", "rule", r.rule, "other", other.rule)
-			}
-		}
 	}
 }
 
@@ -139,7 +134,7 @@ func (s *session) reportRules(ctx context.Context) {
 			if s.status.setRemedy(r.rule, cmp.Or(fix, advice.Problem)); problems == "" {
 				s.Log.Info("a rule is no longer degraded", "rule", r.rule)
 			} else {
-				s.Log.Warn("a rule is degraded, so its prefix is purged in place of single keys", "rule", r.rule, "problem", advice.Problem, "fix", fix)
+				s.Log.Warn("a rule is degraded, so all its keys are purged in place of single ones", "rule", r.rule, "problem", advice.Problem, "fix", fix)
 			}
 		}
 		*report = ruleReport{problems, advice, time.Now()}

@@ -40,7 +40,7 @@ var (
 	allCauses      = slices.Concat(startupCauses, degradedCauses, []string{causeNewTables, causeTruncate})
 )
 
-// purgeRequest asks for a purge of a rule's prefix that starts after the request was made.
+// purgeRequest asks for a purge of a rule's keys that starts after the request was made.
 type purgeRequest struct {
 	rule      *Rule
 	cause     string

@@ -20,6 +20,8 @@ type Rule struct {
 	literals []string
 	columns  []string
 	index    int // among the rules of a Follower
+	// placeholders has the last known shape of each column's values. Only the goroutine of the current session uses it.
+	placeholders map[string]string
 }
 
 // ParseRule parses TABLE=TEMPLATE. In the template, {name} is the value of a column, {{ and }} are literal braces, and
@@ -83,7 +85,7 @@ func (r *Rule) parseTemplate() error {
 	r.literals = append(r.literals, string(literal))
 	switch prefix := r.prefix(); {
 	case prefix == "":
-		return errors.New("the template must start with a literal prefix, such as user:, because a purge deletes all keys with that prefix")
+		return errors.New("the template must start with a literal prefix, such as user:, to which its purges are confined")
 	case strings.HasPrefix(positionPrefix, prefix) || strings.HasPrefix(prefix, positionPrefix):
 		return fmt.Errorf("the prefix %q overlaps with %s, under which positions are stored; choose another one", prefix, positionPrefix)
 	}

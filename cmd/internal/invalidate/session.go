@@ -10,7 +10,7 @@ import (
 
 	"github.com/jackc/pglogrepl"
 
-	"github.com/larder-db/larder/cmd/transfer"
+	"github.com/larder-db/larder/cmd/internal/transfer"
 	"github.com/larder-db/larder/internal/backoff"
 )
 

@@ -34,12 +34,32 @@ helm.sh/chart: {{ include "larder.labelValue" (printf "%s-%s" .Chart.Name .Chart
 {{ .Values.serviceAccount.name | default (ternary (include "larder.name" .) "default" .Values.serviceAccount.create) }}
 {{- end }}
 
+{{- /*
+The name of the Secret with the client password, or nothing. A new release gets a generated one. An upgrade never adds one, because
+the clients do not know it.
+*/}}
+{{- define "larder.authSecret" -}}
+{{- $generated := printf "%s-auth" (include "larder.name" .) }}
+{{- if .Values.auth.existingSecret }}
+{{- .Values.auth.existingSecret }}
+{{- else if .Values.auth.none }}
+{{- else if lookup "v1" "Secret" .Release.Namespace $generated }}
+{{- $generated }}
+{{- else if .Release.IsInstall }}
+{{- /* Without access to the cluster, as in Argo CD, every rendering looks like an installation, and would change the password. */}}
+{{- if and .Values.cluster.existingSecret (not (lookup "v1" "Secret" .Release.Namespace .Values.cluster.existingSecret)) }}
+{{- fail "cluster.existingSecret is not visible, so a generated password could not be kept: set auth.existingSecret, or auth.none=true to run without a password" }}
+{{- end }}
+{{- $generated }}
+{{- end }}
+{{- end }}
+
 {{- /* Helm reads numbers as floats, and would print 8000000000 as 8e+09. YAML reads yes and no as booleans. */}}
 {{- define "larder.word" -}}
 {{- if kindIs "float64" . }}{{ toJson . }}{{ else if kindIs "bool" . }}{{ ternary "yes" "no" . }}{{ else }}{{ . }}{{ end }}
 {{- end }}
 
-{{- /* How nodes talk to each other: "false" (without TLS), "optional" or "true". */}}
+{{- /* Whether nodes require certificates from each other: "false", "optional" or "true". */}}
 {{- define "larder.clusterTLS" -}}
 {{ ternary (toString .Values.tls.cluster) "false" (not (empty .Values.tls.existingSecret)) }}
 {{- end }}
@@ -58,8 +78,8 @@ auto-balance yes
 follower-leases yes
 {{- end }}
 {{- $finalizeAfter := toString .Values.finalizeAfter }}
-{{- if not (has $finalizeAfter (list "" "<nil>")) }}{{/* The prefix makes the line a comment for older images. */}}
-#since-0.9.0 finalize-after {{ eq $finalizeAfter "never" | ternary "never" (int .Values.finalizeAfter) }}
+{{- if not (has $finalizeAfter (list "" "<nil>")) }}
+finalize-after {{ eq $finalizeAfter "never" | ternary "never" (int .Values.finalizeAfter) }}
 {{- end }}
 {{- $prefix := ternary "" "tls-" (empty .Values.tls.existingSecret) }}
 {{- if .Values.primary.enabled }}

@@ -25,10 +25,6 @@ data:
   {{- range until (int .Values.replicas) }}
   {{ $name }}-{{ . }}.conf: cluster-expect {{ int $.Values.replicas }}
   {{- end }}
-  {{- with include "larder.earlierConf" . }}
-  # For the pods of charts before 0.7.0.
-  larder.conf: {{ quote . }}
-  {{- end }}
 {{- if not .Values.cluster.existingSecret }}
 ---
 {{- $name = printf "%s-cluster" $name }}
@@ -42,4 +38,18 @@ metadata:
     helm.sh/resource-policy: keep
 data:
   {{ .Values.cluster.key }}: {{ dig "data" .Values.cluster.key (randAlphaNum 40 | b64enc) ($old | default dict) }}
+{{- end }}
+{{- if and (not .Values.auth.existingSecret) (include "larder.authSecret" .) }}
+---
+{{- $name = include "larder.authSecret" . }}
+{{- $old := lookup "v1" "Secret" .Release.Namespace $name }}
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}
+  labels: {{- include "larder.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/resource-policy: keep
+data:
+  {{ .Values.auth.key }}: {{ dig "data" .Values.auth.key (randAlphaNum 40 | b64enc) ($old | default dict) }}
 {{- end }}

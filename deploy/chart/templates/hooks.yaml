@@ -65,7 +65,7 @@ spec:
 {{- $scaled = true }}
 {{- end }}
 {{- end }}
-{{- if and $scaled (not (include "larder.imageIsOld" .)) }}
+{{- if $scaled }}
 {{- /* A new service account would not exist yet. */}}
 {{- $values := set (omit .Values "serviceAccount") "serviceAccount" (dict "name" $set.spec.template.spec.serviceAccountName "create" false) }}
 {{- include "larder.hookJob" (dict "hook" "pre-upgrade" "suffix" "upgrade" "Values" $values "Chart" .Chart "Release" .Release) }}

@@ -53,7 +53,7 @@ spec:
           envFrom:
             - secretRef: {name: {{ required "invalidate.existingSecret must name a Secret with the connection to PostgreSQL" $settings.existingSecret }}}
           env:
-            {{- with .Values.auth.existingSecret }}
+            {{- with include "larder.authSecret" . }}
             - name: REDISCLI_AUTH
               valueFrom: {secretKeyRef: {name: {{ . }}, key: {{ $.Values.auth.key }}}}
             {{- end }}

@@ -1,6 +1,4 @@
 {{- $name := include "larder.name" . }}
-{{- $imageIsOld := include "larder.imageIsOld" . }}
-{{- $preStart := and .Values.safeStop.enabled (not $imageIsOld) }}
 {{- $clusterSecret := .Values.cluster.existingSecret | default (printf "%s-cluster" $name) }}
 {{- $annotations := dict "kubectl.kubernetes.io/default-container" "larder" "prometheus.io/scrape" "true" "prometheus.io/port" "9121" }}
 {{- include "larder.checkUpgrade" . }}
@@ -38,16 +36,22 @@ spec:
         {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
         - maxSkew: 1
           topologyKey: {{ . }}
+          {{- /* Before 1.26, machines with taints would count as places for pods. */}}
+          {{- if and (eq . "kubernetes.io/hostname") $.Values.spreadOverMachines (semverCompare ">=1.26.0-0" $.Capabilities.KubeVersion.Version) }}
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          {{- else }}
           whenUnsatisfiable: ScheduleAnyway
+          {{- end }}
           labelSelector:
             matchLabels: {{- include "larder.selector" $ | nindent 14 }}
         {{- end }}
-      {{- if or $preStart .Values.extraInitContainers }}
+      {{- if or .Values.safeStop.enabled .Values.extraInitContainers }}
       initContainers:
         {{- with .Values.extraInitContainers }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-        {{- if $preStart }}
+        {{- if .Values.safeStop.enabled }}
         # Raises cluster-expect to the actual number of pods, which "kubectl scale" may have changed. The containers share /dev/shm;
         # an emptyDir would make "kubectl drain" refuse to evict the pod.
         - name: pre-start
@@ -85,7 +89,7 @@ spec:
             # This pod's cluster-expect. The wildcard makes the file optional.
             - name: LARDER_CONF_INCLUDE
               value: /etc/larder-bootstrap/$(POD).conf*
-            {{- if and .Values.shutdownDelaySeconds (not $imageIsOld) }}
+            {{- if .Values.shutdownDelaySeconds }}
             - name: LARDER_CONF_SHUTDOWN_DELAY
               value: {{ int .Values.shutdownDelaySeconds | quote }}
             {{- end }}
@@ -101,10 +105,10 @@ spec:
               valueFrom: {secretKeyRef: {name: {{ $clusterSecret }}, key: {{ .Values.cluster.key }}}}
             - name: LARDER_CONF_CLUSTER_SECRET_PREVIOUS
               valueFrom: {secretKeyRef: {name: {{ $clusterSecret }}, key: {{ .Values.cluster.key }}-previous, optional: true}}
-            {{- with .Values.auth.existingSecret }}
+            {{- with $secret := include "larder.authSecret" . }}
             {{- range list "LARDER_CONF_REQUIREPASS" "REDISCLI_AUTH" }} # the second is for redis-cli in the container
             - name: {{ . }}
-              valueFrom: {secretKeyRef: {name: {{ $.Values.auth.existingSecret }}, key: {{ $.Values.auth.key }}}}
+              valueFrom: {secretKeyRef: {name: {{ $secret }}, key: {{ $.Values.auth.key }}}}
             {{- end }}
             - name: LARDER_CONF_REQUIREPASS_PREVIOUS
               valueFrom: {secretKeyRef: {name: {{ . }}, key: {{ $.Values.auth.key }}-previous, optional: true}}

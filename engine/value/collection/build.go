@@ -10,14 +10,6 @@ import (
 // fillMax is the size in bytes up to which the builder fills a node. It leaves room for later insertions.
 const fillMax = leafMax * 7 / 8
 
-// scratch returns the space for the intermediate results of a build. A Home without one keeps them in memory.
-func (c *core) scratch() scratch.Space {
-	if h, ok := c.home.(interface{ Scratch() scratch.Space }); ok {
-		return h.Scratch()
-	}
-	return scratch.Space{}
-}
-
 // builder builds a tree from sorted elements: first the leaves, and then the pages above them. That is much cheaper
 // than inserting each element.
 type builder struct {
@@ -52,6 +44,9 @@ func (b *builder) add(e []byte) {
 		b.flush()
 	}
 	b.big = big
+	if b.leaf == nil {
+		b.leaf, b.ends = make([]byte, 0, fillMax), make([]int, 0, 32)
+	}
 	b.leaf = append(b.leaf, e...)
 	b.ends = append(b.ends, len(b.leaf))
 	b.count++
@@ -65,7 +60,7 @@ func (b *builder) flush() {
 	n := len(b.ends)
 	low := bound{}
 	if b.leaves == nil {
-		b.leaves = b.t.scratch().List()
+		b.leaves = b.t.home.Scratch().List()
 	} else {
 		low = b.t.boundBetween(b.t.shape, b.last, b.leaf[:b.ends[0]])
 	}
@@ -105,7 +100,7 @@ func (b *builder) finish() {
 // pages builds the pages of the given level over the nodes in below, and returns their list. It closes below.
 func (b *builder) pages(below *scratch.List, level int) *scratch.List {
 	defer below.Close()
-	above := b.t.scratch().List()
+	above := b.t.home.Scratch().List()
 	p := &openPage{level: level}
 	size := pageHeader
 	var low bound
@@ -140,7 +135,7 @@ type hashSorter struct {
 // newSorter returns an empty sorter for h's elements.
 func (h *hashed) newSorter() hashSorter {
 	shape := h.shape
-	return hashSorter{h, h.scratch().Sorted(func(a, b []byte) int { return bytes.Compare(shape.keyOf(a), shape.keyOf(b)) })}
+	return hashSorter{h, h.home.Scratch().Sorted(func(a, b []byte) int { return bytes.Compare(shape.keyOf(a), shape.keyOf(b)) })}
 }
 
 // add adds a copy of e.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // fillSizes are element counts just below and above the capacity of a chunk, a leaf, a page and two levels of pages.
@@ -24,7 +23,7 @@ func distinct(r *rand.Rand, n int) map[string]string {
 }
 
 func TestFilledHashMatchesModel(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	for seed, n := range fillSizes {
 		r := rand.New(rand.NewPCG(uint64(seed), 11))
 		model := distinct(r, n)
@@ -148,7 +147,7 @@ func TestFilledListMatchesModel(t *testing.T) {
 }
 
 func TestFilledZSetMatchesModel(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	for seed, n := range fillSizes {
 		r := rand.New(rand.NewPCG(uint64(seed), 14))
 		model := map[string]float64{}

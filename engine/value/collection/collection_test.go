@@ -11,7 +11,6 @@ import (
 
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // rounds is the number of operations in a model test. The whole collection is checked at intervals.
@@ -193,7 +192,7 @@ func checkSet(t *testing.T, s *Set, model map[string]bool) {
 }
 
 func TestIntersect(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	r := rand.New(rand.NewPCG(1, 1))
 	for range long.Shrink(60, 15) {
 		var sets []*Set

@@ -167,6 +167,27 @@ func Nodes(b []byte) (collection uint64, nodes uint32, size int64) {
 	return Number(b), binary.LittleEndian.Uint32(b[16:]), int64(binary.LittleEndian.Uint64(b[36:]))
 }
 
+// maxSoleLeaves is the total size of the leaves that SoleLeaves returns. Larger ones hold a single large element.
+const maxSoleLeaves = 16 << 10
+
+// SoleLeaves returns the IDs of all n nodes of a large collection, given its entry, if each of its trees is one leaf. Otherwise n is 0.
+func SoleLeaves(kind value.Kind, b []byte) (ids [2]uint32, n int) {
+	if kind != value.List && kind != value.Set && kind != value.ZSet && kind != value.Hash {
+		return ids, 0
+	}
+	r := readRoot(b)
+	for tree, height := range r.heights {
+		if height == 1 {
+			ids[n] = r.roots[tree]
+			n++
+		}
+	}
+	if int(r.nodes) != n || r.size > maxSoleLeaves {
+		return ids, 0
+	}
+	return ids, n
+}
+
 // NodeIDLimit returns a bound above the IDs of a large collection's nodes, given its entry. For a tree, it also exceeds the IDs of
 // removed nodes.
 func NodeIDLimit(kind value.Kind, b []byte) uint32 {
@@ -198,9 +219,6 @@ type core struct {
 	leaf  []byte   // a copy of the node that is being restructured
 	parts [][]byte // the elements of that copy
 }
-
-// Open binds the collection to its home.
-func (c *core) Open(home Home) { c.home = home }
 
 // load reads the key's entry. For a large collection it decodes the root into c.root and sets large. Otherwise it
 // returns the chunk, which is empty if the key does not exist.
@@ -332,9 +350,9 @@ func (c *core) subtractNode(size int) {
 
 // makeSizeExact replaces an estimated size in c.root, and returns the home as a Sizer. It returns nil instead if the home
 // does not keep sizes exact, or if the estimate has to stay until the collection has fewer nodes.
-func (c *core) makeSizeExact() Sizer {
-	s, ok := c.home.(Sizer)
-	if !ok || !s.KeepsSizesExact() || c.root.estimated && c.root.nodes > MaxCountedNodes {
+func (c *core) makeSizeExact() Home {
+	s := c.home
+	if !s.KeepsSizesExact() || c.root.estimated && c.root.nodes > MaxCountedNodes {
 		return nil
 	}
 	if c.root.estimated {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // corruptHome is a home whose nodes pass CheckNode but may be mutually inconsistent. A missing node is reported as unavailable.
@@ -51,7 +50,7 @@ func corruptNodes(m *memHome, r *rand.Rand) {
 
 // Nodes that pass CheckNode but misdescribe their children cause no panic and no endless loop.
 func TestInconsistentNodes(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	for seed := range long.Shrink(long.Or[uint64](150, 36), 12) {
 		r := rand.New(rand.NewPCG(seed, 5))
 		m := newMemHome(t)
@@ -117,7 +116,7 @@ func useZSet(z *ZSet, r *rand.Rand, m []byte) {
 
 // Like TestInconsistentNodes, for streams with consumer groups.
 func TestInconsistentStreamNodes(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	for seed := range long.Shrink(long.Or[uint64](60, 15), 5) {
 		r := rand.New(rand.NewPCG(seed, 6))
 		m := newMemHome(t)

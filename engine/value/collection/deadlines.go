@@ -496,7 +496,7 @@ func (h *Hash) Approach(limit int) (n int) {
 
 // buildDeadlines builds the deadline tree of a hash that has just been built from the sorter's elements.
 func (g *hashSorter) buildDeadlines() {
-	byDeadline := g.h.scratch().Sorted(bytes.Compare)
+	byDeadline := g.h.home.Scratch().Sorted(bytes.Compare)
 	for _, e := range g.list.All() {
 		if at := deadlineOf(e); at != 0 {
 			byDeadline.Add(uint64(at), pairs.keyOf(e))

@@ -9,7 +9,6 @@ import (
 
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // expiringField is the model's value and deadline of a field.
@@ -42,7 +41,7 @@ func (h expiringHash) expire(now int64, expired map[string]bool) {
 
 // Expired fields are invisible, whether or not they have been removed yet.
 func TestFieldDeadlinesMatchModel(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	for seed := range long.Shrink(long.Or[uint64](6, 3), 1) {
 		r := rand.New(rand.NewPCG(seed, 9))
 		m := newMemHome(t)

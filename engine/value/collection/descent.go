@@ -23,12 +23,6 @@ type Path uint64
 // child returns the child taken in the page of the given level. The parents of leaves have level 1.
 func (p Path) child(level uint8) int { return int(uint8(p >> (8 * (level - 1)))) }
 
-// pathSource is implemented by a Home that remembers recent descents.
-type pathSource interface {
-	// PathTo returns the path of a descent to a member with this hash, or 0 if none is known.
-	PathTo(hash uint64) Path
-}
-
 // Descend starts a descent at a key's entry. hash is the member's Home.Hash. ok is false if the entry is not a large
 // hash, set or sorted set.
 func Descend(kind value.Kind, enc value.Encoding, entry, member []byte, hash uint64) (d Descent, ok bool) {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // descend returns a member's leaf and its estimated offset there, or nil if there is no leaf.
@@ -47,7 +46,7 @@ func TestDescentMatchesSearch(t *testing.T) {
 		if leaf, _ := descend(m, kind, []byte("small")); leaf != nil {
 			t.Errorf("%v: the descent found a leaf in a small collection", kind)
 		}
-		n := long.Shrink(20_000, 5_000) / race.Factor
+		n := long.Shrink(20_000, 5_000) / long.RaceFactor
 		for i := range n {
 			add(fmt.Append(nil, "member", i))
 		}
@@ -119,7 +118,7 @@ func TestPathDoesNotChangeSearch(t *testing.T) {
 
 // With nodes that pass CheckNode but are mutually inconsistent, a descent stops early or returns an offset within a node.
 func TestDescentWithInconsistentNodes(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	for seed := range long.Shrink[uint64](20, 6) {
 		m := newMemHome(t)
 		var s Set
@@ -129,7 +128,7 @@ func TestDescentWithInconsistentNodes(t *testing.T) {
 		}
 		r := rand.New(rand.NewPCG(seed, 6))
 		corruptNodes(m, r)
-		for i := range 1000 / race.Factor {
+		for i := range 1000 / long.RaceFactor {
 			for _, kind := range []value.Kind{value.Set, value.ZSet, value.List, value.String, value.Stream} {
 				if leaf, at := descend(m, kind, fmt.Append(nil, "member", i)); at < 0 || at > len(leaf) {
 					t.Fatalf("seed %d: offset %d is outside a leaf of %d bytes", seed, at, len(leaf))

@@ -134,16 +134,6 @@ const (
 	readsPerBucket = 2
 )
 
-// directorySource is implemented by a Home that offers directories.
-type directorySource interface {
-	// Directories returns the shard's directories, or nil if the command must read the pages.
-	Directories() *Directories
-	// DirectoryLimit returns the maximum total size of the directories, in bytes.
-	DirectoryLimit() int64
-	// ResidentNode is like Node, but returns nil without any other effect if the node is cold or does not exist.
-	ResidentNode(id uint32) []byte
-}
-
 // Bytes returns the memory that the directories use.
 func (ds *Directories) Bytes() int64 { return ds.bytes.Load() }
 
@@ -202,11 +192,9 @@ func (h *hashed) getLarge(q *searchKey) (e []byte, ok bool) {
 	t := h.tree()
 	var dir *directory
 	if h.root.heights[0] >= minDirectoryHeight && h.root.heights[1] == 0 {
-		if source, ok := h.home.(directorySource); ok {
-			dir = h.directoryFor(source, q)
-			if e, found, proven := t.getFromDirectory(source, dir, q); proven {
-				return e, found
-			}
+		dir = h.directoryFor(q)
+		if e, found, proven := t.getFromDirectory(dir, q); proven {
+			return e, found
 		}
 	}
 	pos, found := t.seek(q)
@@ -220,31 +208,31 @@ func (h *hashed) getLarge(q *searchKey) (e []byte, ok bool) {
 }
 
 // directoryFor returns the directory to use for a read of q, or nil. It records the demand for a new one.
-func (h *hashed) directoryFor(source directorySource, q *searchKey) *directory {
-	ds := source.Directories()
+func (h *hashed) directoryFor(q *searchKey) *directory {
+	ds := h.home.Directories()
 	if ds == nil {
 		return nil
 	}
 	dir := ds.of(h.root.collection)
 	if q.major%demandSampling == 0 && (dir == nil || !dir.suits(&h.root)) {
-		ds.addDemand(&h.root, source.DirectoryLimit())
+		ds.addDemand(&h.root, h.home.DirectoryLimit())
 	}
 	return dir
 }
 
 // getFromDirectory searches for q in the leaf that dir suggests. dir may be nil. If proven is false, the caller must
 // search the tree.
-func (t *tree) getFromDirectory(source directorySource, dir *directory, q *searchKey) (e []byte, found, proven bool) {
+func (t *tree) getFromDirectory(dir *directory, q *searchKey) (e []byte, found, proven bool) {
 	id, minMajor, maxMajor, ok := dir.find(q.major)
 	if !ok {
 		return nil, false, false
 	}
-	node := source.ResidentNode(id)
+	node := t.home.ResidentNode(id)
 	if len(node) == 0 || node[0] != leafLevel {
 		return nil, false, false
 	}
 	leaf := chunk(node[1:])
-	if t.root.exceedsCache() && t.pathTo(q.major) == 0 { // with a path, a Descent has prefetched the elements
+	if t.root.exceedsCache() && t.home.PathTo(q.major) == 0 { // with a path, a Descent has prefetched the elements
 		leaf.prefetchAround(q.major, minMajor, maxMajor)
 	}
 	at, found := t.search(leaf, q, minMajor, maxMajor)

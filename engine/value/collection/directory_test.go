@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/internal/test/race"
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // directoryHome is a home with directories. It counts the nodes that are read through the tree.
@@ -82,7 +82,7 @@ func TestDirectoryMatchesModel(t *testing.T) {
 	for i := range directoryFields {
 		model[i] = directoryValue(i)
 	}
-	const steps = 24_000 / race.Factor
+	const steps = 24_000 / long.RaceFactor
 	for step := range steps {
 		i := r.IntN(2 * directoryFields)
 		switch growing := step/(steps/4)%2 == 0; {

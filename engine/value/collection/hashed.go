@@ -187,10 +187,7 @@ func (h *hashed) scan(cursor uint64, count int, visit func(e []byte)) (next uint
 		h.each(func(e []byte) bool { visit(e); return true })
 		return 0
 	}
-	var bits uint
-	if home, ok := h.home.(interface{ CursorGroupBits() uint }); ok {
-		bits = home.CursorGroupBits()
-	}
+	bits := h.home.CursorGroupBits()
 	q := searchKey{cursor, nil}
 	t := h.tree()
 	pos, _ := t.seek(&q)

@@ -1,6 +1,9 @@
 package collection
 
-import "github.com/larder-db/larder/engine/value"
+import (
+	"github.com/larder-db/larder/engine/internal/scratch"
+	"github.com/larder-db/larder/engine/value"
+)
 
 // Home is the storage of one collection: its key's entry and, for a large collection, its nodes. A key that does not
 // exist holds an empty collection. The first ResizeRoot creates the key, and Drop deletes it.
@@ -48,22 +51,52 @@ type Home interface {
 
 	// Hash returns the seeded hash, of hashBits bits, that orders the members of large hashes and sets.
 	Hash(member []byte) uint64
-}
 
-// Sizer is a Home that can find the sizes of nodes without reading their contents. With one, the size in a root stays exact.
-type Sizer interface {
-	// KeepsSizesExact reports whether the other methods may be used.
+	// KeepsSizesExact reports whether RemoveUnreadNode and NodeBytes may be used. They read no node's contents.
 	KeepsSizesExact() bool
 	// RemoveUnreadNode is RemoveNode, and returns the size of the node.
 	RemoveUnreadNode(id uint32) int
 	// NodeBytes returns the total size of the collection's nodes. Its cost is proportional to their number.
 	NodeBytes() int64
-}
 
-// leafRecycler is a Home that returns copies of nodes, and can reuse their memory.
-type leafRecycler interface {
-	// RecycleLeaf reports that an iteration has left a leaf. Only the iteration's caller may still have slices of it.
+	// MayBeCold reports whether any node of the collection may be cold.
+	MayBeCold() bool
+	// IsCold reports whether reading a node would wait for the disk.
+	IsCold(id uint32) bool
+	// LoadedNode returns a node that is in memory, or nil. It does not count as a read.
+	LoadedNode(id uint32) []byte
+	// LoadNodes announces that the nodes are about to be read.
+	LoadNodes(ids []uint32)
+	// LoadSizes announces that the nodes are about to be removed unread.
+	LoadSizes(ids []uint32)
+
+	// Directories returns the shard's directories, or nil if the command must read the pages.
+	Directories() *Directories
+	// DirectoryLimit returns the maximum total size of the directories, in bytes.
+	DirectoryLimit() int64
+	// ResidentNode is like Node, but returns nil without any other effect if the node is cold or does not exist.
+	ResidentNode(id uint32) []byte
+
+	// KeepsNodes reports whether the root and the results of Node stay valid until the command ends.
+	// A String then looks up its root and each piece only once, however many bits a command reads.
+	KeepsNodes() bool
+
+	// PeekNode fills dst with the bytes of a node from an offset on, and with zeros beyond its end. It returns false if the caller has to use Node instead.
+	PeekNode(dst []byte, id uint32, offset int) bool
+
+	// PathTo returns the path of a descent to a member with this hash, or 0 if none is known.
+	PathTo(hash uint64) Path
+
+	// RecycleLeaf reports that an iteration has left a leaf, so a copy of it can be reused.
+	// Only the iteration's caller may still have slices of it.
 	RecycleLeaf(id uint32)
+
+	// MaySweep reports whether elements may be removed in bulk (sweep.go).
+	MaySweep() bool
+	// CursorGroupBits returns the number of low bits of a hash that scan cursors omit.
+	CursorGroupBits() uint
+	// Scratch returns the space for the intermediate results of a build.
+	Scratch() scratch.Space
 }
 
 // MaxCountedNodes is the largest number of nodes for which a command calls Sizer.NodeBytes. Changing it needs a feature level.

@@ -3,8 +3,10 @@ package collection
 import (
 	"testing"
 
-	"github.com/larder-db/larder/engine/value"
 	"github.com/zeebo/xxh3"
+
+	"github.com/larder-db/larder/engine/internal/scratch"
+	"github.com/larder-db/larder/engine/value"
 )
 
 // memHome is a Home on the Go heap. It checks that nodes are used correctly. It moves every resized node and overwrites the old copy, which
@@ -91,6 +93,25 @@ func (m *memHome) Renew(keep []uint32) uint64 {
 }
 
 func (m *memHome) MaySweep() bool { return true }
+
+// A memHome has all nodes in memory, and offers none of the shortcuts.
+func (m *memHome) KeepsSizesExact() bool             { return false }
+func (m *memHome) RemoveUnreadNode(uint32) int       { panic("sizes are not kept") }
+func (m *memHome) NodeBytes() int64                  { panic("sizes are not kept") }
+func (m *memHome) MayBeCold() bool                   { return false }
+func (m *memHome) IsCold(uint32) bool                { return false }
+func (m *memHome) LoadedNode(id uint32) []byte       { return m.Node(id) }
+func (m *memHome) ResidentNode(id uint32) []byte     { return m.Node(id) }
+func (m *memHome) LoadNodes([]uint32)                {}
+func (m *memHome) LoadSizes([]uint32)                {}
+func (m *memHome) Directories() *Directories         { return nil }
+func (m *memHome) DirectoryLimit() int64             { return 0 }
+func (m *memHome) KeepsNodes() bool                  { return false }
+func (m *memHome) PeekNode([]byte, uint32, int) bool { return false }
+func (m *memHome) PathTo(uint64) Path                { return 0 }
+func (m *memHome) RecycleLeaf(uint32)                {}
+func (m *memHome) CursorGroupBits() uint             { return 0 }
+func (m *memHome) Scratch() scratch.Space            { return scratch.Space{} }
 
 func (m *memHome) Unread(int, int64) {}
 func (m *memHome) Passed(int)        {}

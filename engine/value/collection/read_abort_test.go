@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 // limitedHome returns only a limited number of nodes, like the home of a read on an event loop. It must not be modified.
@@ -24,7 +23,7 @@ func (l *limitedHome) Node(id uint32) []byte {
 
 // A read terminates without a panic, whichever node access is the first to fail.
 func TestReadsAbortAtAnyUnavailableNode(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	const n = 12000
 	hash, list, set, zset := newMemHome(t), newMemHome(t), newMemHome(t), newMemHome(t)
 	var h Hash
@@ -106,7 +105,7 @@ func TestReadsAbortAtAnyUnavailableNode(t *testing.T) {
 
 // Members with long common prefixes need long separator keys, which must not make the tree tall.
 func TestLongCommonPrefixesKeepTreeShallow(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	m := newMemHome(t)
 	var z ZSet
 	z.Open(m)

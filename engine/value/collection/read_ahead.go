@@ -10,20 +10,6 @@ import (
 // those that it is likely to need next, and the home loads them together. That is only a hint: it reads no node through
 // Home.Node, and so changes neither a result nor the steps of a script.
 
-// ReadAheader is a Home that can load several nodes at once.
-type ReadAheader interface {
-	// MayBeCold reports whether any node of the collection may be cold.
-	MayBeCold() bool
-	// IsCold reports whether reading a node would wait for the disk.
-	IsCold(id uint32) bool
-	// LoadedNode returns a node that is in memory, or nil. It does not count as a read.
-	LoadedNode(id uint32) []byte
-	// LoadNodes announces that the nodes are about to be read.
-	LoadNodes(ids []uint32)
-	// LoadSizes announces that the nodes are about to be removed unread.
-	LoadSizes(ids []uint32)
-}
-
 // Limits on the nodes of one announcement.
 const (
 	MaxNodesAhead = 64
@@ -33,10 +19,10 @@ const (
 // leavesAheadPerStep makes a walk of unknown length announce three times the leaves that it has passed.
 const leavesAheadPerStep = 3
 
-// readAheader returns the home if it can read ahead and that may help, or nil.
-func readAheader(home Home) ReadAheader {
-	if h, ok := home.(ReadAheader); ok && h.MayBeCold() {
-		return h
+// readAheader returns the home if reading ahead may help, or nil.
+func readAheader(home Home) Home {
+	if home.MayBeCold() {
+		return home
 	}
 	return nil
 }
@@ -146,7 +132,7 @@ func (s *Set) WillRead(indexes []int) {
 // readAheadSizes is called before those children of a page are removed unread for which isRemoved returns true.
 func (t *tree) readAheadSizes(ids []uint32, isRemoved func(child int) bool) {
 	h := readAheader(t.home)
-	if s, ok := t.home.(Sizer); h == nil || !ok || !s.KeepsSizesExact() {
+	if h == nil || !h.KeepsSizesExact() {
 		return
 	}
 	var removed []uint32

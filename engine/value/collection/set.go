@@ -24,12 +24,6 @@ func (s *Set) Open(home Home) {
 	s.pairs.shape, s.pairs.maxSmall = pairs, SmallMembers
 }
 
-// Integers reports whether the set is small and contains only integers, like an intset in Redis.
-func (s *Set) Integers() bool {
-	s.load()
-	return s.enc == value.Integers
-}
-
 // Has reports whether m is a member.
 func (s *Set) Has(m []byte) bool {
 	small, large := s.load()

@@ -130,8 +130,8 @@ func (s *Stream) SizeIsEstimate() bool { return s.load() && s.root.estimated }
 // CountSize makes Size exact, if the home is a Sizer. Replacing an estimate takes time proportional to the number of
 // nodes, and constant memory.
 func (s *Stream) CountSize() {
-	if sizer, ok := s.home.(Sizer); ok && sizer.KeepsSizesExact() && s.SizeIsEstimate() {
-		s.root.size, s.root.estimated = sizer.NodeBytes(), false
+	if s.home.KeepsSizesExact() && s.SizeIsEstimate() {
+		s.root.size, s.root.estimated = s.home.NodeBytes(), false
 		s.save()
 	}
 }

@@ -36,9 +36,6 @@ type Pending struct {
 	consumer uint32
 }
 
-// HeldBy reports whether the entry is pending for c.
-func (p *Pending) HeldBy(c Consumer) bool { return p.consumer == c.number }
-
 const (
 	groupRecord    = 16 + 8 + 4
 	consumerRecord = 8 + 8 + 4

@@ -11,7 +11,6 @@ import (
 
 	"github.com/larder-db/larder/engine/value"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 )
 
 type modelPending struct {
@@ -37,7 +36,7 @@ func randomID(r *rand.Rand) value.EntryID {
 }
 
 func TestGroupsMatchModel(t *testing.T) {
-	race.SkipSequential(t)
+	long.SkipSequentialUnderRace(t)
 	for seed := range long.Or[uint64](4, 1) {
 		r := rand.New(rand.NewPCG(seed, 12))
 		m := newMemHome(t)

@@ -52,7 +52,7 @@ func (s *Stream) Order(g Group) {
 		return
 	}
 	before := s.root
-	all := scratch.NewArray[Pending](s.scratch())
+	all := scratch.NewArray[Pending](s.home.Scratch())
 	for p := range s.PendingFrom(g, value.EntryID{}) {
 		all.Add(p)
 	}

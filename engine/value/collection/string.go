@@ -17,13 +17,6 @@ type String struct {
 	isKept bool        // the root and kept are valid until the next Open
 }
 
-// A Keeper is a Home whose nodes may stay where they are. A String then looks up its root and each of its pieces only once, however many
-// bits or cells of a filter a command reads.
-type Keeper interface {
-	// KeepsNodes reports whether the root and the results of Node stay valid until the command ends.
-	KeepsNodes() bool
-}
-
 // keptPieces has the pieces of a string of up to LargeString bytes that a command has read.
 type keptPieces struct {
 	has    [maxKeptPieces]bool
@@ -38,7 +31,7 @@ func (s *String) load() (large bool) {
 		return true
 	}
 	_, large = s.core.load()
-	if k, ok := s.home.(Keeper); ok && large && s.root.count <= LargeString && k.KeepsNodes() {
+	if large && s.root.count <= LargeString && s.home.KeepsNodes() {
 		if s.kept == nil {
 			s.kept = new(keptPieces)
 		}
@@ -70,18 +63,12 @@ func (s *String) readPiece(id uint32) []byte {
 	return node[1:]
 }
 
-// A Peeker is a Home that can read a few bytes of a node more cheaply than the whole node.
-type Peeker interface {
-	// PeekNode fills dst with the bytes of a node from an offset on, and with zeros beyond its end. It returns false if the caller has to use Node instead.
-	PeekNode(dst []byte, id uint32, offset int) bool
-}
-
 // maxPeeked is the maximum length of a range that is read with PeekNode.
 const maxPeeked = 256
 
 // peek returns n bytes of a piece, which are valid until the next call, or nil if the piece has to be read.
 func (s *String) peek(id uint32, at, n int) []byte {
-	if p, ok := s.home.(Peeker); ok && n <= maxPeeked && p.PeekNode(s.peeked[:n], id, 1+at) {
+	if n <= maxPeeked && s.home.PeekNode(s.peeked[:n], id, 1+at) {
 		return s.peeked[:n]
 	}
 	return nil

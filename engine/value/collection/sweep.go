@@ -9,16 +9,12 @@ import "github.com/larder-db/larder/engine/value"
 // minSwept is the number of removed elements below which no sweep is used.
 const minSwept = 64
 
-// sweeper is a Home that may permit sweeps.
-type sweeper interface{ MaySweep() bool }
-
 // prefersSweep reports whether n elements that are scattered over the given number of leaves are removed by a sweep.
 func (c *core) prefersSweep(n, leaves int) bool {
 	if n < max(minSwept, leaves) {
 		return false
 	}
-	s, ok := c.home.(sweeper)
-	return ok && s.MaySweep()
+	return c.home.MaySweep()
 }
 
 // sweep calls isRemoved once for each element in s, in order, and removes those for which it returns true. It returns their number.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"github.com/larder-db/larder/engine/internal/instant"
 	"github.com/larder-db/larder/engine/value"
 )
 
@@ -24,7 +23,7 @@ func ShiftTimes(b []byte, kind value.Kind, enc value.Encoding, by int64) []byte 
 		var pair []byte
 		for i := range small.count() {
 			if field, val, at := openPair(small.elem(i)); at != 0 {
-				pair = appendTimedPair(pair[:0], field, val, instant.Shift(at, by))
+				pair = appendTimedPair(pair[:0], field, val, value.ShiftInstant(at, by))
 				copy(small.elem(i), pair)
 			}
 		}
@@ -35,7 +34,7 @@ func ShiftTimes(b []byte, kind value.Kind, enc value.Encoding, by int64) []byte 
 	if kind == value.Stream {
 		b = bytes.Clone(b[:streamRootSize])
 	} else {
-		b = binary.LittleEndian.AppendUint64(bytes.Clone(b[:rootSize]), uint64(instant.Shift(r.due, by)))
+		b = binary.LittleEndian.AppendUint64(bytes.Clone(b[:rootSize]), uint64(value.ShiftInstant(r.due, by)))
 	}
 	if r.shift+by == 0 {
 		return b
@@ -50,8 +49,8 @@ func (s *Stream) TimeShift() int64 {
 }
 
 // homeTime converts a deadline in an element to the home's clock, and storedTime does the reverse. The entry must be loaded.
-func (h *Hash) homeTime(stored int64) int64 { return instant.Shift(stored, h.root.shift) }
-func (h *Hash) storedTime(at int64) int64   { return instant.Shift(at, -h.root.shift) }
+func (h *Hash) homeTime(stored int64) int64 { return value.ShiftInstant(stored, h.root.shift) }
+func (h *Hash) storedTime(at int64) int64   { return value.ShiftInstant(at, -h.root.shift) }
 
 // scheduledAt returns the deadline of an element of the deadline tree, on the home's clock.
 func (h *Hash) scheduledAt(e []byte) int64 { return h.homeTime(int64(scoreOf(e))) }

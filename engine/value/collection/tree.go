@@ -73,7 +73,7 @@ func (t *tree) seek(q *searchKey) (pos position, found bool) {
 	if t.shape == scored || t.shape == grouped {
 		maxMajor = math.MaxUint64
 	} else {
-		path = t.pathTo(q.major)
+		path = t.home.PathTo(q.major)
 	}
 	for h := t.root.heights[t.treeID]; h > 1; h-- {
 		p := t.pageOf(id)
@@ -103,14 +103,6 @@ func (t *tree) seek(q *searchKey) (pos position, found bool) {
 	}
 	pos.at, found = t.search(leaf, q, minMajor, maxMajor)
 	return pos, found
-}
-
-// pathTo returns the path of a recent Descent to a member with this hash, or 0 if none is known.
-func (t *tree) pathTo(hash uint64) Path {
-	if source, ok := t.home.(pathSource); ok {
-		return source.PathTo(hash)
-	}
-	return 0
 }
 
 // search is seek within one chunk, whose majors range from minMajor to maxMajor. The first steps interpolate instead of
@@ -569,7 +561,6 @@ func (t *tree) walk(pos position, d int, visit func(e []byte) bool) {
 	if !pos.ok {
 		return
 	}
-	recycler, _ := t.home.(leafRecycler)
 	for isFirst := true; ; isFirst = false {
 		leaf, passed := pos.chunk, 0
 		for n := leaf.count(); pos.at >= 0 && pos.at < n; pos.at += d {
@@ -579,8 +570,8 @@ func (t *tree) walk(pos position, d int, visit func(e []byte) bool) {
 			}
 		}
 		t.home.Passed(passed)
-		if recycler != nil && !isFirst { // the caller has a position in the first leaf
-			recycler.RecycleLeaf(pos.leaf)
+		if !isFirst { // the caller has a position in the first leaf
+			t.home.RecycleLeaf(pos.leaf)
 		}
 		if !t.stepLeaf(&pos, d) {
 			return

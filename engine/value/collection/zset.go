@@ -186,7 +186,7 @@ type zsetBuilder struct {
 
 func (z *ZSet) newBuilder() zsetBuilder {
 	byMember := func(a, b []byte) int { return bytes.Compare(scored.keyOf(a), scored.keyOf(b)) }
-	return zsetBuilder{z: z, byScore: z.scratch().Sorted(byMember), byHash: z.newSorter()}
+	return zsetBuilder{z: z, byScore: z.home.Scratch().Sorted(byMember), byHash: z.newSorter()}
 }
 
 // add adds a copy of a member.

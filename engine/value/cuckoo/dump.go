@@ -40,15 +40,6 @@ func Load(s value.Store, header []byte) error {
 	return err
 }
 
-// Chunk returns the chunk that follows cursor, and its own cursor. next is 0 at the end of the dump. A chunk never spans two parts.
-func (f *Filter) Chunk(cursor int64) (next int64, chunk []byte) {
-	next, from, to := f.ChunkRange(cursor)
-	if next == 0 {
-		return 0, nil
-	}
-	return next, f.store.Part(from, to)
-}
-
 // ChunkRange is like Chunk, but returns the chunk's offsets in the store instead of its bytes.
 func (f *Filter) ChunkRange(cursor int64) (next int64, from, to int) {
 	if cursor < 1 || cursor > int64(f.end()-headerSize) {

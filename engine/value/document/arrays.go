@@ -34,19 +34,6 @@ func Element(node []byte, i int) []byte {
 	return node[at : at+Size(node[at:])]
 }
 
-// Index returns the index of the first array element in the range [from, to) that equals value, or -1.
-func Index(node, value []byte, from, to int) int {
-	return Open(node, &Budget{Legacy: true}).Index(0, value, from, to)
-}
-
-// Names calls yield with the name of each member of an object.
-func Names(node []byte, yield func(name []byte)) {
-	forEachChild(node, 0, func(name, _ int) bool {
-		yield(readLengthPrefixed(node[name:]))
-		return true
-	})
-}
-
 // Each calls yield for each child of a container. name is nil for array elements.
 func Each(node []byte, yield func(name, value []byte)) {
 	forEachChild(node, 0, func(name, value int) bool {

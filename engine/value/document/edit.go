@@ -15,13 +15,6 @@ var ErrTooDeep = errors.New("recursion limit exceeded")
 // the list of offsets being edited. If keep is false, the node is removed.
 type Change func(i int, dst []byte, from int) (_ []byte, keep bool)
 
-// Edit returns a copy of doc in which change has been applied to the node at each offset. The offsets must be sorted and distinct,
-// as Places returns them. A nested node is changed before the node that contains it. The result is empty if the root is removed.
-func Edit(doc []byte, offsets []int, change Change) ([]byte, error) {
-	e := editor{doc: doc, offsets: offsets, change: change, depthOf: nestingDepth}
-	return e.run(0)
-}
-
 // run returns the edited copy of e.doc, or nil if its root is removed. level is the number of containers that enclose e.doc.
 func (e *editor) run(level int) ([]byte, error) {
 	out, keep := e.copyNode(make([]byte, 0, len(e.doc)+len(e.doc)/8+64), 0, level)
@@ -39,11 +32,6 @@ func Places(found []int) []int {
 	offsets := slices.Clone(found)
 	slices.Sort(offsets)
 	return slices.Compact(offsets)
-}
-
-// Outermost returns those of the sorted offsets whose nodes are not nested in the node at another of them.
-func Outermost(doc []byte, offsets []int) []int {
-	return Open(doc, &Budget{Legacy: true}).Outermost(slices.Clone(offsets))
 }
 
 // editor holds the state of an edit that copies a document in memory.

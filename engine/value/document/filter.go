@@ -260,10 +260,6 @@ func (b *Budget) compare(x, y []byte) (order int, ok bool) {
 	return 0, false
 }
 
-// Equal reports whether two nodes have the same value. Numbers are compared numerically, and the order of an object's members is
-// ignored.
-func Equal(a, b []byte) bool { return (&Budget{Legacy: true}).equal(a, b) }
-
 // equal is like Equal, but charges its work to b.
 func (b *Budget) equal(x, y []byte) bool {
 	if KindOf(x) == String && KindOf(y) == String {

@@ -28,7 +28,6 @@
 package document
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"math"
@@ -180,15 +179,6 @@ func AppendFloat(dst []byte, f float64) []byte {
 // AppendString appends a String node.
 func AppendString(dst, text []byte) []byte {
 	return appendLengthPrefixed(append(dst, byte(String)), text)
-}
-
-// Head returns a copy of the node at the start of b, without its children. For a container, the result is only valid for KindOf,
-// Size and Len.
-func Head(b []byte) []byte {
-	if isContainer(KindOf(b)) {
-		return bytes.Clone(b[:headerSize])
-	}
-	return bytes.Clone(b[:Size(b)])
 }
 
 // Clearable reports whether Cleared would change the node, that is, whether it is a non-empty container or a nonzero number.

@@ -27,6 +27,7 @@ import (
 //	                     value. In Valkey, this opcode describes a slot that is being migrated
 //	242 …                a hash template (compact.go); not in Valkey
 //	241                  the next key is protected from eviction; not in Valkey
+//	107 length           the next key's idle time in the RAM of Redis Enterprise with flash storage
 //	type, string, object a key and its value
 const (
 	opcodeFunctionOld   = 246 // used by release candidates of Redis 7.0
@@ -43,7 +44,8 @@ const (
 	opcodeKeyMetadata   = 243
 	opcodeTemplate      = 242
 	opcodeProtected     = 241
-	minOpcode           = 241 // lower numbers are object types
+	minOpcode           = 241 // lower numbers are object types, except for opcodeFlashIdle
+	opcodeFlashIdle     = 107
 )
 
 var (
@@ -66,7 +68,7 @@ type Item struct {
 	Key       []byte // nil if the item is not a key
 	Expire    int64  // Unix milliseconds, or 0 for none
 	Part      Part
-	Further   bool   // this part continues the previous item's value
+	Further   bool   // this item continues the previous item's value
 	More      bool   // the next item continues this value
 	remaining uint64 // number of elements in the later parts
 
@@ -183,8 +185,8 @@ func (f *File) readItem() error {
 			if err = f.readModuleAux(); err != nil || f.item.Foreign != "" {
 				return err
 			}
-		case typ >= minOpcode:
-			if err = f.readOpcode(typ); err != nil {
+		case typ >= minOpcode || typ == opcodeFlashIdle:
+			if err = f.readOpcode(typ); err != nil || f.item.Foreign != "" {
 				return err
 			}
 		default:
@@ -225,7 +227,7 @@ func (f *File) readOpcode(opcode byte) (err error) {
 		f.item.Expire = max(f.item.Expire, 1) // 0 would mean that there is no deadline
 	case opcodeFrequency:
 		err = w.skip(1)
-	case opcodeIdle:
+	case opcodeIdle, opcodeFlashIdle:
 		_, err = w.readNumber()
 	case opcodeResizeDB:
 		err = skipNumbers(2)(w)
@@ -261,6 +263,11 @@ func (f *File) readModuleAux() error {
 // f.item.Foreign.
 func (f *File) readKeyValue(typ byte) (err error) {
 	if f.key, err = f.w.readStringInto(f.key[:0]); err != nil {
+		_, known := framings[typ]
+		malformed := errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, ErrFormat)
+		if malformed && !known && !isCompact(typ) && typ != typeBitmap { // another server's opcode need not precede a key
+			return fmt.Errorf("%w: type or opcode %d of version %d", ErrUnknown, typ, f.Version)
+		}
 		return err
 	}
 	f.item.Key, f.typ, f.remaining = f.key, typ, 0

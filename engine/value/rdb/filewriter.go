@@ -54,6 +54,15 @@ func (f *FileWriter) Library(source []byte) error {
 
 // Key writes a key of database db and its value. expire is in Unix milliseconds, or 0 for none.
 func (f *FileWriter) Key(db int, key []byte, expire int64, o Object) error {
+	return f.writeKey(&Item{DB: db, Key: key, Expire: expire}, o)
+}
+
+// ProtectedKey is like Key, but marks the key as protected from eviction. Redis 7 cannot read that mark.
+func (f *FileWriter) ProtectedKey(db int, key []byte, expire int64, o Object) error {
+	return f.writeKey(&Item{DB: db, Key: key, Expire: expire, Protected: true}, o)
+}
+
+func (f *FileWriter) writeKey(it *Item, o Object) error {
 	if f.steps != nil {
 		f.steps.Step()
 	}
@@ -61,7 +70,6 @@ func (f *FileWriter) Key(db int, key []byte, expire int64, o Object) error {
 	if err != nil {
 		return err
 	}
-	it := &Item{DB: db, Key: key, Expire: expire}
 	if f.valkey {
 		if err := checkValkeyHas(o); err != nil {
 			return err

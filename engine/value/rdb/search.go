@@ -76,11 +76,19 @@ func (d *SearchData) add(x SearchIndex) {
 // Index writes the definition of one of Larder's search indexes. Other servers ignore it.
 func (f *FileWriter) Index(definition string) error { return f.Aux(indexField, definition) }
 
-// readAuxField reads an auxiliary field, and keeps its value if it describes an index or a feed.
+// memberDeadlineField is the auxiliary field in which KeyDB stores the deadline of one member of the preceding key.
+const memberDeadlineField = "keydb-subexpire-when"
+
+// readAuxField reads an auxiliary field, and keeps its value if it describes an index or a feed. It sets f.item.Foreign
+// if the field holds data of a key.
 func (f *File) readAuxField() error {
-	name, _, err := f.w.readShortString(len(indexField))
+	name, _, err := f.w.readShortString(len(memberDeadlineField)) // the longest name
 	if err != nil {
 		return err
+	}
+	if string(name) == memberDeadlineField {
+		f.item.Key, f.item.Further, f.item.Foreign = f.key, true, "TTL of a member, from KeyDB's EXPIREMEMBER"
+		return f.w.skipString()
 	}
 	if string(name) == feedField {
 		return f.readFeed()

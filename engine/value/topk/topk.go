@@ -368,9 +368,6 @@ func (t *Top) List() []Slot {
 	return list
 }
 
-// Cells returns the stored bytes of all cells.
-func (t *Top) Cells() []byte { return t.store.Part(t.CellsRange()) }
-
 // CellsRange returns the offsets of Cells in the store.
 func (t *Top) CellsRange() (from, to int) { return headerSize, t.heapOffset() }
 

@@ -11,7 +11,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 const (

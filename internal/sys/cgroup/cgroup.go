@@ -74,11 +74,20 @@ func parseQuota(allowed, period string) float64 {
 
 // ThrottledTime returns for how long a CPU quota has stopped the process's group or one of its ancestors, whichever is longest.
 // The kernel adds up the time of all CPUs.
-func ThrottledTime(root fs.FS) (longest time.Duration) {
+func ThrottledTime(root fs.FS) time.Duration {
+	return max(longestThrottling(root, "cpu.stat"), LocalThrottledTime(root))
+}
+
+// LocalThrottledTime returns for how long any quota has stopped the process's group. It includes the quotas of ancestors that a
+// container hides, but needs Linux 6.6.
+func LocalThrottledTime(root fs.FS) time.Duration { return longestThrottling(root, "cpu.stat.local") }
+
+// longestThrottling returns the longest throttled time in the files with a name.
+func longestThrottling(root fs.FS, file string) (longest time.Duration) {
 	units := map[string]time.Duration{"throttled_time": time.Nanosecond, "throttled_usec": time.Microsecond} // of v1 and v2
 	v1, v2 := Dirs(root, "cpu")
 	for _, dir := range append(v1, v2...) {
-		stat, _ := fs.ReadFile(root, path.Join(dir, "cpu.stat")) // a missing file means no throttling
+		stat, _ := fs.ReadFile(root, path.Join(dir, file)) // a missing file means no throttling
 		for line := range strings.Lines(string(stat)) {
 			name, value, _ := strings.Cut(strings.TrimSpace(line), " ")
 			if n, err := strconv.ParseInt(value, 10, 64); err == nil {

@@ -36,6 +36,7 @@ func TestCPUQuota(t *testing.T) {
 func TestThrottledTime(t *testing.T) {
 	for _, c := range []struct{ groups, file, stat string }{
 		{"0::/pod/server\n", "pod/cpu.stat", "usage_usec 9000000\nnr_throttled 7\nthrottled_usec 2000000\n"},
+		{"0::/\n", "cpu.stat.local", "throttled_usec 2000000\n"},
 		{"3:cpu,cpuacct:/server\n", "cpu/server/cpu.stat", "nr_throttled 7\nthrottled_time 2000000000\n"},
 	} {
 		root := fstest.MapFS{"proc/self/cgroup": {Data: []byte(c.groups)}, "sys/fs/cgroup/" + c.file: {Data: []byte(c.stat)}}

@@ -120,6 +120,22 @@ func (f *File) ReadAt(p []byte, offset int64) (n int, err error) {
 	return n, nil
 }
 
+// MaxRange is the largest size for ReadRange.
+const MaxRange = windowSize - alignment
+
+// ReadRange returns size bytes at an offset, from one read that does not reach ahead. They are valid until the next call on f.
+func (f *File) ReadRange(offset int64, size int) ([]byte, error) {
+	end := offset + int64(size)
+	if offset < 0 || end > f.size {
+		return nil, io.EOF
+	}
+	f.window = nil
+	if err := f.fill(offset&^(alignment-1), end); err != nil {
+		return nil, err
+	}
+	return f.window[offset-f.start : end-f.start], nil
+}
+
 // fill moves the window to an aligned offset. It reaches to end, unless that is too far.
 func (f *File) fill(start, end int64) error {
 	size := end - start

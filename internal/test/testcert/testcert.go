@@ -1,5 +1,5 @@
 // Package testcert generates X.509 certificates for tests and benchmarks. Most tests can use the ready-made identities and
-// authorities of server/certs/selfsigned instead.
+// authorities of internal/test/testcert/authority.go instead.
 package testcert
 
 import (

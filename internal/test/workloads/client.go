@@ -23,12 +23,22 @@ type Client struct {
 	conn     io.Writer
 	in       *bufio.Reader
 	encoder  encoder
+
+	// See EndPipelinesWith.
+	ending     step
+	readEnding func(*bufio.Reader) error
 }
 
 // NewClient returns a client whose requests depend only on the seed and on the arguments of its calls.
 func NewClient(conn io.ReadWriter, w Workload, seed uint64) *Client {
 	return &Client{workload: w, step: w.parse(w.Step), conn: conn, in: bufio.NewReaderSize(conn, 64<<10),
 		encoder: encoder{random: rand.New(rand.NewPCG(seed, 1))}}
+}
+
+// EndPipelinesWith makes RunPipeline send further commands after the last step. read must consume their replies, and its
+// error fails the pipeline.
+func (c *Client) EndPipelinesWith(commands string, read func(*bufio.Reader) error) {
+	c.ending, c.readEnding = c.workload.parse(commands), read
 }
 
 // LoadScript loads the workload's script, if it has one.
@@ -77,7 +87,11 @@ func (c *Client) RunPipeline(first int, now time.Time) error {
 		id := c.encoder.random.IntN(c.workload.Size)
 		c.encoder.appendStep(c.step, stepValues{id: id, sequence: first + i, nowMillis: now.UnixMilli()})
 	}
-	return c.flush(c.workload.Depth * len(c.step))
+	c.encoder.appendStep(c.ending, stepValues{})
+	if err := c.flush(c.workload.Depth * len(c.step)); err != nil || c.ending == nil {
+		return err
+	}
+	return c.readEnding(c.in)
 }
 
 // flush sends the encoded commands, and discards their replies. It fails if a reply contains an error.

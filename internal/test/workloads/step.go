@@ -40,7 +40,7 @@ var placeholderPattern = regexp.MustCompile(`\{([a-z]+)(?::(\d+))?\}`)
 func (w Workload) parse(text string) (s step) {
 	for line := range strings.SplitSeq(text, ";") {
 		var c command
-		for _, word := range strings.Fields(line) {
+		for word := range strings.FieldsSeq(line) {
 			c = append(c, w.parseArgument(word))
 		}
 		s = append(s, c)

@@ -11,9 +11,9 @@ import (
 
 	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/internal/search/replica"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/search/replica"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 

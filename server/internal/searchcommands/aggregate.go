@@ -4,8 +4,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/larder-db/larder/internal/search/aggregate"
-	"github.com/larder-db/larder/internal/search/budget"
+	"github.com/larder-db/larder/search/aggregate"
+	"github.com/larder-db/larder/search/budget"
 	"github.com/larder-db/larder/server/resp"
 )
 

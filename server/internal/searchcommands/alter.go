@@ -7,7 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/search/schema"
 	"github.com/larder-db/larder/server/resp"
 )
 

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/internal/search/budget"
-	"github.com/larder-db/larder/internal/search/replica"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
+	"github.com/larder-db/larder/search/budget"
+	"github.com/larder-db/larder/search/replica"
 	"github.com/larder-db/larder/server/resp"
 )
 

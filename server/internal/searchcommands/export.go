@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/search/schema"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -24,6 +24,6 @@ func Definitions(shards ...*node.Shard) (all []keyspace.IndexDefinition) {
 // WarnNotReplicated logs the commands that create the given indexes on a Redis replica, which does not receive them.
 func WarnNotReplicated(log *slog.Logger, all []keyspace.IndexDefinition) {
 	for _, d := range all {
-		log.Warn("a Redis replica does not receive search indexes: create this one there after promoting it", "command", schema.CreateCommand([]byte(d.Spec)))
+		log.Warn("a Redis replica does not receive search indexes: create this one there after promoting it", "arguments", schema.CreateCommand([]byte(d.Spec)))
 	}
 }

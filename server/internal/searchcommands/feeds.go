@@ -1,13 +1,13 @@
 package searchcommands
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/internal/feeds"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -36,8 +36,8 @@ func (s *Service) executeFeedOp(sh *node.Shard, req *request) (*response, error)
 	case opDropFeed:
 		return s.write(sh, req, command.DropFeed, [][]byte{req.Spec, []byte(req.Index)})
 	}
-	feeds, err := sh.Engine.Keys().FeedStatuses(sh.Group.Now())
-	return &response{Feeds: feeds}, err
+	statuses, err := sh.Engine.Keys().FeedStatuses(sh.Group.Now())
+	return &response{Feeds: statuses}, err
 }
 
 // CreateFeed adds a feed to the shards that lack it. The feed continues those of the streams in adopt that exist, and a
@@ -45,14 +45,12 @@ func (s *Service) executeFeedOp(sh *node.Shard, req *request) (*response, error)
 func (s *Service) CreateFeed(c Caller, d *keyspace.FeedDefinition, adopt []string) error {
 	req := c.request(opCreateFeed, "feed.create", nil)
 	req.Spec = d.Encode()
-	if s.RefuseUnsupported(command.AdoptFeed, "") == "" {
-		list, err := s.inspect(c, request{Op: opFeedStreamEnds, DB: d.DB, Spec: req.Spec, Streams: adopt})
-		if err != nil {
-			return err
-		}
-		for _, p := range list {
-			req.Streams = append(req.Streams, p.Names...)
-		}
+	list, err := s.inspect(c, request{Op: opFeedStreamEnds, DB: d.DB, Spec: req.Spec, Streams: adopt})
+	if err != nil {
+		return err
+	}
+	for _, p := range list {
+		req.Streams = append(req.Streams, p.Names...)
 	}
 	created := false
 	create := func(shard uint32) error {
@@ -75,11 +73,6 @@ func (s *Service) CreateFeed(c Caller, d *keyspace.FeedDefinition, adopt []strin
 // usesSlots reports whether the slot map decides which shard has a key.
 func (s *Service) usesSlots() bool {
 	return s.host.Node.Clustered || s.host.Node.Routing.Load().Sharded()
-}
-
-// RefuseUnsupported returns the error for a feature if some node cannot apply the logged command of the given name, or "".
-func (s *Service) RefuseUnsupported(name, feature string) string {
-	return s.host.Node.RefuseUnsupported(command.Lookup([]byte(name)), feature)
 }
 
 // writeBornShard is writeShard, once the shard has given up the slots of the others. It could not do so with a stream
@@ -142,14 +135,8 @@ func (s *Service) changeFeed(req request) (changed bool, err error) {
 	return true, partialWrite(true, errSlotsMoved)
 }
 
-// Feed describes a feed with the streams of all shards.
-type Feed struct {
-	keyspace.FeedStatus
-	MissingShards int // shards with slots that lack the feed, because FEED.CREATE or FEED.DROP has failed halfway
-}
-
 // Feeds returns the feeds of the caller's database, sorted by name.
-func (s *Service) Feeds(c Caller) ([]Feed, error) {
+func (s *Service) Feeds(c Caller) ([]feeds.Feed, error) {
 	list, err := s.inspect(c, request{Op: opListFeeds, DB: c.DB})
 	if err != nil {
 		return nil, err
@@ -158,25 +145,34 @@ func (s *Service) Feeds(c Caller) ([]Feed, error) {
 	for _, p := range list {
 		all = append(all, slices.DeleteFunc(p.Feeds, func(f keyspace.FeedStatus) bool { return f.DB != c.DB })...)
 	}
-	return mergeFeeds(all, len(list)), nil
+	return feeds.Merge(all, len(list)), nil
 }
 
-// mergeFeeds joins the statuses that a number of shards have returned.
-func mergeFeeds(statuses []keyspace.FeedStatus, shards int) (feeds []Feed) {
-	slices.SortStableFunc(statuses, func(a, b keyspace.FeedStatus) int {
-		return cmp.Or(cmp.Compare(a.DB, b.DB), cmp.Compare(a.Name, b.Name))
-	})
-	for _, status := range statuses {
-		if n := len(feeds); n == 0 || feeds[n-1].DB != status.DB || feeds[n-1].Name != status.Name {
-			feeds = append(feeds, Feed{keyspace.FeedStatus{FeedDefinition: status.FeedDefinition}, shards})
-		}
-		f := &feeds[len(feeds)-1]
-		f.Streams = append(f.Streams, status.Streams...)
-		f.MissingShards--
-		f.Quota += status.Quota
+// FeedStatuses implements feeds.Cluster.
+func (s *Service) FeedStatuses(db int, deadline time.Time) (map[uint32][]keyspace.FeedStatus, error) {
+	list, err := s.scatter(db, deadline, func(int) request { return request{Op: opListFeeds} })
+	if err != nil {
+		return nil, err
 	}
-	for _, f := range feeds {
-		slices.SortFunc(f.Streams, func(a, b keyspace.FeedStreamStatus) int { return cmp.Compare(a.Key, b.Key) })
+	byShard := map[uint32][]keyspace.FeedStatus{}
+	for _, p := range list {
+		byShard[p.shard] = p.Feeds
 	}
-	return feeds
+	return byShard, nil
 }
+
+// ProposeForFeeds implements feeds.Cluster.
+func (s *Service) ProposeForFeeds(sh *node.Shard, name string, args ...string) int64 {
+	var replies integerReplies
+	words := [][]byte{[]byte(name)}
+	for _, arg := range args {
+		words = append(words, []byte(arg))
+	}
+	if s.host.ProposeWrites(sh, 0, false, command.Lookup(words[0]), &replies, words) != nil {
+		return 0
+	}
+	return replies.sum
+}
+
+// WatchFeeds runs s.FeedWatcher until Stop.
+func (s *Service) WatchFeeds() { s.running.Go(func() { s.FeedWatcher.Run(s.ctx) }) }

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/internal/search/aggregate"
-	"github.com/larder-db/larder/internal/search/budget"
-	"github.com/larder-db/larder/internal/search/replica"
-	"github.com/larder-db/larder/internal/search/vector"
+	"github.com/larder-db/larder/search/aggregate"
+	"github.com/larder-db/larder/search/budget"
+	"github.com/larder-db/larder/search/replica"
+	"github.com/larder-db/larder/search/vector"
 	"github.com/larder-db/larder/server/resp"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/larder-db/larder/internal/search/aggregate"
-	"github.com/larder-db/larder/internal/search/query"
-	"github.com/larder-db/larder/internal/search/replica"
+	"github.com/larder-db/larder/search/aggregate"
+	"github.com/larder-db/larder/search/query"
+	"github.com/larder-db/larder/search/replica"
 )
 
 // The defaults of FT.HYBRID, which are Redis's.

@@ -7,8 +7,8 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/rights"
-	"github.com/larder-db/larder/internal/search/replica"
-	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/search/replica"
+	"github.com/larder-db/larder/search/schema"
 	"github.com/larder-db/larder/server/resp"
 )
 

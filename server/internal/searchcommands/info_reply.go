@@ -3,8 +3,8 @@ package searchcommands
 import (
 	"cmp"
 
-	"github.com/larder-db/larder/internal/search/replica"
-	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/search/replica"
+	"github.com/larder-db/larder/search/schema"
 	"github.com/larder-db/larder/server/resp"
 )
 

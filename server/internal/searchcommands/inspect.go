@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/larder-db/larder/internal/search/replica"
-	"github.com/larder-db/larder/internal/search/schema"
+	"github.com/larder-db/larder/search/replica"
+	"github.com/larder-db/larder/search/schema"
 	"github.com/larder-db/larder/server/resp"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -50,7 +50,7 @@ func CountsOf(s *keyspace.Stats) KeyCounts {
 	return counts
 }
 
-func countShard(sh *node.Shard) KeyCounts { return CountsOf(new(sh.Internal().Summary().Stats)) }
+func countShard(sh *node.Shard) KeyCounts { return CountsOf(new(sh.Summary().Stats)) }
 
 // silentShards has the times at which shards last failed to return their counts.
 type silentShards struct {

@@ -14,12 +14,12 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/internal/search/budget"
-	"github.com/larder-db/larder/internal/search/index"
-	"github.com/larder-db/larder/internal/search/replica"
-	"github.com/larder-db/larder/internal/search/schema"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/search/budget"
+	"github.com/larder-db/larder/search/index"
+	"github.com/larder-db/larder/search/replica"
+	"github.com/larder-db/larder/search/schema"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
@@ -56,7 +56,7 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 		r = &response{}
 	case op == opCountKeys:
 		r = &response{Keys: countShard(sh)}
-	case op == opPurge && req.Purge != nil:
+	case (op == opPurge || op == opPurgeShapes) && req.Purge != nil:
 		r, err = s.purge(sh, req)
 	case op == opListCache:
 		r = &response{}
@@ -68,7 +68,7 @@ func (s *Service) execute(req *request, deadline time.Time) (r *response, rest p
 			err = errSlotsMoved // a migrating stream could be listed by both shards, or by neither
 		}
 		if op == opCreateFeed && err == nil && r.Count > 0 {
-			s.pollFeeds(sh) // so that the feed has its quota before the first write
+			s.FeedWatcher.Poll(sh) // so that the feed has its quota before the first write
 		}
 	case op.writes():
 		r, err = s.changeDefinitions(sh, req, deadline)
@@ -305,7 +305,7 @@ func (s *Service) deleteDocuments(sh *node.Shard, req *request, name string, dea
 func (s *Service) findDocuments(sh *node.Shard, name string, among []string, deadline time.Time) (calls [][][]byte, total int, err error) {
 	b := budget.New(&s.host.Node.QueryMemory, deadline, sh.Queries.Done())
 	defer b.Release()
-	q := &replica.Query{Text: "*", Dialect: 2, Slop: -1, Limit: deletionKeys, InKeys: among, HasInKeys: among != nil}
+	q := &replica.Query{Text: "*", Dialect: 2, Slop: -1, Limit: deletionKeys, InKeys: among, HasInKeys: among != nil, Oversized: true}
 	results, err := sh.Search.Search(name, q, nil, sh.Group.Now, b)
 	if err != nil {
 		return nil, 0, err

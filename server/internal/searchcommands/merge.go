@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/larder-db/larder/internal/search/replica"
+	"github.com/larder-db/larder/search/replica"
 )
 
 // merger merges the hits of all shards. Ties go to the shard with the lowest ID.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/larder-db/larder/internal/search/index"
-	"github.com/larder-db/larder/internal/search/query"
-	"github.com/larder-db/larder/internal/search/replica"
+	"github.com/larder-db/larder/search/index"
+	"github.com/larder-db/larder/search/query"
+	"github.com/larder-db/larder/search/replica"
 )
 
 // Limits on the arguments of a query.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/search/index"
+	"github.com/larder-db/larder/search/index"
 )
 
 // read is scatter for a request that names an index. It repeats the request until the shards have used the same index and

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/internal/search/budget"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm/peer"
+	"github.com/larder-db/larder/search/budget"
 	"github.com/larder-db/larder/server/session"
 )
 

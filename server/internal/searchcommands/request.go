@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/search/index"
-	"github.com/larder-db/larder/internal/search/replica"
-	"github.com/larder-db/larder/internal/search/vector"
+	"github.com/larder-db/larder/search/index"
+	"github.com/larder-db/larder/search/replica"
+	"github.com/larder-db/larder/search/vector"
 	"github.com/larder-db/larder/server/session"
 )
 
@@ -38,6 +38,8 @@ const (
 	opCountKeys
 	opPurge
 	opListCache // Command has the kind of the items
+	// opPurgeShapes is opPurge with shapes. Release 0.13.0 rejects it, but would ignore the shapes of an opPurge.
+	opPurgeShapes
 )
 
 func (op operation) isOnFeeds() bool { return op >= opCreateFeed && op <= opFeedStreamEnds }
@@ -71,7 +73,7 @@ type request struct {
 	IfIdle    bool               // opDeleteDocuments and opDrop fail unless the temporary index is idle
 	Replace   bool               // opSetAlias may change an existing alias
 	Cursor    bool               // the query belongs to a cursor, so it is idle between pages
-	Purge     *session.PurgeStep // opPurge
+	Purge     *session.PurgeStep // opPurge, opPurgeShapes
 	Limit     int                // opListCache
 
 	gone <-chan struct{} // Caller.Gone, which other nodes do not get

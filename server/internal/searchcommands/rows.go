@@ -1,7 +1,7 @@
 package searchcommands
 
 import (
-	"github.com/larder-db/larder/internal/search/aggregate"
+	"github.com/larder-db/larder/search/aggregate"
 	"github.com/larder-db/larder/server/resp"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/backoff"
-	"github.com/larder-db/larder/internal/search/index"
-	"github.com/larder-db/larder/internal/search/replica"
+	"github.com/larder-db/larder/search/index"
+	"github.com/larder-db/larder/search/replica"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 )

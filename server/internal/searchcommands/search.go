@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/larder-db/larder/internal/search/aggregate"
-	"github.com/larder-db/larder/internal/search/budget"
-	"github.com/larder-db/larder/internal/search/replica"
+	"github.com/larder-db/larder/search/aggregate"
+	"github.com/larder-db/larder/search/budget"
+	"github.com/larder-db/larder/search/replica"
 	"github.com/larder-db/larder/server/resp"
 )
 

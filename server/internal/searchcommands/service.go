@@ -19,7 +19,7 @@
 //	aggregate.go    FT.AGGREGATE
 //	hybrid*.go      FT.HYBRID
 //	cursors.go      FT.CURSOR
-//	feeds.go        creating, dropping and polling the change feeds of all shards
+//	feeds.go        creating, dropping and listing the change feeds of all shards
 //	key_counts.go   INFO keyspace for several shards
 //	cache.go        CACHE.PURGE and CACHE.LIST for several shards
 package searchcommands
@@ -30,10 +30,10 @@ import (
 	"net"
 	"runtime"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/internal/search/budget"
+	"github.com/larder-db/larder/search/budget"
+	"github.com/larder-db/larder/server/internal/feeds"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session"
 )
@@ -50,18 +50,18 @@ type Service struct {
 
 	// CacheLister must be set before the service is used.
 	CacheLister CacheLister
+	FeedWatcher *feeds.Watcher
 
 	slots   slotCache
 	conns   connections
 	cursors cursorTable
 	silent  silentShards
-
-	ledFeeds atomic.Pointer[[]Feed]
 }
 
 // NewService returns a service for the shards of host's node. The caller must close it.
 func NewService(host *session.Host) *Service {
 	s := &Service{host: host}
+	s.FeedWatcher = &feeds.Watcher{Node: host.Node, Cluster: s, Log: host.Log}
 	s.cursors.memory = &host.Node.QueryMemory
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s
@@ -131,8 +131,7 @@ const (
 
 // errorText returns the text of the reply for err.
 func errorText(err error) string {
-	var complete replyError
-	if errors.As(err, &complete) {
+	if complete, ok := errors.AsType[replyError](err); ok {
 		return string(complete)
 	}
 	return "ERR " + err.Error()

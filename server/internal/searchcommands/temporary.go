@@ -8,9 +8,9 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/backoff"
-	"github.com/larder-db/larder/internal/search/budget"
-	"github.com/larder-db/larder/internal/search/schema"
 	"github.com/larder-db/larder/internal/tick"
+	"github.com/larder-db/larder/search/budget"
+	"github.com/larder-db/larder/search/schema"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -26,19 +26,26 @@ const (
 
 const errIndexInUse replyError = "ERR the temporary index is in use again"
 
-// checkTemporary returns an error if FT.CREATE has the option TEMPORARY, and the cluster or the user cannot have that.
+// checkTemporary returns an error if FT.CREATE has the option TEMPORARY, and the user cannot have that.
 func (s *Service) checkTemporary(req *request, def *schema.Definition) error {
-	if def.Level == 0 {
+	if !def.Temporary {
 		return nil
 	}
-	v := s.host.Node.Member.View()
-	if v == nil {
-		return errNoLeader
-	}
-	if err := v.Document.RequireLevel(def.Level, "TEMPORARY"); err != nil || !def.Temporary {
+	if err := checkPrefixes(req, def, "TEMPORARY"); err != nil {
 		return err
 	}
-	return checkPrefixes(req, def, "TEMPORARY")
+	return checkExpiry(req, def)
+}
+
+// checkExpiry returns an error unless the user could itself delete the keys that the expiry of an index deletes.
+func checkExpiry(req *request, def *schema.Definition) error {
+	for _, name := range []string{"del", "unlink", "ft.dropindex"} {
+		deletion := request{Index: req.Index, Command: name, Limits: req.Limits}
+		if checkPrefixes(&deletion, def, "TEMPORARY") == nil {
+			return nil
+		}
+	}
+	return replyError("NOPERM TEMPORARY deletes the documents of the index, so it needs permission for DEL, UNLINK or FT.DROPINDEX on them")
 }
 
 // ExpireIndexes starts the goroutine that drops idle temporary indexes, until Stop.
@@ -73,7 +80,7 @@ func (s *Service) pollTemporaryIndexes() time.Duration {
 
 // timesLeft is replica.Replica.TimesLeft for a shard that this node leads. While the shard follows a source, the indexes are used there.
 func timesLeft(sh *node.Shard) map[string]time.Duration {
-	if keys := sh.Engine.Keys(); keys.Following() != nil || keys.Importing() {
+	if keys := sh.Engine.Keys(); keys.ImportsInto(keyspace.IndexedDB) {
 		sh.Search.TimesLeft(0)
 		return nil
 	}

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/internal/test/race"
 	"github.com/larder-db/larder/internal/test/workloads"
 )
 
@@ -66,7 +65,7 @@ func TestCostsPerStepDoNotRise(t *testing.T) {
 // findExcesses describes the costs that are above their limits.
 func findExcesses(got, limits costs) (excesses []string) {
 	for i, name := range costNames {
-		if i == allocations && race.Enabled { // sync.Pool then drops items at random
+		if i == allocations && long.RaceEnabled { // sync.Pool then drops items at random
 			continue
 		}
 		if got[i] > limits[i]+tolerances[i] {
@@ -90,7 +89,7 @@ func quantile(rounds []costs, q float64) (result costs) {
 }
 
 func rewriteCosts(t *testing.T, s *testServer) {
-	if race.Enabled {
+	if long.RaceEnabled {
 		t.Fatal("-write-costs cannot count allocations under the race detector")
 	}
 	text := fmt.Appendf(nil, "%-22s", "per step")

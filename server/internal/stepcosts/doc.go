@@ -1,7 +1,7 @@
 // Package stepcosts has only a test. It runs each workload of internal/test/workloads over one connection to a single node,
 // and fails if a step costs more than testdata/costs.txt states. The costs are counts, which do not depend on the machine:
 //
-//   - allocations on the heap, in the whole process
+//   - allocations on the heap, except from the call stacks that also allocate in an idle server
 //   - runs of a command's handler, including dry runs, the calls of scripts, and EXEC or EVALSHA themselves
 //   - searches for a key in the front's hash tables, without those for the nodes of large collections
 //   - entries of the Raft log

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/internal/lookups"
 	"github.com/larder-db/larder/internal/test/redistest"
 	"github.com/larder-db/larder/internal/test/workloads"
 	"github.com/larder-db/larder/server"
@@ -36,17 +36,13 @@ const (
 
 	// stepInterval is the time between steps in their arguments. The real time would make the requests depend on the machine.
 	stepInterval = 10 * time.Millisecond
-
-	// The server's periodic tasks allocate about twice per millisecond. That is negligible unless a busy machine delays the steps,
-	// so only the time beyond maxUndelayedStep is discounted.
-	maxUndelayedStep               = 200 * time.Microsecond
-	maxPeriodicAllocationsPerMilli = 3
 )
 
 var handlerRunCount atomic.Int64
 
 func TestMain(m *testing.M) {
-	lookups.Counter = new(atomic.Int64)
+	runtime.MemProfileRate = 0 // see profile
+	front.LookupCounter = new(atomic.Int64)
 	countHandlerRuns(command.Table())
 	os.Exit(m.Run())
 }
@@ -70,6 +66,7 @@ type testServer struct {
 	t        *testing.T
 	socket   string
 	observer *redistest.Client
+	periodic periodicAllocations
 }
 
 func startServer(t *testing.T) *testServer {
@@ -99,6 +96,7 @@ func startServer(t *testing.T) *testServer {
 		}
 	})
 	s.observer = redistest.NewClient(t, s.dial())
+	s.periodic = observeIdleProcess()
 	return s
 }
 
@@ -136,10 +134,7 @@ func (s *testServer) measure(w workloads.Workload) (rounds []costs) {
 	}
 	runSteps(warmUpClient, 1, warmUpSteps)
 	for range warmUpRounds + countedRounds {
-		began := time.Now()
 		round := s.count(func() { runSteps(client, w.Depth, stepsPerRound) })
-		delay := max(time.Since(began)-stepsPerRound*maxUndelayedStep, 0)
-		round[allocations] = max(round[allocations]-float64(maxPeriodicAllocationsPerMilli*delay.Milliseconds()), 0)
 		for i := range round {
 			round[i] /= stepsPerRound
 		}
@@ -150,15 +145,13 @@ func (s *testServer) measure(w workloads.Workload) (rounds []costs) {
 
 // count returns the costs of the process during a call of run.
 func (s *testServer) count(run func()) (c costs) {
-	var before, after runtime.MemStats
 	index := s.appliedIndex()
-	runtime.ReadMemStats(&before)
-	handlerRunCount.Store(0)
-	lookups.Counter.Store(0)
-	run()
-	c[handlerRuns], c[keyLookups] = float64(handlerRunCount.Load()), float64(lookups.Counter.Load())
-	runtime.ReadMemStats(&after)
-	c[allocations] = float64(after.Mallocs - before.Mallocs)
+	c[allocations] = float64(s.periodic.countOthers(func() {
+		handlerRunCount.Store(0)
+		front.LookupCounter.Store(0)
+		run()
+		c[handlerRuns], c[keyLookups] = float64(handlerRunCount.Load()), float64(front.LookupCounter.Load())
+	}))
 	c[logEntries] = float64(s.appliedIndex() - index)
 	return c
 }

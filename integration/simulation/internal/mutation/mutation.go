@@ -63,6 +63,9 @@ var All = []Mutation{
 	{"shard-removed-before-archive", "archive ledger", []Edit{
 		{"cluster/sizes.go", "return archives && s.Born", "@ && !MUTATED"},
 	}},
+	{"branch-ignored", "single-node branches", []Edit{
+		{"backup/chain.go", "func (t trunk) lastIndexOf(term uint64) uint64 {", "@if MUTATED { return math.MaxUint64 };"},
+	}},
 	{"fence-not-asked", "recover-shard", []Edit{
 		{"server/internal/clustering/shardrecovery/fences.go", "visitMembers(ctx, func(address string) {", "if MUTATED { return };@"},
 	}},

@@ -14,7 +14,7 @@ import (
 
 // knownRelease is the release of Go for which the edits are written. To move to another, adapt the edits that no longer
 // match, and run make simulate, which starts with the tests of package replay.
-const knownRelease = "go1.26"
+const knownRelease = "go1.27"
 
 var (
 	//go:embed added/runtime.txt
@@ -43,8 +43,9 @@ var runtimeEdits = []edit{
 
 	// Random choices.
 	{"runtime/rand.go", "func rand() uint64 {", "@if Replay.On { return simRand() }", 1},
-	{"runtime/rand.go", "mp.cheaprand = rand()", "mp.cheaprand = seed[0]", 1},
-	{"runtime/alg.go", "bootstrapRand()", "(uint64(i+1) * 0x9e3779b97f4a7c15)", 2},
+	{"runtime/rand.go", "mp.cheaprand = uint32(rand())", "mp.cheaprand = uint32(seed[0])", 1},
+	{"runtime/rand.go", "mp.cheaprand64 = rand()", "mp.cheaprand64 = seed[1]", 1},
+	{"internal/runtime/maps/runtime_alg.go", "bootstrapRand()", "(uint64(i+1) * 0x9e3779b97f4a7c15)", 2},
 	{"runtime/select.go", "cheaprandn(uint32(norder + 1))", "simChoice() % uint32(norder+1)", 1},
 	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = simChoice()", 1},
 
@@ -57,8 +58,8 @@ var runtimeEdits = []edit{
 	{"runtime/chan.go", "c.bubble = b\n", "@if Replay.On { sim.channels++; c.simID = sim.channels }\n", 1},
 	{"runtime/select.go", "func (c *hchan) sortkey() uintptr {", "@if c.simID != 0 { return c.simID }", 1},
 	{"internal/runtime/maps/map.go", "typ.Hasher(", "simHash(typ, ", 5},
-	{"internal/runtime/maps/runtime.go", "typ.Hasher(", "simHash(typ, ", 3},
-	{"internal/runtime/maps/runtime_fast64.go", "typ.Hasher(", "simHash(typ, ", 4},
+	{"internal/runtime/maps/runtime.go", "typ.Hasher(", "simHash(typ, ", 2},
+	{"internal/runtime/maps/runtime_fast64.go", "if memHashAESImplemented && UseAeshash {", "if simIgnores(typ) { hash = m.seed } else @", 3},
 	{"internal/runtime/maps/table.go", "typ.Hasher(", "simHash(typ, ", 4},
 	{"internal/runtime/maps/table.go", "const maxTableCapacity = 1024", "@ * 8", 1},
 	{"internal/runtime/maps/table.go", "func (t *table) split(typ *abi.MapType, m *Map) {", "@simCheckSplit(typ)", 1},

@@ -5,7 +5,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // connLimiter limits the connections to an HTTP port, since each one uses a file descriptor. A connection over the

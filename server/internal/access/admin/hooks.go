@@ -14,13 +14,15 @@ type Console interface {
 	http.Handler
 	// MayCall authenticates and authorizes an admin API request; see cluster.Access.Users.
 	MayCall(r *http.Request, changes bool) (known bool, refusal *cluster.Refusal)
+	// History returns the samples of the node's metrics, oldest first. An interval without a sample is nil.
+	History() map[string][]*float64
 }
 
 // Hooks points to the parts of the server that start after the node. Each holds nil until then.
 type Hooks struct {
 	Console        *atomic.Pointer[Console]
-	DefaultMayCall *atomic.Pointer[func(changes bool) *cluster.Refusal] // see cluster.Access.Default
-	AdminCalled    *atomic.Pointer[func(r *http.Request, status int)]   // called after each request to the API
+	DefaultMayCall *atomic.Pointer[func(r *http.Request, changes bool) *cluster.Refusal] // see cluster.Access.Default
+	AdminCalled    *atomic.Pointer[func(r *http.Request, status int)]                    // called after each request to the API
 }
 
 // withConsole returns the handler of the admin port. It routes console paths to the Console and all others to api.
@@ -46,9 +48,9 @@ func (h Hooks) authorizeUser(r *http.Request, changes bool) (known bool, refusal
 
 // authorizeDefault authorizes a request without credentials, which has the permissions of the default user. It returns
 // nil if the request is allowed.
-func (h Hooks) authorizeDefault(changes bool) *cluster.Refusal {
+func (h Hooks) authorizeDefault(r *http.Request, changes bool) *cluster.Refusal {
 	if judge := h.DefaultMayCall.Load(); judge != nil {
-		return (*judge)(changes)
+		return (*judge)(r, changes)
 	}
 	return &cluster.Refusal{Status: http.StatusServiceUnavailable, Why: "the server is starting, and does not know its users yet"}
 }

@@ -1,8 +1,10 @@
 package clock
 
 import (
+	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,26 +33,37 @@ type bootRecord struct {
 // maxEarlierBootTimes limits bootRecord.earlier.
 const maxEarlierBootTimes = 16
 
-// Resume starts the node's clock, where the previous process has left it if that is known. path is the file for that purpose, or
-// "". It must precede all other calls.
-func (m *Monitor) Resume(path string) {
+// Resume starts the node's clock, where the previous process has left it if that is known. dir is the directory of the files for
+// that purpose, or "". It must precede all other calls, and fails only if ctx ends.
+func (m *Monitor) Resume(ctx context.Context, dir string) error {
+	var path string
+	if dir != "" {
+		path, m.sync.path = filepath.Join(dir, "boot-time"), filepath.Join(dir, "boot-time-synchronized")
+	}
 	text, _ := os.ReadFile(path) // an unreadable file counts as missing
 	id, uptime := process.Boot()
 	m.boot = resumeBootRecord(string(text), id)
 	m.boot.path = path
+	if m.boot.id == "" {
+		if err := m.verifyDowntime(ctx); err != nil {
+			return err
+		}
+	}
 	if d := m.boot.bootedAt.Add(uptime).Sub(m.slewed(time.Now())); m.boot.id != "" && d.Abs() > cluster.ClockTolerance {
 		m.clock.Set(d)
 		m.log.Warn("the machine's clock has jumped since the server last ran; continuing with the earlier time base",
 			"event", "clock", "offset", cluster.ShardClock{Offset: -d.Milliseconds()}.Describe())
 	}
 	m.saveBoot()
+	m.saveSync()
+	return nil
 }
 
 // resumeBootRecord returns the record of a process that finds the given file, and whose machine has the given boot ID.
 func resumeBootRecord(text, id string) (b bootRecord) {
 	savedID, numbers, _ := strings.Cut(text, " ")
 	var times []time.Time
-	for _, field := range strings.Fields(numbers) {
+	for field := range strings.FieldsSeq(numbers) {
 		ms, err := strconv.ParseInt(field, 10, 64)
 		if err != nil {
 			return b

@@ -13,9 +13,6 @@ import (
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
-// correctionLevel is the feature level from which log entries may correct a shard's clock.
-const correctionLevel = 9
-
 // Corrections returns the raftfsm.Options.ClockCorrections of a shard.
 func (m *Monitor) Corrections(keys *keyspace.Keyspace) raftfsm.ClockCorrections {
 	return corrections{m, keys}
@@ -29,9 +26,7 @@ type corrections struct {
 
 func (c corrections) Offset() int64 { return c.keys.ClockOffset() }
 
-func (c corrections) Enabled() bool {
-	return c.monitor.node.Level() >= correctionLevel && !c.IsStandby()
-}
+func (c corrections) Enabled() bool { return !c.IsStandby() }
 
 func (c corrections) IsStandby() bool { return c.keys.Following() != nil }
 
@@ -80,11 +75,6 @@ var errUnconfirmed = errors.New("most nodes do not agree on the time: correct th
 
 // checkCorrectable returns why the next entry of a shard would not correct its clock, or nil.
 func (m *Monitor) checkCorrectable() error {
-	if v := m.node.View(); v != nil {
-		if err := v.Document.RequireLevel(correctionLevel, "a correction of the clock"); err != nil {
-			return err
-		}
-	}
 	if !m.isConfirmed(time.Time{}) {
 		return errUnconfirmed
 	}

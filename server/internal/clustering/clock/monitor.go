@@ -3,6 +3,7 @@
 //	monitor.go  tracks the node's own time, and reports how far the clocks are off
 //	peers.go    compares the machine's clock with those of other nodes, and follows the majority
 //	boot.go     carries the node's time over a restart of the process
+//	reboot.go   doubts the downtime after a reboot until the machine's clock is synchronized
 //	correct.go  makes the dates of shards follow a step of the wall clock
 //
 // The wall clock is the machine's clock, corrected by the majority of its peers. The node's clock (raftfsm.NodeClock) and the
@@ -20,6 +21,7 @@ import (
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/internal/platform/background"
+	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
 // Node is what a Monitor needs of its node.
@@ -27,8 +29,6 @@ type Node interface {
 	ID() cluster.NodeID
 	// View returns the cluster metadata, or nil.
 	View() *cluster.View
-	// Level returns the feature level of new log entries.
-	Level() uint8
 	// MetaMembers returns the IDs and cluster addresses in the meta group's latest Raft configuration.
 	MetaMembers() []cluster.Node
 	// EachShard calls visit for each open shard except the meta group, and keeps the shard open during the call.
@@ -70,6 +70,7 @@ type Monitor struct {
 
 	// Only Resume and Run change the rest.
 	boot bootRecord
+	sync syncRecord
 	led  map[uint32]shardWatch
 }
 
@@ -78,7 +79,9 @@ type comparison struct{ at, wall time.Time }
 
 // New returns the Monitor of a node. fault returns an error that is added to the machine's clock, for tests.
 func New(node Node, clock *raftfsm.NodeClock, fault func(time.Time) time.Duration, log *slog.Logger) *Monitor {
-	return &Monitor{node: node, clock: clock, fault: fault, log: log, polling: make(chan struct{}, 1), wake: make(chan struct{}, 1)}
+	m := &Monitor{node: node, clock: clock, fault: fault, log: log, polling: make(chan struct{}, 1), wake: make(chan struct{}, 1)}
+	m.sync.isSynchronized = process.IsClockSynchronized
+	return m
 }
 
 // WallShift implements raftfsm.Options.WallShift.
@@ -129,32 +132,13 @@ func (m *Monitor) Run(ctx context.Context) {
 		}
 		m.followShards()
 		m.saveBoot()
+		m.saveSync()
 		m.watchShards()
 	}
 }
 
 // Offset returns by how much a shard's clock is ahead of the wall clock.
 func (m *Monitor) Offset(g *raftfsm.Group) time.Duration { return m.timeOf(g).Sub(m.wall(time.Now())) }
-
-// LastingOffset is like Offset, but is 0 if corrections are enabled. It also ignores
-// a jump of the machine's clock that the peers may yet overrule. Correcting a wrong machine's clock is such a jump.
-func (m *Monitor) LastingOffset(g *raftfsm.Group) time.Duration {
-	if m.node.Level() >= correctionLevel {
-		return 0
-	}
-	return m.confirmedOffset(m.timeOf(g))
-}
-
-func (m *Monitor) confirmedOffset(shardTime time.Time) time.Duration {
-	t := time.Now()
-	offset := shardTime.Sub(m.wall(t))
-	if c := m.compared.Load(); c != nil {
-		if before := shardTime.Sub(c.wall) - t.Sub(c.at); before.Abs() < offset.Abs() {
-			return before
-		}
-	}
-	return offset
-}
 
 func (m *Monitor) timeOf(g *raftfsm.Group) time.Time {
 	return time.UnixMilli(g.Date()).Add(-m.node.Skipped())

@@ -49,8 +49,8 @@ func (m *Monitor) Check(ctx context.Context) {
 	peers := m.choosePeers(v)
 	asked := time.Now()
 	machine := m.machine(asked)
-	samples, answered := m.poll(ctx, peers)
-	if !answered && len(peers) > 0 {
+	samples := m.poll(ctx, peers)
+	if len(samples) == 0 && len(peers) > 0 {
 		return
 	}
 	m.followMajority(samples, asked, machine)
@@ -106,38 +106,34 @@ func (m *Monitor) choosePeers(v *cluster.View) (peers []cluster.Node) {
 	return peers
 }
 
-// poll asks the peers concurrently. answered is also true if only nodes of earlier releases have, which give no sample.
-func (m *Monitor) poll(ctx context.Context, peers []cluster.Node) (samples []sample, answered bool) {
+// poll asks the peers concurrently.
+func (m *Monitor) poll(ctx context.Context, peers []cluster.Node) (samples []sample) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
-	results := make(chan *sample, len(peers))
+	results := make(chan sample, len(peers))
 	var calls sync.WaitGroup
 	for _, n := range peers {
 		calls.Go(func() {
 			sent := time.Now()
-			switch r, err := m.node.ReadClock(ctx, n.Peer, n.ID); {
-			case err != nil:
-			case r == nil:
-				results <- nil
-			case time.Since(sent) <= pollTimeout: // otherwise this process was suspended
-				now := time.Now()
-				transit := now.Sub(sent) / 2
-				s := &sample{time.UnixMilli(r.Wall).Add(transit).Sub(m.machine(now)), time.UnixMilli(r.Slewed).Add(transit).Sub(m.slewed(now)), r.Checked}
-				results <- s
-				if !m.Checked() && s.checked && max(s.machine.Abs(), s.slewed.Abs()) <= cluster.ClockTolerance/2 {
-					cancel() // a peer that is down must not delay an election
-				}
+			r, err := m.node.ReadClock(ctx, n.Peer, n.ID)
+			if err != nil || time.Since(sent) > pollTimeout { // or this process was suspended
+				return
+			}
+			now := time.Now()
+			transit := now.Sub(sent) / 2
+			s := sample{time.UnixMilli(r.Wall).Add(transit).Sub(m.machine(now)), time.UnixMilli(r.Slewed).Add(transit).Sub(m.slewed(now)), r.Checked}
+			results <- s
+			if !m.Checked() && s.checked && max(s.machine.Abs(), s.slewed.Abs()) <= cluster.ClockTolerance/2 {
+				cancel() // a peer that is down must not delay an election
 			}
 		})
 	}
 	calls.Wait()
 	close(results)
 	for s := range results {
-		if answered = true; s != nil {
-			samples = append(samples, *s)
-		}
+		samples = append(samples, s)
 	}
-	return samples, answered
+	return samples
 }
 
 // followMajority corrects the wall clock by the samples, and logs changes. Without a majority, the correction stays as long

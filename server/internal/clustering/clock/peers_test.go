@@ -1,9 +1,7 @@
 package clock
 
 import (
-	"log/slog"
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
@@ -32,37 +30,6 @@ func TestMajorityOffset(t *testing.T) {
 			t.Errorf("with peers at %v: got %v, %t, want %v, %t", c.peers, offset, ok, c.offset, c.ok)
 		}
 	}
-}
-
-// An offset that the archive records prevents restores to any time between the two clocks.
-func TestJumpIsConfirmedOnlyByPeers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		fault := hour
-		m := New(nil, nil, func(time.Time) time.Duration { return fault }, slog.New(slog.DiscardHandler))
-		compare := func(peersAhead time.Duration) {
-			m.followMajority([]sample{{machine: peersAhead}, {machine: peersAhead}}, time.Now(), m.machine(time.Now()))
-		}
-		check := func(when string, want time.Duration) {
-			t.Helper()
-			time.Sleep(time.Second)
-			if got := m.confirmedOffset(time.Now()); got != want {
-				t.Errorf("%s: got %v, want %v", when, got, want)
-			}
-		}
-		compare(-hour)
-		check("while the machine's clock is wrong", 0)
-		fault = 0
-		check("after its correction", 0)
-		compare(0)
-		check("after the next comparison", 0)
-		fault = hour
-		check("after a jump", 0)
-		compare(0)
-		check("after the peers have jumped too", -hour)
-		m.followMajority(nil, time.Now(), m.machine(time.Now()))
-		fault = 2 * hour
-		check("after a jump without peers", -2*hour)
-	})
 }
 
 func TestStartingTime(t *testing.T) {

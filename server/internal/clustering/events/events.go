@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 

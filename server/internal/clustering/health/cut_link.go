@@ -90,10 +90,8 @@ func (t *Tracker) Reach(ctx context.Context, ids []cluster.NodeID, mutual bool) 
 // reaches probes a node. If mutual is set, it has the node probe this one instead, which tests both directions.
 func (t *Tracker) reaches(ctx context.Context, address string, id cluster.NodeID, mutual bool) bool {
 	if mutual {
-		reached, err := t.client.Reach(ctx, address, id, []cluster.NodeID{t.self}, false)
-		if !errors.Is(err, errors.ErrUnsupported) {
-			return len(reached) > 0
-		}
+		reached, _ := t.client.Reach(ctx, address, id, []cluster.NodeID{t.self}, false) // empty after an error
+		return len(reached) > 0
 	}
 	_, err := t.client.Probe(ctx, address, t.self, id, probeBytes)
 	return err == nil
@@ -276,7 +274,7 @@ func (t *Tracker) losesFollowers(ctx context.Context, group uint32, successor cl
 	}
 	reached, err := t.askReach(ctx, successor, followers)
 	if err != nil {
-		return !errors.Is(err, errors.ErrUnsupported)
+		return true
 	}
 	return len(t.Reach(ctx, filterNodes(followers, func(id cluster.NodeID) bool { return !reached[id] }), true)) > 0
 }

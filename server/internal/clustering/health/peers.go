@@ -30,7 +30,7 @@ const (
 	transferLogInterval = 5 * time.Second
 )
 
-// answer is the outcome of a request for a node's health. Both fields are nil if its release reports none.
+// answer is the outcome of a request for a node's health. One of the fields is nil.
 type answer struct {
 	health *cluster.Health
 	err    error
@@ -69,12 +69,10 @@ func (t *Tracker) pollPeers(ctx context.Context) {
 		if a.err != nil {
 			continue
 		}
-		disk := governor.PeerDisk{Unknown: a.health == nil}
-		if h := a.health; h != nil {
-			disk.Stalled, disk.Latency, disk.Peak = h.Disk == governor.DiskStalled.String(), micros(h.Latency), micros(h.Peak)
-			disk.Resigned = resignationAt(p.at, h.Resigned)
-		}
-		p.list = append(p.list, disk)
+		h := a.health
+		p.list = append(p.list, governor.PeerDisk{
+			Stalled: h.Disk == governor.DiskStalled.String(), Latency: micros(h.Latency), Peak: micros(h.Peak), Resigned: resignationAt(p.at, h.Resigned),
+		})
 	}
 	t.peers.Store(p)
 	<-background.Shortly(ctx, pollPause).Done()

@@ -44,11 +44,8 @@ func (t *Tracker) isTransferPlanned() bool {
 	if t.Stopping() {
 		return !t.exiting.Load()
 	}
-	return !t.Resigning() && !t.hurries.Load()
+	return !t.Resigning()
 }
-
-// HurryTransfers keeps all later transfers from waiting for Apply. It is for tests that need a leader with unapplied entries.
-func (t *Tracker) HurryTransfers() { t.hurries.Store(true) }
 
 // awaitApplied waits up to an election timeout for the entry that this node is applying, and then for one of the fittest
 // candidates to apply as much. It returns the candidates that have done so. If none of them is working on entries, it returns all.

@@ -21,9 +21,8 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/condition"
-	"github.com/larder-db/larder/internal/patience"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/sys/diskwatch"
-	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/local"
@@ -51,7 +50,7 @@ type Tracker struct {
 	// Disk times the node's I/O.
 	Disk *diskwatch.Monitor
 	// Patience measures the pauses of the process.
-	Patience *patience.Meter
+	Patience *raftfsm.StarvationMeter
 	// WrongClock, if set, reports whether the machine's clock disagrees with most peers.
 	WrongClock func() bool
 	// Mismatched, if set, reports whether the node differs from most others in a directive that must be the same on all.
@@ -73,7 +72,6 @@ type Tracker struct {
 	stepsAside atomic.Bool // follows from disk; every read checks it
 	stopping   atomic.Bool
 	exiting    atomic.Bool  // see HandOverNow
-	hurries    atomic.Bool  // see HurryTransfers
 	mismatched atomic.Bool  // the latest result of Mismatched
 	trustedAt  atomic.Int64 // the end of restartHoldDown; 0 until the node serves clients
 	peers      atomic.Pointer[peerDisks]
@@ -106,7 +104,7 @@ type Tracker struct {
 func New(node Node, log *slog.Logger, timeouts raftfsm.Timeouts) *Tracker {
 	t := &Tracker{node: node, log: log, electionTimeout: timeouts.Heartbeat, timeout: timeouts.Disk, created: time.Now(), wakeLinks: make(chan struct{}, 1),
 		wakePoll: make(chan struct{}, 1), wakeResign: make(chan struct{}, 1), wakeLog: make(chan struct{}, 1), resigning: make(chan struct{}, 1)}
-	t.Patience = patience.New(t.electionTimeout, t.now)
+	t.Patience = raftfsm.NewStarvationMeter(t.electionTimeout, t.now)
 	t.Disk = diskwatch.New(t.Patience.Running)
 	t.network.Store(new(networkVerdict))
 	t.stepDowns, t.cutHandOvers = stepDowns{}, stepDowns{}

@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/larder-db/larder/internal/patience"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -17,7 +16,7 @@ func TestNodeWithoutPeersNoticesACPUQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tracker := New(nil, slog.New(slog.DiscardHandler), raftfsm.Timeouts{Heartbeat: timeout})
 		start := time.Now()
-		tracker.Patience = patience.New(timeout, func() time.Duration {
+		tracker.Patience = raftfsm.NewStarvationMeter(timeout, func() time.Duration {
 			if phase := time.Since(start) % period; phase > quota {
 				time.Sleep(period - phase)
 			}

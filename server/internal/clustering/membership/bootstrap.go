@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
@@ -36,6 +36,7 @@ import (
 type bootstrapState struct {
 	// cluster-expect; 0 if the node was already a member at startup
 	expect     int
+	discarded  string          // ID of the cluster that this start has discarded, or ""; set before the cluster port opens
 	restoring  atomic.Bool     // this node is the founder and is restoring a backup
 	warned     map[string]bool // warnings that meetPeers has logged; used only by the goroutine that opens the node
 	unanswered []string        // why addresses yielded no node in the last meetPeers; used only by that goroutine
@@ -95,6 +96,11 @@ func (m *Member) electFounder(ctx context.Context, v *config.Values) (founds boo
 				}
 			}
 			if member == "" && backed >= v.Cluster.Expect && m.bootstrap.becomeFounder() {
+				for _, x := range met {
+					if x.Discarded != "" {
+						m.start.discarded = append(m.start.discarded, x.Discarded)
+					}
+				}
 				return true, nil
 			}
 		}
@@ -212,6 +218,7 @@ func (m *Member) handleMeet(other cluster.Meeting) (cluster.Meeting, error) {
 	answer := g.greeting(m)
 	if answer.Cluster == "" && answer.Expect > 0 {
 		answer.Restores, answer.Restoring = restoreSpec(m.config.Load()), g.restoring.Load()
+		answer.Discarded = g.discarded
 	}
 	return answer, nil
 }
@@ -251,7 +258,7 @@ func (g *bootstrapState) promise(m *Member, other cluster.NodeID) error {
 	if g.mu.decided || g.expect == 0 || g.mu.backs != "" || other >= cluster.NodeID(m.ID.Node) {
 		return nil
 	}
-	id := *m.ID
+	id := m.ID
 	id.Backs = string(other)
 	if err := id.Save(m.config.Load().Dir); err != nil {
 		return err

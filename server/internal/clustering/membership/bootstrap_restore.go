@@ -8,7 +8,7 @@ import (
 
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
+	"github.com/larder-db/larder/server/datadir"
 )
 
 // When nodes bootstrap a cluster together (bootstrap.go) and restore-from is set, the founder restores the
@@ -54,7 +54,7 @@ func (m *Member) bootstrapFromBackup(ctx context.Context, v *config.Values) (fou
 	if _, member := m.meetPeers(ctx, v, false); member != "" {
 		return false, m.discardRestore(v, member, false)
 	}
-	id, err := m.node.Restore(ctx, *m.ID, m.selfAsFounder())
+	id, err := m.node.Restore(ctx, m.ID, m.selfAsFounder())
 	if err != nil {
 		return false, err
 	}

@@ -23,6 +23,7 @@ var agreeingDirectives = []struct {
 	{name: "appendfsync"},
 	{name: "overflow"},
 	{name: "maxmemory-policy"},
+	{name: "notify-keyspace-events"},
 	{name: "election-timeout"},
 	{name: "lease-reads"},
 	{name: "follower-leases"},
@@ -36,9 +37,6 @@ var agreeingDirectives = []struct {
 	{name: "backup-encrypt-to"},
 }
 
-// directivesLevel is the feature level from which the metadata has the required directives of each node.
-const directivesLevel = 13
-
 // Directives returns this node's values of the directives that all nodes should share.
 func (m *Member) Directives() (list []cluster.Directive) {
 	v := m.config.Load()
@@ -51,14 +49,6 @@ func (m *Member) Directives() (list []cluster.Directive) {
 		list = append(list, cluster.Directive{Name: d.name, Value: redact.Location(value), Default: isDefault, Required: d.required})
 	}
 	return list
-}
-
-// announcedDirectives returns cluster.Node.Directives for a cluster of the given feature level.
-func (m *Member) announcedDirectives(level int) string {
-	if level < directivesLevel {
-		return ""
-	}
-	return cluster.EncodeDirectives(m.Directives())
 }
 
 // cachedMismatch is the result of IsMismatched for one view.
@@ -75,7 +65,7 @@ func (m *Member) IsMismatched() bool {
 	}
 	last := m.mismatch.Load()
 	if last == nil || last.view != v {
-		self := cluster.Node{ID: cluster.NodeID(m.ID.Node), State: cluster.NodeUp, Directives: m.announcedDirectives(v.Level)}
+		self := cluster.Node{ID: cluster.NodeID(m.ID.Node), State: cluster.NodeUp, Directives: cluster.EncodeDirectives(m.Directives())}
 		last = &cachedMismatch{v, v.Document.IsMismatched(self)}
 		m.mismatch.Store(last)
 	}

@@ -23,8 +23,7 @@ const WhereCommand = "LARDER.WHERE"
 // addresses must authenticate itself.
 func Where(ctx context.Context, on peer.Network, node string, own ...tls.Certificate) (peer, admin string, err error) {
 	peer, admin, err = queryAddresses(ctx, on, node, nil)
-	var silence noRESPError
-	if !errors.As(err, &silence) {
+	if _, ok := errors.AsType[noRESPError](err); !ok {
 		return peer, admin, err
 	}
 	secure := &tls.Config{InsecureSkipVerify: true, Certificates: own, MinVersion: tls.VersionTLS12}

@@ -13,11 +13,8 @@ var externalDirectives = []string{
 	"cluster-announce-client-ipv4", "cluster-announce-client-ipv6", "cluster-announce-client-port", "cluster-announce-client-tls-port",
 }
 
-// externalAddress returns cluster.Node.External for a node in a cluster at the given feature level.
-func externalAddress(v *config.Values, level int) cluster.ExternalAddress {
-	if level < cluster.ExternalAddressLevel {
-		return cluster.ExternalAddress{}
-	}
+// externalAddress returns cluster.Node.External.
+func externalAddress(v *config.Values) cluster.ExternalAddress {
 	c := &v.Cluster
 	a := cluster.ExternalAddress{IPv4: c.AnnounceClientIPv4, IPv6: c.AnnounceClientIPv6}
 	switch {

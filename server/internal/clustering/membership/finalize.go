@@ -9,9 +9,9 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/platform/background"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
 )
 
 // Each node measures for how long all nodes have had its release, and the meta group's leader finalizes the upgrade once
@@ -99,6 +99,9 @@ func (m *Member) observeUpgrade(v *cluster.View) {
 // after a restart.
 func (m *Member) ClusterLevel() int {
 	level := m.upgrade.state().Level
+	if v := m.joinView.Load(); v != nil {
+		level = max(level, v.Level)
+	}
 	if v := m.View(); v != nil {
 		return max(level, v.Level)
 	}
@@ -141,20 +144,19 @@ func (m *Member) inheritCount(ctx context.Context, d *cluster.Document) bool {
 
 // announcedRelease returns the release and the feature level for this node's entry in the metadata.
 func (m *Member) announcedRelease() (release string, level int) {
-	if m.FeatureLevel < engine.FeatureLevel { // a simulation of an earlier release
+	if m.FeatureLevel < engine.FeatureLevel { // a simulation of the previous release
 		return fmt.Sprintf("0.%d.0", m.FeatureLevel), m.FeatureLevel
 	}
 	if v := m.View(); v != nil {
 		level = min(v.Level, m.FeatureLevel)
 	}
-	return m.release, max(level, cluster.LastAutomaticLevel)
+	return m.release, max(level, cluster.MinLevel)
 }
 
 // selfAsFounder is Self for a new cluster, which starts at the newest level.
 func (m *Member) selfAsFounder() cluster.Node {
 	self := m.Self()
-	self.FeatureLevel, self.Directives = m.FeatureLevel, m.announcedDirectives(m.FeatureLevel)
-	self.External = externalAddress(m.config.Load(), m.FeatureLevel)
+	self.FeatureLevel = m.FeatureLevel
 	return self
 }
 
@@ -167,7 +169,7 @@ func (m *Member) watchUpgrade(ctx context.Context) {
 		entry := v.Node(self.ID)
 		switch {
 		case entry == nil: // a new node is replaying the meta group's log
-		case entry.Release != self.Release || entry.FeatureLevel != self.FeatureLevel, // after requestJoin, or if the view at startup was outdated
+		case entry.Release != self.Release || entry.FeatureLevel != self.FeatureLevel, // if the view at startup was outdated
 			isIncomplete(entry, self):
 			if !m.announce(ctx) {
 				return

@@ -2,7 +2,6 @@ package membership
 
 import (
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -10,7 +9,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/arch"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
+	"github.com/larder-db/larder/server/datadir"
 )
 
 func TestUpgradeTrackerCountsOnlyTimeWithAllNodesUpgraded(t *testing.T) {
@@ -21,21 +20,21 @@ func TestUpgradeTrackerCountsOnlyTimeWithAllNodesUpgraded(t *testing.T) {
 		restart       bool
 		hours         time.Duration
 	}{
-		{"mixed", "0.12.0", 1, false, 0},
-		{"upgraded", "0.13.0", 2, false, 0},
-		{"an hour later", "0.13.0", 2, false, 1},
-		{"replay of old metadata", "0.12.0", 1, true, 1},
-		{"after the downtime", "0.13.0", 2, false, 1},
-		{"running again", "0.13.0", 3, false, 2},
-		{"rollback", "0.12.0", 4, false, 0},
-		{"upgraded again", "0.13.0", 5, false, 0},
+		{"mixed", "0.13.0", 1, false, 0},
+		{"upgraded", "0.14.0", 2, false, 0},
+		{"an hour later", "0.14.0", 2, false, 1},
+		{"replay of old metadata", "0.13.0", 1, true, 1},
+		{"after the downtime", "0.14.0", 2, false, 1},
+		{"running again", "0.14.0", 3, false, 2},
+		{"rollback", "0.13.0", 4, false, 0},
+		{"upgraded again", "0.14.0", 5, false, 0},
 	} {
 		if saved := u.state(); step.restart {
 			u = new(upgradeTracker)
 			u.reset(saved)
 		}
 		now = now.Add(time.Hour)
-		d := cluster.Document{Version: step.version, Nodes: []cluster.Node{{Release: step.release, FeatureLevel: cluster.RollbackLevel}}}
+		d := cluster.Document{Version: step.version, Nodes: []cluster.Node{{Release: step.release, FeatureLevel: cluster.MinLevel}}}
 		if got := u.observe(&d, now).Upgraded; got != step.hours*time.Hour {
 			t.Errorf("%s: got %v, want %v", step.name, got, step.hours*time.Hour)
 		}
@@ -58,7 +57,7 @@ func TestDataDirectoryOfAnotherBuild(t *testing.T) {
 			t.Fatal(err)
 		}
 		m := &Member{config: c}
-		err := m.LoadUpgradeState()
+		err := m.loadUpgradeState()
 		if (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) || err == nil && m.Origin() != state.Origin {
 			t.Errorf("%+v: got origin %q and error %v, want the refusal %q", state, m.Origin(), err, refusal)
 		}
@@ -66,8 +65,8 @@ func TestDataDirectoryOfAnotherBuild(t *testing.T) {
 }
 
 func TestUpgradedNodeAnnouncesTheLevelOfItsCluster(t *testing.T) {
-	for clusterLevel, want := range map[int]int{0: 8, 7: 8, 8: 8, 9: 9, 10: 10, 11: 11, 12: 12, 13: 13} {
-		m := &Member{Shared: Shared{Meta: new(atomic.Pointer[cluster.Meta])}, FeatureLevel: engine.FeatureLevel}
+	for clusterLevel, want := range map[int]int{0: cluster.MinLevel, 7: cluster.MinLevel, cluster.MinLevel: cluster.MinLevel, engine.FeatureLevel: engine.FeatureLevel} {
+		m := &Member{FeatureLevel: engine.FeatureLevel}
 		if clusterLevel > 0 {
 			m.joinView.Store(&cluster.View{Level: clusterLevel})
 		}
@@ -88,7 +87,7 @@ func TestCountOfAnotherUpgradeIsDiscarded(t *testing.T) {
 			t.Fatal(err)
 		}
 		m := &Member{config: c}
-		if err := m.LoadUpgradeState(); err != nil {
+		if err := m.loadUpgradeState(); err != nil {
 			t.Fatal(err)
 		}
 		if got := m.UpgradeWindow().Remaining; got != want {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/platform/background"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
 )
 
 // A copy of a data directory has the identity of the original. Three rules keep it out of the cluster:
@@ -27,23 +27,24 @@ const (
 	originalTimeout = 250 * time.Millisecond
 	// newAddressTimeout is how long it waits for the cluster to accept a new address. The quorum may need this node.
 	newAddressTimeout = time.Second
-	// generationLevel is the feature level from which the metadata has generations.
-	generationLevel = 9
 )
 
 // loadState reads the member's state from the data directory. It returns an error if that has been refused as a copy.
 func (m *Member) loadState() error {
 	v := m.config.Load()
-	s, damaged := datadir.LoadMemberState(v.Dir, *m.ID)
+	s, damaged := datadir.LoadMemberState(v.Dir, m.ID)
 	m.state.Store(&s)
 	m.generation.Store(s.Generation)
+	m.progress.reset(&s)
 	m.mayBeOutdated.Store(damaged || s.Refusal != "")
+	m.knowsGeneration.Store(s.Node != "")
 	switch {
 	case damaged:
 		m.log.Warn("the record of this node's starts is damaged, and will be rewritten")
 	case s.Refusal == "":
 	case s.RefusalID == v.Cluster.AcceptCopy:
 		m.log.Warn("cluster-accept-copy is set: this copy of a data directory takes the place of its original")
+		m.noteRollback()
 	default:
 		return copyError{"an earlier start was refused: " + s.Refusal, s.RefusalID}
 	}
@@ -148,9 +149,10 @@ func (m *Member) claimIdentity(ctx context.Context) {
 
 // raiseGeneration records that the cluster has accepted this start. v is current, and lists the node.
 func (m *Member) raiseGeneration(v *cluster.View) {
-	before := m.state.Load()
-	next := max(before.Generation, v.Node(cluster.NodeID(m.ID.Node)).Generation)
-	if v.Level >= generationLevel && len(v.Document.Nodes) > 1 {
+	before, recorded := m.state.Load(), v.Node(cluster.NodeID(m.ID.Node)).Generation
+	m.compareGeneration(recorded)
+	next := max(before.Generation, recorded)
+	if len(v.Document.Nodes) > 1 {
 		next++
 	}
 	if next == before.Generation && !m.mayBeOutdated.Load() {

@@ -1,12 +1,15 @@
 // Package membership makes a node a member of its cluster, and keeps what the node knows about the others:
 //
+//	start            the steps of a start, which package startup decides
+//	other_cluster    finding out that an empty node, or one on its own, belongs to another cluster
 //	join, bootstrap  creating or joining a cluster, alone or together with other new nodes
 //	incarnation      refusing to run on a copy of a member's data directory
+//	rollback         detecting a volume that was rolled back
 //	peers            the recorded addresses of the other nodes
 //	sightings        admitting and dialing members at addresses that are not committed yet
 //	locate           finding the other nodes after addresses have changed
 //	directives       the directives that must agree on all nodes
-//	upgrade          joining a cluster whose meta group is led by an earlier release
+//	full_stop        upgrading a cluster that is older than the previous release
 //	finalize         the window in which an upgrade can be undone
 //	architecture     the CPU architecture on which old log entries were applied
 //	metadata         the node's copy of the cluster metadata
@@ -19,7 +22,7 @@
 //	topology         the cluster as clients see it, and leadership transfers
 //
 // The node opens and closes the replicas, and serves the HTTP APIs. It starts a Member with Prepare, Listen,
-// BootstrapOrJoin, LoadUpgradeState, LoadMetadata, RecordOrigin and Run, in that order.
+// BootstrapOrJoin, LoadMetadata, AwaitMinLevel, RecordOrigin and Run, in that order.
 package membership
 
 import (
@@ -34,13 +37,14 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/datadir"
+	"github.com/larder-db/larder/server/internal/clustering/startup"
 	"github.com/larder-db/larder/server/internal/local"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
 	"github.com/larder-db/larder/server/internal/work"
 )
 
@@ -56,14 +60,25 @@ type Node interface {
 	CheckpointMeta() bool
 	// NewTask returns a task of the node's scheduler.
 	NewTask(work.Kind) *work.Task
+	// ArchiveShard is cluster.ControlOptions.Archive.
+	ArchiveShard(ctx context.Context, id uint32) (cluster.ArchiveProgress, error)
 	// SetBackupStatus receives the backup status of the meta group's leader.
 	SetBackupStatus(*cluster.BackupStatus)
 	// Restore closes the node's files, and restores the backup that restore-from names. It returns the identity of the
 	// new cluster's first node.
-	Restore(ctx context.Context, id Identity, self cluster.Node) (Identity, error)
+	Restore(ctx context.Context, id datadir.Identity, self cluster.Node) (datadir.Identity, error)
 	// CloseFiles and OpenFiles close and open the files of the data directory, while no shard is open.
 	CloseFiles() error
 	OpenFiles() error
+	// Inspect reports what the shards contain, and Discard deletes them with the node's identity. No shard is open.
+	Inspect() startup.Contents
+	Discard() error
+	// FindBackups looks at backup-to for the backups of any cluster except the given ones. detail describes what it has found.
+	FindBackups(ctx context.Context, except []string) (_ startup.Backups, detail string)
+	// SuspectReplicas makes all replicas suspect, including those that are opened later.
+	SuspectReplicas()
+	// IsCopy reports whether the files of the data directory were copied since the node last ran.
+	IsCopy() bool
 	// Fatal reports an error that must terminate the process.
 	Fatal(error)
 }
@@ -77,24 +92,18 @@ type Shard struct {
 	syncs syncRequests
 }
 
-// Identity is the content of node.json.
-type Identity = datadir.Identity
-
-// Shared points to the state that a Member maintains in released fields of its node.
-type Shared struct {
-	ID   *Identity
-	At   *Addresses
-	Meta *atomic.Pointer[cluster.Meta]
-}
-
 // Member is a node's membership in its cluster: its identity, its connections to other nodes, and its copy of the
 // cluster metadata.
 type Member struct {
-	Shared
+	ID       datadir.Identity
+	At       Addresses
+	Meta     atomic.Pointer[cluster.Meta]
 	Endpoint *peer.Endpoint  // the cluster port; nil if it is closed
 	Client   *cluster.Client // calls the control API of other nodes
 	// FeatureLevel is the highest level that the node supports. Simulations lower it before Prepare.
 	FeatureLevel int
+	// HasNewSecret means that no other cluster can know the node's secret, so that it need not listen for one.
+	HasNewSecret bool
 
 	node    Node
 	config  *config.Config
@@ -108,6 +117,15 @@ type Member struct {
 	state         atomic.Pointer[datadir.MemberState] // as it is in the data directory
 	savingState   lock.Leaf
 
+	knowsGeneration atomic.Bool // the data directory had a state at startup
+	rolledBack      atomic.Bool // the replicas have been made suspect (rollback.go)
+	progress        progressTracker
+
+	start     startState
+	callers   callers
+	importing atomic.Bool   // see PendingImport
+	imported  chan struct{} // closed by FinishImport
+
 	known     bool                   // the node had an identity before this start, so its addresses may have changed
 	isNew     bool                   // the node has to create or join a cluster in this start
 	clusterID atomic.Pointer[string] // copy of ID.Cluster for concurrent readers
@@ -117,9 +135,9 @@ type Member struct {
 	lastUnresponsive atomic.Pointer[[]cluster.NodeID] // result of the last liveness poll (liveness.go)
 	probeOffset      int                              // round-robin position of probeNodes; only watchLiveness uses it
 	lastMap          atomic.Pointer[cachedMap]
-	documentFigures  atomic.Pointer[DocumentFigures]      // cached result of DocumentFigures
-	onUsers          atomic.Pointer[func(*cluster.Users)] // the callback of FollowUsers
-	syncing          sync.WaitGroup                       // the goroutines of RequestSync
+	documentFigures  atomic.Pointer[DocumentFigures]          // cached result of DocumentFigures
+	onSettings       atomic.Pointer[func(passwords [][]byte)] // the callback of FollowSettings
+	syncing          sync.WaitGroup                           // the goroutines of RequestSync
 
 	sightings      sightings
 	mismatch       atomic.Pointer[cachedMismatch]
@@ -136,9 +154,10 @@ const (
 )
 
 // New returns a Member that has no identity yet. network may be nil. release is the node's version.
-func New(node Node, shared Shared, c *config.Config, log *slog.Logger, network peer.Network, release string) *Member {
-	m := &Member{Shared: shared, FeatureLevel: engine.FeatureLevel, node: node, config: c, log: log, network: network, release: release, incarnation: datadir.RandomHex()}
+func New(node Node, c *config.Config, log *slog.Logger, network peer.Network, release string) *Member {
+	m := &Member{FeatureLevel: engine.FeatureLevel, node: node, config: c, log: log, network: network, release: release, incarnation: datadir.RandomHex()}
 	m.migrations.member = m
+	m.callers.heard, m.imported = make(chan struct{}, 1), make(chan struct{})
 	m.state.Store(&datadir.MemberState{})
 	return m
 }
@@ -167,12 +186,14 @@ func (m *Member) Listen(v *config.Values, certificates *certs.Settings) error {
 		m.Endpoint, err = peer.Listen(peer.Options{
 			Bind: hosts, Port: port, Secret: v.Cluster.Secret, PreviousSecret: v.Cluster.PreviousSecret, TLS: secure, TLSOptional: v.Cluster.TLSOptional,
 			Compression: linkCompression[v.Cluster.LinkCompression], Zone: v.Cluster.Zone,
-			NodeID:    func() string { return m.ID.Node },
-			ClusterID: func() string { return *m.clusterID.Load() },
-			Presence:  m.encodePresence,
-			Admit:     m.admitDialer,
-			Logger:    m.log,
-			Network:   m.network,
+			NodeID:         func() string { return m.ID.Node },
+			ClusterID:      func() string { return *m.clusterID.Load() },
+			Presence:       m.encodePresence,
+			Admit:          m.admitDialer,
+			MayRunPrevious: m.mayRunPrevious,
+			Logger:         m.log,
+			Network:        m.network,
+			Foreign:        m.noteCaller,
 		})
 		if err != nil {
 			m.Endpoint = nil
@@ -185,6 +206,7 @@ func (m *Member) Listen(v *config.Values, certificates *certs.Settings) error {
 		}
 		return m.Endpoint.Dial(ctx, address, peer.Service{Kind: peer.Control})
 	})
+	m.Client.Progress = m.reportedProgress
 	return nil
 }
 
@@ -201,9 +223,10 @@ func splitBinds(list []string) (hosts []string, port int) {
 // ControlOptions returns the parts of the control API that the Member implements.
 func (m *Member) ControlOptions() cluster.ControlOptions {
 	return cluster.ControlOptions{
-		Self: cluster.NodeID(m.ID.Node), Incarnation: m.incarnation, Meta: m.Meta.Load, Log: m.LocalLog, Drives: m.MigrationStatus, Silent: m.unresponsiveFollowers,
-		Hear: m.mergeSettings, Meet: m.handleMeet, TakeUsers: m.loadLatestUsers, SyncLog: m.syncLog, UpgradeWindow: m.UpgradeWindow,
+		Self: cluster.NodeID(m.ID.Node), Incarnation: m.incarnation, Meta: m.metaForPeers, Log: m.LocalLog, Drives: m.MigrationStatus, Silent: m.unresponsiveFollowers,
+		Hear: m.mergeSettings, Meet: m.handleMeet, TakeSettings: m.loadLatestSettings, SyncLog: m.syncLog, UpgradeWindow: m.UpgradeWindow,
 		ClientAddress: m.At.Client, Introduce: m.handleIntroduction, AdmitCaller: m.admitCaller, Directives: m.Directives,
+		Progressed: m.notePeerProgress,
 	}
 }
 
@@ -212,13 +235,16 @@ func (m *Member) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	if m.Endpoint != nil {
 		running.Go(func() { m.watchForRemoval(ctx) })
+		running.Go(func() { m.watchForOtherCluster(ctx) })
 		running.Go(func() { m.savePeers(ctx) })
 		running.Go(func() { m.locatePeers(ctx) })
 		running.Go(func() { m.watchLiveness(ctx) })
-		running.Go(func() { m.takeOverFromOldLeader(ctx) })
 	}
 	running.Go(func() {
 		m.claimIdentity(ctx)
+		if m.Endpoint != nil {
+			running.Go(func() { m.recordProgress(ctx) })
+		}
 		m.watchUpgrade(ctx)
 		m.keepAnnounced(ctx)
 	})
@@ -246,7 +272,7 @@ func (m *Member) Self() cluster.Node {
 	return cluster.Node{
 		ID: cluster.NodeID(m.ID.Node), Client: m.At.Client, Secure: m.At.secure, Peer: peerAddress, Admin: admin, Zone: v.Cluster.Zone, ReadsOnly: v.Cluster.ReadReplicaNode,
 		Release: release, FeatureLevel: level, State: cluster.NodeUp, Generation: m.generation.Load(),
-		Directives: m.announcedDirectives(level), External: externalAddress(v, m.ClusterLevel()),
+		Directives: cluster.EncodeDirectives(m.Directives()), External: externalAddress(v),
 	}
 }
 

@@ -65,9 +65,7 @@ func (m *Member) LoadMetadata(ctx context.Context, v *config.Values, group *raft
 	if err != nil {
 		return err
 	}
-	if d.Level() >= arch.PortableLevel {
-		d.FinalizedOn = arch.Native
-	}
+	d.FinalizedOn = arch.Native
 	if v.Cluster.ReadReplicas > 0 {
 		if d, err = (cluster.SetReadReplicas{Replicas: v.Cluster.ReadReplicas}).Apply(d); err != nil {
 			return fmt.Errorf("read-replicas: %w", err)
@@ -93,12 +91,14 @@ func (c metadataObserver) Reaped(int, []byte)               {}
 func (c metadataObserver) Flushing(int, keyspace.Look)      {}
 func (c metadataObserver) Swapping(int, int, keyspace.Look) {}
 
-// View returns this node's copy of the cluster metadata, or nil if it has none yet.
+// View returns this node's copy of the cluster metadata, or nil if it has none yet. Its version never falls while the node runs. A node
+// that has just joined replays older versions, which may lack the password, so it uses the reply to its join until it has caught up.
 func (m *Member) View() *cluster.View {
+	joined := m.joinView.Load()
 	if meta := m.Meta.Load(); meta != nil {
-		if v := meta.View(); v != nil {
+		if v := meta.View(); v != nil && (joined == nil || v.Document.Version >= joined.Document.Version) {
 			return v
 		}
 	}
-	return m.joinView.Load()
+	return joined
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/internal/work"
 )
@@ -113,7 +113,7 @@ func (g *migrations) newDriver(sh *Shard, one *cluster.Migration) *cluster.Migra
 	driver := cluster.NewMigrator(cluster.MigratorOptions{
 		Document: m.Meta.Load(), Source: cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop},
 		ExportIn: sh.Engine.SlotExportIn, Seed: sh.Engine.Keys().Seed, Target: m.LeaderLog, Logger: m.log,
-		ReadAhead: true, Pace: m.node.NewTask(work.Migration).Step,
+		Settings: sh.Engine.Keys().DatabaseSettings, Archive: m.archiveOnLeader, ReadAhead: true, Pace: m.node.NewTask(work.Migration).Step,
 	})
 	if g.mu.drivers == nil {
 		g.mu.drivers, g.mu.stopped = map[uint64]*cluster.Migrator{}, map[uint64]pausedMigration{}
@@ -194,6 +194,17 @@ func (m *Member) LeaderLog(id uint32) cluster.ShardLog {
 			}
 			return ""
 		}}
+}
+
+// archiveOnLeader implements cluster.MigratorOptions.Archive. Either all nodes have backup-to, or none.
+func (m *Member) archiveOnLeader(ctx context.Context, shard uint32) (cluster.ArchiveProgress, error) {
+	if v := &m.config.Load().Backup; v.To == "" || v.LogInterval <= 0 {
+		return cluster.ArchiveProgress{}, nil
+	}
+	if m.Endpoint == nil { // the only node cannot call itself
+		return m.node.ArchiveShard(ctx, shard)
+	}
+	return m.Client.ArchiveOnLeader(ctx, m.View(), shard)
 }
 
 // LocalLog returns a handle for proposing to a shard if this node leads it, and otherwise nil.

@@ -12,8 +12,8 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/certs"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/platform/background"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
 )
 
 // Until a restarted node hears from a leader, its metadata is that of its last checkpoint. At a new address, it hears nothing

@@ -7,8 +7,8 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/raftfsm/peer"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/platform/background"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
 )
 
 // removalPollInterval is how often a node without a meta group leader asks whether it is still a member.
@@ -71,7 +71,7 @@ func rejectionAdvice(err error) string {
 	case errors.Is(err, peer.ErrOtherCluster):
 		return "a node of another cluster answers at a member's address: the address was reused, or the cluster was recovered or restored without this node. " +
 			"Keep this node's data until larder cluster status at that address shows which of these happened. " +
-			"After larder cluster recover --keep-survivors, stop this node and run the --join that it has printed"
+			"After larder cluster recover, stop this node and run the --join that it has printed"
 	case errors.Is(err, cluster.ErrRefused):
 		return "the cluster refuses this node's addresses or release; the node keeps its data and retries"
 	}

@@ -7,21 +7,19 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
-// Some directives are only useful if all nodes agree on them. If a new leader had a different notify-keyspace-events, a
-// failover would silence an application that set it once at its own startup. Without import-mode, the new leader would
-// delete keys that an importer has yet to write to. CONFIG SET of these directives therefore applies to all running
-// nodes, and to nodes that start while one of those is still running. After a restart of the whole cluster the
-// configuration files apply again, as in Redis.
+// Without import-mode, a new leader would delete keys that an importer has yet to write to. CONFIG SET of it therefore applies to
+// all running nodes, and to nodes that start while one of those is still running. It is not in the metadata, because an abandoned
+// import must not suspend expiry for ever. notify-keyspace-events spreads in the same way until the upgrade is finalized.
 //
 // The newest value wins. Values spread through the meta group's leader, which every node pings once a second
 // (liveness.go).
 
-// sharedDirectives are the directives whose values spread to all nodes.
+// sharedDirectives are the directives whose values spread with pings.
 var sharedDirectives = []string{"import-mode", "notify-keyspace-events"}
 
 // sharedSettings are the latest values that CONFIG SET has set on any node. All nodes adopt them.
@@ -74,11 +72,20 @@ func (a *sharedSettings) list() []cluster.Setting {
 // settings.
 func (m *Member) mergeSettings(received []cluster.Setting) []cluster.Setting {
 	for _, s := range received {
+		if config.IsShared(s.Name) && m.storesSettings() {
+			continue
+		}
 		if m.sharedSettings.isNewer(s) { // avoid waiting for a slow CONFIG SET unless there is a change
 			m.adoptSetting(s)
 		}
 	}
 	return m.sharedSettings.list()
+}
+
+// storesSettings reports whether the metadata can have the values of shared directives.
+func (m *Member) storesSettings() bool {
+	v := m.View()
+	return v != nil && v.Level >= cluster.SettingsLevel
 }
 
 // adoptSetting sets a value that a client has set at another node, unless one has set a newer value here.

@@ -2,7 +2,6 @@ package membership
 
 import (
 	"log/slog"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,7 +18,7 @@ func newSettingsMember(t *testing.T) *Member {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := New(nil, Shared{ID: new(Identity), At: new(Addresses), Meta: new(atomic.Pointer[cluster.Meta])}, c, slog.New(slog.DiscardHandler), nil, "test")
+	m := New(nil, c, slog.New(slog.DiscardHandler), nil, "test")
 	m.watchSettings()
 	return m
 }

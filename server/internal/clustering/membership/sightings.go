@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
 )
@@ -112,14 +112,8 @@ func (m *Member) presence() cluster.Presence {
 	return p
 }
 
-// presenceFormat is the form of a cluster.Presence in a handshake. Later releases may append fields.
+// presenceFormat is the form of a cluster.Presence in a handshake. Further fields follow it (rollback.go).
 const presenceFormat = "%s %s %d %s"
-
-// encodePresence implements peer.Options.Presence.
-func (m *Member) encodePresence() string {
-	p := m.presence()
-	return fmt.Sprintf(presenceFormat, p.Node, p.Address, p.Generation, p.Incarnation)
-}
 
 // decodePresence is the inverse of encodePresence.
 func decodePresence(text string) (p cluster.Presence, ok bool) {
@@ -130,7 +124,7 @@ func decodePresence(text string) (p cluster.Presence, ok bool) {
 // admitDialer implements peer.Options.Admit.
 func (m *Member) admitDialer(presence string) bool {
 	p, ok := decodePresence(presence)
-	return !ok || m.admit(context.Background(), p)
+	return !ok || m.admit(context.Background(), p) && m.checkGenerations(p, presence)
 }
 
 // callerKey is the context key of the cluster.Presence of a caller of the control API.
@@ -148,7 +142,7 @@ func ControlContext(ctx context.Context, c net.Conn) context.Context {
 func (m *Member) admitCaller(ctx context.Context, verify bool) bool {
 	p, ok := ctx.Value(callerKey{}).(cluster.Presence)
 	switch {
-	case !ok: // an earlier release
+	case !ok: // it has sent no presence
 		return true
 	case verify:
 		return m.admit(ctx, p)

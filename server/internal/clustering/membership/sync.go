@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Without appendfsync always, Raft's acknowledgements do not tell what a follower has synced. While a client waits in
@@ -15,7 +15,7 @@ import (
 
 const (
 	syncRequestTimeout = 5 * time.Second
-	// syncRetryDelay is the delay after a failed request. Nodes of releases before 0.5.0 reject all of them.
+	// syncRetryDelay is the delay after a failed request.
 	syncRetryDelay = 250 * time.Millisecond
 )
 

@@ -117,12 +117,7 @@ func (s *ClusterShard) Leads(node string) bool { return s.Led && s.Leader == nod
 
 // holds reports whether the node has a replica of the shard.
 func (s *ClusterShard) holds(node string) bool {
-	for _, id := range s.Replicas {
-		if id == node {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(s.Replicas, node)
 }
 
 // Members returns the nodes that hold the shard, leader first.

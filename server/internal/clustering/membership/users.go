@@ -19,25 +19,24 @@ func (m *Member) Users() *cluster.Users {
 	return nil
 }
 
-// FollowUsers calls see whenever the users change, until ctx ends. A SpreadUsers on another node also triggers a call,
-// from another goroutine.
-func (m *Member) FollowUsers(ctx context.Context, see func(*cluster.Users)) {
-	m.onUsers.Store(&see)
-	version := uint64(0)
-	for v := range m.Meta.Load().Views(ctx, time.Minute) {
-		if u := v.Document.Users; u != nil && u.Version != version {
-			version = u.Version
-			see(u)
-		}
+// FollowSettings calls see whenever the metadata changes, until ctx ends. A SpreadSettings on another node also triggers a call,
+// from another goroutine and with its passwords.
+func (m *Member) FollowSettings(ctx context.Context, see func(passwords [][]byte)) {
+	m.onSettings.Store(&see)
+	for range m.Meta.Load().Views(ctx, time.Minute) {
+		see(nil)
 	}
 }
 
-// SpreadUsers makes all other responsive nodes load the latest users, and waits until they have. A node that does not
-// answer before ctx ends gets the users with its next metadata update.
-func (m *Member) SpreadUsers(ctx context.Context) {
+// SpreadSettings makes all other responsive nodes load the latest users and shared directives, and waits until they have. A node
+// that does not answer before ctx ends gets them with its next metadata update. See cluster.Client.TakeSettings for passwords.
+func (m *Member) SpreadSettings(ctx context.Context, passwords [][]byte) {
 	v := m.View()
 	if v == nil {
 		return
+	}
+	if v.Level < cluster.SettingsLevel { // some links may lack encryption
+		passwords = nil
 	}
 	silent := m.unresponsiveFilter()
 	var calls sync.WaitGroup
@@ -46,23 +45,23 @@ func (m *Member) SpreadUsers(ctx context.Context) {
 			continue
 		}
 		calls.Go(func() {
-			if err := m.Client.TakeUsers(ctx, n.Peer); err != nil { // an older release does not support the request
-				m.log.Debug("a node will load the changed users later", "node", n.ID, "error", err)
+			if err := m.Client.TakeSettings(ctx, n.Peer, passwords); err != nil {
+				m.log.Debug("a node will load the changed settings later", "node", n.ID, "error", err)
 			}
 		})
 	}
 	calls.Wait()
 }
 
-// loadLatestUsers handles another node's SpreadUsers: it passes the latest users to the FollowUsers callback.
-func (m *Member) loadLatestUsers(ctx context.Context) error {
-	see := m.onUsers.Load()
+// loadLatestSettings handles another node's SpreadSettings: it fetches the latest metadata, and calls the callback of FollowSettings.
+func (m *Member) loadLatestSettings(ctx context.Context, passwords [][]byte) error {
+	see := m.onSettings.Load()
 	if see == nil {
-		return cluster.ErrNoDocument // the node is starting, and will load the users anyway
+		return cluster.ErrNoDocument // the node is starting, and will load them anyway
 	}
-	users, err := m.LatestUsers(ctx)
-	if err == nil && users != nil {
-		(*see)(users)
+	_, err := m.Meta.Load().Latest(ctx)
+	if err == nil {
+		(*see)(passwords)
 	}
 	return err
 }
@@ -78,6 +77,12 @@ func (m *Member) ChangeUsers(ctx context.Context, change func(*cluster.Users) (*
 	defer cancel()
 	meta := m.Meta.Load()
 	v := meta.View()
+	if v == nil && m.Joined() { // the node's replica of the metadata is about to arrive
+		var err error
+		if v, err = meta.Latest(ctx); err != nil {
+			return nil, fmt.Errorf("the users cannot be changed: %w", err)
+		}
+	}
 	for {
 		if v == nil {
 			return nil, cluster.ErrNoDocument
@@ -116,31 +121,38 @@ func sameUsers(a, b *cluster.Users) bool {
 	return a == b || a != nil && b != nil && a.Version == b.Version
 }
 
-// SeedUsers offers the users from this node's configuration files to the cluster; cluster.SeedUsers decides whether
-// they apply. files is false if the node has no such files. current is false if the latest metadata could not be read
-// in time, so that the node's users may be outdated.
-func (m *Member) SeedUsers(ctx context.Context, lines [][]byte, files bool) (current bool, err error) {
-	meta, v := m.Meta.Load(), m.View()
-	current = v != nil && (m.joinView.Load() != nil || m.metaGroup.Load().IsSoleVoter())
-	if !current {
-		if latest, err := meta.Latest(background.Shortly(ctx, metadataTimeout)); err == nil {
-			v, current = latest, true
-		}
+// CatchUp waits briefly until a starting node has the latest metadata, and reports whether it has.
+func (m *Member) CatchUp(ctx context.Context) bool {
+	if m.View() != nil && (m.Joined() || m.metaGroup.Load().IsSoleVoter()) {
+		return true
 	}
-	if v == nil && !files {
-		return false, nil
-	}
-	o := cluster.SeedUsers{Node: cluster.NodeID(m.ID.Node), Users: lines, Files: files}
-	if v != nil {
-		if next, err := o.Apply(*v.Document); err == nil && next.Users == v.Document.Users {
-			return current, nil // usually nothing changes
-		}
-	}
-	if _, err := meta.Do(ctx, o); err != nil {
-		return false, fmt.Errorf("import the users from this node's files: %w", err)
-	}
-	return true, nil
+	_, err := m.Meta.Load().Latest(background.Shortly(ctx, metadataTimeout))
+	return err == nil
 }
+
+// ChangeSettings commits values of shared directives, and returns once this node's metadata has them.
+func (m *Member) ChangeSettings(ctx context.Context, o cluster.ChangeSettings) error {
+	_, err := m.Meta.Load().Do(ctx, o)
+	return err
+}
+
+// OthersDirectives returns the result of Directives for each other node that is not gone.
+func (m *Member) OthersDirectives(ctx context.Context) (all [][]cluster.Directive, err error) {
+	for _, n := range m.View().Document.Nodes {
+		if string(n.ID) == m.ID.Node || n.State == cluster.NodeGone {
+			continue
+		}
+		status, err := m.Client.Status(ctx, n.Peer)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, status.Directives)
+	}
+	return all, nil
+}
+
+// LeadsMeta reports whether this node leads the meta group.
+func (m *Member) LeadsMeta() bool { return m.Meta.Load().Leads() }
 
 // LatestUsers returns the users including all changes committed before the call. It waits for a meta group leader until
 // ctx ends.

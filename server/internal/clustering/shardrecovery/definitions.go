@@ -7,29 +7,53 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/server/internal/local"
 )
 
-// All shards have the same functions, search indexes and feeds. A shard that starts empty gets them as the target of a migration
-// would: it imports an export of no slots, from this node's replica of another shard.
+// A shard that starts empty gets its functions, search indexes and feeds as the target of a migration would: it imports an export of
+// no slots, from this node's replica of another shard. The metadata has the indexes and feeds of the databases that this donor lacks.
 
 // definitionsPartBytes is the size of the parts of that export.
 const definitionsPartBytes = 64 << 10
 
-// exportDefinitions returns the records with the definitions of another shard, or nil if the node has no such replica.
-func (s *Service) exportDefinitions(d *cluster.Document) (parts [][]byte, err error) {
-	var donor *cluster.Shard
+// restoreDefinitions gives an empty shard its definitions. Only a shard without slots accepts them, so it first gives up all of those.
+func (s *Service) restoreDefinitions(ctx context.Context, a *alignment, sh *local.Shard) error {
+	for _, g := range a.keys.Ownership().Groups(keyspace.AllDatabases()) {
+		vacant := &tableAlignment{alignment: a, databases: g.Databases}
+		if err := vacant.run(ctx); err != nil {
+			return err
+		}
+	}
+	var imported keyspace.DatabaseSet
+	if donor := s.chooseDonor(a.document); donor != nil {
+		parts, err := s.exportDefinitions(donor)
+		if err == nil {
+			err = a.importDefinitions(ctx, parts)
+		}
+		if err != nil {
+			return err
+		}
+		imported = a.document.DatabasesOn(donor)
+	}
+	return createCopiedDefinitions(ctx, a.document, sh, imported)
+}
+
+// chooseDonor returns another shard of which the node has a replica, or nil.
+func (s *Service) chooseDonor(d *cluster.Document) (donor *cluster.Shard) {
 	for _, sh := range s.node.Replicas() {
 		other := d.Shard(sh.ID)
-		if other == nil || !other.Born || sh.Group.IsDamaged() || sh.Engine.AppliedIndex() == 0 {
+		if other == nil || !other.Born || other.Recovery != nil || sh.Group.IsDamaged() || sh.Engine.AppliedIndex() == 0 {
 			continue
 		}
 		if donor == nil || len(donor.Slots) == 0 { // only the shards of database 0 are sure to have the indexes
 			donor = other
 		}
 	}
-	if donor == nil {
-		return nil, nil
-	}
+	return donor
+}
+
+// exportDefinitions returns the records with the definitions of a shard.
+func (s *Service) exportDefinitions(donor *cluster.Shard) (parts [][]byte, err error) {
 	sh := s.replica(donor.ID)
 	if sh == nil {
 		return nil, errNotYet
@@ -48,17 +72,10 @@ func (s *Service) exportDefinitions(d *cluster.Document) (parts [][]byte, err er
 	return slices.Concat(parts, feeds), err
 }
 
-// importDefinitions imports the result of exportDefinitions. Only a shard without slots accepts definitions, so it first gives up
-// all of them.
+// importDefinitions imports the result of exportDefinitions.
 func (a *alignment) importDefinitions(ctx context.Context, parts [][]byte) error {
 	if len(parts) == 0 {
 		return nil
-	}
-	for _, g := range a.keys.Ownership().Groups(keyspace.AllDatabases()) {
-		vacant := &tableAlignment{alignment: a, databases: g.Databases}
-		if err := vacant.run(ctx); err != nil {
-			return err
-		}
 	}
 	t, id := &tableAlignment{alignment: a, databases: keyspace.AllDatabases()}, a.shard.Fence
 	borrowed := []cluster.Range{{From: 0, To: 0}} // an import needs a slot

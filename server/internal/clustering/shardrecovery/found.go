@@ -14,9 +14,8 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/local"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
-	"github.com/larder-db/larder/server/internal/storage/replay"
 	"github.com/larder-db/larder/server/internal/work"
 )
 
@@ -84,9 +83,9 @@ func (s *Service) replaceStore(ctx context.Context, shard uint32, r *cluster.Rec
 	defer func() { err = errors.Join(err, dir.FS.RemoveAll(path)) }()
 	err = s.node.WithEngine(scratch, func(e *engine.Engine) error {
 		if r.Source == cluster.FromNothing {
-			return replay.CheckpointAt(e, backup.Position{Index: r.EmptyIndex(), Term: r.Term})
+			return backup.CheckpointAt(e, backup.Position{Index: r.EmptyIndex(), Term: r.Term})
 		}
-		return s.loadBackup(ctx, e, shard, r.Cluster)
+		return s.loadBackup(ctx, e, shard)
 	})
 	if err != nil {
 		return err
@@ -108,19 +107,20 @@ func (s *Service) removeScratchStores() {
 func scratchName(shard uint32) string { return datadir.ScratchPrefix + datadir.ShardName(shard) }
 
 // loadBackup gives an empty engine the newest archived state of a shard.
-func (s *Service) loadBackup(ctx context.Context, e *engine.Engine, shard uint32, clusterID string) error {
-	plan, last, err := s.planRestore(ctx, clusterID, shard)
+func (s *Service) loadBackup(ctx context.Context, e *engine.Engine, shard uint32) error {
+	plan, err := s.planRestore(ctx, shard)
 	if err != nil {
 		return err
 	}
 	dir := s.node.Dir()
-	if usage, err := dir.FS.GetDiskUsage(dir.Path); err == nil && int64(usage.AvailBytes) < replay.SpaceFor(plan) { // the node's other shards need the disk
+	if usage, err := dir.FS.GetDiskUsage(dir.Path); err == nil && int64(usage.AvailBytes) < backup.SpaceForReplay(plan) { // the node's other shards need the disk
 		return fmt.Errorf("the disk of this node has %d MB free, but the backup needs %d MB: free up space, or add a node and run recover-shard again",
-			usage.AvailBytes>>20, replay.SpaceFor(plan)>>20)
+			usage.AvailBytes>>20, backup.SpaceForReplay(plan)>>20)
 	}
 	s.log.Info("restoring a shard", "event", "recovery", "shard", shard, "backup", plan.Backup.Name, "bytes", plan.Size(), "last_write", backup.Moment(plan.Clock()))
 	part := &plan.Shards[0]
-	if err := replay.InstallSnapshot(ctx, e, plan.Backup, part.State); err != nil {
+	last := part.End()
+	if err := backup.InstallSnapshot(ctx, e, plan.Backup, part.State); err != nil {
 		return err
 	}
 	task := s.node.NewTask(work.Repair)
@@ -128,7 +128,7 @@ func (s *Service) loadBackup(ctx context.Context, e *engine.Engine, shard uint32
 		task.Step()
 		return ctx.Err() != nil
 	}
-	if err := replay.ApplyEntries(e, plan.Entries(ctx, part, part.State.Index), isCanceled); err != nil {
+	if err := backup.ApplyEntries(e, plan.PlannedEntries(ctx, part), isCanceled); err != nil {
 		return err
 	}
 	if index, _, _, _, _ := e.Durable(); index < last.Index {
@@ -187,13 +187,14 @@ func (s *Service) prepare(ctx context.Context, d *cluster.Document, sh *local.Sh
 		return err
 	}
 	a := alignment{document: d, shard: d.Shard(sh.ID), keys: sh.Engine.Keys(), log: cluster.GroupLog{Group: sh.Group, Loop: local.BackgroundLoop}}
-	if a.shard.Recovery.Source == cluster.FromNothing {
-		parts, err := s.exportDefinitions(d)
-		if err == nil {
-			err = a.importDefinitions(ctx, parts)
+	if a.shard.OmitsKeys && !a.keys.OmitsKeys() { // the state is empty, or precedes the shard's first command
+		if _, err := a.propose(ctx, command.OmitKeysArgs()); err != nil {
+			return err
 		}
-		if err != nil {
-			return fmt.Errorf("copy the functions, indexes and feeds of another shard: %w", err)
+	}
+	if a.shard.Recovery.Source == cluster.FromNothing {
+		if err := s.restoreDefinitions(ctx, &a, sh); err != nil {
+			return fmt.Errorf("copy the functions, indexes and feeds: %w", err)
 		}
 	}
 	if err := a.run(ctx); err != nil {

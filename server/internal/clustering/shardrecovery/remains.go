@@ -11,6 +11,7 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 // Remains implements cluster.Recoveries.
@@ -84,22 +85,24 @@ func (s *Service) lastEntry(shard uint32) (last cluster.ShardState) {
 }
 
 // Predecessor implements cluster.Recoveries.
-func (s *Service) Predecessor() string { return s.node.Predecessor() }
+func (s *Service) Predecessor() string { return s.node.Origin().Cluster }
 
 // FindBackup implements cluster.Recoveries. A cluster that larder cluster recover has created may have no backup of its own yet.
 func (s *Service) FindBackup(ctx context.Context, shard uint32) (cluster.ArchivedState, error) {
-	plan, last, err := s.planRestore(ctx, s.node.ClusterID(), shard)
-	if predecessor := s.node.Predecessor(); errors.Is(err, backup.ErrNoBackup) && predecessor != "" {
-		plan, last, err = s.planRestore(ctx, predecessor, shard)
-	}
+	plan, err := s.planRestore(ctx, shard)
 	if errors.Is(err, backup.ErrNoBackup) {
 		err = absent{err}
 	}
 	if err != nil {
 		return cluster.ArchivedState{}, err
 	}
-	state := cluster.ShardState{Index: last.Index, Term: last.Term, Time: plan.Clock()}
-	return cluster.ArchivedState{ShardState: state, Cluster: plan.Backup.Cluster, Backup: plan.Backup.Name}, nil
+	last := plan.Shards[0].End()
+	state := cluster.ArchivedState{Cluster: plan.Backup.Cluster, Backup: plan.Backup.Name}
+	state.ShardState = cluster.ShardState{Index: last.Index, Term: last.Term, Time: plan.Clock()}
+	if err := plan.Shortfall(); err != nil {
+		state.Shortfall = background.OneLine(err.Error())
+	}
+	return state, nil
 }
 
 // absent is an error that matches cluster.ErrRefused.
@@ -107,15 +110,16 @@ type absent struct{ error }
 
 func (absent) Is(target error) bool { return target == cluster.ErrRefused }
 
-// planRestore plans the restore of one shard from the backups of a cluster.
-func (s *Service) planRestore(ctx context.Context, clusterID string, shard uint32) (*backup.Plan, backup.Position, error) {
+// planRestore plans the restore of one shard. If the node does not know the cluster's origin, the location must.
+func (s *Service) planRestore(ctx context.Context, shard uint32) (*backup.Plan, error) {
 	place, err := s.node.OpenLocation(ctx)
 	if err != nil {
-		return nil, backup.Position{}, fmt.Errorf("open backup-to: %w", err)
+		return nil, fmt.Errorf("open backup-to: %w", err)
 	}
-	history, err := place.Catalog(ctx, clusterID, "")
-	if err != nil {
-		return nil, backup.Position{}, err
+	v := s.node.View()
+	if v == nil {
+		return nil, errNotLoaded
 	}
-	return history.PlanShard(ctx, shard)
+	t := backup.ShardTarget{Cluster: s.node.ClusterID(), Shard: shard, Origin: s.node.Origin(), Seed: v.Document.Seed}
+	return place.PlanShard(ctx, t)
 }

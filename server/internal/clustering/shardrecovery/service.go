@@ -5,7 +5,7 @@
 //	remains      what the node's replicas and its backup location have of a shard
 //	found        building the first replica of a shard's new group
 //	slots        making its slots match the metadata
-//	definitions  the functions, indexes and feeds of a shard that starts empty
+//	definitions  the functions, indexes and feeds of a shard that starts empty, and their copy in the metadata
 //
 // A replica is open only if its fence is at least the one that the node knows for its shard. The files of a replica with a lower
 // fence belong to this package, which raises the fence as its last step. Every earlier step can therefore be repeated.
@@ -28,10 +28,10 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/backoff"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/internal/platform/background"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
 	"github.com/larder-db/larder/server/internal/work"
 )
 
@@ -39,9 +39,11 @@ import (
 type Node interface {
 	// Self returns the node's entry in the metadata.
 	Self() cluster.Node
-	// ClusterID returns the ID of the node's cluster, and Predecessor that of the cluster which it has replaced, or "".
+	// ClusterID returns the ID of the node's cluster, and Origin the cluster which it has replaced, as far as the node knows it.
 	ClusterID() string
-	Predecessor() string
+	Origin() cluster.Origin
+	// View returns the node's copy of the cluster metadata, or nil if it has none yet.
+	View() *cluster.View
 	// Meta returns nil until the meta group is open. HasLatestMetadata reports whether that group follows a leader closely.
 	Meta() *cluster.Meta
 	HasLatestMetadata() bool

@@ -17,9 +17,11 @@ import (
 //	an owned one, in the source    frozen
 //	an owned one, in the target    owned if the shard has already taken them; otherwise importing, with an import that is not sealed,
 //	                               which makes the driver copy the frozen slots again
-//	a flipped one                  as in the slot map
+//	a flipped one, in the source   foreign
+//	a flipped one, in the target   owned if the shard has taken them, or has a sealed import; otherwise importing, because the source
+//	                               keeps its copy until the target's log is archived
 //
-// A shard that has to own slots which it lacks keeps a sealed import of them, and otherwise gets them without keys.
+// A shard that has to own other slots which it lacks keeps a sealed import of them, and otherwise gets them without keys.
 
 // alignment changes the slots of a shard that serves no client and no migration. It can be repeated after any interruption.
 type alignment struct {
@@ -63,31 +65,37 @@ func (a *alignment) propose(ctx context.Context, args [][]byte) (int64, error) {
 type tableAlignment struct {
 	*alignment
 	databases keyspace.DatabaseSet
-	handovers []cluster.Migration // from or to the shard, in the state owned
+	handovers []cluster.Migration // from or to the shard; the driver has yet to hand their slots over
+	flipped   []cluster.Migration // to the shard
 	keeps     [cluster.Slots]bool // the slots that the shard owns, before it freezes any
 }
 
 func (a *alignment) forDatabases(databases keyspace.DatabaseSet) *tableAlignment {
 	t := &tableAlignment{alignment: a, databases: databases}
-	keep := func(ranges []cluster.Range, condition func(slot uint16) bool) {
-		for _, r := range ranges {
-			for slot := r.From; slot <= r.To; slot++ {
-				t.keeps[slot] = condition(slot)
-			}
-		}
-	}
-	keep(a.document.SlotsIn(databases.First(), a.shard), func(uint16) bool { return true })
+	t.keep(a.document.SlotsIn(databases.First(), a.shard), func(uint16) bool { return true })
 	for _, m := range a.document.Migrations {
+		if m.State == cluster.MigrationFlipped && m.To == a.shard.ID && m.Databases.OrAll().Overlaps(databases) {
+			t.flipped = append(t.flipped, m)
+		}
 		if m.State != cluster.MigrationOwned || !m.Databases.OrAll().Overlaps(databases) || m.From != a.shard.ID && m.To != a.shard.ID {
 			continue
 		}
 		t.handovers = append(t.handovers, m)
 		// A shard that does not know the migration has the slots from before it gave them away.
 		if table := t.table(); m.To == a.shard.ID && a.keys.Attempt(m.ID) > 0 {
-			keep(m.Slots, func(slot uint16) bool { return table.State(slot) == keyspace.Owned })
+			t.keep(m.Slots, func(slot uint16) bool { return table.State(slot) == keyspace.Owned })
 		}
 	}
 	return t
+}
+
+// keep sets t.keeps for some slots.
+func (t *tableAlignment) keep(ranges []cluster.Range, condition func(slot uint16) bool) {
+	for _, r := range ranges {
+		for slot := r.From; slot <= r.To; slot++ {
+			t.keeps[slot] = condition(slot)
+		}
+	}
 }
 
 func (t *tableAlignment) table() *keyspace.SlotTable { return t.keys.SlotsOf(t.databases.First()) }
@@ -102,6 +110,12 @@ func (t *tableAlignment) run(ctx context.Context) error {
 	for _, id := range t.table().Migrations() {
 		if err := t.endMigration(ctx, id); err != nil {
 			return err
+		}
+	}
+	for _, m := range t.flipped {
+		if t.keys.Attempt(m.ID) == 0 || t.table().State(m.Slots[0].From) != keyspace.Owned {
+			t.keep(m.Slots, func(uint16) bool { return false })
+			t.handovers = append(t.handovers, m)
 		}
 	}
 	// The fence is an ID that no migration has.

@@ -2,6 +2,7 @@ package shardrecovery
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -155,6 +156,36 @@ func recordMigrations(t *testing.T) []moment {
 	return c.history
 }
 
+// The target is lost while its log is being archived, and returns without the slots.
+func TestSourceKeepsItsCopyUntilTheTargetIsArchived(t *testing.T) {
+	at := recordMigrations(t)[0]
+	c := startAt(t, at)
+	c.mustDo(cluster.MigrateSlots{From: 1, To: 2, Slots: movingSlots})
+	ctx, loseTarget := context.WithCancel(t.Context())
+	requests := 0
+	o := cluster.MigratorOptions{Document: c, Source: c.log(1), ExportIn: c.engines[0].SlotExportIn, Seed: c.engines[0].Keys().Seed, Target: c.log}
+	o.Archive = func(context.Context, uint32) (cluster.ArchiveProgress, error) {
+		if requests++; requests == 2 {
+			loseTarget()
+		}
+		return cluster.ArchiveProgress{Applied: 9, Archived: 8}, nil
+	}
+	if err := cluster.NewMigrator(o).Run(ctx, c.document.Migrations[0].ID); !errors.Is(err, context.Canceled) {
+		t.Fatalf("the migration has ended with %v, want it to wait for the archive", err)
+	}
+	lost := c.moment
+	lost.logs[1] = at.logs[1]
+	c.close()
+
+	c = startAt(t, lost)
+	defer c.close()
+	c.recoverShard(2)
+	check(t, c.finishMigrations())
+	if got := c.engines[1].CountKeysInSlot(0, keyspace.Slot([]byte(movingKeys[0]))); got != int64(len(movingKeys)) {
+		t.Errorf("the target has %d of %d keys", got, len(movingKeys))
+	}
+}
+
 // recoverShard begins and ends the recovery of a shard.
 func (c *twoShards) recoverShard(id uint32) {
 	op, err := cluster.DecodeOp(fmt.Appendf(nil, `{"op":"recover-shards","args":{"shards":[{"shard":%d,"founder":%q,"recovery":{"source":"survivor"}}]}}`, id, c.document.Nodes[0].ID))
@@ -202,6 +233,9 @@ func testRecovery(t *testing.T, at moment, shard uint32, isComplete bool) {
 	c, slot := startAt(t, at), keyspace.Slot([]byte(movingKeys[0]))
 	defer c.close()
 	otherHasKeys := slices.ContainsFunc(at.document.Shard(3-shard).Slots, func(r cluster.Range) bool { return r.From <= slot && slot <= r.To })
+	for _, m := range at.document.Migrations { // a source keeps its copy after the handover
+		otherHasKeys = otherHasKeys || m.To == shard && c.engines[m.From-1].CountKeysInSlot(0, slot) > 0
+	}
 	c.recoverShard(shard)
 	if owners := c.owners(slot); len(owners) > 1 {
 		t.Fatalf("both shards serve slot %d", slot)

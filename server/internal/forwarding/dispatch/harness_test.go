@@ -25,7 +25,7 @@ type testHost struct {
 }
 
 func (h *testHost) Config() Config {
-	return Config{Self: "self", Patience: 5 * time.Second, Drain: 500 * time.Millisecond, Leaderless: 3 * time.Second, Collected: 3, Receipts: true}
+	return Config{Self: "self", Patience: 5 * time.Second, Drain: 500 * time.Millisecond, Leaderless: 3 * time.Second, Collected: 3}
 }
 
 func (h *testHost) Client() Client              { return h.client }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // LinkState is the state of a stream's link to the leader. Calls are sent only while it is Ready.

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/larder-db/larder/internal/replyio"
 )
 
 // modelCall is the client's record of a call.
@@ -114,9 +116,9 @@ func (m *model) submit() {
 		c.Effect, c.Write = Logged, true
 	}
 	if m.random.IntN(4) == 0 {
-		c.Request, c.Leading, c.Watched = AppendCommand(nil, []string{"MULTI"}), 1, m.random.IntN(3) == 0
+		c.Request, c.Leading, c.Watched = replyio.AppendCommand(nil, "MULTI"), 1, m.random.IntN(3) == 0
 	}
-	c.Request = AppendCommand(c.Request, []string{"CALL", strconv.Itoa(c.id)})
+	c.Request = replyio.AppendCommand(c.Request, "CALL", strconv.Itoa(c.id))
 	m.calls = append(m.calls, c)
 	m.step(Event{Kind: Submit, Call: &c.Call})
 }

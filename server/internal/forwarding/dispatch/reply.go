@@ -138,8 +138,6 @@ func (s *Stream) intercept(c *Call, reply []byte) bool {
 	case class == Waiting && c.Wait != nil:
 		c.Wait.RelativeIDs = false
 		s.emit(Action{Kind: ResolveIDs, Call: c, Data: reply})
-	case class == RoleChanged && c.Wait != nil && !c.Wait.RelativeIDs:
-		s.refuse(c, false)
 	case class == UnknownError && c.Wait.pops():
 		s.abandonAt(c)
 	case c.Hidden && s.state.Refuses(): // it has changed no keys, so it is resent with the refused calls

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/datadriven"
+
+	"github.com/larder-db/larder/internal/replyio"
 )
 
 // TestScenarios runs the files in testdata, which script a client, a leader and a witness. Each command prints the actions that it
@@ -144,7 +146,7 @@ func (x *scenario) change(t *testing.T, name, value string) {
 func newScenarioCall(text string) *Call {
 	c, commands := &Call{Owner: text, Effect: Logged, Write: true}, strings.Split(text, ";")
 	for _, command := range commands {
-		c.Request = AppendCommand(c.Request, strings.Fields(command))
+		c.Request = replyio.AppendCommand(c.Request, strings.Fields(command)...)
 	}
 	c.Leading = len(commands) - 1
 	switch strings.Fields(text)[0] {

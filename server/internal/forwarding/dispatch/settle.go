@@ -118,7 +118,7 @@ func (s *Stream) protectReads(p *Preamble) {
 	forLog, ok := t.ledger.ExpectWrite(t.reads)
 	t.dropReads(len(t.reads))
 	p.witnessReads = forLog
-	p.awaitsReceipt = (!ok || s.link.unwitnessed != nil) && s.host.Config().Receipts
+	p.awaitsReceipt = !ok || s.link.unwitnessed != nil
 	s.link.unwitnessed = nil
 }
 

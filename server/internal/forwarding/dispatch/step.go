@@ -138,7 +138,6 @@ type Config struct {
 	Drain      time.Duration // how long a former leader may take to answer the calls that no ledger has settled
 	Leaderless time.Duration // replaces Drain while no leader is known
 	Collected  int           // the size up to which a traced reply reaches its client only as a whole
-	Receipts   bool          // leaders know LedgerAwait
 }
 
 // Client is the state of a stream's client.

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/larder-db/larder/internal/calltag"
+	"github.com/larder-db/larder/internal/replyio"
 )
 
 // A link carries ordinary RESP in both directions. Each command has one reply, and only the reply to a call's last command is
@@ -31,7 +32,7 @@ const (
 	//	LARDER.VOUCH shard term node
 	VouchCommand = "LARDER.VOUCH"
 
-	// TicketCommand has one argument: the ticket of the next pop.
+	// TicketCommand has one argument: the origin.TicketHeader of the next pop.
 	TicketCommand = "LARDER.TICKET"
 
 	// ReadsCommand with BEGIN makes the leader collect the keys that scripts read. END, which is a hidden call, returns them,
@@ -146,30 +147,13 @@ type commandWriter struct {
 }
 
 func (w *commandWriter) add(args ...string) {
-	w.bytes = AppendCommand(w.bytes, args)
+	w.bytes = replyio.AppendCommand(w.bytes, args...)
 	w.count++
 }
 
 func (w *commandWriter) addEncoded(args [][]byte) {
-	w.bytes = AppendCommand(w.bytes, args)
+	w.bytes = replyio.AppendCommand(w.bytes, args...)
 	w.count++
-}
-
-// AppendCommand appends the RESP encoding of a command.
-func AppendCommand[T string | []byte](b []byte, args []T) []byte {
-	b = appendHeader(b, '*', len(args))
-	for _, arg := range args {
-		b = appendHeader(b, '$', len(arg))
-		b = append(append(b, arg...), '\r', '\n')
-	}
-	return b
-}
-
-func appendHeader(b []byte, kind byte, n int) []byte {
-	if n < 10 {
-		return append(b, kind, '0'+byte(n), '\r', '\n')
-	}
-	return append(strconv.AppendInt(append(b, kind), int64(n), 10), '\r', '\n')
 }
 
 func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
@@ -216,7 +200,6 @@ const (
 	Left                 // LeftReply
 	UnknownOutcome       // UnknownReply
 	Waiting              // WaitingNotice
-	RoleChanged          // the error with which a leader before 0.8.0 ends a blocked call when it steps down
 	UnknownError         // the error for an untraced write whose outcome is unknown
 )
 
@@ -244,8 +227,6 @@ func Classify(reply []byte) Class {
 	switch _, text, _ := bytes.Cut(reply, []byte("\r\n")); {
 	case reply[0] == '!' && bytes.HasPrefix(text, []byte(waitingTag)):
 		return Waiting
-	case bytes.HasPrefix(reply, []byte("-UNBLOCKED force unblock from blocking operation, instance state changed")):
-		return RoleChanged
 	case bytes.HasPrefix(reply, []byte("-INDETERMINATE ")):
 		return UnknownError
 	}

@@ -25,8 +25,7 @@ func CursorOf(c route.Call) (cursor uint64, at int, ok bool) {
 type Scan struct {
 	// ShardOf returns the shard from which to read a slot, or 0 if the iteration omits it. It must not change during a run.
 	ShardOf func(slot int) uint32
-	Short   bool // clients get the cursors of keyspace.ShortCursor
-	Steps   int  // if it is above 1, further steps up to this number follow one that finds no key
+	Steps   int // if it is above 1, further steps up to this number follow one that finds no key
 	// Issue, if set, returns the number that the client gets for a cursor other than 0.
 	Issue func(cursor uint64) uint64
 
@@ -101,9 +100,7 @@ func mergeScan(x *Split, _ int, list []answer, w *resp.Writer) {
 		w.Error(Unreadable)
 		return
 	}
-	if x.Scan.Short {
-		next = keyspace.ShortCursor(next)
-	}
+	next = keyspace.ShortCursor(next)
 	if next != 0 && x.Scan.Issue != nil {
 		next = x.Scan.Issue(next)
 	}

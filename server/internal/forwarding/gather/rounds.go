@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/search/index"
+	"github.com/larder-db/larder/search/index"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/search/index"
+	"github.com/larder-db/larder/search/index"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/resp"
 )
@@ -107,7 +107,7 @@ func TestScanReturnsEachKeyOnce(t *testing.T) {
 		}
 		for cursor, more := uint64(0), true; more; more = cursor != 0 {
 			x := keyless(route.Cursor, "scan", fmt.Sprint(cursor))
-			x.Scan = Scan{ShardOf: shardOf, Short: seed%2 == 0, Steps: int(seed % 5)}
+			x.Scan = Scan{ShardOf: shardOf, Steps: int(seed % 5)}
 			cursor = 0
 			x.Scan.Issue = func(next uint64) uint64 {
 				cursor = next

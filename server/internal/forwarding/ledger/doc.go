@@ -24,7 +24,7 @@
 //
 // The witness runs a read directly before that write, over a view if it is long or cold (captured.go). It gets the read from its own
 // node (Stream.AddRead), or from the write's tag (calltag.Tag.Reads). The tag can also have short replies (calltag.Tag.Earlier). In all
-// other cases the write waits (server/session/internal/origin/stream.go).
+// other cases the write waits (server/internal/forwarding/origin/stream.go).
 //
 // Replicas also keep the messages of logged calls for a second, and a new leader publishes them again (messages.go).
 package ledger

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/varint"
-	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/server/resp"
 )
 

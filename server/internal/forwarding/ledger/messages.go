@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/calltag"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // The leader publishes the messages of a logged call when it applies the call, and may fail before they have reached all nodes. Each

@@ -14,7 +14,7 @@ import (
 //	update     last stream; for each changed stream: ID, confirmed call, count, reads (Read.Append)
 //	outcomes   for each stream: ID, lostThrough, count; for each reply: sequence number, reply
 //
-// An update can reach the witness after the write that needs its reads. From calltag.ReadsLevel on, those travel in the log instead.
+// An update can reach the witness after the write that needs its reads, so those travel in the log instead.
 
 var errMalformed = errors.New("malformed message about a ledger")
 

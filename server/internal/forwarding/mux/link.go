@@ -7,7 +7,6 @@ import (
 	"net"
 	"time"
 
-	"github.com/larder-db/larder/server/internal/forwarding/liveness"
 	"github.com/larder-db/larder/server/internal/limits/spool"
 )
 
@@ -46,7 +45,7 @@ type Link struct {
 	channels map[uint32]*Channel
 	lastID   uint32
 	closed   bool
-	peer     *liveness.Monitor
+	peer     *LivenessMonitor
 	loans    loans
 
 	decoder    decoder

@@ -9,7 +9,7 @@ import "fmt"
 const (
 	// loanBudget limits the unconsumed input of a link beyond the windows of its channels.
 	loanBudget = 32 << 20
-	// A ping whose channel field is at least minLoanBudget announces that budget. Releases before 0.11.0 ignore it, and announce none.
+	// A ping whose channel field is at least minLoanBudget announces that budget.
 	minLoanBudget = 1 << 16
 	// maxLoanBudget limits how much of an announced budget is used.
 	maxLoanBudget = 1 << 30

@@ -1,16 +1,14 @@
 package mux
 
-import "github.com/larder-db/larder/server/internal/forwarding/liveness"
-
-// The channel field of a ping distinguishes a heartbeat, for which it is 0, from a probe and its echo. Releases before 0.10.0
-// ignore the field. A dialer that answers probes therefore sends an echo before it opens its first channel.
+// The channel field of a ping distinguishes a heartbeat, for which it is 0, from a probe and its echo. A dialer also sends an echo
+// before it opens its first channel, because 0.13.0 probes only such peers.
 const (
 	pingProbe = 1
 	pingEcho  = 2
 )
 
 // Liveness returns the monitor of the node that has opened the channel. Any goroutine may call it.
-func (c *Channel) Liveness() *liveness.Monitor { return c.link.peer }
+func (c *Channel) Liveness() *LivenessMonitor { return c.link.peer }
 
 // isFromLoop reports whether the peer's loop has sent the frame. Heartbeats come from its writer, and continue while the loop is stalled.
 func (h header) isFromLoop() bool { return h.kind != 0 && h != header{kind: framePing} }
@@ -18,7 +16,7 @@ func (h header) isFromLoop() bool { return h.kind != 0 && h != header{kind: fram
 // monitorPeer creates the link's monitor.
 func (k *Link) monitorPeer() {
 	sendProbe := func() { k.sendPing(pingProbe) }
-	k.peer = liveness.NewMonitor(func() { k.opts.Post(sendProbe) })
+	k.peer = NewLivenessMonitor(func() { k.opts.Post(sendProbe) })
 }
 
 func (k *Link) sendPing(kind uint32) { k.sendHeader(header{kind: framePing, channel: kind}) }
@@ -28,8 +26,6 @@ func (k *Link) handlePing(kind uint32) {
 	switch kind {
 	case pingProbe:
 		k.sendPing(pingEcho)
-	case pingEcho:
-		k.peer.Enable()
 	default:
 		if kind >= minLoanBudget {
 			k.handleLoanBudget(kind)

@@ -4,9 +4,6 @@ import "errors"
 
 // Signals reach the other end of a channel even while its receiver consumes no input.
 
-// SignalLevel is the feature level from which all nodes know the frames of SendReceipt, WaiveReceipts and Kill.
-const SignalLevel = 12
-
 // ErrKilled is the error of a channel whose peer has called Kill.
 var ErrKilled = errors.New("the other node has killed the client")
 

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/tick"
-	"github.com/larder-db/larder/lock"
 )
 
 const (

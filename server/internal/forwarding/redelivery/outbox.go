@@ -1,4 +1,4 @@
-// Package redelivery returns popped elements to their queue if they have not reached a client (DB.CONFIG REDELIVER).
+// Package redelivery returns popped elements to their queue if they have not reached a client.
 //
 //  1. The client's node issues a ticket for each pop, and records it in its Outbox as pending.
 //  2. The pop is logged with the ticket, and keeps its elements in the shard's state (keyspace.Unconfirmed).
@@ -7,13 +7,19 @@
 //  4. The shard's leader asks the node about the tickets that it finds in the state (Resolver). It deletes the elements of
 //     delivered ones, and returns those of unknown ones.
 //
+// A worker's next blocking pop confirms its previous one by itself (server/session/redelivery.go), so step 4 is left with the pops
+// that no other follows soon.
+//
 // Forgetting a ticket can therefore cause a duplicate, but never a loss. A restarted node needs no special case, because it
 // knows no ticket. A node that does not answer for five seconds is treated like one.
+//
+// The opposite holds for a pop that the leader logs with keyspace.Ticket.AtMostOnce. Its elements return only if the node reports
+// that their reply has found no room. Forgetting such a ticket can cause a loss, but no duplicate.
 //
 // The leader asks, rather than the client's node confirming, because only the state knows which pops have taken effect and
 // which shard has their elements now. Lost messages, failovers and migrations then need no retries of their own.
 //
-// If many tickets stay pending, the leader parks their notes (package popindex), and asks only which tickets have changed. The
+// If many tickets stay pending, the leader parks their notes (keyspace.PopIndex), and asks only which tickets have changed. The
 // node keeps a short journal of those. A leader that has missed a part of it asks about all tickets again.
 package redelivery
 
@@ -27,11 +33,11 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 const (
-	// A leader normally tells the outbox when it may forget a delivered ticket. Otherwise the ticket is forgotten after one to
+	// A resolver tells the outbox when it may forget a delivered ticket. Otherwise the ticket is forgotten after one to
 	// two generations, each of which ends after generationAge or generationSize tickets.
 	generationAge  = 10 * time.Minute
 	generationSize = 1 << 20
@@ -40,7 +46,7 @@ const (
 	// resetWarningInterval is the minimum time between two warnings about connections that were reset.
 	resetWarningInterval = time.Minute
 	// openTicketBytes is the estimated memory that a session needs for a pending ticket.
-	openTicketBytes = 42
+	openTicketBytes = 58
 )
 
 var errOtherNode = errors.New("the tickets belong to another node")
@@ -64,10 +70,14 @@ type Outbox struct {
 		journal          journal
 		delivered        ticketSet
 		deliveredBefore  ticketSet // the previous generation
+		awaited          ticketSet // delivered tickets that are neither forgotten nor superseded
+		awaitedBefore    ticketSet // the previous generation
+		withheld         ticketSet // see Withhold
+		withheldBefore   ticketSet // the previous generation
 		generationStart  time.Time
 		lastDelivery     time.Time
 		lastResetWarning time.Time
-		emptied          chan struct{} // closed when no delivered ticket is left; nil unless AwaitConfirmed waits
+		emptied          chan struct{} // closed when no awaited ticket is left; nil unless AwaitConfirmed waits
 	}
 }
 
@@ -100,6 +110,27 @@ func (o *Outbox) Cancel(tickets ...keyspace.Ticket) {
 	}
 }
 
+// Withhold is Cancel for a pop whose reply has found no room.
+func (o *Outbox) Withhold(t keyspace.Ticket) {
+	now := time.Now()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.rotateLocked(now)
+	o.settleLocked(t.Number, true)
+	o.mu.withheld.add(t.Number)
+}
+
+// rotateLocked begins a generation if that is due.
+func (o *Outbox) rotateLocked(now time.Time) {
+	if o.mu.delivered.count+o.mu.withheld.count < o.generationSize && now.Sub(o.mu.generationStart) < generationAge {
+		return
+	}
+	o.mu.deliveredBefore, o.mu.delivered = o.mu.delivered, ticketSet{}
+	o.mu.awaitedBefore, o.mu.awaited = o.mu.awaited, ticketSet{}
+	o.mu.withheldBefore, o.mu.withheld = o.mu.withheld, ticketSet{}
+	o.mu.generationStart = now
+}
+
 // settleLocked ends the pending state of a ticket.
 func (o *Outbox) settleLocked(number uint64, cancelled bool) {
 	o.mu.pending.remove(number)
@@ -125,6 +156,7 @@ func (o *Outbox) Bytes() int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	sets := o.mu.pending.bytes() + o.mu.watched.bytes() + o.mu.delivered.bytes() + o.mu.deliveredBefore.bytes()
+	sets += o.mu.awaited.bytes() + o.mu.awaitedBefore.bytes() + o.mu.withheld.bytes() + o.mu.withheldBefore.bytes()
 	return sets + int64(o.mu.pending.count)*openTicketBytes + int64(cap(o.mu.journal.numbers))*8
 }
 
@@ -133,13 +165,25 @@ func (o *Outbox) Deliver(t keyspace.Ticket) {
 	now := time.Now()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.mu.delivered.count >= o.generationSize || now.Sub(o.mu.generationStart) >= generationAge {
-		o.mu.deliveredBefore, o.mu.delivered = o.mu.delivered, ticketSet{}
-		o.mu.generationStart = now
-	}
+	o.rotateLocked(now)
 	o.settleLocked(t.Number, false)
 	o.mu.delivered.add(t.Number)
+	o.mu.awaited.add(t.Number)
 	o.mu.lastDelivery = now
+}
+
+// Supersede records that a delivered ticket is confirmed no later than a newer one, so that AwaitConfirmed need not wait for it. It stays
+// delivered, because the newer pop may have reached a leader that did not know it.
+func (o *Outbox) Supersede(t keyspace.Ticket) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.stopAwaitingLocked(t.Number)
+}
+
+func (o *Outbox) stopAwaitingLocked(number uint64) {
+	if !o.mu.awaited.remove(number) {
+		o.mu.awaitedBefore.remove(number)
+	}
 }
 
 // Answer answers a leader's query.
@@ -158,11 +202,14 @@ func (o *Outbox) Answer(q cluster.DeliveryQuery) (report cluster.DeliveryReport,
 			}
 		case o.mu.delivered.has(number), o.mu.deliveredBefore.has(number):
 			report.Delivered = append(report.Delivered, number)
+		case o.mu.withheld.has(number), o.mu.withheldBefore.has(number):
+			report.Withheld = append(report.Withheld, number)
 		}
 	}
 	for _, number := range q.Forget {
 		o.mu.delivered.remove(number)
 		o.mu.deliveredBefore.remove(number)
+		o.stopAwaitingLocked(number)
 	}
 	if q.Since != 0 {
 		report.Changes = o.mu.journal.changesSince(q.Since)
@@ -175,7 +222,7 @@ func (o *Outbox) Answer(q cluster.DeliveryQuery) (report cluster.DeliveryReport,
 }
 
 func (o *Outbox) allConfirmedLocked() bool {
-	return o.mu.delivered.count+o.mu.deliveredBefore.count == 0
+	return o.mu.awaited.count+o.mu.awaitedBefore.count == 0
 }
 
 // AwaitConfirmed waits briefly until the leaders have confirmed all deliveries, so that a planned stop repeats none.

@@ -1,6 +1,7 @@
 package redelivery
 
 import (
+	"bytes"
 	"context"
 	"maps"
 	"slices"
@@ -10,12 +11,13 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/internal/popindex"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
 const (
-	// pollInterval is the time between two queries to a node. The deliveries of about that time are repeated if it crashes.
+	// pollInterval is the time between two queries to a node. If it crashes, the deliveries of up to twice that time are repeated,
+	// unless a later pop has confirmed them.
 	pollInterval = 25 * time.Millisecond
 	// idleTimeout is how long Run continues without unconfirmed elements.
 	idleTimeout = time.Second
@@ -43,14 +45,12 @@ const (
 type Shard interface {
 	// MayResolve reports whether the replica leads, and may write on its own initiative.
 	MayResolve() bool
-	// MayPark reports whether all nodes understand cluster.DeliveryQuery.Since.
-	MayPark() bool
 	// Index returns the shard's notes.
-	Index() *popindex.Index
-	// Owns reports whether the shard owns a slot. It acquires no lock.
-	Owns(db int, slot uint16) bool
+	Index() *keyspace.PopIndex
+	// Previous is keyspace.Keyspace.PreviousUnconfirmed, which lists only whole pops.
+	Previous(at *keyspace.PopCursor, limit int) []keyspace.PopNote
 	// Fetch loads cold notes, so that Apply need not wait for them.
-	Fetch(notes []popindex.Note)
+	Fetch(notes []keyspace.PopNote)
 	// Propose logs a batch, and waits until it is applied.
 	Propose(ctx context.Context, b *engine.Batch) error
 }
@@ -69,10 +69,11 @@ type issuer struct {
 	node uint64
 	busy atomic.Bool
 
-	confirmed     []uint64 // tickets that the node may forget
-	position      uint64   // in the node's journal
-	postponements int      // consecutive
-	failures      int      // consecutive
+	newest        keyspace.PopNote // at the previous poll
+	confirmed     []uint64         // tickets that the node may forget
+	position      uint64           // in the node's journal
+	postponements int              // consecutive
+	failures      int              // consecutive
 	failingSince  time.Time
 	retryAt       time.Time
 }
@@ -110,6 +111,7 @@ func (r *Resolver) startRounds(ctx context.Context, issuers map[uint64]*issuer, 
 		case x.busy.Load():
 		case len(x.confirmed) == 0 && !slices.Contains(withNotes, node):
 			delete(issuers, node)
+		case !r.needsRound(x):
 		case !time.Now().Before(x.retryAt):
 			x.busy.Store(true)
 			rounds.Go(func() {
@@ -120,6 +122,15 @@ func (r *Resolver) startRounds(ctx context.Context, issuers map[uint64]*issuer, 
 			})
 		}
 	}
+}
+
+// needsRound reports whether a node has a note that has outlasted a poll, or tickets to forget. Busy workers confirm their notes sooner
+// than that. A round would only find those whose next pop is in the log, and add an entry.
+func (r *Resolver) needsRound(x *issuer) bool {
+	oldest, newest := r.Shard.Index().Span(x.node)
+	hasOutlasted := bytes.Compare(oldest.Receipt[:], x.newest.Receipt[:]) <= 0
+	x.newest = newest
+	return hasOutlasted || len(x.confirmed) > 0
 }
 
 // query sends one query, and counts its failure against the node.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,13 +13,12 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/popindex"
 )
 
 // fakeShard has one note for each pop, and the nodes of the clients.
 type fakeShard struct {
 	mu       sync.Mutex
-	notes    popindex.Index
+	notes    keyspace.PopIndex
 	returned []keyspace.Ticket
 	frozen   bool // commands have no effect
 	replaced bool // the key has another type, so notes are deleted and no element returns
@@ -30,7 +28,6 @@ type fakeShard struct {
 	largestCommand int           // in receipts
 	askedTickets   int
 	onQuery        func(q cluster.DeliveryQuery) // called before the answer; may be nil
-	mixedVersions  atomic.Bool
 }
 
 func startResolver(t *testing.T, outboxes ...*Outbox) *fakeShard {
@@ -65,9 +62,6 @@ func (s *fakeShard) ask(ctx context.Context, q cluster.DeliveryQuery) (cluster.D
 			s.onQuery(q)
 		}
 	})
-	if q.Since != 0 && s.mixedVersions.Load() {
-		return cluster.DeliveryReport{}, errors.New("unknown field")
-	}
 	if o == nil {
 		<-ctx.Done()
 		return cluster.DeliveryReport{}, errors.New("no answer")
@@ -77,7 +71,7 @@ func (s *fakeShard) ask(ctx context.Context, q cluster.DeliveryQuery) (cluster.D
 
 func (s *fakeShard) pop(o *Outbox) keyspace.Ticket {
 	ticket := o.Issue()
-	s.locked(func() { s.notes.Add(popindex.Note{Key: "jobs", Receipt: new(keyspace.Tx).NewReceipt(ticket, 0)}, 0) })
+	s.locked(func() { s.notes.Add(keyspace.PopNote{Key: "jobs", Receipt: new(keyspace.Tx).NewReceipt(ticket, 0)}, 0) })
 	return ticket
 }
 
@@ -88,11 +82,13 @@ func (s *fakeShard) popMany(o *Outbox, count int) (tickets []keyspace.Ticket) {
 	return tickets
 }
 
-func (s *fakeShard) MayResolve() bool       { return true }
-func (s *fakeShard) MayPark() bool          { return !s.mixedVersions.Load() }
-func (s *fakeShard) Index() *popindex.Index { return &s.notes }
-func (s *fakeShard) Owns(int, uint16) bool  { return true }
-func (s *fakeShard) Fetch([]popindex.Note)  {}
+func (s *fakeShard) MayResolve() bool          { return true }
+func (s *fakeShard) Index() *keyspace.PopIndex { return &s.notes }
+func (s *fakeShard) Fetch([]keyspace.PopNote)  {}
+
+func (s *fakeShard) Previous(at *keyspace.PopCursor, limit int) []keyspace.PopNote {
+	return s.notes.Previous(at, limit, func(int, uint16) bool { return true })
+}
 
 func (s *fakeShard) Propose(_ context.Context, b *engine.Batch) error {
 	var latency time.Duration
@@ -106,7 +102,7 @@ func (s *fakeShard) Propose(_ context.Context, b *engine.Batch) error {
 		for _, arg := range args[2:] {
 			before := s.notes.Len()
 			if !s.frozen {
-				s.notes.Remove(popindex.Note{Key: string(args[1]), Receipt: keyspace.Receipt(arg)})
+				s.notes.Remove(keyspace.PopNote{Key: string(args[1]), Receipt: keyspace.Receipt(arg)})
 			}
 			if s.notes.Len() == before || s.replaced {
 				continue
@@ -146,6 +142,65 @@ func TestOutcomesOfTickets(t *testing.T) {
 		if !o.allConfirmedLocked() {
 			t.Error("the outbox still has the delivered ticket")
 		}
+	})
+}
+
+// The next pop of a busy worker is always in flight, and will confirm the previous one.
+func TestBusyWorkerCausesNoRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := NewOutbox("a", 0)
+		s := startResolver(t, o)
+		time.Sleep(time.Millisecond / 2) // between the resolver's polls
+		for range 1000 {
+			ticket := s.pop(o)
+			o.Deliver(ticket)
+			time.Sleep(time.Millisecond)
+			s.notes.Remove(keyspace.PopNote{Key: "jobs", Receipt: new(keyspace.Tx).NewReceipt(ticket, 0)})
+		}
+		s.locked(func() {
+			if s.askedTickets > 0 {
+				t.Errorf("the resolver has asked about %d tickets, want none", s.askedTickets)
+			}
+		})
+	})
+}
+
+// Workers finish their jobs in turn, so each poll finds another oldest note.
+func TestSlowWorkersDelayNoOtherPop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := NewOutbox("a", 0)
+		s := startResolver(t, o)
+		time.Sleep(time.Millisecond / 2) // between the resolver's polls
+		jobs := s.popMany(o, 30)
+		delivered, lost := s.pop(o), s.pop(o)
+		o.Deliver(delivered)
+		o.Cancel(lost)
+		for _, ticket := range jobs[:10] {
+			time.Sleep(10 * time.Millisecond)
+			s.locked(func() { s.notes.Remove(keyspace.PopNote{Key: "jobs", Receipt: new(keyspace.Tx).NewReceipt(ticket, 0)}) })
+		}
+		s.wantAfter(t, 0, 20, lost)
+	})
+}
+
+func TestAtMostOnceTicketReturnsOnlyIfWithheld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, earlier, silent := NewOutbox("a", 0), NewOutbox("a", 1<<40), NewOutbox("b", 0)
+		s := startResolver(t, o)
+		pop := func(issuer *Outbox) keyspace.Ticket {
+			ticket := issuer.Issue()
+			ticket.AtMostOnce = true
+			s.notes.Add(keyspace.PopNote{Key: "jobs", Receipt: new(keyspace.Tx).NewReceipt(ticket, 0)}, 0)
+			return ticket
+		}
+		delivered, cancelled, withheld := pop(o), pop(o), pop(o)
+		pop(earlier)
+		pop(silent)
+		s.wantAfter(t, time.Minute, 3)
+		o.Deliver(delivered)
+		o.Cancel(cancelled)
+		o.Withhold(withheld)
+		s.wantAfter(t, 100*time.Millisecond, 0, withheld)
 	})
 }
 
@@ -265,24 +320,21 @@ func TestParkedPopsReturnWithoutTheirNode(t *testing.T) {
 
 // The connection closes after the query for the newer notes, and before that for the older ones.
 func TestCancellationWithinARoundKeepsTheOrder(t *testing.T) {
-	for _, mixedVersions := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			o := NewOutbox("a", 0)
-			s := startResolver(t, o)
-			s.mixedVersions.Store(mixedVersions)
-			tickets := s.popMany(o, maxNotesPerEntry+10)
-			s.locked(func() {
-				s.onQuery = func(q cluster.DeliveryQuery) {
-					if len(q.Tickets) == 10 {
-						o.Cancel(tickets...)
-					}
+	synctest.Test(t, func(t *testing.T) {
+		o := NewOutbox("a", 0)
+		s := startResolver(t, o)
+		tickets := s.popMany(o, maxNotesPerEntry+10)
+		s.locked(func() {
+			s.onQuery = func(q cluster.DeliveryQuery) {
+				if len(q.Tickets) == 10 {
+					o.Cancel(tickets...)
 				}
-			})
-			want := slices.Clone(tickets)
-			slices.Reverse(want)
-			s.wantAfter(t, time.Second, 0, want...)
+			}
 		})
-	}
+		want := slices.Clone(tickets)
+		slices.Reverse(want)
+		s.wantAfter(t, time.Second, 0, want...)
+	})
 }
 
 func TestDroppedElementsDoNotDelayARound(t *testing.T) {
@@ -292,17 +344,5 @@ func TestDroppedElementsDoNotDelayARound(t *testing.T) {
 		s.locked(func() { s.replaced = true })
 		o.Cancel(s.popMany(o, 8*maxReturnsPerEntry)...)
 		s.wantAfter(t, retryDelay, 0)
-	})
-}
-
-func TestEarlierReleasesAreNotAskedForChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		o := NewOutbox("a", 0)
-		s := startResolver(t, o)
-		s.mixedVersions.Store(true)
-		tickets := s.popMany(o, 2*minParked)
-		s.wantAfter(t, 10*time.Second, len(tickets))
-		o.Cancel(tickets[3])
-		s.wantAfter(t, 100*time.Millisecond, len(tickets)-1, tickets[3])
 	})
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/popindex"
 	"github.com/larder-db/larder/server/internal/local"
 )
 
@@ -36,13 +35,13 @@ type confirmation struct {
 func (r *round) run(ctx context.Context) bool {
 	x, ok := r.issuer, true
 	r.forget, x.confirmed = x.confirmed, nil
-	for at := (popindex.Cursor{Node: x.node}); ok && (!at.Done || len(r.forget) > 0); {
-		notes := r.Shard.Index().Previous(&at, maxNotesPerEntry, r.Shard.Owns)
+	for at := (keyspace.PopCursor{Node: x.node}); ok && (!at.Done || len(r.forget) > 0); {
+		notes := r.Shard.Previous(&at, maxNotesPerEntry)
 		ok = r.resolve(ctx, notes)
 		if !ok && !r.silent && ctx.Err() == nil && x.isSilent() { // all elements return, beginning with the newest
 			r.Shard.Index().UnparkAll(x.node)
 			r.silent, r.postponed, r.forget, r.passed = true, false, nil, nil
-			at, ok = popindex.Cursor{Node: x.node}, true
+			at, ok = keyspace.PopCursor{Node: x.node}, true
 		}
 	}
 	for len(r.confirmations) > 0 {
@@ -57,19 +56,21 @@ func (r *round) run(ctx context.Context) bool {
 }
 
 // resolve parks, confirms or returns one piece of the notes, and reports whether the round may continue.
-func (r *round) resolve(ctx context.Context, notes []popindex.Note) bool {
+func (r *round) resolve(ctx context.Context, notes []keyspace.PopNote) bool {
 	report, ok := r.ask(ctx, notes)
 	if !ok {
 		return false
 	}
-	isDelivered, isPending := setOf(report.Delivered), setOf(report.Pending)
-	var delivered, pending, lost []popindex.Note
+	isDelivered, isPending, isWithheld := setOf(report.Delivered), setOf(report.Pending), setOf(report.Withheld)
+	var delivered, pending, lost []keyspace.PopNote
 	for _, n := range notes {
 		switch {
 		case isDelivered.has(n.Number()):
 			delivered = append(delivered, n)
 		case isPending.has(n.Number()):
 			pending = append(pending, n)
+		case keyspace.Receipt(n.Receipt).Ticket().AtMostOnce && !isWithheld.has(n.Number()): // the client may have its elements
+			delivered = append(delivered, n)
 		default:
 			lost = append(lost, n)
 		}
@@ -106,7 +107,7 @@ func (r *round) recheckPassed(ctx context.Context) bool {
 }
 
 // ask queries the node about the tickets of some notes. The report of a silent node is empty.
-func (r *round) ask(ctx context.Context, notes []popindex.Note) (report cluster.DeliveryReport, ok bool) {
+func (r *round) ask(ctx context.Context, notes []keyspace.PopNote) (report cluster.DeliveryReport, ok bool) {
 	if r.silent {
 		return report, true
 	}
@@ -116,9 +117,7 @@ func (r *round) ask(ctx context.Context, notes []popindex.Note) (report cluster.
 	for _, n := range notes {
 		q.Tickets = append(q.Tickets, n.Number())
 	}
-	if r.Shard.MayPark() {
-		q.Since = x.position
-	}
+	q.Since = x.position
 	report, ok = r.query(ctx, x, q)
 	if report.Changes != nil {
 		r.noteChanges(report.Changes)
@@ -143,7 +142,7 @@ func (r *round) noteChanges(c *cluster.DeliveryChanges) {
 }
 
 // confirm starts an entry that deletes notes. It returns false if an earlier one has failed.
-func (r *round) confirm(ctx context.Context, notes []popindex.Note, tickets []uint64) bool {
+func (r *round) confirm(ctx context.Context, notes []keyspace.PopNote, tickets []uint64) bool {
 	if len(r.confirmations) == maxConfirmations && !r.awaitConfirmation() {
 		return false
 	}
@@ -168,7 +167,7 @@ func (r *round) awaitConfirmation() bool {
 }
 
 // giveBack returns the elements of notes to their keys, and reports whether it has.
-func (r *round) giveBack(ctx context.Context, notes []popindex.Note) bool {
+func (r *round) giveBack(ctx context.Context, notes []keyspace.PopNote) bool {
 	for part := range slices.Chunk(notes, maxReturnsPerEntry) {
 		if !r.Shard.MayResolve() {
 			return false
@@ -184,8 +183,8 @@ func (r *round) giveBack(ctx context.Context, notes []popindex.Note) bool {
 }
 
 // propose logs one command for each key of the notes, and returns the sum of the replies. It reorders notes.
-func (r *round) propose(ctx context.Context, encode func(string, []keyspace.Receipt) [][]byte, notes []popindex.Note) (int64, error) {
-	slices.SortStableFunc(notes, func(a, b popindex.Note) int { return cmp.Or(cmp.Compare(a.DB, b.DB), cmp.Compare(a.Key, b.Key)) })
+func (r *round) propose(ctx context.Context, encode func(string, []keyspace.Receipt) [][]byte, notes []keyspace.PopNote) (int64, error) {
+	slices.SortStableFunc(notes, func(a, b keyspace.PopNote) int { return cmp.Or(cmp.Compare(a.DB, b.DB), cmp.Compare(a.Key, b.Key)) })
 	var sum local.RemovedKeyCounter
 	b := &engine.Batch{Replies: &sum}
 	for len(notes) > 0 {

@@ -10,39 +10,58 @@ import (
 
 // ticketSet is a set of ticket numbers. They are issued in sequence, so it stores them as bitmaps. The zero value is empty.
 type ticketSet struct {
-	words map[uint64]uint64 // by number/64; none is 0
+	words map[uint64]uint64 // by number/64, below newestAt; none is 0
 	peak  tables.Peak
 	count int
+
+	newestAt, newest uint64 // the highest word so far, which gets most changes
 }
 
 // wordBytes is the estimated memory of an entry of ticketSet.words.
 const wordBytes = 28
 
-func (s *ticketSet) bytes() int64 { return int64(len(s.words)) * wordBytes }
+func (s *ticketSet) bytes() int64 { return (int64(len(s.words)) + int64(min(s.newest, 1))) * wordBytes }
 
-func (s *ticketSet) has(number uint64) bool { return s.words[number/64]&(1<<(number%64)) != 0 }
+func (s *ticketSet) word(at uint64) uint64 {
+	if at == s.newestAt {
+		return s.newest
+	}
+	return s.words[at]
+}
+
+func (s *ticketSet) has(number uint64) bool { return s.word(number/64)&(1<<(number%64)) != 0 }
 
 func (s *ticketSet) add(number uint64) {
 	if s.words == nil {
 		s.words = map[uint64]uint64{}
 	}
-	s.replaceWord(number/64, s.words[number/64]|1<<(number%64))
+	at := number / 64
+	if at > s.newestAt {
+		if s.newest != 0 {
+			s.words[s.newestAt] = s.newest
+		}
+		s.newestAt, s.newest = at, 0
+	}
+	s.replaceWord(at, s.word(at)|1<<(number%64))
 }
 
 // remove reports whether the number was in the set.
 func (s *ticketSet) remove(number uint64) bool {
 	found := s.has(number)
 	if found {
-		s.replaceWord(number/64, s.words[number/64]&^(1<<(number%64)))
+		s.replaceWord(number/64, s.word(number/64)&^(1<<(number%64)))
 	}
 	return found
 }
 
 func (s *ticketSet) replaceWord(at, word uint64) {
-	s.count += bits.OnesCount64(word) - bits.OnesCount64(s.words[at])
-	if word == 0 {
+	s.count += bits.OnesCount64(word) - bits.OnesCount64(s.word(at))
+	switch {
+	case at == s.newestAt:
+		s.newest = word
+	case word == 0:
 		tables.Delete(&s.words, &s.peak, at)
-	} else {
+	default:
 		s.words[at] = word
 	}
 }

@@ -10,16 +10,15 @@ import (
 // them were planned under one generation of the routing, and belong to one Lane. Between calls, it describes the latest ones.
 type Flight struct {
 	generation  uint64 // of the routing; 0 unless it has several shards
-	version     uint64 // of the routing under which the oldest call was planned
 	lane        Lane
 	slot        int    // of all calls, or NoSlot
 	localShards uint64 // has bit ID%64 for each shard in whose batches they may be
 }
 
 // Begin admits a call while the client has no unfinished ones.
-func (f *Flight) Begin(p *Plan, generation, version uint64) {
+func (f *Flight) Begin(p *Plan, generation uint64) {
 	invariants.Check(p.Refusal == "", "route: a refused request becomes a call")
-	*f = Flight{generation: generation, version: version, lane: p.Lane, slot: p.Slot}
+	*f = Flight{generation: generation, lane: p.Lane, slot: p.Slot}
 }
 
 // Join reports whether a call may be issued beside the unfinished ones. hasLocal is false if none of those is in a batch.
@@ -57,6 +56,3 @@ func (f *Flight) MayBeBatched(shard uint32) bool { return f.localShards>>(shard%
 
 // Generation returns the generation of the calls' routing.
 func (f *Flight) Generation() uint64 { return f.generation }
-
-// Version returns the version of the routing under which the oldest call was planned.
-func (f *Flight) Version() uint64 { return f.version }

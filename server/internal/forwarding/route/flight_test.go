@@ -21,7 +21,7 @@ func TestFlightAdmitsOnlyCallsThatCannotOvertake(t *testing.T) {
 		"messages behind several slots": {func(f *Flight) { f.Join(&Plan{Lane: 3, Slot: 6}, 1, true) }, Plan{Lane: 3, Slot: 5, FollowsAll: true}, 1, false},
 	} {
 		var f Flight
-		f.Begin(&first, 1, 1)
+		f.Begin(&first, 1)
 		if test.before != nil {
 			test.before(&f)
 		}
@@ -34,7 +34,7 @@ func TestFlightAdmitsOnlyCallsThatCannotOvertake(t *testing.T) {
 func TestFlightRemembersLocalShardsWhileCallsAreBatched(t *testing.T) {
 	var f Flight
 	p := &Plan{Slot: NoSlot}
-	f.Begin(p, 1, 1)
+	f.Begin(p, 1)
 	f.AddLocal(2)
 	if f.Join(p, 1, true); !f.MayBeBatched(2) || f.MayBeBatched(3) {
 		t.Error("want batched calls in shard 2, and none in shard 3")

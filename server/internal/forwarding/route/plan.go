@@ -5,7 +5,6 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/dependency"
 )
 
 const (
@@ -24,7 +23,7 @@ type Table interface {
 	// ShardOf returns the shard of a slot, or 0 if it has none.
 	ShardOf(db, slot int) uint32
 	// Splits reports whether a spread database runs a class of requests in parts.
-	Splits(db int, class dependency.Kind) bool
+	Splits(db int, class command.Dependency) bool
 	// IsMigrating reports whether slots of a spread database are on their way between shards.
 	IsMigrating(db int) bool
 }
@@ -34,11 +33,11 @@ var Apart Table = apart{}
 
 type apart struct{}
 
-func (apart) Sharded() bool                    { return true }
-func (apart) IsWhole(int) bool                 { return false }
-func (apart) ShardOf(_, slot int) uint32       { return uint32(slot + 1) }
-func (apart) Splits(int, dependency.Kind) bool { return false }
-func (apart) IsMigrating(int) bool             { return false }
+func (apart) Sharded() bool                       { return true }
+func (apart) IsWhole(int) bool                    { return false }
+func (apart) ShardOf(_, slot int) uint32          { return uint32(slot + 1) }
+func (apart) Splits(int, command.Dependency) bool { return false }
+func (apart) IsMigrating(int) bool                { return false }
 
 // Command describes a command or subcommand to the Router.
 type Command struct {
@@ -104,10 +103,10 @@ type Plan struct {
 	// FollowsAll is set if it must not overtake the calls of its lane on other slots, because its commit publishes messages.
 	FollowsAll bool
 
-	Refusal   string          // the error text if it cannot run, or ""
-	Forbidden string          // the same, but only for the node that serves its slot
-	Needs     dependency.Kind // the reason why it is split or refused, or ""
-	Culprit   *Command        // the command that names further databases, or uses keys that it does not name; may be nil
+	Refusal   string             // the error text if it cannot run, or ""
+	Forbidden string             // the same, but only for the node that serves its slot
+	Needs     command.Dependency // the reason why it is split or refused, or ""
+	Culprit   *Command           // the command that names further databases, or uses keys that it does not name; may be nil
 }
 
 // Lane identifies the calls of a client that may be unfinished together. It is usually a database, whose calls can be moved to

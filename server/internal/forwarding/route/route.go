@@ -19,7 +19,6 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/dependency"
 )
 
 // Scope specifies the nodes or shards that a command concerns.
@@ -31,7 +30,7 @@ const (
 	// the messages that are published on any node. With several shards and without cluster mode, MONITOR also shows the clients
 	// of other nodes, and INFO keyspace counts the keys of all shards.
 	Node Scope = iota
-	// ChannelNode is Node. In cluster mode: the shard of its channels' slot.
+	// ChannelNode is Node, also in cluster mode, where Redis requires a node of the channels' slot.
 	ChannelNode
 	// OneSlot is the shard of its keys, or without any the first shard of the selected database. In cluster mode and in a spread
 	// database, keys in several slots are refused. In cluster mode without keys: any shard that the client's node leads, or a refusal.
@@ -93,7 +92,7 @@ var scopes = map[Scope][]string{
 // OnShards reports whether a command needs the leader of a shard without cluster mode.
 func (s Scope) OnShards() bool { return s >= OneSlot && s != Nodes }
 
-// simpleCommands are those of a dependency.SimpleTransaction.
+// simpleCommands are those of a command.SimpleTransaction.
 var simpleCommands = []string{"set", "setex", "psetex", "mset", "expire", "pexpire", "del", "unlink"}
 
 // Router plans requests under one table.
@@ -121,9 +120,9 @@ func (r Router) Command(p *Plan, c Call) {
 		return
 	}
 	r.add(p, c)
-	acrossSlots := dependency.CrossSlotCommand
+	acrossSlots := command.CrossSlotCommand
 	if c.Scope == ByKeys {
-		acrossSlots = dependency.SplitCommand
+		acrossSlots = command.SplitCommand
 	}
 	switch r.resolve(p, c.DB, acrossSlots); {
 	case !p.Spread:
@@ -154,14 +153,14 @@ func (r Router) Transaction(p *Plan, db int, calls []Call, watches bool) {
 			r.add(p, c)
 		}
 	}
-	acrossSlots := dependency.CrossSlotExec
+	acrossSlots := command.CrossSlotExec
 	switch {
 	case watches || !p.crossSlot:
 	case slices.ContainsFunc(calls, r.bindsTransaction):
 	case slices.ContainsFunc(calls, func(c Call) bool { return !slices.Contains(simpleCommands, c.Name) }):
-		acrossSlots = dependency.DivisibleTransaction
+		acrossSlots = command.DivisibleTransaction
 	default:
-		acrossSlots = dependency.SimpleTransaction
+		acrossSlots = command.SimpleTransaction
 	}
 	if r.resolve(p, db, acrossSlots); watches && p.Spread {
 		p.Lane = Alone
@@ -191,7 +190,7 @@ func (r Router) ScriptCall(p *Plan, c Call) {
 		r.add(p, c)
 	}
 	p.crossSlot = p.crossSlot && !declared.crossSlot || p.hasKeys && !declared.hasKeys
-	r.resolve(p, c.DB, dependency.UndeclaredKeys)
+	r.resolve(p, c.DB, command.UndeclaredKeys)
 }
 
 // refuseGlobal refuses a transaction or a script if c is a data command for all shards, and reports whether it did.
@@ -199,7 +198,7 @@ func (r Router) refuseGlobal(p *Plan, c Call) bool {
 	if c.Server || c.Scope < AllData || !r.Table.Sharded() {
 		return false
 	}
-	p.Needs, p.Culprit, p.DB, p.Slot = dependency.NestedGlobalCommand, c.Command, c.DB, NoSlot
+	p.Needs, p.Culprit, p.DB, p.Slot = command.NestedGlobalCommand, c.Command, c.DB, NoSlot
 	p.Refusal = "ERR a transaction runs on one shard, but this one has a command for all shards: send that command outside MULTI"
 	return true
 }
@@ -222,9 +221,9 @@ func (r Router) add(p *Plan, c Call) {
 	case r.Table.IsWhole(c.DB):
 		return
 	case c.Row.StaysInDatabase():
-		p.Needs, p.Culprit = dependency.NestedWholeCommand, c.Command
+		p.Needs, p.Culprit = command.NestedWholeCommand, c.Command
 	case !c.namesDatabases && command.DeniedInCluster(c.Row, c.Args) != "":
-		p.Needs, p.Culprit = dependency.KeyPatterns, c.Command
+		p.Needs, p.Culprit = command.KeyPatterns, c.Command
 	}
 	r.addKeys(p, c)
 }
@@ -268,7 +267,7 @@ func (r Router) resolveSlot(p *Plan) {
 
 // resolve completes a plan without cluster mode. acrossSlots classifies the request if its keys are in several slots. Unless it
 // may be split, it is then refused even if one shard has them all, so that a later migration breaks nothing that has worked.
-func (r Router) resolve(p *Plan, db int, acrossSlots dependency.Kind) {
+func (r Router) resolve(p *Plan, db int, acrossSlots command.Dependency) {
 	t := r.Table
 	if p.Databases.IsZero() {
 		p.Databases = keyspace.DatabasesOf(db)
@@ -284,7 +283,7 @@ func (r Router) resolve(p *Plan, db int, acrossSlots dependency.Kind) {
 		p.Lane = Alone // the databases may move separately
 		for other := range p.Databases.All() {
 			if other != db && (p.Spread || !t.IsWhole(other) || t.ShardOf(other, 0) != t.ShardOf(db, 0)) {
-				p.Needs, p.Refusal = dependency.CrossDatabase, command.CrossShard(min(db, other), max(db, other))
+				p.Needs, p.Refusal = command.CrossDatabase, command.CrossShard(min(db, other), max(db, other))
 				break
 			}
 		}

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/internal/dependency"
 )
 
 // twoShards has databases 0 and 1 whole on different shards. The others are spread, with the key a on shard 2, and b and c on
@@ -23,8 +22,8 @@ func (t twoShards) ShardOf(db, slot int) uint32 {
 	return uint32(slot/8192 + 1)
 }
 
-func (twoShards) Splits(db int, class dependency.Kind) bool {
-	return class == dependency.SplitCommand || class == dependency.SimpleTransaction && db >= 3 || class == dependency.DivisibleTransaction && db == 4
+func (twoShards) Splits(db int, class command.Dependency) bool {
+	return class == command.SplitCommand || class == command.SimpleTransaction && db >= 3 || class == command.DivisibleTransaction && db == 4
 }
 
 func TestPlans(t *testing.T) {

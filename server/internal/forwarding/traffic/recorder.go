@@ -9,7 +9,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // maxClasses is the number of counters from which new ones have no command and user. The databases bound the remaining ones.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 )
 
@@ -21,7 +22,7 @@ func TestCountsOutliveTheWatchUntilTheirDatabaseIsReset(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		for db := range 4 {
 			r.Watching().CountRequest(db)
-			r.Watching().Count(cluster.TrafficClass{Dependency: cluster.CrossSlotCommand, DB: db})
+			r.Watching().Count(cluster.TrafficClass{Dependency: command.CrossSlotCommand, DB: db})
 		}
 		time.Sleep(31 * time.Second)
 		if r.Watching() != nil {
@@ -40,7 +41,7 @@ func TestCountersAreBoundedAndLoseNoRequest(t *testing.T) {
 	all := cluster.TrafficRequest{Databases: keyspace.AllDatabases(), Watch: time.Hour}
 	r.Answer(all)
 	for i := range 3 * maxClasses {
-		r.Watching().Count(cluster.TrafficClass{Dependency: cluster.CrossSlotCommand, Command: "RENAME", User: strconv.Itoa(i)})
+		r.Watching().Count(cluster.TrafficClass{Dependency: command.CrossSlotCommand, Command: "RENAME", User: strconv.Itoa(i)})
 	}
 	counts, total := r.Answer(all).Counts, int64(0)
 	for _, c := range counts {

@@ -5,9 +5,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/platform/process"
-	"github.com/larder-db/larder/server/internal/storage/datadir"
 )
 
 // recoveryRetryDelay is the time between attempts to free space if no entry has been applied.

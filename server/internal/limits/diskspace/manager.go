@@ -16,10 +16,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/aof"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/limits/governor"
-	"github.com/larder-db/larder/server/internal/limits/reserve"
 	"github.com/larder-db/larder/server/internal/local"
 )
 
@@ -51,16 +51,17 @@ type Replica interface {
 type Options struct {
 	Config *config.Config
 	Log    *slog.Logger
-	Full   *atomic.Bool // receives a copy of governor.Decision.Full
 	// Planned is called after each poll of the usage has published a decision.
 	Planned func()
+	// LookupPolicy applies to the shards while no limit needs exact sizes.
+	LookupPolicy keyspace.LookupPolicy
 }
 
 // Manager manages the disk space of one node.
 type Manager struct {
 	Options
 	Shards  local.Set[*Shard]
-	Reserve reserve.Reserve
+	Reserve Reserve
 	AOF     *aof.Log      // the node sets it before it opens a shard
 	Polled  chan struct{} // signalled after each poll of WatchUsage, for eviction
 
@@ -68,6 +69,7 @@ type Manager struct {
 	dir        string
 	files      vfs.FS       // see Measure
 	size       atomic.Int64 // of the volume, in bytes; 0 if unknown
+	free       atomic.Int64 // of the volume, in bytes; -1 if unknown
 	warnedFull bool         // CheckFull has logged that the disk is full
 
 	planning    lock.Leaf // guards observation, and orders the decisions
@@ -87,6 +89,7 @@ type Manager struct {
 func New(node Node, o Options) *Manager {
 	mgr := &Manager{Options: o, node: node, Polled: make(chan struct{}, 1), wake: make(chan struct{}, 1), compactNow: make(chan struct{}, 1)}
 	mgr.decision.Store(new(governor.Decision))
+	mgr.free.Store(-1)
 	return mgr
 }
 
@@ -117,7 +120,6 @@ func (mgr *Manager) plan(renew func(o *governor.Observation)) *governor.Decision
 	renew(&mgr.observation)
 	d := governor.Plan(*mgr.Decision(), mgr.observation)
 	mgr.decision.Store(&d)
-	mgr.Full.Store(d.Full)
 	return &d
 }
 
@@ -141,7 +143,16 @@ func (mgr *Manager) measureVolume() (free int64, exact bool, err error) {
 		return 0, false, err
 	}
 	mgr.size.Store(int64(u.TotalBytes))
+	if exact {
+		mgr.free.Store(int64(u.AvailBytes))
+	}
 	return int64(u.AvailBytes), exact, nil
+}
+
+// Free returns the free bytes of the volume as they were last measured.
+func (mgr *Manager) Free() (bytes int64, known bool) {
+	bytes = mgr.free.Load()
+	return bytes, bytes >= 0
 }
 
 // Space returns the node's disk space as it was last measured, without the free space.

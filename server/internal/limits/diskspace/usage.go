@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/tick"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -16,6 +17,7 @@ func (mgr *Manager) observeUsage() (u governor.Usage) {
 		m := sh.Engine.Store().Metrics()
 		transient := min(m.TransientBytes+sh.space.pinned.Load(), m.DiskBytes)
 		u.Stores, u.Transient = u.Stores+m.DiskBytes-transient, u.Transient+transient
+		u.Transient += sh.Engine.BacklogFileBytes()
 		u.Search += sh.Search.DiskBytes()
 	})
 	u.Log = mgr.AOF.Stats().Bytes
@@ -76,8 +78,14 @@ func (mgr *Manager) checkDiskUsage(nothingToFree bool) *governor.Decision {
 		disk.Now = process.Uptime()
 		o.Disk = disk
 	})
+	lookups := mgr.LookupPolicy
+	if d.NeedsExactSizes(v.MemoryBudget()) {
+		lookups = keyspace.DeferNever
+	}
 	for _, sh := range mgr.Shards.Local() {
 		sh.Engine.Store().SetCrowded(d.CompactionStep)
+		sh.Engine.Store().SetRoom(d.Slack)
+		sh.Engine.Keys().SetLookupPolicy(lookups)
 	}
 	return d
 }

@@ -136,7 +136,7 @@ func (sh *Shard) updateDatabaseLimits(p *Policy, uses *databaseUses) {
 	}
 	pressure, canEvict := 0.0, sh.canEvictForLimits()
 	for _, db := range limited {
-		d, size := p.database(db), keys.DatabaseSize(db)
+		d, size := p.inShard(db, keys.Claimed()), keys.DatabaseSize(db)
 		part := uses.partOf(sh.ID, db, d, size.Slots)
 		l.parts[db].Store(&part)
 		limit := part.limit(d.maxBytes, size)
@@ -185,8 +185,8 @@ func (sh *Shard) evictToLimits(ctx context.Context, p *Policy, databases []int) 
 		more = false
 		for _, db := range databases {
 			surplus := sh.measureFeedSurplus(db)
-			d, size := p.database(db), keys.DatabaseSize(db)  // the size and the slots are of the same log index
-			surplus = max(surplus, sh.measureFeedSurplus(db)) // the feeds may have grown or shrunk meanwhile
+			d, size := p.inShard(db, keys.Claimed()), keys.DatabaseSize(db) // the size and the slots are of the same log index
+			surplus = max(surplus, sh.measureFeedSurplus(db))               // the feeds may have grown or shrunk meanwhile
 			limit := l.parts[db].Load().limit(d.maxBytes, size)
 			want := size.Bytes - surplus - int64(evictionEnd*float64(limit))
 			if !d.evicts || limit == 0 || size.Accuracy != front.Counted || float64(want) < (evictionStart-evictionEnd)/2*float64(limit) {

@@ -41,7 +41,7 @@ func (sh *Shard) surveyEvictableData(p *Policy) {
 			if err == nil { // the store reports damage by itself
 				sh.publishFeedSurplus(feeds)
 			}
-			total, kept := unevictableBytes(p, keys.DatabaseSizes(), feeds)
+			total, kept := unevictableBytes(p, keys.DatabaseSizes(), feeds, keys.Claimed())
 			e.total.Store(total)
 			e.kept.Store(kept)
 		})
@@ -50,7 +50,7 @@ func (sh *Shard) surveyEvictableData(p *Policy) {
 
 // unevictableBytes returns the total size of the databases, and the part that their policies do not evict. Under a volatile
 // policy, it assumes that keys with and without a TTL have the same average size.
-func unevictableBytes(p *Policy, sizes []keyspace.DatabaseSize, feeds []keyspace.FeedStatus) (total, kept int64) {
+func unevictableBytes(p *Policy, sizes []keyspace.DatabaseSize, feeds []keyspace.FeedStatus, claimed keyspace.DatabaseSet) (total, kept int64) {
 	var streams [keyspace.Databases]int64
 	for _, f := range feeds {
 		for _, s := range f.Streams {
@@ -59,7 +59,7 @@ func unevictableBytes(p *Policy, sizes []keyspace.DatabaseSize, feeds []keyspace
 	}
 	for db, s := range sizes {
 		evictable := max(s.Bytes-streams[db], 0)
-		switch d := p.database(db); {
+		switch d := p.inShard(db, claimed); {
 		case !d.evicts:
 			evictable = 0
 		case d.rule.Timed:

@@ -16,8 +16,11 @@ func TestEvictionOrder(t *testing.T) {
 	for _, bytes := range []int64{1000, 1000, 100, 1000, 2000, 0, 1000} {
 		sizes = append(sizes, keyspace.DatabaseSize{Bytes: bytes, Keys: bytes / 10, Slots: keyspace.SlotCount})
 	}
-	if got, want := evictionOrder(p, sizes), []int{4, 2, 0}; !slices.Equal(got, want) {
+	if got, want := evictionOrder(p, sizes, keyspace.DatabaseSet{}), []int{4, 2, 0}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+	if got, want := evictionOrder(p, sizes, keyspace.DatabasesOf(1, 2, 4)), []int{0, 4, 2}; !slices.Equal(got, want) {
+		t.Errorf("with queues: got %v, want %v", got, want)
 	}
 }
 
@@ -38,7 +41,7 @@ func TestUnevictableBytes(t *testing.T) {
 	p := &Policy{Evicts: true, databases: []cluster.DatabaseConfig{{DB: 1, Policy: "allkeys-lru"}, {DB: 2, Policy: "volatile-lru"}}}
 	sizes := []keyspace.DatabaseSize{{Bytes: 1, Keys: 1}, {Bytes: 100, Keys: 1}, {Bytes: 4000, Keys: 3, Timed: 2, Remnants: 1}}
 	feed := keyspace.FeedStatus{FeedDefinition: keyspace.FeedDefinition{DB: 1}, Streams: []keyspace.FeedStreamStatus{{Bytes: 20}}}
-	if total, kept := unevictableBytes(p, sizes, []keyspace.FeedStatus{feed}); total != 4101 || kept != 1021 {
+	if total, kept := unevictableBytes(p, sizes, []keyspace.FeedStatus{feed}, keyspace.DatabaseSet{}); total != 4101 || kept != 1021 {
 		t.Errorf("got %d of %d bytes, want 1021 of 4101", kept, total)
 	}
 }

@@ -27,7 +27,6 @@ import (
 	"github.com/larder-db/larder/internal/slotstats"
 	"github.com/larder-db/larder/internal/tick"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/limits/dbconfig"
 	"github.com/larder-db/larder/server/internal/limits/diskspace"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/local"
@@ -70,7 +69,7 @@ type Options struct {
 	Config   *config.Config
 	Log      *slog.Logger
 	Space    *diskspace.Manager
-	Settings *dbconfig.Service
+	Settings *Settings
 	Activity *tick.Activity // changes of the shards' data
 	// The numbers of evicted keys, in total and by database.
 	Evicted   *atomic.Int64
@@ -142,7 +141,7 @@ func (sh *Shard) Observe(d *governor.Decision, s *governor.Shard) {
 	}
 	if d.AboveHigh || s.OverMemoryLimit || s.NeighborFull {
 		s.Now = process.Uptime()
-		s.EvictsFromDisk = sh.evictsFromDisk()
+		s.MayEvict, s.EvictsFromDisk = sh.mayEvict(), sh.evictsFromDisk()
 		s.EvictsFromMemory = sh.mayEvict() && !sh.nothingToEvict.Load()
 		s.Freeing = sh.awaitsFreeing()
 	}
@@ -154,7 +153,7 @@ func (sh *Shard) DiskPressure() float64 { return math.Float64frombits(sh.disk.la
 // DatabasePressure returns the write pressure from databases that grow beyond their limits faster than they are evicted.
 func (sh *Shard) DatabasePressure() float64 { return math.Float64frombits(sh.databases.lag.Load()) }
 
-// mayEvict reports whether the policy allows eviction and no import into the shard is in progress.
+// mayEvict reports whether the policy allows eviction and no import into the whole shard is in progress.
 func (sh *Shard) mayEvict() bool {
 	p := sh.ev.policy.Load()
 	return p.Evicts && !p.inDoubt && !sh.Engine.Keys().Importing()
@@ -170,13 +169,13 @@ func (sh *Shard) proposeEviction(ctx context.Context, p *Policy, timed bool, key
 	if sh.ev.isOutdated(p) {
 		return errPolicyChanged
 	}
-	start := command.EvictArgs(timed)
-	if sh.ev.Settings.Node.Document().ShardsLogDatabases() {
-		start = command.FencedEvictArgs(timed, settings)
-	}
+	start := command.FencedEvictArgs(timed, settings)
 	removed := local.RemovedKeyCounter{ByDatabase: sh.ev.EvictedIn}
 	b := &engine.Batch{Replies: &removed}
 	args := map[int][][]byte{}
+	if keys = sh.Engine.Keys().Unclaimed(keys); len(keys) == 0 {
+		return errPolicyChanged
+	}
 	for _, k := range keys {
 		if args[k.DB] == nil {
 			args[k.DB] = slices.Clone(start)

@@ -57,10 +57,10 @@ func (ev *Evictor) SetPolicy(v *config.Values) {
 	ev.Wake()
 }
 
-// Redelivers reports whether a database has the setting REDELIVER.
-func (p *Policy) Redelivers(db int) bool {
+// Settings returns the settings of a database.
+func (p *Policy) Settings(db int) cluster.DatabaseConfig {
 	c, _ := cluster.FindDatabase(p.databases, db)
-	return c.Redeliver
+	return c
 }
 
 // RanksColdKeysBy reports whether cold keys are evicted by the given preference. Their recency or frequency must then be
@@ -90,6 +90,13 @@ func (p *Policy) database(db int) databasePolicy {
 	rule, evicts := evictionRules[policy]
 	rule.Samples = p.rule.Samples
 	return databasePolicy{c.MaxBytes, known && evicts && p.Evicts, rule}
+}
+
+// inShard is database for a shard in which imports have claimed some databases. Those lose no keys.
+func (p *Policy) inShard(db int, claimed keyspace.DatabaseSet) databasePolicy {
+	d := p.database(db)
+	d.evicts = d.evicts && !claimed.Has(db)
+	return d
 }
 
 // CountsUses reports whether the policy of the node or of a database needs LFU access counters.

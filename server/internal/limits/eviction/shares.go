@@ -53,7 +53,7 @@ type shardUse struct {
 	bytes int64
 }
 
-// databaseUses has the sizes of the limited databases in all shards. If it is nil, limits are divided by slots.
+// databaseUses has the sizes of the limited databases in all shards. It is nil if no database has a limit.
 type databaseUses struct {
 	doc  *cluster.Document  // nil if it is not known
 	byDB map[int][]shardUse // ordered by the size per slot
@@ -67,9 +67,6 @@ func (ev *Evictor) databaseUses(p *Policy) *databaseUses {
 	d := ev.Settings.Node.Document()
 	if d == nil { // nothing is known about the other shards
 		return new(databaseUses)
-	}
-	if !d.SharesLimitsByUse() {
-		return nil
 	}
 	var remote map[uint32]cluster.LimitedDatabases
 	if r := ev.remoteSizes.Load(); r != nil && process.Uptime()-r.receivedAt <= maxRemoteSizesAge {

@@ -52,16 +52,20 @@ func (c *chooser) chooseAnywhere(rule keyspace.EvictionRule, want int64) (keyspa
 	return c.hand.Next(rule, governor.TableVictimShare, want, MaxBatchKeys)
 }
 
-// chooseForNode chooses keys to evict at a limit of the node, by calling choose. If databases have their own settings,
-// the keys come from the first one in evictionOrder that yields any. timed reports whether only keys with a TTL may be
-// evicted.
+// chooseForNode chooses keys to evict at a limit of the node, by calling choose. They come from the first database in evictionOrder
+// that yields any. timed reports whether only keys with a TTL may be evicted.
 func (sh *Shard) chooseForNode(s *chooserSet, p *Policy, choose func(*chooser, keyspace.EvictionRule) (keyspace.Choice, error)) (choice keyspace.Choice, timed bool, err error) {
-	if len(p.databases) == 0 {
+	keys := sh.Engine.Keys()
+	sizes := keys.DatabaseSizes()
+	if len(p.databases) == 0 && countUsed(sizes) <= 1 && keys.Claimed().IsZero() {
 		choice, err = choose(s.of(sh, allDatabases), p.rule)
 		return choice, p.rule.Timed, err
 	}
 	exhausted := true
-	for _, db := range evictionOrder(p, sh.Engine.Keys().DatabaseSizes()) {
+	for _, db := range evictionOrder(p, sizes, keys.Queues()) {
+		if keys.Claimed().Has(db) {
+			continue
+		}
 		rule := p.database(db).rule
 		if choice, err = choose(s.of(sh, db), rule); err != nil || len(choice.Keys) > 0 {
 			return choice, rule.Timed, err
@@ -71,9 +75,19 @@ func (sh *Shard) chooseForNode(s *chooserSet, p *Policy, choose func(*chooser, k
 	return keyspace.Choice{Exhausted: exhausted}, false, nil
 }
 
+// countUsed returns the number of databases that have keys or remnants.
+func countUsed(sizes []keyspace.DatabaseSize) (n int) {
+	for _, s := range sizes {
+		if s.Keys+s.Remnants > 0 {
+			n++
+		}
+	}
+	return n
+}
+
 // evictionOrder returns the databases whose policies let them lose keys, starting with the one that is furthest above
-// its share. A database's share is its limit, or else the average size of the databases that have keys.
-func evictionOrder(p *Policy, sizes []keyspace.DatabaseSize) (order []int) {
+// its share. A database's share is its limit, or else the average size of the databases that have keys. Queues come last.
+func evictionOrder(p *Policy, sizes []keyspace.DatabaseSize, queues keyspace.DatabaseSet) (order []int) {
 	var total, used float64
 	for db, s := range sizes {
 		if d := p.database(db); s.Keys+s.Remnants > 0 {
@@ -86,6 +100,12 @@ func evictionOrder(p *Policy, sizes []keyspace.DatabaseSize) (order []int) {
 	fill := func(db int) float64 {
 		return float64(sizes[db].Bytes) / cmp.Or(float64(p.database(db).maxBytes)*float64(sizes[db].Slots)/keyspace.SlotCount, total/used, 1)
 	}
-	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(fill(b), fill(a)) })
+	rank := func(db int) int {
+		if queues.Has(db) {
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(fill(b), fill(a))) })
 	return order
 }

@@ -45,6 +45,7 @@ type Shard struct {
 
 	// Needed if Decision.AboveHigh, OverMemoryLimit or NeighborFull.
 	Now              time.Duration
+	MayEvict         bool // the policy allows eviction
 	EvictsFromDisk   bool // the policy allows eviction, and the last attempt has found keys
 	EvictsFromMemory bool // likewise
 	Freeing          bool // the memory of flushed keys is being freed
@@ -133,6 +134,9 @@ func (d *Decision) outOfDisk(now time.Duration, evicts bool) bool {
 // receives replicas can run out of keys in the shards that it leads before the leaders of the others have begun to evict.
 func (d *Decision) awaitsEviction(shardEvicts bool) bool { return shardEvicts || d.hasVictims }
 
+// mayOvershoot reports whether a shard's writes continue slightly above the bound. Those of a shard that never evicts would stay.
+func (d *Decision) mayOvershoot(s *Shard) bool { return s.EvictsFromDisk || s.MayEvict && d.hasVictims }
+
 // MayDrain reports whether commands that drain a queue are still accepted at the bound. They add a little data, and a script
 // that starts with one can add any amount. For start, see Write.DrainStart.
 func (d *Decision) MayDrain(start int64) bool {
@@ -172,7 +176,7 @@ func (d *Decision) Hold(s *Shard, w Waits) (why Reason, evict bool) {
 		return SearchLags, false
 	case w.Eviction && s.OverMemoryLimit && (s.Freeing || s.EvictsFromMemory):
 		return MaxMemory, true
-	case d.excess.since == 0 || d.OutOfDisk(s) || d.awaitsEviction(s.EvictsFromDisk) && d.Charged <= diskOvershoot(d.Bound):
+	case d.excess.since == 0 || d.OutOfDisk(s) || d.mayOvershoot(s) && d.Charged <= diskOvershoot(d.Bound):
 		return "", w.Eviction
 	}
 	return MaxDisk, w.Eviction

@@ -64,9 +64,11 @@ func TestEmptiedShardWaitsForEvictionsFromOthers(t *testing.T) {
 		name             string
 		percent, victims int64
 		elapsed          time.Duration
+		neverEvicts      bool
 		hold, refusal    Reason
 	}{
 		{name: "slightly above the bound", percent: 104, victims: 80},
+		{name: "its policy is noeviction", percent: 104, victims: 80, neverEvicts: true, hold: MaxDisk},
 		{name: "far above the bound", percent: 120, victims: 80, hold: MaxDisk},
 		{name: "the other leaders evict nothing", percent: 120, victims: 80, elapsed: 2 * maxDiskHold, refusal: MaxDisk},
 		{name: "little can be evicted", percent: 104, victims: 1, refusal: MaxDisk},
@@ -76,7 +78,7 @@ func TestEmptiedShardWaitsForEvictionsFromOthers(t *testing.T) {
 		d := Plan(Decision{}, Observation{Disk: disk})
 		disk.Now += c.elapsed
 		d = Plan(d, Observation{Disk: disk})
-		s := &Shard{Now: disk.Now}
+		s := &Shard{Now: disk.Now, MayEvict: !c.neverEvicts}
 		hold, _ := d.Hold(s, Waits{})
 		if refusal := d.Refuse(s, write("set")); hold != c.hold || refusal != c.refusal || d.Full != (refusal != "") {
 			t.Errorf("%s: hold %q, refusal %q, full %t; want hold %q, refusal %q", c.name, hold, refusal, d.Full, c.hold, c.refusal)

@@ -65,7 +65,6 @@ type IOObservation struct {
 
 // PeerDisk is another voter's DiskHealth.
 type PeerDisk struct {
-	Unknown       bool // its release reports nothing
 	Stalled       bool
 	Latency, Peak time.Duration
 	Resigned      Resignation // At is in this node's time
@@ -115,7 +114,7 @@ func JudgeDisk(before DiskHealth, o IOObservation) DiskHealth {
 	if before.State != DiskHealthy {
 		factor /= 2
 	}
-	slow := sustained > 0 && o.mostPeers(func(p PeerDisk) bool { return !p.Unknown && !p.Stalled && factor*p.Latency < sustained })
+	slow := sustained > 0 && o.mostPeers(func(p PeerDisk) bool { return !p.Stalled && factor*p.Latency < sustained })
 	exceeds := func(latency time.Duration) bool { return !h.BacksOff || latency > h.backOff.tolerated }
 	switch {
 	case overdue > 0:

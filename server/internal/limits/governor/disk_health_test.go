@@ -204,23 +204,21 @@ func TestHoldDownGrowsForADiskThatIsSlowOnlyAsLeader(t *testing.T) {
 	}
 }
 
-func TestVerdictWithoutComparablePeers(t *testing.T) {
-	for _, peers := range [][]PeerDisk{nil, {{Unknown: true}, {Unknown: true}}} {
-		var h DiskHealth
-		o := IOObservation{Timeout: 800 * time.Millisecond, Peers: peers, Polled: true}
-		for range 100 {
-			o.Now += judgeInterval
-			advanceIO(&o.Appends, slowIO)
-			h = JudgeDisk(h, o)
-		}
-		if h.State != DiskHealthy || h.Latency != slowIO {
-			t.Errorf("with peers %v, the disk is %v at %v", peers, h.State, h.Latency)
-		}
-		if o.OldestBackground = 9 * time.Second; JudgeDisk(h, o).State != DiskHealthy {
-			t.Errorf("with peers %v, a long checkpoint counts as a stall", peers)
-		}
-		if o.OldestBackground = 11 * time.Second; !JudgeDisk(h, o).Resigns {
-			t.Errorf("with peers %v, a stalled leader stays", peers)
-		}
+func TestVerdictWithoutPeers(t *testing.T) {
+	var h DiskHealth
+	o := IOObservation{Timeout: 800 * time.Millisecond, Polled: true}
+	for range 100 {
+		o.Now += judgeInterval
+		advanceIO(&o.Appends, slowIO)
+		h = JudgeDisk(h, o)
+	}
+	if h.State != DiskHealthy || h.Latency != slowIO {
+		t.Errorf("the disk is %v at %v", h.State, h.Latency)
+	}
+	if o.OldestBackground = 9 * time.Second; JudgeDisk(h, o).State != DiskHealthy {
+		t.Error("a long checkpoint counts as a stall")
+	}
+	if o.OldestBackground = 11 * time.Second; !JudgeDisk(h, o).Resigns {
+		t.Error("a stalled leader stays")
 	}
 }

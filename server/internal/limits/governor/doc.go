@@ -86,5 +86,5 @@
 // snapshots (space.go), and call it on the result of diskspace.Manager.MeasureSpace before writing. Without maxdisk, they
 // lower a cache's bound like the files of any other program.
 //
-// Writes that must succeed even on a full file system go through package reserve.
+// Writes that must succeed even on a full file system go through diskspace.Reserve.
 package governor

@@ -180,9 +180,10 @@ type StoredData struct {
 // and pointers to value files, so that a byte covers many more keys than in the front, and if a large part of them fits:
 // keys are ordered by hash, so no block is hotter than another. The indexes of other lookups come first.
 func UsefulCacheSize(budget int64, d StoredData) (useful int64) {
-	if d.Iterated {
-		useful = d.Records * indexBytesPerKey
+	if !d.Iterated {
+		return 0
 	}
+	useful = d.Records * indexBytesPerKey
 	if d.TotalBytes >= 4*d.TableBytes && d.TableBytes <= 2*budget {
 		useful += d.TableBytes + d.TableBytes/4 // blocks are cached uncompressed
 	}

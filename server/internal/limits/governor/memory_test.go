@@ -18,6 +18,7 @@ func TestUsefulCache(t *testing.T) {
 		{"inline values", 224 * mb, StoredData{2 * mb, 250 * mb, 250 * mb, 0, true}, 6 * mb},
 		{"a billion keys", 16384 * mb, StoredData{1000 * mb, 100_000 * mb, 100_000 * mb, 0, true}, 3000 * mb},
 		{"direct lookups", 448 * mb, StoredData{60 * mb, 7000 * mb, 7000 * mb, 20 * mb, false}, 0},
+		{"direct lookups of pointers", 224 * mb, StoredData{mb, 40 * mb, 1000 * mb, 0, false}, 0},
 		{"indexes come first", 112 * mb, StoredData{60 * mb, 7000 * mb, 7000 * mb, 20 * mb, true}, 46 * mb},
 		{"the front keeps its minimum", 12 * mb, StoredData{25 * mb, 1000 * mb, 1000 * mb, 0, true}, 4 * mb},
 	} {

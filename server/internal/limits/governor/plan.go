@@ -17,7 +17,7 @@ type Usage struct {
 	Search int64 // the search indexes
 	Log    int64
 
-	// Transient is the space that Stores excludes. It is not part of the total.
+	// Transient is the space that Stores excludes, and the temporary files of a replay. It is not part of the total.
 	Transient int64
 }
 
@@ -51,6 +51,9 @@ type Decision struct {
 	Bound   int64 // 0 if there is none
 	Charged int64 // usage that counts against Bound
 
+	// Slack is how far the node is from its bound and from a full file system: from 0 if either is near, to 1.
+	Slack float64
+
 	CompactionStep int64 // limit for the size of one compaction, or 0
 	FreeGarbage    bool  // see Reclaimer
 	AboveHigh      bool  // Charged is above the high watermark
@@ -76,6 +79,7 @@ func Plan(last Decision, o Observation) Decision {
 	d.planBound(&o.Disk)
 	d.planSqueeze(&o.Disk)
 	d.planRoom(&o.Disk)
+	d.planSlack(&o.Disk)
 	d.planFreeSpace(&o.FreeSpace)
 	d.planHeadroom(&o)
 	return d
@@ -113,6 +117,24 @@ func (o *Disk) bound(used int64) int64 {
 	}
 	room, need := used+o.Usage.Transient+o.Space.Free, compactionRoom+2*o.Space.CheckpointLog(o.CheckpointLogBytes)
 	return room - room/8 - min(3*room/8, need)
+}
+
+// planSlack compares the usage with the space that the node could take.
+func (d *Decision) planSlack(o *Disk) {
+	limit := d.Bound
+	if volume := d.Charged + o.Space.Free; o.Space.FreeKnown && (limit == 0 || volume < limit) {
+		limit = volume
+	}
+	d.Slack = 0
+	if limit > 0 {
+		d.Slack = 1 - Ramp(float64(d.Charged)/float64(limit), fullSlackUsage, noSlackUsage)
+	}
+}
+
+// NeedsExactSizes reports whether the bound is so near that writes of the given size, which may not be counted yet, could make a
+// difference.
+func (d *Decision) NeedsExactSizes(uncounted int64) bool {
+	return d.Bound > 0 && d.Charged+uncounted > diskCrowded(d.Bound)
 }
 
 // planRoom determines how much more the node can write: the free space, or the distance to the bound if that is nearer.

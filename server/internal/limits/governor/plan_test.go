@@ -84,3 +84,21 @@ func TestTransientFilesDoNotLowerTheDerivedBound(t *testing.T) {
 		t.Errorf("the bound is %d with transient files, want %d", got, want)
 	}
 }
+
+func TestSlackFollowsTheNearerLimit(t *testing.T) {
+	for _, c := range []struct {
+		space Space
+		want  float64
+	}{
+		{Space{}, 0},
+		{Space{MaxDisk: 1000}, 1},
+		{Space{MaxDisk: 200}, 0},
+		{Space{FreeKnown: true, Free: 900}, 1},
+		{Space{FreeKnown: true, Free: 100, MaxDisk: 1000}, 0},
+		{Space{FreeKnown: true, Free: 900, MaxDisk: 150}, 0},
+	} {
+		if got := Plan(Decision{}, Observation{Disk: Disk{Usage: Usage{Stores: 100}, Space: c.space}}).Slack; got != c.want {
+			t.Errorf("100 bytes in %+v: the slack is %v, want %v", c.space, got, c.want)
+		}
+	}
+}

@@ -8,7 +8,7 @@ import (
 // The bound of a cache without maxdisk follows the free space. If other files take that space at once, evicting keys is not
 // enough: their space returns only through compactions, which write their output before they delete their input.
 //
-//  1. The cache holds the room for a compaction as headroom, which other programs cannot take (package reserve).
+//  1. The cache holds the room for a compaction as headroom, which other programs cannot take (diskspace.Reserve).
 //  2. If compactions fail for lack of space nevertheless, it evicts keys beyond its bound, until their output fits.
 
 const (

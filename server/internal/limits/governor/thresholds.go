@@ -244,3 +244,9 @@ const (
 	calmDelay    = time.Second            // without pressure, after which the base rate rises ever faster
 	releaseDelay = 2 * time.Second        // without pressure or delays, after which the limit is removed
 )
+
+// Decision.Slack falls from 1 to 0 between these shares of the space that a node could take.
+const (
+	fullSlackUsage = 0.3
+	noSlackUsage   = 0.5
+)

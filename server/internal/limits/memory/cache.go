@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/store"
-	"github.com/larder-db/larder/internal/search/vector"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
+	"github.com/larder-db/larder/search/vector"
 	"github.com/larder-db/larder/server/internal/limits/eviction"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/platform/background"

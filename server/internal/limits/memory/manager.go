@@ -7,10 +7,10 @@ import (
 	"log/slog"
 	"sync/atomic"
 
-	"github.com/larder-db/larder/internal/search/budget"
-	"github.com/larder-db/larder/internal/search/vector"
+	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/internal/tables"
-	"github.com/larder-db/larder/internal/viewbudget"
+	"github.com/larder-db/larder/search/budget"
+	"github.com/larder-db/larder/search/vector"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/limits/eviction"
 	"github.com/larder-db/larder/server/internal/limits/governor"
@@ -42,7 +42,7 @@ type Manager struct {
 
 	Shards local.Set[*Shard]
 	Cache  BlockCache // the block cache of all stores
-	Views  viewbudget.Budget
+	Views  front.ViewBudget
 
 	vectors       *vector.Cache
 	cacheShare    cacheShare

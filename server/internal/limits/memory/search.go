@@ -2,8 +2,8 @@ package memory
 
 import (
 	"github.com/larder-db/larder/internal/kv"
-	"github.com/larder-db/larder/internal/search/index"
-	"github.com/larder-db/larder/internal/search/replica"
+	"github.com/larder-db/larder/search/index"
+	"github.com/larder-db/larder/search/replica"
 )
 
 // The sizes of a shard's memtables for search indexes. They take their memory from the block cache.

@@ -3,7 +3,7 @@ package background
 import (
 	"time"
 
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // maxCollectWait is how long a reader of a Published waits for a collection whose source is busy.

@@ -2,12 +2,12 @@ package process
 
 import (
 	"fmt"
-	"os"
-	"strings"
 	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/larder-db/larder/internal/sys/fsutil"
 )
 
 // LeaseClock returns a reader of CLOCK_BOOTTIME. Unlike Go's monotonic clock, it keeps running while the machine
@@ -27,12 +27,23 @@ func LeaseClock() (func() time.Duration, error) {
 
 // Boot returns the ID of the machine's current boot, and the time since then. The ID is "" if either is unknown.
 func Boot() (id string, uptime time.Duration) {
-	text, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	clock, clockErr := LeaseClock()
-	if err != nil || clockErr != nil {
+	id = fsutil.BootID()
+	clock, err := LeaseClock()
+	if id == "" || err != nil {
 		return "", 0
 	}
-	return strings.TrimSpace(string(text)), clock()
+	return id, clock()
+}
+
+// unsynchronizedError is the maximum error, in microseconds, of a clock that no time service sets.
+const unsynchronizedError = 16_000_000
+
+// IsClockSynchronized reports whether a time service has set the machine's clock. Like systemd, it ignores STA_UNSYNC, which some
+// services leave set to keep the kernel from writing the hardware clock.
+func IsClockSynchronized() bool {
+	var state unix.Timex // without modes, the call only reads
+	_, err := unix.Adjtimex(&state)
+	return err == nil && state.Maxerror < unsynchronizedError
 }
 
 // Suspended returns the total time for which the machine has been suspended since its boot, or 0 if that is unknown.

@@ -2,12 +2,11 @@ package process
 
 import (
 	"context"
-	"os"
 	"runtime"
 	"runtime/metrics"
-	"strconv"
-	"strings"
 	"time"
+
+	"github.com/prometheus/procfs"
 
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
@@ -75,17 +74,13 @@ func ReturnIdleMemory(ctx context.Context) {
 
 // ResidentSize returns the process's RSS in bytes, or 0 if the OS does not report it.
 func ResidentSize() int64 {
-	text, err := os.ReadFile("/proc/self/statm")
+	self, err := procfs.Self()
 	if err != nil {
 		return 0
 	}
-	words := strings.Fields(string(text))
-	if len(words) < 2 {
-		return 0
-	}
-	pages, err := strconv.ParseInt(words[1], 10, 64)
+	pages, err := self.Statm()
 	if err != nil {
 		return 0
 	}
-	return pages * int64(os.Getpagesize())
+	return int64(pages.ResidentBytes())
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -59,14 +60,11 @@ func (s *Service) ArchiveLogs(ctx context.Context) {
 // until it is known how much of it is already archived.
 //
 // ctx ends when the shard begins to close. use keeps the shard open until unuse is called, and fails if it is closing.
-// clockOffset is Archive.clockOffset.
-func (s *Service) OpenArchive(ctx context.Context, clusterID string, shard uint32, log Log, use func() (unuse func(), ok bool),
-	clockOffset func() (time.Duration, uint64)) *Archive {
+func (s *Service) OpenArchive(ctx context.Context, clusterID string, shard uint32, log Log, use func() (unuse func(), ok bool)) *Archive {
 	if archivingEnabled(&s.config.Load().Backup) {
 		log.KeepForArchive(0, s.node.UnarchivedLogLimit())
 	}
-	return &Archive{ctx: ctx, log: log, cluster: clusterID, shard: shard, logger: s.log, pace: s.node.NewTask(work.Archiving).Step, timeout: s.uploadTimeout, use: use,
-		clockOffset: clockOffset}
+	return &Archive{ctx: ctx, log: log, cluster: clusterID, shard: shard, logger: s.log, pace: s.node.NewTask(work.Archiving).Step, timeout: s.uploadTimeout, use: use}
 }
 
 // NoteRestorePoint starts the upload of a shard's log up to the entry of a restore point, without waiting for
@@ -85,6 +83,17 @@ func (s *Service) ArchiveNow(a *Archive) (wait func(ctx context.Context) bool) {
 	index := a.log.Settled()
 	s.NoteRestorePoint(a, index)
 	return func(ctx context.Context) bool { return a.awaitArchived(ctx, index) }
+}
+
+// Progress is ArchiveNow for a caller that asks repeatedly. It returns when the log is archived, or ctx ends.
+func (s *Service) Progress(ctx context.Context, a *Archive) cluster.ArchiveProgress {
+	if !s.ArchivesLogs() {
+		return cluster.ArchiveProgress{}
+	}
+	applied := a.log.Settled()
+	s.NoteRestorePoint(a, applied)
+	a.awaitArchived(ctx, applied)
+	return cluster.ArchiveProgress{Applied: applied, Archived: a.state().last.index}
 }
 
 // archivingEnabled reports whether logs are uploaded to backup-to.

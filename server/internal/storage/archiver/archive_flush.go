@@ -65,10 +65,9 @@ func (a *Archive) final() *Archive {
 	if _, err := log.TermAt(log.settled); err != nil || log.settled <= known.last.index {
 		return nil
 	}
-	final := &Archive{ctx: a.ctx, log: log, cluster: a.cluster, shard: a.shard, logger: a.logger, pace: func() {}, use: a.use, timeout: a.timeout,
-		clockOffset: a.clockOffset}
+	final := &Archive{ctx: a.ctx, log: log, cluster: a.cluster, shard: a.shard, logger: a.logger, pace: func() {}, use: a.use, timeout: a.timeout}
 	if term, leads := a.log.Leadership(); leads && term == known.term { // otherwise another node may have uploaded more
-		final.mu.term, final.mu.last = finalTerm, known.last
+		final.mu.term, final.mu.last, final.mu.stored = finalTerm, known.last, known.stored
 	}
 	return final
 }

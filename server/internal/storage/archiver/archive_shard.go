@@ -13,9 +13,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/internal/backoff"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 )
 
 // Log is the part of raftfsm.Group that log archiving uses (raftfsm/log_archive.go).
@@ -28,6 +29,8 @@ type Log interface {
 	KeepForArchive(index uint64, bytes int64)
 	KeepNoneForArchive()
 	Now() int64
+	// OmitsKeys reports whether the entries are archived without keys. It turns true before the first entry with a key is settled.
+	OmitsKeys() bool
 }
 
 // Archive uploads a shard's log to backup-to while this node leads the shard. Uploads run one at a time, and each
@@ -42,8 +45,6 @@ type Archive struct {
 	pace    func()                            // called after each entry is read
 	use     func() (unuse func(), ok bool)    // keeps the shard open while its log is read, but not during uploads
 	timeout func(bytes int) (d time.Duration) // returns the timeout for an upload of that size
-	// clockOffset, if set, returns by how much the shard's clock is ahead of the wall clock, and how often it has been reset.
-	clockOffset func() (time.Duration, uint64)
 
 	mu struct {
 		lock.Leaf
@@ -58,6 +59,7 @@ type archiveState struct {
 	generation     uint64 // incremented whenever the backup location changes
 	term           uint64 // leadership term in which last was determined; 0 if it must be determined again
 	last           archivedEntry
+	stored         storedLog
 	minBackupIndex uint64    // ArchivedLog.Needs
 	lastLed        time.Time // the last poll at which this replica led
 
@@ -70,7 +72,6 @@ type archiveState struct {
 	restorePointIndex uint64    // index of the latest restore point; entries up to it are uploaded at once
 
 	hasBacklog bool // the last upload has succeeded, and left entries for the next one
-	episode    clockEpisode
 
 	failures int // consecutive failed uploads
 	// start of the first of them
@@ -251,13 +252,17 @@ func (a *Archive) upload(ctx context.Context, place *backup.Place) (more bool, e
 	defer cancel()
 	a.update(s.generation, func(s *archiveState) { s.uploadDeadline = time.Now().Add(timeout) })
 	last := entries[len(entries)-1]
-	if err := a.recordClockError(ctx, place, &s, chunk, last.Index); err != nil {
+	if err := a.recordBreaks(ctx, place, &s, entries[0]); err != nil {
 		return false, err
 	}
 	if _, err = place.PutLog(ctx, chunk, entries); err != nil {
 		return false, err
 	}
 	a.update(s.generation, func(s *archiveState) {
+		s.stored.beforeGap, s.stored.isSkipping = last.Index, false
+		if last.Term >= s.stored.newest.Term {
+			s.stored.newest = backup.Position{Index: last.Index, Term: last.Term}
+		}
 		if s.last = (archivedEntry{last.Index, last.Term, chunk.Clock}); resetsClock(last.Data) {
 			s.last.clock = 0              // the next chunk may be dated earlier
 			s.minBackupIndex = last.Index // restores to a point in time need a backup after the reset
@@ -276,7 +281,12 @@ func (a *Archive) findResumePoint(generation, term uint64, list []backup.Stretch
 		return errShardClosing
 	}
 	defer unuse()
+	first, err := a.log.FirstIndex()
+	if err != nil {
+		return err
+	}
 	list = completeChunks(list)
+	a.update(generation, func(known *archiveState) { known.stored = storedLogOf(list, first) })
 	slices.SortFunc(list, func(a, b backup.Stretch) int { return cmp.Or(cmp.Compare(b.Term, a.Term), cmp.Compare(b.Last, a.Last)) })
 	last := uint64(0) // index of the last local entry with the chunk's term
 	for i, s := range list {
@@ -293,7 +303,7 @@ func (a *Archive) findResumePoint(generation, term uint64, list []backup.Stretch
 		if common.index == s.Last {
 			common.clock = s.Clock
 		}
-		a.update(generation, func(known *archiveState) { known.term, known.last = term, common })
+		a.update(generation, func(known *archiveState) { known.term, known.last, known.stored.beforeGap = term, common, common.index })
 		return nil
 	}
 	return a.resumeAtOldestEntry(generation, term, hasOlder)
@@ -350,9 +360,14 @@ func (a *Archive) resumeAtOldestEntry(generation, term uint64, gap bool) error {
 			return err
 		}
 	}
-	known, warn := a.state(), a.shouldWarnOfGap(gap)
-	a.update(generation, func(s *archiveState) { s.term, s.last, s.minBackupIndex = term, last, last.index })
+	startsEmpty := cluster.IsEmptyStart(last.index, last.term)
+	known, warn := a.state(), a.shouldWarnOfGap(gap && !startsEmpty)
+	a.update(generation, func(s *archiveState) {
+		s.term, s.last, s.minBackupIndex = term, last, last.index
+		s.stored.isSkipping = !startsEmpty
+	})
 	switch {
+	case startsEmpty:
 	case gap && !warn: // a location that cannot keep up with the writes causes one gap after another
 	case gap:
 		from := "the last archived log chunk"
@@ -406,6 +421,7 @@ func (a *Archive) readChunk(s *archiveState) (chunk backup.Stretch, entries []ba
 	}
 	chunk = backup.Stretch{Cluster: a.cluster, Shard: a.shard, Before: before, Clock: s.last.clock}
 	first, later := int64(0), int64(0) // first timestamps in the chunk and after it
+	omitsKeys := a.log.OmitsKeys()
 	for _, l := range logs {
 		var h engine.Header
 		if l.Type == raft.LogCommand {
@@ -419,6 +435,11 @@ func (a *Archive) readChunk(s *archiveState) (chunk backup.Stretch, entries []ba
 		e := backup.Entry{Index: l.Index, Term: l.Term}
 		if l.Type == raft.LogCommand {
 			e.Data = l.Data
+		}
+		if e.Data != nil && omitsKeys { // the chunk keeps the date of the whole entry
+			if e.Data, err = engine.WithoutKeys(e.Data); err != nil {
+				return chunk, nil, false, fmt.Errorf("entry %d: %w", e.Index, err)
+			}
 		}
 		entries = append(entries, e)
 		if first == 0 && stamp > 0 && chunk.Clock-stamp > maxClockOffset.Milliseconds() { // the clock has been reset

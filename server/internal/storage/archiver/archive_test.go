@@ -32,6 +32,7 @@ func (l *replicaLog) Leadership() (uint64, bool)       { return l.term, l.term >
 func (l *replicaLog) Settled() uint64                  { return l.last() }
 func (l *replicaLog) FirstIndex() (uint64, error)      { return l.first, nil }
 func (l *replicaLog) KeepForArchive(i uint64, _ int64) { l.kept = i }
+func (l *replicaLog) OmitsKeys() bool                  { return false }
 func (l *replicaLog) KeepNoneForArchive()              {}
 func (l *replicaLog) Now() int64                       { return int64(l.last()) * 1000 }
 
@@ -193,6 +194,9 @@ func TestArchiveAfterALossOfPower(t *testing.T) {
 				t.Fatal("the log was not archived")
 			}
 			l.holds(t, place, 1)
+			if name := fmt.Sprintf("%s/branches/3_%d_%d_%d", testCluster, l.term, l.last()-1, l.term-1); b.Objects()[name] == nil {
+				t.Errorf("the branch %s is not recorded", name)
+			}
 			for name, data := range before {
 				if !bytes.Equal(b.Objects()[name], data) {
 					t.Fatalf("%s was replaced", name)
@@ -220,6 +224,7 @@ func TestArchiveWithAHole(t *testing.T) {
 			l.append(10)
 		}
 		for _, leader := range []*Archive{a, archiveOf(l)} { // the second leader has to list the location
+			skipped := l.last() - 9
 			leader.logger = a.logger
 			logged.Reset()
 			l.first = l.last() - 3
@@ -228,6 +233,9 @@ func TestArchiveWithAHole(t *testing.T) {
 				t.Fatal("archiving does not resume after a gap")
 			}
 			l.holds(t, place, l.first+1)
+			if name := fmt.Sprintf("%s/gaps/3_%d_%d", testCluster, skipped, l.first); b.Objects()[name] == nil {
+				t.Errorf("the gap %s is not recorded", name)
+			}
 			if needs := leader.state().minBackupIndex; needs != l.first || !strings.Contains(logged.String(), "next backup") {
 				t.Errorf("want minBackupIndex %d and a warning, got %d: %s", l.first, needs, logged.String())
 			}

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/internal/agekeys"
 	"github.com/larder-db/larder/internal/redact"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/work"
@@ -57,12 +56,12 @@ type openedLocation struct {
 	bucket    backup.Bucket
 	to        string
 	encryptTo []string
-	keyFiles  agekeys.Version
+	keyFiles  backup.KeyFileVersion
 }
 
 // matches reports whether p was opened with the backup-to and encryption recipients of v. p may be nil.
 func (p *openedLocation) matches(v *config.Backup) bool {
-	return p != nil && p.to == v.To && slices.Equal(p.encryptTo, v.EncryptTo) && p.keyFiles == agekeys.ReadVersion(p.keyFiles, v.EncryptTo...)
+	return p != nil && p.to == v.To && slices.Equal(p.encryptTo, v.EncryptTo) && p.keyFiles == backup.ReadKeyFileVersion(p.keyFiles, v.EncryptTo...)
 }
 
 // Location returns the backup location that backup-to names, initializing it if the bucket is empty. The location
@@ -93,7 +92,7 @@ func (s *Service) openLocation(ctx context.Context) (*openedLocation, error) {
 		return nil, fmt.Errorf("%w: %w", errNoBucket, err)
 	}
 	bucket = s.pacer.Pace(backup.Patient(bucket))
-	keyFiles := agekeys.ReadVersion(agekeys.Version{}, v.EncryptTo...) // first, so that a concurrent change is detected
+	keyFiles := backup.ReadKeyFileVersion(backup.KeyFileVersion{}, v.EncryptTo...) // first, so that a concurrent change is detected
 	place, err := backup.Create(ctx, bucket, v.EncryptTo)
 	if err != nil {
 		return nil, err

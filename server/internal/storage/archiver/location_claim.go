@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
@@ -54,6 +54,15 @@ func (c *claims) enter(ctx context.Context, to string) (leave func(), err error)
 	}
 }
 
+// CheckClaim returns backup.ErrOtherWriter if a copy of a data directory has written to a location.
+func CheckClaim(ctx context.Context, place *backup.Place, dir, clusterID, nodeID string) error {
+	last, err := loadClaim(filepath.Join(dir, ClaimFile))
+	if err != nil {
+		return err
+	}
+	return place.CheckClaim(ctx, clusterID, nodeID, last)
+}
+
 // loadClaim reads the saved claim. It returns the zero Claim if the file does not exist.
 func loadClaim(path string) (c backup.Claim, err error) {
 	text, err := os.ReadFile(path)
@@ -90,14 +99,11 @@ func (c *claims) advance(path, token string) (backup.Claim, error) {
 func (s *Service) claim(ctx context.Context, place *backup.Place) error {
 	path, clusterID, nodeID := filepath.Join(s.config.Load().Dir, ClaimFile), s.node.ClusterID(), s.node.ID()
 	ctx = backup.WithRetries(ctx, &backup.Retries{Brief: true}) // other writers wait at the gate
-	last, err := loadClaim(path)
-	if err == nil {
-		err = place.CheckClaim(ctx, clusterID, nodeID, last)
-	}
-	if err != nil {
+	if err := CheckClaim(ctx, place, filepath.Dir(path), clusterID, nodeID); err != nil {
 		return err
 	}
 	s.publishPredecessor(ctx, place, clusterID)
+	s.checkReplacement(ctx, place, clusterID)
 	next, err := s.claims.advance(path, backup.DatedToken(s.node.Now(), s.node.NewToken()))
 	if err != nil {
 		s.log.Debug("cannot renew the claim at backup-to", "error", err)
@@ -159,11 +165,14 @@ func (s *Service) publishPredecessor(ctx context.Context, place *backup.Place, c
 	if s.claims.published.Load() == place {
 		return
 	}
-	if predecessor := s.node.Predecessor(); predecessor != "" {
-		if err := place.PutPredecessor(ctx, clusterID, predecessor); err != nil {
+	isKnown := s.node.View() != nil // the metadata has the positions
+	if origin := s.node.Origin(); origin.Cluster != "" {
+		if err := place.PutOrigin(ctx, clusterID, origin); err != nil {
 			s.log.Warn("cannot record the cluster's predecessor at backup-to", "error", err)
 			return
 		}
 	}
-	s.claims.published.Store(place)
+	if isKnown {
+		s.claims.published.Store(place)
+	}
 }

@@ -171,6 +171,8 @@ func (s *Service) waitArchived(ctx context.Context, mark *backup.Mark, giveUp fu
 		for shard, at := range mark.Shards {
 			v := s.node.View()
 			switch {
+			case cluster.WasRecoveredBetween(at.Term, logs[shard].Term):
+				return fmt.Errorf("shard %d has been recovered", shard)
 			case logs[shard].Index >= at.Index:
 				stored++
 			case v != nil && shard <= v.Document.LastShard && v.Shard(shard) == nil:

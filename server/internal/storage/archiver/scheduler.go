@@ -15,8 +15,8 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/arch"
 	"github.com/larder-db/larder/internal/backoff"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/redact"
-	"github.com/larder-db/larder/lock"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -27,6 +27,7 @@ import (
 //	due        the newest complete backup, by any leader, started at least backup-interval ago; one that is dated in the
 //	           future does not count
 //	gap        the archived log has a gap after that backup (scheduler_gaps.go)
+//	returned   that backup omits a database which has BACKUP yes again
 //	postponed  slots are migrating between shards, which a backup cannot capture
 //	unfinished a backup has failed, or a change of leader has interrupted it; it is retried with exponential backoff
 //	late       it is overdue by a quarter of the interval; a warning is logged hourly
@@ -58,6 +59,7 @@ type schedulerDeps struct {
 	openLocation func(ctx context.Context) (*backup.Place, backup.Bucket, error)
 	source       func() backup.Source
 	collectLogs  func(ctx context.Context) map[uint32]cluster.ArchivedLog // asks the shard leaders
+	omitted      func() cluster.DatabaseSet                               // returns the databases that a backup would omit now
 	clock        func() time.Time
 	random       func() uint64
 	release      string // the server's version
@@ -85,16 +87,18 @@ type schedulerState struct {
 	since       time.Time // when the state was reset, or the newest backup was deleted
 	hasListed   bool      // the backups at the location have been listed
 	gaps        logGaps
-	lastName    string         // name of the newest known complete backup
-	lastStart   time.Time      // start time of that backup; zero if there is none
-	request     *backupRequest // pending request for an immediate backup, or nil
-	queued      string         // name of the backup that was requested during the running one, or ""
-	unfinished  string         // name of the newest started or queued backup, until one completes that covers it
-	lastBefore  string         // lastName when that one was started; a clock that was set back makes it look newer
-	retryAt     time.Time      // no scheduled round starts before this time
-	postponed   bool           // the last round has met a migration
-	failures    int            // consecutive failed rounds
-	err         string         // error of the last round
+	lastName    string              // name of the newest known complete backup
+	lastStart   time.Time           // start time of that backup; zero if there is none
+	lastOmitted cluster.DatabaseSet // the databases that it omits
+	omitted     cluster.DatabaseSet // those that a backup would omit, as of the last poll
+	request     *backupRequest      // pending request for an immediate backup, or nil
+	queued      string              // name of the backup that was requested during the running one, or ""
+	unfinished  string              // name of the newest started or queued backup, until one completes that covers it
+	lastBefore  string              // lastName when that one was started; a clock that was set back makes it look newer
+	retryAt     time.Time           // no scheduled round starts before this time
+	postponed   bool                // the last round has met a migration
+	failures    int                 // consecutive failed rounds
+	err         string              // error of the last round
 	lastPrune   time.Time
 	lastWarning time.Time
 	lastPoll    time.Time
@@ -162,6 +166,7 @@ func (b *scheduler) poll(ctx context.Context) {
 // schedule starts a round and a query for log gaps, if they are due. inCharge reports whether this node is in charge of
 // backups. If a warning about a late backup is due, schedule returns a copy of the state, and otherwise nil.
 func (b *scheduler) schedule(ctx context.Context, v *config.Backup, now time.Time, inCharge bool) (late *schedulerState) {
+	omitted := b.omitted()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := &b.mu.schedulerState
@@ -176,7 +181,8 @@ func (b *scheduler) schedule(ctx context.Context, v *config.Backup, now time.Tim
 	if !inCharge {
 		return nil
 	}
-	if s.lastPoll = now; s.location == "" {
+	s.lastPoll, s.omitted = now, omitted
+	if s.location == "" {
 		s.location, s.since, s.lastPrune = v.To, now, now
 		if b.mu.handover.To == redact.Location(v.To) {
 			s.unfinished = b.mu.handover.Unfinished
@@ -215,9 +221,12 @@ func (b *scheduler) noteLeaderStatus(status *cluster.BackupStatus) {
 	b.mu.handover = handover
 }
 
-// isDue reports whether a backup should start, because of an unfinished one, backup-interval, or a gap in the archived log.
+// isDue reports whether a backup should start, because of an unfinished one, backup-interval, a gap in the archived log, or
+// a database that has returned to the backups.
 func (s *schedulerState) isDue(v *config.Backup, now time.Time) bool {
-	return s.unfinished != "" || v.Interval > 0 && (s.lastStart.IsZero() || now.Sub(s.lastStart) >= v.Interval || s.gaps.needBackup(now))
+	isOutdated := s.lastStart.IsZero() || now.Sub(s.lastStart) >= v.Interval
+	lacksDatabases := !s.lastOmitted.Minus(s.omitted).IsZero()
+	return s.unfinished != "" || v.Interval > 0 && (isOutdated || lacksDatabases || s.gaps.needBackup(now))
 }
 
 // isPruneDue reports whether backup-retention is set and pruneInterval has passed since the last pruning.
@@ -313,6 +322,7 @@ func (b *scheduler) backUpAndPrune(ctx context.Context, v *config.Backup) error 
 				misdated = found.Name
 			default:
 				s.lastName, s.lastStart = found.Name, found.Manifest.Time()
+				s.lastOmitted = found.Manifest.Document.OmittedDatabases()
 				s.gaps.setBackup(found.Manifest)
 			}
 		}
@@ -406,6 +416,7 @@ func (b *scheduler) takeBackup(ctx context.Context, v *config.Backup, to backup.
 	b.log.Info("backup completed", "backup", m.Name, "keys", m.Keys(), "bytes", m.Size(), "took", end.Sub(start).Round(time.Millisecond), "event", "backup")
 	b.update(ctx, func(s *schedulerState) {
 		s.lastName, s.lastStart, s.progress, s.unfinished = m.Name, m.Time(), nil, s.queued
+		s.lastOmitted = m.Document.OmittedDatabases()
 		s.gaps.noteBackupTaken(m, end)
 	})
 	return nil

@@ -70,7 +70,7 @@ func (l *logGaps) setBackup(m *backup.Manifest) {
 // noteBackupTaken records a new backup and clears the known gaps. The next query reports those that the backup does not
 // cover.
 func (l *logGaps) noteBackupTaken(m *backup.Manifest, now time.Time) {
-	if l.hasUncoveredGap() {
+	if l.hasUncoveredGap() && !l.hasRecovery() {
 		l.lastRepair = now
 	}
 	l.minIndexes = nil
@@ -103,20 +103,22 @@ func (l *logGaps) uncovered() map[uint32]uint64 {
 	return gaps
 }
 
-// hasUncoveredGap reports whether some shard's archived log has a gap after the newest backup. A recovery counts as one,
-// because that backup may have entries which the shard has lost.
-func (l *logGaps) hasUncoveredGap() bool {
+// hasUncoveredGap reports whether some shard's archived log has a gap after the newest backup.
+func (l *logGaps) hasUncoveredGap() bool { return len(l.uncovered()) > 0 }
+
+// hasRecovery reports whether a shard has been recovered since the newest backup, which may have entries that the shard has lost.
+func (l *logGaps) hasRecovery() bool {
 	for shard, term := range l.backupTerms {
 		if cluster.WasRecoveredBetween(term, l.terms[shard]) {
 			return true
 		}
 	}
-	return len(l.uncovered()) > 0
+	return false
 }
 
-// needBackup reports whether a backup should be taken now because of a gap.
+// needBackup reports whether a backup should be taken now because of a gap or a recovery.
 func (l *logGaps) needBackup(now time.Time) bool {
-	return l.hasUncoveredGap() && (l.lastRepair.IsZero() || now.Sub(l.lastRepair) >= gapBackupInterval)
+	return l.hasRecovery() || l.hasUncoveredGap() && (l.lastRepair.IsZero() || now.Sub(l.lastRepair) >= gapBackupInterval)
 }
 
 // queryGaps asks all shard leaders for gaps, and wakes the scheduler if it learns of an uncovered one. since and

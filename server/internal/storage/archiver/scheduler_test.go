@@ -59,6 +59,8 @@ func (w *backupWorld) collectLogs(context.Context) map[uint32]cluster.ArchivedLo
 	return map[uint32]cluster.ArchivedLog{1: {Shard: 1, Term: w.term, Needs: w.needs[1]}}
 }
 
+func (*backupWorld) EndLogLease(context.Context, string) {}
+
 // Cut implements backup.Source. A single shard needs neither a restore point nor its log.
 func (w *backupWorld) Cut(context.Context) (cluster.Cut, error) {
 	return cluster.Cut{}, cluster.ErrNoMark
@@ -109,7 +111,8 @@ var errUnreachable = errors.New("the location is unreachable")
 // leader returns the scheduler of a node that has just become the leader.
 func (w *backupWorld) leader() *scheduler {
 	return newScheduler(schedulerDeps{
-		config: func() *config.Backup { return &w.conf }, leads: w.leads.Load, clusterID: func() string { return w.doc.ClusterID },
+		omitted: func() cluster.DatabaseSet { return cluster.DatabaseSet{} },
+		config:  func() *config.Backup { return &w.conf }, leads: w.leads.Load, clusterID: func() string { return w.doc.ClusterID },
 		openLocation: func(ctx context.Context) (*backup.Place, backup.Bucket, error) {
 			if w.unreachable.Load() {
 				return nil, nil, errUnreachable
@@ -333,6 +336,21 @@ func TestBackupHealsTheLog(t *testing.T) {
 	w.needs = map[uint32]uint64{1: 9}
 	w.after(2*time.Hour, b, 3)
 	w.after(time.Minute, b, 3)
+}
+
+func TestEachRecoveryCausesABackup(t *testing.T) {
+	var gaps logGaps
+	now := time.Unix(1_800_000_000, 0)
+	for term := uint64(1); term < 8<<20; term += 2 << 20 {
+		gaps.noteReports(map[uint32]cluster.ArchivedLog{1: {Term: term, Needs: term}})
+		if !gaps.needBackup(now) {
+			t.Errorf("no backup is due in term %d", term)
+		}
+		gaps.noteBackupTaken(&backup.Manifest{Shards: []backup.Shard{{ID: 1, Index: term, Term: term}}}, now)
+		if gaps.needBackup(now) {
+			t.Errorf("a second backup is due in term %d", term)
+		}
+	}
 }
 
 // TestHolesOfEarlierLeaders checks that gaps are detected from the object names after the leader of a shard or of the meta

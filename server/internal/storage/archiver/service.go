@@ -9,6 +9,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/work"
 )
@@ -19,8 +20,8 @@ type Node interface {
 	ID() string
 	// ClusterID returns the cluster's ID, or "" while the cluster does not exist yet.
 	ClusterID() string
-	// Predecessor returns the ID of the cluster that this one was restored or recovered from, or "" if it is unknown.
-	Predecessor() string
+	// Origin returns the cluster that this one was restored or recovered from, as far as the node knows it.
+	Origin() cluster.Origin
 	// Now returns the time with which backups and restore points are dated. It has no monotonic reading.
 	Now() time.Time
 	// NewToken returns a random ID.
@@ -59,6 +60,7 @@ type Service struct {
 	pacer            backup.Pacer                   // enforces backup-bandwidth
 	lastWarning      atomic.Value                   // about the endpoint; a string
 	claims           claims
+	refusal          atomic.Pointer[string] // see Refusal
 
 	archives     archives
 	scheduler    *scheduler
@@ -79,8 +81,9 @@ func New(node Node, c *config.Config, log *slog.Logger, release string) *Service
 			}
 			return p.Place, p.bucket, nil
 		},
-		source: func() backup.Source { return pacedSource{new(node.Source()), node.NewTask(work.Backup).Step} },
-		leads:  node.LeadsMeta, clusterID: node.ClusterID, collectLogs: s.collectArchivedLogs,
+		omitted: s.omittedDatabases,
+		source:  func() backup.Source { return pacedSource{new(node.Source()), node.NewTask(work.Backup).Step} },
+		leads:   node.LeadsMeta, clusterID: node.ClusterID, collectLogs: s.collectArchivedLogs,
 		clock: node.Now, random: rand.Uint64, release: release, log: log,
 	})
 	return s
@@ -88,3 +91,13 @@ func New(node Node, c *config.Config, log *slog.Logger, release string) *Service
 
 // ScheduleBackups takes the cluster's backups while this node leads the meta group, until ctx ends.
 func (s *Service) ScheduleBackups(ctx context.Context) { s.scheduler.run(ctx) }
+
+// omittedDatabases returns the databases that a backup would omit. While slots are moving, it returns all: the backup that a
+// returned database needs would fail.
+func (s *Service) omittedDatabases() cluster.DatabaseSet {
+	v := s.node.View()
+	if v == nil || v.Document.Reshard != nil || len(v.Document.Migrations) > 0 {
+		return keyspace.AllDatabases()
+	}
+	return v.Document.OmittedDatabases()
+}

@@ -235,7 +235,7 @@ func findMinority(sums []uint64, members []raft.Server) (minority []int, equal b
 // handleMismatch records a mismatch, and has the replicas in the minority repaired.
 func (c *comparison) handleMismatch(ctx context.Context, index uint64, digests []replicaDigest, minority []int) {
 	c.mismatches++
-	verdict := "there is no majority; see docs/damage.md"
+	verdict := "there is no majority; see docs/failures.md#scrubbing"
 	var diverged []raft.Server
 	for _, i := range minority {
 		diverged = append(diverged, digests[i].server)

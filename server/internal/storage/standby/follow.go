@@ -14,7 +14,6 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/agekeys"
 	"github.com/larder-db/larder/internal/backoff"
 	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/internal/work"
@@ -68,7 +67,7 @@ func (s *Service) isChecked(shards map[uint32]backup.Position, hold uint64) bool
 type sourceLocation struct {
 	*backup.Follower
 	from    string
-	keyFile agekeys.Version
+	keyFile backup.KeyFileVersion
 }
 
 // clusterSuffix matches the suffix of follow-from and restore-from that selects one of several clusters at a backup
@@ -232,11 +231,11 @@ func (s *Service) openSourceLocation(ctx context.Context, source string) (*backu
 	if from == "" {
 		return nil, errNoFollowFrom
 	}
-	identity := os.Getenv(agekeys.IdentityVariable)
-	if p := s.location.Load(); p != nil && p.from == from && p.keyFile == agekeys.ReadVersion(p.keyFile, identity) {
+	identity := os.Getenv(backup.IdentityVariable)
+	if p := s.location.Load(); p != nil && p.from == from && p.keyFile == backup.ReadKeyFileVersion(p.keyFile, identity) {
 		return p.Follower, nil
 	}
-	keyFile := agekeys.ReadVersion(agekeys.Version{}, identity) // first, so that a concurrent change is detected
+	keyFile := backup.ReadKeyFileVersion(backup.KeyFileVersion{}, identity) // first, so that a concurrent change is detected
 	at, _ := SplitLocation(from)
 	if warning := backup.EndpointWarning(at); warning != "" && s.lastWarning.Swap(warning) != warning {
 		s.log.Warn(warning)

@@ -2,7 +2,9 @@ package standby
 
 import (
 	"context"
+	"errors"
 
+	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/server/internal/platform/background"
@@ -22,7 +24,7 @@ func (s *Service) Shards() (list []cluster.StandbyShard) {
 		keys := sh.Keys()
 		at := keys.Following()
 		report := cluster.StandbyShard{Shard: sh.ID(), Source: source, Ended: at == nil,
-			Imports: unfinishedImports(keys), LastID: keys.LastMigration()}
+			Imports: unfinishedImports(keys), LastID: keys.LastMigration(), OmitsKeys: keys.OmitsKeys()}
 		report.Slots, report.OtherSlots = cluster.OwnedSlots(keys.Ownership())
 		s.describeSearch(&report, hold) // before reading the position, which is stable once the search is complete
 		if at = keys.Following(); at != nil {
@@ -56,6 +58,22 @@ func (s *Service) Hold() {
 		background.Signal(s.wake)
 	}
 	s.mu.heldUntil = now + cluster.StandbyHoldsTime
+}
+
+// StopSource implements cluster.Standby.
+func (s *Service) StopSource(ctx context.Context, source string) error {
+	if api, err := s.directSource(); api != nil || err != nil {
+		return errors.New("follow-from is not a backup location")
+	}
+	ctx = backup.WithRetries(ctx, &backup.Retries{Brief: true})
+	follower, err := s.openSourceLocation(ctx, source)
+	if err == nil { // an unmounted directory would accept the record
+		err = checkHasSource(ctx, follower.Place, source)
+	}
+	if err != nil {
+		return err
+	}
+	return follower.Place.PutReplacement(ctx, source, s.node.View().Document.ClusterID)
 }
 
 // promotion returns the promotion recorded in the cluster metadata, or nil if the cluster has not been promoted.

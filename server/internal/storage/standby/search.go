@@ -37,11 +37,9 @@ func (s *Service) searchRestorePoint(ctx context.Context, follower *backup.Follo
 	}
 	search.Reached, search.ReachedAll = reached.Shards, len(current.Shards) > 0
 	idleFor, hasAdvanced := s.timeAtMark(current.Time, s.node.Uptime())
-	if s.node.View().Document.Level() >= cluster.StandbyStepLevel {
-		search.AcrossSteps = hold != 0 || idleFor >= stepSearchDelay && s.startStepSearch(current.Time, s.node.Uptime())
-		if delay == 0 { // the source's clock may be ahead
-			search.Until = math.MaxInt64
-		}
+	search.AcrossSteps = hold != 0 || idleFor >= stepSearchDelay && s.startStepSearch(current.Time, s.node.Uptime())
+	if delay == 0 { // the source's clock may be ahead
+		search.Until = math.MaxInt64
 	}
 	found, err := follower.Search(ctx, search)
 	if err != nil {

@@ -3,9 +3,12 @@ package standby
 import (
 	"context"
 	"errors"
+	"regexp"
+	"slices"
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
@@ -30,13 +33,29 @@ func (s *Service) usersOpForRestorePoint(follower *backup.Follower, mark *backup
 // usersOp returns the operation that gives the standby the source's users, in the form of cluster.Users.Lines, or nil
 // if it already has them. It tries the operation on the local metadata, and fails if it would be refused.
 func (s *Service) usersOp(lines [][]byte) (*cluster.FollowUsers, error) {
-	d, o := s.node.View().Document, &cluster.FollowUsers{Users: lines}
+	d := s.node.View().Document
+	o := &cluster.FollowUsers{Users: UsersToFollow(lines, s.config.Load(), d.Users)}
 	next, err := o.Apply(*d)
 	if err != nil || next.Users == d.Users {
 		return nil, err
 	}
 	return o, nil
 }
+
+// UsersToFollow returns the source's users that a standby copies. That is all, except that a standby with a password of its own keeps
+// it if the source's default user has only passwords, as from requirepass. own has the standby's users, and may be nil.
+func UsersToFollow(lines [][]byte, v *config.Values, own *cluster.Users) [][]byte {
+	ownsDefault := slices.ContainsFunc(own.Lines(), hasOnlyPasswords) && !slices.Contains(own.Followed, "default")
+	if v.RequirePass == "" && !ownsDefault {
+		return lines
+	}
+	return slices.DeleteFunc(slices.Clone(lines), hasOnlyPasswords)
+}
+
+// passwordsOnly matches the line of a default user with all permissions and at least one password.
+var passwordsOnly = regexp.MustCompile(`^default on( sanitize-payload)?( #\w+)+ ~\* &\* \+@all( #\w+)?$`)
+
+func hasOnlyPasswords(line []byte) bool { return passwordsOnly.Match(line) }
 
 // applyUsers takes both results of usersOp or usersOpForRestorePoint. It records problem for the status report (nil
 // clears it), and commits o to the cluster metadata unless o is nil. It returns only the error of that commit, never

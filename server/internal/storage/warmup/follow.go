@@ -15,8 +15,7 @@ import (
 // A follower's front holds the keys that are written, and only those that its own clients read. A
 // failover would then start with a cold front. Each follower therefore fetches the leader's hot key list, saves it in
 // place of its own, and loads the listed keys, which are then the last to be dropped. It fetches the list once a
-// minute, or less often if the list is long. If the leader has no list or runs an older release, the follower uses its
-// own.
+// minute, or less often if the list is long. If the leader has no list, the follower uses its own.
 
 const (
 	hotFetchRate       = 64 << 10 // average bytes per second that fetching lists may use

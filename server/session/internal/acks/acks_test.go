@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 )
 
 func TestWritesKeepLatestPerShard(t *testing.T) {
@@ -30,11 +30,11 @@ func TestWritesKeepLatestPerShard(t *testing.T) {
 
 // snapshot leads two shards. The log of its node is not completely synced, as under continuous writes.
 func snapshot() *Snapshot {
-	shards := map[uint32]node.ShardProgress{
-		1: {Applied: 10, Replicas: []node.ReplicaProgress{{Node: "b", Held: 10, Synced: 10}, {Node: "c", Held: 10, Synced: 5}}},
-		2: {Applied: 20, Replicas: []node.ReplicaProgress{{Node: "b", Held: 20, Synced: 15}, {Node: "c", Held: 15, Synced: 15}}},
+	shards := map[uint32]membership.ShardProgress{
+		1: {Applied: 10, Replicas: []membership.ReplicaProgress{{Node: "b", Held: 10, Synced: 10}, {Node: "c", Held: 10, Synced: 5}}},
+		2: {Applied: 20, Replicas: []membership.ReplicaProgress{{Node: "b", Held: 20, Synced: 15}, {Node: "c", Held: 15, Synced: 15}}},
 	}
-	return &Snapshot{Self: "a", Led: []uint32{1, 2}, Logged: 600, Synced: 500, Load: func(shard uint32) node.ShardProgress { return shards[shard] }}
+	return &Snapshot{Self: "a", Led: []uint32{1, 2}, Logged: 600, Synced: 500, Load: func(shard uint32) membership.ShardProgress { return shards[shard] }}
 }
 
 func TestCoveredPositions(t *testing.T) {

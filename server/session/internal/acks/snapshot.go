@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/larder-db/larder/engine/value"
-	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/internal/clustering/membership"
 )
 
 // Request is what a WAIT or WAITAOF asks for.
@@ -46,14 +46,14 @@ type Snapshot struct {
 	Logged int64    // offset up to which its log is written
 	Synced int64    // offset up to which that is synced
 	// Load returns the progress of a shard. It is called on first use.
-	Load func(shard uint32) node.ShardProgress
+	Load func(shard uint32) membership.ShardProgress
 
-	loaded map[uint32]*node.ShardProgress
+	loaded map[uint32]*membership.ShardProgress
 }
 
-func (s *Snapshot) progress(shard uint32) *node.ShardProgress {
+func (s *Snapshot) progress(shard uint32) *membership.ShardProgress {
 	if s.loaded == nil {
-		s.loaded = map[uint32]*node.ShardProgress{}
+		s.loaded = map[uint32]*membership.ShardProgress{}
 	}
 	if s.loaded[shard] == nil {
 		s.loaded[shard] = new(s.Load(shard))

@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/larder-db/larder/server/session/internal/stalemap"
 )
 
 func TestLineOfAnIdleClient(t *testing.T) {
@@ -23,32 +21,12 @@ func TestLineOfABusyClient(t *testing.T) {
 		Memory: Memory{1, 2, 4, 8, 16, 32}, LastCommand: "get",
 	}
 	line := string(d.Append(nil))
-	for _, field := range strings.Fields("flags=xtUI multi=2 redir=0 resp=3 events=w cmd=get qbuf=2 argv-mem=4 multi-mem=8 omem=32 tot-mem=63") {
+	for field := range strings.FieldsSeq("flags=xtUI multi=2 redir=0 resp=3 events=w cmd=get qbuf=2 argv-mem=4 multi-mem=8 omem=32 tot-mem=63") {
 		if !strings.Contains(line, " "+field+" ") {
 			t.Errorf("%q lacks %s", line, field)
 		}
 	}
 	if !strings.HasSuffix(line, " forwarded=1\n") {
 		t.Errorf("%q does not end with forwarded=1", line)
-	}
-}
-
-func TestLibrariesAreRecognized(t *testing.T) {
-	oldIoredis := Library{Pipelines: stalemap.AllSlots, Subscriber: CloseSubscriber}
-	for _, c := range []struct {
-		name, version, client string
-		want                  Library
-	}{
-		{"", "", "", Library{Pipelines: stalemap.LostSlots}},
-		{"", "", "ioredis-cluster(subscriber)", oldIoredis},
-		{"ioredis", "6.0.9", "", oldIoredis},
-		{"ioredis", "next", "", oldIoredis},
-		{"ioredis", "10.0", "", Library{Subscriber: NotifySubscriber}},
-		{"redis-py(django-redis_v5)", "7.4", "", Library{ReloadsMasters: true, Subscriber: KeepAnywhere}},
-		{"jedis", "5", "", Library{}},
-	} {
-		if got := LibraryOf(c.name, c.version, c.client); got != c.want {
-			t.Errorf("LibraryOf(%q, %q, %q) = %+v, want %+v", c.name, c.version, c.client, got, c.want)
-		}
 	}
 }

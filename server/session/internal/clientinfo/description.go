@@ -1,4 +1,4 @@
-// Package clientinfo describes a client: its line in CLIENT LIST, and the traits of its library.
+// Package clientinfo formats a client's line in CLIENT LIST.
 //
 // Applications parse that line, so its fields keep their names and their order. A new field goes at the end.
 package clientinfo

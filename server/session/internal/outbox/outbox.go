@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 
 	"github.com/larder-db/larder/internal/invariants"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/server/session/internal/replies"
 )
 

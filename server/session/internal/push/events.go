@@ -8,7 +8,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/internal/pubsub"
 )
 
 // Keyspace notifications follow notify-keyspace-events. On the leader, Apply reports events in redis-server's order
@@ -71,7 +71,7 @@ func (x *Events) Happened(db int, key []byte, e keyspace.Event) {
 	}
 }
 
-// SubkeysChanged implements keyspace.SubkeyListener. It publishes an event on the subkey channels. Names that may
+// SubkeysChanged implements keyspace.Listener. It publishes an event on the subkey channels. Names that may
 // contain a separator are prefixed with their length.
 func (x *Events) SubkeysChanged(db int, key []byte, e keyspace.Event, subkeys [][]byte) {
 	if !x.hub.Anybody() {

@@ -17,7 +17,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/internal/pubsub"
 )
 
 // Listener is the state of one client. It must not be copied after Init.

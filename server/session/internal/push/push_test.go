@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/pubsub"
+	"github.com/larder-db/larder/server/internal/pubsub"
 )
 
 type client struct {
@@ -24,8 +24,9 @@ func newClient() *client {
 	return c
 }
 
-func (c *client) RESP3() bool  { return true }
-func (c *client) Secure() bool { return false }
+func (c *client) RESP3() bool     { return true }
+func (*client) Hides([]byte) bool { return false }
+func (c *client) Secure() bool    { return false }
 
 func (c *client) Deliver(head, body []byte) {
 	lines := strings.Split(string(head)+string(body), "\r\n")

@@ -34,6 +34,8 @@
 //
 // # Other roles
 //
+// A request that arrives at a follower is an Offer, whose Checks decide whether it gets the role Follower or goes to the leader.
+//
 // Standby and Stale replicas treat expired keys as absent, so their reads are never Due.
 //
 // A Follower takes ToLeader after Due or Abandoned, in place of Log and Lease, and after any outcome of a tried form. It

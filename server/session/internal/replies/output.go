@@ -18,6 +18,8 @@ type Client interface {
 	Addr() string
 	// IsExempt reports whether the client may exceed its share of the Budget (CLIENT NO-EVICT).
 	IsExempt() bool
+	// IsWorker reports whether the client takes jobs from a queue.
+	IsWorker() bool
 }
 
 // Output writes a client's replies to its connection, in order and within the limits.
@@ -59,15 +61,15 @@ func (o *Output) Send(reply resp.Reply) {
 	o.conn.Write(reply.Bytes)
 }
 
-// closesOnUnknownOutcome applies the directive unknown-outcome, and reports whether it has ended the output. A trusted connection
-// leads to the client's node, which does that itself.
+// closesOnUnknownOutcome ends the output of a worker, and reports whether it has. Job frameworks reconnect after a closed connection,
+// but exit on an unexpected error. Other clients get the error, because their libraries would repeat the write after a reconnect.
+// A trusted connection leads to the client's node, which decides.
 func (o *Output) closesOnUnknownOutcome() bool {
 	if o.conn.Trusted() {
 		return false
 	}
-	b := o.scheduler.budget
-	b.Unknown.Add(1)
-	if b.Settings.Load().Cluster.CloseOnUnknownOutcome {
+	o.scheduler.budget.Unknown.Add(1)
+	if o.client.IsWorker() {
 		o.End()
 	}
 	return o.ended

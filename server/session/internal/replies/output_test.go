@@ -2,6 +2,7 @@ package replies
 
 import (
 	"context"
+	"crypto/x509"
 	"fmt"
 	"io"
 	"log/slog"
@@ -28,18 +29,25 @@ type fixture struct {
 	posted    []func()
 	resumed   int
 	isExempt  bool
+	isWorker  bool
 }
 
 func (f *fixture) Resume()              { f.resumed++ }
 func (f *fixture) Addr() string         { return "" }
 func (f *fixture) IsExempt() bool       { return f.isExempt }
+func (f *fixture) IsWorker() bool       { return f.isWorker }
 func (f *fixture) Load() *config.Values { return &f.values }
 func (f *fixture) Memory() int64        { return 0 }
 
 type idleHandler struct{}
 
-func (idleHandler) Data(*transport.Conn)          {}
-func (idleHandler) Closed(*transport.Conn, error) {}
+func (idleHandler) Data(*transport.Conn)                         {}
+func (idleHandler) Certified(*transport.Conn, *x509.Certificate) {}
+func (idleHandler) EOF(c *transport.Conn)                        { c.CloseAfterFlush() }
+func (idleHandler) HungUp(*transport.Conn)                       {}
+func (idleHandler) Drained(*transport.Conn)                      {}
+func (idleHandler) WorksOnlyForReply() bool                      { return false }
+func (idleHandler) Closed(*transport.Conn, error)                {}
 
 // output runs a test within one iteration of a loop, so that nothing is flushed. It returns all that the client then receives.
 func output(t *testing.T, test func(f *fixture)) string {
@@ -167,7 +175,7 @@ func TestOrderKnowsWhichCallsHaveRun(t *testing.T) {
 func TestUnknownOutcome(t *testing.T) {
 	for closes, want := range map[bool]string{false: "a" + unknownOutcome + "b", true: "a"} {
 		got := output(t, func(f *fixture) {
-			f.values.Cluster.CloseOnUnknownOutcome = closes
+			f.isWorker = closes
 			for _, reply := range []string{"a", unknownOutcome, "b"} {
 				f.Queue(text(reply))
 			}

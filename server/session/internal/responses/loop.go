@@ -21,9 +21,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/internal/work"
-	"github.com/larder-db/larder/server/session/internal/stats"
 )
 
 // Host is the event loop and its node. All times are on the node's monotonic clock.

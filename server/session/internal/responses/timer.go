@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/invariants"
-	"github.com/larder-db/larder/server/internal/waits"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 )
 
 // Client is the connection that a Timer belongs to. A response without delays calls none of its methods.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/internal/waits"
-	"github.com/larder-db/larder/server/session/internal/stats"
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/internal/observe/waits"
 )
 
 const ms = time.Millisecond

@@ -2,8 +2,8 @@ package stalemap
 
 import (
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/search/index"
-	"github.com/larder-db/larder/lock"
+	"github.com/larder-db/larder/internal/lock"
+	"github.com/larder-db/larder/search/index"
 )
 
 // A client scans a cluster by scanning each master. If a master lost a shard during its iteration and skipped it, no other

@@ -3,7 +3,7 @@ package stalemap
 import (
 	"testing"
 
-	"github.com/larder-db/larder/internal/search/index"
+	"github.com/larder-db/larder/search/index"
 	"github.com/larder-db/larder/server/internal/forwarding/gather"
 )
 

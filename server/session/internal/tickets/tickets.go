@@ -1,5 +1,5 @@
-// Package tickets finds out whether the replies to a client's pops have reached it, in databases with REDELIVER. The client's node
-// gives each pop a ticket, and needs to see only the reply, wherever that was produced. Package redelivery returns the elements of
+// Package tickets finds out whether the replies to a client's pops have reached it. The client's node
+// gives a pop a ticket, and needs to see only the reply, wherever that was produced. Package redelivery returns the elements of
 // cancelled tickets to their keys.
 //
 // # Invariants
@@ -7,6 +7,9 @@
 //   - Each ticket is settled exactly once: it is delivered or cancelled.
 //   - A ticket is delivered only after the client's kernel has acknowledged the last byte of its reply.
 //   - A closed queue has no open tickets.
+//
+// A worker may drop a job if its next command fails, as Celery and Huey do. The ticket of its latest job therefore stays open until it
+// asks for another job, closes its connection, or graceTime has passed.
 //
 // A Poller and its queues belong to one event loop.
 package tickets
@@ -29,6 +32,10 @@ type Registry interface {
 	Issue() keyspace.Ticket
 	Deliver(keyspace.Ticket)
 	Cancel(...keyspace.Ticket)
+	// Withhold is Cancel for a pop whose reply has found no room.
+	Withhold(keyspace.Ticket)
+	// Supersede reports that the leader confirms a delivered ticket no later than a newer one.
+	Supersede(keyspace.Ticket)
 }
 
 // Conn is a client's connection. Its methods return offsets in the output.
@@ -48,10 +55,18 @@ type Replies interface {
 	HasEnded() bool
 }
 
-// Ticket is the ticket of a pop. Only the client's node uses the other fields.
+// Source is the hash slot of a pop's keys.
+type Source struct{ DB, Slot int16 }
+
+// Ticket is the ticket of a pop.
 type Ticket struct {
 	keyspace.Ticket
-	state state
+	// LastDelivered is the number of the connection's latest ticket that was delivered before this one was issued, or 0.
+	LastDelivered uint64
+
+	// Only the client's node uses the other fields.
+	Source Source // set before Answered is called
+	state  state
 	// In awaitsTurn, the reply is in the output once Replies.Finished has reached until. In awaitsAck, until is an offset in
 	// the output at or after the end of the reply.
 	until uint64
@@ -76,12 +91,15 @@ func (t *Ticket) Value() keyspace.Ticket {
 
 // Queue has the open tickets of one connection. A nil queue has none.
 type Queue struct {
-	poller  *Poller
-	conn    Conn
-	replies Replies
-	open    []*Ticket // oldest first; at most MaxOpen
-	polled  bool      // the queue is in Poller.queues
-	anyHeld bool      // set if a ticket is in the state awaitsTurn
+	poller   *Poller
+	conn     Conn
+	replies  Replies
+	open     []*Ticket       // oldest first; at most MaxOpen
+	last     Ticket          // the latest delivered one; zero if there is none
+	job      *Ticket         // the latest one if that is a worker's, and otherwise nil
+	graceEnd uint64          // the value of Poller.graceSteps from which job may be delivered
+	polled   [schedules]bool // the queue is in that list of Poller.queues
+	anyHeld  bool            // set if a ticket is in the state awaitsTurn
 }
 
 // Issue returns the ticket for a pop, or nil if too many are open.
@@ -90,26 +108,55 @@ func (q *Queue) Issue() *Ticket {
 		return nil
 	}
 	t := &Ticket{Ticket: q.poller.registry.Issue()}
-	q.open = append(q.open, t)
+	q.open, q.job = append(q.open, t), nil
 	return t
 }
 
+// IssueNext is Issue for the pop of a worker, and sets LastDelivered. The request has carried the acknowledgement of the previous
+// reply, unless it was pipelined.
+func (q *Queue) IssueNext() *Ticket {
+	q.job = nil
+	if len(q.open) > 0 && q.settle() {
+		q.poller.add(q)
+	}
+	t := q.Issue()
+	if t != nil {
+		t.LastDelivered, q.job = q.last.Number, t
+	}
+	return t
+}
+
+// Outcome classifies the reply of a pop.
+type Outcome uint8
+
+// The outcomes.
+const (
+	HasElements Outcome = iota
+	HasNone             // it is empty, or an error
+	IsLost              // an error has replaced the elements, for which there was no room
+)
+
 // Answered records that a pop has passed on its reply, which is in the output once the given number of calls have finished. It
 // ignores the tickets of other nodes, and those of a closed queue.
-func (q *Queue) Answered(t *Ticket, calls uint64, hasElements bool) {
+func (q *Queue) Answered(t *Ticket, calls uint64, o Outcome) {
 	if q == nil || t.state == cancelled {
 		return
 	}
 	invariants.Check(t.state == awaitsReply, "a pop is answered twice")
-	if hasElements {
+	switch o {
+	case HasElements:
 		t.state, t.until = awaitsTurn, calls
+		q.graceEnd = q.poller.graceSteps + uint64(graceTime/graceStep) + 1
 		q.locate(t)
-	} else {
+	case HasNone:
 		q.cancel(t)
+	case IsLost:
+		t.state = cancelled
+		q.poller.registry.Withhold(t.Ticket)
 	}
 	if t.state == cancelled && len(q.open) == 1 { // as for each timeout of an idle worker
 		q.drop(1)
-	} else if !q.polled {
+	} else {
 		q.poller.add(q)
 	}
 }
@@ -148,19 +195,26 @@ func (q *Queue) locateAll() {
 
 func (q *Queue) drop(n int) {
 	clear(q.open[:n])
-	q.open = q.open[n:]
-	if len(q.open) == 0 {
+	switch {
+	case n < len(q.open):
+		q.open = q.open[n:]
+	case cap(q.open) == 1: // a worker reuses it
+		q.open = q.open[:0]
+	default:
 		q.open = nil
 	}
 }
 
 // settle delivers the tickets whose replies the client has acknowledged. It returns false if no reply is left to wait for.
 func (q *Queue) settle() (more bool) {
+	if q.awaitsOnlyGrace() { // which saves a system call
+		return true
+	}
 	acknowledged, settled := q.conn.Acknowledged(), 0
 	for _, t := range q.open {
 		invariants.Check(t.state != awaitsTurn || q.anyHeld, "a held reply is forgotten")
-		if t.state == awaitsAck && t.until <= acknowledged {
-			q.poller.registry.Deliver(t.Ticket)
+		if t.state == awaitsAck && t.until <= acknowledged && !q.isInGrace(t) {
+			q.deliver(t)
 		} else if t.state != cancelled {
 			break
 		}
@@ -170,12 +224,28 @@ func (q *Queue) settle() (more bool) {
 	return len(q.open) > 0 && q.open[0].state != awaitsReply
 }
 
+// isInGrace reports whether a ticket stays open even if its reply is acknowledged.
+func (q *Queue) isInGrace(t *Ticket) bool {
+	return t == q.job && t.state == awaitsAck && q.poller.graceSteps < q.graceEnd
+}
+
+func (q *Queue) awaitsOnlyGrace() bool { return len(q.open) == 1 && q.isInGrace(q.open[0]) }
+
+func (q *Queue) deliver(t *Ticket) {
+	q.poller.registry.Deliver(t.Ticket)
+	if t.LastDelivered != 0 && t.LastDelivered == q.last.Number && t.Source == q.last.Source {
+		q.poller.registry.Supersede(q.last.Ticket)
+	}
+	q.last = *t
+}
+
 // Close settles the tickets of a connection that has closed with the given cause, and cancels the unacknowledged ones. It returns how
 // many of those the client may have read nevertheless: a kernel delays its acknowledgements, and sends none with a reset.
 func (q *Queue) Close(cause error) (doubtful int) {
 	if q == nil || len(q.open) == 0 {
 		return 0
 	}
+	q.job = nil
 	q.settle()
 	_, written := q.conn.Traffic()
 	wasReset := errors.Is(cause, syscall.ECONNRESET) || errors.Is(cause, syscall.EPIPE)
@@ -194,14 +264,32 @@ func (q *Queue) Close(cause error) (doubtful int) {
 	return doubtful
 }
 
-// pollInterval is how often a loop checks for acknowledgements while it expects any.
-const pollInterval = 10 * time.Millisecond
+const (
+	// pollInterval is how often a loop checks for acknowledgements while it expects any.
+	pollInterval = 10 * time.Millisecond
+	// graceTime is how long after its reply a worker's job returns if the node fails.
+	graceTime = time.Second
+	// graceStep is how often a loop checks for the end of that.
+	graceStep = graceTime / 4
+)
+
+// A schedule is a rate at which queues are polled.
+type schedule uint8
+
+const (
+	forAcks schedule = iota
+	forGrace
+	schedules
+)
+
+var intervals = [schedules]time.Duration{forAcks: pollInterval, forGrace: graceStep}
 
 // Poller polls the connections of one event loop until their replies are acknowledged. The kernel sends no event for that.
 type Poller struct {
-	registry Registry
-	post     func(func()) bool
-	queues   []*Queue // if it is not empty, a poll is scheduled
+	registry   Registry
+	post       func(func()) bool
+	queues     [schedules][]*Queue // if a list is not empty, a poll of it is scheduled
+	graceSteps uint64              // counts the polls for forGrace
 }
 
 // NewPoller returns a poller for the event loop on which post runs its argument.
@@ -212,20 +300,35 @@ func (p *Poller) NewQueue(conn Conn, replies Replies) *Queue {
 	return &Queue{poller: p, conn: conn, replies: replies}
 }
 
+// add schedules a poll of a queue, unless it has one at the rate that it needs.
 func (p *Poller) add(q *Queue) {
-	q.polled = true
-	p.queues = append(p.queues, q)
-	if len(p.queues) == 1 {
-		time.AfterFunc(pollInterval, func() { p.post(p.poll) })
+	s := forAcks
+	if q.awaitsOnlyGrace() {
+		s = forGrace
+	}
+	if q.polled[s] {
+		return
+	}
+	q.polled[s] = true
+	p.queues[s] = append(p.queues[s], q)
+	if len(p.queues[s]) == 1 {
+		p.schedulePoll(s)
 	}
 }
 
-func (p *Poller) poll() {
-	queues := p.queues
-	p.queues = nil
+func (p *Poller) schedulePoll(s schedule) {
+	time.AfterFunc(intervals[s], func() { p.post(func() { p.poll(s) }) })
+}
+
+func (p *Poller) poll(s schedule) {
+	queues := p.queues[s]
+	p.queues[s] = nil
+	if s == forGrace {
+		p.graceSteps++
+	}
 	for _, q := range queues {
-		q.polled = false
-		if q.settle() {
+		q.polled[s] = false
+		if len(q.open) > 0 && q.settle() {
 			p.add(q)
 		}
 	}

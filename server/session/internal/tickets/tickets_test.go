@@ -17,7 +17,7 @@ type fixture struct {
 	*Queue
 	t                          *testing.T
 	posted                     chan func()
-	fates                      []byte // by ticket: o is open, d delivered, c cancelled
+	fates                      []byte // by ticket: o is open, d delivered, s also superseded, c cancelled, w withheld
 	output, sent, acknowledged uint64
 	finished                   uint64
 	ended                      bool
@@ -25,7 +25,7 @@ type fixture struct {
 
 func run(t *testing.T, test func(t *testing.T, f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fixture{t: t, posted: make(chan func(), 1)}
+		f := &fixture{t: t, posted: make(chan func(), schedules)}
 		f.Queue = NewPoller(registry{f}, func(poll func()) bool {
 			f.posted <- poll
 			return true
@@ -49,6 +49,10 @@ func (r registry) Issue() keyspace.Ticket {
 
 func (r registry) Deliver(t keyspace.Ticket) { r.record(t, 'd') }
 
+func (r registry) Withhold(t keyspace.Ticket) { r.record(t, 'w') }
+
+func (r registry) Supersede(t keyspace.Ticket) { r.fates[t.Number] = 's' }
+
 func (r registry) Cancel(tickets ...keyspace.Ticket) {
 	for _, t := range tickets {
 		r.record(t, 'c')
@@ -65,7 +69,7 @@ func (r registry) record(t keyspace.Ticket, fate byte) {
 // pop answers a pop with an element of ten bytes.
 func (f *fixture) pop() {
 	f.output += 10
-	f.Answered(f.Issue(), f.finished, true)
+	f.Answered(f.Issue(), f.finished, HasElements)
 }
 
 // expect lets the loop poll, and checks the fates of all tickets.
@@ -84,7 +88,7 @@ func (f *fixture) expect(want string) {
 func TestAcknowledgementDelivers(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		f.pop()
-		f.Answered(f.Issue(), 0, false)
+		f.Answered(f.Issue(), 0, HasNone)
 		f.pop()
 		f.acknowledged = 9
 		f.expect("oco")
@@ -92,7 +96,7 @@ func TestAcknowledgementDelivers(t *testing.T) {
 		f.expect("dco")
 		f.acknowledged = 20
 		f.expect("dcd")
-		if f.polled || f.open != nil {
+		if f.polled[forAcks] || f.open != nil {
 			t.Errorf("polled = %v with %d open tickets, want neither", f.polled, len(f.open))
 		}
 	})
@@ -100,8 +104,8 @@ func TestAcknowledgementDelivers(t *testing.T) {
 
 func TestEmptyPopNeedsNoPoll(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
-		f.Answered(f.Issue(), 0, false)
-		if f.polled || f.open != nil {
+		f.Answered(f.Issue(), 0, HasNone)
+		if f.polled[forAcks] || len(f.open) > 0 {
 			t.Errorf("polled = %v with %d open tickets, want neither", f.polled, len(f.open))
 		}
 	})
@@ -109,8 +113,8 @@ func TestEmptyPopNeedsNoPoll(t *testing.T) {
 
 func TestHeldReplyIsNotAcknowledged(t *testing.T) {
 	run(t, func(_ *testing.T, f *fixture) {
-		f.Answered(f.Issue(), 1, true)
-		f.Answered(f.Issue(), 2, true)
+		f.Answered(f.Issue(), 1, HasElements)
+		f.Answered(f.Issue(), 2, HasElements)
 		f.expect("oo")
 		f.finished, f.output = 1, 10
 		f.LocateHeld()
@@ -129,13 +133,13 @@ func TestCloseCancelsUnacknowledgedTickets(t *testing.T) {
 			for range 3 {
 				f.pop()
 			}
-			f.Answered(f.Issue(), 0, false)
+			f.Answered(f.Issue(), 0, HasNone)
 			late := f.Issue()
 			f.acknowledged, f.sent = 10, 25
 			if got := f.Close(cause); got != want {
 				t.Errorf("%v: %d pops are doubtful, want %d", cause, got, want)
 			}
-			f.Answered(late, 0, true)
+			f.Answered(late, 0, HasElements)
 			f.acknowledged = 100
 			f.expect("dcccc")
 		})
@@ -153,4 +157,58 @@ func TestOpenTicketsAreLimitedAndCounted(t *testing.T) {
 			t.Errorf("%d tickets are open, want %d", len(q.open), MaxOpen)
 		}
 	}, func() { q.Close(nil) })
+}
+
+func TestNextPopNamesOnlyAnAcknowledgedOne(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.Answered(f.Issue(), 0, HasNone) // a real ticket never has the number 0
+		pop := func(slot int16, want uint64) {
+			t.Helper()
+			ticket := f.IssueNext()
+			if ticket.LastDelivered != want {
+				t.Errorf("ticket %d names %d, want %d", ticket.Number, ticket.LastDelivered, want)
+			}
+			ticket.Source.Slot = slot
+			f.output += 10
+			f.Answered(ticket, f.finished, HasElements)
+		}
+		pop(0, 0)
+		f.acknowledged = 9
+		pop(0, 0)
+		f.acknowledged = 20
+		pop(0, 2)
+		f.acknowledged = 30
+		pop(1, 3)
+		f.acknowledged = 40
+		f.Close(io.EOF)
+		f.expect("cdsdd")
+	})
+}
+
+func TestLatestJobStaysOpenForAWhile(t *testing.T) {
+	for name, end := range map[string]func(f *fixture){
+		"the next pop": func(f *fixture) { f.Answered(f.IssueNext(), 0, IsLost) },
+		"a close": func(f *fixture) {
+			f.Answered(f.Issue(), 0, IsLost)
+			f.Close(io.EOF)
+		},
+		"the time": func(f *fixture) {
+			time.Sleep(graceStep)
+			f.expect("d")
+			f.Answered(f.Issue(), 0, IsLost)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(_ *testing.T, f *fixture) {
+				f.output, f.acknowledged = 10, 10
+				f.Answered(f.IssueNext(), 0, HasElements)
+				for range graceTime / graceStep {
+					time.Sleep(graceStep)
+					f.expect("o")
+				}
+				end(f)
+				f.expect("dw")
+			})
+		})
+	}
 }

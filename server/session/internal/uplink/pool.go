@@ -7,11 +7,9 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/larder-db/larder/internal/invariants"
-	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/internal/forwarding/mux"
 )
 
@@ -25,8 +23,6 @@ const (
 	maxLinkBackoff = 200 * time.Millisecond
 	// spareLinkBackoff is the delay before a link that no uplink waits for is dialed again.
 	spareLinkBackoff = 2 * time.Second
-	// oldReleaseBackoff is how long a node that lacks shared links is assumed not to have been upgraded.
-	oldReleaseBackoff = 5 * time.Second
 	// linkIdleTimeout is how long a link that is neither used nor to a candidate stays open.
 	linkIdleTimeout = time.Minute
 )
@@ -37,12 +33,11 @@ type Group struct {
 	ctx        context.Context
 	stop       context.CancelFunc
 	goroutines sync.WaitGroup
-	dialTurns  chan struct{} // limits the concurrent dials of sockets
 }
 
 // NewGroup returns a group without goroutines.
 func NewGroup(log *slog.Logger) *Group {
-	g := &Group{log: log, dialTurns: make(chan struct{}, maxSocketDials)}
+	g := &Group{log: log}
 	g.ctx, g.stop = context.WithCancel(context.Background())
 	return g
 }
@@ -50,7 +45,7 @@ func NewGroup(log *slog.Logger) *Group {
 // Context returns a context that ends with the group.
 func (g *Group) Context() context.Context { return g.ctx }
 
-// Close closes all sockets, and waits for the goroutines. It may be called whether or not the event loops still run.
+// Close cancels the dials, and waits for them. It may be called whether or not the event loops still run.
 func (g *Group) Close() {
 	g.stop()
 	g.goroutines.Wait()
@@ -61,13 +56,8 @@ type DialFunc func(ctx context.Context, node string) (net.Conn, error)
 
 // Route is the way to a node.
 type Route struct {
-	Group      *Group
-	DialLink   DialFunc // nil if each uplink needs a socket
-	DialSocket DialFunc
-	Sockets    *atomic.Int64 // counts the open sockets
-	// MayBeOld is set if the node may have a release before 0.8.0. A node that starts or stops lacks the service for links too, so
-	// its refusal counts only then.
-	MayBeOld bool
+	Group    *Group
+	DialLink DialFunc
 }
 
 // Loop is the event loop of a Pool. *transport.Loop implements it.
@@ -116,9 +106,9 @@ func (p *Pool) IsEmpty() bool { return len(p.links) == 0 }
 // Maintain opens links to the given nodes in advance, and closes the idle links to others. It must be called periodically.
 func (p *Pool) Maintain(candidates []string) {
 	for _, node := range candidates {
-		n, r := p.linkTo(node), p.routeTo(node)
-		if n.link == nil && !n.dialing && !n.lacksSharedLinks(r) && n.sinceFailure() >= spareLinkBackoff {
-			n.dial(r)
+		n := p.linkTo(node)
+		if n.link == nil && !n.dialing && n.sinceFailure() >= spareLinkBackoff {
+			n.dial(p.routeTo(node))
 		}
 	}
 	now := p.loop.Now()
@@ -150,11 +140,6 @@ type nodeLink struct {
 	usedAt   time.Time
 }
 
-// lacksSharedLinks reports whether each uplink needs a socket of its own.
-func (n *nodeLink) lacksSharedLinks(r Route) bool {
-	return r.DialLink == nil || r.MayBeOld && errors.Is(n.err, peer.ErrUnknownService) && n.sinceFailure() < oldReleaseBackoff
-}
-
 func (n *nodeLink) sinceFailure() time.Duration { return n.pool.loop.Now().Sub(n.failedAt) }
 
 // serveWaiting connects or fails the waiting uplinks, or dials the link for them.
@@ -162,11 +147,9 @@ func (n *nodeLink) serveWaiting() {
 	if n.dialing || len(n.waiting) == 0 {
 		return
 	}
-	r := n.pool.routeTo(n.node)
-	sockets := n.lacksSharedLinks(r)
 	backoff := min(minLinkBackoff<<min(n.failures, 8), maxLinkBackoff)
-	if n.link == nil && !sockets && (n.err == nil || n.sinceFailure() >= backoff) {
-		n.dial(r)
+	if n.link == nil && (n.err == nil || n.sinceFailure() >= backoff) {
+		n.dial(n.pool.routeTo(n.node))
 		return
 	}
 	list := n.waiting
@@ -176,8 +159,6 @@ func (n *nodeLink) serveWaiting() {
 		case k.closed:
 		case n.link != nil:
 			k.openChannel(n.link)
-		case sockets:
-			k.dialSocket(r)
 		default:
 			k.lose(n.err)
 		}

@@ -2,6 +2,7 @@ package uplink
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"io"
 	"log/slog"
@@ -18,7 +19,12 @@ import (
 // pong answers each command with +PONG.
 type pong struct{}
 
-func (pong) Closed(*transport.Conn, error) {}
+func (pong) Certified(*transport.Conn, *x509.Certificate) {}
+func (pong) EOF(c *transport.Conn)                        { c.CloseAfterFlush() }
+func (pong) HungUp(*transport.Conn)                       {}
+func (pong) Drained(*transport.Conn)                      {}
+func (pong) WorksOnlyForReply() bool                      { return false }
+func (pong) Closed(*transport.Conn, error)                {}
 
 func (pong) Data(c *transport.Conn) {
 	limits := resp.DefaultLimits()
@@ -33,15 +39,15 @@ func (pong) Data(c *transport.Conn) {
 // fixture is a pool on a bare event loop with a manual clock. All its nodes are that loop.
 type fixture struct {
 	*transport.Loop
-	pool         *Pool
-	group        *Group
-	now          time.Time
-	links, socks atomic.Int64 // dials
+	pool  *Pool
+	group *Group
+	now   time.Time
+	dials atomic.Int64
 }
 
 func (f *fixture) Now() time.Time { return f.now }
 
-func newFixture(t *testing.T, linkErr error, mayBeOld bool) *fixture {
+func newFixture(t *testing.T, linkErr error) *fixture {
 	server, err := transport.New(transport.Options{Loops: 1, NewHandler: func(*transport.Conn) transport.Handler { return pong{} }})
 	if err != nil {
 		t.Fatal(err)
@@ -54,19 +60,16 @@ func newFixture(t *testing.T, linkErr error, mayBeOld bool) *fixture {
 		}
 		f.group.Close()
 	})
-	dialer := func(count *atomic.Int64, failure error, adopt func(net.Conn)) DialFunc {
-		return func(context.Context, string) (net.Conn, error) {
-			if count.Add(1); failure != nil {
-				return nil, failure
-			}
-			here, there, err := server.Pair()
-			if err == nil {
-				adopt(there)
-			}
-			return here, err
+	route := Route{Group: f.group, DialLink: func(context.Context, string) (net.Conn, error) {
+		if f.dials.Add(1); linkErr != nil {
+			return nil, linkErr
 		}
-	}
-	route := Route{Group: f.group, DialLink: dialer(&f.links, linkErr, server.AdoptLink), DialSocket: dialer(&f.socks, nil, server.Adopt), Sockets: new(atomic.Int64), MayBeOld: mayBeOld}
+		here, there, err := server.Pair()
+		if err == nil {
+			server.AdoptLink(there)
+		}
+		return here, err
+	}}
 	f.pool = NewPool(f, func(string) Route { return route })
 	return f
 }
@@ -119,15 +122,15 @@ func (f *fixture) ping(count int) (err error) {
 	return err
 }
 
-func (f *fixture) expectDials(t *testing.T, links, sockets int64) {
+func (f *fixture) expectDials(t *testing.T, want int64) {
 	t.Helper()
-	if f.links.Load() != links || f.socks.Load() != sockets {
-		t.Errorf("%d links and %d sockets were dialed, want %d and %d", f.links.Load(), f.socks.Load(), links, sockets)
+	if got := f.dials.Load(); got != want {
+		t.Errorf("%d links were dialed, want %d", got, want)
 	}
 }
 
 func TestUplinksShareALinkUntilItIsIdle(t *testing.T) {
-	f := newFixture(t, nil, false)
+	f := newFixture(t, nil)
 	for _, step := range []struct {
 		candidates []string
 		wantDials  int64
@@ -139,12 +142,12 @@ func TestUplinksShareALinkUntilItIsIdle(t *testing.T) {
 		if err := f.ping(3); err != nil {
 			t.Fatal(err)
 		}
-		f.expectDials(t, step.wantDials, 0)
+		f.expectDials(t, step.wantDials)
 	}
 }
 
 func TestFailedDialIsNotRepeatedAtOnce(t *testing.T) {
-	f := newFixture(t, peer.ErrUnknownService, false)
+	f := newFixture(t, peer.ErrUnknownService)
 	for _, step := range []struct {
 		after     time.Duration
 		wantDials int64
@@ -153,19 +156,6 @@ func TestFailedDialIsNotRepeatedAtOnce(t *testing.T) {
 		if err := f.ping(2); !errors.Is(err, peer.ErrUnknownService) {
 			t.Errorf("got %v, want the error of the dial", err)
 		}
-		f.expectDials(t, step.wantDials, 0)
+		f.expectDials(t, step.wantDials)
 	}
-}
-
-func TestOldNodeGetsSockets(t *testing.T) {
-	f := newFixture(t, peer.ErrUnknownService, true)
-	if err := f.ping(2); err != nil {
-		t.Fatal(err)
-	}
-	f.expectDials(t, 1, 2)
-	f.onLoop(func() { f.now = f.now.Add(oldReleaseBackoff) })
-	if err := f.ping(1); err != nil {
-		t.Fatal(err)
-	}
-	f.expectDials(t, 2, 3)
 }

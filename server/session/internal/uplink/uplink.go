@@ -1,5 +1,5 @@
 // Package uplink connects an event loop to sessions on other nodes. An Uplink is a channel of the loop's shared link to the node
-// (package mux), or a socket of its own if that node has a release before 0.8.0. Invariants:
+// (package mux). Invariants:
 //
 //   - A User gets its events on the loop, never from within one of its own calls, and none after it has closed the Uplink.
 //   - A loop has at most one shared link to each node, and at most one dial of it in flight.
@@ -16,7 +16,7 @@ import (
 
 // Uplink is a stream of commands to a session on another node, and of that session's replies. It belongs to a loop.
 type Uplink struct {
-	carrier carrier // nil while it waits for a shared link
+	carrier *carrier // nil while it waits for a shared link
 	pool    *Pool
 	node    string
 	user    User
@@ -35,14 +35,6 @@ type User interface {
 	UplinkLost(err error)
 }
 
-// carrier moves the bytes of an uplink: a channel of a shared link, or a socket.
-type carrier interface {
-	send(b []byte)
-	closeWrite()
-	resumeReading()
-	close()
-}
-
 // Node returns the ID of the other node.
 func (k *Uplink) Node() string { return k.node }
 
@@ -58,30 +50,19 @@ func (k *Uplink) ResumeReading() { k.carrier.resumeReading() }
 // IsWaiting reports whether the uplink still waits for a shared link.
 func (k *Uplink) IsWaiting() bool { return k.carrier == nil }
 
-// HasSocket reports whether the uplink has a socket of its own. k may be nil.
-func (k *Uplink) HasSocket() bool {
-	if k == nil {
-		return false
-	}
-	_, isSocket := k.carrier.(*socketCarrier)
-	return isSocket
-}
-
 // Channel returns the uplink's channel of a shared link, or nil. k may be nil.
 func (k *Uplink) Channel() *mux.Channel {
-	if k != nil {
-		if c, ok := k.carrier.(*channelCarrier); ok {
-			return c.channel
-		}
+	if k == nil || k.carrier == nil {
+		return nil
 	}
-	return nil
+	return k.carrier.channel
 }
 
 // Close ends the uplink, and its events.
 func (k *Uplink) Close() {
 	k.closed = true
 	if k.carrier != nil {
-		k.carrier.close()
+		k.carrier.channel.Close()
 	}
 }
 
@@ -110,8 +91,8 @@ func (k *Uplink) receive(b []byte) {
 	k.user.UplinkReceived(b, ends)
 }
 
-// channelCarrier carries an uplink on a shared link. It implements carrier and mux.Receiver.
-type channelCarrier struct {
+// carrier carries an uplink on a shared link. It implements mux.Receiver.
+type carrier struct {
 	uplink  *Uplink
 	channel *mux.Channel
 	unsent  []byte // waits for credit; the user bounds it
@@ -121,19 +102,19 @@ type channelCarrier struct {
 
 // openChannel connects the uplink through a shared link.
 func (k *Uplink) openChannel(link *mux.Link) {
-	c := &channelCarrier{uplink: k}
+	c := &carrier{uplink: k}
 	c.channel, k.carrier = link.Open(c), c
 	k.connect()
 }
 
-func (c *channelCarrier) send(b []byte) {
+func (c *carrier) send(b []byte) {
 	if len(c.unsent) == 0 {
 		b = b[c.channel.Write(b):]
 	}
 	c.unsent = append(c.unsent, b...)
 }
 
-func (c *channelCarrier) closeWrite() {
+func (c *carrier) closeWrite() {
 	if c.ending = len(c.unsent) > 0; c.ending {
 		c.channel.HangUp() // a blocked session grants no credit
 	} else {
@@ -141,15 +122,13 @@ func (c *channelCarrier) closeWrite() {
 	}
 }
 
-func (c *channelCarrier) resumeReading() {
+func (c *carrier) resumeReading() {
 	c.paused = false
 	c.channel.Resume()
 }
 
-func (c *channelCarrier) close() { c.channel.Close() }
-
 // Receive implements mux.Receiver.
-func (c *channelCarrier) Receive(p []byte) int {
+func (c *carrier) Receive(p []byte) int {
 	if c.paused {
 		return 0
 	}
@@ -159,7 +138,7 @@ func (c *channelCarrier) Receive(p []byte) int {
 }
 
 // Writable implements mux.Receiver.
-func (c *channelCarrier) Writable() {
+func (c *carrier) Writable() {
 	if c.unsent = c.unsent[c.channel.Write(c.unsent):]; len(c.unsent) > 0 {
 		return
 	}
@@ -169,10 +148,10 @@ func (c *channelCarrier) Writable() {
 }
 
 // HungUp implements mux.Receiver. Held replies are still needed, so only EOF ends the uplink.
-func (c *channelCarrier) HungUp() {}
+func (c *carrier) HungUp() {}
 
 // EOF implements mux.Receiver.
-func (c *channelCarrier) EOF() { c.uplink.lose(io.EOF) }
+func (c *carrier) EOF() { c.uplink.lose(io.EOF) }
 
 // Failed implements mux.Receiver.
-func (c *channelCarrier) Failed(err error) { c.uplink.lose(err) }
+func (c *carrier) Failed(err error) { c.uplink.lose(err) }

@@ -23,7 +23,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/internal/invariants"
-	"github.com/larder-db/larder/server/session/internal/workers"
+	"github.com/larder-db/larder/server/internal/platform/workers"
 )
 
 // These errors end a job without a reply.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/server/session/internal/workers"
+	"github.com/larder-db/larder/server/internal/platform/workers"
 )
 
 // fakeRead needs the given checks and share of memory if it is a script.

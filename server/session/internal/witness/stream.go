@@ -7,7 +7,7 @@ import (
 	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
-	"github.com/larder-db/larder/server/session/internal/origin"
+	"github.com/larder-db/larder/server/internal/forwarding/origin"
 )
 
 // Client sends the calls of a Stream.
@@ -56,8 +56,7 @@ func (s *Stream) State() dispatch.LedgerState {
 func (s *Stream) ExpectWrite(reads []*dispatch.Call) (forLog []byte, ok bool) {
 	s.resets = s.tracer.resets()
 	s.RequestReleases()
-	remote := s.tracer.remote
-	if remote != nil && s.tracer.owner.Cluster.ProtectsReads() {
+	if s.tracer.remote != nil {
 		return encodeForLog(reads)
 	}
 	for _, call := range reads {
@@ -66,9 +65,6 @@ func (s *Stream) ExpectWrite(reads []*dispatch.Call) (forLog []byte, ok bool) {
 		if !s.AddRead(r) {
 			return nil, false
 		}
-	}
-	if remote != nil && len(reads) > 0 {
-		remote.flush()
 	}
 	return nil, true
 }

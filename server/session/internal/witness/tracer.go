@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/invariants"
+	"github.com/larder-db/larder/internal/replyio"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
 	"github.com/larder-db/larder/server/internal/forwarding/ledger"
 	"github.com/larder-db/larder/server/internal/limits/spool"
@@ -41,8 +42,6 @@ type Cluster interface {
 	// ReportLeader passes on that a witness follows leader, which may be "", instead of former. It reports whether the witness knows
 	// at least as much as this node.
 	ReportLeader(shard uint32, former, leader string, term uint64) (credible bool)
-	// ProtectsReads reports whether all nodes know the reads in tags.
-	ProtectsReads() bool
 }
 
 // Tracers has the ledgers in which one event loop traces its calls. The caller sets the exported fields.
@@ -239,7 +238,7 @@ func (t endRequest) UplinkLost(error) { t.cancelEndRequest() }
 
 // request returns an encoded dispatch.LedgerCommand.
 func request(action string, args ...[]byte) []byte {
-	return dispatch.AppendCommand(nil, append([][]byte{[]byte(dispatch.LedgerCommand), []byte(action)}, args...))
+	return replyio.AppendCommand(nil, append([][]byte{[]byte(dispatch.LedgerCommand), []byte(action)}, args...)...)
 }
 
 func formatUint(n uint64) []byte { return strconv.AppendUint(nil, n, 10) }

@@ -69,7 +69,6 @@ func (c *fakeCluster) Now() time.Time                   { return c.now }
 func (c *fakeCluster) Replica(uint32) Replica           { return c.replica }
 func (c *fakeCluster) Leader(uint32) string             { return "a" }
 func (c *fakeCluster) Voters(uint32) ([]string, string) { return []string{"a", "b", "c"}, "b" }
-func (c *fakeCluster) ProtectsReads() bool              { return true }
 func (c *fakeCluster) Witnessed()                       {}
 
 func (c *fakeCluster) Post(f func()) bool {

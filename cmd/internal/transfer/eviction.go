@@ -1,0 +1,114 @@
+package transfer
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/larder-db/larder/engine/value/rdb"
+)
+
+// A database that evicts accepts every write, so the replies do not show whether it has kept the keys of a file.
+
+const (
+	noEviction = "noeviction"
+	// expiryMargin covers the delay of a query, and the difference between the clocks of the importer and the target.
+	expiryMargin = time.Minute
+)
+
+// evictionSettings are those of one database of the target.
+type evictionSettings struct {
+	policy   string // empty if the target does not tell
+	maxBytes int64  // not positive if the database has no limit of its own
+}
+
+func (t *Target) evictionSettings(db int) evictionSettings {
+	r, err := t.callNode(t.nodeAt(t.seed), db, []byte("INFO"), []byte("memory"), []byte("dbstats"))
+	if err != nil {
+		return evictionSettings{}
+	}
+	stats := infoField(string(r.text), fmt.Sprint("dbstat_", db))
+	_, policy, found := strings.Cut(stats, ",policy=")
+	if !found {
+		return evictionSettings{policy: infoField(string(r.text), "maxmemory_policy")}
+	}
+	policy, _, _ = strings.Cut(policy, ",")
+	return evictionSettings{policy, numberAfter(stats, "max_bytes=")}
+}
+
+// evictionRemedy returns the advice for a database that must not evict.
+func evictionRemedy(db int) string {
+	return fmt.Sprintf("run DB.CONFIG %d POLICY %s, and make sure that its limits leave room for all keys", db, noEviction)
+}
+
+// checkEvictions adds to m.result.Evictions for each database that has not kept the file's keys.
+func (m *importer) checkEvictions() error {
+	for _, db := range slices.Sorted(maps.Keys(m.survey.databases)) {
+		settings := m.target.evictionSettings(db)
+		if settings.policy == noEviction {
+			continue
+		}
+		missing, size, err := m.countMissing(db)
+		var loss string
+		switch {
+		case err != nil:
+			return err
+		case settings.maxBytes > 0 && size > settings.maxBytes: // eviction may not have begun yet
+			loss = fmt.Sprintf("evicts keys, because the file has about %d bytes for it, and its limit is %d", size, settings.maxBytes)
+		case missing > 0:
+			loss = fmt.Sprintf("has evicted %d of the file's keys, unless clients have deleted them", missing)
+		default:
+			continue
+		}
+		m.result.Evictions = append(m.result.Evictions, fmt.Sprintf("database %d %s: to keep them, %s", db, loss, evictionRemedy(db)))
+	}
+	return nil
+}
+
+// countMissing returns how many of the file's keys a database lacks, and the approximate size of all. It ignores keys
+// that may have expired.
+func (m *importer) countMissing(db int) (missing, size int64, err error) {
+	var absent atomic.Int64
+	m.target.onReply = func(_ []byte, r reply, refused ServerError, _ bool) {
+		if refused == "" && r.n == 0 { // the user may lack the permission
+			absent.Add(1)
+		}
+	}
+	var payload []byte
+	var isIgnored bool // the current key
+	_, err = m.source.forEachItem(func(f *rdb.File, it *rdb.Item) error {
+		m.reportProgress("checking for evicted keys", f.Offset())
+		if it.Key == nil || it.Foreign != "" || it.DB != db {
+			return m.ctx.Err()
+		}
+		if !it.Further {
+			isIgnored = mayBeGoneBy(it, m.now()+expiryMargin.Milliseconds())
+		}
+		if isIgnored {
+			return nil
+		}
+		payload = it.Part.AppendDump(payload[:0])
+		size += int64(len(payload))
+		if it.Further {
+			return nil
+		}
+		size += int64(len(it.Key))
+		return m.target.Send(db, []byte("EXISTS"), it.Key)
+	})
+	if err == nil {
+		err = m.target.Settle()
+	}
+	return absent.Load(), size, err
+}
+
+// mayBeGoneBy reports whether a key may be absent at a Unix time in milliseconds without having been evicted.
+func mayBeGoneBy(it *rdb.Item, at int64) bool {
+	if it.Expire != 0 && it.Expire <= at {
+		return true
+	}
+	o, err := it.Part.Object()
+	return err != nil || o.Timed != nil // it is empty, or its elements expire
+}

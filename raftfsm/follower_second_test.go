@@ -1,0 +1,89 @@
+package raftfsm
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// voterAndLearner starts a group of two replicas. The learner's syncs take the given time, and the voter's none.
+func voterAndLearner(t *testing.T, sync time.Duration, isReplicated bool) (net *network, voter, learner *diskVoter) {
+	byNode := map[*node]*diskVoter{}
+	net, leader, others := threeVoters(t, withDisk(t, byNode), func(n *node) { n.opts.IsReplicated = func() bool { return isReplicated } })
+	if err := errors.Join(leader.group.RemoveServer(others[1].opts.ID, 0), leader.group.DemoteVoter(others[0].opts.ID, 0)); err != nil {
+		t.Fatal(err)
+	}
+	others[1].close()
+	time.Sleep(time.Second)
+	byNode[others[0]].syncTime.Store(int64(sync))
+	return net, byNode[leader], byNode[others[0]]
+}
+
+// wantTwoCopies checks that writes are on the learner's disk at their reply, and wait for nothing else.
+func wantTwoCopies(t *testing.T, voter, learner *diskVoter, prefix string) {
+	t.Helper()
+	for i := range 10 {
+		command := fmt.Sprint(prefix, i)
+		took, want := voter.timeWrite(t, command), time.Duration(learner.syncTime.Load())
+		if synced := learner.hasSynced(t, command); !synced || took != want {
+			t.Fatalf("%s: on the second disk: %t, after %v; want true, after %v", command, synced, took, want)
+		}
+	}
+}
+
+func TestOnlyVoterWaitsForASecondCopy(t *testing.T) {
+	for name, fail := range map[string]func(*network, *diskVoter) (repair func()){
+		"partition": func(net *network, learner *diskVoter) func() {
+			net.isolate(learner.transport.LocalAddr())
+			return net.heal
+		},
+		"slow disk": func(_ *network, learner *diskVoter) func() {
+			usual := learner.syncTime.Swap(int64(maxSecondCopyWait + 100*time.Millisecond))
+			return func() { learner.syncTime.Store(usual) }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				net, voter, learner := voterAndLearner(t, time.Millisecond, true)
+				wantTwoCopies(t, voter, learner, "before")
+
+				repair := fail(net, learner)
+				var waited time.Duration
+				for i := range 50 {
+					waited += voter.timeWrite(t, fmt.Sprint("alone", i))
+					time.Sleep(100 * time.Millisecond)
+				}
+				if waited != maxSecondCopyWait {
+					t.Errorf("writes waited %v for the failed learner, want %v", waited, maxSecondCopyWait)
+				}
+
+				repair()
+				time.Sleep(20 * time.Second)
+				wantTwoCopies(t, voter, learner, "after")
+			})
+		})
+	}
+}
+
+func TestSecondCopyIsNotPausedDuringAJoin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, voter, learner := voterAndLearner(t, time.Millisecond, true)
+		x := &openCheckpoint{}
+		if err := voter.group.pins.pinCheckpoint(x, func() (uint64, error) { return 1, nil }); err != nil {
+			t.Fatal(err)
+		}
+		defer voter.group.pins.unpinCheckpoint(x)
+		wantTwoCopies(t, voter, learner, "joining")
+	})
+}
+
+func TestUnreplicatedGroupWaitsForNoLearner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, voter, _ := voterAndLearner(t, time.Millisecond, false)
+		if took := voter.timeWrite(t, "a"); took != 0 {
+			t.Errorf("the write took %v, want no time", took)
+		}
+	})
+}

@@ -1,0 +1,101 @@
+package datadir
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/larder-db/larder/internal/sys/fsutil"
+)
+
+// deletedPrefix marks a directory that is being deleted. A partly deleted store would keep the node from starting, so
+// the directory is renamed first, and the next start deletes any remains of a crash.
+const deletedPrefix = "gone-"
+
+// Delete renames a subdirectory of the data directory and then deletes it with remove, which may be slow and may be
+// interrupted. A missing directory is not an error.
+func Delete(on vfs.FS, path string, remove func(path string) error) error {
+	aside, err := renameForDeletion(on, path, remove)
+	if err != nil || aside == "" {
+		return err
+	}
+	return remove(aside)
+}
+
+// renameForDeletion durably renames a directory, and returns its new path, or "" if it is missing.
+func renameForDeletion(on vfs.FS, path string, remove func(path string) error) (aside string, err error) {
+	dir, name := filepath.Split(path)
+	aside = filepath.Join(dir, deletedPrefix+name)
+	if err := remove(aside); err != nil { // remains of an earlier deletion
+		return "", err
+	}
+	if err := on.Rename(path, aside); errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	} else if err != nil {
+		return "", err
+	}
+	return aside, fsutil.SyncDir(on.OpenDir, dir)
+}
+
+// ReplaceBySubdirectory replaces a store without data by one that is complete and durable below it, at the given relative
+// path. A crash leaves either store, or none, which equals the first.
+func (d Dir) ReplaceBySubdirectory(path, subdirectory string) error {
+	aside, err := renameForDeletion(d.FS, path, d.FS.RemoveAll)
+	if aside == "" {
+		return cmp.Or(err, fs.ErrNotExist)
+	}
+	if err == nil {
+		err = d.FS.Rename(filepath.Join(aside, subdirectory), path)
+	}
+	if err == nil {
+		err = fsutil.SyncDir(d.FS.OpenDir, filepath.Dir(path))
+	}
+	return errors.Join(err, d.FS.RemoveAll(aside)) // after a failure too: the next copy needs the space
+}
+
+// FinishDeletions removes the remains of shard directories whose deletion was interrupted. A failure to remove one is
+// only logged, since it merely wastes space.
+func (d Dir) FinishDeletions() error {
+	dirs, err := d.listSubdirs()
+	if err != nil {
+		return fmt.Errorf("the data directory cannot be read: %w", err)
+	}
+	for _, name := range dirs {
+		if !strings.HasPrefix(name, deletedPrefix+shardPrefix) {
+			continue
+		}
+		if err := d.FS.RemoveAll(filepath.Join(d.Path, name)); err != nil {
+			d.Log.Warn("cannot delete the remaining files of a removed shard", "error", err)
+		}
+	}
+	return nil
+}
+
+// RemoveTemporaryFiles removes what a killed process has left of its replacements of the node's files, and of those whose names match
+// describesData. The caller holds the directory's lock. A failure merely wastes space.
+func (d Dir) RemoveTemporaryFiles(describesData func(name string) bool) {
+	entries, _ := os.ReadDir(d.Path)
+	for _, e := range entries {
+		name, number, ok := strings.Cut(e.Name(), ".tmp-") // see config.ReplaceFile
+		if ok && strings.Trim(number, "0123456789") == "" && (IsData(name) || isAppliedFile(name) || describesData(name)) {
+			_ = os.Remove(filepath.Join(d.Path, e.Name()))
+		}
+	}
+}
+
+// listSubdirs returns the names of the subdirectories.
+func (d Dir) listSubdirs() (dirs []string, err error) {
+	names, err := d.FS.List(d.Path)
+	for _, name := range names {
+		if info, err := d.FS.Stat(filepath.Join(d.Path, name)); err == nil && info.IsDir() {
+			dirs = append(dirs, name)
+		}
+	}
+	return dirs, err
+}

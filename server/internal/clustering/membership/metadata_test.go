@@ -1,0 +1,58 @@
+package membership
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/reply"
+)
+
+// replayingStore is a cluster.DocumentStore that has one document in any version.
+type replayingStore struct {
+	document cluster.Document
+	version  atomic.Uint64
+}
+
+func (s *replayingStore) AppliedIndex() uint64 { return s.version.Load() }
+func (s *replayingStore) Clock() int64         { return 0 }
+
+func (s *replayingStore) Detached(_ *command.Command, _ int, _ [][]byte, _ int64, _ uint64, w reply.Writer) (bool, error) {
+	d := s.document
+	d.Version = s.version.Load()
+	text, err := d.Encode()
+	w.Bulk(fmt.Appendf(nil, "%d %s", d.Version, text))
+	return false, err
+}
+
+func TestViewOfAJoinedNodeNeverGoesBack(t *testing.T) {
+	const joinedAt = 3
+	self := cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: engine.FeatureLevel}
+	d, err := cluster.Found(strings.Repeat("c", 40), 1, self, 1, 3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.Version = joinedAt
+	store := &replayingStore{document: d}
+	meta, err := cluster.OpenMeta(cluster.MetaOptions{Self: self.ID, Group: struct{ cluster.MetaPort }{}, Engine: store, Client: &cluster.Client{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer meta.Close()
+	m := &Member{}
+	m.joinView.Store(cluster.NewView(&d))
+	m.Meta.Store(meta)
+	for range joinedAt + 1 {
+		replayed := store.version.Add(1)
+		if err := meta.Refresh(); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := m.View().Document.Version, max(replayed, joinedAt); got != want {
+			t.Errorf("after the replay of version %d: got version %d, want %d", replayed, got, want)
+		}
+	}
+}

@@ -1,0 +1,117 @@
+package membership
+
+import (
+	"context"
+	"maps"
+	"math"
+	"time"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/lock"
+	"github.com/larder-db/larder/server/datadir"
+	"github.com/larder-db/larder/server/internal/platform/background"
+)
+
+// A snapshot of a running member's volume has its current generation, and looks like the result of a power failure. To tell the two
+// apart, the member counts steps in its data directory while it applies entries. Its probes report the count once that is durable,
+// and their receivers save it. Only one process reports steps in a generation: the one whose start the cluster has accepted.
+
+// stepInterval is the time between two steps, and between two writes of the peers' progress.
+const stepInterval = 10 * time.Second
+
+// progressTracker is safe for concurrent use.
+type progressTracker struct {
+	mu struct {
+		lock.Leaf
+		atStart   cluster.Progress // of the data directory
+		reporting cluster.Progress // zero until this process has taken a step
+		peers     map[cluster.NodeID]cluster.Progress
+	}
+}
+
+// reset starts over with the state of a data directory.
+func (t *progressTracker) reset(s *datadir.MemberState) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mu.atStart = cluster.Progress{Generation: s.Generation, Steps: s.Steps}
+	t.mu.peers = map[cluster.NodeID]cluster.Progress{}
+	maps.Copy(t.mu.peers, s.PeerProgress)
+}
+
+// stepsIn returns the most steps that a peer can have recorded for this node in a generation, unless the volume was rolled back. There
+// is a limit only for the generation that the data directory had at the start, and only if this process does not continue that.
+func (t *progressTracker) stepsIn(generation int64) int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	continues := t.mu.reporting.Steps > 0 && t.mu.reporting.Generation == generation
+	if continues || generation != t.mu.atStart.Generation {
+		return math.MaxInt32
+	}
+	return t.mu.atStart.Steps
+}
+
+// of returns the last progress that a peer has reported.
+func (t *progressTracker) of(id cluster.NodeID) cluster.Progress {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mu.peers[id]
+}
+
+// keepOnly forgets all nodes but the members, and returns a copy of the rest.
+func (t *progressTracker) keepOnly(members map[cluster.NodeID]string) map[cluster.NodeID]cluster.Progress {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.mu.peers, func(id cluster.NodeID, _ cluster.Progress) bool { return members[id] == "" })
+	return maps.Clone(t.mu.peers)
+}
+
+func (t *progressTracker) report(p cluster.Progress) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mu.reporting = p
+}
+
+// reportedProgress implements cluster.Client.Progress.
+func (m *Member) reportedProgress() cluster.Progress {
+	m.progress.mu.Lock()
+	defer m.progress.mu.Unlock()
+	return m.progress.mu.reporting
+}
+
+// notePeerProgress implements cluster.ControlOptions.Progressed.
+func (m *Member) notePeerProgress(from cluster.NodeID, p cluster.Progress) {
+	if m.state.Load().Peers[from] == "" {
+		return
+	}
+	m.progress.mu.Lock()
+	defer m.progress.mu.Unlock()
+	m.progress.mu.peers[from] = p
+}
+
+// recordProgress takes steps and saves those of the peers, until ctx ends. The cluster must have accepted this start. An idle cluster
+// causes no writes.
+func (m *Member) recordProgress(ctx context.Context) {
+	var lastApplied uint64
+	for range background.Every(ctx, stepInterval, nil) {
+		var applied uint64
+		for _, sh := range m.node.Shards() {
+			applied += sh.Engine.AppliedIndex()
+		}
+		saved := m.state.Load()
+		peers := m.progress.keepOnly(saved.Peers)
+		hasAdvanced := applied != lastApplied && len(saved.Peers) > 0
+		if !hasAdvanced && maps.Equal(peers, saved.PeerProgress) {
+			continue
+		}
+		isSaved := m.updateState(func(s *datadir.MemberState) {
+			s.PeerProgress = peers
+			if hasAdvanced {
+				s.Steps++
+			}
+		})
+		if isSaved && hasAdvanced {
+			lastApplied, saved = applied, m.state.Load()
+			m.progress.report(cluster.Progress{Generation: saved.Generation, Steps: saved.Steps})
+		}
+	}
+}

@@ -1,0 +1,141 @@
+package settings
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/datadir"
+)
+
+// metadata is the part of a Cluster that a node without changes uses.
+type metadata struct {
+	Cluster
+	policy string
+}
+
+func (m *metadata) CatchUp(context.Context) bool { return true }
+
+func (m *metadata) View() *cluster.View {
+	return &cluster.View{Level: cluster.SettingsLevel, Document: &cluster.Document{Settings: map[string]string{"maxmemory-policy": m.policy}}}
+}
+
+func TestOldCheckpointDoesNotUndoAChange(t *testing.T) {
+	dir := t.TempDir()
+	c, _, err := config.Load(config.Options{Args: []string{"--dir", dir}, Memory: 1 << 30})
+	if err != nil {
+		t.Fatal(err)
+	}
+	applied, err := datadir.OpenApplied(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := applied.Update(func(f *datadir.AppliedFiles) {
+		f.Directives, f.InForce = c.Declared().Shared(), map[string]string{"maxmemory-policy": "volatile-ttl"}
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if err := Preload(c, applied.Load(), true); err != nil {
+		t.Fatal(err)
+	}
+	meta := &metadata{policy: "allkeys-random"}
+	m := New(c, meta, applied, slog.New(slog.DiscardHandler))
+	m.Start(t.Context(), false, false)
+	if got := c.Load().Text("maxmemory-policy"); got != "volatile-ttl" {
+		t.Errorf("without a leader, the policy is %s, want volatile-ttl", got)
+	}
+	meta.policy = "allkeys-lfu"
+	m.catchUp(t.Context())
+	if got := c.Load().Text("maxmemory-policy"); got != meta.policy {
+		t.Errorf("with a leader, the policy is %s, want %s", got, meta.policy)
+	}
+}
+
+// storingMetadata is a Cluster that commits each change at once.
+type storingMetadata struct {
+	Cluster
+	document cluster.Document
+}
+
+func (m *storingMetadata) Directives() []cluster.Directive          { return nil }
+func (m *storingMetadata) SpreadSettings(context.Context, [][]byte) {}
+
+func (m *storingMetadata) OthersDirectives(context.Context) ([][]cluster.Directive, error) {
+	return nil, nil
+}
+
+func (m *storingMetadata) View() *cluster.View {
+	return &cluster.View{Level: cluster.SettingsLevel, Document: &m.document}
+}
+
+func (m *storingMetadata) ChangeSettings(_ context.Context, o cluster.ChangeSettings) error {
+	maps.Copy(m.document.Settings, o.Values)
+	return nil
+}
+
+// TestOmittedDirectives starts a node with each of several values of a directive. "-" omits it, and "set" begins a CONFIG SET.
+func TestOmittedDirectives(t *testing.T) {
+	for _, c := range []struct {
+		name, directive string
+		nodes           int
+		steps           []string
+		want            string
+		warns           bool // in the last step
+	}{
+		{name: "missing", directive: "backup-to", nodes: 3, steps: []string{"/a", "-", "-"}, want: "/a", warns: true},
+		{name: "missing on a single node", directive: "backup-to", nodes: 1, steps: []string{"/a", "-"}, want: ""},
+		{name: "empty in the file", directive: "backup-to", nodes: 3, steps: []string{"/a", "-", `""`}, want: ""},
+		{name: "outdated one returns", directive: "backup-interval", nodes: 3, steps: []string{"1", "set 2", "-", "1"}, want: "2"},
+		{name: "reset", directive: "overflow", nodes: 3, steps: []string{"no", "-", "set yes", "-"}, want: "yes"},
+		{name: "reset and added again", directive: "overflow", nodes: 3, steps: []string{"no", "-", "set yes", "no"}, want: "no"},
+		{name: "default added", directive: "overflow", nodes: 3, steps: []string{"-", "set no", "yes"}, want: "yes"},
+		{name: "default unchanged", directive: "overflow", nodes: 3, steps: []string{"yes", "set no", "yes"}, want: "no"},
+		{name: "durability returns", directive: "appendfsync", nodes: 3, steps: []string{"everysec", "-"}, want: "always"},
+	} {
+		dir := t.TempDir()
+		if err := datadir.MarkNothingApplied(dir); err != nil {
+			t.Fatal(err)
+		}
+		applied, err := datadir.OpenApplied(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		meta := &storingMetadata{document: cluster.Document{Nodes: make([]cluster.Node, c.nodes), Settings: map[string]string{}}}
+		var m *Manager
+		var log strings.Builder
+		var preloaded string
+		for _, step := range c.steps {
+			log.Reset()
+			if value, isSet := strings.CutPrefix(step, "set "); isSet {
+				if err := m.Set([]config.Pair{{Name: c.directive, Value: value}}, true); err != nil {
+					t.Fatal(err)
+				}
+				continue
+			}
+			text := c.directive + " " + step
+			if step == "-" {
+				text = ""
+			}
+			loaded, _, err := config.Load(config.Options{Args: []string{"-"}, Stdin: strings.NewReader(text), Memory: 1 << 30})
+			if err == nil {
+				err = Preload(loaded, applied.Load(), c.nodes > 1)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			preloaded = loaded.Load().Text(c.directive)
+			m = New(loaded, meta, applied, slog.New(slog.NewTextHandler(&log, nil)))
+			m.Start(t.Context(), false, true)
+		}
+		if got := m.config.Load().Text(c.directive); got != c.want || preloaded != c.want {
+			t.Errorf("%s: %s is %q, and %q before the data is open; want %q", c.name, c.directive, got, preloaded, c.want)
+		}
+		if got := strings.Contains(log.String(), "CONFIG SET"); got != c.warns {
+			t.Errorf("%s: the log is %q, want a warning: %t", c.name, log.String(), c.warns)
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package commands
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/engine/value"
+	"github.com/larder-db/larder/server/config"
+	"github.com/larder-db/larder/server/internal/observe/stats"
+	"github.com/larder-db/larder/server/node"
+	"github.com/larder-db/larder/server/resp"
+	"github.com/larder-db/larder/server/session"
+)
+
+var databaseRows = []session.Row{
+	{Name: "DB.CONFIG", Arity: -2, Flags: adminFlags | command.NoMulti, Group: "server", Since: "0.5.0",
+		Summary: "Returns or changes the size limit, the eviction policy, the redelivery and the backups of a database.", Run: dbConfig},
+}
+
+// dbConfig implements DB.CONFIG index [MAXBYTES size] [POLICY name] [REDELIVER yes|no|default] [BACKUP yes|no].
+func dbConfig(c session.Client, args [][]byte, w *resp.Writer) {
+	h := c.Host()
+	index, ok := value.ParseInt(args[1])
+	switch {
+	case !ok:
+		w.Error("ERR value is not an integer or out of range")
+		return
+	case index < 0 || index >= int64(h.Config.Load().Databases) || index > 0 && h.Node.Clustered:
+		w.Error("ERR DB index is out of range")
+		return
+	case len(args) == 2:
+		replyDatabaseConfig(h.Node, int(index), w)
+		return
+	}
+	var options []string
+	for _, a := range args[2:] {
+		options = append(options, string(a))
+	}
+	settings, err := config.ParseDatabaseSettings(options)
+	if err != nil {
+		w.Error("ERR " + err.Error())
+		return
+	}
+	if settings.NoBackup != nil {
+		configureWithBackup(c, args, int(index), settings, w)
+		return
+	}
+	c.Work(func() { err = h.Node.ConfigureDatabase(context.Background(), int(index), settings) }, func(w *resp.Writer) { replyConfigured(w, err) })
+}
+
+// configureWithBackup implements a DB.CONFIG that has the option BACKUP, and so waits for a move of the database.
+func configureWithBackup(c session.Client, args [][]byte, db int, settings config.DatabaseSettings, w *resp.Writer) {
+	n, gone := c.Host().Node, c.Gone()
+	if *settings.NoBackup && n.Clustered {
+		w.Error("ERR BACKUP no would omit the only database of cluster mode: remove backup-to instead")
+		return
+	}
+	c.Coordinate(args, func(_ [][]byte, w *resp.Writer) {
+		err := n.ConfigureDatabase(context.Background(), db, settings)
+		if err == nil {
+			err = n.AwaitBackupSetting(db, gone)
+		}
+		replyConfigured(w, err)
+	})
+}
+
+func replyConfigured(w *resp.Writer, err error) {
+	if err != nil {
+		w.Error("ERR " + err.Error())
+	} else {
+		w.Simple(reply.OK)
+	}
+}
+
+// replyDatabaseConfig writes the settings of a database. It omits the options that have their defaults.
+func replyDatabaseConfig(n *node.Node, db int, w *resp.Writer) {
+	d, _ := cluster.FindDatabase(n.Databases(), db)
+	fields := [][2]string{{"policy", cmp.Or(d.Policy, config.DefaultPolicyName)}}
+	if d.Redeliver {
+		fields = append(fields, [2]string{"redeliver", "yes"})
+	} else if d.NoRedelivery {
+		fields = append(fields, [2]string{"redeliver", "no"})
+	}
+	switch isPending := n.IsBackupSettingPending(db); {
+	case isPending && d.NoBackup:
+		fields = append(fields, [2]string{"backup", "no (pending)"})
+	case isPending:
+		fields = append(fields, [2]string{"backup", "yes (pending)"})
+	case d.NoBackup:
+		fields = append(fields, [2]string{"backup", "no"})
+	}
+	w.Map(1 + len(fields))
+	w.BulkString("maxbytes")
+	w.Int(d.MaxBytes)
+	for _, field := range fields {
+		w.BulkString(field[0])
+		w.BulkString(field[1])
+	}
+}
+
+// infoDatabaseStats writes a line for each database that has keys, settings or traffic.
+func infoDatabaseStats(f *infoSnapshot, b *infoText) {
+	n := f.host.Node
+	configs, flag := n.Databases(), map[bool]int{true: 1}
+	for db, u := range n.DatabaseUsage() {
+		c, configured := cluster.FindDatabase(configs, db)
+		lookups, evicted, expired := f.loops.Lookups[db], n.EvictedIn[db].Load(), n.ExpiredIn[db].Load()
+		if !configured && u.Keys+u.Bytes+evicted+expired == 0 && lookups == (stats.Lookups{}) {
+			continue
+		}
+		line := fmt.Sprintf("keys=%d,bytes=%d,estimated=%d,max_bytes=%d,full=%d,policy=%s,hits=%d,misses=%d,evicted_keys=%d,expired_keys=%d",
+			u.Keys, u.Bytes, flag[u.Estimated], u.Limit, flag[u.Full], cmp.Or(c.Policy, f.config.MaxMemoryPolicy.String()),
+			lookups.Hits, lookups.Misses, evicted, expired)
+		if c.Redeliver {
+			line += ",redeliver=1"
+		} else if c.NoRedelivery {
+			line += ",redeliver=0"
+		}
+		if c.NoBackup {
+			line += ",backup=0"
+		}
+		b.text(fmt.Sprint("dbstat_", db), line)
+	}
+}

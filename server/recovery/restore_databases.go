@@ -1,0 +1,88 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+
+	"github.com/larder-db/larder/backup"
+	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/engine/value/rdb"
+	"github.com/larder-db/larder/server/config"
+)
+
+// Single databases are restored into an RDB file, which larder restore then imports into a running cluster. That takes the first
+// three steps of a restore, for all shards: scripts, MOVE and SWAPDB make a database depend on the others of its shard, and only
+// the logs show where it was at the target.
+
+// Extraction is the result of ExtractDatabases.
+type Extraction struct {
+	// Feeds has the change feeds of the databases. The file has their streams as ordinary keys, but not their definitions.
+	Feeds []keyspace.FeedDefinition
+}
+
+// ExtractDatabases writes the keys and the search indexes that some databases have at a plan's target to an RDB file. It fails if the
+// backups omit one of them. The configured data directory must be empty, and is of no further use afterwards.
+func ExtractDatabases(ctx context.Context, c *config.Config, p *backup.Plan, databases cluster.DatabaseSet, to io.Writer, log *slog.Logger) (*Extraction, error) {
+	x := &extractJob{databases: databases, file: rdb.NewFileWriter(to, rdb.TimedVersion)}
+	if err := Restore(ctx, c, RestoreOptions{Plan: p, Out: io.Discard, extract: x}, log); err != nil {
+		return nil, err
+	}
+	return &x.result, x.file.Close()
+}
+
+// extractJob is the state of one call of ExtractDatabases.
+type extractJob struct {
+	databases cluster.DatabaseSet
+	file      *rdb.FileWriter
+	result    Extraction
+}
+
+// run writes the databases from the stores of a restore, whose slots have the owners that d names.
+func (x *extractJob) run(ctx context.Context, r *restoreJob, d *cluster.Document) error {
+	if omitted := d.OmittedDatabases().Intersect(x.databases); !omitted.IsZero() {
+		return errors.New(backup.DescribeOmitted(omitted))
+	}
+	for i := range r.plan.Shards {
+		s := &r.plan.Shards[i]
+		shard := d.Shard(s.State.ID)
+		held := d.DatabasesOn(shard).Intersect(x.databases)
+		if held.IsZero() {
+			continue
+		}
+		err := r.withEngine(s, func(e *engine.Engine) error {
+			if _, err := r.clearSourcePosition(e); err != nil {
+				return err
+			}
+			if err := r.postponeExpiries(ctx, e, shard.ID); err != nil {
+				return err
+			}
+			return x.writeShard(ctx, e.Keys(), held)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeShard writes one shard's part of some databases. A database's definitions are taken from the owner of its first slot.
+func (x *extractJob) writeShard(ctx context.Context, keys *keyspace.Keyspace, databases cluster.DatabaseSet) error {
+	hasDefinitions := func(db int) bool { return databases.Has(db) && keys.SlotsOf(db).State(0) == keyspace.Owned }
+	feeds := slices.Clone(keys.Feeds().Definitions())
+	x.result.Feeds = append(x.result.Feeds, slices.DeleteFunc(feeds, func(f keyspace.FeedDefinition) bool { return !hasDefinitions(f.DB) })...)
+	if hasDefinitions(keyspace.IndexedDB) {
+		for _, index := range keys.Indexes() {
+			if err := x.file.Index(index.Spec); err != nil {
+				return fmt.Errorf("search index %q: %w", index.Name, err)
+			}
+		}
+	}
+	return command.SaveDatabases(keys, databases, x.file, ctx.Err)
+}

@@ -2,63 +2,53 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
+	"github.com/larder-db/larder/internal/httpserver"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/internal/access/admin"
 	"github.com/larder-db/larder/server/internal/observe/metrics"
 	"github.com/larder-db/larder/server/node"
 )
 
 // listenMetrics serves /metrics, /livez and /readyz on the metrics port of each bind address.
 func (srv *Server) listenMetrics(v *config.Values) (err error) {
-	srv.metrics, err = srv.serveMetricsPort(v, metrics.Handler(srv.metricsSource()), &srv.running)
+	srv.metrics, err = srv.serveMetricsPort(v, metrics.Handler(srv.metricsSource()))
 	return err
 }
 
 // openNode opens the node. While that waits for the upgrade of other nodes, the metrics port answers health checks.
 func (srv *Server) openNode(ctx context.Context, o node.Options) (*node.Node, error) {
-	var api *http.Server
-	var serving sync.WaitGroup
+	var api *httpserver.Server
 	o.OnWait = func(reason string) (err error) {
-		api, err = srv.serveMetricsPort(srv.host.Config.Load(), metrics.WaitingHandler(reason), &serving)
+		api, err = srv.serveMetricsPort(srv.host.Config.Load(), metrics.WaitingHandler(reason))
 		return err
 	}
 	n, err := node.OpenWith(ctx, srv.host.Config, srv.host.Log, srv.fatal, o)
-	if api != nil {
-		_ = api.Close() // only closes sockets
-		serving.Wait()
-	}
+	api.Close()
+	api.Wait()
 	return n, err
 }
 
 // serveMetricsPort returns nil if there is no such port. Otherwise the caller must close the result, even after an error.
-func (srv *Server) serveMetricsPort(v *config.Values, handler http.Handler, running *sync.WaitGroup) (*http.Server, error) {
+func (srv *Server) serveMetricsPort(v *config.Values, handler http.Handler) (*httpserver.Server, error) {
 	if v.MetricsPort == 0 {
 		return nil, nil
 	}
-	api := &http.Server{
+	api := httpserver.New(&http.Server{
 		Handler:     handler,
 		ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 16 << 10,
-	}
-	admin.LimitConnections(api, node.WebFiles/4)
+	}, node.WebFiles/4)
 	return api, listenOnEach(v.Bind, v.MetricsPort, func(network, address string) (net.Addr, error) {
 		listener, err := srv.listenHTTP(network, address)
 		if err != nil {
 			return nil, err
 		}
-		running.Go(func() {
-			if err := api.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-				srv.host.Log.Error("the metrics listener failed", "error", err)
-			}
-		})
+		api.Start(listener, func(err error) { srv.host.Log.Error("the metrics listener failed", "error", err) })
 		return listener.Addr(), nil
 	}, func(address string, err error) {
 		srv.host.Log.Debug("not serving metrics on an optional address", "addr", address, "error", err)

@@ -35,7 +35,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
 	"strings"
 	"sync"
@@ -47,6 +46,7 @@ import (
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/embedded"
+	"github.com/larder-db/larder/internal/httpserver"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
@@ -73,7 +73,7 @@ type Server struct {
 	process   *commands.Process
 	search    *searchcommands.Service // nil until the server listens
 	addrs     []net.Addr
-	metrics   *http.Server                    // nil if disabled
+	metrics   *httpserver.Server              // nil if disabled
 	audit     *audit.Log                      // nil if disabled
 	console   atomic.Pointer[console.Console] // nil if disabled
 
@@ -513,9 +513,7 @@ func (srv *Server) close(ctx context.Context, save bool) error {
 	srv.serving.Store(false)
 	srv.closeConsole()
 	srv.host.Tokens.Close() // before the workers, which may wait for keys
-	if srv.metrics != nil {
-		_ = srv.metrics.Close() // only closes connections
-	}
+	srv.metrics.Close()
 	if srv.cancelBackground != nil {
 		srv.cancelBackground()
 	}
@@ -538,6 +536,7 @@ func (srv *Server) close(ctx context.Context, save bool) error {
 		srv.search.Close()
 	}
 	err = errors.Join(err, srv.host.Node.Close(ctx, save))
+	srv.metrics.Wait()
 	srv.closeAudit()
 	if srv.stopWatchdog != nil { // last, because the shutdown can deadlock too
 		srv.stopWatchdog()

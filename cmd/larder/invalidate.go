@@ -8,15 +8,18 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/larder-db/larder/cmd/internal/invalidate"
+	"github.com/larder-db/larder/internal/httpserver"
 )
 
 // metricsTimeout limits each request to the metrics port of larder invalidate.
 const metricsTimeout = 10 * time.Second
+
+// maxMetricsConns limits the connections to that port.
+const maxMetricsConns = 8
 
 type invalidateCmd struct {
 	Source      string   `arg:"" optional:"" env:"LARDER_INVALIDATE_FROM" help:"The database: postgres://user@host:port/database. PGPASSWORD, PGSSLMODE and the other variables of psql complete it."`
@@ -51,11 +54,12 @@ func (c *invalidateCmd) Run() error {
 		if err != nil {
 			return exitError{fmt.Errorf("--metrics: %w", err), exitRefused}
 		}
-		server := &http.Server{Handler: follower.Handler(), ReadTimeout: metricsTimeout, WriteTimeout: metricsTimeout, MaxHeaderBytes: 16 << 10}
-		var serving sync.WaitGroup
-		serving.Go(func() { _ = server.Serve(listener) }) // Close ends it
-		defer serving.Wait()
-		defer func() { _ = server.Close() }()
+		server := httpserver.New(&http.Server{
+			Handler: follower.Handler(), ReadTimeout: metricsTimeout, WriteTimeout: metricsTimeout, MaxHeaderBytes: 16 << 10,
+		}, maxMetricsConns)
+		server.Start(listener, func(err error) { slog.Error("the metrics listener failed", "error", err) })
+		defer server.Wait()
+		defer server.Close()
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -15,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/httpserver"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
@@ -34,7 +34,7 @@ type Member struct {
 	*membership.Member
 
 	node      *Node
-	control   *http.Server
+	control   *httpserver.Server
 	admin     admin.Server
 	metaShard atomic.Pointer[Shard] // this node's replica of the meta group
 	agent     *cluster.Agent
@@ -132,12 +132,12 @@ func (m *Member) serveControl() {
 	o.Deliveries = n.deliveries.outbox.Answer
 	o.Clocks, o.Traffic = n.services.clock, n.reportTraffic
 	o.Machine, o.MergeEvents = process.Machine(), n.services.events.Merge
-	m.control = &http.Server{Handler: cluster.Control(o), ConnContext: membership.ControlContext, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
-	on := m.Endpoint.Serve(peer.Service{Kind: peer.Control})
-	m.running.Go(func() {
-		if err := m.control.Serve(on); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
-			m.node.log.Error("the control API has stopped", "error", err)
-		}
+	m.control = httpserver.New(&http.Server{
+		Handler: cluster.Control(o), ConnContext: membership.ControlContext,
+		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
+	}, httpserver.Unlimited)
+	m.control.Start(m.Endpoint.Serve(peer.Service{Kind: peer.Control}), func(err error) {
+		n.log.Error("the control API has stopped", "error", err)
 	})
 }
 
@@ -343,9 +343,7 @@ func (m *Member) close() {
 	if meta := m.Meta.Load(); meta != nil {
 		meta.Close()
 	}
-	if m.control != nil {
-		_ = m.control.Close() // only closes connections
-	}
+	m.control.Close()
 	m.admin.Close()
 	m.Following.Wait()
 	m.recovery.Wait()
@@ -353,8 +351,11 @@ func (m *Member) close() {
 	m.CloseClient()
 }
 
-// closeEndpoint closes the cluster port. It is called last, after all Raft groups are closed.
+// closeEndpoint closes the cluster port, and waits for the handlers of the HTTP servers. It is called last, after all Raft groups
+// are closed, because handlers may wait for those.
 func (m *Member) closeEndpoint() error {
+	defer m.admin.Wait()
+	defer m.control.Wait()
 	if m.Endpoint == nil {
 		return nil
 	}

@@ -1,5 +1,5 @@
-// Package admin serves the admin API and the web console on admin-port and tls-admin-port. It owns the listeners, the
-// token file and the limit on connections. The routes are in packages cluster and console.
+// Package admin serves the admin API and the web console on admin-port and tls-admin-port. It owns the listeners and the
+// token file. The routes are in packages cluster and console.
 package admin
 
 import (
@@ -8,13 +8,14 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log"
 	"log/slog"
 	"net"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/httpserver"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
 )
@@ -27,10 +28,9 @@ type Server struct {
 	MaxConns int    // of both ports together
 	Address  string // of admin-port, or ""; Open clears it if the default port is unavailable
 
-	plain     *http.Server       // nil if admin-port is closed
-	secure    *http.Server       // nil without tls-admin-port
+	plain     *httpserver.Server // nil if admin-port is closed
+	secure    *httpserver.Server // nil without tls-admin-port
 	tokenFile *cluster.TokenFile // nil if there is none
-	running   sync.WaitGroup
 }
 
 // Open prepares the admin API and the console, and serves them on admin-port. It sets o.Access itself.
@@ -52,11 +52,10 @@ func (s *Server) Open(v *config.Values, o cluster.AdminOptions) error {
 		maxConns /= 2 // separate limits, so that remote clients cannot lock local tools out
 	}
 	if v.TLS.AdminPort != 0 {
-		s.secure = newHTTPServer(handler, maxConns)
-		s.secure.ErrorLog = slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug) // anyone can fail a handshake
+		s.secure = newHTTPServer(handler, maxConns, slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug)) // anyone can fail a handshake
 	}
 	if plain != nil {
-		s.plain = newHTTPServer(handler, maxConns)
+		s.plain = newHTTPServer(handler, maxConns, nil)
 		s.serve(s.plain, plain, "http://"+s.Address+"/")
 	}
 	return nil
@@ -93,19 +92,16 @@ func (s *Server) ServeTLS(on net.Listener, c *tls.Config) {
 	s.serve(s.secure, tls.NewListener(on, c), "https://"+on.Addr().String()+"/")
 }
 
-func newHTTPServer(handler http.Handler, maxConns int) *http.Server {
-	s := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10}
-	LimitConnections(s, maxConns)
-	return s
+func newHTTPServer(handler http.Handler, maxConns int, errorLog *log.Logger) *httpserver.Server {
+	return httpserver.New(&http.Server{
+		Handler: handler, ErrorLog: errorLog,
+		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
+	}, maxConns)
 }
 
-func (s *Server) serve(api *http.Server, on net.Listener, url string) {
+func (s *Server) serve(api *httpserver.Server, on net.Listener, url string) {
 	s.Log.Info("serving the web console", "url", url)
-	s.running.Go(func() {
-		if err := api.Serve(on); !errors.Is(err, http.ErrServerClosed) {
-			s.Log.Error("the admin API has stopped", "error", err)
-		}
-	})
+	api.Start(on, func(err error) { s.Log.Error("the admin API has stopped", "error", err) })
 }
 
 func isLoopback(host string) bool {
@@ -115,13 +111,15 @@ func isLoopback(host string) bool {
 
 // Close closes the ports and their connections. It may be called even if Open has failed or was not called.
 func (s *Server) Close() {
-	for _, api := range []*http.Server{s.plain, s.secure} {
-		if api != nil {
-			_ = api.Close() // only closes connections
-		}
-	}
+	s.plain.Close()
+	s.secure.Close()
 	if s.tokenFile != nil {
 		_ = s.tokenFile.Remove() // a leftover token is no longer valid
 	}
-	s.running.Wait()
+}
+
+// Wait waits for the requests that Close has cancelled.
+func (s *Server) Wait() {
+	s.plain.Wait()
+	s.secure.Wait()
 }

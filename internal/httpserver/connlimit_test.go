@@ -1,10 +1,9 @@
-package admin
+package httpserver
 
 import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"testing"
 )
 
@@ -13,18 +12,23 @@ func TestIdleConnectionsAreDisplaced(t *testing.T) {
 	t.Parallel()
 	const limit = 4
 	slow, begun := make(chan struct{}), make(chan struct{})
-	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/slow" {
 			close(begun)
 			<-slow
 		}
 		_, _ = io.WriteString(w, "served")
-	}))
-	LimitConnections(s.Config, limit)
-	s.Start()
+	})
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := New(&http.Server{Handler: handler}, limit)
+	s.Start(listener, func(err error) { t.Error(err) })
+	defer s.Wait()
 	defer s.Close()
 	get := func(path string) string {
-		response, err := http.Get(s.URL + path)
+		response, err := http.Get("http://" + listener.Addr().String() + path)
 		if err != nil {
 			return err.Error()
 		}
@@ -40,7 +44,7 @@ func TestIdleConnectionsAreDisplaced(t *testing.T) {
 	<-begun
 	var idle []net.Conn
 	for range 5 * limit {
-		c, err := net.Dial("tcp", s.Listener.Addr().String())
+		c, err := net.Dial("tcp", listener.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}

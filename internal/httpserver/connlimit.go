@@ -1,4 +1,4 @@
-package admin
+package httpserver
 
 import (
 	"crypto/tls"
@@ -22,17 +22,14 @@ type trackedConn struct {
 	since uint64 // connLimiter.sequence at its last state change
 }
 
-// LimitConnections limits the connections of an HTTP server. It must be called before the server starts serving.
-func LimitConnections(api *http.Server, limit int) {
-	v := &connLimiter{limit: limit, open: map[net.Conn]trackedConn{}}
-	api.ConnState = func(c net.Conn, state http.ConnState) {
-		victim := v.track(c, state)
-		if t, ok := victim.(*tls.Conn); ok {
-			victim = t.NetConn() // closing TLS writes an alert, which may block the accepting goroutine
-		}
-		if victim != nil {
-			_ = victim.Close()
-		}
+// enforce records a connection's new state, and closes a connection if the limit is exceeded.
+func (v *connLimiter) enforce(c net.Conn, state http.ConnState) {
+	victim := v.track(c, state)
+	if t, ok := victim.(*tls.Conn); ok {
+		victim = t.NetConn() // closing TLS writes an alert, which may block the accepting goroutine
+	}
+	if victim != nil {
+		_ = victim.Close()
 	}
 }
 

@@ -35,12 +35,51 @@ func (g *Group) needsSecondCopy() bool {
 	return !hasOtherVoter && g.opts.IsReplicated != nil && g.opts.IsReplicated()
 }
 
-// awaitSecondCopy is called before the leader applies its own proposals, which end with the given entry.
-func (g *Group) awaitSecondCopy(l *raft.Log, stop <-chan struct{}) {
-	s := g.followers
-	if !g.needsSecondCopy() || !s.expectsCopy(l) {
+// presumeLearnersKeepUp is called after an election. Without it, the first entries of a term would be on one disk.
+func (g *Group) presumeLearnersKeepUp() {
+	term, leads := g.electedTerm()
+	if !leads {
 		return
 	}
+	for _, s := range g.latestConfiguration().Servers {
+		if s.Suffrage != raft.Voter {
+			g.followers.get(s.ID).updateInTerm(term, func(p *progress) { p.keepsUp = true })
+		}
+	}
+}
+
+// awaitSecondCopy is called before the leader applies its own proposals, which end with the given entry.
+func (g *Group) awaitSecondCopy(l *raft.Log, stop <-chan struct{}) {
+	if !g.needsSecondCopy() {
+		return
+	}
+	s := g.followers
+	if s.expectsCopy(l) {
+		s.awaitCopy(l, stop)
+	}
+	g.logCopies(l.Term)
+}
+
+// logCopies logs when writes begin and cease to be acknowledged from one disk.
+func (g *Group) logCopies(term uint64) {
+	s := g.followers
+	list := s.list()
+	if len(list) == 0 {
+		return
+	}
+	onOneDisk := !slices.ContainsFunc(list, func(f *follower) bool { return f.progressIn(term).keepsUp })
+	if s.onOneDisk.Swap(onOneDisk) == onOneDisk {
+		return
+	}
+	if onOneDisk {
+		g.opts.Logger.Warn("writes are on one disk until another replica of the shard keeps up", "shard", g.opts.Group)
+	} else {
+		g.opts.Logger.Info("writes wait for a second disk again", "shard", g.opts.Group)
+	}
+}
+
+// awaitCopy waits until expectsCopy is false. After maxSecondCopyWait, no follower counts as keeping up.
+func (s *followerSet) awaitCopy(l *raft.Log, stop <-chan struct{}) {
 	timer := time.NewTimer(maxSecondCopyWait)
 	defer timer.Stop()
 	for s.expectsCopy(l) {

@@ -1,8 +1,12 @@
 package raftfsm
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,6 +23,14 @@ func voterAndLearner(t *testing.T, sync time.Duration, isReplicated bool) (net *
 	time.Sleep(time.Second)
 	byNode[others[0]].syncTime.Store(int64(sync))
 	return net, byNode[leader], byNode[others[0]]
+}
+
+// restartVoter reopens the voter, whose transport has lost its route to the learner when it was closed.
+func restartVoter(voter, learner *diskVoter, log io.Writer) {
+	voter.close()
+	voter.opts.Logger = slog.New(slog.NewTextHandler(log, nil))
+	voter.transport.Connect(learner.transport.LocalAddr(), learner.transport.InmemTransport)
+	voter.open().ready()
 }
 
 // wantTwoCopies checks that writes are on the learner's disk at their reply, and wait for nothing else.
@@ -65,6 +77,38 @@ func TestOnlyVoterWaitsForASecondCopy(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A voter has no acknowledgement of its new term yet when it restarts.
+func TestFirstWriteOfATermWaitsForASecondCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, voter, learner := voterAndLearner(t, 50*time.Millisecond, true)
+		restartVoter(voter, learner, io.Discard)
+		voter.timeWrite(t, "restarted")
+		if !learner.hasSynced(t, "restarted") {
+			t.Error("the first write after a restart is on one disk")
+		}
+	})
+}
+
+func TestWritesOnOneDiskAreLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net, voter, learner := voterAndLearner(t, time.Millisecond, true)
+		var logged bytes.Buffer
+		restartVoter(voter, learner, &logged)
+		net.isolate(learner.transport.LocalAddr())
+		voter.timeWrite(t, "alone")
+		voter.timeWrite(t, "still alone")
+		net.heal()
+		time.Sleep(20 * time.Second)
+		wantTwoCopies(t, voter, learner, "after")
+		voter.close()
+		for _, message := range []string{"writes are on one disk", "writes wait for a second disk again"} {
+			if got := strings.Count(logged.String(), message); got != 1 {
+				t.Errorf("%q was logged %d times, want once", message, got)
+			}
+		}
+	})
 }
 
 func TestSecondCopyIsNotPausedDuringAJoin(t *testing.T) {

@@ -27,6 +27,7 @@ type followerSet struct {
 
 	members      atomic.Pointer[[]*follower] // replaced under mu, never modified
 	noPauseUntil atomic.Int64                // uptime until which spare followers are sent entries without a pause
+	onOneDisk    atomic.Bool                 // the last state that logCopies has logged
 
 	mu struct {
 		lock.Leaf

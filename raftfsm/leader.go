@@ -131,6 +131,7 @@ func (g *Group) watchLeadership(changes <-chan bool) {
 			g.readClient.leaderMayHaveChanged()
 			lost = lost || !leads
 			if leads {
+				g.presumeLearnersKeepUp()
 				g.logElection(g.endLoss())
 			}
 		case <-electionDone:

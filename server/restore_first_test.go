@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/larder-db/larder/backup/buckettest"
 )
 
 // TestRestoreFrom checks that a server with restore-from starts with the backup's data, and fails rather than starting empty or half
@@ -63,4 +65,29 @@ func TestRestoreFrom(t *testing.T) {
 		t.Fatal(err)
 	}
 	start(t, directives...).dial().Must("GET later", "$4\r\ndata\r\n")
+}
+
+// A start that is refused because of backups names restore-from as its remedy, and must leave nothing that prevents a restore.
+func TestRestoreAfterARefusedStart(t *testing.T) {
+	t.Parallel()
+	const format = "format1"
+	location := filepath.Join(t.TempDir(), "place")
+	if err := os.CopyFS(location, os.DirFS(filepath.Join("..", "backup", "testdata", format))); err != nil {
+		t.Fatal(err)
+	}
+	refusedDir := func() string {
+		dir := t.TempDir()
+		if _, err := tryStart(t, "dir "+dir, "backup-to "+location); err == nil || !strings.Contains(err.Error(), "set restore-from") {
+			t.Fatalf("got %v, want an error that names restore-from", err)
+		}
+		return dir
+	}
+	s := start(t, "dir "+refusedDir(), "restore-from "+location, "enable-debug-command yes")
+	s.dial().Must("DEBUG DIGEST", "+"+keptBackups[format]+"\r\n")
+
+	dir := refusedDir()
+	if err := restore(t, buckettest.Of(kept(t, format)), dir); err != nil {
+		t.Fatal(err)
+	}
+	holds(t, dir, keptBackups[format])
 }

@@ -81,7 +81,7 @@ var layers = []layer{
 	{dir: "server/internal/access/admin", imports: []string{"server/config", "cluster", "raftfsm/peer"}},
 	{dir: "server/internal/limits/memory", imports: shardComponent("server/internal/limits/eviction", "search")},
 	{dir: "server/internal/limits/eviction", imports: shardComponent("server/internal/limits/diskspace")},
-	{dir: "server/internal/clustering/clock", imports: shardComponent("server/internal/platform/process")},
+	{dir: "server/internal/clustering/clock", imports: shardComponent("server/datadir")},
 	{dir: "server/internal/limits/diskspace", imports: shardComponent("server/datadir", "aof")},
 	{dir: "server/internal/limits/writepace", imports: []string{"server/internal/limits/governor", "server/internal/platform/background", "server/internal/platform/process", "engine/store"}},
 	{dir: "server/internal/forwarding/redelivery", imports: shardComponent()},

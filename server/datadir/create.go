@@ -139,7 +139,15 @@ func Empty(dir string) error {
 	return errors.Join(os.Remove(filepath.Join(dir, IdentityFile)), config.SyncFolder(dir))
 }
 
+// BootTimeFile begins the names of the files in which the clock's monitor records the machine's boots.
+const BootTimeFile = "boot-time"
+
 // IsStartFile reports whether a starting node creates the named file before it has any data.
 func IsStartFile(name string) bool {
-	return name == lockFile || name == cluster.TokenFileName || strings.HasPrefix(name, IdentityFile+".") // a temporary node.json
+	switch name {
+	case lockFile, ReserveName, cluster.TokenFileName:
+		return true
+	}
+	isTemporaryIdentity := strings.HasPrefix(name, IdentityFile+".")
+	return isTemporaryIdentity || strings.HasPrefix(name, BootTimeFile)
 }

@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -34,4 +35,19 @@ func (d Dir) Reset(describesData func(name string) bool) error {
 		return err
 	}
 	return errors.Join(os.Remove(filepath.Join(d.Path, IdentityFile)), config.SyncFolder(d.Path))
+}
+
+// RemoveEmptyLog deletes the log and raft.db of a node that has stopped before it had an identity or a store, so that a backup can be
+// restored into its directory. The caller holds the directory's lock, and has closed the log, which has no entries.
+func (d Dir) RemoveEmptyLog() error {
+	if _, known, err := LoadIdentity(d.Path); known || err != nil {
+		return nil
+	}
+	if shards, err := d.ShardIDs(); len(shards) > 0 || err != nil {
+		return nil
+	}
+	if _, err := d.FS.Stat(filepath.Join(d.Path, MetaName)); !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return errors.Join(d.FS.RemoveAll(LogPath(d.FS, d.Path)), os.RemoveAll(filepath.Join(d.Path, stableName)))
 }

@@ -459,7 +459,11 @@ func (n *Node) Close(ctx context.Context, save bool) (err error) {
 	if err == nil {
 		err = n.abandonImport()
 	}
+	hasEmptyLog := n.Member != nil && n.AOF != nil && len(n.AOF.Shards()) == 0
 	err = errors.Join(err, n.closeFiles())
+	if hasEmptyLog {
+		err = errors.Join(err, n.dir().RemoveEmptyLog())
+	}
 	if n.data.lock != nil {
 		err = errors.Join(err, n.data.lock.Close())
 	}

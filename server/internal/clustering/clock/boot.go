@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/platform/process"
 )
 
@@ -38,7 +39,7 @@ const maxEarlierBootTimes = 16
 func (m *Monitor) Resume(ctx context.Context, dir string) error {
 	var path string
 	if dir != "" {
-		path, m.sync.path = filepath.Join(dir, "boot-time"), filepath.Join(dir, "boot-time-synchronized")
+		path, m.sync.path = filepath.Join(dir, datadir.BootTimeFile), filepath.Join(dir, datadir.BootTimeFile+"-synchronized")
 	}
 	text, _ := os.ReadFile(path) // an unreadable file counts as missing
 	id, uptime := process.Boot()

@@ -113,7 +113,7 @@ func (r *Report) networkWarning(links map[[2]NodeID]string) (text string) {
 	for _, g := range r.Groups {
 		for _, v := range g.Replicas {
 			if v.Answers && v.condition().Has(condition.Stuck) {
-				stuck = append(stuck, fmt.Sprintf("node %s in %s (led by %s)", r.nameOf(v.Node), groupName(g.Group), r.nameOf(g.Leader)))
+				stuck = append(stuck, fmt.Sprintf("node %s in %s (led by %s)", r.nameOf(v.Node), GroupName(g.Group), r.nameOf(g.Leader)))
 			}
 		}
 	}

@@ -99,7 +99,7 @@ func (r *Report) outlook(links map[[2]NodeID]string) (o outlook) {
 				ready = append(ready, v.Node)
 			}
 		}
-		name, spare := groupName(g.Group), max(len(ready)-(voters/2+1), 0)
+		name, spare := GroupName(g.Group), max(len(ready)-(voters/2+1), 0)
 		switch {
 		case g.Group == MetaGroup:
 			o.metaLeaderless = g.Leader == ""
@@ -187,8 +187,8 @@ func (o *outlook) recoveryCommand() string {
 	return "larder cluster recover-shard " + strings.Join(o.stoppedIDs, " ")
 }
 
-// groupName returns the name of a group in a sentence.
-func groupName(group uint32) string {
+// GroupName returns the name of a group in a sentence.
+func GroupName(group uint32) string {
 	if group == MetaGroup {
 		return "the meta group"
 	}

@@ -11,7 +11,7 @@ func (r *Report) damageWarning() string {
 	hasShard := false // among alone
 	for _, g := range r.Groups {
 		for _, v := range g.Replicas {
-			name := fmt.Sprintf("the replica of %s on node %s", groupName(g.Group), r.nameOf(v.Node))
+			name := fmt.Sprintf("the replica of %s on node %s", GroupName(g.Group), r.nameOf(v.Node))
 			switch {
 			case v.Damage == "":
 			case g.hasOtherCopy(v.Node):

@@ -52,7 +52,7 @@ func (r *Report) criticalDomains(minVoters int, domainOf func(*NodeReport) strin
 		}
 		for domain, n := range votes {
 			if domain != "" && n >= minVoters && total-n <= total/2 {
-				groups, critical[domain] = append(groups, groupName(g.Group)), true
+				groups, critical[domain] = append(groups, GroupName(g.Group)), true
 			}
 		}
 	}

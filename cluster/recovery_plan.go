@@ -353,7 +353,7 @@ func (r *Report) recoveryWarning() string {
 		case one.Trouble != "":
 			sentences = append(sentences, fmt.Sprintf("The recovery of shard %d has failed, and is being retried: %s.", g.Group, one.Trouble))
 		default:
-			running = append(running, groupName(g.Group))
+			running = append(running, GroupName(g.Group))
 		}
 	}
 	if sentences = sentences[:min(len(sentences), maxListed)]; len(running) > 0 {

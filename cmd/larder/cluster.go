@@ -436,11 +436,12 @@ func awaitStatus(client *cluster.AdminClient, timeout time.Duration, pending fun
 }
 
 // laggingVoter describes the first voter that could not stand in for a lost one. It returns "" if there is none.
-func laggingVoter(r *cluster.Report) string {
+// With skipDown, voters that do not answer are ignored.
+func laggingVoter(r *cluster.Report, skipDown bool) string {
 	for _, g := range r.Groups {
 		for _, v := range g.Replicas {
-			if v.Votes() && !v.Available() {
-				return fmt.Sprintf("the voter of group %d on node %s %s", g.Group, shortID(v.Node), v.WhyUnavailable())
+			if v.Votes() && !v.Available() && (v.Answers || !skipDown) {
+				return fmt.Sprintf("the voter of %s on node %s %s", cluster.GroupName(g.Group), shortID(v.Node), v.WhyUnavailable())
 			}
 		}
 	}
@@ -458,9 +459,9 @@ func (c *clusterWaitCmd) unmetCondition(r *cluster.Report) string {
 		}
 		switch {
 		case g.Leader == "":
-			return fmt.Sprintf("group %d has no leader", g.Group)
+			return cluster.GroupName(g.Group) + " has no leader"
 		case answer < c.Voters, 2*answer <= g.Voters: // a leader that has lost its majority keeps its role for a few seconds
-			return fmt.Sprintf("group %d has %d voters, of which %d respond", g.Group, g.Voters, answer)
+			return fmt.Sprintf("%s has %d voters, of which %d respond", cluster.GroupName(g.Group), g.Voters, answer)
 		}
 	}
 	if !c.Settled {
@@ -472,7 +473,7 @@ func (c *clusterWaitCmd) unmetCondition(r *cluster.Report) string {
 	if !r.Settled {
 		return "changes are in progress"
 	}
-	return laggingVoter(r)
+	return laggingVoter(r, false)
 }
 
 // shownState returns a node's state for the status table. The metadata calls a node up until its replicas are replaced.

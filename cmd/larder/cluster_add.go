@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -29,7 +30,7 @@ func (c *clusterAddCmd) Run() error {
 	if c.Node == "" {
 		return c.printInstructions(os.Stdout, sharedOptions(client))
 	}
-	r, err := awaitStatus(client, c.Timeout, func(r *cluster.Report) string { return joinPending(r, c.Node) })
+	r, err := awaitStatus(client, c.Timeout, func(r *cluster.Report) string { return cmp.Or(joinPending(r, c.Node), laggingVoter(r, false)) })
 	warnOfDirectives(&r, c.Node)
 	return err
 }
@@ -44,7 +45,7 @@ func joinPending(r *cluster.Report, address string) string {
 		case !r.Settled:
 			return "changes are in progress"
 		default:
-			return laggingVoter(r)
+			return ""
 		}
 	}
 	return "no member has the address " + address + ": start the node with --cluster-join, and check its log"

@@ -47,9 +47,12 @@ func launchServer(configFile, owner string) error {
 	return startUntilReady(cmd)
 }
 
-// await waits until the node has its replicas, and returns the cluster's status.
+// await waits until the node has its replicas, and returns the cluster's status. It does not wait for other nodes that are down,
+// which this one may be meant to replace.
 func (f setupFlags) await(n setup.Node) (cluster.Report, error) {
-	return awaitNode(n, f.Timeout, func(r *cluster.Report) string { return joinPending(r, n.Token.Address) })
+	return awaitNode(n, f.Timeout, func(r *cluster.Report) string {
+		return cmp.Or(joinPending(r, n.Token.Address), laggingVoter(r, true))
+	})
 }
 
 // awaitNode is awaitStatus for the node on this machine.
@@ -85,6 +88,9 @@ func printSummary(n setup.Node, r *cluster.Report) {
 		address.Scheme, address.Host = "rediss", n.TLS
 	}
 	fmt.Printf("\nApplications connect to %s\n", &address)
+	if n.Config != "" {
+		fmt.Printf("The node's data is in %s. After a stop, start it with: larder server %s\n", n.Dir, quoteForShell(n.Config))
+	}
 	backsUp := func(d cluster.DirectiveReport) bool { return d.Name == "backup-to" && !d.Default }
 	if !slices.ContainsFunc(r.Directives, backsUp) {
 		fmt.Println("There are no backups yet. To enable them, repeat init with --backup-to LOCATION, and then each join.")
@@ -155,7 +161,7 @@ func (c *clusterJoinCmd) Run() error {
 	}
 	r, err := c.await(n)
 	if err != nil {
-		return err
+		return fmt.Errorf("%w\nThe node keeps running. Check that the members reach it at %s, and at its cluster-port", err, n.Token.Address)
 	}
 	fmt.Printf("The node has joined, and the cluster has %d nodes. %s\n", len(r.Nodes), r.Verdict)
 	printSummary(n, &r)

@@ -72,7 +72,7 @@ func TestWaitSaysWhatLacks(t *testing.T) {
 		{Group: 1, Leader: "a", Voters: 3, Replicas: []cluster.ReplicaReport{leader, other, {Node: "b", Role: "voter"}, {Node: "d", Role: "learner", Answers: true}}},
 	}}
 	for want, c := range map[string]clusterWaitCmd{
-		"group 1 has 3 voters, of which 2 respond": {Voters: 3},
+		"shard 1 has 3 voters, of which 2 respond": {Voters: 3},
 		"":                        {Voters: 2},
 		"changes are in progress": {Voters: 1, Settled: true},
 	} {
@@ -83,9 +83,9 @@ func TestWaitSaysWhatLacks(t *testing.T) {
 	r.Settled = true
 	voter := cluster.ReplicaReport{Node: "bbbbbbbbbb", Role: "voter"}
 	for want, v := range map[string]func(v *cluster.ReplicaReport){
-		"the voter of group 1 on node bbbbbbbb does not answer":             func(*cluster.ReplicaReport) {},
-		"the voter of group 1 on node bbbbbbbb lacks over 1000 entries":     func(v *cluster.ReplicaReport) { v.Answers, v.Lag = true, 2000 },
-		"the voter of group 1 on node bbbbbbbb has not applied its log yet": func(v *cluster.ReplicaReport) { v.Answers, v.Behind = true, true },
+		"the voter of shard 1 on node bbbbbbbb does not answer":             func(*cluster.ReplicaReport) {},
+		"the voter of shard 1 on node bbbbbbbb lacks over 1000 entries":     func(v *cluster.ReplicaReport) { v.Answers, v.Lag = true, 2000 },
+		"the voter of shard 1 on node bbbbbbbb has not applied its log yet": func(v *cluster.ReplicaReport) { v.Answers, v.Behind = true, true },
 		"": func(v *cluster.ReplicaReport) { v.Answers, v.Lag = true, 7 },
 	} {
 		one := voter
@@ -96,11 +96,11 @@ func TestWaitSaysWhatLacks(t *testing.T) {
 		}
 	}
 	r.Groups[1].Replicas = []cluster.ReplicaReport{leader, voter, voter} // the leader has not stepped down yet
-	if got, want := (&clusterWaitCmd{Voters: 1}).unmetCondition(&r), "group 1 has 3 voters, of which 1 respond"; got != want {
+	if got, want := (&clusterWaitCmd{Voters: 1}).unmetCondition(&r), "shard 1 has 3 voters, of which 1 respond"; got != want {
 		t.Errorf("%q, not %q", got, want)
 	}
 	r.Groups[0].Leader = ""
-	if got := (&clusterWaitCmd{}).unmetCondition(&r); got != "group 0 has no leader" {
+	if got := (&clusterWaitCmd{}).unmetCondition(&r); got != "the meta group has no leader" {
 		t.Error(got)
 	}
 }

@@ -93,3 +93,15 @@ if [ "$mode" = plain ]; then larder redis-cli -h 10.7.0.1 CONFIG GET timeout | g
 kill -9 "$(cat "$top/host1/data/pid")"
 until larder redis-cli -h 10.7.0.2 SET later data | grep OK; do sleep 0.1; done
 until larder redis-cli -h 10.7.0.3 GET earlier | grep data; do sleep 0.1; done
+
+# A token for a replacement is available while the first node is down.
+on 2 larder cluster init --timeout 30s | grep larder-join-
+
+# The first node has lost its disk, and starts before its network. It must not serve an empty database.
+[ "$mode" = plain ] || exit 0
+find host1/data -mindepth 1 -maxdepth 1 ! -name '*.conf' -exec rm -r {} +
+ip link set port1 down
+on 1 larder server larder.conf &
+until grep -s 'waits for its cluster to call' host1/data/larder.log; do sleep 0.1; done
+ip link set port1 up
+until larder redis-cli -h 10.7.0.1 GET later | grep data; do sleep 0.1; done

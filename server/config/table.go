@@ -170,7 +170,7 @@ var dataTable = []Directive{
 var clusterTable = []Directive{
 	{Name: "cluster-enabled", Default: "no", About: "Redirect clients as Redis Cluster does. With no, every node serves every client, and forwards commands to the leaders of their shards.",
 		setting: bindField(yesNo{}, func(v *Values) *bool { return &v.Cluster.Enabled })},
-	{Name: "cluster-join", Default: `""`, About: "Comma-separated client addresses (host:port) of members of the cluster to join. A member of a cluster stays in it. A single node joins if it has no data.",
+	{Name: "cluster-join", Default: `""`, About: "Comma-separated client addresses (host:port) of members of the cluster to join. A member of a cluster stays in it. A single node joins if it has no data. An empty node that names only itself waits for its cluster.",
 		setting: bindField(anyText{checkAddresses}, func(v *Values) *string { return &v.Cluster.Join })},
 	{Name: "cluster-expect", Default: "0", About: "Number of nodes with empty data directories that bootstrap a cluster together; cluster-join lists them. With 0, cluster-join lists members of an existing cluster.",
 		setting: bindField(number[int]{0, 100, 1}, func(v *Values) *int { return &v.Cluster.Expect })},

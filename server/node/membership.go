@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/internal/work"
@@ -30,6 +31,9 @@ type Topology interface {
 func Where(ctx context.Context, node string, own ...tls.Certificate) (peer, admin string, err error) {
 	return membership.Where(ctx, osNetwork, node, own...)
 }
+
+// NamesItself reports whether cluster-join has only the node's own address, so that it waits for its cluster if it is empty.
+func NamesItself(v *config.Values) bool { return membership.NamesItself(v) }
 
 // SpreadPatience is how long SpreadSettings waits for other nodes. Tests raise it.
 var SpreadPatience = 3 * time.Second

@@ -26,7 +26,8 @@ import (
 // RestoresFirst reports whether starting the server with this configuration restores a backup, which can take long.
 func RestoresFirst(c *config.Config) bool {
 	v := c.Load()
-	if v.Backup.Founding() == "" || v.Cluster.Join != "" && !membership.RestoresForAll(v) {
+	joins := v.Cluster.Join != "" && !membership.NamesItself(v)
+	if v.Backup.Founding() == "" || joins && !membership.RestoresForAll(v) {
 		return false
 	}
 	id, known, err := datadir.LoadIdentity(v.Dir)

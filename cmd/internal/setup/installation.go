@@ -189,6 +189,7 @@ func (in *installation) adoptRunning() (err error) {
 		}
 		switch {
 		case isSetUp && d.Flags&config.Mutable != 0: // CONFIG SET has changed it
+		case isSetUp && d.Name == "cluster-join" && value == "": // markFounded has added it since the start
 		case d.Name == "requirepass" && value != r.password: // only its hash is known, and the data directory has that
 		case isRedacted(d.Name, value):
 			return fmt.Errorf("the running server has another %s than %s: add it to that file", d.Name, in.Config)

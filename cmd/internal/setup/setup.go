@@ -26,6 +26,8 @@ type Node struct {
 	Local    string // its client address for this machine
 	Password string // "" if it is not known
 	TLS      string // its address for clients with TLS, or ""
+	Dir      string // its data directory
+	Config   string // the file with which to start it again, or "" if a service manager does that
 }
 
 // Init gives the server a secret and a password, unless it has them, and opens its ports to other machines. backupTo may be "".
@@ -36,6 +38,12 @@ func Init(o Options, backupTo string) (Node, error) {
 	}
 	if in.value("cluster-secret") == "" {
 		in.settings["cluster-secret"] = rand.Text()
+	}
+	if node.NamesItself(in.loaded.Load()) {
+		in.settings["cluster-join"] = in.address() // the address may be changing
+		if _, hasIdentity, err := datadir.LoadIdentity(in.Dir); err == nil && !hasIdentity {
+			in.settings["cluster-join"] = "" // the node would wait for its former cluster
+		}
 	}
 	if backupTo != "" {
 		in.settings["backup-to"] = backupTo
@@ -53,16 +61,37 @@ func Init(o Options, backupTo string) (Node, error) {
 	}
 	password := in.value("requirepass")
 	declaresDefault := slices.ContainsFunc(v.Users, func(u config.User) bool { return u.Name == "default" })
+	joinsOthers := !slices.Contains([]string{"", in.address()}, in.value("cluster-join"))
 	switch {
 	case in.running != nil && in.running.isProtected:
 		password = in.running.password
-	case password != "" || v.ACLFile != "" || declaresDefault || in.value("cluster-join") != "":
+	case password != "" || v.ACLFile != "" || declaresDefault || joinsOthers:
 	case in.running == nil && hasStoredPassword(applied.Load()):
 	default:
 		password = cmp.Or(o.Password, rand.Text())
 		in.settings["requirepass"] = password
 	}
-	return in.describe(password), in.apply()
+	err = in.apply()
+	if err == nil {
+		err = in.markFounded()
+	}
+	return in.describe(password), err
+}
+
+// markFounded makes a node without cluster-join name itself there. If it loses its disk, it then waits for its cluster, instead of
+// creating a second one. The running server needs no restart for that.
+func (in *installation) markFounded() error {
+	if in.value("cluster-join") != "" {
+		return nil
+	}
+	in.settings["cluster-join"] = in.address()
+	return in.writeFile(file{path: in.clusterFile, text: in.settings.text()})
+}
+
+// address returns the client address that the node announces.
+func (in *installation) address() string {
+	port := cmp.Or(in.loaded.Load().Cluster.AnnouncePort, in.port())
+	return net.JoinHostPort(in.Host, strconv.Itoa(port))
 }
 
 // hasStoredPassword reports whether the default user needed a password when the server of a data directory stopped. One from
@@ -73,11 +102,14 @@ func hasStoredPassword(record datadir.AppliedFiles) bool {
 }
 
 func (in *installation) describe(password string) Node {
-	port := cmp.Or(in.loaded.Load().Cluster.AnnouncePort, in.port())
 	n := Node{
-		Token:    Token{net.JoinHostPort(in.Host, strconv.Itoa(port)), in.value("cluster-secret")},
+		Token:    Token{in.address(), in.value("cluster-secret")},
+		Dir:      in.Dir,
 		Local:    in.localAddress(in.value("bind")),
 		Password: password,
+	}
+	if in.Restart == "" {
+		n.Config = in.Config
 	}
 	if tlsPort := in.value("tls-port"); tlsPort != "0" {
 		n.TLS = net.JoinHostPort(in.Host, tlsPort)
@@ -116,7 +148,7 @@ func Join(o Options, token Token) (Node, error) {
 	}
 	member, shared, err := askMember(token, in.loaded.Load())
 	if err != nil {
-		return Node{}, fmt.Errorf("cannot ask the member at %s: %w", token.Address, err)
+		return Node{}, fmt.Errorf("cannot ask the member at %s: %w\nIf it is down, run larder cluster init on another member for a new token", token.Address, err)
 	}
 	clusterID := member.ClusterID
 	id, _, err := datadir.LoadIdentity(in.Dir)

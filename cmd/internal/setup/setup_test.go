@@ -24,7 +24,7 @@ func TestReadToken(t *testing.T) {
 			t.Errorf("%s: got %v, %v, want %v", source, got, err, want)
 		}
 	}
-	for _, source := range []string{TokenPrefix, TokenPrefix + "!", want.Encode()[:len(TokenPrefix)+8], Token{"no port", "s"}.Encode(), "hunter2", "-"} {
+	for _, source := range []string{TokenPrefix, TokenPrefix + "!", want.Encode()[:len(TokenPrefix)+8], want.Encode()[:len(want.Encode())-4], Token{"no port", "s"}.Encode(), "hunter2", "-"} {
 		if _, err := ReadToken(source, strings.NewReader("")); err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: got %v, want an error without the argument", source, err)
 		}

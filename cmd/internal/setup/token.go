@@ -2,8 +2,10 @@ package setup
 
 import (
 	"encoding/base64"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"net"
 	"os"
@@ -22,9 +24,11 @@ type Token struct {
 	Secret  string // cluster-secret
 }
 
-// Encode returns the token as one word.
+// Encode returns the token as one word. A checksum comes first, because a token that is cut off would still have a secret.
 func (t Token) Encode() string {
-	return TokenPrefix + base64.RawURLEncoding.EncodeToString([]byte(t.Address+" "+t.Secret))
+	text := []byte(t.Address + " " + t.Secret)
+	checksum := binary.BigEndian.AppendUint32(nil, crc32.ChecksumIEEE(text))
+	return TokenPrefix + base64.RawURLEncoding.EncodeToString(append(checksum, text...))
 }
 
 var errToken = errors.New("the token is incomplete or damaged: larder cluster init on a member prints it again")
@@ -52,12 +56,16 @@ func ReadToken(source string, stdin io.Reader) (Token, error) {
 func decodeToken(text string) (Token, error) {
 	encoded, isToken := strings.CutPrefix(text, TokenPrefix)
 	decoded, err := base64.RawURLEncoding.DecodeString(encoded)
-	address, secret, _ := strings.Cut(string(decoded), " ")
-	if !isToken || err != nil || secret == "" {
+	if !isToken || err != nil || len(decoded) < crc32.Size {
+		return Token{}, errToken
+	}
+	address, secret, _ := strings.Cut(string(decoded[crc32.Size:]), " ")
+	token := Token{address, secret}
+	if secret == "" || token.Encode() != text {
 		return Token{}, errToken
 	}
 	if _, _, err := net.SplitHostPort(address); err != nil {
 		return Token{}, errToken
 	}
-	return Token{address, secret}, nil
+	return token, nil
 }

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +13,9 @@ import (
 // and evict none.
 func (o Import) CheckRestorable() error {
 	t, err := Connect(&o.Dialer, o.To)
+	if refused, ok := errors.AsType[ServerError](err); ok && refused.code() == "NOAUTH" {
+		return fmt.Errorf("%s requires a password: put it in REDISCLI_AUTH", o.To)
+	}
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/larder-db/larder/cluster"
@@ -43,11 +44,11 @@ func (m *Member) join(ctx context.Context, v *config.Values) error {
 		return errors.New("a node without a cluster port cannot join a cluster")
 	}
 	lastErr, warned := "", time.Time{}
-	members := joinAddresses(v)
-	if len(members) == 0 {
-		if err := m.rememberCaller(v); err != nil {
-			return err
-		}
+	var members []string
+	if m.start.facts.Joins {
+		members = joinAddresses(v)
+	} else if err := m.rememberCaller(v); err != nil {
+		return err
 	}
 	for secretFailures, tries := 0, 0; ; tries++ {
 		var member string
@@ -79,7 +80,7 @@ func (m *Member) join(ctx context.Context, v *config.Values) error {
 		select {
 		case <-time.After(joinRetryDelay):
 		case <-ctx.Done():
-			return fmt.Errorf("cannot join the cluster of %s: %w", cmp.Or(v.Cluster.Join, member), err)
+			return fmt.Errorf("cannot join the cluster of %s: %w", cmp.Or(strings.Join(members, ","), member), err)
 		}
 	}
 }
@@ -89,7 +90,7 @@ func (m *Member) join(ctx context.Context, v *config.Values) error {
 func (m *Member) joinOnce(ctx context.Context, v *config.Values, member string) (cluster.Document, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	if v.Cluster.Join == "" {
+	if !m.start.facts.Joins {
 		return m.requestJoin(ctx, member)
 	}
 	if v.Cluster.Expect > 0 { // the members' client ports may not be open yet

@@ -50,6 +50,10 @@ func (m *Member) noteCaller(s peer.Service, presence string) {
 func (m *Member) listenForCaller(ctx context.Context, v *config.Values) (startup.Answer, error) {
 	wait := min(2*v.Cluster.ElectionTimeout, maxCallerWait)
 	switch {
+	case m.start.facts.Called == startup.No:
+		m.bootstrap.warnOnce(m.log, "the data directory is empty, and cluster-join names this node, so it waits for its cluster to call. "+
+			"If all nodes are lost, restore a backup. To create an empty cluster, stop the node, and run larder cluster init")
+		wait = repeatedCallerWait
 	case m.start.facts.WasCalled:
 		wait = max(4*v.Cluster.ElectionTimeout, repeatedCallerWait)
 	case m.HasNewSecret:

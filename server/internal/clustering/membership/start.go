@@ -81,7 +81,8 @@ func (m *Member) loadDirectory(v *config.Values, alone bool) (err error) {
 		Directory:      m.classifyDirectory(v, alone),
 		Files:          m.start.files.State,
 		WasCalled:      m.state.Load().WasCalled,
-		Joins:          v.Cluster.Join != "",
+		Joins:          v.Cluster.Join != "" && !NamesItself(v),
+		NamesItself:    NamesItself(v),
 		Expect:         v.Cluster.Expect,
 		HasClusterPort: len(m.At.PeerBind) > 0,
 		Restores:       v.Backup.Founding() != "",
@@ -89,17 +90,23 @@ func (m *Member) loadDirectory(v *config.Values, alone bool) (err error) {
 
 		ShardsNeedClusterMode: v.Cluster.Shards > 1 && !v.Cluster.Enabled,
 	}
-	switch {
-	case f.Directory == startup.Joining:
+	if f.Directory == startup.Joining {
 		f.WasCalled = len(m.ID.Members) > 0
-	case f.Directory == startup.Alone && f.Expect == 0 && slices.Equal(joinAddresses(v), []string{m.At.Client}):
-		f.Joins = false // all nodes name the first one
 	}
 	if f.Directory == startup.Member && f.Joins {
 		m.log.Info("this node is already a cluster member, and uses cluster-join only to find the other members", "cluster", m.ID.Cluster)
 	}
 	m.start.facts = f
 	return nil
+}
+
+// NamesItself returns startup.Facts.NamesItself. All nodes may name the first one, and larder cluster init makes it do so too.
+func NamesItself(v *config.Values) bool {
+	if v.Cluster.Join == "" || v.Cluster.Expect > 0 {
+		return false
+	}
+	at := AddressesOf(v, "")
+	return len(at.PeerBind) > 0 && slices.Equal(joinAddresses(v), []string{at.Client})
 }
 
 func (m *Member) classifyDirectory(v *config.Values, alone bool) startup.Directory {

@@ -5,7 +5,7 @@
 //
 // Invariants, which TestEveryStart checks for all inputs:
 //
-//   - A node creates a cluster only if no peer, caller or backup shows that one exists.
+//   - A node creates a cluster only if no peer, caller, backup or directive shows that one exists.
 //   - A node on its own does not serve while another cluster claims it, or is listed in cluster-join.
 //   - Redis's files are imported into an unused database, or the node exits. They are never imported into other data.
 //   - Only a directory that holds no data, or an unfinished import, is discarded.
@@ -101,7 +101,11 @@ type Facts struct {
 	// WasCalled means that a cluster has dialed this address during an earlier run.
 	WasCalled bool
 
-	Joins          bool // cluster-join is set
+	// NamesItself means that cluster-join has only this node's address, and that cluster-expect is 0. Its cluster then exists
+	// already, and only a call leads to it.
+	NamesItself bool
+
+	Joins          bool // cluster-join is set, and NamesItself is not
 	Expect         int  // cluster-expect
 	HasClusterPort bool
 	Restores       bool // restore-from or follow-from is set
@@ -150,7 +154,7 @@ const (
 	Inspect
 	// ListBackups establishes Backups.
 	ListBackups
-	// Listen establishes Called.
+	// Listen establishes Called. It is repeated while the node has to wait for a call.
 	Listen
 	// Elect establishes Elected.
 	Elect
@@ -242,7 +246,7 @@ func decideNew(f Facts) (Step, error) {
 // decideByCaller handles a node that may be the first one of a cluster, and have lost its disk. That cluster keeps dialing it.
 func decideByCaller(f Facts, imports bool) (Step, error) {
 	switch {
-	case f.Called == Unknown:
+	case f.Called == Unknown, f.Called == No && f.NamesItself:
 		return Listen, nil
 	case f.Called == No:
 		return decideFounding(f)

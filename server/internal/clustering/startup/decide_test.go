@@ -32,6 +32,9 @@ func start(t *testing.T, f Facts, w world) (steps []Step, err error) {
 		case ListBackups:
 			f.Backups = w.backups
 		case Listen:
+			if f.Called == w.called {
+				return steps, nil
+			}
 			f.Called = w.called
 		case Elect:
 			f.Elected = w.elected
@@ -69,6 +72,8 @@ func allFacts() []Facts {
 	all = vary(all, func(f *Facts) *bool { return &f.WasCalled }, false, true)
 	all = vary(all, func(f *Facts) *bool { return &f.Joins }, false, true)
 	all = vary(all, func(f *Facts) *bool { return &f.HasClusterPort }, false, true)
+	all = vary(all, func(f *Facts) *bool { return &f.NamesItself }, false, true)
+	all = slices.DeleteFunc(all, func(f Facts) bool { return f.NamesItself && (f.Joins || f.Expect > 0 || !f.HasClusterPort) })
 	all = vary(all, func(f *Facts) *bool { return &f.Restores }, false, true)
 	all = vary(all, func(f *Facts) *bool { return &f.BacksUp }, false, true)
 	return vary(all, func(f *Facts) *bool { return &f.ShardsNeedClusterMode }, false, true)
@@ -105,7 +110,7 @@ func violation(f Facts, w world, steps []Step) string {
 		return "a cluster is founded beside backups"
 	case founds && !f.Joins && f.HasClusterPort && w.called == Yes:
 		return "a cluster is founded at a member's address"
-	case founds && f.Joins && f.Expect == 0:
+	case founds && (f.NamesItself || f.Joins && f.Expect == 0):
 		return "a joining node founds a cluster"
 	case serves && !wasAlone && f.Directory != Member && !founds:
 		return "a node serves without a cluster"
@@ -157,6 +162,7 @@ func TestCommonStarts(t *testing.T) {
 		"missing volume":     {Facts{BacksUp: true}, world{backups: HasBackups}, []Step{ListBackups, Exit}, ErrHasBackups},
 		"first node":         {Facts{HasClusterPort: true}, world{called: No}, []Step{Listen, Found, Continue}, nil},
 		"its new disk":       {Facts{HasClusterPort: true, BacksUp: true}, world{called: Yes}, []Step{Listen, Join}, nil},
+		"its late network":   {Facts{HasClusterPort: true, NamesItself: true}, world{called: No}, []Step{Listen, Listen}, nil},
 		"started by package": {together(Alone, NoFiles), world{contents: Unused, elected: No}, []Step{Inspect, Discard, Elect, Join}, nil},
 		"growing":            {together(Alone, NoFiles), world{contents: HasData, peers: SomeNew}, []Step{Inspect, AskPeers, Continue}, nil},
 		"growing alone":      {together(Alone, NoFiles), world{contents: HasData, peers: Silent}, []Step{Inspect, AskPeers, waits}, nil},

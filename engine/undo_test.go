@@ -398,6 +398,20 @@ func TestUndoKeepsTheMarksOfQueues(t *testing.T) {
 	}
 }
 
+// The next checkpoint must keep the records of the expiry index that the script had made obsolete.
+func TestKeysOfAnUndoneScriptStillExpire(t *testing.T) {
+	for _, change := range []string{"'DEL', 'timed'", "'SET', 'timed', 1", "'EXPIRE', 'timed', 1000"} {
+		e := openUndoing(t)
+		e.do("SET", "timed", "v", "PX", "5000")
+		e.saveAll()
+		e.logged(limitedScript("redis.call(" + change + ") " + endlessLoop))
+		e.saveAll()
+		if due, err := e.Keys().Due(e.clock+6000, 10, 2*keyspace.SlotCount); len(due) != 1 || err != nil {
+			t.Errorf("after %s: %d keys are due, with the error %v; want 1", change, len(due), err)
+		}
+	}
+}
+
 func TestUndoNeedsAHistory(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()

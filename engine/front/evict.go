@@ -388,6 +388,7 @@ func (f *Front) freeSegment(si int32) {
 // No checkpoint may be in progress.
 func (f *Front) Clear() {
 	f.ResetColdIdle()
+	f.superseded = nil // the stored keys have these deadlines again
 	for _, sp := range f.spaces {
 		if sp != nil && !sp.dead && !sp.nodes {
 			f.DropSpace(sp)

@@ -40,7 +40,6 @@ type undoState struct {
 	subscribers *subscriberSet
 	trace       *lossTrace
 	indexes     []IndexDefinition // as the index listener knows them
-	wasExposed  bool              // see BeginRedo
 }
 
 // txUndo is a transaction's part of that state.
@@ -126,8 +125,11 @@ func (ks *Keyspace) BeginRedo(exposed bool) error {
 	ks.front.InterruptViews()
 	if exposed {
 		ks.hub.notifyReplaced()
+		if l := ks.mu.indexListener; l != nil { // before the exposure ends, so that later queries wait for the rebuild
+			l.AllChanged(u.target.index)
+		}
 	}
-	u.begunAt, u.subscribers, u.indexes, u.wasExposed = ks.fills.now(), ks.admission.subscribers, ks.catalog().indexes, exposed
+	u.begunAt, u.subscribers, u.indexes = ks.fills.now(), ks.admission.subscribers, ks.catalog().indexes
 	m, _ := ks.store.Meta()
 	maps.DeleteFunc(u.skipped, func(at scriptPosition, _ uint64) bool { return at.index <= m.Index })
 	ks.mu.feedTracker = nil // it may hold records of the script
@@ -147,13 +149,9 @@ func (tx *Tx) endRedo() {
 		tx.notify.subscribers, tx.notify.recorder = a, a.recorder
 		tx.notify.classes |= a.classes
 	}
-	if l := ks.mu.indexListener; l != nil { // it will read the keys again that the script has changed
-		if u.wasExposed {
-			l.AllChanged(tx.index)
-		}
-		if !slices.Equal(u.indexes, ks.catalog().indexes) {
-			l.DefinitionsChanged(tx.index, ks.catalog().indexes)
-		}
+	// The listener already knows the keys that the script has changed, and will read them again.
+	if l := ks.mu.indexListener; l != nil && !slices.Equal(u.indexes, ks.catalog().indexes) {
+		l.DefinitionsChanged(tx.index, ks.catalog().indexes)
 	}
 	u.stopped.Cost = ks.fills.now() - u.begunAt
 	ks.longScripts.undone = append(ks.longScripts.undone[max(len(ks.longScripts.undone)-maxUndone, 0):], u.stopped)

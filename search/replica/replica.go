@@ -321,6 +321,18 @@ func readinessOf(x *index.Index) readiness {
 // awaitView returns a view that reflects all changes so far, and the named index in it, once that has the given
 // readiness. The caller must release the view.
 func (r *Replica) awaitView(name string, want readiness, b *budget.Budget) (*index.View, *index.Index, error) {
+	for {
+		exposures := r.keys.AwaitUndo()
+		v, x, err := r.awaitIndexer(name, want, b)
+		if err != nil || r.keys.Exposures() == exposures {
+			return v, x, err
+		}
+		v.Release() // the indexer may have read the writes of a stopped script
+	}
+}
+
+// awaitIndexer is awaitView without regard to stopped scripts.
+func (r *Replica) awaitIndexer(name string, want readiness, b *budget.Budget) (*index.View, *index.Index, error) {
 	needed := r.queue.sequence.Load()
 	v, x, err := r.currentView(name, needed, want)
 	if v != nil || err != nil {
@@ -363,7 +375,7 @@ func builtFraction(x *index.Index) float64 {
 	return 1 - float64(left)/keyspace.SlotCount
 }
 
-// currentView is one attempt of awaitView. If it returns neither a view nor an error, the caller must wait; the index
+// currentView is one attempt of awaitIndexer. If it returns neither a view nor an error, the caller must wait; the index
 // may then be set.
 func (r *Replica) currentView(name string, needed uint64, want readiness) (*index.View, *index.Index, error) {
 	d := findDefinition(r.queue.definitions(), name)

@@ -48,6 +48,7 @@ type ReplicaStatus struct {
 	Members   []MemberInfo `json:"members"`
 	Condition string       `json:"condition,omitempty"` // a condition.Set
 	Stuck     []NodeID     `json:"stuck,omitempty"`     // followers that acknowledge no entries, if the replica leads
+	OneDisk   bool         `json:"one_disk,omitempty"`  // see GroupReport.OneDisk
 
 	Damage        string `json:"damage,omitempty"`         // the error by which damage was found, until it is repaired
 	RepairFailure string `json:"repair_failure,omitempty"` // why the latest attempt to repair it failed
@@ -128,6 +129,7 @@ func StatusOf(group uint32, r Replica) ReplicaStatus {
 		Behind:    s.Behind,
 		Doubtful:  s.Doubtful,
 		Condition: s.Condition.String(),
+		OneDisk:   s.OneDisk,
 
 		Damage:        s.Damage.Cause,
 		RepairFailure: s.Damage.Failure,

@@ -71,6 +71,7 @@ type GroupReport struct {
 	Term     uint64          `json:"term"`
 	Voters   int             `json:"voters" doc:"Number of voters, according to the leader or else the most up-to-date replica"`
 	Settled  bool            `json:"settled" doc:"The group has a leader and its desired members"`
+	OneDisk  bool            `json:"one_disk,omitempty" doc:"The only voter acknowledges writes alone, because no other replica keeps up"`
 	Pinned   bool            `json:"pinned" doc:"The replicas were placed manually"`
 	Replicas []ReplicaReport `json:"replicas"`
 	Load     *ShardLoad      `json:"load,omitempty" doc:"Absent for the meta group, and if no replica reports it"`
@@ -305,7 +306,7 @@ func (d *Document) reportGroup(group uint32, replicas map[NodeID]*ReplicaStatus)
 	v := GroupView{Members: map[NodeID]bool{}}
 	v.Voters, v.Learners = d.Desired(group)
 	if leader != nil {
-		best, r.Settled = leader, true
+		best, r.Settled, r.OneDisk = leader, true, leader.OneDisk
 	}
 	if best != nil {
 		for _, m := range best.Members {

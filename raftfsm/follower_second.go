@@ -63,11 +63,7 @@ func (g *Group) awaitSecondCopy(l *raft.Log, stop <-chan struct{}) {
 // logCopies logs when writes begin and cease to be acknowledged from one disk.
 func (g *Group) logCopies(term uint64) {
 	s := g.followers
-	list := s.list()
-	if len(list) == 0 {
-		return
-	}
-	onOneDisk := !slices.ContainsFunc(list, func(f *follower) bool { return f.progressIn(term).keepsUp })
+	onOneDisk := s.noneKeepsUp(term)
 	if s.onOneDisk.Swap(onOneDisk) == onOneDisk {
 		return
 	}
@@ -76,6 +72,18 @@ func (g *Group) logCopies(term uint64) {
 	} else {
 		g.opts.Logger.Info("writes wait for a second disk again", "shard", g.opts.Group)
 	}
+}
+
+// isOnOneDisk reports whether this replica leads, and acknowledges writes without the second copy that it needs.
+func (g *Group) isOnOneDisk() bool {
+	term, leads := g.electedTerm()
+	return leads && g.needsSecondCopy() && g.followers.noneKeepsUp(term)
+}
+
+// noneKeepsUp reports whether there are followers, and none of them is awaited.
+func (s *followerSet) noneKeepsUp(term uint64) bool {
+	list := s.list()
+	return len(list) > 0 && !slices.ContainsFunc(list, func(f *follower) bool { return f.progressIn(term).keepsUp })
 }
 
 // awaitCopy waits until expectsCopy is false. After maxSecondCopyWait, no follower counts as keeping up.

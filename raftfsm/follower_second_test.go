@@ -70,9 +70,15 @@ func TestOnlyVoterWaitsForASecondCopy(t *testing.T) {
 				if waited != maxSecondCopyWait {
 					t.Errorf("writes waited %v for the failed learner, want %v", waited, maxSecondCopyWait)
 				}
+				if !voter.group.Stats().OneDisk {
+					t.Error("the voter does not report that writes are on one disk")
+				}
 
 				repair()
 				time.Sleep(20 * time.Second)
+				if voter.group.Stats().OneDisk {
+					t.Error("the voter still reports that writes are on one disk")
+				}
 				wantTwoCopies(t, voter, learner, "after")
 			})
 		})

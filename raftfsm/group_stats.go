@@ -29,6 +29,7 @@ type Stats struct {
 	Copy      CopyStatus
 	Condition condition.Set
 	Stuck     []raft.ServerID // see Group.StuckFollowers
+	OneDisk   bool            // this replica leads alone, and no learner keeps up (follower_second.go)
 }
 
 // CopyStatus is the progress of the snapshot or the repaired store that a replica is receiving. It is zero if there is
@@ -62,6 +63,7 @@ func (g *Group) Stats() Stats {
 		Damage:    g.Damage(),
 		Condition: g.condition(),
 		Stuck:     g.StuckFollowers(),
+		OneDisk:   g.isOnOneDisk(),
 	}
 	if r := g.opts.Repair; r != nil && r.Engine != nil {
 		if keys, total := r.Engine.Store().Staged(); total > 0 {

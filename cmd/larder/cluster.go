@@ -473,6 +473,9 @@ func (c *clusterWaitCmd) unmetCondition(r *cluster.Report) string {
 	if !r.Settled {
 		return "changes are in progress"
 	}
+	if i := slices.IndexFunc(r.Groups, func(g cluster.GroupReport) bool { return g.OneDisk }); i >= 0 {
+		return "the writes of " + cluster.GroupName(r.Groups[i].Group) + " are on one disk, because no other replica keeps up"
+	}
 	return laggingVoter(r, false)
 }
 

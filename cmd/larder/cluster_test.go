@@ -95,6 +95,11 @@ func TestWaitSaysWhatLacks(t *testing.T) {
 			t.Errorf("%q, not %q", got, want)
 		}
 	}
+	r.Groups[1].OneDisk = true
+	const oneDisk = "the writes of shard 1 are on one disk, because no other replica keeps up"
+	if got := (&clusterWaitCmd{Voters: 1, Settled: true}).unmetCondition(&r); got != oneDisk {
+		t.Errorf("got %q, want %q", got, oneDisk)
+	}
 	r.Groups[1].Replicas = []cluster.ReplicaReport{leader, voter, voter} // the leader has not stepped down yet
 	if got, want := (&clusterWaitCmd{Voters: 1}).unmetCondition(&r), "shard 1 has 3 voters, of which 1 respond"; got != want {
 		t.Errorf("%q, not %q", got, want)

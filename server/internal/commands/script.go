@@ -84,7 +84,7 @@ func killScripts(c session.Client, functions bool, w *resp.Writer) {
 			w.Simple(reply.OK)
 		case session.Unkillable:
 			w.Error("UNKILLABLE Sorry the script already executed write commands against the dataset, or is part of a transaction. " +
-				"Send this command to the shard's leader, or run CONFIG SET script-max-steps 1000000 on all nodes.")
+				"Run CONFIG SET script-max-steps 1000000 on all nodes. Unless an upgrade awaits its finalization, the shard's leader can also stop it.")
 		default:
 			w.Error("NOTBUSY No scripts in execution right now.")
 		}

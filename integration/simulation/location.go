@@ -91,13 +91,23 @@ func (h hostFS) OpenDir(path string) (vfs.File, error) {
 func (h hostFS) Link(from, to string) error {
 	fs, from := h.resolve(from)
 	_, to = h.resolve(to)
+	h.stamp(fs, from)
 	return fs.Link(from, to)
 }
 
 func (h hostFS) Rename(from, to string) error {
 	fs, from := h.resolve(from)
 	_, to = h.resolve(to)
+	h.stamp(fs, from)
 	return fs.Rename(from, to)
+}
+
+// stamp dates a file of the real file system by the simulated clock, which may be years ahead. A restore distrusts log entries
+// that are dated after their files.
+func (h hostFS) stamp(fs vfs.FS, path string) {
+	if fs == h.FS {
+		_ = os.Chtimes(path, time.Time{}, time.Now()) // the caller's operation fails too
+	}
 }
 
 func (h hostFS) Remove(path string) error {

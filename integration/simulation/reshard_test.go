@@ -1,11 +1,8 @@
 package simulation
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -216,7 +213,6 @@ func TestRemovedShardLeavesItsLogInTheArchive(t *testing.T) {
 		time.Sleep(time.Second)
 		source.Members[0].Stop()
 
-		check(t, redateLog(location))
 		restored := newRegion(t, 1, 2, "--restore-from", location, "--restore-at", at.UTC().Format(time.RFC3339Nano))
 		restored.start()
 		restored.expect("1", "GET", "a")
@@ -289,20 +285,5 @@ func testRestartOfFounder(t *testing.T, delay time.Duration) {
 		heal()
 		r.Members[founder].Start()
 		r.awaitReshard(2)
-	})
-}
-
-// redateLog dates the files of the archived log by the simulated clock. That may be minutes ahead of the file system's,
-// and a restore distrusts log entries that are dated after their files.
-func redateLog(location string) error {
-	now := time.Now()
-	return filepath.WalkDir(location, func(path string, _ fs.DirEntry, err error) error {
-		if err == nil && strings.Contains(path, "/log/") {
-			err = os.Chtimes(path, now, now)
-		}
-		if errors.Is(err, fs.ErrNotExist) { // a node has just renamed or deleted it
-			return nil
-		}
-		return err
 	})
 }

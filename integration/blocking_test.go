@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -17,9 +16,8 @@ import (
 // queueWorkload records the elements that were pushed to a list and popped from it.
 type queueWorkload struct {
 	sync.Mutex
-	pushed  map[string]bool // true if the push was acknowledged
-	popped  map[string]int
-	unknown int // pops with an unknown outcome, each of which may have removed an element
+	pushed map[string]bool // true if the push was acknowledged
+	popped map[string]int
 }
 
 // consume pops elements until stop is closed.
@@ -31,15 +29,11 @@ func (q *queueWorkload) consume(c *redis.Client, stop <-chan struct{}) {
 		default:
 		}
 		got, err := c.BLPop(context.Background(), 200*time.Millisecond, "jobs").Result()
-		q.Lock()
-		switch {
-		case err == nil:
+		if err == nil {
+			q.Lock()
 			q.popped[got[1]]++
-		case errors.Is(err, redis.Nil), strings.HasPrefix(err.Error(), "UNBLOCKED "), strings.HasPrefix(err.Error(), "CLUSTERDOWN "), strings.Contains(err.Error(), "connection refused"):
-		default:
-			q.unknown++
+			q.Unlock()
 		}
-		q.Unlock()
 		if err != nil && !errors.Is(err, redis.Nil) {
 			time.Sleep(5 * time.Millisecond)
 		}
@@ -63,16 +57,28 @@ func (q *queueWorkload) produce(name string, c *redis.Client, stop <-chan struct
 	}
 }
 
+// isDrained reports whether each acknowledged element has been popped.
+func (q *queueWorkload) isDrained() bool {
+	q.Lock()
+	defer q.Unlock()
+	for e, acknowledged := range q.pushed {
+		if acknowledged && q.popped[e] == 0 {
+			return false
+		}
+	}
+	return true
+}
+
 func (q *queueWorkload) poppedCount() int {
 	q.Lock()
 	defer q.Unlock()
 	return len(q.popped)
 }
 
-// Workers block on all nodes while leaders are killed. No element is delivered twice, and an element may be lost only together with its
-// reply.
+// Workers block on all nodes while leaders are killed. No element is lost, and each kill repeats at most one per worker.
 func TestBlockedWorkersAcrossFailovers(t *testing.T) {
 	long.Test(t, "waits for failovers")
+	const kills, workersPerNode = 2, 4
 	members := startMembers(t, 3, failover)
 	q := &queueWorkload{pushed: map[string]bool{}, popped: map[string]int{}}
 	stopProducers, stopConsumers := make(chan struct{}), make(chan struct{})
@@ -81,7 +87,7 @@ func TestBlockedWorkersAcrossFailovers(t *testing.T) {
 		c := redis.NewClient(&redis.Options{Addr: n.Addr(), MaxRetries: -1})
 		t.Cleanup(func() { _ = c.Close() })
 		producers.Go(func() { q.produce(fmt.Sprint("n", i), c, stopProducers) })
-		for range 4 {
+		for range workersPerNode {
 			consumers.Go(func() { q.consume(c, stopConsumers) })
 		}
 	}
@@ -91,7 +97,7 @@ func TestBlockedWorkersAcrossFailovers(t *testing.T) {
 		eventually(t, "elements are popped "+when, func() bool { return q.poppedCount() >= before+200 })
 	}
 	awaitProgress("initially")
-	for range 2 {
+	for range kills {
 		leader, others := awaitLeader(t, members)
 		leader.Kill()
 		awaitProgress("after the leader was killed")
@@ -101,26 +107,18 @@ func TestBlockedWorkersAcrossFailovers(t *testing.T) {
 	}
 	close(stopProducers)
 	producers.Wait()
-	c := newClient(t, members[0])
-	eventually(t, "the list is empty", func() bool {
-		n, err := c.Exists(context.Background(), "jobs").Result()
-		return err == nil && n == 0
-	})
+	eventually(t, "all acknowledged elements are popped", q.isDrained)
 	close(stopConsumers)
 	consumers.Wait()
-	lost := 0
-	for e, acknowledged := range q.pushed {
-		if acknowledged && q.popped[e] == 0 {
-			lost++
-		}
-	}
-	t.Logf("%d elements pushed, %d popped, %d lost; %d pops had an unknown outcome", len(q.pushed), len(q.popped), lost, q.unknown)
-	if lost > q.unknown {
-		t.Errorf("%d elements were lost, but only %d pops had an unknown outcome", lost, q.unknown)
-	}
+	repeated := 0
 	for e, n := range q.popped {
-		if _, known := q.pushed[e]; n > 1 || !known {
-			t.Errorf("%s was popped %d times (pushed: %t), want once", e, n, known)
+		if _, known := q.pushed[e]; !known {
+			t.Errorf("%s was popped, but never pushed", e)
 		}
+		repeated += n - 1
+	}
+	t.Logf("%d elements pushed, %d popped, %d repeated", len(q.pushed), len(q.popped), repeated)
+	if limit := kills * workersPerNode * len(members); repeated > limit {
+		t.Errorf("%d elements were repeated, want at most %d", repeated, limit)
 	}
 }

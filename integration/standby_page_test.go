@@ -109,11 +109,12 @@ func TestStandbyPage(t *testing.T) {
 	p.awaitCatchUp(standby[0])
 
 	// Stop archiving the log, so that no complete restore point contains the next write.
-	for _, n := range old {
-		if err := newClient(t, n).ConfigSet(t.Context(), "backup-log-interval", "0").Err(); err != nil {
-			t.Fatal(err)
-		}
+	setLogInterval := func(seconds string) {
+		eventually(t, "the interval is set", func() bool {
+			return newClient(t, old[0]).ConfigSet(t.Context(), "backup-log-interval", seconds).Err() == nil
+		})
 	}
+	setLogInterval("0")
 	eventually(t, "a write is accepted", func() bool { return newClient(t, old[0]).HSet(t.Context(), "cart:17", "apples", 3).Err() == nil })
 	for _, n := range old {
 		n.Kill()
@@ -125,6 +126,7 @@ func TestStandbyPage(t *testing.T) {
 	mustSet(t, standby[0], "after", "1")
 
 	startTogether(old)
+	setLogInterval("1") // CONFIG SET has survived the restart
 	var listed string
 	eventually(t, "the old cluster archives the rest of its log", func() bool {
 		listed = p.run("larder backup diff", "2026-12-23 08:36:59.893", timestamp)

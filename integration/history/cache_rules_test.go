@@ -144,6 +144,8 @@ func TestCachedValueRules(t *testing.T) {
 
 		{name: "two builders", ops: []*Op{lease(100), op(110, "fetch → missing "+Missing+" 12 20000")}, want: "two clients hold the lease"},
 		{name: "two builders while a node is down", ops: []*Op{lease(100), op(110, "fetch → missing "+Missing+" 12 20000")}, events: nodeDown},
+		{name: "a second builder after a reload", ops: []*Op{lease(100), op(110, "fetch → missing "+Missing+" 12 20000")},
+			events: []Event{{From: 104 * time.Millisecond, To: 105 * time.Millisecond, Impact: EndsLeases}}},
 		{name: "a second builder after an invalidation", ops: []*Op{lease(100), op(104, "invalidate "+second+" → 0"), op(110, "fetch → missing "+Missing+" 12 20000")}},
 		{name: "a second builder after the first disconnects", ops: []*Op{lease(100).disconnectedAt(105), op(110, "fetch → missing "+Missing+" 12 20000")}},
 

@@ -204,8 +204,11 @@ func checkSingleBuilder(ops []*Op, periods timeline) (violations []string) {
 		if !o.acquired() {
 			continue
 		}
-		if previous != nil && !leaseMayHaveEnded(ops, previous, o) && !leaseMayHaveEnded(ops, o, previous) && periods.stableBetween(previous.Call, max(previous.Return, o.Return)) {
-			violations = append(violations, fmt.Sprintf("two clients hold the lease: %s, %s", previous, o))
+		if previous != nil && !leaseMayHaveEnded(ops, previous, o) && !leaseMayHaveEnded(ops, o, previous) {
+			from, to := previous.Call, max(previous.Return, o.Return)
+			if periods.stableBetween(from, to) && !periods.during(from, to).hasAny(leasesEnd) {
+				violations = append(violations, fmt.Sprintf("two clients hold the lease: %s, %s", previous, o))
+			}
 		}
 		previous = o
 	}

@@ -85,6 +85,7 @@ const (
 	DisturbsLinks Impact = "links"    // it cuts, delays or resets links between nodes, and may also stop nodes
 	StopsNodes    Impact = "nodes"    // it kills, stops or pauses processes
 	HandsOver     Impact = "handover" // it asks a leader to hand over
+	EndsLeases    Impact = "leases"   // it makes a leader reload its data, which ends the leases of cached values
 	Harmless      Impact = "none"
 )
 

@@ -35,6 +35,8 @@ const (
 	noReplica // it has none
 	skipping  // its replica may have skipped entries with a snapshot
 
+	leasesEnd // an event with the impact EndsLeases
+
 	leaderChange = handover | failover
 	lacksEntries = noReplica | skipping
 	mayLoseLinks = linkFault | otherFault | down | stalled
@@ -45,7 +47,7 @@ func (c conditions) hasAny(others conditions) bool { return c&others != 0 }
 
 func (c conditions) String() string {
 	var names []string
-	for i, name := range []string{"node fault", "link fault", "other fault", "sharded", "handover", "failover", "down", "stalled", "no replica", "skipping"} {
+	for i, name := range []string{"node fault", "link fault", "other fault", "sharded", "handover", "failover", "down", "stalled", "no replica", "skipping", "end of leases"} {
 		if c.hasAny(1 << i) {
 			names = append(names, name)
 		}
@@ -136,6 +138,8 @@ func (t *timeline) addFaults(events []Event) {
 			t.add(nodeFault, allNodes, e.From, e.To+settleTime)
 		case DisturbsLinks:
 			t.add(linkFault, allNodes, e.From, e.To+silence+settleTime)
+		case EndsLeases:
+			t.add(leasesEnd, allNodes, e.From, e.To)
 		case Unlimited:
 			t.add(otherFault, allNodes, e.From, e.To+settleTime)
 		}

@@ -120,6 +120,15 @@ func (n *Node) makeKeysCold() {
 	_, _ = n.Command("DEBUG", "RELOAD") // it may be rejected
 }
 
+// reloadSomeNode calls makeKeysCold for a workload, and tells the checker if that has ended the leases of a leader.
+func (r *Run) reloadSomeNode(rng *rand.Rand) {
+	n, from := pick(rng, r.source.Members...), r.history.Now()
+	n.makeKeysCold()
+	if to := r.history.Now(); n.IsLeader() {
+		r.history.AddEvent(history.Event{From: from, To: to, Description: "reload " + n.name(), Impact: history.EndsLeases})
+	}
+}
+
 // maxHealthyLatency returns a bound for the median write of the cluster without faults.
 func (c *Cluster) maxHealthyLatency() time.Duration {
 	if c.hasNodeLimit && c.latency.maxSync == slices.Max(maxSyncTimes) {

@@ -72,7 +72,7 @@ func (w *coldScripts) run(stop <-chan struct{}) {
 	rng, steps := newRand(w.owner.Seed, "cold"), 0
 	every(coldInterval, stop, func() {
 		if steps++; steps%stepsPerReload == 1 {
-			pick(rng, w.owner.source.Members...).makeKeysCold()
+			w.owner.reloadSomeNode(rng)
 		}
 		if steps%stepsPerReload == 2 && w.err == nil {
 			w.err = w.audit()

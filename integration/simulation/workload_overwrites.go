@@ -81,7 +81,7 @@ func (w *overwrites) run(stop <-chan struct{}) {
 	rng := newRand(w.owner.Seed, "overwrites")
 	every(overwritesInterval, stop, func() {
 		if rng.IntN(stepsPerReload) == 0 {
-			pick(rng, w.owner.source.Members...).makeKeysCold()
+			w.owner.reloadSomeNode(rng)
 		}
 		var writes [][]string
 		for range overwritesPerStep {

@@ -54,7 +54,7 @@ func (w *sharedConnections) run(stop <-chan struct{}) {
 	defer reloads.Wait()
 	if rng := newRand(w.owner.Seed, "shared connections"); rng.IntN(2) == 0 {
 		reloads.Go(func() {
-			every(sharedReloadInterval, stop, func() { pick(rng, w.owner.source.Members...).makeKeysCold() })
+			every(sharedReloadInterval, stop, func() { w.owner.reloadSomeNode(rng) })
 		})
 	}
 	w.clients.Run(stop)

@@ -222,9 +222,10 @@ func TestEveryMove(t *testing.T) {
 func TestMovesCauseOnlyRedirects(t *testing.T) {
 	long.Test(t, "moves slots or replicas of a cluster under load for many seconds")
 	c := startShardedCluster(t, nodes.Options{Seed: 1})
-	for round := range uint64(3) {
+	const seed = 1 // its plan has both migrations and moves
+	for round := range 3 {
 		before := countLostLeaders(t, c)
-		h := runAndCheck(t, &Run{Cluster: c, Layout: ClusterMode, Seed: round + 1, Duration: shortRun / 2, Faults: moveFaults(), Clients: 8,
+		h := runAndCheck(t, &Run{Cluster: c, Layout: ClusterMode, Seed: seed, Duration: shortRun / 2, Faults: moveFaults(), Clients: 8,
 			Prefix: fmt.Sprintf("r%d-", round)}, historyDir(t.Name()))
 		completed := map[string]int{}
 		for _, e := range h.Events() {

@@ -68,6 +68,7 @@ func (s *session) forward(r *request, rt *node.Routing, u *upstream) step {
 	if e.Own != nil && !e.Own.Publishes && s.unfinished() > 0 {
 		return retry
 	}
+	r.uncount()
 	c := s.loop.newForwardedCommand(e, r.args)
 	if e.Row.Flags&command.Blocking != 0 {
 		c.wait = newForwardedWait(r, s.loop.transport.Now())
@@ -90,6 +91,7 @@ func (s *session) forwardExec(r *request, rt *node.Routing, u *upstream) step {
 	if s.unfinished() > 0 && (m.ServerSteps == multi.BlockingSteps || watched) {
 		return retry
 	}
+	r.uncount()
 	r.exec = s.newExecution(r, nil)
 	c := s.loop.newForwardedExec(r.exec)
 	c.Watched, r.exec.forwarded = watched, true

@@ -182,7 +182,7 @@ func (l *Loop) endIteration() {
 			ls.sealLane()
 			ls.seal()
 			ls.cold.Start() // sealing may have resumed sessions
-			if ls.requests > 0 {
+			if ls.requests != 0 {
 				ls.shard.CountRequests(ls.requests)
 				ls.requests = 0
 			}

@@ -149,7 +149,7 @@ type retries struct {
 	presumed      *readplan.ChangeHistory // set if no dry run has confirmed the guess
 	stepsToWrite  int64                   // steps that the script took on a worker before it attempted a write
 	awaitedGrowth bool                    // the write has had its share, and then waited for memory
-	counted       bool                    // it is included in the request rate of a shard
+	countedIn     *loopShard              // whose request rate includes the request, or nil
 	awaitedRelay  bool                    // CLIENT TRACKING has waited for the relay of changes
 	needsWorker   bool                    // it will run on a worker, and so on a later state than it is admitted for
 	needsLeader   bool                    // a replica could not answer it

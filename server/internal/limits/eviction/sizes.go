@@ -129,14 +129,14 @@ type requestRate struct {
 	rate      int64
 }
 
-// CountRequests adds to the number of requests that clients have sent to the shard.
+// CountRequests adds to the number of requests that clients have sent to the shard. n is negative for those that it has passed on.
 func (sh *Shard) CountRequests(n int64) { sh.requests.total.Add(n) }
 
 // perSecond returns the rate between the last two samples, which are at least a second apart.
 func (r *requestRate) perSecond(now time.Duration) int64 {
 	if elapsed := now - r.sampledAt; elapsed >= time.Second {
 		total := r.total.Load()
-		r.rate = int64(float64(total-r.sampled)/elapsed.Seconds() + 0.5)
+		r.rate = int64(float64(max(total-r.sampled, 0))/elapsed.Seconds() + 0.5)
 		r.sampled, r.sampledAt = total, now
 	}
 	return r.rate

@@ -190,6 +190,7 @@ func (a admin) promote(ctx context.Context, q PromoteRequest) (*PromoteResult, e
 				if _, err := a.Meta.Do(ctx, o); err != nil && !errors.Is(err, ErrRefused) {
 					return nil, err
 				}
+				timeout.Stop() // the rest may take the time that ctx has in reserve
 				why, warnings = "the shards are about to stop following", d.promotionWarnings(shards)
 				break
 			}

@@ -590,6 +590,7 @@ func testRecoveryOfTheMetaGroup(t *testing.T, spread bool) {
 
 // recoverOffline runs larder cluster recover on a stopped node, and returns its output.
 func (n *Node) recoverOffline(o recovery.RecoverOptions) (string, error) {
+	<-n.process.done // a killed server still holds the lock of its directory for a while
 	c, _, err := config.Load(config.Options{Version: node.Version, Args: n.arguments(), Memory: 4 << 30})
 	if err != nil {
 		return "", err

@@ -225,6 +225,9 @@ func (m *matrix) checkColdReads(c combination, o outcome) {
 	findsAllKeys := c.form == inTransaction && readsOnlyItsKeys(c.call) && o.misses == 0 // a view asks the store for missing ones
 	switch {
 	case c.path.evicts:
+	case c.residency == resident && findsAllKeys && m.representation.String() == "cuckoo-long":
+		// It has holes. Beyond the first few, a read lists those instead of looking each up, so the front does not learn of them.
+		m.compare(c, "cold reads", o.coldReads.Keys, int64(0))
 	case c.residency == resident && findsAllKeys:
 		m.compare(c, "cold reads", o.coldReads.Keys+o.coldReads.Blocking, int64(0))
 	case c.residency == cold && o.hits > 0 && o.coldReads.Keys == 0:

@@ -48,7 +48,7 @@ func (p cuttablePipeline) AppendEntries(q *raft.AppendEntriesRequest, a *raft.Ap
 	if p.transport.isCut(p.to) {
 		return nil, errUnreachable
 	}
-	return p.AppendPipeline.AppendEntries(q, a)
+	return p.AppendPipeline.AppendEntries(received(q), a)
 }
 
 // diskVoter is a replica with a real log, on a disk whose syncs take simulated time.

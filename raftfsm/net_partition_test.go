@@ -49,6 +49,9 @@ func (n *network) dial(from raft.ServerAddress) SnapshotDialer {
 	}
 }
 
+// received copies a request, as a network does. The receiver changes it, and Raft's in-memory transport passes the sender's own.
+func received(q *raft.AppendEntriesRequest) *raft.AppendEntriesRequest { return new(*q) }
+
 // faultyTransport is one replica's connection to a network. It has no pipelines, so all entries go through
 // AppendEntries.
 type faultyTransport struct {
@@ -93,10 +96,10 @@ func (w *faultyTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress,
 	held, deliver, release := w.net.hold == w.LocalAddr() && len(q.Entries) > 0, w.net.deliver, w.net.release
 	w.net.mu.Unlock()
 	if !held {
-		return w.sendLossy(to, func() error { return w.InmemTransport.AppendEntries(id, to, q, a) })
+		return w.sendLossy(to, func() error { return w.InmemTransport.AppendEntries(id, to, received(q), a) })
 	}
 	if deliver {
-		_ = w.InmemTransport.AppendEntries(id, to, q, a)
+		_ = w.InmemTransport.AppendEntries(id, to, received(q), a)
 	}
 	<-release
 	return errUnreachable

@@ -53,7 +53,7 @@ func (p *hookTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q
 	p.mu.Lock()
 	hook := p.appendEntry
 	p.mu.Unlock()
-	send := func() error { return p.InmemTransport.AppendEntries(id, to, q, a) }
+	send := func() error { return p.InmemTransport.AppendEntries(id, to, received(q), a) }
 	switch {
 	case p.isCut(id):
 		return errUnreachable

@@ -80,10 +80,13 @@ func (g *Group) isOnOneDisk() bool {
 	return leads && g.needsSecondCopy() && g.followers.noneKeepsUp(term)
 }
 
-// noneKeepsUp reports whether there are followers, and none of them is awaited.
+// noneKeepsUp reports whether there are followers, and none of them both is awaited and has responded in the term.
 func (s *followerSet) noneKeepsUp(term uint64) bool {
 	list := s.list()
-	return len(list) > 0 && !slices.ContainsFunc(list, func(f *follower) bool { return f.progressIn(term).keepsUp })
+	return len(list) > 0 && !slices.ContainsFunc(list, func(f *follower) bool {
+		p := f.progressIn(term)
+		return p.keepsUp && p.responses > 0
+	})
 }
 
 // awaitCopy waits until expectsCopy is false. After maxSecondCopyWait, no follower counts as keeping up.

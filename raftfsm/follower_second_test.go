@@ -97,6 +97,17 @@ func TestFirstWriteOfATermWaitsForASecondCopy(t *testing.T) {
 	})
 }
 
+func TestIdleVoterReportsAMissingLearnerAfterAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net, voter, learner := voterAndLearner(t, time.Millisecond, true)
+		net.isolate(learner.transport.LocalAddr())
+		restartVoter(voter, learner, io.Discard)
+		if !voter.group.Stats().OneDisk {
+			t.Error("the voter does not report that writes are on one disk")
+		}
+	})
+}
+
 func TestWritesOnOneDiskAreLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net, voter, learner := voterAndLearner(t, time.Millisecond, true)

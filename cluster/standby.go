@@ -186,11 +186,12 @@ func (a admin) promote(ctx context.Context, q PromoteRequest) (*PromoteResult, e
 				why = "follow-from may have later writes"
 			}
 			if why == "" || q.Force {
-				// if refused, the next iteration sees the new restore point
-				if _, err := a.Meta.Do(ctx, o); err != nil && !errors.Is(err, ErrRefused) {
+				switch _, err := a.Meta.Do(ctx, o); {
+				case err == nil:
+					timeout.Stop() // the rest may take the time that ctx has in reserve
+				case !errors.Is(err, ErrRefused): // after a refusal, the next iteration sees the new restore point
 					return nil, err
 				}
-				timeout.Stop() // the rest may take the time that ctx has in reserve
 				why, warnings = "the shards are about to stop following", d.promotionWarnings(shards)
 				break
 			}

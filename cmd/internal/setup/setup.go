@@ -40,10 +40,10 @@ func Init(o Options, backupTo string) (Node, error) {
 		in.settings["cluster-secret"] = rand.Text()
 	}
 	if node.NamesItself(in.loaded.Load()) {
-		in.settings["cluster-join"] = in.address() // the address may be changing
-		if _, hasIdentity, err := datadir.LoadIdentity(in.Dir); err == nil && !hasIdentity {
-			in.settings["cluster-join"] = "" // the node would wait for its former cluster
+		if err := in.checkNotEmptied(); err != nil {
+			return Node{}, err
 		}
+		in.settings["cluster-join"] = in.address() // the address may be changing
 	}
 	if backupTo != "" {
 		in.settings["backup-to"] = backupTo
@@ -76,6 +76,19 @@ func Init(o Options, backupTo string) (Node, error) {
 		err = in.markFounded()
 	}
 	return in.describe(password), err
+}
+
+// checkNotEmptied refuses the first node of a cluster if it has lost its data. The other nodes may only be out of reach.
+func (in *installation) checkNotEmptied() error {
+	if _, hasIdentity, err := datadir.LoadIdentity(in.Dir); err != nil || hasIdentity || in.value("restore-from") != "" {
+		return err
+	}
+	file := in.Config
+	if _, isSetting := in.settings["cluster-join"]; isSetting {
+		file = in.clusterFile
+	}
+	return fmt.Errorf("this node has created a cluster before, and %s has none of its data. Start the server, and it rejoins. "+
+		"If all nodes are lost, use larder restore. To create an empty cluster instead, delete cluster-join from %s", in.Dir, file)
 }
 
 // markFounded makes a node without cluster-join name itself there. If it loses its disk, it then waits for its cluster, instead of

@@ -3,6 +3,7 @@ package setup
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"net"
 	"os"
@@ -105,6 +106,19 @@ func TestInitKeepsTheUsersOfAStoppedServer(t *testing.T) {
 		if err == nil || errors.Is(err, failure) != starts {
 			t.Errorf("with the configuration %q: got %v, want a start: %t", text, err, starts)
 		}
+	}
+}
+
+func TestInitRefusesAnEmptiedFirstNode(t *testing.T) {
+	o := Options{Host: "127.0.0.1", Port: unusedPort(t), Dir: t.TempDir()}
+	o.Config = filepath.Join(o.Dir, "larder.conf")
+	o.Launch = func(string, string) error { return errors.New("started") }
+	text := fmt.Sprintf("port %d\nbind 127.0.0.1\ncluster-announce-ip 127.0.0.1\ncluster-secret secret\ncluster-join 127.0.0.1:%[1]d\n", o.Port)
+	if err := os.WriteFile(o.Config, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Init(o, ""); err == nil || !strings.HasSuffix(err.Error(), "delete cluster-join from "+o.Config) {
+		t.Errorf("got %v, want a refusal with the remedy", err)
 	}
 }
 

@@ -34,7 +34,7 @@ func (sh *Shard) Refuse(row *command.Command) string {
 		if !d.OutOfDisk(&s) {
 			sh.draining.disk.reset()
 		} else if row.Has(command.Drains) {
-			w.DrainStart = sh.draining.disk.at(d.Charged)
+			w.DrainStart = sh.draining.disk.atDiskUsage(d.Charged)
 		}
 	}
 	if (s.CheckpointsFail || s.Reserve.InUse) && row.Has(command.FreesSpace) {

@@ -51,6 +51,16 @@ func (d *drainStart) observe(size, dequeuedAt int64) {
 	d.at(size)
 }
 
+// atDiskUsage is at for the disk. Draining does not end its rise: the batches that were held at the bound are proposed together with
+// the first commands that drain.
+func (d *drainStart) atDiskUsage(charged int64) int64 {
+	d.observe(charged, 0)
+	return d.bytes.Load()
+}
+
+// isRising reports whether there is a start, and it may still rise.
+func (d *drainStart) isRising() bool { return d.bytes.Load() != 0 && d.rise.Load() != nil }
+
 // at returns the start, given the current size.
 func (d *drainStart) at(size int64) int64 {
 	start := d.bytes.Load()
@@ -103,10 +113,10 @@ func (sh *Shard) observeDraining() {
 		}
 	}
 	switch d, s := sh.observe(); {
-	case d.OutOfDisk(&s) && !sh.Leads():
-		sh.draining.disk.at(d.Charged)
 	case !d.OutOfDisk(&s):
 		sh.draining.disk.reset()
+	case !sh.Leads() || sh.draining.disk.isRising():
+		sh.draining.disk.atDiskUsage(d.Charged)
 	}
 }
 
@@ -153,7 +163,7 @@ func (sh *Shard) mayDrainDatabase(db int) bool {
 
 func (sh *Shard) mayDrainDisk() bool {
 	d := sh.Node.space.Decision()
-	return d.MayDrain(sh.draining.disk.at(d.Charged))
+	return d.MayDrain(sh.draining.disk.atDiskUsage(d.Charged))
 }
 
 // DrainOption returns command.MayDrain if the limits in o, the result of ScriptOptionsIn, still admit draining.

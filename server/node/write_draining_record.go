@@ -78,7 +78,7 @@ func (sh *Shard) saveDraining() {
 	r.isOutdated = false
 	for i, saved := range r.saved {
 		starts[i] = sh.draining.start(i).bytes.Load()
-		urgent = urgent || starts[i] > saved+saved/8
+		urgent = urgent || starts[i] > saved+saved/32 // half of the smallest headroom
 	}
 	if starts == r.saved || !urgent && time.Since(r.savedAt) < drainSaveInterval {
 		return

@@ -27,3 +27,18 @@ func TestDrainStartIncludesTheWritesInFlight(t *testing.T) {
 		})
 	}
 }
+
+func TestDiskDrainStartIncludesTheHeldWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var start drainStart
+		start.atDiskUsage(100)
+		time.Sleep(maxStartRise / 2)
+		if got := start.atDiskUsage(300); got != 300 || !start.isRising() {
+			t.Errorf("after the held writes, the start is %d, want 300", got)
+		}
+		time.Sleep(maxStartRise)
+		if got := start.atDiskUsage(400); got != 300 || start.isRising() {
+			t.Errorf("after later growth, the start is %d, want 300", got)
+		}
+	})
+}

@@ -149,6 +149,8 @@ func TestRulesOfSharedConnections(t *testing.T) {
 		{"subscribers disagree", "1 a=1 @m; 2 b=1 @n; 9 <n; 9 <m; 8 <m; 8 <n", "order of the log"},
 		{"messages out of order just after a failover", "failover; 1 @m; 1 @n; 9 <n; 9 <m", messageOrderRule},
 		{"messages out of order while a follower is down", "1 @m; 1 @n; 9 <n; 9 <m; node fault", messageOrderRule},
+		{"logged message overtakes a plain one after a restart", "node fault; +2s; 1 @m; 1 a=1 @n; 9 <n; 9 <m", ""},
+		{"logged message overtakes a plain one long after it", "node fault; +4s; 1 @m; 1 a=1 @n; 9 <n; 9 <m", messageOrderRule},
 		{"messages of two shards change places", "1 a=1 @m; 1 @n; 9 <n; 9 <m; sharded", ""},
 		{"messages of one of several shards change places", "1 a=1 @m; 1 a=2 @n; 9 <n; 9 <m; sharded; failover", messageOrderRule},
 		{"message of another shard is in flight at the end", "1 @m; 1 .; 1 a=1 @n; 9 <n; sharded", ""},

@@ -105,7 +105,7 @@ func (c *sharedCheck) checkMessageOrder(sub *subscription, deliveries []delivery
 			continue
 		}
 		source := c.sourceOf(r, during)
-		if previous := latest[source]; previous != nil && previous.position > r.position {
+		if previous := latest[source]; previous != nil && previous.position > r.position && !c.mayBeHeld(d, previous) {
 			c.report(messageOrderRule, "a subscriber on %s got the message of\n%v\nbefore that of\n%v\nwhich arrived at %v (%v)",
 				nodeName(sub.node), previous, r, d.at, during)
 		}
@@ -115,6 +115,13 @@ func (c *sharedCheck) checkMessageOrder(sub *subscription, deliveries []delivery
 		}
 	}
 	return logOrder
+}
+
+// mayBeHeld reports whether an unlogged message may have waited while its subscriber's node took a later one from its replica. A node
+// does that for up to catchUpTimeout after a link has been reset.
+func (c *sharedCheck) mayBeHeld(d delivery, later *request) bool {
+	r := d.publisher
+	return !r.isLogged() && later.isLogged() && c.timeline.during(r.sentAt-catchUpTimeout, r.sentAt).hasAny(nodeFault|linkFault)
 }
 
 // messageSource identifies the messages that keep their order.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 )
 
 func TestChartVersionsAreValidLabels(t *testing.T) {
@@ -16,7 +16,7 @@ func TestChartVersionsAreValidLabels(t *testing.T) {
 		m := renderChart(t, chart, "", nil)
 		for _, labels := range []map[string]string{m.nodes.Labels, m.nodes.Spec.Template.Labels} {
 			for name, value := range labels {
-				if faults := validation.IsValidLabelValue(value); len(faults) > 0 {
+				if faults := content.IsLabelValue(value); len(faults) > 0 {
 					t.Fatalf("%s is %q: %v", name, value, faults)
 				}
 			}

@@ -166,7 +166,10 @@ func TestRestoreFollowsTheTopology(t *testing.T) {
 		})
 	}
 	for at := first + 10_000; at < c.now+10_000; at += long.Or[int64](10_000, 60_000) {
-		t.Run(fmt.Sprint(at-first), func(t *testing.T) { c.checkRestore(t, backup.Target{At: time.UnixMilli(at)}) })
+		t.Run(fmt.Sprint(at-first), func(t *testing.T) { c.checkRestore(t, backup.Target{At: time.UnixMilli(min(at, c.now))}) })
+	}
+	if _, err := c.plan(backup.Target{At: time.UnixMilli(c.now + 1)}); !errors.Is(err, backup.ErrIncomplete) {
+		t.Errorf("a plan for a time after the stored history returned %v, want ErrIncomplete", err)
 	}
 	if _, err := c.plan(backup.Target{Index: 6}); !errors.Is(err, backup.ErrNoMoment) {
 		t.Errorf("a plan for an entry after the first migration returned %v, want ErrNoMoment", err)

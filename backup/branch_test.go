@@ -108,6 +108,9 @@ func (c *branchingCluster) backUp() string {
 		Format: 1, Release: "test", FeatureLevel: engine.FeatureLevel, Name: backup.NewName(c.now, c.random.Uint64()),
 		Begun: c.now.UnixMilli(), Ended: c.now.UnixMilli(), Document: c.source.document,
 	}
+	if c.isLegacy {
+		m.FeatureLevel = 13
+	}
 	for _, shard := range slices.Sorted(maps.Keys(c.shards)) {
 		last := c.shards[shard].last()
 		parts := []backup.Part{{Size: 1, SHA256: strings.Repeat("0", 64)}}
@@ -311,6 +314,23 @@ func TestRecordedBranchIsFound(t *testing.T) {
 	c.must(err)
 	if last, p, err := h.Proof(); err != nil || last != h.Backups[2] || p.Backup != h.Backups[0] {
 		t.Errorf("the proof does not lead from the first backup to the third: %v", err)
+	}
+}
+
+// The target is an abandoned time. The branch begins long before its backup, and only later restore points are on it.
+func TestUnrecordedBranchIsFoundFromAnEarlierTime(t *testing.T) {
+	c := newBranchingCluster(t, 1)
+	c.isLegacy = true
+	for range 12 {
+		c.advance(100)
+	}
+	c.backUp()
+	at := c.advance(2).Time
+	c.advance(100)
+	c.recoverShard(1, 1300)
+	c.advance(2)
+	if got, err := c.replay(c.bucket, backup.Target{At: time.UnixMilli(at)}); !maps.Equal(got, c.endsAt(at)) {
+		t.Errorf("got %v, %v; want %v", got, err, c.endsAt(at))
 	}
 }
 

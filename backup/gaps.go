@@ -21,8 +21,8 @@ const (
 	gapsDir   = "gaps"
 	gapFormat = "%d_%d_%d"
 
-	// gapsLevel is the feature level from which all nodes record their gaps.
-	gapsLevel = 14
+	// recordsLevel is the feature level from which all nodes record their gaps and branches.
+	recordsLevel = 14
 )
 
 // Gap is a range of a shard's entries that is not stored.
@@ -211,10 +211,10 @@ func (h *History) findHolesBeforeEmptyStarts(ctx context.Context) (list []Hole, 
 	return list, nil
 }
 
-// recordsGapsAfter reports whether an intact backup up to a shard's entry shows that the cluster had reached gapsLevel.
+// recordsGapsAfter reports whether an intact backup up to a shard's entry shows that the cluster had reached recordsLevel.
 func (h *History) recordsGapsAfter(shard uint32, at Position) bool {
 	return slices.ContainsFunc(h.Backups, func(b *Backup) bool {
-		if !b.Whole() || b.Manifest.FeatureLevel < gapsLevel || b.Manifest.hasRemoved(shard) {
+		if !b.Whole() || b.Manifest.FeatureLevel < recordsLevel || b.Manifest.hasRemoved(shard) {
 			return false
 		}
 		return !h.isAbandoned(b.Manifest) && comparePositions(b.Manifest.startOf(shard).position(), at) <= 0

@@ -13,6 +13,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/engine"
 )
 
 // countingBucket counts the names that callers take from listings, and the objects that they read.
@@ -64,6 +65,7 @@ func (p *archiveFixture) step(entries int, users ...string) backup.Mark {
 func TestListingsDoNotGrowWithTheHistory(t *testing.T) {
 	const steps = 100
 	ctx, p := t.Context(), newArchiveFixture(t)
+	p.featureLevel = engine.FeatureLevel
 	var marks []backup.Mark
 	for i := range steps {
 		marks = append(marks, p.step(100))

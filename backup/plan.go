@@ -429,6 +429,9 @@ func (h *History) planFromNewest(ctx context.Context, q request) (*Plan, error) 
 	if b == nil {
 		return nil, unsuitableError{errBeforeBackup}
 	}
+	if isLast != nil && b.Manifest.FeatureLevel < recordsLevel {
+		return nil, unsuitableError{errors.New("only the whole log shows an unrecorded branch that abandons the target")}
+	}
 	if err := h.listLog(ctx, b, isLast); err != nil {
 		return nil, err
 	}

@@ -105,7 +105,7 @@ func (c *sharedCheck) checkMessageOrder(sub *subscription, deliveries []delivery
 			continue
 		}
 		source := c.sourceOf(r, during)
-		if previous := latest[source]; previous != nil && previous.position > r.position && !c.mayBeHeld(d, previous) {
+		if previous := latest[source]; previous != nil && previous.position > r.position && !c.mayBeHeld(sub, r, previous) {
 			c.report(messageOrderRule, "a subscriber on %s got the message of\n%v\nbefore that of\n%v\nwhich arrived at %v (%v)",
 				nodeName(sub.node), previous, r, d.at, during)
 		}
@@ -118,10 +118,10 @@ func (c *sharedCheck) checkMessageOrder(sub *subscription, deliveries []delivery
 }
 
 // mayBeHeld reports whether an unlogged message may have waited while its subscriber's node took a later one from its replica. A node
-// does that for up to catchUpTimeout after a link has been reset.
-func (c *sharedCheck) mayBeHeld(d delivery, later *request) bool {
-	r := d.publisher
-	return !r.isLogged() && later.isLogged() && c.timeline.during(r.sentAt-catchUpTimeout, r.sentAt).hasAny(nodeFault|linkFault)
+// does that for up to catchUpTimeout after its link to a leader has been reset.
+func (c *sharedCheck) mayBeHeld(sub *subscription, r, later *request) bool {
+	before := c.timeline.during(r.sentAt-catchUpTimeout, r.sentAt, sub.node)
+	return !r.isLogged() && later.isLogged() && before.hasAny(nodeFault|linkFault) && before.hasAny(mayLoseLinks|leaderChange)
 }
 
 // messageSource identifies the messages that keep their order.

@@ -78,7 +78,7 @@ unit_packages() {
 
 # concurrent_packages lists the unit packages that use locks or atomics and that start goroutines, in code or in tests.
 concurrent_packages() {
-  local format='{{range .Imports}}{{if eq . "sync" "sync/atomic" "'$module'/lock"}}{{println $.ImportPath}}{{end}}{{end}}'
+  local format='{{range .Imports}}{{if eq . "sync" "sync/atomic" "'$module'/internal/lock"}}{{println $.ImportPath}}{{end}}{{end}}'
   local package
   "$GO" list -f "$format" ./... | sort -u | grep -v "^$module/integration" | while read -r package; do
     if grep -qE 'go func|^[[:space:]]+go [a-zA-Z.]+\(|\.Go\(|\.Parallel\(\)' ".${package#"$module"}"/*.go; then

@@ -85,7 +85,7 @@ func TestTwinsWithDeferredLookups(t *testing.T) {
 		w.g.stores = true
 		w.deferLookups()
 		var deferred int64
-		for i := range long.Shrink(long.Or(150, 40)/long.RaceFactor, 10) {
+		for i := range long.Shrink(max(long.Or(150, 40)/long.RaceFactor, 10), 10) {
 			if w.g.r.IntN(3) > 0 {
 				w.troubled.chill()
 			}

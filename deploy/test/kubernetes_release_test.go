@@ -221,11 +221,15 @@ func (r *release) failoversSince(start time.Time) (details []string) {
 		Time          int64
 		Kind, Details string
 	}
-	r.check(json.Unmarshal([]byte(r.sh("kubectl exec larder-0 -c larder -- sh -c '"+list+"'")), &events))
+	all := r.sh("kubectl exec larder-0 -c larder -- sh -c '" + list + "'")
+	r.check(json.Unmarshal([]byte(all), &events))
 	for _, e := range events {
 		if e.Kind == "failover" && e.Time >= start.UnixMilli() {
 			details = append(details, e.Details)
 		}
+	}
+	if len(details) > 0 {
+		r.t.Logf("the change began at %d; the cluster's events: %s", start.UnixMilli(), all) // the logs of replaced pods are gone
 	}
 	return details
 }

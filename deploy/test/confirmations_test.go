@@ -24,11 +24,12 @@ const fakeLists = `(real => window.fetch = async (path, options) => {
 	return real(path, options)
 })(fetch.bind(window))`
 
-// askAbout presses the button with a confirmation in the row of a table that contains text.
+// askAbout presses the button with a confirmation in the row of a table that contains text. The button is disabled until the
+// previous action has ended.
 func (b *tab) askAbout(table, text string) {
 	b.t.Helper()
 	b.until(fmt.Sprintf(`[...document.querySelectorAll("[aria-label='%s'] tbody tr")]
-		.some(r => r.textContent.includes(%s) && (r.querySelector(".danger").click(), true))`, table, quoted(text)))
+		.filter(r => r.textContent.includes(%s)).map(r => r.querySelector(".danger:enabled")).some(button => button && (button.click(), true))`, table, quoted(text)))
 	b.until(`document.querySelector(".sure")`)
 }
 

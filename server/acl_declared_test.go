@@ -43,6 +43,9 @@ func TestWatchedACLFile(t *testing.T) {
 
 	write(0, "\ufeffuser app on >renewed ~* +@all\r\n")
 	intern.WantEnd()
+	servertest.Eventually(t, "the first node has the change too", func() bool { // it may apply it after the second
+		return first.dial().Do("AUTH", "app", "renewed") == "+OK\r\n"
+	})
 	check := func() {
 		t.Helper()
 		for _, ts := range []*testServer{first, second} {

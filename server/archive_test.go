@@ -135,6 +135,7 @@ func TestArchivedLogIsCompleteAfterBucketHangs(t *testing.T) {
 // TestUnarchivedLogSurvivesRestarts checks that a single node keeps log entries across checkpoints and restarts until they are archived.
 // The backup location can be changed at run time, and an invalid one does not affect writes.
 func TestUnarchivedLogSurvivesRestarts(t *testing.T) {
+	long.Costly(t, "restarts a server several times")
 	b := &slowBucket{Memory: &buckettest.Memory{}}
 	keepIn(t, b)
 	dir := t.TempDir()

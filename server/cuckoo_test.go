@@ -5,11 +5,14 @@ import (
 	"testing"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/larder-db/larder/internal/test/long"
 )
 
 // TestCuckooFiltersWithGoRedis checks that go-redis's typed cuckoo filter methods work in RESP2 and RESP3, and that CF.SCANDUMP and DUMP
 // copy a filter exactly.
 func TestCuckooFiltersWithGoRedis(t *testing.T) {
+	long.Costly(t, "fills filters through a client library")
 	withTypedClients(t, func(t *testing.T, c *goredis.Client, protocol int, want wanted) {
 		ctx := t.Context()
 		key := fmt.Sprint("cuckoo", protocol)

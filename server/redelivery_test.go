@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/servertest"
@@ -184,6 +185,7 @@ func TestResetBeforeTheAcknowledgementIsCounted(t *testing.T) {
 
 // However fast a worker takes jobs, from whichever keys and through whichever node, a crash could repeat only its latest one.
 func TestWorkerHasOneUnconfirmedJob(t *testing.T) {
+	long.Costly(t, "starts a cluster")
 	t.Parallel()
 	list := startThree(t, "cluster-enabled no")
 	const jobs = 40
@@ -213,6 +215,7 @@ func TestWorkerHasOneUnconfirmedJob(t *testing.T) {
 
 // If the reply of a pop finds no room, its elements return, although the pop is not redelivered.
 func TestElementsOfALostReplyReturn(t *testing.T) {
+	long.Costly(t, "starts a cluster")
 	t.Parallel()
 	list := startThree(t, "cluster-enabled no", smallSpool)
 	c := list[0].dial()

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/servertest"
 )
 
@@ -88,6 +89,7 @@ func TestWatchdogEndsTheProcess(t *testing.T) {
 // TestWatchdogWaitsForWork checks that the watchdog does not report a goroutine that holds the keyspace lock for long while it is
 // running, like a slow command.
 func TestWatchdogWaitsForWork(t *testing.T) {
+	long.Costly(t, "dumps all stacks for seconds")
 	ts := start(t)
 	ended := make(chan string, 1)
 	watchClosely(t, ts.Server, func(what string) { ended <- what })
@@ -120,6 +122,7 @@ func TestWatchdogWaitsForWork(t *testing.T) {
 // TestWatchdogToleratesContendedLock checks that the watchdog does not report a lock that is repeatedly released and reacquired by
 // blocked holders, like reads of a slow store.
 func TestWatchdogToleratesContendedLock(t *testing.T) {
+	long.Costly(t, "dumps all stacks for seconds")
 	ts := start(t)
 	ended := make(chan string, 1)
 	watchClosely(t, ts.Server, func(what string) { ended <- what })

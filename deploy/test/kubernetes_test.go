@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -448,12 +447,14 @@ func restore(r *release) {
 	if _, err := exec.LookPath("age-keygen"); err != nil {
 		skipUnlessRequired(r.t, err.Error())
 	}
-	recipient := r.sh(`mkdir -m 777 backups; age-keygen -o key.txt; kubectl create secret generic identity --from-file key.txt >&2; age-keygen -y key.txt`)
+	// The pods still archive their logs while r.dir is removed. KUBE_DIR outlives them.
+	backups := r.sh(`dir=$(mktemp -d -p "$KUBE_DIR"); chmod 777 "$dir"; echo "$dir"`)
+	recipient := r.sh(`age-keygen -o key.txt; kubectl create secret generic identity --from-file key.txt >&2; age-keygen -y key.txt`)
 	r.install(fmt.Sprintf(`
 backup: {to: /backups, encryptTo: [%s], identitySecret: identity}
 config: backup-log-interval 1
 extraVolumes: [{name: backups, hostPath: {path: %q}}]
-extraVolumeMounts: [{name: backups, mountPath: /backups}]`, recipient, filepath.Join(r.dir, "backups")))
+extraVolumeMounts: [{name: backups, mountPath: /backups}]`, recipient, backups))
 	r.sh("kubectl exec larder-0 -- /larder backup now")
 	r.unnoticed(func() { time.Sleep(time.Second) }) // these writes are only in the archived log
 	r.sh("kubectl exec larder-0 -- /larder backup mark end")

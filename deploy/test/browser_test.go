@@ -187,10 +187,18 @@ func (b *tab) click(selector string) {
 	b.find(chromedp.Click(chromedp.CSS(selector), chromedp.NodeVisible))
 }
 
+// awaitEffects waits for the effects of what the page has rendered, which can move the focus. Preact runs them after the next frame.
+func (b *tab) awaitEffects() {
+	b.t.Helper()
+	ask[bool](b, `new Promise(done => requestAnimationFrame(() => setTimeout(done, 0, true)))`)
+}
+
 // fill replaces the text of the field whose label has the given prefix.
 func (b *tab) fill(label, text string) {
 	b.t.Helper()
 	field := fmt.Sprintf(`//label[starts-with(normalize-space(), %s)]//*[self::input or self::textarea]`, quoted(label))
+	b.find(chromedp.WaitVisible(field))
+	b.awaitEffects()
 	b.find(chromedp.Focus(field, chromedp.NodeVisible))
 	b.js("document.activeElement.select()")
 	b.do(chromedp.KeyEvent(kb.Backspace), chromedp.KeyEvent(text))

@@ -19,8 +19,10 @@ func (b *tab) hasRow(table string, cells ...string) {
 // setField sets the input or selection of the field whose label starts with label. It is much faster than typing.
 func (b *tab) setField(label, value string) {
 	b.t.Helper()
-	b.until(fmt.Sprintf(`(e => e && (e.focus(), e.value = %s, e.dispatchEvent(new Event("input"))))(
-		[...document.querySelectorAll("label")].find(e => e.textContent.startsWith(%s))?.control)`, quoted(value), quoted(label)))
+	field := `[...document.querySelectorAll("label")].find(e => e.textContent.startsWith(` + quoted(label) + `))?.control`
+	b.until(field)
+	b.awaitEffects()
+	b.until(fmt.Sprintf(`(e => e && (e.focus(), e.value = %s, e.dispatchEvent(new Event("input"))))(%s)`, quoted(value), field))
 }
 
 // submit sets a field and presses Enter in it.

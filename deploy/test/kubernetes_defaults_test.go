@@ -58,6 +58,7 @@ func defaultImage(r *release) {
 	r.useDefaultAuth()
 	r.until("kubectl run plain --image registry.test/larder:current") // the namespace may still lack its service account
 	r.until("kubectl exec plain -- /larder health")
+	r.until("kubectl wait pod plain --for condition=Ready") // the status gets the address after the container has started
 	address := r.get("pod/plain", ".status.podIP") + ":6379"
 	if got := r.ask(address, "PING"); got != "+PONG" {
 		r.t.Errorf("a client in a private network gets %q, want PONG", got)

@@ -14,19 +14,20 @@ import (
 // reach a later client on the same event loop, which often reuses the file descriptor.
 func TestDisconnectedClient(t *testing.T) {
 	t.Parallel()
-	ts := start(t, "io-threads 1")
-	sh := ts.host.Node.Sole()
+	ts := start(t, "io-threads 1", "enable-debug-command yes")
+	sh, admin := ts.host.Node.Sole(), ts.dial()
 	many := strings.Repeat(servertest.Line("INCR gone"), 100)
 	before := int64(0)
 	for i := range 20 {
 		gone := ts.dial()
-		servertest.Eventually(t, "commands are in flight", func() bool {
-			gone.Send(many)
-			return sh.Group.Stats().InFlight > 0
-		})
+		servertest.Eventually(t, "the last round has ended", func() bool { return sh.Group.Stats().InFlight == 0 })
+		admin.Must("DEBUG LARDER-DISK 60000", "+OK\r\n")
+		gone.Send(many)
+		servertest.Eventually(t, "commands are in flight", func() bool { return sh.Group.Stats().InFlight > 0 })
 		_ = gone.Close()
 		next := ts.dial()
 		next.Send(servertest.Line("ECHO mine") + servertest.Line("INCR next") + servertest.Line("GET next"))
+		admin.Must("DEBUG LARDER-DISK 0", "+OK\r\n")
 		next.Want(servertest.Bulk("mine"))
 		next.Want(fmt.Sprintf(":%d\r\n", i+1))
 		next.Want(servertest.Bulk(fmt.Sprint(i + 1)))

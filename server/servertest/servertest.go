@@ -55,11 +55,11 @@ var (
 	Elements  = redistest.Elements
 )
 
-// Eventually polls until ok returns true, and fails the test after Timeout. what describes the condition. Long waits poll less often.
+// Eventually polls until ok returns true, and fails the test after Timeout. what describes the condition.
 func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for start := time.Now(); !ok(); time.Sleep(time.Millisecond + min(time.Since(start)/100, 10*time.Millisecond)) {
-		if time.Since(start) > Timeout {
+	for end := time.Now().Add(Timeout); !ok(); time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
 			t.Fatalf("timed out waiting until: %s", what)
 		}
 	}

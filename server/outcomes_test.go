@@ -26,6 +26,7 @@ func TestDisconnectedClient(t *testing.T) {
 		servertest.Eventually(t, "commands are in flight", func() bool { return sh.Group.Stats().InFlight > 0 })
 		_ = gone.Close()
 		next := ts.dial()
+		next.Must("PING", "+PONG\r\n") // the server has accepted it before the writes complete
 		next.Send(servertest.Line("ECHO mine") + servertest.Line("INCR next") + servertest.Line("GET next"))
 		admin.Must("DEBUG LARDER-DISK 0", "+OK\r\n")
 		next.Want(servertest.Bulk("mine"))

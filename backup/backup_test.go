@@ -15,8 +15,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/internal/test/crashtest"
 	"github.com/larder-db/larder/internal/test/long"
 )
@@ -30,17 +30,17 @@ func TestBucketsConform(t *testing.T) {
 // not verify. It decrypts with ourKey.
 func hasCompleteBackup(t *testing.T, b backup.Bucket) (complete bool) {
 	t.Helper()
-	place, err := backup.Open(context.Background(), b)
-	if errors.Is(err, backup.ErrNoPlace) {
+	location, err := backup.Open(context.Background(), b)
+	if errors.Is(err, backup.ErrNoLocation) {
 		return false
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := place.Unlock(ourKey); err != nil {
+	if err := location.Unlock(ourKey); err != nil {
 		t.Fatal(err)
 	}
-	list, err := place.List(context.Background(), "")
+	list, err := location.List(context.Background(), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -193,11 +193,11 @@ func TestVerifyNamesDamagedObject(t *testing.T) {
 
 // verifyOnlyBackup verifies the bucket's backup. It fails unless there is exactly one.
 func verifyOnlyBackup(b backup.Bucket) error {
-	place, err := backup.Open(context.Background(), b)
+	location, err := backup.Open(context.Background(), b)
 	if err != nil {
 		return err
 	}
-	list, err := place.List(context.Background(), "")
+	list, err := location.List(context.Background(), "")
 	if err != nil || len(list) != 1 {
 		return fmt.Errorf("%d backups: %w", len(list), err)
 	}
@@ -218,11 +218,11 @@ func TestRestoreSelectsBackup(t *testing.T) {
 		names = append(names, m.Name)
 	}
 	choose := func(objects map[string][]byte, clusterID, name string) (string, error) {
-		place, err := backup.Open(ctx, buckettest.Of(objects))
+		location, err := backup.Open(ctx, buckettest.Of(objects))
 		if err != nil {
 			return "", err
 		}
-		h, err := place.History(ctx, clusterID, name)
+		h, err := location.History(ctx, clusterID, name)
 		if err != nil {
 			return "", err
 		}
@@ -242,7 +242,7 @@ func TestRestoreSelectsBackup(t *testing.T) {
 		t.Errorf("another cluster: %v", err)
 	}
 	objects := b.Objects()
-	dir := from.document.ClusterID + "/backups/" + names[1]
+	dir := from.md.ClusterID + "/backups/" + names[1]
 	delete(objects, dir+"/shard-2/000000.part")
 	if got, err := choose(objects, "", ""); got != names[0] {
 		t.Errorf("the newest complete backup: %s, %v", got, err)
@@ -251,9 +251,9 @@ func TestRestoreSelectsBackup(t *testing.T) {
 		t.Errorf("a damaged backup by name: %v", err)
 	}
 	other := newSource(t)
-	other.document.ClusterID = strings.Repeat("d", 40)
+	other.md.ClusterID = strings.Repeat("d", 40)
 	for shard := range other.streams {
-		other.streams[shard] = makeSnapshot(t, other.document.ClusterID, shard)
+		other.streams[shard] = makeSnapshot(t, other.md.ClusterID, shard)
 	}
 	if _, err := backup.Take(ctx, other, b, o); err != nil {
 		t.Fatal(err)
@@ -267,8 +267,8 @@ func TestRestoreSelectsBackup(t *testing.T) {
 func TestForeignOrNewerLocationIsRefused(t *testing.T) {
 	ctx := context.Background()
 	for objects, want := range map[[2]string]error{
-		{"thesis.txt", "words"}:             backup.ErrNoPlace,
-		{"larder.json", "{"}:                backup.ErrNoPlace,
+		{"thesis.txt", "words"}:             backup.ErrNoLocation,
+		{"larder.json", "{"}:                backup.ErrNoLocation,
 		{"larder.json", `{"format": 1000}`}: backup.ErrNewer,
 	} {
 		b := buckettest.Of(map[string][]byte{objects[0]: []byte(objects[1])})

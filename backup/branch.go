@@ -45,12 +45,12 @@ func (b Branch) name(clusterID string, shard uint32) string {
 }
 
 // PutBranch records a branch of a shard's log.
-func (p *Place) PutBranch(ctx context.Context, clusterID string, shard uint32, b Branch) error {
+func (p *Location) PutBranch(ctx context.Context, clusterID string, shard uint32, b Branch) error {
 	return p.bucket.put(ctx, b.name(clusterID, shard), []byte{'\n'})
 }
 
 // listBranches returns a cluster's recorded branches by shard.
-func (p *Place) listBranches(ctx context.Context, clusterID string) (map[uint32][]Branch, error) {
+func (p *Location) listBranches(ctx context.Context, clusterID string) (map[uint32][]Branch, error) {
 	found, dir := map[uint32][]Branch{}, path.Join(clusterID, branchesDir)+"/"
 	err := p.bucket.scan(ctx, dir, "", func(o Object) bool {
 		var shard uint32
@@ -75,7 +75,7 @@ func lastSurviving(at Position, branches []Branch) uint64 {
 }
 
 // isAbandonedBy reports whether recorded branches show that a restore point is abandoned.
-func isAbandonedBy(branches map[uint32][]Branch, m *Mark) bool {
+func isAbandonedBy(branches map[uint32][]Branch, m *RestorePoint) bool {
 	for shard, list := range branches {
 		if planChain(shardObjects{branches: list}).abandons(m.Shards[shard]) {
 			return true
@@ -85,7 +85,7 @@ func isAbandonedBy(branches map[uint32][]Branch, m *Mark) bool {
 }
 
 // pruneBranches deletes the branches that precede all backups.
-func (p *Place) pruneBranches(ctx context.Context, clusterID string, backups []*Backup) error {
+func (p *Location) pruneBranches(ctx context.Context, clusterID string, backups []*Backup) error {
 	all, err := p.listBranches(ctx, clusterID)
 	need := needsOfAll(backups)
 	for shard, list := range all {

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -66,8 +66,8 @@ func (c *branchingCluster) appendCommand(shard uint32, args ...[]byte) {
 }
 
 // advance writes to all shards, archives their logs, and stores a restore point.
-func (c *branchingCluster) advance(writes int) backup.Mark {
-	m := backup.Mark{Shards: map[uint32]backup.Position{}}
+func (c *branchingCluster) advance(writes int) backup.RestorePoint {
+	m := backup.RestorePoint{Shards: map[uint32]backup.Position{}}
 	for _, shard := range slices.Sorted(maps.Keys(c.shards)) {
 		for range writes {
 			c.appendCommand(shard, []byte("INCR"), []byte("key"))
@@ -76,7 +76,7 @@ func (c *branchingCluster) advance(writes int) backup.Mark {
 		m.Shards[shard] = c.shards[shard].last().position()
 	}
 	m.Time = c.now.UnixMilli()
-	c.must(c.place.PutComplete(c.t.Context(), c.cluster(), m))
+	c.must(c.location.PutComplete(c.t.Context(), c.cluster(), m))
 	return m
 }
 
@@ -93,10 +93,10 @@ func (c *branchingCluster) upload(shard uint32) {
 			entries = append(entries, s.log[s.archived].Entry)
 		}
 		if b := (backup.Branch{Term: first.Term, Parent: parent.position()}); b.NeedsRecord(s.stored) && !c.isLegacy {
-			c.must(c.place.PutBranch(c.t.Context(), c.cluster(), shard, b))
+			c.must(c.location.PutBranch(c.t.Context(), c.cluster(), shard, b))
 		}
 		last := s.log[s.archived-1]
-		_, err := c.place.PutLog(c.t.Context(), backup.Stretch{Cluster: c.cluster(), Shard: shard, Before: parent.Term, Clock: last.date}, entries)
+		_, err := c.location.PutLog(c.t.Context(), backup.LogChunk{Cluster: c.cluster(), Shard: shard, Before: parent.Term, Clock: last.date}, entries)
 		c.must(err)
 		s.stored = last.position()
 	}
@@ -106,7 +106,7 @@ func (c *branchingCluster) backUp() string {
 	c.now = c.now.Add(time.Second)
 	m := &backup.Manifest{
 		Format: 1, Release: "test", FeatureLevel: engine.FeatureLevel, Name: backup.NewName(c.now, c.random.Uint64()),
-		Begun: c.now.UnixMilli(), Ended: c.now.UnixMilli(), Document: c.source.document,
+		Begun: c.now.UnixMilli(), Ended: c.now.UnixMilli(), Metadata: c.source.md,
 	}
 	if c.isLegacy {
 		m.FeatureLevel = 13
@@ -137,11 +137,11 @@ func (c *branchingCluster) recoverShard(shard uint32, lost int) {
 
 // replay plans a restore in a bucket, and returns the last entry of each shard. It fails the test for an entry that has not survived.
 func (c *branchingCluster) replay(b backup.Bucket, target backup.Target) (map[uint32]backup.Position, error) {
-	place, err := backup.OpenWithoutBackoff(c.t.Context(), b)
+	location, err := backup.OpenWithoutBackoff(c.t.Context(), b)
 	if err != nil {
 		return nil, err
 	}
-	h, err := place.Catalog(c.t.Context(), "", "")
+	h, err := location.Catalog(c.t.Context(), "", "")
 	if err != nil {
 		return nil, err
 	}
@@ -188,7 +188,7 @@ func (c *branchingCluster) endsAt(date int64) map[uint32]backup.Position {
 
 // firstRestorable returns the date of the first intact backup that has no abandoned entry, or false.
 func (c *branchingCluster) firstRestorable() (int64, bool) {
-	list, err := c.place.List(c.t.Context(), c.cluster())
+	list, err := c.location.List(c.t.Context(), c.cluster())
 	c.must(err)
 	for _, b := range list {
 		isAbandoned := func(s backup.Shard) bool { return !c.shards[s.ID].has(backup.Position{Index: s.Index, Term: s.Term}) }
@@ -225,11 +225,11 @@ func (c *branchingCluster) checkRestores() {
 
 // replayShard is replay for PlanShard. A shortfall is an error.
 func (c *branchingCluster) replayShard(b backup.Bucket, t backup.ShardTarget) (backup.Position, error) {
-	place, err := backup.OpenWithoutBackoff(c.t.Context(), b)
+	location, err := backup.OpenWithoutBackoff(c.t.Context(), b)
 	if err != nil {
 		return backup.Position{}, err
 	}
-	p, err := place.PlanShard(c.t.Context(), t)
+	p, err := location.PlanShard(c.t.Context(), t)
 	if err != nil {
 		return backup.Position{}, err
 	}
@@ -240,11 +240,11 @@ func (c *branchingCluster) replayShard(b backup.Bucket, t backup.ShardTarget) (b
 // check is larder backup check --read, without the backups' parts.
 func (c *branchingCluster) check(b backup.Bucket) error {
 	ctx := c.t.Context()
-	place, err := backup.OpenWithoutBackoff(ctx, b)
+	location, err := backup.OpenWithoutBackoff(ctx, b)
 	if err != nil {
 		return err
 	}
-	h, err := place.History(ctx, "", "")
+	h, err := location.History(ctx, "", "")
 	if err != nil {
 		return err
 	}
@@ -253,7 +253,7 @@ func (c *branchingCluster) check(b backup.Bucket) error {
 }
 
 func (c *branchingCluster) prune(keep time.Duration) {
-	_, err := c.place.Prune(c.t.Context(), backup.PruneOptions{Cluster: c.cluster(), Keep: keep, Now: c.now})
+	_, err := c.location.Prune(c.t.Context(), backup.PruneOptions{Cluster: c.cluster(), Keep: keep, Now: c.now})
 	c.must(err)
 }
 
@@ -291,7 +291,7 @@ func TestRestoresFollowTheSurvivingBranch(t *testing.T) {
 }
 
 // newRecoveredCluster returns a cluster whose second backup has entries that shard 1 has lost, far ahead of its new log.
-func newRecoveredCluster(t *testing.T) (c *branchingCluster, kept, lost backup.Mark) {
+func newRecoveredCluster(t *testing.T) (c *branchingCluster, kept, lost backup.RestorePoint) {
 	c = newBranchingCluster(t, 1)
 	kept = c.advance(2)
 	for range 8 {
@@ -310,7 +310,7 @@ func TestRecordedBranchIsFound(t *testing.T) {
 		t.Errorf("got %v, %v; want %v", got, err, c.endsAt(c.now.UnixMilli()))
 	}
 	c.backUp()
-	h, err := c.place.History(t.Context(), "", "")
+	h, err := c.location.History(t.Context(), "", "")
 	c.must(err)
 	if last, p, err := h.Proof(); err != nil || last != h.Backups[2] || p.Backup != h.Backups[0] {
 		t.Errorf("the proof does not lead from the first backup to the third: %v", err)
@@ -339,8 +339,8 @@ func TestStandbyMeetsABranch(t *testing.T) {
 		c, kept, lost := newRecoveredCluster(t)
 		c.isLegacy = isLegacy
 		newest := c.advance(1)
-		search := func(from backup.Mark, until int64) backup.Found {
-			follower := backup.Follower{Place: c.place, Cluster: c.cluster()}
+		search := func(from backup.RestorePoint, until int64) backup.Found {
+			follower := backup.Follower{Location: c.location, Cluster: c.cluster()}
 			found, err := follower.Search(t.Context(), backup.Search{After: from.Time, Until: until, Positions: from.Shards, Reached: from.Shards})
 			c.must(err)
 			return found
@@ -396,8 +396,8 @@ func TestNoFailedReadGivesLessData(t *testing.T) {
 			return got == newest[1], err
 		},
 		"prune": func(b backup.Bucket) (bool, error) {
-			if place, err := backup.OpenWithoutBackoff(t.Context(), b); err == nil {
-				_, _ = place.Prune(t.Context(), backup.PruneOptions{Cluster: c.cluster(), Keep: c.now.Sub(at) + 2*day, Now: c.now.Add(2 * day)})
+			if location, err := backup.OpenWithoutBackoff(t.Context(), b); err == nil {
+				_, _ = location.Prune(t.Context(), backup.PruneOptions{Cluster: c.cluster(), Keep: c.now.Sub(at) + 2*day, Now: c.now.Add(2 * day)})
 			}
 			got, _ := c.replay(buckettest.Of(b.(*buckettest.Memory).Objects()), backup.Target{At: at})
 			return maps.Equal(got, c.endsAt(at.UnixMilli())), nil
@@ -469,7 +469,7 @@ func TestRecordedGapsAreNoLostFiles(t *testing.T) {
 	c := newBranchingCluster(t, 1)
 	m := c.advance(2)
 	m.Name = "deploy"
-	c.must(c.place.PutMark(t.Context(), c.cluster(), &m))
+	c.must(c.location.PutRestorePoint(t.Context(), c.cluster(), &m))
 	for range 5 {
 		c.advance(2)
 		c.backUp()
@@ -487,7 +487,7 @@ func TestRecordedGapsAreNoLostFiles(t *testing.T) {
 	if err := c.check(c.bucket); !errors.Is(err, backup.ErrLostLog) {
 		t.Errorf("a hole without a record: got %v, want %v", err, backup.ErrLostLog)
 	}
-	c.must(c.place.PutGap(t.Context(), c.cluster(), backup.Gap{Shard: 1, From: skipped, To: skipped}))
+	c.must(c.location.PutGap(t.Context(), c.cluster(), backup.Gap{Shard: 1, From: skipped, To: skipped}))
 	c.must(c.check(c.bucket))
 }
 
@@ -513,8 +513,8 @@ func TestShardIsRecoveredFromThePredecessorUpToTheOrigin(t *testing.T) {
 	c.backUp()
 	s.log, s.archived, s.stored = s.log[:kept], kept, backup.Position{}
 	origin := cluster.Origin{Cluster: c.cluster(), Shards: map[uint32]cluster.Position{1: cluster.Position(s.last().position())}}
-	c.source.document.ClusterID = strings.Repeat("d", 40)
-	target := backup.ShardTarget{Cluster: c.cluster(), Shard: 1, Seed: c.source.document.Seed}
+	c.source.md.ClusterID = strings.Repeat("d", 40)
+	target := backup.ShardTarget{Cluster: c.cluster(), Shard: 1, Seed: c.source.md.Seed}
 	if _, err := c.replayShard(c.bucket, target); !errors.Is(err, backup.ErrNoUsableBackup) {
 		t.Errorf("before the origin is stored: got %v, want %v", err, backup.ErrNoUsableBackup)
 	}
@@ -524,7 +524,7 @@ func TestShardIsRecoveredFromThePredecessorUpToTheOrigin(t *testing.T) {
 		}
 	}
 	expect("with the origin in the metadata", backup.ShardTarget{Cluster: c.cluster(), Shard: 1, Origin: origin})
-	c.must(c.place.PutOrigin(t.Context(), c.cluster(), origin))
+	c.must(c.location.PutOrigin(t.Context(), c.cluster(), origin))
 	expect("with the origin at the location", target)
 	s.term++
 	c.appendCommand(1, []byte("INCR"), []byte("key"))
@@ -542,7 +542,7 @@ func TestPruneKeepsTheLastBackupBeforeAFinalization(t *testing.T) {
 	for days := range 33 {
 		p.step(1)
 		p.takeBackup(1)
-		_, err := p.place.Prune(t.Context(), backup.PruneOptions{Cluster: p.cluster(), Keep: 2 * day, Now: p.now})
+		_, err := p.location.Prune(t.Context(), backup.PruneOptions{Cluster: p.cluster(), Keep: 2 * day, Now: p.now})
 		p.must(err)
 		isKept := slices.ContainsFunc(p.contents().backups, func(b *backup.Backup) bool { return b.Name == last && b.Whole() })
 		if isKept != (days < 30) {

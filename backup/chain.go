@@ -28,7 +28,7 @@ import (
 // shardObjects is what is known of one shard at a backup location. Any subset of its objects gives a valid chain, but only the
 // objects around a position show whether that is abandoned.
 type shardObjects struct {
-	log       []Stretch
+	log       []LogChunk
 	snapshots []Shard
 	branches  []Branch
 	// logged has entries that the shard is known to have had, such as those of restore points.
@@ -44,18 +44,18 @@ type chain struct {
 
 // Aside is a log chunk that is excluded from the history, with the reason.
 type Aside struct {
-	Stretch
+	LogChunk
 	Why string
 }
 
 // run is a contiguous part of a shard's log. It may consist of only a backup's snapshot.
 type run struct {
-	first, last          Position  // first is the entry before the first chunk
-	startClock, endClock int64     // the shard's clock at the first snapshot (0 if none) and at the end
-	startIndex           uint64    // of that snapshot
-	log                  []Stretch // a chunk may extend beyond its successor's first entry, or beyond last
-	numBackups           int       // number of backups whose snapshots fall within the run
-	isComplete           bool      // no hole follows: the trunk ends here, or continues with an empty start
+	first, last          Position   // first is the entry before the first chunk
+	startClock, endClock int64      // the shard's clock at the first snapshot (0 if none) and at the end
+	startIndex           uint64     // of that snapshot
+	log                  []LogChunk // a chunk may extend beyond its successor's first entry, or beyond last
+	numBackups           int        // number of backups whose snapshots fall within the run
+	isComplete           bool       // no hole follows: the trunk ends here, or continues with an empty start
 }
 
 // planChain returns the surviving history among a shard's objects.
@@ -278,29 +278,29 @@ func (r *run) contains(at Position) bool {
 
 // segment is the unit from which runs are built: one chunk of whole entries, or all pieces of one large entry.
 type segment struct {
-	Stretch
-	pieces []Stretch
+	LogChunk
+	pieces []LogChunk
 }
 
 // joinPieces groups chunks into segments. The pieces of an incomplete entry are returned in aside.
-func joinPieces(log []Stretch) (list []segment, aside []Aside) {
+func joinPieces(log []LogChunk) (list []segment, aside []Aside) {
 	type entry struct {
 		at     Position
 		pieces int
 	}
-	cut := map[entry][]Stretch{}
+	cut := map[entry][]LogChunk{}
 	for _, s := range log {
 		if s.Pieces == 0 {
-			list = append(list, segment{s, []Stretch{s}})
+			list = append(list, segment{s, []LogChunk{s}})
 			continue
 		}
 		e := entry{Position{Index: s.First, Term: s.Term}, s.Pieces}
-		if !slices.ContainsFunc(cut[e], func(other Stretch) bool { return other.Piece == s.Piece }) {
+		if !slices.ContainsFunc(cut[e], func(other LogChunk) bool { return other.Piece == s.Piece }) {
 			cut[e] = append(cut[e], s)
 		}
 	}
 	for e, pieces := range cut {
-		slices.SortFunc(pieces, func(a, b Stretch) int { return a.Piece - b.Piece })
+		slices.SortFunc(pieces, func(a, b LogChunk) int { return a.Piece - b.Piece })
 		if len(pieces) == e.pieces {
 			list = append(list, segment{pieces[len(pieces)-1], pieces})
 			continue
@@ -313,9 +313,9 @@ func joinPieces(log []Stretch) (list []segment, aside []Aside) {
 }
 
 // parent returns the entry before the chunk.
-func (s *Stretch) parent() Position { return Position{Index: s.First - 1, Term: s.Before} }
+func (s *LogChunk) parent() Position { return Position{Index: s.First - 1, Term: s.Before} }
 
-func (s *Stretch) lastPosition() Position { return Position{Index: s.Last, Term: s.Term} }
+func (s *LogChunk) lastPosition() Position { return Position{Index: s.Last, Term: s.Term} }
 
 // newestRun builds the run that ends at the newest entry by following links backward. It sorts left, which must not be
 // empty.

@@ -58,7 +58,7 @@ func parseObjects(t *testing.T, lines []string) (objects shardObjects) {
 		switch words[0] {
 		case "chunk":
 			parent := parsePosition(t, words[1])
-			objects.log = append(objects.log, Stretch{First: parent.Index + 1, Before: parent.Term, Last: at.Index, Term: at.Term})
+			objects.log = append(objects.log, LogChunk{First: parent.Index + 1, Before: parent.Term, Last: at.Index, Term: at.Term})
 		case "snapshot":
 			objects.snapshots = append(objects.snapshots, Shard{Index: at.Index, Term: at.Term})
 		case "branch":

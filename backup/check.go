@@ -35,14 +35,14 @@ func (b *Backup) verifyShard(ctx context.Context, s *Shard) (err error) {
 	if _, err := keyspace.SummarizeState(h.State); err != nil {
 		return err
 	}
-	same := h.Cluster == b.Cluster && h.Shard == s.ID && h.Index == s.Index && h.Term == s.Term && h.Seed == b.Manifest.Document.Seed &&
+	same := h.Cluster == b.Cluster && h.Shard == s.ID && h.Index == s.Index && h.Term == s.Term && h.Seed == b.Manifest.Metadata.Seed &&
 		totals.Records == s.Records && totals.Bytes == s.Bytes && hex.EncodeToString(totals.Digest[:]) == s.Digest
 	if !same {
 		return fmt.Errorf("%w: the parts do not match the manifest", ErrDamaged)
 	}
 	log, err := b.Manifest.logOf(s)
 	for i := range log {
-		if _, e := b.place.ReadLog(ctx, &log[i]); e != nil {
+		if _, e := b.location.ReadLog(ctx, &log[i]); e != nil {
 			return e
 		}
 	}

@@ -17,7 +17,7 @@ func (h *History) CheckEnd(ctx context.Context) error {
 	if b == nil {
 		return nil
 	}
-	m, err := h.place.Complete(ctx, h.Cluster, time.UnixMilli(b.Manifest.Begun), time.UnixMilli(maxMarkTime))
+	m, err := h.location.Complete(ctx, h.Cluster, time.UnixMilli(b.Manifest.Begun), time.UnixMilli(maxRestorePointTime))
 	if err != nil || m == nil || compareCuts(m.Shards, b.Manifest.snapshots().Shards) < 0 {
 		return err
 	}
@@ -27,25 +27,25 @@ func (h *History) CheckEnd(ctx context.Context) error {
 	return nil
 }
 
-// checkReached is CheckMark for a restore point that may be newer than the listing of the log.
-func (h *History) checkReached(ctx context.Context, m *Mark) error {
-	if h.CheckMark(ctx, m) == nil {
+// checkReached is CheckRestorePoint for a restore point that may be newer than the listing of the log.
+func (h *History) checkReached(ctx context.Context, m *RestorePoint) error {
+	if h.CheckRestorePoint(ctx, m) == nil {
 		return nil
 	}
 	if err := h.addWitness(ctx, m); err != nil {
 		return err
 	}
-	return h.CheckMark(ctx, m)
+	return h.CheckRestorePoint(ctx, m)
 }
 
 // Verify reads what restores need besides the backups: the log after each intact backup, the restore points with their users, and the
 // name of the cluster's predecessor. It needs a full History. The error lists the faults.
 func (h *History) Verify(ctx context.Context) error {
-	_, lineageErr := h.place.readPredecessor(ctx, h.Cluster)
+	_, lineageErr := h.location.readPredecessor(ctx, h.Cluster)
 	if lineageErr == nil {
-		_, lineageErr = h.place.readOrigin(ctx, h.Cluster)
+		_, lineageErr = h.location.readOrigin(ctx, h.Cluster)
 	}
-	return errors.Join(h.verifyLog(ctx), h.verifyMarks(ctx), h.verifyCompletePoints(ctx), lineageErr)
+	return errors.Join(h.verifyLog(ctx), h.verifyRestorePoints(ctx), h.verifyCompletePoints(ctx), lineageErr)
 }
 
 // verifyLog reads each shard's log from each intact backup to the next, as a restore would. It reports the first fault of each
@@ -93,7 +93,7 @@ func (h *History) readToCut(ctx context.Context, s *ShardPlan) error {
 		return nil
 	}
 	s.trimLog()
-	for _, err := range h.place.Entries(ctx, s.Log, s.State.Index, s.State.Clock) {
+	for _, err := range h.location.Entries(ctx, s.Log, s.State.Index, s.State.Clock) {
 		if err != nil {
 			return err
 		}
@@ -101,18 +101,18 @@ func (h *History) readToCut(ctx context.Context, s *ShardPlan) error {
 	return nil
 }
 
-// verifyMarks reads the named restore points, and checks that the log reaches them.
-func (h *History) verifyMarks(ctx context.Context) error {
-	marks, err := h.place.Marks(ctx, h.Cluster)
-	if len(marks) == 0 {
+// verifyRestorePoints reads the named restore points, and checks that the log reaches them.
+func (h *History) verifyRestorePoints(ctx context.Context) error {
+	points, err := h.location.RestorePoints(ctx, h.Cluster)
+	if len(points) == 0 {
 		return err
 	}
 	faults := []error{err, h.listLog(ctx, nil, nil)} // they may be newer than the last listing
-	for i := range marks {
-		m := &marks[i]
-		err := h.place.verifyUsers(m)
+	for i := range points {
+		m := &points[i]
+		err := h.location.verifyUsers(m)
 		if err == nil {
-			err = h.CheckMark(ctx, m)
+			err = h.CheckRestorePoint(ctx, m)
 		}
 		if err != nil && len(faults) < maxFaults {
 			faults = append(faults, fmt.Errorf("restore point %s: %w", m.ID(), err))
@@ -122,7 +122,7 @@ func (h *History) verifyMarks(ctx context.Context) error {
 }
 
 func (h *History) verifyCompletePoints(ctx context.Context) error {
-	times, err := h.place.completeTimes(ctx, h.Cluster, 0, maxMarkTime, math.MaxInt)
+	times, err := h.location.completeTimes(ctx, h.Cluster, 0, maxRestorePointTime, math.MaxInt)
 	if err != nil {
 		return err
 	}
@@ -143,18 +143,18 @@ func (h *History) verifyCompletePoints(ctx context.Context) error {
 }
 
 func (h *History) verifyCompletePoint(ctx context.Context, at int64) error {
-	m, err := h.place.readComplete(ctx, h.Cluster, at)
+	m, err := h.location.readComplete(ctx, h.Cluster, at)
 	switch {
 	case resultOf(err) == objectAbsent: // it was pruned since the listing
 		return nil
 	case err != nil:
 		return err
 	}
-	return h.place.verifyUsers(m)
+	return h.location.verifyUsers(m)
 }
 
 // verifyUsers decodes the users of a restore point, which its checksum does not cover.
-func (p *Place) verifyUsers(m *Mark) (err error) {
+func (p *Location) verifyUsers(m *RestorePoint) (err error) {
 	if m.HasUsers() {
 		_, err = p.UsersOf(m)
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/buckettest"
 )
 
 // TestEveryObjectOfTheHistoryIsVerified damages and removes each object outside the backup in turn.
@@ -17,25 +17,25 @@ func TestEveryObjectOfTheHistoryIsVerified(t *testing.T) {
 	if _, err := backup.Take(ctx, newIdleSource(t), bucket, options()); err != nil {
 		t.Fatal(err)
 	}
-	place, err := backup.OpenWithoutBackoff(ctx, bucket)
+	location, err := backup.OpenWithoutBackoff(ctx, bucket)
 	if err != nil {
 		t.Fatal(err)
 	}
-	storeLogChunks(t, place, "6-8 2 2 10", "9-9 2 3 20", "10-12 3 3 30")
-	pointAt := func(at backup.Position) backup.Mark {
-		return backup.Mark{Name: "named", Time: 1_800_000_000_000 + int64(at.Index), Shards: map[uint32]backup.Position{1: at, 2: at}}
+	storeLogChunks(t, location, "6-8 2 2 10", "9-9 2 3 20", "10-12 3 3 30")
+	pointAt := func(at backup.Position) backup.RestorePoint {
+		return backup.RestorePoint{Name: "named", Time: 1_800_000_000_000 + int64(at.Index), Shards: map[uint32]backup.Position{1: at, 2: at}}
 	}
 	early, last := pointAt(backup.Position{Index: 8, Term: 2}), pointAt(backup.Position{Index: 12, Term: 3})
-	if err := errors.Join(place.PutMark(ctx, cluster, &early), place.PutComplete(ctx, cluster, early), place.PutComplete(ctx, cluster, last),
-		place.PutPredecessor(ctx, cluster, strings.Repeat("d", 40))); err != nil {
+	if err := errors.Join(location.PutRestorePoint(ctx, cluster, &early), location.PutComplete(ctx, cluster, early), location.PutComplete(ctx, cluster, last),
+		location.PutPredecessor(ctx, cluster, strings.Repeat("d", 40))); err != nil {
 		t.Fatal(err)
 	}
 	verify := func(objects map[string][]byte) error {
-		place, err := backup.OpenWithoutBackoff(ctx, buckettest.Of(objects))
+		location, err := backup.OpenWithoutBackoff(ctx, buckettest.Of(objects))
 		if err != nil {
 			t.Fatal(err)
 		}
-		h, err := place.History(ctx, "", "")
+		h, err := location.History(ctx, "", "")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -33,7 +33,7 @@ func (c correction) name(clusterID string) string {
 }
 
 // putCorrections stores the corrections among the entries of a log chunk.
-func (p *Place) putCorrections(ctx context.Context, s Stretch, entries []Entry) error {
+func (p *Location) putCorrections(ctx context.Context, s LogChunk, entries []Entry) error {
 	var last correction
 	for _, e := range entries {
 		if e.Data == nil {
@@ -52,7 +52,7 @@ func (p *Place) putCorrections(ctx context.Context, s Stretch, entries []Entry) 
 }
 
 // listCorrections returns a cluster's corrections by shard, in log order.
-func (p *Place) listCorrections(ctx context.Context, clusterID string) (map[uint32][]correction, error) {
+func (p *Location) listCorrections(ctx context.Context, clusterID string) (map[uint32][]correction, error) {
 	found, dir := map[uint32][]correction{}, path.Join(clusterID, correctionsDir)+"/"
 	err := p.bucket.scan(ctx, dir, "", func(o Object) bool {
 		var c correction
@@ -68,7 +68,7 @@ func (p *Place) listCorrections(ctx context.Context, clusterID string) (map[uint
 }
 
 // pruneCorrections deletes the corrections that precede all backups.
-func (p *Place) pruneCorrections(ctx context.Context, clusterID string, need *logNeeds) error {
+func (p *Location) pruneCorrections(ctx context.Context, clusterID string, need *logNeeds) error {
 	all, err := p.listCorrections(ctx, clusterID)
 	for shard, list := range all {
 		for _, c := range list {

@@ -29,7 +29,7 @@ func (e *ClockError) name(clusterID string) string {
 }
 
 // listClockErrors returns a cluster's ClockErrors by shard.
-func (p *Place) listClockErrors(ctx context.Context, clusterID string) (map[uint32][]ClockError, error) {
+func (p *Location) listClockErrors(ctx context.Context, clusterID string) (map[uint32][]ClockError, error) {
 	found, dir := map[uint32][]ClockError{}, path.Join(clusterID, clockErrorsDir)+"/"
 	err := p.bucket.scan(ctx, dir, "", func(o Object) bool {
 		var e ClockError
@@ -42,7 +42,7 @@ func (p *Place) listClockErrors(ctx context.Context, clusterID string) (map[uint
 }
 
 // pruneClockErrors deletes the ClockErrors and corrections whose entries precede all backups.
-func (p *Place) pruneClockErrors(ctx context.Context, clusterID string, backups []*Backup) error {
+func (p *Location) pruneClockErrors(ctx context.Context, clusterID string, backups []*Backup) error {
 	all, err := p.listClockErrors(ctx, clusterID)
 	if err != nil {
 		return err

@@ -17,7 +17,7 @@ var errColdStorage = errors.New("it is in cold storage, such as Glacier: retriev
 func (o Object) isCold() bool { return o.StorageClass == "GLACIER" || o.StorageClass == "DEEP_ARCHIVE" }
 
 // probeCold reads the first and the last of some cold objects. Reading all would take as long as a restore.
-func (p *Place) probeCold(ctx context.Context, names []string) error {
+func (p *Location) probeCold(ctx context.Context, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
@@ -34,7 +34,7 @@ func (b *Backup) CheckStorage(ctx context.Context) error {
 	if b.Fault != nil {
 		return b.Fault
 	}
-	return b.place.probeCold(ctx, b.coldObjects)
+	return b.location.probeCold(ctx, b.coldObjects)
 }
 
 // checkStorage is Backup.CheckStorage for all objects of a plan. It also notices a file system that was unmounted while the log was
@@ -51,7 +51,7 @@ func (p *Plan) checkStorage(ctx context.Context) error {
 			}
 		}
 	}
-	if err := p.place.probeCold(ctx, cold); err != nil {
+	if err := p.location.probeCold(ctx, cold); err != nil {
 		return fmt.Errorf("the archived log cannot be restored: %w", err)
 	}
 	return nil

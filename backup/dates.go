@@ -66,14 +66,14 @@ func (h *History) checkDates(base *Shard, r *run, t Target, cut Cut) error {
 
 // contradiction returns why a chunk's clock must have been ahead, or "". later has the listed chunks after it. now may be zero.
 // Entries from the index eraEnd on have another offset, and prove nothing.
-func (h *History) contradiction(c *Stretch, later []Stretch, now time.Time, eraEnd uint64) string {
+func (h *History) contradiction(c *LogChunk, later []LogChunk, now time.Time, eraEnd uint64) string {
 	earliest := c.Clock - dateTolerance.Milliseconds()
 	switch {
 	case !now.IsZero() && now.UnixMilli() < earliest:
 		return "which is in the future"
 	case c.postdated:
 		return "which is after they were stored"
-	case slices.ContainsFunc(later, func(l Stretch) bool { return l.Last < eraEnd && l.Clock < earliest }),
+	case slices.ContainsFunc(later, func(l LogChunk) bool { return l.Last < eraEnd && l.Clock < earliest }),
 		slices.ContainsFunc(h.Backups, func(b *Backup) bool {
 			return b.Manifest != nil && slices.ContainsFunc(b.Manifest.Shards, func(s Shard) bool {
 				return s.ID == c.Shard && s.Index >= c.Last && s.Index < eraEnd && s.Term >= c.Term && s.Clock < earliest

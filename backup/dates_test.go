@@ -25,7 +25,7 @@ func (p *archiveFixture) advance(n int, wrong time.Duration) (name string) {
 }
 
 func (p *archiveFixture) plan(t backup.Target) (*backup.Plan, error) {
-	h, err := p.place.Catalog(p.t.Context(), "", "")
+	h, err := p.location.Catalog(p.t.Context(), "", "")
 	p.must(err)
 	t.Now = p.now
 	return h.Plan(p.t.Context(), t)
@@ -34,7 +34,7 @@ func (p *archiveFixture) plan(t backup.Target) (*backup.Plan, error) {
 func TestBackupsAreOrderedByLogPosition(t *testing.T) {
 	p := newArchiveFixture(t)
 	want := []string{p.advance(5, 0), p.advance(5, year), p.advance(5, 0), p.advance(5, -year)}
-	list, err := p.place.List(t.Context(), "")
+	list, err := p.location.List(t.Context(), "")
 	p.must(err)
 	var got []string
 	for _, b := range list {
@@ -60,7 +60,7 @@ func TestWrongDatesDoNotExpireRecentBackups(t *testing.T) {
 		}
 		p.advance(60, c.backup)
 		o := backup.PruneOptions{Cluster: p.cluster(), Keep: day, MaxGap: 2 * time.Hour, Now: p.now.Add(c.prune)}
-		done, err := p.place.Prune(t.Context(), o)
+		done, err := p.location.Prune(t.Context(), o)
 		if p.must(err); len(done.Backups) > 0 {
 			t.Errorf("%s: %q have expired", c.name, done.Backups)
 		}
@@ -68,7 +68,7 @@ func TestWrongDatesDoNotExpireRecentBackups(t *testing.T) {
 			p.advance(60, 0)
 		}
 		o.Now = p.now
-		done, err = p.place.Prune(t.Context(), o)
+		done, err = p.location.Prune(t.Context(), o)
 		if p.must(err); len(done.Backups) < 4 {
 			t.Errorf("%s: a day later %q have expired, want the first four", c.name, done.Backups)
 		}
@@ -94,7 +94,7 @@ func TestRestoreToATimeDistrustsWrongDates(t *testing.T) {
 		if _, err := p.plan(backup.Target{At: during}); !errors.Is(err, backup.ErrNoMoment) || !strings.Contains(err.Error(), "clock was wrong") {
 			t.Errorf("%v ahead: got %v, want an error about the clock", wrong, err)
 		}
-		h, err := p.place.History(t.Context(), "", "")
+		h, err := p.location.History(t.Context(), "", "")
 		p.must(err)
 		if got := h.Spans(); len(got) != 2 || got[0].To != before.UnixMilli() || got[1].From != after.UnixMilli() {
 			t.Errorf("%v ahead: got the spans %+v, want one until %d and one from %d", wrong, got, before.UnixMilli(), after.UnixMilli())
@@ -108,7 +108,7 @@ func TestRestoreToATimeRespectsRecordedClockErrors(t *testing.T) {
 	from := p.now
 	p.advance(10, 0)
 	e := &backup.ClockError{Shard: 1, First: 6, Last: 10, From: from.Add(time.Minute).UnixMilli(), To: from.Add(8 * time.Minute).UnixMilli(), Offset: -180_000}
-	p.must(p.place.PutClockError(t.Context(), p.cluster(), e))
+	p.must(p.location.PutClockError(t.Context(), p.cluster(), e))
 	for minutes, fails := range map[time.Duration]bool{0: false, 1: true, 7: true, 8: false} {
 		if _, err := p.plan(backup.Target{At: from.Add(minutes * time.Minute)}); (err != nil) != fails {
 			t.Errorf("after %d minutes: got %v, want an error: %t", minutes, err, fails)

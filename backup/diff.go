@@ -67,25 +67,25 @@ var ErrManyChanges = errors.New("more than a million keys differ: select some of
 // point has exactly that time, its positions determine which entries are later; otherwise their timestamps do. An ambiguous
 // time means its first choice, so that no write is left out. match is a glob pattern for keys, or nil for all keys.
 func (h *History) Diff(ctx context.Context, after time.Time, match []byte) (*Diff, error) {
-	mark, err := h.place.Complete(ctx, h.Cluster, after, after)
+	point, err := h.location.Complete(ctx, h.Cluster, after, after)
 	if err != nil {
 		return nil, err
 	}
-	if mark == nil {
-		mark = h.markOfBackup(after)
+	if point == nil {
+		point = h.restorePointOfBackup(after)
 	}
 	var from map[uint32]Position
 	var at instant
-	if mark != nil {
-		from = mark.Shards
+	if point != nil {
+		from = point.Shards
 	} else if from, at, err = h.startOfDiff(ctx, after); err != nil {
 		return nil, err
 	}
-	branches, err := h.place.listBranches(ctx, h.Cluster)
+	branches, err := h.location.listBranches(ctx, h.Cluster)
 	if err != nil {
 		return nil, err
 	}
-	logs, err := h.place.allLogs(ctx, h.Cluster, from, branches)
+	logs, err := h.location.allLogs(ctx, h.Cluster, from, branches)
 	if err != nil {
 		return nil, err
 	}
@@ -93,17 +93,17 @@ func (h *History) Diff(ctx context.Context, after time.Time, match []byte) (*Dif
 	var ends []LogEnd
 	for _, shard := range slices.Sorted(maps.Keys(logs)) {
 		c := planChain(shardObjects{log: logs[shard], branches: branches[shard]})
-		if mark != nil && c.abandons(from[shard]) {
-			return nil, fmt.Errorf("shard %d at %s: %w; specify a time before the last write that the source has kept", shard, Moment(mark.Time), ErrBranch)
+		if point != nil && c.abandons(from[shard]) {
+			return nil, fmt.Errorf("shard %d at %s: %w; specify a time before the last write that the source has kept", shard, Moment(point.Time), ErrBranch)
 		}
 		runs := c.runs
 		if n := len(runs); n > 0 {
 			ends = append(ends, LogEnd{shard, runs[n-1].last.Index, runs[n-1].endClock})
 		}
-		if mark == nil {
+		if point == nil {
 			d.since = h.timeline.cutAt(shard, at)
 		}
-		if err := d.addShard(ctx, h.place, shard, runs, mark); err != nil {
+		if err := d.addShard(ctx, h.location, shard, runs, point); err != nil {
 			return nil, fmt.Errorf("shard %d: %w", shard, err)
 		}
 	}
@@ -125,24 +125,24 @@ func (h *History) startOfDiff(ctx context.Context, after time.Time) (from map[ui
 	return from, *q.at, nil
 }
 
-// markOfBackup returns the restore point of the backup whose Manifest.Marked equals at, or nil. A standby is at such a
+// restorePointOfBackup returns the restore point of the backup whose Manifest.Marked equals at, or nil. A standby is at such a
 // point until it reaches its first complete restore point.
-func (h *History) markOfBackup(at time.Time) *Mark {
+func (h *History) restorePointOfBackup(at time.Time) *RestorePoint {
 	for _, b := range h.Backups {
 		if b.isReadable() && b.Manifest.Marked == at.UnixMilli() {
-			return &Mark{Time: b.Manifest.Marked, Shards: b.Manifest.markers()}
+			return &RestorePoint{Time: b.Manifest.Marked, Shards: b.Manifest.markers()}
 		}
 	}
 	return nil
 }
 
 // allLogs lists each shard's log chunks from the given position on, including shards created after the last backup.
-func (p *Place) allLogs(ctx context.Context, clusterID string, from map[uint32]Position, branches map[uint32][]Branch) (map[uint32][]Stretch, error) {
+func (p *Location) allLogs(ctx context.Context, clusterID string, from map[uint32]Position, branches map[uint32][]Branch) (map[uint32][]LogChunk, error) {
 	shards, err := p.loggedShards(ctx, clusterID)
 	if err != nil {
 		return nil, err
 	}
-	logs := map[uint32][]Stretch{}
+	logs := map[uint32][]LogChunk{}
 	for _, shard := range shards {
 		if logs[shard], err = p.LogSince(ctx, clusterID, shard, lastSurviving(from[shard], branches[shard])); err != nil {
 			return nil, err
@@ -160,10 +160,10 @@ type differ struct {
 }
 
 // addShard records the changes and gaps in a shard's log after mark, or after d.since if mark is nil.
-func (d *differ) addShard(ctx context.Context, p *Place, shard uint32, runs []run, mark *Mark) error {
-	read, known := uint64(0), mark != nil // entries up to index read are already handled
+func (d *differ) addShard(ctx context.Context, p *Location, shard uint32, runs []run, point *RestorePoint) error {
+	read, known := uint64(0), point != nil // entries up to index read are already handled
 	if known {
-		if read = mark.Shards[shard].Index; read == 0 && shard < slices.Max(append(slices.Collect(maps.Keys(mark.Shards)), 0)) {
+		if read = point.Shards[shard].Index; read == 0 && shard < slices.Max(append(slices.Collect(maps.Keys(point.Shards)), 0)) {
 			return nil // the shard was removed before the restore point
 		}
 	}
@@ -176,7 +176,7 @@ func (d *differ) addShard(ctx context.Context, p *Place, shard uint32, runs []ru
 		if r.first.Index > read && (known || d.isLater(r.log[0].Last, r.log[0].Clock)) {
 			d.gaps = append(d.gaps, Gap{shard, read + 1, r.first.Index})
 		}
-		log := r.log[slices.IndexFunc(r.log, func(s Stretch) bool { return d.isLater(s.Last, s.Clock) }):]
+		log := r.log[slices.IndexFunc(r.log, func(s LogChunk) bool { return d.isLater(s.Last, s.Clock) }):]
 		read = max(read, log[0].First-1)
 		for e, err := range p.Entries(ctx, log, read, 0) {
 			if err == nil && e.Index <= r.last.Index {
@@ -209,16 +209,16 @@ func (d *differ) addEntry(e Entry) error {
 			break
 		}
 		command.Unrename(args)
-		switch row := command.Lookup(args[0]); {
-		case row == nil:
+		switch desc := command.Lookup(args[0]); {
+		case desc == nil:
 			return fmt.Errorf("the log has the unknown command %.50q: use the release of the cluster, or a later one", args[0])
-		case row == command.Exec() && row.ArityOK(len(args)):
+		case desc == command.Exec() && desc.ArityOK(len(args)):
 			err = command.EachNested(args, func(c command.Nested) error {
-				d.addCommand(h.Clock, c.Row, c.DB, c.Args)
+				d.addCommand(h.Clock, c.Descriptor, c.DB, c.Args)
 				return nil
 			})
 		default:
-			d.addCommand(h.Clock, row.Resolve(args), db, args)
+			d.addCommand(h.Clock, desc.Resolve(args), db, args)
 		}
 	}
 	if err == nil && len(d.changes) > maxChanges {
@@ -238,28 +238,28 @@ var indexCommands = map[string]string{
 }
 
 // addCommand records the keys or the scope that a write command affects. It ignores reads and housekeeping.
-func (d *differ) addCommand(clock int64, row *command.Command, db int, args [][]byte) {
-	if row == nil || row.Flags&command.Write == 0 || slices.Contains(housekeepingCommands, row.Name) {
+func (d *differ) addCommand(clock int64, desc *command.Command, db int, args [][]byte) {
+	if desc == nil || desc.Flags&command.Write == 0 || slices.Contains(housekeepingCommands, desc.Name) {
 		return
 	}
-	name := strings.TrimPrefix(strings.TrimPrefix(row.Name, "LARDER."), "LIMITED.")
-	if row.Fills && row.Internal() {
+	name := strings.TrimPrefix(strings.TrimPrefix(desc.Name, "LARDER."), "LIMITED.")
+	if desc.Fills && desc.Internal() {
 		name = "CACHE." + name
-	} else if container := command.Lookup(args[0]); container != row && len(container.Sub) > 0 {
+	} else if container := command.Lookup(args[0]); container != desc && len(container.Sub) > 0 {
 		name = container.Name + " " + name
 	}
 	add := func(c Changed) { d.changes[c] = Change{c, clock, name} }
-	at, _ := row.KeyPositions(args, nil) // a command whose keys cannot be found has failed
+	at, _ := desc.KeyPositions(args, nil) // a command whose keys cannot be found has failed
 	switch {
 	case len(at) > 0:
-	case row.Flags&command.RunsScript != 0:
+	case desc.Flags&command.RunsScript != 0:
 		add(Changed{Scope: UnnamedKeys, DB: db})
-	case indexCommands[row.Name] != "" && row.ArityOK(len(args)):
-		name = indexCommands[row.Name]
+	case indexCommands[desc.Name] != "" && desc.ArityOK(len(args)):
+		name = indexCommands[desc.Name]
 		add(Changed{Scope: Index, Key: string(args[1])})
-	case row.Flags&command.Libraries != 0:
+	case desc.Flags&command.Libraries != 0:
 		add(Changed{Scope: Functions})
-	case row.Flags&command.TouchesAll != 0:
+	case desc.Flags&command.TouchesAll != 0:
 		add(Changed{Scope: AllKeys, DB: db})
 	}
 	for _, i := range at {

@@ -1,4 +1,4 @@
-// Package backup writes backups and archived logs of whole clusters to a backup location (Place), such as a directory
+// Package backup writes backups and archived logs of whole clusters to a backup location, such as a directory
 // or an S3 prefix, and finds and reads them for restores and standby clusters.
 //
 // A backup exists once its manifest does. The manifest is written last, after all parts are stored, so any failure or
@@ -10,8 +10,8 @@
 //	<cluster>/backups/<name>/shard-<n>/000000.part  the first part of a shard's snapshot, and so on
 //	<cluster>/backups/<name>/shard-<n>/<chunk>.log  with several shards: the log from the snapshot to a restore point
 //	<cluster>/backups/<name>/manifest.json          {"sha256": checksum of the manifest's text, "manifest": a Manifest}
-//	<cluster>/log/shard-<n>/<chunk>.log             a chunk of the shard's archived log (stretch.go)
-//	<cluster>/marks/<time>-<name>.json              a named restore point, with the ACL users (marks.go, users.go)
+//	<cluster>/log/shard-<n>/<chunk>.log             a chunk of the shard's archived log (log_chunk.go)
+//	<cluster>/marks/<time>-<name>.json              a named restore point, with the ACL users (restore_points.go, users.go)
 //	<cluster>/standby/<time>.json                   a complete restore point, with the ACL users (standby.go, users.go)
 //	<cluster>/clock/<description>                   entries that were stamped while a clock was wrong (clock_errors.go)
 //	<cluster>/corrections/<description>             corrections of a shard's clock (clock_corrections.go)
@@ -33,8 +33,8 @@
 //	manifest.go           the contents of a backup
 //	take.go, parts.go     taking a backup, and writing and reading its parts
 //	follow.go             fetching the logs that bring a backup's shards to one restore point
-//	stretch.go            log chunks (Stretch)
-//	marks.go              restore points (Mark)
+//	log_chunk.go          log chunks
+//	restore_points.go     restore points
 //	order.go              the order of backups and restore points
 //	chain.go              the planner: which objects form a shard's history
 //	history.go, spans.go  which states can be restored
@@ -58,7 +58,7 @@
 //	check_history.go      verifying the archived log and the restore points
 //	omitted.go            databases with BACKUP no
 //	seal.go               encryption
-//	place.go, check.go    opening a location, and listing and verifying its backups
+//	location.go, check.go opening a location, and listing and verifying its backups
 //	pace.go, patient.go   rate limits and timeouts for buckets
 //	retry.go, steady.go   retries
 //	prune.go              retention; prune_dates.go determines the age of backups

@@ -37,7 +37,7 @@ type fetchedChunk struct {
 // Entries yields the entries after index from a sequence of consecutive log chunks, each entry once. It fetches chunks
 // ahead and reassembles entries that are stored in pieces. clock is the shard's clock at index; an error about a
 // damaged chunk names the latest time that can be restored without that chunk.
-func (p *Place) Entries(ctx context.Context, log []Stretch, index uint64, clock int64) iter.Seq2[Entry, error] {
+func (p *Location) Entries(ctx context.Context, log []LogChunk, index uint64, clock int64) iter.Seq2[Entry, error] {
 	for len(log) > 0 && log[0].Last <= index {
 		clock, log = log[0].Clock, log[1:]
 	}

@@ -3,7 +3,7 @@ package backup
 import "context"
 
 // OpenWithoutBackoff is like Open, but retries failed operations without a delay.
-func OpenWithoutBackoff(ctx context.Context, b Bucket) (*Place, error) { return open(ctx, b, 1) }
+func OpenWithoutBackoff(ctx context.Context, b Bucket) (*Location, error) { return open(ctx, b, 1) }
 
 // NextTempNumber returns the counter from which temporary files are named.
 func (f *Folder) NextTempNumber() uint64 { return f.tempCounter.Load() }
@@ -30,11 +30,11 @@ func PutBackup(ctx context.Context, b Bucket, m *Manifest) error {
 }
 
 // CreateWithoutBackoff is like Create, but retries failed operations without a delay.
-func CreateWithoutBackoff(ctx context.Context, b Bucket) (*Place, error) {
+func CreateWithoutBackoff(ctx context.Context, b Bucket) (*Location, error) {
 	return create(ctx, b, nil, 1)
 }
 
 // PutClockError stores e as a leader below feature level 9 did.
-func (p *Place) PutClockError(ctx context.Context, clusterID string, e *ClockError) error {
+func (p *Location) PutClockError(ctx context.Context, clusterID string, e *ClockError) error {
 	return p.bucket.put(ctx, e.name(clusterID), []byte{'\n'})
 }

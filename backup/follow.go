@@ -40,7 +40,7 @@ type shardLog struct {
 	last Position
 	// the shard's clock at that entry
 	clock  int64
-	chunks []Stretch
+	chunks []LogChunk
 }
 
 // start begins fetching logs in the background. It calls abort if a log is lost. The caller must call stop.
@@ -62,7 +62,7 @@ func (f *logFetcher) start(ctx context.Context, abort context.CancelCauseFunc) {
 						f.abort(fmt.Errorf("the log of shard %d: %w", s.shard.ID, err))
 						return
 					} // other errors are retried in the next round, or by finish
-					more = more || err == nil && size >= StretchSize
+					more = more || err == nil && size >= LogChunkSize
 				}
 			}
 		}
@@ -104,7 +104,7 @@ func (f *logFetcher) finish(ctx context.Context) error {
 	for _, s := range f.shardLogs() {
 		found, ok := cut.Shards[s.shard.ID]
 		at := Position(found)
-		if !ok || len(cut.Shards) != len(m.Document.Shards) {
+		if !ok || len(cut.Shards) != len(m.Metadata.Shards) {
 			return ErrMoving
 		}
 		if err := f.fetchUpTo(ctx, s, at.Index); err != nil {
@@ -113,7 +113,7 @@ func (f *logFetcher) finish(ctx context.Context) error {
 		if s.last != at {
 			return fmt.Errorf("the log of shard %d: entry %d has term %d instead of %d", s.shard.ID, at.Index, s.last.Term, at.Term)
 		}
-		s.shard.Mark = at
+		s.shard.RestorePoint = at
 		for i := range s.chunks {
 			s.shard.Log = append(s.shard.Log, LogPart{s.chunks[i].baseName(), s.chunks[i].Size})
 		}
@@ -169,8 +169,8 @@ func (f *logFetcher) fetchOnce(ctx context.Context, s *shardLog, to uint64) (tot
 		if len(entries) == 0 {
 			return nil
 		}
-		about := Stretch{Cluster: f.job.manifest.Cluster(), Backup: f.job.manifest.Name, Shard: s.shard.ID, Before: s.last.Term, Clock: clock}
-		stored, err := f.job.place.PutLog(ctx, about, entries)
+		about := LogChunk{Cluster: f.job.manifest.Cluster(), Backup: f.job.manifest.Name, Shard: s.shard.ID, Before: s.last.Term, Clock: clock}
+		stored, err := f.job.location.PutLog(ctx, about, entries)
 		if err != nil {
 			return fmt.Errorf("%w: %w", errNotStored, err)
 		}
@@ -183,7 +183,7 @@ func (f *logFetcher) fetchOnce(ctx context.Context, s *shardLog, to uint64) (tot
 			return errLogDiverged
 		}
 		// Store one chunk at a time, because a chunk's name contains the clock after its own last entry.
-		if len(entries) > 0 && (e.Term != last.Term || size+len(e.Data) > StretchSize) {
+		if len(entries) > 0 && (e.Term != last.Term || size+len(e.Data) > LogChunkSize) {
 			if err := store(); err != nil {
 				return err
 			}

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/test/buckettest"
 )
 
 // TestMultiShardBackupEndsAtRestorePoint checks that a backup contains each shard's log from its snapshot to a common restore point,
@@ -33,8 +33,8 @@ func TestMultiShardBackupEndsAtRestorePoint(t *testing.T) {
 		for _, l := range s.Log {
 			size += l.Size
 		}
-		if s.Mark != (backup.Position{Index: restorePointIndex, Term: 3}) || size == 0 {
-			t.Errorf("shard %d: restore point at %+v, %d bytes of log", s.ID, s.Mark, size)
+		if s.RestorePoint != (backup.Position{Index: restorePointIndex, Term: 3}) || size == 0 {
+			t.Errorf("shard %d: restore point at %+v, %d bytes of log", s.ID, s.RestorePoint, size)
 		}
 	}
 	logs := 0
@@ -80,12 +80,12 @@ func TestBackupFailsIfLogMissesRestorePoint(t *testing.T) {
 type noRestorePointSource struct{ *fakeSource }
 
 func (noRestorePointSource) Cut(context.Context) (cluster.Cut, error) {
-	return cluster.Cut{}, cluster.ErrNoMark
+	return cluster.Cut{}, cluster.ErrNoRestorePoint
 }
 
 func TestBackupFailsWithoutRestorePoint(t *testing.T) {
 	b := &buckettest.Memory{}
-	if _, err := backup.Take(context.Background(), noRestorePointSource{newSource(t)}, b, options()); !errors.Is(err, cluster.ErrNoMark) || len(b.Objects()) > 1 {
+	if _, err := backup.Take(context.Background(), noRestorePointSource{newSource(t)}, b, options()); !errors.Is(err, cluster.ErrNoRestorePoint) || len(b.Objects()) > 1 {
 		t.Errorf("%v, %d objects", err, len(b.Objects()))
 	}
 }
@@ -102,11 +102,11 @@ func TestRestoreToTimeWithinBackupLog(t *testing.T) {
 	target := time.UnixMilli(1_700_000_000_000 + 8*60_000 + 30_000) // entry 6 is of term 2, and 8 and 9 are of term 3
 	planRestore := func(what string, b backup.Bucket) *backup.Plan {
 		t.Helper()
-		place, err := backup.OpenWithoutBackoff(ctx, b)
+		location, err := backup.OpenWithoutBackoff(ctx, b)
 		if err != nil {
 			t.Fatal(err)
 		}
-		h, err := place.History(ctx, "", "")
+		h, err := location.History(ctx, "", "")
 		if err != nil {
 			t.Fatal(err)
 		}

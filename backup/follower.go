@@ -16,22 +16,22 @@ import (
 )
 
 const (
-	maxMarksPerSearch = 1000 // one page of a listing; a standby that is further behind catches up in several steps
-	maxCachedMarks    = 32
-	searchConcurrency = 4 // shards whose logs are listed concurrently
+	maxRestorePointsPerSearch = 1000 // one page of a listing; a standby that is further behind catches up in several steps
+	maxCachedRestorePoints    = 32
+	searchConcurrency         = 4 // shards whose logs are listed concurrently
 )
 
 // Follower reads a source cluster's complete restore points and archived logs for one node of a standby cluster. It
 // makes no assumption about the order in which objects appear, since the bucket may be a replica of the source's.
 // Search must not run concurrently with itself or with Entries.
 type Follower struct {
-	Place   *Place
-	Cluster string
+	Location *Location
+	Cluster  string
 
 	mu struct {
 		lock.Leaf
-		tails map[uint32]*Tail
-		marks map[int64]*Mark // by time
+		tails         map[uint32]*Tail
+		restorePoints map[int64]*RestorePoint // by time
 	}
 	// passed has the times of restore points that searches have found not to be ahead of the standby.
 	passed map[int64]bool
@@ -46,7 +46,7 @@ func (f *Follower) tail(shard uint32) *Tail {
 		f.mu.tails = map[uint32]*Tail{}
 	}
 	if f.mu.tails[shard] == nil {
-		f.mu.tails[shard] = &Tail{Place: f.Place, Cluster: f.Cluster, Shard: shard}
+		f.mu.tails[shard] = &Tail{Location: f.Location, Cluster: f.Cluster, Shard: shard}
 	}
 	return f.mu.tails[shard]
 }
@@ -56,31 +56,31 @@ func (f *Follower) Entries(ctx context.Context, shard uint32, after Position, cl
 	return f.tail(shard).Entries(ctx, after, clock, to)
 }
 
-// CachedMark returns the complete restore point with the given time if it was read recently, and nil otherwise.
-func (f *Follower) CachedMark(at int64) *Mark {
+// CachedRestorePoint returns the complete restore point with the given time if it was read recently, and nil otherwise.
+func (f *Follower) CachedRestorePoint(at int64) *RestorePoint {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.mu.marks[at]
+	return f.mu.restorePoints[at]
 }
 
-// Mark returns the complete restore point with the given time, in Unix milliseconds, from the cache or the bucket.
-func (f *Follower) Mark(ctx context.Context, at int64) (*Mark, error) {
-	if m := f.CachedMark(at); m != nil {
+// RestorePoint returns the complete restore point with the given time, in Unix milliseconds, from the cache or the bucket.
+func (f *Follower) RestorePoint(ctx context.Context, at int64) (*RestorePoint, error) {
+	if m := f.CachedRestorePoint(at); m != nil {
 		return m, nil
 	}
-	m, err := f.Place.readComplete(ctx, f.Cluster, at)
+	m, err := f.Location.readComplete(ctx, f.Cluster, at)
 	if err != nil {
 		return nil, err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.mu.marks == nil {
-		f.mu.marks = map[int64]*Mark{}
+	if f.mu.restorePoints == nil {
+		f.mu.restorePoints = map[int64]*RestorePoint{}
 	}
-	if len(f.mu.marks) == maxCachedMarks {
-		delete(f.mu.marks, slices.Min(slices.Collect(maps.Keys(f.mu.marks))))
+	if len(f.mu.restorePoints) == maxCachedRestorePoints {
+		delete(f.mu.restorePoints, slices.Min(slices.Collect(maps.Keys(f.mu.restorePoints))))
 	}
-	f.mu.marks[at] = m
+	f.mu.restorePoints[at] = m
 	return m, nil
 }
 
@@ -124,7 +124,7 @@ func (f *Follower) Search(ctx context.Context, s Search) (found Found, err error
 		return found, err
 	}
 	if found.Reachable != 0 {
-		m, err := f.Mark(ctx, found.Reachable)
+		m, err := f.RestorePoint(ctx, found.Reachable)
 		if err != nil {
 			return Found{}, err
 		}
@@ -149,7 +149,7 @@ func (f *Follower) searchEarlier(ctx context.Context, s Search) (Found, error) {
 	if len(s.Reached) == 0 {
 		return Found{}, nil
 	}
-	shards, err := f.Place.loggedShards(ctx, f.Cluster)
+	shards, err := f.Location.loggedShards(ctx, f.Cluster)
 	if err != nil {
 		return Found{}, err
 	}
@@ -159,7 +159,7 @@ func (f *Follower) searchEarlier(ctx context.Context, s Search) (Found, error) {
 		if !known && shard <= s.LastShard {
 			continue
 		}
-		log, err := f.Place.logAround(ctx, f.Cluster, shard, at.Index, func(l *Stretch) bool { return l.Last > at.Index && l.Clock > s.Until })
+		log, err := f.Location.logAround(ctx, f.Cluster, shard, at.Index, func(l *LogChunk) bool { return l.Last > at.Index && l.Clock > s.Until })
 		if err != nil {
 			return Found{}, err
 		}
@@ -176,12 +176,12 @@ func (f *Follower) searchEarlier(ctx context.Context, s Search) (Found, error) {
 }
 
 // isAhead reports whether a standby may advance to the restore point. An idle source stores the same positions again, with later dates.
-func (s *Search) isAhead(m *Mark) bool {
+func (s *Search) isAhead(m *RestorePoint) bool {
 	return !m.precedes(s.Reached) && !s.hasOnlyRemovedShards(m) && (m.Time > s.After || s.hasEntriesAfter(m))
 }
 
 // hasOnlyRemovedShards reports whether the restore point is so old that the standby has none of its shards.
-func (s *Search) hasOnlyRemovedShards(m *Mark) bool {
+func (s *Search) hasOnlyRemovedShards(m *RestorePoint) bool {
 	for shard := range m.Shards {
 		if _, known := s.Reached[shard]; known || shard > s.LastShard {
 			return false
@@ -191,7 +191,7 @@ func (s *Search) hasOnlyRemovedShards(m *Mark) bool {
 }
 
 // hasEntriesAfter reports whether the restore point includes an entry that s.Reached does not.
-func (s *Search) hasEntriesAfter(m *Mark) bool {
+func (s *Search) hasEntriesAfter(m *RestorePoint) bool {
 	for shard, at := range m.Shards {
 		if reached, known := s.Reached[shard]; comparePositions(at, reached) > 0 && (known || shard > s.LastShard) {
 			return true
@@ -200,13 +200,13 @@ func (s *Search) hasEntriesAfter(m *Mark) bool {
 	return false
 }
 
-// listCandidates returns the times of up to maxMarksPerSearch restore points from since to until, without those in f.passed.
+// listCandidates returns the times of up to maxRestorePointsPerSearch restore points from since to until, without those in f.passed.
 func (f *Follower) listCandidates(ctx context.Context, since, until int64) (times []int64, err error) {
-	err = f.Place.scanComplete(ctx, f.Cluster, since, until, func(at int64) bool {
+	err = f.Location.scanComplete(ctx, f.Cluster, since, until, func(at int64) bool {
 		if !f.passed[at] {
 			times = append(times, at)
 		}
-		return len(times) < maxMarksPerSearch
+		return len(times) < maxRestorePointsPerSearch
 	})
 	return times, err
 }
@@ -218,7 +218,7 @@ func (f *Follower) searchBetween(ctx context.Context, s Search, since, until int
 		if err != nil || len(times) == 0 {
 			return Found{}, err
 		}
-		last, truncated := times[len(times)-1], len(times) == maxMarksPerSearch
+		last, truncated := times[len(times)-1], len(times) == maxRestorePointsPerSearch
 		if found, err = f.searchAmong(ctx, s, times); err != nil || found.Newest != 0 || !truncated {
 			found.More = truncated && found.Reachable != 0 && !isLogMissing(found.Missing)
 			return found, err
@@ -229,7 +229,7 @@ func (f *Follower) searchBetween(ctx context.Context, s Search, since, until int
 
 // searchAmong implements Search for the restore points with the given times. It modifies the list.
 func (f *Follower) searchAmong(ctx context.Context, s Search, times []int64) (found Found, err error) {
-	branches, err := f.Place.listBranches(ctx, f.Cluster)
+	branches, err := f.Location.listBranches(ctx, f.Cluster)
 	if err != nil {
 		return Found{}, err
 	}
@@ -240,7 +240,7 @@ func (f *Follower) searchAmong(ctx context.Context, s Search, times []int64) (fo
 		if found.Newest == 0 {
 			i = len(times) - 1
 		}
-		m, err := f.Mark(ctx, times[i])
+		m, err := f.RestorePoint(ctx, times[i])
 		if err == nil && (!s.isAhead(m) || isAbandonedBy(branches, m)) {
 			f.pass(m)
 			times = slices.Delete(times, i, i+1)
@@ -273,11 +273,11 @@ func (f *Follower) searchAmong(ctx context.Context, s Search, times []int64) (fo
 }
 
 // pass removes a restore point that is not ahead from the cache, and keeps later searches from reading it again.
-func (f *Follower) pass(m *Mark) {
+func (f *Follower) pass(m *RestorePoint) {
 	f.passed[m.Time] = true
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.mu.marks, m.Time)
+	delete(f.mu.restorePoints, m.Time)
 }
 
 // isLogMissing reports whether err means that the stored log does not lead to a position, as opposed to a failure of
@@ -297,7 +297,7 @@ type storedLogs struct {
 
 // listLogs lists the logs needed to reach m. If isNewest is set, no later restore point will be examined, so the
 // listings stop at m.
-func (f *Follower) listLogs(ctx context.Context, s Search, branches map[uint32][]Branch, m *Mark, isNewest bool) (*storedLogs, error) {
+func (f *Follower) listLogs(ctx context.Context, s Search, branches map[uint32][]Branch, m *RestorePoint, isNewest bool) (*storedLogs, error) {
 	logs := &storedLogs{follower: f, search: s, branches: branches, chains: map[uint32]*chain{}}
 	if isNewest {
 		logs.ends = m.Shards
@@ -324,7 +324,7 @@ func (f *Follower) listLogs(ctx context.Context, s Search, branches map[uint32][
 }
 
 // neededBy returns the shards that this node leads, or that are new to the standby, and that are behind m.
-func (l *storedLogs) neededBy(m *Mark) []uint32 {
+func (l *storedLogs) neededBy(m *RestorePoint) []uint32 {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(m.Shards)), func(shard uint32) bool {
 		at, led := l.search.Positions[shard]
 		return !led && shard <= l.search.LastShard || comparePositions(m.Shards[shard], at) <= 0
@@ -341,7 +341,7 @@ func (l *storedLogs) listShard(ctx context.Context, shard uint32) (*chain, error
 }
 
 // checkReachable returns nil if all needed logs are stored up to m. It lists any that are not listed yet.
-func (l *storedLogs) checkReachable(ctx context.Context, m *Mark) (err error) {
+func (l *storedLogs) checkReachable(ctx context.Context, m *RestorePoint) (err error) {
 	for _, shard := range l.neededBy(m) {
 		if _, listed := l.chains[shard]; !listed {
 			if l.chains[shard], err = l.listShard(ctx, shard); err != nil {
@@ -364,8 +364,8 @@ const maxBackupDuration = 24 * time.Hour
 // CheckBackups returns ErrLaterBackup if an intact backup that ended by until has writes beyond m. A standby cannot
 // apply a backup, so a promotion at m would lose those writes. If hasGap is set, any entry beyond m counts regardless
 // of its timestamp, since the log may continue from the backup.
-func (f *Follower) CheckBackups(ctx context.Context, m Mark, until int64, hasGap bool) error {
-	corrections, err := f.Place.listCorrections(ctx, f.Cluster)
+func (f *Follower) CheckBackups(ctx context.Context, m RestorePoint, until int64, hasGap bool) error {
+	corrections, err := f.Location.listCorrections(ctx, f.Cluster)
 	if err != nil {
 		return err
 	}
@@ -373,7 +373,7 @@ func (f *Follower) CheckBackups(ctx context.Context, m Mark, until int64, hasGap
 	if err != nil {
 		return err
 	}
-	backups, err := f.Place.backupsOf(ctx, objects)
+	backups, err := f.Location.backupsOf(ctx, objects)
 	if err != nil {
 		return err
 	}
@@ -400,17 +400,19 @@ func (f *Follower) CheckBackups(ctx context.Context, m Mark, until int64, hasGap
 // those are all backups.
 func (f *Follower) listBackupsAround(ctx context.Context, since, until int64, hasStepped bool) ([]Object, error) {
 	if hasStepped {
-		return f.Place.backupObjects(ctx, f.Cluster)
+		return f.Location.backupObjects(ctx, f.Cluster)
 	}
 	dir := backupDir(f.Cluster, "") + "/"
-	nameAt := func(ms int64) string { return dir + time.UnixMilli(min(ms, maxMarkTime)).UTC().Format(nameLayout) }
-	first, atMark, end := nameAt(since-maxBackupDuration.Milliseconds()), nameAt(since), nameAt(min(until, maxMarkTime)+1000)
-	objects, err := f.Place.bucket.listObjects(ctx, dir, first)
+	nameAt := func(ms int64) string {
+		return dir + time.UnixMilli(min(ms, maxRestorePointTime)).UTC().Format(nameLayout)
+	}
+	first, atRestorePoint, end := nameAt(since-maxBackupDuration.Milliseconds()), nameAt(since), nameAt(min(until, maxRestorePointTime)+1000)
+	objects, err := f.Location.bucket.listObjects(ctx, dir, first)
 	if err != nil {
-		return nil, fmt.Errorf("%s cannot be listed: %w", f.Place.bucket.Describe(), err)
+		return nil, fmt.Errorf("%s cannot be listed: %w", f.Location.bucket.Describe(), err)
 	}
 	for _, o := range objects { // of the backups that began before since, only the last can have ended after it
-		if o.Name < atMark && path.Base(o.Name) == manifestName {
+		if o.Name < atRestorePoint && path.Base(o.Name) == manifestName {
 			first = max(first, path.Dir(o.Name))
 		}
 	}

@@ -36,12 +36,12 @@ func (g Gap) name(clusterID string) string {
 }
 
 // PutGap records that a range of entries is left out on purpose.
-func (p *Place) PutGap(ctx context.Context, clusterID string, g Gap) error {
+func (p *Location) PutGap(ctx context.Context, clusterID string, g Gap) error {
 	return p.bucket.put(ctx, g.name(clusterID), []byte{'\n'})
 }
 
 // listGaps returns a cluster's recorded gaps.
-func (p *Place) listGaps(ctx context.Context, clusterID string) (found []Gap, err error) {
+func (p *Location) listGaps(ctx context.Context, clusterID string) (found []Gap, err error) {
 	dir := path.Join(clusterID, gapsDir) + "/"
 	err = p.bucket.scan(ctx, dir, "", func(o Object) bool {
 		var g Gap
@@ -68,7 +68,7 @@ func joinGaps(gaps []Gap) (joined []Gap) {
 }
 
 // mergeGaps records further gaps, and replaces the records that they extend.
-func (p *Place) mergeGaps(ctx context.Context, clusterID string, gaps []Gap) error {
+func (p *Location) mergeGaps(ctx context.Context, clusterID string, gaps []Gap) error {
 	if len(gaps) == 0 {
 		return nil
 	}
@@ -88,7 +88,7 @@ func (p *Place) mergeGaps(ctx context.Context, clusterID string, gaps []Gap) err
 }
 
 // pruneGaps deletes the records of the gaps that precede all backups.
-func (p *Place) pruneGaps(ctx context.Context, clusterID string, backups []*Backup) error {
+func (p *Location) pruneGaps(ctx context.Context, clusterID string, backups []*Backup) error {
 	stored, err := p.listGaps(ctx, clusterID)
 	need := needsOfAll(backups)
 	for _, g := range stored {
@@ -108,7 +108,7 @@ type Hole struct {
 
 // hasArchivedLog reports whether the run has chunks other than those of backups.
 func (r *run) hasArchivedLog() bool {
-	return slices.ContainsFunc(r.log, func(s Stretch) bool { return s.Backup == "" })
+	return slices.ContainsFunc(r.log, func(s LogChunk) bool { return s.Backup == "" })
 }
 
 // Holes returns the gaps in the archived logs, ordered by shard and position. A gap before archiving began is none.
@@ -157,7 +157,7 @@ var ErrLostLog = errors.New("they were archived, so files have been lost, or hav
 
 // CheckHoles returns an error for each hole after an intact backup that no recorded gap explains. It needs a full History.
 func (h *History) CheckHoles(ctx context.Context) error {
-	gaps, err := h.place.listGaps(ctx, h.Cluster) // after the log, because a gap is recorded before it appears
+	gaps, err := h.location.listGaps(ctx, h.Cluster) // after the log, because a gap is recorded before it appears
 	if err != nil {
 		return err
 	}
@@ -188,7 +188,7 @@ func (h *History) findHolesBeforeEmptyStarts(ctx context.Context) (list []Hole, 
 			if !empty.startsEmpty() {
 				continue
 			}
-			times, err := h.place.completeTimes(ctx, h.Cluster, before.endClock, empty.log[0].Clock, math.MaxInt)
+			times, err := h.location.completeTimes(ctx, h.Cluster, before.endClock, empty.log[0].Clock, math.MaxInt)
 			if err != nil {
 				return nil, err
 			}

@@ -10,24 +10,24 @@ import (
 
 // History describes the backups and the archived log of one cluster at a backup location.
 type History struct {
-	Cluster string
-	Backups []*Backup // oldest first, including damaged and unfinished ones
-	Aside   []Aside
-	chains  map[uint32]*chain
-	place   *Place
+	Cluster  string
+	Backups  []*Backup // oldest first, including damaged and unfinished ones
+	Aside    []Aside
+	chains   map[uint32]*chain
+	location *Location
 
-	overlaps    [][2]Stretch            // chunks that share entries
+	overlaps    [][2]LogChunk           // chunks that share entries
 	clockErrors map[uint32][]ClockError // by shard
 	corrections map[uint32][]correction // by shard
 	timeline    timeline                // of the listed logs
 	points      pointCache
-	witnesses   []Mark // restore points that were stored before the log was listed
-	partial     bool   // only part of the log has been listed, or none
+	witnesses   []RestorePoint // restore points that were stored before the log was listed
+	partial     bool           // only part of the log has been listed, or none
 }
 
 // History lists a cluster's backups and its whole archived log. If the location holds several clusters, one must be
 // selected by a prefix of its ID or by the name of one of its backups.
-func (p *Place) History(ctx context.Context, clusterID, backup string) (*History, error) {
+func (p *Location) History(ctx context.Context, clusterID, backup string) (*History, error) {
 	h, err := p.Catalog(ctx, clusterID, backup)
 	if err != nil {
 		return nil, err
@@ -37,17 +37,17 @@ func (p *Place) History(ctx context.Context, clusterID, backup string) (*History
 
 // listClocks lists the corrections and the recorded errors of the shards' clocks.
 func (h *History) listClocks(ctx context.Context) (err error) {
-	if h.corrections, err = h.place.listCorrections(ctx, h.Cluster); err != nil {
+	if h.corrections, err = h.location.listCorrections(ctx, h.Cluster); err != nil {
 		return err
 	}
-	h.clockErrors, err = h.place.listClockErrors(ctx, h.Cluster)
+	h.clockErrors, err = h.location.listClockErrors(ctx, h.Cluster)
 	return err
 }
 
 // Catalog is like History but does not list the log. Plan, Diff and ListSince list the parts that they need. Spans,
 // Holes, Proof and CheckOverlaps require a full History. The error wraps ErrNoBackup if no cluster matches, and
 // ErrClusters if several do.
-func (p *Place) Catalog(ctx context.Context, clusterID, backup string) (*History, error) {
+func (p *Location) Catalog(ctx context.Context, clusterID, backup string) (*History, error) {
 	all, err := p.List(ctx, clusterID)
 	if err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func (p *Place) Catalog(ctx context.Context, clusterID, backup string) (*History
 }
 
 // Histories returns the History of each cluster whose ID begins with clusterID.
-func (p *Place) Histories(ctx context.Context, clusterID string) (list []*History, err error) {
+func (p *Location) Histories(ctx context.Context, clusterID string) (list []*History, err error) {
 	if list, err = p.Catalogs(ctx, clusterID); err != nil {
 		return nil, err
 	}
@@ -81,7 +81,7 @@ func (p *Place) Histories(ctx context.Context, clusterID string) (list []*Histor
 }
 
 // Catalogs returns the Catalog of each cluster whose ID begins with clusterID.
-func (p *Place) Catalogs(ctx context.Context, clusterID string) (list []*History, err error) {
+func (p *Location) Catalogs(ctx context.Context, clusterID string) (list []*History, err error) {
 	all, err := p.List(ctx, clusterID)
 	if err != nil {
 		return nil, err
@@ -95,8 +95,8 @@ func (p *Place) Catalogs(ctx context.Context, clusterID string) (list []*History
 }
 
 // catalogOf returns a History with the given cluster's backups from all, and no log.
-func (p *Place) catalogOf(clusterID string, all []*Backup) *History {
-	h := &History{Cluster: clusterID, place: p, points: pointCache{place: p, cluster: clusterID}, partial: true}
+func (p *Location) catalogOf(clusterID string, all []*Backup) *History {
+	h := &History{Cluster: clusterID, location: p, points: pointCache{location: p, cluster: clusterID}, partial: true}
 	for _, b := range all {
 		if b.Cluster == clusterID {
 			h.Backups = append(h.Backups, b)
@@ -142,8 +142,8 @@ func (h *History) newestBackup(fits func(*Shard) bool) *Backup {
 
 // listLog lists each shard's log from the base backup up to the first chunk that isLast accepts, and rebuilds the runs
 // and the timeline. A nil base starts at the beginning, and a nil isLast continues to the end.
-func (h *History) listLog(ctx context.Context, base *Backup, isLast func(*Stretch) bool) error {
-	states, logs := map[uint32][]Shard{}, map[uint32][]Stretch{}
+func (h *History) listLog(ctx context.Context, base *Backup, isLast func(*LogChunk) bool) error {
+	states, logs := map[uint32][]Shard{}, map[uint32][]LogChunk{}
 	for _, b := range h.Backups {
 		if b.isReadable() {
 			for _, s := range b.Manifest.Shards {
@@ -156,7 +156,7 @@ func (h *History) listLog(ctx context.Context, base *Backup, isLast func(*Stretc
 	if err := h.addEmptyStates(ctx, states); err != nil {
 		return err
 	}
-	branches, err := h.place.listBranches(ctx, h.Cluster) // first, so that a branch's parent is listed if it is stored
+	branches, err := h.location.listBranches(ctx, h.Cluster) // first, so that a branch's parent is listed if it is stored
 	if err != nil {
 		return err
 	}
@@ -169,7 +169,7 @@ func (h *History) listLog(ctx context.Context, base *Backup, isLast func(*Stretc
 			}
 			index = lastSurviving(base.Manifest.startOf(shard).position(), branches[shard])
 		}
-		log, err := h.place.logAround(ctx, h.Cluster, shard, index, isLast)
+		log, err := h.location.logAround(ctx, h.Cluster, shard, index, isLast)
 		if err != nil {
 			return err
 		}

@@ -32,12 +32,12 @@ const (
 const overlapTolerance = 2 * time.Minute
 
 // PutPredecessor records from which cluster a cluster was created.
-func (p *Place) PutPredecessor(ctx context.Context, clusterID, predecessorID string) error {
+func (p *Location) PutPredecessor(ctx context.Context, clusterID, predecessorID string) error {
 	return p.bucket.put(ctx, path.Join(clusterID, predecessorName), []byte(predecessorID))
 }
 
 // PutOrigin is PutPredecessor with the positions at which the shards have left the predecessor's logs.
-func (p *Place) PutOrigin(ctx context.Context, clusterID string, o cluster.Origin) error {
+func (p *Location) PutOrigin(ctx context.Context, clusterID string, o cluster.Origin) error {
 	if o.Shards != nil {
 		text, err := json.Marshal(o)
 		if err == nil {
@@ -51,7 +51,7 @@ func (p *Place) PutOrigin(ctx context.Context, clusterID string, o cluster.Origi
 }
 
 // readOrigin returns what PutOrigin has recorded, or the zero value.
-func (p *Place) readOrigin(ctx context.Context, clusterID string) (o cluster.Origin, err error) {
+func (p *Location) readOrigin(ctx context.Context, clusterID string) (o cluster.Origin, err error) {
 	name := path.Join(clusterID, originName)
 	_, err = p.bucket.get(ctx, name, func(text []byte) error {
 		if err := json.Unmarshal(text, &o); err != nil || !clusterIDPattern.MatchString(o.Cluster) {
@@ -76,7 +76,7 @@ type clusterRecord struct {
 type lineage map[string]*clusterRecord
 
 // readPredecessor returns the ID of a cluster's predecessor, or "" if none is recorded.
-func (p *Place) readPredecessor(ctx context.Context, clusterID string) (string, error) {
+func (p *Location) readPredecessor(ctx context.Context, clusterID string) (string, error) {
 	name := path.Join(clusterID, predecessorName)
 	text, err := p.bucket.get(ctx, name, func(text []byte) error {
 		if !clusterIDPattern.Match(bytes.TrimSpace(text)) {
@@ -90,7 +90,7 @@ func (p *Place) readPredecessor(ctx context.Context, clusterID string) (string, 
 	return string(bytes.TrimSpace(text)), err
 }
 
-func (p *Place) loadLineage(ctx context.Context) (lineage, error) {
+func (p *Location) loadLineage(ctx context.Context) (lineage, error) {
 	ids, err := p.listClusters(ctx, "")
 	if err != nil {
 		return nil, err
@@ -144,7 +144,7 @@ func (l lineage) withBackups(condition func(id string) bool) (ids []string) {
 	return ids
 }
 
-// Succession is the result of Place.Latest.
+// Succession is the result of Location.Latest.
 type Succession struct {
 	// Chain lists the cluster that was selected and the successors that replaced it, in order. It is empty if no single
 	// cluster was selected.
@@ -156,7 +156,7 @@ type Succession struct {
 // Latest follows the successors of the cluster whose ID begins with prefix or, without a prefix, of the only cluster that has no
 // predecessor here. If at is not zero, it ignores successors that have no backup from before that time. The error wraps
 // ErrClusters if several clusters have replaced the same one.
-func (p *Place) Latest(ctx context.Context, prefix string, at time.Time) (s Succession, err error) {
+func (p *Location) Latest(ctx context.Context, prefix string, at time.Time) (s Succession, err error) {
 	l, err := p.loadLineage(ctx)
 	if err != nil {
 		return s, err

@@ -14,7 +14,7 @@ import (
 // 0.12.0 store none, so the names of their complete restore points count instead.
 
 // outlived reports whether a cluster was still running after the first backup of a successor.
-func (p *Place) outlived(ctx context.Context, clusterID string, r, successor *clusterRecord) (bool, error) {
+func (p *Location) outlived(ctx context.Context, clusterID string, r, successor *clusterRecord) (bool, error) {
 	limit := successor.first.Add(overlapTolerance)
 	if r.last.After(limit) {
 		return true, nil
@@ -48,13 +48,13 @@ func (p *Place) outlived(ctx context.Context, clusterID string, r, successor *cl
 	if !needsRestorePoints {
 		return false, nil
 	}
-	points, err := p.completeTimes(ctx, clusterID, limit.UnixMilli(), maxMarkTime, 1)
+	points, err := p.completeTimes(ctx, clusterID, limit.UnixMilli(), maxRestorePointTime, 1)
 	return len(points) > 0, err
 }
 
 // isOriginal reports whether the backups before and after a cluster's last claims have their original modification times. An
 // incremental copy may have received only the earlier backup without a delay.
-func (p *Place) isOriginal(ctx context.Context, r, successor *clusterRecord) (bool, error) {
+func (p *Location) isOriginal(ctx context.Context, r, successor *clusterRecord) (bool, error) {
 	if ok, err := p.hasOriginalTimes(ctx, r.backups); !ok || err != nil {
 		return false, err
 	}
@@ -63,7 +63,7 @@ func (p *Place) isOriginal(ctx context.Context, r, successor *clusterRecord) (bo
 }
 
 // lastClaims lists the newest claim of each node. The others remain where nodes may not delete.
-func (p *Place) lastClaims(ctx context.Context, clusterID string) ([]Object, error) {
+func (p *Location) lastClaims(ctx context.Context, clusterID string) ([]Object, error) {
 	claims, err := p.bucket.listObjects(ctx, claimDir(clusterID, ""), "")
 	byNode := map[string]Object{}
 	for _, o := range claims {
@@ -73,7 +73,7 @@ func (p *Place) lastClaims(ctx context.Context, clusterID string) ([]Object, err
 }
 
 // hasOriginalTimes reports whether the modification times of the last backup with a manifest agree with the dates in that.
-func (p *Place) hasOriginalTimes(ctx context.Context, backups []*Backup) (bool, error) {
+func (p *Location) hasOriginalTimes(ctx context.Context, backups []*Backup) (bool, error) {
 	for _, b := range slices.Backward(backups) {
 		if resultOf(b.Fault) == objectUnreadable {
 			return false, b.Fault

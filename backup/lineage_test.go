@@ -31,10 +31,10 @@ func (b stampedBucket) List(ctx context.Context, prefix, after string) iter.Seq2
 
 // addSuccessor stores a backup of a new cluster, an hour after the last one, and returns the cluster's ID.
 func (p *archiveFixture) addSuccessor(predecessor, digit string) string {
-	p.source.document.ClusterID = strings.Repeat(digit, 40)
+	p.source.md.ClusterID = strings.Repeat(digit, 40)
 	p.write(60, 1)
 	p.takeBackup(1)
-	p.must(p.place.PutPredecessor(p.t.Context(), p.cluster(), predecessor))
+	p.must(p.location.PutPredecessor(p.t.Context(), p.cluster(), predecessor))
 	return p.cluster()
 }
 
@@ -68,11 +68,11 @@ func TestSuccessionSurvivesACopy(t *testing.T) {
 		if c.isDated {
 			claim.Token = backup.DatedToken(ended.Add(c.clockError), claim.Token)
 		}
-		p.must(p.place.PutClaim(ctx, first, "node", claim))
+		p.must(p.location.PutClaim(ctx, first, "node", claim))
 		if c.hasLog {
-			p.must(p.place.PutComplete(ctx, first, backup.Mark{Time: ended.UnixMilli(), Shards: map[uint32]backup.Position{1: {Index: 1, Term: 1}}}))
+			p.must(p.location.PutComplete(ctx, first, backup.RestorePoint{Time: ended.UnixMilli(), Shards: map[uint32]backup.Position{1: {Index: 1, Term: 1}}}))
 		}
-		place, err := backup.OpenWithoutBackoff(ctx, stampedBucket{p.bucket, func(name string) time.Time {
+		location, err := backup.OpenWithoutBackoff(ctx, stampedBucket{p.bucket, func(name string) time.Time {
 			cluster, _, _ := strings.Cut(name, "/")
 			stored := backedUp[cluster]
 			if strings.Contains(name, "/writers/") {
@@ -84,13 +84,13 @@ func TestSuccessionSurvivesACopy(t *testing.T) {
 			return stored
 		}})
 		p.must(err)
-		s, err := place.Latest(ctx, first, time.Time{})
+		s, err := location.Latest(ctx, first, time.Time{})
 		if err != nil || !slices.Equal(s.Chain, []string{first, successor}) || !slices.Equal(s.Rivals, []string{trial}) {
 			t.Errorf("%s: got %+v, %v; want the successor %s and the rival %s", name, s, err, successor, trial)
 		}
 		third := p.addSuccessor(first, "3")
 		backedUp[third] = p.now
-		if s, err := place.Latest(ctx, first, time.Time{}); !errors.Is(err, backup.ErrClusters) {
+		if s, err := location.Latest(ctx, first, time.Time{}); !errors.Is(err, backup.ErrClusters) {
 			t.Errorf("%s, replaced twice: got %+v, %v; want ErrClusters", name, s, err)
 		}
 	}

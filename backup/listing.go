@@ -51,13 +51,13 @@ func (s retryingBucket) directories(ctx context.Context, parent, prefix string) 
 }
 
 // listClusters returns the IDs of the clusters that have objects here and whose IDs begin with prefix.
-func (p *Place) listClusters(ctx context.Context, prefix string) ([]string, error) {
+func (p *Location) listClusters(ctx context.Context, prefix string) ([]string, error) {
 	names, err := p.bucket.directories(ctx, "", prefix)
 	return slices.DeleteFunc(names, func(name string) bool { return !clusterIDPattern.MatchString(name) }), err
 }
 
 // HasCluster reports whether any object of a cluster is stored here.
-func (p *Place) HasCluster(ctx context.Context, clusterID string) (found bool, err error) {
+func (p *Location) HasCluster(ctx context.Context, clusterID string) (found bool, err error) {
 	err = p.bucket.scan(ctx, clusterID+"/", "", func(Object) bool {
 		found = true
 		return false
@@ -66,7 +66,7 @@ func (p *Place) HasCluster(ctx context.Context, clusterID string) (found bool, e
 }
 
 // backupObjects returns the objects of all backups of the clusters whose IDs begin with prefix.
-func (p *Place) backupObjects(ctx context.Context, prefix string) (all []Object, err error) {
+func (p *Location) backupObjects(ctx context.Context, prefix string) (all []Object, err error) {
 	ids := []string{prefix}
 	if !clusterIDPattern.MatchString(prefix) {
 		if ids, err = p.listClusters(ctx, prefix); err != nil {
@@ -84,7 +84,7 @@ func (p *Place) backupObjects(ctx context.Context, prefix string) (all []Object,
 }
 
 // scanLog visits the chunks of a shard's log that begin at an index or later, in the order of their first entries.
-func (p *Place) scanLog(ctx context.Context, clusterID string, shard uint32, first uint64, visit func(Stretch) bool) error {
+func (p *Location) scanLog(ctx context.Context, clusterID string, shard uint32, first uint64, visit func(LogChunk) bool) error {
 	dir := archiveDir(clusterID, shard) + "/"
 	return p.bucket.scan(ctx, dir, fmt.Sprintf("%s%020d", dir, first), func(o Object) bool {
 		s, ok := parseChunkName(clusterID, shard, o.Name[len(dir):])
@@ -96,9 +96,9 @@ func (p *Place) scanLog(ctx context.Context, clusterID string, shard uint32, fir
 
 // logRange lists the chunks that begin at index first or later. The listing ends with the first chunk that isLast
 // accepts and the chunks that overlap it. A nil isLast lists to the end.
-func (p *Place) logRange(ctx context.Context, clusterID string, shard uint32, first uint64, isLast func(*Stretch) bool) (log []Stretch, err error) {
+func (p *Location) logRange(ctx context.Context, clusterID string, shard uint32, first uint64, isLast func(*LogChunk) bool) (log []LogChunk, err error) {
 	var lastIndex uint64
-	err = p.scanLog(ctx, clusterID, shard, first, func(s Stretch) bool {
+	err = p.scanLog(ctx, clusterID, shard, first, func(s LogChunk) bool {
 		if lastIndex > 0 && s.First > lastIndex {
 			return false
 		}
@@ -121,7 +121,7 @@ const (
 )
 
 // logAround is logRange for the chunks that hold the entry at index and later ones, with a few earlier chunks.
-func (p *Place) logAround(ctx context.Context, clusterID string, shard uint32, index uint64, isLast func(*Stretch) bool) ([]Stretch, error) {
+func (p *Location) logAround(ctx context.Context, clusterID string, shard uint32, index uint64, isLast func(*LogChunk) bool) ([]LogChunk, error) {
 	lookback := uint64(minLookback)
 	from := index - min(index, lookback)
 	log, err := p.logRange(ctx, clusterID, shard, from, isLast)
@@ -129,8 +129,8 @@ func (p *Place) logAround(ctx context.Context, clusterID string, shard uint32, i
 		lookback *= lookbackFactor
 		listedFrom := from
 		from = index - min(index, lookback)
-		var earlier []Stretch
-		err = p.scanLog(ctx, clusterID, shard, from, func(s Stretch) bool {
+		var earlier []LogChunk
+		err = p.scanLog(ctx, clusterID, shard, from, func(s LogChunk) bool {
 			if s.First < listedFrom {
 				earlier = append(earlier, s)
 			}
@@ -142,7 +142,7 @@ func (p *Place) logAround(ctx context.Context, clusterID string, shard uint32, i
 }
 
 // overlapStart returns the index from which a listing has overlapChunks chunks that begin at or before an entry, or 0 if log has fewer.
-func overlapStart(log []Stretch, index uint64) uint64 {
+func overlapStart(log []LogChunk, index uint64) uint64 {
 	count := 0
 	for _, s := range slices.Backward(log) {
 		if s.First <= index && s.Piece < 2 {
@@ -156,7 +156,7 @@ func overlapStart(log []Stretch, index uint64) uint64 {
 }
 
 // LogSince lists the chunks of a shard's log that hold the entry at index or later ones, and a few earlier chunks if there are any.
-func (p *Place) LogSince(ctx context.Context, clusterID string, shard uint32, index uint64) ([]Stretch, error) {
+func (p *Location) LogSince(ctx context.Context, clusterID string, shard uint32, index uint64) ([]LogChunk, error) {
 	return p.logAround(ctx, clusterID, shard, index, nil)
 }
 

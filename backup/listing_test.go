@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/internal/test/buckettest"
 )
 
 // countingBucket counts the names that callers take from listings, and the objects that they read.
@@ -36,10 +36,10 @@ func (b *countingBucket) List(ctx context.Context, prefix, after string) iter.Se
 	}
 }
 
-// completeMark stores a complete restore point at the end of the logs, with the given users.
-func (p *archiveFixture) completeMark(users ...string) backup.Mark {
+// completeRestorePoint stores a complete restore point at the end of the logs, with the given users.
+func (p *archiveFixture) completeRestorePoint(users ...string) backup.RestorePoint {
 	p.t.Helper()
-	m := backup.Mark{Time: p.now.UnixMilli(), Shards: map[uint32]backup.Position{}}
+	m := backup.RestorePoint{Time: p.now.UnixMilli(), Shards: map[uint32]backup.Position{}}
 	for shard, log := range p.logs {
 		m.Shards[shard] = backup.Position{Index: uint64(len(log)), Term: log[len(log)-1].term}
 	}
@@ -47,18 +47,18 @@ func (p *archiveFixture) completeMark(users ...string) backup.Mark {
 	for _, user := range users {
 		lines = append(lines, []byte(user))
 	}
-	p.must(p.place.PutCompleteWithUsers(p.t.Context(), p.cluster(), m, lines))
+	p.must(p.location.PutCompleteWithUsers(p.t.Context(), p.cluster(), m, lines))
 	return m
 }
 
 // step writes entries, archives them as one chunk per shard, and stores a restore point.
-func (p *archiveFixture) step(entries int, users ...string) backup.Mark {
+func (p *archiveFixture) step(entries int, users ...string) backup.RestorePoint {
 	p.t.Helper()
 	p.write(entries, 1)
 	for shard := range p.logs {
 		p.archive(shard, true)
 	}
-	return p.completeMark(users...)
+	return p.completeRestorePoint(users...)
 }
 
 // TestListingsDoNotGrowWithTheHistory checks that operations that need only a few log chunks list only a small part of the bucket.
@@ -66,22 +66,22 @@ func TestListingsDoNotGrowWithTheHistory(t *testing.T) {
 	const steps = 100
 	ctx, p := t.Context(), newArchiveFixture(t)
 	p.featureLevel = engine.FeatureLevel
-	var marks []backup.Mark
+	var points []backup.RestorePoint
 	for i := range steps {
-		marks = append(marks, p.step(100))
+		points = append(points, p.step(100))
 		if i == 1 || i == steps/2 || i == steps-3 {
 			p.takeBackup(uint64(i))
 		}
 	}
 	bucket := &countingBucket{Bucket: p.bucket}
-	place, err := backup.OpenWithoutBackoff(ctx, bucket)
+	location, err := backup.OpenWithoutBackoff(ctx, bucket)
 	p.must(err)
-	fullHistory, err := place.History(ctx, "", "")
+	fullHistory, err := location.History(ctx, "", "")
 	p.must(err)
-	middle := marks[steps/2+1]
+	middle := points[steps/2+1]
 	at := time.UnixMilli(middle.Time)
 	restore := func(target backup.Target) error {
-		h, err := place.Catalog(ctx, "", "")
+		h, err := location.Catalog(ctx, "", "")
 		p.must(err)
 		got, err := h.Plan(ctx, target)
 		p.must(err)
@@ -94,22 +94,22 @@ func TestListingsDoNotGrowWithTheHistory(t *testing.T) {
 		return err
 	}
 	for name, operation := range map[string]func() error{
-		"status":             func() error { _, err := place.List(ctx, ""); return err },
+		"status":             func() error { _, err := location.List(ctx, ""); return err },
 		"restore the newest": func() error { return restore(backup.Target{}) },
 		"restore to a time":  func() error { return restore(backup.Target{At: at}) },
-		"a new leader":       func() error { _, err := place.LogSince(ctx, p.cluster(), 1, (steps-2)*100); return err },
+		"a new leader":       func() error { _, err := location.LogSince(ctx, p.cluster(), 1, (steps-2)*100); return err },
 		"diff": func() error {
-			h, err := place.Catalog(ctx, "", "")
+			h, err := location.Catalog(ctx, "", "")
 			p.must(err)
-			d, err := h.Diff(ctx, time.UnixMilli(marks[steps-2].Time), nil)
+			d, err := h.Diff(ctx, time.UnixMilli(points[steps-2].Time), nil)
 			if want := (backup.LogEnd{Shard: 1, Index: steps * 100, Clock: p.now.UnixMilli()}); err == nil && (len(d.Gaps) > 0 || d.Ends[0] != want) {
 				t.Errorf("the diff is %+v, want the end %+v", d, want)
 			}
 			return err
 		},
 		"a delayed standby": func() error {
-			before := marks[steps/2]
-			follower := backup.Follower{Place: place, Cluster: p.cluster()}
+			before := points[steps/2]
+			follower := backup.Follower{Location: location, Cluster: p.cluster()}
 			found, err := follower.Search(ctx, backup.Search{After: before.Time, Until: middle.Time, Positions: before.Shards})
 			if found.Reachable != middle.Time {
 				t.Errorf("found %+v, want the restore point at %d", found, middle.Time)
@@ -117,11 +117,11 @@ func TestListingsDoNotGrowWithTheHistory(t *testing.T) {
 			return err
 		},
 		"prune": func() error {
-			_, err := place.Prune(ctx, backup.PruneOptions{Cluster: p.cluster(), Now: p.now, Keep: p.now.Sub(time.UnixMilli(marks[3].Time)), DryRun: true})
+			_, err := location.Prune(ctx, backup.PruneOptions{Cluster: p.cluster(), Now: p.now, Keep: p.now.Sub(time.UnixMilli(points[3].Time)), DryRun: true})
 			return err
 		},
 		"hourly pruning of restore points": func() error {
-			return place.PruneCompleteSince(ctx, p.cluster(), p.now.Add(-time.Hour), p.now, time.Time{})
+			return location.PruneCompleteSince(ctx, p.cluster(), p.now.Add(-time.Hour), p.now, time.Time{})
 		},
 	} {
 		bucket.names.Store(0)
@@ -131,7 +131,7 @@ func TestListingsDoNotGrowWithTheHistory(t *testing.T) {
 		}
 	}
 
-	h, err := place.Catalog(ctx, "", "")
+	h, err := location.Catalog(ctx, "", "")
 	p.must(err)
 	plan, err := h.Plan(ctx, backup.Target{At: at})
 	p.must(err)
@@ -147,28 +147,28 @@ func TestListingsDoNotGrowWithTheHistory(t *testing.T) {
 // the newest restore point that does not need it.
 func TestStandbyFindsNewestReachableRestorePoint(t *testing.T) {
 	p := newArchiveFixture(t)
-	var marks []backup.Mark
+	var points []backup.RestorePoint
 	for range 7 {
-		marks = append(marks, p.step(2))
+		points = append(points, p.step(2))
 	}
 	for name := range p.bucket.Objects() {
-		want, objects := len(marks)-1, p.bucket.Objects()
+		want, objects := len(points)-1, p.bucket.Objects()
 		delete(objects, name)
 		var first int
 		if _, err := fmt.Sscanf(name[strings.LastIndex(name, "/")+1:], "%d-", &first); err == nil && strings.Contains(name, "/log/") && first > 1 {
 			want = first/2 - 1
-		} else if strings.Contains(name, time.UnixMilli(marks[want].Time).UTC().Format("standby/20060102T150405")) {
+		} else if strings.Contains(name, time.UnixMilli(points[want].Time).UTC().Format("standby/20060102T150405")) {
 			want--
 		}
-		place, err := backup.OpenWithoutBackoff(t.Context(), buckettest.Of(objects))
+		location, err := backup.OpenWithoutBackoff(t.Context(), buckettest.Of(objects))
 		p.must(err)
 		// The node leads shard 1. Shard 2 is unknown to the standby, so its log is needed from the beginning.
-		search := backup.Search{After: marks[0].Time - 1, Until: p.now.UnixMilli(), Positions: map[uint32]backup.Position{1: marks[0].Shards[1]}, LastShard: 1}
-		wantTime := marks[want].Time
+		search := backup.Search{After: points[0].Time - 1, Until: p.now.UnixMilli(), Positions: map[uint32]backup.Position{1: points[0].Shards[1]}, LastShard: 1}
+		wantTime := points[want].Time
 		if strings.Contains(name, "shard-2/") && first == 1 {
 			wantTime = 0
 		}
-		found, err := (&backup.Follower{Place: place, Cluster: p.cluster()}).Search(t.Context(), search)
+		found, err := (&backup.Follower{Location: location, Cluster: p.cluster()}).Search(t.Context(), search)
 		if err != nil || found.Reachable != wantTime || errors.Is(found.Missing, backup.ErrLogBranch) || (found.Missing == nil) != (found.Newest == wantTime) {
 			t.Errorf("without %s: %+v, %v; want the restore point at %d", name, found, err, wantTime)
 		}
@@ -182,7 +182,7 @@ func TestRestoreUsesUsersOfLastRestorePoint(t *testing.T) {
 	name := p.takeBackup(1)
 	first := p.step(1, "a on", "b \xff")
 	p.step(1, "a off")
-	h, err := p.place.Catalog(t.Context(), "", "")
+	h, err := p.location.Catalog(t.Context(), "", "")
 	p.must(err)
 	for target, want := range map[backup.Target]string{
 		{}: `["a off"] true`, {At: time.UnixMilli(first.Time + 1)}: `["a on" "b \xff"] true`, {Backup: name}: "[] false",

@@ -34,8 +34,8 @@ type Manifest struct {
 	Name         string `json:"name"`
 	Begun        int64  `json:"begun"` // Unix milliseconds; every write acknowledged earlier is included
 	Ended        int64  `json:"ended"`
-	// Document is the cluster metadata, including the cluster ID, the hash seed and each shard's slots.
-	Document cluster.Document `json:"document"`
+	// Metadata is the cluster metadata, including the cluster ID, the hash seed and each shard's slots.
+	Metadata cluster.Document `json:"document"`
 	Shards   []Shard          `json:"shards"` // ordered by ID
 	// Marked is the time of the restore point at which the backup's logs end, in Unix milliseconds, or 0 if it has no
 	// logs.
@@ -43,7 +43,7 @@ type Manifest struct {
 	// Lock is an empty message encrypted for the same keys as the parts, used to test an identity. It is empty if the
 	// backup is not encrypted.
 	Lock []byte `json:"lock,omitempty"`
-	// SealedUsers replaces Document.Users in an encrypted backup. Plan.Document decrypts it.
+	// SealedUsers replaces Metadata.Users in an encrypted backup. Plan.Metadata decrypts it.
 	SealedUsers []byte `json:"sealed_users,omitempty"`
 	// Architecture is Options.Architecture. It is stored in the envelope, where earlier releases ignore it.
 	Architecture string `json:"-"`
@@ -52,7 +52,7 @@ type Manifest struct {
 // Origin returns the engine.Options.Origin for replaying the log that follows the backup. If that was not recorded, it is
 // the architecture of this build.
 func (m *Manifest) Origin() string {
-	return cmp.Or(m.Document.FinalizedOn, m.Architecture, arch.Native)
+	return cmp.Or(m.Metadata.FinalizedOn, m.Architecture, arch.Native)
 }
 
 // Shard describes one shard's snapshot in a backup: its state as of one log entry.
@@ -67,9 +67,9 @@ type Shard struct {
 	Bytes   uint64 `json:"bytes"`  // of the records' keys and values
 	Digest  string `json:"digest"` // of the stream's records, 32 hexadecimal digits
 	Parts   []Part `json:"parts"`
-	// Mark is the shard's position in the backup's restore point. Log leads from the snapshot to it.
-	Mark Position  `json:"mark,omitzero"`
-	Log  []LogPart `json:"log,omitempty"`
+	// RestorePoint is the shard's position in the backup's restore point. Log leads from the snapshot to it.
+	RestorePoint Position  `json:"mark,omitzero"`
+	Log          []LogPart `json:"log,omitempty"`
 }
 
 // position returns the last entry in the snapshot.
@@ -88,7 +88,7 @@ type Part struct {
 }
 
 // Cluster returns the cluster ID.
-func (m *Manifest) Cluster() string { return m.Document.ClusterID }
+func (m *Manifest) Cluster() string { return m.Metadata.ClusterID }
 
 // Keys returns the number of keys in all shards.
 func (m *Manifest) Keys() (n int64) {
@@ -159,7 +159,7 @@ func (m *Manifest) encode() ([]byte, error) {
 	}
 	sum := sha256.Sum256(text)
 	architecture := ""
-	if m.Architecture != "" && m.Document.FinalizedOn == "" {
+	if m.Architecture != "" && m.Metadata.FinalizedOn == "" {
 		architecture = fmt.Sprintf("\"architecture\": %q, \"architecture_crc32\": %d,\n", m.Architecture, crc32.ChecksumIEEE([]byte(m.Architecture)))
 	}
 	text = fmt.Appendf(nil, "{\"sha256\": \"%x\",\n%s\"manifest\": %s}", sum, architecture, text)
@@ -230,14 +230,14 @@ func (m *Manifest) validate() error {
 	if len(m.Lock) > 0 && (len(m.Lock) > maxEncryptionOverhead || !bytes.HasPrefix(m.Lock, []byte(ageMagic))) {
 		return errors.New("the lock is not an age-encrypted message")
 	}
-	if err := m.Document.Validate(); err != nil {
+	if err := m.Metadata.Validate(); err != nil {
 		return err
 	}
-	if len(m.Shards) != len(m.Document.Shards) {
-		return fmt.Errorf("%d shards of %d", len(m.Shards), len(m.Document.Shards))
+	if len(m.Shards) != len(m.Metadata.Shards) {
+		return fmt.Errorf("%d shards of %d", len(m.Shards), len(m.Metadata.Shards))
 	}
 	for i, s := range m.Shards {
-		if i > 0 && s.ID <= m.Shards[i-1].ID || m.Document.Shard(s.ID) == nil {
+		if i > 0 && s.ID <= m.Shards[i-1].ID || m.Metadata.Shard(s.ID) == nil {
 			return fmt.Errorf("shard %d is not in the cluster metadata, or is out of order", s.ID)
 		}
 		if s.Index == 0 || len(s.Parts) == 0 || !isHex(s.Digest, 16) {
@@ -273,9 +273,9 @@ func (m *Manifest) objects() iter.Seq2[string, int64] {
 
 // logOf returns the log chunks that the backup holds for a shard. It fails unless they lead without a gap from the
 // snapshot to the restore point.
-func (m *Manifest) logOf(s *Shard) (list []Stretch, err error) {
+func (m *Manifest) logOf(s *Shard) (list []LogChunk, err error) {
 	at := Position{Index: s.Index, Term: s.Term}
-	if (m.Marked == 0) != (s.Mark == Position{}) || s.Mark == (Position{}) && len(s.Log) > 0 {
+	if (m.Marked == 0) != (s.RestorePoint == Position{}) || s.RestorePoint == (Position{}) && len(s.Log) > 0 {
 		return nil, errors.New("the manifest has a log without a restore point, or a restore point without a log")
 	}
 	piece := 0 // the last piece seen of an incomplete entry, or 0
@@ -291,7 +291,7 @@ func (m *Manifest) logOf(s *Shard) (list []Stretch, err error) {
 		l.Backup, l.Size = m.Name, p.Size
 		list = append(list, l)
 	}
-	if m.Marked != 0 && (at != s.Mark || piece != 0) {
+	if m.Marked != 0 && (at != s.RestorePoint || piece != 0) {
 		return nil, fmt.Errorf("the log ends at entry %d of term %d, not at the restore point", at.Index, at.Term)
 	}
 	return list, nil

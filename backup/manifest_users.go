@@ -10,33 +10,33 @@ import (
 // plainUsersFormat is the format of a manifest without SealedUsers.
 const plainUsersFormat = 2
 
-// sealUsers moves the ACL users of an encrypted backup from its Document to SealedUsers, because their password hashes
+// sealUsers moves the ACL users of an encrypted backup from its Metadata to SealedUsers, because their password hashes
 // are unsalted. It also sets the manifest's format.
 func (k *keyring) sealUsers(m *Manifest) error {
 	m.Format = plainUsersFormat
-	if k.isPlaintext() || m.Document.Users == nil {
+	if k.isPlaintext() || m.Metadata.Users == nil {
 		return nil
 	}
-	text, err := json.Marshal(m.Document.Users)
+	text, err := json.Marshal(m.Metadata.Users)
 	if err != nil {
 		return err
 	}
 	if m.SealedUsers, err = k.pack(text); err != nil {
 		return fmt.Errorf("encrypt the users: %w", err)
 	}
-	m.Format, m.Document.Users = Format, nil
+	m.Format, m.Metadata.Users = Format, nil
 	return nil
 }
 
-// Document returns a copy of the backup's cluster metadata, including any encrypted users.
-func (p *Plan) Document() (cluster.Document, error) {
+// Metadata returns a copy of the backup's cluster metadata, including any encrypted users.
+func (p *Plan) Metadata() (cluster.Document, error) {
 	m := p.Backup.Manifest
-	d := m.Document.Clone()
+	d := m.Metadata.Clone()
 	if len(m.SealedUsers) == 0 {
 		return d, nil
 	}
 	name := "the users of backup " + m.Name
-	text, err := p.place.keys.unpack(name, m.SealedUsers, cluster.MaxDocument)
+	text, err := p.location.keys.unpack(name, m.SealedUsers, cluster.MaxMetadata)
 	if err != nil {
 		return d, err
 	}

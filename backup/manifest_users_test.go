@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/test/buckettest"
 )
 
 func TestEncryptedBackupHidesItsUsers(t *testing.T) {
@@ -23,7 +23,7 @@ func TestEncryptedBackupHidesItsUsers(t *testing.T) {
 		{"not encrypted", false, false},
 	} {
 		ctx, from, bucket, o := t.Context(), newSource(t), &buckettest.Memory{}, options()
-		from.document.Users = users
+		from.md.Users = users
 		if c.encrypted {
 			o.EncryptTo = []string{ourPublicKey(t)}
 		}
@@ -39,14 +39,14 @@ func TestEncryptedBackupHidesItsUsers(t *testing.T) {
 			t.Errorf("%s: the users are readable: %v; the format is %d", c.name, readable, m.Format)
 		}
 		plan := func(identity string) (*backup.Plan, error) {
-			place, err := backup.Open(ctx, bucket)
+			location, err := backup.Open(ctx, bucket)
 			if err == nil {
-				err = place.Unlock(identity)
+				err = location.Unlock(identity)
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
-			h, err := place.History(ctx, "", "")
+			h, err := location.History(ctx, "", "")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -59,12 +59,12 @@ func TestEncryptedBackupHidesItsUsers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if d, err := p.Document(); err != nil || !reflect.DeepEqual(d.Users, users) {
+		if d, err := p.Metadata(); err != nil || !reflect.DeepEqual(d.Users, users) {
 			t.Errorf("%s: got the users %+v, %v, want %+v", c.name, d.Users, err, users)
 		}
 		if sealed := p.Backup.Manifest.SealedUsers; c.sealed {
 			sealed[len(sealed)-1] ^= 1
-			if _, err := p.Document(); !errors.Is(err, backup.ErrDamaged) {
+			if _, err := p.Metadata(); !errors.Is(err, backup.ErrDamaged) {
 				t.Errorf("%s: damaged users give the error %v", c.name, err)
 			}
 		}

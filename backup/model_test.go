@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -25,20 +25,20 @@ type modelCluster struct {
 	t        *testing.T
 	random   *rand.Rand
 	bucket   *buckettest.Memory
-	place    *backup.Place
-	document cluster.Document
+	location *backup.Location
+	md       cluster.Document
 	shards   map[uint32]*modelShard // including removed ones
 
 	now, clockError int64 // the true time, and by how much the wall clock is ahead of it, in milliseconds
 	lastStored      int64 // the true time of the last entry or restore point
 	users           string
 	migrations      uint64
-	lastPoint       backup.Mark
+	lastPoint       backup.RestorePoint
 	pointUsers      string // of the last complete restore point
 
-	marks   map[string]modelState // by name
-	backups map[string]string     // the users, by name
-	states  []modelState          // the targets for --at
+	restorePoints map[string]modelState // by name
+	backups       map[string]string     // the users, by name
+	states        []modelState          // the targets for --at
 }
 
 type modelShard struct {
@@ -62,13 +62,13 @@ type modelState struct {
 func newModelCluster(t *testing.T, seed uint64) *modelCluster {
 	c := &modelCluster{
 		t: t, random: rand.New(rand.NewPCG(seed, 123)), bucket: &buckettest.Memory{}, shards: map[uint32]*modelShard{},
-		now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli(), marks: map[string]modelState{}, backups: map[string]string{},
+		now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli(), restorePoints: map[string]modelState{}, backups: map[string]string{},
 	}
 	self := cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: engine.FeatureLevel}
 	var err error
-	c.document, err = cluster.Found(strings.Repeat("c", 40), 1, self, 1, 1)
+	c.md, err = cluster.Found(strings.Repeat("c", 40), 1, self, 1, 1)
 	c.must(err)
-	c.place, err = backup.CreateWithoutBackoff(t.Context(), c.bucket)
+	c.location, err = backup.CreateWithoutBackoff(t.Context(), c.bucket)
 	c.must(err)
 	c.shards[1] = &modelShard{}
 	c.changeUsers()
@@ -124,16 +124,16 @@ func (c *modelCluster) archive(id uint32) {
 	if s.archived == len(s.log) {
 		return
 	}
-	chunk := backup.Stretch{Cluster: c.document.ClusterID, Shard: id, Before: min(uint64(s.archived), 1), Clock: s.dates[len(s.log)-1]}
-	_, err := c.place.PutLog(c.t.Context(), chunk, s.log[s.archived:])
+	chunk := backup.LogChunk{Cluster: c.md.ClusterID, Shard: id, Before: min(uint64(s.archived), 1), Clock: s.dates[len(s.log)-1]}
+	_, err := c.location.PutLog(c.t.Context(), chunk, s.log[s.archived:])
 	c.must(err)
 	s.archived = len(s.log)
 }
 
 // cut logs a marker entry in every shard.
-func (c *modelCluster) cut() backup.Mark {
+func (c *modelCluster) cut() backup.RestorePoint {
 	c.now++
-	m := backup.Mark{Time: c.date(), Shards: map[uint32]backup.Position{}}
+	m := backup.RestorePoint{Time: c.date(), Shards: map[uint32]backup.Position{}}
 	for _, id := range c.liveShards() {
 		c.appendEntry(id, 0, nil)
 		m.Shards[id] = backup.Position{Index: uint64(len(c.shards[id].log)), Term: 1}
@@ -142,19 +142,19 @@ func (c *modelCluster) cut() backup.Mark {
 }
 
 // withUsers archives the logs, and returns a restore point with the current users.
-func (c *modelCluster) withUsers(m backup.Mark) backup.Mark {
+func (c *modelCluster) withUsers(m backup.RestorePoint) backup.RestorePoint {
 	for _, id := range c.liveShards() {
 		c.archive(id)
 	}
-	m.Version = c.document.Version
-	c.must(c.place.SetUsers(&m, [][]byte{[]byte(c.users)}))
+	m.Version = c.md.Version
+	c.must(c.location.SetUsers(&m, [][]byte{[]byte(c.users)}))
 	return m
 }
 
 // storePoint stores a complete restore point, which repeats the last one's positions if the cluster is idle.
 func (c *modelCluster) storePoint() {
 	c.now++
-	m := backup.Mark{Time: c.date(), Shards: c.lastPoint.Shards}
+	m := backup.RestorePoint{Time: c.date(), Shards: c.lastPoint.Shards}
 	isIdle := m.Time > c.lastPoint.Time && len(m.Shards) == len(c.liveShards())
 	for _, id := range c.liveShards() {
 		isIdle = isIdle && m.Shards[id].Index == uint64(len(c.shards[id].log))
@@ -162,15 +162,15 @@ func (c *modelCluster) storePoint() {
 	if !isIdle {
 		m = c.cut()
 	}
-	c.must(c.place.PutComplete(c.t.Context(), c.document.ClusterID, c.withUsers(m)))
+	c.must(c.location.PutComplete(c.t.Context(), c.md.ClusterID, c.withUsers(m)))
 	c.lastPoint, c.pointUsers, c.lastStored = m, c.users, c.now
 }
 
-func (c *modelCluster) storeMark() {
+func (c *modelCluster) storeRestorePoint() {
 	m := c.withUsers(c.cut())
 	m.Name = fmt.Sprint("mark", c.random.IntN(3))
-	c.must(c.place.PutMark(c.t.Context(), c.document.ClusterID, &m))
-	c.marks[m.Name] = c.state(c.users)
+	c.must(c.location.PutRestorePoint(c.t.Context(), c.md.ClusterID, &m))
+	c.restorePoints[m.Name] = c.state(c.users)
 }
 
 func (c *modelCluster) takeBackup() { c.endBackup(c.beginBackup()) }
@@ -185,7 +185,7 @@ func (c *modelCluster) beginBackup() *backup.Manifest {
 		at := cut.Shards[id]
 		s := backup.Shard{ID: id, Index: at.Index, Term: 1, Clock: cut.Time, Digest: strings.Repeat("0", 32), Parts: []backup.Part{{Size: 1, SHA256: strings.Repeat("0", 64)}}}
 		if len(cut.Shards) > 1 {
-			s.Mark, m.Marked = at, cut.Time
+			s.RestorePoint, m.Marked = at, cut.Time
 		}
 		m.Shards = append(m.Shards, s)
 	}
@@ -193,14 +193,14 @@ func (c *modelCluster) beginBackup() *backup.Manifest {
 }
 
 func (c *modelCluster) endBackup(m *backup.Manifest) {
-	m.Ended, m.Document = c.date(), c.document
+	m.Ended, m.Metadata = c.date(), c.md
 	c.must(backup.PutBackup(c.t.Context(), c.bucket, m))
 	c.backups[m.Name], c.pointUsers = c.users, c.users
 }
 
 func (c *modelCluster) changeUsers() {
-	c.document.Version++
-	c.users = fmt.Sprint("user", c.document.Version)
+	c.md.Version++
+	c.users = fmt.Sprint("user", c.md.Version)
 }
 
 // migrate logs the steps of a migration that the plan of a restore reads.
@@ -219,9 +219,9 @@ func (c *modelCluster) migrate(from, to uint32) {
 func (c *modelCluster) spread() {
 	from := c.anyShard()
 	var err error
-	c.document, err = cluster.AddShards{Count: 1}.Apply(c.document)
+	c.md, err = cluster.AddShards{Count: 1}.Apply(c.md)
 	c.must(err)
-	id := c.document.LastShard
+	id := c.md.LastShard
 	c.shards[id] = &modelShard{clockError: c.clockError}
 	c.now += 10
 	c.appendEntry(id, 0, command.SlotsArgs(command.SlotsDisown, 0, 0, []keyspace.SlotRange{{To: keyspace.SlotCount - 1}}))
@@ -237,10 +237,10 @@ func (c *modelCluster) shrink() {
 	c.migrate(from, to)
 	c.archive(from)
 	c.shards[from].isRemoved = true
-	d := c.document.Clone()
+	d := c.md.Clone()
 	d.Shard(to).Slots, d.Shard(from).Slots = slices.Concat(d.Shard(to).Slots, d.Shard(from).Slots), nil
 	var err error
-	c.document, err = cluster.RemoveShard{Shard: from}.Apply(d)
+	c.md, err = cluster.RemoveShard{Shard: from}.Apply(d)
 	c.must(err)
 	c.storePoint()
 }
@@ -304,7 +304,7 @@ func (c *modelCluster) run(operations int, withSteps bool) {
 		case n < 32:
 			c.shrink()
 		case n < 34:
-			c.storeMark()
+			c.storeRestorePoint()
 		case n < 35:
 			c.takeBackup()
 		default:
@@ -323,7 +323,7 @@ func (c *modelCluster) run(operations int, withSteps bool) {
 // restore plans a restore, and returns the state that it would yield.
 func (c *modelCluster) restore(target backup.Target) (modelState, *backup.Plan, error) {
 	ctx := c.t.Context()
-	h, err := c.place.Catalog(ctx, "", "")
+	h, err := c.location.Catalog(ctx, "", "")
 	c.must(err)
 	p, err := h.Plan(ctx, target)
 	if err != nil {
@@ -391,8 +391,8 @@ func TestRestoresMatchTheModel(t *testing.T) {
 			c.run(60, withSteps)
 			now := time.UnixMilli(c.now + 1000)
 			c.check(backup.Target{Now: now}, c.state(c.pointUsers))
-			for name, want := range c.marks {
-				c.check(backup.Target{Mark: name, Now: now}, want)
+			for name, want := range c.restorePoints {
+				c.check(backup.Target{RestorePoint: name, Now: now}, want)
 			}
 			for range 10 {
 				want := c.states[c.random.IntN(len(c.states))]
@@ -421,7 +421,7 @@ func TestStandbyReachesTheEndOfTheModel(t *testing.T) {
 	for seed := range uint64(long.Shrink(long.Or(200, 20), 6)) {
 		c := newModelCluster(t, seed)
 		c.storePoint()
-		follower, current := &backup.Follower{Place: c.place, Cluster: c.document.ClusterID}, c.lastPoint
+		follower, current := &backup.Follower{Location: c.location, Cluster: c.md.ClusterID}, c.lastPoint
 		lastShard := uint32(1)
 		for range 4 {
 			c.run(15, true)
@@ -432,7 +432,7 @@ func TestStandbyReachesTheEndOfTheModel(t *testing.T) {
 				})
 				c.must(errors.Join(err, found.Missing))
 				if more = found.More; found.Reachable != 0 {
-					next, err := follower.Mark(t.Context(), found.Reachable)
+					next, err := follower.RestorePoint(t.Context(), found.Reachable)
 					if c.must(err); found.IsEarlier != (next.Time < current.Time) {
 						t.Errorf("seed %d: found %+v after the restore point at %d", seed, found, current.Time)
 					}

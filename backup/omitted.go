@@ -24,7 +24,7 @@ func DescribeOmitted(databases cluster.DatabaseSet) string {
 func (p *Plan) OmittedDatabases(ctx context.Context) (databases cluster.DatabaseSet, err error) {
 	list, found, err := p.Databases(ctx)
 	if !found {
-		return p.Backup.Manifest.Document.OmittedDatabases(), err
+		return p.Backup.Manifest.Metadata.OmittedDatabases(), err
 	}
 	for _, c := range list {
 		if c.NoBackup {

@@ -30,29 +30,29 @@ func compareCuts(a, b map[uint32]Position) int {
 	return cmp.Or(comparePositions(a[deciding], b[deciding]), cmp.Compare(lastOfA, lastOfB))
 }
 
-// compareMarks orders two restore points of a cluster.
-func compareMarks(a, b *Mark) int {
+// compareRestorePoints orders two restore points of a cluster.
+func compareRestorePoints(a, b *RestorePoint) int {
 	return cmp.Or(compareCuts(a.Shards, b.Shards), cmp.Compare(a.Version, b.Version), cmp.Compare(a.Time, b.Time))
 }
 
 // snapshots returns the positions of the backup's snapshots, with its metadata version and start time.
-func (m *Manifest) snapshots() *Mark {
-	mark := &Mark{Time: m.Begun, Version: m.Document.Version, Shards: map[uint32]Position{}}
+func (m *Manifest) snapshots() *RestorePoint {
+	point := &RestorePoint{Time: m.Begun, Version: m.Metadata.Version, Shards: map[uint32]Position{}}
 	for _, s := range m.Shards {
-		mark.Shards[s.ID] = Position{Index: s.Index, Term: s.Term}
+		point.Shards[s.ID] = Position{Index: s.Index, Term: s.Term}
 	}
-	return mark
+	return point
 }
 
 // sortByPosition reorders one cluster's backups, which are sorted by name. Backups without a manifest keep their indexes in the
 // list.
 func sortByPosition(list []*Backup) {
 	readable := slices.DeleteFunc(slices.Clone(list), func(b *Backup) bool { return b.Manifest == nil })
-	positions := map[*Backup]*Mark{}
+	positions := map[*Backup]*RestorePoint{}
 	for _, b := range readable {
 		positions[b] = b.Manifest.snapshots()
 	}
-	slices.SortStableFunc(readable, func(a, b *Backup) int { return compareMarks(positions[a], positions[b]) })
+	slices.SortStableFunc(readable, func(a, b *Backup) int { return compareRestorePoints(positions[a], positions[b]) })
 	next := 0
 	for i, b := range list {
 		if b.Manifest != nil {
@@ -63,7 +63,7 @@ func sortByPosition(list []*Backup) {
 }
 
 // follows reports whether the restore point is at or after all snapshots of a backup, if both are on the trunk. A term of 0 matches any.
-func (m *Mark) follows(b *Manifest) bool {
+func (m *RestorePoint) follows(b *Manifest) bool {
 	for shard, at := range m.Shards {
 		if start := b.startOf(shard); b.hasRemoved(shard) || start.Index > at.Index || start.Term > at.Term && at.Term != 0 {
 			return false
@@ -73,7 +73,7 @@ func (m *Mark) follows(b *Manifest) bool {
 }
 
 // precedes reports whether the restore point is before one of the positions.
-func (m *Mark) precedes(positions map[uint32]Position) bool {
+func (m *RestorePoint) precedes(positions map[uint32]Position) bool {
 	for shard, at := range m.Shards {
 		if p := positions[shard]; at.Index < p.Index && at.Term <= p.Term {
 			return true
@@ -83,9 +83,9 @@ func (m *Mark) precedes(positions map[uint32]Position) bool {
 }
 
 // supersedes reports whether the restore point, which follows a backup, has users that are at least as recent as the backup's.
-func (m *Mark) supersedes(b *Manifest) bool {
+func (m *RestorePoint) supersedes(b *Manifest) bool {
 	if m.Version != 0 {
-		return m.Version >= b.Document.Version
+		return m.Version >= b.Metadata.Version
 	}
 	return compareCuts(m.Shards, b.snapshots().Shards) > 0 || m.Time >= b.Ended // releases before 0.10.0 store no version
 }

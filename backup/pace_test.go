@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/buckettest"
 )
 
 // TestPacerLimitsUploadRateAcrossBuckets checks that an upload waits for earlier ones to any bucket of the pacer, and that removing

@@ -34,7 +34,7 @@ type partWriter struct {
 }
 
 // newPartWriter returns a writer whose stored parts have at most size bytes, unless a single Write is larger.
-func newPartWriter(ctx context.Context, p *Place, dir string, shard uint32, size int) *partWriter {
+func newPartWriter(ctx context.Context, p *Location, dir string, shard uint32, size int) *partWriter {
 	w := &partWriter{ctx: ctx, bucket: p.bucket, keys: &p.keys, dir: dir, shard: shard, maxSize: size, sum: sha256.New()}
 	if !p.keys.isPlaintext() {
 		w.maxSize -= maxEncryptionOverhead
@@ -128,7 +128,7 @@ type fetchedPart struct {
 }
 
 // readParts returns the snapshot stream of a shard in the given backup directory. The caller must close it.
-func readParts(ctx context.Context, p *Place, dir string, s *Shard) io.ReadCloser {
+func readParts(ctx context.Context, p *Location, dir string, s *Shard) io.ReadCloser {
 	r := &partReader{parts: make(chan fetchedPart), current: bytes.NewReader(nil)}
 	r.ctx, r.cancel = context.WithCancel(ctx)
 	go func() {

@@ -14,11 +14,11 @@ import (
 
 // Target selects the state of a cluster to restore. The zero value selects the newest stored state.
 type Target struct {
-	Backup string    // alone, this backup's state; with At, Index or Mark, the backup to start from
-	At     time.Time // the last point in time to include
-	Choice int       // which meaning of At, counted from 1, if it is ambiguous; see AmbiguousError
-	Index  uint64    // the last entry to include; only for a cluster with one shard
-	Mark   string    // the name or ID of a restore point
+	Backup       string    // alone, this backup's state; with At, Index or RestorePoint, the backup to start from
+	At           time.Time // the last point in time to include
+	Choice       int       // which meaning of At, counted from 1, if it is ambiguous; see AmbiguousError
+	Index        uint64    // the last entry to include; only for a cluster with one shard
+	RestorePoint string    // the name or ID of a restore point
 	// KeepTTL gives keys the same remaining TTL after the restore as they had in the restored state. Now is the time at
 	// which the restore begins.
 	KeepTTL bool
@@ -34,8 +34,8 @@ func (t Target) String() string {
 		text = "the moment " + Moment(t.At.UnixMilli())
 	case t.Index > 0:
 		text = fmt.Sprintf("entry %d", t.Index)
-	case t.Mark != "":
-		text = "mark " + t.Mark
+	case t.RestorePoint != "":
+		text = "mark " + t.RestorePoint
 	case t.Backup != "":
 		text = "the backup alone"
 	}
@@ -53,11 +53,11 @@ func (t Target) String() string {
 
 // Plan describes a restore: for each shard, a backup's snapshot and the log to replay up to a cut.
 type Plan struct {
-	Backup *Backup
-	Shards []ShardPlan // the shards that existed at the target, ordered by ID
-	Goal   Goal
-	Exact  bool // the cuts form a restore point, so the shards are mutually consistent
-	place  *Place
+	Backup   *Backup
+	Shards   []ShardPlan // the shards that existed at the target, ordered by ID
+	Goal     Goal
+	Exact    bool // the cuts form a restore point, so the shards are mutually consistent
+	location *Location
 
 	anchor      anchor // has no shards if the target is a restore point or a backup
 	logFault    error  // see Fault
@@ -88,7 +88,7 @@ type Goal struct {
 type ShardPlan struct {
 	State *Shard // the snapshot in the backup; it has no parts for a shard that was added or emptied later
 	// the chunks to replay
-	Log []Stretch
+	Log []LogChunk
 	Cut Cut
 	// Clock is an upper bound, derived from object names, on the timestamps of the entries up to the cut, in Unix
 	// milliseconds.
@@ -97,9 +97,9 @@ type ShardPlan struct {
 	Newest bool
 	// EndsBefore is the ID of a migration if the cut was moved back to before its handover, and otherwise 0.
 	EndsBefore   uint64
-	untrimmedLog []Stretch // the listed chunks after the snapshot, including those beyond the cut
-	runEnd       uint64    // unless it is 0: the entries of the chunks after this index are abandoned
-	intactIndex  uint64    // if damage has kept the cut from getting an index: the last entry before that
+	untrimmedLog []LogChunk // the listed chunks after the snapshot, including those beyond the cut
+	runEnd       uint64     // unless it is 0: the entries of the chunks after this index are abandoned
+	intactIndex  uint64     // if damage has kept the cut from getting an index: the last entry before that
 }
 
 // Cut specifies where log replay ends for one shard. The zero value includes no entries.
@@ -121,8 +121,8 @@ var (
 // request is a target whose restore point or date has been looked up.
 type request struct {
 	Target
-	mark *Mark    // nil unless Target.Mark is set
-	at   *instant // nil unless Target.At is set
+	restorePoint *RestorePoint // nil unless Target.RestorePoint is set
+	at           *instant      // nil unless Target.At is set
 	// shard is the only shard to restore, or 0 for all.
 	shard uint32
 }
@@ -184,7 +184,7 @@ func (h *History) findConfirmedPlan(ctx context.Context, q request) (*Plan, erro
 }
 
 // addWitness makes the chains allow for a restore point that is already stored.
-func (h *History) addWitness(ctx context.Context, m *Mark) error {
+func (h *History) addWitness(ctx context.Context, m *RestorePoint) error {
 	h.witnesses = append(h.witnesses, *m)
 	if h.partial { // findPlan lists what it needs
 		return nil
@@ -195,8 +195,8 @@ func (h *History) addWitness(ctx context.Context, m *Mark) error {
 // lookUp reads the target's restore point, or resolves its date.
 func (h *History) lookUp(ctx context.Context, t Target) (q request, err error) {
 	q.Target = t
-	if t.Mark != "" {
-		q.mark, err = h.place.Mark(ctx, h.Cluster, t.Mark)
+	if t.RestorePoint != "" {
+		q.restorePoint, err = h.location.RestorePoint(ctx, h.Cluster, t.RestorePoint)
 	}
 	if err != nil || t.At.IsZero() {
 		return q, err
@@ -217,9 +217,9 @@ func (h *History) lookUp(ctx context.Context, t Target) (q request, err error) {
 	return q, nil
 }
 
-// CheckMark returns an error unless an intact backup and the stored log lead to a restore point. It needs no private key.
-func (h *History) CheckMark(ctx context.Context, m *Mark) error {
-	_, err := h.findPlan(ctx, request{Target: Target{Mark: m.Name}, mark: m})
+// CheckRestorePoint returns an error unless an intact backup and the stored log lead to a restore point. It needs no private key.
+func (h *History) CheckRestorePoint(ctx context.Context, m *RestorePoint) error {
+	_, err := h.findPlan(ctx, request{Target: Target{RestorePoint: m.Name}, restorePoint: m})
 	return err
 }
 
@@ -258,7 +258,7 @@ func (h *History) planTimes(p *Plan, q request) {
 
 // isBackupAlone reports whether the target is the state of a backup, without the log after it.
 func (t Target) isBackupAlone() bool {
-	return t.Backup != "" && t.At.IsZero() && t.Index == 0 && t.Mark == ""
+	return t.Backup != "" && t.At.IsZero() && t.Index == 0 && t.RestorePoint == ""
 }
 
 // Resume rebuilds the plan of an interrupted restore from its backup's name and its goal. The backup may have expired
@@ -296,9 +296,9 @@ func (h *History) Resume(backup string, g Goal) (*Plan, error) {
 
 // checkKeys returns an error if the backup is encrypted and no available private key decrypts it.
 func (p *Plan) checkKeys() error {
-	_, err := p.place.keys.decrypt("backup "+p.Backup.Name, p.Backup.Manifest.Lock)
+	_, err := p.location.keys.decrypt("backup "+p.Backup.Name, p.Backup.Manifest.Lock)
 	if err == nil {
-		_, err = p.Document() // fail before any data is restored
+		_, err = p.Metadata() // fail before any data is restored
 	}
 	return err
 }
@@ -371,7 +371,7 @@ func (h *History) findPlan(ctx context.Context, q request) (*Plan, error) {
 		if !isUnsuitable(err) {
 			return p, err
 		}
-		if errors.Is(err, ErrBranch) && q.mark == nil {
+		if errors.Is(err, ErrBranch) && q.restorePoint == nil {
 			err = fmt.Errorf("%w; --backup %s restores it nevertheless", err, b.Name)
 		}
 		if why == nil || errors.Is(why, errBeforeBackup) || errors.Is(why, ErrBranch) && !errors.Is(err, errBeforeBackup) {
@@ -385,7 +385,7 @@ func (h *History) findPlan(ctx context.Context, q request) (*Plan, error) {
 	}
 	if why == nil {
 		last := h.Backups[len(h.Backups)-1]
-		return nil, fmt.Errorf("%s: %w: no backup is complete, so a copy from elsewhere is needed; backup %s: %w", h.place.bucket.Describe(), ErrNoBackup, last.Name, last.Fault)
+		return nil, fmt.Errorf("%s: %w: no backup is complete, so a copy from elsewhere is needed; backup %s: %w", h.location.bucket.Describe(), ErrNoBackup, last.Name, last.Fault)
 	}
 	if errors.Is(why, errWrongClock) { // the spans would have the wrong dates
 		return nil, fmt.Errorf("%s: %w: %w", q.Target, ErrNoMoment, why)
@@ -410,17 +410,17 @@ func (h *History) planAlone(ctx context.Context, q request) (*Plan, error) {
 // planFromNewest plans with the newest backup before the target, and lists only the log between the two.
 func (h *History) planFromNewest(ctx context.Context, q request) (*Plan, error) {
 	precedes := func(*Shard) bool { return true }
-	var isLast func(*Stretch) bool
+	var isLast func(*LogChunk) bool
 	switch {
 	case q.at != nil: // no clock was corrected, or lookUp would have listed the whole log
 		precedes = func(s *Shard) bool { return s.Clock <= q.at.date }
-		isLast = func(s *Stretch) bool { return s.Clock-maxClockSkew > q.at.date }
+		isLast = func(s *LogChunk) bool { return s.Clock-maxClockSkew > q.at.date }
 	case q.Index > 0:
 		precedes = func(s *Shard) bool { return s.Index <= q.Index }
-		isLast = func(s *Stretch) bool { return s.Last > q.Index }
-	case q.mark != nil:
-		precedes = func(s *Shard) bool { at, ok := q.mark.Shards[s.ID]; return !ok || s.Index <= at.Index }
-		isLast = func(s *Stretch) bool { return s.Last > q.mark.Shards[s.Shard].Index }
+		isLast = func(s *LogChunk) bool { return s.Last > q.Index }
+	case q.restorePoint != nil:
+		precedes = func(s *Shard) bool { at, ok := q.restorePoint.Shards[s.ID]; return !ok || s.Index <= at.Index }
+		isLast = func(s *LogChunk) bool { return s.Last > q.restorePoint.Shards[s.Shard].Index }
 	}
 	b := h.newestBackup(precedes)
 	if q.Backup != "" {
@@ -470,10 +470,10 @@ func (h *History) findBackup(name string, isUsable func(*Backup) bool) (*Backup,
 // Alone returns the plan that restores a backup without any archived log. Several shards are restored to the backup's
 // own restore point.
 func Alone(b *Backup) *Plan {
-	p := &Plan{Backup: b, place: b.place, Goal: Goal{Target: Target{Backup: b.Name}.String(), Cuts: map[uint32]Cut{}}}
+	p := &Plan{Backup: b, location: b.location, Goal: Goal{Target: Target{Backup: b.Name}.String(), Cuts: map[uint32]Cut{}}}
 	for i := range b.Manifest.Shards {
 		s := &b.Manifest.Shards[i]
-		one := ShardPlan{State: s, Clock: s.Clock, Cut: Cut{Index: s.Mark.Index}}
+		one := ShardPlan{State: s, Clock: s.Clock, Cut: Cut{Index: s.RestorePoint.Index}}
 		one.Log, _ = b.Manifest.logOf(s) // validated with the manifest
 		if n := len(one.Log); n > 0 {
 			one.Clock = one.Log[n-1].Clock
@@ -501,7 +501,7 @@ func (h *History) Proof() (last *Backup, p *Plan, err error) {
 	if before == nil {
 		return nil, nil, fmt.Errorf("%w: two complete backups and the log between them are required", ErrUnproven)
 	}
-	if p, err = h.planToMark(before, request{Target: Target{Backup: before.Name}, mark: last.Manifest.snapshots()}); err == nil {
+	if p, err = h.planToRestorePoint(before, request{Target: Target{Backup: before.Name}, restorePoint: last.Manifest.snapshots()}); err == nil {
 		err = p.checkKeys()
 	}
 	if err != nil {
@@ -525,7 +525,7 @@ func (p *Plan) Size() (n int64) {
 
 // Entries yields a shard's entries after index, up to the cut.
 func (p *Plan) Entries(ctx context.Context, s *ShardPlan, index uint64) iter.Seq2[Entry, error] {
-	return takeWhile(p.place.Entries(ctx, s.Log, index, s.State.Clock), func(e *Entry) bool { return s.survives(e) && s.Cut.includes(e) })
+	return takeWhile(p.location.Entries(ctx, s.Log, index, s.State.Clock), func(e *Entry) bool { return s.survives(e) && s.Cut.includes(e) })
 }
 
 // survives reports whether an entry of the plan's chunks is on the trunk.
@@ -545,9 +545,9 @@ func takeWhile(entries iter.Seq2[Entry, error], isIncluded func(*Entry) bool) it
 // Beyond is like Entries, but ignores the cut and continues to the end of the contiguous log.
 func (p *Plan) Beyond(ctx context.Context, s *ShardPlan, index uint64) iter.Seq2[Entry, error] {
 	if !p.listedToCut {
-		return takeWhile(p.place.Entries(ctx, s.untrimmedLog, index, s.State.Clock), s.survives)
+		return takeWhile(p.location.Entries(ctx, s.untrimmedLog, index, s.State.Clock), s.survives)
 	}
-	log, err := p.place.LogSince(ctx, p.Backup.Cluster, s.State.ID, s.State.Index)
+	log, err := p.location.LogSince(ctx, p.Backup.Cluster, s.State.ID, s.State.Index)
 	if err != nil {
 		return func(yield func(Entry, error) bool) { yield(Entry{}, err) }
 	}
@@ -556,5 +556,5 @@ func (p *Plan) Beyond(ctx context.Context, s *ShardPlan, index uint64) iter.Seq2
 		whole.Log, whole.runEnd = r.log, r.last.Index
 	}
 	whole.trimLog()
-	return takeWhile(p.place.Entries(ctx, whole.untrimmedLog, index, s.State.Clock), whole.survives)
+	return takeWhile(p.location.Entries(ctx, whole.untrimmedLog, index, s.State.Clock), whole.survives)
 }

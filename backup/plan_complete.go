@@ -12,7 +12,7 @@ var ErrIncomplete = errors.New("the restore would lack writes")
 
 // checkComplete returns an error unless a plan for a date, or for the newest state, has all writes up to that target.
 func (h *History) checkComplete(ctx context.Context, p *Plan, q request) error {
-	if q.isBackupAlone() || q.Index > 0 || q.mark != nil {
+	if q.isBackupAlone() || q.Index > 0 || q.restorePoint != nil {
 		return nil
 	}
 	end, why := h.findEarlyEnd(p, q)
@@ -67,7 +67,7 @@ func (h *History) findEndBefore(ctx context.Context, p *Plan, date int64) (end i
 	if date <= end {
 		return 0, "", nil
 	}
-	later, err := h.place.completeTimes(ctx, h.Cluster, date, maxMarkTime, 1)
+	later, err := h.location.completeTimes(ctx, h.Cluster, date, maxRestorePointTime, 1)
 	if err != nil || len(later) > 0 {
 		return 0, "", err
 	}

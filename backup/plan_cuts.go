@@ -11,7 +11,7 @@ import (
 //
 //	target       the state that the user wants to restore: a date, an index, a restore point, or the newest state (Target)
 //	cut          the last entry of a shard's log that the restore replays, given by its index or at first by a time (Cut)
-//	chunk        a range of a shard's entries that is stored as one object (Stretch)
+//	chunk        a range of a shard's entries that is stored as one object
 //	run, hole    see chain.go
 //	anchor       the last state before the target whose shards are known: a restore point, or the backup (topology.go)
 //	instant      a point in the history of all shards, which no step of the clock makes ambiguous (resolve.go)
@@ -22,13 +22,13 @@ var errBeforeBackup = errors.New("it is earlier than the first backup")
 // planFrom returns the plan that reaches the target from backup b, or an unsuitableError.
 func (h *History) planFrom(ctx context.Context, b *Backup, q request) (*Plan, error) {
 	switch {
-	case q.mark != nil:
-		return h.planToMark(b, q)
+	case q.restorePoint != nil:
+		return h.planToRestorePoint(b, q)
 	case q.Index > 0 && len(b.Manifest.Shards) > 1:
 		return nil, unsuitableError{fmt.Errorf("each of the %d shards has its own log indexes: specify a time or a restore point", len(b.Manifest.Shards))}
 	case q.Index > 0:
-		q.mark = &Mark{Shards: map[uint32]Position{b.Manifest.Shards[0].ID: {Index: q.Index}}}
-		p, err := h.planToMark(b, q)
+		q.restorePoint = &RestorePoint{Shards: map[uint32]Position{b.Manifest.Shards[0].ID: {Index: q.Index}}}
+		p, err := h.planToRestorePoint(b, q)
 		if err == nil {
 			p.anchor, p.Exact = h.backupAnchor(p), false
 		}
@@ -38,23 +38,23 @@ func (h *History) planFrom(ctx context.Context, b *Backup, q request) (*Plan, er
 	if err != nil {
 		return nil, err
 	}
-	p.Exact = b.Manifest.Marked != 0 && !slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return s.End() != s.State.Mark })
+	p.Exact = b.Manifest.Marked != 0 && !slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return s.End() != s.State.RestorePoint })
 	return p, nil
 }
 
-// planToMark implements planFrom for a restore point.
-func (h *History) planToMark(b *Backup, q request) (*Plan, error) {
-	for _, shard := range q.mark.shardIDs() {
-		if at := q.mark.Shards[shard]; at.Term != 0 && h.chainOf(shard).abandons(at) {
+// planToRestorePoint implements planFrom for a restore point.
+func (h *History) planToRestorePoint(b *Backup, q request) (*Plan, error) {
+	for _, shard := range q.restorePoint.shardIDs() {
+		if at := q.restorePoint.Shards[shard]; at.Term != 0 && h.chainOf(shard).abandons(at) {
 			return nil, unsuitableError{fmt.Errorf("shard %d: entry %d of term %d: %w", shard, at.Index, at.Term, ErrBranch)}
 		}
 	}
-	if !q.mark.follows(b.Manifest) {
+	if !q.restorePoint.follows(b.Manifest) {
 		return nil, unsuitableError{errBeforeBackup}
 	}
-	p := &Plan{Backup: b, place: b.place, Exact: true}
-	for _, shard := range q.mark.shardIDs() {
-		at := q.mark.Shards[shard]
+	p := &Plan{Backup: b, location: b.location, Exact: true}
+	for _, shard := range q.restorePoint.shardIDs() {
+		at := q.restorePoint.Shards[shard]
 		s, r, err := h.newShardPlan(b.Manifest, shard, at.Index)
 		if err != nil {
 			return nil, unsuitableError{err}
@@ -82,7 +82,7 @@ func (h *History) trimToIndex(s *ShardPlan) {
 // planToInstant implements planFrom for a point in time, or the ends of the logs. It cuts the logs of all shards first, because
 // the cuts determine the anchor, and so the shards that existed then.
 func (h *History) planToInstant(ctx context.Context, b *Backup, q request) (p *Plan, err error) {
-	p = &Plan{Backup: b, place: b.place}
+	p = &Plan{Backup: b, location: b.location}
 	faults := map[uint32]error{}
 	for _, shard := range h.shardsFrom(b.Manifest) {
 		start, err := h.findEmptyStart(ctx, b.Manifest.startOf(shard), q)
@@ -130,10 +130,10 @@ func (h *History) planToInstant(ctx context.Context, b *Backup, q request) (p *P
 	return p, nil
 }
 
-// lastDate returns the date that the cluster's clock showed at the target, or maxMarkTime if that is not a point in time.
+// lastDate returns the date that the cluster's clock showed at the target, or maxRestorePointTime if that is not a point in time.
 func (q request) lastDate() int64 {
 	if q.at == nil {
-		return maxMarkTime
+		return maxRestorePointTime
 	}
 	return q.at.date
 }

@@ -11,7 +11,7 @@ import (
 
 // point is a complete restore point without its users. It has no shards if it is damaged or has been deleted.
 type point struct {
-	Mark
+	RestorePoint
 	hasUsers  bool
 	isDamaged bool
 }
@@ -24,11 +24,11 @@ func (p *point) predates(b *Manifest) bool {
 
 // pointCache reads each complete restore point of a cluster once.
 type pointCache struct {
-	place   *Place
-	cluster string
-	byTime  map[int64]*point
-	listed  dateRange // of the last call of list
-	times   []int64   // its result
+	location *Location
+	cluster  string
+	byTime   map[int64]*point
+	listed   dateRange // of the last call of list
+	times    []int64   // its result
 }
 
 // pointReadConcurrency is the number of restore points that are read concurrently.
@@ -37,7 +37,7 @@ const pointReadConcurrency = 16
 // list returns the times of the complete restore points in a range of dates.
 func (c *pointCache) list(ctx context.Context, dates dateRange) ([]int64, error) {
 	if dates != c.listed {
-		times, err := c.place.completeTimes(ctx, c.cluster, dates.from, dates.to, math.MaxInt)
+		times, err := c.location.completeTimes(ctx, c.cluster, dates.from, dates.to, math.MaxInt)
 		if err != nil {
 			return nil, err
 		}
@@ -59,18 +59,18 @@ func (c *pointCache) readAll(ctx context.Context, times []int64) error {
 	}
 	missing := slices.DeleteFunc(slices.Clone(times), func(at int64) bool { return c.byTime[at] != nil })
 	for batch := range slices.Chunk(missing, pointReadConcurrency) {
-		marks, faults := make([]*Mark, len(batch)), make([]error, len(batch))
+		points, faults := make([]*RestorePoint, len(batch)), make([]error, len(batch))
 		var reading sync.WaitGroup
 		for i, at := range batch {
-			reading.Go(func() { marks[i], faults[i] = c.place.readComplete(ctx, c.cluster, at) })
+			reading.Go(func() { points[i], faults[i] = c.location.readComplete(ctx, c.cluster, at) })
 		}
 		reading.Wait()
 		for i, at := range batch {
-			switch m, err := marks[i], faults[i]; {
+			switch m, err := points[i], faults[i]; {
 			case err == nil:
-				c.byTime[at] = &point{Mark: Mark{Time: at, Shards: m.Shards, Version: m.Version}, hasUsers: m.HasUsers()}
+				c.byTime[at] = &point{RestorePoint: RestorePoint{Time: at, Shards: m.Shards, Version: m.Version}, hasUsers: m.HasUsers()}
 			case resultOf(err).isLost():
-				c.byTime[at] = &point{Mark: Mark{Time: at}, isDamaged: resultOf(err) == objectDamaged}
+				c.byTime[at] = &point{RestorePoint: RestorePoint{Time: at}, isDamaged: resultOf(err) == objectDamaged}
 			default:
 				return err
 			}
@@ -91,7 +91,7 @@ func (h *History) pointsUpTo(ctx context.Context, p *Plan, until int64) ([]int64
 	}
 	times, err := h.points.list(ctx, dates)
 	if err == nil && len(times) == 0 { // the clock of the node that stores them may be behind those of the shards
-		times, err = h.place.completeTimes(ctx, h.Cluster, 0, min(dates.from, dates.to), math.MaxInt)
+		times, err = h.location.completeTimes(ctx, h.Cluster, 0, min(dates.from, dates.to), math.MaxInt)
 		times = times[max(len(times)-1, 0):]
 	}
 	if err != nil || len(times) == 0 {
@@ -99,14 +99,16 @@ func (h *History) pointsUpTo(ctx context.Context, p *Plan, until int64) ([]int64
 	}
 	if isOrdered {
 		last, err := h.points.read(ctx, times[len(times)-1])
-		if err != nil || !h.isPostdatedPoint(p, &last.Mark) {
+		if err != nil || !h.isPostdatedPoint(p, &last.RestorePoint) {
 			return times, err
 		}
 	}
 	if err := h.points.readAll(ctx, times); err != nil {
 		return nil, err
 	}
-	slices.SortFunc(times, func(a, b int64) int { return compareMarks(&h.points.byTime[a].Mark, &h.points.byTime[b].Mark) })
+	slices.SortFunc(times, func(a, b int64) int {
+		return compareRestorePoints(&h.points.byTime[a].RestorePoint, &h.points.byTime[b].RestorePoint)
+	})
 	return times, nil
 }
 
@@ -145,7 +147,7 @@ func (h *History) datesOf(p *Plan) (dates dateRange, isOrdered bool) {
 }
 
 // isPostdatedPoint reports whether a restore point is dated well after entries that follow it in a plan.
-func (h *History) isPostdatedPoint(p *Plan, m *Mark) bool {
+func (h *History) isPostdatedPoint(p *Plan, m *RestorePoint) bool {
 	return m.precedes(p.lastPositions()) && m.Time > h.lastInstant(p).date+dateTolerance.Milliseconds()
 }
 
@@ -168,7 +170,7 @@ const (
 )
 
 // locate returns where a restore point lies in relation to a plan.
-func (h *History) locate(p *Plan, m *Mark) placement {
+func (h *History) locate(p *Plan, m *RestorePoint) placement {
 	b, cuts, result := p.Backup.Manifest, p.lastPositions(), included
 	if len(m.Shards) == 0 || h.abandons(m.Shards) {
 		return excluded
@@ -203,10 +205,10 @@ func (h *History) planUsers(ctx context.Context, p *Plan, q request) error {
 	isNewest := !slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return !s.Newest })
 	until := q.lastDate()
 	switch {
-	case q.mark != nil:
-		until = q.mark.Time
-		if q.mark.HasUsers() {
-			p.Goal.UsersMark = q.mark.ID()
+	case q.restorePoint != nil:
+		until = q.restorePoint.Time
+		if q.restorePoint.HasUsers() {
+			p.Goal.UsersMark = q.restorePoint.ID()
 		}
 	case q.at == nil && (q.Index > 0 || !isNewest):
 		until = h.lastInstant(p).date
@@ -225,7 +227,7 @@ func (h *History) planUsers(ctx context.Context, p *Plan, q request) error {
 			break
 		}
 		// An idle cluster stores the same positions again, and its users may change in between.
-		where := h.locate(p, &point.Mark)
+		where := h.locate(p, &point.RestorePoint)
 		isBefore := at <= until || where == included && point.precedes(p.lastPositions())
 		if isBefore && (where == included || where == unreached && isNewest) {
 			found = at

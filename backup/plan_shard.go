@@ -27,7 +27,7 @@ const maxGenerations = 16
 
 // PlanShard returns a plan for a ShardTarget. If the cluster has no suitable backup, it starts from one of a predecessor. The error
 // wraps ErrNoBackup only if the shard certainly has no backup. Plan.Shortfall reports whether later writes are stored.
-func (p *Place) PlanShard(ctx context.Context, t ShardTarget) (*Plan, error) {
+func (p *Location) PlanShard(ctx context.Context, t ShardTarget) (*Plan, error) {
 	search := shardSearch{shard: t.Shard, History: p.catalogOf(t.Cluster, nil)}
 	if t.Limit.Index > 0 {
 		search.limitTo(t.Limit)
@@ -76,15 +76,15 @@ func (s *shardSearch) limitTo(last Position) {
 
 // addCluster lists the shard's objects in a cluster, and plans the chain.
 func (s *shardSearch) addCluster(ctx context.Context, clusterID string) error {
-	backups, err := s.place.List(ctx, clusterID)
+	backups, err := s.location.List(ctx, clusterID)
 	if err != nil {
 		return err
 	}
-	branches, err := s.place.listBranches(ctx, clusterID)
+	branches, err := s.location.listBranches(ctx, clusterID)
 	if err != nil {
 		return err
 	}
-	log, err := s.place.logAround(ctx, clusterID, s.shard, 0, nil)
+	log, err := s.location.logAround(ctx, clusterID, s.shard, 0, nil)
 	if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (s *shardSearch) findPlan() (best *Plan) {
 			continue
 		}
 		part.trimLog()
-		best = &Plan{Backup: b, Shards: []ShardPlan{part}, place: s.place}
+		best = &Plan{Backup: b, Shards: []ShardPlan{part}, location: s.location}
 	}
 	return best
 }
@@ -178,17 +178,17 @@ func (s *shardSearch) explainAbsence(ctx context.Context, t ShardTarget) error {
 		return fmt.Errorf("%w: it was added after the last backup, and its log lacks the first entries", ErrNoUsableBackup)
 	}
 	if len(s.clusters) == 1 && len(s.objects.snapshots) == 0 { // the predecessor may not be recorded yet
-		all, err := s.place.List(ctx, "")
+		all, err := s.location.List(ctx, "")
 		if err != nil {
 			return err
 		}
 		for _, b := range all {
-			mayBeRelated := b.Manifest != nil && b.Manifest.Document.Seed == t.Seed || resultOf(b.Fault) == objectUnreadable
+			mayBeRelated := b.Manifest != nil && b.Manifest.Metadata.Seed == t.Seed || resultOf(b.Fault) == objectUnreadable
 			if b.Cluster != t.Cluster && mayBeRelated {
 				return fmt.Errorf("%w: cluster %.8s has backups, and may be this one's predecessor: start the node that was restored or recovered first, with backup-to",
 					ErrNoUsableBackup, b.Cluster)
 			}
 		}
 	}
-	return fmt.Errorf("%s: %w of shard %d", s.place.bucket.Describe(), ErrNoBackup, s.shard)
+	return fmt.Errorf("%s: %w of shard %d", s.location.bucket.Describe(), ErrNoBackup, s.shard)
 }

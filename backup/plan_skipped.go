@@ -24,7 +24,7 @@ func (p *Plan) warn(format string, args ...any) {
 
 // checkSkipped returns an error if a faulty backup may have writes that belong to the target, and that the plan lacks.
 func (h *History) checkSkipped(ctx context.Context, p *Plan, q request) error {
-	if q.Backup != "" || q.Index > 0 || q.mark != nil { // the user has chosen the backup, or the cuts are exact
+	if q.Backup != "" || q.Index > 0 || q.restorePoint != nil { // the user has chosen the backup, or the cuts are exact
 		return nil
 	}
 	later, err := h.findLaterBackups(ctx, p, q)
@@ -80,7 +80,7 @@ func (p *Plan) safeUntil(skipped *Backup) int64 { return min(p.Clock(), skipped.
 // olderTargets describes the options that restore the plan's data in spite of a skipped backup.
 func (p *Plan) olderTargets(skipped *Backup) string {
 	options := "--backup " + p.Backup.Name
-	if slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return s.lastIndex() > max(s.State.Index, s.State.Mark.Index) }) {
+	if slices.ContainsFunc(p.Shards, func(s ShardPlan) bool { return s.lastIndex() > max(s.State.Index, s.State.RestorePoint.Index) }) {
 		options += fmt.Sprintf(" --at %q", Moment(p.Clock()))
 	}
 	return fmt.Sprintf("larder restore %s, or restore-at %q", options, Moment(p.safeUntil(skipped)))
@@ -129,7 +129,7 @@ func (b *Backup) findCut(ctx context.Context) (cut map[uint32]Position, isKnown 
 	if b.Manifest != nil {
 		for _, s := range b.Manifest.Shards {
 			extend(s.ID, Position{Index: s.Index, Term: s.Term})
-			extend(s.ID, s.Mark)
+			extend(s.ID, s.RestorePoint)
 		}
 		return cut, true
 	}
@@ -155,11 +155,11 @@ func (b *Backup) findCut(ctx context.Context) (cut map[uint32]Position, isKnown 
 // readSnapshotPosition reads the last entry of a shard's snapshot from its header, which has its own checksum.
 func (b *Backup) readSnapshotPosition(ctx context.Context, shard uint32) (Position, error) {
 	name := partName(backupDir(b.Cluster, b.Name), shard, 0)
-	object, err := b.place.bucket.get(ctx, name, nil)
+	object, err := b.location.bucket.get(ctx, name, nil)
 	if err != nil {
 		return Position{}, err
 	}
-	content, err := b.place.keys.decrypt(name, object)
+	content, err := b.location.keys.decrypt(name, object)
 	if err != nil {
 		return Position{}, err
 	}

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/buckettest"
 )
 
 // storeLogChunks stores the same log chunks for shards 1 and 2. Each is described as "FIRST-LAST PREVIOUS_TERM TERM SECOND".
-func storeLogChunks(t *testing.T, place *backup.Place, chunks ...string) {
+func storeLogChunks(t *testing.T, location *backup.Location, chunks ...string) {
 	t.Helper()
 	for _, text := range chunks {
 		var first, last, before, term uint64
@@ -27,8 +27,8 @@ func storeLogChunks(t *testing.T, place *backup.Place, chunks ...string) {
 			entries = append(entries, backup.Entry{Index: i, Term: term})
 		}
 		for shard := uint32(1); shard <= 2; shard++ {
-			header := backup.Stretch{Cluster: strings.Repeat("c", 40), Shard: shard, Before: before, Clock: 1_700_000_000_000 + 1000*second}
-			if _, err := place.PutLog(context.Background(), header, entries); err != nil {
+			header := backup.LogChunk{Cluster: strings.Repeat("c", 40), Shard: shard, Before: before, Clock: 1_700_000_000_000 + 1000*second}
+			if _, err := location.PutLog(context.Background(), header, entries); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -67,14 +67,14 @@ func TestRestorePlanSelectsLogChunks(t *testing.T) {
 			if _, err := backup.Take(ctx, newIdleSource(t), b, options()); err != nil {
 				t.Fatal(err)
 			}
-			place, err := backup.OpenWithoutBackoff(ctx, b)
+			location, err := backup.OpenWithoutBackoff(ctx, b)
 			if err != nil {
 				t.Fatal(err)
 			}
 			random := rand.New(rand.NewPCG(1, uint64(len(what))))
 			random.Shuffle(len(c.log), func(i, j int) { c.log[i], c.log[j] = c.log[j], c.log[i] })
-			storeLogChunks(t, place, c.log...)
-			h, err := place.History(ctx, "", "")
+			storeLogChunks(t, location, c.log...)
+			h, err := location.History(ctx, "", "")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -118,23 +118,23 @@ func TestRestoreReassemblesSplitEntry(t *testing.T) {
 	if _, err := backup.Take(ctx, newIdleSource(t), b, options()); err != nil {
 		t.Fatal(err)
 	}
-	place, err := backup.OpenWithoutBackoff(ctx, b)
+	location, err := backup.OpenWithoutBackoff(ctx, b)
 	if err != nil {
 		t.Fatal(err)
 	}
-	large := make([]byte, backup.StretchSize+7)
-	large[backup.StretchSize] = 9
-	header := backup.Stretch{Cluster: strings.Repeat("c", 40), Shard: 1, Before: 2, Clock: 1_700_000_020_000}
-	stored, err := place.PutLog(ctx, header, []backup.Entry{{Index: 6, Term: 2}, {Index: 7, Term: 2, Data: large}, {Index: 8, Term: 2}})
+	large := make([]byte, backup.LogChunkSize+7)
+	large[backup.LogChunkSize] = 9
+	header := backup.LogChunk{Cluster: strings.Repeat("c", 40), Shard: 1, Before: 2, Clock: 1_700_000_020_000}
+	stored, err := location.PutLog(ctx, header, []backup.Entry{{Index: 6, Term: 2}, {Index: 7, Term: 2, Data: large}, {Index: 8, Term: 2}})
 	if err != nil || len(stored) != 4 {
 		t.Fatalf("%d chunks, %v", len(stored), err)
 	}
 	read := func(objects map[string][]byte) (entries []backup.Entry, err error) {
-		place, err := backup.OpenWithoutBackoff(ctx, buckettest.Of(objects))
+		location, err := backup.OpenWithoutBackoff(ctx, buckettest.Of(objects))
 		if err != nil {
 			t.Fatal(err)
 		}
-		h, err := place.History(ctx, "", "")
+		h, err := location.History(ctx, "", "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -151,7 +151,7 @@ func TestRestoreReassemblesSplitEntry(t *testing.T) {
 		return entries, nil
 	}
 	entries, err := read(b.Objects())
-	if err != nil || len(entries) != 3 || len(entries[1].Data) != len(large) || entries[1].Data[backup.StretchSize] != 9 {
+	if err != nil || len(entries) != 3 || len(entries[1].Data) != len(large) || entries[1].Data[backup.LogChunkSize] != 9 {
 		t.Fatalf("%d entries, %v", len(entries), err)
 	}
 	objects := b.Objects()
@@ -182,16 +182,16 @@ func TestRestoreTimeFormatsAreParsed(t *testing.T) {
 
 // TestChunkSizeCountsEntryHeaders checks that PutLog can store many small entries, whose headers add to the size of a chunk.
 func TestChunkSizeCountsEntryHeaders(t *testing.T) {
-	place, err := backup.CreateWithoutBackoff(t.Context(), &buckettest.Memory{})
+	location, err := backup.CreateWithoutBackoff(t.Context(), &buckettest.Memory{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	data := make([]byte, 50)
-	entries := make([]backup.Entry, backup.StretchSize/len(data))
+	entries := make([]backup.Entry, backup.LogChunkSize/len(data))
 	for i := range entries {
 		entries[i] = backup.Entry{Index: uint64(i + 1), Term: 1, Data: data}
 	}
-	stored, err := place.PutLog(t.Context(), backup.Stretch{Cluster: "c", Shard: 1}, entries)
+	stored, err := location.PutLog(t.Context(), backup.LogChunk{Cluster: "c", Shard: 1}, entries)
 	if err != nil || stored[len(stored)-1].Last != uint64(len(entries)) {
 		t.Fatalf("PutLog stored %+v, want all %d entries: %v", stored, len(entries), err)
 	}
@@ -201,7 +201,7 @@ func TestLogThatAwaitsItsUploadIsNoGap(t *testing.T) {
 	p := newArchiveFixture(t)
 	check := func(when string, holes int, wantErr error) {
 		t.Helper()
-		h, err := p.place.History(t.Context(), "", "")
+		h, err := p.location.History(t.Context(), "", "")
 		p.must(err)
 		if _, err = h.Plan(t.Context(), backup.Target{}); len(h.Holes()) != holes || !errors.Is(err, wantErr) {
 			t.Errorf("%s: got the gaps %+v and the error %v, want %d and %v", when, h.Holes(), err, holes, wantErr)

@@ -31,11 +31,11 @@ import (
 
 // PruneOptions configures Prune.
 type PruneOptions struct {
-	Cluster string        // the full cluster ID
-	Keep    time.Duration // the retention period; 0 keeps everything
-	Now     time.Time
-	Marks   bool // also delete named restore points older than Keep
-	DryRun  bool // only report, without deleting
+	Cluster       string        // the full cluster ID
+	Keep          time.Duration // the retention period; 0 keeps everything
+	Now           time.Time
+	RestorePoints bool // also delete named restore points older than Keep
+	DryRun        bool // only report, without deleting
 	// MaxGap, unless it is 0, is the most that the time between two backups, or since the last one, counts toward Keep. A longer
 	// gap is an outage, or a jump of the clock.
 	MaxGap time.Duration
@@ -43,11 +43,11 @@ type PruneOptions struct {
 
 // Pruned lists the objects that Prune deleted, or would delete in a dry run.
 type Pruned struct {
-	Backups []string // backups that were expired
-	Parts   []string // expired or interrupted backups whose parts were deleted
-	Marks   []string
-	Log     int   // number of log chunks
-	Bytes   int64 // space freed
+	Backups       []string // backups that were expired
+	Parts         []string // expired or interrupted backups whose parts were deleted
+	RestorePoints []string
+	Log           int   // number of log chunks
+	Bytes         int64 // space freed
 	// Skipped is the time that has not counted because of MaxGap.
 	Skipped time.Duration
 }
@@ -57,7 +57,7 @@ type Pruned struct {
 const leftoverAge = 24 * time.Hour
 
 // Prune deletes a cluster's backups, log chunks and restore points that are no longer needed.
-func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err error) {
+func (p *Location) Prune(ctx context.Context, o PruneOptions) (done Pruned, err error) {
 	if !clusterIDPattern.MatchString(o.Cluster) {
 		return done, fmt.Errorf("%.50q is not a cluster ID", o.Cluster)
 	}
@@ -73,7 +73,7 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 			return done, fmt.Errorf("nothing was deleted, because an unreadable backup may need the log: %w", b.Fault)
 		}
 	}
-	marks, err := p.Marks(ctx, o.Cluster)
+	points, err := p.RestorePoints(ctx, o.Cluster)
 	if err != nil {
 		return done, fmt.Errorf("nothing was deleted, because an unreadable restore point may need the data: %w", err)
 	}
@@ -90,7 +90,7 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 	if err != nil {
 		return done, err
 	}
-	c := selectForPruning(o, r, h, marks, logs)
+	c := selectForPruning(o, r, h, points, logs)
 	if c.leftovers, err = p.filterInactive(ctx, o.Now, c.leftovers); err != nil {
 		return done, err
 	}
@@ -105,15 +105,15 @@ func (p *Place) Prune(ctx context.Context, o PruneOptions) (done Pruned, err err
 }
 
 // listPrunable lists the chunks of some shards that pruning may delete, and sets h.chains from them and the backups.
-func (h *History) listPrunable(ctx context.Context, r retention, shards []uint32) (map[uint32][]Stretch, error) {
-	branches, err := h.place.listBranches(ctx, h.Cluster)
+func (h *History) listPrunable(ctx context.Context, r retention, shards []uint32) (map[uint32][]LogChunk, error) {
+	branches, err := h.location.listBranches(ctx, h.Cluster)
 	if err != nil {
 		return nil, err
 	}
-	logs := map[uint32][]Stretch{}
+	logs := map[uint32][]LogChunk{}
 	h.chains = map[uint32]*chain{}
 	for _, shard := range shards {
-		if logs[shard], err = h.place.logRange(ctx, h.Cluster, shard, 0, prunableUntil(r, h.Backups, shard)); err != nil {
+		if logs[shard], err = h.location.logRange(ctx, h.Cluster, shard, 0, prunableUntil(r, h.Backups, shard)); err != nil {
 			return nil, err
 		}
 		objects := shardObjects{log: logs[shard], branches: branches[shard]}
@@ -155,19 +155,19 @@ func rollbackBackups(backups []*Backup, now time.Time) (list []*Backup) {
 // prunableUntil returns the isLast predicate that ends the listing of a shard's log. Nothing can be deleted after the
 // newest intact backup before the horizon or, if there is none, after the oldest intact backup. If no intact backup
 // contains the shard, its whole log is listed.
-func prunableUntil(r retention, backups []*Backup, shard uint32) func(*Stretch) bool {
+func prunableUntil(r retention, backups []*Backup, shard uint32) func(*LogChunk) bool {
 	var index uint64
 	for _, b := range backups {
 		if b.Whole() && b.Manifest.shard(shard) != nil && (index == 0 || r.isOld(b)) {
 			index = max(index, b.Manifest.shard(shard).Index)
 		}
 	}
-	return func(s *Stretch) bool { return index > 0 && s.First > index }
+	return func(s *LogChunk) bool { return index > 0 && s.First > index }
 }
 
 // filterInactive returns the leftovers that are safe to delete: expired backups, and unfinished ones in which no object
 // was written within leftoverAge.
-func (p *Place) filterInactive(ctx context.Context, now time.Time, leftovers []*Backup) (inactive []*Backup, err error) {
+func (p *Location) filterInactive(ctx context.Context, now time.Time, leftovers []*Backup) (inactive []*Backup, err error) {
 	for _, b := range leftovers {
 		if !b.Ended.IsZero() { // selectForPruning has checked the age of the expiry
 			inactive = append(inactive, b)
@@ -186,18 +186,18 @@ func (p *Place) filterInactive(ctx context.Context, now time.Time, leftovers []*
 
 // deleteSelected deletes the restore points, expires the backups, and deletes the log chunks and the leftover backups,
 // in that order.
-func (p *Place) deleteSelected(ctx context.Context, o PruneOptions, c pruneSelection) (done Pruned, err error) {
+func (p *Location) deleteSelected(ctx context.Context, o PruneOptions, c pruneSelection) (done Pruned, err error) {
 	del := func(names ...string) error {
 		if o.DryRun {
 			return nil
 		}
 		return p.bucket.remove(ctx, names...)
 	}
-	for _, m := range c.marks {
-		if err := del(markName(o.Cluster, m.ID())); err != nil {
+	for _, m := range c.restorePoints {
+		if err := del(restorePointName(o.Cluster, m.ID())); err != nil {
 			return done, err
 		}
-		done.Marks = append(done.Marks, m.ID())
+		done.RestorePoints = append(done.RestorePoints, m.ID())
 	}
 	for _, b := range c.toExpire {
 		if !o.DryRun {
@@ -235,7 +235,7 @@ func (p *Place) deleteSelected(ctx context.Context, o PruneOptions, c pruneSelec
 
 // expireBackup renames a backup's manifest to record the time of expiry. It deletes the manifest even if the renamed
 // copy cannot be stored, so that a full location can be pruned.
-func (p *Place) expireBackup(ctx context.Context, b *Backup, now time.Time) error {
+func (p *Location) expireBackup(ctx context.Context, b *Backup, now time.Time) error {
 	dir := backupDir(b.Cluster, b.Name) + "/"
 	text, err := p.bucket.get(ctx, dir+manifestName, nil)
 	if errors.Is(err, ErrNotFound) { // another run expired it concurrently
@@ -255,13 +255,13 @@ const deleteBatchSize = 1000
 
 // pruneSelection lists the items that are no longer needed.
 type pruneSelection struct {
-	base      *Backup   // nil if no backup is old
-	toExpire  []*Backup // backups to expire
-	leftovers []*Backup // expired or unfinished backups to delete entirely
-	marks     []Mark
-	log       []Stretch
-	gaps      []Gap       // the parts of log that follow a backup which is kept
-	keptDates []dateRange // of the log that is kept
+	base          *Backup   // nil if no backup is old
+	toExpire      []*Backup // backups to expire
+	leftovers     []*Backup // expired or unfinished backups to delete entirely
+	restorePoints []RestorePoint
+	log           []LogChunk
+	gaps          []Gap       // the parts of log that follow a backup which is kept
+	keptDates     []dateRange // of the log that is kept
 }
 
 // keepDates records that the log from a backup up to a date is kept.
@@ -270,7 +270,7 @@ func (c *pruneSelection) keepDates(from *Manifest, until int64) {
 }
 
 // selectForPruning applies the retention rules at the top of this file.
-func selectForPruning(o PruneOptions, r retention, h *History, marks []Mark, logs map[uint32][]Stretch) (c pruneSelection) {
+func selectForPruning(o PruneOptions, r retention, h *History, points []RestorePoint, logs map[uint32][]LogChunk) (c pruneSelection) {
 	backups, needed := h.Backups, map[*Backup]bool{}
 	var base, last *Backup
 	for _, b := range backups {
@@ -292,9 +292,9 @@ func selectForPruning(o PruneOptions, r retention, h *History, marks []Mark, log
 		needed[b] = true
 	}
 	need := logNeeds{}
-	for _, m := range marks {
-		if o.Marks && r.isOldMark(&m, base) && (base != nil && !m.follows(base.Manifest) || len(damagedAfter(backups, base)) == 0) {
-			c.marks = append(c.marks, m)
+	for _, m := range points {
+		if o.RestorePoints && r.isOldRestorePoint(&m, base) && (base != nil && !m.follows(base.Manifest) || len(damagedAfter(backups, base)) == 0) {
+			c.restorePoints = append(c.restorePoints, m)
 			continue
 		}
 		for _, b := range h.possibleBases(&m) {
@@ -368,7 +368,7 @@ func (b *Backup) startTime() time.Time {
 }
 
 // baseBackup returns the newest intact backup that precedes the restore point and is not abandoned, or nil.
-func (h *History) baseBackup(m *Mark) *Backup {
+func (h *History) baseBackup(m *RestorePoint) *Backup {
 	for _, b := range slices.Backward(h.Backups) {
 		if b.Whole() && !h.isAbandoned(b.Manifest) && m.follows(b.Manifest) {
 			return b
@@ -379,9 +379,9 @@ func (h *History) baseBackup(m *Mark) *Backup {
 
 // logNeeds accumulates the ranges of each shard's log that must be kept.
 type logNeeds struct {
-	afterIndex map[uint32]uint64      // all entries after this index are needed
-	minTerm    map[uint32]uint64      // entries of lower terms precede those backups, or are abandoned
-	markRanges map[uint32][][2]uint64 // ranges (low, high] needed for restore points
+	afterIndex         map[uint32]uint64      // all entries after this index are needed
+	minTerm            map[uint32]uint64      // entries of lower terms precede those backups, or are abandoned
+	restorePointRanges map[uint32][][2]uint64 // ranges (low, high] needed for restore points
 	// number of calls of keepAfter
 	numBackups int
 }
@@ -416,23 +416,23 @@ func needsOfAll(backups []*Backup) *logNeeds {
 }
 
 // keepBetween marks the log from a backup to a restore point as needed.
-func (n *logNeeds) keepBetween(b *Manifest, m *Mark) {
-	if n.markRanges == nil {
-		n.markRanges = map[uint32][][2]uint64{}
+func (n *logNeeds) keepBetween(b *Manifest, m *RestorePoint) {
+	if n.restorePointRanges == nil {
+		n.restorePointRanges = map[uint32][][2]uint64{}
 	}
 	for shard, at := range m.Shards {
 		var from uint64
 		if s := b.shard(shard); s != nil {
 			from = s.Index
 		}
-		n.markRanges[shard] = append(n.markRanges[shard], [2]uint64{from, at.Index})
+		n.restorePointRanges[shard] = append(n.restorePointRanges[shard], [2]uint64{from, at.Index})
 	}
 }
 
 // isNeeded reports whether a chunk must be kept. For a shard that no retained backup contains, chunks are kept unless
 // the shard was removed before the oldest such backup, and they are more than leftoverAge older than that.
-func (n *logNeeds) isNeeded(s *Stretch, oldest *Manifest) bool {
-	if slices.ContainsFunc(n.markRanges[s.Shard], func(m [2]uint64) bool { return s.Last > m[0] && s.First <= m[1] }) {
+func (n *logNeeds) isNeeded(s *LogChunk, oldest *Manifest) bool {
+	if slices.ContainsFunc(n.restorePointRanges[s.Shard], func(m [2]uint64) bool { return s.Last > m[0] && s.First <= m[1] }) {
 		return true
 	}
 	if from, known := n.afterIndex[s.Shard]; known {

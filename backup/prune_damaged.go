@@ -23,7 +23,7 @@ func damagedAfter(backups []*Backup, b *Backup) []*Backup {
 }
 
 // possibleBases returns the baseBackup of a restore point, and the damaged backups that may lie between them.
-func (h *History) possibleBases(m *Mark) (list []*Backup) {
+func (h *History) possibleBases(m *RestorePoint) (list []*Backup) {
 	base := h.baseBackup(m)
 	if base != nil {
 		list = append(list, base)

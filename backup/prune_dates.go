@@ -62,8 +62,8 @@ func (r retention) isOld(b *Backup) bool {
 	return ok && date <= r.horizon
 }
 
-// isOldMark reports whether a named restore point was created before the horizon. base may be nil.
-func (r retention) isOldMark(m *Mark, base *Backup) bool {
+// isOldRestorePoint reports whether a named restore point was created before the horizon. base may be nil.
+func (r retention) isOldRestorePoint(m *RestorePoint, base *Backup) bool {
 	if base != nil && !m.follows(base.Manifest) {
 		return true
 	}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -20,7 +20,7 @@ import (
 type archiveFixture struct {
 	t        *testing.T
 	bucket   *buckettest.Memory
-	place    *backup.Place
+	location *backup.Location
 	source   *fakeSource
 	now      time.Time
 	logs     map[uint32][]fixtureEntry // the true log of each shard, starting at index 1
@@ -41,13 +41,13 @@ func newArchiveFixture(t *testing.T) *archiveFixture {
 	p := &archiveFixture{t: t, bucket: &buckettest.Memory{}, source: newIdleSource(t), now: time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC), logs: map[uint32][]fixtureEntry{}, archived: map[uint32]int{}}
 	p.featureLevel = 1
 	var err error
-	if p.place, err = backup.CreateWithoutBackoff(context.Background(), p.bucket); err != nil {
+	if p.location, err = backup.CreateWithoutBackoff(context.Background(), p.bucket); err != nil {
 		t.Fatal(err)
 	}
 	return p
 }
 
-func (p *archiveFixture) cluster() string { return p.source.document.ClusterID }
+func (p *archiveFixture) cluster() string { return p.source.md.ClusterID }
 
 func (p *archiveFixture) must(err error) {
 	p.t.Helper()
@@ -76,7 +76,7 @@ func (p *archiveFixture) archive(shard uint32, store bool) {
 		for to < len(log) && log[to].term == log[from].term {
 			to++
 		}
-		header := backup.Stretch{Cluster: p.cluster(), Shard: shard, Clock: log[to-1].clock}
+		header := backup.LogChunk{Cluster: p.cluster(), Shard: shard, Clock: log[to-1].clock}
 		if from > 0 {
 			header.Before = log[from-1].term
 		}
@@ -85,7 +85,7 @@ func (p *archiveFixture) archive(shard uint32, store bool) {
 			entries = append(entries, backup.Entry{Index: uint64(i + 1), Term: log[i].term})
 		}
 		if store {
-			_, err := p.place.PutLog(context.Background(), header, entries)
+			_, err := p.location.PutLog(context.Background(), header, entries)
 			p.must(err)
 		}
 		p.archived[shard] = to
@@ -97,9 +97,9 @@ func (p *archiveFixture) takeBackup(random uint64) string {
 	p.t.Helper()
 	m := &backup.Manifest{
 		Format: 1, Release: "test", FeatureLevel: p.featureLevel, Name: fmt.Sprintf("%s-%04x", p.now.Format("20060102T150405Z"), uint16(random)),
-		Begun: p.now.UnixMilli(), Ended: p.now.UnixMilli(), Document: p.source.document,
+		Begun: p.now.UnixMilli(), Ended: p.now.UnixMilli(), Metadata: p.source.md,
 	}
-	for _, s := range p.source.document.Shards {
+	for _, s := range p.source.md.Shards {
 		log := p.logs[s.ID]
 		last := log[len(log)-1]
 		m.Shards = append(m.Shards, backup.Shard{
@@ -113,11 +113,11 @@ func (p *archiveFixture) takeBackup(random uint64) string {
 
 func (p *archiveFixture) putRestorePoint(name string) {
 	p.t.Helper()
-	m := backup.Mark{Name: name, Time: p.now.UnixMilli(), Shards: map[uint32]backup.Position{}}
+	m := backup.RestorePoint{Name: name, Time: p.now.UnixMilli(), Shards: map[uint32]backup.Position{}}
 	for shard, log := range p.logs {
 		m.Shards[shard] = backup.Position{Index: uint64(len(log)), Term: log[len(log)-1].term}
 	}
-	p.must(p.place.PutMark(context.Background(), p.cluster(), &m))
+	p.must(p.location.PutRestorePoint(context.Background(), p.cluster(), &m))
 }
 
 // archiveContents is the backups at the location, and the entries of the true logs that are archived there.
@@ -129,12 +129,12 @@ type archiveContents struct {
 func (p *archiveFixture) contents() (a archiveContents) {
 	p.t.Helper()
 	var err error
-	a.backups, err = p.place.List(context.Background(), p.cluster())
+	a.backups, err = p.location.List(context.Background(), p.cluster())
 	p.must(err)
 	a.entries = map[uint32]map[uint64]uint64{}
 	for shard, log := range p.logs {
 		a.entries[shard] = map[uint64]uint64{}
-		chunks, err := p.place.Log(context.Background(), p.cluster(), shard)
+		chunks, err := p.location.Log(context.Background(), p.cluster(), shard)
 		p.must(err)
 		for _, s := range chunks {
 			for i := s.First; i <= s.Last; i++ {
@@ -188,7 +188,7 @@ func TestPruneKeepsEverythingRestorable(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 1))
 			chance := func(n int) bool { return random.IntN(n) == 0 }
 			term, keep, maxBackups := uint64(1), time.Duration(1+random.IntN(4))*day, 0
-			marks := map[string]map[uint32]uint64{}
+			points := map[string]map[uint32]uint64{}
 			for step := range 100 {
 				p.write(1+random.IntN(20), term)
 				p.now = p.now.Add(time.Duration(random.IntN(600)) * time.Minute)
@@ -206,10 +206,10 @@ func TestPruneKeepsEverythingRestorable(t *testing.T) {
 						p.logs[shard] = log[:len(log)-lost]
 						p.archived[shard] = min(p.archived[shard], len(log)-lost)
 					}
-					for name, ends := range marks {
+					for name, ends := range points {
 						for shard, log := range p.logs {
 							if ends[shard] > uint64(len(log)) {
-								delete(marks, name)
+								delete(points, name)
 							}
 						}
 					}
@@ -222,7 +222,7 @@ func TestPruneKeepsEverythingRestorable(t *testing.T) {
 				case chance(20):
 					name := fmt.Sprint("mark-", step)
 					p.putRestorePoint(name)
-					marks[name] = p.indexesAt(p.now.UnixMilli())
+					points[name] = p.indexesAt(p.now.UnixMilli())
 				}
 				if !chance(3) {
 					continue
@@ -238,7 +238,7 @@ func TestPruneKeepsEverythingRestorable(t *testing.T) {
 						return buckettest.Fails
 					}
 				}
-				_, err := p.place.Prune(context.Background(), backup.PruneOptions{Cluster: p.cluster(), Keep: keep, Now: p.now})
+				_, err := p.location.Prune(context.Background(), backup.PruneOptions{Cluster: p.cluster(), Keep: keep, Now: p.now})
 				if p.bucket.Fault = nil; err != nil && !errors.Is(err, buckettest.ErrFault) {
 					t.Fatal(err)
 				}
@@ -249,12 +249,12 @@ func TestPruneKeepsEverythingRestorable(t *testing.T) {
 						t.Fatalf("step %d: pruning made the time %s unrestorable", step, time.UnixMilli(e.clock).UTC())
 					}
 				}
-				for name, ends := range marks {
+				for name, ends := range points {
 					if p.canRestore(&before, ends) && !p.canRestore(&after, ends) {
 						t.Fatalf("step %d: pruning made %s unrestorable", step, name)
 					}
 				}
-				if len(marks) == 0 {
+				if len(points) == 0 {
 					maxBackups = max(maxBackups, len(after.backups))
 				}
 			}
@@ -283,7 +283,7 @@ func TestPruneDeletesExpiredObjectsInStages(t *testing.T) {
 	prune := func(what string, o backup.PruneOptions, backups, parts, log int) {
 		t.Helper()
 		o.Cluster, o.Now = p.cluster(), p.now
-		done, err := p.place.Prune(context.Background(), o)
+		done, err := p.location.Prune(context.Background(), o)
 		p.must(err)
 		if len(done.Backups) != backups || len(done.Parts) != parts || done.Log != log {
 			t.Errorf("%s: %+v; want %d backups, %d parts, %d log chunks", what, done, backups, parts, log)
@@ -325,7 +325,7 @@ func TestPruneDeletesExpiredObjectsInStages(t *testing.T) {
 	if left := p.contents().backups; left[0].Name != names[2] || !p.canRestore(new(p.contents()), map[uint32]uint64{1: 11, 2: 11}) {
 		t.Errorf("the oldest backup is %s, want %s; or the restore point is lost", left[0].Name, names[2])
 	}
-	week.Marks = true
+	week.RestorePoints = true
 	prune("restore points may expire", week, 1, 0, 0)
 	p.now = p.now.Add(100 * day)
 	prune("the last complete backup stays", week, 5, 2, 4)
@@ -333,7 +333,7 @@ func TestPruneDeletesExpiredObjectsInStages(t *testing.T) {
 	p.must(p.bucket.Delete(context.Background(), manifest))
 	p.now = p.now.Add(day)
 	prune("without a complete backup the log stays", week, 0, 6, 0)
-	if _, err := p.place.Prune(context.Background(), backup.PruneOptions{Cluster: "abc", Keep: day, Now: p.now}); err == nil {
+	if _, err := p.location.Prune(context.Background(), backup.PruneOptions{Cluster: "abc", Keep: day, Now: p.now}); err == nil {
 		t.Error("a prefix of the cluster ID was accepted")
 	}
 }
@@ -349,7 +349,7 @@ func TestPruneSparesRunningRestoreForADay(t *testing.T) {
 	p.archive(2, true)
 	ctx, target := context.Background(), p.now
 	find := func() *backup.History {
-		h, err := p.place.History(ctx, p.cluster(), "")
+		h, err := p.location.History(ctx, p.cluster(), "")
 		p.must(err)
 		return h
 	}
@@ -365,7 +365,7 @@ func TestPruneSparesRunningRestoreForADay(t *testing.T) {
 	needs := p.bucket.Objects()
 	maps.DeleteFunc(needs, func(name string, _ []byte) bool {
 		return !strings.Contains(name, first+"/shard") && !slices.ContainsFunc(plan.Shards, func(s backup.ShardPlan) bool {
-			return slices.ContainsFunc(s.Log, func(l backup.Stretch) bool { return l.Name() == name })
+			return slices.ContainsFunc(s.Log, func(l backup.LogChunk) bool { return l.Name() == name })
 		})
 	})
 	if len(needs) != 4 {
@@ -374,7 +374,7 @@ func TestPruneSparesRunningRestoreForADay(t *testing.T) {
 	begun := p.now
 	for _, at := range []time.Duration{0, time.Minute, time.Hour, day - time.Second, day} {
 		p.now = begun.Add(at)
-		done, err := p.place.Prune(ctx, backup.PruneOptions{Cluster: p.cluster(), Keep: day, Now: p.now})
+		done, err := p.location.Prune(ctx, backup.PruneOptions{Cluster: p.cluster(), Keep: day, Now: p.now})
 		p.must(err)
 		if at == 0 && !slices.Contains(done.Backups, first) {
 			t.Fatalf("%s has not expired: %+v", first, done)

@@ -13,12 +13,12 @@ import (
 const replacedDir = "replaced-by"
 
 // PutReplacement records that a promoted standby has replaced a cluster.
-func (p *Place) PutReplacement(ctx context.Context, clusterID, standbyID string) error {
+func (p *Location) PutReplacement(ctx context.Context, clusterID, standbyID string) error {
 	return p.bucket.put(ctx, path.Join(clusterID, replacedDir, standbyID), []byte{'\n'})
 }
 
 // Replacement returns the name of an object that PutReplacement has stored for a cluster, or "".
-func (p *Place) Replacement(ctx context.Context, clusterID string) (name string, err error) {
+func (p *Location) Replacement(ctx context.Context, clusterID string) (name string, err error) {
 	dir := path.Join(clusterID, replacedDir) + "/"
 	err = p.bucket.scan(ctx, dir, "", func(o Object) bool {
 		if clusterIDPattern.MatchString(strings.TrimPrefix(o.Name, dir)) {

@@ -35,7 +35,7 @@ func InstallSnapshot(ctx context.Context, e *engine.Engine, b *Backup, s *Shard)
 		return err
 	}
 	defer func() { err = errors.Join(err, staged.Discard()) }()
-	if h := staged.Header(); h.Index != s.Index || h.Term != s.Term || h.Seed != b.Manifest.Document.Seed {
+	if h := staged.Header(); h.Index != s.Index || h.Term != s.Term || h.Seed != b.Manifest.Metadata.Seed {
 		return fmt.Errorf("%w: the snapshot is at index %d, term %d, but the manifest has index %d, term %d", ErrDamaged, h.Index, h.Term, s.Index, s.Term)
 	}
 	return staged.Install(ctx)

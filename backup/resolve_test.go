@@ -125,7 +125,7 @@ func TestToolsFollowAStepBack(t *testing.T) {
 	c.step(-8 * time.Minute)
 	c.changeUsers()
 	c.live(3)
-	h, err := c.place.History(ctx, "", "")
+	h, err := c.location.History(ctx, "", "")
 	c.must(err)
 	var spans []string
 	for _, s := range h.Spans() {
@@ -149,7 +149,7 @@ func TestToolsFollowAStepBack(t *testing.T) {
 		t.Errorf("the diff from just before the step is %+v, %v; want one key", d, err)
 	}
 
-	c.must(c.place.PruneComplete(ctx, c.document.ClusterID, start.Add(2*day), time.Time{}))
+	c.must(c.location.PruneComplete(ctx, c.md.ClusterID, start.Add(2*day), time.Time{}))
 	for _, want := range c.states {
 		c.check(backup.Target{At: time.UnixMilli(want.date)}, want)
 	}
@@ -170,11 +170,11 @@ func TestPruneKeepsWhatAWrongClockHasDated(t *testing.T) {
 		c.changeUsers()
 		c.live(2)
 		if i == 7 {
-			c.storeMark()
+			c.storeRestorePoint()
 		}
 	}
-	done, err := c.place.Prune(t.Context(), backup.PruneOptions{Cluster: c.document.ClusterID, Keep: 5 * day, Now: time.UnixMilli(c.now), Marks: true})
-	if err != nil || len(done.Backups) != 5 || len(done.Marks) != 0 {
+	done, err := c.location.Prune(t.Context(), backup.PruneOptions{Cluster: c.md.ClusterID, Keep: 5 * day, Now: time.UnixMilli(c.now), RestorePoints: true})
+	if err != nil || len(done.Backups) != 5 || len(done.RestorePoints) != 0 {
 		t.Errorf("pruned %+v, %v; want 5 backups and no restore point", done, err)
 	}
 	for _, want := range c.states[2*4:] {
@@ -190,7 +190,7 @@ func TestResumeOfAGoalWithTimes(t *testing.T) {
 	want := c.states[1]
 	c.changeUsers()
 	c.live(2)
-	h, err := c.place.History(t.Context(), "", "")
+	h, err := c.location.History(t.Context(), "", "")
 	c.must(err)
 	p, err := h.Resume(h.Backups[0].Name, backup.Goal{Cuts: map[uint32]backup.Cut{1: {Until: want.date}}, UsersAt: want.date})
 	c.must(err)
@@ -209,12 +209,12 @@ func TestRestorePointDuringABackupKeepsItsUsers(t *testing.T) {
 	c := newModelCluster(t, 1)
 	c.live(2)
 	running := c.beginBackup()
-	c.storeMark()
+	c.storeRestorePoint()
 	c.live(1)
 	c.changeUsers()
 	c.endBackup(running)
-	for name, want := range c.marks {
-		c.check(backup.Target{Mark: name}, want)
+	for name, want := range c.restorePoints {
+		c.check(backup.Target{RestorePoint: name}, want)
 	}
 }
 
@@ -229,9 +229,9 @@ func TestPlanDoesNotReadTheRestorePointsBeforeItsBackup(t *testing.T) {
 	c.endBackup(m)
 
 	bucket := &countingBucket{Bucket: c.bucket}
-	place, err := backup.OpenWithoutBackoff(t.Context(), bucket)
+	location, err := backup.OpenWithoutBackoff(t.Context(), bucket)
 	c.must(err)
-	c.place = place
+	c.location = location
 	c.check(backup.Target{}, c.state(c.users))
 	if reads := bucket.reads.Load(); reads > 20 {
 		t.Errorf("the plan has read %d objects", reads)

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/test/buckettest"
 )
 
 // outageBucket fails all operations for a period that starts after a number of successful ones.
@@ -99,18 +99,18 @@ func TestOperationsSurviveNineMinuteOutage(t *testing.T) {
 			if err != nil {
 				t.Fatalf("an outage after %d operations: %v", after, err)
 			}
-			place, err := backup.Open(ctx, b)
+			location, err := backup.Open(ctx, b)
 			if err != nil {
 				t.Fatal(err)
 			}
-			list, err := place.List(ctx, "")
+			list, err := location.List(ctx, "")
 			if err != nil || len(list) != 1 || !list[0].Whole() {
 				t.Fatalf("an outage after %d operations: %v, %v", after, list, err)
 			}
 			if err := list[0].Verify(ctx); err != nil {
 				t.Fatalf("an outage after %d operations: %v", after, err)
 			}
-			if _, err := place.Prune(ctx, backup.PruneOptions{Cluster: m.Cluster(), Keep: time.Hour, Now: m.Time()}); err != nil {
+			if _, err := location.Prune(ctx, backup.PruneOptions{Cluster: m.Cluster(), Keep: time.Hour, Now: m.Time()}); err != nil {
 				t.Fatalf("an outage after %d operations: %v", after, err)
 			}
 			if fired = !b.mu.begun.IsZero(); fired && (reports < 10 || reports > 40) {

@@ -58,9 +58,9 @@ func TestColdStorageFailsThePlanUntilRetrieval(t *testing.T) {
 		for name, data := range p.bucket.Objects() {
 			p.must(bucket.Put(ctx, name, data, false))
 		}
-		place, err := backup.OpenWithoutBackoff(ctx, bucket)
+		loc, err := backup.OpenWithoutBackoff(ctx, bucket)
 		p.must(err)
-		h, err := place.History(ctx, "", "")
+		h, err := loc.History(ctx, "", "")
 		p.must(err)
 		if _, err := h.Plan(ctx, backup.Target{}); err == nil || !strings.Contains(err.Error(), "cold storage class") {
 			t.Errorf("%s: got %v, want an error about cold storage", suffix, err)

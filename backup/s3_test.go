@@ -19,7 +19,7 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -133,7 +133,7 @@ func TestInvalidS3LocationIsRejected(t *testing.T) {
 			t.Errorf("%s: %v", location, err)
 		}
 	}
-	if _, err := backup.Open(context.Background(), openBucket(t, strings.Replace(good, "bucket", "other", 1))); err == nil || errors.Is(err, backup.ErrNoPlace) ||
+	if _, err := backup.Open(context.Background(), openBucket(t, strings.Replace(good, "bucket", "other", 1))); err == nil || errors.Is(err, backup.ErrNoLocation) ||
 		!strings.Contains(err.Error(), "bucket") {
 		t.Errorf("a missing bucket: %v", err)
 	}

@@ -33,7 +33,7 @@ type keyring struct {
 
 // Unlock loads the private keys for decryption from file or, if that is empty, from the file named by IdentityVariable.
 // If neither is set, it does nothing, and only unencrypted objects can be read.
-func (p *Place) Unlock(file string) error {
+func (p *Location) Unlock(file string) error {
 	if file == "" {
 		file = os.Getenv(IdentityVariable)
 	}

@@ -36,7 +36,7 @@ func TestKeyFilesAcceptEditorEncodings(t *testing.T) {
 		if err != nil || len(public) != 1 || public[0].(*age.HybridRecipient).String() != key.Recipient().String() {
 			t.Errorf("%s: public keys %v, %v", name, public, err)
 		}
-		var p Place
+		var p Location
 		if err := p.Unlock(save(key.String())); err != nil || p.keys.private[0].(*age.HybridIdentity).String() != key.String() {
 			t.Errorf("%s: private key: %v", name, err)
 		}

@@ -14,7 +14,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/snapshot"
 )
 
@@ -82,18 +82,18 @@ func TestEncryptedBackupNeedsRecipientKey(t *testing.T) {
 		}
 	}
 	for file, want := range map[string]string{ourKey: "", otherKey: "", "": "--identity", unrelatedKeyFile(t): "a key that is not in"} {
-		place, err := backup.Open(ctx, b)
+		location, err := backup.Open(ctx, b)
 		if err == nil {
-			err = place.Unlock(file)
+			err = location.Unlock(file)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		list, err := place.List(ctx, "")
+		list, err := location.List(ctx, "")
 		if err != nil || len(list) != 1 || !list[0].Whole() {
 			t.Fatalf("with key %q: %d backups, %v", file, len(list), err)
 		}
-		h, err := place.History(ctx, "", "")
+		h, err := location.History(ctx, "", "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -135,24 +135,24 @@ func unrelatedKeyFile(t *testing.T) string {
 func TestEncryptedLogRoundTrips(t *testing.T) {
 	ctx := context.Background()
 	b := &buckettest.Memory{}
-	place, err := backup.Create(ctx, b, []string{ourPublicKey(t)})
+	location, err := backup.Create(ctx, b, []string{ourPublicKey(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	large := bytes.Repeat([]byte("0123456789abcdef"), backup.StretchSize/16)
+	large := bytes.Repeat([]byte("0123456789abcdef"), backup.LogChunkSize/16)
 	want := []backup.Entry{{Index: 1, Term: 1, Data: []byte("a secret")}, {Index: 2, Term: 1, Data: large}}
-	stored, err := place.PutLog(ctx, backup.Stretch{Cluster: strings.Repeat("c", 40), Shard: 1}, want)
+	stored, err := location.PutLog(ctx, backup.LogChunk{Cluster: strings.Repeat("c", 40), Shard: 1}, want)
 	if err != nil || len(stored) != 2 {
 		t.Fatal(len(stored), err)
 	}
-	if _, err := place.ReadLog(ctx, &stored[0]); !errors.Is(err, backup.ErrLocked) {
+	if _, err := location.ReadLog(ctx, &stored[0]); !errors.Is(err, backup.ErrLocked) {
 		t.Errorf("without a key: %v", err)
 	}
-	if err := place.Unlock(ourKey); err != nil {
+	if err := location.Unlock(ourKey); err != nil {
 		t.Fatal(err)
 	}
 	for i, s := range stored {
-		got, err := place.ReadLog(ctx, &s)
+		got, err := location.ReadLog(ctx, &s)
 		if err != nil || len(got) != 1 || !bytes.Equal(got[0].Data, want[i].Data) {
 			t.Errorf("entry %d: %v", i, err)
 		}
@@ -190,17 +190,17 @@ func TestInvalidKeysAreRejected(t *testing.T) {
 			t.Errorf("%q: %v, %d operations", keys, err, b.Count())
 		}
 	}
-	place, err := backup.Create(ctx, &buckettest.Memory{}, nil)
+	location, err := backup.Create(ctx, &buckettest.Memory{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, file := range []string{"not/there", empty, "seal_test.go"} {
-		if err := place.Unlock(file); err == nil || !strings.Contains(err.Error(), file) {
+		if err := location.Unlock(file); err == nil || !strings.Contains(err.Error(), file) {
 			t.Errorf("%s: %v", file, err)
 		}
 	}
 	t.Setenv(backup.IdentityVariable, "not/there")
-	if err := place.Unlock(""); err == nil {
+	if err := location.Unlock(""); err == nil {
 		t.Error("a missing key file named by the environment was not reported")
 	}
 }

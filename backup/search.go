@@ -23,7 +23,7 @@ func (h *History) Log(ctx context.Context, since, until int64) iter.Seq2[FoundEn
 				if len(log) == 0 {
 					continue
 				}
-				for e, err := range h.place.Entries(ctx, log, log[0].First-1, 0) {
+				for e, err := range h.location.Entries(ctx, log, log[0].First-1, 0) {
 					if e.Index > r.last.Index {
 						break
 					}
@@ -47,7 +47,7 @@ func (h *History) EntriesBefore(ctx context.Context, shard uint32, index uint64)
 			}
 			for size := 1; end > 0; size *= 2 {
 				group := r.log[max(end-size, 0):end]
-				for e, err := range h.place.Entries(ctx, group, group[0].First-1, 0) {
+				for e, err := range h.location.Entries(ctx, group, group[0].First-1, 0) {
 					if err != nil {
 						break
 					}
@@ -63,7 +63,7 @@ func (h *History) EntriesBefore(ctx context.Context, shard uint32, index uint64)
 
 // chunksWithin returns the chunks of a run from the first to the last that may have entries dated from since to until. corrections
 // are those of the shard.
-func chunksWithin(log []Stretch, corrections []correction, since, until int64) []Stretch {
+func chunksWithin(log []LogChunk, corrections []correction, since, until int64) []LogChunk {
 	first, end := 0, 0
 	for i := range log {
 		if !datesOfChunk(log, i, corrections).overlaps(since, until) {
@@ -78,7 +78,7 @@ func chunksWithin(log []Stretch, corrections []correction, since, until int64) [
 }
 
 // datesOfChunk returns a range that includes the dates of the entries in log[i]. log is from one run.
-func datesOfChunk(log []Stretch, i int, corrections []correction) dateRange {
+func datesOfChunk(log []LogChunk, i int, corrections []correction) dateRange {
 	dates := dateRange{-never, log[i].Clock}
 	if i > 0 {
 		dates.from = min(log[i-1].Clock, log[i].Clock)

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/buckettest"
 )
 
 // TestHistoryLogReadsEachEntryOnce checks that iterating over a location's logs yields each entry of each shard once, and
@@ -17,11 +17,11 @@ func TestHistoryLogReadsEachEntryOnce(t *testing.T) {
 	if _, err := backup.Take(t.Context(), from, b, options()); err != nil {
 		t.Fatal(err)
 	}
-	place, err := backup.Open(t.Context(), b)
+	location, err := backup.Open(t.Context(), b)
 	if err != nil {
 		t.Fatal(err)
 	}
-	histories, err := place.Histories(t.Context(), "")
+	histories, err := location.Histories(t.Context(), "")
 	if err != nil || len(histories) != 1 || histories[0].Shards() != 2 {
 		t.Fatalf("%d histories, %v", len(histories), err)
 	}

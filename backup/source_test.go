@@ -24,19 +24,19 @@ import (
 
 // fakeSource is a backup.Source with prebuilt snapshots and a generated log.
 type fakeSource struct {
-	document  cluster.Document
+	md        cluster.Document
 	streams   map[uint32][]byte
 	idle      bool   // nothing is written after the snapshots
 	batchSize uint64 // maximum entries per log request
 	entryGap  int64  // milliseconds between entries
 	calls     int
-	change    func(calls int, d *cluster.Document) // if set, modifies the result of Document
+	change    func(calls int, d *cluster.Document) // if set, modifies the result of Metadata
 
 	callsAtSnapshot int // calls, at the last request for a snapshot
 }
 
-func (s *fakeSource) Document(context.Context) (cluster.Document, error) {
-	d := s.document.Clone()
+func (s *fakeSource) Metadata(context.Context) (cluster.Document, error) {
+	d := s.md.Clone()
 	if s.change != nil {
 		s.change(s.calls, &d)
 	}
@@ -104,7 +104,7 @@ func newSourceWithShards(t *testing.T, shards int) *fakeSource {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &fakeSource{document: d, streams: map[uint32][]byte{}, batchSize: 2, entryGap: 1}
+	s := &fakeSource{md: d, streams: map[uint32][]byte{}, batchSize: 2, entryGap: 1}
 	for i, shard := range d.Shards {
 		d.Shards[i].Born = true
 		s.streams[shard.ID] = makeSnapshot(t, d.ClusterID, shard.ID)

@@ -21,9 +21,9 @@ import (
 // which may never come.
 
 const (
-	standbyDir       = "standby"
-	thinMarksAfter   = 24 * time.Hour
-	completeMarkName = "complete" // Mark.Name of every complete restore point
+	standbyDir               = "standby"
+	thinRestorePointsAfter   = 24 * time.Hour
+	completeRestorePointName = "complete" // RestorePoint.Name of every complete restore point
 )
 
 // completeName returns the object name of the complete restore point at the given time, without its suffix.
@@ -36,17 +36,17 @@ const maxCompleteAttempts = 16
 
 // PutComplete stores a complete restore point of a cluster. After the clock was set back, an earlier restore point may have the same
 // time. The new one then takes the next free millisecond.
-func (p *Place) PutComplete(ctx context.Context, clusterID string, m Mark) error {
+func (p *Location) PutComplete(ctx context.Context, clusterID string, m RestorePoint) error {
 	if !clusterIDPattern.MatchString(clusterID) {
 		return fmt.Errorf("%.50q is not a cluster ID", clusterID)
 	}
-	m.Name = completeMarkName
+	m.Name = completeRestorePointName
 	for attempt := 1; ; attempt++ {
 		text, err := m.encode()
 		if err != nil {
 			return err
 		}
-		err = p.bucket.put(ctx, completeName(clusterID, time.UnixMilli(m.Time))+markSuffix, text)
+		err = p.bucket.put(ctx, completeName(clusterID, time.UnixMilli(m.Time))+restorePointSuffix, text)
 		if !errors.Is(err, ErrExists) || attempt == maxCompleteAttempts {
 			return err
 		}
@@ -55,7 +55,7 @@ func (p *Place) PutComplete(ctx context.Context, clusterID string, m Mark) error
 }
 
 // Complete returns the newest complete restore point from since to until, inclusive, or nil if there is none.
-func (p *Place) Complete(ctx context.Context, clusterID string, since, until time.Time) (*Mark, error) {
+func (p *Location) Complete(ctx context.Context, clusterID string, since, until time.Time) (*RestorePoint, error) {
 	times, err := p.completeTimes(ctx, clusterID, since.UnixMilli(), until.UnixMilli(), math.MaxInt)
 	if err != nil {
 		return nil, err
@@ -69,9 +69,9 @@ func (p *Place) Complete(ctx context.Context, clusterID string, since, until tim
 }
 
 // readComplete reads the complete restore point with the given time, in Unix milliseconds.
-func (p *Place) readComplete(ctx context.Context, clusterID string, at int64) (*Mark, error) {
-	name := completeName(clusterID, time.UnixMilli(at)) + markSuffix
-	m, err := p.readMark(ctx, name)
+func (p *Location) readComplete(ctx context.Context, clusterID string, at int64) (*RestorePoint, error) {
+	name := completeName(clusterID, time.UnixMilli(at)) + restorePointSuffix
+	m, err := p.readRestorePoint(ctx, name)
 	if err == nil && m.Time != at {
 		err = fmt.Errorf("%w: it contains the restore point at %s", ErrDamaged, Moment(m.Time))
 	}
@@ -83,7 +83,7 @@ func (p *Place) readComplete(ctx context.Context, clusterID string, at int64) (*
 
 // completeTimes returns the times of the first limit complete restore points from since to until, inclusive, in Unix
 // milliseconds.
-func (p *Place) completeTimes(ctx context.Context, clusterID string, since, until int64, limit int) (times []int64, err error) {
+func (p *Location) completeTimes(ctx context.Context, clusterID string, since, until int64, limit int) (times []int64, err error) {
 	err = p.scanComplete(ctx, clusterID, since, until, func(at int64) bool {
 		times = append(times, at)
 		return len(times) < limit
@@ -92,12 +92,12 @@ func (p *Place) completeTimes(ctx context.Context, clusterID string, since, unti
 }
 
 // scanComplete visits the times of the complete restore points from since to until, inclusive, until visit returns false.
-func (p *Place) scanComplete(ctx context.Context, clusterID string, since, until int64, visit func(at int64) bool) error {
-	until = min(until, maxMarkTime)
+func (p *Location) scanComplete(ctx context.Context, clusterID string, since, until int64, visit func(at int64) bool) error {
+	until = min(until, maxRestorePointTime)
 	first, last := completeName(clusterID, time.UnixMilli(max(since, 0))), completeName(clusterID, time.UnixMilli(max(until, since, 0)))
 	// The common prefix keeps the store from sending a full page of later restore points.
 	return p.bucket.scan(ctx, commonPrefix(first, last), first, func(o Object) bool {
-		at, err := time.Parse(clockLayout+markSuffix, path.Base(o.Name))
+		at, err := time.Parse(clockLayout+restorePointSuffix, path.Base(o.Name))
 		if err != nil {
 			return true
 		}
@@ -107,18 +107,18 @@ func (p *Place) scanComplete(ctx context.Context, clusterID string, since, until
 
 // PruneComplete deletes complete restore points that are more than a day old: all that precede before, and all but the
 // last of each minute among the rest. A minute that the clock has shown twice counts as two. before may be zero.
-func (p *Place) PruneComplete(ctx context.Context, clusterID string, now, before time.Time) error {
+func (p *Location) PruneComplete(ctx context.Context, clusterID string, now, before time.Time) error {
 	return p.PruneCompleteSince(ctx, clusterID, time.Time{}, now, before)
 }
 
 // PruneCompleteSince is like PruneComplete, but skips the range that a successful run at lastRun has already thinned.
-func (p *Place) PruneCompleteSince(ctx context.Context, clusterID string, lastRun, now, before time.Time) error {
+func (p *Location) PruneCompleteSince(ctx context.Context, clusterID string, lastRun, now, before time.Time) error {
 	return p.pruneComplete(ctx, clusterID, lastRun, now, before.UnixMilli(), nil)
 }
 
 // pruneComplete implements PruneCompleteSince. Restore points in the kept ranges are only thinned, even if they precede before.
-func (p *Place) pruneComplete(ctx context.Context, clusterID string, lastRun, now time.Time, before int64, kept []dateRange) error {
-	young := now.Add(-thinMarksAfter).UnixMilli()
+func (p *Location) pruneComplete(ctx context.Context, clusterID string, lastRun, now time.Time, before int64, kept []dateRange) error {
+	young := now.Add(-thinRestorePointsAfter).UnixMilli()
 	expiry := min(max(before, 0), young)
 	early, err := p.completeTimes(ctx, clusterID, 0, expiry-1, math.MaxInt)
 	if err != nil {
@@ -132,7 +132,7 @@ func (p *Place) pruneComplete(ctx context.Context, clusterID string, lastRun, no
 			expired = append(expired, at)
 		}
 	}
-	old, err := p.completeTimes(ctx, clusterID, max(expiry, lastRun.Add(-thinMarksAfter).Truncate(time.Minute).UnixMilli()), young-1, math.MaxInt)
+	old, err := p.completeTimes(ctx, clusterID, max(expiry, lastRun.Add(-thinRestorePointsAfter).Truncate(time.Minute).UnixMilli()), young-1, math.MaxInt)
 	if err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func (p *Place) pruneComplete(ctx context.Context, clusterID string, lastRun, no
 	for batch := range slices.Chunk(expired, deleteBatchSize) {
 		names := make([]string, len(batch))
 		for i, at := range batch {
-			names[i] = completeName(clusterID, time.UnixMilli(at)) + markSuffix
+			names[i] = completeName(clusterID, time.UnixMilli(at)) + restorePointSuffix
 		}
 		if err := p.bucket.remove(ctx, names...); err != nil {
 			return err
@@ -154,7 +154,7 @@ func (p *Place) pruneComplete(ctx context.Context, clusterID string, lastRun, no
 }
 
 // surplusPoints returns the times, out of a sorted list, of the complete restore points that are not the last of their minute and era.
-func (p *Place) surplusPoints(ctx context.Context, clusterID string, times []int64) (surplus []int64, err error) {
+func (p *Location) surplusPoints(ctx context.Context, clusterID string, times []int64) (surplus []int64, err error) {
 	if len(times) < 2 {
 		return nil, nil
 	}
@@ -166,7 +166,7 @@ func (p *Place) surplusPoints(ctx context.Context, clusterID string, times []int
 	repeated := slices.DeleteFunc(slices.Clone(times), func(at int64) bool {
 		return !slices.ContainsFunc(all, func(c correction) bool { return c.steady+c.newOffset <= at && at <= c.steady+c.oldOffset })
 	})
-	points := pointCache{place: p, cluster: clusterID}
+	points := pointCache{location: p, cluster: clusterID}
 	if err := points.readAll(ctx, repeated); err != nil {
 		return nil, err
 	}
@@ -201,9 +201,9 @@ var (
 // Tail reads a shard's archived log from a position that only advances. It remembers where its next listing starts, and
 // is not safe for concurrent use.
 type Tail struct {
-	Place   *Place
-	Cluster string
-	Shard   uint32
+	Location *Location
+	Cluster  string
+	Shard    uint32
 
 	listed   bool
 	listFrom uint64 // the index at which the next listing starts
@@ -222,19 +222,19 @@ func (t *Tail) Entries(ctx context.Context, after Position, clock int64, to Posi
 	}
 	s := ShardPlan{State: &Shard{ID: t.Shard, Index: after.Index, Term: after.Term, Clock: clock}, Log: r.log, Cut: Cut{Index: to.Index}}
 	s.trimLog()
-	p := &Plan{place: t.Place}
+	p := &Plan{location: t.Location}
 	return p.Entries(ctx, &s, after.Index), nil
 }
 
 // listChain returns the chain of the entries between two indexes, and advances the start of the next listing.
 func (t *Tail) listChain(ctx context.Context, after, to uint64, branches []Branch) (*chain, error) {
-	isLast := func(s *Stretch) bool { return s.Last >= to }
-	var log []Stretch
+	isLast := func(s *LogChunk) bool { return s.Last >= to }
+	var log []LogChunk
 	var err error
 	if t.listed {
-		log, err = t.Place.logRange(ctx, t.Cluster, t.Shard, t.listFrom, isLast)
+		log, err = t.Location.logRange(ctx, t.Cluster, t.Shard, t.listFrom, isLast)
 	} else {
-		log, err = t.Place.logAround(ctx, t.Cluster, t.Shard, after, isLast)
+		log, err = t.Location.logAround(ctx, t.Cluster, t.Shard, after, isLast)
 	}
 	if err != nil {
 		return nil, err

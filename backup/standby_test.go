@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/buckettest"
 )
 
 // TestTailFollowsGrowingLog reads a log in steps as chunks arrive, and checks the errors for a gap, an incomplete log and a diverged
@@ -29,16 +29,16 @@ func TestTailFollowsGrowingLog(t *testing.T) {
 		"too late":       {[]string{"5-9 2 2 0"}, []backup.Position{{Index: 9, Term: 2}}, backup.ErrLogHole.Error()},
 		"lost at source": {[]string{"1-5 0 2 0", "+5-9 2 3 10"}, []backup.Position{{Index: 5, Term: 2}, {Index: 9, Term: 3}}, "4 5 | " + backup.ErrLogBranch.Error()},
 	} {
-		place, err := backup.CreateWithoutBackoff(ctx, &buckettest.Memory{})
+		location, err := backup.CreateWithoutBackoff(ctx, &buckettest.Memory{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		tail := backup.Tail{Place: place, Cluster: strings.Repeat("c", 40), Shard: 1}
+		tail := backup.Tail{Location: location, Cluster: strings.Repeat("c", 40), Shard: 1}
 		at, got := backup.Position{Index: 3, Term: 2}, ""
 		for round, to := range c.to {
 			for _, chunk := range c.log {
 				if later := strings.HasPrefix(chunk, "+"); later == (round == 1) {
-					storeLogChunks(t, place, strings.TrimPrefix(chunk, "+"))
+					storeLogChunks(t, location, strings.TrimPrefix(chunk, "+"))
 				}
 			}
 			entries, err := tail.Entries(ctx, at, 0, to)
@@ -71,11 +71,11 @@ func TestStandbyRestorePointsAreFoundAndThinned(t *testing.T) {
 	begun := p.now
 	for i := range 8 { // every 20 seconds
 		at := begun.Add(time.Duration(i) * 20 * time.Second)
-		p.must(p.place.PutComplete(ctx, p.cluster(), backup.Mark{Time: at.UnixMilli(), Shards: map[uint32]backup.Position{1: {Index: uint64(i + 1), Term: 1}}}))
+		p.must(p.location.PutComplete(ctx, p.cluster(), backup.RestorePoint{Time: at.UnixMilli(), Shards: map[uint32]backup.Position{1: {Index: uint64(i + 1), Term: 1}}}))
 	}
 	find := func(second int) (index uint64) {
 		t.Helper()
-		m, err := p.place.Complete(ctx, p.cluster(), time.Time{}, begun.Add(time.Duration(second)*time.Second))
+		m, err := p.location.Complete(ctx, p.cluster(), time.Time{}, begun.Add(time.Duration(second)*time.Second))
 		p.must(err)
 		if m == nil {
 			return 0
@@ -89,7 +89,7 @@ func TestStandbyRestorePointsAreFoundAndThinned(t *testing.T) {
 	}
 	prune := func(later, keep time.Duration) {
 		t.Helper()
-		_, err := p.place.Prune(ctx, backup.PruneOptions{Cluster: p.cluster(), Now: begun.Add(later), Keep: keep})
+		_, err := p.location.Prune(ctx, backup.PruneOptions{Cluster: p.cluster(), Now: begun.Add(later), Keep: keep})
 		p.must(err)
 	}
 	prune(day, 7*day)
@@ -119,23 +119,23 @@ func TestPruneKeepsTheUsersOfEveryLog(t *testing.T) {
 	unneeded := deleteUser()
 	c.now += day.Milliseconds()
 	c.takeBackup()
-	beforeMark := deleteUser()
-	c.storeMark()
+	beforeRestorePoint := deleteUser()
+	c.storeRestorePoint()
 	c.now += day.Milliseconds()
 	c.takeBackup()
 	last := deleteUser()
 
 	for _, later := range []time.Duration{10 * day, 12 * day} { // the first run only expires a backup
-		_, err := c.place.Prune(ctx, backup.PruneOptions{Cluster: c.document.ClusterID, Now: last.Add(later), Keep: day})
+		_, err := c.location.Prune(ctx, backup.PruneOptions{Cluster: c.md.ClusterID, Now: last.Add(later), Keep: day})
 		c.must(err)
 	}
-	for at, want := range map[time.Time]bool{unneeded: false, beforeMark: true, last: true} {
-		m, err := c.place.Complete(ctx, c.document.ClusterID, at, at)
+	for at, want := range map[time.Time]bool{unneeded: false, beforeRestorePoint: true, last: true} {
+		m, err := c.location.Complete(ctx, c.md.ClusterID, at, at)
 		if err != nil || (m != nil) != want {
 			t.Errorf("the restore point at %v is %v, %v; want it kept: %t", at, m, err, want)
 		}
 	}
-	h, err := c.place.History(ctx, "", "")
+	h, err := c.location.History(ctx, "", "")
 	c.must(err)
 	plan, err := h.Plan(ctx, backup.Target{})
 	c.must(err)

@@ -20,8 +20,8 @@ import (
 
 // Source is the cluster being backed up. cluster.AdminClient implements it.
 type Source interface {
-	// Document returns the cluster metadata, including all changes committed before the call.
-	Document(ctx context.Context) (cluster.Document, error)
+	// Metadata returns the cluster metadata, including all changes committed before the call.
+	Metadata(ctx context.Context) (cluster.Document, error)
 	// Snapshot returns a shard's snapshot stream, including all writes acknowledged before the call.
 	Snapshot(ctx context.Context, shard uint32) (io.ReadCloser, error)
 	// Cut creates a restore point across all shards.
@@ -105,16 +105,16 @@ func Take(ctx context.Context, from Source, to Bucket, o Options) (_ *Manifest, 
 	if err != nil {
 		return nil, err
 	}
-	place, err := create(ctx, to, o.EncryptTo, o.Pause)
+	location, err := create(ctx, to, o.EncryptTo, o.Pause)
 	if err != nil {
 		return nil, err
 	}
-	lock, err := place.keys.makeLock()
+	lock, err := location.keys.makeLock()
 	if err != nil {
 		return nil, err
 	}
-	t := &backupJob{source: from, place: place, opts: o, manifest: &Manifest{
-		Format: Format, Release: o.Release, Architecture: o.Architecture, Begun: begun.UnixMilli(), Document: d, Lock: lock,
+	t := &backupJob{source: from, location: location, opts: o, manifest: &Manifest{
+		Format: Format, Release: o.Release, Architecture: o.Architecture, Begun: begun.UnixMilli(), Metadata: d, Lock: lock,
 		Name: o.Name,
 	}}
 	if o.Name == "" {
@@ -138,7 +138,7 @@ func NewName(now time.Time, random uint64) string {
 
 // fetchMetadata returns the cluster metadata, or ErrMoving if a slot migration is in progress.
 func fetchMetadata(ctx context.Context, from Source) (d cluster.Document, err error) {
-	if d, err = from.Document(ctx); err == nil && len(d.Migrations) > 0 {
+	if d, err = from.Metadata(ctx); err == nil && len(d.Migrations) > 0 {
 		err = ErrMoving
 	}
 	return d, err
@@ -163,7 +163,7 @@ func ownsItsSlots(o *keyspace.Ownership, d *cluster.Document, shard uint32) bool
 // backupJob is the state of one call of Take.
 type backupJob struct {
 	source     Source
-	place      *Place
+	location   *Location
 	opts       Options
 	manifest   *Manifest
 	shardsDone int
@@ -173,7 +173,7 @@ type backupJob struct {
 // slots moved and that all objects exist, and stores the manifest.
 func (t *backupJob) run(ctx context.Context) (err error) {
 	m := t.manifest
-	before := m.Document
+	before := m.Metadata
 	logs := &logFetcher{job: t}
 	if len(before.Shards) > 1 { // a single snapshot is already consistent
 		fetchCtx, abort := context.WithCancelCause(ctx)
@@ -220,17 +220,17 @@ func (t *backupJob) run(ctx context.Context) (err error) {
 		return ErrMoving
 	}
 	// The level of the cluster's entries only rises, so the one at the end covers the whole backup.
-	m.Document, m.FeatureLevel = d, cmp.Or(cluster.NewView(&d).Level, engine.FeatureLevel)
+	m.Metadata, m.FeatureLevel = d, cmp.Or(cluster.NewView(&d).Level, engine.FeatureLevel)
 	m.Ended = t.opts.Clock().UnixMilli()
-	m.Document.Definitions = nil // the snapshots have them, and a manifest is not encrypted
-	if err := t.place.keys.sealUsers(m); err != nil {
+	m.Metadata.Definitions = nil // the snapshots have them, and a manifest is not encrypted
+	if err := t.location.keys.sealUsers(m); err != nil {
 		return err
 	}
 	text, err := m.encode()
 	if err != nil {
 		return err
 	}
-	stored, err := t.place.bucket.listSizes(ctx, m.dir()+"/")
+	stored, err := t.location.bucket.listSizes(ctx, m.dir()+"/")
 	if err != nil {
 		return err
 	}
@@ -239,7 +239,7 @@ func (t *backupJob) run(ctx context.Context) (err error) {
 			return fmt.Errorf("%s was written with %d bytes, but is listed with %d", name, size, stored[name])
 		}
 	}
-	return t.place.bucket.put(ctx, m.dir()+"/"+manifestName, text)
+	return t.location.bucket.put(ctx, m.dir()+"/"+manifestName, text)
 }
 
 // awaitBirth waits until a new shard has been created. Before that it owns all slots, so its snapshot could not be restored
@@ -300,11 +300,11 @@ func (t *backupJob) backUpShard(ctx context.Context, s cluster.Shard) (*Shard, e
 
 // deleteParts deletes the parts stored so far for a shard whose stream broke off.
 func (t *backupJob) deleteParts(ctx context.Context, shard uint32) error {
-	stored, err := t.place.bucket.listSizes(ctx, shardDir(t.manifest.dir(), shard)+"/")
+	stored, err := t.location.bucket.listSizes(ctx, shardDir(t.manifest.dir(), shard)+"/")
 	if err != nil || len(stored) == 0 {
 		return err
 	}
-	return t.place.bucket.remove(ctx, slices.Sorted(maps.Keys(stored))...)
+	return t.location.bucket.remove(ctx, slices.Sorted(maps.Keys(stored))...)
 }
 
 // errorTrackingReader records read errors, to distinguish a broken connection from invalid content.
@@ -327,7 +327,7 @@ func (r *errorTrackingReader) Read(b []byte) (int, error) {
 // stream.
 func (t *backupJob) storeSnapshot(ctx context.Context, s cluster.Shard, stream io.ReadCloser) (*Shard, error) {
 	defer func() { _ = stream.Close() }() // the copier detects a truncated stream
-	parts := newPartWriter(ctx, t.place, t.manifest.dir(), s.ID, t.opts.PartSize)
+	parts := newPartWriter(ctx, t.location, t.manifest.dir(), s.ID, t.opts.PartSize)
 	defer func() { _ = parts.wait() }() // after a failure, the caller deletes the parts
 	r, err := snapshot.NewCopier(stream, parts)
 	if err != nil {
@@ -342,7 +342,7 @@ func (t *backupJob) storeSnapshot(ctx context.Context, s cluster.Shard, stream i
 	if h.Cluster != t.manifest.Cluster() || h.Shard != s.ID {
 		return nil, fmt.Errorf("the stream belongs to shard %d of cluster %s", h.Shard, h.Cluster)
 	}
-	if state.OnTheMove() || !ownsItsSlots(state.Ownership(), &t.manifest.Document, s.ID) {
+	if state.OnTheMove() || !ownsItsSlots(state.Ownership(), &t.manifest.Metadata, s.ID) {
 		return nil, ErrMoving
 	}
 	keys := h.Keys()
@@ -395,9 +395,9 @@ func (t *backupJob) cleanUp(ctx context.Context) error {
 	ctx = context.WithoutCancel(ctx)
 	listCtx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
-	b := &Backup{Cluster: t.manifest.Cluster(), Name: t.manifest.Name, place: t.place}
+	b := &Backup{Cluster: t.manifest.Cluster(), Name: t.manifest.Name, location: t.location}
 	var err error
-	if b.objects, err = t.place.bucket.listSizes(listCtx, t.manifest.dir()+"/"); err == nil {
+	if b.objects, err = t.location.bucket.listSizes(listCtx, t.manifest.dir()+"/"); err == nil {
 		removeCtx, cancel := context.WithTimeout(ctx, cleanupTimeout+time.Duration(len(b.objects))*cleanupPerObject)
 		defer cancel()
 		err = b.Remove(removeCtx)

@@ -39,7 +39,7 @@ func (h *History) findOrigin(ctx context.Context, shard uint32, c *shardClock) (
 	}
 	for _, e := range c.eras {
 		since := max(e.from, c.born) + e.shift - maxCorrectionDelay
-		times, err := h.place.completeTimes(ctx, h.Cluster, since, maxMarkTime, maxBirthPoints)
+		times, err := h.location.completeTimes(ctx, h.Cluster, since, maxRestorePointTime, maxBirthPoints)
 		if err != nil {
 			return 0, err
 		}
@@ -48,7 +48,7 @@ func (h *History) findOrigin(ctx context.Context, shard uint32, c *shardClock) (
 			if err != nil {
 				return 0, err
 			}
-			if origin, ok := h.timeline.originAt(h.markersOf(&point.Mark), shard, c); ok {
+			if origin, ok := h.timeline.originAt(h.markersOf(&point.RestorePoint), shard, c); ok {
 				return origin, nil
 			}
 		}
@@ -79,7 +79,7 @@ func (h *History) firstHandover(ctx context.Context, shard uint32) (map[uint32]m
 	isRelease := func(s slotStep) bool { return s.name == command.SlotsDisown && s.migration == taken.migration }
 	since, until := taken.before.clock-maxCorrectionDelay, taken.before.clock+maxCorrectionDelay
 	for _, older := range slices.Sorted(maps.Keys(h.timeline)) {
-		var near []Stretch
+		var near []LogChunk
 		for _, r := range h.chains[older].runs {
 			for i, chunk := range r.log {
 				if datesOfChunk(r.log, i, h.corrections[older]).overlaps(since, until) {
@@ -99,13 +99,13 @@ func (h *History) firstHandover(ctx context.Context, shard uint32) (map[uint32]m
 }
 
 // findStep returns the first step of a migration in some log chunks that matches.
-func (h *History) findStep(ctx context.Context, chunks []Stretch, matches func(slotStep) bool) (_ slotStep, found bool, err error) {
-	p := &Plan{place: h.place}
+func (h *History) findStep(ctx context.Context, chunks []LogChunk, matches func(slotStep) bool) (_ slotStep, found bool, err error) {
+	p := &Plan{location: h.location}
 	for _, chunk := range chunks {
 		if chunk.Pieces > 0 {
 			continue
 		}
-		steps, err := p.readSlotSteps(ctx, &ShardPlan{State: &Shard{}, Log: []Stretch{chunk}, Cut: Cut{Index: chunk.Last}}, chunk.First-1)
+		steps, err := p.readSlotSteps(ctx, &ShardPlan{State: &Shard{}, Log: []LogChunk{chunk}, Cut: Cut{Index: chunk.Last}}, chunk.First-1)
 		if err != nil {
 			return slotStep{}, false, err
 		}
@@ -123,7 +123,7 @@ type markerEntry struct {
 }
 
 // markersOf returns those markers of a restore point that are in the listed logs.
-func (h *History) markersOf(m *Mark) map[uint32]markerEntry {
+func (h *History) markersOf(m *RestorePoint) map[uint32]markerEntry {
 	markers := map[uint32]markerEntry{}
 	for shard, at := range m.Shards {
 		if r := h.chainOf(shard).runOf(at); r != nil && at.Index > r.first.Index {

@@ -19,7 +19,7 @@ import (
 
 // lastShard returns the highest shard ID that the cluster had assigned when the backup was taken.
 func (m *Manifest) lastShard() uint32 {
-	last := m.Document.LastShard
+	last := m.Metadata.LastShard
 	for _, s := range m.Shards {
 		last = max(last, s.ID)
 	}
@@ -51,10 +51,10 @@ func (m *Manifest) lastClock() (ms int64) {
 func (s *Shard) HasSnapshot() bool { return len(s.Parts) > 0 }
 
 // shardIDs returns the restore point's shards in ascending order.
-func (m *Mark) shardIDs() []uint32 { return slices.Sorted(maps.Keys(m.Shards)) }
+func (m *RestorePoint) shardIDs() []uint32 { return slices.Sorted(maps.Keys(m.Shards)) }
 
 // loggedShards returns the shards that have an archived log.
-func (p *Place) loggedShards(ctx context.Context, clusterID string) (shards []uint32, err error) {
+func (p *Location) loggedShards(ctx context.Context, clusterID string) (shards []uint32, err error) {
 	dirs, err := p.bucket.directories(ctx, path.Join(clusterID, logDir)+"/", "shard-")
 	for _, dir := range dirs {
 		if shard, ok := parseShardDir(dir); ok {
@@ -74,7 +74,7 @@ func parseShardDir(name string) (shard uint32, ok bool) {
 // addEmptyStates adds the state before the first entry to the states of each shard that was added after a backup. Its
 // clock is that of the last such backup, so a log that lacks its beginning has a hole from then on.
 func (h *History) addEmptyStates(ctx context.Context, states map[uint32][]Shard) error {
-	logged, err := h.place.loggedShards(ctx, h.Cluster)
+	logged, err := h.location.loggedShards(ctx, h.Cluster)
 	for _, shard := range logged {
 		for _, b := range slices.Backward(h.Backups) {
 			if b.isReadable() && shard > b.Manifest.lastShard() {
@@ -103,18 +103,18 @@ func (h *History) backupWithout(shard uint32) *Backup {
 
 // anchor is a state of the cluster in which each slot has one owner, and which a plan passes on the way to its target.
 type anchor struct {
-	Mark
+	RestorePoint
 	// isComplete is true for a complete restore point, and false for the backup's own state.
 	isComplete bool
 	// missed is the last restore point before the target that the listed logs do not reach, or nil.
-	missed *Mark
+	missed *RestorePoint
 }
 
 // backupAnchor returns the backup's restore point if the plan's cuts include it, and otherwise its snapshots.
 func (h *History) backupAnchor(p *Plan) anchor {
 	m := p.Backup.Manifest
-	a := anchor{Mark: *m.snapshots()}
-	endsEarlier := func(s ShardPlan) bool { return s.lastIndex() < s.State.Mark.Index }
+	a := anchor{RestorePoint: *m.snapshots()}
+	endsEarlier := func(s ShardPlan) bool { return s.lastIndex() < s.State.RestorePoint.Index }
 	if m.Marked != 0 && !slices.ContainsFunc(p.Shards, endsEarlier) && !h.abandons(m.markers()) {
 		a.Shards = m.markers()
 	}
@@ -125,7 +125,7 @@ func (h *History) backupAnchor(p *Plan) anchor {
 func (m *Manifest) markers() map[uint32]Position {
 	positions := map[uint32]Position{}
 	for _, s := range m.Shards {
-		positions[s.ID] = s.Mark
+		positions[s.ID] = s.RestorePoint
 	}
 	return positions
 }
@@ -143,15 +143,15 @@ func (h *History) findAnchor(ctx context.Context, p *Plan, until int64) (anchor,
 		if err != nil || point.predates(p.Backup.Manifest) {
 			return a, err
 		}
-		switch h.locate(p, &point.Mark) {
+		switch h.locate(p, &point.RestorePoint) {
 		case included:
-			a.Mark, a.isComplete = point.Mark, true
+			a.RestorePoint, a.isComplete = point.RestorePoint, true
 			return a, nil
 		case unreached:
 			if a.missed != nil {
 				skip *= 2
 			} else {
-				a.missed = &point.Mark
+				a.missed = &point.RestorePoint
 			}
 		}
 	}

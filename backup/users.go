@@ -13,13 +13,13 @@ import (
 	"github.com/larder-db/larder/cluster"
 )
 
-// markTrailer carries the ACL users, which are cluster metadata and so appear in no shard's log. Each restore
+// restorePointTrailer carries the ACL users, which are cluster metadata and so appear in no shard's log. Each restore
 // point has all users in a second JSON value after its own:
 //
 //	{"users": base64 of the gzip of (uvarint length, line) for each user; encrypted like the log}
 //
 // Readers that do not know the second value ignore it.
-type markTrailer struct {
+type restorePointTrailer struct {
 	Users []byte `json:"users"`
 	// Databases has the limits and policies of databases, which are cluster metadata too.
 	Databases []cluster.DatabaseConfig `json:"databases,omitempty"`
@@ -33,7 +33,7 @@ type markTrailer struct {
 const maxUserBytes = 4 << 20
 
 // PutCompleteWithUsers stores a complete restore point together with the cluster's users, each as a cluster.User.Line.
-func (p *Place) PutCompleteWithUsers(ctx context.Context, clusterID string, m Mark, users [][]byte) error {
+func (p *Location) PutCompleteWithUsers(ctx context.Context, clusterID string, m RestorePoint, users [][]byte) error {
 	if err := p.SetUsers(&m, users); err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func (p *Place) PutCompleteWithUsers(ctx context.Context, clusterID string, m Ma
 }
 
 // SetUsers compresses and encrypts the users that are stored with a restore point, each a cluster.User.Line.
-func (p *Place) SetUsers(m *Mark, users [][]byte) (err error) {
+func (p *Location) SetUsers(m *RestorePoint, users [][]byte) (err error) {
 	var raw []byte
 	for _, line := range users {
 		raw = append(binary.AppendUvarint(raw, uint64(len(line))), line...)
@@ -78,10 +78,10 @@ func (k *keyring) unpack(name string, object []byte, maxBytes int) (raw []byte, 
 }
 
 // HasUsers reports whether the restore point carries users. Those written by releases before 0.4.0 do not.
-func (m *Mark) HasUsers() bool { return len(m.users) > 0 }
+func (m *RestorePoint) HasUsers() bool { return len(m.users) > 0 }
 
 // UsersOf decrypts and decodes the users of a restore point for which HasUsers is true.
-func (p *Place) UsersOf(m *Mark) (users [][]byte, err error) {
+func (p *Location) UsersOf(m *RestorePoint) (users [][]byte, err error) {
 	name := "the users of the restore point at " + Moment(m.Time)
 	raw, err := p.keys.unpack(name, m.users, maxUserBytes)
 	if err != nil {
@@ -99,17 +99,17 @@ func (p *Place) UsersOf(m *Mark) (users [][]byte, err error) {
 
 // Users returns the users at the restored point in time. found is false if the backup's manifest has the newest known ones.
 func (p *Plan) Users(ctx context.Context) (users [][]byte, found bool, err error) {
-	m, err := p.markWithMetadata(ctx)
+	m, err := p.restorePointWithMetadata(ctx)
 	if m == nil {
 		return nil, false, err
 	}
-	users, err = p.place.UsersOf(m)
+	users, err = p.location.UsersOf(m)
 	return users, err == nil, err
 }
 
 // Databases is like Users, for the limits and policies of databases.
 func (p *Plan) Databases(ctx context.Context) (list []cluster.DatabaseConfig, found bool, err error) {
-	m, err := p.markWithMetadata(ctx)
+	m, err := p.restorePointWithMetadata(ctx)
 	if m == nil {
 		return nil, false, err
 	}
@@ -118,7 +118,7 @@ func (p *Plan) Databases(ctx context.Context) (list []cluster.DatabaseConfig, fo
 
 // SplitTransactions is like Users, for cluster.Document.SplitTransactions.
 func (p *Plan) SplitTransactions(ctx context.Context) (databases cluster.DatabaseSet, found bool, err error) {
-	m, err := p.markWithMetadata(ctx)
+	m, err := p.restorePointWithMetadata(ctx)
 	if m == nil {
 		return databases, false, err
 	}
@@ -127,25 +127,25 @@ func (p *Plan) SplitTransactions(ctx context.Context) (databases cluster.Databas
 
 // SplitAllTransactions is like Users, for cluster.Document.SplitAllTransactions.
 func (p *Plan) SplitAllTransactions(ctx context.Context) (databases cluster.DatabaseSet, found bool, err error) {
-	m, err := p.markWithMetadata(ctx)
+	m, err := p.restorePointWithMetadata(ctx)
 	if m != nil {
 		databases = m.SplitAllTransactions
 	}
 	return databases, m != nil, err
 }
 
-// markWithMetadata returns the restore point whose users the goal names, or nil if the backup's are to be used.
-func (p *Plan) markWithMetadata(ctx context.Context) (m *Mark, err error) {
+// restorePointWithMetadata returns the restore point whose users the goal names, or nil if the backup's are to be used.
+func (p *Plan) restorePointWithMetadata(ctx context.Context) (m *RestorePoint, err error) {
 	b := p.Backup.Manifest
 	switch {
 	case p.Goal.UsersMark != "":
-		m, err = p.place.readMark(ctx, markName(p.Backup.Cluster, p.Goal.UsersMark))
+		m, err = p.location.readRestorePoint(ctx, restorePointName(p.Backup.Cluster, p.Goal.UsersMark))
 	case p.Goal.UsersAt != 0:
-		m, err = p.place.readComplete(ctx, p.Backup.Cluster, min(p.Goal.UsersAt, maxMarkTime))
+		m, err = p.location.readComplete(ctx, p.Backup.Cluster, min(p.Goal.UsersAt, maxRestorePointTime))
 	}
 	if errors.Is(err, ErrNotFound) { // it was pruned since, or a release before 0.10.0 has stored the target's time in the goal
 		since := min(b.Ended, p.Goal.UsersAt-dateTolerance.Milliseconds())
-		m, err = p.place.Complete(ctx, p.Backup.Cluster, time.UnixMilli(since), time.UnixMilli(p.Goal.UsersAt))
+		m, err = p.location.Complete(ctx, p.Backup.Cluster, time.UnixMilli(since), time.UnixMilli(p.Goal.UsersAt))
 	}
 	if err != nil || m == nil || !m.HasUsers() || !m.follows(b) {
 		return nil, err
@@ -158,13 +158,15 @@ func (p *Plan) markWithMetadata(ctx context.Context) (m *Mark, err error) {
 }
 
 // SetDatabases sets the limits and policies of databases that PutCompleteWithUsers stores with the restore point.
-func (m *Mark) SetDatabases(list []cluster.DatabaseConfig) { m.databases = list }
+func (m *RestorePoint) SetDatabases(list []cluster.DatabaseConfig) { m.databases = list }
 
 // Databases returns the limits and policies of databases at a complete restore point.
-func (m *Mark) Databases() []cluster.DatabaseConfig { return m.databases }
+func (m *RestorePoint) Databases() []cluster.DatabaseConfig { return m.databases }
 
 // SetSplitTransactions is like SetDatabases, for cluster.Document.SplitTransactions.
-func (m *Mark) SetSplitTransactions(databases cluster.DatabaseSet) { m.splitTransactions = databases }
+func (m *RestorePoint) SetSplitTransactions(databases cluster.DatabaseSet) {
+	m.splitTransactions = databases
+}
 
 // SplitTransactions returns cluster.Document.SplitTransactions at a complete restore point.
-func (m *Mark) SplitTransactions() cluster.DatabaseSet { return m.splitTransactions }
+func (m *RestorePoint) SplitTransactions() cluster.DatabaseSet { return m.splitTransactions }

@@ -50,7 +50,7 @@ func claimName(clusterID, nodeID string, sequence uint64) string {
 }
 
 // CheckClaim returns ErrOtherWriter if a claim is stored that supersedes own or differs from it. A node that has made no claim passes the zero Claim.
-func (p *Place) CheckClaim(ctx context.Context, clusterID, nodeID string, own Claim) error {
+func (p *Location) CheckClaim(ctx context.Context, clusterID, nodeID string, own Claim) error {
 	ownName, newest := claimName(clusterID, nodeID, own.Sequence), ""
 	err := p.bucket.scan(ctx, claimDir(clusterID, nodeID), claimName(clusterID, nodeID, max(own.Sequence, 1)-1), func(o Object) bool {
 		newest = o.Name
@@ -73,7 +73,7 @@ func (p *Place) CheckClaim(ctx context.Context, clusterID, nodeID string, own Cl
 
 // PutClaim stores a claim and deletes its predecessor. It returns ErrOtherWriter if a copy stored that sequence number
 // first.
-func (p *Place) PutClaim(ctx context.Context, clusterID, nodeID string, c Claim) error {
+func (p *Location) PutClaim(ctx context.Context, clusterID, nodeID string, c Claim) error {
 	err := p.bucket.put(ctx, claimName(clusterID, nodeID, c.Sequence), []byte(c.Token))
 	if errors.Is(err, ErrExists) {
 		return fmt.Errorf("%s: %w", p.bucket.Describe(), ErrOtherWriter)
@@ -91,15 +91,15 @@ var ErrMixedLog = errors.New("two copies of a data directory have stored their l
 // Chunks that are encrypted for an unknown key are skipped.
 func (h *History) CheckOverlaps(ctx context.Context) error {
 	for _, pair := range h.overlaps {
-		first, err := h.place.ReadLog(ctx, &pair[0])
+		first, err := h.location.ReadLog(ctx, &pair[0])
 		var second []Entry
 		if err == nil {
-			second, err = h.place.ReadLog(ctx, &pair[1])
+			second, err = h.location.ReadLog(ctx, &pair[1])
 		}
 		if err == nil {
 			err = compareOverlap(&pair[0], first, second)
 		}
-		if err != nil && !errors.Is(err, ErrLocked) && !h.place.lacksAny(ctx, pair[0].Name(), pair[1].Name()) {
+		if err != nil && !errors.Is(err, ErrLocked) && !h.location.lacksAny(ctx, pair[0].Name(), pair[1].Name()) {
 			return err
 		}
 	}
@@ -107,20 +107,20 @@ func (h *History) CheckOverlaps(ctx context.Context) error {
 }
 
 // lacksAny reports whether one of some objects is certainly absent, as when it has been pruned since it was listed.
-func (p *Place) lacksAny(ctx context.Context, names ...string) bool {
+func (p *Location) lacksAny(ctx context.Context, names ...string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return p.bucket.confirmAbsence(ctx, name) == nil })
 }
 
 // overlapsOf returns the pairs of chunks that have entries of the same index and term. log is in the order of first entries.
-func overlapsOf(log []Stretch) (pairs [][2]Stretch) {
-	furthest := map[uint64]Stretch{} // by term
+func overlapsOf(log []LogChunk) (pairs [][2]LogChunk) {
+	furthest := map[uint64]LogChunk{} // by term
 	for _, s := range log {
 		if s.Pieces > 0 {
 			continue
 		}
 		before := furthest[s.Term]
 		if before.Last >= s.First {
-			pairs = append(pairs, [2]Stretch{before, s})
+			pairs = append(pairs, [2]LogChunk{before, s})
 		}
 		if s.Last > before.Last {
 			furthest[s.Term] = s
@@ -130,7 +130,7 @@ func overlapsOf(log []Stretch) (pairs [][2]Stretch) {
 }
 
 // compareOverlap returns ErrMixedLog if the entries of chunk s differ from later entries with the same index and term.
-func compareOverlap(s *Stretch, entries, later []Entry) error {
+func compareOverlap(s *LogChunk, entries, later []Entry) error {
 	for _, e := range later {
 		if e.Index < s.First || e.Index > s.Last || e.Term != s.Term {
 			continue

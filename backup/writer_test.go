@@ -11,9 +11,9 @@ import (
 // gets ErrOtherWriter.
 func TestClaimDetectsSecondWriter(t *testing.T) {
 	ctx, p := t.Context(), newArchiveFixture(t)
-	p.must(p.place.CheckClaim(ctx, p.cluster(), "node", backup.Claim{}))
-	p.must(p.place.PutClaim(ctx, p.cluster(), "node", backup.Claim{Sequence: 1, Token: "a"}))
-	p.must(p.place.PutClaim(ctx, p.cluster(), "node", backup.Claim{Sequence: 2, Token: "b"}))
+	p.must(p.location.CheckClaim(ctx, p.cluster(), "node", backup.Claim{}))
+	p.must(p.location.PutClaim(ctx, p.cluster(), "node", backup.Claim{Sequence: 1, Token: "a"}))
+	p.must(p.location.PutClaim(ctx, p.cluster(), "node", backup.Claim{Sequence: 2, Token: "b"}))
 	for own, want := range map[backup.Claim]error{
 		{}:                        backup.ErrOtherWriter, // copied before the first claim
 		{Sequence: 1, Token: "a"}: backup.ErrOtherWriter,
@@ -21,14 +21,14 @@ func TestClaimDetectsSecondWriter(t *testing.T) {
 		{Sequence: 2, Token: "b"}: nil,
 		{Sequence: 3, Token: "c"}: nil, // saved, and not stored before a crash
 	} {
-		if err := p.place.CheckClaim(ctx, p.cluster(), "node", own); !errors.Is(err, want) {
+		if err := p.location.CheckClaim(ctx, p.cluster(), "node", own); !errors.Is(err, want) {
 			t.Errorf("%+v: %v, want %v", own, err, want)
 		}
 	}
-	if err := p.place.PutClaim(ctx, p.cluster(), "node", backup.Claim{Sequence: 2, Token: "x"}); !errors.Is(err, backup.ErrOtherWriter) {
+	if err := p.location.PutClaim(ctx, p.cluster(), "node", backup.Claim{Sequence: 2, Token: "x"}); !errors.Is(err, backup.ErrOtherWriter) {
 		t.Errorf("the slower of two claims: %v", err)
 	}
-	p.must(p.place.CheckClaim(ctx, p.cluster(), "other", backup.Claim{}))
+	p.must(p.location.CheckClaim(ctx, p.cluster(), "other", backup.Claim{}))
 }
 
 // TestMixedLogIsReported checks that verification and restore fail if overlapping chunks have different entries, which releases
@@ -40,12 +40,12 @@ func TestMixedLogIsReported(t *testing.T) {
 		p.takeBackup(1)
 		put := func(first uint64, data string) {
 			entries := []backup.Entry{{Index: first, Term: 1, Data: []byte(data)}, {Index: first + 1, Term: 1, Data: []byte(data)}}
-			_, err := p.place.PutLog(ctx, backup.Stretch{Cluster: p.cluster(), Shard: 1, Before: 1, Clock: p.now.UnixMilli()}, entries)
+			_, err := p.location.PutLog(ctx, backup.LogChunk{Cluster: p.cluster(), Shard: 1, Before: 1, Clock: p.now.UnixMilli()}, entries)
 			p.must(err)
 		}
 		put(2, "original")
 		put(3, data)
-		h, err := p.place.History(ctx, "", "")
+		h, err := p.location.History(ctx, "", "")
 		p.must(err)
 		if err := h.CheckOverlaps(ctx); !errors.Is(err, want) {
 			t.Errorf("check with entries of the %s: %v, want %v", data, err, want)

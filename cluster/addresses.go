@@ -77,10 +77,10 @@ func (m *Meta) findDeparted(ctx context.Context, n Node) (departed []NodeID) {
 		return nil
 	}
 	known := v.Node(n.ID)
-	for i := range v.Document.Nodes {
-		other := &v.Document.Nodes[i]
+	for i := range v.Metadata.Nodes {
+		other := &v.Metadata.Nodes[i]
 		takesAddress := n.Peer != known.Peer && n.Peer == other.Peer || n.Client != known.Client && n.Client == other.Client
-		isReplaced := other.State == NodeGone && v.Document.isSuperseded(other)
+		isReplaced := other.State == NodeGone && v.Metadata.isSuperseded(other)
 		if takesAddress && !isReplaced && !m.holdsAddresses(ctx, other) {
 			departed = append(departed, other.ID)
 		}

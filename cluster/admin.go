@@ -19,14 +19,14 @@ import (
 // AdminOptions holds the dependencies of the admin API.
 type AdminOptions struct {
 	Source
-	Drives   func() map[uint64]Drive // see ControlOptions
-	OneShard bool                    // see ControlOptions
-	Machine  string                  // see ControlOptions
-	Marks    Marks                   // nil if named restore points are not supported
-	Backups  Backups                 // may be nil
-	Standby  Standby                 // may be nil
-	Clocks   Clocks                  // may be nil
-	Scrubber Scrubber                // may be nil
+	Drives        func() map[uint64]Drive // see ControlOptions
+	OneShard      bool                    // see ControlOptions
+	Machine       string                  // see ControlOptions
+	RestorePoints RestorePoints           // nil if named restore points are not supported
+	Backups       Backups                 // may be nil
+	Standby       Standby                 // may be nil
+	Clocks        Clocks                  // may be nil
+	Scrubber      Scrubber                // may be nil
 	Access
 	Release string
 	// Directives may be nil; see ControlOptions.
@@ -106,7 +106,7 @@ func Admin(o AdminOptions) (http.Handler, error) {
 	a.registerAutoBalance()
 	a.registerPlacement()
 	a.registerSnapshots()
-	a.registerMarks()
+	a.registerRestorePoints()
 	a.registerBackups()
 	a.registerEvents()
 	a.registerStandby()
@@ -147,7 +147,7 @@ func (a admin) applyWithID(ctx context.Context, o Op) (*body[Accepted], error) {
 	if err != nil {
 		return nil, adminError(err)
 	}
-	return &body[Accepted]{Accepted{v.Document.Version, id}}, nil
+	return &body[Accepted]{Accepted{v.Metadata.Version, id}}, nil
 }
 
 // adminError wraps an error with the matching HTTP status.
@@ -177,7 +177,7 @@ func (a admin) waitView(ctx context.Context) (*View, error) {
 	defer cancel()
 	v, err := a.Meta.Wait(ctx, func(*View) bool { return true })
 	if err != nil {
-		return nil, adminError(ErrNoDocument)
+		return nil, adminError(ErrNoMetadata)
 	}
 	return v, nil
 }
@@ -188,7 +188,7 @@ func (a admin) resolveNode(ctx context.Context, text string) (NodeID, error) {
 	if err != nil {
 		return "", err
 	}
-	id, err := v.Document.FindNode(text)
+	id, err := v.Metadata.FindNode(text)
 	if err != nil {
 		return "", huma.NewError(http.StatusNotFound, err.Error())
 	}
@@ -211,11 +211,11 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 	}
 	var sizes *sizeTable
 	var measuring sync.WaitGroup
-	measuring.Go(func() { sizes = a.collectSizes(ctx, v.Document, v.Document.statusRequest()) })
+	measuring.Go(func() { sizes = a.collectSizes(ctx, v.Metadata, v.Metadata.statusRequest()) })
 	var upgrade *UpgradeReport
 	measuring.Go(func() { upgrade = a.Meta.surveyUpgrade(ctx, v, a.UpgradeWindow()) })
 	var refusals []RefusedRequests
-	measuring.Go(func() { refusals = a.collectRefusals(ctx, v.Document) })
+	measuring.Go(func() { refusals = a.collectRefusals(ctx, v.Metadata) })
 	r := Survey(ctx, v, a.Self, local, a.Client, surveyTimeout)
 	measuring.Wait()
 	r.Refusals, r.Upgrade = refusals, upgrade
@@ -229,10 +229,10 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 			r.Logs[i].Needs = r.Backups.Gaps.Needs[r.Logs[i].Shard]
 		}
 	}
-	r.addSizes(v.Document, sizes, a.planner(), a.Clock())
-	r.addBalance(v.Document, sizes)
+	r.addSizes(v.Metadata, sizes, a.planner(), a.Clock())
+	r.addBalance(v.Metadata, sizes)
 	if r.Settled && a.Sizes != nil {
-		r.Settled = !r.awaitsPlanner(v.Document, sizes, *a.planner())
+		r.Settled = !r.awaitsPlanner(v.Metadata, sizes, *a.planner())
 	}
 	r.addVerdict()
 	return &r, nil

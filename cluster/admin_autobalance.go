@@ -30,7 +30,7 @@ func (a admin) registerAutoBalance() {
 			if err != nil {
 				return nil, err
 			}
-			return &body[BalancePlan]{a.planBalance(ctx, v.Document)}, nil
+			return &body[BalancePlan]{a.planBalance(ctx, v.Metadata)}, nil
 		})
 	register(a, http.MethodPost, "/v1/auto-balance", "set-auto-balance", "Turn automatic balancing on or off, or balance once", a.setAutoBalance)
 	register(a, http.MethodGet, pathBusySlots, "list-busy-slots", "List the busiest slots, each with an example of its hash tags",
@@ -51,13 +51,13 @@ func (a admin) setAutoBalance(ctx context.Context, in *body[AutoBalanceRequest])
 		return nil, adminError(err)
 	}
 	op := &SetAutoBalance{Mode: in.Body.Mode, Databases: in.Body.Databases}
-	next, err := op.Apply(*v.Document)
+	next, err := op.Apply(*v.Metadata)
 	if err != nil {
 		return nil, adminError(err)
 	}
 	plan := BalancePlan{Steps: []BalanceStep{}}
 	if op.Mode != balanceOff {
-		d := *v.Document
+		d := *v.Metadata
 		if consent := next.movesDatabases(); consent != d.movesDatabases() {
 			d = d.withAutoBalance(func(b *AutoBalance) { b.Databases, b.DatabasesOnce = consent, false })
 		}

@@ -53,7 +53,7 @@ func (a admin) drainNodes(ctx context.Context, in *body[DrainRequest]) (*body[Dr
 	if err != nil {
 		return nil, adminError(err)
 	}
-	d, op := v.Document, &DrainNodes{}
+	d, op := v.Metadata, &DrainNodes{}
 	if op.Nodes, err = a.resolveLeaving(ctx, in.Body.Nodes); err != nil {
 		return nil, err
 	}

@@ -73,7 +73,7 @@ func (a admin) registerPlacement() {
 			if err != nil {
 				return nil, err
 			}
-			return &body[[]Placement]{v.Document.AllPlacements()}, nil
+			return &body[[]Placement]{v.Metadata.AllPlacements()}, nil
 		})
 	register(a, http.MethodPost, "/v1/placement/move", "move-databases", "Put databases on one shard, or check that; /v1/reshard has the progress",
 		func(ctx context.Context, in *body[MoveDatabasesRequest]) (*body[PlacementPlan], error) {

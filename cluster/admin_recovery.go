@@ -39,10 +39,10 @@ func (a admin) recoverShards(ctx context.Context, q *RecoverRequest) (plan Recov
 	if a.Recoveries == nil {
 		return plan, errNoRecoveries
 	}
-	if err := q.check(v.Document); err != nil {
+	if err := q.check(v.Metadata); err != nil {
 		return plan, err
 	}
-	p := &recoveryPlanner{request: q, document: v.Document}
+	p := &recoveryPlanner{request: q, md: v.Metadata}
 	if err := a.examine(ctx, p); err != nil {
 		return plan, err
 	}
@@ -65,7 +65,7 @@ func (a admin) recoverShards(ctx context.Context, q *RecoverRequest) (plan Recov
 	if v, err = a.Meta.Do(ctx, op); err != nil {
 		return plan, err
 	}
-	plan.Version = v.Document.Version
+	plan.Version = v.Metadata.Version
 	return plan, nil
 }
 
@@ -76,14 +76,14 @@ func (a admin) examine(ctx context.Context, p *recoveryPlanner) (err error) {
 	}
 	nodes := p.report.Nodes
 	for _, n := range nodes {
-		if p.document.Node(n.ID) == nil {
+		if p.md.Node(n.ID) == nil {
 			return refuse("node %s has just joined: try again", n.Client)
 		}
 	}
 	candidates := p.candidates()
 	q := remainsRequest{Ping: p.report.missingNodes(candidates)}
 	for _, g := range candidates {
-		if p.document.Shard(g.Group) == nil {
+		if p.md.Shard(g.Group) == nil {
 			return refuse("shard %d has just been added: try again", g.Group)
 		}
 		q.Shards = append(q.Shards, g.Group)
@@ -128,11 +128,11 @@ func (a admin) findBackups(ctx context.Context, p *recoveryPlanner) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	p.archives = map[uint32]archiveResult{}
-	for _, s := range p.document.Shards {
+	for _, s := range p.md.Shards {
 		p.archives[s.ID] = archiveResult{err: errNotSearched}
 	}
 	for _, g := range p.candidates() {
-		if p.checkDead(&g) == nil && p.document.Source == "" {
+		if p.checkDead(&g) == nil && p.md.Source == "" {
 			state, err := a.Recoveries.FindBackup(ctx, g.Group)
 			p.archives[g.Group] = archiveResult{state, err}
 		}

@@ -54,7 +54,7 @@ func (a admin) runReshard(ctx context.Context, op Op, dryRun bool, check func(be
 	if err != nil {
 		return nil, adminError(err)
 	}
-	d, err := op.Apply(*v.Document)
+	d, err := op.Apply(*v.Metadata)
 	if err != nil {
 		return nil, adminError(err)
 	}
@@ -65,9 +65,9 @@ func (a admin) runReshard(ctx context.Context, op Op, dryRun bool, check func(be
 	if d.Reshard != nil {
 		q.Databases = d.Reshard.Databases
 	}
-	sizes := a.collectSizes(ctx, v.Document, q)
+	sizes := a.collectSizes(ctx, v.Metadata, q)
 	if check != nil {
-		if err := check(v.Document, &d, sizes); err != nil {
+		if err := check(v.Metadata, &d, sizes); err != nil {
 			return nil, err
 		}
 	}

@@ -23,7 +23,7 @@ func (a admin) measure(ctx context.Context, q SizesRequest) (*Document, *sizeTab
 	if err != nil {
 		return nil, nil, err
 	}
-	return v.Document, a.collectSizes(ctx, v.Document, q), nil
+	return v.Metadata, a.collectSizes(ctx, v.Metadata, q), nil
 }
 
 // planner returns a planner with this node's settings, for predictions.

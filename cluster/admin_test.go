@@ -14,7 +14,7 @@ import (
 
 // admin serves the node's admin API in memory, and returns a client for it.
 func (n *testNode) admin(token string) *AdminClient {
-	h, err := Admin(AdminOptions{Source: Source{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.openReplicas, Markable: n.markable}, Marks: &memoryMarks{}, Backups: n.backups(), Access: Access{Token: token}, Release: "1.0"})
+	h, err := Admin(AdminOptions{Source: Source{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.openReplicas, Markable: n.markable}, RestorePoints: &memoryRestorePoints{}, Backups: n.backups(), Access: Access{Token: token}, Release: "1.0"})
 	n.w.check(err)
 	l := newPipeListener()
 	s := &http.Server{Handler: h}
@@ -35,7 +35,7 @@ func TestAdminAPIManagesCluster(t *testing.T) { inSimulatedTime(t, testAdminAPIM
 
 func testAdminAPIManagesCluster(t *testing.T, w *testNetwork) {
 	nodes := w.startCluster(2, 4)
-	w.eventually("all nodes have joined", func() bool { return len(nodes[0].document().Nodes) == 4 })
+	w.eventually("all nodes have joined", func() bool { return len(nodes[0].currentMetadata().Nodes) == 4 })
 	c := nodes[1].admin("secret")
 	ctx := context.Background()
 	var r Report
@@ -59,9 +59,9 @@ func testAdminAPIManagesCluster(t *testing.T, w *testNetwork) {
 			t.Errorf("%s %s: wanted %q, got %v", method, path, want, err)
 		}
 	}
-	s := nodes[1].document().Shards[0]
+	s := nodes[1].currentMetadata().Shards[0]
 	to := missingFrom([]NodeID{id(1), id(2), id(3), id(4)}, s.Replicas)[0]
-	from := nodes[0].document().Node(s.Replicas[1]).Client
+	from := nodes[0].currentMetadata().Node(s.Replicas[1]).Client
 	var move Accepted
 	call(http.MethodPost, "/v1/moves", StartMove{s.ID, from, string(to)}, &move)
 	if move.ID == 0 {
@@ -115,7 +115,7 @@ func TestAdminRefusesShardingWithClusterDisabled(t *testing.T) {
 	w := newTestNetwork(t)
 	n := w.start(makeNode(1, ""))
 	n.bootstrap(1, 3)
-	w.eventually("the metadata is available", func() bool { return len(n.document().Shards) == 1 })
+	w.eventually("the metadata is available", func() bool { return len(n.currentMetadata().Shards) == 1 })
 	h, err := Admin(AdminOptions{Source: Source{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.openReplicas}, OneShard: true})
 	w.check(err)
 	s := httptest.NewServer(h)
@@ -126,7 +126,7 @@ func TestAdminRefusesShardingWithClusterDisabled(t *testing.T) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
-	if got := len(n.document().Shards); got != 1 {
+	if got := len(n.currentMetadata().Shards); got != 1 {
 		t.Errorf("got %d shards, want 1", got)
 	}
 }
@@ -198,7 +198,7 @@ func testAdminWaitsForMetadataAtStartup(t *testing.T, w *testNetwork) {
 	w.check(r.WaitReady(t.Context()))
 	n.startAgent(r)
 	a := admin{AdminOptions: AdminOptions{Source: Source{Meta: n.meta.Load()}}}
-	if _, err := a.waitView(t.Context()); err == nil || !strings.Contains(err.Error(), ErrNoDocument.Error()) {
+	if _, err := a.waitView(t.Context()); err == nil || !strings.Contains(err.Error(), ErrNoMetadata.Error()) {
 		t.Errorf("without metadata: %v", err)
 	}
 	bootstrapped := make(chan error, 1)
@@ -206,7 +206,7 @@ func testAdminWaitsForMetadataAtStartup(t *testing.T, w *testNetwork) {
 		time.Sleep(metadataTimeout / 2)
 		bootstrapped <- n.meta.Load().Found(t.Context(), d)
 	}()
-	if v, err := a.waitView(t.Context()); err != nil || v.Document.ClusterID != clusterID {
+	if v, err := a.waitView(t.Context()); err != nil || v.Metadata.ClusterID != clusterID {
 		t.Errorf("with metadata that arrives during the wait: %v", err)
 	}
 	w.check(<-bootstrapped)

@@ -12,9 +12,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/raftfsm/condition"
 )
 
 // AgentOptions holds the dependencies and settings of an Agent.
@@ -152,17 +152,17 @@ func (a *Agent) planLoop() {
 			a.unplaced.Store(0)
 			continue
 		}
-		for _, n := range v.Document.Nodes {
+		for _, n := range v.Metadata.Nodes {
 			a.startPing(&pings, n)
 		}
 		now := a.opts.Clock()
-		silence := a.lastSeen.silence(v.Document, a.opts.Self, now)
-		sizes := a.sizes.poll(a.ctx, v.Document)
+		silence := a.lastSeen.silence(v.Metadata, a.opts.Self, now)
+		sizes := a.sizes.poll(a.ctx, v.Metadata)
 		if sizes != nil {
-			a.unplaced.Store(int64(len(v.Document.unplacedReplicas(sizes, a.planner()))))
+			a.unplaced.Store(int64(len(v.Metadata.unplacedReplicas(sizes, a.planner()))))
 		}
 		_, err := a.opts.Meta.Update(a.ctx, func(d Document) (Document, error) {
-			return a.planner().plan(d, silence.withoutNewlyGone(v.Document, &d), sizes, now.UnixMilli()).withCombined(sizes), nil
+			return a.planner().plan(d, silence.withoutNewlyGone(v.Metadata, &d), sizes, now.UnixMilli()).withCombined(sizes), nil
 		})
 		a.logError("plan", err)
 	}
@@ -330,13 +330,13 @@ func (a *Agent) mayNeedWork(v *View, group uint32, r Replica) bool {
 		return true
 	}
 	s := v.Shard(group)
-	return s != nil && (v.Document.activeMove(group) != nil || s.Leader != a.opts.Self || s.Term < r.Stats().Term)
+	return s != nil && (v.Metadata.activeMove(group) != nil || s.Leader != a.opts.Self || s.Term < r.Stats().Term)
 }
 
 // groupView returns a group's desired and actual membership from local information. Ready is left unset.
 func (a *Agent) groupView(v *View, group uint32, r Replica) GroupView {
-	g := GroupView{Self: a.opts.Self, Paused: v.Document.ShardPaused(group), Members: map[NodeID]bool{}}
-	g.Voters, g.Learners = v.Document.Desired(group)
+	g := GroupView{Self: a.opts.Self, Paused: v.Metadata.ShardPaused(group), Members: map[NodeID]bool{}}
+	g.Voters, g.Learners = v.Metadata.Desired(group)
 	if at := slices.Index(g.Voters, a.opts.Self); at > 0 && a.keepsLeading(v, group) {
 		g.Voters[0], g.Voters[at] = g.Voters[at], g.Voters[0]
 	}
@@ -357,7 +357,7 @@ func (a *Agent) keepsLeading(v *View, group uint32) bool {
 	if a.opts.Balance == nil || a.opts.Balance() {
 		return false
 	}
-	self := v.Document.Node(a.opts.Self)
+	self := v.Metadata.Node(a.opts.Self)
 	return !v.Shard(group).Pinned && self != nil && self.State == NodeUp && !self.ReadsOnly
 }
 
@@ -530,7 +530,7 @@ func (a *Agent) reportGroupState(v *View, group uint32, r Replica) *View {
 	if g := a.groupView(v, group, r); !g.Settled() {
 		return v
 	}
-	for _, m := range v.Document.Moves {
+	for _, m := range v.Metadata.Moves {
 		if m.Shard != group {
 			continue
 		}

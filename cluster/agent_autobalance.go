@@ -46,7 +46,7 @@ func (a *Agent) balanceLoop() {
 		if driver == nil {
 			driver = &balanceDriver{Agent: a}
 		}
-		driver.tick(v.Document, a.opts.Clock())
+		driver.tick(v.Metadata, a.opts.Clock())
 	}
 }
 

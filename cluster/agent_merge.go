@@ -3,8 +3,8 @@ package cluster
 // mergeLoop merges the shards of Document.Merging while this node leads the meta group.
 func (a *Agent) mergeLoop() {
 	for v := range a.opts.Meta.Views(a.ctx, a.opts.Tick) {
-		if a.opts.Meta.Leads() && v.Document.mayMerge() {
-			a.stepMerge(v.Document)
+		if a.opts.Meta.Leads() && v.Metadata.mayMerge() {
+			a.stepMerge(v.Metadata)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 // reshardLoop executes the reshard while this node leads the meta group.
 func (a *Agent) reshardLoop() {
 	for v := range a.opts.Meta.Views(a.ctx, a.opts.Tick) {
-		d := v.Document
+		d := v.Metadata
 		switch {
 		case !a.opts.Meta.Leads():
 		case d.hasForbiddenMoves():

@@ -465,7 +465,7 @@ func TestSetAutoBalanceRefusals(t *testing.T) {
 
 // isSettled returns Report.Settled if every node answers, and every group has its desired members.
 func (c *balancedCluster) isSettled() bool {
-	s := &survey{document: &c.d, healths: make([]*Health, len(c.d.Nodes))}
+	s := &survey{md: &c.d, healths: make([]*Health, len(c.d.Nodes))}
 	groups := []uint32{MetaGroup}
 	for _, shard := range c.d.Shards {
 		groups = append(groups, shard.ID)

@@ -26,7 +26,7 @@ type Client struct {
 }
 
 // maxResponseBytes limits the size of a response.
-const maxResponseBytes = 2 * MaxDocument
+const maxResponseBytes = 2 * MaxMetadata
 
 // NewClient returns a client that connects with dial.
 func NewClient(dial Dial) *Client {
@@ -249,7 +249,7 @@ func (c *Client) Transfer(ctx context.Context, address string, group uint32, to 
 
 // Joined is the response to a join request. The metadata supplies the cluster's ID, hash seed and members.
 type Joined struct {
-	Document Document `json:"document"`
+	Metadata Document `json:"document"`
 }
 
 // Join asks the member at an address to admit the node self, and returns the metadata once it is admitted. clusterID is
@@ -259,8 +259,8 @@ func (c *Client) Join(ctx context.Context, address, clusterID string, self Node)
 	if err := c.call(ctx, http.MethodPost, address, pathJoin, true, Join{ClusterID: clusterID, Node: self}, &j); err != nil {
 		return Document{}, fmt.Errorf("join the cluster of %s: %w", address, err)
 	}
-	if err := j.Document.Validate(); err != nil {
+	if err := j.Metadata.Validate(); err != nil {
 		return Document{}, fmt.Errorf("join the cluster of %s: it returned invalid cluster metadata: %w", address, err)
 	}
-	return j.Document, nil
+	return j.Metadata, nil
 }

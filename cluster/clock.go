@@ -120,7 +120,7 @@ func (a admin) registerClocks() {
 			}
 			ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 			defer cancel()
-			nodes := v.Document.Nodes
+			nodes := v.Metadata.Nodes
 			results, errs := make([][]ShardClock, len(nodes)), make([]error, len(nodes))
 			var calls sync.WaitGroup
 			for i, n := range nodes {

@@ -28,39 +28,39 @@ func testClusterGrowsMovesAndHeals(t *testing.T, w *testNetwork) {
 
 	b := w.start(makeNode(2, ""))
 	b.join(a)
-	w.eventually("the second node is a learner", func() bool { return len(a.document().Shards[0].Replicas) == 2 && w.converged(a, b) })
+	w.eventually("the second node is a learner", func() bool { return len(a.currentMetadata().Shards[0].Replicas) == 2 && w.converged(a, b) })
 	c := w.start(makeNode(3, ""))
 	c.join(b) // through a follower
-	w.eventually("three voters", func() bool { return len(a.document().Voters) == 3 && w.converged(a, b, c) })
-	for _, s := range a.document().Shards {
+	w.eventually("three voters", func() bool { return len(a.currentMetadata().Voters) == 3 && w.converged(a, b, c) })
+	for _, s := range a.currentMetadata().Shards {
 		if len(s.Replicas) != 3 {
 			t.Fatalf("want three replicas: %+v", s)
 		}
 	}
 	w.eventually("the leaders are spread", func() bool {
-		for _, s := range c.document().Shards {
+		for _, s := range c.currentMetadata().Shards {
 			if s.Leader != s.Replicas[0] {
 				return false
 			}
 		}
-		return len(leaderCounts(*c.document())) == 3
+		return len(leaderCounts(*c.currentMetadata())) == 3
 	})
 
 	d := w.start(makeNode(4, ""))
 	d.join(a)
 	nodes := []*testNode{a, b, c, d}
-	w.eventually("the fourth node takes its share", func() bool { return len(a.document().Nodes) == 4 && w.converged(nodes...) })
+	w.eventually("the fourth node takes its share", func() bool { return len(a.currentMetadata().Nodes) == 4 && w.converged(nodes...) })
 
 	var shard Shard
 	var to NodeID
 	w.eventually("a move begins", func() bool { // refused while the planner's own moves are in progress
-		shard = b.document().Shards[1]
+		shard = b.currentMetadata().Shards[1]
 		to = id(1 + slices.IndexFunc(nodes, func(n *testNode) bool { return !slices.Contains(shard.Replicas, n.self.ID) }))
 		_, err := b.do(MoveReplica{Shard: shard.ID, From: shard.Replicas[0], To: to})
 		return err == nil
 	})
 	w.eventually("the replica of the leader moves", func() bool {
-		return slices.Contains(a.document().Shard(shard.ID).Replicas, to) && w.converged(nodes...)
+		return slices.Contains(a.currentMetadata().Shard(shard.ID).Replicas, to) && w.converged(nodes...)
 	})
 	if _, err := b.do(MoveReplica{Shard: shard.ID, From: shard.Replicas[0], To: to}); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "no replica") {
 		t.Errorf("the same move again: %v", err)
@@ -69,7 +69,7 @@ func testClusterGrowsMovesAndHeals(t *testing.T, w *testNetwork) {
 	if _, err := c.do(Drain{d.self.ID}); err != nil {
 		t.Fatal(err)
 	}
-	w.eventually("the drained node is empty", func() bool { return b.document().checkRemovable(d.self.ID) == nil && w.converged(nodes...) })
+	w.eventually("the drained node is empty", func() bool { return b.currentMetadata().checkRemovable(d.self.ID) == nil && w.converged(nodes...) })
 	if _, err := c.do(Undrain{d.self.ID}); err != nil {
 		t.Fatal(err)
 	}
@@ -85,11 +85,11 @@ func testClusterGrowsMovesAndHeals(t *testing.T, w *testNetwork) {
 	}
 	lost[0].isolate()
 	w.eventually("the lost node is replaced", func() bool {
-		doc := left[0].document()
-		if n := doc.Node(lost[0].self.ID); n.State != NodeGone {
+		md := left[0].currentMetadata()
+		if n := md.Node(lost[0].self.ID); n.State != NodeGone {
 			return false
 		}
-		return !slices.ContainsFunc(doc.Shards, func(s Shard) bool { return slices.Contains(s.Replicas, lost[0].self.ID) }) && w.converged(left...)
+		return !slices.ContainsFunc(md.Shards, func(s Shard) bool { return slices.Contains(s.Replicas, lost[0].self.ID) }) && w.converged(left...)
 	})
 }
 
@@ -103,7 +103,7 @@ func testConcurrentMetadataUpdatesAreSerialized(t *testing.T, w *testNetwork) {
 	a.bootstrap(1, 3)
 	b := w.start(makeNode(2, ""))
 	b.join(a)
-	w.eventually("the second node has the metadata", func() bool { return len(b.document().Nodes) == 2 && w.converged(a, b) })
+	w.eventually("the second node has the metadata", func() bool { return len(b.currentMetadata().Nodes) == 2 && w.converged(a, b) })
 	const each = 5
 	var all sync.WaitGroup
 	for _, n := range []*testNode{a, b, a, b} {
@@ -116,7 +116,7 @@ func testConcurrentMetadataUpdatesAreSerialized(t *testing.T, w *testNetwork) {
 		})
 	}
 	all.Wait()
-	if got := len(a.document().Shards); got != 1+4*each {
+	if got := len(a.currentMetadata().Shards); got != 1+4*each {
 		t.Errorf("got %d shards; an update was lost or repeated", got)
 	}
 }
@@ -129,7 +129,7 @@ func testInvalidJoinIsRefused(t *testing.T, w *testNetwork) {
 	a.bootstrap(1, 3)
 	b := w.start(makeNode(2, ""))
 	b.join(a)
-	w.eventually("the second node has the metadata", func() bool { return len(b.document().Nodes) == 2 })
+	w.eventually("the second node has the metadata", func() bool { return len(b.currentMetadata().Nodes) == 2 })
 	ctx := context.Background()
 	for want, self := range map[string]func(*Node){
 		"has the address":    func(n *Node) { n.Client = a.self.Client },
@@ -171,7 +171,7 @@ func TestControlAPITransfersLeadership(t *testing.T) {
 func testControlAPITransfersLeadership(t *testing.T, w *testNetwork) {
 	nodes := w.startCluster(1, 3)
 	w.eventually("three voters", func() bool {
-		d := nodes[0].document()
+		d := nodes[0].currentMetadata()
 		return len(d.Voters) == 3 && len(d.Shards[0].Replicas) == 3 && w.converged(nodes...)
 	})
 	ctx := context.Background()

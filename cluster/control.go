@@ -13,8 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/raftfsm/condition"
 )
 
 // Paths of the control API, which nodes use to manage the cluster. It runs HTTP over mutually authenticated
@@ -260,9 +260,9 @@ func Control(o ControlOptions) http.Handler {
 
 		"DELETE " + pathLogLeases + "{name}": c.handleEndLogLease,
 
-		"POST " + pathHold:    c.markStepHandler(pathHold),
-		"POST " + pathMark:    c.markStepHandler(pathMark),
-		"POST " + pathRelease: c.markStepHandler(pathRelease),
+		"POST " + pathHold:         c.restorePointStepHandler(pathHold),
+		"POST " + pathRestorePoint: c.restorePointStepHandler(pathRestorePoint),
+		"POST " + pathRelease:      c.restorePointStepHandler(pathRelease),
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			ctx, cancel := context.WithTimeout(r.Context(), requestTimeout+transferTime(min(r.ContentLength, MaxLogRequest)))
@@ -305,9 +305,9 @@ func respond(w http.ResponseWriter, out any, err error) {
 	_, _ = w.Write(text)
 }
 
-// readBody reads a request's body, up to MaxDocument bytes.
+// readBody reads a request's body, up to MaxMetadata bytes.
 func readBody(r *http.Request) ([]byte, error) {
-	b, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, MaxDocument))
+	b, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, MaxMetadata))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errInvalid, err)
 	}
@@ -345,7 +345,7 @@ func (c control) handlePing(r *http.Request) (any, error) {
 		p.Settings = c.Hear(settings)
 	}
 	if m := c.Meta(); m != nil && m.View() != nil {
-		d := m.View().Document
+		d := m.View().Metadata
 		p.ClusterID = d.ClusterID
 		p.HasDefaultUser = d.Users != nil && slices.ContainsFunc(d.Users.List, func(u User) bool {
 			return bytes.HasPrefix(u.Line, []byte("default "))
@@ -377,7 +377,7 @@ func (c control) handleStatus(*http.Request) (any, error) {
 func localStatus(self NodeID, m *Meta, replicas Replicas, drives func() map[uint64]Drive, backups Backups, standby Standby) NodeStatus {
 	s := NodeStatus{Node: self, Replicas: []ReplicaStatus{}}
 	if m != nil && m.View() != nil {
-		s.Version = m.View().Document.Version
+		s.Version = m.View().Metadata.Version
 	}
 	for group, r := range replicas() {
 		one := StatusOf(group, r)
@@ -433,7 +433,7 @@ func (c control) handleJoin(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if v := m.View(); v != nil { // this needs no leader
-		if err := v.Document.checkGeneration(j.Node); err != nil {
+		if err := v.Metadata.checkGeneration(j.Node); err != nil {
 			return nil, err
 		}
 	}
@@ -441,7 +441,7 @@ func (c control) handleJoin(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return Joined{*v.Document}, nil
+	return Joined{*v.Metadata}, nil
 }
 
 type transferRequest struct {

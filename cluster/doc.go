@@ -47,7 +47,7 @@
 //	fences.go                 the fences of recovered shards, and the replicas that have survived
 //	source.go, snapshots.go   reading shards for backups through any node
 //	logs.go, log_lease.go     reading and retaining their logs; sync_log.go syncs them
-//	marks.go                  restore points: consistent cuts through the logs of all shards
+//	restore_points.go                  restore points: consistent cuts through the logs of all shards
 //	clock.go, scrub.go        comparing the nodes' clocks and data
 //	hot.go, usage.go          a leader's hot keys; a node's limits and sizes
 //	events.go, traffic.go     recent events; the requests that a change of placement would affect

@@ -16,7 +16,7 @@ const Slots = 16384
 
 // Limits on the contents of a Document.
 const (
-	MaxDocument   = command.MaxMeta // bytes
+	MaxMetadata   = command.MaxMeta // bytes
 	MaxNodes      = 256
 	MaxShards     = 1024
 	MaxMoves      = 8192
@@ -91,8 +91,8 @@ type Document struct {
 	Users *Users `json:"users,omitempty"`
 	// Source is the ID of the cluster that this one follows as a standby, or "".
 	Source string `json:"source,omitempty"`
-	// Mark is the restore point of Source that the shards of a standby advance to. It is never modified in place.
-	Mark *StandbyMark `json:"mark,omitempty"`
+	// RestorePoint is the restore point of Source that the shards of a standby advance to. It is never modified in place.
+	RestorePoint *StandbyRestorePoint `json:"mark,omitempty"`
 	// Promoted is nil unless this cluster is a promoted standby. It is never modified in place.
 	Promoted *Promotion `json:"promoted,omitempty"`
 	// FinalizedOn is the CPU architecture on which the cluster ran until it reached feature level 9, or "" below that level.
@@ -228,10 +228,10 @@ func (d *Document) VotersIn(s *Shard) int {
 // totalReplicas returns the desired number of replicas per shard, including read replicas.
 func (d *Document) totalReplicas() int { return d.ReplicationFactor + d.ReadReplicas }
 
-// ErrDocument is wrapped by all errors about malformed or invalid encoded metadata.
-var ErrDocument = errors.New("malformed cluster metadata")
+// ErrMetadata is wrapped by all errors about malformed or invalid encoded metadata.
+var ErrMetadata = errors.New("malformed cluster metadata")
 
-// Encode returns the metadata as JSON. It fails if the result exceeds MaxDocument.
+// Encode returns the metadata as JSON. It fails if the result exceeds MaxMetadata.
 func (d *Document) Encode() ([]byte, error) {
 	b, err := json.Marshal(d)
 	if err != nil {
@@ -244,23 +244,23 @@ func (d *Document) Encode() ([]byte, error) {
 }
 
 func checkEncodedLength(length int) error {
-	if length > MaxDocument {
-		return fmt.Errorf("the cluster metadata would have %d bytes, more than %d", length, MaxDocument)
+	if length > MaxMetadata {
+		return fmt.Errorf("the cluster metadata would have %d bytes, more than %d", length, MaxMetadata)
 	}
 	return nil
 }
 
 // Decode strictly decodes and validates the metadata.
 func Decode(b []byte) (Document, error) {
-	if len(b) > MaxDocument {
-		return Document{}, fmt.Errorf("%w: %d bytes, more than %d", ErrDocument, len(b), MaxDocument)
+	if len(b) > MaxMetadata {
+		return Document{}, fmt.Errorf("%w: %d bytes, more than %d", ErrMetadata, len(b), MaxMetadata)
 	}
 	var d Document
 	if err := strictJSON(b, &d); err != nil {
-		return Document{}, fmt.Errorf("%w: %w", ErrDocument, err)
+		return Document{}, fmt.Errorf("%w: %w", ErrMetadata, err)
 	}
 	if err := d.Validate(); err != nil {
-		return Document{}, fmt.Errorf("%w: %w", ErrDocument, err)
+		return Document{}, fmt.Errorf("%w: %w", ErrMetadata, err)
 	}
 	return d, nil
 }
@@ -278,7 +278,7 @@ func strictJSON(b []byte, v any) error {
 	return nil
 }
 
-// Clone returns a copy that can be modified. Placements, Reshard, Databases, Users, Mark and Promoted remain shared.
+// Clone returns a copy that can be modified. Placements, Reshard, Databases, Users, RestorePoint and Promoted remain shared.
 func (d Document) Clone() Document {
 	d.Voters = slices.Clone(d.Voters)
 	d.Nodes = slices.Clone(d.Nodes)

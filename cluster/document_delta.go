@@ -145,7 +145,7 @@ func (before *decoded) decodeNext(text []byte) (decoded, error) {
 		after.users, rest, tailLength, ok = before.decodeUserList(rest)
 	}
 	var d Document
-	ok = ok && len(text) <= MaxDocument && strictJSON(slices.Concat(head, rest), &d) == nil && d.Nodes == nil && d.Shards == nil
+	ok = ok && len(text) <= MaxMetadata && strictJSON(slices.Concat(head, rest), &d) == nil && d.Nodes == nil && d.Shards == nil
 	if ok && after.users.elements != nil {
 		ok = d.Users != nil && d.Users.List != nil && len(d.Users.List) == 0
 	}
@@ -158,7 +158,7 @@ func (before *decoded) decodeNext(text []byte) (decoded, error) {
 		d.Users.List = after.users.elements
 	}
 	if err := d.validateAfter(before.users.elements); err != nil {
-		return decoded{}, fmt.Errorf("%w: %w", ErrDocument, err)
+		return decoded{}, fmt.Errorf("%w: %w", ErrMetadata, err)
 	}
 	after.Document = &d
 	tailAt := len(text) - tailLength

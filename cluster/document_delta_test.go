@@ -209,7 +209,7 @@ func FuzzNextVersion(f *testing.F) {
 	})
 }
 
-func BenchmarkLargeDocument(b *testing.B) {
+func BenchmarkLargeMetadata(b *testing.B) {
 	d := largeCluster(b, 200, 1000)
 	text := mustEncode(b, mustApply(b, d, SetLeader{500, d.Shards[499].Replicas[1], 2}))
 	known, err := new(decoded).decodeNext(mustEncode(b, d))

@@ -150,7 +150,7 @@ func (q remainsRequest) execute(ctx context.Context, m *Meta, recoveries Recover
 	var mu lock.Leaf
 	var pings sync.WaitGroup
 	predecessor := recoveries.Predecessor()
-	for _, n := range v.Document.Nodes {
+	for _, n := range v.Metadata.Nodes {
 		if !slices.Contains(q.Ping, n.ID) {
 			continue
 		}

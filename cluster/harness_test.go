@@ -335,7 +335,7 @@ func (n *testNode) serve(m *Meta) {
 	for {
 		changed := m.Changed()
 		if v := m.View(); v != nil {
-			for _, s := range v.Document.Shards {
+			for _, s := range v.Metadata.Shards {
 				n.openIfAssigned(m, s)
 			}
 		}
@@ -348,7 +348,7 @@ func (n *testNode) serve(m *Meta) {
 }
 
 func (n *testNode) openIfAssigned(m *Meta, s Shard) {
-	voters, learners := m.View().Document.Desired(s.ID)
+	voters, learners := m.View().Metadata.Desired(s.ID)
 	for _, id := range append(voters, learners...) {
 		if id != n.self.ID {
 			continue
@@ -431,17 +431,17 @@ func (w *testNetwork) eventually(what string, cond func() bool) {
 	}
 }
 
-// document returns the node's current copy of the cluster metadata.
-func (n *testNode) document() *Document {
+// currentMetadata returns the node's current copy of the cluster metadata.
+func (n *testNode) currentMetadata() *Document {
 	if m := n.meta.Load(); m != nil && m.View() != nil {
-		return m.View().Document
+		return m.View().Metadata
 	}
 	return &Document{}
 }
 
 // converged reports whether no move is in progress and every group's leader has the Raft configuration that the metadata specifies.
 func (w *testNetwork) converged(nodes ...*testNode) bool {
-	d := nodes[0].document()
+	d := nodes[0].currentMetadata()
 	if len(d.Moves) > 0 {
 		return false
 	}

@@ -55,7 +55,7 @@ const incarnationTimeout = 500 * time.Millisecond
 // The copy of a single node is a cluster of its own.
 func (m *Meta) checkIncarnation(ctx context.Context, n Node) error {
 	v := m.View()
-	if v == nil || len(v.Document.Nodes) == 1 || v.Node(n.ID) == nil || v.Address(n.ID) == n.Peer {
+	if v == nil || len(v.Metadata.Nodes) == 1 || v.Node(n.ID) == nil || v.Address(n.ID) == n.Peer {
 		return nil
 	}
 	ping := func(address string) (Pong, bool) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/larder-db/larder/internal/condition"
+	"github.com/larder-db/larder/raftfsm/condition"
 )
 
 // LinkReport is a node's report on its links to the other voters of its shards, and to its leaders.

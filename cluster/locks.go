@@ -2,6 +2,6 @@ package cluster
 
 import "github.com/larder-db/larder/internal/lock"
 
-type documentLock struct{} // Meta.mu
+type metadataLock struct{} // Meta.mu
 
-var _ = lock.Order(documentLock{})
+var _ = lock.Order(metadataLock{})

@@ -81,7 +81,7 @@ func (s *Source) EndLogLease(ctx context.Context, name string) {
 	ctx, cancel := context.WithTimeout(ctx, endLogLeaseTimeout)
 	defer cancel()
 	var calls sync.WaitGroup
-	for _, n := range v.Document.Nodes {
+	for _, n := range v.Metadata.Nodes {
 		if n.ID != s.Self {
 			calls.Go(func() {
 				_ = s.Client.call(ctx, http.MethodDelete, n.Peer, pathLogLeases+url.PathEscape(name), false, nil, &struct{}{})

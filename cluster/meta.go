@@ -26,8 +26,8 @@ import (
 var (
 	// ErrNoLeader means that no leader of the meta group could be reached in time.
 	ErrNoLeader = errors.New("the meta group currently has no leader")
-	// ErrNoDocument means that this node has not received the metadata yet.
-	ErrNoDocument = errors.New("this node has not received the cluster metadata yet")
+	// ErrNoMetadata means that this node has not received the metadata yet.
+	ErrNoMetadata = errors.New("this node has not received the cluster metadata yet")
 )
 
 // MetaPort is the part of the local meta group replica that Meta uses. raftfsm.Group implements it.
@@ -37,18 +37,18 @@ type MetaPort interface {
 	Leader() (raft.ServerAddress, raft.ServerID)
 }
 
-// DocumentStore is the part of the meta group's engine that Meta uses. engine.Engine implements it.
-type DocumentStore interface {
+// MetadataStore is the part of the meta group's engine that Meta uses. engine.Engine implements it.
+type MetadataStore interface {
 	AppliedIndex() uint64
 	Clock() int64
-	Detached(row *command.Command, db int, args [][]byte, now int64, seed uint64, w reply.Writer) (due bool, err error)
+	Detached(desc *command.Command, db int, args [][]byte, now int64, seed uint64, w reply.Writer) (due bool, err error)
 }
 
 // MetaOptions holds the arguments of OpenMeta.
 type MetaOptions struct {
 	Self   NodeID
 	Group  MetaPort
-	Engine DocumentStore
+	Engine MetadataStore
 	// Client calls other nodes.
 	Client *Client
 	// Addresses, if set, locates the leader, whose new address may not be committed yet.
@@ -90,7 +90,7 @@ type Meta struct {
 	loops     sync.WaitGroup
 
 	mu struct {
-		lock.Mutex[documentLock]
+		lock.Mutex[metadataLock]
 		applied uint64  // applied index at the last refresh
 		decoded decoded // the metadata of the current view
 		// closed and replaced when the view changes
@@ -191,22 +191,22 @@ func (m *Meta) refresh() error {
 }
 
 // readNewer decodes the stored metadata. The result has no Document if there is none, or if it is not newer than known.
-func readNewer(e DocumentStore, known *decoded) (decoded, error) {
+func readNewer(e MetadataStore, known *decoded) (decoded, error) {
 	w := metaDecoder{known: known}
-	row := command.Lookup([]byte("GET"))
-	args := [][]byte{[]byte(row.Name), []byte(command.MetaKey)}
-	if readInPlace(e, row, args, &w) {
+	desc := command.Lookup([]byte("GET"))
+	args := [][]byte{[]byte(desc.Name), []byte(command.MetaKey)}
+	if readInPlace(e, desc, args, &w) {
 		return w.next, w.err
 	}
 	w = metaDecoder{known: known}
-	if _, err := e.Detached(row, 0, args, e.Clock(), 0, &w); err != nil {
+	if _, err := e.Detached(desc, 0, args, e.Clock(), 0, &w); err != nil {
 		return decoded{}, fmt.Errorf("read the cluster metadata: %w", err)
 	}
 	return w.next, w.err
 }
 
 // readInPlace runs a read without the copy of its key that Detached makes. It returns false if that is not possible.
-func readInPlace(e DocumentStore, row *command.Command, args [][]byte, w reply.Writer) bool {
+func readInPlace(e MetadataStore, desc *command.Command, args [][]byte, w reply.Writer) bool {
 	source, ok := e.(*engine.Engine)
 	if !ok {
 		return false
@@ -214,18 +214,18 @@ func readInPlace(e DocumentStore, row *command.Command, args [][]byte, w reply.W
 	r := source.NewReader()
 	r.Begin(e.Clock(), 0)
 	defer r.End()
-	outcome, err := r.Do(row, 0, args, w)
+	outcome, err := r.Do(desc, 0, args, w)
 	return err == nil && outcome == engine.Answered
 }
 
 // Read reads the metadata from an engine that no Raft group is using.
-func Read(e DocumentStore) (Document, error) {
+func Read(e MetadataStore) (Document, error) {
 	stored, err := readNewer(e, &decoded{})
 	if err != nil {
 		return Document{}, err
 	}
 	if stored.Document == nil {
-		return Document{}, ErrNoDocument
+		return Document{}, ErrNoMetadata
 	}
 	return *stored.Document, nil
 }
@@ -242,11 +242,11 @@ func (d *metaDecoder) Bulk(stored []byte) {
 	version, text, ok := command.SplitMeta(stored)
 	switch {
 	case !ok:
-		d.err = fmt.Errorf("%w: it has no version", ErrDocument)
+		d.err = fmt.Errorf("%w: it has no version", ErrMetadata)
 	case d.known.Document == nil || version > d.known.Version:
 		d.next, d.err = d.known.decodeNext(text)
 		if d.err == nil && d.next.Version != version {
-			d.err = fmt.Errorf("%w: version %d is stored as version %d", ErrDocument, d.next.Version, version)
+			d.err = fmt.Errorf("%w: version %d is stored as version %d", ErrMetadata, d.next.Version, version)
 		}
 	}
 }
@@ -327,7 +327,7 @@ func (m *Meta) Begin(ctx context.Context, o Op) (v *View, id uint64, err error) 
 	for {
 		done, err := m.applyOnLeader(ctx, o)
 		if err == nil {
-			v, err = m.Wait(ctx, func(v *View) bool { return v.Document.Version >= done.Version })
+			v, err = m.Wait(ctx, func(v *View) bool { return v.Metadata.Version >= done.Version })
 			return v, done.LastID, err
 		}
 		if !errors.Is(err, raftfsm.ErrNotLeader) && !errors.Is(err, raftfsm.ErrBusy) && !errors.Is(err, ErrNoLeader) {
@@ -444,7 +444,7 @@ func (m *Meta) fillSuperseded(ctx context.Context, j Join) Join {
 	if v == nil || v.Node(j.Node.ID) != nil {
 		return j
 	}
-	for _, n := range v.Document.Nodes {
+	for _, n := range v.Metadata.Nodes {
 		if n.ID == j.Node.ID || n.State == NodeGone || n.Peer != j.Node.Peer {
 			continue
 		}

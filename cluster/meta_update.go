@@ -180,7 +180,7 @@ func (m *Meta) current() (decoded, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.decoded.Document == nil {
-		return decoded{}, ErrNoDocument
+		return decoded{}, ErrNoMetadata
 	}
 	return m.mu.decoded, nil
 }

@@ -43,7 +43,7 @@ func (w *testNetwork) metaLeader(nodes []*testNode) (leader *testNode) {
 				leader = n
 			}
 		}
-		return leader != nil && len(nodes[0].document().Voters) == 3 && len(nodes[0].document().Shards[0].Replicas) == 3 && w.converged(nodes...)
+		return leader != nil && len(nodes[0].currentMetadata().Voters) == 3 && len(nodes[0].currentMetadata().Shards[0].Replicas) == 3 && w.converged(nodes...)
 	})
 	return leader
 }
@@ -65,8 +65,8 @@ func TestQueuedUpdatesShareOneVersion(t *testing.T) {
 			t.Errorf("the two migrations have the results %+v and %+v", done[0], done[3])
 		}
 		w.eventually("all nodes have the same document", func() bool {
-			d := leader.document()
-			return len(d.Migrations) == 2 && reflect.DeepEqual(d, nodes[1].document()) && reflect.DeepEqual(d, nodes[2].document())
+			d := leader.currentMetadata()
+			return len(d.Migrations) == 2 && reflect.DeepEqual(d, nodes[1].currentMetadata()) && reflect.DeepEqual(d, nodes[2].currentMetadata())
 		})
 	})
 }
@@ -92,7 +92,7 @@ func TestLargeClusterThrottlesMetadataUpdates(t *testing.T) {
 	inSimulatedTime(t, func(t *testing.T, w *testNetwork) {
 		n := w.start(makeNode(1, ""))
 		n.bootstrap(2, 1)
-		w.eventually("the shards are bootstrapped", func() bool { return n.document().Version > 0 && n.document().Shards[1].Born })
+		w.eventually("the shards are bootstrapped", func() bool { return n.currentMetadata().Version > 0 && n.currentMetadata().Shards[1].Born })
 		n.agent.Close() // the agent would contact the other nodes, which do not exist
 		m := n.meta.Load()
 		_, err := m.Update(t.Context(), func(d Document) (Document, error) {
@@ -100,7 +100,7 @@ func TestLargeClusterThrottlesMetadataUpdates(t *testing.T) {
 			return d, nil
 		})
 		w.check(err)
-		id := n.document().NextID
+		id := n.currentMetadata().NextID
 		for _, c := range []struct {
 			op        Op
 			throttled bool

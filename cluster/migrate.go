@@ -26,8 +26,8 @@ import (
 //
 // The slots are frozen only from the time the last few changes are sent until the target owns them.
 
-// MigrationDocument is a migration's access to the cluster metadata. Meta implements it.
-type MigrationDocument interface {
+// MigrationMetadata is a migration's access to the cluster metadata. Meta implements it.
+type MigrationMetadata interface {
 	View() *View
 	// Do applies a change and returns a view that reflects it.
 	Do(ctx context.Context, o Op) (*View, error)
@@ -35,7 +35,7 @@ type MigrationDocument interface {
 
 // MigratorOptions holds the dependencies and settings of a Migrator.
 type MigratorOptions struct {
-	Document MigrationDocument
+	Metadata MigrationMetadata
 	// Source is the log of the source shard, which this node leads. Export and Seed come from its engine.
 	Source ShardLog
 	Export func(ranges []keyspace.SlotRange) *keyspace.SlotExport
@@ -53,7 +53,7 @@ type MigratorOptions struct {
 	Entry  int // bytes of records per entry, a few ms of apply time; default 512 KiB
 	Few    int // the slots are frozen once at most this many records remain; default 512
 	Little int // and they have at most this many bytes; default 512 KiB
-	// ReadAhead reads the next records while the previous ones are sent. Document and the target's log are then used concurrently.
+	// ReadAhead reads the next records while the previous ones are sent. Metadata and the target's log are then used concurrently.
 	ReadAhead bool
 	// Pace is called between bounded steps of work while no slot is frozen, and may sleep. It may be nil.
 	Pace   func()
@@ -111,20 +111,20 @@ var errNoView = errors.New("this node does not have the cluster metadata yet")
 // Run starts a new attempt of a migration, and drives it until it ends, is paused or fails. After a pause or a failure
 // it may be called again. Only the source's leader may call it, with a ctx that ends when its leadership does.
 func (g *Migrator) Run(ctx context.Context, id uint64) error {
-	v := g.opts.Document.View()
+	v := g.opts.Metadata.View()
 	if v == nil {
 		return errNoView
 	}
-	m := v.Document.Migration(id)
+	m := v.Metadata.Migration(id)
 	if m == nil {
 		return nil
 	}
 	attempt := m.Attempt + 1
-	v, err := g.opts.Document.Do(ctx, AttemptMigration{Migration: id, Attempt: m.Attempt})
+	v, err := g.opts.Metadata.Do(ctx, AttemptMigration{Migration: id, Attempt: m.Attempt})
 	if err != nil {
 		return fmt.Errorf("begin an attempt of migration %d: %w", id, err)
 	}
-	if m = v.Document.Migration(id); m == nil {
+	if m = v.Metadata.Migration(id); m == nil {
 		return nil
 	}
 	if m.Attempt != attempt {
@@ -191,7 +191,7 @@ func (r *migrationRun) copyAndCommit(ctx context.Context) error {
 	if err := r.awaitIndexes(ctx, x); err != nil {
 		return err
 	}
-	if _, err := r.migrator.opts.Document.Do(ctx, Look{}); err != nil { // do not freeze if the decision could not be committed
+	if _, err := r.migrator.opts.Metadata.Do(ctx, Look{}); err != nil { // do not freeze if the decision could not be committed
 		return fmt.Errorf("contact the meta group's leader: %w", err)
 	}
 	if err := r.catchUp(ctx, x); err != nil {
@@ -203,8 +203,8 @@ func (r *migrationRun) copyAndCommit(ctx context.Context) error {
 // checkStillWanted returns an error if the migration was paused, canceled or taken over by a later attempt, or would take
 // keys out of the backups against their setting.
 func (r *migrationRun) checkStillWanted() error {
-	v := r.migrator.opts.Document.View()
-	m := v.Document.Migration(r.m.ID)
+	v := r.migrator.opts.Metadata.View()
+	m := v.Metadata.Migration(r.m.ID)
 	switch {
 	case m == nil || m.Attempt > r.m.Attempt:
 		return keyspace.ErrStale
@@ -412,7 +412,7 @@ func (r *migrationRun) cleanUpSource(ctx context.Context) error {
 	if err := r.dropSlots(ctx, r.migrator.opts.Source); err != nil {
 		return err
 	}
-	_, err := r.migrator.opts.Document.Do(ctx, EndMigration{Migration: r.m.ID})
+	_, err := r.migrator.opts.Metadata.Do(ctx, EndMigration{Migration: r.m.ID})
 	return err
 }
 
@@ -427,17 +427,17 @@ func (r *migrationRun) rollBack(ctx context.Context) error {
 	if err := r.runStep(ctx, r.target, command.SlotsDisown); err != nil {
 		return err
 	}
-	_, err := r.migrator.opts.Document.Do(ctx, EndMigration{Migration: r.m.ID})
+	_, err := r.migrator.opts.Metadata.Do(ctx, EndMigration{Migration: r.m.ID})
 	return err
 }
 
 // applyOp applies an Op and reloads the migration from the result. It fails if a later attempt has taken over.
 func (r *migrationRun) applyOp(ctx context.Context, o Op) error {
-	v, err := r.migrator.opts.Document.Do(ctx, o)
+	v, err := r.migrator.opts.Metadata.Do(ctx, o)
 	if err != nil {
 		return err
 	}
-	m := v.Document.Migration(r.m.ID)
+	m := v.Metadata.Migration(r.m.ID)
 	if m == nil || m.Attempt != r.m.Attempt {
 		return keyspace.ErrStale
 	}

@@ -40,7 +40,7 @@ func (c *Client) ArchiveOnLeader(ctx context.Context, v *View, shard uint32) (p 
 	if s == nil || v.Level < archiveLevel {
 		return p, nil
 	}
-	leader := v.Document.Node(s.Leader)
+	leader := v.Metadata.Node(s.Leader)
 	if leader == nil {
 		return p, ErrNoLeader
 	}

@@ -60,11 +60,11 @@ func (g GroupLog) Propose(ctx context.Context, commands [][][]byte) ([]LogReply,
 	batch := &engine.Batch{Replies: replies}
 	batch.Grow(encodedBound(commands))
 	for _, args := range commands {
-		row, err := command.MigrationRow(args)
+		desc, err := command.MigrationDescriptor(args)
 		if err != nil {
 			return nil, err
 		}
-		batch.AddWrite(row, 0, args)
+		batch.AddWrite(desc, 0, args)
 	}
 	answered := make(chan error, 1)
 	g.Group.Propose(&raftfsm.Proposal{

@@ -202,10 +202,10 @@ func (s *fixtureShard) Propose(ctx context.Context, commands [][][]byte) (replie
 	return replies, err
 }
 
-// View implements MigrationDocument.
+// View implements MigrationMetadata.
 func (m *migrationFixture) View() *View { d := m.d; return NewView(&d) }
 
-// Do implements MigrationDocument.
+// Do implements MigrationMetadata.
 func (m *migrationFixture) Do(ctx context.Context, o Op) (v *View, err error) {
 	asked := m.handleRequest(ctx, false, func() {
 		var d Document
@@ -220,12 +220,12 @@ func (m *migrationFixture) Do(ctx context.Context, o Op) (v *View, err error) {
 // runMigrator runs one migrator until it finishes or fails.
 func (m *migrationFixture) runMigrator() error { return m.runMigratorWith(m) }
 
-func (m *migrationFixture) runMigratorWith(d MigrationDocument) error {
+func (m *migrationFixture) runMigratorWith(d MigrationMetadata) error {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	m.crash = cancel
 	g := NewMigrator(MigratorOptions{
-		Document: d, Source: m.shards[0], Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
+		Metadata: d, Source: m.shards[0], Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
 		Target: func(uint32) ShardLog { return m.shards[1] }, Part: 120, Entry: 400, Few: 4,
 	})
 	return g.Run(ctx, m.d.Migrations[0].ID)
@@ -347,7 +347,7 @@ func TestMigrationRetriesSealAfterLargeDeletion(t *testing.T) {
 	defer cancel(nil)
 	m.crash = cancel
 	g := NewMigrator(MigratorOptions{
-		Document: m, Source: source, Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
+		Metadata: m, Source: source, Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
 		Target: func(uint32) ShardLog { return target },
 	})
 	if err := g.Run(ctx, m.d.Migrations[0].ID); err != nil {
@@ -416,7 +416,7 @@ func TestRecoveryEndsMigrations(t *testing.T) {
 	}
 }
 
-// leaderlessMeta is a MigrationDocument that fails one operation, as if the meta group had lost its leader.
+// leaderlessMeta is a MigrationMetadata that fails one operation, as if the meta group had lost its leader.
 type leaderlessMeta struct {
 	*migrationFixture
 	failOp Op
@@ -477,7 +477,7 @@ func TestMigrationWaitsForABusyTarget(t *testing.T) {
 	id := m.d.Migrations[0].ID
 	target := &busyLog{fixtureShard: m.shards[1]}
 	g := NewMigrator(MigratorOptions{
-		Document: m, Source: m.shards[0], Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
+		Metadata: m, Source: m.shards[0], Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
 		Target: func(uint32) ShardLog { return target },
 	})
 	run := func(busy func(args [][]byte) bool) error {
@@ -580,7 +580,7 @@ func TestMigrationFreezesOnlyWithSmallBacklog(t *testing.T) {
 	defer cancel(nil)
 	m.crash = cancel
 	g := NewMigrator(MigratorOptions{
-		Document: m, Source: &freezeNotifier{source, target}, Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
+		Metadata: m, Source: &freezeNotifier{source, target}, Export: m.shards[0].e.SlotExport, Seed: m.shards[0].e.Keys().Seed,
 		Target: func(uint32) ShardLog { return target }, Little: 100 << 10,
 	})
 	if err := g.Run(ctx, m.d.Migrations[0].ID); err != nil {

@@ -87,7 +87,7 @@ var ops = map[string]func() Op{
 	"promote":                func() Op { return &Promote{} },
 	"follow-shards":          func() Op { return &FollowShards{} },
 	"follow-users":           func() Op { return &FollowUsers{} },
-	"follow-mark":            func() Op { return &FollowMark{} },
+	"follow-mark":            func() Op { return &FollowRestorePoint{} },
 }
 
 // Look is an Op that changes nothing. Applying it yields the metadata with all changes committed so far; see

@@ -67,7 +67,7 @@ func (o Recover) Apply(d Document) (Document, error) {
 func Restored(d Document, clusterID string, self Node) (Document, error) {
 	d = d.Clone()
 	self.State = NodeUp
-	d.Source, d.Mark, d.Promoted, d.Users = "", nil, nil, withoutFollowed(d.Users)
+	d.Source, d.RestorePoint, d.Promoted, d.Users = "", nil, nil, withoutFollowed(d.Users)
 	d.Settings = restoredSettings(d.Settings)
 	d.Nodes = append(d.Nodes, self)
 	var held []uint32

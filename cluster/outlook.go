@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/larder-db/larder/internal/condition"
+	"github.com/larder-db/larder/raftfsm/condition"
 )
 
 // MaxBehind is how many entries a voter may lag and still count as able to take over immediately.

@@ -120,7 +120,7 @@ func TestInvalidPlacementsAreRefused(t *testing.T) {
 func TestStandbyFollowsPlacements(t *testing.T) {
 	all := []Range{{To: Slots - 1}}
 	d := mustApply(t, oneNodeCluster(t, 1, 1), AddShards{1})
-	d.Source, d.Mark = strings.Repeat("c", 40), &StandbyMark{Cut{Time: 5}, 5}
+	d.Source, d.RestorePoint = strings.Repeat("c", 40), &StandbyRestorePoint{Cut{Time: 5}, 5}
 	reports := map[uint32]StandbyShard{
 		1: {Shard: 1, Moment: 5, Slots: all, OtherSlots: []DatabaseSlots{{dbs(1), nil}}},
 		2: {Shard: 2, Moment: 5, OtherSlots: []DatabaseSlots{{dbs(1), all}}},
@@ -147,11 +147,11 @@ func TestStandbyFollowsPlacements(t *testing.T) {
 
 func TestRestorePointNeedsAnOwnerInEveryDatabase(t *testing.T) {
 	all := []Range{{To: Slots - 1}}
-	results := markResults{1: {Owned: all, Others: []DatabaseSlots{{dbs(1, 2), nil}}}, 2: {Others: []DatabaseSlots{{dbs(1), all}}}}
+	results := restorePointResults{1: {Owned: all, Others: []DatabaseSlots{{dbs(1, 2), nil}}}, 2: {Others: []DatabaseSlots{{dbs(1), all}}}}
 	if results.checkOwners() == nil {
 		t.Error("database 2 has no owner, but the restore point is accepted")
 	}
-	results[3] = markResult{Others: []DatabaseSlots{{dbs(2), all}}}
+	results[3] = restorePointResult{Others: []DatabaseSlots{{dbs(2), all}}}
 	if err := results.checkOwners(); err != nil {
 		t.Error(err)
 	}

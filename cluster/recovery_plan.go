@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/condition"
+	"github.com/larder-db/larder/raftfsm/condition"
 )
 
 // RecoverRequest is a request to recover shards that have lost their quorum.
@@ -66,7 +66,7 @@ type RecoveryReport struct {
 // recoveryPlanner chooses the shards of a recovery and their sources. It does no I/O.
 type recoveryPlanner struct {
 	request  *RecoverRequest
-	document *Document
+	md       *Document
 	report   *Report
 	remains  map[NodeID]NodeRemains // of the nodes that answer
 	archives map[uint32]archiveResult
@@ -133,7 +133,7 @@ func (p *recoveryPlanner) checkDead(g *GroupReport) error {
 	if p.report.isLed(g) {
 		return refuse("shard %d has a quorum, and node %s leads it", g.Group, p.report.nameOf(g.Leader))
 	}
-	desired, _ := p.document.Desired(g.Group)
+	desired, _ := p.md.Desired(g.Group)
 	var voters, trusted, willing int
 	for _, v := range g.Replicas {
 		if !v.Votes() && (g.Voters > 0 || !slices.Contains(desired, v.Node)) { // without a survivor, no configuration is known
@@ -197,7 +197,7 @@ func (p *recoveryPlanner) plan(now int64) (plan RecoveryPlan, op recoverShards, 
 	}
 	plan = RecoveryPlan{Lost: []Node{}, Shards: []PlannedRecovery{}}
 	for _, id := range op.Lost {
-		plan.Lost = append(plan.Lost, *p.document.Node(id))
+		plan.Lost = append(plan.Lost, *p.md.Node(id))
 	}
 	for _, r := range p.remains {
 		op.KnownFence, op.TokenLead = max(op.KnownFence, r.KnownFence), max(op.TokenLead, r.TokenLead)
@@ -213,7 +213,7 @@ func (p *recoveryPlanner) plan(now int64) (plan RecoveryPlan, op recoverShards, 
 
 // operationFor returns the part of the Op that begins one shard's recovery.
 func (p *recoveryPlanner) operationFor(one *PlannedRecovery, now int64) shardRecovery {
-	s, r := p.document.Shard(one.Shard), Recovery{Source: one.Source, Begun: now}
+	s, r := p.md.Shard(one.Shard), Recovery{Source: one.Source, Begun: now}
 	if one.Source == FromBackup {
 		r.Cluster = one.Archive.Cluster
 	}
@@ -233,7 +233,7 @@ func (p *recoveryPlanner) planShard(shard uint32) PlannedRecovery {
 	if archive.err == nil {
 		one.Archive = &archive.state
 	}
-	archiveHasKeys := !p.document.Shard(shard).OmitsKeys
+	archiveHasKeys := !p.md.Shard(shard).OmitsKeys
 	archiveIsBetter := one.Archive != nil && (survivor == "" || archiveHasKeys && (best.Damaged || archive.state.isAfter(best.ShardState)))
 	hasNoBackup := errors.Is(archive.err, ErrRefused)
 	switch {
@@ -263,9 +263,9 @@ func (p *recoveryPlanner) planShard(shard uint32) PlannedRecovery {
 	}
 	switch {
 	case one.Source != FromNothing:
-	case p.document.Level() < DefinitionsLevel && (len(p.document.Placements) > 0 || !p.report.hasLiveReplica(one.Node)):
+	case p.md.Level() < DefinitionsLevel && (len(p.md.Placements) > 0 || !p.report.hasLiveReplica(one.Node)):
 		note("the upgrade is not finalized, so search indexes and feeds that no other shard has must be created again")
-	case p.document.DefinitionsOf(keyspace.IndexedDB).TooLarge:
+	case p.md.DefinitionsOf(keyspace.IndexedDB).TooLarge:
 		note("the definitions of the search indexes exceed %d KB, so those that no other shard has must be created again", maxIndexCopyBytes>>10)
 	}
 	if one.Source == FromBackup && !archiveHasKeys {

@@ -18,9 +18,9 @@ func deadShardPlanner(t *testing.T, q RecoverRequest, survivors map[int]ReplicaR
 		n.ID, n.Client, n.Peer = id(i), string(id(i))[36:]+":1", string(id(i))[36:]+":2"
 		d.Nodes = append(d.Nodes, n)
 	}
-	s := &survey{document: &d, answers: make([]*NodeStatus, 4), healths: make([]*Health, 4)}
+	s := &survey{md: &d, answers: make([]*NodeStatus, 4), healths: make([]*Health, 4)}
 	d.Shards[0].Replicas, d.Shards[0].Born = []NodeID{id(1), id(2), id(3)}, true
-	p := &recoveryPlanner{request: &q, document: &d, remains: map[NodeID]NodeRemains{}, archives: map[uint32]archiveResult{1: {err: ErrNoBackups}}}
+	p := &recoveryPlanner{request: &q, md: &d, remains: map[NodeID]NodeRemains{}, archives: map[uint32]archiveResult{1: {err: ErrNoBackups}}}
 	for i := range d.Nodes {
 		d.Nodes[i].FeatureLevel = engine.FeatureLevel
 		if r, survives := survivors[i+1]; survives {
@@ -85,7 +85,7 @@ func TestSourceOfARecovery(t *testing.T) {
 		if refused := plan.checkSources() != nil; refused != (c.source == "") {
 			t.Errorf("%s: refused: %t", name, refused)
 		} else if !refused {
-			mustApply(t, *p.document, op)
+			mustApply(t, *p.md, op)
 		}
 	}
 }
@@ -135,7 +135,7 @@ func TestMetadataFencesTheOldGroup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	before := *p.document
+	before := *p.md
 	d := mustApply(t, before, op, SetLeader{1, id(1), 1000}) // the old group has held further elections
 	s := d.Shard(1)
 	if s.Leader != "" || !WasRecoveredBetween(7, s.Term) || LinkNumber(1, s.Fence) <= maxShardID+MaxShards || d.MayDrop(1, id(2)) || d.Node(id(1)).State != NodeGone {
@@ -161,7 +161,7 @@ func TestMetadataFencesTheOldGroup(t *testing.T) {
 
 // A node that is given up right after its last answer must not count as having returned.
 func TestGivenUpNodeStaysGone(t *testing.T) {
-	up := *deadShardPlanner(t, RecoverRequest{}, nil).document
+	up := *deadShardPlanner(t, RecoverRequest{}, nil).md
 	gone := up.Clone()
 	gone.Node(id(2)).State = NodeGone
 	var l liveness

@@ -64,12 +64,12 @@ func TestRemoteLogFindsTheLeader(t *testing.T) { inSimulatedTime(t, testRemoteLo
 func testRemoteLogFindsTheLeader(t *testing.T, w *testNetwork) {
 	nodes := w.startCluster(1, 3)
 	ctx := context.Background()
-	w.eventually("the cluster converges", func() bool { return w.converged(nodes...) && len(nodes[0].document().Nodes) == 3 })
+	w.eventually("the cluster converges", func() bool { return w.converged(nodes...) && len(nodes[0].currentMetadata().Nodes) == 3 })
 	from := nodes[0]
 	if from.shardLog(1) != nil {
 		from = nodes[1] // a follower
 	}
-	w.eventually("the follower has the metadata", func() bool { return from.document().Shard(1) != nil })
+	w.eventually("the follower has the metadata", func() bool { return from.currentMetadata().Shard(1) != nil })
 	log := RemoteLog{Shard: 1, Client: from.client, View: from.meta.Load().View, Patience: 5 * time.Second,
 		Local:  func(uint32) ShardLog { return nil },
 		Leader: func(uint32) NodeID { return from.self.ID }} // a wrong hint

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/larder-db/larder/internal/condition"
+	"github.com/larder-db/larder/raftfsm/condition"
 )
 
 // Report is the status of the cluster for operators: the desired state, and the actual state that the nodes report.
@@ -155,8 +155,8 @@ const (
 // not answer within the timeout are reported as unresponsive. If they leave a group without a leader, the others are asked
 // again, because their answers may predate an election.
 func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, c *Client, timeout time.Duration) Report {
-	d := v.Document
-	s := &survey{document: d, self: self, local: local, client: c}
+	d := v.Metadata
+	s := &survey{md: d, self: self, local: local, client: c}
 	s.answers = make([]*NodeStatus, len(d.Nodes))
 	s.healths = make([]*Health, len(d.Nodes))
 	s.ask(ctx, timeout, func(int) bool { return true })
@@ -178,10 +178,10 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 
 // survey holds the latest answers of the nodes, in the order of the document. They are nil for a node that has not answered.
 type survey struct {
-	document *Document
-	self     NodeID
-	local    func() NodeStatus
-	client   *Client
+	md     *Document
+	self   NodeID
+	local  func() NodeStatus
+	client *Client
 
 	answers []*NodeStatus
 	healths []*Health
@@ -190,7 +190,7 @@ type survey struct {
 // ask queries this node and the selected others concurrently.
 func (s *survey) ask(ctx context.Context, timeout time.Duration, selected func(node int) bool) {
 	var calls sync.WaitGroup
-	for i, n := range s.document.Nodes {
+	for i, n := range s.md.Nodes {
 		if n.ID == s.self {
 			s.answers[i] = new(s.local())
 			continue
@@ -214,7 +214,7 @@ func (s *survey) ask(ctx context.Context, timeout time.Duration, selected func(n
 
 // report combines the answers.
 func (s *survey) report() Report {
-	d, answers, healths := s.document, s.answers, s.healths
+	d, answers, healths := s.md, s.answers, s.healths
 	r := Report{
 		ClusterID: d.ClusterID, Version: d.Version, Epoch: d.Epoch, ReplicationFactor: d.ReplicationFactor, ReadReplicas: d.ReadReplicas,
 		Settled:       len(d.Moves)+len(d.Migrations)+len(d.Merging) == 0 && d.Reshard == nil && !d.awaitsBalance(),

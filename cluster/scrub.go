@@ -118,9 +118,9 @@ func (a admin) registerScrub() {
 			}
 			ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 			defer cancel()
-			started := make([]bool, len(v.Document.Nodes))
+			started := make([]bool, len(v.Metadata.Nodes))
 			var calls sync.WaitGroup
-			for i, n := range v.Document.Nodes {
+			for i, n := range v.Metadata.Nodes {
 				if n.ID != a.Self {
 					calls.Go(func() {
 						started[i] = a.Client.call(ctx, http.MethodPost, n.Peer, pathScrub, true, nil, &struct{}{}) == nil
@@ -131,7 +131,7 @@ func (a admin) registerScrub() {
 			}
 			calls.Wait()
 			out := ScrubStarted{Skipped: []NodeID{}}
-			for i, n := range v.Document.Nodes {
+			for i, n := range v.Metadata.Nodes {
 				if !started[i] {
 					out.Skipped = append(out.Skipped, n.ID)
 				}

@@ -154,7 +154,7 @@ type snapshotPath struct {
 func (a admin) registerSnapshots() {
 	register(a, http.MethodGet, "/v1/document", "read-document", "Get the cluster metadata, including all committed changes",
 		func(ctx context.Context, _ *noInput) (*body[Document], error) {
-			d, err := a.Source.Document(ctx)
+			d, err := a.Source.Metadata(ctx)
 			if err != nil {
 				return nil, adminError(err)
 			}
@@ -191,8 +191,8 @@ func registerStream[I any](a admin, path, id, summary, answer string, open func(
 	})
 }
 
-// Document fetches and validates the latest cluster metadata.
-func (c *AdminClient) Document(ctx context.Context) (d Document, err error) {
+// Metadata fetches and validates the latest cluster metadata.
+func (c *AdminClient) Metadata(ctx context.Context) (d Document, err error) {
 	if err = c.Call(ctx, http.MethodGet, "/v1/document", nil, &d); err == nil {
 		err = d.Validate()
 	}

@@ -25,15 +25,15 @@ type Source struct {
 	Clock    func() time.Time
 }
 
-// Document returns the metadata including all changes committed before the call.
-func (s *Source) Document(ctx context.Context) (Document, error) {
+// Metadata returns the metadata including all changes committed before the call.
+func (s *Source) Metadata(ctx context.Context) (Document, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	v, err := s.Meta.Latest(ctx)
 	if err != nil {
 		return Document{}, err
 	}
-	return *v.Document, nil
+	return *v.Metadata, nil
 }
 
 // openSnapshot opens a shard's snapshot on the shard's leader.
@@ -72,7 +72,7 @@ func (s *Source) tryCandidates(shard uint32, openLocal func() (Snapshot, error),
 	}
 	v := s.Meta.View()
 	if v == nil {
-		return nil, ErrNoDocument
+		return nil, ErrNoMetadata
 	}
 	known := v.Shard(shard)
 	if known == nil {

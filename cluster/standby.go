@@ -70,10 +70,10 @@ type Standby interface {
 
 // Promote is the Op that records a promotion, after which the shards stop following and the users copied from the
 // source become the cluster's own. It has no effect on a promoted cluster, and is refused if the metadata's restore
-// point is no longer Mark.
+// point is no longer RestorePoint.
 type Promote struct {
 	Promotion
-	Mark int64 `json:"mark"` // timestamp of the metadata's restore point that the decision is based on
+	RestorePoint int64 `json:"mark"` // timestamp of the metadata's restore point that the decision is based on
 }
 
 // Apply implements Op.
@@ -82,8 +82,8 @@ func (o Promote) Apply(d Document) (Document, error) {
 	case d.Promoted != nil:
 	case d.Source == "":
 		return d, errNoStandby
-	case d.Mark.Moment() != o.Mark:
-		return d, errOtherMark
+	case d.RestorePoint.Moment() != o.RestorePoint:
+		return d, errOtherRestorePoint
 	default:
 		d.Promoted, d.Users = &o.Promotion, withoutFollowed(d.Users)
 	}
@@ -114,9 +114,9 @@ func (c control) handleHold(*http.Request) (any, error) {
 func (a admin) holdAll(ctx context.Context, v *View) map[uint32]StandbyShard {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
-	lists := make([][]StandbyShard, len(v.Document.Nodes))
+	lists := make([][]StandbyShard, len(v.Metadata.Nodes))
 	var asked sync.WaitGroup
-	for i, n := range v.Document.Nodes {
+	for i, n := range v.Metadata.Nodes {
 		asked.Go(func() {
 			if n.ID == a.Self {
 				a.Standby.Hold()
@@ -163,7 +163,7 @@ func (a admin) promote(ctx context.Context, q PromoteRequest) (*PromoteResult, e
 		if err != nil {
 			return nil, err
 		}
-		d := v.Document
+		d := v.Metadata
 		source = cmp.Or(d.Source, source)
 		switch {
 		case d.Source == "" && d.Promoted != nil:
@@ -236,20 +236,20 @@ func (a admin) stopSource(ctx context.Context, source string, isForced bool) (wa
 // promoteOp returns the Op that would promote the cluster now. If the shards are not at a common restore point, unready
 // gives the reason, and the Op has Force set and the last time that all shards have reached.
 func (d *Document) promoteOp(shards map[uint32]StandbyShard) (o Promote, unready string) {
-	o.Mark = d.Mark.Moment()
+	o.RestorePoint = d.RestorePoint.Moment()
 	least, most := int64(math.MaxInt64), int64(0)
 	for _, s := range d.Shards {
-		if at := shards[s.ID]; !d.Mark.Lacks(s.ID) {
+		if at := shards[s.ID]; !d.RestorePoint.Lacks(s.ID) {
 			least, most = min(least, at.Moment), max(most, at.Moment)
 		}
 	}
-	if unready = d.whyNotAtMark(shards); unready == "" && d.FollowShards(shards) != nil {
+	if unready = d.whyNotAtRestorePoint(shards); unready == "" && d.FollowShards(shards) != nil {
 		unready = "the slot map is not yet that of the source"
 	}
 	if o.Moment, o.Force = most, unready != ""; o.Force {
 		o.Moment = min(least, most)
-		if d.Mark != nil {
-			o.Moment = max(o.Moment, d.Mark.Before)
+		if d.RestorePoint != nil {
+			o.Moment = max(o.Moment, d.RestorePoint.Before)
 		}
 	}
 	return o, unready
@@ -260,7 +260,7 @@ func (d *Document) promoteOp(shards map[uint32]StandbyShard) (o Promote, unready
 func (d *Document) isCaughtUp(shards map[uint32]StandbyShard) bool {
 	return slices.ContainsFunc(d.Shards, func(s Shard) bool {
 		at, known := shards[s.ID]
-		return known && !at.Ended && !at.Looking && !at.NextIsEarlier && at.Next <= d.Mark.Moment()
+		return known && !at.Ended && !at.Looking && !at.NextIsEarlier && at.Next <= d.RestorePoint.Moment()
 	})
 }
 
@@ -273,7 +273,7 @@ func (d *Document) promotionAdvice(shards map[uint32]StandbyShard) (advice strin
 		switch at, known := shards[s.ID]; {
 		case at.Failing:
 			return " (" + at.Error + ")" + force, true
-		case !known && !d.Mark.Lacks(s.ID):
+		case !known && !d.RestorePoint.Lacks(s.ID):
 			advice = force
 		}
 	}

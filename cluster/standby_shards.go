@@ -20,15 +20,15 @@ import (
 //
 // Shards are therefore never more than one step apart, and a shard that is stuck stops the others too.
 
-// StandbyMark is a complete restore point of the source. The first one lists no shards; it stands for the backup that
+// StandbyRestorePoint is a complete restore point of the source. The first one lists no shards; it stands for the backup that
 // the standby started from.
-type StandbyMark struct {
+type StandbyRestorePoint struct {
 	Cut
 	Before int64 `json:"before" doc:"Time of the previous restore point, which all shards have reached"`
 }
 
 // Moment returns the restore point's timestamp in Unix milliseconds, or 0 if m is nil.
-func (m *StandbyMark) Moment() int64 {
+func (m *StandbyRestorePoint) Moment() int64 {
 	if m == nil {
 		return 0
 	}
@@ -36,7 +36,7 @@ func (m *StandbyMark) Moment() int64 {
 }
 
 // Lacks reports whether the source had removed the shard by this restore point. m may be nil.
-func (m *StandbyMark) Lacks(shard uint32) bool {
+func (m *StandbyRestorePoint) Lacks(shard uint32) bool {
 	if m == nil || len(m.Shards) == 0 {
 		return false
 	}
@@ -45,23 +45,23 @@ func (m *StandbyMark) Lacks(shard uint32) bool {
 }
 
 var (
-	errNoStandby     = refusal{"the cluster is not a standby"}
-	errOtherMark     = refusal{"the standby cluster has moved to another restore point"}
-	errStandbyShards = refusal{"a standby cluster has the shards and slots of its source: change them there"}
+	errNoStandby         = refusal{"the cluster is not a standby"}
+	errOtherRestorePoint = refusal{"the standby cluster has moved to another restore point"}
+	errStandbyShards     = refusal{"a standby cluster has the shards and slots of its source: change them there"}
 )
 
-// FollowMark is the Op that sets the next restore point for the shards of a standby cluster, and adds the shards that
+// FollowRestorePoint is the Op that sets the next restore point for the shards of a standby cluster, and adds the shards that
 // are new in it. It is refused after a promotion, and unless Before is the time of the current restore point. The
 // new restore point may have an earlier date if it is later in the logs.
-type FollowMark struct{ StandbyMark }
+type FollowRestorePoint struct{ StandbyRestorePoint }
 
 // Apply implements Op.
-func (o FollowMark) Apply(d Document) (_ Document, err error) {
+func (o FollowRestorePoint) Apply(d Document) (_ Document, err error) {
 	switch {
 	case d.Source == "" || d.Promoted != nil:
 		return d, errNoStandby
-	case d.Mark.Moment() != o.Before || len(o.Shards) == 0 || !o.follows(&d):
-		return d, errOtherMark
+	case d.RestorePoint.Moment() != o.Before || len(o.Shards) == 0 || !o.follows(&d):
+		return d, errOtherRestorePoint
 	}
 	source, known := d.Source, d.LastShard
 	if last := slices.Max(slices.Collect(maps.Keys(o.Shards))); last > known {
@@ -72,17 +72,17 @@ func (o FollowMark) Apply(d Document) (_ Document, err error) {
 		// The source may have created and removed a shard between the two restore points.
 		d.Shards = slices.DeleteFunc(d.Shards, func(s Shard) bool { return s.ID > known && o.Lacks(s.ID) })
 	}
-	d.Source, d.Mark = source, &o.StandbyMark
+	d.Source, d.RestorePoint = source, &o.StandbyRestorePoint
 	return d, nil
 }
 
 // follows reports whether the restore point is later than the current one of d.
-func (o FollowMark) follows(d *Document) bool {
-	if d.Mark == nil {
+func (o FollowRestorePoint) follows(d *Document) bool {
+	if d.RestorePoint == nil {
 		return o.Time > o.Before
 	}
-	isAhead := len(d.Mark.Shards) == 0 || slices.Max(slices.Collect(maps.Keys(o.Shards))) > d.LastShard
-	for shard, current := range d.Mark.Shards {
+	isAhead := len(d.RestorePoint.Shards) == 0 || slices.Max(slices.Collect(maps.Keys(o.Shards))) > d.LastShard
+	for shard, current := range d.RestorePoint.Shards {
 		at, known := o.Shards[shard]
 		if known && at.Index < current.Index && at.Term <= current.Term {
 			return false
@@ -92,32 +92,32 @@ func (o FollowMark) follows(d *Document) bool {
 	return o.Time > o.Before || o.Time < o.Before && isAhead
 }
 
-// whyNotAtMark returns the reason why some shard is not at the current restore point, or "" if all are. shards holds
+// whyNotAtRestorePoint returns the reason why some shard is not at the current restore point, or "" if all are. shards holds
 // their leaders' reports.
-func (d *Document) whyNotAtMark(shards map[uint32]StandbyShard) string {
+func (d *Document) whyNotAtRestorePoint(shards map[uint32]StandbyShard) string {
 	for _, s := range d.Shards {
 		switch at, known := shards[s.ID]; {
-		case d.Mark.Lacks(s.ID):
+		case d.RestorePoint.Lacks(s.ID):
 		case !known:
 			return fmt.Sprintf("shard %d has no reachable leader", s.ID)
 		case at.Ended:
 			return fmt.Sprintf("shard %d has not started following yet", s.ID)
-		case at.Beyond || at.Moment < d.Mark.Moment():
+		case at.Beyond || at.Moment < d.RestorePoint.Moment():
 			return fmt.Sprintf("shard %d is between two restore points", s.ID)
 		}
 	}
 	return ""
 }
 
-// NextMark returns the timestamp of the restore point that should become current now, or 0 if there is none. shards
+// NextRestorePoint returns the timestamp of the restore point that should become current now, or 0 if there is none. shards
 // holds the leaders' reports.
-func (d *Document) NextMark(shards map[uint32]StandbyShard) int64 {
+func (d *Document) NextRestorePoint(shards map[uint32]StandbyShard) int64 {
 	next, isEarlier := int64(math.MaxInt64), true
 	for _, s := range d.Shards {
 		next, isEarlier = min(next, shards[s.ID].Next), isEarlier && shards[s.ID].NextIsEarlier
 	}
-	isNew := next > d.Mark.Moment() || isEarlier
-	if d.Promoted != nil || !isNew || d.whyNotAtMark(shards) != "" || d.FollowShards(shards) != nil {
+	isNew := next > d.RestorePoint.Moment() || isEarlier
+	if d.Promoted != nil || !isNew || d.whyNotAtRestorePoint(shards) != "" || d.FollowShards(shards) != nil {
 		return 0
 	}
 	return next
@@ -180,7 +180,7 @@ func (o FollowShards) Apply(d Document) (_ Document, err error) {
 	}
 	if o.End {
 		d.Migrations = append(d.Migrations, o.Ended...)
-		d.NextID, d.Mark = max(d.NextID, o.NextID), nil
+		d.NextID, d.RestorePoint = max(d.NextID, o.NextID), nil
 		return d, nil
 	}
 	d.Source = source
@@ -191,7 +191,7 @@ func (o FollowShards) Apply(d Document) (_ Document, err error) {
 // shards holds the leaders' reports.
 func (d *Document) FollowShards(shards map[uint32]StandbyShard) *FollowShards {
 	promoted := d.Promoted != nil
-	if promoted && slices.ContainsFunc(d.Shards, func(s Shard) bool { return !shards[s.ID].Ended }) || !promoted && d.whyNotAtMark(shards) != "" {
+	if promoted && slices.ContainsFunc(d.Shards, func(s Shard) bool { return !shards[s.ID].Ended }) || !promoted && d.whyNotAtRestorePoint(shards) != "" {
 		return nil
 	}
 	o := &FollowShards{Slots: map[uint32][]Range{}}
@@ -200,7 +200,7 @@ func (d *Document) FollowShards(shards map[uint32]StandbyShard) *FollowShards {
 		p := Placement{class, map[uint32][]Range{}}
 		for _, s := range d.Shards {
 			// The log of a removed shard may end before it gave up its slots, but other shards own them by now.
-			if at := shards[s.ID]; promoted || !d.Mark.Lacks(s.ID) {
+			if at := shards[s.ID]; promoted || !d.RestorePoint.Lacks(s.ID) {
 				p.Slots[s.ID] = ownedIn(class.First(), at.Slots, at.OtherSlots)
 			}
 		}
@@ -216,7 +216,7 @@ func (d *Document) FollowShards(shards map[uint32]StandbyShard) *FollowShards {
 			o.OmitKeys = append(o.OmitKeys, s.ID)
 		}
 		switch owned := next.Shards[i].Slots; {
-		case !promoted && d.Mark.Lacks(s.ID):
+		case !promoted && d.RestorePoint.Lacks(s.ID):
 			o.Slots[s.ID], o.Remove = nil, append(o.Remove, s.ID)
 		case !slices.Equal(owned, s.Slots):
 			o.Slots[s.ID] = owned

@@ -14,7 +14,7 @@ func TestStandbyMetadataFollowsShardReports(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.Source, d.Mark = strings.Repeat("c", 40), &StandbyMark{Cut{Time: 5}, 5}
+	d.Source, d.RestorePoint = strings.Repeat("c", 40), &StandbyRestorePoint{Cut{Time: 5}, 5}
 	report := func(id uint32, moment, next int64, slots ...Range) StandbyShard {
 		return StandbyShard{Shard: id, Moment: moment, Next: next, Slots: slots}
 	}
@@ -22,28 +22,28 @@ func TestStandbyMetadataFollowsShardReports(t *testing.T) {
 	apply := func(what string) {
 		t.Helper()
 		o := d.FollowShards(reports)
-		if o == nil || d.NextMark(reports) != 0 {
+		if o == nil || d.NextRestorePoint(reports) != 0 {
 			t.Fatalf("%s: want a change that blocks the next restore point", what)
 		}
 		d = mustApply(t, d, o)
 	}
 	expectNoChange := func(what string) {
 		t.Helper()
-		if o, next := d.FollowShards(reports), d.NextMark(reports); o != nil || next != 0 {
+		if o, next := d.FollowShards(reports), d.NextRestorePoint(reports); o != nil || next != 0 {
 			t.Fatalf("%s: %+v, next restore point %d", what, o, next)
 		}
 	}
 	expectNoChange("the log of shard 2 has no newer restore point")
 	reports[2] = report(2, 5, 6, d.Shards[1].Slots...)
-	if next := d.NextMark(reports); next != 6 {
+	if next := d.NextRestorePoint(reports); next != 6 {
 		t.Fatalf("the next restore point is %d, want 6", next)
 	}
 	early, _ := d.promoteOp(reports)
-	mark := FollowMark{StandbyMark{Cut{6, map[uint32]Position{1: {}, 4: {}}}, 5}} // shard 2 is removed, and so is the new shard 3
-	if d = mustApply(t, d, mark); len(d.Shards) != 3 || d.Shard(4) == nil {
+	point := FollowRestorePoint{StandbyRestorePoint{Cut{6, map[uint32]Position{1: {}, 4: {}}}, 5}} // shard 2 is removed, and so is the new shard 3
+	if d = mustApply(t, d, point); len(d.Shards) != 3 || d.Shard(4) == nil {
 		t.Fatalf("want shard 4 added: %+v", d.Shards)
 	}
-	for _, o := range []Op{early, mark} {
+	for _, o := range []Op{early, point} {
 		if _, err := o.Apply(d); !errors.Is(err, ErrRefused) {
 			t.Errorf("stale operation %+v was not refused: %v", o, err)
 		}
@@ -115,19 +115,19 @@ func TestStandbyFollowsAClockThatWasSetBack(t *testing.T) {
 	cut := func(time int64, index uint64) Cut {
 		return Cut{time, map[uint32]Position{1: {index, 1}, 2: {index, 1}}}
 	}
-	d.Source, d.Mark = strings.Repeat("c", 40), &StandbyMark{cut(100, 10), 90}
+	d.Source, d.RestorePoint = strings.Repeat("c", 40), &StandbyRestorePoint{cut(100, 10), 90}
 	reports := map[uint32]StandbyShard{}
 	for i, s := range d.Shards {
-		if next := d.NextMark(reports); next != 0 {
+		if next := d.NextRestorePoint(reports); next != 0 {
 			t.Errorf("after %d reports, the next restore point is %d, want none", i, next)
 		}
 		reports[s.ID] = StandbyShard{Shard: s.ID, Moment: 100, Next: 50, NextIsEarlier: true, Slots: s.Slots}
 	}
-	if next := d.NextMark(reports); next != 50 || d.isCaughtUp(reports) {
+	if next := d.NextRestorePoint(reports); next != 50 || d.isCaughtUp(reports) {
 		t.Errorf("the next restore point is %d and isCaughtUp is %t, want 50 and false", next, d.isCaughtUp(reports))
 	}
 	for index, want := range map[uint64]bool{9: false, 10: false, 11: true} {
-		if _, err := (FollowMark{StandbyMark{cut(50, index), 100}}).Apply(d); (err == nil) != want {
+		if _, err := (FollowRestorePoint{StandbyRestorePoint{cut(50, index), 100}}).Apply(d); (err == nil) != want {
 			t.Errorf("an earlier date at entry %d: got %v, want success: %t", index, err, want)
 		}
 	}

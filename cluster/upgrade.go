@@ -155,7 +155,7 @@ func (m *Meta) surveyUpgrade(ctx context.Context, v *View, own UpgradeWindow) *U
 	}
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
-	nodes := slices.DeleteFunc(slices.Clone(v.Document.Nodes), func(n Node) bool { return n.State == NodeGone })
+	nodes := slices.DeleteFunc(slices.Clone(v.Metadata.Nodes), func(n Node) bool { return n.State == NodeGone })
 	windows := make([]*UpgradeWindow, len(nodes))
 	var calls sync.WaitGroup
 	for i, n := range nodes {
@@ -202,7 +202,7 @@ func newUpgradeReport(level, target int, nodes []Node, windows []*UpgradeWindow)
 // FinalizeIfDue finalizes the upgrade if finalize-after has passed on all nodes. own is this node's window.
 func (m *Meta) FinalizeIfDue(ctx context.Context, own UpgradeWindow) error {
 	v := m.View()
-	if v == nil || own.Remaining != 0 || v.Document.NodeToUpgrade() != nil {
+	if v == nil || own.Remaining != 0 || v.Metadata.NodeToUpgrade() != nil {
 		return nil
 	}
 	if r := m.surveyUpgrade(ctx, v, own); r == nil || r.SecondsLeft == nil || *r.SecondsLeft > 0 {
@@ -224,7 +224,7 @@ func (a admin) registerFinalize() {
 			own := a.UpgradeWindow()
 			switch r := a.Meta.surveyUpgrade(ctx, v, own); {
 			case r == nil:
-				return &body[Accepted]{Accepted{Version: v.Document.Version}}, nil
+				return &body[Accepted]{Accepted{Version: v.Metadata.Version}}, nil
 			case r.Obstacle != "":
 				return nil, adminError(refuse("the upgrade cannot be finalized while %s: start that node with this release, or remove it", r.Obstacle))
 			}

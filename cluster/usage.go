@@ -42,6 +42,6 @@ func (c control) handleUsage(*http.Request) (any, error) {
 		return nil, refuse("this node cannot report its usage")
 	}
 	u := c.Usage()
-	u.Node, u.Version = c.Self, m.View().Document.Version
+	u.Node, u.Version = c.Self, m.View().Metadata.Version
 	return u, nil
 }

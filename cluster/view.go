@@ -3,7 +3,7 @@ package cluster
 // View is a Document with indexes for looking up nodes and shards by ID. It is immutable and safe for concurrent use;
 // callers must not modify anything that it points to.
 type View struct {
-	Document *Document
+	Metadata *Document
 	// Level is Document.Level.
 	Level int
 
@@ -13,7 +13,7 @@ type View struct {
 
 // NewView returns a view of d, which must not be modified afterwards.
 func NewView(d *Document) *View {
-	v := &View{Document: d, Level: d.Level(), nodes: make(map[NodeID]*Node, len(d.Nodes)), shards: make(map[uint32]*Shard, len(d.Shards))}
+	v := &View{Metadata: d, Level: d.Level(), nodes: make(map[NodeID]*Node, len(d.Nodes)), shards: make(map[uint32]*Shard, len(d.Shards))}
 	for i := range d.Nodes {
 		n := &d.Nodes[i]
 		v.nodes[n.ID] = n
@@ -25,7 +25,7 @@ func NewView(d *Document) *View {
 }
 
 // Epoch returns Document.Epoch.
-func (v *View) Epoch() uint64 { return v.Document.Epoch }
+func (v *View) Epoch() uint64 { return v.Metadata.Epoch }
 
 // Node returns the node with the given ID, or nil.
 func (v *View) Node(id NodeID) *Node { return v.nodes[id] }

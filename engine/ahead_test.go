@@ -21,7 +21,7 @@ func (g *generator) run() (run []Call) {
 			}[g.r.IntN(9)]
 		}
 		args := byteArgs(words...)
-		run = append(run, Call{Row: command.Lookup(args[0]), DB: g.r.IntN(2), Args: args})
+		run = append(run, Call{Descriptor: command.Lookup(args[0]), DB: g.r.IntN(2), Args: args})
 		if n := len(run); n > 1 && g.r.IntN(4) == 0 { // repeat the previous key
 			run[n-1].DB, run[n-1].Args[1] = run[n-2].DB, run[n-2].Args[1]
 		}
@@ -32,7 +32,7 @@ func (g *generator) run() (run []Call) {
 // readReplies returns the replies to a pipeline. The reply is empty if a read cannot be answered immediately.
 func (w *twins) readReplies(r *Reader, run []Call, out *script) (replies []string) {
 	for _, c := range run {
-		outcome, err := r.Do(c.Row, c.DB, c.Args, out)
+		outcome, err := r.Do(c.Descriptor, c.DB, c.Args, out)
 		if err != nil {
 			w.t.Fatal(err)
 		}
@@ -71,7 +71,7 @@ func TestLookaheadDoesNotChangeReplies(t *testing.T) {
 			run := w.g.run()
 			ahead.Begin(w.g.clock, 1)
 			for _, c := range run {
-				ahead.Expect(c.Row, c.DB, c.Args)
+				ahead.Expect(c.Descriptor, c.DB, c.Args)
 			}
 			ahead.Approach()
 			if w.g.r.IntN(3) == 0 { // the client's next requests overwrite the argument buffers

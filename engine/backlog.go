@@ -466,7 +466,7 @@ func (e *Engine) settleFor(commands []byte, b *Batch) error {
 		all = cmd != nil && (!cmd.Resolve(e.args).NamesAll(e.args) || mayDisplace(cmd, e.args) && e.keys.AnyDisplaced())
 	}
 	if b != nil {
-		all = all || slices.ContainsFunc(b.calls, func(c Call) bool { return c.Local && !c.Row.Resolve(c.Args).NamesAll(c.Args) })
+		all = all || slices.ContainsFunc(b.calls, func(c Call) bool { return c.Local && !c.Descriptor.Resolve(c.Args).NamesAll(c.Args) })
 	}
 	if !all {
 		return nil
@@ -484,7 +484,7 @@ func mayDisplace(cmd *command.Command, args [][]byte) (displaces bool) {
 		return cmd.Has(command.Renames)
 	}
 	_ = command.EachNested(args, func(c command.Nested) error { // Apply reports the error
-		displaces = displaces || c.Row != nil && c.Row != cmd && mayDisplace(c.Row, c.Args)
+		displaces = displaces || c.Descriptor != nil && c.Descriptor != cmd && mayDisplace(c.Descriptor, c.Args)
 		return nil
 	})
 	return displaces

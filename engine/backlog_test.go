@@ -96,7 +96,7 @@ func TestReadsApplyOnlyTheBacklogThatTheyNeed(t *testing.T) {
 		{line: "RANDOMKEY", want: "$", needsAll: true},
 	} {
 		e, args := openBehind(t), byteArgs(strings.Fields(c.line)...)
-		if _, err := e.Read(Call{Row: command.Lookup(args[0]), Args: args}, ReadOptions{Now: e.clock}, &e.out); err != nil {
+		if _, err := e.Read(Call{Descriptor: command.Lookup(args[0]), Args: args}, ReadOptions{Now: e.clock}, &e.out); err != nil {
 			t.Fatal(err)
 		}
 		if got := e.out.take(); !strings.HasPrefix(got, c.want) || e.Behind() == c.needsAll {

@@ -19,11 +19,11 @@ type Replies interface {
 
 // Call is one command of a batch.
 type Call struct {
-	Row   *command.Command
-	DB    int
-	Local bool    // a local read: it runs in order with the writes, but is not logged
-	View  ViewUse // of a local read
-	Args  [][]byte
+	Descriptor *command.Command
+	DB         int
+	Local      bool    // a local read: it runs in order with the writes, but is not logged
+	View       ViewUse // of a local read
+	Args       [][]byte
 
 	Importer bool // the command treats no key as expired (keyspace.Tx.SetImporter)
 	NoTouch  bool // its reads leave the recency of their keys unchanged; not logged, because recency is local to a replica
@@ -68,7 +68,7 @@ func (b *Batch) refuse(i int, r Refusal) {
 
 // AddWrite appends a logged command. The arguments are copied.
 func (b *Batch) AddWrite(cmd *command.Command, db int, args [][]byte) {
-	b.Add(Call{Row: cmd, DB: db}, args)
+	b.Add(Call{Descriptor: cmd, DB: db}, args)
 }
 
 // Add appends c, a write or a local read, with a copy of args as its arguments.
@@ -133,16 +133,16 @@ func (b *Batch) EachWrite(fn func(cmd *command.Command, db int, args [][]byte)) 
 	for i, c := range b.calls {
 		if !c.Local {
 			_, args, rest, _ = NextCommand(rest, args[:0]) // cannot fail: the batch encoded it
-			fn(c.Row, c.DB, args)
+			fn(c.Descriptor, c.DB, args)
 		} else if b.withdrawn[i] {
-			fn(c.Row, c.DB, c.Args)
+			fn(c.Descriptor, c.DB, c.Args)
 		}
 	}
 }
 
 // AddRead appends a local read. The arguments are copied.
 func (b *Batch) AddRead(cmd *command.Command, db int, args [][]byte) {
-	b.addRead(Call{Row: cmd, DB: db, Local: true}, args)
+	b.addRead(Call{Descriptor: cmd, DB: db, Local: true}, args)
 }
 
 func (b *Batch) addRead(c Call, args [][]byte) {

@@ -118,7 +118,7 @@ func (r *CapturedRead) Args() [][]byte { return r.call.Args }
 
 // IsLong reports whether the read is known to be long.
 func (r *CapturedRead) IsLong() bool {
-	return r.call.View == ViewAlways || r.call.Row.Flags&command.LongRead != 0
+	return r.call.View == ViewAlways || r.call.Descriptor.Flags&command.LongRead != 0
 }
 
 // CaptureOptions are the parameters of CapturedRead.Run.
@@ -140,7 +140,7 @@ func (r *CapturedRead) Run(w reply.Writer, o CaptureOptions) error {
 		c.Args = o.Args
 	}
 	r.view.SetPace(o.Pace)
-	return r.view.Run(o.Brief, o.Stop, o.OnDiskWait, func(tx *keyspace.Tx) { c.Row.Run(tx, c.Args, w) })
+	return r.view.Run(o.Brief, o.Stop, o.OnDiskWait, func(tx *keyspace.Tx) { c.Descriptor.Run(tx, c.Args, w) })
 }
 
 // Close releases the view.
@@ -251,7 +251,7 @@ func (e *Engine) capture(cmd *command.Command, c *queuedCommand, use ViewUse) *C
 		}
 		return nil
 	}
-	call := Call{Row: cmd, DB: c.db, Args: args, View: use, Importer: c.importer}
+	call := Call{Descriptor: cmd, DB: c.db, Args: args, View: use, Importer: c.importer}
 	read := &CapturedRead{engine: e, call: call, now: e.tx.Now(), view: view}
 	e.captured.add(read)
 	return read

@@ -116,7 +116,7 @@ func ExtensionOf(entry []byte) []byte {
 // Shadow returns a batch for an entry that another replica has proposed, with which Apply passes the entry's replies to
 // replies. visit is called before each command becomes a call, and may add local reads. The result is nil if the entry is
 // malformed.
-func Shadow(entry []byte, replies Replies, visit func(b *Batch, row *command.Command, args [][]byte)) *Batch {
+func Shadow(entry []byte, replies Replies, visit func(b *Batch, desc *command.Command, args [][]byte)) *Batch {
 	h, rest, err := DecodeHeader(entry)
 	if err != nil || h.followed {
 		return nil
@@ -128,12 +128,12 @@ func Shadow(entry []byte, replies Replies, visit func(b *Batch, row *command.Com
 		if db, args, rest, err = NextCommand(rest, args[:0]); err != nil {
 			return nil
 		}
-		row := command.Lookup(args[0])
-		if row == nil {
+		desc := command.Lookup(args[0])
+		if desc == nil {
 			return nil
 		}
-		visit(b, row, args)
-		b.calls = append(b.calls, Call{Row: row, DB: db})
+		visit(b, desc, args)
+		b.calls = append(b.calls, Call{Descriptor: desc, DB: db})
 	}
 	return b
 }

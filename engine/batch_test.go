@@ -17,12 +17,12 @@ func TestBatchOmit(t *testing.T) {
 		for i, line := range lines {
 			args := byteArgs(strings.Fields(line)...)
 			for _, b := range []*Batch{full, want} {
-				switch row := command.Lookup(args[0]); {
+				switch desc := command.Lookup(args[0]); {
 				case b == want && slices.Contains(omitted, i):
-				case row.Flags&command.Write == 0:
-					b.AddRead(row, 0, args)
+				case desc.Flags&command.Write == 0:
+					b.AddRead(desc, 0, args)
 				default:
-					b.AddWrite(row, 0, args)
+					b.AddWrite(desc, 0, args)
 				}
 			}
 		}
@@ -31,8 +31,8 @@ func TestBatchOmit(t *testing.T) {
 			t.Errorf("without %v: got the entry %q, want %q", omitted, full.entry, want.entry)
 		}
 		for i, c := range want.Calls() {
-			if got := full.Calls()[i]; got.Row != c.Row || string(slices.Concat(full.Args(i)...)) != string(slices.Concat(want.Args(i)...)) {
-				t.Errorf("without %v, call %d is %s %q", omitted, i, got.Row.Name, full.Args(i))
+			if got := full.Calls()[i]; got.Descriptor != c.Descriptor || string(slices.Concat(full.Args(i)...)) != string(slices.Concat(want.Args(i)...)) {
+				t.Errorf("without %v, call %d is %s %q", omitted, i, got.Descriptor.Name, full.Args(i))
 			}
 		}
 		if len(full.Calls()) != len(want.Calls()) {
@@ -48,10 +48,10 @@ func TestBatchAllArgs(t *testing.T) {
 	for _, lines := range [][]string{{"GET a"}, {"SET a 1", "GET a", "MSET b 2 c 3", "DEL d"}, {"GET a", "GET b"}} {
 		for _, line := range lines {
 			args := byteArgs(strings.Fields(line)...)
-			if row := command.Lookup(args[0]); row.Flags&command.Write == 0 {
-				b.AddRead(row, 0, args)
+			if desc := command.Lookup(args[0]); desc.Flags&command.Write == 0 {
+				b.AddRead(desc, 0, args)
 			} else {
-				b.AddWrite(row, 0, args)
+				b.AddWrite(desc, 0, args)
 			}
 		}
 		all := b.AllArgs()

@@ -69,11 +69,11 @@ func (c *collectionBench) fill(args [][]byte, i uint64) {
 
 // writeBench applies n commands in batches.
 func (e *testEngine) writeBench(b *testing.B, c *collectionBench, n int) {
-	row, args := lookup(c.args[0]), c.prepare()
+	desc, args := lookup(c.args[0]), c.prepare()
 	batch := Batch{Replies: silent{}}
 	for i := range n {
 		c.fill(args, uint64(i))
-		batch.AddWrite(row, 0, args)
+		batch.AddWrite(desc, 0, args)
 		if batch.Writes() == benchBatch || i == n-1 {
 			e.applyBench(b, &batch)
 		}
@@ -101,7 +101,7 @@ func BenchmarkCollectionRead(b *testing.B) {
 			e := openTest(b, vfs.NewMem())
 			defer e.close()
 			e.writeBench(b, &benchWrites[c.of], benchMembers)
-			row, args := lookup(c.args[0]), c.prepare()
+			desc, args := lookup(c.args[0]), c.prepare()
 			r := e.NewReader()
 			r.Begin(1, 1)
 			defer r.End()
@@ -109,7 +109,7 @@ func BenchmarkCollectionRead(b *testing.B) {
 			b.ResetTimer()
 			for i := range b.N {
 				c.fill(args, uint64(i))
-				if outcome, err := r.Do(row, 0, args, reply.Discard); outcome != Answered || err != nil {
+				if outcome, err := r.Do(desc, 0, args, reply.Discard); outcome != Answered || err != nil {
 					b.Fatal(outcome, err)
 				}
 			}
@@ -130,7 +130,7 @@ func BenchmarkPipelinedMemberReads(b *testing.B) {
 			e.applyBench(b, &batch)
 		}
 	}
-	row, window := lookup("SISMEMBER"), make([][][]byte, keyspace.Window)
+	desc, window := lookup("SISMEMBER"), make([][][]byte, keyspace.Window)
 	for i := range window {
 		window[i] = byteArgs("SISMEMBER", "s", "")
 	}
@@ -145,11 +145,11 @@ func BenchmarkPipelinedMemberReads(b *testing.B) {
 			for b.Loop() {
 				for _, args := range window {
 					args[2] = fmt.Appendf(args[2][:0], "member:%09d", random.IntN(members))
-					r.Expect(row, 0, args[:c.expectedArgs])
+					r.Expect(desc, 0, args[:c.expectedArgs])
 				}
 				r.Approach()
 				for _, args := range window {
-					if outcome, err := r.Do(row, 0, args, reply.Discard); outcome != Answered || err != nil {
+					if outcome, err := r.Do(desc, 0, args, reply.Discard); outcome != Answered || err != nil {
 						b.Fatal(outcome, err)
 					}
 				}
@@ -168,14 +168,14 @@ func BenchmarkFilterRead(b *testing.B) {
 			e.writeBench(b, &collectionBench{args: []string{"BF.RESERVE", "f", "0.001", fmt.Sprint(items)}}, 1)
 			e.writeBench(b, &collectionBench{args: []string{"BF.ADD", "f", ""}, members: []int{2}}, 100_000)
 			c := collectionBench{args: []string{"BF.EXISTS", "f", ""}, members: []int{2}}
-			row, args := lookup(c.args[0]), c.prepare()
+			desc, args := lookup(c.args[0]), c.prepare()
 			r := e.NewReader()
 			r.Begin(1, 1)
 			defer r.End()
 			b.ReportAllocs()
 			for i := uint64(0); b.Loop(); i++ {
 				c.fill(args, i%100_000)
-				if outcome, err := r.Do(row, 0, args, reply.Discard); outcome != Answered || err != nil {
+				if outcome, err := r.Do(desc, 0, args, reply.Discard); outcome != Answered || err != nil {
 					b.Fatal(outcome, err)
 				}
 			}

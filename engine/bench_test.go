@@ -33,14 +33,14 @@ func keyOf(key []byte, i uint64) {
 
 func fillBench(b *testing.B, e *testEngine, n int) {
 	args := byteArgs("SET", "key00000000", strings.Repeat("v", 64))
-	row := lookup("SET")
+	desc := lookup("SET")
 	batch := Batch{Replies: silent{}}
 	for i := 0; i < n; {
 		for range benchBatch {
 			copy(args[1][3:], "00000000")
 			s := strconv.AppendInt(nil, int64(i), 10)
 			copy(args[1][11-len(s):], s)
-			batch.AddWrite(row, 0, args)
+			batch.AddWrite(desc, 0, args)
 			i++
 		}
 		e.applyBench(b, &batch)
@@ -60,7 +60,7 @@ func BenchmarkApplySet(b *testing.B) {
 	e := openTest(b, vfs.NewMem())
 	defer e.close()
 	fillBench(b, e, 1<<20)
-	row := lookup("SET")
+	desc := lookup("SET")
 	args := byteArgs("SET", "key00000000", strings.Repeat("w", 64))
 	batch := Batch{Replies: silent{}}
 	b.ReportAllocs()
@@ -68,7 +68,7 @@ func BenchmarkApplySet(b *testing.B) {
 	for b.Loop() {
 		keyOf(args[1], i)
 		i++
-		batch.AddWrite(row, 0, args)
+		batch.AddWrite(desc, 0, args)
 		if batch.Writes() == benchBatch {
 			e.applyBench(b, &batch)
 		}
@@ -79,7 +79,7 @@ func BenchmarkReadGet(b *testing.B) {
 	e := openTest(b, vfs.NewMem())
 	defer e.close()
 	fillBench(b, e, 1<<20)
-	row := lookup("GET")
+	desc := lookup("GET")
 	args := byteArgs("GET", "key00000000")
 	r := e.NewReader()
 	b.ReportAllocs()
@@ -89,7 +89,7 @@ func BenchmarkReadGet(b *testing.B) {
 			r.Begin(1, i)
 		}
 		keyOf(args[1], i)
-		if outcome, err := r.Do(row, 0, args, reply.Discard); outcome != Answered || err != nil {
+		if outcome, err := r.Do(desc, 0, args, reply.Discard); outcome != Answered || err != nil {
 			b.Fatal(outcome, err)
 		}
 		if i++; i%benchBatch == 0 {
@@ -172,12 +172,12 @@ func BenchmarkLoad(b *testing.B) {
 	const slots, perSlot = 1024, 2000
 	fs := vfs.NewMem()
 	e := openTest(b, fs)
-	row := lookup("SET")
+	desc := lookup("SET")
 	batch := Batch{Replies: silent{}}
 	value := strings.Repeat("v", 64)
 	for slot := range slots {
 		for i := range perSlot {
-			batch.AddWrite(row, 0, byteArgs("SET", "{"+strconv.Itoa(slot)+"}"+strconv.Itoa(i), value))
+			batch.AddWrite(desc, 0, byteArgs("SET", "{"+strconv.Itoa(slot)+"}"+strconv.Itoa(i), value))
 			if i%benchBatch == benchBatch-1 {
 				e.applyBench(b, &batch)
 			}

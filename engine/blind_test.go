@@ -89,14 +89,14 @@ func TestBlindCommandsReadNoValue(t *testing.T) {
 func TestBlindReadsOnALoop(t *testing.T) {
 	e, reads := openCountingValueReads(t)
 	e.setColdKeys()
-	r, row, args := e.NewReader(), command.Lookup([]byte("STRLEN")), byteArgs("STRLEN", "string")
+	r, desc, args := e.NewReader(), command.Lookup([]byte("STRLEN")), byteArgs("STRLEN", "string")
 	for _, want := range []string{":60\n", ":70\n"} {
 		before := reads.Load()
 		for _, wantOutcome := range []Outcome{Cold, Answered} {
 			var set keyspace.ColdSet
 			r.Begin(e.clock, 1)
-			outcome, err := r.Do(row, 0, args, &e.out)
-			r.CollectCold(&set, row, 0, args)
+			outcome, err := r.Do(desc, 0, args, &e.out)
+			r.CollectCold(&set, desc, 0, args)
 			r.End()
 			if got := e.out.take(); err != nil || outcome != wantOutcome || outcome == Answered && got != want {
 				t.Fatalf("got %q with outcome %d (%v), want %q with %d", got, outcome, err, want, wantOutcome)

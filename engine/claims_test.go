@@ -15,7 +15,7 @@ import (
 func (s *shard) importIn(level uint8, db int, args ...string) string {
 	s.t.Helper()
 	b := Batch{Replies: &s.out}
-	b.Add(Call{Row: command.Lookup([]byte(args[0])), DB: db, Importer: true}, byteArgs(args...))
+	b.Add(Call{Descriptor: command.Lookup([]byte(args[0])), DB: db, Importer: true}, byteArgs(args...))
 	entry := slices.Clone(b.Seal(Header{Level: level, Clock: 1}))
 	s.log = append(s.log, entry)
 	s.index = uint64(len(s.log))

@@ -94,7 +94,7 @@ func TestSparseBitmapsAreListed(t *testing.T) {
 		e.chill()
 		before = lookups()
 		args := byteArgs("BITCOUNT", "out")
-		_, err := e.Read(Call{Row: command.Lookup(args[0]), Args: args}, ReadOptions{Now: e.clock}, e.out.Begin(0))
+		_, err := e.Read(Call{Descriptor: command.Lookup(args[0]), Args: args}, ReadOptions{Now: e.clock}, e.out.Begin(0))
 		if got, want := e.out.take(), fmt.Sprintf(":%d\n", c.count); got != want || err != nil {
 			t.Errorf("%s: BITCOUNT returns %q, %v; want %q", c.line, got, err, want)
 		}

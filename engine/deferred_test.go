@@ -210,7 +210,7 @@ func TestCountsWithDeferredLookups(t *testing.T) {
 	if r.End(); outcome != Cold || err != nil {
 		t.Errorf("on an event loop, DBSIZE has the outcome %d, %v", outcome, err)
 	}
-	_, err = e.Read(Call{Row: lookup("DBSIZE"), Args: dbSize}, ReadOptions{Now: e.clock}, &e.out)
+	_, err = e.Read(Call{Descriptor: lookup("DBSIZE"), Args: dbSize}, ReadOptions{Now: e.clock}, &e.out)
 	if got, want := e.out.take(), fmt.Sprintln(":"+fmt.Sprint(keys)); got != want || err != nil {
 		t.Errorf("on a worker: got %q, %v; want %q", got, err, want)
 	}

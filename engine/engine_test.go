@@ -86,9 +86,9 @@ func byteArgs(words ...string) [][]byte {
 func addTo(b *Batch, db int, args [][]byte) { addAs(b, false, db, args) }
 
 func addAs(b *Batch, importer bool, db int, args [][]byte) {
-	c := Call{Row: command.Lookup(args[0]), DB: db, Importer: importer}
-	if c.Local = c.Row.Resolve(args).Flags&command.Write == 0; !c.Local {
-		args = c.Row.Logged(args)
+	c := Call{Descriptor: command.Lookup(args[0]), DB: db, Importer: importer}
+	if c.Local = c.Descriptor.Resolve(args).Flags&command.Write == 0; !c.Local {
+		args = c.Descriptor.Logged(args)
 	}
 	b.Add(c, args)
 }

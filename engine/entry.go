@@ -24,7 +24,7 @@ import (
 //	argc    uvarint   number of arguments, the command's name included
 //	args              each: length as uvarint, bytes
 //	and with extensionFlag, after the commands:
-//	fields            the extension: tags (internal/calltag) and, outside the log, verdicts (internal/verdict)
+//	fields            the extension: tags (internal/calltag) and, outside the log, verdicts (engine/verdict)
 //	length  4 bytes   of the fields
 //	and with offsetFlag:
 //	offset  8 bytes   Header.Offset

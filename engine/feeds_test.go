@@ -303,12 +303,12 @@ func BenchmarkFeedSet(b *testing.B) {
 			if c.feed.MaxLen = 100_000; c.feed.Name != "" {
 				e.want(":1", createFeed(c.feed)...)
 			}
-			row, args := lookup("SET"), byteArgs("SET", "key00000000", strings.Repeat("w", 64))
+			desc, args := lookup("SET"), byteArgs("SET", "key00000000", strings.Repeat("w", 64))
 			batch := Batch{Replies: silent{}}
 			b.ReportAllocs()
 			for i := uint64(0); b.Loop(); i++ {
 				keyOf(args[1], i)
-				if batch.AddWrite(row, 0, args); batch.Writes() == benchBatch {
+				if batch.AddWrite(desc, 0, args); batch.Writes() == benchBatch {
 					e.applyBench(b, &batch)
 				}
 			}

@@ -143,7 +143,7 @@ func TestReadsHideExpiredFields(t *testing.T) {
 func (e *testEngine) checkRead(words []string, want string, due bool) {
 	e.t.Helper()
 	const now = 1_001_001
-	row, args := command.Lookup([]byte(words[0])), byteArgs(words...)
+	desc, args := command.Lookup([]byte(words[0])), byteArgs(words...)
 	at := func(do func(r *Reader) (Outcome, error)) func() (bool, error) {
 		return func() (bool, error) {
 			r := e.NewReader()
@@ -158,19 +158,19 @@ func (e *testEngine) checkRead(words []string, want string, due bool) {
 		}
 	}
 	for name, answer := range map[string]func() (bool, error){
-		"the leader":        at(func(r *Reader) (Outcome, error) { return r.Do(row, 0, args, &e.out) }),
-		"a replica":         at(func(r *Reader) (Outcome, error) { return r.DoPast(row, 0, args, &e.out) }),
-		"the leader's view": func() (bool, error) { return e.Detached(row, 0, args, now, 1, &e.out) },
-		"a replica's view":  func() (bool, error) { return false, e.DetachedPast(row, 0, args, now, 1, &e.out) },
+		"the leader":        at(func(r *Reader) (Outcome, error) { return r.Do(desc, 0, args, &e.out) }),
+		"a replica":         at(func(r *Reader) (Outcome, error) { return r.DoPast(desc, 0, args, &e.out) }),
+		"the leader's view": func() (bool, error) { return e.Detached(desc, 0, args, now, 1, &e.out) },
+		"a replica's view":  func() (bool, error) { return false, e.DetachedPast(desc, 0, args, now, 1, &e.out) },
 		"a script on a view": func() (bool, error) {
 			eval := byteArgs(append([]string{"EVAL_RO", "return redis.call(unpack(ARGV))", "0"}, words...)...)
-			row, eval := command.ForLog(command.Lookup(eval[0]), eval)
-			_, err := e.DetachedScript(row, 0, eval, now, 1, nil, &e.out)
+			desc, eval := command.ForLog(command.Lookup(eval[0]), eval)
+			_, err := e.DetachedScript(desc, 0, eval, now, 1, nil, &e.out)
 			return false, err
 		},
 		"a read in a batch": func() (bool, error) {
 			b := Batch{Replies: &e.out}
-			b.AddRead(row, 0, args)
+			b.AddRead(desc, 0, args)
 			e.index++
 			return false, e.Apply(e.index, 1, b.Seal(Header{Clock: e.clock}), &b)
 		},
@@ -317,11 +317,11 @@ func TestAnyEntryPostponesFieldDeletion(t *testing.T) {
 	e := openTest(t, vfs.NewMem())
 	defer e.close()
 	length := byteArgs("HLEN", "h")
-	row := command.Lookup(length[0])
+	desc := command.Lookup(length[0])
 	for name, entry := range map[string]func() error{
 		"a transaction of reads": func() error {
 			b := Batch{Replies: &e.out}
-			b.AddRead(row, 0, length)
+			b.AddRead(desc, 0, length)
 			e.index++
 			return e.Apply(e.index, 1, b.Seal(Header{Clock: e.clock}), &b)
 		},
@@ -340,7 +340,7 @@ func TestAnyEntryPostponesFieldDeletion(t *testing.T) {
 			e.out.take()
 			r := e.NewReader()
 			r.Begin(now, 1)
-			outcome, err := r.Do(row, 0, length, &e.out)
+			outcome, err := r.Do(desc, 0, length, &e.out)
 			r.End()
 			if e.out.take(); err != nil || outcome != want {
 				t.Errorf("%d ms after %s: outcome %d, %v, want %d", now-e.clock, name, outcome, err, want)

@@ -42,7 +42,7 @@ func (b *Batch) Footprint() (f Footprint) {
 		if _, args, rest, err = NextCommand(rest, args[:0]); err != nil {
 			return Footprint{All: true}
 		}
-		f.Add(b.calls[i].Row, args)
+		f.Add(b.calls[i].Descriptor, args)
 	}
 	return f
 }
@@ -54,11 +54,11 @@ func (f *Footprint) Add(cmd *command.Command, args [][]byte) {
 	}
 	if cmd = cmd.Resolve(args); cmd == command.Exec() {
 		if command.EachNested(args, func(c command.Nested) error {
-			if c.Row == nil || c.Row == cmd {
+			if c.Descriptor == nil || c.Descriptor == cmd {
 				return command.ErrExec
 			}
-			if c.Row.Flags&command.Write != 0 {
-				f.Add(c.Row, c.Args)
+			if c.Descriptor.Flags&command.Write != 0 {
+				f.Add(c.Descriptor, c.Args)
 			}
 			return nil
 		}) != nil {

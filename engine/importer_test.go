@@ -37,8 +37,8 @@ func TestEntryMarksImporterCommands(t *testing.T) {
 	}
 
 	mixed.AddWrite(set, 5, byteArgs("SET", "a", "1"))
-	mixed.Add(Call{Row: get, DB: 127, Local: true, Importer: true}, byteArgs("GET", "a"))
-	mixed.Add(Call{Row: set, DB: keyspace.Databases - 1, Importer: true}, byteArgs("SET", "b", "2"))
+	mixed.Add(Call{Descriptor: get, DB: 127, Local: true, Importer: true}, byteArgs("GET", "a"))
+	mixed.Add(Call{Descriptor: set, DB: keyspace.Databases - 1, Importer: true}, byteArgs("SET", "b", "2"))
 	mixed.AddWrite(set, keyspace.Databases-1, byteArgs("SET", "c", "3"))
 	entry = mixed.Seal(Header{Clock: 3})
 	if entry[0] <= FeatureLevel {
@@ -187,7 +187,7 @@ func TestKeysDoNotExpireInImporterTransactions(t *testing.T) {
 	exec := func(want string, importer bool) {
 		t.Helper()
 		b := Batch{Replies: &e.out}
-		b.Add(Call{Row: command.Exec(), Importer: importer}, transaction(command.Guard{}, 0, "INCR t", "GET t"))
+		b.Add(Call{Descriptor: command.Exec(), Importer: importer}, transaction(command.Guard{}, 0, "INCR t", "GET t"))
 		e.index++
 		if err := e.Apply(e.index, 1, b.Seal(Header{Clock: e.clock}), &b); err != nil {
 			t.Fatal(err)
@@ -221,7 +221,7 @@ func TestImporterReadsSeeExpiredKeys(t *testing.T) {
 			{"GET k", "$v", "_"}, {"HGET h f", "$v", "_"}, {"EXISTS k h", ":2", ":0"}, {"KEYS k*", "*1\n$k", "*0"},
 		} {
 			args := byteArgs(strings.Fields(c.words)...)
-			row := command.Lookup(args[0])
+			desc := command.Lookup(args[0])
 			for _, importer := range []bool{true, false, true} {
 				want := c.clientReply
 				if importer {
@@ -230,17 +230,17 @@ func TestImporterReadsSeeExpiredKeys(t *testing.T) {
 				if !cold && c.words != "KEYS k*" {
 					r.Begin(now, 1)
 					r.SetImporter(importer)
-					outcome, err := r.Do(row, 0, args, &e.out)
+					outcome, err := r.Do(desc, 0, args, &e.out)
 					r.End()
 					if got := strings.TrimSpace(e.out.take()); err != nil || importer != (outcome == Answered) || importer && got != want {
 						t.Errorf("%s on an event loop, importer %t: %q, %d, %v", c.words, importer, got, outcome, err)
 					}
 				}
-				due, err := e.Detached(row, 0, args, keyspace.Moment(now, importer), 1, &e.out)
+				due, err := e.Detached(desc, 0, args, keyspace.Moment(now, importer), 1, &e.out)
 				if got := strings.TrimSpace(e.out.take()); err != nil || !due && got != want || due && importer {
 					t.Errorf("%s, importer %t, cold %t: %q, due %t, %v", c.words, importer, cold, got, due, err)
 				}
-				if _, err = e.DetachedScript(row, 0, args, keyspace.Moment(now, importer), 1, nil, &e.out); err != nil {
+				if _, err = e.DetachedScript(desc, 0, args, keyspace.Moment(now, importer), 1, nil, &e.out); err != nil {
 					t.Error(err)
 				}
 				if got := strings.TrimSpace(e.out.take()); c.words != "KEYS k*" && got != want {
@@ -299,7 +299,7 @@ func TestHashEmptiedByImporterIsMissing(t *testing.T) {
 				b := Batch{Replies: &leader.out}
 				for _, s := range steps {
 					args := byteArgs(strings.Fields(s.words)...)
-					b.Add(Call{Row: command.Lookup(args[0]), Importer: s.importer, Local: s.local}, args)
+					b.Add(Call{Descriptor: command.Lookup(args[0]), Importer: s.importer, Local: s.local}, args)
 				}
 				entry := slices.Clone(b.Seal(Header{Clock: leader.clock}))
 				leader.index++

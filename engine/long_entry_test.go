@@ -65,18 +65,18 @@ func (e *testEngine) applyPaused(b *Batch, source string) (finish func()) {
 // waits for that only if wait is set, and otherwise returns ok = false.
 func readAsLoop(e *Engine, now int64, db int, wait bool, words ...string) (text string, ok bool, err error) {
 	args := byteArgs(words...)
-	row, r := command.Lookup(args[0]), e.NewReader()
+	desc, r := command.Lookup(args[0]), e.NewReader()
 	for {
 		var out script
 		var cold keyspace.ColdSet
 		r.Begin(now, 1)
-		if !wait && r.Conflicts(row, db, args) {
+		if !wait && r.Conflicts(desc, db, args) {
 			r.End()
 			return "", false, nil
 		}
-		outcome, err := r.DoPast(row, db, args, &out)
+		outcome, err := r.DoPast(desc, db, args, &out)
 		if outcome == Cold {
-			r.CollectCold(&cold, row, db, args)
+			r.CollectCold(&cold, desc, db, args)
 		}
 		r.End()
 		if err != nil || outcome != Cold {

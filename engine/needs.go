@@ -85,8 +85,8 @@ func (n *needs) add(cmd *command.Command, db int, args [][]byte) {
 	switch {
 	case cmd == command.Exec() && cmd.ArityOK(len(args)):
 		_ = command.EachNested(args, func(c command.Nested) error { // Apply reports the error
-			if c.Row != nil && c.Row != cmd {
-				n.add(c.Row, c.DB, c.Args)
+			if c.Descriptor != nil && c.Descriptor != cmd {
+				n.add(c.Descriptor, c.DB, c.Args)
 			}
 			return nil
 		})

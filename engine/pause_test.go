@@ -45,14 +45,14 @@ func TestPausedCommandShowsNoPartOfItsChanges(t *testing.T) {
 
 // readResident answers a read from memory. ok is false if it conflicts with the running entry, or is cold.
 func (e *testEngine) readResident(args [][]byte) (text string, ok bool) {
-	row, r := command.Lookup(args[0]), e.NewReader()
+	desc, r := command.Lookup(args[0]), e.NewReader()
 	r.Begin(e.clock, 1)
 	defer r.End()
-	if r.Conflicts(row, 0, args) {
+	if r.Conflicts(desc, 0, args) {
 		return "", false
 	}
 	var out script
-	outcome, err := r.Do(row, 0, args, &out)
+	outcome, err := r.Do(desc, 0, args, &out)
 	if err != nil {
 		e.t.Error(err)
 	}

@@ -53,7 +53,7 @@ func (h Header) Portable(db int, args [][]byte, now int64, term uint64) (out []P
 	}
 	out = append(out, multiCommand)
 	err = command.EachNested(args, func(c command.Nested) error {
-		if c.Row != nil && c.Row.Flags&command.Write != 0 && command.FillHolds(c.Args, term) {
+		if c.Descriptor != nil && c.Descriptor.Flags&command.Write != 0 && command.FillHolds(c.Args, term) {
 			for _, a := range portable(c.Args, h.Clock, now) {
 				out = append(out, PortableCommand{c.DB, a})
 			}

@@ -53,8 +53,8 @@ func (x *exporting) apply(entry []byte, at int64) {
 		now := max(h.Clock, x.from.Clock())
 		for _, c := range Portable(db, args, now, now, 1) {
 			if c.DB >= 0 { // skip MULTI and EXEC
-				row, args := command.ForLog(lookup(string(c.Args[0])), c.Args)
-				b.AddWrite(row, c.DB, args)
+				desc, args := command.ForLog(lookup(string(c.Args[0])), c.Args)
+				b.AddWrite(desc, c.DB, args)
 			}
 		}
 	}

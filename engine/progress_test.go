@@ -91,7 +91,7 @@ func TestProgressIsAtomicWithItsCommands(t *testing.T) {
 	name := keyspace.ProgressName(0)
 	for i, lines := range [][]string{{"INCR n", "IMPORT.SET " + name + " 1"}, {"FLUSHALL", "INCR n", "INCR n", "IMPORT.SET " + name + " 2"}} {
 		b := Batch{Replies: &leader.out}
-		b.Add(Call{Row: command.Exec(), Importer: true}, transaction(command.Guard{}, 0, lines...))
+		b.Add(Call{Descriptor: command.Exec(), Importer: true}, transaction(command.Guard{}, 0, lines...))
 		entry := slices.Clone(b.Seal(Header{Clock: 5}))
 		if err := leader.Apply(uint64(i+1), 1, entry, &b); err != nil {
 			t.Fatal(err)

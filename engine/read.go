@@ -232,7 +232,7 @@ type ReadOptions struct {
 // so it must not be called on an event loop. The outcome is Answered, Due or Changes. If the shard does not own a key's slot,
 // no reply is written, and the error wraps a Refusal.
 func (e *Engine) Read(c Call, o ReadOptions, w reply.Writer) (outcome Outcome, err error) {
-	cmd, finder := c.Row.Resolve(c.Args), &keyFinder{}
+	cmd, finder := c.Descriptor.Resolve(c.Args), &keyFinder{}
 	view := keyspace.DetachOptions{
 		Whole: o.Whole || command.RunsScripts(cmd, c.Args), Past: o.Past, ListsKeys: listsKeys(cmd),
 		DB: c.DB, Now: o.Now, Seed: cmp.Or(c.Seed, o.Seed), Importer: c.Importer, NoTouch: c.NoTouch, Stop: o.Stop, OnDiskWait: o.OnDiskWait, Pace: o.Pace,
@@ -267,7 +267,7 @@ func (e *Engine) Read(c Call, o ReadOptions, w reply.Writer) (outcome Outcome, e
 
 // Detached is Read with the default options. due reports the outcome Due.
 func (e *Engine) Detached(cmd *command.Command, db int, args [][]byte, now int64, seed uint64, w reply.Writer) (due bool, err error) {
-	outcome, err := e.Read(Call{Row: cmd, DB: db, Args: args}, ReadOptions{Now: now, Seed: seed}, w)
+	outcome, err := e.Read(Call{Descriptor: cmd, DB: db, Args: args}, ReadOptions{Now: now, Seed: seed}, w)
 	return outcome == Due, err
 }
 

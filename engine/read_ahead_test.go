@@ -42,7 +42,7 @@ func TestRangesAreReadAhead(t *testing.T) {
 
 		e.chill()
 		var waits atomic.Int64
-		_, err := e.Read(Call{Row: cmd, Args: args}, ReadOptions{Now: e.clock, OnDiskWait: func(time.Duration) { waits.Add(1) }}, e.out.Begin(0))
+		_, err := e.Read(Call{Descriptor: cmd, Args: args}, ReadOptions{Now: e.clock, OnDiskWait: func(time.Duration) { waits.Add(1) }}, e.out.Begin(0))
 		if got := strings.TrimSuffix(e.out.take(), "\n"); got != want || err != nil {
 			t.Errorf("%s on a worker returns %.60q, %v; want %.60q", line, got, err, want)
 		}

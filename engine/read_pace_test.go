@@ -38,7 +38,7 @@ func TestLongReadsTakeSteps(t *testing.T) {
 				e.do("INCR", "counter")
 			}
 		}
-		outcome, err := e.Read(Call{Row: command.Lookup(args[0]), Args: args}, ReadOptions{Now: e.clock, Pace: pace}, reply.Discard)
+		outcome, err := e.Read(Call{Descriptor: command.Lookup(args[0]), Args: args}, ReadOptions{Now: e.clock, Pace: pace}, reply.Discard)
 		if err != nil || outcome != Answered {
 			t.Fatalf("%s: outcome %v, error %v", args[0], outcome, err)
 		}

@@ -39,7 +39,7 @@ func TestLongReadsReuseTheirMemory(t *testing.T) {
 	} {
 		args := byteArgs(strings.Fields(line)...)
 		read := func(w reply.Writer) {
-			if outcome, err := e.Read(Call{Row: command.Lookup(args[0]), Args: args}, ReadOptions{Now: e.clock}, w); err != nil || outcome != Answered {
+			if outcome, err := e.Read(Call{Descriptor: command.Lookup(args[0]), Args: args}, ReadOptions{Now: e.clock}, w); err != nil || outcome != Answered {
 				t.Fatalf("%s: outcome %v, error %v", line, outcome, err)
 			}
 		}

@@ -20,17 +20,17 @@ func TestReplicaReadsColdKeysBesideDueOnes(t *testing.T) {
 	later := e.clock + 6
 	for _, words := range [][]string{{"MGET", "due", "cold"}, {"MGET", "cold", "due"}} {
 		args := byteArgs(words...)
-		row := command.Lookup(args[0])
+		desc := command.Lookup(args[0])
 		r := e.NewReader()
 		r.Begin(later, 1)
-		plain, err := r.Do(row, 0, args, &e.out)
-		past, errPast := r.DoPast(row, 0, args, &e.out)
+		plain, err := r.Do(desc, 0, args, &e.out)
+		past, errPast := r.DoPast(desc, 0, args, &e.out)
 		r.End()
 		e.out.take()
 		if plain != Due || past != Cold || err != nil || errPast != nil {
 			t.Errorf("%q: outcomes %d and, on a replica, %d: %v, %v", words, plain, past, err, errPast)
 		}
-		if err := e.DetachedPast(row, 0, args, later, 1, &e.out); err != nil {
+		if err := e.DetachedPast(desc, 0, args, later, 1, &e.out); err != nil {
 			t.Fatal(err)
 		}
 		want := map[string]string{"due": "_\n$v\n", "cold": "$v\n_\n"}[words[1]]

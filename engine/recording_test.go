@@ -41,8 +41,8 @@ func newCopying(t *testing.T) *copying {
 
 // Effect implements command.Effects.
 func (x *copying) Effect(db int, args ...[]byte) {
-	row, logged := command.ForLog(lookup(string(args[0])), args)
-	x.effects.Add(Call{Row: row, DB: db, Importer: true}, logged)
+	desc, logged := command.ForLog(lookup(string(args[0])), args)
+	x.effects.Add(Call{Descriptor: desc, DB: db, Importer: true}, logged)
 	x.words = append(x.words, fmt.Sprintf("%d %.200q", db, args))
 }
 

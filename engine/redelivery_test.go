@@ -232,8 +232,8 @@ func TestBlockingPopConfirmsThePreviousOne(t *testing.T) {
 		x, _ := command.Lookup(args[0]).Wants(args, reply.Discard)
 		x.Ticket, x.Confirms = keyspace.Ticket{Node: 1, Number: s.index + 1}, previous
 		b := &Batch{Replies: answerWriter{x.Answer(x.Keys[0], reply.Discard)}}
-		row, pop := x.Pop(x.Keys[0])
-		b.AddWrite(row, 0, pop)
+		desc, pop := x.Pop(x.Keys[0])
+		b.AddWrite(desc, 0, pop)
 		s.index++
 		if err := s.Apply(s.index, 1, b.Seal(Header{Clock: s.clock}), b); err != nil {
 			t.Fatal(err)

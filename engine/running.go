@@ -95,8 +95,8 @@ func (r *RunningEntry) describe(db int, args [][]byte) {
 	if cmd == command.Exec() {
 		r.Command = "EXEC"
 		if _, _, rest, err := command.OpenExec(args); err == nil {
-			if first, _, err := command.NextNested(cloneArgs(rest)); err == nil && first.Row != nil {
-				r.Command += " " + first.Row.PlainName()
+			if first, _, err := command.NextNested(cloneArgs(rest)); err == nil && first.Descriptor != nil {
+				r.Command += " " + first.Descriptor.PlainName()
 			}
 		}
 	}

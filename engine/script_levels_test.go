@@ -86,16 +86,16 @@ func TestPatternsAreBounded(t *testing.T) {
 	for _, args := range [][]string{{"SCAN", "0", "MATCH"}, {"SSCAN", "S", "0", "MATCH"}, {"HSCAN", "H", "0", "MATCH"}, {"ZSCAN", "Z", "0", "MATCH"}, {"KEYS"}} {
 		read := func(pattern string) (outcome Outcome, detached string) {
 			args := byteArgs(append(args, pattern)...)
-			row := command.Lookup(args[0])
+			desc := command.Lookup(args[0])
 			r := e.NewReader()
 			r.Begin(e.clock, 1)
-			outcome, err := r.Do(row, 0, args, reply.Discard)
+			outcome, err := r.Do(desc, 0, args, reply.Discard)
 			r.End()
 			if err != nil {
 				t.Fatal(err)
 			}
 			var w script
-			if _, err := e.Detached(row, 0, args, keyspace.Moment(e.clock, false), 1, &w); err != nil {
+			if _, err := e.Detached(desc, 0, args, keyspace.Moment(e.clock, false), 1, &w); err != nil {
 				t.Fatal(err)
 			}
 			return outcome, w.take()

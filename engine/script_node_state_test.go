@@ -33,13 +33,13 @@ func TestScriptsTakeNodeStateFromTheirEntry(t *testing.T) {
 		{"truncated audience", 6, 0, full[:len(full)-2], "3,3,number"},
 		{"several shards", 6, command.SeveralShards, full, "5,3,table"},
 	} {
-		row, args := command.LoggedScript(command.Lookup([]byte("EVAL")), byteArgs("EVAL", source, "0"), nil, test.options, "")
+		desc, args := command.LoggedScript(command.Lookup([]byte("EVAL")), byteArgs("EVAL", source, "0"), nil, test.options, "")
 		if test.audience != nil {
 			command.SetAudience(args, test.audience)
 		}
 		leader, follower := openTest(t, vfs.NewMem()), openTest(t, vfs.NewMem())
 		b := Batch{Replies: &leader.out}
-		b.AddWrite(row, 0, command.WithScriptAllowance(args, command.MinScriptAllowance))
+		b.AddWrite(desc, 0, command.WithScriptAllowance(args, command.MinScriptAllowance))
 		entry := b.Seal(Header{Level: test.level, Clock: leader.clock, Seed: 1})
 		if err := leader.Apply(1, 1, entry, &b); err != nil {
 			t.Fatal(err)

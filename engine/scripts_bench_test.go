@@ -221,9 +221,9 @@ func TestBenchedCallsAreAllCommands(t *testing.T) {
 			called[strings.Fields(call)[0]] = true
 		}
 	}
-	for _, row := range command.Table() {
-		if !row.Internal() && row.Flags&command.NoScript == 0 && !called[row.Name] && !notBenched[row.Name] {
-			t.Errorf("no call of %s is measured", row.Name)
+	for _, desc := range command.Table() {
+		if !desc.Internal() && desc.Flags&command.NoScript == 0 && !called[desc.Name] && !notBenched[desc.Name] {
+			t.Errorf("no call of %s is measured", desc.Name)
 		}
 	}
 }

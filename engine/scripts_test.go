@@ -102,9 +102,9 @@ func TestScriptsObeyLoggedACLRules(t *testing.T) {
 		if back := command.Unlogged(args); string(back[0]) != "EVAL" || string(back[1]) != p.Source() || len(back) != len(typed) {
 			t.Errorf("the script is exported as %q", back)
 		}
-		row, short := command.LoggedScript(command.Lookup([]byte("EVALSHA")), typed, p, command.ByHash, c.limits)
-		whole := command.WithSource(row, short, func([]byte) *lua.Program { return p })
-		if row.Name != string(short[0]) || string(whole[len(whole)-len(typed)+1]) != p.Source() {
+		desc, short := command.LoggedScript(command.Lookup([]byte("EVALSHA")), typed, p, command.ByHash, c.limits)
+		whole := command.WithSource(desc, short, func([]byte) *lua.Program { return p })
+		if desc.Name != string(short[0]) || string(whole[len(whole)-len(typed)+1]) != p.Source() {
 			t.Errorf("%q with its source is %q", short, whole)
 		}
 	}
@@ -248,7 +248,7 @@ func TestScriptsOutsideTheLog(t *testing.T) {
 	e.want("+OK", "SET", "k", "v", "PX", "10")
 	source := "return redis.call('GET', KEYS[1])" + strings.Repeat(" ", 1000)
 	p := lua.ProgramOf([]byte(source))
-	row, args := command.LoggedScript(command.Lookup([]byte("EVALSHA")), byteArgs("EVALSHA", p.Hash, "1", "k"), p, command.Keeps, "")
+	desc, args := command.LoggedScript(command.Lookup([]byte("EVALSHA")), byteArgs("EVALSHA", p.Hash, "1", "k"), p, command.Keeps, "")
 	r := e.NewReader()
 	for _, c := range []struct {
 		now  int64
@@ -260,7 +260,7 @@ func TestScriptsOutsideTheLog(t *testing.T) {
 			run = r.DoPast
 		}
 		r.Begin(c.now, 1)
-		got, err := run(row, 0, args, &e.out)
+		got, err := run(desc, 0, args, &e.out)
 		r.End()
 		if text := e.out.take(); err != nil || got != c.want || (got == Answered) != (text == "$v\n") {
 			t.Errorf("at %d, past %t: outcome %d, %q, %v; want %d", c.now, c.past, got, text, err, c.want)
@@ -269,7 +269,7 @@ func TestScriptsOutsideTheLog(t *testing.T) {
 	if e.KeepsScript(p.Hash) {
 		t.Error("a script that was never logged is kept")
 	}
-	if changes, err := e.DetachedScript(row, 0, args, e.clock+100, 1, nil, &e.out); changes || err != nil || e.out.take() != "_\n" {
+	if changes, err := e.DetachedScript(desc, 0, args, e.clock+100, 1, nil, &e.out); changes || err != nil || e.out.take() != "_\n" {
 		t.Errorf("a worker did not treat the expired key as missing: %t, %v", changes, err)
 	}
 }

@@ -10,13 +10,13 @@ import (
 
 // DetachedPast is Read with ReadOptions.Past.
 func (e *Engine) DetachedPast(cmd *command.Command, db int, args [][]byte, now int64, seed uint64, w reply.Writer) error {
-	_, err := e.Read(Call{Row: cmd, DB: db, Args: args}, ReadOptions{Now: now, Seed: seed, Past: true}, w)
+	_, err := e.Read(Call{Descriptor: cmd, DB: db, Args: args}, ReadOptions{Now: now, Seed: seed, Past: true}, w)
 	return err
 }
 
 // DetachedScript is Read with ReadOptions.Whole. changes reports the outcome Changes.
 func (e *Engine) DetachedScript(cmd *command.Command, db int, args [][]byte, now int64, seed uint64, stop func() error, w reply.Writer) (changes bool, err error) {
-	outcome, err := e.Read(Call{Row: cmd, DB: db, Args: args}, ReadOptions{Now: now, Seed: seed, Whole: true, Stop: stop}, w)
+	outcome, err := e.Read(Call{Descriptor: cmd, DB: db, Args: args}, ReadOptions{Now: now, Seed: seed, Whole: true, Stop: stop}, w)
 	return outcome == Changes, err
 }
 

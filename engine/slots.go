@@ -74,8 +74,8 @@ func (d *keyFinder) refused(o *keyspace.Ownership, cmd *command.Command, db int,
 func (d *keyFinder) refusedBy(o *keyspace.Ownership, cmd *command.Command, db int, args [][]byte) (r Refusal, refused bool) {
 	if cmd == command.Exec() {
 		_ = command.EachNested(args, func(c command.Nested) error { // Apply has reported the error
-			if !refused && c.Row != nil && c.Row != cmd {
-				r, refused = d.refusedBy(o, c.Row, c.DB, c.Args)
+			if !refused && c.Descriptor != nil && c.Descriptor != cmd {
+				r, refused = d.refusedBy(o, c.Descriptor, c.DB, c.Args)
 			}
 			return nil
 		})

@@ -202,18 +202,18 @@ func TestCommandsOnUnownedSlotsAreRefused(t *testing.T) {
 
 func (e *testEngine) checkReads(t *testing.T) {
 	t.Helper()
-	row := lookup("GET")
+	desc := lookup("GET")
 	for key, want := range map[string]keyspace.SlotState{"{frozen}a": keyspace.Frozen, "{coming}1": keyspace.Importing, "{foreign}": keyspace.Foreign} {
 		r := e.NewReader()
 		r.Begin(e.clock, 1)
-		outcome, err := r.Do(row, 0, byteArgs("GET", key), &e.out)
+		outcome, err := r.Do(desc, 0, byteArgs("GET", key), &e.out)
 		refusal := r.Refusal()
 		r.End()
 		if err != nil || outcome != NotOwned || refusal.State != want {
 			t.Errorf("GET %s: outcome %d, %v, %v", key, outcome, refusal, err)
 		}
 		var got Refusal
-		if _, err := e.Detached(row, 0, byteArgs("GET", key), e.clock, 1, &e.out); !errors.As(err, &got) || got != refusal {
+		if _, err := e.Detached(desc, 0, byteArgs("GET", key), e.clock, 1, &e.out); !errors.As(err, &got) || got != refusal {
 			t.Errorf("GET %s, detached: %v", key, err)
 		}
 		if written := e.out.take(); written != "" {

@@ -124,10 +124,10 @@ func eachStep(c queuedCommand, visit func(queuedCommand) error) error {
 		return visit(c)
 	}
 	err := command.EachNested(c.args, func(n command.Nested) error {
-		if n.Row == nil || n.Row == c.cmd || !n.Row.ArityOK(len(n.Args)) {
+		if n.Descriptor == nil || n.Descriptor == c.cmd || !n.Descriptor.ArityOK(len(n.Args)) {
 			return nil
 		}
-		return visit(queuedCommand{cmd: n.Row, db: n.DB, args: n.Args, importer: c.importer})
+		return visit(queuedCommand{cmd: n.Descriptor, db: n.DB, args: n.Args, importer: c.importer})
 	})
 	if errors.Is(err, command.ErrExec) {
 		return nil

@@ -94,7 +94,7 @@ func (s *coldScripts) warm(ks *keyspace.Keyspace, stamp int64, commands []byte, 
 
 // eachStepOfCall is eachStep for a call that has not been checked yet.
 func eachStepOfCall(c *Call, visit func(queuedCommand) error) error {
-	cmd := c.Row.Resolve(c.Args)
+	cmd := c.Descriptor.Resolve(c.Args)
 	if c.DB >= keyspace.Databases || !cmd.ArityOK(len(c.Args)) {
 		return nil
 	}

@@ -172,7 +172,7 @@ func (e *testEngine) readTokens(from, to int, o ReadOptions) (string, Outcome) {
 	e.t.Helper()
 	cmd, args := command.ForLog(command.Lookup([]byte("EVAL_RO")), byteArgs("EVAL_RO", sumOfTokens, "0", "GET", fmt.Sprint(from), fmt.Sprint(to)))
 	o.Now = e.clock
-	outcome, err := e.Read(Call{Row: cmd, Args: args}, o, &e.out)
+	outcome, err := e.Read(Call{Descriptor: cmd, Args: args}, o, &e.out)
 	if err != nil {
 		e.t.Fatal(err)
 	}
@@ -210,7 +210,7 @@ func (e *testEngine) readScript(name, source string, o ReadOptions, args ...stri
 	e.t.Helper()
 	cmd, logged := command.ForLog(command.Lookup([]byte(name)), byteArgs(append([]string{name, source, "0"}, args...)...))
 	o.Now = e.clock
-	outcome, err := e.Read(Call{Row: cmd, Args: command.WithScriptBudget(logged, 50e6, 64<<20)}, o, &e.out)
+	outcome, err := e.Read(Call{Descriptor: cmd, Args: command.WithScriptBudget(logged, 50e6, 64<<20)}, o, &e.out)
 	if err != nil {
 		e.t.Fatal(err)
 	}

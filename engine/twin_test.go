@@ -766,16 +766,16 @@ func (w *twins) read(e *testEngine, db int, key string) string {
 	r := e.NewReader()
 	now := w.g.clock
 	args := byteArgs("GET", key)
-	row := lookup("GET")
+	desc := lookup("GET")
 	r.Begin(now, 1)
-	outcome, err := r.Do(row, db, args, &e.out)
+	outcome, err := r.Do(desc, db, args, &e.out)
 	r.End()
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	got := e.out.take()
 	if outcome == Cold {
-		due, err := e.Detached(row, db, args, now, 1, &e.out)
+		due, err := e.Detached(desc, db, args, now, 1, &e.out)
 		if err != nil {
 			w.t.Fatal(err)
 		}

@@ -14,8 +14,8 @@ func (e *testEngine) try(h Header, db int, args [][]byte) (Outcome, string) {
 	r := e.NewReader()
 	r.Begin(h.Clock, mixSeed(h.Seed, e.index+1))
 	defer r.End()
-	row := command.Lookup(args[0])
-	outcome, err := r.Try(row, db, row.Logged(args), &e.out)
+	desc := command.Lookup(args[0])
+	outcome, err := r.Try(desc, db, desc.Logged(args), &e.out)
 	if err != nil {
 		e.t.Fatal(err)
 	}
@@ -45,12 +45,12 @@ func TestTriedWritesMatchLoggedOnes(t *testing.T) {
 		answered := map[string]bool{}
 		for i := range long.Shrink(long.Or(100_000, 4_000), 1_500) {
 			args, db := byteArgs(w.g.command()...), w.g.db()
-			row := command.Lookup(args[0]).Resolve(args)
-			if row == command.Exec() { // a session tries no transaction with watched keys
+			desc := command.Lookup(args[0]).Resolve(args)
+			if desc == command.Exec() { // a session tries no transaction with watched keys
 				_, n, rest, _ := command.OpenExec(args)
 				args = append(command.BeginExec(command.Guard{}, n), rest...)
 			}
-			if row.Flags&command.Write == 0 {
+			if desc.Flags&command.Write == 0 {
 				continue
 			}
 			if clockRuns {
@@ -68,7 +68,7 @@ func TestTriedWritesMatchLoggedOnes(t *testing.T) {
 				w.troubled.applyOne(h, db, nil)
 			}
 			if outcome == Answered {
-				answered[row.Name] = true
+				answered[desc.Name] = true
 			}
 			if got != want {
 				t.Fatalf("%.200q with outcome %d: got %.200q, want %.200q", args, outcome, got, want)

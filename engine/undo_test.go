@@ -65,8 +65,8 @@ func (e *testEngine) logged(commands ...[][]byte) (entry []byte, replies string)
 	e.t.Helper()
 	b := Batch{Replies: &e.out}
 	for _, args := range commands {
-		row := command.Lookup(args[0])
-		b.Add(Call{Row: row, Local: row.Flags&command.Write == 0}, args)
+		desc := command.Lookup(args[0])
+		b.Add(Call{Descriptor: desc, Local: desc.Flags&command.Write == 0}, args)
 	}
 	e.index++
 	entry = b.Seal(Header{Clock: e.clock, Seed: 7})
@@ -282,7 +282,7 @@ func (e *testEngine) holdCommit(release <-chan struct{}) (wait func()) {
 // existsLeft reads the key that manyWrites leaves.
 func (e *testEngine) existsLeft(now int64) (string, error) {
 	var out script
-	_, err := e.Read(Call{Row: command.Lookup([]byte("EXISTS")), Args: byteArgs("EXISTS", "left")}, ReadOptions{Now: now}, out.Begin(0))
+	_, err := e.Read(Call{Descriptor: command.Lookup([]byte("EXISTS")), Args: byteArgs("EXISTS", "left")}, ReadOptions{Now: now}, out.Begin(0))
 	out.End(0)
 	return strings.TrimSpace(out.take()), err
 }

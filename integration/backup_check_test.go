@@ -33,13 +33,13 @@ func TestBackupCheckFindsDamageOutsideTheBackups(t *testing.T) {
 		}
 		mustSet(t, s, "key", name)
 		mustRunLarder(t, "backup", "mark", name, "--addr", s.Addr())
-		var mark backup.Mark
+		var point backup.RestorePoint
 		text, err := os.ReadFile(find(location, "marks/*-"+name+".json")[0])
-		if err := errors.Join(err, json.NewDecoder(bytes.NewReader(text)).Decode(&mark)); err != nil {
+		if err := errors.Join(err, json.NewDecoder(bytes.NewReader(text)).Decode(&point)); err != nil {
 			t.Fatal(err)
 		}
 		upToMark := slices.DeleteFunc(find(location, "log/shard-1/*.log"), func(chunk string) bool {
-			return filepath.Base(chunk) > fmt.Sprintf("%020d", mark.Shards[1].Index+1)
+			return filepath.Base(chunk) > fmt.Sprintf("%020d", point.Shards[1].Index+1)
 		})
 		chunks = append(chunks, "log/shard-1/"+filepath.Base(slices.Max(upToMark)))
 	}

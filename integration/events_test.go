@@ -9,7 +9,7 @@ import (
 
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // setClusterConfig sets a cluster-wide directive. It retries, because the change needs a leader.

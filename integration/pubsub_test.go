@@ -9,7 +9,7 @@ import (
 
 	"github.com/larder-db/larder/integration/nodes"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // dialNode connects a client that returns raw replies.

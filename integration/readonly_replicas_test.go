@@ -11,7 +11,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/larder-db/larder/integration/nodes"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // After READONLY with stale reads, a cluster replica serves read-only transactions and keyless reads, and accepts shard channel subscribers. Without

@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/engine/verdict"
 	"github.com/larder-db/larder/internal/lock"
-	"github.com/larder-db/larder/internal/verdict"
 )
 
 // An entry of a group with one member is committed as soon as it is stored. Passing it through Raft's main goroutine and

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 )
 
 var allPaths = []sendPath{pathPlain, pathPipelined, pathEarly, pathProbe}

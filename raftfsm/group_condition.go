@@ -3,8 +3,8 @@ package raftfsm
 import (
 	"fmt"
 
-	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/internal/lock"
+	"github.com/larder-db/larder/raftfsm/condition"
 )
 
 // This file collects the replica's condition from the mechanisms that raise its flags. Package condition decides what

@@ -11,8 +11,8 @@ import (
 var (
 	// ErrLastVoter means that the change would leave the group without a voter.
 	ErrLastVoter = errors.New("it is the group's last voter")
-	// ErrOwnPlace means that the leader would demote or remove itself. It must transfer leadership first.
-	ErrOwnPlace = errors.New("it leads the group")
+	// ErrOwnLocation means that the leader would demote or remove itself. It must transfer leadership first.
+	ErrOwnLocation = errors.New("it leads the group")
 	// ErrNoMember means that the replica is not in the configuration.
 	ErrNoMember = errors.New("it is not a member of the group")
 	// ErrConfigurationChanged means that the configuration on which the change was based is no longer the latest.
@@ -119,7 +119,7 @@ func (g *Group) checkRemovable(id raft.ServerID, index uint64) (uint64, error) {
 	case votes && voters == 1:
 		return 0, ErrLastVoter
 	case id == g.opts.ID:
-		return 0, ErrOwnPlace
+		return 0, ErrOwnLocation
 	}
 	return latest, nil
 }

@@ -41,7 +41,7 @@ func testMembershipChangesProtectLeaderAndLastVoter(t *testing.T) {
 	b, c := others[0].opts.ID, others[1].opts.ID
 	_, index := g.Configuration()
 	for what, err := range map[error]error{
-		ErrOwnPlace:             g.RemoveServer(self, 0),
+		ErrOwnLocation:          g.RemoveServer(self, 0),
 		ErrNoMember:             g.RemoveServer("nobody", 0),
 		ErrConfigurationChanged: g.RemoveServer(b, index+1),
 		ErrNotLeader:            others[0].group.RemoveServer(c, 0),

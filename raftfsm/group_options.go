@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/internal/condition"
-	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/internal/sys/diskwatch"
+	"github.com/larder-db/larder/raftfsm/condition"
+	"github.com/larder-db/larder/raftfsm/reads"
 )
 
 // Timeouts configures a group's timing. It cannot be changed while the group runs.

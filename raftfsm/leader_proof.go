@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/internal/lock"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 )
 
 // ErrUnproven means that the leader could not confirm its leadership within Timeouts.Proof.

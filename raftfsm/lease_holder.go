@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/internal/lock"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 )
 
 // leaseMarginPercent is the part of a promise that the leader does not use. Lease reads are linearizable as long as

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/internal/verdict"
+	"github.com/larder-db/larder/engine/verdict"
 )
 
 // logVerdicts indexes the verdicts in the log of a Raft instance. Those after the checkpoint are found by Raft's scan at its start,

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/internal/verdict"
+	"github.com/larder-db/larder/engine/verdict"
 )
 
 func stopOf(index uint64, steps int64) verdict.Verdict {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/internal/condition"
+	"github.com/larder-db/larder/raftfsm/condition"
 )
 
 // sentry is the part of Raft's transport that receives messages; follower.go and election_campaign.go have the parts that

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/internal/condition"
+	"github.com/larder-db/larder/raftfsm/condition"
 )
 
 // hookTransport is an in-memory transport whose requests a test can intercept or drop.

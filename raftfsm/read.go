@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 )
 
 // Package reads has the rules by which replicas answer reads. The files with this prefix connect them to Raft, the clocks

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 )
 
 // Reads bypass the unapplied entries of a stalled replica. Package reads has the rules, B1 to B4.

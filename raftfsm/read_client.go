@@ -10,10 +10,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/internal/backoff"
-	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/internal/lock"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/condition"
 	"github.com/larder-db/larder/raftfsm/peer"
+	"github.com/larder-db/larder/raftfsm/reads"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 )
 
 // grantLocked grants a follower a lease within the leader's own, and promises not to vote until it ends (L4). The length

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/lock"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 )
 
 const (

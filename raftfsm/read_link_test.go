@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 )
 
 // TestClosingLinkSendsTheMessagesBehindAnEcho closes a link while its reading goroutine is writing. If the return of a lease were

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/verdict"
+	"github.com/larder-db/larder/engine/verdict"
 )
 
 // A long script waits inside Apply for a verdict that follows its entry in the log (package verdict). The verdict therefore

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 const noDatabase = "-NOPERM No permissions to access database\r\n"

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // credentialModel is a cluster with watched aclfiles, and the passwords that it should accept.

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 func init() { node.SpreadPatience = servertest.Timeout }

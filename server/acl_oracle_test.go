@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // usersSay is a script of ACL commands on several connections. A number and a colon select the connection; \s is a space

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestAnnouncedAddressIsListenedOn checks that the cluster address that a node announces is one that it listens on, even if it connects

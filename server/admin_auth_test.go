@@ -51,7 +51,7 @@ func TestAdminAPIChecksUserPermissions(t *testing.T) {
 	if r, err := tool.Status(t.Context()); err != nil || len(r.Nodes) != 1 {
 		t.Errorf("as a user: %+v %v", r, err)
 	}
-	if _, err := tool.Document(t.Context()); err == nil || !strings.Contains(err.Error(), "@dangerous") {
+	if _, err := tool.Metadata(t.Context()); err == nil || !strings.Contains(err.Error(), "@dangerous") {
 		t.Errorf("reading the metadata: got %v, want an error that names @dangerous", err)
 	}
 	api.wants(http.StatusUnauthorized, "admin-token", "GET", "/v1/status", "", "Larder-Console", "")
@@ -78,7 +78,7 @@ func TestAdminCallsWithoutCredentials(t *testing.T) {
 	address := fmt.Sprint("127.0.0.1:", b.port)
 	own := &cluster.AdminClient{Address: address, HTTP: b.http}
 	for range 2 {
-		if d, err := own.Document(t.Context()); err != nil || len(d.Nodes) != 1 {
+		if d, err := own.Metadata(t.Context()); err != nil || len(d.Nodes) != 1 {
 			t.Errorf("with the token's file: %+v %v", d, err)
 		}
 	}
@@ -104,7 +104,7 @@ func TestAdminCallsWithoutCredentials(t *testing.T) {
 	b.wants(http.StatusOK, "", "GET", "/v1/status", "", anonymous...)
 	b.wants(http.StatusForbidden, "@dangerous", "GET", "/v1/document", "", anonymous...)
 	b.wants(http.StatusForbidden, "@dangerous", "POST", "/v1/rebalance", "", anonymous...)
-	if _, err := own.Document(t.Context()); err != nil {
+	if _, err := own.Metadata(t.Context()); err != nil {
 		t.Errorf("with the token file and a restricted default user: %v", err)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestAdminAPIAndConsoleOverTLS checks that the admin API over TLS needs both a client certificate and the admin token or a password,

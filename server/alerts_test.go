@@ -13,8 +13,8 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/observe/metrics"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 const alertRules = "../deploy/alerts.yml"

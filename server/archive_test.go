@@ -13,10 +13,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // slowBucket blocks all uploads while it is held, and ignores cancellation, like an unreachable file system.
@@ -102,7 +102,7 @@ func TestArchivedLogIsCompleteAfterBucketHangs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, shard := range list[0].host.Node.Member.View().Document.Shards {
+	for _, shard := range list[0].host.Node.Member.View().Metadata.Shards {
 		var leader *node.Shard
 		servertest.Eventually(t, "the whole log is archived", func() bool {
 			for _, ts := range list {

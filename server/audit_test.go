@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/access/audit"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestAudit checks that the audit log records logins and the configured commands with their user, keys and outcome, but no values or

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestAuthentication checks that with requirepass, commands get NOAUTH until AUTH or HELLO AUTH succeeds, and again after RESET.

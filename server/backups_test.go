@@ -13,7 +13,7 @@ import (
 
 	"github.com/larder-db/larder/backup"
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestBackupTo checks that a server with backup-to takes a backup automatically and on request, that the admin API lists and deletes

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestOversizedCommandsAreRejectedBeforeTheLog checks that a command or transaction that exceeds the maximum entry size gets a definite

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestBlessedKeysAreNotEvicted checks that keys protected by BLESS survive eviction. If only protected keys remain, writes are refused

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/internal/test/testcert"
-	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/transport"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestFrozenFollowerTakesNothing checks that elements, stream entries and locks go to other clients while the node of the oldest waiter

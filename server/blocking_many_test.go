@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestBlockingMovesOfSeveralElements checks that BLMOVEM and BZMOVE are served by any command that adds enough elements. A BLMOVEM

@@ -13,7 +13,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestBlockingCommandsThroughFollower checks that blocking commands that a follower forwards are served in order with those of the

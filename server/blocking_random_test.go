@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // jobs tracks the elements that clients add, pop, move and delete. In the end, each must have been found exactly once: in

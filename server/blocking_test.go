@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // theatre runs multi-client scenarios against redis-server and Larder. Each client must get the same replies from both, and block on

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestLocksAreServedInOrder checks that clients waiting in CACHE.LOCK acquire the lock in order of arrival and with increasing tokens,

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestCachePage checks that the example sessions in docs/cache.md match the server's replies, apart from token values and elapsed time.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // purgeAll iterates CACHE.PURGE to its end, and returns the numbers of deleted keys and of calls.

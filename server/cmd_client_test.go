@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // lineForm matches a line of CLIENT LIST: the fields of Redis 7.0 in their order, and later ones.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/limits/governor"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestConfigSetTakesEffect checks that CONFIG SET applies appendfsync, maxmemory, maxmemory-policy and proto-max-bulk-len at once, also

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // digestSteps changes strings, TTLs and databases in the ways that a reload could get wrong.

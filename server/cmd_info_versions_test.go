@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/redistest"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/commands"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestAnnouncedVersion checks that INFO and HELLO report the version in announce-redis-version, and that the built-in JSON, Bloom and

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // relay forwards a new TCP port to a server's Unix socket. It calls seen, if set, with each piece of data before forwarding it.

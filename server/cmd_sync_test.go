@@ -16,7 +16,7 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/value/rdb"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestSyncSendsConsistentRDBToSlowReader checks that SYNC streams a complete point-in-time RDB file that is larger than the output

@@ -13,9 +13,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // coldServer has several times more data than memory, and a disk whose reads can be stalled.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // newerSyntax lists the arguments that commands have gained since Redis 7.0.

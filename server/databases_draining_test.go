@@ -7,7 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // wantDrainable checks the commands of a worker at a limit that replies with refusal. The list jobs has at least six jobs.

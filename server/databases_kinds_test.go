@@ -7,7 +7,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // storedKind is a row of the table of limits in docs/databases.md.
@@ -158,7 +158,7 @@ func TestShardSettingsReplaceOlderMetadata(t *testing.T) {
 	ts := start(t)
 	c, meta := ts.dial(), ts.host.Node.Member.Meta.Load()
 	c.Must("DB.CONFIG 0 MAXBYTES 64kb POLICY allkeys-lru", "+OK\r\n")
-	old := meta.View().Document
+	old := meta.View().Metadata
 	c.Must("DB.CONFIG 0 MAXBYTES 0", "+OK\r\n")
 	writeKilobytes(t, c, 0, 200)
 	if _, err := meta.Update(t.Context(), func(d cluster.Document) (cluster.Document, error) {
@@ -168,7 +168,7 @@ func TestShardSettingsReplaceOlderMetadata(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Must("DB.CONFIG 0", databaseConfigReply(0, "allkeys-lru"))
-	servertest.Eventually(t, "the metadata has the shard's settings", func() bool { return meta.View().Document.Databases[0].MaxBytes == 0 })
+	servertest.Eventually(t, "the metadata has the shard's settings", func() bool { return meta.View().Metadata.Databases[0].MaxBytes == 0 })
 	c.Must("DBSIZE", ":200\r\n")
 }
 

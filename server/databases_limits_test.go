@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // databaseStat returns a numeric field of a database's line in INFO dbstats, or -1.

@@ -3,7 +3,7 @@ package server
 import (
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestDebugDisk checks that while DEBUG LARDER-DISK stalls the disk, a write is neither acknowledged nor visible, and that

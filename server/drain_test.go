@@ -13,9 +13,9 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // dialTCP connects to the server's plain port.
@@ -183,11 +183,11 @@ func TestStopEndsAnEndlessPipeline(t *testing.T) {
 // archivedText returns the data of all entries of shard 1 that a restore could replay.
 func archivedText(t *testing.T, b backup.Bucket, ts *testServer) string {
 	t.Helper()
-	place, err := backup.Open(context.Background(), b)
+	location, err := backup.Open(context.Background(), b)
 	if err != nil {
 		t.Fatal(err)
 	}
-	entries, err := buckettest.Log(context.Background(), place, ts.host.Node.Member.ID.Cluster, 1)
+	entries, err := buckettest.Log(context.Background(), location, ts.host.Node.Member.ID.Cluster, 1)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -39,7 +39,7 @@ func (srv embeddedServer) LedShards() (led []uint32, total int) {
 	if view == nil { // the node has just restarted
 		return nil, 0
 	}
-	shards := view.Document.Shards
+	shards := view.Metadata.Shards
 	for _, s := range shards {
 		if sh := n.Shard(s.ID); sh != nil && sh.Group.CanRead() {
 			led = append(led, s.ID)
@@ -63,16 +63,16 @@ func (srv embeddedServer) Place(ctx context.Context, p embedded.Placement) (shar
 	if err != nil {
 		return 0, 0, err
 	}
-	to, _ := v.Document.WholeShard(p.DB)
-	if r := v.Document.Reshard; r != nil {
+	to, _ := v.Metadata.WholeShard(p.DB)
+	if r := v.Metadata.Reshard; r != nil {
 		to = r.Transfers[0].To
 	}
-	return int(to), v.Document.Version, nil
+	return int(to), v.Metadata.Version, nil
 }
 
 func (srv embeddedServer) HasPlaced(version uint64) bool {
 	v := srv.host.Node.Routing.Load().View
-	return v != nil && v.Document.Version >= version && v.Document.Reshard == nil && len(v.Document.Migrations) == 0
+	return v != nil && v.Metadata.Version >= version && v.Metadata.Reshard == nil && len(v.Metadata.Migrations) == 0
 }
 
 func (srv embeddedServer) Password() string { return srv.host.Config.Load().RequirePass }
@@ -85,7 +85,7 @@ func (srv embeddedServer) IsBalanced() bool {
 	}
 	var planner cluster.Planner
 	planner.EnsureDefaults()
-	planned, err := planner.Plan(*n.Routing.Load().View.Document, nil, time.Now().UnixMilli())
+	planned, err := planner.Plan(*n.Routing.Load().View.Metadata, nil, time.Now().UnixMilli())
 	return err == nil && !slices.ContainsFunc(planned.Shards, func(s cluster.Shard) bool {
 		sh, preferred := n.Shard(s.ID), s.Replicas[0]
 		return s.Leader != preferred || preferred == cluster.NodeID(n.Member.ID.Node) && (sh == nil || !sh.Group.CanRead())
@@ -95,10 +95,10 @@ func (srv embeddedServer) IsBalanced() bool {
 func (srv embeddedServer) CheckFormed(nodes int) error {
 	n := srv.host.Node
 	view := n.Routing.Load().View
-	if view == nil || len(view.Document.Nodes) < nodes || len(view.Document.Moves)+len(view.Document.Migrations) > 0 || view.Document.Reshard != nil {
+	if view == nil || len(view.Metadata.Nodes) < nodes || len(view.Metadata.Moves)+len(view.Metadata.Migrations) > 0 || view.Metadata.Reshard != nil {
 		return fmt.Errorf("the node has not seen all %d nodes take their places", nodes)
 	}
-	d, self := view.Document, cluster.NodeID(n.Member.ID.Node)
+	d, self := view.Metadata, cluster.NodeID(n.Member.ID.Node)
 	if nodes >= 3 && len(d.Voters) < 3 {
 		return fmt.Errorf("the cluster metadata has %d voters", len(d.Voters))
 	}

@@ -12,7 +12,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestBackupsAndArchivedLogAreEncrypted checks that with backup-encrypt-to, all backup parts and log chunks are encrypted, and that a

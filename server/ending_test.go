@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // wantPromptStop stops the server, and fails the test if that waits for commands in progress.

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/limits/eviction"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 const oom = "-OOM command not allowed when used memory > 'maxmemory'.\r\n"

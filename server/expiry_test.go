@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestActiveExpiryFindsAllKeysInTwoSearches checks that two searches for expired keys find all of 1500, because the second resumes where

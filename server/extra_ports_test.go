@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 func dialPort(t *testing.T, port int) *servertest.Client {

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/recovery"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestFeedCommands checks the arguments, errors and replies of FEED.CREATE, ALTER, INFO, LIST and DROP, that a full feed rejects writes,

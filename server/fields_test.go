@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // fieldModel is a hash with the semantics of Redis 8.0. Expiry times are in Unix milliseconds, and 0 means no TTL.

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestInterruptedFirstStart checks that a truncated raft.db, which earlier releases could leave after an interrupted first start, is

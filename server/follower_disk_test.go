@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/sys/diskwatch"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestFollowerWithABadDiskForwardsWithoutTheLock holds the shard's lock, as Apply does while it loads a key. The group would refuse

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/forwarding/origin"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // dialAsNode returns a session of the kind that the console of another node opens for a client.

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
-	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/session"
 )
 

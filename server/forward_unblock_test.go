@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // The blocked command times out while CLIENT UNBLOCK is on its way, so the leader leaves the next one, which a pause holds back.

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/internal/test/testcert"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestConnectionsReduceTheFrontsBudget checks that connections are charged to maxmemory while they are open.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // pass waits until the shard's clock has advanced by ms milliseconds.

@@ -9,8 +9,8 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/local"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestOnlyImportersWrite checks that during a live import, other clients see the server as a read-only replica of the source, also after
@@ -116,7 +116,7 @@ func TestNewImportOutlastsAnOldCancellation(t *testing.T) {
 
 	b := &engine.Batch{Replies: new(local.RemovedKeyCounter)}
 	args := [][]byte{[]byte("IMPORT.SET"), []byte(name), []byte("claim")}
-	b.Add(engine.Call{Row: command.Lookup(args[0]), Importer: true}, args)
+	b.Add(engine.Call{Descriptor: command.Lookup(args[0]), Importer: true}, args)
 	if err := sh.ProposeAndWait(t.Context(), b); err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // smallSpool leaves replies two blocks of memory, so that those of a few megabytes reach the disk.

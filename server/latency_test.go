@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestLatencyMonitor checks that events above latency-monitor-threshold appear in LATENCY LATEST, HISTORY, GRAPH and DOCTOR, and that

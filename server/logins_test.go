@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/test/issuer"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/server/config"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 const (

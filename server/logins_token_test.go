@@ -19,7 +19,7 @@ import (
 
 	"github.com/larder-db/larder/internal/test/issuer"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // dialWithToken connects as the user jwt:web.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestLongReadOfExpiredKeys checks that LCS, which runs on a worker, treats an expired key as missing, and that each expiry and each

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestDisconnectedClient checks that the in-flight writes of a client that disconnects are still applied, and that their replies never

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestEmptyTransactionKeepsItsPlace checks that the reply to an empty transaction, which the session produces itself, follows the reply

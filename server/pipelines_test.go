@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // The replies behind a long read wait for its worker. The messages among them keep their order, whichever command publishes them.

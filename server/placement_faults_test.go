@@ -14,8 +14,8 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestSplitWriteKeepsItsOrderWhenTheRoutingChanges replaces the routing between the placement of a split write and the sending of

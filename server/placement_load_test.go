@@ -19,7 +19,7 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // steadyClient repeats a round of commands on keys of its own, and knows every reply.
@@ -191,7 +191,7 @@ func TestClientsFollowTheirDatabases(t *testing.T) {
 		}
 	}
 	transferAll := func() {
-		d := list[0].host.Node.Routing.Load().View.Document
+		d := list[0].host.Node.Routing.Load().View.Metadata
 		for _, ts := range list {
 			for _, sh := range ts.host.Node.Local() {
 				if s := d.Shard(sh.ID); s != nil && sh.Leads() {
@@ -202,7 +202,7 @@ func TestClientsFollowTheirDatabases(t *testing.T) {
 		}
 	}
 	shardOf := func(db int) uint32 {
-		return slices.Min(slices.Collect(maps.Keys(list[0].host.Node.Routing.Load().View.Document.PlacementOf(db).Slots)))
+		return slices.Min(slices.Collect(maps.Keys(list[0].host.Node.Routing.Load().View.Metadata.PlacementOf(db).Slots)))
 	}
 	for i, next := range []func() cluster.Op{
 		func() cluster.Op { return moveOf(1, 0) },

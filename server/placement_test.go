@@ -12,7 +12,7 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // changePlacement starts a move or a spread through the first node, and waits until all nodes know that it has ended.
@@ -24,7 +24,7 @@ func changePlacement(t *testing.T, list []*testServer, op cluster.Op) {
 	if _, err := meta.Do(ctx, op); err != nil {
 		t.Fatal(err)
 	}
-	hasEnded := func(v *cluster.View) bool { return v.Document.Reshard == nil && len(v.Document.Migrations) == 0 }
+	hasEnded := func(v *cluster.View) bool { return v.Metadata.Reshard == nil && len(v.Metadata.Migrations) == 0 }
 	last, err := meta.Wait(ctx, hasEnded)
 	if err != nil {
 		t.Fatalf("%+v has not ended: %v", op, err)
@@ -32,7 +32,7 @@ func changePlacement(t *testing.T, list []*testServer, op cluster.Op) {
 	for _, ts := range list {
 		servertest.Eventually(t, "every node has the new routing", func() bool {
 			v := ts.host.Node.Routing.Load().View
-			return hasEnded(v) && v.Document.SamePlacements(last.Document)
+			return hasEnded(v) && v.Metadata.SamePlacements(last.Metadata)
 		})
 	}
 }

@@ -6,9 +6,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestCPULimiterHalvesCPUsOfQuietReplicatedNode checks that a replicated node drops to half of its CPUs after a period of low usage, and

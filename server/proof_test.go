@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // startThree starts a cluster of three servers, in which each shard has three voters.
@@ -41,11 +41,11 @@ func startThree(t *testing.T, directives ...string) []*testServer {
 				wroteAt = time.Now()
 			}
 			v := ts.host.Node.Member.View()
-			if v == nil || len(v.Document.Nodes) != 3 {
+			if v == nil || len(v.Metadata.Nodes) != 3 {
 				return false
 			}
-			for i := range v.Document.Shards {
-				sh := ts.host.Node.Shard(v.Document.Shards[i].ID)
+			for i := range v.Metadata.Shards {
+				sh := ts.host.Node.Shard(v.Metadata.Shards[i].ID)
 				if sh == nil {
 					return false
 				}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // redis is a real redis-server 7.0 that runs until the test ends.

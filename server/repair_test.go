@@ -21,10 +21,10 @@ import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/damage"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/recovery"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // repairOffline runs `larder repair --drop-lost`, and returns its report.

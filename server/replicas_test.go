@@ -9,16 +9,16 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/platform/background"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // oldDocument returns a modified copy of the cluster metadata, like an old version that a node sees while it replays the
 // meta group's log.
 func oldDocument(t *testing.T, m *node.Member, change func(*cluster.Document)) *cluster.View {
 	t.Helper()
-	text, err := json.Marshal(m.View().Document)
+	text, err := json.Marshal(m.View().Metadata)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +105,7 @@ func TestRoutingDoesNotWaitForReplicas(t *testing.T) {
 		}
 		servertest.Eventually(t, fmt.Sprint("change ", i, " is known to sessions"), func() bool {
 			r := ts.host.Node.Routing.Load()
-			return r.View != nil && r.View.Document.Version >= v.Document.Version
+			return r.View != nil && r.View.Metadata.Version >= v.Metadata.Version
 		})
 	}
 }
@@ -116,7 +116,7 @@ func TestReplicasDirectiveIsCapped(t *testing.T) {
 	t.Parallel()
 	for _, directive := range []string{"replicas 7", "replicas 9"} {
 		ts := start(t, directive)
-		if n := ts.host.Node.Member.View().Document.ReplicationFactor; n != cluster.MaxReplicas {
+		if n := ts.host.Node.Member.View().Metadata.ReplicationFactor; n != cluster.MaxReplicas {
 			t.Errorf("%s: the replication factor is %d, want %d", directive, n, cluster.MaxReplicas)
 		}
 	}

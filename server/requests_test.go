@@ -15,7 +15,7 @@ import (
 
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // matrixBlock is a path or a rule in testdata/requests. The files describe their lines.

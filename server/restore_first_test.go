@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/buckettest"
 )
 
 // TestRestoreFrom checks that a server with restore-from starts with the backup's data, and fails rather than starting empty or half

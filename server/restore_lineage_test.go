@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestRestoreFromFollowsSuccessors checks that restore-from picks the newest backup along a chain of clusters that were restored from

@@ -15,13 +15,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/internal/test/crashtest"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/recovery"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // keptBackups maps the backups that earlier releases wrote to their DEBUG DIGEST. Each format has one, from a cluster of two shards, and

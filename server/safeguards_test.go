@@ -9,7 +9,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // flushDuringRead flushes 3 MB of data that a snapshot keeps in memory, as that of a long script does. It then sets maxmemory, and

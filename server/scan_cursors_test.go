@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // countWithDoubles completes a scan like a client that keeps the cursor in a double and prints 14 digits of it. It

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestScriptBudgetDirectives checks that script-max-steps and script-max-memory stop a script with an error that names the directive,

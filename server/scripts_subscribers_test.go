@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestScriptsCountSubscribersAsRedisDoes checks that PUBLISH and PUBSUB in scripts, functions and transactions return the same

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	lua "github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // scriptLines is a sequence of EVAL and SCRIPT commands.

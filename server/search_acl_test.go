@@ -3,7 +3,7 @@ package server
 import (
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // checkSearchPermissions checks the key patterns of a user on the index of fillNumbered, with at least 30 documents.

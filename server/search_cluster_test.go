@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // startSpread starts three nodes, each of which leads one of three shards.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestSearchInspection checks the replies of FT.TAGVALS, FT.EXPLAIN, FT.EXPLAINCLI and FT.CONFIG, and that FT.TAGVALS

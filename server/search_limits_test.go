@@ -10,8 +10,8 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/searchcommands"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // cursorReply splits the result of replyLine for a cursor into the rows and the cursor's ID.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 var bulkHeader = regexp.MustCompile(`(?m)^\$\d+\r\n`)

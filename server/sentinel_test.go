@@ -9,8 +9,8 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestSentinelClientFollows checks that go-redis's Sentinel client can query the leader, replicas, Sentinels and quorum, and receives

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestRepliesComeInOrder checks that replies match a model, in order, for long, randomly fragmented pipelines that mix writes, warm,

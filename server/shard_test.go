@@ -8,8 +8,8 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestShardsOpenAndCloseWhileTheServerRuns checks that shards can be opened and closed while the server serves clients, that a shard
@@ -29,8 +29,8 @@ func TestShardsOpenAndCloseWhileTheServerRuns(t *testing.T) {
 	third := servertest.OpenExtraShard(ts.t, ts.host.Node, 3)
 	c.Must("SAVE", "+OK\r\n")
 	servertest.CloseShard(ts.t, ts.host.Node, second)
-	if again := servertest.OpenExtraShard(ts.t, ts.host.Node, 2); again.Place != second.Place {
-		t.Errorf("the index %d was not reused: got %d", second.Place, again.Place)
+	if again := servertest.OpenExtraShard(ts.t, ts.host.Node, 2); again.LoopIndex != second.LoopIndex {
+		t.Errorf("the index %d was not reused: got %d", second.LoopIndex, again.LoopIndex)
 	}
 	servertest.CloseShard(ts.t, ts.host.Node, third)
 	c.Must("GET a", "$1\r\n1\r\n")

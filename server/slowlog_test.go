@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestSlowLog checks that the slow log keeps the newest slow commands up to its maximum length, with their duration and client name, and

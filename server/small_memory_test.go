@@ -7,8 +7,8 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestSmallMaxMemory checks that a tiny maxmemory, which applications' tests use to simulate full memory, rejects and evicts as in

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // smallValue is the size of the values that setSmall writes.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/work"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestWorkRunsAsNamedTasks checks that each activity reaches the scheduler under its own kind.

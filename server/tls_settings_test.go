@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/internal/test/testcert"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestTLSKeyWithPassword checks that an encrypted private key is loaded with tls-key-file-pass, and that a wrong password

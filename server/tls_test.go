@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/internal/test/testcert"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 func dialTLS(t *testing.T, port int, c *tls.Config) (*servertest.Client, error) {

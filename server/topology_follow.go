@@ -34,10 +34,10 @@ func (srv *Server) startForwarding() error {
 			return r.OwnerIn(0, 0).LeaderID()
 		}
 		v := m.View()
-		if v == nil || len(v.Document.Shards) == 0 {
+		if v == nil || len(v.Metadata.Shards) == 0 {
 			return ""
 		}
-		leader, _ := m.LeaderOf(v, v.Document.Shards[0].ID)
+		leader, _ := m.LeaderOf(v, v.Metadata.Shards[0].ID)
 		return string(leader)
 	}
 	if !srv.host.Node.Clustered { // few clients need links in cluster mode
@@ -55,9 +55,9 @@ func (srv *Server) otherVoters() (nodes []string) {
 	if v == nil {
 		return nil
 	}
-	for i := range v.Document.Shards {
-		s := &v.Document.Shards[i]
-		for _, id := range s.Replicas[:v.Document.VotersIn(s)] {
+	for i := range v.Metadata.Shards {
+		s := &v.Metadata.Shards[i]
+		for _, id := range s.Replicas[:v.Metadata.VotersIn(s)] {
 			if string(id) != m.ID.Node && !slices.Contains(nodes, string(id)) {
 				nodes = append(nodes, string(id))
 			}
@@ -92,7 +92,7 @@ func (srv *Server) startRelay() {
 	o.CatchUp = srv.host.Node.DeliverMissedMessages
 	o.Sources = func() (list []string) {
 		if v := m.View(); v != nil {
-			for _, n := range v.Document.Nodes {
+			for _, n := range v.Metadata.Nodes {
 				if string(n.ID) != m.ID.Node {
 					list = append(list, string(n.ID))
 				}

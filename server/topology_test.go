@@ -16,8 +16,8 @@ import (
 	"github.com/larder-db/larder/engine/front"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // fakeTopology is a cluster map that a test controls.

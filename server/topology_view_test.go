@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
-	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/session"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // watchPolicies are the sync policies to test. With everysec, an event loop has several batches in flight.

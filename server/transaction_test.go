@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // pair runs the same commands on redis-server and Larder, over several connections.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // An undo that waits for a checkpoint releases the lock. Ordinary writes stand in for the stopped script and for its undo.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/internal/test/testcert"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // TestPipelineBeforeReading checks that a client can send far more than all socket buffers hold before it reads the first reply, as many

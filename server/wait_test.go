@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/internal/test/testcert"
 	"github.com/larder-db/larder/raftfsm/peer"
-	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/transport"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestWaitAOFMakesFollowersSync checks that with appendfsync no, WAITAOF makes all three nodes sync the client's writes

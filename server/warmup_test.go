@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestHotKeysAreReloadedAfterRestart checks that a restart loads the keys in the hot key file into memory, and that a missing, empty or

@@ -7,7 +7,7 @@ import (
 
 	"github.com/larder-db/larder/internal/sys/diskwatch"
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // TestWatchdogWaitsForTheDisk checks that the watchdog reports no deadlock while a disk read is in flight, although a direct read leaves no

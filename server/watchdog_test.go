@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/test/long"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // watchClosely replaces the server's watchdog with one that checks nine times as often, and calls end.

@@ -78,15 +78,15 @@ func describeCommand(b *strings.Builder, lead string, db int, args [][]byte) {
 
 // describeExec formats a transaction and its commands. It returns false if args is not a valid transaction.
 func describeExec(b *strings.Builder, args [][]byte) bool {
-	row := command.Exec()
-	if string(args[0]) != row.Name || !row.ArityOK(len(args)) {
+	desc := command.Exec()
+	if string(args[0]) != desc.Name || !desc.ArityOK(len(args)) {
 		return false
 	}
 	g, n, _, err := command.OpenExec(args)
 	if err != nil {
 		return false
 	}
-	fmt.Fprintf(b, "\n\t%s of %d commands, term=%d deadline=%d", row.Name, n, g.Term, g.Deadline)
+	fmt.Fprintf(b, "\n\t%s of %d commands, term=%d deadline=%d", desc.Name, n, g.Term, g.Deadline)
 	return command.EachNested(args, func(c command.Nested) error {
 		describeCommand(b, "\n\t\t", c.DB, c.Args)
 		return nil

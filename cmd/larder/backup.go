@@ -23,14 +23,14 @@ import (
 )
 
 type backupCmd struct {
-	Now    backupNowCmd    `cmd:"" help:"Back up the whole cluster."`
-	List   backupListCmd   `cmd:"" help:"List the backups in a backup location."`
-	Status backupStatusCmd `cmd:"" help:"Show the age of the last complete backup. Fails if it is too old."`
-	Check  backupCheckCmd  `cmd:"" help:"Check backups for missing or damaged data."`
-	Prune  backupPruneCmd  `cmd:"" help:"Delete backups and log that are no longer needed."`
-	Find   backupFindCmd   `cmd:"" help:"Search the archived log for commands such as FLUSHALL."`
-	Diff   backupDiffCmd   `cmd:"" help:"List the keys that a cluster wrote after the point at which its standby was promoted."`
-	Mark   backupMarkCmd   `cmd:"" help:"Create or list restore points, which are consistent across all shards."`
+	Now          backupNowCmd          `cmd:"" help:"Back up the whole cluster."`
+	List         backupListCmd         `cmd:"" help:"List the backups in a backup location."`
+	Status       backupStatusCmd       `cmd:"" help:"Show the age of the last complete backup. Fails if it is too old."`
+	Check        backupCheckCmd        `cmd:"" help:"Check backups for missing or damaged data."`
+	Prune        backupPruneCmd        `cmd:"" help:"Delete backups and log that are no longer needed."`
+	Find         backupFindCmd         `cmd:"" help:"Search the archived log for commands such as FLUSHALL."`
+	Diff         backupDiffCmd         `cmd:"" help:"List the keys that a cluster wrote after the point at which its standby was promoted."`
+	RestorePoint backupRestorePointCmd `cmd:"" name:"mark" help:"Create or list restore points, which are consistent across all shards."`
 }
 
 // interruptible returns a context that SIGINT or SIGTERM cancels. Backup operations that use it retry while the backup
@@ -126,16 +126,16 @@ func openBucket(location string) (backup.Bucket, error) {
 }
 
 // openLocation opens a backup location. If keys is nil, encrypted data cannot be read.
-func openLocation(ctx context.Context, name string, keys *privateKeys) (*backup.Place, error) {
+func openLocation(ctx context.Context, name string, keys *privateKeys) (*backup.Location, error) {
 	bucket, err := openBucket(name)
 	if err != nil {
 		return nil, err
 	}
-	place, err := backup.Open(ctx, bucket)
+	location, err := backup.Open(ctx, bucket)
 	if err == nil && keys != nil {
-		err = place.Unlock(keys.Identity)
+		err = location.Unlock(keys.Identity)
 	}
-	return place, err
+	return location, err
 }
 
 // privateKeys holds the flag for reading encrypted backups.
@@ -150,19 +150,19 @@ type locationFlags struct {
 }
 
 func (p *locationFlags) list(ctx context.Context, keys *privateKeys) ([]*backup.Backup, error) {
-	place, err := openLocation(ctx, p.From, keys)
+	location, err := openLocation(ctx, p.From, keys)
 	if err != nil {
 		return nil, err
 	}
-	return place.List(ctx, p.Cluster)
+	return location.List(ctx, p.Cluster)
 }
 
 func (p *locationFlags) histories(ctx context.Context) ([]*backup.History, error) {
-	place, err := openLocation(ctx, p.From, nil)
+	location, err := openLocation(ctx, p.From, nil)
 	if err != nil {
 		return nil, err
 	}
-	return place.Histories(ctx, p.Cluster)
+	return location.Histories(ctx, p.Cluster)
 }
 
 type backupListCmd struct {
@@ -212,7 +212,7 @@ func (c *backupListCmd) Run() error {
 		if m := b.Manifest; m != nil {
 			begun := m.Time()
 			l.Begun, l.Shards, l.Keys = &begun, len(m.Shards), m.Keys()
-			l.Omitted = m.Document.OmittedDatabases()
+			l.Omitted = m.Metadata.OmittedDatabases()
 		}
 		if err := b.CheckStorage(ctx); err != nil {
 			l.Fault = err.Error()

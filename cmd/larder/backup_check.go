@@ -32,11 +32,11 @@ func (c *backupCheckCmd) Validate() error {
 func (c *backupCheckCmd) Run() error {
 	ctx, cancel := interruptible()
 	defer cancel()
-	place, err := openLocation(ctx, c.From, &c.privateKeys)
+	location, err := openLocation(ctx, c.From, &c.privateKeys)
 	if err != nil {
 		return err
 	}
-	histories, err := place.Histories(ctx, c.Cluster)
+	histories, err := location.Histories(ctx, c.Cluster)
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (c *backupCheckCmd) Run() error {
 				faulty++
 				fmt.Printf("%s: %v\n", b.Name, err)
 			} else {
-				fmt.Printf("%s: %s\n", b.Name, describeWhole(b.Manifest.Document.OmittedDatabases()))
+				fmt.Printf("%s: %s\n", b.Name, describeWhole(b.Manifest.Metadata.OmittedDatabases()))
 			}
 			if ctx.Err() != nil {
 				return ctx.Err()

@@ -29,11 +29,11 @@ func (c *backupDiffCmd) Run() error {
 	}
 	ctx, cancel := interruptible()
 	defer cancel()
-	place, err := openLocation(ctx, c.From, &c.privateKeys)
+	location, err := openLocation(ctx, c.From, &c.privateKeys)
 	if err != nil {
 		return err
 	}
-	h, err := place.Catalog(ctx, c.Cluster, "")
+	h, err := location.Catalog(ctx, c.Cluster, "")
 	if err != nil {
 		return err
 	}

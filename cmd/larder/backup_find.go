@@ -77,11 +77,11 @@ func (c *backupFindCmd) Run() error {
 	}
 	ctx, cancel := interruptible()
 	defer cancel()
-	place, err := openLocation(ctx, c.From, &c.privateKeys)
+	location, err := openLocation(ctx, c.From, &c.privateKeys)
 	if err != nil {
 		return err
 	}
-	histories, err := place.Catalogs(ctx, c.Cluster)
+	histories, err := location.Catalogs(ctx, c.Cluster)
 	if err != nil {
 		return err
 	}
@@ -152,24 +152,24 @@ func (f *finder) searchEntry(entry []byte) (lines []string, clock int64, err err
 
 // add appends a formatted command to lines if it matches.
 func (f *finder) add(lines []string, db int, args [][]byte) []string {
-	row := command.Lookup(args[0])
-	if row == nil {
+	desc := command.Lookup(args[0])
+	if desc == nil {
 		return lines
 	}
-	row = row.Resolve(args)
+	desc = desc.Resolve(args)
 	if client, _ := clientIndexCommand(args); client != nil { // an unreadable definition is shown as it is logged
 		args = client
 	}
 	runs := ""
-	if row.Flags&command.RunsScript != 0 {
+	if desc.Flags&command.RunsScript != 0 {
 		runs = ", a script with that name in its text"
 		if !slices.ContainsFunc(f.names, func(name string) bool { return mentions(args, name) }) {
 			return lines
 		}
-	} else if !slices.Contains(f.names, strings.ToUpper(string(args[0]))) && !slices.Contains(f.names, row.Name) {
+	} else if !slices.Contains(f.names, strings.ToUpper(string(args[0]))) && !slices.Contains(f.names, desc.Name) {
 		return lines
 	}
-	if !f.matches(row, args) {
+	if !f.matches(desc, args) {
 		return lines
 	}
 	var b strings.Builder
@@ -194,10 +194,10 @@ func mentions(args [][]byte, name string) bool {
 
 // matches reports whether a command has a key that matches the pattern. A command without keys affects all keys, so it
 // matches.
-func (f *finder) matches(row *command.Command, args [][]byte) bool {
+func (f *finder) matches(desc *command.Command, args [][]byte) bool {
 	if f.match == nil {
 		return true
 	}
-	at, err := row.KeyPositions(args, nil)
+	at, err := desc.KeyPositions(args, nil)
 	return err != nil || len(at) == 0 || slices.ContainsFunc(at, func(i int) bool { return value.Glob(f.match, args[i]) })
 }

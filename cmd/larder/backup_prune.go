@@ -12,9 +12,9 @@ import (
 
 type backupPruneCmd struct {
 	locationFlags
-	Keep   dayDuration `help:"Retention period within which any point in time stays restorable, such as 7d or 36h." default:"7d" placeholder:"TIME"`
-	Marks  bool        `help:"Also delete older restore points, and the data that only they need."`
-	DryRun bool        `name:"dry-run" help:"Only show what would be deleted."`
+	Keep          dayDuration `help:"Retention period within which any point in time stays restorable, such as 7d or 36h." default:"7d" placeholder:"TIME"`
+	RestorePoints bool        `name:"marks" help:"Also delete older restore points, and the data that only they need."`
+	DryRun        bool        `name:"dry-run" help:"Only show what would be deleted."`
 }
 
 // Help is shown below the options.
@@ -43,11 +43,11 @@ func (c *backupPruneCmd) Run() error {
 	}
 	ctx, cancel := interruptible()
 	defer cancel()
-	place, err := openLocation(ctx, c.From, nil)
+	location, err := openLocation(ctx, c.From, nil)
 	if err != nil {
 		return err
 	}
-	list, err := place.List(ctx, c.Cluster)
+	list, err := location.List(ctx, c.Cluster)
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (c *backupPruneCmd) Run() error {
 		if i > 0 && list[i-1].Cluster == b.Cluster || !strings.HasPrefix(b.Cluster, c.Cluster) {
 			continue
 		}
-		done, err := place.Prune(ctx, backup.PruneOptions{Cluster: b.Cluster, Keep: time.Duration(c.Keep), Now: time.Now(), Marks: c.Marks, DryRun: c.DryRun})
+		done, err := location.Prune(ctx, backup.PruneOptions{Cluster: b.Cluster, Keep: time.Duration(c.Keep), Now: time.Now(), RestorePoints: c.RestorePoints, DryRun: c.DryRun})
 		printPruned(b.Cluster, done)
 		if err != nil {
 			return fmt.Errorf("cluster %.8s: %w", b.Cluster, err)
@@ -74,8 +74,8 @@ func printPruned(cluster string, done backup.Pruned) {
 	for _, name := range done.Parts {
 		fmt.Printf("backup %s: parts deleted\n", name)
 	}
-	for _, mark := range done.Marks {
-		fmt.Printf("mark %s expired\n", mark)
+	for _, point := range done.RestorePoints {
+		fmt.Printf("mark %s expired\n", point)
 	}
 	fmt.Printf("cluster %.8s: %d backups expired; %s freed, including %d log objects\n", cluster, len(done.Backups), formatSize(done.Bytes), done.Log)
 }

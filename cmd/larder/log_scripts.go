@@ -49,9 +49,9 @@ type loggedCommand struct {
 // decode returns the header and the commands of an entry.
 func (d *logDecoder) decode(entry []byte) (engine.Header, []loggedCommand, error) {
 	h, commands, err := decodeEntry(entry)
-	eachScript(commands, func(row *command.Command, args [][]byte) {
+	eachScript(commands, func(desc *command.Command, args [][]byte) {
 		d.learn(args)
-		copy(args, command.WithSource(row, args, d.find))
+		copy(args, command.WithSource(desc, args, d.find))
 	})
 	return h, commands, err
 }
@@ -69,19 +69,19 @@ func decodeEntry(entry []byte) (h engine.Header, commands []loggedCommand, err e
 }
 
 // eachScript calls visit for the scripts among the commands, also in transactions. visit may replace arguments in place.
-func eachScript(commands []loggedCommand, visit func(row *command.Command, args [][]byte)) {
+func eachScript(commands []loggedCommand, visit func(desc *command.Command, args [][]byte)) {
 	visitIfScript := func(c command.Nested) error {
-		if c.Row != nil && c.Row.Flags&command.RunsScript != 0 && c.Row.ArityOK(len(c.Args)) {
-			visit(c.Row, c.Args)
+		if c.Descriptor != nil && c.Descriptor.Flags&command.RunsScript != 0 && c.Descriptor.ArityOK(len(c.Args)) {
+			visit(c.Descriptor, c.Args)
 		}
 		return nil
 	}
 	for _, c := range commands {
-		row := command.Lookup(c.args[0])
-		if row == command.Exec() && row.ArityOK(len(c.args)) {
+		desc := command.Lookup(c.args[0])
+		if desc == command.Exec() && desc.ArityOK(len(c.args)) {
 			_ = command.EachNested(c.args, visitIfScript) // the caller meets the error again
 		} else {
-			_ = visitIfScript(command.Nested{Row: row, Args: c.args}) // never fails
+			_ = visitIfScript(command.Nested{Descriptor: desc, Args: c.args}) // never fails
 		}
 	}
 }
@@ -89,7 +89,7 @@ func eachScript(commands []loggedCommand, visit func(row *command.Command, args 
 // learn remembers the source of a logged script, if it has one.
 func (d *logDecoder) learn(args [][]byte) {
 	args = command.Unlogged(args)
-	if row := command.Lookup(args[0]); row != nil && row.HasSource() {
+	if desc := command.Lookup(args[0]); desc != nil && desc.HasSource() {
 		d.remember(script.Hash(args[1]), string(args[1]))
 	}
 }

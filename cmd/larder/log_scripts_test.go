@@ -21,9 +21,9 @@ var longScript = "return redis.call('FLUSHDB') --" + strings.Repeat("-", 300)
 // scriptEntry returns an entry that calls longScript once on its own and once in a transaction.
 func scriptEntry(options command.ScriptOptions) []byte {
 	call := [][]byte{[]byte("EVAL"), []byte(longScript), []byte("0")}
-	row, args := command.LoggedScript(command.Lookup(call[0]), call, script.ProgramOf(call[1]), options, "")
+	desc, args := command.LoggedScript(command.Lookup(call[0]), call, script.ProgramOf(call[1]), options, "")
 	b := &engine.Batch{}
-	b.AddWrite(row, 0, args)
+	b.AddWrite(desc, 0, args)
 	b.AddWrite(command.Exec(), 0, command.AppendNested(command.BeginExec(command.Guard{}, 1), 0, args))
 	return b.Seal(engine.Header{Level: engine.FeatureLevel, Clock: 5000})
 }

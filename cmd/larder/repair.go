@@ -44,7 +44,7 @@ func (c *repairCmd) Run() error {
 	}
 	o := recovery.RepairOptions{AcceptOlder: c.AcceptOlder, DropLost: c.DropLost, Out: os.Stdout}
 	if from := cmp.Or(c.From, conf.Load().Backup.To); from != "" && !c.NoBackup {
-		o.Backups = func() (*backup.Place, error) { return openLocation(ctx, from, &c.privateKeys) }
+		o.Backups = func() (*backup.Location, error) { return openLocation(ctx, from, &c.privateKeys) }
 	}
 	return recovery.Repair(ctx, conf, o, slog.New(slog.DiscardHandler)) // the report and the error cover all damage
 }

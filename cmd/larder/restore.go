@@ -19,15 +19,15 @@ import (
 
 // restoreTarget holds the flags that select the state to restore.
 type restoreTarget struct {
-	At      string `help:"Restore to this point in time: 2026-12-18 03:40:00 (UTC), or RFC 3339 with a time zone. If a step of the clock makes it ambiguous, the error lists the choices." xor:"target" placeholder:"TIME"`
-	Index   uint64 `help:"Restore up to this log index. Only for a single shard." xor:"target" placeholder:"N"`
-	Mark    string `help:"Restore to a restore point created by larder backup mark." xor:"target" placeholder:"NAME"`
-	Backup  string `help:"Restore this backup. With --at, --index or --mark, use it as the starting point." placeholder:"NAME"`
-	KeepTTL bool   `name:"keep-ttl" help:"Preserve the remaining TTLs of keys as of the restored state. By default, expiry times are unchanged and may have passed."`
+	At           string `help:"Restore to this point in time: 2026-12-18 03:40:00 (UTC), or RFC 3339 with a time zone. If a step of the clock makes it ambiguous, the error lists the choices." xor:"target" placeholder:"TIME"`
+	Index        uint64 `help:"Restore up to this log index. Only for a single shard." xor:"target" placeholder:"N"`
+	RestorePoint string `name:"mark" help:"Restore to a restore point created by larder backup mark." xor:"target" placeholder:"NAME"`
+	Backup       string `help:"Restore this backup. With --at, --index or --mark, use it as the starting point." placeholder:"NAME"`
+	KeepTTL      bool   `name:"keep-ttl" help:"Preserve the remaining TTLs of keys as of the restored state. By default, expiry times are unchanged and may have passed."`
 }
 
 func (t *restoreTarget) target() (backup.Target, error) {
-	target := backup.Target{Backup: t.Backup, Index: t.Index, Mark: t.Mark, KeepTTL: t.KeepTTL, Now: time.Now()}
+	target := backup.Target{Backup: t.Backup, Index: t.Index, RestorePoint: t.RestorePoint, KeepTTL: t.KeepTTL, Now: time.Now()}
 	if t.At == "" {
 		return target, nil
 	}
@@ -108,11 +108,11 @@ func (c *restoreCmd) plan(ctx context.Context, dir string) (*config.Config, *bac
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("cannot use the data directory: %w", err)
 	}
-	place, err := openLocation(ctx, c.From, &c.privateKeys)
+	location, err := openLocation(ctx, c.From, &c.privateKeys)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	history, err := place.Catalog(ctx, c.Cluster, c.Backup)
+	history, err := location.Catalog(ctx, c.Cluster, c.Backup)
 	if err != nil {
 		return nil, nil, nil, err
 	}

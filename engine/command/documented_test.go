@@ -216,9 +216,9 @@ func TestDocumentedStringEvents(t *testing.T) {
 		}
 		emitted[args[0]] = emitted[args[0]] || got != ""
 	}
-	for _, row := range Table() {
-		if missingInRedis70(&row) && row.Flags&Write != 0 && !row.Internal() && !emitted[row.Name] && !writesWithoutEvents[row.Name] {
-			t.Errorf("%s: no event", row.Name)
+	for _, desc := range Table() {
+		if missingInRedis70(&desc) && desc.Flags&Write != 0 && !desc.Internal() && !emitted[desc.Name] && !writesWithoutEvents[desc.Name] {
+			t.Errorf("%s: no event", desc.Name)
 		}
 	}
 }
@@ -283,25 +283,25 @@ func TestRefusedSetsStayRefused(t *testing.T) {
 		s.write(1, 0, func(tx *keyspace.Tx) { Lookup(args[0]).Resolve(args).Run(tx, args, w) })
 		return string(w.out)
 	}
-	row := Lookup([]byte("SET"))
+	desc := Lookup([]byte("SET"))
 	for _, line := range []string{"SET k v IFNE w", "set k v EX 5 ifdne 0123456789abcdef", "SET k v GET IFNE w"} {
 		args := splitBytes(line)
 		if got := run(args); got != "-"+reply.Syntax+"\r\n" {
 			t.Errorf("%s from an older log returned %q, want a syntax error", line, got)
 		}
-		logged := row.Logged(args)
-		if string(logged[0]) != "LARDER.SET" || row.Resolve(logged) != row || !slices.EqualFunc(args[1:], logged[1:], slices.Equal) {
+		logged := desc.Logged(args)
+		if string(logged[0]) != "LARDER.SET" || desc.Resolve(logged) != desc || !slices.EqualFunc(args[1:], logged[1:], slices.Equal) {
 			t.Errorf("%s is logged as %q", line, logged)
 		}
 		if got := run(logged); got[0] == '-' {
 			t.Errorf("%q returned %q, want success", logged, got)
 		}
-		if back := Unlogged(logged); Lookup(back[0]) != row {
+		if back := Unlogged(logged); Lookup(back[0]) != desc {
 			t.Errorf("%s is unlogged as %s", line, back[0])
 		}
 	}
 	for _, line := range []string{"SET k IFEQ", "SET IFEQ IFEQ", "SET k v EX 5", "SET k v EX IFEQ EX 5"} {
-		if args := splitBytes(line); string(row.Logged(args)[0]) != "SET" || row.Resolve(args) != row {
+		if args := splitBytes(line); string(desc.Logged(args)[0]) != "SET" || desc.Resolve(args) != desc {
 			t.Errorf("%s is logged under another name", line)
 		}
 	}
@@ -323,10 +323,10 @@ func TestDocumentedDescriptors(t *testing.T) {
 		{"XDELEX", "-5", "write fast", "write stream fast", "RW delete", "XDELEX k IDS 1 1", "[1]"},
 		{"MSETEX", "-4", "write denyoom movablekeys", "write string slow", "OW update", "MSETEX 2 a 1 b 2 EX 5", "[2 4]"},
 	} {
-		row := Lookup([]byte(x.name))
-		at, err := row.KeyPositions(splitBytes(x.line), nil)
-		got := []string{strconv.Itoa(row.Arity), strings.Join(row.Flags.Names(), " "), strings.Join(row.Categories(), " "),
-			strings.Join(row.Keys[0].Use.Names(), " "), fmt.Sprint(at)}
+		desc := Lookup([]byte(x.name))
+		at, err := desc.KeyPositions(splitBytes(x.line), nil)
+		got := []string{strconv.Itoa(desc.Arity), strings.Join(desc.Flags.Names(), " "), strings.Join(desc.Categories(), " "),
+			strings.Join(desc.Keys[0].Use.Names(), " "), fmt.Sprint(at)}
 		if want := []string{x.arity, x.flags, x.categories, x.keys, x.positions}; err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: %q, %v, want %q", x.name, got, err, want)
 		}

@@ -256,7 +256,7 @@ func TestRefusedRestoresStayRefused(t *testing.T) {
 	}
 	run(rawArgs([]string{"SET", "k", "old"}))
 	for _, name := range []string{"RESTORE", "restore-asking"} {
-		row := Lookup([]byte(name))
+		desc := Lookup([]byte(name))
 		args := rawArgs([]string{name, "k", "0", later, "REPLACE"})
 		if got := run(args); got != "-"+errBadPayload+"\r\n" {
 			t.Errorf("%s from an older log returned %q, want a payload error", name, got)
@@ -264,8 +264,8 @@ func TestRefusedRestoresStayRefused(t *testing.T) {
 		if got := run(rawArgs([]string{"GET", "k"})); got != "$3\r\nold\r\n" {
 			t.Errorf("%s from an older log left %q, want the old value", name, got)
 		}
-		logged := row.Logged(args)
-		if string(logged[0]) != "LARDER."+row.Name || Lookup(Unlogged(logged)[0]) != row {
+		logged := desc.Logged(args)
+		if string(logged[0]) != "LARDER."+desc.Name || Lookup(Unlogged(logged)[0]) != desc {
 			t.Errorf("%s is logged as %q", name, logged[0])
 		}
 		if got := run(logged); got != "+OK\r\n" {
@@ -274,7 +274,7 @@ func TestRefusedRestoresStayRefused(t *testing.T) {
 		if got := run(rawArgs([]string{"GETSET", "k", "old"})); got != "$3\r\nnew\r\n" {
 			t.Errorf("%s stored %q, want the new value", name, got)
 		}
-		if args = rawArgs([]string{name, "k", "0", payload, "REPLACE"}); !slices.EqualFunc(row.Logged(args), args, slices.Equal) || run(args) != "+OK\r\n" {
+		if args = rawArgs([]string{name, "k", "0", payload, "REPLACE"}); !slices.EqualFunc(desc.Logged(args), args, slices.Equal) || run(args) != "+OK\r\n" {
 			t.Errorf("%s of an older Redis payload is logged under another name, or fails", name)
 		}
 		run(rawArgs([]string{"SET", "k", "old"}))

@@ -79,8 +79,8 @@ func (o *oracle) readFence() {
 // compareEvents compares the events of the last command. It ignores expiry, whose timing may differ.
 func (o *oracle) compareEvents(args []string) {
 	o.t.Helper()
-	row := Lookup([]byte(args[0]))
-	reads := row != nil && row.Resolve(rawArgs(args)).Flags&Write == 0 // outside a transaction, such reads do not reach Apply
+	desc := Lookup([]byte(args[0]))
+	reads := desc != nil && desc.Resolve(rawArgs(args)).Flags&Write == 0 // outside a transaction, such reads do not reach Apply
 	if o.compareEventLists(quoteArgs(args), reads || isWord([]byte(args[0]), "SORT")) {
 		o.events.emitted[strings.ToUpper(args[0])] = true
 	}
@@ -115,8 +115,8 @@ func (o *oracle) exec(lines ...[]string) {
 	o.t.Helper()
 	var commands [][]string
 	for _, args := range lines {
-		if row := Lookup([]byte(args[0])); row != nil {
-			if row = row.Resolve(rawArgs(args)); row.Do != nil && row.ArityOK(len(args)) {
+		if desc := Lookup([]byte(args[0])); desc != nil {
+			if desc = desc.Resolve(rawArgs(args)); desc.Do != nil && desc.ArityOK(len(args)) {
 				commands = append(commands, args)
 			}
 		}
@@ -169,9 +169,9 @@ func TestEveryWriteHasEvents(t *testing.T) {
 		o.Do(append([]string{"RESTORE", "restored", ttl, payload}, strings.Fields(rest)...)...)
 	}
 	silent := []string{"RESTORE-ASKING", "PFDEBUG", "XACK"}
-	for _, row := range Table() {
-		if row.Flags&(Write|TouchesAll|RunsScript) == Write && !row.Internal() && !missingInRedis70(&row) && !o.events.emitted[row.Name] && !slices.Contains(silent, row.Name) {
-			t.Errorf("%s: no event; see the package comment for how to add one", row.Name)
+	for _, desc := range Table() {
+		if desc.Flags&(Write|TouchesAll|RunsScript) == Write && !desc.Internal() && !missingInRedis70(&desc) && !o.events.emitted[desc.Name] && !slices.Contains(silent, desc.Name) {
+			t.Errorf("%s: no event; see the package comment for how to add one", desc.Name)
 		}
 	}
 }

@@ -101,9 +101,9 @@ func AppendNested(exec [][]byte, db int, args [][]byte) [][]byte {
 
 // Nested is one command of a transaction.
 type Nested struct {
-	Row  *Command // the descriptor, resolved to the subcommand if there is one; nil if the command is unknown
-	DB   int
-	Args [][]byte
+	Descriptor *Command // the descriptor, resolved to the subcommand if there is one; nil if the command is unknown
+	DB         int
+	Args       [][]byte
 }
 
 // ErrExec is returned for a malformed LARDER.EXEC.
@@ -135,12 +135,12 @@ func NextNested(rest [][]byte) (c Nested, _ [][]byte, err error) {
 		return c, nil, ErrExec
 	}
 	c.DB, c.Args = int(db), rest[:argc:argc]
-	if c.Row = Lookup(c.Args[0]); c.Row == nil {
+	if c.Descriptor = Lookup(c.Args[0]); c.Descriptor == nil {
 		Unrename(c.Args)
-		c.Row = Lookup(c.Args[0])
+		c.Descriptor = Lookup(c.Args[0])
 	}
-	if c.Row != nil {
-		c.Row = c.Row.Resolve(c.Args)
+	if c.Descriptor != nil {
+		c.Descriptor = c.Descriptor.Resolve(c.Args)
 	}
 	return c, rest[argc:], nil
 }
@@ -164,10 +164,10 @@ func EachNested(args [][]byte, visit func(c Nested) error) error {
 func CheckExec(args [][]byte) (n int, err error) {
 	return n, EachNested(args, func(c Nested) error {
 		switch {
-		case c.Row == nil:
+		case c.Descriptor == nil:
 			return fmt.Errorf("%w: %q", ErrUnknown, c.Args[0])
-		case c.Row == execCommand || c.Row.Do == nil || !c.Row.ArityOK(len(c.Args)):
-			return fmt.Errorf("%w: %s with %d arguments", ErrExec, c.Row.Name, len(c.Args))
+		case c.Descriptor == execCommand || c.Descriptor.Do == nil || !c.Descriptor.ArityOK(len(c.Args)):
+			return fmt.Errorf("%w: %s with %d arguments", ErrExec, c.Descriptor.Name, len(c.Args))
 		}
 		n++
 		return nil
@@ -204,13 +204,13 @@ func runExec(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 			parts.Part(i)
 		}
 		mode := outerMode
-		if outerMode == keyspace.Writing && c.Row.Flags&Write == 0 {
+		if outerMode == keyspace.Writing && c.Descriptor.Flags&Write == 0 {
 			if w == reply.Discard {
 				continue
 			}
 			mode = keyspace.Riding
 		}
-		if admission.Refusal != "" && !admission.Wrote && c.Row.Flags&Write != 0 {
+		if admission.Refusal != "" && !admission.Wrote && c.Descriptor.Flags&Write != 0 {
 			w.Error(admission.Refusal)
 			continue
 		}
@@ -219,7 +219,7 @@ func runExec(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 		if mode == keyspace.Riding {
 			runRidingRead(tx, &c, w)
 		} else {
-			c.Row.runNested(tx, c.Args, w, false)
+			c.Descriptor.runNested(tx, c.Args, w, false)
 		}
 		if tx.Err() != nil || tx.Cold() || tx.WouldChange() || tx.Due() && outerMode != keyspace.Detached { // in detached mode, expired keys count as missing
 			return // the partial reply is discarded
@@ -241,7 +241,7 @@ func runRidingRead(tx *keyspace.Tx, c *Nested, w reply.Writer) {
 	if canTruncate {
 		start = out.Len()
 	}
-	completed := tx.Guard(func() { c.Row.runNested(tx, c.Args, w, false) })
+	completed := tx.Guard(func() { c.Descriptor.runNested(tx, c.Args, w, false) })
 	if !completed && canTruncate && errors.Is(tx.Err(), panics.Err) {
 		tx.ClearErr()
 		out.Truncate(start)

@@ -77,9 +77,9 @@ func feedingsOfExec(list []Feeding, args [][]byte) []Feeding {
 		return list
 	}
 	_ = EachNested(args, func(c Nested) error {
-		if c.Row != nil && c.Row != execCommand && c.Row.Flags&Write != 0 && c.Row.ArityOK(len(c.Args)) {
+		if c.Descriptor != nil && c.Descriptor != execCommand && c.Descriptor.Flags&Write != 0 && c.Descriptor.ArityOK(len(c.Args)) {
 			markUncertain(list, c)
-			list = Feedings(list, c.Row, c.DB, c.Args)
+			list = Feedings(list, c.Descriptor, c.DB, c.Args)
 		}
 		return nil
 	})
@@ -91,11 +91,11 @@ func feedingsOfExec(list []Feeding, args [][]byte) []Feeding {
 
 // markUncertain sets Guess on the feedings that c, a later write in the same transaction, may undo.
 func markUncertain(list []Feeding, c Nested) {
-	if len(list) == 0 || c.Row.Has(onlyAdds) {
+	if len(list) == 0 || c.Descriptor.Has(onlyAdds) {
 		return
 	}
-	at, err := c.Row.KeyPositions(c.Args, nil)
-	anything := err != nil || len(at) == 0 || c.Row.Flags&RunsScript != 0 // FLUSHALL names no key
+	at, err := c.Descriptor.KeyPositions(c.Args, nil)
+	anything := err != nil || len(at) == 0 || c.Descriptor.Flags&RunsScript != 0 // FLUSHALL names no key
 	for i := range list {
 		f := &list[i]
 		f.Guess = f.Guess || anything || f.DB == c.DB && slices.ContainsFunc(at, func(k int) bool { return bytes.Equal(c.Args[k], f.Key) })

@@ -95,7 +95,7 @@ func (c *Command) feedRefusal(tx *keyspace.Tx, db int, args [][]byte, guardStrea
 func execFeedRefusal(tx *keyspace.Tx, args [][]byte) (errMsg string) {
 	_ = EachNested(args, func(n Nested) error { // CheckExec has accepted it
 		if errMsg == "" {
-			errMsg = n.Row.feedRefusal(tx, n.DB, n.Args, false)
+			errMsg = n.Descriptor.feedRefusal(tx, n.DB, n.Args, false)
 		}
 		return nil
 	})

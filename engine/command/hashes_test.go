@@ -409,11 +409,11 @@ func TestHotCollectionsDoNotAllocate(t *testing.T) {
 		"SADD bigset m7", "SISMEMBER bigset m7", "SRANDMEMBER bigset", "SCARD set",
 	} {
 		args := splitBytes(line)
-		row := Lookup(args[0])
+		desc := Lookup(args[0])
 		s.write(1, 0, func(tx *keyspace.Tx) {
 			n := testing.AllocsPerRun(100, func() {
 				tx.Again(keyspace.Writing, 0)
-				row.Do(tx, args, reply.Discard)
+				desc.Do(tx, args, reply.Discard)
 			})
 			if n > 0 {
 				t.Errorf("%s allocates %v times", line, n)

@@ -135,30 +135,30 @@ func TestCursorArg(t *testing.T) {
 }
 
 func TestKeyPositions(t *testing.T) {
-	row := func(specs ...KeySpec) *Command { return &Command{Keys: specs} }
-	keyword := row(KeySpec{Keyword: "STREAMS", From: 1, Last: -1, Step: 1, Limit: 2})
-	backwards := row(KeySpec{First: 3, Last: 3, Step: 1}, KeySpec{Keyword: "KEYS", From: -2, Last: -1, Step: 1})
-	sort := row(sortKeySpecs...)
+	desc := func(specs ...KeySpec) *Command { return &Command{Keys: specs} }
+	keyword := desc(KeySpec{Keyword: "STREAMS", From: 1, Last: -1, Step: 1, Limit: 2})
+	backwards := desc(KeySpec{First: 3, Last: 3, Step: 1}, KeySpec{Keyword: "KEYS", From: -2, Last: -1, Step: 1})
+	sort := desc(sortKeySpecs...)
 	for _, c := range []struct {
-		row  *Command
+		desc *Command
 		line string
 		want string
 	}{
 		{&Command{}, "PING a", "[]"},
-		{row(oneKey(RO)...), "GET a", "[1]"},
-		{row(oneKey(NotKey)...), "PUBLISH a b", "[]"},
-		{row(allKeys(RO)...), "DEL a b c", "[1 2 3]"},
-		{row(twoKeys(RO, OW)...), "COPY a b DB 1", "[1 2]"},
-		{row(KeySpec{First: 1, Last: -1, Step: 2}), "MSET a 1 b 2 c", "[1 3 5]"},
-		{row(KeySpec{First: 1, Last: -2, Step: 1}), "BLPOP a b 0", "[1 2]"},
-		{row(KeySpec{Numkeys: 2, Step: 1}), "EVAL s 2 a b c", "[3 4]"},
-		{row(KeySpec{Numkeys: 2, Step: 1}), "EVAL s 0 a", "[]"},
-		{row(KeySpec{Numkeys: 2, Step: 1}), "EVAL s 3 a b", "error"},
-		{row(KeySpec{Numkeys: 2, Step: 1}), "EVAL s -1 a b", "error"},
-		{row(KeySpec{Numkeys: 2, Step: 1}), "EVAL s 9223372036854775807 a", "error"},
-		{row(KeySpec{Numkeys: 2, Step: 1}), "EVAL s x a b", "error"},
-		{row(KeySpec{Numkeys: 2, Step: 1}), "EVAL s", "error"},
-		{row(twoKeys(RO, OW)...), "COPY a", "error"},
+		{desc(oneKey(RO)...), "GET a", "[1]"},
+		{desc(oneKey(NotKey)...), "PUBLISH a b", "[]"},
+		{desc(allKeys(RO)...), "DEL a b c", "[1 2 3]"},
+		{desc(twoKeys(RO, OW)...), "COPY a b DB 1", "[1 2]"},
+		{desc(KeySpec{First: 1, Last: -1, Step: 2}), "MSET a 1 b 2 c", "[1 3 5]"},
+		{desc(KeySpec{First: 1, Last: -2, Step: 1}), "BLPOP a b 0", "[1 2]"},
+		{desc(KeySpec{Numkeys: 2, Step: 1}), "EVAL s 2 a b c", "[3 4]"},
+		{desc(KeySpec{Numkeys: 2, Step: 1}), "EVAL s 0 a", "[]"},
+		{desc(KeySpec{Numkeys: 2, Step: 1}), "EVAL s 3 a b", "error"},
+		{desc(KeySpec{Numkeys: 2, Step: 1}), "EVAL s -1 a b", "error"},
+		{desc(KeySpec{Numkeys: 2, Step: 1}), "EVAL s 9223372036854775807 a", "error"},
+		{desc(KeySpec{Numkeys: 2, Step: 1}), "EVAL s x a b", "error"},
+		{desc(KeySpec{Numkeys: 2, Step: 1}), "EVAL s", "error"},
+		{desc(twoKeys(RO, OW)...), "COPY a", "error"},
 		{keyword, "XREAD COUNT 2 streams a b 0 0", "[4 5]"},
 		{keyword, "XREAD COUNT 2", "[]"},
 		{backwards, "MIGRATE h p k 0 1 KEYS a b", "[3 7 8]"},
@@ -174,7 +174,7 @@ func TestKeyPositions(t *testing.T) {
 		for word := range strings.FieldsSeq(c.line) {
 			args = append(args, []byte(word))
 		}
-		got, err := c.row.KeyPositions(args, nil)
+		got, err := c.desc.KeyPositions(args, nil)
 		text := fmt.Sprint(got)
 		if err != nil {
 			text = "error"

@@ -19,16 +19,16 @@ func TestLoggedDatabases(t *testing.T) {
 		{"COPY a b db 20 DB 50", "COPY a b db 20 DB 2147483647", "LARDER.COPY a b db 20 DB 2147483647"},
 	} {
 		args := bytes.Fields([]byte(x.command))
-		row := Lookup(args[0])
-		args = row.LimitDatabases(args, 40)
+		desc := Lookup(args[0])
+		args = desc.LimitDatabases(args, 40)
 		if got := string(bytes.Join(args, []byte(" "))); got != x.limited {
 			t.Errorf("%s with 40 databases: %s, want %s", x.command, got, x.limited)
 		}
-		args = row.Logged(args)
+		args = desc.Logged(args)
 		if got := string(bytes.Join(args, []byte(" "))); got != x.logged {
 			t.Errorf("%s in the log: %s, want %s", x.command, got, x.logged)
 		}
-		if back := Unlogged(args); Lookup(back[0]) != row {
+		if back := Unlogged(args); Lookup(back[0]) != desc {
 			t.Errorf("%s is unlogged as %s", x.command, back[0])
 		}
 	}

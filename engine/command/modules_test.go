@@ -62,22 +62,22 @@ func TestImporterFollowsTheModules(t *testing.T) {
 func TestConditionsNeedReadPermission(t *testing.T) {
 	access := func(line string) (now, legacy rights.Access) {
 		args := bytes.Fields([]byte(line))
-		row := Lookup(args[0])
-		keys := row.KeyAccess(args, nil)
+		desc := Lookup(args[0])
+		keys := desc.KeyAccess(args, nil)
 		now = keys[0].Access
-		if quick, ok := row.OneKey(); ok && quick != now {
+		if quick, ok := desc.OneKey(); ok && quick != now {
 			t.Errorf("%s: OneKey gives %v, want %v", line, quick, now)
 		}
-		row.applyLegacyAccess(keys)
+		desc.applyLegacyAccess(keys)
 		return now, keys[0].Access
 	}
-	for _, row := range Table() {
-		if !row.writesJSON() {
+	for _, desc := range Table() {
+		if !desc.writesJSON() {
 			continue
 		}
-		plain, _ := access(row.Name + " k $.a[0] 1")
-		if now, legacy := access(row.Name + " k $.a[?(@>1)] 1"); now != rights.Read|rights.Write || legacy != plain {
-			t.Errorf("%s needs %v with a condition, and needed %v; without one, %v", row.Name, now, legacy, plain)
+		plain, _ := access(desc.Name + " k $.a[0] 1")
+		if now, legacy := access(desc.Name + " k $.a[?(@>1)] 1"); now != rights.Read|rights.Write || legacy != plain {
+			t.Errorf("%s needs %v with a condition, and needed %v; without one, %v", desc.Name, now, legacy, plain)
 		}
 	}
 	for line, want := range map[string]rights.Access{

@@ -303,15 +303,15 @@ func expectedEncoding(e keyspace.Entry) string {
 func (o *oracle) Ours(args ...string) string {
 	o.t.Helper()
 	o.events.ours = o.events.ours[:0]
-	row, name := Lookup([]byte(args[0])), args[0]
-	if row != nil && row.Sub != nil && len(args) > 1 {
-		row, name = row.Subcommand([]byte(args[1])), name+"|"+args[1]
+	desc, name := Lookup([]byte(args[0])), args[0]
+	if desc != nil && desc.Sub != nil && len(args) > 1 {
+		desc, name = desc.Subcommand([]byte(args[1])), name+"|"+args[1]
 	}
-	if row == nil {
+	if desc == nil {
 		o.t.Fatalf("unknown command %s", name)
 	}
 	w := &respWriter{proto: o.proto}
-	if row.Arity > 0 && len(args) != row.Arity || len(args) < -row.Arity {
+	if desc.Arity > 0 && len(args) != desc.Arity || len(args) < -desc.Arity {
 		w.Error("ERR wrong number of arguments for '" + strings.ToLower(name) + "' command")
 		return string(w.out)
 	}
@@ -321,13 +321,13 @@ func (o *oracle) Ours(args ...string) string {
 	}
 	now, do := o.now(), func(tx *keyspace.Tx) {
 		w.out = w.out[:0]
-		row.Run(tx, raw, w)
+		desc.Run(tx, raw, w)
 	}
 	switch {
-	case row.Flags&Write != 0:
+	case desc.Flags&Write != 0:
 		o.space.write(now, o.db, do)
-	case row.Flags&LongRead != 0:
-		o.space.detached(now, o.db, o.keysOf(row, raw), len(row.Keys) == 0, do)
+	case desc.Flags&LongRead != 0:
+		o.space.detached(now, o.db, o.keysOf(desc, raw), len(desc.Keys) == 0, do)
 	default:
 		o.space.read(now, o.db, do)
 	}
@@ -362,8 +362,8 @@ func (o *oracle) Theirs(args ...string) string {
 }
 
 // keysOf returns the keys that a command's descriptor declares. It returns none for invalid arguments, which the handler rejects too.
-func (o *oracle) keysOf(row *Command, args [][]byte) (keys []keyspace.Key) {
-	positions, err := row.KeyPositions(args, nil)
+func (o *oracle) keysOf(desc *Command, args [][]byte) (keys []keyspace.Key) {
+	positions, err := desc.KeyPositions(args, nil)
 	if err != nil {
 		return nil
 	}

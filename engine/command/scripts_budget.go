@@ -7,7 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/script"
-	"github.com/larder-db/larder/internal/verdict"
+	"github.com/larder-db/larder/engine/verdict"
 )
 
 // Apply must not read the configuration, so a script's budget is part of its log entry. It occupies the bits of the

@@ -74,8 +74,8 @@ func (a *Abbreviator) abbreviate(cmd *Command, args [][]byte) {
 	}
 	at := 2                                     // after the name and the header
 	_ = EachNested(args, func(c Nested) error { // Apply reports the error
-		if c.Row != nil {
-			a.abbreviateScript(c.Row, at+1)
+		if c.Descriptor != nil {
+			a.abbreviateScript(c.Descriptor, at+1)
 		}
 		at += 1 + len(c.Args)
 		return nil

@@ -325,7 +325,7 @@ func RunsScripts(cmd *Command, args [][]byte) (runs bool) {
 		return cmd.Flags&RunsScript != 0
 	}
 	_ = EachNested(args, func(c Nested) error { // execution reports the error
-		runs = runs || c.Row != nil && c.Row.Flags&RunsScript != 0
+		runs = runs || c.Descriptor != nil && c.Descriptor.Flags&RunsScript != 0
 		return nil
 	})
 	return runs

@@ -3,7 +3,7 @@ package command
 import (
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/script"
-	"github.com/larder-db/larder/internal/verdict"
+	"github.com/larder-db/larder/engine/verdict"
 )
 
 // A long script inside Apply ends as its verdict says (package verdict). It asks between commands, at points that depend only

@@ -237,9 +237,9 @@ func SlotStepOf(args [][]byte, step string) (migration uint64, ok bool) {
 	return migration, err == nil
 }
 
-// MigrationRow returns the descriptor for args if it is a LARDER.SLOTS, LARDER.IMPORT or LARDER.SETDATABASES with a
+// MigrationDescriptor returns the descriptor for args if it is a LARDER.SLOTS, LARDER.IMPORT or LARDER.SETDATABASES with a
 // valid arity, and otherwise an error.
-func MigrationRow(args [][]byte) (*Command, error) {
+func MigrationDescriptor(args [][]byte) (*Command, error) {
 	if len(args) > 0 {
 		cmd := Lookup(args[0])
 		if cmd != nil && (cmd.Name == internalPrefix+"SLOTS" || cmd.Name == internalPrefix+"IMPORT" || cmd.Name == setDatabases) && cmd.ArityOK(len(args)) {

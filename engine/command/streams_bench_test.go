@@ -23,13 +23,13 @@ func BenchmarkStreams(b *testing.B) {
 	}
 	run := func(name string, arguments func() [][]byte) {
 		word, _, _ := strings.Cut(name, " ")
-		row := Lookup([]byte(word))
+		desc := Lookup([]byte(word))
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			space.write(1, 0, func(tx *keyspace.Tx) {
 				for b.Loop() {
 					tx.Again(keyspace.Writing, 0)
-					row.Run(tx, arguments(), reply.Discard)
+					desc.Run(tx, arguments(), reply.Discard)
 				}
 			})
 		})

@@ -390,19 +390,19 @@ func WantsEntries(cmd *Command, args [][]byte) (x Wanted, ok bool) {
 	return x, true
 }
 
-// The replies of NewsRow. A negative reply -n also means NoNews, and that a pending entry becomes claimable in n
+// The replies of NewsDescriptor. A negative reply -n also means NoNews, and that a pending entry becomes claimable in n
 // milliseconds.
 const (
 	NoNews = iota
 	News
 )
 
-// NewsRow is a read-only command that takes the arguments of XREADGROUP and replies News if that call must go through
+// NewsDescriptor is a read-only command that takes the arguments of XREADGROUP and replies News if that call must go through
 // the log: it would return entries, create its consumer, or fail. A blocked client with nothing to read therefore costs
 // no log entry.
-var NewsRow = &Command{Name: internalPrefix + "XNEWS", Arity: -7, Flags: ReadOnly | MovableKeys, Keys: streamKeys(4), Do: xNews}
+var NewsDescriptor = &Command{Name: internalPrefix + "XNEWS", Arity: -7, Flags: ReadOnly | MovableKeys, Keys: streamKeys(4), Do: xNews}
 
-// xNews is the handler of NewsRow.
+// xNews is the handler of NewsDescriptor.
 func xNews(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
 	r := streamRead{grouped: true}
 	if !r.parse(args, reply.Discard) {

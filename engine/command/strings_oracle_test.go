@@ -12,23 +12,23 @@ import (
 // Compares the descriptors of string and bitmap commands with every field of redis-server's COMMAND.
 func TestStringRowsAgainstRedis(t *testing.T) {
 	server := newRedis(t)
-	for _, row := range slices.Concat(stringCommands, bitmapCommands, hyperLogLogCommands, geoCommands) {
-		info := server.Theirs("COMMAND", "INFO", row.Name)
-		ours := string(commandInfo(row))
+	for _, desc := range slices.Concat(stringCommands, bitmapCommands, hyperLogLogCommands, geoCommands) {
+		info := server.Theirs("COMMAND", "INFO", desc.Name)
+		ours := string(commandInfo(desc))
 		if since72(t, info, ours) {
 			info = ours
 		}
 		if ours != info {
-			t.Errorf("COMMAND INFO %s\n ours   %s\n theirs %s", row.Name, shorten(ours), shorten(info))
+			t.Errorf("COMMAND INFO %s\n ours   %s\n theirs %s", desc.Name, shorten(ours), shorten(info))
 		}
-		docs := redistest.Elements(server.Theirs("COMMAND", "DOCS", row.Name))
-		for _, field := range [][2]string{{"since", row.Since}, {"group", row.Group}} {
+		docs := redistest.Elements(server.Theirs("COMMAND", "DOCS", desc.Name))
+		for _, field := range [][2]string{{"since", desc.Since}, {"group", desc.Group}} {
 			if at := slices.Index(docs, field[0]); at < 0 || docs[at+1] != field[1] {
-				t.Errorf("COMMAND DOCS %s: %s is %s, theirs %q", row.Name, field[0], field[1], docs)
+				t.Errorf("COMMAND DOCS %s: %s is %s, theirs %q", desc.Name, field[0], field[1], docs)
 			}
 		}
-		if row.Summary == "" || slices.Contains(docs, strings.TrimSuffix(row.Summary, ".")) {
-			t.Errorf("%s: the summary %q is empty or copied from Redis", row.Name, row.Summary)
+		if desc.Summary == "" || slices.Contains(docs, strings.TrimSuffix(desc.Summary, ".")) {
+			t.Errorf("%s: the summary %q is empty or copied from Redis", desc.Name, desc.Summary)
 		}
 	}
 }
@@ -43,7 +43,7 @@ func since72(t *testing.T, theirs, ours string) bool {
 }
 
 // commandInfo formats a descriptor like the RESP2 reply of COMMAND INFO.
-func commandInfo(row Command) []byte {
+func commandInfo(desc Command) []byte {
 	w := &respWriter{proto: 2}
 	simples := func(words []string, prefix string) {
 		w.Array(len(words))
@@ -51,22 +51,22 @@ func commandInfo(row Command) []byte {
 			w.Simple(prefix + word)
 		}
 	}
-	first, last, step := row.KeyRange()
+	first, last, step := desc.KeyRange()
 	w.Array(1)
 	w.Array(10)
-	w.BulkString(strings.ToLower(row.Name))
-	w.Int(int64(row.Arity))
-	simples(row.Flags.Names(), "")
+	w.BulkString(strings.ToLower(desc.Name))
+	w.Int(int64(desc.Arity))
+	simples(desc.Flags.Names(), "")
 	w.Int(int64(first))
 	w.Int(int64(last))
 	w.Int(int64(step))
-	simples(row.Categories(), "@")
-	w.Array(len(row.Tips))
-	for _, tip := range row.Tips {
+	simples(desc.Categories(), "@")
+	w.Array(len(desc.Tips))
+	for _, tip := range desc.Tips {
 		w.BulkString(tip)
 	}
-	w.Array(len(row.Keys))
-	for _, k := range row.Keys {
+	w.Array(len(desc.Keys))
+	for _, k := range desc.Keys {
 		if k.Notes != "" {
 			w.Map(4)
 			w.BulkString("notes")

@@ -17,7 +17,7 @@ func TestForRedis7(t *testing.T) {
 	steps := long.Shrink(long.Or(4000, 1000), 300)
 	for i := range steps {
 		args := randomLaterString(r)
-		if row := Lookup([]byte(args[0])); row.Name == "SET" && !row.RefusedAsLogged(rawArgs(args)) {
+		if desc := Lookup([]byte(args[0])); desc.Name == "SET" && !desc.RefusedAsLogged(rawArgs(args)) {
 			continue // the condition has only one word
 		}
 		refused := o.Ours(args...)[0] == '-'

@@ -262,11 +262,11 @@ func TestHotStringsDoNotAllocate(t *testing.T) {
 		"BITCOUNT big", "BITFIELD big SET u8 0 1 INCRBY i16 #5 3", "GETEX small EX 100",
 	} {
 		args := splitBytes(line)
-		row := Lookup(args[0])
+		desc := Lookup(args[0])
 		s.write(1, 0, func(tx *keyspace.Tx) {
 			if n := testing.AllocsPerRun(100, func() {
 				tx.Again(keyspace.Writing, 0)
-				row.Run(tx, args, reply.Discard)
+				desc.Run(tx, args, reply.Discard)
 			}); n > 0 {
 				t.Errorf("%s allocates %v times", line, n)
 			}
@@ -289,12 +289,12 @@ func BenchmarkStrings(b *testing.B) {
 		"SETRANGE big 500 abc", "BITCOUNT big", "INCRBYFLOAT float 0.1",
 	} {
 		args := splitBytes(line)
-		row := Lookup(args[0])
+		desc := Lookup(args[0])
 		b.Run(strings.ReplaceAll(line, " ", "_"), func(b *testing.B) {
 			s.write(1, 0, func(tx *keyspace.Tx) {
 				b.ReportAllocs()
 				for b.Loop() {
-					row.Run(tx, args, reply.Discard)
+					desc.Run(tx, args, reply.Discard)
 				}
 			})
 		})

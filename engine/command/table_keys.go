@@ -39,7 +39,7 @@ func (c *Command) NamesAll(args [][]byte) (all bool) {
 	if c == execCommand {
 		all = true
 		_ = EachNested(args, func(n Nested) error { // execution reports the error
-			all = all && (n.Row == nil || n.Row != execCommand && n.Row.NamesAll(n.Args))
+			all = all && (n.Descriptor == nil || n.Descriptor != execCommand && n.Descriptor.NamesAll(n.Args))
 			return nil
 		})
 		return all

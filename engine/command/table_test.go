@@ -91,11 +91,11 @@ func TestLookup(t *testing.T) {
 
 // Names with the same length, prefix and suffix are distinguished.
 func TestLongNamesAreCompared(t *testing.T) {
-	rows := []Command{{Name: "AAAAAAAA12BBBBBBBB"}, {Name: "AAAAAAAA34BBBBBBBB"}}
-	x := newNameIndex(rows)
-	for i := range rows {
-		if x.find([]byte(strings.ToLower(rows[i].Name))) != &rows[i] {
-			t.Errorf("%s is not found", rows[i].Name)
+	descs := []Command{{Name: "AAAAAAAA12BBBBBBBB"}, {Name: "AAAAAAAA34BBBBBBBB"}}
+	x := newNameIndex(descs)
+	for i := range descs {
+		if x.find([]byte(strings.ToLower(descs[i].Name))) != &descs[i] {
+			t.Errorf("%s is not found", descs[i].Name)
 		}
 	}
 	if x.find([]byte("AAAAAAAA56BBBBBBBB")) != nil {
@@ -310,10 +310,10 @@ func BenchmarkKeyPositions(b *testing.B) {
 			for word := range strings.FieldsSeq(line) {
 				args = append(args, []byte(word))
 			}
-			row, dst := Lookup(args[0]), make([]int, 0, 8)
+			desc, dst := Lookup(args[0]), make([]int, 0, 8)
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := row.KeyPositions(args, dst[:0]); err != nil {
+				if _, err := desc.KeyPositions(args, dst[:0]); err != nil {
 					b.Fatal(err)
 				}
 			}

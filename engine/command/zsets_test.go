@@ -11,11 +11,11 @@ import (
 
 // call runs one command on the space and drops its reply.
 func (s *space) call(args [][]byte) {
-	row, mode := Lookup(args[0]), keyspace.Reading
-	if row.Flags&Write != 0 {
+	desc, mode := Lookup(args[0]), keyspace.Reading
+	if desc.Flags&Write != 0 {
 		mode = keyspace.Writing
 	}
-	s.run(mode, 1_700_000_000_000, 0, func(tx *keyspace.Tx) { row.Do(tx, args, reply.Discard) })
+	s.run(mode, 1_700_000_000_000, 0, func(tx *keyspace.Tx) { desc.Do(tx, args, reply.Discard) })
 }
 
 func arguments(line string) (args [][]byte) {

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/larder-db/larder/internal/verdict"
+	"github.com/larder-db/larder/engine/verdict"
 )
 
 // LongScripts publishes the progress of scripts inside Apply, for SCRIPT KILL and the watchdog. Results depend only on Verdicts.

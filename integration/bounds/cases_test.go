@@ -72,7 +72,7 @@ func bytesOf(words []string) [][]byte {
 	return args
 }
 
-func (c *testCase) row() *command.Command {
+func (c *testCase) desc() *command.Command {
 	args := bytesOf(c.args)
 	return command.Lookup(args[0]).Resolve(args)
 }
@@ -88,18 +88,18 @@ func allCases(t *testing.T) (cases []testCase) {
 	for line := range strings.Lines(string(text)) {
 		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
 			c := parseCase(t, line)
-			cases, listed[c.row()] = append(cases, c), true
+			cases, listed[c.desc()] = append(cases, c), true
 		}
 	}
-	var add func(prefix string, rows []command.Command)
-	add = func(prefix string, rows []command.Command) {
-		for i := range rows {
-			row := &rows[i]
-			add(row.Name+" ", row.Sub)
-			if listed[row] || row.Do == nil || row.Internal() || len(row.Sub) > 0 || len(row.Keys) == 0 {
+	var add func(prefix string, descs []command.Command)
+	add = func(prefix string, descs []command.Command) {
+		for i := range descs {
+			desc := &descs[i]
+			add(desc.Name+" ", desc.Sub)
+			if listed[desc] || desc.Do == nil || desc.Internal() || len(desc.Sub) > 0 || len(desc.Keys) == 0 {
 				continue
 			}
-			for _, line := range generate(t, prefix, row) {
+			for _, line := range generate(t, prefix, desc) {
 				cases = append(cases, parseCase(t, line))
 			}
 		}
@@ -109,18 +109,18 @@ func allCases(t *testing.T) (cases []testCase) {
 }
 
 // generate returns calls of a command with its required arguments and its counts, all as wide as they can be.
-func generate(t *testing.T, prefix string, row *command.Command) (lines []string) {
+func generate(t *testing.T, prefix string, desc *command.Command) (lines []string) {
 	t.Helper()
-	syntax, err := command.ParseSyntax(row.Syntax)
+	syntax, err := command.ParseSyntax(desc.Syntax)
 	if err != nil {
 		t.Fatal(err)
 	}
 	keys := []string{"string", "hash", "stream"}
-	if key, ok := keyOfGroup[row.Group]; ok {
+	if key, ok := keyOfGroup[desc.Group]; ok {
 		keys = []string{key}
 	}
 	for _, key := range keys {
-		g := generator{key: key, words: []string{prefix + row.Name}}
+		g := generator{key: key, words: []string{prefix + desc.Name}}
 		for i := range syntax {
 			g.add(&syntax[i])
 		}

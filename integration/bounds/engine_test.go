@@ -89,8 +89,8 @@ const clock = 1_700_000_000_000
 func apply(t *testing.T, e *engine.Engine, w *summary, repeat int, words []string) {
 	t.Helper()
 	b, args := engine.Batch{Replies: w}, bytesOf(words)
-	for row := command.Lookup(args[0]); repeat > 0; repeat-- {
-		b.AddWrite(row, 0, row.Logged(args))
+	for desc := command.Lookup(args[0]); repeat > 0; repeat-- {
+		b.AddWrite(desc, 0, desc.Logged(args))
 	}
 	if err := e.Apply(e.AppliedIndex()+1, 1, b.Seal(engine.Header{Clock: clock, Seed: 7}), &b); err != nil {
 		t.Fatal(err)
@@ -145,7 +145,7 @@ func runCase(t *testing.T, dir string, c *testCase, budget int64) (o outcome) {
 		meter.start()
 	}
 	w := &summary{Writer: reply.Discard, meter: meter}
-	if c.row().Flags&command.Write != 0 {
+	if c.desc().Flags&command.Write != 0 {
 		apply(t, e, w, c.repeat, c.args)
 	} else if _, err := e.Detached(command.Lookup([]byte(c.args[0])), 0, bytesOf(c.args), clock, 7, w); err != nil {
 		t.Fatal(err)

@@ -127,12 +127,12 @@ func TestResidentSizeOfEveryCommand(t *testing.T) {
 	d := largeData{server: s, templates: map[string]string{}}
 	cases := allCases(t)
 	slices.SortStableFunc(cases, func(a, b testCase) int { // the reads of the same keys share a process
-		return cmp.Or(slices.Compare(a.keys, b.keys), cmp.Compare(a.row().Flags&command.Write, b.row().Flags&command.Write))
+		return cmp.Or(slices.Compare(a.keys, b.keys), cmp.Compare(a.desc().Flags&command.Write, b.desc().Flags&command.Write))
 	})
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			d.use(t, c.keys)
-			writes := c.row().Flags&command.Write != 0 || c.args[0] == "EVAL"
+			writes := c.desc().Flags&command.Write != 0 || c.args[0] == "EVAL"
 			if writes {
 				d.current = ""
 			}

@@ -14,7 +14,7 @@ import (
 
 // call is a command with its arguments.
 type call struct {
-	row   *command.Command
+	desc  *command.Command
 	words []string
 }
 
@@ -40,14 +40,14 @@ var kindsOfGroup = map[string]string{"bitmap": "string", "cache": "string", "geo
 
 // suits reports whether the call is worth running on values of a type. Every call runs on missing keys.
 func (c call) suits(kind string) bool {
-	if other, ok := kindsOfGroup[c.row.Group]; ok {
+	if other, ok := kindsOfGroup[c.desc.Group]; ok {
 		return kind == other || kind == "missing"
 	}
-	hasOwnType := slices.ContainsFunc(representations, func(r *representation) bool { return r.kind == c.row.Group })
+	hasOwnType := slices.ContainsFunc(representations, func(r *representation) bool { return r.kind == c.desc.Group })
 	switch {
 	case hasOwnType:
-		return kind == c.row.Group || kind == "missing"
-	case len(c.row.Keys) == 0:
+		return kind == c.desc.Group || kind == "missing"
+	case len(c.desc.Keys) == 0:
 		return kind == "hash" || kind == "missing"
 	}
 	return true
@@ -88,17 +88,17 @@ func allCalls(t *testing.T) (calls []call) {
 			words[i] = strings.NewReplacer("@payload", string(payload), "@library", library).Replace(word)
 		}
 		c := newCall(words...)
-		if c.row.ArityOK(len(words)) && !slices.ContainsFunc(calls, func(other call) bool { return slices.Equal(other.words, words) }) {
+		if c.desc.ArityOK(len(words)) && !slices.ContainsFunc(calls, func(other call) bool { return slices.Equal(other.words, words) }) {
 			calls = append(calls, c)
 		}
 	}
-	eachRow(nil, command.Table(), func(name []string, row *command.Command) {
-		syntax, err := command.ParseSyntax(row.Syntax)
+	eachRow(nil, command.Table(), func(name []string, desc *command.Command) {
+		syntax, err := command.ParseSyntax(desc.Syntax)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, withCounts := range []bool{false, true} {
-			add(slices.Concat(name, generator{row, withCounts}.wordsOfAll(syntax)))
+			add(slices.Concat(name, generator{desc, withCounts}.wordsOfAll(syntax)))
 		}
 	})
 	for _, line := range listedCalls {
@@ -108,15 +108,15 @@ func allCalls(t *testing.T) (calls []call) {
 }
 
 // eachRow calls visit for each command and subcommand that clients can send to the engine.
-func eachRow(container []string, rows []command.Command, visit func(name []string, row *command.Command)) {
-	for i := range rows {
-		row, name := &rows[i], append(slices.Clip(container), rows[i].Name)
+func eachRow(container []string, descs []command.Command, visit func(name []string, desc *command.Command)) {
+	for i := range descs {
+		desc, name := &descs[i], append(slices.Clip(container), descs[i].Name)
 		switch {
-		case row.Internal():
-		case len(row.Sub) > 0:
-			eachRow(name, row.Sub, visit)
-		case row.Do != nil:
-			visit(name, row)
+		case desc.Internal():
+		case len(desc.Sub) > 0:
+			eachRow(name, desc.Sub, visit)
+		case desc.Do != nil:
+			visit(name, desc)
 		}
 	}
 }
@@ -124,7 +124,7 @@ func eachRow(container []string, rows []command.Command, visit func(name []strin
 // generator derives a call from the syntax of its command. It has the required arguments and, with withCounts, the optional counts
 // and paths.
 type generator struct {
-	row        *command.Command
+	desc       *command.Command
 	withCounts bool
 }
 
@@ -187,7 +187,7 @@ func (g generator) value(a *command.Argument, n int) (words []string) {
 			words = append(words, g.words(&a.Parts[i], n)...)
 		}
 		return words
-	case g.row.Group == "stream" && valueInStream[a.Name] != "":
+	case g.desc.Group == "stream" && valueInStream[a.Name] != "":
 		return []string{valueInStream[a.Name]}
 	case valueByName[a.Name] != "":
 		return []string{valueByName[a.Name]}

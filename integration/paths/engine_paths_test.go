@@ -81,7 +81,7 @@ func (r *run) onlyReads() bool { return !r.writes() }
 func (r *run) mayChangeNothing() bool { return r.writes() && !r.form.alwaysWrites }
 
 func (r *run) mayRunAsRead() bool {
-	triesRead := r.request.Row.Flags&command.RunsScript != 0 || r.request.Row.Tried
+	triesRead := r.request.Descriptor.Flags&command.RunsScript != 0 || r.request.Descriptor.Tried
 	return !r.writes() || triesRead && r.mayChangeNothing()
 }
 
@@ -89,7 +89,7 @@ func (r *run) mayRunAsRead() bool {
 func (r *run) batch(writes ...[]string) *engine.Batch {
 	b := &engine.Batch{Replies: lastReply{len(writes), &r.out}}
 	for _, words := range writes {
-		b.AddWrite(newCall(words...).row, databaseOf(words), argsOf(words))
+		b.AddWrite(newCall(words...).desc, databaseOf(words), argsOf(words))
 	}
 	request := r.request
 	request.Local = !r.writes()
@@ -154,14 +154,14 @@ func (r *run) readDuringPause() {
 	defer reader.End()
 	for _, key := range []string{firstKey, secondKey, newKey} {
 		args := argsOf([]string{"TYPE", key})
-		row := command.Lookup(args[0])
-		if reader.Conflicts(row, 0, args) {
+		desc := command.Lookup(args[0])
+		if reader.Conflicts(desc, 0, args) {
 			continue
 		}
 		if r.changes.modified["0/"+key] {
 			r.t.Errorf("%v admits a read of %s, which it has reported as modified", r.combination, key)
 		}
-		_, err := reader.Do(row, 0, args, reply.Discard)
+		_, err := reader.Do(desc, 0, args, reply.Discard)
 		r.check(err)
 	}
 }
@@ -224,9 +224,9 @@ func (r *run) onLoop() {
 	c := &r.request
 	for round := 0; round < 2 && r.flags&command.LongRead == 0; round++ {
 		outcome := r.withReader(func(reader *engine.Reader) (engine.Outcome, error) {
-			reader.CollectCold(&keyspace.ColdSet{}, c.Row, c.DB, c.Args)
+			reader.CollectCold(&keyspace.ColdSet{}, c.Descriptor, c.DB, c.Args)
 			reader.SetSeed(c.Seed)
-			return reader.Do(c.Row, c.DB, c.Args, &r.out)
+			return reader.Do(c.Descriptor, c.DB, c.Args, &r.out)
 		})
 		switch outcome {
 		case engine.Answered:
@@ -243,7 +243,7 @@ func (r *run) onLoop() {
 
 func (r *run) onWorker() {
 	r.discardReply()
-	options := engine.ReadOptions{Now: r.timeOutsideLog(), Seed: r.nextSeed(), Whole: r.request.Row == command.Exec() && r.flags&command.LongRead != 0}
+	options := engine.ReadOptions{Now: r.timeOutsideLog(), Seed: r.nextSeed(), Whole: r.request.Descriptor == command.Exec() && r.flags&command.LongRead != 0}
 	outcome, err := r.Read(r.request, options, &r.out)
 	if r.check(err); outcome != engine.Answered {
 		r.inBatch()
@@ -255,7 +255,7 @@ func (r *run) afterDryRun() {
 	for _, w := range []reply.Writer{reply.Discard, &r.out} {
 		outcome := r.withReader(func(reader *engine.Reader) (engine.Outcome, error) {
 			reader.SetNoTouch(w == reply.Discard)
-			return reader.Try(c.Row, c.DB, c.Args, w)
+			return reader.Try(c.Descriptor, c.DB, c.Args, w)
 		})
 		if outcome != engine.Answered {
 			r.inBatch()

@@ -68,14 +68,14 @@ func TestEveryCommandSucceeds(t *testing.T) {
 	for _, r := range representations {
 		s := openShard(t, r)
 		for _, c := range calls {
-			if c.suits(r.kind) && !succeeded[c.row] {
-				succeeded[c.row] = s.newRun(baseOf(c)).execute().succeeded()
+			if c.suits(r.kind) && !succeeded[c.desc] {
+				succeeded[c.desc] = s.newRun(baseOf(c)).execute().succeeded()
 			}
 		}
 	}
-	eachRow(nil, command.Table(), func(name []string, row *command.Command) {
-		if want := neverSucceeding[strings.Join(name, " ")] == ""; succeeded[row] != want {
-			t.Errorf("%s has succeeded: %t, want %t; correct listedCalls or neverSucceeding", name, succeeded[row], want)
+	eachRow(nil, command.Table(), func(name []string, desc *command.Command) {
+		if want := neverSucceeding[strings.Join(name, " ")] == ""; succeeded[desc] != want {
+			t.Errorf("%s has succeeded: %t, want %t; correct listedCalls or neverSucceeding", name, succeeded[desc], want)
 		}
 	})
 }
@@ -135,8 +135,8 @@ func (m *matrix) checkCall(c call) {
 }
 
 func mayDraw(c call) bool {
-	isTopKWrite := c.row.Group == "topk" && c.row.Flags&command.Write != 0
-	return isTopKWrite || c.row.Flags&command.RunsScript != 0 || slices.Contains(c.row.Tips, "nondeterministic_output")
+	isTopKWrite := c.desc.Group == "topk" && c.desc.Flags&command.Write != 0
+	return isTopKWrite || c.desc.Flags&command.RunsScript != 0 || slices.Contains(c.desc.Tips, "nondeterministic_output")
 }
 
 // dependsOnChance reports whether other seeds change the outcome of a call that may draw numbers.
@@ -170,9 +170,9 @@ func (m *matrix) sample(base combination) (list []combination) {
 // stored in two ways, and chance.
 func (m *matrix) hasEssentials(c call) bool {
 	if m.unsplit != nil {
-		return c.row.Group == m.representation.kind || c.row.Flags&command.LongRead != 0
+		return c.desc.Group == m.representation.kind || c.desc.Flags&command.LongRead != 0
 	}
-	return m.representation.String() == "set-small" && mayDraw(c) && c.row.Group != "generic"
+	return m.representation.String() == "set-small" && mayDraw(c) && c.desc.Group != "generic"
 }
 
 func (m *matrix) isEssential(c combination) bool {
@@ -215,9 +215,9 @@ func (m *matrix) comparePaths(c combination, got, want outcome) {
 }
 
 // describesReplica reports whether the reply of a call depends on when its key was last loaded.
-func describesReplica(c call) bool { return c.row.Name == "IDLETIME" }
+func describesReplica(c call) bool { return c.desc.Name == "IDLETIME" }
 
-func readsOnlyItsKeys(c call) bool { return c.row.IsRead() && c.row.NamesAll(argsOf(c.words)) }
+func readsOnlyItsKeys(c call) bool { return c.desc.IsRead() && c.desc.NamesAll(argsOf(c.words)) }
 
 // checkColdReads checks that the counters have the reads of cold keys, and no others.
 func (m *matrix) checkColdReads(c combination, o outcome) {
@@ -232,7 +232,7 @@ func (m *matrix) checkColdReads(c combination, o outcome) {
 		m.compare(c, "cold reads", o.coldReads.Keys+o.coldReads.Blocking, int64(0))
 	case c.residency == cold && o.hits > 0 && o.coldReads.Keys == 0:
 		m.t.Errorf("%v has found a key without counting a cold read", c)
-	case o.coldReads.Keys > 2*maxKeys && !c.call.row.HasKeyPatterns(): // a head and a value of each
+	case o.coldReads.Keys > 2*maxKeys && !c.call.desc.HasKeyPatterns(): // a head and a value of each
 		m.t.Errorf("%v has counted %d cold reads of keys, want at most %d", c, o.coldReads.Keys, 2*maxKeys)
 	}
 }
@@ -254,7 +254,7 @@ func (m *matrix) compareForms(c combination, got, alone outcome) {
 
 // compareWithUnsplit checks that a client does not notice that a value has been split.
 func (m *matrix) compareWithUnsplit(c combination, split, whole outcome) {
-	if c.call.row.Name != "USAGE" {
+	if c.call.desc.Name != "USAGE" {
 		m.compare(c, "reply, compared with the whole value", split.reply, whole.reply)
 	}
 	m.compare(c, "digest, compared with the whole value", split.digest, whole.digest)

@@ -9,9 +9,9 @@ import (
 
 // Example is a call and the data on which it runs, for the tests of other packages.
 type Example struct {
-	Row   *command.Command
-	Words []string
-	Value *ExampleValue
+	Descriptor *command.Command
+	Words      []string
+	Value      *ExampleValue
 }
 
 // ExampleValue is a representation of the keys that examples name.
@@ -42,7 +42,7 @@ func Examples(t *testing.T) (examples []Example) {
 			if values[r] == nil {
 				values[r] = &ExampleValue{Name: r.String(), Large: i > 0, Setup: r.setup()}
 			}
-			examples = append(examples, Example{Row: c.row, Words: c.words, Value: values[r]})
+			examples = append(examples, Example{Descriptor: c.desc, Words: c.words, Value: values[r]})
 		}
 	}
 	return examples

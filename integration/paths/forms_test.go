@@ -40,7 +40,7 @@ var (
 	inTransaction = &form{name: "in MULTI", transaction: true, commands: alone.commands, unwrap: after("*1\r\n")}
 
 	inScript = &form{name: "in a script", script: true, unwrap: splitSteps, commands: func(c call) [][]string {
-		if c.row.IsRead() {
+		if c.desc.IsRead() {
 			return script("EVAL_RO", "return {steps, reply}")(c)
 		}
 		return script("EVAL", "return {steps, reply}")(c)
@@ -62,9 +62,9 @@ var (
 // suits reports whether a call can be sent in the form.
 func (f *form) suits(c call) bool {
 	if f.script {
-		return c.row.Flags&command.RunsScript == 0
+		return c.desc.Flags&command.RunsScript == 0
 	}
-	return !f.alwaysWrites || c.row.Flags&command.Write == 0 // otherwise the form adds nothing
+	return !f.alwaysWrites || c.desc.Flags&command.Write == 0 // otherwise the form adds nothing
 }
 
 func script(name, ending string) func(c call) [][]string {

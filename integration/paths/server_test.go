@@ -134,8 +134,8 @@ func TestServerPaths(t *testing.T) {
 		var requests []*request
 		model := &matrix{shard: openShard(t, r), representation: r}
 		for _, call := range calls {
-			waits := call.row.Flags&command.Blocking != 0 && r.fill == nil
-			if call.suits(r.kind) && len(call.row.Keys) > 0 && !waits {
+			waits := call.desc.Flags&command.Blocking != 0 && r.fill == nil
+			if call.suits(r.kind) && len(call.desc.Keys) > 0 && !waits {
 				requests = append(requests, model.planRequests(call, &planned)...)
 			}
 		}
@@ -156,7 +156,7 @@ func (m *matrix) planRequests(c call, planned *int) []*request {
 	first := m.newRun(now).execute()
 	later := now
 	later.delay = 1234
-	if second := m.newRun(later).execute(); !m.dependsOnChance(now, first) && c.row.Group != "cache" { // sessions grant the leases
+	if second := m.newRun(later).execute(); !m.dependsOnChance(now, first) && c.desc.Group != "cache" { // sessions grant the leases
 		base.comparesReply, base.comparesValue = first.reply == second.reply && !describesReplica(c), first.digest == second.digest
 	}
 	list, share := []*request{base}, long.Or(1, 29)
@@ -206,7 +206,7 @@ func (c *testCluster) runRequests(all []*request, isCold bool) {
 				words[i] = q.prefix + word
 			}
 		}
-		q.reply = strings.ReplaceAll(c.send(call{q.call.row, words}, q.form, q.path), q.prefix, "prefix:")
+		q.reply = strings.ReplaceAll(c.send(call{q.call.desc, words}, q.form, q.path), q.prefix, "prefix:")
 		// DEBUG does not wait for a write that a follower has answered, and a read waits only if the write affects its keys.
 		c.mustRun(c.leader, []string{"EXISTS", q.prefix + firstKey, q.prefix + secondKey, q.prefix + newKey})
 		q.digests = c.leader.Do("DEBUG", "DIGEST-VALUE", q.prefix+firstKey, q.prefix+secondKey, q.prefix+newKey)

@@ -116,8 +116,8 @@ func (s *shard) apply(commands ...[]string) *resp.Writer {
 	out := &resp.Writer{}
 	for _, words := range commands {
 		b := &engine.Batch{Replies: lastReply{0, out}}
-		row, args := command.ForLog(command.Lookup([]byte(words[0])), argsOf(words))
-		b.Add(engine.Call{Row: row, DB: databaseOf(words), Local: row.Resolve(args).IsRead()}, args)
+		desc, args := command.ForLog(command.Lookup([]byte(words[0])), argsOf(words))
+		b.Add(engine.Call{Descriptor: desc, DB: databaseOf(words), Local: desc.Resolve(args).IsRead()}, args)
 		s.check(s.Apply(setupIndex, 1, b.Seal(engine.Header{Clock: setupTime, Level: s.setupLevel}), b))
 	}
 	return out
@@ -182,12 +182,12 @@ func (s *shard) newRun(c combination) *run {
 	commands := c.form.commands(c.call)
 	exec := command.BeginExec(command.Guard{}, len(commands))
 	for _, words := range commands {
-		r.flags |= newCall(words...).row.Flags
-		r.request.Row, r.request.Args = command.ForLog(command.Lookup([]byte(words[0])), argsOf(words))
+		r.flags |= newCall(words...).desc.Flags
+		r.request.Descriptor, r.request.Args = command.ForLog(command.Lookup([]byte(words[0])), argsOf(words))
 		exec = command.AppendNested(exec, databaseOf(words), r.request.Args)
 	}
 	if c.form.transaction {
-		r.request.Row, r.request.Args = command.Exec(), exec
+		r.request.Descriptor, r.request.Args = command.Exec(), exec
 	}
 	return r
 }
@@ -203,7 +203,7 @@ func (r *run) nextSeed() uint64 {
 // timeOutsideLog returns the time of a run that precedes the request's entry. Only scripts get an earlier one, because the replies
 // of other commands may have it.
 func (r *run) timeOutsideLog() int64 {
-	if r.call.row.Flags&command.RunsScript != 0 {
+	if r.call.desc.Flags&command.RunsScript != 0 {
 		return requestTime - 1000
 	}
 	return requestTime

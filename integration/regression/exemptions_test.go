@@ -12,9 +12,9 @@ import (
 // isExempt reports whether an example is left out of the stream.
 func isExempt(e paths.Example) bool {
 	switch line := strings.Join(e.Words, " "); {
-	case e.Row.Group == "cache", e.Row.Name == "CL.THROTTLE":
+	case e.Descriptor.Group == "cache", e.Descriptor.Name == "CL.THROTTLE":
 		return true // their leases and windows end within a round; sequences has longer ones
-	case e.Row.Flags&command.RunsScript != 0:
+	case e.Descriptor.Flags&command.RunsScript != 0:
 		// Chance or the clock decides whether these write.
 		return strings.Contains(line, "math.random") || strings.Contains(line, "TIME") || slices.Contains(e.Words, "maybe")
 	}
@@ -22,8 +22,8 @@ func isExempt(e paths.Example) bool {
 }
 
 // leavesRandomValue reports whether chance decides what a command leaves in its key. The stream then deletes the key.
-func leavesRandomValue(row *command.Command) bool {
-	return row.Name == "SPOP" || row.Name == "TOPK.ADD" || row.Name == "TOPK.INCRBY"
+func leavesRandomValue(desc *command.Command) bool {
+	return desc.Name == "SPOP" || desc.Name == "TOPK.ADD" || desc.Name == "TOPK.INCRBY"
 }
 
 // mask removes the nondeterministic parts of a reply. It leaves errors intact.

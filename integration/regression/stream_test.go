@@ -179,19 +179,19 @@ func (s *stream) transaction(value *paths.ExampleValue, onlyReads bool) []reques
 // call returns an example, which usually suits the value, and what must follow it.
 func (s *stream) call(value *paths.ExampleValue, onlyReads bool) []request {
 	e := s.example(value)
-	for onlyReads && !e.Row.IsRead() {
+	for onlyReads && !e.Descriptor.IsRead() {
 		e = s.example(value)
 	}
 	r := request{s.deterministicWords(e), maskOf(e.Words)}
-	if s.oneIn(6) && e.Row.Flags&command.NoScript == 0 {
+	if s.oneIn(6) && e.Descriptor.Flags&command.NoScript == 0 {
 		eval := "EVAL"
-		if e.Row.IsRead() && s.oneIn(2) {
+		if e.Descriptor.IsRead() && s.oneIn(2) {
 			eval = "EVAL_RO"
 		}
 		keys := slices.DeleteFunc(slices.Clone(paths.ExampleKeys), func(key string) bool { return !slices.Contains(e.Words, key) })
 		r.words = slices.Concat([]string{eval, "return redis.call(unpack(ARGV))", strconv.Itoa(len(keys))}, keys, r.words)
 	}
-	if leavesRandomValue(e.Row) {
+	if leavesRandomValue(e.Descriptor) {
 		return []request{r, {words: []string{"DEL", e.Words[1]}}}
 	}
 	return []request{r}
@@ -210,14 +210,14 @@ func (s *stream) deterministicWords(e paths.Example) []string {
 	const shortTimeout = "0.001"
 	words := slices.Clone(e.Words)
 	switch {
-	case e.Row.Name == "XADD":
+	case e.Descriptor.Name == "XADD":
 		s.entryID++
 		words[2] = strconv.Itoa(s.entryID) + "-*"
-	case strings.HasPrefix(e.Row.Name, "RESTORE"):
+	case strings.HasPrefix(e.Descriptor.Name, "RESTORE"):
 		words[2] = "0"
-	case strings.HasPrefix(e.Row.Syntax, "timeout"):
+	case strings.HasPrefix(e.Descriptor.Syntax, "timeout"):
 		words[1] = shortTimeout
-	case e.Row.Flags&command.Blocking != 0 && strings.Contains(e.Row.Syntax, "timeout"):
+	case e.Descriptor.Flags&command.Blocking != 0 && strings.Contains(e.Descriptor.Syntax, "timeout"):
 		words[len(words)-1] = shortTimeout
 	}
 	return words

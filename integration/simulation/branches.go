@@ -168,7 +168,7 @@ func (b *branching) compare(c *Cluster, at time.Time) error {
 	return nil
 }
 
-func (b *branching) openLocation() (*backup.Place, error) {
+func (b *branching) openLocation() (*backup.Location, error) {
 	bucket, err := backup.At(b.location, b.rng.Uint64)
 	if err != nil {
 		return nil, err
@@ -199,11 +199,11 @@ func (b *branching) awaitArchive() error {
 	begun := time.Now()
 	return eventually("no restore point is stored", func() error {
 		status, err := b.running().status()
-		place, openErr := b.openLocation()
+		location, openErr := b.openLocation()
 		if err = errors.Join(err, openErr); err != nil {
 			return err
 		}
-		m, err := place.Complete(context.Background(), status.ClusterID, begun, time.Now())
+		m, err := location.Complete(context.Background(), status.ClusterID, begun, time.Now())
 		if err == nil && m == nil {
 			err = errors.New(status.Verdict)
 		}
@@ -217,14 +217,14 @@ func (b *branching) maybePrune() error {
 		return nil
 	}
 	status, err := b.running().status()
-	place, openErr := b.openLocation()
+	location, openErr := b.openLocation()
 	if err = errors.Join(err, openErr); err != nil {
 		return err
 	}
 	b.times = nil
 	for _, later := range []time.Duration{0, 25 * time.Hour} {
 		o := backup.PruneOptions{Cluster: status.ClusterID, Keep: later + time.Millisecond, Now: time.Now().Add(later)}
-		if _, err := place.Prune(context.Background(), o); err != nil {
+		if _, err := location.Prune(context.Background(), o); err != nil {
 			return err
 		}
 	}
@@ -333,12 +333,12 @@ func (b *branching) checkRestores() error {
 	if err := b.awaitArchive(); err != nil {
 		return err
 	}
-	place, err := b.openLocation()
+	location, err := b.openLocation()
 	if err != nil {
 		return err
 	}
 	ctx := context.Background()
-	h, err := place.History(ctx, "", "")
+	h, err := location.History(ctx, "", "")
 	if err != nil {
 		return err
 	}

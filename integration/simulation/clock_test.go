@@ -113,9 +113,9 @@ func readHistory(t *testing.T, location string) *backup.History {
 	t.Helper()
 	bucket, err := backup.At(location, rand.Uint64)
 	check(t, err)
-	place, err := backup.Open(t.Context(), bucket)
+	loc, err := backup.Open(t.Context(), bucket)
 	check(t, err)
-	h, err := place.History(t.Context(), "", "")
+	h, err := loc.History(t.Context(), "", "")
 	check(t, err)
 	return h
 }
@@ -309,9 +309,9 @@ func TestRestorePointWaitsForItsLog(t *testing.T) {
 		_, _ = rand.NewChaCha8([32]byte{}).Read(noise) // cannot fail
 		source.expect("OK", "SET", "page", string(noise))
 		source.expect("OK", "ACL", "SETUSER", "latest", "on")
-		source.call(http.MethodPost, "/v1/marks", cluster.MakeMark{Name: "deploy"}, nil)
+		source.call(http.MethodPost, "/v1/marks", cluster.MakeRestorePoint{Name: "deploy"}, nil)
 		source.kill()
-		plan, err := readHistory(t, location).Plan(t.Context(), backup.Target{Mark: "deploy"})
+		plan, err := readHistory(t, location).Plan(t.Context(), backup.Target{RestorePoint: "deploy"})
 		check(t, err)
 		users, _, err := plan.Users(t.Context())
 		if err != nil || !bytes.Contains(bytes.Join(users, nil), []byte("latest")) {

@@ -64,7 +64,7 @@ func (r *Run) awaitArchive() error {
 	})
 }
 
-func (r *Run) openBackupLocation() (*backup.Place, error) {
+func (r *Run) openBackupLocation() (*backup.Location, error) {
 	bucket, err := backup.At(r.backupLocation(), func() uint64 { return 0 })
 	if err != nil {
 		return nil, err

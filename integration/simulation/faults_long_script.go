@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/larder-db/larder/engine/verdict"
 	"github.com/larder-db/larder/integration/history"
-	"github.com/larder-db/larder/internal/verdict"
 )
 
 // roundsScript runs ARGV[1] rounds of about roundSteps steps, and counts them in its key. A stopped script leaves none.

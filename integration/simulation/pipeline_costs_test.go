@@ -297,10 +297,10 @@ func (a *stopAudit) measureOtherRequests() {
 // only to reads.
 func (a *stopAudit) measureExamples() {
 	examples := paths.Examples(a.t)
-	changesKeys := func(e paths.Example) bool { return e.Row.Flags&(command.Write|command.RunsScript) != 0 }
+	changesKeys := func(e paths.Example) bool { return e.Descriptor.Flags&(command.Write|command.RunsScript) != 0 }
 	lastCalls := map[*command.Command][]string{}
 	for _, e := range examples {
-		lastCalls[e.Row] = e.Words
+		lastCalls[e.Descriptor] = e.Words
 	}
 	slices.SortStableFunc(examples, func(x, y paths.Example) int { return strings.Compare(x.Value.Name, y.Value.Name) })
 
@@ -313,7 +313,7 @@ func (a *stopAudit) measureExamples() {
 		if name == "BITRANGEINTARRAY" && e.Value.Large { // its replies have megabytes, whose transfer takes further round trips
 			continue
 		}
-		if !long.All() && (!slices.Equal(e.Words, lastCalls[e.Row]) || e.Value.Large && changesKeys(e)) {
+		if !long.All() && (!slices.Equal(e.Words, lastCalls[e.Descriptor]) || e.Value.Large && changesKeys(e)) {
 			continue
 		}
 		load := func() {
@@ -334,7 +334,7 @@ func (a *stopAudit) measureExamples() {
 // routes returns both routes, with the limits for an example.
 func (a *stopAudit) routes(e paths.Example) []pipelineRoute {
 	routes := []pipelineRoute{a.leader, a.follower}
-	if len(e.Row.Keys) > 0 && e.Row.Flags&command.LongRead == 0 && !slices.Contains(readsOfTheLeader, e.Words[0]) {
+	if len(e.Descriptor.Keys) > 0 && e.Descriptor.Flags&command.LongRead == 0 && !slices.Contains(readsOfTheLeader, e.Words[0]) {
 		routes[1].limit.roundTrips = oneRoundTrip
 	}
 	if len(redistest.Encode(e.Words...)) > maxUnsplitRequest {
@@ -348,7 +348,7 @@ func (a *stopAudit) routes(e paths.Example) []pipelineRoute {
 // load gives the keys of an example their values.
 func (a *stopAudit) load(e paths.Example) {
 	commands := [][]string{append([]string{"DEL"}, paths.ExampleKeys...)}
-	if e.Row.Flags&command.RunsScript != 0 {
+	if e.Descriptor.Flags&command.RunsScript != 0 {
 		commands = append(commands, []string{"FUNCTION", "LOAD", "REPLACE", paths.ExampleLibrary})
 	}
 	a.mustDo(a.leader.node, append(commands, e.Value.Setup...)...)

@@ -49,9 +49,9 @@ func TestCloneBeforeTheFinalizationRecordsItsOrigin(t *testing.T) {
 
 		bucket, err := backup.At(location, func() uint64 { return 0 })
 		check(t, err)
-		place, err := backup.Open(t.Context(), bucket)
+		loc, err := backup.Open(t.Context(), bucket)
 		check(t, err)
-		plan, err := place.PlanShard(t.Context(), backup.ShardTarget{Cluster: id, Shard: 1})
+		plan, err := loc.PlanShard(t.Context(), backup.ShardTarget{Cluster: id, Shard: 1})
 		check(t, err)
 		var log []byte
 		for e, err := range plan.Entries(t.Context(), &plan.Shards[0], plan.Shards[0].State.Index) {

@@ -8,7 +8,7 @@
 //	kind 1    tags, in the order of their commands
 //	kind 2    the ID of a ledger that ends with this entry (8 bytes)
 //	kind 3    the index of a tag in the preceding field of kind 1, and its Reads
-//	kind 4    a verdict (internal/verdict), which is not a tag
+//	kind 4    a verdict (engine/verdict), which is not a tag
 //
 //	tag       commands since the previous tag, flags
 //	          with flagNewLedger: ledger (8 bytes); otherwise that of the previous tag

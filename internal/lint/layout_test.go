@@ -20,6 +20,9 @@ func topLevel(name string) string {
 
 func TestTopLevelDirectoriesAreOrdered(t *testing.T) {
 	for _, s := range sources(t) {
+		if slices.Contains(fixtures, path.Dir(s.path)) {
+			continue
+		}
 		rank := slices.Index(topLevelOrder, topLevel(s.path))
 		if rank < 0 {
 			t.Errorf("%s is in a directory that topLevelOrder lacks", s.path)

@@ -21,7 +21,7 @@ var sleepingFiles = map[string][]string{
 	"polling for a rare event": {
 		"aof/log.go", "raftfsm/repair_alone.go", "server/node/shard_reload.go", "server/internal/pubsub/link.go", "server/session/script_kill.go", "server/session/wait_pause.go",
 	},
-	"tests": {"internal/test/crashtest/folder.go", "server/internal/commands/debug.go", "server/internal/platform/process/fault_disk.go", "server/servertest/servertest.go"},
+	"tests": {"internal/test/crashtest/folder.go", "server/internal/commands/debug.go", "server/internal/platform/process/fault_disk.go"},
 }
 
 // TestSleepsAreListed keeps background work from pacing itself.

@@ -44,22 +44,21 @@ type layer struct {
 var layers = []layer{
 	{dir: "cmd", imports: []string{"lardertest", "server", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "internal/psync", "client", "internal/diagnostics", "search/schema"}, within: true},
 	{dir: "lardertest", imports: []string{"server"}, within: true},
-	{dir: "server/internal/commands", imports: []string{"server/internal/feeds", "server/internal/clustering/membership", "server/internal/storage/standby", "server/internal/platform/process", "server/internal/access/accounts", "server/internal/forwarding/origin", "server/internal/observe/stats", "server/internal/platform/workers", "server/internal/scriptcache", "server/internal/tracking", "server/internal/work", "server/internal/observe/waits", "server/internal/searchcommands", "server/internal/access/tokens", "server/internal/access/acl", "server/session", "server/internal/pubsub", "server/node", "server/internal/waiting", "server/internal/observe/hotkeys", "server/config", "server/resp", "server/servertest", "cluster", "raftfsm", "engine", "internal/psync"}},
+	{dir: "server/internal/commands", imports: []string{"server/internal/feeds", "server/internal/clustering/membership", "server/internal/storage/standby", "server/internal/platform/process", "server/internal/access/accounts", "server/internal/forwarding/origin", "server/internal/observe/stats", "server/internal/platform/workers", "server/internal/scriptcache", "server/internal/tracking", "server/internal/work", "server/internal/observe/waits", "server/internal/searchcommands", "server/internal/access/tokens", "server/internal/access/acl", "server/session", "server/internal/pubsub", "server/node", "server/internal/waiting", "server/internal/observe/hotkeys", "server/config", "server/resp", "cluster", "raftfsm", "engine", "internal/psync"}},
 	{dir: "server/internal/searchcommands", imports: []string{"server/internal/feeds", "server/internal/access/accounts", "server/internal/observe/stats", "server/internal/platform/workers", "server/session", "server/internal/forwarding/gather", "server/internal/forwarding/route", "server/node", "server/resp", "search", "cluster", "raftfsm", "engine"}},
 	{dir: "server/internal/feeds", imports: []string{"server/internal/platform/background", "server/node", "engine"}},
 	{dir: "server/internal/console", imports: []string{"server/internal/access/accounts", "server/internal/observe/stats", "server/internal/platform/workers", "server/internal/observe/waits", "server/internal/access/acl", "server/session", "server/node", "server/internal/waiting", "server/transport", "cluster", "engine/command"}},
 	{dir: "server/internal/access/audit"},
 	{dir: "server/session/internal/tickets", imports: []string{"server/session/internal/replies", "server/internal/forwarding/redelivery", "engine"}},
-	{dir: "server/session", within: true, imports: []string{"server/internal/clustering/settings", "server/internal/clustering/membership", "server/internal/access/accounts", "server/internal/forwarding/origin", "server/internal/observe/stats", "server/internal/platform/workers", "server/internal/scriptcache", "server/internal/tracking", "server/internal/work", "server/internal/observe/waits", "server/internal/limits/fairness", "server/internal/platform/process", "server/internal/access/acl", "server/internal/access/audit", "server/certs", "server/internal/access/tokens", "server/internal/pubsub", "server/node", "server/internal/waiting", "server/internal/observe/hotkeys", "server/config", "server/internal/platform/background", "server/datadir", "server/internal/limits/governor", "server/internal/forwarding/mux", "server/internal/limits/spool", "server/internal/forwarding/traffic", "server/internal/forwarding/route", "server/internal/forwarding/gather", "server/internal/forwarding/dispatch", "server/internal/forwarding/ledger", "server/internal/local", "search", "server/transport", "server/resp", "server/servertest", "cluster", "raftfsm", "engine"}},
+	{dir: "server/session", within: true, imports: []string{"server/internal/clustering/settings", "server/internal/clustering/membership", "server/internal/access/accounts", "server/internal/forwarding/origin", "server/internal/observe/stats", "server/internal/platform/workers", "server/internal/scriptcache", "server/internal/tracking", "server/internal/work", "server/internal/observe/waits", "server/internal/limits/fairness", "server/internal/platform/process", "server/internal/access/acl", "server/internal/access/audit", "server/certs", "server/internal/access/tokens", "server/internal/pubsub", "server/node", "server/internal/waiting", "server/internal/observe/hotkeys", "server/config", "server/internal/platform/background", "server/datadir", "server/internal/limits/governor", "server/internal/forwarding/mux", "server/internal/limits/spool", "server/internal/forwarding/traffic", "server/internal/forwarding/route", "server/internal/forwarding/gather", "server/internal/forwarding/dispatch", "server/internal/forwarding/ledger", "server/internal/local", "search", "server/transport", "server/resp", "cluster", "raftfsm", "engine"}},
 	{dir: "server/internal/clustering/settings", imports: []string{"server/internal/platform/background", "server/config", "server/datadir", "cluster"}},
 	{dir: "server/internal/access/accounts", imports: []string{"server/internal/access/acl", "server/internal/access/audit", "server/internal/access/tokens", "server/internal/platform/background", "server/config", "server/datadir", "cluster", "raftfsm", "engine"}},
 	{dir: "server/internal/forwarding/origin", imports: []string{"server/internal/forwarding/dispatch", "server/internal/forwarding/gather", "server/internal/forwarding/route", "raftfsm", "engine"}},
-	{dir: "server/internal/observe/stats", imports: []string{"server/internal/observe/waits", "server/config", "server/transport", "engine"}},
+	{dir: "server/internal/observe/stats", imports: []string{"raftfsm/reads", "server/internal/observe/waits", "server/config", "server/transport", "engine"}},
 	{dir: "server/internal/platform/workers", imports: []string{"engine"}},
 	{dir: "server/internal/scriptcache", imports: []string{"engine"}},
 	{dir: "server/internal/tracking", imports: []string{"server/internal/access/acl", "server/resp", "engine"}},
 	{dir: "server/internal/pubsub", imports: []string{"server/resp", "engine/value"}},
-	{dir: "server/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}}, // used only by tests
 	{dir: "server/internal/observe/hotkeys", imports: []string{"engine"}},
 	{dir: "server/internal/waiting", imports: []string{"server/internal/forwarding/mux", "raftfsm", "engine"}},
 	{dir: "server/node", imports: []string{"server/internal/clustering/startup", "server/internal/clustering/shardrecovery", "server/internal/work", "server/internal/observe/waits", "server/internal/limits/fairness", "server/internal/access/admin", "server/internal/clustering/clock", "server/internal/clustering/events", "server/internal/clustering/health", "server/internal/limits/eviction", "server/internal/limits/writepace", "server/internal/limits/diskspace", "server/internal/limits/memory", "server/internal/platform/process", "server/internal/forwarding/ledger", "server/internal/local", "server/internal/forwarding/redelivery", "server/internal/storage/warmup", "search", "server/internal/limits/governor", "server/datadir", "server/internal/clustering/membership", "server/internal/storage/scrub", "server/internal/platform/background", "server/internal/storage/archiver", "server/internal/storage/standby", "server/internal/waiting", "server/certs", "server/config", "backup", "cluster", "raftfsm", "snapshot", "aof", "engine"}},
@@ -105,6 +104,8 @@ var layers = []layer{
 	{dir: "server", imports: []string{"backup", "cluster", "raftfsm", "snapshot", "aof", "engine", "internal/diagnostics"}, within: true},
 	{dir: "backup", imports: []string{"cluster", "snapshot", "engine"}, within: true},
 	{dir: "cluster", imports: []string{"raftfsm", "snapshot", "aof", "engine"}, within: true},
+	{dir: "raftfsm/reads"},
+	{dir: "raftfsm/condition"},
 	{dir: "raftfsm", imports: []string{"snapshot", "aof", "engine"}, within: true},
 	{dir: "snapshot", imports: []string{"aof", "engine"}, within: true},
 	{dir: "aof", within: true},
@@ -112,8 +113,9 @@ var layers = []layer{
 	{dir: "client", within: true},
 	{dir: "engine/script", imports: []string{"engine/value", "engine/reply"}},
 	{dir: "engine/rights", imports: []string{"engine/value"}},
-	{dir: "engine/command", imports: []string{"engine/rights", "engine/script", "engine/keyspace", "engine/store", "engine/front", "engine/value", "engine/reply", "engine/internal"}},
-	{dir: "engine/keyspace", imports: []string{"engine/front", "engine/store", "engine/value", "engine/internal"}},
+	{dir: "engine/verdict"},
+	{dir: "engine/command", imports: []string{"engine/verdict", "engine/rights", "engine/script", "engine/keyspace", "engine/store", "engine/front", "engine/value", "engine/reply", "engine/internal"}},
+	{dir: "engine/keyspace", imports: []string{"engine/verdict", "engine/front", "engine/store", "engine/value", "engine/internal"}},
 	{dir: "engine/front", imports: []string{"engine/value", "engine/internal"}},
 	{dir: "engine/store"},
 	{dir: "engine/value", imports: []string{"engine/internal"}, within: true},
@@ -123,6 +125,8 @@ var layers = []layer{
 	{dir: "integration", imports: []string{"aof", "backup", "cluster", "engine", "server", "internal/test"}, within: true},
 	{dir: "benchmarks", imports: []string{"internal/test/pagecache", "internal/test/postgres", "internal/test/testcert", "internal/test/vectors", "internal/test/workloads"}, within: true},
 	{dir: "search", imports: []string{"engine"}, within: true},
+	{dir: "internal/test/servertest", imports: []string{"server/node", "raftfsm", "internal/test"}},
+	{dir: "internal/test/buckettest", imports: []string{"backup"}},
 	{dir: "internal/test", within: true},
 }
 
@@ -132,10 +136,13 @@ func shardComponent(imports ...string) []string {
 }
 
 // leafPackages lists the small packages that every layer may import.
-var leafPackages = []string{"internal/lock", "internal/httpserver", "internal/keyshape", "internal/sys/aio", "internal/arch", "internal/backoff", "internal/calltag", "internal/sys/cgroup", "internal/condition", "internal/sys/cpus", "internal/sys/diskwatch", "internal/embedded", "internal/sys/fsutil", "internal/invariants", "internal/kv", "internal/sys/nonblock", "internal/panics", "internal/reads", "internal/plural", "internal/redact", "internal/replyio", "internal/slotstats", "internal/tables", "internal/textfile", "internal/tick", "internal/sys/uncached", "internal/unicode15", "internal/varint", "internal/verdict"}
+var leafPackages = []string{"internal/lock", "internal/httpserver", "internal/keyshape", "internal/sys/aio", "internal/arch", "internal/backoff", "internal/calltag", "internal/sys/cgroup", "internal/sys/cpus", "internal/sys/diskwatch", "internal/embedded", "internal/sys/fsutil", "internal/invariants", "internal/kv", "internal/sys/nonblock", "internal/panics", "internal/plural", "internal/redact", "internal/replyio", "internal/slotstats", "internal/tables", "internal/textfile", "internal/tick", "internal/sys/uncached", "internal/unicode15", "internal/varint"}
 
 // testSupport lists the packages that every test may import. They import no production code.
 var testSupport = []string{"internal/test/crashtest", "internal/test/storetest", "internal/test/testcert", "internal/test/damage", "internal/test/heapsize", "internal/test/issuer", "internal/test/long", "internal/test/pagecache", "internal/test/redistest", "internal/test/spawn", "internal/test/vectors", "internal/test/workloads", "internal/test/writeback"}
+
+// fixtures lists the packages that tests may import although they import production code.
+var fixtures = []string{"internal/test/buckettest", "internal/test/servertest"}
 
 // deterministicDirs must have their clocks and random sources injected, so that a replay repeats the original run.
 var deterministicDirs = []string{"engine", "aof", "raftfsm", "snapshot", "cluster", "backup", "server/internal/limits/governor", "server/internal/observe/waits"}
@@ -258,7 +265,7 @@ func TestImportsRunDownward(t *testing.T) {
 			if !ours || slices.Contains(leafPackages, to) || s.isTest && from == to || mayImport(from, to) {
 				continue
 			}
-			if s.isTest && slices.Contains(testSupport, to) {
+			if s.isTest && (slices.Contains(testSupport, to) || slices.Contains(fixtures, to)) {
 				continue
 			}
 			// Tests under engine may import any package under engine.

@@ -257,8 +257,8 @@ func toArgs(words ...string) (args [][]byte) {
 
 // appendEntry adds a command to the log without applying it.
 func (s *shard) appendEntry(db int, args [][]byte) *engine.Batch {
-	b, row := &engine.Batch{}, command.Lookup(args[0])
-	b.AddWrite(row, db, row.Logged(args))
+	b, desc := &engine.Batch{}, command.Lookup(args[0])
+	b.AddWrite(desc, db, desc.Logged(args))
 	s.log = append(s.log, slices.Clone(b.Seal(engine.Header{Clock: s.clock, Seed: 7})))
 	return b
 }
@@ -283,8 +283,8 @@ func (s *shard) do(words ...string) {
 // read runs a read-only command as of the time now, even on a frozen slot.
 func (s *shard) read(now int64, words ...string) []string {
 	args, out := toArgs(words...), &replies{Writer: reply.Discard}
-	row, keys := command.Lookup(args[0]), []keyspace.Key{{Key: args[1]}}
-	s.must(s.engine.Keys().DetachPast(keys, words[0] == "KEYS", 0, now, 1, func(tx *keyspace.Tx) { row.Run(tx, args, out) }))
+	desc, keys := command.Lookup(args[0]), []keyspace.Key{{Key: args[1]}}
+	s.must(s.engine.Keys().DetachPast(keys, words[0] == "KEYS", 0, now, 1, func(tx *keyspace.Tx) { desc.Run(tx, args, out) }))
 	return out.values
 }
 

@@ -179,14 +179,14 @@ func (sh *Shard) findExpired(pace func()) (keys []keyspace.Key, more bool) {
 // expiry gets as much time as its backlog needs. begun is the Monotonic time at which the first search started.
 func (sh *Shard) deleteExpired(ctx context.Context, keys []keyspace.Key, more bool, begun time.Duration) {
 	n := sh.Node
-	row, pace := command.Lookup([]byte(ExpireCommand)), n.newTask(work.Expiry).Step
+	desc, pace := command.Lookup([]byte(ExpireCommand)), n.newTask(work.Expiry).Step
 	defer func() { n.Delayed(EventExpireCycle, process.Uptime()-begun) }()
 	var batch engine.Batch
 	for {
 		// A hash with many expired fields takes several entries.
 		for entries := 0; len(keys) > 0 && entries <= maxExpireRepeats; entries++ {
 			for part := range slices.Chunk(keys, sh.expiredKeysPerEntry()) {
-				if ctx.Err() != nil || sh.KeepsDue() || sh.proposeExpiry(ctx, &batch, row, part) != nil {
+				if ctx.Err() != nil || sh.KeepsDue() || sh.proposeExpiry(ctx, &batch, desc, part) != nil {
 					return
 				}
 			}
@@ -209,7 +209,7 @@ func (sh *Shard) expiredKeysPerEntry() int {
 
 // proposeExpiry deletes expired keys through the log and waits until the entry is applied. row is the descriptor of
 // ExpireCommand. It overwrites b.
-func (sh *Shard) proposeExpiry(ctx context.Context, b *engine.Batch, row *command.Command, keys []keyspace.Key) (err error) {
+func (sh *Shard) proposeExpiry(ctx context.Context, b *engine.Batch, desc *command.Command, keys []keyspace.Key) (err error) {
 	removed := local.RemovedKeyCounter{ByDatabase: &sh.Node.ExpiredIn, Databases: make([]int, 0, len(keys))}
 	size := 0
 	for _, k := range keys {
@@ -221,7 +221,7 @@ func (sh *Shard) proposeExpiry(ctx context.Context, b *engine.Batch, row *comman
 	args := [][]byte{[]byte(ExpireCommand), nil}
 	for _, k := range keys {
 		args[1] = k.Key
-		b.AddWrite(row, k.DB, args)
+		b.AddWrite(desc, k.DB, args)
 		removed.Databases = append(removed.Databases, k.DB)
 	}
 	err = sh.core.ProposeInBackground(ctx, b)

@@ -49,16 +49,16 @@ func (n *Node) NewViewTask(kind work.Kind) *work.Task {
 }
 
 // NewReadTask returns the task of a command that runs on a worker.
-func (n *Node) NewReadTask(row *command.Command) *work.Task {
-	if row == scanCommand || row == keysCommand {
+func (n *Node) NewReadTask(desc *command.Command) *work.Task {
+	if desc == scanCommand || desc == keysCommand {
 		return n.NewViewTask(work.Scan)
 	}
 	return n.NewViewTask(work.LongRead)
 }
 
 // NewWitnessStep returns the step function of a witness's read. It never sleeps, because a failover waits only briefly for the reply.
-func (n *Node) NewWitnessStep(row *command.Command) func() {
-	task := n.NewReadTask(row)
+func (n *Node) NewWitnessStep(desc *command.Command) func() {
+	task := n.NewReadTask(desc)
 	return func() { task.StepWith(0, work.Urgent) }
 }
 

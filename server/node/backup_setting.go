@@ -16,7 +16,7 @@ const (
 // IsBackupSettingPending reports whether the setting BACKUP of a database is not in force yet, as far as this node knows.
 func (n *Node) IsBackupSettingPending(db int) bool {
 	v := n.Member.View()
-	return v != nil && v.Document.IsBackupSettingPending(db)
+	return v != nil && v.Metadata.IsBackupSettingPending(db)
 }
 
 // AwaitBackupSetting waits until a database has moved to the shards that its setting BACKUP requires, or stop is closed.
@@ -25,10 +25,10 @@ func (n *Node) AwaitBackupSetting(db int, stop <-chan struct{}) error {
 	defer cancel()
 	lastBusy := time.Now()
 	for v := range n.Member.Meta.Load().Views(ctx, backupMovePollInterval) {
-		if !v.Document.IsBackupSettingPending(db) {
+		if !v.Metadata.IsBackupSettingPending(db) {
 			return nil
 		}
-		if len(v.Document.Migrations) > 0 {
+		if len(v.Metadata.Migrations) > 0 {
 			lastBusy = time.Now()
 		}
 		select {

@@ -71,7 +71,7 @@ func (h serviceHost) UnarchivedLogLimit() int64            { return h.node.unarc
 func (h serviceHost) Origin() cluster.Origin {
 	var d *cluster.Document
 	if v := h.View(); v != nil {
-		d = v.Document
+		d = v.Metadata
 	}
 	return d.KnownOrigin(datadir.LoadOrigin(h.node.config.Load().Dir, h.ClusterID()))
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/raftfsm/condition"
 	"github.com/larder-db/larder/server/internal/clustering/clock"
 	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/internal/platform/process"

@@ -76,10 +76,10 @@ func (h evictionHost) LocalLog(id uint32) cluster.ShardLog   { return h.Member.L
 func (h evictionHost) LeaderLog(id uint32) cluster.ShardLog  { return h.Member.LeaderLog(id) }
 func (h evictionHost) RefreshPolicy()                        { h.evictor.RefreshPolicy() }
 
-func (h evictionHost) Document() *cluster.Document {
+func (h evictionHost) Metadata() *cluster.Document {
 	if h.Member != nil {
 		if v := h.Member.View(); v != nil {
-			return v.Document
+			return v.Metadata
 		}
 	}
 	return nil

@@ -307,7 +307,7 @@ func (m *Member) openAdmin() error {
 	}
 	err := m.admin.Open(n.config.Load(), cluster.AdminOptions{
 		Source: m.backupSource(), Drives: m.MigrationStatus, OneShard: !n.Clustered, Release: Version, Debug: n.options.Debug,
-		Marks: n.services.backups.RestorePoints(), Backups: n.services.backups, Standby: n.services.standby, Scrubber: n.services.scrubber,
+		RestorePoints: n.services.backups.RestorePoints(), Backups: n.services.backups, Standby: n.services.standby, Scrubber: n.services.scrubber,
 		Health: n.services.health.Report, Clocks: n.services.clock, Traffic: n.reportTraffic,
 		Sizes: m.reportSizes, Balance: m.balancesLeaders, EvictForReplicas: m.evictsForReplicas, Recoveries: m.recovery,
 		Machine: process.Machine(), Events: n.services.events.Collect, UpgradeWindow: m.UpgradeWindow,

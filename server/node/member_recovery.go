@@ -71,7 +71,7 @@ func (h recoveryHost) WithEngine(name string, work func(*engine.Engine) error) e
 	return n.withEngineIn(name, front, n.Member.Seed, func(error) {}, work) // a replica reports its damage once it is open
 }
 
-func (h recoveryHost) OpenLocation(ctx context.Context) (*backup.Place, error) {
+func (h recoveryHost) OpenLocation(ctx context.Context) (*backup.Location, error) {
 	to := h.node.config.Load().Backup.To
 	if to == "" {
 		return nil, cluster.ErrNoBackups
@@ -80,11 +80,11 @@ func (h recoveryHost) OpenLocation(ctx context.Context) (*backup.Place, error) {
 	if err != nil {
 		return nil, err
 	}
-	place, err := backup.Open(ctx, backup.Patient(bucket))
+	location, err := backup.Open(ctx, backup.Patient(bucket))
 	if err != nil {
 		return nil, err
 	}
-	return place, place.Unlock("")
+	return location, location.Unlock("")
 }
 
 func (h recoveryHost) Replicas() (list []*local.Shard) {

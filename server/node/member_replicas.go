@@ -58,8 +58,8 @@ func (m *Member) openInitialReplicas(ctx context.Context) error {
 // OpenAll opens the shards that v assigns to this node and those that have a store directory here. Before it bootstraps
 // a new shard, it confirms with the meta group that this is still required.
 func (m *Member) OpenAll(ctx context.Context, v *cluster.View) error {
-	for i := range v.Document.Shards {
-		s := &v.Document.Shards[i]
+	for i := range v.Metadata.Shards {
+		s := &v.Metadata.Shards[i]
 		open := m.node.Shard(s.ID)
 		_, founding := m.Founding.Load(s.ID)
 		if !m.hasReplica(s) || open != nil && (founding || !m.mustBootstrap(s)) {
@@ -158,7 +158,7 @@ func (m *Member) openReplica(v *cluster.View, id uint32) error {
 	o := ShardOptions{ID: id, Self: raft.ServerID(m.ID.Node), Seed: m.Seed, fence: fence}
 	m.attachTransport(&o)
 	if v != nil {
-		o.shardCount = len(v.Document.Shards)
+		o.shardCount = len(v.Metadata.Shards)
 		if m.mustBootstrap(v.Shard(id)) {
 			o.Bootstrap = []raft.Server{{ID: o.Self, Address: raft.ServerAddress(m.Self().Peer)}}
 			m.Founding.Store(id, true)
@@ -216,17 +216,17 @@ func (m *Member) reconcileReplicas(ctx context.Context) {
 
 // updateReplicaFlags recomputes Node.Moving, Node.Replicated and Node.Peers.
 func (m *Member) updateReplicaFlags(v *cluster.View) {
-	moving := slices.ContainsFunc(v.Document.Migrations, func(m cluster.Migration) bool { return !m.Paused })
+	moving := slices.ContainsFunc(v.Metadata.Migrations, func(m cluster.Migration) bool { return !m.Paused })
 	replicated := false
 	for _, sh := range m.node.Local() {
-		wanted, _ := v.Document.Desired(sh.ID)
+		wanted, _ := v.Metadata.Desired(sh.ID)
 		servers, _ := sh.Group.Configuration()
 		moving = moving || hasCatchingUpVoter(wanted, servers)
 		replicated = replicated || len(servers) > 1
 	}
 	m.node.Moving.Store(moving)
 	m.node.Replicated.Store(replicated)
-	m.node.Peers.Store(int32(max(len(v.Document.Nodes)-1, 0)))
+	m.node.Peers.Store(int32(max(len(v.Metadata.Nodes)-1, 0)))
 }
 
 // hasCatchingUpVoter reports whether a wanted voter is still a non-voting member of the group, and hence receiving its
@@ -291,7 +291,7 @@ func (m *Member) CloseGone(ctx context.Context, v *cluster.View) {
 
 // mayDrop reports whether v allows this node to delete its replica of a shard.
 func (m *Member) mayDrop(v *cluster.View, id uint32) bool {
-	return v.Document.MayDrop(id, cluster.NodeID(m.ID.Node))
+	return v.Metadata.MayDrop(id, cluster.NodeID(m.ID.Node))
 }
 
 // confirmDrop is like mayDrop, but reads the latest metadata from the meta group. It returns false if that fails, or if
@@ -402,7 +402,7 @@ func (m *Member) Brake(sh *Shard, commands [][][]byte) error {
 					voters++
 				}
 			}
-			if err := v.Document.Receives(id, sh.ID, voters); err != nil {
+			if err := v.Metadata.Receives(id, sh.ID, voters); err != nil {
 				return err
 			}
 		}
@@ -417,8 +417,8 @@ func (m *Member) Endow(ctx context.Context, sh *Shard, s *cluster.Shard) error {
 	if s.OmitsKeys {
 		steps = append(steps, command.OmitKeysArgs())
 	}
-	if v := m.View(); v != nil && len(v.Document.Placements) > 0 && !v.Document.DatabasesOn(s).IsZero() { // a recovery has lost its data
-		for _, p := range v.Document.AllPlacements() {
+	if v := m.View(); v != nil && len(v.Metadata.Placements) > 0 && !v.Metadata.DatabasesOn(s).IsZero() { // a recovery has lost its data
+		for _, p := range v.Metadata.AllPlacements() {
 			if foreign := (&cluster.Shard{Slots: p.Slots[s.ID]}).Foreign(); len(foreign) > 0 {
 				steps = append(steps, command.SlotsArgsIn(p.Databases, command.SlotsDisown, 0, 0, foreign))
 			}

@@ -340,13 +340,13 @@ func (n *Node) updateShards(change func(list []*Shard) []*Shard) {
 	n.Shards.Store(&list)
 }
 
-// unusedShardIndex returns the lowest Shard.Place that no open shard has.
+// unusedShardIndex returns the lowest Shard.LoopIndex that no open shard has.
 func (n *Node) unusedShardIndex() int {
-	place := 0
-	for slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.Place == place }) {
-		place++
+	index := 0
+	for slices.ContainsFunc(n.Local(), func(sh *Shard) bool { return sh.LoopIndex == index }) {
+		index++
 	}
-	return place
+	return index
 }
 
 // Sessions is the node's interface to the layer that serves clients.

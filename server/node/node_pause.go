@@ -27,12 +27,12 @@ type pause struct {
 }
 
 // Holds reports whether the command is paused.
-func (p *pause) Holds(row *command.Command) bool {
+func (p *pause) Holds(desc *command.Command) bool {
 	switch p.mode.Load() {
 	case pausedNothing:
 		return false
 	case PausedWrites:
-		return row.Flags&(command.Write|command.MayReplicate) != 0
+		return desc.Flags&(command.Write|command.MayReplicate) != 0
 	}
 	return true
 }

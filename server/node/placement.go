@@ -42,5 +42,5 @@ func (n *Node) IsUnused(sh *Shard) bool {
 		return false
 	}
 	s := r.View.Shard(sh.ID)
-	return s == nil || r.View.Document.DatabasesOn(s).IsZero()
+	return s == nil || r.View.Metadata.DatabasesOn(s).IsZero()
 }

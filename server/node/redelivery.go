@@ -76,7 +76,7 @@ func (n *Node) askForDeliveries(ctx context.Context, q cluster.DeliveryQuery) (c
 	}
 	m := n.Member
 	if v := m.View(); v != nil && m.Endpoint != nil {
-		for _, other := range v.Document.Nodes {
+		for _, other := range v.Metadata.Nodes {
 			if redelivery.NodeHash(other.ID) == q.Node {
 				return m.Client.Deliveries(ctx, m.PeerAddress(other.ID), q)
 			}

@@ -10,8 +10,8 @@ import (
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/raftfsm/condition"
 )
 
 // Routing maps slots to the shards that run their commands. It is immutable; the node replaces it atomically. Sessions
@@ -124,18 +124,18 @@ func (n *Node) Supports(level uint8) bool { return n.featureLevel() >= level }
 
 // ViewRouting builds a cluster mode routing from the metadata and the open shards.
 func ViewRouting(v *cluster.View, local []*Shard, self cluster.NodeID) *Routing {
-	r := &Routing{Owners: make([]Owner, 1, len(v.Document.Shards)+1), clients: make(map[raft.ServerID]Reach, len(v.Document.Nodes))}
-	for i := range v.Document.Nodes {
-		n := &v.Document.Nodes[i]
+	r := &Routing{Owners: make([]Owner, 1, len(v.Metadata.Shards)+1), clients: make(map[raft.ServerID]Reach, len(v.Metadata.Nodes))}
+	for i := range v.Metadata.Nodes {
+		n := &v.Metadata.Nodes[i]
 		r.clients[raft.ServerID(n.ID)] = reachOf(n)
 	}
 	r.Self = r.clients[raft.ServerID(self)]
-	for i := range v.Document.Shards {
-		s := &v.Document.Shards[i]
+	for i := range v.Metadata.Shards {
+		s := &v.Metadata.Shards[i]
 		r.Owners = append(r.Owners, newOwner(v, s, local, self))
 		r.assign(&r.Slots, s.ID, s.Slots)
 	}
-	for _, m := range v.Document.Migrations {
+	for _, m := range v.Metadata.Migrations {
 		for _, sh := range local {
 			if sh.ID == m.To && (m.State == cluster.MigrationCopying || m.State == cluster.MigrationOwned) {
 				r.Importers = append(r.Importers, ImportingShard{m.Slots, sh})
@@ -246,7 +246,7 @@ func (sh *Shard) Unready() string {
 	s := sh.Group.Stats()
 	self, mustVote := sh.Node.Member.ID.Node, true
 	if v := sh.Node.Member.View(); v != nil {
-		_, learners := v.Document.Desired(sh.ID)
+		_, learners := v.Metadata.Desired(sh.ID)
 		mustVote = !slices.Contains(learners, cluster.NodeID(self))
 	}
 	return followerUnreadyReason(&s, self, mustVote)
@@ -276,5 +276,5 @@ func (sh *Shard) isReadReplica(v *cluster.View) bool {
 	if v == nil || v.Shard(sh.ID) == nil {
 		return false
 	}
-	return slices.Contains(v.Document.Readers(v.Shard(sh.ID)), cluster.NodeID(sh.Node.Member.ID.Node))
+	return slices.Contains(v.Metadata.Readers(v.Shard(sh.ID)), cluster.NodeID(sh.Node.Member.ID.Node))
 }

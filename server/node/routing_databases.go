@@ -29,11 +29,11 @@ type databaseRoute struct {
 func plainRouting(v *cluster.View, local []*Shard, self cluster.NodeID) *Routing {
 	r := soleRouting(nil)
 	switch {
-	case v != nil && len(v.Document.Shards) > 1:
+	case v != nil && len(v.Metadata.Shards) > 1:
 		r = ViewRouting(v, local, self)
-		r.databases = r.routeDatabases(v.Document)
-	case v != nil && len(v.Document.Shards) == 1: // removed shards may still be open
-		r.only = newOwner(v, &v.Document.Shards[0], local, self)
+		r.databases = r.routeDatabases(v.Metadata)
+	case v != nil && len(v.Metadata.Shards) == 1: // removed shards may still be open
+		r.only = newOwner(v, &v.Metadata.Shards[0], local, self)
 	case len(local) == 1:
 		r.only = Owner{Shard: local[0].ID, Local: local[0]}
 	}

@@ -5,8 +5,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/raftfsm/condition"
 )
 
 // TestFollowersThatAreNotReady: a replica counts for a rolling update only once it could take the leader's place.

@@ -71,7 +71,7 @@ func (sh *Shard) listedReplicas() (replicas []raft.Server) {
 		return nil
 	}
 	s := v.Shard(sh.ID)
-	for _, n := range v.Document.Nodes {
+	for _, n := range v.Metadata.Nodes {
 		if sh.ID == cluster.MetaGroup || s != nil && slices.Contains(s.Replicas, n.ID) {
 			replicas = append(replicas, raft.Server{ID: raft.ServerID(n.ID), Address: raft.ServerAddress(v.Address(n.ID))})
 		}

@@ -15,12 +15,12 @@ import (
 // standby get the records when it is promoted.
 func (sh *Shard) feedReset(cause string) *engine.Batch {
 	name := []byte(command.ResetFeeds)
-	row := command.Lookup(name)
+	desc := command.Lookup(name)
 	if keys := sh.Engine.Keys(); keys.Feeds() == nil || keys.Following() != nil {
 		return nil
 	}
 	b := &engine.Batch{Replies: discardedReplies{}}
-	b.AddWrite(row, 0, [][]byte{name, []byte(cause)})
+	b.AddWrite(desc, 0, [][]byte{name, []byte(cause)})
 	return b
 }
 

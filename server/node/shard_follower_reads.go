@@ -9,9 +9,9 @@ import (
 
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/reads"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/raftfsm/peer"
+	"github.com/larder-db/larder/raftfsm/reads"
 )
 
 // readHost implements reads.Host. A usage report is a uvarint that is ignored, followed by the keyspace's report.

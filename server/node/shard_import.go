@@ -73,10 +73,10 @@ func (sh *Shard) KeepsDue() bool {
 
 // deleteImportProgress deletes the progress records of all importers from the shard.
 func (sh *Shard) deleteImportProgress(ctx context.Context) {
-	row := command.Lookup([]byte("IMPORT.SET"))
+	desc := command.Lookup([]byte("IMPORT.SET"))
 	b := &engine.Batch{Replies: new(local.RemovedKeyCounter)}
 	for _, name := range sh.Engine.Keys().ImportsUnderWay() {
-		b.AddWrite(row, 0, [][]byte{[]byte(row.Name), name, {}})
+		b.AddWrite(desc, 0, [][]byte{[]byte(desc.Name), name, {}})
 	}
 	if sh.importCancelled() { // a new import may have started
 		_ = sh.core.ProposeInBackground(ctx, b) // the next poll retries

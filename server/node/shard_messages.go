@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/internal/backoff"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 )
 
 const (

@@ -110,13 +110,13 @@ func (h memberHost) FindBackups(ctx context.Context, except []string) (_ startup
 	if err != nil {
 		return startup.NoBackups, "" // an invalid location has never had any, and the archiver reports it
 	}
-	place, err := backup.Open(ctx, bucket)
-	if errors.Is(err, backup.ErrNoPlace) {
+	location, err := backup.Open(ctx, bucket)
+	if errors.Is(err, backup.ErrNoLocation) {
 		return startup.NoBackups, ""
 	}
 	var list []*backup.Backup
 	if err == nil {
-		list, err = place.List(ctx, "")
+		list, err = location.List(ctx, "")
 	}
 	if err != nil {
 		return startup.Unreadable, err.Error()

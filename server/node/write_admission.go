@@ -24,27 +24,27 @@ func (sh *Shard) observe() (d *governor.Decision, s governor.Shard) {
 }
 
 // Refuse returns the error reply for a write command that cannot be accepted now, or "".
-func (sh *Shard) Refuse(row *command.Command) string {
-	if text := sh.Node.services.backups.Refusal(); text != "" && row.Flags&command.Write != 0 {
+func (sh *Shard) Refuse(desc *command.Command) string {
+	if text := sh.Node.services.backups.Refusal(); text != "" && desc.Flags&command.Write != 0 {
 		return text
 	}
 	d, s := sh.observe()
-	w := governor.Write{Command: row}
-	if row.Flags&command.DenyOOM != 0 && !s.OutOfMemory() {
+	w := governor.Write{Command: desc}
+	if desc.Flags&command.DenyOOM != 0 && !s.OutOfMemory() {
 		if !d.OutOfDisk(&s) {
 			sh.draining.disk.reset()
-		} else if row.Has(command.Drains) {
+		} else if desc.Has(command.Drains) {
 			w.DrainStart = sh.draining.disk.atDiskUsage(d.Charged)
 		}
 	}
-	if (s.CheckpointsFail || s.Reserve.InUse) && row.Has(command.FreesSpace) {
+	if (s.CheckpointsFail || s.Reserve.InUse) && desc.Has(command.FreesSpace) {
 		w.LogExhausted = sh.Node.space.LogIsExhausted()
 	}
 	if why := d.Refuse(&s, w); why != "" {
 		return why.Reply()
 	}
-	if row.Flags&command.Write != 0 {
-		return sh.Node.RefuseUnsupported(row, row.Name)
+	if desc.Flags&command.Write != 0 {
+		return sh.Node.RefuseUnsupported(desc, desc.Name)
 	}
 	return ""
 }

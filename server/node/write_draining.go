@@ -144,12 +144,12 @@ func (sh *Shard) endDatabaseDraining(db int) {
 }
 
 // DatabaseRefuses reports whether the limit of a database refuses a command that may add data to it.
-func (sh *Shard) DatabaseRefuses(db int, row *command.Command) bool {
+func (sh *Shard) DatabaseRefuses(db int, desc *command.Command) bool {
 	if !sh.IsDatabaseFull(db) {
 		sh.endDatabaseDraining(db)
 		return false
 	}
-	return !row.Has(command.Drains) || !sh.mayDrainDatabase(db)
+	return !desc.Has(command.Drains) || !sh.mayDrainDatabase(db)
 }
 
 // mayDrainDatabase lets a database double, because workers often keep a record of each finished job.

@@ -72,7 +72,7 @@ func Together(ctx context.Context, c *config.Config, o node.Options, id datadir.
 	if id.Restoring != "" {
 		id, err = identityForRestore(dir, p, true)
 	} else { // keep the node ID, under which the other nodes chose this one
-		id = datadir.Identity{Node: id.Node, Cluster: datadir.RandomHex(), Seed: p.Backup.Manifest.Document.Seed, Founder: true, Restoring: p.Backup.Name, Goal: &p.Goal}
+		id = datadir.Identity{Node: id.Node, Cluster: datadir.RandomHex(), Seed: p.Backup.Manifest.Metadata.Seed, Founder: true, Restoring: p.Backup.Name, Goal: &p.Goal}
 	}
 	if err == nil {
 		err = checkDiskSpace(dir, p)
@@ -127,7 +127,7 @@ func findInitialPlan(ctx context.Context, c *config.Config, network peer.Network
 	if warning := backup.EndpointWarning(at); warning != "" {
 		log.Warn(warning)
 	}
-	place, err := openSource(ctx, c, network, at)
+	location, err := openSource(ctx, c, network, at)
 	if err != nil {
 		return nil, err
 	}
@@ -140,11 +140,11 @@ func findInitialPlan(ctx context.Context, c *config.Config, network peer.Network
 	case id.Restoring != "":
 		clusterID = "" // the backup's name identifies its cluster, which may be a successor
 	default:
-		if clusterID, err = latestCluster(ctx, place, clusterID, target.At, log); err != nil {
+		if clusterID, err = latestCluster(ctx, location, clusterID, target.At, log); err != nil {
 			return nil, err
 		}
 	}
-	h, err := place.Catalog(ctx, clusterID, id.Restoring)
+	h, err := location.Catalog(ctx, clusterID, id.Restoring)
 	if errors.Is(err, backup.ErrClusters) {
 		err = fmt.Errorf("%w; in the configuration, write %s LOCATION#ID", err, v.Backup.FoundingName())
 	}
@@ -162,9 +162,9 @@ func findInitialPlan(ctx context.Context, c *config.Config, network peer.Network
 }
 
 // latestCluster returns the ID of the last successor of the cluster that restore-from selects with prefix, which may be
-// empty. If the choice is not clear, it returns a prefix for which Place.Catalog reports that.
-func latestCluster(ctx context.Context, place *backup.Place, prefix string, at time.Time, log *slog.Logger) (string, error) {
-	s, err := place.Latest(ctx, prefix, at)
+// empty. If the choice is not clear, it returns a prefix for which Location.Catalog reports that.
+func latestCluster(ctx context.Context, location *backup.Location, prefix string, at time.Time, log *slog.Logger) (string, error) {
+	s, err := location.Latest(ctx, prefix, at)
 	if err != nil || len(s.Chain) == 0 || len(s.Rivals) > 0 && prefix == "" {
 		return prefix, err
 	}
@@ -181,7 +181,7 @@ func latestCluster(ctx context.Context, place *backup.Place, prefix string, at t
 
 // openSource opens the backup location from which a new cluster is restored, and loads the private keys. If at names a
 // running cluster, it opens a local backup of that cluster instead (see copySource).
-func openSource(ctx context.Context, c *config.Config, network peer.Network, at string) (*backup.Place, error) {
+func openSource(ctx context.Context, c *config.Config, network peer.Network, at string) (*backup.Location, error) {
 	if api, err := standby.DirectSource(at, c.Load().TLS, network); err != nil {
 		return nil, err
 	} else if api != nil {
@@ -195,11 +195,11 @@ func openSource(ctx context.Context, c *config.Config, network peer.Network, at 
 	if err != nil {
 		return nil, err
 	}
-	place, err := backup.Open(ctx, bucket)
+	location, err := backup.Open(ctx, bucket)
 	if err == nil {
-		err = place.Unlock("")
+		err = location.Unlock("")
 	}
-	return place, err
+	return location, err
 }
 
 // logWriter is an io.Writer that logs each write as one message.

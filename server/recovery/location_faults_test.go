@@ -13,15 +13,15 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/cluster"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
 // These tests do for the other users of a location what TestRestoreGivesTheLatestStateOrAnError does for the reads of a restore.
 
 // locationUse is one user of a location. It returns errOlderState if it has succeeded with less data.
-type locationUse func(ctx context.Context, p *backup.Place) error
+type locationUse func(ctx context.Context, p *backup.Location) error
 
 // failEachRead runs use on a copy of the location, with each kind of fault in each of its reads. judge gets each result.
 func (l *replacedLocation) failEachRead(t *testing.T, use locationUse, judge func(b *unreliableBucket, err error)) {
@@ -30,11 +30,11 @@ func (l *replacedLocation) failEachRead(t *testing.T, use locationUse, judge fun
 	synctest.Test(t, func(t *testing.T) {
 		run := func(b *unreliableBucket) error {
 			b.Bucket = buckettest.Of(objects)
-			place, err := backup.Open(t.Context(), b)
+			location, err := backup.Open(t.Context(), b)
 			if err != nil {
 				return err
 			}
-			return use(t.Context(), place)
+			return use(t.Context(), location)
 		}
 		healthy := &unreliableBucket{}
 		must(t, run(healthy))
@@ -81,12 +81,12 @@ func TestShardRecoveryWithFailingReads(t *testing.T) {
 		l := newReplacedLocation(t, 1, archivedRounds)
 		successor, s := strings.Repeat("d", 40), l.shards[1]
 		left := cluster.Position{Index: l.backups[0].Shards[0].Index + 1, Term: s.term}
-		place, err := backup.Open(t.Context(), l.bucket)
+		location, err := backup.Open(t.Context(), l.bucket)
 		must(t, err)
-		must(t, place.PutOrigin(t.Context(), successor, cluster.Origin{Cluster: l.document.ClusterID, Shards: map[uint32]cluster.Position{1: left}}))
-		for id, want := range map[string]uint64{l.document.ClusterID: uint64(len(s.log)), successor: left.Index} {
-			l.failEachRead(t, func(ctx context.Context, place *backup.Place) error {
-				p, err := place.PlanShard(ctx, backup.ShardTarget{Cluster: id, Shard: 1, Seed: l.document.Seed})
+		must(t, location.PutOrigin(t.Context(), successor, cluster.Origin{Cluster: l.md.ClusterID, Shards: map[uint32]cluster.Position{1: left}}))
+		for id, want := range map[string]uint64{l.md.ClusterID: uint64(len(s.log)), successor: left.Index} {
+			l.failEachRead(t, func(ctx context.Context, location *backup.Location) error {
+				p, err := location.PlanShard(ctx, backup.ShardTarget{Cluster: id, Shard: 1, Seed: l.md.Seed})
 				switch {
 				case errors.Is(err, backup.ErrNoBackup):
 					return fmt.Errorf("%w: the shard would be emptied: %w", errOlderState, err)
@@ -108,8 +108,8 @@ func TestStandbyWithFailingReads(t *testing.T) {
 	for _, s := range l.backups[0].Shards {
 		start[s.ID] = backup.Position{Index: s.Index, Term: s.Term}
 	}
-	l.failEachRead(t, func(ctx context.Context, place *backup.Place) error {
-		f := backup.Follower{Place: place, Cluster: l.document.ClusterID}
+	l.failEachRead(t, func(ctx context.Context, location *backup.Location) error {
+		f := backup.Follower{Location: location, Cluster: l.md.ClusterID}
 		found, err := f.Search(ctx, backup.Search{After: l.backups[0].Begun, Until: l.now, Positions: start, Reached: start, LastShard: 2})
 		if err = errors.Join(err, found.Missing); err != nil {
 			return err
@@ -117,7 +117,7 @@ func TestStandbyWithFailingReads(t *testing.T) {
 		if found.Reachable != l.now {
 			return fmt.Errorf("%w: the search has found %+v", errOlderState, found)
 		}
-		m, err := f.Mark(ctx, found.Reachable)
+		m, err := f.RestorePoint(ctx, found.Reachable)
 		if err != nil {
 			return err
 		}
@@ -145,16 +145,16 @@ func TestPruningWithFailingReads(t *testing.T) {
 	l := newReplacedLocation(t, 2, 4)
 	l.now += 72 * time.Hour.Milliseconds()
 	l.back()
-	for _, o := range []backup.PruneOptions{{Keep: time.Hour}, {Keep: time.Hour, Marks: true}, {Keep: 74 * time.Hour, Marks: true}} {
-		o.Cluster, o.Now = l.document.ClusterID, time.UnixMilli(l.now)
-		prune := func(ctx context.Context, place *backup.Place) error {
-			_, err := place.Prune(ctx, o)
+	for _, o := range []backup.PruneOptions{{Keep: time.Hour}, {Keep: time.Hour, RestorePoints: true}, {Keep: 74 * time.Hour, RestorePoints: true}} {
+		o.Cluster, o.Now = l.md.ClusterID, time.UnixMilli(l.now)
+		prune := func(ctx context.Context, location *backup.Location) error {
+			_, err := location.Prune(ctx, o)
 			return err
 		}
 		healthy := buckettest.Of(l.bucket.(*buckettest.Memory).Objects())
-		place, err := backup.Open(t.Context(), healthy)
+		location, err := backup.Open(t.Context(), healthy)
 		must(t, err)
-		must(t, prune(t.Context(), place))
+		must(t, prune(t.Context(), location))
 		before, kept := l.bucket.(*buckettest.Memory).Objects(), healthy.Objects()
 		l.failEachRead(t, prune, func(b *unreliableBucket, _ error) {
 			left := b.Bucket.(*buckettest.Memory).Objects()
@@ -172,8 +172,8 @@ func TestPruningWithFailingReads(t *testing.T) {
 func TestCheckWithFailingReads(t *testing.T) {
 	l := newReplacedLocation(t, 1, 4)
 	objects := l.bucket.(*buckettest.Memory).Objects()
-	l.failEachRead(t, func(ctx context.Context, place *backup.Place) error {
-		histories, err := place.Histories(ctx, l.document.ClusterID)
+	l.failEachRead(t, func(ctx context.Context, location *backup.Location) error {
+		histories, err := location.Histories(ctx, l.md.ClusterID)
 		for _, h := range histories {
 			for _, b := range h.Backups {
 				err = errors.Join(err, b.Verify(ctx))

@@ -38,7 +38,7 @@ func Prove(ctx context.Context, dir string, h *backup.History, log *slog.Logger,
 		if err != nil {
 			return fmt.Errorf("backup %s, shard %d: %w", p.Backup.Name, s.State.ID, err)
 		}
-		if last.Manifest.Document.Shard(want.ID).OmitsKeys { // only the replay creates the streams of feeds
+		if last.Manifest.Metadata.Shard(want.ID).OmitsKeys { // only the replay creates the streams of feeds
 			continue
 		}
 		stored, err := scratchDigest(ctx, dir, last.Manifest, log, func(e *engine.Engine) error { return backup.InstallSnapshot(ctx, e, last, want) })
@@ -66,7 +66,7 @@ func scratchDigest(ctx context.Context, dir string, m *backup.Manifest, log *slo
 	var broken error
 	e, err := engine.Open(engine.Options{
 		Store:  store.Options{Dir: dir, Logger: log, Fatal: func(err error) { broken = err }},
-		Random: func() uint64 { return m.Document.Seed }, Origin: m.Origin(), Budget: restoreFrontBytes, Reserve: verifyFrontReserve, Logger: log,
+		Random: func() uint64 { return m.Metadata.Seed }, Origin: m.Origin(), Budget: restoreFrontBytes, Reserve: verifyFrontReserve, Logger: log,
 	})
 	if err != nil {
 		return sum, err

@@ -39,7 +39,7 @@ import (
 // RepairOptions configures Repair.
 type RepairOptions struct {
 	// Backups opens the backup location. It is nil if there is none.
-	Backups func() (*backup.Place, error)
+	Backups func() (*backup.Location, error)
 	// AcceptOlder allows a lost key to get its value from a backup that may lack later writes.
 	AcceptOlder bool
 	// DropLost allows keys and log entries to be dropped if they cannot be restored.

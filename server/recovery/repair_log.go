@@ -70,12 +70,12 @@ func withoutKeys(entries backup.EntriesAfter) backup.EntriesAfter {
 
 // loadBackup installs the shard's snapshot from the newest backup, and applies the archived log up to target.
 func (r *repairJob) loadBackup(ctx context.Context, group uint32, e *engine.Engine, target backup.Position) error {
-	place, err := r.Backups()
+	location, err := r.Backups()
 	if err != nil {
 		return err
 	}
 	t := backup.ShardTarget{Cluster: r.id.Cluster, Shard: group, Origin: r.origin(), Seed: r.id.Seed, Limit: target}
-	plan, err := place.PlanShard(ctx, t) // the node's own log may have the rest
+	plan, err := location.PlanShard(ctx, t) // the node's own log may have the rest
 	if err != nil {
 		return err
 	}

@@ -128,7 +128,7 @@ func identityForRestore(dir string, p *backup.Plan, starting bool) (id datadir.I
 			return id, fmt.Errorf("%s: %w; it contains %s", dir, ErrNotEmpty, e.Name())
 		}
 	}
-	return datadir.Identity{Node: datadir.RandomHex(), Cluster: datadir.RandomHex(), Seed: p.Backup.Manifest.Document.Seed, Founder: true, Restoring: p.Backup.Name, Goal: &p.Goal}, nil
+	return datadir.Identity{Node: datadir.RandomHex(), Cluster: datadir.RandomHex(), Seed: p.Backup.Manifest.Metadata.Seed, Founder: true, Restoring: p.Backup.Name, Goal: &p.Goal}, nil
 }
 
 // Restore runs a plan in the configured data directory, which it creates and locks.
@@ -215,12 +215,12 @@ func (r *restoreJob) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	document, err := r.assignSlots(ctx, owners)
+	md, err := r.assignSlots(ctx, owners)
 	if err != nil {
 		return err
 	}
 	if r.extract != nil {
-		return r.extract.run(ctx, r, document)
+		return r.extract.run(ctx, r, md)
 	}
 	for i := range r.plan.Shards {
 		s := &r.plan.Shards[i]
@@ -228,13 +228,13 @@ func (r *restoreJob) run(ctx context.Context) error {
 			return err
 		}
 	}
-	if omitted := document.OmittedDatabases(); !omitted.IsZero() {
+	if omitted := md.OmittedDatabases(); !omitted.IsZero() {
 		_, _ = fmt.Fprintln(r.out, backup.DescribeOmitted(omitted)) // progress output is best effort
 	}
 	if err := ctx.Err(); err != nil { // the last step may finish before it notices an interrupt
 		return err
 	}
-	return r.createMetaGroup(ctx, document)
+	return r.createMetaGroup(ctx, md)
 }
 
 // takeOverShard postpones the shard's expiry times if requested, sets or clears its standby position, and starts its

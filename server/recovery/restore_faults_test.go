@@ -15,9 +15,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/internal/test/crashtest"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/config"
@@ -179,9 +179,9 @@ func newFilling(t *testing.T) *filling {
 	t.Helper()
 	b := &buckettest.Memory{}
 	l := logged(t, b)
-	place, err := backup.Open(t.Context(), b)
+	location, err := backup.Open(t.Context(), b)
 	must(t, err)
-	h, err := place.History(t.Context(), "", "")
+	h, err := location.History(t.Context(), "", "")
 	must(t, err)
 	p, err := h.Plan(t.Context(), backup.Target{Backup: h.Backups[0].Name, At: time.UnixMilli(l.shards[1].clock)})
 	must(t, err)
@@ -265,9 +265,9 @@ func TestProve(t *testing.T) {
 	prove := func(objects map[string][]byte) (entries uint64, err error) {
 		t.Helper()
 		dir, ctx := t.TempDir(), context.Background()
-		place, err := backup.Open(ctx, buckettest.Of(objects))
+		location, err := backup.Open(ctx, buckettest.Of(objects))
 		must(t, err)
-		h, err := place.History(ctx, "", "")
+		h, err := location.History(ctx, "", "")
 		must(t, err)
 		err = Prove(ctx, dir, h, slog.New(slog.DiscardHandler), func(_ uint32, n uint64) { entries += n })
 		if left, _ := os.ReadDir(dir); len(left) > 0 {

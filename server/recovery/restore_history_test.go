@@ -31,11 +31,11 @@ import (
 
 // lived is a cluster in this process, of which backups are taken and whose log is kept.
 type lived struct {
-	t        *testing.T
-	document cluster.Document
-	shards   map[uint32]*livedShard
-	bucket   backup.Bucket
-	now      int64 // of backups
+	t      *testing.T
+	md     cluster.Document
+	shards map[uint32]*livedShard
+	bucket backup.Bucket
+	now    int64 // of backups
 }
 
 type livedShard struct {
@@ -71,7 +71,7 @@ func live(t *testing.T, bucket backup.Bucket, shards int) *lived {
 	self := cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: 1}
 	d, err := cluster.Found(strings.Repeat("c", 40), livedSeed, self, shards, 3)
 	must(t, err)
-	l := &lived{t: t, document: d, shards: map[uint32]*livedShard{}, bucket: bucket, now: 1_800_000_000_000}
+	l := &lived{t: t, md: d, shards: map[uint32]*livedShard{}, bucket: bucket, now: 1_800_000_000_000}
 	for i := range d.Shards {
 		s := &livedShard{Engine: openLived(t, vfs.NewMem(), "db"), term: 2, clock: 1_700_000_000_000}
 		l.shards[d.Shards[i].ID] = s
@@ -123,14 +123,14 @@ func (l *lived) archive(shard uint32, from, to uint64) {
 
 func (l *lived) keep(shard uint32, log []backup.Entry, from, to uint64) {
 	l.t.Helper()
-	place, err := backup.Create(context.Background(), l.bucket, nil)
+	location, err := backup.Create(context.Background(), l.bucket, nil)
 	must(l.t, err)
 	for from <= to { // a name has the clock after the last entry, so that each stretch is stored alone
 		last := from
 		for last < to && log[last].Term == log[from-1].Term {
 			last++
 		}
-		about := backup.Stretch{Cluster: l.document.ClusterID, Shard: shard}
+		about := backup.LogChunk{Cluster: l.md.ClusterID, Shard: shard}
 		if from > 1 {
 			about.Before = log[from-2].Term
 		}
@@ -139,14 +139,14 @@ func (l *lived) keep(shard uint32, log []backup.Entry, from, to uint64) {
 				about.Clock = max(about.Clock, h.Clock)
 			}
 		}
-		_, err = place.PutLog(context.Background(), about, log[from-1:last])
+		_, err = location.PutLog(context.Background(), about, log[from-1:last])
 		must(l.t, err)
 		from = last + 1
 	}
 }
 
-func (l *lived) Document(context.Context) (cluster.Document, error) {
-	d := l.document.Clone()
+func (l *lived) Metadata(context.Context) (cluster.Document, error) {
+	d := l.md.Clone()
 	for i := range d.Shards {
 		d.Shards[i].Born = true
 	}
@@ -165,7 +165,7 @@ func (l *lived) Snapshot(_ context.Context, shard uint32) (io.ReadCloser, error)
 			return nil, err
 		}
 	}
-	pinned, err := snapshot.Pin(s.Engine, l.document.ClusterID, shard)
+	pinned, err := snapshot.Pin(s.Engine, l.md.ClusterID, shard)
 	if err != nil {
 		return nil, err
 	}
@@ -217,11 +217,11 @@ func restoreFrom(t *testing.T, b backup.Bucket, dir string, target backup.Target
 // restoreTold is restoreFrom that tells of each shard that is done.
 func restoreTold(ctx context.Context, t *testing.T, b backup.Bucket, dir string, target backup.Target, out io.Writer) error {
 	t.Helper()
-	place, err := backup.Open(ctx, b)
+	location, err := backup.Open(ctx, b)
 	if err != nil {
 		return err
 	}
-	h, err := place.History(ctx, "", target.Backup)
+	h, err := location.History(ctx, "", target.Backup)
 	if err != nil {
 		return err
 	}

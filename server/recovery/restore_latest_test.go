@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/internal/lock"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/internal/test/long"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
@@ -104,25 +104,25 @@ type replacedLocation struct {
 func newReplacedLocation(t *testing.T, shards, archivedRounds int) *replacedLocation {
 	ctx := t.Context()
 	l := &replacedLocation{lived: live(t, &buckettest.Memory{}, shards)}
-	place, err := backup.Create(ctx, l.bucket, nil)
+	location, err := backup.Create(ctx, l.bucket, nil)
 	must(t, err)
-	l.predecessor = l.document.ClusterID
+	l.predecessor = l.md.ClusterID
 	l.writeRound()
 	l.back()
-	must(t, place.PutClaim(ctx, l.predecessor, "new", backup.Claim{Sequence: 1, Token: backup.DatedToken(time.UnixMilli(l.now), datadir.RandomHex())}))
-	must(t, place.PutClaim(ctx, l.predecessor, "old", backup.Claim{Sequence: 1, Token: datadir.RandomHex()}))
+	must(t, location.PutClaim(ctx, l.predecessor, "new", backup.Claim{Sequence: 1, Token: backup.DatedToken(time.UnixMilli(l.now), datadir.RandomHex())}))
+	must(t, location.PutClaim(ctx, l.predecessor, "old", backup.Claim{Sequence: 1, Token: datadir.RandomHex()}))
 
-	l.document.ClusterID = strings.Repeat("b", 40)
-	must(t, place.PutPredecessor(ctx, l.document.ClusterID, l.predecessor))
+	l.md.ClusterID = strings.Repeat("b", 40)
+	must(t, location.PutPredecessor(ctx, l.md.ClusterID, l.predecessor))
 	for round := range max(3, archivedRounds) {
-		mark := l.writeRound()
+		point := l.writeRound()
 		if round < archivedRounds {
-			for shard, at := range mark.Shards {
+			for shard, at := range point.Shards {
 				l.archive(shard, at.Index, at.Index)
 			}
-			must(t, place.SetUsers(&mark, words(fmt.Sprintf("user round%d on", round))))
-			must(t, place.PutComplete(ctx, l.document.ClusterID, mark))
-			must(t, place.PutMark(ctx, l.document.ClusterID, &mark))
+			must(t, location.SetUsers(&point, words(fmt.Sprintf("user round%d on", round))))
+			must(t, location.PutComplete(ctx, l.md.ClusterID, point))
+			must(t, location.PutRestorePoint(ctx, l.md.ClusterID, &point))
 		}
 		if round%2 == 0 {
 			l.backups = append(l.backups, l.back())
@@ -135,15 +135,15 @@ func newReplacedLocation(t *testing.T, shards, archivedRounds int) *replacedLoca
 }
 
 // writeRound logs one entry in each shard, an hour after the last one, and returns a restore point after them.
-func (l *replacedLocation) writeRound() backup.Mark {
+func (l *replacedLocation) writeRound() backup.RestorePoint {
 	l.now += time.Hour.Milliseconds()
-	mark := backup.Mark{Name: "reused", Time: l.now, Shards: map[uint32]backup.Position{}}
+	point := backup.RestorePoint{Name: "reused", Time: l.now, Shards: map[uint32]backup.Position{}}
 	for shard, s := range l.shards {
 		s.clock = l.now
 		l.do(s, words("INCR", "a"), words("INCR", "b"))
-		mark.Shards[shard] = backup.Position{Index: uint64(len(s.log)), Term: s.term}
+		point.Shards[shard] = backup.Position{Index: uint64(len(s.log)), Term: s.term}
 	}
-	return mark
+	return point
 }
 
 // errOlderState is the result that no fault may cause.
@@ -182,11 +182,11 @@ func (l *replacedLocation) readPlan(ctx context.Context, p *backup.Plan) error {
 
 // planCommand plans as larder restore does.
 func (l *replacedLocation) planCommand(ctx context.Context, b backup.Bucket, target backup.Target) (*backup.Plan, error) {
-	place, err := backup.Open(ctx, b)
+	location, err := backup.Open(ctx, b)
 	if err != nil {
 		return nil, err
 	}
-	h, err := place.Catalog(ctx, l.document.ClusterID, target.Backup)
+	h, err := location.Catalog(ctx, l.md.ClusterID, target.Backup)
 	if err != nil {
 		return nil, err
 	}
@@ -214,7 +214,7 @@ func TestRestoreGivesTheLatestStateOrAnError(t *testing.T) {
 			}
 			if l.users != "" {
 				plans["--mark"] = func(ctx context.Context, b backup.Bucket) (*backup.Plan, error) {
-					return l.planCommand(ctx, b, backup.Target{Mark: "reused"})
+					return l.planCommand(ctx, b, backup.Target{RestorePoint: "reused"})
 				}
 			}
 			for name, plan := range plans {
@@ -260,7 +260,7 @@ func TestRestoreSkipsAFaultyBackup(t *testing.T) {
 		for _, archivedRounds := range []int{0, 2, 3} {
 			l := newReplacedLocation(t, 2, archivedRounds)
 			older, newest := l.backups[0].Name, l.backups[1].Name
-			must(t, l.bucket.Put(t.Context(), filepath.Join(l.document.ClusterID, "backups", newest, object), []byte("x"), false))
+			must(t, l.bucket.Put(t.Context(), filepath.Join(l.md.ClusterID, "backups", newest, object), []byte("x"), false))
 			synctest.Test(t, func(t *testing.T) {
 				p, err := l.planCommand(t.Context(), l.bucket, backup.Target{})
 				if archivedRounds == 3 {

@@ -130,7 +130,7 @@ func (r *restoreJob) assignSlots(ctx context.Context, o slotOwners) (*cluster.Do
 	if err := r.saveCuts(o); err != nil {
 		return nil, err
 	}
-	d, err := r.plan.Document()
+	d, err := r.plan.Metadata()
 	if err != nil {
 		return nil, err
 	}

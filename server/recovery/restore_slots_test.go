@@ -39,7 +39,7 @@ func TestSlotsHaveOneOwner(t *testing.T) {
 			var keys []string
 			slot := keyspace.Slot([]byte("{a}"))
 			other, here := "b", "c" // of the two shards
-			if l.document.Shards[0].Slots[0].To < slot {
+			if l.md.Shards[0].Slots[0].To < slot {
 				from, to = to, from
 			}
 			for i := range 50 {
@@ -48,8 +48,8 @@ func TestSlotsHaveOneOwner(t *testing.T) {
 			}
 			for _, k := range []string{other, here} {
 				keys = append(keys, k)
-				for i := range l.document.Shards {
-					if s := &l.document.Shards[i]; s.Slots[0].From <= keyspace.Slot([]byte(k)) && keyspace.Slot([]byte(k)) <= s.Slots[0].To {
+				for i := range l.md.Shards {
+					if s := &l.md.Shards[i]; s.Slots[0].From <= keyspace.Slot([]byte(k)) && keyspace.Slot([]byte(k)) <= s.Slots[0].To {
 						at(l.shards[s.ID], words("SET", k, "1"))
 					}
 				}
@@ -112,7 +112,7 @@ func TestMarksAreExact(t *testing.T) {
 	ctx := context.Background()
 	l := live(t, backup.OpenFolder(vfs.Default, filepath.Join(t.TempDir(), "place")), 2)
 	l.back()
-	mark := &backup.Mark{Name: "before", Time: 1_700_000_000_000, Shards: map[uint32]backup.Position{}}
+	point := &backup.RestorePoint{Name: "before", Time: 1_700_000_000_000, Shards: map[uint32]backup.Position{}}
 	want := map[uint32]string{}
 	for shard, s := range l.shards {
 		s.clock += int64(shard) * 1000
@@ -123,24 +123,24 @@ func TestMarksAreExact(t *testing.T) {
 		for i := range 20 {
 			l.do(s, words("SET", key, fmt.Sprint(i)))
 			if i == 10 {
-				mark.Shards[shard], want[shard] = backup.Position{Index: uint64(len(s.log)), Term: s.term}, digestOf(t, s.Engine)
+				point.Shards[shard], want[shard] = backup.Position{Index: uint64(len(s.log)), Term: s.term}, digestOf(t, s.Engine)
 			}
 		}
 		l.archive(shard, 1, uint64(len(s.log)))
 	}
-	place, err := backup.Open(ctx, l.bucket)
+	location, err := backup.Open(ctx, l.bucket)
 	must(t, err)
-	must(t, place.PutMark(ctx, l.document.ClusterID, mark))
+	must(t, location.PutRestorePoint(ctx, l.md.ClusterID, point))
 	dir := filepath.Join(t.TempDir(), "data")
-	must(t, l.restore(dir, backup.Target{Mark: "before"}))
+	must(t, l.restore(dir, backup.Target{RestorePoint: "before"}))
 	for shard := range l.shards {
 		if got := digestOf(t, restoredShard(t, dir, shard)); got != want[shard] {
 			t.Errorf("shard %d: the digest is %s instead of %s", shard, got, want[shard])
 		}
 	}
-	mark.Name, mark.Shards[1] = "lost", backup.Position{Index: mark.Shards[1].Index, Term: 1}
-	must(t, place.PutMark(ctx, l.document.ClusterID, mark))
-	if err := l.restore(filepath.Join(t.TempDir(), "data"), backup.Target{Mark: "lost"}); !errors.Is(err, backup.ErrBranch) {
+	point.Name, point.Shards[1] = "lost", backup.Position{Index: point.Shards[1].Index, Term: 1}
+	must(t, location.PutRestorePoint(ctx, l.md.ClusterID, point))
+	if err := l.restore(filepath.Join(t.TempDir(), "data"), backup.Target{RestorePoint: "lost"}); !errors.Is(err, backup.ErrBranch) {
 		t.Errorf("a mark of entries that were lost: %v", err)
 	}
 }

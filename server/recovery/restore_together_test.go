@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
 	"github.com/larder-db/larder/server/node"
@@ -69,9 +69,9 @@ func TestRestoreWithoutRoom(t *testing.T) {
 	l := live(t, b, 1)
 	l.do(l.shards[1], words("INCR", "n"))
 	l.back()
-	place, err := backup.Open(t.Context(), b)
+	location, err := backup.Open(t.Context(), b)
 	must(t, err)
-	h, err := place.History(t.Context(), "", "")
+	h, err := location.History(t.Context(), "", "")
 	must(t, err)
 	p, err := h.Plan(t.Context(), backup.Target{})
 	must(t, err)

@@ -15,17 +15,17 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
 // reshardedCluster is a cluster whose shards change after its first backup. All of its clocks agree.
 type reshardedCluster struct {
 	*lived
-	place *backup.Place
+	location *backup.Location
 }
 
 // reshardedKeys are the keys of a reshardedCluster. The first two share the slot that migrates.
@@ -38,7 +38,7 @@ func newReshardedCluster(t *testing.T) *reshardedCluster {
 	}
 	c.back()
 	var err error
-	c.place, err = backup.Open(context.Background(), c.bucket)
+	c.location, err = backup.Open(context.Background(), c.bucket)
 	must(t, err)
 	return c
 }
@@ -52,16 +52,16 @@ func (c *reshardedCluster) write(shard uint32, args [][]byte) {
 
 func (c *reshardedCluster) apply(op cluster.Op) {
 	var err error
-	c.document, err = op.Apply(c.document)
+	c.md, err = op.Apply(c.md)
 	must(c.t, err)
 }
 
 func (c *reshardedCluster) addShard() {
 	c.apply(cluster.AddShards{Count: 1})
-	id := c.document.LastShard
+	id := c.md.LastShard
 	c.shards[id] = &livedShard{Engine: openLived(c.t, vfs.NewMem(), "db"), term: 1}
 	c.elect(c.shards[id])
-	c.write(id, command.SlotsArgs(command.SlotsDisown, 0, 0, c.document.Shard(id).Foreign()))
+	c.write(id, command.SlotsArgs(command.SlotsDisown, 0, 0, c.md.Shard(id).Foreign()))
 }
 
 func (c *reshardedCluster) removeShard(id uint32) {
@@ -93,20 +93,20 @@ func (c *reshardedCluster) archiveAll() {
 	}
 }
 
-// mark archives all logs, and stores a complete and a named restore point.
-func (c *reshardedCluster) mark(name string) {
+// restorePoint archives all logs, and stores a complete and a named restore point.
+func (c *reshardedCluster) restorePoint(name string) {
 	c.archiveAll()
 	c.now++
-	m := backup.Mark{Name: name, Time: c.now, Shards: map[uint32]backup.Position{}}
+	m := backup.RestorePoint{Name: name, Time: c.now, Shards: map[uint32]backup.Position{}}
 	for id, s := range c.shards {
 		m.Shards[id] = backup.Position{Index: uint64(len(s.log)), Term: s.term}
 	}
-	must(c.t, c.place.PutMark(context.Background(), c.document.ClusterID, &m))
-	must(c.t, c.place.PutComplete(context.Background(), c.document.ClusterID, m))
+	must(c.t, c.location.PutRestorePoint(context.Background(), c.md.ClusterID, &m))
+	must(c.t, c.location.PutComplete(context.Background(), c.md.ClusterID, m))
 }
 
 func (c *reshardedCluster) plan(target backup.Target) (*backup.Plan, error) {
-	h, err := c.place.Catalog(context.Background(), "", "")
+	h, err := c.location.Catalog(context.Background(), "", "")
 	must(c.t, err)
 	return h.Plan(context.Background(), target)
 }
@@ -140,22 +140,22 @@ func TestRestoreFollowsTheTopology(t *testing.T) {
 	first := c.now
 	c.addShard()
 	c.migrate(1, 1, 2)
-	c.mark("two")
+	c.restorePoint("two")
 	c.addShard()
 	c.migrate(2, 2, 3)
 	c.archiveAll()
 	c.removeShard(2)
-	c.mark("replaced")
+	c.restorePoint("replaced")
 	c.migrate(3, 3, 1)
 	c.removeShard(3) // before it has archived its part of the migration
-	c.mark("one")
+	c.restorePoint("one")
 	for _, test := range []struct {
 		target backup.Target
 		want   []uint32
 	}{
 		{backup.Target{}, []uint32{1}},
-		{backup.Target{Mark: "two"}, []uint32{1, 2}},
-		{backup.Target{Mark: "replaced"}, []uint32{1, 3}},
+		{backup.Target{RestorePoint: "two"}, []uint32{1, 2}},
+		{backup.Target{RestorePoint: "replaced"}, []uint32{1, 3}},
 		{backup.Target{At: time.UnixMilli(first)}, []uint32{1}},
 		{backup.Target{Index: 3}, []uint32{1}},
 	} {
@@ -199,8 +199,8 @@ func TestAddedShardWithoutTheStartOfItsLog(t *testing.T) {
 	c.migrate(1, 1, 2)
 	c.archive(1, 1, 6)
 	c.archive(2, 4, 6)
-	m := backup.Mark{Time: c.now, Shards: map[uint32]backup.Position{1: {Index: 6, Term: 2}, 2: {Index: 6, Term: 2}}}
-	must(t, c.place.PutComplete(ctx, c.document.ClusterID, m))
+	m := backup.RestorePoint{Time: c.now, Shards: map[uint32]backup.Position{1: {Index: 6, Term: 2}, 2: {Index: 6, Term: 2}}}
+	must(t, c.location.PutComplete(ctx, c.md.ClusterID, m))
 	_, err := c.plan(backup.Target{})
 	if !errors.Is(err, backup.ErrIncomplete) {
 		t.Fatalf("a plan for the newest state returned %v, want ErrIncomplete", err)
@@ -211,7 +211,7 @@ func TestAddedShardWithoutTheStartOfItsLog(t *testing.T) {
 	if _, err := c.plan(backup.Target{At: time.UnixMilli(c.now + 10_000)}); !errors.Is(err, backup.ErrNoMoment) {
 		t.Errorf("a plan for a time after the gap returned %v, want ErrNoMoment", err)
 	}
-	h, err := c.place.History(ctx, "", "")
+	h, err := c.location.History(ctx, "", "")
 	must(t, err)
 	if holes := h.Holes(); len(holes) != 1 || holes[0].Shard != 2 || h.Needs()[2] != 3 {
 		t.Errorf("the holes are %+v and the needed indexes %v, want a hole before entry 4 of shard 2", holes, h.Needs())
@@ -227,19 +227,19 @@ func TestProofAndPruningFollowTheTopology(t *testing.T) {
 	c.migrate(2, 2, 1)
 	c.archiveAll()
 	c.back()
-	h, err := c.place.History(ctx, "", "")
+	h, err := c.location.History(ctx, "", "")
 	must(t, err)
 	must(t, Prove(ctx, t.TempDir(), h, slog.New(slog.DiscardHandler), func(uint32, uint64) {}))
 
 	c.removeShard(3)
 	c.write(1, words("SET", "b", "2"))
-	c.mark("kept")
+	c.restorePoint("kept")
 	c.write(1, words("SET", "b", "3"))
 	c.archiveAll()
 	c.back()
 	for _, days := range []int{10, 20} {
-		_, err := c.place.Prune(ctx, backup.PruneOptions{Cluster: c.document.ClusterID, Keep: time.Hour, Now: time.UnixMilli(c.now).AddDate(0, 0, days)})
+		_, err := c.location.Prune(ctx, backup.PruneOptions{Cluster: c.md.ClusterID, Keep: time.Hour, Now: time.UnixMilli(c.now).AddDate(0, 0, days)})
 		must(t, err)
 	}
-	c.checkRestore(t, backup.Target{Mark: "kept"})
+	c.checkRestore(t, backup.Target{RestorePoint: "kept"})
 }

@@ -56,9 +56,9 @@ func hasLostClaim(ctx context.Context, v *config.Values, id datadir.Identity, o 
 	if o.WrapBucket != nil {
 		bucket = o.WrapBucket(bucket)
 	}
-	place, err := backup.Open(ctx, backup.Patient(bucket))
+	location, err := backup.Open(ctx, backup.Patient(bucket))
 	if err == nil {
-		err = archiver.CheckClaim(ctx, place, v.Dir, id.Cluster, id.Node)
+		err = archiver.CheckClaim(ctx, location, v.Dir, id.Cluster, id.Node)
 	}
 	return errors.Is(err, backup.ErrOtherWriter)
 }

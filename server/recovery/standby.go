@@ -37,7 +37,7 @@ func chooseStandbyBackup(h *backup.History, restoring string, until time.Time) (
 	for _, b := range h.Backups {
 		switch {
 		case !b.Whole():
-		case b.Manifest.Document.Source != "":
+		case b.Manifest.Metadata.Source != "":
 			err = errSourceWasStandby
 		case name == "" || backupTime(b) <= until.UnixMilli():
 			name = b.Name
@@ -56,7 +56,7 @@ func backupTime(b *backup.Backup) int64 { return cmp.Or(b.Manifest.Marked, b.Man
 // from the local configuration, since the standby has different nodes than its source.
 func asStandby(d cluster.Document, b *backup.Backup, v *config.Values) (cluster.Document, error) {
 	own := &v.Cluster
-	d.Source, d.Mark = b.Cluster, &cluster.StandbyMark{Cut: cluster.Cut{Time: backupTime(b)}, Before: backupTime(b)}
+	d.Source, d.RestorePoint = b.Cluster, &cluster.StandbyRestorePoint{Cut: cluster.Cut{Time: backupTime(b)}, Before: backupTime(b)}
 	d.ReplicationFactor = own.Replicas
 	d, err := cluster.SetReadReplicas{Replicas: own.ReadReplicas}.Apply(d)
 	if err != nil {
@@ -96,12 +96,12 @@ const sourceCopyDir = "source-backup"
 
 // copySource backs up the cluster that a standby follows directly into sourceCopyDir, and opens that location. It
 // reuses an intact backup left by an interrupted restore.
-func copySource(ctx context.Context, c *config.Config, api *cluster.AdminClient) (*backup.Place, error) {
+func copySource(ctx context.Context, c *config.Config, api *cluster.AdminClient) (*backup.Location, error) {
 	dir := filepath.Join(c.Load().Dir, sourceCopyDir)
 	bucket := backup.OpenFolder(vfs.Default, dir)
-	if place, err := backup.Open(ctx, bucket); err == nil {
-		if list, err := place.List(ctx, ""); err == nil && slices.ContainsFunc(list, (*backup.Backup).Whole) {
-			return place, nil
+	if location, err := backup.Open(ctx, bucket); err == nil {
+		if list, err := location.List(ctx, ""); err == nil && slices.ContainsFunc(list, (*backup.Backup).Whole) {
+			return location, nil
 		}
 	}
 	if err := os.RemoveAll(dir); err != nil {

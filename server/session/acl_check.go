@@ -38,7 +38,7 @@ func (s *session) checkPermissions(u *acl.User, db int, e *Entry, args [][]byte)
 // and records nothing in ACL LOG.
 func (h *Host) Forbids(u *acl.User, args [][]byte) (why string) {
 	e := h.Table.Called(args)
-	if e == nil || !e.Row.ArityOK(len(args)) || u.Rights.Unlimited { // execution reports the error
+	if e == nil || !e.Descriptor.ArityOK(len(args)) || u.Rights.Unlimited { // execution reports the error
 		return ""
 	}
 	call := h.permissionCall(u, 0, e, args)
@@ -72,7 +72,7 @@ func (s *session) recheckQueuedPermissions() {
 	for i := range m.Commands {
 		q := &m.Commands[i]
 		q.Entry = q.Original
-		if q.Entry.Row.Flags&command.RunsScript != 0 {
+		if q.Entry.Descriptor.Flags&command.RunsScript != 0 {
 			m.Grow(len(s.identity.ScriptLimits()))
 		}
 		call := s.host.permissionCall(u, m.DB, q.Entry, q.Args)
@@ -87,9 +87,9 @@ func (s *session) recheckQueuedPermissions() {
 // deniedStep returns a stand-in for e in a transaction that only replies with the error why.
 func deniedStep(e *Entry, why string) *Entry {
 	return &Entry{
-		route: route.Command{Name: e.Name, Row: e.Row, Server: true},
-		ID:    e.ID, Name: e.Name, Row: &command.Command{Flags: command.SkipMonitor},
-		Own: &Row{Run: func(_ Client, _ [][]byte, w *resp.Writer) { w.Error(why) }},
+		route: route.Command{Name: e.Name, Descriptor: e.Descriptor, Server: true},
+		ID:    e.ID, Name: e.Name, Descriptor: &command.Command{Flags: command.SkipMonitor},
+		Own: &Descriptor{Run: func(_ Client, _ [][]byte, w *resp.Writer) { w.Error(why) }},
 	}
 }
 

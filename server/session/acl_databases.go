@@ -37,7 +37,7 @@ func (s *session) afterLogin() {
 
 // selectedAfter returns the selected database after a queued command, given the one before it.
 func (h *Host) selectedAfter(db int, q *queuedCommand, duties origin.Duties) int {
-	if q.Entry.Row.Has(command.SelectsDatabase) {
+	if q.Entry.Descriptor.Has(command.SelectsDatabase) {
 		if next, errText := h.parseDBIndex(q.Args[1], duties); errText == "" {
 			return next
 		}

@@ -27,7 +27,7 @@ func (s *session) outlivesClient() bool {
 // checkQuota applies the limits of u to a command, whose entry may be nil. Commands that log in or out are exempt, so that a client
 // of the default user can always switch to another.
 func checkQuota(id *accounts.Identity, u *acl.User, e *Entry) verdict {
-	if e != nil && e.Row.Flags&command.NoAuth != 0 {
+	if e != nil && e.Descriptor.Flags&command.NoAuth != 0 {
 		return verdict{}
 	}
 	refusal, delayed := id.TakeTurn(u.Quota.Rate, process.Uptime)

@@ -20,9 +20,9 @@ import (
 func newAccounts(c *config.Config, t *Table, opened func()) *accounts.Registry {
 	var list []*rights.Command
 	for _, e := range slices.SortedFunc(maps.Values(t.byOriginalName), func(a, b *Entry) int { return a.ID - b.ID }) {
-		e.permissions = accounts.DescribeCommand(e.Name, e.Row, e.Categories())
+		e.permissions = accounts.DescribeCommand(e.Name, e.Descriptor, e.Categories())
 		for _, sub := range e.subs {
-			sub.permissions = accounts.DescribeCommand(sub.Name, sub.Row, sub.Categories())
+			sub.permissions = accounts.DescribeCommand(sub.Name, sub.Descriptor, sub.Categories())
 			e.permissions.Rule.Subs = append(e.permissions.Rule.Subs, sub.permissions.Rule)
 		}
 		list = append(list, e.permissions.Rule)
@@ -33,17 +33,17 @@ func newAccounts(c *config.Config, t *Table, opened func()) *accounts.Registry {
 // Categories returns the command's ACL categories, without the leading "@". The descriptor of a server command is
 // adjusted first: its subcommands are stored elsewhere, and it never belongs to @keyspace.
 func (e *Entry) Categories() []string {
-	row := *e.Row
+	desc := *e.Descriptor
 	if e.Own == nil {
-		return row.Categories()
+		return desc.Categories()
 	}
 	if e.Container() {
-		row.Sub = []command.Command{}
+		desc.Sub = []command.Command{}
 	}
-	if row.Group == "generic" {
-		row.Group = ""
+	if desc.Group == "generic" {
+		desc.Group = ""
 	}
-	return row.Categories()
+	return desc.Categories()
 }
 
 // CheckUsers returns an error if the aclfile or a user directive of a configuration is invalid.

@@ -25,18 +25,18 @@ type scriptGrowth struct {
 // estimateGrowth returns how many bytes a write may add to memory beyond its arguments.
 func (ls *loopShard) estimateGrowth(w *write) (total int64) {
 	if w.exec == nil {
-		return ls.commandGrowth(w.row, w.db, w.args, w.program)
+		return ls.commandGrowth(w.desc, w.db, w.args, w.program)
 	}
 	for i := range w.exec.steps {
 		q := &w.exec.steps[i]
-		total = min(total+ls.commandGrowth(q.Entry.Row, q.db, q.Args, nil), command.UnknownGrowth)
+		total = min(total+ls.commandGrowth(q.Entry.Descriptor, q.db, q.Args, nil), command.UnknownGrowth)
 	}
 	return total
 }
 
 // commandGrowth is estimateGrowth for one command.
-func (ls *loopShard) commandGrowth(row *command.Command, db int, args [][]byte, p *script.Program) int64 {
-	switch row.Grows {
+func (ls *loopShard) commandGrowth(desc *command.Command, db int, args [][]byte, p *script.Program) int64 {
+	switch desc.Grows {
 	case command.GrowsByArgs:
 		return 0
 	case command.GrowsByScript:
@@ -49,7 +49,7 @@ func (ls *loopShard) commandGrowth(row *command.Command, db int, args [][]byte, 
 		}
 		return command.UnknownGrowth
 	}
-	return ls.reader.Growth(row, db, args)
+	return ls.reader.Growth(desc, db, args)
 }
 
 // hashOf returns the hash of a script, or "" if p is nil.

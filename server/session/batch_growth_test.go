@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/limits/fairness"
 	"github.com/larder-db/larder/server/internal/platform/process"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // While a command that may use much memory waits for the batches in flight, other commands that use memory queue behind it. Otherwise a

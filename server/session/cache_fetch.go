@@ -187,12 +187,12 @@ func (s *session) awaitLock(r *request) step {
 	if st != proceed {
 		return st
 	}
-	if ls.lockedReader().Conflicts(r.entry.Row, r.db, r.args) && !(r.plan.Tries.AwaitedEntry && ls.lockBetweenEntries()) {
+	if ls.lockedReader().Conflicts(r.entry.Descriptor, r.db, r.args) && !(r.plan.Tries.AwaitedEntry && ls.lockBetweenEntries()) {
 		if s.awaitLongEntry(r, ls) == retry {
 			return retry
 		}
 	}
-	w, outcome, st := s.runResident(r, ls, r.entry.Row, command.AskLock(r.args), false)
+	w, outcome, st := s.runResident(r, ls, r.entry.Descriptor, command.AskLock(r.args), false)
 	if st != proceed {
 		return st
 	}
@@ -213,8 +213,8 @@ func (x *keyWait) writeLockHolder(w *resp.Writer) {
 	s := x.session
 	if ls := s.loop.findShardState(x.shard); ls != nil {
 		outcome, err := engine.Cold, error(nil)
-		if !ls.lockedReader().Conflicts(x.entry.Row, x.DB, x.args) {
-			outcome, err = ls.read(new(x.caller.engineCall(x.entry.Row, command.AskLock(x.args))), false, w)
+		if !ls.lockedReader().Conflicts(x.entry.Descriptor, x.DB, x.args) {
+			outcome, err = ls.read(new(x.caller.engineCall(x.entry.Descriptor, command.AskLock(x.args))), false, w)
 		}
 		s.loop.endRead()
 		if err == nil && outcome == engine.Answered {

@@ -75,8 +75,8 @@ func (b *batch) voidNewLeases(i int) {
 	}
 	args := b.argsOf(i)
 	var room [4]int
-	positions, _ := c.Row.Resolve(args).KeyPositions(args, room[:0]) // with invalid arguments the write changes nothing
-	b.voidsLeases = leases.VoidBy(c.Row, c.DB, args, positions) || b.voidsLeases
+	positions, _ := c.Descriptor.Resolve(args).KeyPositions(args, room[:0]) // with invalid arguments the write changes nothing
+	b.voidsLeases = leases.VoidBy(c.Descriptor, c.DB, args, positions) || b.voidsLeases
 }
 
 // noteFetch records call i, a CACHE.FETCH that the batch has answered or captured.

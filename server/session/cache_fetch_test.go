@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // lease acquires the lease on a key with CACHE.FETCH, and returns its token.

@@ -42,8 +42,8 @@ type Refused struct {
 
 // isLimitRefusal reports whether a reply of CACHE.LIMIT or CL.THROTTLE refuses tokens. A CACHE.LIMIT for zero tokens is
 // only a query.
-func isLimitRefusal(row *command.Command, args [][]byte, reply []byte) bool {
-	switch row.Name {
+func isLimitRefusal(desc *command.Command, args [][]byte, reply []byte) bool {
+	switch desc.Name {
 	case "CACHE.LIMIT":
 		return bytes.HasPrefix(reply, []byte("*5\r\n:0\r\n")) && string(args[2]) != "0"
 	case "CL.THROTTLE":

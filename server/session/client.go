@@ -115,8 +115,8 @@ func (c Client) Publish(kind pubsub.Kind, channel, text []byte) (receivers int) 
 }
 
 // Route returns the local shard that serves a command. Otherwise it returns an error to reply with, such as MOVED.
-func (c Client) Route(row *command.Command, args [][]byte) (*node.Shard, error) {
-	ls, _, why := c.s.inspect(row, args)
+func (c Client) Route(desc *command.Command, args [][]byte) (*node.Shard, error) {
+	ls, _, why := c.s.inspect(desc, args)
 	if why != nil {
 		return nil, why
 	}

@@ -6,8 +6,8 @@ import (
 
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // In cluster mode, FUNCTION applies to all shards that the node leads, even if their libraries differ.

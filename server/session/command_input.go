@@ -1,7 +1,7 @@
 package session
 
 import (
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 	"github.com/larder-db/larder/server/node"
 )
 
@@ -124,7 +124,7 @@ func (s *session) prefetchKeys(run []parsedCommand) {
 	for i := range run {
 		c := &run[i]
 		if i == 0 || oneShard && s.loop.expectsQuickAnswer(c.entry) || s.routeQuickRead(c) == ls {
-			ls.reader.Expect(c.entry.Row, s.db, c.args)
+			ls.reader.Expect(c.entry.Descriptor, s.db, c.args)
 		}
 	}
 	ls.reader.Approach()
@@ -133,16 +133,16 @@ func (s *session) prefetchKeys(run []parsedCommand) {
 // routeQuickRead returns the local shard that answers a quick read, and caches the route in c. It returns nil for other
 // commands and for reads that cannot run on this node.
 func (s *session) routeQuickRead(c *parsedCommand) *loopShard {
-	if !s.loop.expectsQuickAnswer(c.entry) || !c.entry.Row.ArityOK(len(c.args)) {
+	if !s.loop.expectsQuickAnswer(c.entry) || !c.entry.Descriptor.ArityOK(len(c.args)) {
 		return nil // it will be rejected, or is not a quick read
 	}
 	r := s.host.Node.Routing.Load() // loaded first, so that a concurrent change invalidates the cached route
 	s.loop.keyIndexes.Invalidate()  // the parser may have reused the memory of an earlier command
-	ls, slot, why := s.inspect(c.entry.Row, c.args)
+	ls, slot, why := s.inspect(c.entry.Descriptor, c.args)
 	if why != nil {
 		return nil
 	}
-	if c.entry.quickRead && slot != noSlot && s.inCluster() && !c.entry.Row.RestrictedInCluster() && (!s.readOnly || ls.shard.Leads()) {
+	if c.entry.quickRead && slot != noSlot && s.inCluster() && !c.entry.Descriptor.RestrictedInCluster() && (!s.readOnly || ls.shard.Leads()) {
 		c.routing, c.home = r, home{ls.shard, slot}
 	}
 	return ls

@@ -4,7 +4,7 @@ import "strings"
 
 // logName returns the top-level name under which a command is logged, regardless of rename-command.
 func (t *Table) logName(e *Entry) []byte {
-	if e.Row.Name == restoreAsking {
+	if e.Descriptor.Name == restoreAsking {
 		return []byte("restore")
 	}
 	name, _, _ := strings.Cut(e.Name, "|")

@@ -44,7 +44,7 @@ func (x *split) shards(late bool) (ids []uint32) {
 	s, databases := x.call.session, x.Calls[0].Covers()
 	switch {
 	case late:
-		for _, sh := range s.host.Node.Routing.Load().View.Document.Shards {
+		for _, sh := range s.host.Node.Routing.Load().View.Metadata.Shards {
 			if sh.Born {
 				ids = append(ids, sh.ID)
 			}

@@ -55,7 +55,7 @@ func (s *session) splitLocally(r *request) step {
 
 // begin determines the slots that a command must cover. It returns an error text if the node or any shard refuses it now, or "".
 func (x *localSplit) begin(c route.Call, readOnly bool) (why string) {
-	x.Split = gather.Split{Calls: []route.Call{c}, Writes: !c.Row.IsRead(), Shards: x.shards}
+	x.Split = gather.Split{Calls: []route.Call{c}, Writes: !c.Descriptor.IsRead(), Shards: x.shards}
 	x.Scan = gather.Scan{ShardOf: x.shardOf, Steps: maxScanSteps}
 	x.flushes, why = x.Writes && c.Scope != route.Shards, x.selectShards(!x.Writes, readOnly)
 	if c.Scope == route.Cursor && why == "" {
@@ -66,7 +66,7 @@ func (x *localSplit) begin(c route.Call, readOnly bool) (why string) {
 	}
 	for _, sh := range x.replicas {
 		if sh.covered && x.Writes && why == "" && sh.Use() {
-			why = WriteRefusal(sh.Shard, c.DB, c.Row, x.importer)
+			why = WriteRefusal(sh.Shard, c.DB, c.Descriptor, x.importer)
 			sh.Unuse()
 		}
 		if sh.covered && x.flushes {
@@ -152,7 +152,7 @@ func (x *localSplit) runRound(round []*gather.Part) error {
 // slots of its scope, because a replica with its data has every key that has existed since the iteration began.
 func (x *localSplit) runPart(sh localReplica, args [][]byte) resp.Reply {
 	if x.Writes {
-		return encoded(x.host.writeOnWorker(sh.Shard, &x.caller, x.Calls[0].Row, args, &x.wrote))
+		return encoded(x.host.writeOnWorker(sh.Shard, &x.caller, x.Calls[0].Descriptor, args, &x.wrote))
 	}
 	resets := sh.Engine.Keys().Anew()
 	past := x.followed != nil || !sh.covered || !sh.WaitProven()
@@ -162,14 +162,14 @@ func (x *localSplit) runPart(sh localReplica, args [][]byte) resp.Reply {
 	if x.followed != nil && !x.resumed && !x.host.awaitCurrent(sh.Shard) {
 		return encoded(noLeaderReply)
 	}
-	w, row := x.host.newWriter(x.resp3), command.Lookup(args[0]).Resolve(args)
+	w, desc := x.host.newWriter(x.resp3), command.Lookup(args[0]).Resolve(args)
 	defer w.Reset()
-	switch _, err := sh.ReadSince(resets, x.engineCall(row, args), engine.ReadOptions{Past: past}, w); {
+	switch _, err := sh.ReadSince(resets, x.engineCall(desc, args), engine.ReadOptions{Past: past}, w); {
 	case err == node.ErrShardGone:
 		x.Outdated = true
 		return encoded(noLeaderReply)
 	case err != nil:
-		return encoded(encodeError(x.host.readFailure(row.Name, fmt.Errorf("shard %d: %w", sh.ID, err))))
+		return encoded(encodeError(x.host.readFailure(desc.Name, fmt.Errorf("shard %d: %w", sh.ID, err))))
 	}
 	x.host.endReply(w)
 	return w.Output().Clone()

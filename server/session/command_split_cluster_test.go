@@ -9,9 +9,9 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // Both shards have a slot's keys from when the target takes ownership until the source gives it up. Each key must be listed exactly once,

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 func TestScanFailsIfItCannotCoverALostShard(t *testing.T) {

@@ -17,9 +17,9 @@ import (
 	"github.com/larder-db/larder/server/session/internal/responses"
 )
 
-// Row is the descriptor and handler of a server command: one that concerns connections, configuration or statistics
+// Descriptor describes and handles a server command: one that concerns connections, configuration or statistics
 // rather than the keyspace.
-type Row struct {
+type Descriptor struct {
 	command.Command
 	// Run executes the command and writes the reply. It runs on the session's loop and must not block; see Client.
 	// args[0] is the command name.
@@ -64,14 +64,14 @@ type Row struct {
 	Subscribed bool
 	// Confirms marks the reply as a subscription confirmation, which CLIENT REPLY does not suppress.
 	Confirms bool
-	Sub      []Row
+	Sub      []Descriptor
 }
 
 // Entry is a command or subcommand in a Table: a data command of the engine, or a server command.
 type Entry struct {
-	Row *command.Command
+	Descriptor *command.Command
 	// nil for a data command
-	Own     *Row
+	Own     *Descriptor
 	subs    []*Entry // subcommands; MEMORY has both data and server subcommands
 	ID      int      // index into the command statistics
 	Name    string   // name in the statistics: "set", "client|list"
@@ -107,8 +107,8 @@ type Table struct {
 
 // WriteCalls returns the number of calls of write commands in statistics that are indexed by Entry.ID.
 func (t *Table) WriteCalls(stats []stats.CommandStat) (calls uint64) {
-	for row, e := range t.byRow {
-		if row.Flags&command.Write != 0 {
+	for desc, e := range t.byRow {
+		if desc.Flags&command.Write != 0 {
 			calls += stats[e.ID].Calls
 		}
 	}
@@ -118,18 +118,18 @@ func (t *Table) WriteCalls(stats []stats.CommandStat) (calls uint64) {
 // NewTable builds a table of the engine's commands, the transaction commands and the server commands in families.
 // renames returns the new name of a renamed command, which is "" if it is disabled. thresholds supplies the limits for
 // OBJECT ENCODING.
-func NewTable(renames func(name string) (string, bool), thresholds func() command.Thresholds, families ...[]Row) *Table {
+func NewTable(renames func(name string) (string, bool), thresholds func() command.Thresholds, families ...[]Descriptor) *Table {
 	t := &Table{byName: map[string]*Entry{}, byOriginalName: map[string]*Entry{}, byRow: map[*command.Command]*Entry{}}
 	add := func(name string, e *Entry) {
 		e.ID, e.Name = len(t.Names), name
 		t.Names = append(t.Names, name)
-		t.byRow[e.Row] = e
-		e.namesDatabases = e.Row.NamesDatabases()
-		e.rewritable = e.namesDatabases || e.Row.Builds || name == "himport|set"
-		e.class = responses.ClassOf(e.Row.Flags)
-		e.takesTicket, e.takesJobs = e.Row.TakesTicket(), e.Row.TakesJobs()
+		t.byRow[e.Descriptor] = e
+		e.namesDatabases = e.Descriptor.NamesDatabases()
+		e.rewritable = e.namesDatabases || e.Descriptor.Builds || name == "himport|set"
+		e.class = responses.ClassOf(e.Descriptor.Flags)
+		e.takesTicket, e.takesJobs = e.Descriptor.TakesTicket(), e.Descriptor.TakesJobs()
 		e.route = describeRoute(e)
-		e.quickRead = e.Own == nil && !e.Container() && e.Row.Flags&(command.Write|command.LongRead|command.RunsScript) == 0
+		e.quickRead = e.Own == nil && !e.Container() && e.Descriptor.Flags&(command.Write|command.LongRead|command.RunsScript) == 0
 	}
 	var entered []*Entry
 	enter := func(name string, e *Entry) {
@@ -141,45 +141,45 @@ func NewTable(renames func(name string) (string, bool), thresholds func() comman
 			t.renames = strings.TrimSpace(t.renames + " " + rights.Renamed(name, to))
 			name, e.renamed = strings.ToLower(to), true
 		}
-		e.renamed = e.renamed || e.Row.Name == restoreAsking
+		e.renamed = e.renamed || e.Descriptor.Name == restoreAsking
 		if name != "" {
 			t.byName[name] = e
 		}
 	}
-	rows := command.Table()
-	encoding := encodingRow(thresholds)
-	for i := range rows {
-		e := &Entry{Row: &rows[i]}
-		if e.Row.Internal() {
-			add(strings.ToLower(e.Row.Name), e)
+	descs := command.Table()
+	encoding := encodingDescriptor(thresholds)
+	for i := range descs {
+		e := &Entry{Descriptor: &descs[i]}
+		if e.Descriptor.Internal() {
+			add(strings.ToLower(e.Descriptor.Name), e)
 			continue
 		}
-		enter(e.Row.Name, e)
-		for j := range e.Row.Sub {
-			sub := &Entry{Row: &e.Row.Sub[j]}
-			if e.Row.Name == "OBJECT" && sub.Row.Name == encoding.Name {
-				sub.Row = encoding
+		enter(e.Descriptor.Name, e)
+		for j := range e.Descriptor.Sub {
+			sub := &Entry{Descriptor: &e.Descriptor.Sub[j]}
+			if e.Descriptor.Name == "OBJECT" && sub.Descriptor.Name == encoding.Name {
+				sub.Descriptor = encoding
 			}
 			e.subs = append(e.subs, sub)
 		}
 	}
-	for _, family := range append([][]Row{transactionRows}, families...) {
+	for _, family := range append([][]Descriptor{transactionDescriptors}, families...) {
 		for i := range family {
 			c := &family[i]
 			e := t.byRow[command.Lookup([]byte(c.Name))]
 			if e == nil {
-				e = &Entry{Row: &c.Command, Own: c}
+				e = &Entry{Descriptor: &c.Command, Own: c}
 				enter(c.Name, e)
 			}
 			for j := range c.Sub {
-				e.subs = append(e.subs, &Entry{Row: &c.Sub[j].Command, Own: &c.Sub[j]})
+				e.subs = append(e.subs, &Entry{Descriptor: &c.Sub[j].Command, Own: &c.Sub[j]})
 			}
 		}
 	}
 	for _, e := range entered {
 		for _, sub := range e.subs {
 			sub.renamed = e.renamed // the log uses the container's original name
-			add(strings.ToLower(e.Row.Name+"|"+sub.Row.Name), sub)
+			add(strings.ToLower(e.Descriptor.Name+"|"+sub.Descriptor.Name), sub)
 		}
 	}
 	himport := t.byOriginalName["himport"]
@@ -187,11 +187,11 @@ func NewTable(renames func(name string) (string, bool), thresholds func() comman
 	return t
 }
 
-// encodingRow returns a descriptor for OBJECT ENCODING that uses the configured thresholds.
-func encodingRow(thresholds func() command.Thresholds) *command.Command {
-	row := *command.Lookup([]byte("OBJECT")).Subcommand([]byte("ENCODING"))
-	row.Do = command.ObjectEncoding(thresholds)
-	return &row
+// encodingDescriptor returns a descriptor for OBJECT ENCODING that uses the configured thresholds.
+func encodingDescriptor(thresholds func() command.Thresholds) *command.Command {
+	desc := *command.Lookup([]byte("OBJECT")).Subcommand([]byte("ENCODING"))
+	desc.Do = command.ObjectEncoding(thresholds)
+	return &desc
 }
 
 // Find returns the command with the given name, ignoring case, or nil.
@@ -218,7 +218,7 @@ func lookUp(names map[string]*Entry, name []byte) *Entry {
 // Sub returns the subcommand of e with the given name, ignoring case, or nil.
 func (t *Table) Sub(e *Entry, name []byte) *Entry {
 	for _, sub := range e.subs {
-		if resp.IsWord(name, sub.Row.Name) {
+		if resp.IsWord(name, sub.Descriptor.Name) {
 			return sub
 		}
 	}
@@ -279,7 +279,7 @@ func (t *Table) Called(args [][]byte) *Entry {
 func (t *Table) loggedArgs(e *Entry, args [][]byte) [][]byte {
 	args = t.withOriginalName(e, args)
 	if e.namesDatabases {
-		return e.Row.Logged(args)
+		return e.Descriptor.Logged(args)
 	}
 	return args
 }
@@ -291,14 +291,14 @@ func (e *Entry) AtLeader() bool { return e.Own == nil || e.Own.AtLeader || e.rou
 // server state, nor what other clients may do.
 func (e *Entry) OnlyTells(args [][]byte) bool {
 	switch {
-	case e.Row.Name == "HELP":
+	case e.Descriptor.Name == "HELP":
 		return true
 	case e.Own == nil:
-		return e.Row.IsRead() && !e.Row.Builds
+		return e.Descriptor.IsRead() && !e.Descriptor.Builds
 	case e.Own.Changes != nil && e.Own.Changes(args):
 		return false
 	}
-	return e.Row.IsRead() || e.Row.Flags&command.Tells != 0
+	return e.Descriptor.IsRead() || e.Descriptor.Flags&command.Tells != 0
 }
 
 // Container reports whether the command has subcommands.

@@ -3,7 +3,7 @@ package session
 import (
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 func TestLoggedCommandNames(t *testing.T) {

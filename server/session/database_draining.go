@@ -20,13 +20,13 @@ import (
 const drainingPeriod = 5 * time.Minute
 
 // mayUseHeadroom reports whether a command that a limit has refused should be judged as one that drains a queue.
-func mayUseHeadroom(sh *node.Shard, c *caller, row *command.Command) bool {
+func mayUseHeadroom(sh *node.Shard, c *caller, desc *command.Command) bool {
 	switch {
-	case row.Flags&command.DenyOOM == 0 || row.Has(command.Drains):
+	case desc.Flags&command.DenyOOM == 0 || desc.Has(command.Drains):
 		return false
 	case c.worker:
 		return true
-	case row.Group == "list" || row.Has(command.CrossesDatabases) || c.importer:
+	case desc.Group == "list" || desc.Has(command.CrossesDatabases) || c.importer:
 		return false
 	}
 	dequeuedAt := sh.Engine.Keys().DequeuedAt(c.db)
@@ -34,8 +34,8 @@ func mayUseHeadroom(sh *node.Shard, c *caller, row *command.Command) bool {
 }
 
 // asDraining returns the descriptor by which the limits judge a command that may use the headroom.
-func asDraining(row *command.Command) *command.Command {
-	draining := *row
+func asDraining(desc *command.Command) *command.Command {
+	draining := *desc
 	draining.Traits |= command.Drains
 	return &draining
 }

@@ -4,7 +4,7 @@
 //
 // # Terms
 //
-//   - A data command is in the engine's table and runs against a shard. A server command (Row) runs on the event loop.
+//   - A data command is in the engine's table and runs against a shard. A server command (Descriptor) runs on the event loop.
 //   - A call is a request that was added to a batch or forwarded to the leader. It is unfinished until its reply has
 //     returned.
 //   - A forwarded client is connected to another node, which sends its commands to this one.

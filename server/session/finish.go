@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/engine/rights"
 	"github.com/larder-db/larder/internal/invariants"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 	"github.com/larder-db/larder/server/internal/observe/stats"
 	"github.com/larder-db/larder/server/internal/observe/waits"
 	"github.com/larder-db/larder/server/node"
@@ -190,7 +190,7 @@ func (s *session) record(c *call, o *outcome, replyBytes int) {
 	}
 	if o.took >= time.Millisecond { // the lowest threshold
 		event := node.EventCommand
-		if e.Row.Flags&command.Fast != 0 {
+		if e.Descriptor.Flags&command.Fast != 0 {
 			event = node.EventFastCommand
 		}
 		s.host.Node.Delayed(event, o.took)

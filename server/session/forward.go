@@ -70,7 +70,7 @@ func (s *session) forward(r *request, rt *node.Routing, u *upstream) step {
 	}
 	r.uncount()
 	c := s.loop.newForwardedCommand(e, r.args)
-	if e.Row.Flags&command.Blocking != 0 {
+	if e.Descriptor.Flags&command.Blocking != 0 {
 		c.wait = newForwardedWait(r, s.loop.transport.Now())
 	}
 	s.sendCall(s.issue(r), c, rt, u)
@@ -117,7 +117,7 @@ func (l *Loop) newForwardedExec(x *execution) *forwardedCall {
 	for i := range x.steps {
 		step := &x.steps[i]
 		c.Write = c.Write || hasSideEffects(step.Entry) // also if the step runs locally
-		moves := step.Entry.Row.Has(command.SelectsDatabase) || step.Entry.Row.Name == "HELLO" && len(step.Args) == 2
+		moves := step.Entry.Descriptor.Has(command.SelectsDatabase) || step.Entry.Descriptor.Name == "HELLO" && len(step.Args) == 2
 		step.forwarded = !step.isData && step.Entry.AtLeader() && !(sharded && step.Entry.Own.Anywhere)
 		if !step.isData && !step.forwarded && !moves {
 			continue
@@ -152,7 +152,7 @@ func (s *session) sendCall(issued *call, c *forwardedCall, rt *node.Routing, u *
 	s.remoteCalls++
 	issued.tally = stats.TallyDeferred
 	s.noteForwarded(s.replies.Issued(), c.Write)
-	if !c.Write && (issued.isExec() || issued.entry.Row.IsRead()) {
+	if !c.Write && (issued.isExec() || issued.entry.Descriptor.IsRead()) {
 		s.loop.metrics.Reads.Forwarded++
 	}
 	c.generation = s.flight.Generation()

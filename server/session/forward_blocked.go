@@ -22,28 +22,28 @@ type forwardedWait struct {
 
 // newForwardedWait returns the state for a request with the flag Blocking, or nil if its arguments make it return at once.
 func newForwardedWait(r *request, now time.Time) *forwardedWait {
-	row, x := r.entry.Row, &forwardedWait{}
+	desc, x := r.entry.Descriptor, &forwardedWait{}
 	if r.announced { // it has been waiting on this node
 		x.Since = now
 	}
-	if row.Builds {
+	if desc.Builds {
 		f, why := command.ParseFetch(r.args)
 		if x.Timeout, x.timeoutAt = time.Duration(f.Wait)*time.Millisecond, f.WaitAt; why != "" || f.Wait == 0 {
 			return nil
 		}
 		return x
 	}
-	wanted, ok := command.WantsEntries(row, r.args)
+	wanted, ok := command.WantsEntries(desc, r.args)
 	if ok {
-		x.RelativeIDs = row.IsRead() && slices.ContainsFunc(r.args[len(r.args)-len(wanted.Keys):], isRelativeID)
-	} else if row.Waits(r.args) {
-		wanted, ok = row.Wants(r.args, reply.Discard)
+		x.RelativeIDs = desc.IsRead() && slices.ContainsFunc(r.args[len(r.args)-len(wanted.Keys):], isRelativeID)
+	} else if desc.Waits(r.args) {
+		wanted, ok = desc.Wants(r.args, reply.Discard)
 		x.inSeconds = !wanted.Gone
 	}
 	if !ok {
 		return nil
 	}
-	x.Timeout, x.timeoutAt, x.Takes = wanted.Timeout, wanted.TimeoutAt, !row.IsRead() && !wanted.Gone
+	x.Timeout, x.timeoutAt, x.Takes = wanted.Timeout, wanted.TimeoutAt, !desc.IsRead() && !wanted.Gone
 	return x
 }
 
@@ -102,10 +102,10 @@ func (u *upstream) unblock(reply []byte) bool {
 // timeoutReply returns the encoded timeout reply of a blocking call.
 func (c *forwardedCall) timeoutReply() []byte {
 	w := &resp.Writer{RESP3: c.resp3}
-	switch row := c.entry.Row; {
-	case row.Builds:
+	switch desc := c.entry.Descriptor; {
+	case desc.Builds:
 		writeBuildTimeout(nil, &buildWait{}, w)
-	case row.Tried:
+	case desc.Tried:
 		writeUnknownLockHolder(w)
 	default:
 		return c.nullReply()

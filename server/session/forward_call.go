@@ -42,9 +42,9 @@ func (c *forwardedCall) describe() *dispatch.Call {
 	case c.Hidden:
 	case c.isExec():
 		c.Leading = 1 + len(c.parts)
-	case c.entry.Row.Flags&command.Blocking != 0:
+	case c.entry.Descriptor.Flags&command.Blocking != 0:
 		c.Blocks = dispatch.ForData
-	case c.entry.Row.Has(command.WaitsForReplicas):
+	case c.entry.Descriptor.Has(command.WaitsForReplicas):
 		c.Blocks = dispatch.ForReplicas
 	}
 	return &c.Call
@@ -153,7 +153,7 @@ func (s *session) finishForwarded(c *forwardedCall, o outcome) {
 	}
 	c.messageID = c.MessageID
 	s.loop.metrics.CountForwarded(c.entry.ID, &c.tally, c.leaderCounts)
-	s.timing.ChargeLeader(c.seq, c.wait != nil || c.entry.Row.Has(command.WaitsForReplicas))
+	s.timing.ChargeLeader(c.seq, c.wait != nil || c.entry.Descriptor.Has(command.WaitsForReplicas))
 	o.forwarded = c
 	s.finish(&c.call, &o)
 }

@@ -14,7 +14,7 @@ import (
 // setCommand makes a command the request of an empty call.
 func (c *forwardedCall) setCommand(e *Entry, args [][]byte) {
 	c.Request = replyio.AppendCommand(c.Request, args...)
-	c.Write, c.Watch, c.Effect = hasSideEffects(e), e.Row.Name == watchName, effectOf(e, args)
+	c.Write, c.Watch, c.Effect = hasSideEffects(e), e.Descriptor.Name == watchName, effectOf(e, args)
 	c.Publishes = c.Effect == dispatch.Message
 }
 
@@ -37,7 +37,7 @@ func (b *transactionBuilder) add(e *Entry, args [][]byte) {
 	c.Request = replyio.AppendCommand(c.Request, args...)
 	c.Effect = effectWith(c.Effect, e, args)
 	c.Write = c.Write || hasSideEffects(e)
-	c.WritesKeys = c.WritesKeys || isData && e.Row.Flags&command.Write != 0
+	c.WritesKeys = c.WritesKeys || isData && e.Descriptor.Flags&command.Write != 0
 	c.Publishes = c.Publishes || e.publishes()
 }
 
@@ -51,7 +51,7 @@ func (b *transactionBuilder) end() {
 
 // hasSideEffects reports whether a command may write, publish or advance a cursor, so that it must not be repeated.
 func hasSideEffects(e *Entry) bool {
-	return e.Row.Flags&(command.Write|command.MayReplicate) != 0 || e.Own != nil && e.Own.NoResend
+	return e.Descriptor.Flags&(command.Write|command.MayReplicate) != 0 || e.Own != nil && e.Own.NoResend
 }
 
 // effectOf returns the effect of a single command.
@@ -61,7 +61,7 @@ func effectOf(e *Entry, args [][]byte) dispatch.Effect {
 		return dispatch.Message
 	case e.Own != nil:
 		return dispatch.Opaque
-	case ledger.IsRepeatable(e.Row, args):
+	case ledger.IsRepeatable(e.Descriptor, args):
 		return dispatch.Read
 	}
 	return dispatch.Logged
@@ -70,7 +70,7 @@ func effectOf(e *Entry, args [][]byte) dispatch.Effect {
 // effectWith returns the effect of a transaction after a command has been added to it.
 func effectWith(x dispatch.Effect, e *Entry, args [][]byte) dispatch.Effect {
 	switch other := effectOf(e, args); {
-	case x == dispatch.Opaque, other == dispatch.Opaque && !e.Row.Has(command.SelectsDatabase):
+	case x == dispatch.Opaque, other == dispatch.Opaque && !e.Descriptor.Has(command.SelectsDatabase):
 		return dispatch.Opaque
 	case x == dispatch.Read && other == dispatch.Read:
 		return dispatch.Read

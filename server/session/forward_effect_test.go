@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/forwarding/dispatch"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // A call that a local shard has refused is encoded again from its logged form.

@@ -107,7 +107,7 @@ func (r *request) takeHeaders(o *origin.Client, multi *transaction, watches bool
 	if r.stream, r.streamSeq = o.Number(); r.stream != nil {
 		r.witnessed = r.isWitnessedRead(multi, watches)
 	}
-	beginsMulti := r.entry != nil && r.entry.Row.Name == "MULTI"
+	beginsMulti := r.entry != nil && r.entry.Descriptor.Name == "MULTI"
 	isLast := r.isExec() || multi == nil && !beginsMulti
 	if r.part = o.TakePart(isLast); r.part != nil {
 		r.tally = stats.TalliedElsewhere
@@ -133,7 +133,7 @@ func (r *request) beginCoverage(o *origin.Client, sh *node.Shard) bool {
 // refusesForwarded reports whether a forwarded command needs the leader, and either this node leads no shard or an earlier command
 // has been refused.
 func (h *Host) refusesForwarded(o *origin.Client, e *Entry) bool {
-	return (e.AtLeader() || e.Row.Name == execName) && (o.IsRefused() || h.forwardsAll() && !h.Forwarding.Leads())
+	return (e.AtLeader() || e.Descriptor.Name == execName) && (o.IsRefused() || h.forwardsAll() && !h.Forwarding.Leads())
 }
 
 // notLeaderReply tells the forwarding node that a command was definitely not run because this node is not the leader.

@@ -26,20 +26,20 @@ func (r *request) isWitnessedRead(multi *transaction, watches bool) bool {
 	case r.entry == nil || r.importer:
 		return false
 	case multi == nil:
-		return r.entry.Row.ArityOK(len(r.args)) && effectOf(r.entry, r.args) == dispatch.Read
+		return r.entry.Descriptor.ArityOK(len(r.args)) && effectOf(r.entry, r.args) == dispatch.Read
 	}
 	return r.isExec() && !watches && !slices.ContainsFunc(multi.Commands, func(q queuedCommand) bool { return effectOf(q.Entry, q.Args) != dispatch.Read })
 }
 
 // protectBatchedRead protects a traced call that joins a batch as a read. A write may follow before it has its reply.
-func (c *call) protectBatchedRead(ls *loopShard, row *command.Command, args [][]byte) {
+func (c *call) protectBatchedRead(ls *loopShard, desc *command.Command, args [][]byte) {
 	switch {
 	case c.witnessed:
 		c.stream.NoteWitnessedRead()
 	case c.importer, c.exec != nil && c.exec.serverSteps != multi.NoServerSteps:
 		c.stream.RequireReceipt()
 	default:
-		args = ls.abbreviateRead(row, args)
+		args = ls.abbreviateRead(desc, args)
 		if entrySize(args) > origin.MaxTaggedReadBytes {
 			c.stream.RequireReceipt()
 			return
@@ -53,7 +53,7 @@ func (c *call) protectBatchedRead(ls *loopShard, row *command.Command, args [][]
 // protectReply protects the reply of a traced call, if the witness could not produce it.
 func (c *call) protectReply(o *outcome, reply resp.Reply) {
 	logged := len(o.wrote) > 0
-	if logged && c.entry.Row.Flags&command.Blocking != 0 {
+	if logged && c.entry.Descriptor.Flags&command.Blocking != 0 {
 		if o.failed() { // the witness keeps no error of a pop
 			logged = false
 		} else if c.delivery != inSequence {
@@ -95,7 +95,7 @@ func (c *call) hasUnrepeatableReply(reply []byte) bool {
 		return false // it is sent again like a PUBLISH
 	case e.Own != nil:
 		return c.isExec() || !e.Own.InMulti && !e.Own.Publishes
-	case e.Row.Flags&command.Blocking != 0: // idle workers get null replies all the time
+	case e.Descriptor.Flags&command.Blocking != 0: // idle workers get null replies all the time
 		return !bytes.Equal(reply, c.nullReply())
 	}
 	return !c.witnessed

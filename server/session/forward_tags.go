@@ -69,14 +69,14 @@ func (w *write) mayPublishIn(ls *loopShard) bool {
 	case w.exec != nil:
 		return slices.ContainsFunc(w.exec.steps, func(q execStep) bool {
 			if q.isData {
-				return q.Entry.Row.Flags&command.RunsScript != 0 && mayUsePubSub(ls.shard, q.Entry.Row, q.Args, q.Program)
+				return q.Entry.Descriptor.Flags&command.RunsScript != 0 && mayUsePubSub(ls.shard, q.Entry.Descriptor, q.Args, q.Program)
 			}
 			return q.Entry.Own.Publishes
 		})
-	case w.row.Flags&command.RunsScript == 0:
+	case w.desc.Flags&command.RunsScript == 0:
 		return false
 	}
-	return mayUsePubSub(ls.shard, w.entry.Row, command.Unlogged(w.args), w.program)
+	return mayUsePubSub(ls.shard, w.entry.Descriptor, command.Unlogged(w.args), w.program)
 }
 
 // messages returns the messages of a transaction's PUBLISH commands. x may be nil.

@@ -26,12 +26,12 @@ type wantedText struct {
 }
 
 // abbreviateRead returns the arguments with which a read goes into a tag.
-func (ls *loopShard) abbreviateRead(row *command.Command, args [][]byte) [][]byte {
-	if row.Flags&command.RunsScript == 0 && row != command.Exec() {
+func (ls *loopShard) abbreviateRead(desc *command.Command, args [][]byte) [][]byte {
+	if desc.Flags&command.RunsScript == 0 && desc != command.Exec() {
 		return args
 	}
 	a := command.Abbreviator{Keys: ls.shard.Engine.Keys(), Now: process.Uptime()}
-	args, keep := a.AbbreviateRead(row, args)
+	args, keep := a.AbbreviateRead(desc, args)
 	for _, c := range keep {
 		isWanted := slices.ContainsFunc(ls.wantedTexts, func(t wantedText) bool { return slices.EqualFunc(t.args, c, bytes.Equal) })
 		if len(ls.wantedTexts) < maxWantedTexts && !isWanted {

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/script"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/platform/process"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // A write adds a text that a read has asked for only while the room for that text is still reserved.

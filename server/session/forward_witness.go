@@ -67,7 +67,7 @@ func (c witnessCluster) Voters(shard uint32) (nodes []string, formerLeader strin
 		return nil, ""
 	}
 	sh := rt.View.Shard(shard)
-	for _, id := range sh.Replicas[:rt.View.Document.VotersIn(sh)] {
+	for _, id := range sh.Replicas[:rt.View.Metadata.VotersIn(sh)] {
 		if string(id) != h.Node.Member.ID.Node {
 			nodes = append(nodes, string(id))
 		}

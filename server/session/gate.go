@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
@@ -26,7 +26,7 @@ func (s *session) admit(r *request, e *Entry, args [][]byte) step {
 	if e == nil || s.origin.AwaitsIntroduction() {
 		return s.runUnlisted(r)
 	}
-	mayWrite := e.Row.Flags&(command.Write|command.MayReplicate) != 0
+	mayWrite := e.Descriptor.Flags&(command.Write|command.MayReplicate) != 0
 	if mayWrite {
 		s.cold.NoteWrite(s.replies.Issued())
 	}
@@ -53,8 +53,8 @@ func (s *session) admit(r *request, e *Entry, args [][]byte) step {
 func (s *session) checkCommand(e *Entry, args [][]byte, mayWrite bool) string {
 	switch {
 	case e.Container() && len(args) > 1:
-		return fmt.Sprintf("ERR unknown subcommand '%s'. Try %s HELP.", resp.Shortened(args[1], resp.ShownBytes), e.Row.Name)
-	case !e.Row.ArityOK(len(args)):
+		return fmt.Sprintf("ERR unknown subcommand '%s'. Try %s HELP.", resp.Shortened(args[1], resp.ShownBytes), e.Descriptor.Name)
+	case !e.Descriptor.ArityOK(len(args)):
 		return "ERR wrong number of arguments for '" + e.Name + "' command"
 	case s.cold.RefusesWrites() && mayWrite:
 		return diskOverloaded
@@ -66,7 +66,7 @@ func (s *session) checkCommand(e *Entry, args [][]byte, mayWrite bool) string {
 
 // checkAccess returns the error for a missing login or permission, the error that a test has injected, or "".
 func (s *session) checkAccess(r *request, e *Entry, args [][]byte) string {
-	if s.identity.MustLogIn() && e.Row.Flags&command.NoAuth == 0 {
+	if s.identity.MustLogIn() && e.Descriptor.Flags&command.NoAuth == 0 {
 		return "NOAUTH Authentication required."
 	}
 	if why := s.checkUsersAreCurrent(e); why != "" {
@@ -86,15 +86,15 @@ func (s *session) checkAccess(r *request, e *Entry, args [][]byte) string {
 
 // admitInMode applies the rules that depend on the connection's state: debugging, subscriptions, leases, fieldsets and forwarding.
 func (s *session) admitInMode(r *request, e *Entry, args [][]byte) step {
-	if s.client.Debugs && (e.Row.HasSource() || e.Row.BySHA()) {
+	if s.client.Debugs && (e.Descriptor.HasSource() || e.Descriptor.BySHA()) {
 		return s.refuseDebugging(r)
 	}
 	why := ""
 	if s.listener.IsListening() {
 		s.listener.Hear()
-		why = s.listener.Denial(e.Name, e.Row.Flags, s.resp3 || e.Own != nil && e.Own.Subscribed)
+		why = s.listener.Denial(e.Name, e.Descriptor.Flags, s.resp3 || e.Own != nil && e.Own.Subscribed)
 	}
-	if e.Row.Builds && r.sent == nil && s.duties.Translates { // the user may have lost the permission for a lease during a wait
+	if e.Descriptor.Builds && r.sent == nil && s.duties.Translates { // the user may have lost the permission for a lease during a wait
 		s.rewrite(r)
 	}
 	if why == "" && r.entry.pairsEntry != nil { // start could not rewrite it
@@ -172,7 +172,7 @@ func (s *session) admitBlocking(r *request) (ls *loopShard, term uint64, st step
 	if ls, st = s.locate(r); st != proceed {
 		return nil, 0, st
 	}
-	if r.entry.Row.Flags&command.Write != 0 {
+	if r.entry.Descriptor.Flags&command.Write != 0 {
 		if st = s.awaitReceipts(r); st != proceed {
 			return nil, 0, st
 		}
@@ -180,7 +180,7 @@ func (s *session) admitBlocking(r *request) (ls *loopShard, term uint64, st step
 	if r.unconfirmed = s.expectsElement(r, ls); !r.unconfirmed {
 		st = s.confirmLeader(r, ls)
 	}
-	if st == proceed && r.entry.Row.Flags&command.Write != 0 {
+	if st == proceed && r.entry.Descriptor.Flags&command.Write != 0 {
 		st = s.obey(r, ls.checkCall(&r.call, r.args))
 	}
 	if st != proceed {
@@ -219,39 +219,39 @@ func (s *session) obey(r *request, v verdict) step {
 // checkWrite applies the rules for all writes of clients to one command: a plain write, a script, a command of a transaction,
 // a blocking command or its pop, a call that is retried, or a write that a worker proposes. args is nil if they are not known.
 // The verdict may have both a refusal and a wait. The caller may hold the shard's lock, so no rule may take it.
-func checkWrite(sh *node.Shard, c *caller, row *command.Command, args [][]byte) (v verdict) {
-	if sh.Node.Pause.Holds(row) {
+func checkWrite(sh *node.Shard, c *caller, desc *command.Command, args [][]byte) (v verdict) {
+	if sh.Node.Pause.Holds(desc) {
 		v.wait = forPause
 	}
-	keys, writes := sh.Engine.Keys(), row.Flags&command.Write != 0
+	keys, writes := sh.Engine.Keys(), desc.Flags&command.Write != 0
 	switch at := keys.Following(); {
 	case at != nil && writes:
 		v.refusal = fmt.Sprintf("%s It is a standby of cluster %.8s.", command.ReadOnlyReplica, at.Cluster)
 	// Other changes would conflict with an importer's commands. FLUSHALL is allowed, and abandons the import.
-	case writes && keys.Importing() && !c.importer && !row.Has(command.AllowedDuringImport):
+	case writes && keys.Importing() && !c.importer && !desc.Has(command.AllowedDuringImport):
 		v.refusal = command.ReadOnlyReplica
 	default:
-		v.refusal = sh.Refuse(row) // memory, disk and feature level
+		v.refusal = sh.Refuse(desc) // memory, disk and feature level
 	}
 	if claimed := keys.Claimed(); v.refusal == "" && !claimed.IsZero() && !c.importer {
-		v.refusal = row.ClaimRefusal(args, c.db, claimed.Has)
+		v.refusal = desc.ClaimRefusal(args, c.db, claimed.Has)
 	}
 	if v.refusal == "" && args != nil && sh.HasDatabaseLimits() {
-		if db, grows := growingDatabase(row, c.db, args); grows && sh.DatabaseRefuses(db, row) {
+		if db, grows := growingDatabase(desc, c.db, args); grows && sh.DatabaseRefuses(db, desc) {
 			v.refusal = command.DatabaseFull(db)
 		}
 	}
-	if v.refusal != "" && mayUseHeadroom(sh, c, row) {
-		return checkWrite(sh, c, asDraining(row), args)
+	if v.refusal != "" && mayUseHeadroom(sh, c, desc) {
+		return checkWrite(sh, c, asDraining(desc), args)
 	}
 	return v
 }
 
 // admitOffLoop is checkWrite for a write that is proposed outside the batches of the loops. In place of a permit, the write
 // counts in offLoopWrites until the caller calls releaseOffLoop, whatever the verdict.
-func (h *Host) admitOffLoop(sh *node.Shard, c *caller, row *command.Command, args [][]byte) verdict {
+func (h *Host) admitOffLoop(sh *node.Shard, c *caller, desc *command.Command, args [][]byte) verdict {
 	h.offLoopWrites.Add(1) // before the check, so that CLIENT PAUSE cannot miss it
-	v := checkWrite(sh, c, row, args)
+	v := checkWrite(sh, c, desc, args)
 	if v.wait != nil {
 		h.trace(v.wait.name)
 	}
@@ -261,28 +261,28 @@ func (h *Host) admitOffLoop(sh *node.Shard, c *caller, row *command.Command, arg
 func (h *Host) releaseOffLoop() { h.offLoopWrites.Add(-1) }
 
 // WriteRefusal returns the error text if sh cannot accept a write to db now, or "". It is checkWrite for server commands.
-func WriteRefusal(sh *node.Shard, db int, row *command.Command, importer bool) string {
-	return checkWrite(sh, new(callerIn(db, importer)), row, nil).refusal
+func WriteRefusal(sh *node.Shard, db int, desc *command.Command, importer bool) string {
+	return checkWrite(sh, new(callerIn(db, importer)), desc, nil).refusal
 }
 
 // checkCall calls checkWrite for a command, or for each write of a transaction.
 func (ls *loopShard) checkCall(c *call, args [][]byte) verdict {
 	if c.exec == nil {
-		return ls.checkCommand(&c.caller, c.entry.Row, args)
+		return ls.checkCommand(&c.caller, c.entry.Descriptor, args)
 	}
 	for i := range c.exec.steps {
 		q := &c.exec.steps[i]
-		if !q.isData || q.Entry.Row.Flags&command.Write == 0 {
+		if !q.isData || q.Entry.Descriptor.Flags&command.Write == 0 {
 			continue
 		}
-		stepCaller, row := c.caller, q.Entry.Row
+		stepCaller, desc := c.caller, q.Entry.Descriptor
 		stepCaller.db = q.db
-		if row.Flags&command.TouchesAll != 0 { // the last of a full disk's reserve is for tiny entries
-			row = new(*row)
-			row.Flags &^= command.TouchesAll
+		if desc.Flags&command.TouchesAll != 0 { // the last of a full disk's reserve is for tiny entries
+			desc = new(*desc)
+			desc.Flags &^= command.TouchesAll
 		}
-		v := ls.checkCommand(&stepCaller, row, q.Args)
-		if v.refusal != "" || v.wait != nil && !(v.wait == forPause && c.session.isReadOnlyScript(q.Entry.Row, q.Args)) {
+		v := ls.checkCommand(&stepCaller, desc, q.Args)
+		if v.refusal != "" || v.wait != nil && !(v.wait == forPause && c.session.isReadOnlyScript(q.Entry.Descriptor, q.Args)) {
 			return v
 		}
 	}
@@ -290,10 +290,10 @@ func (ls *loopShard) checkCall(c *call, args [][]byte) verdict {
 }
 
 // checkCommand is checkWrite, but lets the holder of a lock renew it at a limit.
-func (ls *loopShard) checkCommand(c *caller, row *command.Command, args [][]byte) verdict {
-	v := checkWrite(ls.shard, c, row, args)
-	if v.refusal != "" && row.TakesLock() {
-		return checkWrite(ls.shard, c, ls.asRenewal(c, row, args), args)
+func (ls *loopShard) checkCommand(c *caller, desc *command.Command, args [][]byte) verdict {
+	v := checkWrite(ls.shard, c, desc, args)
+	if v.refusal != "" && desc.TakesLock() {
+		return checkWrite(ls.shard, c, ls.asRenewal(c, desc, args), args)
 	}
 	return v
 }

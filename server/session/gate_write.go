@@ -31,7 +31,7 @@ import (
 // write is a call in the form in which it is logged.
 type write struct {
 	*call
-	row     *command.Command
+	desc    *command.Command
 	args    [][]byte
 	program *script.Program // the script that it runs, or nil
 	size    int             // an upper bound on its size in the entry; set by admitWrite
@@ -62,9 +62,9 @@ func (s *session) admitWrite(r *request, ls *loopShard, w *write) (p permit, b *
 		return p, nil, st
 	}
 	// A logged write that meets damage halts the replica, and fails the writes of other clients with it.
-	if sh := ls.shard; sh.Group.IsDamaged() && !r.write.checkedStore && sh.Engine.NeedsStore(w.row, r.db, w.args) {
-		row, db, args := w.row, r.db, resp.CloneArgs(w.args)
-		check := func() error { return sh.Engine.CheckReadable(row, db, args) }
+	if sh := ls.shard; sh.Group.IsDamaged() && !r.write.checkedStore && sh.Engine.NeedsStore(w.desc, r.db, w.args) {
+		desc, db, args := w.desc, r.db, resp.CloneArgs(w.args)
+		check := func() error { return sh.Engine.CheckReadable(desc, db, args) }
 		return p, nil, s.loadAndRetry(r, sh, check, func() { r.write.checkedStore = true })
 	}
 	var held time.Duration
@@ -113,7 +113,7 @@ func (s *session) awaitPreload(r *request, ls *loopShard, w *write) step {
 	case !s.cold.ChecksWrite(len(w.args), s.replies.Issued(), s.flow.IsHeavy(now)) || e.Behind():
 		return proceed
 	}
-	found := ls.collectCold(w.row, r.db, w.args)
+	found := ls.collectCold(w.desc, r.db, w.args)
 	s.loop.endRead()
 	if !s.cold.Preloads(found, func() bool { return s.multi == nil && isLongPipeline(s.peekCommands()) }) {
 		ls.cold.Drop(0)

@@ -14,9 +14,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/transport"
 )
 

@@ -73,21 +73,21 @@ type Host struct {
 	LostReplies  atomic.Int64  // replies replaced by an error because the spool was full
 	ReadPatience time.Duration // how long a throttled client may read nothing; set before clients connect
 
-	audit          *accounts.Audit // accounts.Registry.Audit, which each request checks
-	traffic        traffic.Recorder
-	scanScopes     stalemap.ScanScopes
-	slotHistory    stalemap.History
-	fieldsetMemory tables.Meter
-	lastLed        atomic.Int64  // see process.Uptime; 0 if the node has never led a shard
-	retryTimeout   time.Duration // how long commands wait for a slot or a leader before they fail
-	relay          *pubsub.Relay // receives messages from other nodes; may be nil
-	loops          []*Loop
-	monitors       push.MonitorHub
-	observed       observedStats
-	events         push.Events
-	syncAlways     atomic.Bool // appendfsync always
-	expireRow      *command.Command
-	expireEntry    *Entry
+	audit            *accounts.Audit // accounts.Registry.Audit, which each request checks
+	traffic          traffic.Recorder
+	scanScopes       stalemap.ScanScopes
+	slotHistory      stalemap.History
+	fieldsetMemory   tables.Meter
+	lastLed          atomic.Int64  // see process.Uptime; 0 if the node has never led a shard
+	retryTimeout     time.Duration // how long commands wait for a slot or a leader before they fail
+	relay            *pubsub.Relay // receives messages from other nodes; may be nil
+	loops            []*Loop
+	monitors         push.MonitorHub
+	observed         observedStats
+	events           push.Events
+	syncAlways       atomic.Bool // appendfsync always
+	expireDescriptor *command.Command
+	expireEntry      *Entry
 
 	settledCalls     settledCalls
 	pausedNodes      atomic.Bool  // this node has sent CLIENT PAUSE to all nodes, and no CLIENT UNPAUSE since
@@ -105,8 +105,8 @@ func NewHost(c *config.Config, log *slog.Logger, table *Table) *Host {
 	h.Accounts = newAccounts(c, table, func() {
 		log.Warn("the default user no longer has a password: every client that can connect gets its permissions")
 	})
-	h.expireRow = command.Lookup([]byte(node.ExpireCommand))
-	h.expireEntry = table.byRow[h.expireRow]
+	h.expireDescriptor = command.Lookup([]byte(node.ExpireCommand))
+	h.expireEntry = table.byRow[h.expireDescriptor]
 	h.SetSync(c.Load().AppendFsync)
 	h.ConfigureHotKeys(c.Load())
 	return h

@@ -55,7 +55,7 @@ type Loop struct {
 
 // loopBatches is a loop's per-shard and batching state.
 type loopBatches struct {
-	shards         []*loopShard     // indexed by Shard.Place; entries are created on demand
+	shards         []*loopShard     // indexed by Shard.LoopIndex; entries are created on demand
 	reading        *loopShard       // the shard whose read lock the loop holds, or nil
 	permits        int              // writes that have passed the gate and have not completed
 	awaitsRoom     atomic.Bool      // see expectRoom; any goroutine may use it
@@ -139,8 +139,8 @@ func (l *Loop) shardState(sh *node.Shard) *loopShard {
 
 // findShardState returns the loop's state for a shard, or nil if there is none.
 func (l *Loop) findShardState(sh *node.Shard) *loopShard {
-	if sh.Place < len(l.shards) {
-		if ls := l.shards[sh.Place]; ls != nil && ls.shard == sh {
+	if sh.LoopIndex < len(l.shards) {
+		if ls := l.shards[sh.LoopIndex]; ls != nil && ls.shard == sh {
 			return ls
 		}
 	}
@@ -148,12 +148,12 @@ func (l *Loop) findShardState(sh *node.Shard) *loopShard {
 }
 
 func (l *Loop) createShardState(sh *node.Shard) *loopShard {
-	for len(l.shards) <= sh.Place {
+	for len(l.shards) <= sh.LoopIndex {
 		l.shards = append(l.shards, nil)
 	}
 	ls := &loopShard{loop: l, shard: sh, reader: sh.Engine.NewReader(), gate: sh.Gate()}
 	ls.cold = coldkeys.NewSet(sh.Engine.Keys(), l.resumeAfterFetch)
-	l.shards[sh.Place] = ls
+	l.shards[sh.LoopIndex] = ls
 	return ls
 }
 
@@ -161,7 +161,7 @@ func (l *Loop) createShardState(sh *node.Shard) *loopShard {
 // completes the others.
 func (l *Loop) dropShard(sh *node.Shard) {
 	if ls := l.findShardState(sh); ls != nil {
-		l.shards[sh.Place] = nil
+		l.shards[sh.LoopIndex] = nil
 		ls.shutDown()
 	}
 }

@@ -79,7 +79,7 @@ func monitorSource(c *transport.Conn, addr string) string {
 // monitorArgs formats a command's arguments for MONITOR, with secrets redacted. It returns nil for commands that
 // MONITOR hides, such as administrative ones.
 func monitorArgs(e *Entry, args [][]byte) []byte {
-	if push.HiddenFromMonitor(e.Row.Flags) {
+	if push.HiddenFromMonitor(e.Descriptor.Flags) {
 		return nil
 	}
 	return push.Quote(redact(e, args))

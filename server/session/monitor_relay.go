@@ -36,7 +36,7 @@ func (list remoteMonitors) poll(s *session) {
 	if !wanted {
 		return
 	}
-	for _, n := range rt.View.Document.Nodes {
+	for _, n := range rt.View.Metadata.Nodes {
 		if list[n.ID] == nil && n.State != cluster.NodeGone && string(n.ID) != s.host.Forwarding.self {
 			x := &remoteMonitor{session: s, dialedAt: now}
 			list[n.ID], x.link = x, s.loop.uplinks.Open(string(n.ID), x)

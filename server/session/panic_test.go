@@ -13,11 +13,11 @@ import (
 
 // breakCommand makes a command panic in the middle of its reply, unless it runs as a logged write. The test must not be parallel.
 func breakCommand(t *testing.T, name string) {
-	row := command.Lookup([]byte(name))
-	handler := row.Do
-	t.Cleanup(func() { row.Do = handler })
-	row.Do = func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
-		if row.Flags&command.Write == 0 || tx.Mode() != keyspace.Writing {
+	desc := command.Lookup([]byte(name))
+	handler := desc.Do
+	t.Cleanup(func() { desc.Do = handler })
+	desc.Do = func(tx *keyspace.Tx, args [][]byte, w reply.Writer) {
+		if desc.Flags&command.Write == 0 || tx.Mode() != keyspace.Writing {
 			w.Array(2)
 			panic("a bug")
 		}

@@ -102,7 +102,7 @@ func (q *execStep) publishesHere() bool { return q.Entry.publishes() && !q.forwa
 // delaysMessages reports whether the step is a server command whose effect the transaction's later messages must follow: it changes
 // subscriptions or data.
 func (q *execStep) delaysMessages() bool {
-	return !q.isData && (q.Entry.Own.Confirms || q.Entry.Row.Flags&command.Write != 0)
+	return !q.isData && (q.Entry.Own.Confirms || q.Entry.Descriptor.Flags&command.Write != 0)
 }
 
 // publishMessages publishes the messages of the transaction's scripts, and then those of its PUBLISH commands that no step delays.
@@ -172,12 +172,12 @@ func (s *session) messagesMayOvertake(r *request, sh *node.Shard) bool {
 		return false
 	}
 	v := s.host.Node.Routing.Load().View
-	start := s.streak.Start(sh.ID, r.slot, s.replies.Issued(), v != nil && len(v.Document.Migrations) > 0)
+	start := s.streak.Start(sh.ID, r.slot, s.replies.Issued(), v != nil && len(v.Metadata.Migrations) > 0)
 	switch {
 	case s.outbox.FirstUnexecuted(&s.replies.Order) >= start:
 		return false
 	case !r.isExec():
-		return s.mayPublish(sh, r.entry.Row, r.args)
+		return s.mayPublish(sh, r.entry.Descriptor, r.args)
 	}
-	return s.multi.Publishes || slices.ContainsFunc(s.multi.Commands, func(q queuedCommand) bool { return s.mayPublish(sh, q.Entry.Row, q.Args) })
+	return s.multi.Publishes || slices.ContainsFunc(s.multi.Commands, func(q queuedCommand) bool { return s.mayPublish(sh, q.Entry.Descriptor, q.Args) })
 }

@@ -58,7 +58,7 @@ func (s *session) describeRead(r *request, ls *loopShard, form readplan.Form) {
 	}
 	switch form {
 	case readplan.Command:
-		p.Traits |= traitIf(readplan.Long, r.entry.Row.Flags&command.LongRead != 0)
+		p.Traits |= traitIf(readplan.Long, r.entry.Descriptor.Flags&command.LongRead != 0)
 	case readplan.Script, readplan.TriedScript:
 		p.Traits |= traitIf(readplan.Long, r.yielded) | traitIf(readplan.AllWarm, sh.Engine.Keys().AllWarm())
 	case readplan.Transaction:
@@ -118,21 +118,21 @@ func (s *session) takeAction(r *request, ls *loopShard, action readplan.Action) 
 
 // engineForm returns a read in the form in which the engine runs it.
 func (s *session) engineForm(r *request, ls *loopShard) (*command.Command, [][]byte) {
-	switch row := r.entry.Row; {
+	switch desc := r.entry.Descriptor; {
 	case r.plan.Form == readplan.Command, r.plan.Form == readplan.CacheFetch:
-		return row, r.args
+		return desc, r.args
 	case s.multi != nil:
 		if r.exec == nil {
 			r.exec = s.newExecution(r, nil) // finishRead checks the watched keys
 		}
 		return command.Exec(), r.exec.logged.Args()
 	case r.plan.Form == readplan.TriedWrite:
-		return row, s.host.Table.loggedArgs(r.entry, r.args)
+		return desc, s.host.Table.loggedArgs(r.entry, r.args)
 	default:
-		if r.plan.Form == readplan.Script && !row.IsRead() {
-			row = command.ReadingScript(row)
+		if r.plan.Form == readplan.Script && !desc.IsRead() {
+			desc = command.ReadingScript(desc)
 		}
-		return s.loggedScript(ls, r.db, row, s.host.Table.loggedArgs(r.entry, r.args), r.program, 0)
+		return s.loggedScript(ls, r.db, desc, s.host.Table.loggedArgs(r.entry, r.args), r.program, 0)
 	}
 }
 

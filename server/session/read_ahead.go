@@ -54,12 +54,12 @@ func (s *session) precedesLoggedWrite(r *request, ls *loopShard) bool {
 	for e, args := range s.peekCommands() {
 		left--
 		switch {
-		case left < 0, !isDataCommand(e, args), e.Row.MayBlock(args):
+		case left < 0, !isDataCommand(e, args), e.Descriptor.MayBlock(args):
 			return false
-		case !isOneShard && !sharesSlot(r, e.Row, args):
+		case !isOneShard && !sharesSlot(r, e.Descriptor, args):
 			return false
-		case e.Row.Flags&command.Write == 0:
-		case e.Row.Flags&command.RunsScript != 0 && !r.user.Rights.Unlimited: // the gate has not admitted it yet
+		case e.Descriptor.Flags&command.Write == 0:
+		case e.Descriptor.Flags&command.RunsScript != 0 && !r.user.Rights.Unlimited: // the gate has not admitted it yet
 			return false
 		case s.guessCommand(ls, e, args, nil, false) == needsLog:
 			return true
@@ -84,19 +84,19 @@ func (s *session) lookAhead() {
 	if left == 0 || s.multi != nil {
 		return
 	}
-	ignored, bytes := command.LongRead|command.Write&^s.req.entry.Row.Flags, 0 // only a write waits for the keys of writes
+	ignored, bytes := command.LongRead|command.Write&^s.req.entry.Descriptor.Flags, 0 // only a write waits for the keys of writes
 	for e, args := range s.peekCommands() {
 		if left <= 0 || bytes >= maxLookAheadBytes || !isDataCommand(e, args) || !isCold && !e.quickRead {
 			return
 		}
 		left, bytes = left-1, bytes+entrySize(args)
 		s.loop.keyIndexes.Invalidate()
-		switch ls, _, why := s.inspect(e.Row, args); {
+		switch ls, _, why := s.inspect(e.Descriptor, args); {
 		case why != nil:
 		case !isCold:
 			ls.wantsProof = ls.wantsProof || ls.lacksProof(s.arrivedAt)
-		case e.Row.Flags&ignored == 0 && !ls.shard.Engine.Behind():
-			keys := ls.collectCold(e.Row, s.db, args)
+		case e.Descriptor.Flags&ignored == 0 && !ls.shard.Engine.Behind():
+			keys := ls.collectCold(e.Descriptor, s.db, args)
 			if keys > ls.shard.Engine.Keys().FetchWindow() { // too many: fetch them when the command runs
 				ls.cold.Drop(0)
 			}
@@ -108,19 +108,19 @@ func (s *session) lookAhead() {
 // isDataCommand reports whether a later command is a valid data command. Any other may change the database, or the parsing of
 // further input.
 func isDataCommand(e *Entry, args [][]byte) bool {
-	return e != nil && e.Own == nil && !e.Container() && e.Row.ArityOK(len(args))
+	return e != nil && e.Own == nil && !e.Container() && e.Descriptor.ArityOK(len(args))
 }
 
 // sharesSlot reports whether the first keys of a request and of a later command are in one slot.
-func sharesSlot(r *request, row *command.Command, args [][]byte) bool {
-	slot := firstSlot(row, args)
-	return slot != noSlot && slot == firstSlot(r.entry.Row, r.args)
+func sharesSlot(r *request, desc *command.Command, args [][]byte) bool {
+	slot := firstSlot(desc, args)
+	return slot != noSlot && slot == firstSlot(r.entry.Descriptor, r.args)
 }
 
 // firstSlot returns the slot of a command's first key, or noSlot.
-func firstSlot(row *command.Command, args [][]byte) int {
+func firstSlot(desc *command.Command, args [][]byte) int {
 	var room [4]int
-	if positions, _ := row.KeyPositions(args, room[:0]); len(positions) > 0 {
+	if positions, _ := desc.KeyPositions(args, room[:0]); len(positions) > 0 {
 		return int(keyspace.Slot(args[positions[0]]))
 	}
 	return noSlot

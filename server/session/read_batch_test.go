@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // pipelineTest runs pipelines on a server whose batches it can hold back.
@@ -235,7 +235,7 @@ func TestExpiryInABatchVoidsNoLease(t *testing.T) {
 	x.onLoop(func() { // as another client's read of the expired key would
 		l := x.host.loops[0]
 		b := l.shardState(sh).open
-		b.addExpiry(&caller{}, expireArgs(x.host.Table.Find([]byte("GET")).Row, servertest.Args("GET", "k")))
+		b.addExpiry(&caller{}, expireArgs(x.host.Table.Find([]byte("GET")).Descriptor, servertest.Args("GET", "k")))
 	})
 	releaseBatches(sh)
 	x.onLoop(func() {})

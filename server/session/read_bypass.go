@@ -1,6 +1,6 @@
 package session
 
-import "github.com/larder-db/larder/internal/reads"
+import "github.com/larder-db/larder/raftfsm/reads"
 
 // While a replica is stalled, as by a long command, its proofs are partial: they permit only the reads whose keys no unapplied entry
 // may change (rules B1 to B4 of package reads). Such a verdict holds for one read, and only while the loop keeps the shard's lock.
@@ -8,7 +8,7 @@ import "github.com/larder-db/larder/internal/reads"
 
 // mayBypass reports whether a request is of a kind that may bypass the released entries on a leader.
 func (r *request) mayBypass() bool {
-	return r.entry.Own == nil && !r.needsWorker && r.entry.Row.RunsOnFollower(r.args)
+	return r.entry.Own == nil && !r.needsWorker && r.entry.Descriptor.RunsOnFollower(r.args)
 }
 
 // bypassesReleased reports whether a confirmed leader may answer a request without waiting for its released entries.
@@ -18,7 +18,7 @@ func (s *session) bypassesReleased(r *request, ls *loopShard) bool {
 	}
 	s.loop.beginRead(ls)
 	keys := reads.Keys{Cells: s.loop.keyCells[:0]}
-	ls.addReadKeys(&keys, r.entry.Row, s.db, r.args)
+	ls.addReadKeys(&keys, r.entry.Descriptor, s.db, r.args)
 	return ls.shard.Group.MayBypassReleased(keys)
 }
 

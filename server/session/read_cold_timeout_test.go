@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/platform/workers"
-	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/transport"
 )
 

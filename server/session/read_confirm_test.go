@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // A leadership confirmation that arrives after the shard has closed must not serve reads from the shard's old state.

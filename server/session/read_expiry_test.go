@@ -3,7 +3,7 @@ package session
 import (
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // The replies to the internal commands that delete expired keys before a read are discarded.

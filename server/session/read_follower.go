@@ -3,7 +3,7 @@ package session
 import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/multi"
@@ -103,15 +103,15 @@ func (s *session) commandKinds(r *request) (kinds readplan.Commands) {
 
 func (s *session) commandKind(e *Entry, args [][]byte) readplan.Commands {
 	var needsLeader bool
-	switch row := e.Row; {
+	switch desc := e.Descriptor; {
 	case e.Own != nil:
 		needsLeader = true
-	case row.Flags&command.RunsScript != 0:
-		return s.scriptKind(row, args)
-	case row.Flags&command.Write != 0:
-		needsLeader = row.MayBlock(args)
+	case desc.Flags&command.RunsScript != 0:
+		return s.scriptKind(desc, args)
+	case desc.Flags&command.Write != 0:
+		needsLeader = desc.MayBlock(args)
 	default:
-		needsLeader = !row.RunsOnFollower(args)
+		needsLeader = !desc.RunsOnFollower(args)
 	}
 	if needsLeader {
 		return readplan.NeedsLeader
@@ -120,15 +120,15 @@ func (s *session) commandKind(e *Entry, args [][]byte) readplan.Commands {
 }
 
 // scriptKind classifies a script. It records the use of one that the leader has, and will not see this time.
-func (s *session) scriptKind(row *command.Command, args [][]byte) readplan.Commands {
-	if row.ByFunction() || s.inCluster() {
+func (s *session) scriptKind(desc *command.Command, args [][]byte) readplan.Commands {
+	if desc.ByFunction() || s.inCluster() {
 		return 0
 	}
-	scripts, p := &s.host.Scripts, s.program(row, args)
+	scripts, p := &s.host.Scripts, s.program(desc, args)
 	if p == nil || scripts.Peek(p.Hash).Era <= scripts.Era() {
 		return readplan.NewScript
 	}
-	if row.HasSource() {
+	if desc.HasSource() {
 		scripts.NoteLocalRun(p.Hash)
 	}
 	return 0
@@ -158,21 +158,21 @@ func (s *session) admitOnFollower(r *request, ls *loopShard) step {
 	keys.Write = r.guess == changesNothing
 	if r.isExec() {
 		for _, q := range s.multi.Commands {
-			ls.addReadKeys(&keys, q.Entry.Row, s.db, q.Args)
+			ls.addReadKeys(&keys, q.Entry.Descriptor, s.db, q.Args)
 		}
 	} else {
-		ls.addReadKeys(&keys, r.entry.Row, s.db, r.args)
+		ls.addReadKeys(&keys, r.entry.Descriptor, s.db, r.args)
 	}
 	return s.obeyVerdict(r, ls, ls.shard.Group.AdmitRead(&s.arrivedAt, &ls.evidence, &keys))
 }
 
 // addReadKeys adds the keys on which the reply to a command depends.
-func (ls *loopShard) addReadKeys(keys *reads.Keys, row *command.Command, db int, args [][]byte) {
+func (ls *loopShard) addReadKeys(keys *reads.Keys, desc *command.Command, db int, args [][]byte) {
 	if keys.All {
 		return
 	}
-	positions, valid := ls.loop.keyIndexes.Lookup(row, args)
-	if keys.All = !valid || row.Flags&command.RunsScript != 0; keys.All {
+	positions, valid := ls.loop.keyIndexes.Lookup(desc, args)
+	if keys.All = !valid || desc.Flags&command.RunsScript != 0; keys.All {
 		return
 	}
 	e := ls.shard.Engine

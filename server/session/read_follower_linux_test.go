@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/internal/test/servertest"
+	"github.com/larder-db/larder/raftfsm/reads"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/servertest"
 	"github.com/larder-db/larder/server/session/internal/readplan"
 )
 

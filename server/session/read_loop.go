@@ -8,14 +8,14 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/reply"
 	"github.com/larder-db/larder/internal/panics"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 	"github.com/larder-db/larder/server/resp"
 	"github.com/larder-db/larder/server/session/internal/readplan"
 )
 
 // readResident carries out readplan.Loop.
 func (s *session) readResident(r *request, ls *loopShard) step {
-	p, row, args := &r.plan, r.entry.Row, r.args
+	p, desc, args := &r.plan, r.entry.Descriptor, r.args
 	tries := false
 	if p.Form.IsTried() {
 		if s.multi != nil {
@@ -32,18 +32,18 @@ func (s *session) readResident(r *request, ls *loopShard) step {
 		return st
 	}
 	if p.Form != readplan.Command {
-		row, args = s.engineForm(r, ls)
+		desc, args = s.engineForm(r, ls)
 	}
 	switch {
-	case ls.lockedReader().Conflicts(row, r.db, args):
+	case ls.lockedReader().Conflicts(desc, r.db, args):
 		p.Last = readplan.Conflict
 		return proceed
-	case tries && ls.shard.Leases.MayBeVoidedBy(row, args):
+	case tries && ls.shard.Leases.MayBeVoidedBy(desc, args):
 		p.Last = readplan.Changes
 		return proceed
 	}
 	// On a follower, a script may not draw random numbers, because the leader would draw other ones.
-	w, outcome, st := s.runResident(r, ls, row, args, tries || r.onFollower && command.RunsScripts(row, args))
+	w, outcome, st := s.runResident(r, ls, desc, args, tries || r.onFollower && command.RunsScripts(desc, args))
 	switch {
 	case st != proceed:
 		return st
@@ -61,7 +61,7 @@ func (s *session) readResident(r *request, ls *loopShard) step {
 			return proceed
 		}
 		r.verdict = reads.Refused // it does not count as a read
-		if isLimitRefusal(row, r.args, w.Buf) {
+		if isLimitRefusal(desc, r.args, w.Buf) {
 			s.loop.refusals.record(r.db, r.args[1], s.loop.now())
 		}
 	case p.Form == readplan.Command:
@@ -72,10 +72,10 @@ func (s *session) readResident(r *request, ls *loopShard) step {
 
 // runResident runs a read under the shard's lock. If tries is set, write commands run up to their first change. If it returns
 // proceed, the outcome is not NotOwned, and w has the reply if the outcome is Answered.
-func (s *session) runResident(r *request, ls *loopShard, row *command.Command, args [][]byte, tries bool) (w *resp.Writer, outcome engine.Outcome, st step) {
+func (s *session) runResident(r *request, ls *loopShard, desc *command.Command, args [][]byte, tries bool) (w *resp.Writer, outcome engine.Outcome, st step) {
 	s.host.trace("loop")
 	var c engine.Call
-	r.setEngineCall(&c, row, args)
+	r.setEngineCall(&c, desc, args)
 	s.loop.scriptCalls.reads, s.loop.scriptCalls.probe = s.tracking.ScriptReads(), r.probe
 	w = s.writer()
 	var err error
@@ -106,9 +106,9 @@ func (ls *loopShard) read(c *engine.Call, past bool, w reply.Writer) (engine.Out
 	ls.reader.SetImporter(c.Importer)
 	ls.reader.SetSeed(c.Seed)
 	if past {
-		return ls.reader.DoPast(c.Row, c.DB, c.Args, w)
+		return ls.reader.DoPast(c.Descriptor, c.DB, c.Args, w)
 	}
-	return ls.reader.Do(c.Row, c.DB, c.Args, w)
+	return ls.reader.Do(c.Descriptor, c.DB, c.Args, w)
 }
 
 // try is read for a write that may change nothing.
@@ -117,17 +117,17 @@ func (ls *loopShard) try(c *engine.Call, w reply.Writer) (engine.Outcome, error)
 	ls.reader.SetNoTouch(c.NoTouch)
 	ls.reader.SetImporter(c.Importer)
 	ls.reader.SetSeed(c.Seed)
-	return ls.reader.Try(c.Row, c.DB, c.Args, w)
+	return ls.reader.Try(c.Descriptor, c.DB, c.Args, w)
 }
 
 // readAtOnce runs a read that cannot wait, and reports whether w has its reply. p has the read's role and order.
 func (ls *loopShard) readAtOnce(p readplan.Read, c *engine.Call, w reply.Writer) (answered bool) {
-	if c.Row.Builds {
+	if c.Descriptor.Builds {
 		p.Form = readplan.CacheFetch
 	}
-	p.Traits = traitIf(readplan.Long, c.View == engine.ViewAlways || c.Row.Flags&command.LongRead != 0)
+	p.Traits = traitIf(readplan.Long, c.View == engine.ViewAlways || c.Descriptor.Flags&command.LongRead != 0)
 	for readplan.Next(&p) == readplan.Loop {
-		if ls.lockedReader().Conflicts(c.Row, c.DB, c.Args) || c.Row.Builds && ls.shard.Engine.Keys().InLongEntry() { // see takeOffer
+		if ls.lockedReader().Conflicts(c.Descriptor, c.DB, c.Args) || c.Descriptor.Builds && ls.shard.Engine.Keys().InLongEntry() { // see takeOffer
 			p.Last = readplan.Conflict
 			continue
 		}

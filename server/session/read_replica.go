@@ -5,7 +5,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/internal/backoff"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 	"github.com/larder-db/larder/server/node"
 	"github.com/larder-db/larder/server/session/internal/multi"
 )
@@ -23,7 +23,7 @@ func (s *session) replicaMayAnswer(r *request, sh *node.Shard) bool {
 		return e.Own.Channels != nil && s.inCluster() && s.readOnly // nodes relay the messages
 	case !s.mayReadStale(sh) || sh.Engine.AppliedIndex() == 0:
 	case !r.isExec():
-		return e.Row.IsRead() || s.isReadOnlyScript(e.Row, r.args)
+		return e.Descriptor.IsRead() || s.isReadOnlyScript(e.Descriptor, r.args)
 	case s.watches.local != nil || s.multi.Flags&command.Write != 0:
 	case s.inCluster() || s.multi.ServerSteps == multi.NoServerSteps && s.readsLocally(sh):
 		return true

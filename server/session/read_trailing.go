@@ -32,13 +32,13 @@ func (h streamHost) ReadLocally(calls []*dispatch.Call) (replies [][]byte) {
 	defer w.Reset()
 	for _, call := range calls {
 		c := callOf(call)
-		row, args := (&ledger.Read{DB: c.db, Request: c.Request}).Parse()
-		if row == nil || !row.NamesAll(args) || row != command.Exec() && !row.RunsOnFollower(args) {
+		desc, args := (&ledger.Read{DB: c.db, Request: c.Request}).Parse()
+		if desc == nil || !desc.NamesAll(args) || desc != command.Exec() && !desc.RunsOnFollower(args) {
 			return nil
 		}
 		w.Reset()
 		w.RESP3 = c.resp3
-		answered := ls.readAtOnce(readplan.Read{Role: readplan.Witness}, &engine.Call{Row: row, DB: c.db, Args: args, NoTouch: true}, w)
+		answered := ls.readAtOnce(readplan.Read{Role: readplan.Witness}, &engine.Call{Descriptor: desc, DB: c.db, Args: args, NoTouch: true}, w)
 		size += w.Len()
 		if !answered || w.EndReply() != nil || size > maxTrailingBytes {
 			return nil

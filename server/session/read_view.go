@@ -28,7 +28,7 @@ type viewRead struct {
 	*call
 	job      viewread.Job
 	shard    *node.Shard
-	row      *command.Command // with args, the read in the engine's form
+	desc     *command.Command // with args, the read in the engine's form
 	args     [][]byte
 	captured *batchedRead       // nil for a request
 	options  engine.ReadOptions // of a request
@@ -54,11 +54,11 @@ func (s *session) readOverView(r *request, ls *loopShard) step {
 		o.Now, p.Tries.Expiries = ls.shard.Engine.Clock(), 0 // a further attempt would be too late for that clock
 	}
 	r.keepArgs()
-	row, args := s.engineForm(r, ls)
+	desc, args := s.engineForm(r, ls)
 	if r.exec == nil && p.Form != readplan.Command {
 		args = resp.CloneArgs(args)
 	}
-	v := &viewRead{call: &r.call, shard: ls.shard, row: row, args: args, options: o, resets: ls.shard.Engine.Keys().Anew()}
+	v := &viewRead{call: &r.call, shard: ls.shard, desc: desc, args: args, options: o, resets: ls.shard.Engine.Keys().Anew()}
 	v.job.Kind = v.kind(viewread.Long)
 	if r.onFollower && v.job.Kind == viewread.Script { // the leader restarts long scripts, and can stop them
 		v.job.Kind = viewread.ShortScript
@@ -72,7 +72,7 @@ func (s *session) readOverView(r *request, ls *loopShard) step {
 // finishCaptured builds the reply to a captured read on workers, and then finishes the call.
 func (s *session) finishCaptured(n *pendingReply, sh *node.Shard) {
 	x, share := n.read, n.share
-	v := &viewRead{call: new(n.call), shard: sh, row: n.entry.Row, args: x.captured.Args(), captured: x}
+	v := &viewRead{call: new(n.call), shard: sh, desc: n.entry.Descriptor, args: x.captured.Args(), captured: x}
 	v.job.Fetch = x.fetch
 	v.job.MustRun = v.exec != nil // a transaction may have a PUBLISH that a server command delays
 	v.job.Kind = v.kind(viewread.MaybeBrief)
@@ -92,7 +92,7 @@ func (s *session) finishCaptured(n *pendingReply, sh *node.Shard) {
 // kind returns the kind of job for a read with scripts, and otherwise the given one.
 func (v *viewRead) kind(withoutScripts viewread.Kind) viewread.Kind {
 	switch {
-	case v.row.Flags&command.RunsScript != 0:
+	case v.desc.Flags&command.RunsScript != 0:
 		return viewread.Script
 	case v.exec != nil && command.RunsScripts(command.Exec(), v.args):
 		return viewread.Scripts
@@ -103,8 +103,8 @@ func (v *viewRead) kind(withoutScripts viewread.Kind) viewread.Kind {
 // start starts the job, and calls complete on the loop when it has ended. sent is the command as the client sent it.
 func (v *viewRead) start(sent [][]byte, complete func(error)) {
 	s, j := v.session, &v.job
-	if v.row.Flags&command.RunsScript != 0 {
-		v.running = s.host.Running.add(s.host, v.shard, v.entry.Row, sent)
+	if v.desc.Flags&command.RunsScript != 0 {
+		v.running = s.host.Running.add(s.host, v.shard, v.entry.Descriptor, sent)
 	}
 	j.Read, j.Gone, j.Closed, j.Timeout = v, Client{s}.Gone(), v.shard.Ctx.Done(), s.host.Config.Load().ColdReadTimeout
 	v.out = s.host.newWriter(v.resp3)
@@ -130,7 +130,7 @@ func (v *viewRead) start(sent [][]byte, complete func(error)) {
 func (v *viewRead) Run(o viewread.Options) (err error) {
 	host, args := v.session.host, v.args
 	host.trace("worker")
-	begun, task := process.Uptime(), host.Node.NewReadTask(v.row)
+	begun, task := process.Uptime(), host.Node.NewReadTask(v.desc)
 	defer func() { v.took, v.paced = process.Uptime()-begun, task.HasPaused() }()
 	if o.MemoryShare > 0 {
 		limits := host.Config.Load()
@@ -152,7 +152,7 @@ func (v *viewRead) Run(o viewread.Options) (err error) {
 	}
 	options := v.options
 	options.Stop, options.OnDiskWait, options.Pace = o.Stop, onDiskWait, task.Step
-	v.outcome, err = v.shard.Read(v.engineCall(v.row, args), options, w)
+	v.outcome, err = v.shard.Read(v.engineCall(v.desc, args), options, w)
 	return err
 }
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/front"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 func TestReadsSucceedWhileTheBudgetOfViewsIsExhausted(t *testing.T) {

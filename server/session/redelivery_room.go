@@ -45,7 +45,7 @@ func (ls *loopShard) mayPopMuch(r *request) bool {
 		return false
 	}
 	ls.loop.endRead()
-	resident, withCold := ls.reader.Weigh(r.entry.Row, r.db, r.args)
+	resident, withCold := ls.reader.Weigh(r.entry.Descriptor, r.db, r.args)
 	return resident > ampleReplyRoom/2 || withCold > resident && count > maxUnweighedPop
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/internal/invariants"
 	"github.com/larder-db/larder/internal/lock"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 	"github.com/larder-db/larder/server/internal/access/acl"
 	"github.com/larder-db/larder/server/internal/forwarding/origin"
 	"github.com/larder-db/larder/server/internal/forwarding/traffic"
@@ -45,14 +45,14 @@ func (s *session) caller() caller {
 }
 
 // engineCall returns the engine's description of a command of the caller.
-func (c *caller) engineCall(row *command.Command, args [][]byte) (described engine.Call) {
-	c.setEngineCall(&described, row, args)
+func (c *caller) engineCall(desc *command.Command, args [][]byte) (described engine.Call) {
+	c.setEngineCall(&described, desc, args)
 	return described
 }
 
-func (c *caller) setEngineCall(to *engine.Call, row *command.Command, args [][]byte) {
-	to.Row, to.DB, to.Args = row, c.db, args
-	to.Importer, to.NoTouch = c.importer, c.noTouch && !row.Has(command.AlwaysTouches)
+func (c *caller) setEngineCall(to *engine.Call, desc *command.Command, args [][]byte) {
+	to.Descriptor, to.DB, to.Args = desc, c.db, args
+	to.Importer, to.NoTouch = c.importer, c.noTouch && !desc.Has(command.AlwaysTouches)
 }
 
 // call is the part of a request that finish needs. A batch or the link to the leader holds a copy, so that the session can
@@ -82,14 +82,14 @@ type call struct {
 }
 
 // engineCall is caller.engineCall with the request's seed.
-func (c *call) engineCall(row *command.Command, args [][]byte) (seeded engine.Call) {
-	c.setEngineCall(&seeded, row, args)
+func (c *call) engineCall(desc *command.Command, args [][]byte) (seeded engine.Call) {
+	c.setEngineCall(&seeded, desc, args)
 	return seeded
 }
 
 // setEngineCall is engineCall without a copy of the result; see "Copies of structs" in DESIGN.md.
-func (c *call) setEngineCall(to *engine.Call, row *command.Command, args [][]byte) {
-	c.caller.setEngineCall(to, row, args)
+func (c *call) setEngineCall(to *engine.Call, desc *command.Command, args [][]byte) {
+	c.caller.setEngineCall(to, desc, args)
 	to.Seed = c.seed
 }
 
@@ -229,7 +229,7 @@ func (s *session) issue(r *request) *call {
 }
 
 // isExec reports whether the call is an EXEC.
-func (c *call) isExec() bool { return c.entry != nil && c.entry.Row.Name == execName }
+func (c *call) isExec() bool { return c.entry != nil && c.entry.Descriptor.Name == execName }
 
 // trace calls Host.Trace.
 func (h *Host) trace(event string) {

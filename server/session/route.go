@@ -7,7 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 	"github.com/larder-db/larder/server/internal/forwarding/route"
 	"github.com/larder-db/larder/server/internal/forwarding/traffic"
 	"github.com/larder-db/larder/server/internal/observe/waits"
@@ -60,7 +60,7 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 	if s.staysHere(r, rt) {
 		return proceed
 	}
-	if s.inCluster() && r.entry.Row.Flags&command.RunsScript != 0 && !s.locateScript(r) {
+	if s.inCluster() && r.entry.Descriptor.Flags&command.RunsScript != 0 && !s.locateScript(r) {
 		return retry
 	}
 	var p route.Plan
@@ -100,7 +100,7 @@ func (s *session) routeUnder(r *request, rt *node.Routing) step {
 			return st
 		}
 	}
-	switch isWatch := r.entry.Row.Name == watchName; {
+	switch isWatch := r.entry.Descriptor.Name == watchName; {
 	case (isWatch || r.isExec()) && s.watches.areElsewhere(s.home.shard, s.upstreams, u):
 		s.unwatch()
 		s.watches.lost = true

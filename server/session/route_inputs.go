@@ -34,11 +34,11 @@ type routingTable struct{ *node.Routing }
 func (t routingTable) ShardOf(db, slot int) uint32 { return t.OwnerIn(db, slot).Shard }
 
 func (t routingTable) Splits(db int, class command.Dependency) bool {
-	return t.View.Document.Splits(db, class)
+	return t.View.Metadata.Splits(db, class)
 }
 
 func (t routingTable) IsMigrating(db int) bool {
-	return slices.ContainsFunc(t.View.Document.Migrations, func(m cluster.Migration) bool { return m.Databases.OrAll().Has(db) })
+	return slices.ContainsFunc(t.View.Metadata.Migrations, func(m cluster.Migration) bool { return m.Databases.OrAll().Has(db) })
 }
 
 // router returns the router for the loop's current command.
@@ -52,7 +52,7 @@ func describeRoute(e *Entry) route.Command {
 	if e.AtLeader() || e.Own.KeysOf != nil {
 		scope = route.OneSlot
 	}
-	c := route.Describe(e.Name, e.Row, scope)
+	c := route.Describe(e.Name, e.Descriptor, scope)
 	if own := e.Own; own != nil {
 		c.Server, c.Publishes, c.KeysOf, c.Channels = true, own.Publishes, own.KeysOf, own.Channels
 	}
@@ -78,13 +78,13 @@ func (s *session) staysHere(r *request, rt *node.Routing) bool {
 	switch e := r.entry; {
 	case e.Own == nil:
 		return false
-	case r.isExec() || e.Row.Name == watchName:
+	case r.isExec() || e.Descriptor.Name == watchName:
 		return s.watches.lost // EXEC aborts in any case
 	case e.route.Scope == route.ChannelNode:
 		return true // nodes relay the messages of all slots
 	case e.route.Scope == route.Nodes:
 		isMaster := s.host.leads(rt, rt.OwnerIn(0, 0).Local) || e.Name == "client|unpause" && s.host.pausedNodes.Load()
-		return !s.forwards() || !rt.Sharded() || !isMaster || len(rt.View.Document.Nodes) == 1
+		return !s.forwards() || !rt.Sharded() || !isMaster || len(rt.View.Metadata.Nodes) == 1
 	case e.Name == "script|load":
 		return s.origin != nil && r.part == nil // sent ahead of an EVALSHA; see upstream.scriptsToLoad
 	}
@@ -97,7 +97,7 @@ func (s *session) plan(p *route.Plan, r *request, rt *node.Routing) {
 		p.Footprint = s.watches.footprint
 		s.loop.router(rt).Transaction(p, r.db, s.host.callsOf(r.db, s.multi.Commands, s.duties), s.watches.local != nil || s.upstreams.watch())
 	} else {
-		if r.entry.Row.Name == watchName {
+		if r.entry.Descriptor.Name == watchName {
 			p.Footprint = s.watches.footprint
 		}
 		s.loop.router(rt).Command(p, r.entry.callIn(s.nextDB(), r.args))
@@ -106,10 +106,10 @@ func (s *session) plan(p *route.Plan, r *request, rt *node.Routing) {
 		return
 	}
 	publishes := func(q queuedCommand) bool {
-		return s.mayPublish(rt.OwnerIn(p.DB, p.FirstSlot).Local, q.Entry.Row, q.Args)
+		return s.mayPublish(rt.OwnerIn(p.DB, p.FirstSlot).Local, q.Entry.Descriptor, q.Args)
 	}
 	switch {
-	case r.entry.Row.Flags&command.Blocking != 0 && newForwardedWait(r, s.loop.transport.Now()) != nil:
+	case r.entry.Descriptor.Flags&command.Blocking != 0 && newForwardedWait(r, s.loop.transport.Now()) != nil:
 		p.Lane = route.Alone // the commands behind it must not run on other shards in the meantime
 	case r.isExec() && slices.ContainsFunc(s.multi.Commands, publishes):
 		p.Lane = route.Alone
@@ -210,7 +210,7 @@ func (l *Loop) servingShard(rt *node.Routing, slot int, mayFollow bool) *loopSha
 }
 
 // inspect returns the local replica with the keys of a command, and their slot, for callers that do not run the command.
-func (s *session) inspect(row *command.Command, args [][]byte) (ls *loopShard, slot int, why error) {
+func (s *session) inspect(desc *command.Command, args [][]byte) (ls *loopShard, slot int, why error) {
 	rt := s.host.Node.Routing.Load()
 	switch {
 	case s.home.shard != nil:
@@ -219,13 +219,13 @@ func (s *session) inspect(row *command.Command, args [][]byte) (ls *loopShard, s
 		return s.loop.shardState(rt.Sole), noSlot, nil
 	}
 	var p route.Plan
-	s.loop.inspected.Row = row
+	s.loop.inspected.Descriptor = desc
 	s.loop.router(rt).Command(&p, route.Call{Command: &s.loop.inspected, Args: args, DB: s.nextDB()})
 	switch sh := rt.OwnerIn(p.DB, p.FirstSlot).Local; {
 	case s.inCluster() && p.Refusal != "":
 		why = crossSlot
 	case s.inCluster():
-		if ls = s.loop.servingShard(rt, p.Slot, s.readOnly && row.IsRead()); ls == nil {
+		if ls = s.loop.servingShard(rt, p.Slot, s.readOnly && desc.IsRead()); ls == nil {
 			why = s.notLeaderError(p.Slot)
 		}
 	case sh == nil:

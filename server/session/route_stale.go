@@ -76,10 +76,10 @@ func (s *session) ignoresRedirections() bool {
 	}
 	var slots []uint16
 	for e, args := range s.peekCommands() {
-		if e == nil || e.Container() || !e.Row.ArityOK(len(args)) {
+		if e == nil || e.Container() || !e.Descriptor.ArityOK(len(args)) {
 			continue
 		}
-		if slot := firstSlot(e.Row, args); slot != noSlot {
+		if slot := firstSlot(e.Descriptor, args); slot != noSlot {
 			slots = append(slots, uint16(slot))
 		}
 	}

@@ -11,11 +11,11 @@ import (
 
 // run sends an admitted request to the open transaction, to the leader, or to the function for its kind.
 func (s *session) run(r *request) step {
-	e, row := r.entry, r.entry.Row
+	e, desc := r.entry, r.entry.Descriptor
 	if w := s.host.traffic.Watching(); w != nil {
 		s.observeTraffic(w, r)
 	}
-	if row.BySHA() && s.fetchScript(r) {
+	if desc.BySHA() && s.fetchScript(r) {
 		return retry
 	}
 	if s.multi != nil && (e.Own == nil || !e.Own.InMulti) {
@@ -30,7 +30,7 @@ func (s *session) run(r *request) step {
 	if s.tracking.IsOn() {
 		s.trackCommand(r)
 	}
-	if row.Has(command.WaitsForReplicas) && s.holdSatisfiedWait(r) == inFlight {
+	if desc.Has(command.WaitsForReplicas) && s.holdSatisfiedWait(r) == inFlight {
 		return inFlight
 	}
 	if s.multi == nil && (e.route.Scope >= route.OneSlot || e.route.Channels != nil && s.inCluster()) {
@@ -41,20 +41,20 @@ func (s *session) run(r *request) step {
 	switch {
 	case e.Own != nil:
 		return s.runServerCommand(r)
-	case row.Flags&command.RunsScript != 0:
+	case desc.Flags&command.RunsScript != 0:
 		return s.runScript(r)
 	case r.importer: // an importer's commands never block: they already succeeded on the source
-	case row.Waits(r.args):
-		if row.Tried {
+	case desc.Waits(r.args):
+		if desc.Tried {
 			return s.awaitLock(r)
 		}
 		return s.awaitKeys(r)
-	case row.Flags&command.Blocking != 0:
-		if _, waits := command.WantsEntries(row, r.args); waits {
+	case desc.Flags&command.Blocking != 0:
+		if _, waits := command.WantsEntries(desc, r.args); waits {
 			return s.awaitStreamEntries(r)
 		}
 	}
-	if row.Fills {
+	if desc.Fills {
 		if token, givesUp := command.GivesUp(r.args); givesUp {
 			return s.releaseLease(r, token)
 		}
@@ -63,11 +63,11 @@ func (s *session) run(r *request) step {
 	switch {
 	case st != proceed:
 		return st
-	case row.Builds:
+	case desc.Builds:
 		return s.read(r, ls, readplan.CacheFetch)
-	case row.Flags&command.Write == 0:
+	case desc.Flags&command.Write == 0:
 		return s.read(r, ls, readplan.Command)
-	case !row.Fills && s.expectsNoChange(r, ls):
+	case !desc.Fills && s.expectsNoChange(r, ls):
 		return s.read(r, ls, readplan.TriedWrite)
 	}
 	return s.write(r, ls)

@@ -12,26 +12,26 @@ func (s *session) write(r *request, ls *loopShard) step {
 		return s.propose(r, ls, &w)
 	}
 	e := r.entry
-	w := write{call: &r.call, row: e.Row, args: s.host.Table.loggedArgs(e, r.args), program: r.program}
+	w := write{call: &r.call, desc: e.Descriptor, args: s.host.Table.loggedArgs(e, r.args), program: r.program}
 	if e.takesTicket {
 		ticket, st := s.ticketToLog(r, ls)
 		if st != proceed {
 			return st
 		}
-		w.row, w.args = command.WithTicket(w.row, w.args, ticket)
+		w.desc, w.args = command.WithTicket(w.desc, w.args, ticket)
 	}
-	if w.row.Fills {
-		w.row, w.args, w.fills = w.row.Leased(w.args)
+	if w.desc.Fills {
+		w.desc, w.args, w.fills = w.desc.Leased(w.args)
 	}
-	if w.row.Flags&command.RunsScript == 0 {
+	if w.desc.Flags&command.RunsScript == 0 {
 		return s.propose(r, ls, &w)
 	}
 	if s.messagesMayOvertake(r, ls.shard) {
 		return retry
 	}
 	plan := s.script.pace.Plan(&s.loop.scriptRatings, r.scriptName(), r.stepsToWrite)
-	options := ls.hashOptions(w.row, r.program) | command.AllowanceOption(plan.Allowance)
-	w.row, w.args = s.loggedScript(ls, r.db, w.row, w.args, r.program, options)
+	options := ls.hashOptions(w.desc, r.program) | command.AllowanceOption(plan.Allowance)
+	w.desc, w.args = s.loggedScript(ls, r.db, w.desc, w.args, r.program, options)
 	defer s.noteBatchedScript(r, plan)
 	return s.propose(r, ls, &w)
 }
@@ -52,6 +52,6 @@ func (s *session) propose(r *request, ls *loopShard, w *write) step {
 		b.addWantedTexts()
 	}
 	b.addWrite(&p, w)
-	b.addRides(w.row, r.db, w.args)
+	b.addRides(w.desc, r.db, w.args)
 	return inFlight
 }

@@ -44,24 +44,24 @@ var ErrMustWait = errors.New("the write must wait")
 // ProposeWrites passes the writes of a server command through the gate, proposes them as one entry with one command for each list
 // of arguments, and waits for the result. The limits of databases do not apply. The writes have had no effect if the error is
 // ErrMustWait or a DenialText. With an engine.Refusal, only those in slots that the shard owns were applied.
-func (h *Host) ProposeWrites(sh *node.Shard, db int, importer bool, row *command.Command, to engine.Replies, calls ...[][]byte) error {
+func (h *Host) ProposeWrites(sh *node.Shard, db int, importer bool, desc *command.Command, to engine.Replies, calls ...[][]byte) error {
 	defer h.releaseOffLoop()
-	return proposeEntry(h.admitOffLoop(sh, new(callerIn(db, importer)), row, nil), sh, db, row, to, nil, nil, calls...)
+	return proposeEntry(h.admitOffLoop(sh, new(callerIn(db, importer)), desc, nil), sh, db, desc, to, nil, nil, calls...)
 }
 
 // proposeOnWorker is ProposeWrites for a client's data command, to which all limits apply. tag, which may be nil, describes the
 // command in its batch.
-func (h *Host) proposeOnWorker(sh *node.Shard, c *caller, row *command.Command, args [][]byte, to engine.Replies, tag func(*engine.Batch)) error {
+func (h *Host) proposeOnWorker(sh *node.Shard, c *caller, desc *command.Command, args [][]byte, to engine.Replies, tag func(*engine.Batch)) error {
 	defer h.releaseOffLoop()
-	return proposeEntry(h.admitOffLoop(sh, c, row, args), sh, c.db, row, to, tag, nil, args)
+	return proposeEntry(h.admitOffLoop(sh, c, desc, args), sh, c.db, desc, to, tag, nil, args)
 }
 
 // writeOnWorker is proposeOnWorker with retries. It returns the encoded reply, and adds the log position to wrote.
 // It waits for the end of a pause, and for a frozen slot until Host.retryTimeout has passed.
-func (h *Host) writeOnWorker(sh *node.Shard, c *caller, row *command.Command, args [][]byte, wrote *[]logPosition) []byte {
+func (h *Host) writeOnWorker(sh *node.Shard, c *caller, desc *command.Command, args [][]byte, wrote *[]logPosition) []byte {
 	for until := time.Now().Add(h.retryTimeout); ; time.Sleep(timers.MinPollInterval) {
 		w := &resp.Writer{RESP3: c.resp3}
-		switch err := h.proposeOnWorker(sh, c, row, args, SingleReply{w}, nil); err.(type) {
+		switch err := h.proposeOnWorker(sh, c, desc, args, SingleReply{w}, nil); err.(type) {
 		case nil:
 			*wrote = append(*wrote, writtenTo(sh))
 			return w.Buf
@@ -90,7 +90,7 @@ func (r SingleReply) End(int) {}
 
 // proposeEntry proposes calls if the gate's verdict admits them, and waits for the result. propose, if not nil, proposes the entry or returns
 // the reason why it has not.
-func proposeEntry(v verdict, sh *node.Shard, db int, row *command.Command, to engine.Replies, tag func(*engine.Batch), propose func(*raftfsm.Proposal) error, calls ...[][]byte) error {
+func proposeEntry(v verdict, sh *node.Shard, db int, desc *command.Command, to engine.Replies, tag func(*engine.Batch), propose func(*raftfsm.Proposal) error, calls ...[][]byte) error {
 	if v.refusal != "" {
 		return DenialText(v.refusal)
 	} else if v.wait != nil {
@@ -98,12 +98,12 @@ func proposeEntry(v verdict, sh *node.Shard, db int, row *command.Command, to en
 	}
 	b, voids := &engine.Batch{Replies: to}, false
 	for _, args := range calls {
-		b.AddWrite(row, db, args)
+		b.AddWrite(desc, db, args)
 		if tag != nil {
 			tag(b)
 		}
-		places, _ := row.KeyPositions(args, nil) // with invalid arguments the write changes nothing
-		voids = sh.Leases.VoidBy(row, db, args, places) || voids
+		places, _ := desc.KeyPositions(args, nil) // with invalid arguments the write changes nothing
+		voids = sh.Leases.VoidBy(desc, db, args, places) || voids
 	}
 	if voids {
 		defer sh.Leases.WakeVoided()

@@ -61,15 +61,15 @@ func (r *request) callsStopped(s *keyspace.StoppedScript, anyKeys bool) bool {
 // calls reports whether the request, or a command of its transaction, calls the given script or function. keys is the
 // command.ScriptKeysDigest that the call must have, or nil.
 func (r *request) calls(function bool, name string, keys *uint64) bool {
-	matches := func(row *command.Command, db int, args [][]byte, p *script.Program) bool {
+	matches := func(desc *command.Command, db int, args [][]byte, p *script.Program) bool {
 		isNamed := !function && p != nil && p.Hash == name
-		if row.ByFunction() {
+		if desc.ByFunction() {
 			isNamed = function && string(args[1]) == name
 		}
 		return isNamed && (keys == nil || *keys == command.ScriptKeysDigest(db, args))
 	}
 	if r.exec == nil {
-		return matches(r.entry.Row, r.db, r.args, r.program)
+		return matches(r.entry.Descriptor, r.db, r.args, r.program)
 	}
-	return slices.ContainsFunc(r.exec.steps, func(q execStep) bool { return matches(q.Entry.Row, q.db, q.Args, q.Program) })
+	return slices.ContainsFunc(r.exec.steps, func(q execStep) bool { return matches(q.Entry.Descriptor, q.db, q.Args, q.Program) })
 }

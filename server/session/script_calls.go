@@ -64,7 +64,7 @@ func (c *scriptCalls) Called(db int, args [][]byte, ran bool, failure string) {
 		c.host.Node.Combined.Add(traffic.DatabasesOf(e.callIn(c.db, args)).Union(keyspace.DatabasesOf(c.db)))
 	}
 	if c.reads != nil {
-		c.reads.Add(e.Row, args, c.viewTime)
+		c.reads.Add(e.Descriptor, args, c.viewTime)
 	}
 	stat.Calls++
 	stat.Record(took, failure != "")

@@ -37,11 +37,11 @@ const maxLoadedScripts = 1000
 // record notes the scripts that a forwarded command runs or loads, and mirrors its effect on the local script cache.
 func (x *forwardedScripts) record(h *Host, e *Entry, args [][]byte) {
 	switch {
-	case e.Own == nil && e.Row.BySHA() && len(args) > 1:
+	case e.Own == nil && e.Descriptor.BySHA() && len(args) > 1:
 		if hash := h.Scripts.HashOf(args[1]); hash != "" {
 			x.byHash = append(x.byHash, hash)
 		}
-	case e.Own == nil && e.Row.HasSource() && len(args) > 1:
+	case e.Own == nil && e.Descriptor.HasSource() && len(args) > 1:
 		x.addSource(h, args[1], scriptcache.Evaluated)
 	case e.Name == "script|load":
 		x.addSource(h, args[2], scriptcache.Loaded)

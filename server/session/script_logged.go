@@ -9,9 +9,9 @@ import (
 // loggedScript rewrites a script command into its form in the log: with the source in place of the hash, and with this
 // node's options and subscribers, the user's limits and the resource budget. p is nil for a function and for an unknown script, for
 // which the engine reports the error. db is the selected database, and options has those of hashOptions and the allowance, or is 0.
-func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args [][]byte, p *script.Program, options command.ScriptOptions) (*command.Command, [][]byte) {
-	if row.Do == nil || len(args) < 3 {
-		return row, args
+func (s *session) loggedScript(ls *loopShard, db int, desc *command.Command, args [][]byte, p *script.Program, options command.ScriptOptions) (*command.Command, [][]byte) {
+	if desc.Do == nil || len(args) < 3 {
+		return desc, args
 	}
 	o := options | ls.shard.ScriptOptionsIn(db)
 	o = withHeadroom(o|ls.shard.DrainOption(db, o), s.identity.IsWorker())
@@ -27,17 +27,17 @@ func (s *session) loggedScript(ls *loopShard, db int, row *command.Command, args
 	if v.ScriptMaxSteps == 0 {
 		o |= command.FinishesWrites
 	}
-	loggedRow, logged := command.LoggedScriptWithBudget(row, args, p, o, s.identity.ScriptLimits(), v.ScriptSteps(), v.ScriptMemory())
-	command.SetAudience(logged, audienceOf(s.host.Messages, ls.shard, row, args, p))
-	return loggedRow, logged
+	loggedDescriptor, logged := command.LoggedScriptWithBudget(desc, args, p, o, s.identity.ScriptLimits(), v.ScriptSteps(), v.ScriptMemory())
+	command.SetAudience(logged, audienceOf(s.host.Messages, ls.shard, desc, args, p))
+	return loggedDescriptor, logged
 }
 
 // hashOptions returns how an EVALSHA is logged: ByHash if the shard's replicated state already holds the script, Keeps
 // if the entry should store it there, and otherwise 0. If the state drops the script first, the client gets NOSCRIPT. Other
 // calls cannot accept that, and are left to abbreviate.
-func (ls *loopShard) hashOptions(row *command.Command, p *script.Program) command.ScriptOptions {
+func (ls *loopShard) hashOptions(desc *command.Command, p *script.Program) command.ScriptOptions {
 	switch {
-	case !row.BySHA() || p == nil || !command.MayKeep(p):
+	case !desc.BySHA() || p == nil || !command.MayKeep(p):
 		return 0
 	case ls.shard.Engine.KeepsScript(p.Hash):
 		return command.ByHash
@@ -47,9 +47,9 @@ func (ls *loopShard) hashOptions(row *command.Command, p *script.Program) comman
 
 // abbreviate returns the arguments of a write for its entry, in which hashes replace the long constants of scripts.
 func (ls *loopShard) abbreviate(w *write) ([][]byte, command.Abbreviations) {
-	if w.row.Flags&command.RunsScript == 0 && w.row != command.Exec() {
+	if w.desc.Flags&command.RunsScript == 0 && w.desc != command.Exec() {
 		return w.args, nil
 	}
 	a := command.Abbreviator{Keys: ls.shard.Engine.Keys(), Now: process.Uptime()}
-	return a.Abbreviate(w.row, w.args)
+	return a.Abbreviate(w.desc, w.args)
 }

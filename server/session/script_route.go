@@ -26,12 +26,12 @@ type scriptRoute struct {
 // retried.
 func (s *session) locateScript(r *request) bool {
 	if r.program == nil {
-		r.program = s.program(r.entry.Row, r.args)
+		r.program = s.program(r.entry.Descriptor, r.args)
 	}
 	if r.scriptRoute.final {
 		return true
 	}
-	probe := s.newProbe(r.entry.Row, r.args, r.program)
+	probe := s.newProbe(r.entry.Descriptor, r.args, r.program)
 	if probe == nil {
 		return true
 	}
@@ -54,7 +54,7 @@ func (s *session) locateScript(r *request) bool {
 }
 
 // newProbe returns the probe for a script, or nil if its route is clear without one.
-func (s *session) newProbe(row *command.Command, args [][]byte, p *script.Program) *command.Probe {
+func (s *session) newProbe(desc *command.Command, args [][]byte, p *script.Program) *command.Probe {
 	if !s.inCluster() || len(args) < 3 || string(args[2]) != "0" || len(s.host.Node.Local()) < 2 {
 		return nil
 	}
@@ -64,13 +64,13 @@ func (s *session) newProbe(row *command.Command, args [][]byte, p *script.Progra
 		return nil
 	}
 	probe := &command.Probe{Program: p, Args: args[3:], Limits: s.identity.ScriptLimits(), Now: s.host.Node.Now().UnixMilli()}
-	if row.ByFunction() {
+	if desc.ByFunction() {
 		probe.Program, probe.Function = command.FunctionLibrary(ls.shard.Engine.Keys().Libraries(), args[1]), string(args[1])
 	}
 	if probe.Program == nil || probe.Program.Wrong != "" {
 		return nil
 	}
-	probe.Audience = audienceOf(s.host.Messages, ls.shard, row, args, p)
+	probe.Audience = audienceOf(s.host.Messages, ls.shard, desc, args, p)
 	return probe
 }
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/script"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // In these tests, the key b is in the first shard, and a in the second.

@@ -51,8 +51,8 @@ func (r *RunningScript) interrupted() error {
 }
 
 // add registers a script. It retains args.
-func (x *Running) add(h *Host, sh *node.Shard, row *command.Command, args [][]byte) *RunningScript {
-	r := &RunningScript{Function: row.ByFunction(), Args: args, Begun: time.Now(), workers: h.Workers, shard: sh}
+func (x *Running) add(h *Host, sh *node.Shard, desc *command.Command, args [][]byte) *RunningScript {
+	r := &RunningScript{Function: desc.ByFunction(), Args: args, Begun: time.Now(), workers: h.Workers, shard: sh}
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.mu.list == nil {

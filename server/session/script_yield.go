@@ -27,7 +27,7 @@ type batchedScript struct {
 
 // scriptName returns the name of the script or function that the request runs.
 func (r *request) scriptName() readplan.ScriptName {
-	if r.entry.Row.ByFunction() {
+	if r.entry.Descriptor.ByFunction() {
 		return readplan.ScriptName{Function: true, Text: string(r.args[1])}
 	}
 	return readplan.ScriptName{Text: hashOf(r.program)}
@@ -39,7 +39,7 @@ func (s *session) noteBatchedScript(r *request, plan readplan.ScriptPlan) {
 		return
 	}
 	x := &s.script
-	x.request, x.commandCount, x.kills = *r, s.commandCount, s.host.Running.killRequests(r.entry.Row.ByFunction()).Load()
+	x.request, x.commandCount, x.kills = *r, s.commandCount, s.host.Running.killRequests(r.entry.Descriptor.ByFunction()).Load()
 	x.request.args, x.commandName = nil, append(x.commandName[:0], r.args[0]...)
 	if !r.announced {
 		x.commandCount++
@@ -54,9 +54,9 @@ func (s *session) noteBatchedScript(r *request, plan readplan.ScriptPlan) {
 // and must get the reply that the engine wrote.
 func (b *batch) handleYield(i int) bool {
 	n := &b.pending[i]
-	s, row := n.session, n.entry.Row
+	s, desc := n.session, n.entry.Descriptor
 	args := resp.CloneArgs(command.Unlogged(b.argsOf(i)))
-	name := readplan.ScriptName{Function: row.ByFunction(), Text: string(args[1])}
+	name := readplan.ScriptName{Function: desc.ByFunction(), Text: string(args[1])}
 	if !name.Function && !strings.HasPrefix(string(args[0]), "EVALSHA") {
 		name.Text = script.Hash(args[1])
 	}
@@ -71,7 +71,7 @@ func (b *batch) handleYield(i int) bool {
 		s.finishUnapplied(n.call, encodeError("ERR "+errKilled.Error()+" script: "+name.Text))
 		return true
 	}
-	if args[0] = []byte(string(s.script.commandName)); row.BySHA() {
+	if args[0] = []byte(string(s.script.commandName)); desc.BySHA() {
 		args[1] = []byte(name.Text)
 	}
 	r := s.script.request

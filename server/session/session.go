@@ -6,7 +6,7 @@ import (
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/engine/reply"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/access/accounts"
 	"github.com/larder-db/larder/server/internal/forwarding/origin"

@@ -3,7 +3,7 @@ package session
 import (
 	"time"
 
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 	"github.com/larder-db/larder/server/internal/access/accounts"
 	"github.com/larder-db/larder/server/internal/tracking"
 	"github.com/larder-db/larder/server/session/internal/batchreads"

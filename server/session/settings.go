@@ -97,7 +97,7 @@ func (s *session) checkUsersAreCurrent(e *Entry) string {
 			return usersOutdated
 		}
 	}
-	if e.Row.Flags&(command.ReadOnly|command.RunsScript) != 0 && s.host.Node.ServesLocalReads() {
+	if e.Descriptor.Flags&(command.ReadOnly|command.RunsScript) != 0 && s.host.Node.ServesLocalReads() {
 		return usersOutdated
 	}
 	return ""

@@ -32,7 +32,7 @@ func (s *session) start(r *request) step {
 	if limits := &s.loop.thresholds; limits.MayBeLarge(len(r.args), bytes) {
 		s.logIfLarge(r, limits)
 	}
-	if e := r.entry; e != nil && e.rewritable && s.duties.Translates && e.Row.ArityOK(len(r.args)) {
+	if e := r.entry; e != nil && e.rewritable && s.duties.Translates && e.Descriptor.ArityOK(len(r.args)) {
 		s.rewrite(r)
 	}
 	r.readOnly = s.multi != nil && r.isExec() && s.multi.Flags&command.Write == 0
@@ -71,12 +71,12 @@ func (s *session) rewrite(r *request) {
 	e, args := r.entry, r.args
 	switch {
 	case e.namesDatabases:
-		args = e.Row.LimitDatabases(args, s.host.Config.Load().Databases)
+		args = e.Descriptor.LimitDatabases(args, s.host.Config.Load().Databases)
 	case e.pairsEntry != nil:
 		if pairs, errText := s.fieldsets.Expand(args); errText == "" {
 			e, args = e.pairsEntry, pairs
 		}
-	case e.Row.Builds && !r.user.Rights.Unlimited && !r.user.Rights.AllowsKeyIn(s.nextDB(), e.permissions.Rule, args[1], rights.Write):
+	case e.Descriptor.Builds && !r.user.Rights.Unlimited && !r.user.Rights.AllowsKeyIn(s.nextDB(), e.permissions.Rule, args[1], rights.Write):
 		args = append(slices.Clone(args), []byte("LEASE"), []byte("0")) // a lease that cannot be filled would block other clients
 	}
 	if &args[0] != &r.args[0] {
@@ -114,6 +114,6 @@ func (s *session) announce(r *request, e *Entry, args [][]byte) {
 		s.tracking.SetCaching(false)
 	}
 	if a := s.host.audit; a != nil && s.duties.Reports && a.Selects(e.ID) {
-		a.Record(loggedClient{Client{s}}, accounts.AuditedCommand{Name: e.Name, Row: e.Row, Args: args, User: r.user.Name, DB: r.db, Outcome: statusNames[r.status]})
+		a.Record(loggedClient{Client{s}}, accounts.AuditedCommand{Name: e.Name, Descriptor: e.Descriptor, Args: args, User: r.user.Name, DB: r.db, Outcome: statusNames[r.status]})
 	}
 }

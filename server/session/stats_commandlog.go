@@ -36,7 +36,7 @@ func (l *Loop) logLimits() *stats.LogLimits {
 
 // logIfLarge adds a request to the log of large requests if it belongs there. The client's node logs it on arrival.
 func (s *session) logIfLarge(r *request, limits *stats.LogLimits) {
-	if r.entry == nil || r.entry.Container() || r.isExec() || !r.entry.Row.ArityOK(len(r.args)) || !s.duties.Reports || s.identity.MustLogIn() {
+	if r.entry == nil || r.entry.Container() || r.isExec() || !r.entry.Descriptor.ArityOK(len(r.args)) || !s.duties.Reports || s.identity.MustLogIn() {
 		return
 	}
 	if size := stats.EncodedSize(r.args); size >= limits.LargeRequest {
@@ -91,7 +91,7 @@ func (x *execution) hasReplyOf(bytes int64) bool {
 // logEntry describes a command of a client, with secrets redacted. Without args, the entry has only the command's name.
 func (e *Entry) logEntry(args [][]byte, addr, name string, v *config.Values) stats.SlowEntry {
 	entry := stats.SlowEntry{At: time.Now(), Addr: addr, Name: name}
-	if args == nil || e.Row.Name == execName {
+	if args == nil || e.Descriptor.Name == execName {
 		entry.Args = strings.Split(strings.ToUpper(e.Name), "|")
 	} else {
 		entry.Args = stats.TruncateArgs(redact(e, args), v)

@@ -22,12 +22,12 @@ func (l *Loop) reportActivity() {
 // summarize describes a call with the given arguments, which may be nil. For a transaction, it adds the slowest command.
 func (c *call) summarize(args [][]byte, client waits.Client, v *config.Values) waits.Command {
 	summary := waits.Command{Name: strings.ToUpper(c.entry.Name), DB: c.db, Client: client}
-	row := c.entry.Row
+	desc := c.entry.Descriptor
 	if step := c.exec.slowestStep(); step != nil {
 		summary.Name += " with " + strings.ToUpper(step.Entry.Name)
-		summary.DB, row, args = step.db, step.Entry.Row, step.Args
+		summary.DB, desc, args = step.db, step.Entry.Descriptor, step.Args
 	}
-	stats.Summarize(&summary, row, args, v)
+	stats.Summarize(&summary, desc, args, v)
 	return summary
 }
 

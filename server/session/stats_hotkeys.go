@@ -17,11 +17,11 @@ func (h *Host) ConfigureHotKeys(v *config.Values) {
 // countKeys adds the keys of a completed command to the hot key counters selected by counts. reply is the size of the
 // reply in bytes.
 func (l *Loop) countKeys(counts uint32, db int, e *Entry, args [][]byte, took time.Duration, reply int) {
-	if e.Row.Has(command.InspectsKey) {
+	if e.Descriptor.Has(command.InspectsKey) {
 		counts &^= hotkeys.Used
 	}
 	l.keyIndexes.Invalidate()
-	places, whole := l.keyIndexes.Lookup(e.Row, args)
+	places, whole := l.keyIndexes.Lookup(e.Descriptor, args)
 	if !whole {
 		return
 	}

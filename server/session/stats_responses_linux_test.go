@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/observe/waits"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // A request that waits in its socket for a blocked loop is timed from its arrival.

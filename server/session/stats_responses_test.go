@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/observe/waits"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 func (ts *testServer) timedResponses() (n uint64) {

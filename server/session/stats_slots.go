@@ -13,13 +13,13 @@ func (l *Loop) sampleSlot(r *request) {
 		q := &m.Commands[l.slotSampler.Draw(len(m.Commands))]
 		e, args = q.Entry, q.Args
 	}
-	indexes, _ := l.keyIndexes.Lookup(e.Row, args)
+	indexes, _ := l.keyIndexes.Lookup(e.Descriptor, args)
 	if len(indexes) == 0 {
 		l.slotSampler.Skip()
 		return
 	}
 	key := args[indexes[l.slotSampler.Draw(len(indexes))]]
-	l.slotSampler.Add(r.db, keyspace.Slot(key), key, e.Own == nil && !e.Row.IsRead())
+	l.slotSampler.Add(r.db, keyspace.Slot(key), key, e.Own == nil && !e.Descriptor.IsRead())
 }
 
 func (l *Loop) flushSlotSamples() { l.host.Node.FlushSlotSamples(&l.slotSampler) }
@@ -34,7 +34,7 @@ func (l *Loop) countSlot(e *Entry, o *outcome, replyBytes int) {
 	l.keyIndexes.Invalidate()
 	if e.Own != nil && e.Own.Channels != nil && len(args) > 1 {
 		key = args[1]
-	} else if indexes, _ := l.keyIndexes.Lookup(e.Row, args); len(indexes) > 0 {
+	} else if indexes, _ := l.keyIndexes.Lookup(e.Descriptor, args); len(indexes) > 0 {
 		key = args[indexes[0]]
 	} else {
 		return

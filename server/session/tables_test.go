@@ -7,7 +7,7 @@ import (
 
 	"github.com/larder-db/larder/engine/script"
 	"github.com/larder-db/larder/internal/test/heapsize"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 func sourceNumber(i int) (hash, source string) {

@@ -56,23 +56,23 @@ func (s *session) trackCommand(r *request) {
 		commands = s.multi.Commands
 	}
 	for _, q := range commands {
-		row, args := q.Entry.Row, q.Args
-		if row.Flags&command.Write != 0 && s.forwards() && !s.isReadOnlyScript(row, args) {
-			positions, _ := s.loop.keyIndexes.Lookup(row, args)
-			t.NoteWrite(args, positions, row.Flags&command.TouchesAll != 0)
+		desc, args := q.Entry.Descriptor, q.Args
+		if desc.Flags&command.Write != 0 && s.forwards() && !s.isReadOnlyScript(desc, args) {
+			positions, _ := s.loop.keyIndexes.Lookup(desc, args)
+			t.NoteWrite(args, positions, desc.Flags&command.TouchesAll != 0)
 		}
 		switch {
 		case q.Entry.Own != nil:
 			caching = caching || q.Entry.Name == "client|caching" && t.AcceptsCaching(args[2])
 		case !t.Tracks(caching):
-		case row.Flags&command.RunsScript != 0:
+		case desc.Flags&command.RunsScript != 0:
 			var declared []int
 			if len(s.upstreams) > 0 || s.forwards() && !s.host.Forwarding.Leads() {
-				declared, _ = s.loop.keyIndexes.Lookup(row, args)
+				declared, _ = s.loop.keyIndexes.Lookup(desc, args)
 			}
 			t.TrackScript(args, declared)
-		case row.Flags&command.ReadOnly != 0:
-			if positions, whole := s.loop.keyIndexes.Lookup(row, args); whole {
+		case desc.Flags&command.ReadOnly != 0:
+			if positions, whole := s.loop.keyIndexes.Lookup(desc, args); whole {
 				t.TrackKeys(args, positions, s.unfinished() > 0 || s.multi != nil)
 			}
 		}

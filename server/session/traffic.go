@@ -14,12 +14,12 @@ import (
 // observeTraffic classifies an admitted request. Queued commands are classified with their EXEC.
 func (s *session) observeTraffic(w *traffic.Watch, r *request) {
 	e := r.entry
-	if r.probe != nil || s.multi != nil && !r.isExec() && e.Row.Name != "DISCARD" {
+	if r.probe != nil || s.multi != nil && !r.isExec() && e.Descriptor.Name != "DISCARD" {
 		return
 	}
 	x := traffic.Request{
 		Call: e.callIn(r.db, r.args), User: s.identity.UserName(),
-		Counts: s.duties.Reports && (e.AtLeader() || r.isExec()), IsBackup: s.client.File.isBackup(e.Row.Name),
+		Counts: s.duties.Reports && (e.AtLeader() || r.isExec()), IsBackup: s.client.File.isBackup(e.Descriptor.Name),
 	}
 	if r.isExec() && s.multi != nil && !s.multi.Failed {
 		x.Queued = s.host.callsOf(r.db, s.multi.Commands, s.duties)
@@ -50,7 +50,7 @@ func (h *Host) PlacementRefusals() int64 { return h.traffic.Refused.Load() }
 
 // probeScripts makes the scripts of a request that runs in one of several shards count their refused calls.
 func (s *session) probeScripts(r *request, p *route.Plan) {
-	if r.probe == nil && (r.entry.Row.Flags&command.RunsScript != 0 || r.isExec() && s.multi.Flags&command.RunsScript != 0) {
+	if r.probe == nil && (r.entry.Descriptor.Flags&command.RunsScript != 0 || r.isExec() && s.multi.Flags&command.RunsScript != 0) {
 		r.probe = traffic.NewProbe(s.identity.UserName(), &r.entry.route, p)
 	}
 }

@@ -41,7 +41,7 @@ type queuedCommand = multi.Command[*Entry]
 
 // summary returns the properties that the command gives to a transaction.
 func (e *Entry) summary() multi.Summary {
-	x := multi.Summary{Flags: e.Row.Flags, NeedsLeader: e.AtLeader()}
+	x := multi.Summary{Flags: e.Descriptor.Flags, NeedsLeader: e.AtLeader()}
 	switch {
 	case e.Own == nil:
 		x.HasData = true
@@ -56,13 +56,13 @@ func (e *Entry) summary() multi.Summary {
 // enqueue validates a command, adds it to the open transaction and replies QUEUED. EXEC passes the gate for all commands, but
 // as in Redis, one that would be refused now is refused at once.
 func (s *session) enqueue(r *request) step {
-	e, row, args, m := r.entry, r.entry.Row, r.args, s.multi
-	isScript := row.Flags&command.RunsScript != 0
+	e, desc, args, m := r.entry, r.entry.Descriptor, r.args, s.multi
+	isScript := desc.Flags&command.RunsScript != 0
 	switch {
-	case row.Flags&command.NoMulti != 0 || e.Own != nil && e.Own.Alone:
+	case desc.Flags&command.NoMulti != 0 || e.Own != nil && e.Own.Alone:
 		return s.reject(r, notInMulti.Error())
-	case e.Own == nil && m.Conflict(row) != nil:
-		return s.reject(r, "ERR this command cannot follow "+m.Conflict(row).Name+" in a transaction, because it would run first")
+	case e.Own == nil && m.Conflict(desc) != nil:
+		return s.reject(r, "ERR this command cannot follow "+m.Conflict(desc).Name+" in a transaction, because it would run first")
 	case isScript:
 		if r.scriptRoute.final = r.scriptRoute.final || m.scriptRoute.found; !s.locateScript(r) {
 			return retry
@@ -75,18 +75,18 @@ func (s *session) enqueue(r *request) step {
 	if why != nil {
 		return s.redirect(r, why)
 	}
-	if r.db = m.DB; ls != nil && row.Flags&command.Write != 0 && s.duties.Admits { // a forwarded client sees only the reply of EXEC
+	if r.db = m.DB; ls != nil && desc.Flags&command.Write != 0 && s.duties.Admits { // a forwarded client sees only the reply of EXEC
 		if v := ls.checkCall(&r.call, args); v.refusal != "" {
 			return s.reject(r, v.refusal)
 		}
 	}
 	d := multi.Description{Summary: e.summary(), Logged: args}
 	if isScript && ls != nil {
-		_, d.Logged = s.loggedScript(ls, m.DB, row, s.host.Table.loggedArgs(e, args), r.program, 0)
-		d.UsesPubSub = mayUsePubSub(ls.shard, row, args, r.program)
+		_, d.Logged = s.loggedScript(ls, m.DB, desc, s.host.Table.loggedArgs(e, args), r.program, 0)
+		d.UsesPubSub = mayUsePubSub(ls.shard, desc, args, r.program)
 	}
 	if e.Own != nil && e.Own.AccessesData != nil && e.Own.AccessesData(args) {
-		d.DataAccess = row
+		d.DataAccess = desc
 	}
 	q := m.Add(e, args, r.program, &d, multi.Limits{Entry: node.MaxEntry, Arguments: s.limits.QueryBuffer})
 	if q == nil {

@@ -9,9 +9,9 @@ import (
 // transactionFlags are the flags of all transaction commands except EXEC.
 const transactionFlags = command.NoScript | command.Loading | command.Stale | command.Fast | command.AllowBusy
 
-// transactionRows describes the transaction commands. See transaction_exec.go for their execution, and transaction_watch.go for
+// transactionDescriptors describes the transaction commands. See transaction_exec.go for their execution, and transaction_watch.go for
 // watched keys.
-var transactionRows = []Row{
+var transactionDescriptors = []Descriptor{
 	{Command: command.Command{Name: "MULTI", Arity: 1, Flags: transactionFlags, Group: "transactions", Since: "1.2.0",
 		Summary: "Starts a transaction. Subsequent commands are queued until EXEC."}, Run: sessionHandler(multiCommand), Anytime: true, InMulti: true},
 	{Command: command.Command{Name: execName, Arity: 1, Flags: command.NoScript | command.Loading | command.Stale | command.SkipSlowlog, Group: "transactions", Since: "1.2.0",
@@ -27,10 +27,10 @@ var transactionRows = []Row{
 
 const execName, watchName = "EXEC", "WATCH"
 
-// KeysRow is a descriptor whose arguments are all keys, for routing an arbitrary list of keys.
-var KeysRow = &command.Command{Name: "WATCH", Keys: []command.KeySpec{{First: 1, Last: -1, Step: 1, Use: command.RO}}}
+// KeysDescriptor is a descriptor whose arguments are all keys, for routing an arbitrary list of keys.
+var KeysDescriptor = &command.Command{Name: "WATCH", Keys: []command.KeySpec{{First: 1, Last: -1, Step: 1, Use: command.RO}}}
 
-// sessionHandler adapts a function that takes a session to the signature of Row.Run.
+// sessionHandler adapts a function that takes a session to the signature of Descriptor.Run.
 func sessionHandler(run func(s *session, args [][]byte, w *resp.Writer)) func(c Client, args [][]byte, w *resp.Writer) {
 	return func(c Client, args [][]byte, w *resp.Writer) { run(c.s, args, w) }
 }

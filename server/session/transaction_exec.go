@@ -71,27 +71,27 @@ func (s *session) newExecution(r *request, watcher *node.Watcher) *execution {
 		x.steps[i] = execStep{queuedCommand: q, isData: q.Entry.Own == nil, db: db, resp3: resp3}
 		switch {
 		case x.steps[i].isData:
-			row, args := q.Entry.Row, s.host.Table.withOriginalName(q.Entry, q.Args)
+			desc, args := q.Entry.Descriptor, s.host.Table.withOriginalName(q.Entry, q.Args)
 			switch {
-			case row.Flags&command.RunsScript != 0:
+			case desc.Flags&command.RunsScript != 0:
 				if q.Program == nil { // another node may have been the leader when it was queued
-					q.Program = s.program(row, q.Args)
+					q.Program = s.program(desc, q.Args)
 				}
 				if sh := s.home.shard; sh != nil {
-					_, args = s.loggedScript(s.loop.shardState(sh), db, row, s.host.Table.loggedArgs(q.Entry, q.Args), q.Program, 0)
+					_, args = s.loggedScript(s.loop.shardState(sh), db, desc, s.host.Table.loggedArgs(q.Entry, q.Args), q.Program, 0)
 				}
 			case q.Entry.namesDatabases:
-				args = row.Logged(args)
-			case row.Fills:
+				args = desc.Logged(args)
+			case desc.Fills:
 				leased := false
-				_, args, leased = row.Leased(args)
+				_, args, leased = desc.Leased(args)
 				x.hasFills = x.hasFills || leased
 			}
 			x.logged.Add(db, args)
-		case q.Entry.Row.Has(command.SelectsDatabase):
+		case q.Entry.Descriptor.Has(command.SelectsDatabase):
 			db = s.host.selectedAfter(db, &q, s.duties)
 			x.steps[i].db = db
-		case q.Entry.Row.Name == "HELLO" && len(q.Args) == 2 && len(q.Args[1]) == 1 && (q.Args[1][0] == '2' || q.Args[1][0] == '3'):
+		case q.Entry.Descriptor.Name == "HELLO" && len(q.Args) == 2 && len(q.Args[1]) == 1 && (q.Args[1][0] == '2' || q.Args[1][0] == '3'):
 			resp3 = q.Args[1][0] == '3'
 		}
 	}
@@ -188,7 +188,7 @@ func (s *session) closeIssuedExec(r *request, st step) step {
 // hasWrites reports whether the transaction has a command that may change data.
 func (x *execution) hasWrites() bool {
 	for i := range x.steps {
-		if q := &x.steps[i]; q.isData && q.Entry.Row.Flags&command.Write != 0 {
+		if q := &x.steps[i]; q.isData && q.Entry.Descriptor.Flags&command.Write != 0 {
 			return true
 		}
 	}
@@ -202,7 +202,7 @@ func (x *execution) hasLocalSteps() bool {
 
 // asWrite returns the transaction as the write of the call c.
 func (x *execution) asWrite(c *call) write {
-	return write{call: c, row: command.Exec(), args: x.logged.Args(), fills: x.hasFills}
+	return write{call: c, desc: command.Exec(), args: x.logged.Args(), fills: x.hasFills}
 }
 
 // abortExec discards the transaction and sends the null reply, because a watched key was modified.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 // A worker disconnects while its event loop is busy, and a job arrives before the loop has noticed. The job must not be consumed.

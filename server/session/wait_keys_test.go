@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/platform/workers"
 	"github.com/larder-db/larder/server/internal/waiting"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // blocked blocks a client on the key k, and then runs next on the client's loop.

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/raftfsm"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // ledBy sets the leader of key b's shard: "here" for this node, the address of another node, or "" for no leader.

@@ -54,10 +54,10 @@ func (s *session) isPaused(e *Entry, args [][]byte) bool {
 		return false
 	case pause.HoldsAll():
 		return !slices.Contains(neededToPause, e.Name) || s.inCluster() || !s.host.Node.Routing.Load().Sharded()
-	case e.Row.Name == execName && s.multi != nil && !s.multi.Failed:
+	case e.Descriptor.Name == execName && s.multi != nil && !s.multi.Failed:
 		return slices.ContainsFunc(s.multi.Commands, func(q queuedCommand) bool { return s.isPaused(q.Entry, q.Args) })
 	}
-	return pause.Holds(e.Row) && !s.isReadOnlyScript(e.Row, args)
+	return pause.Holds(e.Descriptor) && !s.isReadOnlyScript(e.Descriptor, args)
 }
 
 // AwaitAdmittedWrites returns once the writes that passed the gate before a pause have completed, or the pause has ended. It must

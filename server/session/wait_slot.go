@@ -52,7 +52,7 @@ func pollSlotWait(_ *session, state any, now time.Time) bool {
 // refusedCall is a call that was not applied, because of its slot's state or a leader change, and is to be retried.
 type refusedCall struct {
 	call
-	row     *command.Command // with args, the logged form
+	desc    *command.Command // with args, the logged form
 	args    [][]byte
 	local   bool   // it is a read
 	awaited uint16 // the slot that it waits for
@@ -106,7 +106,7 @@ func (b *batch) handleRefusal(i int, r engine.Refusal) {
 		s.finishUnapplied(n, n.nullReply())
 		return
 	}
-	c := &refusedCall{call: n, row: logged.Row, args: resp.CloneArgs(b.argsOf(i)), local: logged.Local, awaited: r.Slot, until: time.Now().Add(s.host.retryTimeout)}
+	c := &refusedCall{call: n, desc: logged.Descriptor, args: resp.CloneArgs(b.argsOf(i)), local: logged.Local, awaited: r.Slot, until: time.Now().Add(s.host.retryTimeout)}
 	if s.inCluster() && s.replies.IsOvertaken(n.seq, int(r.Slot)) {
 		c.fail(TryAgain) // a later call on the slot has already completed
 		return
@@ -177,8 +177,8 @@ func (s *session) rebatch(c *refusedCall, rt *node.Routing, now time.Time) bool 
 		return true
 	}
 	// The slot may have moved to a shard that does not hold the script which the command names by hash.
-	w := write{call: &c.call, row: c.row, args: command.WithSource(c.row, c.args, s.host.Scripts.Program)}
-	_, leased := command.LeaseOf(c.row, c.args)
+	w := write{call: &c.call, desc: c.desc, args: command.WithSource(c.desc, c.args, s.host.Scripts.Program)}
+	_, leased := command.LeaseOf(c.desc, c.args)
 	w.fills = leased || c.exec != nil && c.exec.hasFills
 	var p permit
 	if !c.local {
@@ -191,7 +191,7 @@ func (s *session) rebatch(c *refusedCall, rt *node.Routing, now time.Time) bool 
 	case b == nil:
 		p.release()
 	case c.local:
-		b.addRead(w.call, w.row, w.args, batchreads.Ticket{}, nil)
+		b.addRead(w.call, w.desc, w.args, batchreads.Ticket{}, nil)
 	default:
 		b.addWrite(&p, &w)
 	}

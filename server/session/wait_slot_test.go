@@ -16,9 +16,9 @@ import (
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/keyspace"
 	"github.com/larder-db/larder/internal/test/long"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/node"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // twoShards is a server with two shards, between which slots can be migrated. It implements cluster.MigrationDocument.
@@ -125,8 +125,8 @@ func (x *twoShards) migrate(from int, slots cluster.Range) error {
 	}
 	source := x.shards[from]
 	return cluster.NewMigrator(cluster.MigratorOptions{
-		Document: x, Source: log(uint32(1 + from)), Export: source.Engine.SlotExport, Seed: source.Engine.Keys().Seed, Target: log, Few: 16,
-	}).Run(x.t.Context(), v.Document.Migrations[0].ID)
+		Metadata: x, Source: log(uint32(1 + from)), Export: source.Engine.SlotExport, Seed: source.Engine.Keys().Seed, Target: log, Few: 16,
+	}).Run(x.t.Context(), v.Metadata.Migrations[0].ID)
 }
 
 func TestWatchFollowsItsSlotToAnotherLocalShard(t *testing.T) {

@@ -52,12 +52,12 @@ func (s *session) awaitStreamEntries(r *request) step {
 	x := s.keyWaits.allocate(r.args)
 	x.begin(r, ls.shard, term)
 	x.stream.resets = ls.shard.Engine.Keys().Anew()
-	x.Wanted, _ = command.WantsEntries(x.entry.Row, x.args) // the caller has validated the arguments
+	x.Wanted, _ = command.WantsEntries(x.entry.Descriptor, x.args) // the caller has validated the arguments
 	if len(x.Wanted.Keys) > maxWatched {
 		return s.reject(r, tooManyKeys)
 	}
 	x.DB, x.Reads = r.db, true
-	x.stream.tracked = x.entry.Row.Flags&command.ReadOnly != 0 && s.tracking.Tracks(r.caching)
+	x.stream.tracked = x.entry.Descriptor.Flags&command.ReadOnly != 0 && s.tracking.Tracks(r.caching)
 	if x.Wanted.Timeout > 0 {
 		x.until = time.Now().Add(x.Wanted.Timeout)
 	}
@@ -83,7 +83,7 @@ func (x *keyWait) startStreamRead() {
 	}
 	// the change that woke the client has ended the tracking of the key
 	if x.stream.foundNothing && x.stream.tracked && s.tracking.IsOn() {
-		positions, _ := s.loop.keyIndexes.Lookup(x.entry.Row, x.args)
+		positions, _ := s.loop.keyIndexes.Lookup(x.entry.Descriptor, x.args)
 		s.tracking.TrackKeys(x.args, positions, s.unfinished() > 0)
 	}
 	found := &streamReply{Writer: s.host.newWriter(s.resp3)}
@@ -133,7 +133,7 @@ func (x *keyWait) cancelStreamRead() {
 // newStreamWaiter returns an unregistered waiter for the command's streams.
 func (x *keyWait) newStreamWaiter() waiting.Waiter {
 	group := ""
-	if x.entry.Row.Flags&command.Write != 0 {
+	if x.entry.Descriptor.Flags&command.Write != 0 {
 		group = " " + string(x.Wanted.Group) // the prefix keeps an empty group name distinct from no group
 	}
 	return waiting.Waiter{DB: x.DB, Wanted: x.Wanted, Reads: true, Group: group, Client: x}
@@ -171,16 +171,16 @@ func (r *streamReply) End(int) {}
 
 // readStreams runs the command on a worker. XREADGROUP is proposed to the log only if entries are available.
 func (x *keyWait) readStreams(to *streamReply) error {
-	sh, row := x.shard, x.entry.Row
-	read := func(row *command.Command, w reply.Writer) error {
-		_, err := sh.ReadSince(x.stream.resets, x.caller.engineCall(row, x.args), engine.ReadOptions{Past: true}, w)
+	sh, desc := x.shard, x.entry.Descriptor
+	read := func(desc *command.Command, w reply.Writer) error {
+		_, err := sh.ReadSince(x.stream.resets, x.caller.engineCall(desc, x.args), engine.ReadOptions{Past: true}, w)
 		return err
 	}
-	if row.Flags&command.Write == 0 {
-		return read(row, to)
+	if desc.Flags&command.Write == 0 {
+		return read(desc, to)
 	}
 	var news resp.Writer
-	if err := read(command.NewsRow, &news); err != nil {
+	if err := read(command.NewsDescriptor, &news); err != nil {
 		return err
 	}
 	if n := gather.Integer(news.Buf); n <= command.NoNews {
@@ -198,14 +198,14 @@ func (x *keyWait) readStreams(to *streamReply) error {
 		return nil
 	}
 	to.wrote = true
-	if err := x.session.host.proposeOnWorker(sh, &x.caller, row, x.args, to, x.TagPop); err != nil {
+	if err := x.session.host.proposeOnWorker(sh, &x.caller, desc, x.args, to, x.TagPop); err != nil {
 		return err
 	}
 	if to.waits && !x.Wanted.Claims {
 		return nil
 	}
 	news.Buf = news.Buf[:0]
-	if err := read(command.NewsRow, &news); err != nil {
+	if err := read(command.NewsDescriptor, &news); err != nil {
 		return nil // the reply is already complete
 	}
 	switch n := gather.Integer(news.Buf); {

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/engine/command"
+	"github.com/larder-db/larder/internal/test/servertest"
 	"github.com/larder-db/larder/server/resp"
-	"github.com/larder-db/larder/server/servertest"
 )
 
 // A former leader returns to its checkpoint in order to undo a long script. A read that it has admitted before must be admitted again.

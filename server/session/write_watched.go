@@ -16,10 +16,10 @@ var ErrWatchedChanged = errors.New("a watched key has changed")
 const maxWatchedAttempts = 8
 
 // ProposeWatched is ProposeWrites for writes that, like a transaction after WATCH, must not follow a change of the watcher's keys.
-func (h *Host) ProposeWatched(w *node.Watcher, db int, row *command.Command, to engine.Replies, calls ...[][]byte) error {
+func (h *Host) ProposeWatched(w *node.Watcher, db int, desc *command.Command, to engine.Replies, calls ...[][]byte) error {
 	defer h.releaseOffLoop()
 	propose := func(p *raftfsm.Proposal) error { return h.proposeIfUnchanged(w, p) }
-	return proposeEntry(h.admitOffLoop(w.Shard, &caller{db: db}, row, nil), w.Shard, db, row, to, nil, propose, calls...)
+	return proposeEntry(h.admitOffLoop(w.Shard, &caller{db: db}, desc, nil), w.Shard, db, desc, to, nil, propose, calls...)
 }
 
 // proposeIfUnchanged proposes p once no entry in flight can change a watched key. If one can, it holds other writes back.

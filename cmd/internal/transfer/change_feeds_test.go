@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/internal/test/redistest"
-	"github.com/larder-db/larder/server/servertest"
+	"github.com/larder-db/larder/internal/test/servertest"
 )
 
 const createTestFeed = "FEED.CREATE changes PREFIX user: VALUES BOTH MAXLEN 1000 MAXBYTES 1mb ONFULL REJECT"

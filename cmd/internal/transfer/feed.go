@@ -308,22 +308,22 @@ func (f *feed) addDataCommand(next *chunk, db int, args [][]byte) error {
 	if args = explicitModuleCommand(args, f.defaults); args == nil {
 		return nil
 	}
-	row := command.Lookup(args[0])
-	keyless, err := f.checkSlots(next, row, args)
+	desc := command.Lookup(args[0])
+	keyless, err := f.checkSlots(next, desc, args)
 	if err != nil {
 		return err
 	}
-	args, unknown := restorable(row, args)
+	args, unknown := restorable(desc, args)
 	switch {
 	case unknown != nil:
 		return f.skipUnknown(fmt.Sprintf("value of RESTORE (%v)", unknown), args)
-	case row == nil:
+	case desc == nil:
 		return f.skipUnknown(fmt.Sprintf("command %.30q", args[0]), args)
-	case row.Flags&command.RunsScript != 0:
+	case desc.Flags&command.RunsScript != 0:
 		return kindError{fmt.Errorf("at offset %d, the source replicated a script instead of its effects: run CONFIG SET lua-replicate-commands yes on the source "+
 			"(the default since Redis 5.0)", f.offset()), errIncompatible}
-	case row.Resolve(args).Flags&command.Write == 0: // PFCOUNT is replicated because the source caches its result
-	case row.ArityOK(len(args)) && hasRelativeTTL(row.Name, args):
+	case desc.Resolve(args).Flags&command.Write == 0: // PFCOUNT is replicated because the source caches its result
+	case desc.ArityOK(len(args)) && hasRelativeTTL(desc.Name, args):
 		at, known := f.arrivalTime(f.offset())
 		if !known {
 			at = time.Now()
@@ -335,7 +335,7 @@ func (f *feed) addDataCommand(next *chunk, db int, args [][]byte) error {
 		next.add(db, args)
 		added := &next.calls[len(next.calls)-1]
 		added.keyless, added.flushesIndexes = keyless, flushesIndexes(db, args)
-		if f.scope != nil && f.scope.guardsLibraries && row.Name == "FUNCTION" {
+		if f.scope != nil && f.scope.guardsLibraries && desc.Name == "FUNCTION" {
 			added.keyless = true
 		}
 	}
@@ -357,12 +357,12 @@ func (f *feed) skipUnknown(name string, args [][]byte) error {
 
 // restorable converts the payload of a RESTORE command, which a newer Redis or Valkey may have written, to a version
 // that Larder accepts. In other commands it caps the deadlines of fields. It returns an error only if the value's type is unknown.
-func restorable(row *command.Command, args [][]byte) ([][]byte, error) {
-	if row == nil || len(args) < 4 {
+func restorable(desc *command.Command, args [][]byte) ([][]byte, error) {
+	if desc == nil || len(args) < 4 {
 		return args, nil
 	}
-	if row.Name != "RESTORE" {
-		return withCappedDeadline(row.Name, args), nil
+	if desc.Name != "RESTORE" {
+		return withCappedDeadline(desc.Name, args), nil
 	}
 	payload, err := rdb.Portable(args[3])
 	if errors.Is(err, rdb.ErrUnknown) {
@@ -378,11 +378,11 @@ func restorable(row *command.Command, args [][]byte) ([][]byte, error) {
 
 // checkSlots verifies that a write from a master of a source cluster uses only keys in that master's slots. keyless
 // reports that such a write has no keys.
-func (f *feed) checkSlots(next *chunk, row *command.Command, args [][]byte) (keyless bool, err error) {
-	if f.master == nil || f.master.layout == nil || row == nil || row.Resolve(args).Flags&command.Write == 0 {
+func (f *feed) checkSlots(next *chunk, desc *command.Command, args [][]byte) (keyless bool, err error) {
+	if f.master == nil || f.master.layout == nil || desc == nil || desc.Resolve(args).Flags&command.Write == 0 {
 		return false, nil
 	}
-	at, err := row.Resolve(args).KeyPositions(args, nil)
+	at, err := desc.Resolve(args).KeyPositions(args, nil)
 	if err != nil {
 		return false, fmt.Errorf("at offset %d: %w", next.commandOffset, err)
 	}

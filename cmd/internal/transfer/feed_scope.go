@@ -26,22 +26,22 @@ type emitFunc func(db int, args [][]byte) error
 
 // translate emits the commands that have the effect of one that the source ran in database from.
 func (s *streamScope) translate(from int, args [][]byte, emit emitFunc) error {
-	row := command.Lookup(args[0])
+	desc := command.Lookup(args[0])
 	switch {
-	case row == nil || !row.ArityOK(len(args)):
-	case row.Name == "FLUSHALL":
+	case desc == nil || !desc.ArityOK(len(args)):
+	case desc.Name == "FLUSHALL":
 		for db := range s.used.All() {
 			if err := emit(db, [][]byte{[]byte("FLUSHDB")}); err != nil {
 				return err
 			}
 		}
 		return nil
-	case row.Name == "FLUSHDB" && s.databases == nil && (from >= keyspace.Databases || !s.used.Has(from)):
+	case desc.Name == "FLUSHDB" && s.databases == nil && (from >= keyspace.Databases || !s.used.Has(from)):
 		return nil // the source's database was empty
-	case row.Name == "FUNCTION":
+	case desc.Name == "FUNCTION":
 		return emit(s.used.First(), args) // all databases share the libraries
-	case row.DatabaseArgs(args) != nil:
-		return s.translateCrossing(from, row, args, emit)
+	case desc.DatabaseArgs(args) != nil:
+		return s.translateCrossing(from, desc, args, emit)
 	}
 	db, selected := s.databases.target(from)
 	if !selected {
@@ -64,8 +64,8 @@ func (s *streamScope) use(db int) error {
 var errLeavesMap = errors.New("select both with --db, or neither")
 
 // translateCrossing is translate for MOVE, COPY and SWAPDB.
-func (s *streamScope) translateCrossing(from int, row *command.Command, args [][]byte, emit emitFunc) error {
-	uses := row.DatabaseAccess(args, from, maxSourceDatabase+1, nil)
+func (s *streamScope) translateCrossing(from int, desc *command.Command, args [][]byte, emit emitFunc) error {
+	uses := desc.DatabaseAccess(args, from, maxSourceDatabase+1, nil)
 	selected := 0
 	for _, u := range uses {
 		if _, ok := s.databases.target(u.DB); ok {
@@ -76,7 +76,7 @@ func (s *streamScope) translateCrossing(from int, row *command.Command, args [][
 		return nil
 	}
 	if selected < len(uses) {
-		return fmt.Errorf("the source ran %s across the databases %s: %w", row.Name, listDatabases(uses), errLeavesMap)
+		return fmt.Errorf("the source ran %s across the databases %s: %w", desc.Name, listDatabases(uses), errLeavesMap)
 	}
 	for _, u := range uses {
 		db, _ := s.databases.target(u.DB)
@@ -85,7 +85,7 @@ func (s *streamScope) translateCrossing(from int, row *command.Command, args [][
 		}
 	}
 	args = slices.Clone(args)
-	for _, i := range row.DatabaseArgs(args) {
+	for _, i := range desc.DatabaseArgs(args) {
 		if source, err := strconv.Atoi(string(args[i])); err == nil {
 			db, _ := s.databases.target(source)
 			args[i] = strconv.AppendInt(nil, int64(db), 10)

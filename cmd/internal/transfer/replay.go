@@ -316,12 +316,12 @@ func (r *replay) execute(db int, args [][]byte) error {
 	if args = explicitModuleCommand(args, func() filterDefaults { return nil }); args == nil {
 		return nil
 	}
-	row := command.Lookup(args[0])
-	args, unknown := restorable(row, args)
-	if unknown == nil && row != nil && row.Resolve(args).Flags&command.Write != 0 && !row.BySHA() {
+	desc := command.Lookup(args[0])
+	args, unknown := restorable(desc, args)
+	if unknown == nil && desc != nil && desc.Resolve(args).Flags&command.Write != 0 && !desc.BySHA() {
 		return r.Send(db, args...)
 	}
-	if unknown == nil && row != nil && row.Flags&command.RunsScript == 0 {
+	if unknown == nil && desc != nil && desc.Flags&command.RunsScript == 0 {
 		return nil // a read-only command
 	}
 	name := "command " + strings.ToUpper(string(args[0][:min(len(args[0]), 30)]))
@@ -355,8 +355,8 @@ func (r *replay) deleteUnknownKeys() error {
 
 // Send implements commandSink.
 func (r *replay) Send(db int, args ...[]byte) error {
-	row, args := command.ForLog(command.Lookup(args[0]), args)
-	r.batch.Add(engine.Call{Row: row, DB: db, Importer: true}, args)
+	desc, args := command.ForLog(command.Lookup(args[0]), args)
+	r.batch.Add(engine.Call{Descriptor: desc, DB: db, Importer: true}, args)
 	if r.batch.EntrySize() < replayBatchBytes && len(r.batch.Calls()) < replayBatchCalls {
 		return nil
 	}

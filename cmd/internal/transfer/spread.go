@@ -168,8 +168,8 @@ func (x *spreader) flush(abort context.Context, current *psync.Stage, next psync
 // splitBySlot returns the slots of a command's keys, which is none for a keyless command. If there are several, it also
 // returns an equivalent command for each slot. Only DEL, UNLINK, MSET and MSETNX can be split.
 func splitBySlot(args [][]byte) (slots []uint16, pieces [][][]byte, err error) {
-	row := command.Lookup(args[0]).Resolve(args)
-	at, err := row.KeyPositions(args, nil)
+	desc := command.Lookup(args[0]).Resolve(args)
+	at, err := desc.KeyPositions(args, nil)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -183,7 +183,7 @@ func splitBySlot(args [][]byte) (slots []uint16, pieces [][][]byte, err error) {
 	}
 	each := 1
 	name := args[0]
-	switch row.Name {
+	switch desc.Name {
 	case "DEL", "UNLINK":
 	case "MSET", "MSETNX": // MSETNX is replicated only if it set all keys
 		name, each = []byte("MSET"), 2

@@ -19,38 +19,38 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-var aclRows = []session.Row{
+var aclDescriptors = []session.Descriptor{
 	{
 		Name: "ACL", Arity: -2, Group: "server", Since: "6.0.0", Summary: "Manages users and their permissions.",
-		Sub: []session.Row{
-			aclRow("CAT", -2, connectionFlags|command.Tells, "6.0.0", "Lists the ACL categories, or the commands in one category.", aclCat),
-			aclRow("DELUSER", -3, adminConnectionFlags, "6.0.0", "Deletes users and disconnects their clients.", aclDelUser),
-			aclRow("DRYRUN", -4, adminConnectionFlags|command.Tells, "7.0.0", "Checks whether a user may run a command, without running it.", aclDryRun),
-			aclRow("GENPASS", -2, connectionFlags|command.Tells, "6.0.0", "Generates a random password.", aclGenPass),
-			aclRow("GETUSER", 3, adminConnectionFlags|command.Tells, "6.0.0", "Returns the flags, password hashes and rules of a user.", aclGetUser),
-			aclRow("HELP", 2, command.Loading|command.Stale, "6.0.0", "Lists the subcommands.", aclHelp),
-			aclRow("LIST", 2, adminConnectionFlags|command.Tells, "6.0.0", "Lists all users with their rules, in ACL file format.", aclList),
-			aclRow("LOAD", 2, adminConnectionFlags, "6.0.0", "Replaces all users with those in the ACL file.", aclLoad),
-			aclRow("LOG", -2, adminConnectionFlags|command.Tells, "6.0.0", "Returns recent denied commands and failed logins, or clears that log.", aclLog),
-			aclRow("SAVE", 2, adminConnectionFlags, "6.0.0", "Writes all users to the ACL file.", aclSave),
-			aclRow("SETUSER", -3, adminConnectionFlags, "6.0.0", "Creates a user or modifies its rules.", aclSetUser),
-			aclRow("USERS", 2, adminConnectionFlags|command.Tells, "6.0.0", "Lists all user names.", aclUsers),
-			aclRow("WHOAMI", 2, connectionFlags|command.Tells, "6.0.0", "Returns the user name of this connection.", aclWhoAmI),
+		Sub: []session.Descriptor{
+			aclDescriptor("CAT", -2, connectionFlags|command.Tells, "6.0.0", "Lists the ACL categories, or the commands in one category.", aclCat),
+			aclDescriptor("DELUSER", -3, adminConnectionFlags, "6.0.0", "Deletes users and disconnects their clients.", aclDelUser),
+			aclDescriptor("DRYRUN", -4, adminConnectionFlags|command.Tells, "7.0.0", "Checks whether a user may run a command, without running it.", aclDryRun),
+			aclDescriptor("GENPASS", -2, connectionFlags|command.Tells, "6.0.0", "Generates a random password.", aclGenPass),
+			aclDescriptor("GETUSER", 3, adminConnectionFlags|command.Tells, "6.0.0", "Returns the flags, password hashes and rules of a user.", aclGetUser),
+			aclDescriptor("HELP", 2, command.Loading|command.Stale, "6.0.0", "Lists the subcommands.", aclHelp),
+			aclDescriptor("LIST", 2, adminConnectionFlags|command.Tells, "6.0.0", "Lists all users with their rules, in ACL file format.", aclList),
+			aclDescriptor("LOAD", 2, adminConnectionFlags, "6.0.0", "Replaces all users with those in the ACL file.", aclLoad),
+			aclDescriptor("LOG", -2, adminConnectionFlags|command.Tells, "6.0.0", "Returns recent denied commands and failed logins, or clears that log.", aclLog),
+			aclDescriptor("SAVE", 2, adminConnectionFlags, "6.0.0", "Writes all users to the ACL file.", aclSave),
+			aclDescriptor("SETUSER", -3, adminConnectionFlags, "6.0.0", "Creates a user or modifies its rules.", aclSetUser),
+			aclDescriptor("USERS", 2, adminConnectionFlags|command.Tells, "6.0.0", "Lists all user names.", aclUsers),
+			aclDescriptor("WHOAMI", 2, connectionFlags|command.Tells, "6.0.0", "Returns the user name of this connection.", aclWhoAmI),
 		},
 	},
 }
 
-// aclRow returns the descriptor of an ACL subcommand.
-func aclRow(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer)) session.Row {
-	row := clientRow(name, arity, flags, since, summary, run)
-	row.Group = "server"
+// aclDescriptor returns the descriptor of an ACL subcommand.
+func aclDescriptor(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer)) session.Descriptor {
+	desc := clientDescriptor(name, arity, flags, since, summary, run)
+	desc.Group = "server"
 	if name == "SETUSER" {
-		row.Secret = func([][]byte) func(int) bool { return func(i int) bool { return i > 1 } }
+		desc.Secret = func([][]byte) func(int) bool { return func(i int) bool { return i > 1 } }
 	}
 	if name == "LOG" {
-		row.Changes = func(args [][]byte) bool { return len(args) > 2 && resp.IsWord(args[2], "RESET") }
+		desc.Changes = func(args [][]byte) bool { return len(args) > 2 && resp.IsWord(args[2], "RESET") }
 	}
-	return row
+	return desc
 }
 
 func aclHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
@@ -196,7 +196,7 @@ func aclDryRun(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Error(fmt.Sprintf("ERR Command '%s' not found", args[0]))
 		return
 	}
-	if !e.Row.ArityOK(len(args)) {
+	if !e.Descriptor.ArityOK(len(args)) {
 		w.Error("ERR wrong number of arguments for '" + e.Name + "' command")
 		return
 	}

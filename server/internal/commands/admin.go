@@ -23,9 +23,9 @@ var (
 	tipsAllNodes = []string{"request_policy:all_nodes", "response_policy:all_succeeded"}
 )
 
-// adminRows returns the descriptors of the server administration commands.
-func (p *Process) adminRows() []session.Row {
-	return []session.Row{
+// adminDescriptors returns the descriptors of the server administration commands.
+func (p *Process) adminDescriptors() []session.Descriptor {
+	return []session.Descriptor{
 		{Name: "TIME", Arity: 1, Flags: command.Loading | command.Stale | command.Fast | command.Tells, Group: "server", Since: "2.6.0",
 			Summary: "Returns the server's Unix time as seconds and microseconds.", Tips: []string{"nondeterministic_output"}, Run: timeCommand, Anytime: true},
 		{Name: "LASTSAVE", Arity: 1, Flags: command.Loading | command.Stale | command.Fast | command.Tells, Group: "server", Since: "1.0.0", Extra: "admin dangerous",
@@ -46,7 +46,7 @@ func (p *Process) adminRows() []session.Row {
 			Summary: "Returns the server's name and version.", Run: lolwut, Anytime: true},
 		{
 			Name: "SLOWLOG", Arity: -2, Group: "server", Since: "2.2.12", Summary: "Inspects the slow log.",
-			Sub: []session.Row{
+			Sub: []session.Descriptor{
 				adminSub("GET", -2, adminLoadingFlags|command.Tells, "2.2.12", "Returns the most recent entries of the slow log.", slowlogGet, "request_policy:all_nodes", "nondeterministic_output"),
 				adminSub("HELP", 2, command.Loading|command.Stale, "6.2.0", "Lists the subcommands.", slowlogHelp),
 				adminSub("LEN", 2, adminLoadingFlags|command.Tells, "2.2.12", "Counts the entries of the slow log.", slowlogLen,
@@ -56,7 +56,7 @@ func (p *Process) adminRows() []session.Row {
 		},
 		{
 			Name: "COMMANDLOG", Arity: -2, Group: "server", Since: "8.1.0", Summary: "Inspects the logs of slow commands, large requests and large replies.",
-			Sub: []session.Row{
+			Sub: []session.Descriptor{
 				adminSub("GET", 4, adminLoadingFlags|command.Tells, "8.1.0", "Returns the most recent entries of a log.", commandlogGet, "request_policy:all_nodes", "nondeterministic_output"),
 				adminSub("HELP", 2, command.Loading|command.Stale, "8.1.0", "Lists the subcommands.", commandlogHelp),
 				adminSub("LEN", 3, adminLoadingFlags|command.Tells, "8.1.0", "Counts the entries of a log.", commandlogLen,
@@ -66,7 +66,7 @@ func (p *Process) adminRows() []session.Row {
 		},
 		{
 			Name: "HOTKEYS", Arity: -2, Group: "server", Since: "8.6.0", Summary: "Finds the most used and most expensive keys.",
-			Sub: []session.Row{
+			Sub: []session.Descriptor{
 				adminSub("GET", 2, adminAnyStateFlags|command.Tells, "8.6.0", "Returns the most used keys, or the most expensive ones since HOTKEYS START.", hotkeysGet, tipsPerNode...),
 				adminSub("HELP", 2, command.Loading|command.Stale, "8.6.1", "Lists the subcommands.", hotkeysHelp),
 				adminSub("RESET", 2, adminAnyStateFlags, "8.6.0", "Clears all hot key statistics.", hotkeysReset, tipsAllNodes...),
@@ -76,7 +76,7 @@ func (p *Process) adminRows() []session.Row {
 		},
 		{
 			Name: "LATENCY", Arity: -2, Group: "server", Since: "2.8.13", Summary: "Inspects latency spikes and command latencies.",
-			Sub: []session.Row{
+			Sub: []session.Descriptor{
 				adminSub("DOCTOR", 2, adminAnyStateFlags|command.Tells, "2.8.13", "Explains the slowest recent requests, and the recorded latency spikes.", latencyDoctor, tipsPerNode...),
 				adminSub("GRAPH", 3, adminAnyStateFlags|command.Tells, "2.8.13", "Draws the latency spikes of an event as a text graph.", latencyGraph, tipsPerNode...),
 				adminSub("HELP", 2, command.Loading|command.Stale, "2.8.13", "Lists the subcommands.", latencyHelp),
@@ -89,7 +89,7 @@ func (p *Process) adminRows() []session.Row {
 		{
 			// MEMORY USAGE is a data command, defined by the engine.
 			Name: "MEMORY", Arity: -2, Group: "server", Since: "4.0.0", Summary: "Inspects memory usage.",
-			Sub: []session.Row{
+			Sub: []session.Descriptor{
 				adminSub("DOCTOR", 2, command.Tells, "4.0.0", "Returns a readable report of memory problems.", memoryDoctor, tipsPerShard...),
 				adminSub("HELP", 2, command.Loading|command.Stale, "4.0.0", "Lists the subcommands.", memoryHelp),
 				adminSub("MALLOC-STATS", 2, command.Tells, "4.0.0", "Returns statistics of the memory allocators.", memoryMallocStats, tipsPerShard...),
@@ -105,8 +105,8 @@ func (p *Process) adminRows() []session.Row {
 var tipsPerShard = []string{"nondeterministic_output", "request_policy:all_shards", "response_policy:special"}
 
 // adminSub returns the descriptor of a subcommand in the "server" group.
-func adminSub(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Row {
-	return session.Row{
+func adminSub(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Descriptor {
+	return session.Descriptor{
 		Name: name, Arity: arity, Flags: flags, Group: "server", Since: since, Summary: summary, Tips: tips,
 		Run: run,
 	}

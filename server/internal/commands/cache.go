@@ -14,8 +14,8 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-func (p *Process) cacheRows() []session.Row {
-	return []session.Row{
+func (p *Process) cacheDescriptors() []session.Descriptor {
+	return []session.Descriptor{
 		{Name: "CACHE.LIST", Arity: -2, Flags: command.Admin | command.NoScript | command.Tells, Group: "cache", Since: "0.2.0",
 			Summary: "Lists held locks, values being built, or rate limits that are refusing requests.", Run: p.cacheList},
 		{Name: "CACHE.PURGE", Arity: -3, Flags: command.Write | command.NoScript | command.NoMulti, Traits: command.FreesSpace,

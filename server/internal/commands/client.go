@@ -22,36 +22,36 @@ const (
 	adminConnectionFlags = command.Admin | connectionFlags
 )
 
-var clientRows = []session.Row{
+var clientDescriptors = []session.Descriptor{
 	{
 		Name: "CLIENT", Arity: -2, Group: "connection", Since: "2.4.0", Summary: "Manages client connections.",
-		Sub: []session.Row{
-			clientRow("CACHING", 3, connectionFlags, "6.0.0", "Turns key tracking on or off for the next command.", clientCaching),
-			clientRow("GETNAME", 2, connectionFlags|command.Tells, "2.6.9", "Returns the name of this connection.", clientGetName),
-			clientRow("GETREDIR", 2, connectionFlags|command.Tells, "6.0.0", "Returns the ID of the client that receives this connection's invalidations.", clientGetRedir),
-			clientRow("HELP", 2, command.Loading|command.Stale, "5.0.0", "Lists the subcommands.", clientHelp),
-			clientRow("ID", 2, connectionFlags|command.Tells, "5.0.0", "Returns the client ID of this connection.", clientID),
-			clientRow("IMPORT-SOURCE", 3, connectionFlags, "8.1.0", "Marks this connection as an import source, for which keys do not expire.", clientImportSource),
-			clientRow("INFO", 2, connectionFlags|command.Tells, "6.2.0", "Returns details and statistics of this connection.", clientInfoCommand, "nondeterministic_output"),
-			clientRow("KILL", -3, adminConnectionFlags, "2.4.0", "Closes the connections that match an address or filters.", clientKill),
-			clientRow("LIST", -2, adminConnectionFlags|command.Tells, "2.4.0", "Lists client connections with their details and statistics.", clientList, "nondeterministic_output"),
-			clientRow("NO-EVICT", 3, adminConnectionFlags, "7.0.0", "Sets whether this connection is exempt from client eviction.", clientNoEvict),
-			clientRow("NO-TOUCH", 3, connectionFlags, "7.2.0", "Sets whether this connection's reads leave the LRU and LFU data of keys unchanged.", clientNoTouch),
-			clientRow("PAUSE", -3, adminConnectionFlags, "2.9.50", "Suspends all commands, or only writes, for a given time.", clientPause),
-			clientRow("REPLY", 3, connectionFlags, "3.2.0", "Turns replies on or off for this connection, or skips the next one.", clientReply),
-			clientRow("SETINFO", 4, connectionFlags, "7.2.0", "Sets the client library name or version of this connection.", clientSetInfo, tipsAllNodes...),
-			clientRow("SETNAME", 3, connectionFlags, "2.6.9", "Sets the name of this connection.", clientSetName, tipsAllNodes...),
-			clientRow("TRACKING", -3, connectionFlags, "6.0.0", "Turns invalidation messages for client-side caching on or off.", clientTracking),
-			clientRow("TRACKINGINFO", 2, connectionFlags|command.Tells, "6.2.0", "Returns the tracking settings of this connection.", clientTrackingInfo),
-			clientRow("UNBLOCK", -3, adminConnectionFlags, "5.0.0", "Unblocks a client that waits in a blocking command.", clientUnblock),
-			clientRow("UNPAUSE", 2, adminConnectionFlags, "6.2.0", "Resumes the clients that CLIENT PAUSE has suspended.", clientUnpause),
+		Sub: []session.Descriptor{
+			clientDescriptor("CACHING", 3, connectionFlags, "6.0.0", "Turns key tracking on or off for the next command.", clientCaching),
+			clientDescriptor("GETNAME", 2, connectionFlags|command.Tells, "2.6.9", "Returns the name of this connection.", clientGetName),
+			clientDescriptor("GETREDIR", 2, connectionFlags|command.Tells, "6.0.0", "Returns the ID of the client that receives this connection's invalidations.", clientGetRedir),
+			clientDescriptor("HELP", 2, command.Loading|command.Stale, "5.0.0", "Lists the subcommands.", clientHelp),
+			clientDescriptor("ID", 2, connectionFlags|command.Tells, "5.0.0", "Returns the client ID of this connection.", clientID),
+			clientDescriptor("IMPORT-SOURCE", 3, connectionFlags, "8.1.0", "Marks this connection as an import source, for which keys do not expire.", clientImportSource),
+			clientDescriptor("INFO", 2, connectionFlags|command.Tells, "6.2.0", "Returns details and statistics of this connection.", clientInfoCommand, "nondeterministic_output"),
+			clientDescriptor("KILL", -3, adminConnectionFlags, "2.4.0", "Closes the connections that match an address or filters.", clientKill),
+			clientDescriptor("LIST", -2, adminConnectionFlags|command.Tells, "2.4.0", "Lists client connections with their details and statistics.", clientList, "nondeterministic_output"),
+			clientDescriptor("NO-EVICT", 3, adminConnectionFlags, "7.0.0", "Sets whether this connection is exempt from client eviction.", clientNoEvict),
+			clientDescriptor("NO-TOUCH", 3, connectionFlags, "7.2.0", "Sets whether this connection's reads leave the LRU and LFU data of keys unchanged.", clientNoTouch),
+			clientDescriptor("PAUSE", -3, adminConnectionFlags, "2.9.50", "Suspends all commands, or only writes, for a given time.", clientPause),
+			clientDescriptor("REPLY", 3, connectionFlags, "3.2.0", "Turns replies on or off for this connection, or skips the next one.", clientReply),
+			clientDescriptor("SETINFO", 4, connectionFlags, "7.2.0", "Sets the client library name or version of this connection.", clientSetInfo, tipsAllNodes...),
+			clientDescriptor("SETNAME", 3, connectionFlags, "2.6.9", "Sets the name of this connection.", clientSetName, tipsAllNodes...),
+			clientDescriptor("TRACKING", -3, connectionFlags, "6.0.0", "Turns invalidation messages for client-side caching on or off.", clientTracking),
+			clientDescriptor("TRACKINGINFO", 2, connectionFlags|command.Tells, "6.2.0", "Returns the tracking settings of this connection.", clientTrackingInfo),
+			clientDescriptor("UNBLOCK", -3, adminConnectionFlags, "5.0.0", "Unblocks a client that waits in a blocking command.", clientUnblock),
+			clientDescriptor("UNPAUSE", 2, adminConnectionFlags, "6.2.0", "Resumes the clients that CLIENT PAUSE has suspended.", clientUnpause),
 		},
 	},
 }
 
-// clientRow returns a descriptor in the "connection" group. Other families use it as a base and change the group.
-func clientRow(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Row {
-	return session.Row{
+// clientDescriptor returns a descriptor in the "connection" group. Other families use it as a base and change the group.
+func clientDescriptor(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Descriptor {
+	return session.Descriptor{
 		Name: name, Arity: arity, Flags: flags, Group: "connection", Since: since, Summary: summary, Tips: tips,
 		Run: run,
 	}

@@ -28,56 +28,56 @@ const (
 
 const tipNondeterministic = "nondeterministic_output"
 
-var clusterRows = []session.Row{
+var clusterDescriptors = []session.Descriptor{
 	{
 		Name: "CLUSTER", Arity: -2, Group: "cluster", Since: "3.0.0", Summary: "Inspects and manages the cluster.",
-		Sub: []session.Row{
-			clusterRow("ADDSLOTS", -3, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
-			clusterRow("ADDSLOTSRANGE", -4, clusterChange, "7.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
-			clusterRow("BUMPEPOCH", 2, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("status"), tipNondeterministic),
-			clusterRow("COUNT-FAILURE-REPORTS", 3, clusterAdmin|command.Tells, "3.0.0", "Returns 1 if this node considers the given node down, and 0 otherwise.", clusterFailureReports, tipNondeterministic),
-			clusterRow("COUNTKEYSINSLOT", 3, command.Stale|command.Tells, "3.0.0", "Returns the number of keys that this node has in a hash slot.", clusterCountKeys),
-			clusterRow("DELSLOTS", -3, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
-			clusterRow("DELSLOTSRANGE", -4, clusterChange, "7.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
-			clusterRow("FAILOVER", -2, clusterChange, "3.0.0", "Makes this replica the leader of its shard.", clusterFailover),
-			clusterRow("FLUSHSLOTS", 2, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
-			clusterRow("FORGET", 3, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("remove")),
-			clusterRow("GETKEYSINSLOT", 4, command.Stale|command.Tells, "3.0.0", "Lists keys that this node has in a hash slot.", clusterGetKeys, tipNondeterministic),
-			clusterRow("HELP", 2, command.Loading|command.Stale, "5.0.0", "Lists the subcommands.", clusterHelp),
-			clusterRow("INFO", 2, command.Stale|command.Tells, "3.0.0", "Returns the state of the cluster and its slot coverage.", clusterInfo, tipNondeterministic),
-			clusterRow("KEYSLOT", 3, command.Stale|command.Tells, "3.0.0", "Returns the hash slot of a key.", clusterKeySlot),
-			clusterRow("LINKS", 2, command.Stale|command.Tells, "7.0.0", "Lists the links between this node and the other nodes.", clusterLinks, tipNondeterministic),
-			clusterRow("MEET", -4, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("add")),
-			clusterRow("MIGRATION", -2, clusterChange, "8.4.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
-			clusterRow("MYID", 2, command.Stale|command.Tells, "3.0.0", "Returns the ID of this node.", clusterMyID),
-			clusterRow("MYSHARDID", 2, command.Stale|command.Tells, "7.2.0", "Returns the ID of this node's shard.", clusterMyShardID, tipNondeterministic),
-			clusterRow("NODES", 2, command.Stale|command.Tells, "3.0.0", "Lists the nodes with their addresses, roles and hash slots.", clusterNodes, tipNondeterministic),
-			clusterRow("REPLICAS", 3, clusterAdmin|command.Tells, "5.0.0", "Lists the replicas of a master.", clusterReplicas, tipNondeterministic),
-			clusterRow("REPLICATE", 3, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("move-shard")),
-			clusterRow("RESET", -2, clusterAdmin|command.NoScript, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("remove")),
-			clusterRow("SAVECONFIG", 2, clusterChange, "3.0.0", "Does nothing, because the cluster metadata is always persisted.", clusterSaveConfig),
-			clusterRow("SET-CONFIG-EPOCH", 3, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("status")),
-			clusterRow("SETSLOT", -4, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
-			clusterRow("SHARDS", 2, command.Stale|command.Tells, "7.0.0", "Lists the shards with their hash slots and nodes.", clusterShards, tipNondeterministic),
-			clusterRow("SLAVES", 3, clusterAdmin|command.Tells, "3.0.0", "Is an older name for REPLICAS.", clusterReplicas, tipNondeterministic),
-			clusterRow("SLOT-STATS", -4, command.Loading|command.Stale|command.Tells, "8.2.0", "Returns the number of keys, and optionally the size and the load, of the hash slots that this node serves.", clusterSlotStats, tipNondeterministic, "request_policy:all_shards"),
-			clusterRow("SLOTS", 2, command.Stale|command.Tells, "3.0.0", "Lists the hash slot ranges and the nodes that serve them.", clusterSlots, tipNondeterministic),
+		Sub: []session.Descriptor{
+			clusterDescriptor("ADDSLOTS", -3, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
+			clusterDescriptor("ADDSLOTSRANGE", -4, clusterChange, "7.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
+			clusterDescriptor("BUMPEPOCH", 2, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("status"), tipNondeterministic),
+			clusterDescriptor("COUNT-FAILURE-REPORTS", 3, clusterAdmin|command.Tells, "3.0.0", "Returns 1 if this node considers the given node down, and 0 otherwise.", clusterFailureReports, tipNondeterministic),
+			clusterDescriptor("COUNTKEYSINSLOT", 3, command.Stale|command.Tells, "3.0.0", "Returns the number of keys that this node has in a hash slot.", clusterCountKeys),
+			clusterDescriptor("DELSLOTS", -3, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
+			clusterDescriptor("DELSLOTSRANGE", -4, clusterChange, "7.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
+			clusterDescriptor("FAILOVER", -2, clusterChange, "3.0.0", "Makes this replica the leader of its shard.", clusterFailover),
+			clusterDescriptor("FLUSHSLOTS", 2, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
+			clusterDescriptor("FORGET", 3, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("remove")),
+			clusterDescriptor("GETKEYSINSLOT", 4, command.Stale|command.Tells, "3.0.0", "Lists keys that this node has in a hash slot.", clusterGetKeys, tipNondeterministic),
+			clusterDescriptor("HELP", 2, command.Loading|command.Stale, "5.0.0", "Lists the subcommands.", clusterHelp),
+			clusterDescriptor("INFO", 2, command.Stale|command.Tells, "3.0.0", "Returns the state of the cluster and its slot coverage.", clusterInfo, tipNondeterministic),
+			clusterDescriptor("KEYSLOT", 3, command.Stale|command.Tells, "3.0.0", "Returns the hash slot of a key.", clusterKeySlot),
+			clusterDescriptor("LINKS", 2, command.Stale|command.Tells, "7.0.0", "Lists the links between this node and the other nodes.", clusterLinks, tipNondeterministic),
+			clusterDescriptor("MEET", -4, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("add")),
+			clusterDescriptor("MIGRATION", -2, clusterChange, "8.4.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
+			clusterDescriptor("MYID", 2, command.Stale|command.Tells, "3.0.0", "Returns the ID of this node.", clusterMyID),
+			clusterDescriptor("MYSHARDID", 2, command.Stale|command.Tells, "7.2.0", "Returns the ID of this node's shard.", clusterMyShardID, tipNondeterministic),
+			clusterDescriptor("NODES", 2, command.Stale|command.Tells, "3.0.0", "Lists the nodes with their addresses, roles and hash slots.", clusterNodes, tipNondeterministic),
+			clusterDescriptor("REPLICAS", 3, clusterAdmin|command.Tells, "5.0.0", "Lists the replicas of a master.", clusterReplicas, tipNondeterministic),
+			clusterDescriptor("REPLICATE", 3, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("move-shard")),
+			clusterDescriptor("RESET", -2, clusterAdmin|command.NoScript, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("remove")),
+			clusterDescriptor("SAVECONFIG", 2, clusterChange, "3.0.0", "Does nothing, because the cluster metadata is always persisted.", clusterSaveConfig),
+			clusterDescriptor("SET-CONFIG-EPOCH", 3, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("status")),
+			clusterDescriptor("SETSLOT", -4, clusterChange, "3.0.0", "Not supported: use the larder cluster command instead.", clusterUnsupported("migrate-slots")),
+			clusterDescriptor("SHARDS", 2, command.Stale|command.Tells, "7.0.0", "Lists the shards with their hash slots and nodes.", clusterShards, tipNondeterministic),
+			clusterDescriptor("SLAVES", 3, clusterAdmin|command.Tells, "3.0.0", "Is an older name for REPLICAS.", clusterReplicas, tipNondeterministic),
+			clusterDescriptor("SLOT-STATS", -4, command.Loading|command.Stale|command.Tells, "8.2.0", "Returns the number of keys, and optionally the size and the load, of the hash slots that this node serves.", clusterSlotStats, tipNondeterministic, "request_policy:all_shards"),
+			clusterDescriptor("SLOTS", 2, command.Stale|command.Tells, "3.0.0", "Lists the hash slot ranges and the nodes that serve them.", clusterSlots, tipNondeterministic),
 		},
 	},
 }
 
-// clusterRow returns the descriptor of a CLUSTER subcommand. Its handler replies with an error unless cluster mode is
+// clusterDescriptor returns the descriptor of a CLUSTER subcommand. Its handler replies with an error unless cluster mode is
 // on.
-func clusterRow(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Row {
-	row := clientRow(name, arity, flags, since, summary, func(c session.Client, args [][]byte, w *resp.Writer) {
+func clusterDescriptor(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Descriptor {
+	desc := clientDescriptor(name, arity, flags, since, summary, func(c session.Client, args [][]byte, w *resp.Writer) {
 		if !c.Host().Node.Clustered {
 			w.Error(session.NoCluster)
 			return
 		}
 		run(c, args, w)
 	}, tips...)
-	row.Group = "cluster"
-	return row
+	desc.Group = "cluster"
+	return desc
 }
 
 // clusterUnsupported returns a handler for subcommands that edit the topology of a Redis Cluster manually. Its error
@@ -474,7 +474,7 @@ func clusterGetKeys(c session.Client, args [][]byte, w *resp.Writer) {
 
 // readSlot answers COUNTKEYSINSLOT or GETKEYSINSLOT on a worker, by running row on the local replica of the slot's
 // shard.
-func readSlot(c session.Client, row *command.Command, args [][]byte) {
+func readSlot(c session.Client, desc *command.Command, args [][]byte) {
 	n := c.Host().Node
 	slot, _ := value.ParseInt(args[2]) // validated by the caller
 	c.Slowly(args, func(args [][]byte, w *resp.Writer) {
@@ -485,15 +485,15 @@ func readSlot(c session.Client, row *command.Command, args [][]byte) {
 		}
 		err := node.ErrShardGone // this node has no keys of the slot
 		if sh != nil {
-			_, err = sh.Read(engine.Call{Row: row, Args: args}, engine.ReadOptions{}, w)
+			_, err = sh.Read(engine.Call{Descriptor: desc, Args: args}, engine.ReadOptions{}, w)
 		}
 		switch {
-		case err == node.ErrShardGone && row == command.CountKeysInSlot:
+		case err == node.ErrShardGone && desc == command.CountKeysInSlot:
 			w.Int(0)
 		case err == node.ErrShardGone:
 			w.Array(0)
 		case err != nil:
-			c.Host().Log.Error("read failed: stored data is unreadable", "command", row.Name, "error", err)
+			c.Host().Log.Error("read failed: stored data is unreadable", "command", desc.Name, "error", err)
 			w.Error(session.Unreadable)
 		}
 	})

@@ -14,28 +14,28 @@ import (
 // introspectionFlags are the flags of COMMAND and its subcommands.
 const introspectionFlags = command.Loading | command.Stale | command.Tells
 
-var commandRows = []session.Row{
+var commandDescriptors = []session.Descriptor{
 	{
 		Name: "COMMAND", Arity: -1, Flags: introspectionFlags, Group: "server", Extra: "connection", Since: "2.8.13",
 		Summary: "Returns the arity, flags and key positions of all commands.", Tips: []string{"nondeterministic_output_order"},
 		Run: commandAll, Anytime: true,
-		Sub: []session.Row{
-			commandRow("COUNT", 2, "2.8.13", "Returns the number of commands.", commandCount),
-			commandRow("DOCS", -2, "7.0.0", "Returns the documentation of commands.", commandDocs, "nondeterministic_output_order"),
-			commandRow("GETKEYS", -4, "2.8.13", "Extracts the key names from a command and its arguments.", commandGetKeys),
-			commandRow("GETKEYSANDFLAGS", -4, "7.0.0", "Extracts the key names and their access flags from a command and its arguments.", commandGetKeysAndFlags),
-			commandRow("HELP", 2, "5.0.0", "Lists the subcommands.", commandHelp),
-			commandRow("INFO", -2, "2.8.13", "Returns the arity, flags and key positions of commands.", commandInfo, "nondeterministic_output_order"),
-			commandRow("LIST", -2, "7.0.0", "Lists command names, optionally filtered.", commandList, "nondeterministic_output_order"),
+		Sub: []session.Descriptor{
+			commandDescriptor("COUNT", 2, "2.8.13", "Returns the number of commands.", commandCount),
+			commandDescriptor("DOCS", -2, "7.0.0", "Returns the documentation of commands.", commandDocs, "nondeterministic_output_order"),
+			commandDescriptor("GETKEYS", -4, "2.8.13", "Extracts the key names from a command and its arguments.", commandGetKeys),
+			commandDescriptor("GETKEYSANDFLAGS", -4, "7.0.0", "Extracts the key names and their access flags from a command and its arguments.", commandGetKeysAndFlags),
+			commandDescriptor("HELP", 2, "5.0.0", "Lists the subcommands.", commandHelp),
+			commandDescriptor("INFO", -2, "2.8.13", "Returns the arity, flags and key positions of commands.", commandInfo, "nondeterministic_output_order"),
+			commandDescriptor("LIST", -2, "7.0.0", "Lists command names, optionally filtered.", commandList, "nondeterministic_output_order"),
 		},
 	},
 }
 
-// commandRow returns the descriptor of a COMMAND subcommand.
-func commandRow(name string, arity int, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Row {
-	row := clientRow(name, arity, introspectionFlags, since, summary, run, tips...)
-	row.Group, row.Extra, row.Anytime = "server", "connection", true
-	return row
+// commandDescriptor returns the descriptor of a COMMAND subcommand.
+func commandDescriptor(name string, arity int, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Descriptor {
+	desc := clientDescriptor(name, arity, introspectionFlags, since, summary, run, tips...)
+	desc.Group, desc.Extra, desc.Anytime = "server", "connection", true
+	return desc
 }
 
 func commandHelp(_ session.Client, _ [][]byte, w *resp.Writer) {
@@ -88,23 +88,23 @@ func commandInfo(c session.Client, args [][]byte, w *resp.Writer) {
 
 // writeCommandInfo writes the ten fields of COMMAND INFO for e, including its subcommands.
 func writeCommandInfo(t *session.Table, w *resp.Writer, e *session.Entry) {
-	row := e.Row
+	desc := e.Descriptor
 	w.Array(10)
 	w.BulkString(e.Name)
-	w.Int(int64(row.Arity))
-	writeStatusSet(w, row.Flags.Names(), "")
-	first, last, step := row.KeyRange()
+	w.Int(int64(desc.Arity))
+	writeStatusSet(w, desc.Flags.Names(), "")
+	first, last, step := desc.KeyRange()
 	w.Int(int64(first))
 	w.Int(int64(last))
 	w.Int(int64(step))
 	writeStatusSet(w, e.Categories(), "@")
-	w.Set(len(row.Tips))
-	for _, tip := range row.Tips {
+	w.Set(len(desc.Tips))
+	for _, tip := range desc.Tips {
 		w.BulkString(tip)
 	}
-	w.Set(len(row.Keys))
-	for i := range row.Keys {
-		writeKeySpec(w, &row.Keys[i])
+	w.Set(len(desc.Keys))
+	for i := range desc.Keys {
+		writeKeySpec(w, &desc.Keys[i])
 	}
 	subs := t.Subs(e)
 	w.Set(len(subs))
@@ -230,34 +230,34 @@ func extractKeys(t *session.Table, args [][]byte, w *resp.Writer) (at []int, use
 	case e == nil:
 		w.Error("ERR Invalid command specified")
 		return nil, nil, false
-	case !slices.ContainsFunc(e.Row.Keys, func(k command.KeySpec) bool { return k.Use&command.NotKey == 0 }):
+	case !slices.ContainsFunc(e.Descriptor.Keys, func(k command.KeySpec) bool { return k.Use&command.NotKey == 0 }):
 		w.Error("ERR The command has no key arguments")
 		return nil, nil, false
-	case !e.Row.ArityOK(len(args)):
+	case !e.Descriptor.ArityOK(len(args)):
 		w.Error("ERR Invalid number of arguments specified for command")
 		return nil, nil, false
 	}
 	if e.Name == "migrate" { // its key specs also match the empty placeholder before KEYS
 		if t, wrong := parseMigrate(args); wrong == "" && len(t.keys) > 0 && &t.keys[0] != &args[3] {
 			for i := len(args) - len(t.keys); i < len(args); i++ {
-				at, use = append(at, i), append(use, e.Row.Keys[0].Use)
+				at, use = append(at, i), append(use, e.Descriptor.Keys[0].Use)
 			}
 			return at, use, true
 		}
 	}
-	for i := range e.Row.Keys {
-		one := command.Command{Keys: e.Row.Keys[i : i+1]}
+	for i := range e.Descriptor.Keys {
+		one := command.Command{Keys: e.Descriptor.Keys[i : i+1]}
 		list, err := one.KeyPositions(args, nil)
-		if err != nil && e.Row.Flags&command.NoMandatoryKeys == 0 {
+		if err != nil && e.Descriptor.Flags&command.NoMandatoryKeys == 0 {
 			w.Error("ERR Invalid arguments specified for command")
 			return nil, nil, false
 		}
 		for range list {
-			use = append(use, e.Row.UseOf(&e.Row.Keys[i], args))
+			use = append(use, e.Descriptor.UseOf(&e.Descriptor.Keys[i], args))
 		}
 		at = append(at, list...)
 	}
-	if len(at) == 0 && e.Row.Flags&command.NoMandatoryKeys == 0 {
+	if len(at) == 0 && e.Descriptor.Flags&command.NoMandatoryKeys == 0 {
 		w.Error("ERR Invalid arguments specified for command")
 		return nil, nil, false
 	}

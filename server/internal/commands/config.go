@@ -12,39 +12,39 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// configRows returns the descriptor of CONFIG. Subcommands that access files or may wait for a lock run on a worker.
-func (p *Process) configRows() []session.Row {
-	return []session.Row{
+// configDescriptors returns the descriptor of CONFIG. Subcommands that access files or may wait for a lock run on a worker.
+func (p *Process) configDescriptors() []session.Descriptor {
+	return []session.Descriptor{
 		{
 			Name: "CONFIG", Arity: -2, Group: "server", Since: "2.0.0", Summary: "Reads and changes the configuration.",
-			Sub: []session.Row{
-				configRow("GET", -3, adminConnectionFlags|command.Tells, "2.0.0", "Returns the values of the directives that match glob patterns.", configGet),
-				configRow("HELP", 2, command.Loading|command.Stale, "5.0.0", "Lists the subcommands.", configHelp),
-				configRow("RESETSTAT", 2, adminConnectionFlags, "2.0.0", "Resets the statistics that INFO reports.", p.configResetStat),
-				configRow("REWRITE", 2, adminConnectionFlags, "2.8.0", "Writes the current configuration to the configuration file.", configRewrite),
-				configSetRow(),
+			Sub: []session.Descriptor{
+				configDescriptor("GET", -3, adminConnectionFlags|command.Tells, "2.0.0", "Returns the values of the directives that match glob patterns.", configGet),
+				configDescriptor("HELP", 2, command.Loading|command.Stale, "5.0.0", "Lists the subcommands.", configHelp),
+				configDescriptor("RESETSTAT", 2, adminConnectionFlags, "2.0.0", "Resets the statistics that INFO reports.", p.configResetStat),
+				configDescriptor("REWRITE", 2, adminConnectionFlags, "2.8.0", "Writes the current configuration to the configuration file.", configRewrite),
+				configSetDescriptor(),
 			},
 		},
 	}
 }
 
-// configRow returns the descriptor of a CONFIG subcommand.
-func configRow(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Row {
-	row := clientRow(name, arity, flags, since, summary, run, tips...)
-	row.Group = "server"
-	return row
+// configDescriptor returns the descriptor of a CONFIG subcommand.
+func configDescriptor(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Descriptor {
+	desc := clientDescriptor(name, arity, flags, since, summary, run, tips...)
+	desc.Group = "server"
+	return desc
 }
 
-// configSetRow returns the descriptor of CONFIG SET.
-func configSetRow() session.Row {
-	row := configRow("SET", -4, adminConnectionFlags, "2.0.0", "Sets one or more directives atomically.", configSet,
+// configSetDescriptor returns the descriptor of CONFIG SET.
+func configSetDescriptor() session.Descriptor {
+	desc := configDescriptor("SET", -4, adminConnectionFlags, "2.0.0", "Sets one or more directives atomically.", configSet,
 		"request_policy:all_nodes", "response_policy:all_succeeded")
-	row.Secret = func(args [][]byte) func(int) bool {
+	desc.Secret = func(args [][]byte) func(int) bool {
 		return func(i int) bool {
 			return i > 2 && config.IsSecret(string(args[i-1]), string(args[i])) && (i%2 == 1 || len(args)%2 == 1)
 		}
 	}
-	return row
+	return desc
 }
 
 func configHelp(_ session.Client, _ [][]byte, w *resp.Writer) {

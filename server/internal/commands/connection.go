@@ -13,7 +13,7 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-var connectionRows = []session.Row{
+var connectionDescriptors = []session.Descriptor{
 	{Name: "PING", Arity: -1, Flags: command.Fast | command.Tells, Group: "connection", Since: "1.0.0",
 		Summary: "Returns PONG, or the given message.", Tips: []string{"request_policy:all_shards", "response_policy:all_succeeded"}, Run: ping, Anytime: true, Subscribed: true},
 	{Name: "ECHO", Arity: 2, Flags: command.Loading | command.Stale | command.Fast | command.Tells, Group: "connection", Since: "1.0.0",

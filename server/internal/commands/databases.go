@@ -16,7 +16,7 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-var databaseRows = []session.Row{
+var databaseDescriptors = []session.Descriptor{
 	{Name: "DB.CONFIG", Arity: -2, Flags: adminFlags | command.NoMulti, Group: "server", Since: "0.5.0",
 		Summary: "Returns or changes the size limit, the eviction policy, the redelivery and the backups of a database.", Run: dbConfig},
 }

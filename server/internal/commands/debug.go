@@ -20,9 +20,9 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// debugRows describes DEBUG and PFSELFTEST. As in Redis, DEBUG is a single command whose handler dispatches the
+// debugDescriptors describes DEBUG and PFSELFTEST. As in Redis, DEBUG is a single command whose handler dispatches the
 // subcommands.
-var debugRows = []session.Row{
+var debugDescriptors = []session.Descriptor{
 	{Name: "DEBUG", Arity: -2, Flags: adminAnyStateFlags, Group: "server", Since: "1.0.0",
 		Summary: "Provides tools for testing and troubleshooting.", Run: debugCommand, Denied: debugDenied},
 	{Name: "PFSELFTEST", Arity: 1, Flags: command.Admin, Group: "hyperloglog", Since: "2.8.9",
@@ -82,8 +82,8 @@ func notAllowed(name, directive string) string {
 
 func debugCommand(c session.Client, args [][]byte, w *resp.Writer) {
 	for _, sub := range debugSubs() {
-		row := command.Command{Arity: sub.arity}
-		if resp.IsWord(args[1], sub.name) && row.ArityOK(len(args)) {
+		desc := command.Command{Arity: sub.arity}
+		if resp.IsWord(args[1], sub.name) && desc.ArityOK(len(args)) {
 			sub.run(c, args, w)
 			return
 		}
@@ -157,16 +157,16 @@ func debugSetActiveExpire(c session.Client, args [][]byte, w *resp.Writer) {
 // have expired but are not deleted yet. Unreadable data is fatal.
 func inspectKeys(c session.Client, args [][]byte, w *resp.Writer, do command.Handler) {
 	db := c.DB()
-	row := &command.Command{Name: "DEBUG", Arity: -2, Flags: command.ReadOnly, Do: do,
+	desc := &command.Command{Name: "DEBUG", Arity: -2, Flags: command.ReadOnly, Do: do,
 		Keys: []command.KeySpec{{First: 2, Last: -1, Step: 1, Use: command.RO}}}
-	sh, why := c.Route(row, args)
+	sh, why := c.Route(desc, args)
 	if why != nil {
 		w.Error(why.Error())
 		return
 	}
 	c.Slowly(args, func(args [][]byte, w *resp.Writer) {
 		// An importer also sees the keys that have expired but are not deleted yet.
-		_, err := sh.Read(engine.Call{Row: row, DB: db, Args: args, Importer: true}, engine.ReadOptions{}, w)
+		_, err := sh.Read(engine.Call{Descriptor: desc, DB: db, Args: args, Importer: true}, engine.ReadOptions{}, w)
 		w.TakeLookups() // an inspection is no hit or miss
 		var refusal engine.Refusal
 		switch {
@@ -348,7 +348,7 @@ const shuttingDown = session.DenialText("ERR the server is shutting down")
 
 // run proposes one chunk after the other, and writes OK or the first error.
 func (p *populate) run(w *resp.Writer) {
-	row := command.Lookup([]byte("LARDER.POPULATE"))
+	desc := command.Lookup([]byte("LARDER.POPULATE"))
 	each := max(1, min(maxPopulateKeys, maxPopulateBytes/(p.size+int64(len(p.prefix))+1)))
 	for start := int64(0); start < p.count; start += each {
 		if p.host.Workers.Ending() { // checked here too, since a chunk may have no keys for this node
@@ -360,8 +360,8 @@ func (p *populate) run(w *resp.Writer) {
 			w.Error("ERR DEBUG POPULATE must run on a node that leads all shards of the database")
 			return
 		}
-		for sh, calls := range p.buildChunk(r, row, start, min(each, p.count-start)) {
-			why := p.propose(row, sh, calls)
+		for sh, calls := range p.buildChunk(r, desc, start, min(each, p.count-start)) {
+			why := p.propose(desc, sh, calls)
 			if why == session.NoLeader && p.host.Node.Clustered { // this node no longer serves those keys
 				continue
 			}
@@ -376,11 +376,11 @@ func (p *populate) run(w *resp.Writer) {
 
 // buildChunk returns, by shard, the commands that create count keys numbered from start. In cluster mode, it omits keys
 // that this node does not serve.
-func (p *populate) buildChunk(r *node.Routing, row *command.Command, start, count int64) map[*node.Shard][][][]byte {
+func (p *populate) buildChunk(r *node.Routing, desc *command.Command, start, count int64) map[*node.Shard][][][]byte {
 	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 	batches := map[*node.Shard][][][]byte{}
 	add := func(sh *node.Shard, start, count int64) {
-		batches[sh] = append(batches[sh], [][]byte{[]byte(row.Name), number(count), p.prefix, number(p.size), number(start)})
+		batches[sh] = append(batches[sh], [][]byte{[]byte(desc.Name), number(count), p.prefix, number(p.size), number(start)})
 	}
 	if sole := r.Sole; sole != nil {
 		add(sole, start, count)
@@ -397,7 +397,7 @@ func (p *populate) buildChunk(r *node.Routing, row *command.Command, start, coun
 
 // propose waits until the shard accepts writes, proposes calls and waits for the result. The error's text is the reply for
 // the client.
-func (p *populate) propose(row *command.Command, sh *node.Shard, calls [][][]byte) error {
+func (p *populate) propose(desc *command.Command, sh *node.Shard, calls [][][]byte) error {
 	if !sh.Use() {
 		return session.NoLeader
 	}
@@ -410,7 +410,7 @@ func (p *populate) propose(row *command.Command, sh *node.Shard, calls [][][]byt
 		if sh.HoldWrites() {
 			continue
 		}
-		switch err := p.host.ProposeWrites(sh, p.db, p.importer, row, answer, calls...).(type) {
+		switch err := p.host.ProposeWrites(sh, p.db, p.importer, desc, answer, calls...).(type) {
 		case nil, engine.Refusal:
 			if answer.Writer.Errors() == 0 {
 				return nil

@@ -1,5 +1,5 @@
 // Package commands implements the server commands: those about connections, configuration, replication and statistics
-// rather than keys. Each family has a file with its command descriptors (session.Row) and handlers. A handler receives
+// rather than keys. Each family has a file with its command descriptors (session.Descriptor) and handlers. A handler receives
 // a session.Client and runs on that client's event loop, so it must not block. It is named after its command:
 // clientKill implements CLIENT KILL.
 //

@@ -128,7 +128,7 @@ var usages = map[string]usage{
 // usageOf returns the usage of a data or server command. It is empty for a command that only contains subcommands.
 func usageOf(e *session.Entry) usage {
 	if e.Own == nil {
-		return usage{e.Row.Syntax, e.Row.Complexity}
+		return usage{e.Descriptor.Syntax, e.Descriptor.Complexity}
 	}
 	u := usages[e.Name]
 	if u.complexity == "" && (e.Own.Run != nil || e.Own.Denied != nil) {
@@ -163,9 +163,9 @@ func writeDocs(t *session.Table, w *resp.Writer, list []*session.Entry) {
 		}
 		subs := t.Subs(e)
 		m := replyMap{w: w}
-		m.text("summary", e.Row.Summary)
-		m.text("since", e.Row.Since)
-		m.text("group", e.Row.Group)
+		m.text("summary", e.Descriptor.Summary)
+		m.text("since", e.Descriptor.Since)
+		m.text("group", e.Descriptor.Group)
 		m.text("complexity", u.complexity)
 		m.add("arguments", len(arguments) > 0, func() { writeArguments(w, arguments) })
 		m.add("subcommands", len(subs) > 0, func() { writeDocs(t, w, subs) })

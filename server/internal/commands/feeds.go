@@ -20,41 +20,41 @@ import (
 
 var errNoFeed = errors.New("no such feed")
 
-// feedRows describes the FEED.* commands. Any node of a cluster runs them for all shards. A feed's name counts as a key
+// feedDescriptors describes the FEED.* commands. Any node of a cluster runs them for all shards. A feed's name counts as a key
 // for permissions.
-func (p *Process) feedRows() []session.Row {
+func (p *Process) feedDescriptors() []session.Descriptor {
 	name := func(use command.KeyUse) []command.KeySpec {
 		return []command.KeySpec{{First: 1, Last: 1, Step: 1, Use: use}}
 	}
-	return []session.Row{
-		p.feedRow(feedCreate, command.Command{
+	return []session.Descriptor{
+		p.feedDescriptor(feedCreate, command.Command{
 			Name: "FEED.CREATE", Arity: -2, Flags: command.Write | command.DenyOOM, Keys: name(command.RW | command.Access | command.Insert), Extra: "dangerous",
 			Summary: "Creates a change feed, which records the changes of keys in streams.", Complexity: "O(1)",
 			Syntax: "key [PREFIX... prefix] [EVENTS classes] [VALUES values{NEW|OLD|BOTH|NONE}] [MAXVALUE bytes:integer] [MAXLEN records:integer] [MAXBYTES size] [RETAIN milliseconds:integer] [ONFULL policy{TRIM|REJECT}] [ADOPT... stream]",
 		}),
-		p.feedRow(feedAlter, command.Command{
+		p.feedDescriptor(feedAlter, command.Command{
 			Name: "FEED.ALTER", Arity: -4, Flags: command.Write, Keys: name(command.RW | command.Update | command.Delete), Extra: "dangerous", Since: "0.6.0",
 			Summary: "Changes the limits of a change feed.", Complexity: "O(N)",
 			Syntax: "key [MAXVALUE bytes:integer] [MAXLEN records:integer] [MAXBYTES size] [RETAIN milliseconds:integer] [ONFULL policy{TRIM|REJECT}]",
 		}),
-		p.feedRow(feedDrop, command.Command{
+		p.feedDescriptor(feedDrop, command.Command{
 			Name: "FEED.DROP", Arity: 2, Flags: command.Write, Keys: name(command.RM | command.Delete), Extra: "dangerous",
 			Summary: "Deletes a change feed and its streams.", Syntax: "key", Complexity: "O(1)",
 		}),
-		p.feedRow(feedInfo, command.Command{
+		p.feedDescriptor(feedInfo, command.Command{
 			Name: "FEED.INFO", Arity: 2, Flags: command.ReadOnly, Keys: name(command.RO | command.Access),
 			Summary: "Returns the options of a change feed, and its streams with their consumer lag.", Syntax: "key", Complexity: "O(N)",
 		}),
-		p.feedRow(feedList, command.Command{
+		p.feedDescriptor(feedList, command.Command{
 			Name: "FEED.LIST", Arity: 1, Flags: command.ReadOnly, Summary: "Lists the change feeds of the selected database.", Complexity: "O(N)",
 		}),
 	}
 }
 
-// feedRow completes the descriptor of a command that runs on a worker of the leader.
-func (p *Process) feedRow(h searchcommands.Handler, c command.Command) session.Row {
+// feedDescriptor completes the descriptor of a command that runs on a worker of the leader.
+func (p *Process) feedDescriptor(h searchcommands.Handler, c command.Command) session.Descriptor {
 	c.Group, c.Since, c.Flags = "stream", cmp.Or(c.Since, "0.5.0"), c.Flags|command.NoScript
-	return session.Row{
+	return session.Descriptor{
 		Command: c, Alone: true,
 		Run: func(client session.Client, args [][]byte, w *resp.Writer) {
 			if why := c.ClaimRefusal(nil, client.DB(), client.Host().Node.Claimed().Has); why != "" && !client.IsImporter() {

@@ -7,20 +7,20 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// fieldsetRows returns the HIMPORT subcommands that manage a connection's fieldsets. The engine defines the others.
-func fieldsetRows() []session.Row {
-	row := func(name string, arity int, flags command.Flags, syntax, summary string, run func(c session.Client, args [][]byte, w *resp.Writer)) session.Row {
-		return session.Row{
+// fieldsetDescriptors returns the HIMPORT subcommands that manage a connection's fieldsets. The engine defines the others.
+func fieldsetDescriptors() []session.Descriptor {
+	desc := func(name string, arity int, flags command.Flags, syntax, summary string, run func(c session.Client, args [][]byte, w *resp.Writer)) session.Descriptor {
+		return session.Descriptor{
 			Name: name, Arity: arity, Flags: flags | command.NoScript, Group: "hash", Since: "8.10.0", Summary: summary, Syntax: syntax, Complexity: "O(N)",
 			Run: run, Alone: true,
 		}
 	}
-	return []session.Row{{
+	return []session.Descriptor{{
 		Name: "HIMPORT", Arity: -2, Group: "hash", Since: "8.10.0", Summary: "Loads many hashes that share the same field names.",
-		Sub: []session.Row{
-			row("DISCARD", 3, command.Fast, "fieldset-name", "Discards a fieldset of this connection.", discardFieldset),
-			row("DISCARDALL", 2, command.Fast, "", "Discards all fieldsets of this connection.", discardFieldsets),
-			row("PREPARE", -4, command.DenyOOM, "fieldset-name field...", "Defines a named list of fields for HIMPORT SET on this connection.", prepareFieldset),
+		Sub: []session.Descriptor{
+			desc("DISCARD", 3, command.Fast, "fieldset-name", "Discards a fieldset of this connection.", discardFieldset),
+			desc("DISCARDALL", 2, command.Fast, "", "Discards all fieldsets of this connection.", discardFieldsets),
+			desc("PREPARE", -4, command.DenyOOM, "fieldset-name field...", "Defines a named list of fields for HIMPORT SET on this connection.", prepareFieldset),
 		},
 	}}
 }

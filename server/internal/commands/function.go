@@ -8,20 +8,20 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// functionRows describes the FUNCTION subcommands that run on the event loop. The engine defines those that modify or
+// functionDescriptors describes the FUNCTION subcommands that run on the event loop. The engine defines those that modify or
 // list libraries.
-var functionRows = []session.Row{{
+var functionDescriptors = []session.Descriptor{{
 	Name: "FUNCTION",
-	Sub: []session.Row{
-		functionRow("HELP", command.Loading|command.Stale, "Lists the subcommands.", functionHelp),
-		functionRow("KILL", command.NoScript|command.AllowBusy, "Stops long-running functions that have not written any data.", functionKill, "request_policy:all_shards", "response_policy:one_succeeded"),
-		functionRow("STATS", command.NoScript|command.AllowBusy|command.Tells, "Returns the running function and the number of libraries and functions.", functionStats,
+	Sub: []session.Descriptor{
+		functionDescriptor("HELP", command.Loading|command.Stale, "Lists the subcommands.", functionHelp),
+		functionDescriptor("KILL", command.NoScript|command.AllowBusy, "Stops long-running functions that have not written any data.", functionKill, "request_policy:all_shards", "response_policy:one_succeeded"),
+		functionDescriptor("STATS", command.NoScript|command.AllowBusy|command.Tells, "Returns the running function and the number of libraries and functions.", functionStats,
 			"nondeterministic_output", "request_policy:all_shards", "response_policy:special"),
 	},
 }}
 
-func functionRow(name string, flags command.Flags, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Row {
-	return scriptRow(name, 2, flags, "7.0.0", summary, run, tips...)
+func functionDescriptor(name string, flags command.Flags, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Descriptor {
+	return scriptDescriptor(name, 2, flags, "7.0.0", summary, run, tips...)
 }
 
 func functionKill(c session.Client, _ [][]byte, w *resp.Writer) { killScripts(c, true, w) }

@@ -31,8 +31,8 @@ import (
 // RedisVersion is the version of Redis whose behaviour clients can expect. It is the default of announce-redis-version.
 const RedisVersion = "7.4.0"
 
-func (p *Process) infoRows() []session.Row {
-	return []session.Row{
+func (p *Process) infoDescriptors() []session.Descriptor {
+	return []session.Descriptor{
 		{Name: "INFO", Arity: -1, Flags: command.Loading | command.Stale | command.Tells, Group: "server", Since: "1.0.0", Extra: "dangerous",
 			Summary: "Returns the server's status and statistics, by section.", Tips: tipsPerShard, Run: p.info},
 	}

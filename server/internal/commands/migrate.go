@@ -11,9 +11,9 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// migrateRows returns the descriptor of MIGRATE. See migrate_transfer.go for how keys are moved.
-func (p *Process) migrateRows() []session.Row {
-	return []session.Row{{
+// migrateDescriptors returns the descriptor of MIGRATE. See migrate_transfer.go for how keys are moved.
+func (p *Process) migrateDescriptors() []session.Descriptor {
+	return []session.Descriptor{{
 		Name: "MIGRATE", Arity: -6, Flags: command.Write | command.MovableKeys, Traits: command.KeyPlaceholder, Group: "generic", Since: "2.6.0", Extra: "keyspace dangerous",
 		Keys: []command.KeySpec{
 			{First: 3, Last: 3, Step: 1, Use: command.RW | command.Access | command.Delete},
@@ -114,12 +114,12 @@ func (p *Process) migrate(c session.Client, args [][]byte, w *resp.Writer) {
 		w.Simple(noKey)
 		return
 	}
-	sh, why := c.Route(session.KeysRow, append([][]byte{args[0]}, t.keys...))
+	sh, why := c.Route(session.KeysDescriptor, append([][]byte{args[0]}, t.keys...))
 	if why != nil { // the routing has changed since the command was admitted
 		w.Error(why.Error())
 		return
 	}
-	if refused := session.WriteRefusal(sh, c.DB(), c.Command().Row, c.IsImporter()); refused != "" && !t.copy {
+	if refused := session.WriteRefusal(sh, c.DB(), c.Command().Descriptor, c.IsImporter()); refused != "" && !t.copy {
 		w.Error(refused)
 		return
 	}

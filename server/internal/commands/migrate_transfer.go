@@ -145,9 +145,9 @@ func (c *keyMigration) readKey(p *migratingKey) (exists bool, err error) {
 			return false, err
 		}
 	}
-	row := command.Packed(func(payload []byte, expire int64) { p.payload, p.expire, exists = payload, expire, true })
+	desc := command.Packed(func(payload []byte, expire int64) { p.payload, p.expire, exists = payload, expire, true })
 	w := &resp.Writer{}
-	_, err = c.shard.ReadSince(c.resets, engine.Call{Row: row, DB: c.sourceDB, Args: [][]byte{[]byte(row.Name), p.key}}, engine.ReadOptions{Past: true}, w)
+	_, err = c.shard.ReadSince(c.resets, engine.Call{Descriptor: desc, DB: c.sourceDB, Args: [][]byte{[]byte(desc.Name), p.key}}, engine.ReadOptions{Past: true}, w)
 	var refusal engine.Refusal
 	switch {
 	case errors.As(err, &refusal), err == node.ErrShardGone:

@@ -17,14 +17,14 @@ var builtInModules = []struct {
 
 const moduleLoadFlags = adminFlags | command.NoAsyncLoading
 
-var moduleRows = []session.Row{{
+var moduleDescriptors = []session.Descriptor{{
 	Name: "MODULE", Arity: -2, Group: "server", Since: "4.0.0", Summary: "Lists the built-in modules.",
-	Sub: []session.Row{
+	Sub: []session.Descriptor{
 		adminSub("HELP", 2, command.Loading|command.Stale, "5.0.0", "Lists the subcommands.", moduleHelp),
 		adminSub("LIST", 2, adminFlags|command.Tells, "4.0.0", "Lists the Redis modules whose commands are built in.", moduleList, "nondeterministic_output_order"),
-		unsupportedModuleRow("LOAD", -3, "4.0.0"),
-		unsupportedModuleRow("LOADEX", -3, "7.0.0"),
-		unsupportedModuleRow("UNLOAD", 3, "4.0.0"),
+		unsupportedModuleDescriptor("LOAD", -3, "4.0.0"),
+		unsupportedModuleDescriptor("LOADEX", -3, "7.0.0"),
+		unsupportedModuleDescriptor("UNLOAD", 3, "4.0.0"),
 	},
 }}
 
@@ -52,9 +52,9 @@ func infoModules(_ *infoSnapshot, b *infoText) {
 	}
 }
 
-// unsupportedModuleRow returns the descriptor of a MODULE subcommand that is always denied. The error is Redis's if
+// unsupportedModuleDescriptor returns the descriptor of a MODULE subcommand that is always denied. The error is Redis's if
 // enable-module-command is "no", and otherwise states the real cause.
-func unsupportedModuleRow(name string, arity int, since string) session.Row {
+func unsupportedModuleDescriptor(name string, arity int, since string) session.Descriptor {
 	c := adminSub(name, arity, moduleLoadFlags, since, "Not supported: Larder cannot load or unload modules.", nil)
 	c.Denied = func(c session.Client) string {
 		if c.Host().Config.Load().Text("enable-module-command") == "no" {

@@ -34,7 +34,7 @@ func infoPlacement(f *infoSnapshot, b *infoText) {
 	if v == nil || !f.host.Node.Routing.Load().Sharded() {
 		return
 	}
-	d, m := v.Document, f.host.Topology.Map()
+	d, m := v.Metadata, f.host.Topology.Map()
 	b.int("placement_shards", int64(len(d.Shards)))
 	b.int("placement_migrations", int64(len(d.Migrations)))
 	b.int("placement_changes", int64(d.NextID))

@@ -44,7 +44,7 @@ func (p *Process) Close() {
 
 // Families returns the descriptors of all server commands, except the transaction commands, which package session
 // defines.
-func (p *Process) Families() [][]session.Row {
-	return [][]session.Row{connectionRows, aclRows, p.migrateRows(), clientRows, p.configRows(), commandRows, p.adminRows(), moduleRows, p.infoRows(), fieldsetRows(), debugRows,
-		scriptRows, functionRows, p.cacheRows(), databaseRows, clusterRows, p.replicationRows(), p.syncRows(), waitRows, sentinelRows, pubsubRows, p.searchRows(), p.feedRows()}
+func (p *Process) Families() [][]session.Descriptor {
+	return [][]session.Descriptor{connectionDescriptors, aclDescriptors, p.migrateDescriptors(), clientDescriptors, p.configDescriptors(), commandDescriptors, p.adminDescriptors(), moduleDescriptors, p.infoDescriptors(), fieldsetDescriptors(), debugDescriptors,
+		scriptDescriptors, functionDescriptors, p.cacheDescriptors(), databaseDescriptors, clusterDescriptors, p.replicationDescriptors(), p.syncDescriptors(), waitDescriptors, sentinelDescriptors, pubsubDescriptors, p.searchDescriptors(), p.feedDescriptors()}
 }

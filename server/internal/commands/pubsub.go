@@ -21,72 +21,72 @@ const (
 	pubsubQueryFlags = command.PubSub | command.Loading | command.Stale | command.Tells
 )
 
-var pubsubRows = []session.Row{
-	subscriptionRow("SUBSCRIBE", -2, "2.0.0", "Subscribes to channels.", subscribe),
-	subscriptionRow("PSUBSCRIBE", -2, "2.0.0", "Subscribes to all channels that match glob patterns.", subscribe),
-	subscriptionRow("UNSUBSCRIBE", -1, "2.0.0", "Unsubscribes from the given channels, or from all channels.", unsubscribe),
-	subscriptionRow("PUNSUBSCRIBE", -1, "2.0.0", "Unsubscribes from the given patterns, or from all patterns.", unsubscribe),
-	withShardChannels(-1, subscriptionRow("SSUBSCRIBE", -2, "7.0.0", "Subscribes to shard channels.", subscribeToShard)),
-	withShardChannels(-1, subscriptionRow("SUNSUBSCRIBE", -1, "7.0.0", "Unsubscribes from the given shard channels, or from all shard channels.", unsubscribe)),
-	publishRow("PUBLISH", "2.0.0", "Publishes a message to a channel.", pubsub.Channel),
-	withShardChannels(0, publishRow("SPUBLISH", "7.0.0", "Publishes a message to a shard channel.", pubsub.ShardChannel)),
+var pubsubDescriptors = []session.Descriptor{
+	subscriptionDescriptor("SUBSCRIBE", -2, "2.0.0", "Subscribes to channels.", subscribe),
+	subscriptionDescriptor("PSUBSCRIBE", -2, "2.0.0", "Subscribes to all channels that match glob patterns.", subscribe),
+	subscriptionDescriptor("UNSUBSCRIBE", -1, "2.0.0", "Unsubscribes from the given channels, or from all channels.", unsubscribe),
+	subscriptionDescriptor("PUNSUBSCRIBE", -1, "2.0.0", "Unsubscribes from the given patterns, or from all patterns.", unsubscribe),
+	withShardChannels(-1, subscriptionDescriptor("SSUBSCRIBE", -2, "7.0.0", "Subscribes to shard channels.", subscribeToShard)),
+	withShardChannels(-1, subscriptionDescriptor("SUNSUBSCRIBE", -1, "7.0.0", "Unsubscribes from the given shard channels, or from all shard channels.", unsubscribe)),
+	publishDescriptor("PUBLISH", "2.0.0", "Publishes a message to a channel.", pubsub.Channel),
+	withShardChannels(0, publishDescriptor("SPUBLISH", "7.0.0", "Publishes a message to a shard channel.", pubsub.ShardChannel)),
 	{
 		Name: "PUBSUB", Arity: -2, Group: "pubsub", Since: "2.8.0", Summary: "Inspects channels and subscriptions.",
-		Sub: []session.Row{
-			pubsubRow("CHANNELS", -2, pubsubQueryFlags, "2.8.0", "Lists the channels that have subscribers.", pubsubChannels(pubsub.Channel)),
-			pubsubRow("HELP", 2, command.Loading|command.Stale, "6.2.0", "Lists the subcommands.", pubsubHelp),
-			pubsubRow("NUMPAT", 2, pubsubQueryFlags, "2.8.0", "Returns the number of patterns that have subscribers.", pubsubNumPat),
-			pubsubRow("NUMSUB", -2, pubsubQueryFlags, "2.8.0", "Returns the number of subscribers of each given channel.", pubsubNumSub(pubsub.Channel)),
-			pubsubRow("SHARDCHANNELS", -2, pubsubQueryFlags, "7.0.0", "Lists the shard channels that have subscribers.", pubsubChannels(pubsub.ShardChannel)),
-			pubsubRow("SHARDNUMSUB", -2, pubsubQueryFlags, "7.0.0", "Returns the number of subscribers of each given shard channel.", pubsubNumSub(pubsub.ShardChannel)),
+		Sub: []session.Descriptor{
+			pubsubDescriptor("CHANNELS", -2, pubsubQueryFlags, "2.8.0", "Lists the channels that have subscribers.", pubsubChannels(pubsub.Channel)),
+			pubsubDescriptor("HELP", 2, command.Loading|command.Stale, "6.2.0", "Lists the subcommands.", pubsubHelp),
+			pubsubDescriptor("NUMPAT", 2, pubsubQueryFlags, "2.8.0", "Returns the number of patterns that have subscribers.", pubsubNumPat),
+			pubsubDescriptor("NUMSUB", -2, pubsubQueryFlags, "2.8.0", "Returns the number of subscribers of each given channel.", pubsubNumSub(pubsub.Channel)),
+			pubsubDescriptor("SHARDCHANNELS", -2, pubsubQueryFlags, "7.0.0", "Lists the shard channels that have subscribers.", pubsubChannels(pubsub.ShardChannel)),
+			pubsubDescriptor("SHARDNUMSUB", -2, pubsubQueryFlags, "7.0.0", "Returns the number of subscribers of each given shard channel.", pubsubNumSub(pubsub.ShardChannel)),
 		},
 	},
 }
 
-// pubsubRow returns a descriptor in the "pubsub" group.
-func pubsubRow(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer)) session.Row {
-	row := clientRow(name, arity, flags, since, summary, run)
-	row.Group = "pubsub"
-	return row
+// pubsubDescriptor returns a descriptor in the "pubsub" group.
+func pubsubDescriptor(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer)) session.Descriptor {
+	desc := clientDescriptor(name, arity, flags, since, summary, run)
+	desc.Group = "pubsub"
+	return desc
 }
 
-// subscriptionRow returns the descriptor of a command that subscribes or unsubscribes.
-func subscriptionRow(name string, arity int, since, summary string, run func(session.Client, [][]byte, *resp.Writer)) session.Row {
-	row := pubsubRow(name, arity, subscribeFlags, since, summary, run)
-	row.Subscribed, row.Confirms = true, true
-	return row
+// subscriptionDescriptor returns the descriptor of a command that subscribes or unsubscribes.
+func subscriptionDescriptor(name string, arity int, since, summary string, run func(session.Client, [][]byte, *resp.Writer)) session.Descriptor {
+	desc := pubsubDescriptor(name, arity, subscribeFlags, since, summary, run)
+	desc.Subscribed, desc.Confirms = true, true
+	return desc
 }
 
-// publishRow returns the descriptor of PUBLISH or SPUBLISH.
-func publishRow(name, since, summary string, kind pubsub.Kind) session.Row {
-	row := pubsubRow(name, 3, publishFlags, since, summary, func(c session.Client, args [][]byte, w *resp.Writer) {
+// publishDescriptor returns the descriptor of PUBLISH or SPUBLISH.
+func publishDescriptor(name, since, summary string, kind pubsub.Kind) session.Descriptor {
+	desc := pubsubDescriptor(name, 3, publishFlags, since, summary, func(c session.Client, args [][]byte, w *resp.Writer) {
 		defer c.Confirming()() // a message to the publisher itself follows the reply
 		w.Int(int64(c.Publish(kind, args[1], args[2])))
 	})
-	row.Publishes = true
-	return row
+	desc.Publishes = true
+	return desc
 }
 
 // withShardChannels marks the arguments of row as shard channels, for routing: only the first if last is 0, and all of
 // them if last is -1.
-func withShardChannels(last int, row session.Row) session.Row {
-	row.Keys = []command.KeySpec{{First: 1, Last: last, Step: 1, Use: command.NotKey}}
+func withShardChannels(last int, desc session.Descriptor) session.Descriptor {
+	desc.Keys = []command.KeySpec{{First: 1, Last: last, Step: 1, Use: command.NotKey}}
 	if last == 0 {
-		row.Keys[0].Last = 1
+		desc.Keys[0].Last = 1
 	}
-	row.Channels = func(args [][]byte) [][]byte {
+	desc.Channels = func(args [][]byte) [][]byte {
 		if last == 0 {
 			return args[1:2]
 		}
 		return args[1:]
 	}
-	return row
+	return desc
 }
 
 // subscriptionKind returns the kind of subscription that the running command affects, and the command's name in lower
 // case.
 func subscriptionKind(c session.Client) (kind pubsub.Kind, word string) {
-	word = strings.ToLower(c.Command().Row.Name)
+	word = strings.ToLower(c.Command().Descriptor.Name)
 	switch word[0] {
 	case 'p':
 		return pubsub.Pattern, word

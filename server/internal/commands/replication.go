@@ -17,8 +17,8 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-func (p *Process) replicationRows() []session.Row {
-	return []session.Row{
+func (p *Process) replicationDescriptors() []session.Descriptor {
+	return []session.Descriptor{
 		{Name: "ROLE", Arity: 1, Flags: command.NoScript | command.Loading | command.Stale | command.Fast | command.Tells, Group: "server", Since: "2.8.12", Extra: "admin dangerous",
 			Summary: "Returns this node's replication role, with its master or its replicas.", Run: p.role, Anytime: true},
 		{Name: "REPLICAOF", Arity: 3, Flags: adminFlags | command.Stale | command.NoAsyncLoading, Group: "server", Since: "5.0.0",

@@ -8,25 +8,25 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// scriptRows describes SCRIPT, which manages a node's script cache. The engine defines EVAL and its variants.
-var scriptRows = []session.Row{{
+// scriptDescriptors describes SCRIPT, which manages a node's script cache. The engine defines EVAL and its variants.
+var scriptDescriptors = []session.Descriptor{{
 	Name: "SCRIPT", Arity: -2, Group: "scripting", Since: "2.6.0", Summary: "Manages the script cache and running scripts.",
-	Sub: []session.Row{
-		scriptRow("DEBUG", 3, command.NoScript, "3.2.0", "Not supported: Larder has no script debugger.", scriptDebug),
-		scriptRow("EXISTS", -3, command.NoScript|command.Tells, "2.6.0", "Checks whether scripts are in the script cache.", scriptExists, "request_policy:all_shards", "response_policy:agg_logical_and"),
-		scriptRow("FLUSH", -2, command.NoScript, "2.6.0", "Empties the script cache.", scriptFlush, tipsAllNodes...),
-		scriptRow("HELP", 2, command.Loading|command.Stale, "5.0.0", "Lists the subcommands.", scriptHelp),
-		scriptRow("KILL", 2, command.NoScript|command.AllowBusy, "2.6.0", "Stops long-running scripts that have not written any data.", scriptKill, "request_policy:all_shards", "response_policy:one_succeeded"),
-		scriptRow("LOAD", 3, command.NoScript|command.Stale, "2.6.0", "Adds a script to the script cache and returns its SHA-1 hash.", scriptLoad, tipsAllNodes...),
-		scriptRow("SHOW", 3, command.NoScript|command.Tells, "8.0.0", "Returns the source of a cached script.", scriptShow),
+	Sub: []session.Descriptor{
+		scriptDescriptor("DEBUG", 3, command.NoScript, "3.2.0", "Not supported: Larder has no script debugger.", scriptDebug),
+		scriptDescriptor("EXISTS", -3, command.NoScript|command.Tells, "2.6.0", "Checks whether scripts are in the script cache.", scriptExists, "request_policy:all_shards", "response_policy:agg_logical_and"),
+		scriptDescriptor("FLUSH", -2, command.NoScript, "2.6.0", "Empties the script cache.", scriptFlush, tipsAllNodes...),
+		scriptDescriptor("HELP", 2, command.Loading|command.Stale, "5.0.0", "Lists the subcommands.", scriptHelp),
+		scriptDescriptor("KILL", 2, command.NoScript|command.AllowBusy, "2.6.0", "Stops long-running scripts that have not written any data.", scriptKill, "request_policy:all_shards", "response_policy:one_succeeded"),
+		scriptDescriptor("LOAD", 3, command.NoScript|command.Stale, "2.6.0", "Adds a script to the script cache and returns its SHA-1 hash.", scriptLoad, tipsAllNodes...),
+		scriptDescriptor("SHOW", 3, command.NoScript|command.Tells, "8.0.0", "Returns the source of a cached script.", scriptShow),
 	},
 }}
 
-// scriptRow returns the descriptor of a SCRIPT or FUNCTION subcommand.
-func scriptRow(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Row {
-	row := clientRow(name, arity, flags, since, summary, run, tips...)
-	row.Group = "scripting"
-	return row
+// scriptDescriptor returns the descriptor of a SCRIPT or FUNCTION subcommand.
+func scriptDescriptor(name string, arity int, flags command.Flags, since, summary string, run func(session.Client, [][]byte, *resp.Writer), tips ...string) session.Descriptor {
+	desc := clientDescriptor(name, arity, flags, since, summary, run, tips...)
+	desc.Group = "scripting"
+	return desc
 }
 
 func scriptLoad(c session.Client, args [][]byte, w *resp.Writer) {

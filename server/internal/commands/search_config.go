@@ -33,17 +33,17 @@ func searchOptions(v *config.Values) []searchOption {
 	}
 }
 
-// searchConfigRow describes FT.CONFIG. Like CONFIG, it affects only the node that receives it.
-func searchConfigRow() session.Row {
-	row := func(name string, arity int, flags command.Flags, summary, syntax string, run func(session.Client, [][]byte, *resp.Writer)) session.Row {
-		return session.Row{Name: name, Arity: arity, Flags: flags, Group: "search", Since: "8.0.0", Summary: summary, Syntax: syntax, Run: run}
+// searchConfigDescriptor describes FT.CONFIG. Like CONFIG, it affects only the node that receives it.
+func searchConfigDescriptor() session.Descriptor {
+	desc := func(name string, arity int, flags command.Flags, summary, syntax string, run func(session.Client, [][]byte, *resp.Writer)) session.Descriptor {
+		return session.Descriptor{Name: name, Arity: arity, Flags: flags, Group: "search", Since: "8.0.0", Summary: summary, Syntax: syntax, Run: run}
 	}
-	return session.Row{
+	return session.Descriptor{
 		Name: "FT.CONFIG", Arity: -2, Group: "search", Since: "8.0.0", Summary: "Reads and sets the options of search. Superseded by CONFIG.",
-		Sub: []session.Row{
-			row("GET", 3, adminConnectionFlags, "Returns one option of search, or all for *.", "option", searchConfigGet),
-			row("HELP", -2, command.Loading|command.Stale, "Lists the subcommands.", "", searchConfigHelp),
-			row("SET", 4, adminConnectionFlags, "Sets an option of search.", "option value", searchConfigSet),
+		Sub: []session.Descriptor{
+			desc("GET", 3, adminConnectionFlags, "Returns one option of search, or all for *.", "option", searchConfigGet),
+			desc("HELP", -2, command.Loading|command.Stale, "Lists the subcommands.", "", searchConfigHelp),
+			desc("SET", 4, adminConnectionFlags, "Sets an option of search.", "option value", searchConfigSet),
 		},
 	}
 }

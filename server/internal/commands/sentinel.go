@@ -16,49 +16,49 @@ import (
 // failovers. They see one master, named by sentinel-master-name. These commands play no part in elections, which use
 // Raft.
 
-var sentinelRows = []session.Row{
+var sentinelDescriptors = []session.Descriptor{
 	{
 		Name: "SENTINEL", Arity: -2, Flags: command.Admin, Group: "sentinel", Since: "2.8.4", Summary: "Answers the queries of Sentinel clients.",
-		Sub: []session.Row{
-			sentinelRow("CKQUORUM", 3, "2.8.4", "Checks whether enough voters are reachable to elect a leader.", sentinelCkQuorum),
-			sentinelRow("CONFIG", -3, "6.2.0", "Not supported: use CONFIG instead.", sentinelUnsupported),
-			sentinelRow("DEBUG", -2, "7.0.0", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
-			sentinelRow("FAILOVER", 3, "2.8.4", "Transfers the leadership to another replica.", sentinelFailover),
-			sentinelRow("FLUSHCONFIG", 2, "2.8.4", "Does nothing, because there is no Sentinel configuration file.", sentinelFlushConfig),
-			sentinelRow("GET-MASTER-ADDR-BY-NAME", 3, "2.8.4", "Returns the host and port of the master.", sentinelAddr),
-			sentinelHelpRow,
-			sentinelRow("INFO-CACHE", -3, "3.2.0", "Not supported: send INFO to each node instead.", sentinelUnsupported),
-			sentinelRow("IS-MASTER-DOWN-BY-ADDR", 6, "2.8.4", "Not supported: Larder elects its leaders with Raft.", sentinelUnsupported),
-			sentinelRow("MASTER", 3, "2.8.4", "Returns the state of the master.", sentinelMaster),
-			sentinelRow("MASTERS", 2, "2.8.4", "Returns a list with the state of the only master.", sentinelMasters),
-			sentinelRow("MONITOR", 6, "2.8.4", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
-			sentinelRow("MYID", 2, "6.2.0", "Returns the ID of this node.", sentinelMyID),
-			sentinelRow("PENDING-SCRIPTS", 2, "2.8.4", "Returns an empty list, because Larder runs no notification scripts.", sentinelPendingScripts),
-			sentinelRow("REMOVE", 3, "2.8.4", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
-			sentinelRow("REPLICAS", 3, "5.0.0", "Lists the replicas and their state.", sentinelReplicas),
-			sentinelRow("RESET", 3, "2.8.4", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
-			sentinelRow("SENTINELS", 3, "2.8.4", "Lists the other nodes, each of which acts as a Sentinel.", sentinelSentinels),
-			sentinelRow("SET", -5, "2.8.4", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
-			sentinelRow("SIMULATE-FAILURE", -3, "3.2.0", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
-			sentinelRow("SLAVES", 3, "2.8.0", "Is an older name for REPLICAS.", sentinelReplicas),
+		Sub: []session.Descriptor{
+			sentinelDescriptor("CKQUORUM", 3, "2.8.4", "Checks whether enough voters are reachable to elect a leader.", sentinelCkQuorum),
+			sentinelDescriptor("CONFIG", -3, "6.2.0", "Not supported: use CONFIG instead.", sentinelUnsupported),
+			sentinelDescriptor("DEBUG", -2, "7.0.0", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
+			sentinelDescriptor("FAILOVER", 3, "2.8.4", "Transfers the leadership to another replica.", sentinelFailover),
+			sentinelDescriptor("FLUSHCONFIG", 2, "2.8.4", "Does nothing, because there is no Sentinel configuration file.", sentinelFlushConfig),
+			sentinelDescriptor("GET-MASTER-ADDR-BY-NAME", 3, "2.8.4", "Returns the host and port of the master.", sentinelAddr),
+			sentinelHelpDescriptor,
+			sentinelDescriptor("INFO-CACHE", -3, "3.2.0", "Not supported: send INFO to each node instead.", sentinelUnsupported),
+			sentinelDescriptor("IS-MASTER-DOWN-BY-ADDR", 6, "2.8.4", "Not supported: Larder elects its leaders with Raft.", sentinelUnsupported),
+			sentinelDescriptor("MASTER", 3, "2.8.4", "Returns the state of the master.", sentinelMaster),
+			sentinelDescriptor("MASTERS", 2, "2.8.4", "Returns a list with the state of the only master.", sentinelMasters),
+			sentinelDescriptor("MONITOR", 6, "2.8.4", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
+			sentinelDescriptor("MYID", 2, "6.2.0", "Returns the ID of this node.", sentinelMyID),
+			sentinelDescriptor("PENDING-SCRIPTS", 2, "2.8.4", "Returns an empty list, because Larder runs no notification scripts.", sentinelPendingScripts),
+			sentinelDescriptor("REMOVE", 3, "2.8.4", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
+			sentinelDescriptor("REPLICAS", 3, "5.0.0", "Lists the replicas and their state.", sentinelReplicas),
+			sentinelDescriptor("RESET", 3, "2.8.4", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
+			sentinelDescriptor("SENTINELS", 3, "2.8.4", "Lists the other nodes, each of which acts as a Sentinel.", sentinelSentinels),
+			sentinelDescriptor("SET", -5, "2.8.4", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
+			sentinelDescriptor("SIMULATE-FAILURE", -3, "3.2.0", "Not supported: Larder has no separate Sentinel processes.", sentinelUnsupported),
+			sentinelDescriptor("SLAVES", 3, "2.8.0", "Is an older name for REPLICAS.", sentinelReplicas),
 		},
 	},
 }
 
-// sentinelRow returns the descriptor of a SENTINEL subcommand. Its handler replies with an error in cluster mode.
-func sentinelRow(name string, arity int, since, summary string, run func(session.Client, [][]byte, *resp.Writer)) session.Row {
-	row := clientRow(name, arity, command.Admin, since, summary, func(c session.Client, args [][]byte, w *resp.Writer) {
+// sentinelDescriptor returns the descriptor of a SENTINEL subcommand. Its handler replies with an error in cluster mode.
+func sentinelDescriptor(name string, arity int, since, summary string, run func(session.Client, [][]byte, *resp.Writer)) session.Descriptor {
+	desc := clientDescriptor(name, arity, command.Admin, since, summary, func(c session.Client, args [][]byte, w *resp.Writer) {
 		if c.Host().Node.Clustered {
 			w.Error("ERR SENTINEL requires cluster-enabled no: with several shards, use a client for Redis Cluster")
 			return
 		}
 		run(c, args, w)
 	})
-	row.Group = "sentinel"
-	return row
+	desc.Group = "sentinel"
+	return desc
 }
 
-var sentinelHelpRow = session.Row{
+var sentinelHelpDescriptor = session.Descriptor{
 	Name: "HELP", Arity: 2, Flags: command.Loading | command.Stale, Group: "sentinel", Since: "6.2.0", Summary: "Lists the subcommands.",
 	Run: func(_ session.Client, _ [][]byte, w *resp.Writer) {
 		writeHelp(w, "SENTINEL",

@@ -22,12 +22,12 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-// syncRows returns the descriptors of SYNC, PSYNC and REPLCONF. Redis replicas request an RDB file and then all later
+// syncDescriptors returns the descriptors of SYNC, PSYNC and REPLCONF. Redis replicas request an RDB file and then all later
 // changes (psync.go). Tools such as redis-cli --rdb and larder export request only the file.
 //
 // A file is framed as "$EOF:", a 40-character mark, CRLF, the file's bytes, and the mark again.
-func (p *Process) syncRows() []session.Row {
-	return []session.Row{
+func (p *Process) syncDescriptors() []session.Descriptor {
+	return []session.Descriptor{
 		{Name: "SYNC", Arity: 1, Flags: adminFlags | command.NoAsyncLoading | command.NoMulti, Group: "server", Since: "1.0.0",
 			Summary: "Sends a snapshot of the data as an RDB file.", Run: syncCommand},
 		{Name: "PSYNC", Arity: -3, Flags: adminFlags | command.NoAsyncLoading | command.NoMulti, Group: "server", Since: "2.8.0",
@@ -158,7 +158,7 @@ func shardsForRDB(n *node.Node, only uint32) (shards []*node.Shard, errText stri
 	case n.Clustered:
 		shards = n.Routing.Load().Led()
 	case n.Routing.Load().Sharded():
-		d := n.Routing.Load().View.Document
+		d := n.Routing.Load().View.Metadata
 		if len(d.Migrations) > 0 {
 			return nil, "ERR a database is moving between shards: try again when larder cluster status shows no migration"
 		}

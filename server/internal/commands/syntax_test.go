@@ -14,10 +14,10 @@ import (
 func TestSyntaxes(t *testing.T) {
 	t.Parallel()
 	all := maps.Clone(usages)
-	for _, row := range command.Table() {
-		all[row.Name] = usage{syntax: row.Syntax}
-		for _, sub := range row.Sub {
-			all[row.Name+"|"+sub.Name] = usage{syntax: sub.Syntax}
+	for _, desc := range command.Table() {
+		all[desc.Name] = usage{syntax: desc.Syntax}
+		for _, sub := range desc.Sub {
+			all[desc.Name+"|"+sub.Name] = usage{syntax: sub.Syntax}
 		}
 	}
 	for name, u := range all {
@@ -49,10 +49,10 @@ func TestCommandsOnDataHaveAScope(t *testing.T) {
 	table := session.NewTable(func(string) (string, bool) { return "", false }, func() command.Thresholds { return command.Thresholds{} }, NewProcess(nil).Families()...)
 	for _, name := range table.Names {
 		e := table.ByFullName([]byte(name))
-		if e == nil || e.Container() || e.Row.Name == "HELP" || e.Row.Name == "DEBUG" || strings.HasSuffix(name, "subscribe") || strings.HasPrefix(name, "ft.config") {
+		if e == nil || e.Container() || e.Descriptor.Name == "HELP" || e.Descriptor.Name == "DEBUG" || strings.HasSuffix(name, "subscribe") || strings.HasPrefix(name, "ft.config") {
 			continue
 		}
-		if slices.Contains([]string{"search", "stream", "cache", "scripting", "pubsub"}, e.Row.Group) && !e.AtLeader() {
+		if slices.Contains([]string{"search", "stream", "cache", "scripting", "pubsub"}, e.Descriptor.Group) && !e.AtLeader() {
 			t.Errorf("%s runs on the client's node, want a scope with a shard", name)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/larder-db/larder/server/session"
 )
 
-var waitRows = []session.Row{
+var waitDescriptors = []session.Descriptor{
 	{Name: "WAIT", Arity: 3, Flags: command.NoScript, Traits: command.WaitsForReplicas, Group: "generic", Since: "3.0.0", Extra: "connection",
 		Summary: "Waits until this connection's writes have reached a number of replicas, and returns how many have them.", Tips: []string{"request_policy:all_shards", "response_policy:agg_min"},
 		Run: waitReplicas},

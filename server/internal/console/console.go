@@ -191,7 +191,7 @@ func (c *Console) serveMe(w http.ResponseWriter, _ *http.Request, who *login) {
 	h := c.Host
 	shards, databases := 1, h.Config.Load().Databases
 	if v := h.Node.Member.View(); v != nil {
-		shards = len(v.Document.Shards)
+		shards = len(v.Metadata.Shards)
 	}
 	if h.Node.Clustered {
 		databases = 1

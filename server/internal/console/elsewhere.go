@@ -45,7 +45,7 @@ func (b *batch) followRedirects(ctx context.Context, list []*call) (again []*cal
 
 func (c *Console) groupOf(x *call) string {
 	if e := c.Host.Table.Called(x.args); e != nil {
-		return e.Row.Group
+		return e.Descriptor.Group
 	}
 	return ""
 }
@@ -57,8 +57,8 @@ func (c *Console) movedTo(fault string) string {
 	if len(words) != 3 || words[0] != "MOVED" || v == nil {
 		return ""
 	}
-	for i := range v.Document.Nodes {
-		if n := &v.Document.Nodes[i]; n.Client == words[2] || n.Secure == words[2] {
+	for i := range v.Metadata.Nodes {
+		if n := &v.Metadata.Nodes[i]; n.Client == words[2] || n.Secure == words[2] {
 			return string(n.ID)
 		}
 	}
@@ -107,11 +107,11 @@ func (b *batch) forwardKeyless(ctx context.Context, node string, list []*call) (
 	var away []*call
 	for _, x := range list {
 		e := h.Table.Called(x.args)
-		if e == nil || u == nil || !e.Row.ArityOK(len(x.args)) || !h.Node.Clustered && e.AtLeader() {
+		if e == nil || u == nil || !e.Descriptor.ArityOK(len(x.args)) || !h.Node.Clustered && e.AtLeader() {
 			left = append(left, x)
 			continue
 		}
-		if at, _ := e.Row.KeyPositions(x.args, nil); len(at) > 0 {
+		if at, _ := e.Descriptor.KeyPositions(x.args, nil); len(at) > 0 {
 			left = append(left, x)
 			continue
 		}

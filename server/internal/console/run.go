@@ -219,17 +219,17 @@ func (c *Console) checkCommand(args [][]byte, changes bool) string {
 		return "empty command"
 	}
 	e := c.Host.Table.Called(args)
-	if e == nil || !e.Row.ArityOK(len(args)) {
+	if e == nil || !e.Descriptor.ArityOK(len(args)) {
 		return ""
 	}
-	row := e.Row
-	_, waits := command.WantsEntries(row, args)
+	desc := e.Descriptor
+	_, waits := command.WantsEntries(desc, args)
 	switch {
-	case row.Flags&command.NoAuth != 0:
+	case desc.Flags&command.NoAuth != 0:
 		return e.Name + " is not available in the console: log in or out on the page"
-	case row.Flags&command.Blocking != 0 && (waits || row.Group != "stream"):
+	case desc.Flags&command.Blocking != 0 && (waits || desc.Group != "stream"):
 		return e.Name + " may block, and is not available in the console"
-	case irregularReplies[e.Name] || row.Flags&command.PubSub != 0 && e.Own != nil && e.Own.Subscribed:
+	case irregularReplies[e.Name] || desc.Flags&command.PubSub != 0 && e.Own != nil && e.Own.Subscribed:
 		return e.Name + " does not return exactly one reply, and is not available in the console"
 	case !changes && !e.OnlyTells(args):
 		return "changes are off"
@@ -240,7 +240,7 @@ func (c *Console) checkCommand(args [][]byte, changes bool) string {
 // isStateless reports whether a command leaves the session's state unchanged.
 func (c *Console) isStateless(args [][]byte) bool {
 	e := c.Host.Table.Called(args)
-	return e == nil || e.Own == nil || e.OnlyTells(args) && !e.Row.Has(command.SelectsDatabase)
+	return e == nil || e.Own == nil || e.OnlyTells(args) && !e.Descriptor.Has(command.SelectsDatabase)
 }
 
 // batch is the state of one request while its calls run.

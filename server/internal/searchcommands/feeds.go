@@ -83,7 +83,7 @@ func (s *Service) writeBornShard(shard uint32, req request) (*response, error) {
 			return nil
 		}
 		if v := s.host.Node.Member.View(); v != nil {
-			if described := v.Document.Shard(shard); described == nil || described.Born {
+			if described := v.Metadata.Shard(shard); described == nil || described.Born {
 				return nil
 			}
 		}

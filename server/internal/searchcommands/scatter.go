@@ -57,13 +57,13 @@ func (s *Service) shardIDs(db int) (ids []uint32, slots *index.Slots) {
 		return nil, nil
 	}
 	var assigned []cluster.Range
-	for i := range v.Document.Shards {
-		shard := &v.Document.Shards[i]
-		owned := v.Document.SlotsIn(max(db, 0), shard)
+	for i := range v.Metadata.Shards {
+		shard := &v.Metadata.Shards[i]
+		owned := v.Metadata.SlotsIn(max(db, 0), shard)
 		migrates := func(m cluster.Migration) bool {
 			return (m.To == shard.ID || m.From == shard.ID) && m.Databases.OrAll().Has(db)
 		}
-		if len(owned) > 0 || db == anyDatabase || s.host.Node.Clustered || slices.ContainsFunc(v.Document.Migrations, migrates) {
+		if len(owned) > 0 || db == anyDatabase || s.host.Node.Clustered || slices.ContainsFunc(v.Metadata.Migrations, migrates) {
 			ids, assigned = append(ids, shard.ID), append(assigned, owned...)
 		}
 	}

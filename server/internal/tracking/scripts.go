@@ -40,11 +40,11 @@ type ScriptReads struct {
 
 // Add tracks or collects the keys of a read that a script has run. viewTime is when the script's view was taken, or 0
 // if it reads the current state.
-func (r *ScriptReads) Add(row *command.Command, args [][]byte, viewTime time.Duration) {
-	if row.Flags&command.ReadOnly == 0 {
+func (r *ScriptReads) Add(desc *command.Command, args [][]byte, viewTime time.Duration) {
+	if desc.Flags&command.ReadOnly == 0 {
 		return
 	}
-	positions, _ := row.KeyPositions(args, nil) // a command with invalid arguments has read nothing
+	positions, _ := desc.KeyPositions(args, nil) // a command with invalid arguments has read nothing
 	for _, i := range positions {
 		switch {
 		case r.client == nil:

@@ -28,7 +28,7 @@ const (
 // Feed claims the oldest waiters of a key to which a write may add elements. For each of them it calls add, which must
 // append the pop to the write's entry, or return false if the entry is full. The caller must later call Settle on each
 // Ride that it added.
-func (r *Waiters) Feed(f command.Feeding, add func(ride *Ride, row *command.Command, args [][]byte) bool) {
+func (r *Waiters) Feed(f command.Feeding, add func(ride *Ride, desc *command.Command, args [][]byte) bool) {
 	if r.keys.ImportsInto(f.DB) {
 		r.importSkipped[f.DB].Store(true)
 		return
@@ -62,8 +62,8 @@ func (r *Waiters) Feed(f command.Feeding, add func(ride *Ride, row *command.Comm
 			skipped++
 			continue
 		}
-		row, args := w.Wanted.Pop([]byte(q.key))
-		if !add(&Ride{claim{waiter: w, queue: q}, r}, row, args) {
+		desc, args := w.Wanted.Pop([]byte(q.key))
+		if !add(&Ride{claim{waiter: w, queue: q}, r}, desc, args) {
 			return
 		}
 		w.claimed, w.speculative, p.recheck = true, f.Guess, true

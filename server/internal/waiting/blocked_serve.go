@@ -186,8 +186,8 @@ func (r *Waiters) propose() {
 	b.GrowCalls(len(r.claims))
 	for i := range r.claims {
 		c := &r.claims[i]
-		row, args := c.waiter.Wanted.Pop([]byte(c.queue.key))
-		b.AddWrite(row, c.waiter.DB, args)
+		desc, args := c.waiter.Wanted.Pop([]byte(c.queue.key))
+		b.AddWrite(desc, c.waiter.DB, args)
 		c.waiter.Client.TagPop(b)
 	}
 	r.proposal.Batch = b

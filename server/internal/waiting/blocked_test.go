@@ -288,8 +288,8 @@ func (o *order) rides(line string, err error) (n int) {
 	b.AddWrite(command.Lookup(args[0]), 0, args)
 	list := riders{nil}
 	for _, f := range command.Feedings(nil, command.Lookup(args[0]), 0, args) {
-		o.Feed(f, func(r *Ride, row *command.Command, args [][]byte) bool {
-			b.AddWrite(row, f.DB, args)
+		o.Feed(f, func(r *Ride, desc *command.Command, args [][]byte) bool {
+			b.AddWrite(desc, f.DB, args)
 			list = append(list, r)
 			return true
 		})

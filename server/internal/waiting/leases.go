@@ -371,22 +371,22 @@ func (r *Leases) endWhereLocked(match func(b *build) bool) {
 // VoidBy voids the leases on a write's keys, whose argument indexes are keyPositions. It must be called before the
 // write is proposed. If it returns true, a voided lease has waiters, and the caller must call WakeVoided after the
 // write has been applied or has failed.
-func (r *Leases) VoidBy(row *command.Command, db int, args [][]byte, keyPositions []int) (waits bool) {
+func (r *Leases) VoidBy(desc *command.Command, db int, args [][]byte, keyPositions []int) (waits bool) {
 	if !r.Any() {
 		return false
 	}
-	if _, fills := command.LeaseOf(row, args); fills {
+	if _, fills := command.LeaseOf(desc, args); fills {
 		return false
 	}
-	switch row = row.Resolve(args); {
-	case row == command.Exec():
+	switch desc = desc.Resolve(args); {
+	case desc == command.Exec():
 		_ = command.EachNested(args, func(c command.Nested) error { // Apply reports the error
-			if c.Row != nil && c.Row != row && c.Row.Flags&command.Write != 0 && r.VoidBy(c.Row, c.DB, c.Args, keyPositionsOf(c.Row.Resolve(c.Args), c.Args)) {
+			if c.Descriptor != nil && c.Descriptor != desc && c.Descriptor.Flags&command.Write != 0 && r.VoidBy(c.Descriptor, c.DB, c.Args, keyPositionsOf(c.Descriptor.Resolve(c.Args), c.Args)) {
 				waits = true
 			}
 			return nil
 		})
-	case row.Flags&command.TouchesAll != 0:
+	case desc.Flags&command.TouchesAll != 0:
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for _, b := range r.mu.builds {
@@ -401,26 +401,26 @@ func (r *Leases) VoidBy(row *command.Command, db int, args [][]byte, keyPosition
 }
 
 // MayBeVoidedBy reports whether VoidBy may void a lease.
-func (r *Leases) MayBeVoidedBy(row *command.Command, args [][]byte) (voids bool) {
+func (r *Leases) MayBeVoidedBy(desc *command.Command, args [][]byte) (voids bool) {
 	if !r.Any() {
 		return false
 	}
-	row = row.Resolve(args)
-	if row == command.Exec() {
+	desc = desc.Resolve(args)
+	if desc == command.Exec() {
 		_ = command.EachNested(args, func(c command.Nested) error { // Apply reports the error
-			voids = voids || c.Row != nil && c.Row != row && c.Row.Flags&command.Write != 0 && r.MayBeVoidedBy(c.Row, c.Args)
+			voids = voids || c.Descriptor != nil && c.Descriptor != desc && c.Descriptor.Flags&command.Write != 0 && r.MayBeVoidedBy(c.Descriptor, c.Args)
 			return nil
 		})
 		return voids
 	}
 	isLeased := func(i int) bool { return r.filterCounter(args[i]).Load() > 0 }
-	return row.Flags&command.TouchesAll != 0 || slices.ContainsFunc(keyPositionsOf(row, args), isLeased)
+	return desc.Flags&command.TouchesAll != 0 || slices.ContainsFunc(keyPositionsOf(desc, args), isLeased)
 }
 
 // keyPositionsOf returns the argument indexes of a write's keys. It ignores invalid arguments, with which the write
 // changes nothing.
-func keyPositionsOf(row *command.Command, args [][]byte) []int {
-	positions, _ := row.KeyPositions(args, nil)
+func keyPositionsOf(desc *command.Command, args [][]byte) []int {
+	positions, _ := desc.KeyPositions(args, nil)
 	return positions
 }
 
@@ -467,18 +467,18 @@ func (r *Leases) Judge(batch *engine.Batch, term uint64) {
 
 // eachFill calls fn for each fill in a batch, including those in transactions. The arguments alias the batch's entry.
 func eachFill(batch *engine.Batch, fn func(db int, args [][]byte, token uint64)) {
-	visit := func(row *command.Command, db int, args [][]byte) {
-		if token, ok := command.LeaseOf(row, args); ok {
+	visit := func(desc *command.Command, db int, args [][]byte) {
+		if token, ok := command.LeaseOf(desc, args); ok {
 			fn(db, args, token)
 		}
 	}
-	batch.EachWrite(func(row *command.Command, db int, args [][]byte) {
-		if row != command.Exec() {
-			visit(row, db, args)
+	batch.EachWrite(func(desc *command.Command, db int, args [][]byte) {
+		if desc != command.Exec() {
+			visit(desc, db, args)
 			return
 		}
 		_ = command.EachNested(args, func(c command.Nested) error { // Apply reports the error
-			visit(c.Row, c.DB, c.Args)
+			visit(c.Descriptor, c.DB, c.Args)
 			return nil
 		})
 	})

@@ -20,14 +20,14 @@ func BenchmarkNamed(b *testing.B) {
 	for i := range 1000 {
 		r.Ask(Request{Key: fmt.Append(nil, "built:", i), Term: 1, Lease: time.Hour, Owner: 1})
 	}
-	row := command.Lookup([]byte("SET"))
+	desc := command.Lookup([]byte("SET"))
 	keys := make([][][]byte, 4096)
 	for i := range keys {
 		keys[i] = [][]byte{[]byte("SET"), fmt.Appendf(nil, "key:%012d", i*7), []byte("v")}
 	}
 	b.Run("named", func(b *testing.B) {
 		for i := range b.N {
-			r.VoidBy(row, 0, keys[i%4096], []int{1})
+			r.VoidBy(desc, 0, keys[i%4096], []int{1})
 		}
 	})
 	b.Run("touched", func(b *testing.B) {

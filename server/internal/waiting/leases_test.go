@@ -44,11 +44,11 @@ func (x *leaseTest) fill(key string, token uint64) *engine.Batch {
 	x.t.Helper()
 	args := [][]byte{[]byte("CACHE.FILL"), []byte(key), strconv.AppendUint(nil, token, 10), []byte("60000"), []byte("value")}
 	batch := &engine.Batch{}
-	row, args, leased := command.Lookup(args[0]).Leased(args)
+	desc, args, leased := command.Lookup(args[0]).Leased(args)
 	if !leased {
 		x.t.Fatal("the command names no lease")
 	}
-	batch.AddWrite(row, 0, args)
+	batch.AddWrite(desc, 0, args)
 	x.Judge(batch, 1)
 	return batch
 }

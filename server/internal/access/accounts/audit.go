@@ -74,18 +74,18 @@ func (a *Audit) Selects(id int) bool { return a.selected[id] }
 
 // AuditedCommand is a command as the client has sent it.
 type AuditedCommand struct {
-	Name    string
-	Row     *command.Command
-	Args    [][]byte
-	User    string
-	DB      int
-	Outcome string
+	Name       string
+	Descriptor *command.Command
+	Args       [][]byte
+	User       string
+	DB         int
+	Outcome    string
 }
 
 // Record records a command with its keys, and without its values.
 func (a *Audit) Record(c Connection, x AuditedCommand) {
 	var keys [][]byte
-	if at, err := x.Row.KeyPositions(x.Args, nil); err == nil {
+	if at, err := x.Descriptor.KeyPositions(x.Args, nil); err == nil {
 		for _, i := range at {
 			keys = append(keys, x.Args[i])
 		}

@@ -114,7 +114,7 @@ func (m *Manager) firstItems(d *declaration, stored *cluster.Users, joined bool)
 		return items
 	}
 	// The node was upgraded. Its files may have been out of date for long, unless it is alone and has loaded them at each start.
-	if v := m.Cluster.View(); len(v.Document.Nodes) == 1 && len(d.all()) > 0 {
+	if v := m.Cluster.View(); len(v.Metadata.Nodes) == 1 && len(d.all()) > 0 {
 		items[itemUsers], items[itemDefault] = true, set[itemDefault]
 	}
 	items[itemPassword] = set[itemPassword] && d.defaultUser == nil && m.Accounts.Default().AnyPassword()
@@ -165,7 +165,7 @@ func (m *Manager) omittedItems() map[string]bool {
 
 // keptItems returns the items that the cluster keeps although they have disappeared from the configuration.
 func (m *Manager) keptItems(d *declaration) map[string]bool {
-	if v := m.Cluster.View(); v == nil || len(v.Document.Nodes) <= 1 {
+	if v := m.Cluster.View(); v == nil || len(v.Metadata.Nodes) <= 1 {
 		return nil
 	}
 	kept := m.omittedItems()

@@ -176,7 +176,7 @@ func TestAuditRecordsLoginsAndSelectedCommands(t *testing.T) {
 	id := a.Connect(ThisMachine, nil)
 	id.LogInByCertificate(client(0), []string{"eve", "ann"})
 	args := [][]byte{[]byte("SET"), []byte("key"), []byte("hidden")}
-	a.Audit.Record(client(0), AuditedCommand{Name: "set", Row: command.Lookup(args[0]), Args: args, User: id.UserName(), Outcome: "done"})
+	a.Audit.Record(client(0), AuditedCommand{Name: "set", Descriptor: command.Lookup(args[0]), Args: args, User: id.UserName(), Outcome: "done"})
 	log.Close()
 	text, err := os.ReadFile(path)
 	if got := string(text); err != nil || !strings.Contains(got, `"method":"certificate"`) || !strings.Contains(got, `"keys":["key"]`) ||

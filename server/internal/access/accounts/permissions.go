@@ -56,15 +56,15 @@ var scopeByCommand = map[string]databaseScope{
 	"slaveof": everyDatabase, "import.get": everyDatabase, "import.set": everyDatabase, "db.config": everyDatabase, "commandlog|get": everyDatabase,
 }
 
-func databaseScopeOf(name string, row *command.Command, categories []string) databaseScope {
+func databaseScopeOf(name string, desc *command.Command, categories []string) databaseScope {
 	if scope, ok := scopeByCommand[name]; ok {
 		return scope
 	}
 	isData := func(category string) bool { return category == "read" || category == "write" || category == "keyspace" }
-	switch hasKeys := len(row.Keys) > 0 && row.Flags&command.PubSub == 0; {
-	case !hasKeys && row.Flags&command.RunsScript == 0 && !slices.ContainsFunc(categories, isData):
+	switch hasKeys := len(desc.Keys) > 0 && desc.Flags&command.PubSub == 0; {
+	case !hasKeys && desc.Flags&command.RunsScript == 0 && !slices.ContainsFunc(categories, isData):
 		return noDatabase
-	case row.Group == "search":
+	case desc.Group == "search":
 		return firstDatabase
 	}
 	return selectedDatabase
@@ -75,7 +75,7 @@ type Command struct {
 	// Rule is the command as ACL rules refer to it: by its original name, regardless of rename-command.
 	Rule *rights.Command
 
-	row       *command.Command
+	desc      *command.Command
 	oneKey    bool          // a check involves only the selected database and the key at index 1
 	access    rights.Access // the permission that this key needs
 	channels  channelArgs
@@ -83,13 +83,13 @@ type Command struct {
 }
 
 // DescribeCommand returns the description of a command. name has the form "set" or "client|list".
-func DescribeCommand(name string, row *command.Command, categories []string) Command {
+func DescribeCommand(name string, desc *command.Command, categories []string) Command {
 	c := Command{
-		Rule: &rights.Command{Name: name, Categories: categories, Free: row.Flags&command.NoAuth != 0},
-		row:  row, channels: channelArgsByCommand[row.Name], databases: databaseScopeOf(name, row, categories),
+		Rule: &rights.Command{Name: name, Categories: categories, Free: desc.Flags&command.NoAuth != 0},
+		desc: desc, channels: channelArgsByCommand[desc.Name], databases: databaseScopeOf(name, desc, categories),
 	}
-	c.access, c.oneKey = row.OneKey()
-	c.oneKey = c.oneKey && c.databases == selectedDatabase && !row.NamesDatabases()
+	c.access, c.oneKey = desc.OneKey()
+	c.oneKey = c.oneKey && c.databases == selectedDatabase && !desc.NamesDatabases()
 	return c
 }
 
@@ -123,7 +123,7 @@ type Checker struct {
 // Check checks the command, its databases, keys and channels. at is the index of the denied argument.
 func (k *Checker) Check(x *Call) (denied rights.Denial, at int) {
 	c, call := x.Command, &k.call
-	call.Args, call.Keys = x.Args, c.row.KeyAccess(x.Args, call.Keys[:0])
+	call.Args, call.Keys = x.Args, c.desc.KeyAccess(x.Args, call.Keys[:0])
 	call.Channels, call.Patterns = [2]int{}, c.channels == allPatterns
 	switch c.channels {
 	case oneChannel:
@@ -144,7 +144,7 @@ func (k *Checker) Check(x *Call) (denied rights.Denial, at int) {
 func (x *Call) appendDatabases(dst []rights.DatabaseUse) []rights.DatabaseUse {
 	switch x.Command.databases {
 	case selectedDatabase:
-		return x.Command.row.DatabaseAccess(x.Args, x.DB, x.Databases, dst)
+		return x.Command.desc.DatabaseAccess(x.Args, x.DB, x.Databases, dst)
 	case firstDatabase:
 		return append(dst, rights.DatabaseUse{DB: keyspace.IndexedDB})
 	case everyDatabase:
@@ -198,7 +198,7 @@ func (k *Checker) Recheck(x *Call) string {
 
 // sortDenied returns the error text if the command is a SORT with patterns and the user may not read all keys, or "".
 func (x *Call) sortDenied() string {
-	why := x.Command.row.DeniedToLimited(x.Args)
+	why := x.Command.desc.DeniedToLimited(x.Args)
 	if why != "" && x.User.Rights.In(x.DB).ReadsAll(x.Command.Rule, x.Args) {
 		return ""
 	}

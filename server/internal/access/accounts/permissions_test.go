@@ -13,16 +13,16 @@ import (
 // callOf returns a command of a user with the given rules, in database 1.
 func callOf(t *testing.T, rules, line string) *Call {
 	t.Helper()
-	rows := []*command.Command{
+	descs := []*command.Command{
 		{Name: "MONITOR"}, {Name: "PSUBSCRIBE", Flags: command.PubSub}, {Name: "PING"},
 		command.Lookup([]byte("GET")), command.Lookup([]byte("SET")), command.Lookup([]byte("MSET")), command.Lookup([]byte("MOVE")), command.Lookup([]byte("SORT")),
 	}
 	x := &Call{Args: bytes.Fields([]byte(line)), DB: 1, Databases: 16}
 	var list []*rights.Command
-	for _, row := range rows {
-		c := DescribeCommand(strings.ToLower(row.Name), row, row.Categories())
+	for _, desc := range descs {
+		c := DescribeCommand(strings.ToLower(desc.Name), desc, desc.Categories())
 		list = append(list, c.Rule)
-		if row.Name == string(x.Args[0]) {
+		if desc.Name == string(x.Args[0]) {
 			x.Command = &c
 		}
 	}

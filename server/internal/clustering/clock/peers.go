@@ -81,7 +81,7 @@ func (m *Monitor) Check(ctx context.Context) {
 // choosePeers returns up to maxPeers other nodes. Those that share a shard with this one come first, because it needs them to lead.
 func (m *Monitor) choosePeers(v *cluster.View) (peers []cluster.Node) {
 	self, shares := m.node.ID(), map[cluster.NodeID]bool{}
-	for _, s := range v.Document.Shards {
+	for _, s := range v.Metadata.Shards {
 		if slices.Contains(s.Replicas, self) {
 			for _, id := range s.Replicas {
 				shares[id] = true
@@ -89,14 +89,14 @@ func (m *Monitor) choosePeers(v *cluster.View) (peers []cluster.Node) {
 		}
 	}
 	for _, wanted := range []bool{true, false} {
-		for _, n := range v.Document.Nodes {
+		for _, n := range v.Metadata.Nodes {
 			if n.ID != self && n.State != cluster.NodeGone && shares[n.ID] == wanted {
 				peers = append(peers, n)
 			}
 		}
 	}
 	for _, n := range m.node.MetaMembers() { // the view of a starting node is that of its last checkpoint
-		if n.ID != self && v.Document.Node(n.ID) == nil {
+		if n.ID != self && v.Metadata.Node(n.ID) == nil {
 			peers = append(peers, n)
 		}
 	}

@@ -108,7 +108,7 @@ func (l *Log) Collect(ctx context.Context) []cluster.Event {
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
 	var calls sync.WaitGroup
-	for _, id := range v.Document.Voters {
+	for _, id := range v.Metadata.Voters {
 		if id == p.Self {
 			continue
 		}

@@ -85,7 +85,7 @@ func (t *Tracker) otherVoters() (ids []cluster.NodeID) {
 		if v == nil || sh.ID == cluster.MetaGroup && len(ids) > 0 {
 			break
 		}
-		voters, _ := v.Document.Desired(sh.ID)
+		voters, _ := v.Metadata.Desired(sh.ID)
 		for _, id := range voters {
 			if id != t.self && len(ids) < maxPeers && !slices.Contains(ids, id) {
 				ids = append(ids, id)

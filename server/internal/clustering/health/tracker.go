@@ -20,10 +20,10 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/cluster"
-	"github.com/larder-db/larder/internal/condition"
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/internal/sys/diskwatch"
 	"github.com/larder-db/larder/raftfsm"
+	"github.com/larder-db/larder/raftfsm/condition"
 	"github.com/larder-db/larder/server/internal/limits/governor"
 	"github.com/larder-db/larder/server/internal/local"
 	"github.com/larder-db/larder/server/internal/platform/background"

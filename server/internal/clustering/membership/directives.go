@@ -66,7 +66,7 @@ func (m *Member) IsMismatched() bool {
 	last := m.mismatch.Load()
 	if last == nil || last.view != v {
 		self := cluster.Node{ID: cluster.NodeID(m.ID.Node), State: cluster.NodeUp, Directives: cluster.EncodeDirectives(m.Directives())}
-		last = &cachedMismatch{v, v.Document.IsMismatched(self)}
+		last = &cachedMismatch{v, v.Metadata.IsMismatched(self)}
 		m.mismatch.Store(last)
 	}
 	return last.mismatched

@@ -82,7 +82,7 @@ func (u *upgradeTracker) observe(d *cluster.Document, now time.Time) datadir.Upg
 // observeUpgrade updates the state from a view, and saves it if it has changed notably. Calls must not overlap.
 func (m *Member) observeUpgrade(v *cluster.View) {
 	u := &m.upgrade
-	s := u.observe(v.Document, time.Now())
+	s := u.observe(v.Metadata, time.Now())
 	u.wasPending = u.wasPending || s.Level < engine.FeatureLevel
 	m.config.AllowRollback(s.Level < engine.FeatureLevel)
 	if unsaved := s.Upgraded - u.saved.Upgraded; !u.failed && s.Origin == u.saved.Origin && s.Level == u.saved.Level && unsaved >= 0 && unsaved < upgradeSaveInterval {
@@ -177,7 +177,7 @@ func (m *Member) watchUpgrade(ctx context.Context) {
 		case v.Level < engine.FeatureLevel:
 			// After a rollback, the previous release announces itself only if its entry differs in the first metadata that it loads.
 			checkpointed = checkpointed || m.node.CheckpointMeta()
-			hasCount = hasCount || m.inheritCount(ctx, v.Document)
+			hasCount = hasCount || m.inheritCount(ctx, v.Metadata)
 			if meta.Leads() {
 				if err := meta.FinalizeIfDue(background.Shortly(ctx, 10*time.Second), m.UpgradeWindow()); err != nil {
 					m.log.Debug("cannot finalize the upgrade; retrying", "error", err)

@@ -152,7 +152,7 @@ func (m *Member) raiseGeneration(v *cluster.View) {
 	before, recorded := m.state.Load(), v.Node(cluster.NodeID(m.ID.Node)).Generation
 	m.compareGeneration(recorded)
 	next := max(before.Generation, recorded)
-	if len(v.Document.Nodes) > 1 {
+	if len(v.Metadata.Nodes) > 1 {
 		next++
 	}
 	if next == before.Generation && !m.mayBeOutdated.Load() {

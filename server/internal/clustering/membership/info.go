@@ -22,8 +22,8 @@ func (m *Member) CountReplicas(shard uint32, committed uint64) (f ReplicaFigures
 		return f
 	}
 	s := v.Shard(shard)
-	silent, readers, followers := m.unresponsiveFilter(), v.Document.Readers(s), sh.Group.Followers()
-	f.ReadersWanted = v.Document.ReadReplicas
+	silent, readers, followers := m.unresponsiveFilter(), v.Metadata.Readers(s), sh.Group.Followers()
+	f.ReadersWanted = v.Metadata.ReadReplicas
 	for _, id := range s.Replicas {
 		at := slices.IndexFunc(followers, func(r raftfsm.Follower) bool { return cluster.NodeID(r.ID) == id })
 		switch {
@@ -55,11 +55,11 @@ func (m *Member) DocumentFigures() DocumentFigures {
 	if v == nil {
 		return DocumentFigures{Imbalance: cluster.Imbalance{Replicas: 1, Slots: 1}}
 	}
-	if f := m.documentFigures.Load(); f != nil && f.version == v.Document.Version {
+	if f := m.documentFigures.Load(); f != nil && f.version == v.Metadata.Version {
 		return *f
 	}
-	encoded, _ := v.Document.Encode() // it was stored, so it can be encoded
-	f := DocumentFigures{Imbalance: v.Document.Imbalance(), Bytes: len(encoded), version: v.Document.Version}
+	encoded, _ := v.Metadata.Encode() // it was stored, so it can be encoded
+	f := DocumentFigures{Imbalance: v.Metadata.Imbalance(), Bytes: len(encoded), version: v.Metadata.Version}
 	m.documentFigures.Store(&f)
 	return f
 }

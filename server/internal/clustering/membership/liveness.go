@@ -99,7 +99,7 @@ const probesPerRound = 8
 // probeNodes pings the next probesPerRound nodes in round-robin order, and returns all unresponsive nodes. The nodes
 // that it does not ping keep their previous status.
 func (m *Member) probeNodes(ctx context.Context, v *cluster.View) (silent []cluster.NodeID) {
-	wasSilent, nodes := m.unresponsiveFilter(), v.Document.Nodes
+	wasSilent, nodes := m.unresponsiveFilter(), v.Metadata.Nodes
 	self := slices.IndexFunc(nodes, func(n cluster.Node) bool { return string(n.ID) == m.ID.Node })
 	first := self + 1 + m.probeOffset // each node starts at a different offset
 	m.probeOffset = (m.probeOffset + probesPerRound) % len(nodes)
@@ -134,9 +134,9 @@ const statusTimeout = 5 * time.Second
 func (m *Member) CollectStatuses(ctx context.Context, v *cluster.View) []cluster.NodeStatus {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	answers := make([]cluster.NodeStatus, len(v.Document.Nodes))
+	answers := make([]cluster.NodeStatus, len(v.Metadata.Nodes))
 	var calls sync.WaitGroup
-	for i, n := range v.Document.Nodes {
+	for i, n := range v.Metadata.Nodes {
 		if string(n.ID) == m.ID.Node {
 			continue
 		}

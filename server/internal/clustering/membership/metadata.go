@@ -96,7 +96,7 @@ func (c metadataObserver) Swapping(int, int, keyspace.Look) {}
 func (m *Member) View() *cluster.View {
 	joined := m.joinView.Load()
 	if meta := m.Meta.Load(); meta != nil {
-		if v := meta.View(); v != nil && (joined == nil || v.Document.Version >= joined.Document.Version) {
+		if v := meta.View(); v != nil && (joined == nil || v.Metadata.Version >= joined.Metadata.Version) {
 			return v
 		}
 	}

@@ -14,15 +14,15 @@ import (
 
 // replayingStore is a cluster.DocumentStore that has one document in any version.
 type replayingStore struct {
-	document cluster.Document
-	version  atomic.Uint64
+	md      cluster.Document
+	version atomic.Uint64
 }
 
 func (s *replayingStore) AppliedIndex() uint64 { return s.version.Load() }
 func (s *replayingStore) Clock() int64         { return 0 }
 
 func (s *replayingStore) Detached(_ *command.Command, _ int, _ [][]byte, _ int64, _ uint64, w reply.Writer) (bool, error) {
-	d := s.document
+	d := s.md
 	d.Version = s.version.Load()
 	text, err := d.Encode()
 	w.Bulk(fmt.Appendf(nil, "%d %s", d.Version, text))
@@ -37,7 +37,7 @@ func TestViewOfAJoinedNodeNeverGoesBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.Version = joinedAt
-	store := &replayingStore{document: d}
+	store := &replayingStore{md: d}
 	meta, err := cluster.OpenMeta(cluster.MetaOptions{Self: self.ID, Group: struct{ cluster.MetaPort }{}, Engine: store, Client: &cluster.Client{}})
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +51,7 @@ func TestViewOfAJoinedNodeNeverGoesBack(t *testing.T) {
 		if err := meta.Refresh(); err != nil {
 			t.Fatal(err)
 		}
-		if got, want := m.View().Document.Version, max(replayed, joinedAt); got != want {
+		if got, want := m.View().Metadata.Version, max(replayed, joinedAt); got != want {
 			t.Errorf("after the replay of version %d: got version %d, want %d", replayed, got, want)
 		}
 	}

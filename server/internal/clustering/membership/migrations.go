@@ -64,8 +64,8 @@ func (m *Member) driveMigrations(ctx context.Context) {
 // startDrivers starts a driver for each migration whose source this node leads and that has none yet.
 func (g *migrations) startDrivers(ctx context.Context, v *cluster.View) {
 	g.forgetFinished(v)
-	for i := range v.Document.Migrations {
-		one := &v.Document.Migrations[i]
+	for i := range v.Metadata.Migrations {
+		one := &v.Metadata.Migrations[i]
 		sh := g.member.node.Shard(one.From)
 		if sh == nil || !sh.Group.CanRead() {
 			continue
@@ -91,7 +91,7 @@ func (g *migrations) forgetFinished(v *cluster.View) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for id := range g.mu.stopped {
-		if v.Document.Migration(id) == nil {
+		if v.Metadata.Migration(id) == nil {
 			delete(g.mu.stopped, id)
 		}
 	}
@@ -111,7 +111,7 @@ func (g *migrations) newDriver(sh *Shard, one *cluster.Migration) *cluster.Migra
 	}
 	m := g.member
 	driver := cluster.NewMigrator(cluster.MigratorOptions{
-		Document: m.Meta.Load(), Source: cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop},
+		Metadata: m.Meta.Load(), Source: cluster.GroupLog{Group: sh.Group, Loop: MigrationLoop},
 		ExportIn: sh.Engine.SlotExportIn, Seed: sh.Engine.Keys().Seed, Target: m.LeaderLog, Logger: m.log,
 		Settings: sh.Engine.Keys().DatabaseSettings, Archive: m.archiveOnLeader, ReadAhead: true, Pace: m.node.NewTask(work.Migration).Step,
 	})

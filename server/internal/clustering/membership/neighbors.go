@@ -20,7 +20,7 @@ type placement struct {
 
 func newPlacement(v *cluster.View) placement {
 	p := placement{v, map[cluster.NodeID][]uint32{}}
-	for _, s := range v.Document.Shards {
+	for _, s := range v.Metadata.Shards {
 		for _, node := range s.Replicas {
 			p.shardsOn[node] = append(p.shardsOn[node], s.ID)
 		}
@@ -37,7 +37,7 @@ func (p placement) neighbors(self cluster.NodeID, shard uint32) (list []cluster.
 	}
 	isElsewhere := func(other uint32) bool { return !slices.Contains(p.Shard(other).Replicas, self) }
 	for i, node := range s.Replicas {
-		if (i < p.Document.VotersIn(s) || !p.Node(node).ReadsOnly) && slices.ContainsFunc(p.shardsOn[node], isElsewhere) {
+		if (i < p.Metadata.VotersIn(s) || !p.Node(node).ReadsOnly) && slices.ContainsFunc(p.shardsOn[node], isElsewhere) {
 			list = append(list, node)
 		}
 	}
@@ -47,14 +47,14 @@ func (p placement) neighbors(self cluster.NodeID, shard uint32) (list []cluster.
 // isSettled reports whether a node keeps its replica of a shard, and that replica holds only the shard's own keys.
 func (p placement) isSettled(node cluster.NodeID, shard uint32) bool {
 	return slices.Contains(p.shardsOn[node], shard) &&
-		!slices.ContainsFunc(p.Document.Moves, func(m cluster.Move) bool { return m.Shard == shard && m.To == node }) &&
-		!slices.ContainsFunc(p.Document.Migrations, func(m cluster.Migration) bool { return m.From == shard || m.To == shard })
+		!slices.ContainsFunc(p.Metadata.Moves, func(m cluster.Move) bool { return m.Shard == shard && m.To == node }) &&
+		!slices.ContainsFunc(p.Metadata.Migrations, func(m cluster.Migration) bool { return m.From == shard || m.To == shard })
 }
 
 // settledReplicas returns the replicas in a node's report that are settled. It returns none if the node knows of later
 // changes of the metadata.
 func (p placement) settledReplicas(node cluster.NodeID, u cluster.Usage) map[uint32]cluster.ReplicaUsage {
-	if u.Node != node || u.Version > p.Document.Version {
+	if u.Node != node || u.Version > p.Metadata.Version {
 		return nil
 	}
 	settled := maps.Clone(u.Replicas)

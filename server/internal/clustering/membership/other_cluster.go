@@ -172,7 +172,7 @@ func (m *Member) watchForOtherCluster(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if v := m.View(); m.state.Load().PeersVersion > 0 || v != nil && len(v.Document.Nodes) > 1 {
+		if v := m.View(); m.state.Load().PeersVersion > 0 || v != nil && len(v.Metadata.Nodes) > 1 {
 			return
 		}
 		if _, err := m.decide(); err != nil {

@@ -25,7 +25,7 @@ const savePeersRetryInterval = time.Minute
 // peersIn returns the cluster addresses of the other nodes in v.
 func (m *Member) peersIn(v *cluster.View) map[cluster.NodeID]string {
 	peers := map[cluster.NodeID]string{}
-	for _, n := range v.Document.Nodes {
+	for _, n := range v.Metadata.Nodes {
 		if string(n.ID) != m.ID.Node {
 			peers[n.ID] = n.Peer
 		}
@@ -36,7 +36,7 @@ func (m *Member) peersIn(v *cluster.View) map[cluster.NodeID]string {
 // generationsIn returns the generations of the other nodes in v.
 func (m *Member) generationsIn(v *cluster.View) map[cluster.NodeID]int64 {
 	generations := map[cluster.NodeID]int64{}
-	for _, n := range v.Document.Nodes {
+	for _, n := range v.Metadata.Nodes {
 		if string(n.ID) != m.ID.Node && n.Generation > 0 {
 			generations[n.ID] = n.Generation
 		}
@@ -48,11 +48,11 @@ func (m *Member) generationsIn(v *cluster.View) map[cluster.NodeID]int64 {
 func (m *Member) savePeers(ctx context.Context) {
 	for v := range m.Meta.Load().Views(ctx, savePeersRetryInterval) {
 		saved, peers, generations := m.state.Load(), m.peersIn(v), m.generationsIn(v)
-		if v.Document.Version <= saved.PeersVersion || maps.Equal(peers, saved.Peers) && maps.Equal(generations, saved.PeerGenerations) {
+		if v.Metadata.Version <= saved.PeersVersion || maps.Equal(peers, saved.Peers) && maps.Equal(generations, saved.PeerGenerations) {
 			continue
 		}
 		m.updateState(func(s *datadir.MemberState) {
-			s.Peers, s.PeerGenerations, s.PeersVersion = peers, generations, v.Document.Version
+			s.Peers, s.PeerGenerations, s.PeersVersion = peers, generations, v.Metadata.Version
 		})
 	}
 }
@@ -61,7 +61,7 @@ func (m *Member) savePeers(ctx context.Context) {
 // knows none.
 func (m *Member) recordOf(id cluster.NodeID) (address string, generation int64) {
 	v, saved := m.View(), m.state.Load()
-	if v == nil || saved.PeersVersion > v.Document.Version && saved.Peers[id] != "" {
+	if v == nil || saved.PeersVersion > v.Metadata.Version && saved.Peers[id] != "" {
 		return saved.Peers[id], saved.PeerGenerations[id]
 	}
 	if n := v.Node(id); n != nil {

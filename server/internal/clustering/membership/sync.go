@@ -45,7 +45,7 @@ func (m *Member) RequestSync(shard uint32, node string) {
 		}
 		ctx, cancel := context.WithTimeout(sh.Ctx, syncRequestTimeout)
 		defer cancel()
-		last, err := cluster.SyncedEntry{}, cluster.ErrNoDocument
+		last, err := cluster.SyncedEntry{}, cluster.ErrNoMetadata
 		if v := m.View(); v != nil {
 			last, err = m.Client.SyncLog(ctx, v.Address(cluster.NodeID(node)), shard)
 		}

@@ -96,7 +96,7 @@ func (m *Member) Progress(id uint32) ShardProgress {
 func (m *Member) Transfer(ctx context.Context, id uint32, to string) error {
 	v := m.View()
 	if v == nil {
-		return cluster.ErrNoDocument
+		return cluster.ErrNoMetadata
 	}
 	s := v.Shard(id)
 	switch {
@@ -127,7 +127,7 @@ func (m *Member) successors(v *cluster.View, s *cluster.Shard) (list []string) {
 	}
 	leader, _ := m.LeaderOf(v, s.ID)
 	silent := m.unresponsiveFilter()
-	for _, id := range s.Replicas[:v.Document.VotersIn(s)] {
+	for _, id := range s.Replicas[:v.Metadata.VotersIn(s)] {
 		if id != leader && !silent(id) {
 			list = append(list, string(id))
 		}

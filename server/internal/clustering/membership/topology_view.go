@@ -18,7 +18,7 @@ type Liveness struct {
 
 // MapOf builds the ClusterMap that the node self presents to clients.
 func MapOf(v *cluster.View, self cluster.NodeID, seen Liveness) *ClusterMap {
-	d := v.Document
+	d := v.Metadata
 	m := &ClusterMap{ID: d.ClusterID, Epoch: v.Epoch(), Self: string(self), nodeIndexes: make(map[string]int, len(d.Nodes))}
 	for i := range d.Nodes {
 		n := &d.Nodes[i]

@@ -14,7 +14,7 @@ import (
 // Users returns the ACL users in this node's copy of the metadata, or nil if none have been defined.
 func (m *Member) Users() *cluster.Users {
 	if v := m.View(); v != nil {
-		return v.Document.Users
+		return v.Metadata.Users
 	}
 	return nil
 }
@@ -40,7 +40,7 @@ func (m *Member) SpreadSettings(ctx context.Context, passwords [][]byte) {
 	}
 	silent := m.unresponsiveFilter()
 	var calls sync.WaitGroup
-	for _, n := range v.Document.Nodes {
+	for _, n := range v.Metadata.Nodes {
 		if string(n.ID) == m.ID.Node || n.State == cluster.NodeGone || silent(n.ID) {
 			continue
 		}
@@ -57,7 +57,7 @@ func (m *Member) SpreadSettings(ctx context.Context, passwords [][]byte) {
 func (m *Member) loadLatestSettings(ctx context.Context, passwords [][]byte) error {
 	see := m.onSettings.Load()
 	if see == nil {
-		return cluster.ErrNoDocument // the node is starting, and will load them anyway
+		return cluster.ErrNoMetadata // the node is starting, and will load them anyway
 	}
 	_, err := m.Meta.Load().Latest(ctx)
 	if err == nil {
@@ -85,9 +85,9 @@ func (m *Member) ChangeUsers(ctx context.Context, change func(*cluster.Users) (*
 	}
 	for {
 		if v == nil {
-			return nil, cluster.ErrNoDocument
+			return nil, cluster.ErrNoMetadata
 		}
-		now := v.Document.Users
+		now := v.Metadata.Users
 		o, err := change(now)
 		if err != nil {
 			return now, err
@@ -98,7 +98,7 @@ func (m *Member) ChangeUsers(ctx context.Context, change func(*cluster.Users) (*
 			}
 			v, err = meta.Do(ctx, *o)
 			if err == nil {
-				return v.Document.Users, nil
+				return v.Metadata.Users, nil
 			}
 			if !errors.Is(err, cluster.ErrRefused) {
 				return nil, fmt.Errorf("the users cannot be changed: %w", err)
@@ -109,7 +109,7 @@ func (m *Member) ChangeUsers(ctx context.Context, change func(*cluster.Users) (*
 		if latestErr != nil {
 			return nil, fmt.Errorf("the users cannot be changed: %w", latestErr)
 		}
-		if sameUsers(latest.Document.Users, now) {
+		if sameUsers(latest.Metadata.Users, now) {
 			return now, err
 		}
 		v = latest
@@ -138,7 +138,7 @@ func (m *Member) ChangeSettings(ctx context.Context, o cluster.ChangeSettings) e
 
 // OthersDirectives returns the result of Directives for each other node that is not gone.
 func (m *Member) OthersDirectives(ctx context.Context) (all [][]cluster.Directive, err error) {
-	for _, n := range m.View().Document.Nodes {
+	for _, n := range m.View().Metadata.Nodes {
 		if string(n.ID) == m.ID.Node || n.State == cluster.NodeGone {
 			continue
 		}
@@ -161,7 +161,7 @@ func (m *Member) LatestUsers(ctx context.Context) (*cluster.Users, error) {
 	if err != nil {
 		return nil, err
 	}
-	return v.Document.Users, nil
+	return v.Metadata.Users, nil
 }
 
 // Joined reports whether the node has joined its cluster since it started.

@@ -105,7 +105,7 @@ func without(values, others map[string]string) map[string]string {
 // Start applies the node's changed files, and puts the cluster's values in force. joined is set if the node has just joined, and
 // current if it has the latest metadata.
 func (m *Manager) Start(ctx context.Context, joined, current bool) {
-	hasPeers := !current || len(m.cluster.View().Document.Nodes) > 1
+	hasPeers := !current || len(m.cluster.View().Metadata.Nodes) > 1
 	if !joined {
 		m.pending = changedSince(m.applied.Load(), m.config.Declared(), hasPeers)
 	}
@@ -120,7 +120,7 @@ func (m *Manager) Start(ctx context.Context, joined, current bool) {
 		ctx, cancel := context.WithTimeout(ctx, startTimeout)
 		defer cancel()
 		// Run repeats what fails here.
-		if m.storePending(ctx) == nil && len(m.cluster.View().Document.Nodes) == 1 {
+		if m.storePending(ctx) == nil && len(m.cluster.View().Metadata.Nodes) == 1 {
 			_ = m.storeAgreed(ctx)
 		}
 	}
@@ -214,7 +214,7 @@ func (m *Manager) storePending(ctx context.Context) error {
 		return nil
 	}
 	if m.cluster.View() == nil {
-		return cluster.ErrNoDocument
+		return cluster.ErrNoMetadata
 	}
 	if m.isStored() {
 		if err := m.cluster.ChangeSettings(ctx, cluster.ChangeSettings{Values: m.pending}); err != nil {
@@ -231,7 +231,7 @@ func (m *Manager) storePending(ctx context.Context) error {
 func (m *Manager) absent() map[string]string {
 	values := m.config.Load().Shared()
 	if v := m.cluster.View(); v != nil {
-		return without(values, v.Document.Settings)
+		return without(values, v.Metadata.Settings)
 	}
 	return values
 }
@@ -276,7 +276,7 @@ func (m *Manager) takeLocked() {
 	}
 	var stored map[string]string
 	if v := m.cluster.View(); v != nil {
-		stored = without(v.Document.Settings, m.pending)
+		stored = without(v.Metadata.Settings, m.pending)
 	}
 	if len(stored) > 0 && maps.Equal(stored, m.taken) {
 		return

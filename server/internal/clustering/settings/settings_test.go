@@ -21,7 +21,7 @@ type metadata struct {
 func (m *metadata) CatchUp(context.Context) bool { return true }
 
 func (m *metadata) View() *cluster.View {
-	return &cluster.View{Level: cluster.SettingsLevel, Document: &cluster.Document{Settings: map[string]string{"maxmemory-policy": m.policy}}}
+	return &cluster.View{Level: cluster.SettingsLevel, Metadata: &cluster.Document{Settings: map[string]string{"maxmemory-policy": m.policy}}}
 }
 
 func TestOldCheckpointDoesNotUndoAChange(t *testing.T) {
@@ -58,7 +58,7 @@ func TestOldCheckpointDoesNotUndoAChange(t *testing.T) {
 // storingMetadata is a Cluster that commits each change at once.
 type storingMetadata struct {
 	Cluster
-	document cluster.Document
+	md cluster.Document
 }
 
 func (m *storingMetadata) Directives() []cluster.Directive          { return nil }
@@ -69,11 +69,11 @@ func (m *storingMetadata) OthersDirectives(context.Context) ([][]cluster.Directi
 }
 
 func (m *storingMetadata) View() *cluster.View {
-	return &cluster.View{Level: cluster.SettingsLevel, Document: &m.document}
+	return &cluster.View{Level: cluster.SettingsLevel, Metadata: &m.md}
 }
 
 func (m *storingMetadata) ChangeSettings(_ context.Context, o cluster.ChangeSettings) error {
-	maps.Copy(m.document.Settings, o.Values)
+	maps.Copy(m.md.Settings, o.Values)
 	return nil
 }
 
@@ -104,7 +104,7 @@ func TestOmittedDirectives(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		meta := &storingMetadata{document: cluster.Document{Nodes: make([]cluster.Node, c.nodes), Settings: map[string]string{}}}
+		meta := &storingMetadata{md: cluster.Document{Nodes: make([]cluster.Node, c.nodes), Settings: map[string]string{}}}
 		var m *Manager
 		var log strings.Builder
 		var preloaded string

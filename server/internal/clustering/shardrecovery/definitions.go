@@ -25,7 +25,7 @@ func (s *Service) restoreDefinitions(ctx context.Context, a *alignment, sh *loca
 		}
 	}
 	var imported keyspace.DatabaseSet
-	if donor := s.chooseDonor(a.document); donor != nil {
+	if donor := s.chooseDonor(a.md); donor != nil {
 		parts, err := s.exportDefinitions(donor)
 		if err == nil {
 			err = a.importDefinitions(ctx, parts)
@@ -33,9 +33,9 @@ func (s *Service) restoreDefinitions(ctx context.Context, a *alignment, sh *loca
 		if err != nil {
 			return err
 		}
-		imported = a.document.DatabasesOn(donor)
+		imported = a.md.DatabasesOn(donor)
 	}
-	return createCopiedDefinitions(ctx, a.document, sh, imported)
+	return createCopiedDefinitions(ctx, a.md, sh, imported)
 }
 
 // chooseDonor returns another shard of which the node has a replica, or nil.

@@ -21,7 +21,7 @@ const copyInterval = time.Second
 // CopyDefinitions keeps the metadata's copy of the indexes and feeds current for the shards that this node leads, until ctx ends.
 func (s *Service) CopyDefinitions(ctx context.Context) {
 	for v := range s.node.Meta().Views(ctx, copyInterval) {
-		if v.Level < cluster.DefinitionsLevel || v.Document.Source != "" { // a standby's shard is never recovered empty
+		if v.Level < cluster.DefinitionsLevel || v.Metadata.Source != "" { // a standby's shard is never recovered empty
 			continue
 		}
 		for _, sh := range s.node.Replicas() {
@@ -36,7 +36,7 @@ func (s *Service) CopyDefinitions(ctx context.Context) {
 
 // outdatedCopies returns the changes that the copy needs for one replica.
 func (s *Service) outdatedCopies(v *cluster.View, sh *local.Shard) (ops []cluster.CopyDefinitions) {
-	d, shard := v.Document, v.Shard(sh.ID)
+	d, shard := v.Metadata, v.Shard(sh.ID)
 	if shard == nil || !sh.Use() {
 		return nil
 	}

@@ -163,7 +163,7 @@ func (s *Service) LearnFences(v *cluster.View) error {
 // hasOnlyReplica reports whether this node is the only member of a shard's current Raft group.
 func (s *Service) hasOnlyReplica(v *cluster.View, shard *cluster.Shard) bool {
 	return shard.Recovery == nil && slices.Equal(shard.Replicas, []cluster.NodeID{s.node.Self().ID}) &&
-		!slices.ContainsFunc(v.Document.Moves, func(m cluster.Move) bool { return m.Shard == shard.ID })
+		!slices.ContainsFunc(v.Metadata.Moves, func(m cluster.Move) bool { return m.Shard == shard.ID })
 }
 
 var errNotLoaded = errors.New("this node is not a member of a cluster yet")
@@ -231,7 +231,7 @@ func (s *Service) announce(ctx context.Context, v *cluster.View, fence uint64) e
 	defer cancel()
 	var closing atomic.Pointer[string]
 	var calls sync.WaitGroup
-	for _, n := range v.Document.Nodes {
+	for _, n := range v.Metadata.Nodes {
 		if n.ID == s.node.Self().ID {
 			continue
 		}
@@ -249,7 +249,7 @@ func (s *Service) announce(ctx context.Context, v *cluster.View, fence uint64) e
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	s.announced = v.Document.LastFence()
+	s.announced = v.Metadata.LastFence()
 	return nil
 }
 
@@ -288,8 +288,8 @@ func (s *Service) admit(shard uint32, fence uint64) error {
 // fencesIn returns the fences of the shards that have one.
 func fencesIn(v *cluster.View) map[uint32]uint64 {
 	fences := map[uint32]uint64{}
-	for i := range v.Document.Shards {
-		if shard := &v.Document.Shards[i]; shard.Fence > 0 {
+	for i := range v.Metadata.Shards {
+		if shard := &v.Metadata.Shards[i]; shard.Fence > 0 {
 			fences[shard.ID] = shard.Fence
 		}
 	}

@@ -146,7 +146,7 @@ func (s *Service) finish(ctx context.Context, shard uint32, fence uint64) error 
 	if err != nil {
 		return err
 	}
-	d, now := latest.Document, latest.Shard(shard)
+	d, now := latest.Metadata, latest.Shard(shard)
 	if now == nil || now.Fence != fence || now.Recovery == nil {
 		return nil
 	}
@@ -186,7 +186,7 @@ func (s *Service) prepare(ctx context.Context, d *cluster.Document, sh *local.Sh
 	if err := sh.Engine.Settle(); err != nil {
 		return err
 	}
-	a := alignment{document: d, shard: d.Shard(sh.ID), keys: sh.Engine.Keys(), log: cluster.GroupLog{Group: sh.Group, Loop: local.BackgroundLoop}}
+	a := alignment{md: d, shard: d.Shard(sh.ID), keys: sh.Engine.Keys(), log: cluster.GroupLog{Group: sh.Group, Loop: local.BackgroundLoop}}
 	if a.shard.OmitsKeys && !a.keys.OmitsKeys() { // the state is empty, or precedes the shard's first command
 		if _, err := a.propose(ctx, command.OmitKeysArgs()); err != nil {
 			return err

@@ -112,7 +112,7 @@ func (absent) Is(target error) bool { return target == cluster.ErrRefused }
 
 // planRestore plans the restore of one shard. If the node does not know the cluster's origin, the location must.
 func (s *Service) planRestore(ctx context.Context, shard uint32) (*backup.Plan, error) {
-	place, err := s.node.OpenLocation(ctx)
+	location, err := s.node.OpenLocation(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("open backup-to: %w", err)
 	}
@@ -120,6 +120,6 @@ func (s *Service) planRestore(ctx context.Context, shard uint32) (*backup.Plan, 
 	if v == nil {
 		return nil, errNotLoaded
 	}
-	t := backup.ShardTarget{Cluster: s.node.ClusterID(), Shard: shard, Origin: s.node.Origin(), Seed: v.Document.Seed}
-	return place.PlanShard(ctx, t)
+	t := backup.ShardTarget{Cluster: s.node.ClusterID(), Shard: shard, Origin: s.node.Origin(), Seed: v.Metadata.Seed}
+	return location.PlanShard(ctx, t)
 }

@@ -57,7 +57,7 @@ type Node interface {
 	// WithEngine opens the store in a subdirectory without Raft, calls use, and closes it.
 	WithEngine(name string, use func(*engine.Engine) error) error
 	// OpenLocation opens backup-to for reading. The error wraps cluster.ErrRefused if that is not set.
-	OpenLocation(ctx context.Context) (*backup.Place, error)
+	OpenLocation(ctx context.Context) (*backup.Location, error)
 
 	// Replicas returns the open shards, without the meta group.
 	Replicas() []*local.Shard
@@ -136,7 +136,7 @@ func (s *Service) Reconcile(ctx context.Context, v *cluster.View) error {
 		shard, hasFiles := v.Shard(id), slices.Contains(stored, id)
 		switch {
 		case shard == nil:
-			if hasFiles && id <= v.Document.LastShard && !s.MayOpen(id) { // it has been removed since
+			if hasFiles && id <= v.Metadata.LastShard && !s.MayOpen(id) { // it has been removed since
 				s.start(ctx, id, known, func(context.Context) error { return s.replaceReplica(id, known) })
 			}
 		case shard.Fence < known: // the metadata is outdated

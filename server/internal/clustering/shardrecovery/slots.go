@@ -25,18 +25,18 @@ import (
 
 // alignment changes the slots of a shard that serves no client and no migration. It can be repeated after any interruption.
 type alignment struct {
-	document *cluster.Document
-	shard    *cluster.Shard
-	keys     *keyspace.Keyspace
-	log      cluster.ShardLog
+	md    *cluster.Document
+	shard *cluster.Shard
+	keys  *keyspace.Keyspace
+	log   cluster.ShardLog
 }
 
 func (a *alignment) run(ctx context.Context) error {
 	var sets []keyspace.DatabaseSet
-	for _, p := range a.document.AllPlacements() {
+	for _, p := range a.md.AllPlacements() {
 		sets = append(sets, p.Databases)
 	}
-	for _, m := range a.document.Migrations {
+	for _, m := range a.md.Migrations {
 		if m.From == a.shard.ID || m.To == a.shard.ID {
 			sets = append(sets, m.Databases.OrAll())
 		}
@@ -72,8 +72,8 @@ type tableAlignment struct {
 
 func (a *alignment) forDatabases(databases keyspace.DatabaseSet) *tableAlignment {
 	t := &tableAlignment{alignment: a, databases: databases}
-	t.keep(a.document.SlotsIn(databases.First(), a.shard), func(uint16) bool { return true })
-	for _, m := range a.document.Migrations {
+	t.keep(a.md.SlotsIn(databases.First(), a.shard), func(uint16) bool { return true })
+	for _, m := range a.md.Migrations {
 		if m.State == cluster.MigrationFlipped && m.To == a.shard.ID && m.Databases.OrAll().Overlaps(databases) {
 			t.flipped = append(t.flipped, m)
 		}
@@ -173,7 +173,7 @@ func (t *tableAlignment) steps(ctx context.Context, id uint64, slots []cluster.R
 	if named == keyspace.AllDatabases() {
 		named = keyspace.DatabaseSet{}
 	}
-	if m := t.document.Migration(id); m != nil { // the drivers of earlier attempts have worked with the old group
+	if m := t.md.Migration(id); m != nil { // the drivers of earlier attempts have worked with the old group
 		attempt = max(attempt, m.Attempt)
 	}
 	for _, step := range steps {

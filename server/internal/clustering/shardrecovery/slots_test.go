@@ -29,8 +29,8 @@ func check(t *testing.T, err error) {
 
 // moment is the state of a cluster of two shards: its metadata, and the log of each shard.
 type moment struct {
-	document cluster.Document
-	logs     [2][][]byte
+	md   cluster.Document
+	logs [2][][]byte
 }
 
 // twoShards runs migrations between two engines, and records each of its moments.
@@ -62,15 +62,15 @@ func (c *twoShards) close() {
 }
 
 // View implements cluster.MigrationDocument.
-func (c *twoShards) View() *cluster.View { return cluster.NewView(new(c.document)) }
+func (c *twoShards) View() *cluster.View { return cluster.NewView(new(c.md)) }
 
 // Do implements cluster.MigrationDocument.
 func (c *twoShards) Do(_ context.Context, o cluster.Op) (*cluster.View, error) {
-	next, err := o.Apply(c.document)
+	next, err := o.Apply(c.md)
 	if err != nil {
 		return nil, err
 	}
-	c.document = next
+	c.md = next
 	c.history = append(c.history, c.moment)
 	return c.View(), next.Validate()
 }
@@ -123,12 +123,12 @@ func (c *twoShards) write(shard uint32, args ...string) {
 // finishMigrations drives all migrations to their end. A driver may need a few attempts to overtake those of an alignment.
 func (c *twoShards) finishMigrations() (err error) {
 	for range 10 {
-		if len(c.document.Migrations) == 0 {
+		if len(c.md.Migrations) == 0 {
 			return nil
 		}
-		m := c.document.Migrations[0]
+		m := c.md.Migrations[0]
 		source := c.engines[m.From-1]
-		err = cluster.NewMigrator(cluster.MigratorOptions{Document: c, Source: c.log(m.From), ExportIn: source.SlotExportIn, Seed: source.Keys().Seed, Target: c.log}).Run(c.t.Context(), m.ID)
+		err = cluster.NewMigrator(cluster.MigratorOptions{Metadata: c, Source: c.log(m.From), ExportIn: source.SlotExportIn, Seed: source.Keys().Seed, Target: c.log}).Run(c.t.Context(), m.ID)
 	}
 	return err
 }
@@ -138,7 +138,7 @@ func recordMigrations(t *testing.T) []moment {
 	self := cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "a:1", Peer: "a:2", FeatureLevel: engine.FeatureLevel}
 	d, err := cluster.Found(strings.Repeat("c", 40), 1, self, 2, 1)
 	check(t, err)
-	c := startAt(t, moment{document: d})
+	c := startAt(t, moment{md: d})
 	defer c.close()
 	for _, s := range d.Shards {
 		_, err := c.log(s.ID).Propose(t.Context(), [][][]byte{command.SlotsArgs(command.SlotsDisown, 0, 0, s.Foreign())})
@@ -163,14 +163,14 @@ func TestSourceKeepsItsCopyUntilTheTargetIsArchived(t *testing.T) {
 	c.mustDo(cluster.MigrateSlots{From: 1, To: 2, Slots: movingSlots})
 	ctx, loseTarget := context.WithCancel(t.Context())
 	requests := 0
-	o := cluster.MigratorOptions{Document: c, Source: c.log(1), ExportIn: c.engines[0].SlotExportIn, Seed: c.engines[0].Keys().Seed, Target: c.log}
+	o := cluster.MigratorOptions{Metadata: c, Source: c.log(1), ExportIn: c.engines[0].SlotExportIn, Seed: c.engines[0].Keys().Seed, Target: c.log}
 	o.Archive = func(context.Context, uint32) (cluster.ArchiveProgress, error) {
 		if requests++; requests == 2 {
 			loseTarget()
 		}
 		return cluster.ArchiveProgress{Applied: 9, Archived: 8}, nil
 	}
-	if err := cluster.NewMigrator(o).Run(ctx, c.document.Migrations[0].ID); !errors.Is(err, context.Canceled) {
+	if err := cluster.NewMigrator(o).Run(ctx, c.md.Migrations[0].ID); !errors.Is(err, context.Canceled) {
 		t.Fatalf("the migration has ended with %v, want it to wait for the archive", err)
 	}
 	lost := c.moment
@@ -188,14 +188,14 @@ func TestSourceKeepsItsCopyUntilTheTargetIsArchived(t *testing.T) {
 
 // recoverShard begins and ends the recovery of a shard.
 func (c *twoShards) recoverShard(id uint32) {
-	op, err := cluster.DecodeOp(fmt.Appendf(nil, `{"op":"recover-shards","args":{"shards":[{"shard":%d,"founder":%q,"recovery":{"source":"survivor"}}]}}`, id, c.document.Nodes[0].ID))
+	op, err := cluster.DecodeOp(fmt.Appendf(nil, `{"op":"recover-shards","args":{"shards":[{"shard":%d,"founder":%q,"recovery":{"source":"survivor"}}]}}`, id, c.md.Nodes[0].ID))
 	check(c.t, err)
 	c.mustDo(op)
 	for range 2 { // the founder may crash before it ends the recovery
-		a := alignment{document: new(c.document), shard: c.document.Shard(id), keys: c.engines[id-1].Keys(), log: c.log(id)}
+		a := alignment{md: new(c.md), shard: c.md.Shard(id), keys: c.engines[id-1].Keys(), log: c.log(id)}
 		check(c.t, a.run(c.t.Context()))
 	}
-	c.mustDo(cluster.EndRecovery{Shard: id, Fence: c.document.Shard(id).Fence})
+	c.mustDo(cluster.EndRecovery{Shard: id, Fence: c.md.Shard(id).Fence})
 }
 
 // owners returns the shards that serve a slot.
@@ -232,8 +232,8 @@ func TestRecoveryAtEveryStepOfMigrations(t *testing.T) {
 func testRecovery(t *testing.T, at moment, shard uint32, isComplete bool) {
 	c, slot := startAt(t, at), keyspace.Slot([]byte(movingKeys[0]))
 	defer c.close()
-	otherHasKeys := slices.ContainsFunc(at.document.Shard(3-shard).Slots, func(r cluster.Range) bool { return r.From <= slot && slot <= r.To })
-	for _, m := range at.document.Migrations { // a source keeps its copy after the handover
+	otherHasKeys := slices.ContainsFunc(at.md.Shard(3-shard).Slots, func(r cluster.Range) bool { return r.From <= slot && slot <= r.To })
+	for _, m := range at.md.Migrations { // a source keeps its copy after the handover
 		otherHasKeys = otherHasKeys || m.To == shard && c.engines[m.From-1].CountKeysInSlot(0, slot) > 0
 	}
 	c.recoverShard(shard)
@@ -242,7 +242,7 @@ func testRecovery(t *testing.T, at moment, shard uint32, isComplete bool) {
 	}
 	check(t, c.finishMigrations())
 
-	for _, s := range c.document.Shards {
+	for _, s := range c.md.Shards {
 		keys := c.engines[s.ID-1].Keys()
 		if got := keys.SlotsOf(0).Ranges(keyspace.Owned, 0); !slices.Equal(got, s.Slots) || keys.Ownership().Any(keyspace.Frozen) || keys.Ownership().Any(keyspace.Importing) {
 			t.Fatalf("shard %d owns %v, or is still migrating; want %v", s.ID, got, s.Slots)

@@ -91,13 +91,13 @@ func (x *Split) Divide(t route.Table) {
 	x.keyParts = make([][]*Part, len(x.Calls))
 	for i, c := range x.Calls {
 		if c.Divisible() {
-			for args := range slices.Chunk(c.Args[1:], c.Row.Keys[0].Step) {
+			for args := range slices.Chunk(c.Args[1:], c.Descriptor.Keys[0].Step) {
 				x.extend(t.ShardOf(c.DB, int(keyspace.Slot(args[0]))), i, args)
 			}
 			continue
 		}
 		slot := 0
-		if at, _ := c.Row.KeyPositions(c.Args, nil); len(at) > 0 && !c.Server { // the handler reports invalid arguments
+		if at, _ := c.Descriptor.KeyPositions(c.Args, nil); len(at) > 0 && !c.Server { // the handler reports invalid arguments
 			slot = int(keyspace.Slot(c.Args[at[0]]))
 		}
 		x.extend(t.ShardOf(c.DB, slot), i, c.Args[1:])

@@ -16,7 +16,7 @@ func merged(line string, replies ...string) string {
 	args := bytes.Fields([]byte(line))
 	name, _, _ := bytes.Cut(args[0], []byte("|"))
 	c := route.Call{Command: new(route.Describe(string(args[0]), command.Lookup(name), route.OneSlot)), Args: args}
-	x := Split{Calls: []route.Call{c}, Writes: !c.Row.IsRead()}
+	x := Split{Calls: []route.Call{c}, Writes: !c.Descriptor.IsRead()}
 	if c.Scope == route.ByKeys {
 		x.Divide(route.Apart)
 	}
@@ -76,8 +76,8 @@ func TestRandomKeyWeighsTheShards(t *testing.T) {
 
 func TestMessagesFollowTheWritesOfATransaction(t *testing.T) {
 	x := Split{Transaction: true, Calls: []route.Call{
-		{Command: &route.Command{Row: &command.Command{}, Server: true, Publishes: true}, Args: bytes.Fields([]byte("publish c m"))},
-		{Command: &route.Command{Row: command.Lookup([]byte("incr"))}, Args: [][]byte{[]byte("incr"), nil}}, // in slot 0 too
+		{Command: &route.Command{Descriptor: &command.Command{}, Server: true, Publishes: true}, Args: bytes.Fields([]byte("publish c m"))},
+		{Command: &route.Command{Descriptor: command.Lookup([]byte("incr"))}, Args: [][]byte{[]byte("incr"), nil}}, // in slot 0 too
 	}}
 	x.Divide(route.Apart)
 	for _, want := range []int{1, 0} {

@@ -52,9 +52,9 @@ func (s *Stream) startReadLocked(r Read, captured *engine.CapturedRead) {
 
 // runCaptured returns the retained reply to a read, which is empty after a failure.
 func (n *Node) runCaptured(ctx context.Context, read *engine.CapturedRead, resp3 bool) resp.Reply {
-	host, row := n.host.Load(), command.Lookup(read.Args()[0])
+	host, desc := n.host.Load(), command.Lookup(read.Args()[0])
 	turns := n.readTurns
-	if command.RunsScripts(row, read.Args()) {
+	if command.RunsScripts(desc, read.Args()) {
 		turns = n.scriptTurns
 	}
 	select {
@@ -67,7 +67,7 @@ func (n *Node) runCaptured(ctx context.Context, read *engine.CapturedRead, resp3
 	defer out.Reset()
 	o := engine.CaptureOptions{Stop: ctx.Err}
 	if host.NewReadStep != nil {
-		o.Pace = host.NewReadStep(row)
+		o.Pace = host.NewReadStep(desc)
 	}
 	err := read.Run(out, o)
 	if err != nil || ctx.Err() != nil || out.EndReply() != nil {

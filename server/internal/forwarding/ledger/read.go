@@ -55,12 +55,12 @@ func sortReads(reads []Read) []Read {
 }
 
 // IsRepeatable reports whether a witness can run a command in the form in which its client has sent it.
-func IsRepeatable(row *command.Command, args [][]byte) bool {
-	return row.Do != nil && row.Flags&(command.Write|command.MayReplicate|command.LongRead|command.RunsScript) == 0 && !row.MayBlock(args)
+func IsRepeatable(desc *command.Command, args [][]byte) bool {
+	return desc.Do != nil && desc.Flags&(command.Write|command.MayReplicate|command.LongRead|command.RunsScript) == 0 && !desc.MayBlock(args)
 }
 
 // Parse returns the read in the form in which a batch runs it. row is nil if it has a command that is not repeatable.
-func (r *Read) Parse() (row *command.Command, args [][]byte) {
+func (r *Read) Parse() (desc *command.Command, args [][]byte) {
 	var commands [][][]byte
 	for rest := r.Request; len(rest) > 0; {
 		complete, args, _, next, err := redcon.ReadNextCommand(rest, nil)
@@ -74,14 +74,14 @@ func (r *Read) Parse() (row *command.Command, args [][]byte) {
 		return nil, nil
 	case 1:
 		if r.Prepared {
-			return preparedRow(commands[0]), commands[0]
+			return preparedDescriptor(commands[0]), commands[0]
 		}
-		return repeatableRow(commands[0]), commands[0]
+		return repeatableDescriptor(commands[0]), commands[0]
 	}
 	commands = commands[1 : len(commands)-1] // MULTI and EXEC
 	args = command.BeginExec(command.Guard{}, len(commands))
 	for _, nested := range commands {
-		if repeatableRow(nested) == nil {
+		if repeatableDescriptor(nested) == nil {
 			return nil, nil
 		}
 		args = command.AppendNested(args, r.DB, nested)
@@ -89,41 +89,41 @@ func (r *Read) Parse() (row *command.Command, args [][]byte) {
 	return command.Exec(), args
 }
 
-func repeatableRow(args [][]byte) *command.Command {
-	row := command.Lookup(args[0])
-	if row == nil {
+func repeatableDescriptor(args [][]byte) *command.Command {
+	desc := command.Lookup(args[0])
+	if desc == nil {
 		return nil
 	}
-	if row = row.Resolve(args); !row.ArityOK(len(args)) || !IsRepeatable(row, args) {
+	if desc = desc.Resolve(args); !desc.ArityOK(len(args)) || !IsRepeatable(desc, args) {
 		return nil
 	}
-	return row
+	return desc
 }
 
-// preparedRow returns the command of a prepared read, or nil if that may write.
-func preparedRow(args [][]byte) *command.Command {
-	row := command.Lookup(args[0])
-	if row != command.Exec() {
-		return readingRow(row, args)
+// preparedDescriptor returns the command of a prepared read, or nil if that may write.
+func preparedDescriptor(args [][]byte) *command.Command {
+	desc := command.Lookup(args[0])
+	if desc != command.Exec() {
+		return readingDescriptor(desc, args)
 	}
 	reads := true
 	err := command.EachNested(args, func(c command.Nested) error {
-		reads = reads && readingRow(c.Row, c.Args) != nil
+		reads = reads && readingDescriptor(c.Descriptor, c.Args) != nil
 		return nil
 	})
 	if err != nil || !reads {
 		return nil
 	}
-	return row
+	return desc
 }
 
-// readingRow resolves a command, which may be nil. It returns nil for a write.
-func readingRow(row *command.Command, args [][]byte) *command.Command {
-	if row == nil {
+// readingDescriptor resolves a command, which may be nil. It returns nil for a write.
+func readingDescriptor(desc *command.Command, args [][]byte) *command.Command {
+	if desc == nil {
 		return nil
 	}
-	if row = row.Resolve(args); row.Flags&command.Write != 0 {
+	if desc = desc.Resolve(args); desc.Flags&command.Write != 0 {
 		return nil
 	}
-	return row
+	return desc
 }

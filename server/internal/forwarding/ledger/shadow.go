@@ -52,9 +52,9 @@ func (s *shadow) begin(host *Host, entry []byte, tags []calltag.Tag) *engine.Bat
 	}
 	s.out.Spool = host.Spool
 	logged := 0
-	s.batch = engine.Shadow(entry, s, func(b *engine.Batch, row *command.Command, args [][]byte) {
+	s.batch = engine.Shadow(entry, s, func(b *engine.Batch, desc *command.Command, args [][]byte) {
 		if len(wanted) > 0 && wanted[0].tag.Command == logged {
-			s.addCall(b, wanted[0], row, args)
+			s.addCall(b, wanted[0], desc, args)
 			wanted = wanted[1:]
 		}
 		logged++
@@ -81,16 +81,16 @@ func (s *shadow) wantedCalls(host *Host, tags []calltag.Tag) (wanted []shadowCal
 }
 
 // addCall adds the reads that precede a command to the batch, and records the command, which is the batch's next call.
-func (s *shadow) addCall(b *engine.Batch, c shadowCall, row *command.Command, args [][]byte) {
+func (s *shadow) addCall(b *engine.Batch, c shadowCall, desc *command.Command, args [][]byte) {
 	for i := range c.reads {
 		r := &c.reads[i]
-		if row, args := r.Parse(); row != nil {
-			s.calls = append(s.calls, shadowCall{index: len(b.Calls()), tag: c.tag, stream: c.stream, read: r, needsLeader: row.Builds || r.Prepared})
-			b.AddRead(row, r.DB, args)
+		if desc, args := r.Parse(); desc != nil {
+			s.calls = append(s.calls, shadowCall{index: len(b.Calls()), tag: c.tag, stream: c.stream, read: r, needsLeader: desc.Builds || r.Prepared})
+			b.AddRead(desc, r.DB, args)
 		}
 	}
 	if c.tag.Blocked {
-		if at, err := row.Resolve(args).KeyPositions(args, nil); err == nil && len(at) > 0 {
+		if at, err := desc.Resolve(args).KeyPositions(args, nil); err == nil && len(at) > 0 {
 			c.key = args[at[0]]
 		}
 	}

@@ -5,7 +5,7 @@ import "github.com/larder-db/larder/engine/command"
 // KeyCache caches the argument indexes of the keys of a loop's current command. Routing, cache leases, tracking
 // and hot key counts all need them.
 type KeyCache struct {
-	row     *command.Command
+	desc    *command.Command
 	args    *[]byte // identifies the command by its first argument; nil if the cache is empty
 	indexes []int
 	err     error
@@ -13,10 +13,10 @@ type KeyCache struct {
 
 // Lookup returns the argument indexes of a command's keys. If the arguments lack keys that they announce, complete is
 // false and the result is partial. The command's handler reports that error.
-func (k *KeyCache) Lookup(row *command.Command, args [][]byte) (indexes []int, complete bool) {
-	if k.row != row || k.args != &args[0] {
-		k.row, k.args = row, &args[0]
-		k.indexes, k.err = row.KeyPositions(args, k.indexes[:0])
+func (k *KeyCache) Lookup(desc *command.Command, args [][]byte) (indexes []int, complete bool) {
+	if k.desc != desc || k.args != &args[0] {
+		k.desc, k.args = desc, &args[0]
+		k.indexes, k.err = desc.KeyPositions(args, k.indexes[:0])
 	}
 	return k.indexes, k.err == nil
 }

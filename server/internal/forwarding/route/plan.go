@@ -41,9 +41,9 @@ func (apart) IsMigrating(int) bool                { return false }
 
 // Command describes a command or subcommand to the Router.
 type Command struct {
-	Name  string // as in the statistics: "set", "client|list"
-	Row   *command.Command
-	Scope Scope
+	Name       string // as in the statistics: "set", "client|list"
+	Descriptor *command.Command
+	Scope      Scope
 
 	Server    bool // it is not in the engine's table; the following apply only then
 	Publishes bool
@@ -54,13 +54,13 @@ type Command struct {
 }
 
 // Describe returns the description of a command, given its default scope.
-func Describe(name string, row *command.Command, scope Scope) Command {
+func Describe(name string, desc *command.Command, scope Scope) Command {
 	for other, names := range scopes {
 		if slices.Contains(names, name) {
 			scope = other
 		}
 	}
-	return Command{Name: name, Row: row, Scope: scope, namesDatabases: row.NamesDatabases() && row.RestrictedInCluster()}
+	return Command{Name: name, Descriptor: desc, Scope: scope, namesDatabases: desc.NamesDatabases() && desc.RestrictedInCluster()}
 }
 
 // Call is a command with its arguments, whose number is valid, and the selected database.
@@ -71,7 +71,9 @@ type Call struct {
 }
 
 // Divisible reports whether the command has the scope ByKeys, and each key has all its arguments.
-func (c Call) Divisible() bool { return c.Scope == ByKeys && (len(c.Args)-1)%c.Row.Keys[0].Step == 0 }
+func (c Call) Divisible() bool {
+	return c.Scope == ByKeys && (len(c.Args)-1)%c.Descriptor.Keys[0].Step == 0
+}
 
 // Covers returns the databases that a command without keys concerns.
 func (c Call) Covers() keyspace.DatabaseSet {

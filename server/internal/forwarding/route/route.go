@@ -109,13 +109,13 @@ func (r Router) Command(p *Plan, c Call) {
 	if r.Cluster {
 		r.addKeys(p, c)
 		p.Split, p.Anywhere = wide && !c.Server, c.Server && !p.hasKeys
-		if r.resolveSlot(p); p.Refusal == "" && c.Row.RestrictedInCluster() {
-			p.Forbidden = command.DeniedInCluster(c.Row, c.Args)
+		if r.resolveSlot(p); p.Refusal == "" && c.Descriptor.RestrictedInCluster() {
+			p.Forbidden = command.DeniedInCluster(c.Descriptor, c.Args)
 		}
 		return
 	}
 	if wide && r.Table.Sharded() && (c.Scope >= AllData || !r.Table.IsWhole(c.DB)) {
-		p.Databases, p.Writes = c.Covers(), c.Row.Flags&command.Write != 0
+		p.Databases, p.Writes = c.Covers(), c.Descriptor.Flags&command.Write != 0
 		p.Split, p.Keyless, p.DB, p.Slot, p.Lane = true, true, c.DB, NoSlot, Alone
 		return
 	}
@@ -170,7 +170,7 @@ func (r Router) Transaction(p *Plan, db int, calls []Call, watches bool) {
 // bindsTransaction reports whether a command keeps its transaction from being split.
 func (r Router) bindsTransaction(c Call) bool {
 	if c.Server { // SELECT and HELLO affect the commands after them
-		return c.Row.Has(command.SelectsDatabase) || c.Name == "hello" || c.Scope >= OneSlot && !c.Publishes
+		return c.Descriptor.Has(command.SelectsDatabase) || c.Name == "hello" || c.Scope >= OneSlot && !c.Publishes
 	}
 	var own Plan
 	r.addKeys(&own, c)
@@ -183,7 +183,7 @@ func (r Router) ScriptCall(p *Plan, c Call) {
 		return
 	}
 	declared := p.Footprint
-	if key := command.PatternKey(c.Row, c.Args); key != nil {
+	if key := command.PatternKey(c.Descriptor, c.Args); key != nil {
 		p.Databases = p.Databases.Union(keyspace.DatabasesOf(c.DB))
 		r.addKey(p, c.DB, key)
 	} else {
@@ -208,10 +208,10 @@ func (r Router) add(p *Plan, c Call) {
 	if c.Scope == Indexes {
 		c.DB = keyspace.IndexedDB
 	}
-	p.Writes = p.Writes || c.Row.Flags&command.Write != 0
+	p.Writes = p.Writes || c.Descriptor.Flags&command.Write != 0
 	if c.namesDatabases {
 		p.Culprit = c.Command
-		for _, use := range c.Row.DatabaseAccess(c.Args, c.DB, keyspace.Databases, nil) {
+		for _, use := range c.Descriptor.DatabaseAccess(c.Args, c.DB, keyspace.Databases, nil) {
 			p.Databases = p.Databases.Union(keyspace.DatabasesOf(use.DB))
 		}
 	} else {
@@ -220,9 +220,9 @@ func (r Router) add(p *Plan, c Call) {
 	switch {
 	case r.Table.IsWhole(c.DB):
 		return
-	case c.Row.StaysInDatabase():
+	case c.Descriptor.StaysInDatabase():
 		p.Needs, p.Culprit = command.NestedWholeCommand, c.Command
-	case !c.namesDatabases && command.DeniedInCluster(c.Row, c.Args) != "":
+	case !c.namesDatabases && command.DeniedInCluster(c.Descriptor, c.Args) != "":
 		p.Needs, p.Culprit = command.KeyPatterns, c.Command
 	}
 	r.addKeys(p, c)
@@ -232,7 +232,7 @@ func (r Router) addKeys(p *Plan, c Call) {
 	var keys [][]byte
 	switch {
 	case !c.Server:
-		positions, _ := r.Keys.Lookup(c.Row, c.Args) // the handler reports invalid arguments
+		positions, _ := r.Keys.Lookup(c.Descriptor, c.Args) // the handler reports invalid arguments
 		for _, i := range positions {
 			r.addKey(p, c.DB, c.Args[i])
 		}

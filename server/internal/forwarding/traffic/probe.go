@@ -52,7 +52,7 @@ func ClassifyBlocked(user string, c route.Call, add func(cluster.TrafficClass)) 
 // DatabasesOf returns the databases that must be on one shard for a command.
 func DatabasesOf(c route.Call) (databases keyspace.DatabaseSet) {
 	var buffer [3]rights.DatabaseUse
-	for _, use := range c.Row.DatabaseAccess(c.Args, c.DB, keyspace.Databases, buffer[:0]) {
+	for _, use := range c.Descriptor.DatabaseAccess(c.Args, c.DB, keyspace.Databases, buffer[:0]) {
 		if use.DB != rights.AllDatabases {
 			databases = databases.Union(keyspace.DatabasesOf(use.DB))
 		}
@@ -142,7 +142,7 @@ type watchedKeys struct {
 // Observe counts a request, and returns the probe for the calls of its scripts.
 func (o *Observer) Observe(w *Watch, r *Request) *Probe {
 	var p route.Plan
-	name, watches := r.Row.Name, o.watched != nil && o.watched.during == w
+	name, watches := r.Descriptor.Name, o.watched != nil && o.watched.during == w
 	if watches && (name == "EXEC" || name == "WATCH") {
 		p.Footprint = o.watched.keys
 	}

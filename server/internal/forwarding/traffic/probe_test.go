@@ -28,13 +28,13 @@ func startCheck() *check {
 func callOf(line string) route.Call {
 	args := bytes.Fields([]byte(line))
 	name := string(args[0])
-	c := &route.Command{Name: strings.ToLower(name), Row: command.Lookup(args[0]), Scope: route.OneSlot}
+	c := &route.Command{Name: strings.ToLower(name), Descriptor: command.Lookup(args[0]), Scope: route.OneSlot}
 	switch name {
 	case "WATCH":
-		c.Row, c.Server = &command.Command{Name: name, Arity: -2}, true
+		c.Descriptor, c.Server = &command.Command{Name: name, Arity: -2}, true
 		c.KeysOf = func(args [][]byte) [][]byte { return args[1:] }
 	case "EXEC", "UNWATCH", "SYNC":
-		c.Row, c.Server, c.Scope = &command.Command{Name: name, Arity: 1}, true, route.Node
+		c.Descriptor, c.Server, c.Scope = &command.Command{Name: name, Arity: 1}, true, route.Node
 	}
 	return route.Call{Command: c, Args: args}
 }

@@ -22,8 +22,8 @@ import (
 type SettingsNode interface {
 	// ID returns the node's ID.
 	ID() string
-	// Document returns the node's copy of the cluster metadata, or nil.
-	Document() *cluster.Document
+	// Metadata returns the node's copy of the cluster metadata, or nil.
+	Metadata() *cluster.Document
 	// Meta returns the meta group.
 	Meta() *cluster.Meta
 	// LocalLog returns the log of a local replica, or nil. LeaderLog proposes to a shard's leader on any node.
@@ -51,7 +51,7 @@ func (svc *Settings) databaseSettings(d *cluster.Document) (list []keyspace.Data
 
 // Databases returns the databases that have settings, as far as this node knows.
 func (svc *Settings) Databases() (list []cluster.DatabaseConfig) {
-	if d := svc.Node.Document(); d != nil {
+	if d := svc.Node.Metadata(); d != nil {
 		for _, s := range svc.databaseSettings(d) {
 			if c := cluster.ConfigOf(s); c != (cluster.DatabaseConfig{DB: s.DB}) {
 				list = append(list, c)
@@ -64,7 +64,7 @@ func (svc *Settings) Databases() (list []cluster.DatabaseConfig) {
 // InForce returns the settings that this node enforces. While a directive is waiting to replace a database's
 // settings, no key is evicted that either would keep. current is false if the node has no metadata.
 func (svc *Settings) InForce() (list []cluster.DatabaseConfig, current bool) {
-	d := svc.Node.Document()
+	d := svc.Node.Metadata()
 	if d == nil {
 		return nil, false
 	}

@@ -30,11 +30,11 @@ const (
 // directivesOp returns the operation that offers this node's db-config directives.
 func (svc *Settings) directivesOp() cluster.OfferDirectives {
 	o := cluster.OfferDirectives{Node: cluster.NodeID(svc.Node.ID())}
-	document := svc.Node.Document()
-	isFinalized := document != nil && document.RedeliversByDefault()
+	md := svc.Node.Metadata()
+	isFinalized := md != nil && md.RedeliversByDefault()
 	for _, d := range svc.Config.Load().DatabaseConfigs {
 		d.NoRedelivery = d.NoRedelivery && isFinalized // the directive counts as changed at the finalization
-		d.NoBackup = d.NoBackup && document != nil && document.RequireNoBackupLevel() == nil
+		d.NoBackup = d.NoBackup && md != nil && md.RequireNoBackupLevel() == nil
 		o.Directives = append(o.Directives, cluster.DatabaseConfig(d))
 	}
 	return o
@@ -97,7 +97,7 @@ func (svc *Settings) reportOverriddenDirectives() {
 
 // syncOnce is one step of Sync. It contacts the meta group only if there is something to do.
 func (svc *Settings) syncOnce(ctx context.Context) error {
-	d, meta := svc.Node.Document(), svc.Node.Meta()
+	d, meta := svc.Node.Metadata(), svc.Node.Meta()
 	if d == nil {
 		if _, err := meta.Latest(ctx); err != nil {
 			return err
@@ -110,7 +110,7 @@ func (svc *Settings) syncOnce(ctx context.Context) error {
 			return err
 		}
 	}
-	if o := svc.directivesOp(); o.IsNew(svc.Node.Document()) {
+	if o := svc.directivesOp(); o.IsNew(svc.Node.Metadata()) {
 		if _, err := meta.Do(ctx, o); err != nil {
 			return err
 		}
@@ -120,7 +120,7 @@ func (svc *Settings) syncOnce(ctx context.Context) error {
 
 // LogNewSettings starts to log the settings in the metadata, if this replica leads and lacks any of them.
 func (svc *Settings) LogNewSettings(sh *local.Shard, job *local.Job, defaultEvicts bool) {
-	keys, d := sh.Engine.Keys(), svc.Node.Document()
+	keys, d := sh.Engine.Keys(), svc.Node.Metadata()
 	if d == nil || len(d.Databases)+len(d.DatabaseRevisions) == 0 || !sh.Group.CanRead() || keys.Following() != nil {
 		return
 	}
@@ -157,7 +157,7 @@ func (svc *Settings) logInAllShards(ctx context.Context, d *cluster.Document) er
 		workers.Go(func() {
 			defer func() { <-slots }()
 			for range background.Every(ctx, shardRetryDelay, nil) {
-				if svc.Node.Document().Shard(shard.ID) == nil || logDatabaseSettings(ctx, svc.Node.LeaderLog(shard.ID), s) == nil {
+				if svc.Node.Metadata().Shard(shard.ID) == nil || logDatabaseSettings(ctx, svc.Node.LeaderLog(shard.ID), s) == nil {
 					return
 				}
 			}
@@ -177,20 +177,20 @@ func (svc *Settings) Configure(ctx context.Context, db int, s config.DatabaseSet
 		err = svc.syncOnce(ctx) // or the directives or the shards' settings could later undo the change
 	}
 	if err == nil && s.NoBackup != nil && *s.NoBackup { // a leader of the previous release would not know the field
-		err = v.Document.RequireNoBackupLevel()
+		err = v.Metadata.RequireNoBackupLevel()
 	}
 	if err == nil {
 		o := cluster.ConfigureDatabase{DB: db, MaxBytes: s.MaxBytes, Policy: s.Policy, Redeliver: s.Redeliver}
-		if v.Document.RedeliversByDefault() { // until then, no is the default
+		if v.Metadata.RedeliversByDefault() { // until then, no is the default
 			o.NoRedelivery = s.NoRedelivery
 		}
-		if v.Document.RequireNoBackupLevel() == nil {
+		if v.Metadata.RequireNoBackupLevel() == nil {
 			o.NoBackup = s.NoBackup
 		}
 		v, err = meta.Do(ctx, o)
 	}
 	if err == nil {
-		err = svc.logInAllShards(ctx, v.Document)
+		err = svc.logInAllShards(ctx, v.Metadata)
 	}
 	switch {
 	case errors.Is(err, cluster.ErrRefused):

@@ -55,7 +55,7 @@ type shardUse struct {
 
 // databaseUses has the sizes of the limited databases in all shards. It is nil if no database has a limit.
 type databaseUses struct {
-	doc  *cluster.Document  // nil if it is not known
+	md   *cluster.Document  // nil if it is not known
 	byDB map[int][]shardUse // ordered by the size per slot
 }
 
@@ -64,7 +64,7 @@ func (ev *Evictor) databaseUses(p *Policy) *databaseUses {
 	if !slices.ContainsFunc(p.databases, func(c cluster.DatabaseConfig) bool { return c.MaxBytes > 0 }) {
 		return nil
 	}
-	d := ev.Settings.Node.Document()
+	d := ev.Settings.Node.Metadata()
 	if d == nil { // nothing is known about the other shards
 		return new(databaseUses)
 	}
@@ -84,7 +84,7 @@ func (ev *Evictor) databaseUses(p *Policy) *databaseUses {
 // newDatabaseUses combines the sizes of the local replicas with those of the others. It omits the shards whose slots have
 // changed since they were measured, or are changing.
 func newDatabaseUses(d *cluster.Document, local, remote map[uint32]cluster.LimitedDatabases) *databaseUses {
-	u := &databaseUses{doc: d, byDB: map[int][]shardUse{}}
+	u := &databaseUses{md: d, byDB: map[int][]shardUse{}}
 	for i := range d.Shards {
 		id := d.Shards[i].ID
 		sizes := local[id]
@@ -110,10 +110,10 @@ func newDatabaseUses(d *cluster.Document, local, remote map[uint32]cluster.Limit
 
 // slotsOf returns the number of slots that the metadata assigns to a shard in a database.
 func (u *databaseUses) slotsOf(shard uint32, db int) int {
-	if u.doc == nil || u.doc.Shard(shard) == nil {
+	if u.md == nil || u.md.Shard(shard) == nil {
 		return 0
 	}
-	return cluster.CountSlots(u.doc.SlotsIn(db, u.doc.Shard(shard)))
+	return cluster.CountSlots(u.md.SlotsIn(db, u.md.Shard(shard)))
 }
 
 // limitPart is a shard's part of a database's limit. It is immutable.

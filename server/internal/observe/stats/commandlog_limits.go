@@ -92,16 +92,16 @@ func Identify(addr, name string) waits.Client {
 
 // Summarize adds the script and the first key of a command to its summary for LATENCY DOCTOR, unless the slow log keeps no arguments.
 // args may be nil.
-func Summarize(summary *waits.Command, row *command.Command, args [][]byte, v *config.Values) {
+func Summarize(summary *waits.Command, desc *command.Command, args [][]byte, v *config.Values) {
 	keepsArguments := v.SlowlogLogSlowerThan >= 0 && v.SlowlogMaxLen > 0
-	if !keepsArguments || len(args) < 2 || !row.ArityOK(len(args)) {
+	if !keepsArguments || len(args) < 2 || !desc.ArityOK(len(args)) {
 		return
 	}
 	shorten := func(arg []byte) []byte { return arg[:min(int64(len(arg)), v.SlowlogMaxArgBytes, maxReportedKey)] }
-	if row.BySHA() || row.ByFunction() {
+	if desc.BySHA() || desc.ByFunction() {
 		summary.Script = string(shorten(args[1]))
 	}
-	if at, err := row.KeyPositions(args, nil); err == nil && len(at) > 0 {
+	if at, err := desc.KeyPositions(args, nil); err == nil && len(at) > 0 {
 		summary.Key = bytes.Clone(shorten(args[at[0]]))
 	}
 }

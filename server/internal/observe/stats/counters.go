@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 )
 
 // Counters holds the statistics of an event loop. Only the loop's goroutine may use it.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/larder-db/larder/engine/keyspace"
-	"github.com/larder-db/larder/internal/reads"
+	"github.com/larder-db/larder/raftfsm/reads"
 	"github.com/larder-db/larder/server/transport"
 )
 

@@ -35,11 +35,11 @@ func (s *Service) List(ctx context.Context) ([]cluster.BackupReport, error) {
 		return nil, err
 	}
 	defer done()
-	place, _, err := b.openLocation(ctx)
+	location, _, err := b.openLocation(ctx)
 	if err != nil {
 		return nil, err
 	}
-	found, err := place.List(ctx, b.clusterID())
+	found, err := location.List(ctx, b.clusterID())
 	if err != nil {
 		return nil, err
 	}

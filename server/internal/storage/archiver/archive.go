@@ -145,13 +145,13 @@ func (s *Service) uploadLogChunk(a *Archive, v *config.Backup) {
 	generation := a.state().generation
 	ctx := backup.WithRetries(a.ctx, &backup.Retries{Brief: true}) // the next upload is the retry
 	opening, cancel := context.WithTimeout(ctx, a.timeout(0))
-	place, err := s.Location(opening)
+	location, err := s.Location(opening)
 	cancel()
 	more := false
 	switch {
 	case err == nil && s.location.Load().matches(v): // backup-to is unchanged since the poll
 		s.archives.lastWarning.Store(nil)
-		more, err = a.upload(ctx, place)
+		more, err = a.upload(ctx, location)
 	case isUnusableLocation(err):
 		s.reportUnusableLocation(err)
 	}

@@ -19,7 +19,7 @@ type storedLog struct {
 }
 
 // storedLogOf summarizes a listing. firstLocal is the first index in the replica's log.
-func storedLogOf(list []backup.Stretch, firstLocal uint64) (stored storedLog) {
+func storedLogOf(list []backup.LogChunk, firstLocal uint64) (stored storedLog) {
 	for _, s := range list {
 		if cmp.Or(cmp.Compare(s.Term, stored.newest.Term), cmp.Compare(s.Last, stored.newest.Index)) > 0 {
 			stored.newest = backup.Position{Index: s.Last, Term: s.Term}
@@ -32,15 +32,15 @@ func storedLogOf(list []backup.Stretch, firstLocal uint64) (stored storedLog) {
 }
 
 // recordBreaks stores the records that must precede a chunk, given the state before it and its first entry.
-func (a *Archive) recordBreaks(ctx context.Context, place *backup.Place, s *archiveState, first backup.Entry) error {
+func (a *Archive) recordBreaks(ctx context.Context, location *backup.Location, s *archiveState, first backup.Entry) error {
 	if gap := (backup.Gap{Shard: a.shard, From: s.stored.beforeGap + 1, To: s.last.index}); s.stored.isSkipping && gap.From <= gap.To {
-		if err := place.PutGap(ctx, a.cluster, gap); err != nil {
+		if err := location.PutGap(ctx, a.cluster, gap); err != nil {
 			return err
 		}
 	}
 	branch := backup.Branch{Term: first.Term, Parent: backup.Position{Index: s.last.index, Term: s.last.term}}
 	if branch.NeedsRecord(s.stored.newest) {
-		return place.PutBranch(ctx, a.cluster, a.shard, branch)
+		return location.PutBranch(ctx, a.cluster, a.shard, branch)
 	}
 	return nil
 }

@@ -49,9 +49,9 @@ func (s *Service) uploadRest(ctx context.Context, a *Archive) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	place, err := s.Location(ctx)
+	location, err := s.Location(ctx)
 	for more := true; more && err == nil; {
-		if more, err = a.upload(ctx, place); more && err == nil {
+		if more, err = a.upload(ctx, location); more && err == nil {
 			err = context.Cause(ctx)
 		}
 	}

@@ -217,7 +217,7 @@ var errShardClosing = errors.New("the shard is about to close")
 
 // upload stores the entries that follow the last archived one as one log chunk. The first call in a term lists the
 // backup location to find that entry. more reports whether another upload should follow at once.
-func (a *Archive) upload(ctx context.Context, place *backup.Place) (more bool, err error) {
+func (a *Archive) upload(ctx context.Context, location *backup.Location) (more bool, err error) {
 	term, leads := a.log.Leadership()
 	if !leads {
 		return false, nil
@@ -230,7 +230,7 @@ func (a *Archive) upload(ctx context.Context, place *backup.Place) (more bool, e
 		if err != nil {
 			return false, err
 		}
-		list, err := place.LogSince(listing, a.cluster, a.shard, first)
+		list, err := location.LogSince(listing, a.cluster, a.shard, first)
 		if err != nil {
 			return false, err
 		}
@@ -252,10 +252,10 @@ func (a *Archive) upload(ctx context.Context, place *backup.Place) (more bool, e
 	defer cancel()
 	a.update(s.generation, func(s *archiveState) { s.uploadDeadline = time.Now().Add(timeout) })
 	last := entries[len(entries)-1]
-	if err := a.recordBreaks(ctx, place, &s, entries[0]); err != nil {
+	if err := a.recordBreaks(ctx, location, &s, entries[0]); err != nil {
 		return false, err
 	}
-	if _, err = place.PutLog(ctx, chunk, entries); err != nil {
+	if _, err = location.PutLog(ctx, chunk, entries); err != nil {
 		return false, err
 	}
 	a.update(s.generation, func(s *archiveState) {
@@ -275,7 +275,7 @@ func (a *Archive) upload(ctx context.Context, place *backup.Place) (more bool, e
 // chunks. It compares terms as well as indexes, because a cluster that has lost its last writes reuses their indexes.
 // If there is no common entry, archiving restarts at the oldest local entry; hasOlder reports whether the location holds
 // older entries, so that this leaves a gap.
-func (a *Archive) findResumePoint(generation, term uint64, list []backup.Stretch, hasOlder bool) error {
+func (a *Archive) findResumePoint(generation, term uint64, list []backup.LogChunk, hasOlder bool) error {
 	unuse, ok := a.use()
 	if !ok {
 		return errShardClosing
@@ -287,7 +287,9 @@ func (a *Archive) findResumePoint(generation, term uint64, list []backup.Stretch
 	}
 	list = completeChunks(list)
 	a.update(generation, func(known *archiveState) { known.stored = storedLogOf(list, first) })
-	slices.SortFunc(list, func(a, b backup.Stretch) int { return cmp.Or(cmp.Compare(b.Term, a.Term), cmp.Compare(b.Last, a.Last)) })
+	slices.SortFunc(list, func(a, b backup.LogChunk) int {
+		return cmp.Or(cmp.Compare(b.Term, a.Term), cmp.Compare(b.Last, a.Last))
+	})
 	last := uint64(0) // index of the last local entry with the chunk's term
 	for i, s := range list {
 		if i == 0 || s.Term != list[i-1].Term {
@@ -331,18 +333,18 @@ func (a *Archive) lastIndexOfTerm(term uint64) (uint64, error) {
 }
 
 // completeChunks returns list without the pieces of large entries that were only partly uploaded.
-func completeChunks(list []backup.Stretch) []backup.Stretch {
-	of := func(s backup.Stretch) backup.Stretch {
+func completeChunks(list []backup.LogChunk) []backup.LogChunk {
+	of := func(s backup.LogChunk) backup.LogChunk {
 		s.Piece, s.Size = 0, 0
 		return s
 	}
-	pieces := map[backup.Stretch]int{}
+	pieces := map[backup.LogChunk]int{}
 	for _, s := range list {
 		if s.Pieces > 0 {
 			pieces[of(s)]++
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(list), func(s backup.Stretch) bool { return pieces[of(s)] != s.Pieces })
+	return slices.DeleteFunc(slices.Clone(list), func(s backup.LogChunk) bool { return pieces[of(s)] != s.Pieces })
 }
 
 // resumeAtOldestEntry restarts archiving at the oldest entry still in the log, because earlier entries are neither
@@ -397,7 +399,7 @@ func (a *Archive) shouldWarnOfGap(gap bool) bool {
 // readChunk reads the entries for the next log chunk, which all have the same term, records them as being uploaded, and
 // returns them with the chunk's description. It returns no entries if there are no new ones, leadership was lost, or
 // the resume point has to change. more reports whether the caller should try again at once.
-func (a *Archive) readChunk(s *archiveState) (chunk backup.Stretch, entries []backup.Entry, more bool, err error) {
+func (a *Archive) readChunk(s *archiveState) (chunk backup.LogChunk, entries []backup.Entry, more bool, err error) {
 	unuse, ok := a.use()
 	if !ok {
 		return chunk, nil, false, errShardClosing
@@ -419,7 +421,7 @@ func (a *Archive) readChunk(s *archiveState) (chunk backup.Stretch, entries []ba
 	case len(logs) == 0:
 		return chunk, nil, false, nil
 	}
-	chunk = backup.Stretch{Cluster: a.cluster, Shard: a.shard, Before: before, Clock: s.last.clock}
+	chunk = backup.LogChunk{Cluster: a.cluster, Shard: a.shard, Before: before, Clock: s.last.clock}
 	first, later := int64(0), int64(0) // first timestamps in the chunk and after it
 	omitsKeys := a.log.OmitsKeys()
 	for _, l := range logs {

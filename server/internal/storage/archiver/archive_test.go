@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/engine"
+	"github.com/larder-db/larder/internal/test/buckettest"
 )
 
 // replicaLog implements Log in memory. Its clock is 1000 times the index of the last entry.
@@ -86,7 +86,7 @@ func archiveOf(l *replicaLog) *Archive {
 }
 
 // run performs all uploads that are due now, and reports whether the whole log is archived.
-func (a *Archive) run(t *testing.T, place *backup.Place) bool {
+func (a *Archive) run(t *testing.T, location *backup.Location) bool {
 	t.Helper()
 	for now := time.Now(); ; {
 		if _, ok := a.poll(now, 1<<20); !ok {
@@ -95,15 +95,15 @@ func (a *Archive) run(t *testing.T, place *backup.Place) bool {
 		}
 		a.beginUpload(now)
 		round := a.state().generation
-		more, err := a.upload(context.Background(), place)
+		more, err := a.upload(context.Background(), location)
 		a.endUpload(round, now, 10*time.Second, more, err, 0.5)
 	}
 }
 
 // holds checks that the backup location has the log from the given index on.
-func (l *replicaLog) holds(t *testing.T, place *backup.Place, from uint64) {
+func (l *replicaLog) holds(t *testing.T, location *backup.Location, from uint64) {
 	t.Helper()
-	got, err := buckettest.Log(context.Background(), place, testCluster, 3)
+	got, err := buckettest.Log(context.Background(), location, testCluster, 3)
 	if err != nil || uint64(len(got)) != l.last()-from+1 {
 		t.Fatalf("%d entries can be restored, of %d from %d on: %v", len(got), l.last(), from, err)
 	}
@@ -115,13 +115,13 @@ func (l *replicaLog) holds(t *testing.T, place *backup.Place, from uint64) {
 	}
 }
 
-func placeOf(t *testing.T, b backup.Bucket) *backup.Place {
+func locationOf(t *testing.T, b backup.Bucket) *backup.Location {
 	t.Helper()
-	place, err := backup.Create(context.Background(), b, nil)
+	location, err := backup.Create(context.Background(), b, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return place
+	return location
 }
 
 // TestArchiveIsTheLog checks that the archived chunks eventually equal the log, despite bucket faults and leader changes.
@@ -131,7 +131,7 @@ func TestArchiveIsTheLog(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				random := rand.New(rand.NewPCG(seed, 17))
 				b, outage := &buckettest.Memory{}, 0
-				place := placeOf(t, b)
+				location := locationOf(t, b)
 				b.Fault = func(int, string) buckettest.Fault {
 					if outage--; outage > 0 {
 						return buckettest.Fails
@@ -156,14 +156,14 @@ func TestArchiveIsTheLog(t *testing.T) {
 						l.elect(l.term + 1)
 					default:
 						time.Sleep(time.Duration(random.IntN(20)) * time.Second)
-						leader.run(t, place)
+						leader.run(t, location)
 						l.first = max(l.first, l.kept) // a checkpoint truncates the log
 					}
 				}
-				for !leader.run(t, place) {
+				for !leader.run(t, location) {
 					time.Sleep(time.Minute)
 				}
-				l.holds(t, placeOf(t, buckettest.Of(b.Objects())), 1)
+				l.holds(t, locationOf(t, buckettest.Of(b.Objects())), 1)
 			})
 		})
 	}
@@ -173,7 +173,7 @@ func TestArchiveIsTheLog(t *testing.T) {
 func TestArchiveAfterALossOfPower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &buckettest.Memory{}
-		place := placeOf(t, b)
+		location := locationOf(t, b)
 		l := &replicaLog{first: 1}
 		l.elect(1)
 		for range 5 {
@@ -183,17 +183,17 @@ func TestArchiveAfterALossOfPower(t *testing.T) {
 					l.append(10)
 				}
 				time.Sleep(time.Minute)
-				if !a.run(t, place) {
+				if !a.run(t, location) {
 					t.Fatal("the log was not archived")
 				}
 			}
 			before := b.Objects()
 			l.entries = l.entries[:l.last()-5]
 			l.elect(l.term + 1)
-			if a = archiveOf(l); !a.run(t, place) {
+			if a = archiveOf(l); !a.run(t, location) {
 				t.Fatal("the log was not archived")
 			}
-			l.holds(t, place, 1)
+			l.holds(t, location, 1)
 			if name := fmt.Sprintf("%s/branches/3_%d_%d_%d", testCluster, l.term, l.last()-1, l.term-1); b.Objects()[name] == nil {
 				t.Errorf("the branch %s is not recorded", name)
 			}
@@ -210,14 +210,14 @@ func TestArchiveAfterALossOfPower(t *testing.T) {
 func TestArchiveWithAHole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &buckettest.Memory{}
-		place := placeOf(t, b)
+		location := locationOf(t, b)
 		l := &replicaLog{first: 1}
 		l.elect(1)
 		a := archiveOf(l)
 		var logged bytes.Buffer
 		a.logger = slog.New(slog.NewTextHandler(&logged, nil))
 		l.append(10)
-		if !a.run(t, place) || logged.Len() > 0 {
+		if !a.run(t, location) || logged.Len() > 0 {
 			t.Fatal("the log was not archived: ", logged.String())
 		}
 		for range 10 {
@@ -229,10 +229,10 @@ func TestArchiveWithAHole(t *testing.T) {
 			logged.Reset()
 			l.first = l.last() - 3
 			time.Sleep(time.Minute)
-			if !leader.run(t, place) {
+			if !leader.run(t, location) {
 				t.Fatal("archiving does not resume after a gap")
 			}
-			l.holds(t, place, l.first+1)
+			l.holds(t, location, l.first+1)
 			if name := fmt.Sprintf("%s/gaps/3_%d_%d", testCluster, skipped, l.first); b.Objects()[name] == nil {
 				t.Errorf("the gap %s is not recorded", name)
 			}
@@ -250,7 +250,7 @@ func TestArchiveWithAHole(t *testing.T) {
 func TestPiecesThatAreMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &buckettest.Memory{}
-		place := placeOf(t, b)
+		location := locationOf(t, b)
 		broken := true
 		b.Fault = func(_ int, what string) buckettest.Fault {
 			if broken && strings.Contains(what, "-2of2") {
@@ -260,16 +260,16 @@ func TestPiecesThatAreMissing(t *testing.T) {
 		}
 		l := &replicaLog{first: 1}
 		l.elect(1)
-		l.append(backup.StretchSize + 1)
-		if a := archiveOf(l); a.run(t, place) || a.state().last.index != 1 {
+		l.append(backup.LogChunkSize + 1)
+		if a := archiveOf(l); a.run(t, location) || a.state().last.index != 1 {
 			t.Fatal("a partly uploaded entry counts as archived")
 		}
 		broken = false
 		l.elect(2)
-		if !archiveOf(l).run(t, place) {
+		if !archiveOf(l).run(t, location) {
 			t.Fatal("the log was not archived")
 		}
-		l.holds(t, place, 1)
+		l.holds(t, location, 1)
 	})
 }
 
@@ -277,7 +277,7 @@ func TestPiecesThatAreMissing(t *testing.T) {
 func TestHowFarTheArchiveIs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &buckettest.Memory{}
-		place, outage := placeOf(t, b), false
+		location, outage := locationOf(t, b), false
 		b.Fault = func(int, string) buckettest.Fault {
 			if outage {
 				return buckettest.Fails
@@ -296,7 +296,7 @@ func TestHowFarTheArchiveIs(t *testing.T) {
 		}
 		l.elect(1)
 		l.append(10)
-		a.run(t, place)
+		a.run(t, location)
 		if s := status(); s.Index != 2 || s.Time.UnixMilli() != 2000 || s.Behind != 0 || s.Error != "" || !s.Failing.IsZero() {
 			t.Errorf("%+v", s)
 		}
@@ -304,14 +304,14 @@ func TestHowFarTheArchiveIs(t *testing.T) {
 		for range 3 {
 			l.append(10)
 			time.Sleep(time.Minute)
-			a.run(t, place)
+			a.run(t, location)
 		}
 		if s := status(); s.Index != 2 || s.Behind != 2*time.Second || !strings.Contains(s.Error, "fault") || time.Since(s.Failing) < 2*time.Minute {
 			t.Errorf("%+v", s)
 		}
 		outage = false
 		time.Sleep(time.Minute)
-		if a.run(t, place); status().Behind != 0 || status().Error != "" {
+		if a.run(t, location); status().Behind != 0 || status().Error != "" {
 			t.Errorf("%+v", status())
 		}
 		a.beginUpload(time.Now())

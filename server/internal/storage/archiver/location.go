@@ -31,7 +31,7 @@ var errNoBucket = errors.New("invalid backup location")
 
 // isUnusableLocation reports whether an error from Location is permanent until an operator intervenes.
 func isUnusableLocation(err error) bool {
-	return errors.Is(err, errNoBucket) || errors.Is(err, backup.ErrNoPlace) || errors.Is(err, backup.ErrNewer) || errors.Is(err, backup.ErrOtherWriter)
+	return errors.Is(err, errNoBucket) || errors.Is(err, backup.ErrNoLocation) || errors.Is(err, backup.ErrNewer) || errors.Is(err, backup.ErrOtherWriter)
 }
 
 // maxLocationRequests limits the admin API requests that wait for backup-to. On a hung file system each one blocks a
@@ -52,7 +52,7 @@ func (s *Service) beginLocationRequest(ctx context.Context) (brief context.Conte
 
 // openedLocation is an open backup location, with the directives that it was opened with.
 type openedLocation struct {
-	*backup.Place
+	*backup.Location
 	bucket    backup.Bucket
 	to        string
 	encryptTo []string
@@ -67,12 +67,12 @@ func (p *openedLocation) matches(v *config.Backup) bool {
 // Location returns the backup location that backup-to names, initializing it if the bucket is empty. The location
 // stays open until the directives or their key files change. Location is safe for concurrent use, and blocks for as
 // long as the bucket does.
-func (s *Service) Location(ctx context.Context) (*backup.Place, error) {
+func (s *Service) Location(ctx context.Context) (*backup.Location, error) {
 	p, err := s.openLocation(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return p.Place, nil
+	return p.Location, nil
 }
 
 // openLocation returns the cached backup location, or opens the configured one and stores a claim there.
@@ -93,7 +93,7 @@ func (s *Service) openLocation(ctx context.Context) (*openedLocation, error) {
 	}
 	bucket = s.pacer.Pace(backup.Patient(bucket))
 	keyFiles := backup.ReadKeyFileVersion(backup.KeyFileVersion{}, v.EncryptTo...) // first, so that a concurrent change is detected
-	place, err := backup.Create(ctx, bucket, v.EncryptTo)
+	location, err := backup.Create(ctx, bucket, v.EncryptTo)
 	if err != nil {
 		return nil, err
 	}
@@ -105,11 +105,11 @@ func (s *Service) openLocation(ctx context.Context) (*openedLocation, error) {
 	if p := s.location.Load(); p.matches(v) {
 		return p, nil
 	}
-	if err := s.claim(ctx, place); err != nil {
+	if err := s.claim(ctx, location); err != nil {
 		return nil, err
 	}
-	place.Rest = s.node.NewTask(work.Upload).Step
-	p := &openedLocation{place, bucket, v.To, v.EncryptTo, keyFiles}
+	location.Rest = s.node.NewTask(work.Upload).Step
+	p := &openedLocation{location, bucket, v.To, v.EncryptTo, keyFiles}
 	for {
 		old := s.location.Load()
 		if old.matches(v) { // another goroutine opened it first

@@ -30,7 +30,7 @@ type claims struct {
 	gate   atomic.Pointer[claimGate]
 	fileMu lock.Leaf // held while ClaimFile is replaced
 
-	published atomic.Pointer[backup.Place] // the location at which publishPredecessor has succeeded
+	published atomic.Pointer[backup.Location] // the location at which publishPredecessor has succeeded
 }
 
 // claimGate admits one claim at a time to a backup location. Each location has its own, since a request to the previous one may hang.
@@ -55,12 +55,12 @@ func (c *claims) enter(ctx context.Context, to string) (leave func(), err error)
 }
 
 // CheckClaim returns backup.ErrOtherWriter if a copy of a data directory has written to a location.
-func CheckClaim(ctx context.Context, place *backup.Place, dir, clusterID, nodeID string) error {
+func CheckClaim(ctx context.Context, location *backup.Location, dir, clusterID, nodeID string) error {
 	last, err := loadClaim(filepath.Join(dir, ClaimFile))
 	if err != nil {
 		return err
 	}
-	return place.CheckClaim(ctx, clusterID, nodeID, last)
+	return location.CheckClaim(ctx, clusterID, nodeID, last)
 }
 
 // loadClaim reads the saved claim. It returns the zero Claim if the file does not exist.
@@ -96,20 +96,20 @@ func (c *claims) advance(path, token string) (backup.Claim, error) {
 
 // claim checks that no copy of the data directory has written to a location, and stores a new claim. A failure to store
 // it is ignored, unless another writer or the end of ctx caused it. The caller has entered the location's gate.
-func (s *Service) claim(ctx context.Context, place *backup.Place) error {
+func (s *Service) claim(ctx context.Context, location *backup.Location) error {
 	path, clusterID, nodeID := filepath.Join(s.config.Load().Dir, ClaimFile), s.node.ClusterID(), s.node.ID()
 	ctx = backup.WithRetries(ctx, &backup.Retries{Brief: true}) // other writers wait at the gate
-	if err := CheckClaim(ctx, place, filepath.Dir(path), clusterID, nodeID); err != nil {
+	if err := CheckClaim(ctx, location, filepath.Dir(path), clusterID, nodeID); err != nil {
 		return err
 	}
-	s.publishPredecessor(ctx, place, clusterID)
-	s.checkReplacement(ctx, place, clusterID)
+	s.publishPredecessor(ctx, location, clusterID)
+	s.checkReplacement(ctx, location, clusterID)
 	next, err := s.claims.advance(path, backup.DatedToken(s.node.Now(), s.node.NewToken()))
 	if err != nil {
 		s.log.Debug("cannot renew the claim at backup-to", "error", err)
 		return nil // a full disk must not stop backups, and the last claim still holds
 	}
-	if err := place.PutClaim(ctx, clusterID, nodeID, next); errors.Is(err, backup.ErrOtherWriter) || ctx.Err() != nil {
+	if err := location.PutClaim(ctx, clusterID, nodeID, next); errors.Is(err, backup.ErrOtherWriter) || ctx.Err() != nil {
 		return err
 	}
 	return nil // a full bucket has to be opened to be pruned; the next write reports other failures
@@ -152,7 +152,7 @@ func (s *Service) renewClaim(ctx context.Context) error {
 		return err
 	}
 	defer leave()
-	err = s.claim(ctx, p.Place)
+	err = s.claim(ctx, p.Location)
 	if errors.Is(err, backup.ErrOtherWriter) {
 		s.location.CompareAndSwap(p, nil) // all writers open the location again, and get the error
 	}
@@ -161,18 +161,18 @@ func (s *Service) renewClaim(ctx context.Context) error {
 
 // publishPredecessor stores the cluster's predecessor at a backup location, if this node knows it. A failure is logged,
 // and the next renewal of the claim tries again.
-func (s *Service) publishPredecessor(ctx context.Context, place *backup.Place, clusterID string) {
-	if s.claims.published.Load() == place {
+func (s *Service) publishPredecessor(ctx context.Context, location *backup.Location, clusterID string) {
+	if s.claims.published.Load() == location {
 		return
 	}
 	isKnown := s.node.View() != nil // the metadata has the positions
 	if origin := s.node.Origin(); origin.Cluster != "" {
-		if err := place.PutOrigin(ctx, clusterID, origin); err != nil {
+		if err := location.PutOrigin(ctx, clusterID, origin); err != nil {
 			s.log.Warn("cannot record the cluster's predecessor at backup-to", "error", err)
 			return
 		}
 	}
 	if isKnown {
-		s.claims.published.Store(place)
+		s.claims.published.Store(location)
 	}
 }

@@ -18,8 +18,8 @@ func (s *Service) Refusal() string {
 }
 
 // checkReplacement updates Refusal. A location that cannot be read changes nothing.
-func (s *Service) checkReplacement(ctx context.Context, place *backup.Place, clusterID string) {
-	name, err := place.Replacement(ctx, clusterID)
+func (s *Service) checkReplacement(ctx context.Context, location *backup.Location, clusterID string) {
+	name, err := location.Replacement(ctx, clusterID)
 	switch {
 	case err != nil:
 	case name == "":

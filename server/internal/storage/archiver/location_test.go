@@ -16,7 +16,7 @@ func TestInvalidBackupLocationShowsNoSecret(t *testing.T) {
 		w := newBackupWorld(t)
 		w.conf.To = location
 		b := w.leader()
-		b.openLocation = func(context.Context) (*backup.Place, backup.Bucket, error) {
+		b.openLocation = func(context.Context) (*backup.Location, backup.Bucket, error) {
 			_, err := OpenBucket(location)
 			return nil, nil, err
 		}

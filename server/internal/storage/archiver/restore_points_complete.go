@@ -27,9 +27,9 @@ const (
 // restorePointState is the state of the loop that creates complete restore points. Each round runs on its own
 // goroutine, because the backup location may hang.
 type restorePointState struct {
-	last      backup.Mark   // the previous restore point, if it was created during this leadership
-	nextRound time.Time     // no round starts before this time
-	backoff   time.Duration // delay after a failed round; doubles with each consecutive failure
+	last      backup.RestorePoint // the previous restore point, if it was created during this leadership
+	nextRound time.Time           // no round starts before this time
+	backoff   time.Duration       // delay after a failed round; doubles with each consecutive failure
 	// when old restore points were last pruned, or the loop started
 	pruneTimerStart time.Time
 	lastPrune       time.Time // start of the last successful pruning; zero if there was none
@@ -48,7 +48,7 @@ func (s *Service) CreateRestorePoints(ctx context.Context) {
 		v := &s.config.Load().Backup
 		switch leads := s.node.LeadsMeta(); {
 		case !archivingEnabled(v) || !leads:
-			state.last = backup.Mark{}
+			state.last = backup.RestorePoint{}
 		case !time.Now().Before(state.nextRound):
 			go func() {
 				s.runRestorePointRound(ctx, state, v.LogInterval)
@@ -85,15 +85,15 @@ func (s *Service) runRestorePointRound(ctx context.Context, state *restorePointS
 }
 
 // createRestorePoint creates and stores a complete restore point. last is the previous one that this node created, or
-// the zero Mark.
-func (s *Service) createRestorePoint(ctx context.Context, last *backup.Mark) (*backup.Mark, error) {
+// the zero RestorePoint.
+func (s *Service) createRestorePoint(ctx context.Context, last *backup.RestorePoint) (*backup.RestorePoint, error) {
 	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), restorePointTimeout)
 	defer cancel()
-	place, err := s.Location(ctx)
+	location, err := s.Location(ctx)
 	if err != nil {
 		return nil, err
 	}
-	point := &backup.Mark{Time: s.node.Now().UnixMilli(), Shards: last.Shards}
+	point := &backup.RestorePoint{Time: s.node.Now().UnixMilli(), Shards: last.Shards}
 	// Only dates order restore points with equal positions, so a clock that was set back needs new ones.
 	idle := point.Time > last.Time && s.isIdleSince(ctx, last)
 	if !idle {
@@ -102,22 +102,22 @@ func (s *Service) createRestorePoint(ctx context.Context, last *backup.Mark) (*b
 		if err != nil {
 			return nil, err
 		}
-		point = markOf(cut)
+		point = restorePointOf(cut)
 	}
-	mark := *point
-	err = s.addMetadata(ctx, place, &mark)
+	restorePoint := *point
+	err = s.addMetadata(ctx, location, &restorePoint)
 	if err == nil && !idle {
 		err = s.waitArchived(ctx, point, nil)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return point, place.PutComplete(ctx, s.node.ClusterID(), mark)
+	return point, location.PutComplete(ctx, s.node.ClusterID(), restorePoint)
 }
 
-// markOf returns the restore point of a cut, without a name.
-func markOf(cut cluster.Cut) *backup.Mark {
-	m := &backup.Mark{Time: cut.Time, Shards: map[uint32]backup.Position{}}
+// restorePointOf returns the restore point of a cut, without a name.
+func restorePointOf(cut cluster.Cut) *backup.RestorePoint {
+	m := &backup.RestorePoint{Time: cut.Time, Shards: map[uint32]backup.Position{}}
 	for shard, at := range cut.Shards {
 		m.Shards[shard] = backup.Position(at)
 	}
@@ -125,16 +125,16 @@ func markOf(cut cluster.Cut) *backup.Mark {
 }
 
 // addMetadata adds the users and the settings of databases to a restore point, including all changes from before the call.
-func (s *Service) addMetadata(ctx context.Context, place *backup.Place, m *backup.Mark) error {
+func (s *Service) addMetadata(ctx context.Context, location *backup.Location, m *backup.RestorePoint) error {
 	v, err := s.node.LatestView(ctx)
 	if err != nil {
 		return err
 	}
-	d := v.Document
+	d := v.Metadata
 	m.SetDatabases(d.Databases)
 	m.SetSplitTransactions(d.SplitTransactions)
 	m.SplitAllTransactions, m.Version = d.SplitAllTransactions, d.Version
-	return place.SetUsers(m, d.Users.Lines())
+	return location.SetUsers(m, d.Users.Lines())
 }
 
 // pruneRestorePoints thins out old complete restore points. They expire together with the backups. lastRun is the start
@@ -142,15 +142,15 @@ func (s *Service) addMetadata(ctx context.Context, place *backup.Place, m *backu
 func (s *Service) pruneRestorePoints(ctx context.Context, lastRun time.Time) error {
 	ctx, cancel := context.WithTimeout(backup.WithRetries(ctx, &backup.Retries{Brief: true}), restorePointTimeout)
 	defer cancel()
-	place, err := s.Location(ctx)
+	location, err := s.Location(ctx)
 	if err != nil {
 		return err
 	}
-	return place.PruneCompleteSince(ctx, s.node.ClusterID(), lastRun, s.node.Now(), time.Time{})
+	return location.PruneCompleteSince(ctx, s.node.ClusterID(), lastRun, s.node.Now(), time.Time{})
 }
 
 // isIdleSince reports whether no shard has been written to since the restore point.
-func (s *Service) isIdleSince(ctx context.Context, last *backup.Mark) bool {
+func (s *Service) isIdleSince(ctx context.Context, last *backup.RestorePoint) bool {
 	logs := s.collectArchivedLogs(ctx)
 	if len(last.Shards) == 0 || len(logs) != len(last.Shards) {
 		return false
@@ -165,17 +165,17 @@ func (s *Service) isIdleSince(ctx context.Context, last *backup.Mark) bool {
 
 // waitArchived waits until the logs of all shards are archived up to the restore point. If giveUp is not nil, each poll calls it
 // with the status of each log that is behind, which is zero if the shard's leader has not answered, and an error ends the wait.
-func (s *Service) waitArchived(ctx context.Context, mark *backup.Mark, giveUp func(shard uint32, l cluster.ArchivedLog) error) error {
+func (s *Service) waitArchived(ctx context.Context, point *backup.RestorePoint, giveUp func(shard uint32, l cluster.ArchivedLog) error) error {
 	for range background.Every(ctx, archivedPollInterval, nil) {
 		logs, stored := s.collectArchivedLogs(ctx), 0
-		for shard, at := range mark.Shards {
+		for shard, at := range point.Shards {
 			v := s.node.View()
 			switch {
 			case cluster.WasRecoveredBetween(at.Term, logs[shard].Term):
 				return fmt.Errorf("shard %d has been recovered", shard)
 			case logs[shard].Index >= at.Index:
 				stored++
-			case v != nil && shard <= v.Document.LastShard && v.Shard(shard) == nil:
+			case v != nil && shard <= v.Metadata.LastShard && v.Shard(shard) == nil:
 				return fmt.Errorf("shard %d has been removed", shard)
 			case giveUp != nil:
 				if err := giveUp(shard, logs[shard]); err != nil {
@@ -183,7 +183,7 @@ func (s *Service) waitArchived(ctx context.Context, mark *backup.Mark, giveUp fu
 				}
 			}
 		}
-		if stored == len(mark.Shards) {
+		if stored == len(point.Shards) {
 			return nil
 		}
 	}

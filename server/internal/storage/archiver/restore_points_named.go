@@ -11,11 +11,11 @@ import (
 	"github.com/larder-db/larder/server/internal/platform/background"
 )
 
-// restorePointService implements cluster.Marks. It stores named restore points at backup-to.
+// restorePointService implements cluster.RestorePoints. It stores named restore points at backup-to.
 type restorePointService struct{ *Service }
 
 // RestorePoints returns the admin API's access to named restore points.
-func (s *Service) RestorePoints() cluster.Marks { return restorePointService{s} }
+func (s *Service) RestorePoints() cluster.RestorePoints { return restorePointService{s} }
 
 // Reasons why a restore point cannot be stored.
 var (
@@ -23,10 +23,10 @@ var (
 	errRestorePointNeedsArchive  = errors.New("a restore point needs the cluster's log, which is not archived: backup-log-interval is 0")
 )
 
-// Takes implements cluster.Marks. It returns an error unless the name is valid, the log is archived and backup-to can
+// Takes implements cluster.RestorePoints. It returns an error unless the name is valid, the log is archived and backup-to can
 // be opened.
 func (s restorePointService) Takes(ctx context.Context, name string) error {
-	if err := backup.CheckMarkName(name); err != nil {
+	if err := backup.CheckRestorePointName(name); err != nil {
 		return err
 	}
 	if s.config.Load().Backup.LogInterval == 0 {
@@ -42,50 +42,50 @@ func (s restorePointService) Takes(ctx context.Context, name string) error {
 }
 
 // openForRestorePoint opens the backup location, with a specific error if backup-to is not set.
-func (s restorePointService) openForRestorePoint(ctx context.Context) (*backup.Place, error) {
-	place, err := s.Location(ctx)
+func (s restorePointService) openForRestorePoint(ctx context.Context) (*backup.Location, error) {
+	location, err := s.Location(ctx)
 	if errors.Is(err, ErrNoLocation) {
 		err = errRestorePointNeedsLocation
 	}
-	return place, err
+	return location, err
 }
 
-// Keep implements cluster.Marks. It stores the restore point last, once a backup and the archived log lead to it.
-func (s restorePointService) Keep(ctx context.Context, m cluster.NamedCut) error {
+// Keep implements cluster.RestorePoints. It stores the restore point last, once a backup and the archived log lead to it.
+func (s restorePointService) Keep(ctx context.Context, m cluster.RestorePoint) error {
 	ctx, done, err := s.beginLocationRequest(ctx)
 	if err != nil {
 		return err
 	}
 	defer done()
-	place, err := s.openForRestorePoint(ctx)
+	location, err := s.openForRestorePoint(ctx)
 	if err != nil {
 		return err
 	}
-	mark := markOf(m.Cut)
-	mark.Name = m.Name
-	if err := s.addMetadata(ctx, place, mark); err != nil {
+	point := restorePointOf(m.Cut)
+	point.Name = m.Name
+	if err := s.addMetadata(ctx, location, point); err != nil {
 		return err
 	}
-	if err := s.waitArchived(ctx, mark, uploadWatch{}.check); err != nil {
+	if err := s.waitArchived(ctx, point, uploadWatch{}.check); err != nil {
 		return fmt.Errorf("the restore point was not stored, because the log is not archived up to it: %w", err)
 	}
-	if err := s.waitRestorable(ctx, place, mark); err != nil {
+	if err := s.waitRestorable(ctx, location, point); err != nil {
 		return fmt.Errorf("the restore point was not stored, because no backup leads to it; run larder backup now, and repeat the command: %w", err)
 	}
-	return place.PutMark(ctx, s.node.ClusterID(), mark)
+	return location.PutRestorePoint(ctx, s.node.ClusterID(), point)
 }
 
 // waitRestorable returns an error unless a backup and the archived log lead to a restore point. It waits for a backup that is in
 // progress, which may be that one.
-func (s restorePointService) waitRestorable(ctx context.Context, place *backup.Place, mark *backup.Mark) error {
+func (s restorePointService) waitRestorable(ctx context.Context, location *backup.Location, point *backup.RestorePoint) error {
 	running := s.runningBackup()
-	err := s.checkRestorable(ctx, place, mark)
+	err := s.checkRestorable(ctx, location, point)
 	if err == nil || running == "" {
 		return err
 	}
 	for range background.Every(ctx, archivedPollInterval, nil) {
 		if s.runningBackup() != running {
-			return s.checkRestorable(ctx, place, mark)
+			return s.checkRestorable(ctx, location, point)
 		}
 	}
 	return err
@@ -99,12 +99,12 @@ func (s restorePointService) runningBackup() string {
 	return ""
 }
 
-func (s restorePointService) checkRestorable(ctx context.Context, place *backup.Place, mark *backup.Mark) error {
-	h, err := place.Catalog(ctx, s.node.ClusterID(), "")
+func (s restorePointService) checkRestorable(ctx context.Context, location *backup.Location, point *backup.RestorePoint) error {
+	h, err := location.Catalog(ctx, s.node.ClusterID(), "")
 	if err != nil {
 		return err
 	}
-	return h.CheckMark(ctx, mark)
+	return h.CheckRestorePoint(ctx, point)
 }
 
 // uploadFailureTimeout is how long a named restore point waits for a log whose uploads fail, or whose shard has no leader that
@@ -131,25 +131,25 @@ func (w uploadWatch) check(shard uint32, l cluster.ArchivedLog) error {
 	return nil
 }
 
-// List implements cluster.Marks. If only some restore points are unreadable, it logs that and returns the others.
-func (s restorePointService) List(ctx context.Context) ([]cluster.NamedCut, error) {
+// List implements cluster.RestorePoints. If only some restore points are unreadable, it logs that and returns the others.
+func (s restorePointService) List(ctx context.Context) ([]cluster.RestorePoint, error) {
 	ctx, done, err := s.beginLocationRequest(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	place, err := s.openForRestorePoint(ctx)
+	location, err := s.openForRestorePoint(ctx)
 	if err != nil {
 		return nil, err
 	}
-	marks, err := place.Marks(ctx, s.node.ClusterID())
-	list := []cluster.NamedCut{}
-	for _, m := range marks {
+	points, err := location.RestorePoints(ctx, s.node.ClusterID())
+	list := []cluster.RestorePoint{}
+	for _, m := range points {
 		cut := cluster.Cut{Time: m.Time, Shards: map[uint32]cluster.Position{}}
 		for shard, at := range m.Shards {
 			cut.Shards[shard] = cluster.Position(at)
 		}
-		list = append(list, cluster.NamedCut{Name: m.Name, Cut: cut})
+		list = append(list, cluster.RestorePoint{Name: m.Name, Cut: cut})
 	}
 	if err != nil && len(list) > 0 {
 		s.log.Warn("some restore points cannot be read", "error", err)

@@ -56,7 +56,7 @@ type schedulerDeps struct {
 	config       func() *config.Backup
 	leads        func() bool // reports whether this node leads the meta group
 	clusterID    func() string
-	openLocation func(ctx context.Context) (*backup.Place, backup.Bucket, error)
+	openLocation func(ctx context.Context) (*backup.Location, backup.Bucket, error)
 	source       func() backup.Source
 	collectLogs  func(ctx context.Context) map[uint32]cluster.ArchivedLog // asks the shard leaders
 	omitted      func() cluster.DatabaseSet                               // returns the databases that a backup would omit now
@@ -300,14 +300,14 @@ func (b *scheduler) runRound(ctx context.Context, v config.Backup) {
 // backUpAndPrune does the work of a round: it lists the existing backups, takes one if it is due or requested, and
 // prunes.
 func (b *scheduler) backUpAndPrune(ctx context.Context, v *config.Backup) error {
-	place, bucket, err := b.openLocation(ctx)
+	location, bucket, err := b.openLocation(ctx)
 	if err != nil {
 		return err
 	}
 	b.mu.Lock()
 	scan, leaderChanges := !b.mu.hasListed || b.mu.gaps.needScan(), b.mu.gaps.leaderChanges
 	b.mu.Unlock()
-	list, needs, err := b.listBackups(ctx, place, scan && archivingEnabled(v))
+	list, needs, err := b.listBackups(ctx, location, scan && archivingEnabled(v))
 	if err != nil {
 		return err
 	}
@@ -322,7 +322,7 @@ func (b *scheduler) backUpAndPrune(ctx context.Context, v *config.Backup) error 
 				misdated = found.Name
 			default:
 				s.lastName, s.lastStart = found.Name, found.Manifest.Time()
-				s.lastOmitted = found.Manifest.Document.OmittedDatabases()
+				s.lastOmitted = found.Manifest.Metadata.OmittedDatabases()
 				s.gaps.setBackup(found.Manifest)
 			}
 		}
@@ -351,17 +351,17 @@ func (b *scheduler) backUpAndPrune(ctx context.Context, v *config.Backup) error 
 	if v.Retention <= 0 || !prune {
 		return err
 	}
-	return errors.Join(err, b.prune(ctx, v, place, err != nil))
+	return errors.Join(err, b.prune(ctx, v, location, err != nil))
 }
 
 // prune deletes the data that backup-retention no longer requires. A long time without backups hardly counts toward that, because
 // the clock may have jumped. It does if the backup has just failed, because the location may be full.
-func (b *scheduler) prune(ctx context.Context, v *config.Backup, place *backup.Place, failed bool) error {
+func (b *scheduler) prune(ctx context.Context, v *config.Backup, location *backup.Location, failed bool) error {
 	o := backup.PruneOptions{Cluster: b.clusterID(), Keep: v.Retention, Now: b.clock()}
 	if v.Interval > 0 && !failed {
 		o.MaxGap = max(2*v.Interval, time.Hour)
 	}
-	done, err := place.Prune(ctx, o)
+	done, err := location.Prune(ctx, o)
 	if done.Skipped > 0 {
 		b.log.Info("keeping backups for longer than backup-retention, because of a time without backups: an outage, or a jump of the clock",
 			"extra", done.Skipped.Round(time.Minute))
@@ -416,7 +416,7 @@ func (b *scheduler) takeBackup(ctx context.Context, v *config.Backup, to backup.
 	b.log.Info("backup completed", "backup", m.Name, "keys", m.Keys(), "bytes", m.Size(), "took", end.Sub(start).Round(time.Millisecond), "event", "backup")
 	b.update(ctx, func(s *schedulerState) {
 		s.lastName, s.lastStart, s.progress, s.unfinished = m.Name, m.Time(), nil, s.queued
-		s.lastOmitted = m.Document.OmittedDatabases()
+		s.lastOmitted = m.Metadata.OmittedDatabases()
 		s.gaps.noteBackupTaken(m, end)
 	})
 	return nil
@@ -540,11 +540,11 @@ func (b *scheduler) remove(ctx context.Context, name string) error {
 	if b.abort(name) {
 		return nil
 	}
-	place, _, err := b.openLocation(ctx)
+	location, _, err := b.openLocation(ctx)
 	if err != nil {
 		return err
 	}
-	list, err := place.List(ctx, b.clusterID())
+	list, err := location.List(ctx, b.clusterID())
 	if err != nil {
 		return err
 	}

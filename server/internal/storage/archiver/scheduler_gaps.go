@@ -144,12 +144,12 @@ func (b *scheduler) queryGaps(ctx context.Context, since time.Time, backups int)
 
 // listBackups lists the cluster's backups. If scan is set, it also scans the archived log, and returns its
 // gaps in the form of logGaps.minIndexes.
-func (b *scheduler) listBackups(ctx context.Context, place *backup.Place, scan bool) ([]*backup.Backup, map[uint32]uint64, error) {
+func (b *scheduler) listBackups(ctx context.Context, location *backup.Location, scan bool) ([]*backup.Backup, map[uint32]uint64, error) {
 	if !scan {
-		list, err := place.List(ctx, b.clusterID())
+		list, err := location.List(ctx, b.clusterID())
 		return list, nil, err
 	}
-	h, err := place.Catalog(ctx, b.clusterID(), "")
+	h, err := location.Catalog(ctx, b.clusterID(), "")
 	if err == nil {
 		err = h.ListSince(ctx, b.clock())
 	}

@@ -15,11 +15,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
 	"github.com/larder-db/larder/cluster"
 	"github.com/larder-db/larder/engine"
 	"github.com/larder-db/larder/engine/command"
 	"github.com/larder-db/larder/engine/store"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/raftfsm"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/snapshot"
@@ -33,7 +33,7 @@ type backupWorld struct {
 	unreachable atomic.Bool // the backup location is unreachable
 	conf        config.Backup
 	bucket      *buckettest.Memory
-	doc         cluster.Document
+	md          cluster.Document
 	stream      []byte
 	hold        chan struct{} // if not nil, Snapshot blocks until it is closed
 	log         bytes.Buffer
@@ -42,7 +42,7 @@ type backupWorld struct {
 	term        uint64            // of the leader of shard 1
 }
 
-func (w *backupWorld) Document(context.Context) (cluster.Document, error) { return w.doc.Clone(), nil }
+func (w *backupWorld) Metadata(context.Context) (cluster.Document, error) { return w.md.Clone(), nil }
 
 func (w *backupWorld) Snapshot(ctx context.Context, _ uint32) (io.ReadCloser, error) {
 	if w.hold != nil {
@@ -63,12 +63,12 @@ func (*backupWorld) EndLogLease(context.Context, string) {}
 
 // Cut implements backup.Source. A single shard needs neither a restore point nor its log.
 func (w *backupWorld) Cut(context.Context) (cluster.Cut, error) {
-	return cluster.Cut{}, cluster.ErrNoMark
+	return cluster.Cut{}, cluster.ErrNoRestorePoint
 }
 
 // Log implements backup.Source.
 func (w *backupWorld) Log(context.Context, uint32, uint64, uint64) (io.ReadCloser, error) {
-	return nil, cluster.ErrNoMark
+	return nil, cluster.ErrNoRestorePoint
 }
 
 func newBackupWorld(t *testing.T) *backupWorld {
@@ -76,7 +76,7 @@ func newBackupWorld(t *testing.T) *backupWorld {
 	w := &backupWorld{t: t, now: time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC), bucket: &buckettest.Memory{}, conf: config.Backup{To: "memory", Interval: 24 * time.Hour}}
 	w.leads.Store(true)
 	var err error
-	w.doc, err = cluster.Found(strings.Repeat("c", 40), 7, cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: 1}, 1, 3)
+	w.md, err = cluster.Found(strings.Repeat("c", 40), 7, cluster.Node{ID: cluster.NodeID(strings.Repeat("a", 40)), Client: "127.0.0.1:1", Peer: "127.0.0.1:2", FeatureLevel: 1}, 1, 3)
 	w.must(err)
 	quiet := slog.New(slog.DiscardHandler)
 	e, err := engine.Open(engine.Options{Store: store.Options{FS: vfs.NewMem(), Dir: "db", Logger: quiet}, Random: func() uint64 { return 7 }, Reserve: 8 << 30, Logger: quiet})
@@ -89,7 +89,7 @@ func newBackupWorld(t *testing.T) *backupWorld {
 	c, err := e.BeginCheckpoint()
 	w.must(err)
 	w.must(c.Commit(5, 2, nil, 0))
-	pinned, err := snapshot.Pin(e, w.doc.ClusterID, 1)
+	pinned, err := snapshot.Pin(e, w.md.ClusterID, 1)
 	w.must(err)
 	defer func() { w.must(pinned.Close()) }()
 	var out bytes.Buffer
@@ -112,8 +112,8 @@ var errUnreachable = errors.New("the location is unreachable")
 func (w *backupWorld) leader() *scheduler {
 	return newScheduler(schedulerDeps{
 		omitted: func() cluster.DatabaseSet { return cluster.DatabaseSet{} },
-		config:  func() *config.Backup { return &w.conf }, leads: w.leads.Load, clusterID: func() string { return w.doc.ClusterID },
-		openLocation: func(ctx context.Context) (*backup.Place, backup.Bucket, error) {
+		config:  func() *config.Backup { return &w.conf }, leads: w.leads.Load, clusterID: func() string { return w.md.ClusterID },
+		openLocation: func(ctx context.Context) (*backup.Location, backup.Bucket, error) {
 			if w.unreachable.Load() {
 				return nil, nil, errUnreachable
 			}
@@ -202,13 +202,13 @@ func TestBackupsFail(t *testing.T) {
 
 func TestBackupsWaitForSlots(t *testing.T) {
 	w := newBackupWorld(t)
-	w.doc.Migrations = []cluster.Migration{{ID: 1, From: 1, To: 2, Slots: []cluster.Range{{From: 1, To: 2}}, State: cluster.MigrationCopying}}
+	w.md.Migrations = []cluster.Migration{{ID: 1, From: 1, To: 2, Slots: []cluster.Range{{From: 1, To: 2}}, State: cluster.MigrationCopying}}
 	b := w.leader()
 	w.after(0, b, 0)
 	if s := b.status(); s.Error != "" {
 		t.Errorf("a postponed backup has an error: %+v", s)
 	}
-	w.doc.Migrations = nil
+	w.md.Migrations = nil
 	w.after(time.Second, b, 0)
 	w.after(backupPostponeDelay, b, 1)
 }
@@ -359,7 +359,7 @@ func TestHolesOfEarlierLeaders(t *testing.T) {
 	w := newBackupWorld(t)
 	w.conf.LogInterval = 10 * time.Second
 	w.after(0, w.leader(), 1)
-	place, err := backup.Create(t.Context(), w.bucket, nil)
+	location, err := backup.Create(t.Context(), w.bucket, nil)
 	w.must(err)
 	put := func(from, to uint64) {
 		t.Helper()
@@ -367,7 +367,7 @@ func TestHolesOfEarlierLeaders(t *testing.T) {
 		for i := from; i <= to; i++ {
 			entries = append(entries, backup.Entry{Index: i, Term: 2})
 		}
-		_, err := place.PutLog(t.Context(), backup.Stretch{Cluster: w.doc.ClusterID, Shard: 1, Before: 2, Clock: w.now.UnixMilli()}, entries)
+		_, err := location.PutLog(t.Context(), backup.LogChunk{Cluster: w.md.ClusterID, Shard: 1, Before: 2, Clock: w.now.UnixMilli()}, entries)
 		w.must(err)
 	}
 	put(6, 8)

@@ -74,12 +74,12 @@ func New(node Node, c *config.Config, log *slog.Logger, release string) *Service
 	s.pacer.Rate, s.pacer.Clock = func() int64 { return c.Load().Backup.Bandwidth }, time.Now
 	s.scheduler = newScheduler(schedulerDeps{
 		config: func() *config.Backup { return &c.Load().Backup },
-		openLocation: func(ctx context.Context) (*backup.Place, backup.Bucket, error) {
+		openLocation: func(ctx context.Context) (*backup.Location, backup.Bucket, error) {
 			p, err := s.openLocation(ctx)
 			if err != nil {
 				return nil, nil, err
 			}
-			return p.Place, p.bucket, nil
+			return p.Location, p.bucket, nil
 		},
 		omitted: s.omittedDatabases,
 		source:  func() backup.Source { return pacedSource{new(node.Source()), node.NewTask(work.Backup).Step} },
@@ -96,8 +96,8 @@ func (s *Service) ScheduleBackups(ctx context.Context) { s.scheduler.run(ctx) }
 // returned database needs would fail.
 func (s *Service) omittedDatabases() cluster.DatabaseSet {
 	v := s.node.View()
-	if v == nil || v.Document.Reshard != nil || len(v.Document.Migrations) > 0 {
+	if v == nil || v.Metadata.Reshard != nil || len(v.Metadata.Migrations) > 0 {
 		return keyspace.AllDatabases()
 	}
-	return v.Document.OmittedDatabases()
+	return v.Metadata.OmittedDatabases()
 }

@@ -18,7 +18,7 @@ func (s *Service) Coordinate(ctx context.Context) {
 	warned := ""
 	for range background.Every(ctx, pollInterval, s.progress) {
 		v := s.node.View()
-		if v == nil || v.Document.Source == "" || !s.node.LeadsMeta() {
+		if v == nil || v.Metadata.Source == "" || !s.node.LeadsMeta() {
 			continue
 		}
 		err := s.advanceMetadata(ctx, v)
@@ -34,7 +34,7 @@ func (s *Service) Coordinate(ctx context.Context) {
 func (s *Service) advanceMetadata(loopCtx context.Context, v *cluster.View) error {
 	ctx, cancel := context.WithTimeout(loopCtx, 10*time.Second)
 	defer cancel()
-	d, shards := v.Document, s.collectShards(ctx, v)
+	d, shards := v.Metadata, s.collectShards(ctx, v)
 	if o := d.FollowShards(shards); o != nil && len(o.Orphans) > 0 {
 		s.adoptOrphans(ctx, o.Orphans)
 		return nil
@@ -45,38 +45,38 @@ func (s *Service) advanceMetadata(loopCtx context.Context, v *cluster.View) erro
 		}
 		return err
 	}
-	next := d.NextMark(shards)
+	next := d.NextRestorePoint(shards)
 	if next == 0 {
 		return nil
 	}
-	follower, mark := s.cachedRestorePoint(next)
-	if mark == nil {
+	follower, point := s.cachedRestorePoint(next)
+	if point == nil {
 		s.fetchRestorePoint(loopCtx, d.Source, next)
 		return nil
 	}
-	users, problem := s.usersOpForRestorePoint(follower, mark)
+	users, problem := s.usersOpForRestorePoint(follower, point)
 	if err := s.applyUsers(ctx, users, problem); err != nil {
 		return err
 	}
-	if err := s.followDatabases(ctx, cluster.FollowDatabases{Databases: mark.Databases(), SplitTransactions: mark.SplitTransactions(), SplitAllTransactions: mark.SplitAllTransactions}); err != nil {
+	if err := s.followDatabases(ctx, cluster.FollowDatabases{Databases: point.Databases(), SplitTransactions: point.SplitTransactions(), SplitAllTransactions: point.SplitAllTransactions}); err != nil {
 		return err
 	}
-	o := cluster.FollowMark{StandbyMark: cluster.StandbyMark{Cut: cluster.Cut{Time: next, Shards: map[uint32]cluster.Position{}}, Before: d.Mark.Moment()}}
-	for shard, at := range mark.Shards {
+	o := cluster.FollowRestorePoint{StandbyRestorePoint: cluster.StandbyRestorePoint{Cut: cluster.Cut{Time: next, Shards: map[uint32]cluster.Position{}}, Before: d.RestorePoint.Moment()}}
+	for shard, at := range point.Shards {
 		o.Shards[shard] = cluster.Position(at)
 	}
 	_, err := s.node.Meta().Do(ctx, o)
 	return err
 }
 
-// cachedRestorePoint returns the source's complete restore point with the given timestamp, or a nil Mark if this node
+// cachedRestorePoint returns the source's complete restore point with the given timestamp, or a nil RestorePoint if this node
 // has not read it yet.
-func (s *Service) cachedRestorePoint(moment int64) (*backup.Follower, *backup.Mark) {
+func (s *Service) cachedRestorePoint(moment int64) (*backup.Follower, *backup.RestorePoint) {
 	p := s.location.Load()
 	if p == nil {
 		return nil, nil
 	}
-	return p.Follower, p.CachedMark(moment)
+	return p.Follower, p.CachedRestorePoint(moment)
 }
 
 // fetchRestorePoint reads a restore point into the cache in the background, because a forced promotion must not wait
@@ -90,7 +90,7 @@ func (s *Service) fetchRestorePoint(ctx context.Context, source string, moment i
 		ctx := backup.WithRetries(ctx, &backup.Retries{Brief: true})
 		follower, err := s.openSourceLocation(ctx, source)
 		if err == nil {
-			_, err = follower.Mark(ctx, moment)
+			_, err = follower.RestorePoint(ctx, moment)
 		}
 		if err == nil {
 			background.Signal(s.progress)
@@ -102,10 +102,10 @@ func (s *Service) fetchRestorePoint(ctx context.Context, source string, moment i
 
 // WatchMetadata wakes Follow whenever the metadata gets a new restore point or a promotion, until ctx ends.
 func (s *Service) WatchMetadata(ctx context.Context) {
-	mark, promoted := int64(0), false
+	point, promoted := int64(0), false
 	for v := range s.node.Meta().Views(ctx, time.Hour) {
-		if d := v.Document; d.Mark.Moment() != mark || (d.Promoted != nil) != promoted {
-			mark, promoted = d.Mark.Moment(), d.Promoted != nil
+		if d := v.Metadata; d.RestorePoint.Moment() != point || (d.Promoted != nil) != promoted {
+			point, promoted = d.RestorePoint.Moment(), d.Promoted != nil
 			background.Signal(s.wake)
 		}
 	}
@@ -158,7 +158,7 @@ func unfinishedImports(keys *keyspace.Keyspace) (list []cluster.StandbyImport) {
 
 // followDatabases gives a standby the settings of its source's databases.
 func (s *Service) followDatabases(ctx context.Context, o cluster.FollowDatabases) error {
-	d := s.node.View().Document
+	d := s.node.View().Metadata
 	next, err := o.Apply(*d)
 	if err != nil || slices.Equal(next.Databases, d.Databases) && next.SplitTransactions == d.SplitTransactions && next.SplitAllTransactions == d.SplitAllTransactions {
 		return nil // during an upgrade, the data follows first

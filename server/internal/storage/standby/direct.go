@@ -53,7 +53,7 @@ func (s *Service) followDirect(ctx context.Context, source string, api *cluster.
 // does nothing unless this node leads the shard.
 func (s *Service) catchUpDirect(ctx context.Context, source string, api *cluster.AdminClient, hold uint64) error {
 	local := s.node.Shards()
-	if len(local) != 1 || len(s.node.View().Document.Shards) != 1 {
+	if len(local) != 1 || len(s.node.View().Metadata.Shards) != 1 {
 		return errDirectShards
 	}
 	sh := local[0]
@@ -61,7 +61,7 @@ func (s *Service) catchUpDirect(ctx context.Context, source string, api *cluster
 		return nil
 	}
 	start := time.Now().UnixMilli()
-	d, err := api.Document(background.Shortly(ctx, directTimeout))
+	d, err := api.Metadata(background.Shortly(ctx, directTimeout))
 	switch {
 	case err != nil:
 		return err
@@ -151,7 +151,7 @@ func (s *Service) fetchAndApply(ctx context.Context, sh Shard, at *keyspace.Foll
 		return failed
 	}
 	if complete {
-		s.directCaughtUp.Store(&backup.Mark{Time: next.Moment, Shards: map[uint32]backup.Position{sh.ID(): {Index: next.Index, Term: next.Term}}})
+		s.directCaughtUp.Store(&backup.RestorePoint{Time: next.Moment, Shards: map[uint32]backup.Position{sh.ID(): {Index: next.Index, Term: next.Term}}})
 	}
 	return err
 }

@@ -32,7 +32,7 @@ func TestSourceThatFailsTheHandshakeIsReachable(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := api.Document(t.Context()); err == nil || isUnreachable(err) != (s == stopped) {
+		if _, err := api.Metadata(t.Context()); err == nil || isUnreachable(err) != (s == stopped) {
 			t.Errorf("%s: got %v, unreachable: %t", name, err, isUnreachable(err))
 		}
 	}

@@ -49,7 +49,7 @@ func (s *Service) checkFollowFrom(v *config.Values, view *cluster.View) error {
 		return nil
 	}
 	if view == nil {
-		return cluster.ErrNoDocument
+		return cluster.ErrNoMetadata
 	}
 	path := filepath.Join(v.Dir, FollowFromFile)
 	recorded, err := os.ReadFile(path)
@@ -57,7 +57,7 @@ func (s *Service) checkFollowFrom(v *config.Values, view *cluster.View) error {
 		return err
 	}
 	const remedy = "remove follow-from to keep serving this data, or start all nodes with new data directories to create a standby"
-	switch d := view.Document; {
+	switch d := view.Metadata; {
 	case d.Source != "":
 	case d.Promoted == nil:
 		return fmt.Errorf("follow-from is set, but %s belongs to cluster %.8s, which is not a standby: %s", v.Dir, d.ClusterID, remedy)

@@ -85,7 +85,7 @@ func SplitLocation(text string) (location, clusterID string) {
 // sourceClusterID returns the ID of the cluster that this one follows, or "" if it is not a standby.
 func (s *Service) sourceClusterID() string {
 	if v := s.node.View(); v != nil {
-		return v.Document.Source
+		return v.Metadata.Source
 	}
 	return ""
 }
@@ -189,13 +189,13 @@ func (s *Service) advanceAndSearch(ctx context.Context, source string, hold uint
 	if err != nil {
 		return err
 	}
-	mark := s.node.View().Document.Mark
-	if mark == nil {
+	point := s.node.View().Metadata.RestorePoint
+	if point == nil {
 		return nil // the cluster has just been promoted
 	}
 	stream := s.node.NewTask(work.StandbyReplay)
 	stream.SetBacklog(true) // the source keeps writing, so each delay makes the next round longer
-	err = s.forEachLedShard(func(sh Shard) error { return s.advanceShard(ctx, sh, follower, mark) })
+	err = s.forEachLedShard(func(sh Shard) error { return s.advanceShard(ctx, sh, follower, point) })
 	stream.SetBacklog(false)
 	if err != nil {
 		return err
@@ -203,7 +203,7 @@ func (s *Service) advanceAndSearch(ctx context.Context, source string, hold uint
 	if s.isChecked(s.ledPositions(), hold) {
 		return nil // a promotion must not chase a source that is still running
 	}
-	return s.searchRestorePoint(ctx, follower, mark, hold)
+	return s.searchRestorePoint(ctx, follower, point, hold)
 }
 
 // forEachLedShard calls do for each shard that this node leads, up to maxConcurrentShards at a time, and joins the
@@ -244,24 +244,24 @@ func (s *Service) openSourceLocation(ctx context.Context, source string) (*backu
 	if err != nil {
 		return nil, err
 	}
-	place, err := backup.Open(ctx, watchedBucket{bucket, s})
+	location, err := backup.Open(ctx, watchedBucket{bucket, s})
 	if err == nil {
-		err = place.Unlock(identity)
+		err = location.Unlock(identity)
 	}
 	if err == nil {
-		err = checkHasSource(ctx, place, source)
+		err = checkHasSource(ctx, location, source)
 	}
 	if err != nil {
 		return nil, err
 	}
-	follower := &backup.Follower{Place: place, Cluster: source}
+	follower := &backup.Follower{Location: location, Cluster: source}
 	s.location.Store(&sourceLocation{follower, from, keyFile})
 	return follower, nil
 }
 
 // advanceShard applies the source's entries up to a restore point to a shard that this node leads.
-func (s *Service) advanceShard(ctx context.Context, sh Shard, follower *backup.Follower, mark *cluster.StandbyMark) error {
-	to, known := mark.Shards[sh.ID()]
+func (s *Service) advanceShard(ctx context.Context, sh Shard, follower *backup.Follower, point *cluster.StandbyRestorePoint) error {
+	to, known := point.Shards[sh.ID()]
 	if !known {
 		return nil // the shard is still at the backup's state, or is about to be removed
 	}
@@ -293,7 +293,7 @@ func (s *Service) advanceShard(ctx context.Context, sh Shard, follower *backup.F
 		}
 		next.Index, next.Term, next.Beyond = e.Index, e.Term, true
 		if e.Index == to.Index {
-			next.Moment, next.Beyond = mark.Time, false
+			next.Moment, next.Beyond = point.Time, false
 		}
 		if e.Index == to.Index || size >= maxBatchBytes || len(batch) >= maxBatchEntries {
 			if err := s.applySourceEntries(ctx, sh, at, batch, next); err != nil {
@@ -310,10 +310,10 @@ func (s *Service) advanceShard(ctx context.Context, sh Shard, follower *backup.F
 // this standby was set up. It returns the shard's position, or nil if the shard cannot start yet.
 func (s *Service) startFollowing(ctx context.Context, sh Shard) *keyspace.Followed {
 	v := s.node.View()
-	if listed := v.Shard(sh.ID()); listed == nil || !listed.Born || v.Document.Mark == nil || v.Document.Promoted != nil {
+	if listed := v.Shard(sh.ID()); listed == nil || !listed.Born || v.Metadata.RestorePoint == nil || v.Metadata.Promoted != nil {
 		return nil
 	}
-	if sh.ProposeAndWait(ctx, engine.Follow(0, nil, &keyspace.Followed{Cluster: v.Document.Source, Moment: v.Document.Mark.Before})) != nil {
+	if sh.ProposeAndWait(ctx, engine.Follow(0, nil, &keyspace.Followed{Cluster: v.Metadata.Source, Moment: v.Metadata.RestorePoint.Before})) != nil {
 		return nil // the next round retries
 	}
 	return sh.Keys().Following()
@@ -352,7 +352,7 @@ func (s *Service) checkLevels(entries []engine.Foreign) error {
 	}
 	v := s.node.View()
 	if v == nil {
-		return cluster.ErrNoDocument
+		return cluster.ErrNoMetadata
 	}
-	return v.Document.RequireLevel(int(level), "to follow its source, this standby")
+	return v.Metadata.RequireLevel(int(level), "to follow its source, this standby")
 }

@@ -38,10 +38,10 @@ func (s *Service) Shards() (list []cluster.StandbyShard) {
 // describeSearch adds the results of the last round to a shard's report.
 func (s *Service) describeSearch(shard *cluster.StandbyShard, hold uint64) {
 	shard.Error = s.lastError()
-	current := s.node.View().Document.Mark.Moment()
+	current := s.node.View().Metadata.RestorePoint.Moment()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	shard.Next, shard.Unreachable, shard.UsersError = s.mu.nextMarks[shard.Shard], s.mu.unreachable, s.mu.usersProblem
+	shard.Next, shard.Unreachable, shard.UsersError = s.mu.nextRestorePoints[shard.Shard], s.mu.unreachable, s.mu.usersProblem
 	shard.NextIsEarlier = shard.Next != 0 && s.mu.earlierThan != 0 && s.mu.earlierThan == current
 	shard.Looking = hold != 0 && s.mu.checked[shard.Shard] != hold
 	shard.Failing = hold != 0 && shard.Error != "" && (s.mu.holdFailed || s.overdueRequests.Load() > 0)
@@ -68,18 +68,18 @@ func (s *Service) StopSource(ctx context.Context, source string) error {
 	ctx = backup.WithRetries(ctx, &backup.Retries{Brief: true})
 	follower, err := s.openSourceLocation(ctx, source)
 	if err == nil { // an unmounted directory would accept the record
-		err = checkHasSource(ctx, follower.Place, source)
+		err = checkHasSource(ctx, follower.Location, source)
 	}
 	if err != nil {
 		return err
 	}
-	return follower.Place.PutReplacement(ctx, source, s.node.View().Document.ClusterID)
+	return follower.Location.PutReplacement(ctx, source, s.node.View().Metadata.ClusterID)
 }
 
 // promotion returns the promotion recorded in the cluster metadata, or nil if the cluster has not been promoted.
 func (s *Service) promotion() *cluster.Promotion {
 	if v := s.node.View(); v != nil {
-		return v.Document.Promoted
+		return v.Metadata.Promoted
 	}
 	return nil
 }

@@ -27,16 +27,16 @@ var errLogLate = errors.New("the standby waits for objects that follow-from does
 // searchRestorePoint finds and records the newest restore point after current up to which the logs of the locally led
 // shards are archived. During a promotion hold it also verifies that the bucket has no later writes. It returns an
 // error if the source has stalled or its log has a lasting gap.
-func (s *Service) searchRestorePoint(ctx context.Context, follower *backup.Follower, current *cluster.StandbyMark, hold uint64) error {
+func (s *Service) searchRestorePoint(ctx context.Context, follower *backup.Follower, current *cluster.StandbyRestorePoint, hold uint64) error {
 	delay := s.config.Load().Backup.FollowDelay
 	until := time.Now().Add(-delay)
-	search := backup.Search{After: current.Time, Until: until.UnixMilli(), Positions: s.ledPositions(), LastShard: s.node.View().Document.LastShard}
-	reached := backup.Mark{Time: current.Time, Shards: maps.Clone(search.Positions)} // the first restore point lists no shards
+	search := backup.Search{After: current.Time, Until: until.UnixMilli(), Positions: s.ledPositions(), LastShard: s.node.View().Metadata.LastShard}
+	reached := backup.RestorePoint{Time: current.Time, Shards: maps.Clone(search.Positions)} // the first restore point lists no shards
 	for shard, at := range current.Shards {
 		reached.Shards[shard] = backup.Position(at)
 	}
 	search.Reached, search.ReachedAll = reached.Shards, len(current.Shards) > 0
-	idleFor, hasAdvanced := s.timeAtMark(current.Time, s.node.Uptime())
+	idleFor, hasAdvanced := s.timeAtRestorePoint(current.Time, s.node.Uptime())
 	search.AcrossSteps = hold != 0 || idleFor >= stepSearchDelay && s.startStepSearch(current.Time, s.node.Uptime())
 	if delay == 0 { // the source's clock may be ahead
 		search.Until = math.MaxInt64
@@ -46,12 +46,12 @@ func (s *Service) searchRestorePoint(ctx context.Context, follower *backup.Follo
 		return err
 	}
 	if found.Reachable != 0 {
-		mark, err := follower.Mark(ctx, found.Reachable)
+		point, err := follower.RestorePoint(ctx, found.Reachable)
 		if err != nil {
 			return err
 		}
-		reached = *mark
-		_, err = s.usersOpForRestorePoint(follower, mark)
+		reached = *point
+		_, err = s.usersOpForRestorePoint(follower, point)
 		s.setUsersProblem(err)
 	}
 	stalledFor := s.recordSearch(search, found, s.node.Uptime())
@@ -76,24 +76,24 @@ func (s *Service) searchRestorePoint(ctx context.Context, follower *backup.Follo
 	return nil
 }
 
-// timeAtMark returns for how long, at the uptime now, the metadata's restore point has been the one with the given time, and
+// timeAtRestorePoint returns for how long, at the uptime now, the metadata's restore point has been the one with the given time, and
 // whether this node has seen an earlier one.
-func (s *Service) timeAtMark(markTime int64, now time.Duration) (_ time.Duration, hasAdvanced bool) {
+func (s *Service) timeAtRestorePoint(restorePointTime int64, now time.Duration) (_ time.Duration, hasAdvanced bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.markTime != markTime {
-		s.mu.hasAdvanced = s.mu.markTime != 0
-		s.mu.markTime, s.mu.markSince = markTime, now
+	if s.mu.restorePointTime != restorePointTime {
+		s.mu.hasAdvanced = s.mu.restorePointTime != 0
+		s.mu.restorePointTime, s.mu.restorePointSince = restorePointTime, now
 	}
-	return now - s.mu.markSince, s.mu.hasAdvanced
+	return now - s.mu.restorePointSince, s.mu.hasAdvanced
 }
 
 // startStepSearch reports whether a search from the restore point with the given time should be across steps, and if so records the
 // uptime now. A successful one is repeated until the standby has advanced.
-func (s *Service) startStepSearch(markTime int64, now time.Duration) bool {
+func (s *Service) startStepSearch(restorePointTime int64, now time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.earlierThan != markTime && now-s.mu.lastStepSearch < stepSearchDelay {
+	if s.mu.earlierThan != restorePointTime && now-s.mu.lastStepSearch < stepSearchDelay {
 		return false
 	}
 	s.mu.lastStepSearch = now
@@ -102,12 +102,12 @@ func (s *Service) startStepSearch(markTime int64, now time.Duration) bool {
 
 // checkNothingLater returns an error unless it is certain that the bucket has no restorable writes after the restore
 // point reached.
-func checkNothingLater(ctx context.Context, follower *backup.Follower, found backup.Found, reached backup.Mark, until int64) error {
+func checkNothingLater(ctx context.Context, follower *backup.Follower, found backup.Found, reached backup.RestorePoint, until int64) error {
 	if errors.Is(found.Missing, backup.ErrDamaged) {
 		return found.Missing
 	}
 	if found.Newest == 0 { // an unmounted directory looks like an idle source
-		if err := checkHasSource(ctx, follower.Place, follower.Cluster); err != nil {
+		if err := checkHasSource(ctx, follower.Location, follower.Cluster); err != nil {
 			return err
 		}
 	}
@@ -115,8 +115,8 @@ func checkNothingLater(ctx context.Context, follower *backup.Follower, found bac
 }
 
 // checkHasSource returns an error if the backup location has no data of the source cluster.
-func checkHasSource(ctx context.Context, place *backup.Place, source string) error {
-	found, err := place.HasCluster(ctx, source)
+func checkHasSource(ctx context.Context, location *backup.Location, source string) error {
+	found, err := location.HasCluster(ctx, source)
 	if err == nil && !found {
 		err = fmt.Errorf("follow-from has no data of cluster %.8s: check the path, and that its file system is mounted", source)
 	}
@@ -143,12 +143,12 @@ func (s *Service) recordSearch(search backup.Search, found backup.Found, now tim
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.nextMarks, s.mu.earlierThan, s.mu.unreachable = map[uint32]int64{}, 0, ""
+	s.mu.nextRestorePoints, s.mu.earlierThan, s.mu.unreachable = map[uint32]int64{}, 0, ""
 	if found.IsEarlier {
 		s.mu.earlierThan = search.After
 	}
 	for shard := range search.Positions {
-		s.mu.nextMarks[shard] = found.Reachable
+		s.mu.nextRestorePoints[shard] = found.Reachable
 	}
 	if found.Missing != nil {
 		s.mu.unreachable = fmt.Sprintf("follow-from has a restore point at %s that cannot be reached: %v", backup.Moment(found.Newest), found.Missing)

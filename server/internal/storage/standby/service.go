@@ -90,7 +90,7 @@ type Service struct {
 	location       atomic.Pointer[sourceLocation]
 	lastWarning    atomic.Value // about its endpoint; a string
 	direct         atomic.Pointer[directClient]
-	directCaughtUp atomic.Pointer[backup.Mark] // the last time at which a directly followed node had nothing after this position
+	directCaughtUp atomic.Pointer[backup.RestorePoint] // the last time at which a directly followed node had nothing after this position
 
 	overdueRequests atomic.Int32  // see requests.go
 	appliedBatches  atomic.Uint64 // number of batches of source entries applied
@@ -102,16 +102,16 @@ type Service struct {
 		holdFailed bool              // its last round failed
 		checked    map[uint32]uint64 // by shard: the last hold during which a search succeeded
 
-		nextMarks    map[uint32]int64 // cluster.StandbyShard.Next by shard
-		earlierThan  int64            // if they are dated before the restore point from which the search began, its time; otherwise 0
-		unreachable  string           // cluster.StandbyShard.Unreachable
-		usersProblem string           // cluster.StandbyShard.UsersError
-		stalledSince time.Duration    // uptime since which restore points exist but none is reachable; otherwise 0
+		nextRestorePoints map[uint32]int64 // cluster.StandbyShard.Next by shard
+		earlierThan       int64            // if they are dated before the restore point from which the search began, its time; otherwise 0
+		unreachable       string           // cluster.StandbyShard.Unreachable
+		usersProblem      string           // cluster.StandbyShard.UsersError
+		stalledSince      time.Duration    // uptime since which restore points exist but none is reachable; otherwise 0
 
-		markTime       int64         // of the metadata's restore point at the last search
-		markSince      time.Duration // uptime at which a search first saw it
-		hasAdvanced    bool          // a search has seen another one before
-		lastStepSearch time.Duration // see startStepSearch
+		restorePointTime  int64         // of the metadata's restore point at the last search
+		restorePointSince time.Duration // uptime at which a search first saw it
+		hasAdvanced       bool          // a search has seen another one before
+		lastStepSearch    time.Duration // see startStepSearch
 	}
 }
 

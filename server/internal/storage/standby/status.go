@@ -44,10 +44,10 @@ func (s *Service) caughtUpTo(sh Shard, at *keyspace.Followed) int64 {
 		moment = max(moment, m.Time)
 	}
 	v := s.node.View()
-	if v == nil || v.Document.Mark == nil {
+	if v == nil || v.Metadata.RestorePoint == nil {
 		return moment
 	}
-	m := v.Document.Mark
+	m := v.Metadata.RestorePoint
 	to, known := m.Shards[sh.ID()]
 	if known && to.Index <= at.Index {
 		return max(moment, m.Time)

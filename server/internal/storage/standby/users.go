@@ -19,11 +19,11 @@ var errNoUsers = errors.New("the source has an earlier release, which does not s
 
 // usersOpForRestorePoint is usersOp for the users that a restore point holds. It fails with errNoUsers if the source
 // did not store any.
-func (s *Service) usersOpForRestorePoint(follower *backup.Follower, mark *backup.Mark) (*cluster.FollowUsers, error) {
-	if !mark.HasUsers() {
+func (s *Service) usersOpForRestorePoint(follower *backup.Follower, point *backup.RestorePoint) (*cluster.FollowUsers, error) {
+	if !point.HasUsers() {
 		return nil, errNoUsers
 	}
-	lines, err := follower.Place.UsersOf(mark)
+	lines, err := follower.Location.UsersOf(point)
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func (s *Service) usersOpForRestorePoint(follower *backup.Follower, mark *backup
 // usersOp returns the operation that gives the standby the source's users, in the form of cluster.Users.Lines, or nil
 // if it already has them. It tries the operation on the local metadata, and fails if it would be refused.
 func (s *Service) usersOp(lines [][]byte) (*cluster.FollowUsers, error) {
-	d := s.node.View().Document
+	d := s.node.View().Metadata
 	o := &cluster.FollowUsers{Users: UsersToFollow(lines, s.config.Load(), d.Users)}
 	next, err := o.Apply(*d)
 	if err != nil || next.Users == d.Users {

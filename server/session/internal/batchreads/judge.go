@@ -34,36 +34,36 @@ type Cost struct {
 // Data examines the current state of a shard. The methods are those of engine.Reader, and take the locks that they need.
 type Data interface {
 	AllWarm() bool
-	HasCold(row *command.Command, db int, args [][]byte) bool
-	Bytes(row *command.Command, db int, args [][]byte) int
-	TotalBytes(row *command.Command, db int, args [][]byte) int64
+	HasCold(desc *command.Command, db int, args [][]byte) bool
+	Bytes(desc *command.Command, db int, args [][]byte) int
+	TotalBytes(desc *command.Command, db int, args [][]byte) int64
 	Len(db int) int64
-	Rehearse(row *command.Command, db int, args [][]byte) engine.Rehearsal
+	Rehearse(desc *command.Command, db int, args [][]byte) engine.Rehearsal
 }
 
 // Judge predicts the cost of a read that follows the given number of unfinished calls. The writes in flight may make the prediction
 // wrong.
-func (b *Budget) Judge(data Data, row *command.Command, db int, args [][]byte, unfinished uint64) Cost {
-	isFast := row.Flags&command.Fast != 0 && !row.Builds // a CACHE.FETCH of a long value needs a view
+func (b *Budget) Judge(data Data, desc *command.Command, db int, args [][]byte, unfinished uint64) Cost {
+	isFast := desc.Flags&command.Fast != 0 && !desc.Builds // a CACHE.FETCH of a long value needs a view
 	var bytes int64
 	switch {
-	case row.Flags&command.RunsScript != 0: // it has a budget of its own
+	case desc.Flags&command.RunsScript != 0: // it has a budget of its own
 	case !isFast:
-		bytes = data.TotalBytes(row, db, args)
+		bytes = data.TotalBytes(desc, db, args)
 	case unfinished >= minCallsToMeasure:
-		bytes = int64(data.Bytes(row, db, args))
+		bytes = int64(data.Bytes(desc, db, args))
 	}
 	switch {
-	case row.Flags&command.LongRead != 0 && len(row.Keys) == 0:
+	case desc.Flags&command.LongRead != 0 && len(desc.Keys) == 0:
 		return Cost{data.Len(db) * listedKeyBytes, Long}
-	case data.HasCold(row, db, args):
+	case data.HasCold(desc, db, args):
 		return Cost{max(bytes, smallKeyBytes), Cold}
-	case row.Flags&command.LongRead != 0:
+	case desc.Flags&command.LongRead != 0:
 		return Cost{bytes, Long}
 	case isFast:
 		return Cost{bytes, Quick}
-	case !row.NamesAll(args):
-		runsScripts := command.RunsScripts(row, args)
+	case !desc.NamesAll(args):
+		runsScripts := command.RunsScripts(desc, args)
 		if !b.unnamedAreQuick && (runsScripts || !data.AllWarm()) {
 			return Cost{max(bytes, smallKeyBytes), Unnamed}
 		}
@@ -71,11 +71,11 @@ func (b *Budget) Judge(data Data, row *command.Command, db int, args [][]byte, u
 			return Cost{bytes, Quick}
 		}
 	}
-	mayWait := row.Builds && row.MayBlock(args)
+	mayWait := desc.Builds && desc.MayBlock(args)
 	if !mayWait && bytes <= smallKeyBytes && b.fitsQuick(bytes) {
 		return Cost{bytes, Quick}
 	}
-	switch x := data.Rehearse(row, db, args); {
+	switch x := data.Rehearse(desc, db, args); {
 	case mayWait && (x.Missing || !x.Answered):
 		return Cost{bytes, Waiting}
 	case !x.Answered:

@@ -109,8 +109,8 @@ func (q *Queue[E]) Open(a *Account, db int) {
 }
 
 // Conflict returns a queued server command whose outcome would change if the given data command ran before it, or nil.
-func (q *Queue[E]) Conflict(row *command.Command) *command.Command {
-	if q.dataAccess != nil && (q.dataAccess.Flags&command.Write != 0 || !row.IsRead()) {
+func (q *Queue[E]) Conflict(desc *command.Command) *command.Command {
+	if q.dataAccess != nil && (q.dataAccess.Flags&command.Write != 0 || !desc.IsRead()) {
 		return q.dataAccess
 	}
 	return nil

@@ -30,11 +30,11 @@ import (
 // the marker, and the attempt fails unless every slot has exactly one owner.
 
 const (
-	maxHoldTime       = 100 * time.Millisecond // longest time that writes are held
-	markCommitTimeout = 5 * time.Second        // for committing the marker entries; no client waits for that
-	maxMarkAttempts   = 12
-	minMarkBackoff    = 10 * time.Millisecond // base delay between attempts; doubles each time
-	maxMarkBackoff    = time.Second
+	maxHoldTime               = 100 * time.Millisecond // longest time that writes are held
+	restorePointCommitTimeout = 5 * time.Second        // for committing the marker entries; no client waits for that
+	maxRestorePointAttempts   = 12
+	minRestorePointBackoff    = 10 * time.Millisecond // base delay between attempts; doubles each time
+	maxRestorePointBackoff    = time.Second
 
 	// backoffAfterHold is the minimum delay after an attempt that may have held writes for the full time.
 	backoffAfterHold = 5 * maxHoldTime
@@ -42,9 +42,9 @@ const (
 
 // Control API paths of the three steps. Each request covers several shards.
 const (
-	pathHold    = "/v1/marks/hold"
-	pathMark    = "/v1/marks/mark"
-	pathRelease = "/v1/marks/release"
+	pathHold         = "/v1/marks/hold"
+	pathRestorePoint = "/v1/marks/mark"
+	pathRelease      = "/v1/marks/release"
 )
 
 // Position identifies an entry in a shard's log.
@@ -77,14 +77,14 @@ type Markable struct {
 	Loop uint32
 }
 
-// markRequest asks a node to run a step on the shards in Holds. After the hold step, the values are the holds that it
+// restorePointRequest asks a node to run a step on the shards in Holds. After the hold step, the values are the holds that it
 // returned.
-type markRequest struct {
+type restorePointRequest struct {
 	Holds map[uint32]raftfsm.Hold `json:"holds"`
 }
 
-// markResult is the result of a step on one shard.
-type markResult struct {
+// restorePointResult is the result of a step on one shard.
+type restorePointResult struct {
 	Error  string          `json:"error,omitempty"`
 	Leader NodeID          `json:"leader,omitempty"` // after an error: the current leader, if known
 	Hold   raftfsm.Hold    `json:"hold"`
@@ -93,13 +93,13 @@ type markResult struct {
 	Others []DatabaseSlots `json:"others,omitempty"` // likewise; see OwnedSlots
 }
 
-// markResults holds the results of a step by shard ID.
-type markResults map[uint32]markResult
+// restorePointResults holds the results of a step by shard ID.
+type restorePointResults map[uint32]restorePointResult
 
 // runLocalStep runs the step that path names concurrently on the requested local shards. find looks up a shard, and may
 // be nil. Failures are reported in each shard's result.
-func runLocalStep(ctx context.Context, path string, step markRequest, find func(uint32) *Markable) markResults {
-	answers := make([]markResult, len(step.Holds))
+func runLocalStep(ctx context.Context, path string, step restorePointRequest, find func(uint32) *Markable) restorePointResults {
+	answers := make([]restorePointResult, len(step.Holds))
 	shards := slices.Sorted(maps.Keys(step.Holds))
 	var running sync.WaitGroup
 	for i, shard := range shards {
@@ -114,7 +114,7 @@ func runLocalStep(ctx context.Context, path string, step markRequest, find func(
 		running.Go(func() { answers[i] = m.runStep(ctx, path, step.Holds[shard]) })
 	}
 	running.Wait()
-	all := markResults{}
+	all := restorePointResults{}
 	for i, shard := range shards {
 		all[shard] = answers[i]
 	}
@@ -122,24 +122,24 @@ func runLocalStep(ctx context.Context, path string, step markRequest, find func(
 }
 
 // runStep runs the step that path names on this replica.
-func (m *Markable) runStep(ctx context.Context, path string, h raftfsm.Hold) (a markResult) {
+func (m *Markable) runStep(ctx context.Context, path string, h raftfsm.Hold) (a restorePointResult) {
 	var err error
 	switch path {
 	case pathHold:
 		a.Hold, err = m.Group.Hold(maxHoldTime)
 	case pathRelease:
 		m.Group.Release(h)
-	case pathMark:
-		a, err = m.mark(ctx, h)
+	case pathRestorePoint:
+		a, err = m.restorePoint(ctx, h)
 	}
 	if err != nil {
-		a = markResult{Error: err.Error(), Leader: NodeID(m.Group.Stats().LeaderID)}
+		a = restorePointResult{Error: err.Error(), Leader: NodeID(m.Group.Stats().LeaderID)}
 	}
 	return a
 }
 
-// mark logs the marker entry, and reports the slots that the shard owns at that point.
-func (m *Markable) mark(ctx context.Context, h raftfsm.Hold) (a markResult, err error) {
+// restorePoint logs the marker entry, and reports the slots that the shard owns at that point.
+func (m *Markable) restorePoint(ctx context.Context, h raftfsm.Hold) (a restorePointResult, err error) {
 	if m.Ownership == nil {
 		var table *keyspace.SlotTable
 		if a.At.Index, a.At.Term, err = m.Group.Mark(ctx, h, m.Loop, func() { table = m.Slots() }); err == nil {
@@ -154,14 +154,14 @@ func (m *Markable) mark(ctx context.Context, h raftfsm.Hold) (a markResult, err 
 	return a, err
 }
 
-// markStepHandler returns the control API handler for the step that path names.
-func (c control) markStepHandler(path string) func(*http.Request) (any, error) {
+// restorePointStepHandler returns the control API handler for the step that path names.
+func (c control) restorePointStepHandler(path string) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
-		step, err := decodeBody[markRequest](r)
+		step, err := decodeBody[restorePointRequest](r)
 		if err != nil {
 			return nil, err
 		}
-		ctx, cancel := context.WithTimeout(r.Context(), markCommitTimeout)
+		ctx, cancel := context.WithTimeout(r.Context(), restorePointCommitTimeout)
 		defer cancel()
 		return runLocalStep(ctx, path, step, c.Markable), nil
 	}
@@ -176,29 +176,29 @@ type Marker struct {
 	Clock    func() time.Time
 }
 
-// ErrNoMark is returned when no restore point could be created. Writes continue normally.
-var ErrNoMark = errors.New("no restore point was created")
+// ErrNoRestorePoint is returned when no restore point could be created. Writes continue normally.
+var ErrNoRestorePoint = errors.New("no restore point was created")
 
-// Cut creates a restore point. After maxMarkAttempts failed attempts, or when ctx ends, the error wraps ErrNoMark. A
+// Cut creates a restore point. After maxRestorePointAttempts failed attempts, or when ctx ends, the error wraps ErrNoRestorePoint. A
 // slot with two owners fails the call at once.
 func (m *Marker) Cut(ctx context.Context) (Cut, error) {
 	leaders := map[uint32]NodeID{}
-	pause := minMarkBackoff
+	pause := minRestorePointBackoff
 	for try := 1; ; try++ {
 		begun := m.Clock()
 		cut, err := m.attempt(ctx, leaders)
 		if err == nil || errors.Is(err, errTwoOwners) {
 			return cut, err
 		}
-		if try == maxMarkAttempts {
-			return Cut{}, fmt.Errorf("%w in %d attempts: %w", ErrNoMark, try, err)
+		if try == maxRestorePointAttempts {
+			return Cut{}, fmt.Errorf("%w in %d attempts: %w", ErrNoRestorePoint, try, err)
 		}
 		// The clock supplies jitter, so that two nodes that create restore points concurrently do not keep colliding.
-		if pause = backoff.Next(pause, minMarkBackoff, maxMarkBackoff); m.Clock().Sub(begun) >= maxHoldTime {
+		if pause = backoff.Next(pause, minRestorePointBackoff, maxRestorePointBackoff); m.Clock().Sub(begun) >= maxHoldTime {
 			pause = max(pause, backoffAfterHold) // a leader did not answer, and all others held their writes meanwhile
 		}
 		if cause := backoff.Sleep(ctx, pause/2+time.Duration(m.Clock().UnixNano())%pause); cause != nil {
-			return Cut{}, fmt.Errorf("%w: %w", ErrNoMark, errors.Join(cause, err))
+			return Cut{}, fmt.Errorf("%w: %w", ErrNoRestorePoint, errors.Join(cause, err))
 		}
 	}
 }
@@ -209,13 +209,13 @@ func (m *Marker) attempt(ctx context.Context, leaders map[uint32]NodeID) (cut Cu
 	if err != nil {
 		return cut, err
 	}
-	for _, moving := range v.Document.Migrations {
+	for _, moving := range v.Metadata.Migrations {
 		if moving.State != MigrationCopying {
 			return cut, fmt.Errorf("slots are moving between shards: migration %d is %s", moving.ID, moving.State)
 		}
 	}
 	none := map[uint32]raftfsm.Hold{}
-	for _, s := range v.Document.Shards {
+	for _, s := range v.Metadata.Shards {
 		if !s.Born {
 			return cut, fmt.Errorf("shard %d has not been bootstrapped yet", s.ID)
 		}
@@ -228,9 +228,9 @@ func (m *Marker) attempt(ctx context.Context, leaders map[uint32]NodeID) (cut Cu
 		}
 	}
 	cut = Cut{Time: m.Clock().UnixMilli(), Shards: map[uint32]Position{}}
-	ctx, cancel := context.WithTimeout(ctx, markCommitTimeout)
+	ctx, cancel := context.WithTimeout(ctx, restorePointCommitTimeout)
 	defer cancel()
-	answers, err := m.broadcastStep(ctx, v, pathMark, holds, leaders)
+	answers, err := m.broadcastStep(ctx, v, pathRestorePoint, holds, leaders)
 	if err != nil {
 		return cut, err
 	}
@@ -261,8 +261,8 @@ func (m *Marker) holdAll(ctx context.Context, v *View, shards map[uint32]raftfsm
 
 // broadcastStep runs a step on the leaders of the shards, on all nodes concurrently. It returns the results received,
 // and an error unless every shard succeeded. It updates leaders from the results.
-func (m *Marker) broadcastStep(ctx context.Context, v *View, path string, shards map[uint32]raftfsm.Hold, leaders map[uint32]NodeID) (markResults, error) {
-	steps := map[NodeID]markRequest{}
+func (m *Marker) broadcastStep(ctx context.Context, v *View, path string, shards map[uint32]raftfsm.Hold, leaders map[uint32]NodeID) (restorePointResults, error) {
+	steps := map[NodeID]restorePointRequest{}
 	for shard, h := range shards {
 		at := leaders[shard]
 		if v.Node(at) == nil {
@@ -270,13 +270,13 @@ func (m *Marker) broadcastStep(ctx context.Context, v *View, path string, shards
 		}
 		leaders[shard] = at
 		if steps[at].Holds == nil {
-			steps[at] = markRequest{map[uint32]raftfsm.Hold{}}
+			steps[at] = restorePointRequest{map[uint32]raftfsm.Hold{}}
 		}
 		steps[at].Holds[shard] = h
 	}
 	var running sync.WaitGroup
 	nodes := slices.Sorted(maps.Keys(steps))
-	answers, errs := make([]markResults, len(nodes)), make([]error, len(nodes))
+	answers, errs := make([]restorePointResults, len(nodes)), make([]error, len(nodes))
 	for i, id := range nodes {
 		running.Go(func() {
 			if id == m.Self {
@@ -289,7 +289,7 @@ func (m *Marker) broadcastStep(ctx context.Context, v *View, path string, shards
 		})
 	}
 	running.Wait()
-	all := markResults{}
+	all := restorePointResults{}
 	for i, id := range nodes {
 		if errs[i] != nil {
 			for shard := range steps[id].Holds {
@@ -325,7 +325,7 @@ func (m *Marker) guessLeader(v *View, shard uint32) NodeID {
 var errTwoOwners = errors.New("a slot is owned by two shards")
 
 // checkOwners returns an error unless every slot of every database has exactly one owner.
-func (all markResults) checkOwners() error {
+func (all restorePointResults) checkOwners() error {
 	var sets []DatabaseSet
 	for _, a := range all {
 		for _, s := range a.Others {
@@ -340,7 +340,7 @@ func (all markResults) checkOwners() error {
 	return nil
 }
 
-func (all markResults) checkOwnersIn(db int) error {
+func (all restorePointResults) checkOwnersIn(db int) error {
 	var owners [Slots]int
 	for _, a := range all {
 		for _, r := range ownedIn(db, a.Owned, a.Others) {

@@ -28,14 +28,14 @@ type Entry struct {
 	Data []byte
 }
 
-// Stretch describes a log chunk: an object that holds consecutive entries of a shard's log, or one piece of an entry
-// that is larger than StretchSize. The object's name encodes every field except Size, so a listing suffices to
+// LogChunk describes a log chunk: an object that holds consecutive entries of a shard's log, or one piece of an entry
+// that is larger than LogChunkSize. The object's name encodes every field except Size, so a listing suffices to
 // determine which states can be restored.
 //
 // An index and a term identify an entry and everything before it, so two replicas that store a chunk under the same
 // name store the same entries. An existing chunk is therefore never compared or replaced. All entries of a chunk have
 // the same term, which lets names alone show which chunks belong to one history (history.go).
-type Stretch struct {
+type LogChunk struct {
 	Cluster string
 	Backup  string // the backup that contains the chunk; empty for the archived log
 	Shard   uint32
@@ -59,10 +59,10 @@ const (
 	clockLayout     = "20060102T150405.000Z"
 	logDir          = "log"
 
-	// StretchSize limits the total data of a chunk's entries in bytes. A larger entry is split into pieces.
-	StretchSize      = 32 << 20
-	maxChunkBodySize = StretchSize + 1<<20 // uncompressed, including the entry headers
-	maxChunkEntries  = (maxChunkBodySize - StretchSize) / (binary.MaxVarintLen64 + binary.MaxVarintLen32)
+	// LogChunkSize limits the total data of a chunk's entries in bytes. A larger entry is split into pieces.
+	LogChunkSize     = 32 << 20
+	maxChunkBodySize = LogChunkSize + 1<<20 // uncompressed, including the entry headers
+	maxChunkEntries  = (maxChunkBodySize - LogChunkSize) / (binary.MaxVarintLen64 + binary.MaxVarintLen32)
 	maxPieces        = 1 << 10
 
 	maxWindowSize = 4 << 20 // limit on the zstd window, in bytes
@@ -76,7 +76,7 @@ func archiveDir(clusterID string, shard uint32) string {
 }
 
 // Name returns the chunk's full object name.
-func (s *Stretch) Name() string {
+func (s *LogChunk) Name() string {
 	dir := archiveDir(s.Cluster, s.Shard)
 	if s.Backup != "" {
 		dir = shardDir(backupDir(s.Cluster, s.Backup), s.Shard)
@@ -85,7 +85,7 @@ func (s *Stretch) Name() string {
 }
 
 // baseName returns the last element of Name.
-func (s *Stretch) baseName() string {
+func (s *LogChunk) baseName() string {
 	name := fmt.Sprintf("%020d-%020d-%d-%d-%s", s.First, s.Last, s.Before, s.Term, time.UnixMilli(s.Clock).UTC().Format(clockLayout))
 	if s.Pieces > 0 {
 		name += fmt.Sprintf("-%dof%d", s.Piece, s.Pieces)
@@ -94,7 +94,7 @@ func (s *Stretch) baseName() string {
 }
 
 // parseChunkName parses the output of baseName. ok is false if name does not describe a valid chunk.
-func parseChunkName(clusterID string, shard uint32, name string) (s Stretch, ok bool) {
+func parseChunkName(clusterID string, shard uint32, name string) (s LogChunk, ok bool) {
 	m := chunkNamePattern.FindStringSubmatch(name)
 	if m == nil {
 		return s, false
@@ -111,7 +111,7 @@ func parseChunkName(clusterID string, shard uint32, name string) (s Stretch, ok 
 	if err != nil {
 		return s, false
 	}
-	s = Stretch{Cluster: clusterID, Shard: shard, First: numbers[0], Last: numbers[1], Before: numbers[2], Term: numbers[3], Clock: clock.UnixMilli()}
+	s = LogChunk{Cluster: clusterID, Shard: shard, First: numbers[0], Last: numbers[1], Before: numbers[2], Term: numbers[3], Clock: clock.UnixMilli()}
 	if m[6] != "" {
 		s.Piece, _ = strconv.Atoi(m[6]) // at most four digits
 		s.Pieces, _ = strconv.Atoi(m[7])
@@ -120,7 +120,7 @@ func parseChunkName(clusterID string, shard uint32, name string) (s Stretch, ok 
 }
 
 // validate returns an error unless the indexes, terms, clock and piece numbers describe a possible chunk.
-func (s *Stretch) validate() error {
+func (s *LogChunk) validate() error {
 	whole := s.Pieces == 0 && s.Piece == 0
 	piece := s.Pieces > 1 && s.Pieces <= maxPieces && s.Piece >= 1 && s.Piece <= s.Pieces && s.First == s.Last
 	if s.First == 0 || s.Last < s.First || s.Term < s.Before || s.Clock < 0 || !whole && !piece {
@@ -137,7 +137,7 @@ func (s *Stretch) validate() error {
 //	size      4 bytes   uncompressed size of the body, little-endian
 //	body      one zstd frame; per entry: uvarint term, uvarint data length plus 1 (0 if not a command), data
 //	checksum  32 bytes  SHA-256 of all preceding bytes
-func (s *Stretch) encode(entries []Entry, throttle func()) ([]byte, error) {
+func (s *LogChunk) encode(entries []Entry, throttle func()) ([]byte, error) {
 	if err := s.validate(); err != nil {
 		return nil, err
 	}
@@ -186,13 +186,13 @@ func (e *Entry) appendHeader(b []byte) []byte {
 }
 
 // damaged returns an error that wraps ErrDamaged and names the chunk.
-func (s *Stretch) damaged(problem string) error {
+func (s *LogChunk) damaged(problem string) error {
 	return fmt.Errorf("%w: %s %s", ErrDamaged, s.Name(), problem)
 }
 
 // verify checks the header and the checksum of the output of encode. The error wraps ErrNewer for an unknown version,
 // and otherwise ErrDamaged.
-func (s *Stretch) verify(object []byte) error {
+func (s *LogChunk) verify(object []byte) error {
 	if len(object) < chunkHeaderSize+sha256.Size || string(object[:len(chunkMagic)]) != chunkMagic {
 		return s.damaged("is not a log chunk, or is truncated")
 	}
@@ -208,7 +208,7 @@ func (s *Stretch) verify(object []byte) error {
 
 // decode decompresses and parses a verified object, and checks the entries against the chunk's name. The error wraps
 // ErrDamaged for invalid content.
-func (s *Stretch) decode(object []byte) ([]Entry, error) {
+func (s *LogChunk) decode(object []byte) ([]Entry, error) {
 	body := object[:len(object)-sha256.Size]
 	size := binary.LittleEndian.Uint32(body[len(chunkMagic)+1:])
 	if size > maxChunkBodySize {
@@ -256,24 +256,24 @@ func readUvarint(b []byte) (uint64, []byte, error) {
 // PutLog stores consecutive entries of a shard's log in as many chunks as needed, and returns the chunks. template
 // supplies Cluster, Backup, Shard, Before and Clock. A chunk that already exists is left unchanged. After an error,
 // earlier chunks remain stored, and the last one returned may not be.
-func (p *Place) PutLog(ctx context.Context, template Stretch, entries []Entry) (stored []Stretch, err error) {
+func (p *Location) PutLog(ctx context.Context, template LogChunk, entries []Entry) (stored []LogChunk, err error) {
 	if err := p.putCorrections(ctx, template, entries); err != nil {
 		return nil, err
 	}
 	for len(entries) > 0 {
 		n, size := 0, 0
-		for n < min(len(entries), maxChunkEntries) && (n == 0 || size+len(entries[n].Data) <= StretchSize && entries[n].Term == entries[0].Term) {
+		for n < min(len(entries), maxChunkEntries) && (n == 0 || size+len(entries[n].Data) <= LogChunkSize && entries[n].Term == entries[0].Term) {
 			size += len(entries[n].Data)
 			n++
 		}
 		s := template
 		s.First, s.Last, s.Term = entries[0].Index, entries[n-1].Index, entries[n-1].Term
-		if size <= StretchSize {
+		if size <= LogChunkSize {
 			err = p.putChunk(ctx, &s, entries[:n])
 			stored = append(stored, s)
 		} else {
-			s.Pieces = (size + StretchSize - 1) / StretchSize
-			for piece := range slices.Chunk(entries[0].Data, StretchSize) {
+			s.Pieces = (size + LogChunkSize - 1) / LogChunkSize
+			for piece := range slices.Chunk(entries[0].Data, LogChunkSize) {
 				s.Piece++
 				if err = p.putChunk(ctx, &s, []Entry{{entries[0].Index, entries[0].Term, piece}}); err != nil {
 					break
@@ -290,7 +290,7 @@ func (p *Place) PutLog(ctx context.Context, template Stretch, entries []Entry) (
 }
 
 // putChunk encodes, encrypts and stores one chunk, and sets s.Size. An existing object counts as success.
-func (p *Place) putChunk(ctx context.Context, s *Stretch, entries []Entry) error {
+func (p *Location) putChunk(ctx context.Context, s *LogChunk, entries []Entry) error {
 	object, err := s.encode(entries, p.throttleFunc())
 	if err == nil {
 		object, err = p.keys.encrypt(object)
@@ -307,12 +307,12 @@ func (p *Place) putChunk(ctx context.Context, s *Stretch, entries []Entry) error
 }
 
 // Log lists all chunks of a shard's archived log, ordered by their first index.
-func (p *Place) Log(ctx context.Context, clusterID string, shard uint32) ([]Stretch, error) {
+func (p *Location) Log(ctx context.Context, clusterID string, shard uint32) ([]LogChunk, error) {
 	return p.LogFrom(ctx, clusterID, shard, 0)
 }
 
 // HasLog reports whether any part of a shard's log is archived.
-func (p *Place) HasLog(ctx context.Context, clusterID string, shard uint32) (found bool, err error) {
+func (p *Location) HasLog(ctx context.Context, clusterID string, shard uint32) (found bool, err error) {
 	err = p.bucket.withRetries(ctx, func() error {
 		for _, err := range p.bucket.List(ctx, archiveDir(clusterID, shard)+"/", "") {
 			found = err == nil
@@ -324,12 +324,12 @@ func (p *Place) HasLog(ctx context.Context, clusterID string, shard uint32) (fou
 }
 
 // LogFrom is like Log, but lists only the chunks that begin at index first or later.
-func (p *Place) LogFrom(ctx context.Context, clusterID string, shard uint32, first uint64) ([]Stretch, error) {
+func (p *Location) LogFrom(ctx context.Context, clusterID string, shard uint32, first uint64) ([]LogChunk, error) {
 	list, err := p.logRange(ctx, clusterID, shard, first, nil)
 	if err != nil {
 		return nil, err
 	}
-	slices.SortFunc(list, func(a, b Stretch) int {
+	slices.SortFunc(list, func(a, b LogChunk) int {
 		return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(a.Last, b.Last), cmp.Compare(a.Term, b.Term), a.Piece-b.Piece)
 	})
 	return list, nil
@@ -337,7 +337,7 @@ func (p *Place) LogFrom(ctx context.Context, clusterID string, shard uint32, fir
 
 // ReadLog fetches, decrypts and decodes a chunk. For a piece, it returns one entry with that piece's data. The error
 // wraps ErrDamaged if the chunk is missing or corrupt, and ErrLocked if no key decrypts it.
-func (p *Place) ReadLog(ctx context.Context, s *Stretch) (entries []Entry, err error) {
+func (p *Location) ReadLog(ctx context.Context, s *LogChunk) (entries []Entry, err error) {
 	object, err := p.fetchChunk(ctx, s)
 	if err != nil {
 		return nil, err
@@ -346,7 +346,7 @@ func (p *Place) ReadLog(ctx context.Context, s *Stretch) (entries []Entry, err e
 }
 
 // fetchChunk returns a chunk's object decrypted and verified, but still compressed. Its errors are those of ReadLog.
-func (p *Place) fetchChunk(ctx context.Context, s *Stretch) (object []byte, err error) {
+func (p *Location) fetchChunk(ctx context.Context, s *LogChunk) (object []byte, err error) {
 	_, err = p.bucket.get(ctx, s.Name(), func(stored []byte) error {
 		object = stored
 		if bytes.HasPrefix(stored, []byte(ageMagic)) {

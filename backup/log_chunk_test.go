@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/larder-db/larder/backup"
-	"github.com/larder-db/larder/backup/buckettest"
+	"github.com/larder-db/larder/internal/test/buckettest"
 	"github.com/larder-db/larder/internal/test/long"
 )
 
@@ -19,35 +19,35 @@ func TestArchivedLogRoundTrips(t *testing.T) {
 	long.Costly(t, "stores entries that exceed a log chunk")
 	ctx := context.Background()
 	b := &buckettest.Memory{}
-	place, err := backup.Create(ctx, b, nil)
+	location, err := backup.Create(ctx, b, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	random := rand.New(rand.NewPCG(1, 2))
-	large := make([]byte, 2*backup.StretchSize+5)
+	large := make([]byte, 2*backup.LogChunkSize+5)
 	for i := range large {
 		large[i] = byte(random.Uint32())
 	}
 	want := []backup.Entry{
 		{Index: 7, Term: 2, Data: []byte("a")}, {Index: 8, Term: 2}, {Index: 9, Term: 3, Data: []byte{}},
-		{Index: 10, Term: 3, Data: large}, {Index: 11, Term: 3, Data: large[:backup.StretchSize]}, {Index: 12, Term: 4, Data: []byte("b")},
+		{Index: 10, Term: 3, Data: large}, {Index: 11, Term: 3, Data: large[:backup.LogChunkSize]}, {Index: 12, Term: 4, Data: []byte("b")},
 	}
-	header := backup.Stretch{Cluster: strings.Repeat("c", 40), Shard: 3, Before: 1, Clock: 1_700_000_000_123}
-	stored, err := place.PutLog(ctx, header, want)
+	header := backup.LogChunk{Cluster: strings.Repeat("c", 40), Shard: 3, Before: 1, Clock: 1_700_000_000_123}
+	stored, err := location.PutLog(ctx, header, want)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again, err := place.PutLog(ctx, header, want); err != nil || !reflect.DeepEqual(again, stored) {
+	if again, err := location.PutLog(ctx, header, want); err != nil || !reflect.DeepEqual(again, stored) {
 		t.Errorf("storing the entries again: %v", err)
 	}
-	list, err := place.Log(ctx, header.Cluster, header.Shard)
+	list, err := location.Log(ctx, header.Cluster, header.Shard)
 	if err != nil || !reflect.DeepEqual(list, stored) {
 		t.Fatalf("%v\nlisted %+v\nstored %+v", err, list, stored)
 	}
 	var got []backup.Entry
 	before := header.Before
 	for _, s := range list {
-		entries, err := place.ReadLog(ctx, &s)
+		entries, err := location.ReadLog(ctx, &s)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -71,12 +71,12 @@ func TestArchivedLogRoundTrips(t *testing.T) {
 func TestDamagedLogChunkIsReported(t *testing.T) {
 	ctx := context.Background()
 	b := &buckettest.Memory{}
-	place, err := backup.Create(ctx, b, nil)
+	location, err := backup.Create(ctx, b, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	header := backup.Stretch{Cluster: strings.Repeat("c", 40), Shard: 1, Before: 1}
-	stored, err := place.PutLog(ctx, header, []backup.Entry{{Index: 1, Term: 1, Data: []byte("one")}, {Index: 2, Term: 1, Data: []byte("two")}})
+	header := backup.LogChunk{Cluster: strings.Repeat("c", 40), Shard: 1, Before: 1}
+	stored, err := location.PutLog(ctx, header, []backup.Entry{{Index: 1, Term: 1, Data: []byte("one")}, {Index: 2, Term: 1, Data: []byte("two")}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,11 +87,11 @@ func TestDamagedLogChunkIsReported(t *testing.T) {
 		if objects[name] = object; object == nil {
 			delete(objects, name)
 		}
-		place, err := backup.OpenWithoutBackoff(ctx, buckettest.Of(objects))
+		location, err := backup.OpenWithoutBackoff(ctx, buckettest.Of(objects))
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = place.ReadLog(ctx, &stored[0])
+		_, err = location.ReadLog(ctx, &stored[0])
 		return err
 	}
 	if err := read(intact); err != nil {
@@ -112,8 +112,8 @@ func TestDamagedLogChunkIsReported(t *testing.T) {
 	for _, other := range []string{"x.log", strings.Replace(name, "-1-1-", "-9-1-", 1)} {
 		objects := b.Objects()
 		objects[other[strings.LastIndex(other, "/")+1:]] = intact
-		place, _ := backup.OpenWithoutBackoff(ctx, buckettest.Of(objects))
-		if list, err := place.Log(ctx, header.Cluster, 1); err != nil || len(list) != 1 {
+		location, _ := backup.OpenWithoutBackoff(ctx, buckettest.Of(objects))
+		if list, err := location.Log(ctx, header.Cluster, 1); err != nil || len(list) != 1 {
 			t.Errorf("%s was listed as a chunk: %v, %v", other, list, err)
 		}
 	}

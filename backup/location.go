@@ -13,10 +13,10 @@ import (
 	"time"
 )
 
-// Place is a backup location: a bucket that holds the backups and archived logs of one or more clusters.
-type Place struct {
+// Location is a bucket that holds the backups and archived logs of one or more clusters.
+type Location struct {
 	// Rest, if set, is called periodically while a log chunk is compressed and hashed, and may sleep to throttle that
-	// work. Set it before using the Place.
+	// work. Set it before using the Location.
 	Rest func()
 
 	bucket        retryingBucket
@@ -25,15 +25,15 @@ type Place struct {
 }
 
 // throttleFunc returns Rest, or a no-op if it is nil.
-func (p *Place) throttleFunc() func() {
+func (p *Location) throttleFunc() func() {
 	if p.Rest == nil {
 		return func() {}
 	}
 	return p.Rest
 }
 
-// placeFormat is the version of the object layout that this build writes, and the highest that it reads.
-const placeFormat = 1
+// locationFormat is the version of the object layout that this build writes, and the highest that it reads.
+const locationFormat = 1
 
 const markerName = "larder.json"
 
@@ -44,18 +44,18 @@ type marker struct {
 
 // Errors from opening a location or selecting a backup.
 var (
-	ErrNoPlace  = errors.New("it holds no Larder backups")
-	ErrNoBackup = errors.New("there is no such backup")
-	ErrClusters = errors.New("has backups of several clusters")
+	ErrNoLocation = errors.New("it holds no Larder backups")
+	ErrNoBackup   = errors.New("there is no such backup")
+	ErrClusters   = errors.New("has backups of several clusters")
 )
 
-// Open opens an existing backup location for reading. The error wraps ErrNoPlace if the bucket is not a backup
+// Open opens an existing backup location for reading. The error wraps ErrNoLocation if the bucket is not a backup
 // location, and ErrNewer if its format is unknown. Call Unlock to read encrypted objects.
-func Open(ctx context.Context, b Bucket) (*Place, error) { return open(ctx, b, initialRetryDelay) }
+func Open(ctx context.Context, b Bucket) (*Location, error) { return open(ctx, b, initialRetryDelay) }
 
 // open is Open with a configurable initial retry delay.
-func open(ctx context.Context, b Bucket, pause time.Duration) (*Place, error) {
-	p := &Place{bucket: retryingBucket{b, pause}}
+func open(ctx context.Context, b Bucket, pause time.Duration) (*Location, error) {
+	p := &Location{bucket: retryingBucket{b, pause}}
 	text, err := p.bucket.get(ctx, markerName, nil)
 	if errors.Is(err, ErrNotFound) {
 		// The marker is the oldest object, so a lifecycle rule deletes it first. A replica of the bucket may also receive it last.
@@ -64,7 +64,7 @@ func open(ctx context.Context, b Bucket, pause time.Duration) (*Place, error) {
 			return nil, err
 		}
 		if len(ids) == 0 {
-			return nil, fmt.Errorf("%s: %w: %s is missing; check the path", b.Describe(), ErrNoPlace, markerName)
+			return nil, fmt.Errorf("%s: %w: %s is missing; check the path", b.Describe(), ErrNoLocation, markerName)
 		}
 		p.markerMissing = true
 		return p, nil
@@ -74,34 +74,34 @@ func open(ctx context.Context, b Bucket, pause time.Duration) (*Place, error) {
 	}
 	var m marker
 	if err := json.Unmarshal(text, &m); err != nil || m.Format < 1 {
-		return nil, fmt.Errorf("%s: %s is damaged; it should contain %s: %w", b.Describe(), markerName, markerText(), errors.Join(err, ErrNoPlace))
+		return nil, fmt.Errorf("%s: %s is damaged; it should contain %s: %w", b.Describe(), markerName, markerText(), errors.Join(err, ErrNoLocation))
 	}
-	if m.Format > placeFormat {
-		return nil, fmt.Errorf("%s: %w: its backups have format %d, but this release supports format %d", b.Describe(), ErrNewer, m.Format, placeFormat)
+	if m.Format > locationFormat {
+		return nil, fmt.Errorf("%s: %w: its backups have format %d, but this release supports format %d", b.Describe(), ErrNewer, m.Format, locationFormat)
 	}
 	return p, nil
 }
 
 // markerText returns the content of larder.json that this build writes.
 func markerText() []byte {
-	text, _ := json.Marshal(marker{placeFormat}) // cannot fail
+	text, _ := json.Marshal(marker{locationFormat}) // cannot fail
 	return text
 }
 
 // Create opens a backup location for writing, and initializes the bucket if it is empty. Each element of encryptTo is
 // an age public key or the path of a file with such keys. Without any, data is stored unencrypted.
-func Create(ctx context.Context, b Bucket, encryptTo []string) (*Place, error) {
+func Create(ctx context.Context, b Bucket, encryptTo []string) (*Location, error) {
 	return create(ctx, b, encryptTo, initialRetryDelay)
 }
 
 // create is Create with a configurable initial retry delay.
-func create(ctx context.Context, b Bucket, encryptTo []string, pause time.Duration) (*Place, error) {
+func create(ctx context.Context, b Bucket, encryptTo []string, pause time.Duration) (*Location, error) {
 	public, err := ParsePublicKeys(encryptTo)
 	if err != nil {
 		return nil, err
 	}
 	p, err := open(ctx, b, pause)
-	if errors.Is(err, ErrNoPlace) {
+	if errors.Is(err, ErrNoLocation) {
 		p, err = initLocation(ctx, b, pause, err)
 	}
 	if err != nil {
@@ -118,8 +118,8 @@ func create(ctx context.Context, b Bucket, encryptTo []string, pause time.Durati
 
 // initLocation writes the marker to an empty bucket. If the bucket holds other objects, it fails with openErr, the
 // error that open returned.
-func initLocation(ctx context.Context, b Bucket, pause time.Duration, openErr error) (*Place, error) {
-	p := &Place{bucket: retryingBucket{b, pause}}
+func initLocation(ctx context.Context, b Bucket, pause time.Duration, openErr error) (*Location, error) {
+	p := &Location{bucket: retryingBucket{b, pause}}
 	first := ""
 	if err := p.bucket.scan(ctx, "", "", func(o Object) bool {
 		first = o.Name
@@ -128,7 +128,7 @@ func initLocation(ctx context.Context, b Bucket, pause time.Duration, openErr er
 		return nil, err
 	}
 	if first != "" {
-		if made, err := open(ctx, b, pause); !errors.Is(err, ErrNoPlace) { // another node initialized it concurrently
+		if made, err := open(ctx, b, pause); !errors.Is(err, ErrNoLocation) { // another node initialized it concurrently
 			return made, err
 		}
 		return nil, fmt.Errorf("%w; it contains other objects, such as %s: choose a new or empty directory", openErr, first)
@@ -148,7 +148,7 @@ type Backup struct {
 	Ended    time.Time // when Prune expired the backup; zero if it has not
 	Found    int       // number of objects
 	Stored   int64     // total size of the objects
-	place    *Place
+	location *Location
 	// sizes by name
 	objects     map[string]int64
 	coldObjects []string // see Object.isCold
@@ -188,7 +188,7 @@ func (b *Backup) findExpiredManifest() (name string, ended time.Time) {
 
 // List returns the backups of the clusters whose IDs begin with clusterID, ordered by cluster and then by log position. It
 // includes unfinished, damaged and expired backups; see Backup.Fault.
-func (p *Place) List(ctx context.Context, clusterID string) ([]*Backup, error) {
+func (p *Location) List(ctx context.Context, clusterID string) ([]*Backup, error) {
 	for attempt := 1; ; attempt++ {
 		objects, err := p.backupObjects(ctx, clusterID)
 		if err != nil {
@@ -203,7 +203,7 @@ func (p *Place) List(ctx context.Context, clusterID string) ([]*Backup, error) {
 }
 
 // backupsOf groups listed objects into backups, and reads their manifests.
-func (p *Place) backupsOf(ctx context.Context, objects []Object) ([]*Backup, error) {
+func (p *Location) backupsOf(ctx context.Context, objects []Object) ([]*Backup, error) {
 	found := map[string]*Backup{}
 	for _, o := range objects {
 		at := strings.SplitN(o.Name, "/", 4)
@@ -213,7 +213,7 @@ func (p *Place) backupsOf(ctx context.Context, objects []Object) ([]*Backup, err
 		dir := backupDir(at[0], at[2])
 		b := found[dir]
 		if b == nil {
-			b = &Backup{Cluster: at[0], Name: at[2], place: p, objects: map[string]int64{}}
+			b = &Backup{Cluster: at[0], Name: at[2], location: p, objects: map[string]int64{}}
 			found[dir] = b
 		}
 		b.objects[o.Name] = o.Size
@@ -255,7 +255,7 @@ func (b *Backup) loadManifest(ctx context.Context) {
 		}
 	}
 	var m *Manifest
-	_, err := b.place.bucket.get(ctx, name, func(text []byte) (err error) {
+	_, err := b.location.bucket.get(ctx, name, func(text []byte) (err error) {
 		m, err = decodeManifest(text)
 		return err
 	})
@@ -289,11 +289,11 @@ func (b *Backup) loadManifest(ctx context.Context) {
 // Reachable returns nil if the location can be read and still has the backup's manifest, expired or not.
 func (b *Backup) Reachable(ctx context.Context) error {
 	dir := backupDir(b.Cluster, b.Name) + "/"
-	_, err := b.place.bucket.get(ctx, dir+manifestName, nil)
+	_, err := b.location.bucket.get(ctx, dir+manifestName, nil)
 	if !errors.Is(err, ErrNotFound) {
 		return err
 	}
-	there, failed := b.place.bucket.listSizes(ctx, dir)
+	there, failed := b.location.bucket.listSizes(ctx, dir)
 	if failed != nil {
 		return failed
 	}
@@ -321,7 +321,7 @@ func (b *Backup) Instead(all []*Backup) string {
 
 // Open returns a shard's snapshot stream. The caller must close it.
 func (b *Backup) Open(ctx context.Context, s *Shard) io.ReadCloser {
-	return readParts(ctx, b.place, backupDir(b.Cluster, b.Name), s)
+	return readParts(ctx, b.location, backupDir(b.Cluster, b.Name), s)
 }
 
 // Remove deletes the backup. The manifest goes first, so that a partially deleted backup is never taken for complete. An expired
@@ -339,12 +339,12 @@ func (b *Backup) Remove(ctx context.Context) error {
 	}
 	slices.Sort(names)
 	if _, there := b.objects[manifest]; there {
-		if err := b.place.bucket.remove(ctx, manifest); err != nil {
+		if err := b.location.bucket.remove(ctx, manifest); err != nil {
 			return err
 		}
 	}
-	if err := b.place.bucket.remove(ctx, names...); err != nil || len(expired) == 0 {
+	if err := b.location.bucket.remove(ctx, names...); err != nil || len(expired) == 0 {
 		return err
 	}
-	return b.place.bucket.remove(ctx, expired...)
+	return b.location.bucket.remove(ctx, expired...)
 }

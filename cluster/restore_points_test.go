@@ -54,8 +54,8 @@ func pairKeys(writer int) (first, second string) {
 
 func newPairWorkload(t *testing.T, w *testNetwork) (l *pairWorkload, stop func()) {
 	l = &pairWorkload{testNetwork: w, nodes: w.startCluster(3, 3)}
-	w.eventually("the cluster converges", func() bool { return w.converged(l.nodes...) && len(l.nodes[0].document().Nodes) == 3 })
-	for _, s := range l.nodes[0].document().Shards {
+	w.eventually("the cluster converges", func() bool { return w.converged(l.nodes...) && len(l.nodes[0].currentMetadata().Nodes) == 3 })
+	for _, s := range l.nodes[0].currentMetadata().Shards {
 		own := [][][]byte{command.SlotsArgs(command.SlotsDisown, 0, 0, s.Foreign())}
 		w.eventually("a shard owns its slots", func() bool {
 			replies, err := l.log(s.ID).Propose(t.Context(), own)
@@ -138,7 +138,7 @@ func (l *pairWorkload) run() {
 // migrate migrates slots to a shard, restarting the migrator until it completes.
 func (l *pairWorkload) migrate(slots Range, to uint32) {
 	meta := l.nodes[0].meta.Load()
-	from := ownerOf(meta.View().Document, slots.From)
+	from := ownerOf(meta.View().Metadata, slots.From)
 	if from == to {
 		return
 	}
@@ -152,12 +152,12 @@ func (l *pairWorkload) migrate(slots Range, to uint32) {
 			n.mu.Lock()
 			e := n.replicas[from].engine
 			n.mu.Unlock()
-			g := NewMigrator(MigratorOptions{Document: n.meta.Load(), Source: log, Export: e.SlotExport, Seed: e.Keys().Seed, Target: l.log})
+			g := NewMigrator(MigratorOptions{Metadata: n.meta.Load(), Source: log, Export: e.SlotExport, Seed: e.Keys().Seed, Target: l.log})
 			ctx, cancel := context.WithTimeout(l.ctx, 5*time.Second)
 			_ = g.Run(ctx, id) // fails if the leader changes
 			cancel()
 		}
-		if v, e := meta.Latest(l.ctx); e == nil && v.Document.Migration(id) == nil {
+		if v, e := meta.Latest(l.ctx); e == nil && v.Metadata.Migration(id) == nil {
 			l.migrations.Add(1)
 			return
 		}
@@ -253,7 +253,7 @@ func testRestorePointsAreConsistentAcrossShards(t *testing.T, w *testNetwork) {
 			for m := l.marker(n); !enough() && t.Context().Err() == nil; {
 				cut, err := m.Cut(t.Context())
 				if err != nil {
-					if !errors.Is(err, ErrNoMark) {
+					if !errors.Is(err, ErrNoRestorePoint) {
 						t.Error(err)
 					}
 					t.Log(err)
@@ -318,27 +318,27 @@ func sortCuts(cuts []Cut) []Cut {
 	return cuts
 }
 
-// memoryMarks stores named restore points in memory.
-type memoryMarks struct {
+// memoryRestorePoints stores named restore points in memory.
+type memoryRestorePoints struct {
 	mu   sync.Mutex
-	list []NamedCut
+	list []RestorePoint
 }
 
-func (m *memoryMarks) Takes(_ context.Context, name string) error {
+func (m *memoryRestorePoints) Takes(_ context.Context, name string) error {
 	if name == "bad" {
 		return errors.New("invalid name")
 	}
 	return nil
 }
 
-func (m *memoryMarks) Keep(_ context.Context, c NamedCut) error {
+func (m *memoryRestorePoints) Keep(_ context.Context, c RestorePoint) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.list = append(m.list, c)
 	return nil
 }
 
-func (m *memoryMarks) List(context.Context) ([]NamedCut, error) {
+func (m *memoryRestorePoints) List(context.Context) ([]RestorePoint, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.list, nil
@@ -354,19 +354,19 @@ func testAdminAPIStoresOnlyNamedRestorePoints(t *testing.T, w *testNetwork) {
 	l, stop := newPairWorkload(t, w)
 	defer stop()
 	c := l.nodes[2].admin("secret")
-	var made NamedCut
-	if err := c.Call(t.Context(), http.MethodPost, "/v1/marks", MakeMark{Name: "deploy"}, &made); err != nil || made.Name != "deploy" || len(made.Shards) != 3 || made.Time == 0 {
+	var made RestorePoint
+	if err := c.Call(t.Context(), http.MethodPost, "/v1/marks", MakeRestorePoint{Name: "deploy"}, &made); err != nil || made.Name != "deploy" || len(made.Shards) != 3 || made.Time == 0 {
 		t.Errorf("creating a named restore point: %+v, %v", made, err)
 	}
 	cut, err := c.Cut(t.Context())
 	if err != nil || cut.Shards[1].Index <= made.Shards[1].Index {
 		t.Errorf("%+v after %+v, %v", cut, made, err)
 	}
-	var list []NamedCut
-	if err := c.Call(t.Context(), http.MethodGet, "/v1/marks", nil, &list); err != nil || !reflect.DeepEqual(list, []NamedCut{made}) {
+	var list []RestorePoint
+	if err := c.Call(t.Context(), http.MethodGet, "/v1/marks", nil, &list); err != nil || !reflect.DeepEqual(list, []RestorePoint{made}) {
 		t.Errorf("want only the named restore point: %+v, %v", list, err)
 	}
-	if err := c.Call(t.Context(), http.MethodPost, "/v1/marks", MakeMark{Name: "bad"}, nil); err == nil || !strings.Contains(err.Error(), "invalid name") {
+	if err := c.Call(t.Context(), http.MethodPost, "/v1/marks", MakeRestorePoint{Name: "bad"}, nil); err == nil || !strings.Contains(err.Error(), "invalid name") {
 		t.Error(err)
 	}
 }

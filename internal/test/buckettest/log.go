@@ -19,7 +19,7 @@ type linkedEntry struct {
 // Log returns the entries of a shard's archived log that a restore would find, oldest first. It follows the terms
 // backward from the newest entry until the first gap. It fails if an entry is stored several times with different
 // contents.
-func Log(ctx context.Context, p *backup.Place, clusterID string, shard uint32) (log []backup.Entry, err error) {
+func Log(ctx context.Context, p *backup.Location, clusterID string, shard uint32) (log []backup.Entry, err error) {
 	list, err := p.Log(ctx, clusterID, shard)
 	if err != nil {
 		return nil, err

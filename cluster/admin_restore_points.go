@@ -7,24 +7,24 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// NamedCut is a named restore point, which is stored at the backup location.
-type NamedCut struct {
+// RestorePoint is a named restore point, which is stored at the backup location.
+type RestorePoint struct {
 	Name string `json:"name"`
 	Cut
 }
 
-// Marks stores named restore points.
-type Marks interface {
+// RestorePoints stores named restore points.
+type RestorePoints interface {
 	// Takes returns an error if a restore point with this name cannot be stored.
 	Takes(ctx context.Context, name string) error
 	// Keep stores a restore point. It returns when the restore point can be restored.
-	Keep(ctx context.Context, m NamedCut) error
+	Keep(ctx context.Context, m RestorePoint) error
 	// List returns the stored restore points, oldest first. It fails only if none could be read.
-	List(ctx context.Context) ([]NamedCut, error)
+	List(ctx context.Context) ([]RestorePoint, error)
 }
 
-// MakeMark is a request to create a restore point.
-type MakeMark struct {
+// MakeRestorePoint is a request to create a restore point.
+type MakeRestorePoint struct {
 	Name string `json:"name,omitempty" doc:"Without a name, the restore point is returned but not stored"`
 }
 
@@ -34,31 +34,31 @@ func (s *Source) Cut(ctx context.Context) (Cut, error) {
 	return m.Cut(ctx)
 }
 
-func (a admin) registerMarks() {
+func (a admin) registerRestorePoints() {
 	register(a, http.MethodGet, "/v1/marks", "list-marks", "List the restore points at the backup location",
-		func(ctx context.Context, _ *noInput) (*body[[]NamedCut], error) {
-			if a.Marks == nil {
-				return nil, errNoMarks
+		func(ctx context.Context, _ *noInput) (*body[[]RestorePoint], error) {
+			if a.RestorePoints == nil {
+				return nil, errNoRestorePoints
 			}
-			list, err := a.Marks.List(ctx)
+			list, err := a.RestorePoints.List(ctx)
 			if err != nil {
 				return nil, huma.NewError(http.StatusConflict, err.Error())
 			}
-			return &body[[]NamedCut]{list}, nil
+			return &body[[]RestorePoint]{list}, nil
 		})
 	register(a, http.MethodPost, "/v1/marks", "make-mark", "Create a restore point that is consistent across all shards", a.createRestorePoint)
 }
 
-var errNoMarks = huma.NewError(http.StatusNotFound, "this node does not store restore points")
+var errNoRestorePoints = huma.NewError(http.StatusNotFound, "this node does not store restore points")
 
 // createRestorePoint creates a restore point, and stores it if the request gives it a name.
-func (a admin) createRestorePoint(ctx context.Context, in *body[MakeMark]) (*body[NamedCut], error) {
+func (a admin) createRestorePoint(ctx context.Context, in *body[MakeRestorePoint]) (*body[RestorePoint], error) {
 	name := in.Body.Name
 	if name != "" {
-		if a.Marks == nil {
-			return nil, errNoMarks
+		if a.RestorePoints == nil {
+			return nil, errNoRestorePoints
 		}
-		if err := a.Marks.Takes(ctx, name); err != nil {
+		if err := a.RestorePoints.Takes(ctx, name); err != nil {
 			return nil, huma.NewError(http.StatusConflict, err.Error())
 		}
 	}
@@ -66,18 +66,18 @@ func (a admin) createRestorePoint(ctx context.Context, in *body[MakeMark]) (*bod
 	if err != nil {
 		return nil, adminError(err)
 	}
-	m := NamedCut{name, cut}
+	m := RestorePoint{name, cut}
 	if name != "" {
-		if err := a.Marks.Keep(ctx, m); err != nil {
+		if err := a.RestorePoints.Keep(ctx, m); err != nil {
 			return nil, adminError(err)
 		}
 	}
-	return &body[NamedCut]{m}, nil
+	return &body[RestorePoint]{m}, nil
 }
 
 // Cut creates a restore point across all shards, without storing it.
 func (c *AdminClient) Cut(ctx context.Context) (Cut, error) {
-	var m NamedCut
-	err := c.Call(ctx, http.MethodPost, "/v1/marks", MakeMark{}, &m)
+	var m RestorePoint
+	err := c.Call(ctx, http.MethodPost, "/v1/marks", MakeRestorePoint{}, &m)
 	return m.Cut, err
 }

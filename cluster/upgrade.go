@@ -23,14 +23,14 @@ const (
 	// is finalized. Outside the state machine, no code checks for a level up to it.
 	MinLevel = engine.FeatureLevel - 1
 	// PreviousRelease is the only other release with which nodes mix, and to which they can return.
-	PreviousRelease = "0.13.0"
+	PreviousRelease = "0.14.0"
 )
 
 // releaseLevels has the first release of each level that a node may support without announcing it, newest first.
 var releaseLevels = []struct {
 	release [3]int
 	level   int
-}{{[3]int{0, 14, 0}, 14}, {[3]int{0, 13, 0}, 13}}
+}{{[3]int{0, 15, 0}, 15}, {[3]int{0, 14, 0}, 14}}
 
 // SupportedLevel returns the highest feature level of the node's release, which exceeds FeatureLevel until an upgrade is
 // finalized. Until then it is only a hint, because the node may have returned to the previous release.

@@ -16,7 +16,7 @@ func nodeOfRelease(i int, release string) Node {
 }
 
 func TestSupportedLevel(t *testing.T) {
-	for release, want := range map[string]int{"": 8, "0.8.0": 8, "0.13.0": 13, "0.13.11": 13, "0.14.0": 14, "1.0.0": 14, "next": 8} {
+	for release, want := range map[string]int{"": 8, "0.13.0": 8, "0.14.0": 14, "0.14.11": 14, "0.15.0": 15, "1.0.0": 15, "next": 8} {
 		if got := nodeOfRelease(1, release).SupportedLevel(); got != want {
 			t.Errorf("release %q supports level %d, want %d", release, got, want)
 		}

@@ -348,7 +348,7 @@ func TestApplyRejectsMalformedEntries(t *testing.T) {
 		}
 	}
 	for name, change := range map[string]func(b []byte){
-		"level":    func(b []byte) { b[0] = FeatureLevel + 1 },
+		"level":    func(b []byte) { b[len(b)-1] = FeatureLevel + 1 },
 		"database": func(b []byte) { b[entryHeader] = keyspace.Databases },
 		"arity":    func(b []byte) { copy(b[entryHeader+1:], []byte{2, 3, 'S', 'E', 'T', 7}) },
 		"command":  func(b []byte) { b[entryHeader+3] = 'X' },

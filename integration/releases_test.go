@@ -14,7 +14,7 @@ import (
 const firstRelease = "dde43e7"
 
 // releasesWithBackups maps the later versions to their commits.
-var releasesWithBackups = map[string]string{"0.2.0": "0156cee", "0.3.0": "1cb021de", "0.4.0": "416502cf", "0.5.0": "2e226dab", "0.6.0": "d12c8775", "0.7.0": "16cf45dc", "0.8.0": "062e92ce", "0.9.0": "e8007651", "0.10.0": "32381d18", "0.11.0": "d0028277", "0.12.0": "86e78dfc", "0.13.0": nodes.LastRelease}
+var releasesWithBackups = map[string]string{"0.2.0": "0156cee", "0.3.0": "1cb021de", "0.4.0": "416502cf", "0.5.0": "2e226dab", "0.6.0": "d12c8775", "0.7.0": "16cf45dc", "0.8.0": "062e92ce", "0.9.0": "e8007651", "0.10.0": "32381d18", "0.11.0": "d0028277", "0.12.0": "86e78dfc", "0.13.0": "00257003", "0.14.0": nodes.LastRelease}
 
 // moduleCommands and laterModuleCommands add the types of moduleReads to commandsBeforeCheckpoint and commandsAfterCheckpoint.
 const (

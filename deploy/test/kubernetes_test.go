@@ -23,11 +23,11 @@ const insideVariable = "LARDER_TEST_IN_KUBERNETES"
 
 // The upgrade scenarios start with the chart and the server of these versions.
 const (
-	lastVersion = "0.13.0"
+	lastVersion = "0.14.0"
 	oldVersion  = "0.6.0" // needs a full stop
 )
 
-var releaseCommits = map[string]string{lastVersion: "00257003", oldVersion: "d12c8775"}
+var releaseCommits = map[string]string{lastVersion: "0b84312e", oldVersion: "d12c8775"}
 
 // releasedProgram returns the path of a release's server, or "" if the Git history lacks the release. Only the first call builds it.
 func releasedProgram(t *testing.T, version string) string {

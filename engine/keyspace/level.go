@@ -25,7 +25,8 @@ import "github.com/larder-db/larder/internal/arch"
 //	12  the formats and behavior of 0.12.0; see command/levels.go
 //	13  the formats and behavior of 0.13.0; see command/levels.go
 //	14  the formats and behavior of 0.14.0; see command/levels.go, and undo.go for stopped scripts
-const NewestLevel = 14
+//	15  the formats and behavior of 0.15.0; see command/levels.go
+const NewestLevel = 15
 
 // SetLevel sets the feature level of the entry being applied, until the next Begin.
 func (tx *Tx) SetLevel(level uint8) {

@@ -50,8 +50,8 @@ func Main(m *testing.M, program *string) int {
 	return m.Run()
 }
 
-// LastRelease is the commit of the last release, 0.13.0.
-const LastRelease = "00257003"
+// LastRelease is the commit of the last release, 0.14.0.
+const LastRelease = "0b84312e"
 
 // BuildRelease returns the server binary of a release. It skips the test if the Git history lacks its commit.
 // If LARDER_LAST_RELEASE is set, it is the absolute path of the binary of LastRelease.

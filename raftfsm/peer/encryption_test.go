@@ -121,12 +121,6 @@ func TestProxyCannotDecryptOrDowngrade(t *testing.T) {
 	}
 	for want, serve := range map[error]func(near, far net.Conn){
 		ErrSecret: func(near, far net.Conn) { join(tls.Server(near, config), tls.Client(far, config)) },
-		errPlaintext: func(near, far net.Conn) {
-			first := make([]byte, 1)
-			if _, err := near.Read(first); err == nil && first[0] != tlsRecordType {
-				join(&peekedConn{near, first}, far)
-			}
-		},
 	} {
 		proxy := relay(t, func(near net.Conn) {
 			if far, err := net.Dial("tcp", b.Addr().String()); err == nil {
@@ -137,33 +131,5 @@ func TestProxyCannotDecryptOrDowngrade(t *testing.T) {
 		if _, err := a.Dial(t.Context(), proxy, s); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)
 		}
-	}
-}
-
-func TestPreviousReleaseIsServedInTheClearUntilTheFinalization(t *testing.T) {
-	s := Service{Raft, 1}
-	previous := statement{minVersion: 1, maxVersion: 1, service: s, cluster: "larder", node: "old", presence: "present",
-		compression: compressionOffer{present: true}}
-	old := relay(t, func(c net.Conn) {
-		self, h := previous, transcript{secret: "s3cret"}
-		_, _, _ = h.accept(c, rand.Reader, &self, func(statement) verdict { return verdictAccepted })
-	})
-	for _, finalized := range []bool{false, true} {
-		o := options("new")
-		o.MayRunPrevious = func(string) bool { return !finalized }
-		e := listen(t, o)
-		e.Serve(s)
-		if _, err := e.Dial(t.Context(), old, s); (err != nil) != finalized {
-			t.Errorf("finalized %t: dialing the previous release: %v", finalized, err)
-		}
-		c, err := net.Dial("tcp", e.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
-		h := transcript{secret: "s3cret"}
-		if reply, err := h.dial(c, rand.Reader, previous); err != nil || (reply.verdict != verdictAccepted) != finalized {
-			t.Errorf("finalized %t: the previous release gets the verdict %d, %v", finalized, reply.verdict, err)
-		}
-		_ = c.Close()
 	}
 }

@@ -9,11 +9,10 @@ import (
 	"io"
 )
 
-// The protocol versions of the previous release, and of this one. Each release raises both. All releases before 0.13.0 have its version,
-// but are not accepted: see Options.MayRunPrevious.
+// The protocol versions of the previous release, and of this one. Each release raises both.
 const (
-	minProtocolVersion = 1
-	maxProtocolVersion = 2
+	minProtocolVersion = 2
+	maxProtocolVersion = 3
 )
 
 const (

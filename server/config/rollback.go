@@ -2,22 +2,21 @@ package config
 
 import (
 	"errors"
-	"slices"
 	"strings"
 	"time"
 )
 
 // A release does not start with a directive that it does not know. While an upgrade can be undone, Rewrite therefore writes
-// newDirectives after the prefix since014, which makes them comments for the previous release.
-const since014 = "#since-0.14.0 "
+// newDirectives after the prefix since015, which makes them comments for the previous release.
+const since015 = "#since-0.15.0 "
 
 // releasePrefixes has the prefixes that any release has written. The directives after them remain in force.
-var releasePrefixes = []string{"#since-0.9.0 ", "#since-0.10.0 ", "#since-0.12.0 ", "#since-0.13.0 ", since014}
+var releasePrefixes = []string{
+	"#since-0.9.0 ", "#since-0.10.0 ", "#since-0.12.0 ", "#since-0.13.0 ", "#since-0.14.0 ", since015,
+}
 
 // newValues has the values that the previous release rejects although it knows the directive.
-var newValues = map[string]struct{ value, prefix string }{
-	"protected-mode": {"private", since014},
-}
+var newValues = map[string]struct{ value, prefix string }{}
 
 // newDirectives has the prefix of each directive that the previous release lacks.
 var newDirectives = map[string]string{}
@@ -41,10 +40,6 @@ func releasePrefix(d *Directive, line string) string {
 	args, _ := SplitArgs(trimLine(line)) // directiveOfLine has checked the syntax
 	if v, ok := newValues[d.Name]; ok && len(args) == 2 && args[1] == v.value {
 		return v.prefix
-	}
-	isBackupOption := func(arg string) bool { return slices.Contains(strings.Fields(strings.ToLower(arg)), "backup") }
-	if d.Name == "db-config" && slices.ContainsFunc(args, isBackupOption) {
-		return since014
 	}
 	return newDirectives[d.Name]
 }

@@ -11,10 +11,10 @@ func TestRewriteHidesNewDirectivesUntilTheFinalization(t *testing.T) {
 	if err := os.WriteFile(file, []byte("port 7000\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	newDirectives["finalize-after"] = since014
+	newDirectives["finalize-after"] = since015
 	defer delete(newDirectives, "finalize-after")
 	previous := "86400"
-	for _, step := range []struct{ value, prefix string }{{"never", since014}, {"5", since014}, {"5", ""}} {
+	for _, step := range []struct{ value, prefix string }{{"never", since015}, {"5", since015}, {"5", ""}} {
 		c, _, err := Load(Options{Args: []string{file}, Memory: 1 << 30})
 		if err != nil {
 			t.Fatal(err)
@@ -73,14 +73,16 @@ func TestRewriteRemovesThePrefixesOfEarlierReleases(t *testing.T) {
 }
 
 func TestRewriteHidesNewValuesFromThePreviousRelease(t *testing.T) {
+	newValues["protected-mode"] = struct{ value, prefix string }{"private", since015}
+	defer delete(newValues, "protected-mode")
 	for _, c := range []struct {
 		line   string
 		marked bool
 		want   string
 	}{
-		{"protected-mode private", true, since014 + "protected-mode private"},
-		{since014 + "protected-mode yes", true, "protected-mode yes"},
-		{since014 + "protected-mode private", false, "protected-mode private"},
+		{"protected-mode private", true, since015 + "protected-mode private"},
+		{since015 + "protected-mode yes", true, "protected-mode yes"},
+		{since015 + "protected-mode private", false, "protected-mode private"},
 	} {
 		if got := markNewDirectives(c.line, c.marked); got != c.want {
 			t.Errorf("%q with marked = %t: got %q, want %q", c.line, c.marked, got, c.want)

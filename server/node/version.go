@@ -6,7 +6,7 @@ import (
 )
 
 // Version is the version of this release.
-const Version = "0.14.0"
+const Version = "0.15.0"
 
 // Commit returns the abbreviated hash of the commit that the binary was built from, and whether the working tree was
 // modified. After "go install" the hash comes from the module's pseudo-version. It is empty for other builds without a

@@ -20,14 +20,14 @@ func TestUpgradeTrackerCountsOnlyTimeWithAllNodesUpgraded(t *testing.T) {
 		restart       bool
 		hours         time.Duration
 	}{
-		{"mixed", "0.13.0", 1, false, 0},
-		{"upgraded", "0.14.0", 2, false, 0},
-		{"an hour later", "0.14.0", 2, false, 1},
-		{"replay of old metadata", "0.13.0", 1, true, 1},
-		{"after the downtime", "0.14.0", 2, false, 1},
-		{"running again", "0.14.0", 3, false, 2},
-		{"rollback", "0.13.0", 4, false, 0},
-		{"upgraded again", "0.14.0", 5, false, 0},
+		{"mixed", "0.14.0", 1, false, 0},
+		{"upgraded", "0.15.0", 2, false, 0},
+		{"an hour later", "0.15.0", 2, false, 1},
+		{"replay of old metadata", "0.14.0", 1, true, 1},
+		{"after the downtime", "0.15.0", 2, false, 1},
+		{"running again", "0.15.0", 3, false, 2},
+		{"rollback", "0.14.0", 4, false, 0},
+		{"upgraded again", "0.15.0", 5, false, 0},
 	} {
 		if saved := u.state(); step.restart {
 			u = new(upgradeTracker)

@@ -21,6 +21,9 @@ var ErrExportLost = errors.New("the export of slots is out of date")
 // Once the slots are frozen and no tracked change is left, the latest version of each record sent equals the contents
 // of the slots.
 //
+// Invariant: a record that was ever sent is tracked until the handover. The walk skips absent records, so nothing else would
+// tell the target of its deletion. Therefore only records behind the walk are sent, and every change behind it is tracked.
+//
 // Large collections are renumbered for the export, starting at 1 in each slot. An import therefore raises the target's
 // collection counter by the number of collections in a slot rather than by the source's counter, so slots can move back
 // and forth indefinitely. The records of one export are valid for one import only.
@@ -30,7 +33,7 @@ type SlotExport struct {
 	ks        *Keyspace
 	databases DatabaseSet
 	slots     [front.Slots]bool
-	cursor    exportPosition // where the walk resumes; private to the exporting goroutine
+	cursor    exportPosition // where the walk resumes; written only by the export, under the shared lock
 	tx        Tx
 	timeShift int64 // see ShiftTimes
 
@@ -43,7 +46,8 @@ type SlotExport struct {
 
 	// The remaining fields are written by Apply under the exclusive lock, or by the export itself under the shared
 	// lock.
-	trackBelow         exportPosition // only changes before this position need tracking
+	trackBelow         exportPosition // changes before it are tracked; it exceeds cursor only while a range is read
+	changedAhead       []changeAhead  // the tracked changes at or after cursor; empty unless a range is being read
 	changedKeys        map[string]struct{}
 	changedNodes       map[exportedNode]struct{}
 	deletedCollections []deletedCollection
@@ -77,6 +81,12 @@ type exportedNode struct {
 	db   int
 	slot uint16
 	hash uint64
+}
+
+// changeAhead identifies a tracked key or node that the walk had not passed when it changed.
+type changeAhead struct {
+	position exportPosition
+	keyName  string // in changedKeys; empty for a node
 }
 
 const (
@@ -181,15 +191,39 @@ func (x *SlotExport) nextSlot() {
 	x.moveTo(next)
 }
 
-// moveTo sets the position of the walk. Changes before p are tracked from now on.
+// moveTo sets the position of the walk. Exactly the changes before p are tracked from now on.
 func (x *SlotExport) moveTo(p exportPosition) {
 	x.ks.mu.RLock()
 	defer x.ks.mu.RUnlock()
 	x.cursor, x.trackBelow = p, p
+	for _, c := range x.changedAhead {
+		if c.position.compare(p) >= 0 {
+			x.untrack(c)
+		}
+	}
+	x.changedAhead = nil
 }
 
-// exportRange reads and encodes the next range of records. The range reflects some point in time during the call, so
-// all changes to its namespace are tracked while it is read.
+// untrack forgets the change of a record that the walk has yet to read.
+func (x *SlotExport) untrack(c changeAhead) {
+	if c.keyName != "" {
+		delete(x.changedKeys, c.keyName)
+		x.trackedBytes -= len(c.keyName) + trackedKeyBytes
+		return
+	}
+	delete(x.changedNodes, exportedNode{c.position.space / 2, c.position.slot, c.position.hash})
+	x.trackedBytes -= trackedNodeBytes
+}
+
+// noteIfAhead remembers a newly tracked change for moveTo, unless the walk has passed its position.
+func (x *SlotExport) noteIfAhead(at exportPosition, keyName string) {
+	if at.compare(x.cursor) >= 0 {
+		x.changedAhead = append(x.changedAhead, changeAhead{at, keyName})
+	}
+}
+
+// exportRange reads and encodes the next range of records. The range reflects some point in time during the call, and
+// its end is not known in advance, so all changes to its namespace are tracked while it is read.
 func (x *SlotExport) exportRange(size int) (parts [][]byte, err error) {
 	db, nodes := x.cursor.space/2, x.cursor.space%2 == 1
 	list, to, err := x.tx.readRange(func() *front.Space {
@@ -200,6 +234,7 @@ func (x *SlotExport) exportRange(size int) (parts [][]byte, err error) {
 		return x.ks.mu.dbs[db]
 	}, x.cursor.slot, x.cursor.hash, exportStep, max(size/minRecordBytes, exportStep), true)
 	if err != nil {
+		x.moveTo(x.cursor)
 		return nil, err
 	}
 	next := exportPosition{x.cursor.space, to.Slot, to.Hash}
@@ -509,14 +544,15 @@ func (ks *Keyspace) trackKeyChange(db int, key []byte) {
 	if len(ks.mu.exports) == 0 {
 		return
 	}
-	slot := Slot(key)
+	at := exportPosition{2 * db, Slot(key), ks.hash(key)}
 	for _, x := range ks.mu.exports {
-		if !x.tracks(db, slot) || (exportPosition{2 * db, slot, ks.hash(key)}).compare(x.trackBelow) >= 0 {
+		if !x.tracks(db, at.slot) || at.compare(x.trackBelow) >= 0 {
 			continue
 		}
 		name := dbKeyString(db, key)
 		if _, noted := x.changedKeys[name]; !noted {
 			x.changedKeys[name] = struct{}{}
+			x.noteIfAhead(at, name)
 			x.addTrackedBytes(len(name) + trackedKeyBytes)
 		}
 	}
@@ -529,12 +565,14 @@ func (h *collectionHome) trackNodeChange(id uint32) {
 		return
 	}
 	n := exportedNode{h.db, h.slot, front.NodeHash(h.number, id)}
+	at := exportPosition{2*n.db + 1, n.slot, n.hash}
 	for _, x := range ks.mu.exports {
-		if !x.tracks(n.db, n.slot) || (exportPosition{2*n.db + 1, n.slot, n.hash}).compare(x.trackBelow) >= 0 {
+		if !x.tracks(n.db, n.slot) || at.compare(x.trackBelow) >= 0 {
 			continue
 		}
 		if _, noted := x.changedNodes[n]; !noted {
 			x.changedNodes[n] = struct{}{}
+			x.noteIfAhead(at, "")
 			x.addTrackedBytes(trackedNodeBytes)
 		}
 	}
@@ -564,6 +602,7 @@ func (x *SlotExport) addTrackedBytes(n int) {
 func (x *SlotExport) invalidate() {
 	x.lost = true
 	x.changedKeys, x.changedNodes, x.deletedCollections, x.dead = nil, nil, nil, nil
+	x.changedAhead = nil
 }
 
 // invalidateExports invalidates the exports that include any of the databases.

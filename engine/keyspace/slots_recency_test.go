@@ -9,37 +9,6 @@ import (
 	"github.com/larder-db/larder/engine/front"
 )
 
-// copyAllSlots imports all slots of source, as a migration does.
-func (h *testKeyspace) copyAllSlots(source *testKeyspace, afterPart func()) {
-	h.t.Helper()
-	must := func(err error) {
-		h.t.Helper()
-		if err != nil {
-			h.t.Fatal(err)
-		}
-	}
-	all, target := []SlotRange{{0, SlotCount - 1}}, &testSpace{h.Keyspace}
-	must(target.step(Freeze, 1, 1, all...))
-	must(target.step(Disown, 1, 1, all...))
-	must(target.step(BeginImport, 2, 1, all...))
-	x := source.ExportSlots(all)
-	defer x.Close()
-	head := ImportHead{Migration: 2, Attempt: 1, Seed: source.Seed()}
-	for more := true; more; {
-		parts, hasMore, err := x.Next(16 << 10)
-		must(err)
-		for _, part := range parts {
-			head.Entry++
-			h.write(func(tx *Tx) { _, err = tx.Import(head, part) })
-			must(err)
-			afterPart()
-		}
-		more = hasMore
-	}
-	must(target.step(Seal, 2, 1, all...))
-	must(target.step(Own, 2, 1, all...))
-}
-
 func TestMovedKeysKeepTheEvictionOrder(t *testing.T) {
 	const n = 3000 // the first half is idle
 	for _, c := range []struct{ lfu, targetDrops bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
@@ -61,12 +30,17 @@ func TestMovedKeysKeepTheEvictionOrder(t *testing.T) {
 			source.storeRange(0, n/2)
 			source.SetRecencyClock(20)
 			source.storeRange(n/2, n)
-			target.copyAllSlots(source, func() {
+			m := beginMigration(source, target)
+			defer m.export.Close()
+			m.afterPart = func() {
 				if c.targetDrops {
 					target.checkpoint()
 					target.evictAll()
 				}
-			})
+			}
+			for m.sendRange() {
+			}
+			m.finish()
 			target.checkpoint()
 			chosen, active := target.sweep(rule, 0.2), 0
 			for _, i := range chosen {

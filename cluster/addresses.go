@@ -11,8 +11,6 @@ import (
 // A member's new address is committed with a Join, which needs a leader of the meta group. Members that cannot reach each other at
 // their committed addresses first introduce themselves, and elect that leader at the addresses which they have learned.
 
-const pathIntroduce = "/v1/introduce"
-
 // AddressBook locates the members of a cluster.
 type AddressBook interface {
 	// PeerAddress returns the cluster address at which to dial a node, or "".
@@ -36,32 +34,21 @@ type Introduction struct {
 	Voters map[NodeID]string `json:"voters,omitempty"`
 }
 
-// Introduce sends self to the node at a cluster address, and returns that node's response.
-func (c *Client) Introduce(ctx context.Context, address string, self Presence) (other Introduction, err error) {
-	err = c.call(ctx, http.MethodPost, address, pathIntroduce, false, self, &other)
-	return other, err
-}
-
-// handleIntroduce serves another node's Client.Introduce.
-func (c control) handleIntroduce(r *http.Request) (any, error) {
-	other, err := decodeBody[Presence](r)
-	if err != nil {
-		return nil, err
+func (s *Server) handleIntroduce(ctx context.Context, other Presence) (Introduction, error) {
+	if !isHexID(string(other.Node)) || !isAddress(other.Address) {
+		return Introduction{}, errInvalid
 	}
-	if c.Introduce == nil || !isHexID(string(other.Node)) || !isAddress(other.Address) {
-		return nil, errInvalid
-	}
-	return c.Introduce(r.Context(), other), nil
+	return s.Introduce(ctx, other), nil
 }
 
 var errCallerIsCopy = errors.New("the caller runs on a copy of another member's data directory")
 
 // refuseCopies lets a copy of a member send only the requests from which it learns that it is one.
-func (c control) refuseCopies(next http.Handler) http.Handler {
+func (s *Server) refuseCopies(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		isOpen := c.AdmitCaller == nil || r.URL.Path == pathJoin || r.URL.Path == pathIntroduce
+		isOpen := r.URL.Path == pathJoin || r.URL.Path == pathIntroduce
 		verify := r.URL.Path != pathPing // or two nodes would ping each other without end
-		if !isOpen && !c.AdmitCaller(r.Context(), verify) {
+		if !isOpen && !s.AdmitCaller(r.Context(), verify) {
 			respond(w, nil, errCallerIsCopy)
 			return
 		}

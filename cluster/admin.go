@@ -19,34 +19,21 @@ import (
 // AdminOptions holds the dependencies of the admin API.
 type AdminOptions struct {
 	Source
-	Drives        func() map[uint64]Drive // see ControlOptions
-	OneShard      bool                    // see ControlOptions
-	Machine       string                  // see ControlOptions
-	RestorePoints RestorePoints           // nil if named restore points are not supported
-	Backups       Backups                 // may be nil
-	Standby       Standby                 // may be nil
-	Clocks        Clocks                  // may be nil
-	Scrubber      Scrubber                // may be nil
+	// Local is this node's control API.
+	Local         *Server
+	RestorePoints RestorePoints // nil if named restore points are not supported
 	Access
 	Release string
-	// Directives may be nil; see ControlOptions.
-	Directives func() []Directive
-	// Health may be nil; see ControlOptions.
-	Health func(group uint32) Health
 	// Sizes, Balance and EvictForReplicas may be nil; see AgentOptions.
 	Sizes            SizesFunc
 	Balance          func() bool
 	EvictForReplicas func() bool
-	// Recoveries may be nil, and no shard can then be recovered.
-	Recoveries Recoveries
 	// Traffic may be nil, and moves and spreads of databases are then not checked.
 	Traffic TrafficFunc
 	// Events, if set, returns the cluster's recent events, oldest first.
 	Events func(ctx context.Context) []Event
 	// Debug, if set, serves the paths under /debug/. They require the same permissions as changes.
 	Debug http.Handler
-	// UpgradeWindow may be nil, and no upgrade is then reported or finalized.
-	UpgradeWindow func() UpgradeWindow
 }
 
 const (
@@ -59,15 +46,13 @@ func (o *AdminOptions) EnsureDefaults() {
 	if o.Clock == nil {
 		o.Clock = time.Now
 	}
-	if o.UpgradeWindow == nil {
-		o.UpgradeWindow = func() UpgradeWindow { return UpgradeWindow{} }
-	}
 }
 
 // Validate returns an error that lists all invalid options.
 func (o *AdminOptions) Validate() error {
 	var f problems
 	f.check(isHexID(string(o.Self)), "cluster options: Self is not a valid node ID")
+	f.check(o.Local != nil, "cluster options: no Local")
 	f.check(o.Meta != nil, "cluster options: no Meta")
 	f.check(o.Client != nil, "cluster options: no Client")
 	f.check(o.Replicas != nil, "cluster options: no Replicas")
@@ -84,6 +69,21 @@ func rangeSchemaType() reflect.Type {
 	return reflect.TypeFor[Range]()
 }
 
+// schemaNames has the types whose name in the OpenAPI description differs from that in Go.
+var schemaNames = map[reflect.Type]string{
+	reflect.TypeFor[Document]():            "Document",
+	reflect.TypeFor[StandbyRestorePoint](): "StandbyMark",
+	reflect.TypeFor[RestorePoint]():        "NamedCut",
+	reflect.TypeFor[MakeRestorePoint]():    "MakeMark",
+}
+
+func schemaName(t reflect.Type, hint string) string {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return cmp.Or(schemaNames[t], huma.DefaultSchemaNamer(t, hint))
+}
+
 // Admin returns the HTTP handler of the admin API. It serves its OpenAPI description at /openapi.json.
 func Admin(o AdminOptions) (http.Handler, error) {
 	o.EnsureDefaults()
@@ -94,6 +94,7 @@ func Admin(o AdminOptions) (http.Handler, error) {
 	config := huma.DefaultConfig("Larder's cluster", o.Release)
 	config.DocsPath, config.SchemasPath = "", "" // the documentation page would load third-party scripts
 	config.CreateHooks = nil
+	config.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", schemaName)
 	config.Components.Schemas.RegisterTypeAlias(reflect.TypeFor[Range](), rangeSchemaType())
 	a := admin{o, humago.New(mux, config)}
 	a.registerViews()
@@ -152,11 +153,11 @@ func (a admin) applyWithID(ctx context.Context, o Op) (*body[Accepted], error) {
 
 // adminError wraps an error with the matching HTTP status.
 func adminError(err error) error {
-	_, status := encodeError(err)
+	code := HTTPStatus(err)
 	if errors.Is(err, raftfsm.ErrNotLeader) {
-		status = http.StatusServiceUnavailable
+		code = http.StatusServiceUnavailable
 	}
-	return huma.NewError(status, err.Error())
+	return huma.NewError(code, err.Error())
 }
 
 // apply applies an Op and returns a response without an ID.
@@ -201,26 +202,18 @@ func (a admin) survey(ctx context.Context) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	local := func() NodeStatus {
-		s := localStatus(a.Self, a.Meta, a.Replicas, a.Drives, a.Backups, a.Standby)
-		s.Machine, s.Clock = a.Machine, clockStatusOf(a.Clocks)
-		s.OneShard, s.Scrub = a.OneShard, scrubStatusOf(a.Scrubber)
-		s.Directives = directivesOf(a.Directives)
-		s.Recoveries = troublesOf(a.Recoveries)
-		return s
-	}
 	var sizes *sizeTable
 	var measuring sync.WaitGroup
 	measuring.Go(func() { sizes = a.collectSizes(ctx, v.Metadata, v.Metadata.statusRequest()) })
 	var upgrade *UpgradeReport
-	measuring.Go(func() { upgrade = a.Meta.surveyUpgrade(ctx, v, a.UpgradeWindow()) })
+	measuring.Go(func() { upgrade = a.Meta.surveyUpgrade(ctx, v, a.Local.UpgradeWindow()) })
 	var refusals []RefusedRequests
 	measuring.Go(func() { refusals = a.collectRefusals(ctx, v.Metadata) })
-	r := Survey(ctx, v, a.Self, local, a.Client, surveyTimeout)
+	r := Survey(ctx, v, a.Self, a.Local.Status, a.Client, surveyTimeout)
 	measuring.Wait()
 	r.Refusals, r.Upgrade = refusals, upgrade
-	if self := find(r.Nodes, func(n *NodeReport) bool { return n.ID == a.Self }); self != nil && a.Health != nil {
-		self.Health = new(a.Health(AllGroups))
+	if self := find(r.Nodes, func(n *NodeReport) bool { return n.ID == a.Self }); self != nil {
+		self.Health = new(a.Local.Health(AllGroups))
 	}
 	slices.SortFunc(r.Logs, func(a, b ArchivedLog) int { return cmp.Compare(a.Shard, b.Shard) })
 	// A shard's leader knows neither the gaps that earlier leaders have left, nor which gaps a backup has covered.

@@ -83,13 +83,10 @@ type Backups interface {
 }
 
 // ErrNoBackups is returned when no backup location is configured.
-var ErrNoBackups = refusal{"the cluster has no backup location: set backup-to"}
+var ErrNoBackups = refuse("the cluster has no backup location: set backup-to")
 
-// pathBackups is the control API's path for a backupRequest.
-const pathBackups = "/v1/backups"
-
-// backupRequest asks the meta group's leader to remove the named backup, or to start one if Remove is empty.
-type backupRequest struct {
+// BackupRequest asks the meta group's leader to remove the named backup, or to start one if Remove is empty.
+type BackupRequest struct {
 	Remove string `json:"remove,omitempty"`
 }
 
@@ -98,39 +95,25 @@ type BackupBegun struct {
 	Name string `json:"name"`
 }
 
-// execute runs the request against b, which may be nil.
-func (s backupRequest) execute(ctx context.Context, b Backups) (done BackupBegun, err error) {
-	switch {
-	case b == nil:
-		err = ErrNoBackups
-	case s.Remove != "":
-		err = b.Remove(ctx, s.Remove)
-	default:
-		done.Name, err = b.Begin(ctx)
+func (s *Server) handleBackup(ctx context.Context, q BackupRequest) (BackupBegun, error) {
+	if q.Remove != "" {
+		return BackupBegun{}, s.Backups.Remove(ctx, q.Remove)
 	}
-	return done, err
-}
-
-// handleBackup serves a backupRequest from another node.
-func (c control) handleBackup(r *http.Request) (any, error) {
-	s, err := decodeBody[backupRequest](r)
-	if err != nil {
-		return nil, err
-	}
-	return s.execute(r.Context(), c.Backups)
+	name, err := s.Backups.Begin(ctx)
+	return BackupBegun{Name: name}, err
 }
 
 // runBackupRequest executes a request on the meta group's leader, retrying for up to changeTimeout while there is none.
-func (a admin) runBackupRequest(ctx context.Context, s backupRequest) (done BackupBegun, err error) {
+func (a admin) runBackupRequest(ctx context.Context, s BackupRequest) (done BackupBegun, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	retrying, stopRetrying := context.WithTimeout(ctx, changeTimeout)
 	defer stopRetrying()
 	for {
-		if done, err = s.execute(ctx, a.Backups); errors.Is(err, raftfsm.ErrNotLeader) {
+		if done, err = BackupRoute.Serve(ctx, a.Local, s); errors.Is(err, raftfsm.ErrNotLeader) {
 			var at string
 			if at, err = a.Meta.leaderAddress(); err == nil {
-				err = a.Client.call(ctx, http.MethodPost, at, pathBackups, true, s, &done)
+				done, err = BackupRoute.Call(ctx, a.Client, at, s)
 			}
 		}
 		if _, unsent := errors.AsType[dialError](err); !unsent && !errors.Is(err, raftfsm.ErrNotLeader) && !errors.Is(err, ErrNoLeader) {
@@ -187,7 +170,7 @@ func (a admin) registerBackups() {
 		})
 	register(a, http.MethodPost, "/v1/backups", "begin-backup", "Start a backup, or queue it behind the running one",
 		func(ctx context.Context, _ *noInput) (*body[BackupBegun], error) {
-			done, err := a.runBackupRequest(ctx, backupRequest{})
+			done, err := a.runBackupRequest(ctx, BackupRequest{})
 			if err != nil {
 				return nil, adminError(err)
 			}
@@ -195,7 +178,7 @@ func (a admin) registerBackups() {
 		})
 	register(a, http.MethodDelete, "/v1/backups/{backup}", "remove-backup", "Delete a backup, or cancel the running one",
 		func(ctx context.Context, in *backupPath) (*struct{}, error) {
-			if _, err := a.runBackupRequest(ctx, backupRequest{Remove: in.Backup}); err != nil {
+			if _, err := a.runBackupRequest(ctx, BackupRequest{Remove: in.Backup}); err != nil {
 				return nil, adminError(err)
 			}
 			return nil, nil
@@ -205,9 +188,6 @@ func (a admin) registerBackups() {
 // backupStatus returns the current backup status. It asks the meta group's leader if possible, because the local copy
 // may be a second old and miss a backup that has just started.
 func (a admin) backupStatus(ctx context.Context) *BackupStatus {
-	if a.Backups == nil {
-		return nil
-	}
 	if at, err := a.Meta.leaderAddress(); err == nil {
 		ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 		defer cancel()
@@ -215,15 +195,12 @@ func (a admin) backupStatus(ctx context.Context) *BackupStatus {
 			return p.Backups
 		}
 	}
-	return a.Backups.Status()
+	return a.Local.Backups.Status()
 }
 
 // listBackups returns the stored backups, including the running one with its progress.
 func (a admin) listBackups(ctx context.Context) ([]BackupReport, error) {
-	if a.Backups == nil {
-		return nil, adminError(ErrNoBackups)
-	}
-	list, err := a.Backups.List(ctx)
+	list, err := a.Local.Backups.List(ctx)
 	if err != nil {
 		return nil, adminError(err)
 	}

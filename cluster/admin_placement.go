@@ -37,10 +37,10 @@ type PlacementRequest struct {
 }
 
 // The default durations of a watch.
-const (
-	checkWatchTime  = time.Minute
-	changeWatchTime = 3 * time.Second
-)
+const checkWatchTime = time.Minute
+
+// changeWatchTime is how long the traffic is watched before a move or a spread.
+const changeWatchTime = 3 * time.Second
 
 // WatchTime returns how long the request watches the traffic before it returns.
 func (q *PlacementRequest) WatchTime() time.Duration {

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// remainsTimeout limits a remainsRequest, which includes pings.
+	// remainsTimeout limits a RemainsRequest, which includes pings.
 	remainsTimeout = 5 * time.Second
 	// A plan waits this long for the backup location if it may need a backup, and otherwise only for a hint.
 	backupSearchTimeout = 2 * time.Minute
@@ -35,9 +35,6 @@ func (a admin) recoverShards(ctx context.Context, q *RecoverRequest) (plan Recov
 	v, err := a.Meta.Latest(latest)
 	if err != nil {
 		return plan, fmt.Errorf("recover-shard needs a quorum of the meta group; if that is lost for good too, run larder cluster recover first: %w", err)
-	}
-	if a.Recoveries == nil {
-		return plan, errNoRecoveries
 	}
 	if err := q.check(v.Metadata); err != nil {
 		return plan, err
@@ -81,7 +78,7 @@ func (a admin) examine(ctx context.Context, p *recoveryPlanner) (err error) {
 		}
 	}
 	candidates := p.candidates()
-	q := remainsRequest{Ping: p.report.missingNodes(candidates)}
+	q := RemainsRequest{Ping: p.report.missingNodes(candidates)}
 	for _, g := range candidates {
 		if p.md.Shard(g.Group) == nil {
 			return refuse("shard %d has just been added: try again", g.Group)
@@ -98,11 +95,7 @@ func (a admin) examine(ctx context.Context, p *recoveryPlanner) (err error) {
 		}
 		calls.Go(func() {
 			var err error
-			if n.ID == a.Self {
-				answers[i], err = q.execute(ctx, a.Meta, a.Recoveries)
-			} else {
-				err = a.Client.call(ctx, http.MethodPost, n.Peer, pathRemains, false, q, &answers[i])
-			}
+			answers[i], err = RemainsRoute.Ask(ctx, a.Local, a.Client, &n.Node, q)
 			if err != nil { // it may have the best replica
 				failures[i] = fmt.Errorf("node %s does not describe its replicas; try again, or stop it: %w", n.Client, err)
 			}
@@ -133,7 +126,7 @@ func (a admin) findBackups(ctx context.Context, p *recoveryPlanner) {
 	}
 	for _, g := range p.candidates() {
 		if p.checkDead(&g) == nil && p.md.Source == "" {
-			state, err := a.Recoveries.FindBackup(ctx, g.Group)
+			state, err := a.Local.Recoveries.FindBackup(ctx, g.Group)
 			p.archives[g.Group] = archiveResult{state, err}
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 // admin serves the node's admin API in memory, and returns a client for it.
 func (n *testNode) admin(token string) *AdminClient {
-	h, err := Admin(AdminOptions{Source: Source{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.openReplicas, Markable: n.markable}, RestorePoints: &memoryRestorePoints{}, Backups: n.backups(), Access: Access{Token: token}, Release: "1.0"})
+	h, err := Admin(AdminOptions{Source: Source{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.openReplicas, Markable: n.markable}, RestorePoints: &memoryRestorePoints{}, Local: n.local, Access: Access{Token: token}, Release: "1.0"})
 	n.w.check(err)
 	l := newPipeListener()
 	s := &http.Server{Handler: h}
@@ -116,7 +116,9 @@ func TestAdminRefusesShardingWithClusterDisabled(t *testing.T) {
 	n := w.start(makeNode(1, ""))
 	n.bootstrap(1, 3)
 	w.eventually("the metadata is available", func() bool { return len(n.currentMetadata().Shards) == 1 })
-	h, err := Admin(AdminOptions{Source: Source{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.openReplicas}, OneShard: true})
+	o := n.local.ControlOptions
+	o.OneShard = true
+	h, err := Admin(AdminOptions{Source: Source{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.openReplicas}, Local: NewServer(o)})
 	w.check(err)
 	s := httptest.NewServer(h)
 	t.Cleanup(s.Close)
@@ -197,16 +199,16 @@ func testAdminWaitsForMetadataAtStartup(t *testing.T, w *testNetwork) {
 	r := n.open(MetaGroup, true)
 	w.check(r.WaitReady(t.Context()))
 	n.startAgent(r)
-	a := admin{AdminOptions: AdminOptions{Source: Source{Meta: n.meta.Load()}}}
-	if _, err := a.waitView(t.Context()); err == nil || !strings.Contains(err.Error(), ErrNoMetadata.Error()) {
+	c := n.admin("secret")
+	if _, err := c.Status(t.Context()); err == nil || !strings.Contains(err.Error(), ErrNoMetadata.Error()) {
 		t.Errorf("without metadata: %v", err)
 	}
 	bootstrapped := make(chan error, 1)
 	go func() {
-		time.Sleep(metadataTimeout / 2)
+		time.Sleep(time.Second)
 		bootstrapped <- n.meta.Load().Found(t.Context(), d)
 	}()
-	if v, err := a.waitView(t.Context()); err != nil || v.Metadata.ClusterID != clusterID {
+	if report, err := c.Status(t.Context()); err != nil || report.ClusterID != clusterID {
 		t.Errorf("with metadata that arrives during the wait: %v", err)
 	}
 	w.check(<-bootstrapped)

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"testing"
 	"time"
 
@@ -99,13 +98,12 @@ func testMembershipChangeUsesInspectedConfigIndex(t *testing.T, w *testNetwork) 
 	n := w.start(makeNode(1, ""))
 	n.bootstrap(1, 1)
 	w.eventually("the shard is bootstrapped", func() bool { return w.converged(n) })
-	o := AgentOptions{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: n.openReplicas, Clock: time.Now}
-	o.EnsureDefaults()
-	a := &Agent{opts: o}
-	a.ctx, a.cancel = context.WithCancel(context.Background())
-	defer a.cancel()
 	r := &changingConfigReplica{Replica: n.openReplicas()[1]}
-	a.manageGroup(1, r)
+	replicas := func() map[uint32]Replica { return map[uint32]Replica{1: r} }
+	a, err := StartAgent(AgentOptions{Self: n.self.ID, Meta: n.meta.Load(), Client: n.client, Replicas: replicas, Clock: time.Now})
+	w.check(err)
+	time.Sleep(waitTimeout) // simulated
+	a.Close()
 	if want := raft.ServerID(id(int(r.removedAtIndex) + 100)); r.removedAtIndex == 0 || r.removed != want {
 		t.Errorf("removed %s from configuration %d, whose learner is %s", r.removed, r.removedAtIndex, want)
 	}

@@ -465,7 +465,7 @@ func TestSetAutoBalanceRefusals(t *testing.T) {
 
 // isSettled returns Report.Settled if every node answers, and every group has its desired members.
 func (c *balancedCluster) isSettled() bool {
-	s := &survey{md: &c.d, healths: make([]*Health, len(c.d.Nodes))}
+	var answers []*NodeStatus
 	groups := []uint32{MetaGroup}
 	for _, shard := range c.d.Shards {
 		groups = append(groups, shard.ID)
@@ -480,9 +480,9 @@ func (c *balancedCluster) isSettled() bool {
 			}
 			answer.Replicas = append(answer.Replicas, replica)
 		}
-		s.answers = append(s.answers, answer)
+		answers = append(answers, answer)
 	}
-	return s.report().Settled
+	return NewReport(&c.d, answers, make([]*Health, len(answers))).Settled
 }
 
 // An operator waits for a settled cluster before upgrading the next node, and a run waits for the end of the upgrade.

@@ -117,13 +117,13 @@ var errInvalid = errors.New("malformed request")
 func (f wireError) decode() error {
 	switch f.Code {
 	case codeRefused:
-		return refusal{f.Message}
+		return refuse("%s", f.Message)
 	case codeRemoved:
-		return removal{refusal{f.Message}}
+		return RefuseAs(ErrRemoved, "%s", f.Message)
 	case codeOutdated:
-		return outdatedCopy{duplicate{refusal{f.Message}}}
+		return RefuseAs(ErrOutdatedCopy, "%s", f.Message)
 	case codeRunning:
-		return duplicate{refusal{f.Message}}
+		return RefuseAs(ErrAlreadyRunning, "%s", f.Message)
 	case codeBusy:
 		return busyError{f.Message}
 	case codeNotLeader:
@@ -134,22 +134,9 @@ func (f wireError) decode() error {
 	return errors.New(f.Message)
 }
 
-// call sends a request with a JSON body, and decodes the response into out. changes is true if the request has side
-// effects; a missing response then yields raftfsm.ErrIndeterminate.
-func (c *Client) call(ctx context.Context, method, address, path string, changes bool, body, out any) error {
-	var text []byte
-	if body != nil {
-		var err error
-		if text, err = json.Marshal(body); err != nil {
-			return fmt.Errorf("encode a request to %s: %w", address, err)
-		}
-	}
-	return c.send(ctx, method, address, path, changes, bytes.NewReader(text), out)
-}
-
-// send is like call, with a body that is already encoded.
-func (c *Client) send(ctx context.Context, method, address, path string, changes bool, body *bytes.Reader, out any) error {
-	request, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, body)
+// send sends a request, and decodes the JSON response into out. For changes, see Route.
+func (c *Client) send(ctx context.Context, method, address, path string, changes bool, body []byte, out any) error {
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, bytes.NewReader(body))
 	if err != nil {
 		return fmt.Errorf("call node %s: %w", address, err)
 	}
@@ -214,21 +201,13 @@ type Setting struct {
 }
 
 // Ping pings the node at an address.
-func (c *Client) Ping(ctx context.Context, address string) (p Pong, err error) {
-	err = c.call(ctx, http.MethodGet, address, pathPing, false, nil, &p)
-	return p, err
-}
-
-// Greet is like Ping, but also sends this node's shared settings.
-func (c *Client) Greet(ctx context.Context, address string, settings []Setting) (p Pong, err error) {
-	err = c.call(ctx, http.MethodGet, address, pathPing, false, settings, &p)
-	return p, err
+func (c *Client) Ping(ctx context.Context, address string) (Pong, error) {
+	return PingRoute.Call(ctx, c, address, nil)
 }
 
 // Status fetches the status of a node and its replicas.
-func (c *Client) Status(ctx context.Context, address string) (s NodeStatus, err error) {
-	err = c.call(ctx, http.MethodGet, address, pathStatus, false, nil, &s)
-	return s, err
+func (c *Client) Status(ctx context.Context, address string) (NodeStatus, error) {
+	return StatusRoute.Call(ctx, c, address, None{})
 }
 
 // applyOp applies an Op on the node at an address, which must lead the meta group.
@@ -237,14 +216,14 @@ func (c *Client) applyOp(ctx context.Context, address string, o Op) (done opDone
 	if err != nil {
 		return done, err
 	}
-	err = c.call(ctx, http.MethodPost, address, pathOp, true, json.RawMessage(text), &done)
-	return done, err
+	return opRoute.Call(ctx, c, address, text)
 }
 
 // Transfer asks a group's leader, at address, to transfer leadership to the node to, or to the most up-to-date voter if
 // to is "".
 func (c *Client) Transfer(ctx context.Context, address string, group uint32, to NodeID) error {
-	return c.call(ctx, http.MethodPost, address, pathTransfer, true, transferRequest{group, to}, &struct{}{})
+	_, err := transferRoute.Call(ctx, c, address, transferRequest{group, to})
+	return err
 }
 
 // Joined is the response to a join request. The metadata supplies the cluster's ID, hash seed and members.
@@ -255,12 +234,18 @@ type Joined struct {
 // Join asks the member at an address to admit the node self, and returns the metadata once it is admitted. clusterID is
 // the cluster that self already belongs to, or "". Join is idempotent.
 func (c *Client) Join(ctx context.Context, address, clusterID string, self Node) (Document, error) {
-	var j Joined
-	if err := c.call(ctx, http.MethodPost, address, pathJoin, true, Join{ClusterID: clusterID, Node: self}, &j); err != nil {
+	j, err := joinRoute.Call(ctx, c, address, Join{ClusterID: clusterID, Node: self})
+	if err != nil {
 		return Document{}, fmt.Errorf("join the cluster of %s: %w", address, err)
 	}
 	if err := j.Metadata.Validate(); err != nil {
 		return Document{}, fmt.Errorf("join the cluster of %s: it returned invalid cluster metadata: %w", address, err)
 	}
 	return j.Metadata, nil
+}
+
+// HTTPStatus returns the status with which both APIs report an error.
+func HTTPStatus(err error) int {
+	_, code := encodeError(err)
+	return code
 }

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/danielgtaylor/huma/v2"
 )
 
 // ClockTolerance is the largest difference at which two clocks agree.
@@ -63,43 +61,26 @@ type Clocks interface {
 
 const pathClock = "/v1/clock"
 
-var errNoClocks = refusal{"this node cannot report its clocks"}
-
-func (c control) handleClock(*http.Request) (any, error) {
-	if c.Clocks == nil {
-		return nil, errNoClocks
-	}
-	r := c.Clocks.Reading()
-	r.Node = c.Self
+func (s *Server) handleClock(context.Context, None) (ClockReading, error) {
+	r := s.Clocks.Reading()
+	r.Node = s.Self
 	return r, nil
 }
 
-func (c control) handleResetClocks(r *http.Request) (any, error) {
-	if c.Clocks == nil {
-		return nil, errNoClocks
-	}
-	return c.Clocks.Reset(r.Context()), nil
+func (s *Server) handleResetClocks(ctx context.Context, _ None) ([]ShardClock, error) {
+	return s.Clocks.Reset(ctx), nil
 }
 
 // ReadClock returns the clocks of the node id at address.
 func (c *Client) ReadClock(ctx context.Context, address string, id NodeID) (*ClockReading, error) {
-	r := new(ClockReading)
-	err := c.call(ctx, http.MethodGet, address, pathClock, false, nil, r)
+	r, err := clockRoute.Call(ctx, c, address, None{})
 	if err == nil && r.Node != id {
 		err = fmt.Errorf("%s is node %s, not %s", address, r.Node, id)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return r, nil
-}
-
-// clockStatusOf returns the status of c, which may be nil.
-func clockStatusOf(c Clocks) *ClockStatus {
-	if c == nil {
-		return nil
-	}
-	return new(c.Status())
+	return &r, nil
 }
 
 // ClocksReset is the response to a request to reset the shards' clocks.
@@ -115,9 +96,6 @@ func (a admin) registerClocks() {
 			if err != nil {
 				return nil, err
 			}
-			if a.Clocks == nil {
-				return nil, huma.NewError(http.StatusNotFound, errNoClocks.Error())
-			}
 			ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 			defer cancel()
 			nodes := v.Metadata.Nodes
@@ -125,10 +103,8 @@ func (a admin) registerClocks() {
 			var calls sync.WaitGroup
 			for i, n := range nodes {
 				calls.Go(func() {
-					if n.ID == a.Self {
-						results[i] = a.Clocks.Reset(ctx)
-					} else if n.State != NodeGone {
-						errs[i] = a.Client.call(ctx, http.MethodPost, n.Peer, pathClock, true, nil, &results[i])
+					if n.ID == a.Self || n.State != NodeGone {
+						results[i], errs[i] = ResetClocksRoute.Ask(ctx, a.Local, a.Client, &n, None{})
 					}
 				})
 			}

@@ -17,15 +17,12 @@ import (
 	"github.com/larder-db/larder/raftfsm/condition"
 )
 
-// Paths of the control API, which nodes use to manage the cluster. It runs HTTP over mutually authenticated
-// connections.
+// The paths that several routes or rules share. routes.go has the others.
 const (
-	pathPing     = "/v1/ping"
-	pathStatus   = "/v1/status"
-	pathOp       = "/v1/op"
-	pathJoin     = "/v1/join"
-	pathTransfer = "/v1/transfer"
-	pathLog      = "/v1/log/" // followed by a shard ID
+	pathPing      = "/v1/ping"
+	pathJoin      = "/v1/join"
+	pathIntroduce = "/v1/introduce"
+	pathLog       = "/v1/log/" // followed by a shard ID
 )
 
 // requestTimeout limits the time that a node spends serving a request.
@@ -152,8 +149,7 @@ func StatusOf(group uint32, r Replica) ReplicaStatus {
 	return out
 }
 
-// ControlOptions holds the dependencies of the control API. Self, Meta and Replicas are required; the other functions
-// and interfaces may be nil.
+// ControlOptions holds the dependencies of the control API. All functions and interfaces are required.
 type ControlOptions struct {
 	Self NodeID
 	// Incarnation is Pong.Incarnation.
@@ -193,7 +189,7 @@ type ControlOptions struct {
 	Standby Standby
 	// Meet answers a node that is waiting to bootstrap a cluster.
 	Meet func(other Meeting) (Meeting, error)
-	// TakeSettings serves Client.TakeSettings.
+	// TakeSettings serves SettingsRoute.
 	TakeSettings func(ctx context.Context, passwords [][]byte) error
 	// Markable returns this node's replica of a shard for creating restore points, or nil if it has none.
 	Markable func(shard uint32) *Markable
@@ -225,68 +221,46 @@ type ControlOptions struct {
 	UpgradeWindow func() UpgradeWindow
 }
 
-// Control returns the HTTP handler of the control API. It can be served before the node has joined a cluster.
-func Control(o ControlOptions) http.Handler {
-	c := control{o, make(chan struct{}, 1)}
+// Server implements the control API, which nodes use to manage the cluster. It runs HTTP over mutually authenticated
+// connections, and can be served before the node has joined a cluster.
+type Server struct {
+	ControlOptions
+	largeRequests chan struct{} // semaphore that admits one large request at a time
+}
+
+// NewServer returns the control API of a node.
+func NewServer(o ControlOptions) *Server { return &Server{o, make(chan struct{}, 1)} }
+
+// Handler returns the HTTP handler of all routes.
+func (s *Server) Handler() http.Handler { return s.refuseCopies(s.newMux()) }
+
+func (s *Server) newMux() *http.ServeMux {
 	mux := http.NewServeMux()
-	for pattern, answer := range map[string]func(*http.Request) (any, error){
-		"GET " + pathPing:      c.handlePing,
-		"GET " + pathStatus:    c.handleStatus,
-		"GET " + pathUsage:     c.handleUsage,
-		"GET " + pathHealth:    c.handleHealth,
-		"POST " + pathReach:    c.handleReach,
-		"POST " + pathSizes:    c.handleSizes,
-		"POST " + pathTraffic:  c.handleTraffic,
-		"GET " + pathClock:     c.handleClock,
-		"POST " + pathClock:    c.handleResetClocks,
-		"POST " + pathOp:       c.handleOp,
-		"POST " + pathJoin:     c.handleJoin,
-		"POST " + pathTransfer: c.handleTransfer,
-		"POST " + pathSync:     c.handleSync,
-		"POST " + pathMeet:     c.handleMeet,
-		"POST " + pathEvents:   c.handleEvents,
-		"POST " + pathUsers:    c.handleTakeSettings,
-		"POST " + pathBackups:  c.handleBackup,
-		"POST " + pathStandby:  c.handleHold,
-		"POST " + pathScrub:    c.handleScrub,
-		"POST " + pathDigest:   c.handleDigest,
-		"POST " + pathFences:   c.handleFences,
-		"POST " + pathRemains:  c.handleRemains,
-		"POST " + pathArchive:  c.handleArchive,
-
-		"POST " + pathLog + "{shard}": c.handlePropose,
-		"POST " + pathDeliveries:      c.handleDeliveries,
-		"POST " + pathIntroduce:       c.handleIntroduce,
-
-		"DELETE " + pathLogLeases + "{name}": c.handleEndLogLease,
-
-		"POST " + pathHold:         c.restorePointStepHandler(pathHold),
-		"POST " + pathRestorePoint: c.restorePointStepHandler(pathRestorePoint),
-		"POST " + pathRelease:      c.restorePointStepHandler(pathRelease),
-	} {
+	handle := func(pattern string, answer func(*Server, *http.Request) (any, error)) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			ctx, cancel := context.WithTimeout(r.Context(), requestTimeout+transferTime(min(r.ContentLength, MaxLogRequest)))
 			defer cancel()
-			out, err := answer(r.WithContext(ctx))
+			out, err := answer(s, r.WithContext(ctx))
 			respond(w, out, err)
 		})
 	}
-	mux.HandleFunc("GET "+pathSnapshot+"{shard}", c.snapshotHandler(func(*http.Request) *HotQuery { return nil }))
-	mux.HandleFunc("GET "+pathHot+"{shard}", c.snapshotHandler(parseHotQuery))
-	mux.HandleFunc("GET "+pathLog+"{shard}", c.streamHandler(func(r *http.Request, shard uint32) (Snapshot, error) {
+	for _, route := range jsonRoutes {
+		handle(route.pattern(), route.answer)
+	}
+	// The remaining requests are not JSON.
+	handle("GET "+pathHealth, (*Server).handleHealth)
+	handle("POST "+pathLog+"{shard}", (*Server).handlePropose)
+	handle("DELETE "+pathLogLeases+"{name}", (*Server).handleEndLogLease)
+	mux.HandleFunc("GET "+pathSnapshot+"{shard}", s.snapshotHandler(func(*http.Request) *HotQuery { return nil }))
+	mux.HandleFunc("GET "+pathHot+"{shard}", s.snapshotHandler(parseHotQuery))
+	mux.HandleFunc("GET "+pathLog+"{shard}", streamHandler(func(r *http.Request, shard uint32) (Snapshot, error) {
 		from, to, err := parseLogRange(r.URL.Query())
 		if err != nil {
 			return nil, err
 		}
-		return openLog(r.Context(), c.Replicas, shard, from, to)
+		return openLog(r.Context(), s.Replicas, shard, from, to)
 	}))
-	return c.refuseCopies(mux)
-}
-
-// control implements the control API.
-type control struct {
-	ControlOptions
-	largeRequests chan struct{} // semaphore that admits one large request at a time
+	return mux
 }
 
 // respond writes out, or err if it is not nil, as JSON. Write errors are left for the client to detect.
@@ -314,88 +288,63 @@ func readBody(r *http.Request) ([]byte, error) {
 	return b, nil
 }
 
-// decodeBody strictly decodes a request's JSON body.
-func decodeBody[T any](r *http.Request) (v T, err error) {
-	b, err := readBody(r)
-	if err != nil {
-		return v, err
-	}
-	if err := strictJSON(b, &v); err != nil {
-		return v, fmt.Errorf("%w: %w", errInvalid, err)
-	}
-	return v, nil
-}
-
 // meta returns the node's Meta, or an error if the node is not a member yet.
-func (c control) meta() (*Meta, error) {
-	if m := c.Meta(); m != nil {
+func (s *Server) meta() (*Meta, error) {
+	if m := s.Meta(); m != nil {
 		return m, nil
 	}
 	return nil, errors.New("this node is not a member of a cluster yet")
 }
 
 // handlePing merges the caller's shared settings, if it sent any, and returns a Pong.
-func (c control) handlePing(r *http.Request) (any, error) {
-	p := Pong{Node: c.Self, Incarnation: c.Incarnation, Client: c.ClientAddress}
-	if c.Hear != nil {
-		var settings []Setting
-		if b, err := readBody(r); err == nil && len(b) > 0 {
-			_ = json.Unmarshal(b, &settings) // tolerate fields from a later release
-		}
-		p.Settings = c.Hear(settings)
-	}
-	if m := c.Meta(); m != nil && m.View() != nil {
+func (s *Server) handlePing(_ context.Context, settings []Setting) (Pong, error) {
+	p := Pong{Node: s.Self, Incarnation: s.Incarnation, Client: s.ClientAddress, Settings: s.Hear(settings)}
+	if m := s.Meta(); m != nil && m.View() != nil {
 		d := m.View().Metadata
 		p.ClusterID = d.ClusterID
 		p.HasDefaultUser = d.Users != nil && slices.ContainsFunc(d.Users.List, func(u User) bool {
 			return bytes.HasPrefix(u.Line, []byte("default "))
 		})
 	}
-	if c.UpgradeWindow != nil {
-		p.Upgrade = c.UpgradeWindow()
-	}
-	if c.Silent != nil {
-		p.Silent, p.Leads = c.Silent()
-	}
-	if c.Backups != nil && p.Leads {
-		p.Backups = c.Backups.Status()
+	p.Upgrade = s.UpgradeWindow()
+	p.Silent, p.Leads = s.Silent()
+	if p.Leads {
+		p.Backups = s.Backups.Status()
 	}
 	return p, nil
 }
 
-// handleStatus returns this node's NodeStatus.
-func (c control) handleStatus(*http.Request) (any, error) {
-	s := localStatus(c.Self, c.Meta(), c.Replicas, c.Drives, c.Backups, c.Standby)
-	s.Machine, s.Clock = c.Machine, clockStatusOf(c.Clocks)
-	s.OneShard, s.Scrub = c.OneShard, scrubStatusOf(c.Scrubber)
-	s.Directives = directivesOf(c.Directives)
-	s.Recoveries = troublesOf(c.Recoveries)
-	return s, nil
+func (s *Server) handleStatus(context.Context, None) (NodeStatus, error) {
+	return s.Status(), nil
 }
 
-// localStatus builds this node's status. m, drives, backups and standby may be nil.
-func localStatus(self NodeID, m *Meta, replicas Replicas, drives func() map[uint64]Drive, backups Backups, standby Standby) NodeStatus {
-	s := NodeStatus{Node: self, Replicas: []ReplicaStatus{}}
-	if m != nil && m.View() != nil {
-		s.Version = m.View().Metadata.Version
+// Status returns this node's report on itself.
+func (s *Server) Status() NodeStatus {
+	own := NodeStatus{
+		Node:     s.Self,
+		Replicas: []ReplicaStatus{},
+		OneShard: s.OneShard,
+		Machine:  s.Machine,
 	}
-	for group, r := range replicas() {
+	if m := s.Meta(); m != nil && m.View() != nil {
+		own.Version = m.View().Metadata.Version
+	}
+	for group, r := range s.Replicas() {
 		one := StatusOf(group, r)
-		if group == MetaGroup && one.Leader != "" && !slices.Contains(one.Members, MemberInfo{self, true}) && len(one.Members) > MaxReplicas {
+		isMetaLearner := group == MetaGroup && !slices.Contains(one.Members, MemberInfo{s.Self, true})
+		if isMetaLearner && one.Leader != "" && len(one.Members) > MaxReplicas {
 			one.Members = []MemberInfo{} // the list names every node, and the voters report it anyway
 		}
-		s.Replicas = append(s.Replicas, one)
+		own.Replicas = append(own.Replicas, one)
 	}
-	if drives != nil {
-		s.Drives = drives()
-	}
-	if backups != nil {
-		s.Logs = backups.Logs()
-	}
-	if standby != nil {
-		s.Standby = standby.Shards()
-	}
-	return s
+	own.Drives = s.Drives()
+	own.Logs = s.Backups.Logs()
+	own.Standby = s.Standby.Shards()
+	own.Clock = new(s.Clocks.Status())
+	own.Scrub = new(s.Scrubber.Status())
+	own.Directives = s.Directives()
+	own.Recoveries = s.Recoveries.Troubles()
+	return own
 }
 
 // opDone is the result of an Op: the first metadata version that reflects it, and the most recently assigned ID of a
@@ -406,40 +355,32 @@ type opDone struct {
 }
 
 // handleOp applies an Op if this node leads the meta group. It never forwards the request, which could create a loop.
-func (c control) handleOp(r *http.Request) (any, error) {
-	m, err := c.meta()
+func (s *Server) handleOp(ctx context.Context, encoded json.RawMessage) (opDone, error) {
+	m, err := s.meta()
 	if err != nil {
-		return nil, err
+		return opDone{}, err
 	}
-	b, err := readBody(r)
+	o, err := DecodeOp(encoded)
 	if err != nil {
-		return nil, err
+		return opDone{}, fmt.Errorf("%w: %w", errInvalid, err)
 	}
-	o, err := DecodeOp(b)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errInvalid, err)
-	}
-	return m.Apply(r.Context(), o)
+	return m.Apply(ctx, o)
 }
 
 // handleJoin admits a node, through the meta group's leader.
-func (c control) handleJoin(r *http.Request) (any, error) {
-	m, err := c.meta()
+func (s *Server) handleJoin(ctx context.Context, j Join) (Joined, error) {
+	m, err := s.meta()
 	if err != nil {
-		return nil, err
-	}
-	j, err := decodeBody[Join](r)
-	if err != nil {
-		return nil, err
+		return Joined{}, err
 	}
 	if v := m.View(); v != nil { // this needs no leader
 		if err := v.Metadata.checkGeneration(j.Node); err != nil {
-			return nil, err
+			return Joined{}, err
 		}
 	}
-	v, err := m.Do(r.Context(), &j)
+	v, err := m.Do(ctx, &j)
 	if err != nil {
-		return nil, err
+		return Joined{}, err
 	}
 	return Joined{*v.Metadata}, nil
 }
@@ -450,23 +391,23 @@ type transferRequest struct {
 }
 
 // handleTransfer transfers the leadership of a group that this node leads.
-func (c control) handleTransfer(r *http.Request) (any, error) {
-	t, err := decodeBody[transferRequest](r)
-	if err != nil {
-		return nil, err
-	}
-	group := c.Replicas()[t.Group]
+func (s *Server) handleTransfer(_ context.Context, t transferRequest) (None, error) {
+	group := s.Replicas()[t.Group]
 	if group == nil || !group.CanRead() {
-		return nil, raftfsm.ErrNotLeader
+		return None{}, raftfsm.ErrNotLeader
 	}
 	if t.To == "" {
-		return struct{}{}, group.TransferToFurthest()
+		return None{}, group.TransferToFurthest()
 	}
 	servers, _ := group.Configuration()
-	for _, s := range servers {
-		if s.ID == raft.ServerID(t.To) && s.Suffrage == raft.Voter {
-			return struct{}{}, group.TransferLeadership(s.ID, s.Address)
+	for _, member := range servers {
+		if member.ID == raft.ServerID(t.To) && member.Suffrage == raft.Voter {
+			return None{}, group.TransferLeadership(member.ID, member.Address)
 		}
 	}
-	return nil, refuse("node %.40s does not vote in group %d", t.To, t.Group)
+	return None{}, refuse("node %.40s does not vote in group %d", t.To, t.Group)
+}
+
+func (s *Server) handleSettings(ctx context.Context, passwords [][]byte) (None, error) {
+	return None{}, s.TakeSettings(ctx, passwords)
 }

@@ -2,10 +2,7 @@ package cluster
 
 import (
 	"context"
-	"net/http"
 )
-
-const pathDeliveries = "/v1/deliveries"
 
 // DeliveryQuery asks a node whether its clients have received the replies to their pops.
 type DeliveryQuery struct {
@@ -33,19 +30,6 @@ type DeliveryChanges struct {
 	Cancelled bool     `json:"cancelled,omitempty"` // some of the tickets may never be delivered
 }
 
-// Deliveries sends a query to the node at an address.
-func (c *Client) Deliveries(ctx context.Context, address string, q DeliveryQuery) (report DeliveryReport, err error) {
-	err = c.call(ctx, http.MethodPost, address, pathDeliveries, false, q, &report)
-	return report, err
-}
-
-func (c control) handleDeliveries(r *http.Request) (any, error) {
-	q, err := decodeBody[DeliveryQuery](r)
-	if err != nil {
-		return nil, err
-	}
-	if c.Deliveries == nil {
-		return nil, refuse("this node serves no clients")
-	}
-	return c.Deliveries(q)
+func (s *Server) handleDeliveries(_ context.Context, q DeliveryQuery) (DeliveryReport, error) {
+	return s.Deliveries(q)
 }

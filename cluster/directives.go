@@ -26,14 +26,6 @@ type DirectiveReport struct {
 	Differing map[NodeID]string `json:"differing,omitempty" doc:"The other values, by node ID"`
 }
 
-// directivesOf calls list, which may be nil.
-func directivesOf(list func() []Directive) []Directive {
-	if list == nil {
-		return nil
-	}
-	return list()
-}
-
 // EncodeDirectives returns the required ones of a node's directives as Node.Directives. Their values contain no spaces.
 func EncodeDirectives(list []Directive) string {
 	var pairs []string

@@ -2,20 +2,12 @@ package cluster
 
 import (
 	"context"
-	"errors"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/larder-db/larder/internal/lock"
 	"github.com/larder-db/larder/raftfsm/peer"
-)
-
-// The control API's paths for the recovery of shards.
-const (
-	pathFences  = "/v1/fences"
-	pathRemains = "/v1/remains"
 )
 
 // Recoveries is a node's part in the recovery of shards.
@@ -85,36 +77,12 @@ type ArchivedState struct {
 	Shortfall string `json:"shortfall,omitempty" doc:"Why the state lacks writes that have been archived"`
 }
 
-var errNoRecoveries = errors.New("this node cannot recover shards")
-
-// troublesOf calls Troubles. r may be nil.
-func troublesOf(r Recoveries) map[uint32]string {
-	if r == nil {
-		return nil
-	}
-	return r.Troubles()
+func (s *Server) handleFences(_ context.Context, theirs Fences) (Fences, error) {
+	return s.Recoveries.MergeFences(theirs)
 }
 
-// ExchangeFences sends fences to the node at an address, and returns those that the node knows.
-func (c *Client) ExchangeFences(ctx context.Context, address string, own Fences) (theirs Fences, err error) {
-	err = c.call(ctx, http.MethodPost, address, pathFences, false, own, &theirs)
-	return theirs, err
-}
-
-// handleFences serves another node's Client.ExchangeFences.
-func (c control) handleFences(r *http.Request) (any, error) {
-	theirs, err := decodeBody[Fences](r)
-	switch {
-	case err != nil:
-		return nil, err
-	case c.Recoveries == nil:
-		return nil, errNoRecoveries
-	}
-	return c.Recoveries.MergeFences(theirs)
-}
-
-// remainsRequest asks a node for its NodeRemains.
-type remainsRequest struct {
+// RemainsRequest asks a node for its NodeRemains.
+type RemainsRequest struct {
 	Shards []uint32 `json:"shards"`
 	Ping   []NodeID `json:"ping,omitempty"`
 }
@@ -122,25 +90,12 @@ type remainsRequest struct {
 // lostPingTimeout is how long a node waits for another one that an operator is about to give up.
 const lostPingTimeout = time.Second
 
-// handleRemains answers a remainsRequest.
-func (c control) handleRemains(r *http.Request) (any, error) {
-	m, err := c.meta()
+func (s *Server) handleRemains(ctx context.Context, q RemainsRequest) (NodeRemains, error) {
+	m, err := s.meta()
 	if err != nil {
-		return nil, err
+		return NodeRemains{}, err
 	}
-	q, err := decodeBody[remainsRequest](r)
-	if err != nil {
-		return nil, err
-	}
-	return q.execute(r.Context(), m, c.Recoveries)
-}
-
-// execute answers the request on this node. recoveries may be nil.
-func (q remainsRequest) execute(ctx context.Context, m *Meta, recoveries Recoveries) (NodeRemains, error) {
-	if recoveries == nil {
-		return NodeRemains{}, errNoRecoveries
-	}
-	remains, err := recoveries.Remains(q.Shards)
+	remains, err := s.Recoveries.Remains(q.Shards)
 	v := m.View()
 	if err != nil || v == nil {
 		return remains, err
@@ -149,7 +104,7 @@ func (q remainsRequest) execute(ctx context.Context, m *Meta, recoveries Recover
 	defer cancel()
 	var mu lock.Leaf
 	var pings sync.WaitGroup
-	predecessor := recoveries.Predecessor()
+	predecessor := s.Recoveries.Predecessor()
 	for _, n := range v.Metadata.Nodes {
 		if !slices.Contains(q.Ping, n.ID) {
 			continue

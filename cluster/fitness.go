@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -101,31 +100,29 @@ func (c *Client) Health(ctx context.Context, address string, id NodeID, group ui
 
 func (c *Client) requestHealth(ctx context.Context, address, query, padding string) (*Health, error) {
 	h := new(Health)
-	err := c.send(ctx, http.MethodGet, address, pathHealth+"?"+query, false, bytes.NewReader([]byte(padding)), h)
+	err := c.send(ctx, http.MethodGet, address, pathHealth+"?"+query, false, []byte(padding), h)
 	if err != nil {
 		return nil, err
 	}
 	return h, nil
 }
 
-func (c control) handleHealth(r *http.Request) (any, error) {
+func (s *Server) handleHealth(r *http.Request) (any, error) {
 	query := r.URL.Query()
 	group, err := strconv.ParseUint(query.Get("group"), 10, 32)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", errInvalid, err)
-	case query.Get("node") != string(c.Self):
-		return nil, refuse("this is node %s", c.Self)
-	case c.Health == nil:
-		return nil, refuse("this node cannot report its health")
+	case query.Get("node") != string(s.Self):
+		return nil, refuse("this is node %s", s.Self)
 	}
-	if from := query.Get("from"); from != "" && c.Probed != nil {
-		c.Probed(NodeID(from))
+	if from := query.Get("from"); from != "" {
+		s.Probed(NodeID(from))
 	}
-	if p := parseProgress(query.Get("progress")); p.Steps > 0 && c.Progressed != nil {
-		c.Progressed(NodeID(query.Get("from")), p)
+	if p := parseProgress(query.Get("progress")); p.Steps > 0 {
+		s.Progressed(NodeID(query.Get("from")), p)
 	}
-	return padHealth(r, c.Health(uint32(group)))
+	return padHealth(r, s.Health(uint32(group)))
 }
 
 // nodeWarning returns sentences about the nodes that lack CPU time, or whose disks are not healthy, or "".

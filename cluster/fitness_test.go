@@ -44,11 +44,13 @@ func TestHealthRequests(t *testing.T) {
 		defer c.Close()
 		return c.Health(t.Context(), server.Listener.Addr().String(), node, 7)
 	}
-	control := Control(ControlOptions{Self: id(1), Health: func(group uint32) Health { return Health{Fitness: Fit, Latency: int64(group)} }})
-	if h, err := ask(control, id(1)); err != nil || *h != (Health{Fitness: Fit, Latency: 7}) {
+	o := idleControl(id(1))
+	o.Health = func(group uint32) Health { return Health{Fitness: Fit, Latency: int64(group)} }
+	handler := NewServer(o).Handler()
+	if h, err := ask(handler, id(1)); err != nil || *h != (Health{Fitness: Fit, Latency: 7}) {
 		t.Errorf("got %v, %v", h, err)
 	}
-	if h, err := ask(control, id(2)); err == nil {
+	if h, err := ask(handler, id(2)); err == nil {
 		t.Errorf("another node at the same address answers %v", h)
 	}
 }

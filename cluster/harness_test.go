@@ -34,13 +34,6 @@ type testNetwork struct {
 	backups func(*testNode) Backups
 }
 
-func (n *testNode) backups() Backups {
-	if n.w.backups == nil {
-		return nil
-	}
-	return n.w.backups(n)
-}
-
 // unresponsiveNodes implements ControlOptions.Silent. It returns no nodes, and whether this node leads the meta group.
 func (n *testNode) unresponsiveNodes() ([]NodeID, bool) {
 	m := n.meta.Load()
@@ -53,6 +46,7 @@ type testNode struct {
 	self       Node
 	log        *aof.Log
 	stable     *raftfsm.StableFile
+	local      *Server
 	server     *http.Server
 	listener   *pipeListener
 	client     *Client
@@ -62,6 +56,8 @@ type testNode struct {
 	transports []*raft.InmemTransport
 
 	serving sync.WaitGroup
+	closed  <-chan struct{}
+	stop    context.CancelFunc // closes closed
 
 	mu       sync.Mutex
 	replicas map[uint32]*testReplica
@@ -174,6 +170,8 @@ func (w *testNetwork) startCluster(shards, size int) (nodes []*testNode) {
 // start starts a node that listens but is not yet a member of a cluster.
 func (w *testNetwork) start(self Node) *testNode {
 	n := &testNode{w: w, self: self, replicas: map[uint32]*testReplica{}}
+	ctx, stop := context.WithCancel(context.Background())
+	n.closed, n.stop = ctx.Done(), stop
 	n.listener = newPipeListener()
 	n.client = NewClient(w.dial(n))
 	var err error
@@ -182,7 +180,13 @@ func (w *testNetwork) start(self Node) *testNode {
 	w.check(err)
 	n.stable, err = raftfsm.OpenStable(filepath.Join(dir, "raft.db"))
 	w.check(err)
-	n.server = &http.Server{Handler: Control(ControlOptions{Self: self.ID, Meta: n.meta.Load, Replicas: n.openReplicas, Log: n.shardLog, Markable: n.markable, Silent: n.unresponsiveNodes, Backups: n.backups()})}
+	o := idleControl(self.ID)
+	o.Meta, o.Replicas, o.Log, o.Markable, o.Silent = n.meta.Load, n.openReplicas, n.shardLog, n.markable, n.unresponsiveNodes
+	if w.backups != nil {
+		o.Backups = w.backups(n)
+	}
+	n.local = NewServer(o)
+	n.server = &http.Server{Handler: n.local.Handler()}
 	go func() { _ = n.server.Serve(n.listener) }()
 	w.mu.Lock()
 	old := w.byAddress[self.Peer]
@@ -341,7 +345,7 @@ func (n *testNode) serve(m *Meta) {
 		}
 		select {
 		case <-changed:
-		case <-m.stop:
+		case <-n.closed:
 			return
 		}
 	}
@@ -394,6 +398,7 @@ func (n *testNode) close() {
 	if m := n.meta.Load(); m != nil {
 		m.Close()
 	}
+	n.stop()
 	n.serving.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()

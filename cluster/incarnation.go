@@ -3,27 +3,14 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 )
 
 // ErrAlreadyRunning is wrapped by the refusal of a node whose identity another process has taken.
 var ErrAlreadyRunning = errors.New("the node is already running")
 
-// duplicate is a refusal that also matches ErrAlreadyRunning.
-type duplicate struct{ refusal }
-
-func (d duplicate) Is(target error) bool { return target == ErrAlreadyRunning || d.refusal.Is(target) }
-
 // ErrOutdatedCopy is wrapped, together with ErrAlreadyRunning, by the refusal of a node whose Generation is too low.
 var ErrOutdatedCopy = errors.New("the data directory is an outdated copy")
-
-// outdatedCopy is a duplicate that also matches ErrOutdatedCopy.
-type outdatedCopy struct{ duplicate }
-
-func (o outdatedCopy) Is(target error) bool {
-	return target == ErrOutdatedCopy || o.duplicate.Is(target)
-}
 
 // AnyGeneration is the Node.Generation with which a member joins even if its data directory is outdated.
 const AnyGeneration = -1
@@ -37,14 +24,14 @@ func (d *Document) checkGeneration(n Node) error {
 	if known == nil || len(d.Nodes) == 1 || n.Peer == known.Peer || n.Generation >= known.Generation || n.Generation == AnyGeneration {
 		return nil
 	}
-	return outdatedCopy{duplicate{refusal{fmt.Sprintf("node %s has since been started at %s, so this data directory is an outdated copy, which must not join the same cluster. %s",
-		n.ID, known.Peer, cloneAdvice)}}}
+	return RefuseAs(ErrOutdatedCopy, "node %s has since been started at %s, so this data directory is an outdated copy, which must not join the same cluster. %s",
+		n.ID, known.Peer, cloneAdvice)
 }
 
 // AlreadyRunning returns the refusal of a second process with the identity of a node that answers at a cluster address.
 func AlreadyRunning(id NodeID, address string) error {
-	return duplicate{refusal{fmt.Sprintf("node %s is already running at %s, so this data directory is a copy, which must not join the same cluster. %s",
-		id, address, cloneAdvice)}}
+	return RefuseAs(ErrAlreadyRunning, "node %s is already running at %s, so this data directory is a copy, which must not join the same cluster. %s",
+		id, address, cloneAdvice)
 }
 
 // incarnationTimeout is how long a member that announces a new address waits for the pings of checkIncarnation. Its previous

@@ -18,10 +18,12 @@ const (
 	// pathLogLeases is followed by the name of a lease, in both APIs.
 	pathLogLeases = "/v1/log-leases/"
 
-	maxLogLeaseName = 64
 	// endLogLeaseTimeout is short, because an unreachable node delays the end of a backup by as much.
 	endLogLeaseTimeout = 2 * time.Second
 )
+
+// maxLogLeaseName is the longest name of a lease, in bytes.
+const maxLogLeaseName = 64
 
 type logLeaseKey struct{}
 
@@ -84,7 +86,7 @@ func (s *Source) EndLogLease(ctx context.Context, name string) {
 	for _, n := range v.Metadata.Nodes {
 		if n.ID != s.Self {
 			calls.Go(func() {
-				_ = s.Client.call(ctx, http.MethodDelete, n.Peer, pathLogLeases+url.PathEscape(name), false, nil, &struct{}{})
+				_ = s.Client.send(ctx, http.MethodDelete, n.Peer, pathLogLeases+url.PathEscape(name), false, nil, &struct{}{})
 			})
 		}
 	}
@@ -98,8 +100,8 @@ func (c *AdminClient) EndLogLease(ctx context.Context, name string) {
 	_ = c.Call(ctx, http.MethodDelete, pathLogLeases+url.PathEscape(name), nil, &struct{}{}) // the lease also expires
 }
 
-func (c control) handleEndLogLease(r *http.Request) (any, error) {
-	endLogLease(c.Replicas, r.PathValue("name"))
+func (s *Server) handleEndLogLease(r *http.Request) (any, error) {
+	endLogLease(s.Replicas, r.PathValue("name"))
 	return struct{}{}, nil
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/larder-db/larder/aof"
 	"github.com/larder-db/larder/raftfsm"
 )
 
@@ -77,6 +78,9 @@ var ErrLogGone = errors.New("the log was cut")
 
 // remoteLogError wraps an error from a log request to another node, of which only the text is transmitted.
 type remoteLogError struct{ error }
+
+// AsLogError makes the error of a log request to another node match ErrLogGone, if that was its cause.
+func AsLogError(err error) error { return remoteLogError{err} }
 
 func (e remoteLogError) Unwrap() error { return e.error }
 
@@ -155,7 +159,7 @@ func (s *Source) openLog(ctx context.Context, shard uint32, from, to uint64) (Sn
 		func(address string) (Snapshot, error) {
 			there, err := s.Client.stream(ctx, address, pathLog+strconv.FormatUint(uint64(shard), 10)+logRangeQuery(from, to))
 			if err != nil {
-				return nil, remoteLogError{err}
+				return nil, AsLogError(err)
 			}
 			return there, nil
 		})
@@ -171,7 +175,7 @@ func (s *Source) Log(ctx context.Context, shard uint32, from, to uint64) (io.Rea
 func (c *AdminClient) Log(ctx context.Context, shard uint32, from, to uint64) (io.ReadCloser, error) {
 	answer, err := c.send(ctx, http.MethodGet, "/v1/shards/"+strconv.FormatUint(uint64(shard), 10)+"/log"+logRangeQuery(from, to), nil)
 	if err != nil {
-		return nil, remoteLogError{err}
+		return nil, AsLogError(err)
 	}
 	return answer.Body, nil
 }
@@ -214,7 +218,7 @@ func readEntryData(in *bufio.Reader) ([]byte, error) {
 	if err != nil || size == 0 {
 		return nil, err
 	}
-	if size > raftfsm.MaxEntry+1 {
+	if size > aof.MaxEntrySize+1 {
 		return nil, fmt.Errorf("an entry of %d bytes is too large", size)
 	}
 	data := bytes.NewBuffer([]byte{}) // grows with the data received, since size is untrusted

@@ -2,14 +2,10 @@ package cluster
 
 import (
 	"context"
-	"net/http"
 )
 
 // Nodes that bootstrap a cluster together (cluster-expect) first contact each other. One of them creates the cluster
 // once all expected nodes have promised not to create another.
-
-// pathMeet is the control API's path for exchanging a Meeting.
-const pathMeet = "/v1/meet"
 
 // Meeting is a node's description of itself during a bootstrap.
 type Meeting struct {
@@ -25,20 +21,9 @@ type Meeting struct {
 	Discarded string `json:"discarded,omitempty"` // ID of the empty cluster that the node has discarded at this start
 }
 
-// Meet sends self to the node at a cluster address, and returns that node's description.
-func (c *Client) Meet(ctx context.Context, address string, self Meeting) (other Meeting, err error) {
-	err = c.call(ctx, http.MethodPost, address, pathMeet, false, self, &other)
-	return other, err
-}
-
-// handleMeet serves another node's Client.Meet.
-func (c control) handleMeet(r *http.Request) (any, error) {
-	other, err := decodeBody[Meeting](r)
-	if err != nil {
-		return nil, err
+func (s *Server) handleMeet(_ context.Context, other Meeting) (Meeting, error) {
+	if !isHexID(string(other.Node)) {
+		return Meeting{}, errInvalid
 	}
-	if c.Meet == nil || !isHexID(string(other.Node)) {
-		return nil, errInvalid
-	}
-	return c.Meet(other)
+	return s.Meet(other)
 }

@@ -113,7 +113,7 @@ func TestLargeClusterThrottlesMetadataUpdates(t *testing.T) {
 		} {
 			begun := time.Now()
 			_, err := m.Apply(t.Context(), c.op)
-			if w.check(err); time.Since(begun) >= 100*versionDelayPerNode != c.throttled {
+			if w.check(err); time.Since(begun) >= 50*time.Millisecond != c.throttled {
 				t.Errorf("%T takes %v", c.op, time.Since(begun))
 			}
 		}

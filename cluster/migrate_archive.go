@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/larder-db/larder/internal/backoff"
@@ -12,12 +11,10 @@ import (
 // Until the target's log is archived up to the handover, a recovery of the target from its backup would lack the slots. The source
 // therefore keeps its copy for that long, from which the next attempt can send them again.
 
+// archiveLevel is the feature level from which all nodes serve archiveRoute.
+const archiveLevel = 14
+
 const (
-	pathArchive = "/v1/archive"
-
-	// archiveLevel is the feature level from which all nodes serve pathArchive.
-	archiveLevel = 14
-
 	archivePollInterval = 100 * time.Millisecond
 	// maxArchiveStall is how long a migration waits for an upload that makes no progress. An unreachable backup location must not
 	// keep the cluster from balancing.
@@ -44,17 +41,12 @@ func (c *Client) ArchiveOnLeader(ctx context.Context, v *View, shard uint32) (p 
 	if leader == nil {
 		return p, ErrNoLeader
 	}
-	err = c.call(ctx, http.MethodPost, leader.Peer, pathArchive, false, archiveRequest{shard}, &p)
-	return p, err
+	return archiveRoute.Call(ctx, c, leader.Peer, archiveRequest{shard})
 }
 
 // handleArchive serves another node's Client.ArchiveOnLeader.
-func (c control) handleArchive(r *http.Request) (any, error) {
-	q, err := decodeBody[archiveRequest](r)
-	if err != nil || c.Archive == nil {
-		return ArchiveProgress{}, err
-	}
-	return c.Archive(r.Context(), q.Shard)
+func (s *Server) handleArchive(ctx context.Context, q archiveRequest) (ArchiveProgress, error) {
+	return s.Archive(ctx, q.Shard)
 }
 
 // awaitArchive waits until the target has archived the entries that it has now. It fails if the target has no leader for

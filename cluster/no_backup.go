@@ -112,7 +112,7 @@ func (d *Document) forbidsReshard() bool {
 
 // hasForbiddenMoves reports whether cancelForbiddenMoves would change d.
 func (d *Document) hasForbiddenMoves() bool {
-	return d.forbidsReshard() || slices.ContainsFunc(d.Migrations, d.forbidsMigration)
+	return d.forbidsReshard() || slices.ContainsFunc(d.Migrations, func(m Migration) bool { return d.forbidsMigration(m) })
 }
 
 // cancelForbiddenMoves cancels the reshard and the migrations that are forbidden.

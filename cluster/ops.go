@@ -22,19 +22,25 @@ var ErrRefused = errors.New("refused")
 // ErrRemoved is wrapped by the refusal of a node that has been removed from the cluster.
 var ErrRemoved = errors.New("removed from the cluster")
 
-// removal is a refusal that also matches ErrRemoved.
-type removal struct{ refusal }
+// refusal is an error that matches ErrRefused, and its kind if it has one. Its text is only the reason.
+type refusal struct {
+	reason string
+	kind   error
+}
 
-func (r removal) Is(target error) bool { return target == ErrRemoved || r.refusal.Is(target) }
+func (r refusal) Error() string { return r.reason }
 
-// refusal is an error that matches ErrRefused. Its text is only the reason.
-type refusal struct{ reason string }
-
-func (r refusal) Error() string        { return r.reason }
-func (r refusal) Is(target error) bool { return target == ErrRefused }
+func (r refusal) Is(target error) bool {
+	return target == ErrRefused || target == r.kind || target == ErrAlreadyRunning && r.kind == ErrOutdatedCopy
+}
 
 // refuse returns a refusal with a formatted reason.
-func refuse(format string, args ...any) error { return refusal{fmt.Sprintf(format, args...)} }
+func refuse(format string, args ...any) error { return RefuseAs(nil, format, args...) }
+
+// RefuseAs returns a refusal that also matches kind, which is ErrRemoved, ErrAlreadyRunning or ErrOutdatedCopy.
+func RefuseAs(kind error, format string, args ...any) error {
+	return refusal{fmt.Sprintf(format, args...), kind}
+}
 
 // ops maps the wire name of each Op to its constructor.
 var ops = map[string]func() Op{

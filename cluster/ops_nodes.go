@@ -36,7 +36,7 @@ func (o Join) Apply(d Document) (Document, error) {
 	}
 	known := d.Node(n.ID)
 	if known == nil && o.ClusterID != "" {
-		return d, removal{refusal{"node " + string(n.ID) + " was removed from the cluster: to use its machine again, empty its data directory and join it as a new node"}}
+		return d, RefuseAs(ErrRemoved, "node %s was removed from the cluster: to use its machine again, empty its data directory and join it as a new node", n.ID)
 	}
 	if err := d.checkGeneration(n); err != nil {
 		return d, err

@@ -114,7 +114,7 @@ func (d *Document) checkNoReshard() error {
 	return nil
 }
 
-var errNoReshard = refusal{"there is no reshard in progress"}
+var errNoReshard = refuse("there is no reshard in progress")
 
 // StartReshard starts to divide the slots equally among a number of shards. It has no effect if they are so divided. If that
 // reshard is in progress, it is resumed with the new value of Evict. The Op does not check that the data fits.

@@ -29,9 +29,7 @@ func TestControlAPIRequiresClusterSecret(t *testing.T) {
 		return e, c
 	}
 	e, _ := listen(1, "secret")
-	handler := Control(ControlOptions{
-		Self: id(1), Meta: func() *Meta { return nil }, Replicas: func() map[uint32]Replica { return nil },
-	})
+	handler := NewServer(idleControl(id(1))).Handler()
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: waitTimeout}
 	served := make(chan error, 1)
 	l := e.Serve(peer.Service{Kind: peer.Control})

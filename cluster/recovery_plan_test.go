@@ -18,19 +18,19 @@ func deadShardPlanner(t *testing.T, q RecoverRequest, survivors map[int]ReplicaR
 		n.ID, n.Client, n.Peer = id(i), string(id(i))[36:]+":1", string(id(i))[36:]+":2"
 		d.Nodes = append(d.Nodes, n)
 	}
-	s := &survey{md: &d, answers: make([]*NodeStatus, 4), healths: make([]*Health, 4)}
+	answers := make([]*NodeStatus, 4)
 	d.Shards[0].Replicas, d.Shards[0].Born = []NodeID{id(1), id(2), id(3)}, true
-	p := &recoveryPlanner{request: &q, md: &d, remains: map[NodeID]NodeRemains{}, archives: map[uint32]archiveResult{1: {err: ErrNoBackups}}}
+	p := &recoveryPlanner{request: &q, md: &d, remains: map[NodeID]NodeRemains{}, archives: map[uint32]archiveResult{1: {err: refuse("the cluster has no backup location: set backup-to")}}}
 	for i := range d.Nodes {
 		d.Nodes[i].FeatureLevel = engine.FeatureLevel
 		if r, survives := survivors[i+1]; survives {
 			members := []MemberInfo{{id(1), true}, {id(2), true}, {id(3), true}}
-			s.answers[i] = &NodeStatus{Replicas: []ReplicaStatus{{Group: 1, LastIndex: r.Index, Members: members, Doubtful: len(survivors) > 1}}}
+			answers[i] = &NodeStatus{Replicas: []ReplicaStatus{{Group: 1, LastIndex: r.Index, Members: members, Doubtful: len(survivors) > 1}}}
 			p.remains[id(i+1)] = NodeRemains{Replicas: map[uint32]ReplicaRemains{1: r}}
 		}
 	}
-	s.answers[3] = &NodeStatus{}
-	p.report = new(s.report())
+	answers[3] = &NodeStatus{}
+	p.report = new(NewReport(&d, answers, make([]*Health, 4)))
 	return p
 }
 
@@ -40,7 +40,7 @@ func TestSourceOfARecovery(t *testing.T) {
 	}
 	damaged := ReplicaRemains{ShardState: ShardState{Index: 99, Term: 9}, Damaged: true}
 	archived := archiveResult{state: ArchivedState{ShardState: ShardState{Index: 50, Term: 3}, Cluster: strings.Repeat("c", 40)}}
-	none, unreachable := archiveResult{err: ErrNoBackups}, archiveResult{err: errors.New("timeout")}
+	none, unreachable := archiveResult{err: refuse("the cluster has no backup location: set backup-to")}, archiveResult{err: errors.New("timeout")}
 	short := archived
 	short.state.Shortfall = "a gap"
 	one := []uint32{1}

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -91,7 +90,7 @@ func decodeCommands(b []byte) (commands [][][]byte, err error) {
 }
 
 // handlePropose proposes a migration's commands to a shard that this node leads. It never forwards them.
-func (c control) handlePropose(r *http.Request) (any, error) {
+func (s *Server) handlePropose(r *http.Request) (any, error) {
 	shard, err := strconv.ParseUint(r.PathValue("shard"), 10, 32)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errInvalid, err)
@@ -101,8 +100,8 @@ func (c control) handlePropose(r *http.Request) (any, error) {
 	}
 	if r.ContentLength > largeRequestBytes {
 		select {
-		case c.largeRequests <- struct{}{}:
-			defer func() { <-c.largeRequests }()
+		case s.largeRequests <- struct{}{}:
+			defer func() { <-s.largeRequests }()
 		case <-r.Context().Done():
 			return nil, Busy("another large record is being received")
 		}
@@ -115,10 +114,7 @@ func (c control) handlePropose(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errInvalid, err)
 	}
-	if c.Log == nil {
-		return nil, raftfsm.ErrNotLeader
-	}
-	log := c.Log(uint32(shard))
+	log := s.Log(uint32(shard))
 	if log == nil {
 		return nil, raftfsm.ErrNotLeader
 	}
@@ -131,7 +127,7 @@ func (c *Client) Propose(ctx context.Context, address string, shard uint32, comm
 	if len(body) > MaxLogRequest {
 		return nil, fmt.Errorf("commands for shard %d: %d bytes, more than %d", shard, len(body), MaxLogRequest)
 	}
-	err = c.send(ctx, http.MethodPost, address, pathLog+strconv.FormatUint(uint64(shard), 10), true, bytes.NewReader(body), &replies)
+	err = c.send(ctx, http.MethodPost, address, pathLog+strconv.FormatUint(uint64(shard), 10), true, body, &replies)
 	return replies, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"net/http"
+	"net/http/httptest"
 	"runtime"
 	"testing"
 	"time"
@@ -90,8 +91,9 @@ func testRemoteLogFindsTheLeader(t *testing.T, w *testNetwork) {
 	if _, err := log.Propose(ctx, [][][]byte{command.SlotsArgs(command.SlotsState, 1, 1, slots)}); !errors.Is(err, raftfsm.ErrNotLeader) {
 		t.Error(err)
 	}
-	var none struct{}
-	if err := from.client.call(ctx, http.MethodPost, nodes[2].self.Peer, pathLog+"x", false, none, &none); err == nil {
-		t.Error("a non-numeric shard ID was accepted")
+	response := httptest.NewRecorder()
+	nodes[2].local.Handler().ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/v1/log/x", nil))
+	if response.Code != http.StatusBadRequest {
+		t.Errorf("a non-numeric shard ID: got the status %d, want %d", response.Code, http.StatusBadRequest)
 	}
 }

@@ -160,7 +160,7 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 	s.answers = make([]*NodeStatus, len(d.Nodes))
 	s.healths = make([]*Health, len(d.Nodes))
 	s.ask(ctx, timeout, func(int) bool { return true })
-	r := s.report()
+	r := NewReport(s.md, s.answers, s.healths)
 
 	ctx, cancel := context.WithTimeout(ctx, electionWait)
 	defer cancel()
@@ -171,7 +171,7 @@ func Survey(ctx context.Context, v *View, self NodeID, local func() NodeStatus, 
 		case <-time.After(electionPollInterval):
 		}
 		s.ask(ctx, timeout, func(node int) bool { return s.answers[node] != nil })
-		r = s.report()
+		r = NewReport(s.md, s.answers, s.healths)
 	}
 	return r
 }
@@ -212,9 +212,8 @@ func (s *survey) ask(ctx context.Context, timeout time.Duration, selected func(n
 	calls.Wait()
 }
 
-// report combines the answers.
-func (s *survey) report() Report {
-	d, answers, healths := s.md, s.answers, s.healths
+// NewReport combines the answers of the nodes, which are in the order of d.Nodes, and nil for an unresponsive node.
+func NewReport(d *Document, answers []*NodeStatus, healths []*Health) Report {
 	r := Report{
 		ClusterID: d.ClusterID, Version: d.Version, Epoch: d.Epoch, ReplicationFactor: d.ReplicationFactor, ReadReplicas: d.ReadReplicas,
 		Settled:       len(d.Moves)+len(d.Migrations)+len(d.Merging) == 0 && d.Reshard == nil && !d.awaitsBalance(),

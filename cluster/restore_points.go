@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -154,17 +153,14 @@ func (m *Markable) restorePoint(ctx context.Context, h raftfsm.Hold) (a restoreP
 	return a, err
 }
 
-// restorePointStepHandler returns the control API handler for the step that path names.
-func (c control) restorePointStepHandler(path string) func(*http.Request) (any, error) {
-	return func(r *http.Request) (any, error) {
-		step, err := decodeBody[restorePointRequest](r)
-		if err != nil {
-			return nil, err
-		}
-		ctx, cancel := context.WithTimeout(r.Context(), restorePointCommitTimeout)
+// restorePointRoute returns the route of the step that path names.
+func restorePointRoute(path string) Route[restorePointRequest, restorePointResults] {
+	serve := func(s *Server, ctx context.Context, step restorePointRequest) (restorePointResults, error) {
+		ctx, cancel := context.WithTimeout(ctx, restorePointCommitTimeout)
 		defer cancel()
-		return runLocalStep(ctx, path, step, c.Markable), nil
+		return runLocalStep(ctx, path, step, s.Markable), nil
 	}
+	return Route[restorePointRequest, restorePointResults]{method: post, path: path, serve: serve}
 }
 
 // Marker creates restore points.
@@ -283,7 +279,8 @@ func (m *Marker) broadcastStep(ctx context.Context, v *View, path string, shards
 				answers[i] = runLocalStep(ctx, path, steps[id], m.Markable)
 				return
 			}
-			if errs[i] = m.Client.call(ctx, http.MethodPost, v.Address(id), path, false, steps[id], &answers[i]); errs[i] == nil && len(answers[i]) != len(steps[id].Holds) {
+			answers[i], errs[i] = restorePointRoute(path).Call(ctx, m.Client, v.Address(id), steps[id])
+			if errs[i] == nil && len(answers[i]) != len(steps[id].Holds) {
 				errs[i] = fmt.Errorf("node %.8s replied for %d of %d shards", id, len(answers[i]), len(steps[id].Holds))
 			}
 		})

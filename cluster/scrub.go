@@ -62,46 +62,13 @@ type Scrubber interface {
 	Digest(ctx context.Context, q DigestRequest) (DigestResponse, error)
 }
 
-// Paths of the control API.
-const (
-	pathScrub  = "/v1/scrub"
-	pathDigest = "/v1/digest"
-)
-
-var errNoScrubber = refusal{"this node cannot scrub"}
-
-func (c control) handleScrub(*http.Request) (any, error) {
-	if c.Scrubber == nil {
-		return nil, errNoScrubber
-	}
-	c.Scrubber.Start()
-	return struct{}{}, nil
+func (s *Server) handleScrub(context.Context, None) (None, error) {
+	s.Scrubber.Start()
+	return None{}, nil
 }
 
-func (c control) handleDigest(r *http.Request) (any, error) {
-	q, err := decodeBody[DigestRequest](r)
-	if err != nil {
-		return nil, err
-	}
-	if c.Scrubber == nil {
-		return nil, errNoScrubber
-	}
-	return c.Scrubber.Digest(r.Context(), q)
-}
-
-// Digest sends a step of a comparison to the node at an address.
-func (c *Client) Digest(ctx context.Context, address string, q DigestRequest) (a DigestResponse, err error) {
-	err = c.call(ctx, http.MethodPost, address, pathDigest, false, q, &a)
-	return a, err
-}
-
-// scrubStatusOf returns the status of s, which may be nil.
-func scrubStatusOf(s Scrubber) *ScrubStatus {
-	if s == nil {
-		return nil
-	}
-	status := s.Status()
-	return &status
+func (s *Server) handleDigest(ctx context.Context, q DigestRequest) (DigestResponse, error) {
+	return s.Scrubber.Digest(ctx, q)
 }
 
 // ScrubStarted is the response to a request for a scrub.
@@ -110,7 +77,7 @@ type ScrubStarted struct {
 }
 
 func (a admin) registerScrub() {
-	register(a, http.MethodPost, pathScrub, "scrub", "Verify the files of all nodes, and compare the replicas; the status shows the results",
+	register(a, http.MethodPost, "/v1/scrub", "scrub", "Verify the files of all nodes, and compare the replicas; the status shows the results",
 		func(ctx context.Context, _ *noInput) (*body[ScrubStarted], error) {
 			v, err := a.waitView(ctx)
 			if err != nil {
@@ -121,13 +88,10 @@ func (a admin) registerScrub() {
 			started := make([]bool, len(v.Metadata.Nodes))
 			var calls sync.WaitGroup
 			for i, n := range v.Metadata.Nodes {
-				if n.ID != a.Self {
-					calls.Go(func() {
-						started[i] = a.Client.call(ctx, http.MethodPost, n.Peer, pathScrub, true, nil, &struct{}{}) == nil
-					})
-				} else if started[i] = a.Scrubber != nil; started[i] {
-					a.Scrubber.Start()
-				}
+				calls.Go(func() {
+					_, err := ScrubRoute.Ask(ctx, a.Local, a.Client, &n, None{})
+					started[i] = err == nil
+				})
 			}
 			calls.Wait()
 			out := ScrubStarted{Skipped: []NodeID{}}

@@ -2,15 +2,11 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
 )
-
-const pathSizes = "/v1/sizes"
 
 // Size is an amount of live data, in bytes.
 type Size struct {
@@ -88,19 +84,8 @@ type SizesRequest struct {
 // SizesFunc measures this node. It fails if ctx ends first.
 type SizesFunc func(ctx context.Context, q SizesRequest) (NodeSizes, error)
 
-func (c control) handleSizes(r *http.Request) (any, error) {
-	b, err := readBody(r)
-	if err != nil {
-		return nil, err
-	}
-	var q SizesRequest
-	if err := json.Unmarshal(b, &q); err != nil { // tolerates fields from a later release
-		return nil, fmt.Errorf("%w: %w", errInvalid, err)
-	}
-	if c.Sizes == nil {
-		return nil, refuse("this node cannot report its sizes")
-	}
-	return c.Sizes(r.Context(), q)
+func (s *Server) handleSizes(ctx context.Context, q SizesRequest) (NodeSizes, error) {
+	return s.Sizes(ctx, q)
 }
 
 // sizeSource asks nodes for their sizes.
@@ -119,7 +104,7 @@ func (s sizeSource) ask(ctx context.Context, n *Node, q SizesRequest, timeout ti
 	if n.ID == s.self {
 		report, err = s.local(ctx, q)
 	} else {
-		err = s.client.call(ctx, http.MethodPost, n.Peer, pathSizes, false, q, &report)
+		report, err = sizesRoute.Call(ctx, s.client, n.Peer, q)
 	}
 	if err != nil || report.Node != n.ID {
 		return nil

@@ -12,8 +12,6 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
-
-	"github.com/larder-db/larder/raftfsm"
 )
 
 // A backup reads the snapshots of all shards through one node's admin API. Only a shard's leader is sure to have all
@@ -73,7 +71,7 @@ func (w progressWriter) Write(b []byte) (int, error) {
 }
 
 // streamHandler returns a control API handler that streams the result of open for the shard in the path.
-func (c control) streamHandler(open func(r *http.Request, shard uint32) (Snapshot, error)) http.HandlerFunc {
+func streamHandler(open func(r *http.Request, shard uint32) (Snapshot, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		shard, err := strconv.ParseUint(r.PathValue("shard"), 10, 32)
 		if err != nil {
@@ -93,12 +91,9 @@ func (c control) streamHandler(open func(r *http.Request, shard uint32) (Snapsho
 
 // snapshotHandler returns a control API handler that streams from Snapshots. hot extracts the request's HotQuery, or
 // returns nil for a regular snapshot.
-func (c control) snapshotHandler(hot func(*http.Request) *HotQuery) http.HandlerFunc {
-	return c.streamHandler(func(r *http.Request, shard uint32) (Snapshot, error) {
-		if c.Snapshots == nil {
-			return nil, raftfsm.ErrNotLeader
-		}
-		return c.Snapshots.openLeased(r.Context(), shard, hot(r))
+func (s *Server) snapshotHandler(hot func(*http.Request) *HotQuery) http.HandlerFunc {
+	return streamHandler(func(r *http.Request, shard uint32) (Snapshot, error) {
+		return s.Snapshots.openLeased(r.Context(), shard, hot(r))
 	})
 }
 

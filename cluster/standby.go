@@ -91,7 +91,6 @@ func (o Promote) Apply(d Document) (Document, error) {
 }
 
 const (
-	pathStandby         = "/v1/standby"
 	promoteTimeout      = 25 * time.Second // below requestTimeout
 	promotePollInterval = 100 * time.Millisecond
 	// promoteFailureTimeout is how long a promotion waits while attempts to catch up fail.
@@ -100,14 +99,9 @@ const (
 	StandbyHoldsTime = 5 * time.Second
 )
 
-// handleHold serves another node's holdAll.
-func (c control) handleHold(*http.Request) (any, error) {
-	list := []StandbyShard{}
-	if c.Standby != nil {
-		c.Standby.Hold()
-		list = append(list, c.Standby.Shards()...)
-	}
-	return list, nil
+func (s *Server) handleStandby(context.Context, None) ([]StandbyShard, error) {
+	s.Standby.Hold()
+	return append([]StandbyShard{}, s.Standby.Shards()...), nil
 }
 
 // holdAll calls Hold on all nodes, and returns the status of the shards whose leaders answer, by shard ID.
@@ -118,12 +112,7 @@ func (a admin) holdAll(ctx context.Context, v *View) map[uint32]StandbyShard {
 	var asked sync.WaitGroup
 	for i, n := range v.Metadata.Nodes {
 		asked.Go(func() {
-			if n.ID == a.Self {
-				a.Standby.Hold()
-				lists[i] = a.Standby.Shards()
-				return
-			}
-			_ = a.Client.call(ctx, http.MethodPost, n.Peer, pathStandby, false, nil, &lists[i]) // callers detect the missing shards
+			lists[i], _ = StandbyRoute.Ask(ctx, a.Local, a.Client, &n, None{}) // callers detect the missing shards
 		})
 	}
 	asked.Wait()
@@ -227,7 +216,7 @@ func (a admin) stopSource(ctx context.Context, source string, isForced bool) (wa
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if err := a.Standby.StopSource(ctx, source); err != nil {
+	if err := a.Local.Standby.StopSource(ctx, source); err != nil {
 		return []string{fmt.Sprintf("the source will accept writes if it runs, so keep its clients away: %v", err)}
 	}
 	return nil
@@ -305,9 +294,6 @@ type PromoteRequest struct {
 func (a admin) registerStandby() {
 	register(a, http.MethodPost, "/v1/promote", "promote", "Promote a standby to a normal cluster",
 		func(ctx context.Context, in *body[PromoteRequest]) (*body[PromoteResult], error) {
-			if a.Standby == nil {
-				return nil, adminError(errNoStandby)
-			}
 			p, err := a.promote(ctx, in.Body)
 			if err != nil {
 				return nil, adminError(err)

@@ -45,9 +45,9 @@ func (m *StandbyRestorePoint) Lacks(shard uint32) bool {
 }
 
 var (
-	errNoStandby         = refusal{"the cluster is not a standby"}
-	errOtherRestorePoint = refusal{"the standby cluster has moved to another restore point"}
-	errStandbyShards     = refusal{"a standby cluster has the shards and slots of its source: change them there"}
+	errNoStandby         = refuse("the cluster is not a standby")
+	errOtherRestorePoint = refuse("the standby cluster has moved to another restore point")
+	errStandbyShards     = refuse("a standby cluster has the shards and slots of its source: change them there")
 )
 
 // FollowRestorePoint is the Op that sets the next restore point for the shards of a standby cluster, and adds the shards that

@@ -2,12 +2,10 @@ package cluster
 
 import (
 	"context"
-	"net/http"
 )
 
-const pathSync = "/v1/sync"
-
-type syncRequest struct {
+// SyncRequest is the request of SyncRoute.
+type SyncRequest struct {
 	Group uint32 `json:"group"`
 }
 
@@ -17,19 +15,6 @@ type SyncedEntry struct {
 	Term  uint64 `json:"term"`
 }
 
-// SyncLog asks the node at address to sync its log, and returns the last entry of the group that this covers.
-func (c *Client) SyncLog(ctx context.Context, address string, group uint32) (last SyncedEntry, err error) {
-	err = c.call(ctx, http.MethodPost, address, pathSync, true, syncRequest{group}, &last)
-	return last, err
-}
-
-func (c control) handleSync(r *http.Request) (any, error) {
-	request, err := decodeBody[syncRequest](r)
-	if err != nil {
-		return nil, err
-	}
-	if c.SyncLog == nil {
-		return nil, refuse("this node cannot sync its log on request")
-	}
-	return c.SyncLog(request.Group)
+func (s *Server) handleSync(_ context.Context, q SyncRequest) (SyncedEntry, error) {
+	return s.SyncLog(q.Group)
 }

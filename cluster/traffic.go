@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -17,8 +16,6 @@ import (
 // While a watch lasts, each node counts the requests that depend on the placement of databases. It does not know the planned
 // change: the node that has received the admin request decides which counts matter. The counts stay in memory until a check
 // of their database resets them, so a change also considers what earlier watches have seen.
-
-const pathTraffic = "/v1/traffic"
 
 // TrafficClass identifies the requests that share a counter.
 type TrafficClass struct {
@@ -66,15 +63,8 @@ type RefusedRequests struct {
 // TrafficFunc answers a TrafficRequest for this node.
 type TrafficFunc func(q TrafficRequest) (NodeTraffic, error)
 
-func (c control) handleTraffic(r *http.Request) (any, error) {
-	q, err := decodeBody[TrafficRequest](r)
-	if err != nil {
-		return nil, err
-	}
-	if c.Traffic == nil {
-		return nil, refuse("this node cannot watch its traffic")
-	}
-	return c.Traffic(q)
+func (s *Server) handleTraffic(_ context.Context, q TrafficRequest) (NodeTraffic, error) {
+	return s.Traffic(q)
 }
 
 // clusterTraffic is the sum of the nodes' counts.
@@ -155,7 +145,7 @@ func (s trafficSource) ask(ctx context.Context, d *Document, q TrafficRequest) c
 		case n.ID == s.self:
 			calls.Go(func() { answers[i], errs[i] = s.local(q) })
 		default:
-			calls.Go(func() { errs[i] = s.client.call(ctx, http.MethodPost, n.Peer, pathTraffic, true, q, &answers[i]) })
+			calls.Go(func() { answers[i], errs[i] = trafficRoute.Call(ctx, s.client, n.Peer, q) })
 		}
 	}
 	calls.Wait()
@@ -182,7 +172,7 @@ func (s trafficSource) ask(ctx context.Context, d *Document, q TrafficRequest) c
 
 // collectRefusals returns the refused requests of all nodes, the latest first.
 func (a admin) collectRefusals(ctx context.Context, d *Document) []RefusedRequests {
-	if a.Traffic == nil || !a.OneShard || len(d.Shards) < 2 {
+	if a.Traffic == nil || !a.Local.OneShard || len(d.Shards) < 2 {
 		return nil
 	}
 	return slices.SortedFunc(maps.Values(a.askTraffic(ctx, d, TrafficRequest{}).refusals), func(a, b RefusedRequests) int {

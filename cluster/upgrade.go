@@ -221,7 +221,7 @@ func (a admin) registerFinalize() {
 			if err != nil {
 				return nil, adminError(err)
 			}
-			own := a.UpgradeWindow()
+			own := a.Local.UpgradeWindow()
 			switch r := a.Meta.surveyUpgrade(ctx, v, own); {
 			case r == nil:
 				return &body[Accepted]{Accepted{Version: v.Metadata.Version}}, nil

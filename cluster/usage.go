@@ -2,10 +2,7 @@ package cluster
 
 import (
 	"context"
-	"net/http"
 )
-
-const pathUsage = "/v1/usage"
 
 // Usage is a node's report on its limits and the sizes of its replicas, in bytes.
 type Usage struct {
@@ -30,18 +27,12 @@ type ReplicaUsage struct {
 	FeedDisk   int64 `json:"feed_disk,omitempty"`
 }
 
-// Usage returns the report of the node at address.
-func (c *Client) Usage(ctx context.Context, address string) (u Usage, err error) {
-	err = c.call(ctx, http.MethodGet, address, pathUsage, false, nil, &u)
-	return u, err
-}
-
-func (c control) handleUsage(*http.Request) (any, error) {
-	m := c.Meta()
-	if c.Usage == nil || m == nil || m.View() == nil {
-		return nil, refuse("this node cannot report its usage")
+func (s *Server) handleUsage(context.Context, None) (Usage, error) {
+	m := s.Meta()
+	if m == nil || m.View() == nil {
+		return Usage{}, refuse("this node cannot report its usage")
 	}
-	u := c.Usage()
-	u.Node, u.Version = c.Self, m.View().Metadata.Version
+	u := s.Usage()
+	u.Node, u.Version = s.Self, m.View().Metadata.Version
 	return u, nil
 }

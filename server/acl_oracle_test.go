@@ -322,7 +322,7 @@ func TestRandomACLRulesMatchRedis(t *testing.T) {
 	}
 	arities := map[string]any{}
 	for _, v := range parse(t, theirs.Do("COMMAND")).([]any) {
-		metadata(v, arities)
+		addCommandInfo(v, arities)
 	}
 	names := slices.Sorted(maps.Keys(arities))
 	for round := range long.Or(40, 8) {

@@ -9,7 +9,7 @@ import (
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/internal/access/accounts"
 	"github.com/larder-db/larder/server/internal/access/acl"
-	"github.com/larder-db/larder/server/internal/access/admin"
+	"github.com/larder-db/larder/server/internal/access/adminport"
 	"github.com/larder-db/larder/server/internal/access/audit"
 	"github.com/larder-db/larder/server/internal/console"
 )
@@ -22,7 +22,7 @@ func (srv *Server) openConsole(v *config.Values) {
 	}
 	c := console.New(console.Options{Host: srv.host, Dial: srv.dialForward, Token: v.Cluster.AdminToken, Page: console.Page()})
 	srv.console.Store(c)
-	handler := admin.Console(c)
+	handler := adminport.Console(c)
 	n.Console.Store(&handler)
 }
 

@@ -282,11 +282,11 @@ RESET x
 QUIT x
 `), "\n")
 
-// metadata adds the COMMAND INFO fields of a command and of each subcommand to into, by name.
-func metadata(v any, into map[string]any) {
+// addCommandInfo adds the COMMAND INFO fields of a command and of each subcommand to into, by name.
+func addCommandInfo(v any, into map[string]any) {
 	f := v.([]any)
 	for _, sub := range f[9].([]any) {
-		metadata(sub, into)
+		addCommandInfo(sub, into)
 	}
 	into[f[0].(string)] = f[1:9]
 }
@@ -301,12 +301,12 @@ func TestCommandTableMatchesRedis(t *testing.T) {
 	theirs, ours := map[string]any{}, map[string]any{}
 	for _, v := range parse(t, startRedis(t).dial().Do("COMMAND")).([]any) {
 		redistest.UpdateCommandInfoTo72(v)
-		metadata(v, theirs)
+		addCommandInfo(v, theirs)
 	}
 	c := start(t).dial()
 	all := parse(t, c.Do("COMMAND")).([]any)
 	for _, v := range all {
-		metadata(v, ours)
+		addCommandInfo(v, ours)
 	}
 	c.Must("COMMAND COUNT", fmt.Sprintf(":%d\r\n", len(all)))
 	for name, a := range ours {

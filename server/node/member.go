@@ -19,7 +19,7 @@ import (
 	"github.com/larder-db/larder/raftfsm/peer"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
-	"github.com/larder-db/larder/server/internal/access/admin"
+	"github.com/larder-db/larder/server/internal/access/adminport"
 	eventlog "github.com/larder-db/larder/server/internal/clustering/events"
 	"github.com/larder-db/larder/server/internal/clustering/membership"
 	"github.com/larder-db/larder/server/internal/clustering/shardrecovery"
@@ -35,7 +35,7 @@ type Member struct {
 
 	node      *Node
 	control   *httpserver.Server
-	admin     admin.Server
+	admin     adminport.Server
 	metaShard atomic.Pointer[Shard] // this node's replica of the meta group
 	agent     *cluster.Agent
 	recovery  *shardrecovery.Service
@@ -83,7 +83,7 @@ func (n *Node) openMember(ctx context.Context) error {
 	if err := m.Listen(v, &n.Certificates); err != nil {
 		return err
 	}
-	n.services.events.Connect(eventlog.Peers{Self: cluster.NodeID(m.ID.Node), View: m.View, Exchange: m.Client.ExchangeEvents})
+	n.services.events.Connect(eventlog.Peers{Self: cluster.NodeID(m.ID.Node), View: m.View, Exchange: m.exchangeEvents})
 	n.deliveries.outbox = redelivery.NewOutbox(cluster.NodeID(m.ID.Node), n.Random())
 	m.serveControl()
 	if !alone {
@@ -117,11 +117,13 @@ func (n *Node) openMember(ctx context.Context) error {
 	return m.start()
 }
 
-// serveControl serves the control API on the cluster port, if there is one.
-func (m *Member) serveControl() {
-	if m.Endpoint == nil {
-		return
-	}
+// exchangeEvents sends events to the node at an address, and returns those that the node knows.
+func (m *Member) exchangeEvents(ctx context.Context, address string, own []cluster.Event) ([]cluster.Event, error) {
+	return cluster.EventsRoute.Call(ctx, m.Client, address, own)
+}
+
+// newControlServer returns the node's control API.
+func (m *Member) newControlServer() *cluster.Server {
 	n, o := m.node, m.ControlOptions()
 	o.Replicas, o.Snapshots, o.Markable, o.OneShard = m.replicas, m.openSnapshot, m.markable, !n.Clustered
 	o.Archive = n.archiveShard
@@ -132,12 +134,20 @@ func (m *Member) serveControl() {
 	o.Deliveries = n.deliveries.outbox.Answer
 	o.Clocks, o.Traffic = n.services.clock, n.reportTraffic
 	o.Machine, o.MergeEvents = process.Machine(), n.services.events.Merge
+	return cluster.NewServer(o)
+}
+
+// serveControl serves the control API on the cluster port, if there is one.
+func (m *Member) serveControl() {
+	if m.Endpoint == nil {
+		return
+	}
 	m.control = httpserver.New(&http.Server{
-		Handler: cluster.Control(o), ConnContext: membership.ControlContext,
+		Handler: m.newControlServer().Handler(), ConnContext: membership.ControlContext,
 		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
 	}, httpserver.Unlimited)
 	m.control.Start(m.Endpoint.Serve(peer.Service{Kind: peer.Control}), func(err error) {
-		n.log.Error("the control API has stopped", "error", err)
+		m.node.log.Error("the control API has stopped", "error", err)
 	})
 }
 
@@ -301,17 +311,21 @@ func (n *Node) UnplacedReplicas() int {
 // openAdmin serves the admin API and the console.
 func (m *Member) openAdmin() error {
 	n := m.node
-	m.admin = admin.Server{
-		Hooks:   admin.Hooks{Console: &n.Console, DefaultMayCall: &n.DefaultMayCall, AdminCalled: &n.AdminCalled},
+	m.admin = adminport.Server{
+		Hooks:   adminport.Hooks{Console: &n.Console, DefaultMayCall: &n.DefaultMayCall, AdminCalled: &n.AdminCalled},
 		Network: n.network(), Log: n.log, MaxConns: WebFiles - WebFiles/4, Address: m.At.Admin,
 	}
 	err := m.admin.Open(n.config.Load(), cluster.AdminOptions{
-		Source: m.backupSource(), Drives: m.MigrationStatus, OneShard: !n.Clustered, Release: Version, Debug: n.options.Debug,
-		RestorePoints: n.services.backups.RestorePoints(), Backups: n.services.backups, Standby: n.services.standby, Scrubber: n.services.scrubber,
-		Health: n.services.health.Report, Clocks: n.services.clock, Traffic: n.reportTraffic,
-		Sizes: m.reportSizes, Balance: m.balancesLeaders, EvictForReplicas: m.evictsForReplicas, Recoveries: m.recovery,
-		Machine: process.Machine(), Events: n.services.events.Collect, UpgradeWindow: m.UpgradeWindow,
-		Directives: m.Directives,
+		Source:           m.backupSource(),
+		Local:            m.newControlServer(),
+		Release:          Version,
+		Debug:            n.options.Debug,
+		RestorePoints:    n.services.backups.RestorePoints(),
+		Traffic:          n.reportTraffic,
+		Sizes:            m.reportSizes,
+		Balance:          m.balancesLeaders,
+		EvictForReplicas: m.evictsForReplicas,
+		Events:           n.services.events.Collect,
 	})
 	if m.admin.Address != m.At.Admin {
 		m.At.Admin = m.admin.Address

@@ -24,7 +24,7 @@ import (
 	"github.com/larder-db/larder/server/certs"
 	"github.com/larder-db/larder/server/config"
 	"github.com/larder-db/larder/server/datadir"
-	"github.com/larder-db/larder/server/internal/access/admin"
+	"github.com/larder-db/larder/server/internal/access/adminport"
 	"github.com/larder-db/larder/server/internal/clustering/clock"
 	eventlog "github.com/larder-db/larder/server/internal/clustering/events"
 	"github.com/larder-db/larder/server/internal/clustering/health"
@@ -65,7 +65,7 @@ type Node struct {
 	Certificates certs.Settings
 	AdminCalled  atomic.Pointer[func(r *http.Request, status int)] // called after each admin API request, if set
 
-	Console atomic.Pointer[admin.Console] // nil while the server is starting or stopping
+	Console atomic.Pointer[adminport.Console] // nil while the server is starting or stopping
 	// DefaultMayCall is cluster.Access.Default; nil until the users are known.
 	DefaultMayCall atomic.Pointer[func(r *http.Request, changes bool) *cluster.Refusal]
 

@@ -78,7 +78,7 @@ func (n *Node) askForDeliveries(ctx context.Context, q cluster.DeliveryQuery) (c
 	if v := m.View(); v != nil && m.Endpoint != nil {
 		for _, other := range v.Metadata.Nodes {
 			if redelivery.NodeHash(other.ID) == q.Node {
-				return m.Client.Deliveries(ctx, m.PeerAddress(other.ID), q)
+				return cluster.DeliveriesRoute.Call(ctx, m.Client, m.PeerAddress(other.ID), q)
 			}
 		}
 	}

@@ -58,7 +58,7 @@ func (h scrubHost) ReplaceLog(ctx context.Context) error {
 func (h scrubHost) RemoteDigest(ctx context.Context, id cluster.NodeID, q cluster.DigestRequest) (cluster.DigestResponse, error) {
 	m := h.node.Member
 	if v := m.View(); v != nil && v.Metadata.Node(id) != nil {
-		return m.Client.Digest(ctx, v.Metadata.Node(id).Peer, q)
+		return cluster.DigestRoute.Call(ctx, m.Client, v.Metadata.Node(id).Peer, q)
 	}
 	return cluster.DigestResponse{}, errors.New("unknown node")
 }

@@ -73,7 +73,7 @@ type call struct {
 	seed      uint64                // see engine.Call.Seed
 	slot      int                   // hash slot of its keys, or noSlot
 	delivery  delivery
-	status    status
+	status    auditStatus
 	silent    bool // the reply is suppressed by CLIENT REPLY
 	finished  bool
 	witnessed bool // the witness of stream can run it; see forward_receipts.go
@@ -102,11 +102,11 @@ const (
 	atOnce                     // it has already waited for its position
 )
 
-// status is the outcome of a request as the audit log reports it.
-type status uint8
+// auditStatus is the outcome of a request as the audit log reports it.
+type auditStatus uint8
 
 const (
-	underWay status = iota
+	underWay auditStatus = iota
 	succeeded
 	failed
 	refused // it was rejected before it ran

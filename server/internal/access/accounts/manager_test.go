@@ -14,19 +14,19 @@ import (
 	"github.com/larder-db/larder/server/internal/access/acl"
 )
 
-// metadata is a Cluster of one node.
-type metadata struct {
+// fakeMetadata is a Cluster of one node.
+type fakeMetadata struct {
 	users  *cluster.Users
 	view   *cluster.View
 	spread int
 }
 
-func (m *metadata) Users() *cluster.Users                               { return m.users }
-func (m *metadata) View() *cluster.View                                 { return m.view }
-func (m *metadata) LatestUsers(context.Context) (*cluster.Users, error) { return m.users, nil }
-func (m *metadata) SpreadSettings(context.Context, [][]byte)            { m.spread++ }
+func (m *fakeMetadata) Users() *cluster.Users                               { return m.users }
+func (m *fakeMetadata) View() *cluster.View                                 { return m.view }
+func (m *fakeMetadata) LatestUsers(context.Context) (*cluster.Users, error) { return m.users, nil }
+func (m *fakeMetadata) SpreadSettings(context.Context, [][]byte)            { m.spread++ }
 
-func (m *metadata) ChangeUsers(_ context.Context, change func(*cluster.Users) (*cluster.ChangeUsers, error)) (*cluster.Users, error) {
+func (m *fakeMetadata) ChangeUsers(_ context.Context, change func(*cluster.Users) (*cluster.ChangeUsers, error)) (*cluster.Users, error) {
 	o, err := change(m.users)
 	if o == nil {
 		return m.users, err
@@ -50,8 +50,8 @@ func openApplied(t *testing.T, dir string) *datadir.Applied {
 	return applied
 }
 
-func newManager(t *testing.T, args ...string) (*Manager, *metadata) {
-	meta := &metadata{users: &cluster.Users{Version: 1}}
+func newManager(t *testing.T, args ...string) (*Manager, *fakeMetadata) {
+	meta := &fakeMetadata{users: &cluster.Users{Version: 1}}
 	dir := t.TempDir()
 	if err := datadir.MarkNothingApplied(dir); err != nil {
 		t.Fatal(err)

@@ -157,7 +157,7 @@ func (m *Member) meetPeers(ctx context.Context, v *config.Values, wantPromise bo
 	seen := map[cluster.NodeID]bool{self.Node: true}
 	m.bootstrap.unanswered = nil
 	for _, address := range m.resolveJoinAddresses(ctx, v) {
-		other, err := m.Client.Meet(ctx, address, self)
+		other, err := cluster.MeetRoute.Call(ctx, m.Client, address, self)
 		switch {
 		case err != nil:
 			m.bootstrap.unanswered = append(m.bootstrap.unanswered, err.Error())

@@ -77,7 +77,7 @@ func (m *Member) introduceAt(ctx context.Context, addresses []string) []cluster.
 	slices.Sort(addresses)
 	addresses = slices.DeleteFunc(slices.Compact(addresses), func(address string) bool { return address == "" || address == m.At.Peer })
 	return concurrently(addresses, func(address string) cluster.Introduction {
-		r, err := m.Client.Introduce(background.Shortly(ctx, introductionTimeout), address, m.presence())
+		r, err := cluster.IntroduceRoute.Call(background.Shortly(ctx, introductionTimeout), m.Client, address, m.presence())
 		if err != nil || !m.admit(ctx, r.Presence) {
 			return cluster.Introduction{}
 		}

@@ -91,7 +91,7 @@ func (m *Member) NeighborUsage(ctx context.Context, shards []uint32) map[uint32]
 			report := new(cluster.Usage)
 			reports[node] = report
 			calls.Go(func() {
-				if u, err := m.Client.Usage(ctx, v.Address(node)); err == nil {
+				if u, err := cluster.UsageRoute.Call(ctx, m.Client, v.Address(node), cluster.None{}); err == nil {
 					u.Replicas = p.settledReplicas(node, u)
 					*report = u
 				}

@@ -128,7 +128,7 @@ func (a *sharedSettings) storeNewer(s cluster.Setting) bool {
 // exchangeSettings pings the node at an address with this node's shared settings, and adopts the newer ones in the
 // reply.
 func (m *Member) exchangeSettings(ctx context.Context, address string) (cluster.Pong, error) {
-	p, err := m.Client.Greet(ctx, address, m.sharedSettings.list())
+	p, err := cluster.PingRoute.Call(ctx, m.Client, address, m.sharedSettings.list())
 	if err == nil {
 		m.mergeSettings(p.Settings)
 	}

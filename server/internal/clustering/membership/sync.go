@@ -47,7 +47,7 @@ func (m *Member) RequestSync(shard uint32, node string) {
 		defer cancel()
 		last, err := cluster.SyncedEntry{}, cluster.ErrNoMetadata
 		if v := m.View(); v != nil {
-			last, err = m.Client.SyncLog(ctx, v.Address(cluster.NodeID(node)), shard)
+			last, err = cluster.SyncRoute.Call(ctx, m.Client, v.Address(cluster.NodeID(node)), cluster.SyncRequest{Group: shard})
 		}
 		sh.syncs.end(node, last, err)
 	})

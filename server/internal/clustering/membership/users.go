@@ -29,7 +29,7 @@ func (m *Member) FollowSettings(ctx context.Context, see func(passwords [][]byte
 }
 
 // SpreadSettings makes all other responsive nodes load the latest users and shared directives, and waits until they have. A node
-// that does not answer before ctx ends gets them with its next metadata update. See cluster.Client.TakeSettings for passwords.
+// that does not answer before ctx ends gets them with its next metadata update. See cluster.SettingsRoute for passwords.
 func (m *Member) SpreadSettings(ctx context.Context, passwords [][]byte) {
 	v := m.View()
 	if v == nil {
@@ -45,7 +45,7 @@ func (m *Member) SpreadSettings(ctx context.Context, passwords [][]byte) {
 			continue
 		}
 		calls.Go(func() {
-			if err := m.Client.TakeSettings(ctx, n.Peer, passwords); err != nil {
+			if _, err := cluster.SettingsRoute.Call(ctx, m.Client, n.Peer, passwords); err != nil {
 				m.log.Debug("a node will load the changed settings later", "node", n.ID, "error", err)
 			}
 		})

@@ -12,15 +12,15 @@ import (
 	"github.com/larder-db/larder/server/datadir"
 )
 
-// metadata is the part of a Cluster that a node without changes uses.
-type metadata struct {
+// fakeMetadata is the part of a Cluster that a node without changes uses.
+type fakeMetadata struct {
 	Cluster
 	policy string
 }
 
-func (m *metadata) CatchUp(context.Context) bool { return true }
+func (m *fakeMetadata) CatchUp(context.Context) bool { return true }
 
-func (m *metadata) View() *cluster.View {
+func (m *fakeMetadata) View() *cluster.View {
 	return &cluster.View{Level: cluster.SettingsLevel, Metadata: &cluster.Document{Settings: map[string]string{"maxmemory-policy": m.policy}}}
 }
 
@@ -42,7 +42,7 @@ func TestOldCheckpointDoesNotUndoAChange(t *testing.T) {
 	if err := Preload(c, applied.Load(), true); err != nil {
 		t.Fatal(err)
 	}
-	meta := &metadata{policy: "allkeys-random"}
+	meta := &fakeMetadata{policy: "allkeys-random"}
 	m := New(c, meta, applied, slog.New(slog.DiscardHandler))
 	m.Start(t.Context(), false, false)
 	if got := c.Load().Text("maxmemory-policy"); got != "volatile-ttl" {

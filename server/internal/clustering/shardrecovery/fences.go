@@ -190,7 +190,7 @@ func (s *Service) MergeFences(theirs cluster.Fences) (cluster.Fences, error) {
 // exchange exchanges fences with the node at an address. The result is zero if that fails.
 func (s *Service) exchange(ctx context.Context, address string) cluster.Fences {
 	own := cluster.Fences{ClusterID: s.node.ClusterID(), ByShard: s.known()}
-	theirs, err := s.node.Client().ExchangeFences(ctx, address, own)
+	theirs, err := cluster.FencesRoute.Call(ctx, s.node.Client(), address, own)
 	if err != nil || theirs.ClusterID != own.ClusterID {
 		return cluster.Fences{}
 	}

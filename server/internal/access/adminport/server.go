@@ -1,6 +1,6 @@
-// Package admin serves the admin API and the web console on admin-port and tls-admin-port. It owns the listeners and the
+// Package adminport serves the admin API and the web console on admin-port and tls-admin-port. It owns the listeners and the
 // token file. The routes are in packages cluster and console.
-package admin
+package adminport
 
 import (
 	"context"
